@@ -58,6 +58,7 @@ type tallyShares struct {
 
 	mu      sync.Mutex // guards the fields below
 	waiting list.List  // of *tallyShare, in the order of their turns
+	resting list.List  // of restingShare, in order of time; a call to wake is due if the list is not empty
 	queued  int        // number of writes in the command queue
 	paused  error      // the refusal because of which all shares wait for a timer, or nil
 }
@@ -195,7 +196,8 @@ func (all *tallyShares) review(s *tallyShare) bool {
 	if s.ttl > 0 && now-s.addedAt >= int64(s.ttl) {
 		s.pending = 0
 	}
-	if s.isActive = s.pending != 0; !s.isActive {
+	// The final write is made outside the cycle, and returns what it has taken if it is refused.
+	if s.isActive = s.pending != 0 || s.taken != 0; !s.isActive {
 		s.err = nil
 		all.retireIfIdle(s)
 	}
@@ -240,6 +242,7 @@ func (all *tallyShares) submit(s *tallyShare) bool {
 	s.mu.Lock()
 	// The value is provisional. A deletion may arrive while the write is queued, so the loop computes it again.
 	c := s.command(all.countOf(s, now))
+	c.isQuiet = s.err != nil // the first refusal has been logged
 	s.mu.Unlock()
 	err := all.g.submit(c)
 	if err == nil {
@@ -247,7 +250,9 @@ func (all *tallyShares) submit(s *tallyShare) bool {
 	}
 	isStopped := errors.Is(err, ErrStopped)
 	if s.noteRefusal(err) && !isStopped {
-		all.g.report(logEvent{level: slog.LevelWarn, text: "cannot publish a counter; retrying", key: s.key, err: err})
+		// Passing the key as an argument makes the log's rate limit apply to all counters together.
+		all.g.report(logEvent{level: slog.LevelWarn, text: "cannot publish a counter; retrying", args: []any{"key", s.key},
+			err: err})
 	}
 	var limit *LimitError
 	switch {
@@ -271,8 +276,17 @@ func (s *tallyShare) command(count uint64) *command {
 func (s *tallyShare) noteRefusal(err error) (isFirst bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	isFirst, s.err = s.err == nil, err
+	isFirst = s.err == nil
+	s.setErr(err)
 	return isFirst
+}
+
+// setErr records the result of a write. A retry after the node has left does not replace the reason why the final
+// write failed. The caller must hold s.mu.
+func (s *tallyShare) setErr(err error) {
+	if !errors.Is(err, ErrStopped) || !errors.Is(s.err, ErrLimit) {
+		s.err = err
+	}
 }
 
 // pause makes all shares wait after the write rate has refused s. The share keeps its turn; if each share retried on a
@@ -286,8 +300,8 @@ func (all *tallyShares) pause(s *tallyShare, limit *LimitError) {
 	if wasPaused {
 		return
 	}
-	// Waiting longer than necessary lets other writes that use the reserve go first, such as a registration.
-	all.g.cfg.Clock.AfterFunc(limit.RetryAfter+shareInterval, func() {
+	// The rate allows a burst, so a longer wait costs no writes, and causes fewer refusals.
+	all.g.cfg.Clock.AfterFunc(max(limit.RetryAfter, shareInterval), func() {
 		all.mu.Lock()
 		all.paused = nil
 		all.mu.Unlock()
@@ -295,14 +309,52 @@ func (all *tallyShares) pause(s *tallyShare, limit *LimitError) {
 	})
 }
 
-// rest ends a cycle of s.
+// A restingShare is a share whose next cycle begins at the monotonic time until.
+type restingShare struct {
+	share *tallyShare
+	until int64
+}
+
+// rest ends a cycle of s. All resting shares use one timer, because each timer that fires starts a goroutine, and the
+// runtime keeps memory for the largest number of goroutines that it has ever had.
 func (all *tallyShares) rest(s *tallyShare) {
-	all.g.cfg.Clock.AfterFunc(shareInterval, func() { all.schedule(s) })
+	until := all.g.now().Mono + int64(shareInterval)
+	all.mu.Lock()
+	all.resting.PushBack(restingShare{s, until})
+	isFirst := all.resting.Len() == 1
+	all.mu.Unlock()
+	if isFirst {
+		all.g.cfg.Clock.AfterFunc(shareInterval, all.wake)
+	}
+}
+
+// wake begins the next cycle of the shares that have rested, and sets the timer for the remaining ones.
+func (all *tallyShares) wake() {
+	now := all.g.now().Mono
+	var due []*tallyShare
+	var wait time.Duration
+	all.mu.Lock()
+	for all.resting.Len() > 0 {
+		first := all.resting.Front().Value.(restingShare)
+		if first.until > now {
+			wait = time.Duration(first.until - now)
+			break
+		}
+		all.resting.Remove(all.resting.Front())
+		due = append(due, first.share)
+	}
+	all.mu.Unlock()
+	for _, s := range due {
+		all.schedule(s)
+	}
+	if wait > 0 {
+		all.g.cfg.Clock.AfterFunc(wait, all.wake)
+	}
 }
 
 // writeShare applies the queued write c of a share, and gives its slot to the next share.
 func (u *upkeep) writeShare(c *command) {
-	_ = u.applyShare(c) // a refusal has been logged, and the next cycle retries
+	_ = u.applyShare(c) // the next cycle retries a refused write
 	all := u.g.shares()
 	all.rest(c.share)
 	all.freeSlot()
@@ -344,7 +396,7 @@ func (u *upkeep) applyShare(c *command) error {
 		s.pending = addCounts(s.pending, taken)
 	}
 	if taken != 0 {
-		s.err = c.refusal
+		s.setErr(c.refusal)
 	}
 	s.taken, s.total = 0, 0
 	return c.refusal

@@ -180,8 +180,7 @@ func TestRefusedWriteIsRetried(t *testing.T) {
 			cfg.Limits.WriteRate, cfg.Logger = 1, slog.New(slog.NewTextHandler(&logged, nil))
 		})
 		s.RunFor(3 * time.Second)
-		for c.App(0).AddInfo("busy", nil, 0) == nil {
-		}
+		open(c.App(0).Gossip, "busy", 0).Add(1) // uses up the rate for counters
 		c.App(0).hits.Add(5)
 		wantValue(s, c, 5)
 		if n := logged.Load(); n != 1 {

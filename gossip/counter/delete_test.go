@@ -2,11 +2,14 @@ package counter_test
 
 import (
 	"fmt"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
 // deleteKeys deletes the counter as a program does that was written before Counter.Delete.
@@ -161,6 +164,97 @@ func TestDeletionsRaceWithAdditions(t *testing.T) {
 		wantNow(s, c, got)
 		if got&^added != 0 || got&deleted != 0 || kept&^got != 0 {
 			s.Errorf("counted twice: %b; back after a deletion: %b; lost: %b", got&^added, got&deleted, kept&^got)
+		}
+	})
+}
+
+// The version of a share is its creation time, which may be longer ago than tombstones are binding.
+func TestDeletionOfAnOldShare(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, func(cfg *gossip.Config) { cfg.Timers.TombstoneTTL = 10 * time.Second })
+		for range 5 {
+			c.App(0).hits.Add(100)
+			s.RunFor(6 * time.Second)
+		}
+		c.Partition(0)
+		deleteKeys(s, c.App(1))
+		s.RunFor(time.Second)
+		c.App(0).hits.Add(1)
+		c.Heal()
+		s.RunFor(10 * time.Second)
+		wantNow(s, c, 1)
+	})
+}
+
+func TestDeletionHoldsAgainstAStoredShare(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, persisted)
+		c.App(0).hits.Add(100)
+		s.RunFor(3 * time.Second)
+		c.Partition(0)
+		deleteKeys(s, c.App(1))
+		s.RunFor(time.Second)
+		c.App(0).hits.Add(1) // deleted with the share, because its run ends before it hears of the deletion
+		s.RunFor(3 * time.Second)
+		c.Crash(0)
+		c.Crash(1)
+		c.Heal()
+		c.Start(0)
+		c.Start(1)
+		c.App(0).hits.Add(2)
+		s.RunFor(10 * time.Second)
+		wantNow(s, c, 2)
+	})
+}
+
+func TestDeletionWithSkewedClocks(t *testing.T) {
+	for _, skew := range []float64{-5, 5} {
+		gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+			c := newCluster(s, 2, noStore)
+			s.Faults(fault.Fault{Kind: fault.Clock, For: time.Hour, Nodes: []int{1}, Amount: skew})
+			for range 10 {
+				c.App(0).hits.Add(100)
+				s.RunFor(time.Second)
+			}
+			c.Partition(0)
+			deleteKeys(s, c.App(1))
+			s.RunFor(time.Second)
+			c.App(0).hits.Add(1)
+			c.Heal()
+			s.RunFor(10 * time.Second)
+			wantNow(s, c, 1)
+		})
+	}
+}
+
+// Goroutines race with the node's timers, which publish and retire the shares, and with deletions.
+func TestConcurrentUse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := gossiptest.NewNode(t, nil).Gossip
+		const workers, rounds = 4, 100
+		var wg sync.WaitGroup
+		for i := range workers {
+			wg.Go(func() {
+				hits, own := open(g, "hits", 0), open(g, fmt.Sprint("own:", i), 0)
+				for round := range rounds {
+					before := hits.Value()
+					hits.Add(1)
+					own.Add(100)
+					if err := own.Delete(t.Context()); err != nil {
+						t.Error(err)
+					}
+					own.Add(1)
+					if after, got := hits.Value(), own.Value(); after <= before || got != 1 {
+						t.Errorf("an addition took Value() from %d to %d; after a deletion it is %d, want 1", before, after, got)
+					}
+					time.Sleep(time.Duration(round%3) * 250 * time.Millisecond)
+				}
+			})
+		}
+		wg.Wait()
+		time.Sleep(time.Second)
+		if got := published(g, "hits"); got != workers*rounds {
+			t.Errorf("the entries add up to %d, want %d", got, workers*rounds)
 		}
 	})
 }

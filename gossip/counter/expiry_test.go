@@ -166,3 +166,29 @@ func TestTallyIsTheSameForOneName(t *testing.T) {
 		t.Error("two calls to Tally with one name returned different values")
 	}
 }
+
+func TestAddDoesNotAllocate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hits := open(gossiptest.NewNode(t, nil).Gossip, "hits", time.Minute)
+		hits.Add(1)
+		synctest.Wait()
+		if n := testing.AllocsPerRun(1000, func() { hits.Add(1) }); n != 0 {
+			t.Errorf("Add makes %v allocations, want 0", n)
+		}
+	})
+}
+
+// The entries of a share keep the version of its first write, which must not count as time spent in the network.
+func TestOldShareIsNotReportedAsDelayed(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, noStore)
+		for range 3 {
+			s.RunFor(10 * time.Second)
+			open(c.App(0).Gossip, "hits", time.Minute).Add(1)
+		}
+		s.RunFor(time.Second)
+		if sum := c.App(1).Stats().DelaySum; sum > 5*time.Second {
+			s.Errorf("Stats().DelaySum = %v, want at most 5s", sum)
+		}
+	})
+}
