@@ -56,7 +56,7 @@ func TestImports(t *testing.T) {
 			name:  "gossip imports an implementation",
 			files: tree{"gossip/a.go": "package gossip\n\nimport (\n\t_ \"example.com/m/transport\"\n\t_ \"example.com/m/transport/grpctransport\"\n)\n"},
 			want: []string{"gossip/a.go:5: package gossip must not import transport/grpctransport: allowed packages of this module are " +
-				`["transport" "resolver" "clock" "storage" "gossip/gossippb" "internal/core" "internal/node/*" "internal/platform/endpoint" "internal/platform/system" "internal/syskeys" "internal/wire"]`},
+				`["transport" "resolver" "clock" "storage" "gossip/gossippb" "internal/core" "internal/node/*" "internal/platform/endpoint" "internal/platform/system" "internal/shrink" "internal/syskeys" "internal/wire"]`},
 		},
 		{
 			name:  "an implementation imports gossip, and another one",

@@ -11,13 +11,14 @@ func Rules() []Rule {
 		// The protocol. It performs no I/O, takes no locks and never reads the clock.
 		{Package: "internal/wire", Module: []string{"gossip/gossippb"}, Libs: []string{"google.golang.org/protobuf/encoding/protowire"}, Std: pureStd, Pure: true},
 		{Package: "internal/syskeys", Module: []string{"gossip/gossippb"}, Std: pureStd, Pure: true},
+		{Package: "internal/shrink", Std: pureStd, Pure: true},
 		{Package: "internal/core/due", Std: pureStd, Pure: true},
-		{Package: "internal/core/store", Module: []string{"internal/core/due", "internal/wire"}, Std: pureStd, Pure: true},
-		{Package: "internal/core/overlay", Module: []string{"internal/wire"}, Std: pureStd, Pure: true},
-		{Package: "internal/core", Module: []string{"gossip/gossippb", "internal/core/due", "internal/core/store", "internal/core/overlay", "internal/syskeys", "internal/wire"}, Std: pureStd, Pure: true},
+		{Package: "internal/core/store", Module: []string{"internal/core/due", "internal/shrink", "internal/wire"}, Std: pureStd, Pure: true},
+		{Package: "internal/core/overlay", Module: []string{"internal/shrink", "internal/wire"}, Std: pureStd, Pure: true},
+		{Package: "internal/core", Module: []string{"gossip/gossippb", "internal/core/due", "internal/core/store", "internal/core/overlay", "internal/shrink", "internal/syskeys", "internal/wire"}, Std: pureStd, Pure: true},
 
 		// The parts of the node that package gossip is built from.
-		{Package: "internal/node/*", Module: join(plugins, "gossip/gossippb", "internal/core", "internal/node/*", "internal/syskeys", "internal/wire"), Libs: []string{"google.golang.org/protobuf"}},
+		{Package: "internal/node/*", Module: join(plugins, "gossip/gossippb", "internal/core", "internal/node/*", "internal/shrink", "internal/syskeys", "internal/wire"), Libs: []string{"google.golang.org/protobuf"}},
 
 		// Operating system and network helpers for the plugins.
 		{Package: "internal/platform/system"},
@@ -68,10 +69,10 @@ func Rules() []Rule {
 		// that a program with another transport does not link gRPC. gossip/metrics is a separate module.
 		{Package: "gossip/gossippb", Libs: []string{"google.golang.org/protobuf", "github.com/planetscale/vtprotobuf"}},
 		{Package: "gossip/gossippb/gossipgrpc", Module: []string{"gossip/gossippb"}, Libs: []string{"google.golang.org/grpc", "google.golang.org/protobuf"}},
-		{Package: "gossip", Module: join(plugins, "gossip/gossippb", "internal/core", "internal/node/*", "internal/platform/endpoint", "internal/platform/system", "internal/syskeys", "internal/wire"), Libs: []string{"google.golang.org/protobuf"}},
-		{Package: "gossip/members", Module: []string{"gossip", "gossip/gossippb", "internal/syskeys"}},
-		{Package: "gossip/calls", Module: []string{"clock", "gossip", "gossip/members", "internal/node/callhook", "internal/node/tasks", "internal/wire", "transport"}},
-		{Package: "gossip/events", Module: []string{"clock", "gossip", "internal/node/eventhook", "internal/node/tasks"}},
+		{Package: "gossip", Module: join(plugins, "gossip/gossippb", "internal/core", "internal/node/*", "internal/platform/endpoint", "internal/platform/system", "internal/shrink", "internal/syskeys", "internal/wire"), Libs: []string{"google.golang.org/protobuf"}},
+		{Package: "gossip/members", Module: []string{"gossip", "gossip/gossippb", "internal/shrink", "internal/syskeys"}},
+		{Package: "gossip/calls", Module: []string{"clock", "gossip", "gossip/members", "internal/node/callhook", "internal/node/tasks", "internal/shrink", "internal/wire", "transport"}},
+		{Package: "gossip/events", Module: []string{"clock", "gossip", "internal/node/eventhook", "internal/node/tasks", "internal/shrink"}},
 		{Package: "gossip/counter", Module: []string{"gossip"}},
 		{Package: "gossip/grpcresolver", Module: []string{"gossip"}, Libs: []string{"google.golang.org/grpc"}},
 		{Package: "gossip/inspect", Module: []string{"gossip", "gossip/events", "gossip/gossippb", "gossip/members", "internal/syskeys", "transport"}},
