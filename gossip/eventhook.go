@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
@@ -20,10 +21,19 @@ func (u *upkeep) maintainEvents(last bool) {
 		return
 	}
 	u.eventsEnded = last && u.g.GetNodeID() != 0 // Leave has no effect on a node without an ID
-	write := func(key, value string, ttl time.Duration) {
-		u.write(core.Command{Op: core.OpAdd, Key: key, Value: value, TTL: int64(ttl)})
+	write := func(e eventhook.Entry) {
+		cmd := entryWrite(e).Command
+		cmd.Promised = true
+		u.write(cmd)
 	}
 	(*guest).Maintain(eventhook.Turn{Incarnation: u.core.Incarnation(), Last: last, Write: write})
+}
+
+// entryWrite returns the command that writes e.
+func entryWrite(e eventhook.Entry) *command {
+	c := newWrite(e.Key, e.Value, e.TTL)
+	c.Reserve = e.Reserve
+	return c
 }
 
 // noticeEvent passes the live record rec to package events, if it is one of that package's entries.
@@ -81,6 +91,47 @@ func (h eventHost) Incarnation(ctx context.Context) (uint64, error) {
 func (h eventHost) LiveIncarnation(node uint64) uint64 {
 	incarnation, _ := h.g.liveIncarnation(NodeID(node), h.g.now())
 	return incarnation
+}
+
+func (h eventHost) CheckRoom(head, event eventhook.Entry) error {
+	g := h.g
+	for _, e := range []eventhook.Entry{head, event} {
+		if err := g.checkInfo(e.Key, len(e.Value)); err != nil {
+			return err
+		}
+	}
+	if g.records.Get(event.Key) == nil {
+		infos := g.records.Len() + 1
+		if g.records.Get(head.Key) == nil {
+			infos++
+		}
+		if limit := g.cfg.Limits.Infos; infos > limit {
+			return fmt.Errorf("%w: the node would exceed Limits.Infos (%d)", ErrLimit, limit)
+		}
+	}
+	head.Reserve = false // the event must fit below the limits, where the head counts too
+	c := entryWrite(event)
+	g.commands.mu.Lock()
+	growth := g.growthOf(c)
+	if growth.Bytes > 0 {
+		more := g.growthOf(entryWrite(head))
+		growth.Bytes, growth.Own = growth.Bytes+more.Bytes, growth.Own+more.Own
+	}
+	err := g.checkBytes(c, growth)
+	g.commands.mu.Unlock()
+	if err == nil || err.RetryAfter > 0 {
+		return nil
+	}
+	g.stats.writesLimited.Add(1)
+	return g.nameNode(err)
+}
+
+func (h eventHost) Put(ctx context.Context, e eventhook.Entry) (inDoubt bool, err error) {
+	c := entryWrite(e)
+	if err := h.g.acknowledge(ctx, c, new(WriteOptions)); err != nil {
+		return c.abandoned.Load(), fmt.Errorf("put %s: %w", quoted(e.Key), err)
+	}
+	return false, nil
 }
 
 func (h eventHost) AwaitReplicas(ctx context.Context, key string, n int) error {

@@ -8,6 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/node/eventhook"
+	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
 // A Bus publishes and delivers the events of one node, as bytes. A [Topic] adds a type. A Bus is safe for concurrent
@@ -15,16 +16,17 @@ import (
 type Bus struct {
 	g    *gossip.Gossip
 	host eventhook.Host
-	run  uint64
 
 	published, throttled, delivered, gaps, missed atomic.Uint64
 
 	mu      sync.Mutex // guards the fields below
-	senders map[string]*sender
-	timer   clock.Timer // schedules the next call to maintain; nil until the first event
+	senders senders
+	timer   clock.Timer // schedules the next regular call to maintain; nil while there are no senders
+	isDue   bool        // the timer has fired
 
 	// subscriptions holds the active subscriptions by topic. Its slices are replaced rather than modified.
-	subscriptions map[string][]*subscription
+	subscriptions     map[string][]*subscription
+	subscriptionsPeak shrink.Peak
 }
 
 var (
@@ -36,8 +38,8 @@ var (
 func For(g *gossip.Gossip) *Bus {
 	host := eventhook.Of(g)
 	return host.Attach(func() eventhook.Guest {
-		return guest{&Bus{g: g, host: host, run: host.Run(),
-			senders: make(map[string]*sender), subscriptions: make(map[string][]*subscription)}}
+		return guest{&Bus{g: g, host: host, senders: newSenders(host.Run()),
+			subscriptions: make(map[string][]*subscription)}}
 	}).(guest).bus
 }
 
@@ -49,7 +51,7 @@ func (g guest) Maintain(t eventhook.Turn) { g.bus.maintain(t) }
 func (g guest) Notice(key, value string, written time.Duration) { g.bus.notice(key, value, written) }
 
 // Stats holds the counters of a [Bus], summed over all topics and subscriptions. They never decrease, except for
-// Subscriptions.
+// Topics and Subscriptions.
 type Stats struct {
 	Published uint64 // events that this node has published
 	Throttled uint64 // calls to Publish that waited because they exceeded Options.Capacity events per second
@@ -57,7 +59,7 @@ type Stats struct {
 	Gaps      uint64 // gaps reported to subscribers, except for the reason Undecodable
 	Missed    uint64 // events in those gaps whose size is known
 
-	Topics        int // topics on which this node publishes
+	Topics        int // topics on which this node has an open stream; see [MaxTopics]
 	Subscriptions int // active subscriptions
 }
 
@@ -75,7 +77,7 @@ func (b *Bus) Stats() Stats {
 		Delivered:     b.delivered.Load(),
 		Gaps:          b.gaps.Load(),
 		Missed:        b.missed.Load(),
-		Topics:        len(b.senders),
+		Topics:        len(b.senders.open),
 		Subscriptions: subscriptions,
 	}
 }

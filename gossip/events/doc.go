@@ -26,6 +26,8 @@
 // events are overwritten or expire, it receives a [Gap] in their place. It never delays a sender or another
 // subscriber.
 //
+// A topic that is no longer used frees its memory on all nodes, and can be used again at any time.
+//
 // # Order
 //
 // The events of one node on one topic arrive in the order in which it published them, even across its restarts.

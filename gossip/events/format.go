@@ -40,11 +40,17 @@ const (
 	// headRefresh is the interval at which an unchanged head is written again.
 	headRefresh = 5 * time.Minute
 
+	// paddedHeadSize is the size to which every head except a stream's first is padded with zeros. It is the size of the
+	// longest encoding. A write that does not enlarge an entry is never refused, so a node that has exhausted even its
+	// reserve can still refresh and end its streams.
+	paddedHeadSize = 40
+
 	// maxSeq keeps arithmetic on sequence numbers from overflowing, whatever an entry or a position claims.
 	maxSeq = 1 << 62
 )
 
 // A streamID identifies a stream, which is the sequence of events that one run of a node publishes on one topic.
+// A long pause also starts a new stream; see resumeTimeout.
 type streamID struct {
 	node gossip.NodeID
 	run  uint64
@@ -110,7 +116,7 @@ func parseRecord(value string) (r record, ok bool) {
 
 // A head describes a stream. It outlives the stream's events, so that a subscriber can tell what it has missed.
 type head struct {
-	ended            bool   // the sender has stopped cleanly, and last is final
+	ended            bool   // the sender has stopped cleanly or ended the stream, and publishes nothing after last without a new head
 	incarnation      uint64 // the sender's, to be compared with the member list
 	capacity, offset uint64 // see ring
 	last             uint64 // sequence number of the latest event when the head was written

@@ -14,12 +14,15 @@ import (
 const (
 	MaxPayload   = 64 << 10         // size of an encoded event, in bytes
 	MaxTopicName = 64               // length of a topic's name, in bytes
-	MaxTopics    = 256              // number of topics on which one run of a node can publish
 	MaxCapacity  = 1 << 16          // largest Options.Capacity
 	MaxRetention = 30 * time.Minute // longest Options.Retention
 
-	// MaxSenders is the number of senders that a subscription follows. Each run of a node counts as a sender, until
-	// an hour after it has ended.
+	// MaxTopics is the number of topics on which a node can publish within one second. It is also the number of
+	// streams that a node keeps open: to publish on another topic, the node ends the least recently used one.
+	MaxTopics = 256
+
+	// MaxSenders is the number of senders that a subscription follows. Each [Event.Run] of a node counts as a sender,
+	// until an hour after it has ended.
 	MaxSenders = 1 << 14
 )
 
@@ -34,7 +37,7 @@ var (
 	// an ASCII letter, a digit, '.', '_', '-' and '/'.
 	ErrBadTopic = errors.New("events: bad topic name")
 
-	// ErrTooManyTopics means that the node has already published on [MaxTopics] other topics.
+	// ErrTooManyTopics means that the node has published on [MaxTopics] other topics within the last second.
 	ErrTooManyTopics = errors.New("events: too many topics")
 
 	// ErrBadPosition means that a [Position] is damaged, has an unknown version, or belongs to another topic.
@@ -44,8 +47,8 @@ var (
 // Options configures how events are published. A nil *Options is equivalent to the zero value. Subscribers learn
 // the options from each sender, so nodes need not agree on them.
 //
-// A node's first event on a topic fixes Capacity and Retention until the node stops. For later events, they must be
-// zero or the same.
+// A node's first event on a topic fixes Capacity and Retention for as long as its [Event.Run] lasts. For later events,
+// they must be zero or the same.
 type Options struct {
 	// Capacity is the number of this node's latest events that the cluster retains. It is also the number of events
 	// that the node can publish per second, because an event is not overwritten within a second. The default is

@@ -3,12 +3,8 @@ package events
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"maps"
 	"math"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -37,7 +33,7 @@ const (
 //   - [ErrBadTopic] or [ErrTooManyTopics]
 //   - [gossip.ErrTooLarge], if the payload exceeds [MaxPayload] or the node's limit on values
 //   - [gossip.ErrConfig], if opts is invalid or contradicts the node's first event on the topic
-//   - [gossip.ErrLimit], if the cluster is at capacity
+//   - [gossip.ErrLimit], if there is no room for the event, or for the entry that announces it to subscribers
 //   - [gossip.ErrNoNodeID]
 //
 // After any other error, subscribers may receive the event, a gap in its place, or nothing, so publishing it again
@@ -57,75 +53,52 @@ func (b *Bus) publish(ctx context.Context, topic string, payload []byte, options
 	if len(payload) > MaxPayload {
 		return fmt.Errorf("%w: %d bytes exceed MaxPayload (%d)", gossip.ErrTooLarge, len(payload), MaxPayload)
 	}
-	s, err := b.sender(topic, opts)
+	s, err := b.acquire(topic, opts)
 	if err != nil {
 		return err
 	}
 	key, err := s.publish(ctx, payload)
+	b.release(s)
 	if err != nil || opts.Replicas == 0 {
 		return err
 	}
 	return b.host.AwaitReplicas(ctx, key, opts.Replicas)
 }
 
-// sender returns the sender for the topic, and creates it if necessary.
-func (b *Bus) sender(topic string, opts Options) (*sender, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	s := b.senders[topic]
-	switch {
-	case s == nil && len(b.senders) >= MaxTopics:
-		return nil, fmt.Errorf("%w: the limit is %d", ErrTooManyTopics, MaxTopics)
-	case s == nil:
-		s = &sender{bus: b, topic: topic, turn: make(chan struct{}, 1),
-			capacity: cmp.Or(opts.Capacity, defaultCapacity), retention: cmp.Or(opts.Retention, defaultRetention)}
-		b.senders[topic] = s
-	case cmp.Or(opts.Capacity, s.capacity) != s.capacity, cmp.Or(opts.Retention, s.retention) != s.retention:
-		return nil, fmt.Errorf("%w: the node already publishes with Capacity %d and Retention %v",
-			gossip.ErrConfig, s.capacity, s.retention)
-	}
-	return s, nil
-}
-
-// maintain updates the heads, and schedules its next call. It runs on the node's event loop.
-func (b *Bus) maintain(t eventhook.Turn) {
-	b.mu.Lock()
-	senders := slices.SortedFunc(maps.Values(b.senders), func(x, y *sender) int {
-		return strings.Compare(x.topic, y.topic) // a fixed order keeps simulations reproducible
-	})
-	if b.timer != nil {
-		b.timer.Stop()
-	}
-	if len(senders) > 0 && !t.Last {
-		b.timer = b.g.Clock().AfterFunc(headInterval, b.host.Wake)
-	}
-	b.mu.Unlock()
-	for _, s := range senders {
-		if key, h, ok := s.dueHead(t); ok {
-			t.Write(key, string(h.encode()), headTTL)
-		}
-	}
-}
-
 // A sender publishes this node's stream on one topic.
 type sender struct {
 	bus       *Bus
 	topic     string
+	run       uint64
 	capacity  int
 	retention time.Duration
 
+	// Bus.mu guards these fields.
+	users   int           // number of calls to Publish that have acquired the sender
+	usedAt  time.Duration // monotonic time at which the latest of those calls ended
+	endedAt time.Duration // monotonic time at which the stream last ended after an event
+
 	// turn holds a token while a call to publish is in progress. It is a channel because its holder blocks, and a
 	// goroutine that waits for a mutex can neither be canceled nor let virtual time advance.
-	turn     chan struct{}
-	declared bool            // whether the first head has been written; guarded by turn
-	written  []time.Duration // when each of the latest events was written, by (seq-1) % capacity; guarded by turn
+	turn chan struct{}
+
+	// opening belongs to the holder of turn, or to the holder of Bus.mu while users is 0.
+	opening
 
 	mu      sync.Mutex // guards the fields below against the event loop; only the holder of turn modifies them
-	headKey string     // empty until declare is called
+	headKey string     // empty until declare has found room for the first event
 	ring    ring
 	last    uint64        // the highest sequence number that has been used
 	began   time.Duration // monotonic time at which the stream was declared
 	lastAt  time.Duration // monotonic time of the latest event, or began
+}
+
+// An opening is the state that a sender needs only while its stream is open.
+type opening struct {
+	declared bool            // the head that opens the stream has been written
+	inDoubt  bool            // a write of that head was canceled, and may still take effect
+	written  []time.Duration // when each of the latest events was written, by its index modulo the capacity
+	count    uint64          // number of events since the stream was opened, and so the index of the next one
 }
 
 // publish writes the next event, and returns its key.
@@ -145,51 +118,79 @@ func (s *sender) publish(ctx context.Context, payload []byte) (key string, err e
 		}
 	}
 	defer func() { <-s.turn }()
-	if err := s.declare(ctx); err != nil {
-		return "", err
+	event := eventhook.Entry{Value: encodeRecord(s.run, s.last+1, payload), TTL: s.retention}
+	if !s.declared || !s.hasFreshHead() {
+		if err := s.declare(ctx, event); err != nil {
+			return "", err
+		}
 	}
 	if err := s.throttle(ctx); err != nil {
 		return "", err
 	}
-	seq := s.last + 1
-	key = s.ring.key(seq)
-	err = s.bus.g.Put(ctx, key, encodeRecord(s.bus.run, seq, payload), &gossip.WriteOptions{TTL: s.retention})
-	switch {
-	case err == nil:
+	event.Key = s.ring.key(s.last + 1)
+	inDoubt, err := s.bus.host.Put(ctx, event)
+	if err == nil {
 		s.bus.published.Add(1)
-	case ctx.Err() == nil || !errors.Is(err, context.Cause(ctx)):
-		return "", err // the write was refused, or the node has stopped and will not use the number again
 	}
-	// A canceled write may still take effect, so its sequence number must not be given to another event.
-	s.advance()
-	return key, err
+	if err == nil || inDoubt { // a write that may still take effect must not share its sequence number with another
+		s.advance()
+	}
+	return event.Key, err
 }
 
-// declare writes the stream's first head, unless it has been written.
-func (s *sender) declare(ctx context.Context) error {
-	if s.declared {
-		return nil
-	}
+// hasFreshHead reports whether subscribers can find the stream. The head may have been deleted or have expired, or its
+// refreshes may have been refused.
+func (s *sender) hasFreshHead() bool {
+	_, written, exists := s.bus.host.Lookup(s.headKey)
+	now, _ := s.bus.host.Now()
+	return exists && now-written < 2*headRefresh
+}
+
+// declare writes a head that shows the stream as open, if there is room for the next event, whose key it ignores.
+// Without that condition, refused calls on ever new topics would fill the reserve with heads.
+func (s *sender) declare(ctx context.Context, event eventhook.Entry) error {
 	b := s.bus
 	incarnation, err := b.host.Incarnation(ctx) // also waits for a node ID that comes from the Store
 	if err != nil {
 		return err
 	}
 	node := b.g.GetNodeID()
-	r := s.ring
-	if r.capacity == 0 || r.prefix != ringPrefix(s.topic, node) { // an earlier attempt may have published its offset
+	if node == 0 {
+		return fmt.Errorf("%w: set Config.Name or Config.NodeID", gossip.ErrNoNodeID)
+	}
+	now, _ := b.host.Now()
+	key, r, began, lastAt := s.headKey, s.ring, s.began, s.lastAt
+	if key == "" { // otherwise, an earlier attempt may have published its offset
+		key = headKey(s.topic, streamID{node, s.run})
 		r = ring{prefix: ringPrefix(s.topic, node), capacity: uint64(s.capacity)}
 		r.offset = s.nextSlot(r)
 	}
-	now, _ := b.host.Now()
+	if s.last == 0 {
+		began, lastAt = now, now
+	}
+	h := head{incarnation: incarnation, capacity: r.capacity, offset: r.offset, last: s.last,
+		retention: s.retention, age: now - began, idle: now - lastAt}
+	entry := headEntry(key, h, s.headKey != "")
+	event.Key = r.key(s.last + 1)
+	if err := b.host.CheckRoom(entry, event); err != nil {
+		return err
+	}
 	s.mu.Lock()
-	s.headKey, s.ring, s.began, s.lastAt = headKey(s.topic, streamID{node, b.run}), r, now, now
-	h := s.head(incarnation, now)
+	s.headKey, s.ring, s.began, s.lastAt = key, r, began, lastAt
 	s.mu.Unlock()
-	err = b.g.Put(ctx, s.headKey, h.encode(), &gossip.WriteOptions{TTL: headTTL})
-	s.declared = err == nil
+	inDoubt, err := b.host.Put(ctx, entry)
+	s.declared, s.inDoubt = err == nil, s.inDoubt || inDoubt
 	b.host.Wake() // start the timer even after an error, because a canceled write may still take effect
 	return err
+}
+
+// headEntry returns the entry that holds h. See paddedHeadSize.
+func headEntry(key string, h head, isPadded bool) eventhook.Entry {
+	value := h.encode()
+	if isPadded {
+		value = append(value, make([]byte, max(0, paddedHeadSize-len(value)))...)
+	}
+	return eventhook.Entry{Key: key, Value: value, TTL: headTTL, Reserve: true}
 }
 
 // nextSlot returns the slot after the newest event of this node's earlier runs. Starting there overwrites their
@@ -215,7 +216,7 @@ func (s *sender) throttle(ctx context.Context) error {
 	}
 	b := s.bus
 	now, _ := b.host.Now()
-	wait := s.written[s.last%s.ring.capacity] + minLifetime - now
+	wait := s.written[s.count%s.ring.capacity] + minLifetime - now
 	if wait <= 0 {
 		return nil
 	}
@@ -240,37 +241,40 @@ func (s *sender) advance() {
 	if len(s.written) < s.capacity {
 		s.written = append(s.written, now)
 	} else {
-		s.written[s.last%s.ring.capacity] = now
+		s.written[s.count%s.ring.capacity] = now
 	}
+	s.count++
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.last++
 	s.lastAt = now
 }
 
-// head returns the stream's current head. The caller must hold s.mu.
-func (s *sender) head(incarnation uint64, now time.Duration) head {
-	return head{incarnation: incarnation, capacity: s.ring.capacity, offset: s.ring.offset, last: s.last,
-		retention: s.retention, age: now - s.began, idle: now - s.lastAt}
-}
-
-// dueHead returns the head to write in this turn, if there is one.
-func (s *sender) dueHead(t eventhook.Turn) (key string, h head, ok bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// updateHead writes the stream's head if it is out of date. If ended is true, the head ends the stream. Unless
+// isRegular is true, new events and the passing of time do not count, so that opening and ending other streams does
+// not cause writes of this head.
+func (s *sender) updateHead(t eventhook.Turn, ended, isRegular bool) {
 	host := s.bus.host
-	value, written, exists := host.Lookup(s.headKey)
-	if !exists && s.last == 0 {
-		return "", h, false // the first head is still queued, or was refused
-	}
+	s.mu.Lock()
 	now, _ := host.Now()
-	h = s.head(t.Incarnation, now)
-	h.ended = t.Last
+	key, r := s.headKey, s.ring
+	h := head{ended: ended, incarnation: t.Incarnation, capacity: r.capacity, offset: r.offset, last: s.last,
+		retention: s.retention, age: now - s.began, idle: now - s.lastAt}
+	s.mu.Unlock()
+	value, written, exists := host.Lookup(key)
+	if !exists && h.last == 0 {
+		return // the first head is still queued, or was refused
+	}
 	// The node may have accepted an event whose call to publish has not returned. A final head must include it.
-	next, _, _ := host.Lookup(s.ring.key(s.last + 1))
-	if rec, ok := parseRecord(next); ok && rec.run == s.bus.run && rec.seq == s.last+1 {
+	next, _, _ := host.Lookup(r.key(h.last + 1))
+	if rec, ok := parseRecord(next); ok && rec.run == s.run && rec.seq == h.last+1 {
 		h.last, h.idle = rec.seq, 0
 	}
 	old, _ := parseHead(value)
-	return s.headKey, h, h.ended || h.last != old.last || h.incarnation != old.incarnation || now-written >= headRefresh
+	if old.ended && old.last == h.last {
+		return // only declare opens a stream again
+	}
+	if ended || h.incarnation != old.incarnation || isRegular && (h.last != old.last || now-written >= headRefresh) {
+		t.Write(headEntry(key, h, true))
+	}
 }

@@ -34,6 +34,9 @@ type stream struct {
 	isRunning bool          // the sender is a live member, and keeps its head fresh
 	lostAt    time.Duration // monotonic time since which the sender is not running and all known events are read, or 0
 
+	// isUntracked means that an Untracked gap has been reported since the head was last seen.
+	isUntracked bool
+
 	// The subscription has known since the monotonic time holeAt that the events up to holeEnd exist.
 	holeAt  time.Duration
 	holeEnd uint64
@@ -73,6 +76,7 @@ func (s *subscription) inspect(st *stream, now time.Duration) news {
 		return n
 	}
 	n.note(h.last, written-h.idle < s.since)
+	st.isUntracked = false
 	isFirst := st.ring.capacity == 0
 	st.head, st.incarnation = h, h.incarnation
 	if isFirst {
@@ -194,6 +198,9 @@ func (s *subscription) readEnd(st *stream, now time.Duration) (e Event[[]byte], 
 	switch {
 	case st.isRunning || st.flags&settled != 0:
 	case st.head.ended:
+		st.flags |= settled
+	case st.isGone && st.isUntracked && s.bus.host.LiveIncarnation(uint64(st.id.node)) == st.incarnation:
+		// The sender is not lost: it ended the stream while the subscriber was away, and the head has expired.
 		st.flags |= settled
 	case st.lostAt == 0:
 		st.lostAt = now

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
 // pollInterval is how often a subscription looks for what no write announces: failed senders and elapsed timeouts.
@@ -84,6 +85,8 @@ type subscription struct {
 	log       []cursor      // see Position.log
 	wake      chan struct{} // signals a change to the fields below, or that a poll is due
 
+	byNodePeak, streamsPeak shrink.Peak
+
 	mu         sync.Mutex           // guards the fields below and stream.news; never held while blocking
 	streams    map[streamID]*stream // only the iterating goroutine modifies it, so that one reads it without mu
 	queue      []*stream            // streams that may have something to deliver, each at most once
@@ -131,7 +134,7 @@ func (b *Bus) unsubscribe(s *subscription) {
 	defer b.mu.Unlock()
 	others := slices.DeleteFunc(slices.Clone(b.subscriptions[s.topic]), func(x *subscription) bool { return x == s })
 	if b.subscriptions[s.topic] = others; len(others) == 0 {
-		delete(b.subscriptions, s.topic)
+		shrink.Delete(&b.subscriptions, &b.subscriptionsPeak, s.topic)
 	}
 }
 
@@ -261,7 +264,12 @@ func (s *subscription) poll(now time.Duration) {
 	s.isBehind = !status.CaughtUp || !status.Lag.Since.IsZero()
 	if status.CaughtUp && !status.Partitioned {
 		// Heads last twice as long as MaxRetention, which leaves a margin for a position from another clock.
-		s.untracked = s.untracked || (s.epoch+now-s.checked).Abs() > MaxRetention
+		if (s.epoch + now - s.checked).Abs() > MaxRetention {
+			s.untracked = true
+			for _, st := range s.streams {
+				st.isUntracked = true
+			}
+		}
 		s.checked = s.epoch + now
 	}
 	before := len(s.streams)
@@ -302,6 +310,7 @@ func (s *subscription) next(now time.Duration) (e Event[[]byte], ok bool) {
 	for !ok {
 		s.mu.Lock()
 		if len(s.queue) == 0 {
+			s.queue = nil // free the array, which may have held every stream
 			s.mu.Unlock()
 			break
 		}
@@ -371,11 +380,11 @@ func (s *subscription) add(c cursor) {
 
 // remove forgets st, which must not be queued. The caller must hold s.mu, and call compact afterward.
 func (s *subscription) remove(st *stream) {
-	delete(s.streams, st.id)
+	shrink.Delete(&s.streams, &s.streamsPeak, st.id)
 	node := st.id.node
-	s.byNode[node] = slices.DeleteFunc(s.byNode[node], func(other *stream) bool { return other == st })
+	s.byNode[node] = shrink.Slice(slices.DeleteFunc(s.byNode[node], func(other *stream) bool { return other == st }))
 	if len(s.byNode[node]) == 0 {
-		delete(s.byNode, node)
+		shrink.Delete(&s.byNode, &s.byNodePeak, node)
 	}
 }
 
@@ -400,7 +409,9 @@ func (s *subscription) logLimit() int { return 2*len(s.streams) + 32 }
 
 // compact starts a new log with one cursor for each stream. Positions may still refer to the old one.
 func (s *subscription) compact() {
-	s.log = make([]cursor, 0, s.logLimit())
+	if s.log = nil; len(s.streams) > 0 {
+		s.log = make([]cursor, 0, s.logLimit())
+	}
 	for _, st := range s.streams {
 		s.log = append(s.log, st.cursor)
 	}

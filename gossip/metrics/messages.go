@@ -49,7 +49,7 @@ var (
 	callsRejected   = describe("calls_rejected_total", "Requests rejected without running a handler.", "cause")
 	callHandlers    = describe("call_handlers_running", "Handlers of calls that are running on this node.")
 	callConnections = describe("call_connections", "Open connections for calls.", "direction")
-	eventTopics     = describe("event_topics", "Topics on which this node has published since it started.")
+	eventTopics     = describe("event_topics", "Topics on which this node has published recently, and so has an open stream.")
 	subscriptions   = describe("event_subscriptions", "Active subscriptions to events on this node.")
 )
 

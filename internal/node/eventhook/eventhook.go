@@ -32,6 +32,13 @@ type Host interface {
 	// LiveIncarnation returns the incarnation of a member, or 0 if the member is unknown, has left or has failed.
 	LiveIncarnation(node uint64) uint64
 
+	// CheckRoom returns the error with which the node would refuse event if it had just written head. The result is
+	// only a forecast, because other writes may come first.
+	CheckRoom(head, event Entry) error
+
+	// Put writes e as Gossip.Put does. If err is not nil, inDoubt reports whether the write may still take effect.
+	Put(ctx context.Context, e Entry) (inDoubt bool, err error)
+
 	// AwaitReplicas waits until n peers have the current entry under key, as Put does.
 	AwaitReplicas(ctx context.Context, key string, n int) error
 
@@ -43,6 +50,14 @@ type Host interface {
 
 	// Gate must be called after each blocking wait. It keeps simulations deterministic.
 	Gate(what string)
+}
+
+// An Entry is an event or a head that is to be written.
+type Entry struct {
+	Key     string
+	Value   []byte
+	TTL     time.Duration
+	Reserve bool // the entry may use the capacity that is reserved for running the cluster
 }
 
 // A Guest is the state that package events attaches to a node.
@@ -60,8 +75,9 @@ type Turn struct {
 	Incarnation uint64
 	Last        bool // the node accepts no further writes
 
-	// Write writes an entry, bypassing the command queue and the limit on the write rate.
-	Write func(key, value string, ttl time.Duration)
+	// Write updates a head, bypassing the command queue and the limit on the write rate. Subscribers depend on the
+	// update for events that the node has already accepted, so it may also use the margin above the limits on bytes.
+	Write func(Entry)
 }
 
 // A Hook holds a Host. A type that embeds a Hook can be passed to [Of], but gains no exported method.
