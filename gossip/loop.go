@@ -20,7 +20,7 @@
 //
 // The event loop. One goroutine drives the protocol core (internal/core) and performs its outputs:
 //   - loop.go: the loop itself. loop_inbox.go is its queue. loop_commands.go and loop_stamps.go carry API calls
-//     to it, and loop_jobs.go runs its background work and timers.
+//     to it, and loop_jobs.go runs its background work and timers. loop_tidy.go frees unused memory.
 //   - link.go, link_dial.go, link_io.go: open links, dialing, and the goroutines that read and write frames.
 //   - link_calls.go: the handshake of the connections that package calls uses, and their hand-over to it.
 //   - join.go, join_resolve.go, join_watch.go: finding the cluster, and explaining why the node has no link.
@@ -102,6 +102,8 @@ type loop struct {
 	timer clock.Timer
 	next  int64 // the core's next deadline in monotonic time, or 0 if timer is not set
 
+	tidyAt int64 // monotonic time from which tidy is due
+
 	isDrained bool // set when a graceful stop has finished draining; the loop then exits
 }
 
@@ -180,6 +182,9 @@ func (l *loop) handle(m message) {
 		l.upkeep.maintainEvents(false)
 	case inCall:
 		m.body.(func())()
+	}
+	if now := l.g.lastInput.Load(); now >= l.tidyAt {
+		l.tidy(now)
 	}
 }
 

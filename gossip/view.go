@@ -14,6 +14,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
+	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
@@ -325,6 +326,8 @@ type viewChanges[T any] struct {
 	incarnations map[NodeID]uint64   // each live node's incarnation at the last call to checkOwners
 	suspected    map[NodeID]struct{} // nodes whose liveness checkOwners must check again
 
+	excludedPeak, incarnationsPeak shrink.Peak
+
 	// stopTimer cancels the timer that wakes the consumer when the earliest suspicion times out. It is nil if no
 	// timer is set. The timer may still fire after the iteration has stopped.
 	stopTimer func() bool
@@ -354,12 +357,12 @@ func (c *viewChanges[T]) next() (suffixes []string, ok bool) {
 	c.begun = true
 	suffixes = slices.Sorted(maps.Keys(c.changed))
 	for _, suffix := range suffixes {
-		delete(c.excluded, suffix)
+		shrink.Delete(&c.excluded, &c.excludedPeak, suffix)
 		if c.excludes(suffix) {
 			c.excluded[suffix] = struct{}{}
 		}
 	}
-	clear(c.changed)
+	c.changed = make(map[string]struct{}) // clear would keep the memory of the largest batch
 	return suffixes, true
 }
 
@@ -376,16 +379,18 @@ func (c *viewChanges[T]) excludes(suffix string) bool {
 func (c *viewChanges[T]) checkOwners() {
 	g := c.view.g
 	now, next, changedOwners := g.now(), int64(math.MaxInt64), map[NodeID]bool{}
-	for id := range c.suspected {
+	suspected := c.suspected
+	c.suspected = make(map[NodeID]struct{})
+	for id := range suspected {
 		incarnation, until := c.view.liveIncarnation(id, now)
 		if c.incarnations[id] != incarnation {
 			changedOwners[id] = true
 		}
 		if c.incarnations[id] = incarnation; incarnation == 0 {
-			delete(c.incarnations, id)
+			shrink.Delete(&c.incarnations, &c.incarnationsPeak, id)
 		}
-		if next = min(next, until); until == math.MaxInt64 {
-			delete(c.suspected, id)
+		if next = min(next, until); until < math.MaxInt64 {
+			c.suspected[id] = struct{}{}
 		}
 	}
 	if len(changedOwners) > 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/internal/node/callhook"
+	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -40,8 +41,10 @@ type Endpoint struct {
 	conns    []*conn                 // the open connections in both directions, oldest first
 	outgoing map[gossip.NodeID]*conn // the elements of conns that this node dialed
 	local    map[*job]struct{}       // the calls of this node to itself that are in progress
-	ticker   clock.Timer             // nil while there are no connections
-	stats    Stats
+
+	handlersPeak shrink.Peak
+	ticker       clock.Timer // nil while there are no connections
+	stats        Stats
 
 	// The state of the shutdown; see shutdown.go.
 	calling    int           // number of calls that have been started and have not returned

@@ -12,6 +12,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -88,7 +89,7 @@ func (e *Endpoint) Handle(method string, h Handler, opts *Options) error {
 func (e *Endpoint) Unhandle(method string) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	delete(e.handlers, method)
+	shrink.Delete(&e.handlers, &e.handlersPeak, method)
 }
 
 // A job is the callee's state of one request. Its functions are called with Endpoint.mu held.

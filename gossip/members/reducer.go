@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
@@ -15,6 +16,8 @@ type reducer struct {
 	forget time.Duration
 	nodes  map[gossip.NodeID]*nodeState
 	timed  map[gossip.NodeID]*nodeState // the subset of nodes that have a deadline
+
+	nodesPeak, timedPeak shrink.Peak
 
 	// next is the time at which the caller should call the method advance. It is never later than the earliest
 	// deadline, but may be earlier. It is zero only if no node has a deadline.
@@ -200,10 +203,10 @@ func (r *reducer) update(now time.Time, id gossip.NodeID, e *nodeState) {
 		e.listed, e.deadline = false, time.Time{}
 	}
 	if !e.listed && len(e.suspicions) == 0 {
-		delete(r.nodes, id)
+		shrink.Delete(&r.nodes, &r.nodesPeak, id)
 	}
 	if e.deadline.IsZero() {
-		delete(r.timed, id)
+		shrink.Delete(&r.timed, &r.timedPeak, id)
 		return
 	}
 	r.timed[id] = e

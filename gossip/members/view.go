@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
 // Options configures a [View]. A nil *Options is equivalent to the zero value.
@@ -33,9 +34,10 @@ type View struct {
 	timer   interface{ Stop() bool }
 	ended   bool
 
-	replayed bool                     // the reducer has received the entries that existed when the View started
-	version  uint64                   // see Version
-	counted  map[gossip.NodeID]Member // the member list as of version
+	replayed    bool                     // the reducer has received the entries that existed when the View started
+	version     uint64                   // see Version
+	counted     map[gossip.NodeID]Member // the member list as of version
+	countedPeak shrink.Peak
 }
 
 // New returns a View of the members known to g. Until the View is started, it reports no events, and each read
@@ -170,7 +172,7 @@ func (v *View) notify(id gossip.NodeID) {
 		v.counted[id] = *m
 		v.version++
 	case m == nil && v.counted[id].NodeID != 0:
-		delete(v.counted, id)
+		shrink.Delete(&v.counted, &v.countedPeak, id)
 		v.version++
 	}
 	for w := range v.watches {

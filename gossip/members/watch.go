@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
 // A watch is the event queue of one call to View.Watch. View.mu guards all fields except wake.
@@ -13,6 +14,8 @@ type watch struct {
 	queue     []gossip.NodeID           // members with pending changes, oldest change first
 	queued    map[gossip.NodeID]bool    // the IDs in queue; true if the member's events get Event.Replay set
 	events    []Event                   // undelivered events of the member most recently dequeued
+
+	deliveredPeak, queuedPeak shrink.Peak
 }
 
 // enqueue adds a member to the queue, unless it is already queued, and wakes the consumer.
@@ -33,13 +36,15 @@ func (w *watch) enqueue(id gossip.NodeID, replay bool) {
 func (w *watch) pop(r *reducer) (e Event, ok bool) {
 	for len(w.events) == 0 && len(w.queue) > 0 {
 		id := w.queue[0]
-		w.queue = w.queue[1:]
+		if w.queue = w.queue[1:]; len(w.queue) == 0 {
+			w.queue = nil // free the array, which may have held every member
+		}
 		replay := w.queued[id]
-		delete(w.queued, id)
+		shrink.Delete(&w.queued, &w.queuedPeak, id)
 		var base *Member
 		w.events, base = diff(w.delivered[id], r.member(id))
 		if w.delivered[id] = base; base == nil {
-			delete(w.delivered, id)
+			shrink.Delete(&w.delivered, &w.deliveredPeak, id)
 		}
 		for i := range w.events {
 			w.events[i].Replay = replay

@@ -71,6 +71,11 @@ type partialRange struct {
 	short bool   // the frames may have skipped writes; see link.isShort
 }
 
+// originQueues returns the queues that hold origins.
+func (b *outbox) originQueues() [5]*[]*origin {
+	return [...]*[]*origin{&b.pushes, &b.adverts, &b.prunes, &b.grafts, &b.requests}
+}
+
 // queueHello queues the Hello of the handshake. The writer fills in the fields that describe this node.
 func (b *outbox) queueHello(h *wire.Hello) { b.hello = h }
 
@@ -239,7 +244,7 @@ func (l *link) setPartial(o *origin, r partialRange) {
 // dropQueued removes all queued work and per-origin state for o, which is being garbage-collected.
 func (l *link) dropQueued(o *origin) {
 	b := &l.out
-	for _, queue := range []*[]*origin{&b.pushes, &b.adverts, &b.prunes, &b.grafts, &b.requests} {
+	for _, queue := range b.originQueues() {
 		*queue = slices.DeleteFunc(*queue, func(x *origin) bool { return x == o })
 	}
 	l.cancelPush(o)

@@ -1,6 +1,9 @@
 package core
 
-import "github.com/grapevine-go/grapevine/internal/wire"
+import (
+	"github.com/grapevine-go/grapevine/internal/shrink"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
 
 // perOrigin is the state of one origin on one link. It is packed into 16 bytes, because with ten links and a
 // thousand origins these values make up most of a node's memory.
@@ -116,3 +119,17 @@ func (l *link) at(slot int32) *perOrigin {
 }
 
 const perPage = 32
+
+// freeUnusedPages frees the pages that hold no state, as those of garbage-collected origins do. It invalidates the
+// results of earlier calls to link.at.
+func (l *link) freeUnusedPages() {
+	used := 0
+	for i, page := range l.pages {
+		if page == nil || *page == [perPage]perOrigin{} {
+			l.pages[i] = nil
+		} else {
+			used = i + 1
+		}
+	}
+	l.pages = shrink.Slice(l.pages[:used])
+}

@@ -29,9 +29,10 @@ type trees struct {
 	graftsSent    uint64 // total number of grafts sent
 }
 
-// of returns the tree state for an origin of the store, creating it if necessary. It returns nil if o is nil.
+// of returns the tree state for an origin of the store, creating it if necessary. It returns nil if o is nil or
+// stands for a dropped origin.
 func (t *trees) of(o *store.Origin) *origin {
-	if o == nil {
+	if o == nil || o.IsDropped() {
 		return nil
 	}
 	for int(o.Slot) >= len(t.origins) {
@@ -48,7 +49,7 @@ func (t *trees) of(o *store.Origin) *origin {
 func (t *trees) allOrigins() iter.Seq[*origin] {
 	return func(yield func(*origin) bool) {
 		for _, o := range t.store.Origins() {
-			if !yield(t.of(o)) {
+			if !o.IsDropped() && !yield(t.of(o)) {
 				return
 			}
 		}

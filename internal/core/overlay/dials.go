@@ -3,6 +3,7 @@ package overlay
 import (
 	"slices"
 
+	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -12,9 +13,10 @@ const maxHistory = 1 << 12
 // historyOf returns the dial history of addr, creating it if necessary. That may evict the oldest history.
 func (o *Overlay) historyOf(addr wire.Addr) *history {
 	if h := o.history[addr]; h != nil {
+		h.usedAt = o.now
 		return h
 	}
-	h := &history{}
+	h := &history{usedAt: o.now}
 	o.history[addr] = h
 	o.dialed = append(o.dialed, addr)
 	if len(o.dialed) > maxHistory {
@@ -22,6 +24,30 @@ func (o *Overlay) historyOf(addr wire.Addr) *history {
 		o.dialed = o.dialed[1:]
 	}
 	return h
+}
+
+// historyLifetime is how long the history of an unused address is remembered, in nanoseconds.
+const historyLifetime = 3600e9
+
+// ForgetAddresses discards the histories that have been unused for historyLifetime, except those of seeds and members
+// and those with a backoff in force.
+func (o *Overlay) ForgetAddresses() {
+	before := len(o.dialed)
+	o.dialed = slices.DeleteFunc(o.dialed, func(addr wire.Addr) bool {
+		h := o.history[addr]
+		if o.now < max(h.usedAt+historyLifetime, h.backoffUntil, h.stalledUntil, h.fullUntil, h.noChordUntil) {
+			return false
+		}
+		if h.node != 0 && (h.node == o.self || o.members.member(h.node) != nil) || slices.Contains(o.seeds, addr) {
+			h.usedAt = o.now
+			return false
+		}
+		delete(o.history, addr)
+		return true
+	})
+	if len(o.dialed) < before {
+		o.history, o.dialed = shrink.Map(o.history), append([]wire.Addr(nil), o.dialed...)
+	}
 }
 
 // BackoffUntil returns the time until which addr must not be dialed, if recent links to addr closed right after

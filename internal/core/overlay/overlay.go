@@ -173,6 +173,7 @@ type Dial struct {
 type history struct {
 	node    uint64 // ID of the node that last responded, or 0 if no node has
 	latency int64  // one-way latency at that time, or 0 if unknown
+	usedAt  int64  // time of the latest call to historyOf for the address
 
 	fails      int // number of consecutive dials without a response
 	busy       int // number of consecutive dials that were refused as busy, or by a node that is leaving

@@ -42,7 +42,7 @@ func (o *Overlay) SetMember(x Member) {
 			x.IsSuspected = x.IsLost
 			m.Member, m.since, m.refutations = x, o.now, 0
 			if h := o.history[x.Addr]; h != nil {
-				*h = history{isSeed: h.isSeed} // the member has restarted, so reset the backoff
+				*h = history{isSeed: h.isSeed, usedAt: o.now} // the member has restarted, so reset the backoff
 			}
 			o.maintainIn(o.quietPeriod())
 		}

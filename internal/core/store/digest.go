@@ -142,10 +142,10 @@ func (s *Store) KeepAll(on bool) {
 	}
 	s.keepsAll = on
 	for i := range s.Indexes() {
-		if o := s.Copied(i); o != nil {
-			s.recountLater(o, &o.tally)
-		} else {
+		if o := s.Copied(i); o == nil {
 			s.recountLater(s.base.origins[i], s.baseTally(s.base.origins[i]))
+		} else if !o.IsDropped() {
+			s.recountLater(o, &o.tally)
 		}
 	}
 	s.recount()

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/grapevine-go/grapevine/internal/core/due"
+	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -151,11 +152,15 @@ func (w *writers) remove(origin int32) {
 	}
 	last := len(w.list) - 1
 	w.list[i] = w.list[last]
-	w.list = w.list[:last]
+	before := cap(w.list)
+	w.list = shrink.Slice(w.list[:last])
 	if w.positions != nil {
 		delete(w.positions, origin)
 		if i < last {
 			w.positions[w.list[i].origin] = int32(i)
+		}
+		if cap(w.list) < before {
+			w.positions = shrink.Map(w.positions)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"sort"
 
 	"github.com/grapevine-go/grapevine/internal/core/due"
+	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
 // OriginID identifies an origin, which is one incarnation of a node in its role as a writer.
@@ -75,7 +76,7 @@ func (n *incarnations) add(o *Origin) {
 
 func (n *incarnations) remove(o *Origin) {
 	if i, ok := n.find(o.ID.Incarnation); ok {
-		n.all = slices.Delete(n.all, i, i+1)
+		n.all = shrink.Slice(slices.Delete(n.all, i, i+1))
 	}
 }
 
@@ -99,8 +100,8 @@ func (o *Origin) Wrote(k *Key) bool {
 // the shared [Base].
 func (s *Store) Known() int { return s.known - len(s.dropped) }
 
-// Indexes returns the highest Origin.Index plus one. The index of a dropped origin refers to an empty Origin with a
-// zero ID until it is reused.
+// Indexes returns the highest Origin.Index plus one. The index of a dropped origin refers to a placeholder until it
+// is reused; see [Origin.IsDropped].
 func (s *Store) Indexes() int32 { return int32(s.known) }
 
 // Origins returns the origins in order of Index. The caller must not modify the slice. In a simulation, it omits
@@ -272,6 +273,42 @@ func (s *Store) Drop(o *Origin) {
 	if lives.remove(o); len(lives.all) == 0 {
 		delete(s.nodes, o.ID.Node)
 	}
-	s.origins[o.Index] = &Origin{Index: o.Index, Slot: o.Slot}
-	s.dropped = append(s.dropped, o.Index)
+	if len(s.dropped) > 0 {
+		s.origins[o.Index] = s.origins[s.dropped[0]] // all unused indexes share one placeholder
+	} else {
+		s.origins[o.Index] = &Origin{Index: -1, Slot: -1}
+	}
+	s.dropped, s.hasDropped = append(s.dropped, o.Index), true
+}
+
+// IsDropped reports whether o is the placeholder for the indexes of dropped origins. The placeholder has no ID, Index or
+// Slot, and must not be modified.
+func (o *Origin) IsDropped() bool { return o.Index < 0 }
+
+// Shrink frees the memory that only removed keys and dropped origins needed, which may lower [Store.Indexes]. It reports
+// whether any origin has been dropped since the last call.
+func (s *Store) Shrink() bool {
+	s.keys.shrink()
+	s.rehash = shrink.Slice(s.rehash)
+	for i, q := range s.deadlines.byClass {
+		s.deadlines.byClass[i] = shrink.Slice(q)
+	}
+	for _, o := range s.origins {
+		o.releaseKeys()
+	}
+	if !s.hasDropped {
+		return false
+	}
+	s.hasDropped = false
+	// AddOrigin takes the last element. If it reuses the lowest indexes first, the highest ones become unused.
+	slices.SortFunc(s.dropped, func(a, b int32) int { return cmp.Compare(b, a) })
+	for len(s.dropped) > 0 && int(s.dropped[0]) == s.known-1 {
+		s.dropped = s.dropped[1:]
+		s.known--
+	}
+	s.dropped = append([]int32(nil), s.dropped...)
+	s.origins = shrink.Slice(s.origins[:s.known])
+	s.nodes = shrink.Map(s.nodes)
+	s.advanced, s.unsorted, s.recounts = shrink.Slice(s.advanced), shrink.Slice(s.unsorted), shrink.Slice(s.recounts)
+	return true
 }

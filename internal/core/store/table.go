@@ -117,6 +117,13 @@ func (t *table) remove(k *Key) {
 	}
 }
 
+// shrink makes the table smaller if it is emptier than growing would ever leave it.
+func (t *table) shrink() {
+	if len(t.hashes) > minSlots && 100*int64(t.n) < maxLoad/2*int64(len(t.hashes)) {
+		t.resize()
+	}
+}
+
 // all iterates over the keys, in unspecified order. The caller must not add or remove keys meanwhile.
 func (t *table) all() iter.Seq[*Key] {
 	return func(yield func(*Key) bool) {

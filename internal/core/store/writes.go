@@ -6,6 +6,7 @@ import (
 	"sort"
 
 	"github.com/grapevine-go/grapevine/internal/core/due"
+	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
 // Write records that an origin wrote Key with the sequence number Seq.
@@ -42,9 +43,22 @@ func (s *Store) addWrite(o *Origin, w Write) {
 // compact removes the obsolete writes and frees their memory, once they make up more than a quarter of the list.
 func (o *Origin) compact() {
 	if o.stale > len(o.writes)/4 && o.stale > 16 {
-		o.writes = append([]Write(nil), slices.DeleteFunc(o.writes, func(w Write) bool { return !w.IsLast(o) })...)
-		o.stale = 0
+		o.removeObsolete()
 	}
+}
+
+func (o *Origin) removeObsolete() {
+	o.writes = append([]Write(nil), slices.DeleteFunc(o.writes, func(w Write) bool { return !w.IsLast(o) })...)
+	o.stale = 0
+}
+
+// releaseKeys is a more thorough compact, for occasional use. An obsolete write keeps a removed key and its last record
+// in memory, and an origin that has become quiet would never release them.
+func (o *Origin) releaseKeys() {
+	if o.stale > len(o.writes)/32 {
+		o.removeObsolete()
+	}
+	o.again = shrink.Slice(slices.DeleteFunc(o.again, func(w Write) bool { return w.Key.isRemoved() }))
 }
 
 // sort merges o.late into o.writes.

@@ -9,6 +9,8 @@ import (
 	"regexp/syntax"
 	"slices"
 	"strings"
+
+	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
 // form selects how a Pattern is matched. Only the expression form runs a regular expression.
@@ -154,6 +156,8 @@ type Index[T comparable] struct {
 	prefixed map[string][]T
 	lengths  []int          // the distinct lengths of the prefixes in the map above
 	others   []patternOf[T] // patterns that are neither exact nor a prefix, in insertion order
+
+	exactPeak, prefixedPeak shrink.Peak
 }
 
 type patternOf[T any] struct {
@@ -212,20 +216,20 @@ func (x *Index[T]) Add(p *Pattern, v T) {
 // Remove removes the association of v with p. If p is neither exact nor a prefix, Remove also removes v from all
 // other such patterns.
 func (x *Index[T]) Remove(p *Pattern, v T) {
-	from := x.exact
+	from, peak := &x.exact, &x.exactPeak
 	switch p.form {
 	case exact:
 	case prefixed:
-		from = x.prefixed
+		from, peak = &x.prefixed, &x.prefixedPeak
 	default:
 		x.others = slices.DeleteFunc(x.others, func(o patternOf[T]) bool { return o.value == v })
 		return
 	}
-	if values := slices.DeleteFunc(from[p.text], func(other T) bool { return other == v }); len(values) > 0 {
-		from[p.text] = values
+	if values := slices.DeleteFunc((*from)[p.text], func(other T) bool { return other == v }); len(values) > 0 {
+		(*from)[p.text] = values
 		return
 	}
-	delete(from, p.text)
+	shrink.Delete(from, peak, p.text)
 	// Reset x.lengths only when no prefix remains. Until then, an unused length costs Match just one extra map
 	// lookup.
 	if len(x.prefixed) == 0 {

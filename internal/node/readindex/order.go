@@ -32,6 +32,24 @@ const (
 	minPending    = 1000 // number of pending changes that a span always tolerates, even in a small index
 )
 
+// dropUnusedOrder frees the sorted keys of the prefixes that have not been read since the previous call. They may
+// include keys that were removed long ago, because only a read applies removals.
+func (x *Index) dropUnusedOrder() {
+	o := &x.order
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	var used []*span
+	for _, s := range o.all() {
+		if s.isUsed && x.Len() > alwaysScanned {
+			s.isUsed, used = false, append(used, s)
+		}
+	}
+	if len(used) < len(o.all()) {
+		o.spans.Store(&used)
+		o.scanned, o.visited = nil, 0
+	}
+}
+
 // all returns the current spans. The caller must not modify the slice.
 func (o *order) all() []*span {
 	if p := o.spans.Load(); p != nil {
@@ -80,8 +98,12 @@ func (o *order) note(key string, live int64) {
 func (o *order) spanFor(prefix string, live int) *span {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if s := o.covering(prefix); s != nil || live <= alwaysScanned {
+	if s := o.covering(prefix); s != nil {
+		s.isUsed = true
 		return s
+	}
+	if live <= alwaysScanned {
+		return nil
 	}
 	// Counting records instead of scans discounts the scans that were cheap because the index was still small.
 	o.visited += int64(live)
@@ -92,7 +114,7 @@ func (o *order) spanFor(prefix string, live int) *span {
 		o.scanned = append(o.scanned, prefix)
 		return nil
 	}
-	s := &span{prefix: prefix}
+	s := &span{prefix: prefix, isUsed: true}
 	spans := append(o.without(prefix), s)
 	o.spans.Store(&spans)
 	return s
@@ -102,6 +124,7 @@ func (o *order) spanFor(prefix string, live int) *span {
 type span struct {
 	prefix  string
 	changes []string // keys added or removed since the last read; guarded by order.mu
+	isUsed  bool     // the span has been read since the last call to Index.Shrink; guarded by order.mu
 
 	sorting sync.Mutex // guards the fields below; the loop never takes it
 	filled  bool       // whether a reader has collected the existing keys

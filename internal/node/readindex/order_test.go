@@ -271,3 +271,22 @@ func BenchmarkOrder(b *testing.B) {
 		})
 	}
 }
+
+func TestUnusedOrderIsDropped(t *testing.T) {
+	r := new(Index)
+	for i := range 1000 {
+		r.Set(record(fmt.Sprint(i%2, ":", i), 1))
+	}
+	for _, expr := range []string{"^0:", "^0:", "^1:", "^1:"} {
+		keysOf(t, r, expr)
+	}
+	r.Shrink()
+	keysOf(t, r, "^0:")
+	r.Shrink()
+	if r.order.covering("0:") == nil || r.order.covering("1:") != nil {
+		t.Errorf("there are %d spans, want only that of the prefix that is still read", len(r.order.all()))
+	}
+	if got := len(keysOf(t, r, "^1:")); got != 500 {
+		t.Errorf("found %d keys, want 500", got)
+	}
+}

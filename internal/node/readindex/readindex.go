@@ -166,6 +166,17 @@ func (x *Index) Remove(key string) {
 	x.order.note(key, x.live.Add(-1))
 }
 
+// Shrink frees the memory that only removed records needed. Like Set, it may only be called by the writer.
+func (x *Index) Shrink() {
+	for i := range x.shards {
+		s := &x.shards[i]
+		if t := s.table.Load(); t != nil && len(t.recs) > minSlots && 100*s.live < maxLoad/2*len(t.recs) {
+			s.rebuild()
+		}
+	}
+	x.dropUnusedOrder()
+}
+
 // Each calls f for each record, in no particular order. Records that are set or removed concurrently may or may not
 // be visited.
 func (x *Index) Each(f func(*core.Record)) {

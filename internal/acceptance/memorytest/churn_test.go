@@ -1,0 +1,211 @@
+package memorytest
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"os"
+	"runtime"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossip/counter"
+	"github.com/grapevine-go/grapevine/gossip/events"
+	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/storage"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// churnTimers scales a day down to ten minutes, and makes idle time cheap to simulate.
+var churnTimers = gossip.Timers{
+	TombstoneTTL: 10 * time.Minute, Ping: 10 * time.Second, Sentinel: 10 * time.Minute, ClusterID: 10 * time.Minute,
+}
+
+// A sizedStore is a Store that knows its size.
+type sizedStore struct {
+	storage.Memory
+	sizes sync.Map // maps each key to its length plus that of its value
+}
+
+func (s *sizedStore) Put(ctx context.Context, key string, value []byte) error {
+	s.sizes.Store(key, len(key)+len(value))
+	return s.Memory.Put(ctx, key, value)
+}
+
+func (s *sizedStore) Delete(ctx context.Context, key string) error {
+	s.sizes.Delete(key)
+	return s.Memory.Delete(ctx, key)
+}
+
+func (s *sizedStore) size() (n int) {
+	for _, size := range s.sizes.Range {
+		n += size.(int)
+	}
+	return n
+}
+
+// A service is a cluster of three permanent nodes that pods join.
+type service struct {
+	t      *testing.T
+	net    *memnet.Network
+	seeds  []transport.Addr
+	nodes  []*gossip.Gossip
+	stops  []func() error
+	stores [3]sizedStore
+}
+
+func (s *service) newNode(name string, store storage.Store) (*gossip.Gossip, transport.Addr) {
+	tr := s.net.Listen(name)
+	cfg := gossip.Config{ClusterID: "churn", Name: name, Transport: tr, Timers: churnTimers, Store: store,
+		Resolvers: []resolver.Resolver{resolver.Static(s.seeds...)}}
+	if store != nil {
+		cfg.KeepInfos = []string{"config:", "hits", "worker:", events.KeyPrefix}
+		cfg.Logger = slog.New(slog.DiscardHandler)
+	}
+	g, err := gossip.New(cfg)
+	must(s.t, err)
+	return g, tr.Addr()
+}
+
+// startService starts the permanent nodes. Each follows everything that the pods do, as an application would.
+func startService(t *testing.T) *service {
+	s, ctx := &service{t: t, net: memnet.New(clock.System(), nil)}, context.Background()
+	for i := range s.stores {
+		g, addr := s.newNode(fmt.Sprint("server-", i), &s.stores[i])
+		s.seeds, s.nodes, s.stops = append(s.seeds, addr), append(s.nodes, g), append(s.stops, g.Start(ctx))
+		must(t, g.WaitCaughtUp(ctx))
+		view, err := members.New(g, nil)
+		must(t, err)
+		_, err = view.Start(ctx)
+		must(t, err)
+		workers, err := g.Watch(ctx, "^worker:", nil)
+		must(t, err)
+		jobs, err := events.For(g).Subscribe(ctx, "jobs", nil)
+		must(t, err)
+		go drain(view.Watch(ctx))
+		go drain(workers)
+		go drain(jobs)
+		must(t, calls.For(g).Handle("hello", func(context.Context, calls.Caller, []byte) ([]byte, error) { return nil, nil }, nil))
+	}
+	for i := range 300 {
+		must(t, s.nodes[0].Put(ctx, "config:"+key(i), []byte(key(-i)), nil))
+	}
+	return s
+}
+
+func drain[T any](all func(func(T) bool)) {
+	for range all {
+	}
+}
+
+// runPod runs the n-th pod from start to end. Every fourth pod crashes.
+func (s *service) runPod(n int) {
+	t, ctx, name := s.t, s.t.Context(), fmt.Sprint("pod-", n)
+	g, addr := s.newNode(name, nil)
+	stop := g.Start(ctx)
+	must(t, g.WaitCaughtUp(ctx))
+	must(t, g.Put(ctx, "worker:"+name, nil, &gossip.WriteOptions{Ephemeral: true}))
+	for _, topic := range []string{"jobs", name} {
+		must(t, events.For(g).Publish(ctx, topic, []byte("done"), nil))
+	}
+	server := s.nodes[n%len(s.nodes)]
+	must(t, events.For(server).Publish(ctx, name, []byte("welcome"), nil))
+	for _, add := range []struct {
+		g    *gossip.Gossip
+		name string
+	}{{g, "hits"}, {g, "hits/" + name}, {server, "hits/" + name}} {
+		c, err := counter.NewExpiring(add.g, add.name, time.Minute)
+		must(t, err)
+		c.Add(1)
+		c.Value()
+	}
+	_, err := calls.For(g).Call(ctx, server.GetNodeID(), "hello", nil)
+	must(t, err)
+	time.Sleep(time.Second)
+	if n%4 == 0 {
+		s.net.Crash(addr)
+		_ = stop() // reports the crash
+	} else {
+		must(t, g.Shutdown(ctx))
+		must(t, stop())
+	}
+}
+
+// joinBytes returns the number of bytes that a new node receives until it has caught up.
+func (s *service) joinBytes(name string) int {
+	g, _ := s.newNode(name, nil)
+	stop := g.Start(s.t.Context())
+	must(s.t, g.WaitCaughtUp(s.t.Context()))
+	time.Sleep(5 * time.Second)
+	n := g.Stats().BytesReceived
+	must(s.t, g.Shutdown(s.t.Context()))
+	must(s.t, stop())
+	return int(n)
+}
+
+// heapWithoutStores empties the Stores, which stand for disks, and returns the size of the live heap.
+func (s *service) heapWithoutStores() int {
+	for i := range s.stores {
+		for key := range s.stores[i].sizes.Range {
+			must(s.t, s.stores[i].Delete(s.t.Context(), key.(string)))
+		}
+	}
+	return liveHeap()
+}
+
+// A footprint holds sizes in bytes.
+type footprint struct{ heap, join, stored int }
+
+// measureChurn returns the footprint of a service after the given number of pods and the given idle time. The heap is what
+// stopping the permanent nodes frees, which leaves out the memory of the runtime, the network and the Stores.
+func measureChurn(t *testing.T, pods int, idle time.Duration) (f footprint) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startService(t)
+		for n := range pods {
+			s.runPod(n)
+		}
+		time.Sleep(idle)
+		f.stored = s.stores[0].size()
+		f.heap = s.heapWithoutStores()
+		f.join = s.joinBytes("probe")
+		for _, stop := range s.stops {
+			must(t, stop())
+		}
+		s.nodes, s.stops = nil, nil
+		time.Sleep(time.Hour)
+		f.heap -= s.heapWithoutStores()
+		runtime.KeepAlive(s)
+	})
+	return f
+}
+
+func TestChurnLeavesNothingBehind(t *testing.T) {
+	pods := 40
+	switch {
+	case os.Getenv("GRAPEVINE_FULL") != "":
+		pods = 2000
+	case testing.Short():
+		t.Skip("long simulation")
+	}
+	// A node frees an origin in the second garbage collection pass after its last tombstone. With the default timers,
+	// that adds two minutes to the 30 days.
+	twoPasses := 125 * churnTimers.Ping
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // each new thread would add to the heap
+	measureChurn(t, 1, 0)                           // fills the caches that the process keeps for good
+	start := measureChurn(t, 0, twoPasses)
+	end := measureChurn(t, pods, 30*churnTimers.TombstoneTTL+twoPasses)
+	t.Logf("at the start: %+v; after %d pods: %+v", start, pods, end)
+	if end.heap > start.heap+start.heap/10 || end.join > start.join+start.join/10 {
+		t.Errorf("want the heap and the bytes of a join within 10%% of the start")
+	}
+	if end.stored > 2*start.stored { // a Store grows to twice its data between compactions
+		t.Errorf("want at most twice as many stored bytes as at the start")
+	}
+}
