@@ -118,6 +118,7 @@ type snapshot struct {
 	// What keeps the node from being ready; see core.Core.MissingSeeds.
 	missingSeeds    []wire.Addr
 	hasPartialSeeds bool
+	awaited         []core.WithheldEntry // see core.Core.Awaited
 }
 
 func (s *snapshot) hasLink() bool {

@@ -97,8 +97,14 @@ func (l *loop) handleEvent(e core.Event) {
 			text: "entry exceeds this node's size limits and is missing here; " +
 				"raise Limits.Key, Limits.Value or Limits.Frame (for gossipd, --max-value)",
 			observe: refusedInfo(e.Text, ErrTooLarge)})
+	case core.EntryUnavailable:
+		peer.Addr = l.g.advertisedAddr(peer.NodeID)
+		l.report(logEvent{level: slog.LevelWarn, peer: peer, key: e.Text, err: ErrTooLarge, args: []any{"bytes", e.Count},
+			text: "entry exceeds the size limits of other nodes, and no member has supplied it; " +
+				"raise their limits, or write or delete the key if the entry is lost"})
 	case core.StoredTooLarge:
 		l.report(logEvent{level: slog.LevelWarn, key: e.Text, err: ErrTooLarge,
+			args: []any{"hint", "only nodes with higher limits can receive it"},
 			text: "persisted entry exceeds the size limits and will not be replicated"})
 	case core.DeletionsEvicted:
 		stats.tombstonesEvicted.Add(uint64(e.Count))

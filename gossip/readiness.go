@@ -58,9 +58,10 @@ func (g *Gossip) whyNotReady() error {
 	case status.Incomplete:
 		return fmt.Errorf("%w: it has no room for all of the cluster's entries; "+
 			"raise Limits.Bytes (%d) or Limits.Infos (%d)", ErrLimit, limits.Bytes, limits.Infos)
-	case status.Withheld > 0:
+	case len(s.awaited) > 0:
 		return fmt.Errorf("%w: it is missing %d entries that exceed its size limits or those of its peers; "+
-			"raise Limits.Value (%d) or Limits.Key (%d)", ErrTooLarge, status.Withheld, limits.Value, limits.Key)
+			"raise Limits.Value (%d) or Limits.Key (%d), or delete the keys if the entries are lost: %s",
+			ErrTooLarge, status.Withheld, limits.Value, limits.Key, summarize(s.awaited, g.describeWithheld))
 	case !s.hasLink() && g.cfg.Clock.Now().Sub(s.started) < joinPatience:
 		return errors.New("it is starting") // do not suggest a bootstrap while the first dials are in progress
 	case !s.hasLink() && len(s.attempts) > 0:
@@ -76,6 +77,23 @@ func (g *Gossip) whyNotReady() error {
 		return fmt.Errorf("it is catching up, and is missing at least %d writes", status.Lag.Writes)
 	}
 	return errors.New("it is catching up")
+}
+
+// describeWithheld names a missing entry, and the limit that keeps it from this node.
+func (g *Gossip) describeWithheld(e core.WithheldEntry) string {
+	name := quoted(e.Key)
+	if len(e.Key) != e.KeySize {
+		name = "a key" // the node knows only a hash of the key
+	}
+	switch {
+	case !e.TooLarge:
+		return fmt.Sprintf("%s has %d bytes, which no peer has supplied, so raise the limits of other nodes", name, e.KeySize+e.ValueSize)
+	case e.KeySize > g.cfg.Limits.Key:
+		return fmt.Sprintf("%s needs a Limits.Key of %d", name, e.KeySize)
+	case e.ValueSize > g.cfg.Limits.Value:
+		return fmt.Sprintf("%s needs a Limits.Value of %d", name, e.ValueSize)
+	}
+	return fmt.Sprintf("%s needs a MaxFrame of %d in the Transport", name, e.KeySize+e.ValueSize+frameOverhead)
 }
 
 // summarize formats the first three elements of all, and counts the others.
@@ -147,8 +165,9 @@ func (j *joining) checkReady() {
 		return
 	}
 	missing, isPartial := j.core.MissingSeeds()
-	if !slices.Equal(missing, j.state.missingSeeds) || isPartial != j.state.hasPartialSeeds {
-		j.state.missingSeeds, j.state.hasPartialSeeds = missing, isPartial
+	awaited := j.core.Awaited()
+	if !slices.Equal(missing, j.state.missingSeeds) || isPartial != j.state.hasPartialSeeds || !slices.Equal(awaited, j.state.awaited) {
+		j.state.missingSeeds, j.state.hasPartialSeeds, j.state.awaited = missing, isPartial, awaited
 		j.publishStatus()
 	}
 }

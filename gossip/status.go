@@ -34,7 +34,8 @@ type Status struct {
 
 	// Withheld is the number of entries that this node is missing because they exceed its size limits, or those of
 	// the peers through which they would arrive (see [Limits]). Readers see the previous value of such a key, if
-	// there is one. These entries do not count as Lag.
+	// there is one. These entries do not count as Lag. An entry whose last copy is lost counts until its key is written
+	// or deleted. A node without an ID also counts the keys for which its Store has a newer version than its peers.
 	Withheld int
 
 	// CallbacksPending is the number of changes that are queued for callbacks and watches, summed over all of them.

@@ -79,7 +79,7 @@ func (s *storedInfos) readLastRun(ctx context.Context, instance uint64) (r *last
 
 // restore returns the persisted entries that the core should start with, and logs any problems found while loading
 // them.
-func (s *storedInfos) restore(r *lastRun, limits core.Limits) []*core.Record {
+func (s *storedInfos) restore(r *lastRun) []*core.Record {
 	if s.store == nil {
 		return nil
 	}
@@ -87,7 +87,7 @@ func (s *storedInfos) restore(r *lastRun, limits core.Limits) []*core.Record {
 	s.wallOffset, s.missing = now.Wall-now.Mono, r.members
 	delete(r.members, MakeNodeIDKey(s.g.GetNodeID()))
 	r.infos = slices.DeleteFunc(r.infos, func(rec *core.Record) bool { return s.g.barsSelf(rec.Key()) })
-	live := 0 // tombstones do not count against Limits.Infos
+	live := 0
 	s.formerKeys = make(map[string]bool)
 	for _, rec := range r.infos {
 		if !s.persists(rec.Key()) {
@@ -99,7 +99,7 @@ func (s *storedInfos) restore(r *lastRun, limits core.Limits) []*core.Record {
 			s.deadStored++
 		}
 	}
-	s.partial = r.Incomplete || live >= limits.Infos+limits.Spare
+	s.partial = r.Incomplete
 	if len(r.infos) > 0 {
 		s.report(logEvent{level: slog.LevelInfo, text: "loaded persisted entries", args: []any{"infos", len(r.infos)}})
 	}

@@ -171,7 +171,7 @@ var remarks = [...]string{
 	core.PeerRedirected: "redirected", core.RedirectedUs: "was redirected", core.ClusterAdopted: "cluster adopted",
 	core.InfoRefused: "info refused", core.IncarnationRaised: "incarnation raised", core.DuplicateID: "duplicate ID", core.ClockAhead: "clock ahead",
 	core.ClockCorrected: "clock corrected", core.NoSeeds: "no seeds", core.LimitHit: "limit hit", core.Suspecting: "suspecting", core.Refuting: "refuting",
-	core.EntryWithheld: "entry withheld",
+	core.EntryWithheld: "entry withheld", core.EntryUnavailable: "entry unavailable",
 }
 
 // ChangeKind is the kind of a [Change].

@@ -236,6 +236,7 @@ const (
 	DeletionsEvicted  // Count tombstones were evicted before the end of their retention
 	RetentionExceeded // a peer may have brought back the deleted key in Text; see Core.warnIfResurrected
 	EntryWithheld     // the entry with the key in Text, written by Node, has Count bytes and exceeds the size limits
+	EntryUnavailable  // like EntryWithheld, but the limits allow the entry, and no member has supplied it
 )
 
 // Event reports something that matters to operators. The driver logs or counts it.

@@ -48,6 +48,7 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 		c.event(Event{Kind: ClockAhead, Link: l.id, Node: in.Node, Text: in.Key()})
 	}
 	switch passes, excess := c.store.Relayed(in.Key()), c.excess(k, rec); {
+	case c.withheld.hide(k, rec, o):
 	case excess > 0, k == nil && rec.State == wire.Live && c.isFullFor(rec):
 		c.relayInfo(in, rec, o, l, excess)
 	default:

@@ -8,9 +8,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/grapevine-go/grapevine/internal/core/overlay"
 	"github.com/grapevine-go/grapevine/internal/core/store"
-	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -20,27 +18,33 @@ import (
 // Sending such an entry would close the link, and again after every reconnect. The sender replaces it with a marker
 // instead, which lets the receiver advance its high-water mark and receive the origin's later writes. The store holds
 // the marker as a relayed record, so it is passed on in the entry's place. A node whose limits allow the entry
-// fetches it from a peer that can hold it, or else from its writer.
+// fetches it; see data_withheld_fetch.go.
 //
 // Readers keep the previous value of the key, if there is one. A marker goes away when the entry or a newer one
-// arrives, or when the entry's TTL has elapsed.
+// arrives, or when the entry's TTL has elapsed. It stays if no member supplies the entry, because a node cannot tell
+// a lost entry from one whose last holder is down or partitioned.
 type withheld struct {
 	*env
 	trees   *trees
 	markers map[string]*marker // by key, or by the alias of a key that is too long
-	names   map[string]string  // for each marker that is held under a long key, the key by its alias
-	at      int64              // monotonic time of the next check, while there are markers
-	backoff int64              // nanoseconds between checks
+	*search                    // nil until it is needed
+
+	hasOmitted bool // a peer that does not understand markers was not sent a record; see frameBuilder.withhold
 }
 
 // marker describes an entry that the node does not have.
 type marker struct {
-	rec                *Record // the relayed record, which has no value
+	rec                *Record // the relayed record, which has no value unless isHidden is set
 	keySize, valueSize int
-}
 
-// maxFetchPings limits the backoff between attempts to fetch withheld entries, in ping intervals.
-const maxFetchPings = 32
+	// isHidden means that the entry did arrive, but is older than a record from disk that the node cannot publish
+	// before it has an ID. Readers see the record from disk, and peers are sent the entry.
+	isHidden   bool
+	isReported bool // the EntryUnavailable event has been emitted
+
+	denied  map[store.OriginID]LinkID // the members that could not supply the entry, and the link on which each said so
+	waiting []LinkID                  // the peers that could hold the entry, and got only this marker
+}
 
 // keyAlias returns the name under which a marker refers to a key that is too long for its receiver.
 func keyAlias(key string) string {
@@ -51,12 +55,26 @@ func keyAlias(key string) string {
 
 // isComplete reports whether the node holds every write below its high-water marks. Otherwise the hashes of its
 // entries differ from those of its peers for a known reason, and must not be compared.
-func (w *withheld) isComplete() bool { return len(w.markers) == 0 && !w.store.HasMissing() }
+func (w *withheld) isComplete() bool {
+	return len(w.markers) == 0 && !w.store.HasMissing() && !w.hasOmitted
+}
 
 // markerOf returns the marker that rec stands for, or nil if rec is a real record.
 func (w *withheld) markerOf(rec *Record) *marker {
-	if m := w.markers[rec.Key()]; m != nil && m.rec == rec {
+	if m := w.markers[rec.Key()]; m != nil && m.rec == rec && !m.isHidden {
 		return m
+	}
+	return nil
+}
+
+// outOfOrder is like k.OutOfOrder, but also applies to a key that has only a marker. If the only node that could
+// complete a range is gone, the records in that range spread only as out-of-order records, and so must the markers.
+func (w *withheld) outOfOrder(k *store.Key) *store.Origin {
+	if w.markerOf(k.Record) == nil {
+		return k.OutOfOrder()
+	}
+	if o := w.store.Origin(k.Record.Node, k.Record.Incarnation); o != nil && k.Record.Seq > o.Covered {
+		return o
 	}
 	return nil
 }
@@ -73,41 +91,102 @@ func (w *withheld) nameOf(key string) string {
 	return cmp.Or(w.names[key], key)
 }
 
-// add records the marker x for a write of o.
-func (w *withheld) add(o *origin, x wire.Withheld) {
+// markerIn handles the marker x for a write of o, which has arrived over l.
+func (c *Core) markerIn(x wire.Withheld, o *origin, l *link) {
+	w := &c.withheld
 	body := wire.Body{Node: o.ID.Node, Seq: x.Seq, Stamp: x.Stamp, TTL: min(x.TTL, store.MaxDuration)}
-	k := w.store.Key(x.Key)
-	x.Key = w.nameOf(x.Key)
-	rec := NewRecord(body.With(x.Key, ""))
-	rec.Incarnation, rec.Born, rec.Taken = o.ID.Incarnation, w.now.Mono, w.now.Mono
-	switch {
-	case x.Seq <= o.Covered && !o.HasMissingAfter(x.Seq-1):
-		return // the node has accounted for this write already
-	case k != nil && !k.Record.IsStored() && store.Compare(k.Record, rec) >= 0:
-		w.store.PutStandin(k, o.Origin, x.Seq) // this node has the entry, or a newer one
-		return
-	case len(w.markers) >= w.cfg.Limits.capacity() && w.markers[x.Key] == nil:
-		w.store.AddMissing(o.Origin, x.Seq)
+	m := &marker{rec: NewRecord(body.With(w.nameOf(x.Key), "")), keySize: x.KeySize, valueSize: x.ValueSize}
+	m.rec.Incarnation, m.rec.Born, m.rec.Taken = o.ID.Incarnation, c.now.Mono, c.now.Mono
+	isLive := x.ValueSize > 0 || x.TTL == 0 // otherwise it may stand for a deletion
+	if k := c.current(c.store.Key(x.Key)); k != nil {
+		c.settle(k, m, o)
+		if isLive && k.Record.State != wire.Live && !store.Wins(m.rec, k.Record) && !c.isOldDeletion(k.Record) {
+			c.defendDeletion(k, m.rec, o, l)
+		}
+	}
+	switch k := c.store.Key(x.Key); {
+	case k != nil && !k.Record.IsStored() && store.Compare(k.Record, m.rec) >= 0:
+		c.store.PutStandin(k, o.Origin, x.Seq) // this node has the entry, or a newer one
+		w.supersede(x.Key)
+	case !isLive && x.Seq <= o.Covered && !o.HasMissingAfter(x.Seq-1):
+		// The node has accounted for this deletion already. A live entry below the high-water mark does need a marker,
+		// because it comes back in that way after its tombstone was evicted; see antiEntropy.exchangeAll.
+	case w.add(m, o):
+		w.awaitEntry(m)
+		fallthrough
+	default:
+		if held := w.markers[m.rec.Key()]; held != nil && store.Compare(held.rec, m.rec) == 0 {
+			w.deny(held, l)
+		}
+	}
+}
+
+// settle resolves a conflict between the record of k and the marker m for a write of o, if that record came from this
+// node's disk.
+//
+// If both have the same timestamp and size, the record is the withheld entry, and the node holds it as that write from
+// now on. Publishing it as a second write would not do, because the marker could win the tie, and would then outlast
+// every copy of the entry.
+func (c *Core) settle(k *store.Key, m *marker, o *origin) {
+	rec := k.Record
+	isSame := rec.Stamp() == m.rec.Stamp() && (len(rec.Value()) == m.valueSize || rec.State == wire.Expired)
+	if !isSame || rec.From != FromBase || store.Compare(rec, m.rec) >= 0 {
+		c.defendStored(k, m.rec)
 		return
 	}
-	o.withheldTo = max(o.withheldTo, x.Seq)
-	if k, _ := w.store.PutRelayed(rec, o.Origin); k.Record != rec {
-		return // a marker for this write or a newer one is here already
+	body := rec.Body()
+	body.Node, body.Seq, body.Again = m.rec.Node, m.rec.Seq, true
+	rec = rec.WithBody(body)
+	rec.Incarnation = m.rec.Incarnation
+	c.put(k, rec, o)
+}
+
+// add records m, a marker for a write of o. It reports false if there is no room for m, or if the node has a marker
+// for that write or a newer one.
+func (w *withheld) add(m *marker, o *origin) bool {
+	key := m.rec.Key()
+	if len(w.markers) >= w.cfg.Limits.capacity() && w.markers[key] == nil {
+		w.store.AddMissing(o.Origin, m.rec.Seq)
+		return false
+	}
+	o.withheldTo = max(o.withheldTo, m.rec.Seq)
+	k, _ := w.store.PutRelayed(m.rec, o.Origin)
+	if k.Record != m.rec {
+		return false
 	}
 	if len(w.markers) == 0 {
-		w.markers, w.names, w.at = map[string]*marker{}, map[string]string{}, never
+		w.beginSearch()
+		w.markers, w.names, w.awaited = map[string]*marker{}, map[string]string{}, nil
 	}
-	if len(x.Key) > wire.MaxAlias {
-		w.names[keyAlias(x.Key)] = x.Key
+	if len(key) > wire.MaxAlias {
+		w.names[keyAlias(key)] = key
 	}
-	w.markers[x.Key] = &marker{rec, x.KeySize, x.ValueSize}
-	if w.cfg.Limits.allowSizes(x.KeySize, x.ValueSize) {
-		w.backoff = 0
-		w.at = min(w.at, w.now.Mono+w.cfg.Timers.Graft)
-		return
+	w.markers[key] = m
+	w.hasNewAlias = w.hasNewAlias || len(key) != m.keySize
+	w.store.SetWithheld(o.Origin, true)
+	w.checkIn(w.cfg.Timers.Ping)
+	return true
+}
+
+// hide handles rec, a write of o, if it has lost against a record of k that came from disk and cannot be published
+// yet. It reports whether that is the case.
+func (w *withheld) hide(k *store.Key, rec *Record, o *origin) bool {
+	if k == nil || !k.Record.IsStored() || store.Wins(rec, k.Record) {
+		return false
 	}
-	w.at = min(w.at, w.now.Mono+w.cfg.Timers.Ping)
-	w.event(Event{Kind: EntryWithheld, Node: o.ID.Node, Text: x.Key, Count: x.KeySize + x.ValueSize})
+	w.add(&marker{rec: rec, keySize: len(rec.Key()), valueSize: len(rec.Value()), isHidden: true}, o)
+	return true
+}
+
+// newest returns the record that a write of key, made age nanoseconds ago, has to replace. That is old, the key's
+// current record or nil, unless the node had a newer marker at that time. Otherwise a withheld entry from a node whose
+// clock is ahead could not be overwritten or deleted here.
+func (w *withheld) newest(key string, old *Record, age int64) *Record {
+	m := w.markers[w.nameOf(key)]
+	if m == nil || m.rec.Taken > w.now.Mono-age || m.rec.Stamp() == lastStamp || old != nil && store.Compare(old, m.rec) >= 0 {
+		return old
+	}
+	return m.rec
 }
 
 // addStandin records that a write of o was superseded by a withheld entry. It reports false if the node has no marker
@@ -134,8 +213,10 @@ func (w *withheld) supersede(key string) (removed bool) {
 		return false
 	}
 	for _, name := range []string{key, keyAlias(key)} {
-		if m := w.markers[name]; m != nil && store.Compare(k.Record, m.rec) >= 0 {
-			removed, w.at = true, min(w.at, w.now.Mono+w.cfg.Timers.Ping)
+		if m := w.markers[name]; m != nil && (store.Compare(k.Record, m.rec) >= 0 || m.isHidden && !store.Wins(m.rec, k.Record)) {
+			removed = true
+			w.checkIn(w.cfg.Timers.Ping)
+			w.arrived(m, k.Record)
 			if w.drop(name, k); len(w.markers) == 0 {
 				w.recount()
 			}
@@ -154,12 +235,14 @@ func (w *withheld) drop(key string, into *store.Key) {
 	delete(w.names, keyAlias(key))
 }
 
-// recount recomputes origin.withheldTo from the markers.
+// recount recomputes origin.withheldTo from the markers, and tells the store whose writes they stand for.
 func (w *withheld) recount() {
+	writers := map[store.OriginID]bool{}
 	for o := range w.trees.allOrigins() {
 		o.withheldTo = 0
 	}
-	for key := range w.markers { // order: irrelevant, because only maxima are computed
+	for key, m := range w.markers { // order: irrelevant, because only maxima and a set are computed
+		writers[m.writer()] = true
 		if k := w.store.Relayed(key); k != nil {
 			for index, seq := range k.Writers() {
 				o := w.trees.copied(index)
@@ -167,148 +250,113 @@ func (w *withheld) recount() {
 			}
 		}
 	}
+	for o := range w.trees.allOrigins() {
+		w.store.SetWithheld(o.Origin, writers[o.ID])
+	}
 }
 
-// next returns the deadline for due.
+// next returns the deadline for Core.withheldDue.
 func (w *withheld) next() int64 {
-	if len(w.markers) == 0 {
+	if w.search == nil || len(w.markers)+len(w.offers) == 0 && w.stranded == nil {
 		return never
 	}
 	return w.at
 }
 
-// due drops the markers that have expired, and requests the withheld entries that this node can hold.
-func (w *withheld) due() {
+// withheldDue drops the markers that are obsolete, and requests the withheld entries that this node can hold.
+func (c *Core) withheldDue() {
+	w := &c.withheld
 	if w.now.Mono < w.next() {
 		return
 	}
-	w.backoff = min(max(2*w.backoff, w.cfg.Timers.Ping), maxFetchPings*w.cfg.Timers.Ping)
-	w.at = w.now.Mono + w.backoff
-	fetchable := map[*origin][]*marker{}
+	if w.hasNewAlias {
+		w.hasNewAlias = false
+		c.resolveAliases()
+	}
+	var left []*marker
 	for _, key := range slices.Sorted(maps.Keys(w.markers)) {
 		m, k := w.markers[key], w.store.Relayed(key)
-		o := w.trees.lookup(m.rec.Node, m.rec.Incarnation)
-		switch {
-		case k == nil || k.Record != m.rec || m.rec.Expires() <= w.now.Mono:
+		isOver := m.rec.Expires() <= w.now.Mono
+		if m.isHidden {
+			isOver = w.store.Key(key) == nil // the record from disk has been garbage-collected
+		}
+		if k == nil || k.Record != m.rec || isOver {
 			w.drop(key, nil)
-		case w.cfg.Limits.allowSizes(m.keySize, m.valueSize):
-			fetchable[o] = append(fetchable[o], m)
+		} else if !m.isHidden {
+			left = append(left, m)
 		}
 	}
 	w.recount()
-	for o := range w.trees.allOrigins() {
-		switch all := fetchable[o]; {
-		case len(all) == 0:
-		case w.isRetrying(): // one entry that no peer has must not hold up the others
-			w.fetch(o, all[w.rng.IntN(len(all))])
-		default:
-			w.fetch(o, slices.MinFunc(all, func(a, b *marker) int { return cmp.Compare(a.rec.Seq, b.rec.Seq) }))
-		}
-	}
+	w.store.Flush()
+	w.fetchAll(left)
 }
 
-// isRetrying reports whether the first attempts to fetch the withheld entries have failed.
-func (w *withheld) isRetrying() bool { return w.backoff > 2*w.cfg.Timers.Ping }
-
-// fetch requests the writes of o from the withheld write m on. It asks the writer if that is a peer, and otherwise a
-// random peer that can hold the entry. It also dials another node if earlier attempts have failed, because every
-// peer may have only the marker. While an earlier response may still be arriving over a slow link, fetch does nothing.
-func (w *withheld) fetch(o *origin, m *marker) {
-	var peers []*link
-	for _, l := range w.links.all {
-		if l.phase != linked || !l.hs.limits.allowSizes(m.keySize, m.valueSize) {
-			continue
-		}
-		if l.id == o.fetchLink && w.isReceiving(l) {
-			return
-		}
-		peers = append(peers, l)
-	}
-	if len(peers) > 0 {
-		i := slices.IndexFunc(peers, func(l *link) bool { return l.Node == o.ID.Node })
-		if i < 0 {
-			i = w.rng.IntN(len(peers))
-		}
-		o.fetchFrom, o.fetchLink = m.rec.Seq, peers[i].id
-		peers[i].queueRequest(o)
-		w.links.wake(peers[i])
-	}
-	if w.state == running && (len(peers) == 0 || w.isRetrying()) {
-		w.dialHolder(o.ID.Node)
-	}
-}
-
-// fetchAllFrom requests every withheld entry that this node can hold from the peer of l, which is stopping and may have
-// the last copy. The peer's handover would not include those entries, because the high-water marks cover them.
-func (w *withheld) fetchAllFrom(l *link) {
-	for _, key := range slices.Sorted(maps.Keys(w.markers)) {
-		m := w.markers[key]
-		o := w.trees.lookup(m.rec.Node, m.rec.Incarnation)
-		if o != nil && w.cfg.Limits.allowSizes(m.keySize, m.valueSize) &&
-			l.hs.limits.allowSizes(m.keySize, m.valueSize) {
-			o.fetchFrom, o.fetchLink = min(cmp.Or(o.fetchFrom, m.rec.Seq), m.rec.Seq), l.id
-			l.queueRequest(o)
-			w.links.wake(l)
+// resolveAliases compares the markers that are held under an alias with the records that the node has for those keys.
+// An alias cannot be looked up, so this takes a scan of the store.
+func (c *Core) resolveAliases() {
+	w := &c.withheld
+	var found []*store.Key
+	for k := range c.store.Keys() {
+		if len(k.Name()) > wire.MaxAlias && w.markers[keyAlias(k.Name())] != nil {
+			found = append(found, k)
 		}
 	}
-}
-
-// lostFetchPings is the backoff, in ping intervals, from which a withheld entry whose writer is gone counts as lost.
-const lostFetchPings = 16
-
-// mayExist reports whether another node may hold an entry for which this node has only a marker. The last copy may
-// have been lost with its writer, and a node that waited for that entry would never become ready.
-func (w *withheld) mayExist() bool {
-	if w.backoff < lostFetchPings*w.cfg.Timers.Ping || slices.ContainsFunc(w.links.all, w.isReceiving) {
-		return len(w.markers) > 0
-	}
-	for _, m := range w.markers { // order: irrelevant, because the result is a disjunction
-		writer := w.liveInfo(syskeys.Descriptor(m.rec.Node))
-		writerRuns := writer != nil && writer.Incarnation == m.rec.Incarnation &&
-			w.liveInfo(syskeys.Suspicion(writer.Node, writer.Stamp().Wall)) == nil
-		if writerRuns || !w.cfg.Limits.allowSizes(m.keySize, m.valueSize) {
-			return true
+	for _, k := range slices.SortedFunc(slices.Values(found), (*store.Key).Compare) {
+		key := k.Name()
+		if k, m := c.current(c.store.Key(key)), w.markers[keyAlias(key)]; k != nil && m != nil {
+			c.settle(k, m, c.trees.lookup(m.rec.Node, m.rec.Incarnation))
+			w.supersede(key)
 		}
-	}
-	return false
-}
-
-// dialHolder dials a node that may hold an entry of the given writer. That is the writer itself, unless it is lost.
-// At the longest backoff every second attempt goes to a random node, in case the writer cannot be reached.
-func (w *withheld) dialHolder(writer uint64) {
-	m, ok := w.overlay.Member(writer)
-	if !ok || m.IsLost || w.backoff == maxFetchPings*w.cfg.Timers.Ping && w.rng.IntN(2) == 0 {
-		origins := w.store.Origins()
-		m, ok = w.overlay.Member(origins[w.rng.IntN(len(origins))].ID.Node)
-	}
-	if ok && !m.IsLost && w.overlay.Linked(m.Node) == nil && !w.overlay.IsDialing(m.Addr) {
-		// A node with enough links would refuse an ordinary one, but it frees a slot for a link that heals.
-		w.overlay.Dial(overlay.Dial{Addr: m.Addr, Node: m.Node, Incarnation: m.Incarnation, Reason: wire.Heal})
-		w.at = min(w.at, w.now.Mono+w.cfg.Timers.Ping/2+w.backoff/2)
 	}
 }
 
 // mustWithhold reports whether rec cannot be sent to the peer, because it is only a marker or is too large. A peer
 // that does not understand markers is sent an oversized record anyway. It closes the link, which at least tells its
 // operator what is wrong.
+//
+// A record that exceeds this node's own limits came from its disk. It is sent only if it fits in a frame, and the peer
+// has said that it accepts the size.
 func (f *frameBuilder) mustWithhold(rec *Record) bool {
-	return len(f.w.withheld.markers) > 0 && f.w.withheld.markerOf(rec) != nil ||
-		f.l.hs.caps.Has(wire.CapWithheld) && !f.l.hs.limits.allow(rec)
+	own, peer := &f.w.cfg.Limits, &f.l.hs.limits
+	switch {
+	case len(f.w.withheld.markers) > 0 && f.w.withheld.markerOf(rec) != nil:
+		return true
+	case !own.allow(rec):
+		return peer.Value == 0 || !peer.allow(rec) || !own.fitsFrame(len(rec.Key()), len(rec.Value()))
+	}
+	return f.l.hs.caps.Has(wire.CapWithheld) && !peer.allow(rec)
+}
+
+// fitsFrame reports whether a node with these limits can send an entry whose key and value have the given sizes.
+func (l *Limits) fitsFrame(key, value int) bool {
+	return l.Value == 0 || key+value+FrameOverhead <= l.Frame
 }
 
 // withhold appends a marker in place of rec, a write of o.
+//
+// A peer that does not understand markers gets nothing. If rec is a marker, delta does not complete the range. For a
+// record from disk it does, because the range is usually this node's own, and no other node could complete it.
 func (f *frameBuilder) withhold(rec *Record, o *origin) {
+	w := f.w.withheld
+	m := w.markerOf(rec)
 	if !f.l.hs.caps.Has(wire.CapWithheld) {
-		return // delta does not complete the range
+		w.hasOmitted = w.hasOmitted || m == nil
+		return
 	}
 	x := wire.Withheld{
 		Key: f.keyFor(rec), NodeID: o.ID.Node, Incarnation: f.ref(o), Seq: rec.Seq,
 		KeySize: len(rec.Key()), ValueSize: len(rec.Value()), Stamp: rec.Stamp(),
 	}
-	if m := f.w.withheld.markerOf(rec); m != nil {
+	if m != nil {
 		x.KeySize, x.ValueSize = m.keySize, m.valueSize
+		w.noteWaiting(m, f.l)
+	} else if w.cfg.DialOnly && o.own {
+		w.noteStranded(x.KeySize, x.ValueSize)
 	}
 	switch {
+	case rec.Class == store.Recent || rec.Class == store.Aged:
+		// The marker lasts as long as the tombstone. A node whose marker expires requests the origin's writes again.
+		x.TTL = max(rec.RetainedUntil(w.now.Mono, store.Retention(w.cfg.Timers.TombstoneTTL))-w.now.Mono, 1)
 	case rec.State != wire.Live:
 		x.TTL = f.w.cfg.Timers.TombstoneTTL
 	case rec.Expires() != never:
@@ -317,10 +365,12 @@ func (f *frameBuilder) withhold(rec *Record, o *origin) {
 	f.b = wire.AppendWithheld(f.b, x)
 }
 
-// keyFor returns the key of rec, or its alias if the key is too long for the peer to decode.
+// keyFor returns the key of rec, or its alias if the key is too long for the peer to decode or for this node to send.
 func (f *frameBuilder) keyFor(rec *Record) string {
-	if limit := f.l.hs.limits.Key; limit > 0 && len(rec.Key()) > max(limit, wire.MaxAlias) && f.l.hs.caps.Has(wire.CapWithheld) {
-		return keyAlias(rec.Key())
+	key, limit := rec.Key(), f.l.hs.limits.Key
+	isTooLong := limit > 0 && len(key) > limit || !f.w.cfg.Limits.fitsFrame(len(key), 0)
+	if isTooLong && len(key) > wire.MaxAlias && f.l.hs.caps.Has(wire.CapWithheld) {
+		return keyAlias(key)
 	}
-	return rec.Key()
+	return key
 }

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -240,5 +241,107 @@ func withheld(o core.Origin, seq uint64, key string, size int, stamp int64) part
 		return wire.AppendWithheld(b, wire.Withheld{
 			Key: key, NodeID: o.Node, Incarnation: o.Incarnation, Seq: seq, KeySize: len(key), ValueSize: size, Stamp: wire.Stamp{Wall: epoch + stamp},
 		})
+	}
+}
+
+// largePeer returns a scripted peer of node 1 that accepts markers, and values of up to the given size.
+func largePeer(t *testing.T, w *world, id uint64, value int) *peer {
+	p := w.dialIn(t, id, 1)
+	p.hello(wire.Hello{ClusterID: "test", Reason: wire.Chord, Caps: wire.CapWithheld, Limits: wire.Limits{Frame: 1 << 20, Key: 100, Value: value}})
+	return p
+}
+
+// receivedBy returns the keys of the entries and markers that p has been sent, and the number of grafts.
+func receivedBy(p *peer) (infos, markers []string, grafts int) {
+	for f := p.recv(); f != nil; f = p.recv() {
+		for i := range f.Infos {
+			infos = append(infos, f.Infos[i].Key())
+		}
+		for _, x := range f.Withheld {
+			markers = append(markers, x.Key)
+		}
+		grafts += len(f.Grafts)
+	}
+	return infos, markers, grafts
+}
+
+// A full node sends entries without a range, and then crashes. No high-water mark will ever cover them, so they spread
+// as out-of-order records. A peer for which one is too large must get its marker, also from a node that has only that.
+func TestOutOfOrderEntryIsWithheld(t *testing.T) {
+	o := core.Origin{Node: 20, Incarnation: 100}
+	for i, entry := range []part{info(o, 2, "big", strings.Repeat("v", 500), 1, 0), withheld(o, 2, "big", 5000, 1)} {
+		w, p := nodeWithPeer(t, func(c *core.Config) { setSizes(c, 100, 1000) })
+		p.send(frame(entry))
+		q := largePeer(t, w, 11, 100)
+		w.run(600 * ms)
+		q.send(wire.AppendMarksEnd(nil))
+		w.run(100 * ms)
+		if _, markers, _ := receivedBy(q); !slices.Equal(markers, []string{"big"}) {
+			t.Errorf("case %d: the peer gets the markers %q, want big", i, markers)
+		}
+	}
+}
+
+// A node with a marker catches up by high-water marks, because its digest differs from its peer's. The peer lists an
+// origin and then forgets it, as a full node does when it gives up on the writes that it dropped.
+func TestCatchUpOutlivesForgottenOrigin(t *testing.T) {
+	w, p := nodeWithPeer(t, func(c *core.Config) { setSizes(c, 100, 100); c.Resolvers = 1 })
+	o, forgotten := core.Origin{Node: 20, Incarnation: 100}, core.Origin{Node: 30, Incarnation: 100}
+	p.send(frame(withheld(o, 1, "big", 5000, 1), claim(o, 0, 1)))
+	marks := frame(mark(o, 1), mark(forgotten, 7))
+	for end := w.now + 60*second; w.now < end && !w.nodes[1].core.CaughtUp(); w.run(500 * ms) {
+		p.send(wire.AppendPing(nil, wire.Ping{Digest: 1}))
+		for f := p.recv(); f != nil; f = p.recv() {
+			if slices.ContainsFunc(f.Grafts, func(g wire.Graft) bool { return g.NodeID == math.MaxUint64 }) {
+				p.send(wire.AppendMarksEnd(marks))
+				marks = frame(mark(o, 1))
+			}
+		}
+	}
+	if !w.nodes[1].core.CaughtUp() {
+		t.Error("the node has not caught up after a minute")
+	}
+}
+
+// A peer that has answered with a marker is not asked again. In return, a node that has sent a marker passes the entry
+// on when it gets it.
+func TestEntryFollowsItsMarker(t *testing.T) {
+	w, p := nodeWithPeer(t, func(c *core.Config) { setSizes(c, 100, 1000) })
+	o := core.Origin{Node: 20, Incarnation: 100}
+	q := largePeer(t, w, 11, 1000)
+	marker := frame(withheld(o, 1, "big", 500, 1), claim(o, 0, 1))
+	p.send(marker)
+	q.send(frame(graft(o, 0)))
+	w.run(500 * ms)
+	q.send(marker)
+	w.run(500 * ms)
+	receivedBy(q)
+	for range 40 {
+		p.ping()
+		q.ping()
+		w.run(second)
+	}
+	if _, _, grafts := receivedBy(q); grafts > 0 {
+		t.Errorf("a peer that has only the marker gets %d requests", grafts)
+	}
+	p.send(frame(info(o, 1, "big", strings.Repeat("v", 500), 1, 0)))
+	w.run(1500 * ms)
+	if infos, _, _ := receivedBy(q); !slices.Contains(infos, "big") {
+		t.Errorf("the peer that got the marker then gets %q, want big", infos)
+	}
+}
+
+// A peer of an earlier release would close the link if it were sent an entry from disk that exceeds the limits. It must
+// still get complete ranges of the node's other writes.
+func TestOversizedStoredEntryIsNotSentToPeerWithoutMarkers(t *testing.T) {
+	w, p := nodeWithPeer(t, func(c *core.Config) {
+		setSizes(c, 100, 100)
+		c.Stored = []*core.Record{storedInfo("big", strings.Repeat("v", 500), 5), storedInfo("small", "v", 5)}
+	})
+	p.send(frame(graft(w.origin(1), 0)))
+	w.run(500 * ms)
+	isBig := func(s string) bool { return strings.HasPrefix(s, "big") }
+	if got := p.recvAll(); slices.ContainsFunc(got.infos, isBig) || !slices.Contains(got.infos, "small=v") || len(got.ranges) == 0 {
+		t.Errorf("the peer receives %.200v, want only the small entry, and a complete range", got)
 	}
 }

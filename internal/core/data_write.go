@@ -20,6 +20,7 @@ func (c *Core) write(cmd *Command, state wire.State) {
 	if k != nil {
 		old = k.Record
 	}
+	old = c.withheld.newest(cmd.Key, old, cmd.Age)
 	stamped := *cmd
 	switch at := (wire.Stamp{Wall: cmd.At}); {
 	case cmd.At == 0:
@@ -231,15 +232,17 @@ func (c *Core) warnIfResurrected(rec *Record, o *origin) {
 // defendStored resolves a conflict between a record loaded from disk and an incoming write: rec, or a
 // superseded-write marker if rec is nil. It returns the updated k.
 //
-// If the record from disk wins, the node publishes it immediately as its own write. If it cannot, because it has no
-// ID or the record exceeds the size limits, it drops the record and returns nil.
+// If the record from disk wins, the node publishes it immediately as its own write. A node without an ID cannot, but
+// keeps the record; see withheld.hide. For a superseded-write marker it then returns nil, because a key whose record
+// has no origin must not be listed among the writes of any origin.
 func (c *Core) defendStored(k *store.Key, rec *Record) *store.Key {
 	switch {
 	case k == nil || !k.Record.IsStored() || rec != nil && store.Wins(rec, k.Record):
 		return k
-	case c.trees.self == nil, !c.cfg.Limits.allow(k.Record):
-		c.store.DropStored(k)
+	case c.trees.self == nil && rec == nil:
 		return nil
+	case c.trees.self == nil:
+		return k
 	}
 	c.writeAsOwn(k, k.Record)
 	return c.store.Key(k.Name()) // publishing a tombstone may have evicted the key

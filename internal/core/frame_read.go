@@ -131,7 +131,7 @@ func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 			return c.unresolved(w.Incarnation)
 		}
 		if l.exchange == nil && o != c.trees.self && w.Seq > 0 {
-			c.withheld.add(o, w)
+			c.markerIn(w, o, l)
 		}
 	}
 	for _, s := range f.Standins {
@@ -203,6 +203,9 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 	p.raiseKnown(r.To)
 	old, rested := o.Covered, c.isQuiet(o)
 	whole := r.Parts <= l.in.parts.consecutive // false if one of the range's frames was lost
+	if whole {
+		c.withheld.rangeIn(l, o, r)
+	}
 	if whole && c.store.FillMissing(o.Origin, r.From, r.To) {
 		c.relay.restartRound() // this peer had writes that we dropped, so ask all peers for the rest again
 	}

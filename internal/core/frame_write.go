@@ -473,7 +473,10 @@ func (f *frameBuilder) uncovered() {
 			break
 		}
 		done++
-		if o := k.OutOfOrder(); o != nil && !f.mustWithhold(k.Record) {
+		if o := w.withheld.outOfOrder(k); o != nil && f.mustWithhold(k.Record) {
+			f.entries++
+			f.withhold(k.Record, w.trees.of(o))
+		} else if o != nil {
 			f.entries++
 			f.info(k.Record, w.trees.of(o), 0)
 		}

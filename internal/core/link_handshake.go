@@ -92,6 +92,7 @@ func (c *Core) answerHello(l *link, f *wire.Frame) {
 		l.Joined = h.Reason == wire.Join
 		c.sync.accepted(l, same)
 		c.departure.linked(l)
+		c.withheld.linked()
 		return
 	case wire.Redirected:
 		if answer.Alternates == nil {
@@ -193,6 +194,7 @@ func (c *Core) helloAnswered(l *link, f *wire.Frame) {
 		c.sync.dialed(l, h.Digest)
 		c.departure.dialEnded(d, l.Node, wire.DuplicateLink)
 		c.departure.linked(l)
+		c.withheld.linked()
 		if spare, is := c.overlay.TooManyDialed(d, l.Peer); is && !c.state.hasLeft() {
 			c.shedLink(cmp.Or(c.leastLoaded(spare, c.treesOver), l))
 		}

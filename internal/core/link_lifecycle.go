@@ -211,7 +211,7 @@ func (c *Core) overlayDue() {
 	}
 	idle := spare[:0]
 	for _, p := range spare {
-		if l := c.linkTo(p); !l.out.busy && !l.out.hasBacklog() {
+		if l := c.linkTo(p); !l.out.busy && !l.out.hasBacklog() && !c.withheld.isFetchingOver(l) {
 			idle = append(idle, p)
 		}
 	}

@@ -19,7 +19,8 @@ const (
 //
 // Local readers see these entries from the start. Peers may hold the same or newer ones, so the node sends nothing
 // about them until it has caught up, or until it is clear that there is no node to catch up from. It then writes,
-// as its own, each entry that has not been superseded.
+// as its own, each entry that has not been superseded. That includes the entries that exceed its size limits. Peers
+// that cannot be sent such an entry get a marker, and so know that they are missing it; see withheld.
 type restorer struct {
 	*env
 	phase   restorePhase
@@ -47,18 +48,15 @@ const (
 
 // restore loads Config.Stored into the store at startup. The records must have a zero Node, and a Born time on the
 // current monotonic clock. They are later republished in the order of the slice.
+//
+// Every record is loaded, whatever the limits are, because the disk may hold the last copy. A record that was left out
+// would be replaced by any older value from a peer.
 func (c *Core) restore() {
 	c.restorer.records, c.cfg.Stored = c.cfg.Stored, nil
-	skipped := 0
+	c.extendBudget(c.restorer.records)
 	for i, rec := range c.restorer.records {
 		if c.store.Key(rec.Key()) != nil {
 			continue // the key is in Config.Base, or appears twice
-		}
-		// Skip entries that do not fit. The capacity includes Limits.Spare, because entries from peers may have
-		// filled that space before the restart.
-		if rec.State == wire.Live && c.store.Filled() >= c.cfg.Limits.capacity() {
-			skipped++
-			continue
 		}
 		rec.Taken = c.now.Mono
 		if rec.State == wire.Live && rec.Expires() < c.now.Mono {
@@ -69,9 +67,14 @@ func (c *Core) restore() {
 		ch := c.store.PutStored(c.now.Mono, rec)
 		c.restorer.records[i] = ch.Record // differs from rec if the entry has expired
 		c.changed(ch, nil)
+		if !c.cfg.Limits.allow(ch.Record) {
+			c.event(Event{Kind: StoredTooLarge, Node: c.node, Text: rec.Key()})
+		}
 		c.restorer.phase = restoreWaits
 	}
-	if skipped > 0 {
+	if l := &c.cfg.Limits; c.store.Filled() > l.capacity() {
+		// The room for reserved keys lies above the capacity. Without that room, the node would not learn of any member.
+		l.Spare = c.store.Filled() - l.Infos
 		c.event(Event{Kind: LimitHit, Node: c.node, Text: "infos"})
 	}
 	if c.restorer.phase == nothingStored {
@@ -79,10 +82,40 @@ func (c *Core) restore() {
 	}
 }
 
+// extendBudget makes room for the deletions among records, if they exceed the budget because a limit has been lowered.
+// The budget then applies only to new deletions, until they too have filled it; see restoreDue.
+//
+// The disk also holds deletions that the last run had already garbage-collected. They alone do not extend the budget,
+// or it would grow at every restart.
+func (c *Core) extendBudget(records []*Record) {
+	var all, held int
+	var allBytes, heldBytes, liveBytes int64
+	for _, rec := range records {
+		if liveBytes += rec.LiveBytes(); !c.store.IsDeletion(rec) {
+			continue
+		}
+		size := store.EntryBytes(len(rec.Key()), 0)
+		all, allBytes = all+1, allBytes+size
+		if min(rec.Stamp().Wall, rec.EndedAt()) > c.cfg.Collected {
+			held, heldBytes = held+1, heldBytes+size
+		}
+	}
+	b := &c.store.Budget
+	if held > b.Deletions {
+		b.Deletions, b.Retained = b.Deletions+all, b.Retained+all
+	}
+	if b.SharedBytes > 0 && heldBytes > b.DeletionBytes && liveBytes+heldBytes > b.SharedBytes {
+		b.DeletionBytes += allBytes
+	}
+}
+
 // restoreDue republishes the next batch of persisted entries, once the node has caught up or has no node to catch
 // up from.
 func (c *Core) restoreDue() {
 	r := &c.restorer
+	if c.store.Evicted > 0 && c.state.maySend() {
+		c.store.Budget = c.cfg.Limits.budget() // undoes extendBudget
+	}
 	if r.phase == restoreWaits && c.trees.self != nil &&
 		(c.catchUp.done || c.overlay.HasPeers() && c.catchUp.noneAhead || c.Alone()) {
 		r.begin()
@@ -97,17 +130,13 @@ func (c *Core) restoreDue() {
 		switch {
 		case k == nil: // the record has been garbage-collected
 			continue
-		case k.Record.IsStored() && k.Record.State == wire.Expired:
+		case k.Record.IsStored() && k.Record.State == wire.Expired && c.withheld.markers[rec.Key()] == nil:
 			// Skip it, because it may only appear expired on account of a wrong clock. Core.defendStored publishes
 			// it if it later conflicts with another write.
 			continue
 		case !k.Record.IsStored() && !store.Wins(rec, k.Record):
 			continue // the cluster already has this entry or a newer one
 		case c.trees.self == nil: // a node without an ID cannot write
-			continue
-		// The entry exceeds the current size limits, so it is not published and only local readers see it.
-		case !c.cfg.Limits.allow(rec):
-			c.event(Event{Kind: StoredTooLarge, Node: c.node, Text: rec.Key()})
 			continue
 		}
 		if k.Record.IsStored() {

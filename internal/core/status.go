@@ -66,7 +66,7 @@ func (c *Core) Grafts() uint64 { return c.trees.graftsSent }
 func (c *Core) InfosSent() uint64 { return c.writer.infosSent }
 
 // Withheld returns the number of entries that the node is missing because they exceed its size limits, or those of
-// the peers through which they would have arrived.
+// the peers through which they would have arrived. It includes the entries that are hidden; see marker.isHidden.
 func (c *Core) Withheld() int { return len(c.withheld.markers) }
 
 // Lag returns how far the node is behind its peers. The result changes at most once per second, and when the node

@@ -552,7 +552,7 @@ func (s *antiEntropy) queueUncovered(l *link, moving bool) {
 	}
 	done := min(to, s.now.Mono)
 	for _, o := range s.store.Origins() {
-		if !o.HasOutOfOrder() {
+		if !o.HasOutOfOrder() && s.trees.of(o).withheldTo <= o.Covered {
 			continue
 		}
 		// While the parent is still delivering a long range, its records are out of order only because the range is
@@ -563,7 +563,7 @@ func (s *antiEntropy) queueUncovered(l *link, moving bool) {
 		}
 		for _, w := range o.After(o.Covered) {
 			k := w.Key
-			if !w.IsLast(o) || k.OutOfOrder() != o || k.Record.From == l.id {
+			if !w.IsLast(o) || s.withheld.outOfOrder(k) != o || k.Record.From == l.id {
 				continue
 			}
 			if k.Record.Taken >= from && k.Record.Taken < to {

@@ -232,6 +232,10 @@ func (u *catchUp) isSoleSurvivor() bool {
 	return u.cfg.HadStore && u.now.Mono-max(u.began, u.answeredAt) >= soleSurvivorTimeout
 }
 
+// staleTargetPings is the number of ping intervals after which a node requests a peer's high-water marks again, if it
+// has not reached them.
+const staleTargetPings = 32
+
 // askMarks requests high-water marks from peers whose digests have not agreed with ours for a while. It considers
 // only the peers whose distances satisfy the function "wanted", and only the first of those if onlyOne is true.
 func (u *catchUp) askMarks(wanted func(distances) bool, onlyOne bool) {
@@ -241,7 +245,11 @@ func (u *catchUp) askMarks(wanted func(distances) bool, onlyOne bool) {
 			now-l.UpAt < period || l.catchUp.syncedAt != 0 && now-l.catchUp.syncedAt < 2*period {
 			continue
 		}
-		if l.sync.peerMarks == nil && (l.catchUp.target == nil || l.catchUp.targetAt == 0 && now-l.catchUp.requestedAt >= 3*period) {
+		// A mark may be out of reach for good, because the peer has since lost its last record of that origin and no longer
+		// offers the origin. Only a new set of marks shows that.
+		isStale := l.catchUp.targetAt != 0 && now-l.catchUp.targetAt >= staleTargetPings*period && !u.isReceiving(l)
+		isLost := l.catchUp.targetAt == 0 && now-l.catchUp.requestedAt >= 3*period
+		if l.sync.peerMarks == nil && (l.catchUp.target == nil || isLost || isStale) {
 			l.catchUp.target, l.catchUp.targetAt, l.catchUp.requestedAt = map[*origin]uint64{}, 0, now
 			l.catchUp.targetPeer = l.catchUp.peer
 			l.out.queueMarksRequest()

@@ -155,9 +155,6 @@ func (u *catchUp) reportReadiness() {
 // stays true. It does not take into account the entries that the node had no room for.
 func (c *Core) Ready() bool { return c.catchUp.isReady }
 
-// AwaitsWithheld reports whether the node is missing oversized entries that another node may still hold.
-func (c *Core) AwaitsWithheld() bool { return c.withheld.mayExist() }
-
 // MissingSeeds returns the seeds that were not the address of a live member at the last check of a node that is not
 // ready, and whether the list of seeds was partial. The slice is never modified.
 func (c *Core) MissingSeeds() (addrs []wire.Addr, isPartial bool) {

@@ -192,7 +192,7 @@ func (f *frameBuilder) changes(x *exchange) (has uint64, complete bool) {
 	log := &f.w.store.Log
 	has = x.sentTo
 	for _, e := range log.After(x.sentTo) {
-		if e.Key != nil && e.IsLast() {
+		if e.Key != nil && e.IsLast() && f.w.cfg.Limits.allow(e.Key.Record) { // a record from disk may be too large
 			before, entries := len(f.b), f.entries
 			if !x.knows(&e) {
 				f.unaryInfo(e.Key.Record)

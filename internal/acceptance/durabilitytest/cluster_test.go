@@ -46,6 +46,12 @@ func withLimits(limits gossip.Limits) option {
 // run calls scenario with a cluster of n nodes that have been connected for two hours.
 func run(t *testing.T, n int, scenario func(c *cluster), options ...option) {
 	t.Helper()
+	runFor(t, 2*hour, n, scenario, options...)
+}
+
+// runFor is like run, for a cluster that has been connected for the duration warmUp.
+func runFor(t *testing.T, warmUp time.Duration, n int, scenario func(c *cluster), options ...option) {
+	t.Helper()
 	t.Setenv("GOSSIPTEST_SAVE", "0")
 	t.Setenv("GOSSIPTEST_SHRINK", "0") // do not shrink a failure, because a scenario depends on all of its faults
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
@@ -73,7 +79,7 @@ func run(t *testing.T, n int, scenario func(c *cluster), options ...option) {
 			}
 			return g
 		})
-		s.RunFor(2 * hour)
+		s.RunFor(warmUp)
 		scenario(c)
 	})
 }

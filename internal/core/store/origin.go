@@ -49,6 +49,7 @@ type Origin struct {
 	// reached.
 	recheck    due.List[*Key]
 	isAdvanced bool   // whether the origin is listed in Store.advanced
+	isWithheld bool   // see Store.SetWithheld
 	logged     uint64 // position of the origin's latest changelog entry, or 0 if it was never logged
 }
 

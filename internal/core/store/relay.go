@@ -55,6 +55,15 @@ func (s *Store) MergeRelayed(k, into *Key) {
 	}
 }
 
+// SetWithheld records whether the node has only a marker for one of the current writes of o. Such an origin stays active
+// (see [Store.Counts]). Otherwise a joining node would not be sent the marker if the origin has no other record.
+func (s *Store) SetWithheld(o *Origin, is bool) {
+	if o.isWithheld != is {
+		o.isWithheld = is
+		s.recountLater(o, &o.tally)
+	}
+}
+
 // size returns the maximum encoded size of the key's record in bytes, or 0 if it has no record yet.
 func (k *Key) size() int {
 	if k.Record == nil {

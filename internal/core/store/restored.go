@@ -7,7 +7,7 @@ package store
 //
 // If an older write of the same key arrives from a peer, the core must republish the restored record as its own
 // write before applying the peer's. A range that includes the peer's write must carry the key's current record, and
-// a record without an origin cannot be sent.
+// a record without an origin cannot be sent. A node that has no ID yet only relays the peer's write.
 
 // PutStored adds a record that was restored from disk. Its key must not be in the store yet.
 func (s *Store) PutStored(now int64, rec *Record) Change {
@@ -16,8 +16,8 @@ func (s *Store) PutStored(now int64, rec *Record) Change {
 	return Change{Kind: kindOf(k.Record, nil), Record: k.Record, Redundant: true}
 }
 
-// DropStored removes a key whose record was restored from disk.
-func (s *Store) DropStored(k *Key) { s.remove(k) }
+// IsDeletion reports whether rec, a record from disk, counts against the budget for tombstones.
+func (s *Store) IsDeletion(rec *Record) bool { return s.classOf(rec) == Recent }
 
 // Disown clears the origin of k's record, as if the record had been restored from disk. This lets the caller
 // republish it as a local write with the same timestamp, which the caller must do immediately.

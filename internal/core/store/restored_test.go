@@ -19,17 +19,16 @@ func TestStoredRecords(t *testing.T) {
 		rec  *store.Record
 		want store.ChangeKind
 	}{
-		{stored("lives", 5, 0, now), store.Added}, {stored("dropped", 5, 0, now), store.Added},
+		{stored("lives", 5, 0, now), store.Added},
 		{stored("over", 5, 10, now-10), store.AddedDead},
 	} {
 		if got := n.PutStored(now, tt.rec); got.Kind != tt.want {
 			t.Errorf("%s causes a change of kind %d, want %d", tt.rec.Key(), got.Kind, tt.want)
 		}
 	}
-	n.DropStored(n.Key("dropped"))
 	n.Flush()
-	if n.Len() != 2 || n.Record("dropped") != nil {
-		t.Errorf("%d keys are there, want 2 without the dropped one", n.Len())
+	if n.Len() != 2 {
+		t.Errorf("%d keys are there, want 2", n.Len())
 	}
 	if n.Digest() != empty || n.Known() != 0 {
 		t.Errorf("the digest is %x, and %d origins are known; want %x as before, and none", n.Digest(), n.Known(), empty)

@@ -1,0 +1,151 @@
+package durabilitytest
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
+)
+
+// bigKey is not persisted, so its value is lost with the last node that holds it.
+const bigKey = "big"
+
+// wantReady checks that node i passes the readiness check.
+func (c *cluster) wantReady(i int) {
+	if err := c.App(i).CheckReady(); err != nil {
+		c.Errorf("hour %d: CheckReady on n%d = %v, want nil", c.Now()/hour, i, err)
+	}
+}
+
+// wantWaiting checks that node i is not ready because of an oversized entry, and that the error contains text.
+func (c *cluster) wantWaiting(i int, text string) {
+	if err := c.App(i).CheckReady(); !errors.Is(err, gossip.ErrTooLarge) || !strings.Contains(err.Error(), text) {
+		c.Errorf("hour %d: CheckReady on n%d = %v, want ErrTooLarge with %q", c.Now()/hour, i, err, text)
+	}
+}
+
+// TestLostValueLeavesClusterQuiet loses the only copy of a value that was too large for all other nodes. Nodes with
+// higher limits must stop searching for it, and say which key it was. A node with the low limit cannot search. It must
+// not become ready, until the key that its error names has been deleted.
+func TestLostValueLeavesClusterQuiet(t *testing.T) {
+	n := 8 // enough that most nodes have to dial others
+	if testing.Short() {
+		n = 4
+	}
+	s := settings{}
+	for i := 1; i < n; i++ {
+		s[i] = lowValue
+	}
+	run(t, n, func(c *cluster) {
+		// The deletion must work although the value has a timestamp in the future.
+		c.must(c.App(0).AddInfoAt(bigKey, []byte(large), time.Now().Add(10*day), 0))
+		c.write(0, numbered(20, "later")) // a request for the value brings these again
+		c.RunFor(hour)
+		c.Crash(0)
+		c.start(0)
+		for i := 1; i < n; i++ {
+			if i < n-1 {
+				delete(s, i)
+			}
+			c.restart(i)
+		}
+		c.RunFor(20 * hour)
+		c.wantQuiet()
+		for i := range n - 1 {
+			c.wantReady(i)
+			if got := c.App(i).Status().Withheld; got != 1 || c.logs[i].count("no member has supplied it") == 0 {
+				c.Errorf("n%d has Withheld %d, want 1 and a warning", i, got)
+			}
+		}
+		c.wantWaiting(n-1, fmt.Sprintf("%q needs a Limits.Value of %d", bigKey, len(large)))
+		c.must(c.App(n - 1).DeleteInfo(bigKey))
+		c.RunFor(hour)
+		c.wantReady(n - 1)
+		c.wantNoGap(data{bigKey: absent}, 0, 1, n-1)
+	}, s.apply)
+}
+
+// TestSmallNodeWaitsForPartitionedValue cuts off the only node that holds a large value. A new node with a low limit
+// must stay unready however long that lasts, because the rollout would go on to replace the holder.
+func TestSmallNodeWaitsForPartitionedValue(t *testing.T) {
+	run(t, 3, func(c *cluster) {
+		c.must(c.App(0).AddInfo(bigKey, []byte(large), 0))
+		c.RunFor(hour)
+		c.partition(2*day, 0)
+		c.restart(2)
+		c.RunFor(day)
+		c.wantWaiting(2, bigKey)
+	}, settings{1: lowValue, 2: lowValue}.apply)
+}
+
+// TestDialOnlyNodeFetchesPastSmallHubs starts a dial-only node in a cluster in which only one member can hold a value,
+// whose writer is gone. Whichever member that is, the node must get the value and become ready, even over a line on
+// which that takes longer than it keeps a surplus link.
+func TestDialOnlyNodeFetchesPastSmallHubs(t *testing.T) {
+	const hubs, writer, leaf = 4, 4, 5
+	for holder := range hubs {
+		t.Run(fmt.Sprint("holder-", holder), func(t *testing.T) {
+			s := settings{leaf: func(cfg *gossip.Config) { cfg.DialOnly = true }}
+			for i := range hubs {
+				if i != holder {
+					s[i] = lowValue
+				}
+			}
+			seconds := func(_ int, cfg *gossip.Config) { cfg.Timers.Ping, cfg.Timers.Resolve = 0, 0 }
+			runFor(t, 10*time.Second, leaf+1, func(c *cluster) {
+				c.stop(leaf)
+				c.must(c.App(writer).AddInfo(bigKey, []byte(large), 0))
+				c.RunFor(5 * time.Second)
+				_, err := c.App(writer).Leave(c.Context())
+				c.must(err)
+				c.stop(writer)
+				c.Faults(fault.Fault{Kind: fault.HostRate, At: c.Now(), For: hour, Nodes: []int{leaf}, Amount: 20_000})
+				c.start(leaf)
+				c.RunFor(14 * time.Second)
+				c.wantNoGap(data{bigKey: large}, leaf)
+				c.wantReady(leaf)
+			}, s.apply, seconds)
+		})
+	}
+}
+
+// TestDialOnlyNodeDeliversPastSmallHubs is the reverse: the one member that can hold the value must get it from its
+// dial-only writer.
+func TestDialOnlyNodeDeliversPastSmallHubs(t *testing.T) {
+	const hubs, leaf = 4, 4
+	for holder := range hubs {
+		s := settings{0: lowValue, 1: lowValue, 2: lowValue, 3: lowValue, leaf: func(cfg *gossip.Config) { cfg.DialOnly = true }}
+		delete(s, holder)
+		run(t, leaf+1, func(c *cluster) {
+			c.must(c.App(leaf).AddInfo(bigKey, []byte(large), 0))
+			c.RunFor(3 * hour)
+			c.wantNoGap(data{bigKey: large}, holder)
+		}, s.apply)
+	}
+}
+
+// TestJoinerLearnsOfWithheldValue lets a node join while only nodes with low limits are running. The withheld value is
+// all that is left of its writer's run. The joiner must count it, and get it when the holder returns from a partition.
+func TestJoinerLearnsOfWithheldValue(t *testing.T) {
+	run(t, 4, func(c *cluster) {
+		c.stop(3)
+		c.must(c.App(2).AddInfo(bigKey, []byte(large), 0))
+		c.RunFor(hour)
+		c.restart(2)
+		c.stop(2)
+		c.partition(day, 1)
+		c.RunFor(3 * hour)
+		c.start(3)
+		c.RunFor(20 * hour)
+		if got := c.App(3).Status().Withheld; got != 1 {
+			c.Errorf("the joiner has Withheld %d, want 1", got)
+		}
+		c.heal()
+		c.RunFor(12 * hour)
+		c.wantNoGap(data{bigKey: large}, 3)
+	}, settings{0: lowValue}.apply)
+}
