@@ -3,7 +3,6 @@ package modeltest
 import (
 	"slices"
 
-	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/events"
 )
 
@@ -18,8 +17,6 @@ const (
 	noRoomToCount      excuse = "additions to a counter are not published while the cluster is at a limit"
 	countsLostAtLimit  excuse = "a pod that shuts down while the cluster is at a limit loses its unpublished additions"
 	falseGapAtLimit    excuse = "a pod that shuts down while the cluster is at a limit looks lost to its subscribers"
-	waitsForLostValue  excuse = "a new pod is not ready while it knows of a value above its limit, even if that is lost"
-	stuckBehindHubs    excuse = "a dial-only pod never becomes ready if a value exceeds the limits of all of its hubs"
 	waitsForOldEvents  excuse = "a new subscriber waits for overwritten events, and more are overwritten meanwhile"
 )
 
@@ -39,27 +36,6 @@ func (f *fleet) excuseUnpublishedCounts(p *pod) {
 
 func (f *fleet) excuseWaitingCount(x *fact) bool {
 	return x.by.isLive() && x.count > x.by.shareOf(x.by) && isFull(x.by) && f.excuse(noRoomToCount)
-}
-
-// excuseWithheld reports whether p is waiting for oversized values that it will never get. The cluster cannot converge
-// in that case, so the plan ends.
-func (f *fleet) excuseWithheld(p *pod) bool {
-	if p.node == nil || p.node.Status().Withheld == 0 {
-		return false
-	}
-	isLost := func(x *fact) bool {
-		return x.forgiven && x.update != nil && len(x.update.value) == largeFiller &&
-			!slices.ContainsFunc(f.live(), func(q *pod) bool { return f.holds(q, x) })
-	}
-	hubs := p.node.Outgoing()
-	takesAnyValue := func(id gossip.NodeID) bool { return f.latest(id).spec.limits.Value == 0 }
-	switch {
-	case p.spec.limits.Value != 0 && slices.ContainsFunc(f.facts, isLost):
-		f.abandoned = f.excuse(waitsForLostValue)
-	case p.spec.dialOnly && p.ready == 0 && len(hubs) > 0 && !slices.ContainsFunc(hubs, takesAnyValue):
-		f.abandoned = f.excuse(stuckBehindHubs)
-	}
-	return f.abandoned
 }
 
 func (f *fleet) excuseGap(p *pod, senders []*pod, gap *events.Gap) bool {

@@ -52,9 +52,8 @@ type fleet struct {
 	faultsEnd time.Duration // when the last fault ends
 	losses    int           // number of pods that have ended without promising to have passed their data on
 
-	log       []string
-	err       error // the first violation
-	abandoned bool  // a known fault keeps the plan from going on
+	log []string
+	err error // the first violation
 }
 
 // runDeployPlan makes the moves of a plan, and stops at the first violation.
@@ -99,7 +98,7 @@ func runDeployPlan(s *gossiptest.Sim, plan deployPlan) *fleet {
 func (f *fleet) now() time.Duration { return f.sim.Now() }
 
 // over reports whether the plan has ended, so that its goroutines must return.
-func (f *fleet) over() bool { return f.err != nil || f.abandoned || f.ctx.Err() != nil }
+func (f *fleet) over() bool { return f.err != nil || f.ctx.Err() != nil }
 
 func (f *fleet) logf(format string, args ...any) {
 	if !f.over() {
@@ -370,7 +369,10 @@ func (f *fleet) awaitReady(s *slot) bool {
 		if f.now() > max(p.networkAt, f.faultsEnd)+stallTime && f.lacksRoom(p) {
 			return true
 		}
-		if f.isOverdue(p.networkAt) && !f.excuseWithheld(p) {
+		if f.now() > max(p.networkAt, f.faultsEnd)+stallTime {
+			f.deleteUnobtainable(p)
+		}
+		if f.isOverdue(p.networkAt) && p.ready == 0 {
 			f.violate(p, "unready: %v has room for the data, but does not pass the check: %v", p, p.node.CheckReady())
 		}
 		return false

@@ -500,7 +500,10 @@ func (f *fleet) converge() {
 			f.deleteFillers()
 			f.disturb(0)
 		}
-		if f.isOverdue(begin) && !f.excuseWithheld(d.pod) {
+		if f.now() > begin+stallTime {
+			f.deleteUnobtainable(d.pod)
+		}
+		if f.isOverdue(begin) {
 			f.violate(d.pod, "%s", d.text)
 		}
 		f.sleep(wait)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -154,6 +155,40 @@ func (f *fleet) deleteFillers() {
 		}
 	}
 	f.fillers = 0
+}
+
+// deleteUnobtainable does what the guide tells an operator to do if p keeps reporting withheld entries: it deletes the
+// large values that are lost, or that a dial-only p has no way to get because only other dial-only pods can hold them.
+// If p is not ready, its error must name one of the keys.
+func (f *fleet) deleteUnobtainable(p *pod) {
+	if !p.isLive() || p.node == nil || p.node.Status().Withheld == 0 {
+		return
+	}
+	var keys []string
+	for _, key := range slices.Sorted(maps.Keys(f.updates)) {
+		last := f.updates[key][len(f.updates[key])-1]
+		if len(last.value) != largeFiller || last.refused {
+			continue
+		}
+		holders := slices.DeleteFunc(f.live(), func(q *pod) bool { return f.shown(q, key) != last })
+		isOwed := slices.ContainsFunc(f.facts, func(x *fact) bool { return x.update == last && !x.forgiven })
+		canSupply := func(q *pod) bool { return q == p || !q.spec.dialOnly || !p.spec.dialOnly }
+		if (len(holders) > 0 || !isOwed) && !slices.ContainsFunc(holders, canSupply) {
+			keys = append(keys, key)
+		}
+	}
+	text := fmt.Sprint(p.node.CheckReady())
+	isNamed := func(key string) bool { return p.ready != 0 || strings.Contains(text, strconv.Quote(key)) }
+	if !slices.ContainsFunc(keys, isNamed) {
+		return
+	}
+	f.logf("%v deletes %d values that it cannot get", p, len(keys))
+	f.disturb(0)
+	for _, key := range keys {
+		if p.isLive() && p.stopping == 0 {
+			f.write(p, key, 0)
+		}
+	}
 }
 
 func (f *fleet) add(p *pod, n uint64) {
