@@ -109,6 +109,16 @@ func TestExpiryAcrossRestartOfAllNodes(t *testing.T) {
 		wantNow(s, c, 3)
 		s.RunFor(2 * time.Second)
 		wantNow(s, c, 0)
+		s.RunFor(3 * time.Second)
+		c.Crash(0)
+		c.Crash(1)
+		c.Start(0)
+		c.Start(1)
+		s.RunFor(10 * time.Second)
+		wantNow(s, c, 0)
+		if n := c.App(1).Status().Tombstones; n != 0 {
+			s.Errorf("Status().Tombstones = %d, want 0", n)
+		}
 	})
 }
 
