@@ -79,6 +79,22 @@ func (w *withheld) outOfOrder(k *store.Key) *store.Origin {
 	return nil
 }
 
+// isOutdated reports whether every record of o that the node holds has been overwritten by a withheld entry. A peer that
+// has those entries has no record of o, and so never lists o among its high-water marks.
+func (w *withheld) isOutdated(o *origin) bool {
+	if len(w.markers) == 0 {
+		return false
+	}
+	for _, x := range o.After(0) {
+		if x.IsLast(o.Origin) && o.Wrote(x.Key) {
+			if m := w.markers[w.nameOf(x.Key.Name())]; m == nil || store.Compare(m.rec, x.Key.Record) <= 0 {
+				return false
+			}
+		}
+	}
+	return true
+}
+
 // nameOf returns the name under which the marker for key is held, or key if there is no marker. A long key arrives
 // as itself from some peers and as its alias from others, and must not get two markers.
 func (w *withheld) nameOf(key string) string {
@@ -141,7 +157,7 @@ func (c *Core) settle(k *store.Key, m *marker, o *origin) {
 	c.put(k, rec, o)
 }
 
-// add records m, a marker for a write of o. It reports false if there is no room for m, or if the node has a marker
+// add records m, a marker for a write of o. It reports false if the node has no capacity for m, or has a marker
 // for that write or a newer one.
 func (w *withheld) add(m *marker, o *origin) bool {
 	key := m.rec.Key()

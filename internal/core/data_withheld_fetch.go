@@ -227,7 +227,7 @@ func (w *withheld) fetchAll(markers []*marker) {
 		}
 	}
 	if m := w.stranded; m != nil && w.hasPeerFor(m) {
-		w.stranded = nil // that peer requests the entries by itself
+		w.stranded = nil // that peer requests the entries when it gets their markers
 	} else if m != nil {
 		for _, l := range w.links.all {
 			if l.phase == linked {

@@ -187,6 +187,7 @@ func (c *Core) defendDeletion(k *store.Key, rec *Record, o *origin, l *link) *Re
 		return rec.WithBody(body)
 	case dead.IsStored() || c.trees.self == nil || c.state.hasLeft() || dead.Stamp().Logical == math.MaxInt32:
 	case store.CompareStamp(rec.Stamp(), dead.Stamp()) == 0: // nothing to do: rec is the same entry, which merely expired here first
+	case !l.hs.limits.allow(dead): // the key is too long for the peer, which keeps its value whatever this node writes
 	case c.isRecent(max(dead.Taken, dead.Ended(c.now.Mono))): // do nothing yet: the deletion may still be on its way to the peer
 	default:
 		by := c.trees.origin(dead.Node, dead.Incarnation)

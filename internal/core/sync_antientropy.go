@@ -486,6 +486,9 @@ func (s *antiEntropy) offer(l *link, o *origin, seq uint64) {
 	if l.isShort(o, seq) && p.known >= o.Covered {
 		return // this node is missing some of the writes, and has already sent everything that it holds
 	}
+	if seq == 0 && p.known >= o.Covered && s.withheld.isOutdated(o) {
+		return
+	}
 	if s.isCongested(l) && (p.known > seq || p.is(inPushes)) {
 		return // the writes are queued or in flight on a congested link
 	}
@@ -552,7 +555,7 @@ func (s *antiEntropy) queueUncovered(l *link, moving bool) {
 	}
 	done := min(to, s.now.Mono)
 	for _, o := range s.store.Origins() {
-		if !o.HasOutOfOrder() && s.trees.of(o).withheldTo <= o.Covered {
+		if !o.HasOutOfOrder() && !o.HasWithheldAhead() {
 			continue
 		}
 		// While the parent is still delivering a long range, its records are out of order only because the range is

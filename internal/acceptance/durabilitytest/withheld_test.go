@@ -128,6 +128,33 @@ func TestDialOnlyNodeDeliversPastSmallHubs(t *testing.T) {
 	}
 }
 
+// TestPreviousValueIsNotSentAgain leaves a node with the previous value of a withheld entry. That value is all that is left
+// of its writer's run, which the other nodes therefore never mention.
+func TestPreviousValueIsNotSentAgain(t *testing.T) {
+	s := settings{}
+	run(t, 3, func(c *cluster) {
+		c.put(0, "config:k", "old")
+		c.stop(1, 2)
+		c.restart(0)
+		c.must(c.App(0).AddInfo(bigKey, []byte("old"), 0))
+		s[1] = lowValue
+		c.start(1)
+		c.RunFor(hour)
+		c.stop(0)
+		c.start(2) // n1 becomes the parent of n2 for the writes of n0
+		c.RunFor(hour)
+		c.start(0)
+		c.RunFor(hour)
+		c.write(2, data{bigKey: large, "config:k": large})
+		c.RunFor(6 * hour)
+		before := c.App(1).Stats().InfosSent
+		c.RunFor(2 * day)
+		if sent := c.App(1).Stats().InfosSent - before; sent > 8 { // the sentinel and the cluster ID
+			c.Errorf("the idle n1 has sent %d entries", sent)
+		}
+	}, s.apply)
+}
+
 // TestJoinerLearnsOfWithheldValue lets a node join while only nodes with low limits are running. The withheld value is
 // all that is left of its writer's run. The joiner must count it, and get it when the holder returns from a partition.
 func TestJoinerLearnsOfWithheldValue(t *testing.T) {

@@ -64,6 +64,9 @@ func (s *Store) SetWithheld(o *Origin, is bool) {
 	}
 }
 
+// HasWithheldAhead reports whether the node may have a marker for a write of o above its high-water mark.
+func (o *Origin) HasWithheldAhead() bool { return o.isWithheld && len(o.After(o.Covered)) > 0 }
+
 // size returns the maximum encoded size of the key's record in bytes, or 0 if it has no record yet.
 func (k *Key) size() int {
 	if k.Record == nil {
