@@ -71,8 +71,15 @@ func (o *Overlay) Refused(d *Dial, p *Peer, why wire.Refusal) {
 		// Back off only from random links, because the peer may still admit a ring link.
 		case wire.Chord, wire.Near:
 			until = &h.noChordUntil
+			o.chordRefused()
 		}
-		o.backOff(until, 10*o.cfg.Graft, maxBackoff, h.busy)
+		longest := int64(maxBackoff)
+		if d.LacksOrigins {
+			longest = maxOriginsBackoff
+		} else if d.Reason == wire.Ring && o.now-o.lastChange() >= saturatedAfter {
+			longest = heardFor * 3 / 4 // just often enough to monitor the successor without a link; see sweep.go
+		}
+		o.backOff(until, 10*o.cfg.Graft, longest, h.busy)
 		h.busy++
 	case wire.Self:
 		// The dial reached this node itself. Back off, except after a probe: if the address is a load balancer, the

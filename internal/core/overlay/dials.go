@@ -152,6 +152,9 @@ const (
 	maxStallBackoff = 16e9
 	// maxBackoff is the longest backoff after a failed dial, before jitter, in nanoseconds.
 	maxBackoff = 8e9
+	// maxOriginsBackoff is the longest backoff from a node that is at its limit on origins, before jitter, in
+	// nanoseconds. That condition usually lasts until an operator acts.
+	maxOriginsBackoff = 60e9
 	// blockTime is how long Block keeps an address from being dialed, in nanoseconds.
 	blockTime = 8e9
 )

@@ -127,6 +127,9 @@ func (o *Overlay) dialSuccessor(isInRing func(*member) bool) {
 // is the current number of links. dialChords dials only half of the missing links at a time, because incoming links
 // from other nodes are likely to supply the rest.
 func (o *Overlay) dialChords(has int) {
+	if o.isSaturated() {
+		return
+	}
 	want := min(degreeOf(o.Size()), o.Size()-1)
 	if o.linksWithinZone() {
 		want = min(want, has+o.unlinkedMates())
@@ -154,6 +157,30 @@ func (o *Overlay) dialChords(has int) {
 		}
 		need--
 	}
+}
+
+// A node gives up on random links after maxFullChords refusals, provided that nothing has changed for saturatedAfter.
+const (
+	maxFullChords  = 8
+	saturatedAfter = 45 * tick
+)
+
+// lastChange returns the time at which the membership last changed, or at which this node last lost a link.
+func (o *Overlay) lastChange() int64 { return max(o.changedAt, o.unlinkedAt) }
+
+// chordRefused records that a member had no free connection slot for a random link.
+func (o *Overlay) chordRefused() {
+	if o.fullAt < o.lastChange() {
+		o.fullChords = 0
+	}
+	o.fullChords, o.fullAt = o.fullChords+1, o.now
+}
+
+// isSaturated reports whether further dials for random links are pointless until the overlay changes. With a low
+// MaxPeers, the last node that is short of links finds no member with a free slot, and would keep dialing forever.
+// Random links only shorten paths, so the node can do without them. Ring links are still dialed.
+func (o *Overlay) isSaturated() bool {
+	return o.fullChords >= maxFullChords && o.fullAt >= o.lastChange() && o.now-o.lastChange() >= saturatedAfter
 }
 
 // Limits on redialing suspected members. The rates are dials per tick for the whole cluster, and the durations are
@@ -216,6 +243,7 @@ func (o *Overlay) Lost(p *Peer, isSpare bool) {
 	if o.stopped || p.IsDialOnly {
 		return
 	}
+	o.unlinkedAt = o.now
 	if m := o.members.member(p.Node); m != nil && !isSpare {
 		m = o.members.edit(m)
 		m.unlinkedAt = max(o.now, 1)

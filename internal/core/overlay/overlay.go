@@ -123,6 +123,12 @@ type Overlay struct {
 	changedAt     int64 // time of the latest change in membership
 	bootstrapping bool  // whether the cluster appears to be still forming
 
+	// fullChords counts the dials for random links that were refused as busy since the overlay last changed;
+	// see isSaturated.
+	fullChords int
+	fullAt     int64 // time of the latest such refusal
+	unlinkedAt int64 // time at which the node last lost a link
+
 	swept      []uint64 // members in doubt that a sweep has dialed, and that Swept has not returned yet
 	isolatedAt int64    // time at which the node last lost its only link
 	peerLeftAt int64    // time at which a current or former peer in or at the end of the gap was last removed
@@ -160,6 +166,8 @@ type Dial struct {
 	Timeout int64
 	// IsSame is true if the node that responded had the same digest (hash of its entries) as this node.
 	IsSame bool
+	// LacksOrigins is true if the response says that a limit on origins keeps one of the two nodes from joining.
+	LacksOrigins bool
 	// IsSweep is true if the dial only checks whether a member is alive, as part of a sweep. Such dials have a limit
 	// of their own, and their failure causes no backoff.
 	IsSweep bool

@@ -13,7 +13,7 @@ import (
 // replaced. Probes become less frequent the longer they fail to find a near member.
 func (o *Overlay) probeDistance() {
 	if o.linksWithinZone() { // the labels already say which members are near
-		if o.tooFar() != nil && o.IsStable() && !o.isPending(wire.Near) {
+		if o.tooFar() != nil && o.IsStable() && !o.isPending(wire.Near) && !o.isSaturated() {
 			o.dialMates(1, wire.Near)
 		}
 		return

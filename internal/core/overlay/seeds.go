@@ -276,12 +276,13 @@ func (o *Overlay) isInPartition(p *Peer) bool {
 
 // seedAnswered handles the response of the peer p to the probe of a seed. If p belongs to another partition,
 // seedAnswered dials p to merge the two partitions. A peer with the same digest (hash of its entries) counts as part
-// of this partition. That recognizes this cluster's leaf nodes, which are not members.
+// of this partition. That recognizes this cluster's leaf nodes, which are not members. A node that the cluster has
+// refused because of its limit on origins is not a partition either.
 //
 // The dial goes to the address that p advertises, because the seed may lead to a different node next time. It goes
 // to the seed only if the advertised address is unusable or has failed recently.
 func (o *Overlay) seedAnswered(d *Dial, p *Peer) {
-	if d.onDemand || d.IsSame || o.isInPartition(p) {
+	if d.onDemand || d.IsSame || d.LacksOrigins || o.isInPartition(p) {
 		return
 	}
 	o.historyOf(d.Addr).probes = 0
