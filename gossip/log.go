@@ -3,6 +3,7 @@ package gossip
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"net"
 	"runtime"
@@ -236,6 +237,10 @@ type limitedEvents struct {
 }
 
 func limitKeyOf(e *logEvent) limitKey {
+	if errors.Is(e.err, ErrLimit) || errors.Is(e.err, ErrTooLarge) {
+		// A limit that is reached is one condition, however many keys and peers it affects.
+		return limitKey{text: e.text, variant: e.variant}
+	}
 	from := e.peer.Addr
 	if !e.from.IsZero() {
 		from = e.from // prefer the actual remote address to the advertised one
