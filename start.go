@@ -31,6 +31,7 @@ import (
 //   - [gossip.ErrConfig] if a field of cfg is invalid;
 //   - the cause if the address or the directory cannot be used, such as [filestore.ErrInUse];
 //   - [transport.ErrUnauthorized] or [gossip.ErrOtherCluster] if the seeds refuse the node;
+//   - [gossip.ErrLimit] if the cluster has reached [gossip.Limits.Origins] of this node or of its seeds;
 //   - context.Cause(ctx) if ctx is done first, and then also [gossip.ErrNotReady] with Config.WaitReady;
 //   - the error of Config.Setup;
 //   - any error of [gossip.Gossip.Run], such as [gossip.ErrDuplicateNodeID].

@@ -178,8 +178,13 @@ type Limits struct {
 	// from peers. The default is 1,048,576.
 	Infos int
 
-	// Origins is the maximum number of origins that have a live entry or a tombstone on this node. An origin is one
-	// run of a writing node, from start to stop, so each restart can add an origin. The default is 65,536.
+	// Origins is the number of origins at which this node refuses nodes that want to join. An origin is one run of a
+	// node, from start to stop, and counts for as long as one of its entries, tombstones or expired entries remains.
+	// The default has room for an origin per record that the other limits allow, so past runs cannot block a join.
+	//
+	// The node logs a warning at 80% of the limit. At the limit, it evicts the tombstones of past runs if that
+	// makes room for a joining node. Otherwise that node gets an error from [Gossip.WaitJoined], as does a node
+	// that joins a cluster with more origins than its own limit. Members keep their links in either case.
 	Origins int
 
 	// Commands is the maximum number of calls, such as AddInfo, that can be queued for the event loop, including
@@ -190,7 +195,7 @@ type Limits struct {
 	CommandBytes int
 
 	// Tombstones is the maximum number of tombstones that the node retains. Beyond this limit, the oldest are
-	// evicted and counted in [Stats.TombstonesEvicted].
+	// evicted, once they have been sent to the node's peers, and counted in [Stats.TombstonesEvicted].
 	//
 	// If Tombstones is zero, the node retains 131,072 tombstones for the full retention period (see [Timers]). It
 	// also retains additional tombstones while they are younger than [Timers.TombstoneTTL], but never more than
@@ -351,7 +356,7 @@ func (c Config) complete() (Config, error) {
 	bad.fill("Limits.Value", &l.Value, 1<<20)
 	bad.fill("Limits.Frame", &l.Frame, 2<<20)
 	bad.fill("Limits.Infos", &l.Infos, 1<<20)
-	bad.fill("Limits.Origins", &l.Origins, 1<<16)
+	bad.fill("Limits.Origins", &l.Origins, 0)
 	bad.fill("Limits.Tombstones", &l.Tombstones, 0)
 	bad.fill("Limits.Commands", &l.Commands, 1<<16)
 	bad.fill("Limits.CommandBytes", &l.CommandBytes, 64<<20)
@@ -363,6 +368,7 @@ func (c Config) complete() (Config, error) {
 	} {
 		*count = min(*count, maxCount)
 	}
+	l.Origins = cmp.Or(l.Origins, l.defaultOrigins())
 	info := int64(l.Key) + int64(l.Value) // may not fit in a 32-bit int
 	bad.addIf(int64(l.Frame) < info+frameOverhead, "Limits.Frame (%d bytes) is too small for the largest entry: "+
 		"Key %d and Value %d require %d", l.Frame, l.Key, l.Value, info+frameOverhead)
@@ -413,6 +419,16 @@ func (c Config) complete() (Config, error) {
 	}
 	return c, nil
 }
+
+// defaultOrigins returns the default of l.Origins, which depends on the other limits.
+func (l *Limits) defaultOrigins() int {
+	others := core.Limits{Infos: l.Infos, Spare: l.Infos / 4, Tombstones: l.Tombstones, Bytes: l.Bytes}
+	return others.DefaultOrigins()
+}
+
+// spareOrigins returns the number of origins above l.Origins that the node accepts from its peers. A low limit does
+// not lower the total, so that a member is not cut off when other members admit nodes.
+func (l *Limits) spareOrigins() int { return max(l.defaultOrigins()-l.Origins, l.Origins/4) }
 
 // problems collects the errors found while validating a Config.
 type problems []error

@@ -175,8 +175,21 @@ var problemErrors = map[core.Problem]error{
 	core.TooFewPeers:  ErrTooFewPeers,
 }
 
-var errEvicted = fmt.Errorf("%w: tombstones were evicted, so deleted keys may reappear; "+
-	"raise Limits.Tombstones, or Limits.Bytes or Limits.Origins if one of those is reached", ErrLimit)
+var (
+	errEvicted = fmt.Errorf("%w: tombstones were evicted, so deleted keys may reappear; "+
+		"raise Limits.Tombstones, or Limits.Bytes if that is reached", ErrLimit)
+	errEvictedForOrigins = fmt.Errorf("%w: tombstones of past runs were evicted so that a node could join, "+
+		"and deleted keys may reappear; raise Limits.Origins", ErrLimit)
+
+	// errOrigins is wrapped by the errors for a node that Limits.Origins keeps from joining.
+	errOrigins = fmt.Errorf("%w: Limits.Origins", ErrLimit)
+)
+
+// originsError returns the error for a cluster that has too many origins. owner names the node that has the limit.
+func originsError(owner string, limit int) error {
+	return fmt.Errorf("%w of %s is %d, and more runs of nodes would have entries in the cluster; "+
+		"raise the limit, or delete the entries of past runs", errOrigins, owner, limit)
+}
 
 // An Attempt describes a failure to link to an address, or a failure of a Resolver.
 type Attempt struct {

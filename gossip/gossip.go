@@ -53,6 +53,7 @@ type Gossip struct {
 	nodeID     atomic.Uint64
 	joinedAt   atomic.Int64                // monotonic time at which the node joined the cluster; math.MaxInt64 before it has joined
 	deletions  atomic.Int64                // number of deleted and expired entries that the core still tracks
+	origins    atomic.Int64                // number of origins that the core tracks
 	tombstones atomic.Int64                // number of deleted entries that the core still tracks; included in the field deletions
 	withheld   atomic.Int64                // number of entries that are missing because of size limits
 	system     atomic.Pointer[core.Record] // the latest valid system config, or nil
@@ -186,7 +187,8 @@ func (g *Gossip) Clock() clock.Clock { return g.cfg.Clock }
 func (g *Gossip) coreLimits() core.Limits {
 	l := &g.cfg.Limits
 	return core.Limits{Infos: l.Infos, Spare: l.Infos / 4, Origins: l.Origins, Tombstones: l.Tombstones,
-		Frame: g.limits.frame, Key: l.Key, Value: l.Value, Bytes: l.Bytes, WriterBytes: l.WriterBytes}
+		SpareOrigins: l.spareOrigins(),
+		Frame:        g.limits.frame, Key: l.Key, Value: l.Value, Bytes: l.Bytes, WriterBytes: l.WriterBytes}
 }
 
 // now returns the current monotonic and wall time. The monotonic time starts at 1, because the core treats 0 as

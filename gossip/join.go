@@ -20,6 +20,10 @@ type joining struct {
 
 	isSynced bool // the node has been sent the cluster's entries, whether or not it had room for them
 	isReady  bool // Gossip.ready is closed
+
+	// lacksOrigins is true if the cluster had more origins than Limits.Origins when the node joined, and no WaitJoined
+	// call has found since that they fit.
+	lacksOrigins bool
 }
 
 // check runs after the event loop handles each message. Once the node holds the cluster's existing entries (has
@@ -31,6 +35,12 @@ func (j *joining) check() {
 		j.linksChanged()
 		if j.core.LacksRoom() {
 			j.report(logEvent{level: slog.LevelWarn, text: "node cannot catch up", err: j.g.whyNotReady()})
+		}
+		j.lacksOrigins = true
+		if err := j.checkOwnOrigins(); err != nil {
+			j.g.stats.limitHits.Add(1)
+			j.report(logEvent{level: slog.LevelError, text: "limit reached", variant: "origins", err: err,
+				args: []any{"what", "origins"}})
 		}
 	}
 	if j.isSynced && !j.state.caughtUp && !j.core.LacksRoom() {
@@ -45,7 +55,7 @@ func (j *joining) check() {
 	var r response
 	switch {
 	case j.isSynced && j.state.hasLink():
-		r.peers = 1
+		r.peers, r.err = 1, j.checkOwnOrigins()
 	case !j.core.Alone() || !j.core.Restored():
 		return
 	default:
@@ -53,6 +63,16 @@ func (j *joining) check() {
 	}
 	j.calls.replyAll(j.waiting, r)
 	j.waiting = nil
+}
+
+// checkOwnOrigins returns an error if the node has joined a cluster that has more origins than the node's own limit
+// allows. The peers cannot tell, so they have admitted the node.
+func (j *joining) checkOwnOrigins() error {
+	limit := j.g.cfg.Limits.Origins
+	if j.lacksOrigins = j.lacksOrigins && j.core.KnownOrigins() > limit && j.core.NeededOrigins() > limit; j.lacksOrigins {
+		return originsError("this node", limit)
+	}
+	return nil
 }
 
 // linksChanged records when the node counts as joined: one ping interval after it has both caught up and linked to
@@ -66,10 +86,10 @@ func (j *joining) linksChanged() {
 }
 
 // refusedByOthers returns an error if this node has no link because of an authorization, cluster ID or protocol
-// version mismatch with a peer. Otherwise it returns nil.
+// version mismatch with a peer, or because of a peer's Limits.Origins. Otherwise it returns nil.
 func (j *joining) refusedByOthers() error {
 	for _, a := range j.isolation.failures() {
-		for _, reason := range []error{transport.ErrUnauthorized, ErrUnauthorized, ErrOtherCluster, ErrVersion} {
+		for _, reason := range []error{transport.ErrUnauthorized, ErrUnauthorized, ErrOtherCluster, ErrVersion, errOrigins} {
 			if errors.Is(a.Err, reason) {
 				return fmt.Errorf("link to %v refused: %w", a.Addr, a.Err)
 			}

@@ -300,6 +300,8 @@ func (j *joinCalls) responded(c *joinCall, k *link, f *wire.Frame, rejection wir
 		})
 	case why == wire.Busy && h.DialOnly:
 		c.fail(refused(ErrDialOnly))
+	case why == wire.Busy && h.MaxOrigins > 0:
+		c.fail(refused(originsError("the peer", h.MaxOrigins)))
 	case why == wire.HubFull:
 		c.dialFailed(refused(errHubFull))
 	case why == wire.Busy, why == wire.DuplicateLink:

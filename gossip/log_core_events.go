@@ -80,17 +80,18 @@ func (l *loop) handleEvent(e core.Event) {
 			text: "cluster ID adopted"})
 	case core.InfoRefused:
 		stats.infosRefused.Add(1)
-		err := cmp.Or(refusalErrors[e.Refusal], errUnknown)
+		err, variant := cmp.Or(refusalErrors[e.Refusal], errUnknown), ""
 		if e.Refusal == wire.Busy { // the node is at capacity and accepts no new keys
-			err = ErrLimit
+			err, variant = l.g.infosError(), "Limits.Infos"
 			stats.limitHits.Add(1)
 		}
 		if e.Count > 0 {
+			variant = LimitBytes
 			err = fmt.Errorf("%w: this node holds %d bytes, and %s is %d; the entry is missing here until "+
 				"entries are deleted or the limit is raised", ErrLimit, l.usage.Bytes, LimitBytes, l.g.cfg.Limits.Bytes)
 		}
 		l.report(logEvent{level: slog.LevelWarn, text: "entry from peer refused", peer: peer, key: e.Text, err: err,
-			observe: refusedInfo(e.Text, err)})
+			variant: variant, observe: refusedInfo(e.Text, err)})
 	case core.EntryWithheld:
 		peer.Addr = l.g.advertisedAddr(peer.NodeID) // the peer is the entry's writer, which may have no link to this node
 		l.report(logEvent{level: slog.LevelWarn, peer: peer, key: e.Text, err: ErrTooLarge, args: []any{"bytes", e.Count},
@@ -108,8 +109,12 @@ func (l *loop) handleEvent(e core.Event) {
 			text: "persisted entry exceeds the size limits and will not be replicated"})
 	case core.DeletionsEvicted:
 		stats.tombstonesEvicted.Add(uint64(e.Count))
-		l.report(logEvent{level: slog.LevelError, peer: peer, aboutSelf: true, err: errEvicted, args: []any{"what", "deletions"},
-			text: "limit reached", variant: "deletions"})
+		err := errEvicted
+		if e.Text == "origins" {
+			err = errEvictedForOrigins
+		}
+		l.report(logEvent{level: slog.LevelError, peer: peer, aboutSelf: true, err: err, args: []any{"what", "deletions"},
+			text: "limit reached", variant: "deletions" + e.Text})
 	case core.RetentionExceeded:
 		stats.retentionExceeded.Add(1)
 		l.report(logEvent{level: slog.LevelWarn, peer: peer, aboutSelf: isSelf, key: e.Text,
@@ -146,9 +151,18 @@ func (l *loop) handleEvent(e core.Event) {
 		l.report(logEvent{level: slog.LevelInfo, text: "refuted a suspicion that this node has failed", peer: peer})
 	case core.LimitHit:
 		stats.limitHits.Add(1)
-		l.report(logEvent{level: slog.LevelError, peer: peer, err: ErrLimit, args: []any{"what", e.Text},
-			text: "limit reached", aboutSelf: isSelf})
+		err := l.g.infosError()
+		if e.Text == "origins" {
+			err = originsError("this node", l.g.cfg.Limits.Origins)
+		}
+		l.report(logEvent{level: slog.LevelError, peer: peer, err: err, args: []any{"what", e.Text},
+			text: "limit reached", variant: e.Text, aboutSelf: isSelf})
 	}
+}
+
+// infosError returns the error for an entry that does not fit under Limits.Infos.
+func (g *Gossip) infosError() error {
+	return fmt.Errorf("%w: Limits.Infos is %d; delete entries or raise the limit", ErrLimit, g.cfg.Limits.Infos)
 }
 
 // advertisedAddr returns the address in the descriptor of the given node, or the zero address if this node does not
@@ -204,6 +218,13 @@ func (l *loop) linkRefused(k *link, peer Peer, e core.Event, byPeer bool) {
 	if e.Refusal == wire.OtherCluster && e.Cluster != "" {
 		reason = fmt.Errorf("%w: the peer has %q, this node has %q", reason, e.Cluster, l.state.cluster)
 	}
+	switch {
+	case e.Refusal != wire.Busy || e.Origins == 0:
+	case byPeer:
+		reason = originsError("the peer", e.Origins)
+	default:
+		reason = originsError("this node", e.Origins)
+	}
 	event := logEvent{level: slog.LevelWarn, text: "link refused", peer: peer,
 		variant: strconv.Itoa(int(e.Refusal))}
 	if k != nil {
@@ -219,7 +240,7 @@ func (l *loop) linkRefused(k *link, peer Peer, e core.Event, byPeer bool) {
 		k.refusal = cmp.Or(reason, routine)
 		if k.dialed {
 			l.attempts.record(k.addr, k.refusal)
-		} else if reason != nil && !peer.Addr.IsZero() {
+		} else if reason != nil && !peer.Addr.IsZero() && e.Origins == 0 {
 			// Record the refusal of an incoming link too, because it may explain why the node is isolated.
 			l.attempts.record(peer.Addr, k.refusal)
 		}
@@ -252,10 +273,17 @@ func (l *loop) commandRefused(cmd *command, err error) {
 	} else {
 		l.g.stats.infosRefused.Add(1)
 	}
-	if !cmd.isQuiet {
-		l.report(logEvent{level: slog.LevelWarn, text: "local write refused", key: cmd.Key, err: err,
-			observe: refusedInfo(cmd.Key, err)})
+	if cmd.isQuiet {
+		return
 	}
+	variant := ""
+	if limit := (*LimitError)(nil); errors.As(err, &limit) {
+		variant = limit.Limit
+	} else if errors.Is(err, ErrLimit) && l.g.records.Len() >= l.g.cfg.Limits.Infos {
+		err = l.g.infosError()
+	}
+	l.report(logEvent{level: slog.LevelWarn, text: "local write refused", key: cmd.Key, err: err, variant: variant,
+		observe: refusedInfo(cmd.Key, err)})
 }
 
 // warnings logs persistent problems, and remembers what it has logged to avoid repeating itself. It is owned by the
@@ -265,11 +293,12 @@ type warnings struct {
 	isFull       bool                   // whether the capacity warning was logged and still applies
 	isLarge      bool                   // the same for the warning about Limits.Bytes
 	isNearQuota  bool                   // the same for the warning about Limits.WriterBytes
+	isCrowded    bool                   // the same for the warning about Limits.Origins
 	clockAt      int64                  // monotonic time of the last clock skew warning, or 0
 	limitedPeers map[NodeID]wire.Limits // for each peer whose limits are lower than ours, the limits last warned about
 }
 
-// Thresholds for the capacity warning, in percent of Limits.Infos. The node warns when usage reaches nearlyFull,
+// Thresholds for the capacity warning, in percent of the limit. The node warns when usage reaches nearlyFull,
 // and does not warn again until usage has dropped below warnAgainBelow.
 const (
 	nearlyFull     = 80
@@ -286,6 +315,15 @@ func (w *warnings) checkCapacity() {
 		w.isFull = true
 		w.report(logEvent{level: slog.LevelWarn, text: "entry count is approaching Limits.Infos",
 			args: []any{"infos", infos, "limit", limit, "writers", w.g.topWriters()}})
+	}
+}
+
+// checkOrigins warns when the number of origins approaches Limits.Origins.
+func (w *warnings) checkOrigins() {
+	origins, limit := w.core.KnownOrigins(), w.g.cfg.Limits.Origins
+	if crossed(&w.isCrowded, int64(origins), int64(limit-limit/5)) {
+		w.report(logEvent{level: slog.LevelWarn, args: []any{"origins", origins, "limit", limit},
+			text: "origin count is approaching Limits.Origins, at which nodes cannot join"})
 	}
 }
 

@@ -244,6 +244,7 @@ func (l *loop) stepAt(now core.Now, in core.Input) {
 	l.g.stamps.publish(&l.g.commands, l.core, out.Changes, now.Wall)
 	storeIfChanged(&l.g.deletions, int64(l.core.Deletions()))
 	storeIfChanged(&l.g.tombstones, int64(l.core.Tombstones()))
+	storeIfChanged(&l.g.origins, int64(l.core.KnownOrigins()))
 	storeIfChanged(&l.g.withheld, int64(l.core.Withheld()))
 	l.publishUsage(in.Command)
 	if out.Persist != 0 {
@@ -274,6 +275,7 @@ func (l *loop) stepAt(now core.Now, in core.Input) {
 	}
 	if len(out.Changes) > 0 {
 		l.warnings.checkCapacity()
+		l.warnings.checkOrigins()
 		l.warnings.checkBytes()
 	}
 	for _, e := range out.Events {

@@ -50,6 +50,7 @@ const joinPatience = 500 * time.Millisecond
 func (g *Gossip) whyNotReady() error {
 	const ifNew = "if the cluster is new, bootstrap one of its nodes"
 	s, status, limits := g.snapshot.Load(), g.Status(), &g.cfg.Limits
+	refused := slices.IndexFunc(s.attempts, func(a Attempt) bool { return errors.Is(a.Err, errOrigins) })
 	switch {
 	case s.incarnation == 0 && s.storeError != nil:
 		return fmt.Errorf("it cannot write to its Store: %v", s.storeError)
@@ -62,6 +63,8 @@ func (g *Gossip) whyNotReady() error {
 		return fmt.Errorf("%w: it is missing %d entries that exceed its size limits or those of its peers; "+
 			"raise Limits.Value (%d) or Limits.Key (%d), or delete the keys if the entries are lost: %s",
 			ErrTooLarge, status.Withheld, limits.Value, limits.Key, summarize(s.awaited, g.describeWithheld))
+	case !s.hasLink() && refused >= 0: // do not suggest a bootstrap, because the cluster exists
+		return fmt.Errorf("link to %v refused: %w", s.attempts[refused].Addr, s.attempts[refused].Err)
 	case !s.hasLink() && g.cfg.Clock.Now().Sub(s.started) < joinPatience:
 		return errors.New("it is starting") // do not suggest a bootstrap while the first dials are in progress
 	case !s.hasLink() && len(s.attempts) > 0:

@@ -68,6 +68,9 @@ type Status struct {
 	Tombstones      int // number of deleted entries among Deletions; these count toward Limits.Tombstones
 	TombstonesLimit int // number of tombstones that fit before any are evicted early; see Limits.Tombstones
 
+	Origins      int // number of runs of nodes, past and present, that count toward Limits.Origins
+	OriginsLimit int // the configured Limits.Origins, or its default
+
 	// Bytes is the size of the live entries, as counted for [Limits.Bytes]. [Gossip.Usage] breaks it down.
 	Bytes int64
 
@@ -131,6 +134,7 @@ func (g *Gossip) Status() Status {
 		ClockOffset: s.clockOffset, Attempts: slices.Clone(s.attempts), Unreachable: g.unreachableMembers(),
 		Infos: g.records.Len(), InfosLimit: g.cfg.Limits.Infos, Deletions: int(g.deletions.Load()),
 		Tombstones: int(g.tombstones.Load()), TombstonesLimit: limits.Retained(), StoreError: s.storeError,
+		Origins: int(g.origins.Load()), OriginsLimit: limits.Origins,
 	}
 	status.Zone = cmp.Or(g.cfg.Zone, sanitizeName(s.zone))
 	u := g.commands.currentUsage()

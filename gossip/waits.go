@@ -74,8 +74,9 @@ func (g *Gossip) WaitCaughtUp(ctx context.Context) error {
 //
 // If other nodes respond but refuse this node, WaitJoined returns their reason, and the node keeps trying. The
 // error then wraps [transport.ErrUnauthorized] for a wrong certificate or key, [ErrUnauthorized], [ErrOtherCluster]
-// or [ErrVersion]. Otherwise, the error wraps context.Cause(ctx) if ctx is done first, or [ErrStopped] if the node
-// stops or has stopped.
+// or [ErrVersion]. It wraps [ErrLimit] if the cluster has reached [Limits.Origins] of those nodes, or exceeded that of
+// this node when it joined. Otherwise, the error wraps context.Cause(ctx) if ctx is done first, or [ErrStopped] if the
+// node stops or has stopped.
 func (g *Gossip) WaitJoined(ctx context.Context) (joined bool, err error) {
 	r := g.request(ctx, core.OpCatchUp, untilJoined)
 	if r.err == nil {

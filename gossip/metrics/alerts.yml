@@ -216,9 +216,9 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is full and is rejecting entries from its peers"
           description: >-
-            Raise Limits.Bytes, Limits.Infos or Limits.Origins on all nodes (for gossipd, --max-keys raises
-            the last two), or delete entries. Until then, the node's replica is incomplete. Search its log for
-            "entry from peer refused" to find the missing keys.
+            Raise Limits.Bytes, Limits.Infos (for gossipd, --max-keys) or Limits.Origins on all nodes, or delete
+            entries. Until then, the node's replica is incomplete, or new nodes cannot join. The log lines
+            "entry from peer refused" and "limit reached" name the limit.
 
       - alert: GrapevineNearlyFull
         expr: grapevine_infos > 0.8 * grapevine_infos_limit
@@ -230,6 +230,17 @@ groups:
           description: >-
             Search the node's log for "entry count is approaching Limits.Infos" to see which node writes the
             most. Raise the limit on all nodes, or write fewer keys.
+
+      - alert: GrapevineOriginsNearlyFull
+        expr: grapevine_origins >= 0.8 * grapevine_origins_limit
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is above 80% of its limit on origins"
+          description: >-
+            At the limit, new nodes cannot join. Raise Limits.Origins on all nodes or leave it unset, or delete
+            the entries of past runs.
 
       - alert: GrapevineBytesNearlyFull
         expr: grapevine_infos_bytes >= grapevine_infos_warning_bytes

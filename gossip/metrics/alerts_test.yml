@@ -237,6 +237,18 @@ tests:
         eval_time: 40m
         exp_samples: [{labels: '{alertname="GrapevineNearlyFull", job="j", instance="bad"}', value: 1}]
 
+  - name: GrapevineOriginsNearlyFull
+    interval: 30s
+    input_series:
+      - {series: 'grapevine_origins{job="j",instance="bad"}', values: '10x10 80x70'}
+      - {series: 'grapevine_origins_limit{job="j",instance="bad"}', values: '100x80'}
+      - {series: 'grapevine_origins{job="j",instance="good"}', values: '10x10 79x70'}
+      - {series: 'grapevine_origins_limit{job="j",instance="good"}', values: '100x80'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="GrapevineOriginsNearlyFull", job="j", instance="bad"}', value: 1}]
+
   - name: GrapevineBytesNearlyFull
     interval: 30s
     input_series:

@@ -249,6 +249,9 @@ func gauges(s gossip.Status) []single[float64] {
 		{"tombstones", "Tombstones that the node retains.", float64(s.Tombstones)},
 		{"tombstones_limit", "Tombstones that the node can retain for the whole retention period.",
 			float64(s.TombstonesLimit)},
+		{"origins", "Runs of nodes, past and present, that the node tracks.", float64(s.Origins)},
+		{"origins_limit", "Number of origins at which the node refuses joining nodes (Limits.Origins).",
+			float64(s.OriginsLimit)},
 	}
 }
 

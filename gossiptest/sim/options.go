@@ -208,6 +208,8 @@ func (o *Options) network(s *Swarm) simnet.Options {
 // been started.
 func (o *Options) config(i, boot int) core.Config {
 	t := o.Timers
+	limits := core.Limits{Infos: maxInfos, Frame: maxFrame, Bytes: o.bytes(i)}
+	limits.Origins = limits.DefaultOrigins()
 	return core.Config{
 		ClusterID: "sim",
 		Node:      uint64(i) + 1,
@@ -218,7 +220,7 @@ func (o *Options) config(i, boot int) core.Config {
 		MaxPeers:  o.MaxPeers,
 		Parents:   o.parents(i),
 		Resolvers: 1,
-		Limits:    core.Limits{Infos: maxInfos, Origins: maxInfos, Frame: maxFrame, Bytes: o.bytes(i)},
+		Limits:    limits,
 		Timers: core.Timers{
 			Ping: int64(t.Ping), Advert: int64(t.Advert), Graft: int64(t.Graft), Pace: int64(t.Pace),
 			Resolve: int64(t.Resolve), TombstoneTTL: int64(t.TombstoneTTL), MaxSkew: int64(t.MaxSkew),

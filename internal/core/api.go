@@ -233,7 +233,7 @@ const (
 	Refuting          // Node suspects this node, which responds with a fresh descriptor
 	DuplicateID       // the process at Addr uses the same node ID as this node, but this node keeps the ID
 	StoredTooLarge    // a persisted entry exceeds the size limits; Text is its key
-	DeletionsEvicted  // Count tombstones were evicted before the end of their retention
+	DeletionsEvicted  // Count tombstones were evicted before the end of their retention; Text is "origins" if for that limit
 	RetentionExceeded // a peer may have brought back the deleted key in Text; see Core.warnIfResurrected
 	EntryWithheld     // the entry with the key in Text, written by Node, has Count bytes and exceeds the size limits
 	EntryUnavailable  // like EntryWithheld, but the limits allow the entry, and no member has supplied it
@@ -251,6 +251,7 @@ type Event struct {
 	Offset  int64       // for ClockCorrected, the correction in nanoseconds
 	Down    DownReason  // for LinkDown, why the link went down
 	Reason  wire.Reason // for a PeerRefused during the handshake, why the peer dialed
+	Origins int         // for PeerRefused and PeerRefusedUs, the value of Limits.Origins if that limit is the reason
 	Cluster string      // for PeerRefused and PeerRefusedUs, the peer's cluster ID, if known
 }
 

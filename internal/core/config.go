@@ -1,6 +1,8 @@
 package core
 
 import (
+	"math"
+
 	"github.com/grapevine-go/grapevine/internal/core/store"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -59,8 +61,11 @@ type Limits struct {
 	// Spare is the number of keys above Infos that the node still accepts from peers. Several nodes may write new
 	// keys concurrently while each is just below the limit.
 	Spare   int
-	Origins int // the maximum number of known node incarnations
-	Frame   int // the maximum size of a sent or received frame, in bytes
+	Origins int // the number of known node incarnations at which the node refuses joining nodes
+	// SpareOrigins is the number of origins above Origins that the node still accepts from linked peers, which may
+	// admit nodes concurrently or have a higher limit. Beyond it, the node closes the link.
+	SpareOrigins int
+	Frame        int // the maximum size of a sent or received frame, in bytes
 
 	Tombstones int // the maximum number of tombstones; zero selects the defaults in budget
 
@@ -76,6 +81,9 @@ type Limits struct {
 // capacity returns the maximum number of keys, including those accepted from peers above the local write limit.
 func (l *Limits) capacity() int { return l.Infos + l.Spare }
 
+// maxOrigins returns the maximum number of origins, including those accepted from peers above Origins.
+func (l *Limits) maxOrigins() int { return l.Origins + l.SpareOrigins }
+
 // budget returns the limits on tombstones and expired records. By default a node holds as many recent tombstones
 // (younger than Timers.TombstoneTTL) as earlier releases of this library do. The limit on older tombstones is
 // lower, because they are kept for a month and would otherwise take gigabytes.
@@ -85,6 +93,7 @@ func (l *Limits) budget() store.Budget {
 	if l.Tombstones > 0 {
 		b.Deletions, b.Retained = l.Tombstones, l.Tombstones
 	}
+	b.Unsent = l.capacity() // enough to delete every entry in one burst
 	// Dead records get a quarter of Bytes. Most of it is for tombstones, because evicting one can bring a key back.
 	b.LapsedBytes, b.DeletionBytes = l.Bytes/16, l.Bytes/16*3
 	b.SharedBytes = l.Bytes + margin(l.Bytes) + b.DeletionBytes
@@ -93,6 +102,21 @@ func (l *Limits) budget() store.Budget {
 
 // Retained returns how many tombstones a node keeps for the whole retention period.
 func (l *Limits) Retained() int { return l.budget().Retained }
+
+// DefaultOrigins returns the default of Origins, given the other limits. It has room for one origin per record that
+// those limits allow, so that the records of past runs cannot keep a node from joining.
+func (l *Limits) DefaultOrigins() int {
+	const (
+		slack = 1 << 16 // origins without a record, and those whose last expired record is exempt from the budget
+		most  = math.MaxInt/4 + 1
+	)
+	b := l.budget()
+	records := 2*int64(l.Infos) + int64(b.Deletions) + int64(b.Lapsed) // reserved keys may exceed the capacity
+	if l.Bytes > 0 {
+		records = min(records, l.Bytes/EntryOverhead*2)
+	}
+	return int(min(slack+records, most))
+}
 
 // DefaultBytes is the default Limits.Bytes of simulated nodes, and of real nodes on 64-bit platforms.
 const DefaultBytes = 4 << 30

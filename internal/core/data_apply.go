@@ -37,6 +37,7 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 	rec := NewRecord(in.Body)
 	rec.Incarnation, rec.Hops, rec.From = o.ID.Incarnation, in.Hops, l.id
 	rec.Born, rec.Taken = now-min(in.Age, store.MaxDuration), now
+	c.gc.received(rec, o)
 	if k == nil {
 		c.warnIfResurrected(rec, o)
 	} else if rec.State == wire.Live && k.Record.State != wire.Live && !store.Wins(rec, k.Record) {

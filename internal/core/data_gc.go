@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
@@ -22,8 +23,15 @@ type originGC struct {
 	at     int64           // monotonic time of the next regular pass
 
 	// pressureAt is the earliest monotonic time for an extra pass, which runs when the number of origins is close
-	// to Limits.Origins.
+	// to Limits.maxOrigins.
 	pressureAt int64
+
+	trimAt int64 // monotonic time at which to retry evicting tombstones that were unsent, or 0
+
+	// The remaining fields are for data_origins.go.
+	fullUntil int64 // monotonic time until which the node assumes that it cannot free an origin
+	hasJoiner bool  // a node that has joined through another member has taken this node over Limits.Origins
+	refusedAt int   // the limit on origins for which this node was refused, until it gets a link; otherwise 0
 }
 
 // described records whether a member garbage-collects origins, according to its descriptor d. d is nil if the node
@@ -40,36 +48,49 @@ func (f *originGC) described(node uint64, d *gossippb.NodeDescriptor) {
 	f.store.KeepAll(len(f.legacy) > 0)
 }
 
-// due garbage-collects the origins that have been unused for two consecutive passes. If the number of origins is
-// close to Limits.Origins, it collects every unused origin immediately, and then evicts the oldest tombstones to
-// free the origins that wrote them.
+// due enforces the limits on tombstones and origins, and garbage-collects the origins that have been unused for two
+// consecutive passes. If the node is close to closing links for lack of room, it collects every unused origin
+// immediately.
 func (f *originGC) due() {
-	limit := f.cfg.Limits.Origins
-	isCrowded := f.store.Known() > limit*7/8 && f.now.Mono >= f.pressureAt
+	if f.trimAt != 0 && f.now.Mono >= f.trimAt {
+		f.trimAt = 0
+		f.store.TrimDeletions()
+		f.store.Flush()
+	}
+	if f.trimAt == 0 && f.store.HasExcessDeletions() {
+		f.trimAt = f.now.Mono + max(f.cfg.Timers.Ping/4, 1)
+	}
 	if n := f.store.Evicted; n > 0 {
 		f.store.Evicted = 0
 		f.event(Event{Kind: DeletionsEvicted, Node: f.node, Count: n})
 	}
+	if f.hasJoiner {
+		f.hasJoiner = false
+		f.makeRoom(0, nil)
+	}
+	most := f.cfg.Limits.maxOrigins()
+	isCrowded := f.store.Known() > most-most/8 && f.now.Mono >= f.pressureAt
 	if f.now.Mono < f.at && !isCrowded {
 		return
 	}
 	f.at = f.now.Mono + gcPings*f.cfg.Timers.Ping
 	f.collectUnused(isCrowded)
-	if isCrowded {
-		for f.store.Known() > limit*3/4 && f.store.Evict(limit/8+1) {
-			f.collectUnused(true)
-		}
-		if f.pressureAt = 0; f.store.Known() > limit*3/4 { // most origins are in use, so do not retry in every step
-			f.pressureAt = f.now.Mono + f.cfg.Timers.Ping/4
-		}
+	if isCrowded && f.store.Known() > most-most/4 { // most origins are in use, so do not retry in every step
+		f.pressureAt = f.now.Mono + f.cfg.Timers.Ping/4
 	}
 }
 
+// next returns the monotonic time at which originGC.due must run next. Origins are collected whenever it runs.
+func (f *originGC) next() int64 { return cmp.Or(f.trimAt, never) }
+
 // collectUnused collects the origins that are unused now and were also unused in the previous pass. If atOnce is
 // true, it ignores the previous pass.
+//
+// Unless atOnce is true, an origin stays for as long as a peer may hold records of it that this node has evicted.
+// Without the origin's high-water mark, the node would fetch and evict those records again every two passes.
 func (f *originGC) collectUnused(atOnce bool) {
 	for _, o := range f.store.Origins() {
-		if !f.store.CanDrop(o) {
+		if !f.store.CanDrop(o) || !atOnce && o.EvictedUntil > f.now.Mono {
 			continue
 		}
 		switch x := f.trees.of(o); {
@@ -81,6 +102,39 @@ func (f *originGC) collectUnused(atOnce bool) {
 			x.unused = true
 		}
 	}
+}
+
+// hasEvicted reports whether this node has evicted a record, of the origin with the given Index, that a peer with a
+// larger budget would still hold.
+func (e *env) hasEvicted(index int32) bool { return e.store.At(index).EvictedUntil > e.now.Mono }
+
+// mayResendEvicted reports whether the peer of l may hold records that this node has evicted, of the origin with the
+// given Index. The peer would resend those records after every exchange of high-water marks that omits the origin.
+func (e *env) mayResendEvicted(l *link, index int32) bool {
+	o := e.store.At(index)
+	return e.hasEvicted(index) && o.Covered > 0 && l.at(o.Slot).known >= o.Covered
+}
+
+// unsentPings is how long, in ping intervals, a node waits for a sign that a peer has a record. Until then, the record
+// may be in transit on a slow link, or the peer may be expecting it from another node and request it here later.
+const unsentPings = 60
+
+// isUnsent reports whether a peer may still need this node to send it rec. Having sent the record is not enough,
+// because a slow link may time out before it has delivered its buffers. Only an equal digest shows that it has arrived.
+func (f *originGC) isUnsent(rec *Record) bool {
+	o, age := f.trees.lookup(rec.Node, rec.Incarnation), f.now.Mono-rec.Taken
+	isNew := age < unsentPings*f.cfg.Timers.Ping
+	if o != nil && isNew && !f.overlay.HasPeers() && f.overlay.Size() > 1 {
+		return true // the node is about to link to the other members again
+	}
+	return o != nil && slices.ContainsFunc(f.links.all, func(l *link) bool {
+		isInSync := age > 0 && l.sync.commonDigest == f.store.Digest() // a record of this step is not in the digest yet
+		if !l.Up || isInSync {
+			return false
+		}
+		p := l.of(o)
+		return isNew || p.known < rec.Seq && p.is(inPushes)
+	})
 }
 
 // inUse reports whether o is an incarnation of this process or of a linked peer, or has a graft or prune scheduled.

@@ -86,6 +86,9 @@ func (c *Core) answerHello(l *link, f *wire.Frame) {
 	c.links.wake(l)
 	switch answer.Verdict {
 	case wire.Admitted:
+		if h.Reason == wire.Join {
+			c.gc.makeRoomFor(l)
+		}
 		same := h.Digest == c.store.Digest()
 		c.admit(l)
 		c.clock.record(l, h.Wall, 0)
@@ -103,13 +106,15 @@ func (c *Core) answerHello(l *link, f *wire.Frame) {
 		if h.Reason == wire.Probe {
 			break // a probe expects to be rejected, so there is nothing to report
 		}
-		c.event(Event{Kind: PeerRefused, Link: l.id, Node: l.Node, Addr: l.Addr, Refusal: answer.Refusal, Reason: h.Reason, Cluster: l.hs.cluster})
+		c.event(Event{Kind: PeerRefused, Link: l.id, Node: l.Node, Addr: l.Addr, Refusal: answer.Refusal, Reason: h.Reason,
+			Cluster: l.hs.cluster, Origins: answer.MaxOrigins})
 	}
 	l.closeBy(c.now.Mono+c.cfg.Timers.Ping, parting) // give the dialer time to read the response and close the link
 }
 
 // decideAdmission decides whether to admit the peer that sent the Hello in f. It may close another link to free a
-// connection slot. If it redirects the peer to the peer's own zone, it sets answer.Alternates.
+// connection slot. If it redirects the peer to the peer's own zone, it sets answer.Alternates. If Limits.Origins is
+// the obstacle, it sets answer.MaxOrigins.
 func (c *Core) decideAdmission(l *link, f *wire.Frame, answer *wire.Hello) (wire.Verdict, wire.Refusal) {
 	h := f.Hello
 	switch why := c.checkPeer(l, f); {
@@ -125,6 +130,11 @@ func (c *Core) decideAdmission(l *link, f *wire.Frame, answer *wire.Hello) (wire
 		return wire.Refused, wire.DuplicateNode
 	}
 	if h.Reason == wire.Probe {
+		answer.MaxOrigins = c.gc.refusedAt
+		return wire.Refused, wire.Busy
+	}
+	if h.Reason == wire.Join && !c.gc.hasRoomFor(l) {
+		answer.MaxOrigins = c.cfg.Limits.Origins
 		return wire.Refused, wire.Busy
 	}
 	if l.IsLeaf && h.Reason != wire.Join {
@@ -163,6 +173,7 @@ func (c *Core) helloAnswered(l *link, f *wire.Frame) {
 	c.pings.measured(l, c.now.Mono-l.out.lastSent)
 	d := c.finishDial(l, h.Verdict == wire.Refused)
 	d.IsSame = h.Digest == l.sync.helloDigest
+	d.LacksOrigins = h.Refusal == wire.Busy && h.MaxOrigins > 0
 	c.catchUp.sawPeer()
 	c.suspicions.heardFrom(l)
 	switch {
@@ -207,7 +218,11 @@ func (c *Core) helloAnswered(l *link, f *wire.Frame) {
 		c.overlay.Redirected(d, h.Alternates)
 	default:
 		if d.Reason != wire.Probe || h.Refusal != wire.Busy {
-			c.event(Event{Kind: PeerRefusedUs, Link: l.id, Node: l.Node, Addr: d.Addr, Refusal: h.Refusal, Cluster: l.hs.cluster})
+			c.event(Event{Kind: PeerRefusedUs, Link: l.id, Node: l.Node, Addr: d.Addr, Refusal: h.Refusal,
+				Cluster: l.hs.cluster, Origins: h.MaxOrigins})
+		}
+		if d.LacksOrigins && d.Reason == wire.Join && !c.overlay.HasPeers() {
+			c.gc.refusedAt = h.MaxOrigins
 		}
 		c.closeLink(l, 0)
 		c.overlay.Refused(d, l.Peer, h.Refusal)
@@ -224,6 +239,7 @@ func (c *Core) admit(l *link) {
 	l.UpAt, l.NodeAt = c.now.Mono, c.now.Mono
 	c.sync.postponeComparison(l)
 	c.duplicates.admitted()
+	c.gc.refusedAt = 0
 	c.out.Links = true
 	c.event(Event{Kind: LinkUp, Link: l.id, Node: l.Node, Addr: l.Addr})
 	c.adoptCluster(l.hs.cluster)

@@ -407,7 +407,7 @@ func (s *antiEntropy) markIn(l *link, m wire.Mark, moving bool) wire.Refusal {
 // entries of the origin with the given Index.
 func (s *antiEntropy) hasDiverged(index int32, m wire.Mark) bool {
 	return m.Lasting != 0 && s.withheld.isComplete() &&
-		(m.Lasting != s.store.LongLivedHash(index)+1 || !s.store.Holds(index))
+		(m.Lasting != s.store.LongLivedHash(index)+1 || !s.store.Holds(index) && !s.hasEvicted(index))
 }
 
 // sendsMark reports whether this node sends the peer of l its high-water mark for the origin with the given Index.
@@ -416,7 +416,7 @@ func (s *antiEntropy) hasDiverged(index int32, m wire.Mark) bool {
 // Timers.TombstoneTTL. Such a peer discards those tombstones on arrival, so it would request the origin again
 // forever. It is sent the tombstones only once, when it joins, so that it still deletes its stale values.
 func (e *env) sendsMark(l *link, index int32) bool {
-	return e.store.Counts(index) || l.hs.retains && e.store.Holds(index)
+	return e.store.Counts(index) || l.hs.retains && (e.store.Holds(index) || e.mayResendEvicted(l, index))
 }
 
 // exchangeAll makes both ends of l send every record of o, although their high-water marks are equal. It is needed

@@ -38,6 +38,10 @@ func (c *Core) exchangeIn(l *link, f *wire.Frame) {
 		c.trees.copyAll()
 		c.store.StartLog(c.inc)
 	}
+	if !c.gc.admitRequest(f) {
+		c.refuseRequest(l, wire.Busy)
+		return
+	}
 	x.caller = c.overlay.AdmitCaller(x.node, x.inc, f.Addr)
 	for i := range f.Infos {
 		in := &f.Infos[i]

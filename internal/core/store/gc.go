@@ -23,6 +23,7 @@ type Budget struct {
 	Lapsed    int // limit on expired records
 	Deletions int // hard limit on tombstones of any age
 	Retained  int // soft limit on tombstones; only those older than tombstoneTTL are evicted for it
+	Unsent    int // tombstones above Deletions that may wait to be sent; see Store.IsUnsent
 
 	// SharedBytes limits the combined size of live entries and tombstones, so tombstones can use the room that live
 	// entries leave. They may use DeletionBytes in any case. LapsedBytes limits the size of the expired records. If
@@ -52,10 +53,39 @@ func (s *Store) scheduleGC(k *Key, at int64) {
 		}
 		return
 	}
-	for over(s.Deletions(), s.Budget.Retained) && s.evict(Aged, false) {
+	s.TrimDeletions()
+}
+
+// TrimDeletions evicts the oldest tombstones while their number exceeds the Budget. It stops at a tombstone that has
+// not been sent yet, so the caller must call it again later. A burst of deletions would otherwise evict its own
+// tombstones, and the peers would keep the entries and spread them again.
+func (s *Store) TrimDeletions() {
+	b := &s.Budget
+	for over(s.Deletions(), b.Retained) && s.evict(Aged, false) {
 	}
-	for over(s.Deletions(), s.Budget.Deletions) && (s.evict(Aged, false) || s.evict(Recent, false)) {
+	for over(s.Deletions(), b.Deletions) {
+		if s.evict(Aged, false) {
+			continue
+		}
+		if s.Deletions()-b.Deletions <= b.Unsent && s.isOldestUnsent() || !s.evict(Recent, false) {
+			return
+		}
 	}
+}
+
+// HasExcessDeletions reports whether [Store.TrimDeletions] has work left.
+func (s *Store) HasExcessDeletions() bool {
+	return !s.keepsAll && over(s.Deletions(), s.Budget.Deletions)
+}
+
+// isOldestUnsent reports whether a peer is waiting for the tombstone of the class Recent that evict would choose.
+func (s *Store) isOldestUnsent() bool {
+	for q := &s.deadlines.byClass[Recent]; len(*q) > 0; s.deadlines.pop(q, due.Never) {
+		if x := (*q)[0]; isCurrent(Recent, x) {
+			return s.IsUnsent(x.Value.Record)
+		}
+	}
+	return false
 }
 
 // over reports whether n exceeds limit. A limit of zero means no limit.
@@ -110,11 +140,14 @@ func (s *Store) evict(class GCClass, spareLast bool) bool {
 		case !ok:
 			return false
 		case !isCurrent(class, due.Item[*Key]{At: at, Value: k}):
-		case spareLast && s.isOnlyRecord(k.Record):
+		case spareLast && s.IsOnlyRecord(k.Record):
 			s.deadlines.push(&s.deadlines.spared, Lapsed, s.Known(), k)
 		default:
 			if class != Lapsed {
 				s.Evicted++
+			}
+			if o := s.Origin(k.Record.Node, k.Record.Incarnation); o != nil {
+				o.EvictedUntil = max(o.EvictedUntil, at)
 			}
 			s.release(k)
 			return true
@@ -123,29 +156,41 @@ func (s *Store) evict(class GCClass, spareLast bool) bool {
 	return false
 }
 
-// isOnlyRecord reports whether rec is the only record that keeps its origin in the digest.
-func (s *Store) isOnlyRecord(rec *Record) bool {
+// IsOnlyRecord reports whether rec is the only record that keeps its origin in the digest.
+func (s *Store) IsOnlyRecord(rec *Record) bool {
 	o := s.Origin(rec.Node, rec.Incarnation)
 	return o != nil && o.records == 1
 }
 
-// Evict garbage-collects up to n dead records ahead of their time, so that their origins can be dropped. It reports
-// whether it evicted any. It evicts tombstones only if there are no expired records left.
-func (s *Store) Evict(n int) bool {
-	for _, x := range s.deadlines.spared {
-		s.deadlines.byClass[Lapsed].Push(x.At, x.Value)
+// DeadKeys appends the keys of all records of o to keys. ok is false if [Store.EvictKeys] would not make o
+// droppable, usually because o has a live entry.
+func (s *Store) DeadKeys(keys []*Key, o *Origin) (_ []*Key, ok bool) {
+	if !s.mayDrop(o) {
+		return keys, false
 	}
-	s.deadlines.spared = nil
-	for _, class := range [...]GCClass{Lapsed, Aged, Recent} {
-		evicted := 0
-		for evicted < n && s.evict(class, false) {
-			evicted++
-		}
-		if evicted > 0 {
-			return true
+	left := o.records + o.aged
+	for i := len(o.writes) - 1; i >= 0 && left > 0; i-- {
+		if w := o.writes[i]; w.IsLast(o) && o.Wrote(w.Key) {
+			if w.Key.Record.Class == NotDead {
+				return keys, false
+			}
+			keys = append(keys, w.Key)
+			left--
 		}
 	}
-	return false
+	return keys, left == 0
+}
+
+// EvictKeys garbage-collects the keys that [Store.DeadKeys] has returned, ahead of their time. It returns how many of
+// them were retained as deletions, and does not count them in Store.Evicted.
+func (s *Store) EvictKeys(keys []*Key) (deletions int) {
+	for _, k := range keys {
+		if k.Record.Class != Lapsed {
+			deletions++
+		}
+		s.release(k)
+	}
+	return deletions
 }
 
 // Deletions returns the number of records that are retained as deletions, whatever their age.

@@ -27,6 +27,9 @@ type Origin struct {
 	Covered uint64
 	// MovedAt is the monotonic time at which Covered last advanced.
 	MovedAt int64
+	// EvictedUntil is the monotonic time until which a peer with a larger Budget may hold a dead record of the origin
+	// that this store has evicted, or 0.
+	EvictedUntil int64
 
 	tally
 	incarnations *incarnations
@@ -255,8 +258,11 @@ func (o *Origin) addAhead(s span) {
 
 // CanDrop reports whether the origin o can be garbage-collected, because the store holds none of its records and is
 // not waiting for any.
-func (s *Store) CanDrop(o *Origin) bool {
-	return s.base == nil && !s.keepsAll && o.records+o.aged == 0 && o.missing.to == 0 && o.ID.Node != 0
+func (s *Store) CanDrop(o *Origin) bool { return o.records+o.aged == 0 && s.mayDrop(o) }
+
+// mayDrop reports whether nothing but its records keeps o from being garbage-collected.
+func (s *Store) mayDrop(o *Origin) bool {
+	return s.base == nil && !s.keepsAll && o.missing.to == 0 && o.ID.Node != 0
 }
 
 // Drop garbage-collects an origin for which [Store.CanDrop] returned true. The caller must not use o afterward. Its

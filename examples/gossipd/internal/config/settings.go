@@ -227,12 +227,6 @@ func (s *Settings) limits() gossip.Limits {
 		// The queue has room for every value that the control API can hold, so concurrent writes wait instead of failing.
 		l.CommandBytes = max(8<<20, s.ClientLimits().Buffers)
 	}
-	if l.Infos > 0 {
-		// Limits.Origins caps the number of distinct writers, and a node counts as a new writer each time it
-		// restarts. Every key could have a different writer, so allow as many writers as keys, but no fewer than
-		// the library's default of 65,536.
-		l.Origins = max(1<<16, l.Infos)
-	}
 	if frame := l.Value + frameOverhead; frame > 2<<20 {
 		l.Frame, l.CommandBytes = frame, max(l.CommandBytes, 4*frame)
 	}

@@ -44,11 +44,12 @@ func TestSize(t *testing.T) {
 	}
 }
 
-// TestOriginsLimit checks that --max-keys also raises Limits.Origins, which has no flag of its own.
+// TestOriginsLimit checks that Limits.Origins, which has no flag, is left to the library. The library derives it from
+// the other limits.
 func TestOriginsLimit(t *testing.T) {
-	for keys, want := range map[Count]int{0: 0, 20: 1 << 16, 2 << 20: 2 << 20} {
-		if got := (&Settings{maxKeys: keys}).limits().Origins; got != want {
-			t.Errorf("with --max-keys=%d, Limits.Origins is %d, want %d", keys, got, want)
+	for _, keys := range []Count{0, 20, 2 << 20} {
+		if got := (&Settings{maxKeys: keys}).limits().Origins; got != 0 {
+			t.Errorf("with --max-keys=%d, Limits.Origins is %d, want 0", keys, got)
 		}
 	}
 }

@@ -1,0 +1,292 @@
+package networktest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/gossippb"
+)
+
+// pastRun writes one key through g in the name of a node that has stopped since.
+func pastRun(g *gossip.Gossip, run int) error {
+	node, inc, key := uint64(run)<<32|1<<50, uint64(time.Now().UnixNano()), fmt.Sprintf("run:%016x", run)
+	value := &gossippb.Value{RawBytes: []byte("1"), Checksum: proto.Uint32(gossippb.Checksum(key, []byte("1"))),
+		Timestamp: &gossippb.Timestamp{WallTime: int64(inc)}}
+	_, err := g.Gossip(context.Background(), &gossippb.Request{NodeId: node, Incarnation: inc, MaxSeq: -1,
+		Delta:  map[string]*gossippb.Info{key: {NodeId: node, Incarnation: inc, Seq: 1, Value: value}},
+		Ranges: []*gossippb.Range{{NodeId: node, Incarnation: inc, To: 1}}})
+	return err
+}
+
+// pastRuns adds n origins that have one live entry each.
+func pastRuns(t *testing.T, p *pod, n int) {
+	t.Helper()
+	for run := range n {
+		must(t, pastRun(p.Gossip, run))
+	}
+	time.Sleep(10 * time.Second)
+}
+
+// idleCost is what a set of nodes has spent.
+type idleCost struct{ bytes, entries, dials, evicted uint64 }
+
+// costOf returns what the pods spend in the given time.
+func costOf(d time.Duration, all ...*pod) (c idleCost) {
+	add := func(sign uint64) {
+		for _, p := range all {
+			s := p.Stats()
+			c = idleCost{c.bytes + sign*s.BytesSent, c.entries + sign*s.InfosSent, c.dials + sign*s.Dials,
+				c.evicted + sign*s.TombstonesEvicted}
+		}
+	}
+	add(^uint64(0))
+	time.Sleep(d)
+	add(1)
+	return c
+}
+
+// wantQuiet checks that the pods neither dial nor evict, and send no more than heartbeats and the sentinel need.
+func wantQuiet(t *testing.T, d time.Duration, all ...*pod) {
+	t.Helper()
+	const perSecond = 150 // bytes for each pod
+	c := costOf(d, all...)
+	if most := uint64(perSecond * len(all) * int(d.Seconds())); c.bytes > most || c.dials > 0 || c.evicted > 0 {
+		t.Errorf("in %v, the idle cluster spent %+v; want at most %d bytes, and no dials or evictions", d, c, most)
+	}
+}
+
+func wantOriginsError(t *testing.T, err error, text string) {
+	t.Helper()
+	if !errors.Is(err, gossip.ErrLimit) || !strings.Contains(err.Error(), text) {
+		t.Errorf("got the error %v, want ErrLimit with %q", err, text)
+	}
+}
+
+// Each job leaves an entry behind, so the limit is reached. The job that does not fit is told so, after a warning.
+func TestJobsUpToTheLimitOnOrigins(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		const limit = 10
+		d.with = []podOption{podLimits(gossip.Limits{Origins: limit})}
+		servers := d.grow(3)
+		for origins := len(servers) + 1; origins <= limit; origins++ {
+			job := d.start()
+			must(t, job.Put(t.Context(), fmt.Sprint("job:", origins), nil, nil))
+			must(t, d.close(job))
+			time.Sleep(time.Second)
+			if got := strings.Count(servers[0].log.String(), "approaching Limits.Origins"); got != min(origins/8, 1) {
+				t.Errorf("with %d of %d origins, the log has %d warnings", origins, limit, got)
+			}
+		}
+		_, err := d.try(time.Minute)
+		wantOriginsError(t, err, "Limits.Origins of the peer is 10")
+		_, err = d.try(time.Minute, waitReady)
+		wantOriginsError(t, err, "Limits.Origins of the peer is 10")
+		if err := pastRun(servers[0].Gossip, 1); !errors.Is(err, gossip.ErrLimit) {
+			t.Errorf("a call of Gossip with a new origin returned %v, want ErrLimit", err)
+		}
+		time.Sleep(2 * time.Minute) // until the resolvers no longer list the jobs
+		wantQuiet(t, time.Minute, servers...)
+		if s := servers[1].Status(); s.Origins != limit || s.OriginsLimit != limit || len(s.Links) != 2 {
+			t.Errorf("a server has %d of %d origins and %d links, want %d of %[4]d and 2", s.Origins, s.OriginsLimit, len(s.Links), limit)
+		}
+
+		must(t, servers[0].Delete(t.Context(), "job:4", nil))
+		time.Sleep(time.Second)
+		if p := d.start(); len(p.Members()) != 4 {
+			t.Errorf("after a deletion, a new pod lists %d members, want 4", len(p.Members()))
+		}
+	})
+}
+
+// Jobs that leave only tombstones never fill the limit. All members evict alike, so nothing is sent back and forth.
+func TestJoinsEvictOnlyWhatFreesAnOrigin(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		const limit = 8
+		d.with = []podOption{podLimits(gossip.Limits{Origins: limit})}
+		servers := d.grow(3)
+		remove := func(p *pod, key string) {
+			must(t, p.Put(t.Context(), key, nil, nil))
+			must(t, p.Delete(t.Context(), key, nil))
+		}
+		remove(servers[0], "by-server")
+		for job := 1; job <= 12; job++ {
+			p := d.start()
+			if job == 1 { // the oldest origin, but others cost less to evict
+				remove(p, "by-job")
+			}
+			must(t, d.close(p))
+			time.Sleep(4 * time.Second)
+			for i, s := range servers {
+				if got, want := s.Stats().TombstonesEvicted, max(0, len(servers)+job-limit); int(got) != want {
+					t.Fatalf("after job %d, server %d has evicted %d tombstones, want %d", job, i, got, want)
+				}
+			}
+		}
+		wantQuiet(t, 3*time.Minute, servers...)
+		for i, s := range servers {
+			// Five departures, and the two deletions.
+			if got := s.Status().Tombstones; got != 7 {
+				t.Errorf("server %d has %d tombstones, want 7", i, got)
+			}
+			if log := s.log.String(); !strings.Contains(log, "what=deletions") || !strings.Contains(log, "raise Limits.Origins") {
+				t.Errorf("server %d has not logged the eviction", i)
+			}
+		}
+	})
+}
+
+// A deletion holds against a partitioned node, however close the cluster is to the limit.
+func TestDeletionAtTheLimitOnOrigins(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		const limit = 64
+		d.with = []podOption{podLimits(gossip.Limits{Origins: limit})}
+		all := d.grow(3)
+		must(t, all[0].Put(t.Context(), "flag", nil, nil))
+		pastRuns(t, all[0], limit-len(all))
+		d.isolate(all[2])
+		time.Sleep(5 * time.Second)
+		must(t, all[1].Delete(t.Context(), "flag", nil))
+		_, err := d.try(time.Minute, podSeeds(seeds(1, 2)...))
+		wantOriginsError(t, err, "Limits.Origins")
+		time.Sleep(10 * time.Second)
+		d.isolate()
+		time.Sleep(time.Minute)
+		for i, p := range all {
+			if p.count("flag") != 0 || p.Stats().TombstonesEvicted != 0 || len(p.Members()) != 3 {
+				t.Errorf("pod %d has %d flags, %d evictions and %d members; want 0, 0 and 3",
+					i, p.count("flag"), p.Stats().TombstonesEvicted, len(p.Members()))
+			}
+		}
+	})
+}
+
+// A low limit concerns only the node that has it. A member keeps its links and gets all entries, and a joining node
+// reports the problem.
+func TestLimitsOnOriginsDiffer(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		low := podLimits(gossip.Limits{Origins: 8})
+		all := append(d.grow(2), d.start(low))
+		time.Sleep(10 * time.Second)
+		pastRuns(t, all[0], 40)
+		all = append(all, d.start())
+		time.Sleep(15 * time.Second)
+		wantQuiet(t, time.Minute, all...)
+		if small := all[2]; small.count("run:") != 40 || len(small.Members()) != 4 || strings.Contains(small.log.String(), "link down") {
+			t.Errorf("the small member has %d of 40 entries and %d of 4 members, or lost a link:\n%s",
+				small.count("run:"), len(small.Members()), &small.log)
+		}
+
+		_, err := d.try(time.Minute, low, podSeeds(seeds(1)...))
+		wantOriginsError(t, err, "Limits.Origins of this node is 8")
+		time.Sleep(10 * time.Second)
+		if got := len(all[0].Members()); got != 4 {
+			t.Errorf("after the failed start, the cluster lists %d members, want 4", got)
+		}
+	})
+}
+
+// A node that keeps running after a refusal stays outside, although the members' resolvers list it. It joins once
+// there is room.
+func TestRefusedNodeKeepsTrying(t *testing.T) {
+	play(t, func(t *testing.T, s *site) {
+		s.configure = func(_ int, c *gossip.Config) { c.Limits.Origins, c.Resolvers = 4, seeds(1, 2, 3, 4) }
+		servers := s.grow(1, 3)
+		must(t, pastRun(servers[0].Gossip, 0))
+		time.Sleep(time.Second)
+		late := s.start(4)
+		_, err := late.WaitJoined(t.Context())
+		wantOriginsError(t, err, "Limits.Origins of the peer is 4")
+		wantOriginsError(t, late.CheckReady(), "Limits.Origins of the peer is 4")
+		_, err = late.Join(t.Context(), address(1))
+		wantOriginsError(t, err, "Limits.Origins of the peer is 4")
+		time.Sleep(2 * time.Minute)
+		before := s.dials()
+		time.Sleep(2 * time.Minute)
+		if dials := s.dials() - before; dials > 25 {
+			t.Errorf("the nodes made %d dials in two minutes, want at most 25", dials)
+		}
+		must(t, living(servers...))
+		must(t, servers[0].DeleteInfo(fmt.Sprintf("run:%016x", 0)))
+		within(t, 2*time.Minute, "the node joins", func() error { return living(s.running()...) })
+	})
+}
+
+// A restart replaces the origin of a member that has written nothing, so it needs no room.
+func TestRestartAtTheLimitOnOrigins(t *testing.T) {
+	play(t, func(t *testing.T, s *site) {
+		s.configure = func(_ int, c *gossip.Config) { c.Limits.Origins = 3 }
+		s.grow(1, 3)
+		if !s.restart(3) {
+			t.Error("the restarted server has not caught up")
+		}
+	})
+}
+
+// The default leaves room for an origin per entry, per tombstone and per expired entry.
+func TestDefaultLimitOnOrigins(t *testing.T) {
+	for _, tc := range []struct {
+		limits  gossip.Limits
+		records int // as docs/guide/limits.md allows
+	}{
+		{gossip.Limits{}, 1<<20*5/2 + 1<<16},
+		{gossip.Limits{Infos: 100}, 3 * 125},
+		{gossip.Limits{Infos: 100, Tombstones: 1 << 20}, 2*125 + 1<<20},
+		{gossip.Limits{Bytes: 64 << 20}, 64 << 20 * 3 / 2 / 200},
+	} {
+		deploy(t, func(t *testing.T, d *deployment) {
+			if got := d.start(podLimits(tc.limits)).Status().OriginsLimit; got < tc.records+1<<16 || got > 2*tc.records+1<<16 {
+				t.Errorf("with %+v, the limit is %d origins for %d records", tc.limits, got, tc.records)
+			}
+		})
+	}
+}
+
+// TestCostOfPastRuns measures the figures in docs/guide/limits.md, which are for GRAPEVINE_FULL=1. It compares entries
+// that have one writer with the same entries from as many past runs.
+func TestCostOfPastRuns(t *testing.T) {
+	runs := 500
+	if os.Getenv("GRAPEVINE_FULL") != "" {
+		runs = 10_000
+	}
+	heap := func() int {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc)
+	}
+	type cost struct{ heap, join, idle int }
+	measure := func(write func(p *pod, run int) error) (c cost) {
+		deploy(t, func(t *testing.T, d *deployment) {
+			all := d.grow(3)
+			for run := range runs {
+				must(t, write(all[0], run))
+			}
+			time.Sleep(30 * time.Second)
+			before := heap()
+			p := d.start()
+			time.Sleep(10 * time.Second)
+			c.heap, c.join = heap()-before, int(p.Stats().BytesReceived)
+			c.idle = int(costOf(time.Minute, append(all, p)...).bytes) / 60 / 4
+			if got := p.count("run:"); got != runs {
+				t.Errorf("the new pod has %d entries, want %d", got, runs)
+			}
+		})
+		return c
+	}
+	one := measure(func(p *pod, run int) error { return p.AddInfo(fmt.Sprintf("run:%016x", run), []byte("1"), 0) })
+	many := measure(func(p *pod, run int) error { return pastRun(p.Gossip, run) })
+	t.Logf("bytes for one more node, and per idle second, with %d entries: of one writer %+v, of past runs %+v", runs, one, many)
+	if many.heap > one.heap+1500*runs || many.join > one.join+40*runs || many.idle > one.idle*11/10 {
+		t.Error("a past run costs more than 1,500 bytes of heap or 40 bytes per join, or adds idle traffic")
+	}
+}
