@@ -1,0 +1,151 @@
+package ratelimit
+
+import (
+	"math"
+	"time"
+)
+
+const (
+	// surgeFactor is the multiple of its share of a bucket that a node may spend before its peers know. It trades the
+	// excess of a burst on all nodes against the refusals of a burst on one.
+	surgeFactor = 1.5
+
+	// minSurge is the number of requests that a node may admit before its peers know of them, however small its share
+	// of the bucket is. With one, a tenant far below its limit would often be refused for using a node twice in a row.
+	minSurge = 2
+
+	// epsilon absorbs rounding errors, so that a token is available exactly when it is due.
+	epsilon = 1e-9
+)
+
+// rules holds what all buckets of a limiter have in common.
+type rules struct {
+	limit    float64       // the capacity of a bucket, in requests
+	rate     float64       // the rate at which a bucket refills, in requests per second
+	nodes    float64       // the number of living members; at least 1
+	interval time.Duration // the current time between two reports of a node
+	unheard  bool          // this node's reports do not reach its peers
+}
+
+// memory returns the time constant of a bucket's moving counts, in seconds. It exceeds the interval, so that the
+// counts do not collapse between two reports.
+func (r *rules) memory() float64 { return 2 * r.interval.Seconds() }
+
+// slack returns the number of tokens by which two replicas of a busy bucket may differ only because of late reports.
+func (r *rules) slack() float64 { return r.rate * r.memory() }
+
+// counts holds the outcomes of some requests of one tenant.
+type counts struct{ admitted, refused uint64 }
+
+// A bucket is this node's replica of one tenant's token bucket. Every admitted request takes one token from every
+// replica, which is what keeps the mean rate exact. The other fields only decide when and where the tokens are spent.
+//
+// Call advance before any other method.
+type bucket struct {
+	id tenantID
+	at time.Duration // the time to which the other fields refer
+
+	// tokens is negative if the nodes together have admitted too much.
+	tokens float64
+
+	// This node's requests are first pending, and then sent. They are added to own one interval after they were sent,
+	// when the reports have arrived that the peers wrote about the same time.
+	pending, sent counts
+
+	// These counts of requests decay exponentially; see rules.memory.
+	own, peerAdmitted, peerRefused float64
+
+	// credit, from 0 to 1, accumulates the fractions of requests that take admits under contention.
+	credit float64
+
+	queued bool // the bucket is in exchange.queue
+}
+
+// advance refills b and decays its counts up to now.
+func (b *bucket) advance(r *rules, now time.Duration) {
+	elapsed := (now - b.at).Seconds()
+	if elapsed <= 0 {
+		return
+	}
+	decay := math.Exp(-elapsed / r.memory())
+	b.at, b.own, b.peerAdmitted, b.peerRefused = now, b.own*decay, b.peerAdmitted*decay, b.peerRefused*decay
+
+	// Peers have probably spent tokens that they have yet to report. A replica that stopped refilling at the limit
+	// would lose the tokens that pay for those requests, and then refuse a tenant that is within its limit.
+	b.tokens = min(b.tokens+r.rate*elapsed, r.limit+b.peerUse(r))
+}
+
+// peerUse returns the peers' recent admissions, without any burst beyond the sustained rate.
+func (b *bucket) peerUse(r *rules) float64 { return min(b.peerAdmitted, r.slack()) }
+
+// take decides one request, and records the outcome.
+func (b *bucket) take(r *rules) bool {
+	if b.tokens < 1-epsilon || b.isSurging(r) || !b.winsContention(r) {
+		b.pending.refused++
+		return false
+	}
+	b.pending.admitted++
+	if r.unheard {
+		b.charge(r, r.nodes) // the peers are probably unheard too, so assume that each of them admits as much
+	} else {
+		b.charge(r, 1)
+	}
+	return true
+}
+
+// isSurging reports whether this node must hear from its peers before it admits more. A burst looks the same whether
+// it arrives on one node or on all, so without this rule every node would spend the whole bucket. A node's share
+// is an equal part, or its part of the tenant's recent requests if that is larger. Steady traffic on the peers adds to
+// the allowance, so that random variation in a tenant's requests is not taken for a burst.
+func (b *bucket) isSurging(r *rules) bool {
+	if r.unheard {
+		return false
+	}
+	share := max(1/r.nodes, b.own/(b.own+b.peerAdmitted+b.peerRefused+1))
+	spent := float64(b.pending.admitted + b.sent.admitted)
+	return spent >= max(minSurge, surgeFactor*share*(b.tokens+spent+2*b.peerUse(r)))
+}
+
+// winsContention thins out the requests of a tenant that peers are refusing. Otherwise all nodes would spend each new
+// token, and the cluster would alternate between admitting everything and repaying the debt. The admitted fraction
+// follows that of the peers, and rises with the unspent tokens.
+func (b *bucket) winsContention(r *rules) bool {
+	if b.tokens >= b.peerRefused {
+		return true
+	}
+	b.credit += (b.peerUse(r) + b.tokens) / (b.peerAdmitted + b.peerRefused)
+	if b.credit < 1 {
+		return false
+	}
+	b.credit--
+	return true
+}
+
+// charge removes n tokens. The debt is limited to about what a burst on all nodes can cause, so that a peer with a
+// higher limit, or a wrong report, cannot lock the tenant out for long.
+func (b *bucket) charge(r *rules, n float64) {
+	b.tokens = max(b.tokens-n, -2*(r.limit+r.slack())-minSurge*r.nodes)
+}
+
+// used returns the number of whole tokens that are missing from b, not counting any debt.
+func (b *bucket) used(r *rules) uint64 {
+	return uint64(r.limit - min(max(b.tokens, 0), r.limit) + epsilon)
+}
+
+// merge applies a peer's record of the given age. It reports whether the peer admits requests from a replica that is
+// much fuller than b, as after a restart or a partition, and should be corrected.
+func (b *bucket) merge(r *rules, rec record, age time.Duration) (peerIsBehind bool) {
+	b.charge(r, float64(rec.admitted))
+	b.peerAdmitted += float64(rec.admitted)
+	b.peerRefused += float64(rec.refused)
+
+	// If the peer has used much more, this node has missed reports.
+	tolerance := r.slack() + r.rate*age.Seconds()
+	b.tokens = min(b.tokens, max(r.limit-float64(rec.used), 0)+tolerance)
+	return rec.admitted > 0 && float64(b.used(r)) > float64(rec.used)+tolerance+1
+}
+
+// isIdle reports whether b is equivalent to a new bucket.
+func (b *bucket) isIdle(r *rules) bool {
+	return b.tokens >= r.limit && !b.queued && b.sent == counts{} && b.own+b.peerAdmitted+b.peerRefused < 0.1
+}

@@ -1,0 +1,241 @@
+package ratelimit
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/members"
+)
+
+const (
+	// budget is the number of bytes per second that the reports of all nodes may take together. Every node receives
+	// every report, so this is also the traffic of each node.
+	budget = 64_000
+
+	// The interval between a node's reports is the shortest that stays within the budget. Reports are truncated to
+	// keep it below maxInterval.
+	minInterval = 250 * time.Millisecond
+	maxInterval = 4 * time.Second
+
+	// reportOverhead estimates the traffic that a report causes beyond its value, in bytes.
+	reportOverhead = 100
+
+	// The size limit of a report's value stays within these bounds, in bytes, however many nodes share the budget.
+	minReportSize = 256
+	maxReportSize = 32 << 10
+
+	// reportTTL is how long a report remains if its writer has nothing more to say. It expires instead of being
+	// deleted, so that it leaves no tombstone.
+	reportTTL = 10 * time.Second
+
+	// stallTimeout is how long the write of a report may wait before the node considers itself unheard.
+	stallTimeout = time.Second
+)
+
+var errStalled = errors.New("write of a report is waiting for the node to start, or for Limits.WriteRate or queue capacity")
+
+// exchange is the state of a limiter's reports. The node reports in rounds, which start with a request and continue
+// until there is nothing to report.
+type exchange struct {
+	timer    clock.Timer // starts the next round; nil unless a round is scheduled or running
+	sequence uint64
+	queue    []*bucket // the buckets for the next report
+	sent     []*bucket // the buckets of the previous report
+
+	writing      bool
+	writingSince time.Duration
+
+	reporters map[string]reporter // the nodes that have reported recently, including this one, by key
+}
+
+// A reporter describes a node's latest report.
+type reporter struct {
+	size int
+	at   time.Duration
+}
+
+// enqueue includes b in the next report. The caller must hold l.mu.
+func (l *Limiter) enqueue(b *bucket) {
+	if !b.queued {
+		b.queued = true
+		l.exchange.queue = append(l.exchange.queue, b)
+	}
+}
+
+// startReporting starts a round immediately, unless one is due anyway. The caller must hold l.mu.
+func (l *Limiter) startReporting() {
+	if l.exchange.timer == nil && l.ctx.Err() == nil {
+		l.observeCluster()
+		l.exchange.timer = l.g.Clock().AfterFunc(0, l.startRound)
+	}
+}
+
+// observeCluster updates what the limiter knows about the members. The caller must hold l.mu.
+func (l *Limiter) observeCluster() {
+	version := l.view.Version()
+	if version == l.viewVersion {
+		return
+	}
+	living := 0
+	for _, m := range l.view.Members() {
+		if m.State != members.StateFailed && m.State != members.StateLeft {
+			living++
+		}
+	}
+	l.viewVersion, l.rules.nodes, l.table.salt = version, float64(max(living, 1)), uint64(l.g.GetNodeID())
+}
+
+// startRound runs a round on a new goroutine, because a write may block and the function of a timer must not.
+func (l *Limiter) startRound() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.ctx.Err() == nil {
+		l.writer.Go(l.round)
+	}
+}
+
+// round writes a report and schedules the next round, unless there is nothing to report.
+func (l *Limiter) round() {
+	x := &l.exchange
+	l.mu.Lock()
+	l.observeCluster()
+	records := l.collect()
+	if len(records) == 0 {
+		x.timer = nil
+		l.mu.Unlock()
+		return
+	}
+	x.sequence++
+	x.writing, x.writingSince = true, l.now()
+	sequence, size := x.sequence, l.reportSize()
+	l.mu.Unlock()
+
+	key := l.prefix + strconv.FormatUint(uint64(l.g.GetNodeID()), 10)
+	size, written, err := l.write(key, sequence, records, size)
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	x.writing = false
+	if l.ctx.Err() != nil {
+		return
+	}
+	if l.setError(err); err == nil {
+		l.stats.Omitted += uint64(len(records) - written)
+		l.noteReport(key, size)
+	}
+	l.adjustInterval()
+	x.timer = l.g.Clock().AfterFunc(l.rules.interval, l.startRound)
+}
+
+// collect completes the previous round, and returns the records for the next report. The caller must hold l.mu.
+func (l *Limiter) collect() []record {
+	x, now := &l.exchange, l.now()
+	for _, b := range x.sent {
+		b.advance(&l.rules, now)
+		b.own += float64(b.sent.admitted + b.sent.refused)
+		b.sent = counts{}
+	}
+	records := make([]record, 0, len(x.queue))
+	for _, b := range x.queue {
+		b.advance(&l.rules, now)
+		records = append(records, record{id: b.id, counts: b.pending, used: b.used(&l.rules)})
+		b.sent, b.pending, b.queued = b.pending, counts{}, false
+	}
+	x.sent, x.queue = x.queue, nil
+	return records
+}
+
+// write publishes as many records as fit in size bytes and in the node's limits, the heaviest tenants first. It
+// returns the size of the report and the number of its records.
+func (l *Limiter) write(key string, sequence uint64, records []record, size int) (_, written int, err error) {
+	weight := func(r record) uint64 { return r.used + r.admitted + r.refused }
+	slices.SortFunc(records, func(a, b record) int { return cmp.Or(cmp.Compare(weight(b), weight(a)), cmp.Compare(a.id, b.id)) })
+	for {
+		value, n := encodeReport(sequence, records, size)
+		// An ephemeral write may use the capacity that a full cluster reserves. Releasing the key keeps the node from
+		// refreshing the report while it is idle, and from leaving a tombstone when it stops.
+		err := l.g.Put(l.ctx, key, value, &gossip.WriteOptions{TTL: reportTTL, Ephemeral: true})
+		if n > 1 && (errors.Is(err, gossip.ErrTooLarge) || errors.As(err, new(*gossip.LimitError))) {
+			size = len(value) / 2
+			continue
+		}
+		if err == nil || l.ctx.Err() != nil { // a canceled write may still take effect
+			_ = l.g.Release(l.ctx, key) // releases the key even if it fails, unless the node has stopped
+		}
+		if err != nil {
+			return 0, 0, fmt.Errorf("write report: %w", err)
+		}
+		return len(value), n, nil
+	}
+}
+
+// setError records whether the node's reports reach its peers. The caller must hold l.mu.
+func (l *Limiter) setError(err error) { l.stats.Err, l.rules.unheard = err, err != nil }
+
+// receive applies a report, unless this limiter wrote it. A report that this node wrote before New is from the limiter
+// that this one replaces.
+func (l *Limiter) receive(key string, info gossip.Info) {
+	if info.Own && info.Age <= l.now() {
+		return
+	}
+	records, ok := decodeReport(info.Value)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !ok {
+		l.stats.Malformed++
+		return
+	}
+	l.observeCluster()
+	l.noteReport(key, len(info.Value))
+	now := l.now()
+	for _, rec := range records {
+		if info.Age > now {
+			// The reports that predate this limiter arrive in any order, and each may include the others' requests in
+			// its used tokens. Charging those requests too would count them twice.
+			rec.counts = counts{}
+		}
+		if b := l.bucket(rec.id, now); b.merge(&l.rules, rec, info.Age) {
+			l.enqueue(b)
+			l.startReporting()
+		}
+	}
+}
+
+// noteReport records that a report of the given size has been written under key. The caller must hold l.mu.
+func (l *Limiter) noteReport(key string, size int) {
+	l.exchange.reporters[key] = reporter{size: min(size, maxReportSize), at: l.now()}
+	l.scheduleSweep()
+}
+
+// reportSize returns the size limit of this node's next report, in bytes. The caller must hold l.mu.
+func (l *Limiter) reportSize() int {
+	share := budget*int(maxInterval/time.Second)/max(len(l.exchange.reporters), 1) - reportOverhead
+	return min(max(share, minReportSize), maxReportSize)
+}
+
+// adjustInterval fits the latest reports of all nodes into the budget. The nodes see the same reports, so they arrive
+// at about the same interval. The caller must hold l.mu.
+func (l *Limiter) adjustInterval() {
+	var bytes time.Duration
+	for _, r := range l.exchange.reporters {
+		bytes += time.Duration(r.size + reportOverhead)
+	}
+	l.rules.interval = max(bytes*time.Second/budget, minInterval)
+}
+
+// checkExchange forgets the nodes that have stopped reporting, and detects a stalled write. The caller must hold l.mu.
+func (l *Limiter) checkExchange(now time.Duration) {
+	x := &l.exchange
+	maps.DeleteFunc(x.reporters, func(_ string, r reporter) bool { return now-r.at > 2*l.rules.interval+time.Second })
+	l.adjustInterval()
+	if x.writing && now-x.writingSince >= stallTimeout && l.ctx.Err() == nil {
+		l.setError(errStalled)
+	}
+}

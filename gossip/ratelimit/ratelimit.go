@@ -1,0 +1,240 @@
+// Package ratelimit limits the rate of each tenant's requests across the cluster.
+//
+// A tenant is any string, such as a user ID or a client's address. Every node keeps a replica of the tenant's token
+// bucket, decides from that replica alone, and then reports to the other nodes how many requests it has admitted and
+// refused. A request therefore never waits for the network, and it does not matter which nodes a tenant uses.
+//
+// # Accuracy
+//
+// On a single node, the limiter is an exact token bucket. In a cluster, reports arrive late, which has two effects:
+//
+//   - A sudden burst on many nodes can exceed the limit. The tenant repays the excess before it is admitted again, so
+//     the mean rate holds.
+//   - A sudden burst on one node can be refused early. Until the node knows that the others have no such burst, which
+//     usually takes half a second, it admits only 1.5 times its share of the bucket, or two requests if that is more.
+//
+// Each side of a partition admits the whole limit. Nothing is persisted, so the limiter suits protection against
+// overload and abuse, but not billing. See docs/guide/ratelimit.md for details.
+package ratelimit
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"sync"
+	"time"
+
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/node/eventhook"
+)
+
+const (
+	maxLimit = 1_000_000_000
+
+	// sweepInterval is the time between two searches for buckets that can be freed.
+	sweepInterval = time.Second
+
+	// sweepBatch is the number of buckets that a sweep examines before it lets calls to Allow proceed.
+	sweepBatch = 256
+)
+
+// A Limiter is one node's part of a cluster-wide rate limit. It is safe for concurrent use.
+type Limiter struct {
+	g       *gossip.Gossip
+	prefix  string        // of the keys of all reports
+	started time.Duration // the node's monotonic time at New
+	view    *members.View
+
+	ctx        context.Context // of the goroutine that writes a report; canceled by Close with mu held
+	cancel     context.CancelCauseFunc
+	stopView   func()
+	unregister func()
+	writer     sync.WaitGroup
+
+	mu          sync.Mutex // guards the fields below
+	rules       rules
+	table       table
+	stats       Stats
+	viewVersion uint64 // the version of view from which rules.nodes was counted
+	exchange    exchange
+	sweeper     clock.Timer // nil unless a sweep is scheduled or running
+}
+
+// New returns a limiter that admits limit requests per period for each tenant, summed over all nodes that have a
+// limiter of the same name. A tenant that has been idle for a period may use the whole limit in one burst, so 600 a
+// minute allows larger bursts than 10 a second.
+//
+// The node g need not be running yet, and should have only one open limiter for each name. The limiter writes under
+// the prefix "ratelimit:"+name+":", and runs until it is closed or the node stops.
+//
+// The error wraps [gossip.ErrConfig] unless name passes [gossip.CheckName], limit is between 1 and one billion, and
+// period is at least one second. It wraps [gossip.ErrStopped] if the node has stopped, or [gossip.ErrLimit] if the
+// node's command queue is full.
+func New(g *gossip.Gossip, name string, limit int, period time.Duration) (*Limiter, error) {
+	l, err := newLimiter(g, name, limit, period)
+	if err != nil {
+		return nil, fmt.Errorf("create rate limiter %q: %w", name, err)
+	}
+	return l, nil
+}
+
+func newLimiter(g *gossip.Gossip, name string, limit int, period time.Duration) (*Limiter, error) {
+	err := check(g, name, limit, period)
+	if err != nil {
+		return nil, err
+	}
+	l := &Limiter{g: g, prefix: "ratelimit:" + name + ":"}
+	l.started = l.now()
+	l.rules = rules{limit: float64(limit), rate: float64(limit) / period.Seconds(), nodes: 1, interval: minInterval}
+	l.exchange.reporters = make(map[string]reporter)
+	if l.view, err = members.New(g, nil); err != nil {
+		return nil, err
+	}
+	if l.stopView, err = l.view.Start(context.Background()); err != nil {
+		return nil, err
+	}
+	l.ctx, l.cancel = context.WithCancelCause(context.Background())
+	// The pattern excludes the reports of a limiter whose name is this name, a colon and more.
+	if l.unregister, err = g.RegisterInfoCallback("^"+regexp.QuoteMeta(l.prefix)+"[0-9]+$", l.receive); err != nil {
+		l.stopView()
+		return nil, err
+	}
+	return l, nil
+}
+
+// check reports everything that is wrong with the arguments of New.
+func check(g *gossip.Gossip, name string, limit int, period time.Duration) error {
+	var errs []error
+	if g == nil {
+		errs = append(errs, errors.New("nil node"))
+	}
+	if name == "" || gossip.CheckName(name) != nil {
+		errs = append(errs, errors.New("name is empty or fails gossip.CheckName"))
+	}
+	if limit < 1 || limit > maxLimit {
+		errs = append(errs, fmt.Errorf("limit is %d, want 1 to %d", limit, maxLimit))
+	}
+	if period < time.Second {
+		errs = append(errs, fmt.Errorf("period is %v, want at least 1s", period))
+	}
+	if len(errs) > 0 {
+		return fmt.Errorf("%w: %w", gossip.ErrConfig, errors.Join(errs...))
+	}
+	return nil
+}
+
+// Allow reports whether a request of the given tenant may proceed, and if so, charges it to the tenant. A refused
+// request costs the tenant nothing. Allow never waits for the node or the network, and does not retain tenant.
+func (l *Limiter) Allow(tenant string) bool {
+	id := hashTenant(tenant)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.startReporting()
+	b := l.bucket(id, l.now())
+	l.enqueue(b)
+	if !b.take(&l.rules) {
+		l.stats.Refused++
+		return false
+	}
+	l.stats.Admitted++
+	return true
+}
+
+// Close disconnects the limiter from the cluster and waits for its goroutines. It is needed only to discard a limiter
+// while its node keeps running, for example to replace it with one that has another limit. Afterward, Allow admits
+// this node's equal share of the limit. Close may be called more than once.
+func (l *Limiter) Close() {
+	l.mu.Lock()
+	l.cancel(errClosed)
+	l.setError(errClosed)
+	for _, t := range []clock.Timer{l.exchange.timer, l.sweeper} {
+		if t != nil {
+			t.Stop()
+		}
+	}
+	l.mu.Unlock()
+	l.unregister()
+	l.stopView()
+	l.writer.Wait()
+}
+
+var errClosed = fmt.Errorf("rate limiter is closed: %w", gossip.ErrStopped)
+
+// Stats describes a [Limiter] on one node. The counters never decrease.
+type Stats struct {
+	Admitted uint64 // calls to Allow that returned true
+	Refused  uint64 // calls to Allow that returned false
+
+	// Tenants is the number of tenants whose buckets the node holds, which is at most 65,536.
+	Tenants int
+
+	// Evicted counts the buckets that were dropped early because there were too many tenants. Omitted counts the
+	// times that a tenant was left out of a report because the report was too large. Both affect the tenants that
+	// have used the least, and can let them exceed the limit until they are among the heaviest.
+	Evicted, Omitted uint64
+
+	// Malformed counts the reports from other nodes that were ignored because they are damaged or in an unknown format.
+	Malformed uint64
+
+	// Err is the reason why the node could not write its latest report, or nil. While it is set, the node admits only
+	// its equal share of the limit. It wraps [gossip.ErrStopped] if the node has left or the limiter is closed.
+	Err error
+}
+
+// Stats returns the current statistics.
+func (l *Limiter) Stats() Stats {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	stats := l.stats
+	stats.Tenants, stats.Evicted = len(l.table.buckets), l.table.evicted
+	return stats
+}
+
+// now returns the monotonic time since New. The limiter never compares it with the time of another node.
+//
+// It uses the node's own reading of its Clock, by which the node also measures the age of reports. Subtracting two
+// results of Clock.Now would differ on a simulated host, whose times have no monotonic reading: the buckets would stop
+// refilling when a test sets the clock back.
+func (l *Limiter) now() time.Duration {
+	mono, _ := eventhook.Of(l.g).Now()
+	return mono - l.started
+}
+
+// bucket returns the up-to-date bucket of a tenant, which it creates if necessary. The caller must hold l.mu.
+func (l *Limiter) bucket(id tenantID, now time.Duration) *bucket {
+	l.scheduleSweep()
+	return l.table.find(id, &l.rules, now)
+}
+
+// scheduleSweep makes sure that a sweep follows. The caller must hold l.mu.
+func (l *Limiter) scheduleSweep() {
+	if l.sweeper == nil && l.ctx.Err() == nil {
+		l.sweeper = l.g.Clock().AfterFunc(sweepInterval, l.sweep)
+	}
+}
+
+// sweep frees what is no longer needed, and runs again as long as anything remains. An idle limiter has no timers.
+func (l *Limiter) sweep() {
+	for next := 0; next >= 0; {
+		l.mu.Lock()
+		next = l.table.sweep(next, sweepBatch, &l.rules, l.now())
+		l.mu.Unlock()
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.table.shrink()
+	l.checkExchange(l.now())
+	l.sweeper = nil
+	select {
+	case <-l.g.Done():
+		l.setError(gossip.ErrStopped)
+		return
+	default:
+	}
+	if len(l.table.buckets) > 0 || len(l.exchange.reporters) > 0 {
+		l.scheduleSweep()
+	}
+}

@@ -1,0 +1,247 @@
+package ratelimit_test
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/ratelimit"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+)
+
+func open(t *testing.T, g *gossip.Gossip, name string, limit int, period time.Duration) *ratelimit.Limiter {
+	t.Helper()
+	l, err := ratelimit.New(g, name, limit, period)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(l.Close)
+	return l
+}
+
+func admitted(l *ratelimit.Limiter, tenant string, requests int) (n int) {
+	for range requests {
+		if l.Allow(tenant) {
+			n++
+		}
+	}
+	return n
+}
+
+func TestNewChecksArguments(t *testing.T) {
+	g := gossiptest.NewNode(t, nil).Gossip
+	for _, tc := range []struct {
+		g      *gossip.Gossip
+		name   string
+		limit  int
+		period time.Duration
+		want   string
+	}{
+		{nil, "api", 1, time.Second, "nil node"},
+		{g, "", 1, time.Second, "name"},
+		{g, strings.Repeat("x", 2000), 1, time.Second, "name"},
+		{g, "api", 0, time.Second, "limit is 0"},
+		{g, "api", math.MaxInt32, time.Second, "limit is"},
+		{g, "api", 1, 60, "period is 60ns"},
+	} {
+		if _, err := ratelimit.New(tc.g, tc.name, tc.limit, tc.period); !errors.Is(err, gossip.ErrConfig) || !strings.Contains(err.Error(), tc.want) {
+			t.Errorf("New(%.10q, %d, %v) = %v, want ErrConfig with %q", tc.name, tc.limit, tc.period, err, tc.want)
+		}
+	}
+}
+
+// The oracle counts in integers: a token is six seconds of credit.
+func TestSingleNodeIsExact(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 1, 10, time.Minute, rarePings)
+		credit := 60
+		for range 100 {
+			requests := s.Rand().IntN(5) * s.Rand().IntN(4)
+			want := min(requests, credit/6)
+			if got := c.burst("a", requests, 0); got != want {
+				s.Fatalf("admitted %d of %d requests, want %d", got, requests, want)
+			}
+			pause := s.Rand().IntN(5) * s.Rand().IntN(20)
+			s.RunFor(time.Duration(pause) * time.Second)
+			credit = min(credit-6*want+pause, 60)
+		}
+	})
+}
+
+func TestManualClock(t *testing.T) {
+	clk := gossiptest.NewClock(time.Time{})
+	opts := &gossiptest.NodeOptions{Network: gossiptest.NewNetwork(clk, nil)}
+	a, b := open(t, gossiptest.NewNode(t, opts).Gossip, "api", 2, time.Minute), open(t, gossiptest.NewNode(t, opts).Gossip, "api", 2, time.Minute)
+	gossiptest.Advance(t, clk, 0)
+	first := admitted(a, "x", 5)
+	gossiptest.Advance(t, clk, time.Millisecond)
+	second := admitted(b, "x", 5)
+	gossiptest.Advance(t, clk, 31*time.Second)
+	if third := admitted(b, "x", 5); first != 2 || second != 0 || third != 1 {
+		t.Errorf("admitted %d, then %d on the other node, and %d after half a period; want 2, 0 and 1", first, second, third)
+	}
+}
+
+func TestLimitersAreIndependent(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, 2, time.Hour, nil)
+		for _, name := range []string{"api:1", "api:", "ap.", "other"} {
+			newLimiter(s, c.App(0).Gossip, name, 2, time.Hour).Allow("a")
+		}
+		c.burst("b", 2, 0)
+		s.RunFor(time.Second)
+		c.wantCount("admitted for a", c.burst("a", 5, 1), 2, 2)
+		c.wantCount("admitted for b", c.burst("b", 5, 1), 0, 0)
+		if got, want := c.App(1).limiter.Stats(), (ratelimit.Stats{Admitted: 2, Refused: 8, Tenants: 2}); got != want {
+			s.Errorf("Stats() = %+v, want %+v", got, want)
+		}
+	})
+}
+
+func TestLifecycle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, err := gossip.New(gossip.Config{ClusterID: "c", NodeID: 1, Transport: memnet.New(nil, nil).Listen("a")})
+		if err != nil {
+			t.Fatal(err)
+		}
+		l, closed := open(t, g, "api", 3, time.Hour), open(t, g, "closed", 3, time.Hour)
+		check := func(when string, l *ratelimit.Limiter, wantErr bool) {
+			t.Helper()
+			if got := admitted(l, when, 5); got != 3 {
+				t.Errorf("%s: admitted %d, want 3", when, got)
+			}
+			time.Sleep(3 * time.Second)
+			if err := l.Stats().Err; (err != nil) != wantErr {
+				t.Errorf("%s: Stats().Err = %v, want an error: %t", when, err, wantErr)
+			}
+		}
+		check("before the node starts", l, true)
+		check("before Close", closed, true)
+		closed.Close() // interrupts the write that waits for the node
+		check("after Close", closed, true)
+
+		stop := g.Start(t.Context())
+		check("while the node runs", l, false)
+		time.Sleep(time.Minute)
+		for key := range g.Infos("ratelimit:") {
+			t.Errorf("%s has not expired", key)
+		}
+		if err := stop(); err != nil {
+			t.Fatal(err)
+		}
+		check("after the node has stopped", l, true)
+		if _, err := ratelimit.New(g, "api", 3, time.Hour); !errors.Is(err, gossip.ErrStopped) {
+			t.Errorf("New() on a stopped node = %v, want ErrStopped", err)
+		}
+	})
+}
+
+func TestConcurrentUse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := gossiptest.NewNode(t, nil)
+		b := gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: a.Network})
+		limiters := []*ratelimit.Limiter{open(t, a.Gossip, "api", 100, 24*time.Hour), open(t, b.Gossip, "api", 100, 24*time.Hour)}
+		var total atomic.Int64
+		var wg sync.WaitGroup
+		for i := range 8 {
+			wg.Go(func() {
+				for range 40 {
+					total.Add(int64(admitted(limiters[i%2], "a", 1)))
+					limiters[i%2].Stats()
+					time.Sleep(250 * time.Millisecond)
+				}
+				limiters[i%2].Close()
+			})
+		}
+		if wg.Wait(); total.Load() < 100 || total.Load() > 116 {
+			t.Errorf("admitted %d, want 100 and at most two rounds more", total.Load())
+		}
+	})
+}
+
+func TestAllowDoesNotAllocate(t *testing.T) {
+	clk := gossiptest.NewClock(time.Time{})
+	l := open(t, gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: gossiptest.NewNetwork(clk, nil)}).Gossip, "api", 10, time.Second)
+	gossiptest.Advance(t, clk, 0)
+	if n := testing.AllocsPerRun(1000, func() { l.Allow("2001:db8:85a3:8d3:1319:8a2e:370:7348") }); n != 0 {
+		t.Errorf("Allow() allocates %v times, want 0", n)
+	}
+}
+
+// A client invents names, in order to exhaust the memory or to have its own empty bucket evicted.
+func TestFloodOfNames(t *testing.T) {
+	skipIfShort(t)
+	heap := func() int {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc)
+	}
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, 10, time.Minute, rarePings)
+		c.offer(1, &load{tenant: "abuser", rate: 20, node: c.on(0)})
+		before, bytes := heap(), c.bytesSent()
+		for i := range 140_000 {
+			c.burst(fmt.Sprint("name-", i), 1, 0)
+			if i%35_000 == 0 {
+				s.RunFor(500 * time.Millisecond)
+			}
+		}
+		stats := c.App(0).limiter.Stats()
+		c.wantCount("Stats().Tenants", stats.Tenants, 1, 65_536)
+		c.wantCount("Stats().Evicted", int(stats.Evicted), 140_000-65_536, 140_000)
+		c.wantCount("growth of the heap", heap()-before, 0, 16<<20)
+		c.wantCount("bytes sent in two seconds", c.bytesSent()-bytes, 1, 200_000)
+		c.wantCount("admitted for the abuser", c.burst("abuser", 10, 0), 0, 0)
+		c.wantCount("admitted for a new tenant", c.burst("customer", 1, 0), 1, 1)
+		s.RunFor(15 * time.Second)
+		c.wantCount("growth of the heap afterward", max(heap()-before, 0), 0, 1<<20)
+	})
+}
+
+// The reports are written as the guide specifies them. The tenant ID is the start of the SHA-256 hash of "abc".
+func TestReportFormat(t *testing.T) {
+	const abc = "\xba\x78\x16\xbf\x8f\x01\xcf\xea"
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 1, 200, time.Hour, nil)
+		g, l := c.App(0).Gossip, c.App(0).limiter
+		c.burst("abc", 203, 0)
+		s.RunFor(time.Second)
+		if got, _ := g.GetInfo("ratelimit:api:1"); string(got) != "\x01\x01"+abc+"\xc8\x01\x03\xc8\x01" {
+			s.Errorf("report = %x, want version 1, sequence 1, 200 admitted, 3 refused and 200 used", got)
+		}
+		c.wantCount("Stats().Malformed", int(l.Stats().Malformed), 0, 0)
+	})
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, 10, time.Second, nil)
+		send := func(value string) {
+			if err := c.App(1).AddInfo("ratelimit:api:9", []byte(value), 0); err != nil {
+				s.Fatal(err)
+			}
+			s.RunFor(50 * time.Millisecond)
+		}
+		const empties, huge = abc + "\x0a\x00\x0a", "\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"
+		malformed := []string{"", "\x01", "\x02\x01" + empties, "\x01\x01" + empties + "x", "\x01\x01" + empties + abc + "\x01\x01",
+			"\x01\x01" + abc + "\xff" + huge + "\x00\x00", "\xef\xbb\xbf\x01\x01" + empties, `{"abc": 10}`}
+		for _, value := range malformed {
+			send(value)
+		}
+		if stats := c.App(0).limiter.Stats(); stats.Malformed != uint64(len(malformed)) || stats.Tenants != 0 {
+			s.Errorf("Stats() = %+v, want %d malformed reports and no tenants", stats, len(malformed))
+		}
+		send("\x01\x01" + empties)
+		c.wantCount("admitted after a valid report", c.burst("abc", 1, 0), 0, 0)
+		send("\x01\x02" + abc + huge + huge + huge)
+		s.RunFor(30 * time.Second)
+		c.wantCount("admitted 30 seconds after an absurd report", c.burst("abc", 1, 0), 1, 1)
+	})
+}

@@ -1,0 +1,78 @@
+package ratelimit
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+)
+
+// This file implements the format of reports, which docs/guide/ratelimit.md specifies. Nodes of different releases
+// must understand each other, so any change requires a new formatVersion.
+
+const (
+	formatVersion = 1
+	idSize        = 8
+)
+
+// A tenantID stands for a tenant's name. It has a fixed size however long the name is.
+type tenantID uint64
+
+// hashTenant uses a cryptographic hash, so that a client cannot choose a name that shares another tenant's bucket.
+func hashTenant(name string) tenantID {
+	var buf [128]byte // spares most names an allocation
+	sum := sha256.Sum256(append(buf[:0], name...))
+	return tenantID(binary.BigEndian.Uint64(sum[:]))
+}
+
+// A record is what a report says about one tenant.
+type record struct {
+	id     tenantID
+	counts        // the writer's requests since its previous report
+	used   uint64 // see bucket.used
+}
+
+// encodeReport returns a report with as many of the leading records as fit in size bytes, and their number. It always
+// includes the first record.
+func encodeReport(sequence uint64, records []record, size int) (value []byte, n int) {
+	value = binary.AppendUvarint([]byte{formatVersion}, sequence)
+	for i, rec := range records {
+		next := binary.BigEndian.AppendUint64(value, uint64(rec.id))
+		for _, field := range [...]uint64{rec.admitted, rec.refused, rec.used} {
+			next = binary.AppendUvarint(next, field)
+		}
+		if len(next) > size && i > 0 {
+			return value, i
+		}
+		value = next
+	}
+	return value, len(records)
+}
+
+// decodeReport returns the records of a report. The result ok is false if any part of the report is malformed.
+func decodeReport(value []byte) (records []record, ok bool) {
+	if len(value) == 0 || value[0] != formatVersion {
+		return nil, false
+	}
+	rest := value[1:]
+	read := func(field *uint64) bool {
+		n, size := binary.Uvarint(rest)
+		*field, rest = n, rest[max(size, 0):]
+		return size > 0
+	}
+	var sequence uint64
+	if !read(&sequence) {
+		return nil, false
+	}
+	records = make([]record, 0, len(rest)/(idSize+3))
+	for len(rest) >= idSize {
+		rec := record{id: tenantID(binary.BigEndian.Uint64(rest))}
+		rest = rest[idSize:]
+		if !read(&rec.admitted) || !read(&rec.refused) || !read(&rec.used) {
+			return nil, false
+		}
+		records = append(records, rec)
+	}
+	if len(rest) > 0 {
+		return nil, false
+	}
+	return records, true
+}
