@@ -150,12 +150,12 @@ func (f *fleet) checkGap(p *pod, e events.Event[[]byte], gap *events.Gap) {
 	}
 	switch {
 	case gap.Reason == events.Untracked || gap.Reason == events.Undecodable || len(senders) == 0:
-	case !f.calm, f.closing, slices.ContainsFunc(senders, func(q *pod) bool { return q.unclean }), f.lacksRoom(p):
+	case !f.calm, f.closing, slices.ContainsFunc(senders, func(q *pod) bool { return q.unclean }), f.wasShort(p):
 		return
 	case f.plan.fewEvents && gap.Reason == events.Missed && !slices.ContainsFunc(f.events, wasDue):
 		p.waitedFor = append(p.waitedFor, e.Sender)
 		return // the pod joined after the event was published, and perhaps after it was overwritten
-	case f.excuseGap(p, senders, gap):
+	case f.excuseGap(p, gap):
 		return
 	}
 	f.violate(p, "event-gap: %v got a gap at number %d of %v while the cluster was calm: %v", p, e.Seq, senders, gap)

@@ -80,7 +80,9 @@ func runDeployPlan(s *gossiptest.Sim, plan deployPlan) *fleet {
 			f.sleep(1700 * time.Microsecond) // orders the moves
 		}
 	}
+	f.checkQuietAtLimit()
 	f.settle()
+	f.checkQuiet()
 	f.stopAll()
 	f.checkCalls()
 
@@ -167,6 +169,8 @@ func (f *fleet) make(m move) {
 		f.crash(m, r)
 	case cutOff:
 		f.partition(m, r)
+	case overfill:
+		f.overfill(m, r)
 	case applyLoad:
 		f.load(m, r)
 	case makeRoom:
@@ -409,6 +413,15 @@ func (f *fleet) partition(m move, r *rand.Rand) {
 		f.logf("%v are cut off for %v", pods, m.span)
 		f.disturb(m.span)
 		f.isolate(m.span, machines...)
+	}
+}
+
+// overfill lets each side of a partition fill up, so that together they exceed the limit.
+func (f *fleet) overfill(m move, r *rand.Rand) {
+	m.span = 6 * time.Second
+	f.partition(m, r)
+	for _, p := range f.serving() {
+		f.spawn(func() { f.fill(p, m.size) })
 	}
 }
 

@@ -2,6 +2,7 @@ package modeltest
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -62,6 +63,7 @@ type ledger struct {
 	pending             int           // number of operations in progress
 	loadEnd             time.Duration // when the last load ends
 	closing             bool          // all pods are shutting down, so nothing is owed
+	reachedLimit        bool          // a write was refused, or a pod reported that it is missing entries
 
 	counts  map[string]int // how much was checked
 	excused map[excuse]int
@@ -202,13 +204,21 @@ func (f *fleet) forgive(p *pod, promised bool) {
 func (f *fleet) checkShutdown(p *pod, err error, hadLosses bool) {
 	f.counts["shutdowns"]++
 	if f.closing {
-		if err != nil && !errors.Is(err, gossip.ErrTooFewPeers) {
+		if err != nil && !errors.Is(err, gossip.ErrTooFewPeers) && !(errors.Is(err, gossip.ErrLimit) && isReserveSpent(p)) {
 			f.violate(p, "shutdown: %v: %v", p, err)
 		}
 		return
 	}
-	if p.endedFull {
-		f.excuseUnpublishedCounts(p)
+	if p.shareOf(p) < p.added {
+		if !isReserveSpent(p) || !errors.Is(err, gossip.ErrLimit) {
+			f.violate(p, "count-lost: %v has published %d of %d, and its shutdown returned %v", p, p.shareOf(p), p.added, err)
+		}
+		for _, x := range f.facts {
+			x.forgiven = x.forgiven || x.by == p && x.count > p.shareOf(p)
+		}
+		if !errors.Is(err, gossip.ErrTooFewPeers) && !errors.Is(err, context.DeadlineExceeded) {
+			err = nil
+		}
 	}
 	// While some replicas are partial, a pod can be the last one that has room for an entry.
 	if f.calm && !f.isLopsided(p) {
@@ -258,34 +268,6 @@ func (f *fleet) checkReady(p *pod) {
 	}
 }
 
-// isFull reports whether p is too close to a limit for one more entry.
-func isFull(p *pod) bool {
-	s := p.node.Status()
-	return s.Bytes+largeFiller+1000 > s.BytesLimit || s.Infos+1 >= s.InfosLimit
-}
-
-// lacksRoom reports whether the entries of the live pods, and of the pods in also, together exceed a limit of p.
-func (f *fleet) lacksRoom(p *pod, also ...*pod) bool {
-	limits := p.spec.limits
-	if limits == (gossip.Limits{}) {
-		return false
-	}
-	sizes, total := map[string]int{}, int64(0)
-	for _, q := range append(f.live(), also...) {
-		for key, info := range q.node.Infos("") {
-			sizes[key] = max(sizes[key], len(info.Value))
-		}
-	}
-	for key, size := range sizes {
-		if limits.Value != 0 && size > limits.Value {
-			return true
-		}
-		total += int64(len(key) + size + gossip.EntryOverhead)
-	}
-	// The documentation lets a node accept a quarter more from its peers, so a cluster that is merely full fits.
-	return limits.Bytes != 0 && total > limits.Bytes*9/8 || limits.Infos != 0 && len(sizes) > limits.Infos*9/8
-}
-
 // checkMemberEvent checks that a deploy makes no pod look as if it had failed, and that the news of a departure does
 // not overtake the pod's last writes.
 func (f *fleet) checkMemberEvent(p *pod, e members.Event) {
@@ -305,13 +287,6 @@ func (f *fleet) checkMemberEvent(p *pod, e members.Event) {
 	}
 }
 
-// isLopsided reports whether a pod that has passed the readiness check has no room for an entry that another has.
-func (f *fleet) isLopsided(also ...*pod) bool {
-	return slices.ContainsFunc(append(f.live(), also...), func(p *pod) bool {
-		return p.ready != 0 && f.lacksRoom(p, also...)
-	})
-}
-
 // A discrepancy is a way in which a pod differs from the truth. It is a violation only if it lasts.
 type discrepancy struct {
 	pod  *pod
@@ -327,9 +302,7 @@ func (f *fleet) monitor() {
 	f.spawn(func() {
 		for ; !f.over() && !f.closing; f.sleep(499 * time.Millisecond) {
 			for _, p := range f.live() {
-				if isFull(p) {
-					p.fullAt = f.now()
-				}
+				f.noteLimits(p)
 				n := p.hits.Value()
 				if n < p.counted || n > f.total {
 					f.violate(p, "count-wrong: %v counts %d after %d, and %d were added", p, n, p.counted, f.total)
@@ -398,7 +371,7 @@ func (f *fleet) compareRoles(p *pod) *discrepancy {
 			}
 		}
 		switch {
-		case err != nil && keeper != nil && !f.excuseAbsentKey(keeper):
+		case err != nil && keeper != nil && !f.wasReserveSpent(keeper):
 			return differs(p, "ephemeral-absent: %v lacks %s, which %v wrote at %v", p, key, keeper, keeper.claimed)
 		case err != nil:
 		case named == nil:
@@ -442,7 +415,7 @@ func (f *fleet) compareAll() *discrepancy {
 func (f *fleet) compareData(p, other *pod) *discrepancy {
 	owed := map[*pod]uint64{}
 	for _, x := range f.facts {
-		if x.forgiven || x.count != 0 && f.excuseWaitingCount(x) {
+		if x.forgiven || x.by.isLive() && x.count > x.by.shareOf(x.by) && isReserveSpent(x.by) {
 			continue
 		}
 		if f.lacks(p, x) {
@@ -472,7 +445,7 @@ func (f *fleet) compareData(p, other *pod) *discrepancy {
 // settle waits for rollouts, loads and faults to end. It then checks that the cluster converges and that every feature
 // works, after which the cluster is calm.
 func (f *fleet) settle() {
-	f.until(func() bool { return !f.rolling && f.pending == 0 && f.now() > max(f.loadEnd, f.faultsEnd) })
+	f.awaitMoves()
 	f.logf("== settle")
 	f.converge()
 	if !f.calm {
@@ -486,6 +459,11 @@ func (f *fleet) settle() {
 	for _, x := range f.facts {
 		x.witnesses = f.serving()
 	}
+}
+
+// awaitMoves waits for rollouts, loads and faults to end.
+func (f *fleet) awaitMoves() {
+	f.until(func() bool { return !f.rolling && f.pending == 0 && f.now() > max(f.loadEnd, f.faultsEnd) })
 }
 
 // converge waits until all pods agree with the truth. It deletes the fillers if some pod has no room for them.

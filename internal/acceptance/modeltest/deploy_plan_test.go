@@ -25,6 +25,7 @@ var (
 	byteLimits  = []gossip.Limits{{Bytes: 200_000}, {Bytes: 400_000}, {}}
 	infoLimits  = []gossip.Limits{{Infos: 450}, {Infos: 600}, {}}
 	valueLimits = []gossip.Limits{{Value: 2000}, {}}
+	quotaLimits = []gossip.Limits{{WriterBytes: 100_000}, {WriterBytes: 100_000, WriteRate: 20}, {}}
 )
 
 // A verb is the kind of a move.
@@ -55,6 +56,7 @@ const (
 	crashSome verb = "crash"
 	crashHubs verb = "crash all hubs"
 	cutOff    verb = "partition"
+	overfill  verb = "overfill" // during a partition, all pods write fillers until one is refused
 )
 
 const (
@@ -105,6 +107,8 @@ func (s podSpec) String() string {
 	add(s.disk, "disk")
 	add(s.limits.Bytes != 0, fmt.Sprint("Limits.Bytes ", s.limits.Bytes))
 	add(s.limits.Infos != 0, fmt.Sprint("Limits.Infos ", s.limits.Infos))
+	add(s.limits.WriterBytes != 0, fmt.Sprint("Limits.WriterBytes ", s.limits.WriterBytes))
+	add(s.limits.WriteRate != 0, fmt.Sprint("Limits.WriteRate ", s.limits.WriteRate))
 	add(s.limits.Value != 0, fmt.Sprint("Limits.Value ", s.limits.Value))
 	return "[" + strings.Join(words, ", ") + "]"
 }
@@ -127,8 +131,9 @@ type deployPlan struct {
 	moves []move
 }
 
-// newDeployPlan generates a plan deterministically from seed.
-func newDeployPlan(seed uint64) deployPlan {
+// newDeployPlan generates a plan deterministically from seed. If reachesLimit is true, the first pod has a limit, and
+// the plan begins by filling the cluster up.
+func newDeployPlan(seed uint64, reachesLimit bool) deployPlan {
 	r := rand.New(rand.NewPCG(seed, 1))
 	chance := func(percent int) bool { return r.IntN(100) < percent }
 	p := deployPlan{seed: seed, size: 3 + r.IntN(4), fixedSeeds: chance(35), ordered: chance(30),
@@ -137,6 +142,9 @@ func newDeployPlan(seed uint64) deployPlan {
 	p.latency = oneOf(r, 200*time.Microsecond, 2*time.Millisecond, 2*time.Millisecond, 15*time.Millisecond)
 
 	limits := oneOf(r, nil, nil, nil, byteLimits, byteLimits, infoLimits, valueLimits)
+	if reachesLimit {
+		limits = oneOf(r, byteLimits, byteLimits, byteLimits, infoLimits, infoLimits, valueLimits, quotaLimits)
+	}
 	someLimits := func() []gossip.Limits {
 		if limits == nil || chance(30) {
 			return limits
@@ -155,6 +163,14 @@ func newDeployPlan(seed uint64) deployPlan {
 		}
 	}
 
+	if reachesLimit && p.specs[0].limits == (gossip.Limits{}) {
+		for i := range p.specs {
+			if i == 0 || len(initial) == 1 {
+				p.specs[i].limits = limits[0]
+			}
+		}
+	}
+
 	// Half of the plans have no faults, because the strongest promises hold only while the cluster is calm.
 	rollouts := []verb{
 		rollInPlace, rollInPlace, rollRestart, rollSurge, rollSurge, scaleDown, scaleDown, scaleUp, runJob,
@@ -162,6 +178,9 @@ func newDeployPlan(seed uint64) deployPlan {
 	others := slices.Concat(features, []verb{usePut, letTimePass, letTimePass, letTimePass, toggleDrain})
 	if chance(50) {
 		others = append(others, crashSome, crashSome, cutOff, cutOff, crashHubs)
+		if reachesLimit {
+			others = append(others, overfill)
+		}
 	}
 	if limits != nil {
 		others = append(others, fillUp, oneOf(r, fillUp, makeRoom))
@@ -178,7 +197,7 @@ func newDeployPlan(seed uint64) deployPlan {
 		case applyLoad:
 			m.span = upTo(3*time.Second, 10*time.Second)
 			m.uses = slices.DeleteFunc(slices.Clone(features), func(v verb) bool { return v != useCall && chance(30) })
-		case fillUp:
+		case fillUp, overfill:
 			m.size = largeFiller
 			if limits[0].Infos != 0 {
 				m.size = smallFiller
@@ -197,6 +216,17 @@ func newDeployPlan(seed uint64) deployPlan {
 			m.span = upTo(20*time.Millisecond, 500*time.Millisecond, 4*time.Second)
 		}
 		p.moves = append(p.moves, m)
+	}
+	reachLimit := func() {
+		if slices.Contains(others, overfill) && chance(60) {
+			add(overfill)
+		} else {
+			add(fillUp)
+		}
+		add(letTimePass)
+	}
+	if reachesLimit {
+		reachLimit()
 	}
 	for range 2 + r.IntN(3) {
 		if limits != nil && chance(40) {
@@ -222,6 +252,9 @@ func newDeployPlan(seed uint64) deployPlan {
 		if chance(60) {
 			add(settleDown)
 		}
+	}
+	if reachesLimit && chance(50) {
+		reachLimit()
 	}
 	return p
 }

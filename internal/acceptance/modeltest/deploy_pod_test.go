@@ -45,9 +45,9 @@ type pod struct {
 	retiring  time.Duration // when a rollout began to remove it
 	stopping  time.Duration // when it called Shutdown or Stop
 	ended     time.Duration
-	fullAt    time.Duration // when the monitor last saw the cluster at a limit
+	spentAt   time.Duration // when the monitor last saw it without any reserve left
+	shortAt   time.Duration // when the monitor last saw it report missing entries
 	stays     bool          // it stops without leaving
-	endedFull bool          // the cluster was at a limit while it shut down
 	unclean   bool          // it ended while the cluster was not calm, so others may take it for failed
 
 	draining   bool
@@ -226,7 +226,7 @@ func (f *fleet) shutDown(p *pod, m move) {
 	if !p.draining {
 		p.draining, p.drainingAt = true, f.now()
 	}
-	losses, wasFull := f.losses, isFull(p)
+	losses := f.losses
 	if p.stays {
 		f.logf("%v stops without leaving", p)
 	} else {
@@ -245,7 +245,7 @@ func (f *fleet) shutDown(p *pod, m move) {
 	if !p.isLive() {
 		return // it has crashed in the meantime
 	}
-	p.ended, p.endedFull = f.now(), wasFull || isFull(p)
+	p.ended = f.now()
 	f.logf("%v has stopped: %v", p, err)
 	f.checkShutdown(p, err, losses != f.losses)
 	p.cancel()

@@ -92,26 +92,31 @@ func explainDeploys(t *testing.T, f *fleet, p deployPlan) string {
 // These plans lead to situations that are too rare for the sample of TestDeploys.
 func TestRareDeploys(t *testing.T) {
 	for name, seed := range map[string]uint64{
-		"the last pod has the address of a crashed member":       1798302872097,
-		"the same, in another plan":                              1798302872324,
-		"a hub evicts tombstones while other writes keep coming": 1798304757035,
-		"the only peer of a stopping pod is dial-only":           1798305103151,
-		"deletions make room just after a pod has joined":        1798307344826,
+		"the last pod has the address of a crashed member":        1798302872097,
+		"the same, in another plan":                               1798302872324,
+		"a hub evicts tombstones while other writes keep coming":  1798304757035,
+		"the only peer of a stopping pod is dial-only":            1798305103151,
+		"deletions make room just after a pod has joined":         1798307344826,
+		"a hub leaves just after its successor has got a network": 1798309587032,
 	} {
 		t.Run(name, func(t *testing.T) {
-			if f := tryDeploys(t, newDeployPlan(seed)); f.err != nil {
-				t.Errorf("GRAPEVINE_MODEL=1,%d: %v", seed, f.err)
+			if f := tryDeploys(t, newDeployPlan(seed, false)); f.err != nil {
+				t.Errorf("%v\n%s", f.err, strings.Join(f.log, "\n"))
 			}
 		})
 	}
 }
 
 func TestDeploys(t *testing.T) {
+	const plansAtLimit = "plans that reached a limit"
 	count, first := choosePlans(t, sampleDeployPlans, 3)
 	broken, counts, excused := map[string]int{}, map[string]int{}, map[excuse]int{}
 	for seed := first; seed < first+count; seed++ {
-		p := newDeployPlan(seed)
+		p := newDeployPlan(seed, seed%2 == 1)
 		f := tryDeploys(t, p)
+		if f.reachedLimit {
+			counts[plansAtLimit]++
+		}
 		for what, n := range f.counts {
 			counts[what] += n
 		}
@@ -132,6 +137,9 @@ func TestDeploys(t *testing.T) {
 		}
 	}
 	t.Logf("%d plans from seed %d; checked: %v; failures by promise: %v", count, first, counts, broken)
+	if n := counts[plansAtLimit]; count >= 100 && uint64(n) < count/2 {
+		t.Errorf("%d of %d plans reached a limit, want at least half", n, count)
+	}
 	for _, e := range slices.Sorted(maps.Keys(excused)) {
 		t.Logf("excused in %d plans: %s", excused[e], e)
 	}

@@ -219,7 +219,9 @@ func (f *fleet) claim(p *pod) {
 		p.claimed = f.now()
 	} else if f.checkRefusal(p, key, 0, err) {
 		f.logf("%v cannot write %s: %v", p, key, err)
-		f.excuse(noRoomToRegister)
+		if !isReserveSpent(p) {
+			f.violate(p, "no-reserve: %v cannot write %s: %v", p, key, err)
+		}
 	}
 }
 
@@ -233,9 +235,10 @@ func (f *fleet) setDraining(p *pod, draining bool) {
 // checkRefusal checks the result of a write, and reports whether the write certainly had no effect.
 func (f *fleet) checkRefusal(p *pod, what string, size int, err error) (refused bool) {
 	refused = errors.Is(err, gossip.ErrLimit) || errors.Is(err, gossip.ErrTooLarge)
+	f.reachedLimit = f.reachedLimit || refused
 	switch limit := new(gossip.LimitError); {
 	case err == nil, p.stopping != 0, !p.isLive():
-	case errors.As(err, &limit) && limit.Used+limit.Need > limit.Max && limit.Max == p.node.Status().BytesLimit:
+	case errors.As(err, &limit) && limit.Used+limit.Need > limit.Max && (limit.Max == p.node.Status().BytesLimit || limit.Max == p.spec.limits.WriterBytes):
 		// Concurrent writes count although they are still queued.
 	case refused && (isFull(p) || p.spec.limits.Value != 0 && size > p.spec.limits.Value):
 	case strings.Contains(what, fillerPrefix) && errors.Is(err, context.DeadlineExceeded) && !f.calm:

@@ -53,6 +53,9 @@ func (o *Overlay) SetMember(x Member) {
 	o.members.insert(m)
 	o.ringVersion++
 	o.setLost(m, x.IsLost)
+	if h := o.history[x.Addr]; h != nil && h.node != x.Node && h.fails > 0 && o.cfg.DialOnly {
+		*h = history{isSeed: h.isSeed} // a new node listens there, and it cannot dial this one
+	}
 	o.newMember()
 }
 

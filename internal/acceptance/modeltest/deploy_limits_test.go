@@ -1,0 +1,129 @@
+package modeltest
+
+import (
+	"os"
+	"slices"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+)
+
+// isFull reports whether p is too close to a limit for one more entry.
+func isFull(p *pod) bool {
+	s := p.node.Status()
+	return s.Bytes+largeFiller+1000 > s.BytesLimit || s.Infos+1 >= s.InfosLimit ||
+		p.spec.limits.WriterBytes != 0 && s.WriterBytes+largeFiller+1000 > p.spec.limits.WriterBytes
+}
+
+// lacksRoom reports whether the entries of the live pods, and of the pods in also, together exceed a limit of p.
+func (f *fleet) lacksRoom(p *pod, also ...*pod) bool {
+	limits := p.spec.limits
+	if limits == (gossip.Limits{}) {
+		return false
+	}
+	sizes, total := map[string]int{}, int64(0)
+	for _, q := range append(f.live(), also...) {
+		for key, info := range q.node.Infos("") {
+			sizes[key] = max(sizes[key], len(info.Value))
+		}
+	}
+	for key, size := range sizes {
+		if limits.Value != 0 && size > limits.Value {
+			return true
+		}
+		total += int64(len(key) + size + gossip.EntryOverhead)
+	}
+	// The documentation lets a node accept a quarter more from its peers, so a cluster that is merely full fits.
+	return limits.Bytes != 0 && total > limits.Bytes*9/8 || limits.Infos != 0 && len(sizes) > limits.Infos*9/8
+}
+
+// isLopsided reports whether a pod that has passed the readiness check has no room for an entry that another has.
+func (f *fleet) isLopsided(also ...*pod) bool {
+	return slices.ContainsFunc(append(f.live(), also...), func(p *pod) bool {
+		return p.ready != 0 && f.lacksRoom(p, also...)
+	})
+}
+
+// isReserveSpent reports whether p is about an eighth above a limit. Only then may it refuse an ephemeral key or a share.
+func isReserveSpent(p *pod) bool {
+	const entry = 300 // an upper bound on the size of such an entry, in bytes
+	s := p.node.Status()
+	return s.Bytes+entry > s.BytesLimit*9/8 || s.Infos >= s.InfosLimit*9/8
+}
+
+// wasReserveSpent reports whether p has had too little time to repeat a write for which even the reserve was too small.
+func (f *fleet) wasReserveSpent(p *pod) bool {
+	return p.isLive() && (isReserveSpent(p) || p.spentAt != 0 && f.now() < p.spentAt+2*grace)
+}
+
+// noteLimits records how p stands to its limits. The monitor calls it twice a second.
+func (f *fleet) noteLimits(p *pod) {
+	if isReserveSpent(p) {
+		p.spentAt = f.now()
+	}
+	if s := p.node.Status(); s.Incomplete || s.Withheld > 0 {
+		p.shortAt, f.reachedLimit = f.now(), true
+	}
+}
+
+// wasShort reports whether p has no room for the data, or has had too little time to fetch what it dropped.
+func (f *fleet) wasShort(p *pod) bool {
+	return f.lacksRoom(p) || p.node.Status().Incomplete || p.shortAt != 0 && f.now() < p.shortAt+grace
+}
+
+// quietTime is longer than the longest backoff of any repair.
+const quietTime = 35 * time.Second
+
+// checkQuietAtLimit checks that the cluster is quiet while some pod has no room for the data, and that such a pod
+// does not differ from the others silently.
+func (f *fleet) checkQuietAtLimit() {
+	f.awaitMoves()
+	if !slices.ContainsFunc(f.live(), func(p *pod) bool { return f.lacksRoom(p) }) {
+		return
+	}
+	f.sleep(2 * quietTime)
+	if !f.calm {
+		f.sleep(healLimit - 2*quietTime)
+	}
+	f.checkQuiet()
+	for _, p := range f.serving() {
+		if s := p.node.Status(); s.Incomplete || s.Withheld > 0 || s.Lag.Writes > 0 {
+			continue
+		}
+		for _, x := range f.facts {
+			isHolder := func(q *pod) bool { return f.shown(q, x.key) == x.update }
+			if x.update != nil && !x.forgiven && f.lacks(p, x) && slices.ContainsFunc(f.serving(), isHolder) {
+				f.violate(p, "silent: %v reports no problem, but lacks %v", p, x)
+			}
+		}
+	}
+}
+
+// checkQuiet checks that the pods send little more than heartbeats and the refreshes of their ephemeral keys.
+func (f *fleet) checkQuiet() {
+	if f.over() {
+		return
+	}
+	pods := f.live()
+	before := make([]gossip.Stats, len(pods))
+	for i, p := range pods {
+		before[i] = p.node.Stats()
+	}
+	f.sleep(quietTime)
+	var bytes, dials uint64 // failed dials do not count, because nodes keep trying to reach members that have crashed
+	for i, p := range pods {
+		s := p.node.Stats()
+		bytes, dials = bytes+s.BytesSent-before[i].BytesSent, dials+s.Dials-s.DialsFailed-(before[i].Dials-before[i].DialsFailed)
+	}
+	f.counts["quiet periods"]++
+	// Each pair of pods may have a link, and each pod refreshes a key on every other.
+	const bytesPerPairAndSecond = 150
+	n := uint64(len(pods))
+	if os.Getenv("QUIET") != "" {
+		println("QUIET", f.plan.seed, n, bytes/(n*n*35), dials, slices.ContainsFunc(pods, func(p *pod) bool { return f.lacksRoom(p) }))
+		return
+	}
+	if bytes > n*n*bytesPerPairAndSecond*uint64(quietTime/time.Second) || dials > 3*n {
+		f.violate(pods[0], "busy: %d idle pods sent %d bytes and made %d dials in %v", n, bytes, dials, quietTime)
+	}
+}
