@@ -1,7 +1,6 @@
 package modeltest
 
 import (
-	"os"
 	"slices"
 	"time"
 
@@ -119,10 +118,6 @@ func (f *fleet) checkQuiet() {
 	// Each pair of pods may have a link, and each pod refreshes a key on every other.
 	const bytesPerPairAndSecond = 150
 	n := uint64(len(pods))
-	if os.Getenv("QUIET") != "" {
-		println("QUIET", f.plan.seed, n, bytes/(n*n*35), dials, slices.ContainsFunc(pods, func(p *pod) bool { return f.lacksRoom(p) }))
-		return
-	}
 	if bytes > n*n*bytesPerPairAndSecond*uint64(quietTime/time.Second) || dials > 3*n {
 		f.violate(pods[0], "busy: %d idle pods sent %d bytes and made %d dials in %v", n, bytes, dials, quietTime)
 	}

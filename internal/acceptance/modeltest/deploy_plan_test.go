@@ -217,16 +217,13 @@ func newDeployPlan(seed uint64, reachesLimit bool) deployPlan {
 		}
 		p.moves = append(p.moves, m)
 	}
-	reachLimit := func() {
+	if reachesLimit {
 		if slices.Contains(others, overfill) && chance(60) {
 			add(overfill)
 		} else {
 			add(fillUp)
 		}
 		add(letTimePass)
-	}
-	if reachesLimit {
-		reachLimit()
 	}
 	for range 2 + r.IntN(3) {
 		if limits != nil && chance(40) {
@@ -253,8 +250,10 @@ func newDeployPlan(seed uint64, reachesLimit bool) deployPlan {
 			add(settleDown)
 		}
 	}
-	if reachesLimit && chance(50) {
-		reachLimit()
+	if reachesLimit && chance(30) { // the plan ends above the limit
+		add(makeRoom)
+		add(settleDown)
+		add(overfill)
 	}
 	return p
 }

@@ -22,7 +22,8 @@
 // keys, events, calls and queries. They differ in their zones, limits and disks, and some are dial-only. The test
 // replaces them in place or by surging, under their old names or new ones, scales up, and scales down abruptly. As
 // Kubernetes does, it waits for each new pod to pass the readiness check, and rolls back if a pod has no room for the
-// data. Half of the plans also have crashes, power losses and partitions, often during a deploy.
+// data. Half of the plans also have crashes, power losses and partitions, often during a deploy. Every second
+// plan begins by filling a limit up, and some exceed it by filling both sides of a partition.
 //
 // These promises hold at all times:
 //
@@ -38,6 +39,8 @@
 //     skips. That holds across pods if it resumes from a position.
 //   - A counter never decreases on a pod, and never exceeds the sum of all additions.
 //   - A write is refused only at a limit, and a refused write is never visible.
+//   - An ephemeral key or a share of a counter is refused only an eighth above a limit. A pod that shuts down without
+//     publishing its share returns ErrLimit.
 //
 // The cluster is calm from when it has converged until the next fault. A deploy is not a fault, and neither is a new
 // pod whose network is late. These promises hold while the cluster is calm:
@@ -57,6 +60,8 @@
 //   - Each pod that has room for the data passes the readiness check, so a rollout that raises the limits completes.
 //   - All pods have the same entries, everything that is not lost, and correct member lists and ephemeral keys.
 //   - Status reports Ready, and neither Partitioned, Incomplete nor Withheld. Every feature works on every pod.
+//   - A pod that has no room for an entry says so in its Status.
+//   - The idle cluster is quiet, both while it exceeds a limit and after room has been made.
 //   - All pods can shut down together within two seconds.
 //
 // The known faults that the oracle tolerates are listed in deploy_excuses_test.go. With -v, the test prints in how many
