@@ -109,16 +109,18 @@ func (f *fleet) checkQuiet() {
 		before[i] = p.node.Stats()
 	}
 	f.sleep(quietTime)
-	var bytes, dials uint64 // failed dials do not count, because nodes keep trying to reach members that have crashed
+	var bytes, dials, failed uint64 // failed dials do not count, because nodes keep trying to reach members that have crashed
 	for i, p := range pods {
 		s := p.node.Stats()
-		bytes, dials = bytes+s.BytesSent-before[i].BytesSent, dials+s.Dials-s.DialsFailed-(before[i].Dials-before[i].DialsFailed)
+		bytes += s.BytesSent - before[i].BytesSent
+		dials += s.Dials - before[i].Dials
+		failed += s.DialsFailed - before[i].DialsFailed
 	}
 	f.counts["quiet periods"]++
 	// Each pair of pods may have a link, and each pod refreshes a key on every other.
 	const bytesPerPairAndSecond = 150
 	n := uint64(len(pods))
-	if bytes > n*n*bytesPerPairAndSecond*uint64(quietTime/time.Second) || dials > 3*n {
-		f.violate(pods[0], "busy: %d idle pods sent %d bytes and made %d dials in %v", n, bytes, dials, quietTime)
+	if bytes > n*n*bytesPerPairAndSecond*uint64(quietTime/time.Second) || dials > failed+3*n {
+		f.violate(pods[0], "busy: %d idle pods sent %d bytes and made %d dials in %v", n, bytes, dials-failed, quietTime)
 	}
 }
