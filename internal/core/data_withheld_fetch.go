@@ -246,7 +246,7 @@ func (w *withheld) fetchAll(markers []*marker) {
 // forgetFormer removes the processes that are neither members nor peers from m, once m has grown large.
 func forgetFormer[V any](e *env, m map[store.OriginID]V) {
 	if len(m) > 2*(e.overlay.Size()+len(e.links.all)) {
-		maps.DeleteFunc(m, func(id store.OriginID, _ V) bool {
+		maps.DeleteFunc(m, func(id store.OriginID, _ V) bool { // order: irrelevant, because each element is judged alone
 			x, ok := e.overlay.Member(id.Node)
 			isPeer := func(l *link) bool { return peerOf(l) == id }
 			return (!ok || x.Incarnation != id.Incarnation) && !slices.ContainsFunc(e.links.all, isPeer)
