@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"testing"
 	"time"
 
@@ -127,6 +128,36 @@ func TestReopenedStreamReportsACrashAndIsThrottled(t *testing.T) {
 		c.Crash(0)
 		s.RunFor(time.Minute)
 		r.want("1-20", "sender lost 0")
+	})
+}
+
+// With more topics than open streams, every topic is ended and opened again while other goroutines publish.
+func TestConcurrentPublishersDisplaceEachOther(t *testing.T) {
+	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, nil)
+		r := subscribe(s, c.App(1), nil).read(0)
+		var wg sync.WaitGroup
+		for worker := range 4 {
+			wg.Go(func() {
+				for i := range 240 {
+					name, payload := fmt.Sprint(worker, "/", i%80), fmt.Append(nil, i/80+1)
+					if name == "0/0" {
+						name = "numbers"
+					}
+					if err := events.For(c.App(0)).Publish(s.Context(), name, payload, &events.Options{Capacity: 1}); err != nil {
+						s.Errorf("Publish = %v", err)
+					}
+					time.Sleep(20 * time.Millisecond)
+				}
+			})
+		}
+		s.RunFor(10 * time.Second)
+		wg.Wait()
+		if err := c.Stop(0); err != nil {
+			s.Fatal(err)
+		}
+		s.RunFor(10 * time.Second)
+		r.want("1-3")
 	})
 }
 

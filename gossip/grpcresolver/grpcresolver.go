@@ -41,6 +41,7 @@ import (
 	"google.golang.org/grpc/resolver"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
 // Scheme is the scheme of the targets that the resolver handles, as in "gossip:///api". The rest of the target does
@@ -200,6 +201,7 @@ func (w *watcher[T]) run(ctx context.Context) {
 			return
 		}
 		known.remove(w.takeDeletions())
+		known = shrink.Map(known)
 		linked := len(w.g.Outgoing()) > 0 || len(w.g.Incoming()) > 0
 		addrs, hasLost := known.update(w.read(), linked, w.g.Clock().Now(), w.limit)
 		if hasLost || len(addrs) == 0 {

@@ -75,7 +75,7 @@ func Rules() []Rule {
 		{Package: "gossip/events", Module: []string{"clock", "gossip", "internal/node/eventhook", "internal/node/tasks", "internal/shrink"}},
 		{Package: "gossip/counter", Module: []string{"gossip"}},
 		{Package: "gossip/ratelimit", Module: []string{"clock", "gossip", "gossip/members", "internal/node/eventhook"}},
-		{Package: "gossip/grpcresolver", Module: []string{"gossip"}, Libs: []string{"google.golang.org/grpc"}},
+		{Package: "gossip/grpcresolver", Module: []string{"gossip", "internal/shrink"}, Libs: []string{"google.golang.org/grpc"}},
 		{Package: "gossip/inspect", Module: []string{"gossip", "gossip/events", "gossip/gossippb", "gossip/members", "internal/syskeys", "transport"}},
 		{Package: "gossip/metrics", Module: []string{"gossip", "gossip/calls", "gossip/events", "gossip/members", "transport"}, Libs: []string{"github.com/prometheus/client_golang"}},
 
