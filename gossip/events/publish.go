@@ -33,7 +33,7 @@ const (
 //   - [ErrBadTopic] or [ErrTooManyTopics]
 //   - [gossip.ErrTooLarge], if the payload exceeds [MaxPayload] or the node's limit on values
 //   - [gossip.ErrConfig], if opts is invalid or contradicts the node's first event on the topic
-//   - [gossip.ErrLimit], if there is no room for the event, or for the entry that announces it to subscribers
+//   - [gossip.ErrLimit], if there is no capacity for the event, or for the entry that announces it to subscribers
 //   - [gossip.ErrNoNodeID]
 //
 // After any other error, subscribers may receive the event, a gap in its place, or nothing, so publishing it again
@@ -86,7 +86,7 @@ type sender struct {
 	opening
 
 	mu      sync.Mutex // guards the fields below against the event loop; only the holder of turn modifies them
-	headKey string     // empty until declare has found room for the first event
+	headKey string     // empty until declare has found capacity for the first event
 	ring    ring
 	last    uint64        // the highest sequence number that has been used
 	began   time.Duration // monotonic time at which the stream was declared
@@ -146,7 +146,7 @@ func (s *sender) hasFreshHead() bool {
 	return exists && now-written < 2*headRefresh
 }
 
-// declare writes a head that shows the stream as open, if there is room for the next event, whose key it ignores.
+// declare writes a head that shows the stream as open, if there is capacity for the next event, whose key it ignores.
 // Without that condition, refused calls on ever new topics would fill the reserve with heads.
 func (s *sender) declare(ctx context.Context, event eventhook.Entry) error {
 	b := s.bus
