@@ -180,7 +180,7 @@ type Limits struct {
 
 	// Origins is the number of origins at which this node refuses nodes that want to join. An origin is one run of a
 	// node, from start to stop, and counts for as long as one of its entries, tombstones or expired entries remains.
-	// The default has room for an origin per record that the other limits allow, so past runs cannot block a join.
+	// The default allows for an origin per record that the other limits permit, so past runs cannot block a join.
 	//
 	// The node logs a warning at 80% of the limit. At the limit, it evicts the tombstones of past runs if that
 	// makes room for a joining node. Otherwise that node gets an error from [Gossip.WaitJoined], as does a node

@@ -49,7 +49,7 @@ func (f *originGC) described(node uint64, d *gossippb.NodeDescriptor) {
 }
 
 // due enforces the limits on tombstones and origins, and garbage-collects the origins that have been unused for two
-// consecutive passes. If the node is close to closing links for lack of room, it collects every unused origin
+// consecutive passes. If the node is close to the number of origins at which it closes links, it collects every unused origin
 // immediately.
 func (f *originGC) due() {
 	if f.trimAt != 0 && f.now.Mono >= f.trimAt {
