@@ -451,3 +451,26 @@ func TestEntryThatNeverFitsIsNotRefetched(t *testing.T) {
 		})
 	}
 }
+
+// A full node keeps the previous values of keys whose larger values it has dropped. Its peer has no record left of their
+// writer, but must not be sent those values again and again.
+func TestPreviousValuesAreNotResent(t *testing.T) {
+	const keys = 20
+	w := newWorld(3, nil)
+	w.nodes[1].cfg.Limits.Bytes = 10_000
+	linkInARow(w, 3)
+	for i := range keys {
+		w.add(3, fmt.Sprint("k", i), "v", 0)
+	}
+	w.run(second)
+	w.crash(3)
+	w.remove(2, "node:3")
+	for i := range keys {
+		w.add(2, fmt.Sprint("k", i), strings.Repeat("v", 20_000), 0)
+	}
+	w.run(300 * second)
+	sent := entriesSentTo(w, 2)
+	if w.run(600 * second); *sent > 0 || !w.nodes[1].core.Usage().Incomplete {
+		t.Errorf("the full node has sent %d entries; Incomplete is %v", *sent, w.nodes[1].core.Usage().Incomplete)
+	}
+}

@@ -378,6 +378,7 @@ func (s *antiEntropy) markIn(l *link, m wire.Mark, moving bool) wire.Refusal {
 	case o.Sponsor == 0 && o != s.trees.self:
 		o.Sponsor = m.Sponsor
 	}
+	o.unused = false // if this node collected o while the peer lists it, it would fetch the writes of o again
 	p := l.of(o)
 	p.set(declared, false) // declare the origin again, in case the peer missed the declaration
 	l.sync.recordMark(o.Index, m.Seq)
@@ -486,8 +487,8 @@ func (s *antiEntropy) offer(l *link, o *origin, seq uint64) {
 	if l.isShort(o, seq) && p.known >= o.Covered {
 		return // this node is missing some of the writes, and has already sent everything that it holds
 	}
-	if seq == 0 && p.known >= o.Covered && s.withheld.isOutdated(o) {
-		return
+	if seq == 0 && p.known >= o.Covered && (s.store.HasMissing() && !o.own || s.withheld.isOutdated(o)) {
+		return // the peer omits o because it has newer entries, which this node could not store
 	}
 	if s.isCongested(l) && (p.known > seq || p.is(inPushes)) {
 		return // the writes are queued or in flight on a congested link

@@ -98,29 +98,35 @@ func (f *fleet) checkQuietAtLimit() {
 	}
 }
 
-// checkQuiet checks that the pods send little more than heartbeats and the refreshes of their ephemeral keys.
+// checkQuiet checks that the pods send little more than heartbeats and the refreshes of their ephemeral keys. They may
+// still be choosing better peers after a rollout, but must soon stop.
 func (f *fleet) checkQuiet() {
-	if f.over() {
-		return
-	}
-	pods := f.live()
-	before := make([]gossip.Stats, len(pods))
-	for i, p := range pods {
-		before[i] = p.node.Stats()
-	}
-	f.sleep(quietTime)
-	var bytes, dials, failed uint64 // failed dials do not count, because nodes keep trying to reach members that have crashed
-	for i, p := range pods {
-		s := p.node.Stats()
-		bytes += s.BytesSent - before[i].BytesSent
-		dials += s.Dials - before[i].Dials
-		failed += s.DialsFailed - before[i].DialsFailed
-	}
-	f.counts["quiet periods"]++
 	// Each pair of pods may have a link, and each pod refreshes a key on every other.
-	const bytesPerPairAndSecond = 150
-	n := uint64(len(pods))
-	if bytes > n*n*bytesPerPairAndSecond*uint64(quietTime/time.Second) || dials > failed+3*n {
-		f.violate(pods[0], "busy: %d idle pods sent %d bytes and made %d dials in %v", n, bytes, dials-failed, quietTime)
+	const bytesPerPairAndSecond, attempts = 150, 4
+	for attempt := 1; !f.over(); attempt++ {
+		pods := f.live()
+		n, before := uint64(len(pods)), sumStats(pods)
+		f.sleep(quietTime)
+		after := sumStats(pods)
+		f.counts["quiet periods"]++
+		bytes := after.BytesSent - before.BytesSent
+		// Failed dials do not count, because nodes keep trying to reach members that have crashed.
+		isDialing := after.Dials-before.Dials > after.DialsFailed-before.DialsFailed+3*n
+		if bytes > n*n*bytesPerPairAndSecond*uint64(quietTime/time.Second) || isDialing && attempt == attempts {
+			f.violate(pods[0], "busy: %d idle pods sent %d bytes and made %d dials in %v",
+				n, bytes, after.Dials-before.Dials, quietTime)
+		}
+		if !isDialing {
+			return
+		}
 	}
+}
+
+// sumStats returns the totals of the counters that checkQuiet uses.
+func sumStats(pods []*pod) (sum gossip.Stats) {
+	for _, p := range pods {
+		s := p.node.Stats()
+		sum.BytesSent, sum.Dials, sum.DialsFailed = sum.BytesSent+s.BytesSent, sum.Dials+s.Dials, sum.DialsFailed+s.DialsFailed
+	}
+	return sum
 }
