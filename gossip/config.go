@@ -205,7 +205,11 @@ type Limits struct {
 	// Bytes limits the total size of the live entries. An entry counts its key, its value and [EntryOverhead].
 	// Every node holds every entry, so the lowest Bytes of any live member applies to all writers: a write that
 	// would raise the total above it is refused with a [*LimitError]. Deletions, and writes that do not enlarge an
-	// entry, are never refused for their size.
+	// entry, are never refused for their size. If the cluster already holds more when this node joins, the limit does not
+	// apply to other writers until the entries fit.
+	//
+	// Ephemeral entries, counters and the bookkeeping of events have a reserve: they may exceed Bytes, WriterBytes and
+	// Infos by an eighth.
 	//
 	// The node accepts up to 25% more from its peers, because they write concurrently. Tombstones and expired
 	// entries have a separate budget of another 25%. To size a process, see docs/guide/limits.md.
@@ -221,7 +225,7 @@ type Limits struct {
 
 	// WriteRate is the maximum number of writes per second that this node accepts from the application, with bursts
 	// of up to one second's worth. Beyond it, AddInfo returns a [*LimitError], and Put and AddInfos wait. Deletions
-	// do not count. Zero means no limit.
+	// do not count, and the writes that may use the reserve (see Bytes) are counted separately. Zero means no limit.
 	WriteRate int
 }
 

@@ -34,7 +34,7 @@ type WriteOptions struct {
 	// Ephemeral ties the entry to this run of the node. The node refreshes the entry three times per TTL, and
 	// deletes it when it leaves or stops. If the node crashes or is cut off, the entry expires on the other nodes
 	// after the TTL, and returns when the node is reachable again. TTL defaults to 30 seconds and must be at least
-	// 100 ms, and Version must be zero.
+	// 100 ms, and Version must be zero. The entry may use the reserve of a full cluster; see [Limits.Bytes].
 	//
 	// Only this node can end the entry, by deleting the key or writing it without Ephemeral. If another node deletes
 	// the entry, this node restores it within a second; if another node overwrites it, at the next refresh. Delete

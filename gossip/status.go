@@ -75,7 +75,7 @@ type Status struct {
 	Bytes int64
 
 	// BytesLimit is the size at which this node refuses writes: the lowest Limits.Bytes of this node and the live
-	// members.
+	// members, except for those that the cluster has outgrown.
 	BytesLimit     int64
 	BytesLimitNode NodeID // the node whose limit is BytesLimit
 	BytesWarning   int64  // the size from which this node warns

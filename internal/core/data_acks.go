@@ -127,10 +127,11 @@ func (r *replicas) pingIn(l *link, p *wire.Ping) {
 			l.acks.backoff = 0
 		}
 		l.acks.confirmed, l.acks.after = p.Holds, p.HoldsAfter
+		l.drain.isFull = p.Full
 		l.acks.asked, l.acks.askAt = false, r.now.Mono+l.acks.backoff
 		return
 	}
-	answer := wire.Ping{Holds: wire.Mark{NodeID: p.Holds.NodeID, Incarnation: p.Holds.Incarnation}}
+	answer := wire.Ping{Holds: wire.Mark{NodeID: p.Holds.NodeID, Incarnation: p.Holds.Incarnation}, Full: r.relay.isFull()}
 	if o := r.trees.lookup(p.Holds.NodeID, p.Holds.Incarnation); o != nil && !o.HasMissingAfter(0) &&
 		len(r.relay.infos) == 0 && (o.withheldTo == 0 || l.hs.caps.Has(wire.CapWithheld)) {
 		answer.Holds.Seq, answer.HoldsAfter = o.Covered, o.withheldTo

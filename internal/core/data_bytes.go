@@ -224,8 +224,8 @@ func (b *byteLimit) due() {
 			b.round = confirmation{
 				target: wire.Mark{NodeID: self.ID.Node, Incarnation: self.ID.Incarnation, Seq: self.Covered},
 				bytes:  b.unconfirmed,
-				// A peer that is full, or is behind a node that is, confirms nothing. It may slow this node down,
-				// but must not stop it.
+				// A peer that is behind a full node confirms nothing, and a full peer of an earlier release does
+				// not say that it is full. Either may slow this node down, but must not stop it.
 				until: b.now.Mono + silentPings*b.cfg.Timers.Ping,
 			}
 		}
@@ -250,7 +250,7 @@ func (b *byteLimit) isConfirmed() bool {
 	r.at = r.until
 	for _, l := range b.links.all {
 		h, t := l.acks.confirmed, r.target
-		if l.canConfirm() && (h.NodeID != t.NodeID || h.Incarnation != t.Incarnation || h.Seq < t.Seq) {
+		if l.canConfirm() && !l.drain.isFull && (h.NodeID != t.NodeID || h.Incarnation != t.Incarnation || h.Seq < t.Seq) {
 			b.replicas.ask(l, t)
 			r.at, done = min(r.at, l.acks.askAt), false
 		}

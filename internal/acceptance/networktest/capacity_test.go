@@ -286,3 +286,17 @@ func testOverfullCluster(t *testing.T, d *deployment, limits gossip.Limits, node
 		t.Errorf("at the end, two idle minutes cost %d bytes, and %d before the cluster was full", got, usual)
 	}
 }
+
+// A bulk writer waits for its peers to confirm its writes, which a full peer never does.
+func TestFullMemberDoesNotSlowWriters(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		all := d.grow(2, podLimits(gossip.Limits{Bytes: 2 << 20}))
+		must(t, all[0].fill("row:", 50, 4000))
+		d.start(podLimits(gossip.Limits{Bytes: 100_000}))
+		time.Sleep(10 * time.Second)
+		began := time.Now()
+		if must(t, all[0].fill("row:more:", 400, 4000)); time.Since(began) > time.Second {
+			t.Errorf("the writes took %v of virtual time, want less than a second", time.Since(began))
+		}
+	})
+}
