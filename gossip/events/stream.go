@@ -138,8 +138,13 @@ func (s *subscription) read(st *stream, now time.Duration) (e Event[[]byte], ok 
 // A joining node receives the runs of a sender in any order, and an offset shows that st had a predecessor. The wait is
 // limited, because a node may never catch up.
 func (s *subscription) awaitsEarlierRun(st *stream, now time.Duration) bool {
-	return st.flags&started == 0 && st.ring.offset != 0 &&
-		s.epoch+now-st.moved < min(holeTimeout, st.head.retention/2) && !s.bus.g.Status().CaughtUp
+	if st.flags&started != 0 || st.ring.offset == 0 || s.epoch+now-st.moved >= min(holeTimeout, st.head.retention/2) {
+		return false
+	}
+	// A node that started without a network may count as caught up before it has joined. It is not ready then, but
+	// neither is a draining node, which must not wait if it has the predecessor's last event.
+	_, _, hasPrevious := s.bus.host.Lookup(st.ring.slotKey(st.ring.offset - 1))
+	return !s.bus.g.Status().CaughtUp || !hasPrevious && s.bus.g.CheckReady() != nil
 }
 
 // lookup returns the payload of the given event of st and the time of its write, if the replica has it.

@@ -91,16 +91,21 @@ func explainDeploys(t *testing.T, f *fleet, p deployPlan) string {
 
 // These plans lead to situations that are too rare for the sample of TestDeploys.
 func TestRareDeploys(t *testing.T) {
-	for name, seed := range map[string]uint64{
-		"the last pod has the address of a crashed member":        1798302872097,
-		"the same, in another plan":                               1798302872324,
-		"a hub evicts tombstones while other writes keep coming":  1798304757035,
-		"the only peer of a stopping pod is dial-only":            1798305103151,
-		"deletions make room just after a pod has joined":         1798307344826,
-		"a hub leaves just after its successor has got a network": 1798309587032,
+	for _, tt := range []struct {
+		name         string
+		seed         uint64
+		reachesLimit bool
+	}{
+		{"the last pod has the address of a crashed member", 1798302872097, false},
+		{"the same, in another plan", 1798302872324, false},
+		{"a hub evicts tombstones while other writes keep coming", 1798304757035, false},
+		{"the only peer of a stopping pod is dial-only", 1798305103151, false},
+		{"deletions make room just after a pod has joined", 1798307344826, false},
+		{"a hub leaves just after its successor has got a network", 1798309587032, false},
+		{"a pod that has caught up alone joins after a sender has restarted", 1073, true},
 	} {
-		t.Run(name, func(t *testing.T) {
-			if f := tryDeploys(t, newDeployPlan(seed, false)); f.err != nil {
+		t.Run(tt.name, func(t *testing.T) {
+			if f := tryDeploys(t, newDeployPlan(tt.seed, tt.reachesLimit)); f.err != nil {
 				t.Errorf("%v\n%s", f.err, strings.Join(f.log, "\n"))
 			}
 		})
