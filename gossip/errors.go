@@ -144,8 +144,12 @@ func (e *LimitError) Error() string {
 		return fmt.Sprintf("%v: %s of %v is %d bytes, %d are in use, and peers have yet to confirm the latest writes; "+
 			"retry in %v", ErrLimit, e.Limit, node, e.Max, e.Used, e.RetryAfter)
 	}
-	return fmt.Sprintf("%v: %s of %v is %d bytes, %d are in use, and the write needs %d more; "+
-		"delete entries or raise the limit", ErrLimit, e.Limit, node, e.Max, e.Used, e.Need)
+	var reserve string
+	if e.Used > e.Max+e.Max/16 {
+		reserve = " (including the reserve for ephemeral entries and counters)"
+	}
+	return fmt.Sprintf("%v: %s of %v is %d bytes, %d are in use%s, and the write needs %d more; "+
+		"delete entries or raise the limit", ErrLimit, e.Limit, node, e.Max, e.Used, reserve, e.Need)
 }
 
 // Unwrap returns [ErrLimit].
@@ -188,7 +192,7 @@ var (
 // originsError returns the error for a cluster that has too many origins. owner names the node that has the limit.
 func originsError(owner string, limit int) error {
 	return fmt.Errorf("%w of %s is %d, and more runs of nodes would have entries in the cluster; "+
-		"raise the limit, or delete the entries of past runs", errOrigins, owner, limit)
+		"start this node with a higher limit, or delete the entries that stopped nodes wrote, such as shares of counters", errOrigins, owner, limit)
 }
 
 // An Attempt describes a failure to link to an address, or a failure of a Resolver.

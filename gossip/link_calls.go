@@ -87,7 +87,7 @@ func (p *callPort) drain() <-chan struct{} {
 	return done
 }
 
-// stop refuses new connections, ends the node's own calls and cancels its handlers.
+// stop refuses new connections, aborts the node's own calls and cancels its handlers.
 func (p *callPort) stop() {
 	p.mu.Lock()
 	if p.idle = make(chan struct{}); p.admitted == 0 {

@@ -57,8 +57,12 @@ func (g *Gossip) whyNotReady() error {
 	case s.incarnation == 0:
 		return errors.New("it is starting")
 	case status.Incomplete:
-		return fmt.Errorf("%w: it has no room for all of the cluster's entries; "+
-			"raise Limits.Bytes (%d) or Limits.Infos (%d)", ErrLimit, limits.Bytes, limits.Infos)
+		setting, limit := LimitBytes, limits.Bytes
+		if status.Infos >= limits.Infos {
+			setting, limit = "Limits.Infos", int64(limits.Infos)
+		}
+		return fmt.Errorf("%w: it cannot hold all of the cluster's entries; raise %s (%d), or delete entries",
+			ErrLimit, setting, limit)
 	case len(s.awaited) > 0:
 		return fmt.Errorf("%w: it is missing %d entries that exceed its size limits or those of its peers; "+
 			"raise Limits.Value (%d) or Limits.Key (%d), or delete the keys if the entries are lost: %s",

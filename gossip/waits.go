@@ -32,7 +32,7 @@ func (g *Gossip) Sync(ctx context.Context) error {
 }
 
 // WaitCaughtUp blocks until the node has all the entries that the cluster had when the node joined, except those that
-// exceed its size limits (see [Status.Withheld]). A node that has no room for the others does not catch up until they
+// exceed its size limits (see [Status.Withheld]). A node that cannot hold the others does not catch up until they
 // fit.
 //
 // To decide whether the next node of a rolling update may stop, use [Gossip.WaitReady] instead, which makes neither
@@ -61,7 +61,7 @@ func (g *Gossip) WaitCaughtUp(ctx context.Context) error {
 // WaitJoined blocks until the node has either joined the cluster or found that no other node is reachable. Call it
 // at startup, before relying on reads.
 //
-// It returns true if the node has joined and received the cluster's entries, as far as it has room for them, and
+// It returns true if the node has joined and received the cluster's entries, as far as they fit its limits, and
 // callbacks have been called for those entries.
 //
 // It returns false if the node is alone: the resolvers list no other nodes, every address has been tried twice

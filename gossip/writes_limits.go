@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/node/eventhook"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -40,12 +39,12 @@ const (
 
 func (c *command) rateClass() rateClass {
 	switch {
-	case !c.Reserve:
-		return bulkWrites
-	case c.mode.ephemeral || strings.HasPrefix(c.Key, eventhook.KeyPrefix):
+	case c.IsShare:
+		return counterShares
+	case c.Reserve:
 		return registrations
 	}
-	return counterShares
+	return bulkWrites
 }
 
 // account adds the growth of a queued command, multiplied by sign.
@@ -110,7 +109,7 @@ func (g *Gossip) checkBytes(c *command, growth core.Growth) *LimitError {
 	a := &g.commands.allowance
 	u := a.usage.After(a.queued)
 	u.Unconfirmed += a.growing
-	if problem := u.Admit(c.Key, growth); problem != core.OK {
+	if problem := u.Admit(&c.Command, growth); problem != core.OK {
 		return bytesError(problem, u, growth)
 	}
 	if u.MustWait(growth, c.isAwaited()) {

@@ -1331,9 +1331,11 @@ type Hello struct {
 	DialOnly         bool                   `protobuf:"varint,23,opt,name=dial_only,json=dialOnly,proto3" json:"dial_only,omitempty"`                         // the sender cannot be dialed, and is not part of the ring
 	JoinZone         string                 `protobuf:"bytes,24,opt,name=join_zone,json=joinZone,proto3" json:"join_zone,omitempty"`                          // the zone in which the sender would prefer to join, if any
 	DefaultSentinel  bool                   `protobuf:"varint,25,opt,name=default_sentinel,json=defaultSentinel,proto3" json:"default_sentinel,omitempty"`    // the sender knows that the latest sentinel, live or expired, is a default one
-	MaxOrigins       uint64                 `protobuf:"varint,26,opt,name=max_origins,json=maxOrigins,proto3" json:"max_origins,omitempty"`                   // with BUSY, the limit on origins that keeps one of the two nodes from joining
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// With BUSY, the limit on origins that keeps one of the two nodes from joining. In a request to join, the sender's
+	// limit, unless that is the default.
+	MaxOrigins    uint64 `protobuf:"varint,26,opt,name=max_origins,json=maxOrigins,proto3" json:"max_origins,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Hello) Reset() {
@@ -2198,11 +2200,11 @@ type Ping struct {
 	// In a response, limits the confirmation to the writes after this sequence number, because the sender has only a
 	// Withheld marker for that write. It is sent only to peers that support such markers.
 	HoldsAfter uint64 `protobuf:"varint,10,opt,name=holds_after,json=holdsAfter,proto3" json:"holds_after,omitempty"`
-	// The number of hops to the nearest ready node, up to 8, which means that there is none within reach. If it is 0, a
+	// The number of hops to the nearest ready node, up to 8, which means that no such node is within reach. If it is 0, a
 	// sender that has caught up or is full is ready itself, and any other sender knows no ready node.
 	HopsToReady   uint32 `protobuf:"varint,11,opt,name=hops_to_ready,json=hopsToReady,proto3" json:"hops_to_ready,omitempty"`
 	Stopping      bool   `protobuf:"varint,12,opt,name=stopping,proto3" json:"stopping,omitempty"` // the sender is shutting down, so writes must not be left with it alone
-	Full          bool   `protobuf:"varint,13,opt,name=full,proto3" json:"full,omitempty"`         // the sender is missing entries because it had no room for them
+	Full          bool   `protobuf:"varint,13,opt,name=full,proto3" json:"full,omitempty"`         // the sender is missing entries because it was at capacity
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

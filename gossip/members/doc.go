@@ -55,7 +55,7 @@
 // descriptor has propagated. A node on the other side of a partition is reported as failed until the partition
 // heals and the node refutes the suspicion, which takes one round trip through the cluster.
 //
-// When a member is reported as left, the local node holds every earlier write of that member that it has room for,
+// When a member is reported as left, the local node holds every earlier write of that member that fits its limits,
 // including its events, its counts and the deletions of its ephemeral keys. The node waits at most five ping intervals
 // for writes that are missing, and then reports the departure without them. Watches and subscriptions are read
 // independently of each other, so a program may still handle the [Left] event before it handles those writes.

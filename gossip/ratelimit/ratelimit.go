@@ -236,5 +236,7 @@ func (l *Limiter) sweep() {
 	}
 	if len(l.table.buckets) > 0 || len(l.exchange.reporters) > 0 {
 		l.scheduleSweep()
+	} else if !l.exchange.writing && errors.Is(l.stats.Err, gossip.ErrLimit) {
+		l.setError(nil) // nothing is left to report, so no later write would clear the error
 	}
 }

@@ -99,6 +99,8 @@ type Command struct {
 
 	// Reserve lets an OpAdd use the capacity that is reserved for running the cluster; see data_reserve.go.
 	Reserve bool
+	// IsShare reports that such a write is the share of a counter, which may use only a part of the reserve.
+	IsShare bool
 
 	// Stamp is an optional version that the application assigns to an OpAdd or OpDelete. The write is dropped
 	// unless Stamp is newer than the timestamp of the current record. With the zero Stamp, the write always

@@ -103,7 +103,7 @@ func (l *Limits) budget() store.Budget {
 // Retained returns how many tombstones a node keeps for the whole retention period.
 func (l *Limits) Retained() int { return l.budget().Retained }
 
-// DefaultOrigins returns the default of Origins, given the other limits. It has room for one origin per record that
+// DefaultOrigins returns the default of Origins, given the other limits. It allows one origin per record that
 // those limits allow, so that the records of past runs cannot keep a node from joining.
 func (l *Limits) DefaultOrigins() int {
 	const (

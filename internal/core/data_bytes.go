@@ -74,13 +74,13 @@ func (u Usage) After(g Growth) Usage {
 // EntryBytes returns the number of bytes that an entry counts, given the lengths of its key and value.
 func EntryBytes(key, value int) int64 { return store.EntryBytes(key, value) }
 
-// Admit returns BytesReached or QuotaReached if a write of key with growth g must be refused, and OK otherwise.
-func (u *Usage) Admit(key string, g Growth) Problem {
+// Admit returns BytesReached or QuotaReached if the write cmd with growth g must be refused, and OK otherwise.
+func (u *Usage) Admit(cmd *Command, g Growth) Problem {
 	exceeds := func(total, flagged, limit int64) bool {
-		return limit > 0 && total > limit && (g.Reserve == 0 || !fitsReserve(total, flagged, limit, reserveOf(limit)))
+		return limit > 0 && total > limit && (g.Reserve == 0 || !fitsReserve(total, flagged, limit, reserveOf(limit), cmd.IsShare))
 	}
 	switch next := u.After(g); {
-	case g.Bytes <= 0 || syskeys.IsMembership(key):
+	case g.Bytes <= 0 || syskeys.IsMembership(cmd.Key):
 		return OK
 	case exceeds(next.Own, next.OwnReserve, u.Quota):
 		return QuotaReached
@@ -176,7 +176,7 @@ func (b *byteLimit) admit(k *store.Key, cmd *Command) (Growth, Problem) {
 	if cmd.Promised {
 		u.Limit, u.Quota = u.Limit+margin(u.Limit), u.Quota+margin(u.Quota)
 	}
-	problem := u.Admit(cmd.Key, g)
+	problem := u.Admit(cmd, g)
 	if problem == OK && g.Bytes > 0 {
 		b.unconfirmed += g.Bytes
 	}

@@ -44,7 +44,7 @@ type relayedKey struct {
 	at  int64 // monotonic time at which the entry arrived
 }
 
-// isFull reports whether the node is missing entries because it had no room for them.
+// isFull reports whether the node is missing entries because it was at capacity.
 func (p *relay) isFull() bool { return p.store.HasMissing() || len(p.infos) > 0 }
 
 // due drops the relayed entries that have had time to be forwarded. If the store has free capacity, it requests the
@@ -180,7 +180,7 @@ func (p *relay) pingIn(l *link, isPeerFull, noneComplete bool) {
 }
 
 // changed takes note of a change of the store, which may have replaced an entry that the node has dropped. The writes
-// that an idle cluster makes by itself do not count.
+// that an idle cluster makes automatically do not count.
 func (p *relay) changed(ch Change) {
 	if p.staleAt > p.now.Mono && ch.Kind != store.Refreshed && !ch.Record.UsesReserve() && !syskeys.IsReserved(ch.Record.Key()) {
 		p.staleAt = p.now.Mono

@@ -11,13 +11,13 @@ import (
 //
 // Their records carry a flag, so that every node can account for them separately. A receiver leaves the reserve out
 // when it checks whether an entry fits. Otherwise the result would depend on the order of arrival, and a joining node
-// could lack the capacity for entries that its peers hold under the same limit. Release 4 and earlier forward the flag
+// could be unable to store entries that its peers hold under the same limit. Release 4 and earlier forward the flag
 // and ignore it, but the reserve is smaller than the margin that they accept from their peers.
 
 // reserveOf returns the size of the reserve above a limit on bytes.
 func reserveOf(limit int64) int64 { return limit / 8 }
 
-// reservedInfos returns the size of the reserve above Limits.Infos. There is none while any member runs release 1 or 2;
+// reservedInfos returns the size of the reserve above Limits.Infos. It is 0 while any member runs release 1 or 2;
 // see env.mayWriteNewKey.
 func (e *env) reservedInfos() int {
 	if e.store.KeepsAll() {
@@ -29,7 +29,12 @@ func (e *env) reservedInfos() int {
 // fitsReserve reports whether a write that may use the reserve is allowed. The arguments are the sizes after the write
 // of all entries, and of the entries that may use the reserve. The second condition holds on a node that bulk data has
 // taken beyond its limit, for example when a partition has healed.
-func fitsReserve[N int | int64](total, flagged, limit, reserve N) bool {
+//
+// A program can create any number of counters, so their shares leave a quarter of the reserve to the other writes.
+func fitsReserve[N int | int64](total, flagged, limit, reserve N, isShare bool) bool {
+	if isShare {
+		reserve -= reserve / 4
+	}
 	return total <= limit+reserve || flagged <= reserve
 }
 
@@ -46,7 +51,7 @@ func (e *env) freeInfos() int {
 // mayAddKey reports whether Limits.Infos allows the application's command cmd to create a key.
 func (e *env) mayAddKey(cmd *Command) bool {
 	filled, limit := e.store.Filled(), e.cfg.Limits.Infos
-	return filled < limit || cmd.Reserve && fitsReserve(filled+1, e.store.ReserveUse().Infos+1, limit, e.reservedInfos())
+	return filled < limit || cmd.Reserve && fitsReserve(filled+1, e.store.ReserveUse().Infos+1, limit, e.reservedInfos(), cmd.IsShare)
 }
 
 // isFull reports whether the store is too full to accept key as a new key. The keys of the protocol get extra capacity,

@@ -390,7 +390,7 @@ func (c *Core) resolve(l *link, node, inc uint64) *origin {
 }
 
 // unresolved returns the reason why Core.resolve returned nil: the constant undeclared if the peer never declared
-// the node ID, Busy if there is no room for the origin, or Misbehaved for an invalid incarnation.
+// the node ID, Busy if the limit on origins is reached, or Misbehaved for an invalid incarnation.
 func (c *Core) unresolved(inc uint64) wire.Refusal {
 	switch {
 	case inc == 0:

@@ -133,7 +133,7 @@ func (c *Core) decideAdmission(l *link, f *wire.Frame, answer *wire.Hello) (wire
 		answer.MaxOrigins = c.gc.refusedAt
 		return wire.Refused, wire.Busy
 	}
-	if h.Reason == wire.Join && !c.gc.hasRoomFor(l) {
+	if h.Reason == wire.Join && h.MaxOrigins <= c.cfg.Limits.Origins && !c.gc.hasRoomFor(l) {
 		answer.MaxOrigins = c.cfg.Limits.Origins
 		return wire.Refused, wire.Busy
 	}

@@ -82,7 +82,7 @@ func (c *Core) Lag() Lag {
 // true.
 func (c *Core) CaughtUp() bool { return c.catchUp.done }
 
-// LacksRoom reports whether the node had no room for some of the cluster's entries. It is false for the first nodes of
+// LacksRoom reports whether the node could not store some of the cluster's entries. It is false for the first nodes of
 // a cluster that has restarted from disk, so that a full cluster is as usable after a restart as it was before.
 func (c *Core) LacksRoom() bool { return c.relay.isFull() && !(c.catchUp.isFirst && c.cfg.HadStore) }
 

@@ -537,7 +537,7 @@ func (s *antiEntropy) pushAll(l *link) {
 // records that it queued before or that may still be in flight.
 //
 // While either end has dropped entries, the digests never agree and the marks are exchanged without end. Each record is
-// then queued only once, and once more when the peer has room for it.
+// then queued only once, and once more when the peer can store it.
 func (s *antiEntropy) queueUncovered(l *link, moving bool) {
 	if len(l.out.uncovered) > 0 {
 		return

@@ -37,10 +37,10 @@ func (u *catchUp) syncedWith(l *link, peer distances) {
 	}
 }
 
-// isComplete reports whether the sender of d is ready and has room for all entries.
+// isComplete reports whether the sender of d is ready and can hold all entries.
 func (d distances) isComplete() bool { return d.toReady == 0 && d.toCaughtUp == 0 }
 
-// joinFullCluster catches up if no peer is complete, but some are ready and have dropped entries for lack of room.
+// joinFullCluster catches up if no peer is complete, but some are ready and have dropped entries at capacity.
 // That is the situation of a node with a higher limit in a cluster that has outgrown its old one. The argument
 // "holdsAll" reports whether the node has reached the high-water marks of all of its peers.
 //
@@ -152,7 +152,7 @@ func (u *catchUp) reportReadiness() {
 }
 
 // Ready reports whether the node has caught up without assuming that unreachable nodes hold nothing. Once true, it
-// stays true. It does not take into account the entries that the node had no room for.
+// stays true. It does not take into account the entries that the node could not store.
 func (c *Core) Ready() bool { return c.catchUp.isReady }
 
 // MissingSeeds returns the seeds that were not the address of a live member at the last check of a node that is not

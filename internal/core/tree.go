@@ -65,7 +65,7 @@ func (t *trees) lookup(node, inc uint64) *origin { return t.of(t.store.Origin(no
 func (t *trees) newest(node uint64) *origin { return t.of(t.store.Newest(node)) }
 
 // origin is like trees.lookup, but adds the origin if it is unknown. It returns nil if the incarnation is invalid
-// or there is no room for it; see Limits.SpareOrigins.
+// or the limit on origins is reached; see Limits.SpareOrigins.
 func (t *trees) origin(node, inc uint64) *origin {
 	if o := t.lookup(node, inc); o != nil {
 		return o

@@ -43,11 +43,12 @@ func (f *fleet) isLopsided(also ...*pod) bool {
 	})
 }
 
-// isReserveSpent reports whether p is about an eighth above a limit. Only then may it refuse an ephemeral key or a share.
+// isReserveSpent reports whether p has used three quarters of its reserve, which is an eighth of a limit. Only then may
+// it refuse an ephemeral key or a share.
 func isReserveSpent(p *pod) bool {
 	const entry = 300 // an upper bound on the size of such an entry, in bytes
 	s := p.node.Status()
-	return s.Bytes+entry > s.BytesLimit*9/8 || s.Infos >= s.InfosLimit*9/8
+	return s.Bytes+entry > s.BytesLimit*35/32 || s.Infos >= s.InfosLimit*35/32
 }
 
 // wasReserveSpent reports whether p has had too little time to repeat a write for which even the reserve was too small.

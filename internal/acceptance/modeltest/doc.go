@@ -21,7 +21,7 @@
 // TestDeploys runs a service on grapevine.Start, with the default timers. Its pods use entries, counters, ephemeral
 // keys, events, calls and queries. They differ in their zones, limits and disks, and some are dial-only. The test
 // replaces them in place or by surging, under their old names or new ones, scales up, and scales down abruptly. As
-// Kubernetes does, it waits for each new pod to pass the readiness check, and rolls back if a pod has no room for the
+// Kubernetes does, it waits for each new pod to pass the readiness check, and rolls back if a pod cannot hold the
 // data. Half of the plans also have crashes, power losses and partitions, often during a deploy. Every second
 // plan begins by filling a limit up, and some exceed it by filling both sides of a partition.
 //
@@ -39,14 +39,14 @@
 //     skips. That holds across pods if it resumes from a position.
 //   - A counter never decreases on a pod, and never exceeds the sum of all additions.
 //   - A write is refused only at a limit, and a refused write is never visible.
-//   - An ephemeral key or a share of a counter is refused only an eighth above a limit. A pod that shuts down without
+//   - An ephemeral key or a share of a counter is refused only when the reserve is nearly used up. A pod that shuts down without
 //     publishing its share returns ErrLimit.
 //
 // The cluster is calm from when it has converged until the next fault. A deploy is not a fault, and neither is a new
 // pod whose network is late. These promises hold while the cluster is calm:
 //
 //   - Shutdown returns nil, and no acknowledged entry, deletion, count or event is lost. The exception is an entry that
-//     some ready pod has no room for, because pods with different limits have been running side by side.
+//     some ready pod cannot hold, because pods with different limits have been running side by side.
 //   - No call is left in doubt, and calls to a pod that stays succeed. Queries ask exactly the members that are not
 //     draining.
 //   - No pod is reported as failed, and subscribers get no gaps other than for events from before they joined.
@@ -57,10 +57,10 @@
 //
 // After the faults have ended, the cluster converges:
 //
-//   - Each pod that has room for the data passes the readiness check, so a rollout that raises the limits completes.
+//   - Each pod that can hold the data passes the readiness check, so a rollout that raises the limits completes.
 //   - All pods have the same entries, everything that is not lost, and correct member lists and ephemeral keys.
 //   - Status reports Ready, and neither Partitioned, Incomplete nor Withheld. Every feature works on every pod.
-//   - A pod that has no room for an entry says so in its Status.
+//   - A pod that cannot hold an entry says so in its Status.
 //   - The idle cluster is quiet, both while it exceeds a limit and after room has been made.
 //   - All pods can shut down together within two seconds.
 //

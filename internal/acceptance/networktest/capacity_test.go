@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/counter"
 )
 
 // fillUp writes entries until not even an empty one fits, and returns their keys.
@@ -299,4 +300,26 @@ func TestFullMemberDoesNotSlowWriters(t *testing.T) {
 			t.Errorf("the writes took %v of virtual time, want less than a second", time.Since(began))
 		}
 	})
+}
+
+// A program can create any number of counters, which must leave some of the reserve to registrations.
+func TestCountersDoNotUseUpTheReserve(t *testing.T) {
+	for name, limits := range reachableLimits {
+		t.Run(name, func(t *testing.T) {
+			deploy(t, func(t *testing.T, d *deployment) {
+				p := d.start(podLimits(limits))
+				p.fillUp("row:", 0)
+				for i := range 200 {
+					c, err := counter.New(p.Gossip, fmt.Sprint("hits:", i))
+					must(t, err)
+					c.Add(1)
+				}
+				time.Sleep(time.Second)
+				if n := p.count("hits:"); n == 0 || n == 200 {
+					t.Errorf("%d of 200 counters were published, want only some", n)
+				}
+				must(t, p.register("api"))
+			})
+		})
+	}
 }

@@ -290,3 +290,16 @@ func TestCostOfPastRuns(t *testing.T) {
 		t.Error("a past run costs more than 1,500 bytes of heap or 40 bytes per join, or adds idle traffic")
 	}
 }
+
+// The members refuse joiners at their limit, so a rolling update could not raise it unless they made an exception.
+func TestRollingUpdateRaisesTheLimitOnOrigins(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		old := d.grow(3, podLimits(gossip.Limits{Origins: 8}))
+		pastRuns(t, old[0], 5)
+		for _, p := range old {
+			d.start(waitReady, podLimits(gossip.Limits{Origins: 100}))
+			must(t, d.shutDown(p))
+		}
+		wantCount(t, d.running(), "run:", 5)
+	})
+}

@@ -72,7 +72,7 @@ type Service interface {
 	// directions, have finished. It must not block.
 	Drain() <-chan struct{}
 
-	// Stop is called when the node stops. It must end the node's own calls and cancel its handlers, and must not block.
+	// Stop is called when the node stops. It must abort the node's own calls and cancel its handlers, and must not block.
 	// The node closes its Transport, and with it every link, once Serve has returned for all connections.
 	Stop()
 }

@@ -18,7 +18,7 @@ const (
 	reasonNoLink   = "cannot reach any other node: check the log"
 	reasonBehind   = "the node is still catching up with the cluster"
 	reasonLeaving  = "the node is leaving"
-	reasonNoRoom   = "the node has no room for all of the cluster's keys: " +
+	reasonNoRoom   = "the node cannot hold all of the cluster's keys: " +
 		"give it more memory, or raise --max-bytes or --max-keys"
 	reasonTooLarge = "the node is missing keys whose values are too large: raise --max-value here and on its peers"
 )
