@@ -201,6 +201,9 @@ func TestRefusedReportsDivideTheLimit(t *testing.T) {
 		if err := c.App(0).limiter.Stats().Err; !errors.Is(err, gossip.ErrLimit) {
 			s.Errorf("Stats().Err = %v, want ErrLimit", err)
 		}
+		if s.RunFor(15 * time.Second); c.App(0).limiter.Stats().Err != nil {
+			s.Errorf("Stats().Err of an idle limiter = %v, want nil", c.App(0).limiter.Stats().Err)
+		}
 
 		use(func(g *gossip.Gossip, key string) error { return g.Delete(s.Context(), key, nil) })
 		one := &load{tenant: "80%, on one node", rate: 80, node: c.on(0)}

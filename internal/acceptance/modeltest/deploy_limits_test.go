@@ -36,10 +36,11 @@ func (f *fleet) lacksRoom(p *pod, also ...*pod) bool {
 	return limits.Bytes != 0 && total > limits.Bytes*9/8 || limits.Infos != 0 && len(sizes) > limits.Infos*9/8
 }
 
-// isLopsided reports whether a pod that has passed the readiness check has no room for an entry that another has.
+// isLopsided reports whether a pod that has passed the readiness check has no room for an entry that another has,
+// or has yet to fetch such an entry.
 func (f *fleet) isLopsided(also ...*pod) bool {
 	return slices.ContainsFunc(append(f.live(), also...), func(p *pod) bool {
-		return p.ready != 0 && f.lacksRoom(p, also...)
+		return p.ready != 0 && (f.lacksRoom(p, also...) || p.node.Status().Incomplete)
 	})
 }
 

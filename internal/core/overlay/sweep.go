@@ -132,12 +132,22 @@ func (o *Overlay) SetLastPeerStopped(stopped bool) { o.lastPeerStopped = stopped
 // scale-down is not isolated.
 func (o *Overlay) IsIsolated() bool { return !o.HasPeers() && !o.lastPeerStopped }
 
+// maxSelfDoubt (one minute) is how long an isolated node in a small cluster spares the other members, in nanoseconds.
+const maxSelfDoubt = 60e9
+
+// doubtsItself reports whether this node is isolated, and therefore suspects only its former peers. If it is the one
+// that is partitioned, every member that it suspects has to refute that when the partition heals. But it may also be the
+// last survivor, so it eventually suspects the other members too, if there are few.
+func (o *Overlay) doubtsItself() bool {
+	return o.IsIsolated() && (o.now-o.isolatedAt < maxSelfDoubt || o.members.n-o.lost > o.cfg.MaxPeers)
+}
+
 // IsLast reports whether all other members have left the cluster.
 func (o *Overlay) IsLast() bool { return o.members.n == 0 && o.lastPeerStopped && !o.HasPeers() }
 
 // IsInDoubt reports whether the given member may have failed without any of its peers being left to notice.
 func (o *Overlay) IsInDoubt(node uint64) bool {
-	if o.IsIsolated() {
+	if o.doubtsItself() {
 		return false // this node is more likely to be partitioned itself
 	}
 	for m := range o.inDoubt() {
@@ -155,7 +165,7 @@ func (o *Overlay) Patience() int64 { return max(o.cfg.Ping, 8*o.Latency()) }
 // sweep dials the members in doubt. An isolated node instead dials every member once, to find other survivors,
 // and suspects none of them. A node that is running late does not sweep, because its dials are likely to be slow.
 func (o *Overlay) sweep() {
-	isolated := o.IsIsolated()
+	isolated := o.doubtsItself()
 	if isolated && o.lost == 0 || o.runningLate || o.stopped {
 		return
 	}
