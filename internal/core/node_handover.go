@@ -28,6 +28,7 @@ type handover struct {
 	outcomes map[uint64]outcome // what the node has found out about other members, by ID
 	requests map[request]uint64 // the sequence number after which a peer has asked for writes
 	seeds    map[wire.Addr]bool // the seeds that the search has dialed
+	dials    map[uint64]int     // how often the search has dialed each member
 
 	// The lengths of the longest key and value that the node holds, or -1 until they are needed.
 	longestKey, longestValue int
@@ -66,12 +67,15 @@ const (
 // because the addresses of stopped nodes may not respond at all.
 const searchDials = 4
 
+// maxDialsPerMember bounds how often a search dials a member that is busy, or whose link is evicted.
+const maxDialsPerMember = 3
+
 // beginHandover starts handling the OpLeave command cmd.
 func (d *departure) beginHandover(cmd *Command, hasJoined bool) {
 	d.leaving = &handover{
 		waiting: []uint64{cmd.N}, stays: cmd.Stays, hasJoined: hasJoined, longestKey: -1, longestValue: -1,
 		outcomes: map[uint64]outcome{}, seeds: map[wire.Addr]bool{}, requests: map[request]uint64{},
-		searchAt: d.now.Mono + d.cfg.Timers.Ping/4, at: never,
+		dials: map[uint64]int{}, searchAt: d.now.Mono + d.cfg.Timers.Ping/4, at: never,
 	}
 	d.flushPeers()
 	d.chooseSuccessor()
@@ -207,6 +211,13 @@ func (d *departure) handOver() {
 	h := d.leaving
 	h.at = never
 	if d.needsSuccessor() {
+		// Remember the peers that are stopping. The searches of stopping nodes evict each other's links, and would
+		// otherwise dial the same members again and again.
+		for _, l := range d.links.all {
+			if l.Up && l.drain.isStopping {
+				h.outcomes[l.Node] = memberStops
+			}
+		}
 		d.chooseSuccessor()
 		if d.search() {
 			return
@@ -274,6 +285,7 @@ func (d *departure) search() (hopeful bool) {
 			break
 		}
 		h.seeds[x.Addr] = true
+		h.dials[x.Node]++
 		d.overlay.DialRegardless(x)
 		recent++
 	}
@@ -292,7 +304,7 @@ func (d *departure) candidates(isCutOff bool) func(yield func(overlay.Dial) bool
 	return func(yield func(overlay.Dial) bool) {
 		for _, isLikely := range []bool{true, false} {
 			for m := range d.overlay.MembersAfter(d.node) {
-				if h.outcomes[m.Node] != 0 || m.Addr.Address == "" ||
+				if h.outcomes[m.Node] != 0 || h.dials[m.Node] >= maxDialsPerMember || m.Addr.Address == "" ||
 					d.overlay.Linked(m.Node) != nil || d.overlay.IsDialing(m.Addr) {
 					continue
 				}

@@ -141,8 +141,12 @@ func TestAllPodsStopTogether(t *testing.T) {
 						eachPod(pods, func(i int, p *pod) {
 							time.Sleep(time.Duration(i) * gap)
 							p.jobs().Add(1)
+							before := p.Stats().Dials
 							if err := end(d, p); err != nil {
 								t.Error(err)
+							}
+							if dials := p.Stats().Dials - before; dials > uint64(4*n) {
+								t.Errorf("%s made %d dials while it stopped, want at most 4 per member", p.name, dials)
 							}
 						})
 						if took := time.Since(began); took > 1500*time.Millisecond {
