@@ -403,7 +403,10 @@ func (f *fleet) compareAll() *discrepancy {
 			return d
 		}
 		s, err := p.node.Status(), p.node.CheckReady()
-		if !s.Ready || s.Partitioned || s.Incomplete || s.Withheld > 0 || (err != nil) != p.draining {
+		// The only pod has no peer to ask for the entries that it dropped. It is right to report them as missing, because
+		// a member that looks failed may be partitioned and hold them.
+		isIncomplete := s.Incomplete && (len(serving) > 1 || f.losses == 0)
+		if !s.Ready || s.Partitioned || isIncomplete || s.Withheld > 0 || (err != nil) != p.draining {
 			return differs(p, "status: %v has Ready %v, Partitioned %v, Incomplete %v, Withheld %d and CheckReady %v",
 				p, s.Ready, s.Partitioned, s.Incomplete, s.Withheld, err)
 		}

@@ -59,7 +59,8 @@
 //
 //   - Each pod that can hold the data passes the readiness check, so a rollout that raises the limits completes.
 //   - All pods have the same entries, everything that is not lost, and correct member lists and ephemeral keys.
-//   - Status reports Ready, and neither Partitioned, Incomplete nor Withheld. Every feature works on every pod.
+//   - Status reports Ready, and neither Partitioned, Incomplete nor Withheld. The exception is a sole survivor that
+//     has dropped entries. Every feature works on every pod.
 //   - A pod that cannot hold an entry says so in its Status.
 //   - The idle cluster is quiet, both while it exceeds a limit and after room has been made.
 //   - All pods can shut down together within two seconds.
