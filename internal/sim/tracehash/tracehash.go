@@ -39,7 +39,7 @@ func mixInput(h uint64, in *core.Input) uint64 {
 	}
 	if c := in.Command; c != nil {
 		h = mix(h, uint64(c.Op), c.Node, uint64(c.TTL), uint64(c.Stamp.Wall), uint64(c.Stamp.Logical), uint64(c.Age), uint64(c.At),
-			uint64(c.Replicas), uint64(c.Resolvers), flags(c.Unseen, c.Restored, c.BeforeStart, c.Promised, c.Stays))
+			uint64(c.Replicas), uint64(c.Resolvers), flags(c.Unseen, c.Restored, c.BeforeStart, c.Promised, c.Stays, c.Reserve, c.IsShare))
 		h = simnet.MixBytes(simnet.MixBytes(h, c.Key), c.Value)
 	}
 	return h
@@ -63,7 +63,7 @@ func mixOutputs(h uint64, o *core.Outputs) uint64 {
 	}
 	for i := range o.Events {
 		e := &o.Events[i]
-		h = mix(h, pack(e.Kind, e.Link), e.Node, uint64(e.Refusal), uint64(e.Count), uint64(e.Offset), pack(e.Down, e.Reason))
+		h = mix(h, pack(e.Kind, e.Link), e.Node, uint64(e.Refusal)^uint64(e.Origins)<<32, uint64(e.Count), uint64(e.Offset), pack(e.Down, e.Reason))
 		h = simnet.MixBytes(simnet.MixBytes(mixAddr(h, e.Addr), e.Text), e.Cluster) // Text is a key or a cluster ID, not a message
 	}
 	for _, r := range o.Replies {
