@@ -93,7 +93,7 @@ debian() {
 # Simulations in the nested modules use fewer seeds than usual: $race_runs, or 10. GORACE disables the detector's one-second sleep at
 # the exit of each process.
 #
-# The packages that match $race_skips, if it is set, are left out entirely.
+# The packages and nested modules that match $race_skips, if it is set, are left out entirely.
 race() {
 	local tests=(env CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -shuffle=on -count=1 -timeout=20m "$@")
 	local single='/(internal/core|internal/wire|internal/syskeys|internal/lint|gossiptest/sim)(/|$)'
@@ -104,7 +104,9 @@ race_most() { go list ./... | grep -Ev "$single${race_skips:+|$race_skips}" | xa
 race_simulator() { go list ./gossiptest/sim ./gossiptest/sim/search | grep -Ev "${race_skips:-^$}" | xargs "${tests[@]}" -run="$several"; }
 race_others() {
 	local dir
-	for dir in "${others[@]}"; do (cd "$dir" && GOSSIPTEST_RUNS=${race_runs:-10} "${tests[@]}" ./...); done
+	for dir in $(printf '%s\n' "${others[@]}" | grep -Ev "${race_skips:-^$}"); do
+		(cd "$dir" && GOSSIPTEST_RUNS=${race_runs:-10} "${tests[@]}" ./...)
+	done
 }
 
 # functions lists the test functions of the root module whose names begin with $1, as lines of "directory name".
