@@ -11,6 +11,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"io"
 	"math/big"
@@ -21,8 +22,10 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -195,19 +198,30 @@ func command(t *testing.T, args ...string) *exec.Cmd {
 // use it as their source address.
 var hosts = [...]string{"127.0.0.2", "127.0.0.3", "127.0.0.4"}
 
-// freePort returns a port that is free at all hosts.
+// usedPorts holds the results of freePort. The kernel may offer a port again before the test that got it is listening.
+var usedPorts sync.Map
+
+// freePort returns a port that is free at all hosts, and that no other test has got.
 func freePort(t *testing.T) string {
 	t.Helper()
-	first, err := net.Listen("tcp", hosts[0]+":0")
-	if err != nil {
-		t.Fatal(err)
+	isTaken := func(addr string) bool {
+		l, err := net.Listen("tcp", addr)
+		if err == nil {
+			l.Close()
+		}
+		return errors.Is(err, syscall.EADDRINUSE)
 	}
-	defer first.Close()
-	_, port, err := net.SplitHostPort(first.Addr().String())
-	if err != nil {
-		t.Fatal(err)
+	for {
+		first, err := net.Listen("tcp", hosts[0]+":0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		port := strconv.Itoa(first.Addr().(*net.TCPAddr).Port)
+		first.Close()
+		if _, used := usedPorts.LoadOrStore(port, true); !used && !isTaken(hosts[1]+":"+port) && !isTaken(hosts[2]+":"+port) {
+			return port
+		}
 	}
-	return port
 }
 
 // dnsServer starts a DNS server that serves the given A records, and returns its address.
