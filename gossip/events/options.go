@@ -18,7 +18,7 @@ const (
 	MaxRetention = 30 * time.Minute // longest Options.Retention
 
 	// MaxTopics is the number of topics on which a node can publish within one second. It is also the number of
-	// streams that a node keeps open: to publish on another topic, the node ends the least recently used one.
+	// streams that a node keeps open: publishing on another topic ends the least recently used stream.
 	MaxTopics = 256
 
 	// MaxSenders is the number of senders that a subscription follows. Each [Event.Run] of a node counts as a sender,

@@ -132,7 +132,7 @@ type byteLimit struct {
 	suspicions *suspicions
 
 	lower    map[uint64]memberLimit // the members whose limit is below this node's, by node ID
-	lowest   memberLimit            // the lowest of those that applies; zero if there is none
+	lowest   memberLimit            // the lowest of those limits that applies; zero if no limit does
 	exceeded int64                  // the highest of those that does not apply because the entries exceed it, or 0
 
 	unconfirmed int64

@@ -120,7 +120,7 @@ func (l *link) at(slot int32) *perOrigin {
 
 const perPage = 32
 
-// freeUnusedPages frees the pages that hold no state, as those of garbage-collected origins do. It invalidates the
+// freeUnusedPages frees the pages whose origins have no state, for example after garbage collection. It invalidates the
 // results of earlier calls to link.at.
 func (l *link) freeUnusedPages() {
 	used := 0
