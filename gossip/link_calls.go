@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/node/callhook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -306,9 +307,9 @@ func (p *callPort) Dial(ctx context.Context, id uint64, addr transport.Addr) (*c
 			return nil, err
 		}
 		// The jitter depends on the node's ID, so that callers that were turned away together do not return together.
-		backoff := callDialBackoff << (attempt - 1)
-		jitter := time.Duration(wire.Hash(uint64(g.GetNodeID()), id, uint64(attempt)) % uint64(backoff))
-		wait, stop := g.withTimeout(limited, backoff+jitter)
+		delay := backoff.New(callDialBackoff, time.Second).At(attempt - 1)
+		jitter := time.Duration(wire.Hash(uint64(g.GetNodeID()), id, uint64(attempt)) % uint64(delay))
+		wait, stop := g.withTimeout(limited, delay+jitter)
 		<-wait.Done()
 		stop()
 	}

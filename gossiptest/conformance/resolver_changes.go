@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -71,11 +72,11 @@ func (tr *resolverTrial) lag(w *watch) time.Duration {
 // eventually calls ok until it returns true. It gives up if a call that began after the limit returns false.
 func eventually(limit time.Duration, ok func() bool) {
 	begin := time.Now()
-	for pause := time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
+	for n := 0; ; n++ {
 		if late := time.Since(begin) >= limit; ok() || late {
 			return
 		}
-		time.Sleep(pause)
+		time.Sleep(backoff.New(time.Millisecond, 100*time.Millisecond).At(n))
 	}
 }
 

@@ -3,6 +3,7 @@ package core
 import (
 	"slices"
 
+	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -122,7 +123,7 @@ func (r *replicas) ask(l *link, target wire.Mark) {
 // it is full confirms nothing. One that has only a marker for an oversized write confirms the writes after it.
 func (r *replicas) pingIn(l *link, p *wire.Ping) {
 	if !p.Ask {
-		l.acks.backoff = min(max(2*l.acks.backoff, r.cfg.Timers.Graft), r.cfg.Timers.Ping)
+		l.acks.backoff = backoff.New(r.cfg.Timers.Graft, r.cfg.Timers.Ping).After(l.acks.backoff)
 		if p.Holds != l.acks.confirmed && p.Holds.Seq > 0 {
 			l.acks.backoff = 0
 		}

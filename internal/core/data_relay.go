@@ -3,6 +3,7 @@ package core
 import (
 	"math"
 
+	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/core/store"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -107,7 +108,7 @@ func (p *relay) refill() {
 	if to == nil && toComplete > 0 && toComplete < farBehind {
 		p.overlay.DialAnother(false)
 		p.askedAt = p.now.Mono + p.backoff*p.cfg.Timers.Ping
-		p.backoff = min(2*p.backoff, maxRefillPings)
+		p.backoff = backoff.New[int64](refillPings, maxRefillPings).After(p.backoff)
 		return
 	}
 	for o := range p.trees.allOrigins() {
@@ -125,7 +126,7 @@ func (p *relay) refill() {
 	}
 	if p.asked == nil {
 		p.asked = map[LinkID]int{}
-		p.backoff = min(max(2*p.backoff, refillPings), maxRefillPings)
+		p.backoff = backoff.New[int64](refillPings, maxRefillPings).After(p.backoff)
 	}
 	if p.askedAt = p.now.Mono; !p.isReceiving(to) {
 		p.asked[to.id]++

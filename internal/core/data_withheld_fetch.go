@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/core/overlay"
 	"github.com/grapevine-go/grapevine/internal/core/store"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
@@ -198,7 +199,7 @@ func (w *withheld) sendOffers() {
 // fetchAll takes the next step of the search. The argument lists the markers that are not hidden, sorted by key.
 func (w *withheld) fetchAll(markers []*marker) {
 	ping := w.cfg.Timers.Ping
-	w.backoff = min(max(2*w.backoff, ping), maxFetchPings*ping)
+	w.backoff = backoff.New(ping, maxFetchPings*ping).After(w.backoff)
 	w.at = w.now.Mono + w.backoff
 	if w.now.Mono < w.lostAt {
 		w.at = min(w.at, w.lostAt)
@@ -373,7 +374,7 @@ func (w *withheld) dialHolder(x overlay.Member, markers []*marker, maxPings int6
 	if !w.overlay.Dial(overlay.Dial{Addr: x.Addr, Node: x.Node, Incarnation: x.Incarnation, Reason: wire.Heal}) {
 		return false
 	}
-	r.pause = min(max(4*r.pause, 2*ping), maxPings*ping)
+	r.pause = backoff.New(2*ping, maxPings*ping).After(2 * r.pause) // grows fourfold
 	r.at = w.now.Mono + r.pause
 	w.redials[id] = r
 	return true

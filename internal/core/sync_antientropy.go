@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/core/store"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -70,7 +71,7 @@ func (s *antiEntropy) exchanged(l *link) {
 		return // the marks were part of a joining node's Hello, not of a repair
 	}
 	if l.sync.marked {
-		l.sync.backoff = min(2*l.sync.backoff, maxSyncPings*s.cfg.Timers.Ping)
+		l.sync.backoff = backoff.New(minSyncPings*s.cfg.Timers.Ping, maxSyncPings*s.cfg.Timers.Ping).After(l.sync.backoff)
 	}
 	l.sync.marked = true
 	s.postponeComparison(l)
@@ -164,7 +165,7 @@ func (s *antiEntropy) compareIdle(l *link, p *wire.Ping, same bool) {
 		if s.now.Mono < l.sync.idleAt+l.sync.idleBackoff {
 			return
 		}
-		l.sync.idleBackoff = min(max(2*l.sync.idleBackoff, s.cfg.Timers.Ping), maxSyncPings*s.cfg.Timers.Ping)
+		l.sync.idleBackoff = backoff.New(s.cfg.Timers.Ping, maxSyncPings*s.cfg.Timers.Ping).After(l.sync.idleBackoff)
 		l.sync.idleAt, l.sync.idlePair = s.now.Mono, pair
 		l.out.queueMarks()
 		s.links.wake(l)

@@ -3,6 +3,7 @@ package core
 import (
 	"slices"
 
+	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -142,7 +143,7 @@ func (u *catchUp) due() {
 	pause := period
 	if u.pollInterval != 0 {
 		pause = u.pollInterval
-		u.pollInterval = min(2*pause, 10*u.cfg.Timers.Graft)
+		u.pollInterval = backoff.New(u.cfg.Timers.Graft, 10*u.cfg.Timers.Graft).After(pause)
 	}
 	u.checkAt = now + pause
 	if end := u.began + bootstrapTimeout; now < end {

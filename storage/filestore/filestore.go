@@ -36,6 +36,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/platform/system"
 	"github.com/grapevine-go/grapevine/storage"
 )
@@ -268,8 +269,8 @@ func (s *Store) rename(from, to string) error {
 // temporary.
 func retry(isTemporary func(error) bool, f func() error) error {
 	err := f()
-	for delay := time.Millisecond; delay < 500*time.Millisecond && isTemporary(err); delay *= 2 {
-		time.Sleep(delay)
+	for n := 0; n < 9 && isTemporary(err); n++ {
+		time.Sleep(backoff.New(time.Millisecond, time.Second).At(n))
 		err = f()
 	}
 	return err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -125,7 +126,7 @@ func (o *Overlay) Redirected(d *Dial, alternates []wire.Member) {
 			}
 		}
 	}
-	o.tryAgain(wire.Join, doubled(o.Latency(), o.redirects, maxBackoff))
+	o.tryAgain(wire.Join, backoff.New(o.Latency(), maxBackoff).At(o.redirects))
 	o.redirects++
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -136,7 +137,7 @@ func (o *Overlay) nextHub(isShort bool) (d Dial, ok bool) {
 // a member that this node cannot reach usually stays that way.
 func (o *Overlay) mayDialHub(m *member) bool {
 	if h := o.history[m.Addr]; h != nil && h.fails+h.busy > 1 &&
-		o.now < max(h.backoffUntil, h.noChordUntil)+doubled(tick, h.fails+h.busy-2, maxHubPause) {
+		o.now < max(h.backoffUntil, h.noChordUntil)+backoff.New[int64](tick, maxHubPause).At(h.fails+h.busy-2) {
 		return false
 	}
 	return o.mayDialChord(m)

@@ -3,6 +3,7 @@ package overlay
 import (
 	"slices"
 
+	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -159,18 +160,10 @@ const (
 	blockTime = 8e9
 )
 
-// doubled returns first * 2^times, capped at longest.
-func doubled(first int64, times int, longest int64) int64 {
-	if times = min(times, 20); first > longest>>times {
-		return longest
-	}
-	return first << times
-}
-
-// backOff extends the deadline *until by exponential backoff. The new deadline is doubled(first, times, longest)
-// nanoseconds from now, with 25% jitter either way. The deadline never moves earlier.
+// backOff extends the deadline *until by exponential backoff. The new deadline is first * 2^times nanoseconds from
+// now, but at most longest, with 25% jitter either way. The deadline never moves earlier.
 func (o *Overlay) backOff(until *int64, first, longest int64, times int) {
-	d := doubled(first, times, longest)
+	d := backoff.New(first, longest).At(times)
 	if d <= 0 {
 		d = longest
 	}

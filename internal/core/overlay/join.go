@@ -1,6 +1,10 @@
 package overlay
 
-import "github.com/grapevine-go/grapevine/internal/wire"
+import (
+	"github.com/grapevine-go/grapevine/internal/backoff"
+	"github.com/grapevine-go/grapevine/internal/wire"
+	"math"
+)
 
 // join dials a random seed in order to join the cluster, or a known member if no seed is available. It does nothing
 // if the node has already joined or is waiting for a response to an earlier attempt.
@@ -58,7 +62,7 @@ func (o *Overlay) waitsForSeed() bool {
 	for _, d := range o.dials {
 		if d.Reason == wire.Join {
 			if last != 0 {
-				wait *= 2
+				wait = backoff.New(wait, math.MaxInt64).After(wait)
 			}
 			last = max(last, d.At)
 		}

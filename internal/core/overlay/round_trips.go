@@ -3,6 +3,7 @@ package overlay
 import (
 	"slices"
 
+	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -26,7 +27,7 @@ func (o *Overlay) probeDistance() {
 		return
 	}
 	o.failedProbes++
-	o.probeAt = o.now + tick<<min(o.failedProbes/8, 6)
+	o.probeAt = o.now + backoff.New[int64](tick, 64*tick).At(o.failedProbes/8)
 	for tries := 32; tries > 0; tries-- {
 		m := o.members.at(o.rng.IntN(o.members.n))
 		if h := o.history[m.Addr]; (h == nil || h.latency == 0) && o.mayDialChord(m) {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -147,7 +148,7 @@ func (o *Overlay) Resolved(addrs []wire.Addr) (noSeeds bool) {
 	}
 	o.lookUps++
 	if o.resolvers > 0 {
-		if pause := doubled(o.cfg.Resolve, o.lookUps, maxLookupInterval); pause > o.cfg.Resolve {
+		if pause := backoff.New(o.cfg.Resolve, maxLookupInterval).At(o.lookUps); pause > o.cfg.Resolve {
 			o.resolveAt = o.now + pause*3/4 + o.rng.Int64N(pause/2+1)
 		} else { // never query more often than Config.Resolve
 			o.resolveAt = o.now + o.cfg.Resolve + o.rng.Int64N(o.cfg.Resolve/4+1)
@@ -250,7 +251,7 @@ func (o *Overlay) probeSeeds() {
 // of those nodes would then send each of them to the same node every time, possibly always one of its own partition.
 // The jitter is large so that the order changes from one round to the next.
 func (o *Overlay) isProbeDue(h *history, longest int64) bool {
-	pause := doubled(o.cfg.Resolve, h.probes, longest)
+	pause := backoff.New(o.cfg.Resolve, longest).At(h.probes)
 	// A hash gives the same jitter on every call until the next probe. If each call drew a new number, the first low
 	// one would end the pause.
 	jitter := int64(wire.Hash(o.self, uint64(h.probedAt)) % uint64(pause*3/2+1))

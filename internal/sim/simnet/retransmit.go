@@ -1,6 +1,10 @@
 package simnet
 
-import "time"
+import (
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/backoff"
+)
 
 // Retransmission across a cut. The first timeout is that of Linux. The backoff stops far below its maximum of two
 // minutes, so that a test need not wait long after a cut has ended.
@@ -88,7 +92,7 @@ func (n *Net) onRetransmission(h *host, v payload) {
 	b := l.ends[v.side].backlog
 	if n.retransmits(l, 1-v.side) && !n.linkReaches(l, 1-v.side) && n.now-b.since < int64(giveUpAfter) {
 		n.counts.Resent++
-		b.timeout = min(2*b.timeout, maxTimeout)
+		b.timeout = backoff.New(firstTimeout, maxTimeout).After(b.timeout)
 		n.scheduleRetransmission(b.timeout, v)
 		return
 	}
