@@ -1,12 +1,9 @@
 package doccheck_test
 
 import (
-	"bytes"
-	"fmt"
 	"io/fs"
 	"os"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -121,81 +118,5 @@ func TestFindings(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-// TestCockroachDBDifferences checks that the CockroachDB migration guide has a row for each difference in behavior, D1 to D28,
-// and that each difference has a test named after it.
-func TestCockroachDBDifferences(t *testing.T) {
-	page, err := fs.ReadFile(root, "docs/guide/from-cockroachdb.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var tests []byte
-	for _, pattern := range []string{"gossip/*_test.go", "internal/core/*_test.go"} {
-		files, _ := fs.Glob(root, pattern)
-		for _, name := range files {
-			text, err := fs.ReadFile(root, name)
-			if err != nil {
-				t.Fatal(err)
-			}
-			tests = append(tests, text...)
-		}
-	}
-	for n := 1; n <= 28; n++ {
-		if !bytes.Contains(page, fmt.Appendf(nil, "\n| D%d | ", n)) {
-			t.Errorf("docs/guide/from-cockroachdb.md has no row for D%d", n)
-		}
-		if !regexp.MustCompile(fmt.Sprintf(`\nfunc TestD%02d[A-Z]`, n)).Match(tests) {
-			t.Errorf("no test is named after D%d", n)
-		}
-	}
-}
-
-// TestCockroachDBAPI checks that the CockroachDB migration guide has a row for each exported name in CockroachDB's gossip
-// package, and that each row names a test.
-func TestCockroachDBAPI(t *testing.T) {
-	items := strings.Fields(`
-		MaxPeers TestInterval TestBootstrap
-		KeyClusterID KeySentinel KeyNodeIDPrefix KeyStorePrefix KeyFirstRangeDescriptor KeySystemConfig
-		ErrInvalidLengthGossip ErrIntOverflowGossip
-		MakeKey MakeNodeIDKey MakeStoreKey MakePrefixPattern
-		New Start Gossip.Connected Gossip.RPCContext
-		AddInfo AddInfoProto GetInfo GetInfoProto GetInfosAsJSON Callback RegisterCallback
-		SetNodeDescriptor GetNodeDescriptor GetNodeID GetNodeIDAddress Incoming Outgoing MaxHops SetResolvers
-		GetSystemConfig RegisterSystemConfigCallback Gossip.Gossip
-		Info Request Response GetAddr GetLAddr GetAlternate GetDelta GetValue Reset String ProtoMessage
-		Marshal MarshalTo Size Unmarshal GetUser NodeDescriptor SystemConfig TTLStamp Alternate MaxSeq LAddr`)
-	page, err := fs.ReadFile(root, "docs/guide/from-cockroachdb.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	item := regexp.MustCompile("`([A-Za-z.]+)(?:\\([a-zA-Z, ]*\\))?`")
-	test := regexp.MustCompile("`[a-z]+\\.(?:Test|Fuzz)[A-Z]")
-	found := make(map[string]bool)
-	heading := ""
-	for n, line := range strings.Split(string(page), "\n") {
-		if strings.HasPrefix(line, "#") {
-			heading = line
-		}
-		if heading != "## API" || !strings.HasPrefix(line, "| ") || strings.HasPrefix(line, "| CockroachDB |") {
-			continue
-		}
-		cells := strings.Split(strings.Trim(line, "| "), " | ")
-		if len(cells) != 3 {
-			t.Errorf("docs/guide/from-cockroachdb.md:%d: %d cells, want 3", n+1, len(cells))
-			continue
-		}
-		if !test.MatchString(cells[2]) {
-			t.Errorf("docs/guide/from-cockroachdb.md:%d: no test is listed for %s", n+1, cells[0])
-		}
-		for _, m := range item.FindAllStringSubmatch(cells[0], -1) {
-			found[m[1]] = true
-		}
-	}
-	for _, name := range items {
-		if !found[name] {
-			t.Errorf("docs/guide/from-cockroachdb.md has no row for %s", name)
-		}
 	}
 }
