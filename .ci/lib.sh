@@ -25,14 +25,14 @@ modules() {
 # others lists the nested modules whose tests exercise Grapevine. They also run under the race detector.
 others=(gossip/metrics examples/downstream examples/boltstore examples/websocket examples/gossipd)
 # foreign lists the nested modules whose tests, if any, mostly exercise third-party libraries.
-foreign=(examples/compare examples/quic gossiptest/linearizability examples/raft examples/silences .ci/page .ci/typecheck .ci/kubernetes)
+foreign=(examples/compare examples/quic gossiptest/linearizability examples/raft examples/silences .ci/tools)
 
 # compiler installs a C compiler if there is none. The race detector needs it.
 compiler() {
 	if ! echo '#include <stdlib.h>' | "$(go env CC)" -E - >/dev/null 2>&1; then debian gcc libc6-dev; fi
 }
 
-# browser installs Chromium and npm if they are missing. .ci/page uses npm to fetch its accessibility checker.
+# browser installs Chromium and npm if they are missing. .ci/tools/page uses npm to fetch its accessibility checker.
 browser() {
 	command -v chromium >/dev/null || debian chromium chromium-sandbox fonts-dejavu-core
 	command -v npm >/dev/null || debian npm
@@ -50,7 +50,7 @@ get_prometheus() {
 # page tests the status page of gossip/inspect in Chromium, on a cluster of $1 nodes. Screenshots go to .ci/out/page.
 page() {
 	browser
-	go -C .ci/page run . -nodes "$1"
+	go -C .ci/tools run ./page -nodes "$1"
 }
 
 # together runs its arguments as concurrent commands and prints their output in argument order. It fails if any

@@ -4,8 +4,8 @@
 // according to axe-core, which it downloads with npm. Finally, it tests gossipd's page at a non-loopback address
 // and behind a reverse proxy. Screenshots are saved in .ci/out/page.
 //
-//	go -C .ci/page run .
-//	go -C .ci/page run . -picture ../../docs/page.png	# also updates the README's screenshot
+//	go -C .ci/tools run ./page
+//	go -C .ci/tools run ./page -picture ../../docs/page.png	# also updates the README's screenshot
 package main
 
 import (
@@ -26,7 +26,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// root is the repository's root directory, relative to this one.
+// root is the root of the repository, relative to .ci/tools, where the command runs.
 const root = "../.."
 
 const shots = root + "/.ci/out/page"
