@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"maps"
 	"net"
@@ -15,19 +14,13 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
-	"github.com/grapevine-go/grapevine/gossiptest/gossipmock"
-	"github.com/grapevine-go/grapevine/gossiptest/memnet"
-	"github.com/grapevine-go/grapevine/transport"
 )
 
-// This file contains the code shown in docs/testing.md.
+// This file contains the code shown in docs/testing.md, and tests of its advice.
 
 // Orders replicates the set of paid orders to every server.
 type Orders struct {
@@ -192,45 +185,11 @@ func TestTwoNodes(t *testing.T) {
 	}
 }
 
-// TestFragments runs the short snippets of docs/testing.md.
-func TestFragments(t *testing.T) {
-	n := memnet.New(nil, nil)
-	listen := func(*testing.T) transport.Transport { return n.Listen("") }
-
-	w := gossiptest.NewWeather(&gossiptest.WeatherOptions{Seed: 7})
-	a, b := gossiptest.Wrap(listen(t), w), gossiptest.Wrap(listen(t), w)
-	w.Network(gossiptest.NetworkModel{Latency: 20 * time.Millisecond})   // added to the real latency
-	heal := w.Begin(fault.Fault{Kind: fault.Partition, Nodes: []int{0}}) // or schedule faults with w.Faults and w.Chaos
-
-	heal()
-	if err := errors.Join(a.Close(), b.Close()); err != nil {
-		t.Error(err)
-	}
-	fakes(t)
-}
-
-func fakes(t *testing.T) {
+func TestFake(t *testing.T) {
 	store := &gossipfake.Store{PutFunc: func(context.Context, string, []byte) error { return errors.New("disk full") }}
 	n := gossiptest.NewNode(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Store = store }})
 
 	if err := n.Stop(); err != nil {
-		t.Error(err)
-	}
-	mocks(t)
-}
-
-func mocks(t *testing.T) {
-	ctrl := gossipmock.NewController(t)
-
-	link := gossipmock.NewMockLink(ctrl)
-	link.EXPECT().Send(gossipmock.Frame(gossipmock.KeyMatches("^feature:"), gossipmock.Value("on"))).Return(nil)
-
-	const key, val = "feature:dark", "on"
-	sum := crc32.ChecksumIEEE([]byte(key + val))
-	frame, err := proto.Marshal(&gossippb.Request{Delta: map[string]*gossippb.Info{
-		key: {NodeId: 1, Incarnation: 1, Seq: 1, Value: &gossippb.Value{RawBytes: []byte(val), Checksum: &sum}},
-	}})
-	if err = errors.Join(err, link.Send(frame)); err != nil {
 		t.Error(err)
 	}
 }
@@ -285,20 +244,4 @@ func TestComparing(t *testing.T) {
 
 func compare(c *gossiptest.Cluster[*gossip.Gossip]) {
 	c.Converged(10*time.Second, func(g *gossip.Gossip) any { return maps.Collect(g.Infos("order/")) })
-}
-
-// TestMemnetSnippet runs the memnet example of docs/testing.md, and checks that the partition has healed.
-func TestMemnetSnippet(t *testing.T) {
-	network := memnet.New(nil, nil) // system clock and default options
-	a, b := network.Listen("a"), network.Listen("b")
-	network.Partition([]transport.Addr{a.Addr()}, []transport.Addr{b.Addr()})
-	network.Heal()
-	defer a.Close()
-	defer b.Close()
-
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	if _, err := a.Dial(ctx, b.Addr()); err != nil {
-		t.Fatalf("Dial after Heal: %v", err)
-	}
 }

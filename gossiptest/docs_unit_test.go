@@ -14,7 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/gossipmock"
 )
 
-// This file contains the code shown in the first sections of docs/testing.md.
+// This file contains more of the code shown in docs/testing.md.
 
 var Limit = gossip.NewKey("limit", gossip.JSON[int](), nil)
 

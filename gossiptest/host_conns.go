@@ -78,7 +78,7 @@ func (h *Host) DialContext(ctx context.Context, _, address string) (net.Conn, er
 //   - Data that a partition drops is retransmitted. It arrives in order, at most 1.6 seconds after the partition
 //     has ended, and the connection stays open. Only a partition of more than 15 minutes resets the connection.
 //
-// [Sim.Chaos] calls StrictTCP for the profile [fault.Realistic]. Connections that package net dials under the
+// [Sim.Chaos] calls StrictTCP for the profile [fault.Realistic]. Connections that package net dials under the runtime
 // overlay of gossiptest/locks -seeded always behave this way.
 func (s *Sim) StrictTCP() {
 	s.world.StrictTCP()

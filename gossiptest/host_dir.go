@@ -30,10 +30,8 @@ func (d *dirs) path(host, version int) string {
 // restarted host gets a copy of the directory at a different path, so the crashed application cannot affect it by
 // continuing to write. The directory is deleted at the end of the run, after the hosts have stopped.
 //
-// By default, a crash keeps everything that was written. On Linux with the overlay of gossiptest/locks -seeded, a
-// crash is a power failure: it may lose or tear the writes to a file since its last sync, and may undo the
-// creations, renames and removals in a directory since the directory's last sync. A sync then takes up to 5 ms of
-// virtual time.
+// By default, a crash keeps everything that was written. With the runtime overlay, it may lose what was not synced; see
+// "Power loss" in the documentation of gossiptest/locks.
 //
 // Disk I/O takes real time. Setting TMPDIR=/dev/shm can make tests of databases several times faster.
 func (h *Host) Dir() string {

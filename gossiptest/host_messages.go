@@ -25,7 +25,7 @@ import (
 // messages to it can therefore take up to twice the DialTimeout of the [NetworkModel]. After a [fault.Silence], the
 // first message is lost.
 //
-// A host that uses Send or [Host.Receive] must not also use [Host.Transport].
+// A host that uses Send or [Host.Receive] may also use [Host.Listen], but not [Host.Transport].
 func (h *Host) Send(to int, message []byte) {
 	if n := h.sim.world.Len(); to < 0 || to >= n {
 		h.sim.Fatalf("%v sent a message to host %d, but there are only %d hosts", h, to, n)

@@ -33,8 +33,8 @@ const (
 )
 
 // Run runs body as a simulation, once for each of ten seeds, and stops at the first failure. Each execution of body
-// is called a run. Ten seeds are enough to find frequent failures; use [RunSeeds] or GOSSIPTEST_RUNS=1000 to find
-// rare ones.
+// is called a run. Ten seeds are enough to find frequent failures; use [RunSeeds] or GOSSIPTEST_RUNS=1000 to find rare
+// ones.
 //
 //	func TestOrders(t *testing.T) {
 //		gossiptest.Run(t, func(s *gossiptest.Sim) {
@@ -64,8 +64,7 @@ const (
 // Run saves the failure in testdata/gossiptest and replays it first from then on. If shrinking ran out of time, the
 // replay resumes it. Delete the file once the bug is fixed.
 //
-// Run warns about a run that passes although its faults never began or none of its operations succeeded; see
-// [Sim.Strict]. [Sim.Sometimes] asserts that at least one seed reaches a given state.
+// Run warns about a run that passes without testing anything; see [Sim.Strict] and [Sim.Sometimes].
 //
 // Leaked goroutines also fail the run. A goroutine counts as leaked if it still exists ten virtual minutes after
 // all hosts have stopped, unless its package was passed to [Sim.AllowLeaks].
@@ -85,11 +84,12 @@ const (
 //   - Share data between goroutines only through locks or channels, and do not depend on which goroutine runs
 //     first.
 //   - Have only one case of a select ready at a time, because the runtime chooses among ready cases at random.
-//   - Do not hold a mutex while waiting for something else, such as a Store.
+//   - Do not hold a mutex while waiting for something else, such as a Store, because virtual time cannot advance
+//     while a goroutine waits for a mutex.
 //   - Shut components down one after another, the gossip node last.
 //
-// If you cannot change the code, use [Sim.DescribeFrames] to choose what is compared, or [Sim.SkipCheck] to turn
-// the check off.
+// Replace other processes and C code with fakes. If you cannot change the code, use the runtime overlay of
+// gossiptest/locks, [Sim.DescribeFrames] to choose what is compared, or [Sim.SkipCheck] to turn the check off.
 //
 // Two cases of a select can become ready together when a slow Store or a fault.Pause delays the goroutine while a
 // ticker fires and another goroutine sends. Use a separate goroutine for each case, or check the more important
@@ -117,8 +117,8 @@ const (
 //
 // The simulator does not preempt a goroutine between the points where it blocks, so use -race to find data races.
 // Neither Run nor -race finds a bug that occurs only if another goroutine runs between an Unlock and the next Lock
-// of the same mutex, unless the code blocks there. To expose such a bug, build the test with the overlay of
-// gossiptest/locks -seeded, which also makes scheduling, select and map order follow the seed.
+// of the same mutex, unless the code blocks there. To expose such a bug, use the runtime overlay of gossiptest/locks
+// -seeded.
 //
 // # Environment
 //

@@ -112,7 +112,7 @@ func TestHangOfTestNamesHolder(t *testing.T) {
 var signal = make(chan struct{})
 
 // TestHangNamesCreator checks that, for a goroutine blocked on a channel from outside the bubble, the report shows
-// the goroutine's creator and suggests the overlay.
+// the goroutine's creator and suggests the runtime overlay.
 func TestHangNamesCreator(t *testing.T) {
 	const child = "GOSSIPTEST_HANGS_OUTSIDE"
 	if os.Getenv(child) != "" {

@@ -9,7 +9,7 @@ import (
 )
 
 // seedGlobals seeds the global source of math/rand and, in Go 1.26 and later, crypto/rand for the duration of the
-// test t. Libraries that use these sources then behave deterministically. With the overlay of gossiptest/locks
+// test t. Libraries that use these sources then behave deterministically. With the runtime overlay of gossiptest/locks
 // -seeded, it also seeds the runtime, which includes the global source of math/rand/v2.
 func seedGlobals(t *testing.T, seed uint64) {
 	t.Cleanup(seeded.Start(seed))

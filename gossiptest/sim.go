@@ -274,6 +274,9 @@ type Verdict struct {
 // Rule calls f for every frame sent from now on, so that f can drop or delay individual frames. Call the returned
 // function to remove the rule. If there are several rules, their delays add up, and a frame is dropped if any rule
 // drops it. f is called with the simulation locked, so it must use only the packet and its own variables.
+//
+// A gossip node sends a frame of more than 8 KiB in fragments, unless the link has proved to be fast. Rule,
+// [Sim.Budget] and [Sim.DescribeFrames] see each fragment as a frame.
 func (s *Sim) Rule(f func(p *Packet) Verdict) (remove func()) {
 	var undo func()
 	s.world.Locked(func() { undo = s.rules.add(f) })

@@ -12,8 +12,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// TestOneTrace checks that 20 runs of one seed take the same steps and end in the same state. It needs the overlay
-// of gossiptest/locks -seeded.
+// TestOneTrace checks that 20 runs of one seed take the same steps and end in the same state. It needs the runtime
+// overlay of gossiptest/locks -seeded.
 func TestOneTrace(t *testing.T) {
 	t.Setenv("GOSSIPTEST_SHRINK", "0")
 	t.Setenv("GOSSIPTEST_CHECK", "none")

@@ -7,9 +7,9 @@
 //   - [TestClock] for a [clock.Clock] and its timers
 //
 // Each suite takes a harness, a struct of functions that create instances of your plugin. Most fields are
-// optional, and leaving one unset skips the test cases that need it. Each case runs as a subtest and checks one
-// rule. When a case fails, it quotes that rule from the documentation of the interface. A case waits for a slow plugin
-// for as long as the harness's Timeout allows. Run the suites with -race.
+// optional, and leaving one unset omits the cases that need it: go test does not even list them as skipped. Each case
+// runs as a subtest and checks one rule, which its failure quotes from the documentation of the interface. Run the
+// suites with -race.
 //
 // [BenchmarkTransport], [BenchmarkStore], [BenchmarkResolver] and [BenchmarkClock] measure a plugin.
 //

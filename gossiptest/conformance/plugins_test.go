@@ -2,7 +2,6 @@ package conformance_test
 
 import (
 	"context"
-	"crypto/tls"
 	"fmt"
 	"net"
 	"sync"
@@ -16,7 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// This file contains the code that docs/plugins.md shows.
+// This file contains the code that docs/plugins.md shows, and tests of its advice.
 
 // Listener is a net.Listener for connections that another library accepts and passes to Deliver.
 type Listener struct {
@@ -147,14 +146,6 @@ func TestSkewedClock(t *testing.T) {
 	})
 }
 
-// Stream is a connection of a protocol that is based on TLS, such as QUIC.
-type Stream struct {
-	net.Conn
-	State tls.ConnectionState
-}
-
-func (s Stream) PeerNames() []string { return streamtransport.CertificateNames(s.State) }
-
 // Watched adds change notifications to a resolver.
 type Watched struct {
 	resolver.Resolver
@@ -173,6 +164,5 @@ func (w Watched) Watch(ctx context.Context, changed func()) error {
 }
 
 var (
-	_ streamtransport.Authenticated = Stream{}
-	_ resolver.Watcher              = Watched{}
+	_ resolver.Watcher = Watched{}
 )

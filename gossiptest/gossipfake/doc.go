@@ -14,6 +14,5 @@
 // behavior during a test, have the function read a variable that is protected by a lock. A fake is safe for
 // concurrent use if its functions are.
 //
-// To assert the order or number of calls, use gossiptest/gossipmock. For a working in-memory network, use
-// gossiptest/memnet, and for a manual clock, use gossiptest.
+// To assert the order or number of calls, use gossiptest/gossipmock.
 package gossipfake

@@ -3,7 +3,8 @@
 // To test a service without a node, give it a [MockReader], [MockWriter] or [MockInfoWatcher], or a [MockReplica],
 // which is all three. [MockMemberLister] and [MockMemberWatcher] stand in for the member list.
 // [MockCallClient], [MockQuerier] and [MockCallServer] stand in for a node in calls and queries, and [MockPublisher]
-// and [MockSubscriber] in events.
+// and [MockSubscriber] in events. To return an iterator from a mock, use slices.Values or maps.All. events.MakeEvent
+// and events.MakeGap create the values for a MockSubscriber.
 //
 // The mocks of the plugin interfaces are [MockTransport] and [MockLink], [MockResolver], [MockClock] and
 // [MockTimer], and [MockStore].
@@ -11,8 +12,7 @@
 // Use a mock when a test specifies exactly which calls are made and what they return, for example to check how your
 // code handles a Store that fails once, a Resolver that returns no addresses, or a Timer that must be stopped.
 // Avoid mocks when the order of calls is not guaranteed: a mock of a Link or a Clock fits only one version of its
-// caller. Instead, use gossiptest/memnet to connect nodes, the manual clock in gossiptest to control time, and
-// gossiptest/conformance to test your own transport. Those work with any correct program.
+// caller, whereas gossiptest/memnet and the manual clock in gossiptest work with any correct program.
 //
 // # Calls from other goroutines
 //

@@ -16,7 +16,8 @@
 // The time of a check grows exponentially with the number of failed operations. Keep histories to a few dozen
 // operations, and set [Options.ReadOnly].
 //
-// The package is a module of its own, so that programs that do not use it do not depend on porcupine.
+// The package is a module of its own, so that programs that do not use it do not depend on porcupine. To build against
+// a local clone, give it its own replace directive.
 package linearizability
 
 import (

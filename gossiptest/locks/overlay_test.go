@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestOverlayOfThisGo checks that the patches apply to the Go version that runs the test. It does not build with
-// the overlay; .ci/full does that.
+// TestOverlayOfThisGo checks that the patches apply to the Go version that runs the test. It does not build with the
+// runtime overlay; .ci/full does that.
 func TestOverlayOfThisGo(t *testing.T) {
 	g, err := findGo()
 	if err != nil {

@@ -91,7 +91,7 @@ var schedulerChanges = map[string]change{
 }
 
 // schedulerCode is appended to the runtime. Package internal/sim/seeded finds the methods of Frames with a type
-// assertion, so it compiles with and without the overlay.
+// assertion, so it compiles with and without the runtime overlay.
 const schedulerCode = `
 type seededState struct {
 	on    bool

@@ -7,9 +7,8 @@
 //
 // # Comparison with gossiptest.Run
 //
-// gossiptest.Run and gossiptest.Weather use a different network model, and the two models treat a partition
-// differently. Here, a partition holds frames back and delivers them in order after [Network.Heal], so links
-// survive it, as a TCP connection survives a short outage by retransmitting. There, a partition drops frames; a
-// link that has lost a frame delivers nothing more in that direction and closes when the partition ends. Use
-// memnet to script an exact sequence of events, and gossiptest.Run to search for failures under random faults.
+// Here, a partition holds frames back and delivers them in order after [Network.Heal], so links survive it, as a TCP
+// connection survives a short outage by retransmitting. In gossiptest.Run and gossiptest.Weather, a partition drops
+// frames, and a link that has lost one closes. Use memnet to script an exact sequence of events, and gossiptest.Run to
+// search for failures under random faults. To limit rates or MTUs here, use gossiptest.Wrap.
 package memnet

@@ -1,6 +1,6 @@
 //go:build seeded
 
-// Package seeded_test runs hashicorp/memberlist, with its own network transport, in the simulator. It needs the
+// Package seeded_test runs hashicorp/memberlist, with its own network transport, in the simulator. It needs the runtime
 // overlay of gossiptest/locks -seeded.
 package seeded_test
 

@@ -4,8 +4,8 @@ package seeded
 
 import "runtime"
 
-// patches is the interface of the patched runtime. The overlay adds these methods to an existing type, because a
-// method, unlike a function, can be looked up at run time.
+// patches is the interface of the patched runtime. The runtime overlay adds these methods to an existing type, because
+// a method, unlike a function, can be looked up at run time.
 type patches interface {
 	SeededStart(seed uint64, run any)
 	SeededRun() any

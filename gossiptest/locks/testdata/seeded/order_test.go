@@ -1,4 +1,4 @@
-// Package seeded has tests that pass only with the overlay of gossiptest/locks -seeded.
+// Package seeded has tests that pass only with the runtime overlay of gossiptest/locks -seeded.
 package seeded_test
 
 import (

@@ -1,4 +1,4 @@
-// Package waits has tests that pass only with the overlay of gossiptest/locks.
+// Package waits has tests that pass only with the runtime overlay of gossiptest/locks.
 package waits_test
 
 import (
