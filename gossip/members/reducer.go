@@ -133,8 +133,8 @@ func (m *Member) describe(d *gossip.NodeDescriptor, text string) {
 	}
 }
 
-// descriptorTTL is how long, at least, a node's descriptor remains unexpired after the node fails. This holds for
-// most clusters, so addMissing uses it as an estimate.
+// descriptorTTL is the TTL of a descriptor in clusters of up to 7,200 nodes. addMissing uses it as an estimate, because
+// the real expiry of a missing node's descriptor is not known after a restart.
 const descriptorTTL = 2 * time.Hour
 
 // addMissing adds the node that d describes to the list as failed. It is for a node that was a member before the
