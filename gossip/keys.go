@@ -47,7 +47,7 @@ const (
 	KeySentinel = "sentinel"
 
 	// KeyNetworkUptime is the key of a counter that an earlier release of this package writes (release 3 in
-	// CHANGELOG.md). The key remains reserved.
+	// docs/upgrading.md). The key remains reserved.
 	//
 	// Deprecated: Nodes no longer write or read it.
 	KeyNetworkUptime = "network-uptime"

@@ -163,6 +163,4 @@ func (w Watched) Watch(ctx context.Context, changed func()) error {
 	}
 }
 
-var (
-	_ resolver.Watcher = Watched{}
-)
+var _ resolver.Watcher = Watched{}

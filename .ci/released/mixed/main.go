@@ -33,7 +33,7 @@ import (
 const (
 	nodes = 6 // cluster size; the builds are assigned to the nodes round-robin
 	// infos is the number of entries that each node writes per round. It is large enough to trigger compression:
-	// release 1 (see CHANGELOG.md) compresses frames that have 32 or more entries.
+	// release 1 (see docs/upgrading.md) compresses frames that have 32 or more entries.
 	infos = 80
 
 	firstWithServices = 4 // the first release that has calls, events and counters
