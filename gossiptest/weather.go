@@ -3,6 +3,7 @@ package gossiptest
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -85,13 +86,14 @@ func NewWeather(opts *WeatherOptions) *Weather {
 	w := &Weather{
 		clock: cmp.Or(opts.Clock, clock.System()), seed: opts.Seed,
 		nodes: make(map[transport.Addr]int), dials: make(map[uint64]*wrappedDial),
-		ends: make(map[linkEnd]*wrappedLink), links: make(map[int]*wrappedLink), faults: activefaults.New(nil),
+		ends: make(map[linkEnd]*wrappedLink), links: make(map[int]*wrappedLink),
 	}
 	w.start = w.clock.Now()
 	w.net = simnet.New(simnet.Options{
 		Seed: w.seed, Instant: true, Driver: (*weatherDriver)(w), Watcher: (*weatherDriver)(w),
 		Model: simnet.Model{DialTimeout: NetworkModel{}.network().DialTimeout},
 	})
+	w.faults = activefaults.New(w.net, activefaults.Effects{Apply: func(fault.Kind, bool) { w.applyFaults() }})
 	return w
 }
 
@@ -124,8 +126,8 @@ func (w *Weather) Faults(faults ...fault.Fault) {
 		if f.End() < now || f.For == 0 {
 			continue
 		}
-		w.net.After(f.At-now, func() { w.beginFault(i) })
-		w.net.After(f.End()-now, func() { w.endFault(i) })
+		w.net.After(f.At-now, func() { w.faults.Begin(i, math.MaxInt64) })
+		w.net.After(f.End()-now, func() { w.faults.End(i) })
 	}
 }
 
@@ -155,11 +157,11 @@ func (w *Weather) Begin(f fault.Fault) (end func()) {
 	f.At, f.For = w.net.Now(), 0
 	w.check("Begin", &f)
 	i := w.faults.Add(f)
-	w.beginFault(i)
+	w.faults.Begin(i, math.MaxInt64)
 	return func() {
 		w.lock()
 		defer w.unlock()
-		w.endFault(i)
+		w.faults.End(i)
 	}
 }
 
@@ -207,31 +209,6 @@ func (w *Weather) check(caller string, f *fault.Fault) {
 	case !w.model && slices.Contains([]fault.Kind{fault.Slow, fault.Loss, fault.Burst, fault.Reorder}, f.Kind):
 		panic(fmt.Sprintf("gossiptest: %s: %v depends on simulated latency: call Weather.Network first", caller, f))
 	}
-}
-
-// beginFault starts the i-th fault. The caller must hold w.mu.
-func (w *Weather) beginFault(i int) {
-	w.faults.Begin(i)
-	w.applyFaults()
-	if f := w.faults.Fault(i); f.Kind == fault.Flap {
-		w.flap(i, f.Every)
-	}
-}
-
-// flap switches the i-th fault, a flapping partition, on and off at the given interval until the fault ends.
-func (w *Weather) flap(i int, every time.Duration) {
-	w.net.After(every, func() {
-		if w.faults.Toggle(i) {
-			w.applyFaults()
-			w.flap(i, every)
-		}
-	})
-}
-
-// endFault ends the i-th fault. The caller must hold w.mu.
-func (w *Weather) endFault(i int) {
-	w.faults.End(i)
-	w.applyFaults()
 }
 
 // applyFaults applies all active faults to the simulated network. The caller must hold w.mu.

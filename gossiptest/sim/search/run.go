@@ -58,7 +58,8 @@ func Run(s Schedule) (Result, error) {
 // RunOn is like [Run], but uses the given Swarm, which the caller must have created from [Schedule.Options] and not
 // yet started.
 func RunOn(network *sim.Swarm, s Schedule) (Result, error) {
-	r := &run{Schedule: s, s: network, down: make([]int, s.Nodes), active: activefaults.New(s.Faults), checker: check.Watch(network)}
+	r := &run{Schedule: s, s: network, checker: check.Watch(network)}
+	r.active = activefaults.New(network, activefaults.Effects{Apply: r.applyFaults, Crash: r.crash, Recover: r.restart})
 	r.flood = r.checker.Flood()
 	r.stream, r.datagram = network.Loss()
 	if r.losesDatagrams() {
@@ -75,7 +76,6 @@ type run struct {
 	checker *check.Checker
 	flood   *check.Flood
 	active  *activefaults.Set
-	down    []int // number of active faults that keep each node down
 	quiet   time.Duration
 	changes int   // number of link changes since testTrees began
 	wrote   []int // number of writes per node since testTrees began
@@ -92,7 +92,7 @@ func (r *run) run() error {
 		r.s.After(r.Writes[i].At, func() { r.write(&r.Writes[i]) })
 	}
 	for i := range r.Faults {
-		f := &r.Faults[i]
+		f := r.active.Fault(r.active.Add(r.Faults[i]))
 		if f.At >= r.For {
 			continue
 		}
@@ -188,50 +188,36 @@ func (r *run) writeRepeatedly(node int, end time.Duration) {
 
 func (r *run) beginFault(i int) {
 	r.flood.Spread()
-	f := &r.Faults[i]
-	r.active.Begin(i)
-	switch f.Kind {
-	case fault.Crash, fault.Wipe, fault.Silence, fault.Restart:
-		for _, n := range f.Nodes {
-			r.down[n]++
-			r.flood.Down(n)
-			if f.Kind == fault.Silence {
-				r.s.Silence(n)
-			} else {
-				r.s.Crash(n)
-			}
-			if f.Kind == fault.Wipe {
-				r.s.Wipe(n)
-			}
-		}
-		if f.Kind == fault.Restart {
-			r.endFault(i)
-		}
-	default:
-		r.applyFaults(f.Kind)
+	if r.active.Begin(i, 0); r.Faults[i].Kind == fault.Restart {
+		r.endFault(i)
 	}
 }
 
 // endFault ends fault i. It does nothing if the fault has already ended.
 func (r *run) endFault(i int) {
 	r.flood.Spread()
-	f := &r.Faults[i]
-	if !r.active.End(i) {
-		return
+	r.active.End(i)
+}
+
+func (r *run) crash(k fault.Kind, n int) {
+	r.flood.Down(n)
+	if k == fault.Silence {
+		r.s.Silence(n)
+	} else {
+		r.s.Crash(n)
 	}
-	switch f.Kind {
-	case fault.Crash, fault.Wipe, fault.Silence, fault.Restart:
-		for _, n := range f.Nodes {
-			if r.down[n]--; r.down[n] == 0 {
-				r.s.Start(n)
-			}
-		}
-	default:
-		r.applyFaults(f.Kind)
+	if k == fault.Wipe {
+		r.s.Wipe(n)
 	}
 }
 
-func (r *run) applyFaults(k fault.Kind) {
+func (r *run) restart(_ fault.Kind, n int, isLast bool) {
+	if isLast {
+		r.s.Start(n)
+	}
+}
+
+func (r *run) applyFaults(k fault.Kind, _ bool) {
 	switch k {
 	case fault.Overload:
 		for n := range r.Nodes {

@@ -1,25 +1,40 @@
-// Package activefaults keeps track of the active faults in a schedule, and combines their effects.
+// Package activefaults begins and ends the faults of all simulators, and combines their effects.
 // Faults may overlap, and several of the same kind may be active together.
 package activefaults
 
 import (
 	"slices"
+	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// A Set holds the faults of a schedule and tracks which of them are active. It is not safe for concurrent use.
+// A Set holds faults and tracks which of them are active. It is not safe for concurrent use.
 type Set struct {
-	faults fault.Schedule
-	active []bool
-	off    []bool // whether a flapping fault is in the phase where it has no effect
-	groups []int
+	effects Effects
+	clock   Clock
+	faults  fault.Schedule
+	active  []bool
+	off     []bool      // whether a flapping fault is in the phase where it has no effect
+	down    map[int]int // number of active faults that keep each node down
+	groups  []int
 }
 
-// New returns a set in which no fault is active.
-func New(s fault.Schedule) *Set {
-	return &Set{faults: s, active: make([]bool, len(s)), off: make([]bool, len(s))}
+// A Clock runs functions in simulated time.
+type Clock interface {
+	Now() time.Duration
+	After(d time.Duration, f func())
 }
+
+// Effects are the functions through which a Set acts. Crash and Recover are needed only for faults that stop nodes.
+type Effects struct {
+	Apply   func(k fault.Kind, hasEnded bool)         // a fault that stops no nodes has begun, flapped or ended
+	Crash   func(k fault.Kind, node int)              // a fault that stops the node has begun
+	Recover func(k fault.Kind, node int, isLast bool) // it has ended; isLast means that no other keeps the node down
+}
+
+// New returns an empty set.
+func New(c Clock, e Effects) *Set { return &Set{effects: e, clock: c, down: map[int]int{}} }
 
 // Add adds an inactive fault and returns its index.
 func (l *Set) Add(f fault.Fault) int {
@@ -36,21 +51,47 @@ func (l *Set) Len() int { return len(l.faults) }
 // Active reports whether the i-th fault is active.
 func (l *Set) Active(i int) bool { return l.active[i] }
 
-// Begin activates the i-th fault.
-func (l *Set) Begin(i int) { l.active[i], l.off[i] = true, false }
-
-// End deactivates the i-th fault, and reports whether it was active.
-func (l *Set) End(i int) bool {
-	was := l.active[i]
-	l.active[i] = false
-	return was
+// Begin begins the i-th fault. A flapping fault changes its phase until it ends, but not at or after the time until.
+func (l *Set) Begin(i int, until time.Duration) {
+	l.active[i], l.off[i] = true, false
+	if f := l.Fault(i); stopsNodes(f.Kind) {
+		for _, n := range f.Nodes {
+			l.down[n]++
+			l.effects.Crash(f.Kind, n)
+		}
+	} else {
+		l.phase(i, until)
+	}
 }
 
-// Toggle switches the effect of the i-th fault, which must be a Flap or ResolverFlap, on or off. It reports whether
-// the fault is still active.
-func (l *Set) Toggle(i int) bool {
-	l.off[i] = !l.off[i]
-	return l.active[i]
+// phase applies the i-th fault. If the fault flaps, phase also schedules the next phase.
+func (l *Set) phase(i int, until time.Duration) {
+	f := l.Fault(i)
+	l.effects.Apply(f.Kind, false)
+	if (f.Kind == fault.Flap || f.Kind == fault.ResolverFlap) && l.clock.Now()+f.Every < until {
+		l.clock.After(f.Every, func() {
+			if l.off[i] = !l.off[i]; l.active[i] {
+				l.phase(i, until)
+			}
+		})
+	}
+}
+
+// End ends the i-th fault, unless it has already ended.
+func (l *Set) End(i int) {
+	f, was := l.Fault(i), l.active[i]
+	if l.active[i] = false; was && stopsNodes(f.Kind) {
+		for _, n := range f.Nodes {
+			l.down[n]--
+			l.effects.Recover(f.Kind, n, l.down[n] == 0)
+		}
+	} else if was {
+		l.effects.Apply(f.Kind, true)
+	}
+}
+
+func stopsNodes(k fault.Kind) bool {
+	return k == fault.Crash || k == fault.Wipe || k == fault.Silence || k == fault.Restart
 }
 
 // Any reports whether any fault is active.

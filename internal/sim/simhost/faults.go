@@ -20,71 +20,43 @@ type Lifecycle interface {
 }
 
 // Schedule adds a fault that begins at f.At and lasts for f.For. Faults that begin at the same instant begin in the
-// order in which they were scheduled.
+// order in which they were scheduled. All calls must pass the same Lifecycle.
 func (w *World) Schedule(f fault.Fault, life Lifecycle) {
 	w.Locked(func() {
 		i := w.faults.Add(f)
-		w.net.After(f.At-w.net.Now(), func() { w.beginFault(i, life) })
+		w.life = life
+		w.net.After(f.At-w.net.Now(), func() {
+			w.faults.Begin(i, f.End())
+			w.net.After(f.For, func() { w.faults.End(i) })
+		})
 	})
 }
 
-// beginFault starts the i-th fault and schedules its end. The caller must hold w.mu.
-func (w *World) beginFault(i int, life Lifecycle) {
-	f := w.faults.Fault(i)
-	w.faults.Begin(i)
-	if f.Kind == fault.ResolverStale && len(w.stale) == 0 {
+func (w *World) crashHost(k fault.Kind, n int) {
+	life := w.life
+	w.async(func() { life.Crash(n, k == fault.Silence, k == fault.Wipe) })
+}
+
+func (w *World) recoverHost(k fault.Kind, n int, isLast bool) {
+	if k == fault.Silence && !w.faults.Has(fault.Silence, n) && w.hosts[n].run == nil {
+		w.net.EndSilence(n)
+	}
+	if life := w.life; isLast {
+		w.async(func() { life.Start(n) })
+	}
+}
+
+// applyKind applies the active faults after one of kind k has changed.
+func (w *World) applyKind(k fault.Kind, hasEnded bool) {
+	switch {
+	case k == fault.StoreLost:
+		w.updateSynced()
+	case k == fault.ResolverStale && !w.faults.Has(k, -1):
+		w.stale = nil
+	case k == fault.ResolverStale && len(w.stale) == 0 && !hasEnded:
 		w.stale = slices.Clone(w.opts.Seeds())
 	}
-	if f.Kind == fault.StoreLost {
-		w.updateSynced()
-	}
-	switch f.Kind {
-	case fault.Crash, fault.Wipe, fault.Silence, fault.Restart:
-		for _, n := range f.Nodes {
-			w.hosts[n].down++
-			w.async(func() { life.Crash(n, f.Kind == fault.Silence, f.Kind == fault.Wipe) })
-		}
-	case fault.Flap, fault.ResolverFlap:
-		w.flap(i)
-	default:
-		w.applyFaults()
-	}
-	w.net.After(f.For, func() { w.endFault(i, life) })
-}
-
-// flap applies the current phase of a flapping fault, and schedules the next phase unless the fault ends first.
-func (w *World) flap(i int) {
-	w.applyFaults()
-	f := w.faults.Fault(i)
-	if w.net.Now()+f.Every < f.End() {
-		w.net.After(f.Every, func() {
-			w.faults.Toggle(i)
-			w.flap(i)
-		})
-	}
-}
-
-// endFault ends the i-th fault. The caller must hold w.mu.
-func (w *World) endFault(i int, life Lifecycle) {
-	f := w.faults.Fault(i)
-	w.faults.End(i)
-	switch f.Kind {
-	case fault.Crash, fault.Wipe, fault.Silence, fault.Restart:
-		for _, n := range f.Nodes {
-			if f.Kind == fault.Silence && !w.faults.Has(fault.Silence, n) && w.hosts[n].run == nil {
-				w.net.EndSilence(n)
-			}
-			if w.hosts[n].down--; w.hosts[n].down == 0 {
-				w.async(func() { life.Start(n) })
-			}
-		}
-	case fault.ResolverStale:
-		if !w.faults.Has(fault.ResolverStale, -1) {
-			w.stale = nil
-		}
-	case fault.StoreLost:
-		w.updateSynced()
-	default:
+	if !hasEnded || k != fault.StoreLost && k != fault.ResolverStale {
 		w.applyFaults()
 	}
 }

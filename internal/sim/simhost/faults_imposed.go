@@ -7,13 +7,7 @@ func (w *World) Impose(f fault.Fault) (end func()) {
 	var i int
 	w.Locked(func() {
 		i = w.faults.Add(f)
-		w.faults.Begin(i)
-		w.applyFaults()
+		w.faults.Begin(i, 0)
 	})
-	return func() {
-		w.Locked(func() {
-			w.faults.End(i)
-			w.applyFaults()
-		})
-	}
+	return func() { w.Locked(func() { w.faults.End(i) }) }
 }

@@ -26,7 +26,6 @@ type Host struct {
 	lastNow time.Duration // latest time that Clock.Now returned, measured from the start of the World
 
 	// The remaining fields hold the effects of the active faults.
-	down   int // number of faults that keep the host down
 	offset time.Duration
 	drift  float64
 	paused bool

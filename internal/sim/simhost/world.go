@@ -79,6 +79,7 @@ type World struct {
 	net      *simnet.Net
 	hosts    []*Host
 	faults   *activefaults.Set
+	life     Lifecycle
 	stale    []int // the outdated seeds that resolvers return during a fault.ResolverStale
 	log      Log
 	dialers  map[int]*Stream // the dialing end of each stream that is not yet accepted, by link number
@@ -98,8 +99,7 @@ type World struct {
 
 // New returns a world whose hosts are all down.
 func New(opts Options) *World {
-	w := &World{opts: opts, start: time.Now(), kick: make(chan struct{}, 1),
-		faults: activefaults.New(nil), dialers: make(map[int]*Stream)}
+	w := &World{opts: opts, start: time.Now(), kick: make(chan struct{}, 1), dialers: make(map[int]*Stream)}
 	opts.Net.Driver = (*driver)(w)
 	opts.Net.Refuses = w.refuses
 	opts.Net.OnEvent = w.log.record
@@ -107,6 +107,7 @@ func New(opts Options) *World {
 		opts.Net.Watcher = (*watcher)(w)
 	}
 	w.net = simnet.New(opts.Net)
+	w.faults = activefaults.New(w.net, activefaults.Effects{Apply: w.applyKind, Crash: w.crashHost, Recover: w.recoverHost})
 	w.grow(opts.Net.Hosts)
 	return w
 }
