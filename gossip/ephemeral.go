@@ -13,7 +13,6 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/node/eventhook"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -85,8 +84,7 @@ type owned struct {
 
 	versionsQueued atomic.Int64 // number of versioned writes that the loop has not completed
 
-	events      atomic.Pointer[eventhook.Guest] // nil until package events is used
-	incarnation atomic.Uint64                   // the core's incarnation, which may not be persisted yet
+	incarnation atomic.Uint64 // the core's incarnation, which may not be persisted yet
 }
 
 // An ephemeral is an entry that the loop refreshes until the node leaves or stops.
@@ -110,7 +108,7 @@ type upkeep struct {
 	*loop
 	count int // number of ephemeral entries, which spares most nodes a lookup for each write
 
-	eventsEnded bool // whether package events has made its last writes
+	extensionsEnded bool // whether the extensions have made their last writes
 }
 
 // noteResult is called when the core has accepted or refused the write c. An accepted write by the application
@@ -226,7 +224,7 @@ func (u *upkeep) finish() {
 	if u.g.commands.left.Load() {
 		return
 	}
-	u.maintainEvents(true)
+	u.maintainExtensions(true)
 	err := u.finishShares()
 	for _, key := range sortedKeys(&u.g.owned.ephemerals) {
 		u.forget(key)

@@ -11,8 +11,6 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/node/callhook"
-	"github.com/grapevine-go/grapevine/internal/node/eventhook"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
@@ -67,10 +65,8 @@ type Gossip struct {
 	jsonDecoders sync.Map // maps a key name to the decodeFunc registered by Key.ShowAsJSON
 	warned       sync.Map // the set of kinds for which warnOnce has logged a warning
 
-	callHook // gives package calls access to callPort
+	nodeHook // gives the extensions access to the node; see package hook
 	callPort callPort
-
-	eventHook // gives package events access to an eventHost
 
 	usageCache usageCache
 	owned      owned
@@ -157,8 +153,7 @@ func New(cfg Config) (*Gossip, error) {
 		g.warnBytes = defaultWarnBytes
 	}
 	g.commands.allowance.usage = core.Usage{Limit: cfg.Limits.Bytes, Quota: cfg.Limits.WriterBytes}
-	g.callPort.g, g.callHook = g, callhook.New(&g.callPort)
-	g.eventHook = eventhook.New(eventHost{g})
+	g.initHook()
 	g.times, _ = cfg.Clock.(simhook.Times)
 	g.tracer, _ = cfg.Clock.(simhook.Tracer)
 	// With KeepNodeID, leave the ID unset, because Run reads it from the Store.

@@ -5,21 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"log/slog"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/backoff"
-	"github.com/grapevine-go/grapevine/internal/node/callhook"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
-
-// callHook is an alias so that the embedded field of Gossip is not exported.
-type callHook = callhook.Hook
 
 const (
 	// callVersion is the protocol version in the Hello of a call connection.
@@ -36,85 +32,60 @@ const (
 )
 
 // A callPort performs the handshake of call connections, which the core never sees, and hands them to package calls.
-// It implements callhook.Node, which documents its exported methods. It is safe for concurrent use.
+// It implements hook.Conns, which documents its exported methods. It is safe for concurrent use.
 type callPort struct {
 	g       *Gossip
 	loop    atomic.Pointer[loop] // nil until the node runs; only for functions passed to inbox.call
 	refused atomic.Int64         // number of open incoming connections that were refused
 	members atomic.Int64         // number of live descriptors
 
-	mu       sync.Mutex // guards the fields below
-	service  callhook.Service
-	admitted int               // number of open incoming connections that were admitted
-	idle     chan struct{}     // nil until the node stops; closed when no admitted connection remains
-	stopped  bool              // Go starts no more goroutines
-	spawned  map[string]uint64 // number of goroutines started under each name; see jobs.spawn
+	mu       sync.Mutex    // guards the fields below
+	admitted int           // number of open incoming connections that were admitted
+	idle     chan struct{} // nil until the node stops; closed when no admitted connection remains
 }
 
-var _ callhook.Node = (*callPort)(nil)
-
-func (p *callPort) Attach(s callhook.Service) callhook.Service {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.service == nil {
-		p.service = s
+// server returns the function that serves call connections, or nil if the node does not use package calls.
+func (p *callPort) server() func(*hook.Conn) {
+	for _, x := range hook.Of(p.g).Extensions() {
+		if x.Serve != nil {
+			return x.Serve
+		}
 	}
-	return p.service
-}
-
-func (p *callPort) attached() callhook.Service {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.service
+	return nil
 }
 
 // handshakeSlots returns the number of extra incoming links that the node allows for calls. Until its Hello arrives, a
 // call connection looks like a gossip link, so without a slot for each member, calls from all members together would
 // make Gossip.accept close gossip links that are in their own handshake.
 func (p *callPort) handshakeSlots() int64 {
-	if p.attached() == nil {
+	if p.server() == nil {
 		return 0
 	}
-	return min(p.members.Load(), callhook.MaxConns)
+	return min(p.members.Load(), hook.MaxConns)
 }
 
-// drain refuses new requests, and returns a channel that is closed once the calls in progress have finished.
-func (p *callPort) drain() <-chan struct{} {
-	if s := p.attached(); s != nil {
-		return s.Drain()
-	}
-	done := make(chan struct{})
-	close(done)
-	return done
-}
-
-// stop refuses new connections, aborts the node's own calls and cancels its handlers.
+// stop refuses new connections. Without admitted connections, the extensions need no more goroutines to stop.
 func (p *callPort) stop() {
 	p.mu.Lock()
+	defer p.mu.Unlock()
 	if p.idle = make(chan struct{}); p.admitted == 0 {
-		p.stopped = true
+		hook.Of(p.g).Close()
 		close(p.idle)
-	}
-	p.mu.Unlock()
-	if s := p.attached(); s != nil {
-		s.Stop()
 	}
 }
 
 // wait follows stop. It blocks until the callers have their responses and have closed their connections, or until the
-// timeout has elapsed. Go starts no goroutine afterward, so Run can wait for all of them.
+// timeout has elapsed.
 func (p *callPort) wait(timeout time.Duration) {
 	if !isClosed(p.idle) {
 		expired := make(chan struct{})
-		defer p.AfterFunc(timeout, func() { close(expired) })()
+		defer hook.Of(p.g).AfterFunc(timeout, func() { close(expired) })()
 		select {
 		case <-p.idle:
 		case <-expired:
 		}
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.stopped = true
+	hook.Of(p.g).Close()
 }
 
 // admit counts an incoming connection, or returns the reason to refuse it.
@@ -124,9 +95,9 @@ func (p *callPort) admit() wire.Refusal {
 	switch {
 	case p.idle != nil:
 		return wire.Leaving
-	case p.service == nil:
+	case p.server() == nil:
 		return wire.NoHandlers
-	case p.admitted >= callhook.MaxConns:
+	case p.admitted >= hook.MaxConns:
 		return wire.Busy
 	}
 	p.admitted++
@@ -142,54 +113,12 @@ func (p *callPort) release() {
 	}
 }
 
-func (p *callPort) AfterFunc(d time.Duration, f func()) (stop func() bool) {
-	if p.g.sched != nil {
-		return p.g.cfg.Clock.AfterFunc(d, f).Stop
-	}
-	return time.AfterFunc(d, f).Stop
-}
-
-func (p *callPort) Go(name string, f func()) bool {
-	g := p.g
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.stopped {
-		return false
-	}
-	g.goroutines.Add(name)
-	run := func() {
-		defer g.goroutines.Done(name)
-		f()
-	}
-	if g.sched == nil {
-		go run()
-		return true
-	}
-	if p.spawned == nil {
-		p.spawned = make(map[string]uint64)
-	}
-	p.spawned[name]++
-	g.sched.Go(name, p.spawned[name], run)
-	return true
-}
-
-func (p *callPort) Gate(what string, n uint64, request []byte) {
-	if p.g.sched != nil {
-		p.g.gate(fmt.Sprintf("call %s %d %x", what, n, crc32.ChecksumIEEE(request)))
-	}
-}
-
-func (p *callPort) Incarnation(id uint64) uint64 {
-	incarnation, _ := p.g.liveIncarnation(NodeID(id), p.g.now())
-	return incarnation
-}
-
 func (p *callPort) LogError(text, method string, peer uint64, err error) {
 	p.g.report(logEvent{level: slog.LevelError, text: text, err: err, args: []any{"method", method}, variant: method,
 		peer: Peer{NodeID: NodeID(peer), Name: p.g.NodeName(NodeID(peer))}})
 }
 
-func (p *callPort) Check(c *callhook.Conn) error {
+func (p *callPort) Check(c *hook.Conn) error {
 	switch g := p.g; {
 	case g.isBarred(c.NodeID):
 		return ErrBarred
@@ -217,9 +146,9 @@ func (p *callPort) hello(self uint64, verdict wire.Verdict, why wire.Refusal) []
 }
 
 // introduce describes the peer that sent the Hello in f over k, and returns the reason to refuse it, or 0.
-func (p *callPort) introduce(self uint64, k *link, f *wire.Frame) (*callhook.Conn, wire.Refusal) {
+func (p *callPort) introduce(self uint64, k *link, f *wire.Frame) (*hook.Conn, wire.Refusal) {
 	h := f.Hello
-	c := &callhook.Conn{Link: k.conn, NodeID: f.NodeID, Incarnation: h.Incarnation, Name: sanitizeName(h.Name),
+	c := &hook.Conn{Link: k.conn, NodeID: f.NodeID, Incarnation: h.Incarnation, Name: sanitizeName(h.Name),
 		Cluster: h.ClusterID, Addr: k.addr, Names: k.names, Self: self}
 	switch why := p.g.refusalOf(k, f); {
 	case h.MinVersion > callVersion || h.MaxVersion < callVersion:
@@ -239,7 +168,7 @@ func (p *callPort) introduce(self uint64, k *link, f *wire.Frame) (*callhook.Con
 // handOver takes over the incoming link k, whose first frame f asked for a call connection. It returns false if the
 // node has stopped.
 func (p *callPort) handOver(k *link, f *wire.Frame) bool {
-	return p.Go("serve calls", func() {
+	return hook.Of(p.g).Go("serve calls", func() {
 		defer closeLink(k.conn)
 		c, why := p.introduce(uint64(p.g.GetNodeID()), k, f)
 		if why == 0 {
@@ -251,13 +180,13 @@ func (p *callPort) handOver(k *link, f *wire.Frame) bool {
 		}
 		defer p.release()
 		if p.respond(c, wire.Admitted, 0, false) == nil {
-			p.attached().Serve(c)
+			p.server()(c)
 		}
 	})
 }
 
 // refuse tells the peer of c why it is refused, and reports the reasons that need an operator's attention.
-func (p *callPort) refuse(c *callhook.Conn, why wire.Refusal) {
+func (p *callPort) refuse(c *hook.Conn, why wire.Refusal) {
 	if reason := refusalErrors[why]; reason != nil {
 		err := &RefusedError{Peer: Peer{NodeID: NodeID(c.NodeID), Name: c.Name, Addr: c.Addr}, Reason: reason}
 		p.g.stats.refused.add(why)
@@ -270,7 +199,7 @@ func (p *callPort) refuse(c *callhook.Conn, why wire.Refusal) {
 
 // respond sends this node's Hello over c. If linger is set, it then waits for the peer to close the link, because
 // closing it from this side could discard the Hello. It gives up after Timers.Dial.
-func (p *callPort) respond(c *callhook.Conn, verdict wire.Verdict, why wire.Refusal, linger bool) error {
+func (p *callPort) respond(c *hook.Conn, verdict wire.Verdict, why wire.Refusal, linger bool) error {
 	defer p.g.cfg.Clock.AfterFunc(p.g.cfg.Timers.Dial, func() { p.closeLater(c.Link) }).Stop()
 	return tasks.Guard(func() error {
 		err := c.Link.Send(p.hello(c.Self, verdict, why))
@@ -283,10 +212,10 @@ func (p *callPort) respond(c *callhook.Conn, verdict wire.Verdict, why wire.Refu
 
 // closeLater closes conn without blocking. If the node has stopped, closing the Transport has the same effect.
 func (p *callPort) closeLater(conn transport.Link) {
-	p.Go("abort call handshake", func() { closeLink(conn) })
+	hook.Of(p.g).Go("abort call handshake", func() { closeLink(conn) })
 }
 
-func (p *callPort) Dial(ctx context.Context, id uint64, addr transport.Addr) (*callhook.Conn, error) {
+func (p *callPort) Dial(ctx context.Context, id uint64, addr transport.Addr) (*hook.Conn, error) {
 	g := p.g
 	if g.isBarred(id) {
 		return nil, ErrBarred
@@ -331,7 +260,7 @@ func (p *callPort) withServerName(addr transport.Addr) transport.Addr {
 }
 
 // dialOnce dials addr and exchanges Hellos. The error wraps errNoHello if the link closed in between.
-func (p *callPort) dialOnce(ctx context.Context, id uint64, addr transport.Addr) (c *callhook.Conn, err error) {
+func (p *callPort) dialOnce(ctx context.Context, id uint64, addr transport.Addr) (c *hook.Conn, err error) {
 	g := p.g
 	k, self := &link{addr: addr, dialed: true}, uint64(g.GetNodeID())
 	var f *wire.Frame
@@ -375,15 +304,15 @@ func (p *callPort) dialOnce(ctx context.Context, id uint64, addr transport.Addr)
 	case why != 0:
 		return nil, &RefusedError{Peer: peer, Reason: cmp.Or(refusalErrors[why], routineRefusals[why])}
 	case !h.Caps.Has(wire.CapCalls): // the node was downgraded, and its new descriptor has not arrived yet
-		return nil, callhook.ErrUnsupported
+		return nil, hook.ErrUnsupported
 	case h.Verdict == wire.Admitted:
 		return conn, nil
 	case h.Refusal == wire.NoHandlers:
-		return nil, callhook.ErrNoService
+		return nil, hook.ErrNoService
 	case h.Refusal == wire.Leaving:
-		return nil, callhook.ErrStopping
+		return nil, hook.ErrStopping
 	case h.Refusal == wire.Busy:
-		return nil, callhook.ErrFull
+		return nil, hook.ErrFull
 	default:
 		return nil, &RefusedError{Peer: peer, ByPeer: true,
 			Reason: cmp.Or(refusalErrors[h.Refusal], routineRefusals[h.Refusal], errUnknown)}

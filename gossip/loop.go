@@ -11,7 +11,7 @@
 //   - interfaces.go, typed_interfaces.go: the interfaces that a node implements, and typed access through them.
 //   - ephemeral.go, writes_unchanged.go: writes that the node repeats or skips.
 //   - tally.go, tally_shares.go, tally_deletions.go: this node's share of a counter, its writes, and its deletion.
-//   - eventhook.go: what package events needs beyond the public API.
+//   - hook.go: what packages calls, events and counter need beyond the public API.
 //   - watch.go, event.go, typed.go, view.go, sysconfig.go: watches, callbacks, and typed access.
 //   - descriptors.go, admission.go, barred.go: node descriptors, and which peers may join.
 //   - zones.go: the zone in this node's descriptor, and the zones of its peers.
@@ -111,7 +111,7 @@ type loop struct {
 // core.
 func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l := &loop{calls: make(pendingCalls), state: snapshot{cluster: g.cfg.ClusterID, zone: g.cfg.Zone}}
-	l.jobs = jobs{g: g, ctx: ctx, spawned: make(map[string]uint64)}
+	l.jobs = jobs{g: g, ctx: ctx}
 	l.logger.name, l.observer.name = "Logger", "Observer"
 	l.attempts = attempts{loop: l}
 	l.links = links{loop: l, open: make(map[core.LinkID]*link)}
@@ -178,8 +178,8 @@ func (l *loop) handle(m message) {
 		l.subscriptions.remove(m.body.(*watch))
 	case inReport:
 		l.report(*m.body.(*logEvent))
-	case inEvents:
-		l.upkeep.maintainEvents(false)
+	case inMaintain:
+		l.upkeep.maintainExtensions(false)
 	case inCall:
 		m.body.(func())()
 	}

@@ -9,10 +9,10 @@ import (
 
 // Message kinds that are handled by the loop itself. The values start above those of the core's input kinds.
 const (
-	inCall   core.Kind = 100 + iota // run the func() in body on the loop
-	inReport                        // log the *logEvent in body
-	inEvents                        // let package events update its entries
-	inLinked                        // a link was opened; body is its *dialing, or nil for an incoming link
+	inCall     core.Kind = 100 + iota // run the func() in body on the loop
+	inReport                          // log the *logEvent in body
+	inMaintain                        // let the extensions update their entries
+	inLinked                          // a link was opened; body is its *dialing, or nil for an incoming link
 
 	// The remaining kinds come from the application. They are handled in the order in which they were queued.
 	inCommand    // process the *command in body

@@ -12,31 +12,14 @@ import (
 // jobs runs goroutines and timers on behalf of the loop, and delivers their results back to it through the inbox.
 // It is owned by the loop.
 type jobs struct {
-	g       *Gossip
-	ctx     context.Context   // context for background work; canceled after the loop exits
-	spawned map[string]uint64 // number of goroutines started under each name; used only in simulations
-	timers  []*loopTimer
+	g      *Gossip
+	ctx    context.Context // context for background work; canceled after the loop exits
+	timers []*loopTimer
 }
 
 // spawn runs f on a new goroutine that Run waits for at shutdown. If the goroutine does not finish in time, Run's
 // error includes the given name.
-//
-// The deterministic simulator also uses the name to order goroutines, so changing a name changes the outcome of a
-// simulation with a given random seed. Only the event loop calls spawn, so goroutines with the same name are
-// numbered identically each time a simulation is repeated.
-func (j *jobs) spawn(name string, f func()) {
-	j.g.goroutines.Add(name)
-	run := func() {
-		defer j.g.goroutines.Done(name)
-		f()
-	}
-	if j.g.sched == nil {
-		go run()
-		return
-	}
-	j.spawned[name]++
-	j.g.sched.Go(name, j.spawned[name], run)
-}
+func (j *jobs) spawn(name string, f func()) { j.g.goroutines.Go(j.g.sched, name, f) }
 
 // background runs the function work on a new goroutine, and then passes its result to the function done on the
 // event loop. A panic or runtime.Goexit on that goroutine is converted to an error. If the loop has exited by then,

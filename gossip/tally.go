@@ -7,22 +7,25 @@ import (
 	"sync/atomic"
 	"time"
 	"weak"
+
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
 // minTallyTTL leaves a busy Tally several writes per TTL, so that its entry does not expire between two of them.
 const minTallyTTL = 4 * shareInterval
 
-// A Tally is what one run of a node has added to a cluster-wide count. It is an advanced building block; most
-// programs should use package counter, which sums the tallies of all nodes. It is safe for concurrent use, and need
-// not be closed.
+// A Tally is what one run of a node has added to a cluster-wide count. It is safe for concurrent use, and need not be
+// closed.
 //
 // The node publishes the count in decimal, under a key that no other run of any node uses. It writes the first
 // addition immediately, later ones at most every 250 ms, and the final count when it leaves or stops. The writes may
-// use the capacity that [Limits] reserves for running the cluster. A write that is still refused is logged, reported
-// by [Tally.Err] and retried.
+// use the capacity that [Limits] reserves for running the cluster. A write that is still refused is logged and
+// retried.
 //
 // If the entry is deleted or expires, the count starts again from zero. So that a deletion wins against concurrent
 // writes, the entry is versioned by its creation: [Info.Stamp], [Info.Age] and [Info.TTL] count from its first write.
+//
+// Deprecated: Use package [github.com/grapevine-go/grapevine/gossip/counter], which also sums the counts of all nodes.
 type Tally struct {
 	shares *tallyShares
 	key    string
@@ -34,8 +37,10 @@ type Tally struct {
 
 // Tally returns this run's [Tally] for the given name. Calls with the same name return the same Tally. The error
 // wraps [ErrBadKey] if name is empty or does not yield a valid key.
+//
+// Deprecated: Use package [github.com/grapevine-go/grapevine/gossip/counter], which also sums the counts of all nodes.
 func (g *Gossip) Tally(name string) (*Tally, error) {
-	t, err := g.ExpiringTally(name, 0)
+	t, err := g.newTally(name, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -54,12 +59,8 @@ func (g *Gossip) Tally(name string) (*Tally, error) {
 	}
 }
 
-// ExpiringTally is like [Gossip.Tally], but the entry expires ttl after the write of the last addition, and leaves no
-// tombstone. A ttl of zero means that the entry never expires.
-//
-// Each call returns a new Tally. All those with the same name have the same count, and the one that made the last
-// addition determines the TTL. The error also wraps [ErrConfig] if ttl is neither zero nor at least one second.
-func (g *Gossip) ExpiringTally(name string, ttl time.Duration) (*Tally, error) {
+// newTally implements [hook.Tallies.Open].
+func (g *Gossip) newTally(name string, ttl time.Duration) (*Tally, error) {
 	all := g.shares()
 	key := name + all.suffix
 	err := cmp.Or(g.checkInfo(name, 0), g.checkInfo(key, 0))
@@ -94,13 +95,16 @@ func (t *Tally) Add(n uint64) {
 	}
 }
 
-// Err returns the reason why the node cannot publish the latest additions, or nil if it has published them or is
-// about to. The error wraps [ErrLimit] if a limit refuses the write, in which case the node keeps trying until it
-// stops or the TTL of the additions ends. It wraps [ErrNoNodeID] if the node has no ID yet, or [ErrStopped] if the
-// additions were made after the node had left or stopped. Err never blocks.
-func (t *Tally) Err() error {
-	if err := t.shares.refusal(t.key); err != nil {
-		return fmt.Errorf("publish count %s: %w", quoted(t.key), err)
+// tallies implements [hook.Tallies], which documents its methods.
+type tallies struct{ g *Gossip }
+
+func (t tallies) Open(name string, ttl time.Duration) (hook.Tally, error) {
+	return t.g.newTally(name, ttl)
+}
+
+func (t tallies) Refusal(key string) error {
+	if err := t.g.shares().refusal(key); err != nil {
+		return fmt.Errorf("publish count %s: %w", quoted(key), err)
 	}
 	return nil
 }

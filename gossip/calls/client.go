@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/node/callhook"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -74,7 +74,7 @@ func (k *call) receive(kind wire.CallKind, payload []byte) {
 func (e *Endpoint) Call(ctx context.Context, to gossip.NodeID, method string, request []byte) ([]byte, error) {
 	k := &call{done: make(chan struct{})}
 	k.deadline, _ = ctx.Deadline()
-	e.node.Gate(method, uint64(to), request)
+	e.gate(method, uint64(to), request)
 	serial := e.serial.Add(1)
 	err := e.start(ctx, k, to, method, request)
 	if err != nil {
@@ -84,7 +84,7 @@ func (e *Endpoint) Call(ctx context.Context, to gossip.NodeID, method string, re
 	case <-k.done:
 	case <-ctx.Done():
 	}
-	e.node.Gate("returns", serial, nil)
+	e.gate("returns", serial, nil)
 
 	e.mu.Lock()
 	if !k.finished {
@@ -218,7 +218,7 @@ func (e *Endpoint) connect(to gossip.NodeID) (*conn, error) {
 		return nil, ErrUnsupported
 	case desc.GetDialOnly():
 		return nil, ErrDialOnly
-	case len(e.outgoing) >= callhook.MaxConns && !e.closeIdlest():
+	case len(e.outgoing) >= hook.MaxConns && !e.closeIdlest():
 		return nil, fmt.Errorf("%w: calls to %d members are in progress", ErrBusy, len(e.outgoing))
 	}
 	addr := transport.MakeAddr(desc.GetAddress().GetNetwork(), desc.GetAddress().GetAddress())
@@ -251,7 +251,7 @@ func (e *Endpoint) closeIdlest() bool {
 
 // dial opens c and then runs it. The dial belongs to no single call, so it continues if the first caller gives up.
 func (c *conn) dial(ctx context.Context, addr transport.Addr) error {
-	link, err := c.e.node.Dial(ctx, uint64(c.peer), addr)
+	link, err := c.e.node.Conns.Dial(ctx, uint64(c.peer), addr)
 	c.dialEnded(link, err)
 	if err != nil {
 		return err
@@ -261,7 +261,7 @@ func (c *conn) dial(ctx context.Context, addr transport.Addr) error {
 }
 
 // dialEnded records the outcome of the dial. It closes c for the refusals that have errors of their own.
-func (c *conn) dialEnded(link *callhook.Conn, err error) {
+func (c *conn) dialEnded(link *hook.Conn, err error) {
 	c.e.mu.Lock()
 	defer c.e.mu.Unlock()
 	if err == nil {
@@ -270,13 +270,13 @@ func (c *conn) dialEnded(link *callhook.Conn, err error) {
 	}
 	c.e.stats.DialsFailed++
 	switch {
-	case errors.Is(err, callhook.ErrUnsupported):
+	case errors.Is(err, hook.ErrUnsupported):
 		c.close(ErrUnsupported)
-	case errors.Is(err, callhook.ErrNoService):
+	case errors.Is(err, hook.ErrNoService):
 		c.close(ErrNoHandler)
-	case errors.Is(err, callhook.ErrStopping):
+	case errors.Is(err, hook.ErrStopping):
 		c.close(ErrDraining)
-	case errors.Is(err, callhook.ErrFull):
+	case errors.Is(err, hook.ErrFull):
 		c.close(fmt.Errorf("%w: %v", ErrBusy, err))
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/node/callhook"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -41,7 +41,7 @@ type conn struct {
 	dialed bool
 	wake   chan struct{} // holds a token if the writer has work; closed when the connection closes
 
-	link    *callhook.Conn // nil while dialing, and constant afterward
+	link    *hook.Conn // nil while dialing, and constant afterward
 	closed  bool
 	writing bool        // whether a frame is queued or being sent
 	queue   []wire.Call // frames that the writer has not taken yet; bounded through MaxPending
@@ -111,7 +111,7 @@ func (c *conn) tick() error {
 // check returns an error if what the node has learned through gossip rules out further use of c.
 func (c *conn) check() error {
 	if c.link != nil {
-		if err := c.e.node.Check(c.link); err != nil {
+		if err := c.e.node.Conns.Check(c.link); err != nil {
 			return unreachable(err)
 		}
 	}

@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"sync"
 	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
-	"github.com/grapevine-go/grapevine/internal/node/callhook"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -31,7 +32,7 @@ const (
 // be closed: it stops with its node.
 type Endpoint struct {
 	g    *gossip.Gossip
-	node callhook.Node
+	node *hook.Node
 
 	serial atomic.Uint64 // numbers calls and jobs, so that a simulation can order their goroutines
 
@@ -56,9 +57,19 @@ type Endpoint struct {
 // For returns the Endpoint of the node g, which is the same each time. It may be called before, during and after Run,
 // and starts no goroutine.
 func For(g *gossip.Gossip) *Endpoint {
-	e := &Endpoint{g: g, node: callhook.Of(g), handlers: map[string]*handler{},
-		outgoing: map[gossip.NodeID]*conn{}, local: map[*job]struct{}{}}
-	return e.node.Attach(service{e}).(service).e
+	node := hook.Of(g)
+	return hook.Attach(node, func() (*Endpoint, hook.Extension) {
+		e := &Endpoint{g: g, node: node, handlers: map[string]*handler{},
+			outgoing: map[gossip.NodeID]*conn{}, local: map[*job]struct{}{}}
+		return e, hook.Extension{Serve: e.serveConn, Drain: e.drain, Stop: e.stop}
+	})
+}
+
+// gate calls [hook.Host.Gate] with a description of the call, which only a simulation needs.
+func (e *Endpoint) gate(what string, n uint64, request []byte) {
+	if e.node.Scheduler != nil {
+		e.node.Gate(fmt.Sprintf("call %s %d %x", what, n, crc32.ChecksumIEEE(request)))
+	}
 }
 
 // Members returns the members that are alive or suspect, including the local node, sorted by ID. The list is complete
@@ -76,11 +87,8 @@ func (e *Endpoint) Members() []members.Member {
 	return living
 }
 
-// service implements callhook.Service, whose methods are not for applications.
-type service struct{ e *Endpoint }
-
-func (s service) Serve(link *callhook.Conn) {
-	e := s.e
+// serveConn handles an incoming connection until it closes.
+func (e *Endpoint) serveConn(link *hook.Conn) {
 	c := e.newConn(gossip.NodeID(link.NodeID))
 	c.link = link
 	e.mu.Lock()

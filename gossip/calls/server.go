@@ -190,10 +190,10 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, h *handler, from Call
 		// that fails because the node stops gets ErrUnreachable when the connection closes.
 		late := kind == wire.CallFailed &&
 			(ctx.Err() == context.DeadlineExceeded || errors.Is(context.Cause(ctx), gossip.ErrStopped))
-		e.node.Gate("responds", serial, nil)
+		e.gate("responds", serial, nil)
 		if panicked != nil {
 			kind, payload = wire.CallPanicked, nil
-			e.node.LogError("call handler panicked", m.Method, uint64(from.NodeID), panicked)
+			e.node.Conns.LogError("call handler panicked", m.Method, uint64(from.NodeID), panicked)
 		}
 		e.mu.Lock()
 		defer e.mu.Unlock()

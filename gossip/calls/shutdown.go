@@ -19,8 +19,8 @@ import (
 // or run release 4, which does not close them.
 const linger = 500 * time.Millisecond
 
-func (s service) Drain() <-chan struct{} {
-	e := s.e
+// drain returns a channel that is closed once the calls in progress, in both directions, have finished.
+func (e *Endpoint) drain() <-chan struct{} {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.drained == nil {
@@ -30,8 +30,8 @@ func (s service) Drain() <-chan struct{} {
 	return e.drained
 }
 
-func (s service) Stop() {
-	e := s.e
+// stop aborts the node's own calls and cancels its handlers.
+func (e *Endpoint) stop() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.stopped = true

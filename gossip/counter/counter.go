@@ -28,13 +28,14 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
 // A Counter is one node's handle on a cluster-wide count. It is safe for concurrent use and need not be closed.
 type Counter struct {
 	g      *gossip.Gossip
 	prefix string
-	own    *gossip.Tally
+	own    hook.Tally
 }
 
 // New returns the counter with the given name on node g, which need not be running yet. The counter uses keys that
@@ -52,7 +53,7 @@ func New(g *gossip.Gossip, name string) (*Counter, error) { return NewExpiring(g
 // A ttl of zero means that the counter never expires. The ttl only affects additions made through the returned Counter,
 // so readers need not know it. The error also wraps [gossip.ErrConfig] if ttl is neither zero nor at least one second.
 func NewExpiring(g *gossip.Gossip, name string, ttl time.Duration) (*Counter, error) {
-	own, err := g.ExpiringTally(name, ttl)
+	own, err := hook.Of(g).Tallies.Open(name, ttl)
 	if err != nil {
 		return nil, err
 	}
@@ -66,9 +67,11 @@ func NewExpiring(g *gossip.Gossip, name string, ttl time.Duration) (*Counter, er
 func (c *Counter) Add(n uint64) { c.own.Add(n) }
 
 // Err returns the reason why this node cannot publish its latest additions, or nil if it has published them or is about
-// to. The error wraps [gossip.ErrLimit] if a limit refuses them; see [gossip.Tally.Err] for the other errors. The node
-// keeps trying, and [gossip.Gossip.Shutdown] returns an error if it never succeeds. Err never blocks.
-func (c *Counter) Err() error { return c.own.Err() }
+// to. The error wraps [gossip.ErrLimit] if a limit refuses them. The node then keeps trying until it stops or their TTL
+// ends, and [gossip.Gossip.Shutdown] returns an error if they are still unpublished. The error wraps
+// [gossip.ErrNoNodeID] if the node has no ID yet, or [gossip.ErrStopped] if the additions were made after the node had
+// left or stopped. Err never blocks.
+func (c *Counter) Err() error { return hook.Of(c.g).Tallies.Refusal(c.own.Key()) }
 
 // Delete resets the counter to zero on all nodes, by deleting every share that this node has heard of. Each share leaves
 // a tombstone. Later additions count from zero. An addition that another node makes concurrently may or may not be

@@ -168,15 +168,6 @@ func TestUnusedNamesTakeNoMemory(t *testing.T) {
 	}
 }
 
-func TestTallyIsTheSameForOneName(t *testing.T) {
-	g := gossiptest.NewNode(t, nil).Gossip
-	first, _ := g.Tally("hits")
-	runtime.GC()
-	if again, _ := g.Tally("hits"); again != first {
-		t.Error("two calls to Tally with one name returned different values")
-	}
-}
-
 func TestAddDoesNotAllocate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hits := open(gossiptest.NewNode(t, nil).Gossip, "hits", time.Minute)

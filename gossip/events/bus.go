@@ -3,11 +3,10 @@ package events
 import (
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/node/eventhook"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
@@ -15,7 +14,7 @@ import (
 // use. It starts no goroutines and need not be closed.
 type Bus struct {
 	g    *gossip.Gossip
-	host eventhook.Host
+	node *hook.Node
 
 	published, throttled, delivered, gaps, missed atomic.Uint64
 
@@ -36,19 +35,12 @@ var (
 
 // For returns the Bus of the node g, which need not be running yet. Each call for the same node returns the same Bus.
 func For(g *gossip.Gossip) *Bus {
-	host := eventhook.Of(g)
-	return host.Attach(func() eventhook.Guest {
-		return guest{&Bus{g: g, host: host, senders: newSenders(host.Run()),
-			subscriptions: make(map[string][]*subscription)}}
-	}).(guest).bus
+	node := hook.Of(g)
+	return hook.Attach(node, func() (*Bus, hook.Extension) {
+		b := &Bus{g: g, node: node, senders: newSenders(node.Instance()), subscriptions: make(map[string][]*subscription)}
+		return b, hook.Extension{Notice: b.notice, Maintain: b.maintain}
+	})
 }
-
-// guest keeps the methods of eventhook.Guest out of the API of Bus.
-type guest struct{ bus *Bus }
-
-func (g guest) Maintain(t eventhook.Turn) { g.bus.maintain(t) }
-
-func (g guest) Notice(key, value string, written time.Duration) { g.bus.notice(key, value, written) }
 
 // Stats holds the counters of a [Bus], summed over all topics and subscriptions. They never decrease, except for
 // Topics and Subscriptions.

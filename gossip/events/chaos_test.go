@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
 // TestChaos lets every host publish and subscribe while hosts crash and the network fails. The rings are small and
@@ -141,12 +142,8 @@ func (a *chaosApp) produce(ctx context.Context) {
 	}
 }
 
-// runOf returns the Event.Run of g's events, which is also the number that distinguishes its tallies.
-func runOf(g *gossip.Gossip) (id uint64) {
-	tally, _ := g.Tally("run")
-	_, _ = fmt.Sscanf(tally.Key(), "run:%x", &id)
-	return id
-}
+// runOf returns the Event.Run of g's events.
+func runOf(g *gossip.Gossip) uint64 { return hook.Of(g).Instance() }
 
 // consume subscribes, in half of the runs at once and otherwise a little later. Hosts with even numbers resume from
 // the text of their last position, and the others start afresh in each run.

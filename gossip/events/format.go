@@ -8,14 +8,14 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/node/eventhook"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
 // This file defines the entries that carry events. docs/guide/events.md specifies the format, and nodes of different
 // releases must agree on it.
 
 // KeyPrefix is the prefix of all keys that this package writes, "~event:". See [IsKey].
-const KeyPrefix = eventhook.KeyPrefix
+const KeyPrefix = hook.EventPrefix
 
 // IsKey reports whether key has one of the forms that this package writes. Applications must not write or delete such
 // keys. Any other key belongs to the application, even if it starts with [KeyPrefix].

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/node/eventhook"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
 const (
@@ -62,7 +62,7 @@ func (b *Bus) publish(ctx context.Context, topic string, payload []byte, options
 	if err != nil || opts.Replicas == 0 {
 		return err
 	}
-	return b.host.AwaitReplicas(ctx, key, opts.Replicas)
+	return b.node.Entries.AwaitReplicas(ctx, key, opts.Replicas)
 }
 
 // A sender publishes this node's stream on one topic.
@@ -111,14 +111,14 @@ func (s *sender) publish(ctx context.Context, payload []byte) (key string, err e
 	default:
 		select {
 		case s.turn <- struct{}{}:
-			s.bus.host.Gate("publish")
+			s.bus.node.Gate("publish")
 		case <-ctx.Done():
-			s.bus.host.Gate("publish")
+			s.bus.node.Gate("publish")
 			return "", context.Cause(ctx)
 		}
 	}
 	defer func() { <-s.turn }()
-	event := eventhook.Entry{Value: encodeRecord(s.run, s.last+1, payload), TTL: s.retention}
+	event := hook.Entry{Value: encodeRecord(s.run, s.last+1, payload), TTL: s.retention}
 	if !s.declared || !s.hasFreshHead() {
 		if err := s.declare(ctx, event); err != nil {
 			return "", err
@@ -128,7 +128,7 @@ func (s *sender) publish(ctx context.Context, payload []byte) (key string, err e
 		return "", err
 	}
 	event.Key = s.ring.key(s.last + 1)
-	inDoubt, err := s.bus.host.Put(ctx, event)
+	inDoubt, err := s.bus.node.Entries.Put(ctx, event)
 	if err == nil {
 		s.bus.published.Add(1)
 	}
@@ -141,16 +141,16 @@ func (s *sender) publish(ctx context.Context, payload []byte) (key string, err e
 // hasFreshHead reports whether subscribers can find the stream. The head may have been deleted or have expired, or its
 // refreshes may have been refused.
 func (s *sender) hasFreshHead() bool {
-	_, written, exists := s.bus.host.Lookup(s.headKey)
-	now, _ := s.bus.host.Now()
+	_, written, exists := s.bus.node.Entries.Lookup(s.headKey)
+	now, _ := s.bus.node.Now()
 	return exists && now-written < 2*headRefresh
 }
 
 // declare writes a head that shows the stream as open, if there is capacity for the next event, whose key it ignores.
 // Without that condition, refused calls on ever new topics would fill the reserve with heads.
-func (s *sender) declare(ctx context.Context, event eventhook.Entry) error {
+func (s *sender) declare(ctx context.Context, event hook.Entry) error {
 	b := s.bus
-	incarnation, err := b.host.Incarnation(ctx) // also waits for a node ID that comes from the Store
+	incarnation, err := b.node.Entries.AwaitRunning(ctx) // also waits for a node ID that comes from the Store
 	if err != nil {
 		return err
 	}
@@ -158,7 +158,7 @@ func (s *sender) declare(ctx context.Context, event eventhook.Entry) error {
 	if node == 0 {
 		return fmt.Errorf("%w: set Config.Name or Config.NodeID", gossip.ErrNoNodeID)
 	}
-	now, _ := b.host.Now()
+	now, _ := b.node.Now()
 	key, r, began, lastAt := s.headKey, s.ring, s.began, s.lastAt
 	if key == "" { // otherwise, an earlier attempt may have published its offset
 		key = headKey(s.topic, streamID{node, s.run})
@@ -172,25 +172,25 @@ func (s *sender) declare(ctx context.Context, event eventhook.Entry) error {
 		retention: s.retention, age: now - began, idle: now - lastAt}
 	entry := headEntry(key, h, s.headKey != "")
 	event.Key = r.key(s.last + 1)
-	if err := b.host.CheckRoom(entry, event); err != nil {
+	if err := b.node.Entries.CheckRoom(entry, event); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	s.headKey, s.ring, s.began, s.lastAt = key, r, began, lastAt
 	s.mu.Unlock()
-	inDoubt, err := b.host.Put(ctx, entry)
+	inDoubt, err := b.node.Entries.Put(ctx, entry)
 	s.declared, s.inDoubt = err == nil, s.inDoubt || inDoubt
-	b.host.Wake() // start the timer even after an error, because a canceled write may still take effect
+	b.node.Wake() // start the timer even after an error, because a canceled write may still take effect
 	return err
 }
 
 // headEntry returns the entry that holds h. See paddedHeadSize.
-func headEntry(key string, h head, isPadded bool) eventhook.Entry {
+func headEntry(key string, h head, isPadded bool) hook.Entry {
 	value := h.encode()
 	if isPadded {
 		value = append(value, make([]byte, max(0, paddedHeadSize-len(value)))...)
 	}
-	return eventhook.Entry{Key: key, Value: value, TTL: headTTL, Reserve: true}
+	return hook.Entry{Key: key, Value: value, TTL: headTTL, Reserve: true}
 }
 
 // nextSlot returns the slot after the newest event of this node's earlier runs. Starting there overwrites their
@@ -199,7 +199,7 @@ func (s *sender) nextSlot(r ring) (next uint64) {
 	var newest record
 	newestAt := time.Duration(math.MinInt64)
 	for slot := range r.capacity {
-		value, at, _ := s.bus.host.Lookup(r.slotKey(slot))
+		value, at, _ := s.bus.node.Entries.Lookup(r.slotKey(slot))
 		rec, ok := parseRecord(value)
 		// Ages are approximate, so compare them only if sequence numbers cannot decide.
 		if ok && (rec.run == newest.run && rec.seq > newest.seq || rec.run != newest.run && at > newestAt) {
@@ -215,7 +215,7 @@ func (s *sender) throttle(ctx context.Context) error {
 		return nil
 	}
 	b := s.bus
-	now, _ := b.host.Now()
+	now, _ := b.node.Now()
 	wait := s.written[s.count%s.ring.capacity] + minLifetime - now
 	if wait <= 0 {
 		return nil
@@ -224,11 +224,11 @@ func (s *sender) throttle(ctx context.Context) error {
 	elapsed := make(chan struct{})
 	timer := b.g.Clock().AfterFunc(wait, func() { close(elapsed) })
 	defer timer.Stop()
-	defer b.host.Gate("throttle")
+	defer b.node.Gate("throttle")
 	select {
 	case <-elapsed:
 		return nil
-	case <-b.host.Stopping():
+	case <-b.node.Stopping:
 		return gossip.ErrStopped
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -237,7 +237,7 @@ func (s *sender) throttle(ctx context.Context) error {
 
 // advance marks the next sequence number as used.
 func (s *sender) advance() {
-	now, _ := s.bus.host.Now()
+	now, _ := s.bus.node.Now()
 	if len(s.written) < s.capacity {
 		s.written = append(s.written, now)
 	} else {
@@ -253,20 +253,20 @@ func (s *sender) advance() {
 // updateHead writes the stream's head if it is out of date. If ended is true, the head ends the stream. Unless
 // isRegular is true, new events and the passing of time do not count, so that opening and ending other streams does
 // not cause writes of this head.
-func (s *sender) updateHead(t eventhook.Turn, ended, isRegular bool) {
-	host := s.bus.host
+func (s *sender) updateHead(t hook.Turn, ended, isRegular bool) {
+	node := s.bus.node
 	s.mu.Lock()
-	now, _ := host.Now()
+	now, _ := node.Now()
 	key, r := s.headKey, s.ring
 	h := head{ended: ended, incarnation: t.Incarnation, capacity: r.capacity, offset: r.offset, last: s.last,
 		retention: s.retention, age: now - s.began, idle: now - s.lastAt}
 	s.mu.Unlock()
-	value, written, exists := host.Lookup(key)
+	value, written, exists := node.Entries.Lookup(key)
 	if !exists && h.last == 0 {
 		return // the first head is still queued, or was refused
 	}
 	// The node may have accepted an event whose call to publish has not returned. A final head must include it.
-	next, _, _ := host.Lookup(r.key(h.last + 1))
+	next, _, _ := node.Entries.Lookup(r.key(h.last + 1))
 	if rec, ok := parseRecord(next); ok && rec.run == s.run && rec.seq == h.last+1 {
 		h.last, h.idle = rec.seq, 0
 	}

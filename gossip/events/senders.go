@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/node/eventhook"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
@@ -111,7 +111,7 @@ func byTopic(x, y *sender) int { return strings.Compare(x.topic, y.topic) }
 
 // acquire returns the sender for the topic, whose stream stays open until the caller passes it to release.
 func (b *Bus) acquire(topic string, opts Options) (*sender, error) {
-	now, _ := b.host.Now()
+	now, _ := b.node.Now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	all := &b.senders
@@ -140,7 +140,7 @@ func (b *Bus) acquire(topic string, opts Options) (*sender, error) {
 
 // release undoes acquire. It ends the stream immediately if every call since it was opened has been refused.
 func (b *Bus) release(s *sender) {
-	now, _ := b.host.Now()
+	now, _ := b.node.Now()
 	b.mu.Lock()
 	s.users--
 	s.usedAt = now
@@ -151,13 +151,13 @@ func (b *Bus) release(s *sender) {
 	mustWake := isEmpty && len(b.senders.ending) > 0
 	b.mu.Unlock()
 	if mustWake {
-		b.host.Wake()
+		b.node.Wake()
 	}
 }
 
 // maintain ends unused streams, updates the heads, and schedules its next call. It runs on the node's event loop.
-func (b *Bus) maintain(t eventhook.Turn) {
-	now, _ := b.host.Now()
+func (b *Bus) maintain(t hook.Turn) {
+	now, _ := b.node.Now()
 	b.mu.Lock()
 	all, isRegular := &b.senders, b.isDue
 	if isRegular {
@@ -190,5 +190,5 @@ func (b *Bus) tick() {
 	b.mu.Lock()
 	b.isDue = true
 	b.mu.Unlock()
-	b.host.Wake()
+	b.node.Wake()
 }

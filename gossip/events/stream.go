@@ -66,12 +66,12 @@ func (s *subscription) inspect(st *stream, now time.Duration) news {
 	if !n.isStale {
 		return n
 	}
-	host := s.bus.host
-	value, written, _ := host.Lookup(st.headKey)
+	node := s.bus.node
+	value, written, _ := node.Entries.Lookup(st.headKey)
 	h, ok := parseHead(value)
 	st.isGone = !ok
 	st.isRunning = ok && !h.ended && now-written < 3*headRefresh &&
-		host.LiveIncarnation(uint64(st.id.node)) == h.incarnation
+		node.Incarnation(uint64(st.id.node)) == h.incarnation
 	if !ok {
 		return n
 	}
@@ -82,7 +82,7 @@ func (s *subscription) inspect(st *stream, now time.Duration) news {
 	if isFirst {
 		st.ring = ring{prefix: ringPrefix(s.topic, st.id.node), capacity: h.capacity, offset: h.offset}
 		for slot := range h.capacity { // find the events that arrived before the subscription knew the stream
-			value, written, _ := host.Lookup(st.ring.slotKey(slot))
+			value, written, _ := node.Entries.Lookup(st.ring.slotKey(slot))
 			if rec, ok := parseRecord(value); ok && rec.run == st.id.run {
 				n.note(rec.seq, written < s.since)
 			}
@@ -143,7 +143,7 @@ func (s *subscription) awaitsEarlierRun(st *stream, now time.Duration) bool {
 	}
 	// A node that started without a network may count as caught up before it has joined. It is not ready then, but
 	// neither is a draining node, which must not wait if it has the predecessor's last event.
-	_, _, hasPrevious := s.bus.host.Lookup(st.ring.slotKey(st.ring.offset - 1))
+	_, _, hasPrevious := s.bus.node.Entries.Lookup(st.ring.slotKey(st.ring.offset - 1))
 	return !s.bus.g.Status().CaughtUp || !hasPrevious && s.bus.g.CheckReady() != nil
 }
 
@@ -152,7 +152,7 @@ func (s *subscription) lookup(st *stream, seq uint64) (payload string, written t
 	if st.ring.capacity == 0 {
 		return "", 0, false
 	}
-	value, written, _ := s.bus.host.Lookup(st.ring.key(seq))
+	value, written, _ := s.bus.node.Entries.Lookup(st.ring.key(seq))
 	rec, ok := parseRecord(value)
 	return rec.payload, written, ok && rec.run == st.id.run && rec.seq == seq
 }
@@ -204,7 +204,7 @@ func (s *subscription) readEnd(st *stream, now time.Duration) (e Event[[]byte], 
 	case st.isRunning || st.flags&settled != 0:
 	case st.head.ended:
 		st.flags |= settled
-	case st.isGone && st.isUntracked && s.bus.host.LiveIncarnation(uint64(st.id.node)) == st.incarnation:
+	case st.isGone && st.isUntracked && s.bus.node.Incarnation(uint64(st.id.node)) == st.incarnation:
 		// The sender is not lost: it ended the stream while the subscriber was away, and the head has expired.
 		st.flags |= settled
 	case st.lostAt == 0:

@@ -104,7 +104,7 @@ func (b *Bus) subscribe(topic string, opts SubscribeOptions) (*subscription, err
 	if b.isStopping() {
 		return nil, gossip.ErrStopped
 	}
-	now, wall := b.host.Now()
+	now, wall := b.node.Now()
 	s := &subscription{bus: b, topic: topic, since: math.MinInt64, epoch: wall - now, checked: wall,
 		byNode: make(map[gossip.NodeID][]*stream), streams: make(map[streamID]*stream),
 		wake: make(chan struct{}, 1), hasNewHead: true}
@@ -140,7 +140,7 @@ func (b *Bus) unsubscribe(s *subscription) {
 
 func (b *Bus) isStopping() bool {
 	select {
-	case <-b.host.Stopping():
+	case <-b.node.Stopping:
 		return true
 	default:
 		return false
@@ -221,11 +221,11 @@ func (s *subscription) enqueue(st *stream) {
 // deliver yields events until the subscription ends.
 func (s *subscription) deliver(ctx context.Context, yield func(Event[[]byte]) bool) {
 	b := s.bus
-	b.host.Gate("subscription") // the caller is often a new goroutine, whose timer would race with others
+	b.node.Gate("subscription") // the caller is often a new goroutine, whose timer would race with others
 	timer := b.g.Clock().AfterFunc(pollInterval, s.signal)
 	defer timer.Stop()
 	for ctx.Err() == nil && !b.isStopping() {
-		now, _ := b.host.Now()
+		now, _ := b.node.Now()
 		if now >= s.nextPoll {
 			s.poll(now)
 			s.nextPoll = now + pollInterval
@@ -236,9 +236,9 @@ func (s *subscription) deliver(ctx context.Context, yield func(Event[[]byte]) bo
 			select {
 			case <-s.wake:
 			case <-ctx.Done():
-			case <-b.host.Stopping():
+			case <-b.node.Stopping:
 			}
-			b.host.Gate("subscription")
+			b.node.Gate("subscription")
 			continue
 		}
 		if e.gap == nil {
@@ -344,7 +344,7 @@ func (s *subscription) discover(now time.Duration) {
 		if !ok || s.streams[id] != nil {
 			continue
 		}
-		value, written, _ := s.bus.host.Lookup(key)
+		value, written, _ := s.bus.node.Entries.Lookup(key)
 		h, ok := parseHead(value)
 		if !ok {
 			continue

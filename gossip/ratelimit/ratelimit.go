@@ -28,7 +28,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
-	"github.com/grapevine-go/grapevine/internal/node/eventhook"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
 const (
@@ -199,7 +199,7 @@ func (l *Limiter) Stats() Stats {
 // results of Clock.Now would differ on a simulated host, whose times have no monotonic reading: the buckets would stop
 // refilling when a test sets the clock back.
 func (l *Limiter) now() time.Duration {
-	mono, _ := eventhook.Of(l.g).Now()
+	mono, _ := hook.Of(l.g).Now()
 	return mono - l.started
 }
 

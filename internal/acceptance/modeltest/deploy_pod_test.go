@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/counter"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -178,7 +179,7 @@ func (p *pod) setUp(node *grapevine.Node, wg *sync.WaitGroup) error {
 	if err != nil {
 		return err
 	}
-	tally, err := node.Tally(counterName)
+	tally, err := hook.Of(node).Tallies.Open(counterName, 0)
 	if err != nil {
 		return err
 	}

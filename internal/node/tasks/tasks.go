@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 )
 
 // A Group counts running goroutines by name. It is like a sync.WaitGroup, except that Wait can time out and report
@@ -16,22 +18,38 @@ import (
 type Group struct {
 	mu      sync.Mutex // guards the fields below
 	running map[string]int
+	started map[string]uint64 // used only in simulations
 	// idle is set by Wait and closed when the last goroutine finishes.
 	idle chan struct{}
 }
 
-// Add registers a goroutine that is about to start. Several goroutines may share a name.
-func (g *Group) Add(name string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.running == nil {
-		g.running = make(map[string]int)
+// Go runs f on a new goroutine. Several goroutines may share a name.
+//
+// If sched is not nil, it starts the goroutine, and orders it by its name and by the number of earlier calls with that
+// name. Changing a name therefore changes the outcome of a simulation with a given random seed, and calls with the same
+// name must be made in a deterministic order.
+func (g *Group) Go(sched simhook.Scheduler, name string, f func()) {
+	run := func() {
+		defer g.done(name)
+		f()
 	}
-	g.running[name]++
+	g.mu.Lock()
+	if g.running == nil {
+		g.running, g.started = make(map[string]int), make(map[string]uint64)
+	}
+	if g.running[name]++; sched == nil {
+		g.mu.Unlock()
+		go run()
+		return
+	}
+	g.started[name]++
+	n := g.started[name]
+	g.mu.Unlock()
+	sched.Go(name, n, run)
 }
 
-// Done records that a goroutine with the given name has finished.
-func (g *Group) Done(name string) {
+// done records that a goroutine with the given name has finished.
+func (g *Group) done(name string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.running[name]--; g.running[name] == 0 {
@@ -44,7 +62,7 @@ func (g *Group) Done(name string) {
 }
 
 // Wait blocks until all goroutines have finished or the given channel is closed. It returns the names of the
-// goroutines that are still running, or "" if all have finished. During Wait, Add may only be called
+// goroutines that are still running, or "" if all have finished. During Wait, Go may only be called
 // while another goroutine of the group is running.
 func (g *Group) Wait(expired <-chan struct{}) (running string) {
 	idle := make(chan struct{})

@@ -1,0 +1,165 @@
+package gossip
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
+)
+
+// nodeHook is an alias so that the embedded field of Gossip is not exported.
+type nodeHook = hook.Hook
+
+// initHook offers g to the packages that extend it.
+func (g *Gossip) initHook() {
+	g.callPort.g = g
+	*hook.Of(g) = hook.Node{Host: host{g}, Conns: &g.callPort, Entries: host{g}, Tallies: tallies{g},
+		Stopping: g.stopped, Clock: g.cfg.Clock, Scheduler: g.sched, Goroutines: &g.goroutines}
+}
+
+// maintainExtensions lets the extensions write their entries. It must not be called during a step.
+func (u *upkeep) maintainExtensions(last bool) {
+	if !u.state.running || u.extensionsEnded {
+		return
+	}
+	write := func(e hook.Entry) {
+		cmd := entryWrite(e).Command
+		cmd.Promised = true
+		u.write(cmd)
+	}
+	for _, x := range hook.Of(u.g).Extensions() {
+		if x.Maintain != nil {
+			u.extensionsEnded = last && u.g.GetNodeID() != 0 // Leave has no effect on a node without an ID
+			x.Maintain(hook.Turn{Incarnation: u.core.Incarnation(), Last: last, Write: write})
+		}
+	}
+}
+
+// drainExtensions makes the extensions refuse new work, and waits until they have finished the rest.
+func (g *Gossip) drainExtensions(ctx context.Context) error {
+	for _, x := range hook.Of(g).Extensions() {
+		if x.Drain != nil {
+			if err := g.waitUntil(ctx, x.Drain(), "the calls in progress have finished"); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// stopExtensions refuses new call connections, and aborts the work of the extensions.
+func (g *Gossip) stopExtensions() {
+	g.callPort.stop()
+	for _, x := range hook.Of(g).Extensions() {
+		if x.Stop != nil {
+			x.Stop()
+		}
+	}
+}
+
+// entryWrite returns the command that writes e.
+func entryWrite(e hook.Entry) *command {
+	c := newWrite(e.Key, e.Value, e.TTL)
+	c.Reserve = e.Reserve
+	return c
+}
+
+// noticeEvent passes the live record rec to the extensions, if it carries an event.
+func (g *Gossip) noticeEvent(rec *core.Record) {
+	for _, x := range hook.Of(g).Extensions() {
+		if x.Notice != nil && strings.HasPrefix(rec.Key(), hook.EventPrefix) {
+			x.Notice(rec.Key(), rec.Value(), time.Duration(rec.Born))
+		}
+	}
+}
+
+// noteIncarnation is called when the core has chosen a new incarnation.
+func (u *upkeep) noteIncarnation(n uint64) {
+	node, maintains := hook.Of(u.g), func(x hook.Extension) bool { return x.Maintain != nil }
+	if u.g.owned.incarnation.Swap(n) != 0 && slices.ContainsFunc(node.Extensions(), maintains) {
+		node.Wake()
+	}
+}
+
+// host implements [hook.Host] and [hook.Entries], which document its methods.
+type host struct{ g *Gossip }
+
+func (h host) Instance() uint64 { return h.g.coreConfig().Instance }
+func (h host) Gate(what string) { h.g.gate(what) }
+
+func (h host) Wake() {
+	h.g.post("events", "", "", func() { h.g.inbox.put(message{kind: inMaintain}) })
+}
+
+func (h host) Now() (mono, wall time.Duration) {
+	now := h.g.now()
+	return time.Duration(now.Mono), time.Duration(now.Wall)
+}
+
+func (h host) Lookup(key string) (value string, written time.Duration, ok bool) {
+	rec := h.g.records.Get(key)
+	if rec == nil || !readindex.IsLive(rec, h.g.now().Mono) {
+		return "", 0, false
+	}
+	return rec.Value(), time.Duration(rec.Born), true
+}
+
+func (h host) AwaitRunning(ctx context.Context) (uint64, error) {
+	err := h.g.awaitProcessed(ctx)
+	return h.g.owned.incarnation.Load(), err
+}
+
+func (h host) Incarnation(id uint64) uint64 {
+	incarnation, _ := h.g.liveIncarnation(NodeID(id), h.g.now())
+	return incarnation
+}
+
+func (h host) CheckRoom(head, event hook.Entry) error {
+	g := h.g
+	for _, e := range []hook.Entry{head, event} {
+		if err := g.checkInfo(e.Key, len(e.Value)); err != nil {
+			return err
+		}
+	}
+	if g.records.Get(event.Key) == nil {
+		infos := g.records.Len() + 1
+		if g.records.Get(head.Key) == nil {
+			infos++
+		}
+		if limit := g.cfg.Limits.Infos; infos > limit {
+			return fmt.Errorf("%w: the node would exceed Limits.Infos (%d)", ErrLimit, limit)
+		}
+	}
+	head.Reserve = false // the event must fit below the limits, where the head counts too
+	c := entryWrite(event)
+	g.commands.mu.Lock()
+	growth := g.growthOf(c)
+	if growth.Bytes > 0 {
+		more := g.growthOf(entryWrite(head))
+		growth.Bytes, growth.Own = growth.Bytes+more.Bytes, growth.Own+more.Own
+	}
+	err := g.checkBytes(c, growth)
+	g.commands.mu.Unlock()
+	if err == nil || err.RetryAfter > 0 {
+		return nil
+	}
+	g.stats.writesLimited.Add(1)
+	return g.nameNode(err)
+}
+
+func (h host) Put(ctx context.Context, e hook.Entry) (inDoubt bool, err error) {
+	c := entryWrite(e)
+	if err := h.g.acknowledge(ctx, c, new(WriteOptions)); err != nil {
+		return c.abandoned.Load(), fmt.Errorf("put %s: %w", quoted(e.Key), err)
+	}
+	return false, nil
+}
+
+func (h host) AwaitReplicas(ctx context.Context, key string, n int) error {
+	return h.g.awaitReplicas(ctx, key, n)
+}

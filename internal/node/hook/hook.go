@@ -1,0 +1,144 @@
+// Package hook connects a node to the packages that extend it: calls, events, counter and ratelimit. It gives them the
+// few powers that applications do not have, without adding to the public API of package gossip.
+package hook
+
+import (
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
+)
+
+// A Hook holds a Node. A type that embeds a Hook can be passed to [Of], but gains no exported method.
+type Hook struct{ node Node }
+
+func (h *Hook) hookNode() *Node { return &h.node }
+
+// Of returns the Node in the Hook that v embeds.
+func Of(v interface{ hookNode() *Node }) *Node { return v.hookNode() }
+
+// A Node is a node as its extensions see it. Package gossip sets the exported fields when it creates the node. A Node
+// and the values of those fields are safe for concurrent use.
+type Node struct {
+	Host
+	Conns   Conns
+	Entries Entries
+	Tallies Tallies
+
+	Stopping   <-chan struct{} // closed when the node begins to stop
+	Clock      clock.Clock
+	Scheduler  simhook.Scheduler // nil outside a simulation
+	Goroutines *tasks.Group      // the goroutines that Run waits for
+
+	mu         sync.Mutex // guards isClosed, and serializes changes to extensions
+	isClosed   bool
+	extensions atomic.Pointer[[]Extension] // replaced rather than modified
+}
+
+// Host is what a node offers to all extensions.
+type Host interface {
+	// Instance returns a number that distinguishes this run of the node from all others.
+	Instance() uint64
+
+	// Now returns the node's monotonic time, and its wall time since the Unix epoch.
+	Now() (mono, wall time.Duration)
+
+	// Incarnation returns the incarnation of a member, or 0 if the member is unknown, has left or has failed.
+	Incarnation(id uint64) uint64
+
+	// Wake arranges for a call to Extension.Maintain, unless the node has left or stopped. It does not block.
+	Wake()
+
+	// Gate must be called after each blocking wait, so that a simulation can order the goroutines that became runnable
+	// together. The argument should differ between such goroutines. Outside a simulation, Gate does nothing.
+	Gate(what string)
+}
+
+// Go runs f on a goroutine that Run waits for. After Close, it returns false and does not run f.
+func (n *Node) Go(name string, f func()) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !n.isClosed {
+		n.Goroutines.Go(n.Scheduler, name, f)
+	}
+	return !n.isClosed
+}
+
+// Close is called by a stopping node. Go starts no goroutine afterward, so Run can wait for all of them.
+func (n *Node) Close() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.isClosed = true
+}
+
+// AfterFunc is like time.AfterFunc, for the timeouts of a shutdown. It uses the node's clock only in a simulation,
+// because a test's manual clock may never advance.
+func (n *Node) AfterFunc(d time.Duration, f func()) (stop func() bool) {
+	if n.Scheduler != nil {
+		return n.Clock.AfterFunc(d, f).Stop
+	}
+	return time.AfterFunc(d, f).Stop
+}
+
+// An Extension holds the functions through which a node calls a package that is attached to it. Any of them may be
+// nil, and only Serve may block. A shutdown calls Drain, then Maintain for the last time, and then Stop.
+type Extension struct {
+	// Serve handles an incoming call connection until it closes. The node then closes c.Link.
+	Serve func(c *Conn)
+
+	// Notice is called on the event loop for each new entry under EventPrefix, once Entries.Lookup returns it.
+	Notice func(key, value string, written time.Duration)
+
+	// Maintain is called on the event loop after Host.Wake, when the node's incarnation changes, and with Turn.Last set
+	// when the node leaves or stops.
+	Maintain func(t Turn)
+
+	// Drain refuses new work from now on. It returns a channel that is closed once the work in progress has finished.
+	Drain func() <-chan struct{}
+
+	// Stop aborts the remaining work when the node stops. The node closes its Transport, and with it every link, once
+	// Serve has returned for all connections.
+	Stop func()
+
+	value any // the result of Attach
+}
+
+// A Turn is valid during one call to Extension.Maintain.
+type Turn struct {
+	Incarnation uint64
+	Last        bool // the node accepts no further writes
+
+	// Write updates a head, bypassing the command queue and the limit on the write rate. Subscribers depend on the
+	// update for events that the node has already accepted, so it may also use the margin above the limits on bytes.
+	Write func(Entry)
+}
+
+// Attach returns the value of type T that is attached to n. The first call for each type gets the value and its
+// Extension from create, which must not call Go or Attach.
+func Attach[T any](n *Node, create func() (T, Extension)) T {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	all := n.Extensions()
+	for _, x := range all {
+		if v, ok := x.value.(T); ok {
+			return v
+		}
+	}
+	v, x := create()
+	x.value = v
+	all = append(slices.Clip(all), x)
+	n.extensions.Store(&all)
+	return v
+}
+
+// Extensions returns the extensions in the order of their attachment. The caller must not modify the slice.
+func (n *Node) Extensions() []Extension {
+	if all := n.extensions.Load(); all != nil {
+		return *all
+	}
+	return nil
+}

@@ -1,0 +1,97 @@
+package hook
+
+// This file defines what a node offers to one extension each.
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// Conns is what a node offers to package calls. The node dials and accepts call connections and decides who may use
+// them. Package calls owns everything after the handshake.
+type Conns interface {
+	// Dial opens a call connection to the node with the given ID. It gives up after Timers.Dial.
+	Dial(ctx context.Context, id uint64, addr transport.Addr) (*Conn, error)
+
+	// Check returns an error if c would no longer be admitted, for example because its peer has been banned.
+	Check(c *Conn) error
+
+	// LogError logs a problem with a call of the given method by the given peer.
+	LogError(text, method string, peer uint64, err error)
+}
+
+// The errors that Conns.Dial wraps if the peer refuses a connection for a routine reason.
+var (
+	ErrUnsupported = errors.New("the peer does not support calls")
+	ErrNoService   = errors.New("the peer does not use calls")
+	ErrFull        = errors.New("the peer has reached its limit of call connections")
+	ErrStopping    = errors.New("the peer is stopping")
+)
+
+// MaxConns is the maximum number of call connections of a node in each direction.
+const MaxConns = 1024
+
+// A Conn is a call connection whose handshake has succeeded.
+type Conn struct {
+	Link transport.Link
+
+	// These fields describe the peer.
+	NodeID, Incarnation uint64
+	Name, Cluster       string
+	Addr                transport.Addr
+	Names               []string // as authenticated by the transport
+
+	Self uint64 // the node ID that the local node presented
+}
+
+// EventPrefix is the prefix of the keys that carry events.
+const EventPrefix = "~event:"
+
+// Entries is what a node offers to package events.
+type Entries interface {
+	// Lookup returns the live entry under key, and the monotonic time of its write. That time is never too early,
+	// because the age of an entry does not include its time in transit. Lookup ignores queued writes, which the node
+	// may still refuse.
+	Lookup(key string) (value string, written time.Duration, ok bool)
+
+	// AwaitRunning waits until the node is running, and returns its incarnation.
+	AwaitRunning(ctx context.Context) (incarnation uint64, err error)
+
+	// CheckRoom returns the error with which the node would refuse event if it had just written head. The result is
+	// only a forecast, because other writes may come first.
+	CheckRoom(head, event Entry) error
+
+	// Put writes e as Gossip.Put does. If err is not nil, inDoubt reports whether the write may still take effect.
+	Put(ctx context.Context, e Entry) (inDoubt bool, err error)
+
+	// AwaitReplicas waits until n peers have the current entry under key, as Put does.
+	AwaitReplicas(ctx context.Context, key string, n int) error
+}
+
+// An Entry is an event or a head that is to be written.
+type Entry struct {
+	Key     string
+	Value   []byte
+	TTL     time.Duration
+	Reserve bool // the entry may use the capacity that is reserved for running the cluster
+}
+
+// Tallies is what a node offers to package counter.
+type Tallies interface {
+	// Open returns a new handle on this run's share of the named count. The share expires ttl after the write of the
+	// last addition, or never if ttl is zero. If handles have different TTLs, the one that made that addition decides.
+	Open(name string, ttl time.Duration) (Tally, error)
+
+	// Refusal returns the reason why the node cannot publish the latest additions under key, or nil.
+	Refusal(key string) error
+}
+
+// A Tally has the methods of gossip.Tally, which documents them.
+type Tally interface {
+	Key() string
+	Count() uint64
+	Add(n uint64)
+}
