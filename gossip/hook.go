@@ -3,7 +3,6 @@ package gossip
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -18,13 +17,14 @@ type nodeHook = hook.Hook
 // initHook offers g to the packages that extend it.
 func (g *Gossip) initHook() {
 	g.callPort.g = g
-	*hook.Of(g) = hook.Node{Host: host{g}, Conns: &g.callPort, Entries: host{g}, Tallies: tallies{g},
+	*hook.Of(g) = hook.Node{Host: host{g}, Conns: &g.callPort, Entries: host{g}, Tallies: host{g},
 		Stopping: g.stopped, Clock: g.cfg.Clock, Scheduler: g.sched, Goroutines: &g.goroutines}
 }
 
 // maintainExtensions lets the extensions write their entries. It must not be called during a step.
 func (u *upkeep) maintainExtensions(last bool) {
-	if !u.state.running || u.extensionsEnded {
+	maintain := hook.Of(u.g).Callbacks().Maintain
+	if maintain == nil || !u.state.running || u.extensionsEnded {
 		return
 	}
 	write := func(e hook.Entry) {
@@ -32,34 +32,8 @@ func (u *upkeep) maintainExtensions(last bool) {
 		cmd.Promised = true
 		u.write(cmd)
 	}
-	for _, x := range hook.Of(u.g).Extensions() {
-		if x.Maintain != nil {
-			u.extensionsEnded = last && u.g.GetNodeID() != 0 // Leave has no effect on a node without an ID
-			x.Maintain(hook.Turn{Incarnation: u.core.Incarnation(), Last: last, Write: write})
-		}
-	}
-}
-
-// drainExtensions makes the extensions refuse new work, and waits until they have finished the rest.
-func (g *Gossip) drainExtensions(ctx context.Context) error {
-	for _, x := range hook.Of(g).Extensions() {
-		if x.Drain != nil {
-			if err := g.waitUntil(ctx, x.Drain(), "the calls in progress have finished"); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// stopExtensions refuses new call connections, and aborts the work of the extensions.
-func (g *Gossip) stopExtensions() {
-	g.callPort.stop()
-	for _, x := range hook.Of(g).Extensions() {
-		if x.Stop != nil {
-			x.Stop()
-		}
-	}
+	u.extensionsEnded = last && u.g.GetNodeID() != 0 // Leave has no effect on a node without an ID
+	maintain(hook.Turn{Incarnation: u.core.Incarnation(), Last: last, Write: write})
 }
 
 // entryWrite returns the command that writes e.
@@ -71,22 +45,19 @@ func entryWrite(e hook.Entry) *command {
 
 // noticeEvent passes the live record rec to the extensions, if it carries an event.
 func (g *Gossip) noticeEvent(rec *core.Record) {
-	for _, x := range hook.Of(g).Extensions() {
-		if x.Notice != nil && strings.HasPrefix(rec.Key(), hook.EventPrefix) {
-			x.Notice(rec.Key(), rec.Value(), time.Duration(rec.Born))
-		}
+	if notice := hook.Of(g).Callbacks().Notice; notice != nil && strings.HasPrefix(rec.Key(), hook.EventPrefix) {
+		notice(rec.Key(), rec.Value(), time.Duration(rec.Born))
 	}
 }
 
 // noteIncarnation is called when the core has chosen a new incarnation.
 func (u *upkeep) noteIncarnation(n uint64) {
-	node, maintains := hook.Of(u.g), func(x hook.Extension) bool { return x.Maintain != nil }
-	if u.g.owned.incarnation.Swap(n) != 0 && slices.ContainsFunc(node.Extensions(), maintains) {
+	if node := hook.Of(u.g); u.g.owned.incarnation.Swap(n) != 0 && node.Callbacks().Maintain != nil {
 		node.Wake()
 	}
 }
 
-// host implements [hook.Host] and [hook.Entries], which document its methods.
+// host implements [hook.Host], [hook.Entries] and [hook.Tallies], which document its methods.
 type host struct{ g *Gossip }
 
 func (h host) Instance() uint64 { return h.g.coreConfig().Instance }

@@ -45,14 +45,7 @@ type callPort struct {
 }
 
 // server returns the function that serves call connections, or nil if the node does not use package calls.
-func (p *callPort) server() func(*hook.Conn) {
-	for _, x := range hook.Of(p.g).Extensions() {
-		if x.Serve != nil {
-			return x.Serve
-		}
-	}
-	return nil
-}
+func (p *callPort) server() func(*hook.Conn) { return hook.Of(p.g).Callbacks().Serve }
 
 // handshakeSlots returns the number of extra incoming links that the node allows for calls. Until its Hello arrives, a
 // call connection looks like a gossip link, so without a slot for each member, calls from all members together would
@@ -64,13 +57,24 @@ func (p *callPort) handshakeSlots() int64 {
 	return min(p.members.Load(), hook.MaxConns)
 }
 
-// stop refuses new connections. Without admitted connections, the extensions need no more goroutines to stop.
+// drain refuses new requests, and waits until the calls in progress have finished.
+func (p *callPort) drain(ctx context.Context) error {
+	if drain := hook.Of(p.g).Callbacks().Drain; drain != nil {
+		return p.g.waitUntil(ctx, drain(), "the calls in progress have finished")
+	}
+	return nil
+}
+
+// stop refuses new connections, aborts the node's own calls and cancels its handlers.
 func (p *callPort) stop() {
 	p.mu.Lock()
-	defer p.mu.Unlock()
 	if p.idle = make(chan struct{}); p.admitted == 0 {
 		hook.Of(p.g).Close()
 		close(p.idle)
+	}
+	p.mu.Unlock()
+	if stop := hook.Of(p.g).Callbacks().Stop; stop != nil {
+		stop()
 	}
 }
 

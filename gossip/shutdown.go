@@ -56,7 +56,7 @@ func (g *Gossip) shutDown(ctx context.Context, stays bool) error {
 		_ = g.SetDraining(true) // without the announcement, callers still get errors that are safe to repeat
 	}
 	g.report(logEvent{level: slog.LevelInfo, text: "node is shutting down"})
-	if err := g.drainExtensions(ctx); err != nil {
+	if err := g.callPort.drain(ctx); err != nil {
 		return err
 	}
 	r := g.leave(ctx, stays)

@@ -95,15 +95,12 @@ func (t *Tally) Add(n uint64) {
 	}
 }
 
-// tallies implements [hook.Tallies], which documents its methods.
-type tallies struct{ g *Gossip }
-
-func (t tallies) Open(name string, ttl time.Duration) (hook.Tally, error) {
-	return t.g.newTally(name, ttl)
+func (h host) Open(name string, ttl time.Duration) (hook.Tally, error) {
+	return h.g.newTally(name, ttl)
 }
 
-func (t tallies) Refusal(key string) error {
-	if err := t.g.shares().refusal(key); err != nil {
+func (h host) Refusal(key string) error {
+	if err := h.g.shares().refusal(key); err != nil {
 		return fmt.Errorf("publish count %s: %w", quoted(key), err)
 	}
 	return nil

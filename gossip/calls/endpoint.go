@@ -58,10 +58,11 @@ type Endpoint struct {
 // and starts no goroutine.
 func For(g *gossip.Gossip) *Endpoint {
 	node := hook.Of(g)
-	return hook.Attach(node, func() (*Endpoint, hook.Extension) {
+	return hook.Attach(node, func(c *hook.Callbacks) *Endpoint {
 		e := &Endpoint{g: g, node: node, handlers: map[string]*handler{},
 			outgoing: map[gossip.NodeID]*conn{}, local: map[*job]struct{}{}}
-		return e, hook.Extension{Serve: e.serveConn, Drain: e.drain, Stop: e.stop}
+		c.Serve, c.Drain, c.Stop = e.serveConn, e.drain, e.stop
+		return e
 	})
 }
 

@@ -36,9 +36,10 @@ var (
 // For returns the Bus of the node g, which need not be running yet. Each call for the same node returns the same Bus.
 func For(g *gossip.Gossip) *Bus {
 	node := hook.Of(g)
-	return hook.Attach(node, func() (*Bus, hook.Extension) {
+	return hook.Attach(node, func(c *hook.Callbacks) *Bus {
 		b := &Bus{g: g, node: node, senders: newSenders(node.Instance()), subscriptions: make(map[string][]*subscription)}
-		return b, hook.Extension{Notice: b.notice, Maintain: b.maintain}
+		c.Notice, c.Maintain = b.notice, b.maintain
+		return b
 	})
 }
 

@@ -3,7 +3,7 @@
 package hook
 
 import (
-	"slices"
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -34,9 +34,10 @@ type Node struct {
 	Scheduler  simhook.Scheduler // nil outside a simulation
 	Goroutines *tasks.Group      // the goroutines that Run waits for
 
-	mu         sync.Mutex // guards isClosed, and serializes changes to extensions
-	isClosed   bool
-	extensions atomic.Pointer[[]Extension] // replaced rather than modified
+	mu        sync.Mutex // guards the fields below, but Callbacks reads without it
+	isClosed  bool
+	attached  []any                     // the results of Attach
+	callbacks atomic.Pointer[Callbacks] // replaced rather than modified
 }
 
 // Host is what a node offers to all extensions.
@@ -50,7 +51,7 @@ type Host interface {
 	// Incarnation returns the incarnation of a member, or 0 if the member is unknown, has left or has failed.
 	Incarnation(id uint64) uint64
 
-	// Wake arranges for a call to Extension.Maintain, unless the node has left or stopped. It does not block.
+	// Wake arranges for a call to Callbacks.Maintain, unless the node has left or stopped. It does not block.
 	Wake()
 
 	// Gate must be called after each blocking wait, so that a simulation can order the goroutines that became runnable
@@ -84,9 +85,9 @@ func (n *Node) AfterFunc(d time.Duration, f func()) (stop func() bool) {
 	return time.AfterFunc(d, f).Stop
 }
 
-// An Extension holds the functions through which a node calls a package that is attached to it. Any of them may be
-// nil, and only Serve may block. A shutdown calls Drain, then Maintain for the last time, and then Stop.
-type Extension struct {
+// Callbacks are the functions through which a node calls its extensions. Each is nil until an extension sets it, and
+// only one extension may do so. Only Serve may block. A shutdown calls Drain, Maintain for the last time, and Stop.
+type Callbacks struct {
 	// Serve handles an incoming call connection until it closes. The node then closes c.Link.
 	Serve func(c *Conn)
 
@@ -103,11 +104,9 @@ type Extension struct {
 	// Stop aborts the remaining work when the node stops. The node closes its Transport, and with it every link, once
 	// Serve has returned for all connections.
 	Stop func()
-
-	value any // the result of Attach
 }
 
-// A Turn is valid during one call to Extension.Maintain.
+// A Turn is valid during one call to Callbacks.Maintain.
 type Turn struct {
 	Incarnation uint64
 	Last        bool // the node accepts no further writes
@@ -117,28 +116,22 @@ type Turn struct {
 	Write func(Entry)
 }
 
-// Attach returns the value of type T that is attached to n. The first call for each type gets the value and its
-// Extension from create, which must not call Go or Attach.
-func Attach[T any](n *Node, create func() (T, Extension)) T {
+// Attach returns the extension of type T that is attached to n. The first call for each type gets the extension from
+// create, which sets the callbacks that it needs, and must not call Go or Attach.
+func Attach[T any](n *Node, create func(*Callbacks) T) T {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	all := n.Extensions()
-	for _, x := range all {
-		if v, ok := x.value.(T); ok {
-			return v
+	for _, x := range n.attached {
+		if x, ok := x.(T); ok {
+			return x
 		}
 	}
-	v, x := create()
-	x.value = v
-	all = append(slices.Clip(all), x)
-	n.extensions.Store(&all)
-	return v
+	callbacks := n.Callbacks()
+	x := create(&callbacks)
+	n.attached = append(n.attached, x)
+	n.callbacks.Store(&callbacks)
+	return x
 }
 
-// Extensions returns the extensions in the order of their attachment. The caller must not modify the slice.
-func (n *Node) Extensions() []Extension {
-	if all := n.extensions.Load(); all != nil {
-		return *all
-	}
-	return nil
-}
+// Callbacks returns the callbacks that the extensions have set so far.
+func (n *Node) Callbacks() Callbacks { return *cmp.Or(n.callbacks.Load(), &Callbacks{}) }

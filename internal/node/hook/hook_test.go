@@ -10,10 +10,10 @@ import (
 func TestAttachCreatesOneValuePerType(t *testing.T) {
 	var n hook.Node
 	for i := range 2 {
-		number := hook.Attach(&n, func() (int, hook.Extension) { return i, hook.Extension{} })
-		isFirst := hook.Attach(&n, func() (bool, hook.Extension) { return i == 0, hook.Extension{} })
-		if got := len(n.Extensions()); number != 0 || !isFirst || got != 2 {
-			t.Errorf("round %d: got %d, %t and %d extensions, want 0, true and 2", i, number, isFirst, got)
+		number := hook.Attach(&n, func(c *hook.Callbacks) int { c.Stop = func() {}; return i })
+		isFirst := hook.Attach(&n, func(*hook.Callbacks) bool { return i == 0 })
+		if hasStop := n.Callbacks().Stop != nil; number != 0 || !isFirst || !hasStop {
+			t.Errorf("round %d: Attach = %d and %t, Stop is set: %t; want 0, true and true", i, number, isFirst, hasStop)
 		}
 	}
 }

@@ -1,7 +1,5 @@
 package hook
 
-// This file defines what a node offers to one extension each.
-
 import (
 	"context"
 	"errors"

@@ -33,7 +33,7 @@ func (w *World) Schedule(f fault.Fault, life Lifecycle) {
 }
 
 func (w *World) crashHost(k fault.Kind, n int) {
-	life := w.life
+	life := w.life // the function below runs without w.mu
 	w.async(func() { life.Crash(n, k == fault.Silence, k == fault.Wipe) })
 }
 
