@@ -31,10 +31,10 @@ func newBubbleRunner(t *testing.T, body func(s *Sim)) *runner {
 	return r
 }
 
-// The method state returns a description of the hosts at the end of a run. It returns "" if an application panics
-// or does not respond within a second. The timeout is needed because the application may be waiting for the
-// simulated network, which is no longer running.
-func (s *Sim) state() string {
+// finalState returns a description of the hosts at the end of a run. It returns "" if an application panics or does not
+// respond within a second. The timeout is needed because the application may be waiting for the simulated network,
+// which is no longer running.
+func (s *Sim) finalState() string {
 	text := make(chan string, 1)
 	go func() {
 		defer close(text)
@@ -57,7 +57,7 @@ func (s *Sim) describeHosts() string {
 	for host, o := range owners {
 		runs, links := s.world.Host(host).Count()
 		if o.cluster.Up(o.i) {
-			fmt.Fprintf(&b, "%s: up, run %d, %d connections%s\n", simhost.Name(host), runs, links, describeApp(o.cluster.app(o.i)))
+			fmt.Fprintf(&b, "%s: up, run %d, %d connections%s\n", simhost.Name(host), runs, links, describeApp(o.cluster.appOrNil(o.i)))
 		} else {
 			fmt.Fprintf(&b, "%s: down, after run %d\n", simhost.Name(host), runs)
 		}

@@ -106,26 +106,25 @@ func (c *Clock) Next() (time.Time, bool) {
 	return c.armed[0].Due, true
 }
 
-// moveTo advances the clock to the time "until", running the functions that become due. c.mu must be held; it is
-// released while each function runs.
-func (c *Clock) moveTo(until time.Time) {
+// moveTo advances the clock to target, running the functions that become due. c.mu must be held; it is released while
+// each function runs.
+func (c *Clock) moveTo(target time.Time) {
 	if c.moving {
 		panic("gossiptest: Advance or AdvanceToNext called while the clock is moving: " +
 			"timer functions must not advance the clock, and only one goroutine at a time may do so")
 	}
 	c.moving = true
 	defer func() { c.moving = false }() // deferred in case a function panics or calls runtime.Goexit
-	// To detect infinite loops, count the functions that were both scheduled and run at the current instant. The
-	// variable "before" holds the last serial number issued before this instant, so those functions have a higher
-	// number.
-	before, immediate := c.serial, 0
-	for len(c.armed) > 0 && !c.armed[0].Due.After(until) {
+	// To detect infinite loops, count the functions that were both scheduled and run at the current instant. lastSerial
+	// is the last serial number issued before this instant, so those functions have a higher number.
+	lastSerial, immediate := c.serial, 0
+	for len(c.armed) > 0 && !c.armed[0].Due.After(target) {
 		t := c.armed[0]
 		c.armed.Remove(t)
 		if t.Due.After(c.now) {
-			c.now, before, immediate = t.Due, c.serial, 0
+			c.now, lastSerial, immediate = t.Due, c.serial, 0
 		}
-		if t.Serial > before {
+		if t.Serial > lastSerial {
 			immediate++
 		}
 		if immediate > maxImmediate {
@@ -134,7 +133,7 @@ func (c *Clock) moveTo(until time.Time) {
 		}
 		c.call(t.f)
 	}
-	c.now = until
+	c.now = target
 }
 
 // call releases c.mu, calls f, and locks c.mu again.

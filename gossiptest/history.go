@@ -30,9 +30,9 @@ import (
 type History struct {
 	sim *Sim
 
-	mu         sync.Mutex    // guards the following fields
-	last       time.Duration // the latest result of the method tick
-	operations []*recorded   // in call order
+	mu         sync.Mutex           // guards the following fields
+	last       time.Duration        // the latest result of uniqueTime
+	operations []*numberedOperation // in call order
 }
 
 // An Operation is one request in a [History], with its result.
@@ -76,10 +76,10 @@ func NewHistory(s *Sim) *History { return &History{sim: s} }
 // An operation that returns an error may still have taken effect. If the error proves that it did not, as a "not
 // the leader" error does, omit the operation in [History.Check] to make the check faster.
 func (h *History) Do(client int, input any, f func() (output any, err error)) {
-	o := &recorded{Operation: Operation{Client: client, Input: input, Return: math.MaxInt64}}
+	o := &numberedOperation{Operation: Operation{Client: client, Input: input, Return: math.MaxInt64}}
 	h.sim.perform(h.describe(o), false, func(n int) bool {
 		h.mu.Lock()
-		o.n, o.Call = n, h.tick()
+		o.n, o.Call = n, h.uniqueTime()
 		h.operations = append(h.operations, o)
 		h.mu.Unlock()
 		return h.sim.count(&h.sim.coverage.history, func() error {
@@ -87,23 +87,23 @@ func (h *History) Do(client int, input any, f func() (output any, err error)) {
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			if o.Err = err; err == nil {
-				o.Output, o.Return = output, h.tick()
+				o.Output, o.Return = output, h.uniqueTime()
 			}
 			return err
 		})
 	})
 }
 
-// tick returns the current virtual time, raised if necessary so that each result is later than the previous one.
+// uniqueTime returns the current virtual time, raised if necessary so that each result is later than the previous one.
 // h.mu must be held.
-func (h *History) tick() time.Duration {
+func (h *History) uniqueTime() time.Duration {
 	h.last = max(h.last+1, h.sim.Now())
 	return h.last
 }
 
 // describe returns a function that formats o. Formatting is deferred so that the text includes the operation's
 // result.
-func (h *History) describe(o *recorded) func() string {
+func (h *History) describe(o *numberedOperation) func() string {
 	return func() string {
 		h.mu.Lock()
 		defer h.mu.Unlock()

@@ -15,52 +15,52 @@ import (
 // explainLimit is the maximum real time spent searching for a minimal set of contradictory operations.
 const explainLimit = 5 * time.Second
 
-// The type recorded is an Operation together with its position n among all operations of the run.
-type recorded struct {
+// A numberedOperation is an Operation together with its position n among all operations of the run.
+type numberedOperation struct {
 	Operation
 	n int
 }
 
 // A contradiction is a history that failed History.Check.
 type contradiction struct {
-	all []recorded // in call order
+	all []numberedOperation // in call order
 	ok  func([]Operation) bool
 
-	explained bool
-	result    []recorded // cached result of the method find; valid if the field explained is true
+	hasResult bool
+	result    []numberedOperation // cached result of findMinimal; valid if hasResult is true
 }
 
 // minimal returns a minimal set of operations that contradict each other. It returns nil if c is nil or no such set
 // was found in time.
-func (c *contradiction) minimal() []recorded {
+func (c *contradiction) minimal() []numberedOperation {
 	if c == nil {
 		return nil
 	}
-	if !c.explained {
-		c.explained, c.result = true, c.find()
+	if !c.hasResult {
+		c.hasResult, c.result = true, c.findMinimal()
 	}
 	return c.result
 }
 
-// find returns a small set of operations that explains why the checker c.ok rejects the history. The last operation
+// findMinimal returns a small set of operations that explains why the checker c.ok rejects the history. The last operation
 // in the result is the earliest one whose response is rejected. The operations before it would allow that response,
-// except for the second to last, which makes the response impossible. find returns nil if the search takes longer
-// than explainLimit.
-func (c *contradiction) find() []recorded {
+// except for the second to last, which makes the response impossible. findMinimal returns nil if the search takes
+// longer than explainLimit.
+func (c *contradiction) findMinimal() []numberedOperation {
 	end := time.Now().Add(explainLimit)
-	fits := func(list []recorded) bool { return time.Now().Before(end) && c.ok(plain(list)) }
+	fits := func(list []numberedOperation) bool { return time.Now().Before(end) && c.ok(plain(list)) }
 
-	returns := slices.DeleteFunc(slices.Clone(c.all), func(o recorded) bool { return o.Return == math.MaxInt64 })
-	slices.SortFunc(returns, func(a, b recorded) int { return cmp.Compare(a.Return, b.Return) })
-	i := sort.Search(len(returns), func(i int) bool { return !fits(c.until(returns[i].Return)) })
+	returns := slices.DeleteFunc(slices.Clone(c.all), func(o numberedOperation) bool { return o.Return == math.MaxInt64 })
+	slices.SortFunc(returns, func(a, b numberedOperation) int { return cmp.Compare(a.Return, b.Return) })
+	i := sort.Search(len(returns), func(i int) bool { return !fits(c.historyAt(returns[i].Return)) })
 	if i == len(returns) {
 		return nil
 	}
 	wrong := returns[i]
-	before := slices.DeleteFunc(c.until(wrong.Return), func(o recorded) bool { return o.n == wrong.n })
-	possible := func(list []recorded, more ...recorded) bool {
+	before := slices.DeleteFunc(c.historyAt(wrong.Return), func(o numberedOperation) bool { return o.n == wrong.n })
+	possible := func(list []numberedOperation, more ...numberedOperation) bool {
 		list = append(slices.Concat(list, more), wrong)
-		slices.SortFunc(list, func(a, b recorded) int { return cmp.Compare(a.Call, b.Call) })
+		slices.SortFunc(list, func(a, b numberedOperation) int { return cmp.Compare(a.Call, b.Call) })
 		return fits(list)
 	}
 	k := len(before) - 1
@@ -71,17 +71,17 @@ func (c *contradiction) find() []recorded {
 		return nil
 	}
 	if k < 0 {
-		return []recorded{wrong} // no prefix of the history makes this response valid
+		return []numberedOperation{wrong} // no prefix of the history makes this response valid
 	}
-	few := fault.Minimize(before[:k], func(some []recorded) bool {
+	few := fault.Minimize(before[:k], func(some []numberedOperation) bool {
 		return possible(some) && !possible(some, before[k]) && time.Now().Before(end)
 	})
 	return append(slices.Clone(few), before[k], wrong)
 }
 
-// The method "until" returns the history as it was at the given time. Operations that started later are omitted,
-// and operations that returned later have an unknown outcome.
-func (c *contradiction) until(at time.Duration) (list []recorded) {
+// historyAt returns the history as it was at the given time. Operations that started later are omitted, and operations
+// that returned later have an unknown outcome.
+func (c *contradiction) historyAt(at time.Duration) (list []numberedOperation) {
 	for _, o := range c.all {
 		if o.Call > at {
 			break
@@ -95,7 +95,7 @@ func (c *contradiction) until(at time.Duration) (list []recorded) {
 }
 
 // plain converts recorded operations to Operations by dropping their position numbers.
-func plain(list []recorded) []Operation {
+func plain(list []numberedOperation) []Operation {
 	operations := make([]Operation, len(list))
 	for i, o := range list {
 		operations[i] = o.Operation
@@ -103,12 +103,11 @@ func plain(list []recorded) []Operation {
 	return operations
 }
 
-// The method text formats the minimal set of contradictory operations. The argument "all" is the number of
-// operations in the run. The result is "" if the set is unknown, or if it contains every operation, because the
-// report lists those anyway.
-func (c *contradiction) text(all int) string {
+// format describes the minimal set of contradictory operations. total is the number of operations in the run. The
+// result is "" if the set is unknown, or if it contains every operation, because the report lists those anyway.
+func (c *contradiction) format(total int) string {
 	few := c.minimal()
-	if len(few) == 0 || len(few) == all {
+	if len(few) == 0 || len(few) == total {
 		return ""
 	}
 	var b strings.Builder

@@ -35,7 +35,7 @@ type Host struct {
 	run   *simhost.Run
 	index int
 	dir   int // version of the directory returned by Dir; see nextDir
-	*messages
+	*messageState
 }
 
 // Index returns the index of the host in the Sim, starting at 0.
@@ -203,8 +203,8 @@ func (c *Cluster[A]) ask(i int, f func(app A) (any, error)) (answer any, err err
 	return answer, err
 }
 
-// The method app is like App but returns nil if the application has not been created yet.
-func (c *Cluster[A]) app(i int) any {
+// appOrNil is like App but returns nil if the application has not been created yet.
+func (c *Cluster[A]) appOrNil(i int) any {
 	if c.Host(i) == nil {
 		return nil
 	}
@@ -294,7 +294,7 @@ func (c *Cluster[A]) start(i int) {
 	made := make(chan struct{})
 	s := c.sim
 	run := s.world.Host(c.first + i).Start(func(r *simhost.Run) error {
-		h := &Host{sim: s, run: r, index: c.first + i, dir: s.dirVersion(c.first + i), messages: newMessages()}
+		h := &Host{sim: s, run: r, index: c.first + i, dir: s.dirVersion(c.first + i), messageState: newMessages()}
 		defer s.recoverPanic(h.String())
 		defer func() {
 			// Ignore a panic in an application whose host has crashed: the real process would no longer exist.
@@ -328,8 +328,8 @@ func (c *Cluster[A]) start(i int) {
 // boot creates the application on h; see Sim.crashedWhileBooting.
 func (c *Cluster[A]) boot(h *Host) A {
 	id := goroutines.ID()
-	c.sim.booting.Store(id, h)
-	defer c.sim.booting.Delete(id)
+	c.sim.bootingHosts.Store(id, h)
+	defer c.sim.bootingHosts.Delete(id)
 	return c.newApp(h)
 }
 
@@ -339,7 +339,7 @@ type owner struct {
 		crash(i int, silence bool)
 		restart(i int)
 		Up(i int) bool
-		app(i int) any
+		appOrNil(i int) any
 	}
 	i int
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Call sends a request to the host whose index is the argument "to", and returns the response from that host's
-// [Host.Serve]. It returns an error if ctx is done, or if the other host is down, crashes or is unreachable. After
-// an error, the request may or may not have been served.
+// Call sends a request to the host with the given index, and returns the response from that host's [Host.Serve]. It
+// returns an error if ctx is done, or if the other host is down, crashes or is unreachable. After an error, the request
+// may or may not have been served.
 //
 // Each call opens its own link. A host that uses Call must not also use [Host.Transport].
 func (h *Host) Call(ctx context.Context, to int, request []byte) (answer []byte, err error) {

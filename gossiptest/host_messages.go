@@ -13,9 +13,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Send sends a datagram to the host whose index is the argument "to". It copies the message and returns
-// immediately, so it may be called while holding a lock. If the message is larger than 4 MiB, the test fails and
-// the run ends.
+// Send sends a datagram to the host with the given index. It copies the message and returns immediately, so it may be
+// called while holding a lock. If the message is larger than 4 MiB, the test fails and the run ends.
 //
 // The message arrives after the network's one-way latency. It is lost if the other host is down or unreachable. It
 // is subject to [fault.Datagrams], [fault.Duplicate] and [fault.Reorder]. Without Reorder, messages from one host
@@ -33,16 +32,16 @@ func (h *Host) Send(to int, message []byte) {
 	h.checkSize(to, message)
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	o := h.out[to]
+	o := h.outboxes[to]
 	if o == nil {
 		o = &outbox{host: h, to: to}
 		h.sim.world.Locked(func() { h.sim.history.nonGossip = true })
-		h.out[to] = o
+		h.outboxes[to] = o
 	}
 	o.queue = append(o.queue, queuedMessage{h.sim.Now(), bytes.Clone(message)})
 	if !o.busy {
 		o.busy = true
-		h.run.Go("messages", uint64(to), o.flush)
+		h.run.Go("messages", uint64(to), o.sendQueued)
 	}
 }
 
@@ -88,17 +87,17 @@ func (h *Host) Receive(ctx context.Context) iter.Seq2[int, []byte] {
 	}
 }
 
-// The type messages holds a host's state for Send, Receive and Serve.
-type messages struct {
-	mu     sync.Mutex // guards the map "out" and each outbox's queue and busy fields
-	out    map[int]*outbox
-	accept sync.Once
-	in     chan receivedMessage
-	calls  chan receivedCall
+// messageState is a host's state for Send, Receive and Serve.
+type messageState struct {
+	mu       sync.Mutex // guards outboxes and each outbox's queue and busy fields
+	outboxes map[int]*outbox
+	accept   sync.Once
+	in       chan receivedMessage
+	calls    chan receivedCall
 }
 
-func newMessages() *messages {
-	return &messages{out: make(map[int]*outbox), in: make(chan receivedMessage), calls: make(chan receivedCall)}
+func newMessages() *messageState {
+	return &messageState{outboxes: make(map[int]*outbox), in: make(chan receivedMessage), calls: make(chan receivedCall)}
 }
 
 type receivedMessage struct {
@@ -115,12 +114,12 @@ type queuedMessage struct {
 type outbox struct {
 	host  *Host
 	to    int
-	link  transport.Link // accessed only by the method flush
+	link  transport.Link // accessed only by sendQueued
 	queue []queuedMessage
-	busy  bool // whether a goroutine is running the method flush
+	busy  bool // whether a goroutine is running sendQueued
 }
 
-func (o *outbox) flush() {
+func (o *outbox) sendQueued() {
 	h := o.host
 	for {
 		h.mu.Lock()
@@ -149,12 +148,12 @@ func (o *outbox) flush() {
 	}
 }
 
-// dropQueued is called after a dial has failed. It drops the messages that were already queued when the dial
-// started, at the time "dialed". Messages queued later stay in the queue and trigger another dial.
-func (o *outbox) dropQueued(dialed time.Duration) {
+// dropQueued is called after a dial has failed. It drops the messages that were already queued at dialStart. Messages
+// queued later stay in the queue and trigger another dial.
+func (o *outbox) dropQueued(dialStart time.Duration) {
 	h, n := o.host, 0
 	h.mu.Lock()
-	for n < len(o.queue) && o.queue[n].at <= dialed {
+	for n < len(o.queue) && o.queue[n].at <= dialStart {
 		n++
 	}
 	lost := o.queue[:n:n]

@@ -128,10 +128,10 @@ func Start(t testing.TB, app App) (stop func() error) {
 // hang the test.
 const stopTimeout = 3 * time.Second
 
-// runUntilStopped runs app on a new goroutine until the returned function stop is called or the test finishes. The
-// channel "ended" is closed when app.Run returns. If the application uses a manual clock, clk is that clock;
-// otherwise it is nil.
-func runUntilStopped(t testing.TB, name string, clk clock.Manual, app App) (stop func() error, ended <-chan struct{}) {
+// runUntilStopped runs app on a new goroutine until the returned function stop is called or the test finishes.
+// runReturned is closed when app.Run returns. If the application uses a manual clock, clk is that clock; otherwise it
+// is nil.
+func runUntilStopped(t testing.TB, name string, clk clock.Manual, app App) (stop func() error, runReturned <-chan struct{}) {
 	t.Helper()
 	// t.Context is canceled before any cleanup runs. Ignore that cancellation so that each application or node is
 	// stopped by its own cleanup, one after another, instead of all at once.

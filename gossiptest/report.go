@@ -54,7 +54,7 @@ func (r *runner) trySeed(a attempt, i int) bool {
 			if !first.failed() {
 				first = second
 			}
-			first.unchecked, first.differs = true, differs
+			first.unchecked, first.rerunDiff = true, differs
 		default:
 			text := fmt.Sprintf("seed %d produced two different runs: %s\n", a.seed, differs)
 			if both := append(first.failures, second.failures...); len(both) > 0 {
@@ -118,8 +118,8 @@ func (r *runner) report(a attempt, i int, first outcome) {
 		fmt.Fprintf(&b, "  saved, and replayed first from now on: %s\n", path)
 	}
 	b.WriteString(r.diagramText(d.o))
-	if first.differs != "" {
-		fmt.Fprintf(&b, "The seed also produced two different runs: %s\n%s", first.differs, determinismRules)
+	if first.rerunDiff != "" {
+		fmt.Fprintf(&b, "The seed also produced two different runs: %s\n%s", first.rerunDiff, determinismRules)
 	}
 	r.fail(b.String())
 }
@@ -142,16 +142,16 @@ func (r *runner) describe(d shrinkResult) string {
 	case d.headline != "":
 		after = fmt.Sprintf("  %s\n%s", d.headline, d.list())
 	}
-	if r.bubbleMode && o.state != "" {
-		after = "  final state of the hosts:\n" + indent(strings.TrimRight(o.state, "\n"), "    ") + after
+	if r.bubbleMode && o.finalState != "" {
+		after = "  final state of the hosts:\n" + indent(strings.TrimRight(o.finalState, "\n"), "    ") + after
 	}
-	return before + o.text() + after + o.operationsLiteral() + d.literals(o.requested > 0) + o.strictTCPLiteral()
+	return before + o.failureText() + after + o.operationsLiteral() + d.literals(o.requested > 0) + o.strictTCPLiteral()
 }
 
-// The method text formats the run's failures, its last 20 log messages and its most recent writes.
-func (o outcome) text() string {
+// failureText formats the run's failures, its last 20 log messages and its most recent writes.
+func (o outcome) failureText() string {
 	var b strings.Builder
-	b.WriteString(failuresText(o.failures) + o.contradiction.text(len(o.operations)))
+	b.WriteString(failuresText(o.failures) + o.contradiction.format(len(o.operations)))
 	for _, line := range o.logs[max(len(o.logs)-20, 0):] {
 		b.WriteString(indent(strings.TrimRight(line.String(), "\n"), "  log: "))
 	}
@@ -180,7 +180,7 @@ func writesText(writes []simhost.Write) string {
 	for _, w := range last {
 		value := "is deleted"
 		if !w.Deleted {
-			value = "= " + quoted(w.Value)
+			value = "= " + backquoteStart(w.Value)
 		}
 		fmt.Fprintf(&b, "    %12s  %s  %s %s\n", millis(w.At), simhost.Name(w.Host), w.Key, value)
 	}
@@ -207,17 +207,16 @@ func (g override) list() string {
 }
 
 // literals formats the faults as Go code that the user can paste into the test. It emits one call to Sim.Faults for
-// each call that the test made, because a test may wait for all faults to end between two calls. The argument
-// "separate" is true if the report has other text between the list of faults and this code; the code then gets a
-// more explicit label.
-func (g override) literals(separate bool) string {
+// each call that the test made, because a test may wait for all faults to end between two calls. afterOtherText is true
+// if the report has other text between the list of faults and this code; the code then gets a more explicit label.
+func (g override) literals(afterOtherText bool) string {
 	var b strings.Builder
 	what, place := "as Go", ""
-	if separate {
+	if afterOtherText {
 		what, place = "the faults as Go", ", in place of Faults or Chaos"
 	}
 	for n := range len(g.CallTimes) + 1 {
-		part := slices.DeleteFunc(slices.Clone(g.Faults), func(f fault.Fault) bool { return g.call(f) != n })
+		part := slices.DeleteFunc(slices.Clone(g.Faults), func(f fault.Fault) bool { return g.callNumber(f) != n })
 		if len(part) == 0 {
 			continue
 		}
@@ -230,10 +229,9 @@ func (g override) literals(separate bool) string {
 	return b.String()
 }
 
-// The method "call" determines which of the test's calls to Sim.Faults scheduled f, and returns that call's
-// position, starting at 1. It picks the last call made at or before f's start time. It returns 0 if the call times
-// are unknown.
-func (g override) call(f fault.Fault) (n int) {
+// callNumber determines which of the test's calls to Sim.Faults scheduled f, and returns that call's position, starting
+// at 1. It picks the last call made at or before f's start time. It returns 0 if the call times are unknown.
+func (g override) callNumber(f fault.Fault) (n int) {
 	for n < len(g.CallTimes) && g.CallTimes[n] <= f.At {
 		n++
 	}

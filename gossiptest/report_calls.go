@@ -27,11 +27,11 @@ func describeCall(raw []byte) (string, bool) {
 	switch {
 	case ok:
 	case c.Kind == wire.CallRequest:
-		what = fmt.Sprintf("request %s %s", quoted(c.Method), quoted(string(c.Payload)))
+		what = fmt.Sprintf("request %s %s", backquoteStart(c.Method), backquoteStart(string(c.Payload)))
 	case c.Kind == wire.CallOK:
-		what = "response " + quoted(string(c.Payload))
+		what = "response " + backquoteStart(string(c.Payload))
 	default:
-		what = "error " + quoted(string(c.Payload))
+		what = "error " + backquoteStart(string(c.Payload))
 	}
 	return fmt.Sprintf("call %d: %s", c.ID, what), true
 }

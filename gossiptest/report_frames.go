@@ -50,13 +50,12 @@ type ring struct {
 	n    int                  // total number of events added
 }
 
-// add adds an event. The argument "keep" is the capacity of the ring; when the ring is full, the oldest event is
-// overwritten.
-func (r *ring) add(p simhost.FrameEvent, keep int) {
-	if len(r.last) < keep {
+// add adds an event. Once the ring has reached its capacity, the oldest event is overwritten.
+func (r *ring) add(p simhost.FrameEvent, capacity int) {
+	if len(r.last) < capacity {
 		r.last = append(r.last, p)
 	} else {
-		r.last[r.n%keep] = p
+		r.last[r.n%capacity] = p
 	}
 	r.n++
 }
@@ -131,13 +130,13 @@ func diffFrames(first, second outcome) string {
 	}
 	at = max(at-before, 0)
 	return fmt.Sprintf("\n  from byte %d on, the first run has  %s\n  and the second run has %s",
-		at, quote(a[at:]), quote(b[at:]))
+		at, quoteStart(a[at:]), quoteStart(b[at:]))
 }
 
-// deliveries describes the frames sent to a host around the time "until". It returns the last few frames up to that
-// time, the first few frames after it, and the total number n of frames up to that time. If it leaves out
-// uninformative frames, the result "aside" is a note for the report that says so.
-func (s *Sim) deliveries(host int, until time.Duration) (before, after []string, n int, aside string) {
+// deliveries describes the frames sent to a host around the given instant. It returns the last few frames up to that
+// time, the first few frames after it, and the total number n of frames up to that time. If it leaves out uninformative
+// frames, omissionNote says so.
+func (s *Sim) deliveries(host int, instant time.Duration) (before, after []string, n int, omissionNote string) {
 	s.world.Locked(func() {
 		t := s.history.to[host]
 		if t == nil {
@@ -145,21 +144,21 @@ func (s *Sim) deliveries(host int, until time.Duration) (before, after []string,
 		}
 		kept := t.all()
 		n = t.n
-		for i := len(kept) - 1; i >= 0 && kept[i].At > until; i-- {
+		for i := len(kept) - 1; i >= 0 && kept[i].At > instant; i-- {
 			n--
 		}
 		news, left := s.history.notable(s.history.reassemble(kept))
-		aside = left
+		omissionNote = left
 		for _, p := range news {
 			line := strings.TrimRight(s.history.describe(p), " ")
-			if p.At > until {
+			if p.At > instant {
 				after = append(after, line)
 			} else {
 				before = append(before, line)
 			}
 		}
 	})
-	return before[max(len(before)-shownFrames, 0):], after[:min(len(after), shownFrames)], n, aside
+	return before[max(len(before)-shownFrames, 0):], after[:min(len(after), shownFrames)], n, omissionNote
 }
 
 // notable filters out the frames that would not help the reader of a report: routine gossip frames (see isRoutine),
@@ -229,7 +228,7 @@ func (h *frameHistory) content(p simhost.FrameEvent) string {
 	case h.describeFunc != nil && !p.Stream:
 		return h.describeFunc(p.Frame)
 	case h.nonGossip && !p.Stream:
-		return quote(string(p.Frame))
+		return quoteStart(string(p.Frame))
 	}
 	return describeContent(p)
 }
@@ -252,13 +251,13 @@ func describeContent(p simhost.FrameEvent) string {
 	if f, ok := decodeGossip(raw); ok {
 		return gossipContent(f, len(raw))
 	}
-	return quote(string(raw))
+	return quoteStart(string(raw))
 }
 
-// The function quote returns the first 40 bytes of s in double quotes. The function quoted does the same but uses
-// backquotes if possible.
-func quote(s string) string  { return formatStart("%q", s) }
-func quoted(s string) string { return formatStart("%#q", s) }
+// quoteStart returns the first 40 bytes of s in double quotes. backquoteStart does the same but uses backquotes if
+// possible.
+func quoteStart(s string) string     { return formatStart("%q", s) }
+func backquoteStart(s string) string { return formatStart("%#q", s) }
 
 func formatStart(format, s string) string {
 	const shown = 40

@@ -208,28 +208,28 @@ func seedOf(name string, i int) uint64 {
 type attempt struct {
 	seed    uint64
 	explore bool
-	// The field "change" replaces the faults and operations that the test requests. If it is nil, the test runs as
+	// replacement takes the place of the faults and operations that the test requests. If it is nil, the test runs as
 	// written.
-	change *override
-	// The field "follow" is set only when findDivergence replays a run in which the hosts failed to converge. It is
-	// the convergence check, which the replay evaluates repeatedly.
-	follow *agreement
+	replacement *override
+	// trackedCheck is set only when findDivergence replays a run in which the hosts failed to converge. It is the
+	// convergence check, which the replay evaluates repeatedly.
+	trackedCheck *agreement
 }
 
 // An outcome is the result of one run.
 type outcome struct {
 	evidence
-	// The field "differs" describes how a second run with the same seed differed from this one. It is empty if the
-	// runs matched or were allowed to differ.
-	differs string
-	log     *simhost.Log
-	history *frameHistory
-	hosts   int
-	leaked  bool // the run leaked goroutines
-	end     time.Duration
-	// The field "state" describes the hosts at the end of the run. It is set only if the run was started by Bubble
-	// and failed, and the applications could be queried.
-	state string
+	// rerunDiff describes how a second run with the same seed differed from this one. It is empty if the runs matched
+	// or were allowed to differ.
+	rerunDiff string
+	log       *simhost.Log
+	history   *frameHistory
+	hosts     int
+	leaked    bool // the run leaked goroutines
+	end       time.Duration
+	// finalState describes the hosts at the end of the run. It is set only if the run was started by Bubble and failed,
+	// and the applications could be queried.
+	finalState string
 }
 
 func (o outcome) failed() bool { return len(o.failures) > 0 }
@@ -279,20 +279,20 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	s := new(Sim)
 	// When findDivergence replays a failed run, it calls the function that the failed run passed to Converged. That
 	// closure may have captured the failed run's Sim, so reuse the same Sim for the replay.
-	if a.follow != nil {
-		s = a.follow.sim
+	if a.trackedCheck != nil {
+		s = a.trackedCheck.sim
 	}
 	*s = Sim{name: r.name, seed: a.seed,
-		named: make(map[string]int), skipped: make(map[operation]bool), follow: a.follow,
+		named: make(map[string]int), skipped: make(map[operation]bool), trackedCheck: a.trackedCheck,
 		dirs: dirs{temp: t.TempDir, version: make(map[int]int)}}
 	s.rand = rand.New(rand.NewPCG(a.seed, saltTest))
 	s.history.keep = keptFrames
-	if a.follow != nil {
+	if a.trackedCheck != nil {
 		s.history.keep = keptFramesWhenFollowing
 	}
-	if a.change != nil {
-		s.override = &override{Faults: slices.Clone(a.change.Faults), CallTimes: a.change.CallTimes, Only: a.change.Only}
-		for _, o := range a.change.Without {
+	if a.replacement != nil {
+		s.override = &override{Faults: slices.Clone(a.replacement.Faults), CallTimes: a.replacement.CallTimes, Only: a.replacement.Only}
+		for _, o := range a.replacement.Without {
 			s.skipped[o] = true
 		}
 	}
@@ -324,7 +324,7 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	cancel()
 	state := ""
 	if r.bubbleMode && s.Failed() {
-		state = s.state()
+		state = s.finalState()
 	}
 	if err == nil && !s.fatal {
 		s.world.End(hostStopTimeout, func(host int) {
@@ -341,7 +341,7 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	slices.SortStableFunc(s.logs, compareMessages)
 	history := s.history // copied because findDivergence reuses the Sim
 	s.unusedFaults = s.unusedFaults || s.override != nil && len(s.override.Faults) > 0
-	return outcome{evidence: s.evidence, log: s.world.Log(), hosts: s.world.Len(), history: &history, state: state, end: end}
+	return outcome{evidence: s.evidence, log: s.world.Log(), hosts: s.world.Len(), history: &history, finalState: state, end: end}
 }
 
 func (s *Sim) runCleanups() {

@@ -23,9 +23,9 @@ type shrinker struct {
 	replays  int
 	timedOut bool // the deadline passed before the search finished
 
-	// The map "tried" holds the hashes (see override.id) of the candidates that did not reproduce the failure. They
-	// are saved with the failure so that a resumed search does not replay them.
-	tried map[uint64]bool
+	// triedIDs holds the hashes (see override.id) of the candidates that did not reproduce the failure. They are saved
+	// with the failure so that a resumed search does not replay them.
+	triedIDs map[uint64]bool
 
 	best        override // smallest candidate so far that reproduces the failure
 	bestOutcome outcome  // result of replaying the candidate above
@@ -40,47 +40,46 @@ type shrinkResult struct {
 	tried    []uint64 // hashes of the subsets that did not reproduce the failure; nil if the search finished
 }
 
-// shrink searches for a minimal set of faults and operations that reproduces a failure. The argument "first" is the
-// original failed run. When an earlier search is being resumed, "tried" holds the hashes of the sets that are
-// already known not to reproduce the failure.
-func (r *runner) shrink(a attempt, first outcome, tried []uint64) shrinkResult {
-	d := &shrinker{r: r, attempt: a, first: first, begin: time.Now(), tried: map[uint64]bool{}}
-	d.best, d.bestOutcome = override{Faults: first.schedule, CallTimes: d.first.faultCalls}, first
+// shrink searches for a minimal set of faults and operations that reproduces the failure of failedRun. When an earlier
+// search is being resumed, triedIDs holds the hashes of the sets that are already known not to reproduce the failure.
+func (r *runner) shrink(a attempt, failedRun outcome, triedIDs []uint64) shrinkResult {
+	d := &shrinker{r: r, attempt: a, first: failedRun, begin: time.Now(), triedIDs: map[uint64]bool{}}
+	d.best, d.bestOutcome = override{Faults: failedRun.schedule, CallTimes: d.first.faultCalls}, failedRun
 	deadline, _ := r.t.Deadline()
 	d.end = shrinkDeadline(d.begin, cmp.Or(r.settings.shrinkFor, shrinkLimit), deadline)
-	if a.change != nil {
-		d.best = *a.change
+	if a.replacement != nil {
+		d.best = *a.replacement
 	}
-	for _, n := range tried {
-		d.tried[n] = true
+	for _, n := range triedIDs {
+		d.triedIDs[n] = true
 	}
-	what := first.inputKinds()
+	what := failedRun.inputKinds()
 	if what == "" {
-		return shrinkResult{d.best, first, "", nil}
+		return shrinkResult{d.best, failedRun, "", nil}
 	}
 	if !r.settings.shrink {
-		return shrinkResult{d.best, first, "the " + what + ":", append([]uint64{}, tried...)}
+		return shrinkResult{d.best, failedRun, "the " + what + ":", append([]uint64{}, triedIDs...)}
 	}
 	faults, keep := d.search()
 	if !d.improved && !d.timedOut && !d.try(faults, keep) {
-		return shrinkResult{d.best, first, "all " + what + ` (not shrunk, because replaying them from a list fails differently or passes).
+		return shrinkResult{d.best, failedRun, "all " + what + ` (not shrunk, because replaying them from a list fails differently or passes).
   Either the run depends on something other than the seed (try GOSSIPTEST_CHECK=all), or the test inspects its faults:`, nil}
 	}
 	left := shrinkResult{d.best, d.bestOutcome, d.headline(what, len(faults), len(keep)), nil}
 	if d.timedOut {
-		left.tried = append([]uint64{}, slices.Sorted(maps.Keys(d.tried))...)
+		left.tried = append([]uint64{}, slices.Sorted(maps.Keys(d.triedIDs))...)
 	}
 	return left
 }
 
-// shrinkDeadline returns the time at which a search that starts at the time "begin" must stop. The search may last
-// no longer than the given limit, and may use no more than 90% of the time until the test's deadline, so that the
-// failure is reported before go test kills the process. A zero deadline means that the test has none.
-func shrinkDeadline(begin time.Time, limit time.Duration, deadline time.Time) time.Time {
+// shrinkDeadline returns the time at which a search that begins at startTime must stop. The search may last no longer
+// than the given limit, and may use no more than 90% of the time until the test's deadline, so that the failure is
+// reported before go test kills the process. A zero deadline means that the test has none.
+func shrinkDeadline(startTime time.Time, limit time.Duration, deadline time.Time) time.Time {
 	if !deadline.IsZero() {
-		limit = min(limit, deadline.Sub(begin)*9/10)
+		limit = min(limit, deadline.Sub(startTime)*9/10)
 	}
-	return begin.Add(limit)
+	return startTime.Add(limit)
 }
 
 // inputKinds returns "faults", "operations" or "operations and faults", depending on which of them the run had, or
@@ -97,13 +96,13 @@ func (o outcome) inputKinds() string {
 	return "operations and faults"
 }
 
-func (d *shrinker) search() (fault.Schedule, []performed) {
+func (d *shrinker) search() (fault.Schedule, []performedOperation) {
 	faults, keep := d.first.schedule, d.first.operations
 	// If a History check failed, try the contradictory operations alone first. They are often enough to reproduce
 	// the failure.
 	if few := d.first.contradiction.minimal(); len(few) > 0 {
-		some := slices.DeleteFunc(slices.Clone(keep), func(p performed) bool {
-			return !slices.ContainsFunc(few, func(o recorded) bool { return o.n == p.n })
+		some := slices.DeleteFunc(slices.Clone(keep), func(p performedOperation) bool {
+			return !slices.ContainsFunc(few, func(o numberedOperation) bool { return o.n == p.n })
 		})
 		if d.try(faults, some) {
 			keep = some
@@ -111,7 +110,7 @@ func (d *shrinker) search() (fault.Schedule, []performed) {
 	}
 	reduceFaults := func() { faults = faults.Shrink(func(s fault.Schedule) bool { return d.try(s, keep) }) }
 	reduceFaults()
-	keep = fault.Minimize(keep, func(some []performed) bool { return d.try(faults, some) })
+	keep = fault.Minimize(keep, func(some []performedOperation) bool { return d.try(faults, some) })
 	if len(keep) < len(d.first.operations) {
 		reduceFaults() // removing operations may have made more faults unnecessary
 	}
@@ -121,13 +120,13 @@ func (d *shrinker) search() (fault.Schedule, []performed) {
 // try replays the run with only the given faults and operations, and reports whether it fails in the same way. It
 // returns false without a replay if this combination has already failed to reproduce the failure, or if the
 // deadline has passed.
-func (d *shrinker) try(faults fault.Schedule, keep []performed) bool {
+func (d *shrinker) try(faults fault.Schedule, keep []performedOperation) bool {
 	change := override{Faults: faults, CallTimes: d.first.faultCalls}
 	if len(d.first.operations) > 0 {
 		change.Only = numbers(keep)
 	}
 	id := change.id()
-	if d.tried[id] {
+	if d.triedIDs[id] {
 		return false
 	}
 	if d.timedOut = d.timedOut || time.Now().After(d.end); d.timedOut {
@@ -136,7 +135,7 @@ func (d *shrinker) try(faults fault.Schedule, keep []performed) bool {
 	d.replays++
 	next := d.r.run(attempt{d.attempt.seed, d.attempt.explore, &change, nil})
 	if !next.failedLike(d.first) {
-		d.tried[id] = true
+		d.triedIDs[id] = true
 		return false
 	}
 	next.unchecked = next.unchecked || d.first.unchecked
@@ -152,19 +151,19 @@ func (g override) id() uint64 {
 	return h.Sum64()
 }
 
-// headline returns the report's heading for the faults and operations that remain after shrinking. The string
-// "what" names them, for example "operations and faults"; see inputKinds.
-func (d *shrinker) headline(what string, faults, operations int) string {
+// headline returns the report's heading for the faults and operations that remain after shrinking. The noun names them,
+// for example "operations and faults"; see inputKinds.
+func (d *shrinker) headline(noun string, faults, operations int) string {
 	allFaults, allOperations := len(d.first.schedule), len(d.first.operations)
-	how := "minimal " + what + " that reproduce the failure"
+	how := "minimal " + noun + " that reproduce the failure"
 	switch {
 	case d.timedOut:
-		how = what + " that reproduce the failure; shrinking timed out, so set GOSSIPTEST_SHRINK=10m to find fewer"
+		how = noun + " that reproduce the failure; shrinking timed out, so set GOSSIPTEST_SHRINK=10m to find fewer"
 	case faults+operations == 0:
 		if allOperations == 0 {
 			return "it fails with no faults"
 		}
-		return "it fails without any of the " + what + ". If that is not a bug, assert only what must hold no matter which of them happen"
+		return "it fails without any of the " + noun + ". If that is not a bug, assert only what must hold no matter which of them happen"
 	case faults == 0 && allFaults > 0:
 		how = "it fails with no faults after these operations"
 	}

@@ -75,9 +75,9 @@ func (s *Sim) earlierFailures() string {
 const overlayAdvice = "use the overlay that lets time pass anyway: go test -overlay \"$(go run github.com/grapevine-go/grapevine/gossiptest/locks)\" .\n"
 
 // describeHang explains why a run is making no progress and what to do about it. It returns "" if the run may still
-// continue. The argument "late" is true once the run has stalled for so long that even goroutines that are still
-// running should be reported as hung.
-func describeHang(late bool) string {
+// continue. overdue is true once the run has stalled for so long that even goroutines that are still running should be
+// reported as hung.
+func describeHang(overdue bool) string {
 	all := dump()
 	stuck, busy := blocked(all)
 	switch {
@@ -107,10 +107,10 @@ func describeHang(late bool) string {
 			text += "These goroutines are blocked and may hold the mutex:\n\n" + strings.Join(holders, "\n\n") + "\n"
 		}
 		return text
-	case late && strings.Contains(fmt.Sprint(all), "gossiptest.(*History).Check("):
+	case overdue && strings.Contains(fmt.Sprint(all), "gossiptest.(*History).Check("):
 		return "The function passed to History.Check is too slow. Each operation with an unknown outcome can double the time of a " +
 			"linearizability check, so record fewer operations, or set ReadOnly in the Options of package linearizability.\n"
-	case late && len(busy) > 0:
+	case overdue && len(busy) > 0:
 		return "These goroutines keep running, or are in a system call, and the run makes no progress:\n\n" + strings.Join(busy, "\n\n") + "\n"
 	}
 	return ""
@@ -139,27 +139,27 @@ func dump() []string {
 }
 
 // blocked classifies the stacks of the goroutines that are in a synctest bubble. If any of them are running, it
-// returns their stacks in the result "busy". Otherwise the result "stuck" holds the stacks of those that are
-// blocked on something outside the bubble.
-func blocked(all []string) (stuck, busy []string) {
+// returns their stacks in busyStacks. Otherwise stuckStacks holds the stacks of those that are blocked on something
+// outside the bubble.
+func blocked(all []string) (stuckStacks, busyStacks []string) {
 	for _, g := range all {
 		head, _, _ := strings.Cut(g, "\n")
 		switch {
 		case !strings.Contains(head, "synctest bubble"), strings.Contains(head, "(durable)"), strings.Contains(head, "synctest.Wait"):
 		case strings.Contains(g, "gossiptest.dump("): // skip awaitGoroutines, which is only waiting for the watchdog's stack dump to finish
 		case heldOutside(g):
-			stuck = append(stuck, g)
+			stuckStacks = append(stuckStacks, g)
 		case strings.Contains(head, "[running"), strings.Contains(head, "[runnable"),
 			strings.Contains(head, "[syscall"): // count a system call as running, because a slow disk is not a hang
-			busy = append(busy, g)
+			busyStacks = append(busyStacks, g)
 		default:
-			stuck = append(stuck, g)
+			stuckStacks = append(stuckStacks, g)
 		}
 	}
-	if len(busy) > 0 {
-		return nil, busy
+	if len(busyStacks) > 0 {
+		return nil, busyStacks
 	}
-	return stuck, nil
+	return stuckStacks, nil
 }
 
 // heldOutside reports whether a goroutine is waiting for a mutex that is held outside its synctest bubble. This can
@@ -257,12 +257,12 @@ func stacks(wanted func(stack string) bool) string {
 	return text
 }
 
-// describeLeaks describes the goroutines that remain in a synctest bubble, grouped by stack. The argument "may"
-// lists the packages that are allowed to leak goroutines. The result is "" if no other goroutines remain.
-func describeLeaks(bubble string, may []string) string {
+// describeLeaks describes the goroutines that remain in a synctest bubble, grouped by stack. The result is "" if all of
+// them belong to allowedPackages.
+func describeLeaks(bubble string, allowedPackages []string) string {
 	const shown = 5
 	stacks, count := inBubble(bubble), map[string]int{}
-	stacks = slices.DeleteFunc(stacks, func(g string) bool { return slices.Contains(may, goroutines.Package(g)) })
+	stacks = slices.DeleteFunc(stacks, func(g string) bool { return slices.Contains(allowedPackages, goroutines.Package(g)) })
 	if len(stacks) == 0 {
 		return ""
 	}

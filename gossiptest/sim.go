@@ -27,19 +27,18 @@ type Sim struct {
 	seed  uint64
 	ctx   runContext
 	rand  *rand.Rand
-	// The field "follow" is set only when findDivergence replays a run in which the hosts failed to converge. It is
-	// the convergence check, which the replay evaluates repeatedly.
-	follow *agreement
+	// trackedCheck is that of the run's attempt.
+	trackedCheck *agreement
 
 	// The set "calls" holds the link number of every link opened by Host.Call. The receiver uses it to distinguish
 	// a request from a message sent with Host.Send. Numbers are never removed, because a request can arrive after
 	// its Call has returned.
 	calls sync.Map
 
-	// The map "booting" holds the *Host of each goroutine that is creating an application, by goroutine ID.
-	booting sync.Map
+	// bootingHosts holds the *Host of each goroutine that is creating an application, by goroutine ID.
+	bootingHosts sync.Map
 
-	helpers helpers
+	helpers helperSet
 
 	mu sync.Mutex // guards the following fields
 	evidence
@@ -50,7 +49,7 @@ type Sim struct {
 	mayLeak  []string // packages passed to AllowLeaks
 	dirs     dirs
 	aims     aimer
-	agreed   time.Duration // last time at which s.follow found the hosts in agreement, or -1 if never
+	agreed   time.Duration // last time at which s.trackedCheck found the hosts in agreement, or -1 if never
 	owners   []owner       // the cluster of each host, by host index
 	fatal    bool
 	cleanups []func()
@@ -60,18 +59,18 @@ type Sim struct {
 	history frameHistory
 }
 
-// The type evidence holds what a run records in order to report and replay a failure.
+// evidence is what a run records in order to report and replay a failure.
 type evidence struct {
 	failures      []failure
 	logs          []message
-	schedule      fault.Schedule  // all faults scheduled in this run
-	faultCalls    []time.Duration // time of each call to Faults
-	unusedFaults  bool            // some faults to be replayed could not be scheduled; see takeFaults
-	operations    []performed     // operations that Do and History.Do performed
-	requested     int             // number of operations requested, including skipped ones
-	contradiction *contradiction  // the first failed History.Check, or nil
-	agreement     *agreement      // the check made by the first Converged call that failed, or nil
-	unchecked     bool            // SkipCheck was called, or two runs of the seed differed
+	schedule      fault.Schedule       // all faults scheduled in this run
+	faultCalls    []time.Duration      // time of each call to Faults
+	unusedFaults  bool                 // some faults to be replayed could not be scheduled; see takeFaults
+	operations    []performedOperation // operations that Do and History.Do performed
+	requested     int                  // number of operations requested, including skipped ones
+	contradiction *contradiction       // the first failed History.Check, or nil
+	agreement     *agreement           // the check made by the first Converged call that failed, or nil
+	unchecked     bool                 // SkipCheck was called, or two runs of the seed differed
 	coverage      coverage
 	strictTCP     bool // StrictTCP was called
 	usesConns     bool // a host has used a net.Conn, net.Listener or net.PacketConn

@@ -17,8 +17,8 @@ import (
 // condition may depend only on the time.
 const checkInterval = 10 * time.Millisecond
 
-// Eventually waits until f returns nil, for at most the duration "within". If f still returns an error then,
-// Eventually reports a failure and returns. The failure message contains the description "what" and the error.
+// Eventually waits until f returns nil. If that does not happen within the given time, it reports a failure with the
+// description and f's last error, and returns.
 //
 // Eventually calls f immediately, after every instant at which something happens on the network or on a Host, and
 // at least every 10 ms of virtual time. Timers of package time do not trigger a call.
@@ -97,8 +97,8 @@ func (c *Cluster[A]) Converged(within time.Duration, view func(app A) any, opts 
 	c.ConvergedFor(0, within, view, opts...)
 }
 
-// ConvergedFor is like [Cluster.Converged] but requires the views to stay equal for the duration "lasting". The
-// argument "within" is the maximum time from the end of the last fault to the start of that period.
+// ConvergedFor is like [Cluster.Converged] but requires the views to stay equal for a period, whose length is the first
+// argument. The second is the maximum time from the end of the last fault to the start of that period.
 func (c *Cluster[A]) ConvergedFor(lasting, within time.Duration, view func(app A) any, opts ...cmp.Option) {
 	if len(opts) == 0 {
 		opts = []cmp.Option{InfoOptions()}
@@ -132,7 +132,7 @@ func (c *Cluster[A]) ConvergedFor(lasting, within time.Duration, view func(app A
 		what = fmt.Sprintf("not converged for %v", lasting)
 	}
 	s.recordFailure("not converged",
-		c.report(fmt.Sprintf("%s within %v", what, s.Now()-begin), c.groups(view, opts), opts))
+		c.report(fmt.Sprintf("%s within %v", what, s.Now()-begin), c.groupByView(view, opts), opts))
 }
 
 // checkAgreement returns an error if no host is running, or if the function view returns different states for two
@@ -169,8 +169,8 @@ type group struct {
 	view  any
 }
 
-// The method groups divides the running hosts into groups with equal views, and returns the largest group first.
-func (c *Cluster[A]) groups(view func(A) any, opts []cmp.Option) []group {
+// groupByView divides the running hosts into groups with equal views, and returns the largest group first.
+func (c *Cluster[A]) groupByView(view func(A) any, opts []cmp.Option) []group {
 	var groups []group
 next:
 	for i := range c.slots {
@@ -190,18 +190,17 @@ next:
 	return groups
 }
 
-// report formats a convergence failure, comparing each group of hosts with the largest group. The string "what" is
-// the heading.
-func (c *Cluster[A]) report(what string, groups []group, opts []cmp.Option) string {
+// report formats a convergence failure, comparing each group of hosts with the largest group.
+func (c *Cluster[A]) report(heading string, groups []group, opts []cmp.Option) string {
 	if len(groups) == 0 {
-		return fmt.Sprintf("%s: %v", what, errNoHosts)
+		return fmt.Sprintf("%s: %v", heading, errNoHosts)
 	}
 	var b strings.Builder
 	total := 0
 	for _, g := range groups {
 		total += len(g.hosts)
 	}
-	fmt.Fprintf(&b, "%s: %d different states on %d hosts\n", what, len(groups), total)
+	fmt.Fprintf(&b, "%s: %d different states on %d hosts\n", heading, len(groups), total)
 	fmt.Fprintf(&b, "  reference state: %s\n", names(groups[0].hosts))
 	lastAgreed, known := c.sim.lastAgreement(c.first)
 	for _, g := range groups[1:] {
@@ -280,8 +279,8 @@ func (s *Sim) Usage(i int) (u Usage) {
 	return u
 }
 
-// Budget calls f and reports a failure if the total traffic sent by all hosts while f runs exceeds the limit
-// "most". A zero field in the limit means unlimited. The description "what" labels the failure.
+// Budget calls f and reports a failure if the total traffic sent by all hosts while f runs exceeds the given limit. A
+// zero field in the limit means unlimited. The description labels the failure.
 func (s *Sim) Budget(what string, most Usage, f func()) {
 	before := s.Usage(-1)
 	f()
@@ -297,9 +296,9 @@ type agreement struct {
 	sim   *Sim // the failed run's Sim, which the function passed to Converged may have captured
 	first int  // index of the cluster's first host
 
-	// The function "holds" reports whether all running hosts of a cluster have equal states. Its argument is the
-	// *Cluster[A] created by the replay.
-	holds func(cluster any) bool
+	// converged reports whether all running hosts of a cluster have equal states. Its argument is the *Cluster[A]
+	// created by the replay.
+	converged func(cluster any) bool
 }
 
 // findDivergence replays a run in which Converged failed, and compares the hosts' states throughout the replay. The
@@ -310,7 +309,7 @@ func (r *runner) findDivergence(a attempt, o outcome) outcome {
 	if o.agreement == nil || !r.settings.shrink {
 		return o
 	}
-	a.follow = o.agreement
+	a.trackedCheck = o.agreement
 	if followed := r.run(a); followed.failedLike(o) {
 		o.failures = followed.failures
 	}
@@ -318,16 +317,16 @@ func (r *runner) findDivergence(a attempt, o outcome) outcome {
 }
 
 // followAgreement starts a goroutine that records in s.agreed the last time at which the cluster's hosts had equal
-// states. It does nothing unless findDivergence is replaying the run because this cluster failed to converge. The
-// argument "first" is the index of the cluster's first host.
-func (s *Sim) followAgreement(first int, cluster any) {
-	if s.follow == nil || s.follow.first != first {
+// states. It does nothing unless findDivergence is replaying the run because this cluster failed to converge. firstHost
+// is the index of the cluster's first host.
+func (s *Sim) followAgreement(firstHost int, cluster any) {
+	if s.trackedCheck == nil || s.trackedCheck.first != firstHost {
 		return
 	}
 	s.agreed = -1
 	s.At(s.Now(), func() {
 		for s.ctx.Err() == nil {
-			if s.follow.holds(cluster) {
+			if s.trackedCheck.converged(cluster) {
 				s.mu.Lock()
 				s.agreed = s.Now()
 				s.mu.Unlock()
@@ -342,5 +341,5 @@ func (s *Sim) followAgreement(first int, cluster any) {
 func (s *Sim) lastAgreement(first int) (time.Duration, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.agreed, s.follow != nil && s.follow.first == first && s.agreed >= 0
+	return s.agreed, s.trackedCheck != nil && s.trackedCheck.first == first && s.agreed >= 0
 }

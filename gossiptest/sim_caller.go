@@ -18,12 +18,12 @@ func (s *Sim) Helper() {
 	s.helpers.names.Store(f.Function, true)
 }
 
-// The type helpers holds the functions that have called Sim.Helper. It is safe for concurrent use.
-type helpers struct{ names sync.Map }
+// A helperSet holds the functions that have called Sim.Helper. It is safe for concurrent use.
+type helperSet struct{ names sync.Map }
 
 // caller returns the place from which the test called this package, as in "orders_test.go:12: ". It returns "" if
 // the goroutine is not running any code of the test.
-func (h *helpers) caller() (place string) {
+func (h *helperSet) caller() (place string) {
 	pcs := make([]uintptr, 64)
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs)])
 	for more := true; more; {

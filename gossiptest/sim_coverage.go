@@ -42,10 +42,10 @@ func (s *Sim) Strict() {
 	s.coverage.strict = true
 }
 
-// The type coverage records how much a run has exercised.
+// coverage records how much a run has exercised.
 type coverage struct {
 	strict       bool
-	goals        goals
+	goals        goalSet
 	history      tally           // calls to History.Do
 	asks         tally           // calls to Cluster.Ask
 	emptyHistory bool            // the last call to History.Check had no operations
@@ -59,12 +59,12 @@ type goal struct {
 	reached bool
 }
 
-// The type goals holds goals by description.
-type goals map[string]goal
+// A goalSet holds goals by description.
+type goalSet map[string]goal
 
-func (m *goals) merge(what string, g goal) {
+func (m *goalSet) merge(what string, g goal) {
 	if *m == nil {
-		*m = make(goals)
+		*m = make(goalSet)
 	}
 	if !(*m)[what].reached {
 		(*m)[what] = g
@@ -124,7 +124,7 @@ func (c *coverage) warnings() (list []warning) {
 
 // A summary combines the coverage of the seeds that have passed.
 type summary struct {
-	goals    goals
+	goals    goalSet
 	examples map[string]string // the first occurrence of each warning, by warning.what
 	runs     map[string]int    // the number of runs with each warning
 }

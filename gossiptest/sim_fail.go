@@ -111,9 +111,11 @@ func (s *Sim) Fail() {
 	}
 }
 
-// recordFailure records a failure with the given message text. The string "what" is an ID that stays the same from
-// run to run, so that a replay can tell whether it has reproduced this failure.
-func (s *Sim) recordFailure(what, text string) { s.recordFailureAt(s.helpers.caller(), what, text) }
+// recordFailure records a failure with the given message text. failureID stays the same from run to run, so that a
+// replay can tell whether it has reproduced this failure.
+func (s *Sim) recordFailure(failureID, text string) {
+	s.recordFailureAt(s.helpers.caller(), failureID, text)
+}
 
 // recordFailureAt is like recordFailure for a check that the test registered earlier, at the given place.
 func (s *Sim) recordFailureAt(place, what, text string) {
@@ -188,7 +190,7 @@ func callers() string {
 // Whatever it was waiting for then returns an error. That is not a failure, because a real process would no longer
 // exist to see the error.
 func (s *Sim) crashedWhileBooting() bool {
-	h, ok := s.booting.Load(goroutines.ID())
+	h, ok := s.bootingHosts.Load(goroutines.ID())
 	return ok && s.world.Host(h.(*Host).index).Run() != h.(*Host).run
 }
 

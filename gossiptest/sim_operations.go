@@ -44,21 +44,21 @@ func (s *Sim) DoOnly(numbers ...int) {
 }
 
 // perform assigns the next operation number and calls f with it; f reports whether the operation succeeded. It does
-// not call f if the argument "out" is true, or if DoOnly or a replay has excluded the operation. The function
-// describe returns the operation's text for a failure report.
-func (s *Sim) perform(describe func() string, out bool, f func(n int) (ok bool)) {
+// not call f if skip is true, or if DoOnly or a replay has excluded the operation. describe returns the operation's
+// text for a failure report.
+func (s *Sim) perform(describe func() string, skip bool, f func(n int) (ok bool)) {
 	s.mu.Lock()
 	s.requested++
 	n := s.requested
-	out = out || s.only != nil && !slices.Contains(s.only, n)
+	skip = skip || s.only != nil && !slices.Contains(s.only, n)
 	if s.override != nil && s.override.Only != nil {
-		out = out || !slices.Contains(s.override.Only, n)
+		skip = skip || !slices.Contains(s.override.Only, n)
 	}
-	if !out {
-		s.operations = append(s.operations, performed{n, s.Now(), describe})
+	if !skip {
+		s.operations = append(s.operations, performedOperation{n, s.Now(), describe})
 	}
 	s.mu.Unlock()
-	if !out {
+	if !skip {
 		s.expose(func() bool { return f(n) })
 	}
 }
@@ -70,8 +70,8 @@ type operation struct {
 	N    int    `json:"n"`
 }
 
-// The type performed describes an operation that was executed, as opposed to skipped.
-type performed struct {
+// A performedOperation is one that was executed, as opposed to skipped.
+type performedOperation struct {
 	// n is the operation's position in call order, starting at 1. It identifies the operation, because the name may
 	// differ in a replay.
 	n        int
@@ -81,7 +81,7 @@ type performed struct {
 
 // numbers returns the numbers of the given operations. The result is never nil, because a nil list would select all
 // operations.
-func numbers(operations []performed) []int {
+func numbers(operations []performedOperation) []int {
 	list := make([]int, len(operations))
 	for i, p := range operations {
 		list[i] = p.n
@@ -103,8 +103,8 @@ func (o outcome) operationsLiteral() string {
 const maxListed = 40
 
 // timeline formats operations and faults in chronological order. If there are more than maxListed, it shows only
-// the most recent ones. In that case, a nonzero argument "until" also excludes everything after that time.
-func timeline(operations []performed, faults fault.Schedule, until time.Duration) string {
+// the most recent ones. In that case, a nonzero cutoff also excludes everything after that time.
+func timeline(operations []performedOperation, faults fault.Schedule, cutoff time.Duration) string {
 	type entry struct {
 		at   time.Duration
 		text string
@@ -119,8 +119,8 @@ func timeline(operations []performed, faults fault.Schedule, until time.Duration
 	slices.SortStableFunc(all, func(a, b entry) int { return cmp.Compare(a.at, b.at) })
 	var b strings.Builder
 	later := 0
-	if until > 0 && len(all) > maxListed {
-		before := slices.DeleteFunc(slices.Clone(all), func(e entry) bool { return e.at > until })
+	if cutoff > 0 && len(all) > maxListed {
+		before := slices.DeleteFunc(slices.Clone(all), func(e entry) bool { return e.at > cutoff })
 		all, later = before, len(all)-len(before)
 	}
 	if more := len(all) - maxListed; more > 0 {

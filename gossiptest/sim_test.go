@@ -175,7 +175,7 @@ func TestReplacedFaultsWaitForHosts(t *testing.T) {
 				s.RunFor(3 * time.Second)
 				got = [2]int{a.Host(0).Run(), b.Host(0).Run()}
 			}}
-			if o := r.run(attempt{seed: 1, change: &override{Faults: tt.faults}}); o.failed() || o.unusedFaults != tt.unfit || got != tt.runs {
+			if o := r.run(attempt{seed: 1, replacement: &override{Faults: tt.faults}}); o.failed() || o.unusedFaults != tt.unfit || got != tt.runs {
 				t.Errorf("runs %v, unfit %v, want %v and %v; %v", got, o.unusedFaults, tt.runs, tt.unfit, o.failures)
 			}
 		})

@@ -250,13 +250,13 @@ func (w *Weather) unlock() {
 // arm sets the alarm for the next simulated event.
 func (w *Weather) arm() {
 	if at, ok := w.net.Next(); ok {
-		w.alarm.Set(w.clock, w.start.Add(at), at-w.Now(), w.ring)
+		w.alarm.Set(w.clock, w.start.Add(at), at-w.Now(), w.onAlarm)
 	}
 }
 
-// The method ring is the callback of w.alarm. Locking and unlocking w runs the simulated events that are due and
-// sets the next alarm.
-func (w *Weather) ring() {
+// onAlarm is the callback of w.alarm. Locking and unlocking w runs the simulated events that are due and sets the next
+// alarm.
+func (w *Weather) onAlarm() {
 	w.lock()
 	w.alarm.Fired()
 	w.unlock()

@@ -22,7 +22,7 @@ const maxInFlight = 64
 // the real link. Weather.mu guards all fields.
 type wrappedLink struct {
 	w          *Weather
-	from       *wrapped
+	from       *wrappedTransport
 	inner      transport.Link // the real link; nil until the real dial has succeeded
 	closeInner bool           // whether to close the real link as soon as the dial returns it
 	number     int            // number of the simulated link

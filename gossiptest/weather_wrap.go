@@ -34,11 +34,11 @@ func Wrap(tr transport.Transport, w *Weather) transport.Transport {
 		w.net.Boot(node)
 		w.applyFaults()
 	}
-	return &wrapped{Transport: tr, w: w, node: node, closing: make(chan struct{})}
+	return &wrappedTransport{Transport: tr, w: w, node: node, closing: make(chan struct{})}
 }
 
-// The type wrapped is the transport that Wrap returns. Weather.mu guards its fields.
-type wrapped struct {
+// A wrappedTransport is what Wrap returns. Weather.mu guards its fields.
+type wrappedTransport struct {
 	transport.Transport
 	w       *Weather
 	node    int
@@ -50,7 +50,7 @@ type wrapped struct {
 // wrappedDial is a dial in progress in the simulated network. The dial on the real transport starts only after the
 // simulated dial has succeeded.
 type wrappedDial struct {
-	from      *wrapped
+	from      *wrappedTransport
 	to        int
 	done      chan struct{}
 	link      *wrappedLink // set before the channel done is closed; nil if the dial timed out
@@ -59,9 +59,9 @@ type wrappedDial struct {
 
 var errDialTimeout = errors.New("connection timed out")
 
-func (t *wrapped) MaxFrame() int { return transport.MaxFrame(t.Transport) }
+func (t *wrappedTransport) MaxFrame() int { return transport.MaxFrame(t.Transport) }
 
-func (t *wrapped) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
+func (t *wrappedTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
 	w := t.w
 	w.lock()
 	node, ok := w.nodes[to]
@@ -109,7 +109,7 @@ func (t *wrapped) Dial(ctx context.Context, to transport.Addr) (transport.Link, 
 	return d.link, nil
 }
 
-func (t *wrapped) Close() error {
+func (t *wrappedTransport) Close() error {
 	w := t.w
 	w.lock()
 	if !t.closed {
@@ -135,9 +135,9 @@ type weatherDriver Weather
 func (d *weatherDriver) Start(int)    {}
 func (d *weatherDriver) Deadline(int) {}
 
-// Each host has its own ID for a link. The method number converts that ID to the link's number, which is the same
-// on both hosts.
-func (d *weatherDriver) number(host int, id simnet.ID) int {
+// Each host has its own ID for a link. linkNumber converts that ID to the link's number, which is the same on both
+// hosts.
+func (d *weatherDriver) linkNumber(host int, id simnet.ID) int {
 	way, _ := d.net.Direction(host, id)
 	return way.Link
 }
@@ -146,7 +146,7 @@ func (d *weatherDriver) Dialed(host int, dial uint64, id simnet.ID) {
 	k := d.dials[dial]
 	delete(d.dials, dial)
 	l := newWrappedLink(k, id)
-	l.number = d.number(host, id)
+	l.number = d.linkNumber(host, id)
 	d.ends[linkEnd{host, id}], d.links[l.number] = l, l
 	k.link = l
 	if k.abandoned {
@@ -162,7 +162,7 @@ func (d *weatherDriver) DialFailed(host int, dial uint64) {
 }
 
 func (d *weatherDriver) Accepted(host int, id simnet.ID) {
-	l := d.links[d.number(host, id)]
+	l := d.links[d.linkNumber(host, id)]
 	d.ends[linkEnd{host, id}] = l
 	l.in.id, l.open = id, true
 	l.changed.Broadcast()

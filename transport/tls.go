@@ -65,10 +65,10 @@ func LoadTLS(ca, cert, key string) (*tls.Config, error) {
 	if err := errors.Join(l.cas.load(), l.node.load()); err != nil {
 		return nil, fmt.Errorf("load TLS: %w", err)
 	}
-	// Call the method pair for its side effect: if the certificate passes verification, pair saves it as the
-	// fallback for a later certificate that does not.
-	l.pair()
-	return l.config(), nil
+	// Call keyPair for its side effect: if the certificate passes verification, keyPair saves it as the fallback for a
+	// later certificate that does not.
+	l.keyPair()
+	return l.tlsConfig(), nil
 }
 
 // A content caches the parsed contents of a set of files. It is safe for concurrent use.

@@ -35,7 +35,7 @@ func CheckTLS(config *tls.Config) error {
 		return nil
 	}
 	_, err := l.cas.latest()
-	pair, pairErr := l.pair()
+	pair, pairErr := l.keyPair()
 	if err = errors.Join(err, pairErr); err != nil {
 		err = fmt.Errorf("new links use the last valid TLS files: %w", err)
 	}
@@ -161,8 +161,8 @@ type tlsFiles struct {
 	node     content[*tls.Certificate]
 	verified atomic.Pointer[tls.Certificate] // the most recent certificate that chained to a trusted CA
 
-	// These are the values that the method config stored in the tls.Config. Renew and CheckClient compare a
-	// configuration's fields with them to detect which fields the application has overridden.
+	// These are the values that tlsConfig stored in the tls.Config. Renew and CheckClient compare a configuration's
+	// fields with them to detect which fields the application has overridden.
 	pool      *x509.CertPool
 	forClient func(*tls.ClientHelloInfo) (*tls.Config, error)
 	forServer func(*tls.CertificateRequestInfo) (*tls.Certificate, error)
@@ -174,8 +174,8 @@ func (l *tlsFiles) Get(string) (*tls.ClientSessionState, bool) { return nil, fal
 
 func (l *tlsFiles) Put(string, *tls.ClientSessionState) {}
 
-// config builds the tls.Config that is backed by l. It must be called only once.
-func (l *tlsFiles) config() *tls.Config {
+// tlsConfig builds the tls.Config that is backed by l. It must be called only once.
+func (l *tlsFiles) tlsConfig() *tls.Config {
 	l.pool = l.cas.good.Load().value
 	l.forServer = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return l.certificate() }
 	config := &tls.Config{
@@ -218,10 +218,10 @@ func servesHTTP2(hello *tls.ClientHelloInfo, config *tls.Config) bool {
 	return ok && s.TLSConfig == config && s.TLSNextProto["h2"] != nil && (s.Protocols == nil || s.Protocols.HTTP2())
 }
 
-// pair returns the certificate and key to use for new links, normally the ones on disk. It falls back to an earlier
+// keyPair returns the certificate and key to use for new links, normally the ones on disk. It falls back to an earlier
 // certificate if the files cannot be loaded, or if the new certificate fails verification and the earlier one still
 // passes. The error then gives the reason for the fallback.
-func (l *tlsFiles) pair() (*tls.Certificate, error) {
+func (l *tlsFiles) keyPair() (*tls.Certificate, error) {
 	l.cas.latest() // reload the CAs before l.verify uses them
 	latest, err := l.node.latest()
 	refusal := l.verify(latest)
@@ -235,7 +235,7 @@ func (l *tlsFiles) pair() (*tls.Certificate, error) {
 
 // certificate returns the certificate that this node presents in a handshake.
 func (l *tlsFiles) certificate() (*tls.Certificate, error) {
-	pair, err := l.pair()
+	pair, err := l.keyPair()
 	if err != nil && time.Now().After(pair.Leaf.NotAfter) { // even the fallback certificate has expired
 		return nil, fmt.Errorf("the certificate has expired and its replacement is not usable: %w", err)
 	}
@@ -269,7 +269,7 @@ func (l *tlsFiles) CheckClient(c *tls.Config) error {
 	if !sameFunc(c.GetClientCertificate, l.forServer) {
 		return nil
 	}
-	pair, _ := l.pair()
+	pair, _ := l.keyPair()
 	return l.checkUsage(pair.Leaf, x509.ExtKeyUsageClientAuth)
 }
 

@@ -118,7 +118,7 @@ func draw(n *topology, w *route) diagram {
 			if _, ok2 := n.at[s.to]; ok && ok2 {
 				l := line{ID: fmt.Sprintf("route-%d-%d", w.version, s.to), Path: path(s.from, s.to),
 					Class: fmt.Sprintf("route hop%d", min(s.hops, 8))}
-				if s.far {
+				if s.indirect {
 					l.Class += " far"
 				}
 				p.Route = append(p.Route, l)

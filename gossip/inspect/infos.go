@@ -96,15 +96,15 @@ func isApplicationKey(key string) bool { return !isSystemKey(key) }
 
 func isAnyKey(string) bool { return true }
 
-// search returns one page of the entries whose keys contain query, ignoring case, and are accepted by the filter
-// function "has". It scans only the given key prefixes, which must be sorted. The argument "after" is the last key
-// of the previous page, or "" for the first page.
-func (h *handler) search(query, after string, has func(key string) bool, prefixes ...string) infoList {
-	list := infoList{Query: query, After: after, List: []info{}}
+// search returns one page of the entries whose keys contain query, ignoring case, and are accepted by filter. It scans
+// only the given key prefixes, which must be sorted. lastKey is the last key of the previous page, or "" for the first
+// page.
+func (h *handler) search(query, lastKey string, filter func(key string) bool, prefixes ...string) infoList {
+	list := infoList{Query: query, After: lastKey, List: []info{}}
 	lower := strings.ToLower(query)
 	add := func(prefix, from string, partial *bool) {
 		for key, i := range h.scan(prefix, from, partial) {
-			if key <= after && after != "" || !strings.Contains(strings.ToLower(key), lower) || !has(key) {
+			if key <= lastKey && lastKey != "" || !strings.Contains(strings.ToLower(key), lower) || !filter(key) {
 				continue
 			}
 			if len(list.List) == maxInfos {
@@ -123,7 +123,7 @@ func (h *handler) search(query, after string, has func(key string) bool, prefixe
 	// at the first key, so either all pages of a search fall back or none does.
 	if list.Partial {
 		list.List, list.More = list.List[:0], false
-		add(query, after, &list.More)
+		add(query, lastKey, &list.More)
 	}
 	return list
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
-// A memberList holds the cluster's members and the number of members in each state. The members are sorted by the
-// method member.rank, and then by ID.
+// A memberList holds the cluster's members and the number of members in each state. The members are sorted by
+// member.rank, and then by ID.
 type memberList struct {
 	Alive   int      `json:"alive"`
 	Suspect int      `json:"suspect"`
@@ -72,12 +72,12 @@ const (
 	maxScannedBytes = 32 << 20
 )
 
-// scan yields, in key order, the entries whose keys start with prefix and are greater than the argument "after". It
-// stops early, and sets *partial, once it has read maxScanned entries or maxScannedBytes bytes.
-func (h *handler) scan(prefix, after string, partial *bool) iter.Seq2[string, gossip.Info] {
+// scan yields, in key order, the entries whose keys start with prefix and are greater than lastKey. It stops early, and
+// sets *partial, once it has read maxScanned entries or maxScannedBytes bytes.
+func (h *handler) scan(prefix, lastKey string, partial *bool) iter.Seq2[string, gossip.Info] {
 	return func(yield func(string, gossip.Info) bool) {
 		count, size := 0, 0
-		for key, info := range h.g.InfosAfter(prefix, after) {
+		for key, info := range h.g.InfosAfter(prefix, lastKey) {
 			if count >= maxScanned || size >= maxScannedBytes {
 				*partial = true
 				return

@@ -91,15 +91,15 @@ func (h *handler) page(r *http.Request, errText string) func(*http.Request) ([]b
 	}
 }
 
-// bothLists returns a page of application entries and a page of system entries. The argument "after" is the last
-// key of the previous page. If it is a system key, the system list continues from there and the application list is
-// empty. Otherwise the application list continues from there, and the system list starts at its first key.
-func (h *handler) bothLists(query, after string) []infoList {
+// bothLists returns a page of application entries and a page of system entries. lastKey is the last key of the previous
+// page. If it is a system key, the system list continues from there and the application list is empty. Otherwise the
+// application list continues from there, and the system list starts at its first key.
+func (h *handler) bothLists(query, lastKey string) []infoList {
 	program := infoList{List: []info{}}
-	if isSystemKey(after) {
-		return []infoList{program, h.search(query, after, isSystemKey, systemKeys[:]...)}
+	if isSystemKey(lastKey) {
+		return []infoList{program, h.search(query, lastKey, isSystemKey, systemKeys[:]...)}
 	}
-	return []infoList{h.search(query, after, isApplicationKey, ""), h.search(query, "", isSystemKey, systemKeys[:]...)}
+	return []infoList{h.search(query, lastKey, isApplicationKey, ""), h.search(query, "", isSystemKey, systemKeys[:]...)}
 }
 
 // SystemFound reports whether any system key matches the search.

@@ -100,8 +100,8 @@ type callback struct {
 
 const maxCallbacks = 100
 
-// lagging is how far, in seconds, a callback must fall behind for the page to report it as too slow.
-const lagging = 2.0
+// slowCallbackLag is how far, in seconds, a callback must fall behind for the page to report it as too slow.
+const slowCallbackLag = 2.0
 
 // An attempt describes a failed attempt to reach another node.
 type attempt struct {
@@ -173,9 +173,9 @@ func (h *handler) state() state {
 // Since returns the number of seconds from t to s.Time.
 func (s state) Since(t time.Time) float64 { return s.Time.Sub(t).Seconds() }
 
-// Lagging returns the callbacks that are too slow: those whose lag has reached the constant "lagging".
+// Lagging returns the callbacks that are too slow: those whose lag has reached slowCallbackLag.
 func (s state) Lagging() []callback {
-	n := slices.IndexFunc(s.Callbacks, func(c callback) bool { return c.Behind < lagging })
+	n := slices.IndexFunc(s.Callbacks, func(c callback) bool { return c.Behind < slowCallbackLag })
 	if n < 0 {
 		n = len(s.Callbacks)
 	}

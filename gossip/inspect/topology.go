@@ -225,12 +225,11 @@ type route struct {
 	without map[gossip.NodeID]bool // nodes that do not have this version
 }
 
-// A step is one link of a route. If the field "far" is true, the step stands for several links through unknown
-// nodes.
+// A step is one link of a route. If indirect is true, the step stands for several links through unknown nodes.
 type step struct {
 	from, to gossip.NodeID
 	hops     int // number of links between the entry's writer and the node at the end of this step
-	far      bool
+	indirect bool
 }
 
 // route traces the links over which the entry under key reached each of the given nodes. It considers only the

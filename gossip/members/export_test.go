@@ -43,7 +43,7 @@ func (r *Reducer) Take(now time.Time, c Change) []Event {
 
 // Advance processes the deadlines up to now and returns the resulting events.
 func (r *Reducer) Advance(now time.Time) []Event {
-	for _, id := range r.r.advance(now) {
+	for _, id := range r.r.advanceTo(now) {
 		r.w.enqueue(id, false)
 	}
 	return r.events()

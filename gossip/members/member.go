@@ -126,45 +126,45 @@ func (e Event) String() string {
 	return fmt.Sprintf("%s %v", e.Member.label(), e.Kind)
 }
 
-// diff returns the events that describe how a member changed between two snapshots, the older "was" and the newer
-// "now". A nil snapshot means that the member was not on the list at that time. The result "base" is the snapshot
-// to pass as the older one in the next call for the same member.
-func diff(was, now *Member) (events []Event, base *Member) {
-	add := func(k EventKind) { events = append(events, Event{Kind: k, Member: *now, Was: *was}) }
+// diff returns the events that describe how a member changed between an older and a newer snapshot. A nil snapshot
+// means that the member was not on the list at that time. nextOlder is the snapshot to pass as the older one in the
+// next call for the same member.
+func diff(older, newer *Member) (events []Event, nextOlder *Member) {
+	add := func(k EventKind) { events = append(events, Event{Kind: k, Member: *newer, Was: *older}) }
 	switch {
-	case was == nil && now == nil:
+	case older == nil && newer == nil:
 		return nil, nil
-	case was == nil && now.State == StateLeft: // the member joined and left between two calls; report nothing
+	case older == nil && newer.State == StateLeft: // the member joined and left between two calls; report nothing
 		return nil, nil
-	case now == nil:
-		return []Event{{Kind: Forgotten, Member: *was, Was: *was}}, nil
-	case was == nil:
-		was = &Member{}
+	case newer == nil:
+		return []Event{{Kind: Forgotten, Member: *older, Was: *older}}, nil
+	case older == nil:
+		older = &Member{}
 		add(Joined)
-	case was.State == StateLeft && now.State == StateLeft: // report nothing, even if it rejoined and left again
-		return nil, now
-	case was.State == StateLeft:
+	case older.State == StateLeft && newer.State == StateLeft: // report nothing, even if it rejoined and left again
+		return nil, newer
+	case older.State == StateLeft:
 		add(Joined)
-	case was.State != now.State && now.State == StateAlive:
+	case older.State != newer.State && newer.State == StateAlive:
 		add(Recovered)
-	case was.State != now.State && now.State == StateLeft:
+	case older.State != newer.State && newer.State == StateLeft:
 		add(Left)
-		return events, now
+		return events, newer
 	}
-	if was.State != now.State && now.State == StateSuspect {
+	if older.State != newer.State && newer.State == StateSuspect {
 		add(Suspected)
 	}
-	if was.State != now.State && now.State == StateFailed {
+	if older.State != newer.State && newer.State == StateFailed {
 		add(Failed)
 	}
 	if len(events) > 0 && events[0].Kind == Joined {
-		return events, now
+		return events, newer
 	}
 	switch {
-	case was.Network != now.Network || was.Address != now.Address:
+	case older.Network != newer.Network || older.Address != newer.Address:
 		add(AddressChanged)
-	case was.descriptor != now.descriptor:
+	case older.descriptor != newer.descriptor:
 		add(Updated)
 	}
-	return events, now
+	return events, newer
 }

@@ -19,8 +19,8 @@ type reducer struct {
 
 	nodesPeak, timedPeak shrink.Peak
 
-	// next is the time at which the caller should call the method advance. It is never later than the earliest
-	// deadline, but may be earlier. It is zero only if no node has a deadline.
+	// next is the time at which the caller should call advanceTo. It is never later than the earliest deadline, but may
+	// be earlier. It is zero only if no node has a deadline.
 	next time.Time
 }
 
@@ -115,9 +115,9 @@ func (r *reducer) applyDescriptor(now time.Time, e *nodeState, id gossip.NodeID,
 	r.update(now, id, e)
 }
 
-// describe sets m's name, zone, address and descriptor from d. The argument "text" is the protobuf encoding of d.
-func (m *Member) describe(d *gossip.NodeDescriptor, text string) {
-	m.Network, m.Address, m.descriptor = d.GetAddress().GetNetwork(), d.GetAddress().GetAddress(), text
+// describe sets m's name, zone, address and descriptor from d and its encoded form.
+func (m *Member) describe(d *gossip.NodeDescriptor, encoded string) {
+	m.Network, m.Address, m.descriptor = d.GetAddress().GetNetwork(), d.GetAddress().GetAddress(), encoded
 	m.Draining = d.GetDraining()
 	if m.DialOnly = d.GetDialOnly(); m.DialOnly {
 		// Omit the member's hubs, which d does not have, so that a change of hubs is not an Updated event.
@@ -215,9 +215,9 @@ func (r *reducer) update(now time.Time, id gossip.NodeID, e *nodeState) {
 	}
 }
 
-// advance updates every member whose deadline is at or before the given time. It returns the sorted IDs of the
+// advanceTo updates every member whose deadline is at or before the given time. It returns the sorted IDs of the
 // members that may have changed.
-func (r *reducer) advance(now time.Time) []gossip.NodeID {
+func (r *reducer) advanceTo(now time.Time) []gossip.NodeID {
 	if r.next.IsZero() || now.Before(r.next) {
 		return nil
 	}

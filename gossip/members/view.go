@@ -56,8 +56,8 @@ func New(g *gossip.Gossip, opts *Options) (*View, error) {
 }
 
 // Start keeps the View up to date in the background, until ctx is done, the node stops or stop is called. The View
-// then keeps its last member list. The function stop waits for the View's goroutines, and may be called more than
-// once. Start may be called before the node is started, and returns the same errors as [View.Run].
+// then keeps its last member list. Calling stop waits for the View's goroutines, and may be called more than once.
+// Start may be called before the node is started, and returns the same errors as [View.Run].
 func (v *View) Start(ctx context.Context) (stop func(), err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	events, err := v.subscribe(ctx)
@@ -149,7 +149,7 @@ func (v *View) step(process func(now time.Time)) {
 	if v.ended {
 		return
 	}
-	for _, id := range v.reducer.advance(now) {
+	for _, id := range v.reducer.advanceTo(now) {
 		v.notify(id)
 	}
 	if v.timer != nil {

@@ -160,14 +160,14 @@ func ClockCases() []ClockCase {
 	}
 }
 
-// A clockTrial is one execution of a ClockCase. For each timer started with the method "after", it tracks the state
-// that the timer should be in (a modelTimer). It checks the result of every Stop and Reset against that state, and
-// also the number of times each timer has fired whenever the clock has advanced.
+// A clockTrial is one execution of a ClockCase. For each timer started with startTimer, it tracks the state that the
+// timer should be in (a modelTimer). It checks the result of every Stop and Reset against that state, and also the
+// number of times each timer has fired whenever the clock has advanced.
 type clockTrial struct {
 	trial
 	clock.Clock
 	move   func(d time.Duration) // advances the clock; must not be called concurrently
-	passed time.Duration         // total time by which the method advance has moved the clock
+	passed time.Duration         // total time by which advanceClock has moved the clock
 	timers []*modelTimer
 }
 
@@ -186,9 +186,9 @@ type modelTimer struct {
 	last  time.Time // the clock's time during the most recent call
 }
 
-// The method "after" starts a timer with duration d and tracks its expected state in tr.timers. Whenever the timer
-// fires, it calls the optional functions passed as "also".
-func (tr *clockTrial) after(d time.Duration, also ...func()) *modelTimer {
+// startTimer starts a timer with duration d and tracks its expected state in tr.timers. Whenever the timer fires, it
+// calls the functions in onFire.
+func (tr *clockTrial) startTimer(d time.Duration, onFire ...func()) *modelTimer {
 	t := &modelTimer{trial: tr, number: len(tr.timers) + 1}
 	t.expect(d)
 	t.Timer = tr.AfterFunc(d, func() {
@@ -196,7 +196,7 @@ func (tr *clockTrial) after(d time.Duration, also ...func()) *modelTimer {
 		t.mu.Lock()
 		t.calls, t.last = t.calls+1, now
 		t.mu.Unlock()
-		for _, f := range also {
+		for _, f := range onFire {
 			f()
 		}
 	})
@@ -225,8 +225,8 @@ func (t *modelTimer) reset(d time.Duration) {
 	t.trial.must(wantResult(fmt.Sprintf("Reset(%v) of a timer that is %s", d, was), t.Reset(d), was == "pending"))
 }
 
-// advance moves the clock forward by d and checks that exactly the timers that were due have fired.
-func (tr *clockTrial) advance(d time.Duration) {
+// advanceClock moves the clock forward by d and checks that exactly the timers that were due have fired.
+func (tr *clockTrial) advanceClock(d time.Duration) {
 	tr.move(d)
 	tr.passed += d
 	tr.check()
@@ -255,7 +255,7 @@ func (tr *clockTrial) check() {
 func (tr *clockTrial) whileRunning(f func(t *modelTimer)) {
 	begun, end, moved := make(chan struct{}), make(chan struct{}), make(chan struct{})
 	var first sync.Once
-	t := tr.after(time.Second, func() {
+	t := tr.startTimer(time.Second, func() {
 		first.Do(func() {
 			close(begun)
 			<-end
@@ -282,16 +282,16 @@ func wantResult(call string, got, want bool) error {
 	return nil
 }
 
-// wantCalls checks that a timer fired the right number of times after a Stop or Reset that returned the value
-// "pending". The timer's originally scheduled call must have happened if and only if pending is false. The argument
-// "again" is the number of additional calls expected: 1 after Reset and 0 after Stop.
-func wantCalls(call string, pending bool, calls, again int64) error {
-	want := again
-	if !pending {
+// wantCalls checks that a timer fired the right number of times after a Stop or Reset that returned wasPending. The
+// timer's originally scheduled call must have happened if and only if wasPending is false. extraCalls is the number of
+// additional calls expected: 1 after Reset and 0 after Stop.
+func wantCalls(call string, wasPending bool, calls, extraCalls int64) error {
+	want := extraCalls
+	if !wasPending {
 		want++
 	}
 	if calls != want {
-		return fmt.Errorf("%s returned %v, but the function was called %d times, want %d", call, pending, calls, want)
+		return fmt.Errorf("%s returned %v, but the function was called %d times, want %d", call, wasPending, calls, want)
 	}
 	return nil
 }

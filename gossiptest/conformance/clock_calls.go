@@ -49,22 +49,22 @@ func tryNow(tr *clockTrial) {
 
 func tryAfterFunc(tr *clockTrial) {
 	for _, d := range []time.Duration{1, 10 * time.Microsecond, time.Millisecond, time.Second, 36 * time.Hour, 60 * 24 * time.Hour} {
-		tr.after(d)
-		tr.advance(0)
-		tr.advance(d - 1)
-		tr.advance(1)
-		tr.advance(2 * d)
+		tr.startTimer(d)
+		tr.advanceClock(0)
+		tr.advanceClock(d - 1)
+		tr.advanceClock(1)
+		tr.advanceClock(2 * d)
 	}
 }
 
 func tryLongest(tr *clockTrial) {
 	// Move past the clock's start, so that adding the longest Duration overflows in a clock that counts nanoseconds
 	// in an int64.
-	tr.advance(time.Second)
-	longest, other := tr.after(math.MaxInt64), tr.after(time.Hour)
+	tr.advanceClock(time.Second)
+	longest, other := tr.startTimer(math.MaxInt64), tr.startTimer(time.Hour)
 	other.reset(math.MaxInt64 - 1)
 	for _, d := range []time.Duration{0, time.Second, 48 * time.Hour} {
-		tr.advance(d)
+		tr.advanceClock(d)
 	}
 	longest.stop()
 	other.stop()
@@ -73,10 +73,10 @@ func tryLongest(tr *clockTrial) {
 func tryOnTime(tr *clockTrial) {
 	for _, step := range []time.Duration{time.Hour, 700 * time.Millisecond} {
 		for i := range 5 {
-			tr.after(time.Duration(5-i) * time.Second)
+			tr.startTimer(time.Duration(5-i) * time.Second)
 		}
 		for passed := time.Duration(0); passed < 10*time.Second; passed += step {
-			tr.advance(step)
+			tr.advanceClock(step)
 		}
 	}
 }
@@ -85,19 +85,19 @@ func tryOnTime(tr *clockTrial) {
 // or stopped timer.
 func (tr *clockTrial) tryNoDelay(durations ...time.Duration) {
 	for _, d := range durations {
-		t := tr.after(d)
-		tr.advance(0)
-		tr.advance(time.Second)
+		t := tr.startTimer(d)
+		tr.advanceClock(0)
+		tr.advanceClock(time.Second)
 		t.reset(d) // reset a fired timer
-		tr.advance(0)
+		tr.advanceClock(0)
 		t.reset(time.Hour)
 		t.reset(d) // reset a pending timer
-		tr.advance(0)
+		tr.advanceClock(0)
 		t.reset(time.Hour)
 		t.stop()
 		t.reset(d) // reset a stopped timer
-		tr.advance(0)
-		tr.advance(2 * time.Hour)
+		tr.advanceClock(0)
+		tr.advanceClock(2 * time.Hour)
 	}
 }
 
@@ -134,8 +134,8 @@ func tryNotSynchronous(tr *clockTrial) {
 // covers ten seconds twice: once in ten advances, and once in a single advance.
 func tryCallsClock(tr *clockTrial) {
 	for _, step := range []time.Duration{time.Second, 10 * time.Second} {
-		idle := tr.after(0)
-		tr.advance(0)
+		idle := tr.startTimer(0)
+		tr.advanceClock(0)
 		var calls, fresh atomic.Int64
 		made, results := make(chan clock.Timer, 1), make(chan error, 100)
 		own := tr.AfterFunc(time.Second, func() {
@@ -154,8 +154,8 @@ func tryCallsClock(tr *clockTrial) {
 		})
 		made <- own
 		for passed := step; passed <= 10*time.Second; passed += step {
-			tr.advance(step)
-			tr.advance(0)
+			tr.advanceClock(step)
+			tr.advanceClock(0)
 			if got, want := calls.Load(), int64(passed/time.Second); got != want {
 				tr.fatalf("a function that resets its timer to a second was called %d times in %v, want %d", got, passed, want)
 			}
@@ -164,7 +164,7 @@ func tryCallsClock(tr *clockTrial) {
 			tr.must(<-results)
 		}
 		tr.must(wantResult("Stop of a timer that its function has reset", own.Stop(), true))
-		tr.advance(time.Hour)
+		tr.advanceClock(time.Hour)
 		if calls.Load() != 10 || fresh.Load() != 10 {
 			tr.fatalf("a function was called %d times, and the timers that it created fired %d times, want 10 each, even after Stop",
 				calls.Load(), fresh.Load())
@@ -173,18 +173,18 @@ func tryCallsClock(tr *clockTrial) {
 }
 
 func tryNoLock(tr *clockTrial) {
-	pending, stopped := tr.after(time.Hour), tr.after(time.Hour)
+	pending, stopped := tr.startTimer(time.Hour), tr.startTimer(time.Hour)
 	stopped.stop()
 	tr.whileRunning(func(*modelTimer) {
 		tr.Now()
-		made := tr.after(time.Minute)
+		made := tr.startTimer(time.Minute)
 		pending.reset(time.Minute)
 		pending.stop()
 		stopped.reset(time.Hour)
 		stopped.stop()
 		made.reset(time.Hour)
 	})
-	tr.advance(2 * time.Hour)
+	tr.advanceClock(2 * time.Hour)
 }
 
 // tryTies checks timers that are due at the same time but were started and reset at different times, including a
@@ -193,7 +193,7 @@ func tryTies(tr *clockTrial) {
 	const timers = 100
 	for i := range timers {
 		left := time.Duration(timers-i) * time.Millisecond
-		switch t := tr.after(left); i % 3 {
+		switch t := tr.startTimer(left); i % 3 {
 		case 1:
 			t.reset(time.Hour)
 			t.reset(left)
@@ -201,36 +201,36 @@ func tryTies(tr *clockTrial) {
 			t.stop()
 			t.reset(left)
 		}
-		tr.advance(time.Millisecond / 2)
-		tr.advance(time.Millisecond / 2)
+		tr.advanceClock(time.Millisecond / 2)
+		tr.advanceClock(time.Millisecond / 2)
 	}
-	tr.advance(0)
+	tr.advanceClock(0)
 	tr.stopTied(true)
 	tr.stopTied(false)
 }
 
-// stopTied checks a timer function that stops another timer due at the same time. If the argument "before" is true,
-// the timer to be stopped is started first.
-func (tr *clockTrial) stopTied(before bool) {
+// stopTied checks a timer function that stops another timer due at the same time. If victimFirst is true, the timer to
+// be stopped is started first.
+func (tr *clockTrial) stopTied(victimFirst bool) {
 	var calls atomic.Int64
 	victim, stopped := make(chan clock.Timer, 1), make(chan bool, 1)
 	start := func() { victim <- tr.AfterFunc(time.Second, func() { calls.Add(1) }) }
-	if before {
+	if victimFirst {
 		start()
 	}
 	tr.AfterFunc(time.Second, func() { stopped <- (<-victim).Stop() })
-	if !before {
+	if !victimFirst {
 		start()
 	}
-	tr.advance(time.Second)
-	tr.advance(time.Hour)
+	tr.advanceClock(time.Second)
+	tr.advanceClock(time.Hour)
 	tr.must(wantCalls("Stop in a function due at the same time", <-stopped, calls.Load(), 0))
 }
 
 func tryThousandTimers(tr *clockTrial) {
 	const timers = 1000
 	for i := range timers {
-		tr.after(time.Duration(i*7919%timers+1) * time.Millisecond)
+		tr.startTimer(time.Duration(i*7919%timers+1) * time.Millisecond)
 	}
 	for i, t := range tr.timers {
 		switch i % 4 {
@@ -244,9 +244,9 @@ func tryThousandTimers(tr *clockTrial) {
 		}
 	}
 	for range 8 {
-		tr.advance(timers * time.Millisecond / 8)
+		tr.advanceClock(timers * time.Millisecond / 8)
 	}
-	tr.advance(time.Hour)
+	tr.advanceClock(time.Hour)
 	for _, t := range tr.timers {
 		t.stop()
 	}
@@ -254,25 +254,25 @@ func tryThousandTimers(tr *clockTrial) {
 
 func tryStop(tr *clockTrial) {
 	for _, passed := range []time.Duration{0, 1, time.Minute - 1} {
-		t := tr.after(time.Minute)
-		tr.advance(passed)
+		t := tr.startTimer(time.Minute)
+		tr.advanceClock(passed)
 		t.stop()
-		tr.advance(time.Hour)
+		tr.advanceClock(time.Hour)
 	}
 }
 
 func tryStopIdle(tr *clockTrial) {
-	fired := tr.after(time.Minute)
-	tr.advance(time.Minute)
-	stopped := tr.after(time.Minute)
+	fired := tr.startTimer(time.Minute)
+	tr.advanceClock(time.Minute)
+	stopped := tr.startTimer(time.Minute)
 	stopped.stop()
 	for range 2 {
 		fired.stop()
 		stopped.stop()
-		tr.advance(time.Hour)
+		tr.advanceClock(time.Hour)
 	}
 	fired.reset(time.Minute)
-	tr.advance(time.Hour)
+	tr.advanceClock(time.Hour)
 	fired.stop()
 }
 
@@ -311,38 +311,38 @@ func tryStopDoesNotWait(tr *clockTrial) {
 		t.stop()
 		t.stop()
 	})
-	tr.advance(time.Hour)
+	tr.advanceClock(time.Hour)
 }
 
 func tryReset(tr *clockTrial) {
 	// Reset the timer to an earlier, the same and a later time.
 	for _, d := range []time.Duration{time.Second, time.Minute, time.Hour} {
-		t := tr.after(time.Minute)
+		t := tr.startTimer(time.Minute)
 		for range 3 {
 			t.reset(d)
 		}
-		tr.advance(d - 1)
-		tr.advance(1)
-		tr.advance(2 * time.Hour)
+		tr.advanceClock(d - 1)
+		tr.advanceClock(1)
+		tr.advanceClock(2 * time.Hour)
 	}
 }
 
 func tryResetIdle(tr *clockTrial) {
-	t := tr.after(time.Minute)
-	tr.advance(time.Minute)
+	t := tr.startTimer(time.Minute)
+	tr.advanceClock(time.Minute)
 	for range 50 { // Reset must work repeatedly with no Stop in between
 		t.reset(time.Second)
-		tr.advance(time.Second - 1)
-		tr.advance(1)
+		tr.advanceClock(time.Second - 1)
+		tr.advanceClock(1)
 	}
-	t = tr.after(time.Minute) // this timer is first stopped before it has ever fired
+	t = tr.startTimer(time.Minute) // this timer is first stopped before it has ever fired
 	for range 3 {
 		t.reset(time.Minute)
 		t.stop()
-		tr.advance(time.Hour)
+		tr.advanceClock(time.Hour)
 		t.reset(time.Minute)
-		tr.advance(time.Minute - 1)
-		tr.advance(time.Hour)
+		tr.advanceClock(time.Minute - 1)
+		tr.advanceClock(time.Hour)
 	}
 }
 
@@ -351,8 +351,8 @@ func tryResetRunning(tr *clockTrial) {
 		t.reset(time.Minute)
 		t.reset(time.Second)
 	})
-	tr.advance(time.Second)
-	tr.advance(time.Hour)
+	tr.advanceClock(time.Second)
+	tr.advanceClock(time.Hour)
 }
 
 // tryConcurrentTimers calls every method from several goroutines while the clock advances. Each timer is used by

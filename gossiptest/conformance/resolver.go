@@ -140,8 +140,8 @@ type resolverTrial struct {
 	change  func() []transport.Addr // returned by harness.Changing
 }
 
-// The method want returns the addresses that the resolver is expected to return.
-func (tr *resolverTrial) want(ctx context.Context) []transport.Addr {
+// wantAddrs returns the addresses that the resolver is expected to return.
+func (tr *resolverTrial) wantAddrs(ctx context.Context) []transport.Addr {
 	want := tr.harness.Want
 	switch {
 	case want == nil && tr.watcher == nil:
@@ -207,7 +207,7 @@ func contextErrorOrAddrs(ctx context.Context, addrs []transport.Addr, err error,
 }
 
 func tryAnswer(ctx context.Context, tr *resolverTrial) {
-	want := tr.want(ctx)
+	want := tr.wantAddrs(ctx)
 	for range 3 {
 		tr.must(wantAddrs(ctx, tr.r, want))
 	}
@@ -216,7 +216,7 @@ func tryAnswer(ctx context.Context, tr *resolverTrial) {
 // trySlice checks that the caller owns the returned slice: modifying it must not affect later results, and later
 // calls must not modify it.
 func trySlice(ctx context.Context, tr *resolverTrial) {
-	want, held := tr.want(ctx), tr.resolve(ctx)
+	want, held := tr.wantAddrs(ctx), tr.resolve(ctx)
 	as := slices.Clone(held)
 	for range 3 {
 		spoiled := tr.resolve(ctx)
@@ -233,7 +233,7 @@ func trySlice(ctx context.Context, tr *resolverTrial) {
 }
 
 func tryResolveConcurrently(ctx context.Context, tr *resolverTrial) {
-	want := tr.want(ctx)
+	want := tr.wantAddrs(ctx)
 	ask := func() error {
 		for range 20 {
 			addrs, err := tr.r.Resolve(ctx)
@@ -251,7 +251,7 @@ func tryResolveConcurrently(ctx context.Context, tr *resolverTrial) {
 }
 
 func tryResolveEnded(ctx context.Context, tr *resolverTrial) {
-	want := tr.want(ctx)
+	want := tr.wantAddrs(ctx)
 	canceled, cancel := context.WithCancel(ctx)
 	cancel()
 	past, cancel := context.WithDeadline(ctx, time.Time{})
@@ -264,7 +264,7 @@ func tryResolveEnded(ctx context.Context, tr *resolverTrial) {
 }
 
 func tryResolveContextEnds(ctx context.Context, tr *resolverTrial) {
-	want := tr.want(ctx)
+	want := tr.wantAddrs(ctx)
 	for range 20 {
 		ends, cancel := context.WithCancel(ctx)
 		go cancel()
@@ -313,26 +313,26 @@ func tryResolveSilent(ctx context.Context, tr *resolverTrial) {
 }
 
 func tryNoAddresses(ctx context.Context, tr *resolverTrial) {
-	tr.answers(ctx, tr.r.Resolve, "no addresses and a nil error",
+	tr.checkResults(ctx, tr.r.Resolve, "no addresses and a nil error",
 		func(addrs []transport.Addr, err error) bool { return len(addrs) == 0 && err == nil })
 }
 
 func tryResolveFailing(ctx context.Context, tr *resolverTrial) {
-	tr.answers(ctx, tr.firstResult, "no addresses and an error",
+	tr.checkResults(ctx, tr.firstResult, "no addresses and an error",
 		func(addrs []transport.Addr, err error) bool { return len(addrs) == 0 && err != nil })
 }
 
 func tryPartialFailure(ctx context.Context, tr *resolverTrial) {
-	tr.answers(ctx, tr.firstResult, "addresses and a nil error, because one of its sources responds",
+	tr.checkResults(ctx, tr.firstResult, "addresses and a nil error, because one of its sources responds",
 		func(addrs []transport.Addr, err error) bool { return len(addrs) > 0 && err == nil })
 }
 
-// The method answers calls the function "first" and then Resolve twice, and fails the case unless the function
-// "right" accepts each result. The string "want" describes an acceptable result in the failure message.
-func (tr *resolverTrial) answers(ctx context.Context, first resolver.Func, want string, right func([]transport.Addr, error) bool) {
-	for _, resolve := range []resolver.Func{first, tr.r.Resolve, tr.r.Resolve} {
-		if addrs, err := resolve(ctx); !right(addrs, err) {
-			tr.fatalf("the resolver returned %s and error %v, want %s", showAddrs(addrs), err, want)
+// checkResults calls firstCall and then Resolve twice, and fails the case unless isValid accepts each result. wantText
+// describes an acceptable result in the failure message.
+func (tr *resolverTrial) checkResults(ctx context.Context, firstCall resolver.Func, wantText string, isValid func([]transport.Addr, error) bool) {
+	for _, resolve := range []resolver.Func{firstCall, tr.r.Resolve, tr.r.Resolve} {
+		if addrs, err := resolve(ctx); !isValid(addrs, err) {
+			tr.fatalf("the resolver returned %s and error %v, want %s", showAddrs(addrs), err, wantText)
 		}
 	}
 }

@@ -126,9 +126,9 @@ func tryEndedContext(ctx context.Context, tr *storeTrial) {
 // tryContextEnds cancels contexts while calls are in progress. Such a call may succeed or fail, but it must take
 // effect completely or not at all.
 func tryContextEnds(ctx context.Context, tr *storeTrial) {
-	// The function "during" calls f with a context that is canceled concurrently, and returns f's error. Any error
-	// other than the context's fails the case.
-	during := func(call string, f func(ctx context.Context) ([]byte, error)) error {
+	// cancelDuring calls f with a context that is canceled concurrently, and returns f's error. Any error other than
+	// the context's fails the case.
+	cancelDuring := func(call string, f func(ctx context.Context) ([]byte, error)) error {
 		ends, cancel := context.WithCancel(ctx)
 		go cancel()
 		value, err := f(ends)
@@ -141,7 +141,7 @@ func tryContextEnds(ctx context.Context, tr *storeTrial) {
 	tr.must(putValue(ctx, tr.s, "key", old))
 	for i := range 20 {
 		value, possible := testFrame(i+1, 3000+i), [][]byte{old}
-		err := during("Put", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Put(ctx, "key", value) })
+		err := cancelDuring("Put", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Put(ctx, "key", value) })
 		if possible = append(possible, value); err == nil {
 			possible = possible[1:]
 		}
@@ -149,7 +149,7 @@ func tryContextEnds(ctx context.Context, tr *storeTrial) {
 		tr.mustAfter("after a Put that was canceled", err)
 
 		var got []byte
-		if during("Get", func(ctx context.Context) (_ []byte, err error) {
+		if cancelDuring("Get", func(ctx context.Context) (_ []byte, err error) {
 			got, err = tr.s.Get(ctx, "key")
 			return got, err
 		}) == nil {
@@ -157,7 +157,7 @@ func tryContextEnds(ctx context.Context, tr *storeTrial) {
 		}
 
 		tr.must(putValue(ctx, tr.s, "passing", value))
-		err = during("Delete", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Delete(ctx, "passing") })
+		err = cancelDuring("Delete", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Delete(ctx, "passing") })
 		if missing := wantMissing(ctx, tr.s, "passing"); missing != nil && err == nil {
 			tr.mustAfter("after a Delete that was canceled", missing)
 		} else if missing != nil {

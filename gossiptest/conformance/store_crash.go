@@ -10,9 +10,9 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// fill writes a set of values that differ for each round number. It also deletes one key, and deletes and recreates
+// fillStore writes a set of values that differ for each round number. It also deletes one key, and deletes and recreates
 // another.
-func (tr *storeTrial) fill(ctx context.Context, round int) {
+func (tr *storeTrial) fillStore(ctx context.Context, round int) {
 	for i, key := range storeKeys {
 		tr.must(putValue(ctx, tr.s, key, fmt.Appendf(nil, "%d of %d", round, i)))
 	}
@@ -26,13 +26,13 @@ func (tr *storeTrial) fill(ctx context.Context, round int) {
 		putValue(ctx, tr.s, "deleted before", fmt.Append(nil, round)))
 }
 
-// checkFilled checks that the store holds the values that the method fill wrote in the given round. The string
-// "what" is prefixed to any error.
-func (tr *storeTrial) checkFilled(ctx context.Context, what string, round int) {
+// checkFilled checks that the store holds the values that fillStore wrote in the given round. Any error starts with
+// prefix.
+func (tr *storeTrial) checkFilled(ctx context.Context, prefix string, round int) {
 	for i, key := range storeKeys {
-		tr.mustAfter(what, wantValue(ctx, tr.s, key, fmt.Appendf(nil, "%d of %d", round, i)))
+		tr.mustAfter(prefix, wantValue(ctx, tr.s, key, fmt.Appendf(nil, "%d of %d", round, i)))
 	}
-	tr.mustAfter(what,
+	tr.mustAfter(prefix,
 		wantValue(ctx, tr.s, "empty", nil),
 		wantValue(ctx, tr.s, "large", testFrame(round, 5000+round)),
 		wantMissing(ctx, tr.s, "deleted"),
@@ -41,7 +41,7 @@ func (tr *storeTrial) checkFilled(ctx context.Context, what string, round int) {
 
 func tryReopen(ctx context.Context, tr *storeTrial) {
 	for round := range 3 {
-		tr.fill(ctx, round)
+		tr.fillStore(ctx, round)
 		for range 2 { // the second time, reopen a store that has had no writes since it was opened
 			tr.reopen(ctx)
 			tr.checkFilled(ctx, "after the store was opened again", round)
@@ -51,7 +51,7 @@ func tryReopen(ctx context.Context, tr *storeTrial) {
 
 func tryCrashAfterPut(ctx context.Context, tr *storeTrial) {
 	for round := range 3 {
-		tr.fill(ctx, round)
+		tr.fillStore(ctx, round)
 		for range 2 {
 			tr.crash(ctx)
 			tr.checkFilled(ctx, "after a crash", round)

@@ -99,9 +99,9 @@ func (tr *trial) onTest(ctx context.Context, f func()) {
 	}
 }
 
-// The method must does nothing if all of errs are nil. Otherwise it fails the case and exits the calling goroutine,
-// like t.Fatal. It may be called only on the goroutine that runs the case; other goroutines have to return their
-// errors to that goroutine.
+// trial.must does nothing if all of errs are nil. Otherwise it fails the case and exits the calling goroutine, like
+// t.Fatal. It may be called only on the goroutine that runs the case; other goroutines have to return their errors to
+// that goroutine.
 func (tr *trial) must(errs ...error) {
 	tr.progress.note()
 	if err := errors.Join(errs...); err != nil {
@@ -110,11 +110,10 @@ func (tr *trial) must(errs ...error) {
 	}
 }
 
-// mustAfter is like trial.must but prefixes the error with the string "what", which describes the circumstances of
-// the check.
-func (tr *trial) mustAfter(what string, errs ...error) {
+// mustAfter is like trial.must but prefixes the error with the circumstances of the check.
+func (tr *trial) mustAfter(circumstances string, errs ...error) {
 	if err := errors.Join(errs...); err != nil {
-		tr.must(fmt.Errorf("%s: %w", what, err))
+		tr.must(fmt.Errorf("%s: %w", circumstances, err))
 	}
 }
 

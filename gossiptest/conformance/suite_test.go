@@ -10,13 +10,13 @@ import (
 )
 
 // testBroken runs each broken implementation with the case that is supposed to catch it, and checks that every case
-// catches at least one. The function name returns a case's name. The function of returns the name of the case that
-// must catch an implementation, and a description of its bug.
-func testBroken[C, B any](t *testing.T, cases []C, name func(C) string, broken []B, of func(B) (caughtBy, how string), run func(t *testing.T, c C, b B) error) {
+// catches at least one. caseName returns a case's name. describeBug returns the name of the case that must catch an
+// implementation, and a description of its bug.
+func testBroken[C, B any](t *testing.T, cases []C, caseName func(C) string, broken []B, describeBug func(B) (caughtBy, how string), run func(t *testing.T, c C, b B) error) {
 	tried := map[string]bool{}
 	for _, b := range broken {
-		caughtBy, how := of(b)
-		i := slices.IndexFunc(cases, func(c C) bool { return name(c) == caughtBy })
+		caughtBy, how := describeBug(b)
+		i := slices.IndexFunc(cases, func(c C) bool { return caseName(c) == caughtBy })
 		if i < 0 {
 			t.Errorf("no case is named %s", caughtBy)
 			continue
@@ -35,8 +35,8 @@ func testBroken[C, B any](t *testing.T, cases []C, name func(C) string, broken [
 		})
 	}
 	for _, c := range cases {
-		if !tried[name(c)] {
-			t.Errorf("no broken implementation is found by case %s", name(c))
+		if !tried[caseName(c)] {
+			t.Errorf("no broken implementation is found by case %s", caseName(c))
 		}
 	}
 }

@@ -307,8 +307,8 @@ func sendNumbers(l transport.Link) error {
 }
 
 // recvNumbers receives and checks the frames sent by sendNumbers until Recv fails. After a few frames have arrived,
-// it calls the callback "first" one time.
-func recvNumbers(l transport.Link, first func()) error {
+// it calls onStarted once.
+func recvNumbers(l transport.Link, onStarted func()) error {
 	for n := uint64(0); ; n++ {
 		f, err := l.Recv()
 		if err != nil {
@@ -318,7 +318,7 @@ func recvNumbers(l transport.Link, first func()) error {
 			return err
 		}
 		if n == 10 {
-			first()
+			onStarted()
 		}
 	}
 }

@@ -123,9 +123,9 @@ func numbers(value string) (list []int, err error) {
 // minShrunkDuration is the shortest duration to which Shrink reduces a fault.
 const minShrunkDuration = 10 * time.Millisecond
 
-// Shrink reduces a failing schedule to a minimal one that still fails. The callback "fails" runs a candidate
-// schedule and reports whether it fails. Removing any fault from the result, or halving its duration, makes the
-// failure disappear. Shrink does not modify s.
+// Shrink reduces a failing schedule to a minimal one that still fails. The callback runs a candidate schedule and
+// reports whether it fails. Removing any fault from the result, or halving its duration, makes the failure disappear.
+// Shrink does not modify s.
 //
 // The callback must be deterministic and must return true for s. Shrink first tries the empty schedule and returns
 // nil if that also fails, because the faults are then not the cause. Shrink invokes the callback at most about
@@ -151,8 +151,8 @@ func (s Schedule) Shrink(fails func(Schedule) bool) Schedule {
 	return minimize(left, fails) // shortening some faults may have made others unnecessary
 }
 
-// Minimize is like [Schedule.Shrink] for any list. It returns a sublist that still fails, according to the callback
-// "fails", but that passes if any single element is removed. It returns nil if fails(nil) is true.
+// Minimize is like [Schedule.Shrink] for any list. It returns a sublist that still fails, according to the callback,
+// but that passes if any single element is removed. It returns nil if fails(nil) is true.
 //
 // The callback must return true for the whole list. Minimize calls it at most about len(list)*len(list) times and
 // does not modify the list.
@@ -163,13 +163,13 @@ func Minimize[T any](list []T, fails func([]T) bool) []T {
 	return minimize(list, fails)
 }
 
-// minimize removes elements from s for as long as the callback "fails" returns true for the remaining elements. It
-// never tries the empty list.
-func minimize[S ~[]T, T any](s S, fails func(S) bool) S {
+// minimize removes elements from s for as long as stillFails returns true for the remaining elements. It never tries
+// the empty list.
+func minimize[S ~[]T, T any](s S, stillFails func(S) bool) S {
 	for parts := 2; len(s) >= 2; {
 		size, smaller := (len(s)+parts-1)/parts, false
 		for i := 0; i < len(s); i += size {
-			if rest := slices.Concat(s[:i], s[min(i+size, len(s)):]); fails(rest) {
+			if rest := slices.Concat(s[:i], s[min(i+size, len(s)):]); stillFails(rest) {
 				s, parts, smaller = rest, max(parts-1, 2), true
 				break
 			}

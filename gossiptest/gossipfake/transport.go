@@ -8,8 +8,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// The function nobody returns the default address of a fake Transport and of a fake Link's peer.
-func nobody() transport.Addr { return transport.MakeAddr("fake", "nobody") }
+// defaultAddr returns the default address of a fake Transport and of a fake Link's peer.
+func defaultAddr() transport.Addr { return transport.MakeAddr("fake", "nobody") }
 
 // Transport is a fake transport.Transport. By default, it has no peers: Addr returns the address "nobody" in the
 // network "fake", Dial fails immediately, and Accept blocks until Close.
@@ -35,7 +35,7 @@ func (t *Transport) Addr() transport.Addr {
 	case t.Base != nil:
 		return t.Base.Addr()
 	}
-	return nobody()
+	return defaultAddr()
 }
 
 // MaxFrame returns the maximum frame size of Base, or 0 if Base is nil or does not report one.
@@ -133,7 +133,7 @@ func (l *Link) Peer() transport.Peer {
 	case l.Base != nil:
 		return l.Base.Peer()
 	}
-	return transport.Peer{Addr: nobody()}
+	return transport.Peer{Addr: defaultAddr()}
 }
 
 // Close calls CloseFunc. If the test supplies a RecvFunc that blocks, its CloseFunc must unblock it.
@@ -148,8 +148,8 @@ func (l *Link) Close() error {
 	return nil
 }
 
-// An event is a one-time signal whose zero value is ready to use. The channel is created by the first call to the
-// method wait, so it belongs to that caller's synctest bubble, if any.
+// An event is a one-time signal whose zero value is ready to use. The channel is created by the first call to
+// event.wait, so it belongs to that caller's synctest bubble, if any.
 type event struct {
 	mu   sync.Mutex // guards the following fields
 	done chan struct{}

@@ -75,7 +75,7 @@ func (r *reporter) Fatalf(format string, args ...any) {
 		r.FailNow()
 	}
 	text := fmt.Sprintf(format, args...)
-	outside(func() { r.watch(text) })
+	runOutsideBubble(func() { r.watch(text) })
 	r.T.Fatalf("%s", text)
 }
 
@@ -97,10 +97,10 @@ func (r *reporter) exit(text string, waited time.Duration) {
 	os.Exit(2)
 }
 
-// The function outside runs f on a goroutine that is not in any synctest bubble, so that f sees real time and the
-// bubble does not wait for it. To get such a goroutine, it registers a cleanup with runtime.AddCleanup and forces a
-// garbage collection; the runtime runs cleanups outside all bubbles.
-func outside(f func()) {
+// runOutsideBubble runs f on a goroutine that is not in any synctest bubble, so that f sees real time and the bubble
+// does not wait for it. To get such a goroutine, it registers a cleanup with runtime.AddCleanup and forces a garbage
+// collection; the runtime runs cleanups outside all bubbles.
+func runOutsideBubble(f func()) {
 	runtime.AddCleanup(new(*int), func(f func()) { go f() }, f)
 	runtime.GC()
 }

@@ -87,7 +87,7 @@ func (m frameMatcher) Matches(x any) bool {
 		return true
 	}
 	for _, i := range infosIn(f) {
-		if i.all(m.facts) {
+		if i.matchesAll(m.facts) {
 			return true
 		}
 	}

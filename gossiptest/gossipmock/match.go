@@ -87,7 +87,7 @@ type infoMatcher []gomock.Matcher
 // Matches reports whether x is an entry that satisfies every matcher in m.
 func (m infoMatcher) Matches(x any) bool {
 	i, ok := infoOf(x)
-	return ok && i.all(m)
+	return ok && i.matchesAll(m)
 }
 
 // String describes the expected entry.
@@ -182,8 +182,8 @@ const (
 
 func (i *info) has(p part) bool { return i.parts&p != 0 }
 
-// The method "all" reports whether the entry satisfies every matcher in facts.
-func (i *info) all(facts []gomock.Matcher) bool {
+// matchesAll reports whether the entry satisfies every matcher in facts.
+func (i *info) matchesAll(facts []gomock.Matcher) bool {
 	for _, f := range facts {
 		if !f.Matches(i) {
 			return false

@@ -128,7 +128,7 @@ func run(dir string, seeded bool) (name string, err error) {
 }
 
 // save writes the patched files and overlay.json to dir, and returns the path of overlay.json.
-func save(g installed, dir string, files map[string]string) (name string, err error) {
+func save(g goInstallation, dir string, files map[string]string) (name string, err error) {
 	if dir, err = filepath.Abs(dir); err != nil {
 		return "", err
 	}
@@ -174,10 +174,10 @@ func write(name, text string) error {
 	return os.Rename(f.Name(), name)
 }
 
-// The type installed describes the Go installation that the go command selects in the current directory.
-type installed struct{ GOROOT, GOVERSION, GOMODCACHE string }
+// A goInstallation describes the Go installation that the go command selects in the current directory.
+type goInstallation struct{ GOROOT, GOVERSION, GOMODCACHE string }
 
-func findGo() (g installed, err error) {
+func findGo() (g goInstallation, err error) {
 	cmd := exec.Command("go", "env", "-json", "GOROOT", "GOVERSION", "GOMODCACHE")
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
@@ -191,7 +191,7 @@ func findGo() (g installed, err error) {
 }
 
 // check returns an error if the go command does not allow overlays for this installation.
-func (g installed) check() error {
+func (g goInstallation) check() error {
 	if beneath(g.GOMODCACHE, g.GOROOT) {
 		return fmt.Errorf("%s is in the module cache, where the go command does not allow overlays: install it from go.dev/dl, and put it first in PATH", g.GOVERSION)
 	}

@@ -57,15 +57,15 @@ var changes = map[string]change{
 			{"if starving && old&mutexLocked != 0", "if starving && old&mutexLocked != 0 && (awoke || old&mutexWoken == 0)"},
 			{"new := old", "if old&mutexOutside != 0 { old = m.awaitOutside(); continue }; new := old"},
 		},
-		add: outside,
+		add: outsideLockCode,
 	},
 }
 
-// The constant "outside" is the code appended to the standard library's mutex.go. When a goroutine that is not in a
-// synctest bubble locks a mutex, this code sets a flag in the mutex. Goroutines in a bubble that see the flag spin
-// until the mutex is released, which keeps virtual time from advancing. Goroutines outside a bubble always spin, so
-// a goroutine in the wait queue is always waiting for another goroutine in its bubble.
-const outside = `
+// outsideLockCode is the code appended to the standard library's mutex.go. When a goroutine that is not in a synctest
+// bubble locks a mutex, this code sets a flag in the mutex. Goroutines in a bubble that see the flag spin until the
+// mutex is released, which keeps virtual time from advancing. Goroutines outside a bubble always spin, so a goroutine
+// in the wait queue is always waiting for another goroutine in its bubble.
+const outsideLockCode = `
 func (m *Mutex) Lock() {
 	if synctest.IsInBubble() {
 		m.lock()
@@ -110,7 +110,7 @@ func (m *Mutex) awaitOutside() int32 {
 `
 
 // overlay applies changes to the source files of g and returns the patched files, keyed by path relative to GOROOT/src.
-func overlay(g installed, changes map[string]change) (map[string]string, error) {
+func overlay(g goInstallation, changes map[string]change) (map[string]string, error) {
 	files := make(map[string]string)
 	for path, c := range changes {
 		data, err := os.ReadFile(filepath.Join(g.GOROOT, "src", filepath.FromSlash(path)))
@@ -130,6 +130,6 @@ func overlay(g installed, changes map[string]change) (map[string]string, error) 
 }
 
 // key returns a directory name that is unique to this Go installation.
-func (g installed) key() string {
+func (g goInstallation) key() string {
 	return fmt.Sprintf("%x", sha256.Sum256([]byte(g.GOVERSION+" "+g.GOROOT)))[:16]
 }

@@ -69,7 +69,7 @@ func TestRefusals(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	g := installed{GOROOT: root, GOVERSION: "go1.99", GOMODCACHE: filepath.Dir(root)}
+	g := goInstallation{GOROOT: root, GOVERSION: "go1.99", GOMODCACHE: filepath.Dir(root)}
 	_, err := overlay(g, changes)
 	folder := filepath.Join(root, "mine")
 	_, folderErr := save(g, folder, nil)

@@ -13,7 +13,7 @@ const seededGo = "go1.26"
 
 // seededChanges returns the patches for -seeded, which include the basic ones. It returns an error if they are not
 // known to work with g.
-func seededChanges(g installed) (map[string]change, error) {
+func seededChanges(g goInstallation) (map[string]change, error) {
 	if !strings.HasPrefix(g.GOVERSION, seededGo+".") {
 		return nil, fmt.Errorf("%s is not supported with -seeded: use %s, or a newer gossiptest/locks", g.GOVERSION, seededGo)
 	}

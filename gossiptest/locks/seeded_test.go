@@ -10,7 +10,7 @@ import (
 // TestSeededVersions checks that -seeded refuses every Go release but the one that it knows.
 func TestSeededVersions(t *testing.T) {
 	for version, known := range map[string]bool{"go1.26.8": true, "go1.25.3": false, "go1.27.0": false, "go1.260.1": false, "devel go1.26-abc": false} {
-		if _, err := seededChanges(installed{GOVERSION: version}); (err == nil) != known {
+		if _, err := seededChanges(goInstallation{GOVERSION: version}); (err == nil) != known {
 			t.Errorf("seededChanges(%s) returns the error %v", version, err)
 		}
 	}

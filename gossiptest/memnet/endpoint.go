@@ -265,11 +265,10 @@ func (l *link) close(cause error) {
 	})
 }
 
-// post sends a packet to the other end of the link. The network calls the callback "arrive" when the packet is
-// delivered.
-func (l *link) post(arrive func()) {
+// post sends a packet to the other end of the link. The network calls onArrival when the packet is delivered.
+func (l *link) post(onArrival func()) {
 	l.endpoint.network.post(&packet{
-		route: route{l.endpoint.addr, l.far}, sender: l.endpoint, receiver: l.peer.endpoint, link: l.peer, arrive: arrive,
+		route: route{l.endpoint.addr, l.far}, sender: l.endpoint, receiver: l.peer.endpoint, link: l.peer, arrive: onArrival,
 	})
 }
 

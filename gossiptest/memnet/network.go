@@ -268,8 +268,8 @@ func (n *Network) Silence(addr transport.Addr) {
 	}
 }
 
-// The method cut reports whether route p is blocked by Partition or OneWay. n.mu must be held.
-func (n *Network) cut(p route) bool {
+// isCut reports whether route p is blocked by Partition or OneWay. n.mu must be held.
+func (n *Network) isCut(p route) bool {
 	if n.oneWay[p] {
 		return true
 	}

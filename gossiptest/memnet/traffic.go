@@ -62,7 +62,7 @@ func (n *Network) dispatch(p *packet) {
 // receiver.
 func (n *Network) isBlocked(p *packet) bool {
 	receiver := cmp.Or(p.receiver, n.endpoints[p.route.to])
-	return p.sender != nil && p.sender.silent || receiver != nil && receiver.silent || n.cut(p.route)
+	return p.sender != nil && p.sender.silent || receiver != nil && receiver.silent || n.isCut(p.route)
 }
 
 // hold adds p to n.held, where it stays until the next call to n.release. Whenever the list has doubled in size,

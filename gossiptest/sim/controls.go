@@ -44,9 +44,8 @@ func (s *Swarm) Restart(node int) {
 // entries.
 func (s *Swarm) Wipe(node int) { s.nodes[node].stored = 0 }
 
-// Churn crashes random running nodes for the duration d. The argument "share" is the fraction of all nodes that
-// crash in each second, at random times. Each crashed node stays down for the duration "pause" and then restarts.
-// Churn panics unless share is between 0 and 1.
+// Churn crashes random running nodes for the duration d. In each second, the given share of all nodes crashes, at
+// random times. Each crashed node restarts after the given pause. Churn panics unless share is between 0 and 1.
 //
 // The random choices for a node depend only on the seed, the node and the number of seconds since the call, so
 // Churn and other faults do not affect each other's choices.

@@ -16,9 +16,9 @@ import (
 // are simulated by internal/sim/simhost instead.
 type disk map[string]*core.Record
 
-// save snapshots the node's application entries to its disk. The argument "at" is the node's current monotonic
-// time, in nanoseconds.
-func (n *node) save(at int64) {
+// save snapshots the node's application entries to its disk. monoNow is the node's current monotonic time, in
+// nanoseconds.
+func (n *node) save(monoNow int64) {
 	held := disk{}
 	n.inspected.Records(func(r *core.Record) bool {
 		if !syskeys.IsReserved(r.Key()) {
@@ -26,7 +26,7 @@ func (n *node) save(at int64) {
 		}
 		return true
 	})
-	n.disk, n.savedAt = held, at
+	n.disk, n.savedAt = held, monoNow
 }
 
 // original returns the record on disk from which r was restored, or r itself if r was not restored from disk.
@@ -37,12 +37,12 @@ func (d disk) original(r *core.Record) *core.Record {
 	return r
 }
 
-// read returns the records that a node restores when it restarts. The argument "down" is how long the node was
-// stopped, in nanoseconds. As in package gossip, the order of the records differs from node to node.
+// read returns the records that a node restores when it restarts. downtime is how long the node was stopped, in
+// nanoseconds. As in package gossip, the order of the records differs from node to node.
 //
 // A simulated node's monotonic clock keeps running during downtime, so live entries age. Tombstones must not age,
 // so read moves their creation time forward by the downtime.
-func (d disk) read(instance uint64, down int64) []*core.Record {
+func (d disk) read(instance uint64, downtime int64) []*core.Record {
 	var all []*core.Record
 	for _, r := range d { // order: the records are sorted below, so map order does not matter
 		body := r.Body()
@@ -50,7 +50,7 @@ func (d disk) read(instance uint64, down int64) []*core.Record {
 		restored := core.NewRecord(body)
 		restored.Born, restored.From = r.Born, core.FromBase
 		if r.State != wire.Live {
-			restored.Born += down
+			restored.Born += downtime
 		}
 		all = append(all, restored)
 	}

@@ -31,9 +31,8 @@ type node struct {
 	trace    uint64            // running hash of the core's inputs and outputs
 	reported map[uint64]uint64 // last sequence number reported to observers, per incarnation
 
-	// The following fields mirror the node's live entries, indexed by writeLog key index. The field placed holds
-	// the initial entries that Swarm.Place created. They have the lowest indexes, and all nodes share the slice to
-	// save memory.
+	// The following fields mirror the node's live entries, indexed by writeLog key index. placed holds the initial
+	// entries that Swarm.Place created. They have the lowest indexes, and all nodes share the slice to save memory.
 	placed        []*core.Record
 	placedChanges map[int32]*core.Record // this node's changes to the shared slice above; nil means removed
 	live          []*core.Record         // entries of all other keys, at key index minus len(placed)

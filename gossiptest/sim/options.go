@@ -204,9 +204,8 @@ func (o *Options) network(s *Swarm) simnet.Options {
 	return opts
 }
 
-// config returns the core configuration for node i. The argument "boot" is the number of times that the node has
-// been started.
-func (o *Options) config(i, boot int) core.Config {
+// config returns the core configuration for node i. startCount is the number of times that the node has been started.
+func (o *Options) config(i, startCount int) core.Config {
 	t := o.Timers
 	limits := core.Limits{Infos: maxInfos, Frame: maxFrame, Bytes: o.bytes(i)}
 	limits.Origins = limits.DefaultOrigins()
@@ -215,8 +214,8 @@ func (o *Options) config(i, boot int) core.Config {
 		Node:      uint64(i) + 1,
 		Addr:      address(i),
 		Zone:      o.zone(i),
-		Seed:      simnet.Hash(o.Seed, saltCore, uint64(i), uint64(boot)),
-		Instance:  simnet.Hash(o.Seed, saltInstance, uint64(i), uint64(boot)) | 1,
+		Seed:      simnet.Hash(o.Seed, saltCore, uint64(i), uint64(startCount)),
+		Instance:  simnet.Hash(o.Seed, saltInstance, uint64(i), uint64(startCount)) | 1,
 		MaxPeers:  o.MaxPeers,
 		Parents:   o.parents(i),
 		Resolvers: 1,

@@ -79,9 +79,9 @@ func (s *Swarm) placedIncarnation() uint64 {
 	return uint64(epoch + int64(s.Now()) - int64(s.opts.DescriptorTTL)/4)
 }
 
-// placedBase returns the records with which Place starts a node: one descriptor for every node. The argument
-// "ahead" is the offset of the node's wall clock from the Swarm's time.
-func (s *Swarm) placedBase(ahead time.Duration) *core.Base {
+// placedBase returns the records with which Place starts a node: one descriptor for every node. wallOffset is the
+// offset of the node's wall clock from the Swarm's time.
+func (s *Swarm) placedBase(wallOffset time.Duration) *core.Base {
 	now := core.Now{Mono: int64(s.Now()), Wall: epoch + int64(s.Now())}
 	records := make([]*core.Record, len(s.nodes))
 	for i := range records {
@@ -93,7 +93,7 @@ func (s *Swarm) placedBase(ahead time.Duration) *core.Base {
 		r.Incarnation, r.Hops, r.Born, r.Taken = s.placedIncarnation(), 1, now.Mono-age, now.Mono
 		records[i] = r
 	}
-	now.Wall += int64(ahead)
+	now.Wall += int64(wallOffset)
 	return core.NewBase(now, records)
 }
 
@@ -183,11 +183,10 @@ func placedLinks(seed uint64, n, degree int) []placedLink {
 	return links
 }
 
-// chordOrder returns a random permutation of n nodes from which placedLinks creates random links (chords). The
-// callback "linked" reports whether the nodes at positions i and (i+1)%n are going to be linked. The permutation is
-// chosen so that the callback "free", which reports whether two nodes have no link yet, returns true for each such
-// pair.
-func chordOrder(seed uint64, n int, linked func(i int) bool, free func(a, b int) bool) []int {
+// chordOrder returns a random permutation of n nodes from which placedLinks creates random links (chords). willLink
+// reports whether the nodes at positions i and (i+1)%n are going to be linked. The permutation is chosen so that no
+// such pair has a link yet, according to isUnlinked.
+func chordOrder(seed uint64, n int, willLink func(i int) bool, isUnlinked func(a, b int) bool) []int {
 	const tries = 1000 // in a tiny cluster all tries may fail, and the cluster then gets fewer links
 	var order []int
 	for try := range uint64(tries) {
@@ -199,7 +198,7 @@ func chordOrder(seed uint64, n int, linked func(i int) bool, free func(a, b int)
 		}
 		ok := true
 		for i := 0; i < n && ok; i++ {
-			for draw := uint64(0); linked(i) && ok && !free(order[i], order[(i+1)%n]); draw++ {
+			for draw := uint64(0); willLink(i) && ok && !isUnlinked(order[i], order[(i+1)%n]); draw++ {
 				rest := int64(n - i - 2)
 				if ok = rest > 0 && draw < tries; ok {
 					j := i + 2 + int(simnet.Below(simnet.Hash(seed, try, uint64(i), draw), rest))

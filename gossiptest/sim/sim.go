@@ -24,7 +24,7 @@ type Swarm struct {
 
 	learned     []Learned // queued calls to OnLearn
 	changes     []Change  // queued calls to OnChange
-	reporting   bool      // the method report is running; prevents reentrant calls
+	reporting   bool      // reportChanges is running; prevents reentrant calls
 	eventWrites []int     // reusable buffer for Event.Writes
 
 	stats Stats
@@ -142,10 +142,10 @@ func (s *Swarm) run(until time.Duration) {
 			s.fail(errors.New("a callback panicked or called runtime.Goexit"))
 		}
 	}()
-	s.report()
+	s.reportChanges()
 	s.net.Refill()
 	for s.err == nil && s.net.Step(until) {
-		s.report()
+		s.reportChanges()
 	}
 	if err := s.net.Err(); err != nil {
 		s.fail(err)
@@ -160,9 +160,9 @@ func (s *Swarm) fail(err error) {
 	}
 }
 
-// report makes the queued calls to OnLearn and OnChange, including calls that the callbacks themselves cause to be
+// reportChanges makes the queued calls to OnLearn and OnChange, including calls that the callbacks themselves cause to be
 // queued.
-func (s *Swarm) report() {
+func (s *Swarm) reportChanges() {
 	if s.reporting || len(s.learned) == 0 && len(s.changes) == 0 {
 		return
 	}

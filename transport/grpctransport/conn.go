@@ -48,16 +48,16 @@ type conn struct {
 	err   error      // why the last connection attempt failed, or nil if it did not fail
 }
 
-// recordErr saves the result of a connection attempt, so that the method explain can report it.
+// recordErr saves the result of a connection attempt, so that explainStatus can report it.
 func (c *conn) recordErr(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.err = err
 }
 
-// explain adds the underlying connection error, if known, to the gRPC status of a failed call. gRPC itself only
+// explainStatus adds the underlying connection error, if known, to the gRPC status of a failed call. gRPC itself only
 // embeds that error as text in a long message, where errors.Is cannot find it.
-func (c *conn) explain(status error) error {
+func (c *conn) explainStatus(status error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {

@@ -77,7 +77,7 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 		return nil, t.closedErr()
 	case err != nil:
 		l.terminate(err)
-		return nil, c.explain(err)
+		return nil, c.explainStatus(err)
 	}
 	// Calling s.Context has a useful side effect: it tells gRPC that the stream will not be retried, so gRPC stops
 	// keeping the frames that were sent.

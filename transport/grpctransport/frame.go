@@ -32,7 +32,7 @@ type frame struct {
 	protoreflect.Message
 	bytes   []byte
 	held    mem.Buffer           // the pooled buffer that backs bytes; nil unless the frame was received
-	decoded protoreflect.Message // cached result of the method view; nil until a field is accessed
+	decoded protoreflect.Message // cached result of decodedMessage; nil until a field is accessed
 }
 
 func (f *frame) set(bytes []byte) { f.bytes, f.held, f.decoded = bytes, nil, nil }
@@ -52,8 +52,8 @@ func (f *frame) Reset() {
 	f.set(nil)
 }
 
-// view returns the decoded message, for interceptors that inspect its fields.
-func (f *frame) view() protoreflect.Message {
+// decodedMessage returns the decoded message, for interceptors that inspect its fields.
+func (f *frame) decodedMessage() protoreflect.Message {
 	if f.decoded == nil {
 		f.decoded = f.decode()
 	}
@@ -78,18 +78,20 @@ func (f *frame) ProtoMethods() *protoiface.Methods { return &frameMethods }
 
 func (f *frame) IsValid() bool { return true }
 
-func (f *frame) Has(d protoreflect.FieldDescriptor) bool { return f.view().Has(d) }
+func (f *frame) Has(d protoreflect.FieldDescriptor) bool { return f.decodedMessage().Has(d) }
 
-func (f *frame) Get(d protoreflect.FieldDescriptor) protoreflect.Value { return f.view().Get(d) }
+func (f *frame) Get(d protoreflect.FieldDescriptor) protoreflect.Value {
+	return f.decodedMessage().Get(d)
+}
 
-func (f *frame) GetUnknown() protoreflect.RawFields { return f.view().GetUnknown() }
+func (f *frame) GetUnknown() protoreflect.RawFields { return f.decodedMessage().GetUnknown() }
 
 func (f *frame) Range(yield func(protoreflect.FieldDescriptor, protoreflect.Value) bool) {
-	f.view().Range(yield)
+	f.decodedMessage().Range(yield)
 }
 
 func (f *frame) WhichOneof(d protoreflect.OneofDescriptor) protoreflect.FieldDescriptor {
-	return f.view().WhichOneof(d)
+	return f.decodedMessage().WhichOneof(d)
 }
 
 // String decodes f without caching the result, because gRPC's trace pages call String from other goroutines.

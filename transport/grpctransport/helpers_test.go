@@ -34,16 +34,16 @@ func listen(t testing.TB, opts *grpctransport.Options) *grpctransport.Transport 
 }
 
 // register returns a Transport and its shared server, which serves on the loopback interface until the test
-// finishes. The function add, if not nil, registers additional services.
-func register(t testing.TB, opts *grpctransport.Options, add func(*grpc.Server), server ...grpc.ServerOption) (*grpctransport.Transport, *grpc.Server) {
+// finishes. addServices, if not nil, registers additional services.
+func register(t testing.TB, opts *grpctransport.Options, addServices func(*grpc.Server), server ...grpc.ServerOption) (*grpctransport.Transport, *grpc.Server) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := grpc.NewServer(server...)
-	if add != nil {
-		add(s)
+	if addServices != nil {
+		addServices(s)
 	}
 	tr, err := grpctransport.Register(s, transport.MakeAddr("tcp", l.Addr().String()), opts)
 	if err != nil {

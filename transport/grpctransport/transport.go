@@ -165,13 +165,13 @@ func (t *Transport) closedErr() error {
 	}
 }
 
-// shutdown closes all links and unblocks Accept and Dial. Calls after the first do nothing. The argument "failure"
-// is the server error that caused the shutdown. It is nil when the caller is Close.
-func (t *Transport) shutdown(failure error) {
+// shutdown closes all links and unblocks Accept and Dial. Calls after the first do nothing. serverErr is the cause of
+// the shutdown, or nil when the caller is Close.
+func (t *Transport) shutdown(serverErr error) {
 	t.mu.Lock()
 	links := t.links
 	if links != nil {
-		t.links, t.failure = nil, failure
+		t.links, t.failure = nil, serverErr
 	}
 	t.mu.Unlock()
 	if links == nil {

@@ -49,13 +49,12 @@ type link struct {
 // for longer round trips. An idle link does not allocate this memory.
 const maxUnread = 768 << 10
 
-// handshake starts TLS, if configured, and exchanges greetings. The argument "to" is the dialed address, or the
-// zero Addr for an accepted connection.
-func (l *link) handshake(ctx context.Context, to transport.Addr) error {
+// handshake starts TLS, if configured, and exchanges greetings. dialedAddr is the zero Addr for an accepted connection.
+func (l *link) handshake(ctx context.Context, dialedAddr transport.Addr) error {
 	l.conn = l.raw
 	limitQueue(l.raw)
 	if l.transport.opts.TLS != nil {
-		if err := l.startTLS(ctx, to); err != nil {
+		if err := l.startTLS(ctx, dialedAddr); err != nil {
 			return err
 		}
 	}

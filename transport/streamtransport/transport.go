@@ -302,13 +302,13 @@ func (t *Transport) closedErr() error {
 	return transport.ErrClosed
 }
 
-// shutdown closes the listener and all connections. Calls after the first do nothing. The argument "failure" is the
-// listener error that caused the shutdown. It is nil when the caller is Close.
-func (t *Transport) shutdown(failure error) error {
+// shutdown closes the listener and all connections. Calls after the first do nothing. listenerErr is the cause of the
+// shutdown, or nil when the caller is Close.
+func (t *Transport) shutdown(listenerErr error) error {
 	t.mu.Lock()
 	conns := t.conns
 	if conns != nil {
-		t.conns, t.failure = nil, failure
+		t.conns, t.failure = nil, listenerErr
 	}
 	t.mu.Unlock()
 	if conns == nil {
@@ -319,7 +319,7 @@ func (t *Transport) shutdown(failure error) error {
 	for conn := range conns {
 		conn.Close()
 	}
-	if failure != nil {
+	if listenerErr != nil {
 		return nil // the listener had already failed, so an error from closing it is irrelevant
 	}
 	return err

@@ -203,12 +203,12 @@ func (c *Checker) checkMarks(i int, n *node) {
 	})
 }
 
-// checkMark verifies a change in node i's high-water mark for origin o. The argument "from" is the previous mark.
-// The node must have every write between the previous and the current mark, or a newer write to the same key.
+// checkMark verifies a change in node i's high-water mark for origin o. The node must have every write between
+// previousMark and the current mark, or a newer write to the same key.
 //
 // The mark decreases if the node garbage-collected the origin after all of its writes were superseded. In that case
 // the node must still have the superseding writes.
-func (c *Checker) checkMark(i int, o sim.Origin, from uint64) {
+func (c *Checker) checkMark(i int, o sim.Origin, previousMark uint64) {
 	if c.datagrams && c.s.Incarnation(o.Node) != o.Incarnation {
 		return
 	}
@@ -218,9 +218,9 @@ func (c *Checker) checkMark(i int, o sim.Origin, from uint64) {
 			i, o.Covered, o.Node, o.Incarnation, len(writes))
 		return
 	}
-	from, to := min(from, o.Covered), max(from, o.Covered)
-	for k := range writes[from:to] {
-		w := &writes[from:to][k]
+	previousMark, to := min(previousMark, o.Covered), max(previousMark, o.Covered)
+	for k := range writes[previousMark:to] {
+		w := &writes[previousMark:to][k]
 		e, ok := c.s.Entry(i, w.entry.Key)
 		switch {
 		case ok && e.Version.Compare(w.entry.Version) >= 0:

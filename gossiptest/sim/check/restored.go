@@ -35,16 +35,16 @@ func (c *Checker) compare(v, w sim.Version) int {
 	return v.Compare(w)
 }
 
-// bornAt returns the time from which the TTL of write e counts. This is normally the argument "at", the time of the
-// write. If the node is republishing an entry from disk, it is the time of the original write.
-func (c *Checker) bornAt(n *node, e *sim.Entry, at time.Duration) time.Duration {
+// bornAt returns the time from which the TTL of write e counts. This is normally writeTime. If the node is republishing
+// an entry from disk, it is the time of the original write.
+func (c *Checker) bornAt(n *node, e *sim.Entry, writeTime time.Duration) time.Duration {
 	if key, ok := c.log.keys[e.Key]; ok && e.Live && c.rewrites {
 		w := c.log.find(*n.latestOf(key))
 		if w != nil && w.entry.Value == e.Value && c.compare(w.entry.Version, e.Version) == 0 {
 			return w.at
 		}
 	}
-	return at
+	return writeTime
 }
 
 // checkRestored checks that node i keeps each entry that it restored from disk until the entry expires or is

@@ -27,7 +27,7 @@ func (t *trial) kill() {
 	for range t.Updates / 2 {
 		t.writeNext()
 	}
-	t.rec.group = none
+	t.rec.group = unmeasured
 	if t.Restart {
 		t.s.RunFor(2 * time.Second)
 		for _, i := range dead {
@@ -51,7 +51,7 @@ func (t *trial) churn() {
 		t.writeNext()
 		t.s.RunFor(t.span(25))
 	}
-	t.rec.group = none
+	t.rec.group = unmeasured
 	t.s.RunFor(5 * time.Second)
 	t.collectAfterCrash(25 * time.Second)
 }
@@ -88,7 +88,7 @@ func (t *trial) partition() {
 		t.s.RunFor(pause)
 	}
 	t.s.RunFor(heal - t.s.Now())
-	t.rec.group = none
+	t.rec.group = unmeasured
 	missing := t.rec.missing()
 	t.beginPhase("heal")
 	t.rec.healing = true
@@ -218,7 +218,7 @@ func (t *trial) load() {
 	t.measureUpdates(measured, updateKey, "load")
 	before, from := t.s.Stats(), len(t.s.Updates())
 	t.s.RunFor(ends - t.s.Now())
-	t.rec.group = none
+	t.rec.group = unmeasured
 	t.addTraffic(before, len(t.s.Updates())-from)
 	t.beginPhase("arrive")
 	t.s.RunFor(2 * time.Second)
@@ -265,7 +265,7 @@ func (t *trial) joinOne(node int, g group) {
 	clear(t.rec.received)
 	t.measureUpdates(g, descriptorKey, "join")
 	t.s.Restart(node)
-	t.rec.group = none
+	t.rec.group = unmeasured
 	all := func() bool {
 		if t.s.Count(node) < len(keys) {
 			return false
@@ -310,7 +310,7 @@ func (t *trial) sponsor() {
 		t.s.RunFor(minUptime)
 		t.measureUpdates(first, firstKey, "first info")
 		t.write(node, firstKey+strconv.Itoa(node))
-		t.rec.group = none
+		t.rec.group = unmeasured
 		t.s.RunFor(10 * time.Second)
 		t.collectJoined()
 		t.s.Restart(dead)

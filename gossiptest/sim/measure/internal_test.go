@@ -134,11 +134,11 @@ func TestRecorderCountsDeliveries(t *testing.T) {
 	r.record(sim.Event{Kind: sim.NodeUp, Node: 3, At: 1200 * ms})
 	missing(1, "n3 is back")
 	for at, want := range map[time.Duration]bool{1000 * ms: false, 1600 * ms: false, 1700 * ms: true} {
-		if got := r.expects(&update{at: at}, 3); got != want {
+		if got := r.isExpected(&update{at: at}, 3); got != want {
 			t.Errorf("n3 counts for an update of %v: %t, want %t", at, got, want)
 		}
 	}
-	if r.expects(u, 0) || r.expects(u, 4) {
+	if r.isExpected(u, 0) || r.isExpected(u, 4) {
 		t.Error("the writer counts for its update, or a node that never ran")
 	}
 	write(4, 0, "update/0", 2*time.Second)

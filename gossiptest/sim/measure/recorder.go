@@ -14,11 +14,11 @@ import (
 type group uint8
 
 const (
-	none     group = iota
-	measured       // an ordinary update, counted for delivery time, copies and hops
-	split          // written during a partition
-	first          // first entry written by a node that has joined
-	joining        // descriptor of a joining node
+	unmeasured group = iota
+	measured         // an ordinary update, counted for delivery time, copies and hops
+	split            // written during a partition
+	first            // first entry written by a node that has joined
+	joining          // descriptor of a joining node
 )
 
 // update is a measured write.
@@ -37,7 +37,7 @@ type update struct {
 type recorder struct {
 	nodes   int
 	zone    func(node int) int
-	group   group  // group assigned to new writes; they are not measured if it is the constant none
+	group   group  // group assigned to new writes; may be unmeasured
 	prefix  string // only writes with this key prefix are measured
 	updates []*update
 	byWrite []*update // indexed by sim.Event.Write; nil for writes that are not measured
@@ -145,7 +145,7 @@ func (r *recorder) recordWrite(e sim.Event) {
 		r.byWrite, r.descriptors = append(r.byWrite, nil), append(r.descriptors, false)
 	}
 	r.descriptors[e.Write] = strings.HasPrefix(e.Key, descriptorKey) && !r.willCrash[e.Node]
-	if r.group == none || !strings.HasPrefix(e.Key, r.prefix) {
+	if r.group == unmeasured || !strings.HasPrefix(e.Key, r.prefix) {
 		return
 	}
 	u := &update{group: r.group, node: e.Node, key: e.Key, at: e.At,
@@ -177,9 +177,9 @@ func (r *recorder) root(i int) int {
 // minUptime is how long a node must have been running before a write to be included in that write's statistics.
 const minUptime = 500 * time.Millisecond
 
-// expects reports whether node is expected to receive u, which requires that it has been running continuously since
+// isExpected reports whether node is expected to receive u, which requires that it has been running continuously since
 // minUptime before the write.
-func (r *recorder) expects(u *update, node int) bool {
+func (r *recorder) isExpected(u *update, node int) bool {
 	if node == u.node {
 		return false
 	}
@@ -190,7 +190,7 @@ func (r *recorder) expects(u *update, node int) bool {
 // copies returns how many copies of u the expected recipients received, and the number of expected recipients.
 func (r *recorder) copies(u *update) (copies, nodes float64) {
 	for node, n := range u.copies {
-		if r.expects(u, node) {
+		if r.isExpected(u, node) {
 			copies += float64(n)
 			nodes++
 		}
@@ -200,14 +200,14 @@ func (r *recorder) copies(u *update) (copies, nodes float64) {
 
 // missing returns the number of outstanding deliveries: for each update, it counts the running nodes that have not
 // received it. If the key has been written again since, a node counts only if it was expected to receive the update
-// (see the method expects) and is also missing the latest update to that key.
+// (see isExpected) and is also missing the latest update to that key.
 func (r *recorder) missing() int {
 	n := 0
 	for _, u := range r.updates {
 		newest := r.newest[u.key] == u
 		for node, at := range u.got {
 			if at == 0 && node != u.node && len(r.ups[node]) > len(r.downs[node]) &&
-				(newest || r.expects(u, node) && !r.newer(u, node)) {
+				(newest || r.isExpected(u, node) && !r.newer(u, node)) {
 				n++
 			}
 		}

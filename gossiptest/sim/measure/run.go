@@ -76,7 +76,7 @@ type trial struct {
 	log     *eventLog
 	rand    *rand.Rand // chooses which nodes act and when, independently of the Swarm's randomness
 	origins []int      // the writing nodes, in round-robin order
-	turns   int        // round-robin position in the field origins
+	turns   int        // round-robin position in origins
 	failed  error      // first error of the trial itself, as opposed to s.Err
 }
 

@@ -88,7 +88,7 @@ func (t *trial) measureUndisturbed() {
 		t.writeNext()
 		t.s.RunFor(t.span(updateGap))
 	}
-	t.rec.group = none
+	t.rec.group = unmeasured
 	t.addTraffic(before, len(t.s.Updates())-from)
 	t.beginPhase("arrive")
 	t.awaitDelivery(30 * time.Second)
@@ -126,7 +126,7 @@ func (t *trial) collect() {
 func (t *trial) addDelivery(u *update) {
 	last := 0.0
 	for node, at := range u.got {
-		if at != 0 && t.rec.expects(u, node) {
+		if at != 0 && t.rec.isExpected(u, node) {
 			d := latencies(at-u.at, t.Latency)
 			t.delivery = append(t.delivery, float32(d))
 			last = max(last, d)

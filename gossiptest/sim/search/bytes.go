@@ -27,10 +27,10 @@ func FromBytes(data []byte) Schedule {
 }
 
 // add appends the fault or write that the five bytes in b encode: kind, time, nodes, duration or key, and amount.
-// The argument "late" is added to the event's time, and must differ in each call so that no two events coincide.
-// Otherwise a node could start twice at the same instant.
-func (s *Schedule) add(late time.Duration, b []byte) {
-	at := time.Duration(b[1])*s.For/256 + late
+// timeOffset is added to the event's time, and must differ in each call so that no two events coincide. Otherwise a
+// node could start twice at the same instant.
+func (s *Schedule) add(timeOffset time.Duration, b []byte) {
+	at := time.Duration(b[1])*s.For/256 + timeOffset
 	var in []int
 	for n := range s.Nodes {
 		if b[2]>>n&1 != 0 {

@@ -66,10 +66,10 @@ func (g generator) slowFault(k fault.Kind) fault.Fault {
 	return f
 }
 
-// bulk returns the writes that load the network for a few seconds from the time "from": large values, a burst that
-// may overwrite its own keys and those of other bursts, and a heartbeat from the writer of the burst.
-func (g generator) bulk(from time.Duration) (all []Write) {
-	soon := func() time.Duration { return from + g.between(0, 3*time.Second) }
+// bulk returns the writes that load the network for a few seconds from startTime: large values, a burst that may
+// overwrite its own keys and those of other bursts, and a heartbeat from the writer of the burst.
+func (g generator) bulk(startTime time.Duration) (all []Write) {
+	soon := func() time.Duration { return startTime + g.between(0, 3*time.Second) }
 	for range g.IntN(3) {
 		all = append(all, Write{At: soon(), Node: g.IntN(g.nodes), Key: fmt.Sprint("k", g.IntN(keys)), Size: 8 << 10 << g.IntN(6)})
 	}
@@ -80,7 +80,7 @@ func (g generator) bulk(from time.Duration) (all []Write) {
 	}
 	for i := range 8 {
 		all = append(all, Write{
-			At: from + time.Duration(i)*time.Second, Node: node, Key: fmt.Sprint("heartbeat/", node), TTL: 10 * time.Second,
+			At: startTime + time.Duration(i)*time.Second, Node: node, Key: fmt.Sprint("heartbeat/", node), TTL: 10 * time.Second,
 		})
 	}
 	return all

@@ -72,11 +72,11 @@ func (w *Write) fields() []field {
 	return all
 }
 
-// format returns "name value" for each field. The argument "first" is the number of leading fields that are always
-// included. Later fields are omitted if their value is zero.
-func format(fields []field, first int) (parts []string) {
+// format returns "name value" for each field. numRequired is the number of leading fields that are always included.
+// Later fields are omitted if their value is zero.
+func format(fields []field, numRequired int) (parts []string) {
 	for i, f := range fields {
-		if v := reflect.ValueOf(f.value).Elem(); i < first || !v.IsZero() {
+		if v := reflect.ValueOf(f.value).Elem(); i < numRequired || !v.IsZero() {
 			parts = append(parts, fmt.Sprint(f.name, " ", v))
 		}
 	}

@@ -79,7 +79,7 @@ type run struct {
 	quiet   time.Duration
 	changes int   // number of link changes since testTrees began
 	wrote   []int // number of writes per node since testTrees began
-	updates int   // number of calls to the method update, used to make each value unique
+	updates int   // number of calls to writeUpdate, used to make each value unique
 
 	disturbed int // reported as Result.Restless
 

@@ -41,7 +41,7 @@ func (r *run) testTrees() error {
 	}
 	for range minWrites - measuredWrites + 1 {
 		for _, i := range origins {
-			if err := r.update(i); err != nil {
+			if err := r.writeUpdate(i); err != nil {
 				return err
 			}
 		}
@@ -88,7 +88,7 @@ func (r *run) writeUndisturbed(node int) (calm bool, err error) {
 		var was, is [][2]int
 		for range measuredWrites {
 			was, is = is, r.tree(node)
-			if err := r.update(node); err != nil {
+			if err := r.writeUpdate(node); err != nil {
 				return false, err
 			}
 		}
@@ -121,8 +121,8 @@ func (r *run) tree(of int) [][2]int {
 
 func updateKey(node int) string { return fmt.Sprint("after/", node) }
 
-// update writes a new value at node and runs the simulation long enough for it to propagate.
-func (r *run) update(node int) error {
+// writeUpdate writes a new value at node and runs the simulation long enough for it to propagate.
+func (r *run) writeUpdate(node int) error {
 	r.updates++
 	err := r.s.Add(node, updateKey(node), fmt.Append(nil, r.updates), 0)
 	if err == nil {

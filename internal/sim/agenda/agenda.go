@@ -15,16 +15,16 @@ type Alarm struct {
 	at    time.Time // when the timer fires, or zero if it is not set
 }
 
-// Set arranges for the function ring to be called at the time "at". The duration d must be the time remaining until
-// then. Set does nothing if the alarm is already set to that time. Every call must pass the same clock and
-// function, and the function must call [Alarm.Fired].
-func (a *Alarm) Set(clk clock.Clock, at time.Time, d time.Duration, ring func()) {
-	if at.Equal(a.at) {
+// Set arranges for onAlarm to be called at dueTime. The duration d must be the time remaining until then. Set does
+// nothing if the alarm is already set to that time. Every call must pass the same clock and function, and the function
+// must call [Alarm.Fired].
+func (a *Alarm) Set(clk clock.Clock, dueTime time.Time, d time.Duration, onAlarm func()) {
+	if dueTime.Equal(a.at) {
 		return
 	}
-	a.at = at
+	a.at = dueTime
 	if a.timer == nil {
-		a.timer = clk.AfterFunc(d, ring)
+		a.timer = clk.AfterFunc(d, onAlarm)
 	} else {
 		a.timer.Reset(d)
 	}

@@ -88,7 +88,7 @@ func (c Clock) Now() time.Time {
 type timer struct {
 	r         *Run
 	id        uint64
-	scheduled uint64 // counts calls to the method schedule; events from all but the latest call are ignored
+	scheduled uint64 // counts calls to scheduleEvent; events from all but the latest call are ignored
 	f         func()
 	at        int64 // due time on the host's monotonic clock
 	armed     bool
@@ -137,11 +137,11 @@ func (t *timer) set(d time.Duration) {
 	mono := t.r.w.net.Mono(t.r.host.id)
 	t.at = mono + min(int64(max(d, 0)), math.MaxInt64-mono)
 	t.r.timers = append(t.r.timers, t)
-	t.schedule()
+	t.scheduleEvent()
 }
 
-// schedule queues an event for the time at which the timer is due, given the current drift of the host's clock.
-func (t *timer) schedule() {
+// scheduleEvent queues an event for the time at which the timer is due, given the current drift of the host's clock.
+func (t *timer) scheduleEvent() {
 	t.scheduled++
 	turn, net := t.scheduled, t.r.w.net
 	key := t.id<<32 | turn&(1<<32-1)
@@ -162,7 +162,7 @@ func (w *World) setClock(host int, offset time.Duration, drift float64) {
 	w.net.SetClock(host, offset, drift)
 	if r := w.hosts[host].run; r != nil {
 		for _, t := range r.timers {
-			t.schedule()
+			t.scheduleEvent()
 		}
 	}
 }

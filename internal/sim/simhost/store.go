@@ -69,18 +69,18 @@ func (r *Run) Store() Store { return Store{r} }
 
 var errStore = errors.New("simulated disk failure")
 
-// request performs one request to the store or the resolver, unless ctx is done. It calls the function begin when
-// the request starts, and the function answer, in an event of class c, when the request completes. The argument
-// "slow" is the kind of fault that delays the completion while it is active.
-func (r *Run) request(ctx context.Context, name string, c simnet.Class, slow fault.Kind, begin func(*call), answer func() error) error {
+// request performs one request to the store or the resolver, unless ctx is done. It calls onStart when the request
+// starts, and onDone, in an event of class c, when the request completes. slowKind is the kind of fault that delays the
+// completion while it is active.
+func (r *Run) request(ctx context.Context, name string, c simnet.Class, slowKind fault.Kind, onStart func(*call), onDone func() error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	return r.takeTurn(ctx, simnet.Out, name, 0, func(k *call) bool {
-		begin(k)
-		r.delay(time.Duration(r.w.faults.Most(slow, r.host.id)*float64(time.Second)), c, name, func() {
+		onStart(k)
+		r.delay(time.Duration(r.w.faults.Most(slowKind, r.host.id)*float64(time.Second)), c, name, func() {
 			if !k.over {
-				k.finish(answer())
+				k.finish(onDone())
 			}
 		})
 		return false

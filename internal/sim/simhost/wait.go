@@ -65,10 +65,10 @@ func (w *World) releaseWaiters(now time.Duration) (any bool) {
 	return any
 }
 
-// block calls the function "begin", passing it a callback, and blocks until that callback is called. Both functions
-// must run with w.mu held. If background is true, the caller does not count as a waiting test goroutine. If the
-// World is stopped, block calls runtime.Goexit.
-func (w *World) block(background bool, begin func(done func())) {
+// block calls startWait, passing it a callback, and blocks until that callback is called. Both functions must run with
+// w.mu held. If background is true, the caller does not count as a waiting test goroutine. If the World is stopped,
+// block calls runtime.Goexit.
+func (w *World) block(background bool, startWait func(done func())) {
 	c := make(chan struct{})
 	w.lock()
 	if w.stopped {
@@ -79,7 +79,7 @@ func (w *World) block(background bool, begin func(done func())) {
 	if !background {
 		w.sleeping++
 	}
-	begin(func() {
+	startWait(func() {
 		w.sleepers = slices.DeleteFunc(w.sleepers, func(other chan struct{}) bool { return other == c })
 		if !background {
 			w.sleeping--

@@ -216,10 +216,10 @@ func (w *World) wake(f func()) {
 func (w *World) Stop() { w.wake(func() { w.stopped = true }) }
 
 // End shuts down the hosts one at a time, by canceling the context of each host's process and waiting for the
-// process to return. If a process does not return within the duration limit, End reports its host to the callback
-// "hangs" and then halts the process. Because a paused host cannot shut down, End first lifts all fault.Pause
-// faults and ignores later ones.
-func (w *World) End(limit time.Duration, hangs func(host int)) {
+// process to return. If a process does not return within the duration limit, End reports its host to onHang and then
+// halts the process. Because a paused host cannot shut down, End first lifts all fault.Pause faults and ignores later
+// ones.
+func (w *World) End(limit time.Duration, onHang func(host int)) {
 	w.wake(func() {
 		w.shutdown = true
 		w.applyFaults()
@@ -233,7 +233,7 @@ func (w *World) End(limit time.Duration, hangs func(host int)) {
 		late := false
 		timer := time.AfterFunc(limit, func() { w.wake(func() { late = true }) })
 		if err := w.runUntil(func() bool { return r.ended || late }); err != nil || !r.ended {
-			hangs(i)
+			onHang(i)
 		}
 		timer.Stop()
 		r.Halt()
@@ -276,8 +276,8 @@ func (w *World) Abandon(limit time.Duration) (hung []int, body bool) {
 	}
 }
 
-// runUntil executes events until the function "done" returns true. That function is called with w.mu held.
-func (w *World) runUntil(done func() bool) error {
+// runUntil executes events until isDone returns true. isDone is called with w.mu held.
+func (w *World) runUntil(isDone func() bool) error {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	stepped := false // an event was executed at this instant
@@ -289,7 +289,7 @@ func (w *World) runUntil(done func() bool) error {
 		default:
 		}
 		w.lock()
-		if err := w.check(); err != nil || w.stopped || done() {
+		if err := w.check(); err != nil || w.stopped || isDone() {
 			w.mu.Unlock()
 			return err
 		}

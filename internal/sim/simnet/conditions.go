@@ -28,13 +28,13 @@ func (n *Net) Partition(part func(host int) int) {
 	}
 }
 
-// OneWay drops all frames that the hosts listed in "from" send to the hosts listed in "to". Frames in the opposite
-// direction still arrive. The block adds to earlier one-way blocks and to any partition.
-func (n *Net) OneWay(from, to []int) {
-	for _, i := range from {
+// OneWay drops all frames that the senders send to the receivers. Frames in the opposite direction still arrive. The
+// block adds to earlier one-way blocks and to any partition.
+func (n *Net) OneWay(senders, receivers []int) {
+	for _, i := range senders {
 		n.hosts[i].cutsFrom.add(n.cuts)
 	}
-	for _, i := range to {
+	for _, i := range receivers {
 		n.hosts[i].cutsTo.add(n.cuts)
 	}
 	n.cuts++

@@ -140,7 +140,7 @@ func (n *Net) Offset(host int) int64 { return n.hosts[host].clock.offset }
 
 // When returns the first instant at which the host's monotonic clock shows at least mono.
 func (n *Net) When(host int, mono int64) time.Duration {
-	return time.Duration(n.hosts[host].clock.when(mono))
+	return time.Duration(n.hosts[host].clock.networkTime(mono))
 }
 
 // SetDeadline schedules a call of Driver.Deadline for the time when the host's monotonic clock reaches mono. It
@@ -157,7 +157,7 @@ func (n *Net) scheduleDeadline(h *host) {
 	if h.deadline == 0 {
 		return
 	}
-	if at := max(h.clock.when(h.deadline), n.now); h.scheduled == 0 || at < h.scheduled {
+	if at := max(h.clock.networkTime(h.deadline), n.now); h.scheduled == 0 || at < h.scheduled {
 		h.scheduled = at
 		n.schedule(newEvent(at, evDeadline, h.id, 0, 0, -1))
 	}
@@ -201,9 +201,8 @@ func (c *clock) now(at int64) int64 {
 	return c.mono + d
 }
 
-// when is the inverse of the method now: it returns the earliest network time at which the clock reads at least
-// mono.
-func (c *clock) when(mono int64) int64 {
+// networkTime is the inverse of clock.now: it returns the earliest network time at which the clock reads at least mono.
+func (c *clock) networkTime(mono int64) int64 {
 	d := mono - c.mono
 	if c.rate == 0 || d <= 0 {
 		return c.at + d

@@ -54,11 +54,11 @@ func (l *link) direction(side uint8) Direction {
 	return Direction{Link: int(l.num), From: int(l.ends[side].host), To: int(l.ends[1-side].host), Stream: l.stream}
 }
 
-// newLink creates a link that the host "from" has dialed to the host "to", and returns its index in n.links.
-func (n *Net) newLink(from, to int32, dial uint32) int32 {
+// newLink creates a link from the dialer to the target, and returns its index in n.links.
+func (n *Net) newLink(dialer, target int32, dial uint32) int32 {
 	n.linksMade++
 	l := link{dial: dial, refs: 2, num: n.linksMade, ends: [2]end{
-		{host: from, latency: n.distance(from, to)}, {host: to, latency: n.distance(to, from)},
+		{host: dialer, latency: n.distance(dialer, target)}, {host: target, latency: n.distance(target, dialer)},
 	}}
 	if k := len(n.freeLinks); k > 0 {
 		i := n.freeLinks[k-1]
@@ -144,15 +144,15 @@ func (n *Net) endDirection(l *link, side uint8) {
 // noHost is the host index of an address that belongs to no host.
 const noHost = -1
 
-// Dial starts a dial from the given host to the host "to". The argument "dial" is an identifier that the driver
-// chooses and gets back in Driver.Dialed or Driver.DialFailed. Whether the target answers is decided after
-// DialLatency. If the target is negative, the dial fails immediately.
-func (n *Net) Dial(host int, dial uint64, to int) {
+// Dial starts a dial from the given host to the target host. The driver chooses dialID and gets it back in
+// Driver.Dialed or Driver.DialFailed. Whether the target answers is decided after DialLatency. If the target is
+// negative, the dial fails immediately.
+func (n *Net) Dial(host int, dialID uint64, target int) {
 	h := &n.hosts[host]
 	h.dials++
 	n.counts.Dials++
-	v := payload{num: dial, link: int32(max(to, noHost)), nth: h.dials}
-	if to < 0 {
+	v := payload{num: dialID, link: int32(max(target, noHost)), nth: h.dials}
+	if target < 0 {
 		n.task(n.now, evDialFailed, h, 0, uint64(v.nth), v)
 		return
 	}
@@ -231,9 +231,9 @@ func (n *Net) onOpen(h *host, v payload) {
 // on the link before that call is an error, reported by Err, unless the link carries a byte stream.
 func (n *Net) Send(host int, id ID, frame []byte) { n.SendLate(host, id, frame, 0, false) }
 
-// SendLate is like Send, but adds the duration "late" to the frame's latency, which also holds up later frames. If
-// lost is true, the frame is dropped.
-func (n *Net) SendLate(host int, id ID, frame []byte, late time.Duration, lost bool) {
+// SendLate is like Send, but adds extraDelay to the frame's latency, which also holds up later frames. If lost is true,
+// the frame is dropped.
+func (n *Net) SendLate(host int, id ID, frame []byte, extraDelay time.Duration, lost bool) {
 	h := &n.hosts[host]
 	r, ok := h.ref(id)
 	if !ok || n.links[r.link].ends[r.side].state != open || n.links[r.link].ends[r.side].closing {
@@ -248,7 +248,7 @@ func (n *Net) SendLate(host int, id ID, frame []byte, late time.Duration, lost b
 	}
 	e.busy = true
 	e.sent++
-	o := outgoing{frame: frame, number: e.sent, leftAt: n.departure(h, len(frame)), late: late, lost: lost}
+	o := outgoing{frame: frame, number: e.sent, leftAt: n.departure(h, len(frame)), late: extraDelay, lost: lost}
 	if w := n.opts.Watcher; w != nil {
 		w.FrameSent(l.direction(r.side), frame)
 	}
@@ -398,10 +398,10 @@ func (n *Net) closeEnd(i int32, side uint8) {
 
 // sendEnd notifies the other side that the link has closed, unless it has been notified already.
 //
-// The argument "broken" is false for Close and Crash. It is true for Break and Reset, and when the other side has
-// sent something to a host that no longer knows the link. That happens if the host's crash went unnoticed, because
-// it was silent, or occurred during a partition or before the link was established.
-func (n *Net) sendEnd(i int32, side uint8, broken bool) {
+// isBroken is false for Close and Crash. It is true for Break and Reset, and when the other side has sent something to a
+// host that no longer knows the link. That happens if the host's crash went unnoticed, because it was silent, or
+// occurred during a partition or before the link was established.
+func (n *Net) sendEnd(i int32, side uint8, isBroken bool) {
 	l := &n.links[i]
 	e := &l.ends[side]
 	if e.endSent {
@@ -411,7 +411,7 @@ func (n *Net) sendEnd(i int32, side uint8, broken bool) {
 		n.endDirection(l, side)
 		return
 	}
-	e.endSent, e.broken = true, broken || e.aborted
+	e.endSent, e.broken = true, isBroken || e.aborted
 	if f := n.shaper.flowOf(i, side); f != nil {
 		f.queue = append(f.queue, outgoing{}) // the notification must not overtake buffered frames
 		return

@@ -39,9 +39,9 @@ type Options struct {
 	Watcher Watcher     // may be nil
 	OnEvent func(Event) // if not nil, called before each event
 
-	// Refuses, if not nil, reports whether the host "to", which is up, refuses a dial that has reached it. The first
+	// Refuses, if not nil, reports whether the target host, which is up, refuses a dial that has reached it. The first
 	// two arguments are those of Net.Dial.
-	Refuses func(host int, dial uint64, to int) bool
+	Refuses func(host int, dial uint64, target int) bool
 
 	disorder Disorder
 	bursts   float64
@@ -229,20 +229,20 @@ const eventsPerHost = 10_000
 // eventLimit returns the maximum number of events at one instant.
 func (n *Net) eventLimit() int { return eventsPerHost * (1 + len(n.hosts)) }
 
-// Step runs the next event that is due at or before the time "until", and returns true. If there is no such event,
-// it advances to that time and returns false. After an error it does nothing and returns false.
-func (n *Net) Step(until time.Duration) bool {
+// Step runs the next event that is due at or before the deadline, and returns true. If there is no such event, it
+// advances to that time and returns false. After an error it does nothing and returns false.
+func (n *Net) Step(deadline time.Duration) bool {
 	if n.err != nil {
 		return false
 	}
 	var e event
 	if len(n.ready.events) > 0 {
 		e = n.ready.pop()
-	} else if len(n.due.events) > 0 && n.due.events[0].at <= int64(until) {
+	} else if len(n.due.events) > 0 && n.due.events[0].at <= int64(deadline) {
 		e = n.due.pop()
 		n.Advance(time.Duration(e.at))
 	} else {
-		n.now = max(n.now, int64(until))
+		n.now = max(n.now, int64(deadline))
 		return false
 	}
 	if n.opts.OnEvent != nil {
