@@ -17,7 +17,7 @@ type nodeHook = hook.Hook
 // initHook offers g to the packages that extend it.
 func (g *Gossip) initHook() {
 	g.callPort.g = g
-	*hook.Of(g) = hook.Node{Host: host{g}, Conns: &g.callPort, Entries: host{g}, Tallies: host{g},
+	*hook.Of(&g.nodeHook) = hook.Node{Host: host{g}, Conns: &g.callPort, Entries: host{g}, Tallies: host{g},
 		Stopping: g.stopped, Clock: g.cfg.Clock, Scheduler: g.sched, Goroutines: &g.goroutines}
 }
 
