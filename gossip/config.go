@@ -108,6 +108,7 @@ type Config struct {
 
 	// MaxPeers limits the number of outgoing links and, separately, the number of incoming links. If it is zero,
 	// the constant [MaxPeers] is used. With a limit of 1, a cluster of more than three nodes may fail to form.
+	// Up to 4*MaxPeers+16 incoming links may be open, including those not yet admitted, of which the oldest is closed first.
 	MaxPeers int
 
 	// DialOnly declares that other nodes cannot connect to this node, for example because it is behind NAT or a
@@ -170,12 +171,13 @@ type Limits struct {
 	// Value is the maximum size of a value, in bytes. The default is 1 MiB.
 	Value int
 
-	// Frame is the maximum size of a frame (one message between nodes), in bytes. It must be large enough for the
-	// largest entry. The default is 2 MiB.
+	// Frame is the maximum size of a frame (one message between nodes), in bytes. It must be at least Key plus
+	// Value plus 8 KiB. The default is 2 MiB.
 	Frame int
 
 	// Infos is the number of entries at which the node rejects local writes of new keys. It accepts up to 25% more
-	// from peers. The default is 1,048,576.
+	// from peers. Beyond that, it relays new keys without storing them, and fetches them within 30 seconds once it has
+	// capacity again. The node logs a warning at 80% of the limit. The default is 1,048,576.
 	Infos int
 
 	// Origins is the number of origins at which this node refuses nodes that want to join. An origin is one run of a
@@ -185,6 +187,7 @@ type Limits struct {
 	// The node logs a warning at 80% of the limit. At the limit, it evicts the tombstones of past runs if that
 	// makes room for a joining node. Otherwise that node gets an error from [Gossip.WaitJoined], as does a node
 	// that joins a cluster with more origins than its own limit. Members keep their links in either case.
+	// They admit a node that has a higher limit, so a rolling update can raise it.
 	Origins int
 
 	// Commands is the maximum number of calls, such as AddInfo, that can be queued for the event loop, including
@@ -199,7 +202,11 @@ type Limits struct {
 	//
 	// If Tombstones is zero, the node retains 131,072 tombstones for the full retention period (see [Timers]). It
 	// also retains additional tombstones while they are younger than [Timers.TombstoneTTL], but never more than
-	// 1.25 times Infos in total.
+	// 1.25 times Infos in total. Up to that number also wait to be sent, so a burst of deletions reaches every peer.
+	//
+	// Tombstones may take 3/16 of Bytes, or more while they and the live entries together stay within 23/16. Expired
+	// entries have their own budget: 1/16 of Bytes, and the lower of 65,536 and 1.25 times Infos. Tombstones loaded from
+	// the Store are kept in addition to the budget, until new deletions have filled it.
 	Tombstones int
 
 	// Bytes limits the total size of the live entries. An entry counts its key, its value and [EntryOverhead].
@@ -209,10 +216,10 @@ type Limits struct {
 	// apply to other writers until the entries fit.
 	//
 	// Ephemeral entries, counters and the bookkeeping of events have a reserve: they may exceed Bytes, WriterBytes and
-	// Infos by an eighth.
+	// Infos by an eighth. Counters may use only three quarters of the reserve.
 	//
 	// The node accepts up to 25% more from its peers, because they write concurrently. Tombstones and expired
-	// entries have a separate budget of another 25%. To size a process, see docs/guide/limits.md.
+	// entries have a separate budget of another 25%. To size a process, see docs/operations.md.
 	//
 	// The node logs a warning at 80% of the limit. If Bytes is zero, it warns from 512 MiB on, and the limit is
 	// 4 GiB, or 1 GiB on a 32-bit platform.

@@ -13,8 +13,8 @@ import (
 
 // A watch keeps a map in sync with the entries under a prefix, including deletions and expirations.
 func Example_watches() {
-	follow := func(ctx context.Context, g *gossip.Gossip, changed func(loads map[string]string)) error {
-		events, err := g.Watch(ctx, "load:", &gossip.WatchOptions{Prefix: true})
+	follow := func(ctx context.Context, node gossip.Watcher, changed func(loads map[string]string)) error {
+		events, err := node.Watch(ctx, "load:", &gossip.WatchOptions{Prefix: true})
 		if err != nil {
 			return err
 		}

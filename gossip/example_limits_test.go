@@ -11,7 +11,7 @@ import (
 
 func ExampleLimitError() {
 	cfg := gossip.Config{NodeID: 1, Transport: memnet.New(nil, nil).Listen("a")}
-	cfg.Limits.Bytes = 64 << 20 // for a process with 256 MiB
+	cfg.Limits.Bytes = 50 << 20 // for a process with 256 MiB
 	cfg.Limits.WriterBytes = 1000
 	g, err := gossip.New(cfg)
 	if err != nil {

@@ -77,6 +77,10 @@ func (c *Counter) Err() error { return hook.Of(c.g).Tallies.Refusal(c.own.Key())
 // a tombstone. Later additions count from zero. An addition that another node makes concurrently may or may not be
 // deleted, and all nodes agree on the outcome.
 //
+// A node that is cut off keeps its later additions if it still runs when the partition heals, but may lose the earliest
+// if it has written its share more than 30 times. The deleted count can come back if the partition outlasts
+// [gossip.Timers.TombstoneTTL], or if a share is younger than the difference between the two nodes' clocks.
+//
 // Delete blocks until this node has accepted the deletions, and returns the errors of [gossip.Gossip.Delete]. After an
 // error, some shares may remain, and it is safe to call Delete again.
 func (c *Counter) Delete(ctx context.Context) error {

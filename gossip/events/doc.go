@@ -26,19 +26,24 @@
 // events are overwritten or expire, it receives a [Gap] in their place. It never delays a sender or another
 // subscriber.
 //
-// A topic that is no longer used frees its memory on all nodes, and can be used again at any time.
+// A topic that is no longer used frees its memory on all nodes, and can be used again at any time. A node's events on
+// one topic form a stream, which ends after 30 minutes without an event, or when [MaxTopics] displaces it. The stream
+// costs every node one small entry for another hour. An event within 45 minutes of the end continues the stream, and a
+// later one starts a new [Event.Run]. Subscribers see no gap in either case.
 //
 // # Order
 //
 // The events of one node on one topic arrive in the order in which it published them, even across its restarts.
-// There is no order between senders or between topics.
+// There is no order between senders or between topics. If an event arrives before its predecessor, the subscriber waits
+// ten seconds for the missing one, or a minute while its node is lagging, but at most half of the retention.
 //
 // # What cannot be known
 //
 // If a sender crashes, no node knows whether its last events left the node, so subscribers receive a gap of unknown
 // size. They receive nothing about a run of a sender that their node has not heard from: one that crashed before its
 // first event reached a peer, or that stayed on the other side of a partition. [Options.Replicas] rules out the first
-// case.
+// case. A subscription that starts within six minutes of a crash may also get [SenderLost], because it cannot tell the
+// crash from a partition. No further gap is reported for a lost sender until it is heard from again.
 //
-// The guide, docs/guide/events.md, describes restarts, partitions, limits and the format of the entries.
+// The guide, docs/guide/events.md, describes restarts, partitions and costs.
 package events

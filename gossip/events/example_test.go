@@ -5,19 +5,17 @@ import (
 	"fmt"
 	"log"
 
-	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/events"
-	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 )
 
-func startNode() (g *gossip.Gossip, stop func() error) {
-	tr := memnet.New(clock.System(), nil).Listen("a")
-	g, err := gossip.New(gossip.Config{ClusterID: "demo", NodeID: 1, Transport: tr})
+func startNode() *grapevine.Node {
+	node, err := grapevine.Start(context.Background(), grapevine.Config{Cluster: "demo", Listen: "127.0.0.1:0"})
 	if err != nil {
 		log.Fatal(err)
 	}
-	return g, g.Start(context.Background())
+	return node
 }
 
 // A demoCache ends the example after the first deletion.
@@ -34,16 +32,16 @@ func (c demoCache) Delete(key string) {
 func Example() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	g, stop := startNode()
-	defer stop()
+	node := startNode()
+	defer node.Close()
 	cache := demoCache{done: cancel}
 
 	flush := events.NewTopic("flush", gossip.JSON[string](), nil)
-	flushes, err := flush.Subscribe(ctx, events.For(g), nil) // on every node
+	flushes, err := flush.Subscribe(ctx, node, nil) // on every node
 	if err != nil {
 		log.Fatal(err)
 	}
-	if err := flush.Publish(ctx, events.For(g), "user:7"); err != nil { // on any node
+	if err := flush.Publish(ctx, node, "user:7"); err != nil { // on any node
 		log.Fatal(err)
 	}
 	for e := range flushes {
@@ -58,8 +56,8 @@ func Example() {
 
 // Continue after the last event that was handled, as a program does after a restart.
 func ExamplePosition() {
-	g, stop := startNode()
-	defer stop()
+	node := startNode()
+	defer node.Close()
 	jobs := events.NewTopic("jobs", gossip.JSON[string](), nil)
 	var saved []byte // a real program keeps this on disk
 
@@ -75,7 +73,7 @@ func ExamplePosition() {
 		if err := opts.From.UnmarshalText(saved); err != nil {
 			log.Fatal(err)
 		}
-		all, err := jobs.Subscribe(ctx, events.For(g), &opts)
+		all, err := jobs.Subscribe(ctx, node, &opts)
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -85,7 +83,7 @@ func ExamplePosition() {
 		}
 	}
 	for _, job := range []string{"build", "deploy"} {
-		if err := jobs.Publish(context.Background(), events.For(g), job); err != nil {
+		if err := jobs.Publish(context.Background(), node, job); err != nil {
 			log.Fatal(err)
 		}
 	}

@@ -11,8 +11,17 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
-// This file defines the entries that carry events. docs/guide/events.md specifies the format, and nodes of different
-// releases must agree on it.
+// This file defines the entries that carry events. Nodes of different releases must agree on the format.
+//
+// An event has the key "~event:<topic>:<node ID>:<slot>", and the retention as its TTL. Its value is the version, the
+// run, the sequence number and the payload. Sequence numbers count from 1, and the slot is (offset + sequence number - 1)
+// mod capacity. The offset is chosen so that a new run overwrites the oldest events first.
+//
+// A head has the key "~event:<topic>:@<node ID>:<run>", and is written before the first event. Its value is the version
+// and then the fields of the type head in order, with durations in milliseconds.
+//
+// Numbers in keys are lowercase hexadecimal without leading zeros. In values, the run and the incarnation are 8 bytes,
+// big-endian, and all other numbers are unsigned varints. A reader ignores an entry that it cannot parse.
 
 // KeyPrefix is the prefix of all keys that this package writes, "~event:". See [IsKey].
 const KeyPrefix = hook.EventPrefix

@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// The tests in this file write and read entries by hand, as docs/guide/events.md specifies them.
+// The tests in this file write and read entries by hand, as format.go specifies them.
 
 // A handSender writes the entries of one run of node 0 on the topic "numbers", with a capacity of 8 and an offset of 6.
 type handSender struct {

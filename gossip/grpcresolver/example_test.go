@@ -17,15 +17,16 @@ import (
 )
 
 func Example() {
+	ctx := context.Background()
 	g, err := gossip.New(gossip.Config{ClusterID: "demo", NodeID: 1, Transport: memnet.New(clock.System(), nil).Listen("a")})
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer g.Start(context.Background())()
+	defer g.Start(ctx)()
 
 	// Each backend publishes its address for as long as it runs.
 	api := gossip.NewKey("api", gossip.JSON[string](), &gossip.KeyOptions{Ephemeral: true})
-	if err := api.For("backend-1").Set(g, "127.0.0.1:8080"); err != nil {
+	if err := api.For("backend-1").Put(ctx, g, "127.0.0.1:8080", nil); err != nil {
 		log.Fatal(err)
 	}
 

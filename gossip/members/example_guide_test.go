@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// This example receives the events of all members in a loop. It also appears in docs/guide/membership.md.
+// This example receives the events of all members in a loop.
 func Example_follow() {
 	follow := func(ctx context.Context, g *gossip.Gossip, tell func(members.Event)) error {
 		view, err := members.New(g, nil)

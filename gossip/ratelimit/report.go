@@ -5,8 +5,13 @@ import (
 	"encoding/binary"
 )
 
-// This file implements the format of reports, which docs/guide/ratelimit.md specifies. Nodes of different releases
-// must understand each other, so any change requires a new formatVersion.
+// This file implements the format of reports. Nodes of different releases must understand each other, so any change
+// requires a new formatVersion.
+//
+// A node writes its report under "ratelimit:<name>:<node ID>". The value is the version byte, a sequence number that makes
+// each report differ from the previous one, and then records until the end. A record is the first 8 bytes of the SHA-256
+// hash of the tenant's name, the requests admitted and refused since the previous report, and the whole tokens missing
+// from the writer's bucket. Numbers are unsigned varints. A node ignores a report that has another version or is cut off.
 
 const (
 	formatVersion = 1

@@ -68,7 +68,7 @@ func TestTombstoneBudgetsDiffer(t *testing.T) {
 	})
 }
 
-// TestTombstoneBudgets checks the numbers in docs/guide/limits.md. Those that take more than 65,536 keys need
+// TestTombstoneBudgets checks the numbers at Limits.Tombstones. Those that take more than 65,536 keys need
 // GRAPEVINE_FULL=1.
 func TestTombstoneBudgets(t *testing.T) {
 	const ttl = 10 * time.Second

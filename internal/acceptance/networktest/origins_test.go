@@ -235,7 +235,7 @@ func TestRestartAtTheLimitOnOrigins(t *testing.T) {
 func TestDefaultLimitOnOrigins(t *testing.T) {
 	for _, tc := range []struct {
 		limits  gossip.Limits
-		records int // as docs/guide/limits.md allows
+		records int // as Limits.Origins allows
 	}{
 		{gossip.Limits{}, 1<<20*5/2 + 1<<16},
 		{gossip.Limits{Infos: 100}, 3 * 125},

@@ -242,7 +242,7 @@ func TestDeadRecordsAreBounded(t *testing.T) {
 	})
 }
 
-// TestBytesTrackTheHeap checks the factor that docs/guide/limits.md states.
+// TestBytesTrackTheHeap checks the factor that docs/operations.md states.
 func TestBytesTrackTheHeap(t *testing.T) {
 	if testing.Short() {
 		t.Skip("measures the heap of large stores")
