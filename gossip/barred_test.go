@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -39,7 +40,7 @@ func TestBannedNodeStaysOut(t *testing.T) {
 		if err := stop(); !errors.Is(err, gossip.ErrBarred) {
 			t.Errorf("second Run of the banned node: %v, want ErrBarred", err)
 		}
-		if _, err := second.Gossip(t.Context(), newCaller(3, 1).request()); !errors.Is(err, gossip.ErrBarred) {
+		if _, err := second.Gossip(t.Context(), nodetest.NewCaller(3, 1).Request()); !errors.Is(err, gossip.ErrBarred) {
 			t.Errorf("a call of the banned node: %v, want ErrBarred", err)
 		}
 
@@ -63,13 +64,7 @@ func TestBannedNodeStaysOut(t *testing.T) {
 func TestBannedNodeIsDisconnected(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		first := start(t, configWithResolver(network, 1))
-		link, err := network.Listen("stranger").Dial(t.Context(), transport.MakeAddr("mem", "n1"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := link.Send(hello(nil)); err != nil {
-			t.Fatal(err)
-		}
+		nodetest.NewPeer(t, network).Connect(transport.MakeAddr("mem", "n1"), hello(nil))
 		pass(100 * time.Millisecond)
 		if ids := first.Incoming(); !slices.Contains(ids, 9) {
 			t.Fatalf("links from %v, want one from node 9", ids)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
@@ -27,10 +28,7 @@ func benchNodes(b *testing.B, n int) []*gossip.Gossip {
 		if id > 0 {
 			cfg.Resolvers = []resolver.Resolver{net.Resolver()}
 		}
-		g, err := gossip.New(cfg)
-		if err != nil {
-			b.Fatal(err)
-		}
+		g := nodetest.New(b, cfg)
 		nodes = append(nodes, g)
 		known.Add(n)
 		if _, err := g.RegisterCallback(gossip.MakePrefixPattern(gossip.KeyNodeIDPrefix),
@@ -145,10 +143,7 @@ func benchRestart(b *testing.B, infos int) {
 		}
 		cfg := gossip.Config{ClusterID: "bench", NodeID: 1, Transport: gossiptest.NewNetwork(nil, nil).Listen(""), Store: store, KeepInfos: []string{"kept:"}}
 		cfg.Limits.Infos = 2 * infos
-		g, err := gossip.New(cfg)
-		if err != nil {
-			b.Fatal(err)
-		}
+		g := nodetest.New(b, cfg)
 		stop := g.Start(b.Context())
 		return g, func() {
 			if err := errors.Join(stop(), store.Close()); err != nil {

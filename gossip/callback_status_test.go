@@ -9,16 +9,14 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // TestCallbacksReportLagSinceStart blocks a callback that was registered before Start. Callbacks must report how
 // long it has been behind.
 func TestCallbacksReportLagSinceStart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		g, err := gossip.New(config(net, 1))
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, config(net, 1))
 		blocked := make(chan struct{})
 		mustAdd(t, g, "slow", "v")
 		register(t, g, "^slow", func(string, []byte) { <-blocked })

@@ -3,6 +3,7 @@ package gossip_test
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // calls records the calls of a callback.
@@ -106,10 +108,7 @@ func TestCallbackIsNotCalledForExpiry(t *testing.T) {
 
 func TestCallbackRegisteredBeforeRun(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		g, err := gossip.New(config(net, 1))
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, config(net, 1))
 		var c calls
 		mustAdd(t, g, "k1", "v")
 		register(t, g, "^k", c.add)
@@ -185,8 +184,8 @@ func TestCallbackIsCalledAgainAfterPanic(t *testing.T) {
 	} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			cfg := config(net, 1)
-			var log logBuffer
-			cfg.Logger = log.logger()
+			var log nodetest.Log
+			cfg.Logger = log.Logger(slog.LevelDebug)
 			g := start(t, cfg)
 			var bad, good calls
 			for i := range 4 {

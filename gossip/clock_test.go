@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -26,10 +27,7 @@ func TestNodesFollowManualClock(t *testing.T) {
 			cfg := config(net, id+1)
 			// A long sentinel interval keeps a node from publishing a sentinel at the instant that the test checks.
 			cfg.Clock, cfg.Timers.Sentinel = clk, time.Hour
-			g, err := gossip.New(cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
+			g := nodetest.New(t, cfg)
 			nodes = append(nodes, g)
 			stops = append(stops, g.Start(t.Context()))
 		}

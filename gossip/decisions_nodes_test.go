@@ -8,6 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -68,10 +69,7 @@ func TestD21NoIOUnderLocks(t *testing.T) {
 				<-free
 				return nil, transport.ErrClosed
 			}}
-		a, err := gossip.New(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		a := nodetest.New(t, cfg)
 		ctx, cancel := context.WithCancel(t.Context())
 		stop := a.Start(ctx)
 		register(t, a, "", func(string, []byte) { <-free })
@@ -137,10 +135,7 @@ func TestD25DefaultSentinel(t *testing.T) {
 		for id := range gossip.NodeID(3) {
 			cfg := config(net, id+1)
 			cfg.Resolvers = []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "n3"))}
-			g, err := gossip.New(cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
+			g := nodetest.New(t, cfg)
 			nodes, stops = append(nodes, g), append(stops, g.Start(t.Context()))
 		}
 		pass(3 * time.Second)

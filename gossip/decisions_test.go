@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"log/slog"
 	"math"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -168,9 +170,9 @@ func TestD06Patterns(t *testing.T) {
 // panic is logged and counted. There are no calls after unregister.
 func TestD07Callbacks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var log logBuffer
+		var log nodetest.Log
 		cfg := config(net, 1)
-		cfg.Logger = log.logger()
+		cfg.Logger = log.Logger(slog.LevelDebug)
 		g := start(t, cfg)
 		_, err := g.RegisterCallback("(", func(string, []byte) {})
 		if !errors.Is(err, gossip.ErrConfig) {
@@ -355,12 +357,7 @@ func TestD12InfosAreSentOnce(t *testing.T) {
 func TestD14IncomingFollowsLinks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		_, a, unharmed := pair(t, net, nil)
-		stranger := net.Listen("stranger")
-		defer stranger.Close()
-		link, err := stranger.Dial(t.Context(), transport.MakeAddr("mem", "n1"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		link := nodetest.NewPeer(t, net).Connect(transport.MakeAddr("mem", "n1"))
 		first := hello(func(r *gossippb.Request) {
 			// Claim the address of another peer.
 			r.LAddr = &gossippb.UnresolvedAddr{Network: "mem", Address: "n2"}
@@ -386,12 +383,7 @@ func TestD14IncomingFollowsLinks(t *testing.T) {
 func TestD27WrongChecksumClosesLink(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		o, a, unharmed := pair(t, net, nil)
-		stranger := net.Listen("stranger")
-		defer stranger.Close()
-		link, err := stranger.Dial(t.Context(), transport.MakeAddr("mem", "n1"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		link := nodetest.NewPeer(t, net).Connect(transport.MakeAddr("mem", "n1"))
 		info := func(key, value string, seq uint64) *gossippb.Info {
 			return &gossippb.Info{
 				Value: &gossippb.Value{
@@ -417,8 +409,8 @@ func TestD27WrongChecksumClosesLink(t *testing.T) {
 		for _, key := range []string{"a", "b", "c"} {
 			wantInfo(t, a, key, "")
 		}
-		if len(o.refused) != 1 || !errors.Is(o.refused[0], gossip.ErrCorrupt) {
-			t.Errorf("the Observer got %v, want one ErrCorrupt", o.refused)
+		if len(o.Refused) != 1 || !errors.Is(o.Refused[0], gossip.ErrCorrupt) {
+			t.Errorf("the Observer got %v, want one ErrCorrupt", o.Refused)
 		}
 		if got := a.Incoming(); slices.Contains(got, 9) {
 			t.Errorf("Incoming = %v, want it without node 9", got)

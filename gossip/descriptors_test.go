@@ -10,6 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -100,10 +101,7 @@ func TestSetNodeDescriptor(t *testing.T) {
 func TestApplicationDescriptorReplacesDefault(t *testing.T) {
 	for _, when := range []string{"before Run", "after Run"} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
-			g, err := gossip.New(config(net, 1))
-			if err != nil {
-				t.Fatal(err)
-			}
+			g := nodetest.New(t, config(net, 1))
 			set := func() {
 				desc := descriptor(1, "n1")
 				desc.Build = "mine"
@@ -134,10 +132,7 @@ func TestSetPartialDescriptor(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
 		cfg.Name = "web-1"
-		g, err := gossip.New(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, cfg)
 		if err := g.SetNodeDescriptor(nil); !errors.Is(err, gossip.ErrConfig) || !strings.Contains(err.Error(), "nil descriptor") {
 			t.Errorf("SetNodeDescriptor(nil) = %v, want ErrConfig", err)
 		}
@@ -193,10 +188,7 @@ func TestDescriptorWaitsForPersistedID(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 0)
 		cfg.KeepNodeID, cfg.Store = true, new(storage.Memory)
-		g, err := gossip.New(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, cfg)
 		if err := g.SetNodeDescriptor(&gossip.NodeDescriptor{Name: "two\nlines"}); !errors.Is(err, gossip.ErrConfig) {
 			t.Errorf("SetNodeDescriptor of a bad name = %v, want ErrConfig", err)
 		}
@@ -230,10 +222,7 @@ func TestDefaultDescriptorIgnoresCommandLimit(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
 		cfg.Limits.Commands = 1
-		g, err := gossip.New(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, cfg)
 		mustAdd(t, g, "k", "v")
 		stop := g.Start(t.Context())
 		pass(time.Second)

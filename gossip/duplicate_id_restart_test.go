@@ -30,7 +30,7 @@ func TestRepeatedDuplicateIDIsHarmless(t *testing.T) {
 						all = append(all, launch(t, cfg))
 					}
 					pass(time.Minute)
-					links := len(all[2].log.of("link down", slog.LevelInfo))
+					links := len(all[2].log.Records("link down", slog.LevelInfo))
 					var seen [5][]string // changes that each node sees
 					for i, p := range all {
 						events, err := p.Watch(t.Context(), "^(node|suspect):3(:|$)", &gossip.WatchOptions{Every: true})
@@ -64,7 +64,7 @@ func TestRepeatedDuplicateIDIsHarmless(t *testing.T) {
 							t.Errorf("node %d sees %d changes, want none: %.200q", i+1, len(changes), changes)
 						}
 					}
-					if down := all[2].log.of("link down", slog.LevelInfo)[links:]; len(down) > 0 {
+					if down := all[2].log.Records("link down", slog.LevelInfo)[links:]; len(down) > 0 {
 						t.Errorf("the running node has lost links: %v", down)
 					}
 				})

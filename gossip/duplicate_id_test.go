@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 )
@@ -20,7 +21,7 @@ import (
 type process struct {
 	*gossip.Gossip
 	addr  string
-	log   *logRecorder
+	log   *nodetest.Log
 	ended chan struct{} // closed once Run has returned
 	err   error         // result of Run
 	ran   time.Duration // how long Run took
@@ -90,7 +91,7 @@ func TestSecondNodeWithSameIDStops(t *testing.T) {
 			cfg.Store = disk
 			first := launch(t, cfg)
 			pass(10 * time.Minute)
-			links := first.log.of("link down", slog.LevelInfo)
+			links := first.log.Records("link down", slog.LevelInfo)
 			for i := range 3 {
 				cfg := config(net, 8+gossip.NodeID(i))
 				if cfg.NodeID = 7; copied {
@@ -103,14 +104,14 @@ func TestSecondNodeWithSameIDStops(t *testing.T) {
 					t.Fatalf("the first node stopped with %v", first.err)
 				}
 				const text = "duplicate node ID: another process tried to use it; this node keeps the ID"
-				warnings := first.log.of(text, slog.LevelWarn)
+				warnings := first.log.Records(text, slog.LevelWarn)
 				if len(warnings) != i+1 ||
-					!strings.Contains(fmt.Sprint(warnings[i].attrs), second.addr) {
+					!strings.Contains(fmt.Sprint(warnings[i].Attrs), second.addr) {
 					t.Errorf("the first node has warned %v, want the last one to name %s", warnings,
 						second.addr)
 				}
 			}
-			if got := first.log.of("link down", slog.LevelInfo); len(got) != len(links) {
+			if got := first.log.Records("link down", slog.LevelInfo); len(got) != len(links) {
 				t.Errorf("the first node has lost links: %v", got)
 			}
 		})

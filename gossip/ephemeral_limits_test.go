@@ -2,21 +2,23 @@ package gossip_test
 
 import (
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 func TestRestorationAtALimit(t *testing.T) {
 	for _, fillsReserve := range []bool{false, true} {
 		t.Run(fmt.Sprint("full reserve=", fillsReserve), func(t *testing.T) {
 			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
-				var logged logBuffer
+				var logged nodetest.Log
 				p := newPatternSim(s, 2, func(cfg *gossip.Config) {
-					cfg.Limits.WriterBytes, cfg.Logger = 10_000, logged.logger()
+					cfg.Limits.WriterBytes, cfg.Logger = 10_000, logged.Logger(slog.LevelDebug)
 				})
 				g, value := p.App(0), strings.Repeat("x", 100)
 				p.must(g.Put(s.Context(), "svc:a", []byte(value), &gossip.WriteOptions{Ephemeral: true}))

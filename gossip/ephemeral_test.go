@@ -10,6 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 const leaseTTL = 6 * time.Second
@@ -21,17 +22,7 @@ type patternSim struct {
 }
 
 func newPatternSim(s *gossiptest.Sim, n int, configure func(*gossip.Config)) patternSim {
-	c := gossiptest.NewCluster(s, n, func(h *gossiptest.Host) *gossip.Gossip {
-		cfg := h.Config()
-		if configure != nil {
-			configure(&cfg)
-		}
-		g, err := gossip.New(cfg)
-		if err != nil {
-			s.Fatal(err)
-		}
-		return g
-	})
+	c := nodetest.NewCluster(s, n, configure)
 	s.RunFor(3 * time.Second)
 	return patternSim{c, s}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // TestGossipBehindBalancer alternates requests between two nodes, as a load balancer would. The caller and the
@@ -17,16 +18,16 @@ func TestGossipBehindBalancer(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes := []*gossip.Gossip{start(t, config(net, 1)), start(t, config(net, 2))}
 		pass(time.Second)
-		c := newCaller(50, 1)
+		c := nodetest.NewCaller(50, 1)
 		for i := range 20 {
 			mustAdd(t, nodes[i/2%2], fmt.Sprint("k", i), fmt.Sprint(i))
-			c.call(t, nodes[i%2], c.write(fmt.Sprint("c", i%3), fmt.Sprint(i), time.Now()))
+			c.Call(t, nodes[i%2], c.Write(fmt.Sprint("c", i%3), fmt.Sprint(i), time.Now()))
 			pass(time.Duration(i%4) * 7 * time.Millisecond)
 		}
 		pass(time.Second)
-		c.call(t, nodes[0], c.request())
+		c.Call(t, nodes[0], c.Request())
 		for i := range 20 {
-			if got := c.infos[fmt.Sprint("k", i)]; got != fmt.Sprint(i) {
+			if got := c.Infos[fmt.Sprint("k", i)]; got != fmt.Sprint(i) {
 				t.Errorf("the caller has k%d = %q", i, got)
 			}
 		}
@@ -36,13 +37,13 @@ func TestGossipBehindBalancer(t *testing.T) {
 			}
 		}
 		var covered uint64
-		for _, r := range c.last.GetRanges() {
-			if r.GetNodeId() == c.id {
+		for _, r := range c.Last.GetRanges() {
+			if r.GetNodeId() == c.ID {
 				covered = r.GetTo()
 			}
 		}
-		if covered != c.seq {
-			t.Errorf("node 1 has the caller's writes up to %d, want %d", covered, c.seq)
+		if covered != c.Seq {
+			t.Errorf("node 1 has the caller's writes up to %d, want %d", covered, c.Seq)
 		}
 	})
 }
@@ -55,18 +56,18 @@ func TestGossipRedirects(t *testing.T) {
 		cfg.MaxPeers = 1
 		a, b := start(t, cfg), start(t, config(net, 2))
 		pass(time.Second)
-		c := newCaller(50, 1)
-		if n := c.call(t, a, c.write("k", "v", time.Now())); n != 0 ||
-			c.last.GetAlternate().GetAddress() != "n2" || c.last.GetMaxSeq() != 0 {
-			t.Errorf("the response is %v, want an alternate and no entries", c.last)
+		c := nodetest.NewCaller(50, 1)
+		if n := c.Call(t, a, c.Write("k", "v", time.Now())); n != 0 ||
+			c.Last.GetAlternate().GetAddress() != "n2" || c.Last.GetMaxSeq() != 0 {
+			t.Errorf("the response is %v, want an alternate and no entries", c.Last)
 		}
 		pass(100 * time.Millisecond)
 		wantInfo(t, b, "k", "v")
 		if got := a.Incoming(); !slices.Equal(got, []gossip.NodeID{2}) {
 			t.Errorf("Incoming = %v, want the link", got)
 		}
-		if c.call(t, b, c.request()); c.infos["node:1"] == "" {
-			t.Errorf("the alternate answers %v", c.last)
+		if c.Call(t, b, c.Request()); c.Infos["node:1"] == "" {
+			t.Errorf("the alternate answers %v", c.Last)
 		}
 		if s := b.Status().Links; len(s) != 2 || !s[1].Caller || s[1].Peer.NodeID != 50 ||
 			!s[1].Admitted || s[1].Incarnation != 1 {
@@ -85,11 +86,11 @@ func TestGossipPagesBehindBalancer(t *testing.T) {
 			mustAdd(t, nodes[i%2], fmt.Sprint("k", i), strings.Repeat("v", 1000))
 		}
 		pass(time.Second)
-		c := newCaller(50, 1)
+		c := nodetest.NewCaller(50, 1)
 		for i := range 12 {
-			c.call(t, nodes[i%2], c.request())
+			c.Call(t, nodes[i%2], c.Request())
 		}
-		if got := len(c.infos); got < infos {
+		if got := len(c.Infos); got < infos {
 			t.Errorf("after 12 requests, the caller has %d entries, want all %d", got, infos)
 		}
 	})

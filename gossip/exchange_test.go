@@ -16,90 +16,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
-
-// caller is a client that has no link and talks to nodes only through the request/response method Gossip.
-type caller struct {
-	id, incarnation, seq uint64
-	last                 *gossippb.Response
-	infos                map[string]string
-	wrote                map[string]*gossippb.Info // the caller's latest write to each key
-	covered              uint64                    // the node that answered last has all of the caller's writes up to this sequence number
-}
-
-func newCaller(id, incarnation uint64) *caller {
-	return &caller{id: id, incarnation: incarnation, last: &gossippb.Response{MaxSeq: -1},
-		infos: map[string]string{}, wrote: map[string]*gossippb.Info{}}
-}
-
-// request returns a request for the entries since the last response.
-func (c *caller) request() *gossippb.Request {
-	return &gossippb.Request{
-		NodeId: c.id, Incarnation: c.incarnation, ClusterId: "test", MaxSeq: c.last.GetMaxSeq(),
-		Cursor: c.last.GetCursor(),
-	}
-}
-
-// write returns a request that carries one new write by the caller.
-func (c *caller) write(key, value string, at time.Time) *gossippb.Request {
-	c.seq++
-	r := c.request()
-	c.wrote[key] = &gossippb.Info{
-		NodeId: c.id, Incarnation: c.incarnation, Seq: c.seq,
-		Value: &gossippb.Value{
-			RawBytes:  []byte(value),
-			Checksum:  proto.Uint32(gossippb.Checksum(key, []byte(value))),
-			Timestamp: &gossippb.Timestamp{WallTime: at.UnixNano()},
-		},
-	}
-	r.Delta = map[string]*gossippb.Info{key: c.wrote[key]}
-	r.Ranges = []*gossippb.Range{{NodeId: c.id, Incarnation: c.incarnation, From: c.seq - 1,
-		To: c.seq}}
-	return r
-}
-
-// repeat adds to r the caller's writes that the most recent responder is missing.
-func (c *caller) repeat(r *gossippb.Request) *gossippb.Request {
-	for key, in := range c.wrote {
-		if in.GetSeq() > c.covered {
-			r.Delta[key] = in
-		}
-	}
-	r.Ranges[0].From = c.covered
-	return r
-}
-
-// note records a response, and returns how many entries it had.
-func (c *caller) note(r *gossippb.Response) int {
-	if was, is := c.last.GetCursor(), r.GetCursor(); was.GetNodeId() != is.GetNodeId() ||
-		was.GetIncarnation() != is.GetIncarnation() {
-		c.covered = 0
-	}
-	for _, in := range r.GetRanges() {
-		if in.GetNodeId() == c.id && in.GetIncarnation() == c.incarnation {
-			c.covered = in.GetTo()
-		}
-	}
-	c.last = r
-	for key, in := range r.GetDelta() {
-		c.infos[key] = string(in.GetValue().GetRawBytes())
-		if in.GetState() != gossippb.State_LIVE {
-			delete(c.infos, key)
-		}
-	}
-	return len(r.GetDelta())
-}
-
-// call sends a request to g, and fails the test unless g answers it.
-func (c *caller) call(t *testing.T, g *gossip.Gossip, r *gossippb.Request) int {
-	t.Helper()
-	resp, err := g.Gossip(t.Context(), r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	synctest.Wait() // g responds before its Status lists the caller
-	return c.note(resp)
-}
 
 // TestGossipExchangesNewInfos checks that the first response returns all entries immediately, that later responses
 // wait for new entries, and that the caller's writes reach all nodes.
@@ -108,29 +26,29 @@ func TestGossipExchangesNewInfos(t *testing.T) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
 		mustAdd(t, a, "a", "1")
 		pass(time.Second)
-		c := newCaller(50, 1)
+		c := nodetest.NewCaller(50, 1)
 		begin := time.Now()
-		if c.call(t, a, c.request()); c.infos["a"] != "1" || c.infos["node:1"] == "" ||
-			c.infos["node:2"] == "" || time.Since(begin) != 0 {
-			t.Errorf("first contact brings %q after %v", c.infos, time.Since(begin))
+		if c.Call(t, a, c.Request()); c.Infos["a"] != "1" || c.Infos["node:1"] == "" ||
+			c.Infos["node:2"] == "" || time.Since(begin) != 0 {
+			t.Errorf("first contact brings %q after %v", c.Infos, time.Since(begin))
 		}
 		if got := a.Incoming(); !slices.Equal(got, []gossip.NodeID{2, 50}) {
 			t.Errorf("Incoming = %v, want the link and the caller", got)
 		}
 
-		if n := c.call(t, a, c.request()); n != 0 || time.Since(begin) < 150*time.Millisecond ||
+		if n := c.Call(t, a, c.Request()); n != 0 || time.Since(begin) < 150*time.Millisecond ||
 			time.Since(begin) > 250*time.Millisecond {
 			t.Errorf("without new entries, the response has %d entries after %v", n, time.Since(begin))
 		}
 		begin = time.Now()
 		time.AfterFunc(50*time.Millisecond, func() { mustAdd(t, b, "b", "2") })
-		if n := c.call(t, a, c.request()); n != 1 || c.infos["b"] != "2" ||
+		if n := c.Call(t, a, c.Request()); n != 1 || c.Infos["b"] != "2" ||
 			time.Since(begin) > 60*time.Millisecond {
 			t.Errorf("after a write, the response has %d entries after %v; the caller has %q", n,
-				time.Since(begin), c.infos)
+				time.Since(begin), c.Infos)
 		}
 
-		c.call(t, a, c.write("c", "3", time.Now()))
+		c.Call(t, a, c.Write("c", "3", time.Now()))
 		pass(100 * time.Millisecond)
 		for i, g := range []*gossip.Gossip{a, b} {
 			wantInfo(t, g, "c", "3")
@@ -141,7 +59,7 @@ func TestGossipExchangesNewInfos(t *testing.T) {
 				}
 			}
 		}
-		if _, ok := c.infos["c"]; ok {
+		if _, ok := c.Infos["c"]; ok {
 			t.Error("the response has the caller's own entry")
 		}
 
@@ -157,13 +75,13 @@ func TestGossipExchangesNewInfos(t *testing.T) {
 func TestGossipOmitsTTLStampAfter2262(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
-		writer, reader := newCaller(50, 1), newCaller(51, 1)
-		writer.call(t, g, writer.request())
-		r := writer.write("k", "v", time.Now())
+		writer, reader := nodetest.NewCaller(50, 1), nodetest.NewCaller(51, 1)
+		writer.Call(t, g, writer.Request())
+		r := writer.Write("k", "v", time.Now())
 		r.Delta["k"].Ttl = int64(290 * 365 * 24 * time.Hour)
-		writer.call(t, g, r)
-		reader.call(t, g, reader.request())
-		if k := reader.last.GetDelta()["k"]; k.GetTtl() != r.Delta["k"].Ttl ||
+		writer.Call(t, g, r)
+		reader.Call(t, g, reader.Request())
+		if k := reader.Last.GetDelta()["k"]; k.GetTtl() != r.Delta["k"].Ttl ||
 			k.GetTtlStamp() != 0 {
 			t.Errorf("ttl %d, ttl_stamp %d, want %d and none", k.GetTtl(), k.GetTtlStamp(),
 				r.Delta["k"].Ttl)
@@ -183,25 +101,25 @@ func TestGossipReturnsAllInfosAfterRestart(t *testing.T) {
 		g, stop := startStop(t, config(net, 2))
 		mustAdd(t, g, "old", "1")
 		pass(time.Second)
-		c := newCaller(50, 1)
-		c.call(t, g, c.request())
+		c := nodetest.NewCaller(50, 1)
+		c.Call(t, g, c.Request())
 		for i := range 50 { // advance the sequence numbers of the first incarnation
 			mustAdd(t, g, "often", fmt.Sprint(i))
 			pass(10 * time.Millisecond)
 		}
-		c.call(t, g, c.write("mine", "1", time.Now()))
-		before := c.last.GetMaxSeq()
+		c.Call(t, g, c.Write("mine", "1", time.Now()))
+		before := c.Last.GetMaxSeq()
 		pass(100 * time.Millisecond)
 		mustStop(t, stop)
 		pass(time.Second)
 		g = start(t, config(net, 2))
 		mustAdd(t, g, "new", "2")
 		pass(time.Second)
-		clear(c.infos) // the node sends all entries again
-		if c.call(t, g, c.write("mine", "2", time.Now())); c.infos["new"] != "2" ||
-			c.infos["old"] != "1" || c.last.GetMaxSeq() <= before {
-			t.Errorf("after the restart, the caller gets %q, up to %d after %d", c.infos,
-				c.last.GetMaxSeq(), before)
+		clear(c.Infos) // the node sends all entries again
+		if c.Call(t, g, c.Write("mine", "2", time.Now())); c.Infos["new"] != "2" ||
+			c.Infos["old"] != "1" || c.Last.GetMaxSeq() <= before {
+			t.Errorf("after the restart, the caller gets %q, up to %d after %d", c.Infos,
+				c.Last.GetMaxSeq(), before)
 		}
 		wantInfo(t, g, "mine", "2")
 	})
@@ -215,17 +133,17 @@ func TestGossipCallerRepeatsLostInfos(t *testing.T) {
 		cfg := config(net, 3)
 		dies, stop := startStop(t, cfg)
 		pass(time.Second)
-		c := newCaller(50, 1)
+		c := nodetest.NewCaller(50, 1)
 		net.Silence(cfg.Transport.Addr())
-		if c.call(t, dies, c.write("lost", "1", time.Now())); c.covered != 1 {
-			t.Errorf("node 3 has the caller's writes up to %d, want 1", c.covered)
+		if c.Call(t, dies, c.Write("lost", "1", time.Now())); c.Covered != 1 {
+			t.Errorf("node 3 has the caller's writes up to %d, want 1", c.Covered)
 		}
 		mustStop(t, stop)
-		if c.call(t, a, c.write("k", "2", time.Now())); c.covered != 0 {
-			t.Errorf("node 1 has the caller's writes up to %d, want 0 because the first is missing", c.covered)
+		if c.Call(t, a, c.Write("k", "2", time.Now())); c.Covered != 0 {
+			t.Errorf("node 1 has the caller's writes up to %d, want 0 because the first is missing", c.Covered)
 		}
-		if c.call(t, a, c.repeat(c.write("l", "3", time.Now()))); c.covered != 3 {
-			t.Errorf("node 1 has the caller's writes up to %d, want 3", c.covered)
+		if c.Call(t, a, c.Repeat(c.Write("l", "3", time.Now()))); c.Covered != 3 {
+			t.Errorf("node 1 has the caller's writes up to %d, want 3", c.Covered)
 		}
 		pass(100 * time.Millisecond)
 		for _, g := range []*gossip.Gossip{a, b} {
@@ -242,9 +160,9 @@ func TestGossipHoldsInfosBehindLostRequest(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
 		pass(time.Second)
-		c := newCaller(50, 1)
-		lost := c.write("lost", "1", time.Now())
-		c.call(t, a, c.write("next", "2", time.Now()))
+		c := nodetest.NewCaller(50, 1)
+		lost := c.Write("lost", "1", time.Now())
+		c.Call(t, a, c.Write("next", "2", time.Now()))
 		pass(100 * time.Millisecond)
 		wantInfo(t, a, "next", "2")
 		if _, err := b.GetInfo("next"); !errors.Is(err, gossip.ErrNotFound) {
@@ -252,13 +170,13 @@ func TestGossipHoldsInfosBehindLostRequest(t *testing.T) {
 				err)
 		}
 
-		again := c.request()
+		again := c.Request()
 		again.Delta, again.Ranges = lost.GetDelta(),
-			[]*gossippb.Range{{NodeId: c.id, Incarnation: c.incarnation, To: c.seq}}
+			[]*gossippb.Range{{NodeId: c.ID, Incarnation: c.Incarnation, To: c.Seq}}
 		var taken uint64
 		for range 2 {
 			taken = b.Stats().InfosTaken
-			c.call(t, a, again)
+			c.Call(t, a, again)
 			pass(100 * time.Millisecond)
 			for _, g := range []*gossip.Gossip{a, b} {
 				wantInfo(t, g, "lost", "1")
@@ -312,7 +230,7 @@ func TestGossipErrors(t *testing.T) {
 				r.ClusterId = string(make([]byte, 2000))
 			}, gossip.ErrMisbehaved},
 		} {
-			r := newCaller(50, 1).write("k", "v", time.Now())
+			r := nodetest.NewCaller(50, 1).Write("k", "v", time.Now())
 			tt.change(r)
 			if resp, err := g.Gossip(t.Context(), r); resp != nil || !errors.Is(err, tt.want) {
 				t.Errorf("%s: Gossip = %v, %v, want %v", tt.name, resp, err, tt.want)
@@ -321,14 +239,14 @@ func TestGossipErrors(t *testing.T) {
 		wantInfo(t, g, "k", "")
 
 		// Extreme numbers are allowed.
-		r := newCaller(math.MaxUint64, 1).request()
+		r := nodetest.NewCaller(math.MaxUint64, 1).Request()
 		r.MaxSeq, r.Cursor = math.MinInt64,
 			&gossippb.Cursor{NodeId: 1, Incarnation: math.MaxUint64, Claimed: math.MaxUint64}
 		if resp, err := g.Gossip(t.Context(), r); err != nil || len(resp.GetDelta()) == 0 {
 			t.Errorf("Gossip with numbers of all sizes = %v, %v", resp, err)
 		}
 		// The only connection slot is taken, and the node knows no redirect target.
-		_, err := g.Gossip(t.Context(), newCaller(50, 1).request())
+		_, err := g.Gossip(t.Context(), nodetest.NewCaller(50, 1).Request())
 		if !errors.Is(err, gossip.ErrLimit) {
 			t.Errorf("without a connection slot, Gossip = %v, want ErrLimit", err)
 		}
@@ -344,30 +262,27 @@ func TestGossipEndsWithContextOrRun(t *testing.T) {
 		cause := errors.New("enough")
 		cfg := config(net, 1)
 		cfg.Interval = time.Hour
-		g, err := gossip.New(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, cfg)
 		ctx, cancel := context.WithCancelCause(t.Context())
 		time.AfterFunc(time.Second, func() { cancel(cause) })
-		if _, err := g.Gossip(ctx, newCaller(50, 1).request()); !errors.Is(err, cause) {
+		if _, err := g.Gossip(ctx, nodetest.NewCaller(50, 1).Request()); !errors.Is(err, cause) {
 			t.Errorf("before Run: %v, want the cause", err)
 		}
-		if _, err := g.Gossip(ctx, newCaller(50, 1).request()); !errors.Is(err, cause) {
+		if _, err := g.Gossip(ctx, nodetest.NewCaller(50, 1).Request()); !errors.Is(err, cause) {
 			t.Errorf("with a context that has ended: %v, want the cause", err)
 		}
 		stop := g.Start(t.Context())
 		pass(time.Second)
-		c := newCaller(50, 1)
-		c.call(t, g, c.request())
+		c := nodetest.NewCaller(50, 1)
+		c.Call(t, g, c.Request())
 		ctx, cancel = context.WithCancelCause(t.Context())
 		time.AfterFunc(time.Second, func() { cancel(cause) })
-		if _, err := g.Gossip(ctx, c.request()); !errors.Is(err, cause) {
+		if _, err := g.Gossip(ctx, c.Request()); !errors.Is(err, cause) {
 			t.Errorf("while it waits: %v, want the cause", err)
 		}
 		ended := make(chan error, 1)
 		go func() {
-			_, err := g.Gossip(t.Context(), c.request())
+			_, err := g.Gossip(t.Context(), c.Request())
 			ended <- err
 		}()
 		synctest.Wait()
@@ -376,7 +291,7 @@ func TestGossipEndsWithContextOrRun(t *testing.T) {
 			t.Errorf("when Run ends: %v, want ErrStopped", err)
 		}
 		for i := range 100 { // more than the limit on waiting requests
-			if _, err := g.Gossip(t.Context(), c.request()); !errors.Is(err, gossip.ErrStopped) {
+			if _, err := g.Gossip(t.Context(), c.Request()); !errors.Is(err, gossip.ErrStopped) {
 				t.Fatalf("request %d after Run: %v, want ErrStopped", i, err)
 			}
 		}
@@ -389,15 +304,12 @@ func TestGossipLimitsWaitingRequests(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
 		cfg.MaxPeers = 1 // allows 20 open links or waiting requests
-		g, err := gossip.New(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		c := newCaller(50, 1)
+		g := nodetest.New(t, cfg)
+		c := nodetest.NewCaller(50, 1)
 		results := make(chan error, 100)
 		for range cap(results) {
 			go func() {
-				_, err := g.Gossip(t.Context(), c.request())
+				_, err := g.Gossip(t.Context(), c.Request())
 				results <- err
 			}()
 		}
@@ -416,7 +328,7 @@ func TestGossipLimitsWaitingRequests(t *testing.T) {
 				t.Errorf("Gossip = %v when the node runs", err)
 			}
 		}
-		c.call(t, g, c.request())
+		c.Call(t, g, c.Request())
 		mustStop(t, stop)
 	})
 }

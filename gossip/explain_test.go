@@ -7,14 +7,12 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // TestExplainPending checks that Explain reports an entry written before Run as pending.
 func TestExplainPending(t *testing.T) {
-	g, err := gossip.New(config(gossiptest.NewNetwork(nil, nil), 1))
-	if err != nil {
-		t.Fatal(err)
-	}
+	g := nodetest.New(t, config(gossiptest.NewNetwork(nil, nil), 1))
 	mustAdd(t, g, "k", "v")
 	if e, err := g.Explain("k"); err != nil || !e.Pending || e.Key != "k" ||
 		string(e.Info.Value) != "v" || e.Info.NodeID != 1 {
@@ -99,8 +97,8 @@ func TestExplainNeverNamesCallerAsPeer(t *testing.T) {
 		g := start(t, config(net, 1))
 		mustAdd(t, g, "k", "v")
 		pass(time.Second)
-		c := newCaller(50, 1)
-		c.call(t, g, c.write("c", "v", time.Now()))
+		c := nodetest.NewCaller(50, 1)
+		c.Call(t, g, c.Write("c", "v", time.Now()))
 		pass(0) // until the call has ended
 		if links := g.Status().Links; len(links) != 1 || !links[0].Caller {
 			t.Fatalf("Status().Links = %+v, want the caller", links)

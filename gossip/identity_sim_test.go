@@ -10,6 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // writer is a node that writes an entry as soon as it starts.
@@ -46,10 +47,7 @@ func TestCopiesOfOneStore(t *testing.T) {
 			}
 			cfg := h.Config()
 			cfg.NodeID, cfg.KeepNodeID, cfg.Store, cfg.Name = 0, true, h.Store(), fmt.Sprint("host", h.Index(), "run", h.Run())
-			g, err := gossip.New(cfg)
-			if err != nil {
-				s.Fatal(err)
-			}
+			g := nodetest.New(s, cfg)
 			return &writer{g, h}
 		})
 		s.Faults(

@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 )
@@ -207,7 +208,7 @@ func TestJoinedUnderNewNodeID(t *testing.T) {
 		if id := p.GetNodeID(); id == 7 || len(p.Outgoing()) == 0 {
 			t.Errorf("the node has ID %d and links to %v, want another ID and a link", id, p.Outgoing())
 		}
-		if down := p.log.of("link down", slog.LevelInfo); len(down) != 1 || !strings.Contains(fmt.Sprint(down[0].attrs), "switching to a new ID") {
+		if down := p.log.Records("link down", slog.LevelInfo); len(down) != 1 || !strings.Contains(fmt.Sprint(down[0].Attrs), "switching to a new ID") {
 			t.Errorf("links closed: %v, want one, because the node switches to a new ID", down)
 		}
 	})
@@ -296,10 +297,7 @@ func TestKeepNodeIDProblems(t *testing.T) {
 		}
 		return base.Get(ctx, key)
 	}}
-	g, err := gossip.New(persistentIDConfig(net, "m", store))
-	if err != nil {
-		t.Fatal(err)
-	}
+	g := nodetest.New(t, persistentIDConfig(net, "m", store))
 	if err := g.SetNodeDescriptor(&gossip.NodeDescriptor{NodeId: 1, Address: &gossippb.UnresolvedAddr{Network: "mem", Address: "m"}}); !errors.Is(err, gossip.ErrNoNodeID) {
 		t.Errorf("SetNodeDescriptor before Run = %v, want ErrNoNodeID", err)
 	}

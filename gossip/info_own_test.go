@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 )
@@ -49,10 +50,7 @@ func TestOwnInfos(t *testing.T) {
 
 // TestOwnInfosBeforeRun checks that Info.Own is set for a write that is still pending.
 func TestOwnInfosBeforeRun(t *testing.T) {
-	g, err := gossip.New(config(gossiptest.NewNetwork(nil, nil), 1))
-	if err != nil {
-		t.Fatal(err)
-	}
+	g := nodetest.New(t, config(gossiptest.NewNetwork(nil, nil), 1))
 	mustAdd(t, g, "k", "v")
 	for key, info := range g.Infos("") {
 		if !info.Own {

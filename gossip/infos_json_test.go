@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -45,10 +46,7 @@ func showInfos(t *testing.T, g *gossip.Gossip) map[string]shownValue {
 }
 
 func TestInfosAsJSONShowText(t *testing.T) {
-	g, err := gossip.New(config(gossiptest.NewNetwork(nil, nil), 1))
-	if err != nil {
-		t.Fatal(err)
-	}
+	g := nodetest.New(t, config(gossiptest.NewNetwork(nil, nil), 1))
 	for _, tt := range []struct {
 		val  string
 		text any // nil if the field must be omitted
@@ -72,10 +70,7 @@ func TestInfosAsJSONShowText(t *testing.T) {
 // TestInfosAsJSONShowMessages checks that the JSON dump decodes the built-in message types: descriptors and the
 // system config.
 func TestInfosAsJSONShowMessages(t *testing.T) {
-	g, err := gossip.New(config(gossiptest.NewNetwork(nil, nil), 0))
-	if err != nil {
-		t.Fatal(err)
-	}
+	g := nodetest.New(t, config(gossiptest.NewNetwork(nil, nil), 0))
 	if err := g.SetNodeDescriptor(&gossip.NodeDescriptor{
 		NodeId:  7,
 		Address: &gossippb.UnresolvedAddr{Network: "tcp", Address: "10.0.0.1:7946"},
@@ -177,10 +172,7 @@ func (panickyJSON) MarshalJSON() ([]byte, error) { panic("on purpose") }
 // TestInfosAsJSONSurvivesBrokenCodecs registers codecs that fail, panic or modify their argument. The JSON must
 // omit the "decoded" field and be otherwise complete.
 func TestInfosAsJSONSurvivesBrokenCodecs(t *testing.T) {
-	g, err := gossip.New(config(gossiptest.NewNetwork(nil, nil), 1))
-	if err != nil {
-		t.Fatal(err)
-	}
+	g := nodetest.New(t, config(gossiptest.NewNetwork(nil, nil), 1))
 	mustAdd(t, g, "good", "1")
 	for _, err := range []error{
 		showAs(t, g, "fails", func([]byte) (int, error) { return 1, errors.New("on purpose") }),

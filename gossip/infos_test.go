@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // TestD26WritesAreChecked checks that AddInfo rejects invalid writes immediately. A key must be 1 to Limits.Key
@@ -25,10 +26,7 @@ func TestD26WritesAreChecked(t *testing.T) {
 	net := gossiptest.NewNetwork(nil, nil)
 	cfg := config(net, 1)
 	cfg.Limits = gossip.Limits{Key: 100, Value: 1000}
-	g, err := gossip.New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	g := nodetest.New(t, cfg)
 	for _, tt := range []struct {
 		name string
 		key  string
@@ -64,10 +62,7 @@ func TestD26WritesAreChecked(t *testing.T) {
 
 func TestNodeWithoutIDPublishesNothing(t *testing.T) {
 	net := gossiptest.NewNetwork(nil, nil)
-	g, err := gossip.New(config(net, 0))
-	if err != nil {
-		t.Fatal(err)
-	}
+	g := nodetest.New(t, config(net, 0))
 	if err := g.AddInfo("k", nil, 0); !errors.Is(err, gossip.ErrNoNodeID) {
 		t.Errorf("AddInfo = %v, want ErrNoNodeID", err)
 	}
@@ -85,10 +80,7 @@ func TestNodeWithoutIDPublishesNothing(t *testing.T) {
 // TestOwnWritesAreVisibleImmediately checks that a node reads its own writes before, during and after Run.
 func TestOwnWritesAreVisibleImmediately(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		g, err := gossip.New(config(net, 1))
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, config(net, 1))
 		val := []byte("first")
 		if err := g.AddInfo("k", val, time.Hour); err != nil {
 			t.Fatal(err)
@@ -291,10 +283,7 @@ func TestWriteInfosAsJSON(t *testing.T) {
 func TestInfosAfter(t *testing.T) {
 	gossiptest.Run(t, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) *gossip.Gossip {
-			g, err := gossip.New(h.Config())
-			if err != nil {
-				s.Fatal(err)
-			}
+			g := nodetest.New(s, h.Config())
 			return g
 		})
 		g := c.App(0)
@@ -359,10 +348,7 @@ func TestPendingWritesAreBounded(t *testing.T) {
 	} {
 		cfg := config(net, 1)
 		cfg.Limits = tt.limits
-		g, err := gossip.New(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, cfg)
 		for i := range tt.room {
 			mustAdd(t, g, fmt.Sprintf("k%03d", i), "abcdef")
 		}

@@ -79,8 +79,8 @@ func TestIsolationWarningNamesReason(t *testing.T) {
 				log := recordLog(&cfg)
 				g := start(t, cfg)
 				pass(5*time.Second + time.Millisecond)
-				got := log.of("no link to any peer", slog.LevelWarn)
-				if len(got) != 1 || !strings.Contains(got[0].attrs["why"].String(), tt.want) {
+				got := log.Records("no link to any peer", slog.LevelWarn)
+				if len(got) != 1 || !strings.Contains(got[0].Attrs["why"].String(), tt.want) {
 					t.Errorf("after 5s, the log has %v, want one warning with %q", got, tt.want)
 				}
 				a := g.Status().Attempts
@@ -89,7 +89,7 @@ func TestIsolationWarningNamesReason(t *testing.T) {
 					t.Errorf("Attempts = %v, want one with %q", a, tt.want)
 				}
 				pass(time.Hour)
-				if got := len(log.of("no link to any peer", slog.LevelWarn)); got < 12 || got > 20 {
+				if got := len(log.Records("no link to any peer", slog.LevelWarn)); got < 12 || got > 20 {
 					t.Errorf("%d warnings in an hour, want one every 5 minutes in the end", got)
 				}
 			})
@@ -111,9 +111,9 @@ func TestIsolationWarningNamesLastRefusal(t *testing.T) {
 		pass(time.Second)
 		mustAdd(t, g, "k", strings.Repeat("v", 101))
 		pass(time.Hour)
-		warnings := log.of("no link to any peer", slog.LevelWarn)
+		warnings := log.Records("no link to any peer", slog.LevelWarn)
 		for _, w := range warnings {
-			if why := w.attrs["why"].String(); !strings.Contains(why, "n1: gossip: peer misbehaved") {
+			if why := w.Attrs["why"].String(); !strings.Contains(why, "n1: gossip: peer misbehaved") {
 				t.Errorf("isolation warning has why=%q, want the reason that n1 was refused", why)
 			}
 		}
@@ -134,15 +134,15 @@ func TestEndOfIsolationIsLogged(t *testing.T) {
 		pass(time.Minute)
 		start(t, config(net, 1))
 		pass(10 * time.Second)
-		if got := log.of("node is no longer isolated", slog.LevelInfo); len(got) != 1 {
-			t.Errorf("%d log lines about the end of the isolation, want 1: %v", len(got), log.all)
+		if got := log.Records("node is no longer isolated", slog.LevelInfo); len(got) != 1 {
+			t.Errorf("%d log lines about the end of the isolation, want 1: %v", len(got), log)
 		}
 		if s := g.Status(); len(s.Attempts) > 0 || !s.Ready {
 			t.Errorf("Status = %+v, want it Ready, without Attempts", s)
 		}
-		before := len(log.of("no link to any peer", slog.LevelWarn))
+		before := len(log.Records("no link to any peer", slog.LevelWarn))
 		pass(time.Hour)
-		if got := len(log.of("no link to any peer", slog.LevelWarn)); got != before {
+		if got := len(log.Records("no link to any peer", slog.LevelWarn)); got != before {
 			t.Errorf("%d warnings with a link, want none", got-before)
 		}
 	})
@@ -161,12 +161,12 @@ func TestIsolationWarningIsBounded(t *testing.T) {
 		log := recordLog(&cfg)
 		g := start(t, cfg)
 		pass(time.Minute)
-		all := log.of("no link to any peer", slog.LevelWarn)
+		all := log.Records("no link to any peer", slog.LevelWarn)
 		last := all[len(all)-1]
-		if got := strings.Count(last.attrs["why"].String(), "; ") + 1; got != 8 ||
-			last.attrs["more"].Int64() != 56 {
+		if got := strings.Count(last.Attrs["why"].String(), "; ") + 1; got != 8 ||
+			last.Attrs["more"].Int64() != 56 {
 			t.Errorf("a log line names %d addresses and counts %v more, want 8 and 56", got,
-				last.attrs["more"])
+				last.Attrs["more"])
 		}
 		if got := len(g.Status().Attempts); got != 64 {
 			t.Errorf("%d Attempts, want 64", got)
@@ -198,10 +198,10 @@ func TestFirstNodeLogsNoWarning(t *testing.T) {
 				log := recordLog(&cfg)
 				start(t, cfg)
 				pass(time.Hour)
-				if got := log.of("", slog.LevelWarn); len(got) > 0 {
+				if got := log.Records("", slog.LevelWarn); len(got) > 0 {
 					t.Errorf("warnings of the first node: %v, want none", got)
 				}
-				if got := log.of("", slog.LevelInfo); len(got) > 3 {
+				if got := log.Records("", slog.LevelInfo); len(got) > 3 {
 					t.Errorf("%d lines, want at most 3: %v", len(got), got)
 				}
 			})

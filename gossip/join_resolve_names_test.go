@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/dnstest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -22,15 +23,6 @@ func wantOutgoing(t *testing.T, g *gossip.Gossip, want ...gossip.NodeID) {
 	if got := g.Outgoing(); !slices.Equal(got, want) {
 		t.Errorf("node %d: Outgoing = %v, want %v", g.GetNodeID(), got, want)
 	}
-}
-
-func mustParse(t *testing.T, spec string) resolver.Resolver {
-	t.Helper()
-	r, err := resolver.Parse(spec)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return r
 }
 
 // TestJoinDespiteDNSFailure starts a node with two seed names, of which the second is known only to its Dialer. The
@@ -77,7 +69,7 @@ func TestJoinDespiteDNSFailure(t *testing.T) {
 			bubble(t, func(t *testing.T, network *gossiptest.Network) {
 				start(t, config(network, 1))
 				cfg := config(network, 2)
-				cfg.Resolvers = []resolver.Resolver{mustParse(t, "none.test:1"), mustParse(t, "n1.test:1")}
+				cfg.Resolvers = []resolver.Resolver{nodetest.MustParse(t, "none.test:1"), nodetest.MustParse(t, "n1.test:1")}
 				cfg.Transport = withDialAlias(cfg.Transport, "n1.test:1", "n1")
 				g := start(t, cfg)
 				pass(tt.within)

@@ -3,6 +3,7 @@ package gossip_test
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"runtime"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -62,8 +64,8 @@ func TestNodeJoinsDespiteBadResolver(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				start(t, config(net, 1))
 				cfg := config(net, 2)
-				var log logBuffer
-				cfg.Logger = log.logger()
+				var log nodetest.Log
+				cfg.Logger = log.Logger(slog.LevelDebug)
 				cfg.Resolvers = []resolver.Resolver{tt.bad(&cfg)}
 				g := start(t, cfg)
 				pass(time.Minute)
@@ -148,8 +150,8 @@ func TestNodeJoinsAfterFailedDial(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				start(t, config(net, 1))
 				cfg := config(net, 2)
-				var log logBuffer
-				cfg.Logger = log.logger()
+				var log nodetest.Log
+				cfg.Logger = log.Logger(slog.LevelDebug)
 				cfg.Resolvers = []resolver.Resolver{resolver.Static(transport.MakeAddr("mem",
 					"bad"), transport.MakeAddr("mem", "n1"))}
 				good := cfg.Transport

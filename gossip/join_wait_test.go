@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -178,10 +179,7 @@ func TestWaitJoinedRefused(t *testing.T) {
 
 func TestWaitJoinedEnds(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		g, err := gossip.New(config(net, 1))
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, config(net, 1))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		if _, err := g.WaitJoined(ctx); !errors.Is(err, context.DeadlineExceeded) {

@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -46,10 +47,7 @@ func TestD28RunOnce(t *testing.T) {
 func TestRunWithEndedContext(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
-		g, err := gossip.New(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, cfg)
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
 		mustAdd(t, g, "k", "v")
@@ -161,10 +159,7 @@ func TestRunReturnsIfTransportCloseHangs(t *testing.T) {
 // may start.
 func TestStopWaitsForCallback(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		g, err := gossip.New(config(net, 1))
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, config(net, 1))
 		var c calls
 		register(t, g, "^k", func(key string, content []byte) {
 			time.Sleep(time.Second)
@@ -187,10 +182,7 @@ func TestStopWaitsForCallback(t *testing.T) {
 // counted.
 func TestPanicAfterStopIsCounted(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		g, err := gossip.New(config(net, 1))
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, config(net, 1))
 		register(t, g, "^k", func(string, []byte) {
 			time.Sleep(time.Second)
 			panic("too late")
@@ -292,10 +284,7 @@ func TestLeave(t *testing.T) {
 
 func TestLeaveWaitsNoLongerThanItsContext(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		g, err := gossip.New(config(net, 1))
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, config(net, 1))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if _, err := g.Leave(ctx); !errors.Is(err, context.DeadlineExceeded) { // before Run
@@ -307,10 +296,7 @@ func TestLeaveWaitsNoLongerThanItsContext(t *testing.T) {
 func TestStopEndsLeave(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
-		g, err := gossip.New(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, cfg)
 		start(t, config(net, 2))
 		stop := g.Start(t.Context())
 		pass(time.Second)
@@ -368,10 +354,7 @@ func TestResolversSetBeforeStart(t *testing.T) {
 		pass(time.Second)
 		cfg := config(net, 2)
 		cfg.Resolvers, cfg.Clock = nil, &tickingClock{Clock: clock.System()}
-		g, err := gossip.New(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, cfg)
 		if err := g.SetResolvers([]resolver.Resolver{resolver.Static(a.Transport.Addr())}); err != nil {
 			t.Fatal(err)
 		}
@@ -396,10 +379,7 @@ func (c *tickingClock) Now() time.Time { return c.Clock.Now().Add(time.Duration(
 func TestRunEndsIfTransportCannotAccept(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
-		g, err := gossip.New(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, cfg)
 		stop := g.Start(context.Background())
 		pass(time.Second)
 		cfg.Transport.Close()

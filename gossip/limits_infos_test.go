@@ -2,12 +2,14 @@ package gossip_test
 
 import (
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // TestWarningNearEntryLimit fills a node with entries. At 80% of Limits.Infos it must warn once and name the top
@@ -17,8 +19,8 @@ func TestWarningNearEntryLimit(t *testing.T) {
 		const limit = 100
 		cfg := config(net, 1)
 		cfg.Limits.Infos = limit
-		var log logBuffer
-		cfg.Logger = log.logger()
+		var log nodetest.Log
+		cfg.Logger = log.Logger(slog.LevelDebug)
 		g, h := start(t, cfg), start(t, config(net, 2))
 		pass(time.Second)
 		written := 0

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -37,7 +38,7 @@ func TestLimitsAboveTransportLimit(t *testing.T) {
 				opts := gossiptest.NetworkOptions{Latency: time.Millisecond, MaxFrame: tt.carried}
 				net := gossiptest.NewNetwork(nil, &opts)
 				var nodes []*gossip.Gossip
-				var logs []*logRecorder
+				var logs []*nodetest.Log
 				for id := range gossip.NodeID(4) {
 					cfg := config(net, id+1)
 					cfg.Limits = tt.limits
@@ -60,11 +61,11 @@ func TestLimitsAboveTransportLimit(t *testing.T) {
 							i+1, len(got), err, tt.most)
 					}
 					wantInfo(t, g, "small", "1")
-					if n := len(logs[i].of(frameLimitWarning, slog.LevelWarn)); n != tt.warns {
+					if n := len(logs[i].Records(frameLimitWarning, slog.LevelWarn)); n != tt.warns {
 						t.Errorf("node %d logs %d warnings about the transport's frame limit, want %d",
 							i+1, n, tt.warns)
 					}
-					if bad := logs[i].of("link down", slog.LevelInfo); len(bad) > 0 {
+					if bad := logs[i].Records("link down", slog.LevelInfo); len(bad) > 0 {
 						t.Errorf("node %d loses links: %+v", i+1, bad)
 					}
 				}
@@ -99,7 +100,7 @@ func TestPeerWithLowerLimits(t *testing.T) {
 			{},
 			{Value: 2 << 20, Frame: 4 << 20}, // differs from the first only in Frame, which needs no warning
 		}
-		logs := make([]*logRecorder, len(limits))
+		logs := make([]*nodetest.Log, len(limits))
 		for i, l := range limits {
 			cfg := config(net, gossip.NodeID(i+1))
 			cfg.Limits = l
@@ -115,15 +116,15 @@ func TestPeerWithLowerLimits(t *testing.T) {
 			pass(time.Minute)
 		}
 		for i, want := range []int{1, 0, 1} {
-			if ups := len(logs[i].of("link up", slog.LevelInfo)); ups < 3 {
+			if ups := len(logs[i].Records("link up", slog.LevelInfo)); ups < 3 {
 				t.Fatalf("node %d has had %d links, want several to each peer", i+1, ups)
 			}
-			got := logs[i].of(lowerLimitsWarning, slog.LevelWarn)
+			got := logs[i].Records(lowerLimitsWarning, slog.LevelWarn)
 			if len(got) != want {
 				t.Errorf("node %d logs %+v, want %d lines", i+1, got, want)
 			}
 			for _, e := range got {
-				text := fmt.Sprint(e.attrs["node"], e.attrs["what"], e.attrs["own"], e.attrs["peer"])
+				text := fmt.Sprint(e.Attrs["node"], e.Attrs["what"], e.Attrs["own"], e.Attrs["peer"])
 				if want := "2 Limits.Value 2097152 1048576"; text != want {
 					t.Errorf("node %d logs %q, want %q", i+1, text, want)
 				}
@@ -180,7 +181,7 @@ func TestPersistedEntryExceedsLimits(t *testing.T) {
 
 		for range 2 { // the second run checks that the entry is still in the Store
 			var again []*gossip.Gossip
-			var logs []*logRecorder
+			var logs []*nodetest.Log
 			var stops []func() error
 			for i := range stores {
 				cfg := persistentConfig(net, gossip.NodeID(i+1), &stores[i])
@@ -199,7 +200,7 @@ func TestPersistedEntryExceedsLimits(t *testing.T) {
 					t.Errorf("node %d has %d bytes of the large entry, want %d", i+1, len(got), len(want))
 				}
 				wantInfo(t, g, "kept:small", "1")
-				stays := logs[i].of("persisted entry exceeds the size limits and will not be replicated", slog.LevelWarn)
+				stays := logs[i].Records("persisted entry exceeds the size limits and will not be replicated", slog.LevelWarn)
 				if n := len(stays); n != lines {
 					t.Errorf("node %d logs %d warnings about the oversized entry, want %d", i+1, n, lines)
 				}
@@ -221,11 +222,11 @@ func TestCallerEntryExceedsTransportLimit(t *testing.T) {
 		cfg := config(net, 1)
 		cfg.Limits = gossip.Limits{Value: 6 << 20, Frame: 7 << 20}
 		g := start(t, cfg)
-		large := newCaller(50, 1).write("large", strings.Repeat("x", 5<<20), time.Now())
+		large := nodetest.NewCaller(50, 1).Write("large", strings.Repeat("x", 5<<20), time.Now())
 		if _, err := g.Gossip(t.Context(), large); !errors.Is(err, gossip.ErrMisbehaved) {
 			t.Errorf("Gossip with 5 MiB = %v, want ErrMisbehaved", err)
 		}
-		fits := newCaller(50, 1).write("fits", strings.Repeat("x", 4<<20-9<<10), time.Now())
+		fits := nodetest.NewCaller(50, 1).Write("fits", strings.Repeat("x", 4<<20-9<<10), time.Now())
 		if _, err := g.Gossip(t.Context(), fits); err != nil {
 			t.Errorf("Gossip with 4,087 KiB = %v", err)
 		}

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"log/slog"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,61 +18,32 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
 )
-
-// observerCalls records the calls of an Observer.
-type observerCalls struct {
-	mu      sync.Mutex // guards what follows
-	refused []*gossip.RefusedError
-	infos   []string
-	up      []gossip.Peer
-	down    []gossip.Peer
-}
-
-func (o *observerCalls) observer() *gossip.Observer {
-	return &gossip.Observer{
-		LinkUp: func(p gossip.Peer) { o.mu.Lock(); defer o.mu.Unlock(); o.up = append(o.up, p) },
-		LinkDown: func(p gossip.Peer) {
-			o.mu.Lock()
-			defer o.mu.Unlock()
-			o.down = append(o.down, p)
-		},
-		Refused: func(e *gossip.RefusedError) {
-			o.mu.Lock()
-			defer o.mu.Unlock()
-			o.refused = append(o.refused, e)
-		},
-		InfoRefused: func(key string, err error) {
-			o.mu.Lock()
-			defer o.mu.Unlock()
-			o.infos = append(o.infos, key+": "+err.Error())
-		},
-	}
-}
 
 // pair starts nodes 1 and 2 with a link between them, and observes node 1. The returned function unharmed fails the
 // test if that link has closed or no longer carries writes.
 func pair(
 	t *testing.T, net *gossiptest.Network, change func(*gossip.Config),
-) (o *observerCalls, a *gossip.Gossip, unharmed func()) {
+) (o *nodetest.Observed, a *gossip.Gossip, unharmed func()) {
 	t.Helper()
-	o = new(observerCalls)
+	o = new(nodetest.Observed)
 	cfg := config(net, 1)
-	cfg.Observer = o.observer()
+	cfg.Observer = o.Observer()
 	if change != nil {
 		change(&cfg)
 	}
 	a = start(t, cfg)
 	b := start(t, config(net, 2))
 	pass(time.Second)
-	if len(o.up) != 1 {
-		t.Fatalf("node 1 has %d links, want 1", len(o.up))
+	if len(o.Up) != 1 {
+		t.Fatalf("node 1 has %d links, want 1", len(o.Up))
 	}
 	return o, a, func() {
 		t.Helper()
 		synctest.Wait()
-		if len(o.down) > 0 && slices.ContainsFunc(o.down, func(p gossip.Peer) bool {
+		if len(o.Down) > 0 && slices.ContainsFunc(o.Down, func(p gossip.Peer) bool {
 			return p.NodeID == 2
 		}) {
 			t.Error("the link between nodes 1 and 2 was closed")
@@ -88,25 +59,25 @@ func pair(
 func TestNodeOfOtherClusterIsRefused(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		near, a, unharmed := pair(t, net, nil)
-		var far observerCalls
+		var far nodetest.Observed
 		cfg := config(net, 3)
 		cfg.ClusterID = "other"
-		cfg.Observer = far.observer()
+		cfg.Observer = far.Observer()
 		g := start(t, cfg)
 		mustAdd(t, g, "k", "v")
 		pass(time.Second)
 		if got := g.Stats().RefusedUs.OtherCluster; got == 0 {
 			t.Error("Stats of node 3 does not count the refusal by node 1")
 		}
-		for _, o := range []*observerCalls{near, &far} {
-			if len(o.refused) == 0 {
+		for _, o := range []*nodetest.Observed{near, &far} {
+			if len(o.Refused) == 0 {
 				t.Fatal("the Observer got no refusal")
 			}
-			if e := o.refused[0]; !errors.Is(e, gossip.ErrOtherCluster) || e.ByPeer != (o == &far) {
+			if e := o.Refused[0]; !errors.Is(e, gossip.ErrOtherCluster) || e.ByPeer != (o == &far) {
 				t.Errorf("the Observer got %v, ByPeer %v", e, e.ByPeer)
 			}
 		}
-		if got := near.refused[0].Peer; got.NodeID != 3 || got.Addr != cfg.Transport.Addr() {
+		if got := near.Refused[0].Peer; got.NodeID != 3 || got.Addr != cfg.Transport.Addr() {
 			t.Errorf("refused %+v, want node 3 at n3", got)
 		}
 		if a.Stats().Refused.OtherCluster == 0 {
@@ -118,24 +89,6 @@ func TestNodeOfOtherClusterIsRefused(t *testing.T) {
 		}
 		unharmed()
 	})
-}
-
-// hello returns the first frame of a hand-written peer with ID 9. If change is not nil, it edits the frame first.
-func hello(change func(*gossippb.Request)) []byte {
-	r := &gossippb.Request{
-		NodeId: 9,
-		Addr:   &gossippb.UnresolvedAddr{Network: "mem", Address: "stranger"},
-		Hello: &gossippb.Hello{MinVersion: 1, MaxVersion: 1, ClusterId: "test", Incarnation: 5,
-			Instance: 99, Reason: gossippb.Reason_JOIN},
-	}
-	if change != nil {
-		change(r)
-	}
-	b, err := proto.Marshal(r)
-	if err != nil {
-		panic(err)
-	}
-	return b
 }
 
 // TestBadFrameClosesLink sends frames that violate the protocol. The node must close that link, report the refusal,
@@ -256,16 +209,11 @@ func TestBadFrameClosesLink(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
-				var log logBuffer
+				var log nodetest.Log
 				o, a, unharmed := pair(t, net, func(cfg *gossip.Config) {
-					cfg.Logger = log.logger()
+					cfg.Logger = log.Logger(slog.LevelDebug)
 				})
-				stranger := net.Listen("stranger")
-				defer stranger.Close()
-				link, err := stranger.Dial(t.Context(), transport.MakeAddr("mem", "n1"))
-				if err != nil {
-					t.Fatal(err)
-				}
+				link := nodetest.NewPeer(t, net).Connect(transport.MakeAddr("mem", "n1"))
 				for _, f := range tt.frames {
 					if err := link.Send(f); err != nil {
 						t.Errorf("Send: %v", err)
@@ -279,9 +227,9 @@ func TestBadFrameClosesLink(t *testing.T) {
 				if got := tt.count(a.Stats()); got != 1 {
 					t.Errorf("Stats counts %d refusals, want 1: %+v", got, a.Stats().Refused)
 				}
-				if len(o.refused) != 1 || !errors.Is(o.refused[0], tt.want) {
-					t.Errorf("the Observer got %v, want one %v", o.refused, tt.want)
-				} else if got := o.refused[0].Peer.Addr.String(); got != "stranger" {
+				if len(o.Refused) != 1 || !errors.Is(o.Refused[0], tt.want) {
+					t.Errorf("the Observer got %v, want one %v", o.Refused, tt.want)
+				} else if got := o.Refused[0].Peer.Addr.String(); got != "stranger" {
 					t.Errorf("the Observer got the address %q, want that of the sender", got)
 				}
 				if !strings.Contains(log.String(), "link refused") {
@@ -298,17 +246,12 @@ func TestBadFrameClosesLink(t *testing.T) {
 // that entry and keep its other link.
 func TestOtherClusterIDIsRefused(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var log logBuffer
+		var log nodetest.Log
 		o, a, unharmed := pair(t, net, func(cfg *gossip.Config) {
 			// A long sentinel interval keeps the nodes from publishing their own cluster ID during the test.
-			cfg.Logger, cfg.Timers.Sentinel = log.logger(), time.Hour
+			cfg.Logger, cfg.Timers.Sentinel = log.Logger(slog.LevelDebug), time.Hour
 		})
-		stranger := net.Listen("stranger")
-		defer stranger.Close()
-		link, err := stranger.Dial(t.Context(), transport.MakeAddr("mem", "n1"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		link := nodetest.NewPeer(t, net).Connect(transport.MakeAddr("mem", "n1"))
 		delta := map[string]*gossippb.Info{gossip.KeyClusterID: {
 			Value: &gossippb.Value{
 				RawBytes:  []byte("other"),
@@ -337,8 +280,8 @@ func TestOtherClusterIDIsRefused(t *testing.T) {
 		if got := a.Stats().InfosRefused; got != 1 {
 			t.Errorf("Stats counts %d refused entries, want 1", got)
 		}
-		if want := []string{"cluster-id: gossip: cluster ID mismatch"}; !slices.Equal(o.infos, want) {
-			t.Errorf("the Observer got %q, want %q", o.infos, want)
+		if want := []string{"cluster-id: gossip: cluster ID mismatch"}; !slices.Equal(o.InfosRefused, want) {
+			t.Errorf("the Observer got %q, want %q", o.InfosRefused, want)
 		}
 		if !strings.Contains(log.String(), "entry from peer refused") {
 			t.Errorf("not logged:\n%s", &log)
@@ -361,12 +304,9 @@ func drain(link transport.Link) error {
 func TestLinksWithoutHelloAreBounded(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		_, a, unharmed := pair(t, net, func(cfg *gossip.Config) { cfg.MaxPeers = 2 })
-		stranger := net.Listen("stranger")
-		defer stranger.Close()
+		stranger := nodetest.NewPeer(t, net)
 		for range 100 {
-			if _, err := stranger.Dial(t.Context(), transport.MakeAddr("mem", "n1")); err != nil {
-				t.Fatal(err)
-			}
+			stranger.Connect(transport.MakeAddr("mem", "n1"))
 		}
 		synctest.Wait()
 		if got := a.Stats(); got.Accepts-got.AcceptsDropped > 4*2+16 ||
@@ -389,25 +329,25 @@ func TestLinksWithoutHelloAreBounded(t *testing.T) {
 
 func TestObserverGetsLinkEvents(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var o observerCalls
+		var o nodetest.Observed
 		cfg := config(net, 1)
-		cfg.Observer = o.observer()
+		cfg.Observer = o.Observer()
 		cfg.Resolvers = nil
 		start(t, cfg)
 		other := config(net, 2)
 		_, stop := startStop(t, other)
 		pass(time.Second)
 		want := []gossip.Peer{{NodeID: 2, Addr: other.Transport.Addr()}}
-		if !slices.Equal(o.up, want) || len(o.down) > 0 {
-			t.Errorf("links up: %v, down: %v, want %v up", o.up, o.down, want)
+		if !slices.Equal(o.Up, want) || len(o.Down) > 0 {
+			t.Errorf("links up: %v, down: %v, want %v up", o.Up, o.Down, want)
 		}
 		net.Crash(other.Transport.Addr())
 		pass(time.Second)
 		if err := stop(); !errors.Is(err, transport.ErrClosed) {
 			t.Errorf("Run of the node that crashed = %v, want ErrClosed", err)
 		}
-		if !slices.Equal(o.down, want) {
-			t.Errorf("after the crash, links down: %v, want %v", o.down, want)
+		if !slices.Equal(o.Down, want) {
+			t.Errorf("after the crash, links down: %v, want %v", o.Down, want)
 		}
 	})
 }
@@ -420,8 +360,8 @@ func TestHangingObserverDoesNotDelayNode(t *testing.T) {
 		defer close(free)
 		cfg := config(net, 1)
 		cfg.Limits.Infos = 4
-		var log logBuffer
-		cfg.Logger = log.logger()
+		var log nodetest.Log
+		cfg.Logger = log.Logger(slog.LevelDebug)
 		cfg.Observer = &gossip.Observer{InfoRefused: func(string, error) { <-free }}
 		g := start(t, cfg)
 		for i := range 2000 {

@@ -3,6 +3,7 @@ package gossip_test
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -58,8 +60,8 @@ func TestNodeDialsAgainAfterBrokenLink(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				cfg := config(net, 1)
-				var log logBuffer
-				cfg.Logger = log.logger()
+				var log nodetest.Log
+				cfg.Logger = log.Logger(slog.LevelDebug)
 				links := 0
 				cfg.Transport = &brokenTransport{Transport: cfg.Transport,
 					accepted: func(l transport.Link) transport.Link {
@@ -124,11 +126,8 @@ func TestUnsentLastFrameDoesNotKeepLink(t *testing.T) {
 				}
 			}}
 		g := start(t, cfg)
-		stranger := net.Listen("stranger")
-		defer stranger.Close()
-		if _, err := stranger.Dial(t.Context(), cfg.Transport.Addr()); err != nil {
-			t.Fatal(err)
-		}
+		stranger := nodetest.NewPeer(t, net)
+		stranger.Connect(cfg.Transport.Addr())
 		pass(900 * time.Millisecond)
 		if got := len(g.Status().Links); got != 1 {
 			t.Errorf("%d links, want the one whose last frame is unsent", got)
@@ -147,8 +146,8 @@ func TestTransportCloseErrorIsLogged(t *testing.T) {
 			"panic": func() error { panic("file is stuck") },
 		} {
 			cfg := config(net, 1)
-			var log logBuffer
-			cfg.Logger = log.logger()
+			var log nodetest.Log
+			cfg.Logger = log.Logger(slog.LevelDebug)
 			cfg.Transport = &brokenTransport{Transport: cfg.Transport, close: closing}
 			_, stop := startStop(t, cfg)
 			pass(time.Second)
@@ -174,11 +173,11 @@ func TestD24ClusterIDIsAdopted(t *testing.T) {
 		if got := g.Status().ClusterID; got != "test" {
 			t.Errorf("ClusterID = %q, want that of the peer", got)
 		}
-		var log logBuffer
+		var log nodetest.Log
 		other := config(net, 3)
 		other.ClusterID = "other"
 		other.Resolvers = []resolver.Resolver{resolver.Static(cfg.Transport.Addr())}
-		other.Logger = log.logger()
+		other.Logger = log.Logger(slog.LevelDebug)
 		h := start(t, other)
 		pass(time.Second)
 		if h.Stats().RefusedUs.OtherCluster == 0 ||
@@ -278,10 +277,7 @@ func TestRestartedNodeJoins(t *testing.T) {
 				if remembers {
 					cfg.Store = store
 				}
-				g, err := gossip.New(cfg)
-				if err != nil {
-					t.Fatal(err)
-				}
+				g := nodetest.New(t, cfg)
 				mustAdd(t, g, "life", fmt.Sprint(life))
 				stop := g.Start(t.Context())
 				pass(2 * time.Second)
@@ -298,8 +294,8 @@ func TestInfosLimitIsLogged(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
 		cfg.Limits.Infos = 10
-		var log logBuffer
-		cfg.Logger = log.logger()
+		var log nodetest.Log
+		cfg.Logger = log.Logger(slog.LevelDebug)
 		g, h := start(t, cfg), start(t, config(net, 2))
 		pass(time.Second)
 		for i := range 20 {
@@ -317,8 +313,8 @@ func TestInfosLimitIsLogged(t *testing.T) {
 func TestD04ClockAhead(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		cfg := config(net, 1)
-		var log logBuffer
-		cfg.Logger = log.logger()
+		var log nodetest.Log
+		cfg.Logger = log.Logger(slog.LevelDebug)
 		ahead := config(net, 2)
 		ahead.Clock = aheadClock{time.Hour}
 		g, h := start(t, cfg), start(t, ahead)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"log/slog"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -31,11 +33,11 @@ func TestMemberWithWrongAddressIsReported(t *testing.T) {
 	skipIfShort(t, "simulates a long period")
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
 		lost := map[gossip.NodeID]string{3: "nowhere", 6: "void", 9: "limbo", 12: "nirvana"}
-		var log logBuffer
+		var log nodetest.Log
 		var nodes []*gossip.Gossip
 		for id := range gossip.NodeID(12) {
 			cfg := config(network, id+1)
-			cfg.Logger = log.logger()
+			cfg.Logger = log.Logger(slog.LevelDebug)
 			if where := lost[cfg.NodeID]; where != "" {
 				cfg.Transport = advertising{cfg.Transport, transport.MakeAddr("mem", where)}
 			}
@@ -79,11 +81,11 @@ func (c certChecker) Dial(ctx context.Context, to transport.Addr) (transport.Lin
 // They must list it in Status.Unreachable until the certificate is valid.
 func TestMemberWithWrongCertificateIsReported(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
-		var log logBuffer
+		var log nodetest.Log
 		configs := make([]gossip.Config, 4)
 		for i := range configs {
 			configs[i] = config(network, gossip.NodeID(i+1))
-			configs[i].Logger = log.logger()
+			configs[i].Logger = log.Logger(slog.LevelDebug)
 		}
 		wrong := &certificate{addr: configs[3].Transport.Addr()}
 		var nodes []*gossip.Gossip

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -24,17 +25,10 @@ func TestRepeatedLogEventsAreLimited(t *testing.T) {
 		refused := 0
 		cfg.Observer = &gossip.Observer{Refused: func(*gossip.RefusedError) { refused++ }}
 		_, stop := startStop(t, cfg)
-		stranger := net.Listen("stranger")
-		defer stranger.Close()
+		stranger := nodetest.NewPeer(t, net)
 		const links = 2000
 		for range links {
-			link, err := stranger.Dial(t.Context(), cfg.Transport.Addr())
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := link.Send([]byte("rubbish")); err != nil {
-				t.Fatal(err)
-			}
+			link := stranger.Connect(cfg.Transport.Addr(), []byte("rubbish"))
 			pass(30 * time.Millisecond)
 			_ = link.Close()
 		}
@@ -42,12 +36,12 @@ func TestRepeatedLogEventsAreLimited(t *testing.T) {
 		for range 2 {
 			mustStop(t, stop)
 		}
-		lines, told := log.of("link refused", slog.LevelWarn), 0
+		lines, told := log.Records("link refused", slog.LevelWarn), 0
 		for _, e := range lines {
 			told++
-			if n, ok := e.attrs["omitted"]; ok {
+			if n, ok := e.Attrs["omitted"]; ok {
 				told += int(n.Int64())
-				if ago := e.attrs["ago"].Duration(); ago < 0 || ago > time.Minute {
+				if ago := e.Attrs["ago"].Duration(); ago < 0 || ago > time.Minute {
 					t.Errorf("ago = %v, want the age of the last event before the line", ago)
 				}
 			}
@@ -67,21 +61,21 @@ func TestBothEndsLogRefusal(t *testing.T) {
 		a, b := config(net, 1), config(net, 2)
 		b.ClusterID = "staging"
 		b.Resolvers = []resolver.Resolver{resolver.Static(a.Transport.Addr())}
-		logs := []*logRecorder{recordLog(&a), recordLog(&b)}
+		logs := []*nodetest.Log{recordLog(&a), recordLog(&b)}
 		start(t, a)
 		start(t, b)
 		pass(time.Second)
 		for i, log := range logs {
-			got := log.of("link refused", slog.LevelWarn)
-			if len(got) != 1 || got[0].attrs["addr"].String() != fmt.Sprint("n", 2-i) ||
-				!errors.Is(got[0].attrs["err"].Any().(error), gossip.ErrOtherCluster) {
+			got := log.Records("link refused", slog.LevelWarn)
+			if len(got) != 1 || got[0].Attrs["addr"].String() != fmt.Sprint("n", 2-i) ||
+				!errors.Is(got[0].Attrs["err"].Any().(error), gossip.ErrOtherCluster) {
 				t.Errorf("node %d logs %v, want one refusal with address and reason",
 					i+1, got)
 			}
 		}
 		pass(4 * time.Hour)
 		for i, log := range logs {
-			if got := len(log.of("link refused", slog.LevelWarn)); got < 20 || got > 32 {
+			if got := len(log.Records("link refused", slog.LevelWarn)); got < 20 || got > 32 {
 				t.Errorf("node %d logs %d refusals in 4 hours, want one every 10 minutes", i+1, got)
 			}
 		}
@@ -91,7 +85,7 @@ func TestBothEndsLogRefusal(t *testing.T) {
 // TestLinkDownLogsReason closes links for several reasons. Every "link down" line must give the reason.
 func TestLinkDownLogsReason(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var logs []*logRecorder
+		var logs []*nodetest.Log
 		var stops []func() error
 		addr := func(id int) transport.Addr {
 			return transport.MakeAddr("mem", fmt.Sprint("n", id))
@@ -102,10 +96,7 @@ func TestLinkDownLogsReason(t *testing.T) {
 				cfg.Resolvers = []resolver.Resolver{resolver.Static(addr(1))}
 			}
 			logs = append(logs, recordLog(&cfg))
-			g, err := gossip.New(cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
+			g := nodetest.New(t, cfg)
 			stops = append(stops, g.Start(t.Context()))
 		}
 		pass(time.Minute) // until the nodes close surplus links
@@ -116,8 +107,8 @@ func TestLinkDownLogsReason(t *testing.T) {
 		}
 		reasons := map[string]int{}
 		for i, log := range logs {
-			for _, e := range log.of("link down", slog.LevelInfo) {
-				err, _ := e.attrs["err"].Any().(error)
+			for _, e := range log.Records("link down", slog.LevelInfo) {
+				err, _ := e.Attrs["err"].Any().(error)
 				if err == nil {
 					t.Errorf("node %d logs a link down without a reason: %v", i+1, e)
 					continue
@@ -161,9 +152,9 @@ func TestRefusalByTransportIsReported(t *testing.T) {
 		bad := errors.New("certificate has expired")
 		tr.refused(transport.MakeAddr("mem", "stranger"), bad)
 		pass(time.Second)
-		got := log.of("link refused", slog.LevelWarn)
-		if len(got) != 1 || got[0].attrs["addr"].String() != "stranger" ||
-			!errors.Is(got[0].attrs["err"].Any().(error), bad) {
+		got := log.Records("link refused", slog.LevelWarn)
+		if len(got) != 1 || got[0].Attrs["addr"].String() != "stranger" ||
+			!errors.Is(got[0].Attrs["err"].Any().(error), bad) {
 			t.Errorf("the log has %v, want one warning with the address and the reason", got)
 		}
 		if len(heard) != 1 || !errors.Is(heard[0], gossip.ErrUnauthorized) ||
@@ -209,12 +200,12 @@ func TestTooLargeFrameIsLoggedAsWarning(t *testing.T) {
 		start(t, cfg)
 		start(t, config(net, 2))
 		pass(5 * time.Second)
-		if got := log.of("", slog.LevelWarn); len(got) > 0 {
+		if got := log.Records("", slog.LevelWarn); len(got) > 0 {
 			t.Errorf("warnings before the frame: %v", got)
 		}
 		pass(2 * time.Second)
-		if got := log.of("link down", slog.LevelWarn); len(got) == 0 {
-			t.Errorf("no warning: %v", log.all)
+		if got := log.Records("link down", slog.LevelWarn); len(got) == 0 {
+			t.Errorf("no warning: %v", log)
 		}
 	})
 }

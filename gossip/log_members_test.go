@@ -12,13 +12,14 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // A loggedCluster is a simulated cluster that records the log of each host's latest run.
 type loggedCluster struct {
 	*gossiptest.Cluster[lingering]
 	s    *gossiptest.Sim
-	logs []*logRecorder
+	logs []*nodetest.Log
 }
 
 // lingering is a node whose host keeps running after Shutdown. The simulator fails a test in which Run returns early.
@@ -30,20 +31,17 @@ func (g lingering) Run(ctx context.Context) error {
 }
 
 func newLoggedCluster(s *gossiptest.Sim, n int) *loggedCluster {
-	c := &loggedCluster{s: s, logs: make([]*logRecorder, n)}
+	c := &loggedCluster{s: s, logs: make([]*nodetest.Log, n)}
 	c.Cluster = gossiptest.NewCluster(s, n, func(h *gossiptest.Host) lingering {
 		cfg := h.Config()
 		cfg.Name = fmt.Sprint("pod-", h.Index())
 		c.logs[h.Index()] = recordLog(&cfg)
-		g, err := gossip.New(cfg)
-		if err != nil {
-			s.Fatal(err)
-		}
+		g := nodetest.New(s, cfg)
 		return lingering{g}
 	})
 	s.RunFor(10 * time.Second)
 	for _, log := range c.logs {
-		log.all = nil
+		log.Reset()
 	}
 	return c
 }
@@ -83,9 +81,9 @@ func (c *loggedCluster) want(hosts []int, about int, want ...string) {
 	c.s.Helper()
 	for _, i := range hosts {
 		var got []string
-		for _, e := range c.logs[i].of("", slog.LevelInfo) {
-			text, ok := strings.CutPrefix(e.text, "member ")
-			if ok && e.attrs["name"].String() == fmt.Sprint("pod-", about) && !strings.HasPrefix(text, "suspected") {
+		for _, e := range c.logs[i].Records("", slog.LevelInfo) {
+			text, ok := strings.CutPrefix(e.Message, "member ")
+			if ok && e.Attrs["name"].String() == fmt.Sprint("pod-", about) && !strings.HasPrefix(text, "suspected") {
 				got = append(got, text)
 			}
 		}
@@ -104,8 +102,8 @@ func TestEveryNodeLogsMembership(t *testing.T) {
 		c.want(survivors, 3, "left")
 		c.want(survivors, 4, "failed")
 		for _, i := range survivors {
-			for _, e := range c.logs[i].of("link down", slog.LevelInfo) {
-				name, why := e.attrs["name"].String(), e.attrs["err"].String()
+			for _, e := range c.logs[i].Records("link down", slog.LevelInfo) {
+				name, why := e.Attrs["name"].String(), e.Attrs["err"].String()
 				if (why == "leaving") != (name == "pod-3" || name == "pod-5") && !strings.Contains(why, "link to the same") {
 					s.Errorf("host %d has logged that its link to %s is down because of %q", i, name, why)
 				}
@@ -174,11 +172,11 @@ func TestScaleDownIsLoggedAsDepartures(t *testing.T) {
 		for _, i := range survivors {
 			// A node that exits while it is opening a link may do so before the news of its departure has arrived.
 			isNew := make(map[string]bool)
-			for _, e := range c.logs[i].of("", slog.LevelInfo) {
-				name, why := e.attrs["name"].String(), e.attrs["err"].String()
-				isNew[name] = isNew[name] || e.text == "link up"
-				if e.level > slog.LevelInfo || e.text == "link down" && strings.Contains(why, "closed") && !isNew[name] {
-					s.Errorf("host %d has logged %q %v", i, e.text, e.attrs)
+			for _, e := range c.logs[i].Records("", slog.LevelInfo) {
+				name, why := e.Attrs["name"].String(), e.Attrs["err"].String()
+				isNew[name] = isNew[name] || e.Message == "link up"
+				if e.Level > slog.LevelInfo || e.Message == "link down" && strings.Contains(why, "closed") && !isNew[name] {
+					s.Errorf("host %d has logged %q %v", i, e.Message, e.Attrs)
 				}
 			}
 		}

@@ -63,19 +63,19 @@ func TestLogTellsLocalNodeAndPeerApart(t *testing.T) {
 			peer uint64 // 0 if the line is not about another node
 		}
 		seen := map[line]bool{}
-		for _, e := range local.log.of("", slog.LevelInfo) {
-			if self, ok := e.attrs["self"]; !ok || self.Uint64() != 1 {
-				t.Errorf("%q has self=%v, want 1", e.text, self)
+		for _, e := range local.log.Records("", slog.LevelInfo) {
+			if self, ok := e.Attrs["self"]; !ok || self.Uint64() != 1 {
+				t.Errorf("%q has self=%v, want 1", e.Message, self)
 			}
-			node, hasNode := e.attrs["node"]
-			l := line{text: e.text}
-			switch other, ok := e.attrs["peer_node"]; {
+			node, hasNode := e.Attrs["node"]
+			l := line{text: e.Message}
+			switch other, ok := e.Attrs["peer_node"]; {
 			case ok && !other.Equal(node):
-				t.Errorf("%q has peer_node=%v and node=%v, want the same value", e.text, other, node)
+				t.Errorf("%q has peer_node=%v and node=%v, want the same value", e.Message, other, node)
 			case ok:
 				l.peer = other.Uint64()
 			case hasNode && node.Uint64() != 1:
-				t.Errorf("%q is about node %v, but has no peer_node", e.text, node)
+				t.Errorf("%q is about node %v, but has no peer_node", e.Message, node)
 			}
 			seen[l] = true
 		}

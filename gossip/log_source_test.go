@@ -6,43 +6,23 @@ import (
 	"log/slog"
 	"path/filepath"
 	"runtime"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
-
-// sources is a slog.Handler that counts, for each message, the source files it was logged from.
-type sources struct {
-	slog.Handler
-	mu    sync.Mutex // guards files
-	files map[string]map[string]int
-}
-
-func (s *sources) Enabled(context.Context, slog.Level) bool { return true }
-
-func (s *sources) Handle(_ context.Context, r slog.Record) error {
-	frame, _ := runtime.CallersFrames([]uintptr{r.PC}).Next()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.files[r.Message] == nil {
-		s.files[r.Message] = map[string]int{}
-	}
-	s.files[r.Message][filepath.Base(frame.File)]++
-	return nil
-}
 
 // TestLogNamesSource checks that a log record's source is the place where the event occurred, even if the event
 // comes from another goroutine, is delayed by rate limiting, or occurs during shutdown.
 func TestLogNamesSource(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		start(t, config(net, 1))
-		log := &sources{files: map[string]map[string]int{}}
+		var log nodetest.Log
 		cfg := config(net, 2)
-		cfg.Logger = slog.New(log)
+		cfg.Logger = log.Logger(slog.LevelDebug)
 		cfg.Resolvers = append(cfg.Resolvers, resolver.Func(func(context.Context) ([]transport.Addr, error) {
 			return nil, errors.New("out of order")
 		}))
@@ -54,6 +34,14 @@ func TestLogNamesSource(t *testing.T) {
 		mustAdd(t, g, "k", "v")
 		pass(20 * time.Minute)
 		mustStop(t, stop)
+		sources := func(message string) map[string]int { // counts the records with the message, by source file
+			files := make(map[string]int)
+			for _, r := range log.Records(message, slog.LevelDebug) {
+				frame, _ := runtime.CallersFrames([]uintptr{r.PC}).Next()
+				files[filepath.Base(frame.File)]++
+			}
+			return files
+		}
 		for text, file := range map[string]string{
 			"node started":                  "run.go",
 			"link up":                       "log_core_events.go",
@@ -61,11 +49,11 @@ func TestLogNamesSource(t *testing.T) {
 			"resolver failed":               "join_resolve.go", // most of these are delayed by rate limiting
 			"failed to close the transport": "run.go",          // logged after the event loop has stopped
 		} {
-			if got := log.files[text]; len(got) != 1 || got[file] == 0 {
+			if got := sources(text); len(got) != 1 || got[file] == 0 {
 				t.Errorf("%q was logged from %v, want %s", text, got, file)
 			}
 		}
-		if n := log.files["resolver failed"]["join_resolve.go"]; n < 4 {
+		if n := sources("resolver failed")["join_resolve.go"]; n < 4 {
 			t.Errorf("the log has %d failures of the resolver, want at least 4", n)
 		}
 	})

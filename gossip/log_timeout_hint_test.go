@@ -5,8 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
-	"github.com/grapevine-go/grapevine/internal/wire"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -26,26 +27,18 @@ func TestTimeoutHint(t *testing.T) {
 			cfg := config(net, 1)
 			cfg.Timers.Ping = c.ours
 			p := launch(t, cfg)
-			peer := net.Listen("peer")
-			defer peer.Close()
-			link, err := peer.Dial(t.Context(), transport.MakeAddr("mem", p.addr))
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer link.Close()
-			hello := &wire.Hello{MinVersion: 1, MaxVersion: 1, Incarnation: 1, Instance: 7, Reason: wire.Join, PingInterval: int64(c.theirs)}
-			if err := link.Send(wire.AppendHello(nil, 2, wire.Addr{Network: "mem", Address: "peer"}, hello, false)); err != nil {
-				t.Fatal(err)
-			}
+			link := nodetest.NewPeer(t, net).Connect(transport.MakeAddr("mem", p.addr), hello(func(r *gossippb.Request) {
+				r.Hello.PingInterval = int64(c.theirs)
+			}))
 			if pass(time.Second); c.closes {
 				link.Close()
 			}
 			pass(5 * time.Second)
-			lines := p.log.of("link down", slog.LevelInfo)
+			lines := p.log.Records("link down", slog.LevelInfo)
 			if len(lines) != 1 {
 				t.Fatalf("%s: %d links went down, want 1", c.name, len(lines))
 			}
-			if _, got := lines[0].attrs["hint"]; got != c.want {
+			if _, got := lines[0].Attrs["hint"]; got != c.want {
 				t.Errorf("%s: has a hint = %v, want %v", c.name, got, c.want)
 			}
 		})

@@ -14,13 +14,14 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
 // warningsWith returns the number of warnings whose message contains text.
-func (l *logRecorder) warningsWith(text string) (n int) {
-	for _, e := range l.of("", slog.LevelWarn) {
-		if strings.Contains(e.text, text) {
+func warningsWith(l *nodetest.Log, text string) (n int) {
+	for _, e := range l.Records("", slog.LevelWarn) {
+		if strings.Contains(e.Message, text) {
 			n++
 		}
 	}
@@ -76,7 +77,7 @@ func TestReservedKeyIsAccepted(t *testing.T) {
 					t.Errorf("error = %v, want %v", err, tt.err)
 				}
 				pass(time.Second)
-				if n := log.warningsWith("reserved key"); n != tt.warnings {
+				if n := warningsWith(log, "reserved key"); n != tt.warnings {
 					t.Errorf("logged %d warnings, want %d", n, tt.warnings)
 				}
 				if _, err := a.GetNodeDescriptor(2); err != nil {
@@ -119,7 +120,7 @@ func TestPatternAsPrefixWarns(t *testing.T) {
 			}
 		}
 		pass(time.Hour)
-		if n := log.warningsWith("looks like a pattern"); n != 3 {
+		if n := warningsWith(log, "looks like a pattern"); n != 3 {
 			t.Errorf("logged %d warnings, want one each for KeepInfos, Infos and Watch", n)
 		}
 	})
@@ -133,7 +134,7 @@ func TestNodeWithoutClusterIDWarns(t *testing.T) {
 			log := recordLog(&cfg)
 			start(t, cfg)
 			pass(time.Minute)
-			if n := log.warningsWith("can merge with another cluster"); n != want {
+			if n := warningsWith(log, "can merge with another cluster"); n != want {
 				t.Errorf("ClusterID %q: logged %d warnings, want %d", cluster, n, want)
 			}
 		})
@@ -166,15 +167,15 @@ func TestFullDiskAtStart(t *testing.T) {
 					t.Errorf("WaitJoined = %v, want the Store's error", err)
 				}
 				pass(40 * time.Second)
-				if n := len(log.of("link down", slog.LevelInfo)) + len(peerLog.of("link down", slog.LevelInfo)); n > 0 {
+				if n := len(log.Records("link down", slog.LevelInfo)) + len(peerLog.Records("link down", slog.LevelInfo)); n > 0 {
 					t.Errorf("logged %d lost links, want none", n)
 				}
-				isolated := log.of("no link to any peer", slog.LevelWarn)
+				isolated := log.Records("no link to any peer", slog.LevelWarn)
 				if len(isolated) == 0 {
 					t.Error("the node did not report that it has no link")
 				}
 				for _, e := range isolated {
-					if why := e.attrs["why"].String(); !strings.Contains(why, "Store") || strings.Contains(why, "resolver") {
+					if why := e.Attrs["why"].String(); !strings.Contains(why, "Store") || strings.Contains(why, "resolver") {
 						t.Errorf("why = %q, want only the Store", why)
 					}
 				}

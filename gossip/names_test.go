@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -91,8 +92,8 @@ func TestNames(t *testing.T) {
 		web := gossip.MakeNodeID("web-1")
 		cfg := named(net, 1, "web-1")
 		log := recordLog(&cfg)
-		var o observerCalls
-		cfg.Observer = o.observer()
+		var o nodetest.Observed
+		cfg.Observer = o.Observer()
 		a := start(t, cfg)
 		cfg = config(net, 2)
 		cfg.Name = "web-1" // two nodes may have one name
@@ -118,18 +119,18 @@ func TestNames(t *testing.T) {
 				t.Errorf("Status has a link to %v, want the name %q", k.Peer, want)
 			}
 		}
-		if want := (gossip.Peer{NodeID: 2, Name: "web-1", Addr: cfg.Transport.Addr()}); !slices.Contains(o.up, want) {
-			t.Errorf("links up: %v, want %v among them", o.up, want)
+		if want := (gossip.Peer{NodeID: 2, Name: "web-1", Addr: cfg.Transport.Addr()}); !slices.Contains(o.Up, want) {
+			t.Errorf("links up: %v, want %v among them", o.Up, want)
 		}
-		if e := log.of("node started", slog.LevelInfo)[0].attrs; e["name"].String() != "web-1" ||
+		if e := log.Records("node started", slog.LevelInfo)[0].Attrs; e["name"].String() != "web-1" ||
 			e["node"].Uint64() != uint64(web) {
 			t.Errorf("the node logs its start with %v, want its ID and name", e)
 		}
-		for _, e := range log.of("link up", slog.LevelInfo) {
-			name, ok := e.attrs["name"]
-			if e.attrs["node"].Uint64() == 2 && name.String() != "web-1" ||
-				e.attrs["node"].Uint64() == 3 && ok {
-				t.Errorf("link up is logged with %v, want the name of node 2 only", e.attrs)
+		for _, e := range log.Records("link up", slog.LevelInfo) {
+			name, ok := e.Attrs["name"]
+			if e.Attrs["node"].Uint64() == 2 && name.String() != "web-1" ||
+				e.Attrs["node"].Uint64() == 3 && ok {
+				t.Errorf("link up is logged with %v, want the name of node 2 only", e.Attrs)
 			}
 		}
 	})
@@ -217,10 +218,10 @@ func TestDuplicateIDNamesBothNodes(t *testing.T) {
 				pass(10 * time.Second)
 				second.wantDuplicate(t, fmt.Sprintf(`%d is already in use by the process "web-1" at n1; `+
 					`this is the process %q at %s`, cfg.NodeID, c.name, addr))
-				lines := first.log.of("duplicate node ID: another process tried to use it; this node keeps the ID",
+				lines := first.log.Records("duplicate node ID: another process tried to use it; this node keeps the ID",
 					slog.LevelWarn)
-				if len(lines) != 1 || lines[0].attrs["name"].String() != c.name ||
-					lines[0].attrs["addr"].String() != addr {
+				if len(lines) != 1 || lines[0].Attrs["name"].String() != c.name ||
+					lines[0].Attrs["addr"].String() != addr {
 					t.Errorf("the first node logs %v, want a line with the name %s", lines, c.name)
 				}
 			})
@@ -234,26 +235,15 @@ func TestHostileNames(t *testing.T) {
 	for _, name := range []string{"x\nlevel=ERROR msg=forged", "\x1b[2Jforged",
 		"forged" + strings.Repeat("x", gossip.MaxName)} {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
-			var text logBuffer
-			var o observerCalls
+			var text nodetest.Log
+			var o nodetest.Observed
 			cfg := config(net, 1)
-			cfg.Logger, cfg.Observer = text.logger(), o.observer()
+			cfg.Logger, cfg.Observer = text.Logger(slog.LevelDebug), o.Observer()
 			g, b := start(t, cfg), start(t, config(net, 2))
 
-			peer := net.Listen("stranger")
-			defer peer.Close()
-			link, err := peer.Dial(t.Context(), cfg.Transport.Addr())
-			if err != nil {
-				t.Fatal(err)
-			}
-			hello, err := (&gossippb.Request{NodeId: 9, Hello: &gossippb.Hello{MinVersion: 1, MaxVersion: 1,
-				ClusterId: "other", Instance: 9, Reason: gossippb.Reason_JOIN, Name: name}}).Marshal()
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := link.Send(hello); err != nil {
-				t.Fatal(err)
-			}
+			nodetest.NewPeer(t, net).Connect(cfg.Transport.Addr(), hello(func(r *gossippb.Request) {
+				r.Hello.ClusterId, r.Hello.Name = "other", name
+			}))
 
 			desc := descriptor(2, "n2")
 			desc.Name = name
@@ -269,8 +259,8 @@ func TestHostileNames(t *testing.T) {
 			if got := g.NodeName(2); got != "" {
 				t.Errorf("NodeName = %q, want none", got)
 			}
-			if len(o.refused) != 1 || o.refused[0].Peer.NodeID != 9 || o.refused[0].Peer.Name != "" {
-				t.Errorf("refused: %v, want node 9 without a name", o.refused)
+			if len(o.Refused) != 1 || o.Refused[0].Peer.NodeID != 9 || o.Refused[0].Peer.Name != "" {
+				t.Errorf("refused: %v, want node 9 without a name", o.Refused)
 			}
 			if strings.Contains(text.String(), "forged") {
 				t.Errorf("the log has the name %q:\n%s", name, text.String())
@@ -320,9 +310,9 @@ func TestNameInForeignDescriptorIsIgnored(t *testing.T) {
 // and names.
 func TestSharedAddressIsLoggedWithNames(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var text logBuffer
+		var text nodetest.Log
 		cfg := config(net, 1)
-		cfg.Logger = text.logger()
+		cfg.Logger = text.Logger(slog.LevelDebug)
 		start(t, cfg)
 		for id, name := range map[gossip.NodeID]string{2: "a b", 3: ""} {
 			cfg := config(net, id)

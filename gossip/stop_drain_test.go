@@ -11,28 +11,6 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// startStop starts a node and returns it with its stop function, for tests that stop the node themselves.
-func startStop(t *testing.T, cfg gossip.Config) (*gossip.Gossip, func() error) {
-	t.Helper()
-	g, err := gossip.New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	stop := g.Start(t.Context())
-	t.Cleanup(func() { _ = stop() }) // if the test fails before it stops the node
-	return g, stop
-}
-
-// mustStop calls stop, fails the test if it returns an error, and returns how long it took.
-func mustStop(t *testing.T, stop func() error) time.Duration {
-	t.Helper()
-	begin := time.Now()
-	if err := stop(); err != nil {
-		t.Errorf("stop = %v, want nil", err)
-	}
-	return time.Since(begin)
-}
-
 // TestStopFlushesLastWritesToPeers stops a node right after a burst of writes, with and without Leave. Its peers
 // must receive the writes.
 func TestStopFlushesLastWritesToPeers(t *testing.T) {
@@ -100,10 +78,10 @@ func TestStopDoesNotWaitLongForPeers(t *testing.T) {
 				t.Errorf("with Timers.Shutdown %v, stop took %v, want %v", tt.shutdown, took,
 					tt.want)
 			}
-			got := log.of("node is stopping before its peers confirmed its last writes", slog.LevelWarn)
+			got := log.Records("node is stopping before its peers confirmed its last writes", slog.LevelWarn)
 			if len(got) != 1 {
 				t.Errorf("%d warnings about unconfirmed writes, want one: %v", len(got),
-					log.of("", slog.LevelWarn))
+					log.Records("", slog.LevelWarn))
 			}
 		})
 	}

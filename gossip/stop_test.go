@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -19,10 +20,7 @@ import (
 // returns.
 func TestConcurrentStopsBothWait(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		g, err := gossip.New(config(net, 1))
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, config(net, 1))
 		register(t, g, "^k", func(string, []byte) { time.Sleep(time.Second) })
 		mustAdd(t, g, "k", "v")
 		stop := g.Start(t.Context())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -195,8 +197,8 @@ func TestLostChunkIsWrittenAgain(t *testing.T) {
 				t.Errorf("%d store errors, want one, and one more if a write fails: %t", n, fails)
 			}
 			cfg := persistentConfig(net, 1, &store)
-			var log logBuffer
-			cfg.Logger = log.logger()
+			var log nodetest.Log
+			cfg.Logger = log.Logger(slog.LevelDebug)
 			again := start(t, cfg)
 			n := countInfos(again, "kept:")
 			if n != changes || strings.Contains(log.String(), "skipped unreadable persisted entries") {

@@ -76,7 +76,7 @@ func testDamagedNumbers(t *testing.T, store storage.Store, damaged []string, new
 			if run == 2 {
 				want = len(damaged)
 			}
-			if n := len(p.log.of("ignored a damaged value in the store", slog.LevelWarn)); n != want {
+			if n := len(p.log.Records("ignored a damaged value in the store", slog.LevelWarn)); n != want {
 				t.Errorf("run %d warns %d times of damaged values, want %d", run, n, want)
 			}
 			p.stop()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -110,10 +111,7 @@ func TestPersistingNodeGetsResolversBeforeStart(t *testing.T) {
 		cfg := withSlowTimers(persistentConfig(net, 3, &disk))
 		resolvers := cfg.Resolvers
 		cfg.Resolvers = nil
-		g, err := gossip.New(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		g = nodetest.New(t, cfg)
 		if err := g.SetResolvers(resolvers); err != nil {
 			t.Fatal(err)
 		}

@@ -2,6 +2,7 @@ package gossip_test
 
 import (
 	"bytes"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // TestMemberReturnsTwiceWithinASecond makes a member leave and rejoin repeatedly between two writes to another
@@ -58,9 +60,9 @@ func TestDuplicateKeysInChunk(t *testing.T) {
 // wantStored restarts node 1 with store, and fails the test unless it loads "kept:a" without logging an error.
 func wantStored(t *testing.T, net *gossiptest.Network, store *countingStore) {
 	t.Helper()
-	var log logBuffer
+	var log nodetest.Log
 	cfg := persistentConfig(net, 1, store)
-	cfg.Logger = log.logger()
+	cfg.Logger = log.Logger(slog.LevelDebug)
 	g := start(t, cfg)
 	if value, err := g.GetInfo("kept:a"); string(value) != "v" || strings.Contains(log.String(), "level=ERROR") {
 		t.Errorf("after a restart, kept:a is %q, %v, want v. The log:\n%s", value, err, log.String())

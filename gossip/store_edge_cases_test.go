@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -27,10 +27,7 @@ func TestStoreWithoutErrNotFound(t *testing.T) {
 			value, _ := memory.Get(ctx, key)
 			return value, nil
 		}}
-		g, err := gossip.New(persistentConfig(net, 1, store))
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, persistentConfig(net, 1, store))
 		const want = "it must return storage.ErrNotFound"
 		if err := g.Run(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Run() = %v, want an error that says: %s", err, want)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -16,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -63,10 +65,7 @@ func TestForeignStoreIsRefused(t *testing.T) {
 		start(t, config(net, 1))
 		for run := range 3 { // the writes of one run must not make the next run succeed
 			cfg.Transport = net.Listen("n2")
-			g, err := gossip.New(cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
+			g := nodetest.New(t, cfg)
 			mustAdd(t, g, "kept:k", fmt.Sprint(run))
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
@@ -203,8 +202,8 @@ func TestStalledStoreDoesNotBlockNode(t *testing.T) {
 			return memory.Put(ctx, key, value)
 		}}
 		cfg := persistentConfig(net, 1, store)
-		var log logBuffer
-		cfg.Logger = log.logger()
+		var log nodetest.Log
+		cfg.Logger = log.Logger(slog.LevelDebug)
 		g, stop := startStop(t, cfg)
 		other := start(t, configWithResolver(net, 2))
 		waitCaughtUp(t, other)
@@ -286,10 +285,7 @@ func TestDamagedIndexWithLargeChunkNumbers(t *testing.T) {
 				}
 				return stores[0].Get(ctx, key)
 			}}
-			g, err := gossip.New(persistentConfig(net, 1, busy))
-			if err != nil {
-				t.Fatal(err)
-			}
+			g := nodetest.New(t, persistentConfig(net, 1, busy))
 			if err := g.Run(t.Context()); err == nil {
 				t.Error("the node starts without its entries while the Store is busy")
 			}
@@ -372,8 +368,8 @@ func TestEmptiedStore(t *testing.T) {
 				return disk.Put(ctx, key, value)
 			}})
 			cfg.KeepNodeID = true
-			var log logBuffer
-			cfg.Logger = log.logger()
+			var log nodetest.Log
+			cfg.Logger = log.Logger(slog.LevelDebug)
 			g, end := startStop(t, cfg)
 			mustAdd(t, g, "kept:a", "v")
 			pass(5 * time.Second)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -189,8 +191,8 @@ func TestStopWhenPersistingPeersFails(t *testing.T) {
 		start(t, config(net, 1))
 		cfg := config(net, 2)
 		cfg.Store = &peersStore{put: func(context.Context) error { return errors.New("disk full") }}
-		var log logBuffer
-		cfg.Logger = log.logger()
+		var log nodetest.Log
+		cfg.Logger = log.Logger(slog.LevelDebug)
 		g, stop := run(t, cfg)
 		pass(time.Second)
 		stop()

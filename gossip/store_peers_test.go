@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -101,8 +103,8 @@ func TestStoreOfEarlierRelease(t *testing.T) {
 		cfg := config(net, 1)
 		cfg.Store = store
 		cfg.Resolvers = []resolver.Resolver{failingResolver}
-		var log logBuffer
-		cfg.Logger = log.logger()
+		var log nodetest.Log
+		cfg.Logger = log.Logger(slog.LevelDebug)
 		g := start(t, cfg)
 		start(t, config(net, 2))
 		pass(10 * time.Second)
@@ -286,8 +288,8 @@ func TestUnreadableStoredPeersAreIgnored(t *testing.T) {
 				cfg := config(net, 1)
 				cfg.Store = store
 				cfg.Resolvers = []resolver.Resolver{resolver.Static()}
-				var log logBuffer
-				cfg.Logger = log.logger()
+				var log nodetest.Log
+				cfg.Logger = log.Logger(slog.LevelDebug)
 				g := start(t, cfg)
 				pass(10 * time.Minute)
 				if s := g.Status(); !s.Ready {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
@@ -146,14 +147,11 @@ func runChildNode(t *testing.T, args []string) {
 	for _, text := range args[3:] {
 		seeds = append(seeds, transport.MakeAddr("tcp", text))
 	}
-	g, err := gossip.New(gossip.Config{
+	g := nodetest.New(t, gossip.Config{
 		ClusterID: "keepers", NodeID: gossip.NodeID(id), Transport: tr, Store: store,
 		KeepInfos: []string{"kept:", gossip.KeyBarredPrefix + ":"}, Clock: newWallClock(ahead),
 		Resolvers: []resolver.Resolver{resolver.Static(append(seeds, tr.Addr())...)},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	stop := g.Start(t.Context())
 	fmt.Println(tr.Addr())
 	for in := bufio.NewScanner(os.Stdin); in.Scan(); {

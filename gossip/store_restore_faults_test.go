@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
@@ -151,10 +152,7 @@ func TestInterruptedIndexRecovery(t *testing.T) {
 			}
 			return memory.Get(ctx, key)
 		}}
-		g, err := gossip.New(persistentConfig(net, 1, store))
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, persistentConfig(net, 1, store))
 		if err := g.Run(t.Context()); err == nil {
 			t.Error("Run = nil for the interrupted start, want an error")
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // persistentHost is a simulated node that persists entries. If it is banned, its Run blocks until it is stopped
@@ -37,10 +38,7 @@ func TestStoredStateCountsFromTheFirstMoment(t *testing.T) {
 		c := gossiptest.NewCluster(s, hosts, func(h *gossiptest.Host) persistentHost {
 			cfg := h.Config()
 			cfg.KeepInfos = []string{"kept:", gossip.KeyBarredPrefix + ":"}
-			g, err := gossip.New(cfg)
-			if err != nil {
-				s.Fatal(err)
-			}
+			g := nodetest.New(s, cfg)
 			return persistentHost{g}
 		})
 		do := func(err error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"strings"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 )
@@ -240,8 +242,8 @@ func TestSlowStoreAtStart(t *testing.T) {
 			}
 			return stores[0].Get(ctx, key)
 		}})
-		var log logBuffer
-		cfg.Logger = log.logger()
+		var log nodetest.Log
+		cfg.Logger = log.Logger(slog.LevelDebug)
 		began, accepted := time.Now(), nodes[1].Stats().Accepts
 		g, end := startStop(t, cfg)
 		if took := time.Since(began); took != 5*time.Second {

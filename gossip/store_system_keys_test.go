@@ -6,6 +6,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -17,10 +18,7 @@ func TestKeysResemblingSystemKeysArePersisted(t *testing.T) {
 		begin := func() (*gossip.Gossip, func() error) {
 			cfg := config(net, 1)
 			cfg.Store, cfg.KeepInfos = &disk, []string{""}
-			g, err := gossip.New(cfg)
-			if err != nil {
-				t.Fatal(err)
-			}
+			g := nodetest.New(t, cfg)
 			return g, g.Start(t.Context())
 		}
 		keys := []string{"sentinels", "cluster-ids", "plain"}

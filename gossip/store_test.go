@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -142,10 +143,7 @@ func TestStopBeforeStoreAnswersDropsCommands(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			return nil, storage.ErrNotFound
 		}}
-		g, err := gossip.New(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, cfg)
 		var c calls
 		register(t, g, "", c.add)
 		mustAdd(t, g, "k1", "v")

@@ -3,6 +3,7 @@ package gossip_test
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -27,8 +29,8 @@ func TestFullDisk(t *testing.T) {
 			}
 			return memory.Put(ctx, key, value)
 		}})
-		var log logBuffer
-		cfg.Logger = log.logger()
+		var log nodetest.Log
+		cfg.Logger = log.Logger(slog.LevelDebug)
 		g := start(t, cfg)
 		other := start(t, configWithResolver(net, 2)) // successful writes of peer addresses must not clear the error
 		waitCaughtUp(t, other)

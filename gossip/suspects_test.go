@@ -14,6 +14,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -21,7 +22,7 @@ import (
 // log each outcome.
 func TestEndOfSuspicionIsLogged(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var logs []*logRecorder
+		var logs []*nodetest.Log
 		var nodes []*gossip.Gossip
 		var addrs []transport.Addr
 		for id := range gossip.NodeID(4) {
@@ -33,9 +34,9 @@ func TestEndOfSuspicionIsLogged(t *testing.T) {
 		// texts lists the messages about node 3 in the logs of nodes 1 and 2, except that it joined.
 		texts := func() (all []string) {
 			for _, log := range logs[:2] {
-				for _, e := range log.of("", slog.LevelInfo) {
-					if text, ok := strings.CutPrefix(e.text, "member "); ok &&
-						e.attrs["node"].Uint64() == 3 && text != "joined" {
+				for _, e := range log.Records("", slog.LevelInfo) {
+					if text, ok := strings.CutPrefix(e.Message, "member "); ok &&
+						e.Attrs["node"].Uint64() == 3 && text != "joined" {
 						text, _, _ = strings.Cut(text, ":")
 						all = append(all, text)
 					}
@@ -95,15 +96,15 @@ func TestDialTimeoutIsReportedAsTimeout(t *testing.T) {
 		pass(time.Second)
 		mustStop(t, stop)
 		pass(10 * time.Second)
-		all := log.of("", slog.LevelWarn)
-		i := slices.IndexFunc(all, func(e entry) bool { return strings.HasPrefix(e.text, "member suspected") })
+		all := log.Records("", slog.LevelWarn)
+		i := slices.IndexFunc(all, func(e nodetest.Record) bool { return strings.HasPrefix(e.Message, "member suspected") })
 		if i < 0 {
 			t.Fatalf("no member is suspected: %v", all)
 		}
-		if !strings.Contains(all[i].text, "does not respond") {
-			t.Errorf("the log says %q, want that the member does not respond", all[i].text)
+		if !strings.Contains(all[i].Message, "does not respond") {
+			t.Errorf("the log says %q, want that the member does not respond", all[i].Message)
 		}
-		if got, want := fmt.Sprint(all[i].attrs["err"]), "timed out after 200ms"; got != want {
+		if got, want := fmt.Sprint(all[i].Attrs["err"]), "timed out after 200ms"; got != want {
 			t.Errorf("the log line has err %q, want %q", got, want)
 		}
 	})
@@ -138,17 +139,17 @@ func TestSuspicionNamesDialError(t *testing.T) {
 			expired = true
 			mustStop(t, stop)
 			pass(10 * time.Second)
-			all := log.of("", slog.LevelWarn)
-			i := slices.IndexFunc(all, func(e entry) bool {
-				return strings.HasPrefix(e.text, "member suspected")
+			all := log.Records("", slog.LevelWarn)
+			i := slices.IndexFunc(all, func(e nodetest.Record) bool {
+				return strings.HasPrefix(e.Message, "member suspected")
 			})
 			if i < 0 {
 				t.Fatalf("no member is suspected: %v", all)
 			}
-			if got := strings.Contains(all[i].text, "does not respond"); got != tt.blamed {
-				t.Errorf("dial error %v: the log says %q", tt.err, all[i].text)
+			if got := strings.Contains(all[i].Message, "does not respond"); got != tt.blamed {
+				t.Errorf("dial error %v: the log says %q", tt.err, all[i].Message)
 			}
-			if all[i].attrs["err"].Any() == nil {
+			if all[i].Attrs["err"].Any() == nil {
 				t.Errorf("the log line has no err: %v", all[i])
 			}
 		})
@@ -173,7 +174,7 @@ func TestSharedAddressIsLogged(t *testing.T) {
 			start(t, again)
 		}
 		pass(time.Minute)
-		if got := log.of("members advertise the same address", slog.LevelWarn); len(got) > 0 {
+		if got := log.Records("members advertise the same address", slog.LevelWarn); len(got) > 0 {
 			t.Errorf("after restarts under other IDs: %v", got)
 		}
 		for id := range gossip.NodeID(2) {
@@ -182,9 +183,9 @@ func TestSharedAddressIsLogged(t *testing.T) {
 			start(t, cfg)
 		}
 		pass(time.Hour)
-		got := log.of("members advertise the same address", slog.LevelWarn)
-		if len(got) != 1 || got[0].attrs["addr"].String() != "172.17.0.2" ||
-			fmt.Sprint(got[0].attrs["nodes"].Any()) != "[20 21]" {
+		got := log.Records("members advertise the same address", slog.LevelWarn)
+		if len(got) != 1 || got[0].Attrs["addr"].String() != "172.17.0.2" ||
+			fmt.Sprint(got[0].Attrs["nodes"].Any()) != "[20 21]" {
 			t.Errorf("the log has %v, want one warning that names nodes 20 and 21", got)
 		}
 	})
@@ -200,7 +201,7 @@ func (inContainer) Addr() transport.Addr { return transport.MakeAddr("mem", "172
 func TestUnauthorizedDialIsLoggedAsWarning(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		start(t, config(net, 1))
-		var log *logRecorder
+		var log *nodetest.Log
 		for id := gossip.NodeID(2); id <= 3; id++ {
 			cfg := config(net, id)
 			log = recordLog(&cfg)
@@ -215,7 +216,7 @@ func TestUnauthorizedDialIsLoggedAsWarning(t *testing.T) {
 			start(t, cfg)
 		}
 		pass(time.Minute)
-		if got := log.of("dial failed", slog.LevelWarn); len(got) == 0 || len(got) > 10 {
+		if got := log.Records("dial failed", slog.LevelWarn); len(got) == 0 || len(got) > 10 {
 			t.Errorf("%d warnings, want a few: %v", len(got), got)
 		}
 	})
@@ -246,13 +247,13 @@ func TestNodeWithoutFileDescriptorsSuspectsNobody(t *testing.T) {
 		net.OneWay(one, two)
 		net.OneWay(two, one)
 		pass(time.Minute)
-		for _, e := range log.of("", slog.LevelWarn) {
-			if strings.HasPrefix(e.text, "member ") {
+		for _, e := range log.Records("", slog.LevelWarn) {
+			if strings.HasPrefix(e.Message, "member ") {
 				t.Errorf("a peer is suspected: %v", e)
 			}
 		}
-		if got := log.of("dial failed", slog.LevelWarn); len(got) == 0 || len(got) > 5 ||
-			!errors.Is(got[0].attrs["err"].Any().(error), syscall.EMFILE) {
+		if got := log.Records("dial failed", slog.LevelWarn); len(got) == 0 || len(got) > 5 ||
+			!errors.Is(got[0].Attrs["err"].Any().(error), syscall.EMFILE) {
 			t.Errorf("the log has %v, want a few warnings that name the cause", got)
 		}
 		for key := range g.Infos(gossip.MakeKey(gossip.KeySuspectPrefix, "2", "")) {

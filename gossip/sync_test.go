@@ -12,6 +12,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // TestSyncWaitsForCallbacks checks that when Sync returns, fast, slow and exiting callbacks have all seen every
@@ -141,10 +142,7 @@ func TestSyncWaitsForSystemConfigs(t *testing.T) {
 
 func TestSyncErrors(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		g, err := gossip.New(config(net, 1))
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, config(net, 1))
 		cause := errors.New("enough")
 		for range 3 {
 			ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, cause)
@@ -214,10 +212,7 @@ func TestWaitFor(t *testing.T) {
 
 func TestWaitForErrors(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		g, err := gossip.New(config(net, 1))
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, config(net, 1))
 		if _, err := g.WaitFor(t.Context(), "", nil); !errors.Is(err, gossip.ErrBadKey) {
 			t.Errorf("WaitFor of no key = %v, want ErrBadKey", err)
 		}

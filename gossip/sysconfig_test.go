@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // zone returns a system config with one value.
@@ -119,9 +121,9 @@ func TestSystemConfigCallbackGetsDeletedConfig(t *testing.T) {
 // counted, and that the last valid config survives deletion and expiry.
 func TestD18SystemConfigKeepsTheLastGoodOne(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		var log logBuffer
+		var log nodetest.Log
 		cfg := config(net, 2)
-		cfg.Logger = log.logger()
+		cfg.Logger = log.Logger(slog.LevelDebug)
 		a, b := start(t, config(net, 1)), start(t, cfg)
 		var c, late calls
 		registerZones(t, b, c.zones)

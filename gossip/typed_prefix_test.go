@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // strictCodec is a codec that decodes only the value "old". It returns an error for "new" and panics on anything else.
@@ -184,10 +185,7 @@ func TestKeySetWithTTL(t *testing.T) {
 // TestKeySetReturnsEncodeError checks that Set returns an EncodeError if the codec fails or the value exceeds
 // MaxSize.
 func TestKeySetReturnsEncodeError(t *testing.T) {
-	g, err := gossip.New(config(gossiptest.NewNetwork(nil, nil), 7))
-	if err != nil {
-		t.Fatal(err)
-	}
+	g := nodetest.New(t, config(gossiptest.NewNetwork(nil, nil), 7))
 	boom := errors.New("boom")
 	broken := gossip.Codec[string]{Encode: func(string) ([]byte, error) { return nil, boom },
 		Decode: strictCodec.Decode}

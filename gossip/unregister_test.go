@@ -7,6 +7,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 func TestUnregister(t *testing.T) {
@@ -29,10 +30,7 @@ func TestUnregister(t *testing.T) {
 // registrations. None may be called.
 func TestUnregisterBeforeRun(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		g, err := gossip.New(config(net, 1))
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, config(net, 1))
 		var c, other calls
 		for _, pattern := range []string{"^k$", "^k", "k$", "k", "[k]"} {
 			register(t, g, pattern, c.add)()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -30,10 +31,7 @@ func TestViewOfRestoredEntries(t *testing.T) {
 		if err := stop(); err != nil {
 			t.Fatal(err)
 		}
-		again, err := gossip.New(keeping())
-		if err != nil {
-			t.Fatal(err)
-		}
+		again := nodetest.New(t, keeping())
 		v := mustView(t, again, instances(nil), &gossip.ViewOptions[instance]{SkipGone: true})
 		changes, err := v.Changes(t.Context())
 		if err != nil {

@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -188,10 +189,7 @@ func TestViewUpdate(t *testing.T) {
 func TestViewUpdateInSimulation(t *testing.T) {
 	gossiptest.Run(t, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) *gossip.Gossip {
-			g, err := gossip.New(h.Config())
-			if err != nil {
-				s.Fatal(err)
-			}
+			g := nodetest.New(s, h.Config())
 			return g
 		})
 		v := mustView(t, c.App(0), instances(nil), nil)
@@ -455,10 +453,7 @@ func (c *spyClock) Now() time.Time {
 func TestViewSkipGoneShowsOwnWritesDuringStartup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		clk := &spyClock{Clock: clock.System()}
-		g, err := gossip.New(gossip.Config{ClusterID: "c", NodeID: 1, Clock: clk, Transport: gossiptest.NewNetwork(nil, nil).Listen("a")})
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, gossip.Config{ClusterID: "c", NodeID: 1, Clock: clk, Transport: gossiptest.NewNetwork(nil, nil).Listen("a")})
 		key := gossip.NewKey("server", gossip.JSON[int](), nil)
 		view, err := key.View(g, &gossip.ViewOptions[int]{SkipGone: true})
 		if err != nil {

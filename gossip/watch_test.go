@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // eventText formats an event for comparison, as in "added k=v", "replay added k=v" or "3 dropped: added k=v".
@@ -311,10 +312,7 @@ func TestWatchErrors(t *testing.T) {
 // events must not be delivered after cancellation.
 func TestWatchEnds(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		g, err := gossip.New(config(net, 1))
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, config(net, 1))
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := watch(t, ctx, g, "^k", nil)
 		stopped := watch(t, t.Context(), g, "^k", nil)

@@ -35,7 +35,7 @@ func TestAddInfosUsesExpires(t *testing.T) {
 		for key, val := range map[string]string{"plain": "", "versioned": "", "ttl": "v", "read": "v"} {
 			wantInfo(t, g, key, val)
 		}
-		if n := log.warningsWith("ignored Info.Expires"); n != 1 {
+		if n := warningsWith(log, "ignored Info.Expires"); n != 1 {
 			t.Errorf("logged %d warnings, want 1", n)
 		}
 	})

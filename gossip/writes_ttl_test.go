@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -33,10 +34,7 @@ func TestTTLOfQueuedWrites(t *testing.T) {
 			<-loaded
 			return nil, storage.ErrNotFound
 		}}
-		g, err := gossip.New(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, cfg)
 		add := func(key string, ttl time.Duration) {
 			if err := g.AddInfo(key, []byte("1"), ttl); err != nil {
 				t.Fatal(err)
@@ -71,10 +69,7 @@ func TestTTLOfWriteBeforeStartCountsFromStart(t *testing.T) {
 	clk := gossiptest.NewClock(time.Time{})
 	cfg := config(gossiptest.NewNetwork(clk, nil), 1)
 	cfg.Clock = clk
-	g, err := gossip.New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
+	g := nodetest.New(t, cfg)
 	if err := g.AddInfo("k", []byte("1"), time.Second); err != nil {
 		t.Fatal(err)
 	}

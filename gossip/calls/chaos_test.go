@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // A ticket is a request that names its intended caller and callee, and is unique for the pair.
@@ -46,8 +47,7 @@ func TestChaos(t *testing.T) {
 	gossiptest.RunSeeds(t, 6, func(s *gossiptest.Sim) {
 		l := &ledger{handled: map[ticket]int{}, outcomes: map[ticket]error{}}
 		c := gossiptest.NewCluster(s, size, func(h *gossiptest.Host) *node {
-			g, err := gossip.New(h.Config())
-			must(s, err)
+			g := nodetest.New(s, h.Config())
 			n := &node{Gossip: g, Endpoint: calls.For(g)}
 			must(s, punch.Handle(n, func(ctx context.Context, from calls.Caller, t ticket) (ticket, error) {
 				if t.To = cmp.Or(t.To, g.GetNodeID()); t.To != g.GetNodeID() || t.From != from.NodeID {

@@ -19,6 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // A call to the node itself must behave like a call to another member.
@@ -323,7 +324,7 @@ func TestOutgoingConnectionsAreBounded(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		network, one, _ := pair(t)
-		e, fake := calls.For(one.Gossip), stranger(t, network)
+		e, fake := calls.For(one.Gossip), nodetest.NewPeer(t, network)
 		var wanted atomic.Uint64
 		go func() {
 			for l, err := fake.Accept(); err == nil; l, err = fake.Accept() {

@@ -10,6 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 var (
@@ -44,8 +45,7 @@ func newCluster(s *gossiptest.Sim, size int, configure func(host int, cfg *gossi
 		if configure != nil {
 			configure(h.Index(), &cfg)
 		}
-		g, err := gossip.New(cfg)
-		must(s, err)
+		g := nodetest.New(s, cfg)
 		n := &node{g, calls.For(g), make(chan error, 1)}
 		must(s, echo.Handle(n, func(_ context.Context, _ calls.Caller, req string) (string, error) { return req, nil }))
 		must(s, wait.Handle(n, func(ctx context.Context, _ calls.Caller, _ string) (string, error) {
@@ -72,15 +72,7 @@ func newCluster(s *gossiptest.Sim, size int, configure func(host int, cfg *gossi
 // simulate runs body with one seed. The kit runs it twice, and checks that the runs are the same.
 func simulate(t *testing.T, body func(s *gossiptest.Sim)) { gossiptest.RunSeeds(t, 1, body) }
 
-func must(s interface {
-	Helper()
-	Fatal(...any)
-}, err error) {
-	s.Helper()
-	if err != nil {
-		s.Fatal(err)
-	}
-}
+var must = nodetest.Must
 
 // wantError checks that err is a *calls.Error with the given cause and verdict.
 func wantError(s interface {

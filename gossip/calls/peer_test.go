@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -57,12 +58,6 @@ func connect(
 	return l, recv(t, l).GetHello()
 }
 
-func stranger(t *testing.T, network *gossiptest.Network) transport.Transport {
-	tr := network.Listen("stranger")
-	t.Cleanup(func() { tr.Close() })
-	return tr
-}
-
 func request(id uint64, method string) *gossippb.Request {
 	return &gossippb.Request{Call: &gossippb.Call{Id: id, Kind: gossippb.CallKind_CALL_REQUEST, Method: []byte(method)}}
 }
@@ -70,7 +65,7 @@ func request(id uint64, method string) *gossippb.Request {
 func TestCalleeChecksHello(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, n, _ := pair(t)
-		e, from := calls.For(n.Gossip), stranger(t, network)
+		e, from := calls.For(n.Gossip), nodetest.NewPeer(t, network)
 		must(t, e.Handle("echo", mirror, nil))
 		must(t, n.Bar(66, "stolen"))
 		synctest.Wait()
@@ -109,7 +104,7 @@ func TestCalleeChecksHello(t *testing.T) {
 func TestBanClosesOpenConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, n, _ := pair(t)
-		e, from := calls.For(n.Gossip), stranger(t, network)
+		e, from := calls.For(n.Gossip), nodetest.NewPeer(t, network)
 		must(t, e.Handle("echo", mirror, nil))
 		active, _ := connect(t, from, n, 9, hello())
 		connect(t, from, n, 9, hello())
@@ -148,7 +143,7 @@ func TestMisbehavingCallerIsDisconnected(t *testing.T) {
 					<-ctx.Done()
 					return nil, nil
 				}, &calls.Options{MaxConcurrent: 1e6}))
-				l, _ := connect(t, stranger(t, network), n, 9, hello())
+				l, _ := connect(t, nodetest.NewPeer(t, network), n, 9, hello())
 				send(t, l, request(1, "wait"))
 				synctest.Wait()
 				misbehave(t, l)
@@ -164,7 +159,7 @@ func TestMisbehavingCallerIsDisconnected(t *testing.T) {
 func TestIncomingConnectionsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, n, other := pair(t)
-		e, from := calls.For(n.Gossip), stranger(t, network)
+		e, from := calls.For(n.Gossip), nodetest.NewPeer(t, network)
 		must(t, e.Handle("echo", mirror, nil))
 		var last transport.Link
 		for id := range uint64(1024) {
@@ -210,7 +205,7 @@ func TestOnlyHandshakeIsRetried(t *testing.T) {
 func impersonate(
 	t *testing.T, network *gossiptest.Network, n *gossiptest.Node, serve func(transport.Link, *gossippb.Response),
 ) {
-	fake := stranger(t, network)
+	fake := nodetest.NewPeer(t, network)
 	must(t, n.SetNodeDescriptor(&gossip.NodeDescriptor{
 		Address: &gossippb.UnresolvedAddr{Network: fake.Addr().Network(), Address: fake.Addr().String()}}))
 	time.Sleep(time.Second)

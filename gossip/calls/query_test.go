@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // slowMembers is a Querier whose member i answers after i seconds. Its last member has failed.
@@ -193,8 +194,10 @@ func TestCallsDoNotDisturbGossip(t *testing.T) {
 	const size = 40
 	simulate(t, func(s *gossiptest.Sim) {
 		s.SkipCheck()
-		var logged countingHandler
-		c := newCluster(s, size, func(_ int, cfg *gossip.Config) { cfg.MaxPeers, cfg.Logger = 3, slog.New(&logged) })
+		var logged nodetest.Log
+		c := newCluster(s, size, func(_ int, cfg *gossip.Config) {
+			cfg.MaxPeers, cfg.Logger = 3, logged.Logger(slog.LevelInfo)
+		})
 		s.RunFor(30 * time.Second)
 		links := func() (all []string) {
 			for i := range size {
@@ -202,7 +205,7 @@ func TestCallsDoNotDisturbGossip(t *testing.T) {
 			}
 			return all
 		}
-		before, records := links(), logged.n.Load()
+		before, records := links(), logged.Count("")
 		// The delay makes all connections wait for their Hello together, while they still look like gossip links.
 		restore := s.Rule(func(*gossiptest.Packet) gossiptest.Verdict {
 			return gossiptest.Verdict{Late: 20 * time.Millisecond}
@@ -224,17 +227,9 @@ func TestCallsDoNotDisturbGossip(t *testing.T) {
 			}
 		}
 		s.RunFor(35 * time.Second)
-		if after := links(); !slices.Equal(after, before) || logged.n.Load() != records {
+		if after := links(); !slices.Equal(after, before) || logged.Count("") != records {
 			s.Errorf("%d records were logged, and the links changed from %v to %v",
-				logged.n.Load()-records, before, after)
+				logged.Count("")-records, before, after)
 		}
 	})
 }
-
-// A countingHandler counts the log records at level Info and above.
-type countingHandler struct{ n atomic.Int64 }
-
-func (h *countingHandler) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelInfo }
-func (h *countingHandler) Handle(context.Context, slog.Record) error    { h.n.Add(1); return nil }
-func (h *countingHandler) WithAttrs([]slog.Attr) slog.Handler           { return h }
-func (h *countingHandler) WithGroup(string) slog.Handler                { return h }

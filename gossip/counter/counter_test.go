@@ -7,7 +7,6 @@ import (
 	"math"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/counter"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 type app struct {
@@ -26,10 +26,7 @@ func newCluster(s *gossiptest.Sim, n int, configure func(*gossip.Config)) *gossi
 	return gossiptest.NewCluster(s, n, func(h *gossiptest.Host) *app {
 		cfg := h.Config()
 		configure(&cfg)
-		g, err := gossip.New(cfg)
-		if err != nil {
-			s.Fatal(err)
-		}
+		g := nodetest.New(s, cfg)
 		hits, err := counter.New(g, "hits")
 		if err != nil {
 			s.Fatal(err)
@@ -175,28 +172,18 @@ func TestAdditionsAreBatched(t *testing.T) {
 
 func TestRefusedWriteIsRetried(t *testing.T) {
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
-		var logged warnings
+		var logged nodetest.Log
 		c := newCluster(s, 2, func(cfg *gossip.Config) {
-			cfg.Limits.WriteRate, cfg.Logger = 1, slog.New(slog.NewTextHandler(&logged, nil))
+			cfg.Limits.WriteRate, cfg.Logger = 1, logged.Logger(slog.LevelInfo)
 		})
 		s.RunFor(3 * time.Second)
 		open(c.App(0).Gossip, "busy", 0).Add(1) // uses up the rate for counters
 		c.App(0).hits.Add(5)
 		wantValue(s, c, 5)
-		if n := logged.Load(); n != 1 {
+		if n := logged.Count("cannot publish a counter"); n != 1 {
 			s.Fatalf("the refusal was logged %d times, want once", n)
 		}
 	})
-}
-
-// warnings counts the log lines about a counter that cannot be published.
-type warnings struct{ atomic.Int32 }
-
-func (w *warnings) Write(line []byte) (int, error) {
-	if strings.Contains(string(line), "cannot publish a counter") {
-		w.Add(1)
-	}
-	return len(line), nil
 }
 
 func TestNames(t *testing.T) {

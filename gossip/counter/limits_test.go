@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // capacityLimits are the limits that have a reserve of capacity, each set low enough for a test to reach it.
@@ -114,9 +115,9 @@ func TestRefusedAdditionsWaitForCapacity(t *testing.T) {
 		want int
 	}{{ttl: 0, want: overflow}, {ttl: 2 * time.Second, want: 0}} {
 		gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
-			var logged warnings
+			var logged nodetest.Log
 			c := newCluster(s, 2, func(cfg *gossip.Config) {
-				cfg.Limits.Bytes, cfg.Logger = 20_000, slog.New(slog.NewTextHandler(&logged, nil))
+				cfg.Limits.Bytes, cfg.Logger = 20_000, logged.Logger(slog.LevelInfo)
 			})
 			s.RunFor(3 * time.Second)
 			g := c.App(0).Gossip
@@ -134,7 +135,7 @@ func TestRefusedAdditionsWaitForCapacity(t *testing.T) {
 			if got, refused := countEntries(c.App(1).Gossip), countRefused(g, overflow); got != tt.want || refused != 0 {
 				s.Errorf("TTL %v: %d counters are published and %d report ErrLimit, want %d and 0", tt.ttl, got, refused, tt.want)
 			}
-			if n := logged.Load(); n < 1 || n > 3 {
+			if n := logged.Count("cannot publish a counter"); n < 1 || n > 3 {
 				s.Errorf("the refusals were logged %d times, want 1 to 3", n)
 			}
 		})
@@ -177,11 +178,8 @@ func TestEveryCounterGetsItsTurn(t *testing.T) {
 }
 
 func TestFullQueueAdmitsAFirstAddition(t *testing.T) {
-	g, err := gossip.New(gossip.Config{ClusterID: "test", NodeID: 1, Limits: gossip.Limits{Commands: 4},
+	g := nodetest.New(t, gossip.Config{ClusterID: "test", NodeID: 1, Limits: gossip.Limits{Commands: 4},
 		Transport: gossiptest.NewNetwork(gossiptest.NewClock(time.Unix(1e9, 0)), nil).Listen("a")})
-	if err != nil {
-		t.Fatal(err)
-	}
 	for g.AddInfo("bulk", nil, 0) == nil { // the node is not running, so the queue fills
 	}
 	hits := open(g, "hits", 0)

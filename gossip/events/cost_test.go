@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -44,7 +45,7 @@ func publishRandom(ctx context.Context, t *testing.T, g *gossip.Gossip, random *
 // The events are far enough apart that no two share a frame. The count includes everything that the nodes send
 // meanwhile: heads, announcements and heartbeats.
 func TestBytesPerReceiver(t *testing.T) {
-	skipIfShort(t)
+	nodetest.SkipIfShort(t, "long simulation")
 	const nodes, warmUp, measured, limit = 32, 20, 300, 400
 	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, nodes, func(cfg *gossip.Config) {
@@ -83,7 +84,7 @@ type footprint struct {
 // TestDay publishes 100 events per second, and compares the cluster after an hour and after a day. Without
 // GRAPEVINE_FULL, the rings are smaller and the times are 10 seconds and 2 minutes.
 func TestDay(t *testing.T) {
-	skipIfShort(t)
+	nodetest.SkipIfShort(t, "long simulation")
 	early, late, opts := 10*time.Second, 2*time.Minute, &events.Options{Capacity: 128}
 	if isFull() {
 		early, late, opts = time.Hour, 24*time.Hour, nil
@@ -95,11 +96,8 @@ func TestDay(t *testing.T) {
 		ctx := t.Context()
 		network := gossiptest.NewNetwork(clock.System(), &gossiptest.NetworkOptions{Latency: time.Millisecond})
 		start := func(id gossip.NodeID) (*gossip.Gossip, func() error) {
-			n, err := gossip.New(gossip.Config{ClusterID: "day", NodeID: id, Seed: uint64(id),
+			n := nodetest.New(t, gossip.Config{ClusterID: "day", NodeID: id, Seed: uint64(id),
 				Transport: network.Listen(""), Resolvers: []resolver.Resolver{network.Resolver()}})
-			if err != nil {
-				t.Fatal(err)
-			}
 			stop := n.Start(ctx)
 			if err := n.WaitCaughtUp(ctx); err != nil {
 				t.Fatal(err)

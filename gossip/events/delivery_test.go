@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // scenario runs body on a cluster of three nodes. By convention, node 0 publishes and node 1 subscribes.
@@ -64,7 +65,7 @@ func TestSlowSubscriberSeesEveryEvent(t *testing.T) {
 }
 
 func TestBurstLosesNothing(t *testing.T) {
-	skipIfShort(t)
+	nodetest.SkipIfShort(t, "long simulation")
 	scenario(t, func(s *gossiptest.Sim, c *cluster) {
 		r := subscribe(s, c.App(1), nil).read(0)
 		start := s.Now()
@@ -148,7 +149,7 @@ func TestNoisyTopicDoesNotEvictQuietOne(t *testing.T) {
 }
 
 func TestPartition(t *testing.T) {
-	skipIfShort(t)
+	nodetest.SkipIfShort(t, "long simulation")
 	for name, tc := range map[string]struct {
 		lasts time.Duration
 		want  []string
@@ -174,7 +175,7 @@ func TestPartition(t *testing.T) {
 }
 
 func TestSenderEnds(t *testing.T) {
-	skipIfShort(t)
+	nodetest.SkipIfShort(t, "long simulation")
 	for name, tc := range map[string]struct {
 		end  func(s *gossiptest.Sim, c *cluster)
 		want []string
@@ -294,7 +295,7 @@ func TestGapText(t *testing.T) {
 }
 
 func TestResume(t *testing.T) {
-	skipIfShort(t)
+	nodetest.SkipIfShort(t, "long simulation")
 	for name, tc := range map[string]struct {
 		down time.Duration
 		want []string

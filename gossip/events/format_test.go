@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // The tests in this file write and read entries by hand, as format.go specifies them.
@@ -93,7 +94,7 @@ func TestLateEventOfEarlierRunIsAGap(t *testing.T) {
 }
 
 func TestJunkAndDepartedSendersLeaveNoState(t *testing.T) {
-	skipIfShort(t)
+	nodetest.SkipIfShort(t, "long simulation")
 	scenario(t, func(s *gossiptest.Sim, c *cluster) {
 		r := subscribe(s, c.App(1), nil).read(0)
 		publish(s, c.App(1), numbers(nil), 1, 1)
@@ -130,7 +131,7 @@ func TestJunkAndDepartedSendersLeaveNoState(t *testing.T) {
 }
 
 func TestTooManySenders(t *testing.T) {
-	skipIfShort(t)
+	nodetest.SkipIfShort(t, "long simulation")
 	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
 		g := newCluster(s, 1, nil).App(0)
 		r := subscribe(s, g, nil)

@@ -8,38 +8,21 @@ import (
 	"os"
 	"slices"
 	"sync"
-	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 type cluster = gossiptest.Cluster[*gossip.Gossip]
 
 func isFull() bool { return os.Getenv("GRAPEVINE_FULL") != "" }
 
-// skipIfShort skips a test that simulates many minutes, nodes or events.
-func skipIfShort(t *testing.T) {
-	if testing.Short() {
-		t.Skip("long simulation")
-	}
-}
-
 // newCluster starts n nodes and lets them join. The function configure may be nil.
 func newCluster(s *gossiptest.Sim, n int, configure func(*gossip.Config)) *cluster {
-	c := gossiptest.NewCluster(s, n, func(h *gossiptest.Host) *gossip.Gossip {
-		cfg := h.Config()
-		if configure != nil {
-			configure(&cfg)
-		}
-		g, err := gossip.New(cfg)
-		if err != nil {
-			s.Fatal(err)
-		}
-		return g
-	})
+	c := nodetest.NewCluster(s, n, configure)
 	s.RunFor(20 * time.Second)
 	return c
 }

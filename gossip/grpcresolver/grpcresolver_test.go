@@ -22,6 +22,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/grpcresolver"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // A service is a cluster in which hosts 0 and 1 are clients and hosts 2 to 4 are backends. Calls travel outside the
@@ -287,11 +288,7 @@ func TestRefusalReachesCalls(t *testing.T) {
 			c := gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) *gossip.Gossip {
 				cfg := h.Config()
 				cfg.ClusterID = fmt.Sprint("cluster-", h.Index())
-				g, err := gossip.New(cfg)
-				if err != nil {
-					s.Fatal(err)
-				}
-				return g
+				return nodetest.New(s, cfg)
 			})
 			key := gossip.NewKey("api", gossip.JSON[string](), nil)
 			v := service{Cluster: c, s: s}.dial(grpcresolver.New(c.App(0), key, identity))

@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/inspect"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -51,11 +52,8 @@ func historyLines(t *testing.T, g *gossip.Gossip, history *inspect.History) []st
 func TestHistory(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		history := new(inspect.History)
-		g, err := gossip.New(gossip.Config{ClusterID: "test", NodeID: 1, Name: "web-1", Transport: net.Listen("host-1"),
+		g := nodetest.New(t, gossip.Config{ClusterID: "test", NodeID: 1, Name: "web-1", Transport: net.Listen("host-1"),
 			Observer: &gossip.Observer{LinkDown: history.LinkDown}})
-		if err != nil {
-			t.Fatal(err)
-		}
 		view, err := members.New(g, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -148,10 +146,7 @@ func TestMemberMissingAfterOutage(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var disk storage.Memory
 		begin := func() (*gossip.Gossip, func() error) {
-			g, err := gossip.New(gossip.Config{ClusterID: "test", NodeID: 1, Transport: net.Listen("host-1"), Store: &disk, KeepInfos: []string{"k"}})
-			if err != nil {
-				t.Fatal(err)
-			}
+			g := nodetest.New(t, gossip.Config{ClusterID: "test", NodeID: 1, Transport: net.Listen("host-1"), Store: &disk, KeepInfos: []string{"k"}})
 			return g, g.Start(t.Context())
 		}
 		_, stop := begin()

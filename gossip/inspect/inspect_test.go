@@ -18,16 +18,16 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/inspect"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
-// bubble runs f in a synctest bubble, with an in-memory network that has 1 ms of latency.
-func bubble(t *testing.T, f func(t *testing.T, net *gossiptest.Network)) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		f(t, gossiptest.NewNetwork(nil, &gossiptest.NetworkOptions{Latency: time.Millisecond}))
-	})
-}
+// These helpers have short names because nearly every test uses them.
+var (
+	bubble = nodetest.Bubble
+	pass   = nodetest.Pass
+	add    = nodetest.MustAdd
+)
 
 // create returns a node that has not been started. Node 1 has no resolver.
 func create(t testing.TB, net *gossiptest.Network, id gossip.NodeID) *gossip.Gossip {
@@ -37,11 +37,7 @@ func create(t testing.TB, net *gossiptest.Network, id gossip.NodeID) *gossip.Gos
 	if id != 1 {
 		cfg.Resolvers = []resolver.Resolver{net.Resolver()}
 	}
-	g, err := gossip.New(cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return g
+	return nodetest.New(t, cfg)
 }
 
 // start runs a node until the end of the test, or until stop is called.
@@ -51,18 +47,6 @@ func start(t *testing.T, net *gossiptest.Network, id gossip.NodeID) (g *gossip.G
 	stop = g.Start(t.Context())
 	t.Cleanup(func() { stop() })
 	return g, stop
-}
-
-func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
-}
-
-func add(t *testing.T, g *gossip.Gossip, key, value string) {
-	t.Helper()
-	if err := g.AddInfo(key, []byte(value), 0); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // get returns the response to a GET request.

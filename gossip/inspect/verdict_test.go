@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/inspect"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
@@ -34,10 +35,7 @@ func wantVerdict(t *testing.T, g *gossip.Gossip, level, text string) {
 
 func TestVerdictNearByteLimit(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		g, err := gossip.New(gossip.Config{NodeID: 1, Transport: net.Listen("host"), Limits: gossip.Limits{Bytes: 100_000}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, gossip.Config{NodeID: 1, Transport: net.Listen("host"), Limits: gossip.Limits{Bytes: 100_000}})
 		defer g.Start(t.Context())()
 		if err := g.AddInfo("<dump>:1", make([]byte, 85_000), 0); err != nil {
 			t.Fatal(err)
@@ -118,11 +116,8 @@ func TestVerdictOfWrongClock(t *testing.T) {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			healthy, _ := start(t, net, 1)
 			start(t, net, 2)
-			g, err := gossip.New(gossip.Config{ClusterID: "test", NodeID: 3, Transport: net.Listen("host-3"),
+			g := nodetest.New(t, gossip.Config{ClusterID: "test", NodeID: 3, Transport: net.Listen("host-3"),
 				Resolvers: []resolver.Resolver{net.Resolver()}, Clock: wrongClock{clock.System(), c.by}})
-			if err != nil {
-				t.Fatal(err)
-			}
 			defer g.Start(t.Context())()
 			pass(time.Minute)
 			wantVerdict(t, g, "warning", c.want)
@@ -146,10 +141,7 @@ func TestVerdictOfFullDisk(t *testing.T) {
 			}
 			return memory.Put(ctx, key, value)
 		}}
-		g, err := gossip.New(gossip.Config{NodeID: 1, Transport: net.Listen("a"), Store: store, KeepInfos: []string{"k"}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, gossip.Config{NodeID: 1, Transport: net.Listen("a"), Store: store, KeepInfos: []string{"k"}})
 		full.Store(true)
 		defer g.Start(t.Context())()
 		pass(time.Minute)
@@ -170,11 +162,8 @@ func TestVerdictOfFullDisk(t *testing.T) {
 func TestVerdictOfNodeWithoutLink(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		why := errors.New("no such host <db>")
-		g, err := gossip.New(gossip.Config{NodeID: 1, Transport: net.Listen("a"), Resolvers: []resolver.Resolver{
+		g := nodetest.New(t, gossip.Config{NodeID: 1, Transport: net.Listen("a"), Resolvers: []resolver.Resolver{
 			resolver.Func(func(context.Context) ([]transport.Addr, error) { return nil, why })}})
-		if err != nil {
-			t.Fatal(err)
-		}
 		defer g.Start(t.Context())()
 		pass(time.Second)
 		wantVerdict(t, g, "error", "This node is isolated: it has no links to other nodes.")
@@ -194,10 +183,7 @@ func TestVerdictShowsMostUsefulCause(t *testing.T) {
 		refuses, _ := start(t, net, 1)
 		seeds := []transport.Addr{transport.MakeAddr("mem", "gone-1"), transport.MakeAddr("mem", "host-1"), transport.MakeAddr("mem", "gone-2"),
 			transport.MakeAddr("mem", "a")}
-		g, err := gossip.New(gossip.Config{ClusterID: "staging", NodeID: 2, Transport: net.Listen("a"), Resolvers: []resolver.Resolver{resolver.Static(seeds...)}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, gossip.Config{ClusterID: "staging", NodeID: 2, Transport: net.Listen("a"), Resolvers: []resolver.Resolver{resolver.Static(seeds...)}})
 		defer g.Start(t.Context())()
 		for range 60 {
 			pass(time.Second)
@@ -215,10 +201,7 @@ func TestVerdictShowsMostUsefulCause(t *testing.T) {
 // TestVerdictOfFullNode fills a node up to Limits.Infos and beyond.
 func TestVerdictOfFullNode(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		g, err := gossip.New(gossip.Config{NodeID: 1, Transport: net.Listen("a"), Limits: gossip.Limits{Infos: 101}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, gossip.Config{NodeID: 1, Transport: net.Listen("a"), Limits: gossip.Limits{Infos: 101}})
 		defer g.Start(t.Context())()
 		pass(time.Minute)
 		fill := func(to int) {
@@ -234,10 +217,7 @@ func TestVerdictOfFullNode(t *testing.T) {
 		fill(101)
 		wantVerdict(t, g, "warning", "This node is full and rejects writes of new keys.")
 
-		larger, err := gossip.New(gossip.Config{NodeID: 2, Transport: net.Listen("b"), Resolvers: []resolver.Resolver{net.Resolver()}})
-		if err != nil {
-			t.Fatal(err)
-		}
+		larger := nodetest.New(t, gossip.Config{NodeID: 2, Transport: net.Listen("b"), Resolvers: []resolver.Resolver{net.Resolver()}})
 		defer larger.Start(t.Context())()
 		for i := range 100 {
 			add(t, larger, fmt.Sprint("larger:", i), "v")
@@ -254,11 +234,8 @@ func TestVerdictOfRenamedNode(t *testing.T) {
 		if err := stops[2](); err != nil {
 			t.Fatal(err)
 		}
-		g, err := gossip.New(gossip.Config{ClusterID: "test", NodeID: 9, Transport: net.Listen("host-3"),
+		g := nodetest.New(t, gossip.Config{ClusterID: "test", NodeID: 9, Transport: net.Listen("host-3"),
 			Resolvers: []resolver.Resolver{net.Resolver()}})
-		if err != nil {
-			t.Fatal(err)
-		}
 		defer g.Start(t.Context())()
 		pass(20 * time.Second)
 		wantVerdict(t, nodes[0], "warning", "1 member is not responding: web-3 (node 3).")
@@ -302,11 +279,8 @@ func TestVerdictOfSharedAddress(t *testing.T) {
 		first, _ := start(t, net, 1)
 		for id := range gossip.NodeID(2) {
 			seeds := []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "host-1"))}
-			g, err := gossip.New(gossip.Config{ClusterID: "test", NodeID: id + 2, Resolvers: seeds,
+			g := nodetest.New(t, gossip.Config{ClusterID: "test", NodeID: id + 2, Resolvers: seeds,
 				Transport: inContainer{net.Listen(fmt.Sprint("host-", id+2))}})
-			if err != nil {
-				t.Fatal(err)
-			}
 			defer g.Start(t.Context())()
 		}
 		pass(5 * time.Second)

@@ -8,6 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 )
@@ -27,13 +28,10 @@ func TestMissingAfterAnOutage(t *testing.T) {
 		var stops []func() error
 		boot := func(ids ...int) {
 			for _, id := range ids {
-				g, err := gossip.New(gossip.Config{
+				g := nodetest.New(t, gossip.Config{
 					ClusterID: "test", NodeID: gossip.NodeID(id), Transport: net.Listen(""),
 					Resolvers: []resolver.Resolver{net.Resolver()}, Store: &stores[id-1], KeepInfos: []string{"kept:"},
 				})
-				if err != nil {
-					t.Fatal(err)
-				}
 				v, err := members.New(g, &members.Options{Forget: time.Minute})
 				if err != nil {
 					t.Fatal(err)

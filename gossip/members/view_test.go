@@ -15,9 +15,12 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
+
+var pass = nodetest.Pass
 
 // A cluster is a set of nodes in a synctest bubble. It records the events of the first node's View.
 type cluster struct {
@@ -73,12 +76,6 @@ func (c *cluster) start(configure func(*gossip.Config)) *gossiptest.Node {
 	}()
 	c.nodes, c.views = append(c.nodes, n), append(c.views, v)
 	return n
-}
-
-// pass advances the bubble's time by d and waits until all goroutines are blocked.
-func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
 }
 
 // events returns the events at the first node since the last call.

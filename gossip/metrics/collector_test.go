@@ -19,6 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossip/metrics"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -272,10 +273,7 @@ func TestCertificate(t *testing.T) {
 // UTF-8, which Prometheus requires of label values.
 func TestNonUTF8ClusterID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, err := gossip.New(gossip.Config{NodeID: 1, Transport: gossiptest.NewNetwork(nil, nil).Listen("")})
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, gossip.Config{NodeID: 1, Transport: gossiptest.NewNetwork(nil, nil).Listen("")})
 		stop := g.Start(t.Context())
 		if err := errors.Join(g.AddInfo(gossip.KeyClusterID, []byte("caf\xe9"), 0), g.Sync(t.Context())); err != nil {
 			t.Error(err)

@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossip/metrics"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -35,20 +36,10 @@ func startNodes(t testing.TB, n int) []*gossip.Gossip {
 		if i == 0 {
 			seed = tr.Addr()
 		}
-		g, err := gossip.New(gossip.Config{
+		nodes = append(nodes, nodetest.Start(t, gossip.Config{
 			ClusterID: "test", NodeID: gossip.NodeID(i + 1), KeepSentinel: i == 0,
 			Transport: tr, Resolvers: []resolver.Resolver{resolver.Static(seed)},
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		stop := g.Start(t.Context())
-		t.Cleanup(func() {
-			if err := stop(); err != nil {
-				t.Error(err)
-			}
-		})
-		nodes = append(nodes, g)
+		}))
 	}
 	for _, g := range nodes {
 		if _, err := g.WaitFor(t.Context(), gossip.KeySentinel, nil); err != nil {

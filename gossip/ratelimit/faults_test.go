@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 func TestPartition(t *testing.T) {
@@ -271,7 +272,7 @@ func TestIdleLimiterLeavesNothing(t *testing.T) {
 
 // The run is repeated, which checks that the limiter keeps simulations reproducible.
 func TestChaos(t *testing.T) {
-	skipIfShort(t)
+	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
 	gossiptest.RunSeeds(t, sized(1, 1, 20), func(s *gossiptest.Sim) {
 		c := newCluster(s, 3, 20, time.Second, nil)
 		s.Chaos(fault.Chaos{Profile: fault.Realistic})

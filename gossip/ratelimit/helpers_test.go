@@ -10,15 +10,10 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/ratelimit"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 func isFull() bool { return os.Getenv("GRAPEVINE_FULL") != "" }
-
-func skipIfShort(t *testing.T) {
-	if testing.Short() {
-		t.Skip("simulates many nodes or tenants")
-	}
-}
 
 // sized returns the size of a workload with -short, by default, or with GRAPEVINE_FULL.
 func sized(short, normal, full int) int {
@@ -60,10 +55,7 @@ func newCluster(s *gossiptest.Sim, n, limit int, period time.Duration, configure
 		if configure != nil {
 			configure(&cfg)
 		}
-		g, err := gossip.New(cfg)
-		if err != nil {
-			s.Fatal(err)
-		}
+		g := nodetest.New(s, cfg)
 		return &app{g, newLimiter(s, g, "api", limit, period)}
 	})
 	s.RunFor(5 * time.Second)

@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/ratelimit"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 func open(t *testing.T, g *gossip.Gossip, name string, limit int, period time.Duration) *ratelimit.Limiter {
@@ -109,10 +110,7 @@ func TestLimitersAreIndependent(t *testing.T) {
 
 func TestLifecycle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, err := gossip.New(gossip.Config{ClusterID: "c", NodeID: 1, Transport: memnet.New(nil, nil).Listen("a")})
-		if err != nil {
-			t.Fatal(err)
-		}
+		g := nodetest.New(t, gossip.Config{ClusterID: "c", NodeID: 1, Transport: memnet.New(nil, nil).Listen("a")})
 		l, closed := open(t, g, "api", 3, time.Hour), open(t, g, "closed", 3, time.Hour)
 		check := func(when string, l *ratelimit.Limiter, wantErr bool) {
 			t.Helper()
@@ -179,7 +177,7 @@ func TestAllowDoesNotAllocate(t *testing.T) {
 
 // A client invents names, in order to exhaust the memory or to have its own empty bucket evicted.
 func TestFloodOfNames(t *testing.T) {
-	skipIfShort(t)
+	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
 	heap := func() int {
 		var m runtime.MemStats
 		runtime.GC()

@@ -55,7 +55,7 @@ func TestRetentionExceededByPartition(t *testing.T) {
 }
 
 func (c *cluster) wantRetentionExceeded(i int, want bool) {
-	count, lines := c.App(i).Stats().RetentionExceeded, c.logs[i].count(mayReappear)
+	count, lines := c.App(i).Stats().RetentionExceeded, c.logs[i].Count(mayReappear)
 	if (count > 0) != want || (lines > 0) != want {
 		c.Errorf("n%d has RetentionExceeded = %d and %d log lines %q, want reported = %v", i, count, lines, mayReappear, want)
 	}
@@ -89,7 +89,7 @@ func TestTombstoneBudget(t *testing.T) {
 		if got, want := g.Stats().TombstonesEvicted, uint64(budget+excess-status.Tombstones); got != want {
 			c.Errorf("TombstonesEvicted = %d, want %d", got, want)
 		}
-		if c.logs[0].count("what=deletions") == 0 {
+		if c.logs[0].Count("what=deletions") == 0 {
 			c.Error("the log does not report the eviction")
 		}
 

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -32,8 +32,8 @@ type cluster struct {
 	*gossiptest.Cluster[*gossip.Gossip]
 	*gossiptest.Sim
 
-	logs  []*logRecorder // log of each node, kept across restarts
-	disks []*disk        // disk usage of each node, kept across restarts
+	logs  []*nodetest.Log // warnings of each node, kept across restarts
+	disks []*disk         // disk usage of each node, kept across restarts
 }
 
 // An option changes the configuration of node i at each of its starts.
@@ -58,7 +58,7 @@ func runFor(t *testing.T, warmUp time.Duration, n int, scenario func(c *cluster)
 		s.SkipCheck()
 		c := &cluster{Sim: s}
 		for range n {
-			c.logs = append(c.logs, new(logRecorder))
+			c.logs = append(c.logs, new(nodetest.Log))
 			c.disks = append(c.disks, &disk{sizes: map[string]int{}})
 		}
 		c.Cluster = gossiptest.NewCluster(s, n, func(h *gossiptest.Host) *gossip.Gossip {
@@ -68,16 +68,12 @@ func runFor(t *testing.T, warmUp time.Duration, n int, scenario func(c *cluster)
 			cfg.Timers = gossip.Timers{
 				TombstoneTTL: day, Ping: hour / 3, Resolve: hour / 3, Sentinel: day, ClusterID: day,
 			}
-			cfg.Logger = slog.New(c.logs[h.Index()])
+			cfg.Logger = c.logs[h.Index()].Logger(slog.LevelWarn)
 			cfg.Store = meteredStore{cfg.Store, c.disks[h.Index()]}
 			for _, o := range options {
 				o(h.Index(), &cfg)
 			}
-			g, err := gossip.New(cfg)
-			if err != nil {
-				s.Fatal(err)
-			}
-			return g
+			return nodetest.New(s, cfg)
 		})
 		s.RunFor(warmUp)
 		scenario(c)
@@ -157,39 +153,6 @@ func (c *cluster) want(key, want string) {
 			c.Errorf("hour %d: GetInfo(%q) on n%d = %q, want %q", c.Now()/hour, key, i, got, want)
 		}
 	}
-}
-
-// logRecorder is a log handler that records warnings and errors.
-type logRecorder struct {
-	mu    sync.Mutex // guards lines
-	lines []string
-}
-
-func (*logRecorder) Enabled(_ context.Context, l slog.Level) bool { return l >= slog.LevelWarn }
-func (r *logRecorder) WithAttrs([]slog.Attr) slog.Handler         { return r }
-func (r *logRecorder) WithGroup(string) slog.Handler              { return r }
-
-func (r *logRecorder) Handle(_ context.Context, record slog.Record) error {
-	line := record.Message
-	for attr := range record.Attrs {
-		line += " " + attr.String()
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.lines = append(r.lines, line)
-	return nil
-}
-
-// count returns the number of lines that contain text.
-func (r *logRecorder) count(text string) (n int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, line := range r.lines {
-		if strings.Contains(line, text) {
-			n++
-		}
-	}
-	return n
 }
 
 // A disk tracks the size of the store of one host. It does not notice a fault.Wipe.

@@ -9,18 +9,14 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
 // The tests in this file check that the timestamp of a write never changes.
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = nodetest.Must
 
 // withCopiedVolume calls f with a running node, and a function that starts a second node on a copy of the
 // first node's store. The second node has to take a new ID.
@@ -28,11 +24,10 @@ func withCopiedVolume(t *testing.T, f func(t *testing.T, original *gossip.Gossip
 	synctest.Test(t, func(t *testing.T) {
 		net := gossiptest.NewNetwork(nil, &gossiptest.NetworkOptions{Latency: time.Millisecond})
 		start := func(name string, store storage.Store) *gossip.Gossip {
-			g, err := gossip.New(gossip.Config{
+			g := nodetest.New(t, gossip.Config{
 				ClusterID: "test", NodeID: 7, KeepNodeID: true, Store: store, Seed: uint64(name[0]),
 				Transport: net.Listen(name), Resolvers: []resolver.Resolver{net.Resolver()},
 			})
-			must(t, err)
 			gossiptest.Start(t, g)
 			return g
 		}
@@ -90,8 +85,7 @@ func TestVersionIsDeletableAfterNewNodeID(t *testing.T) {
 // The node starts after the calls, so it processes them later than they were made.
 func TestStampOfOwnWriteIsFinal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, err := gossip.New(gossip.Config{NodeID: 1, Transport: gossiptest.NewNetwork(nil, nil).Listen("a")})
-		must(t, err)
+		g := nodetest.New(t, gossip.Config{NodeID: 1, Transport: gossiptest.NewNetwork(nil, nil).Listen("a")})
 		must(t, g.AddInfo("kept", []byte("v"), 0))
 		must(t, g.AddInfo("deleted", []byte("v"), 0))
 		seen := maps.Collect(g.Infos(""))

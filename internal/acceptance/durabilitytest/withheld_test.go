@@ -57,7 +57,7 @@ func TestLostValueLeavesClusterQuiet(t *testing.T) {
 		c.wantQuiet()
 		for i := range n - 1 {
 			c.wantReady(i)
-			if got := c.App(i).Status().Withheld; got != 1 || c.logs[i].count("no member has supplied it") == 0 {
+			if got := c.App(i).Status().Withheld; got != 1 || c.logs[i].Count("no member has supplied it") == 0 {
 				c.Errorf("n%d has Withheld %d, want 1 and a warning", i, got)
 			}
 		}

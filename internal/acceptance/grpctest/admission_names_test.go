@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -21,7 +22,7 @@ import (
 // TestNamesInCertificates checks admission with the kinds of certificates that CAs commonly issue. Each joining
 // node is named web-2.gossip.example, and must be admitted or refused according to the names in its certificate.
 func TestNamesInCertificates(t *testing.T) {
-	skipIfShort(t, "uses real sockets and real time")
+	nodetest.SkipIfShort(t, "uses real sockets and real time")
 	const name = "web-2.gossip.example"
 	ca := testca.New(t)
 	here := []net.IP{net.IPv4(127, 0, 0, 1)}
@@ -66,11 +67,8 @@ func TestNamesInCertificates(t *testing.T) {
 						t.Fatal(err)
 					}
 					seen := newRefusals()
-					g, err := gossip.New(gossip.Config{ClusterID: "c", Name: name, Transport: tr, Resolvers: seeds, Logger: slog.New(seen),
+					g := nodetest.New(t, gossip.Config{ClusterID: "c", Name: name, Transport: tr, Resolvers: seeds, Logger: slog.New(seen),
 						Admission: gossip.Admission{Names: []string{"*.gossip.example"}, NodeID: gossip.MakeNodeID}})
-					if err != nil {
-						t.Fatal(err)
-					}
 					stop := g.Start(t.Context())
 					t.Cleanup(func() { _ = stop() })
 					return g, seen, tr.Addr()

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -96,11 +97,8 @@ func TestOnlyMembersAreAdmitted(t *testing.T) {
 					t.Fatal(err)
 				}
 				seen := newRefusals()
-				g, err := gossip.New(gossip.Config{ClusterID: cluster, NodeID: id, Transport: tr, Resolvers: seeds,
+				g := nodetest.New(t, gossip.Config{ClusterID: cluster, NodeID: id, Transport: tr, Resolvers: seeds,
 					Admission: members, Logger: slog.New(seen)})
-				if err != nil {
-					t.Fatal(err)
-				}
 				stop := g.Start(t.Context())
 				t.Cleanup(func() { _ = stop() }) // a banned node returns an error
 				return g, seen, tr.Addr()

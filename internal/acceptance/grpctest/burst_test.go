@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
@@ -117,7 +118,7 @@ func startClusterOn(b testing.TB, n int, listen func() (transport.Transport, err
 	}
 	c.addrs = seeds
 	for i, t := range transports {
-		g, err := gossip.New(gossip.Config{
+		g := nodetest.New(b, gossip.Config{
 			ClusterID: "bench",
 			Transport: t,
 			Resolvers: []resolver.Resolver{resolver.Static(seeds...)},
@@ -127,9 +128,6 @@ func startClusterOn(b testing.TB, n int, listen func() (transport.Transport, err
 				changed(p)
 			}, Refused: func(*gossip.RefusedError) { c.refused.Add(1) }},
 		})
-		if err != nil {
-			b.Fatal(err)
-		}
 		c.nodes = append(c.nodes, g)
 	}
 	joined := c.waitForInfos(b, gossip.MakePrefixPattern(gossip.KeyNodeIDPrefix), n)

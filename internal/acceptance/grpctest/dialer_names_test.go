@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/testutil/dnstest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -50,8 +51,8 @@ func TestOnlyDialerKnowsName(t *testing.T) {
 				if id == 0 {
 					first = tr.Addr()
 				}
-				nodes = append(nodes, start(t, gossip.Config{ClusterID: "test", NodeID: id + 1, Transport: tr,
-					Resolvers: []resolver.Resolver{mustParse(t, name)}}))
+				nodes = append(nodes, nodetest.Start(t, gossip.Config{ClusterID: "test", NodeID: id + 1, Transport: tr,
+					Resolvers: []resolver.Resolver{nodetest.MustParse(t, name)}}))
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 			defer cancel()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/testutil/dnstest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
@@ -19,7 +20,7 @@ import (
 // addresses in random order. They must form one cluster. GRAPEVINE_FULL=1 repeats this 200 times. The test is
 // limited to Linux, where all of 127.0.0.0/8 is usable without configuration.
 func TestNodesJoinByOneDNSName(t *testing.T) {
-	skipIfShort(t, "uses real sockets and real time")
+	nodetest.SkipIfShort(t, "uses real sockets and real time")
 	starts := 3
 	if os.Getenv("GRAPEVINE_FULL") == "1" {
 		starts = 200
@@ -67,13 +68,10 @@ func startOneName(t *testing.T, names *dnstest.Server) error {
 		if err != nil {
 			t.Fatal(err)
 		}
-		g, err := gossip.New(gossip.Config{ClusterID: "test", NodeID: gossip.NodeID(i + 1),
+		g := nodetest.New(t, gossip.Config{ClusterID: "test", NodeID: gossip.NodeID(i + 1),
 			Transport: tr, Resolvers: []resolver.Resolver{seeds}})
-		if err != nil {
-			t.Fatal(err)
-		}
 		stop := g.Start(t.Context())
-		defer mustStop(t, stop)
+		defer nodetest.MustStop(t, stop)
 		all = append(all, g)
 	}
 	for i, g := range all {

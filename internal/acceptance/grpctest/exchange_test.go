@@ -19,6 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossip/gossippb/gossipgrpc"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
@@ -117,7 +118,7 @@ func TestGossipOverGRPC(t *testing.T) {
 		mem := &loopback{listeners: map[string]*inMemory{}}
 		node := func(id gossip.NodeID, address string, shared bool) (*gossip.Gossip, func() error) {
 			t.Helper()
-			g, err := gossip.New(gossip.Config{
+			g := nodetest.New(t, gossip.Config{
 				ClusterID: "test", NodeID: id, Seed: uint64(id),
 				Transport: serve(t, mem.listen(address), shared, &grpctransport.Options{
 					Dialer: func(ctx context.Context, to transport.Addr) (net.Conn, error) {
@@ -126,16 +127,13 @@ func TestGossipOverGRPC(t *testing.T) {
 				}),
 				Resolvers: []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "a"))},
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
 			stop := g.Start(t.Context())
 			t.Cleanup(func() { stop() })
 			return g, stop
 		}
 		a, _ := node(1, "a", false)
 		b, stopB := node(2, "b", true)
-		pass(time.Second)
+		nodetest.Pass(time.Second)
 
 		backends := manual.NewBuilderWithScheme("balanced")
 		to := func(addrs ...string) grpcresolver.State {
@@ -155,7 +153,7 @@ func TestGossipOverGRPC(t *testing.T) {
 		}
 		defer conn.Close()
 		client := gossipgrpc.NewGossipClient(conn)
-		c := newCaller(50, 1)
+		c := nodetest.NewCaller(50, 1)
 		exchange := func(r *gossippb.Request) (by uint64) {
 			t.Helper()
 			resp, err := client.Gossip(t.Context(), r, grpc.WaitForReady(true))
@@ -165,46 +163,46 @@ func TestGossipOverGRPC(t *testing.T) {
 			if resp.GetBye() != nil {
 				t.Fatalf("the response is %v", resp)
 			}
-			c.note(resp)
+			c.Note(resp)
 			return resp.GetNodeId()
 		}
-		exchange(c.request())
+		exchange(c.Request())
 		synctest.Wait() // until the client is connected to both
 		before := uint64(0)
 		for n := range 6 {
-			by := exchange(c.write("k", fmt.Sprint(n), time.Now()))
+			by := exchange(c.Write("k", fmt.Sprint(n), time.Now()))
 			if by == before {
 				t.Errorf("request %d went to node %d, as the one before", n, by)
 			}
 			before = by
 		}
-		pass(100 * time.Millisecond)
-		wantInfo(t, a, "k", "5")
-		wantInfo(t, b, "k", "5")
+		nodetest.Pass(100 * time.Millisecond)
+		nodetest.WantInfo(t, a, "k", "5")
+		nodetest.WantInfo(t, b, "k", "5")
 
-		mustStop(t, stopB)
-		pass(time.Second)
+		nodetest.MustStop(t, stopB)
+		nodetest.Pass(time.Second)
 		b, _ = node(2, "b2", true)
-		pass(time.Second)
-		wantInfo(t, b, "k", "5")
-		mustAdd(t, b, "after", "the restart")
+		nodetest.Pass(time.Second)
+		nodetest.WantInfo(t, b, "k", "5")
+		nodetest.MustAdd(t, b, "after", "the restart")
 		backends.UpdateState(to("b2"))
 		synctest.Wait()
-		if by := exchange(c.request()); by != 2 || c.infos["after"] != "the restart" {
-			t.Errorf("node %d answered last, and the caller has %q", by, c.infos)
+		if by := exchange(c.Request()); by != 2 || c.Infos["after"] != "the restart" {
+			t.Errorf("node %d answered last, and the caller has %q", by, c.Infos)
 		}
 		// Resend earlier writes, which the previous incarnation of node 2 may have lost.
-		exchange(c.repeat(c.write("k", "again", time.Now())))
-		pass(100 * time.Millisecond)
-		wantInfo(t, a, "k", "again")
-		wantInfo(t, b, "k", "again")
+		exchange(c.Repeat(c.Write("k", "again", time.Now())))
+		nodetest.Pass(100 * time.Millisecond)
+		nodetest.WantInfo(t, a, "k", "again")
+		nodetest.WantInfo(t, b, "k", "again")
 	})
 }
 
 // TestCallerReadsWhatItWrote writes many entries in one call. The first and last of them must be readable on the
 // node as soon as the response arrives.
 func TestCallerReadsWhatItWrote(t *testing.T) {
-	skipIfShort(t, "uses real sockets and real time")
+	nodetest.SkipIfShort(t, "uses real sockets and real time")
 	for name, exchange := range map[string]func(context.Context, *gossip.Gossip, string, *gossippb.Request) error{
 		"method": func(ctx context.Context, g *gossip.Gossip, _ string, r *gossippb.Request) error {
 			_, err := g.Gossip(ctx, r)
@@ -225,22 +223,19 @@ func TestCallerReadsWhatItWrote(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			g, err := gossip.New(gossip.Config{ClusterID: "test", NodeID: 1, Transport: listener})
-			if err != nil {
-				t.Fatal(err)
-			}
+			g := nodetest.New(t, gossip.Config{ClusterID: "test", NodeID: 1, Transport: listener})
 			stop := g.Start(t.Context())
 			t.Cleanup(func() { stop() })
-			c := newCaller(50, 1)
+			c := nodetest.NewCaller(50, 1)
 			var r *gossippb.Request
 			for i := range 20_000 {
-				r = c.write(fmt.Sprintf("k%05d", i), "v", time.Now())
+				r = c.Write(fmt.Sprintf("k%05d", i), "v", time.Now())
 			}
-			if err := exchange(t.Context(), g, listener.Addr().String(), c.repeat(r)); err != nil {
+			if err := exchange(t.Context(), g, listener.Addr().String(), c.Repeat(r)); err != nil {
 				t.Fatal(err)
 			}
-			wantInfo(t, g, "k00000", "v")
-			wantInfo(t, g, "k19999", "v")
+			nodetest.WantInfo(t, g, "k00000", "v")
+			nodetest.WantInfo(t, g, "k19999", "v")
 		})
 	}
 }
@@ -268,13 +263,13 @@ func TestGossipOverGRPCRefused(t *testing.T) {
 		defer conn.Close()
 		client := gossipgrpc.NewGossipClient(conn)
 
-		r := newCaller(50, 1).request()
+		r := nodetest.NewCaller(50, 1).Request()
 		r.ClusterId = "other"
 		if resp, err := client.Gossip(t.Context(), r); err != nil ||
 			resp.GetBye().GetReason() != gossippb.Refusal_OTHER_CLUSTER || resp.GetDelta() != nil {
 			t.Errorf("another cluster is answered %v, %v", resp, err)
 		}
-		r = newCaller(50, 1).write("k", "v", time.Now())
+		r = nodetest.NewCaller(50, 1).Write("k", "v", time.Now())
 		r.Delta["k"].Seq = 0
 		if resp, err := client.Gossip(t.Context(), r); status.Code(err) != codes.InvalidArgument {
 			t.Errorf("an entry without a seq is answered %v, %v", resp, err)
@@ -283,18 +278,18 @@ func TestGossipOverGRPCRefused(t *testing.T) {
 		if status.Code(err) != codes.InvalidArgument {
 			t.Errorf("an empty request is answered %v, %v", resp, err)
 		}
-		r = newCaller(50, 1).write("k", string(make([]byte, 5<<20)), time.Now())
+		r = nodetest.NewCaller(50, 1).Write("k", string(make([]byte, 5<<20)), time.Now())
 		if resp, err := client.Gossip(t.Context(), r); status.Code(err) != codes.ResourceExhausted {
 			t.Errorf("5 MiB are answered %v, %v", resp, err)
 		}
-		c := newCaller(50, 1)
-		resp, err = client.Gossip(t.Context(), c.request())
+		c := nodetest.NewCaller(50, 1)
+		resp, err = client.Gossip(t.Context(), c.Request())
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.note(resp)
-		mustStop(t, stop)
-		resp, err = client.Gossip(t.Context(), c.request())
+		c.Note(resp)
+		nodetest.MustStop(t, stop)
+		resp, err = client.Gossip(t.Context(), c.Request())
 		if status.Code(err) != codes.Unavailable {
 			t.Errorf("a node that has stopped answers %v, %v", resp, err)
 		}

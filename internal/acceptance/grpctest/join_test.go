@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
@@ -17,7 +18,7 @@ import (
 // TestLargeStateIsTransferredOnceGRPC joins a node to three others that hold 20,000 entries. It connects to all
 // three during the transfer, but must receive few duplicates.
 func TestLargeStateIsTransferredOnceGRPC(t *testing.T) {
-	skipIfShort(t, "uses real sockets and real time")
+	nodetest.SkipIfShort(t, "uses real sockets and real time")
 	const infos = 20_000
 	c := startCluster(t, 3)
 	defer c.stop(t)
@@ -34,17 +35,14 @@ func TestLargeStateIsTransferredOnceGRPC(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g, err := gossip.New(gossip.Config{
+	g := nodetest.New(t, gossip.Config{
 		ClusterID: "bench", NodeID: 4, Transport: tr,
 		Resolvers: []resolver.Resolver{resolver.Static(c.addrs...)},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	stop := g.Start(context.Background())
-	defer mustStop(t, stop)
+	defer nodetest.MustStop(t, stop)
 	for g.Stats().InfosTaken < infos && ctx.Err() == nil {
 		time.Sleep(time.Millisecond)
 	}

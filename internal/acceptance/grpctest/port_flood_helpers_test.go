@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -116,7 +117,7 @@ type hub struct {
 	node   *gossip.Gossip
 	addr   transport.Addr
 	peers  [2]*gossip.Gossip
-	seen   *observerCalls
+	seen   *nodetest.Observed
 	wrote  int // number of writes that each peer has made
 	lastID gossip.NodeID
 }
@@ -124,10 +125,10 @@ type hub struct {
 // startHub returns a hub whose links are up. It runs until the end of the test.
 func startHub(t *testing.T, m transportKind) *hub {
 	t.Helper()
-	h := &hub{transportKind: m, seen: new(observerCalls)}
+	h := &hub{transportKind: m, seen: new(nodetest.Observed)}
 	tr := h.open(t, dialOnly())
 	h.node = h.start(t, tr, func(c *gossip.Config) {
-		c.Observer, c.Limits.Infos = h.seen.observer(), maxInfos
+		c.Observer, c.Limits.Infos = h.seen.Observer(), maxInfos
 	})
 	h.addr = tr.Addr()
 	for i := range h.peers {
@@ -136,7 +137,7 @@ func startHub(t *testing.T, m transportKind) *hub {
 		})
 	}
 	for i := range 256 {
-		mustAdd(t, h.peers[0], fmt.Sprint("state:", i), string(make([]byte, 8<<10)))
+		nodetest.MustAdd(t, h.peers[0], fmt.Sprint("state:", i), string(make([]byte, 8<<10)))
 	}
 	h.unharmed(t)
 	return h
@@ -166,7 +167,7 @@ func (h *hub) start(
 	if change != nil {
 		change(&cfg)
 	}
-	return start(t, cfg)
+	return nodetest.Start(t, cfg)
 }
 
 // unharmed fails the test unless the hub's links to its two peers have never closed and still carry writes in both
@@ -179,15 +180,15 @@ func (h *hub) unharmed(t *testing.T) {
 	value := fmt.Sprint(h.wrote)
 	for i, g := range h.peers {
 		key := fmt.Sprint("from:", i)
-		mustAdd(t, g, key, value)
+		nodetest.MustAdd(t, g, key, value)
 		is := func(in gossip.Info) bool { return string(in.Value) == value }
 		if _, err := h.peers[1-i].WaitFor(ctx, key, is); err != nil {
 			t.Errorf("an entry does not get from one peer to the other: %v", err)
 		}
 	}
-	h.seen.mu.Lock()
-	defer h.seen.mu.Unlock()
-	for _, p := range h.seen.down {
+	h.seen.Lock()
+	defer h.seen.Unlock()
+	for _, p := range h.seen.Down {
 		if p.NodeID == h.peers[0].GetNodeID() || p.NodeID == h.peers[1].GetNodeID() {
 			t.Errorf("the link to %v was closed", p)
 		}

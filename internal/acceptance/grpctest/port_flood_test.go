@@ -23,6 +23,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -30,7 +31,7 @@ import (
 // entries must keep flowing, and new nodes must be able to join. Afterward, the process may use at most 10% more
 // memory and goroutines than before. GRAPEVINE_FULL=1 runs ten times as many clients.
 func TestStrangersAtPort(t *testing.T) {
-	skipIfShort(t, "uses real sockets and real time")
+	nodetest.SkipIfShort(t, "uses real sockets and real time")
 	for _, m := range transportKinds(t) {
 		t.Run(m.name, func(t *testing.T) {
 			var frames [][]byte

@@ -8,6 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/testutil/dnstest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
@@ -23,7 +24,7 @@ func TestNodeJoinsByNameInCertificate(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return start(t, gossip.Config{ClusterID: "test", NodeID: id, Transport: tr,
+		return nodetest.Start(t, gossip.Config{ClusterID: "test", NodeID: id, Transport: tr,
 			Resolvers: seeds}), tr.Addr().String()
 	}
 	_, address := node(1)

@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -39,12 +40,7 @@ func liveHeap() int {
 	return int(m.HeapAlloc)
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
+var must = nodetest.Must
 
 // pair is a node whose memory is measured, and the means to start writers that join it.
 type pair struct {

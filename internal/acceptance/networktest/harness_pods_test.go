@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/counter"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -43,7 +44,7 @@ type pod struct {
 	m    *machine
 	name string
 	host string // the host name that the pod advertises instead of its address, or ""
-	log  lines
+	log  nodetest.Log
 
 	offlineUntil time.Time // until then, connections from and to the pod are refused
 	isDialOnly   bool
@@ -135,7 +136,7 @@ func (d *deployment) create(opts ...podOption) (*pod, func(context.Context) erro
 	d.lock.Unlock()
 	p.name = fmt.Sprint("web-", id)
 	cfg := grapevine.Config{Cluster: "prod", Name: p.name, Resolvers: []resolver.Resolver{resolver.Func(d.service)},
-		Logger: slog.New(slog.NewTextHandler(&p.log, nil)), Configure: func(c *gossip.Config) { c.Seed = uint64(id) }}
+		Logger: p.log.Logger(slog.LevelInfo), Configure: func(c *gossip.Config) { c.Seed = uint64(id) }}
 	for _, o := range slices.Concat(d.with, opts) {
 		o(p, &cfg)
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -41,7 +42,7 @@ type server struct {
 	*gossip.Gossip
 	*machine
 	view *members.View
-	log  lines
+	log  nodetest.Log
 	stop func() error
 	gone bool
 }
@@ -88,7 +89,7 @@ func (s *site) startAt(id, at int) *server {
 	must(s.t, err)
 	cfg := gossip.Config{ClusterID: "prod", NodeID: gossip.NodeID(id), Transport: tr, Resolvers: seeds(1, 2, 3),
 		Seed:   uint64(id),
-		Logger: slog.New(slog.NewTextHandler(&p.log, nil))}
+		Logger: p.log.Logger(slog.LevelInfo)}
 	if s.configure != nil {
 		s.configure(id, &cfg)
 	}
@@ -318,28 +319,4 @@ func within(t *testing.T, limit time.Duration, what string, f func() error) bool
 	}
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// lines is a log buffer that is safe for concurrent use.
-type lines struct {
-	mu sync.Mutex
-	b  []byte
-}
-
-func (l *lines) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.b = append(l.b, b...)
-	return len(b), nil
-}
-
-func (l *lines) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return string(l.b)
-}
+var must = nodetest.Must

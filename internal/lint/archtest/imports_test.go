@@ -34,7 +34,7 @@ const (
 	library = `[^./]+\.[^/]+/.*` // any package outside the standard library and this repository
 )
 
-// forbidden lists the dependencies that non-test files must not have.
+// forbidden lists the dependencies that packages must not have. Test files are exempt, except in the examples.
 var forbidden = []struct {
 	from, exceptFrom string
 	to, exceptTo     string
@@ -143,7 +143,7 @@ func importGraph(t *testing.T) map[string][]string {
 			return err
 		case d.IsDir() && file != "." && (d.Name() == "testdata" || d.Name()[0] == '.'):
 			return fs.SkipDir
-		case path.Ext(file) != ".go" || strings.HasSuffix(file, "_test.go"):
+		case path.Ext(file) != ".go" || strings.HasSuffix(file, "_test.go") && !strings.HasPrefix(file, "examples/"):
 			return nil
 		}
 		f, err := parser.ParseFile(token.NewFileSet(), path.Join(root, file), nil, parser.ImportsOnly)

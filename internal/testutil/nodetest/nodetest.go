@@ -1,0 +1,141 @@
+// Package nodetest holds the helpers that the tests of several packages share: nodes and clusters, recorders of logs
+// and observer calls, and hand-written peers.
+//
+// Unlike [gossiptest.NewNode], the functions here neither add defaults to a configuration nor wait for a node to
+// join, so tests can examine both. The package must not import gRPC, because a user's "go mod tidy" loads the tests
+// of every package that the user imports.
+package nodetest
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/resolver"
+)
+
+// T is the part of [testing.TB] that [gossiptest.Sim] also implements.
+type T interface {
+	Helper()
+	Fatal(...any)
+}
+
+// Must ends the test if err is not nil.
+func Must(t T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// SkipIfShort skips a slow test under -short. The reason says what makes it slow.
+func SkipIfShort(t testing.TB, reason string) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("skipped with -short: " + reason)
+	}
+}
+
+// Bubble runs f in a testing/synctest bubble, with a network that has one millisecond of latency. Because nodes
+// always have timers running, a stuck test would advance fake time forever instead of deadlocking, so Bubble panics
+// after a simulated month.
+func Bubble(t *testing.T, f func(t *testing.T, net *gossiptest.Network)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		limit := time.AfterFunc(31*24*time.Hour, func() { panic(t.Name() + " is stuck: a simulated month has passed") })
+		defer limit.Stop()
+		f(t, gossiptest.NewNetwork(nil, &gossiptest.NetworkOptions{Latency: time.Millisecond}))
+	})
+}
+
+// Pass advances the bubble's fake time by d and waits until all goroutines are blocked.
+func Pass(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+// Config returns the configuration of a node of the cluster "test" that listens on net, at "n1" if id is 1. Node 1
+// has no resolver.
+func Config(net *gossiptest.Network, id gossip.NodeID) gossip.Config {
+	cfg := gossip.Config{ClusterID: "test", Transport: net.Listen(fmt.Sprint("n", id)), NodeID: id, Seed: uint64(id)}
+	if id != 1 {
+		cfg.Resolvers = []resolver.Resolver{net.Resolver()}
+	}
+	return cfg
+}
+
+// New returns a node that has not been started.
+func New(t T, cfg gossip.Config) *gossip.Gossip {
+	t.Helper()
+	g, err := gossip.New(cfg)
+	Must(t, err)
+	return g
+}
+
+// Start runs a node until the test ends, and fails the test if Run returns an error.
+func Start(t testing.TB, cfg gossip.Config) *gossip.Gossip {
+	t.Helper()
+	g, stop := StartStop(t, cfg)
+	t.Cleanup(func() {
+		if err := stop(); err != nil {
+			t.Errorf("Run of node %d: %v", cfg.NodeID, err)
+		}
+	})
+	return g
+}
+
+// StartStop starts a node and returns it with its stop function, for tests that stop the node themselves.
+func StartStop(t testing.TB, cfg gossip.Config) (g *gossip.Gossip, stop func() error) {
+	t.Helper()
+	g = New(t, cfg)
+	stop = g.Start(t.Context())
+	t.Cleanup(func() { _ = stop() }) // if the test fails before it stops the node
+	return g, stop
+}
+
+// MustStop calls stop, fails the test if it returns an error, and returns how long it took.
+func MustStop(t testing.TB, stop func() error) time.Duration {
+	t.Helper()
+	begin := time.Now()
+	if err := stop(); err != nil {
+		t.Errorf("stop = %v, want nil", err)
+	}
+	return time.Since(begin)
+}
+
+// NewCluster starts n simulated nodes. If configure is not nil, it edits the configuration of each node at each start.
+func NewCluster(s *gossiptest.Sim, n int, configure func(*gossip.Config)) *gossiptest.Cluster[*gossip.Gossip] {
+	return gossiptest.NewCluster(s, n, func(h *gossiptest.Host) *gossip.Gossip {
+		cfg := h.Config()
+		if configure != nil {
+			configure(&cfg)
+		}
+		return New(s, cfg)
+	})
+}
+
+// MustAdd writes an entry that does not expire.
+func MustAdd(t testing.TB, g *gossip.Gossip, key, val string) {
+	t.Helper()
+	Must(t, g.AddInfo(key, []byte(val), 0))
+}
+
+// WantInfo fails the test unless g has val under key. An empty val means that the key must be absent.
+func WantInfo(t testing.TB, g *gossip.Gossip, key, val string) {
+	t.Helper()
+	got, err := g.GetInfo(key)
+	if string(got) != val || (err == nil) != (val != "") {
+		t.Errorf("node %d: GetInfo(%q) = %q, %v, want %q", g.GetNodeID(), key, got, err, val)
+	}
+}
+
+// MustParse returns the resolver that spec describes.
+func MustParse(t testing.TB, spec string) resolver.Resolver {
+	t.Helper()
+	r, err := resolver.Parse(spec)
+	Must(t, err)
+	return r
+}
