@@ -88,7 +88,6 @@ func (l *Limits) maxOrigins() int { return l.Origins + l.SpareOrigins }
 // (younger than Timers.TombstoneTTL) as earlier releases of this library do. The limit on older tombstones is
 // lower, because they are kept for a month and would otherwise take gigabytes.
 func (l *Limits) budget() store.Budget {
-	const maxLapsed, maxRetained = 1 << 16, 1 << 17
 	b := store.Budget{Lapsed: min(l.capacity(), maxLapsed), Deletions: l.capacity(), Retained: min(l.capacity(), maxRetained)}
 	if l.Tombstones > 0 {
 		b.Deletions, b.Retained = l.Tombstones, l.Tombstones

@@ -62,7 +62,8 @@ func (r *replicas) due() {
 	}
 }
 
-// advance does the work of replicas.due for one command, and reports whether it replied to the command.
+// advance counts the peers that have confirmed the write of w, and asks the others. If enough have confirmed, or too
+// few remain, it replies to the command and returns true.
 func (r *replicas) advance(w *replication) bool {
 	if w.target.NodeID == 0 {
 		if rec := r.store.Record(w.cmd.Key); rec != nil {

@@ -77,16 +77,16 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 	}
 }
 
-// forwardResurrected forwards a deleted entry that has come back over the link "from". The entry's sequence number
+// forwardResurrected forwards a deleted entry that has come back over fromLink. The entry's sequence number
 // is below this node's high-water mark, so the node had the entry before, but it has since garbage-collected the
 // tombstone that deleted it; see antiEntropy.exchangeAll. The other peers' marks are also past the entry, so it
 // would never be sent to them in the normal way.
-func (c *Core) forwardResurrected(rec *Record, o *origin, from *link) {
+func (c *Core) forwardResurrected(rec *Record, o *origin, fromLink *link) {
 	if rec.State != wire.Live || rec.Expires() <= c.now.Mono {
 		return
 	}
 	for _, l := range c.links.all {
-		if l != from && l.phase == linked && l.of(o).known >= rec.Seq {
+		if l != fromLink && l.phase == linked && l.of(o).known >= rec.Seq {
 			l.resetKnown(o, rec.Seq-1)
 			c.trees.push(l, o, true)
 		}
@@ -111,10 +111,6 @@ func (c *Core) noteShorterPath(k *store.Key, in *wire.Info, l *link) {
 func (c *Core) put(k *store.Key, rec *Record, o *origin) {
 	c.changed(c.store.Put(k, c.now.Mono, c.keepInReserve(k, rec), o.Origin))
 }
-
-// maxExpiredPerBatch bounds the keys expired per batch of inputs. If more expire at the same time, the core
-// requests an immediate deadline, so that frames and timers are not starved in the meantime.
-const maxExpiredPerBatch = 2048
 
 // expire expires entries whose TTL has elapsed, up to maxExpiredPerBatch of them. Overdue entries may therefore
 // remain in the store. To allow for them, code that modifies a key must call Core.current first, code that reads a

@@ -19,11 +19,7 @@ import (
 //     then relays the entries that do not fit, reports that it is incomplete, and fetches them later; see relay.
 
 // margin returns how many bytes a node accepts from its peers above the given limit.
-func margin(limit int64) int64 { return limit / 4 }
-
-// maxWindows is the maximum number of windows into which the margin is divided. Few members of a large cluster
-// write in bulk at the same moment, and smaller windows would slow down the one that does.
-const maxWindows = 8
+func margin(limit int64) int64 { return limit / marginParts }
 
 // Usage describes the bytes that a node holds and may write.
 type Usage struct {

@@ -7,9 +7,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 )
 
-// gcPings is the time between garbage collection passes, in ping intervals.
-const gcPings = 60
-
 // originGC garbage-collects origins (node incarnations) that have stopped and whose writes have all been
 // overwritten or have expired and been removed. Each node does this independently. No coordination is needed,
 // because such an origin is not part of the digest that nodes compare; see store.Counts.
@@ -58,7 +55,7 @@ func (f *originGC) due() {
 		f.store.Flush()
 	}
 	if f.trimAt == 0 && f.store.HasExcessDeletions() {
-		f.trimAt = f.now.Mono + max(f.cfg.Timers.Ping/4, 1)
+		f.trimAt = f.now.Mono + max(f.cfg.Timers.Ping/rescanParts, 1)
 	}
 	if n := f.store.Evicted; n > 0 {
 		f.store.Evicted = 0
@@ -76,7 +73,7 @@ func (f *originGC) due() {
 	f.at = f.now.Mono + gcPings*f.cfg.Timers.Ping
 	f.collectUnused(isCrowded)
 	if isCrowded && f.store.Known() > most-most/4 { // most origins are in use, so do not retry in every step
-		f.pressureAt = f.now.Mono + f.cfg.Timers.Ping/4
+		f.pressureAt = f.now.Mono + f.cfg.Timers.Ping/rescanParts
 	}
 }
 
@@ -114,10 +111,6 @@ func (e *env) mayResendEvicted(l *link, index int32) bool {
 	o := e.store.At(index)
 	return e.hasEvicted(index) && o.Covered > 0 && l.at(o.Slot).known >= o.Covered
 }
-
-// unsentPings is how long, in ping intervals, a node waits for a sign that a peer has a record. Until then, the record
-// may be in transit on a slow link, or the peer may be expecting it from another node and request it here later.
-const unsentPings = 60
 
 // isUnsent reports whether a peer may still need this node to send it rec. Having sent the record is not enough,
 // because a slow link may time out before it has delivered its buffers. Only an equal digest shows that it has arrived.

@@ -135,7 +135,7 @@ func (f *originGC) plan(n int, keep map[store.OriginID]bool) (victims []victim, 
 	})
 	if len(all) < excess {
 		if n <= 1 {
-			f.fullUntil = f.now.Mono + f.cfg.Timers.Ping/4 // do not scan all origins for each retry
+			f.fullUntil = f.now.Mono + f.cfg.Timers.Ping/rescanParts // do not scan all origins for each retry
 		}
 		return nil, false
 	}

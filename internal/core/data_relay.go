@@ -9,16 +9,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-const (
-	maxRelayBytes  = 16 << 20 // maximum total size of the entries being relayed
-	refillPings    = 4        // ping intervals between two requests for missing entries; longer than the link timeout
-	maxRefillPings = 32       // upper limit of the backoff between rounds of requests, in ping intervals
-
-	// refillAttempts is how often a peer is asked before its silence counts as a sign that the entries are gone. A
-	// peer ignores a request for writes that may still be in flight, for example because the link is new.
-	refillAttempts = 2
-)
-
 // relay keeps a node useful when it has no room under Limits.Infos or Limits.Bytes. A full node cannot store new
 // keys or larger values, but it may be an inner node of a broadcast tree. It therefore holds each such entry for one
 // ping interval, long enough to forward it, and then drops it. Readers keep the previous value of the key.
@@ -108,7 +98,7 @@ func (p *relay) refill() {
 	if to == nil && toComplete > 0 && toComplete < farBehind {
 		p.overlay.DialAnother(false)
 		p.askedAt = p.now.Mono + p.backoff*p.cfg.Timers.Ping
-		p.backoff = backoff.New[int64](refillPings, maxRefillPings).After(p.backoff)
+		p.backoff = backoff.New[int64](refillPings, maxSyncPings).After(p.backoff)
 		return
 	}
 	for o := range p.trees.allOrigins() {
@@ -126,7 +116,7 @@ func (p *relay) refill() {
 	}
 	if p.asked == nil {
 		p.asked = map[LinkID]int{}
-		p.backoff = backoff.New[int64](refillPings, maxRefillPings).After(p.backoff)
+		p.backoff = backoff.New[int64](refillPings, maxSyncPings).After(p.backoff)
 	}
 	if p.askedAt = p.now.Mono; !p.isReceiving(to) {
 		p.asked[to.id]++

@@ -15,7 +15,7 @@ import (
 // and ignore it, but the reserve is smaller than the margin that they accept from their peers.
 
 // reserveOf returns the size of the reserve above a limit on bytes.
-func reserveOf(limit int64) int64 { return limit / 8 }
+func reserveOf(limit int64) int64 { return limit / reserveParts }
 
 // reservedInfos returns the size of the reserve above Limits.Infos. It is 0 while any member runs release 1 or 2;
 // see env.mayWriteNewKey.
@@ -33,7 +33,7 @@ func (e *env) reservedInfos() int {
 // A program can create any number of counters, so their shares leave a quarter of the reserve to the other writes.
 func fitsReserve[N int | int64](total, flagged, limit, reserve N, isShare bool) bool {
 	if isShare {
-		reserve -= reserve / 4
+		reserve -= reserve / nonShareParts
 	}
 	return total <= limit+reserve || flagged <= reserve
 }

@@ -205,8 +205,8 @@ func (w *withheld) newest(key string, old *Record, age int64) *Record {
 	return m.rec
 }
 
-// addStandin records that a write of o was superseded by a withheld entry. It reports false if the node has no marker
-// for the key of s.
+// addStandin handles s, which says that a write of o has been overwritten, if the newer entry is one that this node is
+// missing because of its size. Otherwise it does nothing and returns false.
 func (w *withheld) addStandin(o *origin, s wire.Standin) bool {
 	if s.Key = w.nameOf(s.Key); w.markers[s.Key] == nil {
 		return false

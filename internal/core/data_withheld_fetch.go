@@ -41,17 +41,6 @@ type search struct {
 // redial is the backoff from a member that has been dialed, but has not answered a request.
 type redial struct{ at, pause int64 }
 
-// Durations of a search, in ping intervals.
-const (
-	maxFetchPings  = 32   // the longest backoff between requests, and between dials to a writer
-	maxRedialPings = 1024 // the longest backoff between dials to any other member
-	lostFetchPings = 15   // how long a search takes at least before an entry counts as lost
-)
-
-// quickDials is the number of members that a search dials in quick succession. It dials the others maxFetchPings
-// apart, because in a large cluster every node may be searching.
-const quickDials = 16
-
 // beginSearch prepares withheld.search for use, if the node has nothing to search for yet.
 func (w *withheld) beginSearch() {
 	if w.next() == never {
@@ -199,7 +188,7 @@ func (w *withheld) sendOffers() {
 // fetchAll takes the next step of the search. The argument lists the markers that are not hidden, sorted by key.
 func (w *withheld) fetchAll(markers []*marker) {
 	ping := w.cfg.Timers.Ping
-	w.backoff = backoff.New(ping, maxFetchPings*ping).After(w.backoff)
+	w.backoff = backoff.New(ping, maxSyncPings*ping).After(w.backoff)
 	w.at = w.now.Mono + w.backoff
 	if w.now.Mono < w.lostAt {
 		w.at = min(w.at, w.lostAt)
@@ -223,7 +212,7 @@ func (w *withheld) fetchAll(markers []*marker) {
 			continue
 		}
 		writer, _ := w.overlay.Member(o.ID.Node)
-		if !w.dialHolder(writer, all, maxFetchPings) {
+		if !w.dialHolder(writer, all, maxSyncPings) {
 			unfound = append(unfound, all...)
 		}
 	}
@@ -347,7 +336,7 @@ func (w *withheld) dialNext(markers []*marker) {
 		if !w.dialHolder(x, markers, maxRedialPings) {
 			continue
 		}
-		pause := maxFetchPings * w.cfg.Timers.Ping
+		pause := maxSyncPings * w.cfg.Timers.Ping
 		if w.dials++; w.dials < quickDials {
 			pause = w.cfg.Timers.Ping / 2
 		}
@@ -415,9 +404,6 @@ type WithheldEntry struct {
 func (w *withheld) describe(m *marker) WithheldEntry {
 	return WithheldEntry{Key: m.rec.Key(), KeySize: m.keySize, ValueSize: m.valueSize, TooLarge: !w.canHold(m)}
 }
-
-// maxAwaited is the number of entries that Core.Awaited returns at most.
-const maxAwaited = 3
 
 // listAwaited updates search.awaited, and reports the entries that the search has failed to find.
 func (w *withheld) listAwaited(markers []*marker) {

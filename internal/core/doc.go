@@ -22,7 +22,7 @@
 //	}
 //
 // Times are int64 nanoseconds on the monotonic clock, unless they are described as wall times. A deadline
-// that is not set has the value of the constant "never".
+// that is not set is due.Never.
 //
 // # Terms
 //

@@ -12,23 +12,6 @@ import (
 // express frame between any two bulk frames or fragments. It carries copies of the urgent records in the backlog.
 // They complete no range, so the receiver stores them out of order, and they are sent again in their turn.
 
-const (
-	// congestedAfter divides the ping interval to give the time after which a backlog counts as congestion. A fast
-	// link drains most backlogs sooner, and so sends nothing twice.
-	congestedAfter = 8
-
-	// smallBacklog is the size, in bytes, up to which an origin's queued writes move to the front of a congested
-	// link's queue. It is also the maximum size of a refreshed entry that counts as urgent.
-	smallBacklog = 1 << 10
-
-	// refreshBytes limits the refreshed entries that are collected in one search of the queue, so that a writer of many
-	// short-lived entries cannot take over the link.
-	refreshBytes = 4 << 10
-
-	// maxUrgent limits the urgent records and announcements that wait on one link.
-	maxUrgent = 1 << 10
-)
-
 // congestion is the state of a link that cannot keep up with its queue. It is part of the outbox.
 type congestion struct {
 	since     int64              // monotonic time since which the link has had a backlog, or 0
@@ -52,7 +35,7 @@ func (g *congestion) frameBuilt(now int64, backlog bool) {
 // isCongested reports whether l has had a backlog for longer than a fast link would.
 func (e *env) isCongested(l *link) bool {
 	since := l.out.congestion.since
-	return since != 0 && e.now.Mono-since >= e.pingInterval(l)/congestedAfter
+	return since != 0 && e.now.Mono-since >= e.pingInterval(l)/congestedParts
 }
 
 // takeControlTurn reports whether the next regular frame is reserved for control messages, such as grafts. They
@@ -145,7 +128,7 @@ func (f *frameBuilder) express() bool {
 // queue, so small backlogs need express copies too.
 func (f *frameBuilder) prioritize(inFrame bool) {
 	l, g := f.l, &f.l.out.congestion
-	if inFrame && f.w.now.Mono-g.sortedAt < f.w.pingInterval(l)/congestedAfter {
+	if inFrame && f.w.now.Mono-g.sortedAt < f.w.pingInterval(l)/congestedParts {
 		return
 	}
 	g.sortedAt = f.w.now.Mono

@@ -7,35 +7,6 @@ import "github.com/grapevine-go/grapevine/internal/wire"
 // reconnect. The writer therefore splits such frames into fragments, each of which counts as a heartbeat. The driver
 // reassembles them with a wire.Assembler.
 
-const (
-	// normalFragment is the fragment size, in bytes, of a link whose speed is unknown. It keeps a link alive down to
-	// about 22 kbit/s with the default ping interval, and smaller frames, which are the majority, are sent whole.
-	normalFragment = 8 << 10
-
-	// smallFragment is the size of a frame's first fragment, which tells the peer that data is on its way before
-	// the peer grafts another node. It is also the size of all fragments after a link was lost during a transfer.
-	smallFragment = 1 << 10
-
-	// fragmentsPerPing is the number of fragments that a link should be able to send in one ping interval. It is
-	// high because socket buffers make a link look faster than it is at first.
-	fragmentsPerPing = 64
-
-	// bufferedBytes is how much a connection usually accepts before the line slows the sender down. A link that has
-	// accepted well over that within a ping interval is fast enough for frames of wholeFrame bytes, which includes
-	// every full frame. Fragmenting those would cost a third more CPU time in a burst.
-	bufferedBytes = 160 << 10
-	wholeFrame    = 64 << 10
-
-	// slowPings is the number of ping intervals for which small fragments are used after a link was lost.
-	slowPings = 600
-
-	// maxSlowPeers is the number of nodes with such links that a node remembers before it starts over.
-	maxSlowPeers = 256
-
-	// bulkFrame is the size, in bytes, from which a received frame suggests that its sender has a backlog.
-	bulkFrame = 30 << 10
-)
-
 // fragmenter is the state of sending a frame in fragments. It is part of the outbox.
 type fragmenter struct {
 	id     uint64 // number of fragmented frames so far

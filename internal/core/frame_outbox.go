@@ -49,7 +49,7 @@ type outbox struct {
 	repaired      *origin      // the origin whose missing writes the last frame finished resending, or nil
 	partsSent     uint64       // number of frames sent that belong to multi-frame ranges
 	// redeclare maps an origin's Slot to the number of further frames that must repeat the origin's declaration.
-	// See the constant declarations.
+	// See declaringFrames.
 	redeclare map[int32]int
 
 	fragments  fragmenter

@@ -64,7 +64,7 @@ func (c *Core) readFrame(l *link, f *wire.Frame, rejection wire.Refusal) {
 	case p == nil:
 	case p.Holds.NodeID == 0:
 		c.pingIn(l, p)
-	case len(l.out.pings) >= maxPings:
+	case len(l.out.pings) >= maxQueuedPings:
 		c.refuse(l, wire.Misbehaved)
 	default:
 		c.replicas.pingIn(l, p)
@@ -349,7 +349,7 @@ func (c *Core) resend(l *link, o *origin, from uint64) {
 	p := l.of(o)
 	// Rewind to the requested position, unless the writes are probably still in flight because the link is new or
 	// an earlier repair is still being sent.
-	if from >= p.known || !l.isRepairing(o) && c.now.Mono-l.UpAt >= 4*c.overlay.Latency() {
+	if from >= p.known || !l.isRepairing(o) && c.now.Mono-l.UpAt >= newLinkLatencies*c.overlay.Latency() {
 		l.resetKnown(o, from)
 	}
 	if p.known < o.Covered {

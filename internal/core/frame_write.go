@@ -30,15 +30,14 @@ type writer struct {
 	origins []wire.Origin // reusable buffer for that frame's origin declarations
 }
 
-// frameLimit returns the size, in bytes, at which a frame for l is considered full. It stays below 64 KiB, which
-// every transport can carry, and below half of either node's frame limit. Only a single large entry produces a
-// bigger frame.
+// frameLimit returns the size, in bytes, at which a frame for l is considered full. It stays below half of either
+// node's frame limit. Only a single large entry produces a bigger frame.
 func (w *writer) frameLimit(l *link) int {
 	most := w.cfg.Limits.Frame
 	if l.hs.limits.Frame > 0 {
 		most = min(most, max(l.hs.limits.Frame, FrameOverhead))
 	}
-	return min(60<<10, most/2)
+	return min(fullFrame, most/2)
 }
 
 // frameBuilder holds one outgoing frame while it is being encoded.
@@ -114,13 +113,13 @@ func (f *frameBuilder) ref(o *origin) uint64 {
 			if f.l.out.redeclare == nil {
 				f.l.out.redeclare = map[int32]int{}
 			}
-			f.l.out.redeclare[o.Slot] = declarations - 1
+			f.l.out.redeclare[o.Slot] = declaringFrames - 1
 		}
 	case left > 1:
 		f.l.out.redeclare[o.Slot] = left - 1
 	case left == 1:
 		delete(f.l.out.redeclare, o.Slot)
-	case o.updates <= declarations && !f.hasDeclared(o):
+	case o.updates <= declaringFrames && !f.hasDeclared(o):
 	default:
 		return 0
 	}
@@ -128,22 +127,16 @@ func (f *frameBuilder) ref(o *origin) uint64 {
 	return 0
 }
 
-// declarations is the number of frames that repeat an origin's declaration, for transports that can lose frames. If
-// a node restarted and the only declaration of its new incarnation were lost, the receiver would attribute the new
-// writes to the old incarnation and spread that error. An origin is also declared with each of its first few
-// updates, because recovering from a missing declaration costs a full exchange of high-water marks.
-const declarations = 3
-
-// info appends the record rec to the frame. The parameter "by" is the origin that wrote rec. If claims is n > 0,
+// info appends the record rec to the frame. writtenBy is the origin that wrote rec. If claims is n > 0,
 // the entry also tells the peer that it now has the n consecutive writes that end with rec.
-func (f *frameBuilder) info(rec *Record, by *origin, claims uint64) {
-	inc := f.ref(by)
+func (f *frameBuilder) info(rec *Record, writtenBy *origin, claims uint64) {
+	inc := f.ref(writtenBy)
 	if rec.State != wire.Live && !f.w.isRecent(rec.Taken) {
-		by.resentAt = f.w.now.Mono
+		writtenBy.resentAt = f.w.now.Mono
 	}
 	body, age := f.w.bodyOf(rec), max(0, f.w.now.Mono-rec.Born)
 	f.w.infosSent++
-	f.b = wire.AppendClaimingInfo(f.b, &body, inc, rec.Hops+1, age, claims, f.l.of(by).is(asRepair))
+	f.b = wire.AppendClaimingInfo(f.b, &body, inc, rec.Hops+1, age, claims, f.l.of(writtenBy).is(asRepair))
 }
 
 // fits reports whether the record of k fits in the frame. The first entry always fits.
@@ -180,10 +173,6 @@ func (w *writer) pace() int64 {
 func (w *writer) paceAllowsAt(l *link) int64 {
 	return min(l.out.tat-(burst-1)*w.pace(), l.out.lastSent+w.pingInterval(l))
 }
-
-// burst is the number of frames that an idle link may send back to back. After that it sends one per pace interval,
-// so that a busy link batches its writes.
-const burst = 2
 
 // bodyOf returns the form in which rec is sent. If its TTL has elapsed but Core.expire has not processed it yet,
 // the value is omitted.

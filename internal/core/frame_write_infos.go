@@ -100,17 +100,17 @@ func (f *frameBuilder) delta(o *origin) bool {
 	return true
 }
 
-// split ends a full frame that holds only some writes of o: those with sequence numbers in (sent, seq]. If the
-// parameter "claims" is true, the frame has reserved space for the keys that o wrote again after seq. In that case
+// split ends a full frame that holds only some writes of o: those with sequence numbers in (sent, seq]. If
+// hasReserved is true, the frame has reserved space for the keys that o wrote again after seq. In that case
 // split appends those keys and marks the range up to seq as complete. Otherwise a later frame completes the range.
-func (f *frameBuilder) split(o *origin, sent, seq uint64, claims bool) {
+func (f *frameBuilder) split(o *origin, sent, seq uint64, hasReserved bool) {
 	l := f.l
 	f.full = true
 	switch to := min(seq, o.Covered); {
-	case !claims && seq > sent:
+	case !hasReserved && seq > sent:
 		l.setPartial(o, partialRange{seq: seq, first: cmp.Or(l.partial[o].first, l.out.partsSent+1)})
 		f.numbered = true
-	case claims && to > l.of(o).known:
+	case hasReserved && to > l.of(o).known:
 		again, _ := o.Rewritten(seq)
 		for _, w := range again {
 			if w.IsLast(o.Origin) {

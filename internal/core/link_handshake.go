@@ -9,7 +9,7 @@ import (
 
 // handshakeState holds the progress of a link's handshake and what the peer said about itself in its Hello.
 type handshakeState struct {
-	deadline  int64         // when the handshake times out; set to "never" when the peer's Hello arrives
+	deadline  int64         // when the handshake times out; set to due.Never when the peer's Hello arrives
 	dial      *overlay.Dial // the dial that opened the link, until the peer responds to our Hello
 	inc       uint64        // the peer's incarnation
 	cluster   string        // the peer's cluster ID, or "" if it has not learned one yet
@@ -35,9 +35,6 @@ func (l *link) introduce(f *wire.Frame) {
 	l.hs.limits = Limits{Frame: h.Limits.Frame, Key: h.Limits.Key, Value: h.Limits.Value}
 	l.hs.defaultSentinel = h.DefaultSentinel
 }
-
-// minPingInterval is the shortest ping interval that a peer can impose on this node, in nanoseconds.
-const minPingInterval = 5e6
 
 // pingInterval returns how often this node must send a frame on l: the shorter of the two nodes' ping intervals.
 // Each end times the link out by its own interval, so Timers.Ping can be changed one node at a time.
@@ -336,22 +333,22 @@ func (c *Core) findDuplicateLink(l *link) (other *link, wins bool) {
 	return nil, true
 }
 
-// replace disposes of the link "old", which is superseded by l, another link to the same node ID.
+// replace disposes of oldLink, which is superseded by l, another link to the same node ID.
 //
 // If l leads to a newer process, that process may be a restart or a second process with a duplicate ID. The old
 // process may therefore still be alive. If there is a free connection slot, its link stays open and it must respond
 // promptly; see Core.challenge. A process that runs release 1 or 2 of this library cannot resolve duplicate IDs, so
 // it is told that it has been replaced.
-func (c *Core) replace(old, l *link) {
-	if old.hs.inc >= l.hs.inc || old.Node == 0 {
-		c.closeLink(old, 0)
+func (c *Core) replace(oldLink, l *link) {
+	if oldLink.hs.inc >= l.hs.inc || oldLink.Node == 0 {
+		c.closeLink(oldLink, 0)
 		return
 	}
-	if old.hs.ranked && old.Instance != l.Instance && (l.Up || l.IsDialed || c.overlay.Incoming() < c.cfg.MaxPeers) {
-		c.challenge(old)
+	if oldLink.hs.ranked && oldLink.Instance != l.Instance && (l.Up || l.IsDialed || c.overlay.Incoming() < c.cfg.MaxPeers) {
+		c.challenge(oldLink)
 		return
 	}
-	c.sayBye(old, wire.DuplicateNode, Replaced)
+	c.sayBye(oldLink, wire.DuplicateNode, Replaced)
 }
 
 // challenge shortens the timeout of l to one ping interval, within which the peer must show that it is alive.

@@ -231,13 +231,13 @@ func (c *Core) linkTo(p *overlay.Peer) *link {
 	return nil
 }
 
-// leastLoaded returns the link to one of the given peers: the link for which the function "carries" returns the
+// leastLoaded returns the link to one of the given peers: the link for which loadOf returns the
 // lowest value. The first peer wins a tie. It returns nil if peers is empty.
-func (c *Core) leastLoaded(peers []*overlay.Peer, carries func(*link) int) (which *link) {
+func (c *Core) leastLoaded(peers []*overlay.Peer, loadOf func(*link) int) (which *link) {
 	least := 0
 	for _, p := range peers {
 		l := c.linkTo(p)
-		if n := carries(l); which == nil || n < least {
+		if n := loadOf(l); which == nil || n < least {
 			which, least = l, n
 		}
 	}

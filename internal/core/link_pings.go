@@ -49,24 +49,20 @@ func (p *pings) sent(l *link, ping *wire.Ping) {
 	}
 }
 
-// answer queues the response to a ping. The argument "same" reports whether the ping's digest equals this node's.
+// answer queues the response to a ping. sameDigest reports whether the ping's digest equals this node's.
 //
 // A peer repeats a latency measurement every ping interval, and uses only the response to its latest request. That
 // response therefore replaces a queued one, because a congested link may send frames less often than the peer asks.
-func (p *pings) answer(l *link, request *wire.Ping, same bool) {
+func (p *pings) answer(l *link, request *wire.Ping, sameDigest bool) {
 	if request.Measure {
 		l.out.pings = slices.DeleteFunc(l.out.pings, func(q wire.Ping) bool { return !q.Ask && q.ID != 0 && q.ID == l.ping.measureID })
 		l.ping.measureID = request.ID
 	}
 	answer := p.ping(l)
-	answer.ID, answer.Same = request.ID, same
+	answer.ID, answer.Same = request.ID, sameDigest
 	l.out.queuePing(answer)
 	p.links.wake(l)
 }
-
-// fullPings sets how often a heartbeat is a full ping while the digest is unchanged: one in every fullPings. The
-// other heartbeats are empty frames, which saves bandwidth on idle links.
-const fullPings = 4
 
 // heartbeat queues a heartbeat on l. It is a full ping if the peer may not know this node's current digest, and
 // usually an empty frame otherwise. If the latency of l needs measuring, the ping requests a response.
@@ -99,10 +95,6 @@ func (p *pings) heartbeatAt(l *link) int64 {
 	return min(l.out.lastSent+p.pingInterval(l), max(l.UpAt, l.ping.askAt)+p.cfg.Timers.Ping)
 }
 
-// remeasurePings is the number of ping intervals after which a distant peer is measured again, in case it was only
-// temporarily slow.
-const remeasurePings = 30
-
 // needsMeasuring reports whether l needs another round-trip measurement. Links are measured only if the cluster may
 // span several zones. A link then needs measuring if its latency is uncertain or outdated, or if the peer has not
 // been told the result.
@@ -113,14 +105,14 @@ func (p *pings) needsMeasuring(l *link) bool {
 	return !l.IsDistanceKnown() || p.overlay.IsFar(l.Peer) != l.ping.toldFar || l.ping.toldFar && p.now.Mono-l.ping.askAt >= remeasurePings*p.cfg.Timers.Ping
 }
 
-// heard updates the heartbeat and latency state of l from a received ping. The argument "same" reports whether the
+// heard updates the heartbeat and latency state of l from a received ping. sameDigest reports whether the
 // ping's digest equals this node's. If the ping responds to our latest request, heard returns the monotonic time at
 // which the request was sent. Otherwise it returns 0.
-func (p *pings) heard(l *link, ping *wire.Ping, same bool) (asked int64) {
-	if same || ping.Same {
+func (p *pings) heard(l *link, ping *wire.Ping, sameDigest bool) (asked int64) {
+	if sameDigest || ping.Same {
 		l.ping.agreedAt = p.now.Mono
 	}
-	if !same {
+	if !sameDigest {
 		l.ping.heartbeats = 0 // the digests differ, so send full pings again
 	}
 	if ping.Measure {
@@ -163,15 +155,12 @@ type pingState struct {
 	heartbeats int    // number of heartbeats since the digest last changed
 }
 
-// maxPings bounds the pings queued on one link. A correct peer causes at most two.
-const maxPings = 16
-
 // pingIn passes a received ping to each component that uses part of it, and responds if the ping requests that.
 func (c *Core) pingIn(l *link, p *wire.Ping) {
 	same := p.Digest == c.store.Digest()
 	c.clock.record(l, p.Wall, c.pings.heard(l, p, same))
 	c.catchUp.pingIn(l, p, same)
-	if p.Ask && len(l.out.pings) >= maxPings {
+	if p.Ask && len(l.out.pings) >= maxQueuedPings {
 		c.refuse(l, wire.Misbehaved) // the peer keeps sending requests without reading the responses
 		return
 	}

@@ -76,7 +76,7 @@ func (ls *links) wakeAll() {
 }
 
 // nextOf returns the earliest deadline of l, among those for its timeout, a digest comparison, a heartbeat and the
-// next frame. A deadline that does not apply has the value "never".
+// next frame. A deadline that does not apply is due.Never.
 func (w *writer) nextOf(l *link) int64 {
 	return min(w.closesAt(l), l.sync.compareAt, l.sync.agreeBy, w.heartbeatAt(l), w.sendsAt(l))
 }
@@ -116,7 +116,7 @@ func (e *env) closesAt(l *link) int64 {
 	return at
 }
 
-// heartbeatAt returns when a heartbeat is due on l. It returns the constant "never" if the link cannot send a
+// heartbeatAt returns when a heartbeat is due on l. It returns due.Never if the link cannot send a
 // heartbeat or is about to send a frame anyway.
 func (w *writer) heartbeatAt(l *link) int64 {
 	if !l.Up || l.out.busy || !w.state.maySend() || len(l.out.pings) > 0 || l.out.keepalive {
@@ -125,7 +125,7 @@ func (w *writer) heartbeatAt(l *link) int64 {
 	return w.pings.heartbeatAt(l)
 }
 
-// sendsAt returns when the next frame may be written to l. It returns the constant "never" if nothing is queued or
+// sendsAt returns when the next frame may be written to l. It returns due.Never if nothing is queued or
 // the link cannot send.
 func (w *writer) sendsAt(l *link) int64 {
 	switch {
@@ -145,16 +145,16 @@ func (w *writer) sendsAt(l *link) int64 {
 	return never
 }
 
-// linksDue runs the expired timers of all links. The parameter "about" is the link that the current input refers
+// linksDue runs the expired timers of all links. inputLink is the link that the current input refers
 // to. In the common case that no timer has expired, only that link is checked.
-func (c *Core) linksDue(about LinkID) {
+func (c *Core) linksDue(inputLink LinkID) {
 	// Recompute all timers if the rate limit changed or sending is suspended. Also recompute them if this node has
 	// ever served a unary request (Log.On), because a waiting request must check for changed entries in every step.
 	if pace := c.writer.pace(); pace != c.links.pace || !c.state.maySend() || c.store.Log.On {
 		c.links.pace = pace
 		c.links.wakeAll()
 	}
-	i := c.links.index(about)
+	i := c.links.index(inputLink)
 	if i >= 0 {
 		c.links.timers[i].at = 0
 	}

@@ -90,34 +90,30 @@ type addressChange struct {
 	at      int64   // monotonic time at which the new descriptor takes effect
 }
 
-// maxAddressChanges bounds the number of delayed descriptors, so that a peer that invents many of them cannot slow
-// this node down. Descriptors beyond the limit take effect immediately.
-const maxAddressChanges = 1000
-
-// delay decides whether to postpone the change ch, which replaces the record "old". If ch is an address change that
+// delay decides whether to postpone the change ch, which replaces oldRec. If ch is an address change that
 // must wait, the method sets ch.Kind to Unchanged and returns true. Otherwise it makes ch.Kind describe the change
 // relative to what readers have seen, and returns false.
-func (n *addressChanges) delay(ch *Change, old *Record) bool {
+func (n *addressChanges) delay(ch *Change, oldRec *Record) bool {
 	rec, at := ch.Record, n.now.Mono+n.cfg.Timers.Ping
 	if !strings.HasPrefix(rec.Key(), syskeys.DescriptorPrefix) {
 		return false
 	}
 	if p, ok := n.drop(rec.Key()); ok {
-		if old = p.visible; p.inc == rec.Incarnation {
+		if oldRec = p.visible; p.inc == rec.Incarnation {
 			at = p.at
 		}
 		switch {
 		case rec.State != wire.Live:
-		case rec.Value() == old.Value():
+		case rec.Value() == oldRec.Value():
 			ch.Kind = Refreshed
 		default:
 			ch.Kind = Updated
 		}
 	}
-	if !n.isAddressChange(old, rec) {
+	if !n.isAddressChange(oldRec, rec) {
 		return false
 	}
-	n.pending = append(n.pending, addressChange{old, rec.Incarnation, at})
+	n.pending = append(n.pending, addressChange{oldRec, rec.Incarnation, at})
 	ch.Kind = store.Unchanged
 	return true
 }

@@ -10,12 +10,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-const (
-	newPings   = 5  // ping intervals for which a process counts as new, after starting or being isolated
-	claimPings = 60 // TTL of an ID claim, in ping intervals
-	maxClaimed = 8  // maximum number of competing incarnations listed in an ID claim
-)
-
 // newRank is the bit that is set in the rank of a newly started process. It makes the process lose a conflict over
 // a node ID against every established process; see duplicates.rank.
 const newRank = maxIncarnation
@@ -211,7 +205,7 @@ func (d *duplicates) isOwn(inc uint64) bool {
 	return o != nil && o.own
 }
 
-// next returns the time at which the node must stop, or the constant "never".
+// next returns the time at which the node must stop, or due.Never.
 func (d *duplicates) next() int64 {
 	if d.stopAt == 0 {
 		return never
@@ -297,6 +291,3 @@ func parseClaim(s string) (cl idClaim, ok bool) {
 	cl.addr = wire.Addr{Network: parts[3], Address: parts[4]}
 	return cl, errs == [2]error{}
 }
-
-// maxClaim is the maximum length of a valid ID claim, in bytes.
-const maxClaim = 2 << 10

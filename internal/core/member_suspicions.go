@@ -34,10 +34,6 @@ type pendingProbe struct {
 	isIndirect  bool  // the member was a hub of this node by way of another address; see probeLater
 }
 
-// maxBusyTries is the maximum number of attempts at a probe when this node cannot start a dial. After that, probing
-// is left to other nodes.
-const maxBusyTries = 3
-
 // descriptorRecord returns the record of a node's live descriptor, or nil.
 func (s *suspicions) descriptorRecord(node uint64) *Record {
 	rec := s.liveInfo(syskeys.Descriptor(node))
@@ -79,10 +75,10 @@ func (s *suspicions) probeSwept(node uint64) {
 	})
 }
 
-// probeTime returns a random monotonic time within the next half ping interval. All neighbors of a failed node lose
-// their links together. The jitter lets one or two of them probe first, and their suspicion makes the other probes
-// unnecessary.
-func (s *suspicions) probeTime() int64 { return s.now.Mono + s.rng.Int64N(s.cfg.Timers.Ping/2+1) }
+// probeTime returns a random monotonic time at which to start a liveness dial.
+func (s *suspicions) probeTime() int64 {
+	return s.now.Mono + s.rng.Int64N(s.cfg.Timers.Ping/probeJitterParts+1)
+}
 
 // due runs the probes that are due, and yields the suspicions to publish.
 func (s *suspicions) due(yield func(OwnInfo) bool) {

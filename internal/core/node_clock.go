@@ -40,15 +40,15 @@ const maxWall = (1 << 63) / 1_000_000
 const FirstTime = 631_152_000e9
 
 // record adds a sample of the peer's wall clock, in Unix milliseconds. If the sample came in the response to a
-// request, the argument "asked" is the monotonic time at which the request was sent. Otherwise it is 0.
-func (k *wallClock) record(l *link, millis, asked int64) {
+// request, askedAt is the monotonic time at which the request was sent. Otherwise it is 0.
+func (k *wallClock) record(l *link, millis, askedAt int64) {
 	if millis <= 0 || millis >= maxWall {
 		return // the peer sent no usable time
 	}
 	if millis*1e6 < FirstTime && k.now.Wall >= FirstTime {
 		return // the peer's clock was never set, so it must not influence ours
 	}
-	offset, slack := millis*1e6-k.now.Wall, k.cfg.Timers.MaxSkew/2
+	offset, slack := millis*1e6-k.now.Wall, k.cfg.Timers.MaxSkew/slackParts
 	l.clock.offsets[l.clock.count%keptOffsets] = offset
 	l.clock.count++
 	least := l.clock.minOffset()
@@ -57,8 +57,8 @@ func (k *wallClock) record(l *link, millis, asked int64) {
 	}
 	// Derive an upper bound from the round trip, unless the local clock jumped during it. The process may then have
 	// been suspended in the meantime.
-	if asked != 0 && asked >= k.jumpedAt {
-		l.clock.maxOffset = offset + k.now.Mono - asked
+	if askedAt != 0 && askedAt >= k.jumpedAt {
+		l.clock.maxOffset = offset + k.now.Mono - askedAt
 		// Back off exponentially before asking again. One slow response may be an outlier, but on a link that is
 		// always slow, asking again does not help.
 		l.clock.askFrom = 4 * l.clock.count
@@ -87,7 +87,7 @@ func (k *wallClock) ask(l *link) {
 // Offsets up to half of MaxSkew are ignored. An existing correction is only dropped below a quarter of MaxSkew;
 // this hysteresis keeps a clock near the threshold from flapping.
 func (k *wallClock) offset(l *link) int64 {
-	slack := k.cfg.Timers.MaxSkew / 2
+	slack := k.cfg.Timers.MaxSkew / slackParts
 	switch {
 	case k.correction < 0 && l.clock.allows(k.correction, slack/2):
 		return k.correction
@@ -169,17 +169,17 @@ func (k *wallClock) follow(s wire.Stamp) (ahead bool) {
 	return false
 }
 
-// stamp returns the timestamp for a write that replaces the record "old", which may be nil. If that record's
+// stamp returns the timestamp for a write that replaces oldRec, which may be nil. If that record's
 // timestamp is ahead of the hybrid clock, the result is just after that timestamp, but the clock itself does not
 // advance that far.
-func (k *wallClock) stamp(old *Record) wire.Stamp {
+func (k *wallClock) stamp(oldRec *Record) wire.Stamp {
 	k.newest = wire.Stamp{Wall: max(k.wall(), k.newest.Wall+1)}
 	s := k.newest
-	if old != nil && store.CompareStamp(s, old.Stamp()) <= 0 {
+	if oldRec != nil && store.CompareStamp(s, oldRec.Stamp()) <= 0 {
 		// Increment the wall time rather than the logical counter, because a suspicion identifies a descriptor by
 		// its wall time alone.
-		if s = (wire.Stamp{Wall: old.Stamp().Wall + 1}); old.Stamp().Wall == math.MaxInt64 {
-			s = wire.Stamp{Wall: old.Stamp().Wall, Logical: old.Stamp().Logical + 1}
+		if s = (wire.Stamp{Wall: oldRec.Stamp().Wall + 1}); oldRec.Stamp().Wall == math.MaxInt64 {
+			s = wire.Stamp{Wall: oldRec.Stamp().Wall, Logical: oldRec.Stamp().Logical + 1}
 		}
 	}
 	return s
@@ -189,15 +189,12 @@ func (k *wallClock) stamp(old *Record) wire.Stamp {
 // zero value describes a clock that agrees with ours. It belongs to wallClock.
 type clockSamples struct {
 	offsets   [keptOffsets]int64 // lower bounds from recent frames, assuming zero latency
-	maxOffset int64              // upper bound from the last response, or the constant "never" if unknown
+	maxOffset int64              // upper bound from the last response, or due.Never if unknown
 
 	count   int   // number of consecutive samples with about the same offset
 	steady  int64 // the offset at the start of that series
 	askFrom int   // do not ping the peer for an upper bound until count reaches this value
 }
-
-// keptOffsets is the number of clock samples kept per peer, so that one delayed frame does not skew the estimate.
-const keptOffsets = 3
 
 // minOffset returns the best lower bound on the peer's clock offset, which comes from the least delayed frame.
 func (s *clockSamples) minOffset() int64 {

@@ -63,19 +63,12 @@ const (
 	handedOver               // the peer has received everything
 )
 
-// searchDials is the number of members that a search dials at a time. A dial stops counting after one link latency,
-// because the addresses of stopped nodes may not respond at all.
-const searchDials = 4
-
-// maxDialsPerMember bounds how often a search dials a member that is busy, or whose link is evicted.
-const maxDialsPerMember = 3
-
 // beginHandover starts handling the OpLeave command cmd.
 func (d *departure) beginHandover(cmd *Command, hasJoined bool) {
 	d.leaving = &handover{
 		waiting: []uint64{cmd.N}, stays: cmd.Stays, hasJoined: hasJoined, longestKey: -1, longestValue: -1,
 		outcomes: map[uint64]outcome{}, seeds: map[wire.Addr]bool{}, requests: map[request]uint64{},
-		dials: map[uint64]int{}, searchAt: d.now.Mono + d.cfg.Timers.Ping/4, at: never,
+		dials: map[uint64]int{}, searchAt: d.now.Mono + d.cfg.Timers.Ping/searchAfterParts, at: never,
 	}
 	d.flushPeers()
 	d.chooseSuccessor()
@@ -183,7 +176,7 @@ func (d *departure) confirmed(l *link) {
 	case s.stage == pushing:
 		s.stage = handedOver
 		if h := d.leaving; !h.isSafe && d.maySucceed(l) {
-			h.isSafe, h.giveUpAt = true, d.now.Mono+d.cfg.Timers.Ping/2
+			h.isSafe, h.giveUpAt = true, d.now.Mono+d.cfg.Timers.Ping/lingerParts
 		}
 	}
 	if !s.confirmed {

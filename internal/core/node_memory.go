@@ -2,9 +2,6 @@ package core
 
 import "github.com/grapevine-go/grapevine/internal/shrink"
 
-// maxIdleScratch is the largest capacity of writer.scratch, in bytes, that freeUnused keeps.
-const maxIdleScratch = 1 << 10
-
 // freeUnused runs after each regular garbage collection pass. It frees the memory that only departed members and their
 // origins needed, so that a node returns to its former size after a burst of short-lived members.
 func (c *Core) freeUnused() {

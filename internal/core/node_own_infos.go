@@ -21,10 +21,8 @@ type ownInfo struct {
 	hidesLimit bool // for the descriptor; see Core.checkOwnLimit
 }
 
-// descriptorPeriod returns how often a node refreshes its descriptor in a cluster of n nodes, in nanoseconds. The
-// period is one hour (3600e9) or n/2 seconds, whichever is longer, so that all nodes together write at most two
-// descriptors per second.
-func descriptorPeriod(n int) int64 { return max(3600e9, int64(n)*1e9/2) }
+// descriptorPeriod returns how often a node refreshes its descriptor in a cluster of n nodes, in nanoseconds.
+func descriptorPeriod(n int) int64 { return max(minDescriptorPeriod, int64(n)*descriptorSpacing) }
 
 // due yields the entries that must be written now. If several nodes refresh the same key and value, only the one
 // with the lowest ID writes it.

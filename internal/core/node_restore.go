@@ -39,13 +39,6 @@ func (r *restorer) next() int64 {
 // begin starts republishing.
 func (r *restorer) begin() { r.phase, r.at = restoreWrites, r.now.Mono }
 
-const (
-	// A node republishes restoreBatch entries and then pauses for restorePause nanoseconds. The pause lets it
-	// receive the entries that other nodes are republishing, so that it can skip them.
-	restoreBatch = 256
-	restorePause = 2e6
-)
-
 // restore loads Config.Stored into the store at startup. The records must have a zero Node, and a Born time on the
 // current monotonic clock. They are later republished in the order of the slice.
 //

@@ -42,13 +42,6 @@ const (
 	configuredSentinel                     // its writer was configured to write it
 )
 
-// Delays before a node takes over the default sentinel. The first two are divisors of its TTL.
-const (
-	graceParts = 10     // no node takes over until TTL/graceParts has passed, so that a configured writer goes first
-	delayParts = 20     // the wait grows by TTL/delayParts each time the number of members with lower IDs doubles
-	maxDelay   = 3600e9 // caps that increase at one hour (in nanoseconds), so that the total cannot overflow
-)
-
 // changed updates the state after the sentinel entry has changed.
 func (s *sentinel) changed(kind ChangeKind, rec *Record) {
 	switch kind {
@@ -131,11 +124,11 @@ func (s *sentinel) wake() {
 	}
 }
 
-// stagger returns how much longer a node waits before it writes the default sentinel. The argument "before" is the
+// stagger returns how much longer a node waits before it writes the default sentinel. lowerIDs is the
 // number of members with lower IDs. The delay grows by one step each time that number doubles, and linearly in
 // between.
-func stagger(before int, step int64) int64 {
-	n := uint64(before) + 1
+func stagger(lowerIDs int, step int64) int64 {
+	n := uint64(lowerIDs) + 1
 	log := bits.Len64(n) - 1
 	return int64(log)*step + int64((n-1<<log)*uint64(step)>>log)
 }

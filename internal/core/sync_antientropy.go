@@ -23,16 +23,6 @@ type antiEntropy struct {
 	withheld *withheld
 }
 
-// A link first compares digests after minSyncPings ping intervals. The interval doubles, up to maxSyncPings, each
-// time an exchange of high-water marks finds nothing missing. In a cluster with many origins, the interval is at
-// least (number of origins / marksPerPing) ping intervals. That limits the traffic for marks to about 100 bytes per
-// link and ping interval.
-const (
-	minSyncPings = 4
-	maxSyncPings = 32
-	marksPerPing = 8
-)
-
 // postponeComparison restarts the timer for the next comparison on l. Call it when both ends are known to agree, or
 // when the difference is already being repaired. The end that dialed has the shorter timer, so that only one end
 // compares.
@@ -84,9 +74,9 @@ func (s *antiEntropy) foundGap(l *link) {
 	s.postponeComparison(l)
 }
 
-// isQuiet reports whether the high-water mark of o has not advanced for half a ping interval. Its latest writes
-// should have reached every peer by then.
-func (e *env) isQuiet(o *origin) bool { return e.now.Mono-o.MovedAt >= e.cfg.Timers.Ping/2 }
+// isQuiet reports whether the high-water mark of o has stood still for so long that its latest writes should have
+// reached every peer.
+func (e *env) isQuiet(o *origin) bool { return e.now.Mono-o.MovedAt >= e.cfg.Timers.Ping/quietParts }
 
 // isBusy reports whether the peer of l is sending marks because constant writes keep the digests from agreeing.
 // Recent writes that it is missing are then probably in flight rather than lost.
@@ -138,7 +128,7 @@ func (s *antiEntropy) answered(l *link, same bool) {
 	case same:
 		s.equalSince(l, since)
 	case s.isReceiving(l): // postponeComparison has scheduled the next attempt
-	case l.sync.compares < maxCompares && s.now.Mono-s.trees.lastLearned < 4*s.cfg.Timers.Graft:
+	case l.sync.compares < maxCompares && s.now.Mono-s.trees.lastLearned < inFlightGrafts*s.cfg.Timers.Graft:
 		s.compareSoon(l)
 	default:
 		l.out.queueMarksAfterCompare(l.sync.marked)
@@ -175,18 +165,13 @@ func (s *antiEntropy) compareIdle(l *link, p *wire.Ping, same bool) {
 	l.sync.lastPeerDigest, l.sync.lastOwnDigest = p.Digest, s.store.Digest()
 }
 
-// maxCompares is the maximum number of consecutive digest comparisons on a link while writes are still arriving.
-// After that, the node sends its high-water marks, because the trees should by then have delivered whatever was in
-// flight.
-const maxCompares = 3
-
 // syncState is the anti-entropy state of a link. It belongs to antiEntropy. All times are monotonic.
 type syncState struct {
 	// This map is non-nil while a digest comparison is outstanding. For each origin that has advanced in the
 	// meantime, it holds the high-water mark at the start of the comparison, keyed by the origin's Index.
 	since          map[int32]uint64
 	hasBase        bool             // in simulations, the peer is known to have every entry of Config.Base
-	compareAt      int64            // when to retry the digest comparison, or the constant "never"
+	compareAt      int64            // when to retry the digest comparison, or due.Never
 	compares       int              // number of consecutive comparisons that found a difference
 	compareID      uint64           // ID of the ping whose response is awaited, or 0
 	helloDigest    uint64           // the digest that this node sent in its Hello
@@ -267,12 +252,12 @@ func (s *antiEntropy) helloSent(l *link, why wire.Reason) {
 	}
 }
 
-// accepted starts synchronizing a link that the peer dialed. The argument "same" reports whether the digest in the
+// accepted starts synchronizing a link that the peer dialed. sameDigest reports whether the digest in the
 // peer's Hello equals this node's.
-func (s *antiEntropy) accepted(l *link, same bool) {
+func (s *antiEntropy) accepted(l *link, sameDigest bool) {
 	if l.Reason == wire.Join {
 		l.sync.bulk = true
-	} else if same {
+	} else if sameDigest {
 		s.equal(l)
 	}
 }
@@ -297,7 +282,9 @@ func (s *antiEntropy) dialed(l *link, digest uint64) {
 }
 
 // compareSoon schedules a digest comparison for when the writes now in flight should have arrived.
-func (s *antiEntropy) compareSoon(l *link) { l.sync.compareAt = s.now.Mono + 4*s.cfg.Timers.Graft }
+func (s *antiEntropy) compareSoon(l *link) {
+	l.sync.compareAt = s.now.Mono + inFlightGrafts*s.cfg.Timers.Graft
+}
 
 // due runs the comparison timers of l.
 func (s *antiEntropy) due(l *link) {
@@ -310,9 +297,9 @@ func (s *antiEntropy) due(l *link) {
 	}
 }
 
-// pingIn handles the digest in a received ping. The argument "same" reports whether that digest equals this node's.
-func (s *antiEntropy) pingIn(l *link, p *wire.Ping, same bool) {
-	if same {
+// pingIn handles the digest in a received ping. sameDigest reports whether that digest equals this node's.
+func (s *antiEntropy) pingIn(l *link, p *wire.Ping, sameDigest bool) {
+	if sameDigest {
 		l.sync.commonDigest = p.Digest
 	}
 	switch {
@@ -320,11 +307,11 @@ func (s *antiEntropy) pingIn(l *link, p *wire.Ping, same bool) {
 		if !p.Measure {
 			l.sync.askedAt = s.now.Mono
 		}
-		if same {
+		if sameDigest {
 			s.equal(l)
 		}
 	case p.ID == 0:
-		s.compareIdle(l, p, same)
+		s.compareIdle(l, p, sameDigest)
 	case p.ID == l.sync.compareID:
 		s.answered(l, p.Same)
 	}
@@ -340,17 +327,17 @@ func (s *antiEntropy) resendMarks(l *link) {
 	}
 }
 
-// marksIn handles a batch of the peer's high-water marks, and requests the writes that this node is missing. The
-// argument "end" is true for the last batch, after which this node also offers the writes that the peer is missing.
+// marksIn handles a batch of the peer's high-water marks, and requests the writes that this node is missing.
+// isLastBatch is true for the last batch, after which this node also offers the writes that the peer is missing.
 // The result is the reason to close the link, or 0.
-func (s *antiEntropy) marksIn(l *link, marks []wire.Mark, end bool) wire.Refusal {
+func (s *antiEntropy) marksIn(l *link, marks []wire.Mark, isLastBatch bool) wire.Refusal {
 	moving := s.isBusy(l)
 	for _, m := range marks {
 		if why := s.markIn(l, m, moving); why != 0 {
 			return why
 		}
 	}
-	if end {
+	if isLastBatch {
 		l.catchUp.targetComplete(s.now.Mono)
 		if s.mayCompareMarks(l) {
 			s.allMarksIn(l, moving)
@@ -361,9 +348,9 @@ func (s *antiEntropy) marksIn(l *link, marks []wire.Mark, end bool) wire.Refusal
 	return 0
 }
 
-// markIn handles one of the peer's high-water marks. The argument "moving" is the result of isBusy: it is true if
+// markIn handles one of the peer's high-water marks. isMoving is the result of isBusy: it is true if
 // writes are arriving constantly.
-func (s *antiEntropy) markIn(l *link, m wire.Mark, moving bool) wire.Refusal {
+func (s *antiEntropy) markIn(l *link, m wire.Mark, isMoving bool) wire.Refusal {
 	l.sync.foreign = l.sync.foreign || m.NodeID != l.Node || m.Incarnation != l.hs.inc
 	b := s.store.OnlyInBase(m.NodeID, m.Incarnation)
 	if b != nil && m.Seq <= b.Covered && (b.Sponsor != 0 || m.Sponsor == 0) && !s.hasDiverged(b.Index, m) {
@@ -398,8 +385,8 @@ func (s *antiEntropy) markIn(l *link, m wire.Mark, moving bool) wire.Refusal {
 		delay *= 4 // wait longer: the peer will push the writes unasked once it has this node's marks
 	case s.trees.isBridge(l):
 		delay = 0
-	case moving && !s.isQuiet(o): // the writes are probably in flight
-		delay = s.cfg.Timers.Ping / 2
+	case isMoving && !s.isQuiet(o): // the writes are probably in flight
+		delay = s.cfg.Timers.Ping / quietParts
 	}
 	s.trees.missing(l, o, m.Seq, unknownHops, delay, never)
 	return 0
@@ -534,12 +521,12 @@ func (s *antiEntropy) pushAll(l *link) {
 
 // queueUncovered queues the out-of-order records (those above their origin's high-water mark) for the peer of l,
 // except the ones that came from that peer. The marks do not account for these records, so the records accompany
-// each exchange of marks. If the argument "moving" is true, writes are arriving constantly, and the method omits
+// each exchange of marks. If isMoving is true, writes are arriving constantly, and the method omits
 // records that it queued before or that may still be in flight.
 //
 // While either end has dropped entries, the digests never agree and the marks are exchanged without end. Each record is
 // then queued only once, and once more when the peer can store it.
-func (s *antiEntropy) queueUncovered(l *link, moving bool) {
+func (s *antiEntropy) queueUncovered(l *link, isMoving bool) {
 	if len(l.out.uncovered) > 0 {
 		return
 	}
@@ -549,11 +536,11 @@ func (s *antiEntropy) queueUncovered(l *link, moving bool) {
 	}
 	l.sync.wasPeerBehind = isPeerBehind
 	from, to := int64(math.MinInt64), int64(never)
-	if moving || isPeerBehind || s.store.HasMissing() {
+	if isMoving || isPeerBehind || s.store.HasMissing() {
 		from = l.sync.uncoveredTo
 	}
-	if moving {
-		to = s.now.Mono - s.cfg.Timers.Ping/2
+	if isMoving {
+		to = s.now.Mono - s.cfg.Timers.Ping/quietParts
 	}
 	done := min(to, s.now.Mono)
 	for _, o := range s.store.Origins() {

@@ -51,20 +51,6 @@ type gap struct {
 	heardAt   int64  // monotonic time of that report
 }
 
-// These durations are multiples of backlog.interval.
-const (
-	// lagChecks is how long writes must be missing before the node counts as behind. It is longer than a link's
-	// timeout, so that the failure of a parent is not reported as lag.
-	lagChecks = 5
-
-	// provenChecks is how long a link must keep receiving frames to count as working.
-	provenChecks = 12
-
-	// forgetChecks is how long evidence from a peer is kept while no link to that peer can confirm or refute it.
-	// It is longer than the backoff between dials.
-	forgetChecks = 60
-)
-
 // interval returns the time between checks, in nanoseconds. A ping interval below one second does not shorten it,
 // because a delay of milliseconds does not warrant a warning.
 func (b *backlog) interval() int64 { return max(b.cfg.Timers.Ping, 1e9) }
@@ -214,13 +200,10 @@ type failedSyncs struct {
 	recurring bool     // a link that was established after firstAt has failed too, so this is not a mere outage
 }
 
-// maxFailedSyncs bounds failedSyncs.peers. It is well above the number of links that a node has by default.
-const maxFailedSyncs = 128
-
 // linkClosed must be called before l is removed. l may be nil.
 func (b *backlog) linkClosed(l *link) {
 	now := b.now.Mono
-	// A link that closes sooner than a timeout could close it was a duplicate, or was refused.
+	// Ignore a link that was too short-lived to have timed out. It was a duplicate, or the peer refused it.
 	if l == nil || l.UpAt == 0 || l.shed || b.isWorking(l) || now-l.UpAt < (silentPings-1)*b.pingInterval(l) {
 		return
 	}

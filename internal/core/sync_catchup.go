@@ -63,7 +63,7 @@ func (u *catchUp) begin() {
 func (u *catchUp) await() {
 	u.pollInterval = u.cfg.Timers.Graft
 	if u.node != 0 {
-		u.pollInterval *= 10
+		u.pollInterval *= slowPollGrafts
 	}
 	u.checkAt = min(u.checkAt, u.now.Mono+u.pollInterval)
 }
@@ -92,9 +92,9 @@ func (u *catchUp) setRestoring(restoring bool) { u.restoring = restoring }
 // checkSoon brings the next check forward.
 func (u *catchUp) checkSoon() { u.checkAt = min(u.checkAt, u.now.Mono+2*u.cfg.Timers.Graft) }
 
-// pingIn records the catch-up status in a ping from the peer of l. The argument "same" reports whether the ping's
+// pingIn records the catch-up status in a ping from the peer of l. sameDigest reports whether the ping's
 // digest equals this node's.
-func (u *catchUp) pingIn(l *link, p *wire.Ping, same bool) {
+func (u *catchUp) pingIn(l *link, p *wire.Ping, sameDigest bool) {
 	was, s := l.catchUp.peer, &l.catchUp
 	s.peer, s.heardAt = decodeDistances(p), u.now.Mono
 	if u.isReady {
@@ -110,7 +110,7 @@ func (u *catchUp) pingIn(l *link, p *wire.Ping, same bool) {
 		s.syncedAt, s.target, s.targetAt = 0, nil, 0
 		u.checkSoon()
 	}
-	if same || p.Same {
+	if sameDigest || p.Same {
 		u.syncedWith(l, s.peer)
 	}
 	if !u.done && u.state.started() && s.peer.toSearching > 0 &&
@@ -143,7 +143,7 @@ func (u *catchUp) due() {
 	pause := period
 	if u.pollInterval != 0 {
 		pause = u.pollInterval
-		u.pollInterval = backoff.New(u.cfg.Timers.Graft, 10*u.cfg.Timers.Graft).After(pause)
+		u.pollInterval = backoff.New(u.cfg.Timers.Graft, slowPollGrafts*u.cfg.Timers.Graft).After(pause)
 	}
 	u.checkAt = now + pause
 	if end := u.began + bootstrapTimeout; now < end {
@@ -167,7 +167,7 @@ func (u *catchUp) due() {
 		}
 		peers++
 		heardAll = heardAll && l.catchUp.heardAt != 0
-		holdsAll = holdsAll && l.catchUp.heardAt != 0 && l.catchUp.syncedAt != 0 && now-l.catchUp.syncedAt < 3*period
+		holdsAll = holdsAll && l.catchUp.heardAt != 0 && l.catchUp.syncedAt != 0 && now-l.catchUp.syncedAt < syncedPings*period
 		if l.catchUp.heardAt != 0 {
 			nearest, hasReady = min(nearest, l.catchUp.peer.toCaughtUp), hasReady || l.catchUp.peer.toReady == 0
 		}
@@ -233,22 +233,18 @@ func (u *catchUp) isSoleSurvivor() bool {
 	return u.cfg.HadStore && u.now.Mono-max(u.began, u.answeredAt) >= soleSurvivorTimeout
 }
 
-// staleTargetPings is the number of ping intervals after which a node requests a peer's high-water marks again, if it
-// has not reached them.
-const staleTargetPings = 32
-
 // askMarks requests high-water marks from peers whose digests have not agreed with ours for a while. It considers
-// only the peers whose distances satisfy the function "wanted", and only the first of those if onlyOne is true.
-func (u *catchUp) askMarks(wanted func(distances) bool, onlyOne bool) {
+// only the peers whose distances satisfy isWanted, and only the first of those if onlyOne is true.
+func (u *catchUp) askMarks(isWanted func(distances) bool, onlyOne bool) {
 	now, period := u.now.Mono, u.cfg.Timers.Ping
 	for _, l := range u.links.all {
-		if l.phase != linked || l.IsLeaf || l.catchUp.heardAt == 0 || !wanted(l.catchUp.peer) ||
+		if l.phase != linked || l.IsLeaf || l.catchUp.heardAt == 0 || !isWanted(l.catchUp.peer) ||
 			now-l.UpAt < period || l.catchUp.syncedAt != 0 && now-l.catchUp.syncedAt < 2*period {
 			continue
 		}
 		// A mark may be out of reach for good, because the peer has since lost its last record of that origin and no longer
 		// offers the origin. Only a new set of marks shows that.
-		isStale := l.catchUp.targetAt != 0 && now-l.catchUp.targetAt >= staleTargetPings*period && !u.isReceiving(l)
+		isStale := l.catchUp.targetAt != 0 && now-l.catchUp.targetAt >= maxSyncPings*period && !u.isReceiving(l)
 		isLost := l.catchUp.targetAt == 0 && now-l.catchUp.requestedAt >= 3*period
 		if l.sync.peerMarks == nil && (l.catchUp.target == nil || isLost || isStale) {
 			l.catchUp.target, l.catchUp.targetAt, l.catchUp.requestedAt = map[*origin]uint64{}, 0, now
@@ -261,18 +257,6 @@ func (u *catchUp) askMarks(wanted func(distances) bool, onlyOne bool) {
 		}
 	}
 }
-
-const (
-	// bootstrapTimeout (five seconds, in nanoseconds) is how long a node searches for a caught-up peer before
-	// concluding that it is among the first nodes of the cluster. The search ends earlier if no node has seeds left
-	// to try.
-	bootstrapTimeout = 5e9
-
-	// soleSurvivorTimeout is how long, in nanoseconds, a restarted node with persisted entries searches for peers
-	// before concluding that it is the only node left. A node without persisted entries searches indefinitely,
-	// because the others may merely be unreachable and it has no data of its own.
-	soleSurvivorTimeout = 60e9
-)
 
 // catchUpState is what a node that is catching up knows about one peer. It belongs to catchUp. All times are
 // monotonic.

@@ -20,14 +20,6 @@ import (
 // Most nodes catch up from a ready peer, and so reach both states together. Pings carry the distance to the nearest
 // ready node; see distances.toReady.
 
-// settlePings is the number of ping intervals for which all seeds must have been members before a node concludes that
-// no ready node exists. When a partition heals, descriptors arrive first, and the distances need time to follow.
-const settlePings = 2
-
-// lostReadyPings is the number of ping intervals by which word of a ready node postpones that conclusion. If a
-// partition cuts new nodes off in the middle of catching up, the seeds count as live members until they are suspected.
-const lostReadyPings = 15
-
 // syncedWith records that this node has everything that the peer of l had when it reported the given distances.
 func (u *catchUp) syncedWith(l *link, peer distances) {
 	l.catchUp.syncedAt = u.now.Mono
@@ -55,7 +47,7 @@ func (u *catchUp) joinFullCluster(holdsAll bool) {
 	}
 	rounds := min(u.overlay.Size(), maxFullRounds)
 	if !u.done && u.distances().toCaughtUp < farBehind {
-		rounds *= 4
+		rounds *= completeRoundsFactor
 	}
 	isExhausted := int(u.fullRounds) > rounds
 	if holdsAll || isExhausted && !slices.ContainsFunc(u.links.all, isBusy) {
@@ -70,10 +62,6 @@ func (u *catchUp) joinFullCluster(holdsAll bool) {
 		u.fullRounds, u.dialAt = u.fullRounds+1, now+settlePings*u.cfg.Timers.Ping
 	}
 }
-
-// maxFullRounds is the number of members that joinFullCluster dials. Entries that only other members hold are not
-// lost either, because those members hand them over when they leave.
-const maxFullRounds = 8
 
 // bootstrap handles OpBootstrap.
 func (u *catchUp) bootstrap() {
@@ -121,7 +109,7 @@ func (u *catchUp) checkReadiness() {
 		}
 	}
 	u.checkAt = now + period/2
-	holdsAll := syncedAt != 0 && syncedAt > now-3*period
+	holdsAll := syncedAt != 0 && syncedAt > now-syncedPings*period
 	switch {
 	case u.isReady:
 	case hasComplete:

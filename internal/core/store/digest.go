@@ -19,9 +19,6 @@ func (s *Store) Digest() uint64 { return wire.Hash(s.hash, uint64(s.marks)) }
 // Marks returns the number of origins whose high-water marks are part of the digest. See [Store.Counts].
 func (s *Store) Marks() int { return s.marks }
 
-// maxIdleRehash is the largest capacity of Store.rehash that is kept for reuse. It suffices for a full frame.
-const maxIdleRehash = 1 << 13
-
 // Flush completes the work that Put and Claim defer: it sorts writes that arrived out of order and brings the digest
 // up to date. Calling it once per batch is cheaper than doing that work for every record.
 func (s *Store) Flush() {

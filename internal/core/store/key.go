@@ -110,10 +110,6 @@ func (k *Key) endsAt() int64 {
 	return k.dueAt
 }
 
-// manyWriters is the maximum number of writers of a key for which a linear search is used. A longer list is indexed
-// by a map.
-const manyWriters = 16
-
 // find returns the writer whose Origin.Index is origin, or nil if it is not in the list.
 func (w *writers) find(origin int32) *writer {
 	if w.positions != nil {

@@ -232,10 +232,6 @@ func (s *Store) Claim(now int64, o *Origin, from, to uint64) bool {
 	return true
 }
 
-// maxAhead is the number of ranges above the high-water mark that are remembered per origin. If there are more, the
-// highest are discarded, and a peer has to send them again.
-const maxAhead = 32
-
 // addAhead records a range that was received above the high-water mark, merging it with the ranges that it overlaps
 // or touches.
 func (o *Origin) addAhead(s span) {

@@ -17,15 +17,6 @@ type table struct {
 	n      int
 }
 
-// The table is resized when its load, in percent, leaves the range from minLoad to maxLoad. Its size is not a power
-// of two, so that it can grow in small steps.
-const (
-	minLoad     = 25
-	resizedLoad = 65
-	maxLoad     = 85
-	minSlots    = 8
-)
-
 // hashName returns the nonzero hash under which the table stores name.
 func hashName(name string) uint32 { return uint32(wire.HashKey(name)) | 1 }
 
@@ -79,10 +70,6 @@ func (t *table) place(hash uint32, k *Key) {
 	}
 	t.hashes[i], t.keys[i] = hash, k
 }
-
-// smallTable is the number of keys below which a growing table doubles. Its spare slots take little memory, and
-// smaller steps would move each key several times as often.
-const smallTable = 1 << 13
 
 // resize moves the keys to new slots, whose number suits t.n.
 func (t *table) resize() {

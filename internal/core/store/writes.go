@@ -90,11 +90,6 @@ type rewritten struct {
 	unlisted  uint64  // sequence number of the newest rewrite that did not fit in the list above, or 0
 }
 
-// maxRewritten is the maximum number of rewritten keys that are tracked per origin. A typical node rewrites only a
-// few keys, such as the one that describes the node itself. The tracked keys are repeated in every frame of a large
-// transfer, and repeating more than this would cost more than resending the transfer after a loss.
-const maxRewritten = 32
-
 // addRewrite records that w overwrote an earlier write of o to the same key.
 func (r *rewritten) addRewrite(o *Origin, w Write) {
 	r.lastAgain = max(r.lastAgain, w.Seq)

@@ -1,0 +1,42 @@
+package store
+
+// This file has the tuning values of the store, in the form that tuning.go of package core describes.
+
+// Values that all nodes must share, on every platform and in every release.
+const (
+	// EntryOverhead is the number of bytes that a record counts in addition to its key and value. It is not measured,
+	// because a writer predicts from its own count whether other nodes have room. Rule C1; without it, the heap far
+	// exceeds the count (TestBytesTrackTheHeap).
+	EntryOverhead = 200
+	// retentionFactor is the retention period as a multiple of TombstoneTTL. Rule G2; without it, a node that was
+	// absent for weeks brings deleted keys back (TestDeletionHoldsAgainstAbsentNode).
+	retentionFactor = 30
+	// longLived is the TTL above which an entry affects its origin's hash. It bounds how long a lost deletion can go
+	// unnoticed. Rule G8.
+	longLived = 24 * 3600e9
+)
+
+// Ranges of writes.
+const (
+	// maxAhead is the number of ranges above the high-water mark that are remembered per origin. Rule V2; without it,
+	// peers have to send them again (TestHighWaterMarkStopsAtFirstGap).
+	maxAhead = 32
+	// maxRewritten is the number of rewritten keys that are tracked per origin. Repeating more in every frame would
+	// cost more than resending after a loss. Rule V4; without it, only the last frame of a transfer advances the mark
+	// (TestLongRangeIsCompletedFrameByFrame).
+	maxRewritten = 32
+)
+
+// Data structures, which belong to no rule of the protocol.
+const (
+	// manyWriters is the number of writers of a key above which they are indexed by a map. Without it, writes take
+	// quadratic time (TestManyWritersOfOneKeyAreCheap).
+	manyWriters = 16
+	// maxIdleRehash bounds the capacity of Store.rehash that is kept for reuse. It suffices for a full frame.
+	maxIdleRehash = 1 << 13
+	// The table is resized to resizedLoad percent when its load leaves the range from minLoad to maxLoad, which bounds
+	// its memory and the length of probes. Its size is not a power of two, so that it can grow in small steps.
+	minLoad, resizedLoad, maxLoad, minSlots = 25, 65, 85, 8
+	// smallTable is the number of keys below which the table doubles, which bounds how often each key is moved.
+	smallTable = 1 << 13
+)

@@ -1,0 +1,221 @@
+package core
+
+// This file has the tuning values of the core. Each names its rule in docs/protocol.md, and either what it bounds or
+// the test or scenario of .ci/figures.sh that gets worse without it. A name that ends in Pings counts ping intervals,
+// and one that ends in Parts is a divisor, of the ping interval unless stated otherwise. Sizes are in bytes.
+
+// Entries and garbage collection.
+const (
+	// maxExpiredPerBatch is the number of keys that expire per batch of inputs. Rule E3; without it, a mass expiry
+	// starves frames and timers (TestManyEntriesExpireInSteps).
+	maxExpiredPerBatch = 2048
+	// slackParts divides MaxSkew to give the clock offset that is ignored. Rule E4; without it, the correction keeps
+	// changing (TestOnlyWrongClockIsCorrected).
+	slackParts = 2
+	// keptOffsets is the number of clock samples kept per peer. Rule E5; without it, each delayed frame causes an extra
+	// ping (TestLatePingDoesNotCorrectClock).
+	keptOffsets = 3
+	// maxLapsed and maxRetained bound the expired records and, by default, the aged tombstones. Rule G2.
+	maxLapsed, maxRetained = 1 << 16, 1 << 17
+	// unsentPings is how long a tombstone is spared from eviction without a sign that the peers have it. It may be in
+	// transit, or be requested later. Rule G2; without it, deleted keys survive (TestBurstOfDeletionsOverTheBudget).
+	unsentPings = 60
+	// gcPings is the time between passes that collect origins and free memory. Rule G4; it bounds the CPU time of
+	// scans.
+	gcPings = 60
+	// rescanParts gives the pause after a scan that has freed too little, and bounds the CPU time of scans. Rules G2,
+	// C8.
+	rescanParts = 4
+	// maxIdleScratch bounds the capacity of writer.scratch that such a pass keeps. Rule G4.
+	maxIdleScratch = 1 << 10
+)
+
+// Nodes at capacity, and oversized entries.
+const (
+	// reserveParts divides a limit to give the reserve. Rule C3; without it, no new member can register in a full
+	// cluster (TestDeployWhileEventsFillTheLimit).
+	reserveParts = 8
+	// nonShareParts divides the reserve to give the part that counters may not use, because a program can create any
+	// number of them. Rule C3; without it, they block registrations (TestCountersDoNotUseUpTheReserve).
+	nonShareParts = 4
+	// marginParts divides Limits.Bytes to give the margin. Rule C4; without it, writers keep waiting for confirmations
+	// (TestFullMemberDoesNotSlowWriters).
+	marginParts = 4
+	// maxWindows is the number of windows in the margin. More would slow down a bulk writer in a large cluster. Rule
+	// C4; with one, concurrent writes are lost (TestConcurrentWritersStayWithinTheMargin).
+	maxWindows = 8
+	// maxRelayBytes bounds the memory of the entries being relayed. Rule C5 (TestRelayedEntriesAreBounded).
+	maxRelayBytes = 16 << 20
+	// refillPings is the time between requests for dropped entries, which exceeds the link timeout. Rule C6; without
+	// it, the node gives up before a peer can respond (TestIgnoredRefillIsRepeated).
+	refillPings = 4
+	// refillAttempts is how often each peer is asked, because a peer ignores a request for writes that may be in
+	// flight. Rule C6; with one, the entry stays missing (TestIgnoredRefillIsRepeated).
+	refillAttempts = 2
+	// quickDials is the number of members that a search dials in quick succession. The rest are maxSyncPings apart.
+	// Rule M3; without it, the entry takes minutes to spread (TestDialOnlyNodeDeliversPastSmallHubs).
+	quickDials = 16
+	// maxRedialPings is the longest backoff from a member other than the writer, and bounds the rate of dials. Rule M3.
+	maxRedialPings = 1024
+	// lostFetchPings is how long a search lasts before an entry counts as lost. Rule U7; without it, a node gives up
+	// before it has asked other members (TestEntryOfDepartedWriterIsAwaited).
+	lostFetchPings = 15
+	// maxAwaited bounds the entries that Core.Awaited returns. Rule U7.
+	maxAwaited = 3
+)
+
+// Links.
+const (
+	// newLinkLatencies is the age of a link below which requested writes are taken to be in flight. Rule L2; without
+	// it, a joining node gets entries twice (TestRejoiningNodeGetsMissingEntriesOnce).
+	newLinkLatencies = 4
+	// minPingInterval, in nanoseconds, bounds the rate of heartbeats that a peer can impose. Rule L5.
+	minPingInterval = 5e6
+	// burst is the number of frames that an idle link may send back to back. Rule L7; without a limit, a starting
+	// cluster sends three times as many frames (cold_100).
+	burst = 2
+	// fullFrame bounds a frame of several entries, to below the 64 KiB that every transport can carry. Rule L7.
+	fullFrame = 60 << 10
+	// silentPings is the link timeout. Rule L9; with one, idle links keep closing (TestIdleClusterStopsDialing).
+	silentPings = 3
+	// fullPings makes one in so many unchanged heartbeats a full ping. Rule L9; without it, idle links carry a fifth
+	// more bytes (settled_10).
+	fullPings = 4
+	// maxQueuedPings bounds the pings queued on a link, of which a correct peer causes at most two. Rule L9.
+	maxQueuedPings = 16
+	// remeasurePings is when a far peer is measured again, in case it was only slow. Rule L9; no test shows a benefit.
+	remeasurePings = 30
+	// lateParts gives the delay from which a node is running late, latePings is how long that lasts after a short
+	// delay, and busyPings is the link timeout meanwhile. Rule L10; without any of them, an overloaded node suspects a
+	// member before it can have read the response (TestFailedDialsOfLateNodeAreRetried).
+	lateParts, latePings, busyPings = 10, 6, 12
+)
+
+// Slow links.
+const (
+	// normalFragment is the fragment size on a link of unknown speed. Most frames are smaller. Rule S1; without it,
+	// large values never cross a slow line (TestLargeValueOverASlowLine).
+	normalFragment = 8 << 10
+	// smallFragment is the size of a frame's first fragment, which must arrive before the peer grafts another node, and
+	// of all fragments during slowPings. Rule S2; without it, large values are late (TestLargeValueOverThinLine).
+	smallFragment = 1 << 10
+	// fragmentsPerPing is how many fragments a link should send per ping interval, and bufferedBytes is how much a
+	// connection accepts before the line slows it down. Socket buffers make a link look fast at first. Rule S2; without
+	// either, large values do not cross a slow line in time (TestLargeValueOverThinLine).
+	fragmentsPerPing, bufferedBytes = 64, 160 << 10
+	// wholeFrame is the fragment size on a link that has accepted well over bufferedBytes. Rule S2; without it, bursts
+	// are fragmented, which costs a third more CPU time (TestFastLinkSendsFramesWhole).
+	wholeFrame = 64 << 10
+	// slowPings is how long fragments stay small after a link was lost, and maxSlowPeers bounds the nodes for which
+	// that is remembered. Rule S2; no test shows a benefit.
+	slowPings, maxSlowPeers = 600, 256
+	// congestedParts gives the age from which a backlog is congestion. A fast link drains most backlogs sooner, and so
+	// sends nothing twice. Rule S4; no test shows a benefit.
+	congestedParts = 8
+	// smallBacklog is the size up to which an origin's backlog goes first, and a refreshed entry is urgent. Rules S4,
+	// S5; without it, an application's heartbeats wait behind bulk data (TestBackfillKeepsHeartbeats).
+	smallBacklog = 1 << 10
+	// refreshBytes bounds the refreshed entries per search of the queue, so that they cannot take over the link, and
+	// maxUrgent bounds the urgent records and announcements that wait on a link. Rule S5.
+	refreshBytes, maxUrgent = 4 << 10, 1 << 10
+	// bulkFrame is the size from which a frame suggests that its sender has a backlog. Rule S6; no test shows a
+	// benefit.
+	bulkFrame = 30 << 10
+)
+
+// Anti-entropy.
+const (
+	// minSyncPings is the first interval between comparisons on a link. Rule A2; with one, idle links carry more bytes
+	// (TestIdleTraffic).
+	minSyncPings = 4
+	// maxCompares is how often digests are compared while writes arrive, inFlightGrafts times Timers.Graft apart. Rule
+	// A2; without either, writes in flight cause exchanges of marks (TestTrapMarksWhileWritesAreInFlight).
+	maxCompares, inFlightGrafts = 3, 4
+	// quietParts gives the time after which a write is no longer taken to be in flight. Rule A2; no test shows a
+	// benefit.
+	quietParts = 2
+	// maxSyncPings is the longest backoff between requests for marks or missing entries. Rules A1, A3, C6, M3, U1;
+	// without it, a node may not catch up (TestCatchUpOutlivesForgottenOrigin), and with 4, a full node is sent more
+	// than twice as many entries (TestFullNodeBacksOffRefetching).
+	maxSyncPings = 32
+	// marksPerPing is the average number of marks that a link may carry per ping interval. Rule A3; without it, the
+	// marks of 1,000 origins cost over three times as much (TestMarksOfManyOriginsCostLittle).
+	marksPerPing = 8
+)
+
+// Catching up, stopping and lag.
+const (
+	// slowPollGrafts times Timers.Graft bounds the rate of checks while the application waits. Rule U1.
+	slowPollGrafts = 10
+	// syncedPings is how long it counts that a node had everything that a peer had. Rule U2; no test shows a benefit.
+	syncedPings = 3
+	// bootstrapTimeout is how long, in nanoseconds, a node searches for a caught-up peer while seeds are left. Rule U2;
+	// without it, the node publishes stale entries from its disk (TestStoredEntriesArePublishedOnceCaughtUp).
+	bootstrapTimeout = 5e9
+	// soleSurvivorTimeout is how long, in nanoseconds, a node with persisted entries searches for peers. Any other node
+	// searches indefinitely, because it has no data of its own. Rule U2; without it, a node reports having caught up
+	// while entries are missing (TestNodeWithFailingLinksIsNotSoleSurvivor).
+	soleSurvivorTimeout = 60e9
+	// restoreBatch entries are republished between pauses of restorePause nanoseconds. Rule U3; without either, every
+	// node republishes every entry (TestNodesWithEqualDisksShareRepublishing).
+	restoreBatch, restorePause = 256, 2e6
+	// maxFullRounds is the number of members that joinFullCluster dials, times completeRoundsFactor if a complete node
+	// is in reach. The other members hand their entries over when they leave. Rule U5; no test shows a benefit.
+	maxFullRounds, completeRoundsFactor = 8, 4
+	// settlePings is how long all seeds must have been members. When a partition heals, descriptors arrive before the
+	// distances. Rule U6; no test shows a benefit.
+	settlePings = 2
+	// lostReadyPings is the further wait after word of a ready node. Rule U6; without it, nodes that a partition cuts
+	// off become ready with part of the data (TestPartitionWhileCatchingUp).
+	lostReadyPings = 15
+	// lingerParts gives the wait for the other peers once a successor has confirmed, and searchAfterParts the wait
+	// before a search. Rules H2, H3; with a whole interval, a hung peer delays shutdown
+	// (TestHungPeerDoesNotDelayShutdown).
+	lingerParts, searchAfterParts = 2, 4
+	// searchDials is the number of dials that a search starts per link latency. Rule H3; with one, it gives up before
+	// it has tried all of 200 members (TestSuccessorIsSoughtAmongManyStoppedMembers).
+	searchDials = 4
+	// maxDialsPerMember bounds how often a search dials a member that is busy, or whose link is evicted. Rule H3.
+	maxDialsPerMember = 3
+	// lagChecks is for how many checks writes must be missing. It exceeds the link timeout, so that a failed parent is
+	// not lag. Rule B1; with one, a node reports lag for its join (TestProgressEndsWithCatchingUp).
+	lagChecks = 5
+	// forgetChecks is for how many checks evidence is kept without a link to its peer, which exceeds the backoff
+	// between dials. Rule B2; without it, a stall goes unreported (TestLagOnAPathThatDropsLargePackets).
+	forgetChecks = 60
+	// provenChecks is for how many checks a link must receive frames to count as working. Rule B3; without it, a report
+	// of lag outlasts the fault (TestLagFromDigestsAlone).
+	provenChecks = 12
+	// maxFailedSyncs bounds failedSyncs.peers, well above the default number of links. Rule B3.
+	maxFailedSyncs = 128
+)
+
+// Membership.
+const (
+	// graceParts divides the sentinel's TTL to give the wait that lets a configured writer go first. Rule N3; no test
+	// shows a benefit.
+	graceParts = 10
+	// delayParts divides that TTL to give the further wait per doubling of the lower IDs, and maxDelay keeps it from
+	// overflowing. Rule N3; without it, dozens of nodes write the sentinel (TestSentinelByDefault).
+	delayParts, maxDelay = 20, 3600e9
+	// probeJitterParts gives the longest delay of a liveness dial. Rule F1; without it, every neighbor publishes a
+	// suspicion (TestFewNeighborsSuspectCrashedNode).
+	probeJitterParts = 2
+	// maxBusyTries bounds the attempts at a liveness dial that this node cannot start. Others then take over. Rule F1.
+	maxBusyTries = 3
+	// minDescriptorPeriod and descriptorSpacing, in nanoseconds, bound the rate at which descriptors are refreshed, to
+	// one an hour per node and two a second in the cluster. Rule F3.
+	minDescriptorPeriod, descriptorSpacing = 3600e9, 500e6
+	// declaringFrames is the number of frames that repeat a declaration, also with an origin's first updates, because a
+	// lost one costs an exchange of marks. Rule I3; with one, a loss attributes a restarted node's writes to its old
+	// incarnation (TestLostDeclarationOfNewerIncarnation).
+	declaringFrames = 3
+	// claimPings, maxClaimed and maxClaim bound the TTL of an ID claim, its incarnations and its size. Rule I4.
+	claimPings, maxClaimed, maxClaim = 60, 8, 2 << 10
+	// maxAddressChanges bounds the delayed descriptors, which a peer could invent. Others take effect immediately. Rule
+	// I4.
+	maxAddressChanges = 1000
+	// newPings is how long a process counts as new after a start or an isolation. Rule I5; without it, a suspended
+	// process displaces its replacement (TestSuspendedProcessLosesTakenID).
+	newPings = 5
+)
