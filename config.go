@@ -86,8 +86,8 @@ type Config struct {
 	WaitReady bool
 
 	// Setup, if not nil, is called before the node runs and other members learn of it. Use it to register handlers
-	// and callbacks. It must not call methods that wait for the node, such as Put; AddInfo does not wait. If Setup
-	// returns an error, Start fails with that error.
+	// and callbacks. It must not wait for the node, so a write needs [gossip.WriteOptions.NoWait]. If Setup returns an
+	// error, Start fails with that error.
 	Setup func(*Node) error
 
 	// Logger receives the node's log records. If it is nil, warnings and errors go to [slog.Default], except on a

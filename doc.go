@@ -8,10 +8,9 @@
 //	}
 //	defer node.Close()
 //
-// When [Start] returns, the node has the cluster's entries and members. Write with [gossip.Gossip.Put] and
-// [gossip.Gossip.Delete], read with [gossip.Gossip.GetInfo] and [gossip.Gossip.Infos], follow changes with
-// [gossip.Gossip.Watch], and list the cluster with [Node.Members]. To send a request to one member or to all, pass
-// the Node to a [calls.Method], and to announce an event, to an [events.Topic].
+// When [Start] returns, the node has the cluster's entries and members. [Node] has the methods that write, read and
+// watch entries, and [Node.Members] lists the cluster. To store typed values, pass the Node to a [gossip.Key]. To send
+// a request to one member or to all, pass it to a [calls.Method], and to announce an event, to an [events.Topic].
 //
 // In production, set [Config.WaitReady], use [gossip.Gossip.CheckReady] as the readiness probe, and stop with
 // [Node.Shutdown], so that a rolling update loses nothing.

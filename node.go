@@ -3,11 +3,15 @@ package grapevine
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage/filestore"
@@ -16,17 +20,15 @@ import (
 
 // A Node is a running member of a cluster. Create one with [Start]. It is safe for concurrent use.
 //
-// A Node has all the methods of [gossip.Gossip]. Pass the field Gossip to typed keys and to other packages. These
-// are the methods that most programs need; "go doc gossip.Gossip.Put" shows the details of one:
+// Most programs need only the methods that "go doc" lists for Node. Of these, [gossip.Gossip.Put],
+// [gossip.Gossip.Delete], [gossip.Gossip.GetInfo], [gossip.Gossip.Infos], [gossip.Gossip.Watch],
+// [gossip.Gossip.CheckReady] and [gossip.Gossip.Done] come from the embedded Gossip, as do the advanced methods.
 //
-//	Put(ctx, key, value, nil) error                           // write an entry
-//	Delete(ctx, key, nil) error                               // delete it
-//	GetInfo(key) ([]byte, error)                              // read a value
-//	Infos(prefix) iter.Seq2[string, gossip.Info]              // read many
-//	Watch(ctx, pattern, opts) (iter.Seq[gossip.Event], error) // follow changes
-//	CheckReady() error                                        // the readiness probe
+// For typed values, pass the Node to the methods of a [gossip.Key], a [calls.Method] or an [events.Topic]. The field
+// Gossip is for the functions that require that type.
 type Node struct {
 	*gossip.Gossip
+	shadowed
 
 	seedOptions resolver.Options // how to parse the address of a seed
 	simulated   bool             // whether the node runs on a Config.Host
@@ -48,10 +50,62 @@ type Node struct {
 }
 
 var (
-	_ gossip.Replica  = (*Node)(nil)
-	_ members.Lister  = (*Node)(nil)
-	_ members.Watcher = (*Node)(nil)
+	_ gossip.Replica    = (*Node)(nil)
+	_ members.Lister    = (*Node)(nil)
+	_ members.Watcher   = (*Node)(nil)
+	_ calls.Querier     = (*Node)(nil)
+	_ calls.Server      = (*Node)(nil)
+	_ events.Publisher  = (*Node)(nil)
+	_ events.Subscriber = (*Node)(nil)
 )
+
+// shadowed makes go doc list the most common methods of the embedded Gossip as methods of Node. That command omits the
+// methods that a type gets from another package, but shows those of an unexported embedded type.
+//
+// The methods of common are never called: they are two levels below Node, so the compiler selects those of Gossip.
+// Declaring them on Node itself would move them up one level, and break a program that embeds a Node next to another
+// type with a method of the same name, such as a sync.WaitGroup with its Done.
+type shadowed struct{ common }
+
+type common struct{ g *gossip.Gossip }
+
+// Put writes a copy of val under key, and replicates it to all nodes. With nil options, the entry never expires, and
+// Put returns once this node has accepted the write. It returns an error if the node refuses the write, for example
+// because the cluster is full. See [gossip.WriteOptions] for TTLs and stronger acknowledgments, and [gossip.Gossip.Put]
+// for the errors.
+func (n *common) Put(ctx context.Context, key string, val []byte, opts *gossip.WriteOptions) error {
+	return n.g.Put(ctx, key, val, opts)
+}
+
+// Delete deletes key on all nodes, whichever node wrote it. It waits as [Node.Put] does, and opts may be nil. It is not
+// an error if the key does not exist. See [gossip.Gossip.Delete].
+func (n *common) Delete(ctx context.Context, key string, opts *gossip.WriteOptions) error {
+	return n.g.Delete(ctx, key, opts)
+}
+
+// GetInfo returns a copy of the value under key in this node's replica. It never blocks. The error wraps
+// [gossip.ErrNotFound] if the key was never written, was deleted or has expired.
+func (n *common) GetInfo(key string) ([]byte, error) { return n.g.GetInfo(key) }
+
+// Infos returns an iterator over a snapshot of the entries whose keys start with prefix, in key order. It reads this
+// node's replica, and never blocks. See [gossip.Gossip.Infos].
+func (n *common) Infos(prefix string) iter.Seq2[string, gossip.Info] { return n.g.Infos(prefix) }
+
+// Watch returns an iterator that yields the existing entries whose keys match pattern, and then their changes, until
+// ctx is done or the node stops. The pattern is a regular expression, or a key prefix with [gossip.WatchOptions.Prefix].
+// A slow consumer receives only the latest change of each key. See [gossip.Gossip.Watch].
+func (n *common) Watch(ctx context.Context, pattern string, opts *gossip.WatchOptions) (iter.Seq[gossip.Event], error) {
+	return n.g.Watch(ctx, pattern, opts)
+}
+
+// CheckReady is the readiness probe. It returns nil if the node holds the cluster's data and is not draining, and
+// otherwise an error that wraps [gossip.ErrNotReady] and gives the reason. It never blocks. See
+// [gossip.Gossip.CheckReady].
+func (n *common) CheckReady() error { return n.g.CheckReady() }
+
+// Done returns a channel that is closed when the node has stopped. If the node has stopped by itself, [Node.Close]
+// returns the reason.
+func (n *common) Done() <-chan struct{} { return n.g.Done() }
 
 // A Member is a snapshot of one node of the cluster, with fields such as Name, Address, NodeID, State and Zone. Its
 // method Meta returns the metadata that the node has set in [Config.Meta] or with [Node.SetMeta]. The type is defined in
@@ -87,6 +141,75 @@ func (n *Node) SetMeta(meta []byte) error {
 	}
 	desc.Meta = meta
 	return n.SetNodeDescriptor(desc)
+}
+
+// Join dials address immediately, and returns the node there once both nodes are in one cluster and
+// [Node.Members] lists it. The address has the syntax of an element of [Config.Seeds]. If it stands for several
+// addresses, as a DNS name may, Join tries them in turn until one succeeds. On a [Config.Host], it is the result of
+// [Node.Addr] on another host.
+//
+// The error wraps [gossip.ErrConfig] if the address is malformed, and [gossip.ErrUnreachable] if it does not
+// resolve. See [gossip.Gossip.Join] for the other errors, and for what the node remembers.
+func (n *Node) Join(ctx context.Context, address string) (gossip.Peer, error) {
+	addrs, err := n.resolve(ctx, strings.TrimSpace(address))
+	if err != nil {
+		return gossip.Peer{}, fmt.Errorf("join %q: %w", address, err)
+	}
+	peer, err := n.Gossip.Join(ctx, addrs...)
+	if err != nil {
+		return peer, fmt.Errorf("%w%s", err, hint(err))
+	}
+	return peer, n.Sync(ctx) // lets the member list catch up with the descriptors
+}
+
+// resolve returns the addresses that the seed spec stands for, of which there is at least one.
+func (n *Node) resolve(ctx context.Context, spec string) ([]transport.Addr, error) {
+	if n.simulated {
+		return []transport.Addr{transport.MakeAddr(n.transport.Addr().Network(), spec)}, nil
+	}
+	r, err := resolver.ParseWith(spec, &n.seedOptions)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", gossip.ErrConfig, err)
+	}
+	addrs, err := r.Resolve(ctx)
+	var failed *resolver.LookupError
+	switch {
+	case ctx.Err() != nil:
+		return nil, context.Cause(ctx)
+	case errors.As(err, &failed) && len(failed.Addrs) > 0:
+		return failed.Addrs, nil // as for a seed, because the transport's dialer may know names that DNS does not
+	case err != nil:
+		return nil, fmt.Errorf("%w: %w", gossip.ErrUnreachable, err)
+	case len(addrs) == 0:
+		return nil, fmt.Errorf("%w: it resolves to no address", gossip.ErrUnreachable)
+	}
+	return addrs, nil
+}
+
+// Call sends a request to the handler of a method on the member with the given ID, and returns the response; see
+// [calls.Endpoint.Call]. For typed requests, and to ask all members, pass the Node to a [calls.Method].
+func (n *Node) Call(ctx context.Context, to gossip.NodeID, method string, request []byte) ([]byte, error) {
+	return calls.For(n.Gossip).Call(ctx, to, method, request)
+}
+
+// Handle registers h as the handler of a method; see [calls.Endpoint.Handle]. Call it in [Config.Setup]: the node
+// is a member before [Start] returns, and calls that arrive before Handle fail with [calls.ErrNoHandler].
+func (n *Node) Handle(method string, h calls.Handler, opts *calls.Options) error {
+	return calls.For(n.Gossip).Handle(method, h, opts)
+}
+
+// Publish sends an event to the subscribers of a topic on all nodes; see [events.Bus.Publish]. For typed events, pass
+// the Node to an [events.Topic].
+func (n *Node) Publish(ctx context.Context, topic string, payload []byte, opts *events.Options) error {
+	return events.For(n.Gossip).Publish(ctx, topic, payload, opts)
+}
+
+// Subscribe returns an iterator over the events of a topic, with a gap in place of those that it misses; see
+// [events.Bus.Subscribe].
+func (n *Node) Subscribe(
+	ctx context.Context, topic string, opts *events.SubscribeOptions,
+) (iter.Seq[events.Event[[]byte]], error) {
+	return events.For(n.Gossip).Subscribe(ctx, topic, opts)
 }
 
 // Run blocks until ctx is done or the node stops, and then returns the result of [Node.Close]. The node runs

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -33,8 +34,10 @@ func (g *Gossip) Bar(id NodeID, why string) error {
 }
 
 // Unbar lifts a ban imposed by [Gossip.Bar]. The node can rejoin once it is restarted. Unbar returns the same
-// errors as [Gossip.DeleteInfo].
-func (g *Gossip) Unbar(id NodeID) error { return g.DeleteInfo(barKey(id)) }
+// errors as [Gossip.AddInfo].
+func (g *Gossip) Unbar(id NodeID) error {
+	return g.Delete(context.Background(), barKey(id), &WriteOptions{NoWait: true})
+}
 
 // refusalOf returns the reason to refuse the peer that sent frame f over link k, or 0 to admit it. Only frames that
 // identify the peer, a handshake or a unary request, are checked.

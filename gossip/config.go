@@ -249,7 +249,7 @@ type Limits struct {
 // [Limits.Tombstones] or [Limits.Origins] forces them to evict it sooner. A node that is offline or partitioned for
 // longer than the retention period can bring deleted keys back.
 //
-// During its first TombstoneTTL, a tombstone also blocks writes of older versions with [Gossip.AddInfoAt]. An
+// During its first TombstoneTTL, a tombstone also blocks writes of an older [WriteOptions.Version]. An
 // expired entry blocks older versions for TombstoneTTL as well. All nodes should use the same TombstoneTTL; to
 // raise it, do a rolling restart.
 type Timers struct {

@@ -26,7 +26,7 @@ func TestRemovedEntryStaysRemovedAfterClusterOutage(t *testing.T) {
 		end  func(g *gossip.Gossip, key string) error
 		runs time.Duration // how long the cluster runs after the removal
 	}{
-		{"deleted", (*gossip.Gossip).DeleteInfo, 3 * time.Hour},
+		{"deleted", func(g *gossip.Gossip, key string) error { return g.Delete(t.Context(), key, noWait) }, 3 * time.Hour},
 		{"replaced by one with a TTL of an hour", func(g *gossip.Gossip, key string) error {
 			return g.AddInfo(key, []byte("new"), time.Hour)
 		}, 10 * time.Minute},

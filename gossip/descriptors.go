@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net"
 	"strings"
 	"unicode/utf8"
 
@@ -31,48 +30,6 @@ const MaxMeta = 4096
 // descriptorAddr returns the address that d advertises.
 func descriptorAddr(d *NodeDescriptor) wire.Addr {
 	return wire.Addr{Network: d.GetAddress().GetNetwork(), Address: d.GetAddress().GetAddress()}
-}
-
-// SetNodeDescriptor publishes a copy of desc as this node's descriptor, under the key that [MakeNodeIDKey] returns
-// for the node's ID. The descriptor stays published until the node leaves. SetNodeDescriptor may be called before
-// Run, and may be called again to change anything but the ID. It never blocks.
-//
-// The ID, address and name default to the node's ID, the address of its Transport, and Config.Name, so a program
-// only has to set its own attributes:
-//
-//	err := g.SetNodeDescriptor(&gossip.NodeDescriptor{Build: "v1.4.2"})
-//
-// A node that has no ID yet takes the ID in desc, which must then also have an address. With Config.KeepNodeID, a
-// descriptor without an ID is published once Run has loaded the ID from the Store.
-//
-// A tier with the key "zone" in desc.Locality sets the node's zone (see [Config.Zone]). The name of the zone includes
-// the tiers before it, so the tiers region=eu and zone=a name the zone "eu/a". If there is no such tier, Config.Zone
-// is inserted as the first tier.
-//
-// All strings in desc must be valid UTF-8. Put binary data in desc.Meta, or store it under a separate key.
-//
-// The error wraps:
-//
-//   - ErrConfig if desc is nil or contains invalid UTF-8, or if the node has no ID yet and desc is missing the ID
-//     or the address;
-//   - ErrConfig if desc.Name fails CheckName, or differs from a non-empty Config.Name;
-//   - ErrConfig if desc.Locality names a zone that differs from a non-empty Config.Zone;
-//   - ErrTooLarge if desc.Meta is longer than [MaxMeta];
-//   - ErrNodeIDSet if the node already has a different ID;
-//   - ErrTooLarge, ErrLimit or ErrStopped in the same cases as for [Gossip.AddInfo].
-func (g *Gossip) SetNodeDescriptor(desc *NodeDescriptor) error {
-	if desc == nil {
-		return fmt.Errorf("set descriptor: %w: nil descriptor", ErrConfig)
-	}
-	g.describing.Lock()
-	defer g.describing.Unlock()
-	if err := g.describe(desc); err != nil {
-		return fmt.Errorf("set descriptor of node %d: %w",
-			cmp.Or(desc.GetNodeId(), uint64(g.GetNodeID())), err)
-	}
-	g.described = proto.Clone(desc).(*NodeDescriptor)
-	g.described.NodeId = 0 // the node may have switched to another ID by the time SetDraining uses the descriptor
-	return nil
 }
 
 // SetDraining tells the other members whether this node wants no new work. They see that as Draining in their member
@@ -244,32 +201,6 @@ func (g *Gossip) publishDescriptor() error {
 	}
 	c.fallback = true
 	return g.enqueue(c)
-}
-
-// GetNodeDescriptor returns a copy of the descriptor of the given node. The error wraps ErrNotFound if the node is
-// unknown or has left.
-func (g *Gossip) GetNodeDescriptor(id NodeID) (*NodeDescriptor, error) {
-	desc := new(NodeDescriptor)
-	if err := g.GetInfoProto(MakeNodeIDKey(id), desc); err != nil {
-		return nil, fmt.Errorf("descriptor of node %d: %w", id, err)
-	}
-	// Hide these protocol fields, so that the result equals what the application set.
-	desc.Forgets, desc.MaxBytes, desc.Hubs = false, 0, nil
-	return desc, nil
-}
-
-// GetNodeIDAddress returns the address in the descriptor of the given node, as a transport.Addr. The error wraps
-// ErrNotFound if the node is unknown or has left, or if its descriptor has no address. Descriptors published with
-// SetNodeDescriptor always have one, unless the node sets [Config.DialOnly].
-func (g *Gossip) GetNodeIDAddress(id NodeID) (net.Addr, error) {
-	desc, err := g.GetNodeDescriptor(id)
-	if err != nil {
-		return nil, err
-	}
-	if desc.GetAddress().GetAddress() == "" {
-		return nil, fmt.Errorf("address of node %d: %w in its descriptor", id, ErrNotFound)
-	}
-	return fromWire(descriptorAddr(desc)), nil
 }
 
 // NodeName returns the name in the descriptor of the given node, or "" if the node has no name, is unknown, or has

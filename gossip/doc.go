@@ -15,51 +15,60 @@
 //		return err
 //	}
 //	defer node.Close()
-//	if err := node.Put(ctx, "flag:search", []byte("on"), nil); err != nil {
-//		return err
-//	}
-//	events, err := node.Watch(ctx, "flag:", &gossip.WatchOptions{Prefix: true})
-//	if err != nil {
-//		return err
-//	}
-//	for e := range events {
-//		fmt.Printf("%s %v: %s\n", e.Key, e.Kind, e.Info.Value)
-//	}
 //
 // # Recommended API
 //
-// There is one recommended way to do each of the following, for values that are bytes and for the typed values of
-// a [Key]:
+// Declare a [Key] for each kind of value, and pass the node to its methods:
 //
-//   - Write with [Gossip.Put] and [Gossip.Delete], or with [Key.Set] and [Key.Delete].
-//   - Read with [Gossip.GetInfo] and [Gossip.Infos], or with [Key.Value] and [Key.All].
-//   - Follow changes with [Gossip.Watch], or with [Key.Watch] and [Key.WatchFamily].
+//	var load = gossip.NewKey("load", gossip.JSON[float64](), &gossip.KeyOptions{TTL: time.Minute})
+//
+//	err := load.For("web-1").Put(ctx, node, 0.7, nil) // writes the key "load:web-1"
+//
+//	for name, info := range load.ReadFamily(node) {
+//		fmt.Println(name, info.Value)
+//	}
+//
+//	changes, err := load.FollowFamily(ctx, node, nil)
+//	...
+//	for e := range changes {
+//		fmt.Println(e.Suffix, e.Kind, e.Value)
+//	}
+//
+// There is one recommended way to do each job, for typed values and for bytes:
+//
+//   - Write with [Key.Put] and [Key.Remove], or with [Gossip.Put] and [Gossip.Delete]. They return an error if the node
+//     refuses the write. [WriteOptions] sets a TTL or a version, and says how long to wait.
+//   - Read with [Key.Read] and [Key.ReadFamily], or with [Gossip.GetInfo] and [Gossip.Infos].
+//   - Follow changes with [Key.Follow] and [Key.FollowFamily], or with [Gossip.Watch].
 //   - Probe readiness with [Gossip.CheckReady], and stop with [Gossip.Shutdown].
 //
 // # Advanced API
 //
 //   - [New], with [Gossip.Start] or [Gossip.Run], assembles a node from its parts. [Gossip.WaitReady] or
 //     [Gossip.WaitJoined] waits for it to join, and package members lists the other nodes.
-//   - [Gossip.AddInfos] writes in bulk. [Gossip.DeleteInfo], [Gossip.AddInfoAt] and [Gossip.DeleteInfoAt] write
-//     without blocking.
+//   - [Gossip.AddInfos] and [Key.SetAll] write in bulk, and [Gossip.InfosAfter] reads page by page.
 //   - A [View] caches the decoded values under a typed key. [View.Changes] and [Gossip.WatchBatches] report changes
-//     in batches, and [Gossip.RegisterInfoCallback] reports writes to a callback.
+//     in batches.
 //   - [Gossip.WaitRestored] and [Gossip.WaitCaughtUp] wait for single stages of startup. [Gossip.WaitFor] waits for
 //     a value, and [Gossip.Sync] and [Gossip.WaitStored] wait for earlier writes.
 //   - [Config.KeepInfos] makes entries survive a restart of the whole cluster.
 //   - [Gossip.Status], [Gossip.Stats] and [Observer] monitor a node. [Gossip.Explain] tells where an entry came from.
 //
-// # CockroachDB compatibility
+// # CockroachDB API
 //
-// The following calls match the gossip package of CockroachDB, so that code written for it is easy to port. They
-// are fully supported, but new code rarely needs them.
+// The package also provides the API of CockroachDB's gossip package, which is fully supported.
+// docs/guide/from-cockroachdb.md lists the differences.
 //
-//   - [Gossip.AddInfo] and [Gossip.AddInfoProto] write without waiting for the node to accept the write.
-//     [Gossip.GetInfoProto] reads a protocol buffer.
-//   - [Gossip.RegisterCallback] reports new values, but not deletions or expirations.
-//   - [Gossip.GetSystemConfig] and [Gossip.RegisterSystemConfigCallback] read a cluster-wide [SystemConfig].
-//   - [Gossip.Connected] reports the first contact with a cluster, before its entries have arrived.
-//   - [Gossip.Gossip] serves clients that can make only unary RPCs.
+//   - Starting: [New], [Gossip.Start], [Gossip.SetResolvers] and [Gossip.Connected].
+//   - Entries: [Gossip.AddInfo], [Gossip.AddInfoProto], [Gossip.GetInfo], [Gossip.GetInfoProto] and
+//     [Gossip.GetInfosAsJSON]. AddInfo and AddInfoProto do not wait for the node to accept the write.
+//   - Callbacks: [Gossip.RegisterCallback] and [Callback], which report new values, but not deletions or expirations.
+//   - Nodes: [Gossip.SetNodeDescriptor], [Gossip.GetNodeDescriptor], [Gossip.GetNodeID] and [Gossip.GetNodeIDAddress].
+//   - The system config: [Gossip.GetSystemConfig] and [Gossip.RegisterSystemConfigCallback].
+//   - Links: [Gossip.Incoming], [Gossip.Outgoing], [Gossip.MaxHops], [MaxPeers], and [Gossip.Gossip], which serves a
+//     single request. The messages are in package gossippb.
+//   - Keys: [MakeKey], [MakeNodeIDKey], [MakeStoreKey], [MakePrefixPattern], [KeyClusterID], [KeyStorePrefix],
+//     [KeyNodeIDPrefix], [KeySentinel], [KeyFirstRangeDescriptor] and [KeySystemConfig].
 //
 // # Plugins and tests
 //

@@ -43,7 +43,7 @@ var (
 	// The error text includes the addresses of both processes, and their names if they have any.
 	ErrDuplicateNodeID = errors.New("gossip: duplicate node ID")
 
-	// ErrExpired means that an entry passed to [Gossip.AddInfoAt] has already expired, because its TTL counts from
+	// ErrExpired means that an entry with a [WriteOptions.Version] has already expired, because its TTL counts from
 	// its version.
 	ErrExpired = errors.New("gossip: expired")
 

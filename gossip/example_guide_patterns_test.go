@@ -29,7 +29,7 @@ func Example_guidePatterns() {
 
 	load := gossip.NewKey("load", gossip.JSON[int](), &gossip.KeyOptions{TTL: time.Minute, SkipUnchanged: true})
 	for _, percent := range []int{70, 70, 70, 80} { // Only the first and the last are sent.
-		if err := load.For("a").Set(g, percent); err != nil {
+		if err := load.For("a").Put(ctx, g, percent, nil); err != nil {
 			log.Fatal(err)
 		}
 	}

@@ -32,7 +32,9 @@ func exampleNode(net *gossiptest.Network, id gossip.NodeID) *gossip.Gossip {
 
 // A write is visible immediately on the local node, and shortly afterward on the others.
 func Example_infos() {
-	g := exampleNode(gossiptest.NewNetwork(nil, nil), 1)
+	ctx := context.Background()
+	g, stop := loneNode()
+	defer stop()
 
 	key := gossip.MakeKey("load", "1")
 	if err := g.AddInfo(key, []byte("0.7"), time.Minute); err != nil {
@@ -45,7 +47,7 @@ func Example_infos() {
 		fmt.Printf("%s is %s: node %d, for %v\n", key, info.Value, info.NodeID, info.TTL)
 	}
 
-	if err := g.DeleteInfo(key); err != nil {
+	if err := g.Delete(ctx, key, nil); err != nil {
 		log.Fatal(err)
 	}
 	_, err = g.GetInfo(key)
@@ -156,11 +158,11 @@ func Example_leave() {
 
 	leave := func(g *gossip.Gossip, stop func() error) error {
 		key := gossip.MakeKey("load", strconv.FormatUint(uint64(g.GetNodeID()), 10))
-		if err := g.DeleteInfo(key); err != nil {
-			return err
-		}
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
+		if err := g.Delete(ctx, key, nil); err != nil {
+			return err
+		}
 		peers, err := g.Leave(ctx)
 		fmt.Println("peers that confirmed:", peers)
 		return errors.Join(err, stop())

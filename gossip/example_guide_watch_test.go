@@ -41,7 +41,7 @@ func Example_watches() {
 		fmt.Println(loads)
 		if len(loads) == 0 {
 			cancel()
-		} else if err := g.DeleteInfo("load:1"); err != nil {
+		} else if err := g.Delete(ctx, "load:1", nil); err != nil {
 			log.Fatal(err)
 		}
 	})

@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
 // The pages in docs/guide quote code from this file. Package doccheck verifies that they match.
 
-// All yields every entry under the key's prefix. An entry that cannot be decoded, for example because a newer
+// ReadFamily yields every entry under the key's prefix. An entry that cannot be decoded, for example because a newer
 // version of the program wrote it, has Err set.
-func ExampleKey_All() {
+func ExampleKey_ReadFamily() {
+	ctx := context.Background()
 	log.SetFlags(0)
 	log.SetOutput(os.Stdout)
 	defer log.SetFlags(log.LstdFlags)
@@ -25,15 +25,15 @@ func ExampleKey_All() {
 	defer stop()
 	load := gossip.NewKey("load", gossip.JSON[float64](), &gossip.KeyOptions{TTL: time.Minute, MaxSize: 32})
 	for id, v := range map[string]float64{"1": 0.7, "3": 0.2} {
-		if err := load.For(id).Set(g, v); err != nil {
+		if err := load.For(id).Put(ctx, g, v, nil); err != nil {
 			log.Fatal(err)
 		}
 	}
-	if err := g.AddInfo("load:2", []byte("[0.7, 0.5]"), time.Minute); err != nil {
+	if err := g.Put(ctx, "load:2", []byte("[0.7, 0.5]"), nil); err != nil {
 		log.Fatal(err)
 	}
 
-	for id, info := range load.All(g) { // Entries are sorted by key.
+	for id, info := range load.ReadFamily(g) { // Entries are sorted by key.
 		if info.Err != nil { // The value could not be decoded.
 			log.Print(info.Err)
 			continue
@@ -48,14 +48,16 @@ func ExampleKey_All() {
 
 // After a call to ShowAsJSON, GetInfosAsJSON includes the decoded values of the typed key.
 func ExampleKey_ShowAsJSON() {
+	ctx := context.Background()
 	type server struct{ Zone string }
-	g := exampleNode(gossiptest.NewNetwork(nil, nil), 1)
+	g, stop := loneNode()
+	defer stop()
 	servers := gossip.NewKey("server", gossip.JSON[server](), nil)
 	if err := servers.ShowAsJSON(g); err != nil {
 		log.Fatal(err)
 	}
 
-	if err := servers.For("1").Set(g, server{Zone: "eu"}); err != nil {
+	if err := servers.For("1").Put(ctx, g, server{Zone: "eu"}, nil); err != nil {
 		log.Fatal(err)
 	}
 	text, err := g.GetInfosAsJSON()
@@ -70,32 +72,4 @@ func ExampleKey_ShowAsJSON() {
 	// Output:
 	// "text": "{\"Zone\":\"eu\"}",
 	// "Zone": "eu"
-}
-
-// The callback uses Info.Own to skip the writes of its own node.
-func ExampleGossip_RegisterInfoCallback() {
-	net := gossiptest.NewNetwork(nil, nil)
-	g, other := exampleNode(net, 1), exampleNode(net, 2)
-	heard := make(chan string)
-	_, err := g.RegisterInfoCallback(gossip.MakePrefixPattern("load"), func(key string, info gossip.Info) {
-		if info.Own {
-			return
-		}
-		heard <- fmt.Sprintf("%s is %s, says node %d", key, info.Value, info.NodeID)
-	})
-	if err != nil {
-		log.Fatal(err)
-	}
-
-	for _, node := range []*gossip.Gossip{g, other} {
-		if err := node.AddInfo(fmt.Sprintf("load:%d", node.GetNodeID()), []byte("0.7"), 0); err != nil {
-			log.Fatal(err)
-		}
-	}
-	stop, stopOther := g.Start(context.Background()), other.Start(context.Background())
-	fmt.Println(<-heard)
-	fmt.Println(stopOther(), stop())
-	// Output:
-	// load:2 is 0.7, says node 2
-	// <nil> <nil>
 }

@@ -26,7 +26,7 @@ func ExampleKey_View() {
 		log.Fatal(err)
 	}
 	for name, zone := range map[string]string{"a": "eu", "b": "eu", "c": "us"} {
-		if err := servers.For(name).Set(g, server{Zone: zone}); err != nil {
+		if err := servers.For(name).Put(ctx, g, server{Zone: zone}, nil); err != nil {
 			log.Fatal(err)
 		}
 	}

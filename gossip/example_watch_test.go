@@ -24,12 +24,13 @@ func loneNode() (g *gossip.Gossip, stop func() error) {
 
 // A watch yields the existing entries first, and then each change until the loop exits.
 func ExampleGossip_Watch() {
+	ctx := context.Background()
 	g, stop := loneNode()
 	defer stop()
-	if err := g.AddInfo("load:1", []byte("0.7"), time.Minute); err != nil {
+	if err := g.Put(ctx, "load:1", []byte("0.7"), nil); err != nil {
 		panic(err)
 	}
-	events, err := g.Watch(context.Background(), "load:", &gossip.WatchOptions{Prefix: true})
+	events, err := g.Watch(ctx, "load:", &gossip.WatchOptions{Prefix: true})
 	if err != nil {
 		panic(err)
 	}
@@ -38,7 +39,7 @@ func ExampleGossip_Watch() {
 		if e.Kind == gossip.Deleted {
 			break
 		}
-		if err := g.DeleteInfo(e.Key); err != nil {
+		if err := g.Delete(ctx, e.Key, nil); err != nil {
 			panic(err)
 		}
 	}
@@ -90,33 +91,35 @@ func ExampleGossip_WaitFor() {
 
 // One Key declaration covers all keys under its prefix: "load:1", "load:2" and so on.
 func ExampleKey() {
+	ctx := context.Background()
 	load := gossip.NewKey("load", gossip.JSON[float64](), &gossip.KeyOptions{TTL: time.Minute, MaxSize: 32})
 
 	g, stop := loneNode()
 	defer stop()
-	if err := load.For("1").Set(g, 0.7); err != nil {
+	if err := load.For("1").Put(ctx, g, 0.7, nil); err != nil {
 		panic(err)
 	}
-	fmt.Println(load.For("1").Value(g))
-	if err := g.AddInfo("load:2", []byte("much"), 0); err != nil {
+	fmt.Println(load.For("1").Read(g))
+	if err := g.Put(ctx, "load:2", []byte("much"), nil); err != nil {
 		panic(err)
 	}
-	_, err := load.For("2").Value(g)
+	_, err := load.For("2").Read(g)
 	fmt.Println(err)
 	// Output:
 	// 0.7 <nil>
-	// decode "load:2" written by node 1: invalid character 'm' looking for beginning of value
+	// decode "load:2": invalid character 'm' looking for beginning of value
 }
 
-func ExampleKey_WatchFamily() {
+func ExampleKey_FollowFamily() {
+	ctx := context.Background()
 	load := gossip.NewKey("load", gossip.JSON[float64](), nil)
 
 	g, stop := loneNode()
 	defer stop()
-	if err := load.For("1").Set(g, 0.7); err != nil {
+	if err := load.For("1").Put(ctx, g, 0.7, nil); err != nil {
 		panic(err)
 	}
-	events, err := load.WatchFamily(context.Background(), g, nil)
+	events, err := load.FollowFamily(ctx, g, nil)
 	if err != nil {
 		panic(err)
 	}
@@ -128,12 +131,10 @@ func ExampleKey_WatchFamily() {
 }
 
 func ExampleGossip_Explain() {
+	ctx := context.Background()
 	g, stop := loneNode()
 	defer stop()
-	if err := g.AddInfo("k", []byte("v"), 0); err != nil {
-		panic(err)
-	}
-	if err := g.Sync(context.Background()); err != nil {
+	if err := g.Put(ctx, "k", []byte("v"), nil); err != nil {
 		panic(err)
 	}
 	e, err := g.Explain("k")

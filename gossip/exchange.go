@@ -13,33 +13,6 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Gossip handles a one-off request from a caller that has no link to the node. The node applies the entries in the
-// request, and responds with the entries that the caller is missing. It is the same operation as the Gossip RPC,
-// for programs that receive requests in their own way, such as in an HTTP handler. Package gossipgrpc documents
-// what a request must contain.
-//
-// The first response contains all entries, or as many as fit. A request counts as the first if its MaxSeq is -1 or
-// 0, or if its Cursor predates the node's current incarnation. Later responses contain the entries that arrived
-// since the previous response. If nothing is new, Gossip waits for up to about one Config.Interval before it
-// responds. A node that is at capacity responds with no entries and with an Alternate, another node to try.
-//
-// Gossip blocks until the node has handled the request; if Run has not been called yet, it waits for that too. It
-// does not modify req, but reads it until it returns. The caller owns the response. The error wraps:
-//
-//   - context.Cause(ctx) if ctx is done;
-//   - ErrStopped if Run has returned or the node has left;
-//   - ErrLimit if too many requests are waiting, or if the node is at capacity and knows no other node;
-//   - ErrOtherCluster, ErrDuplicateNodeID, ErrCorrupt or ErrMisbehaved if the node refuses the request. A request
-//     larger than Limits.Frame yields ErrMisbehaved.
-func (g *Gossip) Gossip(ctx context.Context, req *gossippb.Request) (*gossippb.Response, error) {
-	resp, err := g.exchange(ctx, req)
-	g.gate("gossip")
-	if err != nil {
-		return nil, fmt.Errorf("request from node %d: %w", req.GetNodeId(), err)
-	}
-	return resp, nil
-}
-
 // exchange presents req to the loop as an incoming link that carries a single frame, so that it takes the same path
 // as a request that arrives over the transport.
 func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb.Response, error) {

@@ -51,7 +51,7 @@ func TestManyInfosExpireInSteps(t *testing.T) {
 		w := watch(t, t.Context(), nodes[1], "^k", nil)
 		at := time.Now()
 		for i := range infos {
-			if err := nodes[0].AddInfoAt(fmt.Sprint("k", i), []byte("v"), at, ttl); err != nil {
+			if err := nodes[0].Put(t.Context(), fmt.Sprint("k", i), []byte("v"), &gossip.WriteOptions{Version: at, TTL: ttl, NoWait: true}); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -69,7 +69,7 @@ func TestExplain(t *testing.T) {
 		}
 		mustDelete(t, b, "k")
 		if _, err := b.Explain("k"); !errors.Is(err, gossip.ErrNotFound) {
-			t.Errorf("Explain after DeleteInfo = %v, want ErrNotFound", err)
+			t.Errorf("Explain after Delete = %v, want ErrNotFound", err)
 		}
 	})
 }

@@ -21,6 +21,9 @@ import (
 // A Gossip is one node of a cluster, with its own replica of all entries. Create one with [New] and start it with
 // [Gossip.Start] or [Gossip.Run]. Its methods are safe for concurrent use, and may be called before, during and
 // after Run.
+//
+// Most programs need only [Gossip.Put], [Gossip.Delete], [Gossip.GetInfo], [Gossip.Infos] and [Gossip.Watch], usually
+// through a [Key]. The package comment groups the other methods by purpose.
 type Gossip struct {
 	cfg        Config
 	addr       transport.Addr // the Transport's advertised address
@@ -208,6 +211,3 @@ func (g *Gossip) report(e logEvent) {
 // Done returns a channel that is closed when [Gossip.Run] returns, for any reason. If Run is never called, the
 // channel is never closed.
 func (g *Gossip) Done() <-chan struct{} { return g.done }
-
-// GetNodeID returns this node's ID, or 0 if it does not have one yet.
-func (g *Gossip) GetNodeID() NodeID { return NodeID(g.nodeID.Load()) }

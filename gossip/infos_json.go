@@ -2,7 +2,6 @@ package gossip
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"hash/crc32"
@@ -33,30 +32,6 @@ type infoJSON struct {
 	TTLStamp int64  `json:"ttl_stamp,omitempty"`
 	Hops     int    `json:"hops"`
 	NodeID   NodeID `json:"node_id"`
-}
-
-// GetInfosAsJSON returns all live entries as indented JSON, sorted by key, with this structure:
-//
-//	{"infos": {key: {
-//		"value": {"raw_bytes", "checksum", "timestamp": {"wall_time"}, "text", "decoded"},
-//		"ttl_stamp", "hops", "node_id"}}}
-//
-// Times are in Unix nanoseconds. The fields are:
-//
-//   - raw_bytes: the value, in base64.
-//   - checksum: the CRC-32 of the key and the value.
-//   - text: the value as a string. It is present only if the value is UTF-8 without control characters other than
-//     tabs and line breaks.
-//   - decoded: the value as structured JSON. It is present for node descriptors, the system config, and keys
-//     registered with [Key.ShowAsJSON], unless decoding fails. Protocol buffer messages use the standard JSON
-//     mapping, with the field names from the .proto file.
-//   - ttl_stamp: the expiry time. It is omitted if the entry never expires, or expires after the year 2262.
-func (g *Gossip) GetInfosAsJSON() ([]byte, error) {
-	var text bytes.Buffer
-	if err := g.WriteInfosAsJSON(&text, ""); err != nil {
-		return nil, err
-	}
-	return text.Bytes(), nil
 }
 
 // WriteInfosAsJSON writes the entries whose keys start with prefix to w, in the format of [Gossip.GetInfosAsJSON].

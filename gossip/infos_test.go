@@ -51,8 +51,8 @@ func TestD26WritesAreChecked(t *testing.T) {
 			t.Errorf("%s: AddInfo = %v, want %v", tt.name, err, tt.want)
 		}
 	}
-	if err := g.DeleteInfo(""); !errors.Is(err, gossip.ErrBadKey) {
-		t.Errorf("DeleteInfo of no key = %v, want ErrBadKey", err)
+	if err := g.Delete(t.Context(), "", noWait); !errors.Is(err, gossip.ErrBadKey) {
+		t.Errorf("Delete of no key = %v, want ErrBadKey", err)
 	}
 	if _, err := g.GetInfo(strings.Repeat("k", 1<<20)); !errors.Is(err, gossip.ErrNotFound) ||
 		len(err.Error()) > 200 {
@@ -66,8 +66,8 @@ func TestNodeWithoutIDPublishesNothing(t *testing.T) {
 	if err := g.AddInfo("k", nil, 0); !errors.Is(err, gossip.ErrNoNodeID) {
 		t.Errorf("AddInfo = %v, want ErrNoNodeID", err)
 	}
-	if err := g.DeleteInfo("k"); !errors.Is(err, gossip.ErrNoNodeID) {
-		t.Errorf("DeleteInfo = %v, want ErrNoNodeID", err)
+	if err := g.Delete(t.Context(), "k", noWait); !errors.Is(err, gossip.ErrNoNodeID) {
+		t.Errorf("Delete = %v, want ErrNoNodeID", err)
 	}
 	for _, err := range []error{g.AddInfo("k", nil, 0), g.SetNodeDescriptor(new(gossip.NodeDescriptor))} {
 		if want := "set Config.Name or Config.NodeID"; !strings.Contains(err.Error(), want) {
@@ -300,7 +300,7 @@ func TestInfosAfter(t *testing.T) {
 		write(0)
 		s.RunFor(time.Second)
 		write(1)
-		if err := errors.Join(g.DeleteInfo("k:300"), g.AddInfo("l", nil, 0)); err != nil {
+		if err := errors.Join(g.Delete(t.Context(), "k:300", noWait), g.AddInfo("l", nil, 0)); err != nil {
 			s.Fatal(err)
 		}
 		slices.Sort(want)

@@ -339,23 +339,6 @@ func (r *resolvers) anyFailed() bool {
 	return slices.ContainsFunc(r.all, func(s *resolverState) bool { return s.lastErr != nil })
 }
 
-// SetResolvers replaces Config.Resolvers. It may be called before or during Run. A node that has no link calls the
-// new resolvers immediately.
-//
-// The error wraps ErrConfig if a resolver is nil, ErrStopped if the node has stopped, or ErrLimit if too many calls
-// are queued.
-func (g *Gossip) SetResolvers(resolvers []resolver.Resolver) error {
-	if i := slices.Index(resolvers, nil); i >= 0 {
-		return fmt.Errorf("set resolvers: %w: resolver %d is nil", ErrConfig, i)
-	}
-	c := &command{Command: core.Command{Op: core.OpResolvers, Resolvers: len(resolvers), BeforeStart: !isClosed(g.restored)},
-		resolvers: slices.Clone(resolvers)}
-	if err := g.enqueue(c); err != nil {
-		return fmt.Errorf("set resolvers: %w", err)
-	}
-	return nil
-}
-
 // replace switches to a new set of resolvers. It cancels running calls of the old ones, but does not wait for them.
 func (r *resolvers) replace(sources []resolver.Resolver) {
 	for _, s := range r.all {

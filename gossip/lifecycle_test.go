@@ -70,7 +70,7 @@ func TestMethodsAfterStop(t *testing.T) {
 		_, leaveErr := g.Leave(t.Context())
 		for name, err := range map[string]error{
 			"AddInfo":           g.AddInfo("k", nil, 0),
-			"DeleteInfo":        g.DeleteInfo("k"),
+			"Delete":            g.Delete(t.Context(), "k", noWait),
 			"SetNodeDescriptor": g.SetNodeDescriptor(descriptor(1, "n1")),
 			"SetResolvers":      g.SetResolvers(nil),
 			"RegisterCallback":  registerErr,

@@ -68,7 +68,7 @@ func TestRemovedKeysDoNotCountTowardLimit(t *testing.T) {
 		name string
 		end  func(g *gossip.Gossip, key string) error
 	}{
-		{"deleted", (*gossip.Gossip).DeleteInfo},
+		{"deleted", func(g *gossip.Gossip, key string) error { return g.Delete(t.Context(), key, noWait) }},
 		{"replaced by one with a TTL", func(g *gossip.Gossip, key string) error {
 			return g.AddInfo(key, []byte("ended"), time.Second)
 		}},

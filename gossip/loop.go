@@ -5,14 +5,15 @@
 //   - readiness.go, shutdown.go: the readiness check, and draining and leaving.
 //   - info.go, keys.go, names.go, errors.go: basic types, reserved keys, node names and errors.
 //   - writes.go, put.go, reads.go, waits.go: writing entries, reading them, and waiting for the node.
-//   - writes_bulk.go, misuse.go: the outcome of bulk writes, and errors and warnings for likely mistakes.
+//   - writes_bulk.go, misuse.go: bulk writes, and errors and warnings for likely mistakes.
 //   - writes_limits.go, usage.go: the limits on bytes and on the write rate, and who uses the bytes.
 //   - writes_ttl.go: when the TTL of a queued write begins.
-//   - interfaces.go, typed_interfaces.go: the interfaces that a node implements, and typed access through them.
+//   - interfaces.go: the interfaces that a node implements.
+//   - cockroachdb.go, deprecated.go: the API of CockroachDB's gossip package, and the deprecated methods.
 //   - ephemeral.go, writes_unchanged.go: writes that the node repeats or skips.
 //   - tally.go, tally_shares.go, tally_deletions.go: this node's share of a counter, its writes, and its deletion.
 //   - hook.go: what packages calls, events and counter need beyond the public API.
-//   - watch.go, event.go, typed.go, view.go, sysconfig.go: watches, callbacks, and typed access.
+//   - watch.go, event.go, typed.go, view.go: watches, callbacks, and typed access.
 //   - descriptors.go, admission.go, barred.go: node descriptors, and which peers may join.
 //   - zones.go: the zone in this node's descriptor, and the zones of its peers.
 //   - exchange.go: request/response gossip for callers that have no link.

@@ -203,7 +203,7 @@ func (s *syncCall) finish() {
 }
 
 // enqueue queues the command c for the event loop, and never blocks. If c is a write, local reads see it
-// immediately, unless the application supplied its timestamp, as with AddInfoAt.
+// immediately, unless the application supplied its timestamp as a version.
 func (g *Gossip) enqueue(c *command) error {
 	now := g.now()
 	wall := now.Wall

@@ -12,7 +12,7 @@ import (
 )
 
 // stamps assigns the timestamp of a local write on the caller's goroutine, before the core sees the write. Readers
-// see the write immediately and may pass its timestamp to DeleteInfoAt, so the timestamp must not change
+// see the write immediately and may use its timestamp as a version, so the timestamp must not change
 // afterwards.
 type stamps struct {
 	// The fields newest and correction are copies of the core's hybrid logical clock state, in nanoseconds: its
@@ -26,7 +26,7 @@ type stamps struct {
 	// queued is the value of the hybrid logical clock after the last queued write.
 	queued int64
 	// The map ahead holds, by key, the future timestamps that cannot be found in Gossip.records: those of
-	// tombstones, expired records and queued AddInfoAt or DeleteInfoAt calls. A new write of the key must get a
+	// tombstones, expired records and queued versioned writes or deletions. A new write of the key must get a
 	// higher timestamp.
 	ahead map[string]int64
 	// overflow counts the timestamps that were dropped because the map above was full.

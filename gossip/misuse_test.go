@@ -34,18 +34,22 @@ func TestReservedKeyIsAccepted(t *testing.T) {
 	add := func(key, val string, ttl time.Duration) func(node) error {
 		return func(g node) error { return g.AddInfo(key, []byte(val), ttl) }
 	}
-	del := func(key string) func(node) error { return func(g node) error { return g.DeleteInfo(key) } }
+	del := func(key string) func(node) error {
+		return func(g node) error { return g.Delete(t.Context(), key, noWait) }
+	}
 	for _, tt := range []struct {
 		name     string
 		call     func(node) error
 		err      error
 		warnings int
 	}{
-		{"typed own descriptor", func(g node) error { return typed.For("2").Set(g, "zone-a") }, gossip.ErrBadKey, 0},
+		{"typed own descriptor", func(g node) error { return typed.For("2").Put(t.Context(), g, "zone-a", noWait) }, gossip.ErrBadKey, 0},
 		{"peer's descriptor", add("node:1", "x", 0), gossip.ErrBadKey, 0},
 		{"empty value", add("node:1", "", 0), gossip.ErrBadKey, 0},
 		{"put", func(g node) error { return g.Put(ctx, "node:1", []byte("x"), nil) }, gossip.ErrBadKey, 0},
-		{"versioned", func(g node) error { return g.AddInfoAt("node:1", nil, time.Now(), 0) }, gossip.ErrBadKey, 0},
+		{"versioned", func(g node) error {
+			return g.Put(t.Context(), "node:1", nil, &gossip.WriteOptions{Version: time.Now(), NoWait: true})
+		}, gossip.ErrBadKey, 0},
 		{"other cluster ID", add("cluster-id", "x", 0), gossip.ErrOtherCluster, 0},
 
 		{"unknown node", add("node:99", "x", 0), nil, 1},
@@ -54,7 +58,7 @@ func TestReservedKeyIsAccepted(t *testing.T) {
 		{"suspicion", add("suspect:99:5", "x", 0), nil, 1},
 		{"claim", add("duplicate:99", "x", 0), nil, 1},
 		{"uptime", add("network-uptime", "x", 0), nil, 1},
-		{"delete live descriptor", func(g node) error { return typed.For("1").Delete(g) }, nil, 1},
+		{"delete live descriptor", func(g node) error { return typed.For("1").Remove(t.Context(), g, noWait) }, nil, 1},
 		{"delete cluster ID", del("cluster-id"), nil, 1},
 		{"delete sentinel", del("sentinel"), nil, 1},
 

@@ -13,12 +13,26 @@ import (
 // WriteOptions configures [Gossip.Put] and [Gossip.Delete]. With nil or zero options, the write never expires and
 // is acknowledged as soon as this node has accepted it.
 type WriteOptions struct {
-	// TTL is the entry's time to live, as for [Gossip.AddInfo]. Zero means that the entry never expires. Delete
-	// ignores TTL.
+	// TTL is the entry's time to live, after which it expires on every node. Zero, or more than 100 years, means that
+	// it never expires. The TTL counts from the call, however long the write is queued. For a write made before Start
+	// or Run, it counts from when the node starts. Delete ignores TTL.
 	TTL time.Duration
 
-	// Version, if not zero, makes this a versioned write, as with [Gossip.AddInfoAt] or [Gossip.DeleteInfoAt]. If
-	// Version is zero, the write replaces whatever the node holds.
+	// Version, if not zero, is the time when the application created this value. On every node, the write then replaces
+	// only older entries, regardless of which node wrote them or the order in which they arrive. If two writes have the
+	// same version, the higher node ID wins. The TTL counts from the version, and reads report it as [Info.Stamp].
+	//
+	// The node sends nothing if it already has a newer entry, a newer tombstone, or the same version with the same
+	// value. Any number of nodes can therefore load the same file and write its contents. A tombstone that is older
+	// than [Timers.TombstoneTTL] at the time of the call does not block the write, so a deleted key can be restored
+	// from a backup.
+	//
+	// A versioned Delete removes and blocks the versions up to and including its own. It has no effect if the key has a
+	// later tombstone: it neither extends that tombstone's retention, nor blocks a write that the tombstone is too old
+	// to block.
+	//
+	// Version must be between the years 1970 and 2262. A version more than [Timers.MaxSkew] in the future is counted in
+	// [Stats.ClocksAhead], and a later write without a version still replaces it.
 	Version time.Time
 
 	// Stored delays the acknowledgment until the write has been persisted in this node's Store. The key must match
@@ -48,16 +62,37 @@ type WriteOptions struct {
 	// Use it for keys with one writer: a skipped write gets no new timestamp, so it does not override another node's
 	// write that is still in flight. Delete and versioned writes ignore SkipUnchanged.
 	SkipUnchanged bool
+
+	// NoWait makes the call queue the write and return, as [Gossip.AddInfo] does. The call ignores its context and never
+	// blocks, so it works before the node runs. It returns [ErrLimit] where it would otherwise wait for the command queue
+	// or a limit. If the node refuses the write later, as it does at [Limits.Infos], it only logs the refusal, counts it
+	// and reports it to the [Observer]. Stored and Replicas must not be set.
+	//
+	// Local reads see the write immediately, with its final timestamp, with two exceptions. A versioned write appears
+	// once the node has processed it, because only then is it known to win. A write made before the node has read its
+	// Store gets a later timestamp if it replaces a stored entry whose timestamp is in the future.
+	NoWait bool
 }
 
-// Put writes a copy of val under key, as [Gossip.AddInfo] does, and waits for the acknowledgment that opts
-// requests. It is not an error if the write loses to a newer write of the same key. Put blocks until the node is
-// running, its command queue has space and [Limits.WriteRate] allows the write, but does not wait for callbacks.
+// Put sets key to a copy of val on every node, and replaces any existing value, regardless of which node wrote it. With
+// nil options, the entry never expires, and Put returns once this node has accepted the write and local reads see it.
+// It is not an error if the write loses to a newer write of the same key. When the node stops, it first hands its
+// remaining writes to its peers, if it has any.
 //
-// Nothing was written if the error is one of the validation errors of AddInfo or AddInfoAt, wraps [ErrLimit]
-// because of [Limits.Infos] or a byte limit (see [LimitError]), or wraps [ErrConfig] because opts is invalid. After
-// any other error, the write may still take effect. Such an error wraps [ErrTooFewPeers] if the node has too few
-// peers, context.Cause(ctx) if ctx is done, or [ErrStopped] if the node has stopped.
+// Put blocks until the node is running, its command queue has space and [Limits.WriteRate] allows the write. It does
+// not wait for callbacks or watches, so they may call it.
+//
+// Nothing was written if the error wraps:
+//
+//   - [ErrNoNodeID], [ErrBadKey] or [ErrTooLarge];
+//   - [ErrConfig], if opts is invalid, as with a negative TTL;
+//   - [ErrExpired], if the TTL has already elapsed since [WriteOptions.Version];
+//   - [ErrLimit], if the node has reached [Limits.Infos], [Limits.Bytes] or [Limits.WriterBytes] (see [LimitError]), or,
+//     with NoWait, [Limits.WriteRate], [Limits.Commands] or [Limits.CommandBytes];
+//   - [ErrOtherCluster], if key is [KeyClusterID] and val is not this node's cluster ID.
+//
+// After any other error, the write may still take effect. Such an error wraps [ErrTooFewPeers] if the node has too few
+// peers, context.Cause(ctx) if ctx is done, or [ErrStopped] if the node has left the cluster or stopped.
 func (g *Gossip) Put(ctx context.Context, key string, val []byte, opts *WriteOptions) error {
 	if opts == nil {
 		opts = new(WriteOptions)
@@ -70,13 +105,14 @@ func (g *Gossip) Put(ctx context.Context, key string, val []byte, opts *WriteOpt
 	return nil
 }
 
-// Delete deletes key, as [Gossip.DeleteInfo] does, and waits for the acknowledgment that opts requests. It returns
-// the same errors as [Gossip.Put].
+// Delete deletes key on every node by writing a tombstone. An older write cannot bring the key back for as long as
+// nodes retain the tombstone (see [Timers]). Delete writes a tombstone even if the key does not exist locally, because
+// a write to it may still be in flight. It waits as [Gossip.Put] does, and returns the same errors.
 func (g *Gossip) Delete(ctx context.Context, key string, opts *WriteOptions) error {
 	if opts == nil {
 		opts = new(WriteOptions)
 	}
-	if err := g.acknowledge(ctx, &command{Command: core.Command{Op: core.OpDelete, Key: key}}, opts); err != nil {
+	if err := g.acknowledge(ctx, newDeletion(key), opts); err != nil {
 		return fmt.Errorf("delete %s: %w", quoted(key), err)
 	}
 	return nil
@@ -85,21 +121,25 @@ func (g *Gossip) Delete(ctx context.Context, key string, opts *WriteOptions) err
 // acknowledge submits the write c, and waits until it has been accepted, persisted and replicated as opts requires.
 func (g *Gossip) acknowledge(ctx context.Context, c *command, opts *WriteOptions) (err error) {
 	key := c.Key
-	c.reply = make(chan response, 1)
-	switch {
-	case opts.Replicas < 0:
-		return fmt.Errorf("%w: negative Replicas %d", ErrConfig, opts.Replicas)
-	case opts.Stored && (!hasAnyPrefix(key, g.cfg.KeepInfos) || syskeys.IsReserved(key)):
-		return fmt.Errorf("%w: Stored is set, but KeepInfos does not cover the key", ErrConfig)
-	case ctx.Err() != nil:
-		return context.Cause(ctx)
-	}
 	submit := func() error {
 		if opts.Version.IsZero() {
 			return g.submit(c)
 		}
 		return g.submitVersion(c, opts.Version)
 	}
+	switch {
+	case opts.Replicas < 0:
+		return fmt.Errorf("%w: negative Replicas %d", ErrConfig, opts.Replicas)
+	case opts.NoWait && (opts.Stored || opts.Replicas > 0):
+		return fmt.Errorf("%w: NoWait is set together with Stored or Replicas", ErrConfig)
+	case opts.NoWait:
+		return submit()
+	case opts.Stored && (!hasAnyPrefix(key, g.cfg.KeepInfos) || syskeys.IsReserved(key)):
+		return fmt.Errorf("%w: Stored is set, but KeepInfos does not cover the key", ErrConfig)
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	}
+	c.reply = make(chan response, 1)
 	if err = g.submitWaiting(ctx, submit); err == nil && !c.skipped {
 		err = g.awaitReply(ctx, c).err
 	}

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
@@ -67,21 +65,6 @@ func (g *Gossip) infoOf(h visibleInfo, now core.Now) Info {
 }
 
 func notFound(key string) error { return fmt.Errorf("get info %s: %w", quoted(key), ErrNotFound) }
-
-// GetInfoProto unmarshals the value stored under key into msg. Like [Gossip.GetInfo], it returns an error wrapping
-// [ErrNotFound] if there is no value. If unmarshaling fails, the contents of msg are undefined.
-//
-// GetInfoProto exists for compatibility with CockroachDB. Prefer [Key.Value] on a key with the [Proto] codec.
-func (g *Gossip) GetInfoProto(key string, msg proto.Message) error {
-	val, err := g.GetInfo(key)
-	if err != nil {
-		return err
-	}
-	if err := proto.Unmarshal(val, msg); err != nil {
-		return fmt.Errorf("get info %s: %w", quoted(key), err)
-	}
-	return nil
-}
 
 // Infos returns an iterator over the live entries whose keys start with prefix, in key order. It yields a snapshot
 // taken when iteration begins.
@@ -204,44 +187,12 @@ func (g *Gossip) writerOf(r *core.Record) NodeID {
 	return NodeID(r.Node)
 }
 
-// MaxHops returns the distance, in links, to the most distant member. A linked peer is at distance 1. For any other
-// member, the distance is the [Info.Hops] of its latest live entry, so a shorter path shows with the member's next
-// write. A caller of [Gossip.Gossip] counts as a member while it holds a connection slot.
-//
-// MaxHops scans all entries.
-func (g *Gossip) MaxHops() uint32 {
-	latest := make(map[uint64]*core.Record) // by writer
-	now := g.now().Mono
-	g.records.Each(func(rec *core.Record) {
-		old := latest[rec.Node]
-		isLater := old == nil || rec.Incarnation > old.Incarnation || rec.Incarnation == old.Incarnation && rec.Seq > old.Seq
-		if isLater && !rec.IsStored() && readindex.IsLive(rec, now) {
-			latest[rec.Node] = rec
-		}
-	})
-	var hops uint32
-	for _, k := range g.snapshot.Load().links {
-		if rec := latest[k.Node]; rec != nil && k.Caller {
-			hops = max(hops, rec.Hops)
-		} else if rec != nil && k.Admitted {
-			hops = max(hops, 1)
-			delete(latest, k.Node)
-		}
-	}
-	for node, rec := range latest {
-		if rec.Hops > hops && g.descriptorRecord(NodeID(node)) != nil {
-			hops = rec.Hops
-		}
-	}
-	return hops
-}
-
 // isOwn reports whether this incarnation of the node wrote rec, rather than receiving it from a peer or loading it
 // from the Store.
 func isOwn(rec *core.Record) bool { return rec.From == 0 }
 
 // ageAtWrite returns how old rec already was when a node wrote it, in nanoseconds. The result is 0 unless the write
-// was backdated, either because the application supplied its timestamp (AddInfoAt) or because the node republished
+// was backdated, either because the application supplied its timestamp (a version) or because the node republished
 // an entry from before a restart.
 //
 // The age is not sent separately. It is inferred from rec.Keep, the time for which the record blocks older writes,

@@ -46,7 +46,7 @@ type Stats struct {
 	// the last bucket has no upper bound.
 	//
 	// The delays include any clock skew between the nodes. Entries written before this node joined are not counted.
-	// For [Gossip.AddInfoAt], the delay is measured from the call, not from the version.
+	// With a [WriteOptions.Version], the delay is measured from the call, not from the version.
 	Delays [DelayBuckets]uint64
 
 	DelaySum time.Duration // sum of the delays in Delays, each capped at one hour

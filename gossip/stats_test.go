@@ -48,7 +48,7 @@ func TestStatsReportPropagationDelay(t *testing.T) {
 	})
 }
 
-// TestDelaysCountFromTheWrite writes entries with old timestamps, through AddInfoAt and by loading a Store. Only
+// TestDelaysCountFromTheWrite writes entries with old timestamps, with a Version and by loading a Store. Only
 // their transit time may count as delay.
 func TestDelaysCountFromTheWrite(t *testing.T) {
 	bubble(t, func(t *testing.T, network *gossiptest.Network) {
@@ -73,7 +73,7 @@ func TestDelaysCountFromTheWrite(t *testing.T) {
 		for i := range 20 {
 			made := time.Now().Add(-time.Duration(i) * time.Hour).Truncate(time.Second)
 			ttl := time.Duration(i%2) * 24 * time.Hour
-			if err := p.AddInfoAt(fmt.Sprint("version", i), []byte("v"), made, ttl); err != nil {
+			if err := p.Put(t.Context(), fmt.Sprint("version", i), []byte("v"), &gossip.WriteOptions{Version: made, TTL: ttl, NoWait: true}); err != nil {
 				t.Fatal(err)
 			}
 			pass(100 * time.Millisecond)

@@ -168,15 +168,6 @@ func (g *Gossip) Status() Status {
 	return status
 }
 
-// Incoming returns the sorted IDs of the peers that dialed this node and were admitted. A peer that polls through
-// [Gossip.Gossip], or the RPC of the same name, is included until ten times [Config.Interval] after its last call.
-// Incoming never blocks, and the caller may modify the returned slice.
-func (g *Gossip) Incoming() []NodeID { return g.linked(false) }
-
-// Outgoing returns the sorted IDs of the peers that this node dialed and that admitted it. It never blocks, and the
-// caller may modify the returned slice.
-func (g *Gossip) Outgoing() []NodeID { return g.linked(true) }
-
 func (g *Gossip) linked(dialed bool) []NodeID {
 	ids := []NodeID{}
 	for _, k := range g.snapshot.Load().links {
@@ -187,13 +178,6 @@ func (g *Gossip) linked(dialed bool) []NodeID {
 	slices.Sort(ids)
 	return ids
 }
-
-// Connected returns a channel that is closed when the node first sees an entry under [KeyClusterID]. The channel
-// stays closed even if the node later loses its links.
-//
-// Connected exists for compatibility with CockroachDB. Prefer [Gossip.WaitJoined], which also waits for the
-// cluster's entries.
-func (g *Gossip) Connected() <-chan struct{} { return g.connected }
 
 // An Explanation describes who wrote an entry and how it reached this node.
 type Explanation struct {

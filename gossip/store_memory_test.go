@@ -53,7 +53,7 @@ func TestStoreDropsEvictedTombstones(t *testing.T) {
 		for i := range deletions {
 			key := fmt.Sprint("kept:", i)
 			mustAdd(t, g, key, "v")
-			if err := g.DeleteInfo(key); err != nil {
+			if err := g.Delete(t.Context(), key, noWait); err != nil {
 				t.Fatal(err)
 			}
 			if i%2000 == 0 {

@@ -202,7 +202,7 @@ func runCommand(ctx context.Context, g *gossip.Gossip, words []string) (answer s
 	case "put":
 		return "put", g.AddInfo(words[1], []byte(words[2]), 0)
 	case "delete":
-		return "deleted", g.DeleteInfo(words[1])
+		return "deleted", g.Delete(context.Background(), words[1], noWait)
 	case "store":
 		return "stored", g.WaitStored(ctx)
 	case "bar":

@@ -82,7 +82,7 @@ func TestStoredStateCountsFromTheFirstMoment(t *testing.T) {
 							s.Errorf("round %d: n%d answers %q, %v for %s, which had %q on its disk", round, i, got, err, key, before)
 						}
 					}
-					do(g.DeleteInfo(deleted))
+					do(g.Delete(t.Context(), deleted, noWait))
 					do(g.AddInfo(changed, []byte(now), 0))
 					do(g.AddInfo(next, []byte(now), 0))
 				})

@@ -32,7 +32,7 @@ func TestTombstoneTTLIsRaisedNodeByNode(t *testing.T) {
 		mustAdd(t, nodes[4], "kept:stays", "v")
 		pass(3 * time.Hour)
 		mustStop(t, stops[4])
-		if err := nodes[1].DeleteInfo("kept:deleted"); err != nil {
+		if err := nodes[1].Delete(t.Context(), "kept:deleted", noWait); err != nil {
 			t.Fatal(err)
 		}
 

@@ -1,30 +1,32 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"iter"
+	"regexp"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 )
 
 // KeyOptions configures [NewKey]. A nil *KeyOptions is equivalent to the zero value.
 type KeyOptions struct {
-	// TTL is the time to live of each value written by [Key.Set]. Zero means that values never expire.
+	// TTL is the time to live of each value written by [Key.Put]. Zero means that values never expire.
 	TTL time.Duration
 
 	// MaxSize is the maximum size of an encoded value, in bytes. If it is zero, only [Limits.Value] applies.
 	MaxSize int
 
 	// Ephemeral makes the node refresh each value that it writes, and delete the value when it leaves or stops. If
-	// the node crashes, the value expires after the TTL, which then defaults to 30 seconds. Versioned writes, such as
-	// [Key.SetAt], are refused. See [WriteOptions.Ephemeral].
+	// the node crashes, the value expires after the TTL, which then defaults to 30 seconds. Versioned writes are
+	// refused. See [WriteOptions.Ephemeral].
 	Ephemeral bool
 
 	// SkipUnchanged skips a write if this process has already written the same encoded value and no refresh is due.
@@ -41,13 +43,19 @@ func (o KeyOptions) mode() writeMode {
 //
 //	var Load = gossip.NewKey("load", gossip.JSON[float64](), &gossip.KeyOptions{TTL: time.Minute})
 //
-//	err := Load.For("7").Set(g, 0.7)
+//	err := Load.For("7").Put(ctx, node, 0.7, nil)
+//	load, err := Load.For("7").Read(node)
 //
 // A Key also serves as a key prefix. The keys that [Key.For] derives from it, such as "load:7", are called its
 // family.
 //
-// The methods [Key.Put], [Key.Remove], [Key.Read], [Key.ReadFamily], [Key.Follow] and [Key.FollowFamily] accept a
-// [Writer], [Reader] or [Watcher] instead of a *Gossip, so they also work with a *grapevine.Node or a mock.
+//   - [Key.Put] and [Key.Remove] write, and return an error if the node refuses the write.
+//   - [Key.Read] and [Key.ReadFamily] read the local replica.
+//   - [Key.Follow] and [Key.FollowFamily] report changes.
+//
+// These methods call only the [Writer], [Reader] or [Watcher] that they are given, which may be a *grapevine.Node, a
+// [*Gossip] or a mock. Set, SetWithTTL, SetAt, Delete, Value, All, Watch and WatchFamily are their deprecated
+// predecessors.
 //
 // A Key is immutable and safe for concurrent use.
 type Key[T any] struct {
@@ -70,8 +78,8 @@ func NewKey[T any](name string, codec Codec[T], opts *KeyOptions) Key[T] {
 // For returns the Key whose name is k's name, a colon and suffix. The new Key has the same codec and options, and
 // belongs to k's family.
 //
-// Families nest: k.For("eu").For("7") is the same key as k.For("eu:7"), so [Key.All] and [Key.WatchFamily] on k
-// report it with the suffix "eu:7". To keep two families separate, give them different names, and escape any colons
+// Families nest: k.For("eu").For("7") is the same key as k.For("eu:7"), so [Key.ReadFamily] and [Key.FollowFamily] on
+// k report it with the suffix "eu:7". To keep two families separate, give them different names, and escape any colons
 // in suffixes as described at [MakeKey].
 func (k Key[T]) For(suffix string) Key[T] {
 	k.name, k.suffix = MakeKey(k.name, suffix), suffix
@@ -89,6 +97,183 @@ func (k Key[T]) Suffix(key string) (suffix string, ok bool) {
 
 // String returns the key's name, in the form that methods such as [Gossip.GetInfo] accept.
 func (k Key[T]) String() string { return k.name }
+
+// Put encodes v and writes it under k. With nil options, it returns once the node has accepted the write, and returns
+// an error if the node has refused it; see [Gossip.Put]. Put does not modify opts.
+//
+// Ephemeral and SkipUnchanged apply if either opts or k sets them. A zero TTL in opts stands for k's TTL. To write a
+// value that never expires although k has a TTL, set the TTL in opts to [math.MaxInt64].
+//
+// Put returns an [*EncodeError] if encoding fails or the result is larger than [KeyOptions.MaxSize], an error
+// wrapping [ErrConfig] if k is invalid, or else the result of w.Put.
+func (k Key[T]) Put(ctx context.Context, w Writer, v T, opts *WriteOptions) error {
+	if err := k.checkOptions(); err != nil {
+		return fmt.Errorf("put %s: %w", quoted(k.name), err)
+	}
+	val, err := k.marshal(v)
+	if err != nil {
+		return &EncodeError{Key: k.name, Err: err}
+	}
+	o := *cmp.Or(opts, &WriteOptions{})
+	o.TTL = cmp.Or(o.TTL, k.opts.TTL)
+	o.Ephemeral = o.Ephemeral || k.opts.Ephemeral
+	o.SkipUnchanged = o.SkipUnchanged || k.opts.SkipUnchanged
+	return w.Put(ctx, k.name, val, &o)
+}
+
+// Remove deletes the entry under k. With nil options, it returns once the node has accepted the deletion; see
+// [Gossip.Delete]. It returns an error wrapping [ErrConfig] if k is invalid, or else the result of w.Delete.
+func (k Key[T]) Remove(ctx context.Context, w Writer, opts *WriteOptions) error {
+	if err := k.checkOptions(); err != nil {
+		return fmt.Errorf("delete %s: %w", quoted(k.name), err)
+	}
+	return w.Delete(ctx, k.name, opts)
+}
+
+// Read returns the decoded value stored under k, which it gets from r.GetInfo. It never blocks. The error wraps
+// [ErrNotFound] if there is no value, or [ErrConfig] if k is invalid. If the value cannot be decoded, the error is a
+// [*DecodeError] whose NodeID is 0; [Gossip.Explain] names the writer.
+func (k Key[T]) Read(r Reader) (v T, err error) {
+	if err := k.checkOptions(); err != nil {
+		return v, fmt.Errorf("get value of %s: %w", quoted(k.name), err)
+	}
+	val, err := r.GetInfo(k.name)
+	if err != nil {
+		return v, err
+	}
+	return k.decode(k.name, Info{Value: val})
+}
+
+// ReadFamily returns an iterator over the live entries whose keys are derived from k with [Key.For], not including k
+// itself. It yields each entry's suffix and decoded value in key order, from a snapshot that it gets from r.Infos when
+// iteration begins. An entry that cannot be decoded, for example because a newer version of the program wrote it, is
+// yielded with Err set and does not stop the iteration. ReadFamily never blocks.
+func (k Key[T]) ReadFamily(r Reader) iter.Seq2[string, KeyInfo[T]] {
+	return k.family(r, k.checkOptions())
+}
+
+// family yields the decoded entries of k's family. If bad is not nil, it is the reason why none can be decoded.
+func (k Key[T]) family(r Reader, bad error) iter.Seq2[string, KeyInfo[T]] {
+	return func(yield func(string, KeyInfo[T]) bool) {
+		for key, info := range r.Infos(k.name + separator) {
+			ki := KeyInfo[T]{Info: info}
+			if bad == nil {
+				ki.Value, ki.Err = k.decode(key, info)
+			} else {
+				ki.Err = &DecodeError{key, info.NodeID, bad}
+			}
+			if suffix, _ := k.Suffix(key); !yield(suffix, ki) {
+				return
+			}
+		}
+	}
+}
+
+// Follow returns an iterator that yields the value of k, if it has one, and then its changes, until ctx is done. A
+// value that cannot be decoded produces an event with Err set and does not stop the iteration. See [Gossip.Watch] for
+// the order of events and for the options, of which [WatchOptions.Prefix] is ignored.
+//
+// The error wraps [ErrConfig] or [ErrBadKey] if k is invalid, and is otherwise that of w.Watch.
+func (k Key[T]) Follow(ctx context.Context, w Watcher, opts *WatchOptions) (iter.Seq[KeyEvent[T]], error) {
+	o := *cmp.Or(opts, &WatchOptions{})
+	o.Prefix = false
+	return k.follow(ctx, w, "^"+regexp.QuoteMeta(k.name)+"$", &o)
+}
+
+// FollowFamily is like [Key.Follow], but follows all keys that are derived from k with [Key.For], and not k itself.
+func (k Key[T]) FollowFamily(ctx context.Context, w Watcher, opts *WatchOptions) (iter.Seq[KeyEvent[T]], error) {
+	o := *cmp.Or(opts, &WatchOptions{})
+	o.Prefix = true
+	return k.follow(ctx, w, k.name+separator, &o)
+}
+
+func (k Key[T]) follow(
+	ctx context.Context, w Watcher, pattern string, opts *WatchOptions,
+) (iter.Seq[KeyEvent[T]], error) {
+	err := k.checkOptions()
+	if err == nil && (k.name == "" || !utf8.ValidString(k.name)) {
+		err = fmt.Errorf("%w: empty or not UTF-8", ErrBadKey)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("watch %s: %w", quoted(k.name), err)
+	}
+	events, err := w.Watch(ctx, pattern, opts)
+	if err != nil {
+		return nil, err
+	}
+	return k.decodeEvents(events), nil
+}
+
+func (k Key[T]) decodeEvents(events iter.Seq[Event]) iter.Seq[KeyEvent[T]] {
+	return func(yield func(KeyEvent[T]) bool) {
+		for e := range events {
+			ke := KeyEvent[T]{Event: e, Suffix: k.suffix}
+			if suffix, ok := k.Suffix(e.Key); ok {
+				ke.Suffix = suffix
+			}
+			if !e.Kind.gone() && e.Kind != Replayed {
+				ke.Value, ke.Err = k.decode(e.Key, e.Info)
+			}
+			if !yield(ke) {
+				return
+			}
+		}
+	}
+}
+
+// WaitFor blocks until k has a value that satisfies predicate, and returns that value. A nil predicate accepts any
+// value. Values that cannot be decoded are skipped.
+//
+// WaitFor returns the same errors as [Gossip.WaitFor], or one wrapping [ErrConfig] if k is invalid. If the last
+// value seen could not be decoded, the error also wraps a [*DecodeError].
+func (k Key[T]) WaitFor(ctx context.Context, g *Gossip, predicate func(T) bool) (v T, err error) {
+	if err := k.check(g); err != nil {
+		return v, fmt.Errorf("wait for value of %s: %w", quoted(k.name), err)
+	}
+	var bad error
+	_, err = g.WaitFor(ctx, k.name, func(info Info) bool {
+		var got T
+		if got, bad = k.decode(k.name, info); bad != nil || predicate != nil && !predicate(got) {
+			return false
+		}
+		v = got
+		return true
+	})
+	if err != nil && bad != nil {
+		err = fmt.Errorf("%w: %w", err, bad)
+	}
+	return v, err
+}
+
+// SetAll writes any number of values under keys derived from k, as [Gossip.AddInfos] does. For each suffix and
+// KeyInfo that the iterator yields, it writes k.For(suffix) with the KeyInfo's Value, Stamp and TTL. It ignores k's
+// own TTL, so a value with a zero TTL never expires, unless k is ephemeral.
+//
+// The output of [Key.ReadFamily] is valid input. If you modify such a value, clear its Stamp, or the write may lose to
+// the existing entry.
+//
+// SetAll rejects any value whose Err is set. It returns the same errors as AddInfos, which in this case may wrap an
+// [*EncodeError] or the Err of the first rejected value.
+func (k Key[T]) SetAll(ctx context.Context, g *Gossip, values iter.Seq2[string, KeyInfo[T]]) error {
+	b := &bulk{mode: k.opts.mode()}
+	for suffix, v := range values {
+		member := k.For(suffix)
+		val, err := []byte(nil), v.Err
+		if err == nil { // a KeyInfo with an error has no value to encode
+			val, err = member.encode(g, v.Value)
+		}
+		if err != nil {
+			b.size++
+			b.refused(member.name, err)
+			continue
+		}
+		v.Info.Value = val
+		if err := g.addToBulk(ctx, b, member.name, v.Info); err != nil {
+			return err
+		}
+	}
+	return g.finishBulk(ctx, b)
+}
 
 // check returns an error if k's codec or options are invalid, or if its name is not a valid key on node g.
 func (k Key[T]) check(g *Gossip) error {
@@ -118,39 +303,7 @@ func (k Key[T]) checkSize(size int) error {
 	return nil
 }
 
-// Set encodes v and writes it under k with k's TTL, as [Gossip.AddInfo] does. It returns an [*EncodeError] if
-// encoding fails or the result is larger than [KeyOptions.MaxSize], and an error wrapping [ErrConfig] if k is
-// invalid. Otherwise it returns the same errors as AddInfo.
-func (k Key[T]) Set(g *Gossip, v T) error { return k.SetWithTTL(g, v, k.opts.TTL) }
-
-// SetWithTTL is like [Key.Set], but uses the given TTL instead of k's. A ttl of 0 means that the value never
-// expires, unless k is ephemeral.
-func (k Key[T]) SetWithTTL(g *Gossip, v T, ttl time.Duration) error {
-	val, err := k.encode(g, v)
-	if err != nil {
-		return err
-	}
-	return g.add(k.newWrite(val, ttl))
-}
-
-// SetAt is like [Key.SetWithTTL], but for a value that carries its own version. As with [Gossip.AddInfoAt], the
-// write replaces only older versions.
-func (k Key[T]) SetAt(g *Gossip, v T, at time.Time, ttl time.Duration) error {
-	val, err := k.encode(g, v)
-	if err != nil {
-		return err
-	}
-	return g.addVersion(k.newWrite(val, ttl), at)
-}
-
-// newWrite returns the command that writes val under k.
-func (k Key[T]) newWrite(val []byte, ttl time.Duration) *command {
-	c := newWrite(k.name, val, ttl)
-	c.mode = k.opts.mode()
-	return c
-}
-
-// encode validates k and encodes v. It returns the errors documented for Set.
+// encode validates k and encodes v. It returns an *EncodeError if v is at fault.
 func (k Key[T]) encode(g *Gossip, v T) ([]byte, error) {
 	if err := k.check(g); err != nil {
 		return nil, fmt.Errorf("set %s: %w", quoted(k.name), err)
@@ -171,44 +324,6 @@ func (k Key[T]) marshal(v T) ([]byte, error) {
 	return val, k.checkSize(len(val))
 }
 
-// Value returns the decoded value stored under k. It never blocks. It returns a [*DecodeError] if the value cannot
-// be decoded. Otherwise the error wraps [ErrNotFound] if there is no value, or [ErrConfig] or [ErrBadKey] if k is
-// invalid.
-func (k Key[T]) Value(g *Gossip) (v T, err error) {
-	if err := k.check(g); err != nil {
-		return v, fmt.Errorf("get value of %s: %w", quoted(k.name), err)
-	}
-	info, ok := g.info(k.name)
-	if !ok {
-		return v, notFound(k.name)
-	}
-	return k.decode(k.name, info)
-}
-
-// WaitFor blocks until k has a value that satisfies predicate, and returns that value. A nil predicate accepts any
-// value. Values that cannot be decoded are skipped.
-//
-// WaitFor returns the same errors as [Gossip.WaitFor], or one wrapping [ErrConfig] if k is invalid. If the last
-// value seen could not be decoded, the error also wraps a [*DecodeError].
-func (k Key[T]) WaitFor(ctx context.Context, g *Gossip, predicate func(T) bool) (v T, err error) {
-	if err := k.check(g); err != nil {
-		return v, fmt.Errorf("wait for value of %s: %w", quoted(k.name), err)
-	}
-	var bad error
-	_, err = g.WaitFor(ctx, k.name, func(info Info) bool {
-		var got T
-		if got, bad = k.decode(k.name, info); bad != nil || predicate != nil && !predicate(got) {
-			return false
-		}
-		v = got
-		return true
-	})
-	if err != nil && bad != nil {
-		err = fmt.Errorf("%w: %w", err, bad)
-	}
-	return v, err
-}
-
 // decode decodes the value in info. The key is used only in the error.
 func (k Key[T]) decode(key string, info Info) (T, error) {
 	var v T
@@ -226,43 +341,19 @@ func (k Key[T]) decode(key string, info Info) (T, error) {
 	return v, nil
 }
 
-// Delete deletes the entry under k, as [Gossip.DeleteInfo] does. It returns the same errors as DeleteInfo, or one
-// wrapping [ErrConfig] if k is invalid.
-func (k Key[T]) Delete(g *Gossip) error {
-	if err := k.check(g); err != nil {
-		return fmt.Errorf("delete %s: %w", quoted(k.name), err)
-	}
-	return g.DeleteInfo(k.name)
+// A KeyInfo is an [Info] together with its decoded value.
+type KeyInfo[T any] struct {
+	Info
+	Value T     // the decoded value, or the zero value if Err is set
+	Err   error // a *DecodeError if Info.Value could not be decoded
 }
 
-// SetAll writes any number of values under keys derived from k, as [Gossip.AddInfos] does. For each suffix and
-// KeyInfo that the iterator yields, it writes k.For(suffix) with the KeyInfo's Value, Stamp and TTL. It ignores k's
-// own TTL, so a value with a zero TTL never expires, unless k is ephemeral.
-//
-// The output of [Key.All] is valid input. If you modify a value from Key.All, clear its Stamp, or the write may
-// lose to the existing entry.
-//
-// SetAll rejects any value whose Err is set. It returns the same errors as AddInfos, which in this case may wrap an
-// [*EncodeError] or the Err of the first rejected value.
-func (k Key[T]) SetAll(ctx context.Context, g *Gossip, values iter.Seq2[string, KeyInfo[T]]) error {
-	b := &bulk{mode: k.opts.mode()}
-	for suffix, v := range values {
-		member := k.For(suffix)
-		val, err := []byte(nil), v.Err
-		if err == nil { // a KeyInfo with an error has no value to encode
-			val, err = member.encode(g, v.Value)
-		}
-		if err != nil {
-			b.size++
-			b.refused(member.name, err)
-			continue
-		}
-		v.Info.Value = val
-		if err := g.addToBulk(ctx, b, member.name, v.Info); err != nil {
-			return err
-		}
-	}
-	return g.finishBulk(ctx, b)
+// A KeyEvent is an [Event] together with its decoded value.
+type KeyEvent[T any] struct {
+	Event
+	Suffix string // the suffix passed to Key.For, or "" if the key has no suffix
+	Value  T      // the decoded value; zero if the entry was removed or Err is set
+	Err    error  // a *DecodeError if Info.Value could not be decoded
 }
 
 // A Codec converts values of type T to and from bytes. Both functions must be safe for concurrent use. Encode must
@@ -340,91 +431,3 @@ func (e *DecodeError) Error() string {
 
 // Unwrap returns e.Err.
 func (e *DecodeError) Unwrap() error { return e.Err }
-
-// A KeyInfo is an [Info] together with its decoded value.
-type KeyInfo[T any] struct {
-	Info
-	Value T     // the decoded value, or the zero value if Err is set
-	Err   error // a *DecodeError if Info.Value could not be decoded
-}
-
-// All returns an iterator over the live entries whose keys are derived from k with [Key.For], not including k
-// itself. It yields each entry's suffix and decoded value in key order, from a snapshot taken when iteration
-// begins. An entry that cannot be decoded, for example because a newer version of the program wrote it, is yielded
-// with Err set and does not stop the iteration. Like [Gossip.Infos], this method never blocks.
-func (k Key[T]) All(g *Gossip) iter.Seq2[string, KeyInfo[T]] { return k.family(g, k.check(g)) }
-
-// family yields the decoded entries of k's family. If bad is not nil, it is the reason why none can be decoded.
-func (k Key[T]) family(r Reader, bad error) iter.Seq2[string, KeyInfo[T]] {
-	return func(yield func(string, KeyInfo[T]) bool) {
-		for key, info := range r.Infos(k.name + separator) {
-			ki := KeyInfo[T]{Info: info}
-			if bad == nil {
-				ki.Value, ki.Err = k.decode(key, info)
-			} else {
-				ki.Err = &DecodeError{key, info.NodeID, bad}
-			}
-			if suffix, _ := k.Suffix(key); !yield(suffix, ki) {
-				return
-			}
-		}
-	}
-}
-
-// A KeyEvent is an [Event] together with its decoded value.
-type KeyEvent[T any] struct {
-	Event
-	Suffix string // the suffix passed to Key.For, or "" if the key has no suffix
-	Value  T      // the decoded value; zero if the entry was removed or Err is set
-	Err    error  // a *DecodeError if Info.Value could not be decoded
-}
-
-// Watch is like [Gossip.Watch], but watches only the key k and decodes its values. A value that cannot be decoded
-// produces an event with Err set and does not stop the iteration. [WatchOptions.Prefix] is ignored. In addition to
-// the errors of Gossip.Watch, the error may wrap [ErrBadKey].
-func (k Key[T]) Watch(ctx context.Context, g *Gossip, opts *WatchOptions) (iter.Seq[KeyEvent[T]], error) {
-	return k.watch(ctx, g, keymatch.Exact(k.name), opts)
-}
-
-// WatchFamily is like [Key.Watch], but watches all keys in k's family, that is, all keys derived from k with
-// [Key.For]. It does not watch k itself.
-func (k Key[T]) WatchFamily(
-	ctx context.Context, g *Gossip, opts *WatchOptions,
-) (iter.Seq[KeyEvent[T]], error) {
-	return k.watch(ctx, g, keymatch.Prefix(k.name+separator), opts)
-}
-
-func (k Key[T]) watch(
-	ctx context.Context, g *Gossip, p keymatch.Pattern, options *WatchOptions,
-) (iter.Seq[KeyEvent[T]], error) {
-	text, _ := p.LiteralPrefix()
-	opts, err := options.check()
-	if err == nil {
-		err = k.check(g)
-	}
-	var w *watch
-	if err == nil {
-		w, err = g.watchPattern(p, text, opts)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("watch %s: %w", quoted(text), err)
-	}
-	return k.decodeEvents(iterate(ctx, w, w.tryNext)), nil
-}
-
-func (k Key[T]) decodeEvents(events iter.Seq[Event]) iter.Seq[KeyEvent[T]] {
-	return func(yield func(KeyEvent[T]) bool) {
-		for e := range events {
-			ke := KeyEvent[T]{Event: e, Suffix: k.suffix}
-			if suffix, ok := k.Suffix(e.Key); ok {
-				ke.Suffix = suffix
-			}
-			if !e.Kind.gone() && e.Kind != Replayed {
-				ke.Value, ke.Err = k.decode(e.Key, e.Info)
-			}
-			if !yield(ke) {
-				return
-			}
-		}
-	}
-}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // strictCodec is a codec that decodes only the value "old". It returns an error for "new" and panics on anything else.
@@ -61,7 +60,7 @@ func TestKeyAllYieldsUndecodableValues(t *testing.T) {
 		pass(time.Second)
 		key := gossip.NewKey("f", strictCodec, nil)
 		var got []string
-		for suffix, info := range key.All(b) {
+		for suffix, info := range key.ReadFamily(b) {
 			got = append(got, fmt.Sprintf("%s=%s", suffix, info.Value))
 			raw := string(info.Info.Value)
 			var bad *gossip.DecodeError
@@ -75,43 +74,43 @@ func TestKeyAllYieldsUndecodableValues(t *testing.T) {
 			}
 		}
 		if want := []string{"1=old", "2=", "3=", "4=old"}; !slices.Equal(got, want) {
-			t.Errorf("All yields %q, want %q", got, want)
+			t.Errorf("ReadFamily yields %q, want %q", got, want)
 		}
-		for suffix := range key.All(b) {
+		for suffix := range key.ReadFamily(b) {
 			if suffix != "1" {
-				t.Errorf("All yields %s after break", suffix)
+				t.Errorf("ReadFamily yields %s after break", suffix)
 			}
 			break
 		}
 	})
 }
 
-func TestKeyAllOfWrongKey(t *testing.T) {
+func TestReadFamilyOfWrongKey(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
 		mustAdd(t, g, "f:1", "v")
 		n := 0
-		for suffix, info := range gossip.NewKey("f", gossip.Codec[string]{}, nil).All(g) {
+		for suffix, info := range gossip.NewKey("f", gossip.Codec[string]{}, nil).ReadFamily(g) {
 			if n++; suffix != "1" || !errors.Is(info.Err, gossip.ErrConfig) {
-				t.Errorf("All without a codec yields %q with %v, want ErrConfig", suffix, info.Err)
+				t.Errorf("ReadFamily without a codec yields %q with %v, want ErrConfig", suffix, info.Err)
 			}
 		}
 		if n != 1 {
-			t.Errorf("All yields %d entries, want 1", n)
+			t.Errorf("ReadFamily yields %d entries, want 1", n)
 		}
 	})
 }
 
-// TestWatchFamilyContinuesAfterDecodeError checks that a value that does not decode yields an event with an error
+// TestFollowFamilyContinuesAfterDecodeError checks that a value that does not decode yields an event with an error
 // and does not stop the watch.
-func TestWatchFamilyContinuesAfterDecodeError(t *testing.T) {
+func TestFollowFamilyContinuesAfterDecodeError(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
 		for key, val := range map[string]string{"f:1": "newest", "f:2": "new", "f:3": "old"} {
 			mustAdd(t, g, key, val)
 		}
 		key := gossip.NewKey("f", strictCodec, nil)
-		events, err := key.WatchFamily(t.Context(), g, nil)
+		events, err := key.FollowFamily(t.Context(), g, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -128,7 +127,7 @@ func TestWatchFamilyContinuesAfterDecodeError(t *testing.T) {
 		want := []string{"added 1=, error: true", "added 2=, error: true", "added 3=old, error: false",
 			"deleted 3=, error: false"}
 		if !slices.Equal(got, want) {
-			t.Errorf("WatchFamily yields %q, want %q", got, want)
+			t.Errorf("FollowFamily yields %q, want %q", got, want)
 		}
 	})
 }
@@ -145,10 +144,10 @@ func TestKeyEventSuffixOfOneKey(t *testing.T) {
 			{key: family.For("7"), want: "7"},
 			{key: family.For("eu").For("7"), want: "7"},
 		} {
-			if err := tt.key.Set(g, "old"); err != nil {
+			if err := tt.key.Put(t.Context(), g, "old", noWait); err != nil {
 				t.Fatal(err)
 			}
-			events, err := tt.key.Watch(t.Context(), g, nil)
+			events, err := tt.key.Follow(t.Context(), g, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -160,50 +159,4 @@ func TestKeyEventSuffixOfOneKey(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestKeySetWithTTL(t *testing.T) {
-	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		g := start(t, config(net, 1))
-		key := gossip.NewKey("f", strictCodec, &gossip.KeyOptions{TTL: time.Minute})
-		for _, ttl := range []time.Duration{time.Second, time.Hour, 0} {
-			if err := key.For("1").SetWithTTL(g, "old", ttl); err != nil {
-				t.Fatal(err)
-			}
-			for _, info := range key.All(g) {
-				if info.TTL != ttl {
-					t.Errorf("SetWithTTL of %v writes an entry with TTL %v", ttl, info.TTL)
-				}
-			}
-		}
-		if err := key.SetWithTTL(g, "old", -1); !errors.Is(err, gossip.ErrConfig) {
-			t.Errorf("SetWithTTL of -1 = %v, want ErrConfig", err)
-		}
-	})
-}
-
-// TestKeySetReturnsEncodeError checks that Set returns an EncodeError if the codec fails or the value exceeds
-// MaxSize.
-func TestKeySetReturnsEncodeError(t *testing.T) {
-	g := nodetest.New(t, config(gossiptest.NewNetwork(nil, nil), 7))
-	boom := errors.New("boom")
-	broken := gossip.Codec[string]{Encode: func(string) ([]byte, error) { return nil, boom },
-		Decode: strictCodec.Decode}
-	for _, tt := range []struct {
-		key  gossip.Key[string]
-		want error
-		text string
-	}{
-		{key: gossip.NewKey("f", broken, nil), want: boom, text: `encode "f:1" on node 7: boom`},
-		{key: gossip.NewKey("f", strictCodec, &gossip.KeyOptions{MaxSize: 2}), want: gossip.ErrTooLarge,
-			text: `encode "f:1" on node 7: gossip: too large: 3 bytes exceed MaxSize (2)`},
-	} {
-		err := tt.key.For("1").Set(g, "old")
-		var bad *gossip.EncodeError
-		if !errors.As(err, &bad) || bad.Key != "f:1" || bad.NodeID != 7 || !errors.Is(err, tt.want) ||
-			err.Error() != tt.text {
-			t.Errorf("Set = %v, want an EncodeError with text %q", err, tt.text)
-		}
-		wantInfo(t, g, "f:1", "")
-	}
 }

@@ -31,15 +31,15 @@ func TestKey(t *testing.T) {
 		if got, want := key.String(), "load"; got != want {
 			t.Errorf("after For, the key is %q, want %q", got, want)
 		}
-		if _, err := seven.Value(g); !errors.Is(err, gossip.ErrNotFound) {
+		if _, err := seven.Read(g); !errors.Is(err, gossip.ErrNotFound) {
 			t.Errorf("Value without an entry = %v, want ErrNotFound", err)
 		}
 		want := load{CPU: 0.5, Name: "a"}
-		if err := seven.Set(g, want); err != nil {
+		if err := seven.Put(t.Context(), g, want, noWait); err != nil {
 			t.Fatal(err)
 		}
 		for range 2 { // before and after the node has processed the write
-			if got, err := seven.Value(g); err != nil || got != want {
+			if got, err := seven.Read(g); err != nil || got != want {
 				t.Errorf("Value = %+v, %v, want %+v", got, err, want)
 			}
 			pass(0)
@@ -49,10 +49,10 @@ func TestKey(t *testing.T) {
 				t.Errorf("TTL = %v, want 1m", info.TTL)
 			}
 		}
-		if err := seven.Delete(g); err != nil {
+		if err := seven.Remove(t.Context(), g, noWait); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := seven.Value(g); !errors.Is(err, gossip.ErrNotFound) {
+		if _, err := seven.Read(g); !errors.Is(err, gossip.ErrNotFound) {
 			t.Errorf("Value after Delete = %v, want ErrNotFound", err)
 		}
 	})
@@ -63,10 +63,10 @@ func TestKeyProto(t *testing.T) {
 		g := start(t, config(net, 1))
 		key := gossip.NewKey("node", gossip.Proto[*gossippb.NodeDescriptor](), nil)
 		want := &gossippb.NodeDescriptor{NodeId: 9}
-		if err := key.For("9").Set(g, want); err != nil {
+		if err := key.For("9").Put(t.Context(), g, want, noWait); err != nil {
 			t.Fatal(err)
 		}
-		got, err := key.For("9").Value(g)
+		got, err := key.For("9").Read(g)
 		if err != nil || !proto.Equal(got, want) {
 			t.Errorf("Value = %v, %v, want %v", got, err, want)
 		}
@@ -89,7 +89,7 @@ func TestKeyReturnsDecodeError(t *testing.T) {
 		} {
 			mustAdd(t, a, "load", tt.val)
 			pass(time.Second)
-			_, err := key.Value(b)
+			_, err := key.Value(b) // unlike Read, it names the writer
 			var bad *gossip.DecodeError
 			if !errors.As(err, &bad) || bad.Key != "load" || bad.NodeID != 1 || tt.want != nil &&
 				!errors.Is(err, tt.want) {
@@ -135,19 +135,19 @@ func TestKeyErrors(t *testing.T) {
 			{name: "negative MaxSize", key: gossip.NewKey("k", codec,
 				&gossip.KeyOptions{MaxSize: -1}), want: gossip.ErrConfig},
 		} {
-			if err := tt.key.Set(g, tt.val); !errors.Is(err, tt.want) {
-				t.Errorf("%s: Set = %v, want %v", tt.name, err, tt.want)
+			if err := tt.key.Put(t.Context(), g, tt.val, noWait); !errors.Is(err, tt.want) {
+				t.Errorf("%s: Put = %v, want %v", tt.name, err, tt.want)
 			}
 			if tt.want != gossip.ErrConfig && tt.want != gossip.ErrBadKey {
 				continue
 			}
-			_, valueErr := tt.key.Value(g)
+			_, valueErr := tt.key.Value(g) // unlike Read, it validates the name
 			_, waitErr := tt.key.WaitFor(t.Context(), g, nil)
-			_, watchErr := tt.key.Watch(t.Context(), g, nil)
-			_, familyErr := tt.key.WatchFamily(t.Context(), g, nil)
+			_, watchErr := tt.key.Follow(t.Context(), g, nil)
+			_, familyErr := tt.key.FollowFamily(t.Context(), g, nil)
 			for use, err := range map[string]error{
-				"Value": valueErr, "WaitFor": waitErr, "Watch": watchErr, "WatchFamily": familyErr,
-				"Delete": tt.key.Delete(g),
+				"Value": valueErr, "WaitFor": waitErr, "Follow": watchErr, "FollowFamily": familyErr,
+				"Remove": tt.key.Remove(t.Context(), g, noWait),
 			} {
 				if !errors.Is(err, tt.want) {
 					t.Errorf("%s: %s = %v, want %v", tt.name, use, err, tt.want)
@@ -177,7 +177,7 @@ func TestKeyWaitFor(t *testing.T) {
 		var asked []float64
 		go func() {
 			for _, cpu := range []float64{0.1, 0.9, 0.2} {
-				if err := key.Set(a, load{CPU: cpu}); err != nil {
+				if err := key.Put(t.Context(), a, load{CPU: cpu}, noWait); err != nil {
 					t.Error(err)
 				}
 				pass(100 * time.Millisecond)
@@ -202,13 +202,13 @@ func TestKeyWatch(t *testing.T) {
 		g := start(t, config(net, 1))
 		key := gossip.NewKey("n", gossip.JSON[int](), nil)
 		for _, k := range []gossip.Key[int]{key, key.For("1"), key.For("2")} {
-			if err := k.Set(g, 7); err != nil {
+			if err := k.Put(t.Context(), g, 7, noWait); err != nil {
 				t.Fatal(err)
 			}
 		}
 		mustAdd(t, g, "n0", "1")
 		mustAdd(t, g, "n:2", "bad")
-		one, err := key.Watch(t.Context(), g, nil)
+		one, err := key.Follow(t.Context(), g, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -222,11 +222,11 @@ func TestKeyWatch(t *testing.T) {
 			if e.Value != 7 {
 				t.Errorf("Value = %d, want 7", e.Value)
 			}
-			if err := key.Delete(g); err != nil {
+			if err := key.Remove(t.Context(), g, noWait); err != nil {
 				t.Fatal(err)
 			}
 		}
-		family, err := key.WatchFamily(t.Context(), g, nil)
+		family, err := key.FollowFamily(t.Context(), g, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -26,8 +26,8 @@ import (
 // read.
 //
 // A View decodes each value once and returns the same decoded value to all readers, so readers must not modify
-// anything that a value points to. Values that cannot be decoded are omitted; use [Key.All] to see them and their
-// errors.
+// anything that a value points to. Values that cannot be decoded are omitted; use [Key.ReadFamily] to see them and
+// their errors.
 type View[T any] struct {
 	g    *Gossip
 	key  Key[T]
@@ -54,8 +54,8 @@ type decoded[T any] struct {
 // ViewOptions configures [Key.View]. A nil *ViewOptions is equivalent to the zero value.
 type ViewOptions[T any] struct {
 	// Version extracts a version timestamp from a value, such as the time of the last heartbeat that the value
-	// records. If Version is set, [View.Update] uses the result as the write's timestamp, as [Gossip.AddInfoAt]
-	// does. If it is nil, the last writer wins.
+	// records. If Version is set, [View.Update] uses the result as the [WriteOptions.Version]. If it is nil, the last
+	// writer wins.
 	Version func(T) time.Time
 
 	// SkipGone omits entries whose writer has left, failed or restarted since writing them. An entry's writer is
@@ -274,7 +274,7 @@ func (v *View[T]) replace(ctx context.Context, key Key[T], before visibleInfo, v
 // changed, or that the View omits.
 //
 // Changes is an advanced call for state that is derived from a whole View. To follow individual entries, use
-// [Key.WatchFamily].
+// [Key.FollowFamily].
 //
 // All changes that arrive while the consumer is busy go into one batch. A program that derives something from all
 // entries, such as a hash ring, therefore recomputes it once per batch instead of once per change:

@@ -24,7 +24,7 @@ func TestViewOfRestoredEntries(t *testing.T) {
 		}
 		g, stop := startStop(t, keeping())
 		pass(time.Second)
-		if err := instances(nil).For("i").Set(g, instance{Addr: "x"}); err != nil {
+		if err := instances(nil).For("i").Put(t.Context(), g, instance{Addr: "x"}, noWait); err != nil {
 			t.Fatal(err)
 		}
 		pass(time.Minute)

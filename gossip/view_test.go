@@ -76,7 +76,7 @@ func TestViewDecodesOnce(t *testing.T) {
 			t.Errorf("at first, the entries are %s", got)
 		}
 		for i := range 5 {
-			if err := key.For(fmt.Sprint(i)).Set(g, instance{Addr: "a"}); err != nil {
+			if err := key.For(fmt.Sprint(i)).Put(t.Context(), g, instance{Addr: "a"}, noWait); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -95,14 +95,14 @@ func TestViewDecodesOnce(t *testing.T) {
 				}
 			}
 		}
-		if err := key.For("2").Set(g, instance{Addr: "a"}); err != nil { // rewrites the same value
+		if err := key.For("2").Put(t.Context(), g, instance{Addr: "a"}, noWait); err != nil { // rewrites the same value
 			t.Fatal(err)
 		}
 		pass(time.Second)
 		if got := namesIn(v); got != "0=a 1=a 2=a 3=a 4=a" || decoded != 6 {
 			t.Errorf("6 values were decoded %d times; the entries are %s", decoded, got)
 		}
-		if err := key.For("3").Set(g, instance{Addr: "b"}); err != nil {
+		if err := key.For("3").Put(t.Context(), g, instance{Addr: "b"}, noWait); err != nil {
 			t.Fatal(err)
 		}
 		mustDelete(t, g, "instances:4")
@@ -258,14 +258,14 @@ func TestViewKeepsNoDeletedValues(t *testing.T) {
 		before := heap()
 		for i := range values {
 			one := key.For(fmt.Sprint(i))
-			if err := one.Set(g, strings.Repeat("x", size)); err != nil {
+			if err := one.Put(t.Context(), g, strings.Repeat("x", size), noWait); err != nil {
 				t.Fatal(err)
 			}
 			pass(time.Millisecond)
 			if _, ok := v.Get(fmt.Sprint(i)); !ok {
 				t.Fatal("a value is missing")
 			}
-			if err := one.Delete(g); err != nil {
+			if err := one.Remove(t.Context(), g, noWait); err != nil {
 				t.Fatal(err)
 			}
 			pass(time.Millisecond)
@@ -299,7 +299,7 @@ func TestViewChanges(t *testing.T) {
 		}
 		set := func(names ...string) {
 			for _, name := range names {
-				if err := key.For(name).Set(g, instance{Addr: fmt.Sprint(time.Now())}); err != nil {
+				if err := key.For(name).Put(t.Context(), g, instance{Addr: fmt.Sprint(time.Now())}, noWait); err != nil {
 					t.Fatal(err)
 				}
 				pass(time.Millisecond)
@@ -369,7 +369,7 @@ func TestViewOfOwnedEntries(t *testing.T) {
 		node := func(id gossip.NodeID) *gossip.Gossip {
 			n := start(t, config(net, id))
 			pass(time.Second)
-			if err := key.For(fmt.Sprint(id)).Set(n, instance{Addr: "x"}); err != nil {
+			if err := key.For(fmt.Sprint(id)).Put(t.Context(), n, instance{Addr: "x"}, noWait); err != nil {
 				t.Fatal(err)
 			}
 			pass(time.Second)
@@ -387,7 +387,7 @@ func TestViewOfOwnedEntries(t *testing.T) {
 		node(2)
 		leaves := node(3)
 		node(4)
-		if err := key.For("1").Set(g, instance{Addr: "x"}); err != nil {
+		if err := key.For("1").Put(t.Context(), g, instance{Addr: "x"}, noWait); err != nil {
 			t.Fatal(err)
 		}
 		pass(time.Second)
@@ -460,7 +460,7 @@ func TestViewSkipGoneShowsOwnWritesDuringStartup(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range 1000 { // more than the loop applies in one batch
-			if err := key.For(fmt.Sprint(i)).Set(g, i); err != nil {
+			if err := key.For(fmt.Sprint(i)).Put(t.Context(), g, i, noWait); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -29,17 +29,17 @@ func TestViewVersion(t *testing.T) {
 			}
 		}
 		step("the start", time.Second, true)
-		p.must(key.For("a").Set(p.App(1), 1))
+		p.must(key.For("a").Put(t.Context(), p.App(1), 1, noWait))
 		step("a remote write", time.Second, true)
 		p.must(p.App(0).AddInfo("other", nil, 0))
 		step("a write to another key", 0, false)
 		step("refreshes", 30*time.Second, false)
-		p.must(key.For("b").Set(p.App(0), 1))
+		p.must(key.For("b").Put(t.Context(), p.App(0), 1, noWait))
 		step("a local write", 0, true)
 		step("its publication", time.Second, true)
 		p.Crash(1)
 		step("a failure", 11*time.Second, true)
-		p.must(key.For("b").Delete(p.App(0)))
+		p.must(key.For("b").Remove(t.Context(), p.App(0), noWait))
 		step("a deletion", time.Second, true)
 	})
 }
@@ -49,7 +49,7 @@ func TestViewKeepWhenCutOff(t *testing.T) {
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		p := newPatternSim(s, 5, nil)
 		for i := 1; i < p.Len(); i++ {
-			p.must(key.For(fmt.Sprint(i)).Set(p.App(i), i))
+			p.must(key.For(fmt.Sprint(i)).Put(t.Context(), p.App(i), i, noWait))
 		}
 		view, err := key.View(p.App(0), &gossip.ViewOptions[int]{SkipGone: true, KeepWhenCutOff: true})
 		p.must(err)

@@ -215,65 +215,6 @@ func (g *Gossip) WaitFor(ctx context.Context, key string, predicate func(Info) b
 	return fail(ErrStopped)
 }
 
-// A Callback receives the key and the new value of an entry. It may retain or modify the byte slice.
-type Callback func(key string, content []byte)
-
-// RegisterCallback arranges for the given callback to be called for each entry whose key matches pattern: first for
-// the existing entries, in key order, and then for each new write. The pattern is a regular expression that may
-// match any part of the key. Matching is fastest for a literal that is anchored at the start, like those from
-// [MakePrefixPattern], or at both ends.
-//
-// RegisterCallback exists for compatibility with CockroachDB. Prefer [Gossip.Watch], which also reports deletions
-// and expirations.
-//
-// Calls to the callback are made one at a time, on a goroutine dedicated to this registration, and only once Run
-// has been called. A slow or blocked callback does not delay the node or other callbacks. It may call any method of
-// g except Sync and WaitJoined, and must not call the stop function returned by Start, because all three wait for
-// the callback to return. If the callback panics, the panic is logged and counted, and later calls are still made.
-//
-// For each key, the callback sees writes in timestamp order, but may not see all of them: if a key is written
-// several times during a call, only the latest value is delivered. It is not called when an entry is deleted,
-// expires, or is rewritten with the same value; use [Gossip.Watch] for those events. It is called for this node's
-// own writes, which [Gossip.RegisterInfoCallback] can tell apart.
-//
-// The returned function cancels the registration. It may be called more than once and from any goroutine, including
-// from the callback. No further call is dispatched after it returns, but it does not wait for a call that is
-// running or just starting, so anything that the callback uses must remain valid until that call returns. The
-// registration is also canceled when the node begins to stop.
-//
-// RegisterCallback never blocks. The error wraps [ErrConfig] if the pattern is invalid or the callback is nil,
-// [ErrStopped] if the node has stopped, or [ErrLimit] if the command queue is full.
-func (g *Gossip) RegisterCallback(pattern string, method Callback) (unregister func(), err error) {
-	var call func(*core.Record)
-	if method != nil {
-		call = func(rec *core.Record) { method(rec.Key(), []byte(rec.Value())) }
-	}
-	return g.registerCallback(pattern, call)
-}
-
-// RegisterInfoCallback is like [Gossip.RegisterCallback], but passes the whole [Info] to the callback. For example,
-// this callback skips the node's own writes:
-//
-//	func(key string, info gossip.Info) {
-//		if info.Own {
-//			return
-//		}
-//		...
-//	}
-//
-// The callback may retain or modify info.Value.
-//
-// RegisterInfoCallback is an advanced call. Prefer [Gossip.Watch], which also reports deletions and expirations.
-func (g *Gossip) RegisterInfoCallback(
-	pattern string, method func(key string, info Info),
-) (unregister func(), err error) {
-	var call func(*core.Record)
-	if method != nil {
-		call = func(rec *core.Record) { method(rec.Key(), g.makeInfo(rec, g.now())) }
-	}
-	return g.registerCallback(pattern, call)
-}
-
 func (g *Gossip) registerCallback(pattern string, method func(*core.Record)) (unregister func(), err error) {
 	if method == nil {
 		return nil, fmt.Errorf("register callback %s: %w: nil function", quoted(pattern), ErrConfig)

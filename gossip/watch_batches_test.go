@@ -27,7 +27,7 @@ func TestWatchMarksEndOfReplay(t *testing.T) {
 		full.want(t, "replay added k1=v", "replay added k2=v", "replayed =", "added k3=v")
 		empty.want(t, "added k1=v", "added k2=v", "added k3=v")
 
-		events, err := gossip.NewKey("number", gossip.JSON[int](), nil).WatchFamily(t.Context(), g, opts)
+		events, err := gossip.NewKey("number", gossip.JSON[int](), nil).FollowFamily(t.Context(), g, opts)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -73,7 +73,7 @@ func (c *consumer) wantEnd(t *testing.T) {
 
 func mustDelete(t *testing.T, g *gossip.Gossip, key string) {
 	t.Helper()
-	if err := g.DeleteInfo(key); err != nil {
+	if err := g.Delete(t.Context(), key, noWait); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"sync"
@@ -10,6 +11,75 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
+
+// AddInfos writes any number of entries, for example everything that a program has loaded from a file. Like
+// [Gossip.Put], it waits for space in the command queue and for [Limits.WriteRate], but it does not wait for each
+// write separately. When AddInfos returns, the entries are visible to local reads and are being sent to peers.
+//
+// An Info with a zero Stamp overwrites any existing value, so make sure that restored data includes its timestamps.
+// Any other Stamp is used as the [WriteOptions.Version]: the Info replaces only older entries, and is skipped if it
+// has already expired. The output of [Gossip.Infos] can therefore be copied unchanged to another cluster. Skipping an
+// entry is not an error; [Gossip.Import] lists the skipped entries.
+//
+// The TTL of an Info decides when it expires. If TTL is zero, Expires does, except in an Info that came from a read
+// (its NodeID is set), so that clearing the TTL of such an Info makes the entry permanent.
+//
+// If an entry cannot be written, AddInfos continues with the rest. It then returns a [*BulkError] that lists the
+// failures and wraps the first of them, which is one of the errors of Put. AddInfos stops early only if ctx is done or
+// the node stops, in which case the error wraps context.Cause(ctx) or [ErrStopped].
+//
+// AddInfos blocks until the node is running and has processed the writes. It does not wait for callbacks.
+func (g *Gossip) AddInfos(ctx context.Context, infos iter.Seq2[string, Info]) error {
+	return g.addAll(ctx, new(bulk), infos)
+}
+
+func (g *Gossip) addAll(ctx context.Context, b *bulk, infos iter.Seq2[string, Info]) error {
+	for key, info := range infos {
+		if err := g.addToBulk(ctx, b, key, info); err != nil {
+			return err
+		}
+	}
+	return g.finishBulk(ctx, b)
+}
+
+// addToBulk queues one write of the bulk operation b, waiting as submitWaiting does. It records a rejected
+// write in b, and returns an error only if the whole operation must stop.
+func (g *Gossip) addToBulk(ctx context.Context, b *bulk, key string, info Info) error {
+	b.size++
+	err := g.submitWaiting(ctx, func() error { return g.addOne(b, key, info) })
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, ErrExpired):
+		b.expired(key)
+		return nil
+	case errors.Is(err, ErrStopped) || ctx.Err() != nil:
+		return fmt.Errorf("bulk write stopped at entry %d: %w", b.size, err)
+	}
+	b.refused(key, err)
+	return nil
+}
+
+// finishBulk waits until the node has processed all writes of b, and returns the operation's result.
+func (g *Gossip) finishBulk(ctx context.Context, b *bulk) error {
+	if err := g.awaitProcessed(ctx); err != nil {
+		return fmt.Errorf("bulk write stopped after queuing all %d entries: %w", b.size, err)
+	}
+	return b.err()
+}
+
+func (g *Gossip) addOne(b *bulk, key string, info Info) error {
+	ttl, err := g.bulkTTL(key, info)
+	if err != nil {
+		return err
+	}
+	c := newWrite(key, info.Value, ttl)
+	c.bulk, c.mode = b, b.mode
+	if info.Stamp.IsZero() {
+		return g.add(c)
+	}
+	return g.addVersion(c, info.Stamp)
+}
 
 // A BulkError reports the entries that [Gossip.AddInfos], [Gossip.Import] or [Key.SetAll] could not write.
 type BulkError struct {

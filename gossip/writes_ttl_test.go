@@ -17,7 +17,7 @@ import (
 func wantLive(t *testing.T, g *gossip.Gossip, key string, want bool) {
 	t.Helper()
 	_, err := g.GetInfo(key)
-	_, typedErr := gossip.NewKey(key, gossip.JSON[int](), nil).Value(g)
+	_, typedErr := gossip.NewKey(key, gossip.JSON[int](), nil).Read(g)
 	_, listed := maps.Collect(g.Infos(key))[key]
 	_, paged := maps.Collect(g.InfosAfter(key, ""))[key]
 	if got := [4]bool{err == nil, typedErr == nil, listed, paged}; got != [4]bool{want, want, want, want} {

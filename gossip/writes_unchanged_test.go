@@ -17,26 +17,31 @@ func TestSkipUnchanged(t *testing.T) {
 		between func(p patternSim)
 		skips   bool
 	}{
-		"nothing":                      {func(p patternSim) {}, true},
-		"no refresh due":               {func(p patternSim) { p.s.RunFor(leaseTTL / 4) }, true},
-		"refresh due":                  {func(p patternSim) { p.s.RunFor(leaseTTL / 3) }, false},
-		"expired":                      {func(p patternSim) { p.s.RunFor(2 * leaseTTL) }, false},
-		"other value":                  {func(p patternSim) { p.must(key.Set(p.App(1), 2)) }, false},
-		"other TTL":                    {func(p patternSim) { p.must(key.SetWithTTL(p.App(1), 1, 0)); p.s.RunFor(soon) }, false},
+		"nothing":        {func(p patternSim) {}, true},
+		"no refresh due": {func(p patternSim) { p.s.RunFor(leaseTTL / 4) }, true},
+		"refresh due":    {func(p patternSim) { p.s.RunFor(leaseTTL / 3) }, false},
+		"expired":        {func(p patternSim) { p.s.RunFor(2 * leaseTTL) }, false},
+		"other value":    {func(p patternSim) { p.must(key.Put(t.Context(), p.App(1), 2, noWait)) }, false},
+		"other TTL": {func(p patternSim) {
+			p.must(key.Put(t.Context(), p.App(1), 1, &gossip.WriteOptions{TTL: 7 * time.Hour, NoWait: true}))
+			p.s.RunFor(soon)
+		}, false},
 		"ephemeral":                    {func(p patternSim) { p.lease(1, "1"); p.s.RunFor(soon) }, false},
-		"deleted here":                 {func(p patternSim) { p.must(key.Delete(p.App(1))) }, false},
-		"deleted there":                {func(p patternSim) { p.must(key.Delete(p.App(0))); p.s.RunFor(soon) }, false},
-		"same value from another node": {func(p patternSim) { p.must(key.Set(p.App(0), 1)); p.s.RunFor(soon) }, false},
-		"queued version":               {func(p patternSim) { p.must(key.SetAt(p.App(1), 2, p.App(1).Clock().Now(), 0)) }, false},
-		"restart":                      {func(p patternSim) { p.must(p.Stop(1)); p.Start(1); p.s.RunFor(time.Second) }, false},
+		"deleted here":                 {func(p patternSim) { p.must(key.Remove(t.Context(), p.App(1), noWait)) }, false},
+		"deleted there":                {func(p patternSim) { p.must(key.Remove(t.Context(), p.App(0), noWait)); p.s.RunFor(soon) }, false},
+		"same value from another node": {func(p patternSim) { p.must(key.Put(t.Context(), p.App(0), 1, noWait)); p.s.RunFor(soon) }, false},
+		"queued version": {func(p patternSim) {
+			p.must(key.Put(t.Context(), p.App(1), 2, &gossip.WriteOptions{Version: p.App(1).Clock().Now(), NoWait: true}))
+		}, false},
+		"restart": {func(p patternSim) { p.must(p.Stop(1)); p.Start(1); p.s.RunFor(time.Second) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 				p := newPatternSim(s, 2, leaseStores["persisted"])
-				p.must(key.Set(p.App(1), 1))
+				p.must(key.Put(t.Context(), p.App(1), 1, noWait))
 				s.RunFor(soon)
 				tc.between(p)
-				p.must(key.Set(p.App(1), 1))
+				p.must(key.Put(t.Context(), p.App(1), 1, noWait))
 				p.expect(soon/2, 0, "1")
 				info, err := p.App(0).WaitFor(s.Context(), "svc:a", nil)
 				p.must(err)

@@ -19,7 +19,7 @@ func TestNewerVersionWins(t *testing.T) {
 		made := time.Now().Add(-time.Hour)
 		add := func(g *gossip.Gossip, key, val string, at time.Time) {
 			t.Helper()
-			if err := g.AddInfoAt(key, []byte(val), at, 0); err != nil {
+			if err := g.Put(t.Context(), key, []byte(val), &gossip.WriteOptions{Version: at, NoWait: true}); err != nil {
 				t.Fatal(err)
 			}
 			pass(100 * time.Millisecond)
@@ -29,7 +29,7 @@ func TestNewerVersionWins(t *testing.T) {
 		add(a, "newer last", "old", made)
 		add(b, "newer last", "new", made.Add(time.Second))
 		add(a, "deleted", "old", made)
-		if err := b.DeleteInfoAt("deleted", made); err != nil {
+		if err := b.Delete(t.Context(), "deleted", &gossip.WriteOptions{Version: made, NoWait: true}); err != nil {
 			t.Fatal(err)
 		}
 		pass(100 * time.Millisecond)
@@ -65,7 +65,7 @@ func TestIdenticalVersionsAreSentOnce(t *testing.T) {
 		made := time.Now().Add(-time.Minute)
 		for _, g := range all {
 			for i := range infos {
-				if err := g.AddInfoAt(fmt.Sprint("k", i), []byte("v"), made.Add(time.Duration(i)), time.Hour); err != nil {
+				if err := g.Put(t.Context(), fmt.Sprint("k", i), []byte("v"), &gossip.WriteOptions{Version: made.Add(time.Duration(i)), TTL: time.Hour, NoWait: true}); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -93,13 +93,12 @@ func TestVersionErrors(t *testing.T) {
 			{at: now.Add(-time.Minute), ttl: time.Minute, want: gossip.ErrExpired},
 			{at: now.Add(-time.Minute), ttl: time.Minute + 1},
 			{at: now.Add(-time.Minute), ttl: -1, want: gossip.ErrConfig},
-			{at: time.Time{}, want: gossip.ErrConfig},
 			{at: time.Unix(0, 0), want: gossip.ErrConfig},
 			{at: time.Date(2263, 1, 1, 0, 0, 0, 0, time.UTC), want: gossip.ErrConfig},
 			{at: now.Add(time.Hour)},
 		} {
-			if err := g.AddInfoAt("k", nil, tt.at, tt.ttl); !errors.Is(err, tt.want) {
-				t.Errorf("AddInfoAt of %v for %v = %v, want %v", tt.at, tt.ttl, err, tt.want)
+			if err := g.Put(t.Context(), "k", nil, &gossip.WriteOptions{Version: tt.at, TTL: tt.ttl, NoWait: true}); !errors.Is(err, tt.want) {
+				t.Errorf("Put with version %v for %v = %v, want %v", tt.at, tt.ttl, err, tt.want)
 			}
 		}
 		pass(time.Second)
@@ -109,8 +108,8 @@ func TestVersionErrors(t *testing.T) {
 		mustAdd(t, g, "k", "later")
 		pass(time.Second)
 		wantInfo(t, g, "k", "later")
-		if err := g.DeleteInfoAt("k", time.Time{}); !errors.Is(err, gossip.ErrConfig) {
-			t.Errorf("DeleteInfoAt of no time = %v, want ErrConfig", err)
+		if err := g.Delete(t.Context(), "k", &gossip.WriteOptions{Version: time.Unix(0, 0)}); !errors.Is(err, gossip.ErrConfig) {
+			t.Errorf("Delete with a version of 1970 = %v, want ErrConfig", err)
 		}
 	})
 }

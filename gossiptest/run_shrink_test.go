@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
@@ -265,7 +266,7 @@ func TestFailureListsLatestWrites(t *testing.T) {
 		for i, w := range []struct{ host, value int }{{0, 1}, {2, 2}, {0, 3}, {0, 4}} {
 			s.At(time.Duration(2+i)*time.Second, func() { _ = c.App(w.host).AddInfo("order/1", []byte(fmt.Sprint(w.value)), 0) })
 		}
-		s.At(10*time.Second, func() { _ = c.App(1).DeleteInfo("order/1") })
+		s.At(10*time.Second, func() { _ = c.App(1).Delete(t.Context(), "order/1", &gossip.WriteOptions{NoWait: true}) })
 		s.RunFor(20 * time.Second)
 		s.Errorf("wrong")
 	})

@@ -24,6 +24,9 @@ type Flag struct {
 
 var flagKey = gossip.NewKey("flag", gossip.JSON[Flag](), nil)
 
+// noWait keeps a write from blocking, because the Service writes while it holds the mutex that Enabled needs.
+var noWait = &gossip.WriteOptions{NoWait: true}
+
 // Service provides the flags on one server. It caches them in decoded form, because Enabled is called for every
 // request. A Service is safe for concurrent use. It sees changes from other servers only while Run is running.
 type Service struct {
@@ -41,7 +44,7 @@ func New(g *gossip.Gossip) *Service {
 
 // Run applies changes from other servers until ctx is canceled or the node stops.
 func (s *Service) Run(ctx context.Context) error {
-	events, err := flagKey.WatchFamily(ctx, s.g, nil)
+	events, err := flagKey.FollowFamily(ctx, s.g, nil)
 	if err != nil {
 		return fmt.Errorf("follow flags: %w", err)
 	}
@@ -59,7 +62,7 @@ func (s *Service) Run(ctx context.Context) error {
 // refresh updates the cached flag from the node. It reads the node's current value instead of taking the value from
 // a watch event, because a local write may have changed the flag since the event. The caller must hold s.mu.
 func (s *Service) refresh(name string) {
-	f, err := flagKey.For(name).Value(s.g)
+	f, err := flagKey.For(name).Read(s.g)
 	old, known := s.flags[name]
 	switch {
 	case errors.Is(err, gossip.ErrNotFound):
@@ -92,7 +95,7 @@ func (s *Service) update(name string, change func(Flag) (Flag, error)) error {
 	if f.Percent < 0 || f.Percent > 100 {
 		return fmt.Errorf("set flag %s: percentage %d is not between 0 and 100", name, f.Percent)
 	}
-	if err := flagKey.For(name).Set(s.g, f); err != nil { // Set never blocks, so it is safe to call with s.mu held.
+	if err := flagKey.For(name).Put(context.Background(), s.g, f, noWait); err != nil {
 		return fmt.Errorf("set flag %s: %w", name, err)
 	}
 	s.refresh(name)
@@ -103,7 +106,7 @@ func (s *Service) update(name string, change func(Flag) (Flag, error)) error {
 func (s *Service) Delete(name string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := flagKey.For(name).Delete(s.g); err != nil {
+	if err := flagKey.For(name).Remove(context.Background(), s.g, noWait); err != nil {
 		return fmt.Errorf("delete flag %s: %w", name, err)
 	}
 	s.refresh(name)

@@ -174,12 +174,13 @@ func (r *Ring) Serve(ctx context.Context, name string, i Instance, load, unload 
 	}
 	stop()
 	beats.Wait()
-	return errors.Join(err, instances.For(name).Delete(r.g), heartbeats.For(name).Delete(r.g))
+	ctx = context.WithoutCancel(ctx)
+	return errors.Join(err, instances.For(name).Remove(ctx, r.g, nil), heartbeats.For(name).Remove(ctx, r.g, nil))
 }
 
 func (r *Ring) beat(ctx context.Context, name string) {
 	for ctx.Err() == nil {
-		_ = heartbeats.For(name).Set(r.g, time.Now()) // This fails only if the node is stopping.
+		_ = heartbeats.For(name).Put(ctx, r.g, time.Now(), nil) // After a failure, the next beat tries again.
 		select {
 		case <-time.After(beat):
 		case <-ctx.Done():

@@ -33,7 +33,7 @@ func start(ctx context.Context, cfg grapevine.Config, url string) (*service, err
 	if err != nil {
 		return nil, errors.Join(err, node.Close())
 	}
-	if err := backends.For(cfg.Name).Set(node.Gossip, url); err != nil {
+	if err := backends.For(cfg.Name).Put(ctx, node, url, nil); err != nil {
 		return nil, errors.Join(err, node.Close())
 	}
 	return &service{node, hits}, nil
@@ -41,7 +41,7 @@ func start(ctx context.Context, cfg grapevine.Config, url string) (*service, err
 
 func (s *service) greet() string {
 	s.hits.Add(1)
-	if on, _ := shout.Value(s.Gossip); on { // A flag that is not set is off.
+	if on, _ := shout.Read(s); on { // A flag that is not set is off.
 		return "HELLO!"
 	}
 	return "hello"
@@ -49,10 +49,10 @@ func (s *service) greet() string {
 
 func (s *service) status() string {
 	var urls []string
-	for _, b := range backends.All(s.Gossip) {
+	for _, b := range backends.ReadFamily(s) {
 		urls = append(urls, b.Value)
 	}
-	on, _ := shout.Value(s.Gossip)
+	on, _ := shout.Read(s)
 	return fmt.Sprintf("hits=%d shout=%t backends=%v", s.hits.Value(), on, urls)
 }
 
@@ -68,7 +68,7 @@ func main() {
 	http.HandleFunc("GET /greet", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, s.greet()) })
 	http.HandleFunc("GET /status", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, s.status()) })
 	http.HandleFunc("PUT /shout/{state}", func(w http.ResponseWriter, r *http.Request) {
-		if err := shout.Set(s.Gossip, r.PathValue("state") == "on"); err != nil {
+		if err := shout.Put(r.Context(), s, r.PathValue("state") == "on", nil); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	})

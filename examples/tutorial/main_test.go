@@ -19,7 +19,7 @@ func TestChaos(t *testing.T) {
 			return app
 		})
 		s.Chaos(fault.Chaos{Profile: fault.Realistic, Kinds: []fault.Kind{fault.Partition, fault.Loss, fault.Slow}})
-		if err := shout.Set(c.App(0).Gossip, true); err != nil {
+		if err := shout.Put(s.Context(), c.App(0), true, nil); err != nil {
 			s.Fatal(err)
 		}
 		for i := range 20 {

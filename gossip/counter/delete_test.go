@@ -1,6 +1,7 @@
 package counter_test
 
 import (
+	"context"
 	"fmt"
 	"sync"
 	"testing"
@@ -15,7 +16,7 @@ import (
 // deleteKeys deletes the counter as a program does that was written before Counter.Delete.
 func deleteKeys(s *gossiptest.Sim, a *app) {
 	for key := range a.Infos("hits:") {
-		if err := a.DeleteInfo(key); err != nil {
+		if err := a.Delete(context.Background(), key, &gossip.WriteOptions{NoWait: true}); err != nil {
 			s.Fatal(err)
 		}
 	}

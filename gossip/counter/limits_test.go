@@ -129,7 +129,7 @@ func TestRefusedAdditionsWaitForCapacity(t *testing.T) {
 			}
 			s.RunFor(4 * time.Second)
 			for key := range g.Infos("fill:") {
-				_ = g.DeleteInfo(key) // a failure shows below
+				_ = g.Delete(t.Context(), key, &gossip.WriteOptions{NoWait: true}) // a failure shows below
 			}
 			s.RunFor(time.Second)
 			if got, refused := countEntries(c.App(1).Gossip), countRefused(g, overflow); got != tt.want || refused != 0 {

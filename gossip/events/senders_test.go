@@ -231,7 +231,7 @@ func TestRefusedPublishLeavesNothingBehind(t *testing.T) {
 			s.Errorf("refused calls left %d topics and %d entries, want none", topics, keys)
 		}
 		for i := range 4 {
-			_ = g.DeleteInfo(fmt.Sprint("bulk", i))
+			_ = g.Delete(t.Context(), fmt.Sprint("bulk", i), &gossip.WriteOptions{NoWait: true})
 		}
 		s.RunFor(time.Second)
 		publish(s, g, numbers(&events.Options{Capacity: 2}), 1, 2)

@@ -237,7 +237,7 @@ func (w *watcher[T]) noBackends(linked bool) error {
 // read returns the family's current entries, by key.
 func (w *watcher[T]) read() backends {
 	all := make(backends)
-	for suffix, info := range w.key.All(w.g) {
+	for suffix, info := range w.key.ReadFamily(w.g) {
 		b := backend{descriptor: gossip.MakeNodeIDKey(info.NodeID), local: info.NodeID == w.g.GetNodeID()}
 		if info.Err == nil {
 			_, isLive := w.view.Get(suffix)

@@ -41,7 +41,7 @@ func newService(s *gossiptest.Sim, opts *gossip.KeyOptions) service {
 	c := gossiptest.NewCluster(s, 5, func(h *gossiptest.Host) *gossip.Gossip {
 		g, err := gossip.New(h.Config())
 		if err == nil && h.Index() >= 2 {
-			err = key.For(fmt.Sprint(h.Index())).Set(g, fmt.Sprintf("%d.%d", h.Index(), h.Run()))
+			err = key.For(fmt.Sprint(h.Index())).Put(context.Background(), g, fmt.Sprintf("%d.%d", h.Index(), h.Run()), &gossip.WriteOptions{NoWait: true})
 		}
 		if err != nil {
 			s.Fatal(err)
@@ -133,7 +133,7 @@ func (v service) drain(draining bool, hosts ...int) {
 
 // serveLocally makes host 0 a backend too.
 func (v service) serveLocally() {
-	if err := v.key.For("0").Set(v.App(0), fmt.Sprint("0.", v.Host(0).Run())); err != nil {
+	if err := v.key.For("0").Put(context.Background(), v.App(0), fmt.Sprint("0.", v.Host(0).Run()), &gossip.WriteOptions{NoWait: true}); err != nil {
 		v.s.Fatal(err)
 	}
 }

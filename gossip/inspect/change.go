@@ -125,7 +125,7 @@ func (h *handler) delete(key string) error {
 			return err
 		}
 	}
-	return h.g.DeleteInfo(key)
+	return h.g.Delete(context.Background(), key, &gossip.WriteOptions{NoWait: true})
 }
 
 // crossOriginError explains why r failed the cross-origin check. If the cause could be a reverse proxy that

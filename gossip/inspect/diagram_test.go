@@ -122,11 +122,11 @@ func TestPartitionsAreDrawnSeparately(t *testing.T) {
 }
 
 // TestRoute traces an entry from its origin to all nodes. The reported time must count from the write, not
-// from the hour-old version passed to AddInfoAt.
+// from the hour-old version of the write.
 func TestRoute(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		nodes, _ := startAll(t, net, 8)
-		if err := nodes[6].AddInfoAt("k", []byte("v"), time.Now().Add(-time.Hour), 0); err != nil {
+		if err := nodes[6].Put(t.Context(), "k", []byte("v"), &gossip.WriteOptions{Version: time.Now().Add(-time.Hour), NoWait: true}); err != nil {
 			t.Fatal(err)
 		}
 		pass(time.Second)

@@ -206,7 +206,7 @@ func TestDecodedValue(t *testing.T) {
 			Decode: func(b []byte) (load, error) { return load{float64(b[0]) / 100}, nil },
 		}
 		loads := gossip.NewKey("load", codec, nil)
-		if err := errors.Join(loads.ShowAsJSON(g), loads.For("1").Set(g, load{0.25})); err != nil {
+		if err := errors.Join(loads.ShowAsJSON(g), loads.For("1").Put(t.Context(), g, load{0.25}, &gossip.WriteOptions{NoWait: true})); err != nil {
 			t.Fatal(err)
 		}
 		pass(time.Second)

@@ -267,7 +267,7 @@ func (h *handler) route(key string, self gossip.NodeID, nodes []*gossip.Gossip) 
 		w.Have++
 		w.Hops = max(w.Hops, x.Info.Hops)
 		if x.Info.Hops == 0 {
-			// This node wrote the entry. Use the time at which it applied the write, because with AddInfoAt the
+			// This node wrote the entry. Use the time at which it applied the write, because with a version the
 			// entry's timestamp can be much older.
 			written = x.Taken
 		}

@@ -43,7 +43,7 @@ func TestSkipGoneAgreesWithMemberList(t *testing.T) {
 			c.start(func(cfg *gossip.Config) { cfg.Timers.Ping = ping })
 		}
 		load := gossip.NewKey("load", gossip.JSON[int](), nil)
-		if err := load.For("3").Set(c.nodes[2].Gossip, 1); err != nil {
+		if err := load.For("3").Put(t.Context(), c.nodes[2].Gossip, 1, &gossip.WriteOptions{NoWait: true}); err != nil {
 			t.Fatal(err)
 		}
 		pass(time.Second)

@@ -258,7 +258,7 @@ func (v *View) Member(id gossip.NodeID) (Member, bool) {
 // The error wraps [gossip.ErrNotFound] if the local node has no descriptor for id, for example because the member
 // has left or its descriptor has expired. A member whose descriptor has expired is still removed from this View
 // immediately, and from the views of other nodes after [Options.Forget]. The error wraps [gossip.ErrConfig] if id
-// is the local node's own ID. Otherwise, Forget returns the same errors as [gossip.Gossip.DeleteInfo].
+// is the local node's own ID. Otherwise, Forget returns the same errors as [gossip.Gossip.AddInfo].
 func (v *View) Forget(id gossip.NodeID) error {
 	if id == v.g.GetNodeID() {
 		return fmt.Errorf("forget node %d: %w: a node cannot forget itself; call Leave instead", id,
@@ -268,9 +268,9 @@ func (v *View) Forget(id gossip.NodeID) error {
 	_, err := v.g.GetInfo(key)
 	switch {
 	case err == nil:
-		err = v.g.DeleteInfo(key)
+		err = v.g.Delete(context.Background(), key, &gossip.WriteOptions{NoWait: true})
 	case v.isMissing(id):
-		err = v.g.DeleteInfoAt(key, v.g.Clock().Now())
+		err = v.g.Delete(context.Background(), key, &gossip.WriteOptions{NoWait: true, Version: v.g.Clock().Now()})
 	default:
 		v.step(func(now time.Time) { v.notify(v.reducer.forgetExpired(now, id)) })
 	}

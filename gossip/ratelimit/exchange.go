@@ -97,7 +97,7 @@ func (l *Limiter) startRound() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.ctx.Err() == nil {
-		l.writer.Go(l.round)
+		l.goroutines.Go(l.round)
 	}
 }
 

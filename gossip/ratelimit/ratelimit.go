@@ -48,11 +48,10 @@ type Limiter struct {
 	started time.Duration // the node's monotonic time at New
 	view    *members.View
 
-	ctx        context.Context // of the goroutine that writes a report; canceled by Close with mu held
+	ctx        context.Context // of the goroutines that write and receive reports; canceled by Close with mu held
 	cancel     context.CancelCauseFunc
 	stopView   func()
-	unregister func()
-	writer     sync.WaitGroup
+	goroutines sync.WaitGroup
 
 	mu          sync.Mutex // guards the fields below
 	rules       rules
@@ -98,10 +97,18 @@ func newLimiter(g *gossip.Gossip, name string, limit int, period time.Duration) 
 	}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
 	// The pattern excludes the reports of a limiter whose name is this name, a colon and more.
-	if l.unregister, err = g.RegisterInfoCallback("^"+regexp.QuoteMeta(l.prefix)+"[0-9]+$", l.receive); err != nil {
+	reports, err := g.Watch(l.ctx, "^"+regexp.QuoteMeta(l.prefix)+"[0-9]+$", &gossip.WatchOptions{Sync: true})
+	if err != nil {
 		l.stopView()
 		return nil, err
 	}
+	l.goroutines.Go(func() {
+		for e := range reports {
+			if e.Kind == gossip.Added || e.Kind == gossip.Updated {
+				l.receive(e.Key, e.Info)
+			}
+		}
+	})
 	return l, nil
 }
 
@@ -156,9 +163,8 @@ func (l *Limiter) Close() {
 		}
 	}
 	l.mu.Unlock()
-	l.unregister()
 	l.stopView()
-	l.writer.Wait()
+	l.goroutines.Wait()
 }
 
 var errClosed = fmt.Errorf("rate limiter is closed: %w", gossip.ErrStopped)

@@ -55,7 +55,7 @@ func New(g *gossip.Gossip, disk storage.Store) *Service {
 // Run loads the saved silences, and then applies and saves changes from other servers until ctx is canceled or the
 // node stops.
 func (s *Service) Run(ctx context.Context) error {
-	events, err := silenceKey.WatchFamily(ctx, s.g, nil)
+	events, err := silenceKey.FollowFamily(ctx, s.g, nil)
 	if err != nil {
 		return fmt.Errorf("follow silences: %w", err)
 	}

@@ -78,7 +78,7 @@ func TestTombstoneBudget(t *testing.T) {
 					c.Errorf("TombstonesEvicted within the budget = %d, want 0", got)
 				}
 			}
-			c.must(g.DeleteInfo(key(i)))
+			c.must(g.Delete(t.Context(), key(i), &gossip.WriteOptions{NoWait: true}))
 			c.RunFor(time.Second)
 		}
 		c.RunFor(hour)

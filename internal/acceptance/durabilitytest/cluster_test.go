@@ -98,10 +98,12 @@ func (c *cluster) put(i int, key, value string) {
 }
 
 func (c *cluster) putAt(i int, key, value string, version time.Time) {
-	c.store(i, c.App(i).AddInfoAt(key, []byte(value), version, 0))
+	c.store(i, c.App(i).Put(context.Background(), key, []byte(value), &gossip.WriteOptions{Version: version, NoWait: true}))
 }
 
-func (c *cluster) delete(i int, key string) { c.store(i, c.App(i).DeleteInfo(key)) }
+func (c *cluster) delete(i int, key string) {
+	c.store(i, c.App(i).Delete(context.Background(), key, &gossip.WriteOptions{NoWait: true}))
+}
 
 func (c *cluster) stop(nodes ...int) {
 	for _, i := range nodes {

@@ -101,7 +101,7 @@ func TestConvergenceAfterEarlyEviction(t *testing.T) {
 		c.RunFor(hour)
 		c.partition(hour, 2)
 		for i := range 100 {
-			c.must(c.App(1).DeleteInfo(fmt.Sprint("session:", i)))
+			c.must(c.App(1).Delete(t.Context(), fmt.Sprint("session:", i), &gossip.WriteOptions{NoWait: true}))
 		}
 		// Reusing keys leaves too few tombstones to make n2 evict any.
 		for i := 70; i < 100; i++ {

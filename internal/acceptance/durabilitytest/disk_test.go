@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/grapevine-go/grapevine/gossip"
 )
 
 // The restart matters: a node must count what it finds on disk, not only what it has written since it started.
@@ -19,7 +21,7 @@ func TestDiskShrinksAfterDeletions(t *testing.T) {
 			c.Fatalf("the store has %d bytes before the deletions, want at least %d", got, keys*size)
 		}
 		for i := range keys {
-			c.must(c.App(0).DeleteInfo(fmt.Sprint("config:", i)))
+			c.must(c.App(0).Delete(t.Context(), fmt.Sprint("config:", i), &gossip.WriteOptions{NoWait: true}))
 		}
 		c.put(0, "config:small", "v")
 		c.RunFor(hour)

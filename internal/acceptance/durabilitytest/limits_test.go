@@ -1,6 +1,7 @@
 package durabilitytest
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -51,7 +52,7 @@ type data map[string]string
 func (c *cluster) write(i int, d data) {
 	for _, key := range slices.Sorted(maps.Keys(d)) {
 		if d[key] == absent {
-			c.must(c.App(i).DeleteInfo(key))
+			c.must(c.App(i).Delete(context.Background(), key, &gossip.WriteOptions{NoWait: true}))
 		} else {
 			c.must(c.App(i).AddInfo(key, []byte(d[key]), 0))
 		}

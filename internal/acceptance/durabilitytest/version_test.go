@@ -3,6 +3,8 @@ package durabilitytest
 import (
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
 )
 
 // The tests in this file check versioned writes, such as imports and defaults, and that a restart does not
@@ -146,12 +148,12 @@ func TestImportOfHeldVersionWinsOverOldDeletion(t *testing.T) {
 	for _, ttl := range []time.Duration{0, 5 * day} {
 		run(t, 3, func(c *cluster) {
 			version := time.Now()
-			c.store(0, c.App(0).AddInfoAt("config:k", []byte("v"), version, ttl))
+			c.store(0, c.App(0).Put(t.Context(), "config:k", []byte("v"), &gossip.WriteOptions{Version: version, TTL: ttl, NoWait: true}))
 			c.RunFor(hour)
 			c.partition(2*day, 2)
 			c.delete(0, "config:k")
 			c.RunFor(30 * hour)
-			c.store(2, c.App(2).AddInfoAt("config:k", []byte("v"), version, ttl))
+			c.store(2, c.App(2).Put(t.Context(), "config:k", []byte("v"), &gossip.WriteOptions{Version: version, TTL: ttl, NoWait: true}))
 			c.heal()
 			c.want("config:k", "v")
 			c.restart(0, 1, 2)
@@ -168,7 +170,7 @@ func TestVersionedDeletionOutlivesNewerValue(t *testing.T) {
 		c.putAt(2, "config:k", "old", version)
 		c.RunFor(hour)
 		c.store(0, c.App(0).AddInfo("config:k", []byte("new"), hour))
-		c.store(0, c.App(0).DeleteInfoAt("config:k", version))
+		c.store(0, c.App(0).Delete(t.Context(), "config:k", &gossip.WriteOptions{Version: version, NoWait: true}))
 		c.RunFor(3 * day)
 		c.heal()
 		c.want("config:k", "")

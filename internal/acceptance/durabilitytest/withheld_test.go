@@ -42,7 +42,7 @@ func TestLostValueLeavesClusterQuiet(t *testing.T) {
 	}
 	run(t, n, func(c *cluster) {
 		// The deletion must work although the value has a timestamp in the future.
-		c.must(c.App(0).AddInfoAt(bigKey, []byte(large), time.Now().Add(10*day), 0))
+		c.must(c.App(0).Put(t.Context(), bigKey, []byte(large), &gossip.WriteOptions{Version: time.Now().Add(10 * day), NoWait: true}))
 		c.write(0, numbered(20, "later")) // a request for the value brings these again
 		c.RunFor(hour)
 		c.Crash(0)
@@ -62,7 +62,7 @@ func TestLostValueLeavesClusterQuiet(t *testing.T) {
 			}
 		}
 		c.wantWaiting(n-1, fmt.Sprintf("%q needs a Limits.Value of %d", bigKey, len(large)))
-		c.must(c.App(n - 1).DeleteInfo(bigKey))
+		c.must(c.App(n-1).Delete(t.Context(), bigKey, &gossip.WriteOptions{NoWait: true}))
 		c.RunFor(hour)
 		c.wantReady(n - 1)
 		c.wantNoGap(data{bigKey: absent}, 0, 1, n-1)

@@ -104,7 +104,9 @@ func TestBytesPerEntry(t *testing.T) {
 					g, stop := p.start("writer")
 					p.writeAll(g, n, func(key string) error { return g.AddInfo(key, make([]byte, valueSize), tt.ttl) })
 					if tt.deleted {
-						p.writeAll(g, n, g.DeleteInfo)
+						p.writeAll(g, n, func(key string) error {
+							return g.Delete(t.Context(), key, &gossip.WriteOptions{NoWait: true})
+						})
 					}
 					must(p.t, stop())
 					time.Sleep(5 * time.Second)

@@ -405,11 +405,11 @@ func (c *cluster) write(s step) {
 	case w == nil:
 		return
 	case w.versioned && w.deletes():
-		err = g.DeleteInfoAt(w.key, w.lo)
+		err = g.Delete(context.Background(), w.key, &gossip.WriteOptions{Version: w.lo, NoWait: true})
 	case w.versioned:
-		err = g.AddInfoAt(w.key, []byte(w.value), w.lo, w.ttl)
+		err = g.Put(context.Background(), w.key, []byte(w.value), &gossip.WriteOptions{Version: w.lo, TTL: w.ttl, NoWait: true})
 	case w.deletes():
-		err = g.DeleteInfo(w.key)
+		err = g.Delete(context.Background(), w.key, &gossip.WriteOptions{NoWait: true})
 	default:
 		err = g.AddInfo(w.key, []byte(w.value), w.ttl)
 		w.lo = c.view(i)[w.key].stamp

@@ -18,7 +18,7 @@ type write struct {
 	at        time.Time // time of the call, unaffected by clock faults
 	ttl       time.Duration
 
-	// lo and hi bound the timestamp of the write. They differ only for DeleteInfo, whose timestamp cannot be read.
+	// lo and hi bound the timestamp of the write. They differ only for doDelete, whose timestamp cannot be read.
 	lo, hi time.Time
 	saw    string // the value of the key on the writing node just before the call
 
@@ -60,7 +60,7 @@ func (o *oracle) exists(key string, f func(*write) bool) bool {
 	return slices.ContainsFunc(o.writes, func(w *write) bool { return w.key == key && f(w) })
 }
 
-// record adds w to the history. For DeleteInfo it also derives bounds for the timestamp, which is either the time
+// record adds w to the history. For doDelete it also derives bounds for the timestamp, which is either the time
 // on the writer's clock or just after a timestamp that the writer had seen.
 func (o *oracle) record(w *write, before entry) {
 	w.n, w.saw = len(o.writes), before.value
@@ -146,7 +146,7 @@ func (o *oracle) mustSuppress(d, w *write) bool {
 	if w.lo.After(d.lo) || w.lo.Equal(d.lo) && !tie {
 		return false
 	}
-	// DeleteInfoAt has no effect of its own while the key has a deletion with a later stamp, so it holds only
+	// A versioned Delete has no effect of its own while the key has a deletion with a later stamp, so it holds only
 	// as long as that deletion does.
 	return !o.exists(d.key, func(x *write) bool {
 		return (x == d || d.versioned && x.deletes() && !x.hi.Before(d.lo)) && o.mayHaveLapsed(x, w)

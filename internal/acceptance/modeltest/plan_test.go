@@ -24,10 +24,10 @@ type action int
 
 const (
 	doPut       action = iota // AddInfo
-	doDelete                  // DeleteInfo
-	doPutAt                   // AddInfoAt with a new value
-	doImport                  // AddInfoAt with the value and stamp of an earlier write, as from a backup
-	doDeleteAt                // DeleteInfoAt
+	doDelete                  // Delete
+	doPutAt                   // versioned Put with a new value
+	doImport                  // versioned Put with the value and stamp of an earlier write, as from a backup
+	doDeleteAt                // versioned Delete
 	doCrash                   // the node crashes and stays down
 	doTear                    // the node crashes after a few more calls of its Store, and stays down
 	doStop                    // clean stop; the node stays down

@@ -22,7 +22,7 @@ func podTombstoneTTL(ttl time.Duration) podOption {
 func deleteKeys(t *testing.T, p *pod, prefix string, n int) {
 	t.Helper()
 	for i := range n {
-		must(t, p.DeleteInfo(fmt.Sprint(prefix, i)))
+		must(t, p.Delete(t.Context(), fmt.Sprint(prefix, i), &gossip.WriteOptions{NoWait: true}))
 		if i%10_000 == 9_999 { // stay below Limits.Commands
 			must(t, p.Sync(t.Context()))
 		}

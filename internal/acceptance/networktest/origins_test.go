@@ -215,7 +215,7 @@ func TestRefusedNodeKeepsTrying(t *testing.T) {
 			t.Errorf("the nodes made %d dials in two minutes, want at most 25", dials)
 		}
 		must(t, living(servers...))
-		must(t, servers[0].DeleteInfo(fmt.Sprintf("run:%016x", 0)))
+		must(t, servers[0].Delete(t.Context(), fmt.Sprintf("run:%016x", 0), &gossip.WriteOptions{NoWait: true}))
 		within(t, 2*time.Minute, "the node joins", func() error { return living(s.running()...) })
 	})
 }

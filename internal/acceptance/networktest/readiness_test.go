@@ -67,7 +67,7 @@ func TestRollingUpdateToALimitBelowTheData(t *testing.T) {
 				}
 
 				for key := range old[0].Infos("row:") {
-					must(t, old[0].DeleteInfo(key))
+					must(t, old[0].Delete(t.Context(), key, &gossip.WriteOptions{NoWait: true}))
 				}
 				within(t, 2*time.Minute, "ready once the data fits", small.CheckReady)
 			})

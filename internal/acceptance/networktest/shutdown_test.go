@@ -172,7 +172,7 @@ func TestLastPodStopsLookingForDroppedEntries(t *testing.T) {
 			t.Fatalf("Shutdown returns %v, and Incomplete is %t", err, small.Status().Incomplete)
 		}
 		for key := range small.Infos("row:") {
-			must(t, small.DeleteInfo(key))
+			must(t, small.Delete(t.Context(), key, &gossip.WriteOptions{NoWait: true}))
 		}
 		if time.Sleep(10 * time.Minute); small.Status().Incomplete {
 			t.Errorf("the pod is still incomplete with %d entries", small.Status().Infos)

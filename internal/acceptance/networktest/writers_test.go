@@ -65,14 +65,14 @@ func TestLowestLimitApplies(t *testing.T) {
 			t.Errorf("error is %+v, want the limit of node 4", *e)
 		}
 		limitError(t, p.AddInfo("new", value, 0), gossip.LimitBytes)
-		limitError(t, p.AddInfoAt("new", value, time.Now(), 0), gossip.LimitBytes)
+		limitError(t, p.Put(t.Context(), "new", value, &gossip.WriteOptions{Version: time.Now(), NoWait: true}), gossip.LimitBytes)
 		limitError(t, p.Put(t.Context(), "dump:0", make([]byte, 30_000), nil), gossip.LimitBytes)
 		if _, err := p.GetInfo("new"); !errors.Is(err, gossip.ErrNotFound) {
 			t.Errorf("GetInfo of a refused key returned %v, want ErrNotFound", err)
 		}
 		must(t, p.AddInfo("dump:0", value, 0))
-		must(t, p.AddInfoAt("dump:0", make([]byte, 30_000), time.Now().Add(-time.Hour), 0)) // loses, so needs no room
-		must(t, p.DeleteInfo("dump:1"))
+		must(t, p.Put(t.Context(), "dump:0", make([]byte, 30_000), &gossip.WriteOptions{Version: time.Now().Add(-time.Hour), NoWait: true})) // loses, so needs no room
+		must(t, p.Delete(t.Context(), "dump:1", &gossip.WriteOptions{NoWait: true}))
 		must(t, p.AddInfo("new", value, 0)) // the deletion is still queued
 		time.Sleep(time.Minute)
 		must(t, have("new", string(value), all...))
@@ -152,7 +152,7 @@ func TestQuotaSurvivesRestart(t *testing.T) {
 		}
 		p := s.all[3]
 		limitError(t, p.AddInfo("junk:new", make([]byte, 2000), 0), gossip.LimitWriterBytes)
-		must(t, all[0].DeleteInfo("junk:0"))
+		must(t, all[0].Delete(t.Context(), "junk:0", &gossip.WriteOptions{NoWait: true}))
 		must(t, all[0].AddInfo("junk:1", make([]byte, 1000), 0)) // the entry now counts for server 1
 		time.Sleep(time.Second)
 		must(t, p.AddInfo("junk:new", make([]byte, 2000), 0))
@@ -170,7 +170,7 @@ func TestWriteRate(t *testing.T) {
 		if err := p.AddInfo("k", nil, 0); !errors.As(err, &e) || e.Limit != gossip.LimitWriteRate || e.RetryAfter != 100*time.Millisecond {
 			t.Fatalf("write 11 returned %v, want a refusal for 100ms", err)
 		}
-		must(t, p.DeleteInfo("k"))
+		must(t, p.Delete(t.Context(), "k", &gossip.WriteOptions{NoWait: true}))
 		must(t, p.Bar(9, "test"))
 		began := time.Now()
 		must(t, p.fill("bulk:", 30, 1, 0))
@@ -203,7 +203,7 @@ func TestStoreAboveTheLimit(t *testing.T) {
 		limitError(t, p.AddInfo("new", nil, 0), gossip.LimitBytes)
 		for i := range 2000 {
 			must(t, have(fmt.Sprint("k:", i), string(make([]byte, 10)), all...))
-			must(t, p.DeleteInfo(fmt.Sprint("k:", i)))
+			must(t, p.Delete(t.Context(), fmt.Sprint("k:", i), &gossip.WriteOptions{NoWait: true}))
 		}
 		time.Sleep(time.Second)
 		if n := p.Stats().TombstonesEvicted; n > 0 {
@@ -229,7 +229,7 @@ func TestDeadRecordsAreBounded(t *testing.T) {
 			key := fmt.Sprintf("%1000d", i)
 			must(t, all[0].Put(t.Context(), key, nil, &gossip.WriteOptions{TTL: 50 * time.Millisecond}))
 			if i%2 == 0 {
-				must(t, all[0].DeleteInfo(key))
+				must(t, all[0].Delete(t.Context(), key, &gossip.WriteOptions{NoWait: true}))
 			}
 			time.Sleep(time.Millisecond)
 		}
@@ -274,7 +274,7 @@ func TestBytesTrackTheHeap(t *testing.T) {
 				write := func(prefix string) (used, counted int64) {
 					must(t, all[0].fill(prefix, tt.n, tt.size, tt.ttl))
 					for i := 0; tt.deleted && i < tt.n; i++ {
-						must(t, all[0].DeleteInfo(fmt.Sprint(prefix, i)))
+						must(t, all[0].Delete(t.Context(), fmt.Sprint(prefix, i), &gossip.WriteOptions{NoWait: true}))
 					}
 					time.Sleep(time.Minute)
 					for _, p := range all {

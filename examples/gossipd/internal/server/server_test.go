@@ -89,7 +89,7 @@ func TestProxy(t *testing.T) {
 		if _, err := g.GetInfo("evil"); (err == nil) != (c.want == http.StatusSeeOther) {
 			t.Errorf("after a PUT for %s from %s, GetInfo returns %v", c.host, c.origin, err)
 		}
-		g.DeleteInfo("evil")
+		g.Delete(t.Context(), "evil", &gossip.WriteOptions{NoWait: true})
 	}
 }
 

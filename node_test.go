@@ -4,6 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"go/ast"
+	"go/doc"
+	"go/parser"
+	"go/token"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,9 +21,113 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossip/counter"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/resolver"
 )
+
+func TestJoin(t *testing.T) {
+	secure := func(name, key string) *grapevine.Node {
+		return start(t, grapevine.Config{Name: name, Listen: anyPort, Keys: keys(key), Configure: fast})
+	}
+	a, b, stranger := secure("a", "k"), secure("b", "k"), secure("stranger", "x")
+	plain := start(t, grapevine.Config{Name: "plain", Listen: anyPort})
+	host, _, _ := net.SplitHostPort(a.Addr())
+	dir := t.TempDir()
+	for name, content := range map[string]string{"none": "", "peers": a.Addr() + "\n" + b.Addr() + "\n"} {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, tt := range []struct {
+		from    *grapevine.Node
+		address string
+		want    error
+	}{
+		{a, "", gossip.ErrConfig},
+		{a, "nonsense=" + host, gossip.ErrConfig},
+		{a, "file=" + filepath.Join(dir, "none"), gossip.ErrUnreachable},
+		{a, "unix:" + filepath.Join(dir, "s"), gossip.ErrUnreachable},
+		{a, a.Addr(), gossip.ErrSelf},
+		{a, stranger.Addr(), gossip.ErrUnauthorized},
+		{a, plain.Addr(), gossip.ErrUnauthorized},
+		{plain, a.Addr(), gossip.ErrUnauthorized},
+	} {
+		_, err := tt.from.Join(t.Context(), tt.address)
+		if !errors.Is(err, tt.want) || errors.Is(err, gossip.ErrUnauthorized) != strings.Contains(err.Error(), "Config.Keys") {
+			t.Errorf("Join(%q) = %v, want %v", tt.address, err, tt.want)
+		}
+	}
+	for _, address := range []string{"file=" + filepath.Join(dir, "peers"), " " + b.Addr()} {
+		peer, err := a.Join(t.Context(), address)
+		if err != nil || peer.Name != "b" || len(a.Members()) != 2 {
+			t.Errorf("Join(%q) = %v, %v, with the members %v", address, peer, err, a.Members())
+		}
+	}
+}
+
+// TestJoinOnHosts lets hosts without seeds join their neighbors, all at the same time.
+func TestJoinOnHosts(t *testing.T) {
+	gossiptest.RunSeeds(t, 5, func(s *gossiptest.Sim) {
+		const n = 6
+		c := gossiptest.NewCluster(s, n, simulated(grapevine.Config{Configure: func(c *gossip.Config) { c.Resolvers = nil }}))
+		ctx, cancel := context.WithTimeout(s.Context(), 5*time.Second)
+		defer cancel()
+		var wg sync.WaitGroup
+		for i := range n {
+			node, next := c.App(i), c.App((i+1)%n)
+			if got := len(node.Members()); got != 1 {
+				s.Fatalf("host %d has %d members before Join, want 1", i, got)
+			}
+			wg.Go(func() {
+				if peer, err := node.Join(ctx, next.Addr()); err != nil || peer.NodeID != next.GetNodeID() {
+					s.Errorf("host %d: Join = %v, %v", i, peer, err)
+				}
+			})
+		}
+		s.RunFor(10 * time.Second)
+		wg.Wait()
+		for i := range n {
+			if got := len(c.App(i).Members()); got != n {
+				s.Errorf("host %d has %d members, want %d", i, got, n)
+			}
+		}
+	})
+}
+
+func TestZoneSurvivesSetMeta(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		net := gossiptest.NewNetwork(nil, nil)
+		n := start(t, grapevine.Config{Zone: "west", Transport: net.Listen("a")})
+		for _, meta := range []string{"one", "two"} {
+			if err := n.SetMeta([]byte(meta)); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+			m := n.Members()[0]
+			if tiers := m.Descriptor().GetLocality().GetTiers(); m.Zone != "west" || string(m.Meta()) != meta || len(tiers) != 1 {
+				t.Errorf("after SetMeta(%q): zone %q, metadata %q, tiers %v", meta, m.Zone, m.Meta(), tiers)
+			}
+		}
+	})
+}
+
+// TestDialOnlyNeedsNoAddress starts a node with the Listen and Advertise of its hub. The first is in use, and the
+// second cannot be advertised, so the node can only start if it ignores both.
+func TestDialOnlyNeedsNoAddress(t *testing.T) {
+	hub := start(t, grapevine.Config{Name: "hub", Listen: anyPort})
+	edge := start(t, grapevine.Config{
+		Name: "edge", DialOnly: true, Listen: hub.Addr(), Advertise: "0.0.0.0", Seeds: []string{hub.Addr()},
+	})
+	if n := len(edge.Members()); n != 2 {
+		t.Errorf("the node lists %d members, want 2", n)
+	}
+	for _, m := range edge.Members() {
+		if got, want := m.DialOnly, m.Name == "edge"; got != want {
+			t.Errorf("%v: DialOnly = %v, want %v", m, got, want)
+		}
+	}
+}
 
 // withHandler starts two nodes on a network in virtual time, and calls f once the first has begun a call of h on the
 // second. The channel receives the result of that call.
@@ -209,4 +323,66 @@ func TestShutdownWithManualClock(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestStoppingWithCountsThatDoNotFit(t *testing.T) {
+	for _, tt := range []struct {
+		name string
+		stop func(*grapevine.Node, context.Context) error
+		want error
+	}{
+		{name: "Shutdown", stop: (*grapevine.Node).Shutdown, want: gossip.ErrLimit},
+		{name: "Stop", stop: (*grapevine.Node).Stop, want: gossip.ErrLimit},
+		{name: "Close", stop: func(n *grapevine.Node, _ context.Context) error { return n.Close() }},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			n := start(t, grapevine.Config{Name: "a", Transport: gossiptest.NewNetwork(nil, nil).Listen("a"),
+				Configure: func(cfg *gossip.Config) { cfg.Limits.WriterBytes = 10_000 }})
+			for i := range 100 {
+				c, _ := counter.New(n.Gossip, fmt.Sprint("hits:", i)) // the name is valid
+				c.Add(1)
+			}
+			if err := tt.stop(n, t.Context()); !errors.Is(err, tt.want) {
+				t.Errorf("%s() = %v, want %v", tt.name, err, tt.want)
+			}
+			select {
+			case <-n.Done():
+			default:
+				t.Errorf("the node still runs after %s", tt.name)
+			}
+		})
+	}
+}
+
+// TestEmbeddedNextToAnotherType checks that the methods that a Node gets from its Gossip still yield to those of a type
+// that a program embeds next to the Node. It would not compile if Node declared them itself.
+func TestEmbeddedNextToAnotherType(t *testing.T) {
+	both := struct {
+		*grapevine.Node
+		gossip.Replica
+		context.Context
+	}{Context: t.Context()}
+	var _ gossip.Replica = both
+	if both.Done() != t.Context().Done() {
+		t.Error("Done() is not the context's")
+	}
+}
+
+// TestDocumentedMethods checks that go doc lists the common methods as those of Node.
+func TestDocumentedMethods(t *testing.T) {
+	fset := token.NewFileSet()
+	file, err := parser.ParseFile(fset, "node.go", nil, parser.ParseComments)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pkg, err := doc.NewFromFiles(fset, []*ast.File{file}, "grapevine", doc.AllDecls) // the mode that go doc uses
+	if err != nil {
+		t.Fatal(err)
+	}
+	node := pkg.Types[slices.IndexFunc(pkg.Types, func(t *doc.Type) bool { return t.Name == "Node" })]
+	for _, name := range []string{"Put", "Delete", "GetInfo", "Infos", "Watch", "CheckReady", "Done"} {
+		if !slices.ContainsFunc(node.Methods, func(m *doc.Func) bool { return m.Name == name }) {
+			t.Errorf("the documentation of Node has no method %s", name)
+		}
+	}
 }
