@@ -32,9 +32,9 @@ type cluster struct {
 	nodes []*node
 }
 
-// newCluster opens a listener for each of n nodes, and then starts them all together.
-func newCluster(n int, stableFor time.Duration, progress io.Writer) (*cluster, error) {
-	c := &cluster{progress: progress, stableFor: stableFor, changed: make(chan struct{}, 1), relinked: make(chan struct{}, 1)}
+// newCluster opens a listener for each node, and then starts them all together.
+func newCluster(o options, progress io.Writer) (*cluster, error) {
+	c := &cluster{progress: progress, stableFor: o.stableFor, changed: make(chan struct{}, 1), relinked: make(chan struct{}, 1)}
 	relink := func(gossip.Peer) {
 		notify(c.relinked)
 		notify(c.changed)
@@ -42,8 +42,8 @@ func newCluster(n int, stableFor time.Duration, progress io.Writer) (*cluster, e
 	c.observer = &gossip.Observer{LinkUp: relink, LinkDown: relink}
 	var transports []transport.Transport
 	var known []transport.Addr
-	for i := range n {
-		nd := &node{id: gossip.NodeID(i + 1), addr: "127.0.0.1:0"}
+	for i := range o.nodes {
+		nd := &node{id: gossip.NodeID(i + 1), addr: "127.0.0.1:0", grpc: o.grpc}
 		t, err := nd.listen()
 		if err != nil {
 			for _, t := range transports {

@@ -1,9 +1,10 @@
-// Command cluster runs a cluster of real nodes in one process, connected by gRPC over loopback. It reports how
+// Command cluster runs a cluster of real nodes in one process, connected by TCP over loopback. It reports how
 // quickly the nodes discover each other, spread an update, and recover when some are killed. It then serves a live
 // page, where you can kill nodes and partition the network, until it is interrupted.
 //
 //	go run ./examples/cluster
 //	go run ./examples/cluster -nodes 50 -for 30s -kill 5 -json
+//	go run ./examples/cluster -grpc
 package main
 
 import (
@@ -23,6 +24,7 @@ type options struct {
 	kill      int
 	runFor    time.Duration // How long to run. Zero means until interrupted.
 	json      bool
+	grpc      bool
 	stableFor time.Duration // How long the links must be unchanged to count as stable. Only tests change it.
 }
 
@@ -61,6 +63,7 @@ func parse(args []string, errOut io.Writer) (options, error) {
 	flags.IntVar(&o.kill, "kill", 0, "kill `n` nodes after the cluster has converged, by closing their sockets")
 	flags.DurationVar(&o.runFor, "for", 0, "stop after this `duration`; 0 runs until interrupted")
 	flags.BoolVar(&o.json, "json", false, "print the measurements as one JSON object, on the last line of standard output")
+	flags.BoolVar(&o.grpc, "grpc", false, "connect the nodes with gRPC instead of the default transport")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -93,7 +96,7 @@ func run(ctx context.Context, o options, out, errOut io.Writer) error {
 		ctx, cancel = context.WithTimeout(ctx, o.runFor)
 		defer cancel()
 	}
-	c, err := newCluster(o.nodes, o.stableFor, progress)
+	c, err := newCluster(o, progress)
 	if err != nil {
 		return err
 	}

@@ -29,9 +29,10 @@ func TestCluster(t *testing.T) {
 	for _, test := range []struct {
 		name        string
 		nodes, kill int
+		grpc        bool
 	}{
 		{name: "one", nodes: 1},
-		{name: "five", nodes: 5},
+		{name: "five with gRPC, one killed", nodes: 5, kill: 1, grpc: true},
 		{name: "seven, two killed", nodes: 7, kill: 2},
 	} {
 		t.Run(test.name, func(t *testing.T) {
@@ -39,7 +40,7 @@ func TestCluster(t *testing.T) {
 			defer stop()
 			progress := &stopAt{text: "running until interrupted", stop: stop}
 			var out bytes.Buffer
-			o := options{nodes: test.nodes, kill: test.kill, json: true, stableFor: time.Millisecond}
+			o := options{nodes: test.nodes, kill: test.kill, grpc: test.grpc, json: true, stableFor: time.Millisecond}
 			if err := run(ctx, o, &out, progress); err != nil {
 				t.Fatalf("run(%+v) = %v\n%s", o, err, progress)
 			}

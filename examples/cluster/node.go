@@ -12,11 +12,13 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
 type node struct {
 	id      gossip.NodeID
 	addr    string // The listen address, which is reused after a restart.
+	grpc    bool   // Whether the node uses gRPC instead of the default transport.
 	gossip  *gossip.Gossip
 	sockets sockets
 	copies  copies
@@ -33,12 +35,12 @@ func (n *node) listen() (transport.Transport, error) {
 		return nil, err
 	}
 	n.addr = lis.Addr().String()
-	t, err := grpctransport.Listen("", &grpctransport.Options{
-		Listener: n.sockets.listener(lis),
-		Dialer: func(ctx context.Context, to transport.Addr) (net.Conn, error) {
-			return n.sockets.dial(ctx, to)
-		},
-	})
+	var t transport.Transport
+	if lis = n.sockets.listener(lis); n.grpc {
+		t, err = grpctransport.Listen("", &grpctransport.Options{Listener: lis, Dialer: n.sockets.dial})
+	} else {
+		t, err = streamtransport.Listen("", &streamtransport.Options{Listener: lis, Dialer: n.sockets.dial})
+	}
 	if err != nil {
 		lis.Close()
 		return nil, err

@@ -15,7 +15,7 @@ import (
 
 // startCluster starts n nodes and waits until they have discovered each other. They stop when the test ends.
 func startCluster(t *testing.T, n int) *cluster {
-	c, err := newCluster(n, time.Millisecond, io.Discard)
+	c, err := newCluster(options{nodes: n, stableFor: time.Millisecond}, io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
