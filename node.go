@@ -28,7 +28,7 @@ import (
 // Gossip is for the functions that require that type.
 type Node struct {
 	*gossip.Gossip
-	shadowed
+	shadowed //lint:ignore U1000 Only go doc uses it.
 
 	seedOptions resolver.Options // how to parse the address of a seed
 	simulated   bool             // whether the node runs on a Config.Host
