@@ -31,7 +31,7 @@ func TestNames(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		plain := strings.ReplaceAll(string(text), `\"`, `"`) // undo JSON escaping
+		plain := strings.ReplaceAll(string(text), `\"`, `"`)             // undo JSON escaping
 		named := map[string]bool{"grapevine_infos_outdated_total": true} // deprecated, so only docs/upgrading.md lists it
 		for _, name := range metricName.FindAllString(plain, -1) {
 			if named[name] = true; !exists[name] {

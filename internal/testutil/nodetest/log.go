@@ -92,4 +92,7 @@ func (h handler) Handle(ctx context.Context, r slog.Record) error {
 }
 
 func (h handler) WithAttrs(a []slog.Attr) slog.Handler { return handler{h.Handler.WithAttrs(a), h.log} }
-func (h handler) WithGroup(name string) slog.Handler   { return handler{h.Handler.WithGroup(name), h.log} }
+
+func (h handler) WithGroup(name string) slog.Handler {
+	return handler{h.Handler.WithGroup(name), h.log}
+}
