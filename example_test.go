@@ -40,8 +40,7 @@ func Example() {
 	// Output: on <nil> 2
 }
 
-// The first node of a cluster has no seeds, and is its only member. This example also appears in
-// docs/guide/lifecycle.md.
+// The first node of a cluster has no seeds, and is its only member.
 func ExampleStart() {
 	ctx, listen, seeds := context.Background(), "127.0.0.1:0", []string{}
 	node, err := grapevine.Start(ctx, grapevine.Config{Cluster: "demo", Listen: listen, Seeds: seeds})
@@ -54,8 +53,7 @@ func ExampleStart() {
 }
 
 // A production node waits until it has the cluster's data, and drains before it stops. If the seeds include nodes that
-// do not run yet, an operator creates the cluster with one request. This example also appears in
-// docs/guide/lifecycle.md.
+// do not run yet, an operator creates the cluster with one request.
 func ExampleNode_Shutdown() {
 	ctx, admin := context.Background(), http.NewServeMux()
 	cfg := grapevine.Config{Cluster: "demo", Listen: "127.0.0.1:0", WaitReady: true, Logger: quiet,
@@ -81,7 +79,6 @@ func ExampleNode_Shutdown() {
 	// Output: <nil> <nil>
 }
 
-// This example also appears in docs/guide/membership.md.
 func ExampleNode_SetMeta() {
 	ctx := context.Background()
 	node, err := grapevine.Start(ctx, grapevine.Config{Cluster: "demo", Name: "web-1", Listen: "127.0.0.1:0"})

@@ -15,8 +15,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// The pages in docs/guide quote code from this file. Package doccheck verifies that they match.
-
 // A readiness probe reports ready once the node holds the cluster's data.
 func Example_readiness() {
 	g := exampleNode(gossiptest.NewNetwork(nil, nil), 1)

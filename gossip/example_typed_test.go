@@ -11,8 +11,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// The pages in docs/guide quote code from this file. Package doccheck verifies that they match.
-
 // ReadFamily yields every entry under the key's prefix. An entry that cannot be decoded, for example because a newer
 // version of the program wrote it, has Err set.
 func ExampleKey_ReadFamily() {

@@ -46,8 +46,7 @@ func Example_follow() {
 	// <nil> <nil>
 }
 
-// This example attaches metadata to a node and reads it from membership events. It also appears in
-// docs/guide/from-memberlist.md.
+// This example attaches metadata to a node and reads it from membership events.
 func Example_meta() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
