@@ -8,11 +8,12 @@
 //	}
 //	defer node.Close()
 //
-// When [Start] returns, the node has the cluster's entries and members. [Node] has the methods that write, read and
-// watch entries, and [Node.Members] lists the cluster. To store typed values, pass the Node to a [gossip.Key]. To send
-// a request to one member or to all, pass it to a [calls.Method], and to announce an event, to an [events.Topic].
+// When [Start] returns, the node has the cluster's entries and members, or has found that it is alone. [Node] has the
+// methods that write, read and watch entries, and [Node.Members] lists the cluster. To store typed values, pass the
+// Node to a [gossip.Key]. To send a request to one member or to all, pass it to a [calls.Method], and to announce an
+// event, to an [events.Topic]. Packages gossip/counter and gossip/ratelimit count and limit across the cluster.
 //
-// In production, set [Config.WaitReady], use [gossip.Gossip.CheckReady] as the readiness probe, and stop with
+// In production, set [Config.WaitReady], use [Node.CheckReady] as the readiness probe, and stop with
 // [Node.Shutdown], so that a rolling update loses nothing.
 //
 // This package is a thin layer over the following ones, and does not link gRPC:

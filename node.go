@@ -20,12 +20,11 @@ import (
 
 // A Node is a running member of a cluster. Create one with [Start]. It is safe for concurrent use.
 //
-// Most programs need only the methods that "go doc" lists for Node. Of these, [gossip.Gossip.Put],
-// [gossip.Gossip.Delete], [gossip.Gossip.GetInfo], [gossip.Gossip.Infos], [gossip.Gossip.Watch],
-// [gossip.Gossip.CheckReady] and [gossip.Gossip.Done] come from the embedded Gossip, as do the advanced methods.
+// Most programs need only [Node.Put], [Node.Delete], [Node.GetInfo], [Node.Infos], [Node.Watch] and the other methods
+// listed here. The embedded [gossip.Gossip] adds the advanced ones.
 //
-// For typed values, pass the Node to the methods of a [gossip.Key], a [calls.Method] or an [events.Topic]. The field
-// Gossip is for the functions that require that type.
+// For typed values, pass the Node to the methods of a [gossip.Key], a [calls.Method] or an [events.Topic]. Where a
+// function takes a *gossip.Gossip, as counter.New and [gossip.Key.View] do, pass node.Gossip.
 type Node struct {
 	*gossip.Gossip
 	shadowed //lint:ignore U1000 Only go doc uses it.
@@ -214,7 +213,7 @@ func (n *Node) Subscribe(
 
 // Run blocks until ctx is done or the node stops, and then returns the result of [Node.Close]. The node runs
 // whether or not Run is called. Run suits a program that has nothing else to wait for, and makes a Node a
-// gossiptest.App. To drain instead, wait for ctx and [gossip.Gossip.Done] yourself, and call [Node.Shutdown].
+// gossiptest.App. To drain instead, wait for ctx and [Node.Done] yourself, and call [Node.Shutdown].
 func (n *Node) Run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -261,7 +260,7 @@ const leaveTimeout = 2 * time.Second
 // up to [gossip.Timers.Shutdown] for the node to stop. A missing confirmation is logged, but is not an error: members
 // that were not told report the node as failed. Additions to a counter that a limit refuses are also only logged.
 //
-// If the node had already stopped by itself, which [gossip.Gossip.Done] signals, Close returns the reason. It also
+// If the node had already stopped by itself, which [Node.Done] signals, Close returns the reason. It also
 // returns an error if the last changes could not be persisted. Later calls return the same result. Close must not
 // be called from a callback or a plugin, because it waits for those to return.
 func (n *Node) Close() error {

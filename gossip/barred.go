@@ -25,7 +25,7 @@ func barKey(id NodeID) string { return MakeKey(KeyBarredPrefix, fmt.Sprint(uint6
 // certificate can rejoin under a different ID.
 //
 // Bar never blocks. It returns an error wrapping [ErrConfig] if id is 0, and otherwise the same errors as
-// [Gossip.AddInfo].
+// [Gossip.Put] with [WriteOptions.NoWait].
 func (g *Gossip) Bar(id NodeID, why string) error {
 	if id == 0 {
 		return fmt.Errorf("bar node: %w: 0 is not a valid node ID", ErrConfig)
@@ -34,7 +34,7 @@ func (g *Gossip) Bar(id NodeID, why string) error {
 }
 
 // Unbar lifts a ban imposed by [Gossip.Bar]. The node can rejoin once it is restarted. Unbar returns the same
-// errors as [Gossip.AddInfo].
+// errors as [Gossip.Delete] with [WriteOptions.NoWait].
 func (g *Gossip) Unbar(id NodeID) error {
 	return g.Delete(context.Background(), barKey(id), &WriteOptions{NoWait: true})
 }

@@ -88,7 +88,7 @@ type Callback func(key string, content []byte)
 //
 // Calls to the callback are made one at a time, on a goroutine dedicated to this registration, and only once Run
 // has been called. A slow or blocked callback does not delay the node or other callbacks. It may call any method of
-// g except Sync and WaitJoined, and must not call the stop function returned by Start, because all three wait for
+// g except Sync, WaitJoined and WaitReady, and must not call the stop function returned by Start, because these wait for
 // the callback to return. If the callback panics, the panic is logged and counted, and later calls are still made.
 //
 // For each key, the callback sees writes in timestamp order, but may not see all of them: if a key is written

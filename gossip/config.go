@@ -109,6 +109,7 @@ type Config struct {
 	// MaxPeers limits the number of outgoing links and, separately, the number of incoming links. If it is zero,
 	// the constant [MaxPeers] is used. With a limit of 1, a cluster of more than three nodes may fail to form.
 	// Up to 4*MaxPeers+16 incoming links may be open, including those not yet admitted, of which the oldest is closed first.
+	// As many calls of Transport.Dial may be in progress, and further dials fail.
 	MaxPeers int
 
 	// DialOnly declares that other nodes cannot connect to this node, for example because it is behind NAT or a
@@ -184,13 +185,14 @@ type Limits struct {
 	// node, from start to stop, and counts for as long as one of its entries, tombstones or expired entries remains.
 	// The default allows for an origin per record that the other limits permit, so past runs cannot block a join.
 	//
-	// The node logs a warning at 80% of the limit. At the limit, it evicts the tombstones of past runs if that
-	// makes room for a joining node. Otherwise that node gets an error from [Gossip.WaitJoined], as does a node
-	// that joins a cluster with more origins than its own limit. Members keep their links in either case.
-	// They admit a node that has a higher limit, so a rolling update can raise it.
+	// The node logs a warning at 80% of the limit. At the limit, it makes room for a joining node by evicting a past run
+	// that has no live entry: first those with only expired entries, then those with only tombstones of reserved keys,
+	// such as a departed member's descriptor, and then the others, oldest first. If no run qualifies, the joining
+	// node gets an error from [Gossip.WaitJoined], as does one whose own limit is too low for the cluster. Members keep
+	// their links in either case. They admit a node that has a higher limit, so a rolling update can raise it.
 	Origins int
 
-	// Commands is the maximum number of calls, such as AddInfo, that can be queued for the event loop, including
+	// Commands is the maximum number of calls, such as writes, that can be queued for the event loop, including
 	// calls made before Run. The default is 65,536.
 	Commands int
 
@@ -231,7 +233,7 @@ type Limits struct {
 	WriterBytes int64
 
 	// WriteRate is the maximum number of writes per second that this node accepts from the application, with bursts
-	// of up to one second's worth. Beyond it, AddInfo returns a [*LimitError], and Put and AddInfos wait. Deletions
+	// of up to one second's worth. Beyond it, a write waits, or with NoWait returns a [*LimitError]. Deletions
 	// do not count, and the writes that may use the reserve (see Bytes) are counted separately. Zero means no limit.
 	WriteRate int
 }

@@ -110,10 +110,10 @@
 //
 //   - Reads, such as [Gossip.GetInfo] and [Gossip.Status], never block. Each read sees a consistent snapshot, which
 //     may be slightly stale but always includes the node's own writes.
-//   - Commands, such as [Gossip.AddInfo] and [Gossip.RegisterCallback], validate their arguments, queue the work
-//     for the node's event loop, and return.
-//   - Waits, such as [Gossip.Put], [Gossip.WaitFor] and [Gossip.Leave], block and take a context. Calling one
-//     while holding a lock that a callback needs causes a deadlock.
+//   - Commands, such as a write with [WriteOptions.NoWait], validate their arguments, queue the work for the node's
+//     event loop, and return.
+//   - Waits, such as [Gossip.Put] and [Gossip.Sync], block and take a context. Some wait for callbacks, as Sync does,
+//     and therefore deadlock if the caller holds a lock that a callback needs. Put does not.
 //
 // Callbacks, the [Observer], the log handler and plugins are never called with a lock held or on the event loop's
 // goroutine. They may call the node's methods. If one is slow, blocks or panics, it does not delay the node or

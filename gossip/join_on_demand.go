@@ -43,6 +43,7 @@ import (
 //   - context.Cause(ctx): ctx is done. A dial that has already begun may still join the nodes.
 //
 // Join waits for the node to start, and has no time limit for receiving the descriptor, so ctx should have a deadline.
+// All calls of Join share four dials at a time, and further calls wait.
 func (g *Gossip) Join(ctx context.Context, addrs ...transport.Addr) (Peer, error) {
 	if len(addrs) == 0 || slices.ContainsFunc(addrs, func(a transport.Addr) bool { return toWire(a).Address == "" }) {
 		return Peer{}, fmt.Errorf("join: %w: an address is required", ErrConfig)

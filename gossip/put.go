@@ -11,7 +11,7 @@ import (
 )
 
 // WriteOptions configures [Gossip.Put] and [Gossip.Delete]. With nil or zero options, the write never expires and
-// is acknowledged as soon as this node has accepted it.
+// is acknowledged as soon as this node has accepted it. [Key.Put] also applies the key's options, such as its TTL.
 type WriteOptions struct {
 	// TTL is the entry's time to live, after which it expires on every node. Zero, or more than 100 years, means that
 	// it never expires. The TTL counts from the call, however long the write is queued. For a write made before Start
@@ -63,7 +63,7 @@ type WriteOptions struct {
 	// write that is still in flight. Delete and versioned writes ignore SkipUnchanged.
 	SkipUnchanged bool
 
-	// NoWait makes the call queue the write and return, as [Gossip.AddInfo] does. The call ignores its context and never
+	// NoWait makes the call queue the write and return immediately. The call ignores its context and never
 	// blocks, so it works before the node runs. It returns [ErrLimit] where it would otherwise wait for the command queue
 	// or a limit. If the node refuses the write later, as it does at [Limits.Infos], it only logs the refusal, counts it
 	// and reports it to the [Observer]. Stored and Replicas must not be set.

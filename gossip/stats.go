@@ -71,7 +71,7 @@ type Stats struct {
 
 	BadSystemConfigs uint64 // values of KeySystemConfig that could not be decoded
 
-	CommandsDropped uint64 // calls such as AddInfo that were still queued when the node stopped
+	CommandsDropped uint64 // writes and other calls that were still queued when the node stopped
 	EventsDropped   uint64 // events dropped because the Logger or Observer was slow or panicked
 	ClocksAhead     uint64 // entries with a timestamp more than Timers.MaxSkew in the future
 	LimitHits       uint64 // times that a peer's data was rejected because of Limits.Infos, Bytes or Origins

@@ -55,7 +55,7 @@ func (o KeyOptions) mode() writeMode {
 //
 // These methods call only the [Writer], [Reader] or [Watcher] that they are given, which may be a *grapevine.Node, a
 // [*Gossip] or a mock. Set, SetWithTTL, SetAt, Delete, Value, All, Watch and WatchFamily are their deprecated
-// predecessors.
+// predecessors. The other methods that take a *Gossip, such as [Key.View], are not deprecated; pass them node.Gossip.
 //
 // A Key is immutable and safe for concurrent use.
 type Key[T any] struct {

@@ -9,7 +9,7 @@ import (
 
 // Sync blocks until this node has processed all earlier calls. When it returns nil:
 //
-//   - Every earlier write, such as a call to AddInfo, has either been rejected, or is visible to all local reads
+//   - Every earlier write, even one that was only queued, has either been rejected, or is visible to all local reads
 //     and is being sent to peers.
 //   - Every registered [Callback] has returned from its calls for those writes, and for all other entries that the
 //     node had received by then.

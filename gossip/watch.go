@@ -34,7 +34,7 @@ type watch struct {
 
 // Watch returns an iterator over changes to the entries whose keys match pattern. It first replays the existing
 // entries in key order, with [Event.Replay] set, and then yields changes as they happen. Changes to the same key
-// arrive in timestamp order. The pattern is a regular expression, as for [Gossip.RegisterCallback], or a key prefix
+// arrive in timestamp order. The pattern is a regular expression that may match any part of the key, or a key prefix
 // if [WatchOptions.Prefix] is set.
 //
 // The watch starts when Watch is called, not when iteration begins, so it misses no change made after the call; the

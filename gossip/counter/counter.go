@@ -1,4 +1,6 @@
-// Package counter provides a cluster-wide counter that any node can add to without coordination.
+// Package counter provides a cluster-wide counter that any node can add to without coordination:
+//
+//	hits, err := counter.New(node.Gossip, "hits")
 //
 // It is a grow-only counter (a G-counter): each run of each node publishes its own share under its own key, and the
 // value is the sum of the shares. A restarted node starts a new share, so it cannot overwrite or repeat what it

@@ -258,7 +258,7 @@ func (v *View) Member(id gossip.NodeID) (Member, bool) {
 // The error wraps [gossip.ErrNotFound] if the local node has no descriptor for id, for example because the member
 // has left or its descriptor has expired. A member whose descriptor has expired is still removed from this View
 // immediately, and from the views of other nodes after [Options.Forget]. The error wraps [gossip.ErrConfig] if id
-// is the local node's own ID. Otherwise, Forget returns the same errors as [gossip.Gossip.AddInfo].
+// is the local node's own ID. Other errors are those of a write with [gossip.WriteOptions.NoWait].
 func (v *View) Forget(id gossip.NodeID) error {
 	if id == v.g.GetNodeID() {
 		return fmt.Errorf("forget node %d: %w: a node cannot forget itself; call Leave instead", id,

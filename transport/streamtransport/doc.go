@@ -27,7 +27,10 @@
 //
 // If you have no CA, use shared keys instead; see [transport.Keyring].
 //
-// # Buffers
+// # Limits
+//
+// At most 256 incoming connections can be in their handshake, and a new one closes the oldest. At most 64 links can
+// wait for Accept, and further ones are closed.
 //
 // If a nearby peer stops receiving, the operating system buffers up to about 1.6 MiB of frames for the link, and then
 // Send blocks. On Linux, the buffer grows with round-trip times above 50 ms, up to about 8 MiB.
