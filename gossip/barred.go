@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"strings"
 
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -56,7 +57,7 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 		refusal = g.cfg.Admission.refusal(k.names, NodeID(f.NodeID))
 		return nil
 	}); err != nil {
-		g.report(logEvent{level: slog.LevelError, text: "Admission.NodeID panicked", peer: k.peer(), err: err})
+		g.report(nodelog.Event{Level: slog.LevelError, Text: "Admission.NodeID panicked", Peer: k.peer().logged(), Err: err})
 	}
 	return refusal
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -40,7 +41,7 @@ func (v *evictions) linkDown(k *link, peer Peer, e core.Event) {
 	if e.Down != core.Shed || k == nil || peer.DialOnly || v.g.cfg.DialOnly {
 		return
 	}
-	if now := v.g.lastInput.Load(); v.evicted == nil || now-v.since >= int64(evictionPeriod) {
+	if now := v.g.clock.LastStep(); v.evicted == nil || now-v.since >= int64(evictionPeriod) {
 		v.evicted, v.count, v.since = map[NodeID]bool{}, 0, now
 	}
 	if !k.dialed && len(v.evicted) < maxEvictedMemory {
@@ -66,7 +67,7 @@ func (v *evictions) linkUp(k *link, peer Peer) {
 
 func (v *evictions) add(peer Peer, text string) {
 	if v.count++; v.count == evictionsToWarn {
-		v.report(logEvent{level: slog.LevelWarn, text: text, peer: peer, unlimited: true})
+		v.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: text, Peer: peer.logged(), Unlimited: true})
 	}
 }
 

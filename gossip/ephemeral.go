@@ -13,6 +13,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -128,7 +129,7 @@ func (u *upkeep) noteResult(c *command, err error) {
 	if c.mode.ephemeral {
 		e := &ephemeral{key: c.Key, value: c.Value, ttl: time.Duration(c.TTL)}
 		e.delayRestoration(u.g.now().Mono)
-		// Do not use jobs.after, which takes time proportional to the number of timers.
+		// Do not use jobs.Runner.After, which takes time proportional to the number of timers.
 		e.timer = u.g.cfg.Clock.AfterFunc(e.ttl/refreshesPerTTL, func() { u.g.inbox.call(func() { u.refresh(e) }) })
 		u.g.owned.ephemerals.Store(e.key, e)
 		u.count++
@@ -238,8 +239,8 @@ func (u *upkeep) finish() {
 	}
 	if err != nil {
 		u.g.owned.lostCounts.Store(&err)
-		u.report(logEvent{level: slog.LevelError, text: "additions to counters are lost; delete entries or raise the limit",
-			err: err})
+		u.log.Report(nodelog.Event{Level: slog.LevelError, Text: "additions to counters are lost; delete entries or raise the limit",
+			Err: err})
 	}
 }
 

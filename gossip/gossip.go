@@ -11,6 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/jobs"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
@@ -30,14 +32,12 @@ type Gossip struct {
 	limits     frameLimits
 	warnBytes  int64             // the size from which the node warns even if Limits.Bytes is not near
 	sched      simhook.Scheduler // the simulator's scheduler, or nil in production
-	times      simhook.Times     // the simulator's time source, or nil to use Config.Clock
 	tracer     simhook.Tracer    // records the core's inputs and outputs; nil in production
 	inbox      *inbox
 	goroutines tasks.Group
 	stats      counters
 
-	created   time.Time    // when New was called; the base for monotonic time
-	lastInput atomic.Int64 // monotonic time of the latest input to the core
+	clock     jobs.Clock
 	ran       atomic.Bool
 	called    atomic.Bool  // whether Start or Run has been called
 	startedAt atomic.Int64 // monotonic time from which the TTLs of writes made before Run count; 0 until then
@@ -140,7 +140,7 @@ func New(cfg Config) (*Gossip, error) {
 		limits:       newFrameLimits(&cfg),
 		sched:        simhook.Of(cfg.Clock),
 		inbox:        newInbox(),
-		created:      cfg.Clock.Now(),
+		clock:        jobs.Clock{Source: cfg.Clock, Epoch: cfg.Clock.Now()},
 		commands:     commands{overlay: make(map[string]pendingWrite)},
 		records:      new(readindex.Index),
 		updating:     make(chan struct{}, 1),
@@ -157,7 +157,7 @@ func New(cfg Config) (*Gossip, error) {
 	}
 	g.commands.allowance.usage = core.Usage{Limit: cfg.Limits.Bytes, Quota: cfg.Limits.WriterBytes}
 	g.initHook()
-	g.times, _ = cfg.Clock.(simhook.Times)
+	g.clock.Times, _ = cfg.Clock.(simhook.Times)
 	g.tracer, _ = cfg.Clock.(simhook.Tracer)
 	// With KeepNodeID, leave the ID unset, because Run reads it from the Store.
 	if !cfg.KeepNodeID {
@@ -168,9 +168,9 @@ func New(cfg Config) (*Gossip, error) {
 	g.snapshot.Store(&snapshot{cluster: cfg.ClusterID})
 	allowed := cfg.Limits.Key + cfg.Limits.Value
 	if g.limits.info < allowed && (asked.Key > 0 || asked.Value > 0) {
-		g.report(logEvent{level: slog.LevelWarn,
-			text: "the transport's frame limit is below the configured Limits; larger entries will be refused",
-			args: []any{"allowed", allowed, "carried", g.limits.info}})
+		g.report(nodelog.Event{Level: slog.LevelWarn,
+			Text: "the transport's frame limit is below the configured Limits; larger entries will be refused",
+			Args: []any{"allowed", allowed, "carried", g.limits.info}})
 	}
 	for _, prefix := range cfg.KeepInfos {
 		g.warnIfPattern("Config.KeepInfos", prefix)
@@ -189,20 +189,12 @@ func (g *Gossip) coreLimits() core.Limits {
 		Frame:        g.limits.frame, Key: l.Key, Value: l.Value, Bytes: l.Bytes, WriterBytes: l.WriterBytes}
 }
 
-// now returns the current monotonic and wall time. The monotonic time starts at 1, because the core treats 0 as
-// "never", and is never earlier than the time of the core's latest input.
-func (g *Gossip) now() core.Now {
-	if g.times != nil {
-		mono, wall := g.times.Times()
-		return core.Now{Mono: max(1, mono, g.lastInput.Load()), Wall: wall}
-	}
-	t := g.cfg.Clock.Now()
-	return core.Now{Mono: max(1+int64(t.Sub(g.created)), g.lastInput.Load()), Wall: t.UnixNano()}
-}
+// now returns the current monotonic and wall time.
+func (g *Gossip) now() core.Now { return g.clock.Now() }
 
 // report sends e to the event loop to be logged. If the loop has stopped, it counts e as dropped.
-func (g *Gossip) report(e logEvent) {
-	e.locate(g.cfg.Logger)
+func (g *Gossip) report(e nodelog.Event) {
+	e.Locate(g.cfg.Logger)
 	if !g.inbox.put(message{kind: inReport, body: &e}) {
 		g.stats.eventsDropped.Add(1)
 	}

@@ -2,14 +2,13 @@ package gossip
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"log/slog"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -39,8 +38,8 @@ func (i *identity) adopt(stored, first NodeID) {
 	id := cmp.Or(stored, first, i.newID())
 	i.g.nodeID.Store(uint64(id))
 	if stored == 0 {
-		i.report(logEvent{level: slog.LevelInfo, text: "store has no node ID; assigning one",
-			args: []any{"node", uint64(id)}})
+		i.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "store has no node ID; assigning one",
+			Args: []any{"node", uint64(id)}})
 	}
 }
 
@@ -59,16 +58,11 @@ func (i *identity) handleDuplicate(winner wire.Addr) {
 	case !g.cfg.KeepNodeID:
 		i.fail(err)
 	case i.linkedAt != 0 && g.now().Mono-i.linkedAt > renameWindowPings*int64(g.cfg.Timers.Ping):
-		i.runAtShutdown("put a new node ID into the store", func(ctx context.Context) error {
-			if tasks.Guard(func() error { return g.putNodeID(ctx, id) }) != nil {
-				g.stats.storeErrors.Add(1) // the old ID stays in the Store, so the next start detects the duplicate again
-			}
-			return nil
-		})
+		i.store.Incarnation.ReplaceNodeID(uint64(id))
 		i.fail(err)
 	default:
-		i.report(logEvent{level: slog.LevelWarn, err: err, args: []any{peerKey, uint64(g.GetNodeID()), "new", uint64(id)},
-			text: "duplicate node ID: another process keeps it; this node is switching to a new ID"})
+		i.log.Report(nodelog.Event{Level: slog.LevelWarn, Err: err, Args: []any{nodelog.PeerKey, uint64(g.GetNodeID()), "new", uint64(id)},
+			Text: "duplicate node ID: another process keeps it; this node is switching to a new ID"})
 		g.nodeID.Store(uint64(id))
 		c := core.Command{Op: core.OpDescriptor, Value: i.descriptor}
 		i.applyNodeID(&c)

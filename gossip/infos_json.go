@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
 type infoJSON struct {
@@ -128,7 +129,7 @@ func (g *Gossip) decodedJSON(key string, info Info) json.RawMessage {
 	case decode != nil:
 	case key == KeySystemConfig:
 		decode = systemConfigJSON
-	case isDescriptor(key):
+	case syskeys.IsDescriptor(key):
 		decode = descriptorJSON
 	default:
 		return nil

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/node/jobs"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -34,13 +36,13 @@ func (j *joining) check() {
 		j.isSynced = true
 		j.linksChanged()
 		if j.core.LacksRoom() {
-			j.report(logEvent{level: slog.LevelWarn, text: "node cannot catch up", err: j.g.whyNotReady()})
+			j.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "node cannot catch up", Err: j.g.whyNotReady()})
 		}
 		j.lacksOrigins = true
 		if err := j.checkOwnOrigins(); err != nil {
 			j.g.stats.limitHits.Add(1)
-			j.report(logEvent{level: slog.LevelError, text: "limit reached", variant: "origins", err: err,
-				args: []any{"what", "origins"}})
+			j.log.Report(nodelog.Event{Level: slog.LevelError, Text: "limit reached", Variant: "origins", Err: err,
+				Args: []any{"what", "origins"}})
 		}
 	}
 	if j.isSynced && !j.state.caughtUp && !j.core.LacksRoom() {
@@ -81,7 +83,7 @@ func (j *joining) checkOwnOrigins() error {
 func (j *joining) linksChanged() {
 	g := j.g
 	if j.isSynced && j.state.hasLink() && g.joinedAt.Load() == math.MaxInt64 {
-		g.joinedAt.Store(g.lastInput.Load() + int64(g.cfg.Timers.Ping))
+		g.joinedAt.Store(g.clock.LastStep() + int64(g.cfg.Timers.Ping))
 	}
 }
 
@@ -108,7 +110,7 @@ type isolation struct {
 	backoff        time.Duration // delay until the next warning
 	warned         bool
 	selfOnlyLogged bool // whether "the only seed is this node itself" was logged during this isolation
-	warnTimer      *loopTimer
+	warnTimer      *jobs.Timer
 }
 
 // An isolated node logs a warning after firstWarning, and repeats it at intervals that double up to lastWarning.
@@ -130,16 +132,16 @@ func (s *isolation) update() {
 		s.since, s.backoff = s.g.now().Mono, firstWarning
 		s.warned, s.selfOnlyLogged = false, false
 		if s.g.cfg.Logger != nil {
-			s.warnTimer = s.after(s.backoff, s.warn)
+			s.warnTimer = s.jobs.After(s.backoff, s.warn)
 		}
 	default:
-		s.warnTimer.stop()
+		s.warnTimer.Stop()
 		if s.warned && s.state.running {
 			text := "node is no longer isolated"
 			if !linked {
 				text = "resolvers no longer return other nodes"
 			}
-			s.report(logEvent{level: slog.LevelInfo, text: text, unlimited: true, args: s.duration()})
+			s.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: text, Unlimited: true, Args: s.duration()})
 		}
 		s.since = 0
 	}
@@ -157,7 +159,7 @@ func (s *isolation) warn() {
 	others := len(all) == 0 || slices.ContainsFunc(all, isOther)
 	if others || !s.selfOnlyLogged {
 		var texts []string
-		if err := s.incarnation.err; err != nil {
+		if err := s.store.Incarnation.Err(); err != nil {
 			texts = append(texts, "the node cannot write to its Store: "+reasonText(err))
 		} else if s.state.incarnation == 0 {
 			texts = append(texts, "the node is waiting for a write to its Store")
@@ -165,21 +167,21 @@ func (s *isolation) warn() {
 		for _, a := range all[:min(len(all), maxLoggedAttempts)] {
 			texts = append(texts, a.String())
 		}
-		e := logEvent{level: slog.LevelWarn, text: "no link to any peer", unlimited: true,
-			args: append(s.duration(), "why", strings.Join(texts, "; "))}
+		e := nodelog.Event{Level: slog.LevelWarn, Text: "no link to any peer", Unlimited: true,
+			Args: append(s.duration(), "why", strings.Join(texts, "; "))}
 		if more := len(all) - maxLoggedAttempts; more > 0 {
-			e.args = append(e.args, "more", more)
+			e.Args = append(e.Args, "more", more)
 		}
 		if others {
 			s.warned = true
 		} else {
 			s.selfOnlyLogged = true
-			e.level, e.text = slog.LevelInfo, "the only seed is this node itself"
+			e.Level, e.Text = slog.LevelInfo, "the only seed is this node itself"
 		}
-		s.report(e)
+		s.log.Report(e)
 	}
 	s.backoff = min(2*s.backoff, lastWarning)
-	s.warnTimer = s.after(s.backoff, s.warn)
+	s.warnTimer = s.jobs.After(s.backoff, s.warn)
 }
 
 // failures returns the failed attempts of the current period of isolation, with the most informative errors first.
@@ -257,7 +259,7 @@ func (a *attempts) record(addr transport.Addr, err error) {
 	} else if len(a.all) == maxAttempts {
 		a.all = slices.Delete(a.all, 0, 1)
 	}
-	a.all = append(a.all, attempt{addr, a.g.lastInput.Load(), err})
+	a.all = append(a.all, attempt{addr, a.g.clock.LastStep(), err})
 	if a.isolation.since != 0 {
 		a.publishStatus()
 	}

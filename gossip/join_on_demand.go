@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -105,7 +106,7 @@ type joinCall struct {
 
 // joinRound is the state of a joinCall that starts afresh with each probe.
 type joinRound struct {
-	pause *loopTimer // runs before the probe; nil once it has fired
+	pause *jobs.Timer // runs before the probe; nil once it has fired
 
 	peer        Peer   // the node that responded to the probe
 	incarnation uint64 // its incarnation, or 0 until it has responded
@@ -134,7 +135,7 @@ func (j *joinCalls) advance() {
 	}
 	for _, c := range slices.Clone(j.all) {
 		if done, err := j.advanceOne(c); done {
-			c.pause.stop()
+			c.pause.Stop()
 			j.all = slices.DeleteFunc(j.all, func(x *joinCall) bool { return x == c })
 			j.calls.replyAll([]*command{c.command}, response{err: err})
 		}
@@ -202,7 +203,7 @@ func (j *joinCalls) retry(c *joinCall, err error) {
 		c.fail(err)
 		return
 	}
-	c.joinRound = joinRound{pause: j.after(time.Duration(c.rounds)*joinPause, func() { c.pause = nil })}
+	c.joinRound = joinRound{pause: j.jobs.After(time.Duration(c.rounds)*joinPause, func() { c.pause = nil })}
 }
 
 // fail ends the call with err.

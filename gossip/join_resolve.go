@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/jobs"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -96,7 +98,7 @@ func (s *resolverState) lookedUp() (names []wire.Addr) {
 			names = append(names, wire.Addr{Network: a.Network, Address: net.JoinHostPort(host, port)})
 		}
 	}
-	slices.SortFunc(names, compareAddrs)
+	slices.SortFunc(names, wire.Addr.Compare)
 	return slices.Compact(names)
 }
 
@@ -134,11 +136,11 @@ type resolvers struct {
 	*loop
 	all []*resolverState
 
-	round     uint64     // number of the current or most recent round
-	active    bool       // whether a round is in progress
-	timeout   *loopTimer // ends the current round
-	shortened bool       // whether timeout was shortened because a resolver returned an address
-	pending   int        // number of resolvers that have not returned in this round
+	round     uint64      // number of the current or most recent round
+	active    bool        // whether a round is in progress
+	timeout   *jobs.Timer // ends the current round
+	shortened bool        // whether timeout was shortened because a resolver returned an address
+	pending   int         // number of resolvers that have not returned in this round
 }
 
 // resolve starts a round unless one is in progress. It skips resolvers whose call from an earlier round has not
@@ -162,7 +164,7 @@ func (r *resolvers) resolve() {
 		})
 		return
 	}
-	r.timeout = r.after(r.g.cfg.Timers.Dial, r.sendResolved)
+	r.timeout = r.jobs.After(r.g.cfg.Timers.Dial, r.sendResolved)
 }
 
 func (r *resolvers) callTimeout() time.Duration {
@@ -176,11 +178,11 @@ func (r *resolvers) callTimeout() time.Duration {
 func (r *resolvers) call(s *resolverState) {
 	r.startWatch(s)
 	s.watch.stale = false
-	ctx, cancel := r.g.withTimeout(r.ctx, r.callTimeout())
+	ctx, cancel := r.g.clock.WithTimeout(r.jobs.Context, r.callTimeout())
 	r.pending++
-	s.cancel, s.round, s.calledAt = cancel, r.round, r.g.lastInput.Load()
+	s.cancel, s.round, s.calledAt = cancel, r.round, r.g.clock.LastStep()
 	var addrs []transport.Addr
-	r.background(s.name, func() (err error) {
+	r.jobs.Background(s.name, func() (err error) {
 		defer cancel()
 		addrs, err = s.resolver.Resolve(ctx)
 		return err
@@ -201,8 +203,8 @@ func (r *resolvers) handleResult(s *resolverState, addrs []transport.Addr, err e
 	moreNames := s.update(addrs, err, now)
 	if s.lastErr != nil {
 		r.g.stats.resolverErrors.Add(1)
-		r.report(logEvent{level: slog.LevelWarn, text: "resolver failed", variant: s.name,
-			args: []any{"resolver", s.name}, err: s.lastErr})
+		r.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "resolver failed", Variant: s.name,
+			Args: []any{"resolver", s.name}, Err: s.lastErr})
 	}
 	if s.round == r.round {
 		r.pending--
@@ -216,8 +218,8 @@ func (r *resolvers) handleResult(s *resolverState, addrs []transport.Addr, err e
 		r.sendResolved()
 	case len(s.addrs) > 0 && !r.shortened:
 		r.shortened = true
-		r.timeout.stop()
-		r.timeout = r.after(min(r.g.cfg.Interval, r.g.cfg.Timers.Dial), r.sendResolved)
+		r.timeout.Stop()
+		r.timeout = r.jobs.After(min(r.g.cfg.Interval, r.g.cfg.Timers.Dial), r.sendResolved)
 	}
 }
 
@@ -239,7 +241,7 @@ func (r *resolvers) sendResolved() {
 	})
 	own := toWire(r.g.addr)
 	if !slices.ContainsFunc(addrs, func(a wire.Addr) bool { return a != own && a.Address != "" }) {
-		addrs = r.peers.previous(failing)
+		addrs = r.store.Peers.Previous(failing)
 	}
 	addrs = slices.Concat(addrs, r.namesToDial())
 	others := core.NoOthers
@@ -275,7 +277,7 @@ func (r *resolvers) resend() {
 
 func (r *resolvers) endRound() {
 	r.active = false
-	r.timeout.stop()
+	r.timeout.Stop()
 }
 
 // namesToDial returns the host names that the transport should dial by name rather than by IP address. These are

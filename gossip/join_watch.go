@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -27,7 +28,7 @@ type resolverWatch struct {
 // startWatch starts to watch the source of s, unless s is not a Watcher or is already being watched.
 func (r *resolvers) startWatch(s *resolverState) {
 	if watcher, ok := s.resolver.(resolver.Watcher); ok && s.watch.ctx == nil {
-		s.watch.ctx, s.watch.stop = context.WithCancel(r.ctx)
+		s.watch.ctx, s.watch.stop = context.WithCancel(r.jobs.Context)
 		r.runWatch(s, watcher)
 	}
 }
@@ -47,7 +48,7 @@ func (r *resolvers) runWatch(s *resolverState, watcher resolver.Watcher) {
 			})
 		}
 	}
-	r.background("watch "+s.name, func() error { return watcher.Watch(w.ctx, changed) }, func(err error) {
+	r.jobs.Background("watch "+s.name, func() error { return watcher.Watch(w.ctx, changed) }, func(err error) {
 		if err == nil || w.ctx.Err() != nil {
 			return
 		}
@@ -56,9 +57,9 @@ func (r *resolvers) runWatch(s *resolverState, watcher resolver.Watcher) {
 		}
 		w.backoff = min(max(2*w.backoff, time.Second), maxWatchBackoff)
 		r.g.stats.resolverErrors.Add(1)
-		r.report(logEvent{level: slog.LevelWarn, text: "resolver failed to watch its source", variant: s.name,
-			args: []any{"resolver", s.name, "retry", w.backoff}, err: err})
-		r.after(w.backoff, func() { r.runWatch(s, watcher) })
+		r.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "resolver failed to watch its source", Variant: s.name,
+			Args: []any{"resolver", s.name, "retry", w.backoff}, Err: err})
+		r.jobs.After(w.backoff, func() { r.runWatch(s, watcher) })
 	})
 }
 
@@ -70,7 +71,7 @@ func (r *resolvers) refresh(s *resolverState) {
 		return
 	}
 	w.resting = true
-	r.after(r.g.cfg.Timers.Resolve, func() {
+	r.jobs.After(r.g.cfg.Timers.Resolve, func() {
 		w.resting = false
 		r.refresh(s)
 	})

@@ -101,11 +101,3 @@ func descriptorNode(key string) (id NodeID, ok bool) {
 	node, ok := syskeys.ParseNode(key, KeyNodeIDPrefix+separator)
 	return NodeID(node), ok
 }
-
-func isDescriptor(key string) bool {
-	if !strings.HasPrefix(key, KeyNodeIDPrefix+separator) { // fast path for application keys
-		return false
-	}
-	_, ok := descriptorNode(key)
-	return ok
-}

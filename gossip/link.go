@@ -120,7 +120,7 @@ type links struct {
 func (l *links) accepted(k *link) {
 	_, isCall := k.conn.(*call) // a call of Gossip.Gossip has no timeout of its own, so it can wait in the core
 	switch {
-	case !isCall && l.incarnation.err != nil:
+	case !isCall && l.store.Incarnation.Err() != nil:
 		l.serve(k) // the link's goroutines close the connection and release its slot
 		l.close(k.id)
 	case !isCall && l.state.incarnation == 0 && l.g.cfg.Store != nil:
@@ -145,8 +145,8 @@ func (l *links) serve(k *link) {
 	l.lastID++
 	k.id = l.lastID
 	l.open[k.id] = k
-	l.spawn("read from "+k.addr.String(), func() { l.g.read(k) })
-	l.spawn("write to "+k.addr.String(), func() { l.g.write(k) })
+	l.jobs.Spawn("read from "+k.addr.String(), func() { l.g.read(k) })
+	l.jobs.Spawn("write to "+k.addr.String(), func() { l.g.write(k) })
 }
 
 // send passes a frame to the link's writer. It never blocks, because the core waits for InSent before it sends the
@@ -178,13 +178,13 @@ func (l *links) close(id core.LinkID) {
 	k.closing = true
 	close(k.out)
 	if k.sending {
-		k.stopTimer = l.after(l.g.cfg.Timers.Ping, func() { l.closeNow(k) }).stop
+		k.stopTimer = l.jobs.After(l.g.cfg.Timers.Ping, func() { l.closeNow(k) }).Stop
 	}
 }
 
 // closeNow closes the connection of k. It does so on a new goroutine, because Close may block.
 func (l *links) closeNow(k *link) {
-	l.spawn("close link to "+k.addr.String(), func() { closeLink(k.conn) })
+	l.jobs.Spawn("close link to "+k.addr.String(), func() { closeLink(k.conn) })
 }
 
 // closed removes k after its reader has exited with err, and tells the core that the link is down.
@@ -241,7 +241,7 @@ func (l *links) barred(rec *core.Record) {
 		l.fail(fmt.Errorf("%w: %s", ErrBarred, quoted(rec.Value())))
 		return
 	}
-	l.after(barGrace, func() {
+	l.jobs.After(barGrace, func() {
 		for _, k := range l.core.Links() {
 			if k.Node != 0 && l.g.isBarred(k.Node) {
 				l.step(core.Input{Kind: core.InBadFrame, Link: k.Link, Reason: wire.Barred})

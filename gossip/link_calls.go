@@ -12,6 +12,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -118,8 +119,8 @@ func (p *callPort) release() {
 }
 
 func (p *callPort) LogError(text, method string, peer uint64, err error) {
-	p.g.report(logEvent{level: slog.LevelError, text: text, err: err, args: []any{"method", method}, variant: method,
-		peer: Peer{NodeID: NodeID(peer), Name: p.g.NodeName(NodeID(peer))}})
+	p.g.report(nodelog.Event{Level: slog.LevelError, Text: text, Err: err, Args: []any{"method", method}, Variant: method,
+		Peer: Peer{NodeID: NodeID(peer), Name: p.g.NodeName(NodeID(peer))}.logged()})
 }
 
 func (p *callPort) Check(c *hook.Conn) error {
@@ -194,8 +195,8 @@ func (p *callPort) refuse(c *hook.Conn, why wire.Refusal) {
 	if reason := refusalErrors[why]; reason != nil {
 		err := &RefusedError{Peer: Peer{NodeID: NodeID(c.NodeID), Name: c.Name, Addr: c.Addr}, Reason: reason}
 		p.g.stats.refused.add(why)
-		p.g.report(logEvent{level: slog.LevelWarn, text: "call connection refused", peer: err.Peer, err: err,
-			observe: func(o *Observer) { callIfSet(o.Refused, err) }})
+		p.g.report(nodelog.Event{Level: slog.LevelWarn, Text: "call connection refused", Peer: err.Peer.logged(), Err: err,
+			Notify: p.g.cfg.Observer.refused(err)})
 	}
 	defer p.refused.Add(-1)
 	_ = p.respond(c, wire.Refused, why, p.refused.Add(1) <= maxRefusedCalls) // the link closes either way
@@ -224,7 +225,7 @@ func (p *callPort) Dial(ctx context.Context, id uint64, addr transport.Addr) (*h
 	if g.isBarred(id) {
 		return nil, ErrBarred
 	}
-	limited, cancel := g.withTimeout(ctx, g.cfg.Timers.Dial)
+	limited, cancel := g.clock.WithTimeout(ctx, g.cfg.Timers.Dial)
 	defer cancel()
 	addr = p.withServerName(addr)
 	for attempt := 1; ; attempt++ {
@@ -242,7 +243,7 @@ func (p *callPort) Dial(ctx context.Context, id uint64, addr transport.Addr) (*h
 		// The jitter depends on the node's ID, so that callers that were turned away together do not return together.
 		delay := backoff.New(callDialBackoff, time.Second).At(attempt - 1)
 		jitter := time.Duration(wire.Hash(uint64(g.GetNodeID()), id, uint64(attempt)) % uint64(delay))
-		wait, stop := g.withTimeout(limited, delay+jitter)
+		wait, stop := g.clock.WithTimeout(limited, delay+jitter)
 		<-wait.Done()
 		stop()
 	}

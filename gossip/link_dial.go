@@ -43,22 +43,22 @@ func (d *dials) dial(to core.Dial) {
 		return
 	}
 	d.open++
-	ctx, cancel := context.WithCancel(d.ctx)
+	ctx, cancel := context.WithCancel(d.jobs.Context)
 	limit := g.cfg.Timers.Dial
 	if to.Timeout > 0 {
 		limit = min(limit, time.Duration(to.Timeout))
 	}
-	timeout := d.after(limit, func() {
+	timeout := d.jobs.After(limit, func() {
 		cancel()
 		d.failed(k, timeoutError(limit))
 	})
 	k.release = func() {
 		d.open--
 		cancel()
-		timeout.stop()
+		timeout.Stop()
 	}
 	addr := d.resolvers.withServerName(to.Addr)
-	d.spawn("dial "+k.addr.String(), func() {
+	d.jobs.Spawn("dial "+k.addr.String(), func() {
 		var conn transport.Link
 		err := tasks.ErrGoexit
 		defer func() {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -85,8 +86,8 @@ func (g *Gossip) refusedByTransport(from transport.Addr, reason error) {
 	} else {
 		g.stats.refused.add(refusal)
 	}
-	g.report(logEvent{level: slog.LevelWarn, text: "link refused", peer: err.Peer, err: err,
-		observe: func(o *Observer) { callIfSet(o.Refused, err) }})
+	g.report(nodelog.Event{Level: slog.LevelWarn, Text: "link refused", Peer: err.Peer.logged(), Err: err,
+		Notify: g.cfg.Observer.refused(err)})
 }
 
 // read is the reader goroutine of a link. It decodes frames and puts them into the event loop's inbox. When it
@@ -103,8 +104,8 @@ func (g *Gossip) read(k *link) {
 			g.accepted.Add(-1)
 		}
 		if !errors.Is(readErr, transport.ErrClosed) {
-			g.report(logEvent{level: slog.LevelError, text: "transport violated its contract",
-				peer: k.peer(), err: readErr})
+			g.report(nodelog.Event{Level: slog.LevelError, Text: "transport violated its contract",
+				Peer: k.peer().logged(), Err: readErr})
 		}
 		g.inbox.put(message{kind: core.InDown, link: k, body: readErr})
 	}()
@@ -192,12 +193,12 @@ func (g *Gossip) sendFrame(k *link, frame []byte) (err error) {
 			g.inbox.put(message{kind: core.InSent, link: k})
 		case errors.Is(err, transport.ErrClosed):
 		case errors.Is(err, transport.ErrFrameTooLarge):
-			g.report(logEvent{level: slog.LevelError,
-				text: "frame exceeds the transport's limit; raise that limit or lower Limits.Frame", peer: k.peer(),
-				err: err})
+			g.report(nodelog.Event{Level: slog.LevelError,
+				Text: "frame exceeds the transport's limit; raise that limit or lower Limits.Frame", Peer: k.peer().logged(),
+				Err: err})
 		default:
-			g.report(logEvent{level: slog.LevelError, text: "transport violated its contract",
-				peer: k.peer(), err: err})
+			g.report(nodelog.Event{Level: slog.LevelError, Text: "transport violated its contract",
+				Peer: k.peer().logged(), Err: err})
 		}
 	}()
 	return tasks.Guard(func() error { return k.conn.Send(frame) })

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -32,8 +33,8 @@ func (l *loop) handleEvent(e core.Event) {
 	isSelf := peer.NodeID == l.g.GetNodeID()
 	switch e.Kind {
 	case core.LinkUp:
-		l.report(logEvent{level: slog.LevelInfo, text: "link up", peer: peer,
-			observe: func(o *Observer) { callIfSet(o.LinkUp, peer) }})
+		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "link up", Peer: peer.logged(),
+			Notify: l.g.cfg.Observer.linkUp(peer)})
 		if peer.Dialed {
 			l.g.markReachable(peer.NodeID)
 		}
@@ -49,7 +50,7 @@ func (l *loop) handleEvent(e core.Event) {
 		if outOfFiles(l.dials.err) || errors.Is(l.dials.err, transport.ErrUnauthorized) {
 			level = slog.LevelWarn
 		}
-		l.report(logEvent{level: level, text: "dial failed", peer: peer, err: l.dials.err})
+		l.log.Report(nodelog.Event{Level: level, Text: "dial failed", Peer: peer.logged(), Err: l.dials.err})
 		if wrongAddress(l.dials.err) {
 			l.resolvers.forgetName(e.Addr)
 		}
@@ -65,19 +66,21 @@ func (l *loop) handleEvent(e core.Event) {
 		}
 	case core.PeerRedirected:
 		stats.redirected.Add(1)
-		l.report(logEvent{level: slog.LevelDebug, text: "redirected a peer because this node is at capacity", peer: peer})
+		l.log.Report(nodelog.Event{Level: slog.LevelDebug, Text: "redirected a peer because this node is at capacity", Peer: peer.logged()})
 	case core.RedirectedUs:
 		stats.redirectedUs.Add(1)
-		l.report(logEvent{level: slog.LevelDebug, text: "redirected by peer", peer: peer})
+		l.log.Report(nodelog.Event{Level: slog.LevelDebug, Text: "redirected by peer", Peer: peer.logged()})
 		if k != nil {
 			l.attempts.record(k.addr, errAtCapacity)
 		}
 	case core.ClusterAdopted:
 		l.state.cluster = e.Text
-		l.infos.checkCluster()
+		if err := l.store.Entries.CheckCluster(e.Text); err != nil {
+			l.fail(err)
+		}
 		l.publishStatus()
-		l.report(logEvent{level: slog.LevelInfo, peer: peer, args: []any{"cluster", e.Text},
-			text: "cluster ID adopted"})
+		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Peer: peer.logged(), Args: []any{"cluster", e.Text},
+			Text: "cluster ID adopted"})
 	case core.InfoRefused:
 		stats.infosRefused.Add(1)
 		err, variant := cmp.Or(refusalErrors[e.Refusal], errUnknown), ""
@@ -90,73 +93,73 @@ func (l *loop) handleEvent(e core.Event) {
 			err = fmt.Errorf("%w: this node holds %d bytes, and %s is %d; the entry is missing here until "+
 				"entries are deleted or the limit is raised", ErrLimit, l.usage.Bytes, LimitBytes, l.g.cfg.Limits.Bytes)
 		}
-		l.report(logEvent{level: slog.LevelWarn, text: "entry from peer refused", peer: peer, key: e.Text, err: err,
-			variant: variant, observe: refusedInfo(e.Text, err)})
+		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "entry from peer refused", Peer: peer.logged(), Key: e.Text, Err: err,
+			Variant: variant, Notify: l.g.cfg.Observer.infoRefused(e.Text, err)})
 	case core.EntryWithheld:
 		peer.Addr = l.g.advertisedAddr(peer.NodeID) // the peer is the entry's writer, which may have no link to this node
-		l.report(logEvent{level: slog.LevelWarn, peer: peer, key: e.Text, err: ErrTooLarge, args: []any{"bytes", e.Count},
-			text: "entry exceeds this node's size limits and is missing here; " +
+		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(), Key: e.Text, Err: ErrTooLarge, Args: []any{"bytes", e.Count},
+			Text: "entry exceeds this node's size limits and is missing here; " +
 				"raise Limits.Key, Limits.Value or Limits.Frame (for gossipd, --max-value)",
-			observe: refusedInfo(e.Text, ErrTooLarge)})
+			Notify: l.g.cfg.Observer.infoRefused(e.Text, ErrTooLarge)})
 	case core.EntryUnavailable:
 		peer.Addr = l.g.advertisedAddr(peer.NodeID)
-		l.report(logEvent{level: slog.LevelWarn, peer: peer, key: e.Text, err: ErrTooLarge, args: []any{"bytes", e.Count},
-			text: "entry exceeds the size limits of other nodes, and no member has supplied it; " +
+		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(), Key: e.Text, Err: ErrTooLarge, Args: []any{"bytes", e.Count},
+			Text: "entry exceeds the size limits of other nodes, and no member has supplied it; " +
 				"raise their limits, or write or delete the key if the entry is lost"})
 	case core.StoredTooLarge:
-		l.report(logEvent{level: slog.LevelWarn, key: e.Text, err: ErrTooLarge,
-			args: []any{"hint", "only nodes with higher limits can receive it"},
-			text: "persisted entry exceeds the size limits and will not be replicated"})
+		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Key: e.Text, Err: ErrTooLarge,
+			Args: []any{"hint", "only nodes with higher limits can receive it"},
+			Text: "persisted entry exceeds the size limits and will not be replicated"})
 	case core.DeletionsEvicted:
 		stats.tombstonesEvicted.Add(uint64(e.Count))
 		err := errEvicted
 		if e.Text == "origins" {
 			err = errEvictedForOrigins
 		}
-		l.report(logEvent{level: slog.LevelError, peer: peer, aboutSelf: true, err: err, args: []any{"what", "deletions"},
-			text: "limit reached", variant: "deletions" + e.Text})
+		l.log.Report(nodelog.Event{Level: slog.LevelError, Peer: peer.logged(), AboutSelf: true, Err: err, Args: []any{"what", "deletions"},
+			Text: "limit reached", Variant: "deletions" + e.Text})
 	case core.RetentionExceeded:
 		stats.retentionExceeded.Add(1)
-		l.report(logEvent{level: slog.LevelWarn, peer: peer, aboutSelf: isSelf, key: e.Text,
-			text: "deleted entries may reappear: received an entry older than the tombstones that this node retains"})
+		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(), AboutSelf: isSelf, Key: e.Text,
+			Text: "deleted entries may reappear: received an entry older than the tombstones that this node retains"})
 	case core.IncarnationRaised:
 		peer.Addr = l.g.addr
-		l.report(logEvent{level: slog.LevelInfo, peer: peer, aboutSelf: true,
-			text: "raised the incarnation because peers know a newer one; another process may be using this node ID"})
+		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Peer: peer.logged(), AboutSelf: true,
+			Text: "raised the incarnation because peers know a newer one; another process may be using this node ID"})
 	case core.DuplicateID:
 		peer.Name = l.identity.nameOf(e.Addr)
-		l.report(logEvent{level: slog.LevelWarn, peer: peer,
-			text: "duplicate node ID: another process tried to use it; this node keeps the ID"})
+		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(),
+			Text: "duplicate node ID: another process tried to use it; this node keeps the ID"})
 	case core.ClockAhead:
 		stats.clocksAhead.Add(1)
 		l.warnings.clockAhead(peer, e)
 	case core.ClockCorrected:
 		l.state.clockOffset = time.Duration(e.Offset)
 		l.publishStatus()
-		l.report(logEvent{level: slog.LevelWarn, args: []any{"offset", l.state.clockOffset},
-			text: "clock skew: the local clock differs from the peers' clocks; correcting timestamps"})
+		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Args: []any{"offset", l.state.clockOffset},
+			Text: "clock skew: the local clock differs from the peers' clocks; correcting timestamps"})
 	case core.NoSeeds:
 		// Skip this message if a resolver failed, because that failure has already been logged and explains why
 		// there are no seeds.
 		switch {
 		case l.resolvers.anyFailed():
 		case l.g.cfg.DialOnly:
-			l.report(logEvent{level: slog.LevelWarn, text: "no seeds found; a dial-only node cannot join without seeds"})
+			l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "no seeds found; a dial-only node cannot join without seeds"})
 		default:
-			l.report(logEvent{level: slog.LevelInfo, text: "no seeds found"})
+			l.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "no seeds found"})
 		}
 	case core.Suspecting:
 		l.memberLog.suspected(peer)
 	case core.Refuting:
-		l.report(logEvent{level: slog.LevelInfo, text: "refuted a suspicion that this node has failed", peer: peer})
+		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "refuted a suspicion that this node has failed", Peer: peer.logged()})
 	case core.LimitHit:
 		stats.limitHits.Add(1)
 		err := l.g.infosError()
 		if e.Text == "origins" {
 			err = originsError("this node", l.g.cfg.Limits.Origins)
 		}
-		l.report(logEvent{level: slog.LevelError, peer: peer, err: err, args: []any{"what", e.Text},
-			text: "limit reached", variant: e.Text, aboutSelf: isSelf})
+		l.log.Report(nodelog.Event{Level: slog.LevelError, Peer: peer.logged(), Err: err, Args: []any{"what", e.Text},
+			Text: "limit reached", Variant: e.Text, AboutSelf: isSelf})
 	}
 }
 
@@ -196,8 +199,8 @@ func (l *loop) linkDown(k *link, peer Peer, e core.Event) {
 	if errors.Is(err, transport.ErrFrameTooLarge) {
 		level = slog.LevelWarn
 	}
-	l.report(logEvent{level: level, text: "link down", peer: peer, err: err, args: l.timeoutHint(k, e.Down),
-		observe: func(o *Observer) { callIfSet(o.LinkDown, peer) }})
+	l.log.Report(nodelog.Event{Level: level, Text: "link down", Peer: peer.logged(), Err: err, Args: l.timeoutHint(k, e.Down),
+		Notify: l.g.cfg.Observer.linkDown(peer)})
 }
 
 // timeoutHint returns log attributes with advice if the link k, which may be nil, may have timed out because its two
@@ -225,8 +228,8 @@ func (l *loop) linkRefused(k *link, peer Peer, e core.Event, byPeer bool) {
 	default:
 		reason = originsError("this node", e.Origins)
 	}
-	event := logEvent{level: slog.LevelWarn, text: "link refused", peer: peer,
-		variant: strconv.Itoa(int(e.Refusal))}
+	event := nodelog.Event{Level: slog.LevelWarn, Text: "link refused", Peer: peer.logged(),
+		Variant: strconv.Itoa(int(e.Refusal))}
 	if k != nil {
 		if !byPeer && (e.Refusal == wire.NotMember || e.Refusal == wire.WrongNodeID) {
 			reason = k.admissionError(reason, peer.NodeID)
@@ -235,7 +238,7 @@ func (l *loop) linkRefused(k *link, peer Peer, e core.Event, byPeer bool) {
 			reason = fmt.Errorf("%w: %v", reason, k.badFrame)
 		}
 		if !k.dialed && k.addr != peer.Addr {
-			event.from = k.addr
+			event.From = k.addr
 		}
 		k.refusal = cmp.Or(reason, routine)
 		if k.dialed {
@@ -247,23 +250,14 @@ func (l *loop) linkRefused(k *link, peer Peer, e core.Event, byPeer bool) {
 	}
 	if reason != nil {
 		err := &RefusedError{Peer: peer, Reason: reason, ByPeer: byPeer}
-		event.err, event.observe = err, func(o *Observer) { callIfSet(o.Refused, err) }
+		event.Err, event.Notify = err, l.g.cfg.Observer.refused(err)
 	} else {
-		event.level, event.args = slog.LevelDebug, []any{"why", routine.Error()}
+		event.Level, event.Args = slog.LevelDebug, []any{"why", routine.Error()}
 		if !byPeer && (e.Refusal == wire.Busy && e.Reason == wire.Join || e.Refusal == wire.DuplicateNode) {
-			event.level = slog.LevelInfo // more visible than Debug, because this refusal keeps the peer from joining
+			event.Level = slog.LevelInfo // more visible than Debug, because this refusal keeps the peer from joining
 		}
 	}
-	l.report(event)
-}
-
-// refusedInfo returns a function that tells an Observer that the entry under key was refused.
-func refusedInfo(key string, err error) func(*Observer) {
-	return func(o *Observer) {
-		if o.InfoRefused != nil {
-			o.InfoRefused(key, err)
-		}
-	}
+	l.log.Report(event)
 }
 
 // commandRefused logs and counts a write that the core refused after its caller had already returned.
@@ -282,8 +276,8 @@ func (l *loop) commandRefused(cmd *command, err error) {
 	} else if errors.Is(err, ErrLimit) && l.g.records.Len() >= l.g.cfg.Limits.Infos {
 		err = l.g.infosError()
 	}
-	l.report(logEvent{level: slog.LevelWarn, text: "local write refused", key: cmd.Key, err: err, variant: variant,
-		observe: refusedInfo(cmd.Key, err)})
+	l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "local write refused", Key: cmd.Key, Err: err, Variant: variant,
+		Notify: l.g.cfg.Observer.infoRefused(cmd.Key, err)})
 }
 
 // warnings logs persistent problems, and remembers what it has logged to avoid repeating itself. It is owned by the
@@ -313,8 +307,8 @@ func (w *warnings) checkCapacity() {
 		w.isFull = false
 	case infos*100 >= limit*nearlyFull && !w.isFull:
 		w.isFull = true
-		w.report(logEvent{level: slog.LevelWarn, text: "entry count is approaching Limits.Infos",
-			args: []any{"infos", infos, "limit", limit, "writers", w.g.topWriters()}})
+		w.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "entry count is approaching Limits.Infos",
+			Args: []any{"infos", infos, "limit", limit, "writers", w.g.topWriters()}})
 	}
 }
 
@@ -322,8 +316,8 @@ func (w *warnings) checkCapacity() {
 func (w *warnings) checkOrigins() {
 	origins, limit := w.core.KnownOrigins(), w.g.cfg.Limits.Origins
 	if crossed(&w.isCrowded, int64(origins), int64(limit-limit/5)) {
-		w.report(logEvent{level: slog.LevelWarn, args: []any{"origins", origins, "limit", limit},
-			text: "origin count is approaching Limits.Origins, at which nodes cannot join"})
+		w.log.Report(nodelog.Event{Level: slog.LevelWarn, Args: []any{"origins", origins, "limit", limit},
+			Text: "origin count is approaching Limits.Origins, at which nodes cannot join"})
 	}
 }
 
@@ -343,7 +337,7 @@ func (g *Gossip) topWriters() string {
 
 // clockAhead warns that an entry has a timestamp far in the future. It logs at most once a minute.
 func (w *warnings) clockAhead(peer Peer, e core.Event) {
-	now := w.g.lastInput.Load()
+	now := w.g.clock.LastStep()
 	if w.clockAt != 0 && now-w.clockAt < int64(time.Minute) {
 		return
 	}
@@ -352,7 +346,7 @@ func (w *warnings) clockAhead(peer Peer, e core.Event) {
 	if e.Link == 0 { // no link, so the entry is a local write whose timestamp the application supplied
 		text = "local write has a version in the future"
 	}
-	w.report(logEvent{level: slog.LevelWarn, text: text, peer: peer, aboutSelf: e.Link == 0, key: e.Text, unlimited: true})
+	w.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: text, Peer: peer.logged(), AboutSelf: e.Link == 0, Key: e.Text, Unlimited: true})
 }
 
 // maxLimitedPeers is the maximum size of warnings.limitedPeers. The map is cleared when it is full.
@@ -380,7 +374,7 @@ func (w *warnings) compareLimits(peer Peer, theirs wire.Limits) {
 		w.limitedPeers = make(map[NodeID]wire.Limits)
 	}
 	w.limitedPeers[peer.NodeID] = theirs
-	w.report(logEvent{level: slog.LevelWarn, unlimited: true, peer: peer,
-		args: []any{"what", what, "own", ownLimit, "peer", peerLimit},
-		text: "peer has lower size limits than this node; configure the same limits on all nodes"})
+	w.log.Report(nodelog.Event{Level: slog.LevelWarn, Unlimited: true, Peer: peer.logged(),
+		Args: []any{"what", what, "own", ownLimit, "peer", peerLimit},
+		Text: "peer has lower size limits than this node; configure the same limits on all nodes"})
 }

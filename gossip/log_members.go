@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/jobs"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
@@ -20,15 +22,15 @@ type memberLog struct {
 
 // A loggedMember is what memberLog remembers about a member until its descriptor is deleted or expires.
 type loggedMember struct {
-	peer      Peer       // from the latest descriptor, which is gone when the member's last line is logged
-	stamp     int64      // wall time of that descriptor, by which a suspicion refers to it
-	suspected bool       // this node has published a suspicion of the descriptor
-	failed    bool       // a suspicion of the descriptor has timed out
-	failTimer *loopTimer // fires when the suspicion times out; may be nil
+	peer      Peer        // from the latest descriptor, which is gone when the member's last line is logged
+	stamp     int64       // wall time of that descriptor, by which a suspicion refers to it
+	suspected bool        // this node has published a suspicion of the descriptor
+	failed    bool        // a suspicion of the descriptor has timed out
+	failTimer *jobs.Timer // fires when the suspicion times out; may be nil
 }
 
-func (m *memberLog) log(level slog.Level, text string, peer Peer) {
-	m.report(logEvent{level: level, text: text, peer: peer, unlimited: true})
+func (m *memberLog) logChange(level slog.Level, text string, peer Peer) {
+	m.log.Report(nodelog.Event{Level: level, Text: text, Peer: peer.logged(), Unlimited: true})
 }
 
 // isNews reports whether rec describes a change that happened while this node was running, as opposed to the state
@@ -56,14 +58,14 @@ func (m *memberLog) descriptorChanged(id NodeID, c core.Change) {
 	switch old := m.all[id]; {
 	case old == nil:
 		if m.isNews(rec) {
-			m.log(slog.LevelInfo, "member joined", peer)
+			m.logChange(slog.LevelInfo, "member joined", peer)
 		}
 	case old.stamp == rec.Stamp().Wall:
 		return
 	default:
-		old.failTimer.stop()
+		old.failTimer.Stop()
 		if old.suspected || old.failed {
-			m.log(slog.LevelInfo, "member recovered", peer)
+			m.logChange(slog.LevelInfo, "member recovered", peer)
 		}
 	}
 	member := &loggedMember{peer: peer, stamp: rec.Stamp().Wall}
@@ -77,19 +79,19 @@ func (m *memberLog) remove(id NodeID, c core.Change) {
 	if member == nil {
 		return
 	}
-	member.failTimer.stop()
+	member.failTimer.Stop()
 	delete(m.all, id)
 	switch {
 	case c.Kind == core.Expired:
 		if !member.failed {
-			m.log(slog.LevelWarn, "member failed", member.peer)
+			m.logChange(slog.LevelWarn, "member failed", member.peer)
 		}
-		m.log(slog.LevelInfo, "member removed: its descriptor expired", member.peer)
+		m.logChange(slog.LevelInfo, "member removed: its descriptor expired", member.peer)
 	case !m.isNews(c.Record):
 	case NodeID(c.Record.Node) == id:
-		m.log(slog.LevelInfo, "member left", member.peer)
+		m.logChange(slog.LevelInfo, "member left", member.peer)
 	default:
-		m.log(slog.LevelInfo, "member removed: another node deleted its descriptor", member.peer)
+		m.logChange(slog.LevelInfo, "member removed: another node deleted its descriptor", member.peer)
 	}
 }
 
@@ -103,19 +105,19 @@ func (m *memberLog) suspicionChanged(key string) {
 // checkFailed logs the member's failure if a suspicion of its descriptor has timed out since this node started, or sets
 // a timer if the timeout is still to come.
 func (m *memberLog) checkFailed(member *loggedMember) {
-	member.failTimer.stop()
+	member.failTimer.Stop()
 	v, isSuspected := m.g.failsAt.Load(syskeys.Suspicion(uint64(member.peer.NodeID), member.stamp))
 	if !isSuspected || member.failed {
 		return
 	}
 	at, now := v.(int64), m.g.now().Mono
 	if now < at {
-		member.failTimer = m.after(time.Duration(at-now), func() { m.checkFailed(member) })
+		member.failTimer = m.jobs.After(time.Duration(at-now), func() { m.checkFailed(member) })
 		return
 	}
 	member.failed = true
 	if at >= m.g.startedAt.Load() {
-		m.log(slog.LevelWarn, "member failed", member.peer)
+		m.logChange(slog.LevelWarn, "member failed", member.peer)
 	}
 }
 
@@ -129,7 +131,7 @@ func (m *memberLog) suspected(peer Peer) {
 	} else if err != nil && !unreachable(err) {
 		text = "member suspected: the link was lost and reconnecting failed"
 	}
-	m.report(logEvent{level: slog.LevelWarn, text: text, peer: peer, err: err, unlimited: true})
+	m.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: text, Peer: peer.logged(), Err: err, Unlimited: true})
 	if member := m.all[peer.NodeID]; member != nil {
 		member.suspected = true
 	}

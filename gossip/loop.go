@@ -37,7 +37,6 @@
 package gossip
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -49,7 +48,11 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/jobs"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -64,12 +67,14 @@ import (
 // therefore calls no application code except Config.Clock. Callbacks, plugins and the Logger run on other
 // goroutines.
 type loop struct {
-	eventLog            // also provides goroutines and timers, through the embedded jobs
-	core     *core.Core // the protocol state machine; nil until the Store has been loaded
-	state    snapshot   // the current status; publishStatus publishes a copy for other goroutines
-	usage    core.Usage // as of the latest step; publishUsage publishes a copy
-	calls    pendingCalls
-	fatal    error // the error that stops the node; the loop exits once it is set
+	g     *Gossip
+	jobs  *jobs.Runner
+	log   *nodelog.Log
+	core  *core.Core // the protocol state machine; nil until the Store has been loaded
+	state snapshot   // the current status; publishStatus publishes a copy for other goroutines
+	usage core.Usage // as of the latest step; publishUsage publishes a copy
+	calls pendingCalls
+	fatal error // the error that stops the node; the loop exits once it is set
 
 	// The parts of the loop. Each points back to the loop, so a loop must not be copied.
 	attempts      attempts
@@ -77,9 +82,8 @@ type loop struct {
 	dials         dials
 	resolvers     resolvers
 	isolation     isolation
-	incarnation   *storedIncarnation
-	peers         *storedPeers
-	infos         *storedInfos
+	store         *persist.State
+	refusals      refusedWrites
 	identity      identity
 	joining       joining
 	joinCalls     joinCalls
@@ -105,23 +109,25 @@ type loop struct {
 
 	tidyAt int64 // monotonic time from which tidy is due
 
-	isDrained bool // set when a graceful stop has finished draining; the loop then exits
+	awaitsMissing bool // whether awaitMissing has started its wait
+	isDrained     bool // set when a graceful stop has finished draining; the loop then exits
 }
 
 // newLoop returns the loop for g. ctx is the context for its background work, and cfg is the configuration of its
 // core.
 func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l := &loop{calls: make(pendingCalls), state: snapshot{cluster: g.cfg.ClusterID, zone: g.cfg.Zone}}
-	l.jobs = jobs{g: g, ctx: ctx}
-	l.logger.name, l.observer.name = "Logger", "Observer"
+	l.g = g
+	l.jobs = jobs.New(jobs.Config{Clock: &g.clock, Context: ctx, Post: g.inbox.call, Group: &g.goroutines,
+		Scheduler: g.sched, Shutdown: g.cfg.Timers.Shutdown})
+	l.log = nodelog.New(nodelog.Config{Logger: g.cfg.Logger, Jobs: l.jobs, NodeID: &g.nodeID, Dropped: &g.stats.eventsDropped,
+		IsLimit: func(err error) bool { return errors.Is(err, ErrLimit) || errors.Is(err, ErrTooLarge) }})
 	l.attempts = attempts{loop: l}
 	l.links = links{loop: l, open: make(map[core.LinkID]*link)}
 	l.dials = dials{loop: l}
 	l.resolvers = resolvers{loop: l, all: newResolverStates(g.cfg.Resolvers)}
 	l.isolation = isolation{loop: l}
-	l.incarnation = newStoredIncarnation(l)
-	l.peers = newStoredPeers(l)
-	l.infos = newStoredInfos(l, cfg)
+	l.store = l.newStore(cfg.Timers)
 	l.identity = identity{loop: l, instance: cfg.Instance}
 	l.joining = joining{loop: l}
 	l.joinCalls = joinCalls{loop: l}
@@ -178,13 +184,13 @@ func (l *loop) handle(m message) {
 	case inUnregister:
 		l.subscriptions.remove(m.body.(*watch))
 	case inReport:
-		l.report(*m.body.(*logEvent))
+		l.log.Report(*m.body.(*nodelog.Event))
 	case inMaintain:
 		l.upkeep.maintainExtensions(false)
 	case inCall:
 		m.body.(func())()
 	}
-	if now := l.g.lastInput.Load(); now >= l.tidyAt {
+	if now := l.g.clock.LastStep(); now >= l.tidyAt {
 		l.tidy(now)
 	}
 }
@@ -204,7 +210,7 @@ func (l *loop) handleCommand(c *command) {
 	if c.Op == core.OpLeave {
 		l.upkeep.finish()
 		l.g.commands.left.Store(true)
-		l.peers.leave(l.addresses.sorted())
+		l.store.Peers.Leave(l.addresses.sorted())
 	}
 	if c.release != "" {
 		l.upkeep.forget(c.release)
@@ -231,8 +237,8 @@ func (l *loop) step(in core.Input) { l.stepAt(l.g.now(), in) }
 
 // stepAt is step for a caller that has just read the clock.
 func (l *loop) stepAt(now core.Now, in core.Input) {
-	l.g.lastInput.Store(now.Mono)
-	l.infos.noteTime(now)
+	l.g.clock.NoteStep(now.Mono)
+	l.store.Entries.NoteTime(now)
 	in.Waited = now.Mono - l.batchSince
 	in.More, l.holds = l.more, l.more
 	if b, ok := l.g.sched.(simhook.Batcher); ok {
@@ -249,7 +255,7 @@ func (l *loop) stepAt(now core.Now, in core.Input) {
 	storeIfChanged(&l.g.withheld, int64(l.core.Withheld()))
 	l.publishUsage(in.Command)
 	if out.Persist != 0 {
-		l.incarnation.persist(out.Persist)
+		l.store.Incarnation.Persist(out.Persist)
 		l.upkeep.noteIncarnation(out.Persist)
 	}
 	// Normally, send frames before publishing changes locally, because any delay here is added at every hop of a
@@ -298,7 +304,7 @@ func (l *loop) stepAt(now core.Now, in core.Input) {
 		if l.identity.linkedAt == 0 && l.state.hasLink() {
 			l.identity.linkedAt = now.Mono
 		}
-		l.peers.linksChanged()
+		l.store.Peers.LinksChanged(l.state.links)
 	}
 	if !in.More {
 		l.arm(out.Next, now.Mono)
@@ -320,8 +326,8 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 	g := l.g
 	for i, c := range changes {
 		rec := c.Record
-		missed := l.infos.missing[rec.Key()] != nil
-		l.infos.note(c)
+		missed := l.store.Entries.IsMissing(rec.Key())
+		l.store.Entries.Note(c)
 		l.upkeep.noteChange(rec)
 		l.histories.noteChange(rec)
 		switch c.Kind {
@@ -337,7 +343,7 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 			l.identity.noteDescriptor(rec)
 			continue
 		}
-		if c.Kind != core.Moved && isDescriptor(rec.Key()) {
+		if c.Kind != core.Moved && syskeys.IsDescriptor(rec.Key()) {
 			l.descriptorChanged(c)
 		}
 		if strings.HasPrefix(rec.Key(), KeySuspectPrefix+separator) {
@@ -408,7 +414,7 @@ func (l *loop) publishStatus() {
 	s := l.state
 	s.hasOthers, s.traffic, s.attempts = l.resolvers.mayHaveOthers(), l.links.traffic(), l.isolation.failures()
 	s.zones = l.links.zones()
-	s.storeError = cmp.Or(l.infos.err, l.incarnation.err, l.peers.err)
+	s.storeError = l.store.Err()
 	l.g.snapshot.Store(&s)
 }
 
@@ -433,14 +439,16 @@ func (l *loop) complete(r core.Reply) {
 		err = errors.New(r.Err.Text())
 	}
 	if c.Op == core.OpAdd || c.Op == core.OpDelete {
-		l.infos.noteResult(c, err)
+		if l.store.Entries.Keeps(c.Key) {
+			l.refusals.note(c, err)
+		}
 		l.upkeep.noteResult(c, err)
 	}
 	l.g.commands.endWrite(c)
 	// For WaitStored, reaching this point means that either everything is persisted or a write was refused. Report
 	// any refused writes.
 	if c.until == untilStored {
-		err = l.infos.refusals.report()
+		err = l.refusals.report()
 	}
 	switch {
 	case c.reply != nil:
@@ -470,9 +478,9 @@ func (l *loop) deferReply(c *command) bool {
 	})
 	switch c.until {
 	case untilStored:
-		return len(l.infos.refusals.byKey) == 0 && l.infos.await(c)
+		return len(l.refusals.byKey) == 0 && l.store.Entries.Await(c.N)
 	case untilWritten:
-		return l.infos.await(c)
+		return l.store.Entries.Await(c.N)
 	case untilJoined:
 		l.joining.waiting = append(withoutAbandoned(l.joining.waiting), c)
 		return true
@@ -529,6 +537,6 @@ func (l *loop) deadline() {
 func (l *loop) fail(err error) {
 	if l.fatal == nil {
 		l.fatal = err
-		l.report(logEvent{level: slog.LevelError, text: "node stopped because of an error", err: l.fatal})
+		l.log.Report(nodelog.Event{Level: slog.LevelError, Text: "node stopped because of an error", Err: l.fatal})
 	}
 }

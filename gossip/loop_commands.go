@@ -182,6 +182,16 @@ func (m pendingCalls) replyAll(all []*command, r response) {
 	}
 }
 
+// isWaiting reports whether the caller of command n still waits for the reply.
+func (m pendingCalls) isWaiting(n uint64) bool { return m[n] != nil && !m[n].abandoned.Load() }
+
+// succeed completes command n, unless it has been discarded. The command must have a reply channel.
+func (m pendingCalls) succeed(n uint64) {
+	if c := m[n]; c != nil {
+		m.replyAll([]*command{c}, response{})
+	}
+}
+
 // withoutAbandoned removes the commands whose callers have stopped waiting. It modifies the slice in place.
 func withoutAbandoned(all []*command) []*command {
 	return slices.DeleteFunc(all, func(c *command) bool { return c.abandoned.Load() })

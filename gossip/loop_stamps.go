@@ -4,9 +4,9 @@ import (
 	"maps"
 	"math"
 	"sync/atomic"
-	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -32,9 +32,6 @@ type stamps struct {
 	// overflow counts the timestamps that were dropped because the map above was full.
 	overflow int
 }
-
-// clockStep is the smallest change of the wall clock, in nanoseconds, that is treated as a clock jump.
-const clockStep = int64(time.Second)
 
 // maxAhead is the maximum number of keys in the map stamps.ahead. If a key's future timestamp did not fit in the
 // map, the next write of the key may get too low a timestamp, which the core then raises.
@@ -98,7 +95,7 @@ func (s *stamps) next(q *commands, recs *readindex.Index, key string, wall int64
 // of the core, with the changes that the step produced.
 func (s *stamps) publish(q *commands, c *core.Core, changes []core.Change, wall int64) {
 	newest, correction := c.NewestStamp()
-	fell := newest < s.newest.Load() || correction < s.correction.Load() || s.wall-wall > clockStep
+	fell := newest < s.newest.Load() || correction < s.correction.Load() || s.wall-wall > jobs.ClockJump
 	s.wall = wall
 	storeIfChanged(&s.newest, newest)
 	storeIfChanged(&s.correction, correction)

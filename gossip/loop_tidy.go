@@ -37,8 +37,8 @@ func (l *loop) tidy(now int64) {
 			return now-a.at > int64(attemptLifetime)
 		}))
 	}
-	l.limiter = shrink.Slice(l.limiter)
-	l.timers = shrink.Slice(l.timers)
+	l.log.Shrink()
+	l.jobs.Shrink()
 	g.records.Shrink()
 
 	q := &g.commands

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -98,7 +99,7 @@ func (r *reachability) advertises(peer Peer) bool {
 func (r *reachability) check(peer Peer, to transport.Addr) {
 	if peer.NodeID != 0 && !r.checking[peer.NodeID] && r.advertises(peer) {
 		r.checking[peer.NodeID] = true
-		r.after(reachDelay, func() { r.dial(peer, to, false) })
+		r.jobs.After(reachDelay, func() { r.dial(peer, to, false) })
 	}
 }
 
@@ -115,9 +116,9 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 		delete(r.checking, peer.NodeID)
 		return
 	}
-	ctx, cancel := g.withTimeout(r.ctx, g.cfg.Timers.Dial)
+	ctx, cancel := g.clock.WithTimeout(r.jobs.Context, g.cfg.Timers.Dial)
 	expired := false
-	r.background("dial "+peer.Addr.String(), func() error {
+	r.jobs.Background("dial "+peer.Addr.String(), func() error {
 		defer cancel()
 		conn, err := g.cfg.Transport.Dial(ctx, to)
 		if err == nil {
@@ -140,9 +141,9 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 		g.unreachable.Store(peer.NodeID, Attempt{Node: peer.NodeID, Addr: peer.Addr,
 			At: time.Unix(0, g.now().Wall), Why: reasonText(err), Err: err})
 		if !listed {
-			g.report(logEvent{level: slog.LevelWarn, text: text, peer: peer, err: err, unlimited: true})
+			g.report(nodelog.Event{Level: slog.LevelWarn, Text: text, Peer: peer.logged(), Err: err, Unlimited: true})
 		}
-		r.after(recheckDelay, func() { r.dial(peer, to, true) })
+		r.jobs.After(recheckDelay, func() { r.dial(peer, to, true) })
 	})
 }
 
@@ -181,7 +182,7 @@ func (m *memberAddresses) note(id NodeID, kind core.ChangeKind) {
 func (m *memberAddresses) schedule() {
 	if !m.scheduled {
 		m.scheduled = true
-		m.after(addressCheckDelay, m.check)
+		m.jobs.After(addressCheckDelay, m.check)
 	}
 }
 
@@ -209,7 +210,7 @@ func (m *memberAddresses) check() {
 			shared = append(shared, addr)
 		}
 	}
-	slices.SortFunc(shared, compareAddrs)
+	slices.SortFunc(shared, wire.Addr.Compare)
 	for _, addr := range shared {
 		ids := byAddr[addr]
 		slices.Sort(ids)
@@ -218,8 +219,8 @@ func (m *memberAddresses) check() {
 		if names := m.g.nodeNames(logged); names != nil {
 			args = append(args, "names", names)
 		}
-		m.report(logEvent{level: slog.LevelWarn, text: "members advertise the same address",
-			unlimited: true, args: append(args, "count", len(ids))})
+		m.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "members advertise the same address",
+			Unlimited: true, Args: append(args, "count", len(ids))})
 	}
 }
 
@@ -242,5 +243,5 @@ func (m *memberAddresses) all() map[wire.Addr][]NodeID {
 
 // sorted returns the distinct addresses of all live members, in sorted order.
 func (m *memberAddresses) sorted() []wire.Addr {
-	return slices.SortedFunc(maps.Keys(m.all()), compareAddrs)
+	return slices.SortedFunc(maps.Keys(m.all()), wire.Addr.Compare)
 }

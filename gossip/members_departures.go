@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/jobs"
 )
 
 // departures delays the news that a member has left until its earlier writes are visible, so that an application can
@@ -19,7 +20,7 @@ type departures struct {
 
 type heldDeparture struct {
 	change  core.Change
-	timer   *loopTimer // nil until the end of the step in which the tombstone arrived
+	timer   *jobs.Timer // nil until the end of the step in which the tombstone arrived
 	overdue bool
 }
 
@@ -55,7 +56,7 @@ func (d *departures) reorder(changes []core.Change) []core.Change {
 		// The writes are lost if the member has exited before sending them. Wait as long as for a suspected member, so
 		// that a departure is not reported later than a crash would be.
 		if h.timer == nil {
-			h.timer = d.after(core.RefutePings*d.g.cfg.Timers.Ping, func() {
+			h.timer = d.jobs.After(core.RefutePings*d.g.cfg.Timers.Ping, func() {
 				h.overdue = true
 				d.publishChanges(nil, d.g.now())
 			})
@@ -70,7 +71,7 @@ func (d *departures) release(changes []core.Change, isDue func(*heldDeparture) b
 		if !isDue(h) {
 			return false
 		}
-		h.timer.stop()
+		h.timer.Stop()
 		changes = append(changes, h.change)
 		return true
 	})

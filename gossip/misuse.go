@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
@@ -15,7 +16,7 @@ import (
 // checkReserved returns an error if c would replace the descriptor of a known node with other data. Such a write
 // makes the node disappear from member lists, and the node overwrites the data when it republishes its descriptor.
 func (g *Gossip) checkReserved(c *command) error {
-	if c.Op != core.OpAdd || !isDescriptor(c.Key) {
+	if c.Op != core.OpAdd || !syskeys.IsDescriptor(c.Key) {
 		return nil
 	}
 	id, _ := descriptorNode(c.Key)
@@ -49,7 +50,7 @@ func (l *loop) warnIfReserved(c *command) {
 	if c.Op == core.OpDelete {
 		text = "the application deleted a reserved key, which may disrupt membership"
 	}
-	l.report(logEvent{level: slog.LevelWarn, text: text, key: c.Key})
+	l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: text, Key: c.Key})
 }
 
 // isConventional reports whether c uses a reserved key as intended. Programs that are ported from CockroachDB
@@ -75,16 +76,16 @@ func (l *loop) isConventional(c *command) bool {
 // therefore probably matches no key. The argument "use" names the setting or method that received the prefix.
 func (g *Gossip) warnIfPattern(use, prefix string) {
 	if strings.HasPrefix(prefix, "^") || strings.HasSuffix(prefix, "*") {
-		g.warnOnce(use, logEvent{key: prefix, args: []any{"what", use},
-			text: `key prefix looks like a pattern but is matched literally; use a plain prefix such as "load:"`})
+		g.warnOnce(use, nodelog.Event{Key: prefix, Args: []any{"what", use},
+			Text: `key prefix looks like a pattern but is matched literally; use a plain prefix such as "load:"`})
 	}
 }
 
 // warnOnce logs e as a warning, unless the node has already logged one of this kind. The kind must be a constant.
-func (g *Gossip) warnOnce(kind string, e logEvent) {
+func (g *Gossip) warnOnce(kind string, e nodelog.Event) {
 	if _, warned := g.warned.LoadOrStore(kind, nil); !warned {
-		e.level = slog.LevelWarn
-		e.locate(g.cfg.Logger)
+		e.Level = slog.LevelWarn
+		e.Locate(g.cfg.Logger)
 		g.report(e)
 	}
 }

@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
@@ -84,8 +83,4 @@ func fromWire(a wire.Addr) transport.Addr { return transport.MakeAddr(a.Network,
 
 func toWire(a transport.Addr) wire.Addr {
 	return wire.Addr{Network: a.Network(), Address: a.String()}
-}
-
-func compareAddrs(a, b wire.Addr) int {
-	return cmp.Or(strings.Compare(a.Network, b.Network), strings.Compare(a.Address, b.Address))
 }

@@ -3,6 +3,7 @@ package gossip
 import (
 	"fmt"
 
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -24,6 +25,35 @@ type Observer struct {
 
 	// InfoRefused is called when the node rejects an entry, whether it came from a peer or was written locally.
 	InfoRefused func(key string, err error)
+}
+
+// The following methods return a nodelog.Event.Notify function for the event that they name, or nil if o is nil.
+
+func (o *Observer) linkUp(p Peer) func()   { return o.notify(func() { callIfSet(o.LinkUp, p) }) }
+func (o *Observer) linkDown(p Peer) func() { return o.notify(func() { callIfSet(o.LinkDown, p) }) }
+func (o *Observer) refused(err *RefusedError) func() {
+	return o.notify(func() { callIfSet(o.Refused, err) })
+}
+
+func (o *Observer) infoRefused(key string, err error) func() {
+	return o.notify(func() {
+		if o.InfoRefused != nil {
+			o.InfoRefused(key, err)
+		}
+	})
+}
+
+func (o *Observer) notify(call func()) func() {
+	if o == nil {
+		return nil
+	}
+	return call
+}
+
+func callIfSet[T any](f func(T), about T) {
+	if f != nil {
+		f(about)
+	}
 }
 
 // A Peer describes the node at the other end of a link.
@@ -79,3 +109,8 @@ func (e *RefusedError) Error() string {
 
 // Unwrap returns e.Reason.
 func (e *RefusedError) Unwrap() error { return e.Reason }
+
+// logged returns p in the form that the log uses.
+func (p Peer) logged() nodelog.Peer {
+	return nodelog.Peer{NodeID: uint64(p.NodeID), Name: p.Name, Addr: p.Addr}
+}

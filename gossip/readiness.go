@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -131,7 +132,7 @@ func (g *Gossip) WaitReady(ctx context.Context) error {
 		c := &command{Command: core.Command{Op: core.OpCatchUp}, reply: make(chan response, 1)}
 		_ = g.enqueue(c) // prompts the core to check now; if this fails, the core checks later anyway
 		defer g.cfg.Clock.AfterFunc(slowReadiness, func() {
-			g.report(logEvent{level: slog.LevelWarn, text: "node is not ready yet", err: g.whyNotReady()})
+			g.report(nodelog.Event{Level: slog.LevelWarn, Text: "node is not ready yet", Err: g.whyNotReady()})
 		}).Stop()
 	}
 	err := g.waitUntil(ctx, g.ready, "the node is ready")
@@ -168,7 +169,7 @@ func (j *joining) checkReady() {
 	if j.state.caughtUp && j.core.Ready() && !j.core.LacksRoom() && !j.core.AwaitsWithheld() && j.g.endWarmUp() {
 		j.isReady = true
 		close(j.g.ready)
-		j.report(logEvent{level: slog.LevelInfo, text: "node is ready"})
+		j.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "node is ready"})
 		return
 	}
 	missing, isPartial := j.core.MissingSeeds()

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 )
 
 // Shutdown stops the node without losing writes or leaving calls in doubt. It works in these steps:
@@ -55,7 +56,7 @@ func (g *Gossip) shutDown(ctx context.Context, stays bool) error {
 		g.request(ctx, core.OpSync, untilProcessed)
 		_ = g.SetDraining(true) // without the announcement, callers still get errors that are safe to repeat
 	}
-	g.report(logEvent{level: slog.LevelInfo, text: "node is shutting down"})
+	g.report(nodelog.Event{Level: slog.LevelInfo, Text: "node is shutting down"})
 	if err := g.callPort.drain(ctx); err != nil {
 		return err
 	}

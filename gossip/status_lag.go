@@ -4,7 +4,9 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 )
 
 // Lag describes how far a node is behind the peers that it can reach. The zero value means that the node is keeping
@@ -37,6 +39,9 @@ type Lag struct {
 	Stalled bool
 }
 
+// lagWarnings is the sequence of intervals at which a node repeats the warning that it is behind.
+var lagWarnings = backoff.New(time.Minute, 10*time.Minute)
+
 // lagReporter publishes and logs the lag that the core measures. It is owned by the loop.
 type lagReporter struct {
 	*loop
@@ -60,8 +65,8 @@ func (r *lagReporter) update(now int64) {
 	}
 	switch {
 	case lag.Since == 0 && was.Since != 0:
-		r.report(logEvent{level: slog.LevelInfo, text: "this node is no longer behind its peers",
-			args: []any{"behind", time.Duration(now - was.Since).Round(time.Second)}})
+		r.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "this node is no longer behind its peers",
+			Args: []any{"behind", time.Duration(now - was.Since).Round(time.Second)}})
 	case lag.Since == 0:
 	case was.Since == 0, lag.Stalled && !was.Stalled:
 		r.backoff = 0
@@ -73,23 +78,23 @@ func (r *lagReporter) update(now int64) {
 
 // warn logs the current lag, and schedules the next warning.
 func (r *lagReporter) warn(now int64) {
-	r.backoff = min(max(2*r.backoff, minLogBackoff), maxLogBackoff)
+	r.backoff = lagWarnings.After(r.backoff)
 	r.warnAt = now + int64(r.backoff)
-	e := logEvent{level: slog.LevelWarn, text: "this node is behind its peers and is catching up",
-		args: []any{"behind", time.Duration(now - r.last.Since).Round(time.Second)}}
+	e := nodelog.Event{Level: slog.LevelWarn, Text: "this node is behind its peers and is catching up",
+		Args: []any{"behind", time.Duration(now - r.last.Since).Round(time.Second)}}
 	if r.last.Writes > 0 {
-		e.args = append(e.args, "writes", r.last.Writes)
+		e.Args = append(e.Args, "writes", r.last.Writes)
 	}
 	if id := NodeID(r.last.Peer); id != 0 {
-		e.peer = Peer{NodeID: id, Name: r.g.NodeName(id), Addr: r.g.advertisedAddr(id)}
+		e.Peer = nodelog.Peer{NodeID: r.last.Peer, Name: r.g.NodeName(id), Addr: r.g.advertisedAddr(id)}
 	}
 	if r.last.Stalled {
-		e.text = "this node is behind its peers and is not advancing; check whether the network drops large packets (MTU)"
+		e.Text = "this node is behind its peers and is not advancing; check whether the network drops large packets (MTU)"
 	} else if !r.core.CaughtUp() {
-		e.level = slog.LevelInfo // a joining node is expected to be behind
+		e.Level = slog.LevelInfo // a joining node is expected to be behind
 	}
 	if r.last.Peer != 0 {
-		e.text += "; the named peer has some of the missing writes"
+		e.Text += "; the named peer has some of the missing writes"
 	}
-	r.report(e)
+	r.log.Report(e)
 }

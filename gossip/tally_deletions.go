@@ -176,7 +176,7 @@ func (all *tallyShares) addAgain(key string, n uint64, ttl time.Duration) {
 func (hs *histories) sweepLater() {
 	if !hs.sweeping {
 		hs.sweeping = true
-		hs.after(hs.g.cfg.Timers.TombstoneTTL, hs.sweep)
+		hs.jobs.After(hs.g.cfg.Timers.TombstoneTTL, hs.sweep)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 )
 
@@ -251,8 +252,8 @@ func (all *tallyShares) submit(s *tallyShare) bool {
 	isStopped := errors.Is(err, ErrStopped)
 	if s.noteRefusal(err) && !isStopped {
 		// Passing the key as an argument makes the log's rate limit apply to all counters together.
-		all.g.report(logEvent{level: slog.LevelWarn, text: "cannot publish a counter; retrying", args: []any{"key", s.key},
-			err: err})
+		all.g.report(nodelog.Event{Level: slog.LevelWarn, Text: "cannot publish a counter; retrying", Args: []any{"key", s.key},
+			Err: err})
 	}
 	var limit *LimitError
 	switch {

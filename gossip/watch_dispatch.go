@@ -6,6 +6,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 )
 
@@ -38,8 +39,8 @@ func (s *subscriptions) add(w *watch) {
 	// so the background read may see a change that is not in w's queue yet. On the loop, between two steps of the
 	// core, every such change has been queued, so addReplay can detect the duplicates.
 	var replay eventQueue
-	began := s.g.lastInput.Load()
-	s.background(w.name, func() error {
+	began := s.g.clock.LastStep()
+	s.jobs.Background(w.name, func() error {
 		// For a watch, use the earliest possible time, so that Match includes entries whose TTL has just elapsed.
 		// The event loop is about to send the watch an Expired event for each of them. A callback gets no such
 		// events, so it uses the current time.
@@ -125,7 +126,7 @@ func (s *subscriptions) startWorker(w *watch) {
 		return
 	}
 	w.isBusy = true
-	s.spawn(w.name, func() {
+	s.jobs.Spawn(w.name, func() {
 		defer s.g.inbox.call(w.onWorkerExit)
 		s.g.runCallback(w)
 	})
@@ -144,7 +145,7 @@ func (g *Gossip) runCallback(w *watch) {
 		w.isCalling = false
 		if err != nil {
 			g.stats.callbackPanics.Add(1)
-			g.report(logEvent{level: slog.LevelError, text: "callback panicked", key: n.rec.Key(), err: err})
+			g.report(nodelog.Event{Level: slog.LevelError, Text: "callback panicked", Key: n.rec.Key(), Err: err})
 		}
 	}
 }
@@ -155,8 +156,8 @@ func (s *subscriptions) workerExited(w *watch) {
 	if w.isBusy = false; w.isCalling {
 		w.isCalling = false
 		s.g.stats.callbackPanics.Add(1)
-		s.report(logEvent{level: slog.LevelError, text: "callback panicked",
-			key: w.current.rec.Key(), err: tasks.ErrGoexit})
+		s.log.Report(nodelog.Event{Level: slog.LevelError, Text: "callback panicked",
+			Key: w.current.rec.Key(), Err: tasks.ErrGoexit})
 	}
 	s.startWorker(w)
 }
@@ -171,8 +172,8 @@ func (s *subscriptions) systemConfig(rec *core.Record) {
 	if _, err := decodeSystemConfig([]byte(rec.Value())); err != nil {
 		g.stats.badSystemConfigs.Add(1)
 		writer := Peer{NodeID: g.writerOf(rec), Name: g.NodeName(g.writerOf(rec))}
-		s.report(logEvent{level: slog.LevelWarn, text: "ignored an invalid system config",
-			peer: writer, aboutSelf: writer.NodeID == g.GetNodeID(), key: rec.Key(), err: err})
+		s.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "ignored an invalid system config",
+			Peer: writer.logged(), AboutSelf: writer.NodeID == g.GetNodeID(), Key: rec.Key(), Err: err})
 		return
 	}
 	g.system.Store(rec)

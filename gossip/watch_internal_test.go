@@ -16,6 +16,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 )
@@ -270,7 +271,7 @@ func TestEndedWatchIsReleasedOnce(t *testing.T) {
 		}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			g := &Gossip{inbox: newInbox(), cfg: Config{Clock: clock.System()},
+			g := &Gossip{inbox: newInbox(), clock: jobs.Clock{Source: clock.System()},
 				stopped: make(chan struct{})}
 			w := newWatch(g, "", WatchOptions{}, keymatch.Prefix(""))
 			w.addReplay(newReplay([]*core.Record{record("a", 1)}, 1))
@@ -298,7 +299,7 @@ func TestLeavingLoopReleasesWatch(t *testing.T) {
 		{name: "panic", body: func() bool { panic("on purpose") }},
 		{name: "Goexit", body: func() bool { runtime.Goexit(); return false }},
 	} {
-		g := &Gossip{inbox: newInbox(), cfg: Config{Clock: clock.System()}}
+		g := &Gossip{inbox: newInbox(), clock: jobs.Clock{Source: clock.System()}}
 		w := newWatch(g, "", WatchOptions{}, keymatch.Prefix(""))
 		w.addReplay(newReplay([]*core.Record{record("a", 1), record("b", 1)}, 1))
 		ctx, cancel := context.WithCancel(t.Context())

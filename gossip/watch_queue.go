@@ -134,7 +134,7 @@ func (w *watchQueue) finishSyncs(s *syncCall) {
 
 // push queues a change for the consumer.
 func (w *watchQueue) push(c core.Change) {
-	n := queuedEvent{rec: c.Record, kind: eventKinds[c.Kind], at: w.g.lastInput.Load(),
+	n := queuedEvent{rec: c.Record, kind: eventKinds[c.Kind], at: w.g.clock.LastStep(),
 		consumerHasKey: c.Kind != core.Added && w.callback == nil}
 	w.mu.Lock()
 	if !w.isReleased {

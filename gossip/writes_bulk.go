@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -191,8 +192,8 @@ func (g *Gossip) bulkTTL(key string, info Info) (time.Duration, error) {
 	case info.NodeID != 0:
 		// The Info came from a read. Its Expires may be left over from a TTL that the caller cleared in order to
 		// make the entry permanent, in which case using Expires would lose the entry.
-		g.warnOnce("Info.Expires", logEvent{key: key,
-			text: "ignored Info.Expires of an entry that was read from a node; set Info.TTL, or clear Info.Expires"})
+		g.warnOnce("Info.Expires", nodelog.Event{Key: key,
+			Text: "ignored Info.Expires of an entry that was read from a node; set Info.TTL, or clear Info.Expires"})
 		return 0, nil
 	}
 	now := g.cfg.Clock.Now()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -228,13 +229,13 @@ func (w *warnings) checkBytes() {
 	u := &w.usage
 	if crossed(&w.isLarge, u.Bytes, w.g.warningLevel(u.Limit)) {
 		writers, prefixes := w.g.scanUsage().summary()
-		w.report(logEvent{level: slog.LevelWarn, text: "size of the entries is approaching Limits.Bytes",
-			args: []any{"bytes", u.Bytes, "limit", u.Limit, "limit_node", cmp.Or(NodeID(u.LimitNode), w.g.GetNodeID()),
+		w.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "size of the entries is approaching Limits.Bytes",
+			Args: []any{"bytes", u.Bytes, "limit", u.Limit, "limit_node", cmp.Or(NodeID(u.LimitNode), w.g.GetNodeID()),
 				"writers", writers, "prefixes", prefixes}})
 	}
 	if u.Quota > 0 && crossed(&w.isNearQuota, u.Own, u.Quota-u.Quota/5) {
-		w.report(logEvent{level: slog.LevelWarn, text: "size of this node's entries is approaching Limits.WriterBytes",
-			args: []any{"bytes", u.Own, "limit", u.Quota}})
+		w.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "size of this node's entries is approaching Limits.WriterBytes",
+			Args: []any{"bytes", u.Own, "limit", u.Quota}})
 	}
 }
 

@@ -92,6 +92,12 @@ func IsReserved(key string) (reserved bool) {
 	return reserved || key == ClusterID || key == Sentinel || key == uptime
 }
 
+// IsDescriptor reports whether key is that of a node's descriptor.
+func IsDescriptor(key string) bool {
+	_, ok := ParseNode(key, DescriptorPrefix)
+	return ok
+}
+
 // IsMembership reports whether key is reserved or bans a node. The limits on bytes and on the write rate do not
 // apply to these keys, so that a full cluster can still manage its members.
 func IsMembership(key string) bool {

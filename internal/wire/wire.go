@@ -7,7 +7,11 @@
 // that change per hop: the hop count, the age, and the incarnation unless the link has already declared it.
 package wire
 
-import "strconv"
+import (
+	"cmp"
+	"strconv"
+	"strings"
+)
 
 // Reason, Verdict, Refusal, State and Mode mirror the enums in package gossippb.
 type (
@@ -110,6 +114,11 @@ func (c Caps) Has(want Caps) bool { return c&want == want }
 
 // Addr is a network address, as a node advertises it.
 type Addr struct{ Network, Address string }
+
+// Compare orders addresses by network, and then by address.
+func (a Addr) Compare(b Addr) int {
+	return cmp.Or(strings.Compare(a.Network, b.Network), strings.Compare(a.Address, b.Address))
+}
 
 // Stamp is a hybrid logical clock timestamp.
 type Stamp struct {

@@ -1,4 +1,4 @@
-package gossip
+package persist
 
 import (
 	"context"
@@ -10,7 +10,9 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/storage"
 )
@@ -50,10 +52,10 @@ const (
 	storedPeersWindow = time.Minute
 )
 
-// storedPeers persists the addresses of the linked peers. After a restart, they serve as seeds if the resolvers
-// fail or return no other node. It is owned by the loop.
-type storedPeers struct {
-	storeWriter
+// Peers persists the addresses of the linked peers. After a restart, they serve as seeds if the resolvers
+// fail or return no other node.
+type Peers struct {
+	writer
 
 	linked  []wire.Addr // sorted addresses of the linked peers
 	writing []wire.Addr // addresses passed to the most recent write
@@ -68,49 +70,39 @@ type storedPeers struct {
 	offered    bool        // whether lastRun has been passed to the core
 }
 
-func newStoredPeers(l *loop) *storedPeers {
-	p := new(storedPeers)
-	p.storeWriter = storeWriter{loop: l, name: "put peers into the store", lock: make(chan struct{}, 1),
-		failure:    logEvent{level: slog.LevelWarn, text: "failed to persist peer addresses"},
-		minBackoff: peersWriteInterval, maxBackoff: peersWriteInterval,
-		prepare: p.write, written: p.noteWritten,
-	}
-	return p
-}
-
-// linksChanged schedules a write if the set of linked peers has changed.
+// LinksChanged schedules a write if the set of linked peers has changed.
 //
 // Losing the last link does not clear the stored peers, because the node needs them after a restart. The set is
 // also frozen once the node starts to leave. If all nodes leave at the same time, at least one end of each link
 // therefore remembers the other, and the cluster can re-form.
-func (p *storedPeers) linksChanged() {
-	if p.g.cfg.Store == nil || p.leaving {
+func (p *Peers) LinksChanged(links []core.LinkInfo) {
+	if p.cfg.Store == nil || p.leaving {
 		return
 	}
 	var linked []wire.Addr
-	for _, k := range p.state.links {
-		if k.Admitted && !k.Caller && !k.DialOnly && k.Addr != toWire(p.g.addr) && storable(k.Addr) {
+	for _, k := range links {
+		if k.Admitted && !k.Caller && !k.DialOnly && k.Addr != p.cfg.Addr && storable(k.Addr) {
 			linked = append(linked, k.Addr)
 		}
 	}
 	if len(linked) == 0 {
 		return
 	}
-	slices.SortFunc(linked, compareAddrs)
+	slices.SortFunc(linked, wire.Addr.Compare)
 	linked = slices.Compact(linked)
 	p.linked = linked[:min(len(linked), maxStoredPeers)]
 	if !p.linkedOnce {
 		p.linkedOnce = true
-		p.after(storedPeersWindow, p.forget)
+		p.cfg.Jobs.After(storedPeersWindow, p.forget)
 	}
 	if !slices.Equal(p.linked, p.writing) {
 		p.schedule(firstPeersWrite)
 	}
 }
 
-// write returns a function that persists the addresses of the linked peers, or nil if they have not changed since
+// prepare returns a function that persists the addresses of the linked peers, or nil if they have not changed since
 // the last write.
-func (p *storedPeers) write() func(context.Context) error {
+func (p *Peers) prepare() func(context.Context) error {
 	if slices.Equal(p.linked, p.writing) {
 		return nil
 	}
@@ -118,20 +110,20 @@ func (p *storedPeers) write() func(context.Context) error {
 	return p.put(p.linked)
 }
 
-func (p *storedPeers) noteWritten(failed error) {
+func (p *Peers) noteWritten(failed error) {
 	if failed != nil {
 		p.writing = nil
 	}
 	p.schedule(peersWriteInterval)
 }
 
-func (p *storedPeers) put(addrs []wire.Addr) func(context.Context) error {
-	return func(ctx context.Context) error { return p.g.cfg.Store.Put(ctx, peersKey, encodePeers(addrs)) }
+func (p *Peers) put(addrs []wire.Addr) func(context.Context) error {
+	return func(ctx context.Context) error { return p.cfg.Store.Put(ctx, peersKey, encodePeers(addrs)) }
 }
 
-// leave records the members at the time Leave is called. Waiting until shutdown would be too late: if all nodes
+// Leave records the members at the time when the node leaves. Waiting until shutdown would be too late: if all nodes
 // leave at the same time, their descriptors are deleted by then.
-func (p *storedPeers) leave(members []wire.Addr) {
+func (p *Peers) Leave(members []wire.Addr) {
 	if !p.leaving {
 		p.leaving, p.members = true, members
 	}
@@ -139,14 +131,14 @@ func (p *storedPeers) leave(members []wire.Addr) {
 
 // writeFinal persists the addresses of the linked peers at shutdown. If there are fewer than maxStoredPeers, it
 // adds the addresses of other live members up to that limit.
-func (p *storedPeers) writeFinal(members []wire.Addr) {
+func (p *Peers) writeFinal(members []wire.Addr) {
 	if len(p.linked) == 0 {
 		return
 	}
 	if p.leaving {
 		members = p.members
 	}
-	addrs, own := slices.Clone(p.linked), toWire(p.g.addr)
+	addrs, own := slices.Clone(p.linked), p.cfg.Addr
 	for _, a := range members {
 		if len(addrs) < maxStoredPeers && a != own && storable(a) && !slices.Contains(addrs, a) {
 			addrs = append(addrs, a)
@@ -156,27 +148,27 @@ func (p *storedPeers) writeFinal(members []wire.Addr) {
 }
 
 // forget discards the peers of the previous run, and withdraws them from the core's seeds.
-func (p *storedPeers) forget() {
+func (p *Peers) forget() {
 	p.lastRun, p.forgotten = nil, true
 	if p.offered {
-		p.resolvers.resend()
+		p.cfg.SeedsChanged()
 	}
 }
 
-// previous returns the peers of the previous run, for use as seeds when the resolvers return no other node. The
+// Previous returns the peers of the previous run, for use as seeds when the resolvers return no other node. The
 // argument is true if any resolver has failed or is still running.
 //
 // The addresses are loaded lazily: immediately if the argument is true, and otherwise after peersReadDelay. The
 // result is nil until they are loaded, and again after p.forget has been called.
-func (p *storedPeers) previous(failing bool) []wire.Addr {
-	if p.g.cfg.Store == nil || p.forgotten {
+func (p *Peers) Previous(failing bool) []wire.Addr {
+	if p.cfg.Store == nil || p.forgotten {
 		return nil
 	}
-	now := p.g.now().Mono
+	now := p.cfg.Jobs.Now().Mono
 	if p.readAt == 0 && !failing {
 		if p.aloneSince == 0 {
 			p.aloneSince = now
-			p.after(peersReadDelay, p.resolvers.resend)
+			p.cfg.Jobs.After(peersReadDelay, p.cfg.SeedsChanged)
 		}
 		if now-p.aloneSince < int64(peersReadDelay) {
 			return nil
@@ -185,8 +177,8 @@ func (p *storedPeers) previous(failing bool) []wire.Addr {
 	if p.readAt == 0 {
 		p.readAt = now
 		var peers []wire.Addr
-		p.background("read peers from the store", func() error {
-			return infodb.ReadValue(p.ctx, p.g.cfg.Store, peersKey, func(value []byte) (err error) {
+		p.cfg.Jobs.Background("read peers from the store", func() error {
+			return infodb.ReadValue(p.cfg.Jobs.Context, p.cfg.Store, peersKey, func(value []byte) (err error) {
 				if peers, err = decodePeers(value); err != nil {
 					err = fmt.Errorf("%w: %w", storage.ErrDamaged, err)
 				}
@@ -202,18 +194,18 @@ func (p *storedPeers) previous(failing bool) []wire.Addr {
 }
 
 // read handles the result of loading the stored peers, and passes their addresses to the core.
-func (p *storedPeers) read(peers []wire.Addr, failed error) {
+func (p *Peers) read(peers []wire.Addr, failed error) {
 	switch {
 	case failed != nil:
 		if !errors.Is(failed, storage.ErrDamaged) {
 			p.readAt = 0 // read the Store again after the next resolver round
 		}
-		p.report(logEvent{level: slog.LevelWarn, text: "failed to load persisted peer addresses", err: failed})
+		p.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "failed to load persisted peer addresses", Err: failed})
 	case len(peers) > 0 && !p.forgotten:
 		p.lastRun = peers
-		p.report(logEvent{level: slog.LevelInfo, args: []any{"peers", len(peers)},
-			text: "no seeds found; trying the peers of the previous run"})
-		p.resolvers.resend()
+		p.cfg.Log.Report(nodelog.Event{Level: slog.LevelInfo, Args: []any{"peers", len(peers)},
+			Text: "no seeds found; trying the peers of the previous run"})
+		p.cfg.SeedsChanged()
 	}
 }
 

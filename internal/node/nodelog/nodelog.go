@@ -1,0 +1,229 @@
+// Package nodelog delivers the events of a node to the application's Logger and Observer. It calls both on background
+// goroutines, so that a slow handler cannot delay the event loop, and limits the rate of repeated log lines.
+package nodelog
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"runtime"
+	"sync/atomic"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/node/jobs"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/shrink"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// These log keys distinguish the node that logs an event from the other node involved. Both hold a node ID, or 0 if
+// the node has none yet. The older keys "node", "name" and "addr" describe whichever of the two nodes the log line
+// is about.
+const (
+	selfKey = "self"      // ID of the node that logs the line; present on every line
+	PeerKey = "peer_node" // ID of the other node; present only if the line is about another node
+)
+
+// An Event is a record for the Logger and, optionally, a notification for the Observer. Peer, From, Key and Err are
+// left out of the record if they have their zero value.
+type Event struct {
+	Level     slog.Level
+	Text      string // the log message; constant for each kind of event
+	Peer      Peer
+	AboutSelf bool           // whether Peer describes the local node rather than another one
+	From      transport.Addr // remote address of the link, if it differs from Peer.Addr
+	Key       string
+	Err       error
+	Args      []any  // additional attributes, in the form that slog.Record.Add accepts
+	Notify    func() // calls the Observer; nil if the event is only logged
+	Variant   string // distinguishes events with the same Text for rate limiting
+	Unlimited bool   // bypasses the rate limit; for events that are already limited in another way
+
+	self   uint64  // ID of the local node; set by Log.Queue
+	source uintptr // program counter of the reporting code, for slog.HandlerOptions.AddSource
+}
+
+// A Peer is the node that an Event is about.
+type Peer struct {
+	NodeID uint64
+	Name   string
+	Addr   transport.Addr
+}
+
+// Locate records the source position of the code that reported e, which is the caller of Locate's caller. It does
+// nothing if e already has a position or there is no Logger.
+func (e *Event) Locate(logger *slog.Logger) {
+	if logger == nil || e.source != 0 {
+		return
+	}
+	var callers [1]uintptr
+	runtime.Callers(3, callers[:]) // skip Callers, Locate and its caller
+	e.source = callers[0]
+}
+
+func (e *Event) log(logger *slog.Logger) {
+	ctx := context.Background()
+	if !logger.Enabled(ctx, e.Level) {
+		return
+	}
+	record := slog.NewRecord(time.Now(), e.Level, e.Text, e.source)
+	record.Add(selfKey, e.self)
+	if e.Peer != (Peer{}) {
+		if !e.AboutSelf {
+			record.Add(PeerKey, e.Peer.NodeID)
+		}
+		record.Add("node", e.Peer.NodeID)
+		if e.Peer.Name != "" {
+			record.Add("name", e.Peer.Name)
+		}
+		record.Add("addr", e.Peer.Addr.String())
+	}
+	if !e.From.IsZero() {
+		record.Add("from", e.From.String())
+	}
+	if e.Key != "" {
+		record.Add("key", e.Key)
+	}
+	record.Add(e.Args...)
+	if e.Err != nil {
+		record.Add("err", e.Err)
+	}
+	_ = logger.Handler().Handle(ctx, record) // slog.Logger also ignores handler errors
+}
+
+// maxQueuedEvents is the maximum number of events queued for the Logger, and likewise for the Observer. Further
+// events are dropped and counted in Config.Dropped.
+const maxQueuedEvents = 1024
+
+// Config holds the dependencies of a Log.
+type Config struct {
+	Logger  *slog.Logger // nil if nothing is logged
+	Jobs    *jobs.Runner
+	NodeID  *atomic.Uint64 // the current ID of the local node
+	Dropped *atomic.Uint64 // counts the events that are lost because a queue is full or a handler panics
+
+	// IsLimit reports whether the error of an event, which may be nil, says that a limit is reached. That is one
+	// condition for the rate limit, however many keys and peers it affects.
+	IsLimit func(error) bool
+}
+
+// A Log delivers the events of one node. Only the event loop may use it.
+type Log struct {
+	cfg      Config
+	logger   sink
+	observer sink
+	limiter  limiter // rate limit for the Logger; the Observer is not limited
+	armed    bool    // whether a timer is set for the limiter's next deadline
+}
+
+// New returns an empty Log.
+func New(cfg Config) *Log {
+	return &Log{cfg: cfg, logger: sink{name: "Logger"}, observer: sink{name: "Observer"}}
+}
+
+// HasLogger reports whether there is a Logger. Without one, work that only leads to log lines can be skipped.
+func (l *Log) HasLogger() bool { return l.cfg.Logger != nil }
+
+// Shrink frees the memory that the rate limit keeps for kinds of events that no longer occur.
+func (l *Log) Shrink() { l.limiter = shrink.Slice(l.limiter) }
+
+// A sink is the queue of calls to the Logger or to the Observer. The loop appends to queue, and hands the
+// calls to a goroutine one batch at a time. While busy is true, that goroutine owns batch and next.
+type sink struct {
+	name  string
+	queue []func()
+	batch []func()
+	next  int // index in batch of the next call to make
+	busy  bool
+}
+
+// Report logs e and notifies the Observer.
+func (l *Log) Report(e Event) {
+	e.Locate(l.cfg.Logger)
+	l.Queue(e)
+	l.startSinks()
+}
+
+// Queue queues e for the Logger and the Observer, without starting its delivery.
+func (l *Log) Queue(e Event) {
+	e.Locate(l.cfg.Logger)
+	e.self = cmp.Or(e.self, l.cfg.NodeID.Load()) // an event that the limiter has delayed keeps its original ID
+	now := l.cfg.Jobs.Now().Mono
+	if l.HasLogger() && l.limiter.allow(now, &e, l.cfg.IsLimit) {
+		l.queueCall(&l.logger, func() { e.log(l.cfg.Logger) })
+	}
+	if e.Notify != nil {
+		l.queueCall(&l.observer, e.Notify)
+	}
+	l.arm(now)
+}
+
+func (l *Log) queueCall(s *sink, call func()) {
+	if len(s.queue) == maxQueuedEvents {
+		l.cfg.Dropped.Add(1)
+		return
+	}
+	s.queue = append(s.queue, call)
+}
+
+// arm sets a timer for the limiter's next deadline, at which suppressed events are summarized.
+func (l *Log) arm(now int64) {
+	if l.armed || len(l.limiter) == 0 {
+		return
+	}
+	l.armed = true
+	l.cfg.Jobs.After(time.Duration(l.limiter.nextAt()-now), func() {
+		l.armed = false
+		now := l.cfg.Jobs.Now().Mono
+		for _, e := range l.limiter.expire(now, false) {
+			l.Queue(e)
+		}
+		l.startSinks()
+		l.arm(now)
+	})
+}
+
+// startSinks starts delivering the queued events, and reports whether any delivery is in progress.
+func (l *Log) startSinks() (busy bool) {
+	l.startSink(&l.logger)
+	l.startSink(&l.observer)
+	return l.logger.busy || l.observer.busy
+}
+
+// startSink starts a goroutine that delivers the queued events of s, unless one is running. If a handler calls
+// runtime.Goexit in the middle of a batch, a new goroutine continues with the next event.
+func (l *Log) startSink(s *sink) {
+	if s.busy {
+		return
+	}
+	if s.next == len(s.batch) {
+		s.batch, s.queue, s.next = s.queue, nil, 0
+	}
+	if len(s.batch) == 0 {
+		return
+	}
+	s.busy = true
+	l.cfg.Jobs.Background(s.name, func() error {
+		for s.next < len(s.batch) {
+			call := s.batch[s.next]
+			s.next++
+			if err := tasks.Guard(func() error { call(); return nil }); err != nil {
+				l.cfg.Dropped.Add(1)
+			}
+		}
+		return nil
+	}, func(error) {
+		s.busy = false
+		l.startSink(s)
+	})
+}
+
+// Flush starts delivering the events that remain at shutdown, including those that the limiter has suppressed, and
+// reports whether there are any. It must only be called when all goroutines of the node have finished.
+func (l *Log) Flush() (more bool) {
+	for _, e := range l.limiter.expire(l.cfg.Jobs.Now().Mono, true) {
+		l.Queue(e)
+	}
+	l.logger.busy, l.observer.busy = false, false
+	return l.startSinks()
+}

@@ -1,0 +1,95 @@
+// Package persist decides what a node writes to its Store and when, and loads that state at the next start. The state
+// has three parts, which are written independently: the [Incarnation], the [Entries] and the [Peers].
+//
+// Only the node's event loop may use the types of this package, except where a method says otherwise. All I/O runs
+// on background goroutines.
+package persist
+
+import (
+	"cmp"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/backoff"
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/infodb"
+	"github.com/grapevine-go/grapevine/internal/node/jobs"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/wire"
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+// Config holds the settings and dependencies of a State.
+type Config struct {
+	// These settings are those of gossip.Config. Nothing is persisted if Store is nil.
+	Store           storage.Store
+	KeepNodeID      bool
+	KeepInfos       []string
+	Name, ClusterID string
+	Addr            wire.Addr // the node's advertised address
+	Timers          core.Timers
+
+	Jobs *jobs.Runner
+	Log  *nodelog.Log
+
+	// Background goroutines also use the fields in this group.
+	Report                    func(nodelog.Event) // passes an event to Log by way of the loop
+	NodeID                    *atomic.Uint64      // the node's current ID
+	Records                   *readindex.Index    // the live entries
+	Errors, RetentionExceeded *atomic.Uint64      // the counters of gossip.Stats
+
+	// These functions query the node.
+	Core      func() *core.Core      // returns nil until the node has loaded the Store
+	Cluster   func() string          // returns the current cluster ID
+	IsOwnBan  func(key string) bool  // reports whether an entry under key bans this node
+	IsWaiting func(call uint64) bool // reports whether the caller of Entries.Await still waits
+
+	// These functions notify the node.
+	ErrChanged   func()                   // the result of State.Err may have changed
+	Persisted    func(incarnation uint64) // the argument of Incarnation.Persist is durable
+	Attempted    func()                   // a write of the incarnation has ended; follows Persisted
+	Stored       func(call uint64)        // the changes that preceded Entries.Await are durable
+	SeedsChanged func()                   // the result of Peers.Previous may have changed
+}
+
+// State is the persisted state of one node.
+type State struct {
+	cfg         Config
+	Incarnation Incarnation
+	Entries     Entries
+	Peers       Peers
+}
+
+// New returns a State that has not been loaded yet. Call Load and Restore before anything is written.
+func New(cfg Config) *State {
+	s := &State{cfg: cfg}
+	s.Incarnation.writer = s.newWriter("put into the store", &s.Incarnation, backoff.New(100*time.Millisecond, 10*time.Second),
+		slog.LevelError, "failed to persist the incarnation; the node cannot join until the store works")
+	s.Peers.writer = s.newWriter("put peers into the store", &s.Peers, backoff.New(peersWriteInterval, peersWriteInterval),
+		slog.LevelWarn, "failed to persist peer addresses")
+	s.Entries.writer = s.newWriter("put infos into the store", &s.Entries, backoff.New(infosWriteDelay, time.Minute),
+		slog.LevelError, "failed to persist entries")
+	s.Entries.incarnation = &s.Incarnation
+	if len(cfg.KeepInfos) > 0 {
+		s.Entries.store = infodb.New(cfg.Store, infodb.Owner{Node: cfg.NodeID.Load(), Name: cfg.Name, Cluster: cfg.ClusterID}, cfg.Timers)
+	}
+	return s
+}
+
+func (s *State) newWriter(name string, p part, retries backoff.Policy[time.Duration], level slog.Level, failure string) writer {
+	return writer{cfg: &s.cfg, name: name, part: p, retries: retries, failure: nodelog.Event{Level: level, Text: failure},
+		anyErr: s.Err, lock: make(chan struct{}, 1)}
+}
+
+// Err returns the error of a part whose last write failed, or nil if there is no such part.
+func (s *State) Err() error { return cmp.Or(s.Entries.err, s.Incarnation.err, s.Peers.err) }
+
+// WriteFinal starts the last write of each part at shutdown. isDuplicate is true if the node is stopping because another
+// process has the same ID, and members holds the addresses of the live members.
+func (s *State) WriteFinal(isDuplicate bool, members []wire.Addr) {
+	s.Incarnation.writeFinal(isDuplicate)
+	s.Entries.writeFinal()
+	s.Peers.writeFinal(members)
+}

@@ -1,0 +1,172 @@
+package persist
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip/gossippb"
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/infodb"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// LastRun is the state that the node's previous run left in the Store. The zero value stands for an empty Store.
+type LastRun struct {
+	Incarnation uint64
+	NodeID      uint64       // the persisted node ID, or 0 if the Store has no ID
+	Owner       infodb.Owner // the node that persisted the entries
+	HadInfos    bool         // whether the previous run persisted entries, even if none remain
+	infodb.Contents
+
+	infos   []*core.Record          // the application's entries, for core.Config.Stored
+	members map[string]*core.Record // the descriptors of the members that the previous run knew, indexed by key
+}
+
+// Load reads the Store, which must not be nil. It runs on a background goroutine, before the core is created. The
+// entries are returned in a random order, with the argument instance as the random seed.
+func (s *State) Load(ctx context.Context, instance uint64) (r *LastRun, err error) {
+	r, store := new(LastRun), s.Entries.store
+	if r.Incarnation, err = s.Incarnation.readNumber(ctx, incarnationKey); err != nil {
+		return nil, err
+	}
+	if s.cfg.KeepNodeID {
+		if r.NodeID, err = s.Incarnation.readNodeID(ctx); err != nil {
+			return nil, err
+		}
+	}
+	if store == nil {
+		return r, nil
+	}
+	if err := store.Open(ctx); err != nil {
+		return nil, err
+	}
+	r.Contents, r.members = store.Read(ctx, s.cfg.Jobs.Now()), make(map[string]*core.Record)
+	r.Owner, r.HadInfos = store.Previous()
+	for _, rec := range r.Records {
+		key := rec.Key()
+		switch {
+		case !syskeys.IsReserved(key):
+			// Clear the writer's identity, so that the restored entry is not sent to peers as it is. Peers receive
+			// it only if the core later republishes it as a write of this node.
+			rec.Disown(cmp.Or(r.NodeID, s.cfg.NodeID.Load()))
+			rec.From = core.FromBase
+			r.infos = append(r.infos, rec)
+		case syskeys.IsDescriptor(key) && rec.State == wire.Live:
+			r.members[key] = rec
+		}
+	}
+	// Shuffle the entries, so that nodes that restart together republish different entries first. Each node then
+	// skips the entries that it has already received from the others. Shuffling blocks of 256 preserves memory
+	// locality.
+	parts := slices.Collect(slices.Chunk(r.infos, 256))
+	rand.New(rand.NewPCG(instance, 0)).Shuffle(len(parts), func(i, j int) {
+		parts[i], parts[j] = parts[j], parts[i]
+	})
+	r.infos, r.Records = slices.Concat(parts...), nil
+	return r, nil
+}
+
+// Restore continues from the previous run, once the node has its ID. It returns the persisted entries that the core
+// should start with, and logs any problems found while loading them.
+func (s *State) Restore(r *LastRun) []*core.Record {
+	s.Incarnation.stored.node = r.NodeID
+	return s.Entries.restore(r)
+}
+
+func (s *Entries) restore(r *LastRun) []*core.Record {
+	if s.store == nil {
+		return nil
+	}
+	now := s.cfg.Jobs.Now()
+	s.wallOffset, s.missing = now.Wall-now.Mono, r.members
+	delete(r.members, syskeys.Descriptor(s.cfg.NodeID.Load()))
+	r.infos = slices.DeleteFunc(r.infos, func(rec *core.Record) bool { return s.cfg.IsOwnBan(rec.Key()) })
+	live := 0
+	s.formerKeys = make(map[string]bool)
+	for _, rec := range r.infos {
+		if !s.persists(rec.Key()) {
+			s.formerKeys[rec.Key()] = true
+		}
+		if readindex.IsLive(rec, now.Mono) {
+			live++
+		} else {
+			s.deadStored++
+		}
+	}
+	s.partial = r.Incomplete
+	if len(r.infos) > 0 {
+		s.cfg.Log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "loaded persisted entries", Args: []any{"infos", len(r.infos)}})
+	}
+	for _, err := range r.Damaged {
+		s.cfg.Errors.Add(1)
+		s.cfg.Log.Report(nodelog.Event{Level: slog.LevelError, Text: "skipped unreadable persisted entries", Err: err})
+	}
+	at, retention := r.WrittenAt, core.Retention(s.cfg.Timers.TombstoneTTL)
+	if live > 0 && at >= core.FirstTime && now.Wall-at > retention {
+		s.cfg.RetentionExceeded.Add(1)
+		s.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Args: []any{"for", time.Duration(now.Wall - at)},
+			Text: "deleted entries may reappear: this node was down for longer than tombstones are retained"})
+	}
+	// Rewrite the Store if parts of it are damaged or use the format of an earlier release, so that the next start
+	// finds neither.
+	if len(r.Damaged) > 0 || r.HasLegacy {
+		s.scheduleRewrite()
+	}
+	return r.infos
+}
+
+// CheckCluster returns an error if the cluster ID that the node has just adopted differs from the one in its Store.
+func (s *Entries) CheckCluster(cluster string) error {
+	if s.store == nil {
+		return nil
+	}
+	return s.store.CheckCluster(cluster)
+}
+
+const (
+	// missingAfter is how long the members of the previous run have to rejoin before they count as missing. It
+	// starts when this node has joined the cluster or found no peers, and allows for a restart of the whole
+	// cluster.
+	missingAfter = 30 * time.Second
+
+	// missingFor is how long the Store keeps the descriptors of missing members. It matches how long a members.View
+	// lists them by default.
+	missingFor = 3 * time.Hour
+)
+
+// IsMissing reports whether key is that of the descriptor of a member of the previous run that has not rejoined.
+func (s *Entries) IsMissing(key string) bool { return s.missing[key] != nil }
+
+// AwaitMissing gives the members of the previous run missingAfter to rejoin, and then passes the descriptors of those
+// that have not to report. If none is missing, it calls report immediately.
+func (s *Entries) AwaitMissing(report func([]*gossippb.NodeDescriptor)) {
+	if len(s.missing) == 0 {
+		report(nil)
+		return
+	}
+	s.cfg.Jobs.After(missingAfter, func() {
+		var missing []*gossippb.NodeDescriptor
+		for _, key := range slices.Sorted(maps.Keys(s.missing)) {
+			if d := syskeys.DecodeDescriptor([]byte(s.missing[key].Value())); d != nil && syskeys.Descriptor(d.GetNodeId()) == key {
+				missing = append(missing, d)
+			} else {
+				delete(s.missing, key) // the descriptor is damaged, or was not written by a node
+			}
+		}
+		report(missing)
+		if len(missing) > 0 {
+			s.cfg.Jobs.After(missingFor, func() {
+				clear(s.missing)
+				s.scheduleRewrite()
+			})
+		}
+	})
+}
