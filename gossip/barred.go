@@ -46,7 +46,7 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 	if f.Hello == nil && f.Exchange == nil {
 		return 0
 	}
-	if g.isBarred(f.NodeID) {
+	if g.roster.isBarred(f.NodeID) {
 		return wire.Barred
 	}
 	if _, isLocal := k.conn.(*call); isLocal {
@@ -62,10 +62,10 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 	return refusal
 }
 
-func (g *Gossip) barsSelf(key string) bool {
-	return strings.HasPrefix(key, KeyBarredPrefix+separator) && key == barKey(g.GetNodeID())
+func (v *env) barsSelf(key string) bool {
+	return strings.HasPrefix(key, KeyBarredPrefix+separator) && key == barKey(v.self())
 }
 
-func (g *Gossip) isBarred(id uint64) bool {
-	return readindex.IsLive(g.records.Get(barKey(NodeID(id))), g.now().Mono)
+func (r *roster) isBarred(id uint64) bool {
+	return readindex.IsLive(r.records.Get(barKey(NodeID(id))), r.now().Mono)
 }

@@ -18,7 +18,7 @@ func record(key string, wall int64) *core.Record {
 
 // callbackQueue returns the queue of a new callback whose initial replay consists of the given records.
 func callbackQueue(replay ...*core.Record) *watch {
-	w := newCallback(&Gossip{inbox: newInbox()}, keymatch.Pattern{}, "", func(*core.Record) {})
+	w := newCallback(&Gossip{env: env{inbox: newInbox()}}, keymatch.Pattern{}, "", func(*core.Record) {})
 	w.addReplay(newReplay(replay, 1))
 	return w
 }
@@ -46,7 +46,7 @@ func TestQueuedRecordIsReplacedByNewer(t *testing.T) {
 		w.push(changeOf(core.Added, "a", 1))
 		w.push(changeOf(core.Added, "b", 1))
 		w.push(changeOf(core.Updated, "a", 2))
-		if got := w.g.stats.callbacksCoalesced.Load(); got != 1 {
+		if got := w.stats.callbacksCoalesced.Load(); got != 1 {
 			t.Errorf("with %d others queued: %d records were replaced, want 1", others, got)
 		}
 		w.push(changeOf(core.Deleted, "b", 1))
@@ -81,7 +81,7 @@ func TestCallbackQueueIsBoundedByLiveKeys(t *testing.T) {
 }
 
 func TestQueuedRecordsCoveredByReplayAreDropped(t *testing.T) {
-	w := newCallback(&Gossip{inbox: newInbox()}, keymatch.Pattern{}, "", func(*core.Record) {})
+	w := newCallback(&Gossip{env: env{inbox: newInbox()}}, keymatch.Pattern{}, "", func(*core.Record) {})
 	for _, c := range []core.Change{changeOf(core.Added, "a", 1), changeOf(core.Updated, "b", 2),
 		changeOf(core.Updated, "c", 2), changeOf(core.Added, "d", 1), changeOf(core.Deleted, "d", 2)} {
 		w.push(c)

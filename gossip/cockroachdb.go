@@ -167,7 +167,7 @@ func (g *Gossip) RegisterSystemConfigCallback(f func(*SystemConfig)) (unregister
 }
 
 // GetNodeID returns this node's ID, or 0 if it does not have one yet.
-func (g *Gossip) GetNodeID() NodeID { return NodeID(g.nodeID.Load()) }
+func (g *Gossip) GetNodeID() NodeID { return g.self() }
 
 // SetNodeDescriptor publishes a copy of desc as this node's descriptor, under the key that [MakeNodeIDKey] returns
 // for the node's ID. The descriptor stays published until the node leaves. SetNodeDescriptor may be called before

@@ -24,7 +24,9 @@ func (g *Gossip) maxAccepted() int64 {
 // nodes that can be. Each one that joins then evicts another, which has no other link and must join again. An
 // eviction is otherwise harmless, because the evicted node has other links. Only the event loop may use evictions.
 type evictions struct {
-	*loop
+	loopEnv
+	core *coreRef
+
 	evicted map[NodeID]bool // the peers whose incoming links were closed as surplus in the current period
 	count   int             // evictions in the current period that left a node without links
 	since   int64           // monotonic time at which the current period began
@@ -38,10 +40,10 @@ const (
 
 // linkDown takes note of the LinkDown event e for the link k, which may be nil.
 func (v *evictions) linkDown(k *link, peer Peer, e core.Event) {
-	if e.Down != core.Shed || k == nil || peer.DialOnly || v.g.cfg.DialOnly {
+	if e.Down != core.Shed || k == nil || peer.DialOnly || v.cfg.DialOnly {
 		return
 	}
-	if now := v.g.clock.LastStep(); v.evicted == nil || now-v.since >= int64(evictionPeriod) {
+	if now := v.clock.LastStep(); v.evicted == nil || now-v.since >= int64(evictionPeriod) {
 		v.evicted, v.count, v.since = map[NodeID]bool{}, 0, now
 	}
 	if !k.dialed && len(v.evicted) < maxEvictedMemory {

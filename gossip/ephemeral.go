@@ -13,7 +13,9 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -106,7 +108,19 @@ func (e *ephemeral) delayRestoration(now int64) {
 // upkeep refreshes the node's ephemeral entries, and makes the node's last writes when it leaves or stops. It is
 // owned by the loop.
 type upkeep struct {
-	*loop
+	loopEnv
+	core       *coreRef
+	stepAt     func(core.Now, core.Input)
+	state      *statusDraft
+	calls      pendingCalls
+	records    *readindex.Index
+	commands   *commands
+	stamps     *stamps
+	owned      *owned
+	histories  *histories
+	extensions *hook.Node
+	draining   *atomic.Bool // see Gossip.SetDraining
+
 	count int // number of ephemeral entries, which spares most nodes a lookup for each write
 
 	extensionsEnded bool // whether the extensions have made their last writes
@@ -116,7 +130,7 @@ type upkeep struct {
 // decides whether its key is ephemeral from now on. A refused one leaves the previous entry in place.
 func (u *upkeep) noteResult(c *command, err error) {
 	if c.versioned {
-		u.g.owned.versionsQueued.Add(-1)
+		u.owned.versionsQueued.Add(-1)
 	}
 	if c.Op == core.OpDelete {
 		u.noteAppliedDeletion(c)
@@ -128,10 +142,10 @@ func (u *upkeep) noteResult(c *command, err error) {
 	u.forget(c.Key)
 	if c.mode.ephemeral {
 		e := &ephemeral{key: c.Key, value: c.Value, ttl: time.Duration(c.TTL)}
-		e.delayRestoration(u.g.now().Mono)
+		e.delayRestoration(u.now().Mono)
 		// Do not use jobs.Runner.After, which takes time proportional to the number of timers.
-		e.timer = u.g.cfg.Clock.AfterFunc(e.ttl/refreshesPerTTL, func() { u.g.inbox.call(func() { u.refresh(e) }) })
-		u.g.owned.ephemerals.Store(e.key, e)
+		e.timer = u.cfg.Clock.AfterFunc(e.ttl/refreshesPerTTL, func() { u.inbox.call(func() { u.refresh(e) }) })
+		u.owned.ephemerals.Store(e.key, e)
 		u.count++
 	}
 }
@@ -140,7 +154,7 @@ func (u *upkeep) noteResult(c *command, err error) {
 func (u *upkeep) forget(key string) {
 	if e := u.find(key); e != nil {
 		e.timer.Stop()
-		u.g.owned.ephemerals.Delete(key)
+		u.owned.ephemerals.Delete(key)
 		u.count--
 	}
 }
@@ -150,7 +164,7 @@ func (u *upkeep) find(key string) *ephemeral {
 	if u.count == 0 {
 		return nil
 	}
-	v, _ := u.g.owned.ephemerals.Load(key)
+	v, _ := u.owned.ephemerals.Load(key)
 	e, _ := v.(*ephemeral)
 	return e
 }
@@ -164,10 +178,10 @@ func (u *upkeep) refresh(e *ephemeral) {
 	}
 	if e.isLost {
 		e.isLost = false
-		e.delayRestoration(u.g.now().Mono)
+		e.delayRestoration(u.now().Mono)
 	}
 	e.timer.Reset(e.ttl / refreshesPerTTL)
-	if u.g.draining.Load() && u.otherWriter(e.key) != 0 {
+	if u.draining.Load() && u.otherWriter(e.key) != 0 {
 		return
 	}
 	c := &command{Command: core.Command{Op: core.OpAdd, Key: e.key, Value: e.value, TTL: int64(e.ttl), Reserve: true},
@@ -181,7 +195,7 @@ func (u *upkeep) refresh(e *ephemeral) {
 // otherWriter returns the ID of the node that wrote the live entry under key, or 0 if there is no such entry or this
 // node wrote it.
 func (u *upkeep) otherWriter(key string) NodeID {
-	if rec := u.g.records.Get(key); rec != nil && NodeID(rec.Node) != u.g.GetNodeID() {
+	if rec := u.records.Get(key); rec != nil && NodeID(rec.Node) != u.self() {
 		return NodeID(rec.Node)
 	}
 	return 0
@@ -195,7 +209,7 @@ func (u *upkeep) noteChange(rec *core.Record) {
 	if e == nil || rec.State == wire.Live && isOwn(rec) {
 		return
 	}
-	if rec.State != wire.Live || writer == u.g.GetNodeID() || isDeparting(u.g.records.Get(MakeNodeIDKey(writer))) {
+	if rec.State != wire.Live || writer == u.self() || isDeparting(u.records.Get(MakeNodeIDKey(writer))) {
 		u.refreshSoon(e)
 	}
 }
@@ -206,7 +220,7 @@ func (u *upkeep) noteDescriptor(id NodeID, rec *core.Record) {
 	if u.count == 0 || !isDeparting(rec) {
 		return
 	}
-	for _, key := range sortedKeys(&u.g.owned.ephemerals) {
+	for _, key := range sortedKeys(&u.owned.ephemerals) {
 		if u.otherWriter(key) == id {
 			u.refreshSoon(u.find(key))
 		}
@@ -216,18 +230,18 @@ func (u *upkeep) noteDescriptor(id NodeID, rec *core.Record) {
 // refreshSoon refreshes e as early as restoreInterval allows.
 func (u *upkeep) refreshSoon(e *ephemeral) {
 	e.isLost = true
-	e.timer.Reset(time.Duration(max(0, e.restoreAt-u.g.now().Mono)))
+	e.timer.Reset(time.Duration(max(0, e.restoreAt-u.now().Mono)))
 }
 
 // finish ends the node's event streams, publishes the final count of each Tally and deletes the ephemeral entries.
 // It is called before the node asks its peers to confirm its last writes.
 func (u *upkeep) finish() {
-	if u.g.commands.left.Load() {
+	if u.commands.left.Load() {
 		return
 	}
 	u.maintainExtensions(true)
 	err := u.finishShares()
-	for _, key := range sortedKeys(&u.g.owned.ephemerals) {
+	for _, key := range sortedKeys(&u.owned.ephemerals) {
 		u.forget(key)
 		// If another node has taken over the key, as a replacement instance does, leave its entry alone.
 		if u.otherWriter(key) == 0 {
@@ -238,7 +252,7 @@ func (u *upkeep) finish() {
 		err = u.finishShares() // the deletions may have freed enough capacity
 	}
 	if err != nil {
-		u.g.owned.lostCounts.Store(&err)
+		u.owned.lostCounts.Store(&err)
 		u.log.Report(nodelog.Event{Level: slog.LevelError, Text: "additions to counters are lost; delete entries or raise the limit",
 			Err: err})
 	}
@@ -250,9 +264,9 @@ func (u *upkeep) write(cmd core.Command) { u.apply(&command{Command: cmd}) }
 
 // apply is like write, but lets the caller read c.refusal afterward.
 func (u *upkeep) apply(c *command) {
-	c.N, c.byUpkeep = u.g.commands.next(), true
+	c.N, c.byUpkeep = u.commands.next(), true
 	u.calls[c.N] = c
-	u.step(core.Input{Kind: core.InCommand, Command: &c.Command})
+	u.stepAt(u.now(), core.Input{Kind: core.InCommand, Command: &c.Command})
 }
 
 // sortedKeys returns the keys of m, which must be strings, in an order that keeps simulations reproducible.

@@ -17,7 +17,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
-	"github.com/grapevine-go/grapevine/transport"
 )
 
 // A Gossip is one node of a cluster, with its own replica of all entries. Create one with [New] and start it with
@@ -27,22 +26,15 @@ import (
 // Most programs need only [Gossip.Put], [Gossip.Delete], [Gossip.GetInfo], [Gossip.Infos] and [Gossip.Watch], usually
 // through a [Key]. The package comment groups the other methods by purpose.
 type Gossip struct {
-	cfg        Config
-	addr       transport.Addr // the Transport's advertised address
-	limits     frameLimits
-	warnBytes  int64             // the size from which the node warns even if Limits.Bytes is not near
-	sched      simhook.Scheduler // the simulator's scheduler, or nil in production
-	tracer     simhook.Tracer    // records the core's inputs and outputs; nil in production
-	inbox      *inbox
-	goroutines tasks.Group
-	stats      counters
+	env
 
-	clock     jobs.Clock
-	ran       atomic.Bool
-	called    atomic.Bool  // whether Start or Run has been called
-	startedAt atomic.Int64 // monotonic time from which the TTLs of writes made before Run count; 0 until then
-	stopping  atomic.Bool
-	accepted  atomic.Int64 // number of open incoming links
+	warnBytes  int64          // the size from which the node warns even if Limits.Bytes is not near
+	tracer     simhook.Tracer // records the core's inputs and outputs; nil in production
+	goroutines tasks.Group
+
+	ran      atomic.Bool
+	called   atomic.Bool  // whether Start or Run has been called
+	accepted atomic.Int64 // number of open incoming links
 
 	dialOnlySlots atomic.Int64 // the latest result of core.Core.DialOnlySlots
 
@@ -51,8 +43,7 @@ type Gossip struct {
 	stamps     stamps
 	records    *readindex.Index
 	snapshot   atomic.Pointer[snapshot]
-	nodeID     atomic.Uint64
-	joinedAt   atomic.Int64                // monotonic time at which the node joined the cluster; math.MaxInt64 before it has joined
+	roster     roster
 	deletions  atomic.Int64                // number of deleted and expired entries that the core still tracks
 	origins    atomic.Int64                // number of origins that the core tracks
 	tombstones atomic.Int64                // number of deleted entries that the core still tracks; included in the field deletions
@@ -60,10 +51,6 @@ type Gossip struct {
 	system     atomic.Pointer[core.Record] // the latest valid system config, or nil
 	missing    []*gossippb.NodeDescriptor  // members from the previous run that have not rejoined
 
-	// failsAt maps the key of each live suspicion (a report that a node may have failed) to the monotonic time at
-	// which the suspicion times out.
-	failsAt      sync.Map
-	unreachable  sync.Map // maps the NodeID of each member that cannot be dialed to the failed Attempt
 	watches      sync.Map // the set of active callbacks and watches, keyed by *watch
 	jsonDecoders sync.Map // maps a key name to the decodeFunc registered by Key.ShowAsJSON
 	warned       sync.Map // the set of kinds for which warnOnce has logged a warning
@@ -91,7 +78,6 @@ type Gossip struct {
 	caughtUp     chan struct{} // the node has caught up with the cluster
 	ready        chan struct{} // the node has become ready; see CheckReady
 	missingKnown chan struct{} // the list Gossip.missing has been filled in
-	stopped      chan struct{} // the node begins to stop
 	done         chan struct{} // Run returns
 }
 
@@ -135,12 +121,15 @@ func New(cfg Config) (*Gossip, error) {
 		return nil, err
 	}
 	g := &Gossip{
-		cfg:          cfg,
-		addr:         cfg.Transport.Addr(),
-		limits:       newFrameLimits(&cfg),
-		sched:        simhook.Of(cfg.Clock),
-		inbox:        newInbox(),
-		clock:        jobs.Clock{Source: cfg.Clock, Epoch: cfg.Clock.Now()},
+		env: env{
+			cfg:     cfg,
+			addr:    cfg.Transport.Addr(),
+			limits:  newFrameLimits(&cfg),
+			sched:   simhook.Of(cfg.Clock),
+			inbox:   newInbox(),
+			clock:   jobs.Clock{Source: cfg.Clock, Epoch: cfg.Clock.Now()},
+			stopped: make(chan struct{}),
+		},
 		commands:     commands{overlay: make(map[string]pendingWrite)},
 		records:      new(readindex.Index),
 		updating:     make(chan struct{}, 1),
@@ -149,13 +138,13 @@ func New(cfg Config) (*Gossip, error) {
 		caughtUp:     make(chan struct{}),
 		ready:        make(chan struct{}),
 		missingKnown: make(chan struct{}),
-		stopped:      make(chan struct{}),
 		done:         make(chan struct{}),
 	}
 	if g.warnBytes = math.MaxInt64; asked.Bytes == 0 {
 		g.warnBytes = defaultWarnBytes
 	}
 	g.commands.allowance.usage = core.Usage{Limit: cfg.Limits.Bytes, Quota: cfg.Limits.WriterBytes}
+	g.roster = roster{env: &g.env, records: g.records}
 	g.initHook()
 	g.clock.Times, _ = cfg.Clock.(simhook.Times)
 	g.tracer, _ = cfg.Clock.(simhook.Tracer)
@@ -187,17 +176,6 @@ func (g *Gossip) coreLimits() core.Limits {
 	return core.Limits{Infos: l.Infos, Spare: l.Infos / 4, Origins: l.Origins, Tombstones: l.Tombstones,
 		SpareOrigins: l.spareOrigins(),
 		Frame:        g.limits.frame, Key: l.Key, Value: l.Value, Bytes: l.Bytes, WriterBytes: l.WriterBytes}
-}
-
-// now returns the current monotonic and wall time.
-func (g *Gossip) now() core.Now { return g.clock.Now() }
-
-// report sends e to the event loop to be logged. If the loop has stopped, it counts e as dropped.
-func (g *Gossip) report(e nodelog.Event) {
-	e.Locate(g.cfg.Logger)
-	if !g.inbox.put(message{kind: inReport, body: &e}) {
-		g.stats.eventsDropped.Add(1)
-	}
 }
 
 // Done returns a channel that is closed when [Gossip.Run] returns, for any reason. If Run is never called, the

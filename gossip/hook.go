@@ -16,14 +16,15 @@ type nodeHook = hook.Hook
 
 // initHook offers g to the packages that extend it.
 func (g *Gossip) initHook() {
-	g.callPort.g = g
+	g.callPort = callPort{env: &g.env, extensions: hook.Of(g), roster: &g.roster, snapshot: &g.snapshot,
+		refusalOf: g.refusalOf, nodeName: g.NodeName, waitUntil: g.waitUntil}
 	*hook.Of(&g.nodeHook) = hook.Node{Host: host{g}, Conns: &g.callPort, Entries: host{g}, Tallies: host{g},
 		Stopping: g.stopped, Clock: g.cfg.Clock, Scheduler: g.sched, Goroutines: &g.goroutines}
 }
 
 // maintainExtensions lets the extensions write their entries. It must not be called during a step.
 func (u *upkeep) maintainExtensions(last bool) {
-	maintain := hook.Of(u.g).Callbacks().Maintain
+	maintain := u.extensions.Callbacks().Maintain
 	if maintain == nil || !u.state.running || u.extensionsEnded {
 		return
 	}
@@ -32,7 +33,7 @@ func (u *upkeep) maintainExtensions(last bool) {
 		cmd.Promised = true
 		u.write(cmd)
 	}
-	u.extensionsEnded = last && u.g.GetNodeID() != 0 // Leave has no effect on a node without an ID
+	u.extensionsEnded = last && u.self() != 0 // Leave has no effect on a node without an ID
 	maintain(hook.Turn{Incarnation: u.core.Incarnation(), Last: last, Write: write})
 }
 
@@ -52,8 +53,8 @@ func (g *Gossip) noticeEvent(rec *core.Record) {
 
 // noteIncarnation is called when the core has chosen a new incarnation.
 func (u *upkeep) noteIncarnation(n uint64) {
-	if node := hook.Of(u.g); u.g.owned.incarnation.Swap(n) != 0 && node.Callbacks().Maintain != nil {
-		node.Wake()
+	if u.owned.incarnation.Swap(n) != 0 && u.extensions.Callbacks().Maintain != nil {
+		u.extensions.Wake()
 	}
 }
 
@@ -86,7 +87,7 @@ func (h host) AwaitRunning(ctx context.Context) (uint64, error) {
 }
 
 func (h host) Incarnation(id uint64) uint64 {
-	incarnation, _ := h.g.liveIncarnation(NodeID(id), h.g.now())
+	incarnation, _ := h.g.roster.liveIncarnation(NodeID(id), h.g.now())
 	return incarnation
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -22,7 +23,10 @@ const renameWindowPings = 10
 // identity assigns the node's ID and handles conflicts with another process that uses the same ID. Only the event
 // loop may use it.
 type identity struct {
-	*loop
+	loopEnv
+	step        func(core.Input)
+	incarnation *persist.Incarnation
+
 	instance   uint64 // a hash that distinguishes this process from others with the same ID
 	linkedAt   int64  // monotonic time of the node's first link, or 0 if it has not had one
 	descriptor string // the encoded descriptor that the node last published
@@ -36,7 +40,7 @@ type identity struct {
 // argument first, which is the configured ID. If both are 0, it generates a new ID.
 func (i *identity) adopt(stored, first NodeID) {
 	id := cmp.Or(stored, first, i.newID())
-	i.g.nodeID.Store(uint64(id))
+	i.nodeID.Store(uint64(id))
 	if stored == 0 {
 		i.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "store has no node ID; assigning one",
 			Args: []any{"node", uint64(id)}})
@@ -45,36 +49,37 @@ func (i *identity) adopt(stored, first NodeID) {
 
 // newID generates an ID that is unique with high probability. Like the IDs from [MakeNodeID], it has 52 bits.
 func (i *identity) newID() NodeID {
-	return NodeID(max(1, wire.Hash(i.instance, uint64(i.g.GetNodeID()))>>12))
+	return NodeID(max(1, wire.Hash(i.instance, uint64(i.self()))>>12))
 }
 
 // handleDuplicate is called when this node has to give up its ID, because the process at the address winner uses
 // the same ID. Without KeepNodeID, the node stops. With KeepNodeID, a node that has only just joined switches to a
 // new ID and keeps running, while a node that joined earlier persists a new ID for its next start and then stops.
-func (i *identity) handleDuplicate(winner wire.Addr) {
-	g, id, err := i.g, i.newID(), i.duplicateError(winner)
+// The result is the error with which the node must stop, or nil.
+func (i *identity) handleDuplicate(winner wire.Addr) (fatal error) {
+	id, err := i.newID(), i.duplicateError(winner)
 	switch {
-	case i.fatal != nil: // already stopping, so keep the ID; otherwise a banned node could return under a new one
-	case !g.cfg.KeepNodeID:
-		i.fail(err)
-	case i.linkedAt != 0 && g.now().Mono-i.linkedAt > renameWindowPings*int64(g.cfg.Timers.Ping):
-		i.store.Incarnation.ReplaceNodeID(uint64(id))
-		i.fail(err)
+	case !i.cfg.KeepNodeID:
+		return err
+	case i.linkedAt != 0 && i.now().Mono-i.linkedAt > renameWindowPings*int64(i.cfg.Timers.Ping):
+		i.incarnation.ReplaceNodeID(uint64(id))
+		return err
 	default:
-		i.log.Report(nodelog.Event{Level: slog.LevelWarn, Err: err, Args: []any{nodelog.PeerKey, uint64(g.GetNodeID()), "new", uint64(id)},
+		i.log.Report(nodelog.Event{Level: slog.LevelWarn, Err: err, Args: []any{nodelog.PeerKey, uint64(i.self()), "new", uint64(id)},
 			Text: "duplicate node ID: another process keeps it; this node is switching to a new ID"})
-		g.nodeID.Store(uint64(id))
+		i.nodeID.Store(uint64(id))
 		c := core.Command{Op: core.OpDescriptor, Value: i.descriptor}
 		i.applyNodeID(&c)
 		c.Op = core.OpRename
 		i.step(core.Input{Kind: core.InCommand, Command: &c})
+		return nil
 	}
 }
 
 // applyNodeID rewrites c, a command that publishes this node's descriptor, to use the node's current ID. The ID may
 // have changed since the command was queued.
 func (i *identity) applyNodeID(c *core.Command) {
-	id := i.g.GetNodeID()
+	id := i.self()
 	if c.Value == "" { // the application has not set a descriptor
 		c.Node = uint64(id)
 		return
@@ -96,11 +101,11 @@ func (i *identity) applyNodeID(c *core.Command) {
 
 // noteHello records the peer's address and name if its handshake, frame f, claims this node's ID.
 func (i *identity) noteHello(k *link, f *wire.Frame) {
-	if f.NodeID == 0 || f.NodeID != uint64(i.g.GetNodeID()) {
+	if f.NodeID == 0 || f.NodeID != uint64(i.self()) {
 		return
 	}
 	i.duplicateAddr, i.duplicateName = f.Addr, k.name
-	if k.dialed && (f.Addr.Address == "" || f.Addr == toWire(i.g.addr)) {
+	if k.dialed && (f.Addr.Address == "" || f.Addr == toWire(i.addr)) {
 		// The advertised address is empty or the same as this node's, so identify the other process by the dialed
 		// address, as the core does.
 		i.duplicateAddr = toWire(k.addr)
@@ -110,7 +115,7 @@ func (i *identity) noteHello(k *link, f *wire.Frame) {
 // noteDescriptor records the address and name in rec if it is a descriptor that another process wrote with this
 // node's ID.
 func (i *identity) noteDescriptor(rec *core.Record) {
-	id := i.g.GetNodeID()
+	id := i.self()
 	if rec.From == 0 || NodeID(rec.Node) != id || rec.Key() != MakeNodeIDKey(id) {
 		return
 	}
@@ -130,11 +135,10 @@ func (i *identity) nameOf(addr wire.Addr) string {
 
 // duplicateError returns the error that reports that the process at addr has won the conflict over this node's ID.
 func (i *identity) duplicateError(addr wire.Addr) error {
-	g := i.g
-	if g.cfg.DialOnly { // the addresses of such nodes are usually on loopback, and would mislead
+	if i.cfg.DialOnly { // the addresses of such nodes are usually on loopback, and would mislead
 		return fmt.Errorf("%w: %d is already in use by another process; this is the dial-only node %s",
-			ErrDuplicateNodeID, g.GetNodeID(), quoted(g.cfg.Name))
+			ErrDuplicateNodeID, i.self(), quoted(i.cfg.Name))
 	}
 	return fmt.Errorf("%w: %d is already in use by the process %sat %v; this is the process %sat %v",
-		ErrDuplicateNodeID, g.GetNodeID(), quotedName(i.nameOf(addr)), fromWire(addr), quotedName(g.cfg.Name), g.addr)
+		ErrDuplicateNodeID, i.self(), quotedName(i.nameOf(addr)), fromWire(addr), quotedName(i.cfg.Name), i.addr)
 }

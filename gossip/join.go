@@ -12,12 +12,21 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
 // joining detects when the node has caught up and joined the cluster. It is owned by the loop.
 type joining struct {
-	*loop
+	loopEnv
+	core            *coreRef
+	state           *statusDraft
+	calls           pendingCalls
+	isolation       *isolation
+	caughtUp, ready chan<- struct{} // the channels of Gossip
+	whyNotReady     func() error
+	endWarmUp       func() bool
+
 	waiting []*command // pending WaitJoined calls
 
 	isSynced bool // the node has been sent the cluster's entries, whether or not it had room for them
@@ -36,19 +45,19 @@ func (j *joining) check() {
 		j.isSynced = true
 		j.linksChanged()
 		if j.core.LacksRoom() {
-			j.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "node cannot catch up", Err: j.g.whyNotReady()})
+			j.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "node cannot catch up", Err: j.whyNotReady()})
 		}
 		j.lacksOrigins = true
 		if err := j.checkOwnOrigins(); err != nil {
-			j.g.stats.limitHits.Add(1)
+			j.stats.limitHits.Add(1)
 			j.log.Report(nodelog.Event{Level: slog.LevelError, Text: "limit reached", Variant: "origins", Err: err,
 				Args: []any{"what", "origins"}})
 		}
 	}
 	if j.isSynced && !j.state.caughtUp && !j.core.LacksRoom() {
 		j.state.caughtUp = true
-		j.publishStatus()
-		close(j.g.caughtUp) // must follow publishStatus, so that Status is current when WaitCaughtUp returns
+		j.state.publish()
+		close(j.caughtUp) // must follow publish, so that Status is current when WaitCaughtUp returns
 	}
 	j.checkReady()
 	if len(j.waiting) == 0 {
@@ -70,7 +79,7 @@ func (j *joining) check() {
 // checkOwnOrigins returns an error if the node has joined a cluster that has more origins than the node's own limit
 // allows. The peers cannot tell, so they have admitted the node.
 func (j *joining) checkOwnOrigins() error {
-	limit := j.g.cfg.Limits.Origins
+	limit := j.cfg.Limits.Origins
 	if j.lacksOrigins = j.lacksOrigins && j.core.KnownOrigins() > limit && j.core.NeededOrigins() > limit; j.lacksOrigins {
 		return originsError("this node", limit)
 	}
@@ -78,12 +87,11 @@ func (j *joining) checkOwnOrigins() error {
 }
 
 // linksChanged records when the node counts as joined: one ping interval after it has both caught up and linked to
-// a peer. Entries that arrive before that time, Gossip.joinedAt, are treated as existing state rather than as new
+// a peer. Entries that arrive before that time, env.joinedAt, are treated as existing state rather than as new
 // writes, so their Info.Known equals their Info.Age.
 func (j *joining) linksChanged() {
-	g := j.g
-	if j.isSynced && j.state.hasLink() && g.joinedAt.Load() == math.MaxInt64 {
-		g.joinedAt.Store(g.clock.LastStep() + int64(g.cfg.Timers.Ping))
+	if j.isSynced && j.state.hasLink() && j.joinedAt.Load() == math.MaxInt64 {
+		j.joinedAt.Store(j.clock.LastStep() + int64(j.cfg.Timers.Ping))
 	}
 }
 
@@ -104,7 +112,11 @@ func (j *joining) refusedByOthers() error {
 // though other nodes may exist, meaning that a resolver has returned another node or has not yet succeeded. It is
 // owned by the event loop.
 type isolation struct {
-	*loop
+	loopEnv
+	state       *statusDraft
+	incarnation *persist.Incarnation
+	attempts    *attempts
+	resolvers   *resolvers
 
 	since          int64         // monotonic time when the node became isolated, or 0 if it is not isolated
 	backoff        time.Duration // delay until the next warning
@@ -129,9 +141,9 @@ func (s *isolation) update() {
 	switch {
 	case isolated == (s.since != 0):
 	case isolated:
-		s.since, s.backoff = s.g.now().Mono, firstWarning
+		s.since, s.backoff = s.now().Mono, firstWarning
 		s.warned, s.selfOnlyLogged = false, false
-		if s.g.cfg.Logger != nil {
+		if s.cfg.Logger != nil {
 			s.warnTimer = s.jobs.After(s.backoff, s.warn)
 		}
 	default:
@@ -148,7 +160,7 @@ func (s *isolation) update() {
 }
 
 func (s *isolation) duration() []any {
-	return []any{"after", time.Duration(s.g.now().Mono - s.since).Round(time.Millisecond)}
+	return []any{"after", time.Duration(s.now().Mono - s.since).Round(time.Millisecond)}
 }
 
 // warn logs why the node has no link, and schedules the next warning. If every seed turns out to be this node
@@ -159,7 +171,7 @@ func (s *isolation) warn() {
 	others := len(all) == 0 || slices.ContainsFunc(all, isOther)
 	if others || !s.selfOnlyLogged {
 		var texts []string
-		if err := s.store.Incarnation.Err(); err != nil {
+		if err := s.incarnation.Err(); err != nil {
 			texts = append(texts, "the node cannot write to its Store: "+reasonText(err))
 		} else if s.state.incarnation == 0 {
 			texts = append(texts, "the node is waiting for a write to its Store")
@@ -190,7 +202,7 @@ func (s *isolation) failures() (all []Attempt) {
 	if s.since == 0 {
 		return nil
 	}
-	now := s.g.now()
+	now := s.now()
 	add := func(a Attempt, mono int64, err error) {
 		a.At, a.Why, a.Err = time.Unix(0, now.Wall-(now.Mono-mono)), reasonText(err), err
 		all = append(all, a)
@@ -231,7 +243,10 @@ const maxAttempts = 64
 // attempts remembers the outcome of the last attempt to link to each address, for use in Status and in the log. It
 // is owned by the loop.
 type attempts struct {
-	*loop
+	*env
+	state     *statusDraft
+	isolation *isolation
+
 	all []attempt // ordered from oldest to newest
 }
 
@@ -259,9 +274,9 @@ func (a *attempts) record(addr transport.Addr, err error) {
 	} else if len(a.all) == maxAttempts {
 		a.all = slices.Delete(a.all, 0, 1)
 	}
-	a.all = append(a.all, attempt{addr, a.g.clock.LastStep(), err})
+	a.all = append(a.all, attempt{addr, a.clock.LastStep(), err})
 	if a.isolation.since != 0 {
-		a.publishStatus()
+		a.state.publish()
 	}
 }
 

@@ -123,7 +123,14 @@ type joinRound struct {
 
 // joinCalls runs the pending Join calls. It is owned by the loop.
 type joinCalls struct {
-	*loop
+	loopEnv
+	step   func(core.Input)
+	state  *statusDraft
+	calls  pendingCalls
+	roster *roster
+	links  *links
+	dials  *dials
+
 	all      []*joinCall
 	starting *joinCall // the call whose dial the core is starting in the current step
 }
@@ -217,8 +224,8 @@ func (j *joinCalls) hasJoined(c *joinCall) bool {
 	if id == 0 {
 		return c.via != nil
 	}
-	incarnation, _ := j.g.liveIncarnation(id, j.g.now())
-	return incarnation >= c.incarnation && j.g.isAlive(id) && j.state.hasLink()
+	incarnation, _ := j.roster.liveIncarnation(id, j.now())
+	return incarnation >= c.incarnation && j.roster.isAlive(id) && j.state.hasLink()
 }
 
 // isLinked reports whether the given link, or another one to the given node, is established.
@@ -286,7 +293,7 @@ func (j *joinCalls) responded(c *joinCall, k *link, f *wire.Frame, rejection wir
 	switch why := h.Refusal; {
 	case rejection != 0:
 		c.fail(&RefusedError{Peer: peer, Reason: refusalErrors[rejection]})
-	case isProbed && peer.NodeID != 0 && peer.NodeID == j.g.GetNodeID():
+	case isProbed && peer.NodeID != 0 && peer.NodeID == j.self():
 		c.fail(&RefusedError{Peer: peer, Reason: ErrDuplicateNodeID})
 	case isProbed:
 		c.dial, c.peer, c.incarnation = 0, peer, max(h.Incarnation, 1)
@@ -298,7 +305,7 @@ func (j *joinCalls) responded(c *joinCall, k *link, f *wire.Frame, rejection wir
 	case !isProbe && h.Verdict == wire.Redirected:
 		c.dialFailed(refused(errNoSlot))
 		c.targets = slices.DeleteFunc(slices.Concat(h.Alternates, c.targets), func(m wire.Member) bool {
-			return m.Addr.Address == "" || NodeID(m.NodeID) == j.g.GetNodeID() || slices.Contains(c.asked, m.Addr)
+			return m.Addr.Address == "" || NodeID(m.NodeID) == j.self() || slices.Contains(c.asked, m.Addr)
 		})
 	case why == wire.Busy && h.DialOnly:
 		c.fail(refused(ErrDialOnly))

@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -133,7 +134,13 @@ const resolveTimeout = 15 * time.Second
 // that arrives later is passed on immediately. A slow resolver therefore still contributes, but does not delay the
 // others.
 type resolvers struct {
-	*loop
+	loopEnv
+	step        func(core.Input)
+	state       *statusDraft
+	storedPeers *persist.Peers
+	isolation   *isolation
+	joinCalls   *joinCalls
+
 	all []*resolverState
 
 	round     uint64      // number of the current or most recent round
@@ -157,18 +164,18 @@ func (r *resolvers) resolve() {
 		}
 	}
 	if round := r.round; r.pending == 0 {
-		r.g.inbox.call(func() {
+		r.inbox.call(func() {
 			if r.active && r.round == round {
 				r.sendResolved()
 			}
 		})
 		return
 	}
-	r.timeout = r.jobs.After(r.g.cfg.Timers.Dial, r.sendResolved)
+	r.timeout = r.jobs.After(r.cfg.Timers.Dial, r.sendResolved)
 }
 
 func (r *resolvers) callTimeout() time.Duration {
-	if d := r.g.cfg.Timers.Dial; d != defaultDial { // a configured dial timeout also applies to resolvers
+	if d := r.cfg.Timers.Dial; d != defaultDial { // a configured dial timeout also applies to resolvers
 		return d
 	}
 	return resolveTimeout
@@ -178,9 +185,9 @@ func (r *resolvers) callTimeout() time.Duration {
 func (r *resolvers) call(s *resolverState) {
 	r.startWatch(s)
 	s.watch.stale = false
-	ctx, cancel := r.g.clock.WithTimeout(r.jobs.Context, r.callTimeout())
+	ctx, cancel := r.clock.WithTimeout(r.jobs.Context, r.callTimeout())
 	r.pending++
-	s.cancel, s.round, s.calledAt = cancel, r.round, r.g.clock.LastStep()
+	s.cancel, s.round, s.calledAt = cancel, r.round, r.clock.LastStep()
 	var addrs []transport.Addr
 	r.jobs.Background(s.name, func() (err error) {
 		defer cancel()
@@ -196,13 +203,13 @@ func (r *resolvers) call(s *resolverState) {
 }
 
 func (r *resolvers) handleResult(s *resolverState, addrs []transport.Addr, err error) {
-	now, timeout := r.g.now().Mono, r.callTimeout()
+	now, timeout := r.now().Mono, r.callTimeout()
 	if err != nil && time.Duration(now-s.calledAt) >= timeout {
 		err = fmt.Errorf("timed out after %v: %w", timeout, err)
 	}
 	moreNames := s.update(addrs, err, now)
 	if s.lastErr != nil {
-		r.g.stats.resolverErrors.Add(1)
+		r.stats.resolverErrors.Add(1)
 		r.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "resolver failed", Variant: s.name,
 			Args: []any{"resolver", s.name}, Err: s.lastErr})
 	}
@@ -219,7 +226,7 @@ func (r *resolvers) handleResult(s *resolverState, addrs []transport.Addr, err e
 	case len(s.addrs) > 0 && !r.shortened:
 		r.shortened = true
 		r.timeout.Stop()
-		r.timeout = r.jobs.After(min(r.g.cfg.Interval, r.g.cfg.Timers.Dial), r.sendResolved)
+		r.timeout = r.jobs.After(min(r.cfg.Interval, r.cfg.Timers.Dial), r.sendResolved)
 	}
 }
 
@@ -239,16 +246,16 @@ func (r *resolvers) sendResolved() {
 	isPartial := len(addrs) == 0 || slices.ContainsFunc(r.all, func(s *resolverState) bool {
 		return !s.succeeded || s.lastErr != nil
 	})
-	own := toWire(r.g.addr)
+	own := toWire(r.addr)
 	if !slices.ContainsFunc(addrs, func(a wire.Addr) bool { return a != own && a.Address != "" }) {
-		addrs = r.store.Peers.Previous(failing)
+		addrs = r.storedPeers.Previous(failing)
 	}
 	addrs = slices.Concat(addrs, r.namesToDial())
 	others := core.NoOthers
 	if r.mayHaveOthers() {
 		others = othersResolved(r.all, own)
 	}
-	r.publishStatus()
+	r.state.publish()
 	r.step(core.Input{
 		Kind: core.InResolved, Addrs: addrs, Hosts: r.hostsOf(addrs), Others: others, IsPartial: isPartial,
 	})
@@ -285,7 +292,7 @@ func (r *resolvers) endRound() {
 // the names that did resolve, because their addresses have not led to a link.
 func (r *resolvers) namesToDial() (names []wire.Addr) {
 	since := r.isolation.since
-	isolated := since != 0 && r.g.now().Mono-since >= int64(firstWarning)
+	isolated := since != 0 && r.now().Mono-since >= int64(firstWarning)
 	for _, s := range r.all {
 		names = append(names, s.unresolved...)
 		if isolated {
@@ -333,7 +340,7 @@ func (r *resolvers) forgetName(a wire.Addr) {
 
 // mayHaveOthers reports whether any resolver has returned another node, or has not succeeded yet.
 func (r *resolvers) mayHaveOthers() bool {
-	own := toWire(r.g.addr)
+	own := toWire(r.addr)
 	return slices.ContainsFunc(r.all, func(s *resolverState) bool { return !s.succeeded || s.hasOthers(own) })
 }
 
@@ -356,5 +363,5 @@ func (r *resolvers) replace(sources []resolver.Resolver) {
 		r.endRound()
 		r.resolve()
 	}
-	r.publishStatus()
+	r.state.publish()
 }

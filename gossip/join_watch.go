@@ -35,13 +35,13 @@ func (r *resolvers) startWatch(s *resolverState) {
 
 // runWatch calls Watch in the background, and again with exponential backoff whenever it fails.
 func (r *resolvers) runWatch(s *resolverState, watcher resolver.Watcher) {
-	w, began := &s.watch, r.g.now().Mono
+	w, began := &s.watch, r.now().Mono
 	if w.ctx.Err() != nil {
 		return
 	}
 	changed := func() {
 		if !w.queued.Swap(true) {
-			r.g.inbox.call(func() {
+			r.inbox.call(func() {
 				w.queued.Store(false)
 				w.stale = true
 				r.refresh(s)
@@ -52,11 +52,11 @@ func (r *resolvers) runWatch(s *resolverState, watcher resolver.Watcher) {
 		if err == nil || w.ctx.Err() != nil {
 			return
 		}
-		if time.Duration(r.g.now().Mono-began) > maxWatchBackoff {
+		if time.Duration(r.now().Mono-began) > maxWatchBackoff {
 			w.backoff = 0
 		}
 		w.backoff = min(max(2*w.backoff, time.Second), maxWatchBackoff)
-		r.g.stats.resolverErrors.Add(1)
+		r.stats.resolverErrors.Add(1)
 		r.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "resolver failed to watch its source", Variant: s.name,
 			Args: []any{"resolver", s.name, "retry", w.backoff}, Err: err})
 		r.jobs.After(w.backoff, func() { r.runWatch(s, watcher) })
@@ -71,7 +71,7 @@ func (r *resolvers) refresh(s *resolverState) {
 		return
 	}
 	w.resting = true
-	r.jobs.After(r.g.cfg.Timers.Resolve, func() {
+	r.jobs.After(r.cfg.Timers.Resolve, func() {
 		w.resting = false
 		r.refresh(s)
 	})

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/persist"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -106,7 +108,16 @@ func (k *link) admissionError(reason error, id NodeID) error {
 
 // links tracks the open links by the IDs that the core uses for them. It is owned by the loop.
 type links struct {
-	*loop
+	loopEnv
+	core        *coreRef
+	step        func(core.Input)
+	state       *statusDraft
+	roster      *roster
+	records     *readindex.Index
+	incarnation *persist.Incarnation
+	attempts    *attempts
+	read, write func(*link) // the bodies of the two goroutines of a link
+
 	open   map[core.LinkID]*link
 	lastID core.LinkID
 	held   []*link // incoming links that wait for the first incarnation to be persisted; bounded by Gossip.accept
@@ -120,10 +131,10 @@ type links struct {
 func (l *links) accepted(k *link) {
 	_, isCall := k.conn.(*call) // a call of Gossip.Gossip has no timeout of its own, so it can wait in the core
 	switch {
-	case !isCall && l.store.Incarnation.Err() != nil:
+	case !isCall && l.incarnation.Err() != nil:
 		l.serve(k) // the link's goroutines close the connection and release its slot
 		l.close(k.id)
-	case !isCall && l.state.incarnation == 0 && l.g.cfg.Store != nil:
+	case !isCall && l.state.incarnation == 0 && l.cfg.Store != nil:
 		l.held = append(l.held, k)
 	default:
 		l.serve(k)
@@ -145,8 +156,8 @@ func (l *links) serve(k *link) {
 	l.lastID++
 	k.id = l.lastID
 	l.open[k.id] = k
-	l.jobs.Spawn("read from "+k.addr.String(), func() { l.g.read(k) })
-	l.jobs.Spawn("write to "+k.addr.String(), func() { l.g.write(k) })
+	l.jobs.Spawn("read from "+k.addr.String(), func() { l.read(k) })
+	l.jobs.Spawn("write to "+k.addr.String(), func() { l.write(k) })
 }
 
 // send passes a frame to the link's writer. It never blocks, because the core waits for InSent before it sends the
@@ -178,7 +189,7 @@ func (l *links) close(id core.LinkID) {
 	k.closing = true
 	close(k.out)
 	if k.sending {
-		k.stopTimer = l.jobs.After(l.g.cfg.Timers.Ping, func() { l.closeNow(k) }).Stop
+		k.stopTimer = l.jobs.After(l.cfg.Timers.Ping, func() { l.closeNow(k) }).Stop
 	}
 }
 
@@ -234,18 +245,18 @@ func (l *links) isResponse(s core.Send) bool {
 // entry that states why it was banned.
 const barGrace = time.Second
 
-// barred enforces a new ban, an entry under KeyBarredPrefix. If the ban names this node, the node stops. Otherwise
-// its links to the banned node are closed after barGrace.
-func (l *links) barred(rec *core.Record) {
-	if l.g.barsSelf(rec.Key()) {
-		l.fail(fmt.Errorf("%w: %s", ErrBarred, quoted(rec.Value())))
-		return
+// barred enforces a new ban, an entry under KeyBarredPrefix. If the ban names this node, it returns the error
+// with which the node must stop. Otherwise the links to the banned node are closed after barGrace.
+func (l *links) barred(rec *core.Record) error {
+	if l.barsSelf(rec.Key()) {
+		return fmt.Errorf("%w: %s", ErrBarred, quoted(rec.Value()))
 	}
 	l.jobs.After(barGrace, func() {
 		for _, k := range l.core.Links() {
-			if k.Node != 0 && l.g.isBarred(k.Node) {
+			if k.Node != 0 && l.roster.isBarred(k.Node) {
 				l.step(core.Input{Kind: core.InBadFrame, Link: k.Link, Reason: wire.Barred})
 			}
 		}
 	})
+	return nil
 }

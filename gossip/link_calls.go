@@ -35,10 +35,17 @@ const (
 // A callPort performs the handshake of call connections, which the core never sees, and hands them to package calls.
 // It implements hook.Conns, which documents its exported methods. It is safe for concurrent use.
 type callPort struct {
-	g       *Gossip
-	loop    atomic.Pointer[loop] // nil until the node runs; only for functions passed to inbox.call
-	refused atomic.Int64         // number of open incoming connections that were refused
-	members atomic.Int64         // number of live descriptors
+	*env
+	extensions *hook.Node
+	roster     *roster
+	snapshot   *atomic.Pointer[snapshot]
+	refusalOf  func(*link, *wire.Frame) wire.Refusal
+	nodeName   func(NodeID) string
+	waitUntil  func(ctx context.Context, done <-chan struct{}, what string) error
+	resolvers  atomic.Pointer[resolvers] // nil until the node runs; only for functions passed to inbox.call
+
+	refused atomic.Int64 // number of open incoming connections that were refused
+	members atomic.Int64 // number of live descriptors
 
 	mu       sync.Mutex    // guards the fields below
 	admitted int           // number of open incoming connections that were admitted
@@ -46,7 +53,7 @@ type callPort struct {
 }
 
 // server returns the function that serves call connections, or nil if the node does not use package calls.
-func (p *callPort) server() func(*hook.Conn) { return hook.Of(p.g).Callbacks().Serve }
+func (p *callPort) server() func(*hook.Conn) { return p.extensions.Callbacks().Serve }
 
 // handshakeSlots returns the number of extra incoming links that the node allows for calls. Until its Hello arrives, a
 // call connection looks like a gossip link, so without a slot for each member, calls from all members together would
@@ -60,8 +67,8 @@ func (p *callPort) handshakeSlots() int64 {
 
 // drain refuses new requests, and waits until the calls in progress have finished.
 func (p *callPort) drain(ctx context.Context) error {
-	if drain := hook.Of(p.g).Callbacks().Drain; drain != nil {
-		return p.g.waitUntil(ctx, drain(), "the calls in progress have finished")
+	if drain := p.extensions.Callbacks().Drain; drain != nil {
+		return p.waitUntil(ctx, drain(), "the calls in progress have finished")
 	}
 	return nil
 }
@@ -70,11 +77,11 @@ func (p *callPort) drain(ctx context.Context) error {
 func (p *callPort) stop() {
 	p.mu.Lock()
 	if p.idle = make(chan struct{}); p.admitted == 0 {
-		hook.Of(p.g).Close()
+		p.extensions.Close()
 		close(p.idle)
 	}
 	p.mu.Unlock()
-	if stop := hook.Of(p.g).Callbacks().Stop; stop != nil {
+	if stop := p.extensions.Callbacks().Stop; stop != nil {
 		stop()
 	}
 }
@@ -84,13 +91,13 @@ func (p *callPort) stop() {
 func (p *callPort) wait(timeout time.Duration) {
 	if !isClosed(p.idle) {
 		expired := make(chan struct{})
-		defer hook.Of(p.g).AfterFunc(timeout, func() { close(expired) })()
+		defer p.extensions.AfterFunc(timeout, func() { close(expired) })()
 		select {
 		case <-p.idle:
 		case <-expired:
 		}
 	}
-	hook.Of(p.g).Close()
+	p.extensions.Close()
 }
 
 // admit counts an incoming connection, or returns the reason to refuse it.
@@ -119,34 +126,34 @@ func (p *callPort) release() {
 }
 
 func (p *callPort) LogError(text, method string, peer uint64, err error) {
-	p.g.report(nodelog.Event{Level: slog.LevelError, Text: text, Err: err, Args: []any{"method", method}, Variant: method,
-		Peer: Peer{NodeID: NodeID(peer), Name: p.g.NodeName(NodeID(peer))}.logged()})
+	p.report(nodelog.Event{Level: slog.LevelError, Text: text, Err: err, Args: []any{"method", method}, Variant: method,
+		Peer: Peer{NodeID: NodeID(peer), Name: p.nodeName(NodeID(peer))}.logged()})
 }
 
 func (p *callPort) Check(c *hook.Conn) error {
-	switch g := p.g; {
-	case g.isBarred(c.NodeID):
+	switch {
+	case p.roster.isBarred(c.NodeID):
 		return ErrBarred
-	case !g.sameCluster(c.Cluster):
+	case !p.sameCluster(c.Cluster):
 		return ErrOtherCluster
-	case NodeID(c.Self) != g.GetNodeID():
+	case NodeID(c.Self) != p.self():
 		return errors.New("this node has switched to a new ID")
 	}
 	return nil
 }
 
 // sameCluster reports whether a peer with the given cluster ID may connect. An empty ID is not known yet.
-func (g *Gossip) sameCluster(id string) bool {
-	own := g.snapshot.Load().cluster
+func (p *callPort) sameCluster(id string) bool {
+	own := p.snapshot.Load().cluster
 	return id == "" || own == "" || id == own
 }
 
 // hello encodes this node's half of the handshake.
 func (p *callPort) hello(self uint64, verdict wire.Verdict, why wire.Refusal) []byte {
-	s := p.g.snapshot.Load()
+	s := p.snapshot.Load()
 	return wire.AppendHello(nil, self, wire.Addr{}, &wire.Hello{
 		MinVersion: callVersion, MaxVersion: callVersion, ClusterID: s.cluster, Incarnation: s.incarnation,
-		Name: p.g.cfg.Name, Caps: wire.CapCalls, Reason: wire.ForCalls, Verdict: verdict, Refusal: why,
+		Name: p.cfg.Name, Caps: wire.CapCalls, Reason: wire.ForCalls, Verdict: verdict, Refusal: why,
 	}, verdict != wire.Asked)
 }
 
@@ -155,12 +162,12 @@ func (p *callPort) introduce(self uint64, k *link, f *wire.Frame) (*hook.Conn, w
 	h := f.Hello
 	c := &hook.Conn{Link: k.conn, NodeID: f.NodeID, Incarnation: h.Incarnation, Name: sanitizeName(h.Name),
 		Cluster: h.ClusterID, Addr: k.addr, Names: k.names, Self: self}
-	switch why := p.g.refusalOf(k, f); {
+	switch why := p.refusalOf(k, f); {
 	case h.MinVersion > callVersion || h.MaxVersion < callVersion:
 		return c, wire.Version
 	case why != 0:
 		return c, why
-	case !p.g.sameCluster(h.ClusterID):
+	case !p.sameCluster(h.ClusterID):
 		return c, wire.OtherCluster
 	case f.NodeID == 0 || k.dialed == (h.Verdict == wire.Asked): // Admission.NodeID cannot check a peer without an ID
 		return c, wire.Misbehaved
@@ -173,9 +180,9 @@ func (p *callPort) introduce(self uint64, k *link, f *wire.Frame) (*hook.Conn, w
 // handOver takes over the incoming link k, whose first frame f asked for a call connection. It returns false if the
 // node has stopped.
 func (p *callPort) handOver(k *link, f *wire.Frame) bool {
-	return hook.Of(p.g).Go("serve calls", func() {
+	return p.extensions.Go("serve calls", func() {
 		defer closeLink(k.conn)
-		c, why := p.introduce(uint64(p.g.GetNodeID()), k, f)
+		c, why := p.introduce(uint64(p.self()), k, f)
 		if why == 0 {
 			why = p.admit()
 		}
@@ -194,9 +201,9 @@ func (p *callPort) handOver(k *link, f *wire.Frame) bool {
 func (p *callPort) refuse(c *hook.Conn, why wire.Refusal) {
 	if reason := refusalErrors[why]; reason != nil {
 		err := &RefusedError{Peer: Peer{NodeID: NodeID(c.NodeID), Name: c.Name, Addr: c.Addr}, Reason: reason}
-		p.g.stats.refused.add(why)
-		p.g.report(nodelog.Event{Level: slog.LevelWarn, Text: "call connection refused", Peer: err.Peer.logged(), Err: err,
-			Notify: p.g.cfg.Observer.refused(err)})
+		p.stats.refused.add(why)
+		p.report(nodelog.Event{Level: slog.LevelWarn, Text: "call connection refused", Peer: err.Peer.logged(), Err: err,
+			Notify: p.cfg.Observer.refused(err)})
 	}
 	defer p.refused.Add(-1)
 	_ = p.respond(c, wire.Refused, why, p.refused.Add(1) <= maxRefusedCalls) // the link closes either way
@@ -205,7 +212,7 @@ func (p *callPort) refuse(c *hook.Conn, why wire.Refusal) {
 // respond sends this node's Hello over c. If linger is set, it then waits for the peer to close the link, because
 // closing it from this side could discard the Hello. It gives up after Timers.Dial.
 func (p *callPort) respond(c *hook.Conn, verdict wire.Verdict, why wire.Refusal, linger bool) error {
-	defer p.g.cfg.Clock.AfterFunc(p.g.cfg.Timers.Dial, func() { p.closeLater(c.Link) }).Stop()
+	defer p.cfg.Clock.AfterFunc(p.cfg.Timers.Dial, func() { p.closeLater(c.Link) }).Stop()
 	return tasks.Guard(func() error {
 		err := c.Link.Send(p.hello(c.Self, verdict, why))
 		if err == nil && linger {
@@ -217,15 +224,14 @@ func (p *callPort) respond(c *hook.Conn, verdict wire.Verdict, why wire.Refusal,
 
 // closeLater closes conn without blocking. If the node has stopped, closing the Transport has the same effect.
 func (p *callPort) closeLater(conn transport.Link) {
-	hook.Of(p.g).Go("abort call handshake", func() { closeLink(conn) })
+	p.extensions.Go("abort call handshake", func() { closeLink(conn) })
 }
 
 func (p *callPort) Dial(ctx context.Context, id uint64, addr transport.Addr) (*hook.Conn, error) {
-	g := p.g
-	if g.isBarred(id) {
+	if p.roster.isBarred(id) {
 		return nil, ErrBarred
 	}
-	limited, cancel := g.clock.WithTimeout(ctx, g.cfg.Timers.Dial)
+	limited, cancel := p.clock.WithTimeout(ctx, p.cfg.Timers.Dial)
 	defer cancel()
 	addr = p.withServerName(addr)
 	for attempt := 1; ; attempt++ {
@@ -236,14 +242,14 @@ func (p *callPort) Dial(ctx context.Context, id uint64, addr transport.Addr) (*h
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
 		case limited.Err() != nil:
-			return nil, fmt.Errorf("dial %s: %w", addr, timeoutError(g.cfg.Timers.Dial))
+			return nil, fmt.Errorf("dial %s: %w", addr, timeoutError(p.cfg.Timers.Dial))
 		case attempt == callDialAttempts || !errors.Is(err, errNoHello) || errors.Is(err, transport.ErrUnauthorized):
 			return nil, err
 		}
 		// The jitter depends on the node's ID, so that callers that were turned away together do not return together.
 		delay := backoff.New(callDialBackoff, time.Second).At(attempt - 1)
-		jitter := time.Duration(wire.Hash(uint64(g.GetNodeID()), id, uint64(attempt)) % uint64(delay))
-		wait, stop := g.clock.WithTimeout(limited, delay+jitter)
+		jitter := time.Duration(wire.Hash(uint64(p.self()), id, uint64(attempt)) % uint64(delay))
+		wait, stop := p.clock.WithTimeout(limited, delay+jitter)
 		<-wait.Done()
 		stop()
 	}
@@ -251,23 +257,22 @@ func (p *callPort) Dial(ctx context.Context, id uint64, addr transport.Addr) (*h
 
 // withServerName adds the host name that a resolver has found addr under, which TLS needs to verify the peer.
 func (p *callPort) withServerName(addr transport.Addr) transport.Addr {
-	l := p.loop.Load()
-	if l == nil {
+	r := p.resolvers.Load()
+	if r == nil {
 		return addr
 	}
 	named := make(chan transport.Addr, 1)
-	p.g.inbox.call(func() { named <- l.resolvers.withServerName(toWire(addr)) })
+	p.inbox.call(func() { named <- r.withServerName(toWire(addr)) })
 	select {
 	case addr = <-named:
-	case <-p.g.stopped:
+	case <-p.stopped:
 	}
 	return addr
 }
 
 // dialOnce dials addr and exchanges Hellos. The error wraps errNoHello if the link closed in between.
 func (p *callPort) dialOnce(ctx context.Context, id uint64, addr transport.Addr) (c *hook.Conn, err error) {
-	g := p.g
-	k, self := &link{addr: addr, dialed: true}, uint64(g.GetNodeID())
+	k, self := &link{addr: addr, dialed: true}, uint64(p.self())
 	var f *wire.Frame
 	defer func() {
 		if c == nil && k.conn != nil {
@@ -275,7 +280,7 @@ func (p *callPort) dialOnce(ctx context.Context, id uint64, addr transport.Addr)
 		}
 	}()
 	if err := tasks.Guard(func() (err error) {
-		if k.conn, err = g.cfg.Transport.Dial(ctx, addr); err != nil {
+		if k.conn, err = p.cfg.Transport.Dial(ctx, addr); err != nil {
 			return err
 		} else if k.conn == nil {
 			return errors.New("Transport.Dial returned neither a link nor an error")
@@ -291,7 +296,7 @@ func (p *callPort) dialOnce(ctx context.Context, id uint64, addr transport.Addr)
 			return fmt.Errorf("%w: %w", errNoHello, err)
 		}
 		k.names = transport.Names(k.conn)
-		if f, err = wire.Decode(raw, g.limits.peers); err != nil {
+		if f, err = wire.Decode(raw, p.limits.peers); err != nil {
 			return fmt.Errorf("%w: %w", ErrCorrupt, err)
 		}
 		return nil

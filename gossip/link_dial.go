@@ -16,7 +16,12 @@ import (
 
 // dials opens the links that the core asks for. It is owned by the loop.
 type dials struct {
-	*loop
+	loopEnv
+	step      func(core.Input)
+	attempts  *attempts
+	links     *links
+	resolvers *resolvers
+
 	open int   // number of Transport.Dial calls that have not returned
 	err  error // error of the failed dial that the core is currently handling, for the log
 }
@@ -33,18 +38,17 @@ type dialing struct {
 // reported as failed even if the call has not returned, so that a transport that ignores its context cannot stall
 // the core.
 func (d *dials) dial(to core.Dial) {
-	g := d.g
-	g.stats.dials.Add(1)
+	d.stats.dials.Add(1)
 	k := &dialing{id: to.ID, addr: fromWire(to.Addr)}
 	d.attempts.begin(k.addr)
-	if d.open >= g.cfg.maxOpenLinks() {
+	if d.open >= d.cfg.maxOpenLinks() {
 		err := fmt.Errorf("%w: %d calls to Transport.Dial have not returned", ErrLimit, d.open)
-		g.inbox.call(func() { d.failed(k, err) })
+		d.inbox.call(func() { d.failed(k, err) })
 		return
 	}
 	d.open++
 	ctx, cancel := context.WithCancel(d.jobs.Context)
-	limit := g.cfg.Timers.Dial
+	limit := d.cfg.Timers.Dial
 	if to.Timeout > 0 {
 		limit = min(limit, time.Duration(to.Timeout))
 	}
@@ -63,16 +67,16 @@ func (d *dials) dial(to core.Dial) {
 		err := tasks.ErrGoexit
 		defer func() {
 			if err != nil {
-				g.inbox.call(func() {
+				d.inbox.call(func() {
 					k.release()
 					d.failed(k, err)
 				})
-			} else if !g.inbox.put(message{kind: inLinked, link: newLink(conn, k.addr, true), body: k}) {
+			} else if !d.inbox.put(message{kind: inLinked, link: newLink(conn, k.addr, true), body: k}) {
 				closeLink(conn)
 			}
 		}()
 		err = tasks.Guard(func() (err error) {
-			if conn, err = g.cfg.Transport.Dial(ctx, addr); err == nil && conn == nil {
+			if conn, err = d.cfg.Transport.Dial(ctx, addr); err == nil && conn == nil {
 				err = errors.New("Transport.Dial returned neither a link nor an error")
 			}
 			return err
@@ -98,7 +102,7 @@ func (d *dials) failed(k *dialing, err error) {
 		return
 	}
 	k.reported = true
-	d.g.stats.dialsFailed.Add(1)
+	d.stats.dialsFailed.Add(1)
 	d.attempts.record(k.addr, err)
 	d.err = err
 	in := core.Input{Kind: core.InDialFailed, Dial: k.id}

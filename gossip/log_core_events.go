@@ -13,13 +13,14 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
 // handleEvent translates an event of the core into log lines, counters and Observer calls.
 func (l *loop) handleEvent(e core.Event) {
-	stats := &l.g.stats
+	stats := &l.stats
 	peer := Peer{NodeID: NodeID(e.Node), Addr: fromWire(e.Addr)}
 	k := l.links.open[e.Link]
 	if k != nil {
@@ -34,9 +35,9 @@ func (l *loop) handleEvent(e core.Event) {
 	switch e.Kind {
 	case core.LinkUp:
 		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "link up", Peer: peer.logged(),
-			Notify: l.g.cfg.Observer.linkUp(peer)})
+			Notify: l.cfg.Observer.linkUp(peer)})
 		if peer.Dialed {
-			l.g.markReachable(peer.NodeID)
+			l.g.roster.markReachable(peer.NodeID)
 		}
 		if k != nil {
 			l.warnings.compareLimits(peer, k.limits)
@@ -75,9 +76,7 @@ func (l *loop) handleEvent(e core.Event) {
 		}
 	case core.ClusterAdopted:
 		l.state.cluster = e.Text
-		if err := l.store.Entries.CheckCluster(e.Text); err != nil {
-			l.fail(err)
-		}
+		l.fail(l.store.Entries.CheckCluster(e.Text))
 		l.publishStatus()
 		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Peer: peer.logged(), Args: []any{"cluster", e.Text},
 			Text: "cluster ID adopted"})
@@ -91,16 +90,16 @@ func (l *loop) handleEvent(e core.Event) {
 		if e.Count > 0 {
 			variant = LimitBytes
 			err = fmt.Errorf("%w: this node holds %d bytes, and %s is %d; the entry is missing here until "+
-				"entries are deleted or the limit is raised", ErrLimit, l.usage.Bytes, LimitBytes, l.g.cfg.Limits.Bytes)
+				"entries are deleted or the limit is raised", ErrLimit, l.usage.Bytes, LimitBytes, l.cfg.Limits.Bytes)
 		}
 		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "entry from peer refused", Peer: peer.logged(), Key: e.Text, Err: err,
-			Variant: variant, Notify: l.g.cfg.Observer.infoRefused(e.Text, err)})
+			Variant: variant, Notify: l.cfg.Observer.infoRefused(e.Text, err)})
 	case core.EntryWithheld:
 		peer.Addr = l.g.advertisedAddr(peer.NodeID) // the peer is the entry's writer, which may have no link to this node
 		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(), Key: e.Text, Err: ErrTooLarge, Args: []any{"bytes", e.Count},
 			Text: "entry exceeds this node's size limits and is missing here; " +
 				"raise Limits.Key, Limits.Value or Limits.Frame (for gossipd, --max-value)",
-			Notify: l.g.cfg.Observer.infoRefused(e.Text, ErrTooLarge)})
+			Notify: l.cfg.Observer.infoRefused(e.Text, ErrTooLarge)})
 	case core.EntryUnavailable:
 		peer.Addr = l.g.advertisedAddr(peer.NodeID)
 		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(), Key: e.Text, Err: ErrTooLarge, Args: []any{"bytes", e.Count},
@@ -123,7 +122,7 @@ func (l *loop) handleEvent(e core.Event) {
 		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(), AboutSelf: isSelf, Key: e.Text,
 			Text: "deleted entries may reappear: received an entry older than the tombstones that this node retains"})
 	case core.IncarnationRaised:
-		peer.Addr = l.g.addr
+		peer.Addr = l.addr
 		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Peer: peer.logged(), AboutSelf: true,
 			Text: "raised the incarnation because peers know a newer one; another process may be using this node ID"})
 	case core.DuplicateID:
@@ -143,7 +142,7 @@ func (l *loop) handleEvent(e core.Event) {
 		// there are no seeds.
 		switch {
 		case l.resolvers.anyFailed():
-		case l.g.cfg.DialOnly:
+		case l.cfg.DialOnly:
 			l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "no seeds found; a dial-only node cannot join without seeds"})
 		default:
 			l.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "no seeds found"})
@@ -156,7 +155,7 @@ func (l *loop) handleEvent(e core.Event) {
 		stats.limitHits.Add(1)
 		err := l.g.infosError()
 		if e.Text == "origins" {
-			err = originsError("this node", l.g.cfg.Limits.Origins)
+			err = originsError("this node", l.cfg.Limits.Origins)
 		}
 		l.log.Report(nodelog.Event{Level: slog.LevelError, Peer: peer.logged(), Err: err, Args: []any{"what", e.Text},
 			Text: "limit reached", Variant: e.Text, AboutSelf: isSelf})
@@ -200,14 +199,14 @@ func (l *loop) linkDown(k *link, peer Peer, e core.Event) {
 		level = slog.LevelWarn
 	}
 	l.log.Report(nodelog.Event{Level: level, Text: "link down", Peer: peer.logged(), Err: err, Args: l.timeoutHint(k, e.Down),
-		Notify: l.g.cfg.Observer.linkDown(peer)})
+		Notify: l.cfg.Observer.linkDown(peer)})
 }
 
 // timeoutHint returns log attributes with advice if the link k, which may be nil, may have timed out because its two
 // ends have different ping intervals. That can happen only with a peer of an earlier release. If the peer's timeout
 // expired, this node merely sees the link close, so a closed link gets the hint too if Timers.Ping was raised.
 func (l *loop) timeoutHint(k *link, why core.DownReason) []any {
-	mayBeTimeout := why == core.Silent || why == core.Lost && l.g.cfg.Timers.Ping > time.Second
+	mayBeTimeout := why == core.Silent || why == core.Lost && l.cfg.Timers.Ping > time.Second
 	if k == nil || !k.omitsPing || !mayBeTimeout {
 		return nil
 	}
@@ -250,7 +249,7 @@ func (l *loop) linkRefused(k *link, peer Peer, e core.Event, byPeer bool) {
 	}
 	if reason != nil {
 		err := &RefusedError{Peer: peer, Reason: reason, ByPeer: byPeer}
-		event.Err, event.Notify = err, l.g.cfg.Observer.refused(err)
+		event.Err, event.Notify = err, l.cfg.Observer.refused(err)
 	} else {
 		event.Level, event.Args = slog.LevelDebug, []any{"why", routine.Error()}
 		if !byPeer && (e.Refusal == wire.Busy && e.Reason == wire.Join || e.Refusal == wire.DuplicateNode) {
@@ -263,9 +262,9 @@ func (l *loop) linkRefused(k *link, peer Peer, e core.Event, byPeer bool) {
 // commandRefused logs and counts a write that the core refused after its caller had already returned.
 func (l *loop) commandRefused(cmd *command, err error) {
 	if errors.Is(err, ErrStopped) {
-		l.g.stats.commandsDropped.Add(1)
+		l.stats.commandsDropped.Add(1)
 	} else {
-		l.g.stats.infosRefused.Add(1)
+		l.stats.infosRefused.Add(1)
 	}
 	if cmd.isQuiet {
 		return
@@ -273,17 +272,24 @@ func (l *loop) commandRefused(cmd *command, err error) {
 	variant := ""
 	if limit := (*LimitError)(nil); errors.As(err, &limit) {
 		variant = limit.Limit
-	} else if errors.Is(err, ErrLimit) && l.g.records.Len() >= l.g.cfg.Limits.Infos {
+	} else if errors.Is(err, ErrLimit) && l.g.records.Len() >= l.cfg.Limits.Infos {
 		err = l.g.infosError()
 	}
 	l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "local write refused", Key: cmd.Key, Err: err, Variant: variant,
-		Notify: l.g.cfg.Observer.infoRefused(cmd.Key, err)})
+		Notify: l.cfg.Observer.infoRefused(cmd.Key, err)})
 }
 
 // warnings logs persistent problems, and remembers what it has logged to avoid repeating itself. It is owned by the
 // loop.
 type warnings struct {
-	*loop
+	loopEnv
+	core         *coreRef
+	records      *readindex.Index
+	usage        *core.Usage // as of the latest step
+	warningLevel func(limit int64) int64
+	topWriters   func() string
+	scanUsage    func() Usage
+
 	isFull       bool                   // whether the capacity warning was logged and still applies
 	isLarge      bool                   // the same for the warning about Limits.Bytes
 	isNearQuota  bool                   // the same for the warning about Limits.WriterBytes
@@ -301,20 +307,20 @@ const (
 
 // checkCapacity warns when the number of entries approaches Limits.Infos, and names the nodes that wrote the most.
 func (w *warnings) checkCapacity() {
-	infos, limit := int64(w.g.records.Len()), int64(w.g.cfg.Limits.Infos)
+	infos, limit := int64(w.records.Len()), int64(w.cfg.Limits.Infos)
 	switch {
 	case infos*100 < limit*warnAgainBelow:
 		w.isFull = false
 	case infos*100 >= limit*nearlyFull && !w.isFull:
 		w.isFull = true
 		w.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "entry count is approaching Limits.Infos",
-			Args: []any{"infos", infos, "limit", limit, "writers", w.g.topWriters()}})
+			Args: []any{"infos", infos, "limit", limit, "writers", w.topWriters()}})
 	}
 }
 
 // checkOrigins warns when the number of origins approaches Limits.Origins.
 func (w *warnings) checkOrigins() {
-	origins, limit := w.core.KnownOrigins(), w.g.cfg.Limits.Origins
+	origins, limit := w.core.KnownOrigins(), w.cfg.Limits.Origins
 	if crossed(&w.isCrowded, int64(origins), int64(limit-limit/5)) {
 		w.log.Report(nodelog.Event{Level: slog.LevelWarn, Args: []any{"origins", origins, "limit", limit},
 			Text: "origin count is approaching Limits.Origins, at which nodes cannot join"})
@@ -337,7 +343,7 @@ func (g *Gossip) topWriters() string {
 
 // clockAhead warns that an entry has a timestamp far in the future. It logs at most once a minute.
 func (w *warnings) clockAhead(peer Peer, e core.Event) {
-	now := w.g.clock.LastStep()
+	now := w.clock.LastStep()
 	if w.clockAt != 0 && now-w.clockAt < int64(time.Minute) {
 		return
 	}
@@ -356,7 +362,7 @@ const maxLimitedPeers = 1024
 // write. The argument theirs holds the limits from the peer's handshake. It is zero if the peer runs an earlier
 // release that does not send them.
 func (w *warnings) compareLimits(peer Peer, theirs wire.Limits) {
-	own, maxInfo := &w.g.cfg.Limits, w.g.limits.info
+	own, maxInfo := &w.cfg.Limits, w.limits.info
 	what, ownLimit, peerLimit := "Limits.Value", min(own.Value, maxInfo), theirs.Value
 	if peerLimit == 0 || peerLimit >= ownLimit {
 		what, ownLimit, peerLimit = "Limits.Key", min(own.Key, maxInfo), theirs.Key

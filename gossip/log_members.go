@@ -16,7 +16,11 @@ import (
 // The lines are not rate-limited, because each is about one change of one member, and an operator who reads the log
 // of a deploy needs all of them.
 type memberLog struct {
-	*loop
+	loopEnv
+	roster       *roster
+	attempts     *attempts
+	descriptorOf func(NodeID) (*NodeDescriptor, error)
+
 	all map[NodeID]*loggedMember // the other members that have a live descriptor; empty without a Logger
 }
 
@@ -36,12 +40,12 @@ func (m *memberLog) logChange(level slog.Level, text string, peer Peer) {
 // isNews reports whether rec describes a change that happened while this node was running, as opposed to the state
 // that the node found when it joined. A record that arrives after that is news however old it is, as after a partition.
 func (m *memberLog) isNews(rec *core.Record) bool {
-	return rec.Born >= m.g.startedAt.Load() || rec.Taken > m.g.joinedAt.Load()
+	return rec.Born >= m.startedAt.Load() || rec.Taken > m.joinedAt.Load()
 }
 
 // descriptorChanged handles a change to the descriptor of the member id.
 func (m *memberLog) descriptorChanged(id NodeID, c core.Change) {
-	if m.g.cfg.Logger == nil {
+	if m.cfg.Logger == nil {
 		return
 	}
 	if c.Kind == core.Deleted || c.Kind == core.Expired {
@@ -50,7 +54,7 @@ func (m *memberLog) descriptorChanged(id NodeID, c core.Change) {
 	}
 	rec := c.Record
 	d := syskeys.DecodeDescriptor([]byte(rec.Value()))
-	if id == 0 || id == m.g.GetNodeID() || NodeID(rec.Node) != id || NodeID(d.GetNodeId()) != id {
+	if id == 0 || id == m.self() || NodeID(rec.Node) != id || NodeID(d.GetNodeId()) != id {
 		return
 	}
 	peer := Peer{NodeID: id, Name: sanitizeName(d.GetName()), Addr: fromWire(descriptorAddr(d)),
@@ -95,7 +99,7 @@ func (m *memberLog) remove(id NodeID, c core.Change) {
 	}
 }
 
-// suspicionChanged handles a change to the suspicion under key. It must be called after Gossip.suspicionChanged.
+// suspicionChanged handles a change to the suspicion under key. It must be called after roster.suspicionChanged.
 func (m *memberLog) suspicionChanged(key string) {
 	if id, _, ok := syskeys.ParseSuspicion(key); ok && m.all[NodeID(id)] != nil {
 		m.checkFailed(m.all[NodeID(id)])
@@ -106,17 +110,17 @@ func (m *memberLog) suspicionChanged(key string) {
 // a timer if the timeout is still to come.
 func (m *memberLog) checkFailed(member *loggedMember) {
 	member.failTimer.Stop()
-	v, isSuspected := m.g.failsAt.Load(syskeys.Suspicion(uint64(member.peer.NodeID), member.stamp))
+	v, isSuspected := m.roster.failsAt.Load(syskeys.Suspicion(uint64(member.peer.NodeID), member.stamp))
 	if !isSuspected || member.failed {
 		return
 	}
-	at, now := v.(int64), m.g.now().Mono
+	at, now := v.(int64), m.now().Mono
 	if now < at {
 		member.failTimer = m.jobs.After(time.Duration(at-now), func() { m.checkFailed(member) })
 		return
 	}
 	member.failed = true
-	if at >= m.g.startedAt.Load() {
+	if at >= m.startedAt.Load() {
 		m.logChange(slog.LevelWarn, "member failed", member.peer)
 	}
 }
@@ -126,7 +130,7 @@ func (m *memberLog) checkFailed(member *loggedMember) {
 func (m *memberLog) suspected(peer Peer) {
 	text := "member suspected: the link was lost and its address does not respond"
 	err := m.attempts.last(peer.Addr)
-	if d, _ := m.g.GetNodeDescriptor(peer.NodeID); d.GetDialOnly() {
+	if d, _ := m.descriptorOf(peer.NodeID); d.GetDialOnly() {
 		text, err, peer.DialOnly = "member suspected: it is dial-only and has not reconnected to a hub", nil, true
 	} else if err != nil && !unreachable(err) {
 		text = "member suspected: the link was lost and reconnecting failed"

@@ -48,6 +48,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
@@ -67,16 +68,16 @@ import (
 // therefore calls no application code except Config.Clock. Callbacks, plugins and the Logger run on other
 // goroutines.
 type loop struct {
+	loopEnv
+	phases
 	g     *Gossip
-	jobs  *jobs.Runner
-	log   *nodelog.Log
-	core  *core.Core // the protocol state machine; nil until the Store has been loaded
-	state snapshot   // the current status; publishStatus publishes a copy for other goroutines
+	core  coreRef
+	state statusDraft
 	usage core.Usage // as of the latest step; publishUsage publishes a copy
 	calls pendingCalls
 	fatal error // the error that stops the node; the loop exits once it is set
 
-	// The parts of the loop. Each points back to the loop, so a loop must not be copied.
+	// The parts of the loop. They point to each other and to the fields above, so a loop must not be copied.
 	attempts      attempts
 	links         links
 	dials         dials
@@ -113,34 +114,66 @@ type loop struct {
 	isDrained     bool // set when a graceful stop has finished draining; the loop then exits
 }
 
-// newLoop returns the loop for g. ctx is the context for its background work, and cfg is the configuration of its
-// core.
+// A coreRef leads to the protocol state machine, which is nil until the Store has been loaded. The parts of the loop only
+// query it; an input must go through loop.step, which performs the outputs.
+type coreRef struct{ *core.Core }
+
+// A statusDraft is the current status, which the parts of the loop modify in place.
+type statusDraft struct {
+	snapshot
+	publish func() // gives other goroutines a copy
+}
+
+// newLoop returns the loop for g, and gives each part what it uses. ctx is the context for the loop's background work,
+// and cfg is the configuration of its core.
 func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
-	l := &loop{calls: make(pendingCalls), state: snapshot{cluster: g.cfg.ClusterID, zone: g.cfg.Zone}}
-	l.g = g
-	l.jobs = jobs.New(jobs.Config{Clock: &g.clock, Context: ctx, Post: g.inbox.call, Group: &g.goroutines,
+	run := jobs.New(jobs.Config{Clock: &g.clock, Context: ctx, Post: g.inbox.call, Group: &g.goroutines,
 		Scheduler: g.sched, Shutdown: g.cfg.Timers.Shutdown})
-	l.log = nodelog.New(nodelog.Config{Logger: g.cfg.Logger, Jobs: l.jobs, NodeID: &g.nodeID, Dropped: &g.stats.eventsDropped,
+	log := nodelog.New(nodelog.Config{Logger: g.cfg.Logger, Jobs: run, NodeID: &g.nodeID, Dropped: &g.stats.eventsDropped,
 		IsLimit: func(err error) bool { return errors.Is(err, ErrLimit) || errors.Is(err, ErrTooLarge) }})
-	l.attempts = attempts{loop: l}
-	l.links = links{loop: l, open: make(map[core.LinkID]*link)}
-	l.dials = dials{loop: l}
-	l.resolvers = resolvers{loop: l, all: newResolverStates(g.cfg.Resolvers)}
-	l.isolation = isolation{loop: l}
+	e := loopEnv{env: &g.env, jobs: run, log: log}
+	l := &loop{loopEnv: e, g: g, calls: make(pendingCalls)}
+	l.state = statusDraft{snapshot: snapshot{cluster: g.cfg.ClusterID, zone: g.cfg.Zone}, publish: l.publishStatus}
 	l.store = l.newStore(cfg.Timers)
-	l.identity = identity{loop: l, instance: cfg.Instance}
-	l.joining = joining{loop: l}
-	l.joinCalls = joinCalls{loop: l}
-	l.subscriptions = subscriptions{loop: l}
-	l.addresses = memberAddresses{loop: l, members: make(map[NodeID]struct{})}
-	l.memberLog = memberLog{loop: l, all: make(map[NodeID]*loggedMember)}
-	l.departures = departures{loop: l}
-	l.reachability = reachability{loop: l, checking: make(map[NodeID]bool)}
-	l.warnings = warnings{loop: l}
-	l.evictions = evictions{loop: l}
-	l.lag = lagReporter{loop: l}
-	l.upkeep = upkeep{loop: l}
-	l.histories.loop = l
+
+	// Links, and joining the cluster.
+	l.attempts = attempts{env: e.env, state: &l.state, isolation: &l.isolation}
+	l.links = links{loopEnv: e, core: &l.core, step: l.step, state: &l.state, roster: &g.roster, records: g.records,
+		incarnation: &l.store.Incarnation, attempts: &l.attempts, read: g.read, write: g.write,
+		open: make(map[core.LinkID]*link)}
+	l.dials = dials{loopEnv: e, step: l.step, attempts: &l.attempts, links: &l.links, resolvers: &l.resolvers}
+	l.resolvers = resolvers{loopEnv: e, step: l.step, state: &l.state, storedPeers: &l.store.Peers,
+		isolation: &l.isolation, joinCalls: &l.joinCalls, all: newResolverStates(g.cfg.Resolvers)}
+	l.isolation = isolation{loopEnv: e, state: &l.state, incarnation: &l.store.Incarnation, attempts: &l.attempts,
+		resolvers: &l.resolvers}
+	l.joining = joining{loopEnv: e, core: &l.core, state: &l.state, calls: l.calls, isolation: &l.isolation,
+		caughtUp: g.caughtUp, ready: g.ready, whyNotReady: g.whyNotReady, endWarmUp: g.endWarmUp}
+	l.joinCalls = joinCalls{loopEnv: e, step: l.step, state: &l.state, calls: l.calls, roster: &g.roster,
+		links: &l.links, dials: &l.dials}
+
+	// Members.
+	l.identity = identity{loopEnv: e, step: l.step, incarnation: &l.store.Incarnation, instance: cfg.Instance}
+	l.addresses = memberAddresses{loopEnv: e, roster: &g.roster, records: g.records, nodeNames: g.nodeNames,
+		members: make(map[NodeID]struct{})}
+	l.departures = departures{loopEnv: e, core: &l.core, publishChanges: l.publishChanges}
+	l.reachability = reachability{loopEnv: e, roster: &g.roster, addressOf: g.GetNodeIDAddress,
+		checking: make(map[NodeID]bool)}
+
+	// Entries.
+	l.subscriptions = subscriptions{loopEnv: e, calls: l.calls, commands: &g.commands, records: g.records,
+		active: &g.watches, system: &g.system, nodeName: g.NodeName}
+	l.upkeep = upkeep{loopEnv: e, core: &l.core, stepAt: l.stepAt, state: &l.state, calls: l.calls, records: g.records,
+		commands: &g.commands, stamps: &g.stamps, owned: &g.owned, histories: &l.histories, extensions: hook.Of(g),
+		draining: &g.draining}
+	l.histories = histories{loopEnv: e, records: g.records, commands: &g.commands, owned: &g.owned}
+
+	// The log.
+	l.memberLog = memberLog{loopEnv: e, roster: &g.roster, attempts: &l.attempts, descriptorOf: g.GetNodeDescriptor,
+		all: make(map[NodeID]*loggedMember)}
+	l.warnings = warnings{loopEnv: e, core: &l.core, records: g.records, usage: &l.usage,
+		warningLevel: g.warningLevel, topWriters: g.topWriters, scanUsage: g.scanUsage}
+	l.evictions = evictions{loopEnv: e, core: &l.core}
+	l.lag = lagReporter{loopEnv: e, core: &l.core, state: &l.state, nodeName: g.NodeName, advertisedAddr: g.advertisedAddr}
 	return l
 }
 
@@ -190,7 +223,7 @@ func (l *loop) handle(m message) {
 	case inCall:
 		m.body.(func())()
 	}
-	if now := l.g.clock.LastStep(); now >= l.tidyAt {
+	if now := l.clock.LastStep(); now >= l.tidyAt {
 		l.tidy(now)
 	}
 }
@@ -201,7 +234,7 @@ func (l *loop) handleCommand(c *command) {
 	if c.Op == core.OpResolvers {
 		l.resolvers.replace(c.resolvers)
 	}
-	if c.Op == core.OpDescriptor && l.g.cfg.KeepNodeID {
+	if c.Op == core.OpDescriptor && l.cfg.KeepNodeID {
 		// If the node ID has changed since the call, applyNodeID changes the key of c. Pending writes are indexed
 		// by key, so remove the pending write first, while c still has its original key.
 		l.g.commands.endWrite(c)
@@ -220,7 +253,7 @@ func (l *loop) handleCommand(c *command) {
 	}
 	l.calls[c.N] = c
 	c.Unseen = c.Op == core.OpDelete
-	now := l.g.now()
+	now := l.now()
 	c.Age = l.g.elapsed(c.life, now.Mono)
 	if c.share != nil {
 		l.upkeep.writeShare(c)
@@ -233,22 +266,22 @@ func (l *loop) handleCommand(c *command) {
 //
 // The order matters. Changes are visible to readers before callbacks receive them, so a callback that reads its key
 // never finds an older value. Replies come last, so a caller that is unblocked sees all effects of its call.
-func (l *loop) step(in core.Input) { l.stepAt(l.g.now(), in) }
+func (l *loop) step(in core.Input) { l.stepAt(l.now(), in) }
 
 // stepAt is step for a caller that has just read the clock.
 func (l *loop) stepAt(now core.Now, in core.Input) {
-	l.g.clock.NoteStep(now.Mono)
+	l.clock.NoteStep(now.Mono)
 	l.store.Entries.NoteTime(now)
 	in.Waited = now.Mono - l.batchSince
 	in.More, l.holds = l.more, l.more
-	if b, ok := l.g.sched.(simhook.Batcher); ok {
-		in.More = b.More(func() { l.g.inbox.call(func() { l.step(core.Input{Kind: core.InDeadline}) }) })
+	if b, ok := l.sched.(simhook.Batcher); ok {
+		in.More = b.More(func() { l.inbox.call(func() { l.step(core.Input{Kind: core.InDeadline}) }) })
 	}
 	out := l.core.Step(now, in)
 	if l.g.tracer != nil {
 		l.g.tracer.Step(now, &in, out)
 	}
-	l.g.stamps.publish(&l.g.commands, l.core, out.Changes, now.Wall)
+	l.g.stamps.publish(&l.g.commands, l.core.Core, out.Changes, now.Wall)
 	storeIfChanged(&l.g.deletions, int64(l.core.Deletions()))
 	storeIfChanged(&l.g.tombstones, int64(l.core.Tombstones()))
 	storeIfChanged(&l.g.origins, int64(l.core.KnownOrigins()))
@@ -290,11 +323,11 @@ func (l *loop) stepAt(now core.Now, in core.Input) {
 	}
 	l.joinCalls.observe(&in, out)
 	l.lag.update(now.Mono)
-	if n := l.core.Grafts(); n != l.g.stats.grafts.Load() {
-		l.g.stats.grafts.Store(n)
+	if n := l.core.Grafts(); n != l.stats.grafts.Load() {
+		l.stats.grafts.Store(n)
 	}
 	if len(out.Sends) > 0 {
-		l.g.stats.infosSent.Store(l.core.InfosSent())
+		l.stats.infosSent.Store(l.core.InfosSent())
 	}
 	if out.Links {
 		l.g.dialOnlySlots.Store(int64(l.core.DialOnlySlots()))
@@ -312,8 +345,9 @@ func (l *loop) stepAt(now core.Now, in core.Input) {
 	for _, r := range out.Replies {
 		l.complete(r)
 	}
-	if out.Fatal != 0 {
-		l.identity.handleDuplicate(out.Owner)
+	// A node that is already stopping keeps its ID. Otherwise a banned node could return under a new one.
+	if out.Fatal != 0 && l.fatal == nil {
+		l.fail(l.identity.handleDuplicate(out.Owner))
 	}
 }
 
@@ -347,7 +381,7 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 			l.descriptorChanged(c)
 		}
 		if strings.HasPrefix(rec.Key(), KeySuspectPrefix+separator) {
-			g.suspicionChanged(c)
+			g.roster.suspicionChanged(c)
 			l.memberLog.suspicionChanged(rec.Key())
 		}
 		switch c.Kind {
@@ -372,7 +406,7 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 			}
 		}
 		if strings.HasPrefix(rec.Key(), KeyBarredPrefix+separator) {
-			l.links.barred(rec)
+			l.fail(l.links.barred(rec))
 		}
 		switch rec.Key() {
 		case KeyClusterID:
@@ -403,7 +437,7 @@ func (l *loop) descriptorChanged(c core.Change) {
 	l.upkeep.noteDescriptor(id, c.Record)
 	l.identity.noteDescriptor(c.Record)
 	if c.Kind != core.Refreshed { // the node may have a new address, so earlier dial failures no longer apply
-		l.g.markReachable(NodeID(c.Record.Node))
+		l.g.roster.markReachable(NodeID(c.Record.Node))
 	}
 	l.memberLog.descriptorChanged(id, c)
 }
@@ -411,7 +445,7 @@ func (l *loop) descriptorChanged(c core.Change) {
 // publishStatus gives readers a new snapshot of the node's status.
 func (l *loop) publishStatus() {
 	l.isolation.update()
-	s := l.state
+	s := l.state.snapshot
 	s.hasOthers, s.traffic, s.attempts = l.resolvers.mayHaveOthers(), l.links.traffic(), l.isolation.failures()
 	s.zones = l.links.zones()
 	s.storeError = l.store.Err()
@@ -432,7 +466,7 @@ func (l *loop) complete(r core.Reply) {
 	}
 	err := problemErrors[r.Err]
 	if r.Err == core.BytesReached || r.Err == core.QuotaReached {
-		l.g.stats.writesLimited.Add(1)
+		l.stats.writesLimited.Add(1)
 		err = l.g.nameNode(bytesError(r.Err, l.usage, r.Growth))
 	}
 	if err == nil && r.Err != core.OK {
@@ -453,11 +487,11 @@ func (l *loop) complete(r core.Reply) {
 	switch {
 	case c.reply != nil:
 		if err != nil && c.writes() {
-			l.g.stats.infosRefused.Add(1)
+			l.stats.infosRefused.Add(1)
 		}
 		c.reply <- response{peers: r.Peers, unconfirmed: r.Unconfirmed, err: err}
 	case err != nil && c.bulk != nil:
-		l.g.stats.infosRefused.Add(1)
+		l.stats.infosRefused.Add(1)
 		c.bulk.refused(c.Key, fmt.Errorf("add info %s: %w", quoted(c.Key), err))
 	case c.bulk != nil:
 		c.bulk.processed(l.g, &c.Command)
@@ -501,10 +535,10 @@ func (l *loop) arm(next, now int64) {
 	case next == 0 && l.timer == nil:
 	case next == 0:
 		l.timer.Stop()
-	case next <= now && l.g.sched == nil:
+	case next <= now && l.sched == nil:
 		// The deadline has already passed, so queue the message directly. A test's manual clock might never fire a
 		// timer.
-		l.g.inbox.put(message{kind: core.InDeadline})
+		l.inbox.put(message{kind: core.InDeadline})
 	default:
 		l.resetTimer(next - now)
 	}
@@ -516,13 +550,13 @@ func (l *loop) resetTimer(d int64) {
 		l.timer.Reset(wait)
 		return
 	}
-	l.timer = l.g.cfg.Clock.AfterFunc(wait, func() { l.g.inbox.put(message{kind: core.InDeadline}) })
+	l.timer = l.cfg.Clock.AfterFunc(wait, func() { l.inbox.put(message{kind: core.InDeadline}) })
 }
 
 // deadline handles an expiry of the timer. The expiry may be stale, because the timer can fire just before it is
 // reset or stopped, so the core is only stepped if its deadline has really passed.
 func (l *loop) deadline() {
-	now := l.g.now()
+	now := l.now()
 	switch {
 	case l.next == 0:
 	case now.Mono < l.next:
@@ -533,9 +567,9 @@ func (l *loop) deadline() {
 	}
 }
 
-// fail stops the node with err, which Run will return. Only the first error is kept.
+// fail stops the node with err, which Run will return. Only the first error is kept, and nil is ignored.
 func (l *loop) fail(err error) {
-	if l.fatal == nil {
+	if l.fatal == nil && err != nil {
 		l.fatal = err
 		l.log.Report(nodelog.Event{Level: slog.LevelError, Text: "node stopped because of an error", Err: l.fatal})
 	}

@@ -332,21 +332,3 @@ func (g *Gossip) awaitReply(ctx context.Context, c *command) (r response) {
 	g.gate(opNames[c.Op])
 	return r
 }
-
-// post calls the function put, which hands an API call to the event loop. In a simulation, the scheduler decides
-// when that function runs, and the three string arguments describe the API call to the scheduler.
-func (g *Gossip) post(what, key, value string, put func()) {
-	if g.sched == nil {
-		put()
-	} else {
-		g.sched.Post(what, key, value, put)
-	}
-}
-
-// gate is called before a blocking API call returns. In a simulation, it blocks until the scheduler lets the caller
-// continue, which keeps the run deterministic. Otherwise it does nothing.
-func (g *Gossip) gate(what string) {
-	if g.sched != nil {
-		g.sched.Gate(what)
-	}
-}

@@ -5,7 +5,9 @@ import (
 	"log/slog"
 	"maps"
 	"math"
+	"net"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
@@ -16,21 +18,32 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
+// A roster knows which members are alive, banned or unreachable. It is safe for concurrent use.
+type roster struct {
+	*env
+	records *readindex.Index
+
+	// failsAt maps the key of each live suspicion (a report that a node may have failed) to the monotonic time at
+	// which the suspicion times out.
+	failsAt     sync.Map
+	unreachable sync.Map // maps the NodeID of each member that cannot be dialed to the failed Attempt
+}
+
 // isAlive reports whether the given node has a live descriptor and is not suspected of having failed.
-func (g *Gossip) isAlive(id NodeID) bool {
-	incarnation, until := g.liveIncarnation(id, g.now())
+func (r *roster) isAlive(id NodeID) bool {
+	incarnation, until := r.liveIncarnation(id, r.now())
 	return incarnation != 0 && until == math.MaxInt64
 }
 
 // liveIncarnation returns the given node's current incarnation (the number of its current run), or 0 if the node is
 // unknown, has left or has failed. If the node is suspected of having failed, the second result is the monotonic
 // time at which it will count as failed. Otherwise the second result is math.MaxInt64.
-func (g *Gossip) liveIncarnation(id NodeID, now core.Now) (incarnation uint64, until int64) {
-	rec := g.records.Get(MakeNodeIDKey(id))
+func (r *roster) liveIncarnation(id NodeID, now core.Now) (incarnation uint64, until int64) {
+	rec := r.records.Get(MakeNodeIDKey(id))
 	if !readindex.IsLive(rec, now.Mono) {
 		return 0, math.MaxInt64
 	}
-	at, isSuspected := g.failsAt.Load(syskeys.Suspicion(rec.Node, rec.Stamp().Wall))
+	at, isSuspected := r.failsAt.Load(syskeys.Suspicion(rec.Node, rec.Stamp().Wall))
 	switch {
 	case !isSuspected:
 		return rec.Incarnation, math.MaxInt64
@@ -43,29 +56,29 @@ func (g *Gossip) liveIncarnation(id NodeID, now core.Now) (incarnation uint64, u
 // suspicionChanged records, or clears, the time at which a suspected node counts as failed. A second suspicion of
 // the same descriptor, for example from the other side of a partition, does not extend the deadline. Package
 // members applies the same rule.
-func (g *Gossip) suspicionChanged(c core.Change) {
+func (r *roster) suspicionChanged(c core.Change) {
 	rec := c.Record
 	timeout, ok := syskeys.RefutationTimeout(rec.Value())
 	switch {
 	case rec.State != wire.Live:
-		g.failsAt.Delete(rec.Key())
+		r.failsAt.Delete(rec.Key())
 	case !ok:
-	case rec.Taken > g.joinedAt.Load():
-		g.failsAt.LoadOrStore(rec.Key(), rec.Taken+timeout)
+	case rec.Taken > r.joinedAt.Load():
+		r.failsAt.LoadOrStore(rec.Key(), rec.Taken+timeout)
 	// The suspicion arrived while this node was joining and may be old, so start the timeout from when it was
 	// written.
 	default:
-		g.failsAt.LoadOrStore(rec.Key(), rec.Born+timeout)
+		r.failsAt.LoadOrStore(rec.Key(), rec.Born+timeout)
 	}
 }
 
 // markReachable removes a node from Status.Unreachable, because it has responded or changed its address.
-func (g *Gossip) markReachable(id NodeID) { g.unreachable.Delete(id) }
+func (r *roster) markReachable(id NodeID) { r.unreachable.Delete(id) }
 
 // unreachableMembers returns the last failed dial of each live member that cannot be dialed, sorted by node ID.
-func (g *Gossip) unreachableMembers() (all []Attempt) {
-	for _, a := range g.unreachable.Range {
-		if a := a.(Attempt); g.isAlive(a.Node) {
+func (r *roster) unreachableMembers() (all []Attempt) {
+	for _, a := range r.unreachable.Range {
+		if a := a.(Attempt); r.isAlive(a.Node) {
 			all = append(all, a)
 		}
 	}
@@ -84,14 +97,17 @@ const reachDelay, recheckDelay = 10 * time.Second, time.Minute
 // reachability detects live members that cannot be dialed at their advertised address. Only the event loop may use
 // it.
 type reachability struct {
-	*loop
+	loopEnv
+	roster    *roster
+	addressOf func(NodeID) (net.Addr, error)
+
 	checking map[NodeID]bool // members with a retry scheduled or in progress
 }
 
 // advertises reports whether peer is a live member that still advertises peer.Addr.
 func (r *reachability) advertises(peer Peer) bool {
-	addr, err := r.g.GetNodeIDAddress(peer.NodeID)
-	return err == nil && addr == peer.Addr && r.g.isAlive(peer.NodeID)
+	addr, err := r.addressOf(peer.NodeID)
+	return err == nil && addr == peer.Addr && r.roster.isAlive(peer.NodeID)
 }
 
 // check schedules a retry after a failed dial to peer, unless a retry is already scheduled. The last argument is
@@ -106,21 +122,20 @@ func (r *reachability) check(peer Peer, to transport.Addr) {
 // dial probes the peer's address, and repeats every recheckDelay for as long as the probe fails. The argument
 // listed tells whether the peer was in Status.Unreachable when this probe was scheduled.
 func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
-	g := r.g
 	advertises := r.advertises(peer)
 	if !advertises {
-		g.markReachable(peer.NodeID)
+		r.roster.markReachable(peer.NodeID)
 	}
 	// Stop probing if the peer has connected, moved or failed in the meantime.
-	if _, stillListed := g.unreachable.Load(peer.NodeID); stillListed != listed || !advertises {
+	if _, stillListed := r.roster.unreachable.Load(peer.NodeID); stillListed != listed || !advertises {
 		delete(r.checking, peer.NodeID)
 		return
 	}
-	ctx, cancel := g.clock.WithTimeout(r.jobs.Context, g.cfg.Timers.Dial)
+	ctx, cancel := r.clock.WithTimeout(r.jobs.Context, r.cfg.Timers.Dial)
 	expired := false
 	r.jobs.Background("dial "+peer.Addr.String(), func() error {
 		defer cancel()
-		conn, err := g.cfg.Transport.Dial(ctx, to)
+		conn, err := r.cfg.Transport.Dial(ctx, to)
 		if err == nil {
 			closeLink(conn)
 		}
@@ -130,18 +145,18 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 		text := "live member does not respond at its advertised address"
 		switch {
 		case !r.advertises(peer), !expired && !wrongAddress(err) && !unreachable(err):
-			g.markReachable(peer.NodeID) // the peer moved or responded, or the error is not about its address
+			r.roster.markReachable(peer.NodeID) // the peer moved or responded, or the error is not about its address
 			delete(r.checking, peer.NodeID)
 			return
 		case expired:
-			err = timeoutError(g.cfg.Timers.Dial)
+			err = timeoutError(r.cfg.Timers.Dial)
 		case wrongAddress(err):
 			text = "live member advertises an address that cannot be dialed"
 		}
-		g.unreachable.Store(peer.NodeID, Attempt{Node: peer.NodeID, Addr: peer.Addr,
-			At: time.Unix(0, g.now().Wall), Why: reasonText(err), Err: err})
+		r.roster.unreachable.Store(peer.NodeID, Attempt{Node: peer.NodeID, Addr: peer.Addr,
+			At: time.Unix(0, r.now().Wall), Why: reasonText(err), Err: err})
 		if !listed {
-			g.report(nodelog.Event{Level: slog.LevelWarn, Text: text, Peer: peer.logged(), Err: err, Unlimited: true})
+			r.report(nodelog.Event{Level: slog.LevelWarn, Text: text, Peer: peer.logged(), Err: err, Unlimited: true})
 		}
 		r.jobs.After(recheckDelay, func() { r.dial(peer, to, true) })
 	})
@@ -150,7 +165,11 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 // memberAddresses warns when several live members advertise the same address, because at most one of them can be
 // reached there. Only the event loop may use it.
 type memberAddresses struct {
-	*loop
+	loopEnv
+	roster    *roster
+	records   *readindex.Index
+	nodeNames func([]NodeID) nameList
+
 	members   map[NodeID]struct{} // the members that have a live descriptor
 	scheduled bool                // a timer for the next check is running
 
@@ -174,7 +193,7 @@ func (m *memberAddresses) note(id NodeID, kind core.ChangeKind) {
 		return
 	}
 	m.members[id] = struct{}{}
-	if kind != core.Refreshed && m.g.cfg.Logger != nil {
+	if kind != core.Refreshed && m.cfg.Logger != nil {
 		m.schedule()
 	}
 }
@@ -216,7 +235,7 @@ func (m *memberAddresses) check() {
 		slices.Sort(ids)
 		logged := ids[:min(len(ids), maxLoggedNodes)]
 		args := []any{"addr", addr.Address, "nodes", logged}
-		if names := m.g.nodeNames(logged); names != nil {
+		if names := m.nodeNames(logged); names != nil {
 			args = append(args, "names", names)
 		}
 		m.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "members advertise the same address",
@@ -226,11 +245,11 @@ func (m *memberAddresses) check() {
 
 // all returns the IDs of the live members, grouped by advertised address. It omits dial-only members.
 func (m *memberAddresses) all() map[wire.Addr][]NodeID {
-	now := m.g.now().Mono
+	now := m.now().Mono
 	byAddr := make(map[wire.Addr][]NodeID)
 	for id := range m.members {
-		rec := m.g.records.Get(MakeNodeIDKey(id))
-		if !readindex.IsLive(rec, now) || NodeID(rec.Node) != id || !m.g.isAlive(id) {
+		rec := m.records.Get(MakeNodeIDKey(id))
+		if !readindex.IsLive(rec, now) || NodeID(rec.Node) != id || !m.roster.isAlive(id) {
 			continue
 		}
 		d := syskeys.DecodeDescriptor([]byte(rec.Value()))

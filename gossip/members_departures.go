@@ -14,7 +14,10 @@ import (
 // frames carries the overwrites of keys in each of them, and a frame that follows a lost one is applied immediately.
 // The core acts on the tombstone without delay, so the member is neither dialed nor suspected in the meantime.
 type departures struct {
-	*loop
+	loopEnv
+	core           *coreRef
+	publishChanges func([]core.Change, core.Now)
+
 	held []*heldDeparture // in order of arrival
 }
 
@@ -56,9 +59,9 @@ func (d *departures) reorder(changes []core.Change) []core.Change {
 		// The writes are lost if the member has exited before sending them. Wait as long as for a suspected member, so
 		// that a departure is not reported later than a crash would be.
 		if h.timer == nil {
-			h.timer = d.jobs.After(core.RefutePings*d.g.cfg.Timers.Ping, func() {
+			h.timer = d.jobs.After(core.RefutePings*d.cfg.Timers.Ping, func() {
 				h.overdue = true
-				d.publishChanges(nil, d.g.now())
+				d.publishChanges(nil, d.now())
 			})
 		}
 	}

@@ -166,9 +166,9 @@ func (j *joining) checkReady() {
 	if j.isReady {
 		return
 	}
-	if j.state.caughtUp && j.core.Ready() && !j.core.LacksRoom() && !j.core.AwaitsWithheld() && j.g.endWarmUp() {
+	if j.state.caughtUp && j.core.Ready() && !j.core.LacksRoom() && !j.core.AwaitsWithheld() && j.endWarmUp() {
 		j.isReady = true
-		close(j.g.ready)
+		close(j.ready)
 		j.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "node is ready"})
 		return
 	}
@@ -176,6 +176,6 @@ func (j *joining) checkReady() {
 	awaited := j.core.Awaited()
 	if !slices.Equal(missing, j.state.missingSeeds) || isPartial != j.state.hasPartialSeeds || !slices.Equal(awaited, j.state.awaited) {
 		j.state.missingSeeds, j.state.hasPartialSeeds, j.state.awaited = missing, isPartial, awaited
-		j.publishStatus()
+		j.state.publish()
 	}
 }

@@ -158,18 +158,18 @@ func (w *pendingWrite) info() Info {
 	return info
 }
 
-func (g *Gossip) makeInfo(r *core.Record, now core.Now) Info {
+func (v *env) makeInfo(r *core.Record, now core.Now) Info {
 	info := Info{
 		Value:  []byte(r.Value()),
 		Stamp:  time.Unix(0, r.Stamp().Wall),
 		TTL:    time.Duration(r.TTL()),
 		Hops:   int(r.Hops),
-		NodeID: g.writerOf(r),
+		NodeID: v.writerOf(r),
 		Age:    max(0, time.Duration(now.Mono-r.Born)),
 		Own:    isOwn(r),
 	}
 	info.Known = info.Age
-	if r.Taken > g.joinedAt.Load() {
+	if r.Taken > v.joinedAt.Load() {
 		info.Known = max(0, time.Duration(now.Mono-r.Taken))
 	}
 	if r.Expires() != math.MaxInt64 {
@@ -180,9 +180,9 @@ func (g *Gossip) makeInfo(r *core.Record, now core.Now) Info {
 
 // writerOf returns the ID of the node that wrote r. A record loaded from the Store is attributed to this node,
 // which will republish it unless the cluster already has it.
-func (g *Gossip) writerOf(r *core.Record) NodeID {
+func (v *env) writerOf(r *core.Record) NodeID {
 	if r.IsStored() {
-		return g.GetNodeID()
+		return v.self()
 	}
 	return NodeID(r.Node)
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // Lag describes how far a node is behind the peers that it can reach. The zero value means that the node is keeping
@@ -44,7 +45,12 @@ var lagWarnings = backoff.New(time.Minute, 10*time.Minute)
 
 // lagReporter publishes and logs the lag that the core measures. It is owned by the loop.
 type lagReporter struct {
-	*loop
+	loopEnv
+	core           *coreRef
+	state          *statusDraft
+	nodeName       func(NodeID) string
+	advertisedAddr func(NodeID) transport.Addr
+
 	last    core.Lag      // the lag that was last published
 	warnAt  int64         // monotonic time at which to repeat the warning
 	backoff time.Duration // the time between the last warning and warnAt
@@ -59,9 +65,9 @@ func (r *lagReporter) update(now int64) {
 		if lag.Since == 0 {
 			r.state.lag.Since = time.Time{}
 		} else if lag.Since != was.Since {
-			r.state.lag.Since = r.g.cfg.Clock.Now().Add(time.Duration(lag.Since - now))
+			r.state.lag.Since = r.cfg.Clock.Now().Add(time.Duration(lag.Since - now))
 		}
-		r.publishStatus()
+		r.state.publish()
 	}
 	switch {
 	case lag.Since == 0 && was.Since != 0:
@@ -86,7 +92,7 @@ func (r *lagReporter) warn(now int64) {
 		e.Args = append(e.Args, "writes", r.last.Writes)
 	}
 	if id := NodeID(r.last.Peer); id != 0 {
-		e.Peer = nodelog.Peer{NodeID: r.last.Peer, Name: r.g.NodeName(id), Addr: r.g.advertisedAddr(id)}
+		e.Peer = nodelog.Peer{NodeID: r.last.Peer, Name: r.nodeName(id), Addr: r.advertisedAddr(id)}
 	}
 	if r.last.Stalled {
 		e.Text = "this node is behind its peers and is not advancing; check whether the network drops large packets (MTU)"

@@ -18,12 +18,12 @@ const slowStoreTimeout = 5 * time.Second
 
 // newStore connects package persist to the loop.
 func (l *loop) newStore(timers core.Timers) *persist.State {
-	g, cfg := l.g, &l.g.cfg
+	g, cfg := l.g, &l.cfg
 	return persist.New(persist.Config{
 		Store: cfg.Store, KeepNodeID: cfg.KeepNodeID, KeepInfos: cfg.KeepInfos, Name: cfg.Name, ClusterID: cfg.ClusterID,
 		Addr: toWire(g.addr), Timers: timers, Jobs: l.jobs, Log: l.log, Report: g.report, NodeID: &g.nodeID,
 		Records: g.records, Errors: &g.stats.storeErrors, RetentionExceeded: &g.stats.retentionExceeded,
-		Core:     func() *core.Core { return l.core },
+		Core:     func() *core.Core { return l.core.Core },
 		Cluster:  func() string { return l.state.cluster },
 		IsOwnBan: g.barsSelf, IsWaiting: l.calls.isWaiting, Stored: l.calls.succeed,
 		ErrChanged: l.publishStatus, Persisted: l.persisted, Attempted: l.links.releaseHeld,

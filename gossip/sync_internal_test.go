@@ -52,7 +52,7 @@ func TestAbandonedSyncBeforeRemovedEvent(t *testing.T) {
 // TestUnregisteredSystemConfigCallbackIsFreed checks that the event loop drops its reference to an unregistered
 // system config callback.
 func TestUnregisteredSystemConfigCallbackIsFreed(t *testing.T) {
-	g := &Gossip{inbox: newInbox(), records: new(readindex.Index)}
+	g := &Gossip{env: env{inbox: newInbox()}, records: new(readindex.Index)}
 	l := newLoop(t.Context(), g, new(core.Config))
 	r := newCallback(g, keymatch.Exact(KeySystemConfig), "", func(*core.Record) {})
 	r.isSystemConfig = true

@@ -15,12 +15,13 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
 // continueVersion turns c into a versioned write that is one nanosecond newer than the live record old.
 func (u *upkeep) continueVersion(c *command, old *core.Record, now core.Now) {
-	age := now.Wall + u.g.stamps.correction.Load() - old.Stamp().Wall - 1
+	age := now.Wall + u.stamps.correction.Load() - old.Stamp().Wall - 1
 	if age <= 0 {
 		return // the clock is not past the entry's timestamp, so an ordinary write gets a version that is as close
 	}
@@ -34,7 +35,7 @@ func (u *upkeep) continueVersion(c *command, old *core.Record, now core.Now) {
 // deletion. A versioned deletion may lose, so it is treated like one from another node. The caller must hold
 // commands.mu.
 func (g *Gossip) noteQueuedDeletion(c *command) {
-	all := g.sharesOf(c.Key)
+	all := g.owned.sharesOf(c.Key)
 	for done := all == nil || c.versioned; !done; {
 		s := all.open(c.Key)
 		s.mu.Lock()
@@ -47,7 +48,7 @@ func (g *Gossip) noteQueuedDeletion(c *command) {
 
 // noteAppliedDeletion is called when the core has accepted or refused the deletion c.
 func (u *upkeep) noteAppliedDeletion(c *command) {
-	all := u.g.sharesOf(c.Key)
+	all := u.owned.sharesOf(c.Key)
 	if all == nil {
 		return
 	}
@@ -106,7 +107,11 @@ func (h *history) thin() {
 // histories holds the history of each live entry of a Tally, until the entry has not been written for
 // Timers.TombstoneTTL. It is owned by the loop.
 type histories struct {
-	*loop
+	loopEnv
+	records  *readindex.Index
+	commands *commands
+	owned    *owned
+
 	byKey    sync.Map // maps a key to its *history; unlike a built-in map, it shrinks
 	sweeping bool     // whether a call to sweep is scheduled
 }
@@ -134,22 +139,22 @@ func (hs *histories) noteWrite(key string, base, total uint64, ttl time.Duration
 // of a Tally, noteChange adds the additions that followed the deletion again.
 func (hs *histories) noteChange(rec *core.Record) {
 	key := rec.Key()
-	all := hs.g.sharesOf(key)
+	all := hs.owned.sharesOf(key)
 	if all == nil || rec.State == wire.Live {
 		return
 	}
 	v, found := hs.byKey.LoadAndDelete(key)
-	if !found || rec.State != wire.Tombstone || isOwn(rec) || hs.g.commands.left.Load() {
+	if !found || rec.State != wire.Tombstone || isOwn(rec) || hs.commands.left.Load() {
 		return
 	}
 	// Born does not depend on the clock of the deleting node. It is late by the time that the tombstone has spent in
 	// transit, so an addition that the deleting node had seen never comes back.
-	h, now := v.(*history), hs.g.now().Mono
+	h, now := v.(*history), hs.now().Mono
 	n := h.addedAfter(rec.Born)
-	if n == 0 || liveCount(hs.g.records.Get(key), now) != h.last().count {
+	if n == 0 || liveCount(hs.records.Get(key), now) != h.last().count {
 		return
 	}
-	hs.g.records.Remove(key) // first, or a reader could count the additions twice
+	hs.records.Remove(key) // first, or a reader could count the additions twice
 	all.addAgain(strings.Clone(key), n, h.ttl)
 }
 
@@ -176,16 +181,16 @@ func (all *tallyShares) addAgain(key string, n uint64, ttl time.Duration) {
 func (hs *histories) sweepLater() {
 	if !hs.sweeping {
 		hs.sweeping = true
-		hs.jobs.After(hs.g.cfg.Timers.TombstoneTTL, hs.sweep)
+		hs.jobs.After(hs.cfg.Timers.TombstoneTTL, hs.sweep)
 	}
 }
 
 // sweep frees the histories of the entries that have been idle for Timers.TombstoneTTL.
 func (hs *histories) sweep() {
 	hs.sweeping = false
-	now := hs.g.now().Mono
+	now := hs.now().Mono
 	for key, h := range hs.byKey.Range {
-		if now-h.(*history).last().from >= int64(hs.g.cfg.Timers.TombstoneTTL) {
+		if now-h.(*history).last().from >= int64(hs.cfg.Timers.TombstoneTTL) {
 			hs.byKey.Delete(key)
 		} else {
 			hs.sweepLater()

@@ -49,7 +49,10 @@ type tallyShare struct {
 
 // tallyShares publishes the additions to the tallies of a node. It is safe for concurrent use.
 type tallyShares struct {
-	g      *Gossip
+	*env
+	records *readindex.Index
+	enqueue func(*command) error // Gossip.submit
+
 	suffix string   // what this run appends to a name to form its key
 	byKey  sync.Map // maps a key to its *tallyShare, unless that is retired
 
@@ -68,14 +71,15 @@ type tallyShares struct {
 func (g *Gossip) shares() *tallyShares {
 	if g.owned.shares.Load() == nil {
 		suffix := fmt.Sprintf("%s%016x", separator, g.coreConfig().Instance)
-		g.owned.shares.CompareAndSwap(nil, &tallyShares{g: g, suffix: suffix, handles: new(sync.Map)})
+		g.owned.shares.CompareAndSwap(nil, &tallyShares{env: &g.env, records: g.records, enqueue: g.submit,
+			suffix: suffix, handles: new(sync.Map)})
 	}
 	return g.owned.shares.Load()
 }
 
-// sharesOf returns the shares of g if key has the form of one of them, and otherwise nil.
-func (g *Gossip) sharesOf(key string) *tallyShares {
-	if all := g.owned.shares.Load(); all != nil && strings.HasSuffix(key, all.suffix) {
+// sharesOf returns the node's shares if key has the form of one of them, and otherwise nil.
+func (o *owned) sharesOf(key string) *tallyShares {
+	if all := o.shares.Load(); all != nil && strings.HasSuffix(key, all.suffix) {
 		return all
 	}
 	return nil
@@ -124,9 +128,9 @@ func (all *tallyShares) add(s *tallyShare, n uint64, ttl time.Duration) bool {
 // count returns the count under key, including the pending additions.
 func (all *tallyShares) count(key string) uint64 {
 	for {
-		s, now := all.find(key), all.g.now().Mono
+		s, now := all.find(key), all.now().Mono
 		if s == nil {
-			return liveCount(all.g.records.Get(key), now)
+			return liveCount(all.records.Get(key), now)
 		}
 		s.mu.Lock()
 		n, isRetired := all.countOf(s, now), s.isRetired
@@ -145,7 +149,7 @@ func (all *tallyShares) countOf(s *tallyShare, now int64) uint64 {
 	case s.taken != 0: // the replica may or may not have the write yet
 		return addCounts(s.total, s.pending)
 	}
-	return addCounts(liveCount(all.g.records.Get(s.key), now), s.pending)
+	return addCounts(liveCount(all.records.Get(s.key), now), s.pending)
 }
 
 // refusal returns the error that keeps the pending additions under key from being published, or nil.
@@ -181,14 +185,14 @@ func (all *tallyShares) schedule(s *tallyShare) {
 	}
 	all.mu.Unlock()
 	if !mustWait && !all.submit(s) {
-		all.g.inbox.call(all.advance) // another share may have begun to wait for the slot; Add must not do its work
+		all.inbox.call(all.advance) // another share may have begun to wait for the slot; Add must not do its work
 	}
 }
 
 // review drops the pending additions of s if their TTL has ended, and reports whether any remain. If none do, s
 // ceases to be active.
 func (all *tallyShares) review(s *tallyShare) bool {
-	now := all.g.now().Mono
+	now := all.now().Mono
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.isFresh {
@@ -208,7 +212,7 @@ func (all *tallyShares) review(s *tallyShare) bool {
 // hasSlot reports whether another write may be queued. The writes are exempt from Limits.Commands, so that a full
 // queue cannot starve them, and have a limit of their own. The caller must hold all.mu.
 func (all *tallyShares) hasSlot() bool {
-	return all.paused == nil && all.queued < max(1, all.g.cfg.Limits.Commands/8)
+	return all.paused == nil && all.queued < max(1, all.cfg.Limits.Commands/8)
 }
 
 // advance queues the writes of the waiting shares, as far as the limits allow.
@@ -239,20 +243,20 @@ func (all *tallyShares) freeSlot() {
 // submit queues a write of s, for which the caller has taken a slot. If the write is refused, submit frees the slot,
 // arranges a retry and returns false.
 func (all *tallyShares) submit(s *tallyShare) bool {
-	now := all.g.now().Mono
+	now := all.now().Mono
 	s.mu.Lock()
 	// The value is provisional. A deletion may arrive while the write is queued, so the loop computes it again.
 	c := s.command(all.countOf(s, now))
 	c.isQuiet = s.err != nil // the first refusal has been logged
 	s.mu.Unlock()
-	err := all.g.submit(c)
+	err := all.enqueue(c)
 	if err == nil {
 		return true
 	}
 	isStopped := errors.Is(err, ErrStopped)
 	if s.noteRefusal(err) && !isStopped {
 		// Passing the key as an argument makes the log's rate limit apply to all counters together.
-		all.g.report(nodelog.Event{Level: slog.LevelWarn, Text: "cannot publish a counter; retrying", Args: []any{"key", s.key},
+		all.report(nodelog.Event{Level: slog.LevelWarn, Text: "cannot publish a counter; retrying", Args: []any{"key", s.key},
 			Err: err})
 	}
 	var limit *LimitError
@@ -302,7 +306,7 @@ func (all *tallyShares) pause(s *tallyShare, limit *LimitError) {
 		return
 	}
 	// The rate allows a burst, so a longer wait costs no writes, and causes fewer refusals.
-	all.g.cfg.Clock.AfterFunc(max(limit.RetryAfter, shareInterval), func() {
+	all.cfg.Clock.AfterFunc(max(limit.RetryAfter, shareInterval), func() {
 		all.mu.Lock()
 		all.paused = nil
 		all.mu.Unlock()
@@ -319,19 +323,19 @@ type restingShare struct {
 // rest ends a cycle of s. All resting shares use one timer, because each timer that fires starts a goroutine, and the
 // runtime keeps memory for the largest number of goroutines that it has ever had.
 func (all *tallyShares) rest(s *tallyShare) {
-	until := all.g.now().Mono + int64(shareInterval)
+	until := all.now().Mono + int64(shareInterval)
 	all.mu.Lock()
 	all.resting.PushBack(restingShare{s, until})
 	isFirst := all.resting.Len() == 1
 	all.mu.Unlock()
 	if isFirst {
-		all.g.cfg.Clock.AfterFunc(shareInterval, all.wake)
+		all.cfg.Clock.AfterFunc(shareInterval, all.wake)
 	}
 }
 
 // wake begins the next cycle of the shares that have rested, and sets the timer for the remaining ones.
 func (all *tallyShares) wake() {
-	now := all.g.now().Mono
+	now := all.now().Mono
 	var due []*tallyShare
 	var wait time.Duration
 	all.mu.Lock()
@@ -349,14 +353,14 @@ func (all *tallyShares) wake() {
 		all.schedule(s)
 	}
 	if wait > 0 {
-		all.g.cfg.Clock.AfterFunc(wait, all.wake)
+		all.cfg.Clock.AfterFunc(wait, all.wake)
 	}
 }
 
 // writeShare applies the queued write c of a share, and gives its slot to the next share.
 func (u *upkeep) writeShare(c *command) {
 	_ = u.applyShare(c) // the next cycle retries a refused write
-	all := u.g.shares()
+	all := u.owned.shares.Load()
 	all.rest(c.share)
 	all.freeSlot()
 	all.advance()
@@ -365,8 +369,8 @@ func (u *upkeep) writeShare(c *command) {
 // applyShare makes c add the pending additions of its share to the entry that the replica has now, and passes c to the
 // core. It returns the reason if the core refuses the write.
 func (u *upkeep) applyShare(c *command) error {
-	s, now := c.share, u.g.now()
-	old := u.g.records.Get(s.key)
+	s, now := c.share, u.now()
+	old := u.records.Get(s.key)
 	base := liveCount(old, now.Mono)
 	s.mu.Lock()
 	if s.deletion == 0 { // otherwise the pending additions were made after a deletion that is queued behind c
@@ -386,7 +390,7 @@ func (u *upkeep) applyShare(c *command) error {
 	u.stepAt(now, core.Input{Kind: core.InCommand, Command: &c.Command})
 
 	// The core drops a write without an error if a newer deletion has arrived since the write was queued.
-	rec := u.g.records.Get(s.key)
+	rec := u.records.Get(s.key)
 	isWritten := taken != 0 && rec != nil && rec != old && rec.Value() == c.Value
 	if isWritten {
 		u.histories.noteWrite(s.key, base, total, ttl, now.Mono)
@@ -406,7 +410,7 @@ func (u *upkeep) applyShare(c *command) error {
 // finishShares publishes all pending additions, regardless of the write rate. It returns an error that wraps ErrLimit
 // if some of them do not fit.
 func (u *upkeep) finishShares() error {
-	all := u.g.owned.shares.Load()
+	all := u.owned.shares.Load()
 	if all == nil {
 		return nil
 	}
@@ -425,7 +429,7 @@ func (u *upkeep) finishShares() error {
 		if pending == 0 {
 			continue
 		}
-		c.N, c.byUpkeep, c.isQuiet = u.g.commands.next(), true, true
+		c.N, c.byUpkeep, c.isQuiet = u.commands.next(), true, true
 		if err := u.applyShare(c); errors.Is(err, ErrLimit) {
 			if refused++; first == nil {
 				first = fmt.Errorf("%s: %w", quoted(key), err)

@@ -105,7 +105,7 @@ func (g *Gossip) watchPattern(p keymatch.Pattern, text string, opts WatchOptions
 // newWatch returns a new watch. It receives no events until it is passed to register.
 func newWatch(g *Gossip, text string, opts WatchOptions, p ...keymatch.Pattern) *watch {
 	return &watch{patterns: p, name: "watch " + quoted(text),
-		watchQueue: watchQueue{g: g, opts: opts, wake: make(chan struct{}, 1)}}
+		watchQueue: watchQueue{env: &g.env, opts: opts, wake: make(chan struct{}, 1)}}
 }
 
 // register queues a command that adds w to the event loop's subscriptions. The second argument is the watched key
@@ -134,7 +134,7 @@ func (w *watch) release() {
 	w.isReleased = true
 	w.replay, w.live = eventQueue{}, eventQueue{}
 	w.mu.Unlock()
-	w.g.inbox.put(message{kind: inUnregister, body: w})
+	w.inbox.put(message{kind: inUnregister, body: w})
 }
 
 // iterate returns a single-use iterator that gets its values by calling the non-blocking function "try". It
@@ -163,7 +163,7 @@ func iterate[E any](ctx context.Context, w *watch, try func() (E, bool)) iter.Se
 // false if ctx is done or the node is stopping.
 func next[E any](ctx context.Context, w *watch, try func() (E, bool)) (e E, ok bool) {
 	for {
-		if ctx.Err() != nil || w.g.stopping.Load() {
+		if ctx.Err() != nil || w.stopping.Load() {
 			return e, false
 		}
 		if e, ok = try(); ok {
@@ -172,9 +172,9 @@ func next[E any](ctx context.Context, w *watch, try func() (E, bool)) (e E, ok b
 		select {
 		case <-w.wake:
 		case <-ctx.Done():
-		case <-w.g.stopped:
+		case <-w.stopped:
 		}
-		w.g.gate(w.name)
+		w.gate(w.name)
 	}
 }
 

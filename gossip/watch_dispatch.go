@@ -3,17 +3,27 @@ package gossip
 import (
 	"log/slog"
 	"math"
+	"sync"
+	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 )
 
 // subscriptions dispatches changes to the registered callbacks and watches, and starts the worker goroutines that
 // run callbacks. It is owned by the loop.
 type subscriptions struct {
-	*loop
+	loopEnv
+	calls    pendingCalls
+	commands *commands
+	records  *readindex.Index
+	active   *sync.Map                    // Gossip.watches
+	system   *atomic.Pointer[core.Record] // Gossip.system
+	nodeName func(NodeID) string
+
 	index    keymatch.Index[*watch]
 	matched  []*watch // scratch buffer for notify
 	notified []*watch // callbacks that received events in this step and may need a worker
@@ -22,11 +32,11 @@ type subscriptions struct {
 
 // add registers a callback or watch, unless it has already been released.
 func (s *subscriptions) add(w *watch) {
-	s.g.commands.dequeued(0)
+	s.commands.dequeued(0)
 	if w.isUnregistered.Load() {
 		return
 	}
-	s.g.watches.Store(w, nil)
+	s.active.Store(w, nil)
 	w.onWorkerExit = func() { s.workerExited(w) }
 	for i := range w.patterns {
 		s.index.Add(&w.patterns[i], w)
@@ -39,25 +49,25 @@ func (s *subscriptions) add(w *watch) {
 	// so the background read may see a change that is not in w's queue yet. On the loop, between two steps of the
 	// core, every such change has been queued, so addReplay can detect the duplicates.
 	var replay eventQueue
-	began := s.g.clock.LastStep()
+	began := s.clock.LastStep()
 	s.jobs.Background(w.name, func() error {
 		// For a watch, use the earliest possible time, so that Match includes entries whose TTL has just elapsed.
 		// The event loop is about to send the watch an Expired event for each of them. A callback gets no such
 		// events, so it uses the current time.
 		now := int64(math.MinInt64)
 		if w.callback != nil {
-			now = s.g.now().Mono
+			now = s.now().Mono
 		}
 		var known []*core.Record
 		for i := range w.patterns {
-			known = append(known, s.g.records.Match(now, &w.patterns[i])...)
+			known = append(known, s.records.Match(now, &w.patterns[i])...)
 		}
 		replay = newReplay(known, began)
 		return nil
 	}, func(error) {
 		if w.isSystemConfig {
 			replay = eventQueue{}
-			if rec := s.g.system.Load(); rec != nil { // the last valid config is replayed even if it was deleted or has expired
+			if rec := s.system.Load(); rec != nil { // the last valid config is replayed even if it was deleted or has expired
 				replay = newReplay([]*core.Record{rec}, began)
 			}
 		}
@@ -68,7 +78,7 @@ func (s *subscriptions) add(w *watch) {
 
 // remove unregisters a callback or watch, and releases any Sync calls that are waiting for it.
 func (s *subscriptions) remove(w *watch) {
-	if _, isActive := s.g.watches.LoadAndDelete(w); !isActive {
+	if _, isActive := s.active.LoadAndDelete(w); !isActive {
 		return
 	}
 	for i := range w.patterns {
@@ -127,25 +137,25 @@ func (s *subscriptions) startWorker(w *watch) {
 	}
 	w.isBusy = true
 	s.jobs.Spawn(w.name, func() {
-		defer s.g.inbox.call(w.onWorkerExit)
-		s.g.runCallback(w)
+		defer s.inbox.call(w.onWorkerExit)
+		w.runCallback()
 	})
 }
 
 // runCallback is the body of a worker goroutine. It calls the callback w for each queued event.
-func (g *Gossip) runCallback(w *watch) {
-	for !w.isUnregistered.Load() && !g.stopping.Load() {
+func (w *watch) runCallback() {
+	for !w.isUnregistered.Load() && !w.stopping.Load() {
 		n, ok := w.take(new(Event))
 		if !ok {
 			return
 		}
 		w.isCalling = true
-		g.stats.callbacks.Add(1)
+		w.stats.callbacks.Add(1)
 		err := tasks.Guard(func() error { w.callback(n.rec); return nil })
 		w.isCalling = false
 		if err != nil {
-			g.stats.callbackPanics.Add(1)
-			g.report(nodelog.Event{Level: slog.LevelError, Text: "callback panicked", Key: n.rec.Key(), Err: err})
+			w.stats.callbackPanics.Add(1)
+			w.report(nodelog.Event{Level: slog.LevelError, Text: "callback panicked", Key: n.rec.Key(), Err: err})
 		}
 	}
 }
@@ -155,7 +165,7 @@ func (g *Gossip) runCallback(w *watch) {
 func (s *subscriptions) workerExited(w *watch) {
 	if w.isBusy = false; w.isCalling {
 		w.isCalling = false
-		s.g.stats.callbackPanics.Add(1)
+		s.stats.callbackPanics.Add(1)
 		s.log.Report(nodelog.Event{Level: slog.LevelError, Text: "callback panicked",
 			Key: w.current.rec.Key(), Err: tasks.ErrGoexit})
 	}
@@ -165,18 +175,17 @@ func (s *subscriptions) workerExited(w *watch) {
 // systemConfig handles a new value under KeySystemConfig. The value is decoded on the loop so that no update is
 // skipped and the last valid config is always retained. Limits.Value bounds the time that decoding takes.
 func (s *subscriptions) systemConfig(rec *core.Record) {
-	g := s.g
-	if last := g.system.Load(); last != nil && last.Value() == rec.Value() {
+	if last := s.system.Load(); last != nil && last.Value() == rec.Value() {
 		return
 	}
 	if _, err := decodeSystemConfig([]byte(rec.Value())); err != nil {
-		g.stats.badSystemConfigs.Add(1)
-		writer := Peer{NodeID: g.writerOf(rec), Name: g.NodeName(g.writerOf(rec))}
+		s.stats.badSystemConfigs.Add(1)
+		writer := Peer{NodeID: s.writerOf(rec), Name: s.nodeName(s.writerOf(rec))}
 		s.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "ignored an invalid system config",
-			Peer: writer.logged(), AboutSelf: writer.NodeID == g.GetNodeID(), Key: rec.Key(), Err: err})
+			Peer: writer.logged(), AboutSelf: writer.NodeID == s.self(), Key: rec.Key(), Err: err})
 		return
 	}
-	g.system.Store(rec)
+	s.system.Store(rec)
 	for _, w := range s.index.Match(KeySystemConfig, nil) {
 		if w.isSystemConfig {
 			w.push(core.Change{Kind: core.Updated, Record: rec})

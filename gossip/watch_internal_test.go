@@ -79,7 +79,7 @@ func TestWatchMergesReplayWithChanges(t *testing.T) {
 			change(core.Updated, "a", 2)}, latest: "added a2 ", every: "added a1 updated a2 "},
 	} {
 		for _, every := range []bool{false, true} {
-			g := &Gossip{inbox: newInbox()}
+			g := &Gossip{env: env{inbox: newInbox()}}
 			w := newWatch(g, "", WatchOptions{Every: every, Buffer: 8}, keymatch.Pattern{})
 			for _, c := range tt.before {
 				w.push(c)
@@ -106,7 +106,7 @@ func TestWatchMergesReplayWithChanges(t *testing.T) {
 // TestWatchSkipsKeyThatCameAndWent updates, deletes, re-adds and deletes a key that the consumer has never seen. A
 // busy consumer must get no event.
 func TestWatchSkipsKeyThatCameAndWent(t *testing.T) {
-	w := newWatch(&Gossip{inbox: newInbox()}, "", WatchOptions{}, keymatch.Pattern{})
+	w := newWatch(&Gossip{env: env{inbox: newInbox()}}, "", WatchOptions{}, keymatch.Pattern{})
 	w.push(core.Change{Kind: core.Updated, Record: record("a", 2)})
 	w.push(core.Change{Kind: core.Deleted, Record: record("a", 3)})
 	w.push(core.Change{Kind: core.Added, Record: record("a", 4)})
@@ -121,7 +121,7 @@ func TestWatchSkipsKeyThatCameAndWent(t *testing.T) {
 // the key. A busy consumer must get no event.
 func TestWatchSkipsKeyDeletedAfterReplay(t *testing.T) {
 	for _, kind := range []core.ChangeKind{core.Added, core.Updated, core.Refreshed} {
-		w := newWatch(&Gossip{inbox: newInbox()}, "", WatchOptions{Redundant: true}, keymatch.Pattern{})
+		w := newWatch(&Gossip{env: env{inbox: newInbox()}}, "", WatchOptions{Redundant: true}, keymatch.Pattern{})
 		w.push(core.Change{Kind: kind, Record: record("a", 1)})
 		w.addReplay(newReplay(nil, 1))
 		w.push(core.Change{Kind: core.Deleted, Record: record("a", 2)})
@@ -167,7 +167,7 @@ func TestWatchReplayReadDuringStep(t *testing.T) {
 	} {
 		for i := range 8 {
 			opts, quick := WatchOptions{Buffer: 8, Redundant: i&1 != 0, Every: i&2 != 0}, i&4 != 0
-			g := &Gossip{inbox: newInbox(), records: new(readindex.Index)}
+			g := &Gossip{env: env{inbox: newInbox()}, records: new(readindex.Index)}
 			l := newLoop(t.Context(), g, new(core.Config))
 			w := newWatch(g, "", opts, keymatch.Prefix(""))
 			if tt.known != nil {
@@ -210,7 +210,7 @@ func TestWatchReplayReadDuringStep(t *testing.T) {
 
 // TestReleasedWatchIsFreed checks that the event loop retains nothing of a released watch.
 func TestReleasedWatchIsFreed(t *testing.T) {
-	l := newLoop(t.Context(), &Gossip{inbox: newInbox(), records: new(readindex.Index)},
+	l := newLoop(t.Context(), &Gossip{env: env{inbox: newInbox()}, records: new(readindex.Index)},
 		new(core.Config))
 	w := newWatch(l.g, "", WatchOptions{}, keymatch.Prefix(""))
 	l.subscriptions.add(w)
@@ -271,8 +271,8 @@ func TestEndedWatchIsReleasedOnce(t *testing.T) {
 		}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			g := &Gossip{inbox: newInbox(), clock: jobs.Clock{Source: clock.System()},
-				stopped: make(chan struct{})}
+			g := &Gossip{env: env{inbox: newInbox(), clock: jobs.Clock{Source: clock.System()},
+				stopped: make(chan struct{})}}
 			w := newWatch(g, "", WatchOptions{}, keymatch.Prefix(""))
 			w.addReplay(newReplay([]*core.Record{record("a", 1)}, 1))
 			ctx, cancel := context.WithCancel(t.Context())
@@ -299,7 +299,7 @@ func TestLeavingLoopReleasesWatch(t *testing.T) {
 		{name: "panic", body: func() bool { panic("on purpose") }},
 		{name: "Goexit", body: func() bool { runtime.Goexit(); return false }},
 	} {
-		g := &Gossip{inbox: newInbox(), clock: jobs.Clock{Source: clock.System()}}
+		g := &Gossip{env: env{inbox: newInbox(), clock: jobs.Clock{Source: clock.System()}}}
 		w := newWatch(g, "", WatchOptions{}, keymatch.Prefix(""))
 		w.addReplay(newReplay([]*core.Record{record("a", 1), record("b", 1)}, 1))
 		ctx, cancel := context.WithCancel(t.Context())
@@ -332,7 +332,7 @@ func TestWatchSkipOwnDuringReplay(t *testing.T) {
 		{want: ""},
 		{every: true, want: "replay added a1 "},
 	} {
-		w := newWatch(&Gossip{inbox: newInbox()}, "",
+		w := newWatch(&Gossip{env: env{inbox: newInbox()}}, "",
 			WatchOptions{SkipOwn: true, Every: tt.every, Buffer: 8}, keymatch.Pattern{})
 		old, own := record("a", 1), record("a", 2)
 		old.From = 7
@@ -354,9 +354,9 @@ func TestConsumersLearnTheStateOfAllKeys(t *testing.T) {
 	for seed := range seeds {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		isCallback := seed%3 == 0
-		w := newWatch(&Gossip{inbox: newInbox()}, "", WatchOptions{Every: seed%3 == 1, Buffer: 10_000})
+		w := newWatch(&Gossip{env: env{inbox: newInbox()}}, "", WatchOptions{Every: seed%3 == 1, Buffer: 10_000})
 		if isCallback {
-			w = newCallback(w.g, keymatch.Pattern{}, "", func(*core.Record) {})
+			w = newCallback(&Gossip{env: env{inbox: newInbox()}}, keymatch.Pattern{}, "", func(*core.Record) {})
 		}
 		is, known := map[string]*core.Record{}, map[string]*core.Record{}
 		take := func(most int) {

@@ -17,7 +17,7 @@ import (
 //
 // A Sync call queues a barrier, and completes when the consumer has handled every event before the barrier.
 type watchQueue struct {
-	g    *Gossip
+	*env
 	opts WatchOptions
 	// callback receives each new value, but no deletions or expirations. It is nil for a watch, whose consumer
 	// iterates over the events.
@@ -118,7 +118,7 @@ func (w *watchQueue) await(s *syncCall) {
 }
 
 // syncReached tells the loop that the consumer has handled all events before the barrier of s.
-func (w *watchQueue) syncReached(s *syncCall) { w.g.inbox.call(func() { w.finishSyncs(s) }) }
+func (w *watchQueue) syncReached(s *syncCall) { w.inbox.call(func() { w.finishSyncs(s) }) }
 
 // finishSyncs releases the Sync call s from waiting for this consumer, or all Sync calls if s is nil. It runs on
 // the loop.
@@ -134,7 +134,7 @@ func (w *watchQueue) finishSyncs(s *syncCall) {
 
 // push queues a change for the consumer.
 func (w *watchQueue) push(c core.Change) {
-	n := queuedEvent{rec: c.Record, kind: eventKinds[c.Kind], at: w.g.clock.LastStep(),
+	n := queuedEvent{rec: c.Record, kind: eventKinds[c.Kind], at: w.clock.LastStep(),
 		consumerHasKey: c.Kind != core.Added && w.callback == nil}
 	w.mu.Lock()
 	if !w.isReleased {
@@ -156,7 +156,7 @@ func (w *watchQueue) enqueue(n queuedEvent) {
 		for w.live.size-w.live.barriers > w.opts.Buffer {
 			w.live.remove(w.live.oldest())
 			w.dropped++
-			w.g.stats.watchDropped.Add(1)
+			w.stats.watchDropped.Add(1)
 		}
 		return
 	}
@@ -180,7 +180,7 @@ func (w *watchQueue) enqueue(n queuedEvent) {
 // relative to what the consumer last saw. The caller must hold w.mu.
 func (w *watchQueue) merge(q *eventQueue, p, n *queuedEvent) {
 	if w.callback != nil && !n.kind.gone() {
-		w.g.stats.callbacksCoalesced.Add(1)
+		w.stats.callbacksCoalesced.Add(1)
 	}
 	q.update(p, n.rec)
 	switch {
@@ -285,7 +285,7 @@ func (w *watchQueue) describe(e *Event, n *queuedEvent) {
 	if e.Kind = n.kind; e.Kind == Replayed {
 		return
 	}
-	e.Replay, e.Key, e.Info = n.replay, n.rec.Key(), w.g.makeInfo(n.rec, w.g.now())
+	e.Replay, e.Key, e.Info = n.replay, n.rec.Key(), w.makeInfo(n.rec, w.now())
 	if i := &e.Info; n.kind.gone() {
 		*i = Info{Stamp: i.Stamp, Hops: i.Hops, NodeID: i.NodeID, Age: i.Age, Own: i.Own}
 	}

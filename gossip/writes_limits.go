@@ -226,11 +226,11 @@ func (g *Gossip) warningLevel(limit int64) int64 { return min(limit-limit/5, g.w
 
 // checkBytes warns when the live entries approach Limits.Bytes, or this node's approach Limits.WriterBytes.
 func (w *warnings) checkBytes() {
-	u := &w.usage
-	if crossed(&w.isLarge, u.Bytes, w.g.warningLevel(u.Limit)) {
-		writers, prefixes := w.g.scanUsage().summary()
+	u := w.usage
+	if crossed(&w.isLarge, u.Bytes, w.warningLevel(u.Limit)) {
+		writers, prefixes := w.scanUsage().summary()
 		w.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "size of the entries is approaching Limits.Bytes",
-			Args: []any{"bytes", u.Bytes, "limit", u.Limit, "limit_node", cmp.Or(NodeID(u.LimitNode), w.g.GetNodeID()),
+			Args: []any{"bytes", u.Bytes, "limit", u.Limit, "limit_node", cmp.Or(NodeID(u.LimitNode), w.self()),
 				"writers", writers, "prefixes", prefixes}})
 	}
 	if u.Quota > 0 && crossed(&w.isNearQuota, u.Own, u.Quota-u.Quota/5) {

@@ -28,7 +28,7 @@ func (g *Gossip) lifetimeOf(c *command, now int64) lifetime {
 }
 
 // noteRun records that Start or Run has been called. Without a Store, this is when the node starts. With one, the
-// node starts once the Store is loaded; see runner.begin.
+// node starts once the Store is loaded; see loop.begin.
 func (g *Gossip) noteRun() {
 	if g.cfg.Store == nil {
 		g.startedAt.CompareAndSwap(0, g.now().Mono)

@@ -61,7 +61,7 @@ func relateZones(a, b string) zoneRelation {
 // descriptor has not arrived yet, noteZone sets the zone later.
 func (l *links) identify(k *link, id NodeID) {
 	if k.node != id {
-		k.node, k.zone = id, zoneOf(l.g.records.Get(MakeNodeIDKey(id)), id)
+		k.node, k.zone = id, zoneOf(l.records.Get(MakeNodeIDKey(id)), id)
 	}
 }
 
@@ -73,8 +73,8 @@ func (l *links) noteZone(id NodeID, c core.Change) {
 	}
 	changed := false
 	set := func(zone *string, to string) { *zone, changed = to, changed || *zone != to }
-	if id == l.g.GetNodeID() {
-		set(&l.state.zone, cmp.Or(l.g.cfg.Zone, zoneOf(c.Record, id)))
+	if id == l.self() {
+		set(&l.state.zone, cmp.Or(l.cfg.Zone, zoneOf(c.Record, id)))
 	}
 	for _, k := range l.open {
 		if k.node == id {
@@ -82,7 +82,7 @@ func (l *links) noteZone(id NodeID, c core.Change) {
 		}
 	}
 	if changed {
-		l.publishStatus()
+		l.state.publish()
 	}
 }
 

@@ -1,0 +1,69 @@
+package gossip
+
+import (
+	"sync/atomic"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/jobs"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// An env holds what nearly every part of a node uses: its configuration, ID, clock and counters, and the inbox of its
+// loop. It leads to no entries and to no other part; a part that needs those has fields for them. It is safe for
+// concurrent use.
+type env struct {
+	cfg    Config
+	addr   transport.Addr // the Transport's advertised address
+	limits frameLimits
+	sched  simhook.Scheduler // the simulator's scheduler, or nil in production
+	clock  jobs.Clock
+	inbox  *inbox
+	stats  counters
+
+	nodeID    atomic.Uint64
+	startedAt atomic.Int64 // monotonic time from which the TTLs of writes made before Run count; 0 until then
+	joinedAt  atomic.Int64 // monotonic time at which the node joined the cluster; math.MaxInt64 before it has joined
+	stopping  atomic.Bool
+	stopped   chan struct{} // closed when the node begins to stop, after stopping is set
+}
+
+// A loopEnv adds the services that only the event loop may use.
+type loopEnv struct {
+	*env
+	jobs *jobs.Runner
+	log  *nodelog.Log
+}
+
+// self returns the node's ID, or 0 if it does not have one yet.
+func (v *env) self() NodeID { return NodeID(v.nodeID.Load()) }
+
+// now returns the current monotonic and wall time.
+func (v *env) now() core.Now { return v.clock.Now() }
+
+// report sends e to the event loop to be logged. If the loop has stopped, it counts e as dropped.
+func (v *env) report(e nodelog.Event) {
+	e.Locate(v.cfg.Logger)
+	if !v.inbox.put(message{kind: inReport, body: &e}) {
+		v.stats.eventsDropped.Add(1)
+	}
+}
+
+// post calls the function put, which hands an API call to the event loop. In a simulation, the scheduler decides
+// when that function runs, and the three string arguments describe the API call to the scheduler.
+func (v *env) post(what, key, value string, put func()) {
+	if v.sched == nil {
+		put()
+	} else {
+		v.sched.Post(what, key, value, put)
+	}
+}
+
+// gate is called before a blocking API call returns. In a simulation, it blocks until the scheduler lets the caller
+// continue, which keeps the run deterministic. Otherwise it does nothing.
+func (v *env) gate(what string) {
+	if v.sched != nil {
+		v.sched.Gate(what)
+	}
+}
