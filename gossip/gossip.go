@@ -130,7 +130,7 @@ func New(cfg Config) (*Gossip, error) {
 			clock:   jobs.Clock{Source: cfg.Clock, Epoch: cfg.Clock.Now()},
 			stopped: make(chan struct{}),
 		},
-		commands:     commands{overlay: make(map[string]pendingWrite)},
+		commands:     commands{pendingWrites: make(map[string]pendingWrite)},
 		records:      new(readindex.Index),
 		updating:     make(chan struct{}, 1),
 		connected:    make(chan struct{}),

@@ -65,7 +65,8 @@ func (i *identity) handleDuplicate(winner wire.Addr) (fatal error) {
 		i.incarnation.ReplaceNodeID(uint64(id))
 		return err
 	default:
-		i.log.Report(nodelog.Event{Level: slog.LevelWarn, Err: err, Args: []any{nodelog.PeerKey, uint64(i.self()), "new", uint64(id)},
+		i.log.Report(nodelog.Event{Level: slog.LevelWarn, Err: err,
+			Args: []any{nodelog.PeerKey, uint64(i.self()), "new", uint64(id)},
 			Text: "duplicate node ID: another process keeps it; this node is switching to a new ID"})
 		i.nodeID.Store(uint64(id))
 		c := core.Command{Op: core.OpDescriptor, Value: i.descriptor}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
@@ -125,11 +126,10 @@ type isolation struct {
 	warnTimer      *jobs.Timer
 }
 
-// An isolated node logs a warning after firstWarning, and repeats it at intervals that double up to lastWarning.
-const (
-	firstWarning = 5 * time.Second
-	lastWarning  = 5 * time.Minute
-)
+// An isolated node logs a warning after firstWarning, and repeats it at the intervals of isolationWarnings.
+const firstWarning = 5 * time.Second
+
+var isolationWarnings = backoff.New(firstWarning, 5*time.Minute)
 
 // maxLoggedAttempts is the maximum number of failed attempts listed in one log line.
 const maxLoggedAttempts = 8
@@ -192,7 +192,7 @@ func (s *isolation) warn() {
 		}
 		s.log.Report(e)
 	}
-	s.backoff = min(2*s.backoff, lastWarning)
+	s.backoff = isolationWarnings.After(s.backoff)
 	s.warnTimer = s.jobs.After(s.backoff, s.warn)
 }
 

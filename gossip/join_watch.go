@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/resolver"
 )
@@ -55,7 +56,7 @@ func (r *resolvers) runWatch(s *resolverState, watcher resolver.Watcher) {
 		if time.Duration(r.now().Mono-began) > maxWatchBackoff {
 			w.backoff = 0
 		}
-		w.backoff = min(max(2*w.backoff, time.Second), maxWatchBackoff)
+		w.backoff = backoff.New(time.Second, maxWatchBackoff).After(w.backoff)
 		r.stats.resolverErrors.Add(1)
 		r.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "resolver failed to watch its source", Variant: s.name,
 			Args: []any{"resolver", s.name, "retry", w.backoff}, Err: err})

@@ -2,6 +2,7 @@
 //
 // The public API. It runs on the goroutines of the application:
 //   - gossip.go, config.go, run.go: the Gossip type, its configuration, and starting and stopping it.
+//   - env.go: the configuration, ID, clock, counters and inbox, which nearly every part of the node uses.
 //   - readiness.go, shutdown.go: the readiness check, and draining and leaving.
 //   - info.go, keys.go, names.go, errors.go: basic types, reserved keys, node names and errors.
 //   - writes.go, put.go, reads.go, waits.go: writing entries, reading them, and waiting for the node.
@@ -13,7 +14,7 @@
 //   - ephemeral.go, writes_unchanged.go: writes that the node repeats or skips.
 //   - tally.go, tally_shares.go, tally_deletions.go: this node's share of a counter, its writes, and its deletion.
 //   - hook.go: what packages calls, events and counter need beyond the public API.
-//   - watch.go, event.go, typed.go, view.go: watches, callbacks, and typed access.
+//   - watch.go, event.go, typed.go, view.go, view_version.go: watches, callbacks, and typed access.
 //   - descriptors.go, admission.go, barred.go: node descriptors, and which peers may join.
 //   - zones.go: the zone in this node's descriptor, and the zones of its peers.
 //   - exchange.go: request/response gossip for callers that have no link.
@@ -21,18 +22,20 @@
 //
 // The event loop. One goroutine drives the protocol core (internal/core) and performs its outputs:
 //   - loop.go: the loop itself. loop_inbox.go is its queue. loop_commands.go and loop_stamps.go carry API calls
-//     to it, and loop_jobs.go runs its background work and timers. loop_tidy.go frees unused memory.
+//     to it. loop_tidy.go frees unused memory.
 //   - link.go, link_dial.go, link_io.go: open links, dialing, and the goroutines that read and write frames.
+//   - dial_only.go: the links of nodes that cannot be dialed.
 //   - link_calls.go: the handshake of the connections that package calls uses, and their hand-over to it.
 //   - join.go, join_resolve.go, join_watch.go: finding the cluster, and explaining why the node has no link.
 //   - join_on_demand.go: Gossip.Join, and the dials that it leads to.
 //   - members.go, identity.go: suspected and unreachable members, and duplicate node IDs.
 //   - members_departures.go: publishing a departure after the member's last writes.
-//   - store.go, store_infos.go, store_peers.go, store_restore.go: what is persisted, and when.
+//   - store.go: the connection to package persist, which decides what is persisted and when.
 //   - watch_dispatch.go, watch_queue.go: delivering changes to watches and callbacks.
-//   - log.go, log_core_events.go, log_members.go: delivering events to the Logger and the Observer.
+//   - log_core_events.go, log_members.go: the events for the Logger and the Observer.
 //
-// The data structures that do not depend on the loop are in the packages under internal/node.
+// The first fields of each part of the loop list what it uses, and newLoop sets them. None of them is the loop or the
+// Gossip. The parts and data structures that need no type of this package are in the packages under internal/node.
 
 package gossip
 

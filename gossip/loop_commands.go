@@ -96,19 +96,19 @@ func (c *command) pending(at time.Time, node NodeID) pendingWrite {
 // commands tracks the API calls that are queued for the loop. It enforces the queue limits, and holds the pending
 // writes for readers. It is shared by the loop and the application's goroutines.
 type commands struct {
-	pending atomic.Int64 // len(overlay); lets readers skip the lock when no write is pending
+	pending atomic.Int64 // len(pendingWrites); lets readers skip the lock when no write is pending
 	left    atomic.Bool  // set once the node has left the cluster and accepts no more writes
 
 	// mu guards the fields below. It is also held while a command is put into the inbox, so that commands reach the
 	// loop in the order of their sequence numbers.
-	mu        sync.Mutex
-	n         uint64
-	count     int // number of queued commands that the loop has not started
-	bytes     int
-	closed    bool // whether the node is stopping and accepts no more commands
-	described bool // whether a descriptor has ever been queued
-	overlay   map[string]pendingWrite
-	allowance allowance
+	mu            sync.Mutex
+	n             uint64
+	count         int // number of queued commands that the loop has not started
+	bytes         int
+	closed        bool // whether the node is stopping and accepts no more commands
+	described     bool // whether a descriptor has ever been queued
+	pendingWrites map[string]pendingWrite
+	allowance     allowance
 }
 
 // dequeued releases the queue capacity of a command of the given size, when the loop starts to process it.
@@ -124,9 +124,9 @@ func (q *commands) dequeued(size int) {
 func (q *commands) endWrite(c *command) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if w, ok := q.overlay[c.Key]; ok && w.n == c.N {
-		delete(q.overlay, c.Key)
-		q.pending.Store(int64(len(q.overlay)))
+	if w, ok := q.pendingWrites[c.Key]; ok && w.n == c.N {
+		delete(q.pendingWrites, c.Key)
+		q.pending.Store(int64(len(q.pendingWrites)))
 	}
 }
 
@@ -151,7 +151,7 @@ func (q *commands) pendingUnder(key string) (pendingWrite, bool) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	w, ok := q.overlay[key]
+	w, ok := q.pendingWrites[key]
 	return w, ok
 }
 
@@ -163,7 +163,7 @@ func (q *commands) pendingMatching(wanted func(key string) bool) map[string]pend
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	found := make(map[string]pendingWrite)
-	for key, w := range q.overlay {
+	for key, w := range q.pendingWrites {
 		if wanted(key) {
 			found[key] = w
 		}
@@ -250,8 +250,8 @@ func (g *Gossip) enqueue(c *command) error {
 			c.At = g.stamps.next(q, g.records, c.Key, wall)
 		}
 		c.life = g.lifetimeOf(c, now.Mono)
-		q.overlay[c.Key] = c.pending(time.Unix(0, cmp.Or(c.At, wall)), g.GetNodeID())
-		q.pending.Store(int64(len(q.overlay)))
+		q.pendingWrites[c.Key] = c.pending(time.Unix(0, cmp.Or(c.At, wall)), g.GetNodeID())
+		q.pending.Store(int64(len(q.pendingWrites)))
 	case g.stamps.isAhead(c.Stamp, wall):
 		// The application supplied this write's timestamp, and the timestamp is in the future. The write may lose
 		// to a newer entry, so do not show it to readers yet. Only record the timestamp, so that the next write of

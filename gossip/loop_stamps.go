@@ -74,12 +74,12 @@ func (s *stamps) next(q *commands, recs *readindex.Index, key string, wall int64
 	last := s.newest.Load()
 	// Once no write is pending, ignore s.queued: the core has seen all writes, and may have corrected its clock
 	// backward.
-	if len(q.overlay) > 0 {
+	if len(q.pendingWrites) > 0 {
 		last = max(last, s.queued)
 	}
 	s.queued = max(wall+s.correction.Load(), last+1)
 	replaced := s.ahead[key]
-	if w, ok := q.overlay[key]; ok {
+	if w, ok := q.pendingWrites[key]; ok {
 		replaced = max(replaced, w.stamp.UnixNano())
 	}
 	if rec := recs.Get(key); rec != nil {

@@ -44,5 +44,5 @@ func (l *loop) tidy(now int64) {
 	q := &g.commands
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.overlay = shrink.Map(q.overlay)
+	q.pendingWrites = shrink.Map(q.pendingWrites)
 }

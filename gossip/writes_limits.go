@@ -81,7 +81,7 @@ func (g *Gossip) admitWrite(c *command, now int64) error {
 func (g *Gossip) growthOf(c *command) core.Growth {
 	var old, next int64
 	isOwn := true
-	if w, ok := g.commands.overlay[c.Key]; ok {
+	if w, ok := g.commands.pendingWrites[c.Key]; ok {
 		if c.Stamp != (wire.Stamp{}) && c.Stamp.Wall < w.stamp.UnixNano() {
 			return core.Growth{} // c will lose against the pending write
 		}
@@ -97,7 +97,7 @@ func (g *Gossip) growthOf(c *command) core.Growth {
 		next = core.EntryBytes(len(c.Key), len(c.Value))
 	}
 	if next < old && c.Stamp != (wire.Stamp{}) {
-		return core.Growth{} // a versioned write is not in the overlay, so repeating it would free the same room twice
+		return core.Growth{} // a versioned write is not a pendingWrite, so repeating it would free the same room twice
 	}
 	return core.GrowthOf(old, next, isOwn, c.Reserve)
 }
