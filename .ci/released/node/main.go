@@ -139,6 +139,7 @@ func write(g *gossip.Gossip) error {
 			s := g.Stats()
 			fmt.Println("stats", s.InfosReceived, s.BytesReceived)
 		case len(f) == 2 && f[0] == "delete":
+			//lint:ignore SA1019 Earlier releases have only this method.
 			err = g.DeleteInfo(f[1])
 		default:
 			err = fmt.Errorf("unknown command: %q", in.Text())
