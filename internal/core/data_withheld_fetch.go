@@ -300,8 +300,9 @@ func (w *withheld) fetch(o *origin, markers []*marker) (hopeful bool) {
 }
 
 // isFetchingOver reports whether withheld entries may be arriving over l, so that l must not be closed as surplus.
+// That includes the time until a request has been repeated, because a peer ignores it on a new link; see Core.resend.
 func (w *withheld) isFetchingOver(l *link) bool {
-	if len(w.markers) == 0 || !w.isReceiving(l) {
+	if len(w.markers) == 0 || w.isRetrying() && !w.isReceiving(l) {
 		return false
 	}
 	for o := range w.trees.allOrigins() {

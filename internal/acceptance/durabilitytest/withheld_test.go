@@ -84,11 +84,17 @@ func TestSmallNodeWaitsForPartitionedValue(t *testing.T) {
 
 // TestDialOnlyNodeFetchesPastSmallHubs starts a dial-only node in a cluster in which only one member can hold a value,
 // whose writer is gone. Whichever member that is, the node must get the value and become ready, even over a line on
-// which that takes longer than it keeps a surplus link.
+// which that takes longer than it keeps a surplus link. With three hubs, the link to the holder is the only surplus one,
+// and is due to be closed before the holder has answered.
 func TestDialOnlyNodeFetchesPastSmallHubs(t *testing.T) {
-	const hubs, writer, leaf = 4, 4, 5
+	fetchPastSmallHubs(t, 3)
+	fetchPastSmallHubs(t, 4)
+}
+
+func fetchPastSmallHubs(t *testing.T, hubs int) {
+	writer, leaf := hubs, hubs+1
 	for holder := range hubs {
-		t.Run(fmt.Sprint("holder-", holder), func(t *testing.T) {
+		t.Run(fmt.Sprintf("holder-%d-of-%d", holder, hubs), func(t *testing.T) {
 			s := settings{leaf: func(cfg *gossip.Config) { cfg.DialOnly = true }}
 			for i := range hubs {
 				if i != holder {
