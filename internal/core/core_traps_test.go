@@ -131,27 +131,6 @@ func TestTrapGraftTimerWithSlowPushes(t *testing.T) {
 	}
 }
 
-// An origin's first writes take detours, so the node must wait longer for them before grafting.
-func TestTrapTreesStillForming(t *testing.T) {
-	w, q := nodeWithPeer(t, nil)
-	o := core.Origin{Node: 20, Incarnation: 100}
-	for seq, latencies := range []int64{2, 3, 3, 3, 1, 1} {
-		q.send(advertOver(o, uint64(seq)+1, 1))
-		w.run(latencies*10*ms - ms)
-		if s := q.recvAll(); len(s.grafts) != 0 {
-			t.Errorf("update %d is grafted within %d latencies of its announcement", seq+1, latencies)
-		}
-		w.run(2 * ms)
-		if s := q.recvAll(); len(s.grafts) != 1 {
-			t.Errorf("%d latencies after the announcement of update %d the peer gets %v, want a graft", latencies, seq+1, s)
-		}
-		seq := uint64(seq)
-		q.send(frame(info(o, seq+1, "k", "v", int64(seq), 0), graftResponse(o, seq, seq+1)))
-		w.run(200 * ms)
-		q.drop()
-	}
-}
-
 // On a new link other than a join link, the node must only announce writes until the peer grafts it.
 func TestTrapNewLinksAreEager(t *testing.T) {
 	for _, reason := range []wire.Reason{wire.Ring, wire.Chord, wire.Heal} {

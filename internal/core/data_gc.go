@@ -130,10 +130,9 @@ func (f *originGC) isUnsent(rec *Record) bool {
 	})
 }
 
-// inUse reports whether o is an incarnation of this process or of a linked peer, or has a graft or prune scheduled.
+// inUse reports whether o is an incarnation of this process or of a linked peer, or has a graft scheduled.
 func (f *originGC) inUse(o *origin) bool {
 	return o.own || o.graftAt != 0 || o.withheldTo != 0 ||
-		slices.ContainsFunc(f.trees.delayedPrunes, func(p delayedPrune) bool { return p.o == o }) ||
 		slices.ContainsFunc(f.links.all, func(l *link) bool {
 			return l.Node == o.ID.Node && l.hs.inc == o.ID.Incarnation
 		})

@@ -168,9 +168,6 @@ func (b *outbox) hasBacklog() bool { return len(b.pushes) > 0 || b.fragments.pen
 // countFrame records that a frame with entries, ranges or announcements was sent (n is 1) or received (n is -1).
 func (b *outbox) countFrame(n int32) { b.ahead += n }
 
-// resetFrameCount forgets the balance of sent and received frames.
-func (b *outbox) resetFrameCount() { b.ahead = 0 }
-
 // pending reports whether anything is queued other than announcements, which may wait. A new queue must be added
 // here, or queuing to it will not schedule a frame.
 func (b *outbox) pending() bool {

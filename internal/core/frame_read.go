@@ -217,20 +217,11 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 		if c.overlay.IsMultiZone() && len(o.adverts) > 0 {
 			defer c.trees.adoptFastest(o, slices.Clone(o.adverts))
 		}
-		waited := o.graftedAt != 0
 		c.trees.arrived(o, old, !r.Repair && (o.pushedBy(l.id) || l.id == o.former))
 		if c.trees.hasNearerHub(l, o) {
 			c.trees.prune(l, o, wire.Lazy) // the push came first, but it crossed between zones
 		} else if o.parent != l.id && !(r.Repair && c.links.isUp(o.parent)) {
-			old := o.parent
 			c.trees.follow(l, o)
-			waited = true
-			if c.links.isUp(old) && old != o.secondParent {
-				o.prefer(old)
-			}
-		}
-		if waited && o.want == 0 {
-			c.trees.withdraw(o)
 		}
 		o.orphan = false
 		if o.parent == l.id {
@@ -249,13 +240,7 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 			o.progress, o.hasGap = 0, true
 		}
 		c.trees.missing(l, o, r.To, unknownHops, c.trees.graftDelay(o, r.To), never)
-	case o != c.trees.self && !c.links.isUp(o.parent):
-		// Make the peer the parent, unless this node also pushes o to the peer. In that case the next update
-		// decides which of the two is the parent.
-		if p.mode() != wire.Eager {
-			c.trees.follow(l, o)
-			o.orphan = false
-		}
+	case o != c.trees.self && !c.links.isUp(o.parent): // do not prune the only peer that pushes
 	case o == c.trees.self || !o.pushedBy(l.id) && !r.Repair:
 		hops, ok := hopsOf(f, o, r.To)
 		canBeSecond := ok && o != c.trees.self && c.trees.canBeSecond(l, o, hops)
@@ -267,9 +252,6 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 			break
 		}
 		c.trees.prune(l, o, wire.Lazy)
-		if ok && o != c.trees.self && hops <= o.hops+1 {
-			o.prefer(l.id)
-		}
 	}
 	if _, waits := p.pruning(); (waits || p.pruned()) && o.pushedBy(l.id) {
 		// The peer pushed the write before it received our prune, and its copy was the first to arrive, so the peer

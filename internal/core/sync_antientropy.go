@@ -381,8 +381,6 @@ func (s *antiEntropy) markIn(l *link, m wire.Mark, isMoving bool) wire.Refusal {
 	l.catchUp.addTarget(o, m.Seq)
 	delay := 2 * s.cfg.Timers.Graft
 	switch {
-	case l.Joined:
-		delay *= 4 // wait longer: the peer will push the writes unasked once it has this node's marks
 	case s.trees.isBridge(l):
 		delay = 0
 	case isMoving && !s.isQuiet(o): // the writes are probably in flight

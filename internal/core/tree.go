@@ -19,14 +19,13 @@ import (
 // trees only queues messages in the outboxes of the links. The writer sends them.
 type trees struct {
 	*env
-	backlog       *backlog
-	self          *origin           // this node's current origin, or nil while it has no ID
-	origins       []*origin         // indexed by store.Origin.Slot, and filled in on first use
-	grafts        due.List[*origin] // origins ordered by their graftAt deadline
-	delayedPrunes []delayedPrune
-	pushDelay     delayEstimate
-	lastLearned   int64  // monotonic time at which any high-water mark last advanced
-	graftsSent    uint64 // total number of grafts sent
+	backlog     *backlog
+	self        *origin           // this node's current origin, or nil while it has no ID
+	origins     []*origin         // indexed by store.Origin.Slot, and filled in on first use
+	grafts      due.List[*origin] // origins ordered by their graftAt deadline
+	pushDelay   delayEstimate
+	lastLearned int64  // monotonic time at which any high-water mark last advanced
+	graftsSent  uint64 // total number of grafts sent
 }
 
 // of returns the tree state for an origin of the store, creating it if necessary. It returns nil if o is nil or
@@ -137,13 +136,6 @@ func (t *trees) isBridge(l *link) bool {
 // round-trip estimator (RFC 6298, section 2), it holds an exponentially weighted mean and deviation, in
 // nanoseconds.
 type delayEstimate struct{ mean, dev int64 }
-
-// delayedPrune schedules the pruning of a former parent of o; see pruneLater.
-type delayedPrune struct {
-	at   int64
-	link LinkID
-	o    *origin
-}
 
 // origin is one incarnation of a node as a source of writes. It extends the store's view of those writes with this
 // node's position in the origin's broadcast tree. All times are monotonic.
@@ -256,7 +248,7 @@ func (t *trees) advertDelay(l *link, o *origin) int64 {
 		d = scale(d, l.Latency, t.cfg.Timers.Graft)
 	}
 	if !l.advertisesFirst() {
-		d = d * 9 / 4
+		d = d * secondAdvertQuarters / 4
 	}
 	return d
 }
@@ -286,10 +278,6 @@ func (t *trees) queueGraft(l *link, o *origin) {
 	l.queueGraft(o)
 	t.links.wake(l)
 }
-
-// muteAbove is the cluster size up to which every link outside a tree carries announcements. In a larger cluster, a
-// node keeps only a few such links per origin (see the constant backups) and mutes the rest to save bandwidth.
-const muteAbove = 100
 
 // published disseminates the new writes of o. It pushes them on the links of the origin's tree (mode Eager) and
 // announces them on the others (mode Lazy). It skips peers that are known to have every write of o. The peer that
@@ -337,12 +325,6 @@ func (t *trees) published(o *origin) {
 // parent.
 func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 	p := l.of(o)
-	if p.advertised() >= a.To {
-		// The peer announced writes that this node had already announced to it, so both ends believe that they
-		// announce first (see link.advertisesFirst). Lost frames must have skewed their frame counts, so reset the
-		// count.
-		l.out.resetFrameCount()
-	}
 	p.raiseKnown(a.To)
 	p.setHops(a.Hops)
 	if l.id == o.secondParent {
@@ -374,14 +356,7 @@ func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 		t.adopt(l, o, o.dueAt)
 		return
 	}
-	switch {
-	// If the parent was lost, make this peer the parent, provided that it is no farther from the origin than this
-	// node. Allowing one extra hop causes more duplicate deliveries after a partition heals. The distance is not
-	// checked in a multi-zone cluster, where the hop count says little about latency.
-	case o.orphan && (a.Hops <= o.hops || t.overlay.IsMultiZone()) && t.isNotDescendant(l, o, a.Hops+1):
-		t.graft(l, o)
-		return
-	case t.canBeSecond(l, o, a.Hops+1):
+	if t.canBeSecond(l, o, a.Hops+1) {
 		o.secondParent = l.id
 		t.queueGraft(l, o)
 		return

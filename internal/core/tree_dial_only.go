@@ -8,10 +8,6 @@ import (
 // This file keeps dial-only nodes at the leaves of the broadcast trees. Such a node often has a slow or unreliable
 // connection, so no hub should wait for it to relay the writes of other nodes.
 
-// fallbackAdverts is how long a dial-only node waits before it announces another node's writes to a hub, in multiples
-// of Timers.Advert. By then the hub has normally announced them itself, and nothing is sent.
-const fallbackAdverts = 10
-
 // publishToHub is the counterpart of trees.published for another node's writes on a dial-only node. It never pushes
 // them. It does announce them late, because this node may be their only way to the hub: for example, if the writer
 // has crashed, or if the hubs cannot reach each other.

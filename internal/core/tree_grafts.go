@@ -10,16 +10,12 @@ import (
 // early makes the writes arrive twice, so the delay adapts to how late pushes have recently been.
 func (t *trees) graftDelay(o *origin, to uint64) int64 {
 	g := t.cfg.Timers.Graft
-	switch {
-	case o.updates == 0:
-		g *= 2
-	case o.updates < settledUpdates:
-		g *= 3
+	if o.updates < settledUpdates {
+		g *= formingGrafts
 	}
-	g = min(max(g, t.pushDelay.mean+4*t.pushDelay.dev), 20*t.cfg.Timers.Graft)
+	g = min(max(g, t.pushDelay.mean+4*t.pushDelay.dev), maxDelayGrafts*t.cfg.Timers.Graft)
 	if to > o.Covered+1 {
-		// A large batch takes longer to transfer: add 1% of the base delay per write, for up to 10,000 writes.
-		g += int64(min(to-o.Covered, 1e4)) * (t.cfg.Timers.Graft / 100)
+		g += int64(min(to-o.Covered, maxBatchWrites)) * (t.cfg.Timers.Graft / writesPerGraft)
 	}
 	if t.runningLate() {
 		// Wait longer, because the push may already be in the local input queue. The missing write may refute a
@@ -100,14 +96,13 @@ func (t *trees) missing(l *link, o *origin, to uint64, hops uint32, delay, due i
 // method cancels the graft timer if no announced write is missing any more.
 //
 // If the parent pushed the writes, the method also updates t.pushDelay. A push that preceded every announcement
-// counts as zero delay. The first few updates of an origin are excluded, because its tree is still being repaired
-// hop by hop, and counting them would make each node wait longer than the node before it.
+// counts as zero delay.
 func (t *trees) arrived(o *origin, was uint64, pushed bool) {
 	late := o.want > was
 	if !late {
 		o.wantSince = 0 // this update was not announced first, so wantSince is left over from an earlier one
 	}
-	if pushed && o.updates >= settledUpdates {
+	if pushed {
 		d := int64(0)
 		if late {
 			d = t.now.Mono - max(o.wantSince, o.pushed)
@@ -123,13 +118,6 @@ func (t *trees) arrived(o *origin, was uint64, pushed bool) {
 }
 
 func abs(d int64) int64 { return max(d, -d) }
-
-// settledUpdates is the number of updates after which an origin's tree is considered stable. Nodes wait longer for
-// the earlier updates, which travel along a tree that is still forming.
-const settledUpdates = 4
-
-// maxGrafts is the maximum number of grafts sent to a peer that announces writes but does not deliver them.
-const maxGrafts = 2
 
 // graftDue grafts an announcer for each origin whose announced writes have not arrived in time.
 func (t *trees) graftDue() {
@@ -155,7 +143,7 @@ func (t *trees) graftDue() {
 		least := slices.MinFunc(o.adverts, func(a, b advert) int { return cmp.Compare(a.to, b.to) }).to
 		wait := t.graftDelay(o, least)
 		if least > o.Covered+1 {
-			wait *= 4 // grafting during a burst would duplicate everything in flight
+			wait *= burstWaits
 		}
 		at = t.busyUntil(o, wait)
 		if t.links.isUp(o.parent) {
@@ -168,30 +156,18 @@ func (t *trees) graftDue() {
 		}
 		readyAt := func(a advert) int64 { return max(t.now.Mono, t.mayGraftAt(t.links.find(a.link), o)) }
 		a := slices.MinFunc(o.adverts, func(a, b advert) int {
-			return cmp.Or(cmp.Compare(readyAt(a), readyAt(b)), t.graftQueued(a.link, o)-t.graftQueued(b.link, o),
-				cmp.Compare(a.grafts, b.grafts), cmp.Compare(a.hops, b.hops))
+			return cmp.Or(cmp.Compare(readyAt(a), readyAt(b)), cmp.Compare(a.grafts, b.grafts), cmp.Compare(a.hops, b.hops))
 		})
 		if at := readyAt(a); at > t.now.Mono {
 			o.graftAt = at // postpone the graft, because only peers in other zones have announced the writes
 			t.grafts.Push(at, o)
 			continue
 		}
-		old, several := o.parent, o.want > o.Covered+1
+		old := o.parent
 		t.graft(t.links.find(a.link), o)
-		switch {
-		case old == a.link:
-		// Prune the old parent now. It is missing these writes too, and would push duplicates once it gets them.
-		case several:
-			t.unfollow(old, o)
-		case t.links.isUp(old):
-			t.pruneLater(old, o)
-		}
+		t.unfollow(old, o)
 	}
 }
-
-// maxBlindPings is how many ping intervals a node waits for a busy parent that has not said whether it has the
-// missing writes.
-const maxBlindPings = 5
 
 // busyUntil returns until when the writes of o are presumed to be queued behind other data on a slow link. Grafting
 // another peer before then would transfer them twice. The link is that of the parent or, while a joining node has
@@ -212,15 +188,6 @@ func (t *trees) busyUntil(o *origin, wait int64) (until int64) {
 		until = max(until, at)
 	}
 	return until
-}
-
-// graftQueued returns 1 if a graft of o is still queued on the established link id, and otherwise 0, for use as a
-// sort key.
-func (t *trees) graftQueued(id LinkID, o *origin) int {
-	if t.links.find(id).of(o).is(wantsGraft) {
-		return 1
-	}
-	return 0
 }
 
 // dropAdverts discards the announcements of o whose writes have arrived, whose link is down, or whose sender did
@@ -245,24 +212,11 @@ func (t *trees) dropAdverts(o *origin) (lost bool) {
 	return lost
 }
 
-// due queues the grafts and prunes whose timers have expired.
+// due queues the grafts and announcements whose timers have expired.
 func (t *trees) due() {
 	t.announceToBackups()
 	t.graftDue()
-	t.delayedPrunes = slices.DeleteFunc(t.delayedPrunes, func(r delayedPrune) bool {
-		if r.at > t.now.Mono {
-			return false
-		}
-		t.unfollow(r.link, r.o)
-		return true
-	})
 }
 
 // next returns the monotonic time at which trees.due must run next.
-func (t *trees) next() int64 {
-	at := t.grafts.First()
-	for _, r := range t.delayedPrunes {
-		at = min(at, r.at)
-	}
-	return at
-}
+func (t *trees) next() int64 { return t.grafts.First() }

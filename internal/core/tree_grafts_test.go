@@ -150,54 +150,6 @@ func TestUnansweredGraftIsRepeatedOnce(t *testing.T) {
 	}
 }
 
-// To avoid redundant announcements, the side of a link that has sent fewer entries and announcements announces
-// first. On a tie, or on a link that a node joined through, the dialing side goes first. Announcements that cross
-// in flight suggest that the two sides disagree about the count, so both reset it.
-func TestSideThatSentLessAnnouncesFirst(t *testing.T) {
-	const early, late = 20 * ms, 45 * ms
-	for _, tt := range []struct {
-		what   string
-		reason wire.Reason
-		heard  uint64 // number of writes that the peer has pushed
-		cross  bool   // whether the peer's announcement crosses the node's first one
-		want   [3]int64
-	}{
-		{"as many", wire.Chord, 1, false, [3]int64{late, late, late}},
-		{"fewer", wire.Chord, 3, false, [3]int64{early, early, late}},
-		{"by which a node joined", wire.Join, 3, false, [3]int64{late, late, late}},
-		{"crossing", wire.Chord, 4, true, [3]int64{early, late, late}},
-	} {
-		t.Run(tt.what, func(t *testing.T) {
-			w := newWorld(1, nil)
-			w.start(1)
-			from, p := w.admitted(t, 10, 1, wire.Chord), w.admitted(t, 11, 1, tt.reason)
-			o, other := core.Origin{Node: 20, Incarnation: 100}, core.Origin{Node: 21, Incarnation: 100}
-			from.send(update(o, 1, 3)) // the node announces or pushes this write to p
-			p.send(frame(prune(o, wire.Lazy)))
-			for seq := uint64(1); seq <= tt.heard; seq++ {
-				p.send(update(other, seq, 3))
-			}
-			w.run(200 * ms)
-			p.drop()
-			for i, want := range tt.want {
-				seq := uint64(i) + 2
-				from.send(update(o, seq, 3))
-				if w.run(want - 1*ms); len(p.recvAll().adverts) != 0 {
-					t.Errorf("update %d is announced earlier than after %d ms", i, want/ms)
-				}
-				if w.run(2 * ms); len(p.recvAll().adverts) != 1 {
-					t.Errorf("update %d is not announced after %d ms", i, want/ms)
-				}
-				if tt.cross && i == 0 {
-					p.send(advertOver(o, seq, 5))
-				}
-				w.run(100 * ms)
-				p.drop()
-			}
-		})
-	}
-}
-
 // On a mute link, a node must announce a write only if it offers the peer a shorter path than any announced on that
 // link so far.
 func TestMuteLinkGetsAnnouncementOfShorterPath(t *testing.T) {
@@ -272,20 +224,6 @@ func TestGraftTimeoutShrinksWhenPushesAreOnTime(t *testing.T) {
 	tr.peer.drop()
 	if tr.seq++; !tr.lateBy(20*ms, tr.writer, tr.seq) {
 		t.Error("after thirty pushes in time, no graft within 20 ms of an announcement")
-	}
-}
-
-// An origin's first writes are late because its tree is still forming. They must not raise the graft timeout.
-func TestFirstWritesDoNotChangeGraftTimeout(t *testing.T) {
-	tr := newTree(t, nil)
-	for node := uint64(30); node < 50; node++ {
-		young := core.Origin{Node: node, Incarnation: 100}
-		tr.parent.send(update(young, 1, 3))
-		tr.run(200 * ms)
-		tr.lateBy(25*ms, young, 2)
-	}
-	if tr.seq++; !tr.lateBy(20*ms, tr.writer, tr.seq) {
-		t.Error("after late second updates of many origins, no graft within 20 ms of a stable origin's announcement")
 	}
 }
 
@@ -509,76 +447,15 @@ func TestMarksRemoveQueuedGraft(t *testing.T) {
 	w.wantValid(t)
 }
 
-// While a graft is queued on a busy link, another peer pushes all the missing writes. The node must send a lazy
-// prune instead, which also unmutes the link.
-func TestPushRemovesQueuedGraft(t *testing.T) {
-	for _, tt := range []struct {
-		what        string
-		lost, asked bool // whether the parent is lost, and whether the announcer has grafted this node
-		more        bool // whether the announcer has more writes than are pushed
-		grafts      int
-	}{
-		{what: "the parent pushes late"},
-		{what: "another peer pushes, since the parent is lost", lost: true},
-		{what: "another peer pushes, and the announcer has grafted this node", lost: true, asked: true},
-		{what: "another peer pushes all but one update", lost: true, more: true, grafts: 1},
-	} {
-		t.Run(tt.what, func(t *testing.T) {
-			tr := newTree(t, nil)
-			free := blockLink(tr.world, tr.peer)
-			by := tr.parent
-			if tt.lost {
-				tr.parent.close()
-				by = tr.other
-			}
-			to := tr.seq + 1
-			if tt.more {
-				to++
-			}
-			tr.advertise(tr.peer, to, 3)
-			tr.run(50 * ms)
-			tr.wantParents(tr.peer, nil)
-			if tt.asked {
-				tr.graft(tr.peer)
-			}
-			by.send(update(tr.writer, tr.seq+1, 3))
-			free()
-			if s := tr.peer.recvAll(); len(s.grafts) != tt.grafts || len(s.prunes) != 1-tt.grafts || len(s.infos) != 1 && tt.asked {
-				t.Errorf("the announcer gets %v, want %d grafts, else a prune", s, tt.grafts)
-			}
-			if p := tr.nodes[1].core.Parent(tr.writer); !tt.more && p != by.link() {
-				t.Errorf("the parent is link %d, want %d, which has pushed", p, by.link())
-			}
-		})
-	}
-}
-
-// The writes that a queued graft asks for arrive in two pushes, the first of which changes the parent. The graft
-// must still be withdrawn.
-func TestTwoPushesRemoveQueuedGraft(t *testing.T) {
-	tr := newTree(t, nil)
-	free := blockLink(tr.world, tr.peer)
-	tr.advertise(tr.peer, tr.seq+2, 1)
-	tr.run(50 * ms)
-	tr.wantParents(tr.peer, nil)
-	tr.parent.send(update(tr.writer, tr.seq+1, 3))
-	tr.parent.send(update(tr.writer, tr.seq+2, 3))
-	free()
-	if s := tr.peer.recvAll(); len(s.grafts) != 0 || !slices.Contains(s.modes(), wire.Lazy) {
-		t.Errorf("the peer gets %v, want a prune and no graft", s)
-	}
-}
-
 // A graft that is still queued must not count as unanswered, however long it waits. It must be sent once the link
-// is free. In the meantime, the node may graft another announcer.
+// is free.
 func TestQueuedGraftDoesNotTimeOut(t *testing.T) {
 	for _, tt := range []struct {
 		what  string
 		again bool // whether the peer has already ignored one graft
 		part  bool // whether the parent pushes one of the writes in the meantime
-		other int  // expected grafts to a second announcer, or 0 if there is none
 	}{
-		{what: "the first graft"}, {what: "the second graft", again: true}, {what: "the first graft, after a part was pushed", part: true}, {what: "another announcer has a free link", other: 2},
+		{what: "the first graft"}, {what: "the second graft", again: true}, {what: "the first graft, after a part was pushed", part: true},
 	} {
 		t.Run(tt.what, func(t *testing.T) {
 			for wait := 500 * ms; wait < 530*ms; wait += 5 * ms { // vary the phase relative to the graft timer
@@ -595,19 +472,10 @@ func TestQueuedGraftDoesNotTimeOut(t *testing.T) {
 					}
 					free = blockLink(tr.world, tr.peer)
 				}
-				if tt.other > 0 {
-					tr.advertise(tr.other, tr.seq+2, 2)
-				}
-				grafts := 0
-				for at := tr.now; tr.now < at+wait; tr.run(5 * ms) {
-					grafts += len(tr.other.recvAll().grafts) // receiving also frees the link
-				}
+				tr.run(wait)
 				if tt.part {
 					tr.push(tr.parent, 3)
 					tr.run(wait)
-				}
-				if grafts != tt.other {
-					t.Errorf("the peer with a free link gets %d grafts, want %d", grafts, tt.other)
 				}
 				free()
 				if s := tr.peer.recvAll(); len(s.grafts) != 1 || s.grafts[0].From != tr.seq {
@@ -615,42 +483,6 @@ func TestQueuedGraftDoesNotTimeOut(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-func TestPushRemovesQueuedGraftOfShorterPath(t *testing.T) {
-	tr := newTree(t, nil)
-	tr.push(tr.parent, 6)
-	tr.run(100 * ms)
-	tr.peer.drop()
-	free := blockLink(tr.world, tr.peer)
-	tr.advertise(tr.peer, tr.seq, 1)
-	tr.wantParents(tr.peer, nil)
-	tr.parent.send(update(tr.writer, tr.seq+1, 6))
-	free()
-	if s := tr.peer.recvAll(); len(s.grafts) != 0 || !slices.Contains(s.modes(), wire.Lazy) {
-		t.Errorf("the peer gets %v, want a prune and no graft", s)
-	}
-}
-
-// A graft to a backup parent is queued on a mute link. If the graft is withdrawn, both sides must end up with the
-// link unmuted.
-func TestWithdrawnGraftOpensMuteLink(t *testing.T) {
-	tr := newTree(t, nil)
-	tr.admitted(t, 13, 1, wire.Chord)
-	tr.advertise(tr.peer, tr.seq, 1)
-	tr.peer.send(frame(prune(tr.writer, wire.Mute)))
-	tr.run(50 * ms)
-	if m := tr.nodes[1].core.Mode(tr.peer.link(), tr.writer); m != wire.Mute {
-		t.Fatalf("the backup parent's link has mode %d, want mute", m)
-	}
-	tr.peer.drop()
-	free := blockLink(tr.world, tr.peer)
-	tr.parent.close()
-	tr.other.send(update(tr.writer, tr.seq+1, 3))
-	free()
-	if s, m := tr.peer.recvAll(), tr.nodes[1].core.Mode(tr.peer.link(), tr.writer); len(s.grafts) != 0 || !slices.Contains(s.modes(), wire.Lazy) || m != wire.Lazy {
-		t.Errorf("the peer gets %v, and the link has mode %d; want a lazy prune, and lazy", s, m)
 	}
 }
 
@@ -717,7 +549,7 @@ func TestLateGraftResponseKeepsNewParent(t *testing.T) {
 	for _, p := range []*peer{b, a} {
 		p.send(wire.AppendAdverts(nil, wire.Advert{NodeID: o.Node, Incarnation: o.Incarnation, To: 1, Hops: 1, Pull: true}))
 	}
-	w.run(70 * ms)
+	w.run(90 * ms)
 	if p := w.nodes[1].core.Parent(o); p != a.link() {
 		t.Fatalf("the parent is link %d, want %d, which was grafted last", p, a.link())
 	}
@@ -725,16 +557,13 @@ func TestLateGraftResponseKeepsNewParent(t *testing.T) {
 	w.wantValid(t)
 }
 
-// A duplicate push makes its sender the parent of a node that has none, unless the sender is a child. In that case
-// each node would wait for the other.
+// A duplicate push from a child must not make it the parent, because each node would then wait for the other.
 func TestDuplicateFromChildDoesNotMakeItParent(t *testing.T) {
 	tr := newTree(t, nil)
 	tr.graft(tr.parent)
 	tr.wantParents(nil, nil)
 	tr.parent.send(update(tr.writer, tr.seq, 3)) // this push was already in flight
 	tr.wantParents(nil, nil)
-	tr.peer.send(update(tr.writer, tr.seq, 3))
-	tr.wantParents(tr.peer, nil)
 	tr.wantValid(t)
 }
 

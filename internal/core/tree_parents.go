@@ -38,16 +38,6 @@ func (t *trees) noParent(l *link, o *origin) {
 	}
 }
 
-// withdraw cancels the grafts of o that are still queued, except those to its parents. It sends a Lazy prune in
-// place of each, because the link may have been muted and now carries announcements again.
-func (t *trees) withdraw(o *origin) {
-	for _, l := range t.links.all {
-		if l.Up && !o.pushedBy(l.id) && l.of(o).is(wantsGraft) {
-			t.cancelGraft(l, o)
-		}
-	}
-}
-
 // replaceParent grafts a backup parent of o. If there is no backup, it asks some muted peers to announce o again,
 // so that it can find a new parent among them.
 func (t *trees) replaceParent(o *origin) {
@@ -173,15 +163,9 @@ func (t *trees) adopt(l *link, o *origin, at int64) {
 	o.dueAt = at
 	t.graft(l, o)
 	if t.links.isUp(old) && old != o.secondParent {
-		t.pruneLater(old, o)
+		t.unfollow(old, o)
 		o.prefer(old)
 	}
-}
-
-// pruneLater prunes a replaced parent after the new one has had time to start pushing, so that no write is missed
-// in between.
-func (t *trees) pruneLater(parent LinkID, o *origin) {
-	t.delayedPrunes = append(t.delayedPrunes, delayedPrune{t.now.Mono + t.cfg.Timers.Graft*5/2, parent, o})
 }
 
 // unfollow asks the former parent on the given link to stop pushing o, unless that peer has become a parent again.
@@ -208,9 +192,6 @@ func (t *trees) canBeSecond(l *link, o *origin, hops uint32) bool {
 func (t *trees) isNotDescendant(l *link, o *origin, hops uint32) bool {
 	return o.hopsSeq == o.Covered && hops <= o.hops+2 && l.of(o).mode() != wire.Eager
 }
-
-// backups is the number of links outside an origin's tree that keep carrying its announcements in a large cluster.
-const backups = 2
 
 // heldFor returns the Held field for an announcement of o: the microseconds since this node received the newest
 // write, plus one. It returns 0, which omits the field, if latency does not affect the choice of parents in this

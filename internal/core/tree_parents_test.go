@@ -115,40 +115,6 @@ func TestFormerParentThatGraftsIsNotBackupParent(t *testing.T) {
 	}
 }
 
-// A node without a parent must graft a peer that announces a write it already has, unless the peer is farther from
-// the origin. Hop counts are ignored in a multi-zone cluster. The peer stays the only parent until it grafts this
-// node.
-func TestOrphanGraftsAnnouncerOfKnownWrite(t *testing.T) {
-	for _, tt := range []struct {
-		parents int
-		apart   bool
-	}{{1, false}, {2, false}, {1, true}} {
-		tr := newTree(t, func(c *core.Config) { c.Parents = tt.parents })
-		tr.push(tr.parent, 3)
-		tr.run(100 * ms)
-		tr.parent.close()
-		hops := uint32(3)
-		if tt.apart {
-			tr.nodes[1].core.SetMultiZone()
-			hops = 4
-		} else {
-			tr.advertise(tr.other, tr.seq, 4)
-			if s := tr.other.recvAll(); len(s.grafts) != 0 {
-				t.Errorf("%+v: a peer that is one hop farther gets %v, want no graft", tt, s)
-			}
-		}
-		tr.advertise(tr.peer, tr.seq, hops)
-		if p, s := tr.nodes[1].core.Parent(tr.writer), tr.nodes[1].core.SecondParent(tr.writer); p != tr.peer.link() || s != 0 || len(tr.peer.recvAll().grafts) != 1 {
-			t.Errorf("%+v: the parents are links %d and %d, want only %d, and a graft to it", tt, p, s, tr.peer.link())
-		}
-		tr.graft(tr.peer)
-		tr.run(20 * ms)
-		if s := tr.peer.recvAll(); tr.nodes[1].core.Parent(tr.writer) != 0 || len(s.prunes) != 0 {
-			t.Errorf("%+v: after its own graft the parent gets %v, and the parent is link %d; want no prune, and no parent", tt, s, tr.nodes[1].core.Parent(tr.writer))
-		}
-	}
-}
-
 // A node without a parent for an origin must graft the next node that joins, if that node's high-water marks
 // include the origin.
 func TestOrphanGraftsNewLink(t *testing.T) {
@@ -207,11 +173,9 @@ func TestMuteParentIsOpened(t *testing.T) {
 	for _, tt := range []struct {
 		what    string
 		parents int
-		lost    bool // whether the parent is lost first
 		late    bool // whether the push is a duplicate
 	}{
 		{what: "a push brings an update first", parents: 1},
-		{what: "a push brings a copy after the parent was lost", parents: 1, lost: true, late: true},
 		{what: "a push brings a copy for the second parent", parents: 2, late: true},
 	} {
 		t.Run(tt.what, func(t *testing.T) {
@@ -220,9 +184,6 @@ func TestMuteParentIsOpened(t *testing.T) {
 			addMembers(tr.world, tr.parent, 110)
 			for _, p := range closed {
 				p.send(frame(prune(tr.writer, wire.Mute)))
-			}
-			if tt.lost {
-				tr.parent.close()
 			}
 			i := slices.IndexFunc(closed, func(p *peer) bool { return tr.nodes[1].core.Mode(p.link(), tr.writer) == wire.Mute })
 			if i < 0 {
@@ -301,28 +262,6 @@ func TestClosedLinkIsReplacedByPeerBehindIt(t *testing.T) {
 				t.Errorf("the peer beyond the link gets %v, want a graft: %t", s, tt.want)
 			}
 		})
-	}
-}
-
-// A node without a parent must graft an announcer even if the origin's latest write has been superseded by another
-// origin.
-func TestOrphanGraftsSupersededWrite(t *testing.T) {
-	for _, lost := range []bool{false, true} {
-		tr := newTree(t, nil)
-		x := core.Origin{Node: 21, Incarnation: 100}
-		tr.seq++
-		if lost {
-			tr.parent.send(frame(info(x, 1, "k", "newer", 100, 0), claim(x, 0, 1), superseded(tr.writer, tr.seq, "k"), claim(tr.writer, tr.seq-1, tr.seq)))
-		} else {
-			tr.parent.send(update(tr.writer, tr.seq, 1))
-		}
-		tr.run(100 * ms)
-		tr.parent.close()
-		tr.peer.drop()
-		tr.advertise(tr.peer, tr.seq, 1)
-		if s := tr.peer.recvAll(); len(s.grafts) != 1 {
-			t.Errorf("write superseded: %t: the announcer gets %v, want a graft", lost, s)
-		}
 	}
 }
 

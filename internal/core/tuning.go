@@ -190,6 +190,31 @@ const (
 	maxFailedSyncs = 128
 )
 
+// Broadcast trees.
+const (
+	// settledUpdates is the number of updates after which a tree is stable, and formingGrafts multiplies the graft
+	// timeout until then. Rule T5; without them, a new origin's writes arrive twice more often (TestHeuristics).
+	settledUpdates, formingGrafts = 4, 3
+	// maxDelayGrafts bounds the adaptive graft timeout, as a multiple of Timers.Graft. Rule T5.
+	maxDelayGrafts = 20
+	// writesPerGraft missing writes add one Timers.Graft to the timeout, up to maxBatchWrites, and burstWaits multiplies
+	// the wait for a parent that is sending them. Rule T5; without them, a burst arrives twice (TestHeuristics).
+	writesPerGraft, maxBatchWrites, burstWaits = 100, 10_000, 4
+	// maxBlindPings bounds the wait for a busy parent that has not said whether it has the missing writes. Rule S6.
+	maxBlindPings = 5
+	// maxGrafts bounds the grafts to a peer that announces writes but does not deliver them. Rule T6.
+	maxGrafts = 2
+	// backups is the number of lazy links per origin in a cluster of more than muteAbove members. Rule T9; without
+	// muting, each update costs half as many control bytes again (TestHeuristics).
+	backups, muteAbove = 2, 100
+	// secondAdvertQuarters is the announcement delay of the end of a link that goes second, in quarters of
+	// Timers.Advert. Rule T10; without it, both ends announce every write (TestHeuristics).
+	secondAdvertQuarters = 9
+	// fallbackAdverts is how long a dial-only node waits before it announces another node's writes, in multiples of
+	// Timers.Advert. By then its hub has normally announced them itself. Rule Y4; it bounds the traffic on the uplink.
+	fallbackAdverts = 10
+)
+
 // Membership.
 const (
 	// graceParts divides the sentinel's TTL to give the wait that lets a configured writer go first. Rule N3; no test

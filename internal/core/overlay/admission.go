@@ -7,10 +7,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// chordReserve reserves connection slots for joining nodes. One in every chordReserve slots for incoming links is
-// off limits to links between randomly chosen members (chords).
-const chordReserve = 8
-
 // joinDegree returns a threshold for a node that aims for d links. While the node has fewer links than the
 // threshold, it admits joining nodes without evicting or redirecting.
 func joinDegree(d int) int { return max(6, d+3) }
@@ -111,9 +107,6 @@ func (o *Overlay) alternatesFor(node uint64) (all []*Peer) {
 	}
 	return all
 }
-
-// maxAlternates is the maximum number of targets in a redirect.
-const maxAlternates = 4
 
 // Alternates returns the peers that a node should try instead when this node cannot admit it. To spread the load,
 // the peers are sorted by how often they have headed such a list, least often first. While the cluster is

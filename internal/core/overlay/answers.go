@@ -8,10 +8,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// maxSample caps one sample of the handshake round-trip time, as a multiple of Config.Graft. Without the cap, a
-// peer that delays its response could inflate the average without bound.
-const maxSample = 200
-
 // Answered records that the peer p has responded to the dial d. It remembers the peer's ID and latency for the
 // address, clears the address's backoff, and updates the average round-trip time. It may dial again if a load
 // balancer has sent d to the wrong partition.
@@ -100,9 +96,6 @@ func (o *Overlay) Refused(d *Dial, p *Peer, why wire.Refusal) {
 	}
 	o.tryAgain(d.Reason, 2*o.Latency())
 }
-
-// maxRedirects is the number of consecutive redirects that a joining node follows before it starts over.
-const maxRedirects = 12
 
 // Redirected handles a redirect in response to the dial d. A joining node dials the first usable target in
 // alternates. If there is no such target, or after maxRedirects, it starts over with exponential backoff.

@@ -7,10 +7,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// silentIntervals is how long a request/response client keeps its connection slot after its last request, as a
-// multiple of Config.Interval.
-const silentIntervals = 10
-
 // Callers returns the request/response clients that hold a connection slot. The slice must not be modified.
 func (o *Overlay) Callers() []*Caller { return o.callers }
 

@@ -17,13 +17,6 @@ import (
 // without any knowledge of the hubs' load, and a hub that fails or returns moves only its own share of them. If the
 // preferred members cannot be reached, the node falls back to its seeds, and then to random members.
 
-// Hubs is the number of links that a dial-only node keeps.
-const Hubs = 2
-
-// maxHubPause (one minute) is the longest time that a dial-only node adds to the backoff from a member that is
-// unreachable or full, in nanoseconds.
-const maxHubPause = 60e9
-
 // MaxRejoinTime is how long an isolated node may take to dial a seed that has come back, in nanoseconds, not counting
 // Config.Resolve. It is the longest backoff with its jitter, plus a tick.
 const MaxRejoinTime = maxBackoff*5/4 + tick

@@ -8,9 +8,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// maxHistory is the number of addresses whose dial history is remembered.
-const maxHistory = 1 << 12
-
 // historyOf returns the dial history of addr, creating it if necessary. That may evict the oldest history.
 func (o *Overlay) historyOf(addr wire.Addr) *history {
 	if h := o.history[addr]; h != nil {
@@ -26,9 +23,6 @@ func (o *Overlay) historyOf(addr wire.Addr) *history {
 	}
 	return h
 }
-
-// historyLifetime is how long the history of an unused address is remembered, in nanoseconds.
-const historyLifetime = 3600e9
 
 // ForgetAddresses discards the histories that have been unused for historyLifetime, except those of seeds and members
 // and those with a backoff in force.
@@ -147,18 +141,6 @@ func (o *Overlay) addressesOf(p *Peer) (addrs []wire.Addr) {
 	}
 	return addrs
 }
-
-const (
-	// maxStallBackoff is the longest backoff after links that made no progress, before jitter, in nanoseconds.
-	maxStallBackoff = 16e9
-	// maxBackoff is the longest backoff after a failed dial, before jitter, in nanoseconds.
-	maxBackoff = 8e9
-	// maxOriginsBackoff is the longest backoff from a node that is at its limit on origins, before jitter, in
-	// nanoseconds. That condition usually lasts until an operator acts.
-	maxOriginsBackoff = 60e9
-	// blockTime is how long Block keeps an address from being dialed, in nanoseconds.
-	blockTime = 8e9
-)
 
 // backOff extends the deadline *until by exponential backoff. The new deadline is first * 2^times nanoseconds from
 // now, but at most longest, with 25% jitter either way. The deadline never moves earlier.

@@ -8,26 +8,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-const (
-	// minJoinLinkAge is how long the link through which a peer joined is protected from eviction.
-	minJoinLinkAge = 5 * tick
-
-	// settleTime is how long a closer ring successor must have been known before the node moves its ring link
-	// there, in nanoseconds.
-	settleTime = 1e9
-
-	// shedAfter is how long both a link and the membership must have been stable before the link is closed as
-	// surplus.
-	shedAfter = 5 * tick
-
-	// joinsShed limits how fast the cluster closes join links, which are the links through which nodes first
-	// joined. If every node has surplus links, the whole cluster closes about this many join links per tick.
-	joinsShed = 4
-)
-
-// minDegree is the target degree in clusters of up to 16 nodes.
-const minDegree = 4
-
 // degreeOf returns the target degree, the number of links that a node aims for, in a cluster of n nodes. In
 // simulations of up to 10,000 nodes, a ring plus random links at this degree keeps every node within four hops.
 func degreeOf(n int) int { return max(minDegree, int(math.Ceil(2*math.Pow(float64(n), 0.25)-1e-9))) }
@@ -73,15 +53,15 @@ func (o *Overlay) tooMany() []*Peer {
 // such eviction by one tick.
 func (o *Overlay) Shed() { o.changedAt = o.now - shedAfter + tick }
 
-// replaceableFor returns the peers whose links could be evicted to admit a new link. The parameter "but" is a peer
-// to exclude, or nil.
+// replaceableFor returns the peers whose links could be evicted to admit a new link. It never returns
+// except, which may be nil.
 //
 // Only incoming links qualify. A random link qualifies at any age. A join link or an obsolete ring link must be old
 // enough for the peer to have found other links. A leaf node never qualifies, because it has no other link.
-func (o *Overlay) replaceableFor(but *Peer) (spare []*Peer) {
+func (o *Overlay) replaceableFor(except *Peer) (spare []*Peer) {
 	neighbors := o.neighbors()
 	for _, p := range slices.Backward(o.peers) {
-		if p == but || !p.Up || p.IsDialed || p.IsLeaf {
+		if p == except || !p.Up || p.IsDialed || p.IsLeaf {
 			continue
 		}
 		isOld := o.now-p.NodeAt >= minJoinLinkAge && (p.Reason == wire.Join || !slices.Contains(neighbors, p.Node) && !o.skipsOnlyUnreachable(p))
@@ -150,10 +130,6 @@ func (o *Overlay) skipsOnlyUnreachable(p *Peer) bool {
 	}
 	return true
 }
-
-// farKept is the number of links to far (high-latency) peers that a node keeps even if it could replace them with
-// links to near peers. Ring links count toward this number.
-const farKept = 2
 
 // farLinks returns the number of links to far peers, including peers in other labeled zones. It also returns the
 // farthest of those peers whose link could be closed, or nil if all of them are needed.

@@ -13,10 +13,6 @@ import (
 // induction, the ring links into the gateways reach every zone exactly once. Every node computes the gateways from
 // its own member list, so no election is needed, and different origins have different gateways.
 
-// Backups is the number of members of a zone that are sent announcements from other zones: the gateway, and the
-// members that follow it and take over if it fails.
-const Backups = 3
-
 // A Root is the place on the ring from which the gateways of one origin are found.
 type Root struct {
 	node uint64

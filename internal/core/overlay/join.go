@@ -3,7 +3,6 @@ package overlay
 import (
 	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/wire"
-	"math"
 )
 
 // join dials a random seed in order to join the cluster, or a known member if no seed is available. It does nothing
@@ -44,30 +43,19 @@ func (o *Overlay) join() {
 	}
 }
 
-// seedTimeout is how long a joining node waits for a seed to respond before it dials another seed in parallel, in
-// nanoseconds. No timer is set for this, so the dial happens on the node's next step, which is at most one ping
-// interval away. A node that is running late uses lateSeedTimeout instead.
-const (
-	seedTimeout     = 250e6
-	lateSeedTimeout = 2e9
-)
-
 // waitsForSeed reports whether the node has waited so long for a seed to respond that it should dial another one in
 // parallel. It returns false once the node has joined. The timeout doubles with each additional pending dial.
 func (o *Overlay) waitsForSeed() bool {
-	last, wait := int64(0), int64(seedTimeout)
+	last, pending, first := int64(0), 0, int64(seedTimeout)
 	if o.runningLate {
-		wait = lateSeedTimeout
+		first = lateSeedTimeout
 	}
 	for _, d := range o.dials {
 		if d.Reason == wire.Join {
-			if last != 0 {
-				wait = backoff.New(wait, math.MaxInt64).After(wait)
-			}
-			last = max(last, d.At)
+			last, pending = max(last, d.At), pending+1
 		}
 	}
-	return last != 0 && o.now-last >= wait && !o.HasJoined()
+	return last != 0 && o.now-last >= backoff.New(first, Never).At(pending-1) && !o.HasJoined()
 }
 
 // IsLate reports whether the join dial d is no longer needed, because the seed was slow to respond and the node has

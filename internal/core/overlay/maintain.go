@@ -85,47 +85,26 @@ func (o *Overlay) maintain() (spare []*Peer) {
 // longer, plus jitter.
 func (o *Overlay) idleInterval() int64 { return max(tick, o.cfg.Ping) + o.rng.Int64N(tick/2) }
 
-// ringSearch is the number of members that dialSuccessor checks for an existing link before it stops searching and
-// dials the best candidate that it has found.
-const ringSearch = 8
-
 // dialSuccessor dials this node's successor on a ring, the next reachable member for which isInRing is true, unless
 // the two are already linked.
 func (o *Overlay) dialSuccessor(isInRing func(*member) bool) {
-	var better *member
-	passed := 0
 	for m := range o.members.from(o.members.after(o.self)) {
-		if !isInRing(m) {
-			continue
-		}
-		if p := o.Linked(m.Node); p != nil {
-			isRing := p.IsDialed && p.Reason == wire.Ring
-			if better != nil && (!isRing || o.now-better.since >= settleTime) {
-				o.Dial(better.dial(wire.Ring))
-			}
+		switch {
+		case !isInRing(m):
+		case o.Linked(m.Node) != nil:
+			return
+		case m.IsLost:
+		case o.IsDialing(m.Addr):
+			return
+		case o.mayDial(m.Addr) && !o.isReplaced(m):
+			o.Dial(m.dial(wire.Ring))
 			return
 		}
-		if m.IsLost {
-			continue
-		}
-		if o.IsDialing(m.Addr) {
-			return
-		}
-		if better == nil && o.mayDial(m.Addr) && !o.isReplaced(m) {
-			better = m
-		}
-		if passed++; better != nil && passed > ringSearch {
-			break
-		}
-	}
-	if better != nil {
-		o.Dial(better.dial(wire.Ring))
 	}
 }
 
-// dialChords dials random members to bring the node's number of links toward the target degree. The parameter "has"
-// is the current number of links. dialChords dials only half of the missing links at a time, because incoming links
-// from other nodes are likely to supply the rest.
+// dialChords dials random members to bring the node's number of links toward the target degree. It dials only half
+// of the missing links at a time, because incoming links from other nodes are likely to supply the rest.
 func (o *Overlay) dialChords(has int) {
 	if o.isSaturated() {
 		return
@@ -159,12 +138,6 @@ func (o *Overlay) dialChords(has int) {
 	}
 }
 
-// A node gives up on random links after maxFullChords refusals, provided that nothing has changed for saturatedAfter.
-const (
-	maxFullChords  = 8
-	saturatedAfter = 45 * tick
-)
-
 // lastChange returns the time at which the membership last changed, or at which this node last lost a link.
 func (o *Overlay) lastChange() int64 { return max(o.changedAt, o.unlinkedAt) }
 
@@ -182,15 +155,6 @@ func (o *Overlay) chordRefused() {
 func (o *Overlay) isSaturated() bool {
 	return o.fullChords >= maxFullChords && o.fullAt >= o.lastChange() && o.now-o.lastChange() >= saturatedAfter
 }
-
-// Limits on redialing suspected members. The rates are dials per tick for the whole cluster, and the durations are
-// in nanoseconds.
-const (
-	minLostDials    = 12
-	maxLostDials    = 96
-	lostFullRateFor = 300e9  // after this long, a suspected member is dialed less and less often
-	lostDialFor     = 3600e9 // after this long, a suspected member is dialed only if it is a seed
-)
 
 // dialLost occasionally dials a suspected member, in case the member is alive on the other side of a partition that
 // has healed.

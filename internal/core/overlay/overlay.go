@@ -12,6 +12,7 @@
 //
 // # Files
 //
+//   - tuning.go: the tuning values, each with its rule
 //   - member.go, ring.go, updates.go: the member list, in ring order
 //   - peers.go: the linked peers and their latencies
 //   - callers.go: request/response clients, which hold a connection slot without a link
@@ -276,12 +277,7 @@ func (o *Overlay) maintainIn(d int64) {
 	}
 }
 
-// settledAfter defines when the cluster counts as stable: no new member has arrived for settledAfter times the link
-// latency.
-const settledAfter = 50
-
-// IsStable reports whether the cluster is stable, meaning that no new member has arrived for settledAfter link
-// latencies.
+// IsStable reports whether no new member has arrived for settledAfter link latencies.
 func (o *Overlay) IsStable() bool {
 	return o.lastNew != 0 && o.now-o.lastNew >= settledAfter*o.Latency()
 }

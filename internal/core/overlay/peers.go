@@ -91,17 +91,6 @@ func (o *Overlay) isLinked(addr wire.Addr) bool {
 	})
 }
 
-// A peer is far if its latency is at least farFactor times the latency of the nearest peer, and also exceeds it by
-// at least farMargin nanoseconds.
-const (
-	farFactor = 4
-	farMargin = 5e6
-)
-
-// minTrips is the number of ping round trips that must be measured before a peer is classified as near or far. It
-// keeps a single delayed ping from causing a misclassification.
-const minTrips = 3
-
 // isMuchFarther reports whether the first latency is so much higher than the second that a peer with the first
 // latency counts as far. It returns false if the second latency is unknown (0).
 func isMuchFarther(latency, near int64) bool {

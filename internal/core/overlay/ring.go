@@ -70,7 +70,7 @@ func (r *ring) at(i int) *member {
 	return nil
 }
 
-// The method from iterates once around the ring, starting at the i-th member.
+// from iterates once around the ring, starting at the i-th member.
 func (r *ring) from(i int) iter.Seq[*member] {
 	return func(yield func(*member) bool) {
 		k, before := 0, 0 // index of the arc that holds member i, and number of members in earlier arcs

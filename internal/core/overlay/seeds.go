@@ -16,39 +16,6 @@ import (
 // connection slot. If the node that responds is not a live member and has a different digest, it belongs to another
 // partition, and a link to it merges the two. Behind a load balancer, each dial of an address may reach a different
 // node, so probing never stops completely, and its intervals are random: see isProbeDue.
-//
-// The durations below are in nanoseconds, and the intervals between probes are averages.
-
-const (
-	// maxLookupInterval (one minute) is the longest interval between two queries to the resolvers, before a jitter
-	// of 25% either way.
-	maxLookupInterval = 60e9
-
-	// maxProbesPerTick is the maximum number of seeds that a node probes in one round of maintenance.
-	maxProbesPerTick = 3
-
-	// deadSeedInterval (6 seconds) and minDeadSeeds limit the probing of seeds that do not respond. If n seeds are
-	// dead, each of them is eventually probed only once every n * 6 seconds, where n counts as at least
-	// minDeadSeeds. In total, that is at most one probe every 6 seconds, however many seeds are dead.
-	deadSeedInterval = 6e9
-	minDeadSeeds     = 12
-
-	// aliasInterval (90 seconds) and maxAliasInterval (10 minutes) limit the probing of aliases. An alias is a seed
-	// that leads to a live member but is not the address that the member advertises, such as a load balancer. The
-	// whole cluster sends about one such probe per aliasInterval, but each node sends at least one per
-	// maxAliasInterval.
-	aliasInterval    = 90e9
-	maxAliasInterval = 600e9
-
-	// settledProbes is the value to which history.probes is set when a seed turns out to be the address of a live
-	// member. The value is high enough to put the seed at maximum backoff, so probeSeeds rechecks the seed only
-	// after about a minute, or when that member changes.
-	settledProbes = 20
-
-	// recentFailure (one minute) is how long a failed dial counts as evidence that a node's advertised address is
-	// unusable. An older failure may date from a partition that has healed since.
-	recentFailure = 60e9
-)
 
 // HasSeeds reports whether the resolvers have returned any address other than this node's own.
 func (o *Overlay) HasSeeds() bool { return len(o.seeds) > 0 }

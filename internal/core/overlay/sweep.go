@@ -21,19 +21,6 @@ import (
 // A sweep dials the members in doubt in ring order, and the core suspects those that do not respond. It stops at the
 // first member that responds or refutes a suspicion, because that member is responsible for the ones after it.
 
-// RefutePings is the number of ping intervals after which a member that has not refuted a suspicion has failed.
-const RefutePings = 5
-
-// maxSweepDials is the maximum number of pending dials of a sweep.
-const maxSweepDials = 32
-
-// maxExemption (15 minutes) is the longest time for which mayHaveLostPeers exempts a member, in nanoseconds.
-const maxExemption = 900e9
-
-// heardFor (30 seconds) is how long a handshake with a member in the gap counts as evidence that the member is alive,
-// in nanoseconds. No link has followed the handshake, so this node would not notice the member's failure.
-const heardFor = 30e9
-
 // gap iterates over the members that follow this node on the ring, up to but excluding the first linked one.
 func (o *Overlay) gap(yield func(*member) bool) {
 	for m := range o.members.from(o.members.after(o.self)) {
@@ -132,9 +119,6 @@ func (o *Overlay) SetLastPeerStopped(stopped bool) { o.lastPeerStopped = stopped
 // IsIsolated reports whether this node has no peers, and may be partitioned from the other members. The last node of a
 // scale-down is not isolated.
 func (o *Overlay) IsIsolated() bool { return !o.HasPeers() && !o.lastPeerStopped }
-
-// maxSelfDoubt (one minute) is how long an isolated node in a small cluster spares the other members, in nanoseconds.
-const maxSelfDoubt = 60e9
 
 // doubtsItself reports whether this node is isolated, and therefore suspects only its former peers. If it is the one
 // that is partitioned, every member that it suspects has to refute that when the partition heals. But it may also be the

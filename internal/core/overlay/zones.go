@@ -141,9 +141,6 @@ func (o *Overlay) probeZones() {
 	}
 }
 
-// maxZones bounds the number of zones whose latency is remembered.
-const maxZones = 1 << 10
-
 // measureZone records the latency to p as a measurement of the zone of p.
 func (o *Overlay) measureZone(p *Peer) {
 	if p.Latency == 0 || !o.isOtherZone(p) {

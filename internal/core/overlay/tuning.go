@@ -1,0 +1,111 @@
+package overlay
+
+// This file has the tuning values of the overlay, in the same form as tuning.go in package core. Durations are in
+// nanoseconds, before jitter.
+
+// Links.
+const (
+	// minDegree is the target degree in clusters of up to 16 nodes. Rule O1; with fewer, paths are longer (settled_10).
+	minDegree = 4
+	// settledAfter is the number of link latencies without a new member after which the cluster is stable. Rule O4;
+	// without it, joins are not redirected, and a cold start takes longer (cold_100).
+	settledAfter = 50
+	// One in chordReserve incoming slots is not given to random links. Rule O3; without it, they leave no
+	// slot for a joining node (TestRandomLinksLeaveSlotForJoin).
+	chordReserve = 8
+	// maxAlternates bounds the targets in a redirect, and maxRedirects the redirects in one attempt. Rules O4, O10.
+	maxAlternates, maxRedirects = 4, 12
+	// A node gives up on random links after maxFullChords refusals, if nothing has changed for saturatedAfter. Rule O5;
+	// without them, it dials forever (TestIdleClusterStopsDialing).
+	maxFullChords, saturatedAfter = 8, 45 * tick
+	// minJoinLinkAge protects a join link from eviction until the peer has other links. Rule O6; without it, joining
+	// nodes displace each other (TestMaxPeersLimitsLinksEachWay).
+	minJoinLinkAge = 5 * tick
+	// settleTime bounds how long nodes may disagree about a new member or label, and about its ring links. Rules O6, Z3.
+	settleTime = 1e9
+	// shedAfter is how long a link and the membership must be unchanged before the link is surplus. Rule O7; without it,
+	// links close while members are still joining (TestNoLinkIsShedWhileMembersJoin).
+	shedAfter = 5 * tick
+	// joinsShed is about how many join links the whole cluster closes per tick. Rule O7; with none, the seeds of a
+	// small cluster carry more of its load (settled_10).
+	joinsShed = 4
+	// silentIntervals bounds how long a request/response client keeps its slot, in units of Config.Interval. Rule R1.
+	silentIntervals = 10
+)
+
+// Dialing.
+const (
+	// maxSample bounds a sample of the handshake time, in units of Config.Graft, because a peer can delay its response.
+	// Rule O2.
+	maxSample = 200
+	// maxHistory and historyLifetime bound the memory for addresses that were dialed. Rule O8.
+	maxHistory, historyLifetime = 1 << 12, 3600e9
+	// These bound the backoff after a failed dial, after stalled links, and from a node at its limit on origins, which
+	// usually lasts until an operator acts. Rules O8, O9, C8.
+	maxBackoff, maxStallBackoff, maxOriginsBackoff = 8e9, 16e9, 60e9
+	// blockTime bounds the rate of dials to a peer that has violated the protocol or rejected this node. Rule O8.
+	blockTime = 8e9
+	// seedTimeout is the wait before another seed is dialed in parallel, or lateSeedTimeout if the node is running late.
+	// No timer is set, so the dial happens on the node's next step. Rule O10; without it, each silent seed delays the
+	// join by a dial timeout (TestJoinDialsNextSeedAfterTimeout).
+	seedTimeout, lateSeedTimeout = 250e6, 2e9
+	// minLostDials and maxLostDials limit the whole cluster's dials to suspected members per tick. Rule O11; without
+	// such dials, a few nodes carry the traffic between the sides after a partition (TestHeuristics).
+	minLostDials, maxLostDials = 12, 96
+	// A suspected member is dialed less and less often after lostFullRateFor, and only as a seed after lostDialFor. Rule
+	// O11; they bound the dials to a member that is gone.
+	lostFullRateFor, lostDialFor = 300e9, 3600e9
+)
+
+// Seeds. The intervals between probes are averages.
+const (
+	// maxLookupInterval bounds the time between queries to the resolvers, and so the time to find a new seed. Rule O13.
+	maxLookupInterval = 60e9
+	// maxProbesPerTick bounds the seeds that are probed in one round. Each of n dead seeds is eventually probed once per
+	// n * deadSeedInterval, where n counts as at least minDeadSeeds. Rule O14 (TestSeedProbesAreLimited).
+	maxProbesPerTick, deadSeedInterval, minDeadSeeds = 3, 6e9, 12
+	// An alias is a seed that leads to a live member which advertises another address, such as a load balancer. The
+	// cluster probes it once per aliasInterval, and each node at least once per maxAliasInterval. Rule O14; they bound
+	// the idle traffic, and the time to merge (TestPartsBehindBalancerMerge).
+	aliasInterval, maxAliasInterval = 90e9, 600e9
+	// settledProbes is a value of history.probes that puts a live member's address at the longest backoff. Rule O14.
+	settledProbes = 20
+	// recentFailure bounds how long a failed dial shows that an advertised address is unusable. An older failure may
+	// date from a partition that has healed. Rule O14.
+	recentFailure = 60e9
+)
+
+// Distance and zones.
+const (
+	// A peer is far if its latency is farFactor times that of the nearest peer, and higher by farMargin, after minTrips
+	// pings. Rule O16; without them, one delayed ping makes a peer far (TestJitterIsNotDistance).
+	farFactor, farMargin, minTrips = 4, 5e6, 3
+	// farKept is the number of links to far peers, including ring links, that a node does not replace. Rule O17; if it
+	// kept all, more writes would cross between regions (TestHeuristics).
+	farKept = 2
+	// Backups is the number of members of a zone that are sent announcements from other zones: the gateway, and those
+	// that take over if it fails. Rule Z3; it bounds the announcements that cross between zones.
+	Backups = 3
+	// maxZones bounds the number of zones whose latency is remembered. Rule Z1.
+	maxZones = 1 << 10
+)
+
+// Failure detection, and dial-only nodes.
+const (
+	// RefutePings is the number of ping intervals after which a member that has not refuted a suspicion has failed. Rule
+	// F4; it bounds the time to detect a failure.
+	RefutePings = 5
+	// maxSweepDials bounds the pending dials of a sweep. Rule F7.
+	maxSweepDials = 32
+	// maxExemption bounds the time for which mayHaveLostPeers exempts a member. Rule F6.
+	maxExemption = 900e9
+	// heardFor bounds how long a handshake without a link shows that a member in the gap is alive. Rule F8.
+	heardFor = 30e9
+	// maxSelfDoubt bounds how long an isolated node in a small cluster spares the other members. Rule F9.
+	maxSelfDoubt = 60e9
+	// Hubs is the number of links that a dial-only node keeps. Rule Y1; with one, the hub's restart isolates the node
+	// (TestDialOnlyNodesOutliveHubRestart).
+	Hubs = 2
+	// maxHubPause bounds what a dial-only node adds to the backoff from a member that is unreachable or full. Rule Y3.
+	maxHubPause = 60e9
+)
