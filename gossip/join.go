@@ -14,8 +14,28 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
+	"github.com/grapevine-go/grapevine/internal/node/seeds"
+	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
+
+// resolveTimeout limits a call of a Resolver, unless Timers.Dial is configured. It is longer than the dial timeout
+// because many systems wait 5 s for one DNS server before trying the next, and an HTTP resolver waits up to 10 s.
+const resolveTimeout = 15 * time.Second
+
+// newFinder connects package seeds to the loop.
+func (l *loop) newFinder() *seeds.Finder {
+	timers, callTimeout := &l.cfg.Timers, resolveTimeout
+	if timers.Dial != defaultDial {
+		callTimeout = timers.Dial
+	}
+	return seeds.New(seeds.Config{
+		Addr: toWire(l.addr), Interval: l.cfg.Interval, RoundTimeout: timers.Dial, CallTimeout: callTimeout,
+		Rest: timers.Resolve, Jobs: l.jobs, Log: l.log, Errors: &l.stats.resolverErrors,
+		Previous:   func(failing bool) []wire.Addr { return l.store.Peers.Previous(failing) },
+		IsStranded: l.isolation.isLong, Requested: l.joinCalls.withServerName, Changed: l.publishStatus, Step: l.step,
+	}, l.cfg.Resolvers)
+}
 
 // joining detects when the node has caught up and joined the cluster. It is owned by the loop.
 type joining struct {
@@ -117,7 +137,7 @@ type isolation struct {
 	state       *statusDraft
 	incarnation *persist.Incarnation
 	attempts    *attempts
-	resolvers   *resolvers
+	resolvers   *seeds.Finder
 
 	since          int64         // monotonic time when the node became isolated, or 0 if it is not isolated
 	backoff        time.Duration // delay until the next warning
@@ -137,7 +157,7 @@ const maxLoggedAttempts = 8
 // update starts or ends a period of isolation according to the current links and resolver results.
 func (s *isolation) update() {
 	linked := s.state.hasLink()
-	isolated := s.state.running && !linked && s.resolvers.mayHaveOthers()
+	isolated := s.state.running && !linked && s.resolvers.MayHaveOthers()
 	switch {
 	case isolated == (s.since != 0):
 	case isolated:
@@ -158,6 +178,9 @@ func (s *isolation) update() {
 		s.since = 0
 	}
 }
+
+// isLong reports whether the node has been isolated for as long as firstWarning.
+func (s *isolation) isLong() bool { return s.since != 0 && s.now().Mono-s.since >= int64(firstWarning) }
 
 func (s *isolation) duration() []any {
 	return []any{"after", time.Duration(s.now().Mono - s.since).Round(time.Millisecond)}
@@ -207,14 +230,13 @@ func (s *isolation) failures() (all []Attempt) {
 		a.At, a.Why, a.Err = time.Unix(0, now.Wall-(now.Mono-mono)), reasonText(err), err
 		all = append(all, a)
 	}
-	for _, r := range s.resolvers.all {
-		switch {
-		case r.lastErr != nil:
-			add(Attempt{Resolver: r.name}, r.returnedAt, r.lastErr)
-		case !r.succeeded && s.state.incarnation != 0: // no resolver is called before the incarnation is persisted
-			add(Attempt{Resolver: r.name}, s.since, errNoResponseYet)
+	s.resolvers.Failures(func(name string, at int64, err error) {
+		if err != nil {
+			add(Attempt{Resolver: name}, at, err)
+		} else if s.state.incarnation != 0 { // no resolver is called before the incarnation is persisted
+			add(Attempt{Resolver: name}, s.since, errNoResponseYet)
 		}
-	}
+	})
 	for _, a := range slices.Backward(s.attempts.all) {
 		// Start one second before the isolation began, to include the failure that closed the last link.
 		if a.at >= s.since-int64(time.Second) {

@@ -185,6 +185,16 @@ func (j *joinCalls) advanceOne(c *joinCall) (done bool, err error) {
 	return false, nil
 }
 
+// withServerName returns the address a with the host name that a pending call has given it, or the zero value.
+func (j *joinCalls) withServerName(a wire.Addr) transport.Addr {
+	for _, c := range j.all {
+		if toWire(c.addr) == a && c.addr.ServerName() != "" {
+			return c.addr
+		}
+	}
+	return transport.Addr{}
+}
+
 // dialing returns the number of calls that have a pending dial and satisfy the function counts.
 func (j *joinCalls) dialing(counts func(*joinCall) bool) (n int) {
 	for _, c := range j.all {

@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -42,7 +43,7 @@ type callPort struct {
 	refusalOf  func(*link, *wire.Frame) wire.Refusal
 	nodeName   func(NodeID) string
 	waitUntil  func(ctx context.Context, done <-chan struct{}, what string) error
-	resolvers  atomic.Pointer[resolvers] // nil until the node runs; only for functions passed to inbox.call
+	resolvers  atomic.Pointer[seeds.Finder] // nil until the node runs; only for functions passed to inbox.call
 
 	refused atomic.Int64 // number of open incoming connections that were refused
 	members atomic.Int64 // number of live descriptors
@@ -262,7 +263,7 @@ func (p *callPort) withServerName(addr transport.Addr) transport.Addr {
 		return addr
 	}
 	named := make(chan transport.Addr, 1)
-	p.inbox.call(func() { named <- r.withServerName(toWire(addr)) })
+	p.inbox.call(func() { named <- r.WithServerName(toWire(addr)) })
 	select {
 	case addr = <-named:
 	case <-p.stopped:

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/platform/system"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -20,7 +21,7 @@ type dials struct {
 	step      func(core.Input)
 	attempts  *attempts
 	links     *links
-	resolvers *resolvers
+	resolvers *seeds.Finder
 
 	open int   // number of Transport.Dial calls that have not returned
 	err  error // error of the failed dial that the core is currently handling, for the log
@@ -61,7 +62,7 @@ func (d *dials) dial(to core.Dial) {
 		cancel()
 		timeout.Stop()
 	}
-	addr := d.resolvers.withServerName(to.Addr)
+	addr := d.resolvers.WithServerName(to.Addr)
 	d.jobs.Spawn("dial "+k.addr.String(), func() {
 		var conn transport.Link
 		err := tasks.ErrGoexit
@@ -91,7 +92,7 @@ func (d *dials) linked(k *dialing, link *link) {
 		d.links.closeNow(link)
 		return
 	}
-	d.resolvers.noteDialerResolves(toWire(k.addr))
+	d.resolvers.NoteDialerResolves(toWire(k.addr))
 	d.links.serve(link)
 	d.step(core.Input{Kind: core.InDialed, Dial: k.id, Link: link.id})
 }

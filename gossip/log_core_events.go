@@ -53,9 +53,9 @@ func (l *loop) handleEvent(e core.Event) {
 		}
 		l.log.Report(nodelog.Event{Level: level, Text: "dial failed", Peer: peer.logged(), Err: l.dials.err})
 		if wrongAddress(l.dials.err) {
-			l.resolvers.forgetName(e.Addr)
+			l.resolvers.ForgetName(e.Addr)
 		}
-		l.reachability.check(peer, l.resolvers.withServerName(e.Addr))
+		l.reachability.check(peer, l.resolvers.WithServerName(e.Addr))
 	case core.PeerRefused:
 		stats.refused.add(e.Refusal)
 		l.linkRefused(k, peer, e, false)
@@ -141,7 +141,7 @@ func (l *loop) handleEvent(e core.Event) {
 		// Skip this message if a resolver failed, because that failure has already been logged and explains why
 		// there are no seeds.
 		switch {
-		case l.resolvers.anyFailed():
+		case l.resolvers.AnyFailed():
 		case l.cfg.DialOnly:
 			l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "no seeds found; a dial-only node cannot join without seeds"})
 		default:

@@ -46,14 +46,14 @@ func TestLogNamesSource(t *testing.T) {
 			"node started":                  "run.go",
 			"link up":                       "log_core_events.go",
 			"callback panicked":             "watch_dispatch.go",
-			"resolver failed":               "join_resolve.go", // most of these are delayed by rate limiting
-			"failed to close the transport": "run.go",          // logged after the event loop has stopped
+			"resolver failed":               "resolve.go", // most of these are delayed by rate limiting
+			"failed to close the transport": "run.go",     // logged after the event loop has stopped
 		} {
 			if got := sources(text); len(got) != 1 || got[file] == 0 {
 				t.Errorf("%q was logged from %v, want %s", text, got, file)
 			}
 		}
-		if n := sources("resolver failed")["join_resolve.go"]; n < 4 {
+		if n := sources("resolver failed")["resolve.go"]; n < 4 {
 			t.Errorf("the log has %d failures of the resolver, want at least 4", n)
 		}
 	})

@@ -26,7 +26,7 @@
 //   - link.go, link_dial.go, link_io.go: open links, dialing, and the goroutines that read and write frames.
 //   - dial_only.go: the links of nodes that cannot be dialed.
 //   - link_calls.go: the handshake of the connections that package calls uses, and their hand-over to it.
-//   - join.go, join_resolve.go, join_watch.go: finding the cluster, and explaining why the node has no link.
+//   - join.go: the connection to package seeds, catching up, and explaining why the node has no link.
 //   - join_on_demand.go: Gossip.Join, and the dials that it leads to.
 //   - members.go, identity.go: suspected and unreachable members, and duplicate node IDs.
 //   - members_departures.go: publishing a departure after the member's last writes.
@@ -55,6 +55,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
+	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -84,7 +85,7 @@ type loop struct {
 	attempts      attempts
 	links         links
 	dials         dials
-	resolvers     resolvers
+	resolvers     *seeds.Finder
 	isolation     isolation
 	store         *persist.State
 	refusals      refusedWrites
@@ -137,6 +138,7 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	e := loopEnv{env: &g.env, jobs: run, log: log}
 	l := &loop{loopEnv: e, g: g, calls: make(pendingCalls)}
 	l.state = statusDraft{snapshot: snapshot{cluster: g.cfg.ClusterID, zone: g.cfg.Zone}, publish: l.publishStatus}
+	l.resolvers = l.newFinder()
 	l.store = l.newStore(cfg.Timers)
 
 	// Links, and joining the cluster.
@@ -144,11 +146,9 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l.links = links{loopEnv: e, core: &l.core, step: l.step, state: &l.state, roster: &g.roster, records: g.records,
 		incarnation: &l.store.Incarnation, attempts: &l.attempts, read: g.read, write: g.write,
 		open: make(map[core.LinkID]*link)}
-	l.dials = dials{loopEnv: e, step: l.step, attempts: &l.attempts, links: &l.links, resolvers: &l.resolvers}
-	l.resolvers = resolvers{loopEnv: e, step: l.step, state: &l.state, storedPeers: &l.store.Peers,
-		isolation: &l.isolation, joinCalls: &l.joinCalls, all: newResolverStates(g.cfg.Resolvers)}
+	l.dials = dials{loopEnv: e, step: l.step, attempts: &l.attempts, links: &l.links, resolvers: l.resolvers}
 	l.isolation = isolation{loopEnv: e, state: &l.state, incarnation: &l.store.Incarnation, attempts: &l.attempts,
-		resolvers: &l.resolvers}
+		resolvers: l.resolvers}
 	l.joining = joining{loopEnv: e, core: &l.core, state: &l.state, calls: l.calls, isolation: &l.isolation,
 		caughtUp: g.caughtUp, ready: g.ready, whyNotReady: g.whyNotReady, endWarmUp: g.endWarmUp}
 	l.joinCalls = joinCalls{loopEnv: e, step: l.step, state: &l.state, calls: l.calls, roster: &g.roster,
@@ -235,7 +235,7 @@ func (l *loop) handle(m message) {
 func (l *loop) handleCommand(c *command) {
 	l.g.commands.dequeued(c.size())
 	if c.Op == core.OpResolvers {
-		l.resolvers.replace(c.resolvers)
+		l.resolvers.Replace(c.resolvers)
 	}
 	if c.Op == core.OpDescriptor && l.cfg.KeepNodeID {
 		// If the node ID has changed since the call, applyNodeID changes the key of c. Pending writes are indexed
@@ -311,7 +311,7 @@ func (l *loop) stepAt(now core.Now, in core.Input) {
 		l.links.close(c.Link)
 	}
 	if out.Resolve {
-		l.resolvers.resolve()
+		l.resolvers.Resolve()
 	}
 	if !isResponse {
 		l.publishChanges(out.Changes, now)
@@ -449,7 +449,7 @@ func (l *loop) descriptorChanged(c core.Change) {
 func (l *loop) publishStatus() {
 	l.isolation.update()
 	s := l.state.snapshot
-	s.hasOthers, s.traffic, s.attempts = l.resolvers.mayHaveOthers(), l.links.traffic(), l.isolation.failures()
+	s.hasOthers, s.traffic, s.attempts = l.resolvers.MayHaveOthers(), l.links.traffic(), l.isolation.failures()
 	s.zones = l.links.zones()
 	s.storeError = l.store.Err()
 	l.g.snapshot.Store(&s)

@@ -1,4 +1,4 @@
-package gossip
+package seeds
 
 import (
 	"context"
@@ -20,59 +20,59 @@ type resolverWatch struct {
 	stop    context.CancelFunc // cancels ctx
 	backoff time.Duration      // the latest delay before a restart
 	stale   bool               // whether the source has changed since the latest call to Resolve started
-	resting bool               // whether a change triggered a lookup less than Timers.Resolve ago
+	resting bool               // whether a change triggered a lookup less than Config.Rest ago
 
 	// queued is set while a notification is in the inbox, so that a busy Watcher cannot flood the loop.
 	queued atomic.Bool
 }
 
 // startWatch starts to watch the source of s, unless s is not a Watcher or is already being watched.
-func (r *resolvers) startWatch(s *resolverState) {
+func (r *Finder) startWatch(s *resolverState) {
 	if watcher, ok := s.resolver.(resolver.Watcher); ok && s.watch.ctx == nil {
-		s.watch.ctx, s.watch.stop = context.WithCancel(r.jobs.Context)
+		s.watch.ctx, s.watch.stop = context.WithCancel(r.cfg.Jobs.Context)
 		r.runWatch(s, watcher)
 	}
 }
 
 // runWatch calls Watch in the background, and again with exponential backoff whenever it fails.
-func (r *resolvers) runWatch(s *resolverState, watcher resolver.Watcher) {
-	w, began := &s.watch, r.now().Mono
+func (r *Finder) runWatch(s *resolverState, watcher resolver.Watcher) {
+	w, began := &s.watch, r.cfg.Jobs.Now().Mono
 	if w.ctx.Err() != nil {
 		return
 	}
 	changed := func() {
 		if !w.queued.Swap(true) {
-			r.inbox.call(func() {
+			r.cfg.Jobs.Post(func() {
 				w.queued.Store(false)
 				w.stale = true
 				r.refresh(s)
 			})
 		}
 	}
-	r.jobs.Background("watch "+s.name, func() error { return watcher.Watch(w.ctx, changed) }, func(err error) {
+	r.cfg.Jobs.Background("watch "+s.name, func() error { return watcher.Watch(w.ctx, changed) }, func(err error) {
 		if err == nil || w.ctx.Err() != nil {
 			return
 		}
-		if time.Duration(r.now().Mono-began) > maxWatchBackoff {
+		if time.Duration(r.cfg.Jobs.Now().Mono-began) > maxWatchBackoff {
 			w.backoff = 0
 		}
 		w.backoff = backoff.New(time.Second, maxWatchBackoff).After(w.backoff)
-		r.stats.resolverErrors.Add(1)
-		r.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "resolver failed to watch its source", Variant: s.name,
+		r.cfg.Errors.Add(1)
+		r.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "resolver failed to watch its source", Variant: s.name,
 			Args: []any{"resolver", s.name, "retry", w.backoff}, Err: err})
-		r.jobs.After(w.backoff, func() { r.runWatch(s, watcher) })
+		r.cfg.Jobs.After(w.backoff, func() { r.runWatch(s, watcher) })
 	})
 }
 
 // refresh calls s if its source has changed. A call that is in progress may have read the source before the change,
 // so refresh runs again when that call returns, and when the rest period is over.
-func (r *resolvers) refresh(s *resolverState) {
+func (r *Finder) refresh(s *resolverState) {
 	w := &s.watch
 	if !w.stale || w.resting || s.cancel != nil || w.ctx.Err() != nil {
 		return
 	}
 	w.resting = true
-	r.jobs.After(r.cfg.Timers.Resolve, func() {
+	r.cfg.Jobs.After(r.cfg.Rest, func() {
 		w.resting = false
 		r.refresh(s)
 	})

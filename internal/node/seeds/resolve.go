@@ -1,4 +1,6 @@
-package gossip
+// Package seeds finds the addresses at which a node may join its cluster. It calls and watches the node's resolvers, and
+// passes their results to the core.
+package seeds
 
 import (
 	"errors"
@@ -7,12 +9,12 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -43,6 +45,8 @@ func newResolverStates(resolvers []resolver.Resolver) (all []*resolverState) {
 	}
 	return all
 }
+
+func toWire(a transport.Addr) wire.Addr { return wire.Addr{Network: a.Network(), Address: a.String()} }
 
 func toWires(addrs []transport.Addr) (all []wire.Addr) {
 	for _, a := range addrs {
@@ -123,24 +127,33 @@ func othersResolved(all []*resolverState, own wire.Addr) core.Others {
 	return core.AllOthers
 }
 
-// resolveTimeout limits a call of a Resolver, unless Timers.Dial is configured. It is longer than the dial timeout
-// because many systems wait 5 s for one DNS server before trying the next, and an HTTP resolver waits up to 10 s.
-const resolveTimeout = 15 * time.Second
+// Config holds the settings and dependencies of a Finder. The Finder calls its functions on the event loop.
+type Config struct {
+	Addr         wire.Addr     // the node's advertised address
+	Interval     time.Duration // gossip.Config.Interval
+	RoundTimeout time.Duration // limits a round
+	CallTimeout  time.Duration // limits one call of a resolver
+	Rest         time.Duration // the minimum time between two calls that a resolver.Watcher triggers
 
-// resolvers calls the configured Resolvers, in rounds, to find seeds. It is owned by the loop.
+	Jobs   *jobs.Runner
+	Log    *nodelog.Log
+	Errors *atomic.Uint64 // counts the failed calls and watches
+
+	Previous   func(failing bool) []wire.Addr // returns the peers of the previous run; see persist.Peers.Previous
+	IsStranded func() bool                    // reports whether the node has had no link for a long time
+	Requested  func(wire.Addr) transport.Addr // returns the address as a pending Join call gave it, or the zero value
+	Changed    func()                         // the result of MayHaveOthers or Failures may have changed
+	Step       func(core.Input)               // passes an input to the core
+}
+
+// A Finder calls the node's resolvers, in rounds, to find seeds. Only the event loop may use it.
 //
 // A round ends, and its addresses are passed to the core, as soon as one of these happens: all resolvers have
-// returned, one Interval has passed since the first one returned an address, or Timers.Dial has elapsed. A result
+// returned, one Interval has passed since the first one returned an address, or RoundTimeout has elapsed. A result
 // that arrives later is passed on immediately. A slow resolver therefore still contributes, but does not delay the
 // others.
-type resolvers struct {
-	loopEnv
-	step        func(core.Input)
-	state       *statusDraft
-	storedPeers *persist.Peers
-	isolation   *isolation
-	joinCalls   *joinCalls
-
+type Finder struct {
+	cfg Config
 	all []*resolverState
 
 	round     uint64      // number of the current or most recent round
@@ -150,9 +163,14 @@ type resolvers struct {
 	pending   int         // number of resolvers that have not returned in this round
 }
 
-// resolve starts a round unless one is in progress. It skips resolvers whose call from an earlier round has not
+// New returns a Finder for the given resolvers. It calls none of them yet.
+func New(cfg Config, sources []resolver.Resolver) *Finder {
+	return &Finder{cfg: cfg, all: newResolverStates(sources)}
+}
+
+// Resolve starts a round unless one is in progress. It skips resolvers whose call from an earlier round has not
 // returned.
-func (r *resolvers) resolve() {
+func (r *Finder) Resolve() {
 	if r.active {
 		return
 	}
@@ -164,32 +182,25 @@ func (r *resolvers) resolve() {
 		}
 	}
 	if round := r.round; r.pending == 0 {
-		r.inbox.call(func() {
+		r.cfg.Jobs.Post(func() {
 			if r.active && r.round == round {
 				r.sendResolved()
 			}
 		})
 		return
 	}
-	r.timeout = r.jobs.After(r.cfg.Timers.Dial, r.sendResolved)
-}
-
-func (r *resolvers) callTimeout() time.Duration {
-	if d := r.cfg.Timers.Dial; d != defaultDial { // a configured dial timeout also applies to resolvers
-		return d
-	}
-	return resolveTimeout
+	r.timeout = r.cfg.Jobs.After(r.cfg.RoundTimeout, r.sendResolved)
 }
 
 // call calls s in the background, as part of the current round if one is in progress.
-func (r *resolvers) call(s *resolverState) {
+func (r *Finder) call(s *resolverState) {
 	r.startWatch(s)
 	s.watch.stale = false
-	ctx, cancel := r.clock.WithTimeout(r.jobs.Context, r.callTimeout())
+	ctx, cancel := r.cfg.Jobs.WithTimeout(r.cfg.Jobs.Context, r.cfg.CallTimeout)
 	r.pending++
-	s.cancel, s.round, s.calledAt = cancel, r.round, r.clock.LastStep()
+	s.cancel, s.round, s.calledAt = cancel, r.round, r.cfg.Jobs.LastStep()
 	var addrs []transport.Addr
-	r.jobs.Background(s.name, func() (err error) {
+	r.cfg.Jobs.Background(s.name, func() (err error) {
 		defer cancel()
 		addrs, err = s.resolver.Resolve(ctx)
 		return err
@@ -202,15 +213,15 @@ func (r *resolvers) call(s *resolverState) {
 	})
 }
 
-func (r *resolvers) handleResult(s *resolverState, addrs []transport.Addr, err error) {
-	now, timeout := r.now().Mono, r.callTimeout()
+func (r *Finder) handleResult(s *resolverState, addrs []transport.Addr, err error) {
+	now, timeout := r.cfg.Jobs.Now().Mono, r.cfg.CallTimeout
 	if err != nil && time.Duration(now-s.calledAt) >= timeout {
 		err = fmt.Errorf("timed out after %v: %w", timeout, err)
 	}
 	moreNames := s.update(addrs, err, now)
 	if s.lastErr != nil {
-		r.stats.resolverErrors.Add(1)
-		r.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "resolver failed", Variant: s.name,
+		r.cfg.Errors.Add(1)
+		r.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "resolver failed", Variant: s.name,
 			Args: []any{"resolver", s.name}, Err: s.lastErr})
 	}
 	if s.round == r.round {
@@ -226,7 +237,7 @@ func (r *resolvers) handleResult(s *resolverState, addrs []transport.Addr, err e
 	case len(s.addrs) > 0 && !r.shortened:
 		r.shortened = true
 		r.timeout.Stop()
-		r.timeout = r.jobs.After(min(r.cfg.Interval, r.cfg.Timers.Dial), r.sendResolved)
+		r.timeout = r.cfg.Jobs.After(min(r.cfg.Interval, r.cfg.RoundTimeout), r.sendResolved)
 	}
 }
 
@@ -235,7 +246,7 @@ func (r *resolvers) handleResult(s *resolverState, addrs []transport.Addr, err e
 //
 // Some host names are also passed unresolved, because a transport's custom Dialer may know names that DNS does not,
 // or resolve them differently.
-func (r *resolvers) sendResolved() {
+func (r *Finder) sendResolved() {
 	r.endRound()
 	var addrs []wire.Addr
 	failing := len(r.all) == 0 // without resolvers, the stored peers are the only seeds
@@ -246,25 +257,25 @@ func (r *resolvers) sendResolved() {
 	isPartial := len(addrs) == 0 || slices.ContainsFunc(r.all, func(s *resolverState) bool {
 		return !s.succeeded || s.lastErr != nil
 	})
-	own := toWire(r.addr)
+	own := r.cfg.Addr
 	if !slices.ContainsFunc(addrs, func(a wire.Addr) bool { return a != own && a.Address != "" }) {
-		addrs = r.storedPeers.Previous(failing)
+		addrs = r.cfg.Previous(failing)
 	}
 	addrs = slices.Concat(addrs, r.namesToDial())
 	others := core.NoOthers
-	if r.mayHaveOthers() {
+	if r.MayHaveOthers() {
 		others = othersResolved(r.all, own)
 	}
-	r.state.publish()
-	r.step(core.Input{
+	r.cfg.Changed()
+	r.cfg.Step(core.Input{
 		Kind: core.InResolved, Addrs: addrs, Hosts: r.hostsOf(addrs), Others: others, IsPartial: isPartial,
 	})
 }
 
 // hostsOf returns the host name that each address was resolved from, or nil if none has one.
-func (r *resolvers) hostsOf(addrs []wire.Addr) (hosts []string) {
+func (r *Finder) hostsOf(addrs []wire.Addr) (hosts []string) {
 	for i, a := range addrs {
-		if host := r.withServerName(a).ServerName(); host != "" {
+		if host := r.WithServerName(a).ServerName(); host != "" {
 			if hosts == nil {
 				hosts = make([]string, len(addrs))
 			}
@@ -274,25 +285,24 @@ func (r *resolvers) hostsOf(addrs []wire.Addr) (hosts []string) {
 	return hosts
 }
 
-// resend passes the current addresses to the core again. It does nothing while a round of resolver calls is in
+// Resend passes the current addresses to the core again. It does nothing while a round of resolver calls is in
 // progress, because the addresses are passed anyway when the round ends.
-func (r *resolvers) resend() {
+func (r *Finder) Resend() {
 	if !r.active {
 		r.sendResolved()
 	}
 }
 
-func (r *resolvers) endRound() {
+func (r *Finder) endRound() {
 	r.active = false
 	r.timeout.Stop()
 }
 
 // namesToDial returns the host names that the transport should dial by name rather than by IP address. These are
-// the names whose DNS lookup failed. Once the node has been isolated for as long as firstWarning, they also include
+// the names whose DNS lookup failed. Once the node is stranded (see Config.IsStranded), they also include
 // the names that did resolve, because their addresses have not led to a link.
-func (r *resolvers) namesToDial() (names []wire.Addr) {
-	since := r.isolation.since
-	isolated := since != 0 && r.now().Mono-since >= int64(firstWarning)
+func (r *Finder) namesToDial() (names []wire.Addr) {
+	isolated := r.cfg.IsStranded()
 	for _, s := range r.all {
 		names = append(names, s.unresolved...)
 		if isolated {
@@ -302,35 +312,33 @@ func (r *resolvers) namesToDial() (names []wire.Addr) {
 	return names
 }
 
-// noteDialerResolves records that a dial to the address a succeeded. If that address is a host name that DNS could
+// NoteDialerResolves records that a dial to the address a succeeded. If that address is a host name that DNS could
 // not resolve, the transport's Dialer must have its own way to resolve it.
-func (r *resolvers) noteDialerResolves(a wire.Addr) {
+func (r *Finder) NoteDialerResolves(a wire.Addr) {
 	for _, s := range r.all {
 		s.dialerResolves = s.dialerResolves || slices.Contains(s.unresolved, a)
 	}
 }
 
-// withServerName converts the address a to a transport.Addr, and attaches the host name that the address was
+// WithServerName converts the address a to a transport.Addr, and attaches the host name that the address was
 // resolved from, if any. The transport needs that name to verify certificates, but the core's addresses do not
 // include it.
-func (r *resolvers) withServerName(a wire.Addr) transport.Addr {
-	for _, c := range r.joinCalls.all {
-		if toWire(c.addr) == a && c.addr.ServerName() != "" {
-			return c.addr
-		}
+func (r *Finder) WithServerName(a wire.Addr) transport.Addr {
+	if addr := r.cfg.Requested(a); addr.ServerName() != "" {
+		return addr
 	}
 	for _, s := range r.all {
 		if name := s.serverNames[a]; name != "" {
-			return fromWire(a).WithServerName(name)
+			return transport.MakeAddr(a.Network, a.Address).WithServerName(name)
 		}
 	}
-	return fromWire(a)
+	return transport.MakeAddr(a.Network, a.Address)
 }
 
-// forgetName is called when dialing the address a failed in a way that suggests a wrong host name, such as a
+// ForgetName is called when dialing the address a failed in a way that suggests a wrong host name, such as a
 // certificate mismatch. If DNS no longer has a record for the host name that the address was resolved from,
-// forgetName discards the name, because the address may now belong to another node.
-func (r *resolvers) forgetName(a wire.Addr) {
+// ForgetName discards the name, because the address may now belong to another node.
+func (r *Finder) ForgetName(a wire.Addr) {
 	for _, s := range r.all {
 		if s.nameNotFound() {
 			delete(s.serverNames, a)
@@ -338,18 +346,29 @@ func (r *resolvers) forgetName(a wire.Addr) {
 	}
 }
 
-// mayHaveOthers reports whether any resolver has returned another node, or has not succeeded yet.
-func (r *resolvers) mayHaveOthers() bool {
-	own := toWire(r.addr)
+// MayHaveOthers reports whether any resolver has returned another node, or has not succeeded yet.
+func (r *Finder) MayHaveOthers() bool {
+	own := r.cfg.Addr
 	return slices.ContainsFunc(r.all, func(s *resolverState) bool { return !s.succeeded || s.hasOthers(own) })
 }
 
-func (r *resolvers) anyFailed() bool {
+// Failures calls f with the name of each resolver whose last call has failed, the monotonic time at which that call
+// returned, and its error. For a resolver that has never returned, the time is 0 and the error is nil.
+func (r *Finder) Failures(f func(name string, at int64, err error)) {
+	for _, s := range r.all {
+		if s.lastErr != nil || !s.succeeded {
+			f(s.name, s.returnedAt, s.lastErr)
+		}
+	}
+}
+
+// AnyFailed reports whether the last call of any resolver has failed.
+func (r *Finder) AnyFailed() bool {
 	return slices.ContainsFunc(r.all, func(s *resolverState) bool { return s.lastErr != nil })
 }
 
-// replace switches to a new set of resolvers. It cancels running calls of the old ones, but does not wait for them.
-func (r *resolvers) replace(sources []resolver.Resolver) {
+// Replace switches to a new set of resolvers. It cancels running calls of the old ones, but does not wait for them.
+func (r *Finder) Replace(sources []resolver.Resolver) {
 	for _, s := range r.all {
 		if s.cancel != nil {
 			s.cancel()
@@ -361,7 +380,7 @@ func (r *resolvers) replace(sources []resolver.Resolver) {
 	r.all = newResolverStates(sources)
 	if r.active {
 		r.endRound()
-		r.resolve()
+		r.Resolve()
 	}
-	r.state.publish()
+	r.cfg.Changed()
 }
