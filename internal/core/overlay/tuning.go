@@ -5,10 +5,11 @@ package overlay
 
 // Links.
 const (
-	// minDegree is the target degree in clusters of up to 16 nodes. Rule O1; with fewer, paths are longer (settled_10).
+	// minDegree is the target degree in clusters of up to 16 nodes. Rule O1; without it, an update takes two
+	// hops instead of one in a cluster of five.
 	minDegree = 4
 	// settledAfter is the number of link latencies without a new member after which the cluster is stable. Rule O4;
-	// without it, joins are not redirected, and a cold start takes longer (cold_100).
+	// without it, joining nodes crowd the seeds, and a cold start takes more frames (cold_100).
 	settledAfter = 50
 	// One in chordReserve incoming slots is not given to random links. Rule O3; without it, they leave no
 	// slot for a joining node (TestRandomLinksLeaveSlotForJoin).
@@ -103,8 +104,7 @@ const (
 	heardFor = 30e9
 	// maxSelfDoubt bounds how long an isolated node in a small cluster spares the other members. Rule F9.
 	maxSelfDoubt = 60e9
-	// Hubs is the number of links that a dial-only node keeps. Rule Y1; with one, the hub's restart isolates the node
-	// (TestDialOnlyNodesOutliveHubRestart).
+	// Hubs is the number of links that a dial-only node keeps. Rule Y1; with one, a hub's failure isolates the node.
 	Hubs = 2
 	// maxHubPause bounds what a dial-only node adds to the backoff from a member that is unreachable or full. Rule Y3.
 	maxHubPause = 60e9

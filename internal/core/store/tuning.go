@@ -5,7 +5,7 @@ package store
 // Values that all nodes must share, on every platform and in every release.
 const (
 	// EntryOverhead is the number of bytes that a record counts in addition to its key and value. It is not measured,
-	// because a writer predicts from its own count whether other nodes have room. Rule C1; without it, the heap far
+	// because a writer predicts from its own count whether other nodes have capacity. Rule C1; without it, the heap far
 	// exceeds the count (TestBytesTrackTheHeap).
 	EntryOverhead = 200
 	// retentionFactor is the retention period as a multiple of TombstoneTTL. Rule G2; without it, a node that was
