@@ -102,7 +102,7 @@ func (n *common) Watch(ctx context.Context, pattern string, opts *gossip.WatchOp
 // [gossip.Gossip.CheckReady].
 func (n *common) CheckReady() error { return n.g.CheckReady() }
 
-// Done returns a channel that is closed when the node has stopped. If the node has stopped by itself, [Node.Close]
+// Done returns a channel that is closed when the node has stopped. If an error has stopped the node, [Node.Close]
 // returns the reason.
 func (n *common) Done() <-chan struct{} { return n.g.Done() }
 
@@ -260,7 +260,7 @@ const leaveTimeout = 2 * time.Second
 // up to [gossip.Timers.Shutdown] for the node to stop. A missing confirmation is logged, but is not an error: members
 // that were not told report the node as failed. Additions to a counter that a limit refuses are also only logged.
 //
-// If the node had already stopped by itself, which [Node.Done] signals, Close returns the reason. It also
+// If an error had already stopped the node, which [Node.Done] signals, Close returns the reason. It also
 // returns an error if the last changes could not be persisted. Later calls return the same result. Close must not
 // be called from a callback or a plugin, because it waits for those to return.
 func (n *Node) Close() error {
