@@ -155,13 +155,17 @@ func TestUnusedNamesTakeNoMemory(t *testing.T) {
 					for i := range names {
 						use(open(g, fmt.Sprintf("tenant:%d:%d", i, period), time.Second))
 					}
-					time.Sleep(3 * time.Minute)
+					// The node's map of queued writes grows by as much as this goroutine happens to run ahead of the
+					// event loop, and the node shrinks it only every ten minutes.
+					time.Sleep(11 * time.Minute)
 					return liveHeap()
 				}
 				before := round(0) // lets the node's reusable buffers grow
 				round(1)
-				if grown := round(2) - before; grown > 2*names*40 {
-					t.Errorf("each past name retains %d bytes, want at most 40", grown/(2*names))
+				grown := round(2) - before
+				t.Logf("the heap grew by %d bytes", grown)
+				if grown > 2*names*8 {
+					t.Errorf("each past name retains %d bytes, want at most 8", grown/(2*names))
 				}
 			})
 		})
