@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/nodeview"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
@@ -86,6 +87,7 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	if n.view, err = members.New(n.Gossip, nil); err != nil {
 		return err
 	}
+	nodeview.Set(n.Gossip, n.view)
 	background := context.WithoutCancel(ctx)
 	if n.stopView, err = n.view.Start(background); err != nil {
 		return err

@@ -91,6 +91,8 @@ func (h host) Incarnation(id uint64) uint64 {
 	return incarnation
 }
 
+func (h host) IsDeparting(id uint64) bool { return h.g.roster.isDeparting(NodeID(id)) }
+
 func (h host) CheckRoom(head, event hook.Entry) error {
 	g := h.g
 	for _, e := range []hook.Entry{head, event} {

@@ -381,6 +381,9 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 			continue
 		}
 		if c.Kind != core.Moved && syskeys.IsDescriptor(rec.Key()) {
+			if c.Kind == core.Deleted {
+				g.roster.noteLeft(rec.Key())
+			}
 			l.descriptorChanged(c)
 		}
 		if strings.HasPrefix(rec.Key(), KeySuspectPrefix+separator) {

@@ -7,6 +7,7 @@ import (
 	"math"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -27,6 +28,40 @@ type roster struct {
 	// which the suspicion times out.
 	failsAt     sync.Map
 	unreachable sync.Map // maps the NodeID of each member that cannot be dialed to the failed Attempt
+
+	mu   sync.Mutex // guards left
+	left []leaver   // the members whose descriptors were deleted most recently, oldest first
+}
+
+// A leaver is a member that has left.
+type leaver struct {
+	key string // the key of its descriptor
+	at  int64  // monotonic time
+}
+
+// The roster remembers up to maxLeavers members that have left, each for leaverTime.
+const maxLeavers, leaverTime = 1024, time.Minute
+
+// noteLeft records that the descriptor under key has been deleted.
+func (r *roster) noteLeft(key string) {
+	now := r.now().Mono
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for len(r.left) > 0 && (len(r.left) == maxLeavers || now-r.left[0].at > int64(leaverTime)) {
+		r.left = r.left[1:]
+	}
+	r.left = append(r.left, leaver{strings.Clone(key), now})
+}
+
+// isDeparting reports whether the given node is draining, or has left within leaverTime.
+func (r *roster) isDeparting(id NodeID) bool {
+	key, now := MakeNodeIDKey(id), r.now().Mono
+	if rec := r.records.Get(key); rec != nil {
+		return isDeparting(rec)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.ContainsFunc(r.left, func(l leaver) bool { return l.key == key && now-l.at <= int64(leaverTime) })
 }
 
 // isAlive reports whether the given node has a live descriptor and is not suspected of having failed.

@@ -75,7 +75,7 @@ func (e *Endpoint) Call(ctx context.Context, to gossip.NodeID, method string, re
 	k := &call{done: make(chan struct{})}
 	k.deadline, _ = ctx.Deadline()
 	e.gate(method, uint64(to), request)
-	serial := e.serial.Add(1)
+	serial, began := e.serial.Add(1), e.now()
 	err := e.start(ctx, k, to, method, request)
 	if err != nil {
 		k.finish(nil, false, err)
@@ -95,13 +95,7 @@ func (e *Endpoint) Call(ctx context.Context, to gossip.NodeID, method string, re
 		e.calling--
 		e.checkIdle()
 	}
-	e.stats.Calls++
-	if k.err != nil {
-		e.stats.Failed++
-		if k.sent && !k.responded {
-			e.stats.Uncertain++
-		}
-	}
+	e.countCall(ctx, k, to, method, began)
 	e.mu.Unlock()
 	if k.err != nil {
 		return nil, &Error{Method: method, NodeID: to, Name: e.g.NodeName(to), MayHaveRun: k.mayHaveRun, Err: k.err}

@@ -46,6 +46,7 @@ type Endpoint struct {
 	handlersPeak shrink.Peak
 	ticker       clock.Timer // nil while there are no connections
 	stats        Stats
+	methods      methodTable
 
 	// The state of the shutdown; see shutdown.go.
 	calling    int           // number of calls that have been started and have not returned
@@ -98,39 +99,6 @@ func (e *Endpoint) serveConn(link *hook.Conn) {
 	}
 	e.mu.Unlock()
 	c.closeAfter(c.run)
-}
-
-// Stats holds the counters of an [Endpoint]. They start at zero and only increase, except where noted. Calls of a node
-// to itself count on both sides.
-type Stats struct {
-	Calls     uint64 // calls that this node has made and that have returned, including those of queries
-	Failed    uint64 // the calls that returned an error
-	Uncertain uint64 // the failed calls whose request was sent, but got no response
-
-	Handled       uint64 // requests whose handler has returned or panicked
-	HandlerErrors uint64 // the handled requests that ended with an error or an oversized response
-	Panics        uint64 // the handled requests that ended with a panic
-	NoHandler     uint64 // requests that were rejected because no handler has their name
-	Busy          uint64 // requests that were rejected because of Options.MaxConcurrent
-	BadRequests   uint64 // requests that were rejected because they could not be decoded
-
-	Dials         uint64 // attempts to open a call connection
-	DialsFailed   uint64 // the attempts that failed or were refused
-	BytesSent     uint64 // bytes in the frames sent on call connections, without the handshake
-	BytesReceived uint64 // bytes in the frames received on call connections, without the handshake
-
-	Running  int // handlers that are running now
-	Outgoing int // connections that this node has dialed or is dialing, and that are open now
-	Incoming int // connections that this node has accepted, and that are open now
-}
-
-// Stats returns a snapshot of e's counters.
-func (e *Endpoint) Stats() Stats {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	s := e.stats
-	s.Outgoing, s.Incoming = len(e.outgoing), len(e.conns)-len(e.outgoing)
-	return s
 }
 
 // contextError returns an error that wraps both ctx.Err() and the cause of ctx.

@@ -80,6 +80,7 @@ func (e *Endpoint) Handle(method string, h Handler, opts *Options) error {
 		err = fmt.Errorf("%w: the method already has a handler", gossip.ErrConfig)
 	default:
 		e.handlers[method] = &handler{f: h, goroutine: fmt.Sprintf("call handler %q", method), limit: limit}
+		e.methods.reserve(method, e.handlers)
 		return nil
 	}
 	return fmt.Errorf("handle %.*q: %w", MaxName, method, err)
@@ -144,11 +145,11 @@ func (e *Endpoint) dispatch(j *job, from Caller, m wire.Call, deadline time.Time
 		j.respond(wire.CallStopping, nil)
 		return
 	case h == nil:
-		e.stats.NoHandler++
+		e.countRejected(m.Method, wire.CallNoHandler)
 		j.respond(wire.CallNoHandler, nil)
 		return
 	case h.running >= h.limit:
-		e.stats.Busy++
+		e.countRejected(m.Method, wire.CallBusy)
 		j.respond(wire.CallBusy, nil)
 		return
 	}
@@ -183,7 +184,7 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, h *handler, from Call
 	}
 	var kind wire.CallKind
 	var payload []byte
-	serial, panicked := e.serial.Add(1), tasks.ErrGoexit
+	serial, began, panicked := e.serial.Add(1), e.now(), tasks.ErrGoexit
 	defer func() {
 		// A handler that fails because the deadline has passed is racing with the caller's own timer. Leave the call
 		// to that timer, so that the caller always gets the error of its context. Likewise, the caller of a handler
@@ -198,7 +199,7 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, h *handler, from Call
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		h.running--
-		e.stats.countResult(kind)
+		e.countHandled(ctx, m.Method, kind, payload, began)
 		j.cancel(nil)
 		if !late {
 			j.respond(kind, payload)
@@ -222,19 +223,4 @@ func result(response []byte, err error) (wire.CallKind, []byte) {
 		return wire.CallTooLarge, nil
 	}
 	return wire.CallOK, response
-}
-
-// countResult records that a handler has ended with a response of the given kind.
-func (s *Stats) countResult(kind wire.CallKind) {
-	s.Running--
-	switch kind {
-	case wire.CallBadRequest:
-		s.BadRequests++
-		return
-	case wire.CallFailed, wire.CallTooLarge:
-		s.HandlerErrors++
-	case wire.CallPanicked:
-		s.Panics++
-	}
-	s.Handled++
 }

@@ -1,7 +1,7 @@
 // Package inspect serves a live status page for a node and its cluster, and the same data as JSON. Mount [Handler]
 // as you would net/http/pprof:
 //
-//	mux.Handle("/debug/gossip/", inspect.Handler(g, nil))
+//	mux.Handle("/debug/gossip/", inspect.Handler(node.Gossip, nil))
 //
 // The page opens with a one-line verdict on the health of the node and the cluster. Below the verdict it shows:
 //

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/nodeview"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
@@ -167,9 +168,9 @@ func (h *handler) members(s *state) memberList {
 }
 
 // missing returns the failed members that are absent from the given list because their descriptors are gone. It
-// gets them from the members.View of Options.History, and returns nil if there is no View.
+// gets them from the members.View of Options.History or of the grapevine.Node, and returns nil if there is no View.
 func (h *handler) missing(list []member) (all []member) {
-	view := h.opts.History.members()
+	view := cmp.Or(h.opts.History.members(), nodeview.Of(h.g))
 	if view == nil {
 		return nil
 	}

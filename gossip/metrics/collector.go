@@ -2,7 +2,7 @@
 //
 // A [Collector] reads the metrics from the node on each scrape, and costs nothing between scrapes:
 //
-//	registry.MustRegister(metrics.New(g, nil))
+//	registry.MustRegister(metrics.New(node.Gossip, nil))
 //
 // All metric names start with "grapevine_". Durations are in seconds and sizes are in bytes. Names that contain
 // "infos" refer to entries, which the API calls infos. See docs/guide/metrics.md in the repository for how to
@@ -37,14 +37,16 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/nodeview"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
 // Options configures a [Collector]. A nil *Options is equivalent to the zero value.
 type Options struct {
-	// Members enables the metrics grapevine_members, grapevine_member_failed_seconds and
+	// Members is the source of the metrics grapevine_members, grapevine_member_failed_seconds and
 	// grapevine_member_unreplaced_seconds. The View must belong to the same node as the Collector, and the caller
-	// must run it. If Members is nil, these metrics are omitted.
+	// must run it. If Members is nil, the Collector uses the member list of the grapevine.Node. For a node that was
+	// created with [gossip.New], it then omits these metrics.
 	Members *members.View
 
 	// TLS is the TLS configuration of the node's Transport. It enables the metric grapevine_certificate_needs_care,
@@ -67,6 +69,9 @@ func New(g *gossip.Gossip, opts *Options) *Collector {
 	if opts != nil {
 		c.opts = *opts
 	}
+	if c.opts.Members == nil {
+		c.opts.Members = nodeview.Of(g)
+	}
 	return c
 }
 
@@ -75,6 +80,7 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range slices.Concat(counterDescs, gaugeDescs, callDescs, eventDescs, []*prometheus.Desc{
 		propagation, zoneBytes, redirects, refusals, nodeInfo, links, roundTrip, sentinelDelay, callbackDelay, lag,
 		callsRejected, callHandlers, callConnections, eventTopics, subscriptions, readinessCheck,
+		methodCalls, methodRequests, callDuration, handlerDuration,
 	}) {
 		ch <- d
 	}
@@ -89,10 +95,11 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 }
 
 // Collect implements [prometheus.Collector]. It blocks only to send on ch and to read the certificate files of
-// Options.TLS. The number of series does not depend on anything that peers send.
+// Options.TLS. The number of series is bounded, whatever peers send; see [calls.Endpoint.MethodStats].
 func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	collectStats(ch, c.g.Stats())
 	collectCalls(ch, calls.For(c.g).Stats())
+	collectMethods(ch, calls.For(c.g).MethodStats())
 	collectEvents(ch, events.For(c.g).Stats())
 	status := c.g.Status()
 	collectStatus(ch, status)
@@ -313,15 +320,15 @@ func count(d *prometheus.Desc, value uint64, labels ...string) prometheus.Metric
 	return prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(value), labels...)
 }
 
-// histogram converts the propagation delays in s to a cumulative Prometheus histogram.
-func histogram(d *prometheus.Desc, s gossip.Stats) prometheus.Metric {
-	total, upTo := uint64(0), make(map[float64]uint64, len(s.Delays)-1)
-	for i, n := range s.Delays {
-		if total += n; i < len(s.Delays)-1 {
+// histogram converts counts in the buckets of gossip.DelayBound to a cumulative Prometheus histogram.
+func histogram(d *prometheus.Desc, buckets [gossip.DelayBuckets]uint64, sum time.Duration, labels ...string) prometheus.Metric {
+	total, upTo := uint64(0), make(map[float64]uint64, len(buckets)-1)
+	for i, n := range buckets {
+		if total += n; i < len(buckets)-1 {
 			upTo[gossip.DelayBound(i).Seconds()] = total
 		}
 	}
-	return prometheus.MustNewConstHistogram(d, total, s.DelaySum.Seconds(), upTo)
+	return prometheus.MustNewConstHistogram(d, total, sum.Seconds(), upTo, labels...)
 }
 
 func id(n gossip.NodeID) string { return strconv.FormatUint(uint64(n), 10) }
@@ -343,7 +350,7 @@ func collectStats(ch chan<- prometheus.Metric, s gossip.Stats) {
 	for i, m := range counters(s) {
 		ch <- count(counterDescs[i], m.value)
 	}
-	ch <- histogram(propagation, s)
+	ch <- histogram(propagation, s.Delays, s.DelaySum)
 	ch <- count(zoneBytes, s.BytesSentSameZone, "same")
 	ch <- count(zoneBytes, s.BytesSentOtherZone, "other")
 	ch <- count(zoneBytes, s.BytesSentUnknownZone, "unknown")

@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossip/metrics"
 	"github.com/grapevine-go/grapevine/gossiptest"
@@ -51,7 +52,7 @@ func gather(t testing.TB, c prometheus.Collector) map[string]float64 {
 			values[name] = m.GetGauge().GetValue() + m.GetCounter().GetValue() // the getter for the other type returns 0
 			if h := m.GetHistogram(); h != nil {
 				values[name] = float64(h.GetSampleCount())
-				values[name+"_bucket"] = values[name]
+				values[f.GetName()+"_bucket"+name[len(f.GetName()):]] = values[name]
 			}
 		}
 	}
@@ -312,6 +313,11 @@ func complete(t *testing.T) *metrics.Collector {
 	}
 	view, err := members.New(g.Gossip, nil)
 	if err != nil {
+		t.Fatal(err)
+	}
+	e := calls.For(g.Gossip)
+	nodetest.Must(t, e.Handle("get", func(context.Context, calls.Caller, []byte) ([]byte, error) { return nil, nil }, nil))
+	if _, err := e.Call(t.Context(), g.GetNodeID(), "get", nil); err != nil {
 		t.Fatal(err)
 	}
 	return metrics.New(g.Gossip, &metrics.Options{Members: view, TLS: new(tls.Config)})

@@ -1,6 +1,7 @@
 package metrics_test
 
 import (
+	"context"
 	"fmt"
 	"log"
 	"net/http"
@@ -10,38 +11,38 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossip/metrics"
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
 // This example serves a node's metrics at /metrics. It also appears in docs/guide/metrics.md.
 func Example() {
-	g, err := gossip.New(gossip.Config{NodeID: 1, Transport: gossiptest.NewNetwork(nil, nil).Listen("")})
+	node, err := grapevine.Start(context.Background(), grapevine.Config{Cluster: "shop", Listen: "127.0.0.1:0"})
 	if err != nil {
 		log.Fatal(err)
 	}
+	defer node.Close()
 	mux := http.NewServeMux()
 
-	view, err := members.New(g, nil) // start it with: go view.Run(ctx)
-	if err != nil {
-		log.Fatal(err)
-	}
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(metrics.New(g, &metrics.Options{Members: view}))
+	registry.MustRegister(metrics.New(node.Gossip, nil))
 	mux.Handle("/metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 
 	answer := httptest.NewRecorder()
 	mux.ServeHTTP(answer, httptest.NewRequest("GET", "/metrics", nil))
 	for line := range strings.Lines(answer.Body.String()) {
-		if strings.HasPrefix(line, "grapevine_links") {
+		if strings.HasPrefix(line, "grapevine_members") {
 			fmt.Print(line)
 		}
 	}
 	// Output:
-	// grapevine_links{direction="incoming"} 0
-	// grapevine_links{direction="outgoing"} 0
+	// grapevine_members{state="alive"} 1
+	// grapevine_members{state="barred"} 0
+	// grapevine_members{state="failed"} 0
+	// grapevine_members{state="left"} 0
+	// grapevine_members{state="suspect"} 0
 }
 
 // This example exports two nodes from one process, with a label to distinguish them.

@@ -46,7 +46,8 @@ func TestNames(t *testing.T) {
 			}
 		}
 		for name := range exists {
-			if strings.HasSuffix(file, ".md") && strings.HasPrefix(name, "grapevine_") && !named[name] {
+			if strings.HasSuffix(file, ".md") && strings.HasPrefix(name, "grapevine_") &&
+				!named[strings.TrimSuffix(name, "_bucket")] {
 				t.Errorf("%s does not explain %s", file, name)
 			}
 			reason, ok := strings.CutPrefix(name, `reason="`)

@@ -3,11 +3,10 @@ package metrics
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossip/events"
 )
-
-// The metrics of calls and events have no label for the method or the topic, because peers choose those names.
 
 func callCounters(s calls.Stats) []single[uint64] {
 	return []single[uint64]{
@@ -63,6 +62,42 @@ func collectCalls(ch chan<- prometheus.Metric, s calls.Stats) {
 	ch <- gauge(callHandlers, float64(s.Running))
 	ch <- gauge(callConnections, float64(s.Incoming), "incoming")
 	ch <- gauge(callConnections, float64(s.Outgoing), "outgoing")
+}
+
+// The metrics by method. Package calls bounds the number of methods, because programs and peers choose their names.
+var (
+	methodCalls = describe("method_calls_total",
+		"Calls that this node has made, by method and result. Every result but ok and interrupted is a failure.",
+		"method", "result")
+	methodRequests = describe("method_requests_total",
+		"Requests that this node has handled or rejected, by method and result.", "method", "result")
+	callDuration = describe("call_duration_seconds",
+		"Time from the start of a call by this node until it returned, with or without an error.", "method")
+	handlerDuration = describe("call_handler_duration_seconds", "Time for which handlers ran on this node.", "method")
+)
+
+func collectMethods(ch chan<- prometheus.Metric, methods []calls.MethodStats) {
+	for _, m := range methods {
+		collectCounts(ch, methodCalls, callDuration, m.Method, m.Made)
+		collectCounts(ch, methodRequests, handlerDuration, m.Method, m.Handled)
+	}
+}
+
+// collectCounts exports one side of a method. It omits what has never happened, which is most of the possible series.
+func collectCounts(ch chan<- prometheus.Metric, results, durations *prometheus.Desc, method string, c calls.Counts) {
+	if c.Succeeded+c.Interrupted == 0 && len(c.Failed) == 0 {
+		return
+	}
+	ch <- count(results, c.Succeeded, method, "ok")
+	if c.Interrupted > 0 {
+		ch <- count(results, c.Interrupted, method, "interrupted")
+	}
+	for cause, n := range c.Failed {
+		ch <- count(results, n, method, cause)
+	}
+	if c.Durations != [gossip.DelayBuckets]uint64{} {
+		ch <- histogram(durations, c.Durations, c.DurationSum, method)
+	}
 }
 
 func collectEvents(ch chan<- prometheus.Metric, s events.Stats) {

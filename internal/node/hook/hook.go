@@ -51,6 +51,9 @@ type Host interface {
 	// Incarnation returns the incarnation of a member, or 0 if the member is unknown, has left or has failed.
 	Incarnation(id uint64) uint64
 
+	// IsDeparting reports whether a member is draining, or has left within the last minute.
+	IsDeparting(id uint64) bool
+
 	// Wake arranges for a call to Callbacks.Maintain, unless the node has left or stopped. It does not block.
 	Wake()
 
@@ -121,16 +124,31 @@ type Turn struct {
 func Attach[T any](n *Node, create func(*Callbacks) T) T {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, x := range n.attached {
-		if x, ok := x.(T); ok {
-			return x
-		}
+	if x, ok := find[T](n.attached); ok {
+		return x
 	}
 	callbacks := n.Callbacks()
 	x := create(&callbacks)
 	n.attached = append(n.attached, x)
 	n.callbacks.Store(&callbacks)
 	return x
+}
+
+// Attached returns the extension of type T, if one is attached to n. Observers use it in place of Attach, because a node
+// behaves differently once it has an extension. For example, it begins to accept call connections.
+func Attached[T any](n *Node) (T, bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return find[T](n.attached)
+}
+
+func find[T any](all []any) (found T, ok bool) {
+	for _, x := range all {
+		if found, ok = x.(T); ok {
+			break
+		}
+	}
+	return found, ok
 }
 
 // Callbacks returns the callbacks that the extensions have set so far.
