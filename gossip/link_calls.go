@@ -162,7 +162,7 @@ func (p *callPort) hello(self uint64, verdict wire.Verdict, why wire.Refusal) []
 func (p *callPort) introduce(self uint64, k *link, f *wire.Frame) (*hook.Conn, wire.Refusal) {
 	h := f.Hello
 	c := &hook.Conn{Link: k.conn, NodeID: f.NodeID, Incarnation: h.Incarnation, Name: sanitizeName(h.Name),
-		Cluster: h.ClusterID, Addr: k.addr, Names: k.names, Self: self}
+		Cluster: h.ClusterID, Addr: k.addr, Names: k.names, Caps: h.Caps, Self: self}
 	switch why := p.refusalOf(k, f); {
 	case h.MinVersion > callVersion || h.MaxVersion < callVersion:
 		return c, wire.Version

@@ -294,18 +294,21 @@ const (
 	Capability_CAPABILITY_ZONES      Capability = 8  // the node routes by the zone in its Locality
 	Capability_CAPABILITY_DIAL_ONLY  Capability = 16 // the node can be a hub for nodes that set dial_only
 	Capability_CAPABILITY_CALLS      Capability = 32 // the node responds to a Hello whose reason is FOR_CALLS
+	// The node supports the fields of Call from size to pong. Only the Hello of a call connection has this bit.
+	Capability_CAPABILITY_CALL_PARTS Capability = 128
 )
 
 // Enum value maps for Capability.
 var (
 	Capability_name = map[int32]string{
-		0:  "CAPABILITY_NONE",
-		1:  "CAPABILITY_FRAGMENTS",
-		2:  "CAPABILITY_INTERLEAVE",
-		4:  "CAPABILITY_WITHHELD",
-		8:  "CAPABILITY_ZONES",
-		16: "CAPABILITY_DIAL_ONLY",
-		32: "CAPABILITY_CALLS",
+		0:   "CAPABILITY_NONE",
+		1:   "CAPABILITY_FRAGMENTS",
+		2:   "CAPABILITY_INTERLEAVE",
+		4:   "CAPABILITY_WITHHELD",
+		8:   "CAPABILITY_ZONES",
+		16:  "CAPABILITY_DIAL_ONLY",
+		32:  "CAPABILITY_CALLS",
+		128: "CAPABILITY_CALL_PARTS",
 	}
 	Capability_value = map[string]int32{
 		"CAPABILITY_NONE":       0,
@@ -315,6 +318,7 @@ var (
 		"CAPABILITY_ZONES":      8,
 		"CAPABILITY_DIAL_ONLY":  16,
 		"CAPABILITY_CALLS":      32,
+		"CAPABILITY_CALL_PARTS": 128,
 	}
 )
 
@@ -356,12 +360,15 @@ const (
 	CallKind_CALL_OK          CallKind = 3  // the payload is the handler's result
 	CallKind_CALL_FAILED      CallKind = 4  // the payload is the text of the handler's error
 	CallKind_CALL_PANICKED    CallKind = 5  // the handler panicked
-	CallKind_CALL_TOO_LARGE   CallKind = 6  // the handler's result exceeds the limit on payloads
+	CallKind_CALL_TOO_LARGE   CallKind = 6  // the handler's result exceeds a size limit, which the payload may name
 	CallKind_CALL_CANCELED    CallKind = 7  // responds to CALL_CANCEL; the handler may still be running
 	CallKind_CALL_NO_HANDLER  CallKind = 8  // no handler has that name
 	CallKind_CALL_BUSY        CallKind = 9  // the handler did not run, because it is at its limit of concurrent calls
 	CallKind_CALL_BAD_REQUEST CallKind = 10 // the handler did not run, because the request could not be decoded; the payload says why
 	CallKind_CALL_STOPPING    CallKind = 11 // the handler did not run, because the node is stopping
+	// The handler did not run, because the request exceeds its size limit, which the payload names. A caller without
+	// CAPABILITY_CALL_PARTS gets CALL_BAD_REQUEST instead.
+	CallKind_CALL_REQUEST_TOO_LARGE CallKind = 12
 )
 
 // Enum value maps for CallKind.
@@ -379,20 +386,22 @@ var (
 		9:  "CALL_BUSY",
 		10: "CALL_BAD_REQUEST",
 		11: "CALL_STOPPING",
+		12: "CALL_REQUEST_TOO_LARGE",
 	}
 	CallKind_value = map[string]int32{
-		"CALL_HEARTBEAT":   0,
-		"CALL_REQUEST":     1,
-		"CALL_CANCEL":      2,
-		"CALL_OK":          3,
-		"CALL_FAILED":      4,
-		"CALL_PANICKED":    5,
-		"CALL_TOO_LARGE":   6,
-		"CALL_CANCELED":    7,
-		"CALL_NO_HANDLER":  8,
-		"CALL_BUSY":        9,
-		"CALL_BAD_REQUEST": 10,
-		"CALL_STOPPING":    11,
+		"CALL_HEARTBEAT":         0,
+		"CALL_REQUEST":           1,
+		"CALL_CANCEL":            2,
+		"CALL_OK":                3,
+		"CALL_FAILED":            4,
+		"CALL_PANICKED":          5,
+		"CALL_TOO_LARGE":         6,
+		"CALL_CANCELED":          7,
+		"CALL_NO_HANDLER":        8,
+		"CALL_BUSY":              9,
+		"CALL_BAD_REQUEST":       10,
+		"CALL_STOPPING":          11,
+		"CALL_REQUEST_TOO_LARGE": 12,
 	}
 )
 
@@ -1546,7 +1555,15 @@ type Call struct {
 	Timeout uint64                 `protobuf:"varint,5,opt,name=timeout,proto3" json:"timeout,omitempty"`                             // in a request, the microseconds until the caller's deadline, or 0 if it has none
 	// In a heartbeat of the callee, says that it is stopping. It will not handle the requests after the one in id, and
 	// asks the caller to close the connection once it has all responses.
-	GoAway        bool `protobuf:"varint,6,opt,name=go_away,json=goAway,proto3" json:"go_away,omitempty"`
+	GoAway bool `protobuf:"varint,6,opt,name=go_away,json=goAway,proto3" json:"go_away,omitempty"`
+	// In the first part of a request or a CALL_OK that spans several frames, the size of the whole payload in bytes.
+	Size uint64 `protobuf:"varint,7,opt,name=size,proto3" json:"size,omitempty"`
+	// In each later part, the position of its payload in the whole. The part repeats id and kind, and no other field of
+	// the first part.
+	Offset        uint64 `protobuf:"varint,8,opt,name=offset,proto3" json:"offset,omitempty"`
+	Limit         uint64 `protobuf:"varint,9,opt,name=limit,proto3" json:"limit,omitempty"` // in a request, the size of the largest result that the caller accepts, or 0 for 60 KiB
+	Ping          uint64 `protobuf:"varint,10,opt,name=ping,proto3" json:"ping,omitempty"`  // in any frame, a number that increases with each ping and that the receiver returns in pong
+	Pong          uint64 `protobuf:"varint,11,opt,name=pong,proto3" json:"pong,omitempty"`  // in any frame, the latest ping received
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1621,6 +1638,41 @@ func (x *Call) GetGoAway() bool {
 		return x.GoAway
 	}
 	return false
+}
+
+func (x *Call) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *Call) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *Call) GetLimit() uint64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *Call) GetPing() uint64 {
+	if x != nil {
+		return x.Ping
+	}
+	return 0
+}
+
+func (x *Call) GetPong() uint64 {
+	if x != nil {
+		return x.Pong
+	}
+	return 0
 }
 
 // Fragment is one piece of an encoded Request or Response. The pieces of a frame are sent in order. Unfragmented
@@ -3097,14 +3149,20 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\tjoin_zone\x18\x18 \x01(\tR\bjoinZone\x12)\n" +
 	"\x10default_sentinel\x18\x19 \x01(\bR\x0fdefaultSentinel\x12\x1f\n" +
 	"\vmax_origins\x18\x1a \x01(\x04R\n" +
-	"maxOrigins\"\xae\x01\n" +
+	"maxOrigins\"\x98\x02\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.grapevine.gossip.v1.CallKindR\x04kind\x12\x16\n" +
 	"\x06method\x18\x03 \x01(\fR\x06method\x12\x18\n" +
 	"\apayload\x18\x04 \x01(\fR\apayload\x12\x18\n" +
 	"\atimeout\x18\x05 \x01(\x04R\atimeout\x12\x17\n" +
-	"\ago_away\x18\x06 \x01(\bR\x06goAway\"Z\n" +
+	"\ago_away\x18\x06 \x01(\bR\x06goAway\x12\x12\n" +
+	"\x04size\x18\a \x01(\x04R\x04size\x12\x16\n" +
+	"\x06offset\x18\b \x01(\x04R\x06offset\x12\x14\n" +
+	"\x05limit\x18\t \x01(\x04R\x05limit\x12\x12\n" +
+	"\x04ping\x18\n" +
+	" \x01(\x04R\x04ping\x12\x12\n" +
+	"\x04pong\x18\v \x01(\x04R\x04pong\"Z\n" +
 	"\bFragment\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x04R\x04size\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
@@ -3278,7 +3336,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\n" +
 	"\x06BARRED\x10\r\x12\f\n" +
 	"\bHUB_FULL\x10\x0e\x12\x0f\n" +
-	"\vNO_HANDLERS\x10\x0f*\xb5\x01\n" +
+	"\vNO_HANDLERS\x10\x0f*\xd1\x01\n" +
 	"\n" +
 	"Capability\x12\x13\n" +
 	"\x0fCAPABILITY_NONE\x10\x00\x12\x18\n" +
@@ -3287,7 +3345,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x13CAPABILITY_WITHHELD\x10\x04\x12\x14\n" +
 	"\x10CAPABILITY_ZONES\x10\b\x12\x18\n" +
 	"\x14CAPABILITY_DIAL_ONLY\x10\x10\x12\x14\n" +
-	"\x10CAPABILITY_CALLS\x10 *\xe6\x01\n" +
+	"\x10CAPABILITY_CALLS\x10 \x12\x1a\n" +
+	"\x15CAPABILITY_CALL_PARTS\x10\x80\x01*\x82\x02\n" +
 	"\bCallKind\x12\x12\n" +
 	"\x0eCALL_HEARTBEAT\x10\x00\x12\x10\n" +
 	"\fCALL_REQUEST\x10\x01\x12\x0f\n" +
@@ -3301,7 +3360,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\tCALL_BUSY\x10\t\x12\x14\n" +
 	"\x10CALL_BAD_REQUEST\x10\n" +
 	"\x12\x11\n" +
-	"\rCALL_STOPPING\x10\v*%\n" +
+	"\rCALL_STOPPING\x10\v\x12\x1a\n" +
+	"\x16CALL_REQUEST_TOO_LARGE\x10\f*%\n" +
 	"\x04Mode\x12\b\n" +
 	"\x04LAZY\x10\x00\x12\t\n" +
 	"\x05EAGER\x10\x01\x12\b\n" +

@@ -19,6 +19,7 @@ const (
 	CallBusy
 	CallBadRequest
 	CallStopping
+	CallRequestTooLarge
 )
 
 const (
@@ -30,7 +31,7 @@ const (
 	MaxCallPayload = 60 << 10
 
 	// callOverhead is an upper bound on the size of an encoded call without its method and payload.
-	callOverhead = 64
+	callOverhead = 128
 )
 
 // Call is a frame of a call connection. The message with the same name in package gossippb documents the fields.
@@ -41,6 +42,10 @@ type Call struct {
 	Payload []byte
 	Timeout uint64 // in microseconds
 	GoAway  bool
+
+	// The following fields are only sent to a peer with [CapCallParts].
+	Size, Offset, Limit uint64
+	Ping, Pong          uint64
 }
 
 // EncodeCall returns the frame that holds c.
@@ -54,6 +59,11 @@ func EncodeCall(c Call) []byte {
 	}
 	b = appendUint(b, callTimeout, c.Timeout)
 	b = appendBool(b, callGoAway, c.GoAway)
+	b = appendUint(b, callSize, c.Size)
+	b = appendUint(b, callOffset, c.Offset)
+	b = appendUint(b, callLimit, c.Limit)
+	b = appendUint(b, callPing, c.Ping)
+	b = appendUint(b, callPong, c.Pong)
 	return end(b, at)
 }
 
@@ -94,6 +104,16 @@ func DecodeCall(b []byte) (c Call, err error) {
 			c.Timeout = r.v
 		case callGoAway:
 			c.GoAway = r.v != 0
+		case callSize:
+			c.Size = r.v
+		case callOffset:
+			c.Offset = r.v
+		case callLimit:
+			c.Limit = r.v
+		case callPing:
+			c.Ping = r.v
+		case callPong:
+			c.Pong = r.v
 		}
 	}
 	return c, r.err

@@ -44,6 +44,11 @@ const (
 	callPayload = 4<<3 | typeBytes
 	callTimeout = 5<<3 | typeVarint
 	callGoAway  = 6<<3 | typeVarint
+	callSize    = 7<<3 | typeVarint
+	callOffset  = 8<<3 | typeVarint
+	callLimit   = 9<<3 | typeVarint
+	callPing    = 10<<3 | typeVarint
+	callPong    = 11<<3 | typeVarint
 
 	unpackedOrigins = 17<<3 | typeVarint // a single integer of origins, from an encoder that does not pack them
 	unpackedAdverts = 19<<3 | typeVarint

@@ -109,6 +109,10 @@ const (
 	AllCaps = CapFragments | CapInterleave | CapWithheld | CapZones | CapDialOnly | CapCalls
 )
 
+// CapCallParts means that the node reassembles requests and responses from parts, and responds to Call.Ping. It appears
+// only in the Hello of a call connection.
+const CapCallParts Caps = 128
+
 // Has reports whether c includes every capability in want.
 func (c Caps) Has(want Caps) bool { return c&want == want }
 

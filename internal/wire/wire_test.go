@@ -113,6 +113,7 @@ func TestEnums(t *testing.T) {
 			"CALL_OK": wire.CallOK, "CALL_FAILED": wire.CallFailed, "CALL_PANICKED": wire.CallPanicked,
 			"CALL_TOO_LARGE": wire.CallTooLarge, "CALL_CANCELED": wire.CallCanceled, "CALL_NO_HANDLER": wire.CallNoHandler,
 			"CALL_BUSY": wire.CallBusy, "CALL_BAD_REQUEST": wire.CallBadRequest, "CALL_STOPPING": wire.CallStopping,
+			"CALL_REQUEST_TOO_LARGE": wire.CallRequestTooLarge,
 		}},
 		{gossippb.State(0).Descriptor(), map[string]any{
 			"LIVE": wire.Live, "TOMBSTONE": wire.Tombstone, "SKELETON": wire.Expired,

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -41,6 +42,7 @@ type Conn struct {
 	Name, Cluster       string
 	Addr                transport.Addr
 	Names               []string // as authenticated by the transport
+	Caps                wire.Caps
 
 	Self uint64 // the node ID that the local node presented
 }
