@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -26,7 +27,7 @@ type link struct {
 	conn   transport.Link
 	addr   transport.Addr // the dialed address, or the remote address of an accepted link
 	dialed bool
-	out    chan []byte   // frames for the writer; capacity 1 suffices because the core sends one at a time
+	out    chan []byte   // frames for the writer: at most one of the core, which sends one at a time, and tickets
 	credit chan struct{} // holds one token for each of this link's frames in the inbox
 	traffic
 
@@ -41,7 +42,7 @@ type link struct {
 
 	// The reader goroutine sets forCalls to the peer's first frame if that asks for a call connection, and exits. The
 	// writer goroutine then hands the connection over instead of closing it.
-	forCalls atomic.Pointer[wire.Frame]
+	forCalls atomic.Pointer[[]byte]
 
 	// The field relation selects the counter for the frame that is being sent. The loop sets it before it passes a
 	// frame to the writer, which reads it before it reports the frame as sent.
@@ -54,6 +55,9 @@ type link struct {
 	zone       string      // the peer's zone, from its descriptor
 	name       string      // the peer's name, from its handshake
 	limits     wire.Limits // the peer's size limits, from its handshake
+	caps       wire.Caps   // the peer's capabilities, from its handshake
+	openedAt   int64       // in monotonic time
+	heardAt    int64       // the monotonic time of the last frame from the peer, or 0
 	isCaller   bool        // whether the peer sent a one-off request instead of a handshake
 	reason     wire.Reason // why the link was dialed, from the peer's handshake
 	isDialOnly bool        // whether the peer's handshake says that it accepts no links
@@ -67,6 +71,10 @@ type link struct {
 	refusal   error       // the reason, if either end refused the link
 	reported  bool        // whether the core has emitted an event for this link
 	stopTimer func() bool // cancels the timeout that links.close sets for the final frame; may be nil
+
+	// The field ctx is done when the link has closed. It is nil until callPort.share has been called for the link.
+	ctx    context.Context
+	cancel context.CancelFunc
 }
 
 // traffic counts the frame bytes sent and received on a link.
@@ -74,7 +82,7 @@ type traffic struct{ sent, received atomic.Uint64 }
 
 // newLink wraps conn in a link. Its goroutines are started later, by links.serve.
 func newLink(conn transport.Link, addr transport.Addr, dialed bool) *link {
-	k := &link{conn: conn, addr: addr, dialed: dialed, out: make(chan []byte, 1),
+	k := &link{conn: conn, addr: addr, dialed: dialed, out: make(chan []byte, 1+maxQueuedTickets),
 		credit: make(chan struct{}, maxQueuedFrames), open: new(atomic.Pointer[link])}
 	k.open.Store(k)
 	return k
@@ -91,6 +99,9 @@ func (k *link) release() {
 	}
 	if k.stopTimer != nil {
 		k.stopTimer()
+	}
+	if k.ctx != nil {
+		k.cancel()
 	}
 }
 
@@ -154,10 +165,20 @@ func (l *links) releaseHeld() {
 // serve assigns an ID to k, and starts its reader and writer goroutines.
 func (l *links) serve(k *link) {
 	l.lastID++
-	k.id = l.lastID
+	k.id, k.openedAt = l.lastID, l.now().Mono
 	l.open[k.id] = k
 	l.jobs.Spawn("read from "+k.addr.String(), func() { l.read(k) })
 	l.jobs.Spawn("write to "+k.addr.String(), func() { l.write(k) })
+}
+
+// to returns the established link to the given node, or nil.
+func (l *links) to(id NodeID) *link {
+	for _, info := range l.state.links {
+		if k := l.open[info.Link]; NodeID(info.Node) == id && info.Admitted && k != nil && !k.closing {
+			return k
+		}
+	}
+	return nil
 }
 
 // send passes a frame to the link's writer. It never blocks, because the core waits for InSent before it sends the
@@ -188,7 +209,7 @@ func (l *links) close(id core.LinkID) {
 	}
 	k.closing = true
 	close(k.out)
-	if k.sending {
+	if k.sending || k.ctx != nil { // in the second case, the writer may be sending a ticket
 		k.stopTimer = l.jobs.After(l.cfg.Timers.Ping, func() { l.closeNow(k) }).Stop
 	}
 }

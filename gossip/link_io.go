@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -122,6 +123,15 @@ func (g *Gossip) read(k *link) {
 		}); readErr != nil {
 			return
 		}
+		if !bad && wire.IsRoute(raw) {
+			if route, err := wire.DecodeRoute(raw); err == nil {
+				k.credit <- struct{}{}
+				if !g.inbox.put(message{kind: inTicket, link: k, body: route.Ticket}) {
+					return
+				}
+				continue
+			}
+		}
 		g.stats.framesReceived.Add(1)
 		g.stats.bytesReceived.Add(uint64(len(raw)))
 		k.received.Add(uint64(len(raw)))
@@ -141,7 +151,8 @@ func (g *Gossip) read(k *link) {
 			}
 		}
 		if !bad && first && !k.dialed && frame.Hello != nil && frame.Hello.Reason == wire.ForCalls {
-			k.forCalls.Store(frame)
+			hello := bytes.Clone(raw)
+			k.forCalls.Store(&hello)
 			readErr = transport.ErrClosed // to the core, the peer has disconnected without a handshake
 			return
 		}
@@ -161,7 +172,7 @@ func (g *Gossip) read(k *link) {
 // certain that no gossip frame is being sent.
 func (g *Gossip) write(k *link) {
 	defer func() {
-		if hello := k.forCalls.Load(); hello == nil || !g.callPort.handOver(k, hello) {
+		if hello := k.forCalls.Load(); hello == nil || !g.callPort.handOver(k, *hello) {
 			closeLink(k.conn)
 		}
 	}()
@@ -186,6 +197,7 @@ func (g *Gossip) sendFrame(k *link, frame []byte) (err error) {
 	err = tasks.ErrGoexit
 	defer func() {
 		switch {
+		case err == nil && wire.IsRoute(frame): // a ticket, which the core does not know of
 		case err == nil:
 			g.stats.framesSent.Add(1)
 			g.stats.bytesSent[k.relation].Add(uint64(len(frame)))

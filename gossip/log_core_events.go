@@ -46,6 +46,7 @@ func (l *loop) handleEvent(e core.Event) {
 	case core.LinkDown:
 		l.linkDown(k, peer, e)
 		l.evictions.linkDown(k, peer, e)
+		l.g.callPort.linkDown(k)
 	case core.DialFailed:
 		level := slog.LevelDebug
 		if outOfFiles(l.dials.err) || errors.Is(l.dials.err, transport.ErrUnauthorized) {

@@ -25,7 +25,9 @@
 //     to it. loop_tidy.go frees unused memory.
 //   - link.go, link_dial.go, link_io.go: open links, dialing, and the goroutines that read and write frames.
 //   - dial_only.go: the links of nodes that cannot be dialed.
-//   - link_calls.go: the handshake of the connections that package calls uses, and their hand-over to it.
+//   - link_calls.go, link_calls_hello.go, link_calls_dial.go: accepting and opening the connections of package calls.
+//   - link_calls_ticket.go, link_calls_relay.go: call connections to members that cannot be dialed.
+//   - link_calls_watch.go: closing the call connections whose path is dead.
 //   - join.go: the connection to package seeds, catching up, and explaining why the node has no link.
 //   - join_on_demand.go: Gossip.Join, and the dials that it leads to.
 //   - members.go, identity.go: suspected and unreachable members, and duplicate node IDs.
@@ -146,6 +148,7 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l.links = links{loopEnv: e, core: &l.core, step: l.step, state: &l.state, roster: &g.roster, records: g.records,
 		incarnation: &l.store.Incarnation, attempts: &l.attempts, read: g.read, write: g.write,
 		open: make(map[core.LinkID]*link)}
+	g.callPort.links, g.callPort.resolvers = &l.links, l.resolvers
 	l.dials = dials{loopEnv: e, step: l.step, attempts: &l.attempts, links: &l.links, resolvers: l.resolvers}
 	l.isolation = isolation{loopEnv: e, state: &l.state, incarnation: &l.store.Incarnation, attempts: &l.attempts,
 		resolvers: l.resolvers}
@@ -186,8 +189,9 @@ func (l *loop) handle(m message) {
 	case core.InFrame:
 		<-m.link.credit
 		f := m.body.(*wire.Frame)
+		m.link.heardAt = l.batchTakenAt
 		if f.Hello != nil {
-			m.link.name, m.link.limits = sanitizeName(f.Hello.Name), f.Hello.Limits
+			m.link.name, m.link.limits, m.link.caps = sanitizeName(f.Hello.Name), f.Hello.Limits, f.Hello.Caps
 			m.link.omitsPing, m.link.peerRun = f.Hello.PingInterval == 0, f.Hello.Incarnation
 			l.links.identify(m.link, NodeID(f.NodeID))
 			m.link.reason, m.link.isDialOnly = f.Hello.Reason, f.Hello.DialOnly
@@ -213,6 +217,9 @@ func (l *loop) handle(m message) {
 		} else {
 			l.links.accepted(m.link)
 		}
+	case inTicket:
+		<-m.link.credit
+		l.g.callPort.receiveTicket(m.link, m.body.(uint64))
 	case inCommand:
 		l.handleCommand(m.body.(*command))
 	case inRegister:

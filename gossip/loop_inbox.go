@@ -13,6 +13,7 @@ const (
 	inReport                          // log the *nodelog.Event in body
 	inMaintain                        // let the extensions update their entries
 	inLinked                          // a link was opened; body is its *dialing, or nil for an incoming link
+	inTicket                          // the peer of a link has sent the ticket in body
 
 	// The remaining kinds come from the application. They are handled in the order in which they were queued.
 	inCommand    // process the *command in body

@@ -17,7 +17,8 @@ import (
 //     Handlers may still write and make calls. It then waits for the node's own calls in progress.
 //  3. It publishes the final counts, deletes the ephemeral entries and leaves the cluster. Later writes fail.
 //  4. It hands everything that the node holds to a member that is not stopping, and dials one if necessary.
-//  5. It makes [Gossip.Run] return, and waits for that.
+//  5. If it relays calls between other members, as a hub does, it waits for those in progress.
+//  6. It makes [Gossip.Run] return, and waits for that.
 //
 // The error wraps [ErrTooFewPeers] if other members remain but none has confirmed the writes, which may therefore be
 // lost. That includes a node that has never reached its seeds or has lost all contact with the other members, because
@@ -63,6 +64,9 @@ func (g *Gossip) shutDown(ctx context.Context, stays bool) error {
 	r := g.leave(ctx, stays)
 	if r.err != nil {
 		return fmt.Errorf("hand over the writes: %w", r.err)
+	}
+	if err := g.callPort.drainRelays(ctx); err != nil {
+		return err
 	}
 	g.inbox.put(message{kind: inStop})
 	err := g.lostCounts()

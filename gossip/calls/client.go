@@ -11,7 +11,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/wire"
-	"github.com/grapevine-go/grapevine/transport"
 )
 
 // A call is the caller's state of one request.
@@ -210,16 +209,15 @@ func (e *Endpoint) connect(to gossip.NodeID) (*conn, error) {
 		return nil, ErrMemberFailed
 	case !wire.Caps(desc.GetCapabilities()).Has(wire.CapCalls):
 		return nil, ErrUnsupported
-	case desc.GetDialOnly():
+	case desc.GetDialOnly() && !wire.Caps(desc.GetCapabilities()).Has(wire.CapRoutes):
 		return nil, ErrDialOnly
 	case len(e.outgoing) >= hook.MaxConns && !e.closeIdlest():
 		return nil, fmt.Errorf("%w: calls to %d members are in progress", ErrBusy, len(e.outgoing))
 	}
-	addr := transport.MakeAddr(desc.GetAddress().GetNetwork(), desc.GetAddress().GetAddress())
 	ctx, cancel := context.WithCancel(context.Background())
 	c := e.newConn(to)
 	c.dialed, c.incarnation, c.stopDial = true, incarnation, cancel
-	if !e.node.Go("make calls", func() { c.closeAfter(func() error { return c.dial(ctx, addr) }) }) {
+	if !e.node.Go("make calls", func() { c.closeAfter(func() error { return c.dial(ctx) }) }) {
 		cancel()
 		return nil, gossip.ErrStopped
 	}
@@ -233,7 +231,7 @@ func (e *Endpoint) connect(to gossip.NodeID) (*conn, error) {
 func (e *Endpoint) closeIdlest() bool {
 	var idlest *conn
 	for _, c := range e.conns {
-		if c.dialed && len(c.calls) == 0 && (idlest == nil || c.idle > idlest.idle) {
+		if c.dialed && !c.retired && len(c.calls) == 0 && (idlest == nil || c.idle > idlest.idle) {
 			idlest = c
 		}
 	}
@@ -244,8 +242,8 @@ func (e *Endpoint) closeIdlest() bool {
 }
 
 // dial opens c and then runs it. The dial belongs to no single call, so it continues if the first caller gives up.
-func (c *conn) dial(ctx context.Context, addr transport.Addr) error {
-	link, err := c.e.node.Conns.Dial(ctx, uint64(c.peer), addr)
+func (c *conn) dial(ctx context.Context) error {
+	link, err := c.e.node.Conns.Dial(ctx, uint64(c.peer))
 	c.dialEnded(link, err)
 	if err != nil {
 		return err

@@ -141,7 +141,7 @@ func TestContextReachesHandler(t *testing.T) {
 
 func TestMembersThatCannotBeCalled(t *testing.T) {
 	simulate(t, func(s *gossiptest.Sim) {
-		c := newCluster(s, 5, func(host int, cfg *gossip.Config) { cfg.DialOnly = host == 4 })
+		c := newCluster(s, 4, nil)
 		ctx, caller := s.Context(), c.App(0)
 		_, err := c.App(1).Leave(ctx)
 		must(s, err)
@@ -150,7 +150,7 @@ func TestMembersThatCannotBeCalled(t *testing.T) {
 		s.RunFor(20 * time.Second)
 		began := s.Now()
 		for to, want := range []error{0: calls.ErrUnknownMember, 2: calls.ErrUnknownMember, 3: calls.ErrMemberFailed,
-			5: calls.ErrDialOnly, 6: calls.ErrUnknownMember} {
+			5: calls.ErrUnknownMember} {
 			if want != nil {
 				_, err := echo.Call(ctx, caller, gossip.NodeID(to), "")
 				wantError(s, err, want, false)
@@ -158,9 +158,6 @@ func TestMembersThatCannotBeCalled(t *testing.T) {
 		}
 		if took, dials := s.Now()-began, caller.Stats().Dials; took != 0 || dials != 0 {
 			s.Errorf("the errors took %v and %d dials, want none", took, dials)
-		}
-		if got, err := echo.Call(ctx, c.App(4), 4, "out"); got != "out" {
-			s.Errorf("the call of a dial-only node = %q, %v", got, err)
 		}
 	})
 }
@@ -176,7 +173,7 @@ func TestCallEndsWithItsConnection(t *testing.T) {
 	}{
 		{name: "callee crashes", within: time.Second, want: calls.ErrUnreachable,
 			disturb: func(_ *gossiptest.Sim, c *gossiptest.Cluster[*node]) { c.Crash(1) }},
-		{name: "callee loses power", within: 5 * time.Second, want: calls.ErrMemberFailed,
+		{name: "callee loses power", within: 3 * time.Second, want: calls.ErrUnreachable,
 			disturb: func(s *gossiptest.Sim, _ *gossiptest.Cluster[*node]) {
 				s.Faults(fault.Fault{Kind: fault.Silence, At: s.Now(), For: time.Minute, Nodes: []int{1}})
 			}},

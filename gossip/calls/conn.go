@@ -55,6 +55,7 @@ type conn struct {
 	incarnation uint64           // the member's incarnation
 	stopDial    func()
 	goingAway   bool // the member is stopping, and handles no further request
+	retired     bool // new calls to the member use another connection
 
 	// Only for an accepted connection.
 	jobs map[uint64]*job // the requests without a response, by ID
@@ -158,7 +159,7 @@ func (c *conn) close(err error) {
 	close(c.wake)
 	if c.dialed {
 		c.stopDial()
-		delete(e.outgoing, c.peer)
+		c.retire()
 	}
 	if e.conns = slices.DeleteFunc(e.conns, func(other *conn) bool { return other == c }); len(e.conns) == 0 {
 		e.ticker.Stop()
@@ -230,6 +231,9 @@ func (c *conn) receive(frame []byte) error {
 	case m.Kind == wire.CallHeartbeat:
 		if m.GoAway && c.dialed {
 			c.receiveGoAway(m.ID)
+		} else if m.Retire && c.dialed {
+			c.retire()
+			c.closeIfDone()
 		}
 		return nil
 	case c.dialed:

@@ -40,7 +40,7 @@ type Endpoint struct {
 	stopped  bool
 	handlers map[string]*handler
 	conns    []*conn                 // the open connections in both directions, oldest first
-	outgoing map[gossip.NodeID]*conn // the elements of conns that this node dialed
+	outgoing map[gossip.NodeID]*conn // the elements of conns that this node dialed, and that are not retired
 	local    map[*job]struct{}       // the calls of this node to itself that are in progress
 
 	handlersPeak shrink.Peak

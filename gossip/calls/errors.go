@@ -23,7 +23,8 @@ var (
 	// ErrUnsupported means that the member runs a release without calls.
 	ErrUnsupported = errors.New("calls: member runs a release without calls")
 
-	// ErrDialOnly means that the member sets [gossip.Config.DialOnly]. It can make calls, but not receive them.
+	// ErrDialOnly means that the member sets [gossip.Config.DialOnly], and that it or its hubs run a release that cannot
+	// route calls to it.
 	ErrDialOnly = gossip.ErrDialOnly
 
 	// ErrUnreachable means that the connection to the member could not be opened, was refused or was lost. The error

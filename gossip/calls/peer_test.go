@@ -4,6 +4,7 @@ package calls_test
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -242,8 +243,13 @@ func TestCallerChecksHello(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				network, one, two := pair(t)
-				impersonate(t, network, two, func(l transport.Link, r *gossippb.Response) {
+				// Node two cannot dial back, so its advertised address is the only path to it.
+				one := gossiptest.NewNode(t, &gossiptest.NodeOptions{Configure: func(cfg *gossip.Config) { cfg.Resolvers = nil }})
+				isClosed := new(atomic.Bool)
+				two := gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: one.Network,
+					Configure: func(cfg *gossip.Config) { cfg.Transport = firewalled{cfg.Transport, isClosed} }})
+				isClosed.Store(true)
+				impersonate(t, one.Network, two, func(l transport.Link, r *gossippb.Response) {
 					tt.change(r)
 					send(t, l, r)
 					if got := recv(t, l); got != nil {
@@ -255,6 +261,19 @@ func TestCallerChecksHello(t *testing.T) {
 			})
 		})
 	}
+}
+
+// firewalled is a transport whose dials fail while isClosed is set.
+type firewalled struct {
+	transport.Transport
+	isClosed *atomic.Bool
+}
+
+func (t firewalled) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
+	if t.isClosed.Load() {
+		return nil, errors.New("blocked by a firewall")
+	}
+	return t.Transport.Dial(ctx, to)
 }
 
 // namedTransport authenticates every peer under a name that the test can change.

@@ -145,10 +145,10 @@ func TestQuerySaysWhoDidNotAnswer(t *testing.T) {
 			names = append(names, m.Name)
 		}
 		err := q.Wait()
-		if !slices.Equal(names, []string{"n0", "n1"}) || missing(err) != "3 4 6 of 5" {
+		if slices.Sort(names); !slices.Equal(names, []string{"n0", "n1", "n5"}) || missing(err) != "3 4 of 5" {
 			s.Fatalf("%v answered, and Wait = %v", names, err)
 		}
-		for i, want := range []error{calls.ErrNoHandler, calls.ErrUnreachable, calls.ErrDialOnly} {
+		for i, want := range []error{calls.ErrNoHandler, calls.ErrUnreachable} {
 			wantError(s, err.(*calls.QueryError).Missing[i], want, false)
 		}
 	})

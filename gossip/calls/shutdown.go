@@ -96,9 +96,17 @@ func (c *conn) receiveGoAway(lastID uint64) {
 	c.closeIfDone()
 }
 
-// closeIfDone closes the dialed connection c if its member is stopping and has sent all responses.
+// retire keeps new calls from using the dialed connection c. A relay asks for that before it stops.
+func (c *conn) retire() {
+	if !c.retired {
+		c.retired = true
+		delete(c.e.outgoing, c.peer)
+	}
+}
+
+// closeIfDone closes the dialed connection c if its member or its relay is stopping, and all responses have arrived.
 func (c *conn) closeIfDone() {
-	if c.goingAway && len(c.calls) == 0 {
+	if (c.goingAway || c.retired) && len(c.calls) == 0 {
 		c.close(ErrDraining)
 	}
 }

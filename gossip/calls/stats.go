@@ -43,7 +43,13 @@ func (e *Endpoint) Stats() Stats {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	s := e.stats
-	s.Outgoing, s.Incoming = len(e.outgoing), len(e.conns)-len(e.outgoing)
+	for _, c := range e.conns {
+		if c.dialed {
+			s.Outgoing++
+		} else {
+			s.Incoming++
+		}
+	}
 	return s
 }
 

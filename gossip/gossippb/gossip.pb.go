@@ -213,6 +213,7 @@ const (
 	Refusal_BARRED              Refusal = 13 // an operator has banned the node
 	Refusal_HUB_FULL            Refusal = 14 // the sender has reached its limit of dial-only peers
 	Refusal_NO_HANDLERS         Refusal = 15 // the sender's application does not use calls
+	Refusal_NO_ROUTE            Refusal = 16 // the sender cannot follow the Route of a call connection
 )
 
 // Enum value maps for Refusal.
@@ -234,6 +235,7 @@ var (
 		13: "BARRED",
 		14: "HUB_FULL",
 		15: "NO_HANDLERS",
+		16: "NO_ROUTE",
 	}
 	Refusal_value = map[string]int32{
 		"REFUSAL_UNSPECIFIED": 0,
@@ -252,6 +254,7 @@ var (
 		"BARRED":              13,
 		"HUB_FULL":            14,
 		"NO_HANDLERS":         15,
+		"NO_ROUTE":            16,
 	}
 )
 
@@ -294,6 +297,7 @@ const (
 	Capability_CAPABILITY_ZONES      Capability = 8  // the node routes by the zone in its Locality
 	Capability_CAPABILITY_DIAL_ONLY  Capability = 16 // the node can be a hub for nodes that set dial_only
 	Capability_CAPABILITY_CALLS      Capability = 32 // the node responds to a Hello whose reason is FOR_CALLS
+	Capability_CAPABILITY_ROUTES     Capability = 64 // the node understands Route
 	// The node supports the fields of Call from size to pong. Only the Hello of a call connection has this bit.
 	Capability_CAPABILITY_CALL_PARTS Capability = 128
 )
@@ -308,6 +312,7 @@ var (
 		8:   "CAPABILITY_ZONES",
 		16:  "CAPABILITY_DIAL_ONLY",
 		32:  "CAPABILITY_CALLS",
+		64:  "CAPABILITY_ROUTES",
 		128: "CAPABILITY_CALL_PARTS",
 	}
 	Capability_value = map[string]int32{
@@ -318,6 +323,7 @@ var (
 		"CAPABILITY_ZONES":      8,
 		"CAPABILITY_DIAL_ONLY":  16,
 		"CAPABILITY_CALLS":      32,
+		"CAPABILITY_ROUTES":     64,
 		"CAPABILITY_CALL_PARTS": 128,
 	}
 )
@@ -1560,10 +1566,13 @@ type Call struct {
 	Size uint64 `protobuf:"varint,7,opt,name=size,proto3" json:"size,omitempty"`
 	// In each later part, the position of its payload in the whole. The part repeats id and kind, and no other field of
 	// the first part.
-	Offset        uint64 `protobuf:"varint,8,opt,name=offset,proto3" json:"offset,omitempty"`
-	Limit         uint64 `protobuf:"varint,9,opt,name=limit,proto3" json:"limit,omitempty"` // in a request, the size of the largest result that the caller accepts, or 0 for 60 KiB
-	Ping          uint64 `protobuf:"varint,10,opt,name=ping,proto3" json:"ping,omitempty"`  // in any frame, a number that increases with each ping and that the receiver returns in pong
-	Pong          uint64 `protobuf:"varint,11,opt,name=pong,proto3" json:"pong,omitempty"`  // in any frame, the latest ping received
+	Offset uint64 `protobuf:"varint,8,opt,name=offset,proto3" json:"offset,omitempty"`
+	Limit  uint64 `protobuf:"varint,9,opt,name=limit,proto3" json:"limit,omitempty"` // in a request, the size of the largest result that the caller accepts, or 0 for 60 KiB
+	Ping   uint64 `protobuf:"varint,10,opt,name=ping,proto3" json:"ping,omitempty"`  // in any frame, a number that increases with each ping and that the receiver returns in pong
+	Pong   uint64 `protobuf:"varint,11,opt,name=pong,proto3" json:"pong,omitempty"`  // in any frame, the latest ping received
+	// In a heartbeat of a relay, asks the caller to open another connection for new requests, and to close this one once
+	// it has all responses.
+	Retire        bool `protobuf:"varint,12,opt,name=retire,proto3" json:"retire,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1675,6 +1684,91 @@ func (x *Call) GetPong() uint64 {
 	return 0
 }
 
+func (x *Call) GetRetire() bool {
+	if x != nil {
+		return x.Retire
+	}
+	return false
+}
+
+// Route leads a call connection to a node that the caller cannot dial. On a gossip link, it has only a ticket, and asks
+// for a new connection between the two nodes, on which the sender will be the caller.
+type Route struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	To            uint64                 `protobuf:"varint,1,opt,name=to,proto3" json:"to,omitempty"`          // the node that the Hello is meant for; any other node that receives it acts as a relay
+	Ticket        uint64                 `protobuf:"fixed64,2,opt,name=ticket,proto3" json:"ticket,omitempty"` // a random number that pairs the connection with a gossip link; another handshake follows
+	Relays        uint64                 `protobuf:"varint,3,opt,name=relays,proto3" json:"relays,omitempty"`  // the number of relays that the Hello has passed
+	Hello         []byte                 `protobuf:"bytes,4,opt,name=hello,proto3" json:"hello,omitempty"`     // from a relay, the frame with the Hello of the node at the other end of the connection
+	Names         [][]byte               `protobuf:"bytes,5,rep,name=names,proto3" json:"names,omitempty"`     // from a relay, the names under which that node is authenticated
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Route) Reset() {
+	*x = Route{}
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Route) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Route) ProtoMessage() {}
+
+func (x *Route) ProtoReflect() protoreflect.Message {
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Route.ProtoReflect.Descriptor instead.
+func (*Route) Descriptor() ([]byte, []int) {
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Route) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *Route) GetTicket() uint64 {
+	if x != nil {
+		return x.Ticket
+	}
+	return 0
+}
+
+func (x *Route) GetRelays() uint64 {
+	if x != nil {
+		return x.Relays
+	}
+	return 0
+}
+
+func (x *Route) GetHello() []byte {
+	if x != nil {
+		return x.Hello
+	}
+	return nil
+}
+
+func (x *Route) GetNames() [][]byte {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 // Fragment is one piece of an encoded Request or Response. The pieces of a frame are sent in order. Unfragmented
 // frames may come between them, but no pieces of another frame.
 type Fragment struct {
@@ -1689,7 +1783,7 @@ type Fragment struct {
 
 func (x *Fragment) Reset() {
 	*x = Fragment{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[14]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1701,7 +1795,7 @@ func (x *Fragment) String() string {
 func (*Fragment) ProtoMessage() {}
 
 func (x *Fragment) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[14]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1714,7 +1808,7 @@ func (x *Fragment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fragment.ProtoReflect.Descriptor instead.
 func (*Fragment) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{14}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Fragment) GetSize() uint64 {
@@ -1764,7 +1858,7 @@ type Withheld struct {
 
 func (x *Withheld) Reset() {
 	*x = Withheld{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[15]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1776,7 +1870,7 @@ func (x *Withheld) String() string {
 func (*Withheld) ProtoMessage() {}
 
 func (x *Withheld) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[15]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1789,7 +1883,7 @@ func (x *Withheld) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Withheld.ProtoReflect.Descriptor instead.
 func (*Withheld) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{15}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Withheld) GetKey() string {
@@ -1873,7 +1967,7 @@ type Range struct {
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[16]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1885,7 +1979,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[16]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1898,7 +1992,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{16}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Range) GetNodeId() uint64 {
@@ -1956,7 +2050,7 @@ type Prune struct {
 
 func (x *Prune) Reset() {
 	*x = Prune{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[17]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1968,7 +2062,7 @@ func (x *Prune) String() string {
 func (*Prune) ProtoMessage() {}
 
 func (x *Prune) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[17]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1981,7 +2075,7 @@ func (x *Prune) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Prune.ProtoReflect.Descriptor instead.
 func (*Prune) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{17}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Prune) GetNodeId() uint64 {
@@ -2018,7 +2112,7 @@ type Graft struct {
 
 func (x *Graft) Reset() {
 	*x = Graft{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[18]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2030,7 +2124,7 @@ func (x *Graft) String() string {
 func (*Graft) ProtoMessage() {}
 
 func (x *Graft) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[18]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2043,7 +2137,7 @@ func (x *Graft) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Graft.ProtoReflect.Descriptor instead.
 func (*Graft) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{18}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Graft) GetNodeId() uint64 {
@@ -2088,7 +2182,7 @@ type Mark struct {
 
 func (x *Mark) Reset() {
 	*x = Mark{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[19]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2100,7 +2194,7 @@ func (x *Mark) String() string {
 func (*Mark) ProtoMessage() {}
 
 func (x *Mark) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[19]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2113,7 +2207,7 @@ func (x *Mark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mark.ProtoReflect.Descriptor instead.
 func (*Mark) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{19}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Mark) GetNodeId() uint64 {
@@ -2167,7 +2261,7 @@ type Standin struct {
 
 func (x *Standin) Reset() {
 	*x = Standin{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[20]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2179,7 +2273,7 @@ func (x *Standin) String() string {
 func (*Standin) ProtoMessage() {}
 
 func (x *Standin) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[20]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2192,7 +2286,7 @@ func (x *Standin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Standin.ProtoReflect.Descriptor instead.
 func (*Standin) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{20}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Standin) GetKey() string {
@@ -2263,7 +2357,7 @@ type Ping struct {
 
 func (x *Ping) Reset() {
 	*x = Ping{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[21]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2275,7 +2369,7 @@ func (x *Ping) String() string {
 func (*Ping) ProtoMessage() {}
 
 func (x *Ping) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[21]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2288,7 +2382,7 @@ func (x *Ping) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ping.ProtoReflect.Descriptor instead.
 func (*Ping) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{21}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Ping) GetDigest() uint64 {
@@ -2393,7 +2487,7 @@ type Bye struct {
 
 func (x *Bye) Reset() {
 	*x = Bye{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[22]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2405,7 +2499,7 @@ func (x *Bye) String() string {
 func (*Bye) ProtoMessage() {}
 
 func (x *Bye) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[22]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2418,7 +2512,7 @@ func (x *Bye) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bye.ProtoReflect.Descriptor instead.
 func (*Bye) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{22}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Bye) GetReason() Refusal {
@@ -2450,7 +2544,7 @@ type Cursor struct {
 
 func (x *Cursor) Reset() {
 	*x = Cursor{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[23]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2462,7 +2556,7 @@ func (x *Cursor) String() string {
 func (*Cursor) ProtoMessage() {}
 
 func (x *Cursor) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[23]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2475,7 +2569,7 @@ func (x *Cursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cursor.ProtoReflect.Descriptor instead.
 func (*Cursor) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{23}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Cursor) GetNodeId() uint64 {
@@ -2519,7 +2613,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[24]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2531,7 +2625,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[24]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2544,7 +2638,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{24}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Place) GetNodeId() uint64 {
@@ -2617,13 +2711,14 @@ type Request struct {
 	Fragment      *Fragment   `protobuf:"bytes,32,opt,name=fragment,proto3" json:"fragment,omitempty"` // a piece of a larger frame; if it is set, no other field is
 	Withheld      []*Withheld `protobuf:"bytes,33,rep,name=withheld,proto3" json:"withheld,omitempty"` // writes within the ranges that the frame does not carry
 	Call          *Call       `protobuf:"bytes,34,opt,name=call,proto3" json:"call,omitempty"`         // only on a call connection; if it is set, no other field is
+	Route         *Route      `protobuf:"bytes,35,opt,name=route,proto3" json:"route,omitempty"`       // with the Hello of a call connection, or alone on a gossip link
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[25]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2635,7 +2730,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[25]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2648,7 +2743,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{25}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Request) GetNodeId() uint64 {
@@ -2819,6 +2914,13 @@ func (x *Request) GetCall() *Call {
 	return nil
 }
 
+func (x *Request) GetRoute() *Route {
+	if x != nil {
+		return x.Route
+	}
+	return nil
+}
+
 // Response is a frame from the node that accepted the link.
 type Response struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -2857,13 +2959,14 @@ type Response struct {
 	Fragment      *Fragment   `protobuf:"bytes,32,opt,name=fragment,proto3" json:"fragment,omitempty"` // a piece of a larger frame; if it is set, no other field is
 	Withheld      []*Withheld `protobuf:"bytes,33,rep,name=withheld,proto3" json:"withheld,omitempty"` // writes within the ranges that the frame does not carry
 	Call          *Call       `protobuf:"bytes,34,opt,name=call,proto3" json:"call,omitempty"`         // only on a call connection; if it is set, no other field is
+	Route         *Route      `protobuf:"bytes,35,opt,name=route,proto3" json:"route,omitempty"`       // with the Hello of a call connection, or alone on a gossip link
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[26]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2875,7 +2978,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_gossip_gossippb_gossip_proto_msgTypes[26]
+	mi := &file_gossip_gossippb_gossip_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2888,7 +2991,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{26}
+	return file_gossip_gossippb_gossip_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Response) GetNodeId() uint64 {
@@ -3052,6 +3155,13 @@ func (x *Response) GetCall() *Call {
 	return nil
 }
 
+func (x *Response) GetRoute() *Route {
+	if x != nil {
+		return x.Route
+	}
+	return nil
+}
+
 var File_gossip_gossippb_gossip_proto protoreflect.FileDescriptor
 
 const file_gossip_gossippb_gossip_proto_rawDesc = "" +
@@ -3149,7 +3259,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\tjoin_zone\x18\x18 \x01(\tR\bjoinZone\x12)\n" +
 	"\x10default_sentinel\x18\x19 \x01(\bR\x0fdefaultSentinel\x12\x1f\n" +
 	"\vmax_origins\x18\x1a \x01(\x04R\n" +
-	"maxOrigins\"\x98\x02\n" +
+	"maxOrigins\"\xb0\x02\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.grapevine.gossip.v1.CallKindR\x04kind\x12\x16\n" +
@@ -3162,7 +3272,14 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x05limit\x18\t \x01(\x04R\x05limit\x12\x12\n" +
 	"\x04ping\x18\n" +
 	" \x01(\x04R\x04ping\x12\x12\n" +
-	"\x04pong\x18\v \x01(\x04R\x04pong\"Z\n" +
+	"\x04pong\x18\v \x01(\x04R\x04pong\x12\x16\n" +
+	"\x06retire\x18\f \x01(\bR\x06retire\"s\n" +
+	"\x05Route\x12\x0e\n" +
+	"\x02to\x18\x01 \x01(\x04R\x02to\x12\x16\n" +
+	"\x06ticket\x18\x02 \x01(\x06R\x06ticket\x12\x16\n" +
+	"\x06relays\x18\x03 \x01(\x04R\x06relays\x12\x14\n" +
+	"\x05hello\x18\x04 \x01(\fR\x05hello\x12\x14\n" +
+	"\x05names\x18\x05 \x03(\fR\x05names\"Z\n" +
 	"\bFragment\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x04R\x04size\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +
@@ -3237,7 +3354,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x17\n" +
 	"\amax_seq\x18\x03 \x01(\x03R\x06maxSeq\x12\x18\n" +
-	"\aclaimed\x18\x04 \x01(\x04R\aclaimed\"\xf0\b\n" +
+	"\aclaimed\x18\x04 \x01(\x04R\aclaimed\"\xa2\t\n" +
 	"\aRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x127\n" +
 	"\x04addr\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\x04addr\x12:\n" +
@@ -3263,11 +3380,12 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x06packed\x18\x1f \x01(\fR\x06packed\x129\n" +
 	"\bfragment\x18  \x01(\v2\x1d.grapevine.gossip.v1.FragmentR\bfragment\x129\n" +
 	"\bwithheld\x18! \x03(\v2\x1d.grapevine.gossip.v1.WithheldR\bwithheld\x12-\n" +
-	"\x04call\x18\" \x01(\v2\x19.grapevine.gossip.v1.CallR\x04call\x1aS\n" +
+	"\x04call\x18\" \x01(\v2\x19.grapevine.gossip.v1.CallR\x04call\x120\n" +
+	"\x05route\x18# \x01(\v2\x1a.grapevine.gossip.v1.RouteR\x05route\x1aS\n" +
 	"\n" +
 	"DeltaEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12/\n" +
-	"\x05value\x18\x02 \x01(\v2\x19.grapevine.gossip.v1.InfoR\x05value:\x028\x01\"\xd7\b\n" +
+	"\x05value\x18\x02 \x01(\v2\x19.grapevine.gossip.v1.InfoR\x05value:\x028\x01\"\x89\t\n" +
 	"\bResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x127\n" +
 	"\x04addr\x18\x02 \x01(\v2#.grapevine.gossip.v1.UnresolvedAddrR\x04addr\x12A\n" +
@@ -3292,7 +3410,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x06packed\x18\x1f \x01(\fR\x06packed\x129\n" +
 	"\bfragment\x18  \x01(\v2\x1d.grapevine.gossip.v1.FragmentR\bfragment\x129\n" +
 	"\bwithheld\x18! \x03(\v2\x1d.grapevine.gossip.v1.WithheldR\bwithheld\x12-\n" +
-	"\x04call\x18\" \x01(\v2\x19.grapevine.gossip.v1.CallR\x04call\x1aS\n" +
+	"\x04call\x18\" \x01(\v2\x19.grapevine.gossip.v1.CallR\x04call\x120\n" +
+	"\x05route\x18# \x01(\v2\x1a.grapevine.gossip.v1.RouteR\x05route\x1aS\n" +
 	"\n" +
 	"DeltaEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12/\n" +
@@ -3315,7 +3434,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\bADMITTED\x10\x01\x12\x0e\n" +
 	"\n" +
 	"REDIRECTED\x10\x02\x12\v\n" +
-	"\aREFUSED\x10\x03*\x88\x02\n" +
+	"\aREFUSED\x10\x03*\x96\x02\n" +
 	"\aRefusal\x12\x17\n" +
 	"\x13REFUSAL_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04BUSY\x10\x01\x12\x11\n" +
@@ -3336,7 +3455,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\n" +
 	"\x06BARRED\x10\r\x12\f\n" +
 	"\bHUB_FULL\x10\x0e\x12\x0f\n" +
-	"\vNO_HANDLERS\x10\x0f*\xd1\x01\n" +
+	"\vNO_HANDLERS\x10\x0f\x12\f\n" +
+	"\bNO_ROUTE\x10\x10*\xe8\x01\n" +
 	"\n" +
 	"Capability\x12\x13\n" +
 	"\x0fCAPABILITY_NONE\x10\x00\x12\x18\n" +
@@ -3345,7 +3465,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x13CAPABILITY_WITHHELD\x10\x04\x12\x14\n" +
 	"\x10CAPABILITY_ZONES\x10\b\x12\x18\n" +
 	"\x14CAPABILITY_DIAL_ONLY\x10\x10\x12\x14\n" +
-	"\x10CAPABILITY_CALLS\x10 \x12\x1a\n" +
+	"\x10CAPABILITY_CALLS\x10 \x12\x15\n" +
+	"\x11CAPABILITY_ROUTES\x10@\x12\x1a\n" +
 	"\x15CAPABILITY_CALL_PARTS\x10\x80\x01*\x82\x02\n" +
 	"\bCallKind\x12\x12\n" +
 	"\x0eCALL_HEARTBEAT\x10\x00\x12\x10\n" +
@@ -3380,7 +3501,7 @@ func file_gossip_gossippb_gossip_proto_rawDescGZIP() []byte {
 }
 
 var file_gossip_gossippb_gossip_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_gossip_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_gossip_gossippb_gossip_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_gossip_gossippb_gossip_proto_goTypes = []any{
 	(State)(0),             // 0: grapevine.gossip.v1.State
 	(Reason)(0),            // 1: grapevine.gossip.v1.Reason
@@ -3403,21 +3524,22 @@ var file_gossip_gossippb_gossip_proto_goTypes = []any{
 	(*Member)(nil),         // 18: grapevine.gossip.v1.Member
 	(*Hello)(nil),          // 19: grapevine.gossip.v1.Hello
 	(*Call)(nil),           // 20: grapevine.gossip.v1.Call
-	(*Fragment)(nil),       // 21: grapevine.gossip.v1.Fragment
-	(*Withheld)(nil),       // 22: grapevine.gossip.v1.Withheld
-	(*Range)(nil),          // 23: grapevine.gossip.v1.Range
-	(*Prune)(nil),          // 24: grapevine.gossip.v1.Prune
-	(*Graft)(nil),          // 25: grapevine.gossip.v1.Graft
-	(*Mark)(nil),           // 26: grapevine.gossip.v1.Mark
-	(*Standin)(nil),        // 27: grapevine.gossip.v1.Standin
-	(*Ping)(nil),           // 28: grapevine.gossip.v1.Ping
-	(*Bye)(nil),            // 29: grapevine.gossip.v1.Bye
-	(*Cursor)(nil),         // 30: grapevine.gossip.v1.Cursor
-	(*Place)(nil),          // 31: grapevine.gossip.v1.Place
-	(*Request)(nil),        // 32: grapevine.gossip.v1.Request
-	(*Response)(nil),       // 33: grapevine.gossip.v1.Response
-	nil,                    // 34: grapevine.gossip.v1.Request.DeltaEntry
-	nil,                    // 35: grapevine.gossip.v1.Response.DeltaEntry
+	(*Route)(nil),          // 21: grapevine.gossip.v1.Route
+	(*Fragment)(nil),       // 22: grapevine.gossip.v1.Fragment
+	(*Withheld)(nil),       // 23: grapevine.gossip.v1.Withheld
+	(*Range)(nil),          // 24: grapevine.gossip.v1.Range
+	(*Prune)(nil),          // 25: grapevine.gossip.v1.Prune
+	(*Graft)(nil),          // 26: grapevine.gossip.v1.Graft
+	(*Mark)(nil),           // 27: grapevine.gossip.v1.Mark
+	(*Standin)(nil),        // 28: grapevine.gossip.v1.Standin
+	(*Ping)(nil),           // 29: grapevine.gossip.v1.Ping
+	(*Bye)(nil),            // 30: grapevine.gossip.v1.Bye
+	(*Cursor)(nil),         // 31: grapevine.gossip.v1.Cursor
+	(*Place)(nil),          // 32: grapevine.gossip.v1.Place
+	(*Request)(nil),        // 33: grapevine.gossip.v1.Request
+	(*Response)(nil),       // 34: grapevine.gossip.v1.Response
+	nil,                    // 35: grapevine.gossip.v1.Request.DeltaEntry
+	nil,                    // 36: grapevine.gossip.v1.Response.DeltaEntry
 }
 var file_gossip_gossippb_gossip_proto_depIdxs = []int32{
 	8,  // 0: grapevine.gossip.v1.Value.timestamp:type_name -> grapevine.gossip.v1.Timestamp
@@ -3438,47 +3560,49 @@ var file_gossip_gossippb_gossip_proto_depIdxs = []int32{
 	5,  // 15: grapevine.gossip.v1.Call.kind:type_name -> grapevine.gossip.v1.CallKind
 	6,  // 16: grapevine.gossip.v1.Prune.mode:type_name -> grapevine.gossip.v1.Mode
 	6,  // 17: grapevine.gossip.v1.Graft.mode:type_name -> grapevine.gossip.v1.Mode
-	26, // 18: grapevine.gossip.v1.Ping.holds:type_name -> grapevine.gossip.v1.Mark
+	27, // 18: grapevine.gossip.v1.Ping.holds:type_name -> grapevine.gossip.v1.Mark
 	3,  // 19: grapevine.gossip.v1.Bye.reason:type_name -> grapevine.gossip.v1.Refusal
 	18, // 20: grapevine.gossip.v1.Bye.alternates:type_name -> grapevine.gossip.v1.Member
-	31, // 21: grapevine.gossip.v1.Cursor.elsewhere:type_name -> grapevine.gossip.v1.Place
+	32, // 21: grapevine.gossip.v1.Cursor.elsewhere:type_name -> grapevine.gossip.v1.Place
 	7,  // 22: grapevine.gossip.v1.Request.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
 	7,  // 23: grapevine.gossip.v1.Request.l_addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	34, // 24: grapevine.gossip.v1.Request.delta:type_name -> grapevine.gossip.v1.Request.DeltaEntry
+	35, // 24: grapevine.gossip.v1.Request.delta:type_name -> grapevine.gossip.v1.Request.DeltaEntry
 	19, // 25: grapevine.gossip.v1.Request.hello:type_name -> grapevine.gossip.v1.Hello
-	23, // 26: grapevine.gossip.v1.Request.ranges:type_name -> grapevine.gossip.v1.Range
-	24, // 27: grapevine.gossip.v1.Request.prunes:type_name -> grapevine.gossip.v1.Prune
-	25, // 28: grapevine.gossip.v1.Request.grafts:type_name -> grapevine.gossip.v1.Graft
-	26, // 29: grapevine.gossip.v1.Request.marks:type_name -> grapevine.gossip.v1.Mark
-	28, // 30: grapevine.gossip.v1.Request.ping:type_name -> grapevine.gossip.v1.Ping
-	29, // 31: grapevine.gossip.v1.Request.bye:type_name -> grapevine.gossip.v1.Bye
-	27, // 32: grapevine.gossip.v1.Request.standins:type_name -> grapevine.gossip.v1.Standin
-	30, // 33: grapevine.gossip.v1.Request.cursor:type_name -> grapevine.gossip.v1.Cursor
-	21, // 34: grapevine.gossip.v1.Request.fragment:type_name -> grapevine.gossip.v1.Fragment
-	22, // 35: grapevine.gossip.v1.Request.withheld:type_name -> grapevine.gossip.v1.Withheld
+	24, // 26: grapevine.gossip.v1.Request.ranges:type_name -> grapevine.gossip.v1.Range
+	25, // 27: grapevine.gossip.v1.Request.prunes:type_name -> grapevine.gossip.v1.Prune
+	26, // 28: grapevine.gossip.v1.Request.grafts:type_name -> grapevine.gossip.v1.Graft
+	27, // 29: grapevine.gossip.v1.Request.marks:type_name -> grapevine.gossip.v1.Mark
+	29, // 30: grapevine.gossip.v1.Request.ping:type_name -> grapevine.gossip.v1.Ping
+	30, // 31: grapevine.gossip.v1.Request.bye:type_name -> grapevine.gossip.v1.Bye
+	28, // 32: grapevine.gossip.v1.Request.standins:type_name -> grapevine.gossip.v1.Standin
+	31, // 33: grapevine.gossip.v1.Request.cursor:type_name -> grapevine.gossip.v1.Cursor
+	22, // 34: grapevine.gossip.v1.Request.fragment:type_name -> grapevine.gossip.v1.Fragment
+	23, // 35: grapevine.gossip.v1.Request.withheld:type_name -> grapevine.gossip.v1.Withheld
 	20, // 36: grapevine.gossip.v1.Request.call:type_name -> grapevine.gossip.v1.Call
-	7,  // 37: grapevine.gossip.v1.Response.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	7,  // 38: grapevine.gossip.v1.Response.alternate:type_name -> grapevine.gossip.v1.UnresolvedAddr
-	35, // 39: grapevine.gossip.v1.Response.delta:type_name -> grapevine.gossip.v1.Response.DeltaEntry
-	19, // 40: grapevine.gossip.v1.Response.hello:type_name -> grapevine.gossip.v1.Hello
-	23, // 41: grapevine.gossip.v1.Response.ranges:type_name -> grapevine.gossip.v1.Range
-	24, // 42: grapevine.gossip.v1.Response.prunes:type_name -> grapevine.gossip.v1.Prune
-	25, // 43: grapevine.gossip.v1.Response.grafts:type_name -> grapevine.gossip.v1.Graft
-	26, // 44: grapevine.gossip.v1.Response.marks:type_name -> grapevine.gossip.v1.Mark
-	28, // 45: grapevine.gossip.v1.Response.ping:type_name -> grapevine.gossip.v1.Ping
-	29, // 46: grapevine.gossip.v1.Response.bye:type_name -> grapevine.gossip.v1.Bye
-	27, // 47: grapevine.gossip.v1.Response.standins:type_name -> grapevine.gossip.v1.Standin
-	30, // 48: grapevine.gossip.v1.Response.cursor:type_name -> grapevine.gossip.v1.Cursor
-	21, // 49: grapevine.gossip.v1.Response.fragment:type_name -> grapevine.gossip.v1.Fragment
-	22, // 50: grapevine.gossip.v1.Response.withheld:type_name -> grapevine.gossip.v1.Withheld
-	20, // 51: grapevine.gossip.v1.Response.call:type_name -> grapevine.gossip.v1.Call
-	10, // 52: grapevine.gossip.v1.Request.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
-	10, // 53: grapevine.gossip.v1.Response.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
-	54, // [54:54] is the sub-list for method output_type
-	54, // [54:54] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	21, // 37: grapevine.gossip.v1.Request.route:type_name -> grapevine.gossip.v1.Route
+	7,  // 38: grapevine.gossip.v1.Response.addr:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	7,  // 39: grapevine.gossip.v1.Response.alternate:type_name -> grapevine.gossip.v1.UnresolvedAddr
+	36, // 40: grapevine.gossip.v1.Response.delta:type_name -> grapevine.gossip.v1.Response.DeltaEntry
+	19, // 41: grapevine.gossip.v1.Response.hello:type_name -> grapevine.gossip.v1.Hello
+	24, // 42: grapevine.gossip.v1.Response.ranges:type_name -> grapevine.gossip.v1.Range
+	25, // 43: grapevine.gossip.v1.Response.prunes:type_name -> grapevine.gossip.v1.Prune
+	26, // 44: grapevine.gossip.v1.Response.grafts:type_name -> grapevine.gossip.v1.Graft
+	27, // 45: grapevine.gossip.v1.Response.marks:type_name -> grapevine.gossip.v1.Mark
+	29, // 46: grapevine.gossip.v1.Response.ping:type_name -> grapevine.gossip.v1.Ping
+	30, // 47: grapevine.gossip.v1.Response.bye:type_name -> grapevine.gossip.v1.Bye
+	28, // 48: grapevine.gossip.v1.Response.standins:type_name -> grapevine.gossip.v1.Standin
+	31, // 49: grapevine.gossip.v1.Response.cursor:type_name -> grapevine.gossip.v1.Cursor
+	22, // 50: grapevine.gossip.v1.Response.fragment:type_name -> grapevine.gossip.v1.Fragment
+	23, // 51: grapevine.gossip.v1.Response.withheld:type_name -> grapevine.gossip.v1.Withheld
+	20, // 52: grapevine.gossip.v1.Response.call:type_name -> grapevine.gossip.v1.Call
+	21, // 53: grapevine.gossip.v1.Response.route:type_name -> grapevine.gossip.v1.Route
+	10, // 54: grapevine.gossip.v1.Request.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
+	10, // 55: grapevine.gossip.v1.Response.DeltaEntry.value:type_name -> grapevine.gossip.v1.Info
+	56, // [56:56] is the sub-list for method output_type
+	56, // [56:56] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_gossip_gossippb_gossip_proto_init() }
@@ -3493,7 +3617,7 @@ func file_gossip_gossippb_gossip_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_gossip_gossippb_gossip_proto_rawDesc), len(file_gossip_gossippb_gossip_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

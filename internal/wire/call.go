@@ -42,6 +42,7 @@ type Call struct {
 	Payload []byte
 	Timeout uint64 // in microseconds
 	GoAway  bool
+	Retire  bool
 
 	// The following fields are only sent to a peer with [CapCallParts].
 	Size, Offset, Limit uint64
@@ -64,6 +65,7 @@ func EncodeCall(c Call) []byte {
 	b = appendUint(b, callLimit, c.Limit)
 	b = appendUint(b, callPing, c.Ping)
 	b = appendUint(b, callPong, c.Pong)
+	b = appendBool(b, callRetire, c.Retire)
 	return end(b, at)
 }
 
@@ -114,6 +116,8 @@ func DecodeCall(b []byte) (c Call, err error) {
 			c.Ping = r.v
 		case callPong:
 			c.Pong = r.v
+		case callRetire:
+			c.Retire = r.v != 0
 		}
 	}
 	return c, r.err

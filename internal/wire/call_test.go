@@ -55,7 +55,7 @@ func FuzzDecodeCall(f *testing.F) {
 			return
 		}
 		got := &gossippb.Call{GoAway: c.GoAway, Id: c.ID, Kind: gossippb.CallKind(c.Kind), Method: []byte(c.Method),
-			Payload: c.Payload, Timeout: c.Timeout,
+			Payload: c.Payload, Timeout: c.Timeout, Retire: c.Retire,
 			Size: c.Size, Offset: c.Offset, Limit: c.Limit, Ping: c.Ping, Pong: c.Pong}
 		for i, b := range [][]byte{frame, wire.EncodeCall(c)} {
 			var want gossippb.Request

@@ -37,6 +37,13 @@ const (
 	frameWithheld    = 33<<3 | typeBytes
 	frameLast        = frameWithheld     // the highest field of a frame, which sizes the type counts
 	frameCall        = 34<<3 | typeBytes // only on call connections, so Decode skips it
+	frameRoute       = 35<<3 | typeBytes // only for call connections, so Decode skips it
+
+	routeTo     = 1<<3 | typeVarint
+	routeTicket = 2<<3 | typeFixed64
+	routeRelays = 3<<3 | typeVarint
+	routeHello  = 4<<3 | typeBytes
+	routeNames  = 5<<3 | typeBytes
 
 	callID      = 1<<3 | typeVarint
 	callKind    = 2<<3 | typeVarint
@@ -49,6 +56,7 @@ const (
 	callLimit   = 9<<3 | typeVarint
 	callPing    = 10<<3 | typeVarint
 	callPong    = 11<<3 | typeVarint
+	callRetire  = 12<<3 | typeVarint
 
 	unpackedOrigins = 17<<3 | typeVarint // a single integer of origins, from an encoder that does not pack them
 	unpackedAdverts = 19<<3 | typeVarint

@@ -62,6 +62,7 @@ const (
 	Barred
 	HubFull
 	NoHandlers // only for a call connection
+	NoRoute    // only for a call connection
 )
 
 // The states of a record.
@@ -105,8 +106,11 @@ const (
 	// CapCalls means that the node responds to a Hello whose reason is [ForCalls].
 	CapCalls
 
+	// CapRoutes means that the node understands a [Route], so it relays call connections and dials back.
+	CapRoutes
+
 	// AllCaps is the set that this release supports.
-	AllCaps = CapFragments | CapInterleave | CapWithheld | CapZones | CapDialOnly | CapCalls
+	AllCaps = CapFragments | CapInterleave | CapWithheld | CapZones | CapDialOnly | CapCalls | CapRoutes
 )
 
 // CapCallParts means that the node reassembles requests and responses from parts, and responds to Call.Ping. It appears

@@ -106,7 +106,7 @@ func TestEnums(t *testing.T) {
 			"SELF": wire.Self, "DUPLICATE_LINK": wire.DuplicateLink, "DUPLICATE_NODE": wire.DuplicateNode, "CORRUPT": wire.Corrupt,
 			"MISBEHAVED": wire.Misbehaved, "UNAUTHORIZED": wire.Unauthorized, "LEAVING": wire.Leaving,
 			"NOT_MEMBER": wire.NotMember, "WRONG_NODE_ID": wire.WrongNodeID, "BARRED": wire.Barred,
-			"HUB_FULL": wire.HubFull, "NO_HANDLERS": wire.NoHandlers,
+			"HUB_FULL": wire.HubFull, "NO_HANDLERS": wire.NoHandlers, "NO_ROUTE": wire.NoRoute,
 		}},
 		{gossippb.CallKind(0).Descriptor(), map[string]any{
 			"CALL_HEARTBEAT": wire.CallHeartbeat, "CALL_REQUEST": wire.CallRequest, "CALL_CANCEL": wire.CallCancel,

@@ -126,8 +126,6 @@ func (f *fleet) checkAnswer(n int, id gossip.NodeID, got int, err error) {
 	case err == nil:
 	case errors.Is(err, calls.ErrNoHandler):
 		f.violate(p, "no-handler: %v called %v: %v", p, to, err)
-	case errors.Is(err, calls.ErrDialOnly) && to.spec.dialOnly:
-		f.excuse(dialOnlyUncallable)
 	case !f.calm, f.closing:
 	case calls.MayHaveRun(err):
 		f.violate(p, "in-doubt: request %d from %v to %v at %v: %v", n, p, to, q.began, err)

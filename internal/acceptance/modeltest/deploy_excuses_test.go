@@ -12,8 +12,7 @@ type excuse string
 
 // KNOWN FAULTS. This is the complete list.
 const (
-	dialOnlyUncallable excuse = "a dial-only member cannot be called"
-	waitsForOldEvents  excuse = "a new subscriber waits for overwritten events, and more are overwritten meanwhile"
+	waitsForOldEvents excuse = "a new subscriber waits for overwritten events, and more are overwritten meanwhile"
 )
 
 func (f *fleet) excuse(e excuse) bool {

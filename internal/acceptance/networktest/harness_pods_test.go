@@ -2,6 +2,7 @@ package networktest
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -48,6 +49,10 @@ type pod struct {
 
 	offlineUntil time.Time // until then, connections from and to the pod are refused
 	isDialOnly   bool
+	tls          *tls.Config
+
+	// If balancer is not nil, the pod can dial only address(balancerID), which leads to the pod that balancer returns.
+	balancer func() *pod
 }
 
 // A podOption changes a pod before it starts.
@@ -150,7 +155,7 @@ func (d *deployment) create(opts ...podOption) (*pod, func(context.Context) erro
 			advertised = transport.MakeAddr("tcp", p.host+":7946")
 		}
 		cfg.Transport, err = streamtransport.Listen("", &streamtransport.Options{
-			Listener: p.m, Advertise: advertised,
+			Listener: p.m, Advertise: advertised, TLS: p.tls,
 			Dialer: func(ctx context.Context, to transport.Addr) (net.Conn, error) { return d.connect(ctx, p, to.String()) },
 		})
 		if err == nil {
@@ -167,6 +172,13 @@ func (d *deployment) connect(ctx context.Context, from *pod, addr string) (net.C
 	refused := &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	if time.Now().Before(from.offlineUntil) {
 		return nil, refused
+	}
+	if from.balancer != nil {
+		if addr != address(balancerID).String() {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		addr = from.balancer().m.addr
 	}
 	for _, p := range d.running() {
 		if addr == p.host+":7946" {

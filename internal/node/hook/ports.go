@@ -12,8 +12,8 @@ import (
 // Conns is what a node offers to package calls. The node dials and accepts call connections and decides who may use
 // them. Package calls owns everything after the handshake.
 type Conns interface {
-	// Dial opens a call connection to the node with the given ID. It gives up after Timers.Dial.
-	Dial(ctx context.Context, id uint64, addr transport.Addr) (*Conn, error)
+	// Dial opens a call connection to the member with the given ID, by any path. It gives up after Timers.Dial.
+	Dial(ctx context.Context, id uint64) (*Conn, error)
 
 	// Check returns an error if c would no longer be admitted, for example because its peer has been banned.
 	Check(c *Conn) error
@@ -41,7 +41,7 @@ type Conn struct {
 	NodeID, Incarnation uint64
 	Name, Cluster       string
 	Addr                transport.Addr
-	Names               []string // as authenticated by the transport
+	Names               []string // as authenticated by the transport, or by that of a relay
 	Caps                wire.Caps
 
 	Self uint64 // the node ID that the local node presented

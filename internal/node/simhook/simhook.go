@@ -3,7 +3,11 @@
 // calls reach the node, and how inputs are batched. It can also trace the inputs and outputs of the node's core.
 package simhook
 
-import "github.com/grapevine-go/grapevine/internal/core"
+import (
+	"context"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+)
 
 // Scheduler is an optional interface of a clock.Clock. A node with such a clock starts all its goroutines with the
 // Go method.
@@ -42,6 +46,20 @@ type Batcher interface {
 func Of(clock any) Scheduler {
 	s, _ := clock.(Scheduler)
 	return s
+}
+
+type dialKey struct{}
+
+// WithDial returns a context for the dial with the number n, which must be positive and unique within the node. A
+// simulated transport uses the numbers to order concurrent dials to one address.
+func WithDial(ctx context.Context, n uint64) context.Context {
+	return context.WithValue(ctx, dialKey{}, n)
+}
+
+// Dial returns the number that was passed to [WithDial], or 0.
+func Dial(ctx context.Context) uint64 {
+	n, _ := ctx.Value(dialKey{}).(uint64)
+	return n
 }
 
 // Times is an optional interface of a clock.Clock whose wall time can jump independently of its monotonic time.

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"syscall"
 
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -79,7 +80,7 @@ func (t Transport) dial(ctx context.Context, to transport.Addr, target *Target) 
 		return nil, err
 	}
 	var end simnet.ID
-	err := r.takeTurn(ctx, simnet.Out, "dial "+to.String(), 0, func(k *call) bool {
+	err := r.takeTurn(ctx, simnet.Out, "dial "+to.String(), simhook.Dial(ctx), func(k *call) bool {
 		host, ok := w.hostAt(to)
 		switch {
 		case r.endpoint.closed && target == nil:

@@ -1,0 +1,329 @@
+package gossip
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip/gossippb"
+	"github.com/grapevine-go/grapevine/internal/backoff"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/wire"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+const (
+	// A dial whose connection closes before the peer's Hello is tried callDialAttempts times, after a backoff that
+	// starts at callDialBackoff. A listener may close connections when very many arrive together.
+	callDialAttempts = 5
+	callDialBackoff  = 20 * time.Millisecond
+
+	// balancerAttempts is how often the address of a gossip link is dialed if it leads to nodes that do not relay.
+	balancerAttempts = 16
+
+	// pathDelay is how long one path to a member is tried alone before the next one starts. It is the value that RFC
+	// 8305 recommends for the addresses of a host.
+	pathDelay = 250 * time.Millisecond
+)
+
+func (p *callPort) Dial(ctx context.Context, id uint64) (*hook.Conn, error) {
+	a, err := p.reachPatiently(ctx, NodeID(id))
+	switch {
+	case err != nil:
+		return nil, err
+	case !a.Caps.Has(wire.CapCalls): // the node was downgraded, and its new descriptor has not arrived yet
+		err = hook.ErrUnsupported
+	case a.Verdict == wire.Admitted:
+		return a.conn, nil
+	case a.Refusal == wire.NoHandlers:
+		err = hook.ErrNoService
+	case a.Refusal == wire.Leaving:
+		err = hook.ErrStopping
+	case a.Refusal == wire.Busy:
+		err = hook.ErrFull
+	default:
+		err = refusedBy(Peer{NodeID: NodeID(id), Name: a.conn.Name, Addr: a.conn.Addr, Dialed: true}, a.Refusal)
+	}
+	closeLink(a.link)
+	return nil, err
+}
+
+// reachPatiently is like reach, but gives a member without a route one ping interval to get one. A dial-only member needs
+// that long to link to a new hub, and to name the hub in its descriptor.
+func (p *callPort) reachPatiently(ctx context.Context, to NodeID) (*answer, error) {
+	limited, cancel := p.clock.WithTimeout(ctx, p.cfg.Timers.Dial)
+	defer cancel()
+	for attempt, waited := 0, time.Duration(0); ; attempt++ {
+		a, err := p.reach(limited, to, wire.Route{})
+		switch {
+		case err == nil:
+			return a, nil
+		case ctx.Err() != nil:
+			return nil, context.Cause(ctx)
+		case errors.Is(err, context.Canceled):
+			return nil, fmt.Errorf("%s: %w", p.dialText(to), timeoutError(p.cfg.Timers.Dial))
+		case !errors.Is(err, errNoRoute) || limited.Err() != nil || waited >= p.cfg.Timers.Ping:
+			return nil, err
+		}
+		waited += p.backOff(limited, to, attempt)
+	}
+}
+
+// dialText describes a dial to a member for an error.
+func (p *callPort) dialText(to NodeID) string {
+	if desc := p.descriptor(to); desc != nil && !desc.GetDialOnly() {
+		return fmt.Sprint("dial ", fromWire(descriptorAddr(desc)))
+	}
+	return "wait for the member to dial back"
+}
+
+// backOff waits after a failed attempt, or until ctx is done, and returns the delay. The jitter depends on the node's ID,
+// so that callers that were turned away together do not return together.
+func (p *callPort) backOff(ctx context.Context, to NodeID, attempt int) time.Duration {
+	delay := backoff.New(callDialBackoff, pathDelay).At(attempt)
+	delay += time.Duration(wire.Hash(uint64(p.self()), uint64(to), uint64(attempt)) % uint64(delay))
+	wait, stop := p.clock.WithTimeout(ctx, delay)
+	defer stop()
+	<-wait.Done()
+	p.resume("backs off", uint64(to))
+	return delay
+}
+
+// A callPath is one way to open a connection to a member. It returns when ctx is done.
+type callPath func(ctx context.Context) (*answer, error)
+
+// reach opens a connection to a member, on which it sends a Hello with the given route. It starts each path when the
+// previous one has failed or has been tried for pathDelay, and takes the first answer. If all paths fail, it returns the
+// error of the first.
+func (p *callPort) reach(ctx context.Context, to NodeID, route wire.Route) (*answer, error) {
+	if p.roster.isBarred(uint64(to)) {
+		return nil, ErrBarred
+	}
+	var paths []callPath
+	var err error
+	n := p.serial.Add(1)
+	if !p.onLoop(n, func() { paths, err = p.paths(to, route) }) {
+		return nil, ErrStopped
+	} else if err != nil {
+		return nil, err
+	} else if len(paths) == 1 {
+		return paths[0](ctx)
+	}
+
+	type result struct {
+		path   int
+		answer *answer
+		err    error
+	}
+	results, decided := make(chan result), make(chan struct{})
+	defer close(decided)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	try := func(i int) {
+		r := result{path: i, err: tasks.ErrGoexit}
+		defer func() {
+			p.resume(fmt.Sprint("ends path ", i), n)
+			select {
+			case results <- r:
+			case <-decided:
+				if r.answer != nil {
+					closeLink(r.answer.link)
+				}
+			}
+		}()
+		r.answer, r.err = paths[i](ctx)
+	}
+	for started, failed := 0, 0; failed < started || started < len(paths) && ctx.Err() == nil; {
+		next, stop := context.Background(), func() {}
+		if i := started; i < len(paths) && ctx.Err() == nil {
+			if !p.extensions.Go("dial for calls", func() { try(i) }) {
+				return nil, ErrStopped
+			}
+			next, stop = p.clock.WithTimeout(context.Background(), pathDelay)
+			started++
+		}
+		select {
+		case <-next.Done():
+			stop()
+		case r := <-results:
+			if stop(); r.err == nil {
+				return r.answer, nil
+			}
+			if failed++; r.path == 0 {
+				err = r.err
+			}
+		}
+	}
+	return nil, cmp.Or(err, ctx.Err())
+}
+
+// onLoop runs f on the event loop and waits for it. If the node stops, it returns false, and f may not have finished.
+func (p *callPort) onLoop(n uint64, f func()) bool {
+	done := make(chan struct{})
+	p.inbox.call(func() { f(); close(done) })
+	defer p.resume("leaves the loop", n)
+	select {
+	case <-done:
+		return true
+	case <-p.stopped:
+		return false
+	}
+}
+
+// descriptor returns the live descriptor of a member, including the fields that only the protocol uses, or nil.
+func (p *callPort) descriptor(id NodeID) *NodeDescriptor {
+	rec, desc := p.roster.records.Get(MakeNodeIDKey(id)), new(NodeDescriptor)
+	if !readindex.IsLive(rec, p.now().Mono) || desc.UnmarshalVT([]byte(rec.Value())) != nil {
+		return nil
+	}
+	return desc
+}
+
+func hasRoutes(d *NodeDescriptor) bool { return wire.Caps(d.GetCapabilities()).Has(wire.CapRoutes) }
+
+// paths returns the paths to a member, best first. Unless it fails, there is at least one. It runs on the event loop.
+func (p *callPort) paths(to NodeID, route wire.Route) ([]callPath, error) {
+	desc := p.descriptor(to)
+	if desc == nil { // the member has left since the caller chose it
+		return nil, hook.ErrStopping
+	}
+	paths := p.pathsThrough(to, to, route)
+	// A relay that has a path of its own leaves it to the caller to try other relays.
+	if hasRoutes(desc) && route.Ticket == 0 && (route.Relays == 0 || len(paths) == 0 && route.Relays < maxRelays) {
+		route.To = uint64(to)
+		for _, relay := range p.relaysTo(desc) {
+			paths = append(paths, p.pathsThrough(relay, to, route)...)
+		}
+	}
+	if len(paths) > 0 {
+		return paths, nil
+	}
+	isOld := func(h *gossippb.Hub) bool {
+		hub := p.descriptor(NodeID(h.GetNodeId()))
+		return hub != nil && !hasRoutes(hub)
+	}
+	if !hasRoutes(desc) || slices.ContainsFunc(desc.GetHubs(), isOld) {
+		return nil, fmt.Errorf("%w, and it or its hubs run a release that cannot route calls", ErrDialOnly)
+	}
+	return nil, fmt.Errorf("%w: it is dial-only, and none of its hubs is alive", errNoRoute)
+}
+
+// relaysTo returns the members that may relay a connection to the member with the given descriptor: its hubs, and then
+// those of this node. Within each group, the members that are healthy and linked to this node come first.
+func (p *callPort) relaysTo(desc *NodeDescriptor) []NodeID {
+	var theirs, ours []NodeID
+	if desc.GetDialOnly() {
+		for _, h := range desc.GetHubs()[:min(len(desc.GetHubs()), maxHubsTried)] {
+			theirs = append(theirs, NodeID(h.GetNodeId()))
+		}
+	}
+	if p.cfg.DialOnly {
+		for _, k := range p.links.state.links {
+			if k.Admitted && !slices.Contains(theirs, NodeID(k.Node)) {
+				ours = append(ours, NodeID(k.Node))
+			}
+		}
+	}
+	rank := func(id NodeID) (n int) {
+		if !p.roster.isAlive(id) || p.descriptor(id).GetDraining() {
+			n += 2
+		}
+		if p.links.to(id) == nil {
+			n++
+		}
+		return n
+	}
+	for _, group := range [][]NodeID{theirs, ours} {
+		slices.SortStableFunc(group, func(a, b NodeID) int { return cmp.Compare(rank(a), rank(b)) })
+	}
+	return slices.DeleteFunc(append(theirs, ours...), func(id NodeID) bool {
+		incarnation, _ := p.roster.liveIncarnation(id, p.now())
+		return id == p.self() || uint64(id) == desc.GetNodeId() || incarnation == 0 || !hasRoutes(p.descriptor(id))
+	})
+}
+
+// pathsThrough returns the paths to the member to whose first hop is the member hop, which may be the same. They are the
+// advertised address of hop, and the way of the gossip link to it.
+func (p *callPort) pathsThrough(hop, to NodeID, route wire.Route) (paths []callPath) {
+	desc := p.descriptor(hop)
+	advertised := descriptorAddr(desc)
+	if desc != nil && !desc.GetDialOnly() {
+		addr := p.resolvers.WithServerName(advertised)
+		paths = append(paths, func(ctx context.Context) (*answer, error) { return p.dial(ctx, addr, to, route, false) })
+	}
+	// A ticket arrives at a relay because the way of a link has led there, and could do so again.
+	k := p.links.to(hop)
+	if k == nil || route.Ticket != 0 || len(paths) > 0 && k.dialed && toWire(k.addr) == advertised {
+		return paths
+	}
+	switch shared := p.share(k); {
+	case k.caps.Has(wire.CapRoutes):
+		paths = append(paths, func(ctx context.Context) (*answer, error) {
+			conn, err := p.openAlong(ctx, shared)
+			if err != nil {
+				return nil, err
+			}
+			return p.greet(ctx, conn, to, route)
+		})
+	case k.dialed:
+		paths = append(paths, func(ctx context.Context) (*answer, error) { return p.dial(ctx, shared.addr, to, route, true) })
+	}
+	if p.cfg.DialOnly { // it would have used the advertised address for the link if that were within its reach
+		slices.Reverse(paths)
+	}
+	return paths
+}
+
+// dial dials addr and greets the node to. If isBalanced is set, addr may lead to a different node each time.
+func (p *callPort) dial(ctx context.Context, addr transport.Addr, to NodeID, route wire.Route, isBalanced bool) (*answer, error) {
+	for closed, missed := 0, 0; ; {
+		a, err := p.dialOnce(ctx, addr, to, route)
+		switch {
+		case err == nil:
+			return a, nil
+		case ctx.Err() != nil:
+			return nil, ctx.Err()
+		case isBalanced && (errors.Is(err, errOtherNode) || errors.Is(err, errNoRoute)):
+			if missed++; missed == balancerAttempts {
+				return nil, err
+			}
+		case errors.Is(err, errNoHello) && !errors.Is(err, transport.ErrUnauthorized):
+			if closed++; closed == callDialAttempts {
+				return nil, err
+			}
+			p.backOff(ctx, to, closed-1)
+		default:
+			return nil, err
+		}
+	}
+}
+
+func (p *callPort) dialOnce(ctx context.Context, addr transport.Addr, to NodeID, route wire.Route) (a *answer, err error) {
+	var conn transport.Link
+	var names []string
+	if p.sched != nil {
+		ctx = simhook.WithDial(ctx, p.serial.Add(1))
+	}
+	if err := tasks.Guard(func() (err error) {
+		if conn, err = p.cfg.Transport.Dial(ctx, addr); err != nil {
+			conn = nil
+			return err
+		} else if conn == nil {
+			return errors.New("Transport.Dial returned neither a link nor an error")
+		}
+		names = transport.Names(conn)
+		return nil
+	}); err != nil {
+		if conn != nil {
+			closeLink(conn)
+		}
+		return nil, err
+	}
+	return p.greet(ctx, p.watch(conn, addr, names), to, route)
+}

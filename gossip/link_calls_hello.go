@@ -1,0 +1,183 @@
+package gossip
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// callVersion is the protocol version in the Hello of a call connection.
+const callVersion = 1
+
+var (
+	// errNoRoute means that a path that depends on a gossip link or a relay is not available at the moment.
+	errNoRoute = errors.New("no route to the member")
+
+	// errOtherNode means that a dial has reached another node than the one that it was meant for.
+	errOtherNode = errors.New("the address belongs to another node")
+)
+
+// A greeting is one node's half of the handshake of a call connection.
+type greeting struct {
+	*wire.Hello
+	nodeID uint64
+	route  wire.Route
+	frame  []byte   // the encoded form
+	names  []string // the names under which the node is authenticated
+
+	// If the sender is a relay, relayed is the greeting of the node at the other end of the connection.
+	relayed *greeting
+}
+
+// origin returns the greeting of the node at the other end of the connection.
+func (g *greeting) origin() *greeting { return cmp.Or(g.relayed, g) }
+
+// parseGreeting decodes the first frame from a peer with the given names. The greeting retains frame.
+func (p *callPort) parseGreeting(frame []byte, names []string) (*greeting, error) {
+	g, err := p.parseHello(frame, names)
+	if err == nil && len(g.route.Hello) > 0 {
+		g.relayed, err = p.parseHello(g.route.Hello, g.route.Names)
+	}
+	return g, err
+}
+
+func (p *callPort) parseHello(frame []byte, names []string) (*greeting, error) {
+	f, err := wire.Decode(frame, p.limits.peers)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	if f.Hello == nil {
+		return nil, errNoHello
+	}
+	route, err := wire.DecodeRoute(frame)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	return &greeting{Hello: f.Hello, nodeID: f.NodeID, route: route, frame: frame, names: names}, nil
+}
+
+// hello encodes this node's half of the handshake.
+func (p *callPort) hello(self uint64, verdict wire.Verdict, why wire.Refusal) []byte {
+	s := p.snapshot.Load()
+	return wire.AppendHello(nil, self, wire.Addr{}, &wire.Hello{
+		MinVersion: callVersion, MaxVersion: callVersion, ClusterID: s.cluster, Incarnation: s.incarnation,
+		Name: p.cfg.Name, Caps: wire.CapCalls | wire.CapRoutes, Reason: wire.ForCalls, Verdict: verdict, Refusal: why,
+	}, verdict != wire.Asked)
+}
+
+// sameCluster reports whether a peer with the given cluster ID may connect. An empty ID is not known yet.
+func (p *callPort) sameCluster(id string) bool {
+	own := p.snapshot.Load().cluster
+	return id == "" || own == "" || id == own
+}
+
+// introduce describes the node at the other end of k, and returns the reason to refuse it, or 0. If g comes from a relay
+// that is itself refused, introduce describes the relay. isResponse says whether g responds to this node's Hello.
+func (p *callPort) introduce(self uint64, k *callLink, g *greeting, isResponse bool) (*hook.Conn, wire.Refusal) {
+	k.passes(NodeID(g.nodeID), NodeID(g.origin().nodeID))
+	why := p.refusal(self, k, g, isResponse)
+	if relay := g; why == 0 && g.relayed != nil {
+		g = g.relayed
+		why = p.refusal(self, k, g, isResponse)
+		// Any member can claim to be a relay, and must not gain the rights of another name by doing so.
+		isForeign := func(name string) bool { return !slices.Contains(relay.names, name) }
+		if why == 0 && !isResponse && !k.isFromHub && slices.ContainsFunc(g.names, isForeign) {
+			why = wire.NoRoute
+		}
+	}
+	return &hook.Conn{Link: k, NodeID: g.nodeID, Incarnation: g.Incarnation, Name: sanitizeName(g.Name),
+		Cluster: g.ClusterID, Addr: k.addr, Names: g.names, Caps: g.Caps, Self: self}, why
+}
+
+// refusal returns the reason to refuse the sender of g, or 0.
+func (p *callPort) refusal(self uint64, k *callLink, g *greeting, isResponse bool) wire.Refusal {
+	why := p.refusalOf(&link{conn: k, addr: k.addr, dialed: isResponse, names: g.names},
+		&wire.Frame{NodeID: g.nodeID, Hello: g.Hello})
+	switch {
+	case g.MinVersion > callVersion || g.MaxVersion < callVersion:
+		return wire.Version
+	case why != 0:
+		return why
+	case !p.sameCluster(g.ClusterID):
+		return wire.OtherCluster
+	case g.nodeID == 0 || isResponse == (g.Verdict == wire.Asked): // Admission.NodeID cannot check a peer without an ID
+		return wire.Misbehaved
+	case g.nodeID == self:
+		return wire.Self
+	}
+	return 0
+}
+
+// An answer is a connection on which the wanted node has responded to this node's Hello, with any verdict.
+type answer struct {
+	*greeting
+	link *callLink
+	conn *hook.Conn
+}
+
+// greet sends a Hello with the given route over k, and returns the answer of the node to. If it fails, it closes k. The
+// error wraps errNoHello if the link closed during the handshake.
+func (p *callPort) greet(ctx context.Context, k *callLink, to NodeID, route wire.Route) (a *answer, err error) {
+	defer func() {
+		if a == nil {
+			closeLink(k)
+		}
+	}()
+	self := uint64(p.self())
+	frame, err := k.exchange(ctx, wire.AppendRoute(p.hello(self, wire.Asked, 0), route))
+	if err != nil {
+		return nil, err
+	}
+	g, err := p.parseGreeting(frame, k.names)
+	if err != nil {
+		return nil, err
+	}
+	c, why := p.introduce(self, k, g, true)
+	peer := Peer{NodeID: NodeID(c.NodeID), Name: c.Name, Addr: k.addr, Dialed: true}
+	isWanted := NodeID(g.origin().nodeID) == to
+	switch g = g.origin(); {
+	case !isWanted && route.To != 0 && refusalErrors[g.Refusal] != nil:
+		return nil, refusedBy(peer, g.Refusal)
+	case !isWanted && route.To != 0, g.Refusal == wire.NoRoute:
+		return nil, fmt.Errorf("%w: %v has refused the connection: %w", errNoRoute, peer, refusedBy(peer, g.Refusal).Reason)
+	case !isWanted:
+		return nil, fmt.Errorf("%.0wthe address %s now belongs to node %d", errOtherNode, k.addr, g.nodeID)
+	case why != 0:
+		return nil, &RefusedError{Peer: peer, Reason: cmp.Or(refusalErrors[why], routineRefusals[why])}
+	case route.Relays > 0 && !g.Caps.Has(wire.CapRoutes): // it was downgraded, and takes this relay for the caller
+		return nil, hook.ErrUnsupported
+	}
+	return &answer{greeting: g, link: k, conn: c}, nil
+}
+
+// refusedBy returns the error for a refusal that peer has sent.
+func refusedBy(peer Peer, why wire.Refusal) *RefusedError {
+	return &RefusedError{Peer: peer, ByPeer: true, Reason: cmp.Or(refusalErrors[why], routineRefusals[why], errUnknown)}
+}
+
+// exchange sends hello unless it is nil, and returns a copy of the next frame. It closes k if ctx is done first.
+func (k *callLink) exchange(ctx context.Context, hello []byte) (frame []byte, err error) {
+	err = tasks.Guard(func() (err error) {
+		stop := context.AfterFunc(ctx, k.closeLater)
+		if hello != nil {
+			err = k.Send(hello)
+		}
+		if err == nil {
+			frame, err = k.Recv()
+		}
+		if !stop() {
+			return ctx.Err()
+		} else if err != nil {
+			return fmt.Errorf("%w: %w", errNoHello, err)
+		}
+		return nil
+	})
+	return bytes.Clone(frame), err
+}

@@ -1,0 +1,212 @@
+package gossip
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// A relay joins two call connections, and copies their frames without reading them. Everything after the handshake, such
+// as request IDs and flow control, therefore works from end to end. This is rule K11.
+
+const (
+	// maxRelayed is the maximum number of connections that a node relays. Each needs two sockets.
+	maxRelayed = 4096
+
+	// maxRelays is the maximum number of relays that choose a path for one connection: the hub of a dial-only caller, and
+	// that of a dial-only callee.
+	maxRelays = 2
+
+	// maxHubsTried bounds the paths that a faulty descriptor can cause. A node names at most three hubs.
+	maxHubsTried = 3
+
+	// A relay closes a connection that has carried no frame for a period of relayIdle, which is longer than its ends keep
+	// it. While the relay shuts down, the period is relayQuiet, within which a call in progress causes a heartbeat.
+	relayIdle  = 70 * time.Second
+	relayQuiet = 3 * time.Second
+)
+
+var errRelayFull = fmt.Errorf("%w: this node already relays %d call connections; add hubs", ErrLimit, maxRelayed)
+
+// relays counts the connections that a node relays. It is safe for concurrent use.
+type relays struct {
+	retiring chan struct{} // closed when the node stops taking new connections
+	retired  chan struct{} // closed when no connection is left after that
+
+	mu    sync.Mutex // guards count, and the closing of the channels
+	count int
+}
+
+// add counts a new connection, or returns the reason to refuse it.
+func (r *relays) add() wire.Refusal {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case isClosed(r.retiring):
+		return wire.Leaving
+	case r.count >= maxRelayed:
+		return wire.Busy
+	}
+	r.count++
+	return 0
+}
+
+func (r *relays) remove() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.count--; r.count == 0 && isClosed(r.retiring) {
+		close(r.retired)
+	}
+}
+
+// retire refuses new connections, and reports whether any are open.
+func (r *relays) retire() (isRelaying bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !isClosed(r.retiring) {
+		close(r.retiring)
+	}
+	return r.count > 0
+}
+
+// drainRelays asks the callers whose connections this node relays to use other paths, and waits until their calls in
+// progress have finished.
+func (p *callPort) drainRelays(ctx context.Context) error {
+	if !p.relays.retire() {
+		return nil
+	}
+	return p.waitUntil(ctx, p.relays.retired, "the relayed calls have finished")
+}
+
+// relay extends the incoming connection in to the member that g asks for, and copies frames until either side closes. If
+// it has not responded to g, it returns the reason to refuse the connection.
+func (p *callPort) relay(in *callLink, g *greeting) wire.Refusal {
+	to := NodeID(g.route.To)
+	if p.cfg.DialOnly || g.route.Relays >= maxRelays || !hasRoutes(p.descriptor(to)) {
+		return wire.NoRoute
+	}
+	if why := p.relays.add(); why != 0 {
+		if why == wire.Busy {
+			p.report(nodelog.Event{Level: slog.LevelWarn, Text: "call connection refused", Err: errRelayFull,
+				Peer: Peer{NodeID: NodeID(g.nodeID), Name: sanitizeName(g.Name), Addr: in.addr}.logged()})
+		}
+		return why
+	}
+	defer p.relays.remove()
+
+	route := wire.Route{Ticket: g.route.Ticket, Relays: g.route.Relays + 1}
+	if route.Ticket == 0 { // a ticket identifies its sender by itself
+		route.Hello, route.Names = g.origin().frame, g.origin().names
+	}
+	ctx, cancel := p.clock.WithTimeout(p.ctx, p.cfg.Timers.Dial)
+	defer cancel()
+	a, err := p.reach(ctx, to, route)
+	if cancel(); err != nil {
+		p.report(nodelog.Event{Level: slog.LevelDebug, Text: "cannot relay a call connection", Err: err,
+			Peer: Peer{NodeID: to, Name: p.nodeName(to)}.logged()})
+		return wire.NoRoute
+	}
+	defer closeLink(a.link)
+	hello := wire.AppendRoute(p.hello(uint64(p.self()), wire.Admitted, 0), wire.Route{Hello: a.frame, Names: a.names})
+	if p.respond(in, hello, false) == nil {
+		p.splice(in, a.link, route.Ticket == 0)
+	}
+	return 0
+}
+
+// splice copies frames between a and b, until one of them closes or both are idle. isGreeted says whether the two ends
+// have already exchanged their Hellos. The caller must then close both links.
+func (p *callPort) splice(a, b *callLink, isGreeted bool) {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	var isActive atomic.Bool
+	lanes := [...]*lane{newLane(a, b, &isActive), newLane(b, a, &isActive)}
+	for _, l := range lanes {
+		if isGreeted {
+			l.turn <- struct{}{}
+		}
+		if !p.extensions.Go("relay calls", func() {
+			defer cancel()
+			_ = tasks.Guard(func() error { return l.copy(ctx, isGreeted) }) // the ends learn of an error from the close
+		}) {
+			return
+		}
+	}
+	for period, retiring := relayIdle, p.relays.retiring; ; {
+		elapsed := make(chan struct{})
+		stop := p.extensions.AfterFunc(period, func() { close(elapsed) })
+		select {
+		case <-ctx.Done():
+		case <-elapsed:
+		case <-retiring:
+		}
+		stop()
+		p.resume("is relayed", a.serial)
+		switch {
+		case ctx.Err() != nil:
+			return
+		case isClosed(retiring):
+			period, retiring = relayQuiet, nil
+			isActive.Store(false)
+			for _, l := range lanes { // the relay of a ticket does not know which end is the caller
+				p.extensions.Go("retire a relayed connection", func() {
+					_ = tasks.Guard(func() error { return l.send(ctx, wire.EncodeCall(wire.Call{Retire: true})) })
+				})
+			}
+		case !isActive.Swap(false):
+			return
+		}
+	}
+}
+
+// A lane is one direction of a relayed connection.
+type lane struct {
+	from, to *callLink
+	isActive *atomic.Bool // set whenever a frame has been received
+
+	// The channel turn holds a token while no frame is being sent. It gets the token only after the Hello, which must be
+	// the first frame.
+	turn chan struct{}
+}
+
+func newLane(from, to *callLink, isActive *atomic.Bool) *lane {
+	return &lane{from: from, to: to, isActive: isActive, turn: make(chan struct{}, 1)}
+}
+
+// copy forwards frames until either link fails. It holds one frame at a time, so a slow receiver slows the sender.
+func (l *lane) copy(ctx context.Context, isGreeted bool) error {
+	for ; ; isGreeted = true {
+		frame, err := l.from.Recv()
+		if err != nil {
+			return err
+		}
+		l.isActive.Store(true)
+		if frame = bytes.Clone(frame); isGreeted { // Send may retain the frame, and Recv may reuse it
+			err = l.send(ctx, frame)
+		} else {
+			err = l.to.Send(frame)
+			l.turn <- struct{}{}
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (l *lane) send(ctx context.Context, frame []byte) error {
+	select {
+	case <-l.turn:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	defer func() { l.turn <- struct{}{} }()
+	return l.to.Send(frame)
+}

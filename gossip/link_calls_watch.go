@@ -1,0 +1,138 @@
+package gossip
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// A call connection waits ten seconds before it takes silence for a failure, and notices nothing while it is idle. Gossip
+// links have heartbeats at all times and a shorter timeout, so their failures show sooner that a path is dead. This is rule
+// K12.
+
+// callQuiet is the longest time for which a working connection with calls in progress receives nothing.
+const callQuiet = 2 * time.Second
+
+var errDeadPath = errors.New("the connection went silent together with a gossip link")
+
+// A callLink is the transport's link of a call connection. It records when it has last received a frame.
+type callLink struct {
+	transport.Link
+	port   *callPort
+	serial uint64
+
+	// These fields describe the peer. They belong to the goroutine that performs the handshake.
+	addr      transport.Addr
+	names     []string
+	isFromHub bool // whether this node is dial-only, and the peer is one of its hubs
+
+	heardAt atomic.Int64             // in monotonic time
+	nodes   atomic.Pointer[[]NodeID] // the peer, and the relays that this node knows of
+	isDead  atomic.Bool
+}
+
+// callLinks is the set of a node's open callLinks. It is safe for concurrent use.
+type callLinks struct {
+	mu  sync.Mutex
+	all map[*callLink]struct{}
+}
+
+// watch wraps conn, whose peer has the given address and names. The caller must close the result.
+func (p *callPort) watch(conn transport.Link, addr transport.Addr, names []string) *callLink {
+	k := &callLink{Link: conn, port: p, serial: p.serial.Add(1), addr: addr, names: names}
+	k.heardAt.Store(p.now().Mono)
+	k.nodes.Store(new([]NodeID))
+	p.open.mu.Lock()
+	defer p.open.mu.Unlock()
+	if p.open.all == nil {
+		p.open.all = make(map[*callLink]struct{})
+	}
+	p.open.all[k] = struct{}{}
+	return k
+}
+
+// list returns the links in the order in which they were opened.
+func (s *callLinks) list() []*callLink {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.SortedFunc(maps.Keys(s.all), func(a, b *callLink) int { return cmp.Compare(a.serial, b.serial) })
+}
+
+// passes records that k passes through the given nodes, or ends at them.
+func (k *callLink) passes(ids ...NodeID) {
+	nodes := slices.Compact(slices.Concat(*k.nodes.Load(), ids))
+	k.nodes.Store(&nodes)
+}
+
+func (k *callLink) Recv() ([]byte, error) {
+	frame, err := k.Link.Recv()
+	if err == nil {
+		k.heardAt.Store(k.port.now().Mono)
+	} else if k.isDead.Load() {
+		err = fmt.Errorf("%.0w%w", err, errDeadPath)
+	}
+	return frame, err
+}
+
+func (k *callLink) Close() error {
+	k.port.open.mu.Lock()
+	delete(k.port.open.all, k)
+	k.port.open.mu.Unlock()
+	return k.Link.Close()
+}
+
+// closeLater closes k without blocking. If the node has stopped, closing the Transport has the same effect.
+func (k *callLink) closeLater() {
+	k.port.extensions.Go(fmt.Sprint("close call connection ", k.serial), func() { closeLink(k) })
+}
+
+// linkDown closes the call connections that have gone silent together with the gossip link k, if that has. Those are the
+// connections to or through its peer or, if all links are silent, all connections. It runs on the event loop.
+func (p *callPort) linkDown(k *link) {
+	since := p.clock.LastStep() - 2*int64(p.cfg.Timers.Ping)
+	if k == nil || k.heardAt > since {
+		return
+	}
+	isCutOff := true
+	for _, other := range p.links.open {
+		// A link that is newer than the silence says nothing about the connections that are older.
+		isCutOff = isCutOff && (other.heardAt <= since || other.openedAt > since)
+	}
+	suspects := slices.DeleteFunc(p.open.list(), func(c *callLink) bool {
+		return !isCutOff && !slices.Contains(*c.nodes.Load(), k.node)
+	})
+	closeSilent := func() {
+		for _, c := range suspects {
+			if c.heardAt.Load() <= since && !c.isDead.Swap(true) {
+				c.closeLater()
+			}
+		}
+	}
+	if wait := callQuiet - 2*p.cfg.Timers.Ping; wait > 0 && len(suspects) > 0 {
+		p.links.jobs.After(wait, closeSilent)
+	} else {
+		closeSilent()
+	}
+}
+
+// checkRelays returns an error if the connection k to peer passes through a member that is banned, or that is suspected
+// while k is silent. Another relay may then serve the caller.
+func (p *callPort) checkRelays(k *callLink, peer NodeID) error {
+	for _, id := range *k.nodes.Load() {
+		switch {
+		case id == peer:
+		case p.roster.isBarred(uint64(id)):
+			return fmt.Errorf("the relay, node %d, is banned", id)
+		case p.now().Mono-k.heardAt.Load() > int64(callQuiet) && !p.roster.isAlive(id) && p.descriptor(id) != nil:
+			return fmt.Errorf("the relay, node %d, is suspected of having failed", id)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,77 @@
+package wire
+
+import (
+	"bytes"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+// maxRoute is the maximum size of an encoded Route, in bytes. With a Hello, it fits in the 64 KiB that every transport
+// must carry.
+const maxRoute = 60 << 10
+
+// Route says where a call connection leads. The message with the same name in package gossippb documents the fields.
+type Route struct {
+	To     uint64
+	Ticket uint64
+	Relays uint64
+	Hello  []byte
+	Names  []string
+}
+
+// AppendRoute appends r to the frame b. It appends nothing if r is empty.
+func AppendRoute(b []byte, r Route) []byte {
+	if r.To == 0 && r.Ticket == 0 && r.Relays == 0 && len(r.Hello) == 0 && len(r.Names) == 0 {
+		return b
+	}
+	b, at := begin(b, frameRoute)
+	b = appendUint(b, routeTo, r.To)
+	b = appendFixed64(b, routeTicket, r.Ticket)
+	b = appendUint(b, routeRelays, r.Relays)
+	b = appendString(b, routeHello, string(r.Hello))
+	for _, name := range r.Names {
+		b = protowire.AppendString(protowire.AppendVarint(b, routeNames), name)
+	}
+	return end(b, at)
+}
+
+// IsRoute reports whether frame begins with a Route. On a gossip link, such a frame holds nothing else.
+func IsRoute(frame []byte) bool {
+	return len(frame) >= 2 && frame[0] == frameRoute&0x7f|0x80 && frame[1] == frameRoute>>7
+}
+
+// DecodeRoute returns the Route in frame, which is empty if there is none, and skips all other fields. The result does
+// not share memory with frame. An error wraps [ErrMalformed] or [ErrTooLarge].
+func DecodeRoute(frame []byte) (route Route, err error) {
+	var message []byte
+	r, found := reader{b: frame}, 0
+	for r.next() {
+		if r.tag == frameRoute {
+			message = r.bytes()
+			found++
+		}
+	}
+	switch {
+	case r.err != nil:
+		return Route{}, r.err
+	case found > 1:
+		return Route{}, malformed("frame has %d routes", found)
+	case len(message) > maxRoute:
+		return Route{}, tooLarge("route", len(message), maxRoute)
+	}
+	for r = (reader{b: message}); r.next(); {
+		switch r.tag {
+		case routeTo:
+			route.To = r.v
+		case routeTicket:
+			route.Ticket = r.v
+		case routeRelays:
+			route.Relays = r.v
+		case routeHello:
+			route.Hello = bytes.Clone(r.bytes())
+		case routeNames:
+			route.Names = append(route.Names, string(r.bytes()))
+		}
+	}
+	return route, r.err
+}
