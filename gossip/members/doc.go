@@ -13,6 +13,8 @@
 //		log.Print(e) // "node 3 failed"
 //	}
 //
+// [Owners] assigns each key to an owner and its fallbacks among the members, for example to shard a cache.
+//
 // # Failure detection
 //
 // A node is a member for as long as its descriptor is live. The descriptor is the entry that the node publishes

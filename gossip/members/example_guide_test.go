@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log"
 
+	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossip/members"
@@ -82,4 +83,19 @@ func Example_meta() {
 		cancel()
 	}
 	// Output: node 1 joined: "\xffbytes", <nil>
+}
+
+// This example finds the owners of a key among the members of a running node.
+func Example_owners() {
+	cfg := grapevine.Config{Cluster: "shop", Name: "web-1", Transport: gossiptest.NewNetwork(nil, nil).Listen("")}
+	node, err := grapevine.Start(context.Background(), cfg)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Close()
+
+	for _, m := range members.Owners(node.Members(), "user:7", 2, nil) { // the owner, and then one fallback
+		fmt.Println(m.Name)
+	}
+	// Output: web-1
 }

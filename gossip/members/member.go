@@ -33,7 +33,7 @@ func nameOf(kind string, n uint8, names ...string) string {
 }
 
 // A Member is a snapshot of one node as seen by a [View]. The View does not modify it later. Members can be
-// compared with ==.
+// compared with ==. A test can construct one with a literal and [Member.WithMeta].
 type Member struct {
 	NodeID  gossip.NodeID // the member's ID, which is 0 only in the zero Member
 	Name    string        // the member's Config.Name, or "" if it has no name
@@ -63,7 +63,23 @@ func (m Member) Descriptor() *gossip.NodeDescriptor {
 }
 
 // Meta returns a copy of the metadata in the member's latest descriptor, or nil if there is none.
-func (m Member) Meta() []byte { return m.Descriptor().GetMeta() }
+func (m Member) Meta() []byte { return syskeys.DecodeDescriptor([]byte(m.descriptor)).GetMeta() }
+
+// WithMeta returns a copy of m whose metadata is a copy of meta. It is for tests and mocks, and has no effect on any
+// node:
+//
+//	m := members.Member{NodeID: 1, Name: "web-1"}.WithMeta([]byte("10.0.0.1:80"))
+//
+// The other fields of the member's descriptor stay as they are, which in a Member literal is empty.
+func (m Member) WithMeta(meta []byte) Member {
+	// Neither call can fail: m.descriptor is empty or has been decoded before, and the encoder validates nothing.
+	var d gossip.NodeDescriptor
+	_ = d.UnmarshalVT([]byte(m.descriptor))
+	d.Meta = meta
+	encoded, _ := d.MarshalVT()
+	m.descriptor = string(encoded)
+	return m
+}
 
 // String formats m for logs, as "node 3 at 10.0.0.1:7946, suspect" or, if the member has a name, as `node 3 "web-1"
 // at 10.0.0.1:7946, suspect`. A dial-only member without an address is formatted as "node 3 (dial-only), suspect".
