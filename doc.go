@@ -25,6 +25,6 @@
 //   - [github.com/grapevine-go/grapevine/transport/streamtransport] connects nodes over TCP or TLS.
 //   - [github.com/grapevine-go/grapevine/resolver] discovers other nodes through DNS, files or HTTP.
 //
-// To test a program under simulated faults, set [Config.Host] to a host of
-// [github.com/grapevine-go/grapevine/gossiptest]. See README.md for an overview, and docs/guide for the user guide.
+// In a test, start nodes with StartNode from [github.com/grapevine-go/grapevine/gossiptest], or set [Config.Host] to
+// one of its hosts to simulate faults. See README.md for an overview, and docs/guide for the user guide.
 package grapevine

@@ -16,9 +16,10 @@
 //
 // # Nodes in an ordinary test
 //
-// [NewNode] starts a gossip node on an in-memory network, waits until it is connected, and stops it when the test
-// ends. [Start] does the same for an application that uses the node. [InfoOptions] lets go-cmp compare the
-// entries (called infos in the API) of two nodes. There are two ways to avoid waiting in real time:
+// [StartNode] starts a grapevine.Node on an in-memory network, waits until it and the other nodes there can call
+// each other, and closes it when the test ends. [NewNode] does the same for a bare gossip node, and [Start] runs an
+// application that uses a node. [InfoOptions] lets go-cmp compare the entries (called infos in the API) of two
+// nodes. There are two ways to avoid waiting in real time:
 //
 //   - Run the test in a [testing/synctest] bubble, with the default system clock. Time in a bubble jumps ahead
 //     whenever all of its goroutines are blocked.
@@ -33,7 +34,7 @@
 // # Related packages
 //
 //   - [conformance] checks a transport, store, resolver or clock against its contract.
-//   - [memnet] is the in-memory network that NewNode uses.
+//   - [memnet] is the in-memory network that StartNode and NewNode use.
 //   - [fault] describes faults as data.
 //   - gossipfake and gossipmock provide fakes and mocks of the plugin interfaces, for errors that are hard to
 //     provoke otherwise. gossipmock also mocks the node itself.

@@ -1,6 +1,7 @@
 package gossiptest_test
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -8,8 +9,10 @@ import (
 	bclock "github.com/benbjohnson/clock"
 	"github.com/golang/mock/gomock"
 
+	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipmock"
 )
@@ -26,6 +29,18 @@ func TestMock(t *testing.T) {
 	limit, _ := Limit.Read(node) // stands for your service, which takes a gossip.Replica
 	if err := Limit.Put(t.Context(), node, 2*limit, nil); !errors.Is(err, gossip.ErrLimit) {
 		t.Errorf("Put() = %v, want ErrLimit", err)
+	}
+}
+
+func TestGreet(t *testing.T) {
+	greet := calls.NewMethod("greet", gossip.JSON[string](), gossip.JSON[string](), nil)
+	cfg := grapevine.Config{Setup: func(n *grapevine.Node) error {
+		return greet.Handle(n, func(_ context.Context, _ calls.Caller, name string) (string, error) { return "hello " + name, nil })
+	}}
+	network := gossiptest.NewNetwork(nil, nil)
+	a, b := gossiptest.StartNode(t, network, cfg), gossiptest.StartNode(t, network, cfg)
+	if got, err := greet.Call(t.Context(), a, b.GetNodeID(), "a"); got != "hello a" {
+		t.Errorf("Call() = %q, %v, want a greeting", got, err)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,7 +15,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// A Node is a gossip node that runs on an in-memory network for the duration of a test.
+// A Node is a gossip node that runs on an in-memory network for the duration of a test. For a node that also has
+// members, calls and events as methods, use [StartNode].
 type Node struct {
 	*gossip.Gossip
 	Network *Network       // the network that the node listens on
@@ -51,7 +53,11 @@ const clusterID = "gossiptest"
 // stopped the node.
 //
 // The first node on a network is connected immediately, and later nodes are connected once they have heard from a
-// peer. NewNode has no timeout of its own. It fails the test if the node stops, but blocks if the node cannot join.
+// peer. That wait has no timeout: NewNode fails the test if the node stops, but blocks if the node cannot join.
+//
+// NewNode then waits until the node and the others in its cluster know each other as members, so that calls between
+// them succeed. It skips the nodes that have stopped or left, and those that the network has cut off. If something
+// else keeps two nodes apart for five seconds, NewNode logs that and returns.
 //
 // With a manual clock, such as a [Clock] or a wrapped Mock, nodes on a zero-latency network join and replicate while
 // the time stands still. Move the clock with [Advance]. If such a node does not stop, for example because a callback
@@ -62,18 +68,12 @@ func NewNode(t testing.TB, opts *NodeOptions) *Node {
 	t.Helper()
 	opts = cmp.Or(opts, &NodeOptions{})
 	n := &Node{Network: cmp.Or(opts.Network, NewNetwork(nil, nil))}
-	tr := n.Network.Listen("")
-	id := gossip.NodeID(n.Network.NextID())
-	cfg := gossip.Config{
-		ClusterID:    clusterID,
-		Transport:    tr,
-		Resolvers:    []resolver.Resolver{n.Network.Resolver()},
-		NodeID:       id,
-		Seed:         uint64(id),
-		KeepSentinel: id == 1,
-		Clock:        n.Network.Clock(),
-		Interval:     Interval,
-	}
+	cfg := nextConfig(n.Network)
+	// Nodes from StartNode write the entry that Connected waits for only after a delay, which a manual clock never ends.
+	earlier := residents(n.Network)
+	isFirst := len(earlier) > 0 && !slices.ContainsFunc(earlier, func(r *resident) bool { return !r.hasView })
+	cfg.KeepSentinel = cfg.NodeID == 1 || isFirst
+	tr := cfg.Transport
 	if opts.Configure != nil {
 		opts.Configure(&cfg)
 	}
@@ -91,7 +91,22 @@ func NewNode(t testing.TB, opts *NodeOptions) *Node {
 	case <-ended: // the cleanup reports the error
 		t.Fatalf("gossiptest: node %d stopped before it was connected", cfg.NodeID)
 	}
+	introduce(t, n.Network, &resident{g: g, addr: n.Addr, cfg: cfg})
 	return n
+}
+
+// nextConfig adds an endpoint to network, and returns the default configuration of a node that uses it.
+func nextConfig(network *Network) gossip.Config {
+	id := network.NextID()
+	return gossip.Config{
+		ClusterID: clusterID,
+		Transport: network.Listen(""),
+		Resolvers: []resolver.Resolver{networkResolver{network.Resolver()}},
+		NodeID:    gossip.NodeID(id),
+		Seed:      id,
+		Clock:     network.Clock(),
+		Interval:  Interval,
+	}
 }
 
 // Stop shuts the node down cleanly and returns the result of its Run method. The node does not leave the cluster

@@ -1,7 +1,8 @@
 // Package gossipmock provides github.com/golang/mock mocks of a node and of its plugins.
 //
 // To test a service without a node, give it a [MockReader], [MockWriter] or [MockInfoWatcher], or a [MockReplica],
-// which is all three. [MockMemberLister] and [MockMemberWatcher] stand in for the member list.
+// which is all three. [MockMemberLister] and [MockMemberWatcher] stand in for the member list; construct their
+// members with a literal and Member.WithMeta.
 // [MockCallClient], [MockQuerier] and [MockCallServer] stand in for a node in calls and queries, and [MockPublisher]
 // and [MockSubscriber] in events. To return an iterator from a mock, use slices.Values or maps.All. events.MakeEvent
 // and events.MakeGap create the values for a MockSubscriber.

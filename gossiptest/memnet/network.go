@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/internal/sim/nethook"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -47,6 +48,8 @@ import (
 // links affects them in the order in which they were opened. The network does not control how the caller's
 // goroutines are scheduled.
 type Network struct {
+	networkHook
+
 	clock    clock.Clock
 	maxFrame int
 
@@ -63,6 +66,9 @@ type Network struct {
 	stats     Stats
 	traffic
 }
+
+// networkHook is an alias so that the embedded field of Network is not exported.
+type networkHook = nethook.Hook
 
 // Options configures a [Network]. The zero value gives a network with no latency.
 type Options struct {
@@ -99,7 +105,7 @@ func New(clk clock.Clock, opts *Options) *Network {
 		panic(fmt.Sprintf("memnet: New: negative MaxFrame %d", opts.MaxFrame))
 	}
 	checkLatency("New", opts.Latency)
-	return &Network{
+	n := &Network{
 		clock:     cmp.Or(clk, clock.System()),
 		maxFrame:  cmp.Or(opts.MaxFrame, defaultMaxFrame),
 		endpoints: make(map[transport.Addr]*endpoint),
@@ -107,6 +113,8 @@ func New(clk clock.Clock, opts *Options) *Network {
 		links:     make(map[route]LinkOptions),
 		oneWay:    make(map[route]bool),
 	}
+	nethook.Of(n).Connects = n.connects
+	return n
 }
 
 // Listen creates an endpoint with the given name and returns its transport, which the caller must close. If name is
@@ -266,6 +274,14 @@ func (n *Network) Silence(addr transport.Addr) {
 	if ep := n.endpoints[addr]; ep != nil {
 		ep.silent = true
 	}
+}
+
+// connects implements [nethook.Network.Connects].
+func (n *Network) connects(a, b transport.Addr) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	isUp := func(ep *endpoint) bool { return ep != nil && !ep.closed && !ep.silent }
+	return isUp(n.endpoints[a]) && isUp(n.endpoints[b]) && !n.isCut(route{a, b}) && !n.isCut(route{b, a})
 }
 
 // isCut reports whether route p is blocked by Partition or OneWay. n.mu must be held.

@@ -1,0 +1,122 @@
+package gossiptest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
+	"github.com/grapevine-go/grapevine/storage"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// StartNode starts a [grapevine.Node] on an in-memory network, and closes it when the test ends. If network is nil, the
+// node is alone on a new network. Otherwise it joins the nodes that StartNode and [NewNode] have started there:
+//
+//	network := gossiptest.NewNetwork(nil, nil)
+//	a := gossiptest.StartNode(t, network, grapevine.Config{Name: "a", Setup: register})
+//	b := gossiptest.StartNode(t, network, grapevine.Config{Name: "b", Setup: register})
+//
+// When StartNode returns, the node and the others list each other as members, and calls between them succeed. It waits
+// for that as NewNode does, and fails the test if [grapevine.Start] returns an error.
+//
+// The configuration may be empty, or be the one used in production. As with a [grapevine.Config.Host], which must be
+// nil, the network replaces Listen, Advertise, Seeds, Keys and TLS, and its clock is the default Clock. Dir is replaced
+// by a store in memory, which a later node with the same Name and Dir takes over. Cluster has a default, the gossip
+// interval is [Interval], and a node that is alone on the network calls Bootstrap. To inject faults, pass
+// transport.MakeAddr("mem", node.Addr()) to the methods of the network.
+//
+// StartNode advances a manual clock only if the node cannot join otherwise: if the network has latency, if the node
+// has the Name of an earlier one, or if WaitReady is set and the node is not the first.
+//
+// StartNode must be called from the goroutine running the test. It may be called in a testing/synctest bubble.
+func StartNode(t testing.TB, network *Network, cfg grapevine.Config) *grapevine.Node {
+	t.Helper()
+	if cfg.Host != nil || cfg.Transport != nil {
+		t.Fatalf("gossiptest: StartNode: Config.Host and Config.Transport must be nil, because the network replaces them")
+	}
+	network = cmp.Or(network, NewNetwork(nil, nil))
+	h := &networkHost{cfg: nextConfig(network)}
+	h.cfg.Store = new(storage.Memory)
+	for _, r := range residents(network) {
+		switch {
+		case !isDone(r.g.Done()):
+			h.running++
+		case cfg.Dir != "" && r.dir == cfg.Dir && cfg.Name != "" && r.cfg.Name == cfg.Name:
+			h.cfg.Store = r.cfg.Store
+		}
+	}
+	r := &resident{addr: h.cfg.Transport.Addr(), dir: cfg.Dir, hasView: true}
+	configure := cfg.Configure
+	cfg.Configure = func(c *gossip.Config) {
+		if configure != nil {
+			configure(c)
+		}
+		r.cfg = *c
+	}
+	cfg.Host, cfg.Cluster = h, cmp.Or(cfg.Cluster, clusterID)
+	n, err := grapevine.Start(t.Context(), cfg)
+	if err != nil {
+		h.cfg.Transport.Close() // Start does not ask its Host for the transport if cfg is invalid
+		t.Fatalf("gossiptest: %v", err)
+	}
+	r.g = n.Gossip
+	clk, _ := n.Clock().(clock.Manual)
+	runUntilStopped(t, fmt.Sprintf("node %d: ", n.GetNodeID()), clk, crashable{n})
+	if clk != nil {
+		advanceUntilJoined(clk, network, r, cfg.WaitReady)
+	}
+	introduce(t, network, r)
+	return n
+}
+
+// advanceUntilJoined moves clk until r and its cluster know each other and, if waitReady is set, r is ready. It gives
+// up after introduceTimeout on clk. It moves the clock only while all goroutines are blocked, so that the time at which
+// it returns does not depend on the load of the machine.
+func advanceUntilJoined(clk clock.Manual, network *Network, r *resident, waitReady bool) {
+	ctx, cancel := context.WithCancel(context.Background())
+	ready := make(chan struct{})
+	go func() {
+		defer close(ready)
+		if waitReady {
+			_ = r.g.WaitReady(ctx) // fails only if the node has stopped, which the test's cleanup reports
+		}
+	}()
+	defer func() { cancel(); <-ready }()
+	isStranger := func(other *resident) bool { return !r.knows(other) || !other.knows(r) }
+	var waiter goroutines.Waiter
+	for range introduceTimeout / Interval {
+		if waiter.Wait(settleTimeout) != "" || isDone(ready) && !slices.ContainsFunc(r.cluster(network), isStranger) {
+			return
+		}
+		clk.Advance(Interval)
+	}
+}
+
+// A networkHost is the grapevine.Host of a node on an in-memory network.
+type networkHost struct {
+	cfg     gossip.Config
+	running int // the number of other nodes that are running on the network
+}
+
+func (h *networkHost) Config() gossip.Config { return h.cfg }
+
+// Index and Run make grapevine.Start bootstrap the cluster if no other node is running.
+func (h *networkHost) Index() int { return h.running }
+func (h *networkHost) Run() int   { return 1 }
+
+// crashable is a node whose Run method does not report a call of Network.Crash as an error.
+type crashable struct{ node *grapevine.Node }
+
+func (c crashable) Run(ctx context.Context) error {
+	if err := c.node.Run(ctx); !errors.Is(err, transport.ErrClosed) {
+		return err
+	}
+	return nil
+}
