@@ -168,11 +168,11 @@ func (e *Endpoint) countHandled(ctx context.Context, method string, kind wire.Ca
 		o, err = failedTooLarge, gossip.ErrTooLarge
 	case wire.CallFailed:
 		e.stats.HandlerErrors++
-		switch err = ctx.Err(); err {
-		case nil:
+		switch deadline, ok := ctx.Deadline(); {
+		case ctx.Err() == nil:
 			o, err = failedHandler, &HandlerError{Text: string(payload)}
-		case context.DeadlineExceeded:
-			o = failedTimeout
+		case ctx.Err() == context.DeadlineExceeded, ok && time.Until(deadline).Abs() < deadlineSlack:
+			o, err = failedTimeout, context.DeadlineExceeded
 		default:
 			o = interrupted
 		}
@@ -188,6 +188,10 @@ func (e *Endpoint) countHandled(ctx context.Context, method string, kind wire.Ca
 		t.noteFailure(method, e.g.GetNodeID(), o != failedBadRequest, err)
 	}
 }
+
+// deadlineSlack is how close to its deadline a request must be canceled to count as a timeout. A caller whose deadline
+// passes cancels its request, and that message races with the handler's own timer.
+const deadlineSlack = 10 * time.Millisecond
 
 // An outcome classifies how a call ended.
 type outcome uint8
