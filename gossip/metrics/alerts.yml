@@ -369,6 +369,19 @@ groups:
             Gossip.Callbacks identify it, and a goroutine profile shows where it is blocked. If you cannot
             investigate now, restart the application.
 
+      - alert: GrapevineCallsFailing
+        expr: >-
+          sum by (job, instance, method) (rate(grapevine_method_calls_total{result!~"ok|interrupted"}[5m]))
+          / sum by (job, instance, method) (rate(grapevine_method_calls_total[5m])) > 0.01
+        for: 10m # longer than the range above, so that the calls lost in one crash do not fire the alert
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the calls of {{ or $labels.method \"other methods\" }} from {{ $labels.instance }} fail"
+          description: >-
+            The label "result" of grapevine_method_calls_total gives the cause. The node's live page also
+            shows the latest error, which names the member that was called.
+
       - alert: GrapevineInfosLate
         expr: >-
           histogram_quantile(0.99, sum by (job, instance, le) (

@@ -385,6 +385,22 @@ tests:
         eval_time: 40m
         exp_samples: [{labels: '{alertname="GrapevineCallbackLate", job="j", instance="bad"}', value: 1}]
 
+  - name: GrapevineCallsFailing
+    interval: 30s
+    input_series:
+      - {series: 'grapevine_method_calls_total{job="j",instance="bad",method="get",result="ok"}', values: '0+92x80'}
+      - {series: 'grapevine_method_calls_total{job="j",instance="bad",method="get",result="timeout"}', values: '0+8x80'}
+      - {series: 'grapevine_method_calls_total{job="j",instance="bad",method="put",result="ok"}', values: '0+100000x80'}
+      - {series: 'grapevine_method_calls_total{job="j",instance="good",method="get",result="ok"}', values: '0+1000x80'}
+      - {series: 'grapevine_method_calls_total{job="j",instance="good",method="get",result="busy"}', values: '0+9x80'}
+      - {series: 'grapevine_method_calls_total{job="j",instance="good",method="get",result="interrupted"}', values: '0+500x80'}
+      - {series: 'grapevine_method_calls_total{job="j",instance="one crash",method="get",result="ok"}', values: '0+100x80'}
+      - {series: 'grapevine_method_calls_total{job="j",instance="one crash",method="get",result="unreachable"}', values: '0x10 300x70'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="GrapevineCallsFailing", job="j", instance="bad"}', value: 1}]
+
   - name: GrapevineInfosLate
     interval: 30s
     input_series:
