@@ -39,6 +39,7 @@ func For(g *gossip.Gossip) *Bus {
 	return hook.Attach(node, func(c *hook.Callbacks) *Bus {
 		b := &Bus{g: g, node: node, senders: newSenders(node.Instance()), subscriptions: make(map[string][]*subscription)}
 		c.Notice, c.Maintain = b.notice, b.maintain
+		c.Subscriptions = b.countSubscriptions
 		return b
 	})
 }
@@ -73,4 +74,15 @@ func (b *Bus) Stats() Stats {
 		Topics:        len(b.senders.open),
 		Subscriptions: subscriptions,
 	}
+}
+
+// countSubscriptions returns the number of active subscriptions to each topic.
+func (b *Bus) countSubscriptions() map[string]int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	counts := make(map[string]int, len(b.subscriptions))
+	for topic, all := range b.subscriptions {
+		counts[topic] = len(all)
+	}
+	return counts
 }

@@ -96,6 +96,9 @@ func (s state) Problems() []counter {
 	return slices.DeleteFunc(s.Counters(), func(c counter) bool { return !c.Problem || c.Value == 0 })
 }
 
+// AllProblems returns the rows of the page's table of problems.
+func (s state) AllProblems() []counter { return append(s.FailingCalls(), s.Problems()...) }
+
 // Refusals returns the refusal reasons that have occurred at least once.
 func (s state) Refusals() []refusal {
 	return slices.DeleteFunc(refusals(s.Stats), func(r refusal) bool { return r.Refused+r.ByPeers == 0 })

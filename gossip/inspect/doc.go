@@ -5,11 +5,15 @@
 //
 // The page opens with a one-line verdict on the health of the node and the cluster. Below the verdict it shows:
 //
-//   - a diagram of the cluster and a table of its members
+//   - a diagram of the cluster and a table of its members, with their metadata
 //   - the events of the last hour, if [Options.History] is set
 //   - the node's links, and any callbacks that are lagging
+//   - the calls that the node has made and handled, by method, and the topics of events
 //   - a searchable list of entries (called infos in the API)
 //   - refused links and the counters of [gossip.Stats], each with an explanation
+//
+// The verdict reports a method as failing while at least 1% of its calls in the last minute have failed. Calls that
+// were canceled or met a shutdown do not count as failed; see [calls.Counts].
 //
 // The page refreshes every second, or less often if responses are slow. Without JavaScript it shows a snapshot.
 //
@@ -28,7 +32,8 @@
 //
 //   - "./" is the page. It accepts the parameters of info.json and infos.json, and "member", a substring that
 //     filters the member table. It lists application keys before system keys.
-//   - "state.json" returns the verdict, the node's status, its links, the members, the events and the counters.
+//   - "state.json" returns the verdict, the node's status, its links, the members, the events, the calls,
+//     the topics and the counters. In a cluster of more than 64 members, it may truncate their metadata.
 //   - "infos.json?q=text&after=key" returns up to 100 entries whose keys contain the text, in key order. The list
 //     starts after the key given in "after", or at the first key if that parameter is absent.
 //   - "info.json?key=key" returns one entry, with the details from [gossip.Gossip.Explain].
@@ -41,8 +46,9 @@
 //
 // # Security
 //
-// The page reveals the cluster's keys, values and addresses. As with profiles, serve it only where operators alone
-// can reach it. Use [Options.HideValues] to keep sensitive values off the page.
+// The page reveals the cluster's keys, values, addresses and metadata, and the errors of calls. As with profiles,
+// serve it only where operators alone can reach it. Use [Options.HideValues] to keep sensitive values off the
+// page.
 //
 // The page is read-only unless [Options.Allow] is set. With Allow, it has forms to write and delete entries, and a
 // button for each of [Options.Actions]. Scripts can post the same forms:

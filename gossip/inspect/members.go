@@ -48,6 +48,11 @@ type member struct {
 	Hops     int           `json:"hops"`          // number of links that the member's descriptor crossed to reach this node
 	Via      gossip.NodeID `json:"via,omitempty"` // the peer that delivered the descriptor, or 0 if unknown
 	Link     *link         `json:"-"`             // this node's link to the member, or nil
+
+	// Meta is the member's metadata, which may be truncated or hidden. It is the zero value if the member has none.
+	Meta value `json:"meta,omitzero"`
+
+	meta []byte // the whole metadata
 }
 
 // These are the states of a member. Package members defines the states alive, suspect and failed; this package adds
@@ -71,6 +76,8 @@ const (
 	maxUnsorted     = 20
 	maxScanned      = 100_000
 	maxScannedBytes = 32 << 20
+	// maxAllMeta is the number of bytes of metadata that the members share. Each gets at least maxPreview.
+	maxAllMeta = 256 << 10
 )
 
 // scan yields, in key order, the entries whose keys start with prefix and are greater than lastKey. It stops early, and
@@ -121,7 +128,8 @@ func (h *handler) members(s *state) memberList {
 			continue
 		}
 		m := member{ID: id, Address: d.GetAddress().GetAddress(), Build: d.GetBuild(),
-			DialOnly: d.GetDialOnly(), Draining: d.GetDraining(), State: alive, Self: id == s.Node.ID, Hops: info.Hops}
+			DialOnly: d.GetDialOnly(), Draining: d.GetDraining(), State: alive, Self: id == s.Node.ID, Hops: info.Hops,
+			meta: d.GetMeta()}
 		if gossip.CheckName(d.GetName()) == nil {
 			m.Name = d.GetName()
 		}
@@ -156,6 +164,9 @@ func (h *handler) members(s *state) memberList {
 	slices.SortFunc(list.List, func(a, b member) int {
 		return cmp.Or(cmp.Compare(a.rank(many), b.rank(many)), cmp.Compare(a.ID, b.ID))
 	})
+	for i := range list.List {
+		list.List[i].Meta = h.meta(&list.List[i], max(maxPreview, maxAllMeta/len(list.List)))
+	}
 	list.all = list.List
 	list.limit()
 	for i := range list.List {
@@ -165,6 +176,14 @@ func (h *handler) members(s *state) memberList {
 		}
 	}
 	return list
+}
+
+// meta returns up to limit bytes of m's metadata. The metadata is part of the member's descriptor, and is hidden with it.
+func (h *handler) meta(m *member, limit int) value {
+	if len(m.meta) == 0 {
+		return value{}
+	}
+	return h.value(gossip.MakeNodeIDKey(m.ID), m.meta, min(limit, gossip.MaxMeta))
 }
 
 // missing returns the failed members that are absent from the given list because their descriptors are gone. It
@@ -181,7 +200,7 @@ func (h *handler) missing(list []member) (all []member) {
 	for _, m := range view.Members() {
 		if m.State == members.StateFailed && !known[m.NodeID] {
 			all = append(all, member{ID: m.NodeID, Name: m.Name, Address: m.Address, Build: m.Descriptor().GetBuild(),
-				Zone: m.Zone, DialOnly: m.DialOnly, Draining: m.Draining, State: failed, Since: &m.Since})
+				Zone: m.Zone, DialOnly: m.DialOnly, Draining: m.Draining, State: failed, Since: &m.Since, meta: m.Meta()})
 		}
 	}
 	return all
@@ -201,6 +220,11 @@ func (l memberList) Zoned() bool {
 	return slices.ContainsFunc(l.all, func(m member) bool { return m.Zone != "" })
 }
 
+// HasMeta reports whether any member has metadata.
+func (l memberList) HasMeta() bool {
+	return slices.ContainsFunc(l.all, func(m member) bool { return len(m.meta) > 0 })
+}
+
 // Role returns the page's label for a member that only dials out, and "" for any other member.
 func (m member) Role() string {
 	if m.DialOnly {
@@ -217,12 +241,13 @@ func (m member) Note() string {
 	return ""
 }
 
-// find returns the members whose name, ID, address, zone, role, build or state contains the given text, ignoring case.
+// find returns the members whose name, ID, address, zone, role, build, state or visible metadata contains the given
+// text, ignoring case.
 func (l memberList) find(text string) memberList {
 	text = strings.ToLower(strings.TrimSpace(text))
 	l.List = slices.DeleteFunc(slices.Clone(l.all), func(m member) bool {
 		about := strings.Join([]string{m.Name, strconv.FormatUint(uint64(m.ID), 10), m.Address, m.Build, m.State,
-			stateLabel(m.State), m.Note(), m.Zone, m.Role()}, "\n")
+			stateLabel(m.State), m.Note(), m.Zone, m.Role(), m.Meta.Text}, "\n")
 		return !strings.Contains(strings.ToLower(about), text)
 	})
 	l.limit()

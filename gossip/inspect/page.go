@@ -2,6 +2,7 @@ package inspect
 
 import (
 	"bytes"
+	"encoding/hex"
 	"html/template"
 	"maps"
 	"net/http"
@@ -12,8 +13,9 @@ import (
 )
 
 var page = template.Must(template.New("page.html").Funcs(template.FuncMap{
-	"ago": ago, "count": count, "label": label, "named": named, "plural": plural, "seconds": seconds, "short": short,
-	"shortKey": shortKey, "size": size, "span": span, "stateLabel": stateLabel, "visible": visible,
+	"ago": ago, "causeList": causeList, "count": count, "dump": hex.Dump, "label": label, "named": named,
+	"plural": plural, "seconds": seconds, "short": short, "shortKey": shortKey, "size": size, "span": span,
+	"stateLabel": stateLabel, "visible": visible,
 }).ParseFS(assets, "page.html"))
 
 // pageData is the input to the template page.html.
@@ -34,6 +36,7 @@ type pageData struct {
 	Info     *explanation
 	Route    *route
 	Selected *member // the selected member, or nil if Key is not a member's descriptor
+	Meta     value   // the whole metadata of Selected
 	Address  string  // relative URL of this page, with its parameters
 	PageOf   func(gossip.NodeID) string
 
@@ -77,6 +80,7 @@ func (h *handler) page(r *http.Request, errText string) func(*http.Request) ([]b
 		for i, m := range data.State.Members.all {
 			if gossip.MakeNodeIDKey(m.ID) == data.Key {
 				data.Selected = &data.State.Members.all[i]
+				data.Meta = h.meta(data.Selected, gossip.MaxMeta)
 			}
 		}
 		if !data.Brief {

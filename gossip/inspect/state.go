@@ -28,6 +28,9 @@ type state struct {
 	// Callbacks lists the application's callbacks and watches, longest lag first.
 	Callbacks []callback `json:"callbacks"`
 
+	Calls  []method  `json:"calls"` // sorted by name
+	Topics topicList `json:"topics"`
+
 	Usage usage `json:"usage"`
 
 	Stats gossip.Stats `json:"stats"`
@@ -160,6 +163,7 @@ func (h *handler) state() state {
 		s.Callbacks = append(s.Callbacks, callback{c.Name, c.Behind.Seconds()})
 	}
 	s.Events = h.opts.History.last(s.Time)
+	s.Calls, s.Topics = h.methods(), h.topics(s.Time)
 	s.Members = h.members(&s)
 	for _, m := range s.Members.all {
 		if m.Self && m.Build != "" {
@@ -182,15 +186,18 @@ func (s state) Lagging() []callback {
 	return s.Callbacks[:n]
 }
 
-// Delay returns an upper bound on a quantile of the time that entries from other nodes took to arrive. The argument
-// share selects the quantile, such as 0.99 for the 99th percentile. Delay returns 0 if there are no samples or the
+// Delay returns an upper bound on a quantile of the time that entries from other nodes took to arrive.
+func (s state) Delay(share float64) time.Duration { return quantile(s.Stats.Delays, share) }
+
+// quantile returns an upper bound on a quantile of a histogram with the buckets of gossip.DelayBound. The argument
+// share selects the quantile, such as 0.99 for the 99th percentile. The result is 0 if there are no samples or the
 // quantile is beyond the histogram's range.
-func (s state) Delay(share float64) time.Duration {
+func quantile(buckets [gossip.DelayBuckets]uint64, share float64) time.Duration {
 	total, count := uint64(0), uint64(0)
-	for _, n := range s.Stats.Delays {
+	for _, n := range buckets {
 		total += n
 	}
-	for i, n := range s.Stats.Delays[:gossip.DelayBuckets-1] { // the last bucket has no upper bound
+	for i, n := range buckets[:gossip.DelayBuckets-1] { // the last bucket has no upper bound
 		if count += n; total > 0 && float64(count) >= share*float64(total) {
 			return gossip.DelayBound(i)
 		}

@@ -140,6 +140,10 @@ func assess(s *state) verdict {
 		say(levelWarning, fmt.Sprintf("Several members advertise the same address, %s: %s.", addr, several),
 			"At most one of them is reachable. Give each node's transport its own advertised address.")
 	}
+	failing := s.callProblems()
+	for _, p := range failing[:min(len(failing), 3)] {
+		say(levelWarning, p.headline, p.detail)
+	}
 	if s.Node.ID == 0 {
 		say(levelWarning, "This node has no ID yet.",
 			"It receives entries, but cannot publish any until the application sets an ID.")

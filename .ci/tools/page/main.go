@@ -1,8 +1,9 @@
 // Command page tests the live page of package inspect in Chromium. It runs examples/cluster, opens the URL that the
 // example prints, and then writes entries, partitions the cluster and kills a node. It fails if the page does not
 // reflect those events, logs an error to the console, contacts another host, or has an accessibility violation
-// according to axe-core, which it downloads with npm. Finally, it tests gossipd's page at a non-loopback address
-// and behind a reverse proxy. Screenshots are saved in .ci/out/page.
+// according to axe-core, which it downloads with npm. It then tests metadata, calls and topics that contain markup,
+// and finally gossipd's page at a non-loopback address and behind a reverse proxy.
+// Screenshots are saved in .ci/out/page.
 //
 //	go -C .ci/tools run ./page
 //	go -C .ci/tools run ./page -picture ../../docs/page.png	# also updates the README's screenshot
@@ -11,7 +12,6 @@ package main
 import (
 	"bufio"
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"log"
@@ -30,6 +30,9 @@ import (
 const root = "../.."
 
 const shots = root + "/.ci/out/page"
+
+// programs lists the directories of the programs whose pages are tested.
+var programs = []string{"examples/cluster", "examples/gossipd", "gossip/inspect/testdata/service"}
 
 func main() {
 	nodes := flag.Int("nodes", 7, "number of nodes to run, at least 4")
@@ -51,11 +54,11 @@ func run(ctx context.Context, nodes int, picture string) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	for _, example := range []string{"cluster", "gossipd"} { // built separately, because they are in different modules
-		build := exec.CommandContext(ctx, "go", "-C", filepath.Join(root, "examples", example), "build", "-o", dir, ".")
+	for _, program := range programs { // built separately, because they are in different modules
+		build := exec.CommandContext(ctx, "go", "-C", filepath.Join(root, program), "build", "-o", dir, ".")
 		build.Stderr = os.Stderr
 		if err := build.Run(); err != nil {
-			return fmt.Errorf("build examples/%s: %w", example, err)
+			return fmt.Errorf("build %s: %w", program, err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
@@ -64,7 +67,7 @@ func run(ctx context.Context, nodes int, picture string) error {
 	if err != nil {
 		return err
 	}
-	link, cluster, err := start(ctx, filepath.Join(dir, "cluster"), nodes)
+	link, cluster, err := start(exec.CommandContext(ctx, filepath.Join(dir, "cluster"), "-nodes", strconv.Itoa(nodes)))
 	if err != nil {
 		return err
 	}
@@ -74,12 +77,14 @@ func run(ctx context.Context, nodes int, picture string) error {
 	if err := check(ctx, link, cluster, nodes, picture, axe); err != nil {
 		return err
 	}
+	if err := checkService(ctx, dir, axe); err != nil {
+		return err
+	}
 	return checkRemote(ctx, dir, axe)
 }
 
-// start runs examples/cluster and returns the URL that it prints.
-func start(ctx context.Context, program string, nodes int) (link string, cluster *exec.Cmd, err error) {
-	cmd := exec.CommandContext(ctx, program, "-nodes", strconv.Itoa(nodes))
+// start starts a program that runs a cluster, and returns the URL that it prints.
+func start(cmd *exec.Cmd) (link string, cluster *exec.Cmd, err error) {
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -94,7 +99,7 @@ func start(ctx context.Context, program string, nodes int) (link string, cluster
 		}
 	}
 	kill(cmd)
-	return "", nil, errors.New("examples/cluster exited without printing the URL of its page")
+	return "", nil, fmt.Errorf("%s exited without printing the URL of its page", filepath.Base(cmd.Path))
 }
 
 // kill kills a process and waits for it to exit.

@@ -101,6 +101,9 @@ type Callbacks struct {
 	// when the node leaves or stops.
 	Maintain func(t Turn)
 
+	// Subscriptions returns the number of active subscriptions to each topic. Only the status page calls it.
+	Subscriptions func() map[string]int
+
 	// Drain refuses new work from now on. It returns a channel that is closed once the work in progress has finished.
 	Drain func() <-chan struct{}
 

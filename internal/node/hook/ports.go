@@ -3,6 +3,7 @@ package hook
 import (
 	"context"
 	"errors"
+	"iter"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -56,6 +57,10 @@ type Entries interface {
 	// because the age of an entry does not include its time in transit. Lookup ignores queued writes, which the node
 	// may still refuse.
 	Lookup(key string) (value string, written time.Duration, ok bool)
+
+	// Events yields the key of each live entry under EventPrefix, and the time that Lookup returns for it, in key
+	// order. Unlike the public iterators, it does not copy the values.
+	Events() iter.Seq2[string, time.Duration]
 
 	// AwaitRunning waits until the node is running, and returns its incarnation.
 	AwaitRunning(ctx context.Context) (incarnation uint64, err error)
