@@ -22,7 +22,8 @@ func (g *Gossip) initHook() {
 		relays: relays{retiring: make(chan struct{}), retired: make(chan struct{})}}
 	g.callPort.ctx, g.callPort.cancel = context.WithCancel(context.Background())
 	*hook.Of(&g.nodeHook) = hook.Node{Host: host{g}, Conns: &g.callPort, Entries: host{g}, Tallies: host{g},
-		Stopping: g.stopped, Clock: g.cfg.Clock, Scheduler: g.sched, Goroutines: &g.goroutines}
+		Created: time.Duration(g.now().Mono), Stopping: g.stopped,
+		Clock: g.cfg.Clock, Scheduler: g.sched, Goroutines: &g.goroutines}
 }
 
 // maintainExtensions lets the extensions write their entries. It must not be called during a step.
@@ -96,6 +97,51 @@ func (h host) Events() iter.Seq2[string, time.Duration] {
 			}
 		}
 	}
+}
+
+func (h host) Each(family, prefix string, f func(key, value string, written time.Duration)) {
+	for _, rec := range h.g.records.Within(h.g.now().Mono, family, prefix) {
+		f(rec.Key(), rec.Value(), time.Duration(rec.Born))
+	}
+}
+
+// queryLoop runs f on the event loop, between two steps, and returns its result. It returns the zero value if the node
+// is not running. The argument subject describes the query to a simulation.
+func queryLoop[T any](g *Gossip, subject string, f func(*loop) T) (result T) {
+	if !g.snapshot.Load().running {
+		return result
+	}
+	reply := make(chan T, 1)
+	g.post("query", subject, "", func() { g.inbox.put(message{kind: inQuery, body: func(l *loop) { reply <- f(l) }}) })
+	select {
+	case result = <-reply:
+	case <-g.stopped:
+	}
+	g.gate("query")
+	return result
+}
+
+func (h host) HasEarlierWrites(key string, incarnation uint64) bool {
+	return queryLoop(h.g, key, func(l *loop) bool {
+		// An entry that was restored from a disk has a new writer, and other nodes may have restored its predecessors.
+		// A ready node has those too.
+		rec := l.g.records.Get(key)
+		return rec != nil && (rec.Incarnation == incarnation && rec.Node != 0 || l.core.Ready()) &&
+			l.core.HasWritesBefore(rec)
+	})
+}
+
+func (h host) LatestRun(id uint64) (incarnation uint64, startedBy time.Duration) {
+	key := MakeNodeIDKey(NodeID(id))
+	rec := queryLoop(h.g, key, func(l *loop) *core.Record { return l.core.Record(key) }) // may be a tombstone
+	if rec == nil || rec.Node != id {
+		return 0, 0
+	}
+	return rec.Incarnation, time.Duration(rec.Born)
+}
+
+func (h host) MayChangeID() bool {
+	return h.g.cfg.KeepNodeID && queryLoop(h.g, "", func(l *loop) bool { return l.identity.mayRename() })
 }
 
 func (h host) AwaitRunning(ctx context.Context) (uint64, error) {

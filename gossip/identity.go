@@ -52,6 +52,11 @@ func (i *identity) newID() NodeID {
 	return NodeID(max(1, wire.Hash(i.instance, uint64(i.self()))>>12))
 }
 
+// mayRename reports whether the node can still switch to a new ID without stopping.
+func (i *identity) mayRename() bool {
+	return i.cfg.KeepNodeID && (i.linkedAt == 0 || i.now().Mono-i.linkedAt <= renameWindowPings*int64(i.cfg.Timers.Ping))
+}
+
 // handleDuplicate is called when this node has to give up its ID, because the process at the address winner uses
 // the same ID. Without KeepNodeID, the node stops. With KeepNodeID, a node that has only just joined switches to a
 // new ID and keeps running, while a node that joined earlier persists a new ID for its next start and then stops.
@@ -61,7 +66,7 @@ func (i *identity) handleDuplicate(winner wire.Addr) (fatal error) {
 	switch {
 	case !i.cfg.KeepNodeID:
 		return err
-	case i.linkedAt != 0 && i.now().Mono-i.linkedAt > renameWindowPings*int64(i.cfg.Timers.Ping):
+	case !i.mayRename():
 		i.incarnation.ReplaceNodeID(uint64(id))
 		return err
 	default:

@@ -230,6 +230,8 @@ func (l *loop) handle(m message) {
 		l.log.Report(*m.body.(*nodelog.Event))
 	case inMaintain:
 		l.upkeep.maintainExtensions(false)
+	case inQuery:
+		m.body.(func(*loop))(l)
 	case inCall:
 		m.body.(func())()
 	}

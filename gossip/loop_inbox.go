@@ -12,6 +12,7 @@ const (
 	inCall     core.Kind = 100 + iota // run the func() in body on the loop
 	inReport                          // log the *nodelog.Event in body
 	inMaintain                        // let the extensions update their entries
+	inQuery                           // run the func(*loop) in body on the loop
 	inLinked                          // a link was opened; body is its *dialing, or nil for an incoming link
 	inTicket                          // the peer of a link has sent the ticket in body
 

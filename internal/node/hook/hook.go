@@ -29,6 +29,7 @@ type Node struct {
 	Entries Entries
 	Tallies Tallies
 
+	Created    time.Duration   // monotonic time at which the node was created
 	Stopping   <-chan struct{} // closed when the node begins to stop
 	Clock      clock.Clock
 	Scheduler  simhook.Scheduler // nil outside a simulation
@@ -53,6 +54,15 @@ type Host interface {
 
 	// IsDeparting reports whether a member is draining, or has left within the last minute.
 	IsDeparting(id uint64) bool
+
+	// LatestRun returns the latest incarnation of a member that the node knows of, even if it has left or failed, and a
+	// monotonic time by which that incarnation had started. LatestRun waits for the event loop. The incarnation is 0 if
+	// the member is unknown or the node is not running.
+	LatestRun(id uint64) (incarnation uint64, startedBy time.Duration)
+
+	// MayChangeID reports whether the node would take a new ID if it found that another process has the current one.
+	// It waits for the event loop, and returns false unless the node is running.
+	MayChangeID() bool
 
 	// Wake arranges for a call to Callbacks.Maintain, unless the node has left or stopped. It does not block.
 	Wake()
@@ -117,8 +127,9 @@ type Turn struct {
 	Incarnation uint64
 	Last        bool // the node accepts no further writes
 
-	// Write updates a head, bypassing the command queue and the limit on the write rate. Subscribers depend on the
-	// update for events that the node has already accepted, so it may also use the margin above the limits on bytes.
+	// Write updates a head or restores an event, bypassing the command queue and the limit on the write rate.
+	// Subscribers depend on it for events that the node has already accepted, so it may also use the margin above the
+	// limits on bytes.
 	Write func(Entry)
 }
 

@@ -62,6 +62,15 @@ type Entries interface {
 	// order. Unlike the public iterators, it does not copy the values.
 	Events() iter.Seq2[string, time.Duration]
 
+	// Each calls f with what Lookup returns for each key that begins with prefix, in key order. The prefix must begin
+	// with family. Repeated calls for one family take time in proportion to the number of matches.
+	Each(family, prefix string, f func(key, value string, written time.Duration))
+
+	// HasEarlierWrites reports whether the node has received everything that was written before the live entry under
+	// key, by the writer with the given incarnation. An earlier entry that Lookup does not return afterward has expired
+	// or been overwritten. HasEarlierWrites waits for the event loop, and returns false unless the node is running.
+	HasEarlierWrites(key string, incarnation uint64) bool
+
 	// AwaitRunning waits until the node is running, and returns its incarnation.
 	AwaitRunning(ctx context.Context) (incarnation uint64, err error)
 

@@ -48,6 +48,11 @@ func TestRecordsAreFoundByPrefix(t *testing.T) {
 			}
 		}
 		n := rng.IntN(30)
+		family := fmt.Sprint(n, ":")
+		if got, want := r.Within(0, family, family+"1"), keysOf(t, r, "^"+family+"1"); !slices.EqualFunc(got, want,
+			func(rec *core.Record, key string) bool { return rec.Key() == key }) {
+			t.Fatalf("round %d: Within(%q) returns %d records, want the %d of Match", round, family+"1", len(got), len(want))
+		}
 		for _, expr := range []string{
 			"", fmt.Sprintf("^%d:", n), fmt.Sprintf("^%d:1.*5$", n), fmt.Sprintf("^%d:7$", n), "7$",
 		} {

@@ -228,6 +228,22 @@ func (x *Index) Match(now int64, wanted *keymatch.Pattern) []*core.Record {
 	return recs
 }
 
+// Within returns the live records whose keys begin with prefix, sorted by key. The prefix must begin with family.
+// Reads of many prefixes of one family share its sorted keys, where Match would sort the keys of the whole index.
+func (x *Index) Within(now int64, family, prefix string) []*core.Record {
+	s := x.order.spanFor(family, x.Len())
+	if s == nil {
+		return x.scan(prefix, unlimited, func(rec *core.Record) bool { return IsLive(rec, now) })
+	}
+	var recs []*core.Record
+	for _, key := range s.read(x, prefix, "", unlimited) {
+		if rec := x.Get(key); IsLive(rec, now) {
+			recs = append(recs, rec)
+		}
+	}
+	return recs
+}
+
 // Page returns up to 256 live records whose keys begin with prefix, sorted by key. It skips keys that are <= after.
 // To get the next page, call Page again with the result "last" as the argument "after". The result
 // "last" is empty when there are no more keys.
