@@ -18,12 +18,14 @@ type Bus struct {
 
 	published, throttled, delivered, gaps, missed atomic.Uint64
 
+	notified []*subscription // a buffer for notice, which only the event loop uses
+
 	mu      sync.Mutex // guards the fields below
 	senders senders
 	timer   clock.Timer // schedules the next regular call to maintain; nil while there are no senders
 	isDue   bool        // the timer has fired
 
-	// subscriptions holds the active subscriptions by topic. Its slices are replaced rather than modified.
+	// subscriptions holds the active subscriptions by topic.
 	subscriptions     map[string][]*subscription
 	subscriptionsPeak shrink.Peak
 }

@@ -75,6 +75,30 @@ func TestBytesPerReceiver(t *testing.T) {
 	})
 }
 
+func TestCostOfSubscribeIgnoresCapacity(t *testing.T) {
+	const senders = 3
+	synctest.Test(t, func(t *testing.T) {
+		network := gossiptest.NewNetwork(clock.System(), nil)
+		var bus *events.Bus
+		for id := range gossip.NodeID(senders) {
+			g := nodetest.New(t, gossip.Config{ClusterID: "cost", NodeID: id + 1, Transport: network.Listen(""),
+				Resolvers: []resolver.Resolver{network.Resolver()}})
+			defer g.Start(t.Context())()
+			bus = events.For(g)
+			nodetest.Must(t, bus.Publish(t.Context(), "load", nil, &events.Options{Capacity: events.MaxCapacity}))
+		}
+		time.Sleep(5 * time.Second)
+		const limit = 50 * senders
+		allocs := testing.AllocsPerRun(20, func() {
+			_, err := bus.Subscribe(t.Context(), "load", nil)
+			nodetest.Must(t, err)
+		})
+		if allocs > limit {
+			t.Errorf("Subscribe makes %v allocations for %d events, want at most %d", allocs, senders, limit)
+		}
+	})
+}
+
 // A footprint is what a cluster costs at one moment.
 type footprint struct {
 	Heap, JoinBytes uint64

@@ -287,6 +287,7 @@ func TestGapText(t *testing.T) {
 	for want, gap := range map[string]events.Gap{
 		"events: missed 73 events from node 2":                     {Sender: 2, Count: 73},
 		"events: may have missed events from node 2 (sender lost)": {Sender: 2, Reason: events.SenderLost},
+		`events: missed 1 event from node 2 "web-1"`:               {Sender: 2, SenderName: "web-1", Count: 1},
 	} {
 		if _, err := events.MakeGap[int](gap).Value(); err.Error() != want {
 			t.Errorf("the text of %#v is %q, want %q", gap, err, want)

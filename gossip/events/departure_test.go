@@ -1,6 +1,7 @@
 package events_test
 
 import (
+	"crypto/sha256"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -95,14 +96,19 @@ func countKeys(g *gossip.Gossip, prefix string) (n int) {
 	return n
 }
 
-// lastWrites writes the given number of incompressible rows of 10 KiB, then 20 events and a count of 7.
-func lastWrites(s *gossiptest.Sim, g *gossip.Gossip, rows int) {
-	random := rand.NewChaCha8([32]byte{})
+// addRows writes the given number of incompressible rows of 10 KiB.
+func addRows(s *gossiptest.Sim, g *gossip.Gossip, prefix string, rows int) {
+	random := rand.NewChaCha8(sha256.Sum256([]byte(prefix)))
 	for i := range rows {
 		value := make([]byte, 10<<10)
 		random.Read(value)
-		check(s, g.AddInfo(fmt.Sprint("row:", i), value, 0))
+		check(s, g.AddInfo(fmt.Sprint(prefix, i), value, 0))
 	}
+}
+
+// lastWrites writes the given number of rows, then 20 events and a count of 7.
+func lastWrites(s *gossiptest.Sim, g *gossip.Gossip, rows int) {
+	addRows(s, g, "row:", rows)
 	publish(s, g, numbers(nil), 1, 20)
 	hits, err := counter.New(g, "hits")
 	check(s, err)

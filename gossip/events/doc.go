@@ -35,7 +35,8 @@
 //
 // The events of one node on one topic arrive in the order in which it published them, even across its restarts.
 // There is no order between senders or between topics. If an event arrives before its predecessor, the subscriber waits
-// ten seconds for the missing one, or a minute while its node is lagging, but at most half of the retention.
+// ten seconds for the missing one, or a minute while its node is lagging, but at most half of the retention. It does not
+// wait for an event that has expired or been overwritten.
 //
 // # What cannot be known
 //
@@ -43,7 +44,8 @@
 // size. They receive nothing about a run of a sender that their node has not heard from: one that crashed before its
 // first event reached a peer, or that stayed on the other side of a partition. [Options.Replicas] rules out the first
 // case. A subscription that starts within six minutes of a crash may also get [SenderLost], because it cannot tell the
-// crash from a partition. No further gap is reported for a lost sender until it is heard from again.
+// crash from a partition, unless the sender had already restarted. No further gap is reported for a lost sender until
+// it is heard from again.
 //
 // The guide, docs/guide/events.md, describes restarts, partitions and costs.
 package events

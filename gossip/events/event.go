@@ -24,8 +24,9 @@ type Event[T any] struct {
 	// Position is the subscription's position after this event. See [SubscribeOptions.From].
 	Position Position
 
-	value T
-	gap   *Gap
+	senderName string // for the gap that replaces an undecodable value
+	value      T
+	gap        *Gap
 }
 
 // MakeEvent returns an event with the value v, for use in tests and mocks.
@@ -54,6 +55,10 @@ type Gap struct {
 	Count uint64
 
 	Err error // for Undecodable, a *gossip.DecodeError; otherwise nil
+
+	// SenderName is the name of the sender, even if it has left the cluster. It is empty if the sender has no name, or
+	// if this node does not know it. See [gossip.Gossip.NodeName].
+	SenderName string
 }
 
 // Error describes the gap.
@@ -66,7 +71,7 @@ func (g *Gap) Error() string {
 		what = fmt.Sprintf("missed %d events", g.Count)
 	}
 	if g.Sender != 0 {
-		what += fmt.Sprintf(" from node %d", g.Sender)
+		what += fmt.Sprint(" from ", gossip.Peer{NodeID: g.Sender, Name: g.SenderName})
 	}
 	switch {
 	case g.Err != nil:

@@ -3,6 +3,7 @@ package events
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -18,7 +19,11 @@ import (
 // mod capacity. The offset is chosen so that a new run overwrites the oldest events first.
 //
 // A head has the key "~event:<topic>:@<node ID>:<run>", and is written before the first event. Its value is the version
-// and then the fields of the type head in order, with durations in milliseconds.
+// and then the fields of the type head in order, with durations in milliseconds. Zeros may follow as padding.
+//
+// Version 2 of a head adds the last two fields. Release 4 ignores a head that begins with another version than 1, but it
+// also ignores trailing bytes. So a head always begins with 1, and the added fields follow the number 2. The name is
+// preceded by its length. A head that needs neither field is written in version 1.
 //
 // Numbers in keys are lowercase hexadecimal without leading zeros. In values, the run and the incarnation are 8 bytes,
 // big-endian, and all other numbers are unsigned varints. A reader ignores an entry that it cannot parse.
@@ -41,6 +46,7 @@ func IsKey(key string) bool {
 
 const (
 	formatVersion = 1
+	headVersion   = 2 // precedes the optional fields of a head
 
 	// headTTL is how long a head outlives its sender. It must be well above MaxRetention: a subscriber forgets a
 	// stream after headTTL, and would deliver an event again if the event still existed then.
@@ -49,9 +55,9 @@ const (
 	// headRefresh is the interval at which an unchanged head is written again.
 	headRefresh = 5 * time.Minute
 
-	// paddedHeadSize is the size to which every head except a stream's first is padded with zeros. It is the size of the
-	// longest encoding. A write that does not enlarge an entry is never refused, so a node that has exhausted even its
-	// reserve can still refresh and end its streams.
+	// paddedHeadSize is the size to which every head except a stream's first is padded with zeros, not counting the
+	// optional fields. It is the size of the longest encoding. A write that does not enlarge an entry is never refused,
+	// so a node that has exhausted even its reserve can still refresh and end its streams.
 	paddedHeadSize = 40
 
 	// maxSeq keeps arithmetic on sequence numbers from overflowing, whatever an entry or a position claims.
@@ -126,14 +132,22 @@ func parseRecord(value string) (r record, ok bool) {
 // A head describes a stream. It outlives the stream's events, so that a subscriber can tell what it has missed.
 type head struct {
 	ended            bool   // the sender has stopped cleanly or ended the stream, and publishes nothing after last without a new head
-	incarnation      uint64 // the sender's, to be compared with the member list
+	incarnation      uint64 // the sender's, to be compared with the member list, or disowned
 	capacity, offset uint64 // see ring
 	last             uint64 // sequence number of the latest event when the head was written
 	retention        time.Duration
 
 	// The ages of the stream and of its latest event when the head was written.
 	age, idle time.Duration
+
+	// These optional fields never change within a stream.
+	name    string // the sender's, which subscribers cannot look up once it has left; not validated
+	isGuess bool   // the sender knew no earlier event, so an offset other than 0 does not imply an earlier run
 }
+
+// disowned replaces the incarnation in the heads that a node wrote under an ID that it has given up, because it started
+// from a copy of another node's disk. Such a stream is concurrent with the streams of the node that has kept the ID.
+const disowned = 0
 
 func (h head) encode() []byte {
 	b := []byte{formatVersion, 0}
@@ -147,7 +161,18 @@ func (h head) encode() []byte {
 	for _, d := range []time.Duration{h.retention, h.age, h.idle} {
 		b = binary.AppendUvarint(b, uint64(d.Milliseconds()))
 	}
-	return b
+	return h.appendOptional(b)
+}
+
+func (h head) appendOptional(b []byte) []byte {
+	if h.name == "" && !h.isGuess {
+		return b
+	}
+	b = append(binary.AppendUvarint(append(b, headVersion), uint64(len(h.name))), h.name...)
+	if h.isGuess {
+		return append(b, 1)
+	}
+	return append(b, 0)
 }
 
 // parseHead ignores trailing bytes, so that a later release can add fields.
@@ -158,7 +183,14 @@ func parseHead(value string) (h head, ok bool) {
 	h = head{ended: d.uvarint(1) == 1, incarnation: d.uint64(),
 		capacity: d.uvarint(MaxCapacity), offset: d.uvarint(MaxCapacity), last: d.uvarint(maxSeq),
 		retention: d.millis(MaxRetention), age: d.millis(century), idle: d.millis(century)}
-	return h, !d.failed && version == formatVersion && h.offset < h.capacity
+	ok = !d.failed && version == formatVersion && h.offset < h.capacity
+	if d.uvarint(math.MaxUint64) < headVersion {
+		return h, ok
+	}
+	if size := int(d.uvarint(gossip.MaxName)); !d.failed && size < len(d.rest) {
+		h.name, h.isGuess = d.rest[:size], d.rest[size] == 1
+	}
+	return h, ok
 }
 
 // A decoder reads numbers from untrusted input. If one is missing or out of range, it returns 0 and sets failed.

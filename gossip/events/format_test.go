@@ -59,6 +59,17 @@ func TestWrittenFormat(t *testing.T) {
 	})
 }
 
+func TestWrittenFormatOfANamedSender(t *testing.T) {
+	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
+		g := newCluster(s, 1, named).App(0)
+		publish(s, g, numbers(nil), 42, 42)
+		got, err := g.GetInfo(fmt.Sprintf("~event:numbers:@1:%x", runOf(g)))
+		if want := "\x80\x08\x00\x00\xe0\xa7\x12\x00\x00\x02\x05web-1\x00"; err != nil || string(got[10:]) != want {
+			s.Errorf("the head is %x, %v, want it to end with %x", got, err, want)
+		}
+	})
+}
+
 func TestEntriesArriveOutOfOrder(t *testing.T) {
 	scenario(t, func(s *gossiptest.Sim, c *cluster) {
 		r, h := subscribe(s, c.App(1), nil).read(0), handSender{s, c.App(0), 0xabc}

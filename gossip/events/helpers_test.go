@@ -27,6 +27,9 @@ func newCluster(s *gossiptest.Sim, n int, configure func(*gossip.Config)) *clust
 	return c
 }
 
+// named gives each node a name, such as "web-1".
+func named(cfg *gossip.Config) { cfg.Name = fmt.Sprint("web-", cfg.NodeID) }
+
 func numbers(opts *events.Options) events.Topic[int] {
 	return events.NewTopic("numbers", gossip.JSON[int](), opts)
 }
@@ -76,6 +79,14 @@ func (r *reader) read(work time.Duration) *reader {
 		}
 	}()
 	return r
+}
+
+// filter returns a reader with the events that r has received so far and for which keep returns true.
+func (r *reader) filter(keep func(events.Event[int]) bool) *reader {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	drop := func(e events.Event[int]) bool { return !keep(e) }
+	return &reader{s: r.s, got: slices.DeleteFunc(slices.Clone(r.got), drop)}
 }
 
 // position returns the position of the last event, after a round trip through its text.

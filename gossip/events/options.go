@@ -91,8 +91,16 @@ type SubscribeOptions struct {
 	From Position
 
 	// Replay makes a subscription without a position start with the first event of each sender. Events that are no
-	// longer retained are reported as gaps.
+	// longer retained are reported as gaps, and so are senders that have crashed.
 	Replay bool
+
+	// Progress, if not nil, is called with the subscription's position while there is nothing to deliver: when the
+	// subscription has started, and then after each minute without an event. Save it like an [Event.Position]. Otherwise,
+	// the saved position of a quiet topic grows older than [MaxRetention], and resuming from it yields an [Untracked] gap.
+	//
+	// The iterator calls Progress on the goroutine that ranges over it, between two iterations. The position therefore
+	// covers exactly the events that the loop has received.
+	Progress func(Position)
 }
 
 func checkTopic(name string) error {

@@ -17,7 +17,8 @@ import (
 
 // A Position records how far a subscription has read the events of each sender. Save the [Event.Position] of the
 // last event that was handled, and pass it as [SubscribeOptions.From] to continue after that event, on any node of
-// the cluster. [Bus.Position] returns a position without an event. The zero Position stands for no position.
+// the cluster. [Bus.Position] returns a position without an event, and [SubscribeOptions.Progress] keeps
+// a saved one fresh. The zero Position stands for no position.
 //
 // A Position is immutable and safe for concurrent use. Its text is opaque, is safe in a URL, and grows by about 50
 // bytes for each run of a sender in the last hour. Later releases will accept it.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"strconv"
 	"sync"
 	"time"
 
@@ -85,12 +86,28 @@ type sender struct {
 	// opening belongs to the holder of turn, or to the holder of Bus.mu while users is 0.
 	opening
 
-	mu      sync.Mutex // guards the fields below against the event loop; only the holder of turn modifies them
-	headKey string     // empty until declare has found capacity for the first event
+	backup backup
+
+	mu sync.Mutex // guards declaration against the event loop; only the holder of turn modifies it
+	declaration
+}
+
+// A declaration is the state of a sender from which its head is made.
+type declaration struct {
+	headKey string        // empty until declare has found capacity for the first event
+	node    gossip.NodeID // the ID in the keys of the stream
+	name    string        // see head
+	isGuess bool          // see head
 	ring    ring
 	last    uint64        // the highest sequence number that has been used
 	began   time.Duration // monotonic time at which the stream was declared
 	lastAt  time.Duration // monotonic time of the latest event, or began
+}
+
+// head returns the head of the open stream at the monotonic time now.
+func (d *declaration) head(incarnation uint64, retention, now time.Duration) head {
+	return head{incarnation: incarnation, capacity: d.ring.capacity, offset: d.ring.offset, last: d.last,
+		retention: retention, age: now - d.began, idle: now - d.lastAt, name: d.name, isGuess: d.isGuess}
 }
 
 // An opening is the state that a sender needs only while its stream is open.
@@ -118,6 +135,9 @@ func (s *sender) publish(ctx context.Context, payload []byte) (key string, err e
 		}
 	}
 	defer func() { <-s.turn }()
+	if s.headKey != "" && s.node != s.bus.g.GetNodeID() {
+		s.disown()
+	}
 	event := hook.Entry{Value: encodeRecord(s.run, s.last+1, payload), TTL: s.retention}
 	if !s.declared || !s.hasFreshHead() {
 		if err := s.declare(ctx, event); err != nil {
@@ -138,11 +158,33 @@ func (s *sender) publish(ctx context.Context, payload []byte) (key string, err e
 	return event.Key, err
 }
 
-// hasFreshHead reports whether subscribers can find the stream. The head may have been deleted or have expired, or its
-// refreshes may have been refused.
+// disown ends the stream, whose keys have an ID that the node has given up, and prepares s for a new one. The new
+// stream has the same run, by which subscribers recognize it as the continuation.
+func (s *sender) disown() {
+	b := s.bus
+	former := &sender{bus: b, topic: s.topic, run: s.run, retention: s.retention, declaration: s.declaration}
+	s.mu.Lock()
+	s.declaration = declaration{}
+	s.mu.Unlock()
+	s.opening = opening{}
+	b.mu.Lock()
+	b.senders.ending = append(b.senders.ending, former)
+	b.mu.Unlock()
+	b.node.Wake()
+}
+
+// hasFreshHead reports whether subscribers can find the stream, and can account for its earlier events. The head may
+// have been deleted or have expired, or its refreshes may have been refused.
 func (s *sender) hasFreshHead() bool {
-	_, written, exists := s.bus.node.Entries.Lookup(s.headKey)
+	value, written, exists := s.bus.node.Entries.Lookup(s.headKey)
 	now, _ := s.bus.node.Now()
+	if now-s.lastAt >= s.retention {
+		// The events may have expired before the head recorded them. A subscription that has started since then would
+		// first hear of them from the next event, and report them as missed.
+		if h, _ := parseHead(value); h.last != s.last {
+			return false
+		}
+	}
 	return exists && now-written < 2*headRefresh
 }
 
@@ -158,25 +200,23 @@ func (s *sender) declare(ctx context.Context, event hook.Entry) error {
 	if node == 0 {
 		return fmt.Errorf("%w: set Config.Name or Config.NodeID", gossip.ErrNoNodeID)
 	}
+	d := s.declaration
+	if d.headKey == "" { // otherwise, an earlier attempt may have published its offset
+		d = declaration{headKey: headKey(s.topic, streamID{node, s.run}), node: node, name: b.g.NodeName(node),
+			ring: ring{prefix: ringPrefix(s.topic, node), capacity: uint64(s.capacity)}}
+		d.ring.offset, d.isGuess = s.chooseOffset(d.ring)
+	}
 	now, _ := b.node.Now()
-	key, r, began, lastAt := s.headKey, s.ring, s.began, s.lastAt
-	if key == "" { // otherwise, an earlier attempt may have published its offset
-		key = headKey(s.topic, streamID{node, s.run})
-		r = ring{prefix: ringPrefix(s.topic, node), capacity: uint64(s.capacity)}
-		r.offset = s.nextSlot(r)
+	if d.last == 0 {
+		d.began, d.lastAt = now, now
 	}
-	if s.last == 0 {
-		began, lastAt = now, now
-	}
-	h := head{incarnation: incarnation, capacity: r.capacity, offset: r.offset, last: s.last,
-		retention: s.retention, age: now - began, idle: now - lastAt}
-	entry := headEntry(key, h, s.headKey != "")
-	event.Key = r.key(s.last + 1)
+	entry := headEntry(d.headKey, d.head(incarnation, s.retention, now), s.headKey != "")
+	event.Key = d.ring.key(d.last + 1)
 	if err := b.node.Entries.CheckRoom(entry, event); err != nil {
 		return err
 	}
 	s.mu.Lock()
-	s.headKey, s.ring, s.began, s.lastAt = key, r, began, lastAt
+	s.declaration = d
 	s.mu.Unlock()
 	inDoubt, err := b.node.Entries.Put(ctx, entry)
 	s.declared, s.inDoubt = err == nil, s.inDoubt || inDoubt
@@ -188,25 +228,57 @@ func (s *sender) declare(ctx context.Context, event hook.Entry) error {
 func headEntry(key string, h head, isPadded bool) hook.Entry {
 	value := h.encode()
 	if isPadded {
-		value = append(value, make([]byte, max(0, paddedHeadSize-len(value)))...)
+		value = append(value, make([]byte, max(0, paddedHeadSize+len(h.appendOptional(nil))-len(value)))...)
 	}
 	return hook.Entry{Key: key, Value: value, TTL: headTTL, Reserve: true}
 }
 
-// nextSlot returns the slot after the newest event of this node's earlier runs. Starting there overwrites their
-// oldest events first, and leaves the newest for the subscribers that have yet to read them.
-func (s *sender) nextSlot(r ring) (next uint64) {
+// chooseOffset returns the slot for the first event of a new stream; see head for isGuess.
+//
+// Normally, that is the slot after the newest event of this node's earlier runs. Starting there overwrites their oldest
+// events first, and leaves the newest for the subscribers that have yet to read them.
+//
+// But that slot is also the likeliest to hold an event that this node does not know of: one of an earlier run if the
+// node has not joined yet, or one of another process if a disk was copied. Only one of the two events would survive, and
+// after a clock correction it would be the older one. Such a node starts amid the slots that seem free. The price is that
+// it reaches the events of its earlier runs sooner.
+func (s *sender) chooseOffset(r ring) (offset uint64, isGuess bool) {
 	var newest record
+	var used []uint64
 	newestAt := time.Duration(math.MinInt64)
-	for slot := range r.capacity {
-		value, at, _ := s.bus.node.Entries.Lookup(r.slotKey(slot))
+	s.bus.node.Entries.Each(KeyPrefix, r.prefix, func(key, value string, at time.Duration) {
+		slot, err := strconv.ParseUint(key[len(r.prefix):], 16, 64)
 		rec, ok := parseRecord(value)
-		// Ages are approximate, so compare them only if sequence numbers cannot decide.
-		if ok && (rec.run == newest.run && rec.seq > newest.seq || rec.run != newest.run && at > newestAt) {
-			newest, newestAt, next = rec, at, (slot+1)%r.capacity
+		if err != nil || slot >= r.capacity || !ok {
+			return
 		}
+		used = append(used, slot)
+		// Ages are approximate, so compare them only if sequence numbers cannot decide.
+		if rec.run == newest.run && rec.seq > newest.seq || rec.run != newest.run && at > newestAt {
+			newest, newestAt, offset = rec, at, (slot+1)%r.capacity
+		}
+	})
+	if len(used) == 0 && s.bus.g.CheckReady() == nil && !s.bus.node.MayChangeID() ||
+		len(used) > 0 && !s.mayContinue(newest.run, newestAt) {
+		return offset, false
 	}
-	return next
+	free := r.capacity
+	for _, slot := range used {
+		free = min(free, (slot+r.capacity-offset)%r.capacity)
+	}
+	skip := free/4 + s.run%(free/2+1) // the run is random, so that two copies of a disk choose different slots
+	return (offset + skip) % r.capacity, len(used) == 0
+}
+
+// mayContinue reports whether another process with this node's ID may still be publishing the given run, whose newest
+// event was written at the monotonic time newestAt.
+func (s *sender) mayContinue(run uint64, newestAt time.Duration) bool {
+	b := s.bus
+	value, _, _ := b.node.Entries.Lookup(headKey(s.topic, streamID{b.g.GetNodeID(), run}))
+	if h, _ := parseHead(value); h.ended {
+		return b.g.CheckReady() != nil && b.node.MayChangeID() // the head may come from a copied disk, and be outdated
+	}
+	return newestAt > b.node.Created || b.node.MayChangeID()
 }
 
 // throttle waits until the event that the next one will overwrite has existed for minLifetime.
@@ -257,10 +329,12 @@ func (s *sender) updateHead(t hook.Turn, ended, isRegular bool) {
 	node := s.bus.node
 	s.mu.Lock()
 	now, _ := node.Now()
-	key, r := s.headKey, s.ring
-	h := head{ended: ended, incarnation: t.Incarnation, capacity: r.capacity, offset: r.offset, last: s.last,
-		retention: s.retention, age: now - s.began, idle: now - s.lastAt}
+	key, r, h := s.headKey, s.ring, s.head(t.Incarnation, s.retention, now)
+	isDisowned := s.node != s.bus.g.GetNodeID()
 	s.mu.Unlock()
+	if h.ended = ended || isDisowned; isDisowned {
+		h.incarnation = disowned
+	}
 	value, written, exists := node.Entries.Lookup(key)
 	if !exists && h.last == 0 {
 		return // the first head is still queued, or was refused
@@ -271,10 +345,10 @@ func (s *sender) updateHead(t hook.Turn, ended, isRegular bool) {
 		h.last, h.idle = rec.seq, 0
 	}
 	old, _ := parseHead(value)
-	if old.ended && old.last == h.last {
+	if old.ended && old.last == h.last && isDisowned == (old.incarnation == disowned) {
 		return // only declare opens a stream again
 	}
-	if ended || h.incarnation != old.incarnation || isRegular && (h.last != old.last || now-written >= headRefresh) {
+	if h.ended || h.incarnation != old.incarnation || isRegular && (h.last != old.last || now-written >= headRefresh) {
 		t.Write(headEntry(key, h, true))
 	}
 }

@@ -44,6 +44,8 @@ type senders struct {
 	ending  []*sender // the streams whose heads may not say yet that they have ended
 	run     uint64    // the run of the next new stream; differs from that of every forgotten stream
 	hasLeft bool      // the node writes no more heads
+
+	node gossip.NodeID // the node's ID at the last call to maintain
 }
 
 func newSenders(run uint64) senders {
@@ -167,6 +169,9 @@ func (b *Bus) maintain(t hook.Turn) {
 	// If a stream is opened again from here on, the node processes its new head after the one that ends it.
 	ending := slices.DeleteFunc(all.ending, func(s *sender) bool { return all.open[s.topic] == s })
 	all.ending, all.hasLeft = nil, t.Last
+	if node := b.g.GetNodeID(); node != all.node { // the streams that have ended must be disowned too
+		all.node, ending = node, slices.AppendSeq(ending, maps.Values(all.ended))
+	}
 	open := slices.SortedFunc(maps.Values(all.open), byTopic)
 	switch {
 	case t.Last && b.timer != nil:
@@ -178,9 +183,11 @@ func (b *Bus) maintain(t hook.Turn) {
 	b.mu.Unlock()
 	slices.SortStableFunc(ending, byTopic)
 	for _, s := range ending {
+		s.backup = backup{}
 		s.updateHead(t, true, isRegular)
 	}
 	for _, s := range open {
+		s.restore(t, now)
 		s.updateHead(t, t.Last, isRegular)
 	}
 }

@@ -3,6 +3,8 @@ package events
 import (
 	"slices"
 	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
 )
 
 const (
@@ -30,17 +32,31 @@ type stream struct {
 	headKey   string
 	head      head // the latest head that was seen; zero after a resumption until the head arrives
 	ring      ring
+	began     time.Duration // monotonic time at which the stream was declared; valid if hasHead
+	activeAt  time.Duration // monotonic time at which the latest head was written; valid if hasHead
+	name      string        // the sender's, or ""
 	isGone    bool          // the replica has no head
 	isRunning bool          // the sender is a live member, and keeps its head fresh
 	lostAt    time.Duration // monotonic time since which the sender is not running and all known events are read, or 0
 
+	// firstIncarnation is the sender's incarnation when the subscription learned of the stream.
+	firstIncarnation uint64
+
 	// isUntracked means that an Untracked gap has been reported since the head was last seen.
 	isUntracked bool
 
-	// The subscription has known since the monotonic time holeAt that the events up to holeEnd exist.
-	holeAt  time.Duration
-	holeEnd uint64
+	// isReplaced means that the sender was seen to have restarted before the subscription began.
+	isReplaced bool
+
+	// hasRival means that the sender was seen running although a higher incarnation of its ID was known. That one
+	// came from a copied disk or a wrong clock, and does not show that the sender has restarted.
+	hasRival bool
+
+	hole hole
 }
+
+// hasHead reports whether the subscription has ever seen the head of st.
+func (st *stream) hasHead() bool { return st.ring.capacity > 0 }
 
 // news is what the node has told a subscription about a stream.
 type news struct {
@@ -77,22 +93,35 @@ func (s *subscription) inspect(st *stream, now time.Duration) news {
 	}
 	n.note(h.last, written-h.idle < s.since)
 	st.isUntracked = false
-	isFirst := st.ring.capacity == 0
-	st.head, st.incarnation = h, h.incarnation
-	if isFirst {
+	if st.head, st.incarnation, st.activeAt = h, h.incarnation, written; !st.hasHead() {
+		st.began = written - h.age
+	}
+	st.isReplaced = !st.isRunning && (st.isReplaced || s.hasNewDescriptor(st))
+	st.hasRival = st.hasRival || st.isRunning &&
+		slices.ContainsFunc(s.byNode[st.id.node], func(r *stream) bool { return r.incarnation > st.incarnation })
+	s.indexDisowned(st)
+	if !st.hasHead() {
 		st.ring = ring{prefix: ringPrefix(s.topic, st.id.node), capacity: h.capacity, offset: h.offset}
-		for slot := range h.capacity { // find the events that arrived before the subscription knew the stream
-			value, written, _ := node.Entries.Lookup(st.ring.slotKey(slot))
-			if rec, ok := parseRecord(value); ok && rec.run == st.id.run {
-				n.note(rec.seq, written < s.since)
-			}
+		if st.name = h.name; h.name == "" || gossip.CheckName(h.name) != nil {
+			st.name = s.bus.g.NodeName(st.id.node)
 		}
+		// Find the events that arrived before the subscription knew the stream.
+		s.eachEvent(st, func(seq uint64, written time.Duration) { n.note(seq, written < s.since) })
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st.news.note(n.high, false)
 	st.news.note(n.old, true)
 	return st.news
+}
+
+// eachEvent calls f for each event of st that the replica has, in no particular order.
+func (s *subscription) eachEvent(st *stream, f func(seq uint64, written time.Duration)) {
+	s.bus.node.Entries.Each(KeyPrefix, st.ring.prefix, func(_, value string, written time.Duration) {
+		if rec, ok := parseRecord(value); ok && rec.run == st.id.run {
+			f(rec.seq, written)
+		}
+	})
 }
 
 // read returns the next event or gap of st, if one is due, and advances the cursor past it.
@@ -109,24 +138,18 @@ func (s *subscription) read(st *stream, now time.Duration) (e Event[[]byte], ok 
 	st.flags &^= settled
 	st.lostAt = 0
 
-	// To keep a node's events in order across restarts, a run waits for the earlier runs to settle. If an event of
-	// an earlier run arrives after that, it is too late to be delivered.
-	runs := s.byNode[st.id.node]
-	isUnsettled := func(r *stream) bool { return r.incarnation < st.incarnation && r.flags&settled == 0 }
-	if slices.ContainsFunc(runs, isUnsettled) || s.awaitsEarlierRun(st, now) {
+	isLate := s.isLate(st, now)
+	if s.mustWait(st, now) {
 		s.nextPoll = min(s.nextPoll, now+restartTimeout)
 		return e, false
 	}
-	isLate := slices.ContainsFunc(runs, func(r *stream) bool {
-		return r.incarnation > st.incarnation && r.flags&started != 0
-	})
 	payload, written, ok := s.lookup(st, st.next)
 	switch {
 	case ok && written < s.since: // the node has stored the event, but has yet to notify the subscription
 		st.next++
 		return e, false
 	case ok && !isLate:
-		e = Event[[]byte]{Sender: st.id.node, Run: st.id.run, Seq: st.next, value: []byte(payload)}
+		e = Event[[]byte]{Sender: st.id.node, Run: st.id.run, Seq: st.next, senderName: st.name, value: []byte(payload)}
 		st.next, st.moved = st.next+1, s.epoch+now
 		st.flags |= exact | started
 		return e, true
@@ -134,22 +157,9 @@ func (s *subscription) read(st *stream, now time.Duration) (e Event[[]byte], ok 
 	return s.readHole(st, n.high, isLate, now)
 }
 
-// awaitsEarlierRun reports whether the first event of st must wait for a run that the node may not have heard of yet.
-// A joining node receives the runs of a sender in any order, and an offset shows that st had a predecessor. The wait is
-// limited, because a node may never catch up.
-func (s *subscription) awaitsEarlierRun(st *stream, now time.Duration) bool {
-	if st.flags&started != 0 || st.ring.offset == 0 || s.epoch+now-st.moved >= min(holeTimeout, st.head.retention/2) {
-		return false
-	}
-	// A node that started without a network may count as caught up before it has joined. It is not ready then, but
-	// neither is a draining node, which must not wait if it has the predecessor's last event.
-	_, _, hasPrevious := s.bus.node.Entries.Lookup(st.ring.slotKey(st.ring.offset - 1))
-	return !s.bus.g.Status().CaughtUp || !hasPrevious && s.bus.g.CheckReady() != nil
-}
-
 // lookup returns the payload of the given event of st and the time of its write, if the replica has it.
 func (s *subscription) lookup(st *stream, seq uint64) (payload string, written time.Duration, ok bool) {
-	if st.ring.capacity == 0 {
+	if !st.hasHead() {
 		return "", 0, false
 	}
 	value, written, _ := s.bus.node.Entries.Lookup(st.ring.key(seq))
@@ -157,52 +167,15 @@ func (s *subscription) lookup(st *stream, seq uint64) (payload string, written t
 	return rec.payload, written, ok && rec.run == st.id.run && rec.seq == seq
 }
 
-// readHole handles a stream whose next event exists but cannot be delivered. It returns a gap once waiting is
-// pointless. The argument high is the highest sequence number that is known to exist.
-func (s *subscription) readHole(st *stream, high uint64, isLate bool, now time.Duration) (e Event[[]byte], ok bool) {
-	if st.next > st.holeEnd {
-		st.holeAt, st.holeEnd = now, high
-	}
-	timeout := s.timeout(holeTimeout)
-	if st.head.retention > 0 {
-		timeout = min(timeout, st.head.retention/2) // do not let the events after the hole expire
-	}
-	end := st.next // the first event after the gap
-	if capacity := st.ring.capacity; capacity > 0 && high-st.next >= capacity {
-		end = high - capacity + 1 // the sender has overwritten the earlier ones
-	}
-	if now-st.holeAt >= timeout {
-		if isLate || st.ring.capacity == 0 {
-			end = max(end, st.holeEnd+1)
-		}
-		for ; end <= st.holeEnd; end++ {
-			if _, _, ok := s.lookup(st, end); ok {
-				break
-			}
-		}
-	} else if st.flags&exact == 0 && s.isBehind {
-		return e, false // entries that are yet to arrive may show that the missing events precede the subscription
-	}
-	if end == st.next {
-		return e, false
-	}
-	e = st.gap(Missed)
-	if st.flags&exact != 0 {
-		e.gap.Count = end - st.next
-	}
-	st.next, st.moved = end, s.epoch+now
-	return e, true
-}
-
 // readEnd handles a stream whose known events have all been read. It returns a gap if the sender has been lost.
 func (s *subscription) readEnd(st *stream, now time.Duration) (e Event[[]byte], ok bool) {
 	timeout := lostTimeout
-	if slices.ContainsFunc(s.byNode[st.id.node], func(r *stream) bool { return r.incarnation > st.incarnation }) {
+	if slices.ContainsFunc(s.byNode[st.id.node], st.precedes) {
 		timeout = restartTimeout
 	}
 	switch {
 	case st.isRunning || st.flags&settled != 0:
-	case st.head.ended:
+	case st.head.ended, s.wasReplaced(st):
 		st.flags |= settled
 	case st.isGone && st.isUntracked && s.bus.node.Incarnation(uint64(st.id.node)) == st.incarnation:
 		// The sender is not lost: it ended the stream while the subscriber was away, and the head has expired.
@@ -211,7 +184,9 @@ func (s *subscription) readEnd(st *stream, now time.Duration) (e Event[[]byte], 
 		st.lostAt = now
 	case now-st.lostAt >= s.timeout(timeout):
 		st.flags |= settled
-		return st.gap(SenderLost), true
+		if !s.hadLaterRun(st) {
+			return s.gap(st, SenderLost), true
+		}
 	}
 	return e, false
 }
@@ -225,8 +200,11 @@ func (s *subscription) timeout(d time.Duration) time.Duration {
 }
 
 // gap returns a gap of unknown size that begins at the cursor.
-func (st *stream) gap(why Reason) Event[[]byte] {
-	e := MakeGap[[]byte](Gap{Sender: st.id.node, Reason: why})
+func (s *subscription) gap(st *stream, why Reason) Event[[]byte] {
+	if st.name == "" {
+		st.name = s.bus.g.NodeName(st.id.node)
+	}
+	e := MakeGap[[]byte](Gap{Sender: st.id.node, SenderName: st.name, Reason: why})
 	e.Run, e.Seq = st.id.run, st.next
 	return e
 }

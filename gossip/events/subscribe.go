@@ -17,8 +17,13 @@ import (
 	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
-// pollInterval is how often a subscription looks for what no write announces: failed senders and elapsed timeouts.
-const pollInterval = 2 * time.Second
+const (
+	// pollInterval is how often a subscription looks for what no write announces: failed senders and elapsed timeouts.
+	pollInterval = 2 * time.Second
+
+	// progressInterval is how long an idle subscription waits between calls to SubscribeOptions.Progress.
+	progressInterval = time.Minute
+)
 
 // Subscribe returns an iterator over the events that any node, including this one, publishes on the topic. Each
 // event is delivered at most once and in its sender's order, and a [Gap] is delivered in place of those that are not.
@@ -31,14 +36,15 @@ const pollInterval = 2 * time.Second
 // The iterator can be used only once. It reads the node's replica on the caller's goroutine, so a slow caller uses no
 // additional memory and delays no sender or other subscriber.
 //
-// Subscribe itself never blocks. The error wraps [ErrBadTopic], [ErrBadPosition] if the position is from another
-// topic, or [gossip.ErrStopped] if the node has stopped.
+// Subscribe itself never blocks, and takes time in proportion to the topic's retained events. The error wraps
+// [ErrBadTopic], [ErrBadPosition] if the position is from another topic, or [gossip.ErrStopped] if the node has stopped.
 func (b *Bus) Subscribe(ctx context.Context, topic string, opts *SubscribeOptions) (iter.Seq[Event[[]byte]], error) {
-	s, err := b.subscribe(topic, *cmp.Or(opts, &SubscribeOptions{}))
+	opts = cmp.Or(opts, &SubscribeOptions{})
+	s, err := b.subscribe(topic, *opts)
 	if err != nil {
 		return nil, fmt.Errorf("subscribe to %.70q: %w", topic, err)
 	}
-	release := func() { b.unsubscribe(s) }
+	release, progress := func() { b.unsubscribe(s) }, opts.Progress
 	stop := context.AfterFunc(ctx, release)
 	var begun atomic.Bool
 	return func(yield func(Event[[]byte]) bool) {
@@ -47,7 +53,7 @@ func (b *Bus) Subscribe(ctx context.Context, topic string, opts *SubscribeOption
 		}
 		defer release()
 		defer stop()
-		s.deliver(ctx, yield)
+		s.deliver(ctx, yield, progress)
 	}, nil
 }
 
@@ -71,19 +77,23 @@ type subscription struct {
 	bus   *Bus
 	topic string
 	since time.Duration // monotonic time before which events are too old to be delivered
-	epoch time.Duration // converts monotonic time to time since the Unix epoch, ignoring later jumps of the clock
+	epoch time.Duration // converts monotonic time to time since the Unix epoch; see followClock
 
 	// checked is the last time, since the Unix epoch, at which the subscription knew all heads that the cluster had.
 	// If that is long ago, a sender may have come and gone unnoticed.
-	checked time.Duration
+	checked     time.Duration
+	isInherited bool // checked comes from a position, and so perhaps from another clock
+
+	nextProgress time.Duration // monotonic time
 
 	nextPoll  time.Duration // monotonic time
 	isBehind  bool          // at the last poll, the node had not caught up or was lagging
 	isFull    bool          // a stream has been ignored because of MaxSenders
 	untracked bool          // a gap with the reason Untracked is to be delivered
 	byNode    map[gossip.NodeID][]*stream
-	log       []cursor      // see Position.log
-	wake      chan struct{} // signals a change to the fields below, or that a poll is due
+	disowned  map[uint64]*stream // the streams whose senders have changed their IDs, by run
+	log       []cursor           // see Position.log
+	wake      chan struct{}      // signals a change to the fields below, or that a poll is due
 
 	byNodePeak, streamsPeak shrink.Peak
 
@@ -107,22 +117,21 @@ func (b *Bus) subscribe(topic string, opts SubscribeOptions) (*subscription, err
 	now, wall := b.node.Now()
 	s := &subscription{bus: b, topic: topic, since: math.MinInt64, epoch: wall - now, checked: wall,
 		byNode: make(map[gossip.NodeID][]*stream), streams: make(map[streamID]*stream),
-		wake: make(chan struct{}, 1), hasNewHead: true}
+		wake: make(chan struct{}, 1), nextProgress: now, hasNewHead: true}
 	if !from.IsZero() {
-		s.checked = from.checked
+		s.checked, s.isInherited = from.checked, true
 		for _, c := range from.cursors() {
 			c.moved = min(c.moved, wall)
 			s.add(c)
 		}
 	}
-	startsNow := from.IsZero() && !opts.Replay
-	if startsNow {
+	if from.IsZero() && !opts.Replay {
 		s.since = now
 	}
 	b.mu.Lock()
-	b.subscriptions[topic] = append(slices.Clip(b.subscriptions[topic]), s)
+	b.subscriptions[topic] = append(b.subscriptions[topic], s)
 	b.mu.Unlock()
-	if startsNow {
+	if s.startsNow() {
 		s.skipExisting(now)
 	}
 	return s, nil
@@ -132,7 +141,7 @@ func (b *Bus) subscribe(topic string, opts SubscribeOptions) (*subscription, err
 func (b *Bus) unsubscribe(s *subscription) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	others := slices.DeleteFunc(slices.Clone(b.subscriptions[s.topic]), func(x *subscription) bool { return x == s })
+	others := shrink.Slice(slices.DeleteFunc(b.subscriptions[s.topic], func(x *subscription) bool { return x == s }))
 	if b.subscriptions[s.topic] = others; len(others) == 0 {
 		shrink.Delete(&b.subscriptions, &b.subscriptionsPeak, s.topic)
 	}
@@ -151,53 +160,67 @@ func (b *Bus) isStopping() bool {
 func (s *subscription) skipExisting(now time.Duration) {
 	caughtUp := s.bus.g.Status().CaughtUp
 	s.discover(now)
-	for _, st := range s.sorted() {
+	streams := s.sorted()
+	for _, st := range streams {
 		st.next = s.inspect(st, now).high + 1
+	}
+	for _, st := range streams {
 		if caughtUp {
 			st.flags |= exact
+		}
+		if s.wasReplaced(st) {
+			st.flags |= settled
 		}
 		s.save(st)
 	}
 }
 
-// notice tells the subscriptions about a new entry under KeyPrefix. It runs on the node's event loop.
+// notice tells the subscriptions and the sender of a topic about a new entry under KeyPrefix. It runs on the node's event loop.
 func (b *Bus) notice(key, value string, written time.Duration) {
 	topic, rest, _ := strings.Cut(key[len(KeyPrefix):], ":")
 	b.mu.Lock()
-	subscriptions := b.subscriptions[topic]
+	b.notified = append(b.notified[:0], b.subscriptions[topic]...)
+	own := b.senders.open[topic]
 	b.mu.Unlock()
-	if len(subscriptions) == 0 {
+	if own != nil {
+		own.noticeEntry(key, value, written)
+	}
+	if len(b.notified) == 0 {
 		return
 	}
-	var rec record
-	id, ok := parseHeadKey(topic, key)
-	if ok {
-		_, ok = parseHead(value)
-	} else if rec, ok = parseRecord(value); ok {
+	defer clear(b.notified)
+	var seq uint64
+	id, isHead := parseHeadKey(topic, key)
+	if isHead {
+		h, ok := parseHead(value)
+		if !ok {
+			return
+		}
+		seq, written = h.last, written-h.idle
+	} else {
+		rec, ok := parseRecord(value)
+		if !ok {
+			return
+		}
 		node, _, _ := strings.Cut(rest, ":")
 		n, _ := strconv.ParseUint(node, 16, 64) // after an error, the ID matches no stream
-		id = streamID{gossip.NodeID(n), rec.run}
+		id, seq = streamID{gossip.NodeID(n), rec.run}, rec.seq
 	}
-	if ok {
-		for _, s := range subscriptions {
-			s.notify(id, rec.seq, written)
-		}
+	for _, s := range b.notified {
+		s.notify(id, isHead, seq, written)
 	}
 }
 
-// notify records that the given event of a stream has arrived, or its head if seq is 0.
-func (s *subscription) notify(id streamID, seq uint64, written time.Duration) {
-	isHead := seq == 0
+// notify records that an event or a head of a stream has arrived. It shows that the event seq was written at the given
+// monotonic time.
+func (s *subscription) notify(id streamID, isHead bool, seq uint64, written time.Duration) {
 	s.mu.Lock()
-	switch st := s.streams[id]; {
-	case st == nil: // an event that precedes its head is found when the head arrives
-		s.hasNewHead = s.hasNewHead || isHead
-	case isHead:
-		st.news.isStale = true
-		s.enqueue(st)
-	default:
+	if st := s.streams[id]; st != nil {
+		st.news.isStale = st.news.isStale || isHead
 		st.news.note(seq, written < s.since)
 		s.enqueue(st)
+	} else if isHead { // an event that precedes its head is found when the head arrives
+		s.hasNewHead = true
 	}
 	s.mu.Unlock()
 	s.signal()
@@ -218,8 +241,8 @@ func (s *subscription) enqueue(st *stream) {
 	}
 }
 
-// deliver yields events until the subscription ends.
-func (s *subscription) deliver(ctx context.Context, yield func(Event[[]byte]) bool) {
+// deliver yields events until the subscription ends. The function progress may be nil.
+func (s *subscription) deliver(ctx context.Context, yield func(Event[[]byte]) bool, progress func(Position)) {
 	b := s.bus
 	b.node.Gate("subscription") // the caller is often a new goroutine, whose timer would race with others
 	timer := b.g.Clock().AfterFunc(pollInterval, s.signal)
@@ -231,6 +254,11 @@ func (s *subscription) deliver(ctx context.Context, yield func(Event[[]byte]) bo
 			s.nextPoll = now + pollInterval
 		}
 		e, ok := s.next(now)
+		if !ok && progress != nil && now >= s.nextProgress {
+			s.nextProgress = now + progressInterval
+			progress(s.position())
+			continue
+		}
 		if !ok {
 			timer.Reset(s.nextPoll - now)
 			select {
@@ -247,7 +275,7 @@ func (s *subscription) deliver(ctx context.Context, yield func(Event[[]byte]) bo
 			b.gaps.Add(1)
 			b.missed.Add(e.gap.Count)
 		}
-		e.Position = s.position()
+		e.Position, s.nextProgress = s.position(), now+progressInterval
 		if !yield(e) {
 			return
 		}
@@ -260,17 +288,20 @@ func (s *subscription) position() Position {
 
 // poll notes the state of the node, forgets departed senders, and queues the other streams for inspection.
 func (s *subscription) poll(now time.Duration) {
-	status := s.bus.g.Status()
+	status, wasBehind := s.bus.g.Status(), s.isBehind
 	s.isBehind = !status.CaughtUp || !status.Lag.Since.IsZero()
+	if wasBehind && !s.isBehind {
+		s.nextProgress = now // the last position may lack the streams that have arrived since
+	}
+	s.followClock()
 	if status.CaughtUp && !status.Partitioned {
-		// Heads last twice as long as MaxRetention, which leaves a margin for a position from another clock.
-		if (s.epoch + now - s.checked).Abs() > MaxRetention {
+		if s.isOverdue(now) {
 			s.untracked = true
 			for _, st := range s.streams {
 				st.isUntracked = true
 			}
 		}
-		s.checked = s.epoch + now
+		s.checked, s.isInherited = s.epoch+now, false
 	}
 	before := len(s.streams)
 	streams := s.sorted()
@@ -291,6 +322,30 @@ func (s *subscription) poll(now time.Duration) {
 	if len(s.streams) < before {
 		s.compact()
 	}
+}
+
+// isOverdue reports whether a sender may have come and gone unnoticed. Heads last twice as long as MaxRetention, which
+// leaves a margin for a position from another clock.
+func (s *subscription) isOverdue(now time.Duration) bool {
+	return (s.epoch + now - s.checked).Abs() > MaxRetention
+}
+
+// followClock adjusts the subscription's times if the wall clock has been set. No time has passed for the subscription,
+// but its positions would otherwise look old for as long as it lasts.
+func (s *subscription) followClock() {
+	now, wall := s.bus.node.Now()
+	jump := wall - now - s.epoch
+	if jump.Abs() < time.Second {
+		return
+	}
+	s.epoch += jump
+	if !s.isInherited {
+		s.checked += jump
+	}
+	for _, st := range s.streams {
+		st.moved += jump
+	}
+	s.compact()
 }
 
 // next returns the next event or gap, if there is one. It takes turns among the streams, so that a busy sender does
@@ -339,15 +394,14 @@ func (s *subscription) next(now time.Duration) (e Event[[]byte], ok bool) {
 
 // discover adds the streams whose heads are new to the subscription.
 func (s *subscription) discover(now time.Duration) {
-	for key := range s.bus.g.Infos(headPrefix(s.topic)) {
+	s.bus.node.Entries.Each(KeyPrefix, headPrefix(s.topic), func(key, value string, written time.Duration) {
 		id, ok := parseHeadKey(s.topic, key)
 		if !ok || s.streams[id] != nil {
-			continue
+			return
 		}
-		value, written, _ := s.bus.node.Entries.Lookup(key)
 		h, ok := parseHead(value)
 		if !ok {
-			continue
+			return
 		}
 		if len(s.streams) >= MaxSenders {
 			s.untracked = s.untracked || !s.isFull
@@ -365,11 +419,12 @@ func (s *subscription) discover(now time.Duration) {
 			c.flags |= settled
 		}
 		s.add(c)
-	}
+	})
 }
 
 func (s *subscription) add(c cursor) {
-	st := &stream{cursor: c, headKey: headKey(s.topic, c.id), news: news{isStale: true}}
+	st := &stream{cursor: c, headKey: headKey(s.topic, c.id), news: news{isStale: true}, firstIncarnation: c.incarnation}
+	s.indexDisowned(st)
 	s.byNode[c.id.node] = append(s.byNode[c.id.node], st)
 	s.mu.Lock()
 	s.streams[c.id] = st
@@ -381,6 +436,9 @@ func (s *subscription) add(c cursor) {
 // remove forgets st, which must not be queued. The caller must hold s.mu, and call compact afterward.
 func (s *subscription) remove(st *stream) {
 	shrink.Delete(&s.streams, &s.streamsPeak, st.id)
+	if s.disowned[st.id.run] == st {
+		delete(s.disowned, st.id.run)
+	}
 	node := st.id.node
 	s.byNode[node] = shrink.Slice(slices.DeleteFunc(s.byNode[node], func(other *stream) bool { return other == st }))
 	if len(s.byNode[node]) == 0 {

@@ -75,7 +75,8 @@ func (t Topic[T]) Subscribe(ctx context.Context, s Subscriber, opts *SubscribeOp
 func (t Topic[T]) Position(b *Bus) (Position, error) { return b.Position(t.name) }
 
 func (t Topic[T]) decode(raw Event[[]byte]) Event[T] {
-	e := Event[T]{Sender: raw.Sender, Run: raw.Run, Seq: raw.Seq, Position: raw.Position, gap: raw.gap}
+	e := Event[T]{Sender: raw.Sender, Run: raw.Run, Seq: raw.Seq, Position: raw.Position,
+		senderName: raw.senderName, gap: raw.gap}
 	if e.gap != nil {
 		return e
 	}
@@ -85,7 +86,7 @@ func (t Topic[T]) decode(raw Event[[]byte]) Event[T] {
 	})
 	if err != nil {
 		err = &gossip.DecodeError{Key: t.name, NodeID: e.Sender, Err: err}
-		e.gap = &Gap{Sender: e.Sender, Reason: Undecodable, Count: 1, Err: err}
+		e.gap = &Gap{Sender: e.Sender, SenderName: e.senderName, Reason: Undecodable, Count: 1, Err: err}
 	}
 	return e
 }

@@ -1,0 +1,142 @@
+package events
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+)
+
+// This file relates the streams of one node to each other.
+//
+// To keep a node's events in order across restarts, a run waits for the earlier runs to settle. An event of an earlier
+// run that arrives after that is too late to be delivered. Incarnations order the runs, with two exceptions:
+//
+//   - An incarnation starts from the wall clock. If the clock is set back, and neither the node's disk nor its peers
+//     remember the last incarnation, the next one is lower. The ages of the heads, which no wall clock affects, show that.
+//   - Two processes can have one ID for a while, so that neither stream precedes the other. See disowned.
+
+// precedes reports whether st is an earlier run than r, which must be a stream of the same node.
+func (st *stream) precedes(r *stream) bool {
+	switch {
+	case st.incarnation == disowned || r.incarnation == disowned || st.incarnation == r.incarnation:
+		return false
+	case st.incarnation < r.incarnation:
+		return !st.supersedes(r)
+	}
+	return r.supersedes(st)
+}
+
+// supersedes reports whether st is the node's current run and follows r, whatever their incarnations are.
+func (st *stream) supersedes(r *stream) bool {
+	return st.isRunning && (r.hasHead() && r.began < st.began || !r.hasHead() && r.isGone)
+}
+
+// mustWait reports whether the events of st must wait for those of an earlier run.
+func (s *subscription) mustWait(st *stream, now time.Duration) bool {
+	if r := s.disowned[st.id.run]; r != nil && r != st && r.flags&settled == 0 {
+		return true // the same process wrote r under its former ID
+	}
+	hasPrevious := false
+	for _, r := range s.byNode[st.id.node] {
+		if r.precedes(st) {
+			if hasPrevious = true; r.flags&settled == 0 {
+				return true
+			}
+		}
+	}
+
+	// A joining node receives the runs of a sender in any order, and an offset shows that st had a predecessor. The wait
+	// for it is limited, because a node may never catch up.
+	if st.flags&started != 0 || st.ring.offset == 0 || st.head.isGuess ||
+		s.epoch+now-st.moved >= min(holeTimeout, st.head.retention/2) {
+		return false
+	}
+	// A node that started without a network may count as caught up before it has joined. It is not ready then, but
+	// neither is a draining node, which must not wait if it knows the predecessor.
+	_, _, hasLastEvent := s.bus.node.Entries.Lookup(st.ring.slotKey(st.ring.offset - 1))
+	return !s.bus.g.Status().CaughtUp || !hasPrevious && !hasLastEvent && s.bus.g.CheckReady() != nil
+}
+
+// isLate reports whether a later run has delivered an event, so that st must deliver no more.
+func (s *subscription) isLate(st *stream, now time.Duration) bool {
+	return slices.ContainsFunc(s.byNode[st.id.node], func(r *stream) bool {
+		if r == st || r.flags&started == 0 {
+			return false
+		}
+		if s.inspect(r, now); !st.precedes(r) {
+			return false
+		}
+		switch {
+		case r.hasHead() && r.firstIncarnation < st.incarnation:
+			return st.began < r.began // r has only moved past the incarnation of st, which may be a copy that has stopped
+		case r.hasHead():
+			return st.began < r.began+holeTimeout // a stream seems to begin later by the time that its head was in transit
+		}
+		// Only a position remembers r. Unless its head is yet to arrive, the cluster has lost r, and a stream that the
+		// subscriber first heard of afterward is a newer one.
+		return s.isBehind || st.moved < r.moved
+	})
+}
+
+// indexDisowned adds st to s.disowned if it belongs there.
+func (s *subscription) indexDisowned(st *stream) {
+	if st.incarnation != disowned {
+		return
+	}
+	if s.disowned == nil {
+		s.disowned = make(map[uint64]*stream)
+	}
+	s.disowned[st.id.run] = st
+}
+
+// startsNow reports whether the subscription omits the events that precede it. Only such a subscription is sure to miss
+// nothing of a run that ended before it began.
+func (s *subscription) startsNow() bool { return s.since != math.MinInt64 }
+
+// wasReplaced reports whether the sender of st is known to have restarted before the subscription began. Unlike a
+// sender that is merely unreachable, it cannot have published anything that the subscriber is owed.
+func (s *subscription) wasReplaced(st *stream) bool {
+	return s.mayBeReplaced(st) && (st.isReplaced || slices.ContainsFunc(s.byNode[st.id.node], func(r *stream) bool {
+		return r.hasHead() && s.replaces(st, r.incarnation, r.began)
+	}))
+}
+
+// mayBeReplaced reports whether st has stopped without ending, and has shown no sign of life since the subscription
+// began.
+func (s *subscription) mayBeReplaced(st *stream) bool {
+	return s.startsNow() && !st.isRunning && !st.head.ended && !st.hasRival &&
+		st.activeAt < s.since && st.flags&started == 0
+}
+
+// hasNewDescriptor reports whether the member list shows that the sender of st had restarted before the subscription
+// began.
+func (s *subscription) hasNewDescriptor(st *stream) bool {
+	if !s.mayBeReplaced(st) {
+		return false
+	}
+	// Read the time last, so that it is too late rather than too early if the descriptor changes in between.
+	incarnation := s.bus.node.Incarnation(uint64(st.id.node))
+	_, written, ok := s.bus.node.Entries.Lookup(gossip.MakeNodeIDKey(st.id.node))
+	return ok && s.replaces(st, incarnation, written)
+}
+
+// hadLaterRun is like hasNewDescriptor, but also finds a run that has since left or failed. It waits for the node's event
+// loop.
+func (s *subscription) hadLaterRun(st *stream) bool {
+	if !s.mayBeReplaced(st) {
+		return false
+	}
+	incarnation, startedBy := s.bus.node.LatestRun(uint64(st.id.node))
+	return s.replaces(st, incarnation, startedBy)
+}
+
+// replaces reports whether a run with the given incarnation, which was running at the monotonic time at, had replaced
+// st before the subscription began. The incarnation is 0 if there is no such run.
+//
+// A higher incarnation alone is no proof, because it may be that of an earlier run whose clock was ahead.
+func (s *subscription) replaces(st *stream, incarnation uint64, at time.Duration) bool {
+	isLater := incarnation > st.incarnation && at >= st.began || incarnation < st.incarnation && at > st.activeAt
+	return incarnation != 0 && isLater && at < s.since
+}
