@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	topic         = "news"
-	smallCapacity = 4
+	topic          = "news"
+	smallCapacity  = 4
+	briefRetention = 20 * time.Second
 )
 
 // A publication is one call of Publish. Its payload is its index in ledger.events.
@@ -63,6 +64,9 @@ func (f *fleet) publish(p *pod) *fact {
 	opts := &events.Options{Retention: 30 * time.Minute}
 	if f.plan.fewEvents {
 		opts.Capacity = smallCapacity
+		if f.plan.briefEvents {
+			opts.Retention = briefRetention
+		}
 	}
 	p.busy = true
 	err := f.attempt(p, func(ctx context.Context) error { return p.node.Publish(ctx, topic, fmt.Append(nil, n), opts) })
@@ -74,23 +78,46 @@ func (f *fleet) publish(p *pod) *fact {
 	return f.acknowledge(&fact{by: p, what: what, event: e})
 }
 
+// subscribe starts two subscriptions. The first is owed all events, and fills the inbox. The second starts now.
 func (p *pod) subscribe(wg *sync.WaitGroup) error {
 	f, opts := p.fleet, &events.SubscribeOptions{Replay: true}
-	f.inside(func() { opts.From = p.inbox.position })
-	all, err := p.node.Subscribe(p.ctx, topic, opts)
-	if err != nil {
-		return err
+	f.inside(func() { opts.From, p.subscribed, p.subscribedCalm = p.inbox.position, f.now(), f.calm })
+	ifLive := func(do func()) {
+		f.inside(func() {
+			if p.isLive() {
+				do()
+			}
+		})
 	}
-	wg.Go(func() {
-		for e := range all {
-			f.inside(func() {
-				if p.isLive() {
-					f.deliver(p, e)
-				}
-			})
+	opts.Progress = func(at events.Position) { ifLive(func() { p.inbox.position = at }) }
+	follow := func(opts *events.SubscribeOptions, each func(*pod, events.Event[[]byte])) error {
+		all, err := p.node.Subscribe(p.ctx, topic, opts)
+		if err != nil {
+			return err
 		}
-	})
-	return nil
+		wg.Go(func() {
+			for e := range all {
+				ifLive(func() { each(p, e) })
+			}
+		})
+		return nil
+	}
+	return errors.Join(follow(opts, f.deliver), follow(nil, f.checkRecent))
+}
+
+// checkRecent checks that a subscription that omits earlier events is not told of a crash that preceded it, if the
+// cluster had heard from the sender again by then.
+func (f *fleet) checkRecent(p *pod, e events.Event[[]byte]) {
+	if _, err := e.Value(); err == nil || !p.subscribedCalm || !f.calm || f.wasShort(p) {
+		return
+	}
+	for _, q := range f.podsWhere(func(q *pod) bool { return q.id() == e.Sender && q.stream == e.Run }) {
+		if slices.ContainsFunc(f.events, func(x *publication) bool {
+			return x.by.name == q.name && x.by.run > q.run && x.seq != 0 && x.began+grace < p.subscribed && !x.by.unclean
+		}) {
+			f.violate(p, "event-old-gap: %v got a gap of %v, which had restarted before the subscription", p, q)
+		}
+	}
 }
 
 // deliver checks that events arrive once and in order, and that a gap accounts for each that is skipped.
@@ -148,14 +175,19 @@ func (f *fleet) checkGap(p *pod, e events.Event[[]byte], gap *events.Gap) {
 	wasDue := func(x *publication) bool {
 		return x.by.stream == e.Run && x.seq == e.Seq && p.ready != 0 && x.began > p.ready
 	}
+	isOld := func(x *publication) bool { return x.by.stream == e.Run && x.seq == e.Seq && x.began < p.subscribed }
+	if len(senders) > 0 && gap.SenderName != senders[0].name && (f.calm || gap.SenderName != "") && f.losses == 0 {
+		f.violate(p, "event-name: %v got a gap of %v with the name %q", p, senders, gap.SenderName)
+	}
 	switch {
 	case gap.Reason == events.Untracked || gap.Reason == events.Undecodable || len(senders) == 0:
 	case !f.calm, f.closing, slices.ContainsFunc(senders, func(q *pod) bool { return q.unclean }), f.wasShort(p):
 		return
 	case f.plan.fewEvents && gap.Reason == events.Missed && !slices.ContainsFunc(f.events, wasDue):
-		p.waitedFor = append(p.waitedFor, e.Sender)
-		return // the pod joined after the event was published, and perhaps after it was overwritten
-	case f.excuseGap(p, gap):
+		// The pod joined after the event was published, and perhaps after it was overwritten or had expired.
+		if p.subscribedCalm && p.ready != 0 && f.now() > p.ready+grace && slices.ContainsFunc(f.events, isOld) {
+			f.violate(p, "event-wait: %v waited %v for an event of %v that was gone", p, f.now()-p.ready, senders)
+		}
 		return
 	}
 	f.violate(p, "event-gap: %v got a gap at number %d of %v while the cluster was calm: %v", p, e.Seq, senders, gap)

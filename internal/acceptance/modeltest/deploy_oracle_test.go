@@ -65,12 +65,11 @@ type ledger struct {
 	closing             bool          // all pods are shutting down, so nothing is owed
 	reachedLimit        bool          // a write was refused, or a pod reported that it is missing entries
 
-	counts  map[string]int // how much was checked
-	excused map[excuse]int
+	counts map[string]int // how much was checked
 }
 
 func newLedger() ledger {
-	return ledger{updates: map[string][]*update{}, counts: map[string]int{}, excused: map[excuse]int{}}
+	return ledger{updates: map[string][]*update{}, counts: map[string]int{}}
 }
 
 // violate records a broken promise. The format begins with the name of the promise and a colon.

@@ -127,6 +127,7 @@ type deployPlan struct {
 	gateStart    bool // pods set Config.WaitReady, as opposed to calling WaitReady
 	resume       bool // a subscriber resumes from the position of its predecessor, unless the two overlap
 	fewEvents    bool // the topic retains so few events that they are overwritten
+	briefEvents  bool // with fewEvents, they also expire
 
 	moves []move
 }
@@ -137,7 +138,8 @@ func newDeployPlan(seed uint64, reachesLimit bool) deployPlan {
 	r := rand.New(rand.NewPCG(seed, 1))
 	chance := func(percent int) bool { return r.IntN(100) < percent }
 	p := deployPlan{seed: seed, size: 3 + r.IntN(4), fixedSeeds: chance(35), ordered: chance(30),
-		reuseAddress: chance(50), gateStart: chance(30), resume: chance(40), fewEvents: chance(25)}
+		reuseAddress: chance(50), gateStart: chance(30), resume: chance(40), fewEvents: chance(25),
+		briefEvents: seed/2%2 == 0}
 
 	p.latency = oneOf(r, 200*time.Microsecond, 2*time.Millisecond, 2*time.Millisecond, 15*time.Millisecond)
 

@@ -61,7 +61,8 @@ type pod struct {
 	stream   uint64         // the Run of its events, or 0 if none has been delivered
 	inbox    *inbox
 
-	waitedFor []gossip.NodeID // the senders whose events were overwritten before the pod joined
+	subscribed     time.Duration // when it called Subscribe
+	subscribedCalm bool          // the cluster was calm then
 }
 
 func (p *pod) String() string {

@@ -3,7 +3,6 @@ package modeltest
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -38,6 +37,7 @@ var simplifications = []func(*deployPlan){
 	func(p *deployPlan) { p.fixedSeeds = false },
 	func(p *deployPlan) { p.ordered = false },
 	func(p *deployPlan) { p.resume = false },
+	func(p *deployPlan) { p.briefEvents = false },
 	func(p *deployPlan) { p.fewEvents = false },
 	func(p *deployPlan) { p.size = min(p.size, 4) },
 	func(p *deployPlan) { p.size = min(p.size, 3) },
@@ -116,7 +116,7 @@ func TestRareDeploys(t *testing.T) {
 func TestDeploys(t *testing.T) {
 	const plansAtLimit = "plans that reached a limit"
 	count, first := choosePlans(t, sampleDeployPlans, 3)
-	broken, counts, excused := map[string]int{}, map[string]int{}, map[excuse]int{}
+	broken, counts := map[string]int{}, map[string]int{}
 	for seed := first; seed < first+count; seed++ {
 		p := newDeployPlan(seed, seed%2 == 1)
 		f := tryDeploys(t, p)
@@ -125,9 +125,6 @@ func TestDeploys(t *testing.T) {
 		}
 		for what, n := range f.counts {
 			counts[what] += n
-		}
-		for e := range f.excused {
-			excused[e]++
 		}
 		if f.err == nil {
 			continue
@@ -145,8 +142,5 @@ func TestDeploys(t *testing.T) {
 	t.Logf("%d plans from seed %d; checked: %v; failures by promise: %v", count, first, counts, broken)
 	if n := counts[plansAtLimit]; count >= 100 && uint64(n) < count/2 {
 		t.Errorf("%d of %d plans reached a limit, want at least half", n, count)
-	}
-	for _, e := range slices.Sorted(maps.Keys(excused)) {
-		t.Logf("excused in %d plans: %s", excused[e], e)
 	}
 }

@@ -36,7 +36,7 @@
 //   - A handler runs at most once per request, on the member that was called, and never if the error says that the call
 //     is safe to repeat. No call finds a member without its handler.
 //   - A subscriber receives each event at most once and in its sender's order, and a gap in place of those that it
-//     skips. That holds across pods if it resumes from a position.
+//     skips. That holds across pods if it resumes from a position, including one that Progress reported.
 //   - A counter never decreases on a pod, and never exceeds the sum of all additions.
 //   - A write is refused only at a limit, and a refused write is never visible.
 //   - An ephemeral key or a share of a counter is refused only when the reserve is nearly used up. A pod that shuts down without
@@ -50,6 +50,8 @@
 //   - No call is left in doubt, and calls to a pod that stays succeed. Queries ask exactly the members that are not
 //     draining.
 //   - No pod is reported as failed, and subscribers get no gaps other than for events from before they joined.
+//     Those come within 2.5 s, whether the events have expired or been overwritten, and name the sender.
+//   - A subscription that omits earlier events gets no gap from a sender that had restarted before it began.
 //   - A pod is reported as having left only after its last writes have arrived.
 //   - Each member list matches the pods within 2.5 s, including their zones, addresses and Draining.
 //   - An ephemeral key exists for as long as its owner runs. Within 2.5 s, it passes to a successor once its owner
@@ -64,9 +66,6 @@
 //   - A pod that cannot hold an entry says so in its Status.
 //   - The idle cluster is quiet, both while it exceeds a limit and after room has been made.
 //   - All pods can shut down together within two seconds.
-//
-// The known faults that the oracle tolerates are listed in deploy_excuses_test.go. With -v, the test prints in how many
-// plans it has used each.
 //
 // # Running the tests
 //
