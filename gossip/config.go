@@ -113,9 +113,9 @@ type Config struct {
 	MaxPeers int
 
 	// DialOnly declares that other nodes cannot connect to this node, for example because it is behind NAT or a
-	// firewall. The node keeps links to two members that do accept connections, which are called its hubs. It reads
-	// and writes like any other member, and its failure is detected, but it is never dialed, and it relays entries
-	// only if they have no other path. Its descriptor has no address unless the application sets one. At least one
+	// firewall. The node keeps links to two members that do accept connections, which are called its hubs. It reads,
+	// writes and answers calls like any other member, and its failure is detected, but it is never dialed, and it relays
+	// entries only if they have no other path. Its descriptor has no address unless the application sets one. At least one
 	// node of the cluster must not set DialOnly, and the Resolvers must name one. The node is not ready without a link.
 	DialOnly bool
 

@@ -15,7 +15,7 @@ import (
 )
 
 // A relay joins two call connections, and copies their frames without reading them. Everything after the handshake, such
-// as request IDs and flow control, therefore works from end to end. This is rule K11.
+// as request IDs and flow control, therefore works from end to end. This is rule K9.
 
 const (
 	// maxRelayed is the maximum number of connections that a node relays. Each needs two sockets.

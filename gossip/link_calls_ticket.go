@@ -18,7 +18,7 @@ import (
 //
 // The caller sends a random ticket over the link, and the dialer presents it on the new connection. That tells the other
 // node which link the connection belongs to, and thereby who the peer is, even if a load balancer has led the connection
-// to a third node, which then relays it. The ordinary handshake follows, and begins at the caller. This is rule K10.
+// to a third node, which then relays it. The ordinary handshake follows, and begins at the caller. This is rule K8.
 
 // maxQueuedTickets is the maximum number of tickets that may wait for the writer of a link.
 const maxQueuedTickets = 63

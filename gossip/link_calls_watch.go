@@ -15,7 +15,7 @@ import (
 
 // A call connection waits ten seconds before it takes silence for a failure, and notices nothing while it is idle. Gossip
 // links have heartbeats at all times and a shorter timeout, so their failures show sooner that a path is dead. This is rule
-// K12.
+// K10.
 
 // callQuiet is the longest time for which a working connection with calls in progress receives nothing.
 const callQuiet = 2 * time.Second

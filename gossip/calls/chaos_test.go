@@ -40,14 +40,17 @@ func (l *ledger) record(t ticket, err error) {
 	l.outcomes[t] = err
 }
 
-// TestChaos checks at-most-once delivery. The part "calls" of .ci/full runs it with 1,000 seeds.
+// TestChaos checks at-most-once delivery, also to and from dial-only nodes. The part "calls" of .ci/full runs it with
+// 1,000 seeds.
 func TestChaos(t *testing.T) {
-	const size, operations = 4, 150
+	const size, hubs, operations = 5, 3, 150
 	punch := calls.NewMethod("punch", gossip.JSON[ticket](), gossip.JSON[ticket](), &calls.Options{MaxConcurrent: 3})
 	gossiptest.RunSeeds(t, 6, func(s *gossiptest.Sim) {
 		l := &ledger{handled: map[ticket]int{}, outcomes: map[ticket]error{}}
 		c := gossiptest.NewCluster(s, size, func(h *gossiptest.Host) *node {
-			g := nodetest.New(s, h.Config())
+			cfg := h.Config()
+			cfg.DialOnly = h.Index() >= hubs
+			g := nodetest.New(s, cfg)
 			n := &node{Gossip: g, Endpoint: calls.For(g)}
 			must(s, punch.Handle(n, func(ctx context.Context, from calls.Caller, t ticket) (ticket, error) {
 				if t.To = cmp.Or(t.To, g.GetNodeID()); t.To != g.GetNodeID() || t.From != from.NodeID {

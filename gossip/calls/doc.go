@@ -19,7 +19,8 @@
 // caller wrote before the call.
 //
 // A call waits for as long as its context allows and the member is alive. It fails within a second after the local
-// node learns that the member has failed, restarted or been banned, and after ten seconds of silence on the connection.
+// node learns that the member has failed, restarted or been banned, and after ten seconds of silence on the connection,
+// or sooner if a gossip link on the same path has timed out.
 //
 // # Connections
 //
@@ -27,4 +28,7 @@
 // [gossip.Admission] and bans as gossip. All calls to one member share a connection, which closes after 30 seconds
 // without a call. These connections do not count toward [gossip.Config.MaxPeers]. A node has at most 1,024 in each
 // direction; to call a further member, it closes the one that has been idle the longest.
+//
+// Two nodes that share a gossip link can call each other even if neither can be dialed at its advertised address. Other
+// members reach a node that sets [gossip.Config.DialOnly] through one of its hubs.
 package calls

@@ -39,7 +39,8 @@ type Caller struct {
 	Name string
 
 	// Identities lists the names under which the Transport authenticated the caller, such as those in its certificate.
-	// It is empty if the Transport does not authenticate peers, and for a call of a node to itself.
+	// It is empty if the Transport does not authenticate peers, and for a call of a node to itself. On a dial-only
+	// node, the names may be those under which one of its hubs has authenticated the caller.
 	Identities []string
 }
 

@@ -14,7 +14,7 @@
 // that an idle cluster of both builds stays quiet after its tombstones have aged, that both builds exchange large
 // values and bursts of writes, that the release can be the hub of a dial-only node, that a new node becomes ready
 // in its cluster, and that a call to it fails with the right error. Since release 4, it also checks calls, events and
-// counters: between the builds, across an upgrade, and while the current build shuts down.
+// counters: between the builds, with dial-only nodes, across an upgrade, and while the current build shuts down.
 //
 // A run takes a few seconds and times out after a minute. The exit status is 0 if all checks pass.
 package main
@@ -98,6 +98,9 @@ func run(dirs []string) error {
 		}
 		scenarios[fmt.Sprint("stored events of build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
 			return c.resume(released, current, step)
+		}
+		scenarios[fmt.Sprint("routes with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+			return c.route(released, current, step)
 		}
 		scenarios[fmt.Sprint("shutdown with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
 			return c.shutDown(released, current, step)

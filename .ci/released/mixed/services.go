@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 )
@@ -103,6 +104,30 @@ func (c *cluster) shutDown(released, current string, step func(string, ...any)) 
 	)
 	if err == nil {
 		step("the current build left with no call in doubt, and its last writes arrived")
+	}
+	return err
+}
+
+// route checks calls to and from dial-only nodes. They can be called only if the caller, they and one of their hubs run
+// the current build. Every other call to them must fail with ErrDialOnly.
+func (c *cluster) route(released, current string, step func(string, ...any)) error {
+	start := func(id int, program string, env ...string) func() error {
+		return func() error { c.env = env; return c.start(id, program) }
+	}
+	ask := func(from, to int, want string) func() error {
+		return func() error {
+			return errors.Join(c.tell(from, fmt.Sprint("ask s", to)), c.expect(from, fmt.Sprintf("asked:s%d=%s", to, want)))
+		}
+	}
+	err := inOrder(
+		start(1, released), start(2, current, "DIAL_ONLY=1"), start(3, current, "DIAL_ONLY=1"),
+		ask(2, 1, "ok"), ask(1, 2, "dial-only"), ask(2, 3, "dial-only"),
+		start(4, current), start(5, released, "DIAL_ONLY=1"),
+		ask(4, 2, "ok"), ask(3, 2, "ok"), ask(5, 4, "ok"), ask(4, 5, "dial-only"),
+		c.stopAll,
+	)
+	if err == nil {
+		step("dial-only nodes could be called once they had an upgraded hub")
 	}
 	return err
 }

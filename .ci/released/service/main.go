@@ -11,7 +11,9 @@
 //	member:<name>  the kind of the member's latest event; "failed" is final, so that a test cannot miss it
 //	answers        the names of the members that responded to the last query, separated by commas
 //	calls          "running" once a call of the command "call" has succeeded, and then its outcome
+//	asked:<name>   the outcome of the latest call of the command "ask": "ok", "dial-only" or "failed"
 //
+// The node is dial-only if the variable DIAL_ONLY is set.
 // It stops when standard input is closed, with Shutdown if the build has that method. Any gap in the events is fatal.
 package main
 
@@ -67,7 +69,7 @@ func main() {
 	s.Node, err = grapevine.Start(ctx, grapevine.Config{
 		Cluster: "released", Name: s.name, Listen: os.Args[2], Seeds: os.Args[4:],
 		Dir: filepath.Join(s.dir, "store"), Persist: []string{"hits:", "~event:"},
-		Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
+		DialOnly: os.Getenv("DIAL_ONLY") != "", Logger: slog.New(slog.NewTextHandler(os.Stderr, nil)),
 	})
 	check(err)
 	s.hits, err = counter.New(s.Gossip, "hits")
@@ -119,6 +121,8 @@ func (s *service) execute(ctx context.Context, command, arg string) {
 		fmt.Println("is answers", strings.Join(names, ","))
 	case "call":
 		s.callUntilGone(ctx, arg)
+	case "ask":
+		go s.keepAsking(ctx, arg)
 	default:
 		log.Fatalf("unknown command %q", command)
 	}
@@ -163,6 +167,25 @@ func (s *service) printMembers(ctx context.Context) {
 		if name := e.Member.Name; !failed[name] && e.Kind != members.Updated {
 			failed[name] = e.Kind == members.Failed
 			fmt.Println("is member:"+name, strings.ReplaceAll(e.Kind.String(), " ", "-"))
+		}
+	}
+}
+
+// keepAsking calls the named member for as long as the process runs, and prints each change of the outcome.
+func (s *service) keepAsking(ctx context.Context, name string) {
+	for last := ""; ; time.Sleep(50 * time.Millisecond) {
+		all, outcome := s.Members(), "failed"
+		if i := slices.IndexFunc(all, func(m members.Member) bool { return m.Name == name }); i >= 0 {
+			response, err := s.who.Call(ctx, calls.For(s.Gossip), all[i].NodeID, "I am ")
+			if response == "I am "+name {
+				outcome = "ok"
+			} else if errors.Is(err, calls.ErrDialOnly) {
+				outcome = "dial-only"
+			}
+		}
+		if outcome != last {
+			last = outcome
+			fmt.Println("is asked:"+name, outcome)
 		}
 	}
 }

@@ -306,6 +306,27 @@ func TestRelayLosesPower(t *testing.T) {
 	})
 }
 
+// The relay or the callee loses power and returns at once with its disk, while its old connections still look open.
+func TestCallsResumeAfterARestart(t *testing.T) {
+	for _, restartsHub := range []bool{true, false} {
+		deploy(t, func(t *testing.T, d *deployment) {
+			d.with = []podOption{servesWhoAmI}
+			hubOpts, leafOpts := []podOption{podName("hub"), podDisk()}, []podOption{podName("leaf"), podDisk(), dialOnlyPod}
+			hub, leaf, caller := d.grow(1, hubOpts...)[0], d.grow(1, leafOpts...)[0], d.grow(1, dialOnlyPod)[0]
+			ask := func() error { return errors.Join(caller.ask(leaf, 0, time.Second), hub.ask(leaf, 0, time.Second)) }
+			must(t, ask())
+			if restartsHub {
+				d.kill(hub)
+				hub = d.start(hubOpts...)
+			} else {
+				d.kill(leaf)
+				leaf = d.start(leafOpts...)
+			}
+			within(t, 8*time.Second, "calls succeed again", ask)
+		})
+	}
+}
+
 func TestDeployOfRelaysFailsNoCall(t *testing.T) {
 	for _, isBalanced := range []bool{false, true} {
 		deploy(t, func(t *testing.T, d *deployment) {
