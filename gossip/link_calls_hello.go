@@ -68,7 +68,8 @@ func (p *callPort) hello(self uint64, verdict wire.Verdict, why wire.Refusal) []
 	s := p.snapshot.Load()
 	return wire.AppendHello(nil, self, wire.Addr{}, &wire.Hello{
 		MinVersion: callVersion, MaxVersion: callVersion, ClusterID: s.cluster, Incarnation: s.incarnation,
-		Name: p.cfg.Name, Caps: wire.CapCalls | wire.CapRoutes, Reason: wire.ForCalls, Verdict: verdict, Refusal: why,
+		Name: p.cfg.Name, Caps: wire.CapCalls | wire.CapRoutes | wire.CapCallParts, Reason: wire.ForCalls,
+		Verdict: verdict, Refusal: why,
 	}, verdict != wire.Asked)
 }
 

@@ -2,10 +2,10 @@ package calls
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
@@ -18,8 +18,18 @@ type call struct {
 	deadline time.Time     // zero if the call has no deadline
 	done     chan struct{} // closed by finish
 	abandon  func()        // withdraws the request, or cancels its handler
+	limit    int           // maximum size of the request and of the response, in bytes
 
-	// The field sent is set before the request is passed to the link. While it is false, no handler can run.
+	memberDecides bool // the local node knows no size limit for the method
+
+	// Only for a call to another member. The payload of the request is the caller's slice, so the request must be
+	// dequeued when the call finishes.
+	conn    *conn
+	lane    *lane
+	request message
+
+	// The field sent is set before the last frame of the request is passed to the link. While it is false, no handler
+	// can run.
 	sent      bool
 	responded bool
 
@@ -37,7 +47,7 @@ func (k *call) finish(response []byte, mayHaveRun bool, err error) {
 	}
 }
 
-// receive finishes k with the member's response. It copies the payload.
+// receive finishes k with the member's response. It takes ownership of the payload.
 func (k *call) receive(kind wire.CallKind, payload []byte) {
 	if k.finished {
 		return
@@ -45,13 +55,16 @@ func (k *call) receive(kind wire.CallKind, payload []byte) {
 	k.responded = true
 	switch kind {
 	case wire.CallOK:
-		k.finish(bytes.Clone(payload), true, nil)
+		k.finish(payload, true, nil)
 	case wire.CallFailed:
 		k.finish(nil, true, &HandlerError{Text: errorText(string(payload))})
 	case wire.CallPanicked:
 		k.finish(nil, true, ErrPanic)
 	case wire.CallTooLarge:
-		k.finish(nil, true, fmt.Errorf("%w: the response exceeds %d bytes", gossip.ErrTooLarge, MaxPayload))
+		text := cmp.Or(errorText(string(payload)), string(tooLarge("response", MaxPayload))) // release 4 sends no text
+		k.finish(nil, true, fmt.Errorf("%w: %s", gossip.ErrTooLarge, text))
+	case wire.CallRequestTooLarge:
+		k.finish(nil, false, fmt.Errorf("%w: %s", gossip.ErrTooLarge, errorText(string(payload))))
 	case wire.CallNoHandler:
 		k.finish(nil, false, ErrNoHandler)
 	case wire.CallBusy:
@@ -69,15 +82,27 @@ func (k *call) receive(kind wire.CallKind, payload []byte) {
 // not retain request, and the caller owns the response. A call to the node's own ID runs the handler in the same way,
 // without the network.
 //
+// The size limit is the [Options.MaxSize] of the [Method] that makes the call. In a direct call, it is that of the
+// local node's handler for the method, if there is one. The limit of the member's handler applies in any case.
+//
 // Call returns when ctx is done, and the handler's context is then canceled. Every error is an [*Error].
 func (e *Endpoint) Call(ctx context.Context, to gossip.NodeID, method string, request []byte) ([]byte, error) {
 	k := &call{done: make(chan struct{})}
 	k.deadline, _ = ctx.Deadline()
 	e.gate(method, uint64(to), request)
 	serial, began := e.serial.Add(1), e.now()
-	err := e.start(ctx, k, to, method, request)
+	var err error
+	t := takeTurn(ctx, to)
+	if t != nil && ctx.Err() == nil {
+		err = e.awaitTurn(ctx, t, serial)
+	}
+	if err == nil {
+		err = e.start(ctx, k, to, method, request)
+	}
 	if err != nil {
 		k.finish(nil, false, err)
+	} else if t != nil && !t.strict && k.conn != nil {
+		e.watchTurn(ctx, t, k, serial)
 	}
 	select {
 	case <-k.done:
@@ -94,6 +119,9 @@ func (e *Endpoint) Call(ctx context.Context, to gossip.NodeID, method string, re
 		e.calling--
 		e.checkIdle()
 	}
+	if k.memberDecides && len(request) > MaxPayload && foundNoHandler(k.err) {
+		k.err = fmt.Errorf("%w, and no handler has raised it: %w", checkSize(request, MaxPayload), k.err)
+	}
 	e.countCall(ctx, k, to, method, began)
 	e.mu.Unlock()
 	if k.err != nil {
@@ -102,44 +130,123 @@ func (e *Endpoint) Call(ctx context.Context, to gossip.NodeID, method string, re
 	return k.response, nil
 }
 
+// foundNoHandler reports whether the cause of a failed call says that there is no handler, as opposed to one that is
+// busy or out of reach.
+func foundNoHandler(cause error) bool {
+	return cause == ErrNoHandler || cause == ErrUnsupported || cause == ErrUnknownMember || cause == gossip.ErrNoNodeID
+}
+
 // start queues the request of k. If it returns an error, nothing else refers to k.
 func (e *Endpoint) start(ctx context.Context, k *call, to gossip.NodeID, method string, request []byte) error {
-	if err := errors.Join(checkName(method), checkSize(request)); err != nil {
-		return err
-	}
+	limit, _ := ctx.Value(sizeKey{}).(int)
+	var ctxErr error
 	if ctx.Err() != nil {
-		return contextError(ctx)
+		ctxErr = contextError(ctx)
 	}
-	m := wire.Call{Kind: wire.CallRequest, Method: method, Payload: bytes.Clone(request)}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	switch self := e.g.GetNodeID(); {
-	case e.isStopped(), e.refusesRequests() && e.stats.Running == 0: // a draining node lets its handlers make calls
-		return gossip.ErrStopped
-	case self == 0:
-		return gossip.ErrNoNodeID
-	case self == to:
-		e.calling++
-		e.startLocal(k, m, Caller{NodeID: self, Name: e.g.NodeName(self)})
-		return nil
+	if h := e.handlers[method]; limit == 0 && h != nil {
+		limit = h.maxSize
 	}
-	c, err := e.connect(to)
-	if err != nil {
+	k.limit, k.memberDecides = cmp.Or(limit, maxSize), limit == 0
+	if err := errors.Join(checkName(method), checkSize(request, k.limit)); err != nil {
 		return err
 	}
-	if c.goingAway {
-		return ErrDraining
+	if ctxErr != nil {
+		return ctxErr
 	}
-	if len(c.calls) >= MaxPending {
+	c, err := e.route(to)
+	switch {
+	case err != nil:
+		return err
+	case c == nil:
+		e.calling++
+		e.startLocal(k, Caller{NodeID: to, Name: e.g.NodeName(to)}, method, request)
+		return nil
+	case !c.hasRoom(method):
 		return fmt.Errorf("%w: %d calls to this member are in progress", ErrBusy, len(c.calls))
 	}
 	e.calling++
-	c.lastID++
-	id := c.lastID
-	m.ID, c.calls[id], c.idle = id, k, 0
-	k.abandon = func() { c.abandon(id) }
-	c.send(m)
+	k.conn, k.lane = c, c.join(method)
+	k.request = message{Call: wire.Call{Kind: wire.CallRequest, Method: method, Payload: request}, call: k}
+	if k.lane.calls == 1 {
+		k.lane.pace.estimate = limit
+	}
+	k.abandon = func() { c.abandon(k) }
+	c.calls[k], c.idle = struct{}{}, 0
+	c.enqueue(k.lane, &k.request)
+	c.checkRequest(k)
 	return nil
+}
+
+// route returns the connection for a new call to a member, or nil if the member is the local node.
+func (e *Endpoint) route(to gossip.NodeID) (*conn, error) {
+	switch self := e.g.GetNodeID(); {
+	case e.isStopped(), e.refusesRequests() && e.stats.Running == 0: // a draining node lets its handlers make calls
+		return nil, gossip.ErrStopped
+	case self == 0:
+		return nil, gossip.ErrNoNodeID
+	case self == to:
+		return nil, nil
+	}
+	c, err := e.connect(to)
+	if err == nil && c.goingAway {
+		return nil, ErrDraining
+	}
+	return c, err
+}
+
+// maxStarted returns the maximum number of requests without a response on c.
+func (c *conn) maxStarted() int {
+	if c.hasParts() {
+		return 2 * MaxPending
+	}
+	return MaxPending
+}
+
+// hasRoom reports whether c takes another call of a method. Beyond MaxPending, a method may have a third as many calls
+// as there are places left, so that even several methods that hang leave room for the others.
+func (c *conn) hasRoom(method string) bool {
+	own := 0
+	if l := c.lanes[method]; l != nil {
+		own = l.calls
+	}
+	return len(c.calls) < MaxPending || 3*own < 2*MaxPending-len(c.calls) && len(c.started) < c.maxStarted()
+}
+
+// checkRequest fails k if the member cannot receive its request, which is not known before the dial has ended.
+func (c *conn) checkRequest(k *call) {
+	if err := checkSize(k.request.Payload, MaxPayload); err != nil && c.link != nil && !c.hasParts() {
+		k.finish(nil, false, fmt.Errorf("%w, which the member's release cannot raise", err))
+		c.abandon(k)
+	}
+}
+
+// mayStart reports whether the first frame of the request of k may be sent. If not, the writer is woken when that may
+// have changed.
+func (c *conn) mayStart(k *call) bool {
+	if c.hasParts() && !k.lane.pace.allows() {
+		c.timePace(k.lane)
+		return false
+	}
+	return len(c.started) < c.maxStarted()
+}
+
+// startRequest completes the request of k, whose first frame is about to be sent. Requests overtake each other in the
+// queues, so a request cannot get its ID any earlier.
+func (c *conn) startRequest(k *call) {
+	m := &k.request
+	c.lastID++
+	m.ID, c.started[c.lastID] = c.lastID, k
+	k.lane.pace.started++
+	if c.hasParts() && k.limit != MaxPayload {
+		m.Limit = uint64(k.limit)
+	}
+	// The deadline travels as a duration, because the clocks of two nodes differ. Contexts measure it with package
+	// time, whatever the node's Clock is.
+	if !k.deadline.IsZero() {
+		m.Timeout = uint64(max(0, time.Until(k.deadline).Microseconds())) + 1
+	}
 }
 
 // isStopped also covers an Endpoint that was created after its node had stopped.
@@ -153,41 +260,81 @@ func (e *Endpoint) isStopped() bool {
 }
 
 // startLocal starts a call of this node to itself.
-func (e *Endpoint) startLocal(k *call, m wire.Call, from Caller) {
-	j := &job{call: k}
+func (e *Endpoint) startLocal(k *call, from Caller, method string, request []byte) {
+	j := newJob(method, k.limit, k.deadline)
+	j.call = k
 	j.respond = func(kind wire.CallKind, payload []byte) {
 		delete(e.local, j)
-		k.receive(kind, payload)
+		k.receive(kind, bytes.Clone(payload))
 	}
 	k.sent, e.local[j] = true, struct{}{}
 	k.abandon = func() {
 		delete(e.local, j)
 		j.cancel(context.Canceled)
 	}
-	e.dispatch(j, from, m, k.deadline)
+	if e.admit(j, uint64(len(request)), true) {
+		e.dispatch(j, from, bytes.Clone(request))
+	}
 }
 
-// abandon ends the call with the given ID, whose caller has stopped waiting. A request that was sent stays in c.calls
-// until its response arrives. That bounds the member's queue of responses, and lets tick notice a dead connection even
-// if every caller gives up early.
-func (c *conn) abandon(id uint64) {
-	if c.calls[id].sent {
-		c.send(wire.Call{ID: id, Kind: wire.CallCancel})
+// abandon ends the finished call k, which has no response yet. A request that was started stays in c.calls until its
+// response arrives. That bounds the member's queue of responses, and lets tick notice a dead connection even if every
+// caller gives up early.
+func (c *conn) abandon(k *call) {
+	id := k.request.ID
+	if id == 0 {
+		c.forget(k)
 		return
 	}
-	delete(c.calls, id)
-	c.queue = slices.DeleteFunc(c.queue, func(m wire.Call) bool { return m.ID == id })
+	c.dequeue(&k.request)
+	if k.lane.arriving.id == id {
+		k.lane.arriving.discard()
+	}
+	c.send(wire.Call{ID: id, Kind: wire.CallCancel})
+}
+
+// forget removes k from c.
+func (c *conn) forget(k *call) {
+	c.dequeue(&k.request)
+	if k.request.ID != 0 {
+		delete(c.started, k.request.ID)
+		k.lane.pace.started--
+	}
+	delete(c.calls, k)
+	c.leave(k.lane, k.request.ID)
+	c.wakeWriter() // another request may start now
+	c.closeIfDone()
 }
 
 // receiveResponse handles a frame, other than a heartbeat, on a connection that this node dialed.
 func (c *conn) receiveResponse(m wire.Call) error {
-	k := c.calls[m.ID]
-	if k == nil || !k.sent || m.Kind < wire.CallOK {
+	k, isPart := c.started[m.ID], m.Size > 0 || m.Offset > 0
+	// Only a rejection or a cancellation can come before the last part of the request.
+	if k == nil || m.Kind < wire.CallOK || !k.sent && m.Kind < wire.CallCanceled || isPart && m.Kind != wire.CallOK {
 		return fmt.Errorf("%w: frame of kind %d for call %d was not expected", gossip.ErrMisbehaved, m.Kind, m.ID)
 	}
-	delete(c.calls, m.ID)
-	k.receive(m.Kind, m.Payload)
-	c.closeIfDone()
+	if m.Kind == wire.CallOK && m.Offset == 0 {
+		size := max(m.Size, uint64(len(m.Payload)))
+		if k.lane.pace.observe(size); size > uint64(k.limit) {
+			k.receive(wire.CallTooLarge, tooLarge("response", k.limit))
+		}
+		if isPart {
+			if err := k.lane.arriving.begin(m); err != nil {
+				return err
+			}
+			if k.finished {
+				k.lane.arriving.discard()
+			}
+		}
+	}
+	if !isPart {
+		k.receive(m.Kind, bytes.Clone(m.Payload))
+	} else if payload, done, err := k.lane.arriving.add(m); done {
+		k.receive(m.Kind, payload)
+	} else {
+		return err
+	}
+	c.forget(k)
 	return nil
 }
 
@@ -243,13 +390,26 @@ func (e *Endpoint) closeIdlest() bool {
 
 // dial opens c and then runs it. The dial belongs to no single call, so it continues if the first caller gives up.
 func (c *conn) dial(ctx context.Context) error {
+	began := c.e.now()
 	link, err := c.e.node.Conns.Dial(ctx, uint64(c.peer))
 	c.dialEnded(link, err)
 	if err != nil {
 		return err
 	}
 	defer closeLink(link.Link)
+	c.opened(began)
 	return c.run()
+}
+
+// opened handles the calls that have waited for a dial that began at the given time.
+func (c *conn) opened(began time.Duration) {
+	c.e.mu.Lock()
+	defer c.e.mu.Unlock()
+	c.dialTime = c.e.now() - began
+	c.finishProbes()
+	for k := range c.calls {
+		c.checkRequest(k)
+	}
 }
 
 // dialEnded records the outcome of the dial. It closes c for the refusals that have errors of their own.

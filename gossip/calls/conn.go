@@ -41,29 +41,46 @@ type conn struct {
 	dialed bool
 	wake   chan struct{} // holds a token if the writer has work; closed when the connection closes
 
-	link    *hook.Conn // nil while dialing, and constant afterward
-	closed  bool
-	writing bool        // whether a frame is queued or being sent
-	queue   []wire.Call // frames that the writer has not taken yet; bounded through MaxPending
-	lastID  uint64      // ID of the latest request
+	serial uint64 // distinguishes the writer from other goroutines in a simulation
+
+	link   *hook.Conn // nil while dialing, and constant afterward
+	closed bool
+	lastID uint64 // ID of the latest request
+
+	// The work of the writer, which is bounded through the number of calls in progress.
+	writing bool             // whether a frame is queued or being sent
+	control []wire.Call      // heartbeats, cancellations and rejections, which overtake the queues and ignore the window
+	lanes   map[string]*lane // by method
+	spare   *lane            // an unused lane, or nil; it saves sequential calls from allocating one each
+	ready   []*queue         // the queues of the lanes that are not empty
+	served  uint64           // the virtual time of the queues
+	window  window           // only used if hasParts returns true
+	pong    uint64           // the latest ping of the peer if it has had no pong yet, or 0
 
 	idle, silent int  // ticks without a call in progress, and ticks with one but without a received frame
-	spoke        bool // whether a frame was queued since the last tick
+	spoke        bool // whether a frame was sent since the last tick
 
 	// Only for a dialed connection.
-	calls       map[uint64]*call // the requests without a response, by ID
-	incarnation uint64           // the member's incarnation
+	calls       map[*call]struct{} // the calls in progress, including probes and the abandoned calls in started
+	started     map[uint64]*call   // the calls whose request has been sent, at least in part, and has no response yet
+	probes      []*call
+	dialTime    time.Duration // how long the dial took
+	incarnation uint64        // the member's incarnation
 	stopDial    func()
 	goingAway   bool // the member is stopping, and handles no further request
 	retired     bool // new calls to the member use another connection
 
 	// Only for an accepted connection.
-	jobs map[uint64]*job // the requests without a response, by ID
+	jobs map[uint64]*job // the requests whose response has not been sent completely, by ID
 }
 
 func (e *Endpoint) newConn(peer gossip.NodeID) *conn {
-	return &conn{e: e, peer: peer, wake: make(chan struct{}, 1), calls: map[uint64]*call{}, jobs: map[uint64]*job{}}
+	return &conn{e: e, peer: peer, wake: make(chan struct{}, 1), serial: e.serial.Add(1), lanes: map[string]*lane{},
+		window: newWindow(), calls: map[*call]struct{}{}, started: map[uint64]*call{}, jobs: map[uint64]*job{}}
 }
+
+// hasParts reports whether c is open, and its peer reassembles payloads and responds to pings. Release 4 does neither.
+func (c *conn) hasParts() bool { return c.link != nil && c.link.Caps.Has(wire.CapCallParts) }
 
 // add registers c. The caller must hold e.mu.
 func (e *Endpoint) add(c *conn) {
@@ -102,7 +119,12 @@ func (c *conn) tick() error {
 	if c.silent++; c.silent > silentTicks {
 		return errSilent
 	}
-	if !c.spoke && len(c.queue) == 0 {
+	for _, l := range c.lanes {
+		if l.arriving.tick() {
+			return errStalled
+		}
+	}
+	if !c.spoke && len(c.control) == 0 {
 		c.send(wire.Call{Kind: wire.CallHeartbeat})
 	}
 	c.spoke = false
@@ -131,12 +153,20 @@ func (c *conn) check() error {
 	return nil
 }
 
-// send queues m for the writer.
+// send queues the control frame m for the writer.
 func (c *conn) send(m wire.Call) {
-	if c.closed {
+	if !c.closed {
+		c.control = append(c.control, m)
+		c.wakeWriter()
+	}
+}
+
+// wakeWriter must be called whenever the writer may have something new to send.
+func (c *conn) wakeWriter() {
+	if c.closed || len(c.control) == 0 && len(c.ready) == 0 && c.pong == 0 && !c.window.isPingDue() && !c.writing {
 		return
 	}
-	c.queue, c.spoke, c.writing = append(c.queue, m), true, true
+	c.writing = true
 	select {
 	case c.wake <- struct{}{}:
 	default:
@@ -149,13 +179,18 @@ func (c *conn) close(err error) {
 		return
 	}
 	e := c.e
-	for _, k := range c.calls {
+	for k := range c.calls {
 		k.finish(nil, k.sent, err)
 	}
 	for _, j := range c.jobs {
 		j.cancel(err)
+		j.release()
 	}
-	c.closed, c.queue, c.calls, c.jobs = true, nil, nil, nil
+	for _, l := range c.lanes {
+		l.pace.stop()
+	}
+	c.closed, c.control, c.lanes, c.ready = true, nil, nil, nil
+	c.calls, c.started, c.probes, c.jobs = nil, nil, nil, nil
 	close(c.wake)
 	if c.dialed {
 		c.stopDial()
@@ -225,9 +260,16 @@ func (c *conn) receive(frame []byte) error {
 	defer c.e.mu.Unlock()
 	c.e.stats.BytesReceived += uint64(len(frame))
 	c.silent = 0
-	switch {
-	case c.closed:
+	if c.closed {
 		return nil
+	}
+	c.finishProbes()
+	if c.hasParts() && (m.Ping != 0 || m.Pong != 0) {
+		c.pong = max(c.pong, m.Ping)
+		c.window.pong(m.Pong, c.e.now())
+		c.wakeWriter()
+	}
+	switch {
 	case m.Kind == wire.CallHeartbeat:
 		if m.GoAway && c.dialed {
 			c.receiveGoAway(m.ID)
@@ -235,6 +277,7 @@ func (c *conn) receive(frame []byte) error {
 			c.retire()
 			c.closeIfDone()
 		}
+		c.closeIfDone() // the last call may have been a probe
 		return nil
 	case c.dialed:
 		return c.receiveResponse(m)
@@ -244,6 +287,7 @@ func (c *conn) receive(frame []byte) error {
 
 func (c *conn) write() error {
 	for range c.wake {
+		c.e.gate("writes", c.serial, nil)
 		for frame := c.next(); frame != nil; frame = c.next() {
 			if err := c.link.Link.Send(frame); err != nil {
 				return err
@@ -253,27 +297,47 @@ func (c *conn) write() error {
 	return transport.ErrClosed
 }
 
-// next takes the next frame from the queue, or returns nil if the queue is empty.
+// next returns the next frame to send, or nil if no frame may be sent now.
 func (c *conn) next() []byte {
 	c.e.mu.Lock()
 	defer c.e.mu.Unlock()
-	if len(c.queue) == 0 {
-		c.writing = false
+	m, ok := c.take()
+	if !ok {
+		select {
+		case <-c.wake: // the token is for work that has been done
+		default:
+		}
+		c.writing = len(c.ready) > 0
 		c.e.checkIdle()
 		return nil
 	}
-	m := c.queue[0]
-	c.queue[0], c.queue = wire.Call{}, c.queue[1:]
-	if m.Kind == wire.CallRequest {
-		k := c.calls[m.ID]
-		k.sent = true
-		// The deadline travels as a duration, because the clocks of two nodes differ. Contexts measure it with package
-		// time, whatever the node's Clock is.
-		if !k.deadline.IsZero() {
-			m.Timeout = uint64(max(0, time.Until(k.deadline).Microseconds())) + 1
-		}
+	if c.window.isPingDue() {
+		m.Ping = c.window.ping(c.e.now())
 	}
+	m.Pong, c.pong, c.spoke = c.pong, 0, true
 	frame := wire.EncodeCall(m)
 	c.e.stats.BytesSent += uint64(len(frame))
 	return frame
+}
+
+// take removes the most urgent frame from the queues.
+func (c *conn) take() (m wire.Call, ok bool) {
+	switch {
+	case c.closed:
+		return m, false
+	case len(c.control) > 0:
+		m, c.control[0], c.control = c.control[0], wire.Call{}, c.control[1:]
+		return m, true
+	case c.window.isPingDue(): // it may measure the empty path, so it must not share a frame with a payload
+		return wire.Call{Kind: wire.CallHeartbeat}, true
+	}
+	switch next := c.nextMessage(); {
+	case next == nil:
+		return wire.Call{Kind: wire.CallHeartbeat}, c.pong != 0
+	case c.hasParts() && c.window.lastPing == 0 && len(next.Payload) > minPart: // measure the path while it is empty
+		c.window.solicit()
+		return wire.Call{Kind: wire.CallHeartbeat}, true
+	default:
+		return c.takeFrame(next), true
+	}
 }

@@ -22,6 +22,14 @@
 // node learns that the member has failed, restarted or been banned, and after ten seconds of silence on the connection,
 // or sooner if a gossip link on the same path has timed out.
 //
+// # Size and fairness
+//
+// A request or response may have up to [MaxPayload] bytes, unless the method sets [Options.MaxSize].
+//
+// The methods that have data to send on a connection get equal shares of its bandwidth, and large payloads are sent in
+// parts, so a small call does not wait for the backlog of another method. Each method also has its own limits on
+// concurrent calls, [Options.MaxConcurrent] and [MaxPending].
+//
 // # Connections
 //
 // A call goes directly to the member, through the node's own Transport and port, and is subject to the same cluster ID,

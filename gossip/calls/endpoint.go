@@ -17,14 +17,16 @@ import (
 )
 
 const (
-	// MaxPayload is the maximum size of an encoded request or response, in bytes: 60 KiB. It is the same for every
-	// transport.
+	// MaxPayload is the default for [Options.MaxSize], the maximum size of an encoded request or response, in bytes:
+	// 60 KiB. It is the same for every transport.
 	MaxPayload = wire.MaxCallPayload
 
 	// MaxName is the maximum length of the name of a method, in bytes: 128.
 	MaxName = wire.MaxCallMethod
 
-	// MaxPending is the maximum number of calls that a node can have in progress to one other member.
+	// MaxPending is the maximum number of calls of one method that a node can have in progress to one other member.
+	// Once that many calls of any methods are in progress, only the methods that have few of them can make more: the
+	// first such method can have 128, and each further one somewhat fewer.
 	MaxPending = 512
 )
 

@@ -10,7 +10,7 @@ import (
 )
 
 // An [*Error] wraps one of the following values, a [*HandlerError], or the error and cause of the call's context. It
-// may also wrap these errors of package gossip: ErrTooLarge if the request or the response exceeds [MaxPayload],
+// may also wrap these errors of package gossip: ErrTooLarge if the request or the response exceeds its size limit,
 // ErrConfig for an invalid method, ErrNoNodeID or ErrStopped for the state of the local node, and an EncodeError or
 // DecodeError from a codec.
 var (

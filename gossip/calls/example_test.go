@@ -105,3 +105,24 @@ func ExampleQuery_Wait() {
 	}
 	// Output: one calls: no such handler
 }
+
+// This example raises the size limit of a method, and lowers its concurrency to bound its memory.
+func ExampleOptions() {
+	snapshot := calls.NewMethod("snapshot", gossip.JSON[string](), gossip.Bytes(),
+		&calls.Options{MaxSize: 4 << 20, MaxConcurrent: 8})
+
+	one := start("one")
+	defer one.Close()
+	err := snapshot.Handle(one, func(context.Context, calls.Caller, string) ([]byte, error) {
+		return make([]byte, 3_000_000), nil
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	two := start("two", one)
+	defer two.Close()
+
+	data, err := snapshot.Call(context.Background(), two, one.GetNodeID(), "users")
+	fmt.Println(len(data), err)
+	// Output: 3000000 <nil>
+}

@@ -1,6 +1,7 @@
 package calls
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"unicode/utf8"
@@ -70,7 +71,7 @@ func (m Method[Req, Resp]) Call(ctx context.Context, c Client, to gossip.NodeID,
 	if err != nil {
 		return resp, &Error{Method: m.name, NodeID: to, Err: err}
 	}
-	response, err := c.Call(ctx, to, m.name, request)
+	response, err := c.Call(withSizeLimit(ctx, c, m.opts), to, m.name, request)
 	if err != nil {
 		return resp, err
 	}
@@ -85,10 +86,14 @@ func (m Method[Req, Resp]) encode(req Req) ([]byte, error) {
 	if err != nil {
 		return nil, &gossip.EncodeError{Key: m.name, Err: err}
 	}
-	return request, checkSize(request)
+	return request, checkSize(request, m.opts.sizeLimit())
 }
 
 func (m Method[Req, Resp]) decode(from gossip.NodeID, response []byte) (Resp, error) {
+	if limit := m.opts.MaxSize; limit > 0 && len(response) > limit {
+		err := fmt.Errorf("%w: %s", gossip.ErrTooLarge, tooLarge("response", limit))
+		return *new(Resp), &Error{Method: m.name, NodeID: from, MayHaveRun: true, Err: err}
+	}
 	resp, err := decode(m.response, response)
 	if err != nil {
 		err = &gossip.DecodeError{Key: m.name, NodeID: from, Err: err}
@@ -116,20 +121,12 @@ func (m Method[Req, Resp]) check() error {
 	if m.request.Encode == nil || m.request.Decode == nil || m.response.Encode == nil || m.response.Decode == nil {
 		return fmt.Errorf("%w: incomplete Codec", gossip.ErrConfig)
 	}
-	return checkName(m.name)
+	return cmp.Or(checkName(m.name), m.opts.checkSizeLimit())
 }
 
 func checkName(method string) error {
 	if method == "" || len(method) > MaxName || !utf8.ValidString(method) {
 		return fmt.Errorf("%w: the name of a method must be 1 to %d bytes of UTF-8", gossip.ErrConfig, MaxName)
-	}
-	return nil
-}
-
-func checkSize(request []byte) error {
-	if len(request) > MaxPayload {
-		return fmt.Errorf("%w: request of %d bytes exceeds the limit of %d",
-			gossip.ErrTooLarge, len(request), MaxPayload)
 	}
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 )
 
@@ -20,6 +21,12 @@ type QueryOptions struct {
 
 	// Concurrency is the maximum number of calls that are in progress or whose answers have not been read. Zero means
 	// 64. A negative value is an error.
+	//
+	// Unreachable members do not keep the query from the others: a member that ignores a dial or a probe for 100 ms does
+	// not count, and its request waits until it responds and a place is free. If Concurrency is set, or if the method
+	// raises Options.MaxSize, a request that has been sent always counts. A query that has more members than places then
+	// takes one more round trip for each member. Otherwise a request stops counting while its member ignores probes,
+	// which a slow handler does not cause.
 	Concurrency int
 }
 
@@ -59,7 +66,7 @@ func (m Method[Req, Resp]) Query(ctx context.Context, q Querier, req Req, opts *
 			isGone := m.State == members.StateFailed || m.State == members.StateLeft
 			return isGone || m.Draining || o.Filter != nil && !o.Filter(m)
 		})
-		return m.ask(ctx, q, to, request, cmp.Or(o.Concurrency, defaultConcurrency), yield)
+		return m.ask(ctx, q, to, request, o.Concurrency, yield)
 	}}
 }
 
@@ -88,22 +95,24 @@ func (q *Query[Resp]) Wait() error {
 	return q.err
 }
 
-// ask calls the given members, at most limit at a time, and passes their answers to yield.
+// maxAsking is the maximum number of calls of a query, including those to silent members, unless
+// QueryOptions.Concurrency is higher. It leaves some of the node's connections to other calls.
+const maxAsking = hook.MaxConns * 7 / 8
+
+// ask calls the given members, as many at a time as concurrency allows, and passes their answers to yield.
 func (m Method[Req, Resp]) ask(
-	ctx context.Context, c Client, to []members.Member, request []byte, limit int,
+	ctx context.Context, c Client, to []members.Member, request []byte, concurrency int,
 	yield func(members.Member, Resp) bool,
 ) error {
-	type answer struct {
-		from     members.Member
-		response []byte
-		err      error
-	}
-	answers := make(chan answer, min(limit, len(to))) // one slot per running call, so no sender blocks
+	limit, strict := cmp.Or(concurrency, defaultConcurrency), concurrency > 0 || m.opts.MaxSize > MaxPayload
+	events := make(chan turnEvent, min(limit, len(to))) // a sender blocks if it is full
 	started, running, skipped := 0, 0, 0
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(context.WithValue(ctx, sizeKey{}, m.opts.sizeLimit()))
 	defer func() { // ends the calls that remain if yield returns false or panics
-		for cancel(); running > 0; running-- {
-			<-answers
+		for cancel(); running > 0; {
+			if ev := <-events; ev.kind == callReturned {
+				running--
+			}
 		}
 	}()
 	var missing []*Error
@@ -114,32 +123,42 @@ func (m Method[Req, Resp]) ask(
 		missing = append(missing,
 			&Error{Method: m.name, NodeID: member.NodeID, Name: member.Name, MayHaveRun: mayHaveRun, Err: err})
 	}
-	reading := true
+	reading, room := true, places{free: limit}
 	for reading {
-		for ; running < limit && started < len(to) && ctx.Err() == nil; started, running = started+1, running+1 {
-			member := to[started]
+		for room.serve(); room.free > 0 && running < max(limit, maxAsking) && started < len(to) && ctx.Err() == nil; {
+			t := &turn{member: started, to: to[started].NodeID, strict: strict, wary: room.wary, events: events, err: tasks.ErrGoexit}
+			room.give(t)
+			started, running = started+1, running+1
+			ctx := ctx
+			if len(to) > limit { // otherwise every member has a place
+				t.placed = make(chan struct{})
+				ctx = context.WithValue(ctx, turnKey{}, t)
+			}
 			go func() {
-				a := answer{from: member, err: tasks.ErrGoexit} // stays if a mock ends the goroutine with t.Fatal
-				defer func() { answers <- a }()
-				a.response, a.err = c.Call(ctx, member.NodeID, m.name, request)
+				defer func() { events <- turnEvent{t, callReturned} }() // also if a mock ends the goroutine with t.Fatal
+				t.response, t.err = c.Call(ctx, t.to, m.name, request)
 			}()
 		}
 		if running == 0 {
 			break
 		}
-		a := <-answers
+		ev := <-events
+		if room.update(ev); ev.kind != callReturned {
+			continue
+		}
 		running--
+		from, err := to[ev.turn.member], ev.turn.err
 		var resp Resp
-		if a.err == nil {
-			resp, a.err = m.decode(a.from.NodeID, a.response)
+		if err == nil {
+			resp, err = m.decode(from.NodeID, ev.turn.response)
 		}
 		switch {
-		case a.err == nil:
-			reading = yield(a.from, resp)
-		case hasDeparted(a.err):
+		case err == nil:
+			reading = yield(from, resp)
+		case hasDeparted(err):
 			skipped++
 		default:
-			miss(a.from, MayHaveRun(a.err), a.err)
+			miss(from, MayHaveRun(err), err)
 		}
 	}
 	if reading {

@@ -44,12 +44,17 @@ type Caller struct {
 	Identities []string
 }
 
-// Options configures the handler of a method. A nil *Options is equivalent to the zero value.
+// Options configures a method. A nil *Options is equivalent to the zero value.
 type Options struct {
 	// MaxConcurrent is the maximum number of requests that the handler runs concurrently on one node. Further calls
-	// fail with [ErrBusy]. Zero means 128, and a negative value is an error. The limit keeps a handler that hangs from
-	// affecting other methods, provided that it is less than [MaxPending].
+	// fail with [ErrBusy]. Zero means 128, and a negative value is an error. A request or response that exceeds
+	// [MaxPayload] also counts while it is being transferred, so a node holds at most MaxConcurrent of them.
 	MaxConcurrent int
+
+	// MaxSize is the maximum size of an encoded request or response, in bytes. Zero means [MaxPayload], and a value that
+	// is negative or above 64 MiB is an error. If the caller and the member have different limits, the lower one
+	// applies. A call that exceeds it fails with [gossip.ErrTooLarge].
+	MaxSize int
 }
 
 const defaultMaxConcurrent = 128
@@ -58,7 +63,8 @@ const defaultMaxConcurrent = 128
 type handler struct {
 	f              Handler
 	goroutine      string // names the handler in the error of a shutdown that times out
-	limit, running int
+	maxSize        int
+	limit, running int // the field running includes the large payloads in transfer; see job.hold
 }
 
 // Handle registers h as the handler of a method, until the node stops or [Endpoint.Unhandle] is called. Earlier calls
@@ -67,10 +73,11 @@ type handler struct {
 // The error wraps [gossip.ErrConfig] if the method already has a handler, if its name is not 1 to [MaxName] bytes of
 // valid UTF-8, if h is nil, or if opts is invalid.
 func (e *Endpoint) Handle(method string, h Handler, opts *Options) error {
-	limit := cmp.Or(cmp.Or(opts, &Options{}).MaxConcurrent, defaultMaxConcurrent)
+	o := *cmp.Or(opts, &Options{})
+	limit := cmp.Or(o.MaxConcurrent, defaultMaxConcurrent)
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	err := checkName(method)
+	err := cmp.Or(checkName(method), o.checkSizeLimit())
 	switch {
 	case err != nil:
 	case h == nil:
@@ -80,7 +87,8 @@ func (e *Endpoint) Handle(method string, h Handler, opts *Options) error {
 	case e.handlers[method] != nil:
 		err = fmt.Errorf("%w: the method already has a handler", gossip.ErrConfig)
 	default:
-		e.handlers[method] = &handler{f: h, goroutine: fmt.Sprintf("call handler %q", method), limit: limit}
+		e.handlers[method] = &handler{f: h, goroutine: fmt.Sprintf("call handler %q", method),
+			maxSize: o.sizeLimit(), limit: limit}
 		e.methods.reserve(method, e.handlers)
 		return nil
 	}
@@ -97,8 +105,38 @@ func (e *Endpoint) Unhandle(method string) {
 // A job is the callee's state of one request. Its functions are called with Endpoint.mu held.
 type job struct {
 	respond func(kind wire.CallKind, payload []byte) // delivers the response, unless the request was canceled
-	cancel  context.CancelCauseFunc                  // cancels the handler's context; set by dispatch
+	cancel  context.CancelCauseFunc                  // cancels the handler's context, if there is one yet
 	call    *call                                    // the caller's state if the node is calling itself, or nil
+
+	method   string
+	limit    int       // maximum size of the response, in bytes
+	deadline time.Time // zero if the call has no deadline
+	handler  *handler  // set by admit
+	holds    bool      // whether hold has been called without release
+
+	// Only for a call from another member.
+	lane     *lane
+	response message // has its ID from the start
+}
+
+func newJob(method string, limit int, deadline time.Time) *job {
+	return &job{cancel: func(error) {}, method: method, limit: limit, deadline: deadline}
+}
+
+// hold counts j toward Options.MaxConcurrent while a payload of the given size is in transfer, if the size exceeds
+// MaxPayload. That bounds the memory for such payloads however many connections there are. The transfer depends only on
+// the network, and a call that finds no place is rejected instead of waiting, so no deadlock is possible.
+func (j *job) hold(size uint64) {
+	if j.holds = size > MaxPayload; j.holds {
+		j.handler.running++
+	}
+}
+
+func (j *job) release() {
+	if j.holds {
+		j.holds = false
+		j.handler.running--
+	}
 }
 
 // receiveRequest handles a frame, other than a heartbeat, on a connection that this node accepted.
@@ -113,50 +151,131 @@ func (c *conn) receiveRequest(m wire.Call) error {
 		return nil
 	case m.Kind != wire.CallRequest:
 		return nil // a later release may add kinds
-	case m.ID <= c.lastID:
+	case m.Offset > 0 && m.ID <= c.lastID:
+		if j := c.jobs[m.ID]; j != nil {
+			return c.receivePart(j, m)
+		}
+		return nil // the part has crossed the rejection of its request
+	case m.ID <= c.lastID || m.Offset > 0:
 		return fmt.Errorf("%w: request %d follows request %d", gossip.ErrMisbehaved, m.ID, c.lastID)
-	case len(c.jobs)+len(c.queue) > MaxPending: // the queue may also hold one heartbeat
-		return fmt.Errorf("%w: more than %d requests are in progress", gossip.ErrMisbehaved, MaxPending)
+	case len(c.jobs)+len(c.control) > c.maxStarted(): // c.control may also hold one heartbeat
+		return fmt.Errorf("%w: more than %d requests are in progress", gossip.ErrMisbehaved, c.maxStarted())
 	}
 	if err := c.check(); err != nil {
 		return err
 	}
-	id, j := m.ID, new(job)
-	j.respond = func(kind wire.CallKind, payload []byte) {
-		if c.jobs[id] != nil {
-			delete(c.jobs, id)
-			c.send(wire.Call{ID: id, Kind: kind, Payload: payload})
-		}
+	j := c.startJob(m)
+	if m.Size == 0 {
+		c.dispatch(j, bytes.Clone(m.Payload))
+		return nil
 	}
-	c.lastID, c.jobs[id], c.idle = id, j, 0
-	var deadline time.Time
+	if !c.e.admit(j, m.Size, m.Size > MaxPayload) {
+		return nil
+	}
+	if err := j.lane.arriving.begin(m); err != nil {
+		return err
+	}
+	j.hold(m.Size)
+	return c.receivePart(j, m)
+}
+
+// startJob adds the job of the request whose first frame is m.
+func (c *conn) startJob(m wire.Call) *job {
+	j := newJob(m.Method, MaxPayload, time.Time{})
+	if m.Limit > 0 && c.hasParts() {
+		j.limit = int(min(m.Limit, maxSize))
+	}
 	if m.Timeout > 0 && m.Timeout < math.MaxInt64/uint64(time.Microsecond) {
-		deadline = time.Now().Add(time.Duration(m.Timeout) * time.Microsecond) // see conn.next
+		j.deadline = time.Now().Add(time.Duration(m.Timeout) * time.Microsecond) // see conn.startRequest
 	}
-	m.Payload = bytes.Clone(m.Payload)
-	c.e.dispatch(j, Caller{NodeID: c.peer, Name: c.link.Name, Identities: slices.Clone(c.link.Names)}, m, deadline)
+	j.lane, j.response = c.join(m.Method), message{Call: wire.Call{ID: m.ID}, job: j}
+	j.respond = func(kind wire.CallKind, payload []byte) { c.respond(j, kind, payload) }
+	c.lastID, c.jobs[m.ID], c.idle = m.ID, j, 0
+	return j
+}
+
+// receivePart adds a part to the request of j, and runs the handler after the last one.
+func (c *conn) receivePart(j *job, m wire.Call) error {
+	payload, done, err := j.lane.arriving.add(m)
+	switch {
+	case err != nil:
+		return err
+	case done:
+		if err := c.check(); err != nil {
+			return err
+		}
+		j.release()
+		c.dispatch(j, payload)
+	case c.e.refusesRequests():
+		j.respond(wire.CallStopping, nil)
+	}
 	return nil
 }
 
-// dispatch starts the handler of the request m, or rejects the request. It does not block.
-func (e *Endpoint) dispatch(j *job, from Caller, m wire.Call, deadline time.Time) {
-	h := e.handlers[m.Method]
-	switch {
-	case e.refusesRequests():
-		j.respond(wire.CallStopping, nil)
-		return
-	case h == nil:
-		e.countRejected(m.Method, wire.CallNoHandler)
-		j.respond(wire.CallNoHandler, nil)
-		return
-	case h.running >= h.limit:
-		e.countRejected(m.Method, wire.CallBusy)
-		j.respond(wire.CallBusy, nil)
+// dispatch starts the handler for the complete request of j, or rejects the request.
+func (c *conn) dispatch(j *job, payload []byte) {
+	if c.e.admit(j, uint64(len(payload)), true) {
+		c.e.dispatch(j, Caller{NodeID: c.peer, Name: c.link.Name, Identities: slices.Clone(c.link.Names)}, payload)
+	}
+}
+
+// respond queues the response of j. CallCanceled replaces a response that has not been sent completely.
+func (c *conn) respond(j *job, kind wire.CallKind, payload []byte) {
+	m := &j.response
+	if c.jobs[m.ID] == nil {
 		return
 	}
+	switch kind {
+	case wire.CallOK, wire.CallFailed, wire.CallBadRequest: // the handler has chosen the payload
+		m.Kind, m.Payload = kind, payload
+		j.hold(uint64(len(payload)))
+		c.enqueue(j.lane, m)
+		return
+	case wire.CallRequestTooLarge:
+		if !c.hasParts() {
+			kind = wire.CallBadRequest
+		}
+	}
+	c.endJob(j)
+	c.send(wire.Call{ID: m.ID, Kind: kind, Payload: payload})
+}
+
+// endJob removes j from c.
+func (c *conn) endJob(j *job) {
+	j.release()
+	c.dequeue(&j.response)
+	delete(c.jobs, j.response.ID)
+	c.leave(j.lane, j.response.ID)
+}
+
+// admit sets the handler of j, whose request has the given size, or rejects the request and returns false. It applies
+// Options.MaxConcurrent only if needsPlace is set.
+func (e *Endpoint) admit(j *job, size uint64, needsPlace bool) bool {
+	switch h := e.handlers[j.method]; {
+	case e.refusesRequests():
+		j.respond(wire.CallStopping, nil)
+	case h == nil:
+		e.countRejected(j.method, wire.CallNoHandler)
+		j.respond(wire.CallNoHandler, nil)
+	case size > uint64(h.maxSize):
+		e.countRejected(j.method, wire.CallRequestTooLarge)
+		j.respond(wire.CallRequestTooLarge, tooLarge("request", h.maxSize))
+	case needsPlace && h.running >= h.limit:
+		e.countRejected(j.method, wire.CallBusy)
+		j.respond(wire.CallBusy, nil)
+	default:
+		j.handler = h
+		return true
+	}
+	return false
+}
+
+// dispatch starts the handler of j, which has been admitted. It does not block.
+func (e *Endpoint) dispatch(j *job, from Caller, request []byte) {
+	h := j.handler
 	ctx, cancel := context.WithCancelCause(context.Background())
 	j.cancel = cancel
-	if !e.node.Go(h.goroutine, func() { e.runHandler(ctx, j, h, from, m, deadline) }) {
+	if !e.node.Go(h.goroutine, func() { e.runHandler(ctx, j, from, request) }) {
 		cancel(nil)
 		j.respond(wire.CallStopping, nil)
 		return
@@ -165,11 +284,12 @@ func (e *Endpoint) dispatch(j *job, from Caller, m wire.Call, deadline time.Time
 	e.stats.Running++
 }
 
-// runHandler runs the handler h for the request m, and responds with its result.
-func (e *Endpoint) runHandler(ctx context.Context, j *job, h *handler, from Caller, m wire.Call, deadline time.Time) {
-	if !deadline.IsZero() {
+// runHandler runs the handler of j, and responds with its result.
+func (e *Endpoint) runHandler(ctx context.Context, j *job, from Caller, request []byte) {
+	h := j.handler
+	if !j.deadline.IsZero() {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, deadline)
+		ctx, cancel = context.WithDeadline(ctx, j.deadline)
 		defer cancel()
 	}
 	if ctx.Err() != nil { // the caller has given up, or is about to
@@ -195,12 +315,12 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, h *handler, from Call
 		e.gate("responds", serial, nil)
 		if panicked != nil {
 			kind, payload = wire.CallPanicked, nil
-			e.node.Conns.LogError("call handler panicked", m.Method, uint64(from.NodeID), panicked)
+			e.node.Conns.LogError("call handler panicked", j.method, uint64(from.NodeID), panicked)
 		}
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		h.running--
-		e.countHandled(ctx, m.Method, kind, payload, began)
+		e.countHandled(ctx, j.method, kind, payload, began)
 		j.cancel(nil)
 		if !late {
 			j.respond(kind, payload)
@@ -208,20 +328,21 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, h *handler, from Call
 		e.checkIdle()
 	}()
 	panicked = tasks.Guard(func() error {
-		kind, payload = result(h.f(ctx, from, m.Payload)) // the Error method of the handler's error may panic too
+		response, err := h.f(ctx, from, request)
+		kind, payload = result(response, err, min(j.limit, h.maxSize)) // err.Error may panic too
 		return nil
 	})
 }
 
 // result converts what a handler has returned to a response.
-func result(response []byte, err error) (wire.CallKind, []byte) {
+func result(response []byte, err error, limit int) (wire.CallKind, []byte) {
 	switch {
 	case errors.As(err, new(badRequest)):
 		return wire.CallBadRequest, []byte(errorText(err.Error()))
 	case err != nil:
 		return wire.CallFailed, []byte(errorText(err.Error()))
-	case len(response) > MaxPayload:
-		return wire.CallTooLarge, nil
+	case len(response) > limit:
+		return wire.CallTooLarge, tooLarge("response", limit)
 	}
 	return wire.CallOK, response
 }

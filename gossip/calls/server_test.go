@@ -28,6 +28,12 @@ func pair(t *testing.T) (network *gossiptest.Network, one, two *gossiptest.Node)
 
 func mirror(_ context.Context, _ calls.Caller, request []byte) ([]byte, error) { return request, nil }
 
+// hang returns when its context is done.
+func hang(ctx context.Context, _ calls.Caller, _ []byte) ([]byte, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
 func TestHandleChecksArguments(t *testing.T) {
 	e := calls.For(gossiptest.NewNode(t, nil).Gossip)
 	must(t, e.Handle("taken", mirror, nil))
@@ -38,6 +44,8 @@ func TestHandleChecksArguments(t *testing.T) {
 		"long":        e.Handle(strings.Repeat("x", calls.MaxName+1), mirror, nil),
 		"nil":         e.Handle("a", nil, nil),
 		"negative":    e.Handle("a", mirror, &calls.Options{MaxConcurrent: -1}),
+		"no size":     e.Handle("a", mirror, &calls.Options{MaxSize: -1}),
+		"huge":        e.Handle("a", mirror, &calls.Options{MaxSize: 64<<20 + 1}),
 		"typed nil":   echo.Handle(e, nil),
 		"zero Method": calls.Method[[]byte, []byte]{}.Handle(e, mirror),
 	} {
@@ -125,6 +133,27 @@ func TestHungHandlerAffectsNothingElse(t *testing.T) {
 
 		if err := two.Stop(); !strings.Contains(fmt.Sprint(err), `call handler "hang" (128)`) {
 			t.Errorf("Run = %v, want an error that names the handler", err)
+		}
+	})
+}
+
+func TestFloodedMethodsLeavePlacesForOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, one, two := pair(t)
+		caller, callee, id := calls.For(one.Gossip), calls.For(two.Gossip), two.GetNodeID()
+		must(t, callee.Handle("echo", mirror, nil))
+		for i, want := range []int{calls.MaxPending, 128, 96, 72} {
+			method, before := fmt.Sprint("hang", i), callee.Stats().Running
+			must(t, callee.Handle(method, hang, &calls.Options{MaxConcurrent: 1e6}))
+			for range want + 10 {
+				go caller.Call(t.Context(), id, method, nil)
+			}
+			synctest.Wait()
+			if got := callee.Stats().Running - before; got != want {
+				t.Errorf("%d calls of %s are running, want %d", got, method, want)
+			}
+			_, err := echo.Call(t.Context(), caller, id, "")
+			must(t, err)
 		}
 	})
 }

@@ -85,12 +85,14 @@ func (c *conn) goAway() {
 // handle them.
 func (c *conn) receiveGoAway(lastID uint64) {
 	c.goingAway = true
-	for id, k := range c.calls {
-		if id > lastID {
+	for k := range c.calls {
+		switch id := k.request.ID; {
+		case id == 0:
 			k.receive(wire.CallStopping, nil)
-			if !k.sent {
-				c.abandon(id)
-			}
+			c.forget(k)
+		case id > lastID:
+			k.receive(wire.CallStopping, nil)
+			c.dequeue(&k.request)
 		}
 	}
 	c.closeIfDone()

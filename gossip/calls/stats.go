@@ -136,16 +136,20 @@ func (e *Endpoint) countCall(ctx context.Context, k *call, to gossip.NodeID, met
 	}
 }
 
-// countRejected records that a request was rejected with CallNoHandler or CallBusy. The caller must hold e.mu.
+// countRejected records that a request was rejected with CallNoHandler, CallRequestTooLarge or CallBusy. The caller must
+// hold e.mu.
 func (e *Endpoint) countRejected(method string, kind wire.CallKind) {
 	o, err := failedBusy, ErrBusy
-	if kind == wire.CallNoHandler {
+	switch kind {
+	case wire.CallNoHandler:
 		o, err = failedNoHandler, ErrNoHandler
 		e.stats.NoHandler++
-	} else {
+	case wire.CallRequestTooLarge:
+		o, err = failedTooLarge, gossip.ErrTooLarge
+	default:
 		e.stats.Busy++
 	}
-	t := &e.methods.row(method, o == failedBusy).handled
+	t := &e.methods.row(method, o != failedNoHandler).handled
 	t.add(o, e.now())
 	t.noteFailure(method, e.g.GetNodeID(), false, err)
 }

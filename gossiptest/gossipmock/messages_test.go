@@ -37,6 +37,21 @@ func TestMockQuerier(t *testing.T) {
 	}
 }
 
+func TestMockOfLargeMethod(t *testing.T) {
+	const limit = 4 << 20
+	method := calls.NewMethod("copy", gossip.Bytes(), gossip.Bytes(), &calls.Options{MaxSize: limit})
+	client, largest := gossipmock.NewMockCallClient(gossipmock.NewController(t)), make([]byte, limit)
+	client.EXPECT().Call(t.Context(), gossip.NodeID(1), "copy", gomock.Len(limit)).Return(largest, nil)
+	client.EXPECT().Call(t.Context(), gossip.NodeID(2), "copy", gomock.Len(0)).Return(make([]byte, limit+1), nil)
+
+	if got, err := method.Call(t.Context(), client, 1, largest); len(got) != limit {
+		t.Errorf("Call returns %d bytes and the error %v, want %d bytes", len(got), err, limit)
+	}
+	if _, err := method.Call(t.Context(), client, 2, nil); !errors.Is(err, gossip.ErrTooLarge) {
+		t.Errorf("Call with an oversized response = %v, want ErrTooLarge", err)
+	}
+}
+
 func TestMockEvents(t *testing.T) {
 	ctrl := gossipmock.NewController(t)
 	publisher, subscriber := gossipmock.NewMockPublisher(ctrl), gossipmock.NewMockSubscriber(ctrl)

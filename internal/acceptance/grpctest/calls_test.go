@@ -20,7 +20,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// TestCallsOverSockets makes concurrent calls of the largest size over each kind of transport.
+// TestCallsOverSockets makes concurrent calls that fill a frame, and one that needs many, over each kind of transport.
 func TestCallsOverSockets(t *testing.T) {
 	const loopback, smallestFrame = "127.0.0.1:0", 64 << 10
 	ca := testca.New(t)
@@ -85,13 +85,16 @@ func TestCallsOverSockets(t *testing.T) {
 					return nil, fmt.Errorf("the caller is %+v", from)
 				}
 				return req, nil
-			}, nil); err != nil {
+			}, &calls.Options{MaxSize: 1 << 20}); err != nil {
 				t.Fatal(err)
 			}
 			results := make(chan error)
 			for i := range 32 {
 				go func() {
 					req := bytes.Repeat([]byte{byte(i)}, calls.MaxPayload)
+					if i == 0 {
+						req = bytes.Repeat([]byte("parts"), 1<<20/5)
+					}
 					got, err := caller.Call(t.Context(), one.GetNodeID(), "echo", req)
 					if err == nil && !bytes.Equal(got, req) {
 						err = errors.New("the response differs from the request")

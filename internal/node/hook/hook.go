@@ -21,6 +21,12 @@ func (h *Hook) hookNode() *Node { return &h.node }
 // Of returns the Node in the Hook that v embeds.
 func Of(v interface{ hookNode() *Node }) *Node { return v.hookNode() }
 
+// Has reports whether v embeds a Hook.
+func Has(v any) bool {
+	_, ok := v.(interface{ hookNode() *Node })
+	return ok
+}
+
 // A Node is a node as its extensions see it. Package gossip sets the exported fields when it creates the node. A Node
 // and the values of those fields are safe for concurrent use.
 type Node struct {

@@ -1,0 +1,136 @@
+package calls
+
+import (
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+const (
+	// The size of a window, in bytes.
+	minWindow     = 8 << 10
+	initialWindow = 128 << 10
+	maxWindow     = 16 << 20
+
+	// minPart is the size of the largest payload that is never split, in bytes.
+	minPart = 4 << 10
+
+	// headroom is the number of bytes by which payloads of up to minPart may exceed the window, so that a small call
+	// need not wait for a pong.
+	headroom = 16 << 10
+
+	// queueDelay, plus a quarter of the round-trip time, is how long a frame should wait in the buffers below a link.
+	queueDelay = 25 * time.Millisecond
+
+	// The bounds on the time between two measurements of the empty path, while the window is full.
+	minBaseAge = time.Second
+	maxBaseAge = 30 * time.Second
+)
+
+// A window limits the bytes that are in flight in one direction of a connection. Sockets, proxies and relays buffer
+// megabytes in the order of arrival, so methods can only take turns if the backlog stays in the sender's own queues.
+//
+// The sender attaches a ping to about every fourth of the window, and the pong acknowledges all bytes before the ping.
+// A fixed size would be too small for a long link or too large for a slow one. As in FAST TCP, the size therefore
+// follows the round-trip time of the pings: it is what the path delivers in the round-trip time of an empty path, plus
+// queueDelay. This is rule K14.
+type window struct {
+	size        int
+	sent, acked uint64 // cumulative, in bytes
+	unpinged    int    // bytes sent since the latest ping
+	lastPing    uint64
+	pings       []ping // the pings without a pong, oldest first
+	mustPing    bool   // whether a ping is due regardless of unpinged
+
+	// The field base is the round-trip time of the empty path, or -1 if it is unknown. A full window cannot tell a path
+	// that has become longer from a queue, so the sender occasionally pauses, lets the path drain and measures it again.
+	base     time.Duration
+	measured time.Duration // the monotonic time of the latest measurement
+	peak     int           // the largest size since then
+	draining uint64        // the ping whose pong ends the current pause, or 0
+	baseline uint64        // the ping that measures base
+}
+
+// A ping records the state of a window when the ping was sent.
+type ping struct {
+	number   uint64
+	at       time.Duration // monotonic time
+	sent     uint64
+	inFlight int
+}
+
+func newWindow() window { return window{size: initialWindow, base: -1, baseline: 1} }
+
+func (w *window) inFlight() int { return int(w.sent - w.acked) }
+
+// partSize returns the size of the parts into which a payload is split.
+func (w *window) partSize() int { return min(max(w.size/4, minPart), wire.MaxCallPayload) }
+
+// allows reports whether the next frame of a payload of the given size may be sent. If it returns false, a pong is
+// outstanding or a ping is due.
+func (w *window) allows(size int) bool {
+	if size <= minPart {
+		return w.inFlight() < w.size+headroom
+	}
+	return w.inFlight() < w.size && w.draining == 0
+}
+
+// add counts n bytes that are being sent.
+func (w *window) add(n int) {
+	w.sent += uint64(n)
+	w.unpinged += n
+}
+
+func (w *window) isPingDue() bool { return w.mustPing || w.unpinged >= w.partSize() }
+
+// solicit makes sure that a living peer will send a pong.
+func (w *window) solicit() { w.mustPing = w.mustPing || len(w.pings) == 0 }
+
+// ping returns the number of a new ping, which the caller must send.
+func (w *window) ping(now time.Duration) uint64 {
+	w.lastPing++
+	w.pings = append(w.pings, ping{number: w.lastPing, at: now, sent: w.sent, inFlight: w.inFlight()})
+	w.unpinged, w.mustPing = 0, false
+	if w.lastPing == w.baseline {
+		w.measured, w.peak = now, w.size
+	}
+	// A pause wastes a round trip, so it is rare unless the window has collapsed.
+	age := now - w.measured
+	if w.draining == 0 && w.inFlight() >= w.size && (age > maxBaseAge || age > minBaseAge && w.size < w.peak/2) {
+		w.draining = w.lastPing
+	}
+	return w.lastPing
+}
+
+// pong acknowledges the pings up to the given number.
+func (w *window) pong(number uint64, now time.Duration) {
+	for len(w.pings) > 0 && w.pings[0].number <= number {
+		p := w.pings[0]
+		w.pings, w.acked = w.pings[1:], p.sent
+		rtt := max(now-p.at, 0)
+		if w.base < 0 || rtt < w.base || p.number == w.baseline {
+			w.base = rtt
+		}
+		if p.number != w.baseline {
+			w.resize(p.inFlight, rtt)
+		}
+		if p.number == w.draining {
+			w.draining, w.baseline, w.mustPing = 0, w.lastPing+1, true
+		}
+	}
+}
+
+// resize adjusts the size to the fact that the path has delivered n bytes in the time rtt.
+func (w *window) resize(n int, rtt time.Duration) {
+	slack := queueDelay + w.base/4
+	target := 2 * n // nothing is queued, so the capacity of the path is still unknown
+	if rtt > w.base+slack/4 {
+		// The constant term makes connections that share a bottleneck converge on equal shares.
+		target = int(float64(n)*min(float64(w.base+slack)/float64(rtt), 2)) + minPart
+	}
+	// A small n without a delay only means that the sender had little to send.
+	if target > w.size || rtt > w.base+slack {
+		w.size = min(max(target, w.size/2, minWindow), maxWindow)
+		w.peak = max(w.peak, w.size)
+	}
+}
