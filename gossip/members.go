@@ -53,11 +53,12 @@ func (r *roster) noteLeft(key string) {
 	r.left = append(r.left, leaver{strings.Clone(key), now})
 }
 
-// isDeparting reports whether the given node is draining, or has left within leaverTime.
+// isDeparting reports whether the given node has begun to drain, or has left, within leaverTime. A node may drain for
+// hours, and is expected to stay reachable meanwhile.
 func (r *roster) isDeparting(id NodeID) bool {
 	key, now := MakeNodeIDKey(id), r.now().Mono
 	if rec := r.records.Get(key); rec != nil {
-		return isDeparting(rec)
+		return isDeparting(rec) && now-rec.Born <= int64(leaverTime)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -69,13 +69,14 @@ type badRequest struct{ error }
 func (m Method[Req, Resp]) Call(ctx context.Context, c Client, to gossip.NodeID, req Req) (resp Resp, err error) {
 	request, err := m.encode(req)
 	if err != nil {
+		countMethodError(c, to, m.name, false, err)
 		return resp, &Error{Method: m.name, NodeID: to, Err: err}
 	}
 	response, err := c.Call(withSizeLimit(ctx, c, m.opts), to, m.name, request)
 	if err != nil {
 		return resp, err
 	}
-	return m.decode(to, response)
+	return m.decode(c, to, response)
 }
 
 func (m Method[Req, Resp]) encode(req Req) ([]byte, error) {
@@ -89,14 +90,16 @@ func (m Method[Req, Resp]) encode(req Req) ([]byte, error) {
 	return request, checkSize(request, m.opts.sizeLimit())
 }
 
-func (m Method[Req, Resp]) decode(from gossip.NodeID, response []byte) (Resp, error) {
+func (m Method[Req, Resp]) decode(c Client, from gossip.NodeID, response []byte) (Resp, error) {
 	if limit := m.opts.MaxSize; limit > 0 && len(response) > limit {
 		err := fmt.Errorf("%w: %s", gossip.ErrTooLarge, tooLarge("response", limit))
+		countMethodError(c, from, m.name, true, err)
 		return *new(Resp), &Error{Method: m.name, NodeID: from, MayHaveRun: true, Err: err}
 	}
 	resp, err := decode(m.response, response)
 	if err != nil {
 		err = &gossip.DecodeError{Key: m.name, NodeID: from, Err: err}
+		countMethodError(c, from, m.name, true, err)
 		return resp, &Error{Method: m.name, NodeID: from, MayHaveRun: true, Err: err}
 	}
 	return resp, nil

@@ -58,6 +58,7 @@ func (m Method[Req, Resp]) Query(ctx context.Context, q Querier, req Req, opts *
 		err = fmt.Errorf("%w: negative Concurrency %d", gossip.ErrConfig, o.Concurrency)
 	}
 	if err != nil {
+		countMethodError(q, 0, m.name, false, err)
 		return &Query[Resp]{err: fmt.Errorf("query %.*q: %w", MaxName, m.name, err)}
 	}
 	request = slices.Clone(request) // with the codec gossip.Bytes, it is the caller's slice
@@ -150,7 +151,7 @@ func (m Method[Req, Resp]) ask(
 		from, err := to[ev.turn.member], ev.turn.err
 		var resp Resp
 		if err == nil {
-			resp, err = m.decode(from.NodeID, ev.turn.response)
+			resp, err = m.decode(c, from.NodeID, ev.turn.response)
 		}
 		switch {
 		case err == nil:

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -60,18 +62,20 @@ type MethodStats struct {
 	Handled Counts // the requests that this node has handled or rejected
 }
 
-// Counts describes the calls of a method that have ended, as either their caller or their handler saw them. Errors that
-// a [Method] finds by itself, while it encodes a request or decodes a response, are not included.
+// Counts describes the calls of a method that have ended, as either their caller or their handler saw them. Unlike
+// [Stats], it includes the requests that a [Method] could not encode and the responses that it could not decode, if
+// the Method's Client is an [Endpoint] or a grapevine.Node.
 type Counts struct {
 	Succeeded uint64 // calls that ended without an error
 
 	// Interrupted counts the errors that are part of normal operation: the caller canceled the call or left its query
-	// early, the local node was shutting down, or the member was shutting down or had left within the last minute.
+	// early, the local node was shutting down, or the member was shutting down. A member that cannot be reached counts as
+	// shutting down for one minute after it began to drain or left.
 	Interrupted uint64
 
 	// Failed counts all other errors by cause, and is nil if there were none. The causes are "timeout", "unreachable",
-	// "unknown_member", "no_handler", "busy", "bad_request", "too_large", "handler_error", "panic" and "other".
-	// Later releases may add more.
+	// "unknown_member", "no_handler", "busy", "bad_request", "bad_response", "too_large", "handler_error", "panic" and
+	// "other". Later releases may add more.
 	Failed map[string]uint64
 
 	Recent       uint64            // calls that ended in the last 50 to 60 seconds, with any result
@@ -134,6 +138,38 @@ func (e *Endpoint) countCall(ctx context.Context, k *call, to gossip.NodeID, met
 	if o.isFailure() {
 		t.noteFailure(method, to, k.mayHaveRun, k.err)
 	}
+}
+
+// countMethodError records a failure that only a Method has seen: it has refused to pass a request to the client c or,
+// if responded is true, it has rejected the response that c returned. It does nothing if c is a mock.
+func countMethodError(c Client, member gossip.NodeID, method string, responded bool, err error) {
+	e, _ := c.(*Endpoint)
+	if node, ok := c.(hook.Holder); ok {
+		_ = tasks.Guard(func() error { // a mock may embed a nil *grapevine.Node
+			e, _ = hook.Attached[*Endpoint](hook.Of(node))
+			return nil
+		})
+	}
+	if e == nil {
+		return
+	}
+	o := failedOther
+	switch {
+	case errors.As(err, new(*gossip.EncodeError)):
+		o = failedBadRequest
+	case errors.As(err, new(*gossip.DecodeError)):
+		o = failedBadResponse
+	case errors.Is(err, gossip.ErrTooLarge):
+		o = failedTooLarge
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	t, now := &e.methods.row(method, responded).made, e.now()
+	if responded {
+		t.retractSuccess(now)
+	}
+	t.add(o, now)
+	t.noteFailure(method, member, responded, err)
 }
 
 // countRejected records that a request was rejected with CallNoHandler, CallRequestTooLarge or CallBusy. The caller must
@@ -209,6 +245,7 @@ const (
 	failedNoHandler
 	failedBusy
 	failedBadRequest
+	failedBadResponse
 	failedTooLarge
 	failedHandler
 	failedPanic
@@ -220,7 +257,7 @@ const (
 var causes = [outcomes]string{
 	failedTimeout: "timeout", failedUnreachable: "unreachable", failedUnknownMember: "unknown_member",
 	failedNoHandler: "no_handler", failedBusy: "busy", failedBadRequest: "bad_request", failedTooLarge: "too_large",
-	failedHandler: "handler_error", failedPanic: "panic", failedOther: "other",
+	failedHandler: "handler_error", failedPanic: "panic", failedBadResponse: "bad_response", failedOther: "other",
 }
 
 func (o outcome) isFailure() bool { return o > interrupted }
@@ -334,7 +371,8 @@ type tally struct {
 	}
 	durations   [gossip.DelayBuckets]uint64
 	durationSum time.Duration
-	last        Error // without the member's name; Err is nil if no call has failed
+	reported    uint64 // the value of all[succeeded] in the latest snapshot
+	last        Error  // without the member's name; Err is nil if no call has failed
 }
 
 type byOutcome [outcomes]uint64
@@ -383,6 +421,17 @@ func (t *tally) add(o outcome, now time.Duration) {
 	}
 }
 
+// retractSuccess takes back a success that was added a moment ago. If a snapshot has reported it in the meantime, it
+// stays, because Prometheus would mistake a counter that falls for a restart.
+func (t *tally) retractSuccess(now time.Duration) {
+	if t.all[succeeded] > t.reported {
+		t.all[succeeded]--
+	}
+	if counts := t.during(int64(now / period)); counts != nil && counts[succeeded] > 0 {
+		counts[succeeded]--
+	}
+}
+
 func (t *tally) addDuration(d time.Duration) {
 	d = max(0, d)
 	n := max(0, d-1) / gossip.DelayBound(0)
@@ -421,6 +470,7 @@ func (t *tally) snapshot(now time.Duration, g *gossip.Gossip) Counts {
 			recent.merge(&r.byOutcome)
 		}
 	}
+	t.reported = t.all[succeeded]
 	c := Counts{Succeeded: t.all[succeeded], Interrupted: t.all[interrupted], Failed: t.all.failures(),
 		Recent: recent.total(), RecentFailed: recent.failures(), Durations: t.durations, DurationSum: t.durationSum}
 	if last := t.last; last.Err != nil {

@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossiptest"
@@ -95,6 +98,60 @@ func TestMethodStatsNameTheCause(t *testing.T) {
 		_, _ = caller.Call(ctx, b.GetNodeID(), "crashed", nil)
 		if got := results(statsOf(caller, "crashed").Made); got != "map[unreachable:1]" {
 			t.Errorf("a call to a crashed member is counted as %s, want unreachable", got)
+		}
+	})
+}
+
+// TestMethodStatsIncludeCodecErrors checks the failures that a Method finds before or after the call itself.
+func TestMethodStatsIncludeCodecErrors(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, nil)
+		node, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Transport: network.Listen("a")})
+		must(t, err)
+		defer node.Close()
+		e := calls.For(node.Gossip)
+		for name, c := range map[string]calls.Querier{"node": node, "endpoint": e} {
+			must(t, e.Handle(name, mirror, nil))
+			m := calls.NewMethod(name, gossip.JSON[any](), gossip.JSON[int](), nil)
+			for _, request := range []any{1, "not a number", math.NaN(), strings.Repeat("x", calls.MaxPayload)} {
+				_, _ = m.Call(t.Context(), c, node.GetNodeID(), request)
+				_ = m.Query(t.Context(), c, request, nil).Wait()
+			}
+			const want = "map[bad_request:2 bad_response:2 ok:2 too_large:2]"
+			if got := statsOf(e, name).Made; results(got) != want || got.Recent != 8 {
+				t.Errorf("%s: made %s, %d of them recently; want %s and 8", name, results(got), got.Recent, want)
+			}
+		}
+
+		// A counter must not fall, even if it is read between the arrival of a response and its decoding.
+		var before uint64
+		reading := gossip.JSON[int]()
+		reading.Decode = func([]byte) (int, error) {
+			before = statsOf(e, "node").Made.Succeeded
+			return 0, errors.New("no")
+		}
+		m := calls.NewMethod("node", gossip.JSON[float64](), reading, nil)
+		_, _ = m.Call(t.Context(), e, node.GetNodeID(), 1)
+		if after := statsOf(e, "node").Made.Succeeded; after != before {
+			t.Errorf("the number of successes went from %d to %d", before, after)
+		}
+
+		if _, err := m.Call(t.Context(), struct{ *grapevine.Node }{}, 1, math.NaN()); !errors.As(err, new(*gossip.EncodeError)) {
+			t.Errorf("Call with a mock that embeds a nil Node = %v, want an EncodeError", err)
+		}
+	})
+}
+
+func TestLongDrainDoesNotExcuseFailures(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, a, b := pair(t)
+		must(t, b.SetDraining(true))
+		nodetest.Pass(2 * time.Minute)
+		b.Crash()
+		e := calls.For(a.Gossip)
+		_, _ = e.Call(t.Context(), b.GetNodeID(), "get", nil)
+		if got := results(statsOf(e, "get").Made); got != "map[unreachable:1]" {
+			t.Errorf("a call to a member that crashed after draining for 2 minutes is counted as %s, want unreachable", got)
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
@@ -58,7 +59,8 @@ func (h *handler) callCounts(c calls.Counts) callCounts {
 	shown.Calls = c.Succeeded + c.Interrupted + shown.Failed
 	shown.Failing = shown.RecentFailed > 0 && shown.RecentFailed*failingShare >= c.Recent
 	if err := c.LastFailure; err != nil {
-		mayQuoteValue := errors.As(err, new(*calls.HandlerError)) || errors.Is(err, calls.ErrBadRequest)
+		mayQuoteValue := errors.As(err, new(*calls.HandlerError)) || errors.Is(err, calls.ErrBadRequest) ||
+			errors.As(err, new(*gossip.EncodeError)) || errors.As(err, new(*gossip.DecodeError))
 		if !mayQuoteValue || len(h.opts.HideValues) == 0 {
 			shown.LastFailure = short(400, err.Error())
 		}
@@ -81,6 +83,7 @@ var callCauses = map[string]struct{ text, advice string }{
 	"no_handler":     {"no handler", "Check the method's name, and register handlers in Config.Setup."},
 	"busy":           {"busy", "Make the handler faster, or raise Options.MaxConcurrent."},
 	"bad_request":    {"bad request", "Check that both nodes use the same codec."},
+	"bad_response":   {"bad response", "Check that both nodes use the same codec."},
 	"too_large":      {"message too large", "Send less, or raise the method's size limit."},
 	"handler_error":  {"handler error", "Fix the error, or put an expected outcome into the response."},
 	"panic":          {"handler panic", "The log of the node that ran the handler has the stack trace."},

@@ -23,7 +23,7 @@ type Options struct {
 	// HideValues lists key prefixes, such as "secret:", whose values must not be shown. The page and the JSON still
 	// list the keys, but omit the values and their sizes. The empty prefix hides all values. Member names and
 	// addresses are always shown. The prefix "node:" hides the members' metadata. With any prefix, the page also omits
-	// the text of the errors that call handlers return, because it may quote a value.
+	// the text of the errors that call handlers and codecs return, because it may quote a value.
 	HideValues []string
 
 	// Allow reports whether a request may write and delete entries and use Actions. If Allow is nil, the page is

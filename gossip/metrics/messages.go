@@ -76,21 +76,33 @@ var (
 	handlerDuration = describe("call_handler_duration_seconds", "Time for which handlers ran on this node.", "method")
 )
 
+// The keys of calls.Counts.Failed that can occur on each side of a call.
+var (
+	handlerCauses = []string{"timeout", "no_handler", "busy", "bad_request", "too_large", "handler_error", "panic"}
+	callerCauses  = append([]string{"unreachable", "unknown_member", "bad_response", "other"}, handlerCauses...)
+)
+
 func collectMethods(ch chan<- prometheus.Metric, methods []calls.MethodStats) {
 	for _, m := range methods {
-		collectCounts(ch, methodCalls, callDuration, m.Method, m.Made)
-		collectCounts(ch, methodRequests, handlerDuration, m.Method, m.Handled)
+		collectCounts(ch, methodCalls, callDuration, m.Method, m.Made, callerCauses)
+		collectCounts(ch, methodRequests, handlerDuration, m.Method, m.Handled, handlerCauses)
 	}
 }
 
-// collectCounts exports one side of a method. It omits what has never happened, which is most of the possible series.
-func collectCounts(ch chan<- prometheus.Metric, results, durations *prometheus.Desc, method string, c calls.Counts) {
+// collectCounts exports one side of a method. Once a call has succeeded, it exports zeros for the given causes, because
+// the function rate does not see the failures with which a series begins. Made-up names never get that far.
+func collectCounts(
+	ch chan<- prometheus.Metric, results, durations *prometheus.Desc, method string, c calls.Counts, causes []string,
+) {
 	if c.Succeeded+c.Interrupted == 0 && len(c.Failed) == 0 {
 		return
 	}
 	ch <- count(results, c.Succeeded, method, "ok")
-	if c.Interrupted > 0 {
-		ch <- count(results, c.Interrupted, method, "interrupted")
+	ch <- count(results, c.Interrupted, method, "interrupted")
+	for _, cause := range causes {
+		if c.Succeeded > 0 && c.Failed[cause] == 0 {
+			ch <- count(results, 0, method, cause)
+		}
 	}
 	for cause, n := range c.Failed {
 		ch <- count(results, n, method, cause)

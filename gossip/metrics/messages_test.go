@@ -43,6 +43,9 @@ func TestCallsByMethod(t *testing.T) {
 			`grapevine_method_requests_total{method="get",result="ok"}`:            2,
 			`grapevine_method_requests_total{method="get",result="handler_error"}`: 1,
 			`grapevine_method_requests_total{method="",result="no_handler"}`:       484,
+			`grapevine_method_calls_total{method="get",result="unreachable"}`:      0, // so that rate sees the first failure
+			`grapevine_method_requests_total{method="get",result="panic"}`:         0,
+			`grapevine_method_requests_total{method="",result="panic"}`:            -1,
 			`grapevine_call_duration_seconds{method="get"}`:                        4,
 			`grapevine_call_handler_duration_seconds{method="get"}`:                3,
 			`grapevine_call_handler_duration_seconds{method=""}`:                   -1,

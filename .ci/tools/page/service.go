@@ -34,8 +34,10 @@ func checkService(ctx context.Context, dir, axe string) error {
 		return chromedp.Evaluate[chromedp.Void](`[...document.querySelectorAll('#network th a')].find(a => a.innerText == '` + name + `').click()`)
 	}
 	err = chromedp.Do(ctx,
+		chromedp.EmulateViewport(1280, 844),
 		chromedp.Navigate(link),
 		see(has("network", `"></bdi><img src=x onerror=alert("meta")>`)+` && `+has("network", "4,096 bytes")+inert),
+		see(`[...document.querySelectorAll('#network th a')].every(a => a.getClientRects().length == 1)`), // names do not wrap
 		see(has("calls", method)+` && `+has("counters", "None.")+inert),
 		see(has("topics", "cache/flush")+` && count('#topics tbody tr') == 2 && `+has("infos", `alert("topic")`)+inert),
 		choose("long"),

@@ -18,12 +18,15 @@ type Hook struct{ node Node }
 
 func (h *Hook) hookNode() *Node { return &h.node }
 
+// A Holder is a value that embeds a Hook.
+type Holder interface{ hookNode() *Node }
+
 // Of returns the Node in the Hook that v embeds.
-func Of(v interface{ hookNode() *Node }) *Node { return v.hookNode() }
+func Of(v Holder) *Node { return v.hookNode() }
 
 // Has reports whether v embeds a Hook.
 func Has(v any) bool {
-	_, ok := v.(interface{ hookNode() *Node })
+	_, ok := v.(Holder)
 	return ok
 }
 
@@ -58,7 +61,7 @@ type Host interface {
 	// Incarnation returns the incarnation of a member, or 0 if the member is unknown, has left or has failed.
 	Incarnation(id uint64) uint64
 
-	// IsDeparting reports whether a member is draining, or has left within the last minute.
+	// IsDeparting reports whether a member has begun to drain, or has left, within the last minute.
 	IsDeparting(id uint64) bool
 
 	// LatestRun returns the latest incarnation of a member that the node knows of, even if it has left or failed, and a
