@@ -3,7 +3,6 @@ package gossip
 import (
 	"context"
 	"fmt"
-	"iter"
 	"strings"
 	"time"
 
@@ -83,20 +82,6 @@ func (h host) Lookup(key string) (value string, written time.Duration, ok bool) 
 		return "", 0, false
 	}
 	return rec.Value(), time.Duration(rec.Born), true
-}
-
-func (h host) Events() iter.Seq2[string, time.Duration] {
-	return func(yield func(string, time.Duration) bool) {
-		for after, more := "", true; more; more = after != "" {
-			var recs []*core.Record
-			recs, after = h.g.records.Page(h.g.now().Mono, hook.EventPrefix, after)
-			for _, rec := range recs {
-				if !yield(rec.Key(), time.Duration(rec.Born)) {
-					return
-				}
-			}
-		}
-	}
 }
 
 func (h host) Each(family, prefix string, f func(key, value string, written time.Duration)) {

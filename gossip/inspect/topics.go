@@ -52,9 +52,9 @@ func (h *handler) topics(now time.Time) topicList {
 	}
 	mono, _ := node.Now()
 	senders := map[[2]string]bool{}
-	for key, written := range node.Entries.Events() {
+	node.Entries.Each(events.KeyPrefix, events.KeyPrefix, func(key, _ string, written time.Duration) {
 		if !events.IsKey(key) {
-			continue
+			return
 		}
 		// Package events defines the keys: the topic, the sender with an "@" unless the entry is an event, and a number.
 		name, rest, _ := strings.Cut(key[len(events.KeyPrefix):], ":")
@@ -71,7 +71,7 @@ func (h *handler) topics(now time.Time) topicList {
 				t.Latest = at
 			}
 		}
-	}
+	})
 	for _, t := range byName {
 		list.List = append(list.List, *t)
 	}

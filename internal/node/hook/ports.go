@@ -3,7 +3,6 @@ package hook
 import (
 	"context"
 	"errors"
-	"iter"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -57,10 +56,6 @@ type Entries interface {
 	// because the age of an entry does not include its time in transit. Lookup ignores queued writes, which the node
 	// may still refuse.
 	Lookup(key string) (value string, written time.Duration, ok bool)
-
-	// Events yields the key of each live entry under EventPrefix, and the time that Lookup returns for it, in key
-	// order. Unlike the public iterators, it does not copy the values.
-	Events() iter.Seq2[string, time.Duration]
 
 	// Each calls f with what Lookup returns for each key that begins with prefix, in key order. The prefix must begin
 	// with family. Repeated calls for one family take time in proportion to the number of matches.
