@@ -48,6 +48,15 @@ func TestClients(t *testing.T) {
 	}
 	changes, _ := readLines(t, clientOf(t, a, "clients/client.sh", "watch", "service:"))
 
+	held, holder := readLines(t, clientOf(t, a, "clients/client.sh", "hold", "service:sh", "@up", "1h"))
+	held(`{"event":"held"`)
+	changes("added service:sh @up")
+	holder.Process.Kill()
+	changes("deleted service:sh")
+	if out, err := shell("hold", "node:1", "x"); !strings.Contains(out, "reserved") || err == nil {
+		t.Errorf("client.sh hold of a reserved key prints %q, %v, want an error", out, err)
+	}
+
 	lines, service := readLines(t, clientOf(t, b, "python3", "clients/service.py", "shop", "bücher:9000"))
 	lines(`config: {"config:color": "@red & 50% blue\n"}`)
 	changes("added service:shop:bücher:9000 bücher:9000")

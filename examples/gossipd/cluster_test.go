@@ -137,7 +137,9 @@ func TestMetricsPort(t *testing.T) {
 		"--tls-ca="+dir+"/ca.pem", "--tls-cert="+dir+"/node.pem", "--tls-key="+dir+"/node.key")
 	p.start()
 	p.want("ready", "check", "--wait=1m")
-	for path, want := range map[string]int{"/metrics": http.StatusOK, "/": http.StatusNotFound, "/v1/infos": http.StatusNotFound} {
+	for path, want := range map[string]int{
+		"/metrics": http.StatusOK, "/": http.StatusNotFound, "/v1/infos": http.StatusNotFound, "/v1/meta": http.StatusNotFound,
+	} {
 		resp, err := httpGet("http://" + hosts[1] + ":" + port + path)
 		if err != nil {
 			t.Fatal(err)

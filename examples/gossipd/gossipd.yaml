@@ -7,6 +7,7 @@ cluster: demo
 name: web-1               # must be unique and stable across restarts; defaults to the host name
 listen: 10.0.0.1:7946     # must be reachable from the other nodes
 # zone: eu-west-1a        # reduces the traffic between availability zones
+# meta: '{"role": "web"}' # up to 4 KiB that all members can read
 # dial-only: true         # for a node that the others cannot reach, as behind NAT
 
 # Where to find other nodes. All nodes can share one list, even if it includes their own address.

@@ -1,17 +1,19 @@
 #!/usr/bin/env bash
-# Writes, reads and watches keys through gossipd's control API, using curl and jq. Set GOSSIPD_API to its address.
+# Writes, holds, reads and watches keys through gossipd's control API, using curl and jq. Set GOSSIPD_API to its address.
 #	client.sh put KEY VALUE [TTL]
+#	client.sh hold KEY VALUE [TTL]
 #	client.sh get KEY
 #	client.sh watch PREFIX
 set -euo pipefail
 api=${GOSSIPD_API:-127.0.0.1:8000} # or unix:PATH
 
+to=(--noproxy '*') base=http://${api/#:/127.0.0.1:}
+if [[ $api == unix:* ]]; then to=(--unix-socket "${api#unix:}") base=http://localhost; fi
+
 # call sends a request for the path $1, passing the remaining arguments to curl. It prints the response, or fails
 # with the error message from the response.
 call() {
-	local to=(--noproxy '*' "http://${api/#:/127.0.0.1:}$1")
-	if [[ $api == unix:* ]]; then to=(--unix-socket "${api#unix:}" "http://localhost$1"); fi
-	curl -sSN "${@:2}" "${to[@]}" | jq --unbuffered -c 'if .error? then .error + "\n" | halt_error else . end'
+	curl -sSN "${@:2}" "${to[@]}" "$base$1" | jq --unbuffered -c 'if .error? then .error + "\n" | halt_error else . end'
 }
 
 # escape prints its argument, percent-encoded for use in a URL.
@@ -37,6 +39,8 @@ foreach inputs as $e ({watch: 0, seen: {}}; # seen maps each key to the last wat
 
 case ${1-} in
 put) call "/v1/info?key=$(escape "$2")${4:+&ttl=$(escape "$4")}" -X PUT --data-raw "$3" >/dev/null ;;
+hold) # prints gossipd's JSON lines; curl replaces the shell, so that killing this process ends the hold
+	exec curl -sSN --fail-with-body "${to[@]}" "$base/v1/hold?key=$(escape "$2")${4:+&ttl=$(escape "$4")}" -X PUT --data-raw "$3" ;;
 get) call "/v1/info?key=$(escape "$2")" | jq -r '.raw_bytes // ""' | base64 -d ;;
 watch) # prints the existing keys and then each change; after an interruption, also the keys deleted in between
 	prefix=$(escape "$2")
@@ -47,5 +51,5 @@ watch) # prints the existing keys and then each change; after an interruption, a
 		if [[ $(call "/v1/status?wait=10s" | jq .ready) == true ]]; then call "/v1/watch?prefix=$prefix&mark=true" || true; fi
 		sleep 1
 	done ;;
-*) sed -n '2,5s/^# \{0,1\}//p' "$0" >&2; exit 1 ;;
+*) sed -n '2,6s/^# \{0,1\}//p' "$0" >&2; exit 1 ;;
 esac

@@ -4,7 +4,6 @@
 
 It needs only the standard library and a local gossipd. Set GOSSIPD_API to the address of the control API.
 """
-import contextlib
 import http.client
 import json
 import os
@@ -66,13 +65,15 @@ def follow(prefix):
 
 
 def register(key, value):
-    """Renews a key every ten seconds. The key expires within 30 seconds if this process dies."""
+    """Holds a key for as long as this process lives, and sets it again whenever gossipd has restarted."""
     while True:
         try:
-            call("PUT", "/v1/info", value.encode(), key=key, ttl="30s")
-        except OSError as err:
+            with call("PUT", "/v1/hold", value.encode(), timeout=60, key=key) as events:
+                while events.read1():  # gossipd deletes the key when this connection closes
+                    pass
+        except (OSError, http.client.HTTPException) as err:
             print("gossipd:", err, file=sys.stderr)
-        time.sleep(10)
+        time.sleep(1)
 
 
 def show(prefix):
@@ -87,8 +88,4 @@ if __name__ == "__main__":
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
     threading.Thread(target=register, args=(own, address), daemon=True).start()
     threading.Thread(target=show, args=("config:",), daemon=True).start()
-    try:
-        show(f"service:{name}:")
-    finally:
-        with contextlib.suppress(OSError):  # if the deletion fails, the key expires anyway
-            call("DELETE", "/v1/info", key=own)
+    show(f"service:{name}:")

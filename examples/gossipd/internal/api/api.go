@@ -32,6 +32,13 @@ const (
 // DefaultTimeout is how long a write waits for acknowledgments if the request specifies no timeout.
 const DefaultTimeout = 10 * time.Second
 
+// MaxHeldValue is the maximum size in bytes of the value of a held key. It is small because every node receives the
+// value again with each refresh, and because held keys may use the reserve of a full cluster.
+const MaxHeldValue = 64 << 10
+
+// DefaultHoldTTL is the TTL of a held key if the request specifies none.
+const DefaultHoldTTL = 30 * time.Second
+
 // DefaultVersion is the timestamp of values written by "put --default". It is older than any ordinary write, so a
 // default loses every conflict, regardless of the order in which the writes reach a node.
 var DefaultVersion = time.Unix(1, 0)
@@ -83,6 +90,21 @@ type Event struct {
 	Missed    uint64 `json:"missed,omitempty"`   // for a gap, the number of events; 0 if it is unknown
 	Reason    string `json:"reason,omitempty"`   // for a gap: "missed", "sender_lost" or "untracked"
 	Position  string `json:"position,omitempty"` // where to resume after this line; set only on request
+}
+
+// The kinds of [Hold], besides "deleted" and "expired".
+const (
+	Held        = "held"        // the key has the client's value
+	Overwritten = "overwritten" // the key has another value
+)
+
+// Hold is a line in the response to a request that holds a key.
+type Hold struct {
+	Event     string `json:"event"` // Held, Overwritten, "deleted" or "expired"
+	Key       string `json:"key"`
+	NodeID    uint64 `json:"node_id"`        // ID of the node that wrote or deleted the key
+	Node      string `json:"node,omitempty"` // name of that node
+	NodeIDStr uint64 `json:"node_id_str,string,omitempty"`
 }
 
 // Explanation describes an entry and how it reached the responding node.
@@ -143,6 +165,18 @@ type Member struct {
 	Zone      string    `json:"zone,omitempty"`
 	DialOnly  bool      `json:"dial_only,omitempty"` // if true, Address is empty
 	Draining  bool      `json:"draining,omitempty"`  // the member wants no new work, usually because it is stopping
+
+	Meta         string `json:"meta,omitempty"`           // the member's metadata, if it is valid UTF-8
+	MetaRawBytes []byte `json:"meta_raw_bytes,omitempty"` // the member's metadata, encoded as base64 in JSON
+}
+
+// Meta is the metadata of one member.
+type Meta struct {
+	Text      string `json:"text,omitempty"` // the metadata, if it is valid UTF-8
+	RawBytes  []byte `json:"raw_bytes"`      // the metadata, encoded as base64 in JSON; may be empty
+	NodeID    uint64 `json:"node_id"`
+	Node      string `json:"node,omitempty"` // name of the member
+	NodeIDStr uint64 `json:"node_id_str,string,omitempty"`
 }
 
 // Peer is the response to a join. It describes the node that was found at the address.
@@ -190,6 +224,8 @@ type Status struct {
 	// Withheld is the number of keys that the node is missing because their values exceed the --max-value of
 	// this node, or of the peers through which they would arrive.
 	Withheld int `json:"withheld,omitempty"`
+	// Holds is the number of clients that hold a key through this node.
+	Holds int `json:"holds,omitempty"`
 	// Usage is nil if the daemon is too old to report it.
 	Usage *Usage `json:"usage,omitempty"`
 }

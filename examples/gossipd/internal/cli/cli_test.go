@@ -102,6 +102,11 @@ func TestOlderDaemon(t *testing.T) {
 			t.Errorf("gossipd put %s = %v, want errOldDaemon", option, err)
 		}
 	}
+	for _, args := range []string{"hold --reconnect color red", "meta", "meta --set=red"} {
+		if _, err := gossipd(t, api, "", strings.Fields(args)...); !errors.Is(err, errOldDaemon) {
+			t.Errorf("gossipd %s = %v, want errOldDaemon", args, err)
+		}
+	}
 }
 
 // TestPrintKey checks that keys are quoted if they would span several lines or could be mistaken for a quoted key.
@@ -133,6 +138,21 @@ func TestSuggestions(t *testing.T) {
 	} {
 		if _, err := gossipd(t, "unix:none", "", strings.Fields(args)...); !strings.Contains(errorText(err), want) {
 			t.Errorf("gossipd %s: error %q, want %q in it", args, errorText(err), want)
+		}
+	}
+}
+
+func TestForTerminal(t *testing.T) {
+	for meta, want := range map[string]string{
+		"":             "",
+		"größe=1":      "größe=1\n",
+		"{\n\t1\n}\n":  "{\n\t1\n}\n",
+		"\x1b]0;x\a":   `"\x1b]0;x\a"` + "\n",
+		"a\rb\u009b2J": `"a\rb\u009b2J"` + "\n",
+		"\x9b2J":       `"\x9b2J"` + "\n",
+	} {
+		if got := forTerminal([]byte(meta)); got != want {
+			t.Errorf("forTerminal(%q) = %q, want %q", meta, got, want)
 		}
 	}
 }

@@ -40,6 +40,11 @@ func getJSON[T any](ctx context.Context, c *client, path string, query url.Value
 	if err != nil {
 		return err
 	}
+	return decodeAll(resp, each)
+}
+
+// decodeAll passes every JSON value in resp to the callback "each", and closes the response body.
+func decodeAll[T any](resp *http.Response, each func(T) error) error {
 	defer resp.Body.Close()
 	for values := json.NewDecoder(resp.Body); ; {
 		var v T
@@ -198,11 +203,14 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 	if json.Unmarshal(text, &f) != nil { // older daemons send errors as plain text
 		f.Error = strings.TrimSpace(string(text))
 	}
-	return nil, responseError{f}
+	return nil, responseError{f, resp.StatusCode}
 }
 
 // A responseError is an error response of the daemon.
-type responseError struct{ body api.Failure }
+type responseError struct {
+	body   api.Failure
+	status int
+}
 
 func (e responseError) Error() string { return e.body.Error }
 

@@ -153,8 +153,9 @@ func valueOf(cmd *cobra.Command, arg string) (io.ReadCloser, error) {
 	}
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) && isPath(path) {
-		return nil, fmt.Errorf("%w: nothing was written. To store this text literally, pipe it to "+
-			"\"gossipd put KEY -\"", err)
+		usage := map[string]string{"put": "KEY", "hold": "KEY", "event": "TOPIC", "meta": "--set"}[cmd.Name()]
+		return nil, fmt.Errorf("%w: nothing was written. To store this text literally, pipe it to \"%s %s -\"",
+			err, cmd.CommandPath(), usage)
 	}
 	// Earlier releases had no @FILE syntax, so existing scripts may pass literal values such as @daily. If there is
 	// no such file, store the argument itself.

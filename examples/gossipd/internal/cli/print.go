@@ -59,7 +59,7 @@ func printExplanation(w io.Writer, e api.Explanation) {
 }
 
 // printMembers prints a table of the members. The columns ZONE and ROLE come last, and only if some member has a zone
-// or a role, because scripts may depend on the other columns. The same goes for the column DRAINING.
+// or a role, because scripts may depend on the other columns. The same goes for the columns DRAINING and META.
 func printMembers(w io.Writer, members []api.Member) {
 	rows := [][]string{{"NODE", "ADDRESS", "STATE", "SINCE"}}
 	extended := slices.ContainsFunc(members, func(m api.Member) bool { return m.Zone != "" || m.DialOnly })
@@ -69,6 +69,10 @@ func printMembers(w io.Writer, members []api.Member) {
 	anyDraining := slices.ContainsFunc(members, func(m api.Member) bool { return m.Draining })
 	if anyDraining {
 		rows[0] = append(rows[0], "DRAINING")
+	}
+	anyMeta := slices.ContainsFunc(members, func(m api.Member) bool { return len(m.MetaRawBytes) > 0 })
+	if anyMeta {
+		rows[0] = append(rows[0], "META")
 	}
 	for _, m := range members {
 		row := []string{nodeLabel(m.NodeID, m.Name), api.Printable(cmp.Or(m.Address, "-")), m.State, ago(m.Since)}
@@ -84,6 +88,11 @@ func printMembers(w io.Writer, members []api.Member) {
 		} else if anyDraining {
 			row = append(row, "-")
 		}
+		if len(m.MetaRawBytes) > 0 {
+			row = append(row, abbreviate(m.MetaRawBytes))
+		} else if anyMeta {
+			row = append(row, "-")
+		}
 		rows = append(rows, row)
 	}
 	printTable(w, rows)
@@ -93,6 +102,9 @@ func printMemberChange(w io.Writer, m api.Member) {
 	fmt.Fprintf(w, "%s %s at %s", m.Event, nodeLabel(m.NodeID, m.Name), api.Printable(cmp.Or(m.Address, "-")))
 	if m.Draining && m.Event == "updated" { // scripts may take the rest of the other lines as the address
 		fmt.Fprint(w, " (draining)")
+	}
+	if len(m.MetaRawBytes) > 0 && m.Event == "updated" {
+		fmt.Fprint(w, " meta = ", abbreviate(m.MetaRawBytes))
 	}
 	fmt.Fprintln(w)
 }
@@ -128,6 +140,9 @@ func printStatus(w io.Writer, s api.Status) {
 	}
 	if s.StoreError != "" {
 		rows = append(rows, []string{"not stored", s.StoreError + ": check the disk"})
+	}
+	if s.Holds > 0 {
+		rows = append(rows, []string{"holds", strconv.Itoa(s.Holds)})
 	}
 	if s.Usage != nil {
 		rows = append(rows, usageRows(*s.Usage)...)

@@ -147,6 +147,9 @@ func setFlag(flags *pflag.FlagSet, flag *pflag.Flag, value *yaml.Node) error {
 		value = value.Alias
 	}
 	if _, isList := flag.Value.(*list); !isList && value.Kind != yaml.ScalarNode {
+		if flag.Name == "meta" {
+			return errors.New("expected a single value: enclose JSON in single quotes")
+		}
 		return errors.New("expected a single value")
 	}
 	_, usage := pflag.UnquoteUsage(flag)

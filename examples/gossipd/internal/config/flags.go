@@ -35,6 +35,8 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 	f.StringVar(&s.Cluster, "cluster", "", "`name` of the cluster, the same on all nodes (required)")
 	f.StringVar(&s.Name, "name", host, "`name` of this node; must be unique and stable across restarts")
 	f.StringVar(&s.zone, "zone", "", "`name` of this node's availability zone, to reduce the traffic between zones")
+	f.StringVar(&s.metaText, "meta", "", "metadata of this node: up to 4KiB of `text` that all members can read, such as its role")
+	f.StringVar(&s.metaFile, "meta-file", "", "`file` with the metadata of this node, in any format, as an alternative to --meta")
 	f.StringVar(&s.Listen, "listen", "127.0.0.1:7946", "`address` to listen on for other nodes; use :7946 for all interfaces")
 	f.StringVar(&s.Advertise, "advertise", "", "`address` that other nodes dial, if different from --listen")
 	f.BoolVar(&s.DialOnly, "dial-only", false,
@@ -72,6 +74,8 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 	f.Var(&s.maxWriteRate, "max-write-rate",
 		"maximum `number` of writes per second through this node; further writes wait (0 means no quota)")
 	f.Var(&s.maxWatches, "max-watches", "maximum `number` of open watches (0 means 1024, or fewer if memory is limited)")
+	f.Var(&s.maxHolds, "max-holds",
+		"maximum `number` of clients that hold an ephemeral key (0 means 1024, or fewer if memory is limited)")
 	f.Var((*Duration)(&s.stallTimeout), "stall-timeout",
 		"close a watch whose client reads nothing for this `duration` (0 means 30s)")
 
@@ -195,7 +199,8 @@ func cleanParseError(err error) error {
 
 // synonyms maps command names that are common in other tools to their gossipd equivalents.
 var synonyms = map[string]string{"rm": "delete", "remove": "delete", "del": "delete", "set": "put", "add": "put", "ls": "list",
-	"backup": "export", "restore": "import", "stop": "leave", "start": "run", "nodes": "members", "version": "--version"}
+	"backup": "export", "restore": "import", "stop": "leave", "start": "run", "nodes": "members", "version": "--version",
+	"metadata": "meta", "tags": "meta", "ephemeral": "hold", "lease": "hold", "register": "hold"}
 
 // CommandError returns the error for an unknown subcommand, with a suggestion if there is a similar one.
 func CommandError(root *cobra.Command, name string) error {

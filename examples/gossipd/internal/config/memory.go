@@ -74,7 +74,7 @@ func (s *Settings) ApplyMemoryLimit(log *slog.Logger) {
 	}
 	log.Info("sized the node for its memory limit; set --memory or --max-bytes to override",
 		"source", s.memory.source, "heap", api.Size(s.memory.heap), "max_bytes", api.Size(s.limits().Bytes),
-		"max_watches", s.ClientLimits().Watches)
+		"max_watches", s.ClientLimits().Watches, "max_holds", s.ClientLimits().Holds)
 	if int64(s.maxBytes) > 2*s.memory.entryBytes() {
 		log.Warn("--max-bytes may not fit in memory; lower it, or give the node five times as much memory",
 			"max_bytes", api.Size(s.maxBytes), "heap", api.Size(s.memory.heap))
@@ -87,12 +87,16 @@ func (s *Settings) ApplyMemoryLimit(log *slog.Logger) {
 
 // ClientLimits returns the limits on the clients of the control API. It must be called after [Settings.NodeConfig].
 func (s *Settings) ClientLimits() server.ClientLimits {
-	l := server.ClientLimits{Watches: int(s.maxWatches), StallTimeout: s.stallTimeout}
+	l := server.ClientLimits{Watches: int(s.maxWatches), Holds: int(s.maxHolds), StallTimeout: s.stallTimeout}
 	if heap := s.memory.heap; heap > 0 {
 		l.Buffers = int(min(heap/12, server.DefaultBuffers))
 		if l.Watches == 0 {
 			// Each watch holds a copy of the value that it is sending.
 			l.Watches = int(min(max(heap/2/max(int64(s.maxValue), api.DefaultMaxValue), 16), server.DefaultWatches))
+		}
+		if l.Holds == 0 {
+			// A hold takes two copies of its value, and about as much again for its connection and its goroutines.
+			l.Holds = int(min(max(heap/4/(3*api.MaxHeldValue), 16), server.DefaultHolds))
 		}
 	}
 	return l

@@ -44,37 +44,40 @@ type Settings struct {
 	CheckOnly bool
 	Strict    bool
 
-	Cluster, Name     string
-	Listen, Advertise string
-	zone              string
-	DialOnly          bool
-	maxDialOnlyPeers  Count
-	seeds             list
-	DNSServer         netip.AddrPort
-	Store             string
-	keep              list
-	KeepID            bool
-	maxKeys           Count
-	maxValue          size
-	tombstoneTTL      time.Duration
-	maxTombstones     Count
-	memoryFlag        size
-	memory            memoryLimit // set by NodeConfig
-	maxBytes          size
-	maxWriterBytes    size
-	maxWriteRate      Count
-	maxWatches        Count
-	stallTimeout      time.Duration
-	cert, key, ca     string
-	sharedKeys        string
-	serverName        string
-	tlsNames          list
-	APIGroup          string
-	Metrics           string
-	NotifySafe        bool
-	trustedOrigins    list
-	LogLevel          slog.Level
-	logFormat         string
+	Cluster, Name      string
+	Listen, Advertise  string
+	zone               string
+	metaText, metaFile string
+	Meta               []byte // set by NodeConfig
+	DialOnly           bool
+	maxDialOnlyPeers   Count
+	seeds              list
+	DNSServer          netip.AddrPort
+	Store              string
+	keep               list
+	KeepID             bool
+	maxKeys            Count
+	maxValue           size
+	tombstoneTTL       time.Duration
+	maxTombstones      Count
+	memoryFlag         size
+	memory             memoryLimit // set by NodeConfig
+	maxBytes           size
+	maxWriterBytes     size
+	maxWriteRate       Count
+	maxWatches         Count
+	maxHolds           Count
+	stallTimeout       time.Duration
+	cert, key, ca      string
+	sharedKeys         string
+	serverName         string
+	tlsNames           list
+	APIGroup           string
+	Metrics            string
+	NotifySafe         bool
+	trustedOrigins     list
+	LogLevel           slog.Level
+	logFormat          string
 }
 
 // NodeConfig validates s and returns the node's configuration, with a logger that writes to logs. The caller must
@@ -98,6 +101,7 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 	bad(s.maxValue > api.MaxValue, "--max-value exceeds 64MiB: lower it and split large values across keys")
 	bad(s.memoryFlag > 0 && s.memoryFlag < minMemory, "--memory is less than 64MiB: raise it, and include the unit")
 	bad(s.maxWatches < 0, "--max-watches must not be negative")
+	bad(s.maxHolds < 0, "--max-holds must not be negative")
 	bad(s.stallTimeout < 0, "--stall-timeout must not be negative")
 	if s.DialOnly {
 		// Every machine has a loopback address, and a free port cannot conflict with another node.
@@ -115,6 +119,8 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 	bad(len(s.tlsNames) > 0 && s.KeepID, "--tls-names derives the node ID from the name: remove --keep-id")
 	bad(len(s.tlsNames) > 0 && s.ca == "", "--tls-names requires TLS: set --tls-cert, --tls-key and --tls-ca")
 	seeds, err := s.resolvers()
+	errs = append(errs, err)
+	s.Meta, err = s.readMeta()
 	errs = append(errs, err)
 
 	opts := &slog.HandlerOptions{Level: s.LogLevel}

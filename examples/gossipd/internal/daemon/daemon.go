@@ -104,9 +104,10 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 	d.node.Store(g)
 	srv := &server.Server{
 		Node: g, Config: cfg, History: history, TLS: security, Origins: d.Origins(), Version: d.Version, Limits: d.ClientLimits(),
-		Strict: d.Strict, Encryption: d.Encryption(),
+		Strict: d.Strict, Encryption: d.Encryption(), Meta: d.Meta,
 	}
-	if err := srv.Describe(t.Addr().String(), control.Addr().String()); err != nil {
+	// A signal during startup is not an error, so it must not interrupt the read from the store.
+	if err := srv.Describe(context.WithoutCancel(ctx), t.Addr().String(), control.Addr().String()); err != nil {
 		return errors.Join(err, t.Close())
 	}
 	srv.Members, err = members.New(g, &members.Options{Forget: server.MemberRetention})

@@ -28,6 +28,9 @@ type ClientLimits struct {
 	// Watches is the maximum number of open watches, of keys, members and events.
 	Watches int
 
+	// Holds is the maximum number of requests that hold a key.
+	Holds int
+
 	// StallTimeout is how long a watch may go without accepting data before it is closed.
 	StallTimeout time.Duration
 }
@@ -36,6 +39,7 @@ type ClientLimits struct {
 const (
 	DefaultBuffers      = 64 << 20
 	DefaultWatches      = 1024
+	DefaultHolds        = 1024
 	DefaultStallTimeout = 30 * time.Second
 )
 
@@ -86,7 +90,8 @@ type clients struct {
 
 func newClients(l ClientLimits) *clients {
 	l = ClientLimits{
-		cmp.Or(l.Buffers, DefaultBuffers), cmp.Or(l.Watches, DefaultWatches), cmp.Or(l.StallTimeout, DefaultStallTimeout),
+		cmp.Or(l.Buffers, DefaultBuffers), cmp.Or(l.Watches, DefaultWatches), cmp.Or(l.Holds, DefaultHolds),
+		cmp.Or(l.StallTimeout, DefaultStallTimeout),
 	}
 	return &clients{limits: l, values: newBudget(l.Buffers), snapshots: newBudget(l.Buffers), active: map[*client]bool{}}
 }
@@ -274,7 +279,7 @@ func (cs *clients) sweep(now time.Time, heapFull bool) (closed map[string][]stri
 			stalled = now.Sub(*since)
 		}
 		held, isSending := c.holds.Load(), c.isSending.Load()
-		isBehind := isSending && c.wasSending
+		isBehind := c.isWatch && isSending && c.wasSending
 		c.wasSending = isSending
 		var reason string
 		switch {

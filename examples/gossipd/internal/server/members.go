@@ -24,7 +24,10 @@ const MemberRetention = time.Hour
 // responsive peers confirm quickly, and one hung peer should not delay the shutdown.
 const leaveTimeout = 2 * time.Second
 
-var errNoNode = errors.New("no node specified: provide its name or ID")
+var (
+	errNoNode   = errors.New("no node specified: provide its name or ID")
+	errNoMember = errors.New("no member has this name or ID: see \"gossipd members\"")
+)
 
 // bar bans a node from the cluster. The request body is the reason for the ban.
 func (s *Server) bar(r *http.Request) (any, error) {
@@ -73,10 +76,11 @@ func (s *Server) nodeID(node string) gossip.NodeID {
 }
 
 func toMember(m members.Member) api.Member {
+	meta := m.Meta()
 	return api.Member{
 		NodeID: uint64(m.NodeID), NodeIDStr: uint64(m.NodeID), Name: m.Name,
 		Address: m.Address, State: m.State.String(), Since: m.Since, Zone: m.Zone, DialOnly: m.DialOnly,
-		Draining: m.Draining && m.State != members.StateLeft,
+		Draining: m.Draining && m.State != members.StateLeft, Meta: textOf(meta), MetaRawBytes: meta,
 	}
 }
 
@@ -118,7 +122,7 @@ func (s *Server) status(r *http.Request) (any, error) {
 		NodeID: uint64(st.NodeID), NodeIDStr: uint64(st.NodeID), Name: s.Node.NodeName(st.NodeID),
 		Cluster: st.ClusterID, Version: s.Version, Zone: st.Zone, DialOnly: s.Config.DialOnly, Encryption: s.Encryption,
 		Ready: st.CaughtUp, Partitioned: st.Partitioned, Links: []string{}, Failures: []string{},
-		Lag: &api.Lag{Writes: st.Lag.Writes, Stalled: st.Lag.Stalled}, Withheld: st.Withheld,
+		Lag: &api.Lag{Writes: st.Lag.Writes, Stalled: st.Lag.Stalled}, Withheld: st.Withheld, Holds: s.holds.count(),
 	}
 	shown.Usage = s.usage(st)
 	if id := st.Lag.Peer; id != 0 {
@@ -189,7 +193,7 @@ func (s *Server) leave(r *http.Request) (any, error) {
 
 // forget removes a failed member, identified by name or ID, from the member list.
 func (s *Server) forget(r *http.Request) (any, error) {
-	node, err := r.FormValue("node"), errors.New("no member has this name or ID: see \"gossipd members\"")
+	node, err := r.FormValue("node"), errNoMember
 	var f api.Forgotten
 	if node == "" {
 		return f, errNoNode

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/http"
@@ -44,7 +45,10 @@ func (s *Server) addMonitoring(mux *http.ServeMux) {
 		ConstLabels: prometheus.Labels{"version": s.Version},
 	})
 	build.Set(1)
-	registry.MustRegister(metrics.New(s.Node, &metrics.Options{Members: s.Members, TLS: s.TLS}), build,
+	holds := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "gossipd_holds", Help: "Number of clients that hold a key through this node. The limit is --max-holds.",
+	}, func() float64 { return float64(s.holds.count()) })
+	registry.MustRegister(metrics.New(s.Node, &metrics.Options{Members: s.Members, TLS: s.TLS}), build, holds,
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 }
@@ -79,10 +83,10 @@ func notLive(g *gossip.Gossip) string {
 // node's descriptor, the record that each node publishes about itself.
 const pageAttr = "page="
 
-// Describe publishes the gossipd version and the URL of the status page in the node's descriptor, which all other
-// nodes receive. The argument node is the address that the node advertises, and the argument control is the address
-// of the control API.
-func (s *Server) Describe(node, control string) error {
+// Describe publishes the metadata, the gossipd version and the URL of the status page in the node's descriptor, which
+// all other nodes receive. The argument node is the address that the node advertises, and the argument control is the
+// address of the control API. Describe must be called before Serve, so that no peer sees the node without its metadata.
+func (s *Server) Describe(ctx context.Context, node, control string) error {
 	desc := new(gossip.NodeDescriptor)
 	if version, _, _ := strings.Cut(s.Version, ", "); !strings.HasPrefix(version, "unknown") {
 		desc.Build = "gossipd " + version
@@ -105,7 +109,17 @@ func (s *Server) Describe(node, control string) error {
 	if page != "" {
 		desc.Attrs = &gossippb.Attributes{Attrs: []string{pageAttr + page + "/"}}
 	}
-	return s.Node.SetNodeDescriptor(desc)
+	s.descriptor = desc
+	meta, err := s.initialMeta(ctx)
+	if err != nil {
+		return err
+	}
+	return s.publishDescriptor(meta)
+}
+
+// publishDescriptor publishes the node's descriptor with the given metadata.
+func (s *Server) publishDescriptor(meta []byte) error {
+	return s.Node.SetNodeDescriptor(&gossip.NodeDescriptor{Build: s.descriptor.GetBuild(), Attrs: s.descriptor.GetAttrs(), Meta: meta})
 }
 
 // pageOf returns the URL of another node's status page, for a link from this node's page. It returns "" if a

@@ -40,11 +40,15 @@ type Server struct {
 	Version string           // the gossipd version to report
 	Limits  ClientLimits     // limits on the clients of the control API
 	Strict  bool             // whether to reject a request with a parameter that would be ignored, instead of warning
+	Meta    []byte           // the metadata from the settings, which Describe publishes
 
 	Encryption string // how links are encrypted; see [api.Status]
 
-	clients  *clients     // set by handler
-	shutDown func() error // set by Serve; shuts the node down once, and returns the same result to every caller
+	descriptor *gossip.NodeDescriptor // set by Describe; the node's descriptor without its metadata
+	holds      holds
+	metaTurn   chan struct{} // set by handler; has an element while a request changes the metadata
+	clients    *clients      // set by handler
+	shutDown   func() error  // set by Serve; shuts the node down once, and returns the same result to every caller
 }
 
 // Serve starts the node and serves the control API on the given listener until ctx is canceled, the node stops, or
@@ -59,7 +63,8 @@ func (s *Server) Serve(ctx context.Context, control net.Listener) error {
 	s.shutDown = sync.OnceValue(func() error { return shutDown(running, s.Node) })
 	server := &http.Server{
 		Handler:           s.handler(),
-		BaseContext:       func(net.Listener) context.Context { return ctx }, // canceling ctx ends watch requests
+		BaseContext:       func(net.Listener) context.Context { return ctx }, // canceling ctx ends watches and holds
+		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       5 * time.Minute,
 		MaxHeaderBytes:    maxRequest,
@@ -125,13 +130,14 @@ func followMembers(ctx context.Context, view *members.View) error {
 
 // handler returns the HTTP handler for the control API, the monitoring endpoints and the status page.
 func (s *Server) handler() http.Handler {
-	s.clients = newClients(s.Limits)
+	s.clients, s.metaTurn = newClients(s.Limits), make(chan struct{}, 1)
 	mux := http.NewServeMux()
 	route := func(pattern string, h http.Handler, params ...string) { mux.Handle(pattern, s.checkParams(h, params)) }
 	route("GET /v1/info", jsonHandler(s.get), "key")
 	route("PUT /v1/info", s.write(s.put), "key", "ttl", "stored", "replicas", "timeout")
 	route("PUT /v1/default", s.write(s.putDefault), "key", "ttl", "stored", "replicas", "timeout")
 	route("DELETE /v1/info", s.write(s.delete), "key", "stored", "replicas", "timeout")
+	route("PUT /v1/hold", http.HandlerFunc(s.hold), "key", "ttl")
 	route("PUT /v1/bar", jsonHandler(s.bar), "node")
 	route("DELETE /v1/bar", jsonHandler(s.unbar), "node")
 	route("GET /v1/infos", http.HandlerFunc(s.list), "prefix")
@@ -141,6 +147,8 @@ func (s *Server) handler() http.Handler {
 	route("PUT /v1/backup", jsonHandler(s.restore), "prefix", "overwrite", "undelete")
 	route("GET /v1/explain", jsonHandler(s.explain), "key")
 	route("GET /v1/members", jsonHandler(s.members))
+	route("GET /v1/meta", jsonHandler(s.meta), "node")
+	route("PUT /v1/meta", jsonHandler(s.setMeta))
 	route("GET /v1/status", jsonHandler(s.status), "wait")
 	route("GET /v1/watch", streamHandler(s.watch), "prefix", "mark")
 	route("GET /v1/watch-members", streamHandler(s.watchMembers))
@@ -198,20 +206,25 @@ func jsonHandler(f func(*http.Request) (any, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v, err := f(r)
 		if err != nil {
-			status, text := statusCode(err), err.Error()
-			if status == http.StatusNotFound {
-				text = api.ErrNotFound.Error() + ": " + api.Printable(r.FormValue("key"))
-			}
-			if carriesValue(r) && r.ContentLength != 0 {
-				rejectBody(w, r, text, status)
-			} else {
-				writeError(w, r, text, status)
-			}
+			respondError(w, r, err)
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
 		writeJSON(w, v, "\n") // fails only if the client disconnected
 	})
+}
+
+// respondError sends the response for a handler's error.
+func respondError(w http.ResponseWriter, r *http.Request, err error) {
+	status, text := statusCode(err), err.Error()
+	if status == http.StatusNotFound {
+		text = api.ErrNotFound.Error() + ": " + api.Printable(r.FormValue("key"))
+	}
+	if carriesValue(r) && r.ContentLength != 0 {
+		rejectBody(w, r, text, status)
+	} else {
+		writeError(w, r, text, status)
+	}
 }
 
 // writeError sends an error response: JSON for API routes, and plain text for other paths. Older gossipd
@@ -258,7 +271,8 @@ func statusCode(err error) int {
 	case errors.Is(err, errDeleted):
 		return http.StatusConflict
 	case errors.Is(err, gossip.ErrLimit), errors.Is(err, gossip.ErrStopped), errors.Is(err, errNotReady),
-		errors.Is(err, errTooManyWatches), errors.Is(err, errBusy), errors.Is(err, errNotConfirmed), isUnconfirmed(err):
+		errors.Is(err, errTooManyWatches), errors.Is(err, errTooManyHolds), errors.Is(err, errBusy),
+		errors.Is(err, errMetaNotStored), errors.Is(err, errNotConfirmed), isUnconfirmed(err):
 		return http.StatusServiceUnavailable
 	}
 	return http.StatusBadRequest

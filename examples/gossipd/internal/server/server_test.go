@@ -82,6 +82,15 @@ func TestProxy(t *testing.T) {
 				t.Errorf("%s for %s from %s: status %d, want %d and %q in %.300q", method, c.host, c.origin, w.Code, want, c.text, w.Body)
 			}
 		}
+		// Both requests are invalid, so status 400 shows that they have reached their handlers.
+		for _, path := range []string{"/v1/hold?key=node:1", "/v1/meta?node=other"} {
+			r, w := httptest.NewRequest(http.MethodPut, path, nil), httptest.NewRecorder()
+			r.Host = c.host
+			r.Header.Set("Origin", c.origin)
+			if h.ServeHTTP(w, r); (w.Code == http.StatusBadRequest) != (c.want == http.StatusSeeOther) {
+				t.Errorf("PUT %s for %s from %s: status %d, %s", path, c.host, c.origin, w.Code, w.Body)
+			}
+		}
 		r := httptest.NewRequest(http.MethodPut, "/v1/info?key=evil", strings.NewReader("v"))
 		r.Host = c.host
 		r.Header.Set("Origin", c.origin)

@@ -23,9 +23,8 @@ const (
 // until the sequence ends or the client disconnects. The sequence must end when the request's context is canceled.
 func streamHandler[T any](f func(*http.Request) (iter.Seq[T], error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c := clientOf(r)
 		var seq iter.Seq[T]
-		err := c.beginWatch()
+		err := clientOf(r).beginWatch()
 		if err == nil {
 			seq, err = f(r)
 		}
@@ -33,41 +32,49 @@ func streamHandler[T any](f func(*http.Request) (iter.Seq[T], error)) http.Handl
 			writeError(w, r, err.Error(), statusCode(err))
 			return
 		}
-		w.Header().Set("Content-Type", "application/x-ndjson")
-		w.Header().Set("X-Accel-Buffering", "no") // otherwise nginx holds events back until its buffer is full
-		flush := http.NewResponseController(w).Flush
-		if flush() != nil { // send the headers now, so that the client knows the watch has started
+		stream(w, r, seq, heartbeatInterval)
+	})
+}
+
+// stream sends the values of seq as the response to r, and a heartbeat at the given interval.
+func stream[T any](w http.ResponseWriter, r *http.Request, seq iter.Seq[T], interval time.Duration) {
+	c := clientOf(r)
+	w.Header().Set("Content-Type", "application/x-ndjson")
+	w.Header().Set("X-Accel-Buffering", "no") // otherwise nginx holds events back until its buffer is full
+	flush := http.NewResponseController(w).Flush
+	if flush() != nil { // send the headers now, so that the client knows the stream has started
+		return
+	}
+
+	writing := make(chan struct{}, 1) // has an element during a write, so that a heartbeat cannot split a value
+	var heartbeats sync.WaitGroup
+	defer heartbeats.Wait()
+	defer c.cancel()
+	heartbeats.Go(func() {
+		defer c.cancel() // ends seq if the client has disconnected
+		every(r.Context(), interval, func() bool {
+			select {
+			case writing <- struct{}{}:
+				defer func() { <-writing }()
+			default:
+				return true // a value is being sent, so the stream is not idle
+			}
+			_, err := io.WriteString(w, heartbeat)
+			return err == nil && flush() == nil
+		})
+	})
+	send := func(v T) bool {
+		writing <- struct{}{}
+		defer func() { <-writing }()
+		c.isSending.Store(true)
+		defer c.isSending.Store(false)
+		return writeJSON(w, v, "\n") == nil && flush() == nil
+	}
+	for v := range seq {
+		if !send(v) {
 			return
 		}
-
-		var writing sync.Mutex // keeps a heartbeat from being written in the middle of a value
-		var heartbeats sync.WaitGroup
-		defer heartbeats.Wait()
-		defer c.cancel()
-		heartbeats.Go(func() {
-			defer c.cancel() // ends seq if the client has disconnected
-			every(r.Context(), heartbeatInterval, func() bool {
-				if !writing.TryLock() {
-					return true // a value is being sent, so the stream is not idle
-				}
-				defer writing.Unlock()
-				_, err := io.WriteString(w, heartbeat)
-				return err == nil && flush() == nil
-			})
-		})
-		send := func(v T) bool {
-			writing.Lock()
-			defer writing.Unlock()
-			c.isSending.Store(true)
-			defer c.isSending.Store(false)
-			return writeJSON(w, v, "\n") == nil && flush() == nil
-		}
-		for v := range seq {
-			if !send(v) {
-				return
-			}
-		}
-	})
+	}
 }
 
 // every calls f at the given interval until f returns false or ctx is canceled.
