@@ -74,12 +74,13 @@ type Info struct {
 const (
 	Published = "published"
 	Gap       = "gap"
-	Started   = "started" // carries only the position at which a watch of new events starts
+	Started   = "started"  // carries only the position at which a watch of new events starts
+	Progress  = "progress" // carries only a fresh position, while the topic is quiet
 )
 
 // Event is a line in a watch of a topic: a published event, or a gap in place of missed ones.
 type Event struct {
-	Event     string `json:"event"` // Published, Gap or Started
+	Event     string `json:"event"` // Published, Gap, Started or Progress
 	Topic     string `json:"topic"`
 	Text      string `json:"text,omitempty"` // the payload, if it is valid UTF-8
 	RawBytes  []byte `json:"raw_bytes"`      // the payload, encoded as base64 in JSON; null for a gap

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -105,6 +106,35 @@ func TestOlderDaemon(t *testing.T) {
 	for _, args := range []string{"hold --reconnect color red", "meta", "meta --set=red"} {
 		if _, err := gossipd(t, api, "", strings.Fields(args)...); !errors.Is(err, errOldDaemon) {
 			t.Errorf("gossipd %s = %v, want errOldDaemon", args, err)
+		}
+	}
+}
+
+// TestWatchSavesProgress watches a quiet topic on a current daemon, and on an older one that runs with --strict.
+func TestWatchSavesProgress(t *testing.T) {
+	for isOld, want := range map[bool]string{false: "fresh\n", true: "first\n"} {
+		dir := t.TempDir()
+		api, file := "unix:"+filepath.Join(dir, "api"), filepath.Join(dir, "position")
+		l, err := transport.Listen(api)
+		if err != nil {
+			t.Fatal(err)
+		}
+		server := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if isOld && r.URL.Query().Has("progress") {
+				http.Error(w, "unknown parameter", http.StatusBadRequest)
+				return
+			}
+			io.WriteString(w, `{"event":"started","position":"first"}`)
+			if r.FormValue("progress") == "true" {
+				io.WriteString(w, `{"event":"progress","position":"fresh"}`)
+			}
+		})}}
+		server.Start()
+		defer server.Close()
+		out, err := gossipd(t, api, "", "watch", "--topic=t", "--json", "--position-file="+file)
+		if saved, _ := os.ReadFile(file); out != "" || !errors.Is(err, errStopped) || string(saved) != want {
+			t.Errorf("with an older daemon: %t, the watch prints %q, returns %v and saves %q, want nothing, errStopped and %q",
+				isOld, out, err, saved, want)
 		}
 	}
 }

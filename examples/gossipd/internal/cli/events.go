@@ -94,10 +94,10 @@ func (c *client) watchEvents(cmd *cobra.Command, w eventWatch) error {
 		return cmd.Context().Err()
 	}
 	if !w.reconnect {
-		return follow(cmd, c, "/v1/watch-events", query, each)
+		return withProgress(query, func() error { return follow(cmd, c, "/v1/watch-events", query, each) })
 	}
 	for first := true; ; first = false {
-		err := getJSON(cmd.Context(), c, "/v1/watch-events", query, each)
+		err := withProgress(query, func() error { return getJSON(cmd.Context(), c, "/v1/watch-events", query, each) })
 		switch {
 		case cmd.Context().Err() != nil:
 			return nil
@@ -109,9 +109,23 @@ func (c *client) watchEvents(cmd *cobra.Command, w eventWatch) error {
 	}
 }
 
+// withProgress calls watch, which must send query. If query asks for positions, withProgress also asks for progress
+// lines. An older daemon with --strict rejects that parameter, so a rejected request is repeated without it.
+func withProgress(query url.Values, watch func() error) error {
+	if query.Get("positions") == "true" {
+		query.Set("progress", "true")
+		err := watch()
+		query.Del("progress")
+		if refusal := (responseError{}); !errors.As(err, &refusal) || refusal.status != http.StatusBadRequest {
+			return err
+		}
+	}
+	return watch()
+}
+
 // handleEvent prints e, or runs the command for it if there is one.
 func (c *client) handleEvent(cmd *cobra.Command, command string, e api.Event) error {
-	if e.Event == api.Started {
+	if e.Event == api.Started || e.Event == api.Progress {
 		return nil
 	}
 	if command == "" {

@@ -45,9 +45,10 @@ and reports whatever changed in between, including deletions. Keys that expired 
 --topic watches the events that "gossipd event" sends, instead of keys. Each event is reported once, in its
 sender's order, and a "gap" is reported in place of events that were missed. The watch starts with new events,
 or with --replay with those that the cluster still retains. --position-file records each event after it has been
-printed or its command has exited, and makes the next watch continue from there. With --exec, the command gets
-GOSSIPD_EVENT (published or gap), GOSSIPD_TOPIC, GOSSIPD_NODE and GOSSIPD_MISSED (0 if unknown), and the payload on
-standard input. It also runs for gaps, so it must check GOSSIPD_EVENT. If it fails, it is not retried.`,
+printed or its command has exited, and makes the next watch continue from there. The file is refreshed every minute
+while the topic is quiet. With --exec, the command gets GOSSIPD_EVENT (published or gap), GOSSIPD_TOPIC,
+GOSSIPD_NODE (the sender) and GOSSIPD_MISSED (0 if unknown), and the payload on standard input. It also runs for
+gaps, so it must check GOSSIPD_EVENT. If it fails, it is not retried.`,
 		Example: `  gossipd watch --exec 'printf "%s\n" "$GOSSIPD_TIME $GOSSIPD_EVENT $GOSSIPD_KEY_LINE" >>changes.log' config:
   gossipd watch --exec '[ "$GOSSIPD_KEY" != motd ] || cat >motd' motd   # the argument is a prefix, so check the key
   gossipd watch --topic deploy --position-file deploy.position --exec '[ "$GOSSIPD_EVENT" = gap ] || ./deploy.sh'`,

@@ -52,7 +52,8 @@ func (s *Server) publish(r *http.Request) (any, error) {
 
 // watchEvents subscribes to a topic. It reserves no memory, because a subscription has no queue or snapshot.
 func (s *Server) watchEvents(r *http.Request) (iter.Seq[api.Event], error) {
-	topic, withPositions := r.FormValue("topic"), r.FormValue("positions") == "true"
+	topic, withProgress := r.FormValue("topic"), r.FormValue("progress") == "true"
+	withPositions := withProgress || r.FormValue("positions") == "true"
 	opts := events.SubscribeOptions{Replay: r.FormValue("replay") == "true"}
 	if err := opts.From.UnmarshalText([]byte(r.FormValue("from"))); err != nil {
 		return nil, err
@@ -63,6 +64,14 @@ func (s *Server) watchEvents(r *http.Request) (iter.Seq[api.Event], error) {
 		var err error
 		if opts.From, err = bus.Position(topic); err != nil {
 			return nil, err
+		}
+	}
+	var send func(api.Event) bool // set when the iteration begins
+	if withProgress {             // only on request, because existing clients may take any line but a gap for an event
+		opts.Progress = func(p events.Position) {
+			if !send(api.Event{Event: api.Progress, Topic: topic, Position: p.String()}) {
+				clientOf(r).cancel() // ends the subscription, so that send is not called again
+			}
 		}
 	}
 	all, err := bus.Subscribe(r.Context(), topic, &opts)
@@ -78,7 +87,7 @@ func (s *Server) watchEvents(r *http.Request) (iter.Seq[api.Event], error) {
 		}
 		payload, err := e.Value()
 		if gap := new(events.Gap); errors.As(err, &gap) {
-			shown.Event, shown.Missed = api.Gap, gap.Count
+			shown.Event, shown.Missed, shown.Node = api.Gap, gap.Count, cmp.Or(gap.SenderName, shown.Node)
 			shown.Reason = strings.ReplaceAll(gap.Reason.String(), " ", "_")
 			return shown, true
 		}
@@ -91,6 +100,7 @@ func (s *Server) watchEvents(r *http.Request) (iter.Seq[api.Event], error) {
 		return shown, true
 	})
 	return func(yield func(api.Event) bool) {
+		send = yield
 		if !sendsStart || yield(api.Event{Event: api.Started, Topic: topic, Position: opts.From.String()}) {
 			lines(yield)
 		}

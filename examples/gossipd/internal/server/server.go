@@ -153,7 +153,7 @@ func (s *Server) handler() http.Handler {
 	route("GET /v1/watch", streamHandler(s.watch), "prefix", "mark")
 	route("GET /v1/watch-members", streamHandler(s.watchMembers))
 	route("POST "+publishPath, jsonHandler(s.publish), "topic", "replicas", "timeout")
-	route("GET /v1/watch-events", streamHandler(s.watchEvents), "topic", "from", "replay", "positions")
+	route("GET /v1/watch-events", streamHandler(s.watchEvents), "topic", "from", "replay", "positions", "progress")
 	route("POST /v1/join", http.HandlerFunc(s.join), "address", "timeout")
 	route("POST /v1/bootstrap", jsonHandler(s.bootstrap))
 	route("POST /v1/leave", jsonHandler(s.leave))
