@@ -84,8 +84,8 @@ func (h host) Lookup(key string) (value string, written time.Duration, ok bool) 
 	return rec.Value(), time.Duration(rec.Born), true
 }
 
-func (h host) Each(family, prefix string, f func(key, value string, written time.Duration)) {
-	for _, rec := range h.g.records.Within(h.g.now().Mono, family, prefix) {
+func (h host) Each(prefix string, f func(key, value string, written time.Duration)) {
+	for _, rec := range h.g.records.Within(h.g.now().Mono, hook.EventPrefix, prefix) {
 		f(rec.Key(), rec.Value(), time.Duration(rec.Born))
 	}
 }

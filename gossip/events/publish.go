@@ -246,7 +246,7 @@ func (s *sender) chooseOffset(r ring) (offset uint64, isGuess bool) {
 	var newest record
 	var used []uint64
 	newestAt := time.Duration(math.MinInt64)
-	s.bus.node.Entries.Each(KeyPrefix, r.prefix, func(key, value string, at time.Duration) {
+	s.bus.node.Entries.Each(r.prefix, func(key, value string, at time.Duration) {
 		slot, err := strconv.ParseUint(key[len(r.prefix):], 16, 64)
 		rec, ok := parseRecord(value)
 		if err != nil || slot >= r.capacity || !ok {
@@ -258,8 +258,13 @@ func (s *sender) chooseOffset(r ring) (offset uint64, isGuess bool) {
 			newest, newestAt, offset = rec, at, (slot+1)%r.capacity
 		}
 	})
-	if len(used) == 0 && s.bus.g.CheckReady() == nil && !s.bus.node.MayChangeID() ||
-		len(used) > 0 && !s.mayContinue(newest.run, newestAt) {
+	var mayCollide bool
+	if len(used) == 0 {
+		mayCollide = s.bus.g.CheckReady() != nil || s.bus.node.MayChangeID()
+	} else {
+		mayCollide = s.mayContinue(newest.run, newestAt)
+	}
+	if !mayCollide {
 		return offset, false
 	}
 	free := r.capacity

@@ -93,21 +93,20 @@ func (s *subscription) inspect(st *stream, now time.Duration) news {
 	}
 	n.note(h.last, written-h.idle < s.since)
 	st.isUntracked = false
-	if st.head, st.incarnation, st.activeAt = h, h.incarnation, written; !st.hasHead() {
-		st.began = written - h.age
-	}
-	st.isReplaced = !st.isRunning && (st.isReplaced || s.hasNewDescriptor(st))
-	st.hasRival = st.hasRival || st.isRunning &&
-		slices.ContainsFunc(s.byNode[st.id.node], func(r *stream) bool { return r.incarnation > st.incarnation })
+	st.head, st.incarnation, st.activeAt = h, h.incarnation, written
 	s.indexDisowned(st)
 	if !st.hasHead() {
 		st.ring = ring{prefix: ringPrefix(s.topic, st.id.node), capacity: h.capacity, offset: h.offset}
-		if st.name = h.name; h.name == "" || gossip.CheckName(h.name) != nil {
+		st.began, st.name = written-h.age, h.name
+		if h.name == "" || gossip.CheckName(h.name) != nil {
 			st.name = s.bus.g.NodeName(st.id.node)
 		}
 		// Find the events that arrived before the subscription knew the stream.
 		s.eachEvent(st, func(seq uint64, written time.Duration) { n.note(seq, written < s.since) })
 	}
+	st.isReplaced = !st.isRunning && (st.isReplaced || s.hasNewDescriptor(st))
+	st.hasRival = st.hasRival || st.isRunning &&
+		slices.ContainsFunc(s.byNode[st.id.node], func(r *stream) bool { return r.incarnation > st.incarnation })
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	st.news.note(n.high, false)
@@ -117,7 +116,7 @@ func (s *subscription) inspect(st *stream, now time.Duration) news {
 
 // eachEvent calls f for each event of st that the replica has, in no particular order.
 func (s *subscription) eachEvent(st *stream, f func(seq uint64, written time.Duration)) {
-	s.bus.node.Entries.Each(KeyPrefix, st.ring.prefix, func(_, value string, written time.Duration) {
+	s.bus.node.Entries.Each(st.ring.prefix, func(_, value string, written time.Duration) {
 		if rec, ok := parseRecord(value); ok && rec.run == st.id.run {
 			f(rec.seq, written)
 		}

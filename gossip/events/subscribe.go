@@ -394,7 +394,7 @@ func (s *subscription) next(now time.Duration) (e Event[[]byte], ok bool) {
 
 // discover adds the streams whose heads are new to the subscription.
 func (s *subscription) discover(now time.Duration) {
-	s.bus.node.Entries.Each(KeyPrefix, headPrefix(s.topic), func(key, value string, written time.Duration) {
+	s.bus.node.Entries.Each(headPrefix(s.topic), func(key, value string, written time.Duration) {
 		id, ok := parseHeadKey(s.topic, key)
 		if !ok || s.streams[id] != nil {
 			return

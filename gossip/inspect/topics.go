@@ -52,7 +52,7 @@ func (h *handler) topics(now time.Time) topicList {
 	}
 	mono, _ := node.Now()
 	senders := map[[2]string]bool{}
-	node.Entries.Each(events.KeyPrefix, events.KeyPrefix, func(key, _ string, written time.Duration) {
+	node.Entries.Each(events.KeyPrefix, func(key, _ string, written time.Duration) {
 		if !events.IsKey(key) {
 			return
 		}

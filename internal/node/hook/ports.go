@@ -58,8 +58,8 @@ type Entries interface {
 	Lookup(key string) (value string, written time.Duration, ok bool)
 
 	// Each calls f with what Lookup returns for each key that begins with prefix, in key order. The prefix must begin
-	// with family. Repeated calls for one family take time in proportion to the number of matches.
-	Each(family, prefix string, f func(key, value string, written time.Duration))
+	// with EventPrefix. Repeated calls take time in proportion to the number of matches.
+	Each(prefix string, f func(key, value string, written time.Duration))
 
 	// HasEarlierWrites reports whether the node has received everything that was written before the live entry under
 	// key, by the writer with the given incarnation. An earlier entry that Lookup does not return afterward has expired
