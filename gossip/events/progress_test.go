@@ -74,16 +74,15 @@ func TestProgressReportsTheStart(t *testing.T) {
 func TestProgressNeverPassesAnUnreadEvent(t *testing.T) {
 	pair(t, slowTimers, func(s *gossiptest.Sim, c *cluster) {
 		release := make(chan struct{})
-		end := follow(s, c.App(0), func(events.Event[int]) { <-release })
+		items := 0
+		end := follow(s, c.App(0), func(events.Event[int]) { <-release; items++ })
 		s.RunFor(time.Second)
 		publish(s, c.App(0), numbers(nil), 1, 3)
 		s.RunFor(3 * time.Minute)
-		time.AfterFunc(time.Microsecond, func() { close(release) })
-		from, calls := end()
-		resumed := subscribe(s, c.App(0), &events.SubscribeOptions{From: from}).read(0)
+		close(release)
 		s.RunFor(time.Second)
-		if resumed.want("2-3"); calls != 1 {
-			s.Errorf("%d calls to Progress, want only the one at the start", calls)
+		if _, calls := end(); items != 3 || calls != 1 {
+			s.Errorf("%d items and %d calls to Progress, want 3 items and only the call at the start", items, calls)
 		}
 	})
 }

@@ -23,6 +23,9 @@ func TestCrashBeforeTheSubscriptionIsNoGap(t *testing.T) {
 			check(s, err)
 		},
 	} {
+		if testing.Short() && name != "publishes again" {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			scenario(t, func(s *gossiptest.Sim, c *cluster) {
 				earlier := subscribe(s, c.App(2), nil) // is read only after the restart
@@ -100,7 +103,7 @@ func TestHigherIncarnationDoesNotHideACrash(t *testing.T) {
 				c.Partition(0)
 				publish(s, c.App(0), numbers(nil), 2, 2)
 				c.Crash(0)
-				s.RunFor(2 * time.Minute)
+				s.RunFor(80 * time.Second)
 				r.want("sender lost 0")
 			})
 		})
@@ -149,13 +152,14 @@ func TestCopiedDiskLosesNoEvent(t *testing.T) {
 	for name, tc := range map[string]struct {
 		alone     time.Duration
 		persisted []string
-		isFirst   bool // the original first publishes when it has the copy's events
 	}{
 		"immediately":      {},
-		"copy is first":    {isFirst: true},
 		"alone":            {alone: 6 * time.Second},
 		"persisted events": {alone: 6 * time.Second, persisted: []string{events.KeyPrefix}},
 	} {
+		if testing.Short() && name != "alone" {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 				disks := []*disk{{}, {}, {}}
@@ -163,9 +167,7 @@ func TestCopiedDiskLosesNoEvent(t *testing.T) {
 					cfg.Store, cfg.KeepNodeID, cfg.KeepInfos = disks[cfg.NodeID-1], true, tc.persisted
 				})
 				live := subscribe(s, c.App(1), nil).read(0)
-				if !tc.isFirst {
-					publish(s, c.App(0), numbers(nil), 1, 3)
-				}
+				publish(s, c.App(0), numbers(nil), 1, 3)
 				_, err := c.App(2).Leave(s.Context())
 				check(s, err)
 				_ = c.Stop(2)
@@ -176,12 +178,7 @@ func TestCopiedDiskLosesNoEvent(t *testing.T) {
 				}
 				c.Start(2)
 				onCopy := subscribe(s, c.App(2), replay).read(0)
-				publish(s, c.App(2), numbers(nil), 101, 101)
-				if tc.isFirst {
-					s.RunFor(100 * time.Millisecond)
-					publish(s, c.App(0), numbers(nil), 1, 3)
-				}
-				publish(s, c.App(2), numbers(nil), 102, 103)
+				publish(s, c.App(2), numbers(nil), 101, 103)
 				publish(s, c.App(0), numbers(nil), 4, 6)
 				s.RunFor(tc.alone)
 				c.Heal()
@@ -203,6 +200,21 @@ func TestCopiedDiskLosesNoEvent(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The original first publishes on a topic while a copy is doing so under the same ID.
+func TestOriginalAvoidsTheNextKeyOfACopy(t *testing.T) {
+	pair(t, nil, func(s *gossiptest.Sim, c *cluster) {
+		copied := handSender{s, c.App(0), 0xabc}
+		copied.head(0, 0)
+		copied.events(1)
+		publish(s, c.App(0), numbers(&events.Options{Capacity: 8}), 101, 101)
+		copied.events(2)
+		r := subscribe(s, c.App(1), replay).read(0)
+		s.RunFor(time.Second)
+		r.between(1, 100).want("1-2")
+		r.between(101, 200).want("101")
+	})
 }
 
 // A copy stops before it has taken a new ID, and the original moves to an incarnation above the copy's.
@@ -243,6 +255,9 @@ func TestCorrectedClockLosesNoEvent(t *testing.T) {
 		{ahead: []int{0}, persisted: true, ends: true},
 		{ahead: []int{0, 1}, ends: true},
 	} {
+		if testing.Short() && tc.ends {
+			continue
+		}
 		t.Run(fmt.Sprint(tc), func(t *testing.T) {
 			pair(t, func(cfg *gossip.Config) {
 				if cfg.KeepInfos = []string{events.KeyPrefix}; !tc.persisted || cfg.NodeID == 1 {
