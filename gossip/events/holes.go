@@ -104,7 +104,7 @@ func (s *subscription) probe(st *stream, seq, high uint64, now time.Duration) bo
 }
 
 // firstRetained returns the first event of st from first to last that the replica has, and the time of its write. If
-// there is none, it returns last+1, or first if that is greater.
+// the replica has no such event, it returns last+1, or first if that is greater.
 func (s *subscription) firstRetained(st *stream, first, last uint64) (next uint64, written time.Duration) {
 	const shortHole = 16 // the number of lookups that are tried before a search of the ring
 	for next = first; next <= last && next < first+shortHole; next++ {

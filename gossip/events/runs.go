@@ -103,7 +103,7 @@ func (s *subscription) wasReplaced(st *stream) bool {
 	}))
 }
 
-// mayBeReplaced reports whether st has stopped without ending, and has shown no sign of life since the subscription
+// mayBeReplaced reports whether st has stopped without ending, and has not written anything since the subscription
 // began.
 func (s *subscription) mayBeReplaced(st *stream) bool {
 	return s.startsNow() && !st.isRunning && !st.head.ended && !st.hasRival &&

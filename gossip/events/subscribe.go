@@ -291,7 +291,7 @@ func (s *subscription) poll(now time.Duration) {
 	status, wasBehind := s.bus.g.Status(), s.isBehind
 	s.isBehind = !status.CaughtUp || !status.Lag.Since.IsZero()
 	if wasBehind && !s.isBehind {
-		s.nextProgress = now // the last position may lack the streams that have arrived since
+		s.nextProgress = now // the last position may be missing the streams that have arrived since
 	}
 	s.followClock()
 	if status.CaughtUp && !status.Partitioned {
