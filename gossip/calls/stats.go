@@ -264,7 +264,7 @@ func (o outcome) isFailure() bool { return o > interrupted }
 
 // outcomeOf classifies the error of a call that was made under ctx.
 func outcomeOf(ctx context.Context, err error) outcome {
-	// The context comes first, because its cause may be any error, such as that of another call in the same errgroup.
+	// The context comes first, because its cause may be any error, for example from another call in an errgroup.
 	switch done := ctx.Err(); {
 	case done == context.DeadlineExceeded && errors.Is(err, done):
 		return failedTimeout
@@ -311,7 +311,7 @@ type methodRow struct {
 
 func (r *methodRow) total() uint64 { return r.made.all.total() + r.handled.all.total() }
 
-// row returns the row that counts the given method, and adds one if there is room.
+// row returns the row that counts the given method, and adds one if the limits allow it.
 func (m *methodTable) row(method string, hasHandler bool) *methodRow {
 	r := m.rows[method]
 	if r == nil {
