@@ -56,6 +56,7 @@ type conn struct {
 	served  uint64           // the virtual time of the queues
 	window  window           // only used if hasParts returns true
 	pong    uint64           // the latest ping of the peer if it has had no pong yet, or 0
+	pingAt  time.Duration    // the monotonic time at which that ping was received
 
 	idle, silent int  // ticks without a call in progress, and ticks with one but without a received frame
 	spoke        bool // whether a frame was sent since the last tick
@@ -265,8 +266,11 @@ func (c *conn) receive(frame []byte) error {
 	}
 	c.finishProbes()
 	if c.hasParts() && (m.Ping != 0 || m.Pong != 0) {
-		c.pong = max(c.pong, m.Ping)
-		c.window.pong(m.Pong, c.e.now())
+		now := c.e.now()
+		if m.Ping > c.pong {
+			c.pong, c.pingAt = m.Ping, now
+		}
+		c.window.pong(m.Pong, time.Duration(m.PingAt)*time.Microsecond, now)
 		c.wakeWriter()
 	}
 	switch {
@@ -314,7 +318,10 @@ func (c *conn) next() []byte {
 	if c.window.isPingDue() {
 		m.Ping = c.window.ping(c.e.now())
 	}
-	m.Pong, c.pong, c.spoke = c.pong, 0, true
+	if c.pong != 0 {
+		m.Pong, m.PingAt, c.pong = c.pong, uint64(c.pingAt.Microseconds()), 0
+	}
+	c.spoke = true
 	frame := wire.EncodeCall(m)
 	c.e.stats.BytesSent += uint64(len(frame))
 	return frame

@@ -30,10 +30,11 @@ const (
 // A window limits the bytes that are in flight in one direction of a connection. Sockets, proxies and relays buffer
 // megabytes in the order of arrival, so methods can only take turns if the backlog stays in the sender's own queues.
 //
-// The sender attaches a ping to about every fourth of the window, and the pong acknowledges all bytes before the ping.
+// The sender attaches a ping to about every eighth of the window, and the pong acknowledges all bytes before the ping.
 // A fixed size would be too small for a long link or too large for a slow one. As in FAST TCP, the size therefore
-// follows the round-trip time of the pings: it is what the path delivers in the round-trip time of an empty path, plus
-// queueDelay. This is rule K14.
+// follows the delay of the pings: it is what the path delivers in a round trip without a queue, plus queueDelay. As in
+// LEDBAT, the queue is measured in one direction. If it were derived from the round-trip time, large responses would
+// shrink the window of the requests, and the reverse. This is rule K14.
 type window struct {
 	size        int
 	sent, acked uint64 // cumulative, in bytes
@@ -42,13 +43,14 @@ type window struct {
 	pings       []ping // the pings without a pong, oldest first
 	mustPing    bool   // whether a ping is due regardless of unpinged
 
-	// The field base is the round-trip time of the empty path, or -1 if it is unknown. A full window cannot tell a path
-	// that has become longer from a queue, so the sender occasionally pauses, lets the path drain and measures it again.
-	base     time.Duration
-	measured time.Duration // the monotonic time of the latest measurement
-	peak     int           // the largest size since then
-	draining uint64        // the ping whose pong ends the current pause, or 0
-	baseline uint64        // the ping that measures base
+	// The delays of the empty path. A full window cannot tell a path that has become longer from a queue, so the sender
+	// occasionally pauses, lets the path drain and measures them again.
+	baseRTT    time.Duration // -1 if it is unknown
+	baseOneWay time.Duration // includes the offset between the two clocks, so only differences have a meaning
+	measured   time.Duration // the monotonic time of the latest measurement
+	peak       int           // the largest size since then
+	draining   uint64        // the ping whose pong ends the current pause, or 0
+	baseline   uint64        // the ping that measures the empty path
 }
 
 // A ping records the state of a window when the ping was sent.
@@ -59,12 +61,12 @@ type ping struct {
 	inFlight int
 }
 
-func newWindow() window { return window{size: initialWindow, base: -1, baseline: 1} }
+func newWindow() window { return window{size: initialWindow, baseRTT: -1, baseline: 1} }
 
 func (w *window) inFlight() int { return int(w.sent - w.acked) }
 
 // partSize returns the size of the parts into which a payload is split.
-func (w *window) partSize() int { return min(max(w.size/4, minPart), wire.MaxCallPayload) }
+func (w *window) partSize() int { return min(max(w.size/8, minPart), wire.MaxCallPayload) }
 
 // allows reports whether the next frame of a payload of the given size may be sent. If it returns false, a pong is
 // outstanding or a ping is due.
@@ -102,17 +104,22 @@ func (w *window) ping(now time.Duration) uint64 {
 	return w.lastPing
 }
 
-// pong acknowledges the pings up to the given number.
-func (w *window) pong(number uint64, now time.Duration) {
+// pong acknowledges the pings up to the given number. The peer has received the last of them at the time arrived, on its
+// own clock.
+func (w *window) pong(number uint64, arrived, now time.Duration) {
 	for len(w.pings) > 0 && w.pings[0].number <= number {
 		p := w.pings[0]
 		w.pings, w.acked = w.pings[1:], p.sent
-		rtt := max(now-p.at, 0)
-		if w.base < 0 || rtt < w.base || p.number == w.baseline {
-			w.base = rtt
+		rtt, oneWay := max(now-p.at, 0), arrived-p.at
+		if w.baseRTT < 0 || rtt < w.baseRTT {
+			w.baseRTT = rtt
 		}
-		if p.number != w.baseline {
-			w.resize(p.inFlight, rtt)
+		if p.number == w.baseline {
+			w.baseRTT, w.baseOneWay = rtt, oneWay
+		} else {
+			w.baseOneWay = min(w.baseOneWay, oneWay)
+			// The bounds hold whatever the peer's clock does.
+			w.resize(p.inFlight, rtt, min(max(oneWay-w.baseOneWay, 0), rtt-w.baseRTT))
 		}
 		if p.number == w.draining {
 			w.draining, w.baseline, w.mustPing = 0, w.lastPing+1, true
@@ -120,16 +127,17 @@ func (w *window) pong(number uint64, now time.Duration) {
 	}
 }
 
-// resize adjusts the size to the fact that the path has delivered n bytes in the time rtt.
-func (w *window) resize(n int, rtt time.Duration) {
-	slack := queueDelay + w.base/4
+// resize adjusts the size to the fact that the path has delivered n bytes in the time rtt, of which they spent the time
+// queued in its buffers.
+func (w *window) resize(n int, rtt, queued time.Duration) {
+	slack := queueDelay + w.baseRTT/4
 	target := 2 * n // nothing is queued, so the capacity of the path is still unknown
-	if rtt > w.base+slack/4 {
+	if queued > slack/4 {
 		// The constant term makes connections that share a bottleneck converge on equal shares.
-		target = int(float64(n)*min(float64(w.base+slack)/float64(rtt), 2)) + minPart
+		target = int(float64(n)*min(float64(rtt-queued+slack)/float64(rtt), 2)) + minPart
 	}
 	// A small n without a delay only means that the sender had little to send.
-	if target > w.size || rtt > w.base+slack {
+	if target > w.size || queued > slack {
 		w.size = min(max(target, w.size/2, minWindow), maxWindow)
 		w.peak = max(w.peak, w.size)
 	}

@@ -1572,7 +1572,9 @@ type Call struct {
 	Pong   uint64 `protobuf:"varint,11,opt,name=pong,proto3" json:"pong,omitempty"`  // in any frame, the latest ping received
 	// In a heartbeat of a relay, asks the caller to open another connection for new requests, and to close this one once
 	// it has all responses.
-	Retire        bool `protobuf:"varint,12,opt,name=retire,proto3" json:"retire,omitempty"`
+	Retire bool `protobuf:"varint,12,opt,name=retire,proto3" json:"retire,omitempty"`
+	// With pong, when that ping was received, in microseconds on the sender's monotonic clock, whose origin is arbitrary.
+	PingAt        uint64 `protobuf:"varint,13,opt,name=ping_at,json=pingAt,proto3" json:"ping_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1689,6 +1691,13 @@ func (x *Call) GetRetire() bool {
 		return x.Retire
 	}
 	return false
+}
+
+func (x *Call) GetPingAt() uint64 {
+	if x != nil {
+		return x.PingAt
+	}
+	return 0
 }
 
 // Route leads a call connection to a node that the caller cannot dial. On a gossip link, it has only a ticket, and asks
@@ -3259,7 +3268,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\tjoin_zone\x18\x18 \x01(\tR\bjoinZone\x12)\n" +
 	"\x10default_sentinel\x18\x19 \x01(\bR\x0fdefaultSentinel\x12\x1f\n" +
 	"\vmax_origins\x18\x1a \x01(\x04R\n" +
-	"maxOrigins\"\xb0\x02\n" +
+	"maxOrigins\"\xc9\x02\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.grapevine.gossip.v1.CallKindR\x04kind\x12\x16\n" +
@@ -3273,7 +3282,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x04ping\x18\n" +
 	" \x01(\x04R\x04ping\x12\x12\n" +
 	"\x04pong\x18\v \x01(\x04R\x04pong\x12\x16\n" +
-	"\x06retire\x18\f \x01(\bR\x06retire\"s\n" +
+	"\x06retire\x18\f \x01(\bR\x06retire\x12\x17\n" +
+	"\aping_at\x18\r \x01(\x04R\x06pingAt\"s\n" +
 	"\x05Route\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\x04R\x02to\x12\x16\n" +
 	"\x06ticket\x18\x02 \x01(\x06R\x06ticket\x12\x16\n" +

@@ -1036,6 +1036,11 @@ func (m *Call) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.PingAt != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.PingAt))
+		i--
+		dAtA[i] = 0x68
+	}
 	if m.Retire {
 		i--
 		if m.Retire {
@@ -2992,6 +2997,9 @@ func (m *Call) SizeVT() (n int) {
 	}
 	if m.Retire {
 		n += 2
+	}
+	if m.PingAt != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.PingAt))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6222,6 +6230,25 @@ func (m *Call) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Retire = bool(v != 0)
+		case 13:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field PingAt", wireType)
+			}
+			m.PingAt = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.PingAt |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

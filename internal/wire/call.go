@@ -47,6 +47,7 @@ type Call struct {
 	// The following fields are only sent to a peer with [CapCallParts].
 	Size, Offset, Limit uint64
 	Ping, Pong          uint64
+	PingAt              uint64 // in microseconds
 }
 
 // EncodeCall returns the frame that holds c.
@@ -66,6 +67,7 @@ func EncodeCall(c Call) []byte {
 	b = appendUint(b, callPing, c.Ping)
 	b = appendUint(b, callPong, c.Pong)
 	b = appendBool(b, callRetire, c.Retire)
+	b = appendUint(b, callPingAt, c.PingAt)
 	return end(b, at)
 }
 
@@ -116,6 +118,8 @@ func DecodeCall(b []byte) (c Call, err error) {
 			c.Ping = r.v
 		case callPong:
 			c.Pong = r.v
+		case callPingAt:
+			c.PingAt = r.v
 		case callRetire:
 			c.Retire = r.v != 0
 		}

@@ -16,6 +16,7 @@ import (
 func TestCallLimits(t *testing.T) {
 	largest := wire.Call{ID: math.MaxUint64, Kind: -1, Timeout: math.MaxUint64,
 		Size: math.MaxUint64, Offset: math.MaxUint64, Limit: math.MaxUint64, Ping: math.MaxUint64, Pong: math.MaxUint64,
+		PingAt: math.MaxUint64,
 		Method: strings.Repeat("m", wire.MaxCallMethod), Payload: make([]byte, wire.MaxCallPayload)}
 	frame := wire.EncodeCall(largest)
 	if _, err := wire.DecodeCall(frame); err != nil || len(frame) > 65536 {
@@ -45,7 +46,7 @@ func FuzzDecodeCall(f *testing.F) {
 	f.Add(wire.EncodeCall(wire.Call{ID: 300, Kind: wire.CallRequest, Method: "has",
 		Payload: []byte("key"), Timeout: 5e6}))
 	f.Add(wire.EncodeCall(wire.Call{ID: 7, GoAway: true}))
-	f.Add(wire.EncodeCall(wire.Call{ID: 7, Kind: wire.CallOK, Size: 1, Offset: 2, Limit: 3, Ping: 4, Pong: 5}))
+	f.Add(wire.EncodeCall(wire.Call{ID: 7, Kind: wire.CallOK, Size: 1, Offset: 2, Limit: 3, Ping: 4, Pong: 5, PingAt: 6}))
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		c, err := wire.DecodeCall(frame)
 		if err != nil {
@@ -56,7 +57,7 @@ func FuzzDecodeCall(f *testing.F) {
 		}
 		got := &gossippb.Call{GoAway: c.GoAway, Id: c.ID, Kind: gossippb.CallKind(c.Kind), Method: []byte(c.Method),
 			Payload: c.Payload, Timeout: c.Timeout, Retire: c.Retire,
-			Size: c.Size, Offset: c.Offset, Limit: c.Limit, Ping: c.Ping, Pong: c.Pong}
+			Size: c.Size, Offset: c.Offset, Limit: c.Limit, Ping: c.Ping, Pong: c.Pong, PingAt: c.PingAt}
 		for i, b := range [][]byte{frame, wire.EncodeCall(c)} {
 			var want gossippb.Request
 			err := proto.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(b, &want)

@@ -57,6 +57,7 @@ const (
 	callPing    = 10<<3 | typeVarint
 	callPong    = 11<<3 | typeVarint
 	callRetire  = 12<<3 | typeVarint
+	callPingAt  = 13<<3 | typeVarint
 
 	unpackedOrigins = 17<<3 | typeVarint // a single integer of origins, from an encoder that does not pack them
 	unpackedAdverts = 19<<3 | typeVarint
