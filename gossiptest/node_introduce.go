@@ -123,7 +123,7 @@ func (r *resident) knows(other *resident) bool {
 	return run != 0 && run == hook.Of(other.g).Incarnation(uint64(id)) && bytes.Equal(r.descriptorOf(other), want)
 }
 
-// descriptorOf returns the encoded descriptor of other in the replica of r, or nil if there is none.
+// descriptorOf returns the encoded descriptor of other in the replica of r, or nil if r does not have it.
 func (r *resident) descriptorOf(other *resident) []byte {
 	encoded, _ := r.g.GetInfo(gossip.MakeNodeIDKey(other.g.GetNodeID()))
 	return encoded
