@@ -61,7 +61,8 @@ const clusterID = "gossiptest"
 //
 // With a manual clock, such as a [Clock] or a wrapped Mock, nodes on a zero-latency network join and replicate while
 // the time stands still. Move the clock with [Advance]. If such a node does not stop, for example because a callback
-// is blocked, the clock is advanced automatically until the node's shutdown times out.
+// is blocked, the clock is advanced automatically until the node's shutdown times out. Only its hubs can call
+// a dial-only node before the clock has moved by a second.
 //
 // NewNode must be called from the goroutine running the test. It may be called in a testing/synctest bubble.
 func NewNode(t testing.TB, opts *NodeOptions) *Node {

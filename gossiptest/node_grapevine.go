@@ -33,7 +33,7 @@ import (
 // transport.MakeAddr("mem", node.Addr()) to the methods of the network.
 //
 // StartNode advances a manual clock only if the node cannot join otherwise: if the network has latency, if the node
-// has the Name of an earlier one, or if WaitReady is set and the node is not the first.
+// has the Name of an earlier one, if it is DialOnly, or if WaitReady is set and the node is not the first.
 //
 // StartNode must be called from the goroutine running the test. It may be called in a testing/synctest bubble.
 func StartNode(t testing.TB, network *Network, cfg grapevine.Config) *grapevine.Node {
@@ -89,7 +89,9 @@ func advanceUntilJoined(clk clock.Manual, network *Network, r *resident, waitRea
 		}
 	}()
 	defer func() { cancel(); <-ready }()
-	isStranger := func(other *resident) bool { return !r.knows(other) || !other.knows(r) }
+	isStranger := func(other *resident) bool {
+		return other != r && (r.lacksHubs() || other.lacksHubs()) || !r.knows(other) || !other.knows(r)
+	}
 	var waiter goroutines.Waiter
 	for range introduceTimeout / Interval {
 		if waiter.Wait(settleTimeout) != "" || isDone(ready) && !slices.ContainsFunc(r.cluster(network), isStranger) {
@@ -97,6 +99,13 @@ func advanceUntilJoined(clk clock.Manual, network *Network, r *resident, waitRea
 		}
 		clk.Advance(Interval)
 	}
+}
+
+// lacksHubs reports whether r is a dial-only member that has yet to name a hub in its descriptor, which it does after a
+// delay. Until then, only the hubs themselves can call it.
+func (r *resident) lacksHubs() bool {
+	var d gossip.NodeDescriptor
+	return d.UnmarshalVT(r.descriptorOf(r)) == nil && d.GetDialOnly() && len(d.GetHubs()) == 0
 }
 
 // A networkHost is the grapevine.Host of a node on an in-memory network.

@@ -118,6 +118,21 @@ func TestNewNodesCanCallEachOther(t *testing.T) {
 	}
 }
 
+// TestDialOnlyNodesCanBeCalled includes members that have no link to the dial-only nodes, and so need their hubs.
+func TestDialOnlyNodesCanBeCalled(t *testing.T) {
+	test := func(t *testing.T, start starter, clk clock.Clock) {
+		synctest.Test(t, func(t *testing.T) {
+			network := gossiptest.NewNetwork(clk, nil)
+			var nodes []testNode
+			for _, dialOnly := range []bool{false, true, true, false, true} {
+				nodes = grow(t, start, network, func(c *gossip.Config) { c.DialOnly = dialOnly }, nodes)
+			}
+		})
+	}
+	forEachStarter(t, func(t *testing.T, start starter) { test(t, start, nil) })
+	t.Run("manual clock", func(t *testing.T) { test(t, withStartNode, gossiptest.NewClock(time.Time{})) })
+}
+
 // TestNewNodesDoNotWaitForAbsentOnes checks that a node whose absence is plain to see does not delay the next start.
 func TestNewNodesDoNotWaitForAbsentOnes(t *testing.T) {
 	for name, remove := range map[string]func(*gossiptest.Network, testNode) error{
