@@ -99,6 +99,9 @@ func TestNewNodesCanCallEachOther(t *testing.T) {
 		{name: "all keep the sentinel", bubble: true, clock: clock.System, latency: time.Millisecond, nodes: 3,
 			configure: func(c *gossip.Config) { c.KeepSentinel = true }},
 	} {
+		if testing.Short() {
+			tt.nodes = min(tt.nodes, 3)
+		}
 		t.Run(tt.name, func(t *testing.T) {
 			forEachStarter(t, func(t *testing.T, start starter) {
 				test := func(t *testing.T) {

@@ -48,7 +48,7 @@ import (
 // links affects them in the order in which they were opened. The network does not control how the caller's
 // goroutines are scheduled.
 type Network struct {
-	networkHook
+	networkHook //lint:ignore U1000 nethook.Of uses it through an unexported method.
 
 	clock    clock.Clock
 	maxFrame int
