@@ -73,13 +73,15 @@ func ExamplePosition() {
 		if err := opts.From.UnmarshalText(saved); err != nil {
 			log.Fatal(err)
 		}
+		save := func(p events.Position) { saved, _ = p.MarshalText() }
+		opts.Progress = save // called while the topic is quiet
 		all, err := jobs.Subscribe(ctx, node, &opts)
 		if err != nil {
 			log.Fatal(err)
 		}
 		for e := range all {
 			handle(e.Value())
-			saved, _ = e.Position.MarshalText()
+			save(e.Position)
 		}
 	}
 	for _, job := range []string{"build", "deploy"} {
