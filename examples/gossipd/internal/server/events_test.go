@@ -33,17 +33,25 @@ func (d *daemon) watchTopic(query string, duration time.Duration) (lines []api.E
 
 func TestQuietTopic(t *testing.T) {
 	withPair(t, nil, func(t *testing.T, _ *gossiptest.Network, a, b *daemon) {
-		if lines := a.watchTopic("positions=true", 2*time.Minute); len(lines) != 1 || lines[0].Event != "started" {
+		if lines := a.watchTopic("positions=true", 70*time.Second); len(lines) != 1 || lines[0].Event != "started" {
 			t.Errorf("a watch that has not asked for progress receives %+v, want only its start", lines)
 		}
-		lines := a.watchTopic("progress=true", 31*time.Minute)
+		minutes := 31
+		if testing.Short() {
+			minutes = 2
+		}
+		lines := a.watchTopic("progress=true", time.Duration(minutes)*time.Minute+time.Second)
 		first, last := lines[0], lines[len(lines)-1]
-		if n := len(lines); n < 30 || n > 33 || first.Event != "started" || last.Event != "progress" {
-			t.Fatalf("a watch receives %d lines in 31 minutes, from %+v to %+v, want its start and progress every minute", n, first, last)
+		if n := len(lines); n < minutes+1 || n > minutes+3 || first.Event != "started" || last.Event != "progress" {
+			t.Fatalf("a watch receives %d lines in %d minutes, from %+v to %+v, want its start and progress every minute",
+				n, minutes, first, last)
 		}
 		a.want("POST /v1/event?topic=t", "v", http.StatusOK, "")
 		if got := b.watchTopic("from="+last.Position, 5*time.Second); len(got) != 1 || got[0].Text != "v" {
 			t.Errorf("a watch from the last position receives %+v, want only the event", got)
+		}
+		if testing.Short() {
+			return // the first position is not old enough for a gap
 		}
 		if got := b.watchTopic("from="+first.Position, 5*time.Second); len(got) == 0 || got[0].Reason != "untracked" {
 			t.Errorf("a watch from the first position receives %+v, want an untracked gap", got)

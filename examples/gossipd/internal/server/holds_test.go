@@ -182,7 +182,7 @@ func TestSeveralHolders(t *testing.T) {
 func TestHolderMovesToAnotherDaemon(t *testing.T) {
 	withPair(t, nil, func(t *testing.T, _ *gossiptest.Network, a, b *daemon) {
 		old := a.startHold("key=k", "old")
-		time.Sleep(5 * time.Second)
+		time.Sleep(5500 * time.Millisecond) // so that the two daemons never act at the same instant
 		b.startHold("key=k", "new")
 		changes, err := b.Node.Watch(t.Context(), "^k$", &gossip.WatchOptions{Every: true, Redundant: true})
 		if err != nil {
@@ -324,5 +324,32 @@ func TestHolderGivesUpWhileWaiting(t *testing.T) {
 			wantValue(t, "after the clients have given up", key, want, a, b)
 		}
 		a.want("GET /v1/status", "", http.StatusOK, `"holds":1`)
+	})
+}
+
+// TestHolderGivesUpWithQueuedWrite cancels a write that the node has queued, and still applies when it starts.
+func TestHolderGivesUpWithQueuedWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, err := gossip.New(gossip.Config{ClusterID: "demo", Name: "a", Transport: gossiptest.NewNetwork(nil, nil).Listen("a")})
+		if err != nil {
+			t.Fatal(err)
+		}
+		k, err := new(holds).enter(g, "k", 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		added := make(chan error, 1)
+		go func() { added <- k.add(ctx, &holder{value: []byte("v"), ttl: time.Minute}) }()
+		time.Sleep(2 * time.Second)
+		defer g.Start(t.Context())()
+		if err := <-added; err == nil {
+			t.Error("add = nil, want an error")
+		}
+		settle()
+		if value, err := g.GetInfo("k"); err == nil {
+			t.Errorf("the key has the value %q, want it to be absent", value)
+		}
 	})
 }
