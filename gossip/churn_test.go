@@ -15,6 +15,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 )
 
 // TestThousandCallbacksKeepUpWithUpdates updates a key 16 times a second for one minute of a manual clock, with a
@@ -55,17 +56,10 @@ func TestThousandCallbacksKeepUpWithUpdates(t *testing.T) {
 			slow = append(slow, time.Unix(0, int64(binary.BigEndian.Uint64(content))))
 			<-free
 		})
-		heap := func() int64 {
-			var m runtime.MemStats
-			runtime.GC() // twice, to empty each sync.Pool
-			runtime.GC()
-			runtime.ReadMemStats(&m)
-			return int64(m.HeapAlloc)
-		}
 		begin := clk.Now()
 		clk.AfterFunc(time.Minute, func() { close(free) })
 		value := make([]byte, 2048)
-		var before int64
+		var before int
 		for i := range updates {
 			binary.BigEndian.PutUint64(value, uint64(clk.Now().UnixNano()))
 			if err := g.AddInfo("k", value, 0); err != nil {
@@ -73,8 +67,10 @@ func TestThousandCallbacksKeepUpWithUpdates(t *testing.T) {
 			}
 			synctest.Wait()
 			if i == updates-1 {
+				grown := heap.Live() - before
+				t.Logf("the heap grew by %d bytes", grown)
 				// Retaining every value would take 1.7 MB, and leaking 8 bytes per call would take 7 MB.
-				if grown := heap() - before; grown > 1<<20 {
+				if grown > 1<<20 {
 					t.Errorf("the heap has grown by %d bytes in %d updates, want none", grown,
 						updates*9/10)
 				}
@@ -85,7 +81,7 @@ func TestThousandCallbacksKeepUpWithUpdates(t *testing.T) {
 				t.Fatalf("%v after update %d, there were %d calls, want %d", interval, i, got, want)
 			}
 			if i == updates/10 {
-				before = heap()
+				before = heap.Live()
 			}
 		}
 		if got := time.Duration(latest.Load()); got > interval {

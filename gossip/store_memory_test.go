@@ -2,35 +2,31 @@ package gossip_test
 
 import (
 	"fmt"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
 // TestPendingChangesReleaseOverwrittenValues overwrites one large value many times between two writes to the Store.
 func TestPendingChangesReleaseOverwrittenValues(t *testing.T) {
-	heap := func() int64 {
-		runtime.GC()
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
-		return int64(m.HeapAlloc)
-	}
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, persistentConfig(net, 1, new(storage.Memory)))
 		waitCaughtUp(t, g)
-		value, before := make([]byte, 1<<20), heap()
+		value, before := make([]byte, 1<<20), heap.Live()
 		for i := range 100 {
 			value[0] = byte(i)
 			if err := g.Put(t.Context(), "kept:k", value, nil); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if held := (heap() - before) >> 20; held > 50 {
+		held := (heap.Live() - before) >> 20
+		t.Logf("the heap grew by %d MiB", held)
+		if held > 50 {
 			t.Errorf("100 overwrites of 1 MiB hold %d MiB, want at most 50", held)
 		}
 	})

@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -247,15 +248,8 @@ func TestViewKeepsNoDeletedValues(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		heap := func() int64 {
-			runtime.GC()
-			runtime.GC()
-			var m runtime.MemStats
-			runtime.ReadMemStats(&m)
-			return int64(m.HeapAlloc)
-		}
 		const values, size = 100, 300_000
-		before := heap()
+		before := heap.Live()
 		for i := range values {
 			one := key.For(fmt.Sprint(i))
 			if err := one.Put(t.Context(), g, strings.Repeat("x", size), noWait); err != nil {
@@ -270,7 +264,9 @@ func TestViewKeepsNoDeletedValues(t *testing.T) {
 			}
 			pass(time.Millisecond)
 		}
-		if kept := heap() - before; kept > values*size/3 {
+		kept := heap.Live() - before
+		t.Logf("the heap grew by %d bytes", kept)
+		if kept > values*size/3 {
 			t.Errorf("%d deleted values of %d bytes keep %d bytes", values, size, kept)
 		}
 		runtime.KeepAlive(v)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 )
 
 // pair returns two nodes on an in-memory network. It must be called in a synctest bubble.
@@ -162,19 +162,17 @@ func TestUnknownNamesAllocateNothingLasting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, one, two := pair(t)
 		caller, callee := calls.For(one.Gossip), calls.For(two.Gossip)
-		heapAfter := func(from, to int) int64 {
+		heapAfter := func(from, to int) int {
 			for i := from; i < to; i++ {
 				_, err := caller.Call(t.Context(), two.GetNodeID(), fmt.Sprintf("%0128d", i), nil)
 				wantError(t, err, calls.ErrNoHandler, false)
 			}
-			var m runtime.MemStats
-			runtime.GC()
-			runtime.GC()
-			runtime.ReadMemStats(&m)
-			return int64(m.HeapAlloc)
+			return heap.Live()
 		}
 		before := heapAfter(0, 100)
-		if grown := heapAfter(100, 10_100) - before; grown > 200_000 || callee.Stats().NoHandler != 10_100 {
+		grown := heapAfter(100, 10_100) - before
+		t.Logf("the heap grew by %d bytes", grown)
+		if grown > 200_000 || callee.Stats().NoHandler != 10_100 {
 			t.Errorf("names of 1,280,000 bytes left %d bytes on the heap, and the stats %+v", grown, callee.Stats())
 		}
 	})

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
-	"runtime"
 	"strconv"
 	"testing"
 	"testing/synctest"
@@ -13,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/counter"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 )
 
 // open returns the counter with the given name and TTL, both of which must be valid.
@@ -131,14 +131,6 @@ func TestBadTTL(t *testing.T) {
 	}
 }
 
-func liveHeap() int64 {
-	runtime.GC()
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
-}
-
 func TestUnusedNamesTakeNoMemory(t *testing.T) {
 	const names = 3000
 	for name, use := range map[string]func(c *counter.Counter){
@@ -151,14 +143,14 @@ func TestUnusedNamesTakeNoMemory(t *testing.T) {
 				g := gossiptest.NewNode(t, &gossiptest.NodeOptions{Configure: func(cfg *gossip.Config) {
 					cfg.Interval, cfg.Timers.TombstoneTTL = time.Second, time.Minute
 				}}).Gossip
-				round := func(period int) int64 {
+				round := func(period int) int {
 					for i := range names {
 						use(open(g, fmt.Sprintf("tenant:%d:%d", i, period), time.Second))
 					}
 					// The node's map of queued writes grows by as much as this goroutine happens to run ahead of the
 					// event loop, and the node shrinks it only every ten minutes.
 					time.Sleep(11 * time.Minute)
-					return liveHeap()
+					return heap.Live()
 				}
 				before := round(0) // lets the node's reusable buffers grow
 				round(1)

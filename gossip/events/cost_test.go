@@ -3,7 +3,6 @@ package events_test
 import (
 	"context"
 	"math/rand/v2"
-	"runtime"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -13,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 )
@@ -101,8 +101,8 @@ func TestCostOfSubscribeIgnoresCapacity(t *testing.T) {
 
 // A footprint is what a cluster costs at one moment.
 type footprint struct {
-	Heap, JoinBytes uint64
-	Entries, Dead   int
+	JoinBytes           uint64
+	Heap, Entries, Dead int
 }
 
 // TestDay publishes 100 events per second, and compares the cluster after an hour and after a day. Without
@@ -149,12 +149,9 @@ func TestDay(t *testing.T) {
 				published.Add(batch)
 				time.Sleep(batch * 10 * time.Millisecond)
 			}
-			runtime.GC()
-			runtime.GC() // empties the pools
-			var m runtime.MemStats
-			runtime.ReadMemStats(&m)
+			f.Heap = heap.Live()
 			status := subscriber.Status()
-			f = footprint{Heap: m.HeapAlloc, Entries: status.Infos, Dead: status.Deletions}
+			f.Entries, f.Dead = status.Infos, status.Deletions
 			joiner, stop := start(4)
 			f.JoinBytes = joiner.Stats().BytesReceived
 			if err := stop(); err != nil {

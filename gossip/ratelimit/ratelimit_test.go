@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/ratelimit"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
@@ -178,16 +178,10 @@ func TestAllowDoesNotAllocate(t *testing.T) {
 // A client invents names, in order to exhaust the memory or to have its own empty bucket evicted.
 func TestFloodOfNames(t *testing.T) {
 	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
-	heap := func() int {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return int(m.HeapAlloc)
-	}
 	simulate(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, 2, 10, time.Minute, rarePings)
 		c.offer(1, &load{tenant: "abuser", rate: 20, node: c.on(0)})
-		before, bytes := heap(), c.bytesSent()
+		before, bytes := heap.Live(), c.bytesSent()
 		for i := range 140_000 {
 			c.burst(fmt.Sprint("name-", i), 1, 0)
 			if i%35_000 == 0 {
@@ -197,12 +191,12 @@ func TestFloodOfNames(t *testing.T) {
 		stats := c.App(0).limiter.Stats()
 		c.wantCount("Stats().Tenants", stats.Tenants, 1, 65_536)
 		c.wantCount("Stats().Evicted", int(stats.Evicted), 140_000-65_536, 140_000)
-		c.wantCount("growth of the heap", heap()-before, 0, 16<<20)
+		c.wantCount("growth of the heap", heap.Live()-before, 0, 16<<20)
 		c.wantCount("bytes sent in two seconds", c.bytesSent()-bytes, 1, 200_000)
 		c.wantCount("admitted for the abuser", c.burst("abuser", 10, 0), 0, 0)
 		c.wantCount("admitted for a new tenant", c.burst("customer", 1, 0), 1, 1)
 		s.RunFor(15 * time.Second)
-		c.wantCount("growth of the heap afterward", max(heap()-before, 0), 0, 1<<20)
+		c.wantCount("growth of the heap afterward", max(heap.Live()-before, 0), 0, 1<<20)
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -323,16 +324,10 @@ func TestBaseCountsAgainstLimits(t *testing.T) {
 // A core must use less than a byte for each origin that it has not copied from its base.
 func TestSharedBaseCostsLittleMemory(t *testing.T) {
 	const few, many, cores = 1000, 10_000, 50
-	held := func() uint64 {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return m.HeapAlloc
-	}
 	perCore := func(nodes uint64) float64 {
 		now := core.Now{Mono: second, Wall: epoch + second}
 		base := baseOfDescriptors(now, int(nodes))
-		before := held()
+		before := heap.Live()
 		all := make([]*core.Core, cores)
 		for i := range all {
 			cfg := config(uint64(i) + 1)
@@ -343,7 +338,7 @@ func TestSharedBaseCostsLittleMemory(t *testing.T) {
 				all[i].Step(now, core.Input{Kind: core.InLinked, Link: core.LinkID(k + 1), Frame: helloFrom(nodes/2+k, base.Digest())})
 			}
 		}
-		size := float64(held()-before) / cores
+		size := float64(heap.Live()-before) / cores
 		if origins, _ := all[cores-1].OwnState(); origins != 1 || all[0].Digest() != base.Digest() {
 			t.Errorf("%d origins are copied from the base, want 1", origins)
 		}

@@ -1,32 +1,27 @@
 package shrink_test
 
 import (
-	"runtime"
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/shrink"
+	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 )
-
-func liveHeap() int {
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int(m.HeapAlloc)
-}
 
 func TestDeleteFreesMemory(t *testing.T) {
 	const n, kept = 100_000, 10
-	before, m := liveHeap(), make(map[int]int)
+	before, m := heap.Live(), make(map[int]int)
 	for i := range n {
 		m[i] = i
 	}
-	grown := liveHeap() - before
+	grown := heap.Live() - before
 	var peak shrink.Peak
 	for i := kept; i < n; i++ {
 		shrink.Delete(&m, &peak, i)
 	}
-	if left := liveHeap() - before; left > grown/10 {
-		t.Errorf("%d of %d bytes remain", left, grown)
+	left := heap.Live() - before
+	t.Logf("%d of %d bytes remain", left, grown)
+	if left > grown/10 {
+		t.Error("want at most a tenth")
 	}
 	if len(m) != kept || m[kept-1] != kept-1 {
 		t.Errorf("the map is %v, want the first %d elements", m, kept)

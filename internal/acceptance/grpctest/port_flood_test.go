@@ -23,6 +23,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
+	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -91,10 +92,7 @@ func (u usage) isNear(v usage) bool {
 func measure() usage {
 	least := usage{math.MaxInt32, math.MaxInt32}
 	for range 3 {
-		runtime.GC()
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
-		least = usage{min(least.heap, int(m.HeapAlloc)), min(least.goroutines, runtime.NumGoroutine())}
+		least = usage{min(least.heap, heap.Live()), min(least.goroutines, runtime.NumGoroutine())}
 	}
 	return least
 }

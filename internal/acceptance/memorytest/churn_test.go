@@ -18,6 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -157,7 +158,7 @@ func (s *service) heapWithoutStores() int {
 			must(s.t, s.stores[i].Delete(s.t.Context(), key.(string)))
 		}
 	}
-	return liveHeap()
+	return heap.Live()
 }
 
 // A footprint holds sizes in bytes.

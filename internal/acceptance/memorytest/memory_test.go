@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
+	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -31,14 +31,6 @@ func entries() int {
 
 // key returns the i-th key. Consecutive keys are far apart in sort order.
 func key(i int) string { return fmt.Sprintf("e:%018x", uint64(i+1)*0x9e3779b97f4a7c15) }
-
-func liveHeap() int {
-	runtime.GC()
-	runtime.GC() // a sync.Pool keeps its contents for one more cycle
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int(m.HeapAlloc)
-}
 
 var must = nodetest.Must
 
@@ -110,7 +102,7 @@ func TestBytesPerEntry(t *testing.T) {
 					}
 					must(p.t, stop())
 					time.Sleep(5 * time.Second)
-					return liveHeap()
+					return heap.Live()
 				}
 				n, before := entries(), measure(0)
 				got := (measure(n)-before)/n - keySize
@@ -134,7 +126,7 @@ func TestMemoryReturnsAfterPeak(t *testing.T) {
 	withPair(t, func(p *pair) {
 		g, stop := p.start("writer")
 		time.Sleep(5 * time.Second)
-		n, before := entries(), liveHeap()
+		n, before := entries(), heap.Live()
 		p.writeAll(g, n, func(key string) error { return g.AddInfo(key, make([]byte, size), time.Minute) })
 		for _, node := range []*gossip.Gossip{g, p.receiver} {
 			for range 3 { // repeated reads by prefix build an index
@@ -142,11 +134,11 @@ func TestMemoryReturnsAfterPeak(t *testing.T) {
 				}
 			}
 		}
-		peak := liveHeap() - before
+		peak := heap.Live() - before
 		time.Sleep(2 * time.Minute)
-		expired := liveHeap() - before
+		expired := heap.Live() - before
 		time.Sleep(20 * time.Minute)
-		rest := liveHeap() - before
+		rest := heap.Live() - before
 		p.t.Logf("%d kB at the peak, %d kB when expired, %d kB when garbage-collected", peak/1000, expired/1000, rest/1000)
 		if values := 2 * n * size; peak-expired < values || rest > peak/20 {
 			p.t.Errorf("want %d kB less when expired, and at most a twentieth of the peak in the end", values/1000)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
+	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 )
 
 // pastRun writes one key through g in the name of a node that has stopped since.
@@ -257,13 +257,6 @@ func TestCostOfPastRuns(t *testing.T) {
 	if os.Getenv("GRAPEVINE_FULL") != "" {
 		runs = 10_000
 	}
-	heap := func() int {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return int(m.HeapAlloc)
-	}
 	type cost struct{ heap, join, idle int }
 	measure := func(write func(p *pod, run int) error) (c cost) {
 		deploy(t, func(t *testing.T, d *deployment) {
@@ -272,10 +265,10 @@ func TestCostOfPastRuns(t *testing.T) {
 				must(t, write(all[0], run))
 			}
 			time.Sleep(30 * time.Second)
-			before := heap()
+			before := heap.Live()
 			p := d.start()
 			time.Sleep(10 * time.Second)
-			c.heap, c.join = heap()-before, int(p.Stats().BytesReceived)
+			c.heap, c.join = heap.Live()-before, int(p.Stats().BytesReceived)
 			c.idle = int(costOf(time.Minute, append(all, p)...).bytes) / 60 / 4
 			if got := p.count("run:"); got != runs {
 				t.Errorf("the new pod has %d entries, want %d", got, runs)

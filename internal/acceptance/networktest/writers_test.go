@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
 
@@ -247,13 +247,6 @@ func TestBytesTrackTheHeap(t *testing.T) {
 	if testing.Short() {
 		t.Skip("measures the heap of large stores")
 	}
-	heap := func() int64 {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.GC() // the second collection empties the pools
-		runtime.ReadMemStats(&m)
-		return int64(m.HeapAlloc)
-	}
 	for _, tt := range []struct {
 		name    string
 		n, size int
@@ -271,7 +264,7 @@ func TestBytesTrackTheHeap(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			play(t, func(t *testing.T, s *site) {
 				all := s.grow(1, 2)
-				write := func(prefix string) (used, counted int64) {
+				write := func(prefix string) (used int, counted int64) {
 					must(t, all[0].fill(prefix, tt.n, tt.size, tt.ttl))
 					for i := 0; tt.deleted && i < tt.n; i++ {
 						must(t, all[0].Delete(t.Context(), fmt.Sprint(prefix, i), &gossip.WriteOptions{NoWait: true}))
@@ -280,7 +273,7 @@ func TestBytesTrackTheHeap(t *testing.T) {
 					for _, p := range all {
 						counted += p.Status().Bytes + p.Status().DeletionBytes
 					}
-					return heap(), counted
+					return heap.Live(), counted
 				}
 				used, counted := write("one:") // also grows the buffers of the links, which are not counted
 				moreUsed, moreCounted := write("two:")

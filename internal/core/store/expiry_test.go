@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core/store"
+	"github.com/grapevine-go/grapevine/internal/testutil/heap"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -82,17 +83,13 @@ func TestChangeKinds(t *testing.T) {
 // memory.
 func TestOldValuesAreFreed(t *testing.T) {
 	const size, writes = 1 << 20, 5
-	heap := func() uint64 {
-		runtime.GC()
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
-		return m.HeapAlloc
-	}
-	n, before := newNode(), heap()
+	n, before := newNode(), heap.Live()
 	for i := range uint64(writes) {
 		n.put(write{node: 2, seq: i + 1, key: "k", value: strings.Repeat("v", size), wall: int64(i), ttl: int64(1e9 - i)})
 	}
-	if held := heap() - before; held > 2*size-size/2 {
+	held := heap.Live() - before
+	t.Logf("the heap grew by %d bytes", held)
+	if held > 2*size-size/2 {
 		t.Errorf("after %d writes of a megabyte, %d bytes are held", writes, held)
 	}
 	runtime.KeepAlive(n)
