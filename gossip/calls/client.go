@@ -342,7 +342,7 @@ func (c *conn) receiveResponse(m wire.Call) error {
 func (e *Endpoint) connect(to gossip.NodeID) (*conn, error) {
 	incarnation := e.node.Incarnation(uint64(to))
 	if c := e.outgoing[to]; c != nil && incarnation != 0 {
-		err := c.check()
+		err := c.checkAgainst(incarnation)
 		if err == nil {
 			return c, nil
 		}

@@ -134,6 +134,15 @@ func (c *conn) tick() error {
 
 // check returns an error if what the node has learned through gossip rules out further use of c.
 func (c *conn) check() error {
+	var incarnation uint64
+	if c.dialed {
+		incarnation = c.e.node.Incarnation(uint64(c.peer))
+	}
+	return c.checkAgainst(incarnation)
+}
+
+// checkAgainst is like check, given the member's current incarnation. Only a dialed connection needs it.
+func (c *conn) checkAgainst(incarnation uint64) error {
 	if c.link != nil {
 		if err := c.e.node.Conns.Check(c.link); err != nil {
 			return unreachable(err)
@@ -142,7 +151,7 @@ func (c *conn) check() error {
 	if !c.dialed {
 		return nil
 	}
-	switch incarnation := c.e.node.Incarnation(uint64(c.peer)); {
+	switch {
 	case incarnation > c.incarnation:
 		return fmt.Errorf("%w: it has restarted", ErrMemberFailed)
 	case incarnation == 0:
