@@ -236,7 +236,7 @@ var (
 		wire.DuplicateLink: errors.New("already linked"),
 		wire.DuplicateNode: errors.New("a newer incarnation of that node ID is known"),
 		wire.Leaving:       errors.New("leaving"),
-		wire.NoRoute:       errors.New("it cannot reach the member, or does not trust the relay"),
+		wire.NoRoute:       errors.New("it does not trust the relay, or no longer expects this connection"),
 	}
 	errUnknown = errors.New("unknown") // describes a refusal that this release does not know
 

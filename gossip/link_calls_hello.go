@@ -146,6 +146,8 @@ func (p *callPort) greet(ctx context.Context, k *callLink, to NodeID, route wire
 	switch g = g.origin(); {
 	case !isWanted && route.To != 0 && refusalErrors[g.Refusal] != nil:
 		return nil, refusedBy(peer, g.Refusal)
+	case !isWanted && route.To != 0 && g.Refusal == wire.NoRoute:
+		return nil, fmt.Errorf("%w: the relay, %v, cannot reach it", errNoRoute, peer)
 	case !isWanted && route.To != 0, g.Refusal == wire.NoRoute:
 		return nil, fmt.Errorf("%w: %v has refused the connection: %w", errNoRoute, peer, refusedBy(peer, g.Refusal).Reason)
 	case !isWanted:

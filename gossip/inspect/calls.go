@@ -78,7 +78,7 @@ func sum(byCause map[string]uint64) (total uint64) {
 // callCauses explains the causes in calls.Counts.Failed.
 var callCauses = map[string]struct{ text, advice string }{
 	"timeout":        {"timeout", "Find out why the handler or the network is slow, or allow more time."},
-	"unreachable":    {"member unreachable", "Check the member, and the network path to its advertised address."},
+	"unreachable":    {"member unreachable", "Check the member, and the network path to its advertised address or, if it is dial-only, from it to its hubs."},
 	"unknown_member": {"unknown member", "Take node IDs from the current member list."},
 	"no_handler":     {"no handler", "Check the method's name, and register handlers in Config.Setup."},
 	"busy":           {"busy", "Make the handler faster, or raise Options.MaxConcurrent."},

@@ -133,7 +133,10 @@ func (h *handler) info(key string, i gossip.Info, limit int) info {
 		Name: h.g.NodeName(i.NodeID), Own: i.Own, Hops: i.Hops, Age: i.Age.Seconds(), Stamp: i.Stamp}
 	if _, is := syskeys.ParseNode(key, gossip.KeyNodeIDPrefix+":"); is && !shown.Value.Hidden {
 		d := syskeys.DecodeDescriptor(i.Value)
-		shown.Value.Summary = strings.TrimPrefix(d.GetName()+" at "+d.GetAddress().GetAddress(), " at ")
+		name, addr := d.GetName(), d.GetAddress().GetAddress() // a dial-only node has no address
+		if shown.Value.Summary = name + addr; name != "" && addr != "" {
+			shown.Value.Summary = name + " at " + addr
+		}
 	}
 	if !i.Expires.IsZero() && i.Expires.Year() < 10_000 { // encoding/json rejects years after 9999
 		shown.Expires = &i.Expires

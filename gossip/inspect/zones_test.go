@@ -89,9 +89,14 @@ func TestZones(t *testing.T) {
 func TestDialOnlyMember(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		hub := gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: net})
-		gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: net, Configure: func(c *gossip.Config) { c.DialOnly = true }})
+		gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: net, Configure: func(c *gossip.Config) {
+			c.DialOnly, c.Name = true, "device"
+		}})
 		pass(5 * time.Second)
 		h := inspect.Handler(hub.Gossip, nil)
+		if strings.Contains(read(t, h, "/"), "device at ") {
+			t.Error("the descriptor of the dial-only member is shown with an empty address")
+		}
 		if n := strings.Count(read(t, h, "/state.json"), `"dial_only"`); n != 1 {
 			t.Errorf("state.json has %d dial-only members, want 1", n)
 		}
