@@ -113,9 +113,10 @@ func (s *snapshot) hasLink() bool {
 
 // New returns a node with the given configuration. It copies cfg, starts no goroutines and performs no I/O; call
 // [Gossip.Start] or [Gossip.Run] to start the node. If cfg is invalid, New returns an error that wraps [ErrConfig]
-// and lists every problem.
+// and lists every problem. A setting that is valid but almost certainly a mistake, such as a size or duration without
+// its unit, is logged as a warning when the node runs.
 func New(cfg Config) (*Gossip, error) {
-	asked := cfg.Limits
+	asked := cfg
 	cfg, err := cfg.complete()
 	if err != nil {
 		return nil, err
@@ -140,7 +141,7 @@ func New(cfg Config) (*Gossip, error) {
 		missingKnown: make(chan struct{}),
 		done:         make(chan struct{}),
 	}
-	if g.warnBytes = math.MaxInt64; asked.Bytes == 0 {
+	if g.warnBytes = math.MaxInt64; asked.Limits.Bytes == 0 {
 		g.warnBytes = defaultWarnBytes
 	}
 	g.commands.allowance.usage = core.Usage{Limit: cfg.Limits.Bytes, Quota: cfg.Limits.WriterBytes}
@@ -156,11 +157,12 @@ func New(cfg Config) (*Gossip, error) {
 	g.warmingUp.Store(cfg.DrainUntilReady)
 	g.snapshot.Store(&snapshot{cluster: cfg.ClusterID})
 	allowed := cfg.Limits.Key + cfg.Limits.Value
-	if g.limits.info < allowed && (asked.Key > 0 || asked.Value > 0) {
+	if g.limits.info < allowed && (asked.Limits.Key > 0 || asked.Limits.Value > 0) {
 		g.report(nodelog.Event{Level: slog.LevelWarn,
 			Text: "the transport's frame limit is below the configured Limits; larger entries will be refused",
 			Args: []any{"allowed", allowed, "carried", g.limits.info}})
 	}
+	g.warnAboutMistakes(&asked)
 	for _, prefix := range cfg.KeepInfos {
 		g.warnIfPattern("Config.KeepInfos", prefix)
 	}

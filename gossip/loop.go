@@ -6,7 +6,7 @@
 //   - readiness.go, shutdown.go: the readiness check, and draining and leaving.
 //   - info.go, keys.go, names.go, errors.go: basic types, reserved keys, node names and errors.
 //   - writes.go, put.go, reads.go, waits.go: writing entries, reading them, and waiting for the node.
-//   - writes_bulk.go, misuse.go: bulk writes, and errors and warnings for likely mistakes.
+//   - writes_bulk.go, misuse.go, config_mistakes.go: bulk writes, and errors and warnings for likely mistakes.
 //   - writes_limits.go, usage.go: the limits on bytes and on the write rate, and who uses the bytes.
 //   - writes_ttl.go: when the TTL of a queued write begins.
 //   - interfaces.go: the interfaces that a node implements.

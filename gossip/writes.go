@@ -81,6 +81,7 @@ func (g *Gossip) submit(c *command) error {
 	if c.TTL < 0 {
 		return fmt.Errorf("%w: negative ttl %v", ErrConfig, time.Duration(c.TTL))
 	}
+	g.warnIfFleeting(c)
 	if err := c.applyMode(); err != nil {
 		return err
 	}
