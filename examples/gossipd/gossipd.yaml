@@ -26,6 +26,7 @@ keep: ["config:"]         # prefixes of the keys to persist
 # tombstone-ttl: 1d
 # max-tombstones: 131072
 
+# Sizes need a unit, and M and MB both mean MiB.
 # The limit on data defaults to a fifth of the memory. The quotas apply to writes through this node.
 # max-bytes: 50MiB
 # max-writer-bytes: 10MiB

@@ -45,6 +45,25 @@ func TestStrict(t *testing.T) {
 	}
 }
 
+// TestStrictLimits checks against running nodes that --strict rejects a limit only if it allows no write, not even
+// of a held key, which may use the reserve.
+func TestStrictLimits(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	for flag, isRejected := range map[string]bool{
+		"--max-bytes=767": true, "--max-bytes=1024": false, "--max-writer-bytes=383": true, "--max-keys=3": true, "--max-keys=4": false,
+	} {
+		p := newProcess(t, "a", "--cluster=c", "--name=a", "--listen=127.0.0.1:0", flag)
+		_, err := gossipd(t, strings.TrimPrefix(p.api, "--api="), "", append([]string{"run", "--check", "--strict"}, p.args[1:]...)...)
+		p.start()
+		p.follow("watch", "cluster-id")("added") // the last key that the node writes itself
+		line := p.follow("hold", "k", "")("")
+		if (err != nil) != isRejected || (line != "held k") != isRejected {
+			t.Errorf("%s: --strict returns %v and hold prints %q, want both to fail: %t", flag, err, line, isRejected)
+		}
+	}
+}
+
 // TestEncryptionIsReported checks that --check and the log say whether links are encrypted.
 func TestEncryptionIsReported(t *testing.T) {
 	t.Parallel()

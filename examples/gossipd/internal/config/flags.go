@@ -24,12 +24,16 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 		groups = append(groups, f)
 		return f
 	}
+	s.writtenSizes = make(map[string]writtenSize)
+	sizeVar := func(f *pflag.FlagSet, value *size, name, usage string) {
+		f.Var(sizeFlag{value, name, s.writtenSizes}, name, usage)
+	}
 	host, _ := os.Hostname() // on failure, the user must pass --name
 	f := group("Settings")
 	f.StringVar(&s.file, "config", "", "YAML `file` that sets any of the flags below")
 	f.BoolVar(&s.CheckOnly, "check", false, "validate the settings and exit without starting a node")
 	f.BoolVar(&s.Strict, "strict", false,
-		"reject empty settings, unexpanded ${VARIABLES} and unknown API parameters, instead of warning")
+		"reject empty settings, unexpanded ${VARIABLES}, limits that allow no write and unknown API parameters, instead of warning")
 
 	f = group("This node")
 	f.StringVar(&s.Cluster, "cluster", "", "`name` of the cluster, the same on all nodes (required)")
@@ -57,7 +61,7 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 		"persist the node ID in --store, for containers whose name changes on every start")
 	f.Var(&s.maxKeys, "max-keys",
 		"maximum `number` of keys; use the same on all nodes (0 means 1048576)")
-	f.Var(&s.maxValue, "max-value",
+	sizeVar(f, &s.maxValue, "max-value",
 		"maximum `size` of a value, such as 4MiB; this node misses larger values that others write (0 means 1MiB)")
 	f.Var((*Duration)(&s.tombstoneTTL), "tombstone-ttl",
 		"import and put --default cannot restore a deleted key for this `duration`. "+
@@ -66,11 +70,12 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 		"maximum `number` of deletions to remember (0 means 131072, and more if they are newer than --tombstone-ttl)")
 
 	f = group("Memory")
-	f.Var(&s.memoryFlag, "memory",
+	sizeVar(f, &s.memoryFlag, "memory",
 		"`size` of the memory that this daemon may use (0 means the limit of its container, process or machine)")
-	f.Var(&s.maxBytes, "max-bytes",
+	sizeVar(f, &s.maxBytes, "max-bytes",
 		"maximum total `size` of all entries; the lowest among the nodes applies (0 means a fifth of the memory)")
-	f.Var(&s.maxWriterBytes, "max-writer-bytes", "maximum total `size` of the entries that this node writes (0 means no quota)")
+	sizeVar(f, &s.maxWriterBytes, "max-writer-bytes",
+		"maximum total `size` of the entries that this node writes (0 means no quota)")
 	f.Var(&s.maxWriteRate, "max-write-rate",
 		"maximum `number` of writes per second through this node; further writes wait (0 means no quota)")
 	f.Var(&s.maxWatches, "max-watches", "maximum `number` of open watches (0 means 1024, or fewer if memory is limited)")

@@ -37,10 +37,11 @@ func (e Error) Unwrap() error { return e.Err }
 // Settings holds the options of "gossipd run", from flags or from a config file. Each option is documented by its
 // flag in [Settings.AddFlags].
 type Settings struct {
-	flagErrs  []error // errors from parsing the command line
-	file      string  // path of the config file
-	fileErr   error   // error from reading the config file
-	doubts    []doubt // set by ReadFile
+	flagErrs  []error   // errors from parsing the command line
+	file      string    // path of the config file
+	fileErr   error     // error from reading the config file
+	doubts    []doubt   // set by ReadFile
+	swallowed []mistake // set by ReadFile
 	CheckOnly bool
 	Strict    bool
 
@@ -61,7 +62,9 @@ type Settings struct {
 	tombstoneTTL       time.Duration
 	maxTombstones      Count
 	memoryFlag         size
-	memory             memoryLimit // set by NodeConfig
+	memory             memoryLimit            // set by NodeConfig
+	otherMemory        memoryLimit            // set by NodeConfig; the lowest limit apart from that of the cgroup
+	writtenSizes       map[string]writtenSize // by the name of the flag
 	maxBytes           size
 	maxWriterBytes     size
 	maxWriteRate       Count
@@ -107,7 +110,10 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 		// Every machine has a loopback address, and a free port cannot conflict with another node.
 		s.Listen, s.Advertise = "127.0.0.1:0", ""
 	}
-	s.memory = detectMemory(int64(s.memoryFlag))
+	s.detectMemory()
+	for _, m := range s.mistakes() {
+		bad(s.Strict && m.stopsWrites, m.setting+" "+m.problem)
+	}
 	if _, _, err := net.SplitHostPort(s.Advertise); s.Advertise != "" && err != nil {
 		errs = append(errs, fmt.Errorf("--advertise: %w: use HOST:PORT", err))
 	}
@@ -156,35 +162,6 @@ func (s *Settings) prefixes() (all []string) {
 		all = append(all, strings.TrimRight(prefix, "*"))
 	}
 	return all
-}
-
-// Warn logs a warning for each setting that is valid but probably a mistake.
-func (s *Settings) Warn(log *slog.Logger) {
-	for _, d := range s.doubts {
-		log.Warn("setting is empty or has an unexpanded variable; --strict makes this an error",
-			"setting", d.setting, "problem", d.problem)
-	}
-	for what, name := range map[string]string{"cluster": s.Cluster, "name": s.Name} {
-		if strings.Trim(name, ".,;:'\"` \t\r\n") != name {
-			log.Warn("name starts or ends with punctuation or whitespace; if this is a typo, "+
-				"fix it (a cluster name must change on all nodes together)", what, name)
-		}
-	}
-	for _, prefix := range s.keep {
-		if strings.ContainsAny(prefix, " ;") {
-			log.Warn("--keep prefix contains a space or semicolon; separate multiple prefixes with commas",
-				"prefix", prefix)
-		}
-	}
-	own, err := netip.ParseAddrPort(s.Listen)
-	isRemote := func(seed string) bool {
-		a, err := netip.ParseAddrPort(seed)
-		return err == nil && !a.Addr().IsLoopback()
-	}
-	isLocal := err == nil && own.Addr().IsLoopback() && s.Advertise == "" && !s.DialOnly
-	if isLocal && slices.ContainsFunc(s.seeds, isRemote) {
-		log.Warn("other machines cannot reach this node on a loopback address; use --listen :PORT", "listen", s.Listen)
-	}
 }
 
 // checkConfig validates cfg with gossip.New, before a transport has been opened for it.

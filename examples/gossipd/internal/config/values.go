@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"encoding/csv"
 	"fmt"
 	"strconv"
@@ -39,24 +40,57 @@ type size int64
 var _ pflag.Value = (*size)(nil)
 
 func (s *size) Set(text string) error {
-	number := strings.TrimRight(strings.ToUpper(text), "IB ")
-	unit := int64(1)
-	for i, letter := range "KMGT" {
-		if rest, ok := strings.CutSuffix(number, string(letter)); ok {
-			number, unit = rest, 1<<(10*(i+1))
-		}
+	w, err := parseSize(text)
+	if err == nil {
+		*s = w.bytes()
 	}
-	n, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
-	if bytes := n * float64(unit); err == nil && bytes >= 0 && bytes <= 1<<50 {
-		*s = size(bytes)
-		return nil
-	}
-	return fmt.Errorf("invalid size %q: use a value such as 512KiB or 4MiB", text)
+	return err
 }
 
 func (s *size) String() string { return strconv.FormatInt(int64(*s), 10) }
 
 func (s *size) Type() string { return "size" }
+
+// A writtenSize is a size as the user wrote it.
+type writtenSize struct {
+	number float64
+	unit   int64 // in bytes; 0 if the unit was omitted
+}
+
+func (w writtenSize) bytes() size { return size(w.number * float64(cmp.Or(w.unit, 1))) }
+
+func parseSize(text string) (w writtenSize, err error) {
+	upper := strings.ToUpper(strings.TrimSpace(text))
+	number := strings.TrimRight(upper, "IB ")
+	if number != upper {
+		w.unit = 1
+	}
+	for i, letter := range "KMGT" {
+		if rest, ok := strings.CutSuffix(number, string(letter)); ok {
+			number, w.unit = rest, 1<<(10*(i+1))
+		}
+	}
+	w.number, err = strconv.ParseFloat(strings.TrimSpace(number), 64)
+	if err == nil && w.number >= 0 && w.number*float64(cmp.Or(w.unit, 1)) <= 1<<50 {
+		return w, nil
+	}
+	return writtenSize{}, fmt.Errorf("invalid size %q: use a value such as 512KiB or 4MiB", text)
+}
+
+// A sizeFlag is a size that also records how it was written, so that a missing unit can be reported.
+type sizeFlag struct {
+	*size
+	name    string
+	written map[string]writtenSize // by the name of the flag
+}
+
+func (f sizeFlag) Set(text string) error {
+	w, err := parseSize(text)
+	if err == nil {
+		*f.size, f.written[f.name] = w.bytes(), w
+	}
+	return err
+}
 
 // Count is a [pflag.Value] for an integer. Unlike pflag's own integer flags, it does not treat a leading zero as an
 // octal prefix.

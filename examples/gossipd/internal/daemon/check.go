@@ -26,6 +26,7 @@ func (d *Daemon) prepare(logs io.Writer) (gossip.Config, *tls.Config, error) {
 	d.log = slog.New(selfHandler{cfg.Logger.Handler(), d.nodeID})
 	if err == nil {
 		d.Warn(d.log)
+		d.warnSmallVolume(cfg, volumeSize(d.Store))
 	}
 	security, tlsErr := d.TLS(d.log)
 	return cfg, security, errors.Join(err, tlsErr, d.checkOwner())

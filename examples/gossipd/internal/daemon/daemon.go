@@ -128,6 +128,7 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 			d.log.Warn("failed to notify systemd that the node is ready", "err", err)
 		}
 	})
+	background.Go(func() { d.FollowMemoryLimit(running, d.log) })
 	background.Go(func() { history.Follow(running, srv.Members) })
 	err = srv.Serve(ctx, control)
 	ended()

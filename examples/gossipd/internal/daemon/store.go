@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/config"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/storage/filestore"
@@ -29,6 +31,20 @@ func storeError(err error) error {
 		return config.Error{Err: fmt.Errorf("%w: --store must be a directory", err)}
 	}
 	return fmt.Errorf("%w: check the disk, or choose another --store directory", err) // for example, the disk is full
+}
+
+// storeFactor is the ratio of the disk space that a store can take to the size of its entries.
+const storeFactor = 3
+
+// warnSmallVolume logs a warning if the entries that cfg allows could fill the file system of the store. The argument
+// volume is its size in bytes, or 0 if that is unknown.
+func (d *Daemon) warnSmallVolume(cfg gossip.Config, volume int64) {
+	keepsKeys := len(cfg.KeepInfos) > 1 // gossipd always adds the prefix for bans
+	limit := cmp.Or(cfg.Limits.Bytes, config.DefaultMaxBytes)
+	if keepsKeys && volume > 0 && volume < storeFactor*limit {
+		d.log.Warn("the volume of --store can fill up before the node refuses writes; enlarge it, or lower --max-bytes",
+			"volume", api.Size(volume), "max_bytes", api.Size(limit), "needed", api.Size(storeFactor*limit))
+	}
 }
 
 // checkOwner returns an error if the --store directory holds the data of another node or cluster. It neither locks
