@@ -36,8 +36,10 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 5
             failureThreshold: 60
+          resizePolicy: # gossipd sizes its data for the memory limit when it starts
+            - {resourceName: memory, restartPolicy: RestartContainer}
           resources:
-            requests: {cpu: 50m, memory: 64Mi}
+            requests: {cpu: 50m, memory: 256Mi} # only the request is guaranteed
             limits: {memory: 256Mi} # the same as on the other nodes, because the lowest limit applies to all
           securityContext: &restricted
             allowPrivilegeEscalation: false

@@ -63,8 +63,10 @@ spec:
           livenessProbe: # keeps passing while the node waits for its peers
             httpGet: {path: /live, port: metrics}
             timeoutSeconds: 5
+          resizePolicy: # gossipd sizes its data for the memory limit when it starts
+            - {resourceName: memory, restartPolicy: RestartContainer}
           resources:
-            requests: {cpu: 50m, memory: 64Mi}
+            requests: {cpu: 50m, memory: 256Mi} # only the request is guaranteed
             limits: {memory: 256Mi} # gossipd accepts a fifth of this as data: about 200,000 short values
           securityContext:
             allowPrivilegeEscalation: false
@@ -80,7 +82,7 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources:
-          requests: {storage: 100Mi}
+          requests: {storage: 512Mi} # twice the memory limit
   persistentVolumeClaimRetentionPolicy: # with Delete, "kubectl scale --replicas=0" would lose all data
     whenScaled: Retain
     whenDeleted: Retain

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -11,7 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v4"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/config"
 )
 
 // TestKubernetes runs the pods of both StatefulSet manifests as local processes, with the DNS records that
@@ -119,6 +124,59 @@ func TestKubernetesFullRestart(t *testing.T) {
 	for _, p := range nodes {
 		p.want("ready", "check", "--safe", "--wait=1m")
 		p.want("large", "get", "config:size")
+	}
+}
+
+// TestManifestResources checks each manifest against the data that gossipd accepts with its memory limit.
+func TestManifestResources(t *testing.T) {
+	quantity := func(doc any, path string) (mib int64) {
+		if _, err := fmt.Sscanf(text(doc, path), "%dMi", &mib); err != nil {
+			t.Fatalf("%s: %v", path, err)
+		}
+		return mib << 20
+	}
+	t.Setenv("GOMEMLIMIT", "")
+	files, _ := filepath.Glob("kubernetes*.yaml")
+	volumes := 0
+	for _, file := range files {
+		var workload any
+		for docs := yaml.NewDecoder(strings.NewReader(sample(t, file, "7946"))); at(workload, "spec.template") == nil; {
+			if workload = nil; docs.Decode(&workload) != nil {
+				t.Fatalf("%s has no workload", file)
+			}
+		}
+		pod := at(workload, "spec.template.spec")
+		container := at(pod, "initContainers.0")
+		if container == nil {
+			container = at(pod, "containers.0")
+		}
+		memory := quantity(container, "resources.limits.memory")
+		if got := quantity(container, "resources.requests.memory"); got != memory {
+			t.Errorf("%s requests %d bytes of memory, but gossipd plans with %d", file, got, memory)
+		}
+		if got, want := text(container, "resizePolicy"), "[map[resourceName:memory restartPolicy:RestartContainer]]"; got != want {
+			t.Errorf("%s has the resize policy %s, want %s", file, got, want)
+		}
+		claim := at(workload, "spec.volumeClaimTemplates.0")
+		if claim == nil {
+			continue
+		}
+		volumes++
+		var s config.Settings
+		var cmd cobra.Command
+		s.AddFlags(&cmd)
+		parseErr := cmd.ParseFlags(append(words(container, "args")[1:], fmt.Sprint("--memory=", memory)))
+		cfg, err := s.NodeConfig(io.Discard)
+		if err := errors.Join(parseErr, err); err != nil {
+			t.Fatal(err)
+		}
+		// A node holds up to 13/8 of its limit, its store takes up to three times that, and a file system needs a tenth.
+		if got, need := quantity(claim, "spec.resources.requests.storage"), cfg.Limits.Bytes*13/8*3*11/10; got < need {
+			t.Errorf("%s claims %d MiB, but the store can need %d MiB", file, got>>20, need>>20)
+		}
+	}
+	if volumes < 2 {
+		t.Errorf("found %d volumes in %q, want those of both StatefulSets", volumes, files)
 	}
 }
 
