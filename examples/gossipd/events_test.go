@@ -1,8 +1,11 @@
 package main
 
 import (
+	"encoding/base64"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"hash/crc32"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -12,6 +15,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/gossip/events"
 )
 
 func TestEventRoutes(t *testing.T) {
@@ -58,6 +62,9 @@ func TestEventRoutes(t *testing.T) {
 		{"GET /v1/watch-events", "", http.StatusBadRequest},
 		{"GET /v1/watch-events?topic=t&from=" + position[1:], "", http.StatusBadRequest},
 		{"GET /v1/watch-events?topic=other&from=" + position, "", http.StatusBadRequest},
+		{"POST /v1/watch-events?topic=t", position[1:], http.StatusBadRequest},
+		{"POST /v1/watch-events?topic=t&from=" + position, position, http.StatusBadRequest},
+		{"POST /v1/watch-events?topic=t", strings.Repeat(largest, 17), http.StatusRequestEntityTooLarge},
 		{"PUT /v1/info?key=~event:t:1:2", "", http.StatusBadRequest},
 	} {
 		if resp, text := a.fetch(tt.request, tt.body); resp.StatusCode != tt.status || !strings.HasPrefix(text, `{"error":`) {
@@ -148,4 +155,51 @@ func TestWatchTopic(t *testing.T) {
 			t.Errorf("gossipd %s: exit status %d, %q, want 1", args, code, out)
 		}
 	}
+}
+
+// paddedPosition returns position with further senders, which do not exist, up to the given total. It relies on the
+// stored format of a position, in which senders are sorted by ID, and gives each the largest size.
+func paddedPosition(t *testing.T, position string, senders int) string {
+	t.Helper()
+	b, err := base64.RawURLEncoding.DecodeString(position)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b = b[:len(b)-crc32.Size]
+	for i := range uint64(senders - 1) {
+		for _, n := range []uint64{1<<60 + i, 1, 1} { // ID, run and incarnation
+			b = binary.BigEndian.AppendUint64(b, n)
+		}
+		for _, n := range []uint64{1 << 56, uint64(time.Now().Unix()), 7} { // next event, time of the last one, and flags
+			b = binary.AppendUvarint(b, n)
+		}
+	}
+	return base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)))
+}
+
+// resumeFromLongPosition publishes two events through p, and watches through via from a position after the first one
+// that has the given number of senders.
+func resumeFromLongPosition(t *testing.T, p, via *process, senders int) {
+	t.Helper()
+	topic := fmt.Sprint("t", senders)
+	p.want("", "event", topic, "first")
+	p.want("", "event", topic, "second")
+	var first api.Event
+	line := p.follow("watch", "--topic="+topic, "--replay", "--reconnect", "--json")("")
+	if err := json.Unmarshal([]byte(line), &first); err != nil {
+		t.Fatalf("%s: %v", line, err)
+	}
+	file := write(t, t.TempDir(), "position", paddedPosition(t, first.Position, senders))
+	if got, want := via.follow("watch", "--topic="+topic, "--position-file="+file)(""), "published "+topic+" from a = second"; got != want {
+		t.Errorf("from a position with %d senders, watch prints %q, want %q", senders, got, want)
+	}
+}
+
+func TestLongestPosition(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0", "--strict")
+	a.start()
+	a.want("ready", "check", "--wait=30s")
+	resumeFromLongPosition(t, a, a, events.MaxSenders)
 }

@@ -10,25 +10,16 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/gossip/events"
 )
 
 // TestWatchesBehindNginx runs the current and the released clients behind nginx with its default settings. Each
 // must see a change after the watch has been idle for longer than the timeout of nginx, and print nothing in between,
 // not even an error. .ci/proxies sets up the environment.
 func TestWatchesBehindNginx(t *testing.T) {
-	port := freePort(t)
-	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
-	p.api = "--api=" + hosts[0] + ":" + port
-	p.args[len(p.args)-1] = p.api
-	p.start()
+	p, proxy := startBehindNginx(t, "")
 	p.want("", "put", "config:first", "1")
-
-	dir, proxy := t.TempDir(), &process{t: t, api: "--api=" + hosts[1] + ":" + port}
-	conf := write(t, dir, "nginx.conf", fmt.Sprintf(`daemon off; master_process off; pid pid; events {}
-		http { access_log off; client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
-		server { listen %s:%s; location / { proxy_pass http://%s:%[2]s; } } }`, hosts[1], port, hosts[0]))
-	readLines(t, clientOf(t, proxy, os.Getenv("GRAPEVINE_NGINX"), "-e", "stderr", "-p", dir, "-c", conf))
-	proxy.want("ready", "check", "--wait=30s")
 
 	type client struct {
 		cmd          *exec.Cmd
@@ -72,4 +63,35 @@ func TestWatchesBehindNginx(t *testing.T) {
 			t.Errorf("after the pause, %q prints %q, want %q", c.cmd.Args[4:], got, c.after)
 		}
 	}
+}
+
+// TestPositionsBehindNginx resumes watches from positions that exceed the limits of nginx and of release 4 on a URL.
+func TestPositionsBehindNginx(t *testing.T) {
+	p, proxy := startBehindNginx(t, "")
+	for _, senders := range []int{1, 200, 2000, events.MaxSenders} {
+		resumeFromLongPosition(t, p, proxy, senders)
+	}
+	// Release 4 takes a position only in the URL.
+	p, proxy = startBehindNginx(t, filepath.Join(os.Getenv("GRAPEVINE_RELEASES"), "de43424f/examples/gossipd/gossipd"))
+	resumeFromLongPosition(t, p, proxy, 100)
+	resumeFromLongPosition(t, p, p, 1000)
+}
+
+// startBehindNginx starts a node, and nginx with its default settings in front of its control API. The argument
+// binary is as in [process]. The commands of proxy go through nginx.
+func startBehindNginx(t *testing.T, binary string) (p, proxy *process) {
+	port := freePort(t)
+	p = newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
+	p.api = "--api=" + hosts[0] + ":" + port
+	p.args[len(p.args)-1] = p.api
+	p.binary = binary
+	p.start()
+
+	dir, proxy := t.TempDir(), &process{t: t, api: "--api=" + hosts[1] + ":" + port}
+	conf := write(t, dir, "nginx.conf", fmt.Sprintf(`daemon off; master_process off; pid pid; events {}
+		http { access_log off; client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
+		server { listen %s:%s; location / { proxy_pass http://%s:%[2]s; } } }`, hosts[1], port, hosts[0]))
+	readLines(t, clientOf(t, proxy, os.Getenv("GRAPEVINE_NGINX"), "-e", "stderr", "-p", dir, "-c", conf))
+	proxy.want("ready", "check", "--wait=30s")
+	return p, proxy
 }

@@ -13,7 +13,7 @@ if [[ $api == unix:* ]]; then to=(--unix-socket "${api#unix:}") base=http://loca
 # call sends a request for the path $1, passing the remaining arguments to curl. It prints the response, or fails
 # with the error message from the response.
 call() {
-	curl -sSN "${@:2}" "${to[@]}" "$base$1" | jq --unbuffered -c 'if .error? then .error + "\n" | halt_error else . end'
+	curl -sSN --fail-with-body "${@:2}" "${to[@]}" "$base$1" | jq --unbuffered -c 'if .error? then .error + "\n" | halt_error else . end'
 }
 
 # escape prints its argument, percent-encoded for use in a URL.

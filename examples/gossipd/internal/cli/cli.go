@@ -108,6 +108,9 @@ so that systemd restarts it with the current configuration.
 Settings can also come from a config file: "cluster: demo" is equivalent to --cluster demo. Flags override the
 file. Relative paths are resolved against the working directory.
 
+A size without a unit is in bytes. All units are binary: 1M, 1MB and 1MiB are each 1,048,576 bytes, whereas 1M is
+1,000,000 bytes in Kubernetes.
+
 --seeds takes a comma-separated list of the following. Use the same list on all nodes.
   10.0.0.1:7946              the address of a node
   db.example:7946            all addresses of a DNS name
@@ -198,14 +201,19 @@ func show[T any](cmd *cobra.Command, c *client, path string, query url.Values, p
 // follow sends a GET request and passes every value in the streamed response to the callback "each". It returns nil
 // if the user interrupts the command, and an error if the daemon ends the stream.
 func follow[T any](cmd *cobra.Command, c *client, path string, query url.Values, each func(T) error) error {
-	err := getJSON(cmd.Context(), c, path, query, each)
+	return endOfStream(cmd, getJSON(cmd.Context(), c, path, query, each))
+}
+
+// endOfStream returns the result of a command whose stream has ended with err, which may be nil.
+func endOfStream(cmd *cobra.Command, err error) error {
 	switch {
 	case cmd.Context().Err() != nil:
 		return nil
 	case err == nil:
 		return errStopped
 	case errors.Is(err, errStopped): // the stream was cut off
-		return fmt.Errorf("%w, or it closed the watch because the output was not read in time: see its log", errStopped)
+		return fmt.Errorf("%w, or it closed the watch because the output was not read in time: see its log. "+
+			"Behind a proxy, also check that the proxy does not limit the duration of a response", errStopped)
 	}
 	return err
 }

@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -187,32 +186,21 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 	defer resp.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(resp.Body, 1<<16))
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w at %s: an error response was cut off: %w", errNoResponse, target, err)
 	}
-	switch {
+	switch f, isDaemon := daemonFailure(resp, text); {
+	case resp.StatusCode == http.StatusMethodNotAllowed:
+		return nil, errOldDaemon // the running daemon does not have this route
+	case !isDaemon:
+		return nil, proxyError(target, resp, text)
 	case resp.StatusCode == http.StatusNotFound && query.Has("key"):
 		return nil, c.notFound(ctx, query.Get("key"))
-	case resp.StatusCode == http.StatusNotFound, resp.StatusCode == http.StatusMethodNotAllowed:
-		return nil, errOldDaemon // the running daemon does not have this route
-	case resp.StatusCode == http.StatusBadGateway, resp.StatusCode == http.StatusGatewayTimeout,
-		resp.StatusCode == http.StatusServiceUnavailable && strings.HasPrefix(resp.Header.Get("Content-Type"), "text/html"):
-		// gossipd never sends these responses, so they come from a proxy that cannot reach it.
-		return nil, fmt.Errorf("%w behind the proxy at %s: %s", errNoResponse, target, resp.Status)
+	case resp.StatusCode == http.StatusNotFound:
+		return nil, errOldDaemon
+	default:
+		return nil, responseError{body: f, status: resp.StatusCode}
 	}
-	var f api.Failure
-	if json.Unmarshal(text, &f) != nil { // older daemons send errors as plain text
-		f.Error = strings.TrimSpace(string(text))
-	}
-	return nil, responseError{f, resp.StatusCode}
 }
-
-// A responseError is an error response of the daemon.
-type responseError struct {
-	body   api.Failure
-	status int
-}
-
-func (e responseError) Error() string { return e.body.Error }
 
 // notFound returns the error for a key that the node does not have. If the node is missing keys because of size
 // limits, the error says so, because the key may exist on other nodes.

@@ -2,13 +2,13 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
+	"maps"
 	"net/http"
 	"net/url"
-	"os"
 	"strconv"
 	"strings"
 
@@ -16,7 +16,6 @@ import (
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/config"
-	"github.com/grapevine-go/grapevine/gossip/events"
 )
 
 func eventCommand(c *client) *cobra.Command {
@@ -65,40 +64,46 @@ type eventWatch struct {
 }
 
 // watchEvents prints the events of a topic, or runs a command for each.
-func (c *client) watchEvents(cmd *cobra.Command, w eventWatch) error {
+func (c *client) watchEvents(cmd *cobra.Command, w eventWatch) (err error) {
 	query := url.Values{"topic": {w.topic}, "replay": {strconv.FormatBool(w.replay)},
 		"positions": {strconv.FormatBool(w.reconnect || w.positionFile != "")}}
+	position, isLost, save := "", false, func(string) error { return nil }
 	if w.positionFile != "" {
-		saved, err := os.ReadFile(w.positionFile)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
+		file, openErr := openPositionFile(w.positionFile)
+		if openErr != nil {
+			return openErr
 		}
-		query.Set("from", strings.TrimSpace(string(saved)))
-		if err := new(events.Position).UnmarshalText([]byte(query.Get("from"))); err != nil {
-			return fmt.Errorf("%s: %w: delete the file to start a new watch", w.positionFile, err)
-		}
-		if err := savePosition(w.positionFile, query.Get("from")); err != nil { // fail before an event is handled
-			return err
+		defer func() { err = cmp.Or(file.close(), err) }()
+		position, isLost, save = file.position, file.isLost, file.saveLater
+		if w.command != "" {
+			save = file.save // a crash must repeat at most one command
 		}
 	}
 	each := func(e api.Event) error {
-		if err := c.handleEvent(cmd, w.command, e); err != nil {
-			return err
-		}
-		query.Set("from", e.Position)
-		if w.positionFile != "" {
-			if err := savePosition(w.positionFile, e.Position); err != nil {
+		if isLost {
+			isLost = false
+			cmd.PrintErrf("gossipd: %s is empty, so the watch may have missed events\n", w.positionFile)
+			if err := c.handleEvent(cmd, w.command, api.Event{Event: api.Gap, Topic: w.topic, Reason: "untracked"}); err != nil {
 				return err
 			}
 		}
-		return cmd.Context().Err()
-	}
-	if !w.reconnect {
-		return withProgress(query, func() error { return follow(cmd, c, "/v1/watch-events", query, each) })
+		if err := c.handleEvent(cmd, w.command, e); err != nil {
+			return err
+		}
+		position = e.Position
+		return cmp.Or(save(position), cmd.Context().Err())
 	}
 	for first := true; ; first = false {
-		err := withProgress(query, func() error { return getJSON(cmd.Context(), c, "/v1/watch-events", query, each) })
+		err := withProgress(query, func() error {
+			resp, err := c.subscribe(cmd.Context(), query, position)
+			if err != nil {
+				return err
+			}
+			return decodeAll(resp, each)
+		})
 		switch {
+		case !w.reconnect:
+			return endOfStream(cmd, err)
 		case cmd.Context().Err() != nil:
 			return nil
 		case isFinal(err, first):
@@ -107,6 +112,38 @@ func (c *client) watchEvents(cmd *cobra.Command, w eventWatch) error {
 			return nil
 		}
 	}
+}
+
+// maxQueryPosition is the size in bytes up to which a position is sent in the URL. Proxies limit the URL to as little
+// as 2 KiB.
+const maxQueryPosition = 1 << 10
+
+// subscribe starts a watch of events after position, which may be empty. It sends a long position as the body of the
+// request, unless the daemon is too old for that. The caller must close the response body.
+func (c *client) subscribe(ctx context.Context, query url.Values, position string) (*http.Response, error) {
+	get := func() (*http.Response, error) {
+		query := maps.Clone(query)
+		if position != "" {
+			query.Set("from", position)
+		}
+		return c.call(ctx, http.MethodGet, "/v1/watch-events", query, nil)
+	}
+	if len(position) <= maxQueryPosition {
+		return get()
+	}
+	resp, err := c.call(ctx, http.MethodPost, "/v1/watch-events", query, strings.NewReader(position))
+	var refusal responseError
+	switch {
+	case errors.Is(err, errOldDaemon), errors.As(err, &refusal) && refusal.isProxy: // a proxy may allow only GET
+		return get()
+	case errors.Is(err, errNoResponse):
+		// An older daemon closes the connection without reading the body, so its response can get lost. If the daemon
+		// is down instead, a proxy's refusal of the long URL must not hide that, or the watch would stop reconnecting.
+		if resp, getErr := get(); !errors.As(getErr, &refusal) || !refusal.isProxy {
+			return resp, getErr
+		}
+	}
+	return resp, err
 }
 
 // withProgress calls watch, which must send query. If query asks for positions, withProgress also asks for progress
@@ -123,7 +160,7 @@ func withProgress(query url.Values, watch func() error) error {
 	return watch()
 }
 
-// handleEvent prints e, or runs the command for it if there is one.
+// handleEvent prints e, or runs the command for it if there is one. If it returns an error, e has not been handled.
 func (c *client) handleEvent(cmd *cobra.Command, command string, e api.Event) error {
 	if e.Event == api.Started || e.Event == api.Progress {
 		return nil
@@ -137,19 +174,14 @@ func (c *client) handleEvent(cmd *cobra.Command, command string, e api.Event) er
 	}
 	err := c.shell(cmd, command, e, e.RawBytes, "GOSSIPD_EVENT="+e.Event, "GOSSIPD_TOPIC="+e.Topic,
 		"GOSSIPD_NODE="+keyLine(sender), "GOSSIPD_MISSED="+strconv.FormatUint(e.Missed, 10))
+	if errors.Is(err, errNotHandled) {
+		return err
+	}
 	if err != nil {
 		cmd.PrintErrf("gossipd: --exec for %s %s from %s, seq %d: %v; it is not retried\n",
 			e.Event, e.Topic, api.Printable(cmp.Or(sender, "any node")), e.Seq, err)
 	}
 	return nil
-}
-
-// savePosition replaces the file atomically, so that killing the watch cannot leave a partial position behind.
-func savePosition(path, position string) error {
-	if err := os.WriteFile(path+".tmp", []byte(position+"\n"), 0o666); err != nil {
-		return err
-	}
-	return os.Rename(path+".tmp", path)
 }
 
 func printEvent(w io.Writer, e api.Event) {

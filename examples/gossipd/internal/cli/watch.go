@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"net/url"
 	"os"
@@ -32,7 +33,8 @@ func watchCommand(c *client) *cobra.Command {
 --exec runs a shell command for each event, one at a time. The command gets GOSSIPD_KEY, GOSSIPD_EVENT and
 GOSSIPD_TIME in its environment, and the value on standard input (with --json, the event as a JSON object). If
 the command fails, watch reports the failure and continues. Changes are queued while the command runs, so it may
-see only the latest value of a key that changes often. On a signal, watch waits for the command to finish.
+see only the latest value of a key that changes often. On a signal, watch waits for the command to finish. If sh
+cannot be started, watch exits with status 1.
 
 GOSSIPD_KEY may contain line breaks and escape codes. For logs, use GOSSIPD_KEY_LINE, in which such a key is a JSON
 string, and print it with printf, because echo interprets backslashes in some shells. An environment cannot hold
@@ -48,7 +50,8 @@ or with --replay with those that the cluster still retains. --position-file reco
 printed or its command has exited, and makes the next watch continue from there. The file is refreshed every minute
 while the topic is quiet. With --exec, the command gets GOSSIPD_EVENT (published or gap), GOSSIPD_TOPIC,
 GOSSIPD_NODE (the sender) and GOSSIPD_MISSED (0 if unknown), and the payload on standard input. It also runs for
-gaps, so it must check GOSSIPD_EVENT. If it fails, it is not retried.`,
+gaps, so it must check GOSSIPD_EVENT. If it fails, it is not retried. If sh cannot be started, or is killed together
+with the watch, the next watch gets the event again. An empty position file yields a gap.`,
 		Example: `  gossipd watch --exec 'printf "%s\n" "$GOSSIPD_TIME $GOSSIPD_EVENT $GOSSIPD_KEY_LINE" >>changes.log' config:
   gossipd watch --exec '[ "$GOSSIPD_KEY" != motd ] || cat >motd' motd   # the argument is a prefix, so check the key
   gossipd watch --topic deploy --position-file deploy.position --exec '[ "$GOSSIPD_EVENT" = gap ] || ./deploy.sh'`,
@@ -71,7 +74,9 @@ gaps, so it must check GOSSIPD_EVENT. If it fails, it is not retried.`,
 				return follow(cmd, c, "/v1/watch", url.Values{"prefix": args}, print)
 			}
 			return c.resume(cmd, args, func(i api.Info) error {
-				if err := c.exec(cmd, command, i); err != nil {
+				if err := c.exec(cmd, command, i); errors.Is(err, errNotHandled) {
+					return err
+				} else if err != nil {
 					cmd.PrintErrf("gossipd: --exec for %s %s: %v\n", i.Event, api.Printable(i.Key), err)
 				}
 				return cmd.Context().Err()
@@ -98,8 +103,12 @@ func (c *client) exec(cmd *cobra.Command, command string, i api.Info) error {
 		"GOSSIPD_EVENT="+i.Event, "GOSSIPD_TIME="+changed.Format(time.RFC3339Nano))
 }
 
+// errNotHandled means that the --exec command did not get the chance to handle an event, as opposed to failing.
+var errNotHandled = errors.New("--exec has not handled the event")
+
 // shell runs a command with additional environment variables, and waits for it to exit. Its standard input is the
-// JSON encoding of v if --json is set, and otherwise in.
+// JSON encoding of v if --json is set, and otherwise in. The error wraps errNotHandled if the shell cannot start, or is
+// killed together with the watch.
 func (c *client) shell(cmd *cobra.Command, command string, v any, in []byte, env ...string) error {
 	if c.json {
 		var err error
@@ -112,7 +121,19 @@ func (c *client) shell(cmd *cobra.Command, command string, v any, in []byte, env
 	p := exec.Command("sh", "-c", `trap "" INT HUP; `+command)
 	p.Env = append(os.Environ(), env...)
 	p.Stdin, p.Stdout, p.Stderr = bytes.NewReader(in), cmd.OutOrStdout(), os.Stderr
-	return p.Run()
+	if err := p.Start(); err != nil {
+		return fmt.Errorf("%w: %w: check that sh is in $PATH and can be started", errNotHandled, err)
+	}
+	err := p.Wait()
+	if err != nil && p.ProcessState.ExitCode() < 0 {
+		// A supervisor such as systemd sends SIGTERM to all processes of a service, in any order.
+		select {
+		case <-cmd.Context().Done():
+			return fmt.Errorf("%w: %w", errNotHandled, err)
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+	return err
 }
 
 // resyncDelay is how long to wait after a daemon restart before reporting missing keys as deleted. The delay is
@@ -165,7 +186,7 @@ func (c *client) resume(cmd *cobra.Command, prefixes []string, each func(api.Inf
 		switch {
 		case cmd.Context().Err() != nil:
 			return nil
-		case resyncing:
+		case resyncing && !errors.Is(err, errNotHandled):
 			continue
 		case isFinal(err, first):
 			return err

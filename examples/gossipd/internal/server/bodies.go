@@ -58,7 +58,7 @@ func (s *Server) readBody(r *http.Request, limit int, tooLarge func(size any) er
 
 // carriesValue reports whether the body of r is for a handler that limits its size itself.
 func carriesValue(r *http.Request) bool {
-	return r.Method == http.MethodPut || r.Method == http.MethodPost && r.URL.Path == publishPath
+	return r.Method == http.MethodPut || r.Method == http.MethodPost && (r.URL.Path == publishPath || r.URL.Path == resumePath)
 }
 
 // rejectBody sends an error response, and then discards whatever remains of the request body.

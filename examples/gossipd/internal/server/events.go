@@ -19,6 +19,14 @@ import (
 // and HTTP clients repeat a PUT request after a failure, which would publish the event twice.
 const publishPath = "/v1/event"
 
+// resumePath is the route that takes a position in the body of a POST request, because proxies limit the length of a
+// URL.
+const resumePath = "/v1/watch-events"
+
+// maxPosition is the maximum size in bytes of such a body. It is also the default limit of nginx, and is enough for a
+// position with [events.MaxSenders] senders.
+const maxPosition = 1 << 20
+
 var errNotConfirmed = errors.New("subscribers may still receive the event, so publishing it again may duplicate it")
 
 // publish publishes the body of r as an event.
@@ -50,18 +58,39 @@ func (s *Server) publish(r *http.Request) (any, error) {
 	return api.Written{Replicas: replicas}, withAdvice(err)
 }
 
+// readPosition returns the position in the parameter "from", or in the body of a POST request.
+func (s *Server) readPosition(r *http.Request) (p events.Position, err error) {
+	text := []byte(r.URL.Query().Get("from"))
+	if r.Method == http.MethodPost {
+		defer clientOf(r).release() // a watch lasts too long to keep a reservation
+		body, err := s.readBody(r, maxPosition, func(size any) error {
+			return fmt.Errorf("%w: the position has %v bytes, and the limit is %d", gossip.ErrTooLarge, size, maxPosition)
+		})
+		switch {
+		case err != nil:
+			return p, err
+		case len(text) == 0:
+			text = body
+		case len(body) > 0:
+			return p, errors.New("the request has two positions: send either a body or the parameter from")
+		}
+	}
+	err = p.UnmarshalText(text)
+	return p, err
+}
+
 // watchEvents subscribes to a topic. It reserves no memory, because a subscription has no queue or snapshot.
 func (s *Server) watchEvents(r *http.Request) (iter.Seq[api.Event], error) {
-	topic, withProgress := r.FormValue("topic"), r.FormValue("progress") == "true"
-	withPositions := withProgress || r.FormValue("positions") == "true"
-	opts := events.SubscribeOptions{Replay: r.FormValue("replay") == "true"}
-	if err := opts.From.UnmarshalText([]byte(r.FormValue("from"))); err != nil {
+	from, err := s.readPosition(r)
+	if err != nil {
 		return nil, err
 	}
+	topic, withProgress := r.FormValue("topic"), r.FormValue("progress") == "true"
+	withPositions := withProgress || r.FormValue("positions") == "true"
+	opts := events.SubscribeOptions{From: from, Replay: r.FormValue("replay") == "true"}
 	// A client that wants to resume needs a position even if its watch ends before the first event.
 	bus, sendsStart := events.For(s.Node), withPositions && opts.From.IsZero() && !opts.Replay
 	if sendsStart {
-		var err error
 		if opts.From, err = bus.Position(topic); err != nil {
 			return nil, err
 		}

@@ -154,6 +154,7 @@ func (s *Server) handler() http.Handler {
 	route("GET /v1/watch-members", streamHandler(s.watchMembers))
 	route("POST "+publishPath, jsonHandler(s.publish), "topic", "replicas", "timeout")
 	route("GET /v1/watch-events", streamHandler(s.watchEvents), "topic", "from", "replay", "positions", "progress")
+	route("POST "+resumePath, streamHandler(s.watchEvents), "topic", "from", "replay", "positions", "progress")
 	route("POST /v1/join", http.HandlerFunc(s.join), "address", "timeout")
 	route("POST /v1/bootstrap", jsonHandler(s.bootstrap))
 	route("POST /v1/leave", jsonHandler(s.leave))

@@ -15,6 +15,11 @@ const (
 	// each line would fail on an empty one.
 	heartbeat = " "
 
+	// maxHeartbeats is the number of consecutive heartbeats after which the line ends, although it is blank. Go's
+	// bufio.Scanner and Python's asyncio limit a line to 64 KiB. The number is high because of the clients that fail on
+	// a blank line: a watch sends one only after more than eight days without an event.
+	maxHeartbeats = 48 << 10
+
 	// heartbeatInterval is well below the usual idle timeouts of proxies, which are 30 to 60 seconds.
 	heartbeatInterval = 15 * time.Second
 )
@@ -29,7 +34,7 @@ func streamHandler[T any](f func(*http.Request) (iter.Seq[T], error)) http.Handl
 			seq, err = f(r)
 		}
 		if err != nil {
-			writeError(w, r, err.Error(), statusCode(err))
+			respondError(w, r, err)
 			return
 		}
 		stream(w, r, seq, heartbeatInterval)
@@ -47,6 +52,7 @@ func stream[T any](w http.ResponseWriter, r *http.Request, seq iter.Seq[T], inte
 	}
 
 	writing := make(chan struct{}, 1) // has an element during a write, so that a heartbeat cannot split a value
+	padding := 0                      // number of heartbeats in the current line; guarded by writing
 	var heartbeats sync.WaitGroup
 	defer heartbeats.Wait()
 	defer c.cancel()
@@ -59,13 +65,18 @@ func stream[T any](w http.ResponseWriter, r *http.Request, seq iter.Seq[T], inte
 			default:
 				return true // a value is being sent, so the stream is not idle
 			}
-			_, err := io.WriteString(w, heartbeat)
+			text := heartbeat
+			if padding++; padding == maxHeartbeats {
+				text, padding = "\n", 0
+			}
+			_, err := io.WriteString(w, text)
 			return err == nil && flush() == nil
 		})
 	})
 	send := func(v T) bool {
 		writing <- struct{}{}
 		defer func() { <-writing }()
+		padding = 0
 		c.isSending.Store(true)
 		defer c.isSending.Store(false)
 		return writeJSON(w, v, "\n") == nil && flush() == nil

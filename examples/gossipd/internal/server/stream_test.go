@@ -1,11 +1,14 @@
 package server
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"iter"
 	"net/http"
 	"net/http/httptest"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -64,6 +67,34 @@ func TestStreamEndsWhenHeartbeatFails(t *testing.T) {
 		serveStream(&flushRecorder{ResponseRecorder: httptest.NewRecorder(), isBroken: func() bool { return time.Since(start) > 0 }})
 		if got := time.Since(start); got != 15*time.Second {
 			t.Errorf("the stream to a disconnected client ends after %v, want 15s", got)
+		}
+	})
+}
+
+// TestQuietStreamHasShortLines reads a stream that has pauses of up to 12 days, with the default limits of bufio.Scanner.
+func TestQuietStreamHasShortLines(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipping in short mode: sends 115,000 heartbeats")
+	}
+	synctest.Test(t, func(t *testing.T) {
+		const day = 24 * time.Hour
+		h := streamHandler(func(*http.Request) (iter.Seq[time.Duration], error) {
+			return func(yield func(time.Duration) bool) {
+				for _, pause := range []time.Duration{8 * day, 12 * day} {
+					time.Sleep(pause + time.Second) // between two heartbeats
+					yield(pause / day)
+				}
+			}, nil
+		})
+		w := httptest.NewRecorder()
+		newClients(ClientLimits{}).track(h).ServeHTTP(w, httptest.NewRequest("GET", "/v1/watch", nil))
+		var got []string
+		lines := bufio.NewScanner(w.Body)
+		for lines.Scan() {
+			got = append(got, strings.TrimSpace(lines.Text()))
+		}
+		if want := []string{"8", "", "12"}; !slices.Equal(got, want) || lines.Err() != nil {
+			t.Errorf("the lines are %q, %v, want %q", got, lines.Err(), want)
 		}
 	})
 }
