@@ -101,6 +101,8 @@ type snapshot struct {
 	attempts    []Attempt
 	storeError  error
 
+	addressError error // see Status.AddressError
+
 	// What keeps the node from being ready; see core.Core.MissingSeeds.
 	missingSeeds    []wire.Addr
 	hasPartialSeeds bool

@@ -27,7 +27,7 @@ type link struct {
 	conn   transport.Link
 	addr   transport.Addr // the dialed address, or the remote address of an accepted link
 	dialed bool
-	out    chan []byte   // frames for the writer: at most one of the core, which sends one at a time, and tickets
+	out    chan []byte   // frames for the writer: at most one of the core, which sends one at a time, and routes
 	credit chan struct{} // holds one token for each of this link's frames in the inbox
 	traffic
 
@@ -52,6 +52,7 @@ type link struct {
 	id         core.LinkID
 	node       NodeID      // the peer's ID, from its handshake
 	peerRun    uint64      // the peer's incarnation, from its handshake
+	instance   uint64      // identifies the peer's process, from its handshake
 	zone       string      // the peer's zone, from its descriptor
 	name       string      // the peer's name, from its handshake
 	limits     wire.Limits // the peer's size limits, from its handshake
@@ -72,6 +73,9 @@ type link struct {
 	reported  bool        // whether the core has emitted an event for this link
 	stopTimer func() bool // cancels the timeout that links.close sets for the final frame; may be nil
 
+	sentRoute   bool  // whether the writer has been given a wire.Route, whose sending the loop does not track
+	nextCheckAt int64 // monotonic time before which the peer's requests for an address check are ignored
+
 	// The field ctx is done when the link has closed. It is nil until callPort.share has been called for the link.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -82,7 +86,7 @@ type traffic struct{ sent, received atomic.Uint64 }
 
 // newLink wraps conn in a link. Its goroutines are started later, by links.serve.
 func newLink(conn transport.Link, addr transport.Addr, dialed bool) *link {
-	k := &link{conn: conn, addr: addr, dialed: dialed, out: make(chan []byte, 1+maxQueuedTickets),
+	k := &link{conn: conn, addr: addr, dialed: dialed, out: make(chan []byte, 1+maxQueuedRoutes),
 		credit: make(chan struct{}, maxQueuedFrames), open: new(atomic.Pointer[link])}
 	k.open.Store(k)
 	return k
@@ -209,7 +213,7 @@ func (l *links) close(id core.LinkID) {
 	}
 	k.closing = true
 	close(k.out)
-	if k.sending || k.ctx != nil { // in the second case, the writer may be sending a ticket
+	if k.sending || k.sentRoute {
 		k.stopTimer = l.jobs.After(l.cfg.Timers.Ping, func() { l.closeNow(k) }).Stop
 	}
 }

@@ -304,7 +304,16 @@ func (p *callPort) dial(ctx context.Context, addr transport.Addr, to NodeID, rou
 	}
 }
 
-func (p *callPort) dialOnce(ctx context.Context, addr transport.Addr, to NodeID, route wire.Route) (a *answer, err error) {
+func (p *callPort) dialOnce(ctx context.Context, addr transport.Addr, to NodeID, route wire.Route) (*answer, error) {
+	k, err := p.connect(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	return p.greet(ctx, k, to, route)
+}
+
+// connect opens a connection to addr that the core does not know of. The caller must close it.
+func (p *callPort) connect(ctx context.Context, addr transport.Addr) (*callLink, error) {
 	var conn transport.Link
 	var names []string
 	if p.sched != nil {
@@ -325,5 +334,5 @@ func (p *callPort) dialOnce(ctx context.Context, addr transport.Addr, to NodeID,
 		}
 		return nil, err
 	}
-	return p.greet(ctx, p.watch(conn, addr, names), to, route)
+	return p.watch(conn, addr, names), nil
 }

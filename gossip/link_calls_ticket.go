@@ -20,8 +20,8 @@ import (
 // node which link the connection belongs to, and thereby who the peer is, even if a load balancer has led the connection
 // to a third node, which then relays it. The ordinary handshake follows, and begins at the caller. This is rule K8.
 
-// maxQueuedTickets is the maximum number of tickets that may wait for the writer of a link.
-const maxQueuedTickets = 63
+// maxQueuedRoutes is the maximum number of tickets and other routes that may wait for the writer of a link.
+const maxQueuedRoutes = 63
 
 var errLinkClosed = fmt.Errorf("%w: the gossip link has closed", errNoRoute)
 
@@ -61,7 +61,7 @@ func (p *callPort) newTicket() uint64 {
 func (p *callPort) openAlong(ctx context.Context, s sharedLink) (*callLink, error) {
 	ticket := p.newTicket()
 	var err error
-	if !p.onLoop(ticket, func() { err = p.links.sendTicket(s.link, ticket) }) {
+	if !p.onLoop(ticket, func() { err = p.links.sendRoute(s.link, wire.Route{Ticket: ticket}) }) {
 		return nil, ErrStopped
 	} else if err != nil {
 		return nil, err
@@ -69,15 +69,16 @@ func (p *callPort) openAlong(ctx context.Context, s sharedLink) (*callLink, erro
 	return p.connectAlong(ctx, s, ticket)
 }
 
-// sendTicket passes a ticket to the writer of k. It leaves room for a frame of the core, so that links.send never blocks.
-func (l *links) sendTicket(k *link, ticket uint64) error {
+// sendRoute passes a route to the writer of k. It leaves room for a frame of the core, so that links.send never blocks.
+func (l *links) sendRoute(k *link, route wire.Route) error {
 	switch {
 	case k.closing:
 		return errLinkClosed
-	case len(k.out) >= maxQueuedTickets:
+	case len(k.out) >= maxQueuedRoutes:
 		return fmt.Errorf("%w: the gossip link is congested", errNoRoute)
 	}
-	k.out <- wire.AppendRoute(nil, wire.Route{Ticket: ticket})
+	k.sentRoute = true
+	k.out <- wire.AppendRoute(nil, route)
 	return nil
 }
 

@@ -126,7 +126,7 @@ func (g *Gossip) read(k *link) {
 		if !bad && wire.IsRoute(raw) {
 			if route, err := wire.DecodeRoute(raw); err == nil {
 				k.credit <- struct{}{}
-				if !g.inbox.put(message{kind: inTicket, link: k, body: route.Ticket}) {
+				if !g.inbox.put(message{kind: inRoute, link: k, body: route}) {
 					return
 				}
 				continue
@@ -197,7 +197,7 @@ func (g *Gossip) sendFrame(k *link, frame []byte) (err error) {
 	err = tasks.ErrGoexit
 	defer func() {
 		switch {
-		case err == nil && wire.IsRoute(frame): // a ticket, which the core does not know of
+		case err == nil && wire.IsRoute(frame): // the core does not know of such a frame
 		case err == nil:
 			g.stats.framesSent.Add(1)
 			g.stats.bytesSent[k.relation].Add(uint64(len(frame)))

@@ -42,6 +42,7 @@ func (l *loop) handleEvent(e core.Event) {
 		if k != nil {
 			l.warnings.compareLimits(peer, k.limits)
 			l.evictions.linkUp(k, peer)
+			l.addressCheck.linkUp(k)
 		}
 	case core.LinkDown:
 		l.linkDown(k, peer, e)
@@ -152,6 +153,7 @@ func (l *loop) handleEvent(e core.Event) {
 		l.memberLog.suspected(peer)
 	case core.Refuting:
 		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "refuted a suspicion that this node has failed", Peer: peer.logged()})
+		l.addressCheck.schedule(checkDelay) // a member that fails to dial this node suspects it
 	case core.LimitHit:
 		stats.limitHits.Add(1)
 		err := l.g.infosError()

@@ -25,6 +25,7 @@
 //     to it. loop_tidy.go frees unused memory.
 //   - link.go, link_dial.go, link_io.go: open links, dialing, and the goroutines that read and write frames.
 //   - dial_only.go: the links of nodes that cannot be dialed.
+//   - address_check.go: finding out that peers cannot dial this node.
 //   - link_calls.go, link_calls_hello.go, link_calls_dial.go: accepting and opening the connections of package calls.
 //   - link_calls_ticket.go, link_calls_relay.go: call connections to members that cannot be dialed.
 //   - link_calls_watch.go: closing the call connections whose path is dead.
@@ -99,6 +100,7 @@ type loop struct {
 	memberLog     memberLog
 	departures    departures
 	reachability  reachability
+	addressCheck  addressCheck
 	warnings      warnings
 	evictions     evictions
 	lag           lagReporter
@@ -164,6 +166,8 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l.departures = departures{loopEnv: e, core: &l.core, publishChanges: l.publishChanges}
 	l.reachability = reachability{loopEnv: e, roster: &g.roster, addressOf: g.GetNodeIDAddress,
 		checking: make(map[NodeID]bool)}
+	l.addressCheck = addressCheck{loopEnv: e, state: &l.state, links: &l.links, port: &g.callPort, resolvers: l.resolvers,
+		advertisedAddr: g.advertisedAddr, instance: cfg.Instance}
 
 	// Entries.
 	l.subscriptions = subscriptions{loopEnv: e, calls: l.calls, commands: &g.commands, records: g.records,
@@ -192,7 +196,7 @@ func (l *loop) handle(m message) {
 		m.link.heardAt = l.batchTakenAt
 		if f.Hello != nil {
 			m.link.name, m.link.limits, m.link.caps = sanitizeName(f.Hello.Name), f.Hello.Limits, f.Hello.Caps
-			m.link.omitsPing, m.link.peerRun = f.Hello.PingInterval == 0, f.Hello.Incarnation
+			m.link.omitsPing, m.link.peerRun, m.link.instance = f.Hello.PingInterval == 0, f.Hello.Incarnation, f.Hello.Instance
 			l.links.identify(m.link, NodeID(f.NodeID))
 			m.link.reason, m.link.isDialOnly = f.Hello.Reason, f.Hello.DialOnly
 			l.identity.noteHello(m.link, f)
@@ -217,9 +221,11 @@ func (l *loop) handle(m message) {
 		} else {
 			l.links.accepted(m.link)
 		}
-	case inTicket:
+	case inRoute:
 		<-m.link.credit
-		l.g.callPort.receiveTicket(m.link, m.body.(uint64))
+		route := m.body.(wire.Route)
+		l.g.callPort.receiveTicket(m.link, route.Ticket)
+		l.addressCheck.receive(m.link, route)
 	case inCommand:
 		l.handleCommand(m.body.(*command))
 	case inRegister:

@@ -14,7 +14,7 @@ const (
 	inMaintain                        // let the extensions update their entries
 	inQuery                           // run the func(*loop) in body on the loop
 	inLinked                          // a link was opened; body is its *dialing, or nil for an incoming link
-	inTicket                          // the peer of a link has sent the ticket in body
+	inRoute                           // the peer of a link has sent the wire.Route in body
 
 	// The remaining kinds come from the application. They are handled in the order in which they were queued.
 	inCommand    // process the *command in body

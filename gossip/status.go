@@ -102,6 +102,12 @@ type Status struct {
 	// usually because the port is blocked or the address is wrong. Such members stay connected only through the
 	// links that they open themselves.
 	Unreachable []Attempt
+
+	// AddressError is not nil while this node's peers cannot dial it at its advertised address. Its text says why, at
+	// which address they see the node, and what to change. The node asks its peers to dial it when its links change, and
+	// normally knows within 40 seconds. It does not ask peers that run an earlier release, and a node that sets
+	// [Config.DialOnly] does not ask at all. AddressError does not affect Ready.
+	AddressError error
 }
 
 // A LinkStatus describes a link, which is a connection between this node and a peer.
@@ -158,6 +164,7 @@ func (g *Gossip) Status() Status {
 	}
 	if s.running {
 		status.CaughtUp, status.Lag, status.Withheld = s.caughtUp, s.lag, int(g.withheld.Load())
+		status.AddressError = s.addressError
 		for w := range g.watches.Range {
 			status.CallbacksPending += w.(*watch).backlog()
 		}

@@ -1701,14 +1701,20 @@ func (x *Call) GetPingAt() uint64 {
 }
 
 // Route leads a call connection to a node that the caller cannot dial. On a gossip link, it has only a ticket, and asks
-// for a new connection between the two nodes, on which the sender will be the caller.
+// for a new connection between the two nodes, on which the sender will be the caller. It also carries the requests and
+// responses of an address check over a gossip link.
 type Route struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	To            uint64                 `protobuf:"varint,1,opt,name=to,proto3" json:"to,omitempty"`          // the node that the Hello is meant for; any other node that receives it acts as a relay
-	Ticket        uint64                 `protobuf:"fixed64,2,opt,name=ticket,proto3" json:"ticket,omitempty"` // a random number that pairs the connection with a gossip link; another handshake follows
-	Relays        uint64                 `protobuf:"varint,3,opt,name=relays,proto3" json:"relays,omitempty"`  // the number of relays that the Hello has passed
-	Hello         []byte                 `protobuf:"bytes,4,opt,name=hello,proto3" json:"hello,omitempty"`     // from a relay, the frame with the Hello of the node at the other end of the connection
-	Names         [][]byte               `protobuf:"bytes,5,rep,name=names,proto3" json:"names,omitempty"`     // from a relay, the names under which that node is authenticated
+	To            uint64                 `protobuf:"varint,1,opt,name=to,proto3" json:"to,omitempty"`                      // the node that the Hello is meant for; any other node that receives it acts as a relay
+	Ticket        uint64                 `protobuf:"fixed64,2,opt,name=ticket,proto3" json:"ticket,omitempty"`             // a random number that pairs the connection with a gossip link; another handshake follows
+	Relays        uint64                 `protobuf:"varint,3,opt,name=relays,proto3" json:"relays,omitempty"`              // the number of relays that the Hello has passed
+	Hello         []byte                 `protobuf:"bytes,4,opt,name=hello,proto3" json:"hello,omitempty"`                 // from a relay, the frame with the Hello of the node at the other end of the connection
+	Names         [][]byte               `protobuf:"bytes,5,rep,name=names,proto3" json:"names,omitempty"`                 // from a relay, the names under which that node is authenticated
+	Check         uint64                 `protobuf:"varint,6,opt,name=check,proto3" json:"check,omitempty"`                // asks the receiver to dial the sender's advertised address; the number identifies the check
+	Checked       uint64                 `protobuf:"varint,7,opt,name=checked,proto3" json:"checked,omitempty"`            // the number of the check to which the remaining fields respond
+	Failure       []byte                 `protobuf:"bytes,8,opt,name=failure,proto3" json:"failure,omitempty"`             // why the dial did not reach the node that asked for it; empty if it did
+	SeenAt        []byte                 `protobuf:"bytes,9,opt,name=seen_at,json=seenAt,proto3" json:"seen_at,omitempty"` // with a failure, the address at which the sender sees that node
+	Misplaced     bool                   `protobuf:"varint,10,opt,name=misplaced,proto3" json:"misplaced,omitempty"`       // with a failure, another node has responded, or seen_at is not the advertised host
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1776,6 +1782,41 @@ func (x *Route) GetNames() [][]byte {
 		return x.Names
 	}
 	return nil
+}
+
+func (x *Route) GetCheck() uint64 {
+	if x != nil {
+		return x.Check
+	}
+	return 0
+}
+
+func (x *Route) GetChecked() uint64 {
+	if x != nil {
+		return x.Checked
+	}
+	return 0
+}
+
+func (x *Route) GetFailure() []byte {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *Route) GetSeenAt() []byte {
+	if x != nil {
+		return x.SeenAt
+	}
+	return nil
+}
+
+func (x *Route) GetMisplaced() bool {
+	if x != nil {
+		return x.Misplaced
+	}
+	return false
 }
 
 // Fragment is one piece of an encoded Request or Response. The pieces of a frame are sent in order. Unfragmented
@@ -3283,13 +3324,19 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	" \x01(\x04R\x04ping\x12\x12\n" +
 	"\x04pong\x18\v \x01(\x04R\x04pong\x12\x16\n" +
 	"\x06retire\x18\f \x01(\bR\x06retire\x12\x17\n" +
-	"\aping_at\x18\r \x01(\x04R\x06pingAt\"s\n" +
+	"\aping_at\x18\r \x01(\x04R\x06pingAt\"\xf4\x01\n" +
 	"\x05Route\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\x04R\x02to\x12\x16\n" +
 	"\x06ticket\x18\x02 \x01(\x06R\x06ticket\x12\x16\n" +
 	"\x06relays\x18\x03 \x01(\x04R\x06relays\x12\x14\n" +
 	"\x05hello\x18\x04 \x01(\fR\x05hello\x12\x14\n" +
-	"\x05names\x18\x05 \x03(\fR\x05names\"Z\n" +
+	"\x05names\x18\x05 \x03(\fR\x05names\x12\x14\n" +
+	"\x05check\x18\x06 \x01(\x04R\x05check\x12\x18\n" +
+	"\achecked\x18\a \x01(\x04R\achecked\x12\x18\n" +
+	"\afailure\x18\b \x01(\fR\afailure\x12\x17\n" +
+	"\aseen_at\x18\t \x01(\fR\x06seenAt\x12\x1c\n" +
+	"\tmisplaced\x18\n" +
+	" \x01(\bR\tmisplaced\"Z\n" +
 	"\bFragment\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x04R\x04size\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x04R\x06offset\x12\x12\n" +

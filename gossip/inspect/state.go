@@ -58,6 +58,8 @@ type node struct {
 	StoreError  string  `json:"store_error,omitempty"` // the error of the last Store write, if it failed
 	Certificate string  `json:"certificate,omitempty"` // the problem found by transport.CheckTLS, if any
 
+	AddressError string `json:"address_error,omitempty"` // why peers cannot dial this node, if they cannot
+
 	// The remaining fields correspond to Status.Lag and Status.Withheld.
 	LagSince  time.Time `json:"lag_since,omitzero"`
 	LagWrites uint64    `json:"lag_writes"`
@@ -136,6 +138,9 @@ func (h *handler) state() state {
 	}
 	if status.StoreError != nil {
 		s.Node.StoreError = status.StoreError.Error()
+	}
+	if status.AddressError != nil {
+		s.Node.AddressError = status.AddressError.Error()
 	}
 	if err := transport.CheckTLS(h.opts.TLS); err != nil {
 		s.Node.Certificate = err.Error()

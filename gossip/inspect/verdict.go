@@ -72,6 +72,9 @@ func assess(s *state) verdict {
 		say(levelError, "The cluster is partitioned, or is recovering from a partition.",
 			"This node has links, but no longer receives updates from the node that publishes the sentinel.")
 	}
+	if s.Node.AddressError != "" {
+		say(levelWarning, "Other nodes cannot reach this node at its advertised address.", "Cause: "+s.Node.AddressError+".")
+	}
 	if s.Node.StoreError != "" {
 		say(levelWarning, "This node cannot write to its Store: "+s.Node.StoreError+".",
 			"Check disk space and permissions. The node keeps running and retries every minute. "+

@@ -159,6 +159,25 @@ func TestVerdictOfFullDisk(t *testing.T) {
 	})
 }
 
+// misplaced is a transport that advertises an address at which nothing listens.
+type misplaced struct{ transport.Transport }
+
+func (misplaced) Addr() transport.Addr { return transport.MakeAddr("mem", "void") }
+
+func TestVerdictOfUnreachableNode(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		nodetest.Start(t, nodetest.Config(net, 1))
+		cfg := nodetest.Config(net, 2)
+		cfg.Transport = misplaced{cfg.Transport}
+		g := nodetest.Start(t, cfg)
+		pass(45 * time.Second)
+		wantVerdict(t, g, "warning", "Other nodes cannot reach this node at its advertised address.")
+		if d := readState(t, g).Verdict.Details; len(d) == 0 || !strings.Contains(d[0], "see this node at n2") {
+			t.Errorf("details are %q, want the address at which the peer sees the node", d)
+		}
+	})
+}
+
 func TestVerdictOfNodeWithoutLink(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		why := errors.New("no such host <db>")

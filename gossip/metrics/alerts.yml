@@ -141,6 +141,17 @@ groups:
             Writes arrive more slowly than they are made. If grapevine_lag_writes is falling, wait. Otherwise,
             write less, or give the node more bandwidth or CPU.
 
+      - alert: GrapevineAddressUnreachable
+        expr: grapevine_address_unreachable == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The peers of {{ $labels.instance }} cannot dial its advertised address"
+          description: >-
+            The node's log and status page name the address at which its peers see it. Open its port, correct
+            Config.Advertise (for gossipd, --advertise), or set Config.DialOnly (--dial-only).
+
       - alert: GrapevineInfosWithheld
         expr: grapevine_infos_withheld > 0
         for: 5m

@@ -121,6 +121,16 @@ tests:
         eval_time: 40m
         exp_samples: [{labels: '{alertname="GrapevineLagging", job="j", instance="bad"}', value: 1}]
 
+  - name: GrapevineAddressUnreachable
+    interval: 30s
+    input_series:
+      - {series: 'grapevine_address_unreachable{job="j",instance="bad"}', values: '0x10 1x11 0x20'}
+      - {series: 'grapevine_address_unreachable{job="j",instance="good"}', values: '0x10 1x8 0x20'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="GrapevineAddressUnreachable", job="j", instance="bad"}', value: 1}]
+
   - name: GrapevineInfosWithheld
     interval: 30s
     input_series:

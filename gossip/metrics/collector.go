@@ -231,6 +231,8 @@ func gauges(s gossip.Status) []single[float64] {
 			truth(s.Ready)},
 		{"partitioned", "1 if the node has no links although its resolvers list other nodes, " +
 			"or if the sentinel has expired, else 0.", truth(s.Partitioned)},
+		{"address_unreachable", "1 if the node's peers cannot dial it at its advertised address, else 0.",
+			truth(s.AddressError != nil)},
 		{"caught_up", "1 if the node is running and has the entries that the cluster had when it joined, else 0.",
 			truth(s.CaughtUp)},
 		{"lag_writes", "Writes that peers are known to have and the node does not, while it is behind or joining. " +

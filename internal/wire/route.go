@@ -10,18 +10,29 @@ import (
 // must carry.
 const maxRoute = 60 << 10
 
-// Route says where a call connection leads. The message with the same name in package gossippb documents the fields.
+// Route says where a call connection leads, or belongs to an address check. The message with the same name in package
+// gossippb documents the fields.
 type Route struct {
 	To     uint64
 	Ticket uint64
 	Relays uint64
 	Hello  []byte
 	Names  []string
+	AddressCheck
+}
+
+// AddressCheck holds the fields of a Route that ask for an address check or respond to one.
+type AddressCheck struct {
+	Check     uint64
+	Checked   uint64
+	Failure   string
+	SeenAt    string
+	Misplaced bool
 }
 
 // AppendRoute appends r to the frame b. It appends nothing if r is empty.
 func AppendRoute(b []byte, r Route) []byte {
-	if r.To == 0 && r.Ticket == 0 && r.Relays == 0 && len(r.Hello) == 0 && len(r.Names) == 0 {
+	if r.To == 0 && r.Ticket == 0 && r.Relays == 0 && len(r.Hello) == 0 && len(r.Names) == 0 && r.AddressCheck == (AddressCheck{}) {
 		return b
 	}
 	b, at := begin(b, frameRoute)
@@ -32,6 +43,11 @@ func AppendRoute(b []byte, r Route) []byte {
 	for _, name := range r.Names {
 		b = protowire.AppendString(protowire.AppendVarint(b, routeNames), name)
 	}
+	b = appendUint(b, routeCheck, r.Check)
+	b = appendUint(b, routeChecked, r.Checked)
+	b = appendString(b, routeFailure, r.Failure)
+	b = appendString(b, routeSeenAt, r.SeenAt)
+	b = appendBool(b, routeMisplaced, r.Misplaced)
 	return end(b, at)
 }
 
@@ -71,6 +87,16 @@ func DecodeRoute(frame []byte) (route Route, err error) {
 			route.Hello = bytes.Clone(r.bytes())
 		case routeNames:
 			route.Names = append(route.Names, string(r.bytes()))
+		case routeCheck:
+			route.Check = r.v
+		case routeChecked:
+			route.Checked = r.v
+		case routeFailure:
+			route.Failure = string(r.bytes())
+		case routeSeenAt:
+			route.SeenAt = string(r.bytes())
+		case routeMisplaced:
+			route.Misplaced = r.v != 0
 		}
 	}
 	return route, r.err

@@ -35,6 +35,8 @@ func TestRouteLimits(t *testing.T) {
 // FuzzDecodeRoute checks that package protobuf reads an accepted frame, and its re-encoding, as DecodeRoute does.
 func FuzzDecodeRoute(f *testing.F) {
 	f.Add(wire.AppendRoute(nil, wire.Route{Ticket: 1 << 63}))
+	f.Add(wire.AppendRoute(nil, wire.Route{AddressCheck: wire.AddressCheck{
+		Check: 1, Checked: 300, Failure: "refused\xff", SeenAt: "10.0.0.5", Misplaced: true}}))
 	f.Add(wire.AppendRoute(wire.AppendHello(nil, 1, wire.Addr{}, &wire.Hello{Reason: wire.ForCalls}, false),
 		wire.Route{To: 300, Relays: 1, Hello: make([]byte, 200), Names: []string{"web-1", "", "\xff"}}))
 	f.Fuzz(func(t *testing.T, frame []byte) {
@@ -45,7 +47,8 @@ func FuzzDecodeRoute(f *testing.F) {
 			}
 			return
 		}
-		got := &gossippb.Route{To: r.To, Ticket: r.Ticket, Relays: r.Relays, Hello: r.Hello}
+		got := &gossippb.Route{To: r.To, Ticket: r.Ticket, Relays: r.Relays, Hello: r.Hello,
+			Check: r.Check, Checked: r.Checked, Failure: []byte(r.Failure), SeenAt: []byte(r.SeenAt), Misplaced: r.Misplaced}
 		for _, name := range r.Names {
 			got.Names = append(got.Names, []byte(name))
 		}

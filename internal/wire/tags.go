@@ -45,6 +45,12 @@ const (
 	routeHello  = 4<<3 | typeBytes
 	routeNames  = 5<<3 | typeBytes
 
+	routeCheck     = 6<<3 | typeVarint
+	routeChecked   = 7<<3 | typeVarint
+	routeFailure   = 8<<3 | typeBytes
+	routeSeenAt    = 9<<3 | typeBytes
+	routeMisplaced = 10<<3 | typeVarint
+
 	callID      = 1<<3 | typeVarint
 	callKind    = 2<<3 | typeVarint
 	callMethod  = 3<<3 | typeBytes

@@ -220,6 +220,9 @@ type Status struct {
 	// Encryption is "none", "shared keys" or "certificates". It is empty if the daemon is too old to report it.
 	Encryption string `json:"encryption,omitempty"`
 
+	// AddressError says why the node's peers cannot dial it at its advertised address, and what to change.
+	AddressError string `json:"address_error,omitempty"`
+
 	// Lag is nil if the daemon is too old to measure lag.
 	Lag *Lag `json:"lag,omitempty"`
 	// Withheld is the number of keys that the node is missing because their values exceed the --max-value of

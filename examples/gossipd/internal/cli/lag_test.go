@@ -81,3 +81,19 @@ func TestWithheldKeys(t *testing.T) {
 		}
 	}
 }
+
+// TestStatusOfUnreachableNode checks that "gossipd status" shows why peers cannot dial the node.
+func TestStatusOfUnreachableNode(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, `{"ready":true,"address_error":"set --advertise"}`)
+	}))
+	defer server.Close()
+	var stdout bytes.Buffer
+	cmd := NewCommand("test")
+	cmd.SetOut(&stdout)
+	cmd.SetArgs([]string{"status", "--api", server.Listener.Addr().String()})
+	err := cmd.ExecuteContext(t.Context())
+	if want := "reachable no: set --advertise"; err != nil || !strings.Contains(strings.Join(strings.Fields(stdout.String()), " "), want) {
+		t.Errorf("gossipd status = %q, %v, want a row %q", &stdout, err, want)
+	}
+}

@@ -132,6 +132,9 @@ func printStatus(w io.Writer, s api.Status) {
 	if s.Partitioned {
 		rows = append(rows, []string{"partitioned", "yes: this node cannot reach the rest of the cluster"})
 	}
+	if s.AddressError != "" {
+		rows = append(rows, []string{"reachable", "no: " + s.AddressError})
+	}
 	if s.Lag != nil && *s.Lag != (api.Lag{}) {
 		rows = append(rows, []string{"behind by", s.Lag.String()})
 	}

@@ -137,6 +137,9 @@ func (s *Server) status(r *http.Request) (any, error) {
 	for _, f := range st.Attempts {
 		shown.Failures = append(shown.Failures, f.String())
 	}
+	if st.AddressError != nil {
+		shown.AddressError = st.AddressError.Error()
+	}
 	if st.StoreError != nil {
 		shown.StoreError = st.StoreError.Error()
 	}
