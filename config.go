@@ -48,7 +48,9 @@ type Config struct {
 	Listen string
 
 	// Advertise is the address that other nodes dial, as "host:port", or as "host" to use the listening port. The
-	// default is the listening address or, if the node listens on all interfaces, the machine's private address.
+	// default is the listening address or, if the node listens on all interfaces, the machine's private address,
+	// or its only one. Start logs a warning if that choice is a guess or a loopback address, and if the address is public
+	// and neither Keys nor TLS is set. If peers cannot dial the address, see [gossip.Status.AddressError].
 	Advertise string
 
 	// Seeds lists where to find other nodes: addresses, DNS names, or anything else that [resolver.Parse] accepts.

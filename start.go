@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
+	"net/netip"
 	"os"
 	"strings"
 	"time"
@@ -57,7 +59,7 @@ func hint(err error) string {
 	case errors.Is(err, gossip.ErrOtherCluster):
 		return " (check Config.Cluster and Config.Seeds)"
 	case errors.Is(err, gossip.ErrDuplicateNodeID):
-		return " (each node needs its own Config.Name)"
+		return " (each node needs its own Config.Name, which defaults to the address in Config.Advertise)"
 	case errors.Is(err, gossip.ErrOtherStore):
 		return " (Config.Dir or Config.Store was used with another Name or Cluster)"
 	}
@@ -76,6 +78,7 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	if c.Configure != nil {
 		c.Configure(&cfg)
 	}
+	c.warnAboutAddress(cfg.Logger, n.transport)
 	setIdentity(&cfg, n.transport.Addr())
 	if n.Gossip, err = gossip.New(cfg); err != nil {
 		return err
@@ -249,6 +252,28 @@ func listen(c *Config) (transport.Transport, error) {
 		return nil, fmt.Errorf("%s: %w", strings.Join(fields, " or "), err)
 	}
 	return t, nil
+}
+
+// warnAboutAddress logs what may be wrong with the address of t, if t is the default transport.
+func (c *Config) warnAboutAddress(log *slog.Logger, t transport.Transport) {
+	stream, ok := t.(*streamtransport.Transport)
+	at, err := netip.ParseAddrPort(t.Addr().String())
+	if !ok || err != nil || log == nil || c.Transport != nil || c.DialOnly {
+		return
+	}
+	host, _, _ := net.SplitHostPort(c.Listen)
+	isLocalOnPurpose := c.Advertise != "" || strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
+	switch doubt := stream.CheckAddr(); {
+	case at.Addr().IsLoopback() && !isLocalOnPurpose: // the network is down, or /etc/hosts maps the host name to loopback
+		log.Warn("other machines cannot reach this node on a loopback address; "+
+			"set Config.Advertise, or start it after the network is up", "addr", at)
+	case doubt != nil:
+		log.Warn("the advertised address is a guess; set Config.Advertise", "addr", at, "err", doubt)
+	}
+	if endpoint.IsPublic(at.Addr()) && c.Keys == nil && c.TLS == nil {
+		log.Warn("node advertises a public address without encryption, so anyone can join, read and write; "+
+			"set Config.Keys or Config.TLS", "addr", at)
+	}
 }
 
 // setIdentity gives a node without a name one that is based on its address. The host name would not do, because

@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/storage/filestore"
@@ -304,4 +305,45 @@ func TestLinksNoGRPC(t *testing.T) {
 			t.Errorf("package grapevine depends on %s", pkg)
 		}
 	}
+}
+
+// TestStartWarnsAboutAddress checks that a public address gets a warning unless the links are encrypted. Nothing dials it.
+func TestStartWarnsAboutAddress(t *testing.T) {
+	for _, tt := range []struct {
+		cfg   grapevine.Config
+		warns bool
+	}{
+		{grapevine.Config{Advertise: "203.0.113.5:7946"}, true},
+		{grapevine.Config{Advertise: "[2001:db8::5]:7946"}, true},
+		{grapevine.Config{Advertise: "203.0.113.5:7946", Keys: keys("a")}, false},
+		{grapevine.Config{Advertise: "10.0.0.5:7946"}, false},
+		{grapevine.Config{Advertise: "100.64.0.5:7946"}, false},
+		{grapevine.Config{}, false},
+	} {
+		var log nodetest.Log
+		tt.cfg.Cluster, tt.cfg.Listen, tt.cfg.Logger = "test", anyPort, log.Logger(slog.LevelWarn)
+		n, err := grapevine.Start(t.Context(), tt.cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		nodetest.Must(t, n.Close())
+		if got := log.String(); strings.Contains(got, "public address without encryption") != tt.warns || !tt.warns && got != "" {
+			t.Errorf("with Advertise %q and %d keys, the log is %q; want a warning: %t", tt.cfg.Advertise, len(tt.cfg.Keys), got, tt.warns)
+		}
+	}
+}
+
+// TestNewAddressKeepsIdentity restarts a node without a Name at another address, as an upgrade that chooses a better
+// address does. The node must keep its ID and its entries.
+func TestNewAddressKeepsIdentity(t *testing.T) {
+	cfg := grapevine.Config{Listen: anyPort, Advertise: "10.0.2.15", Dir: t.TempDir(), Persist: []string{"flag:"}}
+	before := start(t, cfg)
+	nodetest.MustAdd(t, before.Gossip, "flag:a", "on")
+	nodetest.Must(t, before.Close())
+	cfg.Advertise = "192.168.56.11"
+	after := start(t, cfg)
+	if got, want := after.GetNodeID(), before.GetNodeID(); got != want {
+		t.Errorf("the node ID is %d, want %d as before", got, want)
+	}
+	nodetest.WantInfo(t, after.Gossip, "flag:a", "on")
 }

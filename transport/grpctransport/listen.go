@@ -30,11 +30,12 @@ func listen(address string, opts *Options) (*Transport, error) {
 		return nil, err
 	}
 	o := opts.orDefault()
-	var err error
 	hasDialer := opts != nil && opts.Dialer != nil
-	if o.Listener, o.Advertise, err = endpoint.Listen(address, o.Listener, o.Advertise, hasDialer); err != nil {
+	listener, choice, err := endpoint.Listen(address, o.Listener, o.Advertise, hasDialer)
+	if err != nil {
 		return nil, err
 	}
+	o.Listener, o.Advertise = listener, choice.Addr
 	t := newTransport(o)
 	t.server = newServer(o, t.refused)
 	t.register(t.server.grpc)

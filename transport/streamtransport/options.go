@@ -43,7 +43,8 @@ type Options struct {
 	// TCP address without a port gets the listening port, unless Dialer is set.
 	//
 	// If the listening address is a wildcard, such as ":7946", Listen picks one of the machine's addresses: the
-	// private address on the default route's interface, or the only address there is. If the choice is ambiguous,
+	// private address on the default route's interface, or else that of another network card, or the only address there
+	// is. It avoids the addresses that are known to work only on their own machine. If the choice is ambiguous,
 	// Listen returns an error that lists the candidates.
 	Advertise transport.Addr
 

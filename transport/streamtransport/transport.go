@@ -34,6 +34,7 @@ const (
 // Transport is a [transport.Transport] over byte streams. Create one with [Listen]. It is safe for concurrent use.
 type Transport struct {
 	opts      Options
+	doubt     error       // the result of CheckAddr
 	acceptTLS *tls.Config // TLS configuration for accepted links; nil means plaintext
 	accepted  chan *link
 	closing   context.Context
@@ -69,10 +70,12 @@ func listen(address string, opts *Options) (*Transport, error) {
 		return nil, err
 	}
 	hasDialer := opts != nil && opts.Dialer != nil
-	if o.Listener, o.Advertise, err = endpoint.Listen(address, o.Listener, o.Advertise, hasDialer); err != nil {
+	listener, choice, err := endpoint.Listen(address, o.Listener, o.Advertise, hasDialer)
+	if err != nil {
 		return nil, err
 	}
-	t := &Transport{opts: o, accepted: make(chan *link, backlog), conns: make(map[net.Conn]struct{})}
+	o.Listener, o.Advertise = listener, choice.Addr
+	t := &Transport{opts: o, doubt: choice.Doubt, accepted: make(chan *link, backlog), conns: make(map[net.Conn]struct{})}
 	if o.TLS != nil {
 		t.acceptTLS = endpoint.AcceptTLS(o.TLS)
 	}
@@ -83,6 +86,11 @@ func listen(address string, opts *Options) (*Transport, error) {
 
 // Addr returns the address that peers dial.
 func (t *Transport) Addr() transport.Addr { return t.opts.Advertise }
+
+// CheckAddr returns an error if [Listen] had to pick Addr among the machine's addresses, and other machines may be unable
+// to reach it: it is a guess, or a loopback address. The error is meant to be logged as a warning, and setting
+// [Options.Advertise] prevents it. CheckAddr performs no I/O.
+func (t *Transport) CheckAddr() error { return t.doubt }
 
 // MaxFrame returns Options.MaxFrame.
 func (t *Transport) MaxFrame() int { return t.opts.MaxFrame }

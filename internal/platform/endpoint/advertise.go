@@ -4,12 +4,10 @@
 package endpoint
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -85,150 +83,41 @@ func isName(s string) bool {
 	return strings.ContainsFunc(s, unicode.IsLetter) && !strings.ContainsFunc(s, isForeign)
 }
 
+// A Choice is the address that a transport advertises.
+type Choice struct {
+	Addr transport.Addr
+
+	// Doubt is nil unless Addr was picked among the machine's addresses, and other machines may be unable to reach it.
+	Doubt error
+}
+
 // Advertised returns the address that peers should dial to reach a listener at the given address. For a wildcard
 // address, it picks one of the machine's IP addresses.
-func Advertised(listening net.Addr) (transport.Addr, error) {
+func Advertised(listening net.Addr) (Choice, error) {
 	if socket, ok := listening.(*net.UnixAddr); ok && !strings.HasPrefix(socket.Name, "@") {
 		// Advertise an absolute path, because peers may have a different working directory.
 		if path, err := filepath.Abs(socket.Name); err == nil {
-			return transport.MakeAddr("unix", path), nil
+			return Choice{Addr: transport.MakeAddr("unix", path)}, nil
 		}
 	}
 	bound, ok := listening.(*net.TCPAddr)
 	if !ok || !bound.IP.IsUnspecified() {
-		return transport.MakeAddr(listening.Network(), listening.String()), nil
+		return Choice{Addr: transport.MakeAddr(listening.Network(), listening.String())}, nil
 	}
 	locals, err := localAddrs()
 	if err != nil {
-		return transport.Addr{}, fmt.Errorf("peers cannot dial %s: Advertise is needed: %w", bound, err)
+		return Choice{}, fmt.Errorf("peers cannot dial %s: Advertise is needed: %w", bound, err)
 	}
 	if bound.IP.To4() != nil {
 		locals = slices.DeleteFunc(locals, func(l localAddr) bool { return !l.ip.Is4() })
 	}
-	ip, err := chooseAddr(locals)
+	ip, doubt, err := chooseAddr(locals)
 	if err != nil {
-		return transport.Addr{}, fmt.Errorf("peers cannot dial %s: %w", bound, err)
+		return Choice{}, fmt.Errorf("peers cannot dial %s: %w", bound, err)
 	}
-	return transport.MakeAddr(bound.Network(), net.JoinHostPort(ip.String(), strconv.Itoa(bound.Port))), nil
-}
-
-type localAddr struct {
-	ip           netip.Addr
-	device       string // the name of the network interface
-	defaultRoute bool   // whether the default route uses this interface
-}
-
-// chooseAddr picks the local address that other machines are most likely to reach, and returns an error if the
-// choice is ambiguous. It prefers IPv4 to IPv6, and a private address on the default route's interface to any
-// other. It uses a loopback address only if there is no alternative.
-//
-// If the default route's interface has only a public address, chooseAddr does not fall back to a private address on
-// another interface, because that interface may be a tunnel.
-func chooseAddr(locals []localAddr) (netip.Addr, error) {
-	keep := func(all []localAddr, f func(localAddr) bool) (kept []localAddr) {
-		for _, l := range all {
-			if f(l) {
-				kept = append(kept, l)
-			}
-		}
-		return kept
+	c := Choice{Addr: transport.MakeAddr(bound.Network(), net.JoinHostPort(ip.String(), strconv.Itoa(bound.Port)))}
+	if doubt != "" {
+		c.Doubt = errors.New(doubt)
 	}
-	is4 := func(l localAddr) bool { return l.ip.Is4() }
-	all := keep(locals, func(l localAddr) bool { return l.ip.IsGlobalUnicast() })
-	if len(all) == 0 {
-		all = keep(locals, func(l localAddr) bool { return l.ip.IsLoopback() })
-	}
-	if v4 := keep(all, is4); len(v4) > 0 {
-		all = v4
-	}
-	routed := slices.ContainsFunc(all, func(l localAddr) bool { return l.defaultRoute })
-	best := keep(all, func(l localAddr) bool { return l.ip.IsPrivate() && l.defaultRoute == routed })
-	if len(best) == 0 {
-		best = all
-	}
-	switch len(best) {
-	case 0:
-		return netip.Addr{}, errors.New("this machine has no address: Advertise is needed")
-	case 1:
-		return best[0].ip, nil
-	}
-	var names []string
-	for _, l := range all {
-		names = append(names, fmt.Sprintf("%s (%s)", l.ip, l.device))
-	}
-	return netip.Addr{}, fmt.Errorf("this machine has several addresses: %s; Advertise is needed", strings.Join(names, ", "))
-}
-
-// localAddrs returns the addresses of all interfaces that are up and running. It omits container bridges, which
-// other machines cannot reach, and virtual IP addresses, which may move to another machine.
-func localAddrs() ([]localAddr, error) {
-	devices, err := net.Interfaces()
-	if err != nil {
-		return nil, err
-	}
-	routes, _ := os.ReadFile("/proc/net/route") // exists only on Linux
-	gateway := defaultDevice(routes)
-	const interfaces = "/sys/class/net" // exists only on Linux
-	var locals []localAddr
-	for _, d := range devices {
-		isConnected := d.Flags&net.FlagUp != 0 && d.Flags&net.FlagRunning != 0
-		if !isConnected || d.Name != gateway && isInnerBridge(interfaces, d.Name) {
-			continue
-		}
-		addrs, err := d.Addrs()
-		if err != nil {
-			return nil, err
-		}
-		for _, ip := range withoutVirtual(addrs) {
-			locals = append(locals, localAddr{ip, d.Name, d.Name == gateway})
-		}
-	}
-	return locals, nil
-}
-
-// isInnerBridge reports whether the named interface is a bridge that connects only containers or virtual machines,
-// such as docker0. The argument dir is the sysfs directory that describes the network interfaces.
-func isInnerBridge(dir, name string) bool {
-	if _, err := os.Stat(filepath.Join(dir, name, "bridge")); err != nil {
-		return false
-	}
-	cards, _ := filepath.Glob(filepath.Join(dir, name, "lower_*", "device"))
-	// A bridge also reaches the outside if it has a port that is stacked on another interface, as a VLAN is.
-	stacked, _ := filepath.Glob(filepath.Join(dir, name, "lower_*", "lower_*"))
-	return len(cards)+len(stacked) == 0
-}
-
-// withoutVirtual takes the addresses of one interface, in the order that the operating system lists them, and
-// returns their IPs. It omits any IPv4 address in the same subnet as an earlier one, because that is typically a
-// virtual IP that a tool such as keepalived moves between machines.
-func withoutVirtual(addrs []net.Addr) (ips []netip.Addr) {
-	var networks []netip.Prefix
-	for _, a := range addrs {
-		p, err := netip.ParsePrefix(a.String())
-		hasIt := func(network netip.Prefix) bool { return network.Contains(p.Addr()) }
-		if err != nil || slices.ContainsFunc(networks, hasIt) {
-			continue
-		}
-		if p.Addr().Is4() {
-			networks = append(networks, p.Masked())
-		}
-		ips = append(ips, p.Addr().Unmap())
-	}
-	return ips
-}
-
-// defaultDevice parses the contents of /proc/net/route and returns the interface of the default route with the
-// lowest metric, or "" if there is no default route.
-func defaultDevice(routes []byte) (device string) {
-	least := 0
-	for line := range bytes.Lines(routes) {
-		f := strings.Fields(string(line)) // the columns are Iface, Destination, Gateway, Flags, RefCnt, Use, Metric, Mask, ...
-		if len(f) < 8 || f[1] != "00000000" || f[7] != "00000000" {
-			continue
-		}
-		if metric, err := strconv.Atoi(f[6]); err == nil && (device == "" || metric < least) {
-			device, least = f[0], metric
-		}
-	}
-	return device
+	return c, nil
 }

@@ -20,25 +20,26 @@ import (
 //
 // An advertised host without a port gets the listener's port, unless hasDialer is true: a custom Dialer may have
 // its own way to find the port.
-func Listen(address string, l net.Listener, advertise transport.Addr, hasDialer bool) (net.Listener, transport.Addr, error) {
+func Listen(address string, l net.Listener, advertise transport.Addr, hasDialer bool) (net.Listener, Choice, error) {
 	isOwn := l == nil
 	if isOwn {
 		var err error
 		if l, err = transport.Listen(address); err != nil {
-			return nil, advertise, err
+			return nil, Choice{}, err
 		}
 	}
+	c := Choice{Addr: advertise}
 	var err error
 	switch {
 	case advertise.IsZero():
-		advertise, err = Advertised(l.Addr())
+		c, err = Advertised(l.Addr())
 	case !hasDialer:
-		advertise, err = withPort(advertise, l.Addr())
+		c.Addr, err = withPort(advertise, l.Addr())
 	}
 	if err != nil && isOwn {
 		l.Close()
 	}
-	return l, advertise, err
+	return l, c, err
 }
 
 // Dial is the default dialer for transports whose options do not set a Dialer.

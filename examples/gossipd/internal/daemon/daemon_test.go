@@ -2,10 +2,12 @@ package daemon
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net"
+	"net/netip"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -82,6 +84,51 @@ func TestLastAddress(t *testing.T) {
 	}
 }
 
+// TestIsWorthKeeping checks which earlier choices survive an upgrade that changes how the address is chosen.
+func TestIsWorthKeeping(t *testing.T) {
+	for _, c := range []struct {
+		last, other string
+		want        bool
+	}{
+		{last: "203.0.113.5", other: "10.114.0.2", want: true},
+		{last: "10.19.0.5", other: "10.114.0.2"},
+		{last: "10.0.2.15", other: "192.168.56.11"},
+		{last: "192.0.0.1", other: "2001:db8::5"},
+		{last: "2001:db8::9", other: "2001:db8::5", want: true},
+		{last: "2001:db8::9", other: "192.0.0.1", want: true},
+		{last: "2001:db8::9", other: "10.0.0.5"},
+	} {
+		other := netip.MustParseAddr(c.other)
+		locals := []net.Addr{&net.IPNet{IP: other.AsSlice(), Mask: net.CIDRMask(24, other.BitLen())}}
+		if got := isWorthKeeping(transport.MakeAddr("tcp", net.JoinHostPort(c.last, "7946")), locals); got != c.want {
+			t.Errorf("isWorthKeeping(%s, %s) = %t, want %t", c.last, c.other, got, c.want)
+		}
+	}
+}
+
+// TestAddressWarnings checks the warnings about an address that is a guess, or is public and not encrypted.
+func TestAddressWarnings(t *testing.T) {
+	for _, c := range []struct {
+		addr        string
+		doubt       error
+		isEncrypted bool
+		want        string
+	}{
+		{addr: "10.0.0.5:7946"},
+		{addr: "100.64.0.5:7946"},
+		{addr: "203.0.113.5:7946", isEncrypted: true},
+		{addr: "203.0.113.5:7946", want: "public address without encryption"},
+		{addr: "[2001:db8::5]:7946", want: "public address without encryption"},
+		{addr: "10.0.2.15:7946", doubt: errors.New("NAT"), want: `set --advertise" addr=10.0.2.15:7946 err=NAT`},
+	} {
+		s, log := Daemon{Settings: config.Settings{Listen: ":7946"}}, new(strings.Builder)
+		s.warnAboutAddress(transport.MakeAddr("tcp", c.addr), c.doubt, c.isEncrypted, slog.New(slog.NewTextHandler(log, nil)))
+		if !strings.Contains(log.String(), c.want) || c.want == "" && log.Len() > 0 {
+			t.Errorf("%+v: the log is %q", c, log)
+		}
+	}
+}
+
 // TestLoopbackWarning checks that advertising a loopback address logs a warning, unless the settings ask for it.
 func TestLoopbackWarning(t *testing.T) {
 	for _, c := range []struct {
@@ -96,7 +143,7 @@ func TestLoopbackWarning(t *testing.T) {
 		{listen: "web5:7946", chosen: "10.0.0.5:7946"},
 	} {
 		s, log := Daemon{Settings: config.Settings{Listen: c.listen, Advertise: c.advertise}}, new(strings.Builder)
-		s.recordAddress(transport.MakeAddr("tcp", c.chosen), nil, slog.New(slog.NewTextHandler(log, nil)))
+		s.warnAboutAddress(transport.MakeAddr("tcp", c.chosen), nil, false, slog.New(slog.NewTextHandler(log, nil)))
 		if strings.Contains(log.String(), "other machines cannot reach") != c.warns {
 			t.Errorf("%+v: the log is %q", c, log)
 		}

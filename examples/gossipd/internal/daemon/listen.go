@@ -10,6 +10,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -37,13 +38,15 @@ func (d *Daemon) transport(listen listenFunc, security *tls.Config) (*streamtran
 	if d.Advertise != "" {
 		opts.Advertise = transport.MakeAddr("tcp", d.Advertise)
 	}
+	locals, _ := net.InterfaceAddrs()
+	last, hasLast := d.lastAddress(l.Addr(), locals)
+	if hasLast && isWorthKeeping(last, locals) {
+		opts.Advertise = last
+	}
 	t, err := streamtransport.Listen("", opts)
-	if err != nil {
-		locals, _ := net.InterfaceAddrs()
-		if last, ok := d.lastAddress(l.Addr(), locals); ok {
-			opts.Advertise = last
-			t, err = streamtransport.Listen("", opts)
-		}
+	if err != nil && hasLast {
+		opts.Advertise = last
+		t, err = streamtransport.Listen("", opts)
 	}
 	if err != nil {
 		l.Close()
@@ -108,23 +111,61 @@ func (d *Daemon) choosesAddress() bool {
 	return err == nil && d.Advertise == "" && (host == "" || net.ParseIP(host).IsUnspecified())
 }
 
-// recordAddress logs the address that the node advertises and saves it for lastAddress, provided that the node
-// picked the address itself. In any case, it warns if the address is a loopback address that the user did not ask
-// for. The argument locals lists the machine's addresses.
-func (d *Daemon) recordAddress(chosen transport.Addr, locals []net.Addr, log *slog.Logger) {
-	at, err := netip.ParseAddrPort(chosen.String())
+// warnAboutAddress logs what may be wrong with the address that the node advertises. The argument doubt is the result of
+// the transport's CheckAddr.
+func (d *Daemon) warnAboutAddress(addr transport.Addr, doubt error, isEncrypted bool, log *slog.Logger) {
+	at, err := netip.ParseAddrPort(addr.String())
 	if err != nil {
 		return
 	}
 	host, _, _ := net.SplitHostPort(d.Listen)
 	isIntended := d.Advertise != "" || strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
+	switch {
 	// A node ends up with a loopback address by accident if the network is down, or if /etc/hosts maps the host
 	// name to a loopback address, as it does on Debian.
-	if at.Addr().IsLoopback() && !isIntended {
+	case at.Addr().IsLoopback() && !isIntended:
 		log.Warn("other machines cannot reach this node on a loopback address; "+
 			"set --advertise, or start it after the network is up", "addr", at)
+	case doubt != nil:
+		log.Warn("the advertised address is a guess; set --advertise", "addr", at, "err", doubt)
 	}
-	if !d.choosesAddress() {
+	if isPublic(at.Addr()) && !isEncrypted {
+		log.Warn("node advertises a public address without encryption, so anyone can join, read and write; "+
+			"set --shared-keys or --tls-cert", "addr", at)
+	}
+}
+
+var (
+	translated = netip.MustParsePrefix("192.0.0.0/29")  // for 464XLAT and DS-Lite; RFC 7335
+	carrierNAT = netip.MustParsePrefix("100.64.0.0/10") // RFC 6598
+)
+
+// isPublic reports whether ip may be reachable from the internet.
+func isPublic(ip netip.Addr) bool {
+	ip = ip.Unmap()
+	return ip.IsGlobalUnicast() && !ip.IsPrivate() && !translated.Contains(ip) && !carrierNAT.Contains(ip)
+}
+
+// isWorthKeeping reports whether the node should advertise last, its previous choice, even if the transport would now
+// choose another of the addresses in locals. Certificates and firewall rules may name the previous one. The node does
+// choose again if last is a private IPv4 address, which may be one that only this machine can reach, or if last is an
+// IPv6 address and IPv4 has become available.
+func isWorthKeeping(last transport.Addr, locals []net.Addr) bool {
+	at, _ := netip.ParseAddrPort(last.String())
+	if at.Addr().Is4() {
+		return isPublic(at.Addr())
+	}
+	return !slices.ContainsFunc(locals, func(a net.Addr) bool {
+		p, err := netip.ParsePrefix(a.String())
+		return err == nil && p.Addr().Is4() && p.Addr().IsGlobalUnicast() && !translated.Contains(p.Addr())
+	})
+}
+
+// recordAddress logs the address that the node advertises and saves it for lastAddress, provided that the node
+// picked the address itself. The argument locals lists the machine's addresses.
+func (d *Daemon) recordAddress(chosen transport.Addr, locals []net.Addr, log *slog.Logger) {
+	at, err := netip.ParseAddrPort(chosen.String())
+	if err != nil || !d.choosesAddress() {
 		return
 	}
 	var all []string
