@@ -30,10 +30,12 @@ const minKeySize = 16
 //  2. Move the new key to the front.
 //  3. Remove the old key.
 //
-// Existing links stay open, even to a peer that has only the removed key.
+// Existing links stay open, even to a peer that has only the removed key, until you call [Keyring.CloseRemoved].
 type Keyring struct {
 	// certs holds one certificate per key, in the order of the keys. It is never empty.
 	certs atomic.Pointer[[]tls.Certificate]
+
+	links keyedLinks
 }
 
 // NewKeyring returns a Keyring with the given keys. There must be at least one key, and each must be at least 16
@@ -85,7 +87,8 @@ func (k *Keyring) Set(keys ...[]byte) error {
 //
 // The configuration checks neither host names nor expiration times, so it works with any address and with a wrong
 // clock. A shared key does not identify a node, so the Identity of a [Peer] is empty. Do not replace
-// VerifyConnection, because that function checks the peer's key.
+// VerifyConnection, because that function checks the peer's key, or ClientSessionCache, through which
+// [Keyring.CloseRemoved] finds the links.
 func (k *Keyring) TLS() *tls.Config {
 	first := func() (*tls.Certificate, error) { return &(*k.certs.Load())[0], nil }
 	return &tls.Config{
@@ -100,24 +103,34 @@ func (k *Keyring) TLS() *tls.Config {
 		VerifyConnection:   k.verify,
 
 		SessionTicketsDisabled: true, // links are long-lived, so session resumption would save little
+		ClientSessionCache:     keyTracker{k},
 	}
 }
 
 // verify returns an error unless the peer's certificate was derived from a key in the keyring. It compares only
 // public keys, because package tls checks that the peer owns the matching private key.
 func (k *Keyring) verify(state tls.ConnectionState) error {
-	var peer ed25519.PublicKey
-	if len(state.PeerCertificates) > 0 {
-		peer, _ = state.PeerCertificates[0].PublicKey.(ed25519.PublicKey)
-	}
-	known := func(c tls.Certificate) bool { return peer.Equal(c.Leaf.PublicKey) }
-	if slices.ContainsFunc(*k.certs.Load(), known) {
+	if k.has(peerKey(&state)) {
 		return nil
 	}
 	return &tls.CertificateVerificationError{
 		UnverifiedCertificates: state.PeerCertificates,
 		Err:                    errors.New("the peer's key is not in this node's keyring"),
 	}
+}
+
+// has reports whether public was derived from a key in the keyring.
+func (k *Keyring) has(public ed25519.PublicKey) bool {
+	return slices.ContainsFunc(*k.certs.Load(), func(c tls.Certificate) bool { return public.Equal(c.Leaf.PublicKey) })
+}
+
+// peerKey returns the public key in the peer's certificate, or nil if that cannot have been derived from a shared key.
+func peerKey(state *tls.ConnectionState) ed25519.PublicKey {
+	if len(state.PeerCertificates) == 0 {
+		return nil
+	}
+	public, _ := state.PeerCertificates[0].PublicKey.(ed25519.PublicKey)
+	return public
 }
 
 // deriveCertificate returns a self-signed certificate whose key pair is derived from a shared key. The derivation

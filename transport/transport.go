@@ -50,6 +50,10 @@ type Peer struct {
 	// transport did not authenticate the peer. If the peer has several names, Identity is the first one, and
 	// [Names] returns all of them.
 	Identity string
+
+	// Plaintext reports that the link is neither encrypted nor authenticated although the transport has credentials,
+	// which only a [PlaintextAllower] permits. It is false on a transport that has no credentials.
+	Plaintext bool
 }
 
 // Link is a connection between two transports. It carries frames in both directions concurrently.
@@ -237,6 +241,19 @@ type Refuser interface {
 	// from multiple goroutines, but not after Close has returned. Neither OnRefused nor f may block. Each call
 	// replaces the previous function, and a nil f turns the reports off.
 	OnRefused(f func(from Addr, err error))
+}
+
+// PlaintextAllower is an optional interface for a [Transport] that has credentials, but can also link to peers that have
+// none, so that encryption can be turned on or off one node at a time. While the transport allows that, the node logs a
+// warning, lists the links whose [Peer] has Plaintext set in its status, and exempts them from gossip.Admission.
+//
+// A wrapper around a Transport should forward AllowsPlaintext. Otherwise the node does none of these things.
+type PlaintextAllower interface {
+	Transport
+
+	// AllowsPlaintext reports whether the transport dials and accepts plaintext links in addition to secure ones. It
+	// does not block, and always returns the same value.
+	AllowsPlaintext() bool
 }
 
 // FrameLimiter is an optional interface for a [Transport] that reports its maximum frame size. The node then

@@ -451,6 +451,101 @@ func (mr *MockRefuserMockRecorder) OnRefused(f interface{}) *gomock.Call {
 	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "OnRefused", reflect.TypeOf((*MockRefuser)(nil).OnRefused), f)
 }
 
+// MockPlaintextAllower is a mock of PlaintextAllower interface.
+type MockPlaintextAllower struct {
+	ctrl     *gomock.Controller
+	recorder *MockPlaintextAllowerMockRecorder
+}
+
+// MockPlaintextAllowerMockRecorder is the mock recorder for MockPlaintextAllower.
+type MockPlaintextAllowerMockRecorder struct {
+	mock *MockPlaintextAllower
+}
+
+// NewMockPlaintextAllower creates a new mock instance.
+func NewMockPlaintextAllower(ctrl *gomock.Controller) *MockPlaintextAllower {
+	mock := &MockPlaintextAllower{ctrl: ctrl}
+	mock.recorder = &MockPlaintextAllowerMockRecorder{mock}
+	return mock
+}
+
+// EXPECT returns an object that allows the caller to indicate expected use.
+func (m *MockPlaintextAllower) EXPECT() *MockPlaintextAllowerMockRecorder {
+	return m.recorder
+}
+
+// Accept mocks base method.
+func (m *MockPlaintextAllower) Accept() (transport.Link, error) {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "Accept")
+	ret0, _ := ret[0].(transport.Link)
+	ret1, _ := ret[1].(error)
+	return ret0, ret1
+}
+
+// Accept indicates an expected call of Accept.
+func (mr *MockPlaintextAllowerMockRecorder) Accept() *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Accept", reflect.TypeOf((*MockPlaintextAllower)(nil).Accept))
+}
+
+// Addr mocks base method.
+func (m *MockPlaintextAllower) Addr() transport.Addr {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "Addr")
+	ret0, _ := ret[0].(transport.Addr)
+	return ret0
+}
+
+// Addr indicates an expected call of Addr.
+func (mr *MockPlaintextAllowerMockRecorder) Addr() *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Addr", reflect.TypeOf((*MockPlaintextAllower)(nil).Addr))
+}
+
+// AllowsPlaintext mocks base method.
+func (m *MockPlaintextAllower) AllowsPlaintext() bool {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "AllowsPlaintext")
+	ret0, _ := ret[0].(bool)
+	return ret0
+}
+
+// AllowsPlaintext indicates an expected call of AllowsPlaintext.
+func (mr *MockPlaintextAllowerMockRecorder) AllowsPlaintext() *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "AllowsPlaintext", reflect.TypeOf((*MockPlaintextAllower)(nil).AllowsPlaintext))
+}
+
+// Close mocks base method.
+func (m *MockPlaintextAllower) Close() error {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "Close")
+	ret0, _ := ret[0].(error)
+	return ret0
+}
+
+// Close indicates an expected call of Close.
+func (mr *MockPlaintextAllowerMockRecorder) Close() *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Close", reflect.TypeOf((*MockPlaintextAllower)(nil).Close))
+}
+
+// Dial mocks base method.
+func (m *MockPlaintextAllower) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "Dial", ctx, to)
+	ret0, _ := ret[0].(transport.Link)
+	ret1, _ := ret[1].(error)
+	return ret0, ret1
+}
+
+// Dial indicates an expected call of Dial.
+func (mr *MockPlaintextAllowerMockRecorder) Dial(ctx, to interface{}) *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Dial", reflect.TypeOf((*MockPlaintextAllower)(nil).Dial), ctx, to)
+}
+
 // MockFrameLimiter is a mock of FrameLimiter interface.
 type MockFrameLimiter struct {
 	ctrl     *gomock.Controller

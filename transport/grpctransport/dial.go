@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
@@ -28,14 +29,18 @@ import (
 // error, such as syscall.ECONNREFUSED or a *tls.CertificateVerificationError, and wraps transport.ErrUnauthorized
 // if either side rejects the other's certificate.
 func (t *Transport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
-	l, err := t.dial(ctx, to)
+	l, err := t.dial(ctx, to, false)
+	if t.opts.AllowPlaintext && endpoint.AnsweredInPlaintext(err) {
+		l, err = t.dial(ctx, to, true)
+	}
 	if err != nil {
 		return nil, endpoint.DialError(to, endpoint.ExplainDial(err, t.opts.TLS, t.opts.DialTLS))
 	}
 	return l, nil
 }
 
-func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) {
+// dial opens a link, without the configured TLS if skipTLS is set.
+func (t *Transport) dial(ctx context.Context, to transport.Addr, skipTLS bool) (*link, error) {
 	if err := cmp.Or(t.closedErr(), ctx.Err()); err != nil {
 		return nil, err
 	}
@@ -46,14 +51,18 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 	// Only gRPC and TLS need the server name. Remove it, so that the Dialer gets an Addr that compares equal to the
 	// one that the peer advertises.
 	to = to.WithServerName("")
-	c, err := t.client(to, target)
+	c, err := t.client(to, target, skipTLS)
 	if err != nil {
 		return nil, err
 	}
 	streamCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	l := t.newLink(responseType, requestType)
+	var untrackKeys atomic.Pointer[func()]
 	l.release = func() {
 		cancel()
+		if untrack := untrackKeys.Load(); untrack != nil {
+			(*untrack)()
+		}
 		t.untrack(l)
 		go func() {
 			defer t.work.Done()
@@ -82,13 +91,18 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 	// Calling s.Context has a useful side effect: it tells gRPC that the stream will not be retried, so gRPC stops
 	// keeping the frames that were sent.
 	l.attach(s.Context(), s, to)
+	l.peer.Plaintext = skipTLS
+	untrack := l.trackKeys(s.Context(), cmp.Or(t.opts.DialTLS, t.opts.TLS))
+	if untrackKeys.Store(&untrack); l.isDone() {
+		untrack() // release may have run too early to do so
+	}
 	return l, nil
 }
 
 // client returns a conn for the given address and gRPC target. It does not connect until it is first used.
-func (t *Transport) client(to transport.Addr, target string) (*conn, error) {
+func (t *Transport) client(to transport.Addr, target string, skipTLS bool) (*conn, error) {
 	creds := t.opts.DialCredentials
-	if t.opts.TLS != nil || t.opts.DialTLS != nil {
+	if !skipTLS && (t.opts.TLS != nil || t.opts.DialTLS != nil) {
 		creds = credentials.NewTLS(endpoint.DialTLS(t.opts.TLS, t.opts.DialTLS))
 	}
 	c := &conn{plain: creds.Info().SecurityProtocol == "insecure"}

@@ -41,7 +41,8 @@
 // no names if the credentials are not TLS, or if TLS did not verify it, as on a server that does not request client
 // certificates.
 //
-// If you have no CA, use shared keys instead; see [transport.Keyring].
+// If you have no CA, use shared keys instead; see [transport.Keyring]. To turn TLS on or off in a running cluster, see
+// Options.AllowPlaintext.
 //
 // # Headers
 //

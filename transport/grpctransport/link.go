@@ -3,6 +3,7 @@ package grpctransport
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -56,17 +57,37 @@ func (l *link) attach(ctx context.Context, s stream, addr transport.Addr) {
 	if ctx.Value(http.ServerContextKey) != nil {
 		l.stream, l.retainFrames = webStream{s, l.done}, true
 	}
+	if state := tlsState(ctx); state != nil {
+		l.names = endpoint.Identities(state)
+	}
+	if len(l.names) > 0 {
+		l.peer.Identity = l.names[0]
+	}
 	if p, ok := peer.FromContext(ctx); ok {
-		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
-			l.names = endpoint.Identities(&info.State)
-		}
-		if len(l.names) > 0 {
-			l.peer.Identity = l.names[0]
-		}
 		if a := p.Addr; a != nil && a.Network() != "" {
 			l.peer.Addr = transport.MakeAddr(a.Network(), cmp.Or(a.String(), unnamed))
 		}
 	}
+}
+
+// tlsState returns the state of the TLS connection under the stream whose context is ctx, or nil if there is none.
+func tlsState(ctx context.Context) *tls.ConnectionState {
+	if p, ok := peer.FromContext(ctx); ok {
+		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
+			return &info.State
+		}
+	}
+	return nil
+}
+
+// trackKeys lets transport.Keyring.CloseRemoved close l, whose stream has the context ctx, if config came from a
+// Keyring. The caller must call stop when l has closed.
+func (l *link) trackKeys(ctx context.Context, config *tls.Config) (stop func()) {
+	state := tlsState(ctx)
+	if state == nil {
+		return func() {}
+	}
+	return endpoint.TrackKeys(config, state, func() { l.terminate(errKeyRemoved) })
 }
 
 // unnamed is the placeholder for a peer without an address, such as a Unix socket client.

@@ -81,6 +81,18 @@ type Options struct {
 	// Listen returns an error that lists the candidates.
 	Advertise transport.Addr
 
+	// AllowPlaintext lets a transport with TLS also link to peers without TLS, so that encryption can be turned on or
+	// off one node at a time. It requires TLS. The transport then accepts both kinds of connection. It dials with TLS,
+	// and dials again in plaintext only if the peer responds in plaintext, never after a timeout or a rejected
+	// certificate or key.
+	//
+	// While any node has this option, anyone who can reach that node can join the cluster; see
+	// [transport.PlaintextAllower].
+	//
+	// A shared server has its own credentials, so the option cannot apply to it. Use Listen on another port until all
+	// nodes have changed, and then return to Register.
+	AllowPlaintext bool
+
 	// ServerCredentials secure accepted links. Nil means plaintext. Setting only one of DialCredentials and
 	// ServerCredentials is usually a mistake, so Listen returns an error. If it is intended, set the other to
 	// insecure.NewCredentials().
@@ -118,6 +130,9 @@ func (o *Options) orDefault() Options {
 			accepting.NextProtos = append(slices.Clone(accepting.NextProtos), "h2")
 		}
 		c.ServerCredentials = credentials.NewTLS(endpoint.AcceptTLS(accepting))
+		if c.AllowPlaintext {
+			c.ServerCredentials = optionalTLS{c.ServerCredentials}
+		}
 	}
 	if c.ServerCredentials == nil {
 		c.ServerCredentials = insecure.NewCredentials()
@@ -143,7 +158,7 @@ func (o *Options) checkListen(address string) error {
 		credsErr = errors.New("DialCredentials and ServerCredentials must be set together")
 	}
 	return errors.Join(o.checkShared(), endpoint.CheckTLS(o.TLS, o.DialTLS), addrErr,
-		endpoint.CheckAdvertised(o.Advertise), credsErr)
+		endpoint.CheckAdvertised(o.Advertise), credsErr, endpoint.CheckPlaintext(o.AllowPlaintext, o.TLS))
 }
 
 func (o *Options) checkRegister() error {
@@ -153,6 +168,10 @@ func (o *Options) checkRegister() error {
 	errs := []error{o.checkShared()}
 	if o.TLS != nil {
 		errs = append(errs, endpoint.CheckTLS(o.TLS, o.DialTLS))
+	}
+	if o.AllowPlaintext {
+		errs = append(errs, errors.New("AllowPlaintext is only valid with Listen, because a shared server has its own "+
+			"credentials: use Listen on another port while encryption is being turned on or off"))
 	}
 	for _, field := range []struct {
 		name string

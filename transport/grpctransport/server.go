@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
@@ -226,4 +227,24 @@ func (c serverCreds) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthIn
 
 func (c serverCreds) Clone() credentials.TransportCredentials {
 	return serverCreds{c.TransportCredentials.Clone(), c.conns, c.refused}
+}
+
+// optionalTLS wraps a server's TLS credentials so that they also accept plaintext connections.
+type optionalTLS struct {
+	credentials.TransportCredentials
+}
+
+func (c optionalTLS) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	conn, isTLS, err := endpoint.Sniff(raw) // gRPC has set the deadline to handshakeTimeout
+	switch {
+	case err != nil:
+		return nil, nil, err
+	case isTLS:
+		return c.TransportCredentials.ServerHandshake(conn)
+	}
+	return insecure.NewCredentials().ServerHandshake(conn)
+}
+
+func (c optionalTLS) Clone() credentials.TransportCredentials {
+	return optionalTLS{c.TransportCredentials.Clone()}
 }

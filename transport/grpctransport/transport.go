@@ -40,8 +40,9 @@ type Transport struct {
 }
 
 var (
-	_ transport.FrameLimiter = (*Transport)(nil)
-	_ transport.Refuser      = (*Transport)(nil)
+	_ transport.FrameLimiter     = (*Transport)(nil)
+	_ transport.Refuser          = (*Transport)(nil)
+	_ transport.PlaintextAllower = (*Transport)(nil)
 )
 
 func newTransport(opts Options) *Transport {
@@ -59,6 +60,9 @@ func (t *Transport) Addr() transport.Addr { return t.opts.Advertise }
 // MaxFrame returns Options.MaxFrame. It does not reflect the message size limits of a server passed to [Register],
 // which also apply.
 func (t *Transport) MaxFrame() int { return t.opts.MaxFrame }
+
+// AllowsPlaintext returns Options.AllowPlaintext.
+func (t *Transport) AllowsPlaintext() bool { return t.opts.AllowPlaintext }
 
 // Accept returns the next link that a peer has dialed, in order of arrival. If the listener of a Transport from
 // [Listen] fails permanently, the transport closes all of its links, and the error wraps both transport.ErrClosed
@@ -80,11 +84,17 @@ func (t *Transport) Accept() (transport.Link, error) {
 func (t *Transport) serve(ctx context.Context, l *link, s stream) error {
 	l.release = func() { t.untrack(l) }
 	l.attach(ctx, s, transport.MakeAddr("grpc", "unknown"))
+	l.peer.Plaintext = t.opts.AllowPlaintext && tlsState(ctx) == nil
 	if !t.track(l) {
 		return errStopping
 	}
 	defer t.work.Done()
 	defer l.terminate(nil)
+	defer l.trackKeys(ctx, t.opts.TLS)()
+	if l.isDone() && errors.Is(l.cause, errKeyRemoved) {
+		t.report(l.peer.Addr, endpoint.ErrKeyRemoved)
+		return l.cause
+	}
 	// Send the response header now. Otherwise gRPC would send it only with the first frame, and a client that waits
 	// for the header would block until then.
 	if s, ok := s.(grpc.ServerStream); ok {
@@ -118,6 +128,10 @@ func (t *Transport) serve(ctx context.Context, l *link, s stream) error {
 
 // errStopping is the status that peers receive when the transport is closed.
 var errStopping = status.Error(codes.Unavailable, "gossip is stopping")
+
+// errKeyRemoved is the status of a link that transport.Keyring.CloseRemoved has closed. It is not UNAUTHENTICATED, which
+// is permanent, because the peer may have another key.
+var errKeyRemoved = status.Error(codes.Unavailable, endpoint.ErrKeyRemoved.Error())
 
 // newLink returns a link that receives and sends the given message types. The caller must attach a stream to it.
 func (t *Transport) newLink(received, sent protoreflect.Message) *link {
@@ -200,7 +214,7 @@ func (t *Transport) Close() error {
 }
 
 // OnRefused registers f to be called for each incoming connection whose TLS handshake fails. Clients that just
-// disconnect, as health checks do, are not reported. For a Transport from [Register], f is never called.
+// disconnect, as health checks do, are not reported. A Transport from [Register] does not see the handshakes.
 func (t *Transport) OnRefused(f func(from transport.Addr, err error)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -212,10 +226,16 @@ func (t *Transport) refused(conn net.Conn, err error) {
 	if endpoint.IsDisconnect(err) {
 		return
 	}
+	from := conn.RemoteAddr()
+	t.report(transport.MakeAddr(from.Network(), from.String()), endpoint.Explain(err))
+}
+
+// report calls the function registered with OnRefused, if there is one.
+func (t *Transport) report(from transport.Addr, err error) {
 	t.mu.Lock()
 	f := t.onRefused
 	t.mu.Unlock()
-	if from := conn.RemoteAddr(); f != nil {
-		f(transport.MakeAddr(from.Network(), from.String()), endpoint.Explain(err))
+	if f != nil {
+		f(from, err)
 	}
 }

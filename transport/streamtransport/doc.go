@@ -25,7 +25,8 @@
 // A peer's names (see [transport.Names]) are the URIs in its certificate. If the certificate has no URIs, its
 // common name is used, and if it has no common name either, its DNS names.
 //
-// If you have no CA, use shared keys instead; see [transport.Keyring].
+// If you have no CA, use shared keys instead; see [transport.Keyring]. To turn TLS on or off in a running cluster, see
+// Options.AllowPlaintext.
 //
 // # Limits
 //

@@ -1,6 +1,7 @@
 package streamtransport
 
 import (
+	"cmp"
 	"crypto/tls"
 	"net"
 	"slices"
@@ -35,12 +36,26 @@ func (l *link) identify() {
 	if boxed, ok := conn.(*boxedConn); ok {
 		conn = boxed.Conn
 	}
-	if l.transport.opts.TLS != nil {
-		l.names = CertificateNames(conn.(*tls.Conn).ConnectionState())
-	} else if a, ok := conn.(Authenticated); ok {
+	if l.usesTLS() {
+		state := conn.(*tls.Conn).ConnectionState()
+		l.names = CertificateNames(state)
+		l.trackKeys(&state)
+	} else if a, ok := conn.(Authenticated); ok && !l.peer.Plaintext {
 		l.names = slices.DeleteFunc(slices.Clone(a.PeerNames()), func(name string) bool { return name == "" })
 	}
 	if len(l.names) > 0 {
 		l.peer.Identity = l.names[0]
 	}
+}
+
+// trackKeys lets transport.Keyring.CloseRemoved close the link.
+func (l *link) trackKeys(state *tls.ConnectionState) {
+	config := l.transport.opts.TLS
+	if !l.isAccepted {
+		config = cmp.Or(l.transport.opts.DialTLS, config)
+	}
+	l.untrackKeys = endpoint.TrackKeys(config, state, func() {
+		l.keyRemoved.Store(true)
+		l.raw.Close()
+	})
 }

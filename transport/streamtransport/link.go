@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/transport"
@@ -23,8 +24,12 @@ const greeting = "grapevine/1\n"
 const (
 	tlsAlert      = "\x15\x03\x01\x00\x02\x02\x46" // a TLS alert record for an unsupported protocol version
 	tlsHandshake  = "\x16\x03"                     // the first bytes of a TLS connection
+	tlsHeaderSize = 5                              // bytes in the header of a TLS record, of which the last two are the record's length
 	http2Settings = 4                              // the type of the first frame that an HTTP/2 server sends
 )
+
+// discardTimeout is how long a node without TLS waits for the rest of a TLS record that it has begun to receive.
+const discardTimeout = 100 * time.Millisecond
 
 // link implements [transport.Link] over a net.Conn. At most one Send and one Recv run at a time, so neither needs a
 // lock. Both block only on the network connection, so closing l.raw unblocks them.
@@ -36,6 +41,9 @@ type link struct {
 	names      []string // the peer's authenticated names
 	isAccepted bool
 	closed     atomic.Bool
+
+	untrackKeys func()      // set by a TLS handshake; see endpoint.TrackKeys
+	keyRemoved  atomic.Bool // whether the connection was closed because its shared key was removed
 
 	sendErr error // the first write error; once it is set, every Send fails
 	in      reader
@@ -53,7 +61,14 @@ const maxUnread = 768 << 10
 func (l *link) handshake(ctx context.Context, dialedAddr transport.Addr) error {
 	l.conn = l.raw
 	limitQueue(l.raw)
-	if l.transport.opts.TLS != nil {
+	if l.isAccepted && l.transport.opts.AllowPlaintext {
+		conn, isTLS, err := endpoint.Sniff(l.raw)
+		if err != nil {
+			return err
+		}
+		l.conn, l.peer.Plaintext = conn, !isTLS
+	}
+	if l.usesTLS() {
 		if err := l.startTLS(ctx, dialedAddr); err != nil {
 			return err
 		}
@@ -74,13 +89,18 @@ func (l *link) handshake(ctx context.Context, dialedAddr transport.Addr) error {
 	return l.readGreeting()
 }
 
+// usesTLS reports whether the link runs over TLS.
+func (l *link) usesTLS() bool { return l.transport.opts.TLS != nil && !l.peer.Plaintext }
+
 // readGreeting reads the peer's greeting, and then records the peer's names. If the peer sends anything else, the
 // error tries to identify its protocol.
 func (l *link) readGreeting() error {
 	var line [len(greeting)]byte
 	n, err := io.ReadFull(l.conn, line[:])
 	if string(line[:n]) == greeting {
-		l.identify()
+		if l.identify(); l.keyRemoved.Load() {
+			return endpoint.ErrKeyRemoved
+		}
 		return nil
 	}
 	if n == 0 {
@@ -90,6 +110,13 @@ func (l *link) readGreeting() error {
 		return err
 	}
 	switch said := string(line[:n]); {
+	case l.isAccepted && strings.HasPrefix(said, tlsHandshake) && n >= tlsHeaderSize:
+		// Read the rest of the TLS record. Closing a connection with unread data resets it, and on some systems the peer
+		// would then lose the greeting, which tells it that this node does not use TLS.
+		rest := tlsHeaderSize + int64(binary.BigEndian.Uint16(line[tlsHeaderSize-2:])) - int64(n)
+		_ = l.conn.SetReadDeadline(time.Now().Add(discardTimeout))
+		_, _ = io.CopyN(io.Discard, l.conn, rest)
+		return fmt.Errorf("%w, or allows plaintext and will dial again", endpoint.ErrTLSRequired)
 	case strings.HasPrefix(said, tlsAlert[:2]), strings.HasPrefix(said, tlsHandshake):
 		return endpoint.ErrTLSRequired
 	case strings.HasPrefix(said, "PRI * HTTP/2"), n > 3 && said[0] == 0 && said[3] == http2Settings:
@@ -102,7 +129,7 @@ func (l *link) readGreeting() error {
 func (l *link) startTLS(ctx context.Context, to transport.Addr) error {
 	var conn *tls.Conn
 	if l.isAccepted {
-		conn = tls.Server(l.raw, l.transport.acceptTLS)
+		conn = tls.Server(l.conn, l.transport.acceptTLS)
 	} else {
 		config := endpoint.DialTLS(l.transport.opts.TLS, l.transport.opts.DialTLS)
 		if config.ServerName == "" {
@@ -174,7 +201,7 @@ func (l *link) CopiesFrames() {}
 // Recv returns the next frame. The next call to Recv reuses the frame's memory.
 func (l *link) Recv() ([]byte, error) {
 	// The reader may still have buffered frames, but Recv must not return any after Close.
-	if l.closed.Load() {
+	if l.closed.Load() || l.keyRemoved.Load() {
 		return nil, l.closedErr("recv from", nil)
 	}
 	frame, err := l.in.next(l.transport.opts.MaxFrame)
@@ -189,6 +216,9 @@ func (l *link) Recv() ([]byte, error) {
 // closedErr returns the error for an operation on a closed link. It omits a cause that adds no information: the end
 // of the stream, or a local Close.
 func (l *link) closedErr(operation string, cause error) error {
+	if l.keyRemoved.Load() {
+		cause = endpoint.ErrKeyRemoved
+	}
 	if cause == nil || errors.Is(cause, io.EOF) || errors.Is(cause, net.ErrClosed) {
 		return fmt.Errorf("%s %s: %w", operation, l.peer.Addr, transport.ErrClosed)
 	}
@@ -207,6 +237,9 @@ func (l *link) Close() error {
 		return nil
 	}
 	l.transport.untrack(l.raw)
+	if l.untrackKeys != nil {
+		l.untrackKeys()
+	}
 	// Ignore net.ErrClosed, which only means that the transport closed the connection first.
 	if err := l.raw.Close(); !errors.Is(err, net.ErrClosed) {
 		return err

@@ -39,6 +39,15 @@ type Options struct {
 	// server and client configurations. It must have a certificate if TLS requires client certificates.
 	DialTLS *tls.Config
 
+	// AllowPlaintext lets a transport with TLS also link to peers without TLS, so that encryption can be turned on or
+	// off one node at a time. It requires TLS. The transport then accepts both kinds of connection. It dials with TLS,
+	// and dials again in plaintext only if the peer responds in plaintext, never after a timeout or a rejected
+	// certificate or key.
+	//
+	// While any node has this option, anyone who can reach that node can join the cluster; see
+	// [transport.PlaintextAllower].
+	AllowPlaintext bool
+
 	// Advertise is the address that Addr returns and that peers dial. The zero Addr means the listening address. A
 	// TCP address without a port gets the listening port, unless Dialer is set.
 	//
@@ -84,5 +93,6 @@ func (o *Options) orDefault(address string) (Options, error) {
 	case c.Listener != nil && address != "":
 		addrErr = errors.New("an address and a Listener are mutually exclusive")
 	}
-	return c, errors.Join(sizeErr, endpoint.CheckTLS(c.TLS, c.DialTLS), addrErr, endpoint.CheckAdvertised(c.Advertise))
+	return c, errors.Join(sizeErr, endpoint.CheckTLS(c.TLS, c.DialTLS), endpoint.CheckPlaintext(c.AllowPlaintext, c.TLS),
+		addrErr, endpoint.CheckAdvertised(c.Advertise))
 }

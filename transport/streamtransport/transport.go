@@ -49,8 +49,9 @@ type Transport struct {
 }
 
 var (
-	_ transport.Refuser      = (*Transport)(nil)
-	_ transport.FrameLimiter = (*Transport)(nil)
+	_ transport.Refuser          = (*Transport)(nil)
+	_ transport.FrameLimiter     = (*Transport)(nil)
+	_ transport.PlaintextAllower = (*Transport)(nil)
 )
 
 // Listen returns a Transport that accepts links at address, which is either "host:port" for TCP or "unix:" followed
@@ -94,6 +95,9 @@ func (t *Transport) CheckAddr() error { return t.doubt }
 
 // MaxFrame returns Options.MaxFrame.
 func (t *Transport) MaxFrame() int { return t.opts.MaxFrame }
+
+// AllowsPlaintext returns Options.AllowPlaintext.
+func (t *Transport) AllowsPlaintext() bool { return t.opts.AllowPlaintext }
 
 // OnRefused registers f to be called for each incoming connection that does not become a link, for example because
 // its TLS handshake failed or the peer speaks another protocol. Clients that just disconnect, as health checks do,
@@ -143,7 +147,10 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() { cancel(ctx.Err()) })()
 	defer context.AfterFunc(t.closing, func() { cancel(transport.ErrClosed) })()
-	l, err := t.connect(dialing, to)
+	l, err := t.connect(dialing, to, false)
+	if t.opts.AllowPlaintext && endpoint.AnsweredInPlaintext(err) {
+		l, err = t.connect(dialing, to, true)
+	}
 	if err == nil {
 		return l, nil
 	}
@@ -153,8 +160,9 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 	return nil, hideContext(err)
 }
 
-// connect opens a connection and performs the handshake. It gives up when ctx is done.
-func (t *Transport) connect(ctx context.Context, to transport.Addr) (*link, error) {
+// connect opens a connection and performs the handshake, without the configured TLS if skipTLS is set. It gives up when
+// ctx is done.
+func (t *Transport) connect(ctx context.Context, to transport.Addr, skipTLS bool) (*link, error) {
 	conn, err := t.opts.Dialer(ctx, to.WithServerName(""))
 	if err != nil {
 		return nil, err
@@ -166,7 +174,7 @@ func (t *Transport) connect(ctx context.Context, to transport.Addr) (*link, erro
 		conn.Close()
 		return nil, transport.ErrClosed
 	}
-	l := &link{transport: t, raw: conn, peer: transport.Peer{Addr: to.WithServerName("")}}
+	l := &link{transport: t, raw: conn, peer: transport.Peer{Addr: to.WithServerName(""), Plaintext: skipTLS}}
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	err = l.handshake(ctx, to)
 	if !stop() || err != nil {
@@ -337,5 +345,12 @@ func (t *Transport) shutdown(listenerErr error) error {
 func (t *Transport) Close() error {
 	err := t.shutdown(nil)
 	t.work.Wait()
-	return err
+	for {
+		select {
+		case l := <-t.accepted: // has no other owner, and a Keyring may still refer to it
+			l.Close()
+		default:
+			return err
+		}
+	}
 }

@@ -85,6 +85,27 @@ func AcceptTLS(config *tls.Config) *tls.Config {
 	return c
 }
 
+// The interface keyed gives access to the transport.Keyring behind a configuration. Keyring.TLS stores its
+// implementation in the configuration's ClientSessionCache field.
+type keyed interface {
+	Track(state *tls.ConnectionState, closeLink func()) (stop func())
+}
+
+// TrackKeys arranges for Keyring.CloseRemoved to call closeLink, if config came from a transport.Keyring and the link
+// whose handshake resulted in state has used a removed key. It may call closeLink before it returns. The caller must call
+// stop when the link has closed.
+func TrackKeys(config *tls.Config, state *tls.ConnectionState, closeLink func()) (stop func()) {
+	if config != nil {
+		if k, ok := config.ClientSessionCache.(keyed); ok {
+			return k.Track(state, closeLink)
+		}
+	}
+	return func() {}
+}
+
+// ErrKeyRemoved is the reason for which Keyring.CloseRemoved closes a link.
+var ErrKeyRemoved = errors.New("the link used a shared key that has been removed")
+
 // CertifiedHost converts a host to the form that appears in certificates. It encodes international names with
 // [lookup.ASCII], and removes an IPv6 zone, such as "%eth0" in "fe80::1%eth0", which is meaningful only on this
 // machine.
