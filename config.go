@@ -68,6 +68,15 @@ type Config struct {
 	// TLS secures all traffic with certificates instead of Keys. Create it with [transport.LoadTLS].
 	TLS *tls.Config
 
+	// AllowPlaintext lets a node with Keys or TLS also link to nodes that have neither, so that encryption can be turned
+	// on or off one node at a time. Restart every node with the credentials and AllowPlaintext, and then every node
+	// without AllowPlaintext or, to turn encryption off, with neither. [gossip.Status.PlaintextLinks] lists the links
+	// that are not encrypted yet.
+	//
+	// While any node has this setting, anyone who can reach that node can join the cluster, so the node logs a warning.
+	// Without it, a node with Keys or TLS never dials or accepts a plaintext link.
+	AllowPlaintext bool
+
 	// Dir is the directory in which the node persists its identity, the addresses of its peers, and the entries
 	// selected by Persist. It is created if necessary, and only one node can use it at a time. If Dir is empty,
 	// the node persists nothing.
@@ -172,6 +181,10 @@ func (c *Config) check() error {
 	addIf(c.Keys != nil && c.TLS != nil, "Config.Keys and Config.TLS are mutually exclusive")
 	addIf(c.Transport != nil && (c.Listen != "" || c.Advertise != "" || c.Keys != nil || c.TLS != nil),
 		"Config.Transport cannot be combined with Listen, Advertise, Keys or TLS: configure the Transport instead")
+	addIf(c.AllowPlaintext && c.Transport != nil,
+		"Config.Transport cannot be combined with AllowPlaintext: set that option of the Transport instead")
+	addIf(c.AllowPlaintext && c.Transport == nil && c.Keys == nil && c.TLS == nil,
+		"Config.AllowPlaintext requires Keys or TLS: a node without them always uses plaintext")
 	addIf(c.Dir != "" && c.Store != nil, "Config.Dir and Config.Store are mutually exclusive")
 	addIf(len(c.Persist) > 0 && c.Dir == "" && c.Store == nil && c.Host == nil, "Config.Persist requires Dir or Store")
 	addIf(slices.Contains(c.Persist, ""), "Config.Persist contains an empty prefix")

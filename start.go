@@ -54,6 +54,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 // hint names the field to check for an error that comes from a lower layer, or returns "".
 func hint(err error) string {
 	switch {
+	case errors.Is(err, endpoint.ErrTLSRequired), errors.Is(err, endpoint.ErrPlaintextPeer):
+		return " (check Config.Keys and Config.TLS); to turn encryption on or off node by node, see Config.AllowPlaintext"
 	case errors.Is(err, transport.ErrUnauthorized):
 		return " (check Config.Keys and Config.TLS)"
 	case errors.Is(err, gossip.ErrOtherCluster):
@@ -228,7 +230,7 @@ func openDir(dir string) (*filestore.Store, error) {
 
 // listen returns the default transport.
 func listen(c *Config) (transport.Transport, error) {
-	opts := streamtransport.Options{TLS: c.TLS}
+	opts := streamtransport.Options{TLS: c.TLS, AllowPlaintext: c.AllowPlaintext}
 	fields := []string{"Config.Listen"} // the fields that the transport may reject
 	if c.Advertise != "" && !c.DialOnly {
 		opts.Advertise = transport.MakeAddr("tcp", c.Advertise)

@@ -14,6 +14,9 @@ import (
 //
 // Configure all nodes with the same Admission. Each node checks its own peers, regardless of which end dialed, and
 // also the callers of the Gossip RPC.
+//
+// While the Transport allows plaintext (see [transport.PlaintextAllower]), a peer that connects in plaintext is admitted
+// under any ID. Admission then only checks the peers that use TLS, and keeps nobody out.
 type Admission struct {
 	// Names lists the allowed names as path.Match patterns, such as "node" or "spiffe://example.org/gossip/*". A
 	// peer without a matching name is refused with ErrNotMember. If Names is nil, every peer that the Transport

@@ -22,6 +22,8 @@ type env struct {
 	inbox  *inbox
 	stats  counters
 
+	allowsPlaintext bool // see transport.PlaintextAllower
+
 	nodeID    atomic.Uint64
 	startedAt atomic.Int64 // monotonic time from which the TTLs of writes made before Run count; 0 until then
 	joinedAt  atomic.Int64 // monotonic time at which the node joined the cluster; math.MaxInt64 before it has joined

@@ -96,8 +96,9 @@ type snapshot struct {
 	lag         Lag
 	clockOffset time.Duration // correction applied to this node's timestamps
 	links       []core.LinkInfo
-	traffic     []*traffic // byte counters for each element of links; nil for a polling client
-	zones       []string   // the peer's zone for each element of links; not validated
+	traffic     []*traffic      // byte counters for each element of links; nil for a polling client
+	zones       []string        // the peer's zone for each element of links; not validated
+	plaintext   []core.LinkInfo // the elements of links that are established and in plaintext
 	attempts    []Attempt
 	storeError  error
 
@@ -132,6 +133,8 @@ func New(cfg Config) (*Gossip, error) {
 			inbox:   newInbox(),
 			clock:   jobs.Clock{Source: cfg.Clock, Epoch: cfg.Clock.Now()},
 			stopped: make(chan struct{}),
+
+			allowsPlaintext: allowsPlaintext(cfg.Transport),
 		},
 		commands:     commands{pendingWrites: make(map[string]pendingWrite)},
 		records:      new(readindex.Index),

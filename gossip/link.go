@@ -40,6 +40,9 @@ type link struct {
 	// sets it before sending its first message to the event loop.
 	names []string
 
+	// The field isPlaintext is set together with names; see env.isPlaintext.
+	isPlaintext bool
+
 	// The reader goroutine sets forCalls to the peer's first frame if that asks for a call connection, and exits. The
 	// writer goroutine then hands the connection over instead of closing it.
 	forCalls atomic.Pointer[[]byte]
@@ -136,6 +139,8 @@ type links struct {
 	open   map[core.LinkID]*link
 	lastID core.LinkID
 	held   []*link // incoming links that wait for the first incarnation to be persisted; bounded by Gossip.accept
+
+	plaintextPollers map[NodeID]bool // whether the last request of a polling client came in plaintext
 }
 
 // accepted passes an incoming link to the core, if the node can respond on it.

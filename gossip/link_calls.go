@@ -153,7 +153,7 @@ func (p *callPort) resume(what string, n uint64) {
 // has stopped.
 func (p *callPort) handOver(k *link, frame []byte) bool {
 	return p.extensions.Go("serve calls", func() {
-		p.serve(p.watch(k.conn, k.addr, k.names), frame)
+		p.serve(p.watch(k.conn, k.addr, k.names, false), frame)
 	})
 }
 

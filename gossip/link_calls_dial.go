@@ -334,5 +334,5 @@ func (p *callPort) connect(ctx context.Context, addr transport.Addr) (*callLink,
 		}
 		return nil, err
 	}
-	return p.watch(conn, addr, names), nil
+	return p.watch(conn, addr, names, true), nil
 }

@@ -86,6 +86,9 @@ func (p *callPort) introduce(self uint64, k *callLink, g *greeting, isResponse b
 	why := p.refusal(self, k, g, isResponse)
 	if relay := g; why == 0 && g.relayed != nil {
 		g = g.relayed
+		if p.allowsPlaintext && len(relay.names) == 0 {
+			g.names = nil // anyone can pose as a relay in plaintext, even as the hub of this node
+		}
 		why = p.refusal(self, k, g, isResponse)
 		// Any member can claim to be a relay, and must not gain the rights of another name by doing so.
 		isForeign := func(name string) bool { return !slices.Contains(relay.names, name) }
@@ -99,7 +102,9 @@ func (p *callPort) introduce(self uint64, k *callLink, g *greeting, isResponse b
 
 // refusal returns the reason to refuse the sender of g, or 0.
 func (p *callPort) refusal(self uint64, k *callLink, g *greeting, isResponse bool) wire.Refusal {
-	why := p.refusalOf(&link{conn: k, addr: k.addr, dialed: isResponse, names: g.names},
+	// Even if k is encrypted, the sender has no names if it has reached a relay in plaintext, or has sent a ticket that way.
+	isPlaintext := p.allowsPlaintext && len(g.names) == 0
+	why := p.refusalOf(&link{conn: k, addr: k.addr, dialed: isResponse, names: g.names, isPlaintext: isPlaintext},
 		&wire.Frame{NodeID: g.nodeID, Hello: g.Hello})
 	switch {
 	case g.MinVersion > callVersion || g.MaxVersion < callVersion:
@@ -132,6 +137,9 @@ func (p *callPort) greet(ctx context.Context, k *callLink, to NodeID, route wire
 		}
 	}()
 	self := uint64(p.self())
+	if k.isPlaintext {
+		route.Names = nil // the peer cannot authenticate this relay, and would refuse a caller that has names
+	}
 	frame, err := k.exchange(ctx, wire.AppendRoute(p.hello(self, wire.Asked, 0), route))
 	if err != nil {
 		return nil, err

@@ -128,6 +128,9 @@ func (p *callPort) connectAlong(ctx context.Context, s sharedLink, ticket uint64
 	case err == nil:
 		k.passes(s.node)
 		k.addr, k.names, k.isFromHub = s.addr, s.names, s.dialed && p.cfg.DialOnly
+		if k.isPlaintext { // the ticket was visible on the network, so it proves nothing
+			k.names = nil
+		}
 	case ctx.Err() == nil && linked.Err() != nil:
 		err = errLinkClosed
 	}

@@ -28,6 +28,11 @@ type callLink struct {
 	port   *callPort
 	serial uint64
 
+	// These fields describe the connection, and never change.
+	remote      transport.Addr
+	dialed      bool
+	isPlaintext bool // see env.isPlaintext
+
 	// These fields describe the peer. They belong to the goroutine that performs the handshake.
 	addr      transport.Addr
 	names     []string
@@ -45,8 +50,9 @@ type callLinks struct {
 }
 
 // watch wraps conn, whose peer has the given address and names. The caller must close the result.
-func (p *callPort) watch(conn transport.Link, addr transport.Addr, names []string) *callLink {
-	k := &callLink{Link: conn, port: p, serial: p.serial.Add(1), addr: addr, names: names}
+func (p *callPort) watch(conn transport.Link, addr transport.Addr, names []string, dialed bool) *callLink {
+	k := &callLink{Link: conn, port: p, serial: p.serial.Add(1), addr: addr, names: names,
+		remote: addr, dialed: dialed, isPlaintext: p.isPlaintext(conn)}
 	k.heardAt.Store(p.now().Mono)
 	k.nodes.Store(new([]NodeID))
 	p.open.mu.Lock()

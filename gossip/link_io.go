@@ -113,6 +113,7 @@ func (g *Gossip) read(k *link) {
 	if readErr = tasks.Guard(func() error { k.names = transport.Names(k.conn); return nil }); readErr != nil {
 		return
 	}
+	k.isPlaintext = g.isPlaintext(k.conn)
 	var fragments wire.Assembler
 	for bad, first := false, true; ; first = false {
 		var raw []byte

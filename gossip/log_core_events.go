@@ -43,6 +43,7 @@ func (l *loop) handleEvent(e core.Event) {
 			l.warnings.compareLimits(peer, k.limits)
 			l.evictions.linkUp(k, peer)
 			l.addressCheck.linkUp(k)
+			l.links.warnPlaintext(k, peer)
 		}
 	case core.LinkDown:
 		l.linkDown(k, peer, e)

@@ -24,6 +24,7 @@
 //   - loop.go: the loop itself. loop_inbox.go is its queue. loop_commands.go and loop_stamps.go carry API calls
 //     to it. loop_tidy.go frees unused memory.
 //   - link.go, link_dial.go, link_io.go: open links, dialing, and the goroutines that read and write frames.
+//   - link_plaintext.go: reporting the links that are not encrypted while encryption is being turned on or off.
 //   - dial_only.go: the links of nodes that cannot be dialed.
 //   - address_check.go: finding out that peers cannot dial this node.
 //   - link_calls.go, link_calls_hello.go, link_calls_dial.go: accepting and opening the connections of package calls.
@@ -203,6 +204,9 @@ func (l *loop) handle(m message) {
 		}
 		m.link.isCaller = f.Exchange != nil
 		l.step(core.Input{Kind: core.InFrame, Link: m.link.id, Frame: f, Reason: m.reason})
+		if m.link.isCaller {
+			l.links.notePoll(m.link, NodeID(f.NodeID))
+		}
 		l.g.recycle(f)
 	case core.InBadFrame:
 		<-m.link.credit
@@ -468,7 +472,7 @@ func (l *loop) publishStatus() {
 	l.isolation.update()
 	s := l.state.snapshot
 	s.hasOthers, s.traffic, s.attempts = l.resolvers.MayHaveOthers(), l.links.traffic(), l.isolation.failures()
-	s.zones = l.links.zones()
+	s.zones, s.plaintext = l.links.zones(), l.links.plaintext()
 	s.storeError = l.store.Err()
 	l.g.snapshot.Store(&s)
 }

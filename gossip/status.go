@@ -94,6 +94,15 @@ type Status struct {
 
 	Links []LinkStatus // the open links, oldest first, followed by polling clients
 
+	// AllowPlaintext reports that the Transport has credentials but also links to peers without any, as it must while
+	// encryption is being turned on or off; see [transport.PlaintextAllower].
+	AllowPlaintext bool
+
+	// PlaintextLinks has the peer of each link, call connection and polling client that is not encrypted, sorted by ID.
+	// It is empty unless AllowPlaintext is true. Once all nodes have credentials and none lists a link here, it is
+	// safe to stop allowing plaintext.
+	PlaintextLinks []Peer
+
 	// Attempts explains why the node has no links although it expects to reach other nodes. The most informative
 	// failures come first. It is empty while the node has a link.
 	Attempts []Attempt
@@ -142,6 +151,7 @@ func (g *Gossip) Status() Status {
 		Tombstones: int(g.tombstones.Load()), TombstonesLimit: limits.Retained(), StoreError: s.storeError,
 		Origins: int(g.origins.Load()), OriginsLimit: limits.Origins,
 	}
+	status.AllowPlaintext, status.PlaintextLinks = g.allowsPlaintext, g.plaintextLinks(s)
 	status.Zone = cmp.Or(g.cfg.Zone, sanitizeName(s.zone))
 	u := g.commands.currentUsage()
 	status.Bytes, status.DeletionBytes, status.Incomplete = u.Bytes, u.Dead, u.Incomplete

@@ -32,15 +32,17 @@ type Handler func(ctx context.Context, from Caller, request []byte) (response []
 
 // A Caller identifies the node that made a call.
 type Caller struct {
-	// NodeID is the ID that the caller presented. It is authenticated only if [gossip.Admission.NodeID] is set.
+	// NodeID is the ID that the caller presented. It is authenticated only if [gossip.Admission.NodeID] is set and
+	// Identities is not empty.
 	NodeID gossip.NodeID
 
 	// Name is the caller's [gossip.Config.Name], or "". The caller chooses it, so it is only for display.
 	Name string
 
 	// Identities lists the names under which the Transport authenticated the caller, such as those in its certificate.
-	// It is empty if the Transport does not authenticate peers, and for a call of a node to itself. On a dial-only
-	// node, the names may be those under which one of its hubs has authenticated the caller.
+	// It is empty if the Transport does not authenticate peers, if the call came over a plaintext link, and for a call of
+	// a node to itself. On a dial-only node, the names may be those under which one of its hubs has authenticated the
+	// caller.
 	Identities []string
 }
 

@@ -22,6 +22,9 @@ type state struct {
 	Unreachable []attempt  `json:"unreachable"`
 	Members     memberList `json:"members"`
 
+	// PlaintextLinks corresponds to Status.PlaintextLinks.
+	PlaintextLinks []plaintextLink `json:"plaintext_links,omitempty"`
+
 	// Events lists the events in Options.History, newest first.
 	Events []event `json:"events,omitempty"`
 
@@ -58,7 +61,8 @@ type node struct {
 	StoreError  string  `json:"store_error,omitempty"` // the error of the last Store write, if it failed
 	Certificate string  `json:"certificate,omitempty"` // the problem found by transport.CheckTLS, if any
 
-	AddressError string `json:"address_error,omitempty"` // why peers cannot dial this node, if they cannot
+	AddressError   string `json:"address_error,omitempty"` // why peers cannot dial this node, if they cannot
+	AllowPlaintext bool   `json:"allow_plaintext,omitempty"`
 
 	// The remaining fields correspond to Status.Lag and Status.Withheld.
 	LagSince  time.Time `json:"lag_since,omitzero"`
@@ -95,6 +99,13 @@ func (l link) Kind() string {
 		return "outgoing"
 	}
 	return "incoming"
+}
+
+// A plaintextLink describes the peer of a connection that is not encrypted although this node has credentials.
+type plaintextLink struct {
+	ID      gossip.NodeID `json:"id"`
+	Name    string        `json:"name,omitempty"`
+	Address string        `json:"address"`
 }
 
 // A callback describes the lag of one registered callback or watch.
@@ -156,6 +167,10 @@ func (h *handler) state() state {
 			Dialed: k.Peer.Dialed, Admitted: k.Admitted, Caller: k.Caller,
 			RoundTrip: k.RoundTrip.Seconds(), BytesSent: k.BytesSent, BytesReceived: k.BytesReceived,
 		})
+	}
+	s.Node.AllowPlaintext = status.AllowPlaintext
+	for _, p := range status.PlaintextLinks {
+		s.PlaintextLinks = append(s.PlaintextLinks, plaintextLink{p.NodeID, p.Name, p.Addr.String()})
 	}
 	for _, a := range status.Attempts {
 		s.Attempts = append(s.Attempts, attempt{Target: cmp.Or(a.Resolver, a.Addr.String()), Time: a.At, Why: a.Why})

@@ -179,6 +179,14 @@ func assess(s *state) verdict {
 		say(levelWarning, "This node is not ready.",
 			"Cause: "+s.Node.NotReady+". In a rolling restart, do not stop the next node yet.")
 	}
+	if s.Node.AllowPlaintext {
+		detail := "It has no plaintext links. Once that is true of all nodes, remove AllowPlaintext to require encryption."
+		if n := len(s.PlaintextLinks); n > 0 {
+			detail = fmt.Sprintf("It has %s, which the section Links lists. Keep AllowPlaintext until none remains.",
+				plural(n, "plaintext link", "plaintext links"))
+		}
+		say(levelWarning, "This node allows plaintext links, so anyone who can reach it can join.", detail)
+	}
 	switch {
 	case v.Text != "":
 	case linked == 0:

@@ -358,3 +358,41 @@ func TestVerdictOfDrainingNode(t *testing.T) {
 		}
 	})
 }
+
+// An allowingTransport allows plaintext, and reports every link that it accepts as such.
+type allowingTransport struct{ transport.Transport }
+
+func (allowingTransport) AllowsPlaintext() bool { return true }
+
+func (t allowingTransport) Accept() (transport.Link, error) {
+	l, err := t.Transport.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return plaintextLink{l}, nil
+}
+
+type plaintextLink struct{ transport.Link }
+
+func (l plaintextLink) Peer() transport.Peer {
+	return transport.Peer{Addr: l.Link.Peer().Addr, Plaintext: true}
+}
+
+func TestVerdictWhilePlaintextIsAllowed(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		tr := allowingTransport{net.Listen("host")}
+		g := nodetest.Start(t, gossip.Config{NodeID: 1, Transport: tr})
+		pass(time.Second)
+		wantVerdict(t, g, "warning", "This node allows plaintext links, so anyone who can reach it can join.")
+		if page := read(t, inspect.Handler(g, nil), "/"); !strings.Contains(page, "It has no plaintext links.") {
+			t.Error("the page of a node without links does not say that none is in plaintext")
+		}
+		nodetest.Start(t, gossip.Config{NodeID: 2, Name: "old-node", Transport: net.Listen("other"),
+			Resolvers: []resolver.Resolver{resolver.Static(tr.Addr())}})
+		pass(time.Second)
+		_, list, _ := strings.Cut(read(t, inspect.Handler(g, nil), "/"), "<h3>Plaintext links</h3>")
+		if list, _, _ = strings.Cut(list, "</ul>"); !strings.Contains(list, "old-node") {
+			t.Errorf("the list of plaintext links is %q, want old-node", list)
+		}
+	})
+}
