@@ -39,3 +39,6 @@ keep: ["config:"]         # prefixes of the keys to persist
 # tls-cert: /etc/gossipd/node.pem
 # tls-key: /etc/gossipd/node.key
 # tls-ca: /etc/gossipd/ca.pem
+
+# Also link to nodes without encryption, while you turn it on or off node by node. Anyone can join in the meantime.
+# allow-plaintext: true

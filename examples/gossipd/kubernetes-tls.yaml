@@ -35,8 +35,10 @@
 # CA, first point --tls-ca at a bundle that you mount from a ConfigMap. Then follow the three steps in
 # docs/guide/discovery.md, and reissue the certificate with "cmctl renew gossipd".
 #
-# Nodes with and without TLS cannot connect, so first delete any StatefulSet that runs without TLS. Its volumes
-# are retained.
+# To turn on TLS in a cluster that runs from kubernetes.yaml, first apply this file with --allow-plaintext uncommented.
+# When the rollout is complete, and "kubectl exec POD -- /gossipd status" lists no plaintext link on any pod, apply it
+# again without that flag. To turn TLS off, apply it with the flag, wait for the rollout, and apply kubernetes.yaml.
+# Change any other nodes, such as sidecars, in the same steps.
 apiVersion: v1
 kind: Service
 metadata:
@@ -92,6 +94,7 @@ spec:
             - --tls-ca=/tls/ca.crt
             - --tls-cert=/tls/tls.crt
             - --tls-key=/tls/tls.key
+            # - --allow-plaintext # only while TLS is being turned on or off, because anyone can then join
           ports: [{name: gossip, containerPort: 7946}, {name: metrics, containerPort: 9946}]
           # An update stops the next pod only once this one has all of the data. The probe keeps passing during a
           # partition. If it never passes, run: kubectl exec POD -- /gossipd check --safe

@@ -219,6 +219,9 @@ type Status struct {
 	DialOnly bool   `json:"dial_only,omitempty"`
 	// Encryption is "none", "shared keys" or "certificates". It is empty if the daemon is too old to report it.
 	Encryption string `json:"encryption,omitempty"`
+	// AllowPlaintext reports --allow-plaintext. PlaintextLinks then lists the links that are not encrypted.
+	AllowPlaintext bool     `json:"allow_plaintext,omitempty"`
+	PlaintextLinks []string `json:"plaintext_links,omitzero"`
 
 	// AddressError says why the node's peers cannot dial it at its advertised address, and what to change.
 	AddressError string `json:"address_error,omitempty"`

@@ -129,6 +129,12 @@ func printStatus(w io.Writer, s api.Status) {
 	if s.Encryption != "" {
 		rows = append(rows, []string{"encryption", s.Encryption})
 	}
+	if s.AllowPlaintext {
+		rows = append(rows, []string{"plaintext", fmt.Sprintf("allowed by --allow-plaintext; links in plaintext: %d", len(s.PlaintextLinks))})
+	}
+	for _, l := range s.PlaintextLinks {
+		rows = append(rows, []string{"plaintext link", l})
+	}
 	if s.Partitioned {
 		rows = append(rows, []string{"partitioned", "yes: this node cannot reach the rest of the cluster"})
 	}

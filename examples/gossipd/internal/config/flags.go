@@ -94,6 +94,8 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 		"`patterns` of certificate names to admit, such as *.gossip.example; a node's --name must be in its certificate")
 	f.StringVar(&s.sharedKeys, "shared-keys", "",
 		"`file` of secret keys that all nodes share, as an alternative to certificates")
+	f.BoolVar(&s.AllowPlaintext, "allow-plaintext", false,
+		"also link to nodes without TLS, to turn encryption on or off node by node; meanwhile, anyone can join")
 
 	f = group("Operation")
 	f.StringVar(&s.APIGroup, "api-group", "", "`group` that may also use the control API's Unix socket")

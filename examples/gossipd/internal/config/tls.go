@@ -63,6 +63,10 @@ func (s *Settings) Encryption() string {
 	return "none"
 }
 
+// PlaintextWarning is the log message for --allow-plaintext.
+const PlaintextWarning = "--allow-plaintext is set, so links are encrypted only if the peer has credentials; " +
+	"remove it once \"gossipd status\" lists no plaintext link on any node"
+
 // WarnCertificate logs a warning if other nodes would reject this node's certificate. It finds out by dialing the
 // node's own address, so it must be called before the node starts. Dial errors that are unrelated to the
 // certificate are ignored, because a node behind NAT may be unable to reach its own advertised address.
@@ -90,6 +94,9 @@ func (s *Settings) CheckCertificate(t *streamtransport.Transport, timeout time.D
 			"--tls-server-name", err)
 	}
 	defer link.Close()
+	if link.Peer().Plaintext {
+		return nil // a load balancer has chosen a node without TLS, which says nothing about the certificate
+	}
 	patterns, names := s.tlsNames, transport.Names(link)
 	fits := func(pattern string) bool {
 		ok, _ := path.Match(pattern, s.Name)

@@ -74,12 +74,18 @@ func (d *Daemon) Check(apiAddr string, out, logs io.Writer) error {
 	if d.DialOnly && len(cfg.Resolvers) == 0 {
 		d.log.Warn("a --dial-only node cannot join without --seeds")
 	}
+	if d.AllowPlaintext {
+		d.log.Warn(config.PlaintextWarning, "encryption", d.Encryption())
+	}
 	verdict := "Configuration OK"
 	if warnings.Len() > 0 {
 		verdict = "Configuration has warnings"
 	}
 	links := "Links are not encrypted: anyone who can reach this node can join, and read and write all keys."
-	if security != nil {
+	if d.AllowPlaintext {
+		links = "Links may be in plaintext, or use " + d.Encryption() +
+			": anyone who can reach this node can join, and read and write all keys."
+	} else if security != nil {
 		links = "Links are encrypted with mutual TLS, using " + d.Encryption() + "."
 	}
 	where := "at " + t.Addr().String()

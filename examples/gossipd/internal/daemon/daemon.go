@@ -90,8 +90,13 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 	if security != nil {
 		defer config.WatchTLS(security, d.log)()
 		d.WarnCertificate(t, d.log)
+	}
+	switch {
+	case d.AllowPlaintext:
+		d.log.Warn(config.PlaintextWarning, "encryption", d.Encryption())
+	case security != nil:
 		d.log.Info("links are encrypted with mutual TLS", "encryption", d.Encryption())
-	} else {
+	default:
 		d.log.Info("links are not encrypted, and anyone who can reach this node can join; "+
 			"to prevent that, set --shared-keys or --tls-cert", "encryption", d.Encryption())
 	}

@@ -32,6 +32,7 @@ func (d *Daemon) transport(listen listenFunc, security *tls.Config) (*streamtran
 		return nil, listenError("--listen", err)
 	}
 	opts := &streamtransport.Options{Listener: l, TLS: security, MaxFrame: d.MaxFrame()}
+	opts.AllowPlaintext = d.AllowPlaintext && security != nil // prepare reports the setting without TLS
 	if near, ok := l.(trialListener); ok {
 		opts.Dialer = near.dial
 	}

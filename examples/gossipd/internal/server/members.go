@@ -134,6 +134,12 @@ func (s *Server) status(r *http.Request) (any, error) {
 	for _, l := range st.Links {
 		shown.Links = append(shown.Links, l.Peer.String())
 	}
+	if st.AllowPlaintext {
+		shown.AllowPlaintext, shown.PlaintextLinks = true, []string{}
+	}
+	for _, p := range st.PlaintextLinks {
+		shown.PlaintextLinks = append(shown.PlaintextLinks, p.String())
+	}
 	for _, f := range st.Attempts {
 		shown.Failures = append(shown.Failures, f.String())
 	}
