@@ -26,7 +26,7 @@ import (
 const (
 	// checkDelay is the time from a reason for doubt to the check, and from a first failure to its confirmation. It
 	// lets one check cover all the links of a join, and outlasts a short outage.
-	checkDelay = 10 * time.Second
+	checkDelay = 12 * time.Second
 
 	// repeatDelay is the time between checks while the address is unreachable, or while peers do not respond.
 	repeatDelay = 20 * time.Second
