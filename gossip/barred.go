@@ -37,7 +37,9 @@ func (g *Gossip) Bar(id NodeID, why string) error {
 // Unbar lifts a ban imposed by [Gossip.Bar]. The node can rejoin once it is restarted. Unbar returns the same
 // errors as [Gossip.Delete] with [WriteOptions.NoWait].
 func (g *Gossip) Unbar(id NodeID) error {
-	return g.Delete(context.Background(), barKey(id), &WriteOptions{NoWait: true})
+	c := newDeletion(barKey(id))
+	c.isUnbar = true
+	return g.delete(context.Background(), c, &WriteOptions{NoWait: true})
 }
 
 // refusalOf returns the reason to refuse the peer that sent frame f over link k, or 0 to admit it. Only frames that

@@ -141,6 +141,12 @@ func (h host) Incarnation(id uint64) uint64 {
 
 func (h host) IsDeparting(id uint64) bool { return h.g.roster.isDeparting(NodeID(id)) }
 
+func (h host) Forget(id uint64) error {
+	c := newDeletion(MakeNodeIDKey(NodeID(id)))
+	c.Forced = true
+	return h.g.delete(context.Background(), c, &WriteOptions{NoWait: true})
+}
+
 func (h host) CheckRoom(head, event hook.Entry) error {
 	g := h.g
 	for _, e := range []hook.Entry{head, event} {

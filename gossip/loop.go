@@ -34,6 +34,7 @@
 //   - join_on_demand.go: Gossip.Join, and the dials that it leads to.
 //   - members.go, identity.go: suspected and unreachable members, and duplicate node IDs.
 //   - members_departures.go: publishing a departure after the member's last writes.
+//   - members_removals.go: keeping deletions of reserved keys from removing live members.
 //   - store.go: the connection to package persist, which decides what is persisted and when.
 //   - watch_dispatch.go, watch_queue.go: delivering changes to watches and callbacks.
 //   - log_core_events.go, log_members.go: the events for the Logger and the Observer.
@@ -100,6 +101,8 @@ type loop struct {
 	addresses     memberAddresses
 	memberLog     memberLog
 	departures    departures
+	removals      removals
+	heldChanges   heldChanges
 	reachability  reachability
 	addressCheck  addressCheck
 	warnings      warnings
@@ -165,6 +168,8 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l.addresses = memberAddresses{loopEnv: e, roster: &g.roster, records: g.records, nodeNames: g.nodeNames,
 		members: make(map[NodeID]struct{})}
 	l.departures = departures{loopEnv: e, core: &l.core, publishChanges: l.publishChanges}
+	l.removals = removals{loopEnv: e, roster: &g.roster, write: l.upkeep.write, waiting: make(map[NodeID]removal)}
+	l.heldChanges = heldChanges{loopEnv: e, core: &l.core, roster: &g.roster, publishChanges: l.publishChanges}
 	l.reachability = reachability{loopEnv: e, roster: &g.roster, addressOf: g.GetNodeIDAddress,
 		checking: make(map[NodeID]bool)}
 	l.addressCheck = addressCheck{loopEnv: e, state: &l.state, links: &l.links, port: &g.callPort, resolvers: l.resolvers,
@@ -203,6 +208,7 @@ func (l *loop) handle(m message) {
 			l.identity.noteHello(m.link, f)
 		}
 		m.link.isCaller = f.Exchange != nil
+		l.removals.heardFrom(m.link.node, m.link.heardAt)
 		l.step(core.Input{Kind: core.InFrame, Link: m.link.id, Frame: f, Reason: m.reason})
 		if m.link.isCaller {
 			l.links.notePoll(m.link, NodeID(f.NodeID))
@@ -263,6 +269,7 @@ func (l *loop) handleCommand(c *command) {
 		l.identity.applyNodeID(&c.Command)
 	}
 	if c.Op == core.OpLeave {
+		l.removals.finish()
 		l.upkeep.finish()
 		l.g.commands.left.Store(true)
 		l.store.Peers.Leave(l.addresses.sorted())
@@ -279,6 +286,11 @@ func (l *loop) handleCommand(c *command) {
 	c.Age = l.g.elapsed(c.life, now.Mono)
 	if c.share != nil {
 		l.upkeep.writeShare(c)
+		return
+	}
+	if c.isProtected {
+		l.removals.add(c)
+		l.stepAt(now, core.Input{Kind: core.InCommand, Command: &core.Command{N: c.N, Op: core.OpSync}}) // only replies
 		return
 	}
 	l.stepAt(now, core.Input{Kind: core.InCommand, Command: &c.Command})
@@ -376,7 +388,7 @@ func (l *loop) stepAt(now core.Now, in core.Input) {
 // publishChanges applies the changes of one step to the read index and to the parts of the loop that track
 // particular keys. It then queues them for callbacks and watches.
 func (l *loop) publishChanges(changes []core.Change, now core.Now) {
-	if changes = l.departures.reorder(changes); len(changes) == 0 {
+	if changes = l.departures.reorder(l.heldChanges.filter(changes)); len(changes) == 0 {
 		return
 	}
 	g := l.g

@@ -34,6 +34,9 @@ type command struct {
 	skipped   bool // whether submit dropped the write because it changes nothing
 	byUpkeep  bool // whether the loop itself made the write
 	isQuiet   bool // whether a refusal is not logged, because the writer reports it
+
+	isProtected bool // whether the command deletes a key that must stay for now; see roster.isProtected
+	isUnbar     bool // whether the command comes from Gossip.Unbar
 }
 
 // waitKind is the condition on which the loop replies to an OpSync or OpCatchUp command.
@@ -244,7 +247,7 @@ func (g *Gossip) enqueue(c *command) error {
 		g.noteQueuedDeletion(c)
 	}
 	switch {
-	case !c.writes():
+	case !c.writes(), c.isProtected:
 	case c.Stamp == wire.Stamp{}:
 		if c.Op != core.OpDescriptor {
 			c.At = g.stamps.next(q, g.records, c.Key, wall)

@@ -43,12 +43,18 @@ func (g *Gossip) descriptorRecord(id NodeID) *core.Record {
 
 // warnIfReserved logs a warning if the write or deletion c interferes with a reserved key.
 func (l *loop) warnIfReserved(c *command) {
-	if !syskeys.IsReserved(c.Key) || l.isConventional(c) {
+	var text string
+	switch {
+	case c.Op == core.OpDelete && !c.isUnbar && syskeys.IsBan(c.Key) && l.g.records.Get(c.Key) != nil:
+		text = "the application deleted a reserved key, which lifts a ban; if that was a mistake, call Bar again"
+	case !syskeys.IsReserved(c.Key) || l.isConventional(c):
 		return
-	}
-	text := "the application wrote a reserved key, which may disrupt membership; use another key"
-	if c.Op == core.OpDelete {
+	case c.isProtected:
+		text = "the application deleted a reserved key, which stays while it is in use; skip the reserved keys"
+	case c.Op == core.OpDelete:
 		text = "the application deleted a reserved key, which may disrupt membership"
+	default:
+		text = "the application wrote a reserved key, which may disrupt membership; use another key"
 	}
 	l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: text, Key: c.Key})
 }

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -108,12 +109,19 @@ func (g *Gossip) Put(ctx context.Context, key string, val []byte, opts *WriteOpt
 // Delete deletes key on every node by writing a tombstone. An older write cannot bring the key back for as long as
 // nodes retain the tombstone (see [Timers]). Delete writes a tombstone even if the key does not exist locally, because
 // a write to it may still be in flight. It waits as [Gossip.Put] does, and returns the same errors.
+//
+// Deleting a reserved key on which the cluster depends succeeds, but logs a warning and leaves the entry in place. This
+// applies to the cluster ID, a sentinel with a TTL, the suspicion of a member, and the descriptors of this node and of
+// members that have not failed. If such a member has crashed, its descriptor is deleted once the failure is detected.
+// The method Forget of members.View removes a member without waiting.
 func (g *Gossip) Delete(ctx context.Context, key string, opts *WriteOptions) error {
-	if opts == nil {
-		opts = new(WriteOptions)
-	}
-	if err := g.acknowledge(ctx, newDeletion(key), opts); err != nil {
-		return fmt.Errorf("delete %s: %w", quoted(key), err)
+	return g.delete(ctx, newDeletion(key), cmp.Or(opts, new(WriteOptions)))
+}
+
+// delete performs the deletion c, and adds the key to any error.
+func (g *Gossip) delete(ctx context.Context, c *command, opts *WriteOptions) error {
+	if err := g.acknowledge(ctx, c, opts); err != nil {
+		return fmt.Errorf("delete %s: %w", quoted(c.Key), err)
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func TestEndOfSuspicionIsLogged(t *testing.T) {
 		}
 		net.Partition(addrs[:2], addrs[2:])
 		pass(30 * time.Second)
-		// Delete the descriptor, as members.View.Forget does.
+		// The member has failed, so its descriptor is deleted immediately.
 		mustDelete(t, nodes[0], gossip.MakeNodeIDKey(3))
 		pass(time.Second)
 		if got := texts(); !slices.Contains(got, "removed") {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
@@ -115,14 +116,16 @@ func inHours(text string) string {
 	return strconv.FormatFloat(24*n, 'f', -1, 64) + "h"
 }
 
-// delete deletes the entry under key. If the entry is another member's descriptor (the entry that makes a node a
-// member) and the History has a members.View, delete calls View.Forget instead. That removes a failed member from
-// the list even if its descriptor has already expired.
+// delete deletes the entry under key. If the entry is a failed member's descriptor (the entry that makes a node a
+// member) and the History has a members.View, delete calls View.Forget instead. That removes the member from the list
+// even if its descriptor has already expired.
 func (h *handler) delete(key string) error {
 	id, isDescriptor := syskeys.ParseNode(key, gossip.KeyNodeIDPrefix+":")
 	if view := h.opts.History.members(); view != nil && isDescriptor && gossip.NodeID(id) != h.g.GetNodeID() {
-		if err := view.Forget(gossip.NodeID(id)); !errors.Is(err, gossip.ErrNotFound) {
-			return err
+		if m, _ := view.Member(gossip.NodeID(id)); m.State == members.StateFailed {
+			if err := view.Forget(m.NodeID); !errors.Is(err, gossip.ErrNotFound) {
+				return err
+			}
 		}
 	}
 	return h.g.Delete(context.Background(), key, &gossip.WriteOptions{NoWait: true})

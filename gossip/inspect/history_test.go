@@ -208,6 +208,31 @@ func TestExpiredMembers(t *testing.T) {
 	})
 }
 
+// TestDeletingLiveDescriptor checks that a request to delete a descriptor does not forget a member that has not failed.
+func TestDeletingLiveDescriptor(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g, _ := start(t, net, 1)
+		view, err := members.New(g, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		gossiptest.Start(t, view)
+		history := new(inspect.History)
+		go history.Follow(t.Context(), view)
+		start(t, net, 2)
+		pass(time.Second)
+		before, _ := view.Member(2)
+		h := inspect.Handler(g, &inspect.Options{History: history, Allow: allowAll})
+		if w := post(h, "/", url.Values{"delete": {"node:2"}}); w.Code != http.StatusSeeOther {
+			t.Errorf("delete: %d %s", w.Code, errorText(w))
+		}
+		pass(2 * time.Second)
+		if after, ok := view.Member(2); !ok || !after.Since.Equal(before.Since) {
+			t.Errorf("the member is %v since %v, want alive since %v", after, after.Since, before.Since)
+		}
+	})
+}
+
 // forget clicks Forget for node 2 and checks that the page no longer lists it.
 func forget(t *testing.T, h http.Handler) {
 	t.Helper()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
@@ -268,7 +269,7 @@ func (v *View) Forget(id gossip.NodeID) error {
 	_, err := v.g.GetInfo(key)
 	switch {
 	case err == nil:
-		err = v.g.Delete(context.Background(), key, &gossip.WriteOptions{NoWait: true})
+		err = hook.Of(v.g).Forget(uint64(id))
 	case v.isMissing(id):
 		err = v.g.Delete(context.Background(), key, &gossip.WriteOptions{NoWait: true, Version: v.g.Clock().Now()})
 	default:

@@ -93,6 +93,9 @@ type Command struct {
 	// elsewhere may still be on its way.
 	Unseen bool
 
+	// Forced marks the tombstone of an OpDelete without a Stamp; see IsForced.
+	Forced bool
+
 	// Promised reports that the driver has checked an OpAdd against the byte limits, and has told the application
 	// that it succeeded. The write may then use the margin above those limits, as the write of a peer may.
 	Promised bool

@@ -179,6 +179,8 @@ func (c *Core) changed(ch Change, old *Record) {
 	case syskeys.ClusterID:
 		if rec.State == wire.Live {
 			c.adoptCluster(rec.Value())
+		} else if ch.Kind == Deleted {
+			c.ownInfos.refreshNow(syskeys.ClusterID) // joining nodes wait for this entry
 		}
 	case syskeys.Sentinel:
 		if rec.State == wire.Live && rec.Value() == DefaultSentinel && rec.From != 0 {

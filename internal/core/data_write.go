@@ -39,6 +39,9 @@ func (c *Core) write(cmd *Command, state wire.State) {
 	if state == wire.Tombstone && stamped.Stamp.Wall-c.clock.wall() > c.cfg.Timers.MaxSkew {
 		stamped.horizon = max(c.clock.wall(), 1) // the timestamp is in the future, so record the real time of the deletion
 	}
+	if cmd.Forced {
+		stamped.Stamp.Logical = max(stamped.Stamp.Logical, forcedLogical)
+	}
 	stamped.queued = true
 	c.writeAs(k, &stamped, state, cmd.Age)
 }

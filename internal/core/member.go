@@ -29,6 +29,15 @@ func isDeparture(rec *Record) bool {
 	return rec.State == wire.Tombstone && rec.Key() == syskeys.Descriptor(rec.Node)
 }
 
+// forcedLogical is the logical counter in the timestamp of a forced deletion. The timestamp carries the mark because
+// every release forwards and stores it unchanged. Other deletions have a counter of 0 or 1. Rule F12.
+const forcedLogical = 127
+
+// IsForced reports whether rec is a tombstone that removes a member on purpose, even if the member has not failed.
+func IsForced(rec *Record) bool {
+	return rec.State == wire.Tombstone && rec.Stamp().Logical == forcedLogical
+}
+
 // addressOf returns the address at which the node with descriptor d can be dialed.
 func addressOf(d *gossippb.NodeDescriptor) wire.Addr {
 	return wire.Addr{Network: d.GetAddress().GetNetwork(), Address: d.GetAddress().GetAddress()}

@@ -100,9 +100,12 @@ func IsDescriptor(key string) bool {
 
 // IsMembership reports whether key is reserved or bans a node. The limits on bytes and on the write rate do not
 // apply to these keys, so that a full cluster can still manage its members.
-func IsMembership(key string) bool {
-	_, isBan := ParseNode(key, banPrefix)
-	return isBan || IsReserved(key)
+func IsMembership(key string) bool { return IsBan(key) || IsReserved(key) }
+
+// IsBan reports whether key bans a node.
+func IsBan(key string) bool {
+	_, ok := ParseNode(key, banPrefix)
+	return ok
 }
 
 // ParseNode returns the node ID that follows prefix in key. ok is false unless the rest of the key is exactly an

@@ -30,6 +30,7 @@ type node struct {
 	addr     string            // listen address; empty until the node prints it
 	has      map[string]string // the node's entries, according to its output
 	suspects map[int]bool      // the IDs of the nodes of which it has seen a suspicion
+	removals int               // how often it has seen the deletion of a descriptor
 	stats    *traffic          // response to the last "stats" command; nil until it arrives
 	stopping bool              // whether stop was called, so that an exit is expected
 	exited   bool
@@ -117,6 +118,8 @@ func (n *node) handle(e event) error {
 		id, err := strconv.Atoi(f[1])
 		n.suspects[id] = true
 		return err
+	case len(f) == 2 && f[0] == "removed":
+		n.removals++
 	case len(f) == 3 && f[0] == "stats":
 		n.stats = new(traffic)
 		_, err := fmt.Sscan(f[1]+" "+f[2], &n.stats.infos, &n.stats.bytes)

@@ -13,8 +13,9 @@
 // For each earlier release, mixed also checks that the current build can read the whole store of that release,
 // that an idle cluster of both builds stays quiet after its tombstones have aged, that both builds exchange large
 // values and bursts of writes, that the release can be the hub of a dial-only node, that a new node becomes ready
-// in its cluster, and that a call to it fails with the right error. Since release 4, it also checks calls, events and
-// counters: between the builds, with dial-only nodes, across an upgrade, and while the current build shuts down.
+// in its cluster, that live members survive the deletion of their descriptors, and that a call to it fails with the
+// right error. Since release 4, it also checks calls, events and counters: between the builds, with dial-only nodes,
+// across an upgrade, and while the current build shuts down.
 //
 // A run takes a few seconds and times out after a minute. The exit status is 0 if all checks pass.
 package main
@@ -88,6 +89,9 @@ func run(dirs []string) error {
 		}
 		scenarios[fmt.Sprint("readiness with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
 			return c.joinReady(released, step)
+		}
+		scenarios[fmt.Sprint("reserved keys with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+			return c.deleteMembers(released, current, step)
 		}
 		if i+1 < firstWithServices {
 			continue

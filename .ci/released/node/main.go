@@ -96,6 +96,8 @@ func run(args []string) error {
 			switch parts := strings.Split(e.Key, ":"); {
 			case parts[0] == "suspect":
 				fmt.Println("suspect", parts[1])
+			case parts[0] == "node" && e.Kind == gossip.Deleted:
+				fmt.Println("removed", parts[1])
 			case parts[0] != "app":
 			case e.Kind == gossip.Deleted || e.Kind == gossip.Expired:
 				fmt.Println("gone", e.Key)

@@ -1,5 +1,5 @@
-// Package hook connects a node to the packages that extend it: calls, events, counter and ratelimit. It gives them the
-// few powers that applications do not have, without adding to the public API of package gossip.
+// Package hook connects a node to the packages that extend it: members, calls, events, counter and ratelimit. It gives
+// them the few powers that applications do not have, without adding to the public API of package gossip.
 package hook
 
 import (
@@ -63,6 +63,10 @@ type Host interface {
 
 	// IsDeparting reports whether a member has begun to drain, or has left, within the last minute.
 	IsDeparting(id uint64) bool
+
+	// Forget deletes the descriptor of another member, with immediate effect even if the member has not failed. It
+	// returns the errors of a deletion that does not wait.
+	Forget(id uint64) error
 
 	// LatestRun returns the latest incarnation of a member that the node knows of, even if it has left or failed, and a
 	// monotonic time by which that incarnation had started. LatestRun waits for the event loop. The incarnation is 0 if
