@@ -1,12 +1,12 @@
 # Prometheus alerting rules for the metrics that this package exports. List this file under
-# rule_files, and adjust the thresholds to suit your cluster. The rules assume one cluster per job.
+# rule_files, and adjust the thresholds to suit your cluster. The rules treat nodes as one
+# cluster if they have the same labels "job", "namespace" and "cluster", of which the last two are optional.
 # docs/guide/metrics.md explains the metrics, and alerts_test.yml has an example of each alert.
 groups:
   - name: grapevine
     rules:
       # A deleted or pending pod is not a target, and pushed metrics have no targets at all, so "up == 0"
       # cannot report such nodes. These rules record how many nodes there are, for comparison with the past.
-      # The labels "cluster" and "namespace" are optional.
       - record: grapevine:nodes
         expr: >- # includes targets that are down, which GrapevineDown reports
           count by (cluster, namespace, job) (grapevine_ready
@@ -50,12 +50,16 @@ groups:
             or unreachable: restart them, or restore connectivity to them.
 
       - alert: GrapevineDown
-        expr: up == 0 and on (job) last_over_time(grapevine_ready[1d]) # look back a day, because all nodes may be down
+        expr: >- # look back a day, because all nodes may be down; "up" lacks the labels that a program adds itself
+          up == 0 and on (cluster, namespace, job) last_over_time(grapevine_ready[1d])
+          or up{cluster=""} == 0 and on (namespace, job) last_over_time(grapevine_ready[1d])
+          or up{namespace=""} == 0 and on (cluster, job) last_over_time(grapevine_ready[1d])
+          or up{cluster="", namespace=""} == 0 and on (job) last_over_time(grapevine_ready[1d])
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} of {{ $labels.job }} is not responding to scrapes"
+          summary: "{{ $labels.instance }} of {{ $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} is not responding to scrapes"
           description: >-
             Check that the node is running, and that its machine and metrics address are reachable. If the
             node has been retired, remove it from the Prometheus targets.
@@ -66,7 +70,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "no node of {{ $labels.job }} is reporting metrics"
+          summary: "no node of {{ $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} is reporting metrics"
           description: >-
             Check whether the nodes are running or their pods are pending, and then check service discovery or
             the metrics pipeline. If the cluster has been retired, silence this alert. It ends after a day.
@@ -79,7 +83,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "more than half of the nodes of {{ $labels.job }} have disappeared, leaving {{ $value }}"
+          summary: "more than half of the nodes of {{ $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} have disappeared, leaving {{ $value }}"
           description: >-
             Check for pending or deleted pods, and do not restart the remaining nodes, which may hold the only
             copies of some entries. If the cluster was scaled down on purpose, silence this alert for an hour.
@@ -165,37 +169,40 @@ groups:
 
       - alert: GrapevineMembersDiffer
         expr: >- # one node consistently sees fewer members than another, or at most half of them (an even split)
-          min by (job) (max_over_time(grapevine_members{state="alive"}[5m]) and ignoring (state) grapevine_ready == 1)
-          < max by (job) (min_over_time(grapevine_members{state="alive"}[5m]) and ignoring (state) grapevine_ready == 1)
-          or 2 * min by (job) (grapevine_members{state="alive"} and ignoring (state) grapevine_ready == 1)
-          <= count by (job) (grapevine_ready == 1 unless on (job, instance) grapevine_node_info{node_id="0"})
+          min by (cluster, namespace, job) (
+          max_over_time(grapevine_members{state="alive"}[5m]) and ignoring (state) grapevine_ready == 1)
+          < max by (cluster, namespace, job) (
+          min_over_time(grapevine_members{state="alive"}[5m]) and ignoring (state) grapevine_ready == 1)
+          or 2 * min by (cluster, namespace, job) (grapevine_members{state="alive"} and ignoring (state) grapevine_ready == 1)
+          <= count by (cluster, namespace, job) (grapevine_ready == 1
+          unless on (cluster, namespace, job, instance) grapevine_node_info{node_id="0"})
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: "the nodes of {{ $labels.job }} disagree about cluster membership"
+          summary: "the nodes of {{ $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} disagree about cluster membership"
           description: >-
             The cluster is probably partitioned. Compare grapevine_members across nodes to identify the
             partitions, and restore connectivity between them.
 
       - alert: GrapevineMemberFailed
         expr: >- # older nodes do not identify replaced members, so check whether their cluster has regained its size
-          max by (job) (grapevine_member_unreplaced_seconds and grapevine_ready == 1) > 600
-          or max by (job) (grapevine_member_failed_seconds > 600 and grapevine_ready == 1
+          max by (cluster, namespace, job) (grapevine_member_unreplaced_seconds and grapevine_ready == 1) > 600
+          or max by (cluster, namespace, job) (grapevine_member_failed_seconds > 600 and grapevine_ready == 1
           unless grapevine_member_unreplaced_seconds
           unless ignoring (state) grapevine_members{state="alive"}
           >= on (cluster, namespace, job) group_left () last_over_time(grapevine:members_intact[1d]))
         labels:
           severity: warning
         annotations:
-          summary: "a member of {{ $labels.job }} failed {{ $value | humanizeDuration }} ago"
+          summary: "a member of {{ $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} failed {{ $value | humanizeDuration }} ago"
           description: >-
             Restart the nodes named in "member failed" log messages. If a node will not return, run
             "gossipd forget NODE" or call members.View.Forget on any node.
 
       - alert: GrapevinePeersRefused
         expr: >-
-          sum by (job, instance, reason) (increase(
+          sum by (cluster, namespace, job, instance, reason) (increase(
           grapevine_refusals_total{reason=~"other_cluster|version|unauthorized|not_member|wrong_node_id|corrupt|misbehaved|hub_full"}[5m])) > 0
         for: 5m
         labels:
@@ -382,8 +389,9 @@ groups:
 
       - alert: GrapevineCallsFailing
         expr: >-
-          sum by (job, instance, method) (rate(grapevine_method_calls_total{result!~"ok|interrupted"}[5m]))
-          / sum by (job, instance, method) (rate(grapevine_method_calls_total[5m])) > 0.01
+          sum by (cluster, namespace, job, instance, method) (
+          rate(grapevine_method_calls_total{result!~"ok|interrupted"}[5m]))
+          / sum by (cluster, namespace, job, instance, method) (rate(grapevine_method_calls_total[5m])) > 0.01
         for: 10m # longer than the range above, so that the calls lost in one crash do not fire the alert
         labels:
           severity: warning
@@ -395,7 +403,7 @@ groups:
 
       - alert: GrapevineInfosLate
         expr: >-
-          histogram_quantile(0.99, sum by (job, instance, le) (
+          histogram_quantile(0.99, sum by (cluster, namespace, job, instance, le) (
           rate(grapevine_propagation_seconds_bucket[10m]))) > 5
         for: 15m
         labels:

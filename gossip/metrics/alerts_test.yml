@@ -55,6 +55,89 @@ tests:
         eval_time: 40m
         exp_samples: [{labels: '{alertname="GrapevineDown", job="j", instance="bad"}', value: 1}]
 
+  - name: no alert for healthy clusters that differ only in the label "namespace"
+    interval: 1m
+    input_series:
+      - {series: 'grapevine_ready{job="j",namespace="prod",instance="a"}', values: '1x20'}
+      - {series: 'grapevine_members{job="j",namespace="prod",instance="a",state="alive"}', values: '3x20'}
+      - {series: 'grapevine_ready{job="j",namespace="prod",instance="b"}', values: '1x20'}
+      - {series: 'grapevine_members{job="j",namespace="prod",instance="b",state="alive"}', values: '3x20'}
+      - {series: 'grapevine_ready{job="j",namespace="prod",instance="c"}', values: '1x20'}
+      - {series: 'grapevine_members{job="j",namespace="prod",instance="c",state="alive"}', values: '3x20'}
+      - {series: 'grapevine_ready{job="j",namespace="test",instance="a"}', values: '1x20'}
+      - {series: 'grapevine_members{job="j",namespace="test",instance="a",state="alive"}', values: '1x20'}
+      - {series: 'up{job="j",namespace="without nodes",instance="a"}', values: '0x20'}
+    promql_expr_test:
+      - {expr: *fired, eval_time: 20m}
+
+  - name: no alert for healthy clusters that differ only in the label "cluster"
+    interval: 1m
+    input_series:
+      - {series: 'grapevine_ready{job="j",cluster="prod",instance="a"}', values: '1x20'}
+      - {series: 'grapevine_members{job="j",cluster="prod",instance="a",state="alive"}', values: '3x20'}
+      - {series: 'grapevine_ready{job="j",cluster="prod",instance="b"}', values: '1x20'}
+      - {series: 'grapevine_members{job="j",cluster="prod",instance="b",state="alive"}', values: '3x20'}
+      - {series: 'grapevine_ready{job="j",cluster="prod",instance="c"}', values: '1x20'}
+      - {series: 'grapevine_members{job="j",cluster="prod",instance="c",state="alive"}', values: '3x20'}
+      - {series: 'grapevine_ready{job="j",cluster="test",instance="a"}', values: '1x20'}
+      - {series: 'grapevine_members{job="j",cluster="test",instance="a",state="alive"}', values: '1x20'}
+      - {series: 'up{job="j",cluster="without nodes",instance="a"}', values: '0x20'}
+    promql_expr_test:
+      - {expr: *fired, eval_time: 20m}
+
+  - name: alerts name the faulty cluster, and a healthy one with the same instances does not hide the fault
+    interval: 1m
+    input_series:
+      - {series: 'up{job="j",cluster="c",namespace="bad",instance="c"}', values: '0x30'}
+      - {series: 'grapevine_ready{job="j",cluster="c",namespace="bad",instance="a"}', values: '1x30'}
+      - {series: 'grapevine_ready{job="j",cluster="c",namespace="bad",instance="b"}', values: '1x30'}
+      - {series: 'grapevine_members{job="j",cluster="c",namespace="bad",instance="a",state="alive"}', values: '2x30'}
+      - {series: 'grapevine_members{job="j",cluster="c",namespace="bad",instance="b",state="alive"}', values: '1x30'}
+      - {series: 'grapevine_member_unreplaced_seconds{job="j",cluster="c",namespace="bad",instance="a"}', values: '0+60x30'}
+      - {series: 'grapevine_refusals_total{job="j",cluster="c",namespace="bad",instance="a",reason="version"}', values: '0+1x30'}
+      - {series: 'grapevine_method_calls_total{job="j",cluster="c",namespace="bad",instance="a",method="m",result="timeout"}', values: '0+1x30'}
+      - {series: 'grapevine_propagation_seconds_bucket{job="j",cluster="c",namespace="bad",instance="a",le="1"}', values: '0+0x30'}
+      - {series: 'grapevine_propagation_seconds_bucket{job="j",cluster="c",namespace="bad",instance="a",le="10"}', values: '0+1x30'}
+      - {series: 'grapevine_propagation_seconds_bucket{job="j",cluster="c",namespace="bad",instance="a",le="+Inf"}', values: '0+1x30'}
+      - {series: 'up{job="j",cluster="c",namespace="good",instance="c"}', values: '1x30'}
+      - {series: 'grapevine_ready{job="j",cluster="c",namespace="good",instance="a"}', values: '1x30'}
+      - {series: 'grapevine_ready{job="j",cluster="c",namespace="good",instance="b"}', values: '1x30'}
+      - {series: 'grapevine_members{job="j",cluster="c",namespace="good",instance="a",state="alive"}', values: '2x30'}
+      - {series: 'grapevine_members{job="j",cluster="c",namespace="good",instance="b",state="alive"}', values: '2x30'}
+      - {series: 'grapevine_member_unreplaced_seconds{job="j",cluster="c",namespace="good",instance="a"}', values: '0+0x30'}
+      - {series: 'grapevine_refusals_total{job="j",cluster="c",namespace="good",instance="a",reason="version"}', values: '0+0x30'}
+      - {series: 'grapevine_method_calls_total{job="j",cluster="c",namespace="good",instance="a",method="m",result="ok"}', values: '0+1000x30'}
+      - {series: 'grapevine_propagation_seconds_bucket{job="j",cluster="c",namespace="good",instance="a",le="1"}', values: '0+1000x30'}
+      - {series: 'grapevine_propagation_seconds_bucket{job="j",cluster="c",namespace="good",instance="a",le="10"}', values: '0+1000x30'}
+      - {series: 'grapevine_propagation_seconds_bucket{job="j",cluster="c",namespace="good",instance="a",le="+Inf"}', values: '0+1000x30'}
+    promql_expr_test:
+      - expr: group by (alertname, cluster, namespace) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="GrapevineCallsFailing", cluster="c", namespace="bad"}', value: 1}
+          - {labels: '{alertname="GrapevineDown", cluster="c", namespace="bad"}', value: 1}
+          - {labels: '{alertname="GrapevineInfosLate", cluster="c", namespace="bad"}', value: 1}
+          - {labels: '{alertname="GrapevineMemberFailed", cluster="c", namespace="bad"}', value: 1}
+          - {labels: '{alertname="GrapevineMembersDiffer", cluster="c", namespace="bad"}', value: 1}
+          - {labels: '{alertname="GrapevinePeersRefused", cluster="c", namespace="bad"}', value: 1}
+
+  - name: GrapevineDown if the program adds labels that its target does not have
+    interval: 1m
+    input_series:
+      - {series: 'up{job="both",instance="a"}', values: '0x10'}
+      - {series: 'grapevine_ready{job="both",cluster="c",namespace="n",instance="b"}', values: '1x10'}
+      - {series: 'up{job="cluster",namespace="n",instance="a"}', values: '0x10'}
+      - {series: 'grapevine_ready{job="cluster",cluster="c",namespace="n",instance="b"}', values: '1x10'}
+      - {series: 'up{job="namespace",cluster="c",instance="a"}', values: '0x10'}
+      - {series: 'grapevine_ready{job="namespace",cluster="c",namespace="n",instance="b"}', values: '1x10'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{alertname="GrapevineDown", job="both", instance="a"}', value: 1}
+          - {labels: '{alertname="GrapevineDown", job="cluster", instance="a"}', value: 1}
+          - {labels: '{alertname="GrapevineDown", job="namespace", instance="a"}', value: 1}
+
   - name: GrapevineNotReady
     interval: 30s
     input_series:

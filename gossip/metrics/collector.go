@@ -58,6 +58,8 @@ type Options struct {
 type Collector struct {
 	g    *gossip.Gossip
 	opts Options
+
+	replacements *replacements
 }
 
 var _ prometheus.Collector = (*Collector)(nil)
@@ -65,7 +67,7 @@ var _ prometheus.Collector = (*Collector)(nil)
 // New returns a Collector for g, which must not be nil. The Collector may be registered before g starts and may
 // stay registered after g stops, in which case the counters keep their final values.
 func New(g *gossip.Gossip, opts *Options) *Collector {
-	c := &Collector{g: g}
+	c := &Collector{g: g, replacements: new(replacements)}
 	if opts != nil {
 		c.opts = *opts
 	}
@@ -149,7 +151,7 @@ func (c *Collector) collectMembers(ch chan<- prometheus.Metric) {
 		count[state.String()] = 0
 	}
 	now, list := c.g.Clock().Now(), c.opts.Members.Members()
-	pods := newestPods(list)
+	replaced := c.replacements.find(list)
 	var longest, unreplaced time.Duration
 	for _, m := range list {
 		state := m.State.String()
@@ -158,7 +160,7 @@ func (c *Collector) collectMembers(ch chan<- prometheus.Metric) {
 				state = barred
 			} else {
 				longest = max(longest, now.Sub(m.Since))
-				if !pods.replaced(m) {
+				if !replaced[m.NodeID] {
 					unreplaced = max(unreplaced, now.Sub(m.Since))
 				}
 			}
@@ -311,7 +313,7 @@ var (
 	memberFailed = describe("member_failed_seconds",
 		"Longest time that any member has been in the failed state, ignoring banned members. 0 if no member has failed.")
 	memberUnreplaced = describe("member_unreplaced_seconds",
-		"Like grapevine_member_failed_seconds, but also ignoring pods that their Kubernetes Deployment has replaced.")
+		"Like grapevine_member_failed_seconds, but also ignoring members that were replaced under a new pod name or IP address.")
 )
 
 func describe(name, help string, labels ...string) *prometheus.Desc {

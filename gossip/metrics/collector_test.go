@@ -185,8 +185,9 @@ func TestFailedMembers(t *testing.T) {
 	})
 }
 
-// TestReplacedPods crashes a member and lets another one join. Only a new pod of the same Deployment replaces it.
+// TestReplacedPods crashes a member and lets another one join. Only a new pod of the same workload replaces it.
 func TestReplacedPods(t *testing.T) {
+	long := strings.Repeat("a", 54)
 	for _, tt := range []struct {
 		name, lost, joins string
 		replaced          bool
@@ -196,6 +197,18 @@ func TestReplacedPods(t *testing.T) {
 		{"other Deployment", "shop-7d9c5b6f4-x2k4q", "shop-api-7d9c5b6f4-b8n5z", false},
 		{"StatefulSet and sidecar", "shop-1", "shop-7d9c5b6f4-b8n5z", false},
 		{"StatefulSet scaled up", "gossipd-1", "gossipd-3", false},
+		{"numbered hosts", "web-24567", "web-24568", false},
+		{"DaemonSet", "agent-x2k4q", "agent-b8n5z", true},
+		{"other DaemonSet", "agent-x2k4q", "proxy-b8n5z", false},
+		{"hash cut short", long + "-7d9x2k4q", long + "-5c8b8n5z", true},
+		{"hash cut before its dash", long[:47] + "-5c8f7b9d66x2k4q", long[:47] + "-7d9c5b6f4-b8n5z", true},
+		{"name cut short", long + "-apix2k4q", long + "-apib8n5z", true},
+		{"other long name", long + "-apix2k4q", long + "-webb8n5z", false},
+		{"IPv4 address", "10.244.1.7:7946", "10.244.2.9:7946", true},
+		{"IPv6 address", "[fd00::7]:7946", "[fd00::9]:7946", true},
+		{"address and name", "10.244.1.7:7946", "web", false},
+		{"host name of a pod", "agent-x2k4q.agents.prod:7946", "agent-b8n5z.agents.prod:7946", true},
+		{"host name in a StatefulSet", "db-0.db.prod:7946", "db-1.db.prod:7946", false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -232,6 +245,48 @@ func TestReplacedPods(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestEachNewMemberReplacesOne checks that a restart or a single new member does not hide several failures.
+func TestEachNewMemberReplacesOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := gossiptest.NewNode(t, nil)
+		view, err := members.New(a.Gossip, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		gossiptest.Start(t, view)
+		collector := metrics.New(a.Gossip, &metrics.Options{Members: view})
+		start := func(id gossip.NodeID) *gossiptest.Node {
+			return gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: a.Network, Configure: func(c *gossip.Config) {
+				c.NodeID, c.Name = id, fmt.Sprintf("10.0.0.%d:7946", id)
+			}})
+		}
+		check := func(after string, want bool) {
+			t.Helper()
+			time.Sleep(10 * time.Second)
+			if got := gather(t, collector)["grapevine_member_unreplaced_seconds"]; got > 0 != want {
+				t.Errorf("after %s, a member has been unreplaced for %v s, want one: %t", after, got, want)
+			}
+		}
+		nodes := []*gossiptest.Node{start(11), start(12), start(13)}
+		check("the start", false)
+		time.Sleep(2 * time.Minute)
+		for _, n := range nodes {
+			n.Crash()
+		}
+		check("three crashes", true)
+		start(11)
+		check("a restart", true)
+		start(14)
+		check("one replacement", true)
+		last := start(15)
+		check("both replacements", false)
+		last.Crash()
+		check("the crash of a replacement", true)
+		start(16)
+		check("its replacement", false)
+	})
 }
 
 // TestLateCallback checks the delay reported for a callback that blocks for a minute.

@@ -58,6 +58,29 @@ func TestNames(t *testing.T) {
 	}
 }
 
+// TestClustersAreKeptApart checks that no alert aggregates over several clusters, and that every query of the dashboard
+// can be limited to one. Clusters in different namespaces often have the same job.
+func TestClustersAreKeptApart(t *testing.T) {
+	for file, c := range map[string]struct{ find, want string }{
+		"alerts.yml":     {`\bby \([^)]*\)`, "by (cluster, namespace, "},
+		"dashboard.json": {`grapevine_[a-z_]+\{[^}]*\$job[^}]*\}`, `{cluster=~\"$cluster\",namespace=~\"$namespace\",`},
+	} {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		found := regexp.MustCompile(c.find).FindAllString(string(text), -1)
+		if len(found) == 0 {
+			t.Errorf("%s has no match for %s", file, c.find)
+		}
+		for _, part := range found {
+			if !strings.Contains(part, c.want) {
+				t.Errorf("%s has %s, want %s in it", file, part, c.want)
+			}
+		}
+	}
+}
+
 // TestAlertsAreComplete checks that each alert has an expression, a summary, a description and a test.
 func TestAlertsAreComplete(t *testing.T) {
 	text, err := os.ReadFile("alerts.yml")
