@@ -38,7 +38,9 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/resolver"
+	"google.golang.org/grpc/status"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/shrink"
@@ -53,7 +55,8 @@ const Scheme = "gossip"
 // Values that cannot be decoded are omitted.
 //
 // Calls wait until the node has joined the cluster or found that it is alone. If the node stops, the client keeps
-// its last backends. If an argument is invalid, or the node has already stopped, calls fail with the reason.
+// its last backends. If an argument is invalid, or the node has already stopped, calls fail with the status
+// Unavailable and the reason.
 //
 // If there is no backend, calls fail with an error that says so and, if the node has no link, gives the reason, such
 // as a cluster ID mismatch. Once a channel has had backends, the round_robin policy of recent gRPC versions replaces
@@ -86,6 +89,22 @@ type builder[T any] struct {
 func (*builder[T]) Scheme() string { return Scheme }
 
 func (b *builder[T]) Build(_ resolver.Target, cc resolver.ClientConn, _ resolver.BuildOptions) (resolver.Resolver, error) {
+	w, err := b.watch(cc)
+	if err != nil {
+		return nil, unavailable{err}
+	}
+	return w, nil
+}
+
+// An unavailable is an error with the gRPC status Unavailable. Recent versions of gRPC give that status to an error from
+// Build, but earlier ones, such as 1.66, pass the error on to the caller as it is.
+type unavailable struct{ error }
+
+func (e unavailable) Unwrap() error              { return e.error }
+func (e unavailable) GRPCStatus() *status.Status { return status.New(codes.Unavailable, e.Error()) }
+
+// watch starts the resolver of the channel cc.
+func (b *builder[T]) watch(cc resolver.ClientConn) (*watcher[T], error) {
 	if b.g == nil || b.addr == nil {
 		return nil, errors.New("grpcresolver: New was called with a nil node or function")
 	}

@@ -12,9 +12,11 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/resolver"
+	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 	"google.golang.org/protobuf/types/known/emptypb"
 
@@ -305,15 +307,26 @@ func TestRefusalReachesCalls(t *testing.T) {
 	}
 }
 
-func TestInvalidKey(t *testing.T) {
-	builder := grpcresolver.New(gossiptest.NewNode(t, nil).Gossip, gossip.NewKey("", gossip.JSON[string](), nil), identity)
-	conn, err := grpc.NewClient("gossip:///api", grpc.WithResolvers(builder), grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	err = conn.Invoke(t.Context(), "/test/Who", new(emptypb.Empty), new(emptypb.Empty))
-	if err == nil || !strings.Contains(err.Error(), gossip.ErrBadKey.Error()) {
-		t.Errorf("Invoke() = %v, want an error that mentions %q", err, gossip.ErrBadKey)
+func TestUnusableResolver(t *testing.T) {
+	running, stopped := gossiptest.NewNode(t, nil), gossiptest.NewNode(t, nil)
+	nodetest.Must(t, stopped.Stop())
+	key := gossip.NewKey("api", gossip.JSON[string](), nil)
+	for want, builder := range map[string]resolver.Builder{
+		gossip.ErrBadKey.Error():  grpcresolver.New(running.Gossip, gossip.NewKey("", gossip.JSON[string](), nil), identity),
+		gossip.ErrStopped.Error(): grpcresolver.New(stopped.Gossip, key, identity),
+		"nil node":                grpcresolver.New(nil, key, identity),
+		"negative limit":          grpcresolver.NewWithLimit(running.Gossip, key, identity, -1),
+	} {
+		conn, err := grpc.NewClient("gossip:///api", grpc.WithResolvers(builder), grpc.WithTransportCredentials(insecure.NewCredentials()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		for range 2 {
+			err = conn.Invoke(t.Context(), "/test/Who", new(emptypb.Empty), new(emptypb.Empty))
+			if s, ok := status.FromError(err); !ok || s.Code() != codes.Unavailable || !strings.Contains(s.Message(), want) {
+				t.Errorf("Invoke() = %v, want the status Unavailable with %q in it", err, want)
+			}
+		}
 	}
 }
