@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -269,6 +270,45 @@ func TestSeedIsTheNodeItself(t *testing.T) {
 			t.Errorf("Members = %v after %v, want only the node itself within 1s", got, took)
 		}
 	})
+}
+
+// anyNetwork dials every address in its own network, as a transport over QUIC does.
+type anyNetwork struct{ transport.Transport }
+
+func (t anyNetwork) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
+	return t.Transport.Dial(ctx, transport.MakeAddr(t.Addr().Network(), to.String()))
+}
+
+// TestSeedsOfAnotherNetwork checks that nodes recognize themselves and each other among their seeds, which have the
+// network "tcp", although they advertise another network.
+func TestSeedsOfAnotherNetwork(t *testing.T) {
+	for _, seeds := range [][]string{{"10.0.0.1:1"}, {"10.0.0.1:1", "10.0.0.2:1"}} {
+		synctest.Test(t, func(t *testing.T) {
+			network, began := gossiptest.NewNetwork(nil, nil), time.Now()
+			var nodes sync.WaitGroup
+			for _, addr := range seeds {
+				tr := anyNetwork{network.Listen(addr)}
+				nodes.Go(func() {
+					n, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Transport: tr, Seeds: seeds,
+						Logger: slog.New(slog.DiscardHandler)})
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					defer n.Close()
+					if took := time.Since(began); took > 2*time.Second {
+						t.Errorf("with the seeds %v, Start took %v, want at most 2s", seeds, took)
+					}
+					time.Sleep(20 * time.Second)
+					if err := n.CheckReady(); err != nil {
+						t.Errorf("with the seeds %v, CheckReady = %v, want nil", seeds, err)
+					}
+					time.Sleep(5 * time.Second) // lets the other node make its check
+				})
+			}
+			nodes.Wait()
+		})
+	}
 }
 
 func TestRestartWithSameDir(t *testing.T) {

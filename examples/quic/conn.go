@@ -2,6 +2,7 @@ package quic
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -56,7 +57,8 @@ func markUnauthorized(err error) error {
 	return err
 }
 
-// A listener is a net.Listener that returns a conn for each QUIC connection whose peer has opened a stream.
+// A listener is a net.Listener that returns a conn for each QUIC connection whose peer has opened a stream,
+// and a refusedConn for each failed handshake.
 type listener struct {
 	*quic.Listener
 	conns  chan net.Conn
@@ -65,9 +67,17 @@ type listener struct {
 	work   sync.WaitGroup
 }
 
-func newListener(incoming *quic.Listener) *listener {
-	l := &listener{Listener: incoming, conns: make(chan net.Conn)}
+// newListener starts to accept connections on t.
+func newListener(t *quic.Transport, config *tls.Config) (*listener, error) {
+	l := &listener{conns: make(chan net.Conn)}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
+	t.ConnContext = l.watchHandshake
+	incoming, err := t.Listen(config, quicConfig())
+	if err != nil {
+		l.cancel(err)
+		return nil, err
+	}
+	l.Listener = incoming
 	l.work.Go(func() {
 		for {
 			// After Close, Accept still returns the queued connections, so that awaitStream can close them.
@@ -79,8 +89,38 @@ func newListener(incoming *quic.Listener) *listener {
 			l.work.Go(func() { l.awaitStream(session) }) // a silent peer must not delay the others
 		}
 	})
-	return l
+	return l, nil
 }
+
+// watchHandshake passes a refusedConn to Accept if the TLS handshake of a new connection fails. The listener of quic-go
+// returns only the connections that succeed, so the node would otherwise log nothing about a peer with the wrong key.
+func (l *listener) watchHandshake(ctx context.Context, client *quic.ClientInfo) (context.Context, error) {
+	context.AfterFunc(ctx, func() {
+		// A QUIC error wraps net.ErrClosed, which streamtransport does not report, so keep only its text.
+		if err := markUnauthorized(context.Cause(ctx)); errors.Is(err, transport.ErrUnauthorized) {
+			closed, _ := net.Pipe()
+			closed.Close()
+			c := &refusedConn{Conn: closed, from: client.RemoteAddr,
+				err: fmt.Errorf("TLS handshake failed; check the certificate or shared key of both nodes: %v", context.Cause(ctx))}
+			select {
+			case l.conns <- c:
+			case <-l.ctx.Done():
+			}
+		}
+	})
+	return ctx, nil
+}
+
+// A refusedConn stands for a connection whose handshake has failed. Reading from it returns the reason, which
+// streamtransport reports to the node; see [transport.Refuser].
+type refusedConn struct {
+	net.Conn // closed
+	from     net.Addr
+	err      error
+}
+
+func (c *refusedConn) Read([]byte) (int, error) { return 0, c.err }
+func (c *refusedConn) RemoteAddr() net.Addr     { return c.from }
 
 // awaitStream passes the peer's stream to Accept, or else closes the connection.
 func (l *listener) awaitStream(session *quic.Conn) {

@@ -91,11 +91,10 @@ func listen(address string, config *tls.Config, advertise string) (*Transport, e
 		advertise = socket.LocalAddr().String()
 	}
 	t := &Transport{socket: socket, quic: &quic.Transport{Conn: socket}, tls: withProtocol(config)}
-	incoming, err := t.quic.Listen(t.tls, quicConfig())
+	l, err := newListener(t.quic, t.tls)
 	if err != nil {
 		return nil, errors.Join(err, t.release())
 	}
-	l := newListener(incoming)
 	t.Transport, err = streamtransport.Listen("", &streamtransport.Options{
 		Listener: l, Dialer: t.dial, Advertise: transport.MakeAddr("udp", advertise),
 	})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"testing"
+	"time"
 
 	"github.com/grapevine-go/grapevine/examples/quic"
 	"github.com/grapevine-go/grapevine/gossip"
@@ -89,9 +90,20 @@ func TestUntrustedCertificate(t *testing.T) {
 	peer := listen(t, ca.load(t, "peer"))
 	untrusted := other.load(t, "stranger")
 	untrusted.RootCAs = ca.load(t, "node").RootCAs
+	refused := make(chan transport.Addr, 2)
+	peer.OnRefused(func(from transport.Addr, _ error) { refused <- from })
 	for side, config := range map[string]*tls.Config{"dialing": other.load(t, "stranger"), "accepting": untrusted} {
-		if _, err := listen(t, config).Dial(t.Context(), peer.Addr()); !errors.Is(err, transport.ErrUnauthorized) {
+		stranger := listen(t, config)
+		if _, err := stranger.Dial(t.Context(), peer.Addr()); !errors.Is(err, transport.ErrUnauthorized) {
 			t.Errorf("if the %s side rejects the certificate, Dial = %v, want ErrUnauthorized", side, err)
+		}
+		select {
+		case from := <-refused:
+			if from != stranger.Addr() {
+				t.Errorf("the accepting side reports a refusal of %v, want %v", from, stranger.Addr())
+			}
+		case <-time.After(20 * time.Second):
+			t.Errorf("if the %s side rejects the certificate, the accepting side reports nothing", side)
 		}
 	}
 }

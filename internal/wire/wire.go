@@ -123,6 +123,10 @@ func (c Caps) Has(want Caps) bool { return c&want == want }
 // Addr is a network address, as a node advertises it.
 type Addr struct{ Network, Address string }
 
+// AsSeed returns the address as a resolver lists it. Resolvers cannot know the transport, and give every "host:port" the
+// network "tcp", whereas a node may advertise another network, such as "udp" for QUIC.
+func (a Addr) AsSeed() Addr { return Addr{Network: "tcp", Address: a.Address} }
+
 // Compare orders addresses by network, and then by address.
 func (a Addr) Compare(b Addr) int {
 	return cmp.Or(strings.Compare(a.Network, b.Network), strings.Compare(a.Address, b.Address))

@@ -159,8 +159,10 @@ func (o *Overlay) advertised() map[wire.Addr]bool {
 		seeds[a] = false
 	}
 	found := func(a wire.Addr) {
-		if _, ok := seeds[a]; ok {
-			seeds[a] = true
+		for _, seed := range []wire.Addr{a, a.AsSeed()} {
+			if _, ok := seeds[seed]; ok {
+				seeds[seed] = true
+			}
 		}
 	}
 	for m := range o.members.all() {

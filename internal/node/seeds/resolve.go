@@ -213,12 +213,24 @@ func (r *Finder) call(s *resolverState) {
 	})
 }
 
+// withOwnNetwork returns a copy of addrs in which this node's address has the network that the node advertises, so that
+// the node recognizes itself among its seeds.
+func (r *Finder) withOwnNetwork(addrs []transport.Addr) []transport.Addr {
+	addrs, own := slices.Clone(addrs), r.cfg.Addr
+	for i, a := range addrs {
+		if toWire(a) == own.AsSeed() {
+			addrs[i] = transport.MakeAddr(own.Network, own.Address).WithServerName(a.ServerName())
+		}
+	}
+	return addrs
+}
+
 func (r *Finder) handleResult(s *resolverState, addrs []transport.Addr, err error) {
 	now, timeout := r.cfg.Jobs.Now().Mono, r.cfg.CallTimeout
 	if err != nil && time.Duration(now-s.calledAt) >= timeout {
 		err = fmt.Errorf("timed out after %v: %w", timeout, err)
 	}
-	moreNames := s.update(addrs, err, now)
+	moreNames := s.update(r.withOwnNetwork(addrs), err, now)
 	if s.lastErr != nil {
 		r.cfg.Errors.Add(1)
 		r.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "resolver failed", Variant: s.name,
