@@ -191,17 +191,17 @@ func (e addressError) Error() string { return string(e) }
 func (r *checkRound) err() error {
 	var seen []string
 	for _, f := range r.failures {
-		seen = append(seen, printable(f.SeenAt))
+		seen = append(seen, peerText(f.SeenAt))
 	}
 	slices.Sort(seen)
 	return addressError(fmt.Sprintf("peers cannot dial the advertised address %s (%s), and see this node at %s; "+
 		"open the port or correct Config.Advertise, or set Config.DialOnly if the node cannot accept connections "+
 		"(for gossipd, --advertise or --dial-only)",
-		r.addr, printable(r.failures[0].Failure), strings.Join(slices.Compact(seen), " and ")))
+		r.addr, peerText(r.failures[0].Failure), strings.Join(slices.Compact(seen), " and ")))
 }
 
-// printable shortens a peer's text, and replaces the characters that could disturb a terminal.
-func printable(text string) string {
+// peerText shortens a peer's text, and replaces the characters that could disturb a terminal.
+func peerText(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {
 			return r

@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/platform/system"
+	"github.com/grapevine-go/grapevine/internal/printable"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -212,7 +213,7 @@ type Attempt struct {
 func (a Attempt) String() string {
 	name := a.Resolver
 	if name == "" {
-		name = a.Addr.String()
+		name = printable.String(a.Addr.String())
 	}
 	if strings.Contains(a.Why, name) {
 		return a.Why
@@ -259,7 +260,7 @@ func reasonText(err error) string {
 	if errors.As(err, &panicked) {
 		text = fmt.Sprintf("panic: %v", panicked.Value) // omit the stack trace
 	}
-	text = strings.Join(strings.Fields(text), " ")
+	text = printable.String(strings.Join(strings.Fields(text), " "))
 	if len(text) > maxReason {
 		text = strings.ToValidUTF8(text[:maxReason-len("…")], "") + "…"
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
+	"github.com/grapevine-go/grapevine/internal/printable"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -146,5 +147,6 @@ func (i *identity) duplicateError(addr wire.Addr) error {
 			ErrDuplicateNodeID, i.self(), quoted(i.cfg.Name))
 	}
 	return fmt.Errorf("%w: %d is already in use by the process %sat %v; this is the process %sat %v",
-		ErrDuplicateNodeID, i.self(), quotedName(i.nameOf(addr)), fromWire(addr), quotedName(i.cfg.Name), i.addr)
+		ErrDuplicateNodeID, i.self(), quotedName(i.nameOf(addr)), printable.String(addr.Address),
+		quotedName(i.cfg.Name), i.addr)
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/printable"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -82,13 +83,13 @@ func (p Peer) String() string {
 	case p.NodeID == 0 && p.Addr.IsZero(): // an anonymous client of the unary RPC
 		return "peer"
 	case p.NodeID == 0:
-		return "peer at " + p.Addr.String()
+		return "peer at " + printable.String(p.Addr.String())
 	case p.Addr.IsZero() && p.Name == "":
 		return fmt.Sprintf("node %d", p.NodeID)
 	case p.Addr.IsZero():
 		return fmt.Sprintf("node %d %q", p.NodeID, p.Name)
 	}
-	return fmt.Sprintf("node %d %sat %s", p.NodeID, quotedName(p.Name), p.Addr)
+	return fmt.Sprintf("node %d %sat %s", p.NodeID, quotedName(p.Name), printable.String(p.Addr.String()))
 }
 
 // A RefusedError reports that this node or a peer refused or closed a link, for a reason that needs an operator's
@@ -102,9 +103,9 @@ type RefusedError struct {
 // Error describes which end refused the other, and why.
 func (e *RefusedError) Error() string {
 	if e.ByPeer {
-		return fmt.Sprintf("refused by %v: %v", e.Peer, e.Reason)
+		return printable.String(fmt.Sprintf("refused by %v: %v", e.Peer, e.Reason))
 	}
-	return fmt.Sprintf("refused %v: %v", e.Peer, e.Reason)
+	return printable.String(fmt.Sprintf("refused %v: %v", e.Peer, e.Reason))
 }
 
 // Unwrap returns e.Reason.

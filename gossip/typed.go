@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/printable"
 )
 
 // KeyOptions configures [NewKey]. A nil *KeyOptions is equivalent to the zero value.
@@ -424,9 +425,9 @@ type DecodeError struct {
 // Error describes the failure, including the key and the node that wrote the value.
 func (e *DecodeError) Error() string {
 	if e.NodeID == 0 {
-		return fmt.Sprintf("decode %s: %v", quoted(e.Key), e.Err)
+		return printable.String(fmt.Sprintf("decode %s: %v", quoted(e.Key), e.Err))
 	}
-	return fmt.Sprintf("decode %s written by node %d: %v", quoted(e.Key), e.NodeID, e.Err)
+	return printable.String(fmt.Sprintf("decode %s written by node %d: %v", quoted(e.Key), e.NodeID, e.Err))
 }
 
 // Unwrap returns e.Err.

@@ -61,16 +61,16 @@ func (k *call) receive(kind wire.CallKind, payload []byte) {
 	case wire.CallPanicked:
 		k.finish(nil, true, ErrPanic)
 	case wire.CallTooLarge:
-		text := cmp.Or(errorText(string(payload)), string(tooLarge("response", MaxPayload))) // release 4 sends no text
-		k.finish(nil, true, fmt.Errorf("%w: %s", gossip.ErrTooLarge, text))
+		text := cmp.Or(string(payload), string(tooLarge("response", MaxPayload))) // release 4 sends no text
+		k.finish(nil, true, remoteError(gossip.ErrTooLarge, text))
 	case wire.CallRequestTooLarge:
-		k.finish(nil, false, fmt.Errorf("%w: %s", gossip.ErrTooLarge, errorText(string(payload))))
+		k.finish(nil, false, remoteError(gossip.ErrTooLarge, string(payload)))
 	case wire.CallNoHandler:
 		k.finish(nil, false, ErrNoHandler)
 	case wire.CallBusy:
 		k.finish(nil, false, fmt.Errorf("%w: the handler has reached Options.MaxConcurrent", ErrBusy))
 	case wire.CallBadRequest:
-		k.finish(nil, false, fmt.Errorf("%w: %s", ErrBadRequest, errorText(string(payload))))
+		k.finish(nil, false, remoteError(ErrBadRequest, string(payload)))
 	case wire.CallStopping:
 		k.finish(nil, false, ErrDraining)
 	default:

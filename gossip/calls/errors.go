@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/printable"
 )
 
 // An [*Error] wraps one of the following values, a [*HandlerError], or the error and cause of the call's context. It
@@ -68,6 +69,7 @@ func (e *Error) Error() string {
 		member = "node 0"
 	}
 	text := fmt.Sprintf("call %.*q on %s: %v", MaxName, e.Method, member, e.Err)
+	text = printable.String(text) // a dial error or a codec's error may repeat what the member sent
 	if e.MayHaveRun && !errors.As(e.Err, new(*HandlerError)) && !errors.Is(e.Err, ErrPanic) {
 		text += " (the handler may have run)"
 	}
@@ -97,11 +99,12 @@ func MayHaveRun(err error) bool {
 // A HandlerError is an error that a handler returned. Only its text crosses the network, so put outcomes that the
 // caller has to distinguish into the response.
 type HandlerError struct {
-	Text string // at most 1,024 bytes of valid UTF-8
+	Text string // at most 1,024 bytes of valid UTF-8, which may include control characters
 }
 
-// Error returns the text with a prefix.
-func (e *HandlerError) Error() string { return "handler: " + e.Text }
+// Error returns the text with a prefix, and with Go escape sequences in place of line breaks and other control
+// characters.
+func (e *HandlerError) Error() string { return "handler: " + printable.String(e.Text) }
 
 // maxErrorText is the maximum length of the text of a remote error, in bytes.
 const maxErrorText = 1024
@@ -109,6 +112,11 @@ const maxErrorText = 1024
 // errorText returns the part of text that may be sent to a caller, or accepted from a member.
 func errorText(text string) string {
 	return strings.ToValidUTF8(text[:min(len(text), maxErrorText)], "")
+}
+
+// remoteError returns an error that wraps kind and adds the text that a member has sent.
+func remoteError(kind error, text string) error {
+	return fmt.Errorf("%w: %s", kind, printable.String(errorText(text)))
 }
 
 // A QueryError lists the members that did not answer a query.

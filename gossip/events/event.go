@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/printable"
 )
 
 // An Event is what a subscriber receives: either a published value, or a [Gap] in place of missed ones. Only
@@ -75,7 +76,7 @@ func (g *Gap) Error() string {
 	}
 	switch {
 	case g.Err != nil:
-		return fmt.Sprintf("events: %s: %v", what, g.Err)
+		return fmt.Sprintf("events: %s: %v", what, printable.Error(g.Err))
 	case g.Reason == Missed:
 		return "events: " + what
 	}

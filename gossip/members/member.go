@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/printable"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
@@ -92,7 +93,7 @@ func (m Member) String() string {
 	if m.DialOnly && m.Address == "" {
 		return fmt.Sprintf("%s (dial-only), %s", m.label(), state)
 	}
-	return fmt.Sprintf("%s at %s, %s", m.label(), m.Address, state)
+	return fmt.Sprintf("%s at %s, %s", m.label(), printable.String(m.Address), state)
 }
 
 // label formats the member's ID, followed by its name if it has one.

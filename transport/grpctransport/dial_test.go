@@ -37,7 +37,7 @@ func TestDialFails(t *testing.T) {
 		{"interceptor denies", func(t *testing.T) transport.Addr {
 			n, _ := register(t, nil, nil, grpc.StreamInterceptor(
 				func(any, grpc.ServerStream, *grpc.StreamServerInfo, grpc.StreamHandler) error {
-					return status.Error(codes.PermissionDenied, "not you")
+					return status.Error(codes.PermissionDenied, "not\nyou\x1b[2J")
 				}))
 			return n.Addr()
 		}, false, codes.PermissionDenied},
@@ -57,6 +57,8 @@ func TestDialFails(t *testing.T) {
 			defer l.Close()
 			if _, err := l.Recv(); !errors.Is(err, transport.ErrClosed) || status.Code(err) != tt.want {
 				t.Errorf("Recv: got %v, want %v and %v", err, transport.ErrClosed, tt.want)
+			} else if strings.ContainsAny(err.Error(), "\n\x1b") {
+				t.Errorf("Recv: got %q, want no control characters", err)
 			}
 			if err := l.Send(nil); !errors.Is(err, transport.ErrClosed) || status.Code(err) != tt.want {
 				t.Errorf("Send after that: got %v, want %v and %v", err, transport.ErrClosed, tt.want)

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
+	"github.com/grapevine-go/grapevine/internal/printable"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -204,6 +205,7 @@ func (l *link) closedErr(operation string, err error) error {
 	case code == codes.PermissionDenied || code == codes.Unauthenticated: // an interceptor on the peer rejected the link
 		err = fmt.Errorf("%w: %w", transport.ErrUnauthorized, err)
 	}
+	err = printable.Error(err) // the peer chooses the text of a status
 	return fmt.Errorf("%s %s: %w: %w", operation, l.peer.Addr, transport.ErrClosed, err)
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/platform/lookup"
 	"github.com/grapevine-go/grapevine/internal/platform/system"
+	"github.com/grapevine-go/grapevine/internal/printable"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -52,9 +53,9 @@ func Dial(ctx context.Context, to transport.Addr) (net.Conn, error) {
 // done so.
 func DialError(to transport.Addr, err error) error {
 	if strings.HasPrefix(err.Error(), fmt.Sprintf("dial %s %s: ", to.Network(), to)) {
-		return err
+		return printable.Error(err)
 	}
-	return fmt.Errorf("dial %s: %w", to, err)
+	return printable.Error(fmt.Errorf("dial %s: %w", to, err)) // the address, a status or a certificate comes from a peer
 }
 
 // IsTemporary reports whether an error from a listener's Accept is worth retrying.
