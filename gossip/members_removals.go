@@ -40,7 +40,7 @@ func (r *roster) isProtected(key string) bool {
 	return key == KeyClusterID || key == KeySentinel && rec.TTL() > 0
 }
 
-// livingDescriptor returns the descriptor that a member has published, or nil if there is none or the member has failed.
+// livingDescriptor returns the descriptor that a member has published, or nil if the member is unknown or has failed.
 func (r *roster) livingDescriptor(id NodeID) *core.Record {
 	rec := r.records.Get(MakeNodeIDKey(id))
 	if incarnation, _ := r.liveIncarnation(id, r.now()); incarnation == 0 || rec == nil || NodeID(rec.Node) != id {

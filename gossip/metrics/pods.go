@@ -22,8 +22,8 @@ var (
 	daemonSetPod   = regexp.MustCompile(`^(.+)-` + generated + `{5}$`)                         // NAME-SUFFIX
 	statefulSetPod = regexp.MustCompile(`-[0-9]+$`)                                            // NAME-ORDINAL
 
-	// Kubernetes cuts the part before the suffix to 58 characters, so a name of maxPodName characters may lack some or
-	// all of the hash, and even the end of the workload's name.
+	// Kubernetes cuts the part before the suffix to 58 characters, so a name of maxPodName characters may be missing some
+	// or all of the hash, and even the end of the workload's name.
 	truncatedPod = regexp.MustCompile(`^(.+?)(?:-` + generated + `{0,10}-?)?` + generated + `{5}$`)
 )
 
