@@ -16,7 +16,7 @@ import (
 // also the callers of the Gossip RPC.
 //
 // While the Transport allows plaintext (see [transport.PlaintextAllower]), a peer that connects in plaintext is admitted
-// under any ID. Admission then only checks the peers that use TLS, and keeps nobody out.
+// under any ID. Admission then only checks the peers that use TLS, and no longer protects the cluster.
 type Admission struct {
 	// Names lists the allowed names as path.Match patterns, such as "node" or "spiffe://example.org/gossip/*". A
 	// peer without a matching name is refused with ErrNotMember. If Names is nil, every peer that the Transport

@@ -38,7 +38,8 @@
 # To turn on TLS in a cluster that runs from kubernetes.yaml, first apply this file with --allow-plaintext uncommented.
 # When the rollout is complete, and "kubectl exec POD -- /gossipd status" lists no plaintext link on any pod, apply it
 # again without that flag. To turn TLS off, apply it with the flag, wait for the rollout, and apply kubernetes.yaml.
-# Change any other nodes, such as sidecars, in the same steps.
+# Change any other nodes, such as sidecars, in the same steps. Keep the volumeClaimTemplates of the running
+# StatefulSet, because they cannot change.
 apiVersion: v1
 kind: Service
 metadata:

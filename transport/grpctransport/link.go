@@ -71,7 +71,7 @@ func (l *link) attach(ctx context.Context, s stream, addr transport.Addr) {
 	}
 }
 
-// tlsState returns the state of the TLS connection under the stream whose context is ctx, or nil if there is none.
+// tlsState returns the state of the TLS connection under the stream whose context is ctx, or nil without TLS.
 func tlsState(ctx context.Context) *tls.ConnectionState {
 	if p, ok := peer.FromContext(ctx); ok {
 		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {

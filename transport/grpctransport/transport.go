@@ -230,7 +230,7 @@ func (t *Transport) refused(conn net.Conn, err error) {
 	t.report(transport.MakeAddr(from.Network(), from.String()), endpoint.Explain(err))
 }
 
-// report calls the function registered with OnRefused, if there is one.
+// report calls the function registered with OnRefused, if any.
 func (t *Transport) report(from transport.Addr, err error) {
 	t.mu.Lock()
 	f := t.onRefused

@@ -24,7 +24,7 @@ const greeting = "grapevine/1\n"
 const (
 	tlsAlert      = "\x15\x03\x01\x00\x02\x02\x46" // a TLS alert record for an unsupported protocol version
 	tlsHandshake  = "\x16\x03"                     // the first bytes of a TLS connection
-	tlsHeaderSize = 5                              // bytes in the header of a TLS record, of which the last two are the record's length
+	tlsHeaderSize = 5                              // bytes in a TLS record's header, which ends with the length
 	http2Settings = 4                              // the type of the first frame that an HTTP/2 server sends
 )
 

@@ -29,7 +29,9 @@ import (
 )
 
 // startOn starts a node on h whose method "who" returns the identities of its caller.
-func startOn(h *gossiptest.Host, cfg grapevine.Config, k kind, s stage, config *tls.Config, l net.Listener, dial dialFunc) *grapevine.Node {
+func startOn(
+	h *gossiptest.Host, cfg grapevine.Config, k kind, s stage, config *tls.Config, l net.Listener, dial dialFunc,
+) *grapevine.Node {
 	var err error
 	if cfg.Transport, err = openAt(k, s, config, l, dial); err != nil {
 		h.Sim().Fatal(err)
@@ -265,7 +267,8 @@ func TestCloseRemovedInCluster(t *testing.T) {
 		for range 30 {
 			s.RunFor(time.Second)
 			for i := range 2 {
-				if all := c.App(i).Members(); !slices.ContainsFunc(all, func(m grapevine.Member) bool { return m.NodeID == c.App(1-i).GetNodeID() }) {
+				isOther := func(m grapevine.Member) bool { return m.NodeID == c.App(1-i).GetNodeID() }
+				if !slices.ContainsFunc(c.App(i).Members(), isOther) {
 					s.Fatalf("n%d has lost n%d, which has the new key", i, 1-i)
 				}
 			}
