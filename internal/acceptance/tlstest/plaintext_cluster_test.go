@@ -56,36 +56,31 @@ func certified(t *testing.T, ca *testca.Authority, name string) *tls.Config {
 	return config
 }
 
-// neverFailed makes the simulation fail if any running node ever takes a member for failed.
+// neverFailed makes the simulation fail if n ever declares a member failed.
 func neverFailed(s *gossiptest.Sim, n *grapevine.Node) {
 	go func() {
 		for e := range n.WatchMembers(s.Context()) {
 			if e.Member.State == members.StateFailed {
-				s.Errorf("%s takes %s for failed", n.NodeName(n.GetNodeID()), e.Member.Name)
+				s.Errorf("%s declares %s failed", n.NodeName(n.GetNodeID()), e.Member.Name)
 			}
 		}
 	}()
 }
 
-// TestRollingEncryption turns encryption on and then off, one node at a time. After each restart, every node must
-// receive a write, answer a call, and list exactly its plaintext links. The last two nodes are dial-only.
+// TestRollingEncryption turns certificates and Admission on and then off, one node at a time. After each restart, every
+// node must receive a write, call the restarted node, and list exactly its plaintext links. The last two nodes are
+// dial-only. The test of the same name in gossipd covers shared keys.
 func TestRollingEncryption(t *testing.T) {
 	const size = 4
-	for _, tt := range []struct {
-		kind            kind
-		hasCertificates bool
-	}{{kinds[0], true}, {kinds[1], true}, {kinds[0], false}} { // gossipd tests shared keys on streamtransport
-		k, hasCertificates := tt.kind, tt.hasCertificates
-		t.Run(fmt.Sprintf("%s/certificates=%t", k.name, hasCertificates), func(t *testing.T) {
+	for _, k := range kinds {
+		t.Run(k.name, func(t *testing.T) {
 			if k.name == "grpctransport" {
 				nodetest.SkipIfShort(t, "performs hundreds of TLS handshakes")
 			}
 			ca := testca.New(t)
 			var configs [size]*tls.Config
 			for i := range configs {
-				if configs[i] = keyring(t, key("a")).TLS(); hasCertificates {
-					configs[i] = certified(t, ca, fmt.Sprint("n", i))
-				}
+				configs[i] = certified(t, ca, fmt.Sprint("n", i))
 				configs[i].CurvePreferences = []tls.CurveID{tls.X25519} // cheaper than the post-quantum default
 			}
 			gossiptest.Bubble(t, func(s *gossiptest.Sim) {
@@ -95,7 +90,7 @@ func TestRollingEncryption(t *testing.T) {
 					i := h.Index()
 					logs[i] = new(nodetest.Log)
 					cfg := grapevine.Config{DialOnly: i >= 2, Logger: logs[i].Logger(slog.LevelWarn)}
-					if hasCertificates && stages[i] != plain {
+					if stages[i] != plain {
 						cfg.Configure = func(c *gossip.Config) {
 							c.Admission = gossip.Admission{Names: []string{"n?"}, NodeID: gossip.MakeNodeID}
 						}
@@ -117,8 +112,8 @@ func TestRollingEncryption(t *testing.T) {
 						}
 						if i != restarted {
 							got, err := n.Call(s.Context(), c.App(restarted).GetNodeID(), "who", nil)
-							isAnonymous := !hasCertificates || stages[i] == plain || stages[restarted] == plain
-							mustBeNamed := hasCertificates && !slices.Contains(stages[:], plain)
+							isAnonymous := stages[i] == plain || stages[restarted] == plain
+							mustBeNamed := !slices.Contains(stages[:], plain)
 							if err != nil || isAnonymous && len(got) > 0 || mustBeNamed && string(got) != fmt.Sprint("n", i) {
 								s.Errorf("at %v, n%d calls n%d as %q, error %v", stages, i, restarted, got, err)
 							}
