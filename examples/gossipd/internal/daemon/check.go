@@ -64,7 +64,7 @@ func (d *Daemon) Check(apiAddr string, out, logs io.Writer) error {
 	if err := errors.Join(errs...); err != nil {
 		return config.Error{Err: err}
 	}
-	d.warnAboutAddress(t.Addr(), t.CheckAddr(), security != nil, d.log)
+	d.warnAboutAddress(t.Addr(), t.CheckAddr(), d.log)
 	if err := transport.CheckTLS(security); err != nil {
 		d.log.Warn(config.CertificateWarning, "err", err)
 	}

@@ -86,7 +86,10 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 	}
 	locals, _ := net.InterfaceAddrs()
 	d.recordAddress(t.Addr(), locals, d.log)
-	d.warnAboutAddress(t.Addr(), t.CheckAddr(), security != nil, d.log)
+	d.warnAboutAddress(t.Addr(), t.CheckAddr(), d.log)
+	if security == nil {
+		warnIfPublic(t.Addr(), d.log)
+	}
 	if security != nil {
 		defer config.WatchTLS(security, d.log)()
 		d.WarnCertificate(t, d.log)

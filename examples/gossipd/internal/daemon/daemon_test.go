@@ -109,20 +109,20 @@ func TestIsWorthKeeping(t *testing.T) {
 // TestAddressWarnings checks the warnings about an address that is a guess, or is public and not encrypted.
 func TestAddressWarnings(t *testing.T) {
 	for _, c := range []struct {
-		addr        string
-		doubt       error
-		isEncrypted bool
-		want        string
+		addr  string
+		doubt error
+		want  string
 	}{
 		{addr: "10.0.0.5:7946"},
 		{addr: "100.64.0.5:7946"},
-		{addr: "203.0.113.5:7946", isEncrypted: true},
 		{addr: "203.0.113.5:7946", want: "public address without encryption"},
 		{addr: "[2001:db8::5]:7946", want: "public address without encryption"},
 		{addr: "10.0.2.15:7946", doubt: errors.New("NAT"), want: `set --advertise" addr=10.0.2.15:7946 err=NAT`},
 	} {
 		s, log := Daemon{Settings: config.Settings{Listen: ":7946"}}, new(strings.Builder)
-		s.warnAboutAddress(transport.MakeAddr("tcp", c.addr), c.doubt, c.isEncrypted, slog.New(slog.NewTextHandler(log, nil)))
+		addr, logger := transport.MakeAddr("tcp", c.addr), slog.New(slog.NewTextHandler(log, nil))
+		s.warnAboutAddress(addr, c.doubt, logger)
+		warnIfPublic(addr, logger)
 		if !strings.Contains(log.String(), c.want) || c.want == "" && log.Len() > 0 {
 			t.Errorf("%+v: the log is %q", c, log)
 		}
@@ -143,7 +143,7 @@ func TestLoopbackWarning(t *testing.T) {
 		{listen: "web5:7946", chosen: "10.0.0.5:7946"},
 	} {
 		s, log := Daemon{Settings: config.Settings{Listen: c.listen, Advertise: c.advertise}}, new(strings.Builder)
-		s.warnAboutAddress(transport.MakeAddr("tcp", c.chosen), nil, false, slog.New(slog.NewTextHandler(log, nil)))
+		s.warnAboutAddress(transport.MakeAddr("tcp", c.chosen), nil, slog.New(slog.NewTextHandler(log, nil)))
 		if strings.Contains(log.String(), "other machines cannot reach") != c.warns {
 			t.Errorf("%+v: the log is %q", c, log)
 		}

@@ -114,7 +114,7 @@ func (d *Daemon) choosesAddress() bool {
 
 // warnAboutAddress logs what may be wrong with the address that the node advertises. The argument doubt is the result of
 // the transport's CheckAddr.
-func (d *Daemon) warnAboutAddress(addr transport.Addr, doubt error, isEncrypted bool, log *slog.Logger) {
+func (d *Daemon) warnAboutAddress(addr transport.Addr, doubt error, log *slog.Logger) {
 	at, err := netip.ParseAddrPort(addr.String())
 	if err != nil {
 		return
@@ -130,7 +130,12 @@ func (d *Daemon) warnAboutAddress(addr transport.Addr, doubt error, isEncrypted 
 	case doubt != nil:
 		log.Warn("the advertised address is a guess; set --advertise", "addr", at, "err", doubt)
 	}
-	if isPublic(at.Addr()) && !isEncrypted {
+}
+
+// warnIfPublic logs a warning if a node without encryption advertises a public address. Check has no need for it, because
+// its output always says whether links are encrypted.
+func warnIfPublic(addr transport.Addr, log *slog.Logger) {
+	if at, err := netip.ParseAddrPort(addr.String()); err == nil && isPublic(at.Addr()) {
 		log.Warn("node advertises a public address without encryption, so anyone can join, read and write; "+
 			"set --shared-keys or --tls-cert", "addr", at)
 	}
