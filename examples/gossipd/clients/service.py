@@ -54,9 +54,7 @@ def follow(prefix):
                     last = values
                     yield dict(values)
                 # The watch replays all keys and may lag behind the list, so use it only as a cue to list again.
-                while line := changes.readline():
-                    if line.isspace():  # a line of heartbeats
-                        continue
+                while line := changes.readline().strip():
                     change = json.loads(line)
                     value = None if change["event"] in ("deleted", "expired") else change.get("text", "")
                     if value != values.get(change["key"]):

@@ -15,11 +15,6 @@ const (
 	// each line would fail on an empty one.
 	heartbeat = " "
 
-	// maxHeartbeats is the number of consecutive heartbeats after which the line ends, although it is blank. Go's
-	// bufio.Scanner and Python's asyncio limit a line to 64 KiB. The number is high because of the clients that fail on
-	// a blank line: a watch sends one only after more than eight days without an event.
-	maxHeartbeats = 48 << 10
-
 	// heartbeatInterval is well below the usual idle timeouts of proxies, which are 30 to 60 seconds.
 	heartbeatInterval = 15 * time.Second
 )
@@ -52,7 +47,10 @@ func stream[T any](w http.ResponseWriter, r *http.Request, seq iter.Seq[T], inte
 	}
 
 	writing := make(chan struct{}, 1) // has an element during a write, so that a heartbeat cannot split a value
-	padding := 0                      // number of heartbeats in the current line; guarded by writing
+	text := heartbeat
+	if r.URL.Query().Get("newlines") == "true" { // for clients that limit the length of a line, such as bufio.Scanner
+		text = "\n"
+	}
 	var heartbeats sync.WaitGroup
 	defer heartbeats.Wait()
 	defer c.cancel()
@@ -65,10 +63,6 @@ func stream[T any](w http.ResponseWriter, r *http.Request, seq iter.Seq[T], inte
 			default:
 				return true // a value is being sent, so the stream is not idle
 			}
-			text := heartbeat
-			if padding++; padding == maxHeartbeats {
-				text, padding = "\n", 0
-			}
 			_, err := io.WriteString(w, text)
 			return err == nil && flush() == nil
 		})
@@ -76,7 +70,6 @@ func stream[T any](w http.ResponseWriter, r *http.Request, seq iter.Seq[T], inte
 	send := func(v T) bool {
 		writing <- struct{}{}
 		defer func() { <-writing }()
-		padding = 0
 		c.isSending.Store(true)
 		defer c.isSending.Store(false)
 		return writeJSON(w, v, "\n") == nil && flush() == nil

@@ -1,14 +1,11 @@
 package server
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"iter"
 	"net/http"
 	"net/http/httptest"
-	"slices"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -71,30 +68,20 @@ func TestStreamEndsWhenHeartbeatFails(t *testing.T) {
 	})
 }
 
-// TestQuietStreamHasShortLines reads a stream that has pauses of up to 12 days, with the default limits of bufio.Scanner.
-func TestQuietStreamHasShortLines(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipping in short mode: sends 115,000 heartbeats")
-	}
-	synctest.Test(t, func(t *testing.T) {
-		const day = 24 * time.Hour
-		h := streamHandler(func(*http.Request) (iter.Seq[time.Duration], error) {
-			return func(yield func(time.Duration) bool) {
-				for _, pause := range []time.Duration{8 * day, 12 * day} {
-					time.Sleep(pause + time.Second) // between two heartbeats
-					yield(pause / day)
-				}
-			}, nil
+func TestHeartbeatsAsNewlines(t *testing.T) {
+	for target, want := range map[string]string{"/v1/watch": "    1\n", "/v1/watch?newlines=true": "\n\n\n\n1\n"} {
+		synctest.Test(t, func(t *testing.T) {
+			h := streamHandler(func(*http.Request) (iter.Seq[int], error) {
+				return func(yield func(int) bool) {
+					time.Sleep(time.Minute + time.Second)
+					yield(1)
+				}, nil
+			})
+			w := httptest.NewRecorder()
+			newClients(ClientLimits{}).track(h).ServeHTTP(w, httptest.NewRequest("GET", target, nil))
+			if got := w.Body.String(); got != want {
+				t.Errorf("GET %s = %q, want %q", target, got, want)
+			}
 		})
-		w := httptest.NewRecorder()
-		newClients(ClientLimits{}).track(h).ServeHTTP(w, httptest.NewRequest("GET", "/v1/watch", nil))
-		var got []string
-		lines := bufio.NewScanner(w.Body)
-		for lines.Scan() {
-			got = append(got, strings.TrimSpace(lines.Text()))
-		}
-		if want := []string{"8", "", "12"}; !slices.Equal(got, want) || lines.Err() != nil {
-			t.Errorf("the lines are %q, %v, want %q", got, lines.Err(), want)
-		}
-	})
+	}
 }
