@@ -23,7 +23,7 @@ func TestMistakenSettings(t *testing.T) {
 		}
 	}
 	durations := []string{"Interval"}
-	for f := range timers.Fields() {
+	for _, f := range reflect.VisibleFields(timers) {
 		durations = append(durations, "Timers."+f.Name)
 	}
 	for _, tt := range []struct {
