@@ -285,12 +285,16 @@ func TestSeedsOfAnotherNetwork(t *testing.T) {
 	for _, seeds := range [][]string{{"10.0.0.1:1"}, {"10.0.0.1:1", "10.0.0.2:1"}} {
 		synctest.Test(t, func(t *testing.T) {
 			network, began := gossiptest.NewNetwork(nil, nil), time.Now()
+			var listed []transport.Addr
+			for _, addr := range seeds {
+				listed = append(listed, transport.MakeAddr("tcp", addr))
+			}
 			var nodes sync.WaitGroup
 			for _, addr := range seeds {
 				tr := anyNetwork{network.Listen(addr)}
 				nodes.Go(func() {
-					n, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Transport: tr, Seeds: seeds,
-						Logger: slog.New(slog.DiscardHandler)})
+					n, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Transport: tr,
+						Resolvers: []resolver.Resolver{resolver.Static(listed...)}, Logger: slog.New(slog.DiscardHandler)})
 					if err != nil {
 						t.Error(err)
 						return
