@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/wire"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // CheckReady returns nil if the node holds everything that the cluster held when the node joined, so that the node
@@ -51,7 +52,9 @@ const joinPatience = 500 * time.Millisecond
 func (g *Gossip) whyNotReady() error {
 	const ifNew = "if the cluster is new, bootstrap one of its nodes"
 	s, status, limits := g.snapshot.Load(), g.Status(), &g.cfg.Limits
-	refused := slices.IndexFunc(s.attempts, func(a Attempt) bool { return errors.Is(a.Err, errOrigins) })
+	refused := slices.IndexFunc(s.attempts, func(a Attempt) bool {
+		return errors.Is(a.Err, errOrigins) || errors.Is(a.Err, ErrUnauthorized) || errors.Is(a.Err, transport.ErrUnauthorized)
+	})
 	switch {
 	case s.incarnation == 0 && s.storeError != nil:
 		return fmt.Errorf("it cannot write to its Store: %v", s.storeError)

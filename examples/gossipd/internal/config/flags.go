@@ -93,7 +93,7 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 	f.Var(&s.tlsNames, "tls-names",
 		"`patterns` of certificate names to admit, such as *.gossip.example; a node's --name must be in its certificate")
 	f.StringVar(&s.sharedKeys, "shared-keys", "",
-		"`file` of secret keys that all nodes share, as an alternative to certificates")
+		"`file` of secret keys that all nodes share, one on each line, as an alternative to certificates")
 	f.BoolVar(&s.AllowPlaintext, "allow-plaintext", false,
 		"also link to nodes without TLS, to turn encryption on or off node by node; meanwhile, anyone can join")
 

@@ -45,7 +45,7 @@ func visible(prefix, key string) bool {
 	return !reserved(key) || reserved(prefix) || strings.HasPrefix(prefix, events.KeyPrefix)
 }
 
-var errReserved = errors.New("the key is reserved for internal use: choose another key")
+var errReserved = errors.New("the key is reserved for internal use, so clients cannot change it")
 
 // These are the approximate numbers of bytes that a request holds for each entry of its snapshot.
 const (
