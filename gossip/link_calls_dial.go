@@ -249,7 +249,7 @@ func (p *callPort) relaysTo(desc *NodeDescriptor) []NodeID {
 }
 
 // pathsThrough returns the paths to the member to whose first hop is the member hop, which may be the same. They are the
-// advertised address of hop, and the way of the gossip link to it.
+// advertised address of hop, and the path of the gossip link to it.
 func (p *callPort) pathsThrough(hop, to NodeID, route wire.Route) (paths []callPath) {
 	desc := p.descriptor(hop)
 	advertised := descriptorAddr(desc)
@@ -257,7 +257,7 @@ func (p *callPort) pathsThrough(hop, to NodeID, route wire.Route) (paths []callP
 		addr := p.resolvers.WithServerName(advertised)
 		paths = append(paths, func(ctx context.Context) (*answer, error) { return p.dial(ctx, addr, to, route, false) })
 	}
-	// A ticket arrives at a relay because the way of a link has led there, and could do so again.
+	// A ticket arrives at a relay because the address of a link has led there, and could do so again.
 	k := p.links.to(hop)
 	if k == nil || route.Ticket != 0 || len(paths) > 0 && k.dialed && toWire(k.addr) == advertised {
 		return paths

@@ -103,7 +103,7 @@ func (p *callPort) relay(in *callLink, g *greeting) wire.Refusal {
 	defer p.relays.remove()
 
 	route := wire.Route{Ticket: g.route.Ticket, Relays: g.route.Relays + 1}
-	if route.Ticket == 0 { // a ticket identifies its sender by itself
+	if route.Ticket == 0 { // a ticket already identifies its sender
 		route.Hello, route.Names = g.origin().frame, g.origin().names
 	}
 	ctx, cancel := p.clock.WithTimeout(p.ctx, p.cfg.Timers.Dial)

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"container/list"
 	"crypto/ed25519"
 	"crypto/tls"
 	"sync"
@@ -16,11 +17,13 @@ func (k *Keyring) CloseRemoved() int {
 	var removed []*keyedLink
 	k.links.mu.Lock()
 	k.links.isEnforced = true
-	for l := range k.links.open {
-		if !k.has(l.own) || !k.has(l.peer) {
+	for e := k.links.open.Front(); e != nil; {
+		next := e.Next()
+		if l := e.Value.(*keyedLink); !k.has(l.own) || !k.has(l.peer) {
 			removed = append(removed, l)
-			delete(k.links.open, l)
+			k.links.open.Remove(e)
 		}
+		e = next
 	}
 	k.links.mu.Unlock()
 	for _, l := range removed {
@@ -32,7 +35,7 @@ func (k *Keyring) CloseRemoved() int {
 // keyedLinks is the set of open links that a Keyring has authenticated.
 type keyedLinks struct {
 	mu   sync.Mutex // guards the fields below
-	open map[*keyedLink]struct{}
+	open list.List  // of *keyedLink; a map would make Keyring incomparable
 
 	// The field isEnforced is set by the first call of CloseRemoved. From then on, a link is closed as it opens if its
 	// peer's key has been removed since the TLS handshake. Otherwise a peer could keep its access by delaying its
@@ -60,20 +63,16 @@ func (t keyTracker) Track(state *tls.ConnectionState, closeLink func()) (stop fu
 		return func() {} // a shared gRPC server has authenticated the peer with credentials of its own
 	}
 	k.links.mu.Lock()
-	isRemoved := k.links.isEnforced && !k.has(l.peer)
-	if !isRemoved {
-		if k.links.open == nil {
-			k.links.open = make(map[*keyedLink]struct{})
-		}
-		k.links.open[l] = struct{}{}
-	}
-	k.links.mu.Unlock()
-	if isRemoved {
+	if k.links.isEnforced && !k.has(l.peer) {
+		k.links.mu.Unlock()
 		closeLink()
+		return func() {}
 	}
+	e := k.links.open.PushBack(l)
+	k.links.mu.Unlock()
 	return func() {
 		k.links.mu.Lock()
 		defer k.links.mu.Unlock()
-		delete(k.links.open, l)
+		k.links.open.Remove(e) // does nothing if CloseRemoved has removed it
 	}
 }

@@ -56,7 +56,7 @@ func IsRoute(frame []byte) bool {
 	return len(frame) >= 2 && frame[0] == frameRoute&0x7f|0x80 && frame[1] == frameRoute>>7
 }
 
-// DecodeRoute returns the Route in frame, which is empty if there is none, and skips all other fields. The result does
+// DecodeRoute returns the Route in frame, or an empty one if frame has no route, and skips all other fields. The result does
 // not share memory with frame. An error wraps [ErrMalformed] or [ErrTooLarge].
 func DecodeRoute(frame []byte) (route Route, err error) {
 	var message []byte
