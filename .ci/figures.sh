@@ -1,5 +1,5 @@
-# Simulation scenarios that check the protocol's performance metrics ("figures") with examples/simulate. .ci/run and
-# .ci/full source this file. Times are in units of the one-way link latency; docs/benchmarks.md defines the metrics.
+# Simulation scenarios that check the protocol's performance metrics ("figures") with examples/simulate. .ci/full
+# sources this file. Times are in units of the one-way link latency; docs/benchmarks.md defines the metrics.
 #
 # Each metric has a target. A metric that does not meet its target yet also has a higher limit, which leaves a margin
 # for variation between seeds. A scenario fails only if a metric exceeds its limit.

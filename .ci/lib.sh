@@ -101,7 +101,9 @@ race() {
 	together race_most "low_priority race_simulator" "low_priority race_others" # most tests sleep or use only one CPU
 }
 race_most() { go list ./... | grep -Ev "$single${race_skips:+|$race_skips}" | xargs "${tests[@]}"; }
-race_simulator() { go list ./gossiptest/sim ./gossiptest/sim/search | grep -Ev "${race_skips:-^$}" | xargs "${tests[@]}" -run="$several"; }
+race_simulator() {
+	go list ./gossiptest/sim ./gossiptest/sim/search | { grep -Ev "${race_skips:-^$}" || true; } | xargs -r "${tests[@]}" -run="$several"
+}
 race_others() {
 	local dir
 	for dir in $(printf '%s\n' "${others[@]}" | grep -Ev "${race_skips:-^$}"); do

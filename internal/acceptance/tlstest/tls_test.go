@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
 	"testing"
 	"time"
 
@@ -23,21 +24,24 @@ func serve(t *testing.T, config *tls.Config) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { l.Close() })
-	go func() {
+	// The goroutines must end with the test. They read crypto/rand.Reader, which a later simulation replaces.
+	var wg sync.WaitGroup
+	t.Cleanup(func() { l.Close(); wg.Wait() })
+	wg.Go(func() {
 		for {
 			conn, err := l.Accept()
 			if err != nil {
 				return
 			}
-			go func() {
+			wg.Go(func() { <-t.Context().Done(); conn.Close() })
+			wg.Go(func() {
 				defer conn.Close()
 				if _, err := conn.Write([]byte{1}); err == nil {
 					io.Copy(io.Discard, conn)
 				}
-			}()
+			})
 		}
-	}()
+	})
 	return l.Addr().String()
 }
 
