@@ -426,6 +426,7 @@ func TestReadyPodIsKnown(t *testing.T) {
 		for range 3 {
 			fresh := d.start(waitReady)
 			must(t, d.shutDown(d.running()[1]))
+			time.Sleep(81 * time.Millisecond) // the new pod's descriptor may still be two hops from the farthest pod
 			for _, p := range d.running() {
 				if m, ok := p.member(fresh); !ok || m.Draining {
 					t.Errorf("the old pod has stopped, but %s lists its successor as %v", p.name, m)
