@@ -30,11 +30,13 @@ func respond(status int, kind, body string) http.HandlerFunc {
 
 // outages holds the kinds of response that proxies send while they cannot reach the daemon.
 var outages = map[string]http.HandlerFunc{
-	"HTML":         respond(503, "text/html", "<html>Service Unavailable</html>"),
-	"plain text":   respond(503, "text/plain", "no healthy upstream"),
-	"no body":      respond(503, "", ""),
-	"JSON":         respond(503, "application/json", `{"message":"failure to get a peer"}`),
-	"proxy in Go":  func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no available server", http.StatusServiceUnavailable) },
+	"HTML":       respond(503, "text/html", "<html>Service Unavailable</html>"),
+	"plain text": respond(503, "text/plain", "no healthy upstream"),
+	"no body":    respond(503, "", ""),
+	"JSON":       respond(503, "application/json", `{"message":"failure to get a peer"}`),
+	"proxy in Go": func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "no available server", http.StatusServiceUnavailable)
+	},
 	"rate limit":   respond(429, "text/plain", "local_rate_limited"),
 	"other status": respond(521, "text/plain", "error code: 521"),
 }
@@ -78,7 +80,9 @@ func TestRefusals(t *testing.T) {
 		{respond(413, "text/html", "<html>\n</html>"), "put k v", "client_max_body_size"},
 		{respond(403, "text/plain", "denied\x1b[2J"), "put k v", `("denied\x1b[2J")`},
 		{respond(503, "application/json", `{"error":"limit reached"}`), "put k v", "limit reached"},
-		{func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "older daemon", http.StatusServiceUnavailable) }, "put k v", "older daemon"},
+		{func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, "older daemon", http.StatusServiceUnavailable)
+		}, "put k v", "older daemon"},
 	} {
 		_, err := gossipd(t, serve(t, c.handler), "", strings.Fields(c.args)...)
 		if text := errorText(err); !strings.Contains(text, c.want) || strings.Contains(text, "<html>") ||
