@@ -182,6 +182,7 @@ func (p *callPort) serve(k *callLink, frame []byte) {
 	default:
 		if why = p.admit(); why == 0 {
 			defer p.release()
+			k.mayLeadToCaller.Store(true)
 			if p.respond(k, p.hello(c.Self, wire.Admitted, 0), false) == nil {
 				p.server()(c)
 			}

@@ -115,6 +115,9 @@ func (p *callPort) relay(in *callLink, g *greeting) wire.Refusal {
 		return wire.NoRoute
 	}
 	defer closeLink(a.link)
+	in.mayLeadToCaller.Store(true)
+	a.link.mayLeadToCaller.Store(route.Ticket != 0) // either end of a gossip link may have issued the ticket
+	a.link.isRelayed.Store(true)
 	hello := wire.AppendRoute(p.hello(uint64(p.self()), wire.Admitted, 0), wire.Route{Hello: a.frame, Names: a.names})
 	if p.respond(in, hello, false) == nil {
 		p.splice(in, a.link, route.Ticket == 0)

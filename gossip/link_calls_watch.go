@@ -16,6 +16,10 @@ import (
 // A call connection waits ten seconds before it takes silence for a failure, and notices nothing while it is idle. Gossip
 // links have heartbeats at all times and a shorter timeout, so their failures show sooner that a path is dead. This is rule
 // K10.
+//
+// A close does not cross a dead path. If the path recovered, a caller that had missed the close would send its next
+// request into a half-open connection, and could not know whether the handler has run. A node therefore gives up a
+// connection only if it is the caller, or if it can still tell the caller.
 
 // callQuiet is the longest time for which a working connection with calls in progress receives nothing.
 const callQuiet = 2 * time.Second
@@ -41,6 +45,9 @@ type callLink struct {
 	heardAt atomic.Int64             // in monotonic time
 	nodes   atomic.Pointer[[]NodeID] // the peer, and the relays that this node knows of
 	isDead  atomic.Bool
+
+	mayLeadToCaller atomic.Bool // the handshake has ended, and requests may arrive over the connection
+	isRelayed       atomic.Bool // this node passes on the frames of another node's connection
 }
 
 // callLinks is the set of a node's open callLinks. It is safe for concurrent use.
@@ -100,7 +107,8 @@ func (k *callLink) closeLater() {
 }
 
 // linkDown closes the call connections that have gone silent together with the gossip link k, if that has. Those are the
-// connections to or through its peer or, if all links are silent, all connections. It runs on the event loop.
+// connections that carry requests to or through its peer or, if all links are silent, all that carry this node's own
+// requests. It runs on the event loop.
 func (p *callPort) linkDown(k *link) {
 	since := p.clock.LastStep() - 2*int64(p.cfg.Timers.Ping)
 	if k == nil || k.heardAt > since {
@@ -112,7 +120,13 @@ func (p *callPort) linkDown(k *link) {
 		isCutOff = isCutOff && (other.heardAt <= since || other.openedAt > since)
 	}
 	suspects := slices.DeleteFunc(p.open.list(), func(c *callLink) bool {
-		return !isCutOff && !slices.Contains(*c.nodes.Load(), k.node)
+		switch {
+		case c.mayLeadToCaller.Load():
+			return true
+		case isCutOff:
+			return c.isRelayed.Load()
+		}
+		return !slices.Contains(*c.nodes.Load(), k.node)
 	})
 	closeSilent := func() {
 		for _, c := range suspects {
@@ -128,14 +142,15 @@ func (p *callPort) linkDown(k *link) {
 	}
 }
 
-// checkRelays returns an error if the connection k to peer passes through a member that is banned, or that is suspected
-// while k is silent. Another relay may then serve the caller.
+// checkRelays returns an error if the connection k to peer passes through a member that is banned. On the caller, it also
+// does so if the member is suspected while k is silent, because another relay may then serve the caller.
 func (p *callPort) checkRelays(k *callLink, peer NodeID) error {
 	for _, id := range *k.nodes.Load() {
 		switch {
 		case id == peer:
 		case p.roster.isBarred(uint64(id)):
 			return fmt.Errorf("the relay, node %d, is banned", id)
+		case k.mayLeadToCaller.Load():
 		case p.now().Mono-k.heardAt.Load() > int64(callQuiet) && !p.roster.isAlive(id) && p.descriptor(id) != nil:
 			return fmt.Errorf("the relay, node %d, is suspected of having failed", id)
 		}
