@@ -1,0 +1,71 @@
+// Locks generates the runtime overlay: patched copies of some of Go's source files, for the -overlay flag of the go
+// command. The patches let virtual time advance while goroutines wait for a mutex, or for a signal channel that a
+// library keeps in a package variable, as the NATS and etcd clients do. Use it for tests that use gossiptest or
+// testing/synctest. In GOFLAGS, it also applies to the replay commands that a failing test prints:
+//
+//	export GOFLAGS="-overlay=$(go run github.com/grapevine-go/grapevine/gossiptest/locks)"
+//
+// Locks writes the files to the user's cache directory, or to the directory given by -dir, and prints the path to
+// pass to -overlay. It does not modify the Go installation.
+//
+// Goroutines in a synctest bubble then acquire a sync.Mutex in first-come, first-served order. Virtual time still
+// stops while they wait for a sync.Mutex that is held outside the bubble, but not while they wait for a
+// sync.RWMutex that is held there. Bubbles run one at a time, because they may share locks. Goroutines outside a
+// bubble spin while they wait for a mutex.
+//
+// A select counts as durably blocked even if it also receives from a chan struct{} that was created outside the
+// bubble. Waiting for any other outside channel still stops virtual time.
+//
+// # Seeded runs
+//
+// The flag -seeded adds the behavior in the rest of this comment. It requires Go 1.26. It fixes the keys of the
+// runtime's hash functions, so use it only for tests.
+//
+// The seed of a gossiptest run decides the choice among the ready cases of a select, map iteration order, the order
+// of simultaneous timers, the global source of math/rand/v2, and which goroutine runs next. GOMAXPROCS is 1, and
+// sync.Pool retains nothing. A seed gives a different run than without the flag, and may give another with -race or
+// on another architecture.
+//
+// One goroutine runs at a time, until it blocks, locks a mutex or calls runtime.Gosched. Seeds therefore explore
+// interleavings, and find a check and an update that should have been under one lock. Only goroutines that are
+// runnable in the same step interleave. Two network deliveries or two calls of Sim.At are separate steps, so start
+// competing calls together, for example with a sync.WaitGroup.
+//
+// A run hangs if a goroutine spins on an atomic variable without runtime.Gosched, or waits for another goroutine in
+// a system call. A run may not repeat if the code:
+//
+//   - iterates over a map of more than eight entries that has pointer keys or was created before the run;
+//   - depends on finalizers, runtime.GC, pipes, other processes or goroutines outside the run;
+//   - fills a package-level cache under a mutex, outside sync.Once, which affects the first run of a process;
+//   - uses the global source of math/rand or crypto/rand in parallel tests.
+//
+// # Sockets
+//
+// During a seeded run, package net uses the simulated network, with the behavior of Sim.StrictTCP, and never the
+// real one. Its functions return their usual types, so net/http, gRPC and hashicorp/memberlist need no adapter.
+// Lookups resolve "n1" and "localhost", and net.Interfaces lists the host's address.
+//
+// A socket belongs to the host whose goroutine opens it. The test's own goroutines belong to no host, so make calls
+// that open sockets inside Cluster.Ask. Give each host its own http.Transport, or hosts will share pooled
+// connections. There are these limitations:
+//
+//   - Unix, raw and multicast sockets fail, and so do addresses other than 10.0.0.0/16 and loopback. Sockets that
+//     are created with package syscall or in C are not intercepted.
+//   - Socket options other than SetLinger are ignored, as are Dialer.Control and Dialer.LocalAddr.
+//   - Sockets have no file descriptor, so File fails, as do system calls other than syscall.Read through
+//     SyscallConn. Give quic-go a Host.ListenPacket instead.
+//   - UDP sockets do not exchange datagrams with Host.ListenPacket or Host.Send, receive no ICMP errors, and are not
+//     limited by fault.HostRate or fault.LinkRate.
+//
+// # Power loss
+//
+// On Linux, every crash in a seeded run is a power failure, which keeps only what POSIX guarantees of Host.Dir.
+// Until a file is synced, a crash may lose a write or a truncation, cut it short, or keep only some of its 512-byte
+// sectors. Until a directory is synced, a crash may undo a creation, rename or removal in it; a rename stays atomic.
+// Nothing becomes durable with age, not even the files that the test writes.
+//
+// A sync is File.Sync, fsync or fdatasync, and all writes to a file opened with O_SYNC or O_DSYNC are durable. Data
+// that only msync, syncfs or C code flushes may be lost. A sync takes up to 5 ms of virtual time, so a crash can
+// interrupt it. A sync after the crash returns nil, so take acknowledgments through Cluster.Ask. Each sync reads the
+// whole file, so keep files small.
+package main
