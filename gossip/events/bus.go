@@ -3,6 +3,7 @@ package events
 import (
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
@@ -24,6 +25,9 @@ type Bus struct {
 	senders senders
 	timer   clock.Timer // schedules the next regular call to maintain; nil while there are no senders
 	isDue   bool        // the timer has fired
+
+	expiry   clock.Timer   // calls maintain when the last event of a stream has expired; nil until it is needed
+	expiryAt time.Duration // monotonic time at which expiry fires, or 0 if it is not pending
 
 	// subscriptions holds the active subscriptions by topic.
 	subscriptions     map[string][]*subscription

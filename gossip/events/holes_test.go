@@ -102,14 +102,14 @@ func TestEventsInTransitAreAwaited(t *testing.T) {
 	})
 }
 
-// The head is updated only every 30 seconds, so these events expire before it records them.
+// The subscription and the next event both come in the moment between the expiry and the head that records it.
 func TestEventsThatExpiredBeforeTheSubscriptionAreNoGap(t *testing.T) {
 	pair(t, nil, func(s *gossiptest.Sim, c *cluster) {
 		topic := numbers(&events.Options{Retention: 2 * time.Second})
 		publish(s, c.App(0), topic, 1, 3)
-		s.RunFor(5 * time.Second)
+		s.RunFor(2050 * time.Millisecond)
 		r := subscribe(s, c.App(1), nil).read(0)
-		s.RunFor(time.Second)
+		s.RunFor(10 * time.Millisecond)
 		publish(s, c.App(0), topic, 4, 4)
 		s.RunFor(5 * time.Second)
 		r.want("4")
@@ -151,6 +151,25 @@ func TestGapsNameAReleasedSender(t *testing.T) {
 			if _, err := e.Value(); fmt.Sprint(err) != want {
 				s.Errorf("Value() = %v, want %s", err, want)
 			}
+		}
+	})
+}
+
+// The events expire long before the regular update of the head, which is the only trace that they leave.
+func TestExpiredEventsAreReportedBeforeTheRegularHead(t *testing.T) {
+	pair(t, nil, func(s *gossiptest.Sim, c *cluster) {
+		topic := numbers(&events.Options{Retention: 4 * time.Second})
+		for _, last := range []int{2, 4} {
+			check(s, events.For(c.App(0)).Publish(s.Context(), "other", nil, &events.Options{Retention: 25 * time.Second}))
+			publish(s, c.App(0), topic, last-1, last-1)
+			s.RunFor(time.Second)
+			publish(s, c.App(0), topic, last, last)
+			s.RunFor(4 * time.Second)
+			r := subscribe(s, c.App(1), replay)
+			s.RunFor(300 * time.Millisecond)
+			r.read(0)
+			s.RunFor(100 * time.Millisecond)
+			r.want(fmt.Sprint("missed ", last))
 		}
 	})
 }

@@ -328,8 +328,8 @@ func (s *sender) advance() {
 }
 
 // updateHead writes the stream's head if it is out of date. If ended is true, the head ends the stream. Unless
-// isRegular is true, new events and the passing of time do not count, so that opening and ending other streams does
-// not cause writes of this head.
+// isRegular is true, the head's age does not count, nor do new events until they have all expired, so that opening and
+// ending other streams does not cause writes of this head.
 func (s *sender) updateHead(t hook.Turn, ended, isRegular bool) {
 	node := s.bus.node
 	s.mu.Lock()
@@ -353,7 +353,8 @@ func (s *sender) updateHead(t hook.Turn, ended, isRegular bool) {
 	if old.ended && old.last == h.last && isDisowned == (old.incarnation == disowned) {
 		return // only declare opens a stream again
 	}
-	if h.ended || h.incarnation != old.incarnation || isRegular && (h.last != old.last || now-written >= headRefresh) {
+	mustRecord := h.last != old.last && (isRegular || h.idle >= s.retention)
+	if h.ended || h.incarnation != old.incarnation || mustRecord || isRegular && now-written >= headRefresh {
 		t.Write(headEntry(key, h, true))
 	}
 }

@@ -33,8 +33,9 @@ func (st *stream) supersedes(r *stream) bool {
 	return st.isRunning && (r.hasHead() && r.began < st.began || !r.hasHead() && r.isGone)
 }
 
-// mustWait reports whether the events of st must wait for those of an earlier run.
-func (s *subscription) mustWait(st *stream, now time.Duration) bool {
+// mustWait reports whether the events of st must wait for those of an earlier run. The argument high is the
+// highest sequence number of st that is known to exist.
+func (s *subscription) mustWait(st *stream, high uint64, now time.Duration) bool {
 	if r := s.disowned[st.id.run]; r != nil && r != st && r.flags&settled == 0 {
 		return true // the same process wrote r under its former ID
 	}
@@ -47,16 +48,32 @@ func (s *subscription) mustWait(st *stream, now time.Duration) bool {
 		}
 	}
 
-	// A joining node receives the runs of a sender in any order, and an offset shows that st had a predecessor. The wait
-	// for it is limited, because a node may never catch up.
-	if st.flags&started != 0 || st.ring.offset == 0 || st.head.isGuess ||
-		s.epoch+now-st.moved >= min(holeTimeout, st.head.retention/2) {
+	// A joining node receives the runs of a sender in any order. The wait for a predecessor is limited, because a node
+	// may never catch up.
+	if st.flags&started != 0 || s.epoch+now-st.moved >= min(holeTimeout, st.head.retention/2) {
 		return false
+	}
+	if st.ring.offset == 0 || st.head.isGuess { // any other offset shows that st had a predecessor
+		return s.mayReceivePredecessor(st, high, now)
 	}
 	// A node that started without a network may count as caught up before it has joined. It is not ready then, but
 	// neither is a draining node, which must not wait if it knows the predecessor.
 	_, _, hasLastEvent := s.bus.node.Entries.Lookup(st.ring.slotKey(st.ring.offset - 1))
 	return !s.bus.g.Status().CaughtUp || !hasPrevious && !hasLastEvent && s.bus.g.CheckReady() != nil
+}
+
+// mayReceivePredecessor reports whether a joining node may yet receive events that precede st, although the head of st
+// shows no earlier run. That run may have ended in the last slot of the ring, or the sender may not have known of it.
+//
+// Most such streams have no predecessor, so only a replay of earlier events waits, and not for the node's own. The wait
+// ends before the first event of st expires or is overwritten, because older events are gone by then.
+func (s *subscription) mayReceivePredecessor(st *stream, high uint64, now time.Duration) bool {
+	if s.startsNow() || st.began >= s.began || st.isRunning && st.id.node == s.bus.g.GetNodeID() ||
+		high >= st.ring.capacity || now-st.began >= st.head.retention-2*restartTimeout {
+		return false
+	}
+	status := s.bus.g.Status()
+	return !status.CaughtUp && !status.Incomplete // a node without capacity will not catch up
 }
 
 // isLate reports whether a later run has delivered an event, so that st must deliver no more.

@@ -32,6 +32,9 @@ const (
 	// that every subscriber still knows the stream. It must be well above MaxRetention, so that the events have expired
 	// before a new stream begins: subscribers cannot order two streams of one incarnation.
 	resumeTimeout = 45 * time.Minute
+
+	// expiryStep is the resolution of Bus.expiry. It bounds the rate of calls to maintain, which visits every stream.
+	expiryStep = 200 * time.Millisecond
 )
 
 // senders holds the streams of a node, by topic. A topic is in at most one of the maps.
@@ -150,6 +153,7 @@ func (b *Bus) release(s *sender) {
 	if isEmpty {
 		b.senders.end(s, now)
 	}
+	b.watchExpiry(s, now)
 	mustWake := isEmpty && len(b.senders.ending) > 0
 	b.mu.Unlock()
 	if mustWake {
@@ -180,6 +184,12 @@ func (b *Bus) maintain(t hook.Turn) {
 	case !t.Last && b.timer == nil && len(all.open)+len(all.ended) > 0:
 		b.timer = b.g.Clock().AfterFunc(headInterval, b.tick)
 	}
+	if t.Last && b.expiry != nil {
+		b.expiry.Stop()
+	}
+	for _, s := range open {
+		b.watchExpiry(s, now)
+	}
 	b.mu.Unlock()
 	slices.SortStableFunc(ending, byTopic)
 	for _, s := range ending {
@@ -190,6 +200,31 @@ func (b *Bus) maintain(t hook.Turn) {
 		s.restore(t, now)
 		s.updateHead(t, t.Last, isRegular)
 	}
+}
+
+// watchExpiry arranges for a call to maintain once the last event of s has expired, unless a regular call comes first.
+// From then on, only the head can tell a subscriber what it has missed. The caller must hold b.mu.
+func (b *Bus) watchExpiry(s *sender, now time.Duration) {
+	if s.retention >= headInterval || b.senders.hasLeft {
+		return
+	}
+	s.mu.Lock()
+	expires := s.lastAt + s.retention
+	s.mu.Unlock()
+	at := expires.Truncate(expiryStep) + expiryStep
+	if expires <= now || b.expiryAt != 0 && b.expiryAt <= at {
+		return
+	}
+	if b.expiryAt = at; b.expiry != nil {
+		b.expiry.Reset(at - now)
+		return
+	}
+	b.expiry = b.g.Clock().AfterFunc(at-now, func() {
+		b.mu.Lock()
+		b.expiryAt = 0
+		b.mu.Unlock()
+		b.node.Wake()
+	})
 }
 
 // tick arranges for a regular call to maintain.

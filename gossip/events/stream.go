@@ -138,7 +138,7 @@ func (s *subscription) read(st *stream, now time.Duration) (e Event[[]byte], ok 
 	st.lostAt = 0
 
 	isLate := s.isLate(st, now)
-	if s.mustWait(st, now) {
+	if s.mustWait(st, n.high, now) {
 		s.nextPoll = min(s.nextPoll, now+restartTimeout)
 		return e, false
 	}
