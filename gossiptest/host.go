@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
@@ -235,17 +236,27 @@ func (c *Cluster[A]) down(i int) bool { return c.sim.world.Host(c.first+i).Run()
 // [Cluster.Start]. This holds even if an injected fault had already crashed the host and would have restarted it.
 func (c *Cluster[A]) Crash(i int) {
 	c.setStopped(i, true)
-	c.crash(i, false)
+	c.crash(i, fault.Crash)
 }
 
-func (c *Cluster[A]) crash(i int, silence bool) {
+// PowerOff is like [Cluster.Crash] but simulates a power loss, as [fault.PowerLoss] does. The host's peers are not
+// notified, and [Host.Dir] may lose data that was not synced, even if the host was already down. Losing data requires
+// the seeded runtime overlay; see [Sim.Machines].
+func (c *Cluster[A]) PowerOff(i int) {
+	c.setStopped(i, true)
+	c.crash(i, fault.PowerLoss)
+}
+
+func (c *Cluster[A]) crash(i int, k fault.Kind) {
 	h := c.sim.world.Host(c.first + i)
 	r := h.Run()
+	if r != nil || k == fault.PowerLoss {
+		c.sim.nextDir(c.first+i, true)
+	}
 	switch {
 	case r != nil:
-		c.sim.nextDir(c.first+i, true)
-		r.Crash(silence)
-	case silence:
+		r.Crash(simhost.IsSilent(k))
+	case simhost.IsSilent(k):
 		h.Silence()
 	}
 }
@@ -336,7 +347,7 @@ func (c *Cluster[A]) boot(h *Host) A {
 // An owner identifies the cluster that a host belongs to, and the host's index in that cluster.
 type owner struct {
 	cluster interface {
-		crash(i int, silence bool)
+		crash(i int, k fault.Kind)
 		restart(i int)
 		Up(i int) bool
 		appOrNil(i int) any
@@ -353,10 +364,10 @@ func (l faultHandler) owner(host int) owner {
 	return l.owners[host]
 }
 
-func (l faultHandler) Crash(host int, silence, wipe bool) {
+func (l faultHandler) Crash(host int, k fault.Kind) {
 	o := l.owner(host)
-	o.cluster.crash(o.i, silence)
-	if wipe {
+	o.cluster.crash(o.i, k)
+	if k == fault.Wipe {
 		l.world.Host(host).Wipe()
 		l.nextDir(host, false)
 	}

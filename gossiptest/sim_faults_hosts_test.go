@@ -23,6 +23,7 @@ var lifeFaults = []struct {
 	{kind: fault.Wipe, down: true, told: true, kept: false},
 	{kind: fault.Restart, down: false, told: true, kept: true},
 	{kind: fault.Silence, down: true, told: false, kept: true},
+	{kind: fault.PowerLoss, down: true, told: false, kept: true},
 }
 
 // TestFaultsOfHosts checks how applications see the crashes and restarts of hosts.

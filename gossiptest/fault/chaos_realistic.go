@@ -25,10 +25,11 @@ const (
 	//   - a crash loop, in which a node crashes again soon after each restart;
 	//   - a simultaneous crash of all nodes, which then restart at different times.
 	//
-	// The last two require Crash, Restart or Silence in Kinds. Brief faults are about as likely as long ones. In
-	// gossiptest.Run, further faults are aimed at the test's operations; see [Aim].
+	// The last two require Crash, Restart, Silence or PowerLoss in Kinds. Brief faults are about as likely as long
+	// ones. In gossiptest.Run, further faults are aimed at the test's operations; see [Aim].
 	//
-	// With this profile, a zero Min means 10ms, and a nil Kinds means [DefaultKinds], Flap and StoreSlow.
+	// With this profile, a zero Min means 10ms, and a nil Kinds means [DefaultKinds], Flap and StoreSlow. After
+	// Sim.Machines, package gossiptest adds PowerLoss.
 	Realistic
 )
 
@@ -96,11 +97,11 @@ func (c Chaos) realistic(nodes int, seed uint64) (s Schedule, aims []Aim) {
 }
 
 // crashes reports whether k ends the process of a node and preserves its store.
-func (k Kind) crashes() bool { return k == Crash || k == Restart || k == Silence }
+func (k Kind) crashes() bool { return k == Crash || k == Restart || k == Silence || k == PowerLoss }
 
 // mix returns a random, nonempty subset of kinds.
 func (g generator) mix(kinds []Kind) []Kind {
-	// Three kinds crash nodes, so without this choice few seeds would leave the processes running throughout.
+	// Several kinds crash nodes, so without this choice few seeds would leave the processes running throughout.
 	noCrashes := g.IntN(5) == 0
 	some := filter(kinds, func(k Kind) bool { return g.IntN(2) == 0 && !(noCrashes && k.crashes()) })
 	if len(some) == 0 {

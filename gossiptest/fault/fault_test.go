@@ -78,7 +78,7 @@ func TestIdentifiers(t *testing.T) {
 		fault.Duplicate: "Duplicate", fault.Reorder: "Reorder", fault.ResolverEmpty: "ResolverEmpty", fault.ResolverStale: "ResolverStale",
 		fault.ResolverSlow: "ResolverSlow", fault.ResolverError: "ResolverError", fault.ResolverFlap: "ResolverFlap", fault.StoreError: "StoreError",
 		fault.StoreSlow: "StoreSlow", fault.StoreTorn: "StoreTorn", fault.StoreLost: "StoreLost",
-		fault.HostRate: "HostRate", fault.LinkRate: "LinkRate", fault.MTU: "MTU", fault.Firewall: "Firewall",
+		fault.HostRate: "HostRate", fault.LinkRate: "LinkRate", fault.MTU: "MTU", fault.Firewall: "Firewall", fault.PowerLoss: "PowerLoss",
 	}
 	if len(fault.Kinds()) != len(idents) {
 		t.Errorf("%d kinds, want %d", len(fault.Kinds()), len(idents))

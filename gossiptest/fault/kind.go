@@ -79,6 +79,11 @@ const (
 	// not affected.
 	Firewall
 
+	// PowerLoss is like Silence, but Nodes also lose data that they have not synced to the files in Host.Dir, even if
+	// they were already down. Only gossiptest.Run supports it, and losing data requires the seeded runtime overlay.
+	// See Sim.Machines in package gossiptest.
+	PowerLoss
+
 	// Add new kinds here, regardless of their group, so that existing kinds keep their numeric values.
 )
 
@@ -136,6 +141,7 @@ var specs = [...]spec{
 	LinkRate:      {name: "link-rate", nodes: true, min: 1, max: 1 << 40},
 	MTU:           {name: "mtu", nodes: true, min: 1, max: 1 << 30},
 	Firewall:      {name: "firewall", nodes: true},
+	PowerLoss:     {name: "power-loss", nodes: true},
 }
 
 // Kinds returns all kinds in numeric order.

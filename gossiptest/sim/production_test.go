@@ -140,9 +140,9 @@ func (p *production) Start(i int) {
 	})
 }
 
-func (p *production) Crash(host int, silence, wipe bool) {
+func (p *production) Crash(host int, k fault.Kind) {
 	if r := p.w.Host(host).Run(); r != nil {
-		r.Crash(silence)
+		r.Crash(simhost.IsSilent(k))
 	}
 }
 

@@ -91,7 +91,7 @@ func (l *Set) End(i int) {
 }
 
 func stopsNodes(k fault.Kind) bool {
-	return k == fault.Crash || k == fault.Wipe || k == fault.Silence || k == fault.Restart
+	return k == fault.Crash || k == fault.Wipe || k == fault.Silence || k == fault.Restart || k == fault.PowerLoss
 }
 
 // Any reports whether any fault is active.

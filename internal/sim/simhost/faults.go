@@ -12,9 +12,8 @@ import (
 
 // A Lifecycle stops and starts hosts when faults such as fault.Crash begin and end.
 type Lifecycle interface {
-	// Crash stops the host if it is up. If silence is true, its peers are not notified. If wipe is true, its store
-	// is erased.
-	Crash(host int, silence, wipe bool)
+	// Crash stops the host if it is up, as a fault of kind k does.
+	Crash(host int, k fault.Kind)
 	// Start starts the host again. It is called when no fault keeps the host down any more.
 	Start(host int)
 }
@@ -32,13 +31,16 @@ func (w *World) Schedule(f fault.Fault, life Lifecycle) {
 	})
 }
 
+// IsSilent reports whether a fault of kind k stops a host without notifying its peers.
+func IsSilent(k fault.Kind) bool { return k == fault.Silence || k == fault.PowerLoss }
+
 func (w *World) crashHost(k fault.Kind, n int) {
 	life := w.life // the function below runs without w.mu
-	w.async(func() { life.Crash(n, k == fault.Silence, k == fault.Wipe) })
+	w.async(func() { life.Crash(n, k) })
 }
 
 func (w *World) recoverHost(k fault.Kind, n int, isLast bool) {
-	if k == fault.Silence && !w.faults.Has(fault.Silence, n) && w.hosts[n].run == nil {
+	if IsSilent(k) && !w.faults.Has(fault.Silence, n) && !w.faults.Has(fault.PowerLoss, n) && w.hosts[n].run == nil {
 		w.net.EndSilence(n)
 	}
 	if life := w.life; isLast {

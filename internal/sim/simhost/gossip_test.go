@@ -39,11 +39,11 @@ func (c *cluster) start(i int) {
 	}
 }
 
-func (c *cluster) Crash(host int, silence, wipe bool) {
+func (c *cluster) Crash(host int, k fault.Kind) {
 	if r := c.w.Host(host).Run(); r != nil {
-		r.Crash(silence)
+		r.Crash(simhost.IsSilent(k))
 	}
-	if wipe {
+	if k == fault.Wipe {
 		c.w.Host(host).Wipe()
 	}
 }

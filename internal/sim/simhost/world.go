@@ -17,6 +17,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing/synctest"
 	"time"
 
@@ -73,6 +74,8 @@ type World struct {
 	opts  Options
 	start time.Time
 	kick  chan struct{} // wakes runUntil
+
+	machines atomic.Pointer[Machines] // nil unless SetMachines was called
 
 	// mu guards the following fields and all hosts. It is held while an event runs.
 	mu       sync.Mutex

@@ -1,0 +1,58 @@
+package gossiptest
+
+import (
+	"fmt"
+
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/sim/seeded"
+	"github.com/grapevine-go/grapevine/internal/sim/simhost"
+)
+
+// MachineModel describes the machines of a simulation; see [Sim.Machines]. A zero field selects its default.
+type MachineModel struct {
+	FileSystem FileSystem // what a power loss leaves of Host.Dir; zero means Journaling
+}
+
+// A FileSystem determines which of the changes to [Host.Dir] that were not synced survive a power loss.
+type FileSystem uint8
+
+const (
+	// Journaling models common journaling file systems, such as ext4 in its default mode.
+	Journaling FileSystem = iota
+	// StrictPOSIX keeps only what POSIX guarantees. It also finds bugs that common file systems hide.
+	StrictPOSIX
+)
+
+// Machines makes hosts fail as real machines do. It is recommended for all tests that use the runtime overlay of
+// gossiptest/locks -seeded, and fails the run without that overlay. It panics if m is invalid or if [NewCluster] has
+// been called.
+//
+// A crash then keeps all data that was written to [Host.Dir]. Only [fault.PowerLoss] and [Cluster.PowerOff] lose data.
+// [Sim.Chaos] includes power losses if the profile is Realistic and Kinds is nil.
+func (s *Sim) Machines(m MachineModel) {
+	switch {
+	case m.FileSystem > StrictPOSIX:
+		panic(fmt.Sprintf("gossiptest: invalid MachineModel: %+v", m))
+	case s.world.Len() > 0:
+		panic("gossiptest: Machines must be called before NewCluster")
+	case !seeded.Enabled():
+		s.Fatal("Sim.Machines requires the runtime overlay of gossiptest/locks -seeded")
+	}
+	s.world.SetMachines(simhost.Machines{FileSystem: uint8(m.FileSystem)})
+}
+
+// machines returns the argument of Machines, and whether Machines was called. It takes no lock.
+func (s *Sim) machines() (MachineModel, bool) {
+	if m := s.world.Machines(); m != nil {
+		return MachineModel{FileSystem(m.FileSystem)}, true
+	}
+	return MachineModel{}, false
+}
+
+// chaosKinds returns the value of c.Kinds that Sim.Chaos uses.
+func (s *Sim) chaosKinds(c fault.Chaos) []fault.Kind {
+	if _, ok := s.machines(); ok && c.Profile == fault.Realistic && c.Kinds == nil {
+		return append(fault.DefaultKinds(), fault.Flap, fault.StoreSlow, fault.PowerLoss)
+	}
+	return c.Kinds
+}
