@@ -6,6 +6,9 @@ exec </dev/null
 export CI=true
 unset GOWORK # the published nested modules need their go.work files to build against this clone
 
+# These are the two releases that the Go project supports.
+previous_go=go1.26.8 newest_go=go1.27.3
+
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
 

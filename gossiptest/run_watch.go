@@ -72,7 +72,8 @@ func (s *Sim) earlierFailures() string {
 }
 
 // overlayAdvice tells the user how to work around a hang in code that they cannot change.
-const overlayAdvice = "use the overlay that lets time pass anyway: go test -overlay \"$(go run github.com/grapevine-go/grapevine/gossiptest/locks)\" .\n"
+const overlayAdvice = "use the overlay that lets time pass anyway: " +
+	"overlay=$(go run github.com/grapevine-go/grapevine/gossiptest/locks) && go test -overlay \"$overlay\" .\n"
 
 // describeHang explains why a run is making no progress and what to do about it. It returns "" if the run may still
 // continue. overdue is true once the run has stalled for so long that even goroutines that are still running should be

@@ -15,6 +15,7 @@ import (
 // TestOneTrace checks that 20 runs of one seed take the same steps and end in the same state. It needs the runtime
 // overlay of gossiptest/locks -seeded.
 func TestOneTrace(t *testing.T) {
+	gossiptest.RequireOverlay(t)
 	t.Setenv("GOSSIPTEST_SHRINK", "0")
 	t.Setenv("GOSSIPTEST_CHECK", "none")
 	for _, seed := range []string{"1", "2", "4"} {

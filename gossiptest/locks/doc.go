@@ -3,7 +3,10 @@
 // library keeps in a package variable, as the NATS and etcd clients do. Use it for tests that use gossiptest or
 // testing/synctest. In GOFLAGS, it also applies to the replay commands that a failing test prints:
 //
-//	export GOFLAGS="-overlay=$(go run github.com/grapevine-go/grapevine/gossiptest/locks)"
+//	overlay=$(go run github.com/grapevine-go/grapevine/gossiptest/locks) &&
+//		export GOFLAGS="-overlay=$overlay" && go test .
+//
+// Keep the assignment separate: export hides the failure of a command, and the go command ignores an empty -overlay.
 //
 // Locks writes the files to the user's cache directory, or to the directory given by -dir, and prints the path to
 // pass to -overlay. It does not modify the Go installation.
@@ -18,13 +21,13 @@
 //
 // # Seeded runs
 //
-// The flag -seeded adds the behavior in the rest of this comment. It requires Go 1.26. It fixes the keys of the
-// runtime's hash functions, so use it only for tests.
+// The flag -seeded adds the behavior in the rest of this comment. It requires Go 1.26 or 1.27. It fixes the keys of
+// the runtime's hash functions, so use it only for tests. Call gossiptest.RequireOverlay in the tests that depend on it.
 //
 // The seed of a gossiptest run decides the choice among the ready cases of a select, map iteration order, the order
 // of simultaneous timers, the global source of math/rand/v2, and which goroutine runs next. GOMAXPROCS is 1, and
-// sync.Pool retains nothing. A seed gives a different run than without the flag, and may give another with -race or
-// on another architecture.
+// sync.Pool retains nothing. A seed gives a different run than without the flag, and may give another with -race,
+// with another Go release or on another architecture.
 //
 // One goroutine runs at a time, until it blocks, locks a mutex or calls runtime.Gosched. Seeds therefore explore
 // interleavings, and find a check and an update that should have been under one lock. Only goroutines that are

@@ -56,27 +56,21 @@ func inOrder(children map[canceler]struct{}) (list []canceler) {
 		},
 		add: randomCode,
 	},
-	"math/rand/rand.go":               {edits: []edit{{"runtime_rand runtime.rand", "runtime_rand runtime.seededRand"}}},
-	"math/rand/v2/rand.go":            {edits: []edit{{"runtime_rand runtime.rand", "runtime_rand runtime.seededRand"}}},
-	"hash/maphash/maphash_runtime.go": {edits: []edit{{"runtime_rand runtime.rand", "runtime_rand runtime.seededName"}}},
-	"os/tempfile.go":                  {edits: []edit{{"runtime_rand runtime.rand", "runtime_rand runtime.seededName"}}},
-
-	// The keys of the hash functions are chosen when the process starts, before there is a seed.
-	"runtime/alg.go": {edits: []edit{
-		{"hashkey[i] = uintptr(bootstrapRand())", "hashkey[i] = uintptr(seededMix(uint64(i)))"},
-		{"key[i] = bootstrapRand()", "key[i] = seededMix(uint64(i))"},
-	}},
+	"math/rand/rand.go":    {edits: []edit{{"runtime_rand runtime.rand", "runtime_rand runtime.seededRand"}}},
+	"math/rand/v2/rand.go": {edits: []edit{{"runtime_rand runtime.rand", "runtime_rand runtime.seededRand"}}},
+	"os/tempfile.go":       {edits: nameEdits},
 }
 
-const randomCode = `
-// Each stream is a separate sequence of random numbers, so that draws from one do not shift the others.
-const (
-	seededOrder  = iota // goroutines, select cases and timers
-	seededValues        // math/rand
-	seededNames         // temporary files and hash seeds
-	seededStreams
-)
+// nameEdits make a package draw from the stream for temporary files and hash seeds.
+var nameEdits = []edit{{"runtime_rand runtime.rand", "runtime_rand runtime.seededName"}}
 
+// hashKeyEdits fix the keys of the hash functions, which are chosen when the process starts, before there is a seed.
+var hashKeyEdits = []edit{
+	{"hashkey[i] = uintptr(bootstrapRand())", "hashkey[i] = uintptr(seededMix(uint64(i)))"},
+	{"key[i] = bootstrapRand()", "key[i] = seededMix(uint64(i))"},
+}
+
+const mixCode = `
 // seededMix is the output function of SplitMix64.
 //
 //go:nosplit
@@ -86,6 +80,16 @@ func seededMix(z uint64) uint64 {
 	z = (z ^ z>>27) * 0x94d049bb133111eb
 	return z ^ z>>31
 }
+`
+
+const randomCode = mixCode + `
+// Each stream is a separate sequence of random numbers, so that draws from one do not shift the others.
+const (
+	seededOrder  = iota // goroutines, select cases and timers
+	seededValues        // math/rand
+	seededNames         // temporary files and hash seeds
+	seededStreams
+)
 
 // peek returns the current number of a stream. The streams restart at each virtual instant, so removing a fault
 // while shrinking a failure does not change the numbers at unrelated instants.

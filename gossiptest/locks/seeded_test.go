@@ -7,9 +7,12 @@ import (
 	"testing"
 )
 
-// TestSeededVersions checks that -seeded refuses every Go release but the one that it knows.
+// TestSeededVersions checks that -seeded refuses every Go release but those that it knows.
 func TestSeededVersions(t *testing.T) {
-	for version, known := range map[string]bool{"go1.26.8": true, "go1.25.3": false, "go1.27.0": false, "go1.260.1": false, "devel go1.26-abc": false} {
+	for version, known := range map[string]bool{
+		"go1.26.8": true, "go1.27.0": true, "go1.26.8 X:boringcrypto": true, "go1.27.3-X:boringcrypto": true,
+		"go1.25.3": false, "go1.28.0": false, "go1.260.1": false, "devel go1.26-abc": false,
+	} {
 		if _, err := seededChanges(goInstallation{GOVERSION: version}); (err == nil) != known {
 			t.Errorf("seededChanges(%s) returns the error %v", version, err)
 		}
@@ -23,9 +26,12 @@ func TestSeededOverlayOfThisGo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if g.release() == "go1.25" {
+		t.Skip("-seeded needs a newer Go release than the library does")
+	}
 	patches, err := seededChanges(g)
 	if err != nil {
-		t.Skip(err)
+		t.Fatalf("%v; see CONTRIBUTING.md for how to port the overlay", err)
 	}
 	files, err := overlay(g, patches)
 	if err != nil {

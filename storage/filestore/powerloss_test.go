@@ -29,6 +29,7 @@ func (m *machine) Run(ctx context.Context) error {
 // TestPowerLoss cuts the power at random moments of Open, Put and Delete. Afterward, each key must have its last
 // acknowledged value or the value of the interrupted call. It needs the runtime overlay of gossiptest/locks -seeded.
 func TestPowerLoss(t *testing.T) {
+	gossiptest.RequireOverlay(t)
 	for _, creator := range []string{"Open", "caller"} { // of the directory
 		t.Run(creator, func(t *testing.T) {
 			gossiptest.RunSeeds(t, 200, func(s *gossiptest.Sim) {

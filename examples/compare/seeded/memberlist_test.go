@@ -50,6 +50,7 @@ func (m member) Run(ctx context.Context) error {
 
 // TestOneTrace checks that 20 runs of one seed take the same steps.
 func TestOneTrace(t *testing.T) {
+	gossiptest.RequireOverlay(t)
 	t.Setenv("GOSSIPTEST_SHRINK", "0")
 	t.Setenv("GOSSIPTEST_CHECK", "none")
 	for _, seed := range []string{"1", "2", "4"} {

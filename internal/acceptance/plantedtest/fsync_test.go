@@ -43,6 +43,7 @@ func (c *cabinet) sync(kind, path string) error {
 }
 
 func TestMissingFsync(t *testing.T) {
+	gossiptest.RequireOverlay(t)
 	for _, kind := range []string{"file", "directory"} {
 		t.Run(kind, func(t *testing.T) {
 			checkPlanted(t, "acknowledged and then lost", func(s *gossiptest.Sim, planted bool) {

@@ -40,6 +40,7 @@ func (a *account) withdraw() int {
 
 // TestCheckThenAct makes a single pair of concurrent requests to each host.
 func TestCheckThenAct(t *testing.T) {
+	gossiptest.RequireOverlay(t)
 	checkPlanted(t, "overdrawn", func(s *gossiptest.Sim, planted bool) {
 		c := gossiptest.NewCluster(s, 3, func(*gossiptest.Host) *account { return &account{split: planted, balance: 1} })
 		s.Chaos(recommended())

@@ -57,6 +57,7 @@ func (servers) Run(ctx context.Context) error {
 }
 
 func TestHTTPAndGRPC(t *testing.T) {
+	gossiptest.RequireOverlay(t)
 	gossiptest.Run(t, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 2, func(*gossiptest.Host) servers { return servers{} })
 		client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
@@ -90,6 +91,7 @@ func TestHTTPAndGRPC(t *testing.T) {
 }
 
 func TestUDP(t *testing.T) {
+	gossiptest.RequireOverlay(t)
 	gossiptest.Run(t, func(s *gossiptest.Sim) {
 		c := newHosts(s, 2)
 		listen := func(port int) *net.UDPConn {
@@ -125,6 +127,7 @@ func TestUDP(t *testing.T) {
 
 // TestRawRead reads as gRPC does from version 1.83 on.
 func TestRawRead(t *testing.T) {
+	gossiptest.RequireOverlay(t)
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		c := newHosts(s, 2)
 		l := on(s, c, 1, func() (net.Listener, error) { return net.Listen("tcp", ":80") })
@@ -148,6 +151,7 @@ func TestRawRead(t *testing.T) {
 }
 
 func TestNamesAndInterfaces(t *testing.T) {
+	gossiptest.RequireOverlay(t)
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		got := on(s, newHosts(s, 2), 1, func() (string, error) {
 			_, err := net.LookupHost("n2")
@@ -164,6 +168,7 @@ func TestNamesAndInterfaces(t *testing.T) {
 
 // TestIsolation dials real sockets of the test from a run, in which they must not exist.
 func TestIsolation(t *testing.T) {
+	gossiptest.RequireOverlay(t)
 	for network, tc := range map[string]struct{ address, want string }{
 		"tcp":  {"127.0.0.1:0", "connection refused"},
 		"unix": {filepath.Join(t.TempDir(), "s"), "simulates only TCP and unicast UDP"},
@@ -193,6 +198,7 @@ func TestIsolation(t *testing.T) {
 
 // TestBoundAddress checks that a listener on the loopback interface is reachable only from its own host.
 func TestBoundAddress(t *testing.T) {
+	gossiptest.RequireOverlay(t)
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		c := newHosts(s, 2)
 		on(s, c, 1, func() (net.Listener, error) { return net.Listen("tcp", "localhost:80") })

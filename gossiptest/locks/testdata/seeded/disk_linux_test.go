@@ -19,6 +19,7 @@ func (idle) Run(ctx context.Context) error {
 
 // TestWaysToSync checks which writes always survive a crash.
 func TestWaysToSync(t *testing.T) {
+	gossiptest.RequireOverlay(t)
 	nothing := func(*os.File) error { return nil }
 	for _, test := range []struct {
 		name    string

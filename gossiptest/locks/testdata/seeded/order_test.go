@@ -30,6 +30,7 @@ var garbage atomic.Pointer[[]byte]
 // TestFollowsSeed checks that each source of nondeterminism gives one result for one seed, and several results for
 // several seeds.
 func TestFollowsSeed(t *testing.T) {
+	gossiptest.RequireOverlay(t)
 	for name, source := range map[string]func(record func(any)){
 		"select": func(record func(any)) {
 			c := make(chan int)
