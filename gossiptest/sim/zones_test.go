@@ -246,3 +246,44 @@ func TestZoneRejoinsAfterPartition(t *testing.T) {
 	add(t, s, 1, "in", "2")
 	within(t, s, second, holds(s, "in", "2", all(nodes)))
 }
+
+// TestIsolatedNodesReachTheirZone checks that writes flow between nodes that were cut off and the rest of their zone
+// soon after the first link is up, although that link may lead to another zone.
+func TestIsolatedNodesReachTheirZone(t *testing.T) {
+	skipIfShort(t, true, "simulates 45 clusters")
+	const nodes = 9
+	for _, tt := range []struct {
+		name  string
+		cut   []int
+		isNew bool
+	}{
+		{"a new node", []int{6}, true},
+		{"two new nodes", []int{6, 7}, true},
+		{"a member", []int{6}, false},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			for seed := range uint64(15) {
+				s := sim.New(sim.Options{Nodes: nodes, Seeds: nodes, Seed: seed, Latency: 2 * time.Millisecond,
+					Zone: func(node int) string { return fmt.Sprint(node % 3) }})
+				rest := all(nodes, tt.cut...)
+				if tt.isNew {
+					s.Partition(tt.cut)
+				}
+				s.StartAll(10 * time.Millisecond)
+				s.RunFor(5 * second)
+				s.Partition(tt.cut)
+				s.RunFor(15 * second)
+				s.Heal()
+				within(t, s, 3*minute, func() bool { return len(s.Parts()) == 1 })
+				begin := s.Now()
+				add(t, s, 6, "out", "1")
+				add(t, s, 0, "in", "1")
+				within(t, s, minute, holds(s, "out", "1", rest))
+				within(t, s, minute, holds(s, "in", "1", tt.cut))
+				if d := s.Now() - begin; d > second {
+					t.Errorf("seed %d: the writes arrived %v after the first link, want at most 1s", seed, d)
+				}
+			}
+		})
+	}
+}

@@ -35,9 +35,26 @@ func (o *Overlay) Failed(d *Dial) {
 		longest = o.cfg.Resolve
 	}
 	h := o.historyOf(d.Addr)
+	onlyFailures := h.backoffUntil <= o.now || h.backoffUntil == h.failedUntil
 	o.backOff(&h.backoffUntil, o.cfg.Resolve, longest, h.fails)
+	if onlyFailures {
+		h.failedUntil = h.backoffUntil
+	}
 	h.fails++
 	o.tryAgain(d.Reason, o.Latency())
+}
+
+// endFailureBackoff allows addr to be dialed again if only failed dials have caused its backoff. It is called on news
+// that a live member is at addr. The number of failures is kept, so the backoff keeps growing if the next dial fails.
+//
+// A node that was cut off has backed off from most members, and they from it. If its first link leads to another zone,
+// no writes pass between the node and its own zone until it has a link there, because other zones never send a write
+// back to the zone of its origin.
+func (o *Overlay) endFailureBackoff(addr wire.Addr) {
+	if h := o.history[addr]; h != nil && h.backoffUntil == h.failedUntil {
+		h.failedUntil = min(h.failedUntil, o.now)
+		h.backoffUntil = h.failedUntil
+	}
 }
 
 // Refused records that the peer p has refused the dial d. Depending on the peer's reason, it backs off from the

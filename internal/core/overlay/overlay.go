@@ -194,6 +194,7 @@ type history struct {
 	stalledUntil int64 // likewise, but a response from the address does not clear it
 	fullUntil    int64 // no dial before this time, except to join
 	noChordUntil int64 // no dial for a random link before this time
+	failedUntil  int64 // equals backoffUntil if only dials without a response have caused that backoff
 
 	// State of the address as a seed.
 	isSeed   bool   // whether the resolvers have ever returned the address

@@ -335,3 +335,25 @@ func TestUnreachableSuccessorIsRarelyInDoubt(t *testing.T) {
 		t.Errorf("98 failures put the successor in doubt %d times, want 5 to 10", doubts)
 	}
 }
+
+// News of a live member ends the backoff from failed dials to its address, but does not lift a block.
+func TestLiveMemberEndsFailureBackoff(t *testing.T) {
+	for _, isKnown := range []bool{false, true} {
+		for _, isBlocked := range []bool{false, true} {
+			n := newNode()
+			if isKnown {
+				n.SetMember(overlay.Member{Node: 2, Addr: addr(2), Incarnation: 1, IsLost: true})
+			}
+			if isBlocked {
+				n.Block(addr(2), 2)
+			}
+			for range 4 {
+				n.Failed(&overlay.Dial{Addr: addr(2), Reason: wire.Ring})
+			}
+			n.SetMember(overlay.Member{Node: 2, Addr: addr(2), Incarnation: 1})
+			if got := len(n.run(time.Second)) > 0; got == isBlocked {
+				t.Errorf("known %v, blocked %v: dialed = %v, want %v", isKnown, isBlocked, got, !isBlocked)
+			}
+		}
+	}
+}

@@ -56,6 +56,9 @@ func (o *Overlay) SetMember(x Member) {
 	if h := o.history[x.Addr]; h != nil && h.node != x.Node && h.fails > 0 && o.cfg.DialOnly {
 		*h = history{isSeed: h.isSeed} // a new node listens there, and it cannot dial this one
 	}
+	if !x.IsLost {
+		o.endFailureBackoff(x.Addr)
+	}
 	o.newMember()
 }
 
@@ -105,6 +108,7 @@ func (o *Overlay) setLost(m *member, isLost bool) {
 	} else {
 		o.lost--
 		m.refutations++
+		o.endFailureBackoff(m.Addr)
 	}
 	o.maintainIn(o.quietPeriod())
 }
