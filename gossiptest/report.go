@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
@@ -50,6 +51,9 @@ func (r *runner) trySeed(a attempt, i int) bool {
 				first = second
 			}
 			first.unchecked = true
+			if seeded.Enabled() { // the overlay controls that order too, so the user expects the seed to repeat
+				first.rerunDiff = differs
+			}
 		case first.log.Hash() != second.log.Hash() && (first.failed() || second.failed()):
 			if !first.failed() {
 				first = second
@@ -60,12 +64,13 @@ func (r *runner) trySeed(a attempt, i int) bool {
 			if both := append(first.failures, second.failures...); len(both) > 0 {
 				text += "failures in one or both runs:\n" + failuresText(both)
 			}
-			r.fail(text + determinismRules)
+			r.failWith(section{major, text}, section{verbatim, r.replayText(a)}, section{major, determinismAdvice()})
 			return false
 		}
 	}
 	if !first.failed() {
 		r.showLogs(a, first)
+		first.coverage.rerunDiff = first.rerunDiff
 		return r.cover(a, i, &first.coverage)
 	}
 	r.report(a, i, first)
@@ -88,7 +93,18 @@ func difference(first, second outcome) string {
 	return "all steps are identical, but only one of the runs failed"
 }
 
-// determinismRules is the advice printed when two runs with the same seed differ.
+// determinismAdvice returns the advice to print when two runs with the same seed differ.
+func determinismAdvice() string {
+	if seeded.Enabled() {
+		return "To make runs reproducible, " + seededRules + "."
+	}
+	return determinismRules
+}
+
+// seededRules names the usual causes of different runs that the seeded overlay cannot remove.
+const seededRules = "look for package-level state, goroutines outside the run and maps with pointer keys (see gossiptest/locks), or call Sim.SkipCheck"
+
+// determinismRules is the advice for runs without the seeded overlay.
 const determinismRules = `For runs to be reproducible, the code must follow six rules:
   - take the time from package time or Host.Clock, and randomness from Host.Rand;
   - do not let map iteration order affect what is sent (sort the keys);
@@ -106,22 +122,20 @@ func (r *runner) report(a attempt, i int, first outcome) {
 	r.t.Helper()
 	d := r.shrink(a, first, nil)
 	d.o = r.findDivergence(attempt{a.seed, a.explore, &d.override, nil}, d.o)
-	var b strings.Builder
+	trace := fmt.Sprintf("%d steps, trace %016x", d.o.log.Len(), d.o.log.Hash())
 	if r.bubbleMode || first.unchecked {
-		fmt.Fprintf(&b, "seed %d (run %d of %d), which may behave differently the next time\n", a.seed, i+1, r.settings.runs)
-	} else {
-		fmt.Fprintf(&b, "seed %d (run %d of %d), %d steps, trace %016x\n", a.seed, i+1, r.settings.runs, d.o.log.Len(), d.o.log.Hash())
+		trace = "which may behave differently the next time"
 	}
-	b.WriteString(r.describe(d))
-	b.WriteString(r.replayText(a))
+	head, foot := fmt.Sprintf("seed %d (run %d of %d), %s\n", a.seed, i+1, r.settings.runs, trace), r.replayText(a)
 	if path := r.pathFor(d.o); r.save(path, a, d) {
-		fmt.Fprintf(&b, "  saved, and replayed first from now on: %s\n", path)
+		foot += fmt.Sprintf("  saved, and replayed first from now on: %s\n", path)
 	}
-	b.WriteString(r.diagramText(d.o))
+	sections := r.describe(head, d, foot)
 	if first.rerunDiff != "" {
-		fmt.Fprintf(&b, "The seed also produced two different runs: %s\n%s", first.rerunDiff, determinismRules)
+		sections = append(sections, section{major, fmt.Sprintf("The seed also produced two different runs: %s\n", first.rerunDiff)},
+			section{minor, determinismAdvice()})
 	}
-	r.fail(b.String())
+	r.failWith(sections...)
 }
 
 // replayText returns the report line with the command that repeats a run.
@@ -129,9 +143,18 @@ func (r *runner) replayText(a attempt) string {
 	return fmt.Sprintf("  replay: GOSSIPTEST_SEED=%d go test %s-run '%s' .\n", a.seed, tags(), pattern(r.name))
 }
 
-// describe formats the body of a failure report: the failures, and the faults and operations that cause them.
-func (r *runner) describe(d shrinkResult) string {
-	before, after, o := "", "", d.o
+// hangText returns the report of a run that has stopped making progress.
+func (r *runner) hangText(a attempt, steps int, why string) string {
+	return r.printable(
+		section{major, fmt.Sprintf("gossiptest: %s hangs with seed %d after %d steps. %s", r.name, a.seed, steps, why)},
+		section{major, r.current.Load().earlierFailures()},
+		section{verbatim, "\n" + strings.TrimLeft(r.replayText(a), " ")})
+}
+
+// describe returns a failure report. Between head and foot, it has the failures, and the faults and operations that
+// cause them.
+func (r *runner) describe(head string, d shrinkResult, foot string) []section {
+	before, after, state, o := "", "", "", d.o
 	switch {
 	case len(o.operations) > 0: // the timeline explains the failure, so it goes first
 		until := time.Duration(0)
@@ -143,19 +166,30 @@ func (r *runner) describe(d shrinkResult) string {
 		after = fmt.Sprintf("  %s\n%s", d.headline, d.list())
 	}
 	if r.bubbleMode && o.finalState != "" {
-		after = "  final state of the hosts:\n" + indent(strings.TrimRight(o.finalState, "\n"), "    ") + after
+		state = "  final state of the hosts:\n" + indent(strings.TrimRight(o.finalState, "\n"), "    ")
 	}
-	return before + o.failureText() + after + o.operationsLiteral() + d.literals(o.requested > 0) + o.strictTCPLiteral()
+	first := failuresText(o.failures[:1])
+	return []section{
+		{major, head},
+		{major, before},
+		{2 * major, first},
+		{minor, strings.TrimPrefix(failuresText(o.failures), first)},
+		{major, o.contradiction.format(len(o.operations))},
+		{minor, o.logsText()},
+		{minor, writesText(o.log.Writes())},
+		{minor, state},
+		{major, after},
+		{major, o.operationsLiteral() + d.literals(o.requested > 0) + o.strictTCPLiteral()},
+		{verbatim, foot + r.diagramText(o)},
+	}
 }
 
-// failureText formats the run's failures, its last 20 log messages and its most recent writes.
-func (o outcome) failureText() string {
+// logsText formats the run's last 20 log messages.
+func (o outcome) logsText() string {
 	var b strings.Builder
-	b.WriteString(failuresText(o.failures) + o.contradiction.format(len(o.operations)))
 	for _, line := range o.logs[max(len(o.logs)-20, 0):] {
 		b.WriteString(indent(strings.TrimRight(line.String(), "\n"), "  log: "))
 	}
-	b.WriteString(writesText(o.log.Writes()))
 	return b.String()
 }
 

@@ -17,20 +17,29 @@ import (
 // writeDiagram writes an SVG diagram of the last frames of a run and returns its path. It returns "" if go test was
 // run without -artifacts, there were no frames, or the file could not be written.
 func (r *runner) writeDiagram(o outcome) string {
-	asked := flag.Lookup("test.artifacts")
-	t, ok := any(r.t).(interface{ ArtifactDir() string }) // added in Go 1.26
-	if !ok || asked == nil || asked.Value.String() != "true" {
+	dir := r.artifactDir()
+	if dir == "" {
 		return ""
 	}
 	picture := drawFrames(o)
 	if picture == "" {
 		return ""
 	}
-	path := filepath.Join(t.ArtifactDir(), "frames.svg")
+	path := filepath.Join(dir, "frames.svg")
 	if os.WriteFile(path, []byte(picture), 0o666) != nil {
 		return ""
 	}
 	return path
+}
+
+// artifactDir returns the directory for the test's output files, or "" if go test was run without -artifacts.
+func (r *runner) artifactDir() string {
+	asked := flag.Lookup("test.artifacts")
+	t, ok := any(r.t).(interface{ ArtifactDir() string }) // added in Go 1.26
+	if !ok || asked == nil || asked.Value.String() != "true" {
+		return ""
+	}
+	return t.ArtifactDir()
 }
 
 // Dimensions of the diagram, in pixels.

@@ -107,8 +107,8 @@ func (r *runner) replaySaved() bool {
 		if d.headline == "" && o.inputKinds() != "" {
 			d.headline = "with these " + o.inputKinds() + ":"
 		}
-		r.fail(fmt.Sprintf("%s %s: seed %d, trace %016x\n%s  replay: go test %s-run '%s' .\n%s", path, still, k.Seed, d.o.log.Hash(),
-			r.describe(d), tags(), pattern(r.name), r.diagramText(d.o)))
+		head := fmt.Sprintf("%s %s: seed %d, trace %016x\n", path, still, k.Seed, d.o.log.Hash())
+		r.failWith(r.describe(head, d, fmt.Sprintf("  replay: go test %s-run '%s' .\n", tags(), pattern(r.name)))...)
 		return false
 	}
 	return true

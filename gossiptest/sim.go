@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
+	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 )
@@ -53,6 +54,8 @@ type Sim struct {
 	owners   []owner       // the cluster of each host, by host index
 	fatal    bool
 	cleanups []func()
+
+	competing map[time.Duration][]func() // functions passed to Interleave that have not started, by start time
 
 	// The following fields are guarded by the lock of s.world, not by mu.
 	rules   frameRules
@@ -151,12 +154,55 @@ func (s *Sim) RunFor(d time.Duration) { s.world.Sleep(d) }
 
 // At schedules f to run on a new goroutine at time d since the start of the run, or immediately if that time has
 // passed. f runs before everything else that is due at that instant, except timers of package time. Functions
-// scheduled for the same instant run in the order in which they were passed to At.
+// scheduled for the same instant run in the order in which they were passed to At, each until it blocks. To
+// make them compete, use [Sim.Interleave].
 func (s *Sim) At(d time.Duration, f func()) {
 	s.world.After(d-s.Now(), func() {
 		defer s.recoverPanic("a function passed to At")
 		f()
 	})
+}
+
+// Interleave is like [Sim.At], but all functions that are passed to it for the same instant start concurrently, and
+// the seed decides which of them continues whenever one locks a mutex. Use it to find bugs such as a check and an
+// update that should be under one lock:
+//
+//	for _, user := range users {
+//		s.Interleave(time.Second, func() { c.App(0).Reserve("seat 1", user) })
+//	}
+//
+// Interleave needs the runtime overlay of gossiptest/locks -seeded. Without the overlay it is the same as At, and the
+// run gets a warning; see [Sim.Strict].
+func (s *Sim) Interleave(d time.Duration, f func()) {
+	if !seeded.Enabled() {
+		s.warn("calls did not interleave", "Sim.Interleave needs the runtime overlay of gossiptest/locks -seeded")
+		s.At(d, f)
+		return
+	}
+	d = max(d, s.Now())
+	s.mu.Lock()
+	if s.competing == nil {
+		s.competing = make(map[time.Duration][]func())
+	}
+	s.competing[d] = append(s.competing[d], f)
+	first := len(s.competing[d]) == 1
+	s.mu.Unlock()
+	if first {
+		s.At(d, func() { s.startCompeting(d) })
+	}
+}
+
+// startCompeting starts the functions that were passed to Interleave for time d, all in the current step.
+func (s *Sim) startCompeting(d time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, f := range s.competing[d] {
+		go func() {
+			defer s.recoverPanic("a function passed to Interleave")
+			f()
+		}()
+	}
+	delete(s.competing, d)
 }
 
 // MaxSteps sets the maximum number of steps (simulated events) in a run. The default is 5,000,000. A run that

@@ -35,7 +35,8 @@ func (s *Sim) Sometimes(what string, reached bool) {
 
 // Strict turns the warnings about this run into a failure. A run that passes gets a warning if it ends before all of
 // its faults have begun, if it checks an empty [History], or if every call to [History.Do] or every call to
-// [Cluster.Ask] fails. GOSSIPTEST_STRICT=1 has the same effect on all tests.
+// [Cluster.Ask] fails. It also gets one if a fault or [Sim.Interleave] cannot have its effect, or if the seeded overlay
+// is in use and a second run of the seed differs. GOSSIPTEST_STRICT=1 has the same effect on all tests.
 func (s *Sim) Strict() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -51,6 +52,8 @@ type coverage struct {
 	emptyHistory bool            // the last call to History.Check had no operations
 	faultStarts  []time.Duration // start times of the scheduled faults, except aimed ones
 	returned     time.Duration   // when the test function returned
+	rerunDiff    string          // see outcome.rerunDiff
+	noted        []warning       // recorded by Sim.warn
 }
 
 // A goal is the state that the calls to Sometimes with one description assert.
@@ -99,7 +102,20 @@ type warning struct {
 	detail string
 }
 
-func (c *coverage) warnings() (list []warning) {
+// warn records a warning about the run, unless the run already has one with the same what. s.mu must not be held.
+func (s *Sim) warn(what, detail string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !slices.ContainsFunc(s.coverage.noted, func(w warning) bool { return w.what == what }) {
+		s.coverage.noted = append(s.coverage.noted, warning{what, detail})
+	}
+}
+
+func (c *coverage) warnings() []warning {
+	list := slices.Clone(c.noted)
+	if c.rerunDiff != "" {
+		list = append(list, warning{"the seed produced two different runs", c.rerunDiff + "; " + seededRules})
+	}
 	late := slices.DeleteFunc(slices.Clone(c.faultStarts), func(at time.Duration) bool { return at <= c.returned })
 	if len(late) > 0 {
 		list = append(list, warning{"faults never began", fmt.Sprintf(
@@ -135,12 +151,16 @@ func (r *runner) cover(a attempt, i int, c *coverage) bool {
 	r.t.Helper()
 	warnings := c.warnings()
 	if len(warnings) > 0 && (c.strict || r.settings.strict) {
+		verdict := "tested too little"
+		if c.rerunDiff != "" && len(warnings) == 1 {
+			verdict = "is not reproducible"
+		}
 		var b strings.Builder
-		fmt.Fprintf(&b, "seed %d (run %d of %d) tested too little\n", a.seed, i+1, r.settings.runs)
+		fmt.Fprintf(&b, "seed %d (run %d of %d) %s\n", a.seed, i+1, r.settings.runs, verdict)
 		for _, w := range warnings {
 			fmt.Fprintf(&b, "  %s: %s\n", w.what, w.detail)
 		}
-		r.fail(b.String() + r.replayText(a))
+		r.failWith(section{major, b.String()}, section{verbatim, r.replayText(a)})
 		return false
 	}
 	m := &r.summary
@@ -180,6 +200,7 @@ func (r *runner) summarize() {
 
 func (r *runner) warn(text string) {
 	r.t.Helper()
+	text = strings.TrimRight(r.printable(section{major, text}), "\n")
 	if testing.Verbose() {
 		r.t.Log("gossiptest: warning: " + text)
 		return

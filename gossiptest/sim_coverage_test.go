@@ -3,6 +3,7 @@ package gossiptest
 import (
 	"errors"
 	"fmt"
+	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"os"
 	"runtime"
 	"strings"
@@ -116,5 +117,17 @@ func TestWarning(t *testing.T) {
 	text, code := again(t, "GOSSIPTEST_TEST_WARNING=1")
 	if want := "warning: faults never began in 3 of 3 runs"; code != 0 || strings.Count(text, want) != 1 {
 		t.Errorf("exit code %d, want 0 and one %q in\n%s", code, want, text)
+	}
+}
+
+func TestInterleaveWarnsWithoutOverlay(t *testing.T) {
+	ran := false
+	report := Failure(t, 1, func(s *Sim) {
+		s.Strict()
+		s.Interleave(time.Second, func() { ran = true })
+		s.RunFor(time.Second)
+	})
+	if warned := strings.Contains(report, "did not interleave"); !ran || warned == seeded.Enabled() {
+		t.Errorf("with overlay = %t: ran = %t, and the report is %q", seeded.Enabled(), ran, report)
 	}
 }
