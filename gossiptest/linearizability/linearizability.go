@@ -22,6 +22,7 @@ package linearizability
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"slices"
 
@@ -46,6 +47,29 @@ type Options struct {
 // state after the operation if it could have taken effect. If the step function returns false, the operation counts
 // as having had no effect, so a read needs no special case.
 func Checker(model porcupine.Model, opts *Options) func([]gossiptest.Operation) bool {
+	model = Model(model, opts)
+	partition := model.Partition
+	model.Partition = nil
+	return func(operations []gossiptest.Operation) bool {
+		// Check one part at a time, because porcupine would call the model's functions concurrently.
+		for _, part := range partition(Operations(operations)) {
+			if !porcupine.CheckOperations(model, part) {
+				return false
+			}
+		}
+		return true
+	}
+}
+
+// Model returns the model that [Checker] uses, which extends model to operations with an unknown outcome. Pass it to
+// porcupine together with the result of [Operations], for example to visualize a history:
+//
+//	m := linearizability.Model(register, nil)
+//	_, info := porcupine.CheckOperationsVerbose(m, linearizability.Operations(operations), 0)
+//	err := porcupine.VisualizePath(m, info, "history.html")
+//
+// opts may be nil.
+func Model(model porcupine.Model, opts *Options) porcupine.Model {
 	var o Options
 	if opts != nil {
 		o = *opts
@@ -55,8 +79,9 @@ func Checker(model porcupine.Model, opts *Options) func([]gossiptest.Operation) 
 		partition = func(all []porcupine.Operation) [][]porcupine.Operation { return [][]porcupine.Operation{all} }
 	}
 	model = allowUnknown(model)
-	return func(operations []gossiptest.Operation) bool {
-		all := slices.DeleteFunc(Operations(operations), func(op porcupine.Operation) bool {
+	// Partition is the only function of a model that sees return times, so it marks the unknown outcomes.
+	model.Partition = func(all []porcupine.Operation) (parts [][]porcupine.Operation) {
+		all = slices.DeleteFunc(slices.Clone(all), func(op porcupine.Operation) bool {
 			return op.Return == math.MaxInt64 && o.ReadOnly != nil && o.ReadOnly(op.Input)
 		})
 		for _, part := range partition(all) {
@@ -66,19 +91,20 @@ func Checker(model porcupine.Model, opts *Options) func([]gossiptest.Operation) 
 					part[i].Output = unknown{}
 				}
 			}
-			if len(part) > 0 && !porcupine.CheckOperations(model, part) {
-				return false
+			if len(part) > 0 {
+				parts = append(parts, part)
 			}
 		}
-		return true
+		return parts
 	}
+	return model
 }
 
 // unknown is the output of an operation whose outcome is unknown. Nil cannot serve that purpose, because a
 // successful operation may return nil, and the model must still be able to reject that result.
 type unknown struct{}
 
-// allowUnknown returns a model for one partition that accepts the output unknown in every state.
+// allowUnknown returns a model that accepts the output unknown in every state.
 func allowUnknown(model porcupine.Model) porcupine.Model {
 	step := model.Step
 	if withContext := model.StepContext; withContext != nil {
@@ -86,7 +112,17 @@ func allowUnknown(model porcupine.Model) porcupine.Model {
 			return withContext(context.Background(), state, input, output)
 		}
 	}
-	model.Partition, model.StepContext = nil, nil
+	describe := model.DescribeOperation
+	model.DescribeOperation = func(input, output any) string {
+		if _, ok := output.(unknown); ok {
+			return fmt.Sprintf("%v -> unknown", input)
+		}
+		if describe == nil {
+			return fmt.Sprintf("%v -> %v", input, output)
+		}
+		return describe(input, output)
+	}
+	model.StepContext = nil
 	model.Step = func(state, input, output any) (bool, any) {
 		if _, ok := output.(unknown); !ok {
 			return step(state, input, output)
@@ -100,7 +136,8 @@ func allowUnknown(model porcupine.Model) porcupine.Model {
 }
 
 // Operations converts operations to porcupine's type, for example to visualize them. Times are in nanoseconds. An
-// operation with an unknown outcome has a nil Output and returns at math.MaxInt64.
+// operation with an unknown outcome has a nil Output and returns at math.MaxInt64. Porcupine has no such outcome, so
+// give it the result of [Model] instead of your own model.
 func Operations(operations []gossiptest.Operation) []porcupine.Operation {
 	list := make([]porcupine.Operation, len(operations))
 	for i, o := range operations {

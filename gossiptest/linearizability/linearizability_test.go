@@ -89,6 +89,18 @@ func TestUnknownOutcomes(t *testing.T) {
 			if got := linearizability.Checker(register, opts)(tt.history); got != tt.want {
 				t.Errorf("%s, with options %t: linearizable = %t, want %t", tt.name, opts != nil, got, tt.want)
 			}
+			model := linearizability.Model(register, opts)
+			result, info := porcupine.CheckOperationsVerbose(model, linearizability.Operations(tt.history), 0)
+			if (result == porcupine.Ok) != tt.want {
+				t.Errorf("%s, with options %t: porcupine's result is %v, want linearizable = %t", tt.name, opts != nil, result, tt.want)
+			}
+			var page strings.Builder
+			if err := porcupine.Visualize(model, info, &page); err != nil {
+				t.Errorf("%s: Visualize: %v", tt.name, err)
+			}
+			if len(tt.history) > 1 && !strings.Contains(page.String(), `write a -\u003e unknown`) {
+				t.Errorf("%s: the visualization does not show the write with an unknown outcome", tt.name)
+			}
 		}
 	}
 }
