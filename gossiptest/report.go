@@ -64,7 +64,7 @@ func (r *runner) trySeed(a attempt, i int) bool {
 			if both := append(first.failures, second.failures...); len(both) > 0 {
 				text += "failures in one or both runs:\n" + failuresText(both)
 			}
-			r.failWith(section{major, text}, section{verbatim, r.replayText(a)}, section{major, determinismAdvice()})
+			r.failWith(section{major, text}, section{major, determinismAdvice()})
 			return false
 		}
 	}

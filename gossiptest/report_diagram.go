@@ -168,7 +168,7 @@ func (p *plot) fault(f *fault.Fault) {
 	}
 	class := "other"
 	switch f.Kind {
-	case fault.Crash, fault.Wipe, fault.Restart, fault.Silence, fault.Pause:
+	case fault.Crash, fault.Wipe, fault.Restart, fault.Silence, fault.Pause, fault.PowerLoss:
 		class = "down"
 	case fault.Partition, fault.OneWay, fault.Flap:
 		class = "cut"

@@ -217,7 +217,10 @@ func (s *Sim) MaxSteps(n int) { s.world.SetMaxSteps(n) }
 // Faults schedules faults, whose times are measured from the start of the run. Faults may overlap. The method
 // panics if a fault begins in the past or is invalid for the hosts that exist so far. It may be called from any
 // goroutine of the test.
-func (s *Sim) Faults(faults ...fault.Fault) {
+func (s *Sim) Faults(faults ...fault.Fault) { s.addFaults(faults, true) }
+
+// addFaults implements Faults. chosen is false if Chaos drew the faults.
+func (s *Sim) addFaults(faults []fault.Fault, chosen bool) {
 	now, hosts := s.Now(), s.world.Len()
 	for i := range faults {
 		if err := faults[i].Check(hosts); err != nil {
@@ -237,6 +240,9 @@ func (s *Sim) Faults(faults ...fault.Fault) {
 	}
 	s.faultCalls = append(s.faultCalls, now)
 	s.schedule = append(s.schedule, faults...)
+	if chosen {
+		s.coverage.chosen = append(s.coverage.chosen, faults...)
+	}
 	for _, f := range faults {
 		s.coverage.faultStarts = append(s.coverage.faultStarts, f.At)
 	}
@@ -289,12 +295,12 @@ func (s *Sim) Chaos(c fault.Chaos) {
 	if c.Profile == fault.Realistic {
 		s.StrictTCP()
 	}
-	c.From = max(c.From, s.Now())
+	c.From, c.Kinds = max(c.From, s.Now()), s.chaosKinds(c)
 	s.mu.Lock()
 	n := uint64(len(s.schedule))
 	s.mu.Unlock()
 	hosts, seed := s.world.Len(), simnet.Hash(s.seed, saltFaults, n)
-	s.Faults(c.Schedule(hosts, seed)...)
+	s.addFaults(c.Schedule(hosts, seed), false)
 	aims := c.Aims(hosts, seed)
 	s.mu.Lock()
 	defer s.mu.Unlock()

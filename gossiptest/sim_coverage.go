@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
 // This file detects tests that pass without having tested anything.
@@ -54,6 +56,8 @@ type coverage struct {
 	returned     time.Duration   // when the test function returned
 	rerunDiff    string          // see outcome.rerunDiff
 	noted        []warning       // recorded by Sim.warn
+	unreached    []warning       // about faults that could not reach the code under test
+	chosen       fault.Schedule  // the faults that the test passed to Faults, without those of Chaos
 }
 
 // A goal is the state that the calls to Sometimes with one description assert.
@@ -98,8 +102,9 @@ func (s *Sim) count(t *tally, operation func() error) (ok bool) {
 
 // A warning is a reason to doubt a run that passed.
 type warning struct {
-	what   string // the same in every run
-	detail string
+	what     string // the same in every run
+	detail   string
+	advisory bool // not a failure, even under Strict
 }
 
 // warn records a warning about the run, unless the run already has one with the same what. s.mu must not be held.
@@ -107,18 +112,18 @@ func (s *Sim) warn(what, detail string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !slices.ContainsFunc(s.coverage.noted, func(w warning) bool { return w.what == what }) {
-		s.coverage.noted = append(s.coverage.noted, warning{what, detail})
+		s.coverage.noted = append(s.coverage.noted, warning{what: what, detail: detail})
 	}
 }
 
 func (c *coverage) warnings() []warning {
-	list := slices.Clone(c.noted)
+	list := slices.Concat(c.noted, c.unreached)
 	if c.rerunDiff != "" {
-		list = append(list, warning{"the seed produced two different runs", c.rerunDiff + "; " + seededRules})
+		list = append(list, warning{what: "the seed produced two different runs", detail: c.rerunDiff + "; " + seededRules})
 	}
 	late := slices.DeleteFunc(slices.Clone(c.faultStarts), func(at time.Duration) bool { return at <= c.returned })
 	if len(late) > 0 {
-		list = append(list, warning{"faults never began", fmt.Sprintf(
+		list = append(list, warning{what: "faults never began", detail: fmt.Sprintf(
 			"the test returned at %v, before %d of its %d faults; call Sim.Quiet to wait for them", c.returned, len(late), len(c.faultStarts))})
 	}
 	t, method := c.history, "History.Do"
@@ -131,9 +136,9 @@ func (c *coverage) warnings() []warning {
 		if t.lastErr != nil {
 			why = "the last error was: " + t.lastErr.Error()
 		}
-		list = append(list, warning{"no operation succeeded", fmt.Sprintf("of %d calls to %s, %s", t.begun, method, why)})
+		list = append(list, warning{what: "no operation succeeded", detail: fmt.Sprintf("of %d calls to %s, %s", t.begun, method, why)})
 	case c.emptyHistory:
-		list = append(list, warning{"no operation succeeded", "History.Check was called on an empty history"})
+		list = append(list, warning{what: "no operation succeeded", detail: "History.Check was called on an empty history"})
 	}
 	return list
 }
@@ -150,7 +155,7 @@ type summary struct {
 func (r *runner) cover(a attempt, i int, c *coverage) bool {
 	r.t.Helper()
 	warnings := c.warnings()
-	if len(warnings) > 0 && (c.strict || r.settings.strict) {
+	if slices.ContainsFunc(warnings, func(w warning) bool { return !w.advisory }) && (c.strict || r.settings.strict) {
 		verdict := "tested too little"
 		if c.rerunDiff != "" && len(warnings) == 1 {
 			verdict = "is not reproducible"
@@ -169,7 +174,10 @@ func (r *runner) cover(a attempt, i int, c *coverage) bool {
 	}
 	for _, w := range warnings {
 		if m.runs[w.what]++; m.runs[w.what] == 1 {
-			m.examples[w.what] = fmt.Sprintf("seed %d: %s", a.seed, w.detail)
+			m.examples[w.what] = fmt.Sprintf("(seed %d: %s)", a.seed, w.detail)
+			if !w.advisory {
+				m.examples[w.what] += ". Sim.Strict makes this a failure"
+			}
 		}
 	}
 	for what, g := range c.goals {
@@ -183,7 +191,7 @@ func (r *runner) summarize() {
 	r.t.Helper()
 	m := &r.summary
 	for _, what := range slices.Sorted(maps.Keys(m.runs)) {
-		r.warn(fmt.Sprintf("%s in %d of %d runs (%s). Sim.Strict makes this a failure", what, m.runs[what], r.settings.runs, m.examples[what]))
+		r.warn(fmt.Sprintf("%s in %d of %d runs %s", what, m.runs[what], r.settings.runs, m.examples[what]))
 	}
 	for _, what := range slices.Sorted(maps.Keys(m.goals)) {
 		g := m.goals[what]
