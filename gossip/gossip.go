@@ -151,8 +151,8 @@ func New(cfg Config) (*Gossip, error) {
 	}
 	g.commands.allowance.usage = core.Usage{Limit: cfg.Limits.Bytes, Quota: cfg.Limits.WriterBytes}
 	g.roster = roster{env: &g.env, records: g.records}
-	g.initHook()
 	g.clock.Times, _ = cfg.Clock.(simhook.Times)
+	g.initHook() // reads the clock
 	g.tracer, _ = cfg.Clock.(simhook.Tracer)
 	// With KeepNodeID, leave the ID unset, because Run reads it from the Store.
 	if !cfg.KeepNodeID {
