@@ -251,7 +251,7 @@ func (c *Cluster[A]) crash(i int, k fault.Kind) {
 	h := c.sim.world.Host(c.first + i)
 	r := h.Run()
 	if r != nil || k == fault.PowerLoss {
-		c.sim.nextDir(c.first+i, true)
+		c.sim.nextDir(c.first+i, k, true)
 	}
 	switch {
 	case r != nil:
@@ -369,7 +369,7 @@ func (l faultHandler) Crash(host int, k fault.Kind) {
 	o.cluster.crash(o.i, k)
 	if k == fault.Wipe {
 		l.world.Host(host).Wipe()
-		l.nextDir(host, false)
+		l.nextDir(host, k, false)
 	}
 }
 

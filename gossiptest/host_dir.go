@@ -9,8 +9,12 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/sim/powerloss"
 	"github.com/grapevine-go/grapevine/internal/sim/seeded"
+	"github.com/grapevine-go/grapevine/internal/sim/simdisk"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
+	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 )
 
 // dirs manages the directories returned by Host.Dir.
@@ -19,6 +23,7 @@ type dirs struct {
 	root    string        // created by calling temp; empty until a host calls Dir
 	version map[int]int   // for each host index, the numeric suffix of its current directory; see nextDir
 	disks   *disks        // nil unless the runtime reports syncs
+	fs      *simdisk.FS   // replaces version and disks under Sim.Machines
 }
 
 func (d *dirs) path(host, version int) string {
@@ -26,19 +31,30 @@ func (d *dirs) path(host, version int) string {
 }
 
 // Dir returns a real directory that serves as the host's disk. Like the Store, its contents survive crashes and are
-// erased by [fault.Wipe], but the faults that make a Store slow or fail do not affect it. After a crash, the
-// restarted host gets a copy of the directory at a different path, so the crashed application cannot affect it by
-// continuing to write. The directory is deleted at the end of the run, after the hosts have stopped.
+// erased by [fault.Wipe], but the faults that make a Store slow or fail do not affect it. The directory is
+// deleted at the end of the run, after the hosts have stopped.
 //
-// By default, a crash keeps everything that was written. With the runtime overlay, it may lose what was not synced; see
-// "Power loss" in the documentation of gossiptest/locks.
+// With [Sim.Machines], the path stays the same for the whole run. A crash keeps everything that was written, and
+// closes every file in the directory, including those that the test opened. Only a power loss loses data, according
+// to the [FileSystem]. Dir then requires Linux on amd64 or arm64.
+//
+// Without Sim.Machines, a restarted host gets a copy of the directory at a different path, so the crashed application
+// cannot affect it by continuing to write. A crash keeps everything that was written, but with the seeded runtime
+// overlay it may lose what was not synced; see "Power loss" in the documentation of gossiptest/locks.
 //
 // Disk I/O takes real time. Setting TMPDIR=/dev/shm can make tests of databases several times faster.
 func (h *Host) Dir() string {
 	s := h.sim
+	if m, ok := s.machines(); ok {
+		disks, err := s.machineDisks(m)
+		if err != nil {
+			s.Fatalf("Host.Dir: %v", err)
+		}
+		return disks.Mount(simhost.Name(h.index), simnet.Hash(s.seed, saltDisk, uint64(h.index)))
+	}
 	s.mu.Lock()
 	if s.dirs.root == "" {
-		s.dirs.root = s.dirs.temp()
+		s.dirs.root, s.losses = s.dirs.temp(), new(lossLog)
 		if d := newDisks(s, s.dirs.root); seeded.SetDisk(d) {
 			s.dirs.disks = d
 		}
@@ -55,24 +71,50 @@ func (h *Host) Dir() string {
 	return path
 }
 
+// machineDisks returns the disks of a run that uses Sim.Machines. The first call creates them.
+func (s *Sim) machineDisks(m MachineModel) (*simdisk.FS, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.dirs.fs == nil {
+		disks, err := simdisk.New(s.dirs.temp(), simdisk.Options{
+			Strict: m.FileSystem == StrictPOSIX, MinSync: minSyncTime, MaxSync: maxSyncTime,
+			OnError: func(err error) { s.Errorf("simulate Host.Dir: %v", err) },
+		})
+		if err != nil {
+			return nil, err
+		}
+		seeded.SetDisk(disks)
+		s.dirs.fs, s.losses = disks, new(lossLog)
+	}
+	return s.dirs.fs, nil
+}
+
 func (s *Sim) dirVersion(host int) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.dirs.version[host]
 }
 
-// nextDir switches a host to a new directory for its next start. If keep is set, the new directory holds what a crash
-// leaves of the current one; otherwise it is empty.
-func (s *Sim) nextDir(host int, keep bool) {
+// nextDir prepares the directory for a host's next start. If keep is set, the directory holds what a crash of kind k
+// leaves of its contents; otherwise it is empty.
+func (s *Sim) nextDir(host int, k fault.Kind, keep bool) {
 	s.mu.Lock()
-	n, used, disks := s.dirs.version[host], s.dirs.root != "", s.dirs.disks
+	n, used, disks, machines := s.dirs.version[host], s.dirs.root != "", s.dirs.disks, s.dirs.fs
 	s.dirs.version[host]++
 	from, to := s.dirs.path(host, n), s.dirs.path(host, n+1)
 	s.mu.Unlock()
 	var err error
 	switch {
+	case machines != nil && !keep:
+		machines.Wipe(simhost.Name(host))
+	case machines != nil && k == fault.PowerLoss:
+		s.losses.add(host, s.Now(), machines.PowerLoss(simhost.Name(host)))
+	case machines != nil:
+		machines.Kill(simhost.Name(host))
 	case disks != nil:
-		err = disks.fail(from, to, keep)
+		var lost []powerloss.Loss
+		lost, err = disks.fail(from, to, keep)
+		s.losses.add(host, s.Now(), lost)
 	case used && keep:
 		err = copyDir(from, to)
 	}

@@ -2,9 +2,7 @@ package gossiptest
 
 import (
 	"math/rand/v2"
-	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
@@ -19,7 +17,8 @@ const minSyncTime, maxSyncTime = 500 * time.Microsecond, 5 * time.Millisecond
 // saltDisk is the salt for the randomness of disks; see saltRand.
 const saltDisk = 2000
 
-// disks tracks which contents of the directories of Host.Dir are durable. It implements seeded.Disk.
+// disks tracks which contents of the directories of Host.Dir are durable, unless the test calls Sim.Machines. It
+// implements seeded.Disk.
 type disks struct {
 	sim  *Sim
 	root string // the parent of the directories, without symbolic links
@@ -47,8 +46,8 @@ func (d *disks) track(dir string) (err error) {
 }
 
 // fail stops tracking the directory from. If keep is set, it writes what a power failure leaves of that directory
-// to the directory to.
-func (d *disks) fail(from, to string, keep bool) error {
+// to the directory to, and returns what was lost.
+func (d *disks) fail(from, to string, keep bool) ([]powerloss.Loss, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	disk := d.byName[filepath.Base(from)]
@@ -58,40 +57,15 @@ func (d *disks) fail(from, to string, keep bool) error {
 	}
 	switch {
 	case !keep:
-		return nil
+		return nil, nil
 	case disk == nil: // the host has not called Dir since its last crash
-		return copyDir(from, to)
+		return nil, copyDir(from, to)
 	}
 	return disk.Fail(to, d.rand)
 }
 
-// Sync implements seeded.Disk. It succeeds without effect if the host has crashed, because libraries panic when a
-// sync fails.
-func (d *disks) Sync(fd int, always bool) bool {
-	link := powerloss.FDPath(fd)
-	path, _ := os.Readlink(link)
-	rest, ok := strings.CutPrefix(path, d.root+"/")
-	if !ok {
-		return false
-	}
-	name, _, _ := strings.Cut(rest, "/")
-	if !always {
-		d.mu.Lock()
-		delay := minSyncTime + time.Duration(d.rand.Int64N(int64(maxSyncTime-minSyncTime)))
-		d.mu.Unlock()
-		time.Sleep(delay)
-	}
-	var err error
-	d.mu.Lock()
-	if disk := d.byName[name]; disk != nil {
-		err = disk.Sync(link, always)
-	}
-	d.mu.Unlock()
-	if err != nil {
-		d.sim.Errorf("simulate a sync of %s: %v", path, err)
-	}
-	return true
-}
+// Hold implements seeded.Disk.
+func (d *disks) Hold(*int) {}
 
 // Close implements seeded.Disk.
 func (d *disks) Close() {

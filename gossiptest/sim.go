@@ -71,6 +71,7 @@ type evidence struct {
 	unusedFaults  bool                 // some faults to be replayed could not be scheduled; see takeFaults
 	operations    []performedOperation // operations that Do and History.Do performed
 	requested     int                  // number of operations requested, including skipped ones
+	losses        *lossLog             // nil until a host calls Dir
 	contradiction *contradiction       // the first failed History.Check, or nil
 	agreement     *agreement           // the check made by the first Converged call that failed, or nil
 	unchecked     bool                 // SkipCheck was called, or two runs of the seed differed

@@ -156,14 +156,14 @@ func (d *Disk) list(dir *inode) (map[string]*inode, error) {
 // A link is a name in a directory, with its inode at the last sync and at present. Either may be nil.
 type link struct {
 	dir         *inode
-	name        string
+	name, path  string // path is relative to the root
 	synced, now *inode
 }
 
 // links returns all names that can be reached from the root after some power failure, in a deterministic order.
 func (d *Disk) links() (links []link, reachable map[*inode]bool, err error) {
 	reachable = map[*inode]bool{d.root: true}
-	for dirs := []*inode{d.root}; len(dirs) > 0; dirs = dirs[1:] {
+	for dirs, paths := []*inode{d.root}, []string{""}; len(dirs) > 0; dirs, paths = dirs[1:], paths[1:] {
 		dir := dirs[0]
 		now, err := d.list(dir)
 		if err != nil {
@@ -172,12 +172,13 @@ func (d *Disk) links() (links []link, reachable map[*inode]bool, err error) {
 		names := maps.Clone(now)
 		maps.Copy(names, dir.entries)
 		for _, name := range slices.Sorted(maps.Keys(names)) {
-			links = append(links, link{dir, name, dir.entries[name], now[name]})
+			path := filepath.Join(paths[0], name)
+			links = append(links, link{dir, name, path, dir.entries[name], now[name]})
 			for _, n := range []*inode{dir.entries[name], now[name]} {
 				if n != nil && !reachable[n] {
 					reachable[n] = true
 					if n.info.IsDir() {
-						dirs = append(dirs, n)
+						dirs, paths = append(dirs, n), append(paths, path)
 					}
 				}
 			}
@@ -203,19 +204,22 @@ func (d *Disk) prune() error {
 }
 
 // Fail creates the directory to, and fills it with a state that a power failure could leave. It uses r to choose
-// the state, and does not change the original tree.
-func (d *Disk) Fail(to string, r *rand.Rand) error {
+// the state, and does not change the original tree. It returns the changes that the state lacks.
+func (d *Disk) Fail(to string, r *rand.Rand) ([]Loss, error) {
 	links, _, err := d.links()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	im := image{rand: r, entries: survivors(links, r), written: make(map[*inode]string)}
-	return im.write(d.root, to)
+	entries, reverted := survivors(links, r)
+	im := image{root: to, rand: r, entries: entries, written: make(map[*inode]string), lost: lostNames(reverted)}
+	err = im.write(d.root, to)
+	return im.lost, err
 }
 
 // survivors decides which unsynced changes to directories reached the disk, and returns the resulting entries of
-// each directory. Changes that involve the same inode share their fate, so a rename never loses both names.
-func survivors(links []link, r *rand.Rand) map[*inode][]link {
+// each directory and the links that reverted. Changes that involve the same inode share their fate, so
+// a rename never loses both names.
+func survivors(links []link, r *rand.Rand) (_ map[*inode][]link, reverted []link) {
 	parent := make(map[*inode]*inode) // a disjoint-set forest
 	find := func(n *inode) *inode {
 		for parent[n] != nil {
@@ -237,18 +241,21 @@ func survivors(links []link, r *rand.Rand) map[*inode][]link {
 		if _, ok := lost[set]; !ok {
 			lost[set] = r.IntN(2) == 0
 		}
-		if lost[set] {
+		if lost[set] && l.now != l.synced {
+			reverted = append(reverted, l)
 			l.now = l.synced
 		}
 		if l.now != nil {
 			entries[l.dir] = append(entries[l.dir], l)
 		}
 	}
-	return entries
+	return entries, reverted
 }
 
 // An image is the tree that a power failure leaves.
 type image struct {
+	root    string
+	lost    []Loss
 	rand    *rand.Rand
 	entries map[*inode][]link
 	written map[*inode]string // the first path of each inode
@@ -280,7 +287,10 @@ func (im *image) write(n *inode, path string) error {
 			return err
 		}
 		if !n.always {
-			data = damage(n.data, data, im.rand)
+			left := damage(n.data, data, im.rand)
+			name, _ := filepath.Rel(im.root, path)
+			im.lost = append(im.lost, Contents(name, differences(data, left), int64(len(data)), int64(len(left)))...)
+			data = left
 		}
 		err = os.WriteFile(path, data, 0o600)
 	}

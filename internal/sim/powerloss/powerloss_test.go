@@ -3,6 +3,7 @@
 package powerloss_test
 
 import (
+	"fmt"
 	"io/fs"
 	"maps"
 	"math/rand/v2"
@@ -16,8 +17,8 @@ import (
 )
 
 // outcomes runs a script in a directory that durably holds the file a with the contents "1", and returns the
-// distinct states that power failures then leave.
-func outcomes(t *testing.T, script string) []string {
+// distinct states that power failures then leave, each with a description of its losses.
+func outcomes(t *testing.T, script string) map[string]string {
 	check := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -45,9 +46,10 @@ func outcomes(t *testing.T, script string) []string {
 			check(os.Mkdir(path, 0o700))
 		}
 	}
-	states, to := make(map[string]bool), filepath.Join(t.TempDir(), "image")
+	states, to := make(map[string]string), filepath.Join(t.TempDir(), "image")
 	for seed := range uint64(60) {
-		check(d.Fail(to, rand.New(rand.NewPCG(seed, 0))))
+		lost, err := d.Fail(to, rand.New(rand.NewPCG(seed, 0)))
+		check(err)
 		var files []string
 		check(fs.WalkDir(os.DirFS(to), ".", func(path string, e fs.DirEntry, err error) error {
 			if err == nil && !e.IsDir() {
@@ -57,10 +59,25 @@ func outcomes(t *testing.T, script string) []string {
 			}
 			return err
 		}))
-		states[strings.Join(files, " ")] = true
+		states[strings.Join(files, " ")] = fmt.Sprint(lost)
 		check(os.RemoveAll(to))
 	}
-	return slices.Sorted(maps.Keys(states))
+	return states
+}
+
+func TestLosses(t *testing.T) {
+	for _, tt := range []struct{ script, state, want string }{
+		{"write a 2", "a=2", "[]"},
+		{"write a 123", "a=1_", "[a: lost writes to bytes 1-2; size is 2 instead of 3]"},
+		{"mkdir d; sync .; write d/b 2", "a=1", "[d/b: creation undone]"},
+		{"mv a b", "a=1", "[b: rename from a undone]"},
+		{"write b 2; mv b a", "a=1", "[a: replacement undone]"},
+		{"rm a", "a=1", "[a: removal undone]"},
+	} {
+		if got := outcomes(t, tt.script)[tt.state]; got != tt.want {
+			t.Errorf("%s, leaving %s: losses = %s, want %s", tt.script, tt.state, got, tt.want)
+		}
+	}
 }
 
 func TestFail(t *testing.T) {
@@ -81,7 +98,7 @@ func TestFail(t *testing.T) {
 		"mkdir d; mv a d/a; sync d; sync .; rm d": {"", "d/a=1"},
 		strings.Repeat("write b 2; sync b; mv b a; sync .;", 40) + "rm a": {"", "a=2"},
 	} {
-		if got := outcomes(t, script); !slices.Equal(got, want) {
+		if got := slices.Sorted(maps.Keys(outcomes(t, script))); !slices.Equal(got, want) {
 			t.Errorf("%.50s leaves %q, want %q", script, got, want)
 		}
 	}
