@@ -32,12 +32,13 @@ func HostResolver() *net.Resolver {
 	}}
 }
 
-// prepareLookups makes package net load its resolver configuration before the first run. Package net creates a
-// global channel when it does so, and a channel created inside one run's synctest bubble could not be used by later
-// runs.
+// prepareLookups makes package net create its global channels before the first run, because a channel created inside
+// one run's synctest bubble could not be used by later runs. Looking up a host creates the channels that guard the
+// resolver's configuration, and looking up a port creates the one that limits concurrent calls to the C library.
 var prepareLookups = sync.OnceFunc(func() {
 	r := &net.Resolver{PreferGo: true, Dial: func(context.Context, string, string) (net.Conn, error) { return nil, errors.ErrUnsupported }}
 	_, _ = r.LookupHost(context.Background(), "n0")
+	_, _ = new(net.Resolver).LookupPort(context.Background(), "tcp", "http")
 })
 
 // dnsConn is a fake connection to a DNS server that resolves the names of simulated hosts, such as "n0". It uses

@@ -25,3 +25,15 @@ func TestLookups(t *testing.T) {
 		}
 	})
 }
+
+// TestPortLookups checks that the first run leaves no state in package net that the second cannot use.
+func TestPortLookups(t *testing.T) {
+	gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
+		if got, err := new(net.Resolver).LookupPort(s.Context(), "tcp", "https"); got != 443 {
+			s.Errorf("LookupPort(https) = %d, %v, want 443", got, err)
+		}
+		if _, err := net.ResolveIPAddr("ip:icmp", "127.0.0.1"); err != nil {
+			s.Error(err)
+		}
+	})
+}

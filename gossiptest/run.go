@@ -298,7 +298,7 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	}
 	s.world = simhost.New(simhost.Options{
 		Net:      simnet.Options{Seed: a.seed, Explore: a.explore, Model: NetworkModel{}.network()},
-		MaxFrame: maxSimFrame, MaxSteps: maxSteps, Resets: true, OnSocket: s.useSockets,
+		MaxFrame: maxSimFrame, MaxSteps: maxSteps, Resets: true, OnSocket: s.useSockets, OnWarning: s.warn,
 		Rule: func(from, to int, frame []byte) (bool, time.Duration) { return s.rules.apply(from, to, frame) }, Seeds: s.seeds, OnFrame: s.history.record,
 	})
 	r.progress.Store(s.world.Log())

@@ -49,11 +49,16 @@
 // Lookups resolve "n1" and "localhost", and net.Interfaces lists the host's address.
 //
 // A socket belongs to the host whose goroutine opens it. The test's own goroutines belong to no host, so make calls
-// that open sockets inside Cluster.Ask. Give each host its own http.Transport, or hosts will share pooled
-// connections. There are these limitations:
+// that open sockets inside Cluster.Ask. Each start of a host gets its own copy of http.DefaultTransport, made at its
+// first request. Give each host its own instance of any other client, because a connection is subject to the faults of
+// the host that opened it. If another host uses the connection, the run gets a warning; see Sim.Strict. There are
+// these limitations:
 //
+//   - Except for net/http, there is no warning about a shared client that does all I/O on its own goroutines, as a
+//     grpc.ClientConn does.
 //   - Unix, raw and multicast sockets fail, and so do addresses other than 10.0.0.0/16 and loopback. Sockets that
 //     are created with package syscall or in C are not intercepted.
+//   - A connection does not time out while a partition lasts, so give clients a timeout.
 //   - Socket options other than SetLinger are ignored, as are Dialer.Control and Dialer.LocalAddr.
 //   - Sockets have no file descriptor, so File fails, as do system calls other than syscall.Read through
 //     SyscallConn. Give quic-go a Host.ListenPacket instead.

@@ -67,6 +67,7 @@ var netChanges = map[string]change{
 	"net/lookup.go": {edits: []edit{
 		before("return r.lookupHost(ctx, host)", "if r.simulates(host) { return seededLookupHost(host) }; "),
 		before("trace, _ := ctx.Value(nettrace.TraceKey{}).(*nettrace.Trace)", "if r.simulates(host) { return seededLookupIP(network, host) }; "),
+		before("port, err = r.lookupPort(ctx, network, service)", "if isSeeded() { r = &Resolver{PreferGo: true} }; "),
 		{"r.lookupCNAME(ctx, host)", "r.records().lookupCNAME(ctx, host)"},
 		{"r.lookupSRV(ctx,", "r.records().lookupSRV(ctx,"},
 		{"r.lookupMX(ctx,", "r.records().lookupMX(ctx,"},
@@ -84,6 +85,36 @@ var netChanges = map[string]change{
 		after("func Interfaces() ([]Interface, error) {", " if isSeeded() { return seededInterfaces(0) };"),
 		after("func InterfaceByName(name string) (*Interface, error) {", " if isSeeded() { return seededInterfaceByName(name) };"),
 	}},
+
+	// Each simulated process gets its own copy of DefaultTransport, as a real one has. If hosts share another Transport,
+	// an HTTP/1 socket cannot tell, because a goroutine of the host that dialed writes all requests.
+	"net/http/transport.go": {
+		edits: []edit{
+			{"import (", `import ("runtime";`},
+			// A copy lacks the schemes that were added with RegisterProtocol.
+			after("func (t *Transport) roundTrip(req *Request) (_ *Response, err error) {",
+				` if u := req.URL; u != nil && (u.Scheme == "http" || u.Scheme == "https") { t = t.seededCopy() };`),
+			after("func (t *Transport) CloseIdleConnections() {", " t = t.seededCopy();"),
+			after("func (t *Transport) CancelRequest(req *Request) {", " t = t.seededCopy();"),
+			after("type persistConn struct {", " seededOwner any;"),
+			before("go pconn.readLoop()", "pconn.seededOwner = runtime.SeededOwner(); "),
+			after("func (pc *persistConn) roundTrip(req *transportRequest) (resp *Response, err error) {",
+				" if h, ok := pc.seededOwner.(seededHost); ok { h.NetUse() };"),
+		},
+		add: `
+type seededHost interface {
+	NetUse()
+	NetTransport(clone func() any) any
+}
+
+func (t *Transport) seededCopy() *Transport {
+	if h, ok := runtime.SeededOwner().(seededHost); ok && DefaultTransport == RoundTripper(t) {
+		return h.NetTransport(func() any { return t.Clone() }).(*Transport)
+	}
+	return t
+}
+`,
+	},
 }
 
 // redirect returns an edit that makes a method of netFD return result if the socket is simulated.
@@ -108,6 +139,7 @@ type seededHost interface {
 	NetListen(local netip.AddrPort) (Listener, error)
 	NetDial(ctx context.Context, local, remote netip.AddrPort) (Conn, error)
 	NetBind(local, remote netip.AddrPort) (any, error)
+	NetUse()
 }
 
 type seededStream interface {
@@ -134,6 +166,7 @@ type seededDatagrams interface {
 // A seededSocket is a simulated socket. Exactly one of stream, listener and datagrams is set.
 type seededSocket struct {
 	io.Closer
+	host      seededHost // opened the socket
 	stream    seededStream
 	listener  seededListener
 	datagrams seededDatagrams
@@ -201,8 +234,8 @@ func seededFD(net string, s *seededSocket, laddr, raddr Addr) *netFD {
 	return fd
 }
 
-func seededStreamFD(net string, c Conn) *netFD {
-	return seededFD(net, &seededSocket{Closer: c, stream: c.(seededStream)}, c.LocalAddr(), c.RemoteAddr())
+func seededStreamFD(h seededHost, net string, c Conn) *netFD {
+	return seededFD(net, &seededSocket{host: h, Closer: c, stream: c.(seededStream)}, c.LocalAddr(), c.RemoteAddr())
 }
 
 func seededOpen(ctx context.Context, net string, laddr, raddr sockaddr, sotype int) (*netFD, error) {
@@ -220,27 +253,28 @@ func seededOpen(ctx context.Context, net string, laddr, raddr sockaddr, sotype i
 			return nil, seededError("bind", err)
 		}
 		d := v.(seededDatagrams)
-		return seededFD(net, &seededSocket{Closer: d, datagrams: d, peer: remote}, d.LocalAddr(), raddr), nil
+		return seededFD(net, &seededSocket{host: h, Closer: d, datagrams: d, peer: remote}, d.LocalAddr(), raddr), nil
 	case remote.IsValid():
 		c, err := h.NetDial(ctx, local, remote)
 		if err != nil {
 			return nil, seededError("connect", err)
 		}
-		return seededStreamFD(net, c), nil
+		return seededStreamFD(h, net, c), nil
 	}
 	l, err := h.NetListen(local)
 	if err != nil {
 		return nil, seededError("bind", err)
 	}
-	return seededFD(net, &seededSocket{Closer: l, listener: l.(seededListener)}, l.Addr(), nil), nil
+	return seededFD(net, &seededSocket{host: h, Closer: l, listener: l.(seededListener)}, l.Addr(), nil), nil
 }
 
 func (fd *netFD) seededAccept() (*TCPConn, error) {
+	fd.sim.host.NetUse()
 	c, err := fd.sim.listener.Accept()
 	if err != nil {
 		return nil, seededError("accept", err)
 	}
-	return &TCPConn{conn{seededStreamFD(fd.net, c)}}, nil
+	return &TCPConn{conn{seededStreamFD(fd.sim.host, fd.net, c)}}, nil
 }
 
 func seededSetLinger(fd *netFD, sec int) error {
@@ -279,11 +313,13 @@ func (s *seededSocket) Read(p []byte) (n int, err error) {
 		n, _, err = s.readFrom(p)
 		return n, err
 	}
+	s.host.NetUse()
 	n, err = s.stream.Read(p)
 	return n, seededError("read", err)
 }
 
 func (s *seededSocket) Write(p []byte) (n int, err error) {
+	s.host.NetUse()
 	switch {
 	case s.stream != nil:
 		n, err = s.stream.Write(p)
@@ -298,6 +334,7 @@ func (s *seededSocket) Write(p []byte) (n int, err error) {
 // rawRead calls f with the descriptor -2, for which the patched syscall.Read calls SeededRead on the goroutine's
 // owner. That read blocks, so f never needs a second call.
 func (s *seededSocket) rawRead(f func(uintptr) bool) error {
+	s.host.NetUse()
 	defer runtime.SeededSetOwner(runtime.SeededOwner())
 	runtime.SeededSetOwner(s)
 	if !f(^uintptr(1)) {
@@ -315,6 +352,7 @@ func (s *seededSocket) SeededRead(p []byte) (int, error) {
 }
 
 func (s *seededSocket) readFrom(p []byte) (int, netip.AddrPort, error) {
+	s.host.NetUse()
 	n, from, err := s.datagrams.ReadFromUDPAddrPort(p)
 	return n, from, seededError("recvfrom", err)
 }
@@ -333,6 +371,7 @@ func (s *seededSocket) readMsg(p []byte) (n, oobn, flags int, from netip.AddrPor
 }
 
 func (s *seededSocket) writeTo(p []byte, to netip.AddrPort) (int, error) {
+	s.host.NetUse()
 	switch {
 	case s.peer.IsValid():
 		return 0, ErrWriteToConnected

@@ -8,6 +8,7 @@ import (
 	"runtime/pprof"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/sim/seeded"
@@ -40,6 +41,8 @@ type Run struct {
 	ctx  context.Context
 	stop context.CancelFunc
 	done chan struct{} // closed when the function passed to Host.Start has returned
+
+	httpTransport atomic.Value // see NetTransport
 
 	// World.mu guards the following fields.
 	begun    bool // the function passed to Host.Start has been called

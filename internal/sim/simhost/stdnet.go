@@ -2,16 +2,18 @@ package simhost
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"net/netip"
 	"strings"
 	"syscall"
 
+	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// This file holds the methods that package net calls for the goroutines of a run, if it was patched by
-// gossiptest/locks -seeded. Their signatures must match the interface seededHost in that patch.
+// This file holds the methods that packages net and net/http call for the goroutines of a run, if they were patched by
+// gossiptest/locks -seeded. Their signatures must match the interfaces named seededHost in those patches.
 
 // NetIP returns the IP address of the host.
 func (r *Run) NetIP() netip.Addr { return IP(r.host.id) }
@@ -91,6 +93,26 @@ func (r *Run) NetBind(local, remote netip.AddrPort) (any, error) {
 		local = netip.AddrPortFrom(ip, local.Port())
 	}
 	return r.Bind(local, remote)
+}
+
+// NetUse is called before each use of a socket that r has opened. It warns if the caller belongs to another host,
+// because the traffic then escapes the faults of the caller's host.
+func (r *Run) NetUse() {
+	user, ok := seeded.Owner().(*Run)
+	if !ok || user.host == r.host || r.w.opts.OnWarning == nil {
+		return
+	}
+	r.w.opts.OnWarning("hosts shared a connection", fmt.Sprintf(
+		"%s used a socket that %s opened, so the faults of %[1]s did not apply; give each host its own client or http.Transport",
+		Name(user.host.id), Name(r.host.id)))
+}
+
+// NetTransport returns the run's copy of http.DefaultTransport, which it creates with clone on first use.
+func (r *Run) NetTransport(clone func() any) any {
+	if r.httpTransport.Load() == nil {
+		r.httpTransport.CompareAndSwap(nil, clone())
+	}
+	return r.httpTransport.Load()
 }
 
 // openSocket calls Options.OnSocket, and returns an error if the local address belongs to another machine.

@@ -56,6 +56,9 @@ type Options struct {
 
 	// OnSocket, if not nil, is called without the World locked when a host opens a socket with package net.
 	OnSocket func(udp bool)
+
+	// OnWarning, if not nil, is called without the World locked when there is a reason to doubt the simulation.
+	OnWarning func(what, detail string)
 }
 
 // FrameEvent reports that a frame was sent, received or lost.
