@@ -10,6 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
@@ -196,9 +197,8 @@ func (c *Cluster[A]) ask(i int, f func(app A) (any, error)) (answer any, err err
 		return nil, fmt.Errorf("%s is down", simhost.Name(c.first+i))
 	}
 	h := c.Host(i)
-	defer h.adopt()()
-	answer, err = f(c.App(i))
-	if !c.Up(i) || c.Host(i) != h {
+	app := c.App(i)
+	if !h.execute(func() { answer, err = f(app) }) || !c.Up(i) || c.Host(i) != h {
 		return nil, fmt.Errorf("%v went down before it responded", h)
 	}
 	return answer, err
@@ -248,8 +248,16 @@ func (c *Cluster[A]) PowerOff(i int) {
 }
 
 func (c *Cluster[A]) crash(i int, k fault.Kind) {
+	// The caller may belong to the host, and must live until the crash is complete.
+	if _, ok := c.sim.machines(); ok {
+		defer seeded.Enter(seeded.Owner())
+		seeded.SetOwner(nil)
+	}
 	h := c.sim.world.Host(c.first + i)
 	r := h.Run()
+	if r != nil {
+		r.KillProcess()
+	}
 	if r != nil || k == fault.PowerLoss {
 		c.sim.nextDir(c.first+i, k, true)
 	}

@@ -6,7 +6,7 @@ package main
 // see. A goroutine keeps the turn while it is preempted, is in a system call or assists the garbage collector,
 // because those events depend on real time. The schedule is therefore independent of load.
 var schedulerChanges = map[string]change{
-	"runtime/runtime2.go": {edits: []edit{after("bubble  *synctestBubble", "; seededOwner any; seededQuiet int32")}},
+	"runtime/runtime2.go": {edits: []edit{after("bubble  *synctestBubble", "; seededOwner any; seededProcess *SeededProcess; seededQuiet int32; seededPaused bool")}},
 	"runtime/synctest.go": {
 		edits: []edit{after("type synctestBubble struct {", " seeded seededState;")},
 		add:   schedulerCode,
@@ -15,10 +15,10 @@ var schedulerChanges = map[string]change{
 		after("func runqput(pp *p, gp *g, next bool) {", " if gp.bubble.holdBack(gp) { return };"),
 		{"\tif bubble != nil {\n\t\tbubble.decActive()\n\t}\n\n\tschedule()", "\tif bubble != nil {\n\t\tbubble.passTurn(gp, false); bubble.decActive()\n\t}\n\n\tschedule()"},
 		after("func goexit0(gp *g) {", " gp.bubble.passTurn(gp, false);"),
-		after("func gdestroy(gp *g) {", " gp.seededOwner, gp.seededQuiet = nil, 0;"),
+		after("func gdestroy(gp *g) {", " gp.seededOwner, gp.seededProcess, gp.seededQuiet = nil, nil, 0;"),
 		{"dropg()\n\trunqput(pp, gp, false)", "dropg()\n\tif !gp.bubble.passTurn(gp, true) { runqput(pp, gp, false) }"},
 		after("func Gosched() {", " if seededYield() { return };"),
-		after("newg.bubble = callergp.bubble", "; newg.seededOwner = callergp.seededOwner"),
+		after("newg.bubble = callergp.bubble", "; newg.seededOwner, newg.seededProcess = callergp.seededOwner, callergp.seededProcess"),
 		// The simulator orders calls by goroutine ID, which normally depends on the processor.
 		after("newg.goid = pp.goidcache", "; if newg.bubble.isSeeded() { newg.goid = sched.goidgen.Add(1) }"),
 	}},
@@ -29,7 +29,7 @@ var schedulerChanges = map[string]change{
 		before("setGNoWB(&mp.curg, gnext)", "if hadTurn { bubble.giveTurn(gnext) }; "),
 	}},
 
-	// Let another goroutine run before a lock is acquired. RWMutex.Lock begins with Mutex.Lock.
+	// Let another goroutine run before a lock is acquired. For RWMutex.Lock, see processChanges.
 	"sync/mutex.go":   {edits: []edit{after("func (m *Mutex) Lock() {", " seededLock();")}},
 	"sync/rwmutex.go": {edits: []edit{after("func (rw *RWMutex) RLock() {", " seededLock();")}},
 
@@ -50,7 +50,7 @@ var schedulerChanges = map[string]change{
 	"time/sleep.go": {edits: []edit{
 		{`import (`, `import ("runtime";`},
 		after("func AfterFunc(d Duration, f func()) *Timer {",
-			" if owner, g := runtime.SeededOwner(), f; owner != nil { f = func() { runtime.SeededSetOwner(owner); g() } };"),
+			" if owner, g := runtime.SeededOwner(), f; owner != nil { f = func() { runtime.SeededEnter(owner); g() } };"),
 	}},
 }
 
@@ -72,6 +72,10 @@ type seededState struct {
 	turn  guintptr // the goroutine that may run, or 0 if none is runnable
 	ready guintptr // the other runnable goroutines, linked by schedlink
 	n     uint64   // length of ready
+
+	hasProcesses bool
+	held         *seededHeld // the locks that are held, if hasProcesses is set
+	released     *seededHeld // the locks that were taken from dead processes
 }
 
 func (*Frames) SeededStart(seed uint64, run any) {
@@ -84,7 +88,7 @@ func (*Frames) SeededStart(seed uint64, run any) {
 
 func (*Frames) SeededRun() any           { return Seeded() }
 func (*Frames) SeededOwner() any         { return SeededOwner() }
-func (*Frames) SeededSetOwner(owner any) { getg().seededOwner = owner }
+func (*Frames) SeededSetOwner(owner any) { SeededSetOwner(owner) }
 
 // Seeded returns the value passed to SeededStart, or nil outside a seeded bubble.
 func Seeded() any {
@@ -97,7 +101,13 @@ func Seeded() any {
 // SeededOwner returns the owner of the calling goroutine, or nil.
 func SeededOwner() any { return getg().seededOwner }
 
-func SeededSetOwner(owner any) { getg().seededOwner = owner }
+func SeededSetOwner(owner any) {
+	gp := getg()
+	gp.seededOwner, gp.seededProcess = owner, nil
+	if o, ok := owner.(interface{ Process() *SeededProcess }); ok {
+		gp.seededProcess = o.Process()
+	}
+}
 
 func SeededSpin()         { mcall(gosched_m) }
 func SeededQuiet(n int32) { getg().seededQuiet += n }
@@ -116,6 +126,7 @@ func seededYield() bool {
 		return false
 	}
 	goyield()
+	SeededCheck()
 	return true
 }
 

@@ -37,7 +37,7 @@ func seededChanges(g goInstallation) (map[string]change, error) {
 		return nil, fmt.Errorf("%s is not supported with -seeded: use %s, or a newer gossiptest/locks", g.GOVERSION, known)
 	}
 	all := maps.Clone(changes)
-	for _, set := range []map[string]change{schedulerChanges, randomChanges, diskChanges, netChanges, specific} {
+	for _, set := range []map[string]change{schedulerChanges, processChanges, clockChanges, randomChanges, diskChanges, netChanges, specific} {
 		for path, c := range set {
 			all[path] = change{slices.Concat(all[path].edits, c.edits), all[path].add + c.add}
 		}

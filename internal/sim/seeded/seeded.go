@@ -11,6 +11,11 @@ type patches interface {
 	SeededRun() any
 	SeededOwner() any
 	SeededSetOwner(owner any)
+	SeededUseProcesses()
+	SeededEnter(owner any)
+	SeededKill(p *Process)
+	SeededPause(p *Process, paused bool)
+	SeededSetSkew(p *Process, skew int64)
 }
 
 func patched() (patches, bool) {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/sim/activefaults"
+	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 )
 
@@ -101,6 +102,7 @@ func (w *World) applyFaults() {
 		offset, drift := time.Duration(a.Sum(fault.Clock, i)*float64(time.Second)), a.Sum(fault.Drift, i)
 		if offset != h.offset || drift != h.drift {
 			h.offset, h.drift = offset, drift
+			seeded.SetSkew(h.process(), offset)
 			w.setClock(i, offset, min(max(drift, -0.5), 1))
 		}
 		busy := a.Most(fault.Overload, i)
@@ -112,6 +114,7 @@ func (w *World) applyFaults() {
 			n.SetWork(i, time.Duration(busy*float64(time.Second)))
 		}
 		if paused := !w.shutdown && a.Has(fault.Pause, i); paused != h.paused {
+			seeded.Pause(h.process(), paused)
 			if h.paused = paused; paused {
 				n.Pause(i)
 			} else {

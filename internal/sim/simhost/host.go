@@ -44,10 +44,15 @@ type Run struct {
 
 	httpTransport atomic.Value // see NetTransport
 
+	process *seeded.Process // nil without World.SetMachines
+	gone    chan struct{}   // see Killed; nil if process is nil
+
 	// World.mu guards the following fields.
 	begun    bool // the function passed to Host.Start has been called
 	dead     bool // the run was halted or has crashed, so its goroutines have no further effect
 	ended    bool // the function passed to Host.Start has returned, or will never be called
+	killed   bool // KillProcess has ended the goroutines
+	reaped   bool // gone is closed
 	err      error
 	joins    []func()       // callbacks that wake callers of Join when the function has returned
 	timers   []*timer       // armed timers
@@ -82,6 +87,10 @@ func (h *Host) Start(f func(r *Run) error) *Run {
 	r.endpoint = endpoint{run: r, conns: make(map[simnet.ID]*conn), dials: make(map[uint64]*call), listeners: make(map[int]*Listener)}
 	labels := pprof.Labels("node", Name(h.id)+"."+strconv.Itoa(r.n), "seed", strconv.FormatUint(w.opts.Net.Seed, 10))
 	r.ctx, r.stop = context.WithCancel(pprof.WithLabels(context.Background(), labels))
+	if w.Machines() != nil {
+		r.process, r.gone = new(seeded.Process), make(chan struct{})
+		seeded.SetSkew(r.process, h.offset)
+	}
 	h.run = r
 	h.runs = append(h.runs, r)
 	r.task(0, simnet.Begin, "run", 0, func() {
@@ -129,7 +138,7 @@ func (h *Host) Run() *Run {
 // withLabels sets the run's profiler labels on the current goroutine, makes the run its owner, and calls f.
 func (r *Run) withLabels(f func()) {
 	pprof.SetGoroutineLabels(r.ctx)
-	seeded.SetOwner(r)
+	seeded.Enter(r)
 	f()
 }
 
@@ -179,6 +188,7 @@ func (r *Run) Crash(silence bool) {
 	w := r.w
 	w.lock()
 	defer w.unlock()
+	defer r.reap()
 	if r.dead {
 		return
 	}
@@ -239,7 +249,8 @@ func (r *Run) kill() {
 	if r.host.run == r {
 		r.host.run = nil
 	}
-	if !r.begun {
+	seeded.Pause(r.process, false) // the end of a fault.Pause no longer reaches this run
+	if !r.begun && !r.ended {
 		r.end(errDead)
 	}
 	for _, c := range r.waiting {

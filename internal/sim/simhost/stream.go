@@ -204,7 +204,7 @@ func (w *World) waitFor(changed *sync.Cond) {
 		w.wakeUp()
 	}
 	changed.Wait()
-	w.net.Advance(time.Since(w.start))
+	w.net.Advance(w.Now())
 }
 
 // Read returns received bytes. At the end of the stream it returns io.EOF, or ECONNRESET if the

@@ -23,6 +23,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/sim/activefaults"
+	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
@@ -162,7 +163,7 @@ func (w *World) Host(i int) *Host {
 }
 
 // Now returns the virtual time since New.
-func (w *World) Now() time.Duration { return time.Since(w.start) }
+func (w *World) Now() time.Duration { return seeded.Now().Sub(w.start) }
 
 // Log returns the log of all steps so far. While a step is running, only [Log.Steps] may be called on it.
 func (w *World) Log() *Log { return &w.log }
@@ -170,7 +171,7 @@ func (w *World) Log() *Log { return &w.log }
 // lock acquires w.mu and advances the network's time to that of the synctest bubble.
 func (w *World) lock() {
 	w.mu.Lock()
-	w.net.Advance(time.Since(w.start))
+	w.net.Advance(w.Now())
 }
 
 // unlock releases w.mu. It wakes runUntil if the caller has scheduled an event earlier than runUntil planned to
@@ -250,6 +251,7 @@ func (w *World) End(limit time.Duration, onHang func(host int)) {
 // them to return. It returns the hosts whose runs have not returned by then, and whether the function passed to Run
 // is still running.
 func (w *World) Abandon(limit time.Duration) (hung []int, body bool) {
+	w.killAll()
 	w.wake(func() {
 		w.stopped = true
 		for _, h := range w.hosts {
