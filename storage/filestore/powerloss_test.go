@@ -30,9 +30,18 @@ func (m *machine) Run(ctx context.Context) error {
 // acknowledged value or the value of the interrupted call. It needs the runtime overlay of gossiptest/locks -seeded.
 func TestPowerLoss(t *testing.T) {
 	gossiptest.RequireOverlay(t)
+	t.Run("default", func(t *testing.T) { testPowerLoss(t, nil) })
+	t.Run("Journaling", func(t *testing.T) { testPowerLoss(t, &gossiptest.MachineModel{}) })
+	t.Run("StrictPOSIX", func(t *testing.T) { testPowerLoss(t, &gossiptest.MachineModel{FileSystem: gossiptest.StrictPOSIX}) })
+}
+
+func testPowerLoss(t *testing.T, m *gossiptest.MachineModel) {
 	for _, creator := range []string{"Open", "caller"} { // of the directory
 		t.Run(creator, func(t *testing.T) {
 			gossiptest.RunSeeds(t, 200, func(s *gossiptest.Sim) {
+				if m != nil {
+					s.Machines(*m)
+				}
 				c := gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) *machine {
 					return &machine{dir: filepath.Join(h.Dir(), "store")}
 				})
@@ -43,8 +52,8 @@ func TestPowerLoss(t *testing.T) {
 							s.Fatal(err)
 						}
 					}
-					s.At(s.Now()+time.Duration(s.Rand().Int64N(int64(40*time.Millisecond))), func() { c.Crash(0) })
-					useUntilCrash(s, c, allowed)
+					s.At(s.Now()+time.Duration(s.Rand().Int64N(int64(40*time.Millisecond))), func() { c.PowerOff(0) })
+					c.Ask(0, func(*machine) (any, error) { useUntilCrash(s, c, allowed); return nil, nil })
 					c.Start(0)
 				}
 			})
@@ -70,18 +79,20 @@ func useUntilCrash(s *gossiptest.Sim, c *gossiptest.Cluster[*machine], allowed m
 	}
 	for c.Up(0) {
 		key, value := keys[s.Rand().IntN(len(keys))], ""
-		if s.Rand().IntN(3) == 0 {
+		if s.Rand().IntN(3) > 0 {
+			value = strings.Repeat(fmt.Sprint(s.Now()), 1+s.Rand().IntN(200))
+		}
+		allowed[key] = append(allowed[key], value)
+		if value == "" {
 			err = store.Delete(s.Context(), key)
 		} else {
-			value = strings.Repeat(fmt.Sprint(s.Now()), 1+s.Rand().IntN(200))
 			err = store.Put(s.Context(), key, []byte(value))
 		}
 		if err != nil {
 			s.Fatal(err)
 		}
 		if c.Up(0) {
-			allowed[key] = nil
+			allowed[key] = []string{value}
 		}
-		allowed[key] = append(allowed[key], value)
 	}
 }

@@ -44,9 +44,18 @@ func (c *cabinet) sync(kind, path string) error {
 
 func TestMissingFsync(t *testing.T) {
 	gossiptest.RequireOverlay(t)
+	t.Run("default", func(t *testing.T) { testMissingFsync(t, nil) })
+	t.Run("Journaling", func(t *testing.T) { testMissingFsync(t, &gossiptest.MachineModel{}) })
+	t.Run("StrictPOSIX", func(t *testing.T) { testMissingFsync(t, &gossiptest.MachineModel{FileSystem: gossiptest.StrictPOSIX}) })
+}
+
+func testMissingFsync(t *testing.T, m *gossiptest.MachineModel) {
 	for _, kind := range []string{"file", "directory"} {
 		t.Run(kind, func(t *testing.T) {
 			checkPlanted(t, "acknowledged and then lost", func(s *gossiptest.Sim, planted bool) {
+				if m != nil {
+					s.Machines(*m)
+				}
 				c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *cabinet {
 					if planted {
 						return &cabinet{h.Dir(), kind}
