@@ -78,6 +78,7 @@ func (s *Sim) machineDisks(m MachineModel) (*simdisk.FS, error) {
 	if s.dirs.fs == nil {
 		disks, err := simdisk.New(s.dirs.temp(), simdisk.Options{
 			Strict: m.FileSystem == StrictPOSIX, MinSync: minSyncTime, MaxSync: maxSyncTime,
+			Caller:  callingHost,
 			OnError: func(err error) { s.Errorf("simulate Host.Dir: %v", err) },
 		})
 		if err != nil {
@@ -87,6 +88,14 @@ func (s *Sim) machineDisks(m MachineModel) (*simdisk.FS, error) {
 		s.dirs.fs, s.losses = disks, new(lossLog)
 	}
 	return s.dirs.fs, nil
+}
+
+// callingHost returns the name of the host that the calling goroutine belongs to, or "".
+func callingHost() string {
+	if r, ok := seeded.Owner().(*simhost.Run); ok {
+		return r.HostName()
+	}
+	return ""
 }
 
 func (s *Sim) dirVersion(host int) int {

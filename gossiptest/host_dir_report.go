@@ -41,8 +41,13 @@ func (l *lossLog) add(host int, at time.Duration, lost []powerloss.Loss) {
 // lossesText lists the losses that are most likely to explain the failure. It returns "" if nothing was lost.
 func (o outcome) lossesText() string { return o.formatLosses(maxLossLines) }
 
-// allLossesText is like lossesText but omits nothing.
-func (o outcome) allLossesText() string { return o.formatLosses(math.MaxInt) }
+// allLossesText is like lossesText but omits nothing. It returns "" if lossesText is complete.
+func (o outcome) allLossesText() string {
+	if all := o.formatLosses(math.MaxInt); all != o.lossesText() {
+		return all
+	}
+	return ""
+}
 
 // formatLosses lists up to limit losses. Those of files that the first failure mentions come first, and those that
 // happened after it come last. Otherwise the power losses take turns, latest first, so that each is represented.

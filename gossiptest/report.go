@@ -179,8 +179,10 @@ func (r *runner) describe(head string, d shrinkResult, foot string) []section {
 		{minor, writesText(o.log.Writes())},
 		{minor, state},
 		{major, after},
+		{2 * major, o.lossesText()},
 		{major, o.operationsLiteral() + d.literals(o.requested > 0) + o.strictTCPLiteral()},
 		{verbatim, foot + r.diagramText(o)},
+		{fileOnly, o.allLossesText()},
 	}
 }
 

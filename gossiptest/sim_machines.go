@@ -17,9 +17,12 @@ type MachineModel struct {
 type FileSystem uint8
 
 const (
-	// Journaling models common journaling file systems, such as ext4 in its default mode.
+	// Journaling keeps what both ext4 and XFS keep with their default settings. Creations, renames, removals and
+	// truncations become durable in order. Syncing a file also makes its name durable, and every change is durable
+	// after 35 seconds. A rename does not sync the contents of the file.
 	Journaling FileSystem = iota
-	// StrictPOSIX keeps only what POSIX guarantees. It also finds bugs that common file systems hide.
+	// StrictPOSIX keeps only what POSIX guarantees. A name is durable only after a sync of its directory, and
+	// nothing becomes durable with age. It also finds bugs that common file systems hide.
 	StrictPOSIX
 )
 

@@ -106,6 +106,8 @@ func (r diskRig) run(script string) {
 			time.Sleep(100 * time.Microsecond)
 		case "sync":
 			syscall.Sync()
+		case "hostsync":
+			_, err = r.c.Ask(number(1), func(diskApp) (any, error) { syscall.Sync(); return nil, nil })
 		case "syncfs":
 			r.checkSyscall(syscall.Syscall(map[string]uintptr{"amd64": 306, "arm64": 267}[runtime.GOARCH], r.open(".", 0).Fd(), 0, 0))
 		case "mmap":
@@ -171,6 +173,8 @@ func TestPowerLossStates(t *testing.T) {
 		{"write a 2; beginsync a; crash; sleep 1", "a=1|a=2", ""},
 		{"beginsync .; rm a; sleep 1", "|a=1", ""},
 		{"osync a 2; write a 3", "a=2|a=3", ""},
+		{"write a 2; hostsync 0", "a=2", ""},
+		{"write a 2; hostsync 1", "a=1|a=2", ""},
 		{"write b 2; syncfs", "a=1 b=2", ""},
 		{"write b 2; sync; cp b a", "a=1 b=2|a=2 b=2", ""},
 		{"write a 2; sleep 20", "a=1|a=2", ""},
@@ -318,6 +322,7 @@ func TestCrashReleasesFiles(t *testing.T) {
 					r.Errorf("write after the crash = %v, want EBADF", err)
 				}
 			}
+			r.mmap(r.open("locked-file", os.O_RDWR), 1) // is still open when the run ends
 		})
 		list, _ := os.ReadDir("/proc/self/fd")
 		return len(list)

@@ -21,10 +21,10 @@ func (l Loss) String() string { return l.Path + ": " + l.What }
 func Rename(from, to string) Loss { return Loss{to, "rename from " + from + " undone", 0} }
 
 // Creation describes a name that vanished.
-func Creation(path string) Loss { return Loss{path, "creation undone", 1} }
+func Creation(path string) Loss { return Loss{path, "creation undone", 0} }
 
 // Removal describes a name that came back.
-func Removal(path string) Loss { return Loss{path, "removal undone", 3} }
+func Removal(path string) Loss { return Loss{path, "removal undone", 2} }
 
 // A Range is the bytes of a file at the offsets [From, To).
 type Range struct{ From, To int64 }
@@ -54,7 +54,7 @@ func Contents(path string, ranges []Range, was, size int64) []Loss {
 	if parts == nil {
 		return nil
 	}
-	return []Loss{{path, strings.Join(parts, "; "), 2}}
+	return []Loss{{path, strings.Join(parts, "; "), 1}}
 }
 
 // differences returns the ranges of want that got lacks, with at most one range for each sector.

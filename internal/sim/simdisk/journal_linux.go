@@ -219,7 +219,8 @@ func (d *disk) survivors(r *rand.Rand) func(*op) bool {
 	return func(o *op) bool { return kept[o] }
 }
 
-// undoJournal undoes the creations, renames and removals in the journal, and describes them, latest first.
+// undoJournal undoes the creations, renames and removals in the journal, and describes them. The oldest comes
+// first, because the application is most likely to have relied on it.
 func (d *disk) undoJournal() (lost []powerloss.Loss) {
 	for _, o := range slices.Backward(d.journal) {
 		if !o.resize {
@@ -227,6 +228,7 @@ func (d *disk) undoJournal() (lost []powerloss.Loss) {
 			lost = append(lost, o.loss)
 		}
 	}
+	slices.Reverse(lost)
 	return lost
 }
 

@@ -4,9 +4,11 @@ package simdisk
 
 import (
 	"bytes"
+	"fmt"
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 	"unsafe"
@@ -40,7 +42,13 @@ func (f *FS) Hold(fd *int) {
 // closedElsewhere reports whether a goroutine outside the run has closed the descriptor fd.
 //
 //go:norace
-func (desc *descriptor) closedElsewhere(fd int) bool { return desc.holder != nil && *desc.holder != fd }
+func (desc *descriptor) closedElsewhere(fd int) bool {
+	if desc.holder != nil {
+		return *desc.holder != fd
+	}
+	var st syscall.Stat_t
+	return syscall.Fstat(fd, &st) != nil || desc.file != nil && st.Ino != desc.file.number
+}
 
 // revoke detaches all descriptors and mappings from the files of d, which releases their locks. The test may still
 // call the crashed application, so numbers and addresses stay reserved until the end of the run: a descriptor fails
@@ -56,6 +64,7 @@ func (d *disk) revoke() {
 			desc.file = nil
 		}
 	}
+	d.dropUnmapped()
 	for _, m := range d.mappings {
 		if n := m.file; n != nil && n.disk == d {
 			d.replace(m, syscall.PROT_READ|syscall.PROT_WRITE)
@@ -67,6 +76,28 @@ func (d *disk) revoke() {
 			m.file, n.shadow = nil, nil
 		}
 	}
+}
+
+// dropUnmapped forgets the mappings that a goroutine outside the run, such as a finalizer, has unmapped. Their
+// addresses may be in use for something else.
+func (f *FS) dropUnmapped() {
+	if len(f.mappings) == 0 {
+		return
+	}
+	text, err := readFile("/proc/self/maps")
+	f.check("list the mappings", err)
+	var present [][2]uintptr
+	for line := range strings.Lines(string(text)) {
+		if strings.Contains(line, f.root) {
+			var r [2]uintptr
+			_, err := fmt.Sscanf(line, "%x-%x", &r[0], &r[1])
+			f.check("list the mappings", err)
+			present = append(present, r)
+		}
+	}
+	f.mappings = slices.DeleteFunc(f.mappings, func(m *mapping) bool {
+		return m.file != nil && !slices.ContainsFunc(present, func(r [2]uintptr) bool { return m.within(r[0], r[1]) != nil })
+	})
 }
 
 // replace puts anonymous memory in the place of m.
@@ -86,21 +117,18 @@ const maxReserved = 256 << 20
 //go:norace
 func (f *FS) release() {
 	for fd, desc := range f.fds {
-		switch {
-		case desc.closedElsewhere(fd):
-		case desc.holder != nil:
-			*desc.holder = -1
+		if !desc.closedElsewhere(fd) {
 			syscall.Close(fd)
-		case desc.file == nil:
-			syscall.Close(fd)
+			if desc.holder != nil {
+				*desc.holder = -1
+			}
 		}
 	}
+	f.dropUnmapped()
 	for _, m := range f.mappings {
-		switch {
-		case m.file != nil: // its owner is alive, and may have unmapped it in a finalizer
-		case m.size <= maxReserved:
+		if m.size <= maxReserved {
 			f.replace(m, syscall.PROT_NONE)
-		default:
+		} else {
 			syscall.Syscall(syscall.SYS_MUNMAP, m.addr, m.size, 0)
 		}
 	}

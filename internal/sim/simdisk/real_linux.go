@@ -37,6 +37,22 @@ func list(dir string) (names []string) {
 	}
 }
 
+func readFile(path string) (data []byte, err error) {
+	fd, err := syscall.Open(path, syscall.O_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer syscall.Close(fd)
+	buf := make([]byte, 4096)
+	for {
+		n, err := syscall.Read(fd, buf)
+		if n <= 0 {
+			return data, err
+		}
+		data = append(data, buf[:n]...)
+	}
+}
+
 // walk calls visit for everything below dir, parents first.
 func walk(dir string, visit func(path string, st *syscall.Stat_t)) {
 	for _, name := range list(dir) {

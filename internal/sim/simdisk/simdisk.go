@@ -18,6 +18,8 @@ type Options struct {
 	Strict bool
 	// A sync takes a random virtual time in [MinSync, MaxSync).
 	MinSync, MaxSync time.Duration
+	// Caller returns the name of the disk of the calling goroutine's host, or "" if it has no host. It must not block.
+	Caller func() string
 	// OnError is called when an operation on the real file system fails, which makes the simulation unreliable.
 	OnError func(error)
 }

@@ -4,10 +4,8 @@ package simdisk
 
 import (
 	"io"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -119,11 +117,12 @@ func (f *FS) plan(c seeded.Call) plan {
 			return plan{errno: syscall.EINVAL} // io.Copy falls back to write
 		}
 	case syscall.SYS_SYNC:
-		// A host has no way to name its own disk, so this call syncs all of them. It takes no time, to leave the
-		// random sources of the other hosts alone.
-		for _, name := range slices.Sorted(maps.Keys(f.disks)) {
-			f.disks[name].scanAll()
-			f.disks[name].syncAll(func(stamp) bool { return true })
+		if name := f.opts.Caller(); name != "" {
+			return f.disks[name].syncFS()
+		}
+		for _, d := range f.disks { // the test syncs all disks, in no time
+			d.scanAll()
+			d.syncAll(func(stamp) bool { return true })
 		}
 		return plan{done: true}
 	case f.traps.fstat, f.traps.fstatat, f.traps.statx:
@@ -131,6 +130,11 @@ func (f *FS) plan(c seeded.Call) plan {
 			if n := m.file; n != nil && n.shadow != nil {
 				f.setTime(n.path(), n.mtime) // a page fault sets the real time
 			}
+		}
+	case syscall.SYS_UTIMENSAT:
+		if n := f.fileAt(strings.TrimSuffix(pathAt(c, 0), "/")); n != nil {
+			n.scan(0, endOfFile)
+			return plan{succeeded: func(uintptr) { st := n.stat(); n.mtime = time.Unix(st.Mtim.Unix()) }}
 		}
 	case f.traps.mmap, syscall.SYS_MUNMAP, syscall.SYS_MREMAP, syscall.SYS_MPROTECT, syscall.SYS_MSYNC:
 		return f.planMemory(c.Trap, a)
@@ -165,9 +169,7 @@ func (n *inode) plan(c seeded.Call) plan {
 	case syscall.SYS_FSYNC, syscall.SYS_FDATASYNC:
 		return plan{syncs: []pendingSync{n.beginSync(0, endOfFile, c.Trap == syscall.SYS_FSYNC)}}
 	case d.traps.syncfs:
-		d.scanAll()
-		seq := d.seq
-		return plan{syncs: []pendingSync{d.begin(func() { d.syncAll(func(s stamp) bool { return s.seq <= seq }) })}}
+		return d.syncFS()
 	}
 	return plan{}
 }
@@ -215,6 +217,16 @@ func (f *FS) planMemory(trap uintptr, a [6]uintptr) (p plan) {
 func (d *disk) begin(finish func()) pendingSync {
 	delay := d.opts.MinSync + time.Duration(d.delays.Int64N(int64(d.opts.MaxSync-d.opts.MinSync)))
 	return pendingSync{d, d.kills, delay, finish}
+}
+
+// syncFS plans a sync of the whole disk. A nil disk has nothing to sync.
+func (d *disk) syncFS() plan {
+	if d == nil {
+		return plan{done: true}
+	}
+	d.scanAll()
+	seq := d.seq
+	return plan{syncs: []pendingSync{d.begin(func() { d.syncAll(func(s stamp) bool { return s.seq <= seq }) })}}
 }
 
 // beginSync begins a sync of the bytes in [from, to), and of the modification time if times is set. The sync covers

@@ -148,6 +148,9 @@ func (r *Run) Context() context.Context { return r.ctx }
 // Number returns 1 for the first run of a host, 2 for the next, and so on.
 func (r *Run) Number() int { return r.n }
 
+// HostName returns the name of the run's host.
+func (r *Run) HostName() string { return Name(r.host.id) }
+
 // Ended reports whether the run's function has returned and, if so, its error.
 func (r *Run) Ended() (bool, error) {
 	r.w.mu.Lock()
