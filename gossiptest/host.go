@@ -58,7 +58,7 @@ func (h *Host) Sim() *Sim { return h.sim }
 func (h *Host) Transport() transport.Transport { return h.run.Transport() }
 
 // Clock returns the host's clock. It follows the virtual time of the Sim, skewed by any [fault.Clock] and
-// [fault.Drift] faults. Those faults do not affect package time. The clock's Now never goes backward: if a fault
+// [fault.Drift] faults. For package time, see [Sim.Machines]. The clock's Now never goes backward: if a fault
 // sets the clock back, Now stands still until the clock has caught up.
 func (h *Host) Clock() clock.Clock { return h.run.Clock() }
 
@@ -168,6 +168,8 @@ func (c *Cluster[A]) Len() int { return len(c.slots) }
 // App returns the application most recently started on the i'th host, even if it has since crashed or stopped.
 // Method calls on a crashed application still return results; use [Cluster.Ask] to get an error instead, as a real
 // client would. On a paused host, a call proceeds until it needs something from the Host.
+//
+// After [Sim.Machines], a crashed application has no goroutines, so a call that waits for one blocks forever.
 func (c *Cluster[A]) App(i int) A {
 	c.sim.mu.Lock()
 	defer c.sim.mu.Unlock()
@@ -177,7 +179,8 @@ func (c *Cluster[A]) App(i int) A {
 
 // Ask calls f with the application on the i'th host and returns f's results, modeling a request from a client. It
 // returns an error if the host is down, or if the application crashes or is stopped before f returns. In the second
-// case, f may or may not have taken effect.
+// case, f may or may not have taken effect. After [Sim.Machines], f runs on a new goroutine of the host, which a
+// pause suspends and a crash kills.
 //
 //	h.Do(0, write("a"), func() (any, error) {
 //		return c.Ask(1, func(r *register) (any, error) { return nil, r.Write("a") })
@@ -234,6 +237,9 @@ func (c *Cluster[A]) down(i int) bool { return c.sim.world.Host(c.first+i).Run()
 // Crash simulates a crash of the process on the i'th host. Its links break, its store keeps what was written, and
 // nothing that the application does afterward has any effect. The host then stays down until the test calls
 // [Cluster.Start]. This holds even if an injected fault had already crashed the host and would have restarted it.
+//
+// By default, the application's context is canceled and its Run method must return. After [Sim.Machines], its
+// goroutines are killed instead.
 func (c *Cluster[A]) Crash(i int) {
 	c.setStopped(i, true)
 	c.crash(i, fault.Crash)
@@ -243,6 +249,9 @@ func (c *Cluster[A]) Crash(i int) {
 // notified, and [Host.Dir] may lose data that was not synced, even if the host was already down. Losing data requires
 // the seeded runtime overlay; see [Sim.Machines].
 func (c *Cluster[A]) PowerOff(i int) {
+	if !seeded.Enabled() {
+		c.sim.warn("Cluster.PowerOff lost no data", powerLossAdvice)
+	}
 	c.setStopped(i, true)
 	c.crash(i, fault.PowerLoss)
 }
@@ -287,8 +296,8 @@ func (c *Cluster[A]) restart(i int) {
 }
 
 // Stop cancels the context of the application on the i'th host, waits for its Run method to return, and returns
-// Run's error. It returns nil if the host is already down. The host stays down until [Cluster.Start]. Stop may be
-// called concurrently.
+// Run's error. It returns nil if the host is already down, or is killed meanwhile; see [Sim.Machines]. The host stays
+// down until [Cluster.Start]. Stop may be called concurrently.
 func (c *Cluster[A]) Stop(i int) error {
 	c.setStopped(i, true)
 	r := c.sim.world.Host(c.first + i).Run()

@@ -148,6 +148,7 @@ func RunSeeds(t *testing.T, n int, body func(s *Sim)) {
 
 // Failure is like [RunSeeds] but returns the failure report instead of failing the test. It returns "" if every run
 // passes. Use it to show that a test detects a known bug. Failure neither saves failures nor replays saved ones.
+// The report is never abridged.
 func Failure(t *testing.T, n int, body func(s *Sim)) (report string) {
 	t.Helper()
 	e := readSettings(t, n)
@@ -268,7 +269,7 @@ func (r *runner) run(a attempt) (o outcome) {
 		r.awaitGoroutines()
 	})
 	if left != "" {
-		o.failures = append(o.failures, failure{message: message{at: o.end, text: left}, id: withoutNumbers(left)})
+		o.failures = append(o.failures, failure{message: message{at: o.end, text: left + r.current.Load().killAdvice()}, id: withoutNumbers(left)})
 	}
 	o.leaked = r.leaked
 	return o
@@ -319,7 +320,7 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	s.coverage.returned = s.Now()
 	s.mu.Unlock()
 	if err != nil {
-		s.Error(err)
+		s.Error(err.Error() + s.killAdvice())
 	}
 	cancel()
 	state := ""
@@ -335,8 +336,10 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	r.stopAll(s)
 	end := s.Now()
 	time.Sleep(settleTime) // give goroutines that are shutting down time to exit
+	used := s.world.Usage()
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.coverage.unreached = s.unreachedFaults(used)
 	slices.SortStableFunc(s.failures, func(a, b failure) int { return compareMessages(a.message, b.message) })
 	slices.SortStableFunc(s.logs, compareMessages)
 	history := s.history // copied because findDivergence reuses the Sim

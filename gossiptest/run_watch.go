@@ -49,8 +49,7 @@ func (r *runner) watch(a attempt) (stop func()) {
 				continue
 			}
 			if why := describeHang(still >= checksPerLimit*endlessLimits); why != "" {
-				fmt.Fprintf(os.Stderr, "gossiptest: %s hangs with seed %d after %d steps. %s%s\nreplay: GOSSIPTEST_SEED=%d go test %s-run '%s' .\n",
-					r.name, a.seed, steps, why, r.current.Load().earlierFailures(), a.seed, tags(), pattern(r.name))
+				fmt.Fprint(os.Stderr, r.hangText(a, steps, why))
 				os.Exit(2)
 			}
 		}

@@ -2,6 +2,7 @@ package gossiptest
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/sim/seeded"
@@ -30,7 +31,17 @@ const (
 // gossiptest/locks -seeded, and fails the run without that overlay. It panics if m is invalid or if [NewCluster] has
 // been called.
 //
-// A crash then keeps all data that was written to [Host.Dir]. Only [fault.PowerLoss] and [Cluster.PowerOff] lose data.
+// Every crash then kills the goroutines of the host: no deferred function, timer or cancellation handler runs. Hosts
+// share package-level state such as loggers, so the mutexes that the host held are unlocked, and a sync.Once that it
+// was executing runs again. Nothing else is undone. A token that the host took from a shared channel is lost, and a
+// goroutine that a library started on that host for the whole program is gone. Call applications through [Cluster.Ask],
+// because a direct call may wait forever for a killed goroutine.
+//
+// [fault.Pause] suspends all goroutines of a host, which keep their locks. [fault.Clock] also sets the wall clock of
+// package time. As on a real machine, it affects neither timers nor monotonic readings, so call Round(0) on a time.Time
+// that hosts exchange through memory. [fault.Drift] affects only [Host.Clock].
+//
+// A crash keeps all data that was written to [Host.Dir]. Only [fault.PowerLoss] and [Cluster.PowerOff] lose data.
 // [Sim.Chaos] includes power losses if the profile is Realistic and Kinds is nil.
 func (s *Sim) Machines(m MachineModel) {
 	switch {
@@ -39,7 +50,7 @@ func (s *Sim) Machines(m MachineModel) {
 	case s.world.Len() > 0:
 		panic("gossiptest: Machines must be called before NewCluster")
 	case !seeded.Enabled():
-		s.Fatal("Sim.Machines requires the runtime overlay of gossiptest/locks -seeded")
+		s.Fatal("Sim.Machines: " + seeded.Missing)
 	}
 	s.world.SetMachines(simhost.Machines{FileSystem: uint8(m.FileSystem)})
 }
@@ -55,7 +66,18 @@ func (s *Sim) machines() (MachineModel, bool) {
 // chaosKinds returns the value of c.Kinds that Sim.Chaos uses.
 func (s *Sim) chaosKinds(c fault.Chaos) []fault.Kind {
 	if _, ok := s.machines(); ok && c.Profile == fault.Realistic && c.Kinds == nil {
-		return append(fault.DefaultKinds(), fault.Flap, fault.StoreSlow, fault.PowerLoss)
+		return append(realisticKinds(), fault.PowerLoss)
 	}
 	return c.Kinds
+}
+
+// realisticKinds returns the default kinds of the profile fault.Realistic.
+func realisticKinds() []fault.Kind { return append(fault.DefaultKinds(), fault.Flap, fault.StoreSlow) }
+
+// killAdvice returns a line to append to a failure about blocked goroutines, or "" if no host was killed.
+func (s *Sim) killAdvice() string {
+	if _, ok := s.machines(); !ok || !slices.ContainsFunc(s.world.Usage(), func(u simhost.Usage) bool { return u.Killed }) {
+		return ""
+	}
+	return "\nA crash killed the goroutines of a host. If the test is waiting for one of them, make that call through Cluster.Ask."
 }

@@ -33,13 +33,12 @@ const (
 	// timers of Host.Clock do not fire, their gossip nodes stand still, and calls to their stores and resolvers
 	// block. It cannot stop a goroutine that uses none of these. Timers of package time belong to the Go runtime and
 	// still fire, so a loop around time.Sleep that only changes memory or files keeps running. To have Pause stop
-	// such a loop, wait on a timer of Host.Clock.
+	// such a loop, wait on a timer of Host.Clock, or call Sim.Machines, after which Pause stops every goroutine.
 	Pause
 	// Clock sets the wall clocks of Nodes ahead by Amount seconds. In package gossiptest it affects the clock that
-	// Host.Clock returns. It does not affect time.Now, because all hosts run in one synctest bubble and share its
-	// clock.
+	// Host.Clock returns. It affects time.Now only after Sim.Machines.
 	Clock
-	Drift // the clocks of Nodes gain Amount seconds per second (-0.5 to 1); see Clock
+	Drift // the clocks of Nodes gain Amount seconds per second (-0.5 to 1); package time is not affected
 
 	// Link faults that break the promise of package transport to deliver every frame once and in order.
 	Datagrams // frames are dropped with probability Amount, and never retransmitted

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"net"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -271,4 +272,32 @@ func TestFaultsReachPackageTime(t *testing.T) {
 			c.Start(0)
 		}
 	})
+}
+
+func TestDriftMissesPackageTime(t *testing.T) {
+	report := gossiptest.Failure(t, 1, func(s *gossiptest.Sim) {
+		s.Machines(gossiptest.MachineModel{})
+		s.Strict()
+		startProcess(s, doNothing)
+		s.Faults(fault.Fault{Kind: fault.Drift, For: time.Second, Nodes: []int{0}, Amount: 0.1})
+		s.RunFor(time.Second)
+	})
+	if want := "package time does not drift"; !strings.Contains(report, want) {
+		t.Errorf("the report lacks %q:\n%s", want, report)
+	}
+}
+
+func TestKilledAppBlocksItsCaller(t *testing.T) {
+	report := gossiptest.Failure(t, 1, func(s *gossiptest.Sim) {
+		s.Machines(gossiptest.MachineModel{})
+		requests := make(chan int)
+		startProcess(s, func(context.Context) { <-requests }).Crash(0)
+		select {
+		case requests <- 1:
+		case <-s.Context().Done():
+		}
+	})
+	if want := "Cluster.Ask"; !strings.Contains(report, want) {
+		t.Errorf("the report lacks %q:\n%s", want, report)
+	}
 }

@@ -48,6 +48,7 @@ func (c Clock) Times() (mono, wall int64) {
 	r := c.r
 	r.w.lock()
 	defer r.w.mu.Unlock()
+	r.host.used.Clock = true
 	mono = r.w.net.Mono(r.host.id)
 	return mono, r.w.start.UnixNano() + mono + r.w.net.Offset(r.host.id)
 }
@@ -80,6 +81,7 @@ func (c Clock) Now() time.Time {
 	r.w.lock()
 	defer r.w.mu.Unlock()
 	h := r.host
+	h.used.Clock = true
 	h.lastNow = max(h.lastNow, r.w.net.Clock(h.id)+r.w.net.Now())
 	return r.w.start.Add(h.lastNow)
 }
@@ -98,6 +100,7 @@ func (c Clock) AfterFunc(d time.Duration, f func()) clock.Timer {
 	r := c.r
 	r.w.lock()
 	defer r.w.unlock()
+	r.host.used.Clock = true
 	r.timersMade++
 	t := &timer{r: r, id: r.timersMade, f: f}
 	t.set(d)

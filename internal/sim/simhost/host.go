@@ -23,6 +23,7 @@ type Host struct {
 	run   *Run   // nil if the host is down
 	runs  []*Run // processes whose function has not returned yet, including crashed ones
 
+	used    Usage
 	trace   uint64        // hash of the inputs and outputs of the gossip nodes on this host
 	lastNow time.Duration // latest time that Clock.Now returned, measured from the start of the World
 
@@ -192,6 +193,7 @@ func (r *Run) Crash(silence bool) {
 	w.lock()
 	defer w.unlock()
 	defer r.reap()
+	r.host.used.Killed = r.killed
 	if r.dead {
 		return
 	}

@@ -44,6 +44,7 @@ type datagram struct {
 func (r *Run) Bind(local, remote netip.AddrPort) (*Socket, error) {
 	r.w.lock()
 	defer r.w.unlock()
+	r.host.used.Network = true
 	e := &r.endpoint
 	port := int(local.Port())
 	if port == 0 {

@@ -92,6 +92,7 @@ func (r *Run) request(ctx context.Context, name string, c simnet.Class, slowKind
 func (s Store) call(ctx context.Context, what, key string, wr *write, f func(*store)) error {
 	r := s.r
 	err := r.request(ctx, what+" "+key, simnet.Stored, fault.StoreSlow, func(k *call) {
+		r.host.used.Store = true
 		if wr != nil {
 			wr.call = k
 			r.writes = append(slices.DeleteFunc(r.writes, func(w *write) bool { return w.call.over }), wr)
@@ -137,7 +138,7 @@ func (r *Run) Resolver() resolver.Resolver { return resolver.Func(r.resolve) }
 
 func (r *Run) resolve(ctx context.Context) (addrs []transport.Addr, err error) {
 	w, host := r.w, r.host.id
-	err = r.request(ctx, "resolve", simnet.Resolved, fault.ResolverSlow, func(*call) {}, func() error {
+	err = r.request(ctx, "resolve", simnet.Resolved, fault.ResolverSlow, func(*call) { r.host.used.Resolver = true }, func() error {
 		switch {
 		case w.faults.Has(fault.ResolverError, host):
 			return errResolver

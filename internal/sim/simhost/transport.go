@@ -96,6 +96,7 @@ func (t Transport) dial(ctx context.Context, to transport.Addr, target *Target) 
 		k.end, k.target = &end, target
 		r.endpoint.dialsMade++
 		r.endpoint.dials[r.endpoint.dialsMade] = k
+		r.host.used.Network = true
 		w.net.Dial(r.host.id, r.endpoint.dialsMade, host)
 		return false
 	})
