@@ -62,6 +62,7 @@ func (l *groupLog) append(record string) error {
 }
 
 func TestGroupCommit(t *testing.T) {
+	gossiptest.RequireOverlay(t)
 	checkPlanted(t, "acknowledged and then lost", func(s *gossiptest.Sim, planted bool) {
 		s.Machines(gossiptest.MachineModel{})
 		c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *groupLog {
