@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Constants that package syscall lacks.
+// Constants that package syscall does not define.
 const (
 	atFDCWD            = -100
 	oPath              = 0x200000

@@ -23,7 +23,7 @@ var trapsOf = map[string]traps{
 	"arm64": {mmap: 222, fstat: 80, fstatat: 79, statx: 291, renameat: 38, renameat2: 276, syncfs: 267, copyFileRange: 285, pwritev2: 287, dup2: syscall.SYS_DUP3},
 }
 
-// Numbers and flags that package syscall lacks.
+// Numbers and flags that package syscall does not define.
 const (
 	sysOpenat2                                       = 437
 	renameNoReplace                                  = 1
