@@ -29,7 +29,8 @@ var processChanges = map[string]change{
 		{"rw.w.TryLock()", "rw.w.mu.TryLock()"},
 		{"\n\t\trw.w.Unlock()", "\n\t\trw.w.mu.Unlock()"},
 		{"\n\trw.w.Unlock()", "\n\trw.w.mu.Unlock(); defer seededCheck()"},
-		after("func (rw *RWMutex) RLock() {", " defer seededHold((*rlocker)(rw));"),
+		after("func (rw *RWMutex) RLock() {", " seededPublish(); defer seededHold((*rlocker)(rw));"),
+		after("func (rw *RWMutex) Lock() {", " seededPublish();"),
 		{"TryLock() bool {", "TryLock() (ok bool) { defer func() { ok = ok && seededHold(rw) }();"},
 		{"TryRLock() bool {", "TryRLock() (ok bool) { defer func() { ok = ok && seededHold((*rlocker)(rw)) }();"},
 		after("func (rw *RWMutex) Unlock() {", " if !seededDrop(rw) { return };"),
@@ -39,11 +40,19 @@ var processChanges = map[string]change{
 		before("t := runtime_notifyListAdd(&c.notify)", "seededHold((*seededWaiter)(c)); "),
 		after("runtime_notifyListWait(&c.notify, t)", "; seededCheck(); seededDrop((*seededWaiter)(c))"),
 	}},
-	"sync/waitgroup.go": {edits: []edit{before("if isReset {", "seededCheck(); ")}},
+	"sync/waitgroup.go": {edits: []edit{before("if isReset {", "seededCheck(); "), after("synctestDurable = true", "; seededPublish()")}},
 	"sync/pool.go": {add: `
 func seededCheck()                           { runtime.SeededCheck() }
 func seededHold(l runtime.SeededLocker) bool { runtime.SeededHold(l); return true }
 func seededDrop(l runtime.SeededLocker) bool { return runtime.SeededDrop(l) }
+
+// seededPublish tells the race detector that the caller's accesses so far precede a kill. SeededKill cannot do that
+// for a goroutine that waits with the detector disabled.
+func seededPublish() {
+	if p := runtime.SeededCurrent(); race.Enabled && p != nil {
+		race.ReleaseMerge(unsafe.Pointer(p))
+	}
+}
 
 // A seededWaiter is a place in the queue of a Cond. Releasing it wakes all waiters, so that a dead one cannot
 // consume a Signal.
@@ -125,6 +134,7 @@ func (*Frames) SeededKill(p *SeededProcess) {
 	}
 	if raceenabled {
 		raceacquire(b.raceaddr())
+		raceacquire(unsafe.Pointer(p))
 	}
 	b.seeded.releaseLocks(p)
 }
