@@ -29,6 +29,7 @@ type env struct {
 	joinedAt  atomic.Int64 // monotonic time at which the node joined the cluster; math.MaxInt64 before it has joined
 	stopping  atomic.Bool
 	stopped   chan struct{} // closed when the node begins to stop, after stopping is set
+	killed    chan struct{} // closed when a simulator has killed the node; nil in production
 }
 
 // A loopEnv adds the services that only the event loop may use.

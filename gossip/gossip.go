@@ -154,6 +154,9 @@ func New(cfg Config) (*Gossip, error) {
 	g.clock.Times, _ = cfg.Clock.(simhook.Times)
 	g.initHook() // reads the clock
 	g.tracer, _ = cfg.Clock.(simhook.Tracer)
+	if k, ok := cfg.Clock.(simhook.Killer); ok && k.OnKill(g.releaseCallers) {
+		g.killed = make(chan struct{})
+	}
 	// With KeepNodeID, leave the ID unset, because Run reads it from the Store.
 	if !cfg.KeepNodeID {
 		g.nodeID.Store(uint64(cfg.NodeID))

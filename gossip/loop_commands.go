@@ -328,6 +328,8 @@ func (g *Gossip) request(ctx context.Context, op core.Op, until waitKind) (r res
 func (g *Gossip) awaitReply(ctx context.Context, c *command) (r response) {
 	select {
 	case r = <-c.reply:
+	case <-g.killed:
+		r.err = ErrStopped
 	case <-ctx.Done():
 		r.err = context.Cause(ctx)
 		c.abandoned.Store(true)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
@@ -299,5 +300,42 @@ func TestKilledAppBlocksItsCaller(t *testing.T) {
 	})
 	if want := "Cluster.Ask"; !strings.Contains(report, want) {
 		t.Errorf("the report lacks %q:\n%s", want, report)
+	}
+}
+
+// TestKillNodes checks that calls to Grapevine nodes return although their hosts are killed, and that the cluster
+// recovers.
+func TestKillNodes(t *testing.T) {
+	for name, direct := range map[string]bool{"Ask": false, "App": true} {
+		t.Run(name, func(t *testing.T) {
+			onMachines(t, 5, func(s *gossiptest.Sim) {
+				c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *grapevine.Node {
+					n, err := grapevine.Start(s.Context(), grapevine.Config{Cluster: "test", Host: h})
+					if err != nil {
+						s.Fatal(err)
+					}
+					return n
+				})
+				s.RunFor(time.Second)
+				s.Chaos(fault.Chaos{Profile: fault.Realistic, Within: 5 * time.Second})
+				write := func(n *grapevine.Node) (any, error) {
+					n.AddInfo("time", []byte(s.Now().String()), 0)
+					err := n.Sync(context.Background())
+					return nil, err
+				}
+				for i := range 50 {
+					var err error
+					if s.RunFor(100 * time.Millisecond); direct {
+						_, err = write(c.App(i % 3))
+					} else {
+						_, err = c.Ask(i%3, write)
+					}
+					s.Sometimes("a call fails", err != nil)
+				}
+				s.RunFor(5 * time.Second)
+				write(c.App(0))
+				c.Converged(time.Minute, func(n *grapevine.Node) any { v, _ := n.GetInfo("time"); return string(v) })
+			})
+		})
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
+	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/internal/sim/tracehash"
 )
@@ -24,6 +25,7 @@ var (
 	_ clock.Clock       = Clock{}
 	_ simhook.Scheduler = Clock{}
 	_ simhook.Batcher   = Clock{}
+	_ simhook.Killer    = Clock{}
 	_ simhook.Times     = Clock{}
 	_ simhook.Tracer    = Clock{}
 )
@@ -34,6 +36,15 @@ func (r *Run) Clock() Clock { return Clock{r} }
 func (c Clock) Go(name string, n uint64, f func())     { c.r.Go(name, n, f) }
 func (c Clock) Post(what, key, value string, f func()) { c.r.Post(what, key, value, f) }
 func (c Clock) Gate(what string)                       { c.r.Gate(what) }
+
+// OnKill implements [simhook.Killer].
+func (c Clock) OnKill(f func()) bool {
+	if c.r.process == nil || seeded.Owner() != c.r { // a node that the test creates outlives the host
+		return false
+	}
+	c.r.w.Locked(func() { c.r.onKill = append(c.r.onKill, f) })
+	return true
+}
 
 // More implements [simhook.Batcher].
 func (c Clock) More(flush func()) bool {

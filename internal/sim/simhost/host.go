@@ -55,6 +55,7 @@ type Run struct {
 	killed   bool // KillProcess has ended the goroutines
 	reaped   bool // gone is closed
 	err      error
+	onKill   []func()       // see Clock.OnKill
 	joins    []func()       // callbacks that wake callers of Join when the function has returned
 	timers   []*timer       // armed timers
 	starting []*func()      // goroutines that have not started yet

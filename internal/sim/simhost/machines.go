@@ -24,7 +24,11 @@ func (r *Run) Process() *seeded.Process { return r.process }
 func (r *Run) KillProcess() {
 	if r.process != nil {
 		seeded.Kill(r.process)
-		r.w.Locked(func() { r.killed = true })
+		var hooks []func()
+		r.w.Locked(func() { r.killed, hooks, r.onKill = true, r.onKill, nil })
+		for _, f := range hooks {
+			f()
+		}
 	}
 }
 
