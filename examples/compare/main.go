@@ -8,6 +8,7 @@
 //	go run . -workload join -infos 100000
 //	go run . -workload prefix -infos 1000000  # the first read by prefix on one node
 //	go run . -workload event -nodes 32  # the latency and size of 100-byte events, beside serf
+//	go run . -workload calls            # calls and acknowledged writes, beside grpc-go, net/rpc and NATS
 //
 // The systems run in turn in one process, repeated -rounds times, so that background load on the machine affects
 // them all equally. The program logs the result of each run to standard error as soon as it has it. At the end, it
@@ -37,6 +38,7 @@ type flags struct {
 	hold     string
 	wait     time.Duration
 	events   int
+	calls    int
 	interval time.Duration
 }
 
@@ -44,11 +46,12 @@ func main() {
 	log.SetFlags(0)
 	log.SetPrefix("compare: ")
 	var f flags
-	flag.StringVar(&f.workload, "workload", "burst", "burst, paced, one, idle, join, prefix or event")
+	flag.StringVar(&f.workload, "workload", "burst", "burst, paced, one, idle, join, prefix, event or calls")
 	flag.StringVar(&f.systems, "systems", "", "comma-separated `names` of the systems to run (default all): "+
 		names(runsOf(flags{workload: "burst"}))+"; for the event workload: "+names(runsOf(flags{workload: "event"})))
 	flag.IntVar(&f.events, "events", 50, "number of events for the event workload")
 	flag.DurationVar(&f.interval, "interval", 500*time.Millisecond, "time between two events")
+	flag.IntVar(&f.calls, "calls", 2000, "number of sequential calls; concurrent callers make ten times as many")
 	flag.IntVar(&f.nodes, "nodes", 16, "number of nodes")
 	flag.IntVar(&f.infos, "infos", 10_000, "number of entries for the burst, join and prefix workloads")
 	flag.IntVar(&f.rounds, "rounds", 3, "number of times to run each system")
@@ -91,6 +94,12 @@ func runsOf(f flags) (all []systemRun) {
 	if f.workload == "event" {
 		for _, s := range eventSystems {
 			all = append(all, systemRun{s.name, func() []figure { return measureEvents(f, s) }})
+		}
+		return all
+	}
+	if f.workload == "calls" {
+		for _, s := range callSystems {
+			all = append(all, systemRun{s.name, func() []figure { return measureCalls(f, s) }})
 		}
 		return all
 	}
