@@ -41,12 +41,13 @@ func (r *runner) trySeed(a attempt, i int) bool {
 	twice := r.settings.check == "all" || r.settings.check != "none" && (i == 0 || first.failed())
 	if twice && !first.leaked && !first.unchecked {
 		second := r.run(a)
+		_, machines := r.current.Load().machines()
 		switch differs := difference(first, second); {
 		case differs == "" || first.failed() && second.leaked:
-		case first.usesConns, first.log.DiffersByRace(second.log):
+		case machines, first.usesConns, first.log.DiffersByRace(second.log):
 			// Tolerate the difference, and keep the failed run if there is one. The simulator does not control the
 			// order of goroutines that use a net.Conn, or of goroutines that write to one node during the same
-			// simulation step, so the test is not to blame.
+			// simulation step, so the test is not to blame. Machines is meant for code that the user cannot change.
 			if !first.failed() {
 				first = second
 			}

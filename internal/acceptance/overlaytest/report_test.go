@@ -70,6 +70,30 @@ func TestAtFindsALockGap(t *testing.T) {
 	}
 }
 
+func TestDifferentRunsWithoutSockets(t *testing.T) {
+	t.Setenv("GOSSIPTEST_STRICT", "0")
+	for _, tt := range []struct{ machines, strict, wantFailure bool }{
+		{wantFailure: true},
+		{machines: true},
+		{machines: true, strict: true, wantFailure: true},
+	} {
+		var d time.Duration
+		report := gossiptest.Failure(t, 1, func(s *gossiptest.Sim) {
+			if tt.machines {
+				s.Machines(gossiptest.MachineModel{})
+			}
+			if tt.strict {
+				s.Strict()
+			}
+			d += time.Second
+			s.RunFor(d)
+		})
+		if strings.Contains(report, "two different runs: step ") != tt.wantFailure {
+			t.Errorf("%+v: the report is %q", tt, report)
+		}
+	}
+}
+
 func TestDifferentRunsAreReported(t *testing.T) {
 	t.Setenv("GOSSIPTEST_STRICT", "0")
 	for _, tt := range []struct{ strict, fails bool }{{}, {strict: true}, {fails: true}} {
