@@ -50,7 +50,8 @@ func (o outcome) allLossesText() string {
 }
 
 // formatLosses lists up to limit losses. Those of files that the first failure mentions come first, and those that
-// happened after it come last. Otherwise the power losses take turns, latest first, so that each is represented.
+// happened after it come last. Otherwise the power losses take turns, latest first, so that each is represented. A loss
+// that repeats another, as that of a lock file does, or that lies in a lost directory, waits for all other turns.
 func (o outcome) formatLosses(limit int) string {
 	if o.losses == nil || o.losses.latest.Load() == nil {
 		return ""
@@ -60,14 +61,21 @@ func (o outcome) formatLosses(limit int) string {
 		text        string
 	}
 	var lines []line
+	seen := make(map[powerloss.Loss]bool)
 	for out := o.losses.latest.Load(); out != nil; out = out.previous {
 		byRank := func(a, b powerloss.Loss) int { return cmp.Compare(a.Rank, b.Rank) }
-		for turn, l := range slices.SortedStableFunc(slices.Values(out.lost), byRank) {
+		turns := 0
+		for _, l := range slices.SortedStableFunc(slices.Values(out.lost), byRank) {
 			group := 0
 			if o.failed() && out.at > o.failures[0].at {
 				group = 1
 			} else if o.failed() && mentionsFile(o.failures[0].text, l.Path) {
 				group = -1
+			}
+			turn := math.MaxInt32
+			if !seen[l] && !inLostDir(l.Path, out.lost) {
+				turn, seen[l] = turns, group <= 0
+				turns++
 			}
 			lines = append(lines, line{group, turn, fmt.Sprintf("    %s at %v: %v\n", simhost.Name(out.host), out.at, l)})
 		}
@@ -85,6 +93,13 @@ func (o outcome) formatLosses(limit int) string {
 		b.WriteString("  the code called msync, which makes data durable only if the test calls Sim.Machines\n")
 	}
 	return b.String()
+}
+
+// inLostDir reports whether lost includes the creation of a directory that contains path.
+func inLostDir(path string, lost []powerloss.Loss) bool {
+	return slices.ContainsFunc(lost, func(l powerloss.Loss) bool {
+		return l == powerloss.Creation(l.Path) && strings.HasPrefix(path, l.Path+"/")
+	})
 }
 
 // mentionsFile reports whether text contains the last element of path as a word.

@@ -27,6 +27,7 @@ type runner struct {
 	hangTimeout time.Duration // a run counts as hung after this much real time without a simulation step
 	leaked      bool          // the current run leaked goroutines, and the leak has been recorded
 	bubbleMode  bool          // the runner was created by Bubble, so runs need not be deterministic
+	unabridged  bool          // the runner was created by Failure, whose caller may search for any part of the report
 	summary     summary
 	progress    atomic.Pointer[simhost.Log]
 	current     atomic.Pointer[Sim] // the run in progress, for the watchdog

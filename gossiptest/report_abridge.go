@@ -1,6 +1,7 @@
 package gossiptest
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"regexp"
@@ -36,7 +37,7 @@ func joinSections(sections []section) string {
 // failWith fails the test with a report.
 func (r *runner) failWith(sections ...section) {
 	r.t.Helper()
-	if r.dir == "" && !r.bubbleMode { // the caller of Failure may search for any part of the report
+	if r.unabridged {
 		r.fail(joinSections(sections))
 		return
 	}
@@ -146,11 +147,11 @@ func omitMiddle(text string, limit int) string {
 // These patterns match the runtime's stack traces, which may be indented.
 const (
 	framePattern = ` *(.+)\n *\t(?:.*/)?(.+:\d+).*\n` // the call, and its file and line
-	stackPattern = `( *)goroutine \d+ .*:\n(?:` + framePattern + `| *\.\.\..* elided\.\.\.\n)+(?: *\n)?`
+	stackPattern = `( *)goroutine (\d+) .*:\n(?:` + framePattern + `| *\.\.\..* elided\.\.\.\n)+(?: *\n)?`
 )
 
 // foldStacks shortens the goroutine stacks in text. In each series of stacks, it merges those with the same calls and
-// keeps only the first few, so that the explanations between the series stay in the report.
+// keeps only a few, so that the explanations between the series stay in the report.
 func foldStacks(text string) string {
 	const shown = 4
 	if text != "" && !strings.HasSuffix(text, "\n") {
@@ -161,6 +162,8 @@ func foldStacks(text string) string {
 		var order []string
 		heads, count, margin := map[string]string{}, map[string]int{}, ""
 		all := stack.FindAllStringSubmatch(series, -1)
+		// Prefer low goroutine IDs, because the oldest goroutine of a host is the one that executes Run.
+		slices.SortFunc(all, func(a, b []string) int { return cmp.Or(len(a[2])-len(b[2]), cmp.Compare(a[2], b[2])) })
 		for _, m := range all {
 			margin = m[1]
 			calls := indent(briefCalls(frame.FindAllStringSubmatch(m[0], -1)), margin+"  ")

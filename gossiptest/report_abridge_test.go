@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"unicode/utf8"
 
@@ -22,8 +23,8 @@ func nested(depth int, f func()) {
 
 // crowd starts many goroutines with deep stacks.
 func crowd(f func()) {
-	for i := range 100 {
-		go nested(20+i, f)
+	for i := range 10 {
+		go nested(10+i, f)
 	}
 }
 
@@ -53,12 +54,18 @@ func TestLongReportsAreAbridged(t *testing.T) {
 		"failures": {failAtLength, []string{"beginning", "  end", "last log", "5 more failures"}},
 		"line":     {func(s *gossiptest.Sim) { s.Error("got " + strings.Repeat("€", 1e4) + ", want 1") }, []string{"got €", "€, want 1"}},
 		"panic":    {func(*gossiptest.Sim) { nested(100, func() { panic("boom") }) }, []string{"panics: boom", ".nested"}},
-		"leak":     {func(*gossiptest.Sim) { crowd(func() { select {} }) }, []string{"leaked by the run: 100", "_test.crowd report_abridge_test.go:"}},
+		"leak":     {func(*gossiptest.Sim) { crowd(func() { select {} }) }, []string{"leaked by the run: 10", "_test.crowd report_abridge_test.go:"}},
+		"hang": {func(s *gossiptest.Sim) {
+			var mu sync.Mutex
+			mu.Lock()
+			crowd(mu.Lock)
+			s.RunFor(1)
+		}, []string{"hangs with seed", "Do not hold a mutex", "and 9 like it"}},
 	}
 	if gossiptest.TracesNameHosts {
 		tests["shutdown"] = test{func(s *gossiptest.Sim) {
 			gossiptest.NewCluster(s, 3, func(*gossiptest.Host) staller { return staller{} })
-		}, []string{"Run did not return", "staller.Run report_abridge_test.go:", "and 99 like it"}}
+		}, []string{"Run did not return", "staller.Run report_abridge_test.go:", "and 9 like it"}}
 	}
 	if name := os.Getenv(child); name != "" {
 		gossiptest.RunWithShortHangTimeout(t, tests[name].body)

@@ -70,8 +70,8 @@ const (
 // all hosts have stopped, unless its package was passed to [Sim.AllowLeaks].
 //
 // A panic in body, in a function passed to At or Cleanup, or in an application's Run method is reported like any
-// other failure. A panic on any other goroutine ends the process; from Go 1.26 on, the stack trace shows the seed
-// and the host as labels.
+// other failure. After [Sim.Machines], so is a panic on any goroutine of a host. A panic on any other goroutine ends
+// the process; from Go 1.26 on, the stack trace shows the seed and the host as labels.
 //
 // # Reproducible code
 //
@@ -154,6 +154,7 @@ func Failure(t *testing.T, n int, body func(s *Sim)) (report string) {
 	e := readSettings(t, n)
 	e.save = false
 	r := newRunner(t, e, body)
+	r.unabridged = true
 	r.fail = func(text string) { report += text }
 	r.runSeeds()
 	return report
