@@ -162,10 +162,15 @@ func (s *Sim) FailNow() {
 // recoverPanic turns a panic into a failure that ends the run. It must be called directly by defer.
 func (s *Sim) recoverPanic(who string) {
 	if v := recover(); v != nil {
-		text := fmt.Sprintf("%s panics: %v", who, v)
-		s.recordFailure(withoutNumbers(text), text+callers())
-		s.abort()
+		s.failByPanic(who, v)
 	}
+}
+
+// failByPanic records the caller's panic, whose value is v, and ends the run and the calling goroutine.
+func (s *Sim) failByPanic(who string, v any) {
+	text := fmt.Sprintf("%s panics: %v", who, v)
+	s.recordFailure(withoutNumbers(text), text+callers())
+	s.abort()
 }
 
 // callers formats the stack of the current panic without addresses or directories, so that the text is the same in

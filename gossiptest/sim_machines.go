@@ -1,12 +1,14 @@
 package gossiptest
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
+	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
 // MachineModel describes the machines of a simulation; see [Sim.Machines]. A zero field selects its default.
@@ -37,6 +39,8 @@ const (
 // goroutine that a library started on that host for the whole program is gone. Call applications through [Cluster.Ask],
 // because a direct call may wait forever for a killed goroutine.
 //
+// A panic on any goroutine of a host fails the run with the usual report, instead of ending the test binary.
+//
 // [fault.Pause] suspends all goroutines of a host, which keep their locks. [fault.Clock] also sets the wall clock of
 // package time. As on a real machine, it affects neither timers nor monotonic readings, so call Round(0) on a time.Time
 // that hosts exchange through memory. [fault.Drift] affects only [Host.Clock].
@@ -52,6 +56,7 @@ func (s *Sim) Machines(m MachineModel) {
 	case !seeded.Enabled():
 		s.Fatal("Sim.Machines: " + seeded.Missing)
 	}
+	seeded.OnPanic(func(v any) { s.failByPanic("a goroutine of "+cmp.Or(hostOf(goroutines.Own()), "a host"), v) })
 	s.world.SetMachines(simhost.Machines{FileSystem: uint8(m.FileSystem)})
 }
 

@@ -12,7 +12,8 @@ var processChanges = map[string]change{
 		edits: []edit{after("mcall(park_m)", "; if gp.seededProcess != nil && seededCanStop(reason) { SeededCheck() }")},
 		add:   interruptCode,
 	},
-	"runtime/coro.go": {edits: []edit{after("func coroswitch(c *coro) {", " defer SeededCheck();")}},
+	"runtime/panic.go": {edits: []edit{before("preprintpanics(&p)", "seededPanic(e); ")}},
+	"runtime/coro.go":  {edits: []edit{after("func coroswitch(c *coro) {", " defer SeededCheck();")}},
 
 	// The function would otherwise belong to the process that cancels the context.
 	"context/context.go": {edits: []edit{before("a := &afterFuncCtx{",
@@ -75,6 +76,15 @@ type SeededProcess = struct {
 func SeededHasProcesses() bool {
 	b := getg().bubble
 	return b != nil && b.seeded.hasProcesses
+}
+
+// seededPanic passes a panic that a process has not recovered to the run, which exits the goroutine.
+func seededPanic(v any) {
+	if r, ok := Seeded().(interface{ Panicked(any) }); ok && getg().seededProcess != nil {
+		runningPanicDefers.Add(-1)
+		r.Panicked(v)
+		runningPanicDefers.Add(1)
+	}
 }
 
 // SeededEnter sets the owner of the calling goroutine, which then stops if the owner's process has stopped.

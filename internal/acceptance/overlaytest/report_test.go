@@ -70,6 +70,30 @@ func TestAtFindsALockGap(t *testing.T) {
 	}
 }
 
+func TestBackgroundPanicIsReported(t *testing.T) {
+	report := gossiptest.Failure(t, 1, func(s *gossiptest.Sim) {
+		s.Machines(gossiptest.MachineModel{})
+		gossiptest.NewCluster(s, 1, func(*gossiptest.Host) *seat {
+			a := new(seat)
+			for range 2 { // the second goroutine waits for the lock that the first leaves locked
+				go func() {
+					defer s.Log("deferred call")
+					a.mu.Lock()
+					time.Sleep(time.Second)
+					panic("damaged log")
+				}()
+			}
+			return a
+		})
+		s.RunFor(time.Minute)
+	})
+	for _, want := range []string{"a goroutine of n0 panics: damaged log", "deferred call", "replay: "} {
+		if strings.Count(report, want) != 1 || strings.Contains(report, "leaked") {
+			t.Errorf("want %q once, and no leak:\n%s", want, report)
+		}
+	}
+}
+
 func TestDifferentRunsWithoutSockets(t *testing.T) {
 	t.Setenv("GOSSIPTEST_STRICT", "0")
 	for _, tt := range []struct{ machines, strict, wantFailure bool }{

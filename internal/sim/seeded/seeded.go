@@ -30,7 +30,27 @@ func Enabled() bool {
 }
 
 // run is the state of a seeded bubble.
-type run struct{ disk Disk }
+type run struct {
+	disk    Disk
+	onPanic func(v any) // may be nil
+}
+
+// OnPanic makes a goroutine of a [Process] call f if it does not recover from a panic, for the rest of the caller's run.
+// If f returns instead of calling runtime.Goexit, the panic ends the program.
+func OnPanic(f func(v any)) {
+	if p, ok := patched(); ok {
+		if r, ok := p.SeededRun().(*run); ok {
+			r.onPanic = f
+		}
+	}
+}
+
+// Panicked is called by the patched runtime; see OnPanic.
+func (r *run) Panicked(v any) {
+	if r.onPanic != nil {
+		r.onPanic(v)
+	}
+}
 
 // Start makes scheduling and the runtime's randomness follow seed for the rest of the caller's synctest bubble. It
 // sets GOMAXPROCS to 1 until the caller calls stop at the end of the run.
