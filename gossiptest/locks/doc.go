@@ -32,7 +32,7 @@
 // One goroutine runs at a time, until it blocks, locks a mutex or calls runtime.Gosched. Seeds therefore explore
 // interleavings, and find a check and an update that should have been under one lock. Only goroutines that are
 // runnable in the same step interleave. Two network deliveries or two calls of Sim.At are separate steps, so start
-// competing calls together, for example with a sync.WaitGroup.
+// competing calls with Sim.Interleave.
 //
 // A run hangs if a goroutine spins on an atomic variable without runtime.Gosched, or waits for another goroutine in
 // a system call. A run may not repeat if the code:
@@ -41,6 +41,9 @@
 //   - depends on finalizers, runtime.GC, pipes, other processes or goroutines outside the run;
 //   - fills a package-level cache under a mutex, outside sync.Once, which affects the first run of a process;
 //   - uses the global source of math/rand or crypto/rand in parallel tests.
+//
+// If two runs of a seed differ, gossiptest.Run shows the first difference. In a test that uses sockets or
+// Sim.Machines, the difference is a warning, unless the test calls Sim.Strict.
 //
 // # Sockets
 //
@@ -65,15 +68,32 @@
 //   - UDP sockets do not exchange datagrams with Host.ListenPacket or Host.Send, receive no ICMP errors, and are not
 //     limited by fault.HostRate or fault.LinkRate.
 //
+// # Crashes and pauses
+//
+// After Sim.Machines, a crash kills the goroutines of a host, a pause suspends them, and fault.Clock sets the wall
+// clock of package time. See Sim.Machines for the effect on locks and other state that hosts share.
+//
 // # Power loss
 //
-// On Linux, every crash in a seeded run is a power failure, which keeps only what POSIX guarantees of Host.Dir.
-// Until a file is synced, a crash may lose a write or a truncation, cut it short, or keep only some of its 512-byte
-// sectors. Until a directory is synced, a crash may undo a creation, rename or removal in it; a rename stays atomic.
-// Nothing becomes durable with age, not even the files that the test writes.
+// With Sim.Machines, a crash keeps what was written to Host.Dir, but does not make it durable. A power loss may lose
+// a write that is not durable, cut it short, or keep only some of its 512-byte sectors. It may also undo a creation,
+// rename, removal or truncation; a rename stays atomic. MachineModel.FileSystem decides when a change becomes
+// durable. A failure report lists what was lost.
 //
-// A sync is File.Sync, fsync or fdatasync, and all writes to a file opened with O_SYNC or O_DSYNC are durable. Data
-// that only msync, syncfs or C code flushes may be lost. A sync takes up to 5 ms of virtual time, so a crash can
-// interrupt it. A sync after the crash returns nil, so take acknowledgments through Cluster.Ask. Each sync reads the
-// whole file, so keep files small.
+// A sync is File.Sync, fsync, fdatasync, syncfs, syscall.Sync, or msync with MS_SYNC, which covers only its range. It
+// takes up to 5 ms of virtual time, and covers only the changes made before it began. A write through a descriptor
+// with O_SYNC or O_DSYNC is durable immediately. Files and directories have virtual modification times. There are
+// these limitations:
+//
+//   - Host.Dir requires Linux on amd64 or arm64.
+//   - Changes of permissions and times are never lost, nor are changes made by C code or other processes. The Sync
+//     function of golang.org/x/sys/unix is not seen.
+//   - Each directory is a file system of its own, so a rename into or out of it fails with EXDEV. RENAME_EXCHANGE,
+//     sendfile, splice and copy_file_range fail with EINVAL; io.Copy works.
+//   - Writes to mapped memory are found by comparison, so a sync reads all data in its range of a mapped file.
+//
+// Without Sim.Machines, every crash on Linux is a power loss that keeps only what POSIX guarantees. Only File.Sync,
+// fsync and fdatasync count as syncs, and all writes to a file that was once opened with O_SYNC or O_DSYNC are durable.
+// A sync after the crash returns nil, so take acknowledgments through Cluster.Ask. Each sync reads the whole file, so
+// keep files small.
 package main
