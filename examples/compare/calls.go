@@ -94,10 +94,8 @@ func repeat(goroutines, n int, op func()) time.Duration {
 
 // startPair starts a cluster of two nodes.
 func startPair() (from, to *grapevine.Node, stop func()) {
-	c := grapevine.Config{Cluster: "compare", Listen: "127.0.0.1:0"}
-	to = try(grapevine.Start(context.Background(), c))
-	c.Seeds = []string{to.Addr()}
-	from = try(grapevine.Start(context.Background(), c))
+	to = startNode(grapevine.Config{}, listenStream)
+	from = startNode(grapevine.Config{Seeds: []string{to.Addr()}}, listenStream)
 	return from, to, func() {
 		must(from.Close())
 		must(to.Close())

@@ -76,6 +76,7 @@ func measureEvents(f flags, s eventSystem) []figure {
 		_, wireAfter := loopback()
 		return float64(w.sent() - before), float64(wireAfter - wireBefore)
 	}
+	time.Sleep(f.settle) // Traffic left over from the joins would inflate the idle period, and so flatter the events.
 	idle, idleOnWire := period(func() {})
 	published := make(map[string]time.Time)
 	random := rand.NewChaCha8([32]byte{1})
@@ -119,7 +120,7 @@ type busNetwork struct {
 func startBus(n int, heard func([]byte)) eventNetwork {
 	w := &busNetwork{gossipNetwork: startGossip(n, func() {}, listenStream)}
 	for _, g := range w.nodes[1:] {
-		all := try(events.For(g).Subscribe(context.Background(), topic, nil))
+		all := try(events.For(g.Gossip).Subscribe(context.Background(), topic, nil))
 		w.subscribers.Go(func() {
 			for e := range all { // The loop ends when the node stops.
 				if payload, err := e.Value(); err == nil {
@@ -132,7 +133,7 @@ func startBus(n int, heard func([]byte)) eventNetwork {
 }
 
 func (w *busNetwork) publish(payload []byte) {
-	must(events.For(w.nodes[0]).Publish(context.Background(), topic, payload, nil))
+	must(events.For(w.nodes[0].Gossip).Publish(context.Background(), topic, payload, nil))
 }
 
 func (w *busNetwork) sent() (n uint64) {
@@ -190,9 +191,6 @@ func startSerf(n int, heard func([]byte), config func() *memberlist.Config) even
 		if node.NumNodes() != n {
 			log.Fatalf("a node knows %d of %d members", node.NumNodes(), n)
 		}
-	}
-	if n > few {
-		time.Sleep(15 * time.Second) // The news of the joins would compete with the events, and inflate the idle traffic.
 	}
 	return w
 }

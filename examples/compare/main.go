@@ -9,11 +9,17 @@
 //	go run . -workload prefix -infos 1000000  # the first read by prefix on one node
 //	go run . -workload event -nodes 32  # the latency and size of 100-byte events, beside serf
 //	go run . -workload calls            # calls and acknowledged writes, beside grpc-go, net/rpc and NATS
+//	go run . -workload reads            # GetInfo of present and missing keys, beside a map
+//	go run . -workload failure          # the time to detect a crashed and a silent node, beside memberlist
+//	go run . -workload memory -nodes 1000  # the heap of one node of a large cluster, beside memberlist
 //
 // The systems run in turn in one process, repeated -rounds times, so that background load on the machine affects
 // them all equally. The program logs the result of each run to standard error as soon as it has it. At the end, it
 // prints the median and range of each measurement to standard output, as a Markdown table. Set
 // GODEBUG=madvdontneed=0 to keep page faults out of the measurements: see the function touch.
+//
+// The idle, event and failure workloads mostly sleep. With -overlap, their runs proceed concurrently, each in its own
+// process and network namespace, which also keeps other traffic out of the counts. That requires Linux, unshare and ip.
 package main
 
 import (
@@ -24,6 +30,7 @@ import (
 	"os"
 	"runtime/pprof"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -40,35 +47,49 @@ type flags struct {
 	events   int
 	calls    int
 	interval time.Duration
+	settle   time.Duration
+	window   time.Duration
+	overlap  time.Duration
+	raw      bool
 }
 
 func main() {
 	log.SetFlags(0)
 	log.SetPrefix("compare: ")
 	var f flags
-	flag.StringVar(&f.workload, "workload", "burst", "burst, paced, one, idle, join, prefix, event or calls")
+	flag.StringVar(&f.workload, "workload", "burst", "burst, paced, one, idle, join, prefix, event, calls, reads, failure or memory")
 	flag.StringVar(&f.systems, "systems", "", "comma-separated `names` of the systems to run (default all): "+
-		names(runsOf(flags{workload: "burst"}))+"; for the event workload: "+names(runsOf(flags{workload: "event"})))
+		names(runsOf(flags{workload: "burst"}))+"; for the other workloads, an unknown name lists the choices")
 	flag.IntVar(&f.events, "events", 50, "number of events for the event workload")
 	flag.DurationVar(&f.interval, "interval", 500*time.Millisecond, "time between two events")
 	flag.IntVar(&f.calls, "calls", 2000, "number of sequential calls; concurrent callers make ten times as many")
 	flag.IntVar(&f.nodes, "nodes", 16, "number of nodes")
-	flag.IntVar(&f.infos, "infos", 10_000, "number of entries for the burst, join and prefix workloads")
+	flag.IntVar(&f.infos, "infos", 10_000, "number of entries for the burst, join, prefix and reads workloads")
 	flag.IntVar(&f.rounds, "rounds", 3, "number of times to run each system")
 	flag.StringVar(&f.values, "values", "random", "contents of the 256-byte values: random, text or zeros")
 	flag.DurationVar(&f.wait, "wait", 0, "how long the burst and paced workloads wait for deliveries after the last write (default 50µs per delivery, and at least 10s)")
-	flag.StringVar(&f.hold, "hold", "", "internal to the join workload: run a populated cluster of this `system` until standard input is closed")
+	flag.StringVar(&f.hold, "hold", "", "internal to the join and failure workloads: run nodes of this `system` until standard input is closed")
+	flag.DurationVar(&f.settle, "settle", 40*time.Second, "how long the idle, event and failure workloads leave a cluster alone before they measure")
+	flag.DurationVar(&f.window, "window", idleWindow, "how long the idle workload measures")
+	flag.DurationVar(&f.overlap, "overlap", 0, "start the runs this far apart, each in its own process and network namespace (default: in turn, in this process)")
+	flag.BoolVar(&f.raw, "raw", false, "internal to -overlap: run one system once, and print one figure per line")
 	profile := flag.String("cpuprofile", "", "write a CPU profile to this `file`")
 	flag.Parse()
+	if f.calls < 1 {
+		log.Fatal("-calls must be at least 1")
+	}
 	if *profile != "" {
 		must(pprof.StartCPUProfile(try(os.Create(*profile))))
 		defer pprof.StopCPUProfile()
 	}
-	if f.hold != "" {
+	switch {
+	case f.hold == "":
+		run(f, os.Stdout)
+	case f.workload == "failure":
+		holdVictim(f.hold, flag.Arg(0), flag.Arg(1))
+	default:
 		hold(f)
-		return
 	}
-	run(f, os.Stdout)
 }
 
 // must exits the program if err is not nil.
@@ -91,26 +112,52 @@ type systemRun struct {
 
 // runsOf returns a run for each system that the workload of f applies to.
 func runsOf(f flags) (all []systemRun) {
-	if f.workload == "event" {
+	switch f.workload {
+	case "event":
 		for _, s := range eventSystems {
 			all = append(all, systemRun{s.name, func() []figure { return measureEvents(f, s) }})
 		}
-		return all
-	}
-	if f.workload == "calls" {
+	case "calls":
 		for _, s := range callSystems {
 			all = append(all, systemRun{s.name, func() []figure { return measureCalls(f, s) }})
 		}
-		return all
-	}
-	work, ok := workloads[f.workload]
-	if !ok {
-		log.Fatalf("unknown workload %q", f.workload)
-	}
-	for _, s := range systems {
-		all = append(all, systemRun{s.name, func() []figure { return work(f, s) }})
+	case "reads":
+		for _, s := range readSystems {
+			all = append(all, systemRun{s.name, func() []figure { return measureReads(f, s) }})
+		}
+	case "failure":
+		for _, s := range detectors {
+			all = append(all, systemRun{s.name, func() []figure { return measureFailures(f, s) }})
+		}
+	case "memory":
+		for _, s := range phantomSystems {
+			all = append(all, systemRun{s.name, func() []figure { return measureMemory(f, s) }})
+		}
+	default:
+		work, ok := workloads[f.workload]
+		if !ok {
+			log.Fatalf("unknown workload %q", f.workload)
+		}
+		for _, s := range systems {
+			all = append(all, systemRun{s.name, func() []figure { return work(f, s) }})
+		}
 	}
 	return all
+}
+
+// schedule returns the runs of each round. With -overlap, it starts them all, and their measure functions only wait.
+func schedule(f flags, chosen []systemRun) (rounds [][]systemRun) {
+	for range f.rounds {
+		runs := slices.Clone(chosen)
+		if f.overlap > 0 {
+			for i, s := range runs {
+				runs[i].measure = startIsolated(s.name)
+				time.Sleep(f.overlap)
+			}
+		}
+		rounds = append(rounds, runs)
+	}
+	return rounds
 }
 
 func run(f flags, out io.Writer) {
@@ -126,10 +173,14 @@ func run(f flags, out io.Writer) {
 			chosen = append(chosen, all[i])
 		}
 	}
+	if f.raw {
+		printRaw(out, chosen[0].measure())
+		return
+	}
 	results := make(map[string]map[string][]float64) // Indexed by system name, then by figure name.
 	var figures []string
-	for round := range f.rounds {
-		for _, s := range chosen {
+	for round, runs := range schedule(f, chosen) {
+		for _, s := range runs {
 			log.SetPrefix("compare: " + s.name + ": ")
 			if results[s.name] == nil {
 				results[s.name] = make(map[string][]float64)
@@ -147,7 +198,7 @@ func run(f flags, out io.Writer) {
 			}
 		}
 	}
-	fmt.Fprintf(out, "| %s, %d nodes, %s values | %s |\n|%s\n", f.workload, f.nodes, f.values, strings.Join(figures, " | "), strings.Repeat("---|", len(figures)+1))
+	fmt.Fprintf(out, "| %s | %s |\n|%s\n", title(f), strings.Join(figures, " | "), strings.Repeat("---|", len(figures)+1))
 	for _, s := range chosen {
 		fmt.Fprintf(out, "| %s |", s.name)
 		for _, name := range figures {
@@ -155,6 +206,17 @@ func run(f flags, out io.Writer) {
 		}
 		fmt.Fprintln(out)
 	}
+}
+
+// title describes the workload, for the first cell of its table.
+func title(f flags) string {
+	switch f.workload {
+	case "calls", "reads":
+		return f.workload
+	case "failure", "memory":
+		return fmt.Sprintf("%s, %d nodes", f.workload, f.nodes)
+	}
+	return fmt.Sprintf("%s, %d nodes, %s values", f.workload, f.nodes, f.values)
 }
 
 func names(runs []systemRun) string {
@@ -170,5 +232,10 @@ func summary(values []float64) string {
 		return "–"
 	}
 	slices.Sort(values)
-	return fmt.Sprintf("%.3g (%.3g–%.3g)", values[len(values)/2], values[0], values[len(values)-1])
+	return fmt.Sprintf("%s (%s–%s)", rounded(values[len(values)/2]), rounded(values[0]), rounded(values[len(values)-1]))
+}
+
+// rounded formats v with three significant digits and no exponent.
+func rounded(v float64) string {
+	return strconv.FormatFloat(try(strconv.ParseFloat(fmt.Sprintf("%.3g", v), 64)), 'f', -1, 64)
 }

@@ -3,11 +3,52 @@ package main
 import (
 	"bytes"
 	"log"
+	"maps"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 )
+
+// TestMain lets the workloads run the test binary as their child process.
+func TestMain(m *testing.M) {
+	if len(os.Args) > 1 && os.Args[1] == "-hold" {
+		main()
+		return
+	}
+	m.Run()
+}
+
+// TestFigures runs small workloads, which exit if a response or a member list is wrong, and counts their figures.
+func TestFigures(t *testing.T) {
+	for _, test := range []struct {
+		flags flags
+		want  map[string]int // The number of figures of each system to run.
+		slow  bool
+	}{
+		{flags: flags{workload: "calls", calls: 20, values: "random"},
+			want: map[string]int{"grapevine": 3, "grpc-go": 3, "net/rpc": 3, "NATS": 3, "grapevine Put with Replicas": 2}},
+		{flags: flags{workload: "reads", infos: 10}, want: map[string]int{"grapevine": 2, "map with a lock": 2}},
+		{flags: flags{workload: "memory", nodes: 20}, want: map[string]int{"grapevine": 2, "memberlist": 2}},
+		{flags: flags{workload: "failure", nodes: 4, settle: time.Second}, want: map[string]int{"grapevine": 4, "memberlist": 2}, slow: true},
+	} {
+		t.Run(test.flags.workload, func(t *testing.T) {
+			if test.slow && os.Getenv("GRAPEVINE_FULL") == "" {
+				t.Skip("waits for real timeouts; set GRAPEVINE_FULL=1")
+			}
+			got := make(map[string]int)
+			for _, s := range runsOf(test.flags) {
+				if test.want[s.name] > 0 {
+					got[s.name] = len(s.measure())
+				}
+			}
+			if !maps.Equal(got, test.want) {
+				t.Errorf("got %v figures, want %v", got, test.want)
+			}
+		})
+	}
+}
 
 // TestBurst checks that each system delivers a few values to two other nodes. It allows memberlist to lose some, as
 // it does on a busy machine.

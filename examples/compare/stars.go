@@ -26,8 +26,10 @@ type star struct {
 	work   sync.WaitGroup
 }
 
-func (s *star) write(key string, value []byte) {
-	b := append(append([]byte(key), 0), value...)
+func (s *star) write(key string, value []byte) { s.send(append(append([]byte(key), 0), value...)) }
+
+// send queues b for every node.
+func (s *star) send(b []byte) {
 	for _, q := range s.queues {
 		q <- b
 	}
@@ -61,6 +63,24 @@ func (s *star) add(send func([]byte) error, flush func() error) {
 }
 
 func startTCPStar(n int, heard func()) network {
+	return connectStar(n, func(s *star, r *bufio.Reader) {
+		held := make(map[string][]byte)
+		for {
+			size, err := binary.ReadUvarint(r)
+			if err != nil {
+				return
+			}
+			b := make([]byte, size)
+			if _, err := io.ReadFull(r, b); err != nil {
+				return
+			}
+			s.keep(held, b, heard)
+		}
+	})
+}
+
+// connectStar connects n-1 nodes to a hub over TCP. Each node runs receive on its stream of length-prefixed messages.
+func connectStar(n int, receive func(*star, *bufio.Reader)) *star {
 	l := try(net.Listen("tcp", "127.0.0.1:0"))
 	s := &star{}
 	conns := []io.Closer{l}
@@ -79,21 +99,7 @@ func startTCPStar(n int, heard func()) network {
 			_, err := w.Write(b)
 			return err
 		}, w.Flush)
-		s.work.Go(func() {
-			held := make(map[string][]byte)
-			r := bufio.NewReaderSize(from, 32<<10)
-			for {
-				size, err := binary.ReadUvarint(r)
-				if err != nil {
-					return
-				}
-				b := make([]byte, size)
-				if _, err := io.ReadFull(r, b); err != nil {
-					return
-				}
-				s.keep(held, b, heard)
-			}
-		})
+		s.work.Go(func() { receive(s, bufio.NewReaderSize(from, 32<<10)) })
 	}
 	return s
 }

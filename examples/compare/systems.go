@@ -6,20 +6,22 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log"
+	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
 
+	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/resolver"
-	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
-	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-const prefix = "measured"
+const (
+	cluster = "compare"
+	prefix  = "measured"
+)
 
 // A system is one way to distribute the first node's writes to all other nodes.
 type system struct {
@@ -43,58 +45,53 @@ var systems = []system{
 	{"memberlist", startMemberlist},
 	{"star of TCP streams", startTCPStar},
 	{"star of gRPC streams", startGRPCStar},
+	{"minimal replica", startReplicas},
 }
 
-func listenStream() transport.Transport { return try(streamtransport.Listen("127.0.0.1:0", nil)) }
-func listenGRPC() transport.Transport   { return try(grpctransport.Listen("127.0.0.1:0", nil)) }
+// A listenFunc chooses the transport of a node.
+type listenFunc func(*grapevine.Config)
+
+func listenStream(c *grapevine.Config) { c.Listen = "127.0.0.1:0" }
+func listenGRPC(c *grapevine.Config)   { c.Transport = try(grpctransport.Listen("127.0.0.1:0", nil)) }
 
 // few is the largest cluster size at which nodes keep all the links that they open while joining. In larger
 // clusters they close some of them later, and the benchmark has to wait for that.
 const few = 4
 
-type gossipNetwork struct {
-	nodes []*gossip.Gossip
-	addrs []transport.Addr
-	stops []func() error
+// afterJoins waits until the joins of n nodes no longer compete with a workload. Grapevine closes surplus links for up
+// to five seconds after the last join, and memberlist retransmits the news of the joins.
+func afterJoins(n int) {
+	if n > few {
+		time.Sleep(7 * time.Second)
+	}
 }
 
-func startGossip(n int, heard func(), listen func() transport.Transport) *gossipNetwork {
+type gossipNetwork struct {
+	nodes []*grapevine.Node
+	addrs []string
+}
+
+func startGossip(n int, heard func(), listen listenFunc) *gossipNetwork {
 	w := &gossipNetwork{}
-	var seeds []transport.Addr
-	var known atomic.Int64
-	all := make(chan struct{})
 	for i := range n {
-		t := listen()
-		if i < 3 {
-			seeds = append(seeds, t.Addr())
-		}
-		g := startNode(i, t, seeds)
+		g := startNode(grapevine.Config{Name: fmt.Sprint("n", i), Seeds: w.addrs[:min(i, 3)]}, listen)
 		if i > 0 {
 			try(g.RegisterCallback(gossip.MakePrefixPattern(prefix), func(string, []byte) { heard() }))
 		}
-		try(g.RegisterCallback(gossip.MakePrefixPattern(gossip.KeyNodeIDPrefix), func(string, []byte) {
-			if known.Add(1) == int64(n*n) {
-				close(all)
-			}
-		}))
-		w.nodes, w.addrs = append(w.nodes, g), append(w.addrs, t.Addr())
-		w.stops = append(w.stops, g.Start(context.Background()))
+		w.nodes, w.addrs = append(w.nodes, g), append(w.addrs, g.Addr())
 	}
-	select {
-	case <-all:
-	case <-time.After(time.Minute):
-		log.Fatal("the nodes did not discover each other within a minute")
+	for _, g := range w.nodes {
+		waitFor("the nodes to discover each other", func() bool { return len(g.Members()) == n })
 	}
-	if n > few {
-		time.Sleep(7 * time.Second) // Nodes close surplus links for up to five seconds after the last join.
-	}
+	afterJoins(n)
 	return w
 }
 
-func startNode(i int, t transport.Transport, seeds []transport.Addr) *gossip.Gossip {
-	return try(gossip.New(gossip.Config{
-		ClusterID: "compare", NodeID: gossip.NodeID(i + 1), Transport: t, Resolvers: []resolver.Resolver{resolver.Static(seeds...)},
-	}))
+// startNode starts a node that logs nothing, and returns once it has joined its seeds.
+func startNode(c grapevine.Config, listen listenFunc) *grapevine.Node {
+	c.Cluster, c.Logger = cluster, slog.New(slog.DiscardHandler)
+	listen(&c)
+	return try(grapevine.Start(context.Background(), c))
 }
 
 func (w *gossipNetwork) write(key string, value []byte) {
@@ -114,9 +111,20 @@ func (w *gossipNetwork) copies() (n uint64) {
 }
 
 func (w *gossipNetwork) stop() {
-	for _, stop := range w.stops {
-		must(stop())
+	var stops []func()
+	for _, g := range w.nodes {
+		stops = append(stops, func() { must(g.Close()) })
 	}
+	stopAll(stops)
+}
+
+// stopAll stops nodes concurrently, so that the cluster does not repair its links after each departure.
+func stopAll(stops []func()) {
+	var wg sync.WaitGroup
+	for _, stop := range stops {
+		wg.Go(stop)
+	}
+	wg.Wait()
 }
 
 // memberNetwork is a cluster of hashicorp/memberlist nodes. Each node adds every new value to memberlist's
@@ -154,18 +162,11 @@ func startMemberlist(n int, heard func()) network {
 	for _, m := range w.nodes[1:] {
 		try(m.list.Join([]string{w.nodes[0].list.LocalNode().Address()}))
 	}
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		whole := true
-		for _, m := range w.nodes {
-			whole = whole && m.list.NumMembers() == n
-		}
-		if whole {
-			return w
-		}
-		if time.Now().After(deadline) {
-			log.Fatal("the nodes did not discover each other within a minute")
-		}
+	for _, m := range w.nodes {
+		waitFor("the nodes to discover each other", func() bool { return m.list.NumMembers() == n })
 	}
+	afterJoins(n)
+	return w
 }
 
 // broadcast is an encoded entry: the key, a zero byte, and the value.

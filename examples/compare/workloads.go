@@ -19,7 +19,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine"
 )
 
 type figure struct {
@@ -73,6 +73,15 @@ func touch(infos int) {
 	}
 	runtime.KeepAlive(pieces)
 	runtime.GC()
+}
+
+// waitFor polls done until it returns true, and exits the program if that takes more than two minutes.
+func waitFor(what string, done func() bool) {
+	for deadline := time.Now().Add(2 * time.Minute); !done(); time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			log.Fatal("timed out waiting for ", what)
+		}
+	}
 }
 
 type counter struct{ n atomic.Int64 }
@@ -185,21 +194,23 @@ func one(f flags, s system) []figure {
 	return []figure{{"median, ms", ms(times[len(times)/2])}, {"slowest of 50, ms", ms(times[len(times)-1])}}
 }
 
+// idleWindow is the default duration of the idle measurement. It covers two periods of a quiet Grapevine cluster's
+// traffic, and about one of memberlist's state exchanges, which are 45 s apart with 100 nodes.
+const idleWindow = 47 * time.Second
+
+// idle measures the traffic, CPU time and memory of a settled cluster in which nothing is written.
 func idle(f flags, s system) []figure {
 	memory := func() float64 {
-		runtime.GC()
-		runtime.GC()
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
+		m := liveMemory()
 		return float64(m.HeapAlloc + m.StackInuse)
 	}
 	before, goroutines := memory(), runtime.NumGoroutine()
 	w := s.start(f.nodes, func() {})
 	defer w.stop()
-	time.Sleep(2 * time.Second)
+	time.Sleep(f.settle)
 	packets, size := loopback()
 	used, wrote, begin := cpu(), written(), time.Now()
-	time.Sleep(30 * time.Second) // This covers two of memberlist's periodic state exchanges.
+	time.Sleep(f.window)
 	took := time.Since(begin).Seconds()
 	packetsAfter, sizeAfter := loopback()
 	n := float64(f.nodes)
@@ -255,10 +266,7 @@ func hold(f flags) {
 	must(w.nodes[0].Sync(context.Background())) // Wait until the queued writes have been applied.
 	c.wait(int64(f.infos*(f.nodes-1)), math.MaxInt64)
 	runtime.GC() // Collect now, so that the garbage from the writes does not slow down the join.
-	for _, a := range w.addrs {
-		fmt.Print(string(try(a.MarshalText())), " ")
-	}
-	fmt.Println()
+	fmt.Println(strings.Join(w.addrs, " "))
 	_, _ = io.Copy(io.Discard, os.Stdin)
 	w.stop()
 }
@@ -281,15 +289,10 @@ func join(f flags, s system) []figure {
 	defer child.Wait()
 	defer in.Close()
 	line := try(bufio.NewReader(out).ReadString('\n'))
-	var seeds []transport.Addr
-	for text := range strings.FieldsSeq(line) {
-		seeds = append(seeds, try(transport.ParseAddr(text)))
-	}
-	return joined(f, listen, seeds)
+	return joined(f, listen, strings.Fields(line))
 }
 
-func joined(f flags, listen func() transport.Transport, seeds []transport.Addr) []figure {
-	g := startNode(999, listen(), seeds)
+func joined(f flags, listen listenFunc, seeds []string) []figure {
 	touch(f.infos)
 	memory := func() uint64 {
 		var m runtime.MemStats
@@ -311,8 +314,15 @@ func joined(f flags, listen func() transport.Transport, seeds []transport.Addr) 
 	}()
 	defer close(ended)
 	used, begin := cpu(), time.Now()
-	stop := g.Start(context.Background())
-	defer func() { must(stop()) }()
+	// Start returns only when the node has the entries, so follow its progress from Setup on.
+	created, started := make(chan *grapevine.Node, 1), make(chan *grapevine.Node, 1)
+	setup := func(n *grapevine.Node) error {
+		created <- n
+		return nil
+	}
+	go func() { started <- startNode(grapevine.Config{Seeds: seeds, Setup: setup}, listen) }()
+	defer func() { must((<-started).Close()) }()
+	g := <-created
 	var first time.Duration // Time spent finding the cluster, before the first entries arrived.
 	for s := g.Stats(); s.InfosTaken < uint64(f.infos); s = g.Stats() {
 		if first == 0 && s.InfosTaken > uint64(f.nodes) {
