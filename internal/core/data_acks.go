@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/backoff"
@@ -74,10 +75,9 @@ func (r *replicas) advance(w *replication) bool {
 	}
 	var open []*link // links to the peers that may still confirm the write
 	for _, l := range r.links.all {
-		h, t := l.acks.confirmed, w.target
-		switch {
+		switch t := w.target; {
 		case !l.canConfirm() || slices.Contains(w.holders, l.Node):
-		case t.NodeID != 0 && h.NodeID == t.NodeID && h.Incarnation == t.Incarnation && h.Seq >= t.Seq && t.Seq > l.acks.after:
+		case t.NodeID != 0 && l.acks.progress(t) >= t.Seq && t.Seq > l.acks.after:
 			w.holders = append(w.holders, l.Node)
 		default:
 			open = append(open, l)
@@ -95,10 +95,58 @@ func (r *replicas) advance(w *replication) bool {
 				r.at = min(r.at, l.acks.askAt)
 			}
 		}
+		r.expedite(open, w.cmd.Replicas-reply.Peers, w.target)
 		return false
 	}
 	r.out.Replies = append(r.out.Replies, reply)
 	return true
+}
+
+// expedite exempts the requests on n of the given links from pacing, which would hold a sequential writer to one write
+// per Timers.Pace. It reorders links.
+//
+// It picks the peers that have confirmed the most, because they respond fastest. The others still get paced requests,
+// so one of them takes over if a chosen peer slows down or fails.
+func (r *replicas) expedite(links []*link, n int, target wire.Mark) {
+	slices.SortStableFunc(links, func(a, b *link) int { return cmp.Compare(b.acks.progress(target), a.acks.progress(target)) })
+	for i, l := range links {
+		if i < n || !l.acks.asked { // a peer that is not being asked has just responded that it lacks the write
+			r.supply(l, target)
+		}
+		if i < n && l.acks.asked && !l.acks.expedited {
+			l.acks.expedited = true
+			r.links.wake(l)
+		}
+	}
+}
+
+// maxSupplied is the maximum number of writes that replicas.supply sends. It keeps a burst from being sent twice.
+const maxSupplied = 128
+
+// supply sends the writes up to target directly to the peer of l, and asks it again. The broadcast tree may reach the
+// peer only through other nodes, which pace their frames. The writes count as a repair, so the tree does not change.
+func (r *replicas) supply(l *link, target wire.Mark) {
+	o := r.trees.self
+	if o == nil || o.ID.Node != target.NodeID || o.ID.Incarnation != target.Incarnation {
+		return
+	}
+	p := l.of(o)
+	has := max(p.known, l.acks.progress(target))
+	if p.is(inPushes) || has >= min(target.Seq, o.Covered) || o.Covered-has > maxSupplied {
+		return
+	}
+	p.raiseKnown(has)
+	r.trees.push(l, o, true)
+	if !l.acks.asked {
+		l.acks.askAt = 0
+		r.ask(l, target)
+	}
+}
+
+// hasUrgentAck reports whether l has queued an expedited request for an acknowledgment, or a response. Neither needs
+// pacing, because a link has one request outstanding in each direction.
+func (l *link) hasUrgentAck() bool {
+	return slices.ContainsFunc(l.out.pings, func(p wire.Ping) bool { return p.Holds.NodeID != 0 && (!p.Ask || l.acks.expedited) })
 }
 
 // canConfirm reports whether the peer of l answers requests for acknowledgments.
@@ -130,7 +178,7 @@ func (r *replicas) pingIn(l *link, p *wire.Ping) {
 		}
 		l.acks.confirmed, l.acks.after = p.Holds, p.HoldsAfter
 		l.drain.isFull = p.Full
-		l.acks.asked, l.acks.askAt = false, r.now.Mono+l.acks.backoff
+		l.acks.asked, l.acks.expedited, l.acks.askAt = false, false, r.now.Mono+l.acks.backoff
 		return
 	}
 	answer := wire.Ping{Holds: wire.Mark{NodeID: p.Holds.NodeID, Incarnation: p.Holds.Incarnation}, Full: r.relay.isFull()}
@@ -147,6 +195,15 @@ type ackState struct {
 	confirmed wire.Mark // the origin and sequence number in the peer's last response
 	after     uint64    // that response does not cover the writes up to this sequence number
 	asked     bool      // a request is outstanding
+	expedited bool      // that request is exempt from pacing
 	askAt     int64     // monotonic time before which no further request is sent
 	backoff   int64     // delay between a response and the next request; doubles while the peer makes no progress
+}
+
+// progress returns the sequence number in the peer's last response, or 0 if it was not about the origin of target.
+func (a *ackState) progress(target wire.Mark) uint64 {
+	if a.confirmed.NodeID != target.NodeID || a.confirmed.Incarnation != target.Incarnation {
+		return 0
+	}
+	return a.confirmed.Seq
 }

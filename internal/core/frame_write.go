@@ -48,6 +48,7 @@ type frameBuilder struct {
 	b           []byte
 	entries     int             // number of entries and superseded-write markers written
 	full        bool            // more data is waiting, so the next frame follows without delay
+	unpaced     bool            // the frame is exempt from the rate limit
 	numbered    bool            // the frame belongs to a multi-frame range and needs a sequence number
 	mayFragment bool            // the frame may be sent in fragments
 	reserved    int             // bytes set aside for keys that were written again later; see frameBuilder.reserve
@@ -171,6 +172,9 @@ func (w *writer) pace() int64 {
 //
 // The limit never delays a frame past the link's ping interval, which the peer may have shortened.
 func (w *writer) paceAllowsAt(l *link) int64 {
+	if l.hasUrgentAck() {
+		return l.out.lastSent
+	}
 	return min(l.out.tat-(burst-1)*w.pace(), l.out.lastSent+w.pingInterval(l))
 }
 
@@ -191,7 +195,7 @@ func (w *writer) flush(l *link) {
 	if l.out.busy || l.phase == closing || !w.state.maySend() || l.Up && l.out.hello == nil && w.now.Mono < w.sendsAt(l) {
 		return
 	}
-	f := frameBuilder{w: w, l: l, limit: w.frameLimit(l), b: w.scratch[:0], origins: w.origins[:0]}
+	f := frameBuilder{w: w, l: l, limit: w.frameLimit(l), b: w.scratch[:0], origins: w.origins[:0], unpaced: l.hasUrgentAck()}
 	switch {
 	case l.phase == unary:
 		if !f.exchange() {
@@ -281,6 +285,9 @@ func (f *frameBuilder) send() {
 	}
 	if !f.full {
 		l.out.tat = max(l.out.tat, w.now.Mono) + w.pace()
+	}
+	if f.unpaced { // a series of such frames must not build up a debt that delays later writes
+		l.out.tat = min(l.out.tat, w.now.Mono+burst*w.pace())
 	}
 	if f.mayFragment && len(f.b) > w.fragmentSize(l) {
 		l.out.fragments.start(f.b)
