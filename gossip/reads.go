@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
 // GetInfo returns a copy of the value stored under key in the local replica. The error wraps [ErrNotFound] if the
@@ -25,7 +26,7 @@ func (g *Gossip) GetInfo(key string) ([]byte, error) {
 		return []byte(w.value), nil
 	}
 	rec := g.records.Get(key)
-	if !readindex.IsLive(rec, g.now().Mono) {
+	if rec == nil || rec.State != wire.Live || !readindex.IsLive(rec, g.now().Mono) { // most misses need not read the clock
 		return nil, notFound(key)
 	}
 	return []byte(rec.Value()), nil
@@ -64,7 +65,17 @@ func (g *Gossip) infoOf(h visibleInfo, now core.Now) Info {
 	return g.makeInfo(h.rec, now)
 }
 
-func notFound(key string) error { return fmt.Errorf("get info %s: %w", quoted(key), ErrNotFound) }
+func notFound(key string) error { return &notFoundError{key} }
+
+// A notFoundError formats its text on demand, because that costs ten times as much as the read, and most callers only
+// test for ErrNotFound.
+type notFoundError struct{ key string }
+
+func (e *notFoundError) Error() string {
+	return fmt.Sprintf("get info %s: %v", quoted(e.key), ErrNotFound)
+}
+
+func (e *notFoundError) Unwrap() error { return ErrNotFound }
 
 // Infos returns an iterator over the live entries whose keys start with prefix, in key order. It yields a snapshot
 // taken when iteration begins.
