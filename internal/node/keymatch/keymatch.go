@@ -9,6 +9,7 @@ import (
 	"regexp/syntax"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/grapevine-go/grapevine/internal/shrink"
 )
@@ -29,6 +30,10 @@ type Pattern struct {
 	form form
 	text string
 	expr *regexp.Regexp // nil unless form is expression
+
+	// starts lists prefixes, one of which a key needs in order to match expr. Testing them first saves running an
+	// expression such as "^(node|suspect):" on unrelated keys.
+	starts []string
 }
 
 // Exact returns the pattern that matches only key.
@@ -50,12 +55,35 @@ func Parse(expr string) (Pattern, error) {
 	if err != nil {
 		return Pattern{}, err
 	}
-	p := Pattern{form: expression, expr: re}
-	if parts := flatten(tree, nil); len(parts) > 1 && parts[0].Op == syntax.OpBeginText &&
-		parts[1].Op == syntax.OpLiteral && parts[1].Flags&syntax.FoldCase == 0 {
-		p.text = string(parts[1].Rune)
+	p := Pattern{form: expression, expr: re, starts: []string{""}}
+	if parts := flatten(tree, nil); len(parts) > 1 && parts[0].Op == syntax.OpBeginText {
+		if p.starts = startsOf(parts[1]); len(p.starts) == 1 {
+			p.text = p.starts[0]
+		}
 	}
 	return p, nil
+}
+
+// startsOf returns strings such that every match of re begins with one of them. They may be empty.
+func startsOf(re *syntax.Regexp) []string {
+	switch {
+	case isText(re):
+		return []string{string(re.Rune)}
+	case re.Op == syntax.OpConcat, re.Op == syntax.OpCapture:
+		return startsOf(re.Sub[0])
+	case re.Op == syntax.OpAlternate:
+		var starts []string
+		for _, sub := range re.Sub {
+			starts = append(starts, startsOf(sub)...)
+		}
+		return starts
+	}
+	return []string{""}
+}
+
+// isText reports whether re is a literal that matches only its own bytes. U+FFFD also matches invalid UTF-8.
+func isText(re *syntax.Regexp) bool {
+	return re.Op == syntax.OpLiteral && re.Flags&syntax.FoldCase == 0 && !slices.Contains(re.Rune, utf8.RuneError)
 }
 
 // LiteralPrefix returns a prefix that all matching keys share. The result complete is true if the prefix itself is
@@ -79,7 +107,12 @@ func (p *Pattern) Match(key string) bool {
 	case containing:
 		return strings.Contains(key, p.text)
 	}
-	return p.expr.MatchString(key)
+	for _, start := range p.starts {
+		if strings.HasPrefix(key, start) {
+			return p.expr.MatchString(key)
+		}
+	}
+	return false
 }
 
 // literal converts a regular expression to a Pattern if it is just a literal string, optionally anchored at either
@@ -106,7 +139,7 @@ func literal(tree *syntax.Regexp) (Pattern, bool) {
 	}
 	var text strings.Builder
 	for _, p := range parts {
-		if p.Op != syntax.OpLiteral || p.Flags&syntax.FoldCase != 0 {
+		if !isText(p) {
 			return Pattern{}, false
 		}
 		text.WriteString(string(p.Rune))

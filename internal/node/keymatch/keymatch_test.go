@@ -54,10 +54,26 @@ func TestPatternForms(t *testing.T) {
 	}
 }
 
+func TestUnrelatedKeysSkipTheExpression(t *testing.T) {
+	for _, expr := range []string{"^(?:node|suspect):", "^(service:a|node):", "^node:[0-9]+$"} {
+		p, err := Parse(expr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		p.expr = regexp.MustCompile("") // Match now reports whether it has run the expression
+		for key, want := range map[string]bool{"node:1": true, "": false, "name:1": false, "store:node:1": false} {
+			if got := p.Match(key); got != want {
+				t.Errorf("%q runs on %q: %t, want %t", expr, key, got, want)
+			}
+		}
+	}
+}
+
 func TestPatternMatchesAsRegexpDoes(t *testing.T) {
 	pieces := []string{"a", "b", "ab", ":", ".*", "(?s:.*)", "^", "$", `\A`, `\z`, "(a)", "(?:)",
-		"a?", "(?i:a)", "a|", `\n`, ".", "(?m:^)", "(?m:$)", ".*?"}
-	letters := []string{"a", "b", ":", "\n", "A", "é"}
+		"a?", "(?i:a)", "a|", `\n`, ".", "(?m:^)", "(?m:$)", ".*?",
+		"^(ab|b:)", "^(?:ab|a:|)", "^((b)a*|(?i:ab)|:+)", `^\x{FFFD}`}
+	letters := []string{"a", "b", ":", "\n", "A", "é", "\xff"}
 	rng := rand.New(rand.NewPCG(1, 2))
 	some := func(from []string, most int) string {
 		var s strings.Builder
