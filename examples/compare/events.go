@@ -188,9 +188,7 @@ func startSerf(n int, heard func([]byte), config func() *memberlist.Config) even
 		}
 	}
 	for _, node := range w.nodes {
-		if node.NumNodes() != n {
-			log.Fatalf("a node knows %d of %d members", node.NumNodes(), n)
-		}
+		waitFor("the nodes to discover each other", func() bool { return node.NumNodes() == n })
 	}
 	return w
 }
