@@ -255,9 +255,9 @@ type Limits struct {
 // expired entry blocks older versions for TombstoneTTL as well. All nodes should use the same TombstoneTTL; to
 // raise it, do a rolling restart.
 type Timers struct {
-	// Ping is the interval between heartbeats on an idle link. The link is closed if nothing arrives for three
-	// intervals. Two nodes with different values send at the shorter one, so Ping can be changed one node at a time,
-	// unless a peer runs release 3 or earlier. The default is 1 s.
+	// Ping is the interval between heartbeats on an idle link, unless Quiet applies. The link is closed if a heartbeat
+	// is two intervals late. Two nodes with different values send at the shorter one, so Ping can be changed one node at
+	// a time, unless a peer runs release 3 or earlier. The default is 1 s.
 	Ping time.Duration
 
 	// Advert is how long a small announcement of new entries may be delayed, so that it can share a frame with
@@ -287,7 +287,8 @@ type Timers struct {
 	// advance this node's hybrid logical clock. The default is 500 ms.
 	MaxSkew time.Duration
 
-	// Sentinel is the TTL of [KeySentinel], which is refreshed every half TTL. The default is 10 s.
+	// Sentinel is the TTL of [KeySentinel], which is refreshed every half TTL. The default is 10 s. With that value,
+	// and without KeepSentinel, a cluster whose links are quiet refreshes it about once per Quiet, and lengthens its TTL.
 	Sentinel time.Duration
 
 	// ClusterID is the TTL of [KeyClusterID], which is refreshed every half TTL. The default is 2 min.
@@ -300,6 +301,13 @@ type Timers struct {
 	// Shutdown is how long a stopping node waits for callbacks and plugins to return, and for peers to confirm its
 	// last writes. The default is 5 s.
 	Shutdown time.Duration
+
+	// Quiet is the longest time for which a link carries no frame. Once the membership has not changed for ten ping
+	// intervals, only a node's two neighbors on the ring exchange frequent heartbeats with it, and detect its failure as
+	// quickly as all of its peers would. Lower Quiet if a proxy or firewall closes idle connections sooner. A value below
+	// four times Ping keeps one heartbeat per Ping on every link of this node. The default and maximum is 25 times Ping,
+	// but at most 25 s.
+	Quiet time.Duration
 
 	// MaxTTL is the former name of TombstoneTTL. New returns an error if both are set and differ.
 	//
@@ -390,6 +398,8 @@ func (c Config) complete() (Config, error) {
 
 	t := &c.Timers
 	bad.fillDuration("Timers.Ping", &t.Ping, time.Second, time.Millisecond, day)
+	maxQuiet := time.Duration(core.MaxQuiet(int64(t.Ping)))
+	bad.fillDuration("Timers.Quiet", &t.Quiet, maxQuiet, 1, maxQuiet)
 	_, isManual := c.Clock.(clock.Manual)
 	isImmediate := isManual && t.Advert == 0 && t.Graft == 0 && t.Pace == 0
 	bad.fillDuration("Timers.Advert", &t.Advert, 20*time.Millisecond, time.Microsecond, time.Minute)
@@ -405,7 +415,7 @@ func (c Config) complete() (Config, error) {
 		time.Microsecond, 10*years)
 	t.MaxTTL = t.TombstoneTTL
 	bad.fillDuration("Timers.MaxSkew", &t.MaxSkew, 500*time.Millisecond, time.Microsecond, 10*years)
-	bad.fillDuration("Timers.Sentinel", &t.Sentinel, 10*time.Second, time.Millisecond, 10*years)
+	bad.fillDuration("Timers.Sentinel", &t.Sentinel, core.DefaultSentinelTTL, time.Millisecond, 10*years)
 	bad.fillDuration("Timers.ClusterID", &t.ClusterID, 2*time.Minute, time.Millisecond, 10*years)
 	bad.fillDuration("Timers.Dial", &t.Dial, defaultDial, time.Microsecond, 10*years)
 	bad.fillDuration("Timers.Shutdown", &t.Shutdown, 5*time.Second, time.Microsecond, 10*years)

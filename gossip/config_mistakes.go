@@ -44,6 +44,7 @@ func (g *Gossip) warnAboutMistakes(c *Config) {
 		{"Timers.Ping", t.Ping, time.Millisecond},
 		{"Timers.Advert", t.Advert, time.Microsecond},
 		{"Timers.Graft", t.Graft, time.Microsecond},
+		{"Timers.Quiet", t.Quiet, time.Millisecond},
 		{"Timers.Pace", t.Pace, time.Microsecond},
 		{"Timers.Resolve", t.Resolve, 100 * time.Microsecond},
 		{"Timers.TombstoneTTL", t.TombstoneTTL, time.Millisecond},

@@ -48,7 +48,9 @@ func (l *loop) handleEvent(e core.Event) {
 	case core.LinkDown:
 		l.linkDown(k, peer, e)
 		l.evictions.linkDown(k, peer, e)
-		l.g.callPort.linkDown(k)
+		if e.Offset >= int64(l.cfg.Timers.Ping) { // silence alone proves nothing, because the link may have been quiet
+			l.g.callPort.linkDown(k)
+		}
 	case core.DialFailed:
 		level := slog.LevelDebug
 		if outOfFiles(l.dials.err) || errors.Is(l.dials.err, transport.ErrUnauthorized) {
@@ -152,6 +154,9 @@ func (l *loop) handleEvent(e core.Event) {
 		}
 	case core.Suspecting:
 		l.memberLog.suspected(peer)
+	case core.QuietLinkCut:
+		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Peer: peer.logged(),
+			Text: "sending heartbeats on all links because an idle link was cut; if a proxy or firewall did that, lower Timers.Quiet"})
 	case core.Refuting:
 		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "refuted a suspicion that this node has failed", Peer: peer.logged()})
 		l.addressCheck.schedule(checkDelay) // a member that fails to dial this node suspects it

@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -22,7 +23,7 @@ import (
 func Listen(address string) (net.Listener, error) {
 	path, isUnix := strings.CutPrefix(address, "unix:")
 	if !isUnix {
-		l, err := net.Listen("tcp", address)
+		l, err := (&net.ListenConfig{KeepAlive: system.KeepAlive}).Listen(context.Background(), "tcp", address)
 		return l, system.SocketError(err)
 	}
 	if strings.HasPrefix(path, "@") { // an abstract socket has no file

@@ -201,7 +201,7 @@ func TestTombstoneSettings(t *testing.T) {
 	line := fmt.Sprintf(`{"key":"old","text":"x","written":%q}`, time.Now().Add(-2*time.Hour).Format(time.RFC3339))
 	p.want("Restored 1 old keys", "import", write(t, t.TempDir(), "backup", line))
 
-	for _, name := range []string{"--tombstone-ttl=-1h", "--tombstone-ttl=soon", "--max-tombstones=-1"} {
+	for _, name := range []string{"--tombstone-ttl=-1h", "--tombstone-ttl=soon", "--max-tombstones=-1", "--max-silence=-1s"} {
 		out, code := p.run("run", "--check", "--cluster=test", name)
 		if flag, _, _ := strings.Cut(name, "="); code != 78 || !strings.Contains(out, flag) {
 			t.Errorf("gossipd run %s: exit status %d, %q, want 78 and the flag", name, code, out)

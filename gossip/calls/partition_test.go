@@ -3,12 +3,17 @@ package calls_test
 import (
 	"context"
 	"fmt"
+	"slices"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // A partition that ends gossip links, but is too short for a member to fail, must not leave a caller with a connection
@@ -42,4 +47,58 @@ func TestIdleConnectionsOutliveShortPartition(t *testing.T) {
 			break
 		}
 	}
+}
+
+// The silence of a quiet gossip link is no sign of a dead path, so its loss must not end the calls to its peer.
+func TestCallOutlivesQuietLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, nil)
+		var dialed [6]recordingTransport
+		var caller *gossiptest.Node
+		for i := range dialed {
+			caller = gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: network, Configure: func(c *gossip.Config) {
+				dialed[i].Transport, c.Transport = c.Transport, &dialed[i]
+			}})
+			must(t, echo.Handle(calls.For(caller.Gossip), func(_ context.Context, _ calls.Caller, req string) (string, error) {
+				time.Sleep(100 * time.Millisecond)
+				return req, nil
+			}))
+		}
+		time.Sleep(50 * time.Second)
+		var links []transport.Link
+		for i := range dialed {
+			links = append(links, dialed[i].list()...)
+		}
+		must(t, echo.Query(t.Context(), calls.For(caller.Gossip), "", nil).Wait())
+		time.Sleep(3500 * time.Millisecond) // between two heartbeats of the call connections
+		time.AfterFunc(10*time.Millisecond, func() {
+			for _, l := range links {
+				l.Close()
+			}
+		})
+		must(t, echo.Query(t.Context(), calls.For(caller.Gossip), "", nil).Wait())
+	})
+}
+
+// A recordingTransport remembers the links that it has dialed.
+type recordingTransport struct {
+	transport.Transport
+	mu    sync.Mutex // guards links
+	links []transport.Link
+}
+
+func (r *recordingTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
+	l, err := r.Transport.Dial(ctx, to)
+	if err == nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.links = append(r.links, l)
+	}
+	return l, err
+}
+
+func (r *recordingTransport) list() []transport.Link {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.links)
 }

@@ -300,6 +300,7 @@ const (
 	Capability_CAPABILITY_ROUTES     Capability = 64 // the node understands Route
 	// The node supports the fields of Call from size to pong. Only the Hello of a call connection has this bit.
 	Capability_CAPABILITY_CALL_PARTS Capability = 128
+	Capability_CAPABILITY_QUIET      Capability = 256 // the node slows its heartbeats if both ends of a link set Ping.quiet
 )
 
 // Enum value maps for Capability.
@@ -314,6 +315,7 @@ var (
 		32:  "CAPABILITY_CALLS",
 		64:  "CAPABILITY_ROUTES",
 		128: "CAPABILITY_CALL_PARTS",
+		256: "CAPABILITY_QUIET",
 	}
 	Capability_value = map[string]int32{
 		"CAPABILITY_NONE":       0,
@@ -325,6 +327,7 @@ var (
 		"CAPABILITY_CALLS":      32,
 		"CAPABILITY_ROUTES":     64,
 		"CAPABILITY_CALL_PARTS": 128,
+		"CAPABILITY_QUIET":      256,
 	}
 )
 
@@ -2398,9 +2401,11 @@ type Ping struct {
 	HoldsAfter uint64 `protobuf:"varint,10,opt,name=holds_after,json=holdsAfter,proto3" json:"holds_after,omitempty"`
 	// The number of hops to the nearest ready node, up to 8, which means that no such node is within reach. If it is 0, a
 	// sender that has caught up or is full is ready itself, and any other sender knows no ready node.
-	HopsToReady   uint32 `protobuf:"varint,11,opt,name=hops_to_ready,json=hopsToReady,proto3" json:"hops_to_ready,omitempty"`
-	Stopping      bool   `protobuf:"varint,12,opt,name=stopping,proto3" json:"stopping,omitempty"` // the sender is shutting down, so writes must not be left with it alone
-	Full          bool   `protobuf:"varint,13,opt,name=full,proto3" json:"full,omitempty"`         // the sender is missing entries because it was at capacity
+	HopsToReady uint32 `protobuf:"varint,11,opt,name=hops_to_ready,json=hopsToReady,proto3" json:"hops_to_ready,omitempty"`
+	Stopping    bool   `protobuf:"varint,12,opt,name=stopping,proto3" json:"stopping,omitempty"` // the sender is shutting down, so writes must not be left with it alone
+	Full        bool   `protobuf:"varint,13,opt,name=full,proto3" json:"full,omitempty"`         // the sender is missing entries because it was at capacity
+	// The heartbeat interval that the sender offers for this link, in tenths of the ping interval. 0 withdraws the offer.
+	Quiet         uint64 `protobuf:"varint,14,opt,name=quiet,proto3" json:"quiet,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2524,6 +2529,13 @@ func (x *Ping) GetFull() bool {
 		return x.Full
 	}
 	return false
+}
+
+func (x *Ping) GetQuiet() uint64 {
+	if x != nil {
+		return x.Quiet
+	}
+	return 0
 }
 
 // Bye is the last frame on a link.
@@ -3380,7 +3392,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x10\n" +
 	"\x03seq\x18\x03 \x01(\x04R\x03seq\x12 \n" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12\x12\n" +
-	"\x04keep\x18\x05 \x01(\x03R\x04keep\"\xd2\x02\n" +
+	"\x04keep\x18\x05 \x01(\x03R\x04keep\"\xe8\x02\n" +
 	"\x04Ping\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\x06R\x06digest\x12\x12\n" +
 	"\x04wall\x18\x02 \x01(\x03R\x04wall\x12\x10\n" +
@@ -3396,7 +3408,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"holdsAfter\x12\"\n" +
 	"\rhops_to_ready\x18\v \x01(\rR\vhopsToReady\x12\x1a\n" +
 	"\bstopping\x18\f \x01(\bR\bstopping\x12\x12\n" +
-	"\x04full\x18\r \x01(\bR\x04full\"x\n" +
+	"\x04full\x18\r \x01(\bR\x04full\x12\x14\n" +
+	"\x05quiet\x18\x0e \x01(\x04R\x05quiet\"x\n" +
 	"\x03Bye\x124\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1c.grapevine.gossip.v1.RefusalR\x06reason\x12;\n" +
 	"\n" +
@@ -3513,7 +3526,7 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x06BARRED\x10\r\x12\f\n" +
 	"\bHUB_FULL\x10\x0e\x12\x0f\n" +
 	"\vNO_HANDLERS\x10\x0f\x12\f\n" +
-	"\bNO_ROUTE\x10\x10*\xe8\x01\n" +
+	"\bNO_ROUTE\x10\x10*\xff\x01\n" +
 	"\n" +
 	"Capability\x12\x13\n" +
 	"\x0fCAPABILITY_NONE\x10\x00\x12\x18\n" +
@@ -3524,7 +3537,8 @@ const file_gossip_gossippb_gossip_proto_rawDesc = "" +
 	"\x14CAPABILITY_DIAL_ONLY\x10\x10\x12\x14\n" +
 	"\x10CAPABILITY_CALLS\x10 \x12\x15\n" +
 	"\x11CAPABILITY_ROUTES\x10@\x12\x1a\n" +
-	"\x15CAPABILITY_CALL_PARTS\x10\x80\x01*\x82\x02\n" +
+	"\x15CAPABILITY_CALL_PARTS\x10\x80\x01\x12\x15\n" +
+	"\x10CAPABILITY_QUIET\x10\x80\x02*\x82\x02\n" +
 	"\bCallKind\x12\x12\n" +
 	"\x0eCALL_HEARTBEAT\x10\x00\x12\x10\n" +
 	"\fCALL_REQUEST\x10\x01\x12\x0f\n" +

@@ -1669,6 +1669,11 @@ func (m *Ping) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Quiet != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Quiet))
+		i--
+		dAtA[i] = 0x70
+	}
 	if m.Full {
 		i--
 		if m.Full {
@@ -3311,6 +3316,9 @@ func (m *Ping) SizeVT() (n int) {
 	}
 	if m.Full {
 		n += 2
+	}
+	if m.Quiet != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Quiet))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7986,6 +7994,25 @@ func (m *Ping) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Full = bool(v != 0)
+		case 14:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Quiet", wireType)
+			}
+			m.Quiet = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Quiet |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -24,6 +24,7 @@ func TestClusterRecoversFromCPUContention(t *testing.T) {
 		}
 		s := sim.New(sim.Options{
 			Nodes: nodes, Seed: seed, Latency: time.Millisecond, Processors: 1, OnEvent: count,
+			Timers: sim.Timers{Quiet: quietOff}, // links become quiet between the two periods that the test compares
 		})
 		busy := func(factor time.Duration) {
 			for i := range nodes {

@@ -170,6 +170,7 @@ var remarks = [...]string{
 	core.DialFailed: "dial failed", core.PeerRefused: "refused", core.PeerRefusedUs: "was refused",
 	core.PeerRedirected: "redirected", core.RedirectedUs: "was redirected", core.ClusterAdopted: "cluster adopted",
 	core.InfoRefused: "info refused", core.IncarnationRaised: "incarnation raised", core.DuplicateID: "duplicate ID", core.ClockAhead: "clock ahead",
+	core.QuietLinkCut:   "quiet link cut",
 	core.ClockCorrected: "clock corrected", core.NoSeeds: "no seeds", core.LimitHit: "limit hit", core.Suspecting: "suspecting", core.Refuting: "refuting",
 	core.EntryWithheld: "entry withheld", core.EntryUnavailable: "entry unavailable",
 }

@@ -105,6 +105,9 @@ type Timers struct {
 	// MaxSkew is how far in the future a received timestamp may be and still advance the node's hybrid logical
 	// clock. Zero means 500ms.
 	MaxSkew time.Duration
+	// Quiet is the longest time for which a link carries no frame, like gossip.Timers.Quiet. Zero means 25 times Ping, but
+	// at most 25s.
+	Quiet time.Duration
 
 	// MaxTTL is the former name of TombstoneTTL. It is used if TombstoneTTL is zero.
 	//
@@ -166,6 +169,8 @@ func (o Options) withDefaults() Options {
 	}
 	t := &o.Timers
 	t.Ping = min(durationOr("Timers.Ping", t.Ping, time.Second), day)
+	maxQuiet := time.Duration(core.MaxQuiet(int64(t.Ping)))
+	t.Quiet = min(durationOr("Timers.Quiet", t.Quiet, maxQuiet), maxQuiet)
 	t.Advert = min(durationOr("Timers.Advert", t.Advert, 20*time.Millisecond), time.Minute)
 	t.Graft = min(durationOr("Timers.Graft", t.Graft, 10*time.Millisecond), time.Minute)
 	t.Pace = min(durationOr("Timers.Pace", t.Pace, 10*time.Millisecond), time.Minute)
@@ -221,7 +226,7 @@ func (o *Options) config(i, startCount int) core.Config {
 		Resolvers: 1,
 		Limits:    limits,
 		Timers: core.Timers{
-			Ping: int64(t.Ping), Advert: int64(t.Advert), Graft: int64(t.Graft), Pace: int64(t.Pace),
+			Ping: int64(t.Ping), Advert: int64(t.Advert), Graft: int64(t.Graft), Pace: int64(t.Pace), Quiet: int64(t.Quiet),
 			Resolve: int64(t.Resolve), TombstoneTTL: int64(t.TombstoneTTL), MaxSkew: int64(t.MaxSkew),
 		},
 		DialOnly: o.dialOnly(i), MaxDialOnlyPeers: o.MaxDialOnlyPeers,

@@ -38,9 +38,9 @@ func TestTraceIsTheSameEverywhere(t *testing.T) {
 		opts Options
 		want uint64
 	}{
-		{"plain", Options{}, 0x7b5bb5d25ffa142d},
-		{"exponential", Options{Spread: Exponential, Jitter: 0.5, Loss: 0.1}, 0x67f252fea703fb6f},
-		{"log-normal", Options{Spread: LogNormal, Jitter: 0.5, Distance: zones, DatagramLoss: 0.1}, 0x3300c1df98ae254c},
+		{"plain", Options{}, 0xce6d34e059d35638},
+		{"exponential", Options{Spread: Exponential, Jitter: 0.5, Loss: 0.1}, 0x38bc2bcc73542efd},
+		{"log-normal", Options{Spread: LogNormal, Jitter: 0.5, Distance: zones, DatagramLoss: 0.1}, 0x60f0f6ab397b54cd},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

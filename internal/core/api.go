@@ -242,6 +242,7 @@ const (
 	RetentionExceeded // a peer may have brought back the deleted key in Text; see Core.warnIfResurrected
 	EntryWithheld     // the entry with the key in Text, written by Node, has Count bytes and exceeds the size limits
 	EntryUnavailable  // like EntryWithheld, but the limits allow the entry, and no member has supplied it
+	QuietLinkCut      // a quiet link to Node was lost although Node is reachable, so this node returns to ordinary heartbeats
 )
 
 // Event reports something that matters to operators. The driver logs or counts it.
@@ -253,7 +254,7 @@ type Event struct {
 	Refusal wire.Refusal
 	Text    string
 	Count   int
-	Offset  int64       // for ClockCorrected, the correction in nanoseconds
+	Offset  int64       // for ClockCorrected, the correction, and for LinkDown, how late the next frame was; in nanoseconds
 	Down    DownReason  // for LinkDown, why the link went down
 	Reason  wire.Reason // for a PeerRefused during the handshake, why the peer dialed
 	Origins int         // for PeerRefused and PeerRefusedUs, the value of Limits.Origins if that limit is the reason

@@ -135,6 +135,9 @@ func (l *Limits) allowSizes(key, value int) bool {
 type Timers struct {
 	// Ping is the heartbeat interval of an idle link. A link is closed after three intervals without a frame.
 	Ping int64
+	// Quiet is the longest time for which a quiet link carries no frame; see quietLinks. It must not exceed
+	// MaxQuiet(Ping). With less than four times Ping, no link is quiet.
+	Quiet int64
 	// Advert is the maximum time for which an announcement of new writes is delayed, so that it can share a frame
 	// with other data.
 	Advert int64
@@ -158,6 +161,13 @@ type Timers struct {
 	// clock.
 	MaxSkew int64
 }
+
+// maxQuietPings is the longest Timers.Quiet, in ping intervals.
+const maxQuietPings = 25
+
+// MaxQuiet returns the default and maximum of Timers.Quiet for the given Timers.Ping, in nanoseconds. It is at most 25 s,
+// because proxies commonly close a connection that has been idle for 30 s.
+func MaxQuiet(ping int64) int64 { return maxQuietPings * min(ping, 1e9) }
 
 // DefaultTombstoneTTL is the default Timers.TombstoneTTL of real and simulated nodes: 24 hours, in nanoseconds. If
 // you change it, search the docs and tests for "24 hours" and "a day", and update the times derived from it in

@@ -152,6 +152,9 @@ func (c *Core) changed(ch Change, old *Record) {
 		}
 		return
 	}
+	if ch.Kind == Refreshed && c.quiet.isSettled {
+		c.noteRefresh(rec, old)
+	}
 	delayed := c.moves.delay(&ch, old)
 	c.out.Changes = append(c.out.Changes, ch)
 	if !delayed {

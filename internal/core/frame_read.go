@@ -60,6 +60,7 @@ func (c *Core) readFrame(l *link, f *wire.Frame, rejection wire.Refusal) {
 			return
 		}
 	}
+	c.quiet.frameIn(l, f)
 	switch p := f.Ping; {
 	case p == nil:
 	case p.Holds.NodeID == 0:

@@ -242,14 +242,18 @@ func (f *frameBuilder) fill() {
 	f.uncovered()
 	// Add the announcements if they are due or if the frame already carries other data. A ping alone does not
 	// count, because the announcements would then arrive long before the write itself, and the peer would request
-	// the write needlessly.
-	if len(f.b) > was || f.w.now.Mono >= l.out.advertAt {
+	// the write needlessly. The pings of a quiet link are too rare for that to matter.
+	isQuietBeat := (l.out.keepalive || len(l.out.pings) > 0) && l.quiet.interval() != 0
+	if len(f.b) > was || isQuietBeat || f.w.now.Mono >= l.out.advertAt {
 		news = f.adverts() || news
 	}
 	if news || f.entries > 0 {
 		l.out.countFrame(1)
 	}
 	f.full = f.full || isControl // the queued writes follow
+	if l.out.keepalive && f.w.isWatched(l) && (len(f.b) > 0 || len(l.out.pings) > 0) {
+		l.out.queuePing(f.w.pings.ping(l)) // the peer must recognize the heartbeat, although the frame is not empty
+	}
 	if len(l.out.pings) > 0 {
 		f.w.pings.sent(l, &l.out.pings[0])
 		f.b = wire.AppendPing(f.b, l.out.pings[0])

@@ -76,6 +76,7 @@ func (c *Core) answerHello(l *link, f *wire.Frame) {
 		c.overlay.SetDialOnly(l.Peer)
 	}
 	c.suspicions.heardFrom(l)
+	c.quiet.heardFrom(l)
 	answer := &wire.Hello{Reason: h.Reason}
 	answer.Verdict, answer.Refusal = c.decideAdmission(l, f, answer)
 	answer.KnownIncarnation = c.store.LatestIncarnation(l.Node)
@@ -173,6 +174,7 @@ func (c *Core) helloAnswered(l *link, f *wire.Frame) {
 	d.LacksOrigins = h.Refusal == wire.Busy && h.MaxOrigins > 0
 	c.catchUp.sawPeer()
 	c.suspicions.heardFrom(l)
+	c.quiet.heardFrom(l)
 	switch {
 	case h.Verdict == wire.Admitted || !c.sameCluster(h.ClusterID):
 	case l.Node != 0 && l.Node == c.node && h.Refusal == wire.DuplicateNode:
@@ -245,6 +247,7 @@ func (c *Core) admit(l *link) {
 	}
 	c.overlay.Admitted()
 	c.sentinel.admitted(l)
+	c.quiet.admitted(l)
 }
 
 // addPeerOrigin records the peer's incarnation as a known origin, so that a later connection from an older
@@ -354,7 +357,11 @@ func (c *Core) replace(oldLink, l *link) {
 // challenge shortens the timeout of l to one ping interval, within which the peer must show that it is alive.
 // Meanwhile, other peers take over as parents for the origins that arrived over l.
 func (c *Core) challenge(l *link) {
-	l.lastRecv = min(l.lastRecv, c.now.Mono-(silentPings-1)*c.cfg.Timers.Ping)
+	if l.quiet.interval() != 0 || l.quiet.expectedAt > l.lastRecv { // its silence so far is no evidence
+		c.quiet.unsettle()
+		l.lastRecv = c.now.Mono
+	}
+	l.lastRecv, l.quiet.expectedAt = min(l.lastRecv, c.now.Mono-(silentPings-1)*c.cfg.Timers.Ping), 0
 	if len(l.out.pings) == 0 {
 		c.pings.heartbeat(l)
 	}

@@ -33,7 +33,7 @@ func (c *Core) sayBye(l *link, bye wire.Refusal, why DownReason) {
 // that caused the close, or 0 for a normal close.
 func (c *Core) closeLink(l *link, why wire.Refusal) {
 	ending := Replaced
-	if c.now.Mono >= l.lastRecv+silentPings*c.cfg.Timers.Ping {
+	if c.now.Mono >= c.silentAt(l) {
 		ending = Silent
 	}
 	c.closeLinkAs(l, why, ending)
@@ -87,8 +87,9 @@ func (c *Core) down(id LinkID) {
 
 // detach notifies the other components that l no longer carries gossip.
 func (c *Core) detach(l *link, why DownReason) {
-	c.event(Event{Kind: LinkDown, Link: l.id, Node: l.Node, Addr: l.Addr, Down: why})
+	c.event(Event{Kind: LinkDown, Link: l.id, Node: l.Node, Addr: l.Addr, Down: why, Offset: max(0, c.now.Mono-c.expectedAt(l))})
 	c.duplicates.linkClosed(l)
+	c.quiet.linkClosed(l, why)
 	if why == Lost || why == Silent {
 		c.writer.linkLost(l)
 	}

@@ -16,12 +16,14 @@ type pings struct {
 	*env
 	catchUp   *catchUp
 	departure *departure
+	quiet     *quietLinks
 	last      uint64 // the ID of the most recent ping that requested a response
 }
 
 // ping returns a ping for l that describes the current state of this node.
 func (p *pings) ping(l *link) wire.Ping {
 	ping := wire.Ping{Digest: p.store.Digest(), Wall: p.now.Wall / 1e6, Stopping: p.departure.isStopping}
+	ping.Quiet = uint64(l.quiet.offer / p.tenth())
 	p.catchUp.report(l, &ping)
 	return ping
 }
@@ -71,6 +73,7 @@ func (p *pings) heartbeat(l *link) {
 		l.ping.digest, l.ping.heartbeats = digest, 0
 	}
 	l.ping.heartbeats++
+	p.quiet.heartbeatQueued(l)
 	switch {
 	case p.needsMeasuring(l):
 		request := p.request(l)
@@ -86,13 +89,17 @@ func (p *pings) heartbeat(l *link) {
 	}
 }
 
-// heartbeatAt returns when the next heartbeat is due on l: one ping interval after the last frame. A link whose
-// latency needs measuring is pinged every interval even if it is busy.
+// heartbeatAt returns when the next heartbeat is due on l: one ping interval after the last frame, unless l is quiet.
+// A link whose latency needs measuring is pinged every interval even if it is busy.
 func (p *pings) heartbeatAt(l *link) int64 {
-	if !p.needsMeasuring(l) {
-		return l.out.lastSent + p.pingInterval(l)
+	at := l.out.lastSent + p.pingInterval(l)
+	if l.quiet.interval() != 0 {
+		at = p.quiet.heartbeatAt(l)
 	}
-	return min(l.out.lastSent+p.pingInterval(l), max(l.UpAt, l.ping.askAt)+p.cfg.Timers.Ping)
+	if !p.needsMeasuring(l) {
+		return at
+	}
+	return min(at, max(l.UpAt, l.ping.askAt)+p.cfg.Timers.Ping)
 }
 
 // needsMeasuring reports whether l needs another round-trip measurement. Links are measured only if the cluster may

@@ -78,12 +78,15 @@ func (ls *links) wakeAll() {
 // nextOf returns the earliest deadline of l, among those for its timeout, a digest comparison, a heartbeat and the
 // next frame. A deadline that does not apply is due.Never.
 func (w *writer) nextOf(l *link) int64 {
-	return min(w.closesAt(l), l.sync.compareAt, l.sync.agreeBy, w.heartbeatAt(l), w.sendsAt(l))
+	return min(w.closesAt(l), w.pings.quiet.lateAt(l), l.sync.compareAt, l.sync.agreeBy, w.heartbeatAt(l), w.sendsAt(l))
 }
 
 // linkDue runs the expired timers of l, except for sending frames, which sendDue does at the end of the step.
 func (c *Core) linkDue(l *link) {
 	now := c.now.Mono
+	if now >= c.quiet.lateAt(l) {
+		c.quiet.unsettle()
+	}
 	if now >= c.closesAt(l) {
 		isLost := l.Up
 		c.closeLink(l, 0)
@@ -106,7 +109,7 @@ func (e *env) closesAt(l *link) int64 {
 	case l.phase == closing:
 		return never
 	case l.Up:
-		at = e.overdueAt(l.lastRecv + silentPings*e.cfg.Timers.Ping)
+		at = e.overdueAt(e.silentAt(l))
 	case l.phase == handshaking:
 		at = e.overdueAt(l.hs.deadline)
 	}

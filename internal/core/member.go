@@ -47,7 +47,7 @@ func addressOf(d *gossippb.NodeDescriptor) wire.Addr {
 func memberOf(rec *Record, d *gossippb.NodeDescriptor, isLost bool) overlay.Member {
 	return overlay.Member{
 		Node: d.NodeId, Addr: addressOf(d), Incarnation: rec.Incarnation, Zone: zoneOf(d), IsLost: isLost,
-		CanBeHub: wire.Caps(d.Capabilities).Has(wire.CapDialOnly),
+		CanBeHub: wire.Caps(d.Capabilities).Has(wire.CapDialOnly), CanBeQuiet: wire.Caps(d.Capabilities).Has(wire.CapQuiet),
 	}
 }
 

@@ -58,6 +58,9 @@ func (s *suspicions) probeLater(l *link) {
 		return
 	}
 	d := pendingProbe{node: l.Node, stamp: rec.Stamp().Wall, at: s.probeTime()}
+	if s.hasMissedWatch(l) {
+		d.at = s.now.Mono // this node has noticed the silence before the other neighbors, so it need not wait for them
+	}
 	if m, _ := s.overlay.Member(l.Node); s.cfg.DialOnly && l.To != m.Addr {
 		d.isIndirect, d.at = true, d.at+overlay.MaxRejoinTime
 	}

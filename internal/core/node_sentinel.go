@@ -9,6 +9,9 @@ import (
 // DefaultSentinel is the value of the sentinel when no node is configured to write it.
 const DefaultSentinel = "by default"
 
+// DefaultSentinelTTL is the default Config.Sentinel of real nodes, in nanoseconds.
+const DefaultSentinelTTL = 10e9
+
 // sentinel tracks the sentinel key, which one node refreshes periodically. A node on which the key expires knows
 // that it is partitioned from the writer.
 //
@@ -23,6 +26,7 @@ const DefaultSentinel = "by default"
 type sentinel struct {
 	*env
 	trees *trees
+	quiet *quietLinks
 
 	kind   sentinelKind
 	alive  bool // a live sentinel is in the store
@@ -154,9 +158,19 @@ func (s *sentinel) due(yield func(OwnInfo) bool) {
 	// This time is a fallback. Normally the write below leads to a call of sentinel.changed, which sets the timer
 	// again. That call does not happen if the write loses to a record with a bogus timestamp.
 	s.at = s.now.Mono + s.cfg.Sentinel/2
-	if yield(OwnInfo{Key: syskeys.Sentinel, Value: DefaultSentinel, TTL: s.cfg.Sentinel}) && s.cluster != "" && s.remaining(syskeys.ClusterID) <= s.cfg.ClusterLife/2 {
+	if yield(OwnInfo{Key: syskeys.Sentinel, Value: DefaultSentinel, TTL: s.ttl()}) && s.cluster != "" && s.remaining(syskeys.ClusterID) <= s.cfg.ClusterLife/2 {
 		yield(OwnInfo{Key: syskeys.ClusterID, Value: s.cluster, TTL: s.cfg.ClusterLife})
 	}
+}
+
+// ttl returns the TTL of the default sentinel. Each refresh crosses every link, so in a settled cluster it comes just often
+// enough to replace the heartbeats of quiet links. A TTL that the application has chosen stays in effect. Rule Q6.
+func (s *sentinel) ttl() int64 {
+	life := s.cfg.Sentinel
+	if !s.quiet.isSettled || life != DefaultSentinelTTL {
+		return life
+	}
+	return max(life, min(s.unwatchedInterval()-s.cfg.Timers.Ping/2, s.cfg.ClusterLife/4)+life/2)
 }
 
 // next returns the monotonic time at which sentinel.due must run next.

@@ -29,7 +29,7 @@ type antiEntropy struct {
 func (s *antiEntropy) postponeComparison(l *link) {
 	marks := min(int64(s.store.Marks()), 1<<16) // capped so that the product below cannot overflow
 	l.sync.backoff = max(l.sync.backoff, minSyncPings*s.cfg.Timers.Ping, marks*s.cfg.Timers.Ping/marksPerPing)
-	l.sync.agreeBy = s.now.Mono + l.sync.backoff
+	l.sync.agreeBy = s.now.Mono + max(l.sync.backoff, s.comparisonDelay(l.quiet.interval()))
 	if !l.IsDialed {
 		// The end that accepted the link waits twice as long. It compares only as a fallback, because a dialer that
 		// runs an earlier release may never do so.
@@ -202,6 +202,16 @@ type syncState struct {
 
 // stop cancels the comparison timers of a link that is not carrying gossip.
 func (s *syncState) stop() { s.compareAt, s.agreeBy = never, never }
+
+// compareBy brings the next comparison forward to the given time, unless the link has stopped.
+func (s *syncState) compareBy(at int64) {
+	if s.agreeBy != never {
+		s.agreeBy = min(s.agreeBy, at)
+	}
+}
+
+// compareAfter postpones the next comparison to the given time.
+func (s *syncState) compareAfter(at int64) { s.agreeBy = max(s.agreeBy, at) }
 
 // invalidate records that the peer turned out to be missing writes, so that the next call of antiEntropy.equal does
 // not skip its per-origin work.

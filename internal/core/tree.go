@@ -141,11 +141,12 @@ type delayEstimate struct{ mean, dev int64 }
 // node's position in the origin's broadcast tree. All times are monotonic.
 type origin struct {
 	*store.Origin
-	own      bool  // the origin is a current or former incarnation of this process
-	progress int64 // when a parent last sent one of its entries
-	pushed   int64 // when a push last delivered a write that had already been announced
-	resentAt int64 // when one of its old tombstones was last sent; see Core.defendDeletion
-	unused   bool  // the previous garbage collection pass found it unused
+	own      bool        // the origin is a current or former incarnation of this process
+	progress int64       // when a parent last sent one of its entries
+	pushed   int64       // when a push last delivered a write that had already been announced
+	resentAt int64       // when one of its old tombstones was last sent; see Core.defendDeletion
+	unused   bool        // the previous garbage collection pass found it unused
+	refresh  refreshKind // describes the write that is about to be published
 
 	hasGap     bool   // the parent has skipped writes, which were lost on the way, and has not been asked for them yet
 	withheldTo uint64 // the highest sequence number for which this node has only a marker; see withheld
@@ -243,6 +244,9 @@ func (t *trees) advertDelay(l *link, o *origin) int64 {
 	if t.cfg.Immediate || t.asksToPull(l, o) {
 		return 0
 	}
+	if t.mayAwaitHeartbeat(l, o) {
+		return l.quiet.interval() + t.cfg.Timers.Ping
+	}
 	d := t.cfg.Timers.Advert
 	if t.overlay.IsMultiZone() && l.Latency > 0 {
 		d = scale(d, l.Latency, t.cfg.Timers.Graft)
@@ -318,6 +322,7 @@ func (t *trees) published(o *origin) {
 			}
 		}
 	}
+	o.refresh = noRefresh
 }
 
 // advertIn handles an announcement. If it names writes that this node is missing, the node waits for the parent to

@@ -91,6 +91,33 @@ const (
 	lateParts, latePings, busyPings = 10, 6, 12
 )
 
+// Quiet links.
+const (
+	// settleAfterPings is how long a node must see no change before it makes offers. It exceeds the time in which a failure is
+	// detected and a suspicion refuted. Rule Q1; it bounds the rate at which offers are made and withdrawn.
+	settleAfterPings = 10
+	// watchedTenths is the heartbeat interval of a watched link, in tenths of the ping interval. Rule Q2; a longer one delays
+	// the detection of a failure (TestQuietDetection), and a shorter one costs packets (TestQuietTraffic).
+	watchedTenths = 22
+	// minQuietPings is the lowest Timers.Quiet that leaves room for a longer interval than that, and maxOfferTenths bounds the
+	// offer of a peer. Rule Q1.
+	minQuietPings, maxOfferTenths = 4, 10 * maxQuietPings
+	// spreadPhasesFrom is the ring size from which uneven turns cost a single failure next to nothing. Rule Q2; without the
+	// spread, a mass failure is detected later (TestQuietDetection).
+	spreadPhasesFrom = 16
+	// replyParts gives how much longer the end that replies waits before it sends a heartbeat unprompted. Rule Q3.
+	replyParts = 4
+	// alarmParts gives the delay from which a heartbeat is late, which outlasts one retransmission of TCP. Rule Q4; without
+	// it, a mass failure is detected seconds later (TestQuietDetection).
+	alarmParts = 4
+	// watchedAgreeBeats and unwatchedAgreeBeats are the numbers of heartbeat intervals without equal digests after which a
+	// quiet link compares them. Rule Q5; with 3 for both, an idle node sends 3% more packets (TestQuietTraffic).
+	watchedAgreeBeats, unwatchedAgreeBeats = 3, 100
+	// minCutBackoff and maxCutBackoff, in nanoseconds, bound how long a node makes no offers after a cut. Rule Q7; without
+	// them, a proxy keeps closing links (TestQuietLinksBehindIdleTimeout).
+	minCutBackoff, maxCutBackoff = 3600e9, 7 * 24 * 3600e9
+)
+
 // Slow links.
 const (
 	// normalFragment is the fragment size on a link of unknown speed. Most frames are smaller. Rule S1; without it,

@@ -259,6 +259,7 @@ func AppendPing(b []byte, p Ping) []byte {
 	b = appendUint(b, pingToReady, p.HopsToReady)
 	b = appendBool(b, pingStopping, p.Stopping)
 	b = appendBool(b, pingFull, p.Full)
+	b = appendUint(b, pingQuiet, p.Quiet)
 	return end(b, at)
 }
 

@@ -305,11 +305,11 @@ func withheldSample() sample {
 }
 
 func stoppingSample() sample {
-	frame := wire.Frame{Ping: &wire.Ping{HopsBehind: 1, HopsToReady: 2, Stopping: true, Full: true}}
+	frame := wire.Frame{Ping: &wire.Ping{HopsBehind: 1, HopsToReady: 2, Stopping: true, Full: true, Quiet: 240}}
 	return sample{
 		name:    "ping of a full node that is stopping",
 		bytes:   encode(&frame),
-		message: &gossippb.Response{Ping: &gossippb.Ping{Behind: 1, HopsToReady: 2, Stopping: true, Full: true}},
+		message: &gossippb.Response{Ping: &gossippb.Ping{Behind: 1, HopsToReady: 2, Stopping: true, Full: true, Quiet: 240}},
 		frame:   frame,
 	}
 }

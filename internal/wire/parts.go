@@ -336,6 +336,8 @@ func decodePing(p []byte, v *Ping) error {
 			v.HoldsAfter = r.v
 		case pingToReady:
 			v.HopsToReady = r.v
+		case pingQuiet:
+			v.Quiet = r.v
 		case pingStopping:
 			v.Stopping = r.v != 0
 		case pingFull:

@@ -160,6 +160,7 @@ const (
 	pingToReady    = 11<<3 | typeVarint
 	pingStopping   = 12<<3 | typeVarint
 	pingFull       = 13<<3 | typeVarint
+	pingQuiet      = 14<<3 | typeVarint
 	pingWall       = 2<<3 | typeVarint
 
 	cursorNodeID      = 1<<3 | typeVarint

@@ -109,8 +109,13 @@ const (
 	// CapRoutes means that the node understands a [Route], so it relays call connections and dials back.
 	CapRoutes
 
+	_ // CapCallParts
+
+	// CapQuiet means that the node slows its heartbeats if both ends of a link set [Ping].Quiet.
+	CapQuiet
+
 	// AllCaps is the set that this release supports.
-	AllCaps = CapFragments | CapInterleave | CapWithheld | CapZones | CapDialOnly | CapCalls | CapRoutes
+	AllCaps = CapFragments | CapInterleave | CapWithheld | CapZones | CapDialOnly | CapCalls | CapRoutes | CapQuiet
 )
 
 // CapCallParts means that the node reassembles requests and responses from parts, and responds to Call.Ping. It appears
@@ -312,6 +317,7 @@ type (
 
 		HopsToReady    uint64 // how far the sender is from a ready node; see gossippb.Ping.HopsToReady
 		Stopping, Full bool
+		Quiet          uint64 // the heartbeat interval that the sender offers; see gossippb.Ping.Quiet
 	}
 	Exchange struct { // the top-level fields of a request/response exchange
 		MaxSeq      int64

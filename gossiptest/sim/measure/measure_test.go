@@ -63,7 +63,7 @@ func TestSettled(t *testing.T) {
 				{"last_mean", r.LastMean, 1.5, tt.last},
 				{"hops_max", float64(r.HopsMax), 2, tt.hops},
 				{"control_bytes_per_update_node", r.ControlBytesPerUpdateNode, 16, 150},
-				{"idle_bytes_per_link_s", r.IdleBytesPerLinkS, 20, 44},
+				{"idle_bytes_per_link_s", r.IdleBytesPerLinkS, 2, 10},
 				{"bytes_over_floor", r.BytesOverFloor, 1, 3},
 				{"hot_ratio", r.HotRatio, 1, 2},
 				{"undelivered", float64(r.Undelivered), 0, 0},
@@ -112,7 +112,7 @@ func TestTwoParentsReduceLossDelay(t *testing.T) {
 		{"last_mean", r.LastMean, 1.5, 4.1},
 		{"hops_max", float64(r.HopsMax), 2, 5},
 		{"control_bytes_per_update_node", r.ControlBytesPerUpdateNode, 16, 160},
-		{"idle_bytes_per_link_s", r.IdleBytesPerLinkS, 20, 44},
+		{"idle_bytes_per_link_s", r.IdleBytesPerLinkS, 2, 10},
 		{"undelivered", float64(r.Undelivered), 0, 0},
 	})
 	one := run(t, measure.Options{Nodes: 100, Seed: 1, Loss: 0.05})

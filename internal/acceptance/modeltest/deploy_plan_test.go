@@ -259,3 +259,16 @@ func newDeployPlan(seed uint64, reachesLimit bool) deployPlan {
 	}
 	return p
 }
+
+// addIdlePeriods inserts up to three pauses into p, in which the cluster's links become quiet. Faults are the likeliest
+// moves to follow one.
+func (p *deployPlan) addIdlePeriods() {
+	r := rand.New(rand.NewPCG(p.seed, 3))
+	for i, left := 0, 3; i < len(p.moves) && left > 0; i++ {
+		if isFault := slices.Contains([]verb{crashSome, crashHubs, cutOff}, p.moves[i].verb); isFault && r.IntN(2) == 0 || r.IntN(15) == 0 {
+			span := 30*time.Second + time.Duration(r.Int64N(int64(2*time.Minute)))
+			p.moves = slices.Insert(p.moves, i, move{verb: letTimePass, span: span})
+			i, left = i+1, left-1
+		}
+	}
+}

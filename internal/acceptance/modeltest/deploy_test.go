@@ -121,6 +121,9 @@ func TestDeploys(t *testing.T) {
 	broken, counts := map[string]int{}, map[string]int{}
 	for seed := first; seed < first+count; seed++ {
 		p := newDeployPlan(seed, seed%2 == 1)
+		if seed%4 >= 2 {
+			p.addIdlePeriods()
+		}
 		f := tryDeploys(t, p)
 		if f.reachedLimit {
 			counts[plansAtLimit]++

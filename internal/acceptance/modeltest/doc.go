@@ -23,7 +23,8 @@
 // replaces them in place or by surging, under their old names or new ones, scales up, and scales down abruptly. As
 // Kubernetes does, it waits for each new pod to pass the readiness check, and rolls back if a pod cannot hold the
 // data. Half of the plans also have crashes, power losses and partitions, often during a deploy. Every second
-// plan begins by filling a limit up, and some exceed it by filling both sides of a partition.
+// plan begins by filling a limit up, and some exceed it by filling both sides of a partition. Half of the plans have
+// idle periods of up to a few minutes, in which the links become quiet.
 //
 // These promises hold at all times:
 //

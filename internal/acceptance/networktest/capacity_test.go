@@ -265,7 +265,7 @@ func testOverfullCluster(t *testing.T, d *deployment, limits gossip.Limits, node
 		time.Sleep(10 * time.Second)
 	}
 	time.Sleep(2 * time.Minute)
-	if got := d.idleBytes(); got > 3*usual {
+	if got := d.idleBytes(); got > 4*usual {
 		t.Errorf("two idle minutes cost %d bytes, and %d before the cluster was full", got, usual)
 	}
 	if got := d.rowsAnywhere(); got != len(keys) {

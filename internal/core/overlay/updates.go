@@ -1,5 +1,7 @@
 package overlay
 
+import "cmp"
+
 // Member returns the member with the given node ID. ok is false if there is no such member.
 func (o *Overlay) Member(node uint64) (m Member, ok bool) {
 	if m := o.members.member(node); m != nil {
@@ -156,3 +158,29 @@ func (o *Overlay) Begin(b *Base) bool {
 
 // Resume marks the node as having already joined an established cluster. Only simulations use it.
 func (o *Overlay) Resume() { o.bootstrapping, o.joined = false, true }
+
+// RingVersion returns a number that changes whenever a member joins, leaves, is suspected or refutes a suspicion.
+func (o *Overlay) RingVersion() uint64 { return uint64(o.ringVersion) }
+
+// PlaceOnRing returns this node's successor and index on the ring of the members that are not suspected, and the size of
+// that ring. The successor is nil unless the node has links to two different neighbors on the ring, and every member on it
+// supports quiet links.
+func (o *Overlay) PlaceOnRing() (successor *Peer, index, size int) {
+	var first, last *member
+	own := position(o.self)
+	for m := range o.members.from(o.members.after(o.self)) {
+		if m.IsLost {
+			continue
+		}
+		if !m.CanBeQuiet {
+			return nil, 0, 0
+		}
+		if first, last, size = cmp.Or(first, m), m, size+1; m.pos < own {
+			index++
+		}
+	}
+	if first == last || o.Linked(last.Node) == nil {
+		return nil, 0, 0
+	}
+	return o.Linked(first.Node), index, size + 1
+}

@@ -45,7 +45,7 @@ func Listen(address string, l net.Listener, advertise transport.Addr, hasDialer 
 
 // Dial is the default dialer for transports whose options do not set a Dialer.
 func Dial(ctx context.Context, to transport.Addr) (net.Conn, error) {
-	conn, err := lookup.Dial(ctx, new(net.Dialer).DialContext, to.Network(), to.String())
+	conn, err := lookup.Dial(ctx, (&net.Dialer{KeepAlive: system.KeepAlive}).DialContext, to.Network(), to.String())
 	return conn, system.SocketError(err)
 }
 

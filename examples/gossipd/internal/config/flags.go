@@ -66,6 +66,8 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 	f.Var((*Duration)(&s.tombstoneTTL), "tombstone-ttl",
 		"import and put --default cannot restore a deleted key for this `duration`. "+
 			"Nodes remember the deletion 30 times as long (0 means 1d)")
+	f.Var((*Duration)(&s.maxSilence), "max-silence",
+		"longest `duration` for which a link to a peer is idle; lower it if a proxy closes such links (0 means 25s)")
 	f.Var(&s.maxTombstones, "max-tombstones",
 		"maximum `number` of deletions to remember (0 means 131072, and more if they are newer than --tombstone-ttl)")
 

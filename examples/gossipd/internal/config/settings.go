@@ -60,6 +60,7 @@ type Settings struct {
 	maxKeys            Count
 	maxValue           size
 	tombstoneTTL       time.Duration
+	maxSilence         time.Duration
 	maxTombstones      Count
 	memoryFlag         size
 	memory             memoryLimit            // set by NodeConfig
@@ -142,7 +143,7 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 	cfg := gossip.Config{
 		ClusterID: s.Cluster, Name: s.Name, Resolvers: seeds, Logger: slog.New(h), Limits: s.limits(),
 		Zone: s.zone, DialOnly: s.DialOnly, MaxDialOnlyPeers: int(s.maxDialOnlyPeers),
-		Timers: gossip.Timers{TombstoneTTL: s.tombstoneTTL},
+		Timers: gossip.Timers{TombstoneTTL: s.tombstoneTTL, Quiet: s.maxSilence},
 	}
 	if len(s.tlsNames) > 0 {
 		cfg.Admission = gossip.Admission{Names: s.tlsNames, NodeID: gossip.MakeNodeID}
@@ -197,7 +198,7 @@ var FlagNames = strings.NewReplacer(
 	gossip.ErrConfig.Error()+": ", "", "ClusterID", "--cluster", "ID or name", "--name", "KeepNodeID", "--keep-id",
 	"Admission.Names", "--tls-names", "Limits.Infos", "--max-keys", "Name ", "--name ",
 	"Zone ", "--zone ", "MaxDialOnlyPeers", "--max-dial-only-peers",
-	"Timers.TombstoneTTL", "--tombstone-ttl", "Limits.Tombstones", "--max-tombstones",
+	"Timers.TombstoneTTL", "--tombstone-ttl", "Limits.Tombstones", "--max-tombstones", "Timers.Quiet", "--max-silence",
 	"Limits.Bytes", "--max-bytes", "Limits.WriterBytes", "--max-writer-bytes", "Limits.WriteRate", "--max-write-rate",
 )
 

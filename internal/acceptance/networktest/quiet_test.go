@@ -1,0 +1,129 @@
+package networktest
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// An idleProxy cuts the links that carry no frame for its timeout.
+type idleProxy struct {
+	timeout      time.Duration
+	isSilent     bool // it drops later frames, as a NAT does, instead of closing the link
+	cuts, frames atomic.Int64
+}
+
+type proxiedTransport struct {
+	transport.Transport
+	proxy *idleProxy
+}
+
+func (t proxiedTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
+	inner, err := t.Transport.Dial(ctx, to)
+	if err != nil {
+		return nil, err
+	}
+	l := &proxiedLink{Link: inner, proxy: t.proxy}
+	l.timer = time.AfterFunc(t.proxy.timeout, func() {
+		t.proxy.cuts.Add(1)
+		if l.isCut.Store(true); !t.proxy.isSilent {
+			inner.Close()
+		}
+	})
+	return l, nil
+}
+
+type proxiedLink struct {
+	transport.Link
+	proxy *idleProxy
+	timer *time.Timer
+	isCut atomic.Bool
+}
+
+// passes reports whether the proxy forwards a frame now.
+func (l *proxiedLink) passes() bool {
+	if l.isCut.Load() {
+		return false
+	}
+	l.proxy.frames.Add(1)
+	l.timer.Reset(l.proxy.timeout)
+	return true
+}
+
+func (l *proxiedLink) Send(frame []byte) error {
+	if !l.passes() {
+		return nil
+	}
+	return l.Link.Send(frame)
+}
+
+func (l *proxiedLink) Recv() ([]byte, error) {
+	for {
+		if frame, err := l.Link.Recv(); err != nil || l.passes() {
+			return frame, err
+		}
+	}
+}
+
+func (l *proxiedLink) Close() error {
+	l.isCut.Store(true)
+	l.timer.Stop()
+	return l.Link.Close()
+}
+
+func TestQuietLinksBehindIdleTimeout(t *testing.T) {
+	const size = 8
+	for _, tt := range []struct {
+		name                string
+		timeout, quiet      time.Duration
+		isSilent            bool
+		wantCuts, wantQuiet bool
+	}{
+		{name: "25 s", timeout: 25 * time.Second, wantQuiet: true},
+		{name: "10 s", timeout: 10 * time.Second, wantCuts: true},
+		{name: "10 s, silently", timeout: 10 * time.Second, isSilent: true, wantCuts: true},
+		{name: "2 s", timeout: 2 * time.Second, wantCuts: true},
+		{name: "10 s, as configured", timeout: 10 * time.Second, quiet: 10 * time.Second, wantQuiet: true},
+		{name: "turned off", timeout: 1100 * time.Millisecond, quiet: time.Second},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			nodetest.Bubble(t, func(t *testing.T, network *gossiptest.Network) {
+				proxy := &idleProxy{timeout: tt.timeout, isSilent: tt.isSilent}
+				var logs []*nodetest.Log
+				var seeds []resolver.Resolver
+				for id := range gossip.NodeID(size) {
+					cfg := nodetest.Config(network, id+1)
+					cfg.Transport, cfg.Timers.Quiet, cfg.Resolvers = proxiedTransport{cfg.Transport, proxy}, tt.quiet, seeds
+					seeds, logs = []resolver.Resolver{resolver.Static(cfg.Transport.Addr())}, append(logs, nodetest.RecordLog(&cfg))
+					nodetest.Start(t, cfg)
+				}
+				nodetest.Pass(5 * time.Minute)
+				if got := proxy.cuts.Swap(0); got > 0 != tt.wantCuts {
+					t.Errorf("the proxy has cut %d links, want some: %t", got, tt.wantCuts)
+				}
+				proxy.frames.Store(0)
+				nodetest.Pass(2 * time.Minute)
+				if got := proxy.cuts.Load(); got > 0 {
+					t.Errorf("the proxy has cut %d more links after five minutes", got)
+				}
+				if rate := float64(proxy.frames.Load()) / size / 120; rate < 1.5 != tt.wantQuiet {
+					t.Errorf("a node sends %.1f frames per second, want quiet links: %t", rate, tt.wantQuiet)
+				}
+				advice, suspicions := 0, 0
+				for _, log := range logs {
+					advice, suspicions = advice+log.Count("Timers.Quiet"), suspicions+log.Count("refuted a suspicion")
+				}
+				if advice > 0 != tt.wantCuts || suspicions > 0 {
+					t.Errorf("the nodes have logged %d cuts and %d suspicions, want cuts: %t", advice, suspicions, tt.wantCuts)
+				}
+			})
+		})
+	}
+}
