@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // A relay joins two call connections, and copies their frames without reading them. Everything after the handshake, such
@@ -27,6 +28,10 @@ const (
 
 	// maxHubsTried bounds the paths that a faulty descriptor can cause. A node names at most three hubs.
 	maxHubsTried = 3
+
+	// maxRelayBatch is the maximum size of a batch of several frames, in bytes. A relay does not know the speed of the
+	// path, so it uses the smallest size into which the ends split payloads.
+	maxRelayBatch = 4 << 10
 
 	// A relay closes a connection that has carried no frame for a period of relayIdle, which is longer than its ends keep
 	// it. While the relay shuts down, the period is relayQuiet, within which a call in progress causes a heartbeat.
@@ -184,15 +189,15 @@ func newLane(from, to *callLink, isActive *atomic.Bool) *lane {
 	return &lane{from: from, to: to, isActive: isActive, turn: make(chan struct{}, 1)}
 }
 
-// copy forwards frames until either link fails. It holds one frame at a time, so a slow receiver slows the sender.
+// copy forwards frames until either link fails. It holds a bounded amount of data, so a slow receiver slows the sender.
 func (l *lane) copy(ctx context.Context, isGreeted bool) error {
-	for ; ; isGreeted = true {
-		frame, err := l.from.Recv()
+	_, canBatch := l.to.Link.(transport.Batcher)
+	for ; !isGreeted || !canBatch; isGreeted = true {
+		frame, err := l.recv()
 		if err != nil {
 			return err
 		}
-		l.isActive.Store(true)
-		if frame = bytes.Clone(frame); isGreeted { // Send may retain the frame, and Recv may reuse it
+		if isGreeted {
 			err = l.send(ctx, frame)
 		} else {
 			err = l.to.Send(frame)
@@ -202,14 +207,70 @@ func (l *lane) copy(ctx context.Context, isGreeted bool) error {
 			return err
 		}
 	}
+	return l.copyBatches(ctx)
 }
 
-func (l *lane) send(ctx context.Context, frame []byte) error {
+// copyBatches forwards together the frames that have arrived together. A link does not say whether Recv would block, so
+// a second goroutine receives. That goroutine ends once ctx is done and l.from is closed.
+func (l *lane) copyBatches(ctx context.Context) error {
+	batches := make(chan [][]byte, 1)
+	if !l.from.port.extensions.Go("receive relayed calls", func() {
+		defer close(batches)
+		_ = tasks.Guard(func() error { return l.collect(ctx, batches) }) // the ends learn of an error from the close
+	}) {
+		return ErrStopped
+	}
+	for batch := range batches {
+		if err := l.send(ctx, batch...); err != nil {
+			return err
+		}
+	}
+	return transport.ErrClosed
+}
+
+// collect receives frames, and adds each to the batch that is waiting in the channel, or else starts a new batch.
+func (l *lane) collect(ctx context.Context, batches chan [][]byte) error {
+	size := 0 // of the latest batch
+	for {
+		frame, err := l.recv()
+		if err != nil {
+			return err
+		}
+		cost := 1 + len(frame) // empty frames must fill a batch too
+		var batch [][]byte
+		if size += cost; size <= maxRelayBatch {
+			select {
+			case batch = <-batches:
+			default:
+			}
+		}
+		if batch == nil {
+			size = cost
+		}
+		select {
+		case batches <- append(batch, frame):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// recv returns a copy of the next frame, because Send may retain a frame, and Recv may reuse it.
+func (l *lane) recv() ([]byte, error) {
+	frame, err := l.from.Recv()
+	if err != nil {
+		return nil, err
+	}
+	l.isActive.Store(true)
+	return bytes.Clone(frame), nil
+}
+
+func (l *lane) send(ctx context.Context, frames ...[]byte) error {
 	select {
 	case <-l.turn:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	defer func() { l.turn <- struct{}{} }()
-	return l.to.Send(frame)
+	return l.to.SendBatch(frames)
 }

@@ -84,6 +84,19 @@ func (k *callLink) passes(ids ...NodeID) {
 	k.nodes.Store(&nodes)
 }
 
+// SendBatch implements [transport.Batcher], whether or not the transport's link does.
+func (k *callLink) SendBatch(frames [][]byte) error {
+	if b, ok := k.Link.(transport.Batcher); ok {
+		return b.SendBatch(frames)
+	}
+	for _, frame := range frames {
+		if err := k.Send(frame); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (k *callLink) Recv() ([]byte, error) {
 	frame, err := k.Link.Recv()
 	if err == nil {

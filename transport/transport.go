@@ -148,6 +148,17 @@ type Copier interface {
 	CopiesFrames()
 }
 
+// Batcher is an optional interface for a [Link] that sends several frames more cheaply together than one at a time, for
+// example with a single system call. The node uses it for concurrent calls. If a wrapper around a Link does not
+// implement Batcher, the node passes each frame to the wrapper's Send.
+type Batcher interface {
+	Link
+
+	// SendBatch must have the same effect as calling Send for each frame in order, up to the first error. It counts as
+	// a call of Send, so the caller never runs the two concurrently. SendBatch must not retain the outer slice.
+	SendBatch(frames [][]byte) error
+}
+
 // Named is an optional interface for a [Link] whose peer may have several authenticated names, such as the DNS
 // names in a certificate. If a wrapper around a Link does not implement Named, the node sees only the Identity of
 // [Peer].

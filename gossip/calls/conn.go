@@ -3,6 +3,7 @@ package calls
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"time"
 
@@ -299,31 +300,64 @@ func (c *conn) receive(frame []byte) error {
 }
 
 func (c *conn) write() error {
+	link := c.link.Link.(transport.Batcher) // the node's wrapper is one for every Transport
+	var batch [][]byte
 	for range c.wake {
 		c.e.gate("writes", c.serial, nil)
-		for frame := c.next(); frame != nil; frame = c.next() {
-			if err := c.link.Link.Send(frame); err != nil {
+		for {
+			var isShared bool
+			if batch, isShared = c.nextBatch(batch[:0]); len(batch) == 0 {
+				break
+			}
+			if err := link.SendBatch(batch); err != nil {
 				return err
+			}
+			clear(batch)
+			// Go runs a woken goroutine next, so a writer that went to sleep here would be woken for each single frame.
+			// Yielding lets the other calls queue theirs first. A simulation does its own scheduling.
+			if isShared && c.e.node.Scheduler == nil {
+				runtime.Gosched()
 			}
 		}
 	}
 	return transport.ErrClosed
 }
 
-// next returns the next frame to send, or nil if no frame may be sent now.
-func (c *conn) next() []byte {
+// maxBatch is the size at which a batch is complete, in bytes.
+const maxBatch = 16 << 10
+
+// nextBatch fills the empty slice batch with frames that may be sent now. It also reports whether other calls are
+// likely to queue short frames soon.
+//
+// Nothing can overtake a frame in a batch, and TLS delivers no frame before its whole record has arrived. A batch is
+// therefore about as small as a part, and ends after a ping, whose delay is measured. Long payloads travel alone.
+func (c *conn) nextBatch(batch [][]byte) (_ [][]byte, isShared bool) {
 	c.e.mu.Lock()
 	defer c.e.mu.Unlock()
-	m, ok := c.take()
-	if !ok {
+	isShared = len(c.calls)+len(c.jobs) > 1
+	for size, ping := 0, c.window.lastPing; size < min(maxBatch, c.window.partSize()) && ping == c.window.lastPing; {
+		m, ok := c.take(len(batch) > 0)
+		if !ok {
+			break
+		}
+		frame := c.encode(m)
+		if batch, size = append(batch, frame), size+len(frame); len(m.Payload) > minPart {
+			return batch, false
+		}
+	}
+	if len(batch) == 0 { // only now has everything been sent, which a shutdown waits for
 		select {
 		case <-c.wake: // the token is for work that has been done
 		default:
 		}
 		c.writing = len(c.ready) > 0
 		c.e.checkIdle()
-		return nil
 	}
+	return batch, isShared
+}
+
+// encode returns the frame for m, with the ping and the pong that are due, and counts it as sent.
+func (c *conn) encode(m wire.Call) []byte {
 	if c.window.isPingDue() {
 		m.Ping = c.window.ping(c.e.now())
 	}
@@ -336,8 +370,9 @@ func (c *conn) next() []byte {
 	return frame
 }
 
-// take removes the most urgent frame from the queues.
-func (c *conn) take() (m wire.Call, ok bool) {
+// take removes the most urgent frame from the queues. If onlyShort is set, it returns false when it is the turn of a
+// payload that exceeds minPart.
+func (c *conn) take(onlyShort bool) (m wire.Call, ok bool) {
 	switch {
 	case c.closed:
 		return m, false
@@ -350,6 +385,8 @@ func (c *conn) take() (m wire.Call, ok bool) {
 	switch next := c.nextMessage(); {
 	case next == nil:
 		return wire.Call{Kind: wire.CallHeartbeat}, c.pong != 0
+	case onlyShort && len(next.Payload) > minPart:
+		return m, false
 	case c.hasParts() && c.window.lastPing == 0 && len(next.Payload) > minPart: // measure the path while it is empty
 		c.window.solicit()
 		return wire.Call{Kind: wire.CallHeartbeat}, true

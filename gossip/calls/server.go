@@ -339,7 +339,7 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, from Caller, request 
 // result converts what a handler has returned to a response.
 func result(response []byte, err error, limit int) (wire.CallKind, []byte) {
 	switch {
-	case errors.As(err, new(badRequest)):
+	case err != nil && errors.As(err, new(badRequest)): // the target is allocated
 		return wire.CallBadRequest, []byte(errorText(err.Error()))
 	case err != nil:
 		return wire.CallFailed, []byte(errorText(err.Error()))

@@ -115,6 +115,8 @@ func TransportCases(h TransportHarness) []TransportCase {
 			"modify it.", 3, trySharedFrame},
 		{"reused-frame", "A Copier must not retain any part of a frame after Send returns nil.",
 			2, tryReusedFrame},
+		{"batch", "SendBatch must have the same effect as calling Send for each frame in order, up to the first error.",
+			2, tryBatch},
 		{"held-frame", "The frame must stay valid until the next call to Recv on this link, even if the link closes in " +
 			"the meantime.", 2, tryHeldFrame},
 		{"frame-limit", "An error wrapping ErrFrameTooLarge but not ErrClosed: the frame exceeds the size limit. No " +

@@ -14,6 +14,13 @@ type falseCopier struct{ transport.Link }
 
 func (falseCopier) CopiesFrames() {}
 
+type brokenBatcher struct {
+	transport.Link
+	sendBatch func([][]byte) error
+}
+
+func (b brokenBatcher) SendBatch(frames [][]byte) error { return b.sendBatch(frames) }
+
 var brokenLinks = []broken{
 	{
 		caughtBy: "frames", how: "loses empty frames",
@@ -102,6 +109,23 @@ var brokenLinks = []broken{
 				}
 				return l.Send(slices.Clone(last)) // for the race detector
 			}}}
+		},
+	},
+	{
+		caughtBy: "batch", how: "joins a batch into one frame",
+		link: func(_ *baseNet, l *baseLink) transport.Link {
+			return brokenBatcher{l, func(frames [][]byte) error { return l.Send(slices.Concat(frames...)) }}
+		},
+	},
+	{
+		caughtBy: "batch", how: "continues a batch after an error",
+		link: func(_ *baseNet, l *baseLink) transport.Link {
+			return brokenBatcher{l, func(frames [][]byte) (err error) {
+				for _, frame := range frames {
+					err = errors.Join(err, l.Send(frame))
+				}
+				return err
+			}}
 		},
 	},
 	{

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/grapevine-go/grapevine/transport"
@@ -76,6 +77,58 @@ func tryReusedFrame(ctx context.Context, tr *transportTrial) {
 				func() error { return <-sent },
 				func() error { return recvFrames(ends.to, want...) },
 			))
+		}
+	}
+}
+
+// tryBatch checks a link that implements transport.Batcher.
+func tryBatch(ctx context.Context, tr *transportTrial) {
+	var want [][]byte
+	for i, size := range []int{1, 0, 1000, 1 << 16, 0, 2, 1<<16 - 1, 3} {
+		want = append(want, testFrame(i, size))
+	}
+	for k := range 2 {
+		ends := bothWays(tr.pair(ctx, 0, 1))[k]
+		b, ok := bareLink(ends.from).(transport.Batcher)
+		if !ok {
+			continue
+		}
+		_, copies := b.(transport.Copier)
+		send := func(frames ...[]byte) error {
+			var batch [][]byte
+			for _, frame := range frames {
+				batch = append(batch, slices.Clone(frame))
+			}
+			err := b.SendBatch(batch)
+			for i := range batch { // a caller may reuse this memory
+				if copies && err == nil {
+					clear(batch[i])
+				}
+				batch[i] = nil
+			}
+			return err
+		}
+		tr.mustAfter("with SendBatch and Send in turn", concurrently(
+			func() error {
+				return errors.Join(send(want[:5]...), sendFrames(ends.from, want[5]), send(), send(want[6:]...))
+			},
+			func() error { return recvFrames(ends.to, want...) },
+		))
+		if limit := tr.harness.MaxFrame; limit > 0 {
+			tr.mustAfter("with an oversized frame in the middle of a batch", concurrently(
+				func() error {
+					err := send(want[0], make([]byte, limit+1), want[5])
+					if !errors.Is(err, transport.ErrFrameTooLarge) || errors.Is(err, transport.ErrClosed) {
+						return fmt.Errorf("SendBatch returned error %v, want one that wraps ErrFrameTooLarge and not ErrClosed", err)
+					}
+					return send(want[2])
+				},
+				func() error { return recvFrames(ends.to, want[0], want[2]) },
+			))
+		}
+		tr.must(closeAll(ends.from))
+		if err := send(want[0]); !errors.Is(err, transport.ErrClosed) {
+			tr.fatalf("after Close, SendBatch returned error %v, want one that wraps ErrClosed", err)
 		}
 	}
 }

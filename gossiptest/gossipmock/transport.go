@@ -183,6 +183,100 @@ func (mr *MockCopierMockRecorder) Send(frame interface{}) *gomock.Call {
 	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Send", reflect.TypeOf((*MockCopier)(nil).Send), frame)
 }
 
+// MockBatcher is a mock of Batcher interface.
+type MockBatcher struct {
+	ctrl     *gomock.Controller
+	recorder *MockBatcherMockRecorder
+}
+
+// MockBatcherMockRecorder is the mock recorder for MockBatcher.
+type MockBatcherMockRecorder struct {
+	mock *MockBatcher
+}
+
+// NewMockBatcher creates a new mock instance.
+func NewMockBatcher(ctrl *gomock.Controller) *MockBatcher {
+	mock := &MockBatcher{ctrl: ctrl}
+	mock.recorder = &MockBatcherMockRecorder{mock}
+	return mock
+}
+
+// EXPECT returns an object that allows the caller to indicate expected use.
+func (m *MockBatcher) EXPECT() *MockBatcherMockRecorder {
+	return m.recorder
+}
+
+// Close mocks base method.
+func (m *MockBatcher) Close() error {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "Close")
+	ret0, _ := ret[0].(error)
+	return ret0
+}
+
+// Close indicates an expected call of Close.
+func (mr *MockBatcherMockRecorder) Close() *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Close", reflect.TypeOf((*MockBatcher)(nil).Close))
+}
+
+// Peer mocks base method.
+func (m *MockBatcher) Peer() transport.Peer {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "Peer")
+	ret0, _ := ret[0].(transport.Peer)
+	return ret0
+}
+
+// Peer indicates an expected call of Peer.
+func (mr *MockBatcherMockRecorder) Peer() *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Peer", reflect.TypeOf((*MockBatcher)(nil).Peer))
+}
+
+// Recv mocks base method.
+func (m *MockBatcher) Recv() ([]byte, error) {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "Recv")
+	ret0, _ := ret[0].([]byte)
+	ret1, _ := ret[1].(error)
+	return ret0, ret1
+}
+
+// Recv indicates an expected call of Recv.
+func (mr *MockBatcherMockRecorder) Recv() *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Recv", reflect.TypeOf((*MockBatcher)(nil).Recv))
+}
+
+// Send mocks base method.
+func (m *MockBatcher) Send(frame []byte) error {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "Send", frame)
+	ret0, _ := ret[0].(error)
+	return ret0
+}
+
+// Send indicates an expected call of Send.
+func (mr *MockBatcherMockRecorder) Send(frame interface{}) *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Send", reflect.TypeOf((*MockBatcher)(nil).Send), frame)
+}
+
+// SendBatch mocks base method.
+func (m *MockBatcher) SendBatch(frames [][]byte) error {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "SendBatch", frames)
+	ret0, _ := ret[0].(error)
+	return ret0
+}
+
+// SendBatch indicates an expected call of SendBatch.
+func (mr *MockBatcherMockRecorder) SendBatch(frames interface{}) *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "SendBatch", reflect.TypeOf((*MockBatcher)(nil).SendBatch), frames)
+}
+
 // MockNamed is a mock of Named interface.
 type MockNamed struct {
 	ctrl     *gomock.Controller

@@ -49,6 +49,8 @@ type link struct {
 	in      reader
 }
 
+var _ transport.Batcher = (*link)(nil)
+
 // maxUnread is the receive buffer size that a link requests, in bytes. It limits what a peer may have sent but Recv
 // has not read yet. Linux doubles the size to allow for its bookkeeping, and large frames need little of that
 // allowance, so a link can hold up to twice maxUnread, plus what the sender has queued. Without a limit,
@@ -176,23 +178,31 @@ var buffers = sync.Pool{New: func() any { return new([]byte) }}
 const maxPooledBuffer = 64 << 10
 
 // Send writes the length prefix and the frame with a single Write, so that a small frame travels in one packet.
-func (l *link) Send(frame []byte) error {
-	switch {
-	case l.closed.Load() || l.sendErr != nil:
+func (l *link) Send(frame []byte) error { return l.SendBatch([][]byte{frame}) }
+
+// SendBatch implements [transport.Batcher] with a single Write.
+func (l *link) SendBatch(frames [][]byte) (err error) {
+	if len(frames) > 0 && (l.closed.Load() || l.sendErr != nil) {
 		return l.closedErr("send to", l.sendErr)
-	case len(frame) > l.transport.opts.MaxFrame:
-		return fmt.Errorf("send %d bytes to %s: %w: the limit is %d", len(frame), l.peer.Addr, transport.ErrFrameTooLarge, l.transport.opts.MaxFrame)
 	}
 	b := buffers.Get().(*[]byte)
-	*b = append(binary.AppendUvarint((*b)[:0], uint64(len(frame))), frame...)
-	_, l.sendErr = l.conn.Write(*b)
+	*b = (*b)[:0]
+	for _, frame := range frames {
+		if limit := l.transport.opts.MaxFrame; len(frame) > limit {
+			err = fmt.Errorf("send %d bytes to %s: %w: the limit is %d", len(frame), l.peer.Addr, transport.ErrFrameTooLarge, limit)
+			break
+		}
+		*b = append(binary.AppendUvarint(*b, uint64(len(frame))), frame...)
+	}
+	if len(*b) > 0 {
+		if _, l.sendErr = l.conn.Write(*b); l.sendErr != nil {
+			err = l.closedErr("send to", l.sendErr)
+		}
+	}
 	if cap(*b) <= maxPooledBuffer {
 		buffers.Put(b)
 	}
-	if l.sendErr != nil {
-		return l.closedErr("send to", l.sendErr)
-	}
-	return nil
+	return err
 }
 
 // CopiesFrames marks the link as a [transport.Copier].
