@@ -17,7 +17,7 @@ import (
 // TestMain runs the tests. The tests also re-execute this binary as a node or a DNS server, selected by the first
 // argument.
 func TestMain(m *testing.M) {
-	programs := map[string]func([]string) error{"node": runNode, "names": runDNS}
+	programs := map[string]func([]string) error{"node": runNode, "member": runMember, "names": runDNS}
 	if len(os.Args) > 1 && programs[os.Args[1]] != nil {
 		if err := programs[os.Args[1]](os.Args[2:]); err != nil {
 			log.Fatal("hosts: ", err)

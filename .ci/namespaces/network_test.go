@@ -71,6 +71,11 @@ func (n *network) plug(host string, in bool) {
 	n.ip("-n", n.prefix+"switch", "link", "set", host, state)
 }
 
+// isolate drops all packets to and from host. Unlike with plug, its interface stays up, so no kernel notices.
+func (n *network) isolate(host string) {
+	n.ip("-n", n.prefix+"switch", "link", "set", host, "nomaster")
+}
+
 // block makes host drop all packets from addrs. It replaces the previous list, so calling it without addresses
 // unblocks everything.
 func (n *network) block(host string, addrs ...string) {
