@@ -61,7 +61,7 @@ func measureEvents(f flags, s eventSystem) []figure {
 		defer mu.Unlock()
 		arrivals[string(payload)] = append(arrivals[string(payload)], now)
 	})
-	defer w.stop()
+	defer cleanUp(f, w.stop)
 
 	// period calls each at every interval, and then waits for retransmissions to end. It returns the bytes sent,
 	// without and with the headers of IP, TCP and UDP.
@@ -184,7 +184,7 @@ func startSerf(n int, heard func([]byte), config func() *memberlist.Config) even
 	seed := []string{w.nodes[0].Memberlist().LocalNode().Address()}
 	for range 2 { // The second join fetches the complete member list; see startMemberlist.
 		for _, node := range w.nodes[1:] {
-			try(node.Join(seed, false))
+			retryJoin(func() (int, error) { return node.Join(seed, false) })
 		}
 	}
 	for _, node := range w.nodes {

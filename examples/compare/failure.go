@@ -41,7 +41,7 @@ func measureFailures(f flags, d detector) (figures []figure) {
 	var seen sightings
 	var seed string
 	var stops []func()
-	defer func() { stopAll(stops) }()
+	defer cleanUp(f, func() { stopAll(stops) })
 	observers := f.nodes - 2
 	if observers < 1 {
 		log.Fatal("the failure workload needs at least 3 nodes")
@@ -140,7 +140,7 @@ func startWatcher(name, seed string, report reportFunc) (string, func()) {
 		}
 	})
 	return node.Addr(), func() {
-		must(node.Close())
+		closeNode(node)
 		watching.Wait()
 	}
 }
@@ -152,7 +152,7 @@ func memberlistWatcher(config func() *memberlist.Config) func(string, string, re
 		c.Events, c.LogOutput = memberEvents(report), io.Discard
 		list := try(memberlist.Create(c))
 		if seed != "" {
-			try(list.Join([]string{seed}))
+			joinSeed(list, seed)
 		}
 		return list.LocalNode().Address(), func() { must(list.Shutdown()) }
 	}

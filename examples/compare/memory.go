@@ -122,7 +122,7 @@ func startMemberlistAmongPhantoms(name, seed string) (string, func() int, func()
 	c.GossipNodes, c.RetransmitMult, c.UDPBufferSize = 64, 0, 60000
 	list := try(memberlist.Create(c))
 	if seed != "" {
-		try(list.Join([]string{seed}))
+		joinSeed(list, seed)
 	}
 	return list.LocalNode().Address(), list.NumMembers, func() { must(list.Shutdown()) }
 }

@@ -30,6 +30,14 @@ func startIsolated(system string) (wait func() []figure) {
 	}
 }
 
+// cleanUp calls stop, except in a child of startIsolated, which is about to exit. The orderly departure of a large
+// cluster takes seconds of CPU time, and would disturb the runs that are still measuring.
+func cleanUp(f flags, stop func()) {
+	if !f.raw {
+		stop()
+	}
+}
+
 // printRaw prints figures in the format that startIsolated reads.
 func printRaw(out io.Writer, figures []figure) {
 	for _, x := range figures {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -113,12 +114,19 @@ func (w *gossipNetwork) copies() (n uint64) {
 func (w *gossipNetwork) stop() {
 	var stops []func()
 	for _, g := range w.nodes {
-		stops = append(stops, func() { must(g.Close()) })
+		stops = append(stops, func() { closeNode(g) })
 	}
 	stopAll(stops)
 }
 
-// stopAll stops nodes concurrently, so that the cluster does not repair its links after each departure.
+// closeNode closes a node of a large cluster. It only logs an error, such as a timeout, because the measurement is over.
+func closeNode(node *grapevine.Node) {
+	if err := node.Close(); err != nil {
+		log.Print(err)
+	}
+}
+
+// stopAll stops nodes concurrently, because each may wait for a peer to confirm its departure.
 func stopAll(stops []func()) {
 	var wg sync.WaitGroup
 	for _, stop := range stops {
@@ -154,19 +162,34 @@ func startMemberlist(n int, heard func()) network {
 		m.queue.NumNodes, m.queue.RetransmitMult = list.NumMembers, c.RetransmitMult
 		w.nodes = append(w.nodes, m)
 		if i > 0 {
-			try(list.Join([]string{w.nodes[0].list.LocalNode().Address()}))
+			joinSeed(list, w.nodes[0].list.LocalNode().Address())
 		}
 	}
 	// A node that has missed the news of a later node would learn it only from the next periodic state exchange, many
 	// seconds later. Joining again fetches the complete member list immediately.
 	for _, m := range w.nodes[1:] {
-		try(m.list.Join([]string{w.nodes[0].list.LocalNode().Address()}))
+		joinSeed(m.list, w.nodes[0].list.LocalNode().Address())
 	}
 	for _, m := range w.nodes {
 		waitFor("the nodes to discover each other", func() bool { return m.list.NumMembers() == n })
 	}
 	afterJoins(n)
 	return w
+}
+
+func joinSeed(list *memberlist.Memberlist, seed string) {
+	retryJoin(func() (int, error) { return list.Join([]string{seed}) })
+}
+
+// retryJoin calls join until it succeeds. DefaultLocalConfig allows a join one second, which a busy machine can exceed.
+func retryJoin(join func() (int, error)) {
+	waitFor("a join to succeed", func() bool {
+		_, err := join()
+		if err != nil {
+			log.Print(err)
+		}
+		return err == nil
+	})
 }
 
 // broadcast is an encoded entry: the key, a zero byte, and the value.

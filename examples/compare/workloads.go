@@ -102,7 +102,7 @@ func (c *counter) wait(want int64, limit time.Duration) {
 func spread(f flags, s system, infos int, pace time.Duration) []figure {
 	var c counter
 	w := s.start(f.nodes, func() { c.n.Add(1) })
-	defer w.stop()
+	defer cleanUp(f, w.stop)
 	value := values(f)
 	vals := make([][]byte, infos)
 	for i := range vals {
@@ -175,7 +175,7 @@ func one(f flags, s system) []figure {
 			done <- struct{}{}
 		}
 	})
-	defer w.stop()
+	defer cleanUp(f, w.stop)
 	value := values(f)
 	var times []time.Duration
 	for i := range 50 {
@@ -206,7 +206,7 @@ func idle(f flags, s system) []figure {
 	}
 	before, goroutines := memory(), runtime.NumGoroutine()
 	w := s.start(f.nodes, func() {})
-	defer w.stop()
+	defer cleanUp(f, w.stop)
 	time.Sleep(f.settle)
 	packets, size := loopback()
 	used, wrote, begin := cpu(), written(), time.Now()
