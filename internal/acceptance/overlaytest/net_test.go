@@ -4,10 +4,12 @@ package overlaytest
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
 	"net/http"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -62,6 +64,34 @@ func TestNamedPort(t *testing.T) {
 		})
 		if want := "10.0.0.0:80"; got != want {
 			s.Errorf("connected to %v, %v, want %s", got, err, want)
+		}
+	})
+}
+
+// TestBreakAfterDial breaks a connection that the server has not accepted yet.
+func TestBreakAfterDial(t *testing.T) {
+	onMachines(t, 10, func(s *gossiptest.Sim) {
+		c := webServers(s)
+		ln := c.Host(0).ListenPort(81)
+		defer ln.Close()
+		client, err := c.Host(1).DialContext(s.Context(), "tcp", "n0:81")
+		if err != nil {
+			s.Fatal(err)
+		}
+		defer client.Close()
+		if got := s.Break(0, 1); got != 1 {
+			s.Errorf("Break(0, 1) = %d, want 1", got)
+		}
+		server, err := ln.Accept()
+		if err != nil {
+			s.Fatal(err)
+		}
+		defer server.Close()
+		for _, conn := range []net.Conn{client, server} {
+			conn.SetReadDeadline(time.Now().Add(time.Second))
+			if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+				s.Errorf("Read at %v = %v, want ECONNRESET", conn.LocalAddr(), err)
+			}
 		}
 	})
 }

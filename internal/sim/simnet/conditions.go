@@ -87,7 +87,9 @@ func (n *Net) Break(a, b int) (links int) {
 	for i := range n.links {
 		l := &n.links[i]
 		from, to := int(l.ends[0].host), int(l.ends[1].host)
-		if l.refs > 0 && l.ends[0].state == open && l.ends[1].state == open && (from == a && to == b || from == b && to == a) {
+		// A dial succeeds one latency before the other host accepts the link.
+		established := l.ends[0].state == open && (l.ends[1].state == open || l.ends[1].state == opening)
+		if l.refs > 0 && established && (from == a && to == b || from == b && to == a) {
 			links++
 			n.sendEnd(int32(i), 0, true)
 			n.sendEnd(int32(i), 1, true)
