@@ -76,7 +76,9 @@ func (h *Host) DialContext(ctx context.Context, _, address string) (net.Conn, er
 //     EPIPE.
 //   - The seed splits and merges writes, and makes some reads return less than is available.
 //   - Data that a partition drops is retransmitted. It arrives in order, at most 1.6 seconds after the partition
-//     has ended, and the connection stays open. Only a partition of more than 15 minutes resets the connection.
+//     has ended, and the connection stays open. If the data has waited for more than 15 minutes, the connection
+//     is reset instead, but only after the partition has ended. Unlike on Linux, a connection never times out during
+//     a partition, so give clients a timeout.
 //
 // [Sim.Chaos] calls StrictTCP for the profile [fault.Realistic]. Connections that package net dials under the runtime
 // overlay of gossiptest/locks -seeded always behave this way.

@@ -170,6 +170,7 @@ func TestKillReleasesSharedObjects(t *testing.T) {
 // TestKillWhileRunning crashes a host from one of its own goroutines, while others are changing shared data.
 func TestKillWhileRunning(t *testing.T) {
 	onMachines(t, 100, func(s *gossiptest.Sim) {
+		s.Strict()
 		var mu sync.Mutex
 		var begun, finished int
 		c := startProcess(s, doNothing)
@@ -197,6 +198,10 @@ func TestKillWhileRunning(t *testing.T) {
 			s.Errorf("Ask = %v; updates begun and finished: %v, later %v; want an error and equal numbers", err, before, after)
 		}
 		s.Sometimes("the crash interrupts the updates", before[0] > 0 && before[0] < 24)
+		c.Start(0)
+		if got, err := c.Ask(0, func(process) (any, error) { return count(), nil }); got != before {
+			s.Errorf("after a restart, Ask = %v, %v, want %v", got, err, before)
+		}
 	})
 }
 
@@ -209,6 +214,9 @@ func TestKillDuringAskAndStop(t *testing.T) {
 			s.Errorf("Ask = %v at %v, want an error at 1s", err, s.Now())
 		}
 		c.Start(0)
+		if _, err := c.Ask(0, func(process) (any, error) { return nil, nil }); err != nil {
+			s.Errorf("after a restart, Ask = %v, want nil", err)
+		}
 		s.At(2*time.Second, func() { c.PowerOff(0) })
 		if err := c.Stop(0); err != nil || s.Now() != 2*time.Second {
 			s.Errorf("Stop = %v at %v, want nil at 2s", err, s.Now())

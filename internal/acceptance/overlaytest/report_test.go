@@ -40,7 +40,7 @@ func (s *seat) take(gap bool) {
 	}
 }
 
-func TestAtFindsALockGap(t *testing.T) {
+func TestInterleaveFindsALockGap(t *testing.T) {
 	type cluster = *gossiptest.Cluster[*seat]
 	ask := func(c cluster, gap bool) (any, error) {
 		return c.Ask(0, func(a *seat) (any, error) { a.take(gap); return nil, nil })
