@@ -4,7 +4,7 @@ go 1.26.0
 
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20261227072037-eaca3606bf7b
+	github.com/grapevine-go/grapevine v0.0.0-20261227102159-57b36ee924d3
 	github.com/quic-go/quic-go v0.67.0
 )
 
