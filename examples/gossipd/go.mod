@@ -5,8 +5,8 @@ go 1.26.0
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20261227072037-eaca3606bf7b
-	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261227072039-2e12874971e3
+	github.com/grapevine-go/grapevine v0.0.0-20261227102159-57b36ee924d3
+	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261227110519-d27d1c96e594
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
 	github.com/spf13/cobra v1.10.2
