@@ -105,6 +105,7 @@ func TestRareDeploys(t *testing.T) {
 		{"a pod that has caught up alone joins after a sender has restarted", 1073, true},
 		{"all members but one stop while that one is cut off", 10772, false},
 		{"a dial-only pod is cut off together with its relay", 91049, true},
+		{"a dial from before a pod had a network fails after it has joined", 1798366000352, false},
 		{"a pod that had no network is found by a member of another zone", 91032, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -38,7 +38,9 @@ func (o *Overlay) Failed(d *Dial) {
 	onlyFailures := h.backoffUntil <= o.now || h.backoffUntil == h.failedUntil
 	o.backOff(&h.backoffUntil, o.cfg.Resolve, longest, h.fails)
 	if onlyFailures {
-		h.failedUntil = h.backoffUntil
+		if h.failedUntil = h.backoffUntil; d.At < h.aliveAt { // the dial is older than the news of a live member
+			h.failedUntil, h.backoffUntil = o.now, o.now
+		}
 	}
 	h.fails++
 	o.tryAgain(d.Reason, o.Latency())
@@ -51,7 +53,11 @@ func (o *Overlay) Failed(d *Dial) {
 // no writes pass between the node and its own zone until it has a link there, because other zones never send a write
 // back to the zone of its origin.
 func (o *Overlay) endFailureBackoff(addr wire.Addr) {
-	if h := o.history[addr]; h != nil && h.backoffUntil == h.failedUntil {
+	h := o.history[addr]
+	if h == nil {
+		return
+	}
+	if h.aliveAt = o.now; h.backoffUntil == h.failedUntil {
 		h.failedUntil = min(h.failedUntil, o.now)
 		h.backoffUntil = h.failedUntil
 	}

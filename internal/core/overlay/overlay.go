@@ -195,6 +195,7 @@ type history struct {
 	fullUntil    int64 // no dial before this time, except to join
 	noChordUntil int64 // no dial for a random link before this time
 	failedUntil  int64 // equals backoffUntil if only dials without a response have caused that backoff
+	aliveAt      int64 // time of the latest news that a live member is at the address, or 0
 
 	// State of the address as a seed.
 	isSeed   bool   // whether the resolvers have ever returned the address
