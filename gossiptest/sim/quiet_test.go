@@ -204,3 +204,30 @@ func TestQuietDetection(t *testing.T) {
 		})
 	}
 }
+
+// An announcement that travels with a heartbeat can overtake the write, which the peer then requests a second time.
+func TestQuietHeartbeatsDoNotHastenAnnouncements(t *testing.T) {
+	learnedAt, announced, early := map[int]time.Duration{}, 0, 0
+	opts := sim.Options{Nodes: 20, Seed: 1, Latency: 5 * time.Millisecond, Jitter: -1, Timers: sim.Timers{Graft: time.Second}}
+	opts.OnEvent = func(e sim.Event) {
+		switch {
+		case e.Kind == sim.InfoLearned:
+			learnedAt[e.Node] = e.At
+		case e.Kind == sim.FrameReceived && e.At > time.Minute && e.Parts&^sim.Ping == sim.Adverts:
+			if announced++; e.At-learnedAt[e.Peer] < 20*time.Millisecond { // Timers.Advert
+				early++
+			}
+		}
+	}
+	s := sim.New(opts)
+	s.Place()
+	for n := range 1000 {
+		if err := s.Add(0, "k", fmt.Append(nil, n), 0); err != nil {
+			t.Fatal(err)
+		}
+		s.RunFor(307 * time.Millisecond)
+	}
+	if early > 0 || announced == 0 {
+		t.Errorf("%d of %d announcements came early, want none", early, announced)
+	}
+}

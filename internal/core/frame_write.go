@@ -242,8 +242,9 @@ func (f *frameBuilder) fill() {
 	f.uncovered()
 	// Add the announcements if they are due or if the frame already carries other data. A ping alone does not
 	// count, because the announcements would then arrive long before the write itself, and the peer would request
-	// the write needlessly. The pings of a quiet link are too rare for that to matter.
-	isQuietBeat := (l.out.keepalive || len(l.out.pings) > 0) && l.quiet.interval() != 0
+	// the write needlessly. The exception is announcements that are waiting for a heartbeat (rule Q6).
+	isQuietBeat := (l.out.keepalive || len(l.out.pings) > 0) && l.quiet.interval() != 0 &&
+		l.out.advertAt > f.w.now.Mono+f.w.cfg.Timers.Ping/2
 	if len(f.b) > was || isQuietBeat || f.w.now.Mono >= l.out.advertAt {
 		news = f.adverts() || news
 	}
