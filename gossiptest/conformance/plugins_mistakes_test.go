@@ -66,6 +66,9 @@ var brokenPipes = map[string]brokenPipe{
 	"`Close` does not unblock `Read`": {accepted: func(c net.Conn) net.Conn {
 		return &brokenConn{Conn: c, close: func() error { return nil }}
 	}},
+	"`Close` does not unblock the peer's `Write`": {accepted: func(c net.Conn) net.Conn {
+		return &brokenConn{Conn: c, close: func() error { return c.SetDeadline(time.Unix(1, 0)) }} // unblocks only this end
+	}},
 	"`Close` returns an error": {accepted: func(c net.Conn) net.Conn {
 		return &brokenConn{Conn: c, close: func() error { return errors.Join(c.Close(), io.EOF) }}
 	}},

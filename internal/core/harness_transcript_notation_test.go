@@ -76,7 +76,7 @@ func (s *stage) event(e core.Event) string {
 	if e.Refusal != 0 {
 		text += ": " + refusalNames[e.Refusal]
 	}
-	if e.Offset != 0 {
+	if e.Offset != 0 && e.Kind == core.ClockCorrected {
 		text += " by " + time.Duration(e.Offset).Round(time.Millisecond).String()
 	}
 	return text
