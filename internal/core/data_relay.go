@@ -38,6 +38,12 @@ type relayedKey struct {
 // isFull reports whether the node is missing entries because it was at capacity.
 func (p *relay) isFull() bool { return p.store.HasMissing() || len(p.infos) > 0 }
 
+// isAboveLimit reports whether the node is using the margin above Limits.Infos or Limits.Bytes.
+func (p *relay) isAboveLimit() bool {
+	limits := &p.cfg.Limits
+	return p.freeInfos() < limits.capacity()-limits.Infos || p.room() < margin(limits.Bytes)
+}
+
 // due drops the relayed entries that have had time to be forwarded. If the store has free capacity, it requests the
 // entries that were dropped earlier.
 func (p *relay) due() {
@@ -100,6 +106,9 @@ func (p *relay) refill() {
 		p.askedAt = p.now.Mono + p.backoff*p.cfg.Timers.Ping
 		p.backoff = backoff.New[int64](refillPings, maxSyncPings).After(p.backoff)
 		return
+	}
+	if to == nil && toComplete > 0 && peers > 0 && p.isAboveLimit() {
+		return // the cluster is still overfull, so a distant node may hold what the peers have dropped
 	}
 	for o := range p.trees.allOrigins() {
 		switch _, lacks := o.MissingFrom(); {

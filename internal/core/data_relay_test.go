@@ -474,3 +474,36 @@ func TestPreviousValuesAreNotResent(t *testing.T) {
 		t.Errorf("the full node has sent %d entries; Incomplete is %v", *sent, w.nodes[1].core.Usage().Incomplete)
 	}
 }
+
+// Every node is missing something. One is above its limit but has a little room left, and its only peer lacks what it
+// has dropped. It must keep reporting that it is incomplete, because a distant node still holds those entries.
+func TestNodeAboveItsLimitKeepsLooking(t *testing.T) {
+	for name, limit := range map[string]func(*core.Limits, int){
+		"entries": func(l *core.Limits, n int) { l.Infos, l.Spare = n, n/4 },
+		"bytes":   func(l *core.Limits, n int) { l.Bytes = int64(n) * 1000 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(4, nil)
+			for i, n := range []int{60, 20, 40} {
+				limit(&w.nodes[i+2].cfg.Limits, n)
+			}
+			linkInARow(w, 4)
+			for i := range 100 {
+				w.add(1, fmt.Sprint("k", i), strings.Repeat("v", 800), 3600*second)
+				w.run(100 * ms)
+			}
+			w.run(5 * second)
+			w.remove(1, "k30")
+			w.remove(1, "k31")
+			w.run(30 * second) // node 2 fills up again
+			w.crash(1)
+			w.run(300 * second)
+			if live(w.nodes[2].core.Record("k60")) == nil || live(w.nodes[4].core.Record("k60")) != nil {
+				t.Fatal("want k60 on node 2, and not on node 4")
+			}
+			if !w.nodes[4].core.Usage().Incomplete {
+				t.Error("the node does not report that it is incomplete")
+			}
+		})
+	}
+}
