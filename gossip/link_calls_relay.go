@@ -34,9 +34,11 @@ const (
 	maxRelayBatch = 4 << 10
 
 	// A relay closes a connection that has carried no frame for a period of relayIdle, which is longer than its ends keep
-	// it. While the relay shuts down, the period is relayQuiet, within which a call in progress causes a heartbeat.
-	relayIdle  = 70 * time.Second
-	relayQuiet = 3 * time.Second
+	// it. While the relay shuts down, the period is relayQuiet, within which a call in progress causes a heartbeat. A
+	// connection that has already been silent for that long gets only relayLinger, for a request that is on its way.
+	relayIdle   = 70 * time.Second
+	relayQuiet  = 3 * time.Second
+	relayLinger = time.Second
 )
 
 var errRelayFull = fmt.Errorf("%w: this node already relays %d call connections; add hubs", ErrLimit, maxRelayed)
@@ -164,6 +166,9 @@ func (p *callPort) splice(a, b *callLink, isGreeted bool) {
 		case isClosed(retiring):
 			period, retiring = relayQuiet, nil
 			isActive.Store(false)
+			if p.now().Mono-max(a.heardAt.Load(), b.heardAt.Load()) > int64(relayQuiet) {
+				period = relayLinger
+			}
 			for _, l := range lanes { // the relay of a ticket does not know which end is the caller
 				p.extensions.Go("retire a relayed connection", func() {
 					_ = tasks.Guard(func() error { return l.send(ctx, wire.EncodeCall(wire.Call{Retire: true})) })
@@ -171,6 +176,8 @@ func (p *callPort) splice(a, b *callLink, isGreeted bool) {
 			}
 		case !isActive.Swap(false):
 			return
+		default:
+			period = max(period, relayQuiet)
 		}
 	}
 }

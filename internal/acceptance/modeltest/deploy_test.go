@@ -116,6 +116,15 @@ func TestRareDeploys(t *testing.T) {
 	}
 }
 
+// Both ends of a relayed connection have stopped while their hub was cut off. The hub must not wait long for them later.
+func TestHubStopsWithDeadRelayedConnection(t *testing.T) {
+	p := newDeployPlan(1798375101579, true)
+	p.addIdlePeriods()
+	if f := tryDeploys(t, p); f.err != nil {
+		t.Errorf("%v\n%s", f.err, strings.Join(f.log, "\n"))
+	}
+}
+
 func TestDeploys(t *testing.T) {
 	const plansAtLimit = "plans that reached a limit"
 	count, first := choosePlans(t, sampleDeployPlans, 3)
