@@ -244,6 +244,7 @@ type Limits struct {
 //	Ping                  1 ms to a day
 //	Resolve               1 µs to a day
 //	Advert, Graft, Pace   1 µs to a minute, and Pace no longer than Ping
+//	Quiet                 at most 25 times Ping, and at most 25 s
 //	Sentinel, ClusterID   1 ms to ten years
 //	all others            1 µs to ten years
 //

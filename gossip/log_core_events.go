@@ -155,7 +155,7 @@ func (l *loop) handleEvent(e core.Event) {
 	case core.Suspecting:
 		l.memberLog.suspected(peer)
 	case core.QuietLinkCut:
-		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Peer: peer.logged(),
+		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(),
 			Text: "sending heartbeats on all links because an idle link was cut; if a proxy or firewall did that, lower Timers.Quiet"})
 	case core.Refuting:
 		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "refuted a suspicion that this node has failed", Peer: peer.logged()})

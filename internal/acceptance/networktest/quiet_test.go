@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
@@ -126,4 +127,49 @@ func TestQuietLinksBehindIdleTimeout(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A member that stays down must not keep the others' links busy, nor hide the next failure. Quiet links must not look
+// unhealthy, and a member that returns must catch up without waiting for their heartbeats.
+func TestQuietLinksWithFailedMember(t *testing.T) {
+	const size = 10
+	gossiptest.RunSeeds(t, 3, func(s *gossiptest.Sim) {
+		c := gossiptest.NewCluster(s, size, func(h *gossiptest.Host) *grapevine.Node {
+			node, err := grapevine.Start(s.Context(), grapevine.Config{Cluster: "quiet", Host: h, Configure: func(c *gossip.Config) {
+				c.Interval, c.Timers = 0, gossip.Timers{}
+			}})
+			if err != nil {
+				s.Fatal(err)
+			}
+			return node
+		})
+		s.RunFor(time.Minute)
+		c.Crash(size - 1)
+		s.RunFor(time.Minute)
+		before := s.Usage(-1).Frames
+		for range 100 {
+			s.RunFor(time.Second)
+			if got := c.App(0).Status(); got.Partitioned || got.Lag.Writes > 0 || !got.Ready || len(c.App(0).Members()) != size-1 {
+				s.Fatalf("an idle node has the members %v and the status %+v", c.App(0).Members(), got)
+			}
+		}
+		if rate := float64(s.Usage(-1).Frames-before) / (size - 1) / 100; rate > 1.5 {
+			s.Errorf("a node sends %.1f frames per second, want at most 1.5", rate)
+		}
+
+		c.Partition(size - 2)
+		if s.RunFor(10 * time.Second); len(c.App(0).Members()) != size-2 {
+			s.Errorf("ten seconds after a second failure, the members are %v", c.App(0).Members())
+		}
+
+		if err := c.App(0).AddInfo("k", nil, 0); err != nil {
+			s.Fatal(err)
+		}
+		s.RunFor(time.Minute)
+		c.Start(size - 1)
+		s.Eventually(2*time.Second, "the restarted member catches up", func() error {
+			_, err := c.App(size - 1).GetInfo("k")
+			return err
+		})
+	})
 }
