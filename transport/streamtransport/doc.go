@@ -39,5 +39,6 @@
 // # Wire format
 //
 // Each side first sends the line "grapevine/1". Each frame then consists of its length in bytes, as an unsigned
-// varint (see package encoding/binary), followed by its contents.
+// varint (see package encoding/binary), followed by its contents. To share a port with another protocol, see
+// [IsFirstByte].
 package streamtransport

@@ -91,6 +91,11 @@ func (l *link) handshake(ctx context.Context, dialedAddr transport.Addr) error {
 	return l.readGreeting()
 }
 
+// IsFirstByte reports whether b can be the first byte that this transport sends on a connection, from either end, with or
+// without TLS. A program that shares a port with another protocol can use it to choose the connections for
+// [Options.Listener], provided that the other protocol does not use TLS. The dialing end always sends first.
+func IsFirstByte(b byte) bool { return b == greeting[0] || b == tlsHandshake[0] || b == tlsAlert[0] }
+
 // usesTLS reports whether the link runs over TLS.
 func (l *link) usesTLS() bool { return l.transport.opts.TLS != nil && !l.peer.Plaintext }
 
