@@ -12,7 +12,7 @@ import (
 // because raising a version forces an upgrade on every importer. The comment must repeat the version, so the test
 // fails when a tool upgrades a requirement and leaves the comment unchanged.
 func TestLowestVersions(t *testing.T) {
-	for _, dir := range []string{".", "gossip/metrics"} {
+	for _, dir := range []string{".", "gossip/metrics", "gossip/memberlist"} {
 		path := filepath.Join("..", "..", "..", dir, "go.mod")
 		mod, err := os.ReadFile(path)
 		if err != nil {

@@ -1,0 +1,346 @@
+package memberlist
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/events"
+)
+
+const (
+	// fallbackTime is how long broadcasts stay with memberlist before the bridge tries Grapevine again.
+	fallbackTime = 10 * time.Minute
+
+	// refusalPause is how long broadcasts stay with memberlist after Grapevine has refused one.
+	refusalPause = 10 * time.Second
+
+	// While memberlist takes the broadcasts, the application counts as endless after maxStreak full packets in a row that
+	// each bring a new message. A packet with room counts as sparseStreak full ones.
+	maxStreak, sparseStreak = 1024, 64
+
+	// packetOverhead is an upper bound on the bytes of memberlist's headers and encryption in a packet, without the label.
+	packetOverhead = 64
+)
+
+// A route says which protocols carry the application's broadcasts.
+type route struct{ gossip, grapevine bool }
+
+// A broadcaster carries the application's broadcasts. It is the Delegate of the real memberlist, and wraps the
+// application's. It is safe for concurrent use.
+//
+// If the route includes gossip, memberlist takes messages from the application exactly as it would without the bridge,
+// and Grapevine may get a copy. Otherwise the broadcaster drains the application's queue, and memberlist gets nothing.
+type broadcaster struct {
+	Delegate
+	node      *grapevine.Node
+	roster    *roster
+	log       *logger
+	interval  time.Duration
+	promptEnd *time.Timer // fires promptWindow after the last delivery
+
+	inbox    *inbox
+	outbox   outbox // messages for Grapevine
+	leftover queue  // messages for memberlist that were taken from the application, but not published
+
+	limit      atomic.Int64              // the capacity of memberlist's packets, in bytes
+	refusedAt  atomic.Pointer[time.Time] // when Grapevine last refused a message
+	isDraining atomic.Bool               // whether the holder of polling may hold it for long
+
+	polling     sync.Mutex // held while calling the application's GetBroadcasts; guards the fields below
+	hasStarted  bool       // whether memberlist would have called GetBroadcasts by now
+	hasFinished bool       // whether the member is leaving or stopping
+	drain       drain
+	relays      *relays
+	searchedAt  time.Time // the last search of reportOversized
+	streak      int
+	endlessAt   time.Time // when the application's queue turned out to be endless; zero if it has been empty since
+}
+
+func newBroadcaster(ctx context.Context, b *bridge) (*broadcaster, error) {
+	c := &broadcaster{Delegate: b.conf.Delegate, node: b.node, roster: b.roster, log: b.log, interval: b.conf.GossipInterval}
+	if c.interval <= 0 { // memberlist then sends broadcasts only with its probes
+		c.interval = max(b.conf.ProbeInterval, time.Second)
+	}
+	c.relays, c.promptEnd = newRelays(c.interval), time.NewTimer(promptWindow)
+	c.limit.Store(int64(b.conf.UDPBufferSize - packetOverhead - len(b.conf.Label)))
+	c.outbox = outbox{refused: c.refused, added: make(chan struct{}, 1), flushes: make(chan chan struct{})}
+	c.outbox.publish = func(ctx context.Context, data []byte, opts *events.Options) error {
+		if err := b.keys.update(); err != nil { // a member must not receive what is sent after its key was removed
+			return err
+		}
+		return b.node.Publish(ctx, topic, data, opts)
+	}
+	var err error
+	c.inbox, err = newInbox(ctx, b)
+	return c, err
+}
+
+// route returns the current route. The caller holds c.polling.
+func (c *broadcaster) route() route {
+	counts, refusedAt := c.roster.census(), c.refusedAt.Load()
+	if counts.peers <= 1 || c.hasFinished || refusedAt != nil && time.Since(*refusedAt) < refusalPause {
+		return route{gossip: true}
+	}
+	if _, err := c.node.GetInfo(fallbackKey); err == nil || !c.endlessAt.IsZero() {
+		return route{gossip: true, grapevine: counts.native > 0}
+	}
+	return route{gossip: counts.legacy > 0, grapevine: true}
+}
+
+// GetBroadcasts returns the messages that memberlist should send.
+func (c *broadcaster) GetBroadcasts(overhead, limit int) (packet [][]byte) {
+	if int64(limit) > c.limit.Load() {
+		c.limit.Store(int64(limit))
+	}
+	for m, ok := c.leftover.pop(limit - overhead); ok; m, ok = c.leftover.pop(limit - overhead) {
+		packet, limit = append(packet, m.data), limit-overhead-len(m.data)
+		if m.sends--; m.sends > 0 {
+			defer c.leftover.push(m) // for a later packet
+		}
+	}
+	if limit <= overhead || c.isDraining.Load() { // waiting for a long drain would delay the responses to probes
+		return packet
+	}
+	c.polling.Lock()
+	defer c.polling.Unlock()
+	if r := c.route(); r.gossip {
+		packet = append(packet, c.takePacket(overhead, limit, r)...)
+	}
+	return packet
+}
+
+// takePacket takes one packet from the application, and publishes its new messages if r includes Grapevine. The caller
+// holds c.polling.
+func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
+	packet, now, before := c.Delegate.GetBroadcasts(overhead, limit), time.Now(), c.relays.tally
+	if len(packet) == 0 && int64(limit) >= c.limit.Load() { // a smaller packet may just have been too small
+		c.relays.queueEmptied(now)
+		c.relays.expire(now)
+		c.endlessAt = time.Time{}
+	}
+	if !r.grapevine || c.outbox.pending.isFull() {
+		return packet
+	}
+	for _, data := range slices.Backward(packet) {
+		if c.relays.shouldPublish(data, r.gossip, now) && c.fitsEvent(data) {
+			c.outbox.add(message{data: bytes.Clone(data)})
+		}
+	}
+	switch {
+	case c.relays.tally.since(before).fresh == 0:
+		c.streak = 0
+	case hasRoom(packet, limit):
+		c.streak += sparseStreak
+	default:
+		c.streak++
+	}
+	if c.streak >= maxStreak && c.endlessAt.IsZero() {
+		c.setEndless(now)
+	}
+	return packet
+}
+
+func (c *broadcaster) fitsEvent(data []byte) bool {
+	if len(data) > events.MaxPayload {
+		c.log.warn("a broadcast has %d bytes, but Grapevine's limit is %d; memberlist gossips it, so native members miss it",
+			len(data), events.MaxPayload)
+	}
+	return len(data) <= events.MaxPayload
+}
+
+func (c *broadcaster) setEndless(now time.Time) {
+	c.endlessAt, c.streak = now, 0
+	c.log.warn("falling back to memberlist's gossip, because GetBroadcasts always has something to send")
+}
+
+// poll takes the application's broadcasts at memberlist's gossip interval, until ctx is done.
+func (c *broadcaster) poll(ctx context.Context) {
+	for ticks := time.Tick(c.interval); ; {
+		select {
+		case <-ticks:
+			c.tick(time.Now())
+		case <-c.promptEnd.C:
+			c.polling.Lock()
+			c.tryDrain()
+			c.polling.Unlock()
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (c *broadcaster) tick(now time.Time) {
+	c.polling.Lock()
+	defer c.polling.Unlock()
+	c.hasStarted = true
+	counts := c.roster.census()
+	if counts.legacy == 0 && now.Sub(c.endlessAt) > fallbackTime {
+		c.endlessAt = time.Time{}
+	}
+	c.checkRelays(now)
+	c.relays.tick()
+	switch r := c.route(); {
+	case c.outbox.pending.isFull(): // the messages wait in the application's queue, which may replace or prune them
+	case !r.gossip || c.drain.passes > 0:
+		if c.drainQueue(r) == emptied {
+			c.relays.expire(now)
+			c.reportOversized(r, now)
+		}
+	case r.grapevine && counts.listed <= 1: // memberlist has no member to gossip with, and so does not ask
+		c.takePacket(messageOverhead, int(c.limit.Load()), r)
+	}
+}
+
+// reportOversized occasionally asks an empty queue for the messages that fit no packet. On memberlist, they stay in the
+// queue forever, without an error. The bridge does not send them either, so that an application behaves the same in both
+// modes. The caller holds c.polling.
+func (c *broadcaster) reportOversized(r route, now time.Time) {
+	limit := int(c.limit.Load())
+	if limit >= maxMessage || now.Sub(c.searchedAt) < warnInterval {
+		return
+	}
+	c.searchedAt = now
+	for _, data := range c.Delegate.GetBroadcasts(messageOverhead, maxMessage) {
+		if len(data) > limit+packetOverhead {
+			c.log.warn("a broadcast of %d bytes is not sent, because it exceeds Config.UDPBufferSize; use SendReliable", len(data))
+		} else { // it has just been queued, or is at the limit
+			c.drain.add([][]byte{data})
+		}
+	}
+	c.drainQueue(r)
+}
+
+// drainQueue tries to empty the application's queue, and then sends its messages along r. The caller holds c.polling.
+func (c *broadcaster) drainQueue(r route) drainState {
+	c.isDraining.Store(true)
+	defer c.isDraining.Store(false)
+	state, now := c.drain.pass(c.Delegate, int(c.limit.Load())), time.Now()
+	switch state {
+	case unfinished:
+		return state
+	case emptied:
+		for _, m := range c.drain.messages {
+			c.send(m.message, r, now)
+		}
+		c.relays.queueEmptied(now)
+	case endless:
+		c.setEndless(now)
+		r = c.route()
+		kept, dropped := c.drain.leftovers()
+		for _, m := range kept {
+			c.send(m, r, now)
+		}
+		if dropped > 0 {
+			c.log.warn("GetBroadcasts has returned more than %d bytes in a row; %d messages are sent only if it returns them again",
+				maxBacklog, dropped)
+		}
+	}
+	c.drain = drain{}
+	return state
+}
+
+func (c *broadcaster) send(m message, r route, now time.Time) {
+	isTooLarge := r.grapevine && !c.fitsEvent(m.data)
+	if r.gossip || isTooLarge {
+		c.handOver(m)
+		m.sends = 0
+	}
+	if r.grapevine && !isTooLarge && c.relays.shouldPublish(m.data, r.gossip, now) {
+		c.outbox.add(m)
+	}
+}
+
+// handOver gives memberlist a message that has already been taken from the application.
+func (c *broadcaster) handOver(m message) {
+	switch limit := int(c.limit.Load()) - messageOverhead; {
+	case m.sends == 0:
+	case len(m.data) > limit:
+		c.log.warn("dropping a broadcast of %d bytes, because GetBroadcasts must return at most %d", len(m.data), limit)
+	case c.leftover.isFull():
+		c.log.warn("dropping a broadcast, because %d bytes are waiting for memberlist's gossip", maxBacklog)
+	default:
+		c.leftover.push(m)
+	}
+}
+
+// refused leaves a message, and those of the next few seconds, to memberlist.
+func (c *broadcaster) refused(m message, err error) {
+	now := time.Now()
+	c.refusedAt.Store(&now)
+	c.handOver(m)
+	c.log.warn("falling back to memberlist's gossip, because Grapevine has refused a broadcast: %v", err)
+}
+
+// checkRelays makes all bridges fall back to gossip if the application changes what it relays. A local decision would not
+// do, because a member that only originates messages sees no sign of that. The caller holds c.polling.
+func (c *broadcaster) checkRelays(now time.Time) {
+	if !c.relays.isMultiplying(now) {
+		return
+	}
+	if _, err := c.node.GetInfo(fallbackKey); err == nil {
+		return
+	}
+	c.log.warn("all bridges are falling back to memberlist's gossip for %v, "+
+		"because the application does not relay broadcasts promptly and unchanged", fallbackTime)
+	if err := c.node.AddInfo(fallbackKey, nil, fallbackTime); err != nil {
+		c.refusedAt.Store(&now)
+	}
+}
+
+// NotifyMsg delivers a message from memberlist.
+func (c *broadcaster) NotifyMsg(data []byte) { c.inbox.deliver(data) }
+
+// deliverBroadcast drains the queue before and after a delivery, to learn what the application queues in response.
+func (c *broadcaster) deliverBroadcast(from gossip.NodeID, data []byte) {
+	c.polling.Lock()
+	before, wasEmptied := c.tryDrain()
+	c.relays.beginDelivery(from, data, time.Now())
+	c.polling.Unlock()
+
+	c.inbox.deliver(data)
+	c.promptEnd.Reset(promptWindow)
+
+	c.polling.Lock()
+	defer c.polling.Unlock()
+	var during tally
+	if wasEmptied {
+		during, _ = c.tryDrain()
+	}
+	c.relays.endDelivery(before, during)
+	c.checkRelays(time.Now())
+}
+
+// tryDrain drains the queue between two ticks, if that is allowed. The caller holds c.polling.
+func (c *broadcaster) tryDrain() (taken tally, isEmpty bool) {
+	r, before := c.route(), c.relays.tally
+	isEmpty = c.hasStarted && !r.gossip && c.drain.passes == 0 && !c.outbox.pending.isFull() && c.drainQueue(r) == emptied
+	return c.relays.tally.since(before), isEmpty
+}
+
+// finish publishes the messages that have been taken from the application, and with takeRest also those in its queue. It
+// leaves later broadcasts to memberlist. It returns early if ctx is done, because GetBroadcasts may need a lock that the
+// caller holds.
+func (c *broadcaster) finish(ctx context.Context, takeRest bool) {
+	taken := make(chan struct{})
+	go func() {
+		defer close(taken)
+		c.polling.Lock()
+		defer c.polling.Unlock()
+		if r := c.route(); r.grapevine && (takeRest && c.endlessAt.IsZero() || c.drain.passes > 0) {
+			for c.drainQueue(r) == unfinished {
+			}
+		}
+		c.hasFinished = true
+	}()
+	select {
+	case <-taken:
+		c.outbox.flush(ctx)
+	case <-ctx.Done():
+	}
+}

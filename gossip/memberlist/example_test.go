@@ -1,0 +1,70 @@
+package memberlist_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log"
+	"os"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip/memberlist"
+)
+
+// Two bridges join as memberlist's members do, and can then also share keys.
+func Example() {
+	start := func(name string) *memberlist.Memberlist {
+		conf := memberlist.DefaultLANConfig()
+		conf.Name, conf.BindAddr, conf.BindPort, conf.LogOutput = name, "127.0.0.1", 0, io.Discard
+		list, err := memberlist.Create(conf)
+		if err != nil {
+			log.Fatal(err)
+		}
+		return list
+	}
+	a, b := start("a"), start("b")
+	defer a.Shutdown()
+	defer b.Shutdown()
+	if _, err := b.Join([]string{a.LocalNode().Address()}); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(b.NumMembers(), "members")
+
+	ctx := context.Background()
+	if err := a.Grapevine().Put(ctx, "flag:dark-mode", []byte("on"), nil); err != nil {
+		log.Fatal(err)
+	}
+	info, err := b.Grapevine().WaitFor(ctx, "flag:dark-mode", nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(string(info.Value))
+	// Output:
+	// 2 members
+	// on
+}
+
+// A program that has dropped memberlist joins the bridges with the settings that it had as a bridge.
+func Example_native() {
+	ctx := context.Background()
+	label, name, seeds, meta := "shop", "web-1", []string{"web.internal"}, []byte("role=web")
+	secretKey, err := os.ReadFile("gossip.key")
+	if err != nil {
+		log.Fatal(err)
+	}
+	node, err := grapevine.Start(ctx, grapevine.Config{
+		Cluster: "memberlist:" + label,
+		Name:    name,
+		Listen:  ":7946",
+		Seeds:   seeds,
+		Meta:    meta,
+		Keys:    [][]byte{secretKey},
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Close()
+	if err := node.Publish(ctx, "memberlist", []byte("a broadcast"), nil); err != nil {
+		log.Print(err)
+	}
+}

@@ -1,0 +1,122 @@
+package memberlist
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net"
+	"os"
+	"slices"
+	"sync"
+
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
+)
+
+// join joins through memberlist, and then through the hosts that accepted a connection but did not respond in
+// memberlist's protocol, because those may be native members. A host that memberlist has refused, for example because
+// of Config.Merge, is not tried again.
+func (b *bridge) join(existing []string) (int, error) {
+	stop := b.port.joins.watch()
+	joined, err := b.list.Join(existing)
+	for _, addr := range stop() {
+		if linkErr := b.joinNative(addr); linkErr != nil {
+			err = errors.Join(err, linkErr)
+		} else {
+			joined++
+		}
+	}
+	if joined == 0 {
+		return 0, err
+	}
+	return joined, nil
+}
+
+func (b *bridge) joinNative(addr string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), max(b.conf.TCPTimeout, linkTimeout))
+	defer cancel()
+	<-b.port.opened
+	b.roster.trustAddress(addr)
+	seed, err := b.node.Join(ctx, addr)
+	if err != nil {
+		return err
+	}
+	b.roster.refresh()
+	// Applications expect to have the cluster's state when Join returns, and only another bridge can send it.
+	for _, e := range b.roster.snapshot() {
+		if e.isUnlisted() && b.roster.census().listed == 1 && ctx.Err() == nil {
+			b.rejoin(e.peer)
+		}
+	}
+	if b.roster.entry(b.node.NodeName(seed.NodeID)).shown() == nil {
+		return errors.New("join " + addr + ": the member there was not accepted; see the log")
+	}
+	return nil
+}
+
+// joinWatchers tells the calls of Join in progress which of the hosts that memberlist dials do not speak its protocol.
+// Observing the dials, instead of resolving the hosts again, keeps memberlist's rules for names, ports and DNS. It is
+// safe for concurrent use.
+type joinWatchers struct {
+	mu     sync.Mutex // guards active and its elements
+	active []*map[string]bool
+}
+
+// watch starts to collect addresses. The returned function stops that, and returns them.
+func (w *joinWatchers) watch() (stop func() []string) {
+	addrs := make(map[string]bool)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.active = append(w.active, &addrs)
+	return func() []string {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.active = slices.DeleteFunc(w.active, func(m *map[string]bool) bool { return m == &addrs })
+		return slices.Sorted(maps.Keys(addrs))
+	}
+}
+
+// observe returns the connection that memberlist should use in place of c, which it has dialed to addr.
+func (w *joinWatchers) observe(c net.Conn, addr string) net.Conn {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.active) == 0 {
+		return c
+	}
+	return &observedConn{Conn: c, report: func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		for _, addrs := range w.active {
+			(*addrs)[addr] = true
+		}
+	}}
+}
+
+// An observedConn calls report if its peer responds as a Grapevine node does, or closes the connection without a
+// response. The response of a native member can be lost, because it closes the connection with unread data.
+type observedConn struct {
+	net.Conn
+	report      func()
+	hasResponse bool // memberlist uses a connection on one goroutine
+}
+
+func (c *observedConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if n > 0 && !c.hasResponse {
+		if c.hasResponse = true; streamtransport.IsFirstByte(b[0]) {
+			c.report()
+		}
+	}
+	return n, c.check(err)
+}
+
+func (c *observedConn) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	return n, c.check(err)
+}
+
+func (c *observedConn) check(err error) error {
+	if err != nil && !c.hasResponse && !errors.Is(err, os.ErrDeadlineExceeded) {
+		c.report()
+	}
+	return err
+}

@@ -1,0 +1,154 @@
+package memberlist
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	ml "github.com/hashicorp/memberlist"
+
+	"github.com/grapevine-go/grapevine"
+)
+
+// A Mode selects the protocols that a member runs.
+type Mode string
+
+// The values of a Mode, and of the environment variable GRAPEVINE_MODE.
+const (
+	ModeBridge     Mode = "bridge"     // memberlist and Grapevine
+	ModeMemberlist Mode = "memberlist" // only memberlist, unmodified
+)
+
+// Options holds the settings that are not in [Config]. A nil *Options is equivalent to the zero value.
+type Options struct {
+	// Mode selects the protocols. The default is the value of the environment variable GRAPEVINE_MODE, which lets an
+	// operator roll back without a new build, or else ModeBridge.
+	Mode Mode
+
+	// Configure, if not nil, is called with the configuration of a bridge's Grapevine node, to set fields such as Dir,
+	// Persist, Zone, Setup and Logger. The node's identity, metadata, network and seeds come from memberlist, and
+	// setting them is an error.
+	Configure func(*grapevine.Config)
+}
+
+// A Memberlist is a running member of a cluster. It is safe for concurrent use.
+//
+// It has all methods of [github.com/hashicorp/memberlist.Memberlist], or of the fork that replaces that module. Those
+// that are not listed here, such as LocalNode and UpdateNode, behave as documented there.
+type Memberlist struct {
+	*list
+	bridge *bridge // nil if only memberlist runs
+}
+
+// list gives the embedded field of Memberlist an unexported name.
+type list = ml.Memberlist
+
+// Create is [CreateWithOptions] with the default options.
+func Create(conf *Config) (*Memberlist, error) { return CreateWithOptions(conf, nil) }
+
+// CreateWithOptions starts a member, which is alone until it calls [Memberlist.Join] or another member joins it. The
+// caller must call [Memberlist.Shutdown], and must not modify conf afterward. As in memberlist, conf receives the
+// port that was picked for a BindPort of 0, and a Keyring for its SecretKey.
+//
+// If Grapevine cannot run with a configuration that memberlist accepts, for example because Name contains a line break,
+// the member logs that and runs only memberlist. With [Options.Configure], it returns the error instead.
+func CreateWithOptions(conf *Config, opts *Options) (*Memberlist, error) {
+	opts = cmp.Or(opts, new(Options))
+	switch mode := cmp.Or(opts.Mode, Mode(os.Getenv("GRAPEVINE_MODE")), ModeBridge); mode {
+	case ModeBridge:
+		return createBridge(conf, opts.Configure)
+	case ModeMemberlist:
+		return createLegacy(conf)
+	default:
+		return nil, fmt.Errorf("memberlist: Options.Mode or GRAPEVINE_MODE is %q, want %q or %q", mode, ModeBridge, ModeMemberlist)
+	}
+}
+
+func createLegacy(conf *Config) (*Memberlist, error) {
+	l, err := ml.Create(conf)
+	if err != nil {
+		return nil, err
+	}
+	return &Memberlist{list: l}, nil
+}
+
+// Grapevine returns the bridge's Grapevine node, or nil if the member has started without one, as in [ModeMemberlist].
+// The node's entries, calls and events do not reach the members that [Memberlist.Legacy] lists.
+//
+// The Memberlist owns the node and its descriptor, so use UpdateNode instead of SetMeta, and Leave and Shutdown instead of
+// Close. If the node stops, its Done channel is closed, and the member carries on with memberlist.
+func (m *Memberlist) Grapevine() *grapevine.Node {
+	if m.bridge == nil {
+		return nil
+	}
+	return m.bridge.node
+}
+
+// Legacy returns the sorted names of the members that this member does not reach through Grapevine. Those are the members
+// that are not upgraded and, for a few seconds, bridges that have just joined or failed. If this member does not run
+// Grapevine, they are all members, including this one. The caller owns the result.
+//
+// A bridge also reports their number as the gauge memberlist.grapevine.legacy, beside memberlist's own metrics.
+func (m *Memberlist) Legacy() []string {
+	var names []string
+	if m.bridge != nil {
+		names = m.bridge.roster.legacyNames()
+	} else {
+		for _, n := range m.list.Members() {
+			names = append(names, n.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Members returns the living members, including this one and the native members. The caller must not modify the nodes.
+func (m *Memberlist) Members() []*Node {
+	if m.bridge == nil {
+		return m.list.Members()
+	}
+	return m.bridge.roster.members(m.list)
+}
+
+// NumMembers returns the length of [Memberlist.Members].
+func (m *Memberlist) NumMembers() int {
+	if m.bridge == nil {
+		return m.list.NumMembers()
+	}
+	return m.bridge.roster.census().members
+}
+
+// Join contacts each of the given hosts, and returns how many it has joined. It returns an error only if it has joined
+// none. A bridge can also join through native members, for which it does not call Config.Merge.
+//
+// The Grapevine node links to the other bridges shortly after Join returns; see [Memberlist.Legacy].
+func (m *Memberlist) Join(existing []string) (int, error) {
+	if m.bridge == nil {
+		return m.list.Join(existing)
+	}
+	return m.bridge.join(existing)
+}
+
+// Leave tells the other members that this one is leaving, and returns an error if that takes longer than a positive
+// timeout. A bridge first publishes the broadcasts that are still queued. The member keeps running until Shutdown, but its
+// Grapevine node can no longer write. As in memberlist, Leave must not be called after Shutdown.
+func (m *Memberlist) Leave(timeout time.Duration) error {
+	if m.bridge != nil {
+		timeout = m.bridge.leave(timeout)
+	}
+	return m.list.Leave(timeout)
+}
+
+// Shutdown stops the member and releases its port. Without an earlier Leave, the other members report it as failed. A
+// bridge first waits up to about three seconds for a peer to confirm its last broadcasts and writes.
+//
+// Shutdown may be called more than once. As in memberlist, it does not wait for delegates that are running. It returns an
+// error if the Grapevine node could not persist its last changes.
+func (m *Memberlist) Shutdown() error {
+	if m.bridge == nil {
+		return m.list.Shutdown()
+	}
+	return m.bridge.shutdown()
+}

@@ -1,0 +1,177 @@
+package memberlist
+
+import (
+	"hash/maphash"
+	"maps"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+)
+
+const (
+	// A copy is prompt if the application has queued it within promptWindow of its delivery, and late if it has done so within
+	// relayWindow. After that, it is a new message.
+	promptWindow, relayWindow = 20 * time.Millisecond, time.Second
+
+	// maxTracked bounds each of the maps of relays. Forgetting a message only causes a duplicate.
+	maxTracked = 1 << 16
+
+	// Each prompt copy earns one unit of trust, and each late one uses one. Copies are suppressed from minTrust on.
+	minTrust, maxTrust = 2, 1024
+
+	// An application is known to change what it relays after four replies, each of which outweighs eight other deliveries,
+	// or after maxWaves. A wave must have more senders than memberlist sends copies, or it costs no more than gossip.
+	replyEvidence, maxEvidence = 8, 24
+	minWave, maxWaves          = 9, 3
+)
+
+// relays decides which of the application's broadcasts need publishing. It is not safe for concurrent use.
+//
+// On memberlist, a message spreads because each member queues it again when it first receives it. Grapevine has already
+// delivered the message to everyone, so publishing these relayed copies would multiply the traffic by the number of
+// members. But the application may also have its own reason to send the same bytes. A message is therefore suppressed only
+// once per delivery, and only if the application queued it during NotifyMsg, usually relays promptly, or has it gossiped
+// anyway. An application that relays has to ignore duplicates, so it loses nothing.
+type relays struct {
+	seed       maphash.Seed
+	waveLength time.Duration
+
+	queued     map[uint64]int      // how often the queue has returned each message since it was last empty
+	recent     map[uint64]delivery // the messages that Grapevine has carried recently
+	delivering uint64              // the hash of the message that NotifyMsg is handling, or 0
+	emptyAt    time.Time           // when the queue was last empty
+	trust      int
+
+	// Changed copies look like new messages. They show in two ways: as a reply, which is a new message that is queued
+	// during NotifyMsg, and as a wave, in which many members send something new but nothing is relayed.
+	replies, waves int // the evidence of each kind
+	hasDelivered   bool
+	wave           wave
+	tally          tally
+}
+
+type delivery struct {
+	at      time.Time
+	wasSent bool // whether the application has queued the message
+}
+
+// A tally counts the distinct messages that the application has queued.
+type tally struct{ fresh, relayed int }
+
+func (t tally) since(before tally) tally {
+	return tally{t.fresh - before.fresh, t.relayed - before.relayed}
+}
+
+type wave struct {
+	end     time.Time
+	senders map[gossip.NodeID]bool // nil between waves
+	before  tally
+}
+
+func newRelays(gossipInterval time.Duration) *relays {
+	return &relays{
+		seed: maphash.MakeSeed(), waveLength: 3 * gossipInterval,
+		queued: make(map[uint64]int), recent: make(map[uint64]delivery),
+	}
+}
+
+// beginDelivery records that Grapevine has carried data, which the application is about to receive.
+func (r *relays) beginDelivery(from gossip.NodeID, data []byte, now time.Time) {
+	r.delivering = maphash.Bytes(r.seed, data)
+	if _, isDuplicate := r.recent[r.delivering]; !isDuplicate {
+		r.remember(r.delivering, delivery{at: now})
+	}
+	if r.endWave(now); r.wave.senders == nil {
+		r.wave = wave{now.Add(r.waveLength), make(map[gossip.NodeID]bool), r.tally}
+	}
+	r.wave.senders[from] = true
+}
+
+// endDelivery records what the application had queued on its own just before the delivery, and what it queued during it.
+func (r *relays) endDelivery(before, during tally) {
+	r.delivering, r.hasDelivered = 0, true
+	switch {
+	case before.fresh > 0: // a concurrent writer also queues messages during deliveries
+		r.replies = max(r.replies-replyEvidence, 0)
+	case during.fresh > 0 && during.relayed == 0:
+		r.replies += replyEvidence
+	}
+}
+
+// tick lets the evidence of replies fade by one delivery, if there has been any since the last call. The deliveries of one
+// tick count only once, because changed copies of one message arrive from every member.
+func (r *relays) tick() {
+	if r.hasDelivered {
+		r.replies, r.hasDelivered = max(r.replies-1, 0), false
+	}
+}
+
+func (r *relays) endWave(now time.Time) {
+	if r.wave.senders == nil || now.Before(r.wave.end) {
+		return
+	}
+	switch senders, sent := len(r.wave.senders), r.tally.since(r.wave.before); {
+	case 4*sent.relayed >= senders:
+		r.waves = 0
+	case senders >= minWave && sent.fresh > 0:
+		r.waves++
+	}
+	r.wave = wave{}
+}
+
+// isMultiplying reports whether the application changes what it relays. If so, it resets the evidence.
+func (r *relays) isMultiplying(now time.Time) bool {
+	if r.endWave(now); r.replies < maxEvidence && r.waves < maxWaves {
+		return false
+	}
+	r.replies, r.waves = 0, 0
+	return true
+}
+
+// shouldPublish records that the application's queue has returned data, and reports whether Grapevine has yet to carry it.
+func (r *relays) shouldPublish(data []byte, isGossiped bool, now time.Time) bool {
+	hash := maphash.Bytes(r.seed, data)
+	if len(r.queued) >= maxTracked {
+		clear(r.queued)
+	}
+	if r.queued[hash]++; r.queued[hash]%maxRepeats != 1 {
+		return false // a retransmission
+	}
+	d, isRecent := r.recent[hash]
+	r.remember(hash, delivery{now, true})
+	isCopy, isTrusted := isRecent && !d.wasSent, r.trust >= minTrust
+	switch {
+	case isCopy && isGossiped:
+		isTrusted = true
+	case hash == r.delivering, isCopy && r.emptyAt.Sub(d.at) < promptWindow:
+		isTrusted = isTrusted || hash == r.delivering
+		r.trust = min(r.trust+1, maxTrust)
+	case isCopy && isTrusted:
+		r.trust--
+	default:
+		r.tally.fresh++
+		return true
+	}
+	r.tally.relayed++
+	return !isTrusted
+}
+
+func (r *relays) remember(hash uint64, d delivery) {
+	if len(r.recent) >= maxTracked {
+		clear(r.recent)
+	}
+	r.recent[hash] = d
+}
+
+// queueEmptied records that the application's queue is empty, so the next appearance of a message is not a retransmission.
+func (r *relays) queueEmptied(now time.Time) {
+	r.emptyAt = now
+	if len(r.queued) > 0 {
+		r.queued = make(map[uint64]int)
+	}
+}
+
+// expire forgets the deliveries that the application has had time to relay. Its queue must be empty.
+func (r *relays) expire(now time.Time) {
+	maps.DeleteFunc(r.recent, func(_ uint64, d delivery) bool { return now.Sub(d.at) > relayWindow })
+}
