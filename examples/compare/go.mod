@@ -2,10 +2,16 @@ module example.com/compare
 
 go 1.26.0
 
-replace github.com/grapevine-go/grapevine => ../..
+replace (
+	github.com/grapevine-go/grapevine => ../..
+	github.com/grapevine-go/grapevine/gossip/memberlist => ../../gossip/memberlist
+)
 
+// The versions of Grapevine are placeholders. They are above any that gossip/memberlist requires, so that this file stays
+// tidy when .ci/pin changes that requirement.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-00010101000000-000000000000
+	github.com/grapevine-go/grapevine v0.999.0
+	github.com/grapevine-go/grapevine/gossip/memberlist v0.999.0
 	github.com/hashicorp/go-msgpack/v2 v2.1.5
 	github.com/hashicorp/memberlist v0.7.0
 	github.com/hashicorp/serf v0.11.0
@@ -17,6 +23,7 @@ require (
 
 require (
 	github.com/antithesishq/antithesis-sdk-go v0.9.0-default-no-op // indirect
+	github.com/armon/go-metrics v0.4.1 // indirect
 	github.com/benbjohnson/clock v1.3.5 // indirect
 	github.com/google/btree v1.1.3 // indirect
 	github.com/google/go-cmp v0.7.0 // indirect

@@ -12,14 +12,15 @@
 //	go run . -workload reads            # GetInfo of present and missing keys, beside a map
 //	go run . -workload failure          # the time to detect a crashed and a silent node, beside memberlist
 //	go run . -workload memory -nodes 1000  # the heap of one node of a large cluster, beside memberlist
+//	go run . -workload bridge           # the traffic of gossip/memberlist, beside memberlist
 //
 // The systems run in turn in one process, repeated -rounds times, so that background load on the machine affects
 // them all equally. The program logs the result of each run to standard error as soon as it has it. At the end, it
 // prints the median and range of each measurement to standard output, as a Markdown table. Set
 // GODEBUG=madvdontneed=0 to keep page faults out of the measurements: see the function touch.
 //
-// The idle, event and failure workloads mostly sleep. With -overlap, their runs proceed concurrently, each in its own
-// process and network namespace, which also keeps other traffic out of the counts. That requires Linux, unshare and ip.
+// The idle, event, failure and bridge workloads mostly sleep. With -overlap, their runs proceed concurrently, each in its
+// own process and network namespace, which also keeps other traffic out of the counts. That requires Linux, unshare and ip.
 package main
 
 import (
@@ -33,6 +34,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/grapevine-go/grapevine/gossip/memberlist"
 )
 
 type flags struct {
@@ -57,7 +60,7 @@ func main() {
 	log.SetFlags(0)
 	log.SetPrefix("compare: ")
 	var f flags
-	flag.StringVar(&f.workload, "workload", "burst", "burst, paced, one, idle, join, prefix, event, calls, reads, failure or memory")
+	flag.StringVar(&f.workload, "workload", "burst", "burst, paced, one, idle, join, prefix, event, calls, reads, failure, memory or bridge")
 	flag.StringVar(&f.systems, "systems", "", "comma-separated `names` of the systems to run (default all): "+
 		names(runsOf(flags{workload: "burst"}))+"; for the other workloads, an unknown name lists the choices")
 	flag.IntVar(&f.events, "events", 50, "number of events for the event workload")
@@ -69,8 +72,8 @@ func main() {
 	flag.StringVar(&f.values, "values", "random", "contents of the 256-byte values: random, text or zeros")
 	flag.DurationVar(&f.wait, "wait", 0, "how long the burst and paced workloads wait for deliveries after the last write (default 50µs per delivery, and at least 10s)")
 	flag.StringVar(&f.hold, "hold", "", "internal to the join and failure workloads: run nodes of this `system` until standard input is closed")
-	flag.DurationVar(&f.settle, "settle", 40*time.Second, "how long the idle, event and failure workloads leave a cluster alone before they measure")
-	flag.DurationVar(&f.window, "window", idleWindow, "how long the idle workload measures")
+	flag.DurationVar(&f.settle, "settle", 40*time.Second, "how long the idle, event, failure and bridge workloads leave a cluster alone before they measure")
+	flag.DurationVar(&f.window, "window", idleWindow, "how long the idle and bridge workloads measure")
 	flag.DurationVar(&f.overlap, "overlap", 0, "start the runs this far apart, each in its own process and network namespace (default: in turn, in this process)")
 	flag.BoolVar(&f.raw, "raw", false, "internal to -overlap: run one system once, and print one figure per line")
 	profile := flag.String("cpuprofile", "", "write a CPU profile to this `file`")
@@ -128,6 +131,10 @@ func runsOf(f flags) (all []systemRun) {
 	case "failure":
 		for _, s := range detectors {
 			all = append(all, systemRun{s.name, func() []figure { return measureFailures(f, s) }})
+		}
+	case "bridge":
+		for _, mode := range []memberlist.Mode{memberlist.ModeBridge, memberlist.ModeMemberlist} {
+			all = append(all, systemRun{string(mode), func() []figure { return measureBridge(f, mode) }})
 		}
 	case "memory":
 		for _, s := range phantomSystems {

@@ -31,6 +31,7 @@ func TestFigures(t *testing.T) {
 			want: map[string]int{"grapevine": 3, "grpc-go": 3, "net/rpc": 3, "NATS": 3, "grapevine Put with Replicas": 2}},
 		{flags: flags{workload: "reads", infos: 10}, want: map[string]int{"grapevine": 2, "map with a lock": 2}},
 		{flags: flags{workload: "memory", nodes: 20}, want: map[string]int{"grapevine": 2, "memberlist": 2}},
+		{flags: flags{workload: "bridge", nodes: 2, window: time.Second / 2}, want: map[string]int{"bridge": 6}},
 		{flags: flags{workload: "failure", nodes: 4, settle: time.Second}, want: map[string]int{"grapevine": 4, "memberlist": 2}, slow: true},
 	} {
 		t.Run(test.flags.workload, func(t *testing.T) {

@@ -12,10 +12,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/memberlist"
-
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/memberlist"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
@@ -144,20 +143,20 @@ type member struct {
 	queue memberlist.TransmitLimitedQueue
 	heard func()
 	got   atomic.Uint64
-	seen  map[string]bool // Accessed only by the single goroutine on which memberlist calls NotifyMsg.
+	seen  sync.Map // The keys so far.
 }
 
 func startMemberlist(n int, heard func()) network {
+	return startMembers(n, heard, memberlist.DefaultLocalConfig, memberlist.ModeMemberlist)
+}
+
+func startMembers(n int, heard func(), config func() *memberlist.Config, mode memberlist.Mode) *memberNetwork {
 	w := &memberNetwork{}
 	for i := range n {
-		m := &member{heard: heard, seen: make(map[string]bool)}
-		if i == 0 {
-			m.heard = func() {} // The first node is the writer, so it does not count as a receiver.
-		}
-		c := memberlist.DefaultLocalConfig()
+		m, c := &member{heard: heard}, config()
 		c.Name, c.BindAddr, c.BindPort, c.AdvertisePort = fmt.Sprint("n", i), "127.0.0.1", 0, 0
 		c.Delegate, c.LogOutput = m, io.Discard
-		list := try(memberlist.Create(c))
+		list := try(memberlist.CreateWithOptions(c, &memberlist.Options{Mode: mode}))
 		m.list = list
 		m.queue.NumNodes, m.queue.RetransmitMult = list.NumMembers, c.RetransmitMult
 		w.nodes = append(w.nodes, m)
@@ -177,7 +176,7 @@ func startMemberlist(n int, heard func()) network {
 	return w
 }
 
-func joinSeed(list *memberlist.Memberlist, seed string) {
+func joinSeed(list interface{ Join([]string) (int, error) }, seed string) {
 	retryJoin(func() (int, error) { return list.Join([]string{seed}) })
 }
 
@@ -208,10 +207,9 @@ func (m *member) NodeMeta(int) []byte { return nil }
 func (m *member) NotifyMsg(b []byte) {
 	m.got.Add(1)
 	key, _, _ := bytes.Cut(b, []byte{0})
-	if m.seen[string(key)] {
+	if _, isKnown := m.seen.LoadOrStore(string(key), true); isKnown {
 		return
 	}
-	m.seen[string(key)] = true
 	m.heard()
 	m.queue.QueueBroadcast(broadcast(bytes.Clone(b)))
 }
@@ -222,8 +220,11 @@ func (m *member) GetBroadcasts(overhead, limit int) [][]byte {
 func (m *member) LocalState(bool) []byte        { return nil }
 func (m *member) MergeRemoteState([]byte, bool) {}
 
-func (w *memberNetwork) write(key string, value []byte) {
-	w.nodes[0].queue.QueueBroadcast(broadcast(append(append([]byte(key), 0), value...)))
+func (w *memberNetwork) write(key string, value []byte) { w.nodes[0].write(key, value) }
+
+func (m *member) write(key string, value []byte) {
+	m.seen.Store(key, true)
+	m.queue.QueueBroadcast(broadcast(append(append([]byte(key), 0), value...)))
 }
 
 func (w *memberNetwork) copies() (n uint64) {
