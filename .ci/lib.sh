@@ -26,7 +26,7 @@ modules() {
 	for dir in . "${others[@]}" "${foreign[@]}"; do (cd "$dir" && "$@"); done
 }
 # others lists the nested modules whose tests exercise Grapevine. They also run under the race detector.
-others=(gossip/metrics examples/downstream examples/boltstore examples/websocket examples/cache examples/gossipd)
+others=(gossip/metrics gossip/memberlist examples/downstream examples/boltstore examples/websocket examples/cache examples/migrate examples/gossipd)
 # foreign lists the nested modules whose tests, if any, mostly exercise third-party libraries.
 foreign=(examples/compare examples/quic gossiptest/linearizability examples/raft examples/silences .ci/tools)
 
