@@ -5,7 +5,7 @@ go 1.25.0
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
 	github.com/armon/go-metrics v0.4.1 // v0.4.1: the version that memberlist requires
-	github.com/grapevine-go/grapevine v0.0.0-20261227112719-bd6c21673a69
+	github.com/grapevine-go/grapevine v0.0.0-20261227141613-09569ed8d75f
 	github.com/hashicorp/go-metrics v0.5.4 // v0.5.4: the version that memberlist requires
 	github.com/hashicorp/memberlist v0.5.4 // v0.5.4: the oldest tested version; v0.7.0 would change an importer's metrics library
 )
