@@ -19,9 +19,9 @@ const (
 	// Each prompt copy earns one unit of trust, and each late one uses one. Copies are suppressed from minTrust on.
 	minTrust, maxTrust = 2, 1024
 
-	// An application is known to change what it relays after four replies, each of which outweighs eight other deliveries,
+	// An application is known to change what it relays after three replies, each of which fades within eight ticks,
 	// or after maxWaves. A wave must have more senders than memberlist sends copies, or it costs no more than gossip.
-	replyEvidence, maxEvidence = 8, 24
+	replyEvidence, maxEvidence = 8, 3 * 8
 	minWave, maxWaves          = 9, 3
 )
 
@@ -44,8 +44,8 @@ type relays struct {
 
 	// Changed copies look like new messages. They show in two ways: as a reply, which is a new message that is queued
 	// during NotifyMsg, and as a wave, in which many members send something new but nothing is relayed.
-	replies, waves int // the evidence of each kind
-	hasDelivered   bool
+	replies, waves int  // the evidence of each kind
+	hasDelivered   bool // since the last tick
 	wave           wave
 	tally          tally
 }
