@@ -25,6 +25,7 @@ const (
 	messageMethod   = "memberlist"
 	pingMethod      = "memberlist.ping"    // has no handler
 	bridgeAttribute = "memberlist-bridge"  // marks the descriptor of a bridge
+	fullAttribute   = "memberlist-full"    // marks a bridge that has no capacity for events, and so needs gossip
 	fallbackKey     = "~memberlist:gossip" // while it exists, all bridges leave broadcasts to memberlist
 )
 
@@ -178,7 +179,7 @@ func (b *bridge) setUp(ctx context.Context, node *grapevine.Node) (err error) {
 	}
 	return errors.Join(
 		node.Handle(messageMethod, b.handleMessage, &calls.Options{MaxSize: maxMessage}),
-		node.SetNodeDescriptor(bridgeDescriptor(nil)), // the roster adds the metadata when memberlist starts
+		node.SetNodeDescriptor(bridgeDescriptor(nil, false)), // the roster adds the metadata when memberlist starts
 	)
 }
 
@@ -187,8 +188,12 @@ func announceDelay(conf *Config) time.Duration {
 	return min(max(conf.GossipInterval*5/4, 20*time.Millisecond), 250*time.Millisecond)
 }
 
-func bridgeDescriptor(meta []byte) *gossip.NodeDescriptor {
-	return &gossip.NodeDescriptor{Meta: meta, Attrs: &gossippb.Attributes{Attrs: []string{bridgeAttribute}}}
+func bridgeDescriptor(meta []byte, isFull bool) *gossip.NodeDescriptor {
+	attrs := []string{bridgeAttribute}
+	if isFull {
+		attrs = append(attrs, fullAttribute)
+	}
+	return &gossip.NodeDescriptor{Meta: meta, Attrs: &gossippb.Attributes{Attrs: attrs}}
 }
 
 // run starts the goroutines of the bridge, which all end when ctx is done. Shutdown does not wait for them, because they
@@ -208,7 +213,7 @@ func (b *bridge) run(ctx context.Context) {
 	b.monitor(ctx)
 }
 
-// monitor follows the keyring, and reports the progress of the migration, until ctx is done.
+// monitor follows the keyring and the node's capacity, and reports the progress of the migration, until ctx is done.
 func (b *bridge) monitor(ctx context.Context) {
 	for unmixedAt := time.Now(); ; {
 		counts := b.roster.census()
@@ -221,6 +226,9 @@ func (b *bridge) monitor(ctx context.Context) {
 		}
 		if !sleep(ctx, keyPoll) {
 			return
+		}
+		if !b.hasLeft.Load() {
+			b.roster.setFull(b.node.Status().Incomplete)
 		}
 		if err := b.keys.update(); err != nil {
 			b.port.links.fail(err)

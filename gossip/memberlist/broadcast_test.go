@@ -399,3 +399,26 @@ func TestDirectMessages(t *testing.T) {
 		})
 	}
 }
+
+// A bridge that has no capacity for events must get broadcasts by gossip, until it has capacity again.
+func TestFullReceiver(t *testing.T) {
+	simulate(t, 1, func(s *gossiptest.Sim) {
+		c := formCluster(s, "bb", func(m *member) {
+			if m.index == 1 {
+				m.opts.Configure = func(c *grapevine.Config) {
+					c.Configure = func(c *gossip.Config) { c.Limits.Infos = 100 }
+				}
+			}
+		})
+		for i := range 200 {
+			if err := c.App(0).list.Grapevine().AddInfo(fmt.Sprint("k", i), nil, time.Minute); err != nil {
+				s.Fatal(err)
+			}
+		}
+		s.RunFor(3 * time.Second)
+		for i := range 10 {
+			c.wantDelivered(time.Second, c.App(0).broadcast(numbered(i)))
+		}
+		c.settle(3 * time.Minute)
+	})
+}

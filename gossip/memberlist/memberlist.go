@@ -87,8 +87,8 @@ func (m *Memberlist) Grapevine() *grapevine.Node {
 }
 
 // Legacy returns the sorted names of the members that this member does not reach through Grapevine. Those are the members
-// that are not upgraded and, for a few seconds, bridges that have just joined or failed. If this member does not run
-// Grapevine, they are all members, including this one. The caller owns the result.
+// that are not upgraded, other bridges whose store is full and, for a few seconds, bridges that have just joined or failed.
+// If this member does not run Grapevine, they are all members, including this one. The caller owns the result.
 //
 // A bridge also reports their number as the gauge memberlist.grapevine.legacy, beside memberlist's own metrics.
 func (m *Memberlist) Legacy() []string {

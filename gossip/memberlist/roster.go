@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	ml "github.com/hashicorp/memberlist"
 
@@ -20,6 +21,7 @@ import (
 type peer struct {
 	members.Member
 	isBridge bool
+	isFull   bool // see fullAttribute
 }
 
 func (p peer) isNative() bool { return p.NodeID != 0 && !p.isBridge }
@@ -47,7 +49,7 @@ func (e entry) shown() *Node {
 // isLegacy reports whether only memberlist is known to reach the member. A suspect counts, because it may have been
 // restarted with an old build.
 func (e entry) isLegacy() bool {
-	return e.listed != nil && !(e.peer.isAlive() && e.peer.Address == e.shown().Address())
+	return e.listed != nil && !(e.peer.isAlive() && !e.peer.isFull && e.peer.Address == e.shown().Address())
 }
 
 // A census counts the entries of a roster, including that of the local member.
@@ -73,6 +75,7 @@ type roster struct {
 	node    *grapevine.Node
 	log     *logger
 	changed chan struct{} // signaled after each change
+	isFull  atomic.Bool   // see setFull
 
 	// The lock changing is held during a change and its callbacks, because memberlist promises that the methods of
 	// its membership delegates are not called concurrently. Callers may hold memberlist's lock, but not the reverse.
@@ -188,16 +191,33 @@ func (r *roster) setListed(n *Node, isListed bool, forward func(EventDelegate, *
 		e.listed = &snapshot
 	}
 	if isListed && n.Name == r.conf.Name && !r.isDropped {
-		e.peer = peer{members.Member{NodeID: r.node.GetNodeID(), Name: n.Name, Address: n.Address()}, true}
-		if err := r.node.SetNodeDescriptor(bridgeDescriptor(n.Meta)); err != nil {
-			r.log.warn("native members do not get the new metadata: %v", err)
-		}
+		e.peer = peer{Member: members.Member{NodeID: r.node.GetNodeID(), Name: n.Name, Address: n.Address()}, isBridge: true}
+		r.describe(n)
 	}
 	was := r.store(n.Name, e)
 	if e.adopted != nil {
 		r.notify(was.shown(), e.shown())
 	} else if r.conf.Events != nil {
 		forward(r.conf.Events, n)
+	}
+}
+
+// setFull tells the other bridges whether the Grapevine node is dropping entries.
+func (r *roster) setFull(isFull bool) {
+	if r.isFull.Swap(isFull) == isFull {
+		return
+	}
+	r.changing.Lock()
+	defer r.changing.Unlock()
+	if self := r.entries[r.conf.Name].listed; self != nil && !r.isDropped {
+		r.describe(self)
+	}
+}
+
+// describe publishes the descriptor of the local member. The caller holds r.changing.
+func (r *roster) describe(self *Node) {
+	if err := r.node.SetNodeDescriptor(bridgeDescriptor(self.Meta, r.isFull.Load())); err != nil {
+		r.log.warn("the Grapevine node keeps its previous descriptor and metadata: %v", err)
 	}
 }
 
@@ -244,7 +264,8 @@ func (r *roster) setPeer(name string, m members.Member) {
 	if was.peer.Member == m {
 		return
 	}
-	e := entry{listed: was.listed, peer: peer{m, slices.Contains(m.Descriptor().GetAttrs().GetAttrs(), bridgeAttribute)}}
+	attrs := m.Descriptor().GetAttrs().GetAttrs()
+	e := entry{listed: was.listed, peer: peer{m, slices.Contains(attrs, bridgeAttribute), slices.Contains(attrs, fullAttribute)}}
 	if e.peer.isNative() || e.peer.isBridge && was.adopted != nil {
 		var err error
 		if e.adopted, err = r.adopt(m); err != nil {
