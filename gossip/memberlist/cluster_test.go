@@ -67,6 +67,13 @@ func newCluster(s *gossiptest.Sim, stages string, configure func(*member)) *clus
 		}
 		return m
 	})
+	// memberlist's goroutines outlive Shutdown, and must not use crypto/rand while the kit restores its source.
+	s.Cleanup(func() {
+		for _, m := range c.running() {
+			c.Crash(m.index)
+		}
+		s.RunFor(30 * time.Second)
+	})
 	return c
 }
 
