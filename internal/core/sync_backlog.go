@@ -44,11 +44,19 @@ type backlog struct {
 
 // gap describes the writes of one origin that a peer has and this node does not.
 type gap struct {
-	to        uint64 // the highest sequence number that a peer is known to have
-	goal      uint64 // the sequence number that the current round waits for, or 0 if the gap is newer than the round
-	covered   uint64 // the origin's high-water mark at the last check
-	node, inc uint64 // the node ID and incarnation of the peer that last reported the field "to"
-	heardAt   int64  // monotonic time of that report
+	claim // the latest claim of the highest sequence number
+	// fallback is the best claim of another peer, or the zero value. It replaces the claim if that peer is gone. A node
+	// whose links keep failing suspects a healthy peer, and must not forget then that the others have the writes too.
+	fallback claim
+	goal     uint64 // the sequence number that the current round waits for, or 0 if the gap is newer than the round
+	covered  uint64 // the origin's high-water mark at the last check
+}
+
+// claim is a peer's report that it has writes of an origin.
+type claim struct {
+	to        uint64 // the highest sequence number that the peer has
+	node, inc uint64 // the node ID and incarnation of the peer
+	heardAt   int64  // monotonic time of the report
 }
 
 // interval returns the time between checks, in nanoseconds. A ping interval below one second does not shorten it,
@@ -72,7 +80,7 @@ func (b *backlog) frameIn(l *link, f *wire.Frame) {
 func (b *backlog) missing(o *origin, to uint64) {
 	g, ok := b.gaps[o]
 	l := b.links.find(b.sender)
-	if l == nil || to < g.to {
+	if l == nil {
 		return
 	}
 	if !ok {
@@ -81,7 +89,15 @@ func (b *backlog) missing(o *origin, to uint64) {
 	if b.gaps == nil {
 		b.gaps = map[*origin]gap{}
 	}
-	g.to, g.node, g.inc, g.heardAt = to, l.Node, l.hs.inc, b.now.Mono
+	c := claim{to: to, node: l.Node, inc: l.hs.inc, heardAt: b.now.Mono}
+	switch {
+	case to >= g.to && c.node == g.node:
+		g.claim = c
+	case to >= g.to:
+		g.claim, g.fallback = c, g.claim
+	case to >= g.fallback.to && c.node != g.node:
+		g.fallback = c
+	}
 	b.gaps[o] = g
 }
 
@@ -136,7 +152,10 @@ func (b *backlog) checkGaps() (writes, peer uint64) {
 		if g.covered < min(o.Covered, g.goal) {
 			b.advancedAt = now
 		}
-		if o.Covered >= g.to || !b.isCredible(g) {
+		if o.Covered < g.to && b.isGone(g.claim) {
+			g.claim, g.fallback, g.goal = g.fallback, claim{}, min(g.goal, g.fallback.to)
+		}
+		if o.Covered >= g.to || !b.isCredible(g.claim) {
 			delete(b.gaps, o)
 			continue
 		}
@@ -168,24 +187,33 @@ func (b *backlog) checkGaps() (writes, peer uint64) {
 	return writes, peer
 }
 
-// isCredible reports whether a reachable peer probably still has the writes of g. While bulk data is arriving, the
-// writes are presumed to be queued behind it, because peers do not repeat their announcements.
-func (b *backlog) isCredible(g gap) bool {
-	heardAt := max(g.heardAt, b.bulkAt)
+// isGone reports whether the peer that made c has restarted, or is suspected and has no link to this node.
+func (b *backlog) isGone(c claim) bool {
+	for _, l := range b.links.all {
+		if l.Up && l.Node == c.node {
+			return l.hs.inc != c.inc
+		}
+	}
+	m, ok := b.overlay.Member(c.node)
+	return ok && m.IsLost
+}
+
+// isCredible reports whether the peer that made c is reachable and probably still has the writes. While bulk data is
+// arriving, the writes are presumed to be queued behind it, because peers do not repeat their announcements.
+func (b *backlog) isCredible(c claim) bool {
+	if b.isGone(c) {
+		return false
+	}
+	heardAt := max(c.heardAt, b.bulkAt)
 	for _, l := range b.links.all {
 		switch {
-		case !l.Up || l.Node != g.node:
-		case l.hs.inc != g.inc:
-			return false // the peer has restarted
-		case l.ping.agreedAt > g.heardAt+b.interval(): // the margin allows for a ping that was queued earlier
+		case !l.Up || l.Node != c.node:
+		case l.ping.agreedAt > c.heardAt+b.interval(): // the margin allows for a ping that was queued earlier
 			return false
 		default:
 			// A peer that has the writes delivers them on request, unless the link fails.
 			return l.lastRecv-max(heardAt, l.UpAt) < lagChecks*b.interval()
 		}
-	}
-	if m, ok := b.overlay.Member(g.node); ok && m.IsLost {
-		return false
 	}
 	return b.now.Mono-heardAt < forgetChecks*b.interval()
 }

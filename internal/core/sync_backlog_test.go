@@ -1,6 +1,7 @@
 package core_test
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
@@ -40,6 +41,44 @@ func TestLagFromAnnouncements(t *testing.T) {
 	}
 	if got := c.Lag(); got != (core.Lag{}) {
 		t.Errorf("after the announcements ended, Lag = %+v, want none", got)
+	}
+}
+
+// TestLagOutlastsOnePeer checks that the node keeps counting the writes that a peer has announced when another peer,
+// which has announced them too, restarts or is suspected.
+func TestLagOutlastsOnePeer(t *testing.T) {
+	o := core.Origin{Node: 20, Incarnation: 1}
+	for name, lose := range map[string]func(w *world, p, witness *peer){
+		"restart": func(w *world, p, _ *peer) {
+			again := w.dialIn(t, p.id, 1)
+			again.hello(wire.Hello{ClusterID: "test", Reason: wire.Chord, Incarnation: p.inc + 1})
+		},
+		"suspicion": func(_ *world, p, witness *peer) {
+			by, key := core.Origin{Node: witness.id, Incarnation: witness.inc}, fmt.Sprint("suspect:", p.id, ":", epoch+1)
+			witness.send(frame(info(by, 1, key, fmt.Sprint(5*second), 1, hour), claim(by, 0, 1)))
+		},
+	} {
+		for _, to := range []uint64{30, 40} {
+			w, stays := nodeWithManualDials(t)
+			c, goes := w.nodes[1].core, w.admitted(t, 11, 1, wire.Chord)
+			goes.send(firstDescriptor(core.Origin{Node: goes.id, Incarnation: goes.inc}))
+			began := w.now
+			for range 8 {
+				stays.send(frame(advert(o, 30)))
+				goes.send(frame(advert(o, to)))
+				w.idle(stays, second)
+			}
+			before := c.Lag()
+			if before.Writes != to || before.Peer != goes.id || before.Since < began {
+				t.Fatalf("before the %s, Lag = %+v, want %d writes of peer %d", name, before, to, goes.id)
+			}
+			goes.close()
+			lose(w, goes, stays)
+			w.idle(stays, second)
+			if got, want := c.Lag(), (core.Lag{Writes: 30, Since: before.Since, Peer: stays.id, Stalled: true}); got != want {
+				t.Errorf("after the %s of a peer with %d writes, Lag = %+v, want %+v", name, to, got, want)
+			}
+		}
 	}
 }
 

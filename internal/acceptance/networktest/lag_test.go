@@ -100,14 +100,14 @@ func TestLagOnAPathThatDropsLargePackets(t *testing.T) {
 					if st := p.Status(); !st.Lag.Stalled || st.Lag.Since != since || !st.CaughtUp {
 						t.Fatalf("after %v: Lag = %+v, CaughtUp = %v, want a stall since %v, and true", time.Since(began), st.Lag, st.CaughtUp, since)
 					}
+					if lag := p.Status().Lag; c.origins == 0 && (lag.Writes == 0 || lag.Peer == 0) {
+						t.Fatalf("after %v: Lag = %+v, want the number of writes and a peer that has them", time.Since(began), lag)
+					}
 					for _, other := range all[:4] {
 						if lag := other.Status().Lag; !lag.Since.IsZero() && lag.Writes == 0 {
 							t.Fatalf("node %d reports lag %+v, but is not known to be missing anything", other.id, lag)
 						}
 					}
-				}
-				if lag := p.Status().Lag; c.origins == 0 && lag.Writes == 0 {
-					t.Errorf("Lag = %+v, want the number of writes", lag)
 				}
 				p.wantVerdict(t, "is not advancing", "behind for 1 min")
 				if n := strings.Count(p.log.String(), "is not advancing"); n != 2 {
