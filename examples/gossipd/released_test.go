@@ -23,7 +23,7 @@ var (
 )
 
 // goldenFiles maps the number of a release to the file that lists its facts.
-var goldenFiles = map[int]string{3: "testdata/0e286598.golden", 4: "testdata/de43424f.golden"}
+var goldenFiles = map[int]string{3: "testdata/0e286598.golden", 4: "testdata/de43424f.golden", 5: "testdata/7a1934ff.golden"}
 
 // TestReleased pins what scripts rely on in each release of gossipd since release 3: exit codes, HTTP status codes,
 // media types, JSON fields, metrics and flag names. Each step yields a set of facts, and a golden file lists those of
@@ -45,6 +45,7 @@ func TestReleased(t *testing.T) {
 	store := "--store=" + filepath.Join(t.TempDir(), "store")
 	a := r.start("a", "--listen="+hosts[0]+":"+port, store, "--keep=config:", "--max-value=1KiB")
 	r.command(a, "", "check --wait=30s")
+	r.since(5, func() { r.command(a, "", "check --safe --wait=30s") }) // the status must not change during the next steps
 	r.keyCommands(a)
 	r.requests(a)
 
@@ -55,6 +56,7 @@ func TestReleased(t *testing.T) {
 	r.command(b, "", "explain config:color --json")
 	r.command(a, "", "members --json")
 	r.since(4, func() { r.eventsAndJoins(a, hosts[1]+":"+port) })
+	r.since(5, func() { r.metadataAndSafety(a) })
 	r.command(a, "", "forget b")
 	r.command(a, "", "bar b stolen")
 	r.ended(b, "barred")
@@ -105,6 +107,11 @@ func TestReleased(t *testing.T) {
 			r.command(a, "", name+" --help")
 		}
 	})
+	r.since(5, func() {
+		for _, name := range strings.Fields("meta hold bootstrap") {
+			r.command(a, "", name+" --help")
+		}
+	})
 	for release := range goldenFiles {
 		if *releasedBinary == "" || release == *releaseNumber {
 			r.compare(release)
@@ -127,6 +134,19 @@ func (r *recorder) eventsAndJoins(p *process, peer string) {
 	}
 	resp, _ := p.fetch("POST /v1/join?address="+peer, "")
 	r.record(p, "POST /v1/join?address=PEER", fmt.Sprint("status ", resp.StatusCode)) // the address differs between runs
+}
+
+// metadataAndSafety records the commands and routes that release 5 added.
+func (r *recorder) metadataAndSafety(p *process) {
+	for _, args := range []string{"check --safe", "bootstrap", "meta", "hold"} {
+		r.command(p, "", args)
+	}
+	for _, request := range []string{
+		"GET /safe", "POST /v1/bootstrap", "PUT /v1/meta", "GET /v1/meta", "GET /v1/meta?node=nobody", "PUT /v1/hold?key=",
+	} {
+		r.request(p, request, "v")
+	}
+	r.request(p, "POST /v1/watch-events?topic=deploy", "nonsense")
 }
 
 func (r *recorder) keyCommands(p *process) {
@@ -285,7 +305,7 @@ func jsonFacts(text string) (facts []string) {
 		case string:
 			if _, err := time.Parse(time.RFC3339Nano, v); err == nil {
 				facts = append(facts, "json "+path+" is a time")
-			} else if slices.Contains([]string{"error", "reason", "version", "address", "peer", "links"}, field) {
+			} else if slices.Contains([]string{"error", "reason", "safe_reason", "version", "address", "peer", "links"}, field) {
 				facts = append(facts, "json "+path+" is a string")
 			} else {
 				facts = append(facts, fmt.Sprintf("json %s = %q", path, v))

@@ -38,6 +38,8 @@ const (
 	infos = 80
 
 	firstWithServices = 4 // the first release that has calls, events and counters
+	firstWithRoutes   = 5 // the first release in which dial-only nodes can be called
+	firstWithGuard    = 5 // the first release that does not delete the descriptor of a live member
 )
 
 func main() {
@@ -91,7 +93,7 @@ func run(dirs []string) error {
 			return c.joinReady(released, step)
 		}
 		scenarios[fmt.Sprint("reserved keys with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
-			return c.deleteMembers(released, current, step)
+			return c.deleteMembers(released, current, i+1, step)
 		}
 		if i+1 < firstWithServices {
 			continue
@@ -104,7 +106,7 @@ func run(dirs []string) error {
 			return c.resume(released, current, step)
 		}
 		scenarios[fmt.Sprint("routes with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
-			return c.route(released, current, step)
+			return c.route(released, current, i+1, step)
 		}
 		scenarios[fmt.Sprint("shutdown with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
 			return c.shutDown(released, current, step)

@@ -88,8 +88,8 @@ func (c *cluster) resume(released, current string, step func(string, ...any)) er
 	return err
 }
 
-// shutDown stops the current build with Shutdown while an earlier release keeps calling it. The earlier release knows
-// nothing of draining. It must still have no call in doubt, see the member leave, and receive its last writes.
+// shutDown stops the current build with Shutdown while an earlier release keeps calling it. Even if the earlier release
+// knows nothing of draining, it must have no call in doubt, see the member leave, and receive its last writes.
 func (c *cluster) shutDown(released, current string, step func(string, ...any)) error {
 	err := inOrder(
 		func() error { return c.start(1, released) },
@@ -109,8 +109,12 @@ func (c *cluster) shutDown(released, current string, step func(string, ...any)) 
 }
 
 // route checks calls to and from dial-only nodes. They can be called only if the caller, they and one of their hubs run
-// the current build. Every other call to them must fail with ErrDialOnly.
-func (c *cluster) route(released, current string, step func(string, ...any)) error {
+// release 5 or later. Every other call to them must fail with ErrDialOnly. build is the number of the earlier release.
+func (c *cluster) route(released, current string, build int, step func(string, ...any)) error {
+	withReleased := "ok" // the result of a call to a dial-only node that involves the earlier release
+	if build < firstWithRoutes {
+		withReleased = "dial-only"
+	}
 	start := func(id int, program string, env ...string) func() error {
 		return func() error { c.env = env; return c.start(id, program) }
 	}
@@ -121,13 +125,13 @@ func (c *cluster) route(released, current string, step func(string, ...any)) err
 	}
 	err := inOrder(
 		start(1, released), start(2, current, "DIAL_ONLY=1"), start(3, current, "DIAL_ONLY=1"),
-		ask(2, 1, "ok"), ask(1, 2, "dial-only"), ask(2, 3, "dial-only"),
+		ask(2, 1, "ok"), ask(1, 2, withReleased), ask(2, 3, withReleased),
 		start(4, current), start(5, released, "DIAL_ONLY=1"),
-		ask(4, 2, "ok"), ask(3, 2, "ok"), ask(5, 4, "ok"), ask(4, 5, "dial-only"),
+		ask(4, 2, "ok"), ask(3, 2, "ok"), ask(5, 4, "ok"), ask(4, 5, withReleased),
 		c.stopAll,
 	)
 	if err == nil {
-		step("dial-only nodes could be called once they had an upgraded hub")
+		step("dial-only nodes could be called through a hub that relays calls")
 	}
 	return err
 }
