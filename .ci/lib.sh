@@ -28,7 +28,9 @@ modules() {
 # others lists the nested modules whose tests exercise Grapevine. They also run under the race detector.
 others=(gossip/metrics gossip/memberlist examples/downstream examples/boltstore examples/websocket examples/cache examples/migrate examples/gossipd)
 # foreign lists the nested modules whose tests, if any, mostly exercise third-party libraries.
-foreign=(examples/compare examples/quic gossiptest/linearizability examples/raft examples/silences .ci/tools)
+foreign=(examples/compare examples/quic gossiptest/linearizability examples/raft .ci/tools)
+# The dependencies of examples/databases, examples/ring/compare and examples/silences take too long to compile for
+# .ci/run, so only .ci/full checks these modules.
 
 # compiler installs a C compiler if there is none. The race detector needs it.
 compiler() {
@@ -112,6 +114,11 @@ race_others() {
 	for dir in $(printf '%s\n' "${others[@]}" | grep -Ev "${race_skips:-^$}"); do
 		(cd "$dir" && GOSSIPTEST_RUNS=${race_runs:-10} "${tests[@]}" ./...)
 	done
+}
+
+# short_tests runs the README's test command. Its arguments are passed to go test.
+short_tests() {
+	go test -short "$@" ./... && go -C gossip/metrics test -short "$@" ./... && go -C examples/gossipd test -short "$@" ./...
 }
 
 # functions lists the test functions of the root module whose names begin with $1, as lines of "directory name".
