@@ -2,65 +2,67 @@ package memberlist
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
-	"fmt"
-	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	ml "github.com/hashicorp/memberlist"
 
 	"github.com/grapevine-go/grapevine"
-	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/gossip/calls"
-	"github.com/grapevine-go/grapevine/gossip/gossippb"
-	"github.com/grapevine-go/grapevine/transport"
-	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
 // These names are shared with native members and with bridges of other releases, so they must not change.
 const (
-	clusterName     = "memberlist" // followed by a colon and the label, if there is one
-	topic           = "memberlist"
-	messageMethod   = "memberlist"
-	pingMethod      = "memberlist.ping"    // has no handler
-	bridgeAttribute = "memberlist-bridge"  // marks the descriptor of a bridge
-	fullAttribute   = "memberlist-full"    // marks a bridge that has no capacity for events, and so needs gossip
-	fallbackKey     = "~memberlist:gossip" // while it exists, all bridges leave broadcasts to memberlist
+	clusterName   = "memberlist" // followed by a colon and the label, if there is one
+	topic         = "memberlist"
+	messageMethod = "memberlist"
+	pingMethod    = "memberlist.ping"    // has no handler
+	fallbackKey   = "~memberlist:gossip" // while it exists, all bridges leave broadcasts to memberlist
+
+	// These are the attributes in the descriptor of a bridge. Release 5 has only the first two.
+	bridgeAttribute   = "memberlist-bridge"
+	fullAttribute     = "memberlist-full"     // the bridge has no capacity for events, and so needs gossip
+	receiptsAttribute = "memberlist-receipts" // the bridge takes part in repairs; see repairer
+	tokenAttribute    = "memberlist-token="   // followed by the bridge's token
 )
 
-const (
-	// startDelay is how long a new bridge leaves incoming traffic unread. Programs such as serf finish initializing their
-	// delegates just after Create returns, and panic if a message arrives first. Without the delay, that would be more
-	// likely than on memberlist, because traffic queues up at the port while the Grapevine node starts. It must be short,
-	// because it also delays a member that joins this one.
-	startDelay = 2 * time.Millisecond
-
-	// stopTimeout limits how long Leave and Shutdown wait for Grapevine's peers.
-	stopTimeout = 2 * time.Second
-)
+// startDelay is how long a new bridge leaves incoming traffic unread. Programs such as serf finish initializing their
+// delegates just after Create returns, and panic if a message arrives first. Without the delay, that would be more
+// likely than on memberlist, because traffic queues up at the port while the Grapevine node starts. It must be short,
+// because it also delays a member that joins this one.
+const startDelay = 2 * time.Millisecond
 
 // A bridge runs memberlist and a Grapevine node side by side.
 type bridge struct {
-	conf   Config // the application's configuration, with its own delegates
+	conf   Config           // the application's configuration, with its own delegates
+	base   grapevine.Config // the result of Options.Configure
+	token  token
 	log    *logger
-	keys   *keys
 	port   *port
+	dialer *dialer
 	roster *roster
-	node   *grapevine.Node
 	casts  *broadcaster // nil if the application has no Delegate
 	list   *ml.Memberlist
 
-	sending chan struct{} // holds a value for each best-effort message that is on its way to a native member
+	current atomic.Pointer[session] // the latest session, which may have stopped
+	sending chan struct{}           // holds a value for each best-effort message that is on its way to a native member
 	cancel  context.CancelFunc
 
-	hasLeft    atomic.Bool
-	isStopping atomic.Bool
-	stopped    chan struct{} // closed when the first call of shutdown has finished
+	mu       sync.Mutex // guards the fields below
+	self     *Node      // memberlist's own state, which UpdateNode modifies
+	updating int        // the calls of UpdateNode in progress
+
+	isExposed     atomic.Bool // whether the application has access to the Grapevine node
+	hasCalledJoin atomic.Bool
+	hasLeft       atomic.Bool
+	isStopping    atomic.Bool
+	stopped       chan struct{} // closed when the first call of shutdown has finished
 }
 
 func createBridge(conf *Config, configure func(*grapevine.Config)) (_ *Memberlist, err error) {
-	b := &bridge{log: newLogger(conf), sending: make(chan struct{}, maxSending), stopped: make(chan struct{})}
+	b := &bridge{token: token(rand.Text()), log: newLogger(conf), sending: make(chan struct{}, maxSending), stopped: make(chan struct{})}
 	if err := installSecretKey(conf); err != nil {
 		return nil, err
 	}
@@ -80,7 +82,7 @@ func createBridge(conf *Config, configure func(*grapevine.Config)) (_ *Memberlis
 
 	ctx, cancel := context.WithCancel(context.Background())
 	b.cancel = cancel
-	if err := b.startNode(ctx, configure); err != nil {
+	if err := b.assemble(ctx, configure); err != nil {
 		cancel()
 		if configure != nil {
 			return nil, err
@@ -106,11 +108,41 @@ func createBridge(conf *Config, configure func(*grapevine.Config)) (_ *Memberlis
 	}
 	if b.list, err = ml.Create(&inner); err != nil {
 		cancel()
-		return nil, errors.Join(err, b.node.Close())
+		return nil, errors.Join(err, b.node().Close())
+	}
+	if b.roster.census().listed > 0 { // otherwise the application's Alive has refused its own member
+		b.self = b.list.LocalNode()
 	}
 	go b.run(ctx)
 	return &Memberlist{b.list, b}, nil
 }
+
+// assemble creates the parts of the bridge and starts its first session, which can neither dial nor be dialed until the
+// port opens.
+func (b *bridge) assemble(ctx context.Context, configure func(*grapevine.Config)) (err error) {
+	if err := b.configure(configure); err != nil {
+		return err
+	}
+	if b.port, err = newPort(&b.conf, b.token); err != nil {
+		return err
+	}
+	b.roster = newRoster(&b.conf, b.token, b.log, func(name string) { b.current.Load().gate.disconnect(name) })
+	b.dialer = newDialer(b)
+	if b.conf.Delegate != nil {
+		b.casts = newBroadcaster(b)
+		b.port.receipts = b.casts.repairs.confirm
+	}
+	return b.startSession(ctx)
+}
+
+// node returns the latest Grapevine node, which may have stopped.
+func (b *bridge) node() *grapevine.Node { return b.current.Load().node }
+
+// needsNode reports whether keys or native members may depend on the node. Otherwise it is only a shortcut for broadcasts.
+func (b *bridge) needsNode() bool { return b.isExposed.Load() || b.roster.census().native > 0 }
+
+// isEnding reports whether the application has called Leave or Shutdown.
+func (b *bridge) isEnding() bool { return b.hasLeft.Load() || b.isStopping.Load() }
 
 // currentPing reads Config.Ping at each call, as memberlist does, so that a program can replace it after Create.
 type currentPing struct{ conf *Config }
@@ -121,99 +153,22 @@ func (p currentPing) NotifyPingComplete(other *Node, rtt time.Duration, payload 
 	p.conf.Ping.NotifyPingComplete(other, rtt, payload)
 }
 
-// startNode starts the Grapevine node, which can neither dial nor be dialed until the port opens.
-func (b *bridge) startNode(ctx context.Context, configure func(*grapevine.Config)) (err error) {
-	if err := gossip.CheckName(b.conf.Name); err != nil {
-		return fmt.Errorf("Config.Name: %w", err)
-	}
-	cfg := grapevine.Config{Logger: slog.New(b.log.handler())}
-	if configure != nil {
-		configure(&cfg)
-	}
-	if cfg.Cluster != "" || cfg.Name != "" || cfg.Meta != nil || cfg.Transport != nil || cfg.Host != nil ||
-		cfg.Seeds != nil || cfg.Resolvers != nil || cfg.DialOnly || cfg.WaitReady {
-		return fmt.Errorf("%w: Options.Configure must not set Cluster, Name, Meta, Transport, Host, Seeds, Resolvers, "+
-			"DialOnly or WaitReady, because a bridge follows memberlist", gossip.ErrConfig)
-	}
-	if cfg.Cluster, cfg.Name = clusterName, b.conf.Name; b.conf.Label != "" {
-		cfg.Cluster += ":" + b.conf.Label
-	}
-	if b.keys, err = newKeys(&b.conf); err != nil {
-		return err
-	}
-	if b.port, err = newPort(&b.conf, b.keys); err != nil {
-		return err
-	}
-	opts := streamtransport.Options{
-		Listener: b.port.links, Dialer: b.dial, Advertise: transport.MakeAddr("tcp", b.port.links.Addr().String()),
-	}
-	b.keys.secure(&opts)
-	if cfg.Transport, err = streamtransport.Listen("", &opts); err != nil {
-		return err
-	}
-	setup, tune := cfg.Setup, cfg.Configure
-	cfg.Configure = func(c *gossip.Config) {
-		// Announcements are most of the overhead of a broadcast, and longer delays let them share packets. Only the repair
-		// of a broken tree waits for them, and gossip would take as long.
-		c.Timers.Advert = announceDelay(&b.conf)
-		if tune != nil {
-			tune(c)
-		}
-	}
-	cfg.Setup = func(node *grapevine.Node) error {
-		if err := b.setUp(ctx, node); err != nil || setup == nil {
-			return err
-		}
-		return setup(node)
-	}
-	_, err = grapevine.Start(ctx, cfg)
-	return err
-}
-
-func (b *bridge) setUp(ctx context.Context, node *grapevine.Node) (err error) {
-	b.node, b.roster = node, newRoster(&b.conf, node, b.log)
-	if b.conf.Delegate != nil {
-		if b.casts, err = newBroadcaster(ctx, b); err != nil {
-			return err
-		}
-	}
-	return errors.Join(
-		node.Handle(messageMethod, b.handleMessage, &calls.Options{MaxSize: maxMessage}),
-		node.SetNodeDescriptor(bridgeDescriptor(nil, false)), // the roster adds the metadata when memberlist starts
-	)
-}
-
-// announceDelay returns a delay that spans two polls of the application's queue, unless they are far apart.
-func announceDelay(conf *Config) time.Duration {
-	return min(max(conf.GossipInterval*5/4, 20*time.Millisecond), 250*time.Millisecond)
-}
-
-func bridgeDescriptor(meta []byte, isFull bool) *gossip.NodeDescriptor {
-	attrs := []string{bridgeAttribute}
-	if isFull {
-		attrs = append(attrs, fullAttribute)
-	}
-	return &gossip.NodeDescriptor{Meta: meta, Attrs: &gossippb.Attributes{Attrs: attrs}}
-}
-
 // run starts the goroutines of the bridge, which all end when ctx is done. Shutdown does not wait for them, because they
 // call delegates, and a delegate may call Shutdown or need a lock that the caller of Shutdown holds.
 func (b *bridge) run(ctx context.Context) {
-	_ = b.node.Sync(ctx) // no peer may see the descriptor without its metadata; follow reports a stopped node
+	_ = b.node().Sync(ctx) // no peer may see the descriptor without its metadata; supervise reports a stopped node
 	sleep(ctx, startDelay)
 	go b.port.serve(ctx)
-	go b.follow(ctx)
+	go b.supervise(ctx)
 	go b.introduce(ctx)
 	if b.casts != nil {
-		go b.casts.poll(ctx)
-		go b.casts.inbox.subscribe(ctx)
-		go b.casts.inbox.run(ctx, b.casts.deliverBroadcast)
-		go b.casts.outbox.run(ctx)
+		b.casts.start(ctx)
 	}
 	b.monitor(ctx)
 }
 
-// monitor follows the keyring and the node's capacity, and reports the progress of the migration, until ctx is done.
+// monitor follows the keyring, the metadata and the node's capacity, and reports the progress of the migration, until ctx
+// is done.
 func (b *bridge) monitor(ctx context.Context) {
 	for unmixedAt := time.Now(); ; {
 		counts := b.roster.census()
@@ -227,83 +182,37 @@ func (b *bridge) monitor(ctx context.Context) {
 		if !sleep(ctx, keyPoll) {
 			return
 		}
+		s := b.current.Load()
 		if !b.hasLeft.Load() {
-			b.roster.setFull(b.node.Status().Incomplete)
+			b.roster.setFull(s.node.Status().Incomplete)
+			b.copyMeta()
 		}
-		if err := b.keys.update(); err != nil {
-			b.port.links.fail(err)
+		if err := s.keys.update(); err != nil {
+			s.links.fail(err)
 		}
 	}
 }
 
-// follow keeps the roster up to date with Grapevine's members, until the node stops.
-func (b *bridge) follow(ctx context.Context) {
-	for e := range b.node.WatchMembers(ctx) {
-		if b.hasLeft.Load() || b.isStopping.Load() {
-			return // the node is closing its links, which says nothing about the other members
-		}
-		b.roster.noteAddress(e)
-		b.roster.refresh()
-	}
-	if !b.hasLeft.Load() && !b.isStopping.Load() {
-		b.roster.dropGrapevine()
-		err := b.node.Close()
-		if err == nil {
-			err = errors.New("the application has closed it")
-		}
-		b.log.warn("the Grapevine node has stopped, so this member runs only memberlist until it restarts: %v", err)
+// copyMeta publishes metadata that the application has assigned to LocalNode().Meta. That causes no event, but memberlist
+// sends the field whenever it exchanges state.
+func (b *bridge) copyMeta() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.self != nil && b.updating == 0 {
+		b.roster.setMeta(b.self.Meta)
 	}
 }
 
-// leave makes the Grapevine node leave, within half of a positive timeout, and returns the rest of the timeout.
-func (b *bridge) leave(timeout time.Duration) (rest time.Duration) {
-	if b.hasLeft.Swap(true) || b.isStopping.Load() {
-		return timeout
+// updateNode keeps copyMeta from reading the metadata while memberlist writes it, under a lock of its own.
+func (b *bridge) updateNode(timeout time.Duration) error {
+	count := func(n int) {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.updating += n
 	}
-	begin, share := time.Now(), stopTimeout
-	if timeout > 0 {
-		share = min(share, timeout/2)
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), share)
-	defer cancel()
-	if b.casts != nil {
-		b.casts.finish(ctx, true)
-		// serf tells a departure from a failure by the broadcast before it, which may have to wait for the repair of a tree.
-		if sentAt := b.casts.outbox.sentAt.Load(); sentAt != nil {
-			sleep(ctx, min(4*announceDelay(&b.conf)-time.Since(*sentAt), share/2))
-		}
-	}
-	_, _ = b.node.Leave(ctx) // best effort: the node logs a missing confirmation, and memberlist announces the departure too
-	return max(timeout-time.Since(begin), timeout/2)
-}
-
-func (b *bridge) shutdown() error {
-	if b.isStopping.Swap(true) {
-		<-b.stopped
-		return nil
-	}
-	defer close(b.stopped)
-	err := b.stopNode()
-	b.cancel()
-	b.log.close()
-	return errors.Join(err, b.list.Shutdown())
-}
-
-// stopNode stops the Grapevine node without leaving the cluster.
-func (b *bridge) stopNode() error {
-	select {
-	case <-b.node.Done():
-		_ = b.node.Close() // follow reports why the node has stopped
-		return nil
-	default:
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
-	defer cancel()
-	if b.casts != nil {
-		b.casts.finish(ctx, false)
-	}
-	_ = b.node.Stop(ctx) // memberlist's Shutdown does not fail because peers are unreachable
-	return b.node.Close()
+	count(1)
+	defer count(-1)
+	return b.list.UpdateNode(timeout)
 }
 
 // sleep waits for d, and returns false if ctx is done first.
@@ -314,6 +223,16 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	case <-ctx.Done():
 		return false
 	}
+}
+
+// await waits until isDone returns true, for at most about the given time, and reports whether it has.
+func await(ctx context.Context, most time.Duration, isDone func() bool) bool {
+	for begin := time.Now(); !isDone(); {
+		if waited := time.Since(begin); waited >= most || !sleep(ctx, min(waited+5*time.Millisecond, 100*time.Millisecond)) {
+			return false
+		}
+	}
+	return true
 }
 
 // signal wakes the goroutine that receives from c, which has a capacity of 1.

@@ -3,13 +3,13 @@ package memberlist
 import (
 	"bytes"
 	"context"
+	"hash/maphash"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
-	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/events"
 )
 
@@ -23,9 +23,6 @@ const (
 	// While memberlist takes the broadcasts, the application counts as endless after maxStreak full packets in a row that
 	// each bring a new message. A packet with room counts as sparseStreak full ones.
 	maxStreak, sparseStreak = 1024, 64
-
-	// packetOverhead is an upper bound on the bytes of memberlist's headers and encryption in a packet, without the label.
-	packetOverhead = 64
 )
 
 // A route says which protocols carry the application's broadcasts.
@@ -38,15 +35,19 @@ type route struct{ gossip, grapevine bool }
 // and Grapevine may get a copy. Otherwise the broadcaster drains the application's queue, and memberlist gets nothing.
 type broadcaster struct {
 	Delegate
-	node      *grapevine.Node
+	conf      *Config
+	node      func() *grapevine.Node
 	roster    *roster
 	log       *logger
 	interval  time.Duration
 	promptEnd *time.Timer // fires promptWindow after the last delivery
 
 	inbox    *inbox
-	outbox   outbox // messages for Grapevine
-	leftover queue  // messages for memberlist that were taken from the application, but not published
+	packets  recentPackets
+	repeats  *repeater
+	repairs  *repairer
+	outbox   outbox    // messages for Grapevine
+	leftover leftovers // messages for memberlist that are no longer in the application's queue
 
 	limit      atomic.Int64              // the capacity of memberlist's packets, in bytes
 	refusedAt  atomic.Pointer[time.Time] // when Grapevine last refused a message
@@ -54,7 +55,7 @@ type broadcaster struct {
 
 	polling     sync.Mutex // held while calling the application's GetBroadcasts; guards the fields below
 	hasStarted  bool       // whether memberlist would have called GetBroadcasts by now
-	hasFinished bool       // whether the member is leaving or stopping
+	hasFinished bool       // whether the member has published its last broadcast
 	drain       drain
 	relays      *relays
 	searchedAt  time.Time // the last search of reportOversized
@@ -62,23 +63,30 @@ type broadcaster struct {
 	endlessAt   time.Time // when the application's queue turned out to be endless; zero if it has been empty since
 }
 
-func newBroadcaster(ctx context.Context, b *bridge) (*broadcaster, error) {
-	c := &broadcaster{Delegate: b.conf.Delegate, node: b.node, roster: b.roster, log: b.log, interval: b.conf.GossipInterval}
-	if c.interval <= 0 { // memberlist then sends broadcasts only with its probes
-		c.interval = max(b.conf.ProbeInterval, time.Second)
+func newBroadcaster(b *bridge) *broadcaster {
+	c := &broadcaster{
+		Delegate: b.conf.Delegate, conf: &b.conf, node: b.node, roster: b.roster, log: b.log, interval: gossipInterval(&b.conf),
+		inbox: newInbox(b.conf.Delegate), promptEnd: time.NewTimer(promptWindow),
+		packets: recentPackets{seed: maphash.MakeSeed(), hashes: counts[uint64]{period: relayWindow}},
 	}
-	c.relays, c.promptEnd = newRelays(c.interval), time.NewTimer(promptWindow)
-	c.limit.Store(int64(b.conf.UDPBufferSize - packetOverhead - len(b.conf.Label)))
+	c.relays, c.repeats, c.repairs = newRelays(c.interval), newRepeater(c.interval), newRepairer(b, c.gossipRepair)
+	c.limit.Store(int64(packetLimit(c.conf)))
 	c.outbox = outbox{refused: c.refused, added: make(chan struct{}, 1), flushes: make(chan chan struct{})}
 	c.outbox.publish = func(ctx context.Context, data []byte, opts *events.Options) error {
-		if err := b.keys.update(); err != nil { // a member must not receive what is sent after its key was removed
+		s := b.current.Load()
+		if err := s.keys.update(); err != nil { // a member must not receive what is sent after its key was removed
 			return err
 		}
-		return b.node.Publish(ctx, topic, data, opts)
+		return s.node.Publish(ctx, topic, data, opts)
 	}
-	var err error
-	c.inbox, err = newInbox(ctx, b)
-	return c, err
+	return c
+}
+
+// start starts the goroutines of c, which end when ctx is done.
+func (c *broadcaster) start(ctx context.Context) {
+	for _, run := range []func(context.Context){c.poll, c.deliverAll, c.inbox.runDirect, c.outbox.run, c.repairs.run} {
+		go run(ctx)
+	}
 }
 
 // route returns the current route. The caller holds c.polling.
@@ -87,7 +95,8 @@ func (c *broadcaster) route() route {
 	if counts.peers <= 1 || c.hasFinished || refusedAt != nil && time.Since(*refusedAt) < refusalPause {
 		return route{gossip: true}
 	}
-	if _, err := c.node.GetInfo(fallbackKey); err == nil || !c.endlessAt.IsZero() {
+	// A refused member is a peer only if another member has let it in, and would read what is published.
+	if _, err := c.node().GetInfo(fallbackKey); err == nil || !c.endlessAt.IsZero() || counts.refused > 0 {
 		return route{gossip: true, grapevine: counts.native > 0}
 	}
 	return route{gossip: counts.legacy > 0, grapevine: true}
@@ -98,21 +107,28 @@ func (c *broadcaster) GetBroadcasts(overhead, limit int) (packet [][]byte) {
 	if int64(limit) > c.limit.Load() {
 		c.limit.Store(int64(limit))
 	}
-	for m, ok := c.leftover.pop(limit - overhead); ok; m, ok = c.leftover.pop(limit - overhead) {
-		packet, limit = append(packet, m.data), limit-overhead-len(m.data)
-		if m.sends--; m.sends > 0 {
-			defer c.leftover.push(m) // for a later packet
-		}
+	// The two sources take turns to go first, so that a backlog in one delays the other by at most one packet.
+	isLeftoverFirst := c.leftover.takeTurn()
+	if isLeftoverFirst {
+		packet = c.leftover.takePacket(overhead, limit)
 	}
-	if limit <= overhead || c.isDraining.Load() { // waiting for a long drain would delay the responses to probes
-		return packet
+	// Waiting for a long drain would delay the responses to probes.
+	if room := limit - packetSize(packet, overhead); room > overhead && !c.isDraining.Load() {
+		packet = append(packet, c.takeIfGossiping(overhead, room)...)
 	}
+	if !isLeftoverFirst {
+		packet = append(packet, c.leftover.takePacket(overhead, limit-packetSize(packet, overhead))...)
+	}
+	return packet
+}
+
+func (c *broadcaster) takeIfGossiping(overhead, limit int) [][]byte {
 	c.polling.Lock()
 	defer c.polling.Unlock()
 	if r := c.route(); r.gossip {
-		packet = append(packet, c.takePacket(overhead, limit, r)...)
+		return c.takePacket(overhead, limit, r)
 	}
-	return packet
+	return nil
 }
 
 // takePacket takes one packet from the application, and publishes its new messages if r includes Grapevine. The caller
@@ -123,6 +139,9 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 		c.relays.queueEmptied(now)
 		c.relays.expire(now)
 		c.endlessAt = time.Time{}
+	}
+	for _, data := range packet {
+		c.repeats.noteQueued(data)
 	}
 	if !r.grapevine || c.outbox.pending.isFull() {
 		return packet
@@ -207,7 +226,7 @@ func (c *broadcaster) reportOversized(r route, now time.Time) {
 	}
 	c.searchedAt = now
 	for _, data := range c.Delegate.GetBroadcasts(messageOverhead, maxMessage) {
-		if len(data) > limit+packetOverhead {
+		if len(data) > max(limit, c.conf.UDPBufferSize) {
 			c.log.warn("a broadcast of %d bytes is not sent, because it exceeds Config.UDPBufferSize; use SendReliable", len(data))
 		} else { // it has just been queued, or is at the limit
 			c.drain.add([][]byte{data})
@@ -245,14 +264,34 @@ func (c *broadcaster) drainQueue(r route) drainState {
 	return state
 }
 
+// send sends a message that a drain has taken from the application. The caller holds c.polling.
 func (c *broadcaster) send(m message, r route, now time.Time) {
-	isTooLarge := r.grapevine && !c.fitsEvent(m.data)
-	if r.gossip || isTooLarge {
+	isOfBurst, isOfPacket := c.repeats.noteQueued(m.data), c.packets.take(m.data)
+	shouldPublish := r.grapevine && c.relays.shouldPublish(m.data, r.gossip, now)
+	switch {
+	case r.gossip:
+	case r.grapevine && !c.fitsEvent(m.data):
+		r.gossip = true
+	case shouldPublish && isOfPacket: // Grapevine has not delivered it here, and may not reach the others either
+		c.repairs.forward(m.data)
+		r.gossip, shouldPublish = true, c.roster.census().native > 0
+	case shouldPublish && isOfBurst: // probably relayed late, so every member would publish it
+		r.gossip, shouldPublish = true, false
+	}
+	if r.gossip {
 		c.handOver(m)
 		m.sends = 0
 	}
-	if r.grapevine && !isTooLarge && c.relays.shouldPublish(m.data, r.gossip, now) {
+	if shouldPublish && c.fitsEvent(m.data) {
 		c.outbox.add(m)
+	}
+}
+
+// gossipRepair gossips a broadcast that the successor has missed, unless gossip is busy already.
+func (c *broadcaster) gossipRepair(m message) {
+	listed := c.roster.census().listed
+	if m.sends = transmissions(c.conf, listed); c.leftover.size() < fanout(c.conf, listed)*int(c.limit.Load()) {
+		c.handOver(m)
 	}
 }
 
@@ -262,10 +301,10 @@ func (c *broadcaster) handOver(m message) {
 	case m.sends == 0:
 	case len(m.data) > limit:
 		c.log.warn("dropping a broadcast of %d bytes, because GetBroadcasts must return at most %d", len(m.data), limit)
-	case c.leftover.isFull():
+	case c.leftover.size() >= maxBacklog:
 		c.log.warn("dropping a broadcast, because %d bytes are waiting for memberlist's gossip", maxBacklog)
 	default:
-		c.leftover.push(m)
+		c.leftover.fresh.push(m)
 	}
 }
 
@@ -283,37 +322,14 @@ func (c *broadcaster) checkRelays(now time.Time) {
 	if !c.relays.isMultiplying(now) {
 		return
 	}
-	if _, err := c.node.GetInfo(fallbackKey); err == nil {
+	if _, err := c.node().GetInfo(fallbackKey); err == nil {
 		return
 	}
 	c.log.warn("all bridges are falling back to memberlist's gossip for %v, "+
 		"because the application does not relay broadcasts promptly and unchanged", fallbackTime)
-	if err := c.node.AddInfo(fallbackKey, nil, fallbackTime); err != nil {
+	if err := c.node().AddInfo(fallbackKey, nil, fallbackTime); err != nil {
 		c.refusedAt.Store(&now)
 	}
-}
-
-// NotifyMsg delivers a message from memberlist.
-func (c *broadcaster) NotifyMsg(data []byte) { c.inbox.deliver(data) }
-
-// deliverBroadcast drains the queue before and after a delivery, to learn what the application queues in response.
-func (c *broadcaster) deliverBroadcast(from gossip.NodeID, data []byte) {
-	c.polling.Lock()
-	before, wasEmptied := c.tryDrain()
-	c.relays.beginDelivery(from, data, time.Now())
-	c.polling.Unlock()
-
-	c.inbox.deliver(data)
-	c.promptEnd.Reset(promptWindow)
-
-	c.polling.Lock()
-	defer c.polling.Unlock()
-	var during tally
-	if wasEmptied {
-		during, _ = c.tryDrain()
-	}
-	c.relays.endDelivery(before, during)
-	c.checkRelays(time.Now())
 }
 
 // tryDrain drains the queue between two ticks, if that is allowed. The caller holds c.polling.

@@ -261,26 +261,69 @@ func TestSlowReceiver(t *testing.T) {
 	})
 }
 
-// Deliveries take turns, but the handler of a stream may wait for a broadcast, as it can on memberlist.
-func TestHandlerWaitsForBroadcast(t *testing.T) {
-	simulate(t, 1, func(s *gossiptest.Sim) {
-		c := formCluster(s, "bb", func(m *member) {
-			m.relay = func(msg string) {
-				if msg == "request" {
-					time.Sleep(5 * time.Second)
+// Packets and broadcasts take turns. The handler of a reliable message runs beside them, as it does on memberlist.
+func TestDeliveriesTakeTurns(t *testing.T) {
+	for _, stages := range []string{"bb", "nb"} {
+		simulate(t, 1, func(s *gossiptest.Sim) {
+			c := formCluster(s, stages, func(m *member) {
+				m.relay = func(msg string) {
+					if strings.HasPrefix(msg, "slow") {
+						time.Sleep(5 * time.Second)
+					}
+				}
+			})
+			from, to := c.App(0), c.App(1)
+			for i := range 40 {
+				var err error
+				if msg := fmt.Append(nil, "slow request ", i); from.node != nil {
+					_, err = from.node.Call(s.Context(), gossip.MakeNodeID("n1"), "memberlist", msg)
+				} else {
+					err = from.list.SendReliable(to.list.LocalNode(), msg)
+				}
+				if err != nil {
+					s.Fatal(err)
 				}
 			}
+			c.wantDelivered(300*time.Millisecond, from.broadcast("reply"))
+			if s.RunFor(10 * time.Second); to.copies("slow request 39") != 1 {
+				s.Error("the last request has not been handled")
+			}
+			if from.node != nil {
+				return
+			}
+			if err := from.list.SendBestEffort(to.list.LocalNode(), []byte("slow packet")); err != nil {
+				s.Fatal(err)
+			}
+			from.broadcast("next")
+			if s.RunFor(4 * time.Second); to.copies("next") > 0 {
+				s.Error("the broadcast has not waited for its turn")
+			}
+			c.wantDelivered(2*time.Second, "next")
 		})
-		if err := c.App(0).list.SendReliable(c.App(1).list.LocalNode(), []byte("request")); err != nil {
-			s.Fatal(err)
+	}
+}
+
+// The repetition of a burst must not undo a later message.
+func TestRepeatedBurstKeepsItsOrder(t *testing.T) {
+	simulate(t, 1, func(s *gossiptest.Sim) {
+		var last atomic.Value
+		c := formCluster(s, "bb", func(m *member) {
+			neverRelays(m)
+			m.observe = func(msg string) { last.Store(msg) }
+		})
+		for i := range 100 {
+			c.App(0).broadcast(numbered(i))
 		}
-		s.RunFor(50 * time.Millisecond)
-		c.App(0).broadcast("reply")
-		if s.RunFor(400 * time.Millisecond); c.App(1).copies("reply") > 0 {
-			s.Error("the broadcast has not waited for its turn")
+		s.RunFor(time.Second)
+		c.App(0).broadcast("final")
+		s.RunFor(time.Minute)
+		if n := c.App(1).copies(numbered(50)); n != 4 || last.Load() != "final" {
+			s.Errorf("a message of the burst has arrived %d times, want 4; the last delivery was %.10q, want the final message", n, last.Load())
 		}
-		c.wantDelivered(time.Second, "reply")
-		s.RunFor(5 * time.Second)
+		c.App(0).broadcast("later")
+		if s.RunFor(time.Minute); c.App(1).copies("later") != 1 {
+			s.Errorf("a later message has arrived %d times, want once", c.App(1).copies("later"))
+		}
 	})
 }
 
@@ -415,8 +458,7 @@ func TestFullReceiver(t *testing.T) {
 				s.Fatal(err)
 			}
 		}
-		s.RunFor(3 * time.Second)
-		for i := range 10 {
+		for i := range 20 {
 			c.wantDelivered(time.Second, c.App(0).broadcast(numbered(i)))
 		}
 		c.settle(3 * time.Minute)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossip/memberlist"
 	"github.com/grapevine-go/grapevine/gossiptest"
@@ -152,6 +153,9 @@ type member struct {
 	seeds    []string
 	rejoin   time.Duration            // how often to join the seeds again, or 0
 	relay    func(msg string)         // called for each new message
+	maxPeers int                      // of a native member
+	created  func()                   // if not nil, called as soon as Create has returned
+	observe  func(msg string)         // if not nil, called for each copy
 	generate func(limit int) [][]byte // if not nil, adds to the result of GetBroadcasts
 
 	list  *memberlist.Memberlist // nil if the member is native
@@ -192,7 +196,9 @@ func (m *member) start(stage byte) (err error) {
 		m.opts.Mode = memberlist.ModeMemberlist
 	}
 	m.conf.Transport = newSimTransport(m.host)
-	m.list, err = memberlist.CreateWithOptions(m.conf, &m.opts)
+	if m.list, err = memberlist.CreateWithOptions(m.conf, &m.opts); err == nil && m.created != nil {
+		m.created()
+	}
 	return err
 }
 
@@ -219,6 +225,7 @@ func (m *member) startNative() error {
 	m.node, err = grapevine.Start(context.Background(), grapevine.Config{
 		Cluster: strings.TrimSuffix("memberlist:"+m.conf.Label, ":"),
 		Name:    m.conf.Name, Meta: m.NodeMeta(0), Transport: t, Logger: quiet,
+		Configure: func(c *gossip.Config) { c.MaxPeers = m.maxPeers },
 		Setup: func(n *grapevine.Node) error {
 			all, err := n.Subscribe(context.Background(), "memberlist", nil)
 			if err != nil {
@@ -345,6 +352,9 @@ func (m *member) MergeRemoteState([]byte, bool) {
 }
 
 func (m *member) NotifyMsg(data []byte) {
+	if m.observe != nil {
+		m.observe(string(data))
+	}
 	if m.count(string(data)) == 1 {
 		m.relay(string(data))
 	}

@@ -87,7 +87,7 @@ func (m *Memberlist) nativeID(to Address) gossip.NodeID {
 		return 0
 	}
 	if to.Name == "" {
-		to.Name, _ = m.bridge.roster.nameAt(to.Addr)
+		to.Name = m.bridge.roster.nameAt(to.Addr)
 	}
 	if p := m.bridge.roster.entry(to.Name).peer; p.isNative() && p.Address == to.Addr {
 		return p.NodeID
@@ -98,12 +98,12 @@ func (m *Memberlist) nativeID(to Address) gossip.NodeID {
 func (b *bridge) call(to gossip.NodeID, method string, msg []byte) error {
 	ctx, cancel := context.WithTimeout(context.Background(), b.conf.TCPTimeout)
 	defer cancel()
-	_, err := b.node.Call(ctx, to, method, msg)
+	_, err := b.node().Call(ctx, to, method, msg)
 	if errors.Is(err, gossip.ErrTooLarge) && len(msg) <= maxMessage {
 		err = fmt.Errorf("%w; raise calls.Options.MaxSize of its handler", err)
 	}
 	if err != nil {
-		return fmt.Errorf("send to native member %q: %w", b.node.NodeName(to), err)
+		return fmt.Errorf("send to native member %q: %w", b.node().NodeName(to), err)
 	}
 	return nil
 }
@@ -111,12 +111,12 @@ func (b *bridge) call(to gossip.NodeID, method string, msg []byte) error {
 func (b *bridge) callInBackground(to gossip.NodeID, msg []byte) error {
 	if len(msg) > calls.MaxPayload {
 		return fmt.Errorf("send to native member %q: %w: the message has %d bytes, but the limit is %d; use SendReliable",
-			b.node.NodeName(to), gossip.ErrTooLarge, len(msg), calls.MaxPayload)
+			b.node().NodeName(to), gossip.ErrTooLarge, len(msg), calls.MaxPayload)
 	}
 	select {
 	case b.sending <- struct{}{}:
 	default:
-		return fmt.Errorf("send to native member %q: %w: %d messages are on their way", b.node.NodeName(to), calls.ErrBusy, maxSending)
+		return fmt.Errorf("send to native member %q: %w: %d messages are on their way", b.node().NodeName(to), calls.ErrBusy, maxSending)
 	}
 	msg = bytes.Clone(msg)
 	go func() {
@@ -130,7 +130,7 @@ func (b *bridge) callInBackground(to gossip.NodeID, msg []byte) error {
 
 // handleMessage queues a direct message from a native member.
 func (b *bridge) handleMessage(_ context.Context, _ calls.Caller, msg []byte) ([]byte, error) {
-	if b.casts != nil && !b.casts.inbox.add(message{data: bytes.Clone(msg)}) {
+	if b.casts != nil && !b.casts.inbox.addDirect(bytes.Clone(msg)) {
 		return nil, fmt.Errorf("the message was not delivered, because %d bytes are waiting for NotifyMsg", maxBacklog)
 	}
 	return nil, nil

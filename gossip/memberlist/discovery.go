@@ -2,167 +2,169 @@ package memberlist
 
 import (
 	"context"
-	"encoding/binary"
-	"fmt"
-	"io"
-	"net"
+	"maps"
 	"strings"
-	"sync"
 	"time"
 
-	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
 const (
-	linkTimeout = 5 * time.Second // limits one attempt to link to a member
-	maxLinking  = 4               // number of concurrent attempts
+	linkTimeout = 5 * time.Second // limits one attempt to link to a member, or to identify it
 	roundPause  = 20 * time.Millisecond
+
+	// stagger is how long an attempt runs before another of its kind starts beside it. One success makes most others
+	// unnecessary.
+	stagger = 250 * time.Millisecond
 
 	// The delay before an attempt to introduce a member triples from minRetry to maxRetry.
 	minRetry = time.Second
 	maxRetry = 10 * time.Minute
+
+	// A bridge looks for a failed bridge for searchTime. The delay between two attempts is a sixth of the time since the
+	// failure, within these limits, so an address that stays dead is dialed about 50 times in all.
+	minSearch, maxSearch = 2 * time.Second, 2 * time.Minute
+	searchTime           = time.Hour
 )
 
-// isUnlinked reports whether only memberlist lists the member, which may be a bridge in another Grapevine cluster.
-func (e entry) isUnlinked() bool { return e.listed != nil && e.peer.NodeID == 0 }
+// The kinds of an introduction.
+type kind int
 
-// isUnlisted reports whether the member is a running bridge that memberlist does not list.
-func (e entry) isUnlisted() bool { return e.listed == nil && e.peer.isBridge && e.peer.isAlive() }
+const (
+	unlinked kind = iota // only memberlist lists the member, which may be a bridge in another Grapevine cluster
+	unlisted             // the member is a running bridge that memberlist does not list
+	missing              // the member is a bridge that both protocols have lost, perhaps in a partition
+)
 
-// A retry is the backoff of the attempts to introduce one member.
-type retry struct {
-	isUnlinked bool
-	due        time.Time
-	delay      time.Duration
+// maxAttempts is the number of concurrent introductions of each kind. One join fetches the whole member list.
+var maxAttempts = [...]int{unlinked: 4, unlisted: 1, missing: 4}
+
+// An introduction makes a member known to the protocol that does not know it.
+type introduction struct {
+	kind          kind
+	name, address string
 }
 
-// introduce introduces to each protocol the members that only the other one knows, until ctx is done.
+// A retry is the backoff of one introduction.
+type retry struct {
+	due       time.Time
+	delay     time.Duration
+	isRunning bool
+}
+
+// introduce carries out introductions until ctx is done or the member is ending.
 func (b *bridge) introduce(ctx context.Context) {
-	retries := make(map[string]retry)
-	for !b.hasLeft.Load() && !b.isStopping.Load() {
-		var attempts sync.WaitGroup
-		due := b.dueIntroductions(retries, time.Now())
-		for _, e := range due {
-			if e.isUnlinked() {
-				attempts.Go(func() { b.link(ctx, e.listed) })
-			} else {
-				attempts.Go(func() { b.rejoin(e.peer) })
+	retries, finished := make(map[introduction]*retry), make(chan introduction)
+	var running [len(maxAttempts)]int
+	var startedAt [len(maxAttempts)]time.Time
+	for ; !b.isEnding(); sleep(ctx, roundPause) {
+		wanted, counts, now := b.wantedIntroductions(), b.roster.census(), time.Now()
+		maps.DeleteFunc(retries, func(i introduction, r *retry) bool { _, ok := wanted[i]; return !ok && !r.isRunning })
+		next := maxRetry
+		for i, p := range wanted {
+			r := retries[i]
+			if r == nil { // the other protocol is probably about to hear of the member
+				r = &retry{due: now.Add(minRetry), delay: minRetry}
+				retries[i] = r
+			}
+			// Of two bridges that have just met, the one that has called Join dials.
+			isAlone := i.kind == unlinked && counts.peers == 1 && b.hasCalledJoin.Load() || i.kind == unlisted && counts.listed == 1
+			switch {
+			case r.isRunning || running[i.kind] == maxAttempts[i.kind]:
+			case now.Before(r.due) && !(isAlone && r.delay == minRetry):
+				next = min(next, r.due.Sub(now))
+			case running[i.kind] > 0 && now.Sub(startedAt[i.kind]) < stagger:
+				next = min(next, stagger)
+			default:
+				if r.delay = min(3*r.delay, maxRetry); p.hasFailed() {
+					r.delay = min(max(now.Sub(p.Since)/6, minSearch), maxSearch)
+				}
+				r.due, r.isRunning, startedAt[i.kind] = now.Add(r.delay), true, now
+				running[i.kind]++
+				go func() {
+					b.attempt(ctx, i, p)
+					select {
+					case finished <- i:
+					case <-ctx.Done():
+					}
+				}()
 			}
 		}
-		attempts.Wait()
-		if sleep(ctx, roundPause) && len(due) > 0 {
-			continue
-		}
-		var tick <-chan time.Time
-		if len(retries) > 0 {
-			tick = time.After(minRetry)
-		}
 		select {
+		case i := <-finished:
+			retries[i].isRunning = false
+			running[i.kind]--
 		case <-b.roster.changed:
-		case <-tick:
-		case <-b.node.Done():
+		case <-time.After(next):
+		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// dueIntroductions returns the members to introduce now, and updates their backoffs in retries.
+// wantedIntroductions returns the introductions that this bridge is responsible for, with what Grapevine knows about each
+// member.
 //
 // memberlist's protocol cannot say that a member is upgraded, so the member has to be dialed, which makes a legacy member
-// log an error. To keep that rare, only the bridge with the lowest ID in each Grapevine cluster dials. A long backoff
-// delays no upgrade, because a new bridge is a cluster of its own, and dials everyone until it finds another.
-func (b *bridge) dueIntroductions(retries map[string]retry, now time.Time) (due []entry) {
-	entries, counts := b.roster.snapshot(), b.roster.census()
-	delete(entries, b.conf.Name)
-	links, joins := maxLinking, 1 // one join fetches the whole member list
-	for _, e := range entries {
-		if e.peer.isBridge && e.peer.isAlive() && e.peer.NodeID < b.node.GetNodeID() {
-			links = 0
-		}
+// log an error. To keep that rare, only the bridge with the lowest ID in each Grapevine cluster dials members that
+// Grapevine does not list. A long backoff delays no upgrade, because a new bridge is a cluster of its own, and dials
+// everyone until it finds another.
+//
+// Failed native members and bridges of release 5 have no token to ask for. They dial this bridge instead.
+func (b *bridge) wantedIntroductions() map[introduction]peer {
+	entries, failed := b.roster.snapshot(), b.roster.failedBridges()
+	self := entries[b.conf.Name].peer
+	if self.NodeID == 0 {
+		return nil // the node has stopped
 	}
-	for name, r := range retries {
-		if e := entries[name]; r.isUnlinked && !e.isUnlinked() || !r.isUnlinked && !e.isUnlisted() {
-			delete(retries, name)
-		}
-	}
+	wanted, isLowest := make(map[introduction]peer), true
 	for name, e := range entries {
-		budget, isAlone := &links, counts.peers == 1
-		if e.isUnlisted() {
-			budget, isAlone = &joins, counts.listed == 1
-		} else if !e.isUnlinked() {
-			continue
+		if e.peer.isBridge && e.peer.isAlive() {
+			isLowest = isLowest && e.peer.NodeID >= self.NodeID
+			if e.listed == nil {
+				wanted[introduction{unlisted, name, e.peer.Address}] = e.peer
+			}
 		}
-		r, isKnown := retries[name]
-		if !isKnown { // the other protocol is probably about to hear of the member, unless it knows no other member
-			r = retry{e.isUnlinked(), now.Add(minRetry), minRetry}
-		}
-		if *budget > 0 && (!now.Before(r.due) || isAlone && r.delay == minRetry) {
-			*budget--
-			r.delay = min(3*r.delay, maxRetry)
-			r.due = now.Add(r.delay)
-			due = append(due, e)
-		}
-		retries[name] = r
 	}
-	return due
+	if !isLowest {
+		return wanted
+	}
+	maps.DeleteFunc(failed, func(_ string, p peer) bool { return time.Since(p.Since) > searchTime })
+	for name, e := range entries {
+		if e.listed != nil && (e.peer.NodeID == 0 || e.peer.isBridge && e.peer.Address != e.listed.Address()) {
+			wanted[introduction{unlinked, name, e.listed.Address()}] = failed[name]
+		}
+	}
+	for name, p := range failed {
+		if _, isKnown := entries[name]; !isKnown && p.token != "" {
+			wanted[introduction{missing, name, p.Address}] = p
+		}
+	}
+	return wanted
 }
 
-// link merges the Grapevine cluster with that of a member. Failure is normal, because the member may not be upgraded.
-func (b *bridge) link(ctx context.Context, member *Node) {
+// attempt tries an introduction once. Failure is normal, because the member may be down or may not be upgraded.
+func (b *bridge) attempt(ctx context.Context, i introduction, p peer) {
 	ctx, cancel := context.WithTimeout(ctx, linkTimeout)
 	defer cancel()
-	_, _ = b.node.Gossip.Join(ctx, transport.MakeAddr("tcp", member.Address()))
+	if i.kind != unlinked {
+		b.rejoin(ctx, p)
+		return
+	}
+	b.dialer.permit(i.address, permit{until: time.Now().Add(linkTimeout)})
+	defer b.dialer.permit(i.address, permit{})
+	_, _ = b.node().Gossip.Join(ctx, transport.MakeAddr("tcp", i.address))
 }
 
-// rejoin makes memberlist join a bridge. memberlist logs a failure.
-func (b *bridge) rejoin(p peer) {
+// rejoin makes memberlist join a bridge, unless another process has taken its address. Such a process may belong to another
+// cluster, which a join would merge with this one. memberlist logs a failed join.
+func (b *bridge) rejoin(ctx context.Context, p peer) {
+	if b.port.checkIdentity(ctx, p) != nil || b.isEnding() {
+		return
+	}
 	host := p.Address
 	if !strings.Contains(p.Name, "/") {
 		host = p.Name + "/" + host // Config.RequireNodeNames and some transports need the name
 	}
 	_, _ = b.list.Join([]string{host})
-}
-
-// dial opens a stream for the Grapevine node.
-//
-// Grapevine keeps dialing a failed member for an hour, whereas memberlist gives up after seconds. By then another cluster
-// may use the address, and if neither has a label or a key, the two would merge. So dial first checks who is there.
-func (b *bridge) dial(ctx context.Context, addr transport.Addr) (net.Conn, error) {
-	name, isLost := b.roster.nameAt(addr.String())
-	to := Address{Addr: addr.String(), Name: name}
-	if isLost && b.conf.Label == "" && b.keys.ring == nil {
-		if err := b.queryName(ctx, to); err != nil {
-			return nil, err
-		}
-	}
-	return b.port.dial(ctx, to)
-}
-
-// nameQuery is the first byte of a stream that asks whether a bridge has a certain name. The node ID of that name follows,
-// in eight big-endian bytes. If the name matches, the bridge responds with nameQuery. It then closes the stream.
-const nameQuery = '?'
-
-func (b *bridge) queryName(ctx context.Context, to Address) error {
-	c, err := b.port.dial(ctx, to)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	defer context.AfterFunc(ctx, func() { c.Close() })()
-	if _, err := c.Write(binary.BigEndian.AppendUint64([]byte{nameQuery}, uint64(gossip.MakeNodeID(to.Name)))); err != nil {
-		return err
-	}
-	var response [1]byte
-	if _, err := io.ReadFull(c, response[:]); err != nil || response[0] != nameQuery {
-		return fmt.Errorf("the process at %s is not the bridge %q", to.Addr, to.Name)
-	}
-	return nil
-}
-
-func answerNameQuery(c net.Conn, name string) {
-	var id uint64
-	if binary.Read(c, binary.BigEndian, &id) == nil && gossip.NodeID(id) == gossip.MakeNodeID(name) {
-		_, _ = c.Write([]byte{nameQuery}) // if this fails, the peer asks again
-	}
 }

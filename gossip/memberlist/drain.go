@@ -86,11 +86,11 @@ func (d *drain) add(packet [][]byte) (repeats int) {
 }
 
 // hasRoom reports whether a packet is less than half full.
-func hasRoom(packet [][]byte, limit int) bool { return 2*packetSize(packet) < limit }
+func hasRoom(packet [][]byte, limit int) bool { return 2*packetSize(packet, messageOverhead) < limit }
 
-func packetSize(packet [][]byte) (n int) {
+func packetSize(packet [][]byte, overhead int) (n int) {
 	for _, data := range packet {
-		n += len(data) + messageOverhead
+		n += len(data) + overhead
 	}
 	return n
 }

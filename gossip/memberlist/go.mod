@@ -8,6 +8,7 @@ require (
 	github.com/grapevine-go/grapevine v0.0.0-20261227141613-09569ed8d75f
 	github.com/hashicorp/go-metrics v0.5.4 // v0.5.4: the version that memberlist requires
 	github.com/hashicorp/memberlist v0.5.4 // v0.5.4: the oldest tested version; v0.7.0 would change an importer's metrics library
+	google.golang.org/protobuf v1.34.1 // v1.34.1: the version that Grapevine requires
 )
 
 require (
@@ -28,5 +29,4 @@ require (
 	golang.org/x/sync v0.17.0 // indirect
 	golang.org/x/sys v0.38.0 // indirect
 	golang.org/x/tools v0.37.0 // indirect
-	google.golang.org/protobuf v1.34.1 // indirect
 )

@@ -2,104 +2,136 @@ package memberlist
 
 import (
 	"context"
-	"errors"
-	"iter"
 	"math"
+	"runtime"
+	"strings"
 	"sync/atomic"
 	"time"
-
-	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/gossip/events"
 )
 
-// turnTimeout is how long a call of NotifyMsg waits for the previous one to return.
-const turnTimeout = 500 * time.Millisecond
+const (
+	// directTurn is how long the handler of a native member's direct message may keep other deliveries waiting.
+	directTurn = 50 * time.Millisecond
+
+	// maxHandlers is the number of direct messages from native members that can be in NotifyMsg concurrently.
+	maxHandlers = 256
+)
 
 // An inbox passes messages to the application. It queues those from Grapevine, because the senders of a burst would
 // overwrite their events while a slow NotifyMsg works through them. It is safe for concurrent use.
+//
+// memberlist delivers all packets on one goroutine, and applications rely on that, so packets and broadcasts take turns.
+// It delivers each stream on a goroutine of its own, so reliable messages neither wait for a turn nor hold one.
 type inbox struct {
-	app    Delegate
-	self   gossip.NodeID
-	log    *logger
-	events iter.Seq[events.Event[[]byte]]
+	app  Delegate
+	turn chan struct{} // holds a value during a delivery
 
-	pending      queue
-	added, taken chan struct{}
-	lastTurn     atomic.Pointer[chan struct{}] // closed when the latest delivery has finished
+	broadcasts, direct queue
+	added, taken       chan struct{} // signal changes of broadcasts
+	addedDirect        chan struct{}
+	slowHandlers       atomic.Int32 // the direct messages that have outlasted their turn, and are still being handled
 }
 
-func newInbox(ctx context.Context, b *bridge) (*inbox, error) {
-	all, err := b.node.Subscribe(ctx, topic, nil)
-	if err != nil {
-		return nil, err
-	}
+func newInbox(app Delegate) *inbox {
 	return &inbox{
-		app: b.conf.Delegate, self: b.node.GetNodeID(), log: b.log, events: all,
-		added: make(chan struct{}, 1), taken: make(chan struct{}, 1),
-	}, nil
+		app: app, turn: make(chan struct{}, 1),
+		added: make(chan struct{}, 1), taken: make(chan struct{}, 1), addedDirect: make(chan struct{}, 1),
+	}
 }
 
-// add queues m, and returns false if the inbox is full.
-func (in *inbox) add(m message) bool {
-	if in.pending.isFull() {
-		return false
+// addBroadcast queues m. It waits while the inbox is full, and returns false if ctx is done first.
+func (in *inbox) addBroadcast(ctx context.Context, m message) bool {
+	for in.broadcasts.isFull() {
+		select {
+		case <-in.taken:
+		case <-ctx.Done():
+			return false
+		}
 	}
-	in.pending.push(m)
+	in.broadcasts.push(m)
 	signal(in.added)
 	return true
 }
 
-// subscribe queues every broadcast that Grapevine carries from another member, until the node stops or ctx is done.
-func (in *inbox) subscribe(ctx context.Context) {
-	for e := range in.events {
-		data, err := e.Value()
-		var gap *events.Gap
-		switch {
-		case e.Sender == in.self:
-		case err == nil:
-			for !in.add(message{data: data, from: e.Sender}) {
-				select {
-				case <-in.taken:
-				case <-ctx.Done():
-					return
-				}
-			}
-		case errors.As(err, &gap) && gap.Reason != events.SenderLost:
-			in.log.warn("broadcasts were lost, which only memberlist's exchange of state can repair: %v", err)
-		}
-	}
+// takeBroadcast removes and returns the oldest broadcast, if there is one.
+func (in *inbox) takeBroadcast() (message, bool) {
+	defer signal(in.taken)
+	return in.broadcasts.pop(math.MaxInt)
 }
 
-// run delivers the queued direct messages, and passes the queued broadcasts to deliverBroadcast, until ctx is done.
-func (in *inbox) run(ctx context.Context, deliverBroadcast func(from gossip.NodeID, data []byte)) {
-	for ctx.Err() == nil {
-		m, ok := in.pending.pop(math.MaxInt)
-		signal(in.taken)
-		switch {
-		case !ok:
+// addDirect queues a direct message from a native member, and returns false if the inbox is full.
+func (in *inbox) addDirect(data []byte) bool {
+	if in.direct.isFull() {
+		return false
+	}
+	in.direct.push(message{data: data})
+	signal(in.addedDirect)
+	return true
+}
+
+// runDirect delivers the direct messages of native members, until ctx is done. Such a message may stand for a packet or for
+// a stream. It takes a turn like a packet, unless its handler or an earlier one turns out to be slow.
+func (in *inbox) runDirect(ctx context.Context) {
+	handlers := make(chan struct{}, maxHandlers)
+	for acquire(ctx, handlers) {
+		m, ok := in.direct.pop(math.MaxInt)
+		for ; !ok; m, ok = in.direct.pop(math.MaxInt) {
 			select {
-			case <-in.added:
+			case <-in.addedDirect:
 			case <-ctx.Done():
+				return
 			}
-		case m.from == 0:
-			in.deliver(m.data)
-		default:
-			deliverBroadcast(m.from, m.data)
+		}
+		hasTurn := in.slowHandlers.Load() == 0 && acquire(ctx, in.turn)
+		done := make(chan struct{})
+		go func() {
+			defer close(done)
+			in.app.NotifyMsg(m.data)
+		}()
+		select {
+		case <-done:
+			<-handlers
+		case <-time.After(directTurn):
+			in.slowHandlers.Add(1)
+			go func() {
+				<-done
+				in.slowHandlers.Add(-1)
+				<-handlers
+			}()
+		}
+		if hasTurn {
+			<-in.turn
 		}
 	}
 }
 
-// deliver calls NotifyMsg. memberlist delivers all packets on one goroutine, and some applications rely on that, so
-// deliveries take turns. But it delivers each stream on its own goroutine, where NotifyMsg may wait for another message,
-// so the wait for a turn is limited.
+// deliver calls NotifyMsg for a packet or a broadcast.
 func (in *inbox) deliver(data []byte) {
-	turn := make(chan struct{})
-	defer close(turn)
-	if previous := in.lastTurn.Swap(&turn); previous != nil {
-		select {
-		case <-*previous:
-		case <-time.After(turnTimeout):
+	in.turn <- struct{}{}
+	defer func() { <-in.turn }()
+	in.app.NotifyMsg(data)
+}
+
+// isReadingStream reports whether memberlist has called the caller's method for a stream. Its Delegate interface does not
+// say, so this looks for the function that reads reliable messages, whose name all versions and known forks share.
+func isReadingStream() bool {
+	var callers [4]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(3, callers[:])])
+	for more := true; more; {
+		var f runtime.Frame
+		if f, more = frames.Next(); strings.HasSuffix(f.Function, ".readUserMsg") {
+			return true
 		}
 	}
-	in.app.NotifyMsg(data)
+	return false
+}
+
+// acquire puts a value into the semaphore c, and returns false if ctx is done first.
+func acquire(ctx context.Context, c chan<- struct{}) bool {
+	select {
+	case c <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
@@ -16,6 +17,8 @@ import (
 // memberlist's protocol, because those may be native members. A host that memberlist has refused, for example because
 // of Config.Merge, is not tried again.
 func (b *bridge) join(existing []string) (int, error) {
+	b.hasCalledJoin.Store(true)
+	b.copyMeta()
 	stop := b.port.joins.watch()
 	joined, err := b.list.Join(existing)
 	for _, addr := range stop() {
@@ -32,22 +35,25 @@ func (b *bridge) join(existing []string) (int, error) {
 }
 
 func (b *bridge) joinNative(addr string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), max(b.conf.TCPTimeout, linkTimeout))
+	until := time.Now().Add(max(b.conf.TCPTimeout, linkTimeout))
+	ctx, cancel := context.WithDeadline(context.Background(), until)
 	defer cancel()
 	<-b.port.opened
-	b.roster.trustAddress(addr)
-	seed, err := b.node.Join(ctx, addr)
+	b.dialer.permit(addr, permit{until: until, isChosen: true})
+	defer b.dialer.permit(addr, permit{isChosen: true})
+	node := b.node()
+	seed, err := node.Join(ctx, addr)
 	if err != nil {
 		return err
 	}
 	b.roster.refresh()
 	// Applications expect to have the cluster's state when Join returns, and only another bridge can send it.
 	for _, e := range b.roster.snapshot() {
-		if e.isUnlisted() && b.roster.census().listed == 1 && ctx.Err() == nil {
-			b.rejoin(e.peer)
+		if e.listed == nil && e.peer.isBridge && e.peer.isAlive() && b.roster.census().listed == 1 && ctx.Err() == nil {
+			b.rejoin(ctx, e.peer)
 		}
 	}
-	if b.roster.entry(b.node.NodeName(seed.NodeID)).shown() == nil {
+	if b.roster.entry(node.NodeName(seed.NodeID)).shown() == nil {
 		return errors.New("join " + addr + ": the member there was not accepted; see the log")
 	}
 	return nil

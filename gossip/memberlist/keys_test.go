@@ -82,5 +82,8 @@ func TestFirstKeyAfterStart(t *testing.T) {
 		s.RunFor(10 * time.Second)
 		c.App(1).wantLogged("runs only memberlist")
 		c.App(1).wantLogged("has received its first key")
+		if c.settle(time.Minute); c.isVisible("another secret") {
+			s.Error("the next node has sent a broadcast in plaintext")
+		}
 	})
 }

@@ -29,14 +29,14 @@ type Options struct {
 
 	// Configure, if not nil, is called with the configuration of a bridge's Grapevine node, to set fields such as Dir,
 	// Persist, Zone, Setup and Logger. The node's identity, metadata, network and seeds come from memberlist, and
-	// setting them is an error.
+	// setting them is an error. Setup is called again for each node that replaces a stopped one.
 	Configure func(*grapevine.Config)
 }
 
 // A Memberlist is a running member of a cluster. It is safe for concurrent use.
 //
 // It has all methods of [github.com/hashicorp/memberlist.Memberlist], or of the fork that replaces that module. Those
-// that are not listed here, such as LocalNode and UpdateNode, behave as documented there.
+// that are not listed here, such as LocalNode, behave as documented there.
 type Memberlist struct {
 	*list
 	bridge *bridge // nil if only memberlist runs
@@ -78,12 +78,14 @@ func createLegacy(conf *Config) (*Memberlist, error) {
 // The node's entries, calls and events do not reach the members that [Memberlist.Legacy] lists.
 //
 // The Memberlist owns the node and its descriptor, so use UpdateNode instead of SetMeta, and Leave and Shutdown instead of
-// Close. If the node stops, its Done channel is closed, and the member carries on with memberlist.
+// Close. If the node stops, its Done channel is closed, and the member carries on with memberlist. Unless the application
+// has closed the node, the bridge then tries to start another one, which later calls return.
 func (m *Memberlist) Grapevine() *grapevine.Node {
 	if m.bridge == nil {
 		return nil
 	}
-	return m.bridge.node
+	m.bridge.isExposed.Store(true)
+	return m.bridge.node()
 }
 
 // Legacy returns the sorted names of the members that this member does not reach through Grapevine. Those are the members
@@ -131,14 +133,24 @@ func (m *Memberlist) Join(existing []string) (int, error) {
 	return m.bridge.join(existing)
 }
 
-// Leave tells the other members that this one is leaving, and returns an error if that takes longer than a positive
-// timeout. A bridge first publishes the broadcasts that are still queued. The member keeps running until Shutdown, but its
-// Grapevine node can no longer write. As in memberlist, Leave must not be called after Shutdown.
-func (m *Memberlist) Leave(timeout time.Duration) error {
-	if m.bridge != nil {
-		timeout = m.bridge.leave(timeout)
+// UpdateNode publishes the result of the Delegate's NodeMeta, also to native members. It returns an error if memberlist has
+// not finished announcing it within a positive timeout.
+func (m *Memberlist) UpdateNode(timeout time.Duration) error {
+	if m.bridge == nil {
+		return m.list.UpdateNode(timeout)
 	}
-	return m.list.Leave(timeout)
+	return m.bridge.updateNode(timeout)
+}
+
+// Leave tells the other members that this one is leaving, and returns an error if memberlist needs longer than a positive
+// timeout for that. A bridge also sends the broadcasts that are still queued, and uses up to two seconds of the timeout to
+// let them arrive first and to hand over its writes. The member keeps running until Shutdown, but its Grapevine node can
+// no longer write. As in memberlist, Leave must not be called after Shutdown.
+func (m *Memberlist) Leave(timeout time.Duration) error {
+	if m.bridge == nil {
+		return m.list.Leave(timeout)
+	}
+	return m.bridge.leave(timeout)
 }
 
 // Shutdown stops the member and releases its port. Without an earlier Leave, the other members report it as failed. A

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -29,8 +30,9 @@ func TestChaos(t *testing.T) {
 					if hasKey {
 						m.conf.SecretKey = key(1)
 					}
-					if stages == "lb" {
-						m.rejoin = time.Minute // memberlist does not heal by itself, so its users do this
+					// memberlist does not heal by itself, so its users do this. Nor can a new process show that it has been a member.
+					if stages == "lb" || m.host.Run() > 1 {
+						m.rejoin = time.Minute
 					}
 				})
 				s.Chaos(fault.Chaos{
@@ -192,7 +194,7 @@ func TestRefusedJoins(t *testing.T) {
 	}
 }
 
-// A member that the application refuses must stay invisible to it, even though Grapevine links to that member.
+// A member that the application refuses must stay invisible to it.
 func TestAliveDelegateRefusesNativeMember(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
 		c := newCluster(s, "bn", func(m *member) { m.conf.Alive, m.seeds = veto("n1"), []string{address(0)} })
@@ -202,6 +204,123 @@ func TestAliveDelegateRefusesNativeMember(t *testing.T) {
 			s.Error(err)
 		}
 	})
+}
+
+// If only some members refuse a member, the others let it into Grapevine. The former must then not publish.
+func TestRefusalByOneMember(t *testing.T) {
+	simulate(t, 1, func(s *gossiptest.Sim) {
+		c := newCluster(s, "bbb", func(m *member) {
+			if neverRelays(m); m.index == 0 {
+				m.conf.Alive = veto("n2")
+			}
+			m.seeds = []string{address(1)}
+		})
+		s.RunFor(time.Minute)
+		refused := c.App(2).list.Grapevine()
+		if n := len(refused.Members()); n != 3 {
+			s.Fatalf("Grapevine has %d members, want 3", n)
+		}
+		msg := c.App(0).broadcast("not for n2")
+		if s.RunFor(10 * time.Second); c.App(1).copies(msg) == 0 {
+			s.Error("the broadcast has not arrived")
+		}
+		for key, info := range refused.Infos("") {
+			if strings.Contains(string(info.Value), msg) {
+				s.Errorf("the refused member holds the broadcast under %q", key)
+			}
+		}
+	})
+}
+
+// Native members that have already formed a cluster merge it with that of a seed that starts later.
+func TestNativeMembersFindLateSeed(t *testing.T) {
+	simulate(t, 2, func(s *gossiptest.Sim) {
+		c := newCluster(s, "nnbb", func(m *member) { m.seeds = []string{address(m.index / 2 * 2), address(2)} })
+		c.Partition(0, 1)
+		s.RunFor(20 * time.Second)
+		c.Heal()
+		c.settle(3 * time.Minute)
+	})
+}
+
+func TestJoinThroughTheNode(t *testing.T) {
+	for _, stages := range []string{"bn", "bb"} {
+		simulate(t, 1, func(s *gossiptest.Sim) {
+			c := newCluster(s, stages, nil)
+			s.RunFor(time.Second)
+			if _, err := c.App(0).list.Grapevine().Join(s.Context(), address(1)); err != nil {
+				s.Fatal(err)
+			}
+			c.settle(10 * time.Second)
+		})
+	}
+}
+
+// A native seed without a free slot redirects a bridge to other bridges, which do not know it yet.
+func TestJoinThroughBusyNativeMember(t *testing.T) {
+	simulate(t, 2, func(s *gossiptest.Sim) {
+		c := newCluster(s, "n"+strings.Repeat("b", 5), func(m *member) { m.maxPeers = 2 })
+		for i := 1; i < c.Len(); i++ {
+			if _, err := c.App(i).list.Join([]string{address(0)}); err != nil {
+				s.Fatal(err)
+			}
+			s.RunFor(time.Second)
+		}
+		if c.App(0).node.Stats().Redirected == 0 {
+			s.Error("the seed has redirected nobody")
+		}
+		c.settle(time.Minute)
+	})
+}
+
+// memberlist has no API for this, but sends the field, and programs rely on that.
+func TestMetadataAssignedToLocalNode(t *testing.T) {
+	simulate(t, 1, func(s *gossiptest.Sim) {
+		c := newCluster(s, "bn", func(m *member) {
+			if m.index == 1 {
+				m.seeds = []string{address(0)}
+			} else {
+				m.created = func() { m.meta, m.list.LocalNode().Meta = "assigned", []byte("assigned") }
+			}
+		})
+		s.Eventually(5*time.Second, "the native member has the metadata", func() error {
+			return c.App(1).checkMembers(map[string]string{"n0": "assigned", "n1": "run 1"})
+		})
+	})
+}
+
+func TestStoppedNodeIsReplaced(t *testing.T) {
+	for _, setupPanics := range []bool{false, true} {
+		simulate(t, 1, func(s *gossiptest.Sim) {
+			var setups atomic.Int32
+			c := formCluster(s, "bb", func(m *member) {
+				if m.index == 0 {
+					m.opts.Configure = func(c *grapevine.Config) {
+						c.Setup = func(*grapevine.Node) error {
+							if setups.Add(1) > 1 && setupPanics {
+								panic("registered twice")
+							}
+							return nil
+						}
+					}
+				}
+			})
+			victim, first, other := c.App(0), c.App(0).list.Grapevine(), c.App(1).list.Grapevine()
+			if err := other.Bar(first.GetNodeID(), "as a test"); err != nil {
+				s.Fatal(err)
+			}
+			s.RunFor(time.Minute)
+			if err := other.Unbar(first.GetNodeID()); err != nil {
+				s.Fatal(err)
+			}
+			if setupPanics {
+				victim.wantLogged("registered twice")
+			} else if c.settle(3 * time.Minute); victim.list.Grapevine() == first || setups.Load() < 2 {
+				s.Errorf("Grapevine returns the stopped node, or Setup has run only %d times", setups.Load())
+			}
+			c.wantDelivered(time.Second, victim.broadcast("from the victim"), c.App(1).broadcast("to the victim"))
+		})
+	}
 }
 
 func TestStoppedNodeFallsBack(t *testing.T) {
@@ -242,9 +361,8 @@ func TestRestartAtAnotherAddress(t *testing.T) {
 				c.settle(time.Minute)
 				c.Crash(2)
 				c.Start(3)
-				s.RunFor(time.Second)
-				c.wantDelivered(10*time.Second, c.App(0).broadcast("to it"), c.App(3).broadcast("from it"))
 				c.settle(3 * time.Minute) // memberlist reserves the name of a failed member for GossipToTheDeadTime
+				c.wantDelivered(2*time.Second, c.App(0).broadcast("to it"), c.App(3).broadcast("from it"))
 			})
 		})
 	}
@@ -262,7 +380,11 @@ func TestDuplicateNameLeavesOriginalRunning(t *testing.T) {
 		c.Start(2)
 		s.RunFor(time.Minute)
 		c.App(0).wantLogged("Conflicting address for n1")
-		c.App(2).wantLogged("runs only memberlist")
+		if msg := c.App(0).broadcast("only for the original"); len(c.App(0).list.Legacy()) > 0 {
+			s.Errorf("the legacy members are %q, want none", c.App(0).list.Legacy())
+		} else if s.RunFor(time.Second); c.App(1).copies(msg) == 0 || c.App(2).copies(msg) > 0 {
+			s.Errorf("the original has %d copies and the duplicate %d, want only the former", c.App(1).copies(msg), c.App(2).copies(msg))
+		}
 		c.Crash(2)
 		c.settle(time.Second)
 	})

@@ -2,13 +2,12 @@ package memberlist
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log"
 	"net"
 	"sync"
-	"syscall"
+	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -17,19 +16,23 @@ import (
 // A port shares the application's Transport between memberlist and Grapevine, which therefore needs no port of its own,
 // and inherits the security of a custom Transport. It is the Transport of the real memberlist.
 //
-// All packets belong to memberlist. The first byte of a stream identifies its protocol: memberlist's streams begin with a
-// small message type, or with 244 for a label.
+// The first byte of a stream or a packet identifies its protocol: those of memberlist begin with a small message type or
+// encryption version, or with 244 for a label.
 type port struct {
 	Transport
-	conf *Config
-	keys *keys
+	conf  *Config
+	addr  net.Addr // the advertised address
+	token token
 
-	streams chan net.Conn // incoming streams for memberlist
-	links   *listener     // incoming streams for Grapevine
-	joins   joinWatchers
+	packets  chan *Packet            // incoming packets for memberlist
+	streams  chan net.Conn           // incoming streams for memberlist
+	session  atomic.Pointer[session] // receives the incoming streams for Grapevine
+	receipts func(packet []byte)     // receives the packets for the repairer; nil if there is none
+	joins    joinWatchers
+
+	isLeaving atomic.Bool
 
 	opened chan struct{} // closed when incoming traffic may be read
-	open   func()
 	closed chan struct{} // closed when the Transport has shut down
 }
 
@@ -69,32 +72,24 @@ func abandon(t Transport) {
 	}
 }
 
-func newPort(conf *Config, keys *keys) (*port, error) {
+func newPort(conf *Config, t token) (*port, error) {
 	ip, number, err := conf.Transport.FinalAdvertiseAddr(conf.AdvertiseAddr, conf.AdvertisePort)
 	if err != nil {
 		return nil, fmt.Errorf("choose the advertised address: %w", err)
 	}
 	p := &port{
-		Transport: conf.Transport, conf: conf, keys: keys,
-		streams: make(chan net.Conn), opened: make(chan struct{}), closed: make(chan struct{}),
-		links: &listener{addr: &net.TCPAddr{IP: ip, Port: number}, conns: make(chan net.Conn), done: make(chan struct{})},
+		Transport: conf.Transport, conf: conf, addr: &net.TCPAddr{IP: ip, Port: number}, token: t,
+		packets: make(chan *Packet), streams: make(chan net.Conn), opened: make(chan struct{}), closed: make(chan struct{}),
 	}
-	p.open = sync.OnceFunc(func() { close(p.opened) })
 	return p, nil
 }
 
 func (p *port) StreamCh() <-chan net.Conn { return p.streams }
-
-// PacketCh blocks until the port is open, which keeps memberlist from reading packets until then.
-func (p *port) PacketCh() <-chan *Packet {
-	<-p.opened
-	return p.Transport.PacketCh()
-}
+func (p *port) PacketCh() <-chan *Packet  { return p.packets }
 
 // Shutdown is called once, by memberlist.
 func (p *port) Shutdown() error {
 	defer close(p.closed)
-	p.open()
 	return p.Transport.Shutdown()
 }
 
@@ -122,20 +117,12 @@ func (p *port) dialTransport(to Address, timeout time.Duration) (net.Conn, error
 }
 
 // dial opens a stream for Grapevine. A Transport takes no context, so a canceled dial finishes in the background.
-func (p *port) dial(ctx context.Context, to Address) (net.Conn, error) {
-	select {
-	case <-p.opened:
-	default:
-		return nil, errors.New("the bridge is starting")
-	}
-	if err := p.allow(to.Addr); err != nil {
-		return nil, err
-	}
+func (p *port) dial(ctx context.Context, to Address, timeout time.Duration) (net.Conn, error) {
 	var c net.Conn
 	done := make(chan error)
 	go func() {
 		var err error
-		c, err = p.dialTransport(to, p.conf.TCPTimeout)
+		c, err = p.dialTransport(to, timeout)
 		select {
 		case done <- err:
 		case <-ctx.Done():
@@ -152,16 +139,11 @@ func (p *port) dial(ctx context.Context, to Address) (net.Conn, error) {
 	}
 }
 
-// allow applies CIDRsAllowed and the latest keys to a new link with the given address.
-func (p *port) allow(addr string) error {
-	host, _, _ := net.SplitHostPort(addr)
-	return errors.Join(p.conf.IPAllowed(net.ParseIP(host)), p.keys.update())
-}
-
 // serve opens the port, and routes incoming streams. Once ctx is done it closes them, but it keeps receiving them until
 // the Transport has shut down, which would otherwise block.
 func (p *port) serve(ctx context.Context) {
-	p.open()
+	close(p.opened)
+	go p.routePackets()
 	for {
 		select {
 		case c, ok := <-p.Transport.StreamCh():
@@ -179,6 +161,28 @@ func (p *port) serve(ctx context.Context) {
 	}
 }
 
+// routePackets hands each incoming packet to its protocol, until the Transport has shut down.
+func (p *port) routePackets() {
+	for {
+		select {
+		case packet, ok := <-p.Transport.PacketCh():
+			if !ok {
+				return
+			}
+			if p.receipts != nil && len(packet.Buf) > 0 && packet.Buf[0] == receiptsPacket {
+				p.receipts(packet.Buf)
+				continue
+			}
+			select {
+			case p.packets <- packet:
+			case <-p.closed:
+			}
+		case <-p.closed:
+			return
+		}
+	}
+}
+
 // route hands an incoming stream to its protocol, and reports whether that has taken ownership of it.
 func (p *port) route(ctx context.Context, c net.Conn) bool {
 	defer context.AfterFunc(ctx, func() { c.Close() })()
@@ -189,14 +193,15 @@ func (p *port) route(ctx context.Context, c net.Conn) bool {
 	}
 	to, gone := p.streams, ctx.Done()
 	switch {
-	case first[0] == nameQuery:
-		answerNameQuery(c, p.conf.Name)
+	case first[0] == identityQuery:
+		p.answerIdentityQuery(c)
 		return false
 	case streamtransport.IsFirstByte(first[0]):
-		if p.allow(fmt.Sprint(c.RemoteAddr())) != nil {
+		s := p.session.Load()
+		if s.keys.update() != nil {
 			return false
 		}
-		to, gone = p.links.conns, p.links.done
+		to, gone = s.links.conns, s.links.done
 	}
 	select {
 	case to <- &peekedConn{c, first}:
@@ -204,29 +209,6 @@ func (p *port) route(ctx context.Context, c net.Conn) bool {
 	case <-gone:
 		return false
 	}
-}
-
-// A peekedConn is a connection whose first byte has been read, and is returned again.
-type peekedConn struct {
-	net.Conn
-	unread []byte
-}
-
-func (c *peekedConn) Read(b []byte) (int, error) {
-	if len(c.unread) == 0 {
-		return c.Conn.Read(b)
-	}
-	n := copy(b, c.unread)
-	c.unread = c.unread[n:]
-	return n, nil
-}
-
-// SyscallConn lets streamtransport limit the socket's send queue.
-func (c *peekedConn) SyscallConn() (syscall.RawConn, error) {
-	if s, ok := c.Conn.(syscall.Conn); ok {
-		return s.SyscallConn()
-	}
-	return nil, errors.ErrUnsupported
 }
 
 // A listener passes Grapevine's streams to streamtransport.
@@ -239,12 +221,16 @@ type listener struct {
 	err  error // may be read once done is closed
 }
 
+func newListener(addr net.Addr) *listener {
+	return &listener{addr: addr, conns: make(chan net.Conn), done: make(chan struct{})}
+}
+
 func (l *listener) Addr() net.Addr { return l.addr }
 
 func (l *listener) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.conns:
-		return c, nil
+		return newLinkConn(c), nil
 	case <-l.done:
 		return nil, l.err
 	}

@@ -2,6 +2,7 @@ package memberlist
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/gossip"
 )
@@ -44,8 +45,36 @@ func (q *queue) pop(limit int) (m message, ok bool) {
 	return m, true
 }
 
-func (q *queue) isFull() bool {
+// size returns the approximate memory of the messages, in bytes.
+func (q *queue) size() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.bytes >= maxBacklog
+	return q.bytes
+}
+
+func (q *queue) isFull() bool { return q.size() >= maxBacklog }
+
+// leftovers holds messages for memberlist's gossip. Like memberlist's own queue, it prefers those that it has not sent yet.
+// It is safe for concurrent use.
+type leftovers struct {
+	fresh, sent queue
+	turns       atomic.Uint32
+}
+
+func (l *leftovers) size() int { return l.fresh.size() + l.sent.size() }
+
+// takeTurn returns true on every other call.
+func (l *leftovers) takeTurn() bool { return l.turns.Add(1)%2 == 0 }
+
+// takePacket returns messages of up to limit bytes in total, counting overhead bytes for each.
+func (l *leftovers) takePacket(overhead, limit int) (packet [][]byte) {
+	for _, q := range []*queue{&l.fresh, &l.sent} {
+		for m, ok := q.pop(limit - overhead); ok; m, ok = q.pop(limit - overhead) {
+			packet, limit = append(packet, m.data), limit-overhead-len(m.data)
+			if m.sends--; m.sends > 0 {
+				defer l.sent.push(m) // for a later packet
+			}
+		}
+	}
+	return packet
 }

@@ -3,11 +3,10 @@ package memberlist
 import (
 	"bytes"
 	"cmp"
-	"fmt"
+	"errors"
 	"maps"
-	"net"
-	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -17,20 +16,41 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/members"
 )
 
-// A peer is a living member according to Grapevine. The zero peer stands for none.
+// maxAddresses bounds roster.addresses. Forgetting an address only causes dials whose links the gate refuses.
+const maxAddresses = 8192
+
+// A peer is a member according to Grapevine. The zero peer stands for none.
 type peer struct {
 	members.Member
-	isBridge bool
-	isFull   bool // see fullAttribute
+	isBridge      bool
+	isFull        bool  // see fullAttribute
+	sendsReceipts bool  // see receiptsAttribute
+	token         token // empty for native members, and for bridges of release 5
 }
 
-func (p peer) isNative() bool { return p.NodeID != 0 && !p.isBridge }
-func (p peer) isAlive() bool  { return p.NodeID != 0 && p.State == members.StateAlive }
+func makePeer(m members.Member) peer {
+	p := peer{Member: m}
+	for _, a := range m.Descriptor().GetAttrs().GetAttrs() {
+		p.isBridge = p.isBridge || a == bridgeAttribute
+		p.isFull = p.isFull || a == fullAttribute
+		p.sendsReceipts = p.sendsReceipts || a == receiptsAttribute
+		if t, ok := strings.CutPrefix(a, tokenAttribute); ok {
+			p.token = token(t)
+		}
+	}
+	return p
+}
+
+func (p peer) isNative() bool  { return p.NodeID != 0 && !p.isBridge }
+func (p peer) isAlive() bool   { return p.NodeID != 0 && p.State == members.StateAlive }
+func (p peer) hasFailed() bool { return p.NodeID != 0 && p.State == members.StateFailed }
 
 // An entry is what the two protocols know about one name. Its nodes are immutable.
 type entry struct {
 	listed *Node // nil unless memberlist lists the member
-	peer   peer
+	peer   peer  // the zero peer unless the member is living
+
+	isRefused bool // whether the member is a peer, but Alive or CIDRsAllowed keeps it off the list
 
 	// The field adopted is the peer as a Node, if the application is shown the member on Grapevine's authority. That begins
 	// when the peer is native, and lasts for as long as it lives. A native member that restarts as a bridge would
@@ -46,6 +66,11 @@ func (e entry) shown() *Node {
 	return cmp.Or(e.adopted, e.listed) // memberlist takes seconds to notice that a bridge has restarted as native
 }
 
+// isShownAt reports whether either protocol shows the member at addr.
+func (e entry) isShownAt(addr string) bool {
+	return e.listed != nil && e.listed.Address() == addr || e.adopted != nil && e.adopted.Address() == addr
+}
+
 // isLegacy reports whether only memberlist is known to reach the member. A suspect counts, because it may have been
 // restarted with an old build.
 func (e entry) isLegacy() bool {
@@ -53,7 +78,7 @@ func (e entry) isLegacy() bool {
 }
 
 // A census counts the entries of a roster, including that of the local member.
-type census struct{ members, listed, legacy, peers, native int }
+type census struct{ members, listed, legacy, peers, native, refused int }
 
 func (c *census) add(e entry, n int) {
 	count := func(field *int, applies bool) {
@@ -65,34 +90,41 @@ func (c *census) add(e entry, n int) {
 	count(&c.listed, e.listed != nil)
 	count(&c.legacy, e.isLegacy())
 	count(&c.peers, e.peer.NodeID != 0)
-	count(&c.native, e.peer.isNative())
+	count(&c.native, e.peer.isNative() && !e.isRefused)
+	count(&c.refused, e.isRefused)
 }
 
 // A roster adds the native members to memberlist's members. It is the EventDelegate of the real memberlist, and calls the
 // application's. It is safe for concurrent use.
 type roster struct {
-	conf    *Config
-	node    *grapevine.Node
-	log     *logger
-	changed chan struct{} // signaled after each change
-	isFull  atomic.Bool   // see setFull
+	conf      *Config
+	token     token
+	log       *logger
+	onRefused func(name string)              // called when a peer is refused; must not block
+	changed   chan struct{}                  // signaled after each change
+	node      atomic.Pointer[grapevine.Node] // nil while no node is running; changes only under the lock changing
 
 	// The lock changing is held during a change and its callbacks, because memberlist promises that the methods of
 	// its membership delegates are not called concurrently. Callers may hold memberlist's lock, but not the reverse.
-	changing  sync.Mutex
-	version   uint64 // the version of Grapevine's member list that entries reflects
-	isDropped bool   // whether the Grapevine node has stopped
+	changing sync.Mutex
+	version  uint64 // the version of Grapevine's member list that entries reflects
 
-	mu      sync.Mutex       // guards the fields below; entries may also be read under changing
-	entries map[string]entry // by name
-	counts  census
-	lost    map[string]string // the names of Grapevine's failed members, by address
+	describing sync.Mutex // guards the fields below, and orders the changes of the descriptor
+	meta       []byte
+	isFull     bool
+
+	mu        sync.Mutex       // guards the fields below; entries may also be read under changing
+	entries   map[string]entry // by name
+	counts    census
+	failed    map[string]peer // Grapevine's failed members, by name
+	addresses map[string]bool // the addresses of past and present peers; at most maxAddresses
+	ring      *ring           // nil if it has to be computed again
 }
 
-func newRoster(conf *Config, node *grapevine.Node, log *logger) *roster {
+func newRoster(conf *Config, t token, log *logger, onRefused func(name string)) *roster {
 	return &roster{
-		conf: conf, node: node, log: log, changed: make(chan struct{}, 1),
-		entries: make(map[string]entry), lost: make(map[string]string),
+		conf: conf, token: t, log: log, onRefused: onRefused, changed: make(chan struct{}, 1),
+		entries: make(map[string]entry), failed: make(map[string]peer), addresses: make(map[string]bool),
 	}
 }
 
@@ -137,36 +169,56 @@ func (r *roster) members(list *ml.Memberlist) []*Node {
 	return all
 }
 
-// nameAt returns the name of the member at addr, or "". The result isLost is true if that member has failed.
-func (r *roster) nameAt(addr string) (name string, isLost bool) {
+// nameAt returns the name of the member at addr, or "".
+func (r *roster) nameAt(addr string) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for name, e := range r.entries {
-		if e.peer.Address == addr || e.listed != nil && e.listed.Address() == addr {
-			return name, false
+		if e.peer.Address == addr || e.isShownAt(addr) {
+			return name
 		}
 	}
-	name, isLost = r.lost[addr]
-	return name, isLost
+	return ""
 }
 
-// noteAddress remembers the address of a failed member for as long as Grapevine does.
-func (r *roster) noteAddress(e members.Event) {
+// hasPeerAt reports whether a living peer that is not refused has the address addr. It reads the node's member list,
+// because the entries wait for the application's callbacks.
+func (r *roster) hasPeerAt(addr string) bool {
+	node := r.node.Load()
+	return node != nil && slices.ContainsFunc(node.Members(), func(m members.Member) bool {
+		return m.Address == addr && !r.entry(m.Name).isRefused
+	})
+}
+
+// wasPeerAt reports whether a peer has had the address addr.
+func (r *roster) wasPeerAt(addr string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.lost[e.Was.Address] == e.Was.Name {
-		delete(r.lost, e.Was.Address)
+	return r.addresses[addr]
+}
+
+// noteEvent remembers the address of a member, and a failed member for as long as Grapevine does.
+func (r *roster) noteEvent(e members.Event) {
+	defer signal(r.changed)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.addresses) >= maxAddresses {
+		clear(r.addresses)
 	}
-	if e.Kind != members.Forgotten && e.Member.State == members.StateFailed {
-		r.lost[e.Member.Address] = e.Member.Name
+	r.addresses[e.Member.Address] = true
+	delete(r.failed, e.Was.Name)
+	if p := makePeer(e.Member); e.Kind != members.Forgotten && p.hasFailed() {
+		r.failed[p.Name] = p
 	}
 }
 
-// trustAddress records that the application has chosen addr as a seed, even if a failed member had that address.
-func (r *roster) trustAddress(addr string) {
+// failedBridges returns the failed members that are bridges, by name.
+func (r *roster) failedBridges() map[string]peer {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	delete(r.lost, addr)
+	all := maps.Clone(r.failed)
+	maps.DeleteFunc(all, func(_ string, p peer) bool { return !p.isBridge })
+	return all
 }
 
 func (r *roster) NotifyJoin(n *Node)   { r.setListed(n, true, EventDelegate.NotifyJoin) }
@@ -177,7 +229,12 @@ func (r *roster) NotifyLeave(n *Node)  { r.setListed(n, false, EventDelegate.Not
 func (r *roster) NotifyAlive(n *Node) error {
 	r.changing.Lock()
 	defer r.changing.Unlock()
-	return r.conf.Alive.NotifyAlive(n)
+	err := r.conf.Alive.NotifyAlive(n)
+	if e := r.entries[n.Name]; err != nil && e.shown() == nil && e.peer.Address == n.Address() {
+		e.isRefused = true
+		r.store(n.Name, e)
+	}
+	return err
 }
 
 // setListed applies an event of memberlist. Unless the member is adopted, the application receives it unchanged.
@@ -188,11 +245,11 @@ func (r *roster) setListed(n *Node, isListed bool, forward func(EventDelegate, *
 	e.listed = nil
 	if isListed {
 		snapshot := *n // memberlist modifies its nodes in place
-		e.listed = &snapshot
+		e.listed, e.isRefused = &snapshot, false
 	}
-	if isListed && n.Name == r.conf.Name && !r.isDropped {
-		e.peer = peer{Member: members.Member{NodeID: r.node.GetNodeID(), Name: n.Name, Address: n.Address()}, isBridge: true}
-		r.describe(n)
+	if isListed && n.Name == r.conf.Name {
+		e.peer = r.localPeer(n)
+		r.setMeta(n.Meta)
 	}
 	was := r.store(n.Name, e)
 	if e.adopted != nil {
@@ -202,36 +259,26 @@ func (r *roster) setListed(n *Node, isListed bool, forward func(EventDelegate, *
 	}
 }
 
-// setFull tells the other bridges whether the Grapevine node is dropping entries.
-func (r *roster) setFull(isFull bool) {
-	if r.isFull.Swap(isFull) == isFull {
-		return
+// localPeer returns the peer of the local member, which memberlist lists as self.
+func (r *roster) localPeer(self *Node) peer {
+	node := r.node.Load()
+	if node == nil || self == nil {
+		return peer{}
 	}
-	r.changing.Lock()
-	defer r.changing.Unlock()
-	if self := r.entries[r.conf.Name].listed; self != nil && !r.isDropped {
-		r.describe(self)
-	}
-}
-
-// describe publishes the descriptor of the local member. The caller holds r.changing.
-func (r *roster) describe(self *Node) {
-	if err := r.node.SetNodeDescriptor(bridgeDescriptor(self.Meta, r.isFull.Load())); err != nil {
-		r.log.warn("the Grapevine node keeps its previous descriptor and metadata: %v", err)
-	}
+	return peer{Member: members.Member{NodeID: node.GetNodeID(), Name: self.Name, Address: self.Address()}, isBridge: true}
 }
 
 // refresh applies Grapevine's current member list.
 func (r *roster) refresh() {
 	r.changing.Lock()
 	defer r.changing.Unlock()
-	version := r.node.MembersVersion()
-	if version == r.version || r.isDropped {
+	node := r.node.Load()
+	if node == nil || node.MembersVersion() == r.version {
 		return
 	}
-	r.version = version
+	r.version = node.MembersVersion()
 	living := make(map[string]members.Member)
-	for _, m := range r.node.Members() {
+	for _, m := range node.Members() {
 		// Two members can have one name if their IDs are not derived from it.
 		if other, ok := living[m.Name]; !ok || other.State != members.StateAlive {
 			living[m.Name] = m
@@ -241,12 +288,20 @@ func (r *roster) refresh() {
 	r.setPeers(living)
 }
 
-// dropGrapevine removes all peers, because the Grapevine node has stopped.
-func (r *roster) dropGrapevine() {
+// setNode forgets the peers of the previous node, and follows node unless it is nil.
+func (r *roster) setNode(node *grapevine.Node) {
 	r.changing.Lock()
 	defer r.changing.Unlock()
-	r.isDropped = true
+	r.node.Store(node)
+	r.version = 0
 	r.setPeers(nil)
+	self := r.entries[r.conf.Name]
+	self.peer = r.localPeer(self.listed)
+	r.store(r.conf.Name, self)
+	r.describe(func() bool { return true })
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	clear(r.failed)
 }
 
 func (r *roster) setPeers(living map[string]members.Member) {
@@ -264,39 +319,19 @@ func (r *roster) setPeer(name string, m members.Member) {
 	if was.peer.Member == m {
 		return
 	}
-	attrs := m.Descriptor().GetAttrs().GetAttrs()
-	e := entry{listed: was.listed, peer: peer{m, slices.Contains(attrs, bridgeAttribute), slices.Contains(attrs, fullAttribute)}}
+	e := entry{listed: was.listed, peer: makePeer(m)}
 	if e.peer.isNative() || e.peer.isBridge && was.adopted != nil {
 		var err error
 		if e.adopted, err = r.adopt(m); err != nil {
 			r.log.warn("ignoring the announcement of member %q: %v", name, err)
 			e.adopted = was.adopted // as in memberlist, a refused update does not remove a member
+			e.isRefused = e.shown() == nil && !errors.Is(err, errUnlistable)
 		}
+	} else {
+		e.isRefused = was.isRefused && e.peer.isBridge && e.peer.token == was.peer.token
 	}
 	r.store(name, e)
 	r.notify(was.shown(), e.shown())
-}
-
-// adopt converts m to a Node, and applies the checks that memberlist applies to its own members.
-func (r *roster) adopt(m members.Member) (*Node, error) {
-	addr, err := netip.ParseAddrPort(m.Address)
-	if err != nil || m.Name == "" {
-		return nil, fmt.Errorf("memberlist needs a name and an IP address, but the member advertises %q", m.Address)
-	}
-	c := r.conf
-	n := &Node{
-		Name: m.Name, Addr: net.IP(addr.Addr().AsSlice()), Port: addr.Port(), Meta: m.Meta(),
-		// A native member has no protocol versions. Those of the local member pass any check of compatibility.
-		PMin: ProtocolVersionMin, PMax: ProtocolVersionMax, PCur: c.ProtocolVersion,
-		DMin: c.DelegateProtocolMin, DMax: c.DelegateProtocolMax, DCur: c.DelegateProtocolVersion,
-	}
-	if len(n.Meta) > MetaMaxSize {
-		return nil, fmt.Errorf("its metadata has %d bytes, but memberlist's limit is %d", len(n.Meta), MetaMaxSize)
-	}
-	if err := c.IPAllowed(n.Addr); err != nil || c.Alive == nil {
-		return n, err
-	}
-	return n, c.Alive.NotifyAlive(n)
 }
 
 // store replaces the entry of a name, and returns the previous one.
@@ -304,7 +339,10 @@ func (r *roster) store(name string, e entry) (was entry) {
 	defer signal(r.changed)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	was = r.entries[name]
+	was, r.ring = r.entries[name], nil
+	if e.isRefused && !was.isRefused {
+		defer r.onRefused(name)
+	}
 	r.counts.add(was, -1)
 	r.counts.add(e, 1)
 	if r.entries[name] = e; e == (entry{}) {

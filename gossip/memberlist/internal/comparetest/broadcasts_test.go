@@ -1,0 +1,179 @@
+package comparetest
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+const lanInterval = 200 * time.Millisecond
+
+// compareDeliveries plays a scenario n times on each library, and compares all deliveries.
+func compareDeliveries(t *testing.T, n int, tol tolerance, scenario func(*world) delays) {
+	t.Helper()
+	p, b := both(t, n, scenario)
+	onPlain, onBridge := slices.Concat(p...), slices.Concat(b...)
+	t.Logf("memberlist: %v; bridge: %v", onPlain, onBridge)
+	if onPlain.lost() == len(onPlain) {
+		t.Error("memberlist has delivered nothing, so the scenario compares nothing")
+	}
+	if why := tol.lateness(onPlain, onBridge, lanInterval); why != "" {
+		t.Error(why)
+	}
+}
+
+// TCP fails while UDP works.
+func TestFaultsOfTCP(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
+		fault  func(w *world, all []*proc)
+		length time.Duration
+	}{
+		{"firewall drops", func(w *world, all []*proc) { w.blockTCP(drop, all[3].ip) }, 90 * time.Second},
+		{"firewall drops for most", func(w *world, all []*proc) { w.blockTCP(drop, ips(all[1:4])...) }, 15 * time.Second},
+		{"sidecar restarts", func(w *world, all []*proc) { w.blockTCP(reject, all[3].ip) }, 5 * time.Second},
+		{"connections forgotten", func(w *world, _ []*proc) { w.forget("") }, 10 * time.Second},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			compareDeliveries(t, 2, forSingles, func(w *world) delays {
+				all := w.cluster("a", 5)
+				tt.fault(w, all)
+				sent := chatter(all, all, 250*time.Millisecond, tt.length)
+				w.setRule(nil)
+				time.Sleep(70 * time.Second)
+				if w.kind == bridge && count(all, func(p *proc) bool { return len(p.legacy()) > 0 }) > 0 {
+					t.Error("the bridges have not linked again")
+				}
+				return measure(sent)
+			})
+		})
+	}
+}
+
+func TestSlowReliableHandler(t *testing.T) {
+	compareDeliveries(t, 1, forSingles, func(w *world) delays {
+		w.tune = func(p *proc) { p.directTime = 2 * time.Second }
+		all := w.cluster("a", 4)
+		go func() {
+			for i := range 60 {
+				_ = all[1].list.SendReliable(all[3].asNode(), fmt.Append(nil, "!", i))
+				time.Sleep(330 * time.Millisecond)
+			}
+		}()
+		sent := chatter(all[:1], all[3:], 100*time.Millisecond, 20*time.Second)
+		time.Sleep(10 * time.Second)
+		if !all[3].has("!59") {
+			t.Error("the reliable messages have not arrived")
+		}
+		return measure(sent)
+	})
+}
+
+func TestBurstIntoBoundedInbox(t *testing.T) {
+	for _, tt := range []struct {
+		members, inbox int
+		work           time.Duration
+		relay          relay
+	}{
+		{2, 256, time.Millisecond, neverRelays},
+		{2, 64, 10 * time.Millisecond, neverRelays},
+		{5, 256, time.Millisecond, relaysNow},
+		{5, 32, 10 * time.Millisecond, relaysNow},
+		{5, 256, 2 * time.Millisecond, reencodes},
+	} {
+		t.Run(fmt.Sprintf("%+v", tt), func(t *testing.T) {
+			compareDeliveries(t, 1, forBursts, func(w *world) delays {
+				w.tune = func(p *proc) { p.inbox, p.workTime, p.relay = make(chan string, tt.inbox), tt.work, tt.relay }
+				all := w.cluster("a", tt.members)
+				sent := burst(all[0], all, 1000, 30)
+				time.Sleep(time.Minute)
+				return measure(sent)
+			})
+		})
+	}
+}
+
+// Each of these transports ends streams that memberlist would have closed long before.
+func TestTransportsThatEndStreams(t *testing.T) {
+	const warning = "links do not last"
+	for _, tt := range []struct {
+		name     string
+		lifetime func(dialTimeout time.Duration) time.Duration
+		canLast  bool
+	}{
+		{"at the dial timeout", func(d time.Duration) time.Duration { return d }, true},
+		{"after 2s", func(time.Duration) time.Duration { return 2 * time.Second }, false},
+		{"after 30s", func(time.Duration) time.Duration { return 30 * time.Second }, false},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			type result struct {
+				early, dials int64
+				warnings     int
+				arrived      delays
+			}
+			p, b := both(t, 1, func(w *world) (r result) {
+				w.lifetime = tt.lifetime
+				all := w.cluster("a", 5)
+				time.Sleep(45*time.Second - time.Since(w.begin))
+				r.early = w.dials.Load()
+				time.Sleep(4 * time.Minute)
+				w.dials.Store(0)
+				sent := chatter(all, all, 2*time.Second, 5*time.Minute)
+				time.Sleep(5 * time.Second)
+				r.warnings = count(all, func(p *proc) bool { return strings.Contains(p.logged(), warning) })
+				r.dials, r.arrived = w.dials.Load(), measure(sent)
+				return r
+			})
+			t.Logf("dials at first and later: memberlist %d and %d, bridge %d and %d", p[0].early, p[0].dials, b[0].early, b[0].dials)
+			if tt.canLast && b[0].early > 40 {
+				t.Errorf("the bridges have dialed %d streams in the first 45 s, want at most 40", b[0].early)
+			}
+			if b[0].dials > p[0].dials+10 {
+				t.Errorf("the bridges have dialed %d streams in five minutes, and memberlist %d", b[0].dials, p[0].dials)
+			}
+			if (b[0].warnings == 0) != tt.canLast {
+				t.Errorf("%d bridges have logged %q", b[0].warnings, warning)
+			}
+			if why := forSingles.lateness(p[0].arrived, b[0].arrived, lanInterval); why != "" {
+				t.Error(why)
+			}
+		})
+	}
+}
+
+// No broadcast may be lost while bridges of release 5 are replaced one by one, and then brought back.
+func TestRollingUpgrade(t *testing.T) {
+	if createReleased == nil {
+		t.Skip("needs the code of release 5: run .ci/released/bridge")
+	}
+	for _, hasKey := range []bool{false, true} {
+		d := play(t, released, func(w *world) delays {
+			if hasKey {
+				w.tune = func(p *proc) { p.conf.SecretKey, p.conf.Label = secretKey, "shop" }
+			}
+			all := w.cluster("a", 5)
+			var sent []sent
+			for _, next := range []kind{bridge, released} {
+				for i, old := range all {
+					others := slices.Delete(slices.Clone(all), i, i+1)
+					sent = append(sent, chatter(all[i:i+1], others, 10*time.Millisecond, 30*time.Millisecond)...)
+					go old.leave(5 * time.Second)
+					sent = append(sent, chatter(others, others, 250*time.Millisecond, 6*time.Second)...)
+					all[i] = w.start(next, old.name, []string{old.ip, ""}[i%2], others[0])
+					sent = append(sent, chatter(others, others, 250*time.Millisecond, time.Second)...)
+					if until(2*time.Minute, func() bool { return agree(all) && areLinked(all) }) == never {
+						t.Fatalf("the members do not form one cluster after %s has become a %s", old.name, next)
+					}
+					sent = append(sent, chatter(all, all, 250*time.Millisecond, 5*time.Second)...)
+					time.Sleep(3 * time.Second)
+				}
+			}
+			return measure(sent)
+		})
+		if t.Log(d); d.lost() > 0 {
+			t.Errorf("%d broadcasts were lost", d.lost())
+		}
+	}
+}

@@ -1,0 +1,103 @@
+package memberlist
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// stopTimeout limits how long Leave and Shutdown wait for Grapevine's peers.
+const stopTimeout = 2 * time.Second
+
+// leave leaves through both protocols concurrently, and returns memberlist's result. Grapevine gets a head start for the
+// last broadcasts only if the timeout has time to spare, so that it never makes memberlist time out.
+func (b *bridge) leave(timeout time.Duration) error {
+	if b.hasLeft.Swap(true) || b.isStopping.Load() {
+		return b.list.Leave(timeout)
+	}
+	b.port.isLeaving.Store(true)
+	begin, limit, headStart := time.Now(), stopTimeout, stopTimeout
+	if timeout > 0 {
+		limit, headStart = min(limit, timeout), min(headStart, timeout/2-b.announcementTime())
+	}
+	flushed, left := make(chan struct{}), make(chan struct{})
+	go func() {
+		defer close(left)
+		ctx, cancel := context.WithTimeout(context.Background(), limit)
+		defer cancel()
+		if b.casts != nil {
+			b.casts.finish(ctx, true)
+			// serf tells a departure from a failure by the broadcast before it, which may have to wait for a repair. On
+			// memberlist, serf would have spent as long waiting for that broadcast to be finished.
+			if sentAt := b.casts.outbox.sentAt.Load(); sentAt != nil {
+				sleep(ctx, min(b.announcementTime(), 4*announceDelay(&b.conf), limit/2)-time.Since(*sentAt))
+			}
+		}
+		close(flushed)
+		_, _ = b.node().Leave(ctx) // best effort: the node logs a missing confirmation, and memberlist announces the departure too
+	}()
+	if headStart > 0 {
+		select {
+		case <-flushed:
+		case <-time.After(headStart):
+		}
+		if timeout > 0 {
+			timeout = max(timeout-time.Since(begin), timeout/2)
+		}
+	}
+	if b.casts != nil {
+		b.casts.repairs.hurry()
+	}
+	err := b.list.Leave(timeout)
+	if b.needsNode() {
+		<-left
+	} else {
+		<-flushed
+	}
+	return err
+}
+
+// announcementTime returns how long memberlist normally needs to finish sending a message of its own.
+func (b *bridge) announcementTime() time.Duration {
+	listed := b.roster.census().listed
+	if listed <= 1 {
+		return 0
+	}
+	rounds := transmissions(&b.conf, listed)/fanout(&b.conf, listed) + 1
+	return time.Duration(rounds) * gossipInterval(&b.conf)
+}
+
+func (b *bridge) shutdown() error {
+	if b.isStopping.Swap(true) {
+		<-b.stopped
+		return nil
+	}
+	defer close(b.stopped)
+	b.port.isLeaving.Store(true)
+	err := b.stopNode()
+	b.cancel()
+	b.log.close()
+	return errors.Join(err, b.list.Shutdown())
+}
+
+// stopNode stops the Grapevine node without leaving the cluster.
+func (b *bridge) stopNode() error {
+	node := b.node()
+	select {
+	case <-node.Done():
+		_ = node.Close() // supervise reports why the node has stopped
+		return nil
+	default:
+	}
+	limit := stopTimeout
+	if !b.needsNode() { // only the last broadcasts are at stake, and by then they have been repaired
+		limit = min(limit, 2*announceDelay(&b.conf))
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	if b.casts != nil {
+		b.casts.finish(ctx, false)
+	}
+	_ = node.Stop(ctx) // memberlist's Shutdown does not fail because peers are unreachable
+	return node.Close()
+}

@@ -1,0 +1,148 @@
+package memberlist
+
+import (
+	"bytes"
+	"hash/maphash"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// burstSize is the number of distinct messages in one gossip interval beyond which they count as a burst.
+	burstSize = 16
+
+	// repeatRounds is how often a burst is repeated, each time at half of the previous rate. Together, the rounds take about
+	// as long as memberlist's retransmissions.
+	repeatRounds = 3
+)
+
+// A repeater delivers the broadcasts of a burst again, at the rate of memberlist's gossip. It is safe for concurrent use.
+//
+// NotifyMsg must not block, so applications put messages into a bounded queue and drop the excess. On memberlist they lose
+// little, because messages arrive slowly and several times. No single rate suits every application, so a bridge first
+// delivers at full speed, and then does locally what memberlist would have done. It skips the messages that the application
+// has relayed, and has therefore handled.
+//
+// Each round keeps the order of the first delivery, and later messages join the current round, so that a repetition is never
+// the last word on something that has changed since.
+type repeater struct {
+	seed     maphash.Seed
+	interval time.Duration
+
+	mu           sync.Mutex // guards the fields below
+	windowEnd    time.Time
+	window       []uint64           // the hashes of the first distinct messages in the gossip interval that ends at windowEnd
+	this, next   []*repeat          // the rest of this round, and the next round
+	latest       map[uint64]*repeat // the latest element for each hash
+	bytes        int
+	round        int
+	burstRound   int // the first round after the latest burst
+	lastDropping int // the last round to add for an application that is known to drop messages
+	due          time.Time
+}
+
+type repeat struct {
+	message   // the field sends counts the repetitions
+	hash      uint64
+	lastRound int
+	isRelayed bool
+}
+
+func newRepeater(interval time.Duration) *repeater {
+	return &repeater{seed: maphash.MakeSeed(), interval: interval}
+}
+
+// note records the first delivery of m. If it retains m, it returns a copy for the application, which may modify its argument.
+func (r *repeater) note(m message, now time.Time) []byte {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !now.Before(r.windowEnd) {
+		r.windowEnd, r.window = now.Add(r.interval), r.window[:0]
+	}
+	hash, isIdle := maphash.Bytes(r.seed, m.data), len(r.this)+len(r.next) == 0
+	if len(r.window) <= burstSize && !slices.Contains(r.window, hash) {
+		r.window = append(r.window, hash)
+	}
+	if len(r.window) > burstSize {
+		r.burstRound = r.round
+	} else if isIdle {
+		return m.data
+	}
+	if isIdle {
+		r.latest, r.due = make(map[uint64]*repeat), now.Add(r.interval)
+	}
+	if old := r.latest[hash]; old != nil && old.isRelayed {
+		return m.data
+	}
+	e := &repeat{message: m, hash: hash, lastRound: r.burstRound + repeatRounds - 1}
+	r.this, r.latest[hash], r.bytes = append(r.this, e), e, r.bytes+e.size()
+	for r.bytes > maxBacklog { // gossip would need many minutes for so much
+		q := &r.next
+		if len(*q) == 0 {
+			q = &r.this
+		}
+		r.forget(shift(q))
+	}
+	return bytes.Clone(m.data)
+}
+
+// noteQueued records that the application has queued data, and reports whether that is a message of a recent burst.
+func (r *repeater) noteQueued(data []byte) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.latest) == 0 {
+		return false
+	}
+	e := r.latest[maphash.Bytes(r.seed, data)]
+	if e != nil && !e.isRelayed {
+		if e.isRelayed = true; e.sends > 0 {
+			r.lastDropping = r.round + 2
+		}
+	}
+	return e != nil
+}
+
+// take returns a copy of the next message to repeat. If none is due, wait is the time until one may be, or 0 if there is
+// none. The rate is in bytes per gossip interval.
+func (r *repeater) take(now time.Time, rate int) (m message, ok bool, wait time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for len(r.this)+len(r.next) > 0 {
+		if now.Before(r.due) {
+			return m, false, r.due.Sub(now)
+		}
+		if len(r.this) == 0 {
+			r.this, r.next, r.round, r.due = r.next, nil, r.round+1, now.Add(r.interval)
+			continue
+		}
+		e := shift(&r.this)
+		if e.isRelayed || r.latest[e.hash] != e || e.sends > 0 && r.round > max(e.lastRound, r.lastDropping) {
+			r.forget(e)
+			continue
+		}
+		e.sends++
+		r.next = append(r.next, e)
+		if earliest := now.Add(-r.interval / 16); r.due.Before(earliest) { // make up only for the imprecision of timers
+			r.due = earliest
+		}
+		slowdown := 1 << min(r.round-r.burstRound, repeatRounds-1)
+		r.due = r.due.Add(r.interval * time.Duration(slowdown*(len(e.data)+messageOverhead)) / time.Duration(rate))
+		return message{data: bytes.Clone(e.data), from: e.from}, true, 0
+	}
+	r.this, r.next, r.latest = nil, nil, nil
+	return m, false, 0
+}
+
+func (r *repeater) forget(e *repeat) {
+	if r.bytes -= e.size(); r.latest[e.hash] == e {
+		delete(r.latest, e.hash)
+	}
+}
+
+// shift removes and returns the first element of *q.
+func shift[T any](q *[]T) (first T) {
+	first, (*q)[0] = (*q)[0], first
+	*q = (*q)[1:]
+	return first
+}

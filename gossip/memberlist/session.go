@@ -1,0 +1,168 @@
+package memberlist
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"log/slog"
+	"net"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossip/events"
+	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
+)
+
+// maxRestartDelay is the longest pause before a bridge replaces a node that an error has stopped.
+const maxRestartDelay = 2 * time.Minute
+
+// A session is one Grapevine node of a bridge, with the parts that end when that node stops. It is immutable.
+type session struct {
+	node   *grapevine.Node
+	keys   *keys
+	links  *listener
+	gate   *gate
+	events iter.Seq[events.Event[[]byte]] // nil if the application has no Delegate
+}
+
+// configure sets b.base.
+func (b *bridge) configure(configure func(*grapevine.Config)) error {
+	if err := gossip.CheckName(b.conf.Name); err != nil {
+		return fmt.Errorf("Config.Name: %w", err)
+	}
+	cfg := grapevine.Config{Logger: slog.New(b.log.handler())}
+	if configure != nil {
+		b.isExposed.Store(true)
+		configure(&cfg)
+	}
+	if cfg.Cluster != "" || cfg.Name != "" || cfg.Meta != nil || cfg.Transport != nil || cfg.Host != nil ||
+		cfg.Seeds != nil || cfg.Resolvers != nil || cfg.DialOnly || cfg.WaitReady {
+		return fmt.Errorf("%w: Options.Configure must not set Cluster, Name, Meta, Transport, Host, Seeds, Resolvers, "+
+			"DialOnly or WaitReady, because a bridge follows memberlist", gossip.ErrConfig)
+	}
+	if cfg.Cluster, cfg.Name = clusterName, b.conf.Name; b.conf.Label != "" {
+		cfg.Cluster += ":" + b.conf.Label
+	}
+	b.base = cfg
+	return nil
+}
+
+// startSession starts a Grapevine node, and makes it the current one.
+func (b *bridge) startSession(ctx context.Context) (err error) {
+	s := &session{links: newListener(b.port.addr)}
+	if s.keys, err = newKeys(&b.conf); err != nil {
+		return err
+	}
+	opts := streamtransport.Options{
+		Listener: s.links, Advertise: transport.MakeAddr("tcp", b.port.addr.String()),
+		Dialer: func(ctx context.Context, to transport.Addr) (net.Conn, error) {
+			if err := s.keys.update(); err != nil {
+				return nil, err
+			}
+			return b.dialer.dial(ctx, to.String())
+		},
+	}
+	s.keys.secure(&opts)
+	streams, err := streamtransport.Listen("", &opts)
+	if err != nil {
+		return err
+	}
+	s.gate = newGate(streams, b)
+
+	cfg := b.base
+	cfg.Transport = s.gate
+	cfg.Configure = func(c *gossip.Config) {
+		// Announcements are most of the overhead of a broadcast, and longer delays let them share packets. Only the repair
+		// of a broken tree waits for them, and gossip would take as long.
+		c.Timers.Advert = announceDelay(&b.conf)
+		if b.base.Configure != nil {
+			b.base.Configure(c)
+		}
+	}
+	cfg.Setup = func(node *grapevine.Node) (err error) {
+		if err := b.setUp(ctx, s, node); err != nil || b.base.Setup == nil {
+			return err
+		}
+		if b.current.Load() != nil {
+			defer func() { // a program may expect only one call, and should then carry on with memberlist
+				if p := recover(); p != nil {
+					err = fmt.Errorf("panic in a repeated call: %v", p)
+				}
+			}()
+		}
+		return b.base.Setup(node)
+	}
+	if _, err := grapevine.Start(ctx, cfg); err != nil {
+		return err
+	}
+	b.current.Store(s)
+	b.roster.setNode(s.node)
+	b.port.session.Store(s)
+	return nil
+}
+
+func (b *bridge) setUp(ctx context.Context, s *session, node *grapevine.Node) (err error) {
+	s.node, s.gate.node = node, node
+	if b.casts != nil {
+		if s.events, err = node.Subscribe(ctx, topic, nil); err != nil {
+			return err
+		}
+	}
+	if err := node.Handle(messageMethod, b.handleMessage, &calls.Options{MaxSize: maxMessage}); err != nil {
+		return err
+	}
+	return node.SetNodeDescriptor(b.roster.descriptor())
+}
+
+// announceDelay returns a delay that spans two polls of the application's queue, unless they are far apart.
+func announceDelay(conf *Config) time.Duration {
+	return min(max(conf.GossipInterval*5/4, 20*time.Millisecond), 250*time.Millisecond)
+}
+
+// supervise serves the current session, and replaces it whenever an error stops its node. The cause is often temporary,
+// such as a duplicate name during a deployment, and only a new node can find out whether it is gone.
+func (b *bridge) supervise(ctx context.Context) {
+	for delay := minRetry; ; {
+		s, begin := b.current.Load(), time.Now()
+		if b.serve(ctx, s); b.isEnding() {
+			return
+		}
+		b.roster.setNode(nil)
+		err := s.node.Close()
+		if err == nil {
+			b.log.warn("the Grapevine node has stopped, so this member runs only memberlist until it restarts: the application has closed it")
+			return
+		}
+		if time.Since(begin) > maxRestartDelay {
+			delay = minRetry
+		}
+		for ; err != nil; err = b.startSession(ctx) {
+			b.log.warn("the Grapevine node has stopped, so this member runs only memberlist and tries again in %v: %v", delay, err)
+			if !sleep(ctx, delay) || b.isEnding() {
+				return
+			}
+			delay = min(3*delay, maxRestartDelay)
+		}
+		if b.isEnding() { // Leave or Shutdown may have seen the previous node
+			_ = b.node().Close() // nobody is waiting for the result
+			return
+		}
+	}
+}
+
+// serve passes the members and the broadcasts of s to the bridge, until the node stops or the member is ending.
+func (b *bridge) serve(ctx context.Context, s *session) {
+	if b.casts != nil {
+		go b.casts.subscribe(ctx, s)
+	}
+	for e := range s.node.WatchMembers(ctx) {
+		if b.isEnding() {
+			return // the node is closing its links, which says nothing about the other members
+		}
+		b.roster.noteEvent(e)
+		b.roster.refresh()
+	}
+}
