@@ -6,11 +6,13 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -85,6 +87,19 @@ func (s *testServer) sweepUntilClosed(after time.Duration, heapFull bool) string
 	return <-s.ended
 }
 
+// awaitWrites waits until no handler is in the middle of a write. A client can receive a response before the write has
+// returned, and a sweep at a later time would take that write for a stall.
+func (s *testServer) awaitWrites() {
+	s.clients.mu.Lock()
+	active := slices.Collect(maps.Keys(s.clients.active))
+	s.clients.mu.Unlock()
+	for _, c := range active {
+		for c.blockedSince.Load() != nil {
+			runtime.Gosched()
+		}
+	}
+}
+
 // TestOversizedBody checks that the response arrives although the client never finishes its body, and that a client
 // that does send all of it before reading gets the response too.
 func TestOversizedBody(t *testing.T) {
@@ -155,8 +170,9 @@ func TestLargeValues(t *testing.T) {
 func TestWatchLimitAndStall(t *testing.T) {
 	s := newTestServer(t, ClientLimits{Watches: 2})
 	s.do("PUT", "/v1/info?key=big", strings.Repeat("x", 1<<20))
-	// This watch is idle, and must stay open.
-	s.open("GET /v1/watch-members", "\r\n")
+	// This watch has nothing to send, and must stay open.
+	s.open("GET /v1/watch-events?topic=idle", "\r\n")
+	s.awaitWrites()
 	s.open("GET /v1/watch?prefix=big", "\r\n")
 	resp := s.open("GET /v1/watch?prefix=other", "\r\n")
 	if resp.StatusCode != http.StatusServiceUnavailable {
