@@ -23,6 +23,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossip/counter"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -139,6 +140,7 @@ func withHandler(t *testing.T, h func(context.Context, *grapevine.Node) error,
 		a, b := network.Listen("a"), network.Listen("b")
 		caller := start(t, grapevine.Config{Name: "a", Transport: a})
 		callee, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Name: "b", Transport: b, Logger: quiet,
+			Configure: nodetest.Seeder(t, nil),
 			Resolvers: []resolver.Resolver{resolver.Static(a.Addr())}, WaitReady: true,
 			Setup: func(n *grapevine.Node) error {
 				return n.Handle("job", func(ctx context.Context, _ calls.Caller, _ []byte) ([]byte, error) {

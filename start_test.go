@@ -33,6 +33,7 @@ var quiet = slog.New(slog.DiscardHandler)
 func start(t *testing.T, cfg grapevine.Config) *grapevine.Node {
 	t.Helper()
 	cfg.Cluster, cfg.Logger = "test", quiet
+	cfg.Configure = nodetest.Seeder(t, cfg.Configure)
 	n, err := grapevine.Start(t.Context(), cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -233,7 +234,8 @@ func TestContextLimitsOnlyTheStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		network := gossiptest.NewNetwork(nil, nil)
-		n, err := grapevine.Start(ctx, grapevine.Config{Cluster: "test", Transport: network.Listen(""), Logger: quiet})
+		n, err := grapevine.Start(ctx, grapevine.Config{Cluster: "test", Transport: network.Listen(""), Logger: quiet,
+			Configure: nodetest.Seeder(t, nil)})
 		cancel()
 		if err != nil {
 			t.Fatal(err)
@@ -294,6 +296,7 @@ func TestSeedsOfAnotherNetwork(t *testing.T) {
 				tr := anyNetwork{network.Listen(addr)}
 				nodes.Go(func() {
 					n, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Transport: tr,
+						Configure: nodetest.Seeder(t, nil),
 						Resolvers: []resolver.Resolver{resolver.Static(listed...)}, Logger: slog.New(slog.DiscardHandler)})
 					if err != nil {
 						t.Error(err)
@@ -366,6 +369,7 @@ func TestStartWarnsAboutAddress(t *testing.T) {
 	} {
 		var log nodetest.Log
 		tt.cfg.Cluster, tt.cfg.Listen, tt.cfg.Logger = "test", anyPort, log.Logger(slog.LevelWarn)
+		tt.cfg.Configure = nodetest.Seeder(t, tt.cfg.Configure)
 		n, err := grapevine.Start(t.Context(), tt.cfg)
 		if err != nil {
 			t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -22,10 +23,10 @@ func TestRejectedNodeIsNotToldToBootstrap(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			g, err := gossip.New(gossip.Config{ClusterID: "test", NodeID: 1, Resolvers: []resolver.Resolver{seed},
+			g, err := gossip.New(nodetest.Seeded(t, gossip.Config{ClusterID: "test", NodeID: 1, Resolvers: []resolver.Resolver{seed},
 				Transport: &gossipfake.Transport{
 					DialFunc: func(context.Context, transport.Addr) (transport.Link, error) { return nil, dialErr },
-				}})
+				}}))
 			if err != nil {
 				t.Fatal(err)
 			}

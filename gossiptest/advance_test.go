@@ -18,6 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -172,6 +173,7 @@ func TestStartAndCloseWhileClockStandsStill(t *testing.T) {
 		var nodes []*grapevine.Node
 		for _, name := range []string{"a", "b"} {
 			n, err := grapevine.Start(ctx, grapevine.Config{Cluster: "c", Name: name, Clock: net.Clock(),
+				Configure: nodetest.Seeder(t, nil),
 				Transport: net.Listen(name), Resolvers: []resolver.Resolver{net.Resolver()}})
 			if err != nil {
 				t.Fatal(err)

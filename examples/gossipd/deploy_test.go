@@ -226,7 +226,7 @@ func TestMembersShowsDraining(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	g, err := gossip.New(gossip.Config{ClusterID: "test", Name: "b", Transport: tr})
+	g, err := gossip.New(gossip.Config{ClusterID: "test", Name: "b", Transport: tr, Seed: 1})
 	if err != nil {
 		t.Fatal(err)
 	}

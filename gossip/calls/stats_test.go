@@ -106,7 +106,8 @@ func TestMethodStatsNameTheCause(t *testing.T) {
 func TestMethodStatsIncludeCodecErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network := gossiptest.NewNetwork(nil, nil)
-		node, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Transport: network.Listen("a")})
+		node, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Transport: network.Listen("a"),
+			Configure: nodetest.Seeder(t, nil)})
 		must(t, err)
 		defer node.Close()
 		e := calls.For(node.Gossip)

@@ -32,6 +32,7 @@ var (
 func startService(t *testing.T, net *gossiptest.Network, name string, meta []byte) *grapevine.Node {
 	t.Helper()
 	n, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Name: name, Meta: meta,
+		Configure: nodetest.Seeder(t, nil),
 		Transport: net.Listen(name), Resolvers: []resolver.Resolver{net.Resolver()},
 		Setup: func(n *grapevine.Node) error {
 			return lookup.Handle(n, func(ctx context.Context, _ calls.Caller, key string) (string, error) {

@@ -8,12 +8,13 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // TestCanceledRequestStopsWaiting cancels a request that is waiting for another request to finish.
 func TestCanceledRequestStopsWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, err := gossip.New(gossip.Config{NodeID: 1, Transport: gossiptest.NewNetwork(nil, nil).Listen("a")})
+		g, err := gossip.New(nodetest.Seeded(t, gossip.Config{NodeID: 1, Transport: gossiptest.NewNetwork(nil, nil).Listen("a")}))
 		if err != nil {
 			t.Fatal(err)
 		}

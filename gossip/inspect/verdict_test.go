@@ -315,8 +315,8 @@ func TestVerdictOfNewCluster(t *testing.T) {
 		var g *gossip.Gossip
 		for i, tr := range []transport.Transport{a, b} {
 			var err error
-			g, err = gossip.New(gossip.Config{ClusterID: "test", NodeID: gossip.NodeID(i + 1),
-				Transport: tr, Resolvers: seeds})
+			g, err = gossip.New(nodetest.Seeded(t, gossip.Config{ClusterID: "test", NodeID: gossip.NodeID(i + 1),
+				Transport: tr, Resolvers: seeds}))
 			if err != nil {
 				t.Fatal(err)
 			}

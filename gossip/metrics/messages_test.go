@@ -17,7 +17,8 @@ import (
 
 func TestCallsByMethod(t *testing.T) {
 	nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		n, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Transport: net.Listen("a")})
+		n, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Transport: net.Listen("a"),
+			Configure: nodetest.Seeder(t, nil)})
 		nodetest.Must(t, err)
 		defer n.Close()
 		c := metrics.New(n.Gossip, nil)

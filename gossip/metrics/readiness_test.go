@@ -8,6 +8,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/metrics"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -21,8 +22,8 @@ func TestReadinessCheck(t *testing.T) {
 		var g *gossip.Gossip
 		for i, tr := range []transport.Transport{a, b} {
 			var err error
-			g, err = gossip.New(gossip.Config{ClusterID: "demo", NodeID: gossip.NodeID(i + 1),
-				Transport: tr, Resolvers: seeds})
+			g, err = gossip.New(nodetest.Seeded(t, gossip.Config{ClusterID: "demo", NodeID: gossip.NodeID(i + 1),
+				Transport: tr, Resolvers: seeds}))
 			if err != nil {
 				t.Fatal(err)
 			}

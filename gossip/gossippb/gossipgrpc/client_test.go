@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossip/gossippb/gossipgrpc"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
@@ -25,7 +26,7 @@ func TestClientSeesEveryInfo(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	node, err := gossip.New(gossip.Config{ClusterID: "demo", NodeID: 1, Transport: listener})
+	node, err := gossip.New(nodetest.Seeded(t, gossip.Config{ClusterID: "demo", NodeID: 1, Transport: listener}))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
@@ -66,6 +67,7 @@ func TestCallsOverSockets(t *testing.T) {
 				if err := tt.configure(t, &cfg); err != nil {
 					t.Fatal(err)
 				}
+				cfg.Configure = nodetest.Seeder(t, cfg.Configure)
 				n, err := grapevine.Start(t.Context(), cfg)
 				if err != nil {
 					t.Fatal(err)

@@ -248,8 +248,8 @@ func TestGossipOverGRPCRefused(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		g, err := gossip.New(gossip.Config{ClusterID: "test", NodeID: 1,
-			Transport: serve(t, l, shared, new(grpctransport.Options))})
+		g, err := gossip.New(nodetest.Seeded(t, gossip.Config{ClusterID: "test", NodeID: 1,
+			Transport: serve(t, l, shared, new(grpctransport.Options))}))
 		if err != nil {
 			t.Fatal(err)
 		}

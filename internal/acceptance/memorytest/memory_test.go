@@ -61,7 +61,7 @@ func (p *pair) start(name string) (*gossip.Gossip, func() error) {
 	} else {
 		cfg.Resolvers = []resolver.Resolver{resolver.Static(p.seed)}
 	}
-	g, err := gossip.New(cfg)
+	g, err := gossip.New(nodetest.Seeded(p.t, cfg))
 	must(p.t, err)
 	return g, g.Start(context.Background())
 }

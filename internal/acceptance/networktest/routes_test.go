@@ -215,7 +215,8 @@ func TestAdmissionSeesTheCallerBehindARelay(t *testing.T) {
 		hubs := d.grow(2)
 		other := d.grow(1, dialOnlyPod)[0]
 		strict := d.grow(1, dialOnlyPod, func(_ *pod, c *grapevine.Config) {
-			c.Configure = func(c *gossip.Config) { c.Admission.Names = []string{hubs[0].name, hubs[1].name} }
+			configure := c.Configure
+			c.Configure = func(c *gossip.Config) { configure(c); c.Admission.Names = []string{hubs[0].name, hubs[1].name} }
 		})[0]
 		must(t, hubs[0].ask(strict, 0, time.Second))
 		for _, pair := range [][2]*pod{{other, strict}, {strict, other}} {

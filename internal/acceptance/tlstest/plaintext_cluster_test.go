@@ -305,6 +305,7 @@ func TestStartAllowPlaintext(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
+		cfg.Configure = nodetest.Seeder(t, cfg.Configure)
 		n, err := grapevine.Start(ctx, cfg)
 		if err == nil {
 			t.Cleanup(func() { n.Close() })

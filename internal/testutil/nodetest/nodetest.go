@@ -8,6 +8,7 @@ package nodetest
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -67,9 +68,38 @@ func Config(net *gossiptest.Network, id gossip.NodeID) gossip.Config {
 	return cfg
 }
 
-// New returns a node that has not been started.
+// Seeded returns cfg with a random Seed unless it has one, and prints the seed if the test fails. The node would draw
+// a seed too, but only its own log would show it.
+func Seeded(t testing.TB, cfg gossip.Config) gossip.Config {
+	if cfg.Seed != 0 {
+		return cfg
+	}
+	cfg.Seed = rand.Uint64() | 1
+	text := fmt.Sprintf("the node with NodeID %d and Name %q had Seed %d", cfg.NodeID, cfg.Name, cfg.Seed)
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(text)
+		}
+	})
+	return cfg
+}
+
+// Seeder returns a value for grapevine.Config.Configure that calls configure, unless it is nil, and then [Seeded].
+func Seeder(t testing.TB, configure func(*gossip.Config)) func(*gossip.Config) {
+	return func(cfg *gossip.Config) {
+		if configure != nil {
+			configure(cfg)
+		}
+		*cfg = Seeded(t, *cfg)
+	}
+}
+
+// New returns a node that has not been started. It calls [Seeded], except in a simulation, whose hosts supply seeds.
 func New(t T, cfg gossip.Config) *gossip.Gossip {
 	t.Helper()
+	if t, ok := t.(testing.TB); ok {
+		cfg = Seeded(t, cfg)
+	}
 	g, err := gossip.New(cfg)
 	Must(t, err)
 	return g

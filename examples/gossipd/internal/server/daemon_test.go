@@ -31,7 +31,7 @@ type daemon struct {
 // nil, it may change the server's settings, including its Config.
 func startDaemon(t *testing.T, network *gossiptest.Network, name string, configure func(*Server)) *daemon {
 	t.Helper()
-	s := &Server{Config: gossip.Config{ClusterID: "demo", Name: name, Transport: network.Listen(name),
+	s := &Server{Config: gossip.Config{ClusterID: "demo", Name: name, Transport: network.Listen(name), Seed: 1,
 		Resolvers: []resolver.Resolver{network.Resolver()}, Logger: slog.New(slog.DiscardHandler)}}
 	if configure != nil {
 		configure(s)

@@ -330,7 +330,7 @@ func TestHolderGivesUpWhileWaiting(t *testing.T) {
 // TestHolderGivesUpWithQueuedWrite cancels a write that the node has queued, and still applies when it starts.
 func TestHolderGivesUpWithQueuedWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, err := gossip.New(gossip.Config{ClusterID: "demo", Name: "a", Transport: gossiptest.NewNetwork(nil, nil).Listen("a")})
+		g, err := gossip.New(gossip.Config{ClusterID: "demo", Name: "a", Transport: gossiptest.NewNetwork(nil, nil).Listen("a"), Seed: 1})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -18,7 +18,7 @@ func TestLag(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		net := gossiptest.NewNetwork(nil, nil)
 		tr := net.Listen("node")
-		g, err := gossip.New(gossip.Config{ClusterID: "demo", NodeID: 1, Transport: tr})
+		g, err := gossip.New(gossip.Config{ClusterID: "demo", NodeID: 1, Transport: tr, Seed: 1})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -24,7 +24,7 @@ func newNode(t *testing.T, cfg gossip.Config) (*gossip.Gossip, *members.View) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg.ClusterID, cfg.Name, cfg.Transport = "demo", "web-1", tr
+	cfg.ClusterID, cfg.Name, cfg.Transport, cfg.Seed = "demo", "web-1", tr, 1
 	g, err := gossip.New(cfg)
 	if err != nil {
 		t.Fatal(err)
