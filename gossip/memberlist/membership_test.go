@@ -261,8 +261,9 @@ func TestJoinThroughBusyNativeMember(t *testing.T) {
 	simulate(t, 2, func(s *gossiptest.Sim) {
 		c := newCluster(s, "n"+strings.Repeat("b", 5), func(m *member) { m.maxPeers = 2 })
 		for i := 1; i < c.Len(); i++ {
-			if _, err := c.App(i).list.Join([]string{address(0)}); err != nil {
-				s.Fatal(err)
+			begin := s.Now()
+			if _, err := c.App(i).list.Join([]string{address(0)}); err != nil || s.Now()-begin > time.Second {
+				s.Fatalf("Join has returned %v after %v of virtual time, want nil within 1s", err, s.Now()-begin)
 			}
 			s.RunFor(time.Second)
 		}

@@ -37,7 +37,7 @@ func TestFaultsOfTCP(t *testing.T) {
 		{"connections forgotten", func(w *world, _ []*proc) { w.forget("") }, 10 * time.Second},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			compareDeliveries(t, 2, forSingles, func(w *world) delays {
+			compareDeliveries(t, 2, tolerance{stretch: forSingles.stretch, margin: 0.01}, func(w *world) delays {
 				all := w.cluster("a", 5)
 				tt.fault(w, all)
 				sent := chatter(all, all, 250*time.Millisecond, tt.length)

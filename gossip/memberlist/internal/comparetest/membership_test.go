@@ -1,6 +1,7 @@
 package comparetest
 
 import (
+	"cmp"
 	"fmt"
 	"testing"
 	"time"
@@ -9,7 +10,7 @@ import (
 )
 
 // Two clusters share a pod network, and a pod of the second gets an address that the first has used. By then, memberlist
-// has stopped sending to that address, so it never merges the clusters.
+// no longer exchanges state with that address, so it never merges the clusters.
 func TestReusedAddress(t *testing.T) {
 	crash := func(_ *world, p, _ *proc) { p.crash(false) }
 	for _, tt := range []struct {
@@ -17,10 +18,12 @@ func TestReusedAddress(t *testing.T) {
 		exit   func(w *world, p, seed *proc)
 		victim int
 		heir   string
-		stays  kind // the kind of the first cluster's other members, if it is not that of the world
-		isSame bool // whether the clusters have the same label and key
+		after  time.Duration // the time until the address is reused; 0 means two minutes
+		stays  kind          // the kind of the first cluster's other members, if it is not that of the world
+		isSame bool          // whether the clusters have the same label and key
 	}{
 		{name: "crash", exit: crash, victim: 3, heir: "b9"},
+		{name: "just after a crash", exit: crash, victim: 3, heir: "b9", after: 8 * time.Second},
 		{name: "seed crashes", exit: crash, victim: 0, heir: "b9"},
 		{name: "same name", exit: crash, victim: 3, heir: "a3"},
 		{name: "same name, label and key", exit: crash, victim: 3, heir: "a3", isSame: true},
@@ -43,12 +46,15 @@ func TestReusedAddress(t *testing.T) {
 					time.Sleep(10 * time.Second)
 				}
 				tt.exit(w, as[tt.victim], as[1])
-				time.Sleep(2 * time.Minute)
+				time.Sleep(cmp.Or(tt.after, 2*time.Minute))
 				heir := w.start(w.kind, tt.heir, as[tt.victim].ip, bs[0])
 				time.Sleep(90 * time.Second)
 				msg := as[1].broadcast("only for a")
 				time.Sleep(5 * time.Second)
-				return bs[0].lists("a1") || as[1].lists("b0") || heir.lists("n") || heir.has(msg) || !as[2].has(msg) && w.kind == bridge
+				if w.kind == bridge && !as[2].has(msg) {
+					t.Error("the broadcast has not arrived in its own cluster")
+				}
+				return bs[0].lists("a1") || as[1].lists("b0") || heir.lists("n") || heir.has(msg)
 			})
 			if p[0] || b[0] {
 				t.Errorf("the clusters have merged on memberlist: %v, and on the bridge: %v", p[0], b[0])

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -35,17 +34,26 @@ func TestPlans(t *testing.T) {
 	var onPlain, onBridge delays
 	repeated, failed := 0, 0
 	for seed := first; seed < first+uint64(n); seed++ {
-		pl := drawPlan(seed)
-		p, b := both(t, 1, pl.play)
-		onPlain, onBridge = append(onPlain, p[0].single...), append(onBridge, b[0].single...)
-		if len(pl.compare(p, b)) == 0 {
-			continue
-		}
-		moreP, moreB := both(t, 9, pl.play)
-		repeated++
-		if worse := pl.compare(append(p, moreP...), append(b, moreB...)); len(worse) > 0 {
+		isGood := t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			pl := drawPlan(seed)
+			defer func() {
+				if t.Failed() {
+					t.Logf("GRAPEVINE_PLANS=1,%d plays this plan again: %+v", seed, pl)
+				}
+			}()
+			p, b := both(t, 1, pl.play)
+			onPlain, onBridge = append(onPlain, p[0].single...), append(onBridge, b[0].single...)
+			if len(pl.compare(p, b)) == 0 {
+				return
+			}
+			moreP, moreB := both(t, 9, pl.play)
+			repeated++
+			for _, why := range pl.compare(append(p, moreP...), append(b, moreB...)) {
+				t.Error(why)
+			}
+		})
+		if !isGood {
 			failed++
-			t.Errorf("GRAPEVINE_PLANS=1,%d: %+v\n%s", seed, pl, strings.Join(worse, "\n"))
 		}
 	}
 	t.Logf("%d plans from seed %d, %d played ten times, %d worse; memberlist: %v; bridge: %v", n, first, repeated, failed, onPlain, onBridge)
