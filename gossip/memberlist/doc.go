@@ -17,7 +17,11 @@
 //
 // Among legacy members and bridges, memberlist still decides who is a member, detects failures, exchanges state and
 // carries direct messages. A bridge adds the native members to that list. It also rejoins the bridges that memberlist has
-// lost in a partition.
+// lost in a partition, if they are still the same processes.
+//
+// The Grapevine node links only to members on that list, to processes that have been members, and to native members that
+// are joining. Config.Alive and Config.CIDRsAllowed apply to the last two, before any entry is exchanged. If another member
+// lets in one that they refuse, the bridge sends its broadcasts only by gossip, unless native members need them.
 //
 // # Broadcasts
 //
@@ -25,8 +29,37 @@
 // Otherwise the bridge empties the application's queue every GossipInterval, and Grapevine delivers each message to each
 // member, usually once. A message that the application queues again because it has received it is not sent again.
 //
-// If that would cost more than gossip, the bridge logs the reason and leaves broadcasts to memberlist. This happens if
-// the application changes the messages that it relays, or if its GetBroadcasts always has something to return.
+// Each bridge confirms what it receives to one other bridge, in a packet. If the confirmation is late, that bridge sends the
+// message through memberlist, so broadcasts keep arriving while streams fail.
+//
+// If Grapevine would cost more than gossip, the bridge logs the reason and leaves broadcasts to memberlist. This happens
+// if the application changes the messages that it relays, or if its GetBroadcasts always has something to return.
+//
+// As in memberlist, NotifyMsg is called for one broadcast or best-effort message at a time, and concurrently for reliable
+// messages. A direct message from a native member counts as reliable once its handler has taken 50 ms.
+//
+// # Details
+//
+//   - More than 16 different broadcasts in one GossipInterval are a burst. Its messages are delivered again in their order,
+//     three times or for as long as that makes the application relay more of them. Relayed ones are not repeated.
+//   - A message is not sent if the application queues it during the NotifyMsg of the same bytes. The same holds for the
+//     following second if the application has repeatedly queued such copies within 20 ms.
+//   - A broadcast that exceeds UDPBufferSize is not sent, as in memberlist, but is logged once no legacy member remains. One
+//     that fits a larger UDPBufferSize but exceeds 64 KiB goes by gossip, and so does a burst of more than 8 MiB. A member
+//     whose NotifyMsg falls more than 8 MiB behind can lose broadcasts, and logs that.
+//   - A fork's choice of gossip targets does not apply to Grapevine; set the node's Zone instead.
+//   - Links use TLS with the keyring's keys, and follow its changes within a second. They are in plaintext only if one end
+//     has no key, and the other has none or has turned off both GossipVerifyIncoming and GossipVerifyOutgoing.
+//   - Bridges with different labels treat each other as legacy members, even with SkipInboundLabelCheck.
+//   - Config is copied, so changes after Create have no effect, except to Ping and to the contents of the keyring.
+//   - Metadata that is assigned to LocalNode().Meta reaches native members within a second or so.
+//
+// # Custom transports
+//
+// Links are long-lived streams of the Transport. Their dials get a timeout of two minutes or more, because some transports
+// apply it to the life of the stream. If streams keep ending within 100 seconds anyway, the bridge logs that, and runs only
+// memberlist for 10 to 90 minutes. It keeps dialing if there are native members, or if the application has called
+// [Memberlist.Grapevine] or set [Options.Configure], because those need the links.
 //
 // # Native members
 //
