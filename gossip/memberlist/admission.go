@@ -86,8 +86,8 @@ func (l *link) greet(frame []byte) error {
 	return nil
 }
 
-// noteJoin permits the dialed address if this node's handshake is a probe without an ID, which only the node's Join sends to
-// an address that no member has.
+// noteJoin permits the dialed address if this node's handshake is a probe without an ID. The address check sends
+// such probes too, but only the node's Join sends one to an address that no member has.
 func (l *link) noteJoin(frame []byte) {
 	if f := decodeHandshake(frame); f.GetNodeId() == 0 && f.GetHello().GetReason() == gossippb.Reason_PROBE {
 		l.gate.b.dialer.permit(l.dialed, permit{until: time.Now().Add(linkTimeout), isChosen: true, isReferral: true})
@@ -106,10 +106,25 @@ func (g *gate) isNameTaken(peer greeting) bool { return g.b.roster.entry(peer.na
 // descriptorOf returns the node's copy of the descriptor that r has written, or nil.
 func (g *gate) descriptorOf(r run) *gossip.NodeDescriptor {
 	if e, err := g.node.Explain(gossip.MakeNodeIDKey(r.id)); err != nil || e.Info.NodeID != r.id || e.Incarnation != r.incarnation {
-		return nil
+		return g.former[r]
 	}
 	desc, _ := g.node.GetNodeDescriptor(r.id) // nil if the peer has just left
 	return desc
+}
+
+// knownRuns returns the descriptors of the other members, for the gate of the next node.
+func (g *gate) knownRuns() map[run]*gossip.NodeDescriptor {
+	known := make(map[run]*gossip.NodeDescriptor)
+	for key, info := range g.node.Infos(gossip.KeyNodeIDPrefix + ":") {
+		e, _ := g.node.Explain(key)
+		if r := (run{info.NodeID, e.Incarnation}); r.id != g.node.GetNodeID() {
+			known[r] = g.descriptorOf(r)
+		}
+	}
+	if len(known) == 0 { // the node has stopped before it could join
+		return g.former
+	}
+	return known
 }
 
 // checkFamiliar returns the reason to refuse a peer that is not joining, or nil.

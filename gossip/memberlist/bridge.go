@@ -1,6 +1,7 @@
 package memberlist
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -132,7 +133,7 @@ func (b *bridge) assemble(ctx context.Context, configure func(*grapevine.Config)
 		b.casts = newBroadcaster(b)
 		b.port.receipts = b.casts.repairs.confirm
 	}
-	return b.startSession(ctx)
+	return b.startSession(ctx, nil)
 }
 
 // node returns the latest Grapevine node, which may have stopped.
@@ -167,10 +168,10 @@ func (b *bridge) run(ctx context.Context) {
 	b.monitor(ctx)
 }
 
-// monitor follows the keyring, the metadata and the node's capacity, and reports the progress of the migration, until ctx
-// is done.
+// monitor follows what changes without notice: the keyring, the metadata, the verdicts of Alive and the node's capacity. It
+// also reports the progress of the migration. It returns when ctx is done.
 func (b *bridge) monitor(ctx context.Context) {
-	for unmixedAt := time.Now(); ; {
+	for unmixedAt, reconsideredAt := time.Now(), time.Now(); ; {
 		counts := b.roster.census()
 		reportLegacy(&b.conf, counts.legacy)
 		if counts.legacy == 0 || counts.native == 0 {
@@ -186,6 +187,10 @@ func (b *bridge) monitor(ctx context.Context) {
 		if !b.hasLeft.Load() {
 			b.roster.setFull(s.node.Status().Incomplete)
 			b.copyMeta()
+			if counts.refused > 0 && time.Since(reconsideredAt) >= cmp.Or(b.conf.PushPullInterval, time.Minute) {
+				reconsideredAt = time.Now()
+				b.roster.reconsider()
+			}
 		}
 		if err := s.keys.update(); err != nil {
 			s.links.fail(err)

@@ -272,11 +272,12 @@ func (c *broadcaster) send(m message, r route, now time.Time) {
 	case r.gossip:
 	case r.grapevine && !c.fitsEvent(m.data):
 		r.gossip = true
-	case shouldPublish && isOfPacket: // Grapevine has not delivered it here, and may not reach the others either
-		c.repairs.forward(m.data)
-		r.gossip, shouldPublish = true, c.roster.census().native > 0
-	case shouldPublish && isOfBurst: // probably relayed late, so every member would publish it
-		r.gossip, shouldPublish = true, false
+	case shouldPublish && (isOfPacket || isOfBurst):
+		// This is probably a relayed copy. If it has come in a packet, Grapevine may not reach the others either. If it is
+		// from a burst, the application has relayed it late, and every member would publish it.
+		if r.gossip, shouldPublish = true, c.roster.census().native > 0; isOfPacket {
+			c.repairs.forward(m.data)
+		}
 	}
 	if r.gossip {
 		c.handOver(m)
@@ -287,12 +288,10 @@ func (c *broadcaster) send(m message, r route, now time.Time) {
 	}
 }
 
-// gossipRepair gossips a broadcast that the successor has missed, unless gossip is busy already.
+// gossipRepair gossips a broadcast that the successor has missed.
 func (c *broadcaster) gossipRepair(m message) {
-	listed := c.roster.census().listed
-	if m.sends = transmissions(c.conf, listed); c.leftover.size() < fanout(c.conf, listed)*int(c.limit.Load()) {
-		c.handOver(m)
-	}
+	m.sends = transmissions(c.conf, c.roster.census().listed)
+	c.handOver(m)
 }
 
 // handOver gives memberlist a message that has already been taken from the application.

@@ -320,9 +320,34 @@ func TestRepeatedBurstKeepsItsOrder(t *testing.T) {
 		if n := c.App(1).copies(numbered(50)); n != 4 || last.Load() != "final" {
 			s.Errorf("a message of the burst has arrived %d times, want 4; the last delivery was %.10q, want the final message", n, last.Load())
 		}
-		c.App(0).broadcast("later")
-		if s.RunFor(time.Minute); c.App(1).copies("later") != 1 {
-			s.Errorf("a later message has arrived %d times, want once", c.App(1).copies("later"))
+	})
+}
+
+func TestRepetitionEndsUnderSteadyTraffic(t *testing.T) {
+	simulate(t, 1, func(s *gossiptest.Sim) {
+		c := formCluster(s, "bb", neverRelays)
+		for i := range 300 {
+			if c.App(0).broadcast(numbered(i)); i > 30 {
+				s.RunFor(100 * time.Millisecond)
+			}
+		}
+		if s.RunFor(time.Minute); c.App(1).copies(numbered(290)) != 1 {
+			s.Errorf("a message long after the burst has arrived %d times, want once", c.App(1).copies(numbered(290)))
+		}
+	})
+}
+
+// The bytes of a recent burst may be sent for a new reason, and a native member cannot get them by gossip.
+func TestNativeMemberGetsBytesOfABurstAgain(t *testing.T) {
+	simulate(t, 1, func(s *gossiptest.Sim) {
+		c := formCluster(s, "bbn", neverRelays)
+		for i := range 200 {
+			c.App(0).broadcast(numbered(i))
+		}
+		s.RunFor(3 * time.Second)
+		c.App(1).broadcast(numbered(199))
+		if s.RunFor(time.Second); c.App(2).copies(numbered(199)) != 2 {
+			s.Errorf("the native member has %d copies, want 2", c.App(2).copies(numbered(199)))
 		}
 	})
 }

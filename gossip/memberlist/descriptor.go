@@ -70,15 +70,17 @@ func (r *roster) setFull(isFull bool) {
 // adopt converts m to a Node, and applies the checks that memberlist applies to its own members. The caller holds
 // r.changing.
 func (r *roster) adopt(m members.Member) (*Node, error) {
-	addr, err := netip.ParseAddrPort(m.Address)
-	if err != nil || m.Name == "" {
-		return nil, fmt.Errorf("%w: it needs a name and an IP address, but the member advertises %q", errUnlistable, m.Address)
-	}
+	addr, _ := netip.ParseAddrPort(m.Address)
 	n := r.makeNode(m.Name, addr, m.Meta())
-	if len(n.Meta) > MetaMaxSize {
+	switch err := r.checkNode(n); {
+	case err != nil:
+		return nil, err
+	case !addr.IsValid() || m.Name == "":
+		return nil, fmt.Errorf("%w: it needs a name and an IP address, but the member advertises %q", errUnlistable, m.Address)
+	case len(n.Meta) > MetaMaxSize:
 		return nil, fmt.Errorf("%w: its metadata has %d bytes, but the limit is %d", errUnlistable, len(n.Meta), MetaMaxSize)
 	}
-	return n, r.checkNode(n)
+	return n, nil
 }
 
 // check returns the reason why CIDRsAllowed or Alive refuses the member that desc describes, or nil. As in memberlist, they
@@ -91,10 +93,13 @@ func (r *roster) check(desc *gossip.NodeDescriptor, source string) error {
 	return r.checkNode(r.makeNode(desc.Name, cmp.Or(advertised, from), desc.Meta))
 }
 
-// checkNode is like check, but the caller holds r.changing.
+// checkNode applies Alive to n, and CIDRsAllowed if its address is known. The caller holds r.changing.
 func (r *roster) checkNode(n *Node) error {
-	if err := r.conf.IPAllowed(n.Addr); err != nil || r.conf.Alive == nil {
+	if err := r.conf.IPAllowed(n.Addr); err != nil && n.Addr != nil {
 		return err
+	}
+	if r.conf.Alive == nil {
+		return nil
 	}
 	return r.conf.Alive.NotifyAlive(n)
 }

@@ -10,15 +10,15 @@ import (
 )
 
 const (
-	// firstDialTimeout is the timeout that the Transport gets for the stream of a link. Some transports, such as that of
+	// firstDialTimeout is the timeout that the Transport gets for the stream of a link. Some transports, such as the one in
 	// grafana/ckit, apply it to the whole life of the stream, so it is far longer than the node waits. It is not unlimited,
 	// because a dial cannot be canceled. If a link does end at its timeout, later ones get timeoutGrowth times as long.
 	firstDialTimeout = 2 * time.Minute
 	timeoutGrowth    = 30
 	maxDialTimeout   = 10 * 365 * 24 * time.Hour
 
-	// Links cannot last if maxBreaks of them to one process break at less than shortLife, and no other link outlives them.
-	// The bridge then does without links for a pause that triples from minPause to maxPause.
+	// Links cannot last if maxBreaks of them to one process break at less than shortLife, no other link outlives them,
+	// and none has lasted recently. The bridge then stops dialing for a pause that triples from minPause to maxPause.
 	maxBreaks          = 3
 	shortLife          = 100 * time.Second
 	minPause, maxPause = 10 * time.Minute, 90 * time.Minute
@@ -38,7 +38,7 @@ type permit struct {
 	until time.Time
 
 	// The field isChosen means that the application has passed the address to Join, or that the member at such an address
-	// has redirected the node to this one. Whoever responds is then the intended member.
+	// has redirected the node to this one. The process that responds is then the intended member.
 	isChosen bool
 
 	isReferral bool // whether the address is chosen, but memberlist has not tried it
@@ -55,6 +55,7 @@ type dialer struct {
 	permits   map[string]permit
 	timeout   time.Duration
 	breaks    map[run]int // the links that have broken early, since the last sign that links can last
+	lastedAt  time.Time   // when a link was last seen to be older than shortLife
 	pause     time.Duration
 	resumesAt time.Time
 }
@@ -158,7 +159,10 @@ func (d *dialer) countBreak(peer run, age, oldest time.Duration) bool {
 	if (age - d.timeout).Abs() < time.Second {
 		d.timeout = min(d.timeout, maxDialTimeout/timeoutGrowth) * timeoutGrowth
 	}
-	if age >= shortLife || oldest > 2*age+time.Second || len(d.breaks) >= maxTracked {
+	if max(age, oldest) >= shortLife {
+		d.lastedAt = time.Now()
+	}
+	if time.Since(d.lastedAt) < maxPause || oldest > 2*age+time.Second || len(d.breaks) >= maxTracked {
 		clear(d.breaks)
 		return false
 	}

@@ -13,7 +13,7 @@ const (
 	linkTimeout = 5 * time.Second // limits one attempt to link to a member, or to identify it
 	roundPause  = 20 * time.Millisecond
 
-	// stagger is how long an attempt runs before another of its kind starts beside it. One success makes most others
+	// stagger is how long an attempt runs before another of its kind may start. One success makes most others
 	// unnecessary.
 	stagger = 250 * time.Millisecond
 

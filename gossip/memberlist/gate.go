@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
@@ -22,13 +23,17 @@ type gate struct {
 	b    *bridge
 	node *grapevine.Node // set before the node runs
 
+	// The field former has the descriptors that the bridge's previous node held. The new node starts without any, but
+	// native members can only find it by dialing it.
+	former map[run]*gossip.NodeDescriptor
+
 	mu      sync.Mutex         // guards the fields below
 	links   map[*link]greeting // the open links that have been admitted
 	probers counts[uint64]     // the instance numbers of the processes that have just probed this node
 }
 
-func newGate(streams *streamtransport.Transport, b *bridge) *gate {
-	return &gate{Transport: streams, b: b, links: make(map[*link]greeting), probers: counts[uint64]{period: admissionDelay}}
+func newGate(streams *streamtransport.Transport, b *bridge, former map[run]*gossip.NodeDescriptor) *gate {
+	return &gate{Transport: streams, b: b, former: former, links: make(map[*link]greeting), probers: counts[uint64]{period: admissionDelay}}
 }
 
 func (g *gate) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {

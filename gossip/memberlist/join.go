@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -19,7 +20,7 @@ import (
 func (b *bridge) join(existing []string) (int, error) {
 	b.hasCalledJoin.Store(true)
 	b.copyMeta()
-	stop := b.port.joins.watch()
+	stop := b.port.joins.watch(existing)
 	joined, err := b.list.Join(existing)
 	for _, addr := range stop() {
 		if linkErr := b.joinNative(addr); linkErr != nil {
@@ -64,35 +65,47 @@ func (b *bridge) joinNative(addr string) error {
 // safe for concurrent use.
 type joinWatchers struct {
 	mu     sync.Mutex // guards active and its elements
-	active []*map[string]bool
+	active []*joinWatcher
 }
 
-// watch starts to collect addresses. The returned function stops that, and returns them.
-func (w *joinWatchers) watch() (stop func() []string) {
-	addrs := make(map[string]bool)
+type joinWatcher struct {
+	hosts []string
+	addrs map[string]bool
+}
+
+// mayHaveDialed reports whether the call of Join may have caused a dial. memberlist names the member in all of its own dials,
+// which may reach a stranger at the address of a failed member. Join names it only for a host of the form "name/address".
+func (w *joinWatcher) mayHaveDialed(to Address) bool {
+	return to.Name == "" || slices.ContainsFunc(w.hosts, func(host string) bool { return strings.HasPrefix(host, to.Name+"/") })
+}
+
+// watch starts to collect the addresses of the given hosts. The returned function stops that, and returns them.
+func (w *joinWatchers) watch(hosts []string) (stop func() []string) {
+	watcher := &joinWatcher{hosts, make(map[string]bool)}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.active = append(w.active, &addrs)
+	w.active = append(w.active, watcher)
 	return func() []string {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.active = slices.DeleteFunc(w.active, func(m *map[string]bool) bool { return m == &addrs })
-		return slices.Sorted(maps.Keys(addrs))
+		w.active = slices.DeleteFunc(w.active, func(x *joinWatcher) bool { return x == watcher })
+		return slices.Sorted(maps.Keys(watcher.addrs))
 	}
 }
 
-// observe returns the connection that memberlist should use in place of c, which it has dialed to addr.
-func (w *joinWatchers) observe(c net.Conn, addr string) net.Conn {
+// observe returns the connection that memberlist should use in place of c, which it has dialed.
+func (w *joinWatchers) observe(c net.Conn, to Address) net.Conn {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.active) == 0 {
+	watchers := slices.DeleteFunc(slices.Clone(w.active), func(x *joinWatcher) bool { return !x.mayHaveDialed(to) })
+	if len(watchers) == 0 {
 		return c
 	}
 	return &observedConn{Conn: c, report: func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		for _, addrs := range w.active {
-			(*addrs)[addr] = true
+		for _, x := range watchers {
+			x.addrs[to.Addr] = true
 		}
 	}}
 }

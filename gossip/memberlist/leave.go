@@ -11,10 +11,15 @@ const stopTimeout = 2 * time.Second
 
 // leave leaves through both protocols concurrently, and returns memberlist's result. Grapevine gets a head start for the
 // last broadcasts only if the timeout has time to spare, so that it never makes memberlist time out.
-func (b *bridge) leave(timeout time.Duration) error {
+func (b *bridge) leave(timeout time.Duration) (err error) {
 	if b.hasLeft.Swap(true) || b.isStopping.Load() {
 		return b.list.Leave(timeout)
 	}
+	defer func() {
+		if b.isStopping.Load() && recover() != nil { // memberlist panics if Shutdown has come first, here during the head start
+			err = errors.New("memberlist: Shutdown has interrupted Leave")
+		}
+	}()
 	b.port.isLeaving.Store(true)
 	begin, limit, headStart := time.Now(), stopTimeout, stopTimeout
 	if timeout > 0 {
@@ -48,7 +53,7 @@ func (b *bridge) leave(timeout time.Duration) error {
 	if b.casts != nil {
 		b.casts.repairs.hurry()
 	}
-	err := b.list.Leave(timeout)
+	err = b.list.Leave(timeout)
 	if b.needsNode() {
 		<-left
 	} else {

@@ -208,27 +208,65 @@ func TestAliveDelegateRefusesNativeMember(t *testing.T) {
 
 // If only some members refuse a member, the others let it into Grapevine. The former must then not publish.
 func TestRefusalByOneMember(t *testing.T) {
-	simulate(t, 1, func(s *gossiptest.Sim) {
-		c := newCluster(s, "bbb", func(m *member) {
-			if neverRelays(m); m.index == 0 {
-				m.conf.Alive = veto("n2")
+	for _, tt := range []struct{ stages, meta string }{{"bbb", ""}, {"bbn", ""}, {"bbn", strings.Repeat("x", memberlist.MetaMaxSize+1)}} {
+		simulate(t, 1, func(s *gossiptest.Sim) {
+			alive := &temporaryVeto{veto: "n2"}
+			c := newCluster(s, tt.stages, func(m *member) {
+				if neverRelays(m); m.index == 0 {
+					m.conf.Alive = alive
+				} else if m.index == 2 {
+					m.meta = tt.meta
+				}
+				m.seeds = []string{address(1)}
+			})
+			s.RunFor(time.Minute)
+			refused := c.App(2).node
+			if refused == nil {
+				refused = c.App(2).list.Grapevine()
 			}
-			m.seeds = []string{address(1)}
+			if n := len(refused.Members()); n != 3 {
+				s.Fatalf("Grapevine has %d members, want 3", n)
+			}
+			msg := c.App(0).broadcast("not for n2")
+			if s.RunFor(10 * time.Second); c.App(1).copies(msg) == 0 {
+				s.Error("the broadcast has not arrived")
+			}
+			for key, info := range refused.Infos("") {
+				if strings.Contains(string(info.Value), msg) {
+					s.Errorf("the refused member holds the broadcast under %q", key)
+				}
+			}
+			if alive.isLifted.Store(true); tt.meta == "" {
+				c.settle(5 * time.Minute)
+			}
 		})
-		s.RunFor(time.Minute)
-		refused := c.App(2).list.Grapevine()
-		if n := len(refused.Members()); n != 3 {
-			s.Fatalf("Grapevine has %d members, want 3", n)
+	}
+}
+
+type temporaryVeto struct {
+	veto
+	isLifted atomic.Bool
+}
+
+func (v *temporaryVeto) NotifyAlive(n *memberlist.Node) error {
+	if v.isLifted.Load() {
+		return nil
+	}
+	return v.veto.NotifyAlive(n)
+}
+
+// The last bridge has no member on memberlist that could bring its new node back.
+func TestReplacedNodeFindsNativeMembers(t *testing.T) {
+	simulate(t, 1, func(s *gossiptest.Sim) {
+		c := formCluster(s, "bnn", func(m *member) { m.seeds = []string{address(1)} })
+		id := c.App(0).list.Grapevine().GetNodeID()
+		err := c.App(1).node.Bar(id, "as a test")
+		s.RunFor(10 * time.Second)
+		if err := errors.Join(err, c.App(1).node.Unbar(id)); err != nil {
+			s.Fatal(err)
 		}
-		msg := c.App(0).broadcast("not for n2")
-		if s.RunFor(10 * time.Second); c.App(1).copies(msg) == 0 {
-			s.Error("the broadcast has not arrived")
-		}
-		for key, info := range refused.Infos("") {
-			if strings.Contains(string(info.Value), msg) {
-				s.Errorf("the refused member holds the broadcast under %q", key)
-			}
-		}
+		c.App(0).wantLogged("tries again")
+		c.settle(5 * time.Minute)
 	})
 }
 

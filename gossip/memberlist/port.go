@@ -27,7 +27,7 @@ type port struct {
 	packets  chan *Packet            // incoming packets for memberlist
 	streams  chan net.Conn           // incoming streams for memberlist
 	session  atomic.Pointer[session] // receives the incoming streams for Grapevine
-	receipts func(packet []byte)     // receives the packets for the repairer; nil if there is none
+	receipts func(packet []byte)     // receives the packets for the repairer; nil without a Delegate
 	joins    joinWatchers
 
 	isLeaving atomic.Bool
@@ -106,7 +106,7 @@ func (p *port) DialAddressTimeout(to Address, timeout time.Duration) (net.Conn, 
 	if err != nil {
 		return nil, err
 	}
-	return p.joins.observe(c, to.Addr), nil
+	return p.joins.observe(c, to), nil
 }
 
 func (p *port) dialTransport(to Address, timeout time.Duration) (net.Conn, error) {

@@ -24,8 +24,8 @@ const (
 // delivers at full speed, and then does locally what memberlist would have done. It skips the messages that the application
 // has relayed, and has therefore handled.
 //
-// Each round keeps the order of the first delivery, and later messages join the current round, so that a repetition is never
-// the last word on something that has changed since.
+// Each round keeps the order of the first delivery. The messages that have arrived since the burst follow the last round once,
+// so that a repetition is never the last word on something that has changed.
 type repeater struct {
 	seed     maphash.Seed
 	interval time.Duration
@@ -34,6 +34,7 @@ type repeater struct {
 	windowEnd    time.Time
 	window       []uint64           // the hashes of the first distinct messages in the gossip interval that ends at windowEnd
 	this, next   []*repeat          // the rest of this round, and the next round
+	later        []*repeat          // the messages since the latest burst
 	latest       map[uint64]*repeat // the latest element for each hash
 	bytes        int
 	round        int
@@ -60,29 +61,29 @@ func (r *repeater) note(m message, now time.Time) []byte {
 	if !now.Before(r.windowEnd) {
 		r.windowEnd, r.window = now.Add(r.interval), r.window[:0]
 	}
-	hash, isIdle := maphash.Bytes(r.seed, m.data), len(r.this)+len(r.next) == 0
+	hash, isIdle := maphash.Bytes(r.seed, m.data), len(r.this)+len(r.next)+len(r.later) == 0
 	if len(r.window) <= burstSize && !slices.Contains(r.window, hash) {
 		r.window = append(r.window, hash)
 	}
-	if len(r.window) > burstSize {
-		r.burstRound = r.round
-	} else if isIdle {
+	isBurst := len(r.window) > burstSize
+	if old := r.latest[hash]; isIdle && !isBurst || old != nil && old.isRelayed {
 		return m.data
 	}
 	if isIdle {
 		r.latest, r.due = make(map[uint64]*repeat), now.Add(r.interval)
 	}
-	if old := r.latest[hash]; old != nil && old.isRelayed {
-		return m.data
-	}
-	e := &repeat{message: m, hash: hash, lastRound: r.burstRound + repeatRounds - 1}
-	r.this, r.latest[hash], r.bytes = append(r.this, e), e, r.bytes+e.size()
-	for r.bytes > maxBacklog { // gossip would need many minutes for so much
-		q := &r.next
-		if len(*q) == 0 {
-			q = &r.this
+	e := &repeat{message: m, hash: hash}
+	r.later, r.latest[hash], r.bytes = append(r.later, e), e, r.bytes+e.size()
+	if isBurst {
+		for _, e := range r.later {
+			e.lastRound = r.round + repeatRounds - 1
 		}
-		r.forget(shift(q))
+		r.this, r.later, r.burstRound = append(r.this, r.later...), nil, r.round
+	}
+	for _, q := range []*[]*repeat{&r.next, &r.this, &r.later} {
+		for r.bytes > maxBacklog && len(*q) > 0 { // gossip would need many minutes for so much
+			r.forget(shift(q))
+		}
 	}
 	return bytes.Clone(m.data)
 }
@@ -130,7 +131,18 @@ func (r *repeater) take(now time.Time, rate int) (m message, ok bool, wait time.
 		r.due = r.due.Add(r.interval * time.Duration(slowdown*(len(e.data)+messageOverhead)) / time.Duration(rate))
 		return message{data: bytes.Clone(e.data), from: e.from}, true, 0
 	}
-	r.this, r.next, r.latest = nil, nil, nil
+	for len(r.later) > 0 {
+		if now.Before(r.due) {
+			return m, false, r.due.Sub(now)
+		}
+		e := shift(&r.later)
+		isWanted := !e.isRelayed && r.latest[e.hash] == e
+		if r.forget(e); isWanted {
+			r.due = now.Add(r.interval / (2 * burstSize)) // faster than messages arrive outside a burst, so that this ends
+			return e.message, true, 0
+		}
+	}
+	r.this, r.next, r.later, r.latest = nil, nil, nil, nil
 	return m, false, 0
 }
 

@@ -315,10 +315,24 @@ func (r *roster) setPeers(living map[string]members.Member) {
 
 // setPeer records that Grapevine lists m, which may be the zero Member, under a name.
 func (r *roster) setPeer(name string, m members.Member) {
-	was := r.entries[name]
-	if was.peer.Member == m {
-		return
+	if r.entries[name].peer.Member != m {
+		r.updatePeer(name, m)
 	}
+}
+
+// reconsider asks again about the native members that have been refused, as memberlist does whenever it exchanges state.
+func (r *roster) reconsider() {
+	r.changing.Lock()
+	defer r.changing.Unlock()
+	for name, e := range r.entries {
+		if e.isRefused && e.peer.isNative() {
+			r.updatePeer(name, e.peer.Member)
+		}
+	}
+}
+
+func (r *roster) updatePeer(name string, m members.Member) {
+	was := r.entries[name]
 	e := entry{listed: was.listed, peer: makePeer(m)}
 	if e.peer.isNative() || e.peer.isBridge && was.adopted != nil {
 		var err error
@@ -336,13 +350,14 @@ func (r *roster) setPeer(name string, m members.Member) {
 
 // store replaces the entry of a name, and returns the previous one.
 func (r *roster) store(name string, e entry) (was entry) {
-	defer signal(r.changed)
+	defer func() {
+		if signal(r.changed); e.isRefused && !was.isRefused {
+			r.onRefused(name)
+		}
+	}()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	was, r.ring = r.entries[name], nil
-	if e.isRefused && !was.isRefused {
-		defer r.onRefused(name)
-	}
 	r.counts.add(was, -1)
 	r.counts.add(e, 1)
 	if r.entries[name] = e; e == (entry{}) {

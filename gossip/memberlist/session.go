@@ -50,8 +50,8 @@ func (b *bridge) configure(configure func(*grapevine.Config)) error {
 	return nil
 }
 
-// startSession starts a Grapevine node, and makes it the current one.
-func (b *bridge) startSession(ctx context.Context) (err error) {
+// startSession starts a Grapevine node, and makes it the current one. See gate.former for the second argument.
+func (b *bridge) startSession(ctx context.Context, former map[run]*gossip.NodeDescriptor) (err error) {
 	s := &session{links: newListener(b.port.addr)}
 	if s.keys, err = newKeys(&b.conf); err != nil {
 		return err
@@ -70,7 +70,7 @@ func (b *bridge) startSession(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	s.gate = newGate(streams, b)
+	s.gate = newGate(streams, b, former)
 
 	cfg := b.base
 	cfg.Transport = s.gate
@@ -131,6 +131,7 @@ func (b *bridge) supervise(ctx context.Context) {
 			return
 		}
 		b.roster.setNode(nil)
+		former := s.gate.knownRuns()
 		err := s.node.Close()
 		if err == nil {
 			b.log.warn("the Grapevine node has stopped, so this member runs only memberlist until it restarts: the application has closed it")
@@ -139,7 +140,7 @@ func (b *bridge) supervise(ctx context.Context) {
 		if time.Since(begin) > maxRestartDelay {
 			delay = minRetry
 		}
-		for ; err != nil; err = b.startSession(ctx) {
+		for ; err != nil; err = b.startSession(ctx, former) {
 			b.log.warn("the Grapevine node has stopped, so this member runs only memberlist and tries again in %v: %v", delay, err)
 			if !sleep(ctx, delay) || b.isEnding() {
 				return
@@ -147,7 +148,7 @@ func (b *bridge) supervise(ctx context.Context) {
 			delay = min(3*delay, maxRestartDelay)
 		}
 		if b.isEnding() { // Leave or Shutdown may have seen the previous node
-			_ = b.node().Close() // nobody is waiting for the result
+			_ = b.node().Close() // no caller is waiting for the result
 			return
 		}
 	}

@@ -52,6 +52,18 @@ func TestFaultsOfTCP(t *testing.T) {
 	}
 }
 
+// Without relays, a member depends on the sender's own transmissions.
+func TestBurstWithBlockedTCP(t *testing.T) {
+	compareDeliveries(t, 3, forBursts, func(w *world) delays {
+		w.tune = func(p *proc) { p.relay = neverRelays }
+		all := w.cluster("a", 5)
+		w.blockTCP(drop, all[0].ip)
+		sent := burst(all[0], all, 300, 100)
+		time.Sleep(time.Minute)
+		return measure(sent)
+	})
+}
+
 func TestSlowReliableHandler(t *testing.T) {
 	compareDeliveries(t, 1, forSingles, func(w *world) delays {
 		w.tune = func(p *proc) { p.directTime = 2 * time.Second }
@@ -141,6 +153,22 @@ func TestTransportsThatEndStreams(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A sidecar that keeps crashing is no reason to give up links that have lasted before.
+func TestResetsDoNotSuspendLinks(t *testing.T) {
+	play(t, bridge, func(w *world) bool {
+		all := w.cluster("a", 2)
+		time.Sleep(3 * time.Minute)
+		for range 5 {
+			w.cut(all[1].ip)
+			time.Sleep(20 * time.Second)
+		}
+		if !areLinked(all) {
+			t.Errorf("the bridges are not linked:\n%s", all[0].logged())
+		}
+		return true
+	})
 }
 
 // No broadcast may be lost while bridges of release 5 are replaced one by one, and then brought back.

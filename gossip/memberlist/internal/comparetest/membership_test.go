@@ -63,6 +63,38 @@ func TestReusedAddress(t *testing.T) {
 	}
 }
 
+// While the application waits in Join for another host, memberlist probes a failed member, whose address a stranger has.
+func TestReusedAddressDuringJoin(t *testing.T) {
+	play(t, bridge, func(w *world) bool {
+		all := w.cluster("a", 4)
+		all[3].crash(false)
+		stranger := w.start(native, "stranger", all[3].ip)
+		for _, p := range all[:3] {
+			go p.join(&proc{ip: w.newIP()})
+		}
+		if time.Sleep(time.Minute); all[0].lists("stranger") || stranger.lists("a0") {
+			t.Error("the clusters have merged")
+		}
+		return true
+	})
+}
+
+func TestShutdownDuringLeave(t *testing.T) {
+	both(t, 1, func(w *world) bool {
+		p, left := w.cluster("a", 4)[0], make(chan error)
+		p.broadcast("farewell")
+		go func() { left <- p.list.Leave(5 * time.Second) }()
+		time.Sleep(100 * time.Millisecond)
+		if err := p.list.Shutdown(); err != nil {
+			t.Error(err)
+		}
+		if err := <-left; err == nil {
+			t.Errorf("%s: Leave has succeeded, although Shutdown has interrupted it", w.kind)
+		}
+		return true
+	})
+}
+
 func TestDeadAddressIsLeftAlone(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates more than an hour")
