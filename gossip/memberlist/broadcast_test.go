@@ -345,9 +345,9 @@ func TestNativeMemberGetsBytesOfABurstAgain(t *testing.T) {
 			c.App(0).broadcast(numbered(i))
 		}
 		s.RunFor(3 * time.Second)
-		c.App(1).broadcast(numbered(199))
-		if s.RunFor(time.Second); c.App(2).copies(numbered(199)) != 2 {
-			s.Errorf("the native member has %d copies, want 2", c.App(2).copies(numbered(199)))
+		c.App(1).broadcast(numbered(100))
+		if s.RunFor(time.Second); c.App(2).copies(numbered(100)) != 2 {
+			s.Errorf("the native member has %d copies, want 2", c.App(2).copies(numbered(100)))
 		}
 	})
 }

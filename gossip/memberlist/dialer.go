@@ -17,8 +17,9 @@ const (
 	timeoutGrowth    = 30
 	maxDialTimeout   = 10 * 365 * 24 * time.Hour
 
-	// Links cannot last if maxBreaks of them to one process break at less than shortLife, no other link outlives them,
-	// and none has lasted recently. The bridge then stops dialing for a pause that triples from minPause to maxPause.
+	// Links cannot last if maxBreaks of them in a row to one process break at a similar age below shortLife, no other link
+	// outlives them, and none has lasted recently. Outages, in contrast, break links of any age. The bridge then stops dialing
+	// for a pause that triples from minPause to maxPause.
 	maxBreaks          = 3
 	shortLife          = 100 * time.Second
 	minPause, maxPause = 10 * time.Minute, 90 * time.Minute
@@ -54,14 +55,20 @@ type dialer struct {
 	mu        sync.Mutex // guards the fields below
 	permits   map[string]permit
 	timeout   time.Duration
-	breaks    map[run]int // the links that have broken early, since the last sign that links can last
-	lastedAt  time.Time   // when a link was last seen to be older than shortLife
+	breaks    map[run]series // since the last sign that links can last
+	lastedAt  time.Time      // when a link was last seen to be older than shortLife
 	pause     time.Duration
 	resumesAt time.Time
 }
 
+// A series counts consecutive links that have broken at about the same age.
+type series struct {
+	breaks int
+	age    time.Duration
+}
+
 func newDialer(b *bridge) *dialer {
-	return &dialer{b: b, permits: make(map[string]permit), timeout: firstDialTimeout, breaks: make(map[run]int)}
+	return &dialer{b: b, permits: make(map[string]permit), timeout: firstDialTimeout, breaks: make(map[run]series)}
 }
 
 // permit replaces the permit of an address, except that only the application's choice replaces an earlier choice.
@@ -166,7 +173,12 @@ func (d *dialer) countBreak(peer run, age, oldest time.Duration) bool {
 		clear(d.breaks)
 		return false
 	}
-	if d.breaks[peer]++; d.breaks[peer] < maxBreaks {
+	s := d.breaks[peer]
+	if (age - s.age).Abs() > s.age/4 {
+		s = series{age: age}
+	}
+	if s.breaks++; s.breaks < maxBreaks {
+		d.breaks[peer] = s
 		return false
 	}
 	clear(d.breaks)

@@ -41,7 +41,8 @@
 // # Details
 //
 //   - More than 16 different broadcasts in one GossipInterval are a burst. Its messages are delivered again in their order,
-//     three times or for as long as that makes the application relay more of them. Relayed ones are not repeated.
+//     three times or for as long as that makes the application relay more of them. Those that have arrived in the meantime
+//     then follow once more. Relayed messages are not repeated.
 //   - A message is not sent if the application queues it during the NotifyMsg of the same bytes. The same holds for the
 //     following second if the application has repeatedly queued such copies within 20 ms.
 //   - A broadcast that exceeds UDPBufferSize is not sent, as in memberlist, but is logged once no legacy member remains. One
@@ -57,7 +58,7 @@
 // # Custom transports
 //
 // Links are long-lived streams of the Transport. Their dials get a timeout of two minutes or more, because some transports
-// apply it to the life of the stream. If streams keep ending within 100 seconds anyway, the bridge logs that, and runs only
+// apply it to the life of the stream. If streams keep ending at an age below 100 seconds anyway, the bridge logs that, and runs only
 // memberlist for 10 to 90 minutes. It keeps dialing if there are native members, or if the application has called
 // [Memberlist.Grapevine] or set [Options.Configure], because those need the links.
 //

@@ -155,14 +155,13 @@ func TestTransportsThatEndStreams(t *testing.T) {
 	}
 }
 
-// A sidecar that keeps crashing is no reason to give up links that have lasted before.
+// Resets at irregular times are no reason to give up links, and nor are regular ones if links have lasted before.
 func TestResetsDoNotSuspendLinks(t *testing.T) {
 	play(t, bridge, func(w *world) bool {
 		all := w.cluster("a", 2)
-		time.Sleep(3 * time.Minute)
-		for range 5 {
+		for _, seconds := range []time.Duration{5, 30, 10, 180, 20, 20, 20, 20, 20} {
 			w.cut(all[1].ip)
-			time.Sleep(20 * time.Second)
+			time.Sleep(seconds * time.Second)
 		}
 		if !areLinked(all) {
 			t.Errorf("the bridges are not linked:\n%s", all[0].logged())
