@@ -44,11 +44,12 @@ type greeting struct {
 	isChosen      bool   // see permit
 }
 
-// greet decides on the peer that has sent the handshake in frame, or leaves that to examine. After an error, l is closed.
-func (l *link) greet(frame []byte) error {
+// greet decides on the peer that has sent the handshake in frame, or leaves that to examine. It returns the frame for the node.
+// After an error, l is closed.
+func (l *link) greet(frame []byte) ([]byte, error) {
 	f := decodeHandshake(frame)
 	if f.GetHello() == nil {
-		return l.refuse(greeting{}, errors.New("its first frame is not a handshake"))
+		return nil, l.refuse(greeting{}, errors.New("its first frame is not a handshake"))
 	}
 	g, h := l.gate, f.Hello
 	isProbe, isCall := h.Reason == gossippb.Reason_PROBE, h.Reason == gossippb.Reason_FOR_CALLS
@@ -67,14 +68,19 @@ func (l *link) greet(frame []byte) error {
 		g.noteProbe(h.Instance)
 	case peer.isChosen && !peer.opensLink:
 	case !g.isFamiliar(peer) && (peer.isChosen || l.dialed == "" && g.isJoining(h)) && !g.isNameTaken(peer):
-		if l.candidate = &peer; h.Reason == gossippb.Reason_HEAL { // unlike in a join, the peer sends no entries unasked
+		// The node must not learn of the peer's writes yet, or it would report itself as behind if the peer is refused.
+		handshake, rest := splitHandshake(frame)
+		if l.candidate = &peer; len(rest) > 0 {
+			l.held = append(l.held, rest)
+		}
+		if l.dialed == "" {
 			request := encodeRequest(peer.run)
 			l.request.Store(&request)
 		}
-		return nil
+		return handshake, nil
 	default:
 		if err := l.judge(func() error { return g.checkFamiliar(l, peer) }); err != nil {
-			return l.refuse(peer, err)
+			return nil, l.refuse(peer, err)
 		}
 	}
 	if !p.until.IsZero() {
@@ -83,7 +89,7 @@ func (l *link) greet(frame []byte) error {
 		}
 	}
 	l.admit(peer)
-	return nil
+	return frame, nil
 }
 
 // noteJoin permits the dialed address if this node's handshake is a probe without an ID. The address check sends
@@ -165,10 +171,11 @@ func (l *link) examine() error {
 		return err
 	}
 	err = l.judge(func() error {
-		if slices.Contains(desc.GetAttrs().GetAttrs(), bridgeAttribute) && !peer.isChosen {
+		err := g.b.roster.check(desc, l.Peer().Addr.String())
+		if err == nil && slices.Contains(desc.GetAttrs().GetAttrs(), bridgeAttribute) && !peer.isChosen {
 			return g.checkFamiliar(l, peer)
 		}
-		return g.b.roster.check(desc, l.Peer().Addr.String())
+		return err
 	})
 	if err != nil {
 		return l.refuse(peer, err)

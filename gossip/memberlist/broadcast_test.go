@@ -101,7 +101,7 @@ func TestTraffic(t *testing.T) {
 		{name: "generates among legacy", legacy: 12, app: generates(100, false), fallback: endless},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if testing.Short() && tt.app != nil {
+			if testing.Short() {
 				t.Skip("simulates two clusters of 16")
 			}
 			base := steadyTraffic(t, strings.Repeat("l", 16), tt.app, nil)
@@ -134,9 +134,9 @@ func TestTraffic(t *testing.T) {
 
 func TestBurst(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
-		c := formCluster(s, strings.Repeat("b", 16), nil)
+		c := formCluster(s, strings.Repeat("b", size(16, 4)), nil)
 		var messages []string
-		for i := range 2000 {
+		for i := range size(2000, 200) {
 			messages = append(messages, c.App(0).broadcast(numbered(i)))
 		}
 		c.wantDelivered(2*time.Second, messages...)
@@ -208,7 +208,7 @@ func TestOccasionalRelaysAndReplies(t *testing.T) {
 				}
 			}
 		})
-		for i := range 80 {
+		for i := size(0, 40); i < 80; i++ {
 			c.App(0).broadcast(numbered(i))
 			s.RunFor(1500 * time.Millisecond)
 		}
@@ -254,7 +254,7 @@ func TestSlowReceiver(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
 		c := formCluster(s, "bb", func(m *member) { m.relay = func(string) { time.Sleep(time.Millisecond) } })
 		var messages []string
-		for i := range 10_000 {
+		for i := range size(10_000, 500) {
 			messages = append(messages, c.App(0).broadcast(numbered(i)))
 		}
 		c.wantDelivered(time.Minute, messages...)
@@ -369,7 +369,7 @@ func TestShortPartitionLosesNothing(t *testing.T) {
 // serf tells a departure from a failure by a broadcast that precedes it.
 func TestLastBroadcastPrecedesDeparture(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
-		c := formCluster(s, strings.Repeat("b", 15)+"n", neverRelays)
+		c := formCluster(s, strings.Repeat("b", size(15, 6))+"n", neverRelays)
 		s.Always("the farewell comes first", func() error {
 			for _, m := range c.running() {
 				for _, name := range m.departures() {
@@ -380,7 +380,7 @@ func TestLastBroadcastPrecedesDeparture(t *testing.T) {
 			}
 			return nil
 		})
-		for i := range 10 { // each departure breaks the trees of the others
+		for i := range size(10, 3) { // each departure breaks the trees of the others
 			leaver := c.App(i)
 			leaver.broadcast("farewell from " + leaver.conf.Name)
 			if err := leaver.list.Leave(5 * time.Second); err != nil {
@@ -406,7 +406,7 @@ func TestBroadcastThatFitsNoPacket(t *testing.T) {
 }
 
 func TestBroadcastsThatGrapevineCannotCarry(t *testing.T) {
-	for reason, size := range map[string]int{"Grapevine's limit is 65536": events.MaxPayload + 1, "has refused a broadcast": 20_000} {
+	for reason, length := range map[string]int{"Grapevine's limit is 65536": events.MaxPayload + 1, "has refused a broadcast": 20_000} {
 		t.Run(reason, func(t *testing.T) {
 			simulate(t, 1, func(s *gossiptest.Sim) {
 				c := formCluster(s, "bb", func(m *member) {
@@ -416,7 +416,7 @@ func TestBroadcastsThatGrapevineCannotCarry(t *testing.T) {
 						c.Configure = func(c *gossip.Config) { c.Limits.Value = 10_000 }
 					}
 				})
-				c.wantDelivered(5*time.Second, c.App(0).broadcast(strings.Repeat("x", size)))
+				c.wantDelivered(5*time.Second, c.App(0).broadcast(strings.Repeat("x", length)))
 				c.App(0).wantLogged(reason)
 			})
 		})

@@ -38,6 +38,14 @@ const port = 7946
 
 func address(i int) string { return fmt.Sprintf("10.0.0.%d:%d", i, port) }
 
+// size returns the size of a workload, which is smaller under -short.
+func size(full, short int) int {
+	if testing.Short() {
+		return short
+	}
+	return full
+}
+
 // simulate runs body on a simulated network. memberlist has its own randomness, so the runs of a seed differ.
 func simulate(t *testing.T, seeds int, body func(s *gossiptest.Sim)) {
 	t.Helper()

@@ -30,7 +30,7 @@ const (
 
 var (
 	errStarting  = errors.New("the bridge is starting")
-	errNoMember  = errors.New("no living member has this address")
+	errNoMember  = errors.New("the bridge does not dial it, because no living and accepted member has this address")
 	errSuspended = errors.New("links are suspended, because they do not last on this Transport")
 )
 

@@ -23,6 +23,7 @@ func (l onlyFrom) Accept() (net.Conn, error) {
 		if err != nil || l.network.Contains(c.RemoteAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()) {
 			return c, err
 		}
+		log.Printf("refusing a connection from %v", c.RemoteAddr())
 		c.Close()
 	}
 }

@@ -38,9 +38,25 @@ func decodeFields(frame []byte, isWanted func(number protowire.Number, field []b
 	return f
 }
 
+func isOfHandshake(n protowire.Number, _ []byte) bool {
+	return n == fieldNodeID || n == fieldAddr || n == fieldHello
+}
+
 // decodeHandshake decodes the sender's ID, its address and its Hello. It returns nil if the frame is malformed.
-func decodeHandshake(frame []byte) *gossippb.Request {
-	return decodeFields(frame, func(n protowire.Number, _ []byte) bool { return n == fieldNodeID || n == fieldAddr || n == fieldHello })
+func decodeHandshake(frame []byte) *gossippb.Request { return decodeFields(frame, isOfHandshake) }
+
+// splitHandshake copies a frame that decodeHandshake has accepted into two: the handshake, and the version vector, if any.
+func splitHandshake(frame []byte) (handshake, rest []byte) {
+	for len(frame) > 0 {
+		number, _, n := protowire.ConsumeField(frame)
+		if isOfHandshake(number, nil) {
+			handshake = append(handshake, frame[:n]...)
+		} else {
+			rest = append(rest, frame[:n]...)
+		}
+		frame = frame[n:]
+	}
+	return handshake, rest
 }
 
 // encodeRequest returns a frame that asks for all writes of r.

@@ -58,6 +58,10 @@ func FuzzFrames(f *testing.F) {
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		if got := decodeHandshake(frame); len(got.GetHello().GetAlternates()) > maxDecoded/2 {
 			t.Errorf("decodeHandshake has decoded %d alternates", len(got.Hello.Alternates))
+		} else if got != nil {
+			if handshake, rest := splitHandshake(frame); len(handshake)+len(rest) != len(frame) {
+				t.Errorf("splitHandshake has made %d and %d bytes of %d", len(handshake), len(rest), len(frame))
+			}
 		}
 		finder := descriptorFinder{id: 7}
 		finder.find(frame)

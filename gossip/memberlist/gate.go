@@ -84,7 +84,8 @@ func (g *gate) openLinks() map[*link]greeting {
 func (g *gate) noteBreak(l *link, cause error) {
 	others := g.openLinks()
 	peer, isAdmitted := others[l]
-	if delete(others, l); !isAdmitted || !peer.opensLink || g.b.isEnding() {
+	isRefusal := l.received <= 2 // the peer's gate sends only the handshake and its request
+	if delete(others, l); !isAdmitted || !peer.opensLink || isRefusal || g.b.isEnding() {
 		return
 	}
 	var oldest time.Duration
@@ -121,9 +122,9 @@ type link struct {
 	request atomic.Pointer[[]byte] // if not nil, a frame that follows the response to the handshake
 
 	// These fields belong to the receiver.
-	hasReceived bool
-	candidate   *greeting // not nil while the admission depends on the peer's descriptor
-	held        [][]byte  // the frames that have arrived up to that descriptor
+	received  int       // the number of frames, except those that examine has read
+	candidate *greeting // not nil while the admission depends on the peer's descriptor
+	held      [][]byte  // what has arrived after the handshake, up to that descriptor
 }
 
 func (l *link) Send(frame []byte) error {
@@ -172,11 +173,8 @@ func (l *link) Recv() ([]byte, error) {
 		l.Close()
 		return nil, err
 	}
-	if !l.hasReceived {
-		l.hasReceived = true
-		if err := l.greet(frame); err != nil {
-			return nil, err
-		}
+	if l.received++; l.received == 1 {
+		return l.greet(frame)
 	}
 	return frame, nil
 }

@@ -32,10 +32,9 @@ func (b *bridge) leave(timeout time.Duration) (err error) {
 		defer cancel()
 		if b.casts != nil {
 			b.casts.finish(ctx, true)
-			// serf tells a departure from a failure by the broadcast before it, which may have to wait for a repair. On
-			// memberlist, serf would have spent as long waiting for that broadcast to be finished.
+			// serf tells a departure from a failure by the broadcast before it, which may have to wait for the repair of a tree.
 			if sentAt := b.casts.outbox.sentAt.Load(); sentAt != nil {
-				sleep(ctx, min(b.announcementTime(), 4*announceDelay(&b.conf), limit/2)-time.Since(*sentAt))
+				sleep(ctx, min(4*announceDelay(&b.conf), limit/2)-time.Since(*sentAt))
 			}
 		}
 		close(flushed)

@@ -98,7 +98,7 @@ func TestMetadataCrossesStages(t *testing.T) {
 func TestBridgesFindEachOtherThroughLegacySeed(t *testing.T) {
 	simulate(t, 3, func(s *gossiptest.Sim) {
 		c := formCluster(s, "llllbbbb", func(m *member) { m.seeds = []string{address(0)} })
-		s.RunFor(10 * time.Minute)
+		s.RunFor(time.Duration(size(10, 1)) * time.Minute)
 		if log := c.App(1).logged(); strings.Count(log, "[ERR]") > 12 {
 			s.Errorf("the bridges have caused more than 12 errors on a legacy member:\n%s", log)
 		}
@@ -217,7 +217,7 @@ func TestRefusalByOneMember(t *testing.T) {
 				} else if m.index == 2 {
 					m.meta = tt.meta
 				}
-				m.seeds = []string{address(1)}
+				m.seeds, m.rejoin = []string{address(1)}, 10*time.Second // the seed may boot last
 			})
 			s.RunFor(time.Minute)
 			refused := c.App(2).node
@@ -225,7 +225,7 @@ func TestRefusalByOneMember(t *testing.T) {
 				refused = c.App(2).list.Grapevine()
 			}
 			if n := len(refused.Members()); n != 3 {
-				s.Fatalf("Grapevine has %d members, want 3", n)
+				s.Fatalf("Grapevine has %d members, want 3; the log of the first:\n%s", n, c.App(0).logged())
 			}
 			msg := c.App(0).broadcast("not for n2")
 			if s.RunFor(10 * time.Second); c.App(1).copies(msg) == 0 {
@@ -258,7 +258,12 @@ func (v *temporaryVeto) NotifyAlive(n *memberlist.Node) error {
 // The last bridge has no member on memberlist that could bring its new node back.
 func TestReplacedNodeFindsNativeMembers(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
-		c := formCluster(s, "bnn", func(m *member) { m.seeds = []string{address(1)} })
+		c := newCluster(s, "bnn", func(m *member) { m.seeds = []string{address(1)} })
+		s.RunFor(time.Second)
+		if _, err := c.App(0).list.Join([]string{address(1)}); err != nil {
+			s.Fatal(err)
+		}
+		c.settle(time.Minute)
 		id := c.App(0).list.Grapevine().GetNodeID()
 		err := c.App(1).node.Bar(id, "as a test")
 		s.RunFor(10 * time.Second)
@@ -273,7 +278,7 @@ func TestReplacedNodeFindsNativeMembers(t *testing.T) {
 // Native members that have already formed a cluster merge it with that of a seed that starts later.
 func TestNativeMembersFindLateSeed(t *testing.T) {
 	simulate(t, 2, func(s *gossiptest.Sim) {
-		c := newCluster(s, "nnbb", func(m *member) { m.seeds = []string{address(m.index / 2 * 2), address(2)} })
+		c := newCluster(s, "nnbb", func(m *member) { m.seeds = []string{address(m.index / 2 * 2), address(2), address(3)} })
 		c.Partition(0, 1)
 		s.RunFor(20 * time.Second)
 		c.Heal()

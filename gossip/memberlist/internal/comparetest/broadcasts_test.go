@@ -26,7 +26,7 @@ func compareDeliveries(t *testing.T, n int, tol tolerance, scenario func(*world)
 
 // TCP fails while UDP works.
 func TestFaultsOfTCP(t *testing.T) {
-	for _, tt := range []struct {
+	for _, tt := range sample([]struct {
 		name   string
 		fault  func(w *world, all []*proc)
 		length time.Duration
@@ -35,7 +35,7 @@ func TestFaultsOfTCP(t *testing.T) {
 		{"firewall drops for most", func(w *world, all []*proc) { w.blockTCP(drop, ips(all[1:4])...) }, 15 * time.Second},
 		{"sidecar restarts", func(w *world, all []*proc) { w.blockTCP(reject, all[3].ip) }, 5 * time.Second},
 		{"connections forgotten", func(w *world, _ []*proc) { w.forget("") }, 10 * time.Second},
-	} {
+	}) {
 		t.Run(tt.name, func(t *testing.T) {
 			compareDeliveries(t, 2, tolerance{stretch: forSingles.stretch, margin: 0.01}, func(w *world) delays {
 				all := w.cluster("a", 5)
@@ -84,17 +84,17 @@ func TestSlowReliableHandler(t *testing.T) {
 }
 
 func TestBurstIntoBoundedInbox(t *testing.T) {
-	for _, tt := range []struct {
+	for _, tt := range sample([]struct {
 		members, inbox int
 		work           time.Duration
 		relay          relay
 	}{
-		{2, 256, time.Millisecond, neverRelays},
-		{2, 64, 10 * time.Millisecond, neverRelays},
+		{5, 256, 2 * time.Millisecond, reencodes},
 		{5, 256, time.Millisecond, relaysNow},
 		{5, 32, 10 * time.Millisecond, relaysNow},
-		{5, 256, 2 * time.Millisecond, reencodes},
-	} {
+		{2, 64, 10 * time.Millisecond, neverRelays},
+		{2, 256, time.Millisecond, neverRelays},
+	}) {
 		t.Run(fmt.Sprintf("%+v", tt), func(t *testing.T) {
 			compareDeliveries(t, 1, forBursts, func(w *world) delays {
 				w.tune = func(p *proc) { p.inbox, p.workTime, p.relay = make(chan string, tt.inbox), tt.work, tt.relay }
@@ -110,7 +110,7 @@ func TestBurstIntoBoundedInbox(t *testing.T) {
 // Each of these transports ends streams that memberlist would have closed long before.
 func TestTransportsThatEndStreams(t *testing.T) {
 	const warning = "links do not last"
-	for _, tt := range []struct {
+	for _, tt := range sample([]struct {
 		name     string
 		lifetime func(dialTimeout time.Duration) time.Duration
 		canLast  bool
@@ -118,7 +118,7 @@ func TestTransportsThatEndStreams(t *testing.T) {
 		{"at the dial timeout", func(d time.Duration) time.Duration { return d }, true},
 		{"after 2s", func(time.Duration) time.Duration { return 2 * time.Second }, false},
 		{"after 30s", func(time.Duration) time.Duration { return 30 * time.Second }, false},
-	} {
+	}) {
 		t.Run(tt.name, func(t *testing.T) {
 			type result struct {
 				early, dials int64

@@ -3,6 +3,7 @@ package comparetest
 import (
 	"cmp"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,7 +14,7 @@ import (
 // no longer exchanges state with that address, so it never merges the clusters.
 func TestReusedAddress(t *testing.T) {
 	crash := func(_ *world, p, _ *proc) { p.crash(false) }
-	for _, tt := range []struct {
+	for _, tt := range sample([]struct {
 		name   string
 		exit   func(w *world, p, seed *proc)
 		victim int
@@ -34,7 +35,7 @@ func TestReusedAddress(t *testing.T) {
 			time.Sleep(time.Minute)
 			w.start(w.kind, p.name, "", seed)
 		}},
-	} {
+	}) {
 		t.Run(tt.name, func(t *testing.T) {
 			p, b := both(t, 1, func(w *world) (hasMerged bool) {
 				if tt.isSame {
@@ -153,10 +154,10 @@ func TestAllowedCIDRsBehindASidecar(t *testing.T) {
 }
 
 func TestLeaveWithAShortTimeout(t *testing.T) {
-	for _, tt := range []struct {
+	for _, tt := range sample([]struct {
 		members int
 		timeout time.Duration
-	}{{4, 400 * time.Millisecond}, {2, 800 * time.Millisecond}, {2, time.Second}} {
+	}{{4, 400 * time.Millisecond}, {2, 800 * time.Millisecond}, {2, time.Second}}) {
 		t.Run(fmt.Sprintf("%+v", tt), func(t *testing.T) {
 			p, b := both(t, 12, func(w *world) bool {
 				all := w.cluster("a", tt.members)
@@ -196,6 +197,9 @@ func TestVetoedJoinerReadsNothing(t *testing.T) {
 						sent := chatter(all, []*proc{x}, time.Second, 30*time.Second)
 						if d := measure(sent); d.lost() < len(d) || all[0].lists(name) || x.node != nil && x.lists("a0") {
 							t.Errorf("the refused member has %v, and lists %v", d, x.members())
+						}
+						if log := all[0].logged() + x.logged(); strings.Contains(log, "is behind") || strings.Contains(log, "do not last") {
+							t.Errorf("the log blames the network:\n%s", log)
 						}
 						if !areLinked(all) {
 							t.Errorf("the legacy members are %q", all[0].legacy())
