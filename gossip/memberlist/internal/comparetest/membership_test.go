@@ -10,8 +10,8 @@ import (
 	ml "github.com/hashicorp/memberlist"
 )
 
-// Two clusters share a pod network, and a pod of the second gets an address that the first has used. By then, memberlist
-// no longer exchanges state with that address, so it never merges the clusters.
+// Two clusters share a pod network, and a pod of the second gets an address that the first has used. memberlist
+// merges them only if it exchanges state with that address before it has noticed the failure, so here it does that rarely.
 func TestReusedAddress(t *testing.T) {
 	crash := func(_ *world, p, _ *proc) { p.crash(false) }
 	for _, tt := range sample([]struct {
@@ -24,6 +24,7 @@ func TestReusedAddress(t *testing.T) {
 		isSame bool          // whether the clusters have the same label and key
 	}{
 		{name: "crash", exit: crash, victim: 3, heir: "b9"},
+		{name: "before the crash is noticed", exit: crash, victim: 3, heir: "b9", after: 2 * time.Second},
 		{name: "just after a crash", exit: crash, victim: 3, heir: "b9", after: 8 * time.Second},
 		{name: "seed crashes", exit: crash, victim: 0, heir: "b9"},
 		{name: "same name", exit: crash, victim: 3, heir: "a3"},
@@ -38,8 +39,10 @@ func TestReusedAddress(t *testing.T) {
 	}) {
 		t.Run(tt.name, func(t *testing.T) {
 			p, b := both(t, 1, func(w *world) (hasMerged bool) {
-				if tt.isSame {
-					w.tune = func(p *proc) { p.conf.Label, p.conf.SecretKey = "shop", secretKey }
+				w.tune = func(p *proc) {
+					if p.conf.PushPullInterval = 4 * time.Minute; tt.isSame {
+						p.conf.Label, p.conf.SecretKey = "shop", secretKey
+					}
 				}
 				as, bs := w.cluster("a", 4), w.cluster("b", 2)
 				if tt.stays != "" && w.kind == bridge {

@@ -18,9 +18,9 @@ import (
 //   - Members that Alive refuses read more than twice as many broadcasts, plus three per run.
 //   - It has a fault that memberlist does not have. The faults are in the type outcome.
 //
-// One run of each says little, because memberlist is random. So a plan on which the bridge looks worse is played until there
-// are ten runs of each, and the verdict is on all of them. A fault that memberlist never has counts even once. One that it
-// has by chance counts if the bridge has it in at least six more runs.
+// One run of each says little, because memberlist is random. So while the bridge looks worse on a plan, the plan is played
+// until there are 10 and then 40 runs of each, and the verdict is on all of them. A fault that memberlist never has counts
+// even once. One that it has by chance counts if the bridge has it more often, by at least half of the runs.
 func TestPlans(t *testing.T) {
 	n, first := 4, uint64(time.Now().UnixMilli())
 	if testing.Short() {
@@ -43,12 +43,14 @@ func TestPlans(t *testing.T) {
 			}()
 			p, b := both(t, 1, pl.play)
 			onPlain, onBridge = append(onPlain, p[0].single...), append(onBridge, b[0].single...)
-			if len(pl.compare(p, b)) == 0 {
-				return
+			for _, runs := range []int{10, 40} {
+				if len(pl.compare(p, b)) > 0 {
+					moreP, moreB := both(t, runs-len(p), pl.play)
+					p, b = append(p, moreP...), append(b, moreB...)
+				}
 			}
-			moreP, moreB := both(t, 9, pl.play)
-			repeated++
-			for _, why := range pl.compare(append(p, moreP...), append(b, moreB...)) {
+			repeated += min(len(p)-1, 1)
+			for _, why := range pl.compare(p, b) {
 				t.Error(why)
 			}
 		})
@@ -56,7 +58,7 @@ func TestPlans(t *testing.T) {
 			failed++
 		}
 	}
-	t.Logf("%d plans from seed %d, %d played ten times, %d worse; memberlist: %v; bridge: %v", n, first, repeated, failed, onPlain, onBridge)
+	t.Logf("%d plans from seed %d, %d played repeatedly, %d worse; memberlist: %v; bridge: %v", n, first, repeated, failed, onPlain, onBridge)
 }
 
 // A plan is a configuration and a sequence of steps.
@@ -122,7 +124,7 @@ func (pl plan) compare(onPlain, onBridge []outcome) (worse []string) {
 	}
 	for _, fault := range slices.Compact(slices.Sorted(slices.Values(b.chancy))) {
 		is := func(s string) bool { return s == fault }
-		if 10*(count(b.chancy, is)-count(p.chancy, is)) >= 6*len(onPlain) {
+		if 2*(count(b.chancy, is)-count(p.chancy, is)) >= len(onPlain) {
 			worse = append(worse, fmt.Sprintf("%s: in %d runs, and on memberlist in %d", fault, count(b.chancy, is), count(p.chancy, is)))
 		}
 	}
