@@ -3,7 +3,6 @@ package memberlist
 import (
 	"bytes"
 	"context"
-	"hash/maphash"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -42,12 +41,13 @@ type broadcaster struct {
 	interval  time.Duration
 	promptEnd *time.Timer // fires promptWindow after the last delivery
 
-	inbox    *inbox
-	packets  recentPackets
-	repeats  *repeater
-	repairs  *repairer
-	outbox   outbox    // messages for Grapevine
-	leftover leftovers // messages for memberlist that are no longer in the application's queue
+	inbox      *inbox
+	packets    *recentPackets
+	duplicates duplicates
+	repeats    *repeater
+	repairs    *repairer
+	outbox     outbox    // messages for Grapevine
+	leftover   leftovers // messages for memberlist that are no longer in the application's queue
 
 	limit      atomic.Int64              // the capacity of memberlist's packets, in bytes
 	refusedAt  atomic.Pointer[time.Time] // when Grapevine last refused a message
@@ -67,7 +67,7 @@ func newBroadcaster(b *bridge) *broadcaster {
 	c := &broadcaster{
 		Delegate: b.conf.Delegate, conf: &b.conf, node: b.node, roster: b.roster, log: b.log, interval: gossipInterval(&b.conf),
 		inbox: newInbox(b.conf.Delegate), promptEnd: time.NewTimer(promptWindow),
-		packets: recentPackets{seed: maphash.MakeSeed(), hashes: counts[uint64]{period: relayWindow}},
+		packets: newRecentPackets(),
 	}
 	c.relays, c.repeats, c.repairs = newRelays(c.interval), newRepeater(c.interval), newRepairer(b, c.gossipRepair)
 	c.limit.Store(int64(packetLimit(c.conf)))
@@ -146,9 +146,20 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 	if !r.grapevine || c.outbox.pending.isFull() {
 		return packet
 	}
+	// Only native members need an event for a relayed copy that is spreading by gossip, and every bridge would publish one.
+	// If the application has never relayed a message unchanged, whatever follows a delivery may be a changed copy.
+	hasNative := c.roster.census().native > 0
+	mayBeChanged := r.gossip && c.relays.tally.relayed == 0 && c.inbox.hasDeliveredSince(now.Add(-2*c.interval))
 	for _, data := range slices.Backward(packet) {
-		if c.relays.shouldPublish(data, r.gossip, now) && c.fitsEvent(data) {
-			c.outbox.add(message{data: bytes.Clone(data)})
+		isNew, isCopy := c.relays.shouldPublish(data, r.gossip, now), c.packets.isRelayed(data)
+		switch {
+		case !isNew:
+		case hasNative || !isCopy && !mayBeChanged:
+			if c.fitsEvent(data) {
+				c.outbox.add(message{data: bytes.Clone(data)})
+			}
+		default:
+			c.relays.withhold(data)
 		}
 	}
 	switch {
@@ -266,11 +277,11 @@ func (c *broadcaster) drainQueue(r route) drainState {
 
 // send sends a message that a drain has taken from the application. The caller holds c.polling.
 func (c *broadcaster) send(m message, r route, now time.Time) {
-	isOfBurst, isOfPacket := c.repeats.noteQueued(m.data), c.packets.take(m.data)
+	isOfBurst, isOfPacket := c.repeats.noteQueued(m.data), c.packets.isRelayed(m.data)
 	shouldPublish := r.grapevine && c.relays.shouldPublish(m.data, r.gossip, now)
 	switch {
 	case r.gossip:
-	case r.grapevine && !c.fitsEvent(m.data):
+	case r.grapevine && !c.fitsEvent(m.data), c.relays.isWithheld(m.data): // gossip has to finish what it has begun
 		r.gossip = true
 	case shouldPublish && (isOfPacket || isOfBurst):
 		// This is probably a relayed copy. If it has come in a packet, Grapevine may not reach the others either. If it is

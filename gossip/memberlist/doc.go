@@ -25,9 +25,10 @@
 //
 // # Broadcasts
 //
-// While there is a legacy member, memberlist gossips the application's broadcasts, and Grapevine carries a copy.
-// Otherwise the bridge empties the application's queue every GossipInterval, and Grapevine delivers each message to each
-// member, usually once. A message that the application queues again because it has received it is not sent again.
+// While there is a legacy member, memberlist gossips the application's broadcasts, and Grapevine carries a copy of
+// those that do not seem to be relayed. Otherwise the bridge empties the application's queue every GossipInterval, and
+// Grapevine delivers each message to each member, usually once. A message that the application queues again because it has
+// received it is not sent again.
 //
 // Each bridge confirms what it receives to one other bridge, in a packet. If the confirmation is late, that bridge sends the
 // message through memberlist, so broadcasts keep arriving while streams fail.
@@ -43,6 +44,7 @@
 //   - More than 16 different broadcasts in one GossipInterval are a burst. Its messages are delivered again in their order,
 //     three times or for as long as that makes the application relay more of them. Those that have arrived in the meantime
 //     then follow once more. Relayed messages are not repeated.
+//   - A broadcast whose bytes have already arrived by gossip is delivered with low priority, because it is probably a duplicate.
 //   - A message is not sent if the application queues it during the NotifyMsg of the same bytes. The same holds for the
 //     following second if the application has repeatedly queued such copies within 20 ms.
 //   - A broadcast that exceeds UDPBufferSize is not sent, as in memberlist, but is logged once no legacy member remains. One

@@ -23,8 +23,9 @@ const (
 // memberlist delivers all packets on one goroutine, and applications rely on that, so packets and broadcasts take turns.
 // It delivers each stream on a goroutine of its own, so reliable messages neither wait for a turn nor hold one.
 type inbox struct {
-	app  Delegate
-	turn chan struct{} // holds a value during a delivery
+	app         Delegate
+	turn        chan struct{} // holds a value during a delivery
+	deliveredAt atomic.Pointer[time.Time]
 
 	broadcasts, direct queue
 	added, taken       chan struct{} // signal changes of broadcasts
@@ -110,6 +111,14 @@ func (in *inbox) deliver(data []byte) {
 	in.turn <- struct{}{}
 	defer func() { <-in.turn }()
 	in.app.NotifyMsg(data)
+	now := time.Now()
+	in.deliveredAt.Store(&now)
+}
+
+// hasDeliveredSince reports whether a call of deliver has ended after t.
+func (in *inbox) hasDeliveredSince(t time.Time) bool {
+	at := in.deliveredAt.Load()
+	return at != nil && at.After(t)
 }
 
 // isReadingStream reports whether memberlist has called the caller's method for a stream. Its Delegate interface does not

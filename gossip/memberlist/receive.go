@@ -2,9 +2,11 @@ package memberlist
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"hash/maphash"
+	"math"
 	"sync"
 	"time"
 
@@ -48,11 +50,15 @@ func (c *broadcaster) subscribe(ctx context.Context, s *session) {
 func (c *broadcaster) deliverAll(ctx context.Context) {
 	for ctx.Err() == nil {
 		m, ok := c.inbox.takeBroadcast()
+		if ok && c.packets.hasArrived(m.data) && !c.duplicates.isFull() {
+			c.duplicates.push(m)
+			continue
+		}
 		var wait time.Duration
 		if ok {
 			m.data = c.repeats.note(m, time.Now())
 		} else {
-			m, ok, wait = c.repeats.take(time.Now(), fanout(c.conf, c.roster.census().members)*int(c.limit.Load()))
+			m, ok, wait = c.takeAgain(time.Now())
 		}
 		if ok {
 			c.deliverBroadcast(m)
@@ -68,6 +74,16 @@ func (c *broadcaster) deliverAll(ctx context.Context) {
 		case <-ctx.Done():
 		}
 	}
+}
+
+// takeAgain returns the next duplicate or repetition. If none is due, wait is the time until one may be, or 0 if there is none.
+func (c *broadcaster) takeAgain(now time.Time) (m message, ok bool, wait time.Duration) {
+	m, ok, first := c.duplicates.take(now, c.interval)
+	if ok {
+		return m, true, 0
+	}
+	m, ok, second := c.repeats.take(now, fanout(c.conf, c.roster.census().members)*int(c.limit.Load()))
+	return m, ok, cmp.Or(min(first, second), first, second)
 }
 
 // deliverBroadcast drains the queue before and after a delivery, to learn what the application queues in response.
@@ -90,23 +106,58 @@ func (c *broadcaster) deliverBroadcast(m message) {
 	c.checkRelays(time.Now())
 }
 
-// recentPackets remembers the messages that have recently arrived in memberlist's packets. It is safe for concurrent use.
+// duplicates holds the broadcasts whose bytes have already arrived in a packet. When links return after an outage, Grapevine
+// brings up to a minute of those, which would fill the application's inbox and delay new messages. They are delivered
+// slowly instead of being dropped, because the same bytes may have been sent again for a new reason.
+type duplicates struct {
+	queue
+	due time.Time // belongs to the goroutine that calls take
+}
+
+// take returns the next message if it is due. Otherwise wait is the time until it is, or 0 if there is none.
+func (d *duplicates) take(now time.Time, interval time.Duration) (m message, ok bool, wait time.Duration) {
+	backlog := d.size()
+	if backlog > 0 && now.Before(d.due) {
+		return m, false, d.due.Sub(now)
+	}
+	if m, ok = d.pop(math.MaxInt); ok { // a long backlog goes faster, at a rate that would clear it in half a minute
+		d.due = now.Add(min(interval/4, eventRetention/2*time.Duration(m.size())/time.Duration(backlog)))
+	}
+	return m, ok, 0
+}
+
+// recentPackets remembers the messages that have arrived in memberlist's packets. It is safe for concurrent use.
 type recentPackets struct {
 	seed maphash.Seed
 
-	mu     sync.Mutex // guards hashes
-	hashes counts[uint64]
+	mu               sync.Mutex     // guards the fields below
+	unrelayed, older counts[uint64] // for at least relayWindow and eventRetention
+}
+
+func newRecentPackets() *recentPackets {
+	return &recentPackets{
+		seed: maphash.MakeSeed(), unrelayed: counts[uint64]{period: relayWindow}, older: counts[uint64]{period: eventRetention},
+	}
 }
 
 func (p *recentPackets) add(data []byte) {
+	hash := maphash.Bytes(p.seed, data)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.hashes.add(maphash.Bytes(p.seed, data))
+	p.unrelayed.add(hash)
+	p.older.add(hash)
 }
 
-// take reports whether data has arrived, and forgets one arrival.
-func (p *recentPackets) take(data []byte) bool {
+// hasArrived reports whether data has arrived so recently that Grapevine may still bring a copy.
+func (p *recentPackets) hasArrived(data []byte) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.hashes.take(maphash.Bytes(p.seed, data))
+	return p.older.has(maphash.Bytes(p.seed, data))
+}
+
+// isRelayed reports whether data, which the application has queued, has just arrived. It forgets one such arrival.
+func (p *recentPackets) isRelayed(data []byte) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.unrelayed.take(maphash.Bytes(p.seed, data))
 }

@@ -37,6 +37,7 @@ type relays struct {
 	waveLength time.Duration
 
 	queued     map[uint64]int      // how often the queue has returned each message since it was last empty
+	withheld   map[uint64]bool     // those of them that only gossip carries
 	recent     map[uint64]delivery // the messages that Grapevine has carried recently
 	delivering uint64              // the hash of the message that NotifyMsg is handling, or 0
 	emptyAt    time.Time           // when the queue was last empty
@@ -71,7 +72,7 @@ type wave struct {
 func newRelays(gossipInterval time.Duration) *relays {
 	return &relays{
 		seed: maphash.MakeSeed(), waveLength: 3 * gossipInterval,
-		queued: make(map[uint64]int), recent: make(map[uint64]delivery),
+		queued: make(map[uint64]int), withheld: make(map[uint64]bool), recent: make(map[uint64]delivery),
 	}
 }
 
@@ -133,6 +134,7 @@ func (r *relays) shouldPublish(data []byte, isGossiped bool, now time.Time) bool
 	hash := maphash.Bytes(r.seed, data)
 	if len(r.queued) >= maxTracked {
 		clear(r.queued)
+		clear(r.withheld)
 	}
 	if r.queued[hash]++; r.queued[hash]%maxRepeats != 1 {
 		return false // a retransmission
@@ -156,6 +158,13 @@ func (r *relays) shouldPublish(data []byte, isGossiped bool, now time.Time) bool
 	return !isTrusted
 }
 
+// withhold records that data has not been published, although shouldPublish has returned true.
+func (r *relays) withhold(data []byte) { r.withheld[maphash.Bytes(r.seed, data)] = true }
+
+func (r *relays) isWithheld(data []byte) bool {
+	return len(r.withheld) > 0 && r.withheld[maphash.Bytes(r.seed, data)]
+}
+
 func (r *relays) remember(hash uint64, d delivery) {
 	if len(r.recent) >= maxTracked {
 		clear(r.recent)
@@ -167,7 +176,7 @@ func (r *relays) remember(hash uint64, d delivery) {
 func (r *relays) queueEmptied(now time.Time) {
 	r.emptyAt = now
 	if len(r.queued) > 0 {
-		r.queued = make(map[uint64]int)
+		r.queued, r.withheld = make(map[uint64]int), make(map[uint64]bool)
 	}
 }
 

@@ -22,6 +22,9 @@ const (
 
 	// maxRepairs limits the packets of repairs per gossip interval, so that they fit the receiver's buffers.
 	maxRepairs = 64
+
+	// catchUpTime is how long a node normally needs to get the broadcasts that it has missed, once its links return.
+	catchUpTime = time.Second
 )
 
 // A ring has the neighbors of the local member among the bridges that send receipts, in the order of their names. Both are
@@ -122,6 +125,10 @@ func (r *repairer) forward(data []byte) { r.add(0, data, true) }
 func (r *repairer) add(from gossip.NodeID, data []byte, isHeard bool) {
 	next := r.b.roster.neighbors().successor
 	if next.listed == nil || next.peer.NodeID == from {
+		return
+	}
+	// When links return, the node catches up on broadcasts that the successor has confirmed to another predecessor.
+	if !isHeard && from != r.b.node().GetNodeID() && next.peer.isAlive() && time.Since(next.peer.Since) < catchUpTime {
 		return
 	}
 	m := repair{message: message{data: data}, to: next.listed, receipt: uint32(next.peer.token.digest(data)), due: time.Now(), isHeard: isHeard}

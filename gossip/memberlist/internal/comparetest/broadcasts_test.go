@@ -52,6 +52,22 @@ func TestFaultsOfTCP(t *testing.T) {
 	}
 }
 
+// What Grapevine catches up on when TCP returns must not fill the inbox ahead of new broadcasts.
+func TestLinksReturn(t *testing.T) {
+	for _, relay := range sample([]relay{reencodes, relaysNow}) {
+		compareDeliveries(t, 3, tolerance{stretch: forSingles.stretch, margin: 0.05}, func(w *world) delays {
+			w.tune = func(p *proc) { p.inbox, p.workTime, p.relay = make(chan string, 256), 10*time.Millisecond, relay }
+			all := w.cluster("a", 6)
+			w.blockTCP(reject, ips(all[:2])...)
+			chatter(all, all, 250*time.Millisecond, 20*time.Second)
+			w.setRule(nil)
+			sent := chatter(all, all, 250*time.Millisecond, 10*time.Second)
+			time.Sleep(20 * time.Second)
+			return measure(sent)
+		})
+	}
+}
+
 // Without relays, a member depends on the sender's own transmissions.
 func TestBurstWithBlockedTCP(t *testing.T) {
 	compareDeliveries(t, 3, forBursts, func(w *world) delays {

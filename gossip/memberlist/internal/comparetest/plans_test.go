@@ -248,6 +248,10 @@ var steps = map[string]func(g *game, up []*proc){
 		g.reuse(up[0])
 	},
 	"early reuse": func(g *game, up []*proc) {
+		for _, p := range up[1:] { // only the bridge has healed earlier partitions, and a split cluster has fewer ways to merge
+			p.join(up[0])
+		}
+		time.Sleep(5 * time.Second)
 		up[0].crash(g.rng.IntN(2) == 0)
 		time.Sleep(g.seconds(20))
 		g.mayMerge = true
