@@ -139,9 +139,10 @@ func (g *gate) checkFamiliar(l *link, peer greeting) error {
 		return errStranger
 	}
 	desc := g.descriptorOf(peer.run)
-	if e := g.b.roster.entry(peer.name); e.isShownAt(peer.address) || e.isShownAt(desc.GetAddress().GetAddress()) {
+	switch e := g.b.roster.entry(peer.name); {
+	case e.isShownAt(peer.address) || e.isShownAt(desc.GetAddress().GetAddress()):
 		return nil
-	} else if desc == nil {
+	case desc == nil: // it has just left
 		return errStranger
 	}
 	return g.b.roster.check(desc, l.Peer().Addr.String())

@@ -286,7 +286,8 @@ func (c *broadcaster) send(m message, r route, now time.Time) {
 	case shouldPublish && (isOfPacket || isOfBurst):
 		// This is probably a relayed copy. If it has come in a packet, Grapevine may not reach the others either. If it is
 		// from a burst, the application has relayed it late, and every member would publish it.
-		if r.gossip, shouldPublish = true, c.roster.census().native > 0; isOfPacket {
+		r.gossip, shouldPublish = true, c.roster.census().native > 0
+		if isOfPacket {
 			c.repairs.forward(m.data)
 		}
 	}

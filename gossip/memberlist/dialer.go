@@ -155,7 +155,8 @@ func (d *dialer) noteBreak(peer run, age, oldest time.Duration, cause error) (su
 	pause := d.pause
 	d.resumesAt = time.Now().Add(pause)
 	d.mu.Unlock()
-	d.b.log.warn("links do not last on this Transport, so this member runs only memberlist for %v; one has ended after %v: %v", pause, age, cause)
+	d.b.log.warn("links do not last on this Transport, so this member runs only memberlist for %v; one has ended after %v: %v",
+		pause, age, cause)
 	return true
 }
 

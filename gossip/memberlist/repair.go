@@ -131,7 +131,8 @@ func (r *repairer) add(from gossip.NodeID, data []byte, isHeard bool) {
 	if !isHeard && from != r.b.node().GetNodeID() && next.peer.isAlive() && time.Since(next.peer.Since) < catchUpTime {
 		return
 	}
-	m := repair{message: message{data: data}, to: next.listed, receipt: uint32(next.peer.token.digest(data)), due: time.Now(), isHeard: isHeard}
+	receipt := uint32(next.peer.token.digest(data))
+	m := repair{message: message{data: data}, to: next.listed, receipt: receipt, due: time.Now(), isHeard: isHeard}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.bytes >= maxBacklog {

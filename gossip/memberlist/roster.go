@@ -257,6 +257,9 @@ func (r *roster) setListed(n *Node, isListed bool, forward func(EventDelegate, *
 	} else if r.conf.Events != nil {
 		forward(r.conf.Events, n)
 	}
+	if e.peer.isNative() && e.shown() == nil { // a refusal had no effect while memberlist listed the member's previous run
+		r.updatePeer(n.Name, e.peer.Member)
+	}
 }
 
 // localPeer returns the peer of the local member, which memberlist lists as self.

@@ -175,6 +175,25 @@ func TestLeaveWithAShortTimeout(t *testing.T) {
 	}
 }
 
+// A bridge crashes, and comes back as a native member with metadata that Alive refuses.
+func TestVetoedSuccessorIsCutOff(t *testing.T) {
+	play(t, bridge, func(w *world) bool {
+		w.tune = func(p *proc) {
+			if p.conf.Alive = (veto{}); p.kind == native {
+				p.meta = "x"
+			}
+		}
+		all := w.cluster("a", 4)
+		all[3].crash(false)
+		x := w.start(native, "a3", all[3].ip, all[0])
+		time.Sleep(time.Minute)
+		if d := measure(chatter(all[:3], []*proc{x}, time.Second, 10*time.Second)); d.lost() < len(d) {
+			t.Errorf("the refused member has %v", d)
+		}
+		return true
+	})
+}
+
 func TestVetoedJoinerReadsNothing(t *testing.T) {
 	for _, k := range []kind{bridge, native} {
 		for _, by := range []string{"name", "metadata"} {

@@ -85,7 +85,8 @@ func drawPlan(seed uint64) plan {
 		seed: seed, members: pick(rng, 2, 3, 4, 5, 5, 6, 8, 12), profile: pick(rng, "LAN", "LAN", "LAN", "local", "WAN"),
 		hasLabel: rng.IntN(3) == 0, hasKey: rng.IntN(3) == 0, hasSidecar: rng.IntN(4) == 0, timeoutEndsStreams: rng.IntN(5) == 0,
 		relay: pick(rng, relaysNow, relaysNow, relaysLater, reencodes, neverRelays),
-		inbox: pick(rng, 0, 0, 32, 256), workTime: pick[time.Duration](rng, 1, 3, 10) * time.Millisecond, directTime: pick[time.Duration](rng, 0, 300, 2000) * time.Millisecond,
+		inbox: pick(rng, 0, 0, 32, 256), workTime: pick[time.Duration](rng, 1, 3, 10) * time.Millisecond,
+		directTime: pick[time.Duration](rng, 0, 300, 2000) * time.Millisecond,
 	}
 	names := slices.Sorted(maps.Keys(steps))
 	for range 6 {
@@ -103,12 +104,15 @@ type outcome struct {
 	certain, chancy []string
 }
 
+func distinct(all []string) []string { return slices.Compact(slices.Sorted(slices.Values(all))) }
+
+// compare returns the ways in which the bridge is materially worse.
 func (pl plan) compare(onPlain, onBridge []outcome) (worse []string) {
 	sum := func(all []outcome) (s outcome) {
 		for _, o := range all {
 			s.leaks += o.leaks
 			s.single, s.bursts = append(s.single, o.single...), append(s.bursts, o.bursts...)
-			s.certain, s.chancy = append(s.certain, o.certain...), append(s.chancy, slices.Compact(slices.Sorted(slices.Values(o.chancy)))...)
+			s.certain, s.chancy = append(s.certain, o.certain...), append(s.chancy, distinct(o.chancy)...)
 		}
 		return s
 	}
@@ -117,12 +121,12 @@ func (pl plan) compare(onPlain, onBridge []outcome) (worse []string) {
 	if b.leaks > 2*p.leaks+3*len(onPlain) {
 		worse = append(worse, fmt.Sprintf("refused members have read %d broadcasts, and on memberlist %d", b.leaks, p.leaks))
 	}
-	for _, fault := range slices.Compact(slices.Sorted(slices.Values(b.certain))) {
+	for _, fault := range distinct(b.certain) {
 		if !slices.Contains(p.certain, fault) {
 			worse = append(worse, fault)
 		}
 	}
-	for _, fault := range slices.Compact(slices.Sorted(slices.Values(b.chancy))) {
+	for _, fault := range distinct(b.chancy) {
 		is := func(s string) bool { return s == fault }
 		if 2*(count(b.chancy, is)-count(p.chancy, is)) >= len(onPlain) {
 			worse = append(worse, fmt.Sprintf("%s: in %d runs, and on memberlist in %d", fault, count(b.chancy, is), count(p.chancy, is)))
