@@ -74,7 +74,7 @@ type joinWatcher struct {
 }
 
 // mayHaveDialed reports whether the call of Join may have caused a dial. memberlist names the member in all of its own dials,
-// which may reach a stranger at the address of a failed member. Join names it only for a host of the form "name/address".
+// which may reach another process at the address of a failed member. Join names it only for a host of the form "name/address".
 func (w *joinWatcher) mayHaveDialed(to Address) bool {
 	return to.Name == "" || slices.ContainsFunc(w.hosts, func(host string) bool { return strings.HasPrefix(host, to.Name+"/") })
 }

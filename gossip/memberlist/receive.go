@@ -76,7 +76,7 @@ func (c *broadcaster) deliverAll(ctx context.Context) {
 	}
 }
 
-// takeAgain returns the next duplicate or repetition. If none is due, wait is the time until one may be, or 0 if there is none.
+// takeAgain returns the next duplicate or repetition. If none is due, wait is the time until one may be, or 0 if none is waiting.
 func (c *broadcaster) takeAgain(now time.Time) (m message, ok bool, wait time.Duration) {
 	m, ok, first := c.duplicates.take(now, c.interval)
 	if ok {
@@ -114,7 +114,7 @@ type duplicates struct {
 	due time.Time // belongs to the goroutine that calls take
 }
 
-// take returns the next message if it is due. Otherwise wait is the time until it is, or 0 if there is none.
+// take returns the next message if it is due. Otherwise wait is the time until it is, or 0 if none is waiting.
 func (d *duplicates) take(now time.Time, interval time.Duration) (m message, ok bool, wait time.Duration) {
 	backlog := d.size()
 	if backlog > 0 && now.Before(d.due) {
