@@ -55,6 +55,8 @@ type bridge struct {
 	self     *Node      // memberlist's own state, which UpdateNode modifies
 	updating int        // the calls of UpdateNode in progress
 
+	healAfter atomic.Pointer[time.Time] // see mayGossipToStranger
+
 	isExposed     atomic.Bool // whether the application has access to the Grapevine node
 	hasCalledJoin atomic.Bool
 	hasLeft       atomic.Bool

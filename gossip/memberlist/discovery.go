@@ -4,14 +4,16 @@ import (
 	"context"
 	"maps"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/grapevine-go/grapevine/transport"
 )
 
 const (
-	linkTimeout = 5 * time.Second // limits one attempt to link to a member, or to identify it
-	roundPause  = 20 * time.Millisecond
+	linkTimeout   = 5 * time.Second // limits one attempt to link to a member, or to identify it
+	surveyTimeout = time.Second     // limits the search for strangers before a partition is healed
+	roundPause    = 20 * time.Millisecond
 
 	// stagger is how long an attempt runs before another of its kind may start. One success makes most others
 	// unnecessary.
@@ -71,6 +73,8 @@ func (b *bridge) introduce(ctx context.Context) {
 			isAlone := i.kind == unlinked && counts.peers == 1 && b.hasCalledJoin.Load() || i.kind == unlisted && counts.listed == 1
 			switch {
 			case r.isRunning || running[i.kind] == maxAttempts[i.kind]:
+			case i.kind != unlinked && b.healingDelay() > 0:
+				next = min(next, b.healingDelay())
 			case now.Before(r.due) && !(isAlone && r.delay == minRetry):
 				next = min(next, r.due.Sub(now))
 			case running[i.kind] > 0 && now.Sub(startedAt[i.kind]) < stagger:
@@ -148,7 +152,9 @@ func (b *bridge) attempt(ctx context.Context, i introduction, p peer) {
 	ctx, cancel := context.WithTimeout(ctx, linkTimeout)
 	defer cancel()
 	if i.kind != unlinked {
-		b.rejoin(ctx, p)
+		if b.port.checkIdentity(ctx, p) == nil && !b.mayGossipToStranger(ctx) {
+			b.joinBridge(p)
+		}
 		return
 	}
 	b.dialer.permit(i.address, permit{until: time.Now().Add(linkTimeout)})
@@ -156,10 +162,39 @@ func (b *bridge) attempt(ctx context.Context, i introduction, p peer) {
 	_, _ = b.node().Gossip.Join(ctx, transport.MakeAddr("tcp", i.address))
 }
 
-// rejoin makes memberlist join a bridge, unless another process has taken its address. Such a process may belong to another
-// cluster, which a join would merge with this one. memberlist logs a failed join.
-func (b *bridge) rejoin(ctx context.Context, p peer) {
-	if b.port.checkIdentity(ctx, p) != nil || b.isEnding() {
+// mayGossipToStranger reports whether another process has the address of a bridge that has failed recently. A join that
+// heals a partition has to wait then. The members refute their failures, memberlist gossips that to failed members for
+// GossipToTheDeadTime, and a stranger that hears it merges its cluster with this one.
+func (b *bridge) mayGossipToStranger(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout) // the address of a dead host is silent
+	defer cancel()
+	var queries sync.WaitGroup
+	for _, p := range b.roster.failedBridges() {
+		// The two protocols notice a failure at different times.
+		if end := p.Since.Add(2 * b.conf.GossipToTheDeadTime); time.Now().Before(end) {
+			queries.Go(func() {
+				if b.port.checkIdentity(ctx, p) == errOtherProcess {
+					b.healAfter.Store(&end)
+				}
+			})
+		}
+	}
+	queries.Wait()
+	return b.healingDelay() > 0
+}
+
+// healingDelay returns how long joins still have to wait because of a stranger. It may be negative.
+func (b *bridge) healingDelay() time.Duration {
+	if end := b.healAfter.Load(); end != nil {
+		return time.Until(*end)
+	}
+	return 0
+}
+
+// joinBridge makes memberlist join a bridge. The caller must have checked its identity, because another process at its
+// address may belong to another cluster, which a join would merge with this one. memberlist logs a failed join.
+func (b *bridge) joinBridge(p peer) {
+	if b.isEnding() {
 		return
 	}
 	host := p.Address

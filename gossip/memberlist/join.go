@@ -50,8 +50,9 @@ func (b *bridge) joinNative(addr string) error {
 	b.roster.refresh()
 	// Applications expect to have the cluster's state when Join returns, and only another bridge can send it.
 	for _, e := range b.roster.snapshot() {
-		if e.listed == nil && e.peer.isBridge && e.peer.isAlive() && b.roster.census().listed == 1 && ctx.Err() == nil {
-			b.rejoin(ctx, e.peer)
+		if e.listed == nil && e.peer.isBridge && e.peer.isAlive() && b.roster.census().listed == 1 && ctx.Err() == nil &&
+			b.port.checkIdentity(ctx, e.peer) == nil {
+			b.joinBridge(e.peer)
 		}
 	}
 	if b.roster.entry(node.NodeName(seed.NodeID)).shown() == nil {

@@ -1,10 +1,11 @@
 package memberlist
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
-	"fmt"
+	"errors"
 	"io"
 	"net"
 
@@ -29,7 +30,10 @@ func (t token) digest(data []byte) uint64 {
 // identity matches, the bridge responds with identityQuery. It then closes the stream.
 const identityQuery = '?'
 
-// checkIdentity returns an error unless the process at the address of a peer is still that peer.
+var errOtherProcess = errors.New("another process has the address")
+
+// checkIdentity returns an error unless the process at the address of a peer is still that peer. The error is errOtherProcess
+// if a process has accepted the query and has not confirmed it.
 func (p *port) checkIdentity(ctx context.Context, of peer) error {
 	stream, err := p.dial(ctx, Address{Addr: of.Address, Name: of.Name}, p.conf.TCPTimeout)
 	if err != nil {
@@ -47,7 +51,7 @@ func (p *port) checkIdentity(ctx context.Context, of peer) error {
 	}
 	var response [1]byte
 	if _, err := io.ReadFull(c, response[:]); err != nil || response[0] != identityQuery {
-		return fmt.Errorf("the process at %s is not the bridge %q", of.Address, of.Name)
+		return cmp.Or(ctx.Err(), errOtherProcess)
 	}
 	return nil
 }

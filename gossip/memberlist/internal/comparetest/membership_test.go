@@ -11,7 +11,7 @@ import (
 )
 
 // Two clusters share a pod network, and a pod of the second gets an address that the first has used. memberlist
-// merges them only if it exchanges state with that address before it has noticed the failure, so here it does that rarely.
+// merges them only if it exchanges state with that address before it has noticed the failure, so the periodic exchange is off.
 func TestReusedAddress(t *testing.T) {
 	crash := func(_ *world, p, _ *proc) { p.crash(false) }
 	for _, tt := range sample([]struct {
@@ -40,7 +40,7 @@ func TestReusedAddress(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			p, b := both(t, 1, func(w *world) (hasMerged bool) {
 				w.tune = func(p *proc) {
-					if p.conf.PushPullInterval = 4 * time.Minute; tt.isSame {
+					if p.conf.PushPullInterval = 0; tt.isSame {
 						p.conf.Label, p.conf.SecretKey = "shop", secretKey
 					}
 				}
@@ -65,6 +65,26 @@ func TestReusedAddress(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The members of a healed partition refute their failures. memberlist would gossip that to a member that has just failed,
+// and so to the stranger at its address.
+func TestHealingAfterAnAddressWasReused(t *testing.T) {
+	play(t, bridge, func(w *world) bool {
+		w.tune = func(p *proc) { p.conf.PushPullInterval = 0 } // see TestReusedAddress
+		as, bs := w.cluster("a", 3), w.cluster("b", 1)
+		as[2].crash(false)
+		until(time.Minute, func() bool { return agree(as) })
+		heir := w.start(bridge, "b9", as[2].ip, bs[0])
+		w.partition(as[0].ip)
+		until(time.Minute, func() bool { return !as[0].lists("a1") && !as[1].lists("a0") })
+		time.Sleep(5 * time.Second) // the news of the failures has been sent
+		w.setRule(nil)
+		if until(2*time.Minute, func() bool { return agree(as) }) == never || heir.lists("a0") || heir.lists("a1") {
+			t.Errorf("the first cluster has the members %v, and the second %v", as[0].members(), heir.members())
+		}
+		return true
+	})
 }
 
 // While the application waits in Join for another host, memberlist probes a failed member, whose address a stranger has.
