@@ -108,6 +108,7 @@ type snapshot struct {
 	missingSeeds    []wire.Addr
 	hasPartialSeeds bool
 	awaited         []core.WithheldEntry // see core.Core.Awaited
+	isTooSmall      bool                 // see core.Core.IsTooSmall
 }
 
 func (s *snapshot) hasLink() bool {

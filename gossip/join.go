@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/backoff"
+	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
@@ -32,7 +33,7 @@ func (l *loop) newFinder() *seeds.Finder {
 	return seeds.New(seeds.Config{
 		Addr: toWire(l.addr), Interval: l.cfg.Interval, RoundTimeout: timers.Dial, CallTimeout: callTimeout,
 		Rest: timers.Resolve, Jobs: l.jobs, Log: l.log, Errors: &l.stats.resolverErrors,
-		Previous:   func(failing bool) []wire.Addr { return l.store.Peers.Previous(failing) },
+		Previous:   func(failing bool) ([]wire.Addr, core.Others, bool) { return l.store.Peers.Previous(failing) },
 		IsStranded: l.isolation.isLong, Requested: l.joinCalls.withServerName, Changed: l.publishStatus, Step: l.step,
 	}, l.cfg.Resolvers)
 }

@@ -21,14 +21,15 @@ import (
 // Unlike [Status.CaughtUp], the check does not pass merely because no other node has answered for some time, nor
 // while the node is missing entries that exceed its size limits. A node becomes ready by catching up from a ready
 // node. The first nodes of a cluster become ready once every seed is the address or host name that one of them
-// advertises, or after [Gossip.Bootstrap]. A node without resolvers has no cluster to join, and is ready
-// immediately.
+// advertises, or its address in the other IP family, or after [Gossip.Bootstrap]. If the resolvers list only the node
+// itself, it first waits up to a minute for the peers that its Store remembers, unless they had all left. A node without
+// resolvers has no cluster to join, and is ready immediately.
 //
 // A ready node stays ready until it drains or stops, even if it is later partitioned, full or behind. Those conditions
 // can affect all nodes together, and must not take them all out of service; see [Status] to monitor them.
 //
-// The error wraps [ErrNotReady], and says what the node is waiting for. It also wraps [ErrLimit] if the node has no
-// room for the cluster's entries, [ErrTooLarge] if some exceed its size limits, or [ErrStopped] if the node has left
+// The error wraps [ErrNotReady], and says what the node is waiting for. It also wraps [ErrLimit] if the cluster's
+// entries exceed the node's limits, [ErrTooLarge] if some exceed its size limits, or [ErrStopped] if the node has left
 // or stopped.
 func (g *Gossip) CheckReady() error {
 	var why error
@@ -60,9 +61,9 @@ func (g *Gossip) whyNotReady() error {
 		return fmt.Errorf("it cannot write to its Store: %v", s.storeError)
 	case s.incarnation == 0:
 		return errors.New("it is starting")
-	case status.Incomplete:
+	case status.Incomplete || s.isTooSmall:
 		setting, limit := LimitBytes, limits.Bytes
-		if status.Infos >= limits.Infos {
+		if status.Infos >= limits.Infos && !s.isTooSmall {
 			setting, limit = "Limits.Infos", int64(limits.Infos)
 		}
 		return fmt.Errorf("%w: it cannot hold all of the cluster's entries; raise %s (%d), or delete entries",
@@ -75,6 +76,9 @@ func (g *Gossip) whyNotReady() error {
 		return fmt.Errorf("link to %v refused: %w", s.attempts[refused].Addr, s.attempts[refused].Err)
 	case !s.hasLink() && g.cfg.Clock.Now().Sub(s.started) < joinPatience:
 		return errors.New("it is starting") // do not suggest a bootstrap while the first dials are in progress
+	case !s.hasLink() && !s.hasOthers && len(s.missingSeeds) > 0:
+		return fmt.Errorf("its seeds list no other node, so it is asking the peers of its previous run for up to a minute (%s)",
+			summarize(s.missingSeeds, func(a wire.Addr) string { return a.Address }))
 	case !s.hasLink() && len(s.attempts) > 0:
 		return fmt.Errorf("no seed has answered (%s); %s", summarize(s.attempts, Attempt.String), ifNew)
 	case !s.hasLink() && len(s.missingSeeds) == 0:
@@ -151,9 +155,12 @@ func (g *Gossip) WaitReady(ctx context.Context) error {
 // Bootstrap declares that the cluster is new, so that this node becomes ready although some of its seeds do not
 // answer. The other nodes then become ready by joining it. If the node does reach a ready node, it catches up as usual.
 //
-// Call Bootstrap on one node, as an explicit step by an operator: when the cluster is created, or after all of its
-// nodes were lost. Do not call it at every start or after a timeout. A replacement for that node would then pass
-// [Gossip.CheckReady] alone and empty whenever its network is late, and a rolling update would lose all data.
+// If the nodes hold data that cannot be rebuilt, call Bootstrap on one node, as an explicit step by an operator: when the
+// cluster is created, or after all of its nodes were down. A node that calls it at every start or after a timeout passes
+// [Gossip.CheckReady] alone and empty whenever its network is late, so a rolling update could lose all data.
+//
+// If the nodes can rebuild their data, as with presence, caches and rate limits, call it on every node at every start.
+// A node then waits at most a few seconds for its seeds, so no outage or broken node needs an operator.
 //
 // Bootstrap may be called before Run, never blocks, and has no effect on later runs. The error wraps [ErrStopped] if
 // the node has stopped, or [ErrLimit] if the command queue is full.
@@ -169,7 +176,8 @@ func (j *joining) checkReady() {
 	if j.isReady {
 		return
 	}
-	if j.state.caughtUp && j.core.Ready() && !j.core.LacksRoom() && !j.core.AwaitsWithheld() && j.endWarmUp() {
+	isTooSmall := j.state.caughtUp && j.core.IsTooSmall()
+	if j.state.caughtUp && j.core.Ready() && !j.core.LacksRoom() && !isTooSmall && !j.core.AwaitsWithheld() && j.endWarmUp() {
 		j.isReady = true
 		close(j.ready)
 		j.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "node is ready"})
@@ -177,8 +185,9 @@ func (j *joining) checkReady() {
 	}
 	missing, isPartial := j.core.MissingSeeds()
 	awaited := j.core.Awaited()
-	if !slices.Equal(missing, j.state.missingSeeds) || isPartial != j.state.hasPartialSeeds || !slices.Equal(awaited, j.state.awaited) {
-		j.state.missingSeeds, j.state.hasPartialSeeds, j.state.awaited = missing, isPartial, awaited
-		j.state.publish()
+	if s := j.state; !slices.Equal(missing, s.missingSeeds) || isPartial != s.hasPartialSeeds ||
+		!slices.Equal(awaited, s.awaited) || isTooSmall != s.isTooSmall {
+		s.missingSeeds, s.hasPartialSeeds, s.awaited, s.isTooSmall = missing, isPartial, awaited, isTooSmall
+		s.publish()
 	}
 }

@@ -27,7 +27,7 @@ func (l *loop) newStore(timers core.Timers) *persist.State {
 		Cluster:  func() string { return l.state.cluster },
 		IsOwnBan: g.barsSelf, IsWaiting: l.calls.isWaiting, Stored: l.calls.succeed,
 		ErrChanged: l.publishStatus, Persisted: l.persisted, Attempted: l.links.releaseHeld,
-		SeedsChanged: l.resolvers.Resend,
+		SeedsChanged: l.resolvers.Resend, Step: l.step,
 	})
 }
 

@@ -41,7 +41,8 @@ func (g *Gossip) Sync(ctx context.Context) error {
 // If there is no peer to catch up from, the node counts as caught up as follows:
 //
 //   - A node without resolvers is caught up as soon as it starts.
-//   - A node whose resolvers list no other nodes is caught up as soon as they respond.
+//   - A node whose resolvers list no other nodes is caught up as soon as they respond. If its Store has the peers of
+//     an earlier run, it first dials those, for up to five seconds.
 //   - If no node in the cluster has caught up, as when a cluster first starts, it takes one to five seconds. A node
 //     that can reach only itself takes five.
 //   - A node that cannot reach any of the other nodes that its resolvers list is caught up after one minute if its

@@ -36,6 +36,8 @@ const (
 	// the handshake as usual, but leaves it to the driver to follow a redirect or to try again.
 	InProbe // ask which node is at the address
 	InJoin  // link to the node at the address
+
+	InRemembered // Addrs are the peers of the previous run; see Core.FindsNoneReady
 )
 
 // Input is an event that the driver passes to [Core.Step].

@@ -130,6 +130,7 @@ type byteLimit struct {
 	lower    map[uint64]memberLimit // the members whose limit is below this node's, by node ID
 	lowest   memberLimit            // the lowest of those limits that applies; zero if no limit does
 	exceeded int64                  // the highest of those that does not apply because the entries exceed it, or 0
+	unlike   map[uint64]bool        // the members that are draining (false), or else have a higher limit (true)
 
 	unconfirmed int64
 	round       confirmation

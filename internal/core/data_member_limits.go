@@ -15,6 +15,9 @@ import (
 //     the cluster held before, and writers of earlier releases.
 //   - A writer ignores a limit that is exceeded when it learns of it. That covers the time until the member has
 //     received enough to notice, and members of earlier releases.
+//
+// Such a member may still hold everything in its margin, but the other members keep writing, so it will miss entries
+// soon. It must not become ready; see Core.IsTooSmall.
 
 // memberLimit is the limit that a member advertises.
 type memberLimit struct {
@@ -48,6 +51,37 @@ func (b *byteLimit) described(node uint64, m memberLimit, isJoining bool) {
 		return
 	}
 	b.findLowest()
+}
+
+// compare records how the limit in the descriptor d of another member compares with this node's. d is nil if the member
+// has left.
+func (b *byteLimit) compare(node uint64, d *gossippb.NodeDescriptor) {
+	if isHigher := d.GetMaxBytes() > uint64(b.cfg.Limits.Bytes); isHigher || d.GetDraining() {
+		if b.unlike == nil {
+			b.unlike = map[uint64]bool{}
+		}
+		b.unlike[node] = !d.GetDraining()
+	} else {
+		delete(b.unlike, node)
+	}
+}
+
+// IsTooSmall reports whether the entries exceed this node's Limits.Bytes, and all members that are in service have a
+// higher limit. If one of them has no higher limit, or has withdrawn it, the cluster is merely full, and this node is no
+// worse than that member. Draining members do not count, because they may be joining with the same low limit.
+func (c *Core) IsTooSmall() bool {
+	if limit := c.cfg.Limits.Bytes; limit == 0 || c.bulkBytesUnder(limit) <= limit {
+		return false
+	}
+	hasHigher := false
+	for m := range c.overlay.MembersAfter(c.node) {
+		isHigher, isUnlike := c.bytes.unlike[m.Node]
+		if !isUnlike && !m.IsLost {
+			return false
+		}
+		hasHigher = hasHigher || isHigher
+	}
+	return hasHigher
 }
 
 // changed updates the lowest limit if rec adds or removes a suspicion. A suspected member does not count, because

@@ -65,11 +65,13 @@ func (c *Core) memberChanged(rec, old *Record) {
 			c.dialOnly.remove(id)
 			c.gc.described(id, nil)
 			c.bytes.described(id, memberLimit{}, false)
+			c.bytes.compare(id, nil)
 		}
 		return
 	}
 	c.gc.described(d.NodeId, d)
 	c.bytes.described(d.NodeId, limitOf(rec, d), !c.catchUp.done)
+	c.bytes.compare(d.NodeId, d)
 	if d.NodeId != c.node && d.DialOnly {
 		c.overlay.Remove(d.NodeId) // the node may have had the other role before a restart
 		c.dialOnly.set(dialOnlyMemberOf(d, c.suspicions.suspected(rec)))

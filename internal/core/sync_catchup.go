@@ -180,7 +180,7 @@ func (u *catchUp) due() {
 	first := nearest == farBehind && !own.restoring && (late || now-u.began >= period && own.toSearching == farSearch)
 	switch {
 	case peers == 0:
-		u.done = late && u.knowsOnlyItself() || u.isSoleSurvivor() || u.isNew && u.isAlone()
+		u.done = (late || u.others == NoOthers && u.isAlone()) && u.knowsOnlyItself() || u.isSoleSurvivor() || u.isNew && u.isAlone()
 		u.isFirst = u.done
 	case nearest > 0 && hasReady:
 		u.joinFullCluster(holdsAll)
@@ -217,14 +217,15 @@ func (u *catchUp) isAlone() bool {
 	if !u.state.started() || u.overlay.HasPeers() {
 		return false
 	}
-	return u.now.Mono-u.began >= bootstrapTimeout || !u.overlay.HasResolvers() || u.others == NoOthers ||
-		u.others == AllOthers && u.overlay.AreSeedsUnreachable()
+	return u.now.Mono-u.began >= bootstrapTimeout || !u.overlay.HasResolvers() ||
+		(u.others == NoOthers || u.others == AllOthers) && u.overlay.AreSeedsUnreachable()
 }
 
 // knowsOnlyItself reports whether the resolvers lead to no node but this one. Such a node must not wait forever,
 // because the other nodes may not start, or not appear in DNS, until it is ready.
 func (u *catchUp) knowsOnlyItself() bool {
-	return u.others == NotYet || u.others == NoOthers || u.overlay.SeedsLeadToSelf()
+	return u.others == NotYet || u.others == NoOthers || u.overlay.SeedsLeadToSelf() ||
+		u.others == AllOthers && u.overlay.Size() == 1 && len(u.missingSeeds) == 0 // the only seed is its second address
 }
 
 // isSoleSurvivor reports whether a restarted node with persisted entries has had no contact with any peer for

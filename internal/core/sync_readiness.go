@@ -71,8 +71,9 @@ func (u *catchUp) bootstrap() {
 
 // checkSeeds updates catchUp.seedsFoundAt, and reports whether it is set.
 func (u *catchUp) checkSeeds() bool {
-	// If the resolvers list only this node, the seeds are the peers of its previous run, which may be gone.
-	if u.missingSeeds = nil; u.others != NoOthers {
+	// If the resolvers list only this node, the seeds are the peers of its previous run, which may be gone. They matter
+	// only while the driver reports the result as partial.
+	if u.missingSeeds = nil; u.others != NoOthers || !u.hasAllSeeds {
 		u.missingSeeds = u.overlay.MissingSeeds()
 	}
 	if !u.isNew && (!u.hasAllSeeds || len(u.missingSeeds) > 0) {
@@ -142,6 +143,13 @@ func (u *catchUp) reportReadiness() {
 // Ready reports whether the node has caught up without assuming that unreachable nodes hold nothing. Once true, it
 // stays true. It does not take into account the entries that the node could not store.
 func (c *Core) Ready() bool { return c.catchUp.isReady }
+
+// FindsNoneReady reports whether the node has heard from a peer, and knows of no ready node. Its seeds may then list only a
+// part of the cluster, so the driver should pass the peers of the previous run in InRemembered.
+func (c *Core) FindsNoneReady() bool {
+	isHeard := func(l *link) bool { return l.phase == linked && !l.IsLeaf && l.catchUp.heardAt != 0 }
+	return !c.catchUp.isReady && slices.ContainsFunc(c.links.all, isHeard) && c.catchUp.distances().toReady == farBehind
+}
 
 // MissingSeeds returns the seeds that were not the address of a live member at the last check of a node that is not
 // ready, and whether the list of seeds was partial. The slice is never modified.

@@ -45,6 +45,7 @@ type pod struct {
 	m    *machine
 	name string
 	host string // the host name that the pod advertises instead of its address, or ""
+	ipv6 string // a second address on which the pod listens, or ""
 	log  nodetest.Log
 
 	offlineUntil time.Time // until then, connections from and to the pod are refused
@@ -181,7 +182,7 @@ func (d *deployment) connect(ctx context.Context, from *pod, addr string) (net.C
 		addr = from.balancer().m.addr
 	}
 	for _, p := range d.running() {
-		if addr == p.host+":7946" {
+		if addr == p.host+":7946" || addr == p.ipv6 {
 			addr = p.m.addr
 		}
 	}

@@ -17,6 +17,7 @@
 //   - peers.go: the linked peers and their latencies
 //   - callers.go: request/response clients, which hold a connection slot without a link
 //   - join.go, seeds.go: joining the cluster, and probing seeds to find other partitions
+//   - seeds_missing.go: which seeds may lead to unknown nodes
 //   - dials.go, answers.go: pending dials, their outcomes, and backoff
 //   - admission.go: admitting, redirecting or refusing an incoming link
 //   - eviction.go: the target degree, and which links may be closed
@@ -108,6 +109,7 @@ type Overlay struct {
 	resolveAt, joinAt, maintainAt int64
 
 	seeds     []wire.Addr // the resolvers' latest result, without this node's own address
+	ownHost   string      // the host name from which that result had this node's own address, or ""
 	lookUps   int         // number of resolver results since the last LookUpSoon; drives the backoff
 	resolving bool
 	noSeeds   bool // whether Resolved has already reported that there are no seeds

@@ -2,7 +2,6 @@ package overlay
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -32,44 +31,6 @@ func (o *Overlay) SeedsLeadToSelf() bool {
 func (o *Overlay) HasTriedSeeds() bool {
 	advertised := o.advertised()
 	return !slices.ContainsFunc(o.seeds, func(a wire.Addr) bool { return !advertised[a] && !o.isUnreachable(a, 1) })
-}
-
-// SetHosts records the host name, if any, that each of the resolved addresses stands for. hosts may be nil.
-func (o *Overlay) SetHosts(addrs []wire.Addr, hosts []string) {
-	for i, host := range hosts {
-		if host != "" {
-			o.historyOf(addrs[i]).host = host
-		}
-	}
-}
-
-// MissingSeeds returns the seeds that are neither the advertised address of a live member or a linked peer, nor
-// resolved from the host name that this node or a live member advertises. They include load balancers, behind which
-// there may be unknown nodes.
-func (o *Overlay) MissingSeeds() []wire.Addr {
-	advertised := o.advertised()
-	isMember := func(a wire.Addr) bool { return advertised[a] || o.isNamedMember(a) }
-	return slices.DeleteFunc(slices.Clone(o.seeds), isMember)
-}
-
-// isNamedMember reports whether seed was resolved from the host name that this node or a live member advertises.
-func (o *Overlay) isNamedMember(seed wire.Addr) bool {
-	h := o.history[seed]
-	if h == nil || h.host == "" {
-		return false
-	}
-	name, port := h.host+".", seed.Address[strings.LastIndexByte(seed.Address, ':')+1:]
-	isNamed := func(a wire.Addr) bool {
-		// The name in an SRV record is fully qualified, whereas a member may rely on a search domain.
-		host, hasPort := strings.CutSuffix(a.Address, ":"+port)
-		return hasPort && strings.HasPrefix(name, strings.TrimSuffix(host, ".")+".")
-	}
-	for m := range o.members.all() {
-		if !m.IsLost && isNamed(m.Addr) {
-			return true
-		}
-	}
-	return isNamed(o.cfg.Addr)
 }
 
 // AreSeedsUnreachable reports whether every seed has failed to respond to its last two dials.
@@ -211,6 +172,16 @@ func (o *Overlay) probeSeeds() {
 	}
 	probe(missing, deadSeedInterval*int64(max(len(missing), minDeadSeeds)))
 	probe(aliases, min(aliasInterval*int64(o.Size()), maxAliasInterval)*int64(len(aliases)))
+}
+
+// ProbeOnce probes those of addrs that are neither seeds nor the address of a peer, regardless of limits. A node of another
+// partition that responds is dialed, as for a seed.
+func (o *Overlay) ProbeOnce(addrs []wire.Addr) {
+	for _, a := range addrs {
+		if !o.stopped && a != o.cfg.Addr && !slices.Contains(o.seeds, a) && !o.isLinked(a) {
+			o.start(Dial{Addr: a, Reason: wire.Probe})
+		}
+	}
 }
 
 // isProbeDue reports whether the backoff since the last probe of a seed has elapsed. The backoff doubles with each

@@ -23,6 +23,7 @@ const peersKey = "gossip.peers"
 type peersValue struct {
 	Version int          `json:"version"` // always peersVersion
 	Peers   []storedPeer `json:"peers"`
+	Alone   bool         `json:"alone,omitempty"` // the node was the only member; release 5 and earlier ignore this
 }
 
 type storedPeer struct {
@@ -42,11 +43,7 @@ const (
 	// peersWriteInterval is the delay between one write of the peer addresses and the next.
 	peersWriteInterval = time.Minute
 
-	// peersReadDelay is how long the node waits for its resolvers to return another node before it falls back to
-	// the stored peers.
-	peersReadDelay = time.Second
-
-	// storedPeersWindow is how long the node keeps dialing the peers of its previous run if its resolvers work but
+	// storedPeersWindow is how long the node waits for the peers of its previous run if its resolvers work but
 	// return no other node. The node also keeps those peers as seeds for this long after its first link, because
 	// after a restart of the whole cluster that link may reach only some of the nodes.
 	storedPeersWindow = time.Minute
@@ -57,18 +54,27 @@ const (
 type Peers struct {
 	writer
 
-	linked  []wire.Addr // sorted addresses of the linked peers
-	writing []wire.Addr // addresses passed to the most recent write
-	leaving bool        // whether Leave was called; p.linked does not change after that
+	current peerSet     // the peers of the latest links
+	writing peerSet     // the value of the most recent write
+	leaving bool        // whether Leave was called; p.current does not change after that
 	members []wire.Addr // addresses of all members when Leave was called
 
-	linkedOnce bool        // whether this run has had a link
-	forgotten  bool        // whether p.lastRun was discarded, which happens storedPeersWindow after the first link
-	aloneSince int64       // monotonic time when the resolvers first returned no other node, or 0
-	readAt     int64       // monotonic time when the Store was read, or 0 if it has not been
-	lastRun    []wire.Addr // peer addresses loaded from the Store
-	offered    bool        // whether lastRun has been passed to the core
+	linkedOnce bool    // whether this run has had a link
+	forgotten  bool    // whether p.lastRun was discarded, which happens storedPeersWindow after the first link
+	readAt     int64   // monotonic time when the node began to read the Store, or 0
+	isRead     bool    // whether that read has ended
+	lastRun    peerSet // the value in the Store
+	offered    bool    // whether lastRun has been passed to the core
+	probed     bool    // whether p.probe has been called
 }
+
+// A peerSet is the decoded value of peersKey.
+type peerSet struct {
+	addrs []wire.Addr // sorted while the node runs
+	alone bool        // the node was ready, and all other members had left
+}
+
+func (s peerSet) equal(t peerSet) bool { return s.alone == t.alone && slices.Equal(s.addrs, t.addrs) }
 
 // LinksChanged schedules a write if the set of linked peers has changed.
 //
@@ -90,12 +96,32 @@ func (p *Peers) LinksChanged(links []core.LinkInfo) {
 	}
 	slices.SortFunc(linked, wire.Addr.Compare)
 	linked = slices.Compact(linked)
-	p.linked = linked[:min(len(linked), maxStoredPeers)]
+	p.current.addrs = linked[:min(len(linked), maxStoredPeers)]
 	if !p.linkedOnce {
 		p.linkedOnce = true
 		p.cfg.Jobs.After(storedPeersWindow, p.forget)
 	}
-	if !slices.Equal(p.linked, p.writing) {
+	if !p.current.equal(p.writing) {
+		p.schedule(firstPeersWrite)
+	}
+}
+
+// Check runs after the event loop has handled a message. alone reports whether the node is ready and is the only member. If it
+// stops in that state, its next run need not wait for its former peers.
+func (p *Peers) Check(alone bool) {
+	if p.cfg.Store == nil || p.leaving {
+		return
+	}
+	if p.linkedOnce && !p.offered && !p.probed && p.cfg.Core().FindsNoneReady() {
+		p.probe()
+	}
+	if alone == p.current.alone {
+		return
+	}
+	if p.current.alone = alone; !p.linkedOnce && !p.lastRun.alone {
+		p.current.addrs = p.lastRun.addrs // the node has waited for them in vain
+	}
+	if len(p.current.addrs) > 0 {
 		p.schedule(firstPeersWrite)
 	}
 }
@@ -103,22 +129,22 @@ func (p *Peers) LinksChanged(links []core.LinkInfo) {
 // prepare returns a function that persists the addresses of the linked peers, or nil if they have not changed since
 // the last write.
 func (p *Peers) prepare() func(context.Context) error {
-	if slices.Equal(p.linked, p.writing) {
+	if p.current.equal(p.writing) {
 		return nil
 	}
-	p.writing = p.linked
-	return p.put(p.linked)
+	p.writing = p.current
+	return p.put(p.current)
 }
 
 func (p *Peers) noteWritten(failed error) {
 	if failed != nil {
-		p.writing = nil
+		p.writing = peerSet{}
 	}
 	p.schedule(peersWriteInterval)
 }
 
-func (p *Peers) put(addrs []wire.Addr) func(context.Context) error {
-	return func(ctx context.Context) error { return p.cfg.Store.Put(ctx, peersKey, encodePeers(addrs)) }
+func (p *Peers) put(peers peerSet) func(context.Context) error {
+	return func(ctx context.Context) error { return p.cfg.Store.Put(ctx, peersKey, encodePeers(peers)) }
 }
 
 // Leave records the members at the time when the node leaves. Waiting until shutdown would be too late: if all nodes
@@ -132,120 +158,137 @@ func (p *Peers) Leave(members []wire.Addr) {
 // writeFinal persists the addresses of the linked peers at shutdown. If there are fewer than maxStoredPeers, it
 // adds the addresses of other live members up to that limit.
 func (p *Peers) writeFinal(members []wire.Addr) {
-	if len(p.linked) == 0 {
+	if len(p.current.addrs) == 0 {
 		return
 	}
 	if p.leaving {
 		members = p.members
 	}
-	addrs, own := slices.Clone(p.linked), p.cfg.Addr
+	addrs, own := slices.Clone(p.current.addrs), p.cfg.Addr
 	for _, a := range members {
 		if len(addrs) < maxStoredPeers && a != own && storable(a) && !slices.Contains(addrs, a) {
 			addrs = append(addrs, a)
 		}
 	}
-	p.startFinal(p.put(addrs))
+	p.startFinal(p.put(peerSet{addrs, p.current.alone}))
 }
 
 // forget discards the peers of the previous run, and withdraws them from the core's seeds.
 func (p *Peers) forget() {
-	p.lastRun, p.forgotten = nil, true
+	p.lastRun, p.forgotten = peerSet{}, true
 	if p.offered {
 		p.cfg.SeedsChanged()
 	}
 }
 
 // Previous returns the peers of the previous run, for use as seeds when the resolvers return no other node. The
-// argument is true if any resolver has failed or is still running.
+// argument is true if any resolver has failed or is still running. The addresses are loaded by the first call, so the
+// result is nil until they have arrived, and again after p.forget has been called.
 //
-// The addresses are loaded lazily: immediately if the argument is true, and otherwise after peersReadDelay. The
-// result is nil until they are loaded, and again after p.forget has been called.
-func (p *Peers) Previous(failing bool) []wire.Addr {
+// Discovery can lag, so a node that is not ready must ask those peers before it takes itself for the whole cluster. While
+// they are being loaded, others is therefore SomeOthers. isPartial then keeps the node from becoming ready on its own for
+// storedPeersWindow, unless they had all left. That wait is limited because they may not start until this node is ready.
+func (p *Peers) Previous(failing bool) (addrs []wire.Addr, others core.Others, isPartial bool) {
 	if p.cfg.Store == nil || p.forgotten {
-		return nil
+		return nil, core.NoOthers, false
 	}
 	now := p.cfg.Jobs.Now().Mono
-	if p.readAt == 0 && !failing {
-		if p.aloneSince == 0 {
-			p.aloneSince = now
-			p.cfg.Jobs.After(peersReadDelay, p.cfg.SeedsChanged)
-		}
-		if now-p.aloneSince < int64(peersReadDelay) {
-			return nil
-		}
-	}
 	if p.readAt == 0 {
 		p.readAt = now
-		var peers []wire.Addr
-		p.cfg.Jobs.Background("read peers from the store", func() error {
-			return infodb.ReadValue(p.cfg.Jobs.Context, p.cfg.Store, peersKey, func(value []byte) (err error) {
-				if peers, err = decodePeers(value); err != nil {
-					err = fmt.Errorf("%w: %w", storage.ErrDamaged, err)
-				}
-				return err
-			})
-		}, func(err error) { p.read(peers, err) })
+		p.load(p.read)
 	}
-	if !failing && now-p.readAt > int64(storedPeersWindow) {
-		return nil
+	if !failing && now-p.readAt >= int64(storedPeersWindow) {
+		return nil, core.NoOthers, false
 	}
-	p.offered = p.offered || len(p.lastRun) > 0
-	return p.lastRun
+	p.offered = p.offered || len(p.lastRun.addrs) > 0
+	if !p.isRead && !p.cfg.Core().Ready() {
+		return nil, core.SomeOthers, true
+	}
+	return p.lastRun.addrs, core.NoOthers, len(p.lastRun.addrs) > 0 && !p.lastRun.alone
 }
 
-// read handles the result of loading the stored peers, and passes their addresses to the core.
-func (p *Peers) read(peers []wire.Addr, failed error) {
-	switch {
-	case failed != nil:
-		if !errors.Is(failed, storage.ErrDamaged) {
-			p.readAt = 0 // read the Store again after the next resolver round
+// probe has the core probe the peers of the previous run. Nodes that restart together would otherwise take themselves for the
+// whole cluster if their resolvers list only each other. They do not wait for the responses, because after an outage most of
+// those addresses are gone, but they settle for longer than a probe takes.
+func (p *Peers) probe() {
+	p.probed = true
+	p.load(func(peers peerSet, _ error) { p.cfg.Step(core.Input{Kind: core.InRemembered, Addrs: peers.addrs}) })
+}
+
+// load reads the stored peers in the background, logs any error, and calls done on the loop.
+func (p *Peers) load(done func(peerSet, error)) {
+	var peers peerSet
+	p.cfg.Jobs.Background("read peers from the store", func() error {
+		return infodb.ReadValue(p.cfg.Jobs.Context, p.cfg.Store, peersKey, func(value []byte) (err error) {
+			if peers, err = decodePeers(value); err != nil {
+				err = fmt.Errorf("%w: %w", storage.ErrDamaged, err)
+			}
+			return err
+		})
+	}, func(err error) {
+		if err != nil {
+			p.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "failed to load persisted peer addresses", Err: err})
 		}
-		p.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "failed to load persisted peer addresses", Err: failed})
-	case len(peers) > 0 && !p.forgotten:
+		done(peers, err)
+	})
+}
+
+// read handles the stored peers that Previous has loaded, and passes their addresses to the core.
+func (p *Peers) read(peers peerSet, failed error) {
+	if failed != nil && !errors.Is(failed, storage.ErrDamaged) {
+		p.readAt = 0 // read the Store again after the next resolver round
+		return
+	}
+	p.isRead = true
+	isUseful := len(peers.addrs) > 0 && !p.forgotten
+	if isUseful {
 		p.lastRun = peers
-		p.cfg.Log.Report(nodelog.Event{Level: slog.LevelInfo, Args: []any{"peers", len(peers)},
+		p.cfg.Log.Report(nodelog.Event{Level: slog.LevelInfo, Args: []any{"peers", len(peers.addrs)},
 			Text: "no seeds found; trying the peers of the previous run"})
+		p.cfg.Jobs.After(storedPeersWindow, p.cfg.SeedsChanged)
+	}
+	if isUseful || !p.cfg.Core().Ready() {
 		p.cfg.SeedsChanged()
 	}
 }
 
-func encodePeers(addrs []wire.Addr) []byte {
-	record := peersValue{Version: peersVersion}
-	for _, a := range addrs {
+func encodePeers(peers peerSet) []byte {
+	record := peersValue{Version: peersVersion, Alone: peers.alone}
+	for _, a := range peers.addrs {
 		record.Peers = append(record.Peers, storedPeer(a))
 	}
 	value, err := json.Marshal(record)
 	if err != nil {
-		panic(err) // cannot happen: the value contains only strings and a number
+		panic(err) // cannot happen: the value contains only strings, a number and a boolean
 	}
 	return value
 }
 
 // decodePeers decodes the value stored under peersKey. It rejects any value that encodePeers would not have
 // produced.
-func decodePeers(value []byte) ([]wire.Addr, error) {
+func decodePeers(value []byte) (peerSet, error) {
 	if len(value) > maxStoredBytes {
-		return nil, fmt.Errorf("%d bytes exceed the limit of %d", len(value), maxStoredBytes)
+		return peerSet{}, fmt.Errorf("%d bytes exceed the limit of %d", len(value), maxStoredBytes)
 	}
 	var record peersValue
 	if err := json.Unmarshal(value, &record); err != nil {
-		return nil, err
+		return peerSet{}, err
 	}
 	if record.Version != peersVersion {
-		return nil, fmt.Errorf("unsupported format version %d, want %d", record.Version, peersVersion)
+		return peerSet{}, fmt.Errorf("unsupported format version %d, want %d", record.Version, peersVersion)
 	}
 	if len(record.Peers) > maxStoredPeers {
-		return nil, fmt.Errorf("%d peers exceed the limit of %d", len(record.Peers), maxStoredPeers)
+		return peerSet{}, fmt.Errorf("%d peers exceed the limit of %d", len(record.Peers), maxStoredPeers)
 	}
-	var addrs []wire.Addr
+	peers := peerSet{alone: record.Alone}
 	for _, p := range record.Peers {
 		a := wire.Addr(p)
 		if !storable(a) {
-			return nil, fmt.Errorf("bad address %.50q", p.Address)
+			return peerSet{}, fmt.Errorf("bad address %.50q", p.Address)
 		}
-		addrs = append(addrs, a)
+		peers.addrs = append(peers.addrs, a)
 	}
-	return addrs, nil
+	return peers, nil
 }
 
 // storable reports whether the address is valid and short enough to be persisted. The check is needed because a

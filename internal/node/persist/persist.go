@@ -52,6 +52,7 @@ type Config struct {
 	Attempted    func()                   // a write of the incarnation has ended; follows Persisted
 	Stored       func(call uint64)        // the changes that preceded Entries.Await are durable
 	SeedsChanged func()                   // the result of Peers.Previous may have changed
+	Step         func(core.Input)         // passes an input to the core
 }
 
 // State is the persisted state of one node.

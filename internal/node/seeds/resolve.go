@@ -139,7 +139,9 @@ type Config struct {
 	Log    *nodelog.Log
 	Errors *atomic.Uint64 // counts the failed calls and watches
 
-	Previous   func(failing bool) []wire.Addr // returns the peers of the previous run; see persist.Peers.Previous
+	// Previous returns the peers of the previous run, and what they mean for the core; see persist.Peers.Previous.
+	Previous func(failing bool) (addrs []wire.Addr, others core.Others, isPartial bool)
+
 	IsStranded func() bool                    // reports whether the node has had no link for a long time
 	Requested  func(wire.Addr) transport.Addr // returns the address as a pending Join call gave it, or the zero value
 	Changed    func()                         // the result of MayHaveOthers or Failures may have changed
@@ -269,12 +271,13 @@ func (r *Finder) sendResolved() {
 	isPartial := len(addrs) == 0 || slices.ContainsFunc(r.all, func(s *resolverState) bool {
 		return !s.succeeded || s.lastErr != nil
 	})
-	own := r.cfg.Addr
+	own, others := r.cfg.Addr, core.NoOthers
 	if !slices.ContainsFunc(addrs, func(a wire.Addr) bool { return a != own && a.Address != "" }) {
-		addrs = r.cfg.Previous(failing)
+		var isAsking bool
+		addrs, others, isAsking = r.cfg.Previous(failing)
+		isPartial = isPartial || isAsking
 	}
 	addrs = slices.Concat(addrs, r.namesToDial())
-	others := core.NoOthers
 	if r.MayHaveOthers() {
 		others = othersResolved(r.all, own)
 	}
