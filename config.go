@@ -94,6 +94,9 @@ type Config struct {
 	// is alone or incomplete; see [Node.CheckReady]. Set it in production, so that a rolling update cannot
 	// replace the nodes that have the data with empty ones. Until the node is ready, other members see it as draining,
 	// and so send it no work. WaitReady requires Seeds or Resolvers.
+	//
+	// If no node is ready, the nodes wait for all seeds, which can take an operator. A service that can rebuild its data
+	// avoids that by calling [gossip.Gossip.Bootstrap] in Setup.
 	WaitReady bool
 
 	// Setup, if not nil, is called before the node runs and other members learn of it. Use it to register handlers

@@ -13,7 +13,7 @@
 // Node to a [gossip.Key]. To send a request to one member or to all, pass it to a [calls.Method], and to announce an
 // event, to an [events.Topic]. Packages gossip/counter and gossip/ratelimit count and limit across the cluster.
 //
-// In production, set [Config.WaitReady], use [Node.CheckReady] as the readiness probe, and stop with
+// In production, set [Config.WaitReady], serve [ReadyHandler] as the readiness probe, and stop with
 // [Node.Shutdown], so that a rolling update loses nothing.
 //
 // This package is a thin layer over the following ones, and does not link gRPC:

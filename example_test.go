@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
@@ -52,31 +53,48 @@ func ExampleStart() {
 	// Output: 1
 }
 
-// A production node waits until it has the cluster's data, and drains before it stops. If the seeds include nodes that
-// do not run yet, an operator creates the cluster with one request.
+// A production node waits until it has the cluster's data, and drains before it stops.
 func ExampleNode_Shutdown() {
-	ctx, admin := context.Background(), http.NewServeMux()
-	cfg := grapevine.Config{Cluster: "demo", Listen: "127.0.0.1:0", WaitReady: true, Logger: quiet,
-		Resolvers: []resolver.Resolver{resolver.Static()}}
-	cfg.Setup = func(node *grapevine.Node) error {
-		admin.HandleFunc("POST /bootstrap", func(w http.ResponseWriter, _ *http.Request) {
-			if err := node.Bootstrap(); err != nil {
-				http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			}
-		})
-		return nil
-	}
-	register := cfg.Setup
-	cfg.Setup = func(node *grapevine.Node) error { // stands in for the operator
-		defer admin.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", "/bootstrap", nil))
-		return register(node)
-	}
-	node, err := grapevine.Start(ctx, cfg)
+	ctx := context.Background()
+	node, err := grapevine.Start(ctx, grapevine.Config{Cluster: "demo", Listen: "127.0.0.1:0", Logger: quiet,
+		Resolvers: []resolver.Resolver{resolver.Static()}, WaitReady: true,
+		Setup: (*grapevine.Node).Bootstrap, // This service can rebuild its data, so it never waits for missing seeds.
+	})
 	if err != nil {
 		log.Fatal(err)
 	}
 	fmt.Println(node.CheckReady(), node.Shutdown(ctx))
 	// Output: <nil> <nil>
+}
+
+// The probe is served while Start waits. Here the seeds list no node, so an operator creates the cluster.
+func ExampleReadyHandler() {
+	ctx, mux := context.Background(), http.NewServeMux()
+	request := func(method, target string) {
+		w := httptest.NewRecorder()
+		mux.ServeHTTP(w, httptest.NewRequest(method, target, nil))
+		fmt.Println(strings.TrimSpace(fmt.Sprint(method, " ", target, ": ", w.Code, " ", w.Body)))
+	}
+	cfg := grapevine.Config{Cluster: "demo", Listen: "127.0.0.1:0", WaitReady: true, Logger: quiet,
+		Resolvers: []resolver.Resolver{resolver.Static()}}
+	cfg.Setup = func(node *grapevine.Node) error {
+		mux.Handle("/ready", grapevine.ReadyHandler(node))
+		request("GET", "/ready")
+		request("GET", "/ready?bootstrap")
+		request("POST", "/ready?bootstrap")
+		return nil
+	}
+	node, err := grapevine.Start(ctx, cfg)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Close()
+	request("GET", "/ready")
+	// Output:
+	// GET /ready: 503 gossip: not ready: it is starting
+	// GET /ready?bootstrap: 405 a bootstrap requires the method POST
+	// POST /ready?bootstrap: 202
+	// GET /ready: 200
 }
 
 func ExampleNode_SetMeta() {

@@ -7,11 +7,10 @@ import (
 	"flag"
 	"io/fs"
 	"log"
+	"net"
 	"net/http"
 	"os"
-	"os/signal"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
@@ -107,6 +106,7 @@ func (c *cache) serve(_ context.Context, _ calls.Caller, key []byte) ([]byte, er
 func (c *cache) routes(node *grapevine.Node) http.Handler {
 	mux, registry := http.NewServeMux(), prometheus.NewRegistry()
 	registry.MustRegister(metrics.New(node.Gossip, nil))
+	mux.Handle("/ready", grapevine.ReadyHandler(node))
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	mux.HandleFunc("GET /files/{key...}", func(w http.ResponseWriter, r *http.Request) {
 		if value, err := c.get(r.Context(), r.PathValue("key")); err != nil {
@@ -130,21 +130,17 @@ func main() {
 	web := flag.String("http", "127.0.0.1:8080", "`address` for HTTP")
 	dir := flag.String("dir", ".", "`directory` to serve")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
-	defer stop()
 	c := &cache{load: func(key string) ([]byte, error) {
 		if value, err := fs.ReadFile(os.DirFS(*dir), key); !errors.Is(err, fs.ErrNotExist) {
 			return value, err
 		}
 		return nil, nil // an error would count as a failed call in the metrics
 	}}
-	node, err := grapevine.Start(ctx, grapevine.Config{Cluster: "cache", Listen: *listen, Seeds: flag.Args(),
-		Setup: func(n *grapevine.Node) error { return c.join(n) }})
-	if err != nil {
-		log.Fatal(err)
+	listener, err := net.Listen("tcp", *web)
+	if err == nil {
+		err = c.run(grapevine.Config{Cluster: "cache", Listen: *listen, Seeds: flag.Args(), WaitReady: flag.NArg() > 0}, listener)
 	}
-	go func() { log.Fatal(http.ListenAndServe(*web, c.routes(node))) }()
-	if err := node.Run(ctx); err != nil {
+	if err != nil {
 		log.Fatal(err)
 	}
 }

@@ -169,6 +169,12 @@ func TestBootstrap(t *testing.T) {
 	}
 	a.start()
 	a.wantFailure(`run "gossipd bootstrap"`, "check", "--safe")
+
+	// The flag needs no operator.
+	a.stop(syscall.SIGTERM)
+	a.args = append(a.args, "--bootstrap")
+	a.start()
+	a.want("ready", "check", "--safe", "--wait=1m")
 }
 
 // TestUnconfirmedShutdown stops a node that has never reached its seed. It must warn, and still succeed.

@@ -5,6 +5,9 @@
 //	go run ./examples/service -listen 127.0.0.1:7947 -http 127.0.0.1:8081 127.0.0.1:7946
 //	curl -X POST 127.0.0.1:8080/jobs/hello
 //
+// A node waits for seeds that are down, because they may hold the only copy of the count. GET /ready says so, and
+// POST /ready?bootstrap ends the wait. With -bootstrap, a node never waits for them.
+//
 // The function run has all the code for starting, readiness and shutdown. kubernetes.yaml has the matching settings.
 package main
 
@@ -30,13 +33,18 @@ func main() {
 	flag.StringVar(&cfg.Name, "name", "", "unique `name` of the node (default: its address)")
 	flag.StringVar(&cfg.Listen, "listen", ":7946", "`address` for other nodes")
 	web := flag.String("http", ":8080", "`address` for HTTP")
+	bootstrap := flag.Bool("bootstrap", false, "become ready although seeds do not answer, at the risk of losing the count")
 	flag.Parse()
 	cfg.Seeds = flag.Args()
+	setup := register
+	if *bootstrap {
+		setup = func(node *grapevine.Node) error { return errors.Join(node.Bootstrap(), register(node)) }
+	}
 
 	listener, err := net.Listen("tcp", *web)
 	if err == nil {
 		slog.Info("listening for HTTP", "addr", listener.Addr().String())
-		err = run(cfg, listener)
+		err = run(cfg, listener, setup)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "service:", err)
@@ -44,25 +52,25 @@ func main() {
 	}
 }
 
-// run serves HTTP on listener from the moment that the node is ready, until the process is asked to stop.
-func run(cfg grapevine.Config, listener net.Listener) error {
+// run serves HTTP on listener until the process is asked to stop. It calls setup before other members can call the node.
+func run(cfg grapevine.Config, listener net.Listener, setup func(*grapevine.Node) error) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
-	cfg.WaitReady, cfg.Setup = true, register // register adds the handlers before others can call the node.
-	node, err := grapevine.Start(ctx, cfg)    // Start returns once the node has the cluster's data.
+	var server http.Server
+	cfg.WaitReady = true
+	cfg.Setup = func(node *grapevine.Node) error {
+		http.Handle("/ready", grapevine.ReadyHandler(node))
+		go server.Serve(listener) // The probe can say why Start is waiting.
+		return setup(node)
+	}
+	node, err := grapevine.Start(ctx, cfg) // Start returns once the node has the cluster's data.
 	if err != nil {
 		return err
 	}
-	http.HandleFunc("GET /ready", func(w http.ResponseWriter, _ *http.Request) {
-		if err := node.CheckReady(); err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		}
-	})
-	var server http.Server
-	go server.Serve(listener)
 	go func() { <-node.Done(); stop() }() // If the node fails, Shutdown returns the reason.
 	<-ctx.Done()
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
+	time.AfterFunc(15*time.Second, func() { server.Close() }) // A stalled request leaves the node 5 s.
 	return errors.Join(server.Shutdown(ctx), node.Shutdown(ctx))
 }

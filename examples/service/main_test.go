@@ -107,7 +107,7 @@ func (c *cluster) request(method, url string) (string, error) {
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	if err == nil && resp.StatusCode != http.StatusOK {
+	if err == nil && resp.StatusCode/100 != 2 {
 		err = fmt.Errorf("%s: %s", resp.Status, body)
 	}
 	return strings.TrimSpace(string(body)), err
@@ -128,10 +128,17 @@ func (c *cluster) list(pods []*pod) {
 	}
 }
 
-// start starts a pod with a new name, and waits until it passes the readiness probe.
-func (c *cluster) start() {
+func newCluster(t *testing.T) *cluster {
+	c := &cluster{t: t, seeds: filepath.Join(t.TempDir(), "seeds"), expected: map[*pod][]string{},
+		client: http.Client{Timeout: patience, Transport: &http.Transport{MaxIdleConnsPerHost: 8}}}
+	c.list(nil)
+	return c
+}
+
+// launch starts a pod with a new name and the given flags, and adds it to the seeds.
+func (c *cluster) launch(flags ...string) *pod {
 	p := &pod{name: fmt.Sprint("web-", len(c.started)), heard: map[string]int{}, logEnded: make(chan struct{})}
-	p.cmd = exec.Command(os.Args[0], "-name", p.name, "-listen", "127.0.0.1:0", "-http", "127.0.0.1:0", "file="+c.seeds)
+	p.cmd = exec.Command(os.Args[0], append(flags, "-name", p.name, "-listen", "127.0.0.1:0", "-http", "127.0.0.1:0", "file="+c.seeds)...)
 	p.cmd.Env, p.cmd.Stderr = append(os.Environ(), "GRAPEVINE_SERVICE=1"), &p.stderr
 	stdout, err := p.cmd.StdoutPipe()
 	if err == nil {
@@ -152,6 +159,14 @@ func (c *cluster) start() {
 		return nil
 	})
 	c.list(append(c.listed, p))
+	return p
+}
+
+// start launches a pod, and waits until it is ready.
+func (c *cluster) start() { c.admit(c.launch()) }
+
+// admit waits until p passes the readiness probe, and then sends it jobs.
+func (c *cluster) admit(p *pod) {
 	c.await("probe "+p.name, func() error { _, err := c.request("GET", p.url+"/ready"); return err })
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -230,15 +245,14 @@ func (c *cluster) submit(job string) {
 // TestDeploys replaces real processes one at a time under steady calls, counts and events, and then stops most of them
 // together. GRAPEVINE_FULL=1 selects the full size.
 func TestDeploys(t *testing.T) {
+	t.Parallel()
 	pods, restarts, survivors, settle := 6, 6, 2, time.Duration(0)
 	if os.Getenv("GRAPEVINE_FULL") == "1" {
 		pods, restarts, survivors, settle = 20, 50, 3, 10*time.Second // long enough for a suspicion to end
 	} else if testing.Short() {
 		pods, restarts, survivors = 3, 1, 1
 	}
-	c := &cluster{t: t, seeds: filepath.Join(t.TempDir(), "seeds"), expected: map[*pod][]string{},
-		client: http.Client{Timeout: patience, Transport: &http.Transport{MaxIdleConnsPerHost: 8}}}
-	c.list(nil)
+	c := newCluster(t)
 	for range pods {
 		c.start()
 	}

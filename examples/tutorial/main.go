@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"net"
 	"net/http"
 	"os"
 	"os/signal"
+	"syscall"
+	"time"
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
@@ -57,10 +60,20 @@ func (s *service) status() string {
 }
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
 	name, web := os.Getenv("NAME"), os.Getenv("HTTP")
 	cfg := grapevine.Config{Name: name, Dir: "data/" + name, Listen: os.Getenv("LISTEN"), Seeds: os.Args[1:]}
+	var server http.Server
+	cfg.WaitReady = len(cfg.Seeds) > 0
+	cfg.Setup = func(node *grapevine.Node) error {
+		http.Handle("/ready", grapevine.ReadyHandler(node))
+		l, err := net.Listen("tcp", web)
+		if err == nil {
+			go server.Serve(l)
+		}
+		return err
+	}
 	s, err := start(ctx, cfg, "http://"+web)
 	if err != nil {
 		log.Fatal(err)
@@ -72,8 +85,12 @@ func main() {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	})
-	go func() { log.Fatal(http.ListenAndServe(web, nil)) }()
-	if err := s.Run(ctx); err != nil { // Run waits for the interrupt, and then leaves the cluster.
+	go func() { <-s.Done(); stop() }() // If the node fails, Shutdown returns the reason.
+	<-ctx.Done()
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	defer cancel()
+	time.AfterFunc(15*time.Second, func() { server.Close() }) // A stalled request leaves the node 5 s.
+	if err := errors.Join(server.Shutdown(ctx), s.Shutdown(ctx)); err != nil {
 		log.Fatal(err)
 	}
 }

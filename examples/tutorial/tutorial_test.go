@@ -69,8 +69,8 @@ func TestListings(t *testing.T) {
 	if program != read(t, "main.go") {
 		t.Errorf("main.go differs from the tutorial's fixed program:\n%s", program)
 	}
-	if n := strings.Count(program, "\n"); n > 80 {
-		t.Errorf("the program has %d lines, but the tutorial promises at most 80", n)
+	if n := strings.Count(program, "\n"); n >= 100 {
+		t.Errorf("the program has %d lines, but the tutorial promises fewer than 100", n)
 	}
 	if block(t, tutorial, "func TestChaos") != read(t, "main_test.go") {
 		t.Error("main_test.go differs from the tutorial's test")

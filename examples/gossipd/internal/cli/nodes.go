@@ -157,8 +157,9 @@ A cluster needs this command only if some address in --seeds is not the advertis
 such as a machine that is not up yet or a load balancer. Run it on one node, when you create the cluster or
 after all of its nodes were down.
 
-Do not run it at every start. A node whose network is late would then pass the check alone and empty, and a
-rolling restart would lose all data.`,
+"gossipd run --bootstrap" does this at every start, so that no outage needs an operator. Use that only if the
+clients can write the keys again: a node whose network is late then passes the check alone and empty, and a
+rolling restart can lose all data.`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.do(cmd.Context(), http.MethodPost, "/v1/bootstrap", nil, nil)
 		},

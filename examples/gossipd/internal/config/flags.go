@@ -103,6 +103,8 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 	f.StringVar(&s.APIGroup, "api-group", "", "`group` that may also use the control API's Unix socket")
 	f.StringVar(&s.Metrics, "metrics", "",
 		"`address` that serves only /metrics, /live, /ready and /safe; use :9946 for all interfaces")
+	f.BoolVar(&s.Bootstrap, "bootstrap", false,
+		"pass \"gossipd check --safe\" although seeds do not answer; only for keys that the clients can write again")
 	f.BoolVar(&s.NotifySafe, "notify-safe", false,
 		"tell systemd that the node has started only once \"gossipd check --safe\" passes, not after 30s at the latest")
 	f.Var(&s.trustedOrigins, "trusted-origins",

@@ -79,6 +79,7 @@ type Settings struct {
 	AllowPlaintext     bool
 	APIGroup           string
 	Metrics            string
+	Bootstrap          bool
 	NotifySafe         bool
 	trustedOrigins     list
 	LogLevel           slog.Level

@@ -110,6 +110,11 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 	if err != nil {
 		return config.Error{Err: errors.Join(err, t.Close())}
 	}
+	if d.Bootstrap {
+		if err := g.Bootstrap(); err != nil {
+			return errors.Join(err, t.Close())
+		}
+	}
 	d.node.Store(g)
 	srv := &server.Server{
 		Node: g, Config: cfg, History: history, TLS: security, Origins: d.Origins(), Version: d.Version, Limits: d.ClientLimits(),

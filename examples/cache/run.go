@@ -1,0 +1,39 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+)
+
+// run serves HTTP on listener until the process is asked to stop. It follows the recipe in docs/guide/lifecycle.md.
+func (c *cache) run(cfg grapevine.Config, listener net.Listener) error {
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
+	defer stop()
+	var server http.Server
+	cfg.Setup = func(node *grapevine.Node) error {
+		if err := errors.Join(c.join(node), node.Bootstrap()); err != nil { // A cache need not wait for seeds that are down.
+			return err
+		}
+		server.Handler = c.routes(node)
+		go server.Serve(listener)
+		return nil
+	}
+	node, err := grapevine.Start(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	go func() { <-node.Done(); stop() }() // If the node fails, Shutdown returns the reason.
+	<-ctx.Done()
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	defer cancel()
+	time.AfterFunc(15*time.Second, func() { server.Close() }) // A stalled request leaves the node 5 s.
+	return errors.Join(server.Shutdown(ctx), node.Shutdown(ctx))
+}
