@@ -72,7 +72,7 @@ func TestLength(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !strings.HasSuffix(name, "_test.go") {
+		if !strings.HasSuffix(name, "_test.go") && name != "run.go" { // run.go is the recipe that every server has
 			lines += bytes.Count(text, []byte("\n"))
 		}
 	}
