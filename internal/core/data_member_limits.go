@@ -68,9 +68,10 @@ func (b *byteLimit) compare(node uint64, d *gossippb.NodeDescriptor) {
 
 // IsTooSmall reports whether the entries exceed this node's Limits.Bytes, and all members that are in service have a
 // higher limit. If one of them has no higher limit, or has withdrawn it, the cluster is merely full, and this node is no
-// worse than that member. Draining members do not count, because they may be joining with the same low limit.
+// worse than that member. Draining members do not count, because they may be joining with the same low limit. As in
+// LacksRoom, the first nodes of a cluster that has restarted are exempt.
 func (c *Core) IsTooSmall() bool {
-	if limit := c.cfg.Limits.Bytes; limit == 0 || c.bulkBytesUnder(limit) <= limit {
+	if limit := c.cfg.Limits.Bytes; limit == 0 || c.bulkBytesUnder(limit) <= limit || c.catchUp.isFirst && c.cfg.HadStore {
 		return false
 	}
 	hasHigher := false
