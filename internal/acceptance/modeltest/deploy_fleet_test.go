@@ -45,12 +45,14 @@ type fleet struct {
 	pods    []*pod        // all pods that have ever started
 	free    []int         // unused machines, in the order in which they were freed
 	listed  map[int]bool  // the machines that the DNS name resolves to
+	stuck   int           // number of machines that stuck pods occupy
 
 	rolling   bool          // a rollout is in progress
 	tasks     int           // number of goroutines from spawn that are running
 	calm      bool          // no fault has occurred since the cluster last converged
 	faultsEnd time.Duration // when the last fault ends
 	losses    int           // number of pods that have ended without promising to have passed their data on
+	recovery  *recovery     // nil unless the cluster is recovering from a full outage, and waits for its data
 
 	log []string
 	err error // the first violation
@@ -69,8 +71,8 @@ func runDeployPlan(s *gossiptest.Sim, plan deployPlan) *fleet {
 	s.Faults(fault.Fault{Kind: fault.Firewall, For: 24 * time.Hour, Nodes: slices.Clone(f.free[machinesPerKind:])})
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.logf("latency %v, fixed seeds %v, Config.WaitReady %v, subscribers resume %v, few events %v",
-		plan.latency, plan.fixedSeeds, plan.gateStart, plan.resume, plan.fewEvents)
+	f.logf("latency %v, fixed seeds %v, Config.WaitReady %v, subscribers resume %v, few events %v, availability %v",
+		plan.latency, plan.fixedSeeds, plan.gateStart, plan.resume, plan.fewEvents, plan.available)
 	f.sleep(time.Second) // a time of 0 means "never" in the fields of a pod
 	f.monitor()
 	f.create()
@@ -157,14 +159,18 @@ func (f *fleet) concurrently(slots []*slot, fn func(*slot)) {
 
 func (f *fleet) make(m move) {
 	r := rand.New(rand.NewPCG(m.pick, 0))
-	switch m.verb {
-	case rollInPlace, rollRestart, rollSurge, scaleDown, scaleUp, runJob:
+	if m.verb.isRollout() {
 		f.until(func() bool { return !f.rolling })
 		f.rolling = true
 		f.spawn(func() {
 			f.rollOut(m, r)
 			f.rolling = false
 		})
+		return
+	}
+	switch m.verb {
+	case stickPod:
+		f.addStuckPod(m.silent)
 	case crashSome, crashHubs:
 		f.crash(m, r)
 	case cutOff:
@@ -190,6 +196,10 @@ func (f *fleet) make(m move) {
 
 // create starts the first pods.
 func (f *fleet) create() {
+	for i := range f.plan.stuckAtFirst {
+		f.addStuckPod(i == 0)
+		f.disturb(0)
+	}
 	if !f.plan.ordered {
 		f.grow(f.plan.size, 0)
 	}
@@ -275,6 +285,12 @@ func (f *fleet) rollOut(m move, r *rand.Rand) {
 		size := len(f.slots)
 		f.grow(1, m.late)
 		f.shrink(size, 0, r)
+	case outage:
+		f.outage(m, r)
+	case brokenRelease:
+		f.releaseBroken(m, r)
+	case fatalRelease:
+		f.releaseFatal(m, r)
 	default:
 		f.replaceAll(m, r)
 	}
@@ -425,6 +441,25 @@ func (f *fleet) overfill(m move, r *rand.Rand) {
 	}
 }
 
+// kill crashes p, unless it has ended. If m.silent is true, its machine does not respond for m.span.
+func (f *fleet) kill(p *pod, m move) {
+	if !p.isLive() {
+		return
+	}
+	f.noteStored(p, false)
+	f.disturb(m.span)
+	if m.silent {
+		f.logf("%v loses power for %v", p, m.span)
+		f.isolate(m.span, p.machine)
+	} else {
+		f.logf("%v crashes for %v", p, m.span)
+	}
+	p.ended, p.unclean = f.now(), true
+	f.forgive(p, false)
+	f.machines.Crash(p.machine)
+	p.cancel() // after the crash, which the goroutines that this wakes would otherwise race with
+}
+
 // crash crashes some pods, and restarts each after m.span unless a rollout has taken care of its slot.
 func (f *fleet) crash(m move, r *rand.Rand) {
 	pods := f.some(m.count, r)
@@ -435,17 +470,7 @@ func (f *fleet) crash(m move, r *rand.Rand) {
 		if !p.isLive() {
 			continue
 		}
-		f.disturb(m.span)
-		if m.silent {
-			f.logf("%v loses power for %v", p, m.span)
-			f.isolate(m.span, p.machine)
-		} else {
-			f.logf("%v crashes for %v", p, m.span)
-		}
-		p.ended, p.unclean = f.now(), true
-		f.forgive(p, false)
-		f.machines.Crash(p.machine)
-		p.cancel() // after the crash, which the goroutines that this wakes would otherwise race with
+		f.kill(p, m)
 		f.spawn(func() {
 			f.sleep(m.span + time.Millisecond)
 			switch s := p.slot; {

@@ -20,6 +20,9 @@ func (f *fleet) lacksRoom(p *pod, also ...*pod) bool {
 	if limits == (gossip.Limits{}) {
 		return false
 	}
+	if f.isTooSmall(p) {
+		return true
+	}
 	sizes, total := map[string]int{}, int64(0)
 	for _, q := range append(f.live(), also...) {
 		for key, info := range q.node.Infos("") {
@@ -34,6 +37,16 @@ func (f *fleet) lacksRoom(p *pod, also ...*pod) bool {
 	}
 	// The documentation lets a node accept a quarter more from its peers, so a cluster that is merely full fits.
 	return limits.Bytes != 0 && total > limits.Bytes*9/8 || limits.Infos != 0 && len(sizes) > limits.Infos*9/8
+}
+
+// isTooSmall reports whether p is a new pod that may not use its margin, because it exceeds its Limits.Bytes and all hubs
+// in service have a higher limit.
+func (f *fleet) isTooSmall(p *pod) bool {
+	limit := p.spec.limits.Bytes
+	isAsSmall := func(q *pod) bool {
+		return !q.spec.dialOnly && !q.draining && q.spec.limits.Bytes != 0 && q.spec.limits.Bytes <= limit
+	}
+	return p.ready == 0 && limit != 0 && p.node.Status().Bytes > limit && !slices.ContainsFunc(f.serving(), isAsSmall)
 }
 
 // isLopsided reports whether a pod that has passed the readiness check has no room for an entry that another has,

@@ -64,12 +64,18 @@ type ledger struct {
 	loadEnd             time.Duration // when the last load ends
 	closing             bool          // all pods are shutting down, so nothing is owed
 	reachedLimit        bool          // a write was refused, or a pod reported that it is missing entries
+	hadOutage           bool
+	hadBrokenPod        bool // discovery has listed a pod that did not run
+
+	stored     map[*disk][]*fact // the entries that are certainly on each disk, unless superseded
+	hadCompany map[*disk]bool    // the disk names a peer that was alive; see noteCompany
 
 	counts map[string]int // how much was checked
 }
 
 func newLedger() ledger {
-	return ledger{updates: map[string][]*update{}, counts: map[string]int{}}
+	return ledger{updates: map[string][]*update{}, counts: map[string]int{},
+		stored: map[*disk][]*fact{}, hadCompany: map[*disk]bool{}}
 }
 
 // violate records a broken promise. The format begins with the name of the promise and a colon.
@@ -260,6 +266,10 @@ func (f *fleet) hasServingSeed() bool {
 // checkReady is called at the moment at which p passes the readiness check.
 func (f *fleet) checkReady(p *pod) {
 	f.counts["pods ready"]++
+	f.checkRecovery(p)
+	if f.plan.available && !f.calm {
+		return
+	}
 	for _, x := range f.facts {
 		if p.expected[x] && !x.forgiven && f.lacks(p, x) {
 			f.violate(p, "ready-early: %v passed the check without %v", p, x)
@@ -300,8 +310,10 @@ func differs(p *pod, format string, args ...any) *discrepancy {
 func (f *fleet) monitor() {
 	f.spawn(func() {
 		for ; !f.over() && !f.closing; f.sleep(499 * time.Millisecond) {
+			f.operate()
 			for _, p := range f.live() {
 				f.noteLimits(p)
+				f.checkAvailable(p)
 				n := p.hits.Value()
 				if n < p.counted || n > f.total {
 					f.violate(p, "count-wrong: %v counts %d after %d, and %d were added", p, n, p.counted, f.total)
@@ -405,7 +417,9 @@ func (f *fleet) compareAll() *discrepancy {
 		// The only pod has no peer to ask for the entries that it dropped. It is right to report them as missing, because
 		// a member that looks failed may be partitioned and hold them.
 		isIncomplete := s.Incomplete && (len(serving) > 1 || f.losses == 0)
-		if !s.Ready || s.Partitioned || isIncomplete || s.Withheld > 0 || (err != nil) != p.draining {
+		// Nor can it tell a stuck pod from one that it is cut off from.
+		isCutOff := len(serving) == 1 && f.isSeedMissing()
+		if (!s.Ready || s.Partitioned) && !isCutOff || isIncomplete || s.Withheld > 0 || (err != nil) != p.draining {
 			return differs(p, "status: %v has Ready %v, Partitioned %v, Incomplete %v, Withheld %d and CheckReady %v",
 				p, s.Ready, s.Partitioned, s.Incomplete, s.Withheld, err)
 		}

@@ -51,6 +51,19 @@ const (
 	runJob      verb = "job"           // a pod starts, writes as soon as it is ready, and shuts down
 )
 
+// These verbs are rollouts too. Only addOutages uses them.
+const (
+	outage        verb = "outage"         // all or most pods end, and some or all of them return; see outagePlan
+	brokenRelease verb = "broken release" // a release whose pods never run stalls, and a corrected one follows
+	fatalRelease  verb = "fatal release"  // all pods crash and never run again, and a corrected release follows
+)
+
+func (v verb) isRollout() bool {
+	return slices.Contains([]verb{
+		rollInPlace, rollRestart, rollSurge, scaleDown, scaleUp, runJob, outage, brokenRelease, fatalRelease,
+	}, v)
+}
+
 // These verbs are faults. They end the calm.
 const (
 	crashSome verb = "crash"
@@ -64,6 +77,7 @@ const (
 	fillUp      verb = "fill"   // a pod writes fillers until one is refused
 	makeRoom    verb = "unfill" // deletes the fillers
 	toggleDrain verb = "drain"  // a pod that stays starts or stops draining
+	stickPod    verb = "stick"  // from now on, discovery lists a pod that never runs
 	letTimePass verb = "wait"
 	settleDown  verb = "settle" // waits for rollouts and faults to end, and checks that the cluster converges
 )
@@ -85,6 +99,7 @@ type move struct {
 	linger time.Duration   // how long a pod runs after it has given up its ephemeral key, before it shuts down
 	yield  bool            // whether a pod gives up its key with Release, as opposed to draining
 	silent bool            // whether a crash is a power loss, after which the machine does not respond
+	outage outagePlan
 }
 
 // A podSpec is the configuration of the pods of one slot.
@@ -129,6 +144,10 @@ type deployPlan struct {
 	fewEvents    bool // the topic retains so few events that they are overwritten
 	briefEvents  bool // with fewEvents, they also expire
 
+	available    bool          // the service chooses availability: every pod calls Bootstrap when it starts
+	patience     time.Duration // how long the operator waits before it calls Bootstrap, unless available is set
+	stuckAtFirst int           // number of stuck pods that discovery lists when the cluster is created
+
 	moves []move
 }
 
@@ -139,7 +158,7 @@ func newDeployPlan(seed uint64, reachesLimit bool) deployPlan {
 	chance := func(percent int) bool { return r.IntN(100) < percent }
 	p := deployPlan{seed: seed, size: 3 + r.IntN(4), fixedSeeds: chance(35), ordered: chance(30),
 		reuseAddress: chance(50), gateStart: chance(30), resume: chance(40), fewEvents: chance(25),
-		briefEvents: seed/2%2 == 0}
+		briefEvents: seed/2%2 == 0, patience: 10 * time.Second}
 
 	p.latency = oneOf(r, 200*time.Microsecond, 2*time.Millisecond, 2*time.Millisecond, 15*time.Millisecond)
 
@@ -187,17 +206,14 @@ func newDeployPlan(seed uint64, reachesLimit bool) deployPlan {
 	if limits != nil {
 		others = append(others, fillUp, oneOf(r, fillUp, makeRoom))
 	}
-	upTo := func(choices ...time.Duration) time.Duration {
-		return time.Duration(r.Int64N(int64(oneOf(r, choices...)) + 1)).Truncate(time.Millisecond)
-	}
 	add := func(v verb) {
 		m := move{verb: v, pick: r.Uint64(), count: oneOf(r, 1, 1, 2, 3), rename: chance(50), yield: chance(35),
-			silent: chance(35), late: upTo(0, 0, 0, 10*time.Second), linger: upTo(0, 0, time.Second, 7*time.Second)}
+			silent: chance(35), late: upTo(r, 0, 0, 0, 10*time.Second), linger: upTo(r, 0, 0, time.Second, 7*time.Second)}
 		switch v {
 		case usePublish:
 			m.count = oneOf(r, 1, 3, 12)
 		case applyLoad:
-			m.span = upTo(3*time.Second, 10*time.Second)
+			m.span = upTo(r, 3*time.Second, 10*time.Second)
 			m.uses = slices.DeleteFunc(slices.Clone(features), func(v verb) bool { return v != useCall && chance(30) })
 		case fillUp, overfill:
 			m.size = largeFiller
@@ -205,17 +221,17 @@ func newDeployPlan(seed uint64, reachesLimit bool) deployPlan {
 				m.size = smallFiller
 			}
 		case rollInPlace, rollRestart, rollSurge:
-			if m.span = upTo(0, 500*time.Millisecond, 2*time.Second); chance(70) {
+			if m.span = upTo(r, 0, 500*time.Millisecond, 2*time.Second); chance(70) {
 				m.limits = someLimits()
 			}
 		case scaleDown:
-			m.span = upTo(0, 5*time.Millisecond, 20*time.Millisecond, 100*time.Millisecond)
+			m.span = upTo(r, 0, 5*time.Millisecond, 20*time.Millisecond, 100*time.Millisecond)
 		case scaleUp:
 			m.count = 1 + r.IntN(6)
 		case crashSome, crashHubs, cutOff:
-			m.span = upTo(time.Second, 8*time.Second, 25*time.Second)
+			m.span = upTo(r, time.Second, 8*time.Second, 25*time.Second)
 		case letTimePass:
-			m.span = upTo(20*time.Millisecond, 500*time.Millisecond, 4*time.Second)
+			m.span = upTo(r, 20*time.Millisecond, 500*time.Millisecond, 4*time.Second)
 		}
 		p.moves = append(p.moves, m)
 	}
@@ -260,12 +276,17 @@ func newDeployPlan(seed uint64, reachesLimit bool) deployPlan {
 	return p
 }
 
+// upTo returns a random duration that is at most one of the choices.
+func upTo(r *rand.Rand, choices ...time.Duration) time.Duration {
+	return time.Duration(r.Int64N(int64(oneOf(r, choices...)) + 1)).Truncate(time.Millisecond)
+}
+
 // addIdlePeriods inserts up to three pauses into p, in which the cluster's links become quiet. Faults are the likeliest
 // moves to follow one.
 func (p *deployPlan) addIdlePeriods() {
 	r := rand.New(rand.NewPCG(p.seed, 3))
 	for i, left := 0, 3; i < len(p.moves) && left > 0; i++ {
-		if isFault := slices.Contains([]verb{crashSome, crashHubs, cutOff}, p.moves[i].verb); isFault && r.IntN(2) == 0 || r.IntN(15) == 0 {
+		if isFault := slices.Contains([]verb{crashSome, crashHubs, cutOff, outage}, p.moves[i].verb); isFault && r.IntN(2) == 0 || r.IntN(15) == 0 {
 			span := 30*time.Second + time.Duration(r.Int64N(int64(2*time.Minute)))
 			p.moves = slices.Insert(p.moves, i, move{verb: letTimePass, span: span})
 			i, left = i+1, left-1

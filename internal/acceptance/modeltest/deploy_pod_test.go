@@ -51,6 +51,8 @@ type pod struct {
 	stays     bool          // it stops without leaving
 	unclean   bool          // it ended while the cluster was not calm, so others may take it for failed
 
+	bootstrapped bool // the operator has called Bootstrap on it
+
 	draining   bool
 	drainingAt time.Duration // when the field draining last changed
 
@@ -109,6 +111,9 @@ func (f *fleet) start(s *slot, late time.Duration, predecessor *pod) {
 	if late > 0 {
 		f.logf("%v has no network for %v", p, late)
 		f.isolate(late, p.machine)
+		if f.plan.available { // the pod will not wait for the data
+			f.disturb(late)
+		}
 	}
 	f.outside(func() { f.machines.Start(p.machine) })
 }
@@ -186,7 +191,8 @@ func (p *pod) setUp(node *grapevine.Node, wg *sync.WaitGroup) error {
 	}
 	isFirst := false
 	f.inside(func() { p.node, p.hits, p.share, isFirst = node, hits, tally.Key(), p == f.pods[0] })
-	if isFirst && f.plan.ordered && f.plan.fixedSeeds { // the other seed starts only once this pod is ready
+	// In an ordered plan, the other fixed seed starts only once the first pod is ready.
+	if f.plan.available || isFirst && f.plan.ordered && f.plan.fixedSeeds {
 		if err := node.Bootstrap(); err != nil {
 			return err
 		}
@@ -249,6 +255,7 @@ func (f *fleet) shutDown(p *pod, m move) {
 	}
 	p.ended = f.now()
 	f.logf("%v has stopped: %v", p, err)
+	f.noteStored(p, true)
 	f.checkShutdown(p, err, losses != f.losses)
 	p.cancel()
 	f.outside(func() { _ = f.machines.Stop(p.machine) }) // pod.Run always returns nil

@@ -34,6 +34,10 @@ var simplifications = []func(*deployPlan){
 	eachMove(func(m *move) { m.linger, m.yield = 0, false }),
 	eachMove(func(m *move) { m.silent = false }),
 	eachMove(func(m *move) { m.rename = false }),
+	eachMove(func(m *move) { m.outage.tardy = false }),
+	eachMove(func(m *move) { m.outage.gone = 0 }),
+	eachMove(func(m *move) { m.outage.spread = 0 }),
+	func(p *deployPlan) { p.stuckAtFirst = 0 },
 	func(p *deployPlan) { p.fixedSeeds = false },
 	func(p *deployPlan) { p.ordered = false },
 	func(p *deployPlan) { p.resume = false },
@@ -125,18 +129,40 @@ func TestHubStopsWithDeadRelayedConnection(t *testing.T) {
 	}
 }
 
+// deployPlanOf returns the plan that TestDeploys runs for a seed.
+func deployPlanOf(seed uint64) deployPlan {
+	p := newDeployPlan(seed, seed%2 == 1)
+	if seed%5 >= 2 {
+		p.addOutages()
+	}
+	if seed%4 >= 2 {
+		p.addIdlePeriods()
+	}
+	return p
+}
+
 func TestDeploys(t *testing.T) {
-	const plansAtLimit = "plans that reached a limit"
 	count, first := choosePlans(t, sampleDeployPlans, 3)
 	broken, counts := map[string]int{}, map[string]int{}
+	kinds := []struct {
+		name    string
+		percent uint64 // the lowest share that a large sample may have
+		is      func(*fleet) bool
+		plans   uint64
+	}{
+		{name: "reached a limit", percent: 50, is: func(f *fleet) bool { return f.reachedLimit }},
+		{name: "had an outage", percent: 30, is: func(f *fleet) bool { return f.hadOutage }},
+		{name: "had broken or stuck pods", percent: 25, is: func(f *fleet) bool { return f.hadBrokenPod }},
+		{name: "needed an operator", percent: 5, is: func(f *fleet) bool { return f.counts["bootstraps"] > 0 }},
+		{name: "chose availability", percent: 10, is: func(f *fleet) bool { return f.plan.available }},
+	}
 	for seed := first; seed < first+count; seed++ {
-		p := newDeployPlan(seed, seed%2 == 1)
-		if seed%4 >= 2 {
-			p.addIdlePeriods()
-		}
+		p := deployPlanOf(seed)
 		f := tryDeploys(t, p)
-		if f.reachedLimit {
-			counts[plansAtLimit]++
+		for i, kind := range kinds {
+			if kind.is(f) {
+				kinds[i].plans++
+			}
 		}
 		for what, n := range f.counts {
 			counts[what] += n
@@ -155,7 +181,10 @@ func TestDeploys(t *testing.T) {
 		}
 	}
 	t.Logf("%d plans from seed %d; checked: %v; failures by promise: %v", count, first, counts, broken)
-	if n := counts[plansAtLimit]; count >= 100 && uint64(n) < count/2 {
-		t.Errorf("%d of %d plans reached a limit, want at least half", n, count)
+	for _, kind := range kinds {
+		t.Logf("%d of %d plans %s", kind.plans, count, kind.name)
+		if count >= 100 && kind.plans < count*kind.percent/100 {
+			t.Errorf("too few plans %s, want at least %d%%", kind.name, kind.percent)
+		}
 	}
 }

@@ -26,11 +26,22 @@
 // plan begins by filling a limit up, and some exceed it by filling both sides of a partition. Half of the plans have
 // idle periods of up to a few minutes, in which the links become quiet.
 //
+// In three of five plans, some rollouts are outages or broken releases. In an outage, all or most pods crash or stop,
+// and some or all of them return in any order, while discovery lists either all of them or only those that have
+// started. The pods of a broken release, and stuck pods, are listed but never run. A corrected release follows the
+// broken one. Some of these plans choose availability: every pod calls Bootstrap when it starts. In all others, an
+// operator calls Bootstrap on one pod if no pod is ready, CheckReady advises it, and a seed is not running.
+//
 // These promises hold at all times:
 //
 //   - A pod that passes the readiness check has the entries and counts that all ready pods had when it started, even if
 //     its network is late or its limits are lower. This requires that one of its seeds is ready, because a pod cannot
-//     know of a cluster otherwise.
+//     know of a cluster otherwise. With the choice of availability, it holds only while the cluster is calm.
+//   - After a full outage, no pod becomes ready before every seed has run, unless Bootstrap is called. The first ready
+//     pod has the entries on the disks of those seeds, or of the seeds that were running when the operator stepped in.
+//     Every ready pod has those on its own disk. A pod that is full is exempt.
+//   - A pod that returns alone waits a minute for the peers that its disk remembers, even if its seeds list only itself.
+//   - With the choice of availability, every running pod becomes ready within a minute, unless a limit prevents that.
 //   - If Shutdown returns nil on a pod that lists a member that is not draining, another pod has its writes.
 //   - Anything else that was acknowledged is lost only together with the last pod that had a copy. A deletion may
 //     also be undone once a pod has reported that it evicted tombstones.
@@ -43,8 +54,9 @@
 //   - An ephemeral key or a share of a counter is refused only when the reserve is nearly used up. A pod that shuts down without
 //     publishing its share returns ErrLimit.
 //
-// The cluster is calm from when it has converged until the next fault. A deploy is not a fault, and neither is a new
-// pod whose network is late. These promises hold while the cluster is calm:
+// The cluster is calm from when it has converged until the next fault. A deploy is not a fault, and neither is a
+// stuck pod or a broken release that leaves the old pods running. A new pod whose network is late is a fault only with
+// the choice of availability. These promises hold while the cluster is calm:
 //
 //   - Shutdown returns nil, and no acknowledged entry, deletion, count or event is lost. The exception is an entry that
 //     some ready pod cannot hold, because pods with different limits have been running side by side.
@@ -63,7 +75,7 @@
 //   - Each pod that can hold the data passes the readiness check, so a rollout that raises the limits completes.
 //   - All pods have the same entries, everything that is not lost, and correct member lists and ephemeral keys.
 //   - Status reports Ready, and neither Partitioned, Incomplete nor Withheld. The exception is a sole survivor that
-//     has dropped entries. Every feature works on every pod.
+//     has dropped entries, or whose seeds include a stuck pod. Every feature works on every pod.
 //   - A pod that cannot hold an entry says so in its Status.
 //   - The idle cluster is quiet, both while it exceeds a limit and after room has been made.
 //   - All pods can shut down together within two seconds.
