@@ -235,7 +235,9 @@ func (f *fleet) checkShutdown(p *pod, err error, hadLosses bool) {
 	}
 	// A pod that knows of no member that stays has nobody to hand its writes to, and need not report that.
 	p.unclean = !f.calm
-	knowsOthers := slices.ContainsFunc(p.node.Members(), func(m members.Member) bool { return !m.Draining })
+	knowsOthers := slices.ContainsFunc(p.node.Members(), func(m members.Member) bool {
+		return m.NodeID != p.id() && !m.Draining
+	})
 	f.forgive(p, err == nil && knowsOthers && !hadLosses)
 }
 
