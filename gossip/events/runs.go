@@ -68,7 +68,7 @@ func (s *subscription) mustWait(st *stream, high uint64, now time.Duration) bool
 // Most such streams have no predecessor, so only a replay of earlier events waits, and not for the node's own. The wait
 // ends before the first event of st expires or is overwritten, because older events are gone by then.
 func (s *subscription) mayReceivePredecessor(st *stream, high uint64, now time.Duration) bool {
-	if s.startsNow() || st.began >= s.began || st.isRunning && st.id.node == s.bus.g.GetNodeID() ||
+	if s.startsNow() || st.isRunning && st.id.node == s.bus.g.GetNodeID() ||
 		high >= st.ring.capacity || now-st.began >= st.head.retention-2*restartTimeout {
 		return false
 	}

@@ -324,22 +324,29 @@ func TestPositionFollowsACorrectedClock(t *testing.T) {
 
 // A joining node receives the second run first, and nothing in that run's head shows that it had a predecessor.
 func TestJoiningNodeReplaysRunsInOrder(t *testing.T) {
-	for name, isReady := range map[string]bool{"the ring wraps around": true, "the offset is a guess": false} {
+	for name, tc := range map[string]struct {
+		isReady bool          // the second run publishes only once it is ready
+		age     time.Duration // of its event when the other node starts
+	}{
+		"the ring wraps around":                     {isReady: true, age: time.Second},
+		"the offset is a guess":                     {age: time.Second},
+		"the run is no older than the subscription": {isReady: true},
+	} {
 		t.Run(name, func(t *testing.T) {
 			pair(t, func(cfg *gossip.Config) { cfg.Store = nil }, func(s *gossiptest.Sim, c *cluster) {
 				topic, last, want := numbers(&events.Options{Capacity: 8}), 1, []string{"1", "sender lost 0", "2"}
-				if isReady {
+				if tc.isReady {
 					last, want = 8, []string{"missed 1", "2-8", "sender lost 0", "9"}
 				}
 				addRows(s, c.App(0), "row:", 30)
 				publish(s, c.App(0), topic, 1, last)
 				s.RunFor(time.Second)
 				c.Crash(0) // a final head would overtake the rows
-				if c.Start(0); isReady {
+				if c.Start(0); tc.isReady {
 					check(s, c.App(0).WaitReady(s.Context()))
 				}
 				publish(s, c.App(0), topic, last+1, last+1)
-				s.RunFor(time.Second)
+				s.RunFor(tc.age)
 				_ = c.Stop(1)
 				s.Faults(fault.Fault{Kind: fault.HostRate, At: s.Now(), For: time.Minute, Nodes: []int{1}, Amount: 200 << 10})
 				c.Start(1)

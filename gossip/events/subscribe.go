@@ -76,7 +76,6 @@ func (b *Bus) Position(topic string) (Position, error) {
 type subscription struct {
 	bus   *Bus
 	topic string
-	began time.Duration // monotonic time of the call to Subscribe
 	since time.Duration // monotonic time before which events are too old to be delivered
 	epoch time.Duration // converts monotonic time to time since the Unix epoch; see followClock
 
@@ -116,7 +115,7 @@ func (b *Bus) subscribe(topic string, opts SubscribeOptions) (*subscription, err
 		return nil, gossip.ErrStopped
 	}
 	now, wall := b.node.Now()
-	s := &subscription{bus: b, topic: topic, began: now, since: math.MinInt64, epoch: wall - now, checked: wall,
+	s := &subscription{bus: b, topic: topic, since: math.MinInt64, epoch: wall - now, checked: wall,
 		byNode: make(map[gossip.NodeID][]*stream), streams: make(map[streamID]*stream),
 		wake: make(chan struct{}, 1), nextProgress: now, hasNewHead: true}
 	if !from.IsZero() {
