@@ -290,6 +290,8 @@ func (c *broadcaster) send(m message, r route, now time.Time) {
 		if isOfPacket {
 			c.repairs.forward(m.data)
 		}
+	case shouldPublish && c.roster.hasRecentFailure(now):
+		r.gossip = c.leftover.fresh.size() < fanout(c.conf, c.roster.census().listed+1)*int(c.limit.Load()) // not a whole burst
 	}
 	if r.gossip {
 		c.handOver(m)

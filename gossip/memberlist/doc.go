@@ -33,6 +33,9 @@
 // Each bridge confirms what it receives to one other bridge, in a packet. If the confirmation is late, that bridge sends the
 // message through memberlist, so broadcasts keep arriving while streams fail.
 //
+// For GossipToTheDeadTime after a bridge has failed, memberlist gossips a copy of each broadcast too, as far as one round has
+// room for them.
+//
 // If Grapevine would cost more than gossip, the bridge logs the reason and leaves broadcasts to memberlist. This happens
 // if the application changes the messages that it relays, or if its GetBroadcasts always has something to return.
 //

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	ml "github.com/hashicorp/memberlist"
 
@@ -78,7 +79,7 @@ func (e entry) isLegacy() bool {
 }
 
 // A census counts the entries of a roster, including that of the local member.
-type census struct{ members, listed, legacy, peers, native, refused int }
+type census struct{ members, listed, legacy, peers, native, refused, suspects int }
 
 func (c *census) add(e entry, n int) {
 	count := func(field *int, applies bool) {
@@ -92,6 +93,7 @@ func (c *census) add(e entry, n int) {
 	count(&c.peers, e.peer.NodeID != 0)
 	count(&c.native, e.peer.isNative() && !e.isRefused)
 	count(&c.refused, e.isRefused)
+	count(&c.suspects, e.peer.isBridge && !e.peer.isAlive())
 }
 
 // A roster adds the native members to memberlist's members. It is the EventDelegate of the real memberlist, and calls the
@@ -117,6 +119,7 @@ type roster struct {
 	entries   map[string]entry // by name
 	counts    census
 	failed    map[string]peer // Grapevine's failed members, by name
+	failedAt  time.Time       // when a bridge last failed
 	addresses map[string]bool // the addresses of past and present peers; at most maxAddresses
 	ring      *ring           // nil if it has to be computed again
 }
@@ -209,7 +212,18 @@ func (r *roster) noteEvent(e members.Event) {
 	delete(r.failed, e.Was.Name)
 	if p := makePeer(e.Member); e.Kind != members.Forgotten && p.hasFailed() {
 		r.failed[p.Name] = p
+		if p.isBridge && e.Kind == members.Failed {
+			r.failedAt = time.Now()
+		}
 	}
+}
+
+// hasRecentFailure reports whether a bridge is suspected, or has failed within GossipToTheDeadTime. memberlist would still
+// gossip to it, and reach it right after a partition, when it has no links yet.
+func (r *roster) hasRecentFailure(now time.Time) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.counts.suspects > 0 || now.Sub(r.failedAt) < r.conf.GossipToTheDeadTime
 }
 
 // failedBridges returns the failed members that are bridges, by name.

@@ -69,6 +69,24 @@ func TestLinksReturn(t *testing.T) {
 }
 
 // Without relays, a member depends on the sender's own transmissions.
+// memberlist still gossips to a member that has just failed, so a broadcast arrives as soon as a partition has ended.
+func TestBroadcastRightAfterAPartition(t *testing.T) {
+	for _, length := range []time.Duration{8 * time.Second, 20 * time.Second} { // Grapevine suspects the member, or has given it up
+		play(t, bridge, func(w *world) bool {
+			w.tune = func(p *proc) { p.conf.SuspicionMult, p.conf.SuspicionMaxTimeoutMult = 1, 1 }
+			all := w.cluster("a", 3)
+			w.partition(all[0].ip)
+			time.Sleep(length)
+			w.blockTCP(drop, all[0].ip) // links take longer to return than packets
+			msg := all[1].broadcast("after the partition")
+			if time.Sleep(500 * time.Millisecond); !all[0].has(msg) {
+				t.Errorf("the broadcast has not arrived after a partition of %v", length)
+			}
+			return true
+		})
+	}
+}
+
 func TestBurstWithBlockedTCP(t *testing.T) {
 	compareDeliveries(t, 3, forBursts, func(w *world) delays {
 		w.tune = func(p *proc) { p.relay = neverRelays }
