@@ -268,6 +268,9 @@ func (l *loop) handleCommand(c *command) {
 		l.g.commands.endWrite(c)
 		l.identity.applyNodeID(&c.Command)
 	}
+	if c.Op == core.OpBootstrap && !l.joining.isReady {
+		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "node is bootstrapped, and does not wait for seeds that are down"})
+	}
 	if c.Op == core.OpLeave {
 		l.removals.finish()
 		l.upkeep.finish()

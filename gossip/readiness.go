@@ -51,7 +51,8 @@ const joinPatience = 500 * time.Millisecond
 
 // whyNotReady explains why the node has not become ready yet.
 func (g *Gossip) whyNotReady() error {
-	const ifNew = "if the cluster is new, bootstrap one of its nodes"
+	const ifNew = "start any seed that is down or, if the cluster is new or can do without that seed's data, " +
+		"bootstrap one of its nodes"
 	s, status, limits := g.snapshot.Load(), g.Status(), &g.cfg.Limits
 	refused := slices.IndexFunc(s.attempts, func(a Attempt) bool {
 		return errors.Is(a.Err, errOrigins) || errors.Is(a.Err, ErrUnauthorized) || errors.Is(a.Err, transport.ErrUnauthorized)
@@ -84,7 +85,7 @@ func (g *Gossip) whyNotReady() error {
 	case !s.hasLink() && len(s.missingSeeds) == 0:
 		return fmt.Errorf("its seeds list no other node; %s", ifNew)
 	case s.caughtUp && len(s.missingSeeds) > 0:
-		return fmt.Errorf("no ready node has answered, and some seeds are not the address of a member (%s); %s",
+		return fmt.Errorf("no ready node has answered, and some seeds are down or not the address of a member (%s); %s",
 			summarize(s.missingSeeds, func(a wire.Addr) string { return a.Address }), ifNew)
 	case s.caughtUp && s.hasPartialSeeds:
 		return fmt.Errorf("no ready node has answered, and a resolver is failing or lists no node; %s", ifNew)
