@@ -19,6 +19,13 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app: shop}
+          matchLabelKeys: [pod-template-hash] # ignores the pods that an update is about to stop
       initContainers:
         - name: gossipd
           image: gossipd
@@ -49,3 +56,12 @@ spec:
         - name: shop
           image: shop # your service
           securityContext: *restricted
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: shop
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: shop}

@@ -61,6 +61,10 @@ spec:
   # of the service belongs to a member, so it needs no "gossipd bootstrap". An update replaces one pod at a time, but
   # it starts even if other pods are down and ignores the disruption budget, so it can stop the last running node.
   # Before each update, run: kubectl wait --for=jsonpath='{.status.readyReplicas}'=3 statefulset/gossipd
+  #
+  # If no pod is ready, the pods wait for each other, because a missing one may hold the only copy of a write. If the
+  # others are broken or their machines are lost, run this for one waiting pod: kubectl exec POD -- /gossipd bootstrap
+  # A cluster whose clients can rebuild its data should uncomment --bootstrap below. It then never needs that step.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: gossipd}
@@ -91,6 +95,7 @@ spec:
             - --store=/data/store
             - "--keep=config:"
             - --metrics=:9946
+            # - --bootstrap # chooses availability: a pod that reaches no other becomes ready without their data
             - --tls-server-name=gossipd # the name in every node's certificate
             - --tls-ca=/tls/ca.crt
             - --tls-cert=/tls/tls.crt

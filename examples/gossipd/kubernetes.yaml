@@ -23,6 +23,10 @@ spec:
   # of the service belongs to a member, so it needs no "gossipd bootstrap". An update replaces one pod at a time, but
   # it starts even if other pods are down and ignores the disruption budget, so it can stop the last running node.
   # Before each update, run: kubectl wait --for=jsonpath='{.status.readyReplicas}'=3 statefulset/gossipd
+  #
+  # If no pod is ready, the pods wait for each other, because a missing one may hold the only copy of a write. If the
+  # others are broken or their machines are lost, run this for one waiting pod: kubectl exec POD -- /gossipd bootstrap
+  # A cluster whose clients can rebuild its data should uncomment --bootstrap below. It then never needs that step.
   podManagementPolicy: Parallel
   selector:
     matchLabels: {app: gossipd}
@@ -53,6 +57,7 @@ spec:
             - --store=/data/store
             - "--keep=config:"
             - --metrics=:9946
+            # - --bootstrap # chooses availability: a pod that reaches no other becomes ready without their data
           ports: [{name: gossip, containerPort: 7946}, {name: metrics, containerPort: 9946}]
           # An update stops the next pod only once this one has all of the data. The probe keeps passing during a
           # partition. If it never passes, run: kubectl exec POD -- /gossipd check --safe
