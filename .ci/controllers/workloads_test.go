@@ -1,0 +1,99 @@
+package controllers
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// A workload is a program and its manifest.
+type workload struct {
+	name       string
+	manifest   string // the path of the file
+	object     string // the name of its controller's object for kubectl
+	image      string
+	choice     string // the flag that chooses availability, which the manifest has in a comment
+	reason     string // a part of the response of a waiting pod to its readiness probe
+	hasStore   bool   // whether the data survives the loss of all processes
+	hasSurge   bool   // whether an update starts a new pod before it stops an old one
+	hasPreStop bool   // whether a load balancer has time to stop sending requests to a terminating pod
+
+	// write makes write number n through a pod.
+	write func(c *cluster, to pod, n int) error
+	// verify checks that a pod has the acknowledged writes. Up to inDoubt others may have taken effect too.
+	verify func(c *cluster, at pod, acknowledged []write, inDoubt int) error
+	// bootstrap is the operator's way out, on a pod that is waiting.
+	bootstrap func(c *cluster, p pod)
+}
+
+var service = &workload{
+	name: "service", manifest: "examples/service/kubernetes.yaml", object: "deployment/jobs", image: "jobs", choice: "-bootstrap",
+	reason: "not ready: ", hasSurge: true, hasPreStop: true,
+	write: func(_ *cluster, to pod, n int) error {
+		_, err := fetch(clientFor("tcp", to.Status.PodIP+":8080"), "POST", fmt.Sprint("http://jobs/jobs/", n), "")
+		return err
+	},
+	verify: func(_ *cluster, at pod, acknowledged []write, inDoubt int) error {
+		text, err := fetch(clientFor("tcp", at.Status.PodIP+":8080"), "GET", "http://jobs/jobs", "")
+		if err != nil {
+			return err
+		}
+		if n, err := strconv.Atoi(text); err != nil || n < len(acknowledged) || n > len(acknowledged)+inDoubt {
+			return fmt.Errorf("%s jobs are counted, want %d and at most %d more", text, len(acknowledged), inDoubt)
+		}
+		return nil
+	},
+	bootstrap: func(c *cluster, p pod) {
+		c.kubectl("create", "--raw", c.kubelet.podPath(p.Metadata.Name)+":8080/proxy/ready?bootstrap", "-f", "/dev/null")
+	},
+}
+
+var gossipd = &workload{
+	name: "gossipd", manifest: "examples/gossipd/kubernetes.yaml", object: "statefulset/gossipd", image: "gossipd", choice: "--bootstrap",
+	reason: "waiting for its seeds", hasStore: true,
+	write: func(c *cluster, to pod, n int) error {
+		_, err := fetch(controlAPI(c, to), "PUT", fmt.Sprint("http://localhost/v1/info?stored=10s&key=config:", n), "value")
+		return err
+	},
+	verify: func(c *cluster, at pod, acknowledged []write, _ int) error {
+		text, err := fetch(controlAPI(c, at), "GET", "http://localhost/v1/infos?prefix=config:", "")
+		if err != nil {
+			return err
+		}
+		var lost []write
+		for _, w := range acknowledged {
+			if !strings.Contains(text, fmt.Sprintf(`"config:%d"`, w.n)) {
+				lost = append(lost, w)
+			}
+		}
+		if len(lost) > 0 {
+			return fmt.Errorf("%d of %d keys are missing, such as config:%d from %s", len(lost), len(acknowledged), lost[0].n, lost[0].pod)
+		}
+		return nil
+	},
+	bootstrap: func(c *cluster, p pod) {
+		_, err := c.kubelet.exec(p, "/gossipd", "bootstrap")
+		must(c.t, err)
+	},
+}
+
+// controlAPI returns a client for the socket that gossipd creates in the volume "tmp".
+func controlAPI(c *cluster, p pod) *http.Client {
+	return clientFor("unix", filepath.Join(c.kubelet.emptyDir(p.Metadata.UID, "tmp"), "gossipd.sock"))
+}
+
+// clientFor returns a client that sends each request to addr, on a new connection.
+func clientFor(network, addr string) *http.Client {
+	dialer := net.Dialer{Timeout: 5 * time.Second}
+	return &http.Client{Timeout: time.Minute, Transport: &http.Transport{
+		DisableKeepAlives: true,
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return dialer.DialContext(ctx, network, addr)
+		},
+	}}
+}
