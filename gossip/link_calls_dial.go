@@ -194,6 +194,11 @@ func (p *callPort) paths(to NodeID, route wire.Route) ([]callPath, error) {
 		return nil, hook.ErrStopping
 	}
 	paths := p.pathsThrough(to, to, route)
+	if k := p.links.to(to); k != nil && k.dialed && k.caps.Has(wire.CapRoutes) && route.Ticket == 0 && !p.cfg.DialOnly {
+		back := p.share(k) // the other paths all need a dial by this node
+		back.isReversed = true
+		paths = append(paths, p.greetAlong(back, to, route))
+	}
 	// A relay that has a path of its own leaves it to the caller to try other relays.
 	if hasRoutes(desc) && route.Ticket == 0 && (route.Relays == 0 || len(paths) == 0 && route.Relays < maxRelays) {
 		route.To = uint64(to)
@@ -264,13 +269,7 @@ func (p *callPort) pathsThrough(hop, to NodeID, route wire.Route) (paths []callP
 	}
 	switch shared := p.share(k); {
 	case k.caps.Has(wire.CapRoutes):
-		paths = append(paths, func(ctx context.Context) (*answer, error) {
-			conn, err := p.openAlong(ctx, shared)
-			if err != nil {
-				return nil, err
-			}
-			return p.greet(ctx, conn, to, route)
-		})
+		paths = append(paths, p.greetAlong(shared, to, route))
 	case k.dialed:
 		paths = append(paths, func(ctx context.Context) (*answer, error) { return p.dial(ctx, shared.addr, to, route, true) })
 	}

@@ -19,6 +19,10 @@ import (
 // The caller sends a random ticket over the link, and the dialer presents it on the new connection. That tells the other
 // node which link the connection belongs to, and thereby who the peer is, even if a load balancer has led the connection
 // to a third node, which then relays it. The ordinary handshake follows, and begins at the caller. This is rule K8.
+//
+// A firewall rule that is newer than the link may block that dial too. A caller that has dialed the link therefore also
+// asks its peer to dial back, at the caller's advertised address. That connection does not follow the path of the link, so
+// it is never relayed, and each end is known by the names that it proves on it.
 
 // maxQueuedRoutes is the maximum number of tickets and other routes that may wait for the writer of a link.
 const maxQueuedRoutes = 63
@@ -33,6 +37,8 @@ type sharedLink struct {
 	dialed bool
 	addr   transport.Addr // if the link was dialed, it includes the TLS server name
 	names  []string
+
+	isReversed bool // the node that accepted the link dials the new connection, at its peer's advertised address
 }
 
 // share describes k. It runs on the event loop.
@@ -60,13 +66,28 @@ func (p *callPort) newTicket() uint64 {
 // openAlong opens a connection to the peer of s, which then waits for a Hello on it.
 func (p *callPort) openAlong(ctx context.Context, s sharedLink) (*callLink, error) {
 	ticket := p.newTicket()
+	route := wire.Route{Ticket: ticket}
+	if s.isReversed {
+		route.To = uint64(p.self())
+	}
 	var err error
-	if !p.onLoop(ticket, func() { err = p.links.sendRoute(s.link, wire.Route{Ticket: ticket}) }) {
+	if !p.onLoop(ticket, func() { err = p.links.sendRoute(s.link, route) }) {
 		return nil, ErrStopped
 	} else if err != nil {
 		return nil, err
 	}
 	return p.connectAlong(ctx, s, ticket)
+}
+
+// greetAlong returns the path that opens a connection to the peer of s, and greets the node to over it.
+func (p *callPort) greetAlong(s sharedLink, to NodeID, route wire.Route) callPath {
+	return func(ctx context.Context) (*answer, error) {
+		conn, err := p.openAlong(ctx, s)
+		if err != nil {
+			return nil, err
+		}
+		return p.greet(ctx, conn, to, route)
+	}
 }
 
 // sendRoute passes a route to the writer of k. It leaves room for a frame of the core, so that links.send never blocks.
@@ -83,13 +104,23 @@ func (l *links) sendRoute(k *link, route wire.Route) error {
 }
 
 // receiveTicket serves the connection that the peer of k has asked for. It runs on the event loop.
-func (p *callPort) receiveTicket(k *link, ticket uint64) {
-	if ticket == 0 || p.links.to(k.node) != k || !p.tickets.begin() {
+func (p *callPort) receiveTicket(k *link, route wire.Route) {
+	if route.Ticket == 0 || p.links.to(k.node) != k {
 		return // the peer's dial times out
 	}
 	s := p.share(k)
+	if !k.dialed && NodeID(route.To) == k.node {
+		desc := p.descriptor(k.node)
+		if desc == nil || desc.GetDialOnly() {
+			return
+		}
+		s.isReversed, s.addr = true, p.resolvers.WithServerName(descriptorAddr(desc))
+	}
+	if !p.tickets.begin() {
+		return
+	}
 	p.extensions.Go("serve calls", func() {
-		if conn, hello := p.acceptAlong(s, ticket); conn != nil {
+		if conn, hello := p.acceptAlong(s, route.Ticket); conn != nil {
 			p.serve(conn, hello)
 		}
 	})
@@ -113,18 +144,20 @@ func (p *callPort) acceptAlong(s sharedLink, ticket uint64) (*callLink, []byte) 
 	return k, hello
 }
 
-// connectAlong returns the connection with the given ticket. It dials if this node has dialed s, and otherwise waits for
-// the peer to do so.
+// connectAlong returns the connection with the given ticket. One end of s dials it, and the other waits for it.
 func (p *callPort) connectAlong(ctx context.Context, s sharedLink, ticket uint64) (k *callLink, err error) {
 	linked, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
-	if s.dialed {
+	if s.dialed != s.isReversed {
 		k, err = p.dialTicket(linked, s, ticket)
 	} else {
 		k, err = p.awaitTicket(linked, ticket)
 	}
 	switch {
+	case err == nil && s.isReversed:
+		k.passes(s.node)
+		k.addr = s.addr
 	case err == nil:
 		k.passes(s.node)
 		k.addr, k.names, k.isFromHub = s.addr, s.names, s.dialed && p.cfg.DialOnly
@@ -138,7 +171,11 @@ func (p *callPort) connectAlong(ctx context.Context, s sharedLink, ticket uint64
 }
 
 func (p *callPort) dialTicket(ctx context.Context, s sharedLink, ticket uint64) (*callLink, error) {
-	a, err := p.dial(ctx, s.addr, s.node, wire.Route{To: uint64(s.node), Ticket: ticket}, true)
+	route := wire.Route{Ticket: ticket}
+	if !s.isReversed {
+		route.To = uint64(s.node) // any other node at the address relays the connection
+	}
+	a, err := p.dial(ctx, s.addr, s.node, route, !s.isReversed)
 	if err != nil {
 		return nil, err
 	}

@@ -234,7 +234,7 @@ func (l *loop) handle(m message) {
 	case inRoute:
 		<-m.link.credit
 		route := m.body.(wire.Route)
-		l.g.callPort.receiveTicket(m.link, route.Ticket)
+		l.g.callPort.receiveTicket(m.link, route)
 		l.addressCheck.receive(m.link, route)
 	case inCommand:
 		l.handleCommand(m.body.(*command))

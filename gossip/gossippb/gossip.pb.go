@@ -1703,8 +1703,9 @@ func (x *Call) GetPingAt() uint64 {
 	return 0
 }
 
-// Route leads a call connection to a node that the caller cannot dial. On a gossip link, it has only a ticket, and asks
-// for a new connection between the two nodes, on which the sender will be the caller. It also carries the requests and
+// Route leads a call connection to a node that the caller cannot dial. On a gossip link, it has a ticket, and asks
+// for a new connection between the two nodes, on which the sender will be the caller. If the sender has dialed the link
+// and names itself in to, the receiver dials the sender's advertised address. Route also carries the requests and
 // responses of an address check over a gossip link.
 type Route struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`

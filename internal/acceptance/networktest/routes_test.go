@@ -425,3 +425,39 @@ func TestCallsToADialOnlyPodDoNotDelayGossip(t *testing.T) {
 		}
 	})
 }
+
+// A new firewall rule drops the new connections to or from one of two linked pods. The link stays up.
+func TestLinkedPodsCallEachOtherAfterAFirewallRule(t *testing.T) {
+	for _, tt := range []struct {
+		name            string
+		blocksDialer    bool // the rule drops the connections that the dialer of the link opens, or else those of its peer
+		hasCertificates bool
+	}{
+		{name: "the dialer of the link cannot dial", blocksDialer: true},
+		{name: "the dialer of the link cannot dial, with certificates", blocksDialer: true, hasCertificates: true},
+		{name: "the acceptor of the link cannot dial"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			deploy(t, func(t *testing.T, d *deployment) {
+				if d.with = []podOption{servesWhoAmI}; tt.hasCertificates {
+					d.with = append(d.with, certificates(t))
+				}
+				all := d.grow(2)
+				blocked, other := all[0], all[1]
+				if isDialer := len(blocked.Outgoing()) > 0; isDialer != tt.blocksDialer {
+					blocked, other = other, blocked
+				}
+				d.change(func() { d.noDials = func(from, _ *machine) bool { return from == blocked.m } })
+				for range 2 { // the second round needs new connections, because idle ones are closed
+					for _, pair := range [][2]*pod{{blocked, other}, {other, blocked}} {
+						if err := pair[0].ask(pair[1], 0, time.Second); err != nil {
+							t.Errorf("%s calls %s: %v", pair[0].name, pair[1].name, err)
+						}
+					}
+					time.Sleep(time.Minute)
+					d.wantOnlyGossipLinks()
+				}
+			})
+		})
+	}
+}
