@@ -156,7 +156,7 @@ func (l *loop) handleEvent(e core.Event) {
 		l.memberLog.suspected(peer)
 	case core.QuietLinkCut:
 		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(),
-			Text: "sending heartbeats on all links because an idle link was cut; if a proxy or firewall did that, lower Timers.Quiet"})
+			Text: "sending heartbeats on all links because idle links keep being cut; if a proxy or firewall does that, lower Timers.Quiet"})
 	case core.Refuting:
 		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "refuted a suspicion that this node has failed", Peer: peer.logged()})
 		l.addressCheck.schedule(checkDelay) // a member that fails to dial this node suspects it

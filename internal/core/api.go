@@ -244,7 +244,7 @@ const (
 	RetentionExceeded // a peer may have brought back the deleted key in Text; see Core.warnIfResurrected
 	EntryWithheld     // the entry with the key in Text, written by Node, has Count bytes and exceeds the size limits
 	EntryUnavailable  // like EntryWithheld, but the limits allow the entry, and no member has supplied it
-	QuietLinkCut      // a quiet link to Node was lost although Node is reachable, so this node returns to ordinary heartbeats
+	QuietLinkCut      // quiet links to Node keep being lost although Node is reachable, so this node returns to ordinary heartbeats
 )
 
 // Event reports something that matters to operators. The driver logs or counts it.

@@ -306,6 +306,7 @@ func (f *frameBuilder) send() {
 // transmit hands a copy of the encoded frame b to the driver.
 func (w *writer) transmit(l *link, b []byte) {
 	l.out.busy, l.out.keepalive, l.out.lastSent = true, false, w.now.Mono
+	l.quiet.noteFrame(w.now.Mono)
 	l.out.fragments.count(w.now.Mono, w.pingInterval(l), len(b))
 	var memory []byte
 	if w.cfg.Memory != nil {

@@ -1,11 +1,6 @@
 package core
 
-import (
-	"slices"
-
-	"github.com/grapevine-go/grapevine/internal/backoff"
-	"github.com/grapevine-go/grapevine/internal/wire"
-)
+import "github.com/grapevine-go/grapevine/internal/wire"
 
 // quietLinks slows the heartbeats of a cluster whose membership has settled. These are rules Q1 to Q7.
 //
@@ -29,14 +24,8 @@ type quietLinks struct {
 	reported    distances // what the pings said when the node settled; peers need to hear of a change promptly
 	phase       int64     // the wall time of the heartbeats to the successor, modulo their interval
 
-	lost       []lostLink // the quiet links that were lost since the node was last settled
-	cutBackoff int64      // how long the node has stayed unsettled after the last cut, in nanoseconds
-}
-
-// A lostLink is a link that failed while it was quiet, perhaps because a proxy or firewall took it for unused.
-type lostLink struct {
-	node, inc uint64
-	at        int64 // monotonic time
+	cuts       []cutLink // at most one for each peer
+	cutBackoff int64     // how long the node has last stayed unsettled because of cuts, in nanoseconds
 }
 
 // quietState is the part of a link that belongs to quietLinks. Times are monotonic, and intervals are in nanoseconds.
@@ -45,10 +34,12 @@ type quietState struct {
 	heardAt          int64 // when the peer's last heartbeat arrived
 	beatAt           int64 // when the next heartbeat is due, if this node leads a watched link
 	owesReply        bool  // this node has sent no heartbeat since the peer's last one
+	activeAt         int64 // when a frame was last sent or received, or 0
+	idle             int64 // the longest time without a frame in either direction, since the peer's last frame
 
 	// These fields describe the end of the last quiet period.
-	expectedAt int64 // when the peer's next frame was due
-	wasWatched bool
+	expectedAt   int64 // when the peer's next frame was due
+	lastInterval int64 // the heartbeat interval
 }
 
 // interval returns the heartbeat interval of a quiet link, or 0 if the link is not quiet.
@@ -94,7 +85,7 @@ func (e *env) silentAt(l *link) int64 { return e.expectedAt(l) + (silentPings-1)
 
 // hasMissedWatch reports whether l has timed out waiting for the heartbeat of a watched link.
 func (e *env) hasMissedWatch(l *link) bool {
-	return l.quiet.wasWatched && l.quiet.expectedAt > l.lastRecv && e.now.Mono >= e.silentAt(l)
+	return l.quiet.lastInterval == e.watchedInterval() && l.quiet.expectedAt > l.lastRecv && e.now.Mono >= e.silentAt(l)
 }
 
 // heartbeatAt returns when the next heartbeat is due on the quiet link l. One end leads, and the other replies immediately,
@@ -128,6 +119,7 @@ func (q *quietLinks) heartbeatQueued(l *link) {
 
 // frameIn handles the heartbeat or offer in a received frame, if it has one.
 func (q *quietLinks) frameIn(l *link, f *wire.Frame) {
+	q.survived(l)
 	s, p := &l.quiet, f.Ping
 	isPing := p != nil && p.Holds.NodeID == 0
 	if f.Size == 0 || isPing && (p.ID == 0 || p.Measure) {
@@ -152,7 +144,7 @@ func (q *quietLinks) setOffers(l *link, own, peer int64) {
 	s := &l.quiet
 	switch was, is := s.interval(), min(own, peer); {
 	case is < was:
-		s.expectedAt, s.wasWatched = min(q.expectedAt(l), q.now.Mono+2*max(l.Latency, q.overlay.Latency())), q.isWatched(l)
+		s.expectedAt, s.lastInterval = min(q.expectedAt(l), q.now.Mono+2*max(l.Latency, q.overlay.Latency())), was
 		l.sync.compareBy(q.now.Mono + l.sync.backoff)
 	case is > was:
 		s.heardAt = l.lastRecv
@@ -212,23 +204,9 @@ func (q *quietLinks) linkClosed(l *link, why DownReason) {
 		return
 	}
 	q.unsettle()
-	if wasIdle := l.quiet.expectedAt > l.lastRecv+q.cfg.Timers.Ping*3/2; wasIdle && (why == Lost || why == Silent) {
-		q.lost = append(q.lost, lostLink{l.Node, l.hs.inc, q.now.Mono})
+	if why == Lost || why == Silent {
+		q.linkLost(l)
 	}
-}
-
-// heardFrom is called for each Hello. If its sender has only just lost a quiet link to this node, and no member has been
-// suspected, both nodes and the path between them work. Something on the path has then cut the link for being idle.
-func (q *quietLinks) heardFrom(l *link) {
-	if !slices.ContainsFunc(q.lost, func(x lostLink) bool { return x.node == l.Node && x.inc == l.hs.inc && q.isRecent(x.at) }) {
-		return
-	}
-	if q.lost = nil; q.settleAt > q.now.Mono+settleAfterPings*q.cfg.Timers.Ping {
-		return // the node is already backing off
-	}
-	q.cutBackoff = backoff.New[int64](minCutBackoff, maxCutBackoff).After(q.cutBackoff)
-	q.settleAt = q.now.Mono + q.cutBackoff
-	q.event(Event{Kind: QuietLinkCut, Link: l.id, Node: l.Node, Addr: l.Addr})
 }
 
 // isEnabled reports whether the settings allow quiet links.
@@ -253,7 +231,8 @@ func (q *quietLinks) next() int64 {
 // due notices changes of the membership, and settles the node when it is time.
 func (q *quietLinks) due() {
 	if v := q.overlay.RingVersion(); v != q.ringVersion {
-		q.ringVersion, q.lost = v, nil
+		q.ringVersion = v
+		q.excuseLosses()
 		q.unsettle()
 	}
 	if q.isSettled && (!q.isServing() || q.catchUp.distances() != q.reported) {
@@ -267,7 +246,7 @@ func (q *quietLinks) due() {
 // settle makes this node's offers, or postpones that if the node cannot be watched from both sides.
 func (q *quietLinks) settle() {
 	successor, index, size := q.overlay.PlaceOnRing()
-	if q.lost = nil; successor == nil || q.node == 0 || !q.isServing() {
+	if q.forgetUnlinked(); successor == nil || q.node == 0 || !q.isServing() {
 		q.unsettle()
 		return
 	}

@@ -113,7 +113,10 @@ const (
 	// watchedAgreeBeats and unwatchedAgreeBeats are the numbers of heartbeat intervals without equal digests after which a
 	// quiet link compares them. Rule Q5; with 3 for both, an idle node sends 3% more packets (TestQuietTraffic).
 	watchedAgreeBeats, unwatchedAgreeBeats = 3, 100
-	// minCutBackoff and maxCutBackoff, in nanoseconds, bound how long a node makes no offers after a cut. Rule Q7; without
+	// maxCuts is the number of cuts in a row that shows an idle timeout on the path to a peer. Rule Q7; with fewer, stalls are
+	// taken for one (TestShortStallLeavesIdleTrafficLow).
+	maxCuts = 3
+	// minCutBackoff and maxCutBackoff, in nanoseconds, bound how long a node makes no offers after that. Rule Q7; without
 	// them, a proxy keeps closing links (TestQuietLinksBehindIdleTimeout).
 	minCutBackoff, maxCutBackoff = 3600e9, 7 * 24 * 3600e9
 )

@@ -2,6 +2,8 @@ package networktest
 
 import (
 	"context"
+	"log/slog"
+	"os"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -9,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -17,7 +20,8 @@ import (
 // An idleProxy cuts the links that carry no frame for its timeout.
 type idleProxy struct {
 	timeout      time.Duration
-	isSilent     bool // it drops later frames, as a NAT does, instead of closing the link
+	isSilent     bool                               // it drops later frames, as a NAT does, instead of closing the link
+	spares       func(from, to transport.Addr) bool // reports whether a link bypasses the proxy; may be nil
 	cuts, frames atomic.Int64
 }
 
@@ -28,8 +32,8 @@ type proxiedTransport struct {
 
 func (t proxiedTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
 	inner, err := t.Transport.Dial(ctx, to)
-	if err != nil {
-		return nil, err
+	if err != nil || t.proxy.spares != nil && t.proxy.spares(t.Addr(), to) {
+		return inner, err
 	}
 	l := &proxiedLink{Link: inner, proxy: t.proxy}
 	l.timer = time.AfterFunc(t.proxy.timeout, func() {
@@ -129,6 +133,39 @@ func TestQuietLinksBehindIdleTimeout(t *testing.T) {
 	}
 }
 
+// The timeout is on the links of one node, and writes keep all links busy for minutes at a time. Neither the links
+// that survive elsewhere nor the long time between the cuts may hide it.
+func TestIdleTimeoutOnSomePathsIsFound(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates a quarter of an hour")
+	nodetest.Bubble(t, func(t *testing.T, network *gossiptest.Network) {
+		var log nodetest.Log
+		var first transport.Addr
+		var last *gossip.Gossip
+		proxy := &idleProxy{timeout: 15 * time.Second, isSilent: true,
+			spares: func(from, to transport.Addr) bool { return from != first && to != first }}
+		for id := range gossip.NodeID(5) {
+			cfg := nodetest.Config(network, id+1)
+			if id == 0 {
+				first = cfg.Transport.Addr()
+			}
+			cfg.Transport, cfg.Logger = proxiedTransport{cfg.Transport, proxy}, log.Logger(slog.LevelWarn)
+			cfg.Resolvers = []resolver.Resolver{resolver.Static(first)}
+			last = nodetest.Start(t, cfg)
+		}
+		for range 6 {
+			proxy.cuts.Store(0)
+			for range 20 {
+				must(t, last.AddInfo("k", []byte(time.Now().String()), 0))
+				nodetest.Pass(5 * time.Second)
+			}
+			nodetest.Pass(50 * time.Second)
+		}
+		if cuts, advice := proxy.cuts.Load(), log.Count("Timers.Quiet"); cuts > 0 || advice == 0 {
+			t.Errorf("the proxy has cut %d links in the last round, and %d warnings name Timers.Quiet; want no cuts and a warning", cuts, advice)
+		}
+	})
+}
+
 // A member that stays down must not keep the others' links busy, nor hide the next failure. Quiet links must not look
 // unhealthy, and a member that returns must catch up without waiting for their heartbeats.
 func TestQuietLinksWithFailedMember(t *testing.T) {
@@ -172,4 +209,62 @@ func TestQuietLinksWithFailedMember(t *testing.T) {
 			return err
 		})
 	})
+}
+
+// Links are lost for other reasons than an idle timeout. Nobody must blame a firewall, and the links must become quiet again.
+func TestShortStallLeavesIdleTrafficLow(t *testing.T) {
+	const size = 6
+	pause := func(d time.Duration) func(*gossiptest.Sim) {
+		return func(s *gossiptest.Sim) {
+			s.Faults(fault.Fault{Kind: fault.Pause, At: s.Now(), For: d, Nodes: []int{2}})
+		}
+	}
+	for _, tt := range []struct {
+		name  string
+		fault func(*gossiptest.Sim)
+		times int
+		apart time.Duration
+	}{
+		{name: "stall of 3 s", fault: pause(3 * time.Second), times: 1},
+		{name: "stall of 4 s", fault: pause(4 * time.Second), times: 1},
+		{name: "two stalls in a row", fault: pause(3500 * time.Millisecond), times: 2, apart: 20 * time.Second},
+		{name: "a stall every minute or so", fault: pause(3500 * time.Millisecond), times: 6, apart: time.Minute},
+		{name: "resets", times: 4, apart: time.Minute, fault: func(s *gossiptest.Sim) {
+			for i := 1; i < size; i++ {
+				s.Break(0, i)
+			}
+		}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			seeds := 20
+			if os.Getenv("GRAPEVINE_FULL") == "" {
+				if seeds = 1; tt.times > 2 {
+					t.Skip("set GRAPEVINE_FULL=1 to simulate many faults")
+				}
+			}
+			gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
+				var log nodetest.Log
+				gossiptest.NewCluster(s, size, func(h *gossiptest.Host) *grapevine.Node {
+					node, err := grapevine.Start(s.Context(), grapevine.Config{Cluster: "quiet", Host: h, Logger: log.Logger(slog.LevelWarn),
+						Configure: func(c *gossip.Config) { c.Interval, c.Timers = 0, gossip.Timers{} }})
+					if err != nil {
+						s.Fatal(err)
+					}
+					return node
+				})
+				s.RunFor(30 * time.Second)
+				for range tt.times {
+					s.RunFor(time.Duration(s.Rand().Int64N(int64(10 * time.Second))))
+					tt.fault(s)
+					s.RunFor(tt.apart)
+				}
+				s.RunFor(40 * time.Second)
+				before := s.Usage(-1).Frames
+				s.RunFor(50 * time.Second)
+				if rate := float64(s.Usage(-1).Frames-before) / size / 50; rate > 1.5 || log.Count("firewall") > 0 {
+					s.Errorf("a node sends %.1f frames per second, want at most 1.5 and no word of a firewall:\n%s", rate, &log)
+				}
+			})
+		})
+	}
 }
