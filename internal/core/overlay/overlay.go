@@ -134,6 +134,7 @@ type Overlay struct {
 
 	swept      []uint64 // members in doubt that a sweep has dialed, and that Swept has not returned yet
 	isolatedAt int64    // time at which the node last lost its only link
+	heardAt    int64    // time of the latest handshake with any node of the cluster
 	peerLeftAt int64    // time at which a current or former peer in or at the end of the gap was last removed
 
 	roundTrip int64 // moving average of the time from starting a dial to the handshake response

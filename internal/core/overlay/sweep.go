@@ -122,9 +122,18 @@ func (o *Overlay) IsIsolated() bool { return !o.HasPeers() && !o.lastPeerStopped
 
 // doubtsItself reports whether this node is isolated, and therefore suspects only its former peers. If it is the one
 // that is partitioned, every member that it suspects has to refute that when the partition heals. But it may also be the
-// last survivor, so it eventually suspects the other members too, if there are few.
-func (o *Overlay) doubtsItself() bool {
-	return o.IsIsolated() && (o.now-o.isolatedAt < maxSelfDoubt || o.members.n-o.lost > o.cfg.MaxPeers)
+// last survivor, so it eventually suspects the other members too.
+func (o *Overlay) doubtsItself() bool { return o.IsIsolated() && o.now-o.isolatedAt < maxSelfDoubt }
+
+// isGivenUp reports whether this node takes itself for the last survivor, and has already dialed m in vain. It then suspects
+// m without another dial, because a second sweep through a large cluster would take most of another minute.
+func (o *Overlay) isGivenUp(m *member) bool {
+	return m != nil && !m.IsLost && m.sweptAt > o.isolatedAt && o.isLastSurvivor()
+}
+
+// isLastSurvivor reports whether this node has been isolated for maxSelfDoubt, without a single handshake in that time.
+func (o *Overlay) isLastSurvivor() bool {
+	return o.IsIsolated() && !o.doubtsItself() && o.heardAt <= o.isolatedAt
 }
 
 // IsLast reports whether all other members have left the cluster.
@@ -134,6 +143,9 @@ func (o *Overlay) IsLast() bool { return o.members.n == 0 && o.lastPeerStopped &
 func (o *Overlay) IsInDoubt(node uint64) bool {
 	if o.doubtsItself() {
 		return false // this node is more likely to be partitioned itself
+	}
+	if o.isGivenUp(o.members.member(node)) {
+		return true
 	}
 	for m := range o.inDoubt() {
 		if m.Node == node {
@@ -148,11 +160,19 @@ func (o *Overlay) IsInDoubt(node uint64) bool {
 func (o *Overlay) Patience() int64 { return max(o.cfg.Ping, 8*o.Latency()) }
 
 // sweep dials the members in doubt. An isolated node instead dials every member once, to find other survivors,
-// and suspects none of them. A node that is running late does not sweep, because its dials are likely to be slow.
+// and suspects none of them until maxSelfDoubt has passed. A node that is running late does not sweep, because its dials
+// are likely to be slow.
 func (o *Overlay) sweep() {
 	isolated := o.doubtsItself()
 	if isolated && o.lost == 0 || o.runningLate || o.stopped {
 		return
+	}
+	if o.isLastSurvivor() {
+		for m := range o.gap {
+			if o.isGivenUp(m) {
+				o.swept = append(o.swept, m.Node)
+			}
+		}
 	}
 	lost := o.lostInGap()
 	// The driver allows 4*MaxPeers+16 dials at a time, of which MaxPeers+1 must remain for links.
@@ -197,8 +217,8 @@ func (o *Overlay) sweep() {
 	}
 }
 
-// Swept returns the members in doubt that have been dialed since the last call. The caller should suspect each one
-// that does not respond within [Overlay.Patience] and is still in doubt then.
+// Swept returns the members in doubt that have been dialed or given up since the last call. The caller should suspect
+// each one that does not respond within [Overlay.Patience] and is still in doubt then.
 func (o *Overlay) Swept() []uint64 {
 	nodes := o.swept
 	o.swept = nil
@@ -207,6 +227,7 @@ func (o *Overlay) Swept() []uint64 {
 
 // Heard records that a handshake has shown the given node to be alive.
 func (o *Overlay) Heard(node uint64) {
+	o.heardAt = o.now
 	if m := o.members.member(node); m != nil && m.sweptAt != 0 {
 		o.members.edit(m).heardAt = o.now
 	}

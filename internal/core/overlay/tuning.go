@@ -102,8 +102,10 @@ const (
 	maxExemption = 900e9
 	// heardFor bounds how long a handshake without a link shows that a member in the gap is alive. Rule F8.
 	heardFor = 30e9
-	// maxSelfDoubt bounds how long an isolated node in a small cluster spares the other members. Rule F9.
-	maxSelfDoubt = 60e9
+	// maxSelfDoubt bounds how long an isolated node spares the other members. Rule F9; with less, a shorter outage of one
+	// node makes all members refute a suspicion (TestCostOfHealing), and with more, the last survivor counts the dead as
+	// living for over 70 s (TestLoneSurvivorDropsTheDead).
+	maxSelfDoubt = 55e9
 	// Hubs is the number of links that a dial-only node keeps. Rule Y1; with one, a hub's failure isolates the node.
 	Hubs = 2
 	// maxHubPause bounds what a dial-only node adds to the backoff from a member that is unreachable or full. Rule Y3.
