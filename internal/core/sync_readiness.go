@@ -151,6 +151,9 @@ func (c *Core) FindsNoneReady() bool {
 	return !c.catchUp.isReady && slices.ContainsFunc(c.links.all, isHeard) && c.catchUp.distances().toReady == farBehind
 }
 
+// UnknownAddrs returns those of addrs that the node would not dial anyway, as seeds or as the addresses of live members.
+func (c *Core) UnknownAddrs(addrs []wire.Addr) []wire.Addr { return c.overlay.UnknownAddrs(addrs) }
+
 // MissingSeeds returns the seeds that were not the address of a live member at the last check of a node that is not
 // ready, and whether the list of seeds was partial. The slice is never modified.
 func (c *Core) MissingSeeds() (addrs []wire.Addr, isPartial bool) {

@@ -174,11 +174,21 @@ func (o *Overlay) probeSeeds() {
 	probe(aliases, min(aliasInterval*int64(o.Size()), maxAliasInterval)*int64(len(aliases)))
 }
 
-// ProbeOnce probes those of addrs that are neither seeds nor the address of a peer, regardless of limits. A node of another
-// partition that responds is dialed, as for a seed.
+// UnknownAddrs returns those of addrs that are neither seeds, nor the address of this node, a peer or a live member.
+func (o *Overlay) UnknownAddrs(addrs []wire.Addr) []wire.Addr {
+	addrs = slices.DeleteFunc(slices.Clone(addrs), func(a wire.Addr) bool {
+		return a == o.cfg.Addr || slices.Contains(o.seeds, a) || o.isLinked(a)
+	})
+	for m := range o.members.all() {
+		addrs = slices.DeleteFunc(addrs, func(a wire.Addr) bool { return a == m.Addr && !m.IsLost })
+	}
+	return addrs
+}
+
+// ProbeOnce probes addrs regardless of limits. A node of another partition that responds is dialed, as for a seed.
 func (o *Overlay) ProbeOnce(addrs []wire.Addr) {
 	for _, a := range addrs {
-		if !o.stopped && a != o.cfg.Addr && !slices.Contains(o.seeds, a) && !o.isLinked(a) {
+		if !o.stopped {
 			o.start(Dial{Addr: a, Reason: wire.Probe})
 		}
 	}

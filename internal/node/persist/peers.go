@@ -212,7 +212,11 @@ func (p *Peers) Previous(failing bool) (addrs []wire.Addr, others core.Others, i
 // those addresses are gone, but they settle for longer than a probe takes.
 func (p *Peers) probe() {
 	p.probed = true
-	p.load(func(peers peerSet, _ error) { p.cfg.Step(core.Input{Kind: core.InRemembered, Addrs: peers.addrs}) })
+	p.load(func(peers peerSet, _ error) {
+		if addrs := p.cfg.Core().UnknownAddrs(peers.addrs); len(addrs) > 0 {
+			p.cfg.Step(core.Input{Kind: core.InRemembered, Addrs: addrs})
+		}
+	})
 }
 
 // load reads the stored peers in the background, logs any error, and calls done on the loop.
