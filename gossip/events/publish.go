@@ -135,8 +135,12 @@ func (s *sender) publish(ctx context.Context, payload []byte) (key string, err e
 		}
 	}
 	defer func() { <-s.turn }()
-	if s.headKey != "" && s.node != s.bus.g.GetNodeID() {
-		s.disown()
+	if b := s.bus; s.hasFormerID() {
+		former := s.disown()
+		b.mu.Lock()
+		b.senders.ending = append(b.senders.ending, former)
+		b.mu.Unlock()
+		b.node.Wake()
 	}
 	event := hook.Entry{Value: encodeRecord(s.run, s.last+1, payload), TTL: s.retention}
 	if !s.declared || !s.hasFreshHead() {
@@ -158,19 +162,53 @@ func (s *sender) publish(ctx context.Context, payload []byte) (key string, err e
 	return event.Key, err
 }
 
-// disown ends the stream, whose keys have an ID that the node has given up, and prepares s for a new one. The new
+// hasFormerID reports whether the keys of the stream have an ID that the node has given up.
+func (s *sender) hasFormerID() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.headKey != "" && s.node != s.bus.g.GetNodeID()
+}
+
+// disown prepares s for a new stream, and returns a sender with which the caller must end the former one. The new
 // stream has the same run, by which subscribers recognize it as the continuation.
-func (s *sender) disown() {
-	b := s.bus
-	former := &sender{bus: b, topic: s.topic, run: s.run, retention: s.retention, declaration: s.declaration}
+func (s *sender) disown() (former *sender) {
+	former = &sender{bus: s.bus, topic: s.topic, run: s.run, retention: s.retention, declaration: s.declaration}
 	s.mu.Lock()
 	s.declaration = declaration{}
 	s.mu.Unlock()
 	s.opening = opening{}
-	b.mu.Lock()
-	b.senders.ending = append(b.senders.ending, former)
-	b.mu.Unlock()
-	b.node.Wake()
+	return former
+}
+
+// move continues the open stream under the node's new ID, without waiting for the next event. Otherwise subscribers
+// would know only a stream that has ended, and would get no gap if the node crashed before its next event had left it.
+//
+// It runs on the event loop, and the caller must be one of the users of s.
+func (s *sender) move(t hook.Turn) {
+	select {
+	case s.turn <- struct{}{}:
+		defer func() { <-s.turn }()
+	default:
+		return // Bus.release arranges for another call
+	}
+	if !s.hasFormerID() {
+		return
+	}
+	former := s.disown()
+	d := s.newDeclaration(s.bus.g.GetNodeID()) // the ID is new, so every slot is free
+	d.began, _ = s.bus.node.Now()
+	d.lastAt = d.began
+	s.mu.Lock()
+	s.declaration = d
+	s.mu.Unlock()
+	t.Write(headEntry(d.headKey, d.head(t.Incarnation, s.retention, d.began), true))
+	former.updateHead(t, true, false)
+}
+
+// newDeclaration returns the declaration of a new stream under the given ID, without its offset and times.
+func (s *sender) newDeclaration(node gossip.NodeID) declaration {
+	return declaration{headKey: headKey(s.topic, streamID{node, s.run}), node: node, name: s.bus.g.NodeName(node),
+		ring: ring{prefix: ringPrefix(s.topic, node), capacity: uint64(s.capacity)}}
 }
 
 // hasFreshHead reports whether subscribers can find the stream, and can account for its earlier events. The head may
@@ -202,8 +240,7 @@ func (s *sender) declare(ctx context.Context, event hook.Entry) error {
 	}
 	d := s.declaration
 	if d.headKey == "" { // otherwise, an earlier attempt may have published its offset
-		d = declaration{headKey: headKey(s.topic, streamID{node, s.run}), node: node, name: b.g.NodeName(node),
-			ring: ring{prefix: ringPrefix(s.topic, node), capacity: uint64(s.capacity)}}
+		d = s.newDeclaration(node)
 		d.ring.offset, d.isGuess = s.chooseOffset(d.ring)
 	}
 	now, _ := b.node.Now()

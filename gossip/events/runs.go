@@ -16,6 +16,9 @@ import (
 //   - An incarnation starts from the wall clock. If the clock is set back, and neither the node's disk nor its peers
 //     remember the last incarnation, the next one is lower. The ages of the heads, which no wall clock affects, show that.
 //   - Two processes can have one ID for a while, so that neither stream precedes the other. See disowned.
+//
+// The cluster may also have lost a run that a position remembers, while a node that was cut off still holds an earlier
+// one. The lost run has no head whose age could be compared; see mayPredate.
 
 // precedes reports whether st is an earlier run than r, which must be a stream of the same node.
 func (st *stream) precedes(r *stream) bool {
@@ -31,6 +34,18 @@ func (st *stream) precedes(r *stream) bool {
 // supersedes reports whether st is the node's current run and follows r, whatever their incarnations are.
 func (st *stream) supersedes(r *stream) bool {
 	return st.isRunning && (r.hasHead() && r.began < st.began || !r.hasHead() && r.isGone)
+}
+
+// mayPredate reports whether st, which has the lower incarnation, may have begun before r. Only a position remembers r,
+// so the time at which the subscriber last read from r stands in for the age of its head.
+//
+// That time is useless if the subscriber's own clock has been set back since. If r also began in the future, and st did
+// not, the sender's clock has been set back too, which explains the lower incarnation.
+func (s *subscription) mayPredate(st, r *stream, now time.Duration) bool {
+	if wall := uint64(s.epoch + now); s.isFromFuture && st.incarnation <= wall && wall < r.incarnation {
+		return false
+	}
+	return st.hasHead() && s.epoch+st.began < r.moved+holeTimeout
 }
 
 // mustWait reports whether the events of st must wait for those of an earlier run. The argument high is the
@@ -52,6 +67,12 @@ func (s *subscription) mustWait(st *stream, high uint64, now time.Duration) bool
 	// may never catch up.
 	if st.flags&started != 0 || s.epoch+now-st.moved >= min(holeTimeout, st.head.retention/2) {
 		return false
+	}
+	// The member list may show st as running only because its failure has yet to be detected.
+	if st.isRunning && slices.ContainsFunc(s.byNode[st.id.node], func(r *stream) bool {
+		return r.flags&started != 0 && !r.hasHead() && r.incarnation > st.incarnation && s.mayPredate(st, r, now)
+	}) {
+		return true
 	}
 	if st.ring.offset == 0 || st.head.isGuess { // any other offset shows that st had a predecessor
 		return s.mayReceivePredecessor(st, high, now)
@@ -91,9 +112,9 @@ func (s *subscription) isLate(st *stream, now time.Duration) bool {
 		case r.hasHead():
 			return st.began < r.began+holeTimeout // a stream seems to begin later by the time that its head was in transit
 		}
-		// Only a position remembers r. Unless its head is yet to arrive, the cluster has lost r, and a stream that the
-		// subscriber first heard of afterward is a newer one.
-		return s.isBehind || st.moved < r.moved
+		// Only a position remembers r. Unless its head is yet to arrive, the cluster has lost r, and a stream that began
+		// afterward is a newer one.
+		return s.isBehind || st.moved < r.moved || s.mayPredate(st, r, now)
 	})
 }
 

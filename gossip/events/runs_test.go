@@ -2,6 +2,7 @@ package events_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -353,6 +354,69 @@ func TestJoiningNodeReplaysRunsInOrder(t *testing.T) {
 				r := subscribe(s, c.App(1), replay).read(0)
 				s.RunFor(5 * time.Second)
 				r.want(want...)
+			})
+		})
+	}
+}
+
+// A copy takes a new ID. Later it is cut off, publishes its next event and crashes.
+func TestCrashAfterTakingANewIDIsAGap(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		disks := []*disk{{}, {}, {}}
+		c := newCluster(s, 3, func(cfg *gossip.Config) { cfg.Store, cfg.KeepNodeID = disks[cfg.NodeID-1], true })
+		r := subscribe(s, c.App(1), nil).read(0)
+		_ = c.Stop(2)
+		disks[2] = disks[0].copy(s)
+		c.Partition(2)
+		c.Start(2)
+		publish(s, c.App(2), numbers(nil), 1, 1)
+		c.Heal()
+		s.RunFor(20 * time.Second)
+		if c.App(0).GetNodeID() == c.App(2).GetNodeID() {
+			s.Fatal("the copy has not taken a new ID")
+		}
+		r.want("1")
+		c.Partition(2)
+		publish(s, c.App(2), numbers(nil), 2, 2)
+		c.Crash(2)
+		s.RunFor(20 * time.Second)
+		r.want("1", "sender lost 0")
+	})
+}
+
+// Only host 2 holds the first run of host 0. The subscriber has read the second run, which the cluster then loses.
+func TestRunBeforeALostRunIsLate(t *testing.T) {
+	for name, pause := range map[string]time.Duration{"known to have failed": 20 * time.Second, "still listed as running": 0} {
+		t.Run(name, func(t *testing.T) {
+			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+				c := newCluster(s, 3, nil)
+				c.Crash(1)
+				publish(s, c.App(0), numbers(nil), 1, 2)
+				s.RunFor(time.Second)
+				c.Partition(2)
+				c.Crash(0)
+				c.Start(0)
+				c.Start(1)
+				first := subscribe(s, c.App(1), replay).read(0)
+				publish(s, c.App(0), numbers(nil), 3, 3)
+				s.Eventually(30*time.Second, "the second run is read", func() error {
+					if len(first.between(3, 3).got) == 0 {
+						return errors.New("no event")
+					}
+					return nil
+				})
+				c.Crash(0)
+				c.Crash(1)
+				s.RunFor(pause)
+				c.Heal()
+				c.Start(1)
+				r := subscribe(s, c.App(1), &events.SubscribeOptions{From: first.position()}).read(0)
+				s.RunFor(40 * time.Second)
+				r.between(1, 3).want()
+				r.filter(func(e events.Event[int]) bool {
+					_, err := e.Value()
+					return err != nil && err.(*events.Gap).Reason == events.Missed
+				}).want("missed 2")
 			})
 		})
 	}

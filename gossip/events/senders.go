@@ -154,7 +154,7 @@ func (b *Bus) release(s *sender) {
 		b.senders.end(s, now)
 	}
 	b.watchExpiry(s, now)
-	mustWake := isEmpty && len(b.senders.ending) > 0
+	mustWake := isEmpty && len(b.senders.ending) > 0 || s.hasFormerID()
 	b.mu.Unlock()
 	if mustWake {
 		b.node.Wake()
@@ -187,10 +187,21 @@ func (b *Bus) maintain(t hook.Turn) {
 	if t.Last && b.expiry != nil {
 		b.expiry.Stop()
 	}
+	var moving []*sender
 	for _, s := range open {
 		b.watchExpiry(s, now)
+		if !t.Last && s.hasFormerID() {
+			s.users++
+			moving = append(moving, s)
+		}
 	}
 	b.mu.Unlock()
+	for _, s := range moving {
+		s.move(t)
+		b.mu.Lock()
+		s.users--
+		b.mu.Unlock()
+	}
 	slices.SortStableFunc(ending, byTopic)
 	for _, s := range ending {
 		s.backup = backup{}

@@ -84,6 +84,8 @@ type subscription struct {
 	checked     time.Duration
 	isInherited bool // checked comes from a position, and so perhaps from another clock
 
+	isFromFuture bool // the subscription has resumed from a position whose clock was ahead of this node's
+
 	nextProgress time.Duration // monotonic time
 
 	nextPoll  time.Duration // monotonic time
@@ -119,7 +121,7 @@ func (b *Bus) subscribe(topic string, opts SubscribeOptions) (*subscription, err
 		byNode: make(map[gossip.NodeID][]*stream), streams: make(map[streamID]*stream),
 		wake: make(chan struct{}, 1), nextProgress: now, hasNewHead: true}
 	if !from.IsZero() {
-		s.checked, s.isInherited = from.checked, true
+		s.checked, s.isInherited, s.isFromFuture = from.checked, true, from.checked > wall
 		for _, c := range from.cursors() {
 			c.moved = min(c.moved, wall)
 			s.add(c)
