@@ -62,7 +62,11 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 		refusal = g.cfg.Admission.refusal(k.names, NodeID(f.NodeID))
 		return nil
 	}); err != nil {
-		g.report(nodelog.Event{Level: slog.LevelError, Text: "Admission.NodeID panicked", Peer: k.peer().logged(), Err: err})
+		peer := k.peer()
+		if peer.NodeID = NodeID(f.NodeID); f.Hello != nil {
+			peer.Name = sanitizeName(f.Hello.Name)
+		}
+		g.report(nodelog.Event{Level: slog.LevelError, Text: "Admission.NodeID panicked", Peer: peer.logged(), Err: err})
 	}
 	return refusal
 }

@@ -206,6 +206,8 @@ func (g *Gossip) SetNodeDescriptor(desc *NodeDescriptor) error {
 		return fmt.Errorf("set descriptor of node %d: %w",
 			cmp.Or(desc.GetNodeId(), uint64(g.GetNodeID())), err)
 	}
+	name := desc.GetName()
+	g.describedName.Store(&name)
 	g.described = proto.Clone(desc).(*NodeDescriptor)
 	g.described.NodeId = 0 // the node may have switched to another ID by the time SetDraining uses the descriptor
 	return nil

@@ -24,12 +24,13 @@ type env struct {
 
 	allowsPlaintext bool // see transport.PlaintextAllower
 
-	nodeID    atomic.Uint64
-	startedAt atomic.Int64 // monotonic time from which the TTLs of writes made before Run count; 0 until then
-	joinedAt  atomic.Int64 // monotonic time at which the node joined the cluster; math.MaxInt64 before it has joined
-	stopping  atomic.Bool
-	stopped   chan struct{} // closed when the node begins to stop, after stopping is set
-	killed    chan struct{} // closed when a simulator has killed the node; nil in production
+	nodeID        atomic.Uint64
+	describedName atomic.Pointer[string] // the name in the last descriptor that the application has set; may be nil
+	startedAt     atomic.Int64           // monotonic time from which the TTLs of writes made before Run count; 0 until then
+	joinedAt      atomic.Int64           // monotonic time at which the node joined the cluster; math.MaxInt64 before it has joined
+	stopping      atomic.Bool
+	stopped       chan struct{} // closed when the node begins to stop, after stopping is set
+	killed        chan struct{} // closed when a simulator has killed the node; nil in production
 }
 
 // A loopEnv adds the services that only the event loop may use.
@@ -42,6 +43,15 @@ type loopEnv struct {
 // self returns the node's ID, or 0 if it does not have one yet.
 func (v *env) self() NodeID { return NodeID(v.nodeID.Load()) }
 
+// loggedSelf returns the node's ID and name. Unlike Gossip.NodeName, it still knows the name after the node has left.
+func (v *env) loggedSelf() nodelog.Peer {
+	self := nodelog.Peer{NodeID: v.nodeID.Load(), Name: v.cfg.Name}
+	if name := v.describedName.Load(); name != nil && self.Name == "" {
+		self.Name = *name
+	}
+	return self
+}
+
 // now returns the current monotonic and wall time.
 func (v *env) now() core.Now { return v.clock.Now() }
 
@@ -49,6 +59,16 @@ func (v *env) now() core.Now { return v.clock.Now() }
 func (v *env) report(e nodelog.Event) {
 	e.Locate(v.cfg.Logger)
 	if !v.inbox.put(message{kind: inReport, body: &e}) {
+		v.stats.eventsDropped.Add(1)
+	}
+}
+
+// reportOn is like report for an event about the peer of k. The loop adds the ID and name from the handshake, which
+// other goroutines must not read.
+func (v *env) reportOn(k *link, e nodelog.Event) {
+	e.Locate(v.cfg.Logger)
+	e.Peer = k.peer().logged()
+	if !v.inbox.put(message{kind: inReport, link: k, body: &e}) {
 		v.stats.eventsDropped.Add(1)
 	}
 }

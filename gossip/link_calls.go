@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -125,9 +126,9 @@ func (p *callPort) release() {
 	}
 }
 
-func (p *callPort) LogError(text, method string, peer uint64, err error) {
+func (p *callPort) LogError(text, method string, peer uint64, name string, err error) {
 	p.report(nodelog.Event{Level: slog.LevelError, Text: text, Err: err, Args: []any{"method", method}, Variant: method,
-		Peer: Peer{NodeID: NodeID(peer), Name: p.nodeName(NodeID(peer))}.logged()})
+		Peer: Peer{NodeID: NodeID(peer), Name: cmp.Or(name, p.nodeName(NodeID(peer)))}.logged()})
 }
 
 func (p *callPort) Check(c *hook.Conn) error {

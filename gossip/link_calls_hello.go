@@ -159,7 +159,8 @@ func (p *callPort) greet(ctx context.Context, k *callLink, to NodeID, route wire
 	case !isWanted && route.To != 0, g.Refusal == wire.NoRoute:
 		return nil, fmt.Errorf("%w: %v has refused the connection: %w", errNoRoute, peer, refusedBy(peer, g.Refusal).Reason)
 	case !isWanted:
-		return nil, fmt.Errorf("%.0wthe address %s now belongs to node %d", errOtherNode, k.addr, g.nodeID)
+		return nil, fmt.Errorf("%.0wthe address %s now belongs to %v", errOtherNode, k.addr,
+			Peer{NodeID: NodeID(g.nodeID), Name: sanitizeName(g.Name)})
 	case why != 0:
 		return nil, &RefusedError{Peer: peer, Reason: cmp.Or(refusalErrors[why], routineRefusals[why])}
 	case route.Relays > 0 && !g.Caps.Has(wire.CapRoutes): // it was downgraded, and takes this relay for the caller

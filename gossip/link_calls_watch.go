@@ -162,10 +162,10 @@ func (p *callPort) checkRelays(k *callLink, peer NodeID) error {
 		switch {
 		case id == peer:
 		case p.roster.isBarred(uint64(id)):
-			return fmt.Errorf("the relay, node %d, is banned", id)
+			return fmt.Errorf("the relay, %v, is banned", Peer{NodeID: id, Name: p.nodeName(id)})
 		case k.mayLeadToCaller.Load():
 		case p.now().Mono-k.heardAt.Load() > int64(callQuiet) && !p.roster.isAlive(id) && p.descriptor(id) != nil:
-			return fmt.Errorf("the relay, node %d, is suspected of having failed", id)
+			return fmt.Errorf("the relay, %v, is suspected of having failed", Peer{NodeID: id, Name: p.nodeName(id)})
 		}
 	}
 	return nil

@@ -105,8 +105,7 @@ func (g *Gossip) read(k *link) {
 			g.accepted.Add(-1)
 		}
 		if !errors.Is(readErr, transport.ErrClosed) {
-			g.report(nodelog.Event{Level: slog.LevelError, Text: "transport violated its contract",
-				Peer: k.peer().logged(), Err: readErr})
+			g.reportOn(k, nodelog.Event{Level: slog.LevelError, Text: "transport violated its contract", Err: readErr})
 		}
 		g.inbox.put(message{kind: core.InDown, link: k, body: readErr})
 	}()
@@ -206,12 +205,10 @@ func (g *Gossip) sendFrame(k *link, frame []byte) (err error) {
 			g.inbox.put(message{kind: core.InSent, link: k})
 		case errors.Is(err, transport.ErrClosed):
 		case errors.Is(err, transport.ErrFrameTooLarge):
-			g.report(nodelog.Event{Level: slog.LevelError,
-				Text: "frame exceeds the transport's limit; raise that limit or lower Limits.Frame", Peer: k.peer().logged(),
-				Err: err})
+			g.reportOn(k, nodelog.Event{Level: slog.LevelError, Err: err,
+				Text: "frame exceeds the transport's limit; raise that limit or lower Limits.Frame"})
 		default:
-			g.report(nodelog.Event{Level: slog.LevelError, Text: "transport violated its contract",
-				Peer: k.peer().logged(), Err: err})
+			g.reportOn(k, nodelog.Event{Level: slog.LevelError, Text: "transport violated its contract", Err: err})
 		}
 	}()
 	return tasks.Guard(func() error { return k.conn.Send(frame) })

@@ -171,6 +171,15 @@ func (l *loop) handleEvent(e core.Event) {
 	}
 }
 
+// reported returns the event of m, a message of the kind inReport.
+func (l *loop) reported(m message) nodelog.Event {
+	e := *m.body.(*nodelog.Event)
+	if k := m.link; k != nil {
+		e.Peer.NodeID, e.Peer.Name = uint64(k.node), l.g.peerName(k, k.node)
+	}
+	return e
+}
+
 // infosError returns the error for an entry that does not fit under Limits.Infos.
 func (g *Gossip) infosError() error {
 	return fmt.Errorf("%w: Limits.Infos is %d; delete entries or raise the limit", ErrLimit, g.cfg.Limits.Infos)

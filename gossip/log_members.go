@@ -10,8 +10,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
-// memberLog logs one line when another member joins, fails, recovers, leaves or is removed. It follows the same
-// entries as package members, so the log agrees with the member list. Only the event loop may use it.
+// memberLog logs one line when another member joins, restarts, fails, recovers, leaves or is removed. It follows
+// the same entries as package members, so the log agrees with the member list. Only the event loop may use it.
 //
 // The lines are not rate-limited, because each is about one change of one member, and an operator who reads the log
 // of a deploy needs all of them.
@@ -28,6 +28,7 @@ type memberLog struct {
 type loggedMember struct {
 	peer      Peer        // from the latest descriptor, which is gone when the member's last line is logged
 	stamp     int64       // wall time of that descriptor, by which a suspicion refers to it
+	run       uint64      // the incarnation that wrote the descriptor
 	suspected bool        // this node has published a suspicion of the descriptor
 	failed    bool        // a suspicion of the descriptor has timed out
 	failTimer *jobs.Timer // fires when the suspicion times out; may be nil
@@ -64,15 +65,18 @@ func (m *memberLog) descriptorChanged(id NodeID, c core.Change) {
 		if m.isNews(rec) {
 			m.logChange(slog.LevelInfo, "member joined", peer)
 		}
-	case old.stamp == rec.Stamp().Wall:
+	case old.stamp == rec.Stamp().Wall && old.run == rec.Incarnation:
 		return
 	default:
 		old.failTimer.Stop()
+		if old.run != rec.Incarnation && m.isNews(rec) {
+			m.logChange(slog.LevelInfo, "member restarted", peer)
+		}
 		if old.suspected || old.failed {
 			m.logChange(slog.LevelInfo, "member recovered", peer)
 		}
 	}
-	member := &loggedMember{peer: peer, stamp: rec.Stamp().Wall}
+	member := &loggedMember{peer: peer, stamp: rec.Stamp().Wall, run: rec.Incarnation}
 	m.all[id] = member
 	m.checkFailed(member) // a suspicion can arrive before the descriptor that it refers to
 }

@@ -119,9 +119,31 @@ func TestEveryNodeLogsMembership(t *testing.T) {
 
 		c.Start(4)
 		s.RunFor(5 * time.Second)
-		c.want(survivors, 4, "failed", "recovered")
-		c.want([]int{5}, 4, "recovered")
+		c.want(survivors, 4, "failed", "restarted", "recovered")
+		c.want([]int{5}, 4, "restarted", "recovered")
 		c.want(survivors, 0)
+	})
+}
+
+// TestQuickRestartIsLogged restarts a member before it counts as failed. A member that returns from a pause, or that
+// changes its descriptor, has not restarted.
+func TestQuickRestartIsLogged(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c := newLoggedCluster(s, 4)
+		c.Crash(3)
+		c.Start(3)
+		if err := c.App(2).SetDraining(true); err != nil {
+			s.Fatal(err)
+		}
+		s.RunFor(5 * time.Second)
+		s.Faults(fault.Fault{Kind: fault.Pause, Nodes: []int{2}, At: s.Now(), For: 20 * time.Second})
+		s.RunFor(30 * time.Second)
+		for i, want := range []int{1, 1, 1, 0} {
+			got := c.logs[i].Records("member restarted", slog.LevelInfo)
+			if len(got) != want || want > 0 && got[0].Attrs["name"].String() != "pod-3" {
+				s.Errorf("host %d has logged the restarts %v, want %d of pod-3", i, got, want)
+			}
+		}
 	})
 }
 

@@ -3,7 +3,9 @@ package gossip_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,8 +16,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestLogTellsLocalNodeAndPeerApart provokes many kinds of log lines on node 1. Every line must have "self", and
-// "peer_node" must appear exactly on the lines that are about another node.
+// TestLogTellsLocalNodeAndPeerApart provokes many kinds of log lines on node 1. Every line must have "self" and
+// "self_name", "peer_node" must appear exactly on the lines that are about another node, and each ID must have a name.
 func TestLogTellsLocalNodeAndPeerApart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		check := func(err error) {
@@ -25,7 +27,7 @@ func TestLogTellsLocalNodeAndPeerApart(t *testing.T) {
 			}
 		}
 		cfg := config(net, 1)
-		cfg.Store = new(storage.Memory)
+		cfg.Name, cfg.Store = "web-1", new(storage.Memory)
 		check(cfg.Store.Put(t.Context(), "gossip.incarnation", []byte("not a number")))
 		cfg.Resolvers = []resolver.Resolver{resolver.Func(func(context.Context) ([]transport.Addr, error) {
 			return nil, errors.New("out of order")
@@ -36,6 +38,7 @@ func TestLogTellsLocalNodeAndPeerApart(t *testing.T) {
 		join := func(id gossip.NodeID, change func(*gossip.Config)) *process {
 			cfg := config(net, id)
 			cfg.Resolvers = []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", local.addr))}
+			cfg.Name = fmt.Sprint("web-", id)
 			change(&cfg)
 			p := launch(t, cfg)
 			pass(10 * time.Second)
@@ -68,6 +71,12 @@ func TestLogTellsLocalNodeAndPeerApart(t *testing.T) {
 				t.Errorf("%q has self=%v, want 1", e.Message, self)
 			}
 			node, hasNode := e.Attrs["node"]
+			if name := e.Attrs["self_name"].String(); name != "web-1" {
+				t.Errorf("%q has self_name=%s, want web-1", e.Message, name)
+			}
+			if name := e.Attrs["name"].String(); hasNode && !strings.HasPrefix(name, "web-") {
+				t.Errorf("%q is about node %v, but has name=%s", e.Message, node, name)
+			}
 			l := line{text: e.Message}
 			switch other, ok := e.Attrs["peer_node"]; {
 			case ok && !other.Equal(node):

@@ -37,7 +37,7 @@
 //   - members_removals.go: keeping deletions of reserved keys from removing live members.
 //   - store.go: the connection to package persist, which decides what is persisted and when.
 //   - watch_dispatch.go, watch_queue.go: delivering changes to watches and callbacks.
-//   - log_core_events.go, log_members.go: the events for the Logger and the Observer.
+//   - log_core_events.go, log_members.go, log_shutdown.go: the events for the Logger and the Observer.
 //
 // The first fields of each part of the loop list what it uses, and newLoop sets them. None of them is the loop or the
 // Gossip. The parts and data structures that need no type of this package are in the packages under internal/node.
@@ -100,6 +100,7 @@ type loop struct {
 	subscriptions subscriptions
 	addresses     memberAddresses
 	memberLog     memberLog
+	shutdownLog   shutdownLog
 	departures    departures
 	removals      removals
 	heldChanges   heldChanges
@@ -141,7 +142,7 @@ type statusDraft struct {
 func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	run := jobs.New(jobs.Config{Clock: &g.clock, Context: ctx, Post: g.inbox.call, Group: &g.goroutines,
 		Scheduler: g.sched, Shutdown: g.cfg.Timers.Shutdown})
-	log := nodelog.New(nodelog.Config{Logger: g.cfg.Logger, Jobs: run, NodeID: &g.nodeID, Dropped: &g.stats.eventsDropped,
+	log := nodelog.New(nodelog.Config{Logger: g.cfg.Logger, Jobs: run, Self: g.loggedSelf, Dropped: &g.stats.eventsDropped,
 		IsLimit: func(err error) bool { return errors.Is(err, ErrLimit) || errors.Is(err, ErrTooLarge) }})
 	e := loopEnv{env: &g.env, jobs: run, log: log}
 	l := &loop{loopEnv: e, g: g, calls: make(pendingCalls)}
@@ -186,6 +187,7 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	// The log.
 	l.memberLog = memberLog{loopEnv: e, roster: &g.roster, attempts: &l.attempts, descriptorOf: g.GetNodeDescriptor,
 		all: make(map[NodeID]*loggedMember)}
+	l.shutdownLog = shutdownLog{loopEnv: e}
 	l.warnings = warnings{loopEnv: e, core: &l.core, records: g.records, usage: &l.usage,
 		warningLevel: g.warningLevel, topWriters: g.topWriters, scanUsage: g.scanUsage}
 	l.evictions = evictions{loopEnv: e, core: &l.core}
@@ -243,7 +245,7 @@ func (l *loop) handle(m message) {
 	case inUnregister:
 		l.subscriptions.remove(m.body.(*watch))
 	case inReport:
-		l.log.Report(*m.body.(*nodelog.Event))
+		l.log.Report(l.reported(m))
 	case inMaintain:
 		l.upkeep.maintainExtensions(false)
 	case inQuery:
@@ -272,6 +274,7 @@ func (l *loop) handleCommand(c *command) {
 		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "node is bootstrapped, and does not wait for seeds that are down"})
 	}
 	if c.Op == core.OpLeave {
+		l.shutdownLog.leave(c.Stays)
 		l.removals.finish()
 		l.upkeep.finish()
 		l.g.commands.left.Store(true)
@@ -502,7 +505,7 @@ func (l *loop) complete(r core.Reply) {
 	delete(l.calls, r.N)
 	l.isDrained = l.isDrained || c.Op == core.OpDrain
 	if r.Unconfirmed {
-		l.warnUnconfirmed()
+		l.shutdownLog.unconfirmed()
 	}
 	err := problemErrors[r.Err]
 	if r.Err == core.BytesReached || r.Err == core.QuotaReached {

@@ -10,7 +10,7 @@ import (
 // Message kinds that are handled by the loop itself. The values start above those of the core's input kinds.
 const (
 	inCall     core.Kind = 100 + iota // run the func() in body on the loop
-	inReport                          // log the *nodelog.Event in body
+	inReport                          // log the *nodelog.Event in body, which is about the peer of link if that is set
 	inMaintain                        // let the extensions update their entries
 	inQuery                           // run the func(*loop) in body on the loop
 	inLinked                          // a link was opened; body is its *dialing, or nil for an incoming link

@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 )
 
 // Shutdown stops the node without losing writes or leaving calls in doubt. It works in these steps:
@@ -57,20 +55,15 @@ func (g *Gossip) shutDown(ctx context.Context, stays bool) error {
 		g.request(ctx, core.OpSync, untilProcessed)
 		_ = g.SetDraining(true) // without the announcement, callers still get errors that are safe to repeat
 	}
-	g.report(nodelog.Event{Level: slog.LevelInfo, Text: "node is shutting down"})
-	if err := g.callPort.drain(ctx); err != nil {
-		return err
-	}
-	r := g.leave(ctx, stays)
-	if r.err != nil {
-		return fmt.Errorf("hand over the writes: %w", r.err)
-	}
-	if err := g.callPort.drainRelays(ctx); err != nil {
+	g.inbox.put(message{kind: inQuery, body: func(l *loop) { l.shutdownLog.begin() }})
+	unconfirmed, err := g.handOver(ctx, stays)
+	if err != nil {
+		g.inbox.put(message{kind: inQuery, body: func(l *loop) { l.shutdownLog.interrupted(err) }})
 		return err
 	}
 	g.inbox.put(message{kind: inStop})
-	err := g.lostCounts()
-	if r.unconfirmed {
+	err = g.lostCounts()
+	if unconfirmed {
 		err = errors.Join(err, errUnconfirmed)
 	}
 	select {
@@ -79,6 +72,19 @@ func (g *Gossip) shutDown(ctx context.Context, stays bool) error {
 		err = errors.Join(err, fmt.Errorf("wait until the node has stopped: %w", context.Cause(ctx)))
 	}
 	return err
+}
+
+// handOver finishes the calls in progress, and hands the node's writes to a member that stays. It reports whether members
+// remain of which none has confirmed the writes.
+func (g *Gossip) handOver(ctx context.Context, stays bool) (unconfirmed bool, err error) {
+	if err := g.callPort.drain(ctx); err != nil {
+		return false, err
+	}
+	r := g.leave(ctx, stays)
+	if r.err != nil {
+		return false, fmt.Errorf("hand over the writes: %w", r.err)
+	}
+	return r.unconfirmed, g.callPort.drainRelays(ctx)
 }
 
 // Leave removes this node from the cluster, by deleting its descriptor and notifying its peers. It also hands the

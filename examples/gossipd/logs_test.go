@@ -48,7 +48,7 @@ func TestHTTPServerErrorsAreLogged(t *testing.T) {
 }
 
 // TestLogLinesIdentifyLocalNode checks that every log line, from the daemon or from the library, has exactly one
-// "self" key, and that the last line has the ID of the node even if that ID came from the store.
+// "self" key and the node's name, and that the last line has the ID of the node even if that ID came from the store.
 func TestLogLinesIdentifyLocalNode(t *testing.T) {
 	t.Parallel()
 	for _, keepID := range []string{"--keep-id=false", "--keep-id=true"} {
@@ -62,8 +62,8 @@ func TestLogLinesIdentifyLocalNode(t *testing.T) {
 		}
 		p.stop(syscall.SIGTERM)
 		for line := range strings.Lines(p.logs.text.String()) {
-			if strings.Count(line, " self=") != 1 {
-				t.Errorf("with %s, log line %q does not have exactly one self key", keepID, line)
+			if strings.Count(line, " self=") != 1 || strings.Count(line, " self_name=a\n") != 1 {
+				t.Errorf("with %s, log line %q does not have exactly one self key and the node's name", keepID, line)
 			}
 		}
 		if want := fmt.Sprintf(`msg="node stopped" self=%d name=a`, status.NodeID); !strings.Contains(p.logs.text.String(), want) {

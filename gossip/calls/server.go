@@ -317,7 +317,7 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, from Caller, request 
 		e.gate("responds", serial, nil)
 		if panicked != nil {
 			kind, payload = wire.CallPanicked, nil
-			e.node.Conns.LogError("call handler panicked", j.method, uint64(from.NodeID), panicked)
+			e.node.Conns.LogError("call handler panicked", j.method, uint64(from.NodeID), from.Name, panicked)
 		}
 		e.mu.Lock()
 		defer e.mu.Unlock()

@@ -18,8 +18,8 @@ type Conns interface {
 	// Check returns an error if c would no longer be admitted, for example because its peer has been banned.
 	Check(c *Conn) error
 
-	// LogError logs a problem with a call of the given method by the given peer.
-	LogError(text, method string, peer uint64, err error)
+	// LogError logs a problem with a call of the given method by the given peer, whose name may be "".
+	LogError(text, method string, peer uint64, name string, err error)
 }
 
 // The errors that Conns.Dial wraps if the peer refuses a connection for a routine reason.

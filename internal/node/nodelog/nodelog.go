@@ -16,12 +16,15 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// These log keys distinguish the node that logs an event from the other node involved. Both hold a node ID, or 0 if
-// the node has none yet. The older keys "node", "name" and "addr" describe whichever of the two nodes the log line
-// is about.
+// These log keys distinguish the node that logs an event from the other node involved. An ID is 0 if the node has none
+// yet. The older keys "node", "name" and "addr" describe whichever of the two nodes the log line is about.
 const (
-	selfKey = "self"      // ID of the node that logs the line; present on every line
+	SelfKey = "self"      // ID of the node that logs the line; present on every line
 	PeerKey = "peer_node" // ID of the other node; present only if the line is about another node
+
+	// SelfNameKey is present on every line of a node that has a name. It comes last, because scripts match sequences of
+	// the older keys.
+	SelfNameKey = "self_name"
 )
 
 // An Event is a record for the Logger and, optionally, a notification for the Observer. Peer, From, Key and Err are
@@ -39,7 +42,7 @@ type Event struct {
 	Variant   string // distinguishes events with the same Text for rate limiting
 	Unlimited bool   // bypasses the rate limit; for events that are already limited in another way
 
-	self   uint64  // ID of the local node; set by Log.Queue
+	self   Peer    // the local node, without its address; set by Log.Queue
 	source uintptr // program counter of the reporting code, for slog.HandlerOptions.AddSource
 }
 
@@ -67,7 +70,7 @@ func (e *Event) log(logger *slog.Logger) {
 		return
 	}
 	record := slog.NewRecord(time.Now(), e.Level, e.Text, e.source)
-	record.Add(selfKey, e.self)
+	record.Add(SelfKey, e.self.NodeID)
 	if e.Peer != (Peer{}) {
 		if !e.AboutSelf {
 			record.Add(PeerKey, e.Peer.NodeID)
@@ -88,6 +91,9 @@ func (e *Event) log(logger *slog.Logger) {
 	if e.Err != nil {
 		record.Add("err", e.Err)
 	}
+	if e.self.Name != "" {
+		record.Add(SelfNameKey, e.self.Name)
+	}
 	_ = logger.Handler().Handle(ctx, record) // slog.Logger also ignores handler errors
 }
 
@@ -99,7 +105,7 @@ const maxQueuedEvents = 1024
 type Config struct {
 	Logger  *slog.Logger // nil if nothing is logged
 	Jobs    *jobs.Runner
-	NodeID  *atomic.Uint64 // the current ID of the local node
+	Self    func() Peer    // returns the current ID and name of the local node
 	Dropped *atomic.Uint64 // counts the events that are lost because a queue is full or a handler panics
 
 	// IsLimit reports whether the error of an event, which may be nil, says that a limit is reached. That is one
@@ -147,7 +153,12 @@ func (l *Log) Report(e Event) {
 // Queue queues e for the Logger and the Observer, without starting its delivery.
 func (l *Log) Queue(e Event) {
 	e.Locate(l.cfg.Logger)
-	e.self = cmp.Or(e.self, l.cfg.NodeID.Load()) // an event that the limiter has delayed keeps its original ID
+	if e.self.NodeID == 0 { // an event that the limiter has delayed keeps its original ID
+		e.self = l.cfg.Self()
+	}
+	if e.AboutSelf && e.Peer != (Peer{}) {
+		e.Peer.Name = cmp.Or(e.Peer.Name, e.self.Name)
+	}
 	now := l.cfg.Jobs.Now().Mono
 	if l.HasLogger() && l.limiter.allow(now, &e, l.cfg.IsLimit) {
 		l.queueCall(&l.logger, func() { e.log(l.cfg.Logger) })
@@ -218,12 +229,39 @@ func (l *Log) startSink(s *sink) {
 	})
 }
 
-// Flush starts delivering the events that remain at shutdown, including those that the limiter has suppressed, and
-// reports whether there are any. It must only be called when all goroutines of the node have finished.
-func (l *Log) Flush() (more bool) {
-	for _, e := range l.limiter.expire(l.cfg.Jobs.Now().Mono, true) {
-		l.Queue(e)
+// QueueLast queues e after the events that the limiter has suppressed. It is for the last line of a node, so it also
+// bypasses the limit on the queue.
+func (l *Log) QueueLast(e Event) {
+	e.Locate(l.cfg.Logger)
+	for _, suppressed := range l.limiter.expire(l.cfg.Jobs.Now().Mono, true) {
+		l.Queue(suppressed)
 	}
+	if e.self = l.cfg.Self(); l.HasLogger() {
+		l.logger.queue = append(l.logger.queue, func() { e.log(l.cfg.Logger) })
+	}
+}
+
+// Flush starts delivering the events that remain at shutdown, and reports whether there are any. It must only be called
+// when all goroutines of the node have finished.
+func (l *Log) Flush() (more bool) {
 	l.logger.busy, l.observer.busy = false, false
 	return l.startSinks()
+}
+
+// FlushLate replaces Flush if some goroutines of the node have not finished. It starts delivering the remaining events
+// to the Logger, and returns a channel that is closed afterward. It returns nil if there is no Logger, or if the Logger
+// is itself stuck.
+func (l *Log) FlushLate() (done <-chan struct{}) {
+	if !l.HasLogger() || l.cfg.Jobs.Group.IsRunning(l.logger.name) {
+		return nil
+	}
+	logged := make(chan struct{})
+	calls := append(l.logger.batch[l.logger.next:], l.logger.queue...)
+	l.cfg.Jobs.Spawn(l.logger.name, func() {
+		defer close(logged)
+		for _, call := range calls {
+			_ = tasks.Guard(func() error { call(); return nil })
+		}
+	})
+	return logged
 }

@@ -80,6 +80,13 @@ func (g *Group) Wait(expired <-chan struct{}) (running string) {
 	return g.names()
 }
 
+// IsRunning reports whether a goroutine with the given name is running.
+func (g *Group) IsRunning(name string) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.running[name] > 0
+}
+
 // names returns the names of the running goroutines, sorted and separated by commas. If several goroutines have the
 // same name, the name appears once, followed by their number in parentheses:
 //

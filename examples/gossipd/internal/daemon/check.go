@@ -23,7 +23,7 @@ import (
 // are not yet set, and the TLS configuration. The returned error lists every problem found.
 func (d *Daemon) prepare(logs io.Writer) (gossip.Config, *tls.Config, error) {
 	cfg, err := d.NodeConfig(logs)
-	d.log = slog.New(selfHandler{cfg.Logger.Handler(), d.nodeID})
+	d.log = slog.New(selfHandler{cfg.Logger.Handler(), d.nodeID, d.Name})
 	if err == nil {
 		d.Warn(d.log)
 		d.warnSmallVolume(cfg, volumeSize(d.Store))

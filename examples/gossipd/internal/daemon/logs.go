@@ -11,14 +11,19 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// selfHandler adds the local node's ID to every record under the key "self", as the library does for its own
-// records. It looks the ID up each time, because with --keep-id the ID is not known at startup and can change.
+// selfHandler adds the local node's ID and name to every record under the keys "self" and "self_name", as the library
+// does for its own records. It looks the ID up each time, because with --keep-id the ID is not known at startup and can change.
 type selfHandler struct {
 	slog.Handler
-	id func() gossip.NodeID
+	id   func() gossip.NodeID
+	name string // may be empty if the settings are invalid
 }
 
 func (h selfHandler) Handle(ctx context.Context, r slog.Record) error {
+	if h.name != "" {
+		r = r.Clone()
+		r.AddAttrs(slog.String("self_name", h.name))
+	}
 	return h.Handler.WithAttrs([]slog.Attr{slog.Uint64("self", uint64(h.id()))}).Handle(ctx, r)
 }
 
