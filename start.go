@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/nodeview"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/storage/filestore"
@@ -80,8 +81,8 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	if c.Configure != nil {
 		c.Configure(&cfg)
 	}
-	c.warnAboutAddress(cfg.Logger, n.transport)
 	setIdentity(&cfg, n.transport.Addr())
+	c.warnAboutAddress(cfg.Logger, cfg.Name, n.transport)
 	if n.Gossip, err = gossip.New(cfg); err != nil {
 		return err
 	}
@@ -129,7 +130,7 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	}
 	if why := n.CheckReady(); err == nil && !joined && why != nil && n.Status().Partitioned && cfg.Logger != nil {
 		cfg.Logger.Warn("node started alone, because it could not join its seeds",
-			"self", uint64(n.GetNodeID()), "err", why)
+			nodelog.SelfKey, uint64(n.GetNodeID()), "err", why, nodelog.SelfNameKey, cfg.Name)
 	}
 	return err
 }
@@ -256,8 +257,9 @@ func listen(c *Config) (transport.Transport, error) {
 	return t, nil
 }
 
-// warnAboutAddress logs what may be wrong with the address of t, if t is the default transport.
-func (c *Config) warnAboutAddress(log *slog.Logger, t transport.Transport) {
+// warnAboutAddress logs what may be wrong with the address of t, if t is the default transport. The node with the given
+// name may not have its ID yet.
+func (c *Config) warnAboutAddress(log *slog.Logger, name string, t transport.Transport) {
 	stream, ok := t.(*streamtransport.Transport)
 	at, err := netip.ParseAddrPort(t.Addr().String())
 	if !ok || err != nil || log == nil || c.Transport != nil || c.DialOnly {
@@ -268,13 +270,13 @@ func (c *Config) warnAboutAddress(log *slog.Logger, t transport.Transport) {
 	switch doubt := stream.CheckAddr(); {
 	case at.Addr().IsLoopback() && !isLocalOnPurpose: // the network is down, or /etc/hosts maps the host name to loopback
 		log.Warn("other machines cannot reach this node on a loopback address; "+
-			"set Config.Advertise, or start it after the network is up", "addr", at)
+			"set Config.Advertise, or start it after the network is up", "addr", at, nodelog.SelfNameKey, name)
 	case doubt != nil:
-		log.Warn("the advertised address is a guess; set Config.Advertise", "addr", at, "err", doubt)
+		log.Warn("the advertised address is a guess; set Config.Advertise", "addr", at, "err", doubt, nodelog.SelfNameKey, name)
 	}
 	if endpoint.IsPublic(at.Addr()) && c.Keys == nil && c.TLS == nil {
 		log.Warn("node advertises a public address without encryption, so anyone can join, read and write; "+
-			"set Config.Keys or Config.TLS", "addr", at)
+			"set Config.Keys or Config.TLS", "addr", at, nodelog.SelfNameKey, name)
 	}
 }
 

@@ -216,7 +216,11 @@ func (l *loop) linkDown(k *link, peer Peer, e core.Event) {
 	if errors.Is(err, transport.ErrFrameTooLarge) {
 		level = slog.LevelWarn
 	}
-	l.log.Report(nodelog.Event{Level: level, Text: "link down", Peer: peer.logged(), Err: err, Args: l.timeoutHint(k, e.Down),
+	args := l.timeoutHint(k, e.Down)
+	if e.Down == core.Lost && errors.Is(err, transport.ErrClosed) { // the error reads as if this node had closed its Transport
+		args = append(args, "why", "the peer or the network closed the connection")
+	}
+	l.log.Report(nodelog.Event{Level: level, Text: "link down", Peer: peer.logged(), Err: err, Args: args,
 		Notify: l.cfg.Observer.linkDown(peer)})
 }
 

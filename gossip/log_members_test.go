@@ -104,6 +104,9 @@ func TestEveryNodeLogsMembership(t *testing.T) {
 		for _, i := range survivors {
 			for _, e := range c.logs[i].Records("link down", slog.LevelInfo) {
 				name, why := e.Attrs["name"].String(), e.Attrs["err"].String()
+				if _, isExplained := e.Attrs["why"]; isExplained != strings.Contains(why, "transport: closed") {
+					s.Errorf("host %d has logged the lost link %v, want an explanation exactly if the transport gave none", i, e.Attrs)
+				}
 				if (why == "leaving") != (name == "pod-3" || name == "pod-5") && !strings.Contains(why, "link to the same") {
 					s.Errorf("host %d has logged that its link to %s is down because of %q", i, name, why)
 				}
