@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/nodeview"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
+	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -118,7 +119,7 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	}
 	// Wait for the node to run, so that its status does not depend on how goroutines are scheduled.
 	err = n.Sync(ctx)
-	if _, isManual := n.Clock().(clock.Manual); isManual {
+	if _, isManual := plugin.As[clock.Manual](n.Clock()); isManual {
 		return err // joining relies on timers, and the test that must fire them is waiting for Start
 	}
 	joined := false

@@ -12,6 +12,8 @@ import (
 //
 // By default, a node with a Manual clock does not delay frames in order to batch them, because the delay would not
 // end by itself. Writes therefore reach the node's peers while the clock stands still.
+//
+// The node also finds a Manual clock behind a wrapper that has a method "Unwrap() Clock", which returns what it wraps.
 type Manual interface {
 	Clock
 

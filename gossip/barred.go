@@ -54,7 +54,7 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 	if _, isLocal := k.conn.(*call); isLocal {
 		return 0 // admit: the application passed this request to Gossip.Gossip, and must authenticate it itself
 	}
-	if k.isPlaintext {
+	if k.isPlaintext && g.allowsPlaintext {
 		return 0 // admit: a node that has no certificate yet would otherwise be cut off from the nodes that have one
 	}
 	refusal := wire.NotMember // the result if Admission.NodeID panics

@@ -14,6 +14,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
@@ -401,7 +402,7 @@ func (c Config) complete() (Config, error) {
 	bad.fillDuration("Timers.Ping", &t.Ping, time.Second, time.Millisecond, day)
 	maxQuiet := time.Duration(core.MaxQuiet(int64(t.Ping)))
 	bad.fillDuration("Timers.Quiet", &t.Quiet, maxQuiet, 1, maxQuiet)
-	_, isManual := c.Clock.(clock.Manual)
+	_, isManual := plugin.As[clock.Manual](c.Clock)
 	isImmediate := isManual && t.Advert == 0 && t.Graft == 0 && t.Pace == 0
 	bad.fillDuration("Timers.Advert", &t.Advert, 20*time.Millisecond, time.Microsecond, time.Minute)
 	bad.fillDuration("Timers.Graft", &t.Graft, 10*time.Millisecond, time.Microsecond, time.Minute)

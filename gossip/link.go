@@ -40,7 +40,7 @@ type link struct {
 	// sets it before sending its first message to the event loop.
 	names []string
 
-	// The field isPlaintext is set together with names; see env.isPlaintext.
+	// The field isPlaintext is set together with names; see the function isPlaintext.
 	isPlaintext bool
 
 	// The reader goroutine sets forCalls to the peer's first frame if that asks for a call connection, and exits. The

@@ -84,6 +84,9 @@ func (p *callPort) sameCluster(id string) bool {
 func (p *callPort) introduce(self uint64, k *callLink, g *greeting, isResponse bool) (*hook.Conn, wire.Refusal) {
 	k.passes(NodeID(g.nodeID), NodeID(g.origin().nodeID))
 	why := p.refusal(self, k, g, isResponse)
+	if why == 0 {
+		setMember(k.Link, g.nodeID, g.Name)
+	}
 	if relay := g; why == 0 && g.relayed != nil {
 		g = g.relayed
 		if p.allowsPlaintext && len(relay.names) == 0 {

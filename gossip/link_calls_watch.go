@@ -35,7 +35,7 @@ type callLink struct {
 	// These fields describe the connection, and never change.
 	remote      transport.Addr
 	dialed      bool
-	isPlaintext bool // see env.isPlaintext
+	isPlaintext bool // see the function isPlaintext
 
 	// These fields describe the peer. They belong to the goroutine that performs the handshake.
 	addr      transport.Addr
@@ -59,7 +59,7 @@ type callLinks struct {
 // watch wraps conn, whose peer has the given address and names. The caller must close the result.
 func (p *callPort) watch(conn transport.Link, addr transport.Addr, names []string, dialed bool) *callLink {
 	k := &callLink{Link: conn, port: p, serial: p.serial.Add(1), addr: addr, names: names,
-		remote: addr, dialed: dialed, isPlaintext: p.isPlaintext(conn)}
+		remote: addr, dialed: dialed, isPlaintext: isPlaintext(conn)}
 	k.heardAt.Store(p.now().Mono)
 	k.nodes.Store(new([]NodeID))
 	p.open.mu.Lock()

@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -112,7 +113,7 @@ func (g *Gossip) read(k *link) {
 	if readErr = tasks.Guard(func() error { k.names = transport.Names(k.conn); return nil }); readErr != nil {
 		return
 	}
-	k.isPlaintext = g.isPlaintext(k.conn)
+	k.isPlaintext = isPlaintext(k.conn)
 	var fragments wire.Assembler
 	for bad, first := false, true; ; first = false {
 		var raw []byte
@@ -157,7 +158,10 @@ func (g *Gossip) read(k *link) {
 			return
 		}
 		if !bad {
-			m.reason = g.refusalOf(k, m.body.(*wire.Frame))
+			m.reason = g.refusalOf(k, frame)
+			if first && m.reason == 0 {
+				setMember(k.conn, frame.NodeID, cmp.Or(frame.Hello, new(wire.Hello)).Name)
+			}
 		}
 		k.credit <- struct{}{}
 		if !g.inbox.put(m) {

@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -16,15 +17,13 @@ import (
 // transport.PlaintextAllower. The node reports those links, so that an operator knows when the next step is safe.
 
 func allowsPlaintext(t transport.Transport) bool {
-	a, ok := t.(transport.PlaintextAllower)
+	a, ok := plugin.As[transport.PlaintextAllower](t)
 	return ok && a.AllowsPlaintext()
 }
 
 // isPlaintext reports whether conn is not encrypted although the Transport has credentials.
-func (v *env) isPlaintext(conn transport.Link) (is bool) {
-	if v.allowsPlaintext {
-		_ = tasks.Guard(func() error { is = conn.Peer().Plaintext; return nil })
-	}
+func isPlaintext(conn transport.Link) (is bool) {
+	_ = tasks.Guard(func() error { is = conn.Peer().Plaintext; return nil })
 	return is
 }
 
@@ -72,9 +71,6 @@ func (l *links) plaintext() (found []core.LinkInfo) {
 
 // plaintextLinks returns the value of Status.PlaintextLinks.
 func (g *Gossip) plaintextLinks(s *snapshot) (peers []Peer) {
-	if !g.allowsPlaintext {
-		return nil
-	}
 	for _, k := range s.plaintext {
 		peers = append(peers, g.peer(&k))
 	}

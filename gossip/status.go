@@ -151,7 +151,8 @@ func (g *Gossip) Status() Status {
 		Tombstones: int(g.tombstones.Load()), TombstonesLimit: limits.Retained(), StoreError: s.storeError,
 		Origins: int(g.origins.Load()), OriginsLimit: limits.Origins,
 	}
-	status.AllowPlaintext, status.PlaintextLinks = g.allowsPlaintext, g.plaintextLinks(s)
+	status.PlaintextLinks = g.plaintextLinks(s)
+	status.AllowPlaintext = g.allowsPlaintext || len(status.PlaintextLinks) > 0 // a wrapper may hide the interface
 	status.Zone = cmp.Or(g.cfg.Zone, sanitizeName(s.zone))
 	u := g.commands.currentUsage()
 	status.Bytes, status.DeletionBytes, status.Incomplete = u.Bytes, u.Dead, u.Incomplete

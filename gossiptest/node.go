@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -84,7 +85,7 @@ func NewNode(t testing.TB, opts *NodeOptions) *Node {
 		t.Fatalf("gossiptest: node %d: %v", cfg.NodeID, err)
 	}
 	n.Gossip, n.Addr = g, tr.Addr()
-	clk, _ := cfg.Clock.(clock.Manual)
+	clk, _ := plugin.As[clock.Manual](cfg.Clock)
 	stop, ended := runUntilStopped(t, fmt.Sprintf("node %d: ", cfg.NodeID), clk, g)
 	n.stop = stop
 	select {

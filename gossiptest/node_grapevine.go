@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -67,7 +68,7 @@ func StartNode(t testing.TB, network *Network, cfg grapevine.Config) *grapevine.
 		t.Fatalf("gossiptest: %v", err)
 	}
 	r.g = n.Gossip
-	clk, _ := n.Clock().(clock.Manual)
+	clk, _ := plugin.As[clock.Manual](n.Clock())
 	runUntilStopped(t, fmt.Sprintf("node %d: ", n.GetNodeID()), clk, crashable{n})
 	if clk != nil {
 		advanceUntilJoined(clk, network, r, cfg.WaitReady)

@@ -90,6 +90,8 @@ func (l *wrappedLink) shutInner() {
 
 func (l *wrappedLink) Peer() transport.Peer { return l.inner.Peer() }
 
+func (l *wrappedLink) Unwrap() transport.Link { return l.inner }
+
 func (l *wrappedLink) over() bool { return l.closed || l.ended }
 
 // wait blocks until a field of l changes. If functions are queued in Weather.afterUnlock, wait runs them and

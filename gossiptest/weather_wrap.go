@@ -59,6 +59,8 @@ type wrappedDial struct {
 
 var errDialTimeout = errors.New("connection timed out")
 
+func (t *wrappedTransport) Unwrap() transport.Transport { return t.Transport }
+
 func (t *wrappedTransport) MaxFrame() int { return transport.MaxFrame(t.Transport) }
 
 func (t *wrappedTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {

@@ -27,6 +27,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -59,6 +60,8 @@ type Resolver interface {
 // Watcher is an optional interface for a [Resolver] that can tell when its source changes, as a client of
 // Kubernetes, Consul or etcd can. The node then learns of new seeds immediately instead of at its next periodic
 // lookup. The periodic lookups continue, so a missed change only causes a delay.
+//
+// The node also finds a Watcher behind a wrapper that has a method "Unwrap() Resolver", which returns what it wraps.
 type Watcher interface {
 	Resolver
 
@@ -75,10 +78,9 @@ type Watcher interface {
 	Watch(ctx context.Context, changed func()) error
 }
 
-// Watch calls r.Watch if r is a [Watcher], and otherwise returns nil immediately. A resolver that wraps another one
-// uses it to forward the optional method.
+// Watch calls the method Watch of r, or of a resolver that r wraps. If none is a [Watcher], it returns nil immediately.
 func Watch(ctx context.Context, r Resolver, changed func()) error {
-	if w, ok := r.(Watcher); ok {
+	if w, ok := plugin.As[Watcher](r); ok {
 		return w.Watch(ctx, changed)
 	}
 	return nil

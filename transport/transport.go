@@ -18,11 +18,21 @@
 //   - If several errors apply, a method may return any of them. For example, Dial on a closed transport with a
 //     canceled context may report either condition.
 //   - A method must not panic, whatever a peer sends.
+//
+// # Wrappers
+//
+// [Wrap] wraps the links of a transport, and loses nothing. A wrapper that you write by hand should have a method
+// "Unwrap() Transport" or "Unwrap() Link" that returns what it wraps. The node follows those methods to find the optional
+// interfaces that describe a transport or a link, and uses the outermost implementation. It never does so for [Batcher] and
+// [Copier], so no frame bypasses a wrapper.
 package transport
 
 import (
 	"context"
 	"errors"
+	"strings"
+
+	"github.com/grapevine-go/grapevine/internal/plugin"
 )
 
 var (
@@ -54,6 +64,10 @@ type Peer struct {
 	// Plaintext reports that the link is neither encrypted nor authenticated although the transport has credentials,
 	// which only a [PlaintextAllower] permits. It is false on a transport that has no credentials.
 	Plaintext bool
+
+	// AllNames carries the result of [Named] through a wrapper that only embeds the Link. It holds the names separated by
+	// zero bytes, and may be empty if there is only one. Read it with [Names].
+	AllNames string
 }
 
 // Link is a connection between two transports. It carries frames in both directions concurrently.
@@ -160,8 +174,7 @@ type Batcher interface {
 }
 
 // Named is an optional interface for a [Link] whose peer may have several authenticated names, such as the DNS
-// names in a certificate. If a wrapper around a Link does not implement Named, the node sees only the Identity of
-// [Peer].
+// names in a certificate. Also set AllNames in its [Peer], so that the names survive a wrapper without an Unwrap method.
 type Named interface {
 	Link
 
@@ -171,16 +184,28 @@ type Named interface {
 	Names() []string
 }
 
-// Names returns the authenticated names of l's peer. If l does not implement [Named], the only name is the Identity
-// of [Peer]. The result is empty if the peer was not authenticated.
+// Names returns the authenticated names of l's peer, from [Named] or else from [Peer]. The result is empty if the peer was
+// not authenticated. If a wrapper has changed the peer's Identity, the names of the link that it wraps do not count.
 func Names(l Link) []string {
 	if n, ok := l.(Named); ok {
 		return n.Names()
 	}
-	if name := l.Peer().Identity; name != "" {
-		return []string{name}
+	return namesBehind(l, l.Peer())
+}
+
+// namesBehind returns the names that a layer of l has for peer.
+func namesBehind(l Link, peer Peer) []string {
+	if peer.Identity == "" {
+		return nil
 	}
-	return nil
+	names := strings.Split(peer.AllNames, plugin.NameSeparator)
+	if n, ok := plugin.As[Named](l); ok {
+		names = n.Names()
+	}
+	if len(names) == 0 || names[0] != peer.Identity {
+		return []string{peer.Identity}
+	}
+	return names
 }
 
 // Transport opens links to peers and accepts links from them. Peers must be able to dial a transport as soon as it
@@ -242,8 +267,7 @@ type Transport interface {
 }
 
 // Refuser is an optional interface for a [Transport] that reports the incoming connections it rejects, for example
-// because of a bad certificate. If a wrapper around a Transport does not implement Refuser, only these reports are
-// lost.
+// because of a bad certificate. Without it, the node neither logs nor counts those connections.
 type Refuser interface {
 	Transport
 
@@ -256,9 +280,8 @@ type Refuser interface {
 
 // PlaintextAllower is an optional interface for a [Transport] that has credentials, but can also link to peers that have
 // none, so that encryption can be turned on or off one node at a time. While the transport allows that, the node logs a
-// warning, lists the links whose [Peer] has Plaintext set in its status, and exempts them from gossip.Admission.
-//
-// A wrapper around a Transport should forward AllowsPlaintext. Otherwise the node does none of these things.
+// warning at its start, and exempts the links whose [Peer] has Plaintext set from gossip.Admission. It logs those links and
+// lists them in its status with or without this interface.
 type PlaintextAllower interface {
 	Transport
 
@@ -268,10 +291,11 @@ type PlaintextAllower interface {
 }
 
 // FrameLimiter is an optional interface for a [Transport] that reports its maximum frame size. The node then
-// rejects a write whose entry (an info in the gossip API) would not fit in a frame. Without FrameLimiter, the write
-// succeeds, and the oversized entry closes every link that the node tries to send it on.
+// keeps its frames within that size, and rejects a write whose entry (an info in the gossip API) would not fit in one.
+// Without FrameLimiter, the write succeeds, and usually arrives, because the node splits large frames into fragments. But
+// it sends larger frames on a fast link, and logs an error and closes the link whenever Send rejects one.
 //
-// A wrapper around a Transport should forward the limit by calling [MaxFrame] on the wrapped transport.
+// A wrapper that makes frames larger must implement FrameLimiter, and subtract its overhead from [MaxFrame].
 type FrameLimiter interface {
 	Transport
 
@@ -281,10 +305,10 @@ type FrameLimiter interface {
 	MaxFrame() int
 }
 
-// MaxFrame returns the size in bytes of the largest frame that t's links can carry. It returns 0 if t does not
-// implement [FrameLimiter] or does not know its limit.
+// MaxFrame returns the size in bytes of the largest frame that t's links can carry. It returns 0 if neither t nor a
+// transport that it wraps implements [FrameLimiter], or if the limit is unknown.
 func MaxFrame(t Transport) int {
-	if l, ok := t.(FrameLimiter); ok {
+	if l, ok := plugin.As[FrameLimiter](t); ok {
 		return l.MaxFrame()
 	}
 	return 0

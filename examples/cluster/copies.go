@@ -26,7 +26,7 @@ type countedTransport struct {
 	copies *copies
 }
 
-func (t *countedTransport) MaxFrame() int { return transport.MaxFrame(t.Transport) }
+func (t *countedTransport) Unwrap() transport.Transport { return t.Transport }
 
 func (t *countedTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
 	link, err := t.Transport.Dial(ctx, to)

@@ -59,6 +59,9 @@ func (c *Clock) base() clock.Clock {
 	return clock.System()
 }
 
+// Unwrap returns Base, so that a node can tell whether it is a [clock.Manual].
+func (c *Clock) Unwrap() clock.Clock { return c.Base }
+
 // Now calls NowFunc.
 func (c *Clock) Now() time.Time {
 	if c.NowFunc != nil {

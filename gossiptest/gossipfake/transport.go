@@ -41,6 +41,9 @@ func (t *Transport) Addr() transport.Addr {
 // MaxFrame returns the maximum frame size of Base, or 0 if Base is nil or does not report one.
 func (t *Transport) MaxFrame() int { return transport.MaxFrame(t.Base) }
 
+// Unwrap returns Base, so that a node finds its optional interfaces.
+func (t *Transport) Unwrap() transport.Transport { return t.Base }
+
 // Dial calls DialFunc.
 func (t *Transport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
 	switch {
@@ -99,6 +102,9 @@ type Link struct {
 }
 
 var _ transport.Link = (*Link)(nil)
+
+// Unwrap returns Base, so that a node finds its optional interfaces.
+func (l *Link) Unwrap() transport.Link { return l.Base }
 
 // Send calls SendFunc.
 func (l *Link) Send(frame []byte) error {

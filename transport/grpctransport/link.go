@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
+	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/internal/printable"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -62,7 +63,7 @@ func (l *link) attach(ctx context.Context, s stream, addr transport.Addr) {
 		l.names = endpoint.Identities(state)
 	}
 	if len(l.names) > 0 {
-		l.peer.Identity = l.names[0]
+		l.peer.Identity, l.peer.AllNames = l.names[0], plugin.JoinNames(l.names)
 	}
 	if p, ok := peer.FromContext(ctx); ok {
 		if a := p.Addr; a != nil && a.Network() != "" {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
+	"github.com/grapevine-go/grapevine/internal/plugin"
 )
 
 // Authenticated is an optional interface for the connections of [Options.Listener] and [Options.Dialer]. A
@@ -44,7 +45,7 @@ func (l *link) identify() {
 		l.names = slices.DeleteFunc(slices.Clone(a.PeerNames()), func(name string) bool { return name == "" })
 	}
 	if len(l.names) > 0 {
-		l.peer.Identity = l.names[0]
+		l.peer.Identity, l.peer.AllNames = l.names[0], plugin.JoinNames(l.names)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -28,7 +29,7 @@ type resolverWatch struct {
 
 // startWatch starts to watch the source of s, unless s is not a Watcher or is already being watched.
 func (r *Finder) startWatch(s *resolverState) {
-	if watcher, ok := s.resolver.(resolver.Watcher); ok && s.watch.ctx == nil {
+	if watcher, ok := plugin.As[resolver.Watcher](s.resolver); ok && s.watch.ctx == nil {
 		s.watch.ctx, s.watch.stop = context.WithCancel(r.cfg.Jobs.Context)
 		r.runWatch(s, watcher)
 	}
