@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/examples/meter"
 	"github.com/grapevine-go/grapevine/examples/quic"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
@@ -118,5 +121,47 @@ func TestListenErrors(t *testing.T) {
 			tr.Close()
 			t.Errorf("Listen(%q) with Advertise %q and TLS %t succeeds", tt.address, tt.advertise, tt.config != nil)
 		}
+	}
+}
+
+// A meter must hide nothing that the transport reports, and must count what the node counts.
+func TestMeter(t *testing.T) {
+	ca := newAuthority(t)
+	var sent, received atomic.Int64
+	h := conformance.TransportHarness{Inner: func(t *testing.T, n int) (ts []transport.Transport) {
+		for i := range n {
+			ts = append(ts, listen(t, ca.load(t, fmt.Sprint("node-", i))))
+		}
+		return ts
+	}}
+	h.New = func(t *testing.T, n int) (ts []transport.Transport) {
+		for _, tr := range h.Inner(t, n) {
+			ts = append(ts, meter.Wrap(tr, func(_ transport.Member, out, in int) { sent.Add(int64(out)); received.Add(int64(in)) }))
+		}
+		return ts
+	}
+	cases := conformance.TransportCases(h)
+	if err := cases[len(cases)-1].Run(t, h); err != nil {
+		t.Error(err)
+	}
+
+	var nodes []*grapevine.Node
+	ts := h.New(t, 2)
+	for i, tr := range ts {
+		n, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Name: fmt.Sprint("node-", i), Transport: tr,
+			Resolvers: []resolver.Resolver{resolver.Static(ts[0].Addr())},
+			Configure: func(c *gossip.Config) { c.Admission.NodeID = gossip.MakeNodeID }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		nodes = append(nodes, n)
+	}
+	for _, n := range nodes {
+		n.Close()
+		sent.Add(-int64(n.Stats().BytesSent))
+		received.Add(-int64(n.Stats().BytesReceived))
+	}
+	if nodes[1].Stats().BytesReceived == 0 || sent.Load() != 0 || received.Load() != 0 {
+		t.Errorf("the meters differ from Stats by %d bytes sent and %d received", sent.Load(), received.Load())
 	}
 }

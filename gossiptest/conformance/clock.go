@@ -27,6 +27,10 @@ type ClockHarness struct {
 	// Timeout is the time after which a case is reported as hung, as in [TransportHarness]. Zero means one minute.
 	// It is measured in real time, although the case runs in a synctest bubble.
 	Timeout time.Duration
+
+	// Inner is for a clock that wraps another. It is like New, but returns the clock without the wrapper. The
+	// "capabilities" case then fails if the wrapper hides that it is a [clock.Manual].
+	Inner func(t *testing.T) clock.Clock
 }
 
 // A ClockCase is a test of one rule in the contract of package clock.
@@ -51,53 +55,62 @@ type ClockCase struct {
 // channels is reported immediately, and a deadlock on a mutex after the harness's Timeout, in both cases with the
 // stacks of the goroutines. Run the test with -race.
 func TestClock(t *testing.T, h ClockHarness) {
-	runSuite(t, &h.Timeout, ClockCases(), func(c ClockCase) string { return c.Name },
-		func(t *testing.T, c ClockCase) error { return c.Run(t, h) })
+	cases := append(ClockCases(), ClockCase{capabilitiesCase, wrapperRule, tryClockCapabilities})
+	runSuite(t, &h.Timeout, cases, nil, func(c ClockCase) string { return c.Name },
+		func(t *testing.T, c ClockCase) outcome { return c.outcome(t, h) })
 }
 
 // Run runs the case in a new testing/synctest bubble. It returns nil if the clock follows the rule, and otherwise
 // an error that describes the violation. Run itself never fails t; only the harness can.
 func (c ClockCase) Run(t *testing.T, h ClockHarness) error {
 	t.Helper()
+	return c.outcome(t, h).err
+}
+
+func (c ClockCase) outcome(t *testing.T, h ClockHarness) outcome {
 	tr := newTrial()
 	// A failed case blocks forever on this channel, which is never closed. It is created outside the synctest
 	// bubble so that synctest does not report the wait as a deadlock.
 	abandoned := make(chan struct{})
-	over := make(chan error, 1)
+	over := make(chan outcome, 1)
 	go labelGoroutines(context.Background(), tr.id, func() {
 		defer close(over) // deferred in case New calls t.Fatal
-		var err error
+		var result outcome
 		synctest.Test(t, func(t *testing.T) {
 			made := h.New(t)
 			move := time.Sleep
 			if h.Advance != nil {
 				move = func(d time.Duration) { h.Advance(made, d) }
 			}
-			inner := trial{id: tr.id, members: tr.members, calls: make(chan func())}
-			err = c.try(inner, made, bubbleTimeout, func(d time.Duration) {
+			ct := &clockTrial{trial: trial{id: tr.id, members: tr.members, calls: make(chan func())}, Clock: made}
+			ct.move = func(d time.Duration) {
 				move(d)
 				synctest.Wait()
-			})
-			if hang := (*hangError)(nil); errors.As(err, &hang) {
+			}
+			if h.Inner != nil && c.Name == capabilitiesCase {
+				ct.inner = h.Inner(t)
+			}
+			result = c.try(ct, bubbleTimeout)
+			if hang := (*hangError)(nil); errors.As(result.err, &hang) {
 				hang.summary = fmt.Sprintf("%s: hangs: its goroutines are deadlocked\nrule: %s", c.Name, c.Rule)
 			}
-			if err != nil {
-				over <- err
+			if result.err != nil {
+				over <- result
 				// Block forever. The failed case may have left goroutines behind, and synctest would panic if the
 				// bubble ended with them still blocked.
 				<-abandoned
 			}
 		})
-		over <- err
+		over <- result
 	})
 	timeout := cmp.Or(h.Timeout, defaultTimeout)
 	watchdog := time.NewTimer(timeout)
 	defer watchdog.Stop()
 	select {
-	case err := <-over:
-		return err
+	case result := <-over:
+		return result
 	case <-watchdog.C:
-		return tr.hang(c.Name, c.Rule, fmt.Sprintf("not finished after %v", timeout))
+		return outcome{err: tr.hang(c.Name, c.Rule, fmt.Sprintf("not finished after %v", timeout))}
 	}
 }
 
@@ -111,11 +124,10 @@ func (c ClockCase) Run(t *testing.T, h ClockHarness) error {
 //
 // The case is reported as hung if it takes longer than timeout, as measured by package time. Zero means one minute.
 func (c ClockCase) Try(clk clock.Clock, timeout time.Duration, advance func(d time.Duration)) error {
-	return c.try(newTrial(), clk, timeout, advance)
+	return c.try(&clockTrial{trial: newTrial(), Clock: clk, move: advance}, timeout).err
 }
 
-func (c ClockCase) try(tr trial, clk clock.Clock, timeout time.Duration, advance func(d time.Duration)) error {
-	ct := &clockTrial{trial: tr, Clock: clk, move: advance}
+func (c ClockCase) try(ct *clockTrial, timeout time.Duration) outcome {
 	return ct.trial.try(c.Name, c.Rule, timeout, func() {}, func(context.Context) { c.run(ct) })
 }
 
@@ -164,6 +176,7 @@ func ClockCases() []ClockCase {
 // timer should be in (a modelTimer). It checks the result of every Stop and Reset against that state, and also the
 // number of times each timer has fired whenever the clock has advanced.
 type clockTrial struct {
+	inner clock.Clock // see ClockHarness.Inner; may be nil
 	trial
 	clock.Clock
 	move   func(d time.Duration) // advances the clock; must not be called concurrently

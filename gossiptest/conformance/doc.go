@@ -7,9 +7,12 @@
 //   - [TestClock] for a [clock.Clock] and its timers
 //
 // Each suite takes a harness, a struct of functions that create instances of your plugin. Most fields are
-// optional, and leaving one unset omits the cases that need it: go test does not even list them as skipped. Each case
-// runs as a subtest and checks one rule, which its failure quotes from the documentation of the interface. Run the
-// suites with -race.
+// optional. Each case runs as a subtest and checks one rule, which its failure quotes from the documentation of the
+// interface. A case that needs an unset field, or an optional interface that the plugin lacks, is skipped with the reason.
+// Run the suites with -race, and once with -v to see what they have skipped.
+//
+// The last case, "capabilities", logs which optional interfaces the plugin has, and what each missing one costs. A store has
+// none. To test a wrapper, also set the harness's Inner, and that case fails if the wrapper loses something.
 //
 // [BenchmarkTransport], [BenchmarkStore], [BenchmarkResolver] and [BenchmarkClock] measure a plugin.
 //

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -24,25 +25,25 @@ type ResolverHarness struct {
 	Want []transport.Addr
 
 	// Nobody returns a resolver that finds no addresses, for example because its list is empty or its DNS name has
-	// no records. If it is nil, the "nobody" case is omitted.
+	// no records. If it is nil, the "nobody" case is skipped.
 	Nobody func(t *testing.T) resolver.Resolver
 
 	// Failing returns a resolver whose lookup fails, for example because its file is missing or its server refuses
-	// requests. If it is nil, the "failing" case is omitted, which is appropriate for a resolver that never fails.
+	// requests. If it is nil, the "failing" case is skipped, which is appropriate for a resolver that never fails.
 	Failing func(t *testing.T) resolver.Resolver
 
 	// Silent returns a resolver whose source never responds, so that Resolve blocks until its context is done. For
 	// a resolver that queries a server, use a socket that listens but never sends anything. If Silent is nil, the
-	// "silent" case is omitted, which is appropriate for a resolver that never blocks.
+	// "silent" case is skipped, which is appropriate for a resolver that never blocks.
 	Silent func(t *testing.T) resolver.Resolver
 
 	// Changing returns a resolver and a function that changes the resolver's source data and returns the new set of
 	// addresses. The function is called several times. If Changing is nil, the "of-the-moment" and "watch-reports"
-	// cases are omitted. That is appropriate for a resolver whose result never changes.
+	// cases are skipped. That is appropriate for a resolver whose result never changes.
 	Changing func(t *testing.T) (r resolver.Resolver, change func() []transport.Addr)
 
 	// Partly returns a resolver with several sources, one of which returns addresses while another fails. If it is
-	// nil, the "one-answers" case is omitted, which is appropriate for a resolver with a single source.
+	// nil, the "one-answers" case is skipped, which is appropriate for a resolver with a single source.
 	Partly func(t *testing.T) resolver.Resolver
 
 	// Lag is how long a resolver that learns of changes asynchronously may take to load its first result or to
@@ -52,6 +53,10 @@ type ResolverHarness struct {
 
 	// Timeout is the time limit for a case, as in [TransportHarness]. Zero means one minute.
 	Timeout time.Duration
+
+	// Inner is for a resolver that wraps another. It is like New, but returns the resolver without the wrapper. The
+	// "capabilities" case then fails if the wrapper loses its Watch.
+	Inner func(t *testing.T) resolver.Resolver
 }
 
 // A ResolverCase is a test of one rule in the contract of package resolver.
@@ -76,14 +81,16 @@ type ResolverCase struct {
 //
 // Run it with -race. The package documentation describes how hangs are reported.
 func TestResolver(t *testing.T, h ResolverHarness) {
-	runSuite(t, &h.Timeout, ResolverCases(h), func(c ResolverCase) string { return c.Name },
-		func(t *testing.T, c ResolverCase) error { return c.Run(t, h) })
+	runSuite(t, &h.Timeout, resolverCases(), h.omitted(), func(c ResolverCase) string { return c.Name },
+		func(t *testing.T, c ResolverCase) outcome { return c.outcome(t, h) })
 }
 
 // Run runs the case. It returns nil if the resolver follows the rule, and otherwise an error that describes the
 // violation. Run only passes t to the harness, so t may be nil if the harness does not use it. In a
 // testing/synctest bubble, a hang is detected immediately instead of after the Timeout.
-func (c ResolverCase) Run(t *testing.T, h ResolverHarness) error {
+func (c ResolverCase) Run(t *testing.T, h ResolverHarness) error { return c.outcome(t, h).err }
+
+func (c ResolverCase) outcome(t *testing.T, h ResolverHarness) outcome {
 	tr := &resolverTrial{trial: newTrial(), harness: h, t: t}
 	prepare := func() {
 		if c.prepare != nil {
@@ -91,7 +98,7 @@ func (c ResolverCase) Run(t *testing.T, h ResolverHarness) error {
 		} else {
 			tr.r = h.New(t)
 		}
-		tr.watcher, _ = tr.r.(resolver.Watcher)
+		tr.watcher, _ = plugin.As[resolver.Watcher](tr.r)
 		tr.r = countedResolver{tr.r, &tr.progress}
 	}
 	return tr.try(c.Name, c.Rule, h.Timeout, prepare, func(ctx context.Context) { c.run(ctx, tr) })
@@ -99,7 +106,18 @@ func (c ResolverCase) Run(t *testing.T, h ResolverHarness) error {
 
 // ResolverCases returns the cases that h supports. It omits the cases that need a field that h leaves nil.
 func ResolverCases(h ResolverHarness) []ResolverCase {
-	cases := []ResolverCase{
+	omitted := h.omitted().add(h.Inner != nil, "Inner", capabilitiesCase) // without it, that case cannot fail
+	return slices.DeleteFunc(resolverCases(), func(c ResolverCase) bool { return omitted[c.Name] != "" })
+}
+
+func (h *ResolverHarness) omitted() unset {
+	return unset{}.add(h.Silent != nil, "Silent", "silent").add(h.Nobody != nil, "Nobody", "nobody").
+		add(h.Failing != nil, "Failing", "failing").add(h.Changing != nil, "Changing", "of-the-moment", "watch-reports").
+		add(h.Partly != nil, "Partly", "one-answers")
+}
+
+func resolverCases() []ResolverCase {
+	return []ResolverCase{
 		{"answer", "Resolve returns the addresses at which peers may currently be found.", nil, tryAnswer},
 		{"slice", "The caller owns the returned slice, and may retain or modify it.", nil, trySlice},
 		{"concurrent", "A Resolver must be safe for concurrent use, because several nodes may share it.",
@@ -122,12 +140,8 @@ func ResolverCases(h ResolverHarness) []ResolverCase {
 		{"one-answers", "A resolver with several sources must return partial results instead of an error as long as at " +
 			"least one source responds.",
 			func(tr *resolverTrial) { tr.r = tr.harness.Partly(tr.t) }, tryPartialFailure},
+		{capabilitiesCase, wrapperRule, nil, tryResolverCapabilities},
 	}
-	left := map[string]bool{
-		"silent": h.Silent == nil, "nobody": h.Nobody == nil, "failing": h.Failing == nil,
-		"of-the-moment": h.Changing == nil, "watch-reports": h.Changing == nil, "one-answers": h.Partly == nil,
-	}
-	return slices.DeleteFunc(cases, func(c ResolverCase) bool { return left[c.Name] })
 }
 
 // A resolverTrial is one execution of a ResolverCase.

@@ -15,6 +15,8 @@ const (
 	changes       = 4               // number of changes that a case makes
 )
 
+const notWatching = "the resolver is not a resolver.Watcher, or has nothing to watch"
+
 // A watch runs the resolver's Watch method as a node does.
 type watch struct {
 	changed chan struct{} // holds a token if a change was reported; buffered
@@ -120,10 +122,10 @@ func tryFreshResults(ctx context.Context, tr *resolverTrial) {
 // tryWatchReports checks that each change is reported to each of two callers of Watch, as for two nodes that share
 // the resolver.
 func tryWatchReports(ctx context.Context, tr *resolverTrial) {
-	if tr.watcher == nil {
-		return
-	}
 	watches := []*watch{tr.watch(ctx), tr.watch(ctx)}
+	if !watches[0].running() && watches[0].err == nil {
+		tr.skip(notWatching)
+	}
 	for n := range changes {
 		var want []transport.Addr
 		tr.onTest(ctx, func() { want = tr.change() })
@@ -160,7 +162,9 @@ func (tr *resolverTrial) awaitReport(ctx context.Context, w *watch, want []trans
 
 // tryWatchEnds checks that Watch returns when its context is done, even while another call continues.
 func tryWatchEnds(ctx context.Context, tr *resolverTrial) {
-	tr.watch(ctx)
+	if w := tr.watch(ctx); !w.running() && w.err == nil {
+		tr.skip(notWatching)
+	}
 	watching, stop := context.WithCancel(ctx)
 	w := tr.watch(watching)
 	stop()

@@ -22,7 +22,7 @@ type StoreHarness struct {
 	Open func(t *testing.T, dir string) storage.Store
 
 	// Reopen closes s cleanly and opens the store in dir again, as a restarted process would. If it is nil, the
-	// "reopen" case is omitted, which is appropriate for a store that is not persistent.
+	// "reopen" case is skipped, which is appropriate for a store that is not persistent.
 	Reopen func(t *testing.T, s storage.Store, dir string) storage.Store
 
 	// Crash simulates a crash of s, whose files are in dir. It returns a new store in the state that a process
@@ -33,20 +33,20 @@ type StoreHarness struct {
 	// not affect the new store. To simulate a process crash, it is enough to copy the files one by one, skipping
 	// any that disappear meanwhile. A file system that discards unsynced data finds more bugs.
 	//
-	// If Crash is nil, the cases "crash-after-put", "crash-after-delete" and "crash-during-put" are omitted.
+	// If Crash is nil, the cases "crash-after-put", "crash-after-delete" and "crash-during-put" are skipped.
 	Crash func(t *testing.T, s storage.Store, dir, image string) storage.Store
 
 	// Second opens the store in dir while it is already open, as a second process would. It returns an error if the
-	// store refuses. If Second is nil, the "second-process" case is omitted.
+	// store refuses. If Second is nil, the "second-process" case is skipped.
 	Second func(t *testing.T, dir string) (storage.Store, error)
 
 	// Waiting returns a store whose calls block on something that never happens, such as a response from an
-	// unresponsive server or the release of a lock. If it is nil, the "waiting" case is omitted, which is
+	// unresponsive server or the release of a lock. If it is nil, the "waiting" case is skipped, which is
 	// appropriate for a store whose calls never block.
 	Waiting func(t *testing.T, dir string) storage.Store
 
 	// Failing returns a store whose calls all fail, for example because its directory is a file or its server
-	// refuses requests. If it is nil, the "failing" case is omitted.
+	// refuses requests. If it is nil, the "failing" case is skipped.
 	Failing func(t *testing.T, dir string) storage.Store
 
 	// Timeout is the time after which a case is reported as hung, as in [TransportHarness]. Zero means one minute.
@@ -85,15 +85,17 @@ type StoreCase struct {
 // The suite cannot choose the exact moment of a crash, so the "crash-during-put" case crashes the store many times.
 // It writes several hundred values of a few kilobytes each.
 func TestStore(t *testing.T, h StoreHarness) {
-	runSuite(t, &h.Timeout, StoreCases(h), func(c StoreCase) string { return c.Name },
-		func(t *testing.T, c StoreCase) error { return c.Run(t, h) })
+	runSuite(t, &h.Timeout, storeCases(), h.omitted(), func(c StoreCase) string { return c.Name },
+		func(t *testing.T, c StoreCase) outcome { return c.outcome(t, h) })
 }
 
 // Run runs the case. It returns nil if the store follows the rule, and otherwise an error that describes the
 // violation. Run uses t only for temporary directories and to pass it to the harness, so t may be nil if the
 // harness does not use it. In a testing/synctest bubble, a hang is detected immediately instead of after the
 // Timeout.
-func (c StoreCase) Run(t *testing.T, h StoreHarness) error {
+func (c StoreCase) Run(t *testing.T, h StoreHarness) error { return c.outcome(t, h).err }
+
+func (c StoreCase) outcome(t *testing.T, h StoreHarness) outcome {
 	tr := &storeTrial{trial: newTrial(), harness: h, t: t}
 	if t == nil {
 		defer tr.removeDirs()
@@ -106,7 +108,18 @@ func (c StoreCase) Run(t *testing.T, h StoreHarness) error {
 
 // StoreCases returns the cases that h supports. It omits the cases that need a field that h leaves nil.
 func StoreCases(h StoreHarness) []StoreCase {
-	cases := []StoreCase{
+	omitted := h.omitted()
+	return slices.DeleteFunc(storeCases(), func(c StoreCase) bool { return omitted[c.Name] != "" })
+}
+
+func (h *StoreHarness) omitted() unset {
+	return unset{}.add(h.Waiting != nil, "Waiting", "waiting").add(h.Failing != nil, "Failing", "failing").
+		add(h.Reopen != nil, "Reopen", "reopen").add(h.Second != nil, "Second", "second-process").
+		add(h.Crash != nil, "Crash", "crash-after-put", "crash-after-delete", "crash-during-put")
+}
+
+func storeCases() []StoreCase {
+	return []StoreCase{
 		{"missing", "A nil value and an error wrapping ErrNotFound: key is not in the store.", tryMissing},
 		{"put", "Put sets the value of key.", tryPut},
 		{"values", "A store must accept any bytes as a value, and must distinguish an empty value from a missing key.", tryValues},
@@ -137,11 +150,6 @@ func StoreCases(h StoreHarness) []StoreCase {
 		{"crash-during-put", "A crash during Put must leave either the old value or the new value.", tryCrashDuringPut},
 		{"second-process", "A Get that starts after a Put has returned must see the new value.", trySecondProcess},
 	}
-	left := map[string]bool{
-		"waiting": h.Waiting == nil, "failing": h.Failing == nil, "reopen": h.Reopen == nil, "second-process": h.Second == nil,
-		"crash-after-put": h.Crash == nil, "crash-after-delete": h.Crash == nil, "crash-during-put": h.Crash == nil,
-	}
-	return slices.DeleteFunc(cases, func(c StoreCase) bool { return left[c.Name] })
 }
 
 // A storeTrial is one execution of a StoreCase.

@@ -22,14 +22,37 @@ const (
 	shortTimeout   = 3 * time.Second // time limit for a case after an earlier case has hung
 )
 
-// runSuite runs each case as a subtest of t. The timeout argument points to the harness's Timeout field, which
-// runSuite lowers in two situations. After a hang, the suite has already failed, and later cases are likely to hang
+// An outcome is the result of a case.
+type outcome struct {
+	err     error
+	skipped string // why the case had nothing to test, or ""
+	summary string // text for the log, or ""
+}
+
+// unset maps the names of the cases that cannot run to the field of the harness that they need.
+type unset map[string]string
+
+// add records that the given cases need field, unless it is set.
+func (u unset) add(isSet bool, field string, cases ...string) unset {
+	for _, name := range cases {
+		if !isSet {
+			u[name] = field
+		}
+	}
+	return u
+}
+
+// runSuite runs each case as a subtest of t, and skips those in omitted. The timeout argument points to the harness's Timeout
+// field, which runSuite lowers in two situations. After a hang, the suite has already failed, and later cases are likely to hang
 // for the same reason, so they get shortTimeout. Near the test's deadline, a case must leave time for the remaining
 // ones, so that every case is reported even if all of them hang.
-func runSuite[C any](t *testing.T, timeout *time.Duration, cases []C, name func(C) string, run func(*testing.T, C) error) {
+func runSuite[C any](t *testing.T, timeout *time.Duration, cases []C, omitted unset, name func(C) string, run func(*testing.T, C) outcome) {
 	most, hung := cmp.Or(*timeout, defaultTimeout), false
 	for i, c := range cases {
 		t.Run(name(c), func(t *testing.T) {
+			if field := omitted[name(c)]; field != "" {
+				t.Skipf("the harness does not set %s", field)
+			}
 			limit, why := most, ""
 			if hung && shortTimeout < limit {
 				limit, why = shortTimeout, "an earlier case hung"
@@ -41,8 +64,8 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, cases []C, name func(
 				}
 			}
 			*timeout = limit
-			err := run(t, c)
-			if hang := (*hangError)(nil); errors.As(err, &hang) {
+			result := run(t, c)
+			if hang := (*hangError)(nil); errors.As(result.err, &hang) {
 				hung = hung || !hang.slow
 				if why != "" {
 					hang.summary += "\nthe time limit was shortened because " + why
@@ -50,8 +73,13 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, cases []C, name func(
 				// Print a hang immediately. If the test's cleanup hangs too, go test never prints the error.
 				fmt.Fprintf(os.Stderr, "%s: %s\n", t.Name(), hang.summary)
 			}
-			if err != nil {
-				t.Error(err)
+			if result.summary != "" {
+				t.Log(result.summary)
+			}
+			if result.err != nil {
+				t.Error(result.err)
+			} else if result.skipped != "" {
+				t.Skip(result.skipped)
 			}
 		})
 	}
@@ -72,6 +100,8 @@ type trial struct {
 	members *goroutineSet // selects the trial's goroutines from a stack dump
 	calls   chan func()   // functions for the test's goroutine to run; see onTest
 	failed  error         // why the case failed; accessed only by the case's goroutine
+	skipped string        // see outcome; likewise
+	summary string        // see outcome; likewise
 
 	timeout  time.Duration // time limit of the case; set by try
 	progress progress
@@ -119,19 +149,30 @@ func (tr *trial) mustAfter(circumstances string, errs ...error) {
 
 func (tr *trial) fatalf(format string, args ...any) { tr.must(fmt.Errorf(format, args...)) }
 
-// try calls prepare and then runs the case f on a new goroutine. If the case fails, try returns its error with the
-// violated rule appended. If the case does not return within timeout, try returns a *hangError. A zero
+// skip ends a case that has nothing to test. Like trial.must, it may be called only on the goroutine that runs the case.
+func (tr *trial) skip(why string) {
+	tr.skipped = why
+	runtime.Goexit()
+}
+
+// try calls prepare and then runs the case f on a new goroutine. If the case fails, the outcome has its error with the
+// violated rule appended. If the case does not return within timeout, the error is a *hangError. A zero
 // timeout means defaultTimeout.
-func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f func(ctx context.Context)) error {
+func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f func(ctx context.Context)) outcome {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	tr.timeout = cmp.Or(timeout, defaultTimeout)
-	done := make(chan error, 1)
+	done := make(chan outcome, 1)
 	labelGoroutines(ctx, tr.id, func() {
 		prepare()
 		go func() {
 			end := errors.New("a call under test exited its goroutine with runtime.Goexit")
-			defer func() { done <- cmp.Or(tr.failed, end) }()
+			defer func() {
+				if tr.skipped != "" {
+					end = nil
+				}
+				done <- outcome{cmp.Or(tr.failed, end), tr.skipped, tr.summary}
+			}()
 			f(ctx)
 			end = nil
 		}()
@@ -150,16 +191,16 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 			atHalf = tr.progress.count()
 		case f := <-tr.calls:
 			f()
-		case err := <-done:
-			if err != nil {
-				err = fmt.Errorf("%s: %w\nrule: %s", name, err, rule)
+		case result := <-done:
+			if result.err != nil {
+				result.err = fmt.Errorf("%s: %w\nrule: %s", name, result.err, rule)
 			}
-			return err
+			return result
 		case <-watchdog.C:
 			if atHalf >= 0 && tr.progress.count() != atHalf {
-				return tr.tooSlow(name, rule)
+				return outcome{err: tr.tooSlow(name, rule)}
 			}
-			return tr.hang(name, rule, fmt.Sprintf("not finished after %v", tr.timeout))
+			return outcome{err: tr.hang(name, rule, fmt.Sprintf("not finished after %v", tr.timeout))}
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -23,11 +24,11 @@ type TransportHarness struct {
 	// so they must exit when the transports are closed.
 	New func(t *testing.T, n int) []transport.Transport
 
-	// MaxFrame is the transport's maximum frame size in bytes. If it is zero, the frame-limit case is omitted.
+	// MaxFrame is the transport's maximum frame size in bytes. If it is zero, the frame-limit case is skipped.
 	MaxFrame int
 
 	// Silent is an address that never responds, so that dialing it blocks until the context is done. If it is the
-	// zero Addr, the dial-silent case is omitted. That case finds many bugs in Dial, so set Silent if you can.
+	// zero Addr, the dial-silent case is skipped. That case finds many bugs in Dial, so set Silent if you can.
 	//
 	// If the transport performs a handshake, use the address of a socket that listens but never sends anything. If
 	// Dial returns as soon as the connection is open, give the transport an option for its dial function, and set
@@ -47,6 +48,10 @@ type TransportHarness struct {
 	// generous, because a passing case never waits for it. If little time remains before the deadline set by "go
 	// test -timeout", TestTransport shortens Timeout so that every case is reported even if all of them hang.
 	Timeout time.Duration
+
+	// Inner is for a transport that wraps another. It is like New, but returns the transports without the wrapper. The
+	// capabilities case then fails if the wrapper loses something that they report.
+	Inner func(t *testing.T, n int) []transport.Transport
 }
 
 // A TransportCase is a test of one rule in the contract of package transport.
@@ -83,8 +88,8 @@ type TransportCase struct {
 // Run it with -race to detect links that modify a frame. The package documentation describes how hangs are
 // reported.
 func TestTransport(t *testing.T, h TransportHarness) {
-	runSuite(t, &h.Timeout, TransportCases(h), func(c TransportCase) string { return c.Name },
-		func(t *testing.T, c TransportCase) error { return c.Run(t, h) })
+	runSuite(t, &h.Timeout, transportCases(), h.omitted(), func(c TransportCase) string { return c.Name },
+		func(t *testing.T, c TransportCase) outcome { return c.outcome(t, h) })
 }
 
 // Run runs the case. It returns nil if the transport follows the rule, and otherwise an error that describes the
@@ -92,23 +97,33 @@ func TestTransport(t *testing.T, h TransportHarness) {
 //
 // Most tests should call [TestTransport] instead. Use Run to select individual cases, or to run each case in a
 // testing/synctest bubble, where a hang is detected immediately.
-func (c TransportCase) Run(t *testing.T, h TransportHarness) error {
-	tr := &transportTrial{trial: newTrial(), harness: h}
-	err := tr.try(c.Name, c.Rule, h.Timeout,
+func (c TransportCase) Run(t *testing.T, h TransportHarness) error { return c.outcome(t, h).err }
+
+func (c TransportCase) outcome(t *testing.T, h TransportHarness) outcome {
+	tr := &transportTrial{trial: newTrial(), harness: h, t: t}
+	result := tr.try(c.Name, c.Rule, h.Timeout,
 		func() {
 			ts := h.New(t, c.nodes)
 			tr.watchRefusals(ts)
-			for _, t := range ts {
-				tr.ts = append(tr.ts, countedTransport{t, &tr.progress})
-			}
+			tr.ts = tr.counted(ts)
 		},
 		func(ctx context.Context) { c.run(ctx, tr) })
-	return tr.addRefusal(err)
+	result.err = tr.addRefusal(result.err)
+	return result
 }
 
 // TransportCases returns the cases that h supports. It omits the cases that need a field that h leaves unset.
 func TransportCases(h TransportHarness) []TransportCase {
-	cases := []TransportCase{
+	omitted := h.omitted().add(h.Inner != nil, "Inner", capabilitiesCase) // without it, that case cannot fail
+	return slices.DeleteFunc(transportCases(), func(c TransportCase) bool { return omitted[c.Name] != "" })
+}
+
+func (h *TransportHarness) omitted() unset {
+	return unset{}.add(h.MaxFrame != 0, "MaxFrame", "frame-limit").add(!h.Silent.IsZero(), "Silent", "dial-silent")
+}
+
+func transportCases() []TransportCase {
+	return []TransportCase{
 		{"frames", "Each frame must arrive intact, as a single frame, exactly once, and in the order in which it was " +
 			"sent.", 2, tryFrames},
 		{"shared-frame", "Once Send is called, frame is immutable: the caller, the link and the receiver must not " +
@@ -152,25 +167,31 @@ func TransportCases(h TransportHarness) []TransportCase {
 		{"many-links", "Two transports must support any number of links between them.", 3, tryManyLinks},
 		{"goroutines", "When Close returns, every goroutine that the transport or its links started must have exited " +
 			"or be about to exit; none may still be blocked.", 3, tryGoroutines},
+		{capabilitiesCase, wrapperRule, 2, tryTransportCapabilities},
 	}
-	return slices.DeleteFunc(cases, func(c TransportCase) bool {
-		return c.Name == "frame-limit" && h.MaxFrame == 0 || c.Name == "dial-silent" && h.Silent.IsZero()
-	})
 }
 
 // A transportTrial is one execution of a TransportCase.
 type transportTrial struct {
 	trial
 	harness TransportHarness
+	t       *testing.T
 	ts      []transport.Transport
 	refused atomic.Pointer[string] // describes the first connection that a transport refused, if any
+}
+
+func (tr *transportTrial) counted(ts []transport.Transport) (all []transport.Transport) {
+	for _, t := range ts {
+		all = append(all, countedTransport{t, &tr.progress})
+	}
+	return all
 }
 
 // watchRefusals records the first connection that any of the transports refuses, if they implement
 // transport.Refuser.
 func (tr *transportTrial) watchRefusals(ts []transport.Transport) {
 	for i, t := range ts {
-		if r, ok := t.(transport.Refuser); ok {
+		if r, ok := plugin.As[transport.Refuser](t); ok {
 			r.OnRefused(func(from transport.Addr, err error) {
 				s := fmt.Sprintf("transport %d refused a connection from %s: %v", i, from, err)
 				tr.refused.CompareAndSwap(nil, &s)

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"sync"
 
@@ -48,10 +49,19 @@ func trySharedFrame(ctx context.Context, tr *transportTrial) {
 	}
 }
 
+// skipUnless skips the case unless one end of a link implements I.
+func skipUnless[I transport.Link](tr *transportTrial, dialed, accepted transport.Link) {
+	_, isDialed := bareLink(dialed).(I)
+	if _, isAccepted := bareLink(accepted).(I); !isDialed && !isAccepted {
+		tr.skip(fmt.Sprint("the links do not implement ", reflect.TypeFor[I]()))
+	}
+}
+
 // tryReusedFrame checks that a link that implements transport.Copier does not retain frames. It sends many frames
 // from one buffer while the receiver is not yet reading.
 func tryReusedFrame(ctx context.Context, tr *transportTrial) {
 	d, a := tr.pair(ctx, 0, 1)
+	skipUnless[transport.Copier](tr, d, a)
 	for _, size := range []int{1, 1 << 10, 1 << 16, min(tr.harness.MaxFrame, 1<<20)} {
 		for _, ends := range bothWays(d, a) {
 			if _, ok := bareLink(ends.from).(transport.Copier); !ok {
@@ -89,6 +99,7 @@ func tryBatch(ctx context.Context, tr *transportTrial) {
 	}
 	for k := range 2 {
 		ends := bothWays(tr.pair(ctx, 0, 1))[k]
+		skipUnless[transport.Batcher](tr, ends.from, ends.to)
 		b, ok := bareLink(ends.from).(transport.Batcher)
 		if !ok {
 			continue
@@ -185,6 +196,9 @@ func tryFrameLimit(ctx context.Context, tr *transportTrial) {
 // tryReportedLimit checks that a transport that reports a maximum frame size can carry a frame of that size.
 func tryReportedLimit(ctx context.Context, tr *transportTrial) {
 	const enough = 64 << 20 // a larger test frame would use too much memory
+	if !slices.ContainsFunc(tr.ts, func(t transport.Transport) bool { return transport.MaxFrame(t) != 0 }) {
+		tr.skip("the transport does not report its limit with transport.FrameLimiter")
+	}
 	d, a := tr.pair(ctx, 0, 1)
 	for i, t := range tr.ts {
 		said, limit := transport.MaxFrame(t), tr.harness.MaxFrame

@@ -73,6 +73,9 @@ func tryNames(ctx context.Context, tr *transportTrial) {
 			tr.fatalf("at %s, after Close, Names = %q, want %q as before", endNames[i], names, first[i])
 		}
 	}
+	if len(first[0])+len(first[1]) == 0 && tr.harness.Names == nil {
+		tr.skip("the transport does not authenticate its peers")
+	}
 }
 
 // tryDialContext dials with contexts that are canceled before or during the call. It then checks that a canceled
