@@ -1,11 +1,23 @@
 // Package gossipmock provides github.com/golang/mock mocks of a node and of its plugins.
 //
-// To test a service without a node, give it a [MockReader], [MockWriter] or [MockInfoWatcher], or a [MockReplica],
-// which is all three. [MockMemberLister] and [MockMemberWatcher] stand in for the member list; construct their
-// members with a literal and Member.WithMeta.
-// [MockCallClient], [MockQuerier] and [MockCallServer] stand in for a node in calls and queries, and [MockPublisher]
-// and [MockSubscriber] in events. To return an iterator from a mock, use slices.Values or maps.All. events.MakeEvent
-// and events.MakeGap create the values for a MockSubscriber.
+// To test a service without a node, give it a [MockNode], which has every method of a *grapevine.Node that is not
+// deprecated. It therefore implements all the small interfaces, such as gossip.Reader, calls.Querier and
+// events.Publisher, and any interface that you compose from them or from the node's other methods.
+//
+// [MockView], [MockCounter], [MockLimiter] and [MockMemberView] likewise have the methods of a *gossip.View, a
+// *counter.Counter, a *ratelimit.Limiter and a *members.View. The library exports no interfaces for these types,
+// because later releases may add methods. Declare an interface with the methods that your service calls:
+//
+//	type limiter interface{ Allow(tenant string) bool }
+//
+// To return an iterator from a mock, use slices.Values or maps.All. Construct members with a literal and
+// Member.WithMeta, and events with events.MakeEvent and events.MakeGap. To test a handler, get it from the call of
+// Handle with DoAndReturn. Code that takes the concrete types needs a real node, which gossiptest.StartNode runs in
+// memory.
+//
+// Each small interface also has a mock of its own: [MockReader], [MockWriter], [MockInfoWatcher] and [MockReplica] for
+// entries, [MockMemberLister] and [MockMemberWatcher] for members, [MockCallClient], [MockQuerier] and [MockCallServer]
+// for calls, and [MockPublisher] and [MockSubscriber] for events.
 //
 // The mocks of the plugin interfaces are [MockTransport] and [MockLink], [MockResolver], [MockClock] and
 // [MockTimer], and [MockStore].
@@ -39,3 +51,4 @@ package gossipmock
 //go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../gossip/members/interfaces.go -destination=members.go -package=gossipmock -mock_names=Lister=MockMemberLister,Watcher=MockMemberWatcher
 //go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../gossip/calls/interfaces.go -destination=calls.go -package=gossipmock -mock_names=Client=MockCallClient,Server=MockCallServer
 //go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../gossip/events/topic.go -destination=events.go -package=gossipmock
+//go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../internal/testutil/mocked/mocked.go -destination=node.go -package=gossipmock
