@@ -2,6 +2,7 @@ package grapevine
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -136,11 +137,18 @@ type Config struct {
 	Configure func(*gossip.Config)
 }
 
-// A Host is a simulated machine. The type *gossiptest.Host implements it.
+// A Host is a simulated machine. The type *gossiptest.Host implements it for a simulation, and gossiptest.NetworkHost
+// returns one for an ordinary test.
 type Host interface {
 	// Config returns the configuration of a node on the machine, including its transport, resolvers, clock and
 	// store.
 	Config() gossip.Config
+}
+
+// A startingHost is a Host to which Start delegates, so that gossiptest can wait for a node and clean it up although
+// the code under test calls Start. Its method StartNode calls Start again with another Host.
+type startingHost interface {
+	StartNode(ctx context.Context, cfg Config) (*Node, error)
 }
 
 // isFirstHost reports whether h, which may be nil, is the first machine of a simulation, and has never run before.

@@ -41,6 +41,9 @@ import (
 //   - the error of Config.Setup;
 //   - any error of [gossip.Gossip.Run], such as [gossip.ErrDuplicateNodeID].
 func Start(ctx context.Context, cfg Config) (*Node, error) {
+	if h, ok := cfg.Host.(startingHost); ok {
+		return h.StartNode(ctx, cfg)
+	}
 	n := &Node{seedOptions: cfg.seedOptions(), simulated: cfg.Host != nil, transport: cfg.Transport,
 		closed: make(chan struct{})}
 	if err := n.start(ctx, &cfg); err != nil {

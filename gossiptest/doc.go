@@ -17,9 +17,9 @@
 // # Nodes in an ordinary test
 //
 // [StartNode] starts a grapevine.Node on an in-memory network, waits until it and the other nodes there can call
-// each other, and closes it when the test ends. [NewNode] does the same for a bare gossip node, and [Start] runs an
-// application that uses a node. [InfoOptions] lets go-cmp compare the entries (called infos in the API) of two
-// nodes. There are two ways to avoid waiting in real time:
+// each other, and closes it when the test ends. [NetworkHost] does the same for a service that starts its own node,
+// and [NewNode] for a bare gossip node. [Start] runs an application that uses a node. [InfoOptions] lets go-cmp compare
+// the entries (called infos in the API) of two nodes. There are two ways to avoid waiting in real time:
 //
 //   - Run the test in a [testing/synctest] bubble, with the default system clock. Time in a bubble jumps ahead
 //     whenever all of its goroutines are blocked.
@@ -37,7 +37,7 @@
 //   - [memnet] is the in-memory network that StartNode and NewNode use.
 //   - [fault] describes faults as data.
 //   - gossipfake and gossipmock provide fakes and mocks of the plugin interfaces, for errors that are hard to
-//     provoke otherwise. gossipmock also mocks the node itself.
+//     provoke otherwise. gossipmock also mocks the node itself, and its views, counters and rate limiters.
 //   - [sim] simulates the gossip protocol alone, without applications or goroutines, for clusters of thousands of
 //     nodes. Its Swarm type is unrelated to [Sim], which is one run of your test.
 //

@@ -36,14 +36,58 @@ import (
 // StartNode advances a manual clock only if the node cannot join otherwise: if the network has latency, if the node
 // has the Name of an earlier one, if it is DialOnly, or if WaitReady is set and the node is not the first.
 //
+// If the code under test calls grapevine.Start itself, use [NetworkHost].
+//
 // StartNode must be called from the goroutine running the test. It may be called in a testing/synctest bubble.
 func StartNode(t testing.TB, network *Network, cfg grapevine.Config) *grapevine.Node {
 	t.Helper()
 	if cfg.Host != nil || cfg.Transport != nil {
 		t.Fatalf("gossiptest: StartNode: Config.Host and Config.Transport must be nil, because the network replaces them")
 	}
-	network = cmp.Or(network, NewNetwork(nil, nil))
-	h := &networkHost{cfg: nextConfig(network)}
+	n, err := NetworkHost(t, network).(networkHost).StartNode(t.Context(), cfg)
+	if err != nil {
+		t.Fatalf("gossiptest: %v", err)
+	}
+	return n
+}
+
+// NetworkHost returns a [grapevine.Config.Host] with which [grapevine.Start] behaves like [StartNode], except that it
+// returns its error. Use it for a service that starts its own node:
+//
+//	cfg := grapevine.Config{Host: gossiptest.NetworkHost(t, nil)}
+//	a, err := start(t.Context(), cfg)
+//
+// The service may set any other field of the configuration except Transport, including WaitReady, Setup and Configure.
+// By the time grapevine.Start returns to the service, the node and the others on the network list each other as
+// members. The node is closed when the test ends, unless the service has closed it earlier.
+//
+// One host can start any number of nodes, each with its own address. If network is nil, they share a new network.
+// Start them one at a time. The call may be on any goroutine, but must return before the test does.
+//
+// Pass the host itself, and not a wrapper. Its method Config only returns the configuration of a new endpoint, and
+// a node that is created from that configuration is neither bootstrapped, awaited nor closed.
+func NetworkHost(t testing.TB, network *Network) grapevine.Host {
+	return networkHost{t: t, network: cmp.Or(network, NewNetwork(nil, nil))}
+}
+
+// A networkHost starts nodes on an in-memory network for the duration of a test.
+type networkHost struct {
+	t       testing.TB
+	network *Network
+}
+
+func (nh networkHost) Config() gossip.Config { return nextConfig(nh.network) }
+
+// StartNode is called by grapevine.Start in place of starting the node. It does not call t.Fatal, because the service
+// may start its node on a goroutine other than the test's.
+func (nh networkHost) StartNode(ctx context.Context, cfg grapevine.Config) (*grapevine.Node, error) {
+	t, network := nh.t, nh.network
+	t.Helper()
+	if cfg.Transport != nil {
+		cfg.Transport.Close() // as grapevine.Start does after any error
+		return nil, fmt.Errorf("gossiptest: %w: Config.Transport must be nil, because the network replaces it", gossip.ErrConfig)
+	}
+	h := &endpointHost{cfg: nextConfig(network)}
 	h.cfg.Store = new(storage.Memory)
 	for _, r := range residents(network) {
 		switch {
@@ -62,10 +106,10 @@ func StartNode(t testing.TB, network *Network, cfg grapevine.Config) *grapevine.
 		r.cfg = *c
 	}
 	cfg.Host, cfg.Cluster = h, cmp.Or(cfg.Cluster, clusterID)
-	n, err := grapevine.Start(t.Context(), cfg)
+	n, err := grapevine.Start(ctx, cfg)
 	if err != nil {
 		h.cfg.Transport.Close() // Start does not ask its Host for the transport if cfg is invalid
-		t.Fatalf("gossiptest: %v", err)
+		return nil, err
 	}
 	r.g = n.Gossip
 	clk, _ := plugin.As[clock.Manual](n.Clock())
@@ -74,7 +118,7 @@ func StartNode(t testing.TB, network *Network, cfg grapevine.Config) *grapevine.
 		advanceUntilJoined(clk, network, r, cfg.WaitReady)
 	}
 	introduce(t, network, r)
-	return n
+	return n, nil
 }
 
 // advanceUntilJoined moves clk until r and its cluster know each other and, if waitReady is set, r is ready. It gives
@@ -109,17 +153,17 @@ func (r *resident) lacksHubs() bool {
 	return d.UnmarshalVT(r.descriptorOf(r)) == nil && d.GetDialOnly() && len(d.GetHubs()) == 0
 }
 
-// A networkHost is the grapevine.Host of a node on an in-memory network.
-type networkHost struct {
+// An endpointHost is the grapevine.Host of one node on an in-memory network.
+type endpointHost struct {
 	cfg     gossip.Config
 	running int // the number of other nodes that are running on the network
 }
 
-func (h *networkHost) Config() gossip.Config { return h.cfg }
+func (h *endpointHost) Config() gossip.Config { return h.cfg }
 
 // Index and Run make grapevine.Start bootstrap the cluster if no other node is running.
-func (h *networkHost) Index() int { return h.running }
-func (h *networkHost) Run() int   { return 1 }
+func (h *endpointHost) Index() int { return h.running }
+func (h *endpointHost) Run() int   { return 1 }
 
 // crashable is a node whose Run method does not report a call of Network.Crash as an error.
 type crashable struct{ node *grapevine.Node }
