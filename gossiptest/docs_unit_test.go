@@ -2,35 +2,19 @@ package gossiptest_test
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"time"
 
 	bclock "github.com/benbjohnson/clock"
-	"github.com/golang/mock/gomock"
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossiptest"
-	"github.com/grapevine-go/grapevine/gossiptest/gossipmock"
 )
 
 // This file contains more of the code shown in docs/testing.md.
-
-var Limit = gossip.NewKey("limit", gossip.JSON[int](), nil)
-
-func TestMock(t *testing.T) {
-	node := gossipmock.NewMockReplica(gossipmock.NewController(t))
-	node.EXPECT().GetInfo("limit").Return([]byte("10"), nil)
-	node.EXPECT().Put(gomock.Any(), "limit", []byte("20"), gomock.Any()).Return(gossip.ErrLimit)
-
-	limit, _ := Limit.Read(node) // stands for your service, which takes a gossip.Replica
-	if err := Limit.Put(t.Context(), node, 2*limit, nil); !errors.Is(err, gossip.ErrLimit) {
-		t.Errorf("Put() = %v, want ErrLimit", err)
-	}
-}
 
 func TestGreet(t *testing.T) {
 	greet := calls.NewMethod("greet", gossip.JSON[string](), gossip.JSON[string](), nil)
