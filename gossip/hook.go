@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 )
 
 // nodeHook is an alias so that the embedded field of Gossip is not exported.
@@ -20,9 +21,10 @@ func (g *Gossip) initHook() {
 		refusalOf: g.refusalOf, nodeName: g.NodeName, waitUntil: g.waitUntil,
 		relays: relays{retiring: make(chan struct{}), retired: make(chan struct{})}}
 	g.callPort.ctx, g.callPort.cancel = context.WithCancel(context.Background())
+	recorder, _ := g.sched.(simhook.Recorder)
 	*hook.Of(&g.nodeHook) = hook.Node{Host: host{g}, Conns: &g.callPort, Entries: host{g}, Tallies: host{g},
 		Created: time.Duration(g.now().Mono), Stopping: g.stopped,
-		Clock: g.cfg.Clock, Scheduler: g.sched, Goroutines: &g.goroutines}
+		Clock: g.cfg.Clock, Scheduler: g.sched, Recorder: recorder, Goroutines: &g.goroutines}
 }
 
 // maintainExtensions lets the extensions write their entries. It must not be called during a step.

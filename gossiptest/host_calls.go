@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -17,6 +18,8 @@ import (
 // Each call opens its own link. A host that uses Call must not also use [Host.Transport].
 func (h *Host) Call(ctx context.Context, to int, request []byte) (answer []byte, err error) {
 	h.sim.world.Locked(func() { h.sim.history.nonGossip = true })
+	started := h.record(simhook.Record{Kind: simhook.CallStarted, Peer: uint64(to), Payload: simhook.PayloadOf(request)})
+	defer func() { h.record(simhook.Record{Kind: simhook.CallReturned, Of: started, Err: err}) }()
 	l, err := h.Transport().Dial(ctx, simhost.Addr(to))
 	if err != nil {
 		return nil, err
@@ -24,6 +27,7 @@ func (h *Host) Call(ctx context.Context, to int, request []byte) (answer []byte,
 	defer l.Close()
 	defer context.AfterFunc(ctx, func() { l.Close() })()
 	h.sim.calls.Store(linkOf(l), true)
+	h.record(simhook.Record{Kind: simhook.CallSent, Of: started, Seq: uint64(linkOf(l))})
 	if err = l.Send(request); err == nil {
 		answer, err = l.Recv()
 	}
@@ -47,7 +51,10 @@ func (h *Host) Serve(ctx context.Context, f func(from int, request []byte) (answ
 		select {
 		case c := <-h.calls:
 			wg.Go(func() {
+				started := h.record(simhook.Record{Kind: simhook.HandlerStarted, Peer: uint64(c.from),
+					Payload: simhook.PayloadOf(c.message), Seq: uint64(linkOf(c.link))})
 				answer := f(c.from, c.message)
+				h.record(simhook.Record{Kind: simhook.HandlerReturned, Of: started, Payload: simhook.PayloadOf(answer)})
 				h.checkSize(c.from, answer)
 				_ = c.link.Send(answer) // if this fails, Call returns an error on the other host
 			})
@@ -57,6 +64,13 @@ func (h *Host) Serve(ctx context.Context, f func(from int, request []byte) (answ
 			return
 		}
 	}
+}
+
+// record records a step of Call or Serve for the failure report, and returns the record.
+func (h *Host) record(r simhook.Record) *simhook.Record {
+	r.Node, r.ByHost = uint64(h.index), true
+	h.run.Clock().Record(&r)
+	return &r
 }
 
 // A receivedCall is a request together with the link on which to respond.

@@ -1,7 +1,6 @@
 package gossiptest
 
 import (
-	"cmp"
 	"fmt"
 	"regexp"
 	"runtime/debug"
@@ -171,6 +170,8 @@ func (r *runner) describe(head string, d shrinkResult, foot string) []section {
 		state = "  final state of the hosts:\n" + indent(strings.TrimRight(o.finalState, "\n"), "    ")
 	}
 	first := failuresText(o.failures[:1])
+	records, clues := o.log.Records(), newClues(o)
+	episodes := episodesText(newJournal(records, o.failures[0]), clues)
 	return []section{
 		{major, head},
 		{major, before},
@@ -178,7 +179,8 @@ func (r *runner) describe(head string, d shrinkResult, foot string) []section {
 		{minor, strings.TrimPrefix(failuresText(o.failures), first)},
 		{major, o.contradiction.format(len(o.operations))},
 		{minor, o.logsText()},
-		{minor, writesText(o.log.Writes())},
+		{major, episodes},
+		{minor, writesText(o.log.Writes(), instancesOf(records), clues, episodes != "")},
 		{minor, state},
 		{major, after},
 		{2 * major, o.lossesText()},
@@ -193,34 +195,6 @@ func (o outcome) logsText() string {
 	var b strings.Builder
 	for _, line := range o.logs[max(len(o.logs)-20, 0):] {
 		b.WriteString(indent(strings.TrimRight(line.String(), "\n"), "  log: "))
-	}
-	return b.String()
-}
-
-// writesText formats up to 12 of the given writes. Each write is the last one that a host made to a key. If there
-// are more than 12, writesText prefers keys written by several hosts, and then recent writes.
-func writesText(writes []simhost.Write) string {
-	const shown = 12
-	if len(writes) == 0 {
-		return ""
-	}
-	writers := map[string]int{}
-	for _, w := range writes {
-		writers[w.Key]++
-	}
-	last := slices.Clone(writes)
-	slices.Reverse(last)
-	slices.SortStableFunc(last, func(v, w simhost.Write) int { return min(writers[w.Key], 2) - min(writers[v.Key], 2) })
-	last = last[:min(shown, len(last))]
-	slices.SortStableFunc(last, func(v, w simhost.Write) int { return cmp.Compare(v.At, w.At) })
-	var b strings.Builder
-	fmt.Fprintf(&b, "  last write by each host to each key (%d of %d shown):\n", len(last), len(writes))
-	for _, w := range last {
-		value := "is deleted"
-		if !w.Deleted {
-			value = "= " + backquoteStart(w.Value)
-		}
-		fmt.Fprintf(&b, "    %12s  %s  %s %s\n", millis(w.At), simhost.Name(w.Host), w.Key, value)
 	}
 	return b.String()
 }

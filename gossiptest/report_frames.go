@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/printable"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -149,6 +150,10 @@ func (s *Sim) deliveries(host int, instant time.Duration) (before, after []strin
 		}
 		news, left := s.history.notable(s.history.reassemble(kept))
 		omissionNote = left
+		nodes := instancesOf(s.world.Log().Records())
+		if fewer := nodes.withoutInternal(news); len(fewer) < len(news) {
+			news, omissionNote = fewer, ", omitting routine frames"
+		}
 		for _, p := range news {
 			line := strings.TrimRight(s.history.describe(p), " ")
 			if p.At > instant {
@@ -186,6 +191,30 @@ func (h *frameHistory) notable(frames []simhost.FrameEvent) (news []simhost.Fram
 		return frames, ""
 	}
 	return news, aside
+}
+
+// withoutInternal filters out the delivered frames that carry only events, counters and rate limits, if they would
+// displace frames with the application's entries from a report.
+func (all instances) withoutInternal(frames []simhost.FrameEvent) []simhost.FrameEvent {
+	var kept []simhost.FrameEvent
+	hasOwn := false
+	for _, p := range frames {
+		var kinds []keyKind
+		if f, ok := decodeGossip(p.Frame); ok && !p.Stream {
+			for i := range f.Infos {
+				kind, _ := all.classify(f.Infos[i].Key())
+				kinds = append(kinds, kind)
+			}
+		}
+		isOwn := slices.Contains(kinds, applicationKey)
+		if hasOwn = hasOwn || isOwn; isOwn || len(kinds) == 0 || p.Fate != "recv" || slices.Contains(kinds, membershipKey) {
+			kept = append(kept, p)
+		}
+	}
+	if !hasOwn || len(frames) <= shownFrames {
+		return frames
+	}
+	return kept
 }
 
 // isGossip reports whether p is a frame of the gossip protocol, in which an empty frame is a heartbeat.
@@ -273,11 +302,16 @@ func gossipContent(f *wire.Frame, size int) string {
 	}
 	const shown = 3
 	var keys []string
-	for i := range f.Infos[:min(shown, len(f.Infos))] {
-		keys = append(keys, f.Infos[i].Key())
+	for i := range f.Infos {
+		keys = append(keys, printable.String(f.Infos[i].Key()))
 	}
-	if n := len(f.Infos) - shown; n > 0 {
-		keys = append(keys, fmt.Sprintf("%d more entries", n))
+	if n := len(keys) - shown; n > 0 {
+		rank := func(key string) int { // the application's keys come first
+			kind, _ := instances(nil).classify(key)
+			return int(min(kind, 1))
+		}
+		slices.SortStableFunc(keys, func(a, b string) int { return rank(a) - rank(b) })
+		keys = append(keys[:shown], fmt.Sprintf("%d more entries", n))
 	}
 	parts := f.Summary()
 	if f.Hello != nil { // list the handshake, which is parts[0], before the keys

@@ -58,8 +58,9 @@ const (
 //
 // When a run fails, Run shrinks it: it replays the run with fewer faults and operations (see [Sim.Do] and
 // [History.Do]) to find a minimal set that still causes the failure. The report shows the error with its file and
-// line, that set as text and as Go code, and the command that reproduces the run. With go test -artifacts, Run also
-// writes a diagram of the last frames to T.ArtifactDir.
+// line, that set as text and as Go code, and the command that reproduces the run. It also shows the calls, events
+// and writes that most likely belong to the failure, above all those that the error mentions. With go test -artifacts,
+// Run also writes a diagram of the last frames to T.ArtifactDir.
 //
 // Run saves the failure in testdata/gossiptest and replays it first from then on. If shrinking ran out of time, the
 // replay resumes it. Delete the file once the bug is fixed.

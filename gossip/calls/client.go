@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -21,6 +22,8 @@ type call struct {
 	limit    int           // maximum size of the request and of the response, in bytes
 
 	memberDecides bool // the local node knows no size limit for the method
+
+	record *simhook.Record // the start of the call; nil outside a simulation
 
 	// Only for a call to another member. The payload of the request is the caller's slice, so the request must be
 	// dequeued when the call finishes.
@@ -90,6 +93,7 @@ func (e *Endpoint) Call(ctx context.Context, to gossip.NodeID, method string, re
 	k := &call{done: make(chan struct{})}
 	k.deadline, _ = ctx.Deadline()
 	e.gate(method, uint64(to), request)
+	e.recordCall(k, to, method, request)
 	serial, began := e.serial.Add(1), e.now()
 	var err error
 	t := takeTurn(ctx, to)
@@ -123,6 +127,7 @@ func (e *Endpoint) Call(ctx context.Context, to gossip.NodeID, method string, re
 		k.err = fmt.Errorf("%w, and no handler has raised it: %w", checkSize(request, MaxPayload), k.err)
 	}
 	e.countCall(ctx, k, to, method, began)
+	e.recordReturn(k)
 	e.mu.Unlock()
 	if k.err != nil {
 		return nil, &Error{Method: method, NodeID: to, Name: e.g.NodeName(to), MayHaveRun: k.mayHaveRun, Err: k.err}
@@ -239,6 +244,7 @@ func (c *conn) startRequest(k *call) {
 	c.lastID++
 	m.ID, c.started[c.lastID] = c.lastID, k
 	k.lane.pace.started++
+	c.e.recordSent(k)
 	if c.hasParts() && k.limit != MaxPayload {
 		m.Limit = uint64(k.limit)
 	}

@@ -308,12 +308,14 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, from Caller, request 
 	var kind wire.CallKind
 	var payload []byte
 	serial, began, panicked := e.serial.Add(1), e.now(), tasks.ErrGoexit
+	record := e.recordHandler(j, from, request)
 	defer func() {
 		// A handler that fails because the deadline has passed is racing with the caller's own timer. Leave the call
 		// to that timer, so that the caller always gets the error of its context. Likewise, the caller of a handler
 		// that fails because the node stops gets ErrUnreachable when the connection closes.
 		late := kind == wire.CallFailed &&
 			(ctx.Err() == context.DeadlineExceeded || errors.Is(context.Cause(ctx), gossip.ErrStopped))
+		e.recordResult(record, kind, payload, panicked != nil)
 		e.gate("responds", serial, nil)
 		if panicked != nil {
 			kind, payload = wire.CallPanicked, nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 )
 
 const (
@@ -40,13 +41,16 @@ const (
 // After any other error, subscribers may receive the event, a gap in its place, or nothing, so publishing it again
 // may duplicate it. Such an error wraps [gossip.ErrTooFewPeers], [gossip.ErrStopped] or context.Cause(ctx).
 func (b *Bus) Publish(ctx context.Context, topic string, payload []byte, opts *Options) error {
-	if err := b.publish(ctx, topic, payload, opts); err != nil {
+	record := b.recordStart(simhook.PublishStarted, topic, payload)
+	err := b.publish(ctx, topic, payload, opts, record)
+	b.recordReturn(record, err)
+	if err != nil {
 		return fmt.Errorf("publish on %.70q: %w", topic, err)
 	}
 	return nil
 }
 
-func (b *Bus) publish(ctx context.Context, topic string, payload []byte, options *Options) error {
+func (b *Bus) publish(ctx context.Context, topic string, payload []byte, options *Options, record *simhook.Record) error {
 	opts, err := options.check()
 	if err := cmp.Or(checkTopic(topic), err); err != nil {
 		return err
@@ -58,7 +62,7 @@ func (b *Bus) publish(ctx context.Context, topic string, payload []byte, options
 	if err != nil {
 		return err
 	}
-	key, err := s.publish(ctx, payload)
+	key, err := s.publish(ctx, payload, record)
 	b.release(s)
 	if err != nil || opts.Replicas == 0 {
 		return err
@@ -119,7 +123,7 @@ type opening struct {
 }
 
 // publish writes the next event, and returns its key.
-func (s *sender) publish(ctx context.Context, payload []byte) (key string, err error) {
+func (s *sender) publish(ctx context.Context, payload []byte, record *simhook.Record) (key string, err error) {
 	if ctx.Err() != nil {
 		return "", context.Cause(ctx)
 	}
@@ -152,6 +156,7 @@ func (s *sender) publish(ctx context.Context, payload []byte) (key string, err e
 		return "", err
 	}
 	event.Key = s.ring.key(s.last + 1)
+	s.recordNumber(record)
 	inDoubt, err := s.bus.node.Entries.Put(ctx, event)
 	if err == nil {
 		s.bus.published.Add(1)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
@@ -46,6 +47,7 @@ func (b *Bus) Subscribe(ctx context.Context, topic string, opts *SubscribeOption
 	}
 	release, progress := func() { b.unsubscribe(s) }, opts.Progress
 	stop := context.AfterFunc(ctx, release)
+	record := b.recordStart(simhook.Subscribed, topic, nil)
 	var begun atomic.Bool
 	return func(yield func(Event[[]byte]) bool) {
 		if begun.Swap(true) {
@@ -53,7 +55,8 @@ func (b *Bus) Subscribe(ctx context.Context, topic string, opts *SubscribeOption
 		}
 		defer release()
 		defer stop()
-		s.deliver(ctx, yield, progress)
+		defer b.recordEnd(record)
+		s.deliver(ctx, b.recording(record, yield), progress)
 	}, nil
 }
 

@@ -42,6 +42,7 @@ type Node struct {
 	Stopping   <-chan struct{} // closed when the node begins to stop
 	Clock      clock.Clock
 	Scheduler  simhook.Scheduler // nil outside a simulation
+	Recorder   simhook.Recorder  // nil outside a simulation
 	Goroutines *tasks.Group      // the goroutines that Run waits for
 
 	mu        sync.Mutex // guards the fields below, but Callbacks reads without it

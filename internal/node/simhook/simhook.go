@@ -1,6 +1,7 @@
 // Package simhook defines optional interfaces through which a simulated clock makes a node deterministic. Such a
 // clock decides, in place of the Go scheduler, when the node's goroutines start, in which order the application's
-// calls reach the node, and how inputs are batched. It can also trace the inputs and outputs of the node's core.
+// calls reach the node, and how inputs are batched. It can also trace the inputs and outputs of the node's core,
+// and record the node's calls and events.
 package simhook
 
 import (

@@ -26,6 +26,7 @@ var (
 	_ simhook.Scheduler = Clock{}
 	_ simhook.Batcher   = Clock{}
 	_ simhook.Killer    = Clock{}
+	_ simhook.Recorder  = Clock{}
 	_ simhook.Times     = Clock{}
 	_ simhook.Tracer    = Clock{}
 )
@@ -66,6 +67,7 @@ func (c Clock) Times() (mono, wall int64) {
 
 // Begin reports the configuration of a starting node's protocol state machine (its core) to Options.OnCore.
 func (c Clock) Begin(cfg core.Config) {
+	c.Record(&simhook.Record{Kind: simhook.NodeStarted, Node: cfg.Node, Run: cfg.Instance})
 	if f := c.r.w.opts.OnCore; f != nil {
 		f(c.r.host.id, c.r.n, cfg)
 	}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 )
@@ -252,6 +253,7 @@ func (r *Run) disconnect() {
 // kill marks the run as dead, fails its blocked calls and cancels its context. The caller must hold World.mu.
 func (r *Run) kill() {
 	r.dead = true
+	r.Clock().Record(&simhook.Record{Kind: simhook.ProcessExited})
 	if r.host.run == r {
 		r.host.run = nil
 	}

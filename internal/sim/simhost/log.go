@@ -17,6 +17,8 @@ type Log struct {
 	hash  uint64
 	races map[int]bool // steps during which several goroutines called Post on one node
 	count atomic.Int64 // len(steps), for concurrent readers
+
+	lastRecord atomic.Pointer[Record]
 }
 
 // step records one event and its effects.
