@@ -333,5 +333,6 @@ func (p *callPort) connect(ctx context.Context, addr transport.Addr) (*callLink,
 		}
 		return nil, err
 	}
+	p.expectMember(conn)
 	return p.watch(conn, addr, names, true), nil
 }

@@ -114,6 +114,7 @@ func (g *Gossip) read(k *link) {
 		return
 	}
 	k.isPlaintext = isPlaintext(k.conn)
+	g.expectMember(k.conn)
 	var fragments wire.Assembler
 	for bad, first := false, true; ; first = false {
 		var raw []byte

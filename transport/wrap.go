@@ -46,7 +46,21 @@ func (t *wrappedTransport) wrapLink(l Link, err error) (Link, error) {
 // An innerLink is what the application wraps.
 type innerLink struct {
 	Link
-	member atomic.Pointer[Member]
+	member   atomic.Pointer[Member]
+	identify atomic.Pointer[func([]byte) (plugin.Member, bool)] // nil after the first frame
+}
+
+func (l *innerLink) Expect(identify func([]byte) (plugin.Member, bool)) { l.identify.Store(&identify) }
+
+func (l *innerLink) Recv() ([]byte, error) {
+	frame, err := l.Link.Recv()
+	if identify := l.identify.Load(); identify != nil && err == nil {
+		l.identify.Store(nil)
+		if m, ok := (*identify)(frame); ok {
+			l.SetMember(m)
+		}
+	}
+	return frame, err
 }
 
 func (l *innerLink) Unwrap() Link                    { return l.Link }
@@ -94,9 +108,9 @@ type Member struct {
 // MemberOf returns the node at the other end of l, whichever end has dialed. l must be a link that [Wrap] has passed to
 // its function. If the link carries calls that a hub relays, that node is the hub.
 //
-// The result is zero until the node has received the peer's first frame, so up to one frame in each direction belongs to
-// no member. It is as trustworthy as the peer: only gossip.Admission compares it with the peer's credentials. MemberOf
-// never blocks, and is safe for concurrent use.
+// The result is zero until Recv has returned the peer's first frame, so the first frame that is sent on a dialed link belongs
+// to no member. If the wrappers change the frames, it is zero until the next Recv. The result is what the peer claims, before
+// gossip.Admission has compared that with its credentials. MemberOf never blocks, and is safe for concurrent use.
 func MemberOf(l Link) Member {
 	inner, ok := l.(*innerLink) // the usual case, which is faster
 	if !ok {

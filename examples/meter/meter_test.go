@@ -44,25 +44,22 @@ func ExampleWrap() {
 }
 
 func TestContract(t *testing.T) {
-	listen := func(t *testing.T, n int) (ts []transport.Transport) {
-		for range n {
-			tcp, err := streamtransport.Listen("127.0.0.1:0", nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { tcp.Close() })
-			ts = append(ts, tcp)
-		}
-		return ts
+	wrap := func(t transport.Transport) transport.Transport {
+		return meter.Wrap(t, func(transport.Member, int, int) {})
 	}
 	conformance.TestTransport(t, conformance.TransportHarness{
 		New: func(t *testing.T, n int) (ts []transport.Transport) {
-			for _, tcp := range listen(t, n) {
-				ts = append(ts, meter.Wrap(tcp, func(transport.Member, int, int) {}))
+			for range n {
+				tcp, err := streamtransport.Listen("127.0.0.1:0", nil)
+				if err != nil {
+					t.Fatal(err)
+				}
+				t.Cleanup(func() { tcp.Close() })
+				ts = append(ts, wrap(tcp))
 			}
 			return ts
 		},
-		Inner:    listen,
+		Wrap:     wrap,
 		MaxFrame: streamtransport.DefaultMaxFrame,
 		Links:    50,
 	})

@@ -124,29 +124,19 @@ func TestListenErrors(t *testing.T) {
 	}
 }
 
-// A meter must hide nothing that the transport reports, and must count what the node counts.
+// A meter must hide neither the limit nor the names that Admission needs, and must count what the node counts.
 func TestMeter(t *testing.T) {
 	ca := newAuthority(t)
 	var sent, received atomic.Int64
-	h := conformance.TransportHarness{Inner: func(t *testing.T, n int) (ts []transport.Transport) {
-		for i := range n {
-			ts = append(ts, listen(t, ca.load(t, fmt.Sprint("node-", i))))
+	var ts []transport.Transport
+	for i := range 2 {
+		tr := listen(t, ca.load(t, fmt.Sprint("node-", i)))
+		ts = append(ts, meter.Wrap(tr, func(_ transport.Member, out, in int) { sent.Add(int64(out)); received.Add(int64(in)) }))
+		if got, want := transport.MaxFrame(ts[i]), tr.MaxFrame(); got != want {
+			t.Errorf("MaxFrame is %d with the meter, and %d without", got, want)
 		}
-		return ts
-	}}
-	h.New = func(t *testing.T, n int) (ts []transport.Transport) {
-		for _, tr := range h.Inner(t, n) {
-			ts = append(ts, meter.Wrap(tr, func(_ transport.Member, out, in int) { sent.Add(int64(out)); received.Add(int64(in)) }))
-		}
-		return ts
 	}
-	cases := conformance.TransportCases(h)
-	if err := cases[len(cases)-1].Run(t, h); err != nil {
-		t.Error(err)
-	}
-
 	var nodes []*grapevine.Node
-	ts := h.New(t, 2)
 	for i, tr := range ts {
 		n, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", Name: fmt.Sprint("node-", i), Transport: tr,
 			Resolvers: []resolver.Resolver{resolver.Static(ts[0].Addr())},

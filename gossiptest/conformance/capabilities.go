@@ -1,20 +1,24 @@
 package conformance
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
-	"time"
+	"sync/atomic"
+
+	bclock "github.com/benbjohnson/clock"
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// The case "capabilities" lists the optional interfaces of a plugin, and compares a wrapper with the plugin that it wraps.
+// The case "capabilities" lists the optional interfaces of a plugin, and compares a wrapper with the probes that it wraps.
 const (
 	capabilitiesCase = "capabilities"
 	wrapperRule      = "A wrapper must pass on what the plugin that it wraps knows, for example with an Unwrap method."
@@ -44,121 +48,135 @@ func yes(has bool) string {
 	return ""
 }
 
-// report notes a summary of found. If inner, the capabilities of the wrapped plugin, is not nil, it fails the case if the
-// wrapper has lost one that matters.
-func (tr *trial) report(found, inner []capability) {
-	var summary strings.Builder
-	var lost []string
-	summary.WriteString("optional capabilities:")
-	for i, c := range found {
-		verdict := c.value
-		if c.value == "" {
-			verdict = "no: " + c.cost
-		}
-		switch {
-		case inner == nil || inner[i].value == "" || inner[i].value == c.value:
-		case c.value == "" && c.rating == mayLack:
-			verdict = "lost by the wrapper: " + c.cost
-		case c.value == "":
-			verdict = "lost by the wrapper: " + c.cost
-			lost = append(lost, fmt.Sprintf("the wrapper has lost %s, so %s", c.name, c.cost))
-		case c.rating == mustEqual:
-			lost = append(lost, fmt.Sprintf("the wrapper has changed %s from %s to %s", c.name, inner[i].value, c.value))
-		}
-		fmt.Fprintf(&summary, "\n  %-17s %s", c.name, verdict)
+// list notes a summary of the capabilities of a plugin.
+func (tr *trial) list(found []capability) {
+	tr.summary = "optional capabilities:"
+	for _, c := range found {
+		tr.summary += fmt.Sprintf("\n  %-17s %s", c.name, cmp.Or(c.value, "no: "+c.cost))
 	}
-	if tr.summary = summary.String(); len(lost) > 0 {
+}
+
+// compare fails the case if a wrapper has lost a capability of a probe, unless that only costs speed.
+func (tr *trial) compare(probe, wrapped []capability) {
+	var lost []string
+	for i, c := range wrapped {
+		switch was := probe[i].value; {
+		case c.value == was, c.value != "" && c.rating == mustExist:
+		case c.rating == mayLack:
+			tr.summary += fmt.Sprintf("\nthe wrapper does not pass on %s, which costs only speed", c.name)
+		default:
+			lost = append(lost, fmt.Sprintf("the wrapper has lost %s, so %s", c.name, c.cost))
+		}
+	}
+	if len(lost) > 0 {
 		tr.fatalf("%s", strings.Join(lost, "\n"))
 	}
 }
 
 func tryTransportCapabilities(ctx context.Context, tr *transportTrial) {
-	var inner []capability
-	if tr.harness.Inner != nil {
-		own := tr.ts
-		tr.onTest(ctx, func() { tr.ts = tr.counted(tr.harness.Inner(tr.t, len(own))) })
-		inner, tr.ts = tr.capabilities(ctx, true), own
+	tr.list(tr.capabilities(ctx, nil))
+	if tr.harness.Wrap == nil {
+		return
 	}
-	hasReported := slices.ContainsFunc(inner, func(c capability) bool { return c.name == "Refuser" && c.value == reportsGarbage })
-	tr.report(tr.capabilities(ctx, hasReported), inner)
+	var found [2][]capability // without and with the wrapper
+	for i := range found {
+		probes := newProbeTransports()
+		var ts []transport.Transport
+		for _, p := range probes {
+			var t transport.Transport = p
+			if i == 1 {
+				tr.onTest(ctx, func() { t = tr.harness.Wrap(p) })
+			}
+			defer t.Close()
+			ts = append(ts, t)
+		}
+		tr.ts = tr.counted(ts)
+		found[i] = tr.capabilities(ctx, probes[0].refuse)
+	}
+	tr.compare(found[0], found[1])
 }
 
-// capabilities describes the first two transports of the trial and a link between them. A fact that only one end of the link has
-// counts as missing. If sendsGarbage is set, it also tries to provoke a refusal.
-func (tr *transportTrial) capabilities(ctx context.Context, sendsGarbage bool) []capability {
-	t := tr.ts[1].(countedTransport).Transport
-	d, a := tr.pair(ctx, 0, 1)
-	d, a = bareLink(d), bareLink(a)
-	defer d.Close()
-	defer a.Close()
-	both := func(has func(transport.Link) bool) string { return yes(has(d) && has(a)) }
-	limit, names, refuser := "", "", ""
+// capabilities describes the first two transports of the trial, and a link in each direction between them. If refuse is not
+// nil, it makes the first transport report a refusal.
+func (tr *transportTrial) capabilities(ctx context.Context, refuse func()) []capability {
+	var ends []transport.Link
+	for i := range 2 {
+		d, a := tr.pair(ctx, i, 1-i)
+		defer closeAll(d, a)
+		ends = append(ends, bareLink(d), bareLink(a))
+	}
+	onLinks := func(has func(transport.Link) bool) string {
+		switch n := len(slices.DeleteFunc(slices.Clone(ends), func(l transport.Link) bool { return !has(l) })); n {
+		case 0, len(ends):
+			return yes(n > 0)
+		default:
+			return fmt.Sprintf("at %d of %d ends of links", n, len(ends))
+		}
+	}
+	t, limit, names := tr.ts[0].(countedTransport).Transport, "", 0
 	if n := transport.MaxFrame(t); n > 0 {
 		limit = fmt.Sprint(n, " bytes")
 	}
-	if n := min(len(transport.Names(d)), len(transport.Names(a))); n > 0 {
-		names = fmt.Sprint(n, " per peer")
+	for _, l := range ends {
+		names = max(names, len(transport.Names(l)))
 	}
-	if r, ok := plugin.As[transport.Refuser](t); ok {
-		if refuser = "yes"; sendsGarbage && refusesGarbage(ctx, r) {
-			refuser = reportsGarbage
-		}
+	refuser, reports := plugin.As[transport.Refuser](t)
+	if reports && refuse != nil {
+		var wasCalled atomic.Bool
+		refuser.OnRefused(func(transport.Addr, error) { wasCalled.Store(true) })
+		refuse()
+		tr.waitIdle(ctx)
+		reports = wasCalled.Load()
 	}
-	allower, _ := plugin.As[transport.PlaintextAllower](t)
+	allows := slices.ContainsFunc(tr.ts, func(t transport.Transport) bool {
+		a, ok := plugin.As[transport.PlaintextAllower](t.(countedTransport).Transport)
+		return ok && a.AllowsPlaintext()
+	})
 	return []capability{
 		{"FrameLimiter", limit, "the node may send frames that are too large, which closes their links", mustExist},
-		{"Refuser", refuser, "the node does not log the connections that the transport refuses", mustEqual},
-		{"PlaintextAllower", yes(allower != nil && allower.AllowsPlaintext()),
+		{"Refuser", yes(reports), "the node does not log the connections that the transport refuses", mustEqual},
+		{"PlaintextAllower", yes(allows),
 			"if the transport allows plaintext, the node does not warn at its start, and Admission refuses such links", mustEqual},
-		{"Peer.Plaintext", both(func(l transport.Link) bool { return l.Peer().Plaintext }),
-			"the node does not list these links as being in plaintext", mustEqual},
-		{"Named", names, "the peers are not authenticated, so Admission refuses them", mustEqual},
-		{"Batcher", both(func(l transport.Link) bool { _, ok := l.(transport.Batcher); return ok }),
+		{"Peer.Plaintext", onLinks(func(l transport.Link) bool { return l.Peer().Plaintext }),
+			"the node does not list the links as being in plaintext", mustEqual},
+		{"Peer.Identity", onLinks(func(l transport.Link) bool { return l.Peer().Identity != "" }),
+			"the peers have no names, so a node that sets Admission refuses them", mustEqual},
+		{"Named", yes(names > 1), "Admission sees at most one name of a peer", mustEqual},
+		{"Batcher", onLinks(func(l transport.Link) bool { _, ok := l.(transport.Batcher); return ok }),
 			"concurrent calls cost one Send each", mayLack},
-		{"Copier", both(func(l transport.Link) bool { _, ok := l.(transport.Copier); return ok }),
+		{"Copier", onLinks(func(l transport.Link) bool { _, ok := l.(transport.Copier); return ok }),
 			"the node allocates a buffer for each large frame", mayLack},
 	}
 }
 
-const (
-	reportsGarbage = "yes, and reports a connection that sends garbage"
-	refusalTimeout = 2 * time.Second
-)
-
-// refusesGarbage reports whether r reports a connection that does not speak its protocol. It is false unless r has a TCP
-// address on this machine.
-func refusesGarbage(ctx context.Context, r transport.Refuser) bool {
-	host, _, _ := net.SplitHostPort(r.Addr().String())
-	if r.Addr().Network() != "tcp" || !net.ParseIP(host).IsLoopback() {
-		return false
-	}
-	ctx, reported := context.WithTimeout(ctx, refusalTimeout)
-	defer reported()
-	r.OnRefused(func(transport.Addr, error) { reported() })
-	defer r.OnRefused(nil)
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", r.Addr().String())
-	if err == nil {
-		defer conn.Close()
-		_, _ = conn.Write([]byte(strings.Repeat("garbage\n", 8))) // the transport may already have closed the connection
-		<-ctx.Done()
-	}
-	return ctx.Err() == context.Canceled
-}
-
 func tryResolverCapabilities(ctx context.Context, tr *resolverTrial) {
-	var inner []capability
-	describe := func() []capability {
-		watching, stop := context.WithCancel(ctx)
-		defer stop()
-		return []capability{{"Watcher", yes(tr.watch(watching).running()),
-			"the node learns of new seeds only at its next lookup, about once a minute", mustEqual}}
+	watcher := func(has bool) capability {
+		return capability{"Watcher", yes(has), "the node learns of new seeds only at its next lookup, about once a minute", mustEqual}
 	}
-	found := describe()
-	if tr.harness.Inner != nil {
-		tr.onTest(ctx, func() { tr.watcher, _ = plugin.As[resolver.Watcher](tr.harness.Inner(tr.t)) })
-		inner = describe()
+	tr.list([]capability{watcher(tr.watch(ctx).running())})
+	if tr.harness.Wrap == nil {
+		return
 	}
-	tr.report(found, inner)
+	seed := transport.MakeAddr("tcp", "127.0.0.1:7946").WithServerName("seed.example")
+	lookupErr := &resolver.LookupError{Addrs: []transport.Addr{transport.MakeAddr("tcp", "seed.example:7946")}, Err: errors.New("no such host")}
+	describe := func(wrap func(resolver.Resolver) resolver.Resolver) []capability {
+		var working, failing resolver.Resolver
+		tr.onTest(ctx, func() {
+			working, failing = wrap(probeResolver{addrs: []transport.Addr{seed}}), wrap(probeResolver{err: lookupErr})
+		})
+		tr.watcher, _ = plugin.As[resolver.Watcher](working)
+		isWatching := tr.watch(ctx).running()
+		addrs, _ := working.Resolve(ctx) // a wrapper may filter the address
+		isBare := func(a transport.Addr) bool { return a.String() == seed.String() && a.ServerName() == "" }
+		_, err := failing.Resolve(ctx)
+		return []capability{
+			watcher(isWatching),
+			{"Addr.ServerName", yes(!slices.ContainsFunc(addrs, isBare)), "TLS verifies an IP address instead of the host name", mustEqual},
+			{"LookupError", yes(err == nil || errors.As(err, new(*resolver.LookupError))), // a wrapper may have a fallback
+				"the node does not dial the names that only its Dialer knows; wrap errors with %w", mustEqual},
+		}
+	}
+	tr.compare(describe(func(r resolver.Resolver) resolver.Resolver { return r }), describe(tr.harness.Wrap))
 }
 
 func tryClockCapabilities(tr *clockTrial) {
@@ -166,9 +184,35 @@ func tryClockCapabilities(tr *clockTrial) {
 		_, ok := plugin.As[clock.Manual](c)
 		return []capability{{"Manual", yes(ok), "if the clock stands still, writes and Start wait until it is advanced", mustEqual}}
 	}
-	var inner []capability
-	if tr.inner != nil {
-		inner = describe(tr.inner)
+	if tr.list(describe(tr.Clock)); tr.wrap != nil {
+		probe := clock.Wrap(bclock.NewMock())
+		tr.compare(describe(probe), describe(tr.wrap(probe)))
 	}
-	tr.report(describe(tr.Clock), inner)
+}
+
+// tryStoreCapabilities needs the harness's Wrap, because a store has no optional interfaces to list.
+func tryStoreCapabilities(ctx context.Context, tr *storeTrial) {
+	wrap := func(probe *probeStore) (s storage.Store) {
+		tr.onTest(ctx, func() { s = tr.harness.Wrap(probe) })
+		return s
+	}
+	if _, err := wrap(&probeStore{err: storage.ErrDamaged}).Get(ctx, "key"); !errors.Is(err, storage.ErrDamaged) {
+		tr.fatalf("the wrapper has turned ErrDamaged into %v, so the node cannot start without the value; wrap errors with %%w", err)
+	}
+	if wrap(&probeStore{err: errors.New("disk full")}).Put(ctx, "key", []byte("value")) == nil {
+		tr.fatalf("Put has succeeded, although it has failed in the wrapped store")
+	}
+
+	// A second wrapper has nothing cached. Its Get reads the old value, and returns only after the Put has had its chance.
+	probe := new(probeStore)
+	tr.must(putValue(ctx, wrap(probe), "key", []byte("old")))
+	s := wrap(probe)
+	probe.release = make(chan struct{})
+	reading := background(func() error { _, err := s.Get(ctx, "key"); return err })
+	tr.waitIdle(ctx)
+	writing := background(func() error { return putValue(ctx, s, "key", []byte("new")) })
+	tr.waitIdle(ctx)
+	close(probe.release)
+	tr.must(<-reading, <-writing)
+	tr.mustAfter("after a Put that overlapped a slow Get", wantValue(ctx, s, "key", []byte("new")))
 }

@@ -2,14 +2,16 @@ package conformance_test
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -17,10 +19,10 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
-	"github.com/grapevine-go/grapevine/internal/testutil/testca"
+	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
-	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
 // optionalInterfaces returns the exported interfaces of the plugin packages that embed another one of their package.
@@ -64,36 +66,31 @@ func TestEveryOptionalInterfaceIsChecked(t *testing.T) {
 	}
 }
 
-// wrapperCase runs the capabilities case on wrappers of transports that have every optional interface.
+// wrapperCase runs the capabilities case on a wrapper of transports.
 func wrapperCase(t *testing.T, wrap func(transport.Transport) transport.Transport) error {
-	ca := testca.New(t)
-	h := conformance.TransportHarness{Inner: func(t *testing.T, n int) (ts []transport.Transport) {
-		for range n {
-			template := testca.Named("node")
-			template.DNSNames, template.IPAddresses = []string{"localhost", "node"}, []net.IP{{127, 0, 0, 1}}
-			tr, err := streamtransport.Listen("127.0.0.1:0", &streamtransport.Options{TLS: ca.Mutual(t, template), AllowPlaintext: true})
-			if err != nil {
-				t.Fatal(err)
-			}
+	h := conformance.TransportHarness{Wrap: wrap, New: func(t *testing.T, n int) (ts []transport.Transport) {
+		network := memnet.New(clock.System(), nil)
+		for i := range n {
+			tr := network.Listen(fmt.Sprint("n", i))
 			t.Cleanup(func() { tr.Close() })
-			ts = append(ts, tr)
-		}
-		return ts
-	}}
-	h.New = func(t *testing.T, n int) (ts []transport.Transport) {
-		for _, tr := range h.Inner(t, n) {
 			ts = append(ts, wrap(tr))
 		}
 		return ts
-	}
+	}}
 	cases := conformance.TransportCases(h)
+	isDialNobody := func(c conformance.TransportCase) bool { return c.Name == "dial-nobody" }
+	return errors.Join(cases[len(cases)-1].Run(t, h), cases[slices.IndexFunc(cases, isDialNobody)].Run(t, h))
+}
+
+func resolverCase(t *testing.T, wrap func(resolver.Resolver) resolver.Resolver) error {
+	h := conformance.ResolverHarness{Wrap: wrap, New: func(*testing.T) resolver.Resolver { return wrap(resolver.Static()) }}
+	cases := conformance.ResolverCases(h)
 	return cases[len(cases)-1].Run(t, h)
 }
 
-func watcherCase(t *testing.T, wrap func(resolver.Resolver) resolver.Resolver) error {
-	inner := func(*testing.T) resolver.Resolver { return Watched{Resolver: resolver.Static()} }
-	h := conformance.ResolverHarness{Inner: inner, New: func(t *testing.T) resolver.Resolver { return wrap(inner(t)) }}
-	cases := conformance.ResolverCases(h)
+func storeCase(t *testing.T, wrap func(storage.Store) storage.Store) error {
+	h := conformance.StoreHarness{Wrap: wrap, Open: func(*testing.T, string) storage.Store { return wrap(new(storage.Memory)) }}
+	cases := conformance.StoreCases(h)
 	return cases[len(cases)-1].Run(t, h)
 }
 
@@ -133,15 +130,77 @@ func TestOurWrappersLoseNothing(t *testing.T) {
 		"gossipfake.Resolver": func(r resolver.Resolver) resolver.Resolver { return &gossipfake.Resolver{Base: r} },
 		"Unwrap":              func(r resolver.Resolver) resolver.Resolver { return Logged{r} },
 	} {
-		if err := watcherCase(t, wrap); err != nil {
+		if err := resolverCase(t, wrap); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	inner := func(*testing.T) clock.Clock { return gossiptest.NewClock(time.Unix(1e9, 0)) }
+	if err := storeCase(t, func(s storage.Store) storage.Store { return &gossipfake.Store{Base: s} }); err != nil {
+		t.Errorf("gossipfake.Store: %v", err)
+	}
+	wrap := func(c clock.Clock) clock.Clock { return &gossipfake.Clock{Base: c} }
 	conformance.TestClock(t, conformance.ClockHarness{
-		Inner: inner, New: func(t *testing.T) clock.Clock { return &gossipfake.Clock{Base: inner(t)} },
+		Wrap: wrap, New: func(*testing.T) clock.Clock { return wrap(gossiptest.NewClock(time.Unix(1e9, 0))) },
 		Advance: func(c clock.Clock, d time.Duration) { c.(*gossipfake.Clock).Base.(clock.Manual).Advance(d) },
 	})
+}
+
+// retrying waits after a failed dial, and then returns its error even if the context has ended the wait.
+func retrying(t transport.Transport) transport.Transport {
+	return &gossipfake.Transport{Base: t, DialFunc: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+		l, err := t.Dial(ctx, to)
+		if err != nil {
+			select {
+			case <-ctx.Done():
+			case <-time.After(time.Second):
+			}
+		}
+		return l, err
+	}}
+}
+
+// flattening keeps only the text of addresses and errors.
+func flattening(r resolver.Resolver) resolver.Resolver {
+	return &gossipfake.Resolver{Base: r, ResolveFunc: func(ctx context.Context) ([]transport.Addr, error) {
+		addrs, err := r.Resolve(ctx)
+		if err != nil {
+			return nil, errors.New(err.Error())
+		}
+		for i, a := range addrs {
+			addrs[i] = transport.MakeAddr(a.Network(), a.String())
+		}
+		return addrs, nil
+	}}
+}
+
+// cachingLate caches the result of a Get, even if a Put has overtaken it.
+func cachingLate(s storage.Store) storage.Store {
+	var cache sync.Map
+	return &gossipfake.Store{
+		GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+			if value, ok := cache.Load(key); ok {
+				return value.([]byte), nil
+			}
+			value, err := s.Get(ctx, key)
+			if err == nil {
+				cache.Store(key, value)
+			}
+			return value, err
+		},
+		PutFunc: func(ctx context.Context, key string, value []byte) error {
+			defer cache.Delete(key)
+			return s.Put(ctx, key, value)
+		},
+	}
+}
+
+func hidingErrors(s storage.Store) storage.Store {
+	return &gossipfake.Store{Base: s, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+		value, err := s.Get(ctx, key)
+		if err != nil {
+			err = errors.New(err.Error())
+		}
+		return value, err
+	}}
 }
 
 func TestLossesAreReported(t *testing.T) {
@@ -152,10 +211,14 @@ func TestLossesAreReported(t *testing.T) {
 	}{
 		{wrapperCase(t, func(t transport.Transport) transport.Transport { return embeddingTransport{t} }),
 			[]string{"lost FrameLimiter", "lost Refuser", "lost PlaintextAllower"}},
-		{wrapperCase(t, func(t transport.Transport) transport.Transport { return deafTransport{t} }), []string{"changed Refuser"}},
-		{wrapperCase(t, func(t transport.Transport) transport.Transport { return transport.Wrap(t, anonymous) }), []string{"lost Named"}},
-		{watcherCase(t, func(r resolver.Resolver) resolver.Resolver { return embeddingResolver{r} }), []string{"lost Watcher"}},
-		{watcherCase(t, func(r resolver.Resolver) resolver.Resolver { return deafResolver{r} }), []string{"lost Watcher"}},
+		{wrapperCase(t, func(t transport.Transport) transport.Transport { return deafTransport{t} }), []string{"lost Refuser"}},
+		{wrapperCase(t, func(t transport.Transport) transport.Transport { return transport.Wrap(t, anonymous) }), []string{"lost Named", "lost Peer.Identity", "lost Peer.Plaintext"}},
+		{resolverCase(t, func(r resolver.Resolver) resolver.Resolver { return embeddingResolver{r} }), []string{"lost Watcher"}},
+		{resolverCase(t, func(r resolver.Resolver) resolver.Resolver { return deafResolver{r} }), []string{"lost Watcher"}},
+		{wrapperCase(t, retrying), []string{"wraps context.Canceled"}},
+		{resolverCase(t, flattening), []string{"lost LookupError", "lost Addr.ServerName"}},
+		{storeCase(t, cachingLate), []string{"overlapped a slow Get"}},
+		{storeCase(t, hidingErrors), []string{"has turned ErrDamaged into"}},
 	} {
 		for _, want := range tt.want {
 			if tt.err == nil || !strings.Contains(tt.err.Error(), want) {

@@ -28,9 +28,9 @@ type ClockHarness struct {
 	// It is measured in real time, although the case runs in a synctest bubble.
 	Timeout time.Duration
 
-	// Inner is for a clock that wraps another. It is like New, but returns the clock without the wrapper. The
-	// "capabilities" case then fails if the wrapper hides that it is a [clock.Manual].
-	Inner func(t *testing.T) clock.Clock
+	// Wrap is for a clock that wraps another, and applies the wrapper to c. The "capabilities" case passes it a
+	// [clock.Manual], and fails if the wrapper hides that.
+	Wrap func(c clock.Clock) clock.Clock
 }
 
 // A ClockCase is a test of one rule in the contract of package clock.
@@ -82,13 +82,10 @@ func (c ClockCase) outcome(t *testing.T, h ClockHarness) outcome {
 			if h.Advance != nil {
 				move = func(d time.Duration) { h.Advance(made, d) }
 			}
-			ct := &clockTrial{trial: trial{id: tr.id, members: tr.members, calls: make(chan func())}, Clock: made}
+			ct := &clockTrial{trial: trial{id: tr.id, members: tr.members, calls: make(chan func())}, Clock: made, wrap: h.Wrap}
 			ct.move = func(d time.Duration) {
 				move(d)
 				synctest.Wait()
-			}
-			if h.Inner != nil && c.Name == capabilitiesCase {
-				ct.inner = h.Inner(t)
 			}
 			result = c.try(ct, bubbleTimeout)
 			if hang := (*hangError)(nil); errors.As(result.err, &hang) {
@@ -176,12 +173,12 @@ func ClockCases() []ClockCase {
 // timer should be in (a modelTimer). It checks the result of every Stop and Reset against that state, and also the
 // number of times each timer has fired whenever the clock has advanced.
 type clockTrial struct {
-	inner clock.Clock // see ClockHarness.Inner; may be nil
 	trial
 	clock.Clock
 	move   func(d time.Duration) // advances the clock; must not be called concurrently
 	passed time.Duration         // total time by which advanceClock has moved the clock
 	timers []*modelTimer
+	wrap   func(clock.Clock) clock.Clock // ClockHarness.Wrap
 }
 
 // A modelTimer pairs a timer of the clock under test with the state that the contract requires it to have.

@@ -11,8 +11,9 @@
 // interface. A case that needs an unset field, or an optional interface that the plugin lacks, is skipped with the reason.
 // Run the suites with -race, and once with -v to see what they have skipped.
 //
-// The last case, "capabilities", logs which optional interfaces the plugin has, and what each missing one costs. A store has
-// none. To test a wrapper, also set the harness's Inner, and that case fails if the wrapper loses something.
+// The last case, "capabilities", logs which optional interfaces the plugin has, and what each missing one costs. To test a
+// wrapper, also set the harness's Wrap. That case then wraps plugins that have every optional interface and rare error, and
+// fails if the wrapper loses anything other than speed.
 //
 // [BenchmarkTransport], [BenchmarkStore], [BenchmarkResolver] and [BenchmarkClock] measure a plugin.
 //

@@ -54,9 +54,9 @@ type ResolverHarness struct {
 	// Timeout is the time limit for a case, as in [TransportHarness]. Zero means one minute.
 	Timeout time.Duration
 
-	// Inner is for a resolver that wraps another. It is like New, but returns the resolver without the wrapper. The
-	// "capabilities" case then fails if the wrapper loses its Watch.
-	Inner func(t *testing.T) resolver.Resolver
+	// Wrap is for a resolver that wraps another, and applies the wrapper to r. The "capabilities" case passes it resolvers
+	// of its own, and fails if the wrapper loses their Watch, their host names or a [resolver.LookupError].
+	Wrap func(r resolver.Resolver) resolver.Resolver
 }
 
 // A ResolverCase is a test of one rule in the contract of package resolver.
@@ -106,7 +106,7 @@ func (c ResolverCase) outcome(t *testing.T, h ResolverHarness) outcome {
 
 // ResolverCases returns the cases that h supports. It omits the cases that need a field that h leaves nil.
 func ResolverCases(h ResolverHarness) []ResolverCase {
-	omitted := h.omitted().add(h.Inner != nil, "Inner", capabilitiesCase) // without it, that case cannot fail
+	omitted := h.omitted().add(h.Wrap != nil, "Wrap", capabilitiesCase) // without it, that case cannot fail
 	return slices.DeleteFunc(resolverCases(), func(c ResolverCase) bool { return omitted[c.Name] != "" })
 }
 

@@ -51,6 +51,10 @@ type StoreHarness struct {
 
 	// Timeout is the time after which a case is reported as hung, as in [TransportHarness]. Zero means one minute.
 	Timeout time.Duration
+
+	// Wrap is for a store that wraps another, and applies the wrapper to s. The "capabilities" case passes it stores that
+	// fail or are slow, and checks that the wrapper keeps their errors and caches no stale value.
+	Wrap func(s storage.Store) storage.Store
 }
 
 // A StoreCase is a test of one rule in the contract of package storage.
@@ -115,6 +119,7 @@ func StoreCases(h StoreHarness) []StoreCase {
 func (h *StoreHarness) omitted() unset {
 	return unset{}.add(h.Waiting != nil, "Waiting", "waiting").add(h.Failing != nil, "Failing", "failing").
 		add(h.Reopen != nil, "Reopen", "reopen").add(h.Second != nil, "Second", "second-process").
+		add(h.Wrap != nil, "Wrap", capabilitiesCase).
 		add(h.Crash != nil, "Crash", "crash-after-put", "crash-after-delete", "crash-during-put")
 }
 
@@ -149,6 +154,7 @@ func storeCases() []StoreCase {
 		{"crash-after-delete", "nil: key is not in the store, and the deletion is as durable as a Put.", tryCrashAfterDelete},
 		{"crash-during-put", "A crash during Put must leave either the old value or the new value.", tryCrashDuringPut},
 		{"second-process", "A Get that starts after a Put has returned must see the new value.", trySecondProcess},
+		{capabilitiesCase, "A wrapper must keep the contract whatever the store that it wraps does within that contract.", tryStoreCapabilities},
 	}
 }
 

@@ -49,9 +49,10 @@ type TransportHarness struct {
 	// test -timeout", TestTransport shortens Timeout so that every case is reported even if all of them hang.
 	Timeout time.Duration
 
-	// Inner is for a transport that wraps another. It is like New, but returns the transports without the wrapper. The
-	// capabilities case then fails if the wrapper loses something that they report.
-	Inner func(t *testing.T, n int) []transport.Transport
+	// Wrap is for a transport that wraps another, and applies the wrapper to t. The capabilities case passes it
+	// in-memory transports that have every optional interface, and fails if the wrapper loses one other than Batcher
+	// and Copier. New must still return wrapped transports.
+	Wrap func(t transport.Transport) transport.Transport
 }
 
 // A TransportCase is a test of one rule in the contract of package transport.
@@ -100,7 +101,7 @@ func TestTransport(t *testing.T, h TransportHarness) {
 func (c TransportCase) Run(t *testing.T, h TransportHarness) error { return c.outcome(t, h).err }
 
 func (c TransportCase) outcome(t *testing.T, h TransportHarness) outcome {
-	tr := &transportTrial{trial: newTrial(), harness: h, t: t}
+	tr := &transportTrial{trial: newTrial(), harness: h}
 	result := tr.try(c.Name, c.Rule, h.Timeout,
 		func() {
 			ts := h.New(t, c.nodes)
@@ -114,7 +115,7 @@ func (c TransportCase) outcome(t *testing.T, h TransportHarness) outcome {
 
 // TransportCases returns the cases that h supports. It omits the cases that need a field that h leaves unset.
 func TransportCases(h TransportHarness) []TransportCase {
-	omitted := h.omitted().add(h.Inner != nil, "Inner", capabilitiesCase) // without it, that case cannot fail
+	omitted := h.omitted().add(h.Wrap != nil, "Wrap", capabilitiesCase) // without it, that case cannot fail
 	return slices.DeleteFunc(transportCases(), func(c TransportCase) bool { return omitted[c.Name] != "" })
 }
 
@@ -175,7 +176,6 @@ func transportCases() []TransportCase {
 type transportTrial struct {
 	trial
 	harness TransportHarness
-	t       *testing.T
 	ts      []transport.Transport
 	refused atomic.Pointer[string] // describes the first connection that a transport refused, if any
 }
@@ -279,6 +279,9 @@ func sameFrame(what string, got, want []byte) error {
 	i := 0
 	for i < len(got) && i < len(want) && got[i] == want[i] {
 		i++
+	}
+	if len(got) == len(want) {
+		return wrongFrameError{fmt.Errorf("%s has other contents than expected; the first difference is at byte %d of %d", what, i, len(got))}
 	}
 	return wrongFrameError{fmt.Errorf("%s has %d bytes, want %d; the first difference is at byte %d", what, len(got), len(want), i)}
 }

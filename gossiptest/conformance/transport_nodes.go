@@ -74,7 +74,7 @@ func tryNames(ctx context.Context, tr *transportTrial) {
 		}
 	}
 	if len(first[0])+len(first[1]) == 0 && tr.harness.Names == nil {
-		tr.skip("the transport does not authenticate its peers")
+		tr.skip("the peers of the transport have no names")
 	}
 }
 
@@ -219,6 +219,25 @@ func tryDialNobody(ctx context.Context, tr *transportTrial) {
 		dial(patience, transport.MakeAddr("no-such-network", gone.String())),
 		dial(patience, transport.MakeAddr(gone.Network(), "")),
 	))
+
+	// A Dial that retries must report its context too. One result may have crossed the cancellation, but not all.
+	var err error
+	for range 3 {
+		dctx, cancel := context.WithCancel(ctx)
+		dialing := background(func() error { _, err := tr.ts[0].Dial(dctx, gone); return err })
+		tr.waitIdle(ctx)
+		select {
+		case <-dialing:
+			cancel()
+			return
+		case <-time.After(20 * time.Millisecond):
+		}
+		cancel()
+		if err = <-dialing; err == nil || errors.Is(err, context.Canceled) {
+			return
+		}
+	}
+	tr.fatalf("Dial, when its context ended the wait for an unreachable peer, returned %v, want an error that wraps context.Canceled", err)
 }
 
 func tryClosedTransport(ctx context.Context, tr *transportTrial) {

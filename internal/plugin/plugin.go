@@ -73,7 +73,11 @@ type Member struct {
 
 // A MemberRecorder is a layer of a link that wants to know the node at the other end. Only this module can implement it.
 type MemberRecorder interface {
-	// SetMember is called after the frame that names the member has been received, and before the next Recv.
+	// Expect is called before the first Recv, with a function that finds the member in the first frame.
+	Expect(identify func(frame []byte) (Member, bool))
+
+	// SetMember is for a link whose first frame an outer layer has to decode. It is called after the node has received
+	// that frame, and before the next Recv.
 	SetMember(Member)
 }
 
