@@ -8,7 +8,8 @@ import (
 
 // TestPluginsPage checks that the snippets in docs/plugins.md match compiled test code.
 func TestPluginsPage(t *testing.T) {
-	for _, err := range doccheck.Shown(root, "docs/plugins.md", "gossiptest/conformance/plugins_test.go") {
+	sources := []string{"examples/meter/meter.go", "gossiptest/conformance/plugins_test.go", "gossiptest/conformance/capabilities_test.go"}
+	for _, err := range doccheck.Shown(root, "docs/plugins.md", sources...) {
 		t.Error(err)
 	}
 }
