@@ -3,8 +3,6 @@ package gossip
 import (
 	"fmt"
 	"log/slog"
-	"reflect"
-	"strings"
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
@@ -44,27 +42,27 @@ func eachRecorder(conn transport.Link, f func(plugin.MemberRecorder)) {
 	})
 }
 
-// warnAboutWrappers logs the plugins that hide optional interfaces of the plugins that they embed.
+// warnAboutWrappers logs the plugins that hide optional interfaces of the plugins that they embed, unless the node would
+// behave the same with those.
 func (l *loop) warnAboutWrappers() {
-	warn := func(wrapper any, hidden ...string) {
-		if names := strings.Join(strings.Fields(strings.Join(hidden, " ")), ", "); names != "" {
+	warn := func(wrapper any, hidden string, matters bool) {
+		if matters {
 			kind := fmt.Sprintf("%T", wrapper)
-			l.log.Report(nodelog.Event{Level: slog.LevelWarn, Variant: kind, Args: []any{"type", kind, "hides", names},
-				Text: "plugin hides optional interfaces of the plugin that it wraps; give it an Unwrap method"})
+			l.log.Report(nodelog.Event{Level: slog.LevelWarn, Variant: kind + hidden, Args: []any{"type", kind, "hides", hidden},
+				Text: "plugin hides an optional interface of the plugin that it wraps; give it an Unwrap method"})
 		}
 	}
 	t := l.cfg.Transport
-	warn(t, ifHidden[transport.FrameLimiter](t), ifHidden[transport.PlaintextAllower](t), ifHidden[transport.Refuser](t))
-	warn(l.cfg.Clock, ifHidden[clock.Manual](l.cfg.Clock))
+	limiter, ok := plugin.Hidden[transport.FrameLimiter](t)
+	warn(t, "transport.FrameLimiter", ok && limiter.MaxFrame() > 0 && limiter.MaxFrame() < l.cfg.Limits.Frame)
+	allower, ok := plugin.Hidden[transport.PlaintextAllower](t)
+	warn(t, "transport.PlaintextAllower", ok && allower.AllowsPlaintext())
+	_, ok = plugin.Hidden[transport.Refuser](t)
+	warn(t, "transport.Refuser", ok)
+	_, ok = plugin.Hidden[clock.Manual](l.cfg.Clock)
+	warn(l.cfg.Clock, "clock.Manual", ok)
 	for _, r := range l.cfg.Resolvers {
-		warn(r, ifHidden[resolver.Watcher](r))
+		_, ok = plugin.Hidden[resolver.Watcher](r)
+		warn(r, "resolver.Watcher", ok)
 	}
-}
-
-// ifHidden returns the name of the interface I if p hides it, and otherwise "".
-func ifHidden[I, P any](p P) string {
-	if !plugin.Hides[I](p) {
-		return ""
-	}
-	return reflect.TypeFor[I]().String()
 }

@@ -37,11 +37,11 @@ func As[I, P any](p P) (found I, ok bool) {
 	return found, ok
 }
 
-// Hides reports whether p does not offer I, although one of its layers is a struct that embeds a P which does. Such a
-// wrapper lacks an Unwrap method. Hides only serves to warn of that mistake, so it does not recognize other wrappers.
-func Hides[I, P any](p P) bool {
+// Hidden returns the I that p does not offer, although one of its layers is a struct that embeds a P which does. Such a
+// wrapper lacks an Unwrap method. Hidden only serves to warn of that mistake, so it does not recognize other wrappers.
+func Hidden[I, P any](p P) (none I, isHidden bool) {
 	if _, ok := As[I](p); ok {
-		return false
+		return none, false
 	}
 	for range maxLayers {
 		var innermost P
@@ -49,20 +49,20 @@ func Hides[I, P any](p P) bool {
 		}
 		wrapper := reflect.Indirect(reflect.ValueOf(innermost))
 		if wrapper.Kind() != reflect.Struct {
-			return false
+			return none, false
 		}
 		field, ok := wrapper.Type().FieldByName(reflect.TypeFor[P]().Name())
 		if !ok || !field.Anonymous || len(field.Index) != 1 {
-			return false
+			return none, false
 		}
 		if p, ok = wrapper.Field(field.Index[0]).Interface().(P); !ok {
-			return false
+			return none, false
 		}
-		if _, ok := As[I](p); ok {
-			return true
+		if hidden, ok := As[I](p); ok {
+			return hidden, true
 		}
 	}
-	return false
+	return none, false
 }
 
 // A Member is the node at the other end of a link. Package transport has the same type for its users.

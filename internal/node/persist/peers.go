@@ -43,6 +43,10 @@ const (
 	// peersWriteInterval is the delay between one write of the peer addresses and the next.
 	peersWriteInterval = time.Minute
 
+	// peersReadDelay keeps the read of the peers out of a node's first start. That node has stored peers only if its
+	// incarnation was lost, so it does not wait for them.
+	peersReadDelay = time.Second
+
 	// storedPeersWindow is how long the node waits for the peers of its previous run if its resolvers work but
 	// return no other node. The node also keeps those peers as seeds for this long after its first link, because
 	// after a restart of the whole cluster that link may reach only some of the nodes.
@@ -59,13 +63,15 @@ type Peers struct {
 	leaving bool        // whether Leave was called; p.current does not change after that
 	members []wire.Addr // addresses of all members when Leave was called
 
-	linkedOnce bool    // whether this run has had a link
-	forgotten  bool    // whether p.lastRun was discarded, which happens storedPeersWindow after the first link
-	readAt     int64   // monotonic time when the node began to read the Store, or 0
-	isRead     bool    // whether that read has ended
-	lastRun    peerSet // the value in the Store
-	offered    bool    // whether lastRun has been passed to the core
-	probed     bool    // whether p.probe has been called
+	hasRunBefore bool    // whether the Store has the incarnation of an earlier run
+	linkedOnce   bool    // whether this run has had a link
+	forgotten    bool    // whether p.lastRun was discarded, which happens storedPeersWindow after the first link
+	dueAt        int64   // monotonic time at which peersReadDelay ends, or 0
+	readAt       int64   // monotonic time when the node began to read the Store, or 0
+	isRead       bool    // whether that read has ended
+	lastRun      peerSet // the value in the Store
+	offered      bool    // whether lastRun has been passed to the core
+	probed       bool    // whether p.probe has been called
 }
 
 // A peerSet is the decoded value of peersKey.
@@ -112,7 +118,7 @@ func (p *Peers) Check(alone bool) {
 	if p.cfg.Store == nil || p.leaving {
 		return
 	}
-	if p.linkedOnce && !p.offered && !p.probed && p.cfg.Core().FindsNoneReady() {
+	if p.hasRunBefore && p.linkedOnce && !p.offered && !p.probed && p.cfg.Core().FindsNoneReady() {
 		p.probe()
 	}
 	if alone == p.current.alone {
@@ -193,6 +199,15 @@ func (p *Peers) Previous(failing bool) (addrs []wire.Addr, others core.Others, i
 		return nil, core.NoOthers, false
 	}
 	now := p.cfg.Jobs.Now().Mono
+	if p.readAt == 0 && !p.hasRunBefore && !failing {
+		if p.dueAt == 0 {
+			p.dueAt = now + int64(peersReadDelay)
+			p.cfg.Jobs.After(peersReadDelay, p.cfg.SeedsChanged)
+		}
+		if now < p.dueAt {
+			return nil, core.NoOthers, false
+		}
+	}
 	if p.readAt == 0 {
 		p.readAt = now
 		p.load(p.read)

@@ -77,7 +77,7 @@ func (s *State) Load(ctx context.Context, instance uint64) (r *LastRun, err erro
 // Restore continues from the previous run, once the node has its ID. It returns the persisted entries that the core
 // should start with, and logs any problems found while loading them.
 func (s *State) Restore(r *LastRun) []*core.Record {
-	s.Incarnation.stored.node = r.NodeID
+	s.Incarnation.stored.node, s.Peers.hasRunBefore = r.NodeID, r.Incarnation != 0
 	return s.Entries.restore(r)
 }
 
