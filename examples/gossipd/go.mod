@@ -5,7 +5,7 @@ go 1.26.0
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20261227141613-09569ed8d75f
+	github.com/grapevine-go/grapevine v0.0.0-20261228092211-cc9e16b233f4
 	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261227141647-c204dbdc81e4
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
