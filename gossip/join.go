@@ -110,9 +110,10 @@ func (j *joining) checkOwnOrigins() error {
 
 // linksChanged records when the node counts as joined: one ping interval after it has both caught up and linked to
 // a peer. Entries that arrive before that time, env.joinedAt, are treated as existing state rather than as new
-// writes, so their Info.Known equals their Info.Age.
+// writes, so their Info.Known equals their Info.Age. A node that waits until it is ready has joined only then, because it may
+// have caught up with other new nodes before any of them reached the cluster.
 func (j *joining) linksChanged() {
-	if j.isSynced && j.state.hasLink() && j.joinedAt.Load() == math.MaxInt64 {
+	if j.isSynced && (j.isReady || !j.cfg.DrainUntilReady) && j.state.hasLink() && j.joinedAt.Load() == math.MaxInt64 {
 		j.joinedAt.Store(j.clock.LastStep() + int64(j.cfg.Timers.Ping))
 	}
 }

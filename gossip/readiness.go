@@ -180,6 +180,7 @@ func (j *joining) checkReady() {
 	isTooSmall := j.state.caughtUp && j.core.IsTooSmall()
 	if j.state.caughtUp && j.core.Ready() && !j.core.LacksRoom() && !isTooSmall && !j.core.AwaitsWithheld() && j.endWarmUp() {
 		j.isReady = true
+		j.linksChanged()
 		close(j.ready)
 		j.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "node is ready"})
 		return

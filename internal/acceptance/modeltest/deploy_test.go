@@ -129,6 +129,13 @@ func TestHubStopsWithDeadRelayedConnection(t *testing.T) {
 	}
 }
 
+// Two new pods whose network is late find each other first. They must not take the cluster's old suspicions for new ones.
+func TestLatePodsListNoFailedMember(t *testing.T) {
+	if f := tryDeploys(t, deployPlanOf(91000156)); f.err != nil {
+		t.Errorf("%v\n%s", f.err, strings.Join(f.log, "\n"))
+	}
+}
+
 // deployPlanOf returns the plan that TestDeploys runs for a seed.
 func deployPlanOf(seed uint64) deployPlan {
 	p := newDeployPlan(seed, seed%2 == 1)
