@@ -27,8 +27,8 @@ const (
 // A capability is an optional interface, or a fact that a plugin may report.
 type capability struct {
 	name   string
-	value  string // what the plugin reports, or "" if it lacks the capability
-	cost   string // the consequence of lacking it
+	value  string // what the plugin reports, or "" if the capability is missing
+	cost   string // the consequence if it is missing
 	rating rating
 }
 

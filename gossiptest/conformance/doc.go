@@ -8,8 +8,8 @@
 //
 // Each suite takes a harness, a struct of functions that create instances of your plugin. Most fields are
 // optional. Each case runs as a subtest and checks one rule, which its failure quotes from the documentation of the
-// interface. A case that needs an unset field, or an optional interface that the plugin lacks, is skipped with the reason.
-// Run the suites with -race, and once with -v to see what they have skipped.
+// interface. A case that needs an unset field, or an optional interface that the plugin does not implement, is skipped
+// with the reason. Run the suites with -race, and once with -v to see what they have skipped.
 //
 // The last case, "capabilities", logs which optional interfaces the plugin has, and what each missing one costs. To test a
 // wrapper, also set the harness's Wrap. That case then wraps plugins that have every optional interface and rare error, and

@@ -237,7 +237,7 @@ func tryDialNobody(ctx context.Context, tr *transportTrial) {
 			return
 		}
 	}
-	tr.fatalf("Dial, when its context ended the wait for an unreachable peer, returned %v, want an error that wraps context.Canceled", err)
+	tr.fatalf("Dial of an unreachable peer, when its context was canceled, returned %v, want an error that wraps context.Canceled", err)
 }
 
 func tryClosedTransport(ctx context.Context, tr *transportTrial) {

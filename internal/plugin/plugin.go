@@ -38,7 +38,7 @@ func As[I, P any](p P) (found I, ok bool) {
 }
 
 // Hidden returns the I that p does not offer, although one of its layers is a struct that embeds a P which does. Such a
-// wrapper lacks an Unwrap method. Hidden only serves to warn of that mistake, so it does not recognize other wrappers.
+// wrapper has no Unwrap method. Hidden only serves to warn of that mistake, so it does not recognize other wrappers.
 func Hidden[I, P any](p P) (none I, isHidden bool) {
 	if _, ok := As[I](p); ok {
 		return none, false
