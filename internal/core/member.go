@@ -63,15 +63,11 @@ func (c *Core) memberChanged(rec, old *Record) {
 		if id, ok := syskeys.ParseNode(rec.Key(), syskeys.DescriptorPrefix); ok && old != nil && old.State == wire.Live {
 			c.overlay.Remove(id)
 			c.dialOnly.remove(id)
-			c.departure.memberDeparts()
 			c.gc.described(id, nil)
 			c.bytes.described(id, memberLimit{}, false)
 			c.bytes.compare(id, nil)
 		}
 		return
-	}
-	if d.Draining && (old == nil || !descriptorOf(old).GetDraining()) {
-		c.departure.memberDeparts()
 	}
 	c.gc.described(d.NodeId, d)
 	c.bytes.described(d.NodeId, limitOf(rec, d), !c.catchUp.done)

@@ -16,7 +16,7 @@ import (
 // members for a limited time.
 //
 // In the meantime, stopping nodes keep their links and accept new ones. When a whole cluster stops, each node thereby
-// learns that no member remains, and need not search at all; see awaitsDepartures.
+// learns that no member remains, and need not search until the time is up.
 type handover struct {
 	waiting   []uint64 // the N of each command to reply to
 	stays     bool     // the node remains a member, so it says no Bye, and its peers notice if it does not return
@@ -33,16 +33,10 @@ type handover struct {
 	// The lengths of the longest key and value that the node holds, or -1 until they are needed.
 	longestKey, longestValue int
 
-	// slowness estimates how long a peer needs to respond on an overloaded machine, from how late the deadlines of the
-	// handover have been met. It is close to 0 otherwise. The type lateness would not do, because it ignores the
-	// short delays that add up to a slow response.
-	slowness int64
-
 	// Monotonic times.
-	departedAt int64 // when the node last learned that a member has left or is draining, or else when it began to stop
-	searchAt   int64 // when to dial other members even though a peer may still confirm
-	giveUpAt   int64 // when the search ends or, once isSafe is set, the wait for the other peers; 0 before either
-	at         int64 // the next deadline
+	searchAt int64 // when to dial other members even though a peer may still confirm
+	giveUpAt int64 // when the search ends or, once isSafe is set, the wait for the other peers; 0 before either
+	at       int64 // the next deadline
 }
 
 // A request identifies a peer's request for the writes of an origin.
@@ -75,7 +69,6 @@ func (d *departure) beginHandover(cmd *Command, hasJoined bool) {
 		waiting: []uint64{cmd.N}, stays: cmd.Stays, hasJoined: hasJoined, longestKey: -1, longestValue: -1,
 		outcomes: map[uint64]outcome{}, seeds: map[wire.Addr]bool{}, requests: map[request]uint64{},
 		dials: map[uint64]int{}, searchAt: d.now.Mono + d.cfg.Timers.Ping/searchAfterParts, at: never,
-		departedAt: d.now.Mono,
 	}
 	d.flushPeers()
 	d.chooseSuccessor()
@@ -209,9 +202,6 @@ func (d *departure) dialEnded(x *overlay.Dial, node uint64, why wire.Refusal) {
 // handOver advances the handover, and replies to OpLeave when it is over.
 func (d *departure) handOver() {
 	h := d.leaving
-	if d.now.Mono > h.at {
-		h.slowness = min(max(h.slowness, wakeUpsPerResponse*(d.now.Mono-h.at)), maxSlownessPings*d.cfg.Timers.Ping)
-	}
 	h.at = never
 	if d.needsSuccessor() {
 		// Remember the peers that are stopping. The searches of stopping nodes evict each other's links, and would
@@ -264,26 +254,22 @@ func (d *departure) search() (hopeful bool) {
 		case !d.maySucceed(l):
 		case l.drain.confirmed:
 			return true
-		case now < h.searchAt+h.slowness:
-			h.at = h.searchAt + h.slowness
+		case now < h.searchAt:
+			h.at = h.searchAt
 			return true
 		default:
 			hopeful = true // the link may be dead, so look for another
 		}
 	}
-	if h.giveUpAt != 0 && now >= h.giveUpAt || !d.state.maySend() {
+	if h.giveUpAt == 0 {
+		h.giveUpAt = now + d.cfg.Timers.Ping
+	}
+	if now >= h.giveUpAt || !d.state.maySend() {
 		return hopeful
 	}
 	isCutOff := d.isCutOff()
 	if !isCutOff && !d.anyRemains() && !d.hasDrainingMember() {
 		return hopeful
-	}
-	if until := d.awaitsDepartures(); now < until {
-		h.at, h.giveUpAt = until, 0
-		return true
-	}
-	if h.giveUpAt == 0 {
-		h.giveUpAt = now + d.cfg.Timers.Ping
 	}
 	pending, recent := d.overlay.CountDials(now - d.overlay.Latency())
 	hasMore := false
@@ -301,28 +287,6 @@ func (d *departure) search() (hopeful bool) {
 	}
 	h.at = min(h.giveUpAt, now+d.overlay.Latency())
 	return true
-}
-
-// awaitsDepartures returns the monotonic time before which the search must not dial.
-//
-// If a peer is stopping too, many members may be, and their departures are about to arrive over the existing links.
-// Without the wait, every node of a stopping cluster would dial most others, and the handshakes would delay the very
-// news that makes them unnecessary. The wait differs between nodes, so that they do not all dial the few members that
-// stay at the same moment.
-func (d *departure) awaitsDepartures() (until int64) {
-	if !slices.ContainsFunc(d.links.all, func(l *link) bool { return l.phase == linked && !d.stays(l) }) {
-		return 0
-	}
-	h, quiet := d.leaving, d.cfg.Timers.Ping/searchAfterParts
-	jitter := int64(wire.Hash(d.node, d.inc) % uint64(quiet+1))
-	return h.departedAt + quiet + h.slowness + jitter
-}
-
-// memberDeparts is called when a member has left or has begun to drain.
-func (d *departure) memberDeparts() {
-	if d.leaving != nil {
-		d.leaving.departedAt = d.now.Mono
-	}
 }
 
 // candidates iterates over the dials that may lead to a successor. Draining members come after the others, because

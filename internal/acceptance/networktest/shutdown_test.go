@@ -149,7 +149,7 @@ func TestAllPodsStopTogether(t *testing.T) {
 								t.Errorf("%s made %d dials while it stopped, want at most 4 per member", p.name, dials)
 							}
 						})
-						if took := time.Since(began); took > 2*time.Second { // 0.5 s for departures, 1 s for a search
+						if took := time.Since(began); took > 1500*time.Millisecond {
 							t.Errorf("stopping takes %v of virtual time", took)
 						} else {
 							t.Log("stopping takes", took)
