@@ -138,8 +138,9 @@ func (r *repairer) add(from gossip.NodeID, data []byte, isHeard bool) {
 	if r.bytes >= maxBacklog {
 		return // gossip would need many minutes for so much
 	}
-	q := &r.urgent
-	if r.bytes += m.size(); !isHeard && !r.isInTrouble {
+	// A burst may be the backlog of links that have just resumed, which the successor is receiving too.
+	q, isBurst := &r.urgent, len(r.urgent)+r.windowPackets >= burstSize
+	if r.bytes += m.size(); !isHeard && (!r.isInTrouble || isBurst) {
 		q, m.due = &r.waiting, m.due.Add(r.patience)
 	}
 	if *q = append(*q, m); len(*q) == 1 {

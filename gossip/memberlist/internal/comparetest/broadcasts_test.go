@@ -68,6 +68,21 @@ func TestLinksReturn(t *testing.T) {
 	}
 }
 
+// TCP stalls everywhere, too briefly to end the links. Every bridge then gets the backlog at once, and must not also send all
+// of it to its successor.
+func TestStalledLinksResume(t *testing.T) {
+	compareDeliveries(t, 3, forSingles, func(w *world) delays {
+		w.tune = func(p *proc) { p.inbox, p.workTime, p.relay = make(chan string, 256), 10*time.Millisecond, reencodes }
+		all := w.cluster("a", 8)
+		w.blockTCP(drop, ips(all)...)
+		chatter(all, all, 250*time.Millisecond, 2500*time.Millisecond)
+		w.setRule(nil)
+		sent := chatter(all, all, 250*time.Millisecond, 5*time.Second)
+		time.Sleep(20 * time.Second)
+		return measure(sent)
+	})
+}
+
 // Without relays, a member depends on the sender's own transmissions.
 // memberlist still gossips to a member that has just failed, so a broadcast arrives as soon as a partition has ended.
 func TestBroadcastRightAfterAPartition(t *testing.T) {
