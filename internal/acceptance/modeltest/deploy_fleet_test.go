@@ -456,6 +456,11 @@ func (f *fleet) kill(p *pod, m move) {
 	}
 	p.ended, p.unclean = f.now(), true
 	f.forgive(p, false)
+	if len(f.live()) == 0 { // a departure is a write, and the latest ones may be on no disk
+		for _, q := range f.pods {
+			q.unclean = q.unclean || f.now() <= q.ended+persistTime
+		}
+	}
 	f.machines.Crash(p.machine)
 	p.cancel() // after the crash, which the goroutines that this wakes would otherwise race with
 }
