@@ -26,3 +26,5 @@ func (l metered) Recv() ([]byte, error) {
 	l.count(transport.MemberOf(l.Link), 0, len(frame))
 	return frame, err
 }
+
+func (metered) CopiesFrames() {} // retains no frame, so the node may reuse its buffers
