@@ -63,6 +63,7 @@ func (c *Core) memberChanged(rec, old *Record) {
 		if id, ok := syskeys.ParseNode(rec.Key(), syskeys.DescriptorPrefix); ok && old != nil && old.State == wire.Live {
 			c.overlay.Remove(id)
 			c.dialOnly.remove(id)
+			c.departure.memberDeparts()
 			c.gc.described(id, nil)
 			c.bytes.described(id, memberLimit{}, false)
 			c.bytes.compare(id, nil)

@@ -173,11 +173,13 @@ func (c *Core) leave(cmd *Command) (done bool) {
 			p.choose(wire.Eager)
 		}
 	}
+	own := c.suspicions.descriptorRecord(c.node)
+	isSudden := !cmd.Stays && own != nil && !descriptorOf(own).GetDraining()
 	if !cmd.Stays {
 		c.write(&Command{Key: syskeys.Descriptor(c.node)}, wire.Tombstone)
 	}
 	c.state.on(onLeave)
 	c.overlay.Stop()
-	c.departure.beginHandover(cmd, c.catchUp.isReady)
+	c.departure.beginHandover(cmd, c.catchUp.isReady, isSudden)
 	return false
 }

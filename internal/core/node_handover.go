@@ -16,11 +16,12 @@ import (
 // members for a limited time.
 //
 // In the meantime, stopping nodes keep their links and accept new ones. When a whole cluster stops, each node thereby
-// learns that no member remains, and need not search until the time is up.
+// learns that no member remains, and need not search until the time is up, or at all; see awaitsDepartures.
 type handover struct {
 	waiting   []uint64 // the N of each command to reply to
 	stays     bool     // the node remains a member, so it says no Bye, and its peers notice if it does not return
 	hasJoined bool     // the node was ready, so it knows of the other members
+	isSudden  bool     // the node leaves the cluster without having drained
 	peers     int      // the number of peers that have confirmed
 
 	isSafe   bool               // a successor has confirmed all writes
@@ -33,10 +34,16 @@ type handover struct {
 	// The lengths of the longest key and value that the node holds, or -1 until they are needed.
 	longestKey, longestValue int
 
+	// slowness estimates how long a peer needs to respond on an overloaded machine, from how late the deadlines of the
+	// handover have been met. It is close to 0 otherwise. The type lateness would not do, because it ignores the
+	// short delays that add up to a slow response.
+	slowness int64
+
 	// Monotonic times.
-	searchAt int64 // when to dial other members even though a peer may still confirm
-	giveUpAt int64 // when the search ends or, once isSafe is set, the wait for the other peers; 0 before either
-	at       int64 // the next deadline
+	departedAt int64 // when the node last learned that a member has left, or else when it began to stop
+	searchAt   int64 // when to dial other members even though a peer may still confirm
+	giveUpAt   int64 // when the search ends or, once isSafe is set, the wait for the other peers; 0 before either
+	at         int64 // the next deadline
 }
 
 // A request identifies a peer's request for the writes of an origin.
@@ -64,11 +71,12 @@ const (
 )
 
 // beginHandover starts handling the OpLeave command cmd.
-func (d *departure) beginHandover(cmd *Command, hasJoined bool) {
+func (d *departure) beginHandover(cmd *Command, hasJoined, isSudden bool) {
 	d.leaving = &handover{
 		waiting: []uint64{cmd.N}, stays: cmd.Stays, hasJoined: hasJoined, longestKey: -1, longestValue: -1,
 		outcomes: map[uint64]outcome{}, seeds: map[wire.Addr]bool{}, requests: map[request]uint64{},
 		dials: map[uint64]int{}, searchAt: d.now.Mono + d.cfg.Timers.Ping/searchAfterParts, at: never,
+		departedAt: d.now.Mono, isSudden: isSudden,
 	}
 	d.flushPeers()
 	d.chooseSuccessor()
@@ -202,6 +210,9 @@ func (d *departure) dialEnded(x *overlay.Dial, node uint64, why wire.Refusal) {
 // handOver advances the handover, and replies to OpLeave when it is over.
 func (d *departure) handOver() {
 	h := d.leaving
+	if d.now.Mono > h.at {
+		h.slowness = min(max(h.slowness, wakeUpsPerResponse*(d.now.Mono-h.at)), maxSlownessPings*d.cfg.Timers.Ping)
+	}
 	h.at = never
 	if d.needsSuccessor() {
 		// Remember the peers that are stopping. The searches of stopping nodes evict each other's links, and would
@@ -254,22 +265,27 @@ func (d *departure) search() (hopeful bool) {
 		case !d.maySucceed(l):
 		case l.drain.confirmed:
 			return true
-		case now < h.searchAt:
-			h.at = h.searchAt
+		case now < h.searchAt+h.slowness:
+			h.at = h.searchAt + h.slowness
 			return true
 		default:
 			hopeful = true // the link may be dead, so look for another
 		}
 	}
-	if h.giveUpAt == 0 {
-		h.giveUpAt = now + d.cfg.Timers.Ping
-	}
-	if now >= h.giveUpAt || !d.state.maySend() {
+	if h.giveUpAt != 0 && now >= h.giveUpAt || !d.state.maySend() {
 		return hopeful
 	}
 	isCutOff := d.isCutOff()
 	if !isCutOff && !d.anyRemains() && !d.hasDrainingMember() {
 		return hopeful
+	}
+	quietAt, jitter := d.awaitsDepartures()
+	if now < quietAt+jitter {
+		h.at, h.giveUpAt = quietAt+jitter, 0
+		return true
+	}
+	if h.giveUpAt == 0 {
+		h.giveUpAt = now + d.cfg.Timers.Ping - jitter
 	}
 	pending, recent := d.overlay.CountDials(now - d.overlay.Latency())
 	hasMore := false
@@ -287,6 +303,32 @@ func (d *departure) search() (hopeful bool) {
 	}
 	h.at = min(h.giveUpAt, now+d.overlay.Latency())
 	return true
+}
+
+// awaitsDepartures returns the monotonic time at which no more departures are expected, and how much later this node may
+// dial. Both are 0 if it need not wait.
+//
+// If a peer is stopping too, many members may be, and their departures are about to arrive over the existing links.
+// Without the wait, every node of a stopping cluster would dial most others, and the handshakes would delay the very
+// news that makes them unnecessary. The jitter differs between nodes, so that they do not all dial the few members that
+// stay at the same moment. It counts toward the time of the search.
+//
+// Only a sudden departure waits. A node that remains a member announces none. Nodes that have drained stop at different times,
+// so a node that waited would lose its last peers, and with them the news.
+func (d *departure) awaitsDepartures() (quietAt, jitter int64) {
+	isStopping := func(l *link) bool { return l.phase == linked && !d.stays(l) }
+	if !d.leaving.isSudden || !slices.ContainsFunc(d.links.all, isStopping) {
+		return 0, 0
+	}
+	h, quiet := d.leaving, d.cfg.Timers.Ping/departureGapParts
+	return h.departedAt + quiet + h.slowness, int64(wire.Hash(d.node, d.inc) % uint64(quiet+1))
+}
+
+// memberDeparts is called when a member has left.
+func (d *departure) memberDeparts() {
+	if d.leaving != nil {
+		d.leaving.departedAt = d.now.Mono
+	}
 }
 
 // candidates iterates over the dials that may lead to a successor. Draining members come after the others, because

@@ -202,6 +202,13 @@ const (
 	// before a search. Rules H2, H3; with a whole interval, a hung peer delays shutdown
 	// (TestHungPeerDoesNotDelayShutdown).
 	lingerParts, searchAfterParts = 2, 4
+	// departureGapParts is the part of a ping interval without a departure after which no more are expected. Rule H3;
+	// without the wait, 100 nodes that close together make thousands of dials (BenchmarkStopTogether).
+	departureGapParts = 4
+	// wakeUpsPerResponse is about how often goroutines must be scheduled before a peer's response arrives, and
+	// maxSlownessPings bounds the resulting wait. Rule H3; without it, an overloaded node takes its peers for dead, and adds
+	// to the load by dialing all members (TestLateNodeWaitsLongerBeforeItSearches).
+	wakeUpsPerResponse, maxSlownessPings = 16, 2
 	// searchDials is the number of dials that a search starts per link latency. Rule H3; with one, it gives up before
 	// it has tried all of 200 members (TestSuccessorIsSoughtAmongManyStoppedMembers).
 	searchDials = 4

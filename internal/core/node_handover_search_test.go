@@ -1,0 +1,51 @@
+package core_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// leavingNode returns a node that has just begun to leave, and its only peer. It knows the given number of other
+// members, whose IDs start at 1001.
+func leavingNode(t *testing.T, members uint64) (*world, *peer) {
+	t.Helper()
+	w, p := nodeWithManualDials(t)
+	addMembers(w, p, members)
+	w.takeDials(1)
+	w.do(1, core.Input{Kind: core.InCommand, Command: &core.Command{Op: core.OpLeave}})
+	return w, p
+}
+
+// In a cluster that stops, the departures of the other members arrive through peers that are stopping too.
+func TestSearchWaitsForDepartures(t *testing.T) {
+	const members = 20
+	for stay := range uint64(2) {
+		w, p := leavingNode(t, members)
+		for id := 1001 + stay; id <= 1000+members; id++ {
+			o := core.Origin{Node: id, Incarnation: 1}
+			p.send(wire.AppendPing(nil, wire.Ping{Stopping: true}))
+			w.run(100 * ms)
+			p.send(frame(tombstone(o, 2, fmt.Sprint("node:", id), w.now, 3600*second), claim(o, 1, 2)))
+		}
+		w.run(second)
+		if dials := w.takeDials(1); len(dials) != int(stay) || stay == 1 && dials[0].Addr != addrOf(1001) {
+			t.Errorf("the node has made %d dials, want one to each of the %d members that stay", len(dials), stay)
+		}
+	}
+}
+
+// A node that is short of CPU time must not take the silence of its peers for their failure.
+func TestLateNodeWaitsLongerBeforeItSearches(t *testing.T) {
+	w, _ := leavingNode(t, 20)
+	w.run(240 * ms)
+	w.now += 60 * ms // the deadline of the search is met 50 ms late
+	if w.run(600 * ms); len(w.takeDials(1)) > 0 {
+		t.Error("the node has dialed other members although it is running late")
+	}
+	if w.run(second); len(w.takeDials(1)) == 0 {
+		t.Error("the node has dialed no member although its peer remains silent")
+	}
+}
