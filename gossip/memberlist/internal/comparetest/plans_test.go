@@ -144,6 +144,7 @@ type game struct {
 	other         []*proc // another cluster on the same network, with the same label and key
 	vetoed        []*proc
 	sent, inBurst []sent
+	wasSplit      bool // whether there has been a partition
 	mayMerge      bool // whether the other cluster has taken an address that memberlist was still using
 }
 
@@ -204,8 +205,20 @@ func (g *game) add(name, ip string, seed *proc) {
 	g.all = append(g.all, g.start(g.kind, name, ip, seed))
 }
 
-// leave makes p leave within a timeout that may be too short.
-func (g *game) leave(p *proc) {
+// reunite joins the members again, because only the bridge has healed earlier partitions.
+func reunite(up []*proc) {
+	for _, p := range up[1:] {
+		p.join(up[0])
+	}
+	time.Sleep(5 * time.Second)
+}
+
+// leave makes the first of the members leave within a timeout that may be too short.
+func (g *game) leave(up []*proc) {
+	if g.wasSplit { // a member that has stayed alone has no peer to wait for
+		reunite(up)
+	}
+	p := up[0]
 	if timeout := pick[time.Duration](g.rng, 500, 1000, 5000) * time.Millisecond; p.leave(timeout) != nil {
 		g.chancy = append(g.chancy, fmt.Sprintf("Leave(%v) has timed out on %s", timeout, p.name))
 	}
@@ -233,7 +246,7 @@ func failTCP(fault func(g *game, ips []string)) func(*game, []*proc) {
 // for "join".
 var steps = map[string]func(g *game, up []*proc){
 	"join":  func(g *game, up []*proc) { g.add(fmt.Sprint("n", len(g.procs)), "", up[0]) },
-	"leave": func(g *game, up []*proc) { g.leave(up[0]) },
+	"leave": func(g *game, up []*proc) { g.leave(up) },
 	"crash": func(g *game, up []*proc) { up[0].crash(g.rng.IntN(2) == 0) },
 	"restart": func(g *game, up []*proc) {
 		up[0].crash(g.rng.IntN(2) == 0)
@@ -241,7 +254,7 @@ var steps = map[string]func(g *game, up []*proc){
 		g.add(up[0].name, up[0].ip, up[1])
 	},
 	"move": func(g *game, up []*proc) {
-		g.leave(up[0])
+		g.leave(up)
 		g.add(up[0].name, "", up[1])
 	},
 	"metadata": func(g *game, up []*proc) { up[0].setMeta(fmt.Sprint("meta", g.rng.Int())) },
@@ -252,10 +265,7 @@ var steps = map[string]func(g *game, up []*proc){
 		g.reuse(up[0])
 	},
 	"early reuse": func(g *game, up []*proc) {
-		for _, p := range up[1:] { // only the bridge has healed earlier partitions, and a split cluster has fewer ways to merge
-			p.join(up[0])
-		}
-		time.Sleep(5 * time.Second)
+		reunite(up) // a split cluster has fewer ways to merge
 		up[0].crash(g.rng.IntN(2) == 0)
 		time.Sleep(g.seconds(20))
 		g.mayMerge = true
@@ -265,6 +275,7 @@ var steps = map[string]func(g *game, up []*proc){
 		g.vetoed = append(g.vetoed, g.start(g.kind, fmt.Sprint("x", len(g.procs)), "", up[0]))
 	},
 	"partition": func(g *game, up []*proc) {
+		g.wasSplit = true
 		g.partition(ips(up[:pick(g.rng, 1, len(up)/2)])...)
 		g.chat(g.seconds(12))
 		g.setRule(nil)
