@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
 // Shutdown stops the node without losing writes or leaving calls in doubt. It works in these steps:
@@ -122,6 +123,9 @@ func (g *Gossip) lostCounts() error {
 
 // leave runs core.OpLeave. If stays is true, the node keeps its descriptor.
 func (g *Gossip) leave(ctx context.Context, stays bool) response {
+	if flush := hook.Of(g).Callbacks().Flush; flush != nil {
+		flush()
+	}
 	c := &command{Command: core.Command{Op: core.OpLeave, Stays: stays}, reply: make(chan response, 1)}
 	if err := g.enqueue(c); err != nil {
 		return response{err: err}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -59,6 +60,7 @@ func (j *journal) calls(c *clues) (all []*episode) {
 	for _, r := range j.records {
 		e := byStart[r.Of]
 		switch {
+		case r.Name == hook.BucketsMethod: // not a call of the application
 		case r.Kind == simhook.CallStarted:
 			e = j.newCall(r)
 			e.outcome = func() []string { return []string{j.handlerText(handlings[e], c), j.returnText(e)} }

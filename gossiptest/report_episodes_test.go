@@ -117,7 +117,7 @@ func checkReport(t *testing.T, want string, body func(*gossiptest.Sim)) string {
 	if !regexp.MustCompile(pattern).MatchString(report) {
 		t.Errorf("the report lacks\n%s\nIt is:\n%s", want, report)
 	}
-	if found := regexp.MustCompile(`~event:|ratelimit:|\\x`).FindString(report); found != "" {
+	if found := regexp.MustCompile(`~event:|ratelimit[:.]|\\x`).FindString(report); found != "" {
 		t.Errorf("the report contains %q:\n%s", found, report)
 	}
 	return report

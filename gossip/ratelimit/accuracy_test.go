@@ -58,16 +58,16 @@ func TestAccuracy(t *testing.T) {
 		}
 		moving := &load{tenant: "10x, moving every second", rate: 1000, node: func(second int) int { return second % n }}
 		moved := &load{tenant: "80%, moving once", rate: 80, node: func(second int) int { return min(second/5, 1) }}
-		c.offer(sized(12, 12, 42), slices.Concat(over, under, []*load{moving, moved})...)
+		c.offer(sized(16, 16, 46), slices.Concat(over, under, []*load{moving, moved})...)
 		for _, l := range over {
-			c.wantCount(l.tenant+": first two seconds", sum(l.admitted[:2]), 260, 330) // the bucket and two refills
-			c.wantMean(l, 2, 98, 102)
+			c.wantCount(l.tenant+": first six seconds", sum(l.admitted[:6]), 660, 730) // the bucket and six refills
+			c.wantMean(l, 6, 98, 102)
 		}
 		for _, l := range under {
 			c.wantRefused(l, 1, 0.01)
 		}
 		c.wantMean(moving, 2, 95, 105)
-		c.wantCount("refused in the second after the move", 80-moved.admitted[5], 0, 40) // half a second's requests
+		c.wantCount("refused in the second after the move", 80-moved.admitted[5], 0, 0)
 		c.wantRefused(moved, 6, 0.01)
 	})
 }
@@ -121,7 +121,7 @@ func TestFirstBurstOnAllNodes(t *testing.T) {
 	eachSize(t, func(s *gossiptest.Sim, n int) {
 		c := newCluster(s, n, 100, time.Minute, rarePings)
 		first := c.burst("a", 100, c.all()...)
-		c.wantCount("admitted with a limit of 100", first, 100, 150+n)
+		c.wantCount("admitted with a limit of 100", first, 100, max(150+n, 25*n))
 		s.RunFor(time.Duration(first-100) * 600 * time.Millisecond)
 		c.wantCount("admitted when the debt is just repaid", c.burst("a", 1, c.all()...), 0, 0)
 		s.RunFor(3 * time.Second)
@@ -140,9 +140,39 @@ func TestFirstBurstOnOneNode(t *testing.T) {
 	eachSize(t, func(s *gossiptest.Sim, n int) {
 		c := newCluster(s, n, 100, time.Hour, nil)
 		first := c.burst("a", 100, 0)
-		c.wantCount("admitted immediately", first, 150/n, 150/n+1)
+		c.wantCount("admitted immediately", first, max(150/n, 25), max(150/n+1, 25))
 		s.RunFor(500 * time.Millisecond)
 		c.wantCount("admitted after half a second", first+c.burst("a", 100, 0), 100, 100)
+	})
+}
+
+// A browser keeps its connection to one node, and now and then loads a page that makes 20 requests in 100 ms.
+func TestStickyClient(t *testing.T) {
+	eachSize(t, func(s *gossiptest.Sim, n int) {
+		c := newCluster(s, n, 100, time.Second, nil)
+		admitted := 0
+		for range 5 {
+			for range 20 {
+				admitted += c.burst("a", 1, 0)
+				s.RunFor(5 * time.Millisecond)
+			}
+			s.RunFor(5 * time.Second)
+		}
+		c.wantCount("admitted of five pages", admitted, 100, 100)
+	})
+}
+
+// Each node admits the first request whatever it costs, so the tenant must be able to owe that much.
+func TestCostlyBurstIsRepaid(t *testing.T) {
+	eachSize(t, func(s *gossiptest.Sim, n int) {
+		c := newCluster(s, n, 100, 10*time.Second, rarePings)
+		for i := range n {
+			if !c.App(i).limiter.AllowN("a", 100) {
+				s.Fatalf("node %d has refused a request for a full bucket", i)
+			}
+		}
+		s.RunFor(time.Second)
+		c.wantCount("seconds until the next request", int(c.App(0).limiter.Delay("a", 1).Seconds()), 10*(n-1)-2, 10*(n-1))
 	})
 }
 

@@ -6,8 +6,11 @@ import (
 )
 
 const (
-	// surgeFactor is the multiple of its share of a bucket that a node may spend before its peers know. It trades the
-	// excess of a burst on all nodes against the refusals of a burst on one.
+	// localShare is the fraction of the limit that a node may spend before its peers know, however many there are. It
+	// trades the excess of a burst on all nodes against the refusals of a client that keeps its connection to one.
+	localShare = 0.25
+
+	// surgeFactor is the multiple of its share of a bucket that a node may spend before its peers know, if that is more.
 	surgeFactor = 1.5
 
 	// minSurge is the number of requests that a node may admit before its peers know of them, however small its share
@@ -20,8 +23,9 @@ const (
 
 // rules holds what all buckets of a limiter have in common.
 type rules struct {
-	limit    float64       // the capacity of a bucket, in requests
-	rate     float64       // the rate at which a bucket refills, in requests per second
+	limit    float64       // the capacity of a bucket, in tokens
+	rate     float64       // the rate at which a bucket refills, in tokens per second
+	maxCost  float64       // the most tokens that this node has admitted in one request; at most limit
 	nodes    float64       // the number of living members; at least 1
 	interval time.Duration // the current time between two reports of a node
 	unheard  bool          // this node's reports do not reach its peers
@@ -34,10 +38,25 @@ func (r *rules) memory() float64 { return 2 * r.interval.Seconds() }
 // slack returns the number of tokens by which two replicas of a busy bucket may differ only because of late reports.
 func (r *rules) slack() float64 { return r.rate * r.memory() }
 
-// counts holds the outcomes of some requests of one tenant.
+// maxDebt returns the number of tokens that a tenant can owe. It is about what a burst on all nodes can cause, so that
+// a peer with a higher limit, or a wrong report, cannot lock the tenant out for long.
+func (r *rules) maxDebt() float64 {
+	return max(2*(r.limit+r.slack()), r.nodes*(localShare*r.limit+r.slack())) + r.nodes*max(minSurge, r.maxCost)
+}
+
+// convert returns the tokens of a bucket that had the given tokens under another limit. What was used stays used. A
+// much lower limit would turn that into a debt of many periods, so the debt is limited to one.
+func (r *rules) convert(tokens, oldLimit float64) float64 {
+	if oldLimit == r.limit {
+		return tokens
+	}
+	return max(r.limit-(oldLimit-tokens), -r.limit)
+}
+
+// counts holds the total costs of some requests of one tenant, by outcome.
 type counts struct{ admitted, refused uint64 }
 
-// A bucket is this node's replica of one tenant's token bucket. Every admitted request takes one token from every
+// A bucket is this node's replica of one tenant's token bucket. Every admitted request takes its cost from every
 // replica, which is what keeps the mean rate exact. The other fields only decide when and where the tokens are spent.
 //
 // Call advance before any other method.
@@ -78,31 +97,53 @@ func (b *bucket) advance(r *rules, now time.Duration) {
 // peerUse returns the peers' recent admissions, without any burst beyond the sustained rate.
 func (b *bucket) peerUse(r *rules) float64 { return min(b.peerAdmitted, r.slack()) }
 
-// take decides one request, and records the outcome.
-func (b *bucket) take(r *rules) bool {
-	if b.tokens < 1-epsilon || b.isSurging(r) || !b.winsContention(r) {
-		b.pending.refused++
+// take decides one request that costs n tokens, and records the outcome.
+func (b *bucket) take(r *rules, n uint64) bool {
+	cost := float64(n)
+	if b.tokens < cost-epsilon || b.isSurging(r) || !b.winsContention(r) {
+		b.pending.refused += n
 		return false
 	}
-	b.pending.admitted++
+	b.pending.admitted += n
+	if cost > r.maxCost {
+		r.maxCost = cost
+	}
 	if r.unheard {
-		b.charge(r, r.nodes) // the peers are probably unheard too, so assume that each of them admits as much
+		b.charge(r, cost*r.nodes) // the peers are probably unheard too, so assume that each of them admits as much
 	} else {
-		b.charge(r, 1)
+		b.tokens -= cost
 	}
 	return true
 }
 
+// delay returns the number of seconds after which take admits a request of the given cost, unless others come first.
+// It works on a copy of the bucket.
+func (b bucket) delay(r *rules, cost float64) (seconds float64) {
+	if b.tokens < cost-epsilon {
+		seconds, b.tokens = (cost-b.tokens)/r.rate, cost
+	}
+	if b.isSurging(r) {
+		seconds = max(seconds, 3*r.interval.Seconds()) // two rounds, and time for their writes
+	}
+	if b.tokens < b.peerRefused {
+		seconds = max(seconds, r.memory()*math.Log(b.peerRefused/b.tokens)) // until the contention has decayed
+	}
+	return seconds
+}
+
 // isSurging reports whether this node must hear from its peers before it admits more. A burst looks the same whether
-// it arrives on one node or on all, so without this rule every node would spend the whole bucket. A node's share
-// is an equal part, or its part of the tenant's recent requests if that is larger. Steady traffic on the peers adds to
-// the allowance, so that random variation in a tenant's requests is not taken for a burst.
+// it arrives on one node or on all, so without this rule every node would spend the whole bucket.
+//
+// A node may always spend localShare of the limit, not counting what has been refilled since. It may also spend a
+// multiple of its share of the bucket, which is an equal part, or its part of the tenant's recent requests if that is
+// larger. Steady traffic on the peers adds to the allowance, so that random variation in a tenant's requests is not
+// taken for a burst.
 func (b *bucket) isSurging(r *rules) bool {
-	if r.unheard {
+	spent := float64(b.pending.admitted + b.sent.admitted)
+	if local := localShare*r.limit - 1 + epsilon; r.unheard || spent <= local || r.limit-b.tokens-b.peerUse(r) <= local {
 		return false
 	}
 	share := max(1/r.nodes, b.own/(b.own+b.peerAdmitted+b.peerRefused+1))
-	spent := float64(b.pending.admitted + b.sent.admitted)
 	return spent >= max(minSurge, surgeFactor*share*(b.tokens+spent+2*b.peerUse(r)))
 }
 
@@ -121,10 +162,9 @@ func (b *bucket) winsContention(r *rules) bool {
 	return true
 }
 
-// charge removes n tokens. The debt is limited to about what a burst on all nodes can cause, so that a peer with a
-// higher limit, or a wrong report, cannot lock the tenant out for long.
+// charge removes n tokens, unless the tenant would then owe more than rules.maxDebt.
 func (b *bucket) charge(r *rules, n float64) {
-	b.tokens = max(b.tokens-n, -2*(r.limit+r.slack())-minSurge*r.nodes)
+	b.tokens = min(b.tokens, max(b.tokens-n, -r.maxDebt()))
 }
 
 // used returns the number of whole tokens that are missing from b, not counting any debt.

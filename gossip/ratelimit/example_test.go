@@ -4,9 +4,10 @@ import (
 	"context"
 	"fmt"
 	"log"
-	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
+	"strconv"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
@@ -14,16 +15,33 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 )
 
-// limitByAddress answers 429 to clients that exceed their limit. A unit test can pass any function as allow.
-func limitByAddress(allow func(tenant string) bool, next http.Handler) http.Handler {
+// A limiter is a *ratelimit.Limiter or, in a unit test, a *gossipmock.MockLimiter.
+type limiter interface {
+	Allow(tenant string) bool
+	Delay(tenant string, n int) time.Duration
+}
+
+// limitByAddress answers 429 to clients that exceed their limit, and tells them when to retry.
+func limitByAddress(l limiter, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		host, _, _ := net.SplitHostPort(r.RemoteAddr) // behind a proxy, use the authenticated user instead
-		if !allow(host) {
+		client := clientOf(r.RemoteAddr) // behind a proxy, use the authenticated user instead
+		if !l.Allow(client) {
+			w.Header().Set("Retry-After", strconv.Itoa(int(l.Delay(client, 1)/time.Second)+1))
 			http.Error(w, "too many requests", http.StatusTooManyRequests)
 			return
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// clientOf returns the IPv4 address of a client, or its IPv6 /64, within which a host can choose any address.
+func clientOf(remoteAddr string) string {
+	addrPort, _ := netip.ParseAddrPort(remoteAddr) // clients without an IP address share one limit
+	addr := addrPort.Addr().Unmap()
+	if addr.Is6() {
+		return netip.PrefixFrom(addr, 64).Masked().String()
+	}
+	return addr.String()
 }
 
 func Example() {
@@ -34,21 +52,26 @@ func Example() {
 	defer g.Start(context.Background())()
 	api := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprintln(w, "hello") })
 
-	limiter, err := ratelimit.New(g, "api", 3, time.Minute) // for each tenant, on all nodes together
+	limiter, err := ratelimit.New(g, "api", 3, time.Hour) // for each tenant, on all nodes together
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer limiter.Close()
-	handler := limitByAddress(limiter.Allow, api)
+	handler := limitByAddress(limiter, api)
 
-	for range 4 {
-		w := httptest.NewRecorder()
-		handler.ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
+	for _, from := range []string{"[2001:db8::1]:80", "[2001:db8::2]:80", "[2001:db8::3]:80", "[2001:db8::4]:80", "192.0.2.1:80"} {
+		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", "/", nil)
+		r.RemoteAddr = from
+		handler.ServeHTTP(w, r)
+		if seconds, err := strconv.ParseFloat(w.Header().Get("Retry-After"), 64); err == nil {
+			fmt.Printf("retry in %.0f minutes: ", seconds/60)
+		}
 		fmt.Print(w.Code, " ", w.Body)
 	}
 	// Output:
 	// 200 hello
 	// 200 hello
 	// 200 hello
-	// 429 too many requests
+	// retry in 20 minutes: 429 too many requests
+	// 200 hello
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/gossip/members"
 )
 
 const (
@@ -49,6 +48,10 @@ type exchange struct {
 	queue    []*bucket // the buckets for the next report
 	sent     []*bucket // the buckets of the previous report
 
+	// countsFrom is when the limiter was created, or has last adopted a snapshot. The requests in earlier reports may
+	// already be part of the snapshot or, because those reports arrive in any order, of another's used tokens.
+	countsFrom time.Duration
+
 	writing      bool
 	writingSince time.Duration
 
@@ -83,13 +86,7 @@ func (l *Limiter) observeCluster() {
 	if version == l.viewVersion {
 		return
 	}
-	living := 0
-	for _, m := range l.view.Members() {
-		if m.State != members.StateFailed && m.State != members.StateLeft {
-			living++
-		}
-	}
-	l.viewVersion, l.rules.nodes, l.table.salt = version, float64(max(living, 1)), uint64(l.g.GetNodeID())
+	l.viewVersion, l.rules.nodes, l.table.salt = version, float64(max(len(l.view.Living()), 1)), uint64(l.g.GetNodeID())
 }
 
 // startRound runs a round on a new goroutine, because a write may block and the function of a timer must not.
@@ -117,8 +114,8 @@ func (l *Limiter) round() {
 	sequence, size := x.sequence, l.reportSize()
 	l.mu.Unlock()
 
-	key := l.prefix + strconv.FormatUint(uint64(l.g.GetNodeID()), 10)
-	size, written, err := l.write(key, sequence, records, size)
+	key := l.key()
+	size, written, err := writeWithin(sequence, records, size, func(value []byte) error { return l.put(key, value) })
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -127,11 +124,42 @@ func (l *Limiter) round() {
 		return
 	}
 	if l.setError(err); err == nil {
-		l.stats.Omitted += uint64(len(records) - written)
+		l.postpone(records[written:])
 		l.noteReport(key, size)
 	}
 	l.adjustInterval()
 	x.timer = l.g.Clock().AfterFunc(l.rules.interval, l.startRound)
+}
+
+// key returns the key of this node's reports.
+func (l *Limiter) key() string { return l.prefix + strconv.FormatUint(uint64(l.g.GetNodeID()), 10) }
+
+// postpone queues the tenants again that did not fit in a report, because a deploy would lose what only this node
+// knows. The later report has only their used tokens: the peers would take late counts for a burst. The caller must
+// hold l.mu.
+func (l *Limiter) postpone(omitted []record) {
+	l.stats.Omitted += uint64(len(omitted))
+	for _, rec := range omitted {
+		if b := l.table.byID[rec.id]; b != nil && float64(rec.used) > l.rules.slack() {
+			l.enqueue(b)
+		}
+	}
+}
+
+// flush queues a last report without waiting for the next round, because the limiter closes or the node leaves.
+func (l *Limiter) flush() {
+	l.mu.Lock()
+	x := &l.exchange
+	if len(x.queue) == 0 || l.rules.unheard {
+		l.mu.Unlock()
+		return
+	}
+	x.sequence++
+	records, sequence, size := l.collect(), x.sequence, l.reportSize()
+	l.mu.Unlock()
+
+	// The write is not ephemeral, because the node would delete it when it leaves. It is best effort.
+	_, _, _ = writeWithin(sequence, records, size, func(value []byte) error { return l.g.AddInfo(l.key(), value, reportTTL) })
 }
 
 // collect completes the previous round, and returns the records for the next report. The caller must hold l.mu.
@@ -152,28 +180,35 @@ func (l *Limiter) collect() []record {
 	return records
 }
 
-// write publishes as many records as fit in size bytes and in the node's limits, the heaviest tenants first. It
-// returns the size of the report and the number of its records.
-func (l *Limiter) write(key string, sequence uint64, records []record, size int) (_, written int, err error) {
+// writeWithin sorts the records with the heaviest tenants first, and writes as many of them with put as fit in size
+// bytes and in the node's limits. It returns the size of the report and the number of its records.
+func writeWithin(sequence uint64, records []record, size int, put func(value []byte) error) (_, written int, err error) {
 	weight := func(r record) uint64 { return r.used + r.admitted + r.refused }
 	slices.SortFunc(records, func(a, b record) int { return cmp.Or(cmp.Compare(weight(b), weight(a)), cmp.Compare(a.id, b.id)) })
 	for {
 		value, n := encodeReport(sequence, records, size)
-		// An ephemeral write may use the capacity that a full cluster reserves. Releasing the key keeps the node from
-		// refreshing the report while it is idle, and from leaving a tombstone when it stops.
-		err := l.g.Put(l.ctx, key, value, &gossip.WriteOptions{TTL: reportTTL, Ephemeral: true})
+		err := put(value)
 		if n > 1 && (errors.Is(err, gossip.ErrTooLarge) || errors.As(err, new(*gossip.LimitError))) {
 			size = len(value) / 2
 			continue
-		}
-		if err == nil || l.ctx.Err() != nil { // a canceled write may still take effect
-			_ = l.g.Release(l.ctx, key) // releases the key even if it fails, unless the node has stopped
 		}
 		if err != nil {
 			return 0, 0, fmt.Errorf("write report: %w", err)
 		}
 		return len(value), n, nil
 	}
+}
+
+// put writes a report, and waits until the node has accepted it.
+//
+// An ephemeral write may use the capacity that a full cluster reserves. Releasing the key keeps the node from
+// refreshing the report while it is idle, and from leaving a tombstone when it stops.
+func (l *Limiter) put(key string, value []byte) error {
+	err := l.g.Put(l.ctx, key, value, &gossip.WriteOptions{TTL: reportTTL, Ephemeral: true})
+	if err == nil || l.ctx.Err() != nil { // a canceled write may still take effect
+		_ = l.g.Release(l.ctx, key) // releases the key even if it fails, unless the node has stopped
+	}
+	return err
 }
 
 // setError records whether the node's reports reach its peers. The caller must hold l.mu.
@@ -196,10 +231,8 @@ func (l *Limiter) receive(key string, info gossip.Info) {
 	l.noteReport(key, len(info.Value))
 	now := l.now()
 	for _, rec := range records {
-		if info.Age > now {
-			// The reports that predate this limiter arrive in any order, and each may include the others' requests in
-			// its used tokens. Charging those requests too would count them twice.
-			rec.counts = counts{}
+		if now-info.Age < l.exchange.countsFrom {
+			rec.counts = counts{} // the used tokens still apply
 		}
 		if b := l.bucket(rec.id, now); b.merge(&l.rules, rec, info.Age) {
 			l.enqueue(b)

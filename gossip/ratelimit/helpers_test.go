@@ -58,7 +58,7 @@ func newCluster(s *gossiptest.Sim, n, limit int, period time.Duration, configure
 		g := nodetest.New(s, cfg)
 		return &app{g, newLimiter(s, g, "api", limit, period)}
 	})
-	s.RunFor(5 * time.Second)
+	s.RunFor(6 * time.Second)
 	return &cluster{c, s}
 }
 

@@ -8,19 +8,21 @@
 //
 // On a single node, the limiter is an exact token bucket. In a cluster, reports arrive late, which has two effects:
 //
-//   - A sudden burst on many nodes can exceed the limit. The tenant repays the excess before it is admitted again, so
-//     the mean rate holds.
 //   - A sudden burst on one node can be refused early. Until the node knows that the others have no such burst, which
-//     usually takes half a second, it admits only 1.5 times its share of the bucket, or two requests if that is more.
+//     usually takes half a second, it admits a quarter of the limit, or more in a small cluster.
+//   - A sudden burst on many nodes can therefore exceed the limit. The tenant repays the excess before it is admitted
+//     again, so the mean rate holds.
 //
-// Each side of a partition admits the whole limit. Nothing is persisted, so the limiter suits protection against
-// overload and abuse, but not billing. See docs/guide/ratelimit.md for details.
+// A new limiter copies the buckets of another member, so what a tenant has used survives a rolling deploy. Each side
+// of a partition admits the whole limit. Nothing is persisted, so the limiter suits protection against overload and
+// abuse, but not billing. See docs/guide/ratelimit.md for details.
 package ratelimit
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"regexp"
 	"sync"
 	"time"
@@ -30,6 +32,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
+
+// InfDuration is the result of [Limiter.Delay] for a request that is never admitted.
+const InfDuration = time.Duration(math.MaxInt64)
 
 const (
 	maxLimit = 1_000_000_000
@@ -44,11 +49,12 @@ const (
 // A Limiter is one node's part of a cluster-wide rate limit. It is safe for concurrent use.
 type Limiter struct {
 	g       *gossip.Gossip
+	name    string
 	prefix  string        // of the keys of all reports
 	started time.Duration // the node's monotonic time at New
 	view    *members.View
 
-	ctx        context.Context // of the goroutines that write and receive reports; canceled by Close with mu held
+	ctx        context.Context // of the limiter's goroutines; canceled by Close with mu held
 	cancel     context.CancelCauseFunc
 	stopView   func()
 	goroutines sync.WaitGroup
@@ -60,6 +66,7 @@ type Limiter struct {
 	viewVersion uint64 // the version of view from which rules.nodes was counted
 	exchange    exchange
 	sweeper     clock.Timer // nil unless a sweep is scheduled or running
+	hasFetched  bool        // the first search for another member's buckets has ended
 }
 
 // New returns a limiter that admits limit requests per period for each tenant, summed over all nodes that have a
@@ -67,7 +74,8 @@ type Limiter struct {
 // minute allows larger bursts than 10 a second.
 //
 // The node g need not be running yet, and should have only one open limiter for each name. The limiter writes under
-// the prefix "ratelimit:"+name+":", and runs until it is closed or the node stops.
+// the prefix "ratelimit:"+name+":", and runs until it is closed or the node stops. Once the node has joined, the
+// limiter copies the buckets of another member in the background, with a call of the method "ratelimit.buckets".
 //
 // The error wraps [gossip.ErrConfig] unless name passes [gossip.CheckName], limit is between 1 and one billion, and
 // period is at least one second. It wraps [gossip.ErrStopped] if the node has stopped, or [gossip.ErrLimit] if the
@@ -81,11 +89,18 @@ func New(g *gossip.Gossip, name string, limit int, period time.Duration) (*Limit
 }
 
 func newLimiter(g *gossip.Gossip, name string, limit int, period time.Duration) (*Limiter, error) {
-	err := check(g, name, limit, period)
+	var errs []error
+	if g == nil {
+		errs = append(errs, errors.New("nil node"))
+	}
+	if name == "" || gossip.CheckName(name) != nil {
+		errs = append(errs, errors.New("name is empty or fails gossip.CheckName"))
+	}
+	err := check(limit, period, errs...)
 	if err != nil {
 		return nil, err
 	}
-	l := &Limiter{g: g, prefix: "ratelimit:" + name + ":"}
+	l := &Limiter{g: g, name: name, prefix: "ratelimit:" + name + ":"}
 	l.started = l.now()
 	l.rules = rules{limit: float64(limit), rate: float64(limit) / period.Seconds(), nodes: 1, interval: minInterval}
 	l.exchange.reporters = make(map[string]reporter)
@@ -109,18 +124,15 @@ func newLimiter(g *gossip.Gossip, name string, limit int, period time.Duration) 
 			}
 		}
 	})
+	if previous := registryOf(g).add(l); previous != nil {
+		l.adopt(previous.snapshot(), 0)
+	}
+	l.goroutines.Go(l.fetch)
 	return l, nil
 }
 
-// check reports everything that is wrong with the arguments of New.
-func check(g *gossip.Gossip, name string, limit int, period time.Duration) error {
-	var errs []error
-	if g == nil {
-		errs = append(errs, errors.New("nil node"))
-	}
-	if name == "" || gossip.CheckName(name) != nil {
-		errs = append(errs, errors.New("name is empty or fails gossip.CheckName"))
-	}
+// check reports everything that is wrong with a limit and its period, together with the errors of other arguments.
+func check(limit int, period time.Duration, errs ...error) error {
 	if limit < 1 || limit > maxLimit {
 		errs = append(errs, fmt.Errorf("limit is %d, want 1 to %d", limit, maxLimit))
 	}
@@ -133,28 +145,74 @@ func check(g *gossip.Gossip, name string, limit int, period time.Duration) error
 	return nil
 }
 
-// Allow reports whether a request of the given tenant may proceed, and if so, charges it to the tenant. A refused
-// request costs the tenant nothing. Allow never waits for the node or the network, and does not retain tenant.
-func (l *Limiter) Allow(tenant string) bool {
+// Allow is shorthand for AllowN(tenant, 1).
+func (l *Limiter) Allow(tenant string) bool { return l.AllowN(tenant, 1) }
+
+// AllowN reports whether a request of the given tenant may proceed, and if so, charges the tenant for n requests. A
+// refused request costs the tenant nothing. The result is always true if n is 0, and always false if n is negative or
+// exceeds the limit. AllowN never waits for the node or the network, and does not retain tenant.
+func (l *Limiter) AllowN(tenant string, n int) bool {
 	id := hashTenant(tenant)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.startReporting()
-	b := l.bucket(id, l.now())
-	l.enqueue(b)
-	if !b.take(&l.rules) {
-		l.stats.Refused++
-		return false
+	ok := n == 0
+	if n > 0 && float64(n) <= l.rules.limit {
+		l.startReporting()
+		b := l.bucket(id, l.now())
+		l.enqueue(b)
+		ok = b.take(&l.rules, uint64(n))
 	}
-	l.stats.Admitted++
-	return true
+	if ok {
+		l.stats.Admitted++
+	} else {
+		l.stats.Refused++
+	}
+	return ok
 }
 
-// Close disconnects the limiter from the cluster and waits for its goroutines. It is needed only to discard a limiter
-// while its node keeps running, for example to replace it with one that has another limit. Afterward, Allow admits
-// this node's equal share of the limit. Close may be called more than once.
-func (l *Limiter) Close() {
+// Delay returns how long the tenant must wait until AllowN(tenant, n) succeeds on this node, for example for a
+// Retry-After header. It returns 0 if the request would be admitted now, and [InfDuration] if n is negative or exceeds
+// the limit. Delay reserves nothing, so other requests of the tenant can lengthen the wait, including those that
+// other nodes have yet to report. It never waits for the node or the network.
+func (l *Limiter) Delay(tenant string, n int) time.Duration {
+	id := hashTenant(tenant)
 	l.mu.Lock()
+	defer l.mu.Unlock()
+	if n < 0 || float64(n) > l.rules.limit {
+		return InfDuration
+	}
+	b := l.table.byID[id]
+	if b == nil || n == 0 {
+		return 0
+	}
+	b.advance(&l.rules, l.now())
+	if nanos := math.Ceil(b.delay(&l.rules, float64(n)) * float64(time.Second)); nanos < float64(InfDuration) {
+		return time.Duration(nanos)
+	}
+	return InfDuration
+}
+
+// SetLimit changes the limit and the period on this node; call it on every node. What a tenant has used stays used: after
+// 100 requests, it has 20 left of a limit of 120, and owes 20 under a limit of 80. The change leaves a tenant with a debt
+// of at most the new limit. The error wraps [gossip.ErrConfig] if [New] would refuse the arguments.
+func (l *Limiter) SetLimit(limit int, period time.Duration) error {
+	if err := check(limit, period); err != nil {
+		return fmt.Errorf("set limit of rate limiter %q: %w", l.name, err)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.table.setLimit(&l.rules, float64(limit), float64(limit)/period.Seconds(), l.now())
+	return nil
+}
+
+// Close reports the last requests, disconnects the limiter from the cluster and waits for its goroutines. It is needed
+// only to discard a limiter while its node keeps running. Afterward, Allow admits this node's equal share of the limit.
+// A limiter that is created with the same name within a minute takes over the buckets. Close may be called more than
+// once.
+func (l *Limiter) Close() {
+	l.flush()
+	l.mu.Lock()
+	wasOpen := l.ctx.Err() == nil
 	l.cancel(errClosed)
 	l.setError(errClosed)
 	for _, t := range []clock.Timer{l.exchange.timer, l.sweeper} {
@@ -165,14 +223,17 @@ func (l *Limiter) Close() {
 	l.mu.Unlock()
 	l.stopView()
 	l.goroutines.Wait()
+	if wasOpen {
+		registryOf(l.g).retire(l)
+	}
 }
 
 var errClosed = fmt.Errorf("rate limiter is closed: %w", gossip.ErrStopped)
 
 // Stats describes a [Limiter] on one node. The counters never decrease.
 type Stats struct {
-	Admitted uint64 // calls to Allow that returned true
-	Refused  uint64 // calls to Allow that returned false
+	Admitted uint64 // calls to Allow and AllowN that returned true
+	Refused  uint64 // calls to Allow and AllowN that returned false
 
 	// Tenants is the number of tenants whose buckets the node holds, which is at most 65,536.
 	Tenants int
@@ -182,7 +243,8 @@ type Stats struct {
 	// have used the least, and can let them exceed the limit until they are among the heaviest.
 	Evicted, Omitted uint64
 
-	// Malformed counts the reports from other nodes that were ignored because they are damaged or in an unknown format.
+	// Malformed counts the reports and copies of buckets from other nodes that were ignored because they are damaged or
+	// in an unknown format.
 	Malformed uint64
 
 	// Err is the reason why the node could not write its latest report, or nil. While it is set, the node admits only

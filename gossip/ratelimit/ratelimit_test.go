@@ -78,6 +78,93 @@ func TestSingleNodeIsExact(t *testing.T) {
 	})
 }
 
+// The oracle counts in integers: a token is six seconds of credit.
+func TestCostAndDelayAreExactOnOneNode(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		l, credit := newCluster(s, 1, 10, time.Minute, rarePings).App(0).limiter, 60
+		for range 200 {
+			cost := s.Rand().IntN(11)
+			wait := time.Duration(max(6*cost-credit, 0)) * time.Second
+			if got := l.Delay("a", cost); (got-wait).Abs() > time.Microsecond || wait == 0 && got != 0 {
+				s.Fatalf("Delay(%d) = %v, want %v", cost, got, wait)
+			}
+			if got := l.AllowN("a", cost); got != (wait == 0) {
+				s.Fatalf("AllowN(%d) = %t with a delay of %v", cost, got, wait)
+			} else if got {
+				credit -= 6 * cost
+			}
+			pause := s.Rand().IntN(3) * s.Rand().IntN(20)
+			s.RunFor(time.Duration(pause) * time.Second)
+			credit = min(credit+pause, 60)
+		}
+	})
+}
+
+func TestImpossibleCost(t *testing.T) {
+	l := open(t, gossiptest.NewNode(t, nil).Gossip, "api", 10, time.Hour)
+	for _, n := range []int{11, -1, math.MaxInt, math.MinInt} {
+		if ok, delay := l.AllowN("a", n), l.Delay("a", n); ok || delay != ratelimit.InfDuration {
+			t.Errorf("AllowN(%d) = %t and Delay() = %v, want false and InfDuration", n, ok, delay)
+		}
+	}
+	if got, want := l.Stats(), (ratelimit.Stats{Refused: 4}); got != want {
+		t.Errorf("Stats() = %+v, want %+v", got, want)
+	}
+}
+
+// A client that waits as long as it is told is admitted, whichever rule has refused it.
+func TestRetryAfterDelaySucceeds(t *testing.T) {
+	for name, overload := range map[string]func(c *cluster){
+		"burst on one node":  func(c *cluster) { c.burst("a", 100, 0) },
+		"burst on all nodes": func(c *cluster) { c.burst("a", 100, c.all()...); c.s.RunFor(100 * time.Millisecond) },
+		"steady overload":    func(c *cluster) { c.offer(5, &load{tenant: "a", rate: 2000}) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(s *gossiptest.Sim) {
+				c := newCluster(s, 6, 100, time.Second, nil)
+				overload(c)
+				c.burst("a", 100, 0)
+				delay := c.App(0).limiter.Delay("a", 1)
+				c.wantCount("Delay in ms", int(delay.Milliseconds()), 1, 3000)
+				s.RunFor(delay)
+				c.wantCount("admitted after the delay", c.burst("a", 1, 0), 1, 1)
+			})
+		})
+	}
+}
+
+func TestSetLimit(t *testing.T) {
+	for _, tc := range []struct {
+		limit     int
+		period    time.Duration
+		wantLeft  int
+		wantDelay time.Duration // after what is left has been used
+	}{
+		{limit: 100, period: 100 * time.Hour, wantLeft: 40, wantDelay: time.Hour},
+		{limit: 100, period: 100 * time.Second, wantLeft: 40, wantDelay: time.Second},
+		{limit: 120, period: 120 * time.Hour, wantLeft: 60, wantDelay: time.Hour},
+		{limit: 50, period: 50 * time.Hour, wantDelay: 11 * time.Hour},
+		{limit: 5, period: 5 * time.Hour, wantDelay: 6 * time.Hour}, // the debt is limited to one period
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			l := open(t, gossiptest.NewNode(t, nil).Gossip, "api", 100, time.Hour)
+			admitted(l, "a", 60)
+			if err := l.SetLimit(tc.limit, tc.period); err != nil {
+				t.Fatal(err)
+			}
+			if left, delay := admitted(l, "a", 200), l.Delay("a", 1).Round(time.Millisecond); left != tc.wantLeft || delay != tc.wantDelay {
+				t.Errorf("%+v: %d requests are left, and then the delay is %v", tc, left, delay)
+			}
+			if err := l.SetLimit(0, time.Hour); !errors.Is(err, gossip.ErrConfig) {
+				t.Errorf("SetLimit(0) = %v, want ErrConfig", err)
+			}
+			if got := admitted(l, "new", 200); got != tc.limit {
+				t.Errorf("%+v: a new tenant gets %d", tc, got)
+			}
+		})
+	}
+}
+
 func TestManualClock(t *testing.T) {
 	clk := gossiptest.NewClock(time.Time{})
 	opts := &gossiptest.NodeOptions{Network: gossiptest.NewNetwork(clk, nil)}
@@ -172,6 +259,22 @@ func TestAllowDoesNotAllocate(t *testing.T) {
 	gossiptest.Advance(t, clk, 0)
 	if n := testing.AllocsPerRun(1000, func() { l.Allow("2001:db8:85a3:8d3:1319:8a2e:370:7348") }); n != 0 {
 		t.Errorf("Allow() allocates %v times, want 0", n)
+	}
+}
+
+func BenchmarkAllow(b *testing.B) {
+	for name, limit := range map[string]int{"admitted": 1e9, "refused": 1} {
+		b.Run(name, func(b *testing.B) {
+			l, err := ratelimit.New(gossiptest.NewNode(b, nil).Gossip, "api", limit, time.Second)
+			if err != nil {
+				b.Fatal(err)
+			}
+			defer l.Close()
+			b.ReportAllocs()
+			for b.Loop() {
+				l.Allow("192.0.2.1")
+			}
+		})
 	}
 }
 

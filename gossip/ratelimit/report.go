@@ -10,8 +10,9 @@ import (
 //
 // A node writes its report under "ratelimit:<name>:<node ID>". The value is the version byte, a sequence number that makes
 // each report differ from the previous one, and then records until the end. A record is the first 8 bytes of the SHA-256
-// hash of the tenant's name, the requests admitted and refused since the previous report, and the whole tokens missing
-// from the writer's bucket. Numbers are unsigned varints. A node ignores a report that has another version or is cut off.
+// hash of the tenant's name, the costs of the requests admitted and refused since the previous report, and the whole
+// tokens missing from the writer's bucket. Numbers are unsigned varints. A node ignores a report that has another version
+// or is cut off.
 
 const (
 	formatVersion = 1
@@ -57,27 +58,35 @@ func decodeReport(value []byte) (records []record, ok bool) {
 	if len(value) == 0 || value[0] != formatVersion {
 		return nil, false
 	}
-	rest := value[1:]
-	read := func(field *uint64) bool {
-		n, size := binary.Uvarint(rest)
-		*field, rest = n, rest[max(size, 0):]
-		return size > 0
-	}
+	rest := reader(value[1:])
 	var sequence uint64
-	if !read(&sequence) {
+	if !rest.uvarint(&sequence) {
 		return nil, false
 	}
 	records = make([]record, 0, len(rest)/(idSize+3))
-	for len(rest) >= idSize {
-		rec := record{id: tenantID(binary.BigEndian.Uint64(rest))}
-		rest = rest[idSize:]
-		if !read(&rec.admitted) || !read(&rec.refused) || !read(&rec.used) {
+	for len(rest) > 0 {
+		var rec record
+		if !rest.id(&rec.id) || !rest.uvarint(&rec.admitted) || !rest.uvarint(&rec.refused) || !rest.uvarint(&rec.used) {
 			return nil, false
 		}
 		records = append(records, rec)
 	}
-	if len(rest) > 0 {
-		return nil, false
-	}
 	return records, true
+}
+
+// A reader holds the bytes that remain to be decoded. Its methods report whether they have read a whole field.
+type reader []byte
+
+func (r *reader) uvarint(field *uint64) bool {
+	n, size := binary.Uvarint(*r)
+	*field, *r = n, (*r)[max(size, 0):]
+	return size > 0
+}
+
+func (r *reader) id(field *tenantID) bool {
+	if len(*r) < idSize {
+		return false
+	}
+	*field, *r = tenantID(binary.BigEndian.Uint64(*r)), (*r)[idSize:]
+	return true
 }

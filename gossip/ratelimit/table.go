@@ -63,6 +63,16 @@ func (t *table) evict(r *rules, now time.Duration) (victim *bucket) {
 	return victim
 }
 
+// setLimit changes the limit and the rate in r, and converts all buckets.
+func (t *table) setLimit(r *rules, limit, rate float64, now time.Duration) {
+	old := *r
+	r.limit, r.rate, r.maxCost = limit, rate, min(r.maxCost, limit)
+	for _, b := range t.buckets {
+		b.advance(&old, now)
+		b.tokens = r.convert(b.tokens, old.limit)
+	}
+}
+
 // sweep examines up to n buckets from index i on, and frees the idle ones. It returns the index at which to continue,
 // or -1 at the end.
 func (t *table) sweep(i, n int, r *rules, now time.Duration) int {

@@ -1304,6 +1304,20 @@ func (mr *MockLimiterMockRecorder) Allow(tenant interface{}) *gomock.Call {
 	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Allow", reflect.TypeOf((*MockLimiter)(nil).Allow), tenant)
 }
 
+// AllowN mocks base method.
+func (m *MockLimiter) AllowN(tenant string, n int) bool {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "AllowN", tenant, n)
+	ret0, _ := ret[0].(bool)
+	return ret0
+}
+
+// AllowN indicates an expected call of AllowN.
+func (mr *MockLimiterMockRecorder) AllowN(tenant, n interface{}) *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "AllowN", reflect.TypeOf((*MockLimiter)(nil).AllowN), tenant, n)
+}
+
 // Close mocks base method.
 func (m *MockLimiter) Close() {
 	m.ctrl.T.Helper()
@@ -1314,6 +1328,34 @@ func (m *MockLimiter) Close() {
 func (mr *MockLimiterMockRecorder) Close() *gomock.Call {
 	mr.mock.ctrl.T.Helper()
 	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Close", reflect.TypeOf((*MockLimiter)(nil).Close))
+}
+
+// Delay mocks base method.
+func (m *MockLimiter) Delay(tenant string, n int) time.Duration {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "Delay", tenant, n)
+	ret0, _ := ret[0].(time.Duration)
+	return ret0
+}
+
+// Delay indicates an expected call of Delay.
+func (mr *MockLimiterMockRecorder) Delay(tenant, n interface{}) *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Delay", reflect.TypeOf((*MockLimiter)(nil).Delay), tenant, n)
+}
+
+// SetLimit mocks base method.
+func (m *MockLimiter) SetLimit(limit int, period time.Duration) error {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "SetLimit", limit, period)
+	ret0, _ := ret[0].(error)
+	return ret0
+}
+
+// SetLimit indicates an expected call of SetLimit.
+func (mr *MockLimiterMockRecorder) SetLimit(limit, period interface{}) *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "SetLimit", reflect.TypeOf((*MockLimiter)(nil).SetLimit), limit, period)
 }
 
 // Stats mocks base method.

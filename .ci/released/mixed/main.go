@@ -4,7 +4,7 @@
 //	mixed <directory of an earlier release>... <directory of the current build>
 //
 // The directories are those of releases 1, 2 and so on. Each contains a build of .ci/released/node and, since
-// release 4, one of .ci/released/service.
+// release 4, one of .ci/released/service. Since release 5, it has one of .ci/released/limiter too.
 //
 // First, every node must receive all writes and deletions of the others. Then the nodes are upgraded one by one to
 // the current build, keeping their IDs and stores. Finally all nodes stop, and the cluster must recover every entry
@@ -15,7 +15,7 @@
 // values and bursts of writes, that the release can be the hub of a dial-only node, that a new node becomes ready
 // in its cluster, that live members survive the deletion of their descriptors, and that a call to it fails with the
 // right error. Since release 4, it also checks calls, events and counters: between the builds, with dial-only nodes,
-// across an upgrade, and while the current build shuts down.
+// across an upgrade, and while the current build shuts down. Since release 5, it checks that both builds share a rate limit.
 //
 // A run takes a few seconds and times out after a minute. The exit status is 0 if all checks pass.
 package main
@@ -39,6 +39,7 @@ const (
 
 	firstWithServices = 4 // the first release that has calls, events and counters
 	firstWithRoutes   = 5 // the first release in which dial-only nodes can be called
+	firstWithLimiter  = 5 // the first release that has rate limiters
 	firstWithGuard    = 5 // the first release that does not delete the descriptor of a live member
 )
 
@@ -94,6 +95,11 @@ func run(dirs []string) error {
 		}
 		scenarios[fmt.Sprint("reserved keys with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
 			return c.deleteMembers(released, current, i+1, step)
+		}
+		if i+1 >= firstWithLimiter {
+			scenarios[fmt.Sprint("rate limit with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+				return c.shareLimit(filepath.Join(dirs[i], "limiter"), filepath.Join(dirs[len(dirs)-1], "limiter"), step)
+			}
 		}
 		if i+1 < firstWithServices {
 			continue

@@ -13,6 +13,9 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 )
 
+// BucketsMethod is the name of the call with which a new rate limiter copies the buckets of another member.
+const BucketsMethod = "ratelimit.buckets"
+
 // A Hook holds a Node. A type that embeds a Hook can be passed to [Of], but gains no exported method.
 type Hook struct{ node Node }
 
@@ -113,7 +116,7 @@ func (n *Node) AfterFunc(d time.Duration, f func()) (stop func() bool) {
 }
 
 // Callbacks are the functions through which a node calls its extensions. Each is nil until an extension sets it, and
-// only one extension may do so. Only Serve may block. A shutdown calls Drain, Maintain for the last time, and Stop.
+// only one extension may do so. Only Serve may block. A shutdown calls Drain, Flush, Maintain for the last time, and Stop.
 type Callbacks struct {
 	// Serve handles an incoming call connection until it closes. The node then closes c.Link.
 	Serve func(c *Conn)
@@ -130,6 +133,9 @@ type Callbacks struct {
 
 	// Drain refuses new work from now on. It returns a channel that is closed once the work in progress has finished.
 	Drain func() <-chan struct{}
+
+	// Flush is called before the node leaves, and not on the event loop. The writes that it queues are handed over.
+	Flush func()
 
 	// Stop aborts the remaining work when the node stops. The node closes its Transport, and with it every link, once
 	// Serve has returned for all connections.

@@ -137,6 +137,9 @@ type Counter interface {
 // Limiter has the methods of a *ratelimit.Limiter.
 type Limiter interface {
 	Allow(tenant string) bool
+	AllowN(tenant string, n int) bool
+	Delay(tenant string, n int) time.Duration
+	SetLimit(limit int, period time.Duration) error
 	Stats() ratelimit.Stats
 	Close()
 }

@@ -1,0 +1,53 @@
+// Limiter runs one node with a rate limit of 20 requests a day, for the compatibility tests. It uses only the API of
+// release 5, so that .ci/released/run can compile it against that release, later ones and the current tree.
+//
+//	limiter <number> <address> <unused directory> <seed address>...
+//
+// For each line "<tenant> <n>" of standard input, it makes n requests, slowly enough for reports to arrive in between.
+// It then prints "is <tenant> <admitted requests>". It shuts down when standard input is closed.
+package main
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip/ratelimit"
+)
+
+func main() {
+	if len(os.Args) < 4 {
+		log.Fatal("usage: limiter number address directory [seed address ...]")
+	}
+	ctx := context.Background()
+	node, err := grapevine.Start(ctx, grapevine.Config{Cluster: "released", Name: "l" + os.Args[1], Listen: os.Args[2], Seeds: os.Args[4:]})
+	check(err)
+	limiter, err := ratelimit.New(node.Gossip, "api", 20, 24*time.Hour)
+	check(err)
+	fmt.Println("at", node.Addr())
+	for {
+		var tenant string
+		var n, admitted int
+		if _, err := fmt.Scanln(&tenant, &n); err != nil {
+			break
+		}
+		for range n {
+			time.Sleep(300 * time.Millisecond)
+			if limiter.Allow(tenant) {
+				admitted++
+			}
+		}
+		time.Sleep(time.Second) // for the last report
+		fmt.Println("is", tenant, admitted)
+	}
+	check(node.Shutdown(ctx))
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}

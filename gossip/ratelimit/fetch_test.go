@@ -1,0 +1,218 @@
+package ratelimit_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+)
+
+const day = 24 * time.Hour
+
+// use makes n requests on one node, slowly enough that none is refused early, and waits until the reports have expired.
+func (c *cluster) use(tenant string, n, node int) {
+	for range n {
+		c.burst(tenant, 1, node)
+		c.s.RunFor(100 * time.Millisecond)
+	}
+	c.s.RunFor(15 * time.Second)
+}
+
+// left returns how many of its limit of 10 a day the tenant may still use on a node, without charging it.
+func (c *cluster) left(tenant string, node int) (n int) {
+	for n < 10 && c.App(node).limiter.Delay(tenant, n+1) == 0 {
+		n++
+	}
+	return n
+}
+
+func (c *cluster) restart(node int) {
+	if err := c.Stop(node); err != nil {
+		c.s.Fatal(err)
+	}
+	c.Start(node)
+}
+
+func (c *cluster) fetches() (n int) {
+	for i := range c.Len() {
+		for _, m := range calls.For(c.App(i).Gossip).MethodStats() {
+			n += int(m.Handled.Succeeded)
+		}
+	}
+	return n
+}
+
+// Rounding must not give the tenant a request with each deploy.
+func TestDeploysKeepWhatAnIdleTenantHasUsed(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 3, 10, day, nil)
+		c.use("a", 7, 0)
+		for i := range 4 * c.Len() {
+			c.restart(i % c.Len())
+			s.RunFor(2 * time.Second)
+		}
+		for i := range c.Len() {
+			c.wantCount("requests left", c.left("a", i), 3, 3)
+		}
+	})
+}
+
+func TestFetchSurvivesFaults(t *testing.T) {
+	for name, restart := range map[string]func(c *cluster){
+		"the oldest member has just crashed": func(c *cluster) {
+			c.Partition(0) // so that calls get no answer
+			c.Crash(0)
+			c.restart(3)
+		},
+		"the oldest member has no limiter": func(c *cluster) {
+			c.App(0).limiter.Close()
+			c.s.RunFor(2 * time.Minute)
+			c.restart(3)
+		},
+		"most members are new": func(c *cluster) {
+			for _, i := range []int{0, 2, 3, 4, 5} {
+				c.restart(i)
+			}
+		},
+		"the node starts alone": func(c *cluster) {
+			c.Partition(3)
+			c.restart(3)
+			c.s.RunFor(30 * time.Second)
+			c.Heal()
+		},
+		"the node first meets only new members": func(c *cluster) {
+			c.Partition(2, 3)
+			c.restart(2)
+			c.restart(3)
+			c.s.RunFor(30 * time.Second)
+			c.Heal()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(s *gossiptest.Sim) {
+				c := newCluster(s, 6, 10, day, nil)
+				for i := range c.Len() { // so that the first node is the oldest
+					c.restart(i)
+					s.RunFor(time.Second)
+				}
+				c.use("a", 7, 1)
+				restart(c)
+				s.RunFor(30 * time.Second)
+				c.wantCount("requests left", c.left("a", 3), 3, 3)
+			})
+		})
+	}
+}
+
+// The nodes of a new cluster must not all call each other, and a restart must cost one transfer.
+func TestFewFetches(t *testing.T) {
+	eachSize(t, func(s *gossiptest.Sim, n int) {
+		c := newCluster(s, n, 10, day, nil)
+		c.wantCount("transfers of a new cluster", c.fetches(), n-1, 3*n)
+		c.Crash(n - 1)
+		c.Start(n - 1)
+		before := c.fetches()
+		s.RunFor(time.Minute)
+		c.wantCount("transfers after a restart", c.fetches()-before, 1, 1)
+	})
+}
+
+// One report has room for fewer than 3,000 tenants. The others follow within the budget, and then the limiter is silent.
+func TestManyTenantsSurviveADeploy(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
+	simulate(t, func(s *gossiptest.Sim) {
+		const tenants = 60_000
+		c := newCluster(s, 2, 10, day, nil)
+		sent := func(d time.Duration) int {
+			before := c.bytesSent()
+			s.RunFor(d)
+			return c.bytesSent() - before
+		}
+		for i := range tenants {
+			c.App(0).limiter.AllowN(fmt.Sprint(i), 7)
+		}
+		c.wantCount("bytes in ten seconds", sent(10*time.Second), 500_000, 10*64_000+33_000) // the first report is immediate
+		s.RunFor(time.Minute)
+		c.wantCount("bytes in ten idle seconds", sent(10*time.Second), 0, 2000)
+		for i := range c.Len() {
+			c.restart(i)
+			c.wantCount("bytes of a restart", sent(2*time.Second), 9*tenants, 12*tenants)
+		}
+		for i := range tenants {
+			if left := c.left(fmt.Sprint(i), 1); left != 3 && left != 4 { // reports round the used tokens down
+				s.Fatalf("tenant %d has %d requests left, want 3 or 4", i, left)
+			}
+		}
+	})
+}
+
+func TestReplacedLimiterPassesItsBucketsOn(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 1, 8, day, nil)
+		c.use("a", 7, 0)
+		c.App(0).limiter.Close()
+		c.App(0).limiter = newLimiter(s, c.App(0).Gossip, "api", 10, day)
+		c.wantCount("requests left", c.left("a", 0), 3, 3)
+	})
+}
+
+// The second request comes between two rounds of reports.
+func TestLastRequestsAreReported(t *testing.T) {
+	for name, end := range map[string]func(a *app) error{
+		"Shutdown": func(a *app) error { return a.Shutdown(context.Background()) },
+		"Close":    func(a *app) error { a.limiter.Close(); return nil },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a := gossiptest.NewNode(t, nil)
+				b := gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: a.Network})
+				going, staying := open(t, a.Gossip, "api", 10, day), open(t, b.Gossip, "api", 10, day)
+				time.Sleep(5 * time.Second)
+				going.Allow("a")
+				time.Sleep(100 * time.Millisecond)
+				going.AllowN("a", 6)
+				if err := end(&app{a.Gossip, going}); err != nil {
+					t.Fatal(err)
+				}
+				if time.Sleep(time.Second); admitted(staying, "a", 10) != 3 {
+					t.Errorf("Stats() = %+v on the other node, want 3 admitted", staying.Stats())
+				}
+			})
+		})
+	}
+}
+
+// The snapshots are written as snapshot.go specifies them. The tenant ID is the start of the SHA-256 hash of "abc".
+func TestSnapshotFormat(t *testing.T) {
+	const abc = "\xba\x78\x16\xbf\x8f\x01\xcf\xea"
+	const seven = "\x01\x01\x0a" + abc + "\xd8\x36" // version 1, complete, a limit of 10, and 7,000 thousandths
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 1, 10, 1000*day, nil)
+		c.use("abc", 7, 0)
+		if got, err := calls.For(c.App(0).Gossip).Call(s.Context(), 1, "ratelimit.buckets", []byte("api")); string(got) != seven {
+			s.Errorf("snapshot = %x, %v, want %x", got, err, seven)
+		}
+	})
+	for value, wantMalformed := range map[string]uint64{
+		seven: 0, "\x01": 1, "\x02" + seven[1:]: 1, "\x01\x02" + seven[2:]: 1, "\x01\x01\x00": 1, seven + "x": 1, seven[:len(seven)-1]: 1,
+		"\xef\xbb\xbf" + seven: 1, seven + "\r\n": 1,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			a := gossiptest.NewNode(t, nil)
+			respond := func(context.Context, calls.Caller, []byte) ([]byte, error) { return []byte(value), nil }
+			if err := calls.For(a.Gossip).Handle("ratelimit.buckets", respond, nil); err != nil {
+				t.Fatal(err)
+			}
+			l := open(t, gossiptest.NewNode(t, &gossiptest.NodeOptions{Network: a.Network}).Gossip, "api", 10, day)
+			time.Sleep(5 * time.Second)
+			if got := l.Stats(); got.Malformed != wantMalformed || got.Tenants != int(1-wantMalformed) {
+				t.Errorf("after the snapshot %x, Stats() = %+v, want %d malformed", value, got, wantMalformed)
+			}
+		})
+	}
+}

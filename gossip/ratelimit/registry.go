@@ -1,0 +1,86 @@
+package ratelimit
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
+)
+
+const (
+	// maxTransfers is the number of snapshots that a node sends concurrently, which bounds their memory.
+	maxTransfers = 16
+
+	// retention is how long the buckets of a closed limiter wait for a successor.
+	retention = time.Minute
+)
+
+// A registry holds the limiters of one node, so that new limiters on any node can find their buckets.
+type registry struct {
+	serving sync.Once
+
+	mu       sync.Mutex          // guards limiters
+	limiters map[string]*Limiter // the latest of each name
+}
+
+func registryOf(g *gossip.Gossip) *registry {
+	return hook.Attach(hook.Of(g), func(c *hook.Callbacks) *registry {
+		r := &registry{limiters: make(map[string]*Limiter)}
+		c.Flush = r.flush
+		return r
+	})
+}
+
+// add registers l, and returns the limiter that it replaces, or nil.
+func (r *registry) add(l *Limiter) (previous *Limiter) {
+	r.mu.Lock()
+	previous, r.limiters[l.name] = r.limiters[l.name], l
+	r.mu.Unlock()
+	r.serving.Do(func() {
+		// Handle fails only if the application has taken the name. Other members then count its responses as malformed.
+		_ = calls.For(l.g).Handle(hook.BucketsMethod, r.serve, &calls.Options{MaxConcurrent: maxTransfers, MaxSize: maxSnapshotSize})
+	})
+	return previous
+}
+
+// retire removes the closed limiter l, after the retention time if it has any buckets.
+func (r *registry) retire(l *Limiter) {
+	remove := func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if r.limiters[l.name] == l {
+			delete(r.limiters, l.name)
+		}
+	}
+	if l.Stats().Tenants == 0 {
+		remove()
+	} else {
+		l.g.Clock().AfterFunc(retention, remove)
+	}
+}
+
+// serve handles hook.BucketsMethod. It returns the snapshot of the named limiter, or nothing if there is no such limiter.
+func (r *registry) serve(_ context.Context, _ calls.Caller, name []byte) ([]byte, error) {
+	r.mu.Lock()
+	l := r.limiters[string(name)]
+	r.mu.Unlock()
+	if l == nil {
+		return nil, nil
+	}
+	return l.snapshot().encode(), nil
+}
+
+// flush reports the last requests of all limiters, in an order that keeps simulations reproducible.
+func (r *registry) flush() {
+	r.mu.Lock()
+	limiters := maps.Clone(r.limiters)
+	r.mu.Unlock()
+	for _, name := range slices.Sorted(maps.Keys(limiters)) {
+		limiters[name].flush()
+	}
+}
