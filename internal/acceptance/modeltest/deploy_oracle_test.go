@@ -236,9 +236,19 @@ func (f *fleet) checkShutdown(p *pod, err error, hadLosses bool) {
 	// A pod that knows of no member that stays has nobody to hand its writes to, and need not report that.
 	p.unclean = !f.calm
 	knowsOthers := slices.ContainsFunc(p.node.Members(), func(m members.Member) bool {
-		return m.NodeID != p.id() && !m.Draining
+		return m.NodeID != p.id() && !m.Draining && !f.isReplaced(m)
 	})
 	f.forgive(p, err == nil && knowsOthers && !hadLosses)
+}
+
+// isReplaced reports whether another node has taken the address of m, which shows that m has stopped.
+func (f *fleet) isReplaced(m members.Member) bool {
+	for _, q := range slices.Backward(f.pods) {
+		if q.node != nil && m.Address != "" && q.node.Addr() == m.Address {
+			return q.id() != m.NodeID
+		}
+	}
+	return false
 }
 
 // heldByAll returns the updates and counts that a new pod finds whichever pod it joins: those that each live pod holds,
