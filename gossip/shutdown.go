@@ -22,7 +22,7 @@ import (
 // The error wraps [ErrTooFewPeers] if other members remain but none has confirmed the writes, which may therefore be
 // lost. That includes a node that has never reached its seeds or has lost all contact with the other members, because
 // it cannot know whether they still run. The node has stopped nevertheless. It is not an error to be the last node to
-// leave, or to stop together with all others.
+// leave, or to stop together with all others, unless the news of a departure has ended with the nodes that had it.
 //
 // The error wraps [ErrLimit] if a limit has refused the last additions to a counter, which are therefore lost. The node
 // has completed all other steps.
