@@ -53,14 +53,15 @@ type broadcaster struct {
 	refusedAt  atomic.Pointer[time.Time] // when Grapevine last refused a message
 	isDraining atomic.Bool               // whether the holder of polling may hold it for long
 
-	polling     sync.Mutex // held while calling the application's GetBroadcasts; guards the fields below
-	hasStarted  bool       // whether memberlist would have called GetBroadcasts by now
-	hasFinished bool       // whether the member has published its last broadcast
-	drain       drain
-	relays      *relays
-	searchedAt  time.Time // the last search of reportOversized
-	streak      int
-	endlessAt   time.Time // when the application's queue turned out to be endless; zero if it has been empty since
+	polling       sync.Mutex // held while calling the application's GetBroadcasts; guards the fields below
+	hasStarted    bool       // whether memberlist would have called GetBroadcasts by now
+	hasFinished   bool       // whether the member has published its last broadcast
+	drain         drain
+	relays        *relays
+	searchedAt    time.Time // the last search of reportOversized
+	streak        int
+	relaysPackets bool      // whether the application has ever queued a message that had arrived in a packet
+	endlessAt     time.Time // when the application's queue turned out to be endless; zero if it has been empty since
 }
 
 func newBroadcaster(b *bridge) *broadcaster {
@@ -149,7 +150,8 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 	// Only native members need an event for a relayed copy that is spreading by gossip, and every bridge would publish one.
 	// If the application has never relayed a message unchanged, whatever follows a delivery may be a changed copy.
 	hasNative := c.roster.census().native > 0
-	mayBeChanged := r.gossip && c.relays.tally.relayed == 0 && c.inbox.hasDeliveredSince(now.Add(-2*c.interval))
+	c.relaysPackets = c.relaysPackets || slices.ContainsFunc(packet, c.packets.hasArrived)
+	mayBeChanged := r.gossip && c.relays.tally.relayed == 0 && !c.relaysPackets && c.inbox.hasDeliveredSince(now.Add(-2*c.interval))
 	for _, data := range slices.Backward(packet) {
 		isNew, isCopy := c.relays.shouldPublish(data, r.gossip, now), c.packets.isRelayed(data)
 		switch {

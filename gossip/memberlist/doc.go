@@ -50,6 +50,8 @@
 //   - A broadcast whose bytes have already arrived by gossip is delivered with low priority, because it is probably a duplicate.
 //   - A message is not sent if the application queues it during the NotifyMsg of the same bytes. The same holds for the
 //     following second if the application has repeatedly queued such copies within 20 ms.
+//   - While a legacy member remains, a broadcast that closely follows a delivery goes by gossip alone, unless the application
+//     has relayed a message unchanged or there is a native member. It may be a changed copy, which every bridge would send.
 //   - A broadcast that exceeds UDPBufferSize is not sent, as in memberlist, but is logged once no legacy member remains. One
 //     that fits a larger UDPBufferSize but exceeds 64 KiB goes by gossip, and so does a burst of more than 8 MiB. A member
 //     whose NotifyMsg falls more than 8 MiB behind can lose broadcasts, and logs that.

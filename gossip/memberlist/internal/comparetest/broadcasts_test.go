@@ -83,7 +83,27 @@ func TestStalledLinksResume(t *testing.T) {
 	})
 }
 
-// Without relays, a member depends on the sender's own transmissions.
+// A bridge that has relayed only what came by gossip must not take its own broadcasts for changed copies.
+func TestBridgesBesideALegacyMemberUseTheirLinks(t *testing.T) {
+	play(t, bridge, func(w *world) bool {
+		all := w.cluster("a", 3)
+		legacy := w.start(plain, "legacy", "", all[0])
+		time.Sleep(10 * time.Second)
+		chatter([]*proc{legacy}, all, 100*time.Millisecond, 2*time.Second)
+		w.setRule(func(from, _ string, tcp bool) verdict {
+			if from == all[0].ip && !tcp {
+				return drop
+			}
+			return pass
+		})
+		msg := all[0].broadcast("without packets")
+		if time.Sleep(time.Second); !all[1].has(msg) || !all[2].has(msg) {
+			t.Error("the broadcast has not arrived over the links")
+		}
+		return true
+	})
+}
+
 // memberlist still gossips to a member that has just failed, so a broadcast arrives as soon as a partition has ended.
 func TestBroadcastRightAfterAPartition(t *testing.T) {
 	for _, length := range []time.Duration{8 * time.Second, 20 * time.Second} { // Grapevine suspects the member, or has given it up
