@@ -29,6 +29,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"runtime"
 	"runtime/pprof"
 	"slices"
 	"strconv"
@@ -54,6 +55,8 @@ type flags struct {
 	window   time.Duration
 	overlap  time.Duration
 	raw      bool
+
+	memProfile string
 }
 
 func main() {
@@ -77,7 +80,11 @@ func main() {
 	flag.DurationVar(&f.overlap, "overlap", 0, "start the runs this far apart, each in its own process and network namespace (default: in turn, in this process)")
 	flag.BoolVar(&f.raw, "raw", false, "internal to -overlap: run one system once, and print one figure per line")
 	profile := flag.String("cpuprofile", "", "write a CPU profile to this `file`")
+	flag.StringVar(&f.memProfile, "memprofile", "", "write a profile of the live heap to this `file`, for the idle and memory workloads")
 	flag.Parse()
+	if f.memProfile != "" {
+		runtime.MemProfileRate = 512
+	}
 	if f.calls < 1 {
 		log.Fatal("-calls must be at least 1")
 	}

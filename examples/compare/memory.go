@@ -3,11 +3,14 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log"
 	"net"
+	"os"
 	"runtime"
+	"runtime/pprof"
 	"time"
 
 	"github.com/hashicorp/go-msgpack/v2/codec"
@@ -54,6 +57,7 @@ func measureMemory(f flags, s phantomSystem) []figure {
 	_, count, stop := s.start("measured", seed)
 	defer stop()
 	waitFor("the node to know all members", func() bool { return count() == f.nodes })
+	defer writeHeapProfile(f)
 	return []figure{{"heap, kB", (settledHeap() - before) / 1000}, {"members", float64(count())}}
 }
 
@@ -63,6 +67,14 @@ func liveMemory() (m runtime.MemStats) {
 	runtime.GC()
 	runtime.ReadMemStats(&m)
 	return m
+}
+
+// writeHeapProfile writes the heap as of the latest garbage collection, if -memprofile is set.
+func writeHeapProfile(f flags) {
+	if f.memProfile != "" {
+		file := try(os.Create(f.memProfile))
+		must(errors.Join(pprof.WriteHeapProfile(file), file.Close()))
+	}
 }
 
 func phantom(i int) (name string, ip net.IP) {

@@ -43,6 +43,7 @@ var systems = []system{
 	{"grapevine over streams", func(n int, heard func()) network { return startGossip(n, heard, listenStream) }},
 	{"grapevine over gRPC", func(n int, heard func()) network { return startGossip(n, heard, listenGRPC) }},
 	{"memberlist", startMemberlist},
+	{"bridge", startBridges},
 	{"star of TCP streams", startTCPStar},
 	{"star of gRPC streams", startGRPCStar},
 	{"minimal replica", startReplicas},
@@ -148,6 +149,10 @@ type member struct {
 
 func startMemberlist(n int, heard func()) network {
 	return startMembers(n, heard, memberlist.DefaultLocalConfig, memberlist.ModeMemberlist)
+}
+
+func startBridges(n int, heard func()) network {
+	return startMembers(n, heard, memberlist.DefaultLANConfig, memberlist.ModeBridge)
 }
 
 func startMembers(n int, heard func(), config func() *memberlist.Config, mode memberlist.Mode) *memberNetwork {

@@ -204,7 +204,7 @@ func idle(f flags, s system) []figure {
 		m := liveMemory()
 		return float64(m.HeapAlloc + m.StackInuse)
 	}
-	before, goroutines := memory(), runtime.NumGoroutine()
+	before, stacks, goroutines := memory(), liveMemory().StackInuse, runtime.NumGoroutine()
 	w := s.start(f.nodes, func() {})
 	defer cleanUp(f, w.stop)
 	time.Sleep(f.settle)
@@ -214,12 +214,14 @@ func idle(f flags, s system) []figure {
 	took := time.Since(begin).Seconds()
 	packetsAfter, sizeAfter := loopback()
 	n := float64(f.nodes)
+	defer writeHeapProfile(f)
 	return []figure{
 		{"B/s written per node", float64(written()-wrote) / took / n},
 		{"packets/s per node", float64(packetsAfter-packets) / took / n},
 		{"B/s per node, with headers", float64(sizeAfter-size) / took / n},
 		{"µs CPU per node per second", float64((cpu() - used).Microseconds()) / took / n},
 		{"heap and stacks per node, kB", (memory() - before) / n / 1000},
+		{"stacks per node, kB", float64(liveMemory().StackInuse-stacks) / n / 1000},
 		{"goroutines per node", float64(runtime.NumGoroutine()-goroutines) / n},
 	}
 }
