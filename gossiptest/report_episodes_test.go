@@ -117,7 +117,8 @@ func checkReport(t *testing.T, want string, body func(*gossiptest.Sim)) string {
 	if !regexp.MustCompile(pattern).MatchString(report) {
 		t.Errorf("the report lacks\n%s\nIt is:\n%s", want, report)
 	}
-	if found := regexp.MustCompile(`~event:|ratelimit[:.]|\\x`).FindString(report); found != "" {
+	text := regexp.MustCompile(`call \d+: response .*`).ReplaceAllString(report, "") // a frame may carry a limiter's buckets
+	if found := regexp.MustCompile(`~event:|ratelimit:|calls ratelimit|\\x`).FindString(text); found != "" {
 		t.Errorf("the report contains %q:\n%s", found, report)
 	}
 	return report

@@ -50,7 +50,12 @@ type run struct {
 // fetch runs a fetcher until the limiter is closed or the node stops.
 func (l *Limiter) fetch() {
 	f := &fetcher{Limiter: l, source: math.MaxUint64, lacking: make(map[gossip.NodeID]uint64), timeout: minFetchTimeout}
-	_, _ = l.g.WaitJoined(l.ctx) // a node that is alone or refused may still join later
+	f.gate()
+	if l.g.WaitCaughtUp(l.ctx) != nil {
+		return // the limiter is closed, or the node has stopped
+	}
+	f.gate()
+	_ = l.g.Sync(l.ctx) // brings the view up to date; otherwise the watch reports the members later
 	changes := l.view.Watch(l.ctx)
 	f.search()
 	l.mu.Lock()
@@ -60,10 +65,14 @@ func (l *Limiter) fetch() {
 		if e.Kind == members.Left || e.Kind == members.Forgotten {
 			delete(f.lacking, e.Member.NodeID)
 		} else if _, ok := f.candidate(e.Member); ok && !e.Replay {
+			f.gate()
 			f.search()
 		}
 	}
 }
+
+// gate lets a simulation order the fetcher among the goroutines that have become runnable with it.
+func (f *fetcher) gate() { hook.Of(f.g).Gate("rate limiter " + f.name) }
 
 // candidate returns the current run of m, and whether it may know more than this limiter.
 func (f *fetcher) candidate(m members.Member) (_ run, ok bool) {
@@ -144,15 +153,14 @@ func (f *fetcher) ask(id gossip.NodeID) (found, isComplete bool, err error) {
 
 // pause waits for fetchPause. It returns false if the limiter is closed or the node stops first.
 func (f *fetcher) pause() bool {
-	node := hook.Of(f.g)
-	defer node.Gate("rate limiter " + f.name)
+	defer f.gate()
 	over := make(chan struct{})
 	defer f.g.Clock().AfterFunc(fetchPause, func() { close(over) }).Stop()
 	select {
 	case <-over:
 		return true
 	case <-f.ctx.Done():
-	case <-node.Stopping:
+	case <-hook.Of(f.g).Stopping:
 	}
 	return false
 }

@@ -24,7 +24,6 @@ const maxHosts = 23
 // ".ci/full ratelimit_plans" runs 500 new plans.
 func TestPlans(t *testing.T) {
 	gossiptest.RunSeeds(t, sized(1, 6, 6), func(s *gossiptest.Sim) {
-		s.SkipCheck()
 		s.MaxSteps(math.MaxInt)
 		p := newPlan(s)
 		for s.Now() < p.end {

@@ -74,7 +74,7 @@ type Limiter struct {
 // minute allows larger bursts than 10 a second.
 //
 // The node g need not be running yet, and should have only one open limiter for each name. The limiter writes under
-// the prefix "ratelimit:"+name+":", and runs until it is closed or the node stops. Once the node has joined, the
+// the prefix "ratelimit:"+name+":", and runs until it is closed or the node stops. Once the node has caught up, the
 // limiter copies the buckets of another member in the background, with a call of the method "ratelimit.buckets".
 //
 // The error wraps [gossip.ErrConfig] unless name passes [gossip.CheckName], limit is between 1 and one billion, and
