@@ -11,10 +11,20 @@ type sendQueue struct {
 	startWriter func() // set before the first call of put or close
 	hasFailed   bool   // whether a send has failed; owned by the writer
 
+	// If added is not nil, the writer waits on it instead of exiting. A simulation needs that, because it is not
+	// reproducible whether a writer exits just before or just after the next frame is queued.
+	added *sync.Cond
+
 	mu        sync.Mutex // guards the fields below
 	frames    [][]byte
 	isClosed  bool
 	hasWriter bool // whether a writer will call take again, or has seen isClosed
+}
+
+// keepWriter starts a writer that runs until the queue is closed.
+func (q *sendQueue) keepWriter() {
+	q.added, q.hasWriter = sync.NewCond(&q.mu), true
+	q.startWriter()
 }
 
 func (q *sendQueue) put(frame []byte) {
@@ -36,6 +46,8 @@ func (q *sendQueue) unlockAndWake() {
 	q.mu.Unlock()
 	if !hadWriter {
 		q.startWriter()
+	} else if q.added != nil {
+		q.added.Signal()
 	}
 }
 
@@ -49,6 +61,9 @@ func (q *sendQueue) len() int {
 func (q *sendQueue) take() (frame []byte, ok, isClosed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	for q.added != nil && len(q.frames) == 0 && !q.isClosed {
+		q.added.Wait()
+	}
 	if len(q.frames) == 0 {
 		q.hasWriter = q.isClosed
 		return nil, false, q.isClosed

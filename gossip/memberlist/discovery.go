@@ -62,6 +62,9 @@ func (b *bridge) introduce(ctx context.Context) {
 	for ; !b.isEnding(); sleep(ctx, roundPause) {
 		wanted, counts, now := b.wantedIntroductions(), b.roster.census(), time.Now()
 		maps.DeleteFunc(retries, func(i introduction, r *retry) bool { _, ok := wanted[i]; return !ok && !r.isRunning })
+		if len(retries) == 0 { // a map never shrinks, and this one has held every member after a join
+			retries = make(map[introduction]*retry)
+		}
 		next := maxRetry
 		for i, p := range wanted {
 			r := retries[i]

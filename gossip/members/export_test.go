@@ -75,7 +75,7 @@ func (r *Reducer) Members() []Member {
 func (r *Reducer) Entries() int { return len(r.r.nodes) }
 
 // Waiting returns how many nodes have a deadline.
-func (r *Reducer) Waiting() int { return len(r.r.timed) }
+func (r *Reducer) Waiting() int { return len(r.r.deadlines) }
 
 // Watches returns how many watches v has.
 func Watches(v *View) int {

@@ -28,6 +28,7 @@ type writer struct {
 	scratch []byte        // reusable buffer for the frame being built
 	adverts []wire.Advert // reusable buffer for that frame's announcements
 	origins []wire.Origin // reusable buffer for that frame's origin declarations
+	largeAt int64         // monotonic time of the last frame that exceeded idleScratch
 }
 
 // frameLimit returns the size, in bytes, at which a frame for l is considered full. It stays below half of either
@@ -276,6 +277,19 @@ func (f *frameBuilder) bye() {
 	l.closeBy(f.w.now.Mono+f.w.cfg.Timers.Ping, max(l.phase, byeSent))
 }
 
+// idleScratch is the size in bytes up to which an idle node keeps the buffer for its frames.
+const idleScratch = 512
+
+// keepBuffers keeps the buffers of f for the next frame, unless they are left over from a join or a burst.
+func (w *writer) keepBuffers(f *frameBuilder) {
+	w.scratch, w.origins = f.b[:0], f.origins[:0]
+	if len(f.b) > idleScratch {
+		w.largeAt = w.now.Mono
+	} else if cap(f.b) > idleScratch && w.now.Mono-w.largeAt > w.cfg.Timers.Ping {
+		w.scratch, w.origins, w.adverts = nil, nil, nil
+	}
+}
+
 // send finishes the frame and hands it to the driver. An empty frame is sent only as a heartbeat.
 func (f *frameBuilder) send() {
 	w, l := f.w, f.l
@@ -284,7 +298,7 @@ func (f *frameBuilder) send() {
 		l.out.partsSent++
 		f.b = wire.AppendPart(f.b, l.out.partsSent)
 	}
-	w.scratch, w.origins = f.b[:0], f.origins[:0]
+	w.keepBuffers(f)
 	if len(f.b) == 0 && !l.out.keepalive {
 		return
 	}

@@ -141,14 +141,10 @@ type delayEstimate struct{ mean, dev int64 }
 // node's position in the origin's broadcast tree. All times are monotonic.
 type origin struct {
 	*store.Origin
-	own      bool        // the origin is a current or former incarnation of this process
-	progress int64       // when a parent last sent one of its entries
-	pushed   int64       // when a push last delivered a write that had already been announced
-	resentAt int64       // when one of its old tombstones was last sent; see Core.defendDeletion
-	unused   bool        // the previous garbage collection pass found it unused
-	refresh  refreshKind // describes the write that is about to be published
+	progress int64 // when a parent last sent one of its entries
+	pushed   int64 // when a push last delivered a write that had already been announced
+	resentAt int64 // when one of its old tombstones was last sent; see Core.defendDeletion
 
-	hasGap     bool   // the parent has skipped writes, which were lost on the way, and has not been asked for them yet
 	withheldTo uint64 // the highest sequence number for which this node has only a marker; see withheld
 	fetchFrom  uint64 // the first withheld write that this node is trying to fetch, or 0
 	fetchLink  LinkID // the link on which it was last requested
@@ -158,15 +154,20 @@ type origin struct {
 	parent, alt, alt2 LinkID
 	secondParent      LinkID // an additional parent, if Config.Parents is 2
 	former            LinkID // the parent before the last graft, whose pushes may still arrive
-	hasTree           bool   // this node knows which peers to push the origin's writes to
-	orphan            bool   // the parent was lost and has not been replaced
 	hops              uint32 // number of links that the newest write crossed to get here
+	updates           uint32 // how often the high-water mark has advanced, capped at settledUpdates+1
 	hopsSeq           uint64 // sequence number of the write that hops refers to
 	dueAt             int64  // when the newest write arrived, or would have arrived from the current parent
-	updates           uint32 // how often the high-water mark has advanced, capped at settledUpdates+1
+	source            uint64 // the member from which the newest write spread through the zone, or 0; see overlay.Source
 
-	source      uint64 // the member from which the newest write spread through the zone, or 0; see overlay.Source
-	sourceMoved bool   // the write before it had a different source
+	// The small fields are together to avoid padding, because a node keeps an origin for every member.
+	sourceMoved bool        // the write before the newest had a different source
+	hasTree     bool        // this node knows which peers to push the origin's writes to
+	orphan      bool        // the parent was lost and has not been replaced
+	hasGap      bool        // the parent has skipped writes, which were lost on the way, and has not been asked for them yet
+	own         bool        // the origin is a current or former incarnation of this process
+	unused      bool        // the previous garbage collection pass found it unused
+	refresh     refreshKind // describes the write that is about to be published
 
 	// The remaining fields track writes that were announced but have not arrived.
 	want      uint64 // the highest sequence number announced

@@ -23,8 +23,8 @@ type member struct {
 	lostChangedAt int64  // time at which IsLost last changed, or 0 if it never has
 	sweptAt       int64  // time at which a sweep or a lost link last caused a dial to the member, or 0
 	heardAt       int64  // time of the latest handshake with the member; recorded only once sweptAt is set
-	refutations   int    // number of suspicions that the member has refuted in this incarnation
 	unlinkedAt    int64  // time at which this node last lost a link to the member, or 0 if it never has
+	refutations   int32  // number of suspicions that the member has refuted in this incarnation
 	// shared is true if the member belongs to a Base, which simulated nodes share. ring.edit must then copy the
 	// member before it is modified.
 	shared bool

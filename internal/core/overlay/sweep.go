@@ -102,7 +102,7 @@ func (o *Overlay) hasFailed(m *member) bool {
 // failure could have taken its last peer. To keep frequent failures from causing a steady stream of suspicions, each
 // refutation doubles the time for which m is exempt.
 func (o *Overlay) mayHaveLostPeers(m *member, aliveAt int64) bool {
-	if !m.IsSuspected || o.lost == 0 || o.now-aliveAt < backoff.New(o.cfg.Ping, maxExemption).At(m.refutations) {
+	if !m.IsSuspected || o.lost == 0 || o.now-aliveAt < backoff.New(o.cfg.Ping, maxExemption).At(int(m.refutations)) {
 		return false
 	}
 	for x := range o.members.all() {

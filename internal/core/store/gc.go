@@ -147,7 +147,7 @@ func (s *Store) evict(class GCClass, spareLast bool) bool {
 				s.Evicted++
 			}
 			if o := s.Origin(k.Record.Node, k.Record.Incarnation); o != nil {
-				o.EvictedUntil = max(o.EvictedUntil, at)
+				o.editGaps().evictedUntil = max(o.EvictedUntil(), at)
 			}
 			s.release(k)
 			return true

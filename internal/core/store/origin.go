@@ -27,33 +27,80 @@ type Origin struct {
 	Covered uint64
 	// MovedAt is the monotonic time at which Covered last advanced.
 	MovedAt int64
-	// EvictedUntil is the monotonic time until which a peer with a larger Budget may hold a dead record of the origin
-	// that this store has evicted, or 0.
-	EvictedUntil int64
 
 	tally
 	incarnations *incarnations
+	// writes lists the origin's latest write to each key, sorted by sequence number. It may also contain obsolete
+	// writes: see Write.IsLast.
+	writes []Write
+	rewritten
+
+	// Most origins have neither, and a node keeps an Origin for every member.
+	gaps       *gaps
+	outOfOrder *outOfOrder
+
+	logged     uint64 // position of the origin's latest changelog entry, or 0 if it was never logged
+	stale      int32  // number of obsolete elements in writes
+	isAdvanced bool   // whether the origin is listed in Store.advanced
+	isWithheld bool   // see Store.SetWithheld
+}
+
+// gaps describes the writes of an origin that have not arrived in sequence, or that the store has given up.
+type gaps struct {
 	// ahead lists the complete ranges that were received above Covered. They are sorted and do not touch each
 	// other.
 	ahead []span
 	// The field missing is a range of sequence numbers that includes every write that was discarded because the
 	// store was full. It is zero if no write is missing.
-	missing span
-	// writes lists the origin's latest write to each key, sorted by sequence number. It may also contain obsolete
-	// writes: see Write.IsLast.
-	writes []Write
-	late   []Write // writes that arrived out of order, until Flush merges them into writes
-	stale  int     // number of obsolete elements in writes
-	rewritten
+	missing      span
+	late         []Write // writes that arrived out of order, until Flush merges them into Origin.writes
+	evictedUntil int64   // see Origin.EvictedUntil
+}
 
-	// outOfOrder is the number of keys whose current record is a write of this origin above Covered.
-	outOfOrder int
-	// recheck orders those keys by sequence number, so that Flush can find those that Covered has
-	// reached.
-	recheck    due.List[*Key]
-	isAdvanced bool   // whether the origin is listed in Store.advanced
-	isWithheld bool   // see Store.SetWithheld
-	logged     uint64 // position of the origin's latest changelog entry, or 0 if it was never logged
+// editGaps returns o.gaps, which it allocates if necessary.
+func (o *Origin) editGaps() *gaps {
+	if o.gaps == nil {
+		o.gaps = new(gaps)
+	}
+	return o.gaps
+}
+
+// trimGaps frees o.gaps if it holds nothing.
+func (o *Origin) trimGaps() {
+	if g := o.gaps; len(g.ahead) == 0 && len(g.late) == 0 && g.missing.to == 0 && g.evictedUntil == 0 {
+		o.gaps = nil
+	}
+}
+
+// missing returns gaps.missing.
+func (o *Origin) missing() span {
+	if o.gaps == nil {
+		return span{}
+	}
+	return o.gaps.missing
+}
+
+// EvictedUntil returns the monotonic time until which a peer with a larger Budget may hold a dead record of the origin
+// that this store has evicted, or 0.
+func (o *Origin) EvictedUntil() int64 {
+	if o.gaps == nil {
+		return 0
+	}
+	return o.gaps.evictedUntil
+}
+
+// cloneAhead returns new gaps that have only the ranges of g, or nil if there are none.
+func (g *gaps) cloneAhead() *gaps {
+	if g == nil || len(g.ahead) == 0 {
+		return nil
+	}
+	return &gaps{ahead: slices.Clone(g.ahead)}
+}
+
+// outOfOrder tracks the keys whose current record is a write of one origin above Origin.Covered.
+type outOfOrder struct {
+	keys    int            // at least 1
+	recheck due.List[*Key] // orders the keys by sequence number, so that Flush can find those that Covered has reached
 }
 
 // span is the half-open range of sequence numbers (from, to].
@@ -212,20 +259,23 @@ func (s *Store) HasBase() bool { return s.base != nil }
 // the gap below it is filled.
 func (s *Store) Claim(now int64, o *Origin, from, to uint64) bool {
 	if from > o.Covered {
-		o.addAhead(span{from, to})
+		o.editGaps().addAhead(span{from, to})
 		return false
 	}
 	if to <= o.Covered {
 		return false
 	}
-	for len(o.ahead) > 0 && o.ahead[0].from <= to {
-		to = max(to, o.ahead[0].to)
-		o.ahead = o.ahead[1:]
+	if g := o.gaps; g != nil {
+		for len(g.ahead) > 0 && g.ahead[0].from <= to {
+			to = max(to, g.ahead[0].to)
+			g.ahead = g.ahead[1:]
+		}
+		o.trimGaps()
 	}
 	o.Covered, o.MovedAt = to, now
 	s.recountLater(o, &o.tally)
 	s.Log.origin(o)
-	if o.outOfOrder > 0 && !o.isAdvanced {
+	if o.outOfOrder != nil && !o.isAdvanced {
 		o.isAdvanced = true
 		s.advanced = append(s.advanced, o)
 	}
@@ -234,21 +284,21 @@ func (s *Store) Claim(now int64, o *Origin, from, to uint64) bool {
 
 // addAhead records a range that was received above the high-water mark, merging it with the ranges that it overlaps
 // or touches.
-func (o *Origin) addAhead(s span) {
-	i, _ := slices.BinarySearchFunc(o.ahead, s.from, func(g span, from uint64) int {
-		if g.to < from {
+func (g *gaps) addAhead(s span) {
+	i, _ := slices.BinarySearchFunc(g.ahead, s.from, func(x span, from uint64) int {
+		if x.to < from {
 			return -1
 		}
 		return 1
 	})
 	j := i
-	for j < len(o.ahead) && o.ahead[j].from <= s.to {
-		s.from, s.to = min(s.from, o.ahead[j].from), max(s.to, o.ahead[j].to)
+	for j < len(g.ahead) && g.ahead[j].from <= s.to {
+		s.from, s.to = min(s.from, g.ahead[j].from), max(s.to, g.ahead[j].to)
 		j++
 	}
-	o.ahead = slices.Replace(o.ahead, i, j, s)
-	if len(o.ahead) > maxAhead {
-		o.ahead = o.ahead[:maxAhead]
+	g.ahead = slices.Replace(g.ahead, i, j, s)
+	if len(g.ahead) > maxAhead {
+		g.ahead = g.ahead[:maxAhead]
 	}
 }
 
@@ -258,7 +308,7 @@ func (s *Store) CanDrop(o *Origin) bool { return o.records+o.aged == 0 && s.mayD
 
 // mayDrop reports whether nothing but its records keeps o from being garbage-collected.
 func (s *Store) mayDrop(o *Origin) bool {
-	return s.base == nil && !s.keepsAll && o.missing.to == 0 && o.ID.Node != 0
+	return s.base == nil && !s.keepsAll && o.missing().to == 0 && o.ID.Node != 0
 }
 
 // Drop garbage-collects an origin for which [Store.CanDrop] returned true. The caller must not use o afterward. Its

@@ -77,26 +77,28 @@ func (k *Key) size() int {
 
 // AddMissing records that write seq of origin o was not stored because the node was at capacity.
 func (s *Store) AddMissing(o *Origin, seq uint64) {
-	if o.missing.to == 0 {
+	g := o.editGaps()
+	if g.missing.to == 0 {
 		s.originsMissing++
-		o.missing.from = seq - 1
+		g.missing.from = seq - 1
 	}
-	o.missing = span{min(o.missing.from, seq-1), max(o.missing.to, seq)}
+	g.missing = span{min(g.missing.from, seq-1), max(g.missing.to, seq)}
 	s.recountLater(o, &o.tally)
 }
 
 // FillMissing records that all writes of o in (from, to] have been received, which may shrink the range of writes that
 // were discarded at capacity. It reports whether that range shrank.
 func (s *Store) FillMissing(o *Origin, from, to uint64) bool {
-	switch {
-	case o.missing.to == 0 || from > o.missing.from || to <= o.missing.from:
+	switch missing := o.missing(); {
+	case missing.to == 0 || from > missing.from || to <= missing.from:
 		return false
-	case to >= o.missing.to:
-		o.missing = span{}
+	case to >= missing.to:
+		o.gaps.missing = span{}
+		o.trimGaps()
 		s.originsMissing--
 		s.recountLater(o, &o.tally)
 	default:
-		o.missing.from = to
+		o.gaps.missing.from = to
 	}
 	return true
 }
@@ -106,8 +108,8 @@ func (s *Store) HasMissing() bool { return s.originsMissing > 0 }
 
 // HasMissingAfter reports whether a write of o with a sequence number above seq was discarded at capacity and is still
 // missing.
-func (o *Origin) HasMissingAfter(seq uint64) bool { return o.missing.to > seq }
+func (o *Origin) HasMissingAfter(seq uint64) bool { return o.missing().to > seq }
 
 // MissingFrom returns the sequence number after which the writes of o must be requested again, because some were
 // discarded at capacity. ok is false if no write is missing.
-func (o *Origin) MissingFrom() (seq uint64, ok bool) { return o.missing.from, o.missing.to > 0 }
+func (o *Origin) MissingFrom() (seq uint64, ok bool) { return o.missing().from, o.missing().to > 0 }

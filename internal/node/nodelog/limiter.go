@@ -38,9 +38,9 @@ type limitedEvents struct {
 	count    int
 	until    int64 // monotonic time at which the backoff period ends
 	backoff  time.Duration
-	omitted  int   // number of events suppressed in this period
-	latest   Event // the most recent suppressed event
-	latestAt int64 // monotonic time at which the most recent suppressed event occurred
+	omitted  int    // number of events suppressed in this period
+	latest   *Event // the most recent suppressed event, or nil
+	latestAt int64  // monotonic time at which the most recent suppressed event occurred
 }
 
 func limitKeyOf(e *Event, isLimit func(error) bool) limitKey {
@@ -87,7 +87,8 @@ func (m *limiter) allow(now int64, e *Event, isLimit func(error) bool) bool {
 		return true
 	}
 	x.omitted++
-	x.latest, x.latestAt = *e, now
+	latest := *e
+	x.latest, x.latestAt = &latest, now
 	return false
 }
 
@@ -107,13 +108,13 @@ func (m *limiter) expire(now int64, stops bool) (events []Event) {
 		if x.omitted == 0 {
 			return true
 		}
-		e := x.latest
+		e := *x.latest
 		e.Unlimited = true
 		e.Args = append(slices.Clip(e.Args), "omitted", x.omitted-1,
 			"ago", time.Duration(now-x.latestAt).Round(time.Second))
 		e.Notify = nil // the Observer was already notified when the event occurred
 		events = append(events, e)
-		x.omitted, x.latest = 0, Event{}
+		x.omitted, x.latest = 0, nil
 		x.count = logBurst
 		x.backoff = periods.After(x.backoff)
 		x.until = now + int64(x.backoff)
