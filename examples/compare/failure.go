@@ -29,7 +29,8 @@ type detector struct {
 type reportFunc func(member string, kind members.EventKind)
 
 var detectors = []detector{
-	{"grapevine", startWatcher},
+	{"grapevine", grapevineWatcher(listenStream)},
+	{"fast grapevine", grapevineWatcher(listenFast)},
 	{"memberlist", memberlistWatcher(memberlist.DefaultLocalConfig)},
 	{"LAN memberlist", memberlistWatcher(memberlist.DefaultLANConfig)},
 }
@@ -131,17 +132,19 @@ func (s *sightings) delays(member string, kind members.EventKind, begin time.Tim
 	return all
 }
 
-func startWatcher(name, seed string, report reportFunc) (string, func()) {
-	node := startNode(grapevine.Config{Name: name, Seeds: []string{seed}}, listenStream)
-	var watching sync.WaitGroup
-	watching.Go(func() {
-		for e := range node.WatchMembers(context.Background()) {
-			report(e.Member.Name, e.Kind)
+func grapevineWatcher(listen listenFunc) func(string, string, reportFunc) (string, func()) {
+	return func(name, seed string, report reportFunc) (string, func()) {
+		node := startNode(grapevine.Config{Name: name, Seeds: []string{seed}}, listen)
+		var watching sync.WaitGroup
+		watching.Go(func() {
+			for e := range node.WatchMembers(context.Background()) {
+				report(e.Member.Name, e.Kind)
+			}
+		})
+		return node.Addr(), func() {
+			closeNode(node)
+			watching.Wait()
 		}
-	})
-	return node.Addr(), func() {
-		closeNode(node)
-		watching.Wait()
 	}
 }
 

@@ -108,7 +108,8 @@ func announcePhantoms(addr string, n int) io.Closer {
 
 	// Starting from the descriptor of a real node gives the phantoms every field that real members have.
 	model := startNode(grapevine.Config{}, listenStream)
-	d := try(model.GetNodeDescriptor(model.GetNodeID()))
+	d := new(gossip.NodeDescriptor)
+	must(d.UnmarshalVT(try(model.GetInfo(gossip.MakeNodeIDKey(model.GetNodeID())))))
 	must(model.Close())
 	for i := range n {
 		name, ip := phantom(i)
@@ -117,7 +118,7 @@ func announcePhantoms(addr string, n int) io.Closer {
 		key, value := gossip.MakeNodeIDKey(id), try(d.MarshalVT())
 		sum := gossippb.Checksum(key, value)
 		send(&gossippb.Request{Delta: map[string]*gossippb.Info{key: {
-			NodeId: uint64(id), Incarnation: uint64(now), Seq: 1, Claims: 1, Hops: 1, Ttl: int64(2 * time.Hour),
+			NodeId: uint64(id), Incarnation: uint64(now), Seq: 1, Claims: 2, Hops: 1, Ttl: int64(2 * time.Hour),
 			Value: &gossippb.Value{RawBytes: value, Checksum: &sum, Timestamp: &gossippb.Timestamp{WallTime: now}},
 		}}})
 	}

@@ -42,6 +42,7 @@ type network interface {
 var systems = []system{
 	{"grapevine over streams", func(n int, heard func()) network { return startGossip(n, heard, listenStream) }},
 	{"grapevine over gRPC", func(n int, heard func()) network { return startGossip(n, heard, listenGRPC) }},
+	{"fast grapevine", func(n int, heard func()) network { return startGossip(n, heard, listenFast) }},
 	{"memberlist", startMemberlist},
 	{"bridge", startBridges},
 	{"star of TCP streams", startTCPStar},
@@ -54,6 +55,12 @@ type listenFunc func(*grapevine.Config)
 
 func listenStream(c *grapevine.Config) { c.Listen = "127.0.0.1:0" }
 func listenGRPC(c *grapevine.Config)   { c.Transport = try(grpctransport.Listen("127.0.0.1:0", nil)) }
+
+// listenFast is listenStream with the setting that docs/guide/failures.md gives for detecting failures sooner.
+func listenFast(c *grapevine.Config) {
+	listenStream(c)
+	c.Configure = func(c *gossip.Config) { c.Timers.Ping = 500 * time.Millisecond }
+}
 
 // few is the largest cluster size at which nodes keep all the links that they open while joining. In larger
 // clusters they close some of them later, and the benchmark has to wait for that.
