@@ -77,6 +77,10 @@ type bucket struct {
 	// credit, from 0 to 1, accumulates the fractions of requests that take admits under contention.
 	credit float64
 
+	// waived is the use that a lower limit has left out of the debt; see rules.convert. It counts again if the limit
+	// changes before the debt is repaid.
+	waived float32
+
 	queued bool // the bucket is in exchange.queue
 }
 
@@ -92,6 +96,9 @@ func (b *bucket) advance(r *rules, now time.Duration) {
 	// Peers have probably spent tokens that they have yet to report. A replica that stopped refilling at the limit
 	// would lose the tokens that pay for those requests, and then refuse a tenant that is within its limit.
 	b.tokens = min(b.tokens+r.rate*elapsed, r.limit+b.peerUse(r))
+	if b.tokens >= 0 {
+		b.waived = 0
+	}
 }
 
 // peerUse returns the peers' recent admissions, without any burst beyond the sustained rate.

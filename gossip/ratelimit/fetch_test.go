@@ -109,6 +109,22 @@ func TestFetchSurvivesFaults(t *testing.T) {
 	}
 }
 
+// The second request comes after the first round of reports, and before the buckets.
+func TestRequestsBeforeTheFetchAreOwed(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, 10, day, nil)
+		c.use("a", 4, 0)
+		c.App(1).limiter.Close()
+		s.RunFor(2 * time.Minute)
+		c.App(1).limiter = newLimiter(s, c.App(1).Gossip, "api", 10, day)
+		c.burst("other", 1, 1)
+		s.RunFor(time.Microsecond)
+		c.burst("a", 2, 1)
+		s.RunFor(100 * time.Millisecond)
+		c.wantCount("requests left", c.left("a", 1), 4, 4)
+	})
+}
+
 // The nodes of a new cluster must not all call each other, and a restart must cost one transfer.
 func TestFewFetches(t *testing.T) {
 	eachSize(t, func(s *gossiptest.Sim, n int) {

@@ -193,8 +193,8 @@ func (l *Limiter) Delay(tenant string, n int) time.Duration {
 }
 
 // SetLimit changes the limit and the period on this node; call it on every node. What a tenant has used stays used: after
-// 100 requests, it has 20 left of a limit of 120, and owes 20 under a limit of 80. The change leaves a tenant with a debt
-// of at most the new limit. The error wraps [gossip.ErrConfig] if [New] would refuse the arguments.
+// 100 requests, it has 20 left of a limit of 120, and owes 20 under a limit of 80. A much lower limit makes a tenant wait for
+// one period at most. The error wraps [gossip.ErrConfig] if [New] would refuse the arguments.
 func (l *Limiter) SetLimit(limit int, period time.Duration) error {
 	if err := check(limit, period); err != nil {
 		return fmt.Errorf("set limit of rate limiter %q: %w", l.name, err)

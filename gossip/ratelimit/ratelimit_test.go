@@ -165,6 +165,22 @@ func TestSetLimit(t *testing.T) {
 	}
 }
 
+func TestLoweringAndRaisingTheLimitRefillsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := open(t, gossiptest.NewNode(t, nil).Gossip, "api", 50, time.Hour)
+		admitted(l, "a", 40)
+		for _, limit := range []int{10, 10, 1, 50} {
+			if err := l.SetLimit(limit, time.Hour); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second)
+		}
+		if got := admitted(l, "a", 50); got != 10 {
+			t.Errorf("admitted %d after 40 of 50, want 10", got)
+		}
+	})
+}
+
 func TestManualClock(t *testing.T) {
 	clk := gossiptest.NewClock(time.Time{})
 	opts := &gossiptest.NodeOptions{Network: gossiptest.NewNetwork(clk, nil)}

@@ -68,7 +68,11 @@ func (l *Limiter) adopt(s snapshot, age time.Duration) {
 		r, now := &l.rules, l.now()
 		for _, u := range batch {
 			b := l.bucket(u.id, now)
-			b.charge(r, b.tokens-r.convert(limit-float64(u.parts)/tokenParts, limit)-r.rate*age.Seconds())
+			tokens := r.convert(limit-float64(u.parts)/tokenParts, limit) + r.rate*age.Seconds()
+			if !r.unheard {
+				tokens -= float64(b.pending.admitted) // s cannot include these
+			}
+			b.charge(r, b.tokens-tokens)
 		}
 		l.mu.Unlock()
 	}

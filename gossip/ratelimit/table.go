@@ -68,8 +68,11 @@ func (t *table) setLimit(r *rules, limit, rate float64, now time.Duration) {
 	old := *r
 	r.limit, r.rate, r.maxCost = limit, rate, min(r.maxCost, limit)
 	for _, b := range t.buckets {
-		b.advance(&old, now)
-		b.tokens = r.convert(b.tokens, old.limit)
+		if b.advance(&old, now); limit != old.limit {
+			tokens := b.tokens - float64(b.waived)
+			b.tokens = r.convert(tokens, old.limit)
+			b.waived = float32((old.limit - tokens) - (limit - b.tokens))
+		}
 	}
 }
 
