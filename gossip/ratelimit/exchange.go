@@ -60,8 +60,9 @@ type exchange struct {
 
 // A reporter describes a node's latest report.
 type reporter struct {
-	size int
-	at   time.Duration
+	sequence uint64
+	size     int
+	at       time.Duration
 }
 
 // enqueue includes b in the next report. The caller must hold l.mu.
@@ -114,7 +115,7 @@ func (l *Limiter) round() {
 	sequence, size := x.sequence, l.reportSize()
 	l.mu.Unlock()
 
-	key := l.key()
+	key := l.key(l.g.GetNodeID())
 	size, written, err := writeWithin(sequence, records, size, func(value []byte) error { return l.put(key, value) })
 
 	l.mu.Lock()
@@ -125,14 +126,14 @@ func (l *Limiter) round() {
 	}
 	if l.setError(err); err == nil {
 		l.postpone(records[written:])
-		l.noteReport(key, size)
+		l.noteReport(key, sequence, size)
 	}
 	l.adjustInterval()
 	x.timer = l.g.Clock().AfterFunc(l.rules.interval, l.startRound)
 }
 
-// key returns the key of this node's reports.
-func (l *Limiter) key() string { return l.prefix + strconv.FormatUint(uint64(l.g.GetNodeID()), 10) }
+// key returns the key of a node's reports.
+func (l *Limiter) key(id gossip.NodeID) string { return l.prefix + strconv.FormatUint(uint64(id), 10) }
 
 // postpone queues the tenants again that did not fit in a report, because a deploy would lose what only this node
 // knows. The later report has only their used tokens: the peers would take late counts for a burst. The caller must
@@ -159,7 +160,8 @@ func (l *Limiter) flush() {
 	l.mu.Unlock()
 
 	// The write is not ephemeral, because the node would delete it when it leaves. It is best effort.
-	_, _, _ = writeWithin(sequence, records, size, func(value []byte) error { return l.g.AddInfo(l.key(), value, reportTTL) })
+	key := l.key(l.g.GetNodeID())
+	_, _, _ = writeWithin(sequence, records, size, func(value []byte) error { return l.g.AddInfo(key, value, reportTTL) })
 }
 
 // collect completes the previous round, and returns the records for the next report. The caller must hold l.mu.
@@ -220,7 +222,7 @@ func (l *Limiter) receive(key string, info gossip.Info) {
 	if info.Own && info.Age <= l.now() {
 		return
 	}
-	records, ok := decodeReport(info.Value)
+	sequence, records, ok := decodeReport(info.Value)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !ok {
@@ -228,7 +230,7 @@ func (l *Limiter) receive(key string, info gossip.Info) {
 		return
 	}
 	l.observeCluster()
-	l.noteReport(key, len(info.Value))
+	l.noteReport(key, sequence, len(info.Value))
 	now := l.now()
 	for _, rec := range records {
 		if now-info.Age < l.exchange.countsFrom {
@@ -242,8 +244,8 @@ func (l *Limiter) receive(key string, info gossip.Info) {
 }
 
 // noteReport records that a report of the given size has been written under key. The caller must hold l.mu.
-func (l *Limiter) noteReport(key string, size int) {
-	l.exchange.reporters[key] = reporter{size: min(size, maxReportSize), at: l.now()}
+func (l *Limiter) noteReport(key string, sequence uint64, size int) {
+	l.exchange.reporters[key] = reporter{sequence: sequence, size: min(size, maxReportSize), at: l.now()}
 	l.scheduleSweep()
 }
 

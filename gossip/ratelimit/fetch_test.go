@@ -109,20 +109,23 @@ func TestFetchSurvivesFaults(t *testing.T) {
 	}
 }
 
-// The second request comes after the first round of reports, and before the buckets.
-func TestRequestsBeforeTheFetchAreOwed(t *testing.T) {
-	simulate(t, func(s *gossiptest.Sim) {
-		c := newCluster(s, 2, 10, day, nil)
-		c.use("a", 4, 0)
-		c.App(1).limiter.Close()
-		s.RunFor(2 * time.Minute)
-		c.App(1).limiter = newLimiter(s, c.App(1).Gossip, "api", 10, day)
-		c.burst("other", 1, 1)
-		s.RunFor(time.Microsecond)
-		c.burst("a", 2, 1)
-		s.RunFor(100 * time.Millisecond)
-		c.wantCount("requests left", c.left("a", 1), 4, 4)
-	})
+// The requests come before the buckets. They are reported before, while or after the other member takes its snapshot.
+func TestRequestsBeforeTheFetchCountOnce(t *testing.T) {
+	for after := time.Duration(0); after < 10*time.Millisecond; after += time.Millisecond {
+		simulate(t, func(s *gossiptest.Sim) {
+			c := newCluster(s, 2, 10, day, nil)
+			c.use("a", 4, 0)
+			c.App(1).limiter.Close()
+			s.RunFor(2 * time.Minute)
+			c.App(1).limiter = newLimiter(s, c.App(1).Gossip, "api", 10, day)
+			s.RunFor(after)
+			c.burst("a", 2, 1)
+			s.RunFor(time.Millisecond)
+			c.burst("a", 1, 1)
+			s.RunFor(100 * time.Millisecond)
+			c.wantCount(fmt.Sprint("requests left of those after ", after), c.left("a", 1), 3, 3)
+		})
+	}
 }
 
 // The nodes of a new cluster must not all call each other, and a restart must cost one transfer.
@@ -206,7 +209,7 @@ func TestLastRequestsAreReported(t *testing.T) {
 // The snapshots are written as snapshot.go specifies them. The tenant ID is the start of the SHA-256 hash of "abc".
 func TestSnapshotFormat(t *testing.T) {
 	const abc = "\xba\x78\x16\xbf\x8f\x01\xcf\xea"
-	const seven = "\x01\x01\x0a" + abc + "\xd8\x36" // version 1, complete, a limit of 10, and 7,000 thousandths
+	const seven = "\x01\x01\x0a\x00" + abc + "\xd8\x36" // version 1, complete, a limit of 10, no report, and 7,000 thousandths
 	simulate(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, 1, 10, 1000*day, nil)
 		c.use("abc", 7, 0)

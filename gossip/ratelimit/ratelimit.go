@@ -125,7 +125,7 @@ func newLimiter(g *gossip.Gossip, name string, limit int, period time.Duration) 
 		}
 	})
 	if previous := registryOf(g).add(l); previous != nil {
-		l.adopt(previous.snapshot(), 0)
+		l.adopt(previous.snapshot(g.GetNodeID()), 0)
 	}
 	l.goroutines.Go(l.fetch)
 	return l, nil

@@ -65,14 +65,14 @@ func (r *registry) retire(l *Limiter) {
 }
 
 // serve handles hook.BucketsMethod. It returns the snapshot of the named limiter, or nothing if there is no such limiter.
-func (r *registry) serve(_ context.Context, _ calls.Caller, name []byte) ([]byte, error) {
+func (r *registry) serve(_ context.Context, from calls.Caller, name []byte) ([]byte, error) {
 	r.mu.Lock()
 	l := r.limiters[string(name)]
 	r.mu.Unlock()
 	if l == nil {
 		return nil, nil
 	}
-	return l.snapshot().encode(), nil
+	return l.snapshot(from.NodeID).encode(), nil
 }
 
 // flush reports the last requests of all limiters, in an order that keeps simulations reproducible.

@@ -53,25 +53,24 @@ func encodeReport(sequence uint64, records []record, size int) (value []byte, n 
 	return value, len(records)
 }
 
-// decodeReport returns the records of a report. The result ok is false if any part of the report is malformed.
-func decodeReport(value []byte) (records []record, ok bool) {
+// decodeReport returns the contents of a report. The result ok is false if any part of the report is malformed.
+func decodeReport(value []byte) (sequence uint64, records []record, ok bool) {
 	if len(value) == 0 || value[0] != formatVersion {
-		return nil, false
+		return 0, nil, false
 	}
 	rest := reader(value[1:])
-	var sequence uint64
 	if !rest.uvarint(&sequence) {
-		return nil, false
+		return 0, nil, false
 	}
 	records = make([]record, 0, len(rest)/(idSize+3))
 	for len(rest) > 0 {
 		var rec record
 		if !rest.id(&rec.id) || !rest.uvarint(&rec.admitted) || !rest.uvarint(&rec.refused) || !rest.uvarint(&rec.used) {
-			return nil, false
+			return 0, nil, false
 		}
 		records = append(records, rec)
 	}
-	return records, true
+	return sequence, records, true
 }
 
 // A reader holds the bytes that remain to be decoded. Its methods report whether they have read a whole field.

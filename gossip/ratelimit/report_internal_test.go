@@ -14,12 +14,12 @@ func FuzzDecodeReport(f *testing.F) {
 	f.Add(valid[:len(valid)-1])
 	f.Add([]byte{formatVersion, 0x80})
 	f.Fuzz(func(t *testing.T, value []byte) {
-		records, ok := decodeReport(value)
+		_, records, ok := decodeReport(value)
 		if !ok {
 			return
 		}
 		encoded, _ := encodeReport(0, records, math.MaxInt)
-		if again, ok := decodeReport(encoded); !ok || !slices.Equal(again, records) {
+		if _, again, ok := decodeReport(encoded); !ok || !slices.Equal(again, records) {
 			t.Fatalf("decodeReport(encodeReport(%v)) = %v, %t", records, again, ok)
 		}
 
