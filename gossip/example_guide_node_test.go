@@ -65,3 +65,16 @@ func Example_skipUnchanged() {
 	fmt.Println(load.For("a").Read(node))
 	// Output: 80 <nil>
 }
+
+// A shorter ping interval detects failures sooner.
+func Example_fastDetection() {
+	cfg := grapevine.Config{Cluster: "demo", Listen: "127.0.0.1:0"}
+	cfg.Configure = func(c *gossip.Config) { c.Timers.Ping = 500 * time.Millisecond }
+	node, err := grapevine.Start(context.Background(), cfg)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Close()
+	fmt.Println(len(node.Members()), "member")
+	// Output: 1 member
+}
