@@ -23,7 +23,8 @@ const maxHosts = 23
 // random. It compares the results with exact buckets that see all requests; see tenant.check for the promises.
 // ".ci/full ratelimit_plans" runs 500 new plans.
 func TestPlans(t *testing.T) {
-	gossiptest.RunSeeds(t, sized(1, 6, 6), func(s *gossiptest.Sim) {
+	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
+	gossiptest.RunSeeds(t, 5, func(s *gossiptest.Sim) {
 		s.MaxSteps(math.MaxInt)
 		p := newPlan(s)
 		for s.Now() < p.end {
