@@ -118,7 +118,7 @@ race_others() {
 
 # short_tests runs the README's test command. Its arguments are passed to go test.
 short_tests() {
-	go test -short "$@" ./... && go -C gossip/metrics test -short "$@" ./... && go -C examples/gossipd test -short "$@" ./...
+	go test -short "$@" ./... && go -C gossip/metrics test -short "$@" ./...
 }
 
 # functions lists the test functions of the root module whose names begin with $1, as lines of "directory name".

@@ -1,5 +1,5 @@
 // Package events broadcasts events to the nodes of a cluster. Each subscriber receives each event once, in its
-// sender's order, or is told that it has missed some.
+// sender's order, or is told that it has missed some, for every sender that its node has heard from.
 //
 // Declare a [Topic], and publish and subscribe through the node's [Bus]:
 //
