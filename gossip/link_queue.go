@@ -57,7 +57,8 @@ func (q *sendQueue) len() int {
 	return len(q.frames)
 }
 
-// take returns the next frame. If ok is false, there is none and the writer must exit, for good if isClosed is true.
+// take returns the next frame. If ok is false, the queue is empty and the writer must exit. It is the last writer if
+// isClosed is true.
 func (q *sendQueue) take() (frame []byte, ok, isClosed bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
