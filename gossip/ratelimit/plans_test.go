@@ -217,7 +217,7 @@ func (p *plan) crash() {
 		p.s.Logf("pod %d crashes", i+1)
 		p.withdraw(i)
 		p.Crash(i)
-		for _, t := range p.tenants {
+		for _, t := range slices.Concat(p.tenants, p.returning) {
 			t.forget(i)
 		}
 	}
