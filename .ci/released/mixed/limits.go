@@ -30,7 +30,7 @@ func (c *cluster) shareLimit(released, current string, step func(string, ...any)
 		start(1, released), start(2, released), send(1, 4),
 		start(3, current), send(3, 4), stop(1), send(2, 4),
 		start(4, current), send(2, 4), stop(2), send(4, 4), send(3, 4),
-		c.stopAll,
+		stop(3), stop(4),
 	)
 	if err != nil {
 		return err
