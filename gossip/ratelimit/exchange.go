@@ -48,7 +48,10 @@ type exchange struct {
 	queue    []*bucket // the buckets for the next report
 	sent     []*bucket // the buckets of the previous report
 
-	// countsFrom is when the limiter was created, or has last adopted a snapshot. The requests in earlier reports may
+	// isShared says that a snapshot has included the previous report's requests, which another may therefore bring back.
+	isShared bool
+
+	// countsFrom is when the limiter was created, or has last adopted a snapshot. The requests in reports up to then may
 	// already be part of the snapshot or, because those reports arrive in any order, of another's used tokens.
 	countsFrom time.Duration
 
@@ -178,7 +181,7 @@ func (l *Limiter) collect() []record {
 		records = append(records, record{id: b.id, counts: b.pending, used: b.used(&l.rules)})
 		b.sent, b.pending, b.queued = b.pending, counts{}, false
 	}
-	x.sent, x.queue = x.queue, nil
+	x.sent, x.queue, x.isShared = x.queue, nil, false
 	return records
 }
 
@@ -233,7 +236,7 @@ func (l *Limiter) receive(key string, info gossip.Info) {
 	l.noteReport(key, sequence, len(info.Value))
 	now := l.now()
 	for _, rec := range records {
-		if now-info.Age < l.exchange.countsFrom {
+		if now-info.Age <= l.exchange.countsFrom {
 			rec.counts = counts{} // the used tokens still apply
 		}
 		if b := l.bucket(rec.id, now); b.merge(&l.rules, rec, info.Age) {

@@ -44,6 +44,7 @@ type usage struct {
 func (l *Limiter) snapshot(receiver gossip.NodeID) snapshot {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.exchange.isShared = true
 	r, now := &l.rules, l.now()
 	s := snapshot{isComplete: l.hasFetched && l.ctx.Err() == nil, limit: uint64(r.limit),
 		sequence: l.exchange.reporters[l.key(receiver)].sequence, buckets: make([]usage, 0, len(l.table.buckets))}
@@ -75,7 +76,7 @@ func (l *Limiter) adopt(s snapshot, age time.Duration) {
 		for _, u := range batch {
 			b := l.bucket(u.id, now)
 			tokens := r.convert(limit-float64(u.parts)/tokenParts, limit) + r.rate*age.Seconds()
-			if tokens -= float64(b.pending.admitted); s.sequence != l.exchange.sequence {
+			if tokens -= float64(b.pending.admitted); s.sequence != l.exchange.sequence && !l.exchange.isShared {
 				tokens -= float64(b.sent.admitted)
 			}
 			b.charge(r, b.tokens-tokens)
