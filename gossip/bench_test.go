@@ -172,7 +172,7 @@ func benchRestart(b *testing.B, infos int) {
 			b.Fatal(err)
 		}
 		b.StopTimer()
-		if n := countInfos(g, "kept:"); n != infos {
+		if n := nodetest.CountInfos(g, "kept:"); n != infos {
 			b.Fatalf("the node has %d entries, want %d", n, infos)
 		}
 		stop()

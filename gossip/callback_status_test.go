@@ -19,7 +19,7 @@ func TestCallbacksReportLagSinceStart(t *testing.T) {
 		g := nodetest.New(t, config(net, 1))
 		blocked := make(chan struct{})
 		mustAdd(t, g, "slow", "v")
-		register(t, g, "^slow", func(string, []byte) { <-blocked })
+		nodetest.Register(t, g, "^slow", func(string, []byte) { <-blocked })
 		pass(time.Second)
 		stop := g.Start(t.Context())
 		pass(time.Minute)

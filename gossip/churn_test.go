@@ -16,6 +16,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/race"
 )
 
 // TestThousandCallbacksKeepUpWithUpdates updates a key 16 times a second for one minute of a manual clock, with a
@@ -26,7 +28,7 @@ func TestThousandCallbacksKeepUpWithUpdates(t *testing.T) {
 		const interval = time.Second / 16
 		const updates = int(time.Minute / interval)
 		callbacks := 1000
-		if raceEnabled {
+		if race.Enabled {
 			callbacks = 100
 		}
 		if testing.Short() {
@@ -40,7 +42,7 @@ func TestThousandCallbacksKeepUpWithUpdates(t *testing.T) {
 		// from an update to a call.
 		var calls, latest atomic.Int64
 		for range callbacks - 1 {
-			register(t, g, "^k$", func(_ string, content []byte) {
+			nodetest.Register(t, g, "^k$", func(_ string, content []byte) {
 				calls.Add(1)
 				at := time.Unix(0, int64(binary.BigEndian.Uint64(content)))
 				for late := int64(clk.Now().Sub(at)); ; {
@@ -52,7 +54,7 @@ func TestThousandCallbacksKeepUpWithUpdates(t *testing.T) {
 		}
 		var slow []time.Time // times of the updates that the slow callback received
 		free := make(chan struct{})
-		register(t, g, "^k$", func(_ string, content []byte) {
+		nodetest.Register(t, g, "^k$", func(_ string, content []byte) {
 			slow = append(slow, time.Unix(0, int64(binary.BigEndian.Uint64(content))))
 			<-free
 		})
@@ -161,7 +163,7 @@ func churn(t *testing.T, g *gossip.Gossip, updates, keys int) {
 		o := &orderChecker{t: t, last: make(map[string]int)}
 		var over atomic.Bool
 		late := 0
-		unregister := register(t, g, "^k", func(key string, content []byte) {
+		unregister := nodetest.Register(t, g, "^k", func(key string, content []byte) {
 			if over.Load() {
 				if late++; late > 1 {
 					t.Error("a second call has begun after unregister returned")
@@ -170,7 +172,7 @@ func churn(t *testing.T, g *gossip.Gossip, updates, keys int) {
 			o.check(key, content)
 		})
 		shy, calls := make(chan func(), 1), 0
-		shy <- register(t, g, "^k", func(string, []byte) {
+		shy <- nodetest.Register(t, g, "^k", func(string, []byte) {
 			if calls++; calls > 1 {
 				t.Error("called after unregister was called from within the first call")
 				return
@@ -191,7 +193,7 @@ func churn(t *testing.T, g *gossip.Gossip, updates, keys int) {
 	for n := range updates {
 		key := fmt.Sprintf("k%d:%d", g.GetNodeID(), 1+n%(keys-1))
 		if n%17 == 16 {
-			mustDelete(t, g, key)
+			nodetest.MustDelete(t, g, key)
 		} else {
 			mustAdd(t, g, key, strconv.Itoa(n))
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -50,7 +51,7 @@ func TestNewReportsAllProblems(t *testing.T) {
 // refuse every frame that contains it.
 func TestNewRefusesNonUTF8Address(t *testing.T) {
 	for _, addr := range []transport.Addr{transport.MakeAddr("mem", "\xff"), transport.MakeAddr("\xff", "n1")} {
-		_, err := gossip.New(gossip.Config{Transport: advertising{addr: addr}})
+		_, err := gossip.New(gossip.Config{Transport: nodetest.Advertising{As: addr}})
 		if !errors.Is(err, gossip.ErrConfig) || !strings.Contains(err.Error(), "not UTF-8") {
 			t.Errorf("New() with address %q = %v, want ErrConfig that says that it is not UTF-8", addr, err)
 		}
@@ -83,7 +84,7 @@ func TestMaxTTLStillWorks(t *testing.T) {
 			}
 			g := start(t, cfg)
 			mustAdd(t, g, "k", "v")
-			mustDelete(t, g, "k")
+			nodetest.MustDelete(t, g, "k")
 			pass(2 * time.Hour)
 			if got := g.Status().Deletions; got != tt.want {
 				t.Errorf("with %+v, the node has %d tombstones, want %d", tt.timers, got, tt.want)

@@ -64,15 +64,15 @@ func TestD21NoIOUnderLocks(t *testing.T) {
 			}),
 			resolver.Static(transport.MakeAddr("mem", "hangs")),
 		}
-		cfg.Transport = &brokenTransport{Transport: cfg.Transport,
-			dial: func(context.Context, transport.Addr) (transport.Link, error) {
+		cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport,
+			OnDial: func(context.Context, transport.Addr) (transport.Link, error) {
 				<-free
 				return nil, transport.ErrClosed
 			}}
 		a := nodetest.New(t, cfg)
 		ctx, cancel := context.WithCancel(t.Context())
 		stop := a.Start(ctx)
-		register(t, a, "", func(string, []byte) { <-free })
+		nodetest.Register(t, a, "", func(string, []byte) { <-free })
 		far := config(net, 2)
 		far.Resolvers = []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "n1"))}
 		b := start(t, far)
@@ -150,7 +150,7 @@ func TestD25DefaultSentinel(t *testing.T) {
 							info.NodeID, want)
 					}
 				}
-				if s := g.Status(); !s.Ready || !isClosed(g.Connected()) {
+				if s := g.Status(); !s.Ready || !nodetest.IsClosed(g.Connected()) {
 					t.Errorf("node %d: Status = %+v", g.GetNodeID(), s)
 				}
 			}
@@ -183,7 +183,7 @@ func TestDescriptorAddressChanges(t *testing.T) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
 		pass(time.Second)
 		for _, where := range []string{"n2", "moved", "n2"} {
-			if err := b.SetNodeDescriptor(descriptor(2, where)); err != nil {
+			if err := b.SetNodeDescriptor(nodetest.Descriptor(2, where)); err != nil {
 				t.Fatal(err)
 			}
 			pass(10 * time.Millisecond)

@@ -78,9 +78,9 @@ func TestD03ExpiredInfoIsAbsent(t *testing.T) {
 				if e, err := g.Explain("k"); !errors.Is(err, gossip.ErrNotFound) {
 					t.Errorf("node %d: Explain = %+v, %v", g.GetNodeID(), e, err)
 				}
-				var c calls
-				unregister := register(t, g, "^k$", c.add)
-				c.want(t)
+				var c nodetest.Calls
+				unregister := nodetest.Register(t, g, "^k$", c.Add)
+				c.Want(t)
 				unregister()
 			}
 		}
@@ -107,8 +107,8 @@ func TestD03ExpiredInfoIsAbsent(t *testing.T) {
 func TestD05BytesAreCopied(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
-		var c calls
-		register(t, a, "^k$", c.add) // c.add clears its argument
+		var c nodetest.Calls
+		nodetest.Register(t, a, "^k$", c.Add) // c.add clears its argument
 		pass(time.Second)
 		val := []byte("value")
 		if err := a.AddInfo("k", val, 0); err != nil {
@@ -132,7 +132,7 @@ func TestD05BytesAreCopied(t *testing.T) {
 		}
 		spoil(a) // a has not processed the write yet
 		pass(10 * time.Millisecond)
-		c.want(t, "k=value")
+		c.Want(t, "k=value")
 		for _, g := range []*gossip.Gossip{a, b} {
 			spoil(g)
 			desc, err := g.GetNodeDescriptor(1)
@@ -153,15 +153,15 @@ func TestD05BytesAreCopied(t *testing.T) {
 func TestD06Patterns(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
-		var precise, part calls
-		register(t, g, gossip.MakePrefixPattern(gossip.KeyStorePrefix), precise.add)
-		register(t, g, "store:1", part.add)
+		var precise, part nodetest.Calls
+		nodetest.Register(t, g, gossip.MakePrefixPattern(gossip.KeyStorePrefix), precise.Add)
+		nodetest.Register(t, g, "store:1", part.Add)
 		pass(0)
 		for _, key := range []string{"store:1", "mystore:1", "store", "stores:1"} {
 			mustAdd(t, g, key, "v")
 		}
-		precise.want(t, "store:1=v")
-		part.want(t, "store:1=v", "mystore:1=v")
+		precise.Want(t, "store:1=v")
+		part.Want(t, "store:1=v", "mystore:1=v")
 	})
 }
 
@@ -184,11 +184,11 @@ func TestD07Callbacks(t *testing.T) {
 			mustAdd(t, g, key, "old")
 			want = append(want, fmt.Sprintf("k%02d=old", i))
 		}
-		var c calls
-		unregister := register(t, g, "^k", c.add)
-		c.want(t, want...)
+		var c nodetest.Calls
+		unregister := nodetest.Register(t, g, "^k", c.Add)
+		c.Want(t, want...)
 		last := -1
-		register(t, g, "^n$", func(_ string, content []byte) {
+		nodetest.Register(t, g, "^n$", func(_ string, content []byte) {
 			var n int
 			fmt.Sscan(string(content), &n)
 			if n <= last {
@@ -213,15 +213,15 @@ func TestD07Callbacks(t *testing.T) {
 			!strings.Contains(log.String(), "callback panicked") {
 			t.Errorf("Stats counts %d panics, want 1; the log is\n%s", got, &log)
 		}
-		mustDelete(t, g, "k00")
+		nodetest.MustDelete(t, g, "k00")
 		if err := g.AddInfo("k01", []byte("short"), time.Second); err != nil {
 			t.Fatal(err)
 		}
 		pass(time.Minute)
-		c.want(t, "k01=short")
+		c.Want(t, "k01=short")
 		unregister()
 		mustAdd(t, g, "k02", "new")
-		c.want(t)
+		c.Want(t)
 	})
 }
 
@@ -232,16 +232,16 @@ func TestD08SameBytesCauseNoCall(t *testing.T) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
 		pass(time.Second)
 		watch(t, t.Context(), a, "^k$", &gossip.WatchOptions{Redundant: true})
-		var c calls
-		register(t, a, "^k$", c.add)
+		var c nodetest.Calls
+		nodetest.Register(t, a, "^k$", c.Add)
 		for _, g := range []*gossip.Gossip{a, b, a} {
 			mustAdd(t, g, "k", "v")
 			pass(10 * time.Millisecond)
 		}
-		c.want(t, "k=v")
+		c.Want(t, "k=v")
 		mustAdd(t, b, "k", "w")
 		pass(10 * time.Millisecond)
-		c.want(t, "k=w")
+		c.Want(t, "k=w")
 	})
 }
 
@@ -258,7 +258,7 @@ func TestD09ClusterIDConnects(t *testing.T) {
 			}
 			pass(time.Second)
 			for _, g := range nodes {
-				if isClosed(g.Connected()) {
+				if nodetest.IsClosed(g.Connected()) {
 					t.Errorf("node %d: Connected is closed before there is a cluster ID",
 						g.GetNodeID())
 				}
@@ -266,7 +266,7 @@ func TestD09ClusterIDConnects(t *testing.T) {
 			mustAdd(t, nodes[writer], gossip.KeyClusterID, "test")
 			pass(10 * time.Millisecond)
 			for _, g := range nodes {
-				if !isClosed(g.Connected()) {
+				if !nodetest.IsClosed(g.Connected()) {
 					t.Errorf("node %d: the cluster ID of node %d has not closed Connected",
 						g.GetNodeID(), writer+1)
 				}
@@ -281,17 +281,17 @@ func TestD09ClusterIDConnects(t *testing.T) {
 func TestD10NodeDescriptor(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 0))
-		for _, bad := range []*gossip.NodeDescriptor{descriptor(0, "n0"), descriptor(7, "")} {
+		for _, bad := range []*gossip.NodeDescriptor{nodetest.Descriptor(0, "n0"), nodetest.Descriptor(7, "")} {
 			if err := g.SetNodeDescriptor(bad); !errors.Is(err, gossip.ErrConfig) ||
 				g.GetNodeID() != 0 {
 				t.Errorf("SetNodeDescriptor(%v) = %v, want ErrConfig; the ID is %d", bad, err,
 					g.GetNodeID())
 			}
 		}
-		if err := g.SetNodeDescriptor(descriptor(7, "n0")); err != nil {
+		if err := g.SetNodeDescriptor(nodetest.Descriptor(7, "n0")); err != nil {
 			t.Fatal(err)
 		}
-		if err := g.SetNodeDescriptor(descriptor(8, "n0")); !errors.Is(err, gossip.ErrNodeIDSet) {
+		if err := g.SetNodeDescriptor(nodetest.Descriptor(8, "n0")); !errors.Is(err, gossip.ErrNodeIDSet) {
 			t.Errorf("SetNodeDescriptor of a second ID = %v, want ErrNodeIDSet", err)
 		}
 		pass(time.Millisecond)
@@ -356,7 +356,7 @@ func TestD12InfosAreSentOnce(t *testing.T) {
 // address the peer claims.
 func TestD14IncomingFollowsLinks(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		_, a, unharmed := pair(t, net, nil)
+		_, a, unharmed := nodetest.StartPair(t, net, nil)
 		link := nodetest.NewPeer(t, net).Connect(transport.MakeAddr("mem", "n1"))
 		first := hello(func(r *gossippb.Request) {
 			// Claim the address of another peer.
@@ -382,7 +382,7 @@ func TestD14IncomingFollowsLinks(t *testing.T) {
 // link and apply no entry from that frame.
 func TestD27WrongChecksumClosesLink(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		o, a, unharmed := pair(t, net, nil)
+		o, a, unharmed := nodetest.StartPair(t, net, nil)
 		link := nodetest.NewPeer(t, net).Connect(transport.MakeAddr("mem", "n1"))
 		info := func(key, value string, seq uint64) *gossippb.Info {
 			return &gossippb.Info{

@@ -7,6 +7,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // TestDeleteOfEntryInFlight deletes a key on one node while an earlier write to it is still in flight from another.
@@ -14,13 +15,13 @@ import (
 func TestDeleteOfEntryInFlight(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
-		waitCaughtUp(t, b)
+		nodetest.WaitCaughtUp(t, b)
 		pass(time.Minute)
 		net.SetLatency(50 * time.Millisecond)
 		for range 2 {
 			mustAdd(t, a, "k", "v")
 			pass(10 * time.Millisecond)
-			mustDelete(t, b, "k")
+			nodetest.MustDelete(t, b, "k")
 			pass(time.Second)
 			for _, g := range []*gossip.Gossip{a, b} {
 				wantInfo(t, g, "k", "")
@@ -42,7 +43,7 @@ func TestFullNodeDeletesAbsentInfo(t *testing.T) {
 		pass(time.Second)
 		before := g.Stats().InfosRefused
 		for range 2 {
-			mustDelete(t, g, "absent")
+			nodetest.MustDelete(t, g, "absent")
 			pass(time.Second)
 		}
 		if got := g.Stats().InfosRefused; before == 0 || got != before {

@@ -43,8 +43,8 @@ func TestSetNodeDescriptor(t *testing.T) {
 		if got := b.Incoming(); len(got)+len(b.Outgoing()) != 0 {
 			t.Errorf("a node without ID is listed: %v, %v", b.Incoming(), b.Outgoing())
 		}
-		for _, bad := range []*gossip.NodeDescriptor{nil, {}, descriptor(0, "n0"),
-			descriptor(1, "")} {
+		for _, bad := range []*gossip.NodeDescriptor{nil, {}, nodetest.Descriptor(0, "n0"),
+			nodetest.Descriptor(1, "")} {
 			if err := a.SetNodeDescriptor(bad); !errors.Is(err, gossip.ErrConfig) {
 				t.Errorf("SetNodeDescriptor(%v) = %v, want ErrConfig", bad, err)
 			}
@@ -52,7 +52,7 @@ func TestSetNodeDescriptor(t *testing.T) {
 		if got := a.GetNodeID(); got != 0 {
 			t.Errorf("GetNodeID = %d, want 0", got)
 		}
-		desc := descriptor(7, "n0")
+		desc := nodetest.Descriptor(7, "n0")
 		desc.Build = "v1"
 		if err := a.SetNodeDescriptor(desc); err != nil {
 			t.Fatal(err)
@@ -62,7 +62,7 @@ func TestSetNodeDescriptor(t *testing.T) {
 			t.Errorf("GetNodeID = %d right after SetNodeDescriptor, want 7", got)
 		}
 		mustAdd(t, a, "k", "v") // an ID is enough to publish
-		if err := a.SetNodeDescriptor(descriptor(8, "n0")); !errors.Is(err, gossip.ErrNodeIDSet) {
+		if err := a.SetNodeDescriptor(nodetest.Descriptor(8, "n0")); !errors.Is(err, gossip.ErrNodeIDSet) {
 			t.Errorf("SetNodeDescriptor of another ID = %v, want ErrNodeIDSet", err)
 		}
 		pass(time.Second)
@@ -103,7 +103,7 @@ func TestApplicationDescriptorReplacesDefault(t *testing.T) {
 		bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			g := nodetest.New(t, config(net, 1))
 			set := func() {
-				desc := descriptor(1, "n1")
+				desc := nodetest.Descriptor(1, "n1")
 				desc.Build = "mine"
 				if err := g.SetNodeDescriptor(desc); err != nil {
 					t.Fatal(err)

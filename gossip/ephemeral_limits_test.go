@@ -23,7 +23,7 @@ func TestRestorationAtALimit(t *testing.T) {
 				g, value := p.App(0), strings.Repeat("x", 100)
 				p.must(g.Put(s.Context(), "svc:a", []byte(value), &gossip.WriteOptions{Ephemeral: true}))
 				p.expect(300*time.Millisecond, 1, value)
-				p.must(p.App(1).Delete(t.Context(), "svc:a", noWait))
+				p.must(p.App(1).Delete(t.Context(), "svc:a", nodetest.NoWait))
 				p.expect(300*time.Millisecond, 0, "") // a restoration waits for a second after the first write
 				fill := &gossip.WriteOptions{Ephemeral: fillsReserve}
 				for i := 0; g.Put(s.Context(), fmt.Sprint("fill:", i), nil, fill) == nil; i++ {
@@ -34,7 +34,7 @@ func TestRestorationAtALimit(t *testing.T) {
 				}
 				p.expect(4*time.Second, 1, "")
 				for key := range g.Infos("fill:") {
-					p.must(g.Delete(t.Context(), key, noWait))
+					p.must(g.Delete(t.Context(), key, nodetest.NoWait))
 				}
 				p.expect(time.Second, 1, value) // long before the next regular refresh
 				if n := strings.Count(logged.String(), "local write refused"); n != 1 {

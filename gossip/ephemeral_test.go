@@ -68,7 +68,7 @@ func TestEphemeral(t *testing.T) {
 		"stop": func(p patternSim) { p.must(p.Stop(1)); p.expect(soon, 0, "") },
 		"stop after Set": func(p patternSim) {
 			key := gossip.NewKey("svc:a", gossip.JSON[int](), &gossip.KeyOptions{Ephemeral: true})
-			p.must(key.Put(t.Context(), p.App(1), 7, noWait))
+			p.must(key.Put(t.Context(), p.App(1), 7, nodetest.NoWait))
 			p.must(p.Stop(1))
 			p.expect(soon, 0, "")
 		},
@@ -96,7 +96,10 @@ func TestEphemeral(t *testing.T) {
 			heal()
 			p.expect(30*time.Second, 0, "v")
 		},
-		"deleted by its owner": func(p patternSim) { p.must(p.App(1).Delete(t.Context(), "svc:a", noWait)); p.expect(leaseTTL, 0, "") },
+		"deleted by its owner": func(p patternSim) {
+			p.must(p.App(1).Delete(t.Context(), "svc:a", nodetest.NoWait))
+			p.expect(leaseTTL, 0, "")
+		},
 		"made permanent": func(p patternSim) {
 			p.must(p.App(1).AddInfo("svc:a", []byte("w"), 0))
 			p.expect(leaseTTL, 0, "w")
@@ -104,7 +107,7 @@ func TestEphemeral(t *testing.T) {
 			p.expect(soon, 0, "w")
 		},
 		"deleted by another node": func(p patternSim) {
-			p.must(p.App(0).Delete(t.Context(), "svc:a", noWait))
+			p.must(p.App(0).Delete(t.Context(), "svc:a", nodetest.NoWait))
 			p.expect(soon, 0, "")
 			p.expect(time.Second-soon, 0, "v")
 		},
@@ -161,7 +164,7 @@ func TestEphemeralOptions(t *testing.T) {
 	}
 	key := gossip.NewKey("svc", gossip.JSON[int](), &gossip.KeyOptions{Ephemeral: true})
 	view, _ := key.View(g, nil)
-	if err := errors.Join(key.For("set").Put(t.Context(), g, 1, noWait),
+	if err := errors.Join(key.For("set").Put(t.Context(), g, 1, nodetest.NoWait),
 		key.SetAll(t.Context(), g, maps.All(map[string]gossip.KeyInfo[int]{"all": {}})),
 		view.Update(t.Context(), "update", func(int, bool) (int, error) { return 1, nil })); err != nil {
 		t.Fatal(err)
@@ -196,13 +199,13 @@ func TestEphemeralChaos(t *testing.T) {
 						owns[g] = make(map[string]int)
 					}
 					if s.Rand().IntN(4) == 0 { // the key may be this node's or another's
-						p.must(key.For(suffix).Remove(t.Context(), g, noWait))
+						p.must(key.For(suffix).Remove(t.Context(), g, nodetest.NoWait))
 						delete(owns[g], suffix)
 						continue
 					}
 					suffix = fmt.Sprint(i, suffix[1:])
 					owns[g][suffix] = s.Rand().IntN(2)
-					p.must(key.For(suffix).Put(t.Context(), g, owns[g][suffix], noWait))
+					p.must(key.For(suffix).Put(t.Context(), g, owns[g][suffix], nodetest.NoWait))
 				}
 				s.RunFor(40 * time.Second)
 				want := make(map[string]int)

@@ -10,6 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // stepClock is a clock that traces the steps of a node's core and counts the entries that expire.
@@ -60,7 +61,7 @@ func TestManyInfosExpireInSteps(t *testing.T) {
 		}
 		for range infos {
 			if e, _ := w.next(); e.Kind != gossip.Expired {
-				t.Fatalf("event %q, want an expiry", eventText(e))
+				t.Fatalf("event %q, want an expiry", nodetest.EventText(e))
 			}
 		}
 		if late := time.Since(at.Add(ttl)); late > 10*time.Millisecond {

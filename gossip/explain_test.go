@@ -67,7 +67,7 @@ func TestExplain(t *testing.T) {
 		if got, want := e.Info.Age, 15*time.Second-time.Millisecond; got != want {
 			t.Errorf("Age = %v, want %v", got, want)
 		}
-		mustDelete(t, b, "k")
+		nodetest.MustDelete(t, b, "k")
 		if _, err := b.Explain("k"); !errors.Is(err, gossip.ErrNotFound) {
 			t.Errorf("Explain after Delete = %v, want ErrNotFound", err)
 		}

@@ -14,13 +14,15 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
+type infoCalls struct{ nodetest.Calls }
+
 // infos records a call of an info callback, as "k=v" for a local write and "k=v by 2" for a write by node 2.
-func (c *calls) infos(key string, info gossip.Info) {
+func (c *infoCalls) infos(key string, info gossip.Info) {
 	text := string(info.Value)
 	if !info.Own {
 		text += fmt.Sprintf(" by %d", info.NodeID)
 	}
-	c.add(key, []byte(text))
+	c.Add(key, []byte(text))
 	clear(info.Value) // it belongs to the callback
 }
 
@@ -70,13 +72,13 @@ func TestEventsSayWhoDeleted(t *testing.T) {
 		pass(time.Second)
 		c := watch(t, t.Context(), a, "^k:", nil)
 		c.want(t, "replay added k:1=v", "replay added k:2=v")
-		mustDelete(t, a, "k:2")
-		if e, _ := c.next(); eventText(e) != "deleted k:2" || !e.Info.Own {
-			t.Errorf("event %q with %+v, want an own delete", eventText(e), e.Info)
+		nodetest.MustDelete(t, a, "k:2")
+		if e, _ := c.next(); nodetest.EventText(e) != "deleted k:2" || !e.Info.Own {
+			t.Errorf("event %q with %+v, want an own delete", nodetest.EventText(e), e.Info)
 		}
-		mustDelete(t, b, "k:1")
-		if e, _ := c.next(); eventText(e) != "deleted k:1" || e.Info.Own {
-			t.Errorf("event %q with %+v, want a delete of node 2", eventText(e), e.Info)
+		nodetest.MustDelete(t, b, "k:1")
+		if e, _ := c.next(); nodetest.EventText(e) != "deleted k:1" || e.Info.Own {
+			t.Errorf("event %q with %+v, want a delete of node 2", nodetest.EventText(e), e.Info)
 		}
 	})
 }
@@ -87,21 +89,21 @@ func TestInfoCallback(t *testing.T) {
 		mustAdd(t, a, "k:1", "v")
 		mustAdd(t, b, "k:2", "v")
 		pass(time.Second)
-		var c calls
+		var c infoCalls
 		unregister, err := a.RegisterInfoCallback(gossip.MakePrefixPattern("k"), c.infos)
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.want(t, "k:1=v", "k:2=v by 2")
+		c.Want(t, "k:1=v", "k:2=v by 2")
 		mustAdd(t, b, "k:1", "w")
 		pass(time.Second)
-		c.want(t, "k:1=w by 2")
+		c.Want(t, "k:1=w by 2")
 		mustAdd(t, a, "k:2", "w")
-		c.want(t, "k:2=w")
+		c.Want(t, "k:2=w")
 		wantInfo(t, a, "k:2", "w")
 		unregister()
 		mustAdd(t, a, "k:2", "x")
-		c.want(t)
+		c.Want(t)
 		if _, err := a.RegisterInfoCallback("k", nil); !errors.Is(err, gossip.ErrConfig) {
 			t.Errorf("RegisterInfoCallback of nil = %v, want ErrConfig", err)
 		}
@@ -128,7 +130,7 @@ func TestWatchSkipOwn(t *testing.T) {
 			if err := a.AddInfo("k:4", nil, time.Second); err != nil { // its expiry must be skipped too
 				t.Fatal(err)
 			}
-			mustDelete(t, a, "k:3")
+			nodetest.MustDelete(t, a, "k:3")
 			pass(time.Minute)
 			mustAdd(t, b, "k:2", "v")
 			pass(time.Second)
@@ -141,7 +143,7 @@ func TestWatchSkipOwn(t *testing.T) {
 			}
 			pass(100 * time.Millisecond)
 			c.want(t, "added k:4=")
-			mustDelete(t, b, "k:1")
+			nodetest.MustDelete(t, b, "k:1")
 			c.want(t, "deleted k:1", "expired k:4")
 		})
 	}
@@ -180,15 +182,15 @@ func TestEntriesOfEarlierIncarnationAreNotOwn(t *testing.T) {
 		cfg.Transport = net.Listen("n1")
 		g = start(t, cfg)
 		c := watch(t, t.Context(), g, "^k:", &gossip.WatchOptions{SkipOwn: true})
-		var all calls
+		var all infoCalls
 		if _, err := g.RegisterInfoCallback("^k:", all.infos); err != nil {
 			t.Fatal(err)
 		}
 		pass(time.Second)
-		all.want(t, "k:1=first by 1")
+		all.Want(t, "k:1=first by 1")
 		c.want(t, "added k:1=first")
 		mustAdd(t, g, "k:1", "second")
-		all.want(t, "k:1=second")
+		all.Want(t, "k:1=second")
 		mustAdd(t, other, "k:2", "")
 		c.want(t, "added k:2=") // no event for the local write came first
 	})
@@ -199,13 +201,13 @@ func TestEntriesOfEarlierIncarnationAreNotOwn(t *testing.T) {
 func TestRestoredInfosAreNotOwn(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [2]storage.Memory
-		nodes, stop := startPersistent(t, net, stores[:])
+		nodes, stop := nodetest.StartPersistent(t, net, stores[:])
 		mustAdd(t, nodes[0], "kept:1", "v")
 		pass(time.Second)
 		stop(0)
 		stop(1)
 
-		nodes, stop = startPersistent(t, net, stores[:])
+		nodes, stop = nodetest.StartPersistent(t, net, stores[:])
 		for i, g := range nodes {
 			c := watch(t, t.Context(), g, "^kept:", &gossip.WatchOptions{SkipOwn: true})
 			c.want(t, "replay added kept:1=v")
@@ -226,10 +228,10 @@ func TestRestoredInfosAreNotOwn(t *testing.T) {
 func TestRestoredInfosAreNotTaken(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		var stores [1]storage.Memory
-		nodes, stop := startPersistent(t, net, stores[:])
+		nodes, stop := nodetest.StartPersistent(t, net, stores[:])
 		mustAdd(t, nodes[0], "kept:1", "v")
 		stop(0)
-		nodes, stop = startPersistent(t, net, stores[:])
+		nodes, stop = nodetest.StartPersistent(t, net, stores[:])
 		wantInfo(t, nodes[0], "kept:1", "v")
 		if n := nodes[0].Stats().InfosTaken; n != 0 {
 			t.Errorf("InfosTaken = %d without peers, want 0", n)

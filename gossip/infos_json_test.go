@@ -125,9 +125,9 @@ func TestShowAsJSON(t *testing.T) {
 		zones := gossip.NewKey("load", gossip.JSON[string](), nil).For("zone")
 		addrs := gossip.NewKey("addr", gossip.Proto[*gossippb.UnresolvedAddr](), nil)
 		for _, err := range []error{
-			loads.Put(t.Context(), a, load{Name: "all"}, noWait), loads.For("1").Put(t.Context(), a, load{CPU: 0.5}, noWait),
-			zones.Put(t.Context(), a, "eu", noWait), zones.For("x").Put(t.Context(), a, "us", noWait),
-			addrs.For("1").Put(t.Context(), a, &gossippb.UnresolvedAddr{Network: "tcp"}, noWait),
+			loads.Put(t.Context(), a, load{Name: "all"}, nodetest.NoWait), loads.For("1").Put(t.Context(), a, load{CPU: 0.5}, nodetest.NoWait),
+			zones.Put(t.Context(), a, "eu", nodetest.NoWait), zones.For("x").Put(t.Context(), a, "us", nodetest.NoWait),
+			addrs.For("1").Put(t.Context(), a, &gossippb.UnresolvedAddr{Network: "tcp"}, nodetest.NoWait),
 			loads.ShowAsJSON(a), zones.ShowAsJSON(a), addrs.ShowAsJSON(a),
 		} {
 			if err != nil {

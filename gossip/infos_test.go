@@ -51,7 +51,7 @@ func TestD26WritesAreChecked(t *testing.T) {
 			t.Errorf("%s: AddInfo = %v, want %v", tt.name, err, tt.want)
 		}
 	}
-	if err := g.Delete(t.Context(), "", noWait); !errors.Is(err, gossip.ErrBadKey) {
+	if err := g.Delete(t.Context(), "", nodetest.NoWait); !errors.Is(err, gossip.ErrBadKey) {
 		t.Errorf("Delete of no key = %v, want ErrBadKey", err)
 	}
 	if _, err := g.GetInfo(strings.Repeat("k", 1<<20)); !errors.Is(err, gossip.ErrNotFound) ||
@@ -66,7 +66,7 @@ func TestNodeWithoutIDPublishesNothing(t *testing.T) {
 	if err := g.AddInfo("k", nil, 0); !errors.Is(err, gossip.ErrNoNodeID) {
 		t.Errorf("AddInfo = %v, want ErrNoNodeID", err)
 	}
-	if err := g.Delete(t.Context(), "k", noWait); !errors.Is(err, gossip.ErrNoNodeID) {
+	if err := g.Delete(t.Context(), "k", nodetest.NoWait); !errors.Is(err, gossip.ErrNoNodeID) {
 		t.Errorf("Delete = %v, want ErrNoNodeID", err)
 	}
 	for _, err := range []error{g.AddInfo("k", nil, 0), g.SetNodeDescriptor(new(gossip.NodeDescriptor))} {
@@ -89,7 +89,7 @@ func TestOwnWritesAreVisibleImmediately(t *testing.T) {
 		mustAdd(t, g, "gone", "1")
 		mustAdd(t, g, "twice", "1")
 		mustAdd(t, g, "twice", "2")
-		mustDelete(t, g, "gone")
+		nodetest.MustDelete(t, g, "gone")
 		look := func(when string) {
 			t.Log(when)
 			wantInfo(t, g, "k", "first")
@@ -136,7 +136,7 @@ func TestInfosAreSortedAndMerged(t *testing.T) {
 		// The event loop may or may not have processed these writes. The result must be the same either way.
 		mustAdd(t, g, "bb", "new")
 		mustAdd(t, g, "c", "new")
-		mustDelete(t, g, "d")
+		nodetest.MustDelete(t, g, "d")
 		var got []string
 		for key, info := range g.Infos("") {
 			got = append(got, key+"="+string(info.Value[:min(3, len(info.Value))]))
@@ -300,7 +300,7 @@ func TestInfosAfter(t *testing.T) {
 		write(0)
 		s.RunFor(time.Second)
 		write(1)
-		if err := errors.Join(g.Delete(t.Context(), "k:300", noWait), g.AddInfo("l", nil, 0)); err != nil {
+		if err := errors.Join(g.Delete(t.Context(), "k:300", nodetest.NoWait), g.AddInfo("l", nil, 0)); err != nil {
 			s.Fatal(err)
 		}
 		slices.Sort(want)

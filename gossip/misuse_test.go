@@ -35,7 +35,7 @@ func TestReservedKeyIsAccepted(t *testing.T) {
 		return func(g node) error { return g.AddInfo(key, []byte(val), ttl) }
 	}
 	del := func(key string) func(node) error {
-		return func(g node) error { return g.Delete(t.Context(), key, noWait) }
+		return func(g node) error { return g.Delete(t.Context(), key, nodetest.NoWait) }
 	}
 	for _, tt := range []struct {
 		name     string
@@ -43,7 +43,7 @@ func TestReservedKeyIsAccepted(t *testing.T) {
 		err      error
 		warnings int
 	}{
-		{"typed own descriptor", func(g node) error { return typed.For("2").Put(t.Context(), g, "zone-a", noWait) }, gossip.ErrBadKey, 0},
+		{"typed own descriptor", func(g node) error { return typed.For("2").Put(t.Context(), g, "zone-a", nodetest.NoWait) }, gossip.ErrBadKey, 0},
 		{"peer's descriptor", add("node:1", "x", 0), gossip.ErrBadKey, 0},
 		{"empty value", add("node:1", "", 0), gossip.ErrBadKey, 0},
 		{"put", func(g node) error { return g.Put(ctx, "node:1", []byte("x"), nil) }, gossip.ErrBadKey, 0},
@@ -58,7 +58,7 @@ func TestReservedKeyIsAccepted(t *testing.T) {
 		{"suspicion", add("suspect:99:5", "x", 0), nil, 1},
 		{"claim", add("duplicate:99", "x", 0), nil, 1},
 		{"uptime", add("network-uptime", "x", 0), nil, 1},
-		{"delete live descriptor", func(g node) error { return typed.For("1").Remove(t.Context(), g, noWait) }, nil, 1},
+		{"delete live descriptor", func(g node) error { return typed.For("1").Remove(t.Context(), g, nodetest.NoWait) }, nil, 1},
 		{"delete cluster ID", del("cluster-id"), nil, 1},
 		{"delete sentinel", del("sentinel"), nil, 1},
 

@@ -141,7 +141,7 @@ func TestNames(t *testing.T) {
 func TestDescriptorHasName(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, named(net, 1, "web-1")), start(t, config(net, 2))
-		desc := descriptor(a.GetNodeID(), "n1")
+		desc := nodetest.Descriptor(a.GetNodeID(), "n1")
 		desc.Build = "mine"
 		if err := a.SetNodeDescriptor(desc); err != nil {
 			t.Fatal(err)
@@ -152,7 +152,7 @@ func TestDescriptorHasName(t *testing.T) {
 		if desc.Name = "web-2"; !errors.Is(a.SetNodeDescriptor(desc), gossip.ErrConfig) {
 			t.Error("SetNodeDescriptor accepts another name than that of the Config")
 		}
-		own := descriptor(2, "n2")
+		own := nodetest.Descriptor(2, "n2")
 		if own.Name = "two\nlines"; !errors.Is(b.SetNodeDescriptor(own), gossip.ErrConfig) {
 			t.Error("SetNodeDescriptor accepts a name of two lines")
 		}
@@ -201,7 +201,7 @@ func TestDuplicateIDNamesBothNodes(t *testing.T) {
 					addr = c.addr
 					cfg.Transport = renamedTransport{cfg.Transport, transport.MakeAddr("mem", addr)}
 				}
-				first := launch(t, cfg)
+				first := nodetest.Launch(t, cfg)
 				if c.via != "" {
 					cfg := config(net, 3)
 					seed = cfg.Transport.Addr()
@@ -214,11 +214,11 @@ func TestDuplicateIDNamesBothNodes(t *testing.T) {
 				if c.addr != "" {
 					cfg.Transport = renamedTransport{cfg.Transport, transport.MakeAddr("mem", addr)}
 				}
-				second := launch(t, cfg)
+				second := nodetest.Launch(t, cfg)
 				pass(10 * time.Second)
-				second.wantDuplicate(t, fmt.Sprintf(`%d is already in use by the process "web-1" at n1; `+
+				second.WantDuplicate(t, fmt.Sprintf(`%d is already in use by the process "web-1" at n1; `+
 					`this is the process %q at %s`, cfg.NodeID, c.name, addr))
-				lines := first.log.Records("duplicate node ID: another process tried to use it; this node keeps the ID",
+				lines := first.Log.Records("duplicate node ID: another process tried to use it; this node keeps the ID",
 					slog.LevelWarn)
 				if len(lines) != 1 || lines[0].Attrs["name"].String() != c.name ||
 					lines[0].Attrs["addr"].String() != addr {
@@ -245,7 +245,7 @@ func TestHostileNames(t *testing.T) {
 				r.Hello.ClusterId, r.Hello.Name = "other", name
 			}))
 
-			desc := descriptor(2, "n2")
+			desc := nodetest.Descriptor(2, "n2")
 			desc.Name = name
 			value, err := desc.MarshalVT()
 			if err != nil {
@@ -290,7 +290,7 @@ func TestNameInLargeDescriptor(t *testing.T) {
 func TestNameInForeignDescriptorIsIgnored(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
-		desc := descriptor(3, "n3")
+		desc := nodetest.Descriptor(3, "n3")
 		desc.Name = "web-1"
 		value, err := desc.MarshalVT()
 		if err != nil {
@@ -317,7 +317,7 @@ func TestSharedAddressIsLoggedWithNames(t *testing.T) {
 		for id, name := range map[gossip.NodeID]string{2: "a b", 3: ""} {
 			cfg := config(net, id)
 			cfg.Name = name
-			if err := start(t, cfg).SetNodeDescriptor(descriptor(id, "shared")); err != nil {
+			if err := start(t, cfg).SetNodeDescriptor(nodetest.Descriptor(id, "shared")); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -62,7 +62,7 @@ func TestPermanentSentinelCanBeDeleted(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
 		nodetest.Must(t, g.Put(t.Context(), gossip.KeySentinel, []byte("x"), nil))
-		mustDelete(t, g, gossip.KeySentinel)
+		nodetest.MustDelete(t, g, gossip.KeySentinel)
 		if got, err := g.GetInfo(gossip.KeySentinel); !errors.Is(err, gossip.ErrNotFound) {
 			t.Errorf("GetInfo(sentinel) = %q, %v, want ErrNotFound", got, err)
 		}

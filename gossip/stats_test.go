@@ -7,6 +7,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -56,19 +57,19 @@ func TestDelaysCountFromTheWrite(t *testing.T) {
 		var store storage.Memory
 		first := config(network, 1)
 		first.Store, first.KeepInfos = &store, []string{"kept"}
-		p := launch(t, first)
+		p := nodetest.Launch(t, first)
 		for i := range 20 {
 			mustAdd(t, p.Gossip, fmt.Sprint("kept", i), "v")
 		}
 		pass(time.Minute)
-		p.stop()
+		p.Cancel()
 		pass(time.Hour)
 
 		other := start(t, config(network, 2))
 		pass(time.Minute)
 		before := other.Stats()
 		first.Transport = network.Listen("n1")
-		p = launch(t, first)
+		p = nodetest.Launch(t, first)
 		pass(time.Minute)
 		for i := range 20 {
 			made := time.Now().Add(-time.Duration(i) * time.Hour).Truncate(time.Second)

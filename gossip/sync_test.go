@@ -22,12 +22,12 @@ func TestSyncWaitsForCallbacks(t *testing.T) {
 		g := start(t, config(net, 1))
 		// No lock is needed: Sync orders the calls before the code after it.
 		last, slow, bad := make(map[string]string), make(map[string]string), make(map[string]string)
-		register(t, g, "^k", func(key string, content []byte) { last[key] = string(content) })
-		register(t, g, "^k", func(key string, content []byte) {
+		nodetest.Register(t, g, "^k", func(key string, content []byte) { last[key] = string(content) })
+		nodetest.Register(t, g, "^k", func(key string, content []byte) {
 			time.Sleep(time.Minute)
 			slow[key] = string(content)
 		})
-		register(t, g, "^k", func(key string, content []byte) {
+		nodetest.Register(t, g, "^k", func(key string, content []byte) {
 			bad[key] = string(content)
 			runtime.Goexit()
 		})
@@ -57,7 +57,7 @@ func TestSyncWaitsForTheNextBatch(t *testing.T) {
 		g := start(t, config(net, 1))
 		var seen []string
 		var called atomic.Int64
-		register(t, g, "^k", func(key string, content []byte) {
+		nodetest.Register(t, g, "^k", func(key string, content []byte) {
 			time.Sleep(time.Minute)
 			seen = append(seen, key)
 			called.Add(1)
@@ -76,7 +76,7 @@ func TestSyncWaitsForTheNextBatch(t *testing.T) {
 		synctest.Wait()
 		mustAdd(t, g, "k5", "v")
 		synctest.Wait()
-		time.AfterFunc(time.Second, func() { mustDelete(t, g, "k5") }) // deleted while it is queued
+		time.AfterFunc(time.Second, func() { nodetest.MustDelete(t, g, "k5") }) // deleted while it is queued
 		if err := g.Sync(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -102,7 +102,7 @@ func TestSyncReturnsDespiteEndlessUpdates(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
 		var n atomic.Int64
-		unregister := register(t, g, "^k", func(key string, content []byte) {
+		unregister := nodetest.Register(t, g, "^k", func(key string, content []byte) {
 			mustAdd(t, g, key, fmt.Sprint(n.Add(1)))
 			time.Sleep(time.Second)
 		})
@@ -152,7 +152,7 @@ func TestSyncErrors(t *testing.T) {
 			cancel()
 		}
 		free := make(chan struct{})
-		unregister := register(t, g, "^k", func(string, []byte) { <-free })
+		unregister := nodetest.Register(t, g, "^k", func(string, []byte) { <-free })
 		mustAdd(t, g, "k", "v")
 		stop := g.Start(t.Context())
 		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Second, cause)
@@ -164,7 +164,7 @@ func TestSyncErrors(t *testing.T) {
 		if err := g.Sync(t.Context()); err != nil {
 			t.Errorf("Sync with a callback that is unregistered meanwhile = %v", err)
 		}
-		register(t, g, "^k", func(string, []byte) { <-free })
+		nodetest.Register(t, g, "^k", func(string, []byte) { <-free })
 		time.AfterFunc(time.Second, func() {
 			mustStop(t, stop)
 		})
@@ -183,7 +183,7 @@ func TestWaitFor(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
 		time.AfterFunc(time.Minute, func() { mustAdd(t, a, "k", "1") })
-		time.AfterFunc(2*time.Minute, func() { mustDelete(t, a, "k") })
+		time.AfterFunc(2*time.Minute, func() { nodetest.MustDelete(t, a, "k") })
 		time.AfterFunc(3*time.Minute, func() { mustAdd(t, a, "k", "2") })
 		begin := time.Now()
 		info, err := b.WaitFor(t.Context(), "k", nil)
@@ -227,7 +227,7 @@ func TestWaitForErrors(t *testing.T) {
 			string(info.Value) != "v" {
 			t.Errorf("WaitFor an own write = %+v, %v", info, err)
 		}
-		mustDelete(t, g, "own")
+		nodetest.MustDelete(t, g, "own")
 		stop := g.Start(t.Context())
 		time.AfterFunc(time.Second, func() {
 			mustStop(t, stop)

@@ -40,9 +40,11 @@ func wantZone(t *testing.T, g *gossip.Gossip, name string) {
 	}
 }
 
+type zoneCalls struct{ nodetest.Calls }
+
 // zones records the zone of a system config. It then overwrites cfg, to check that the callback owns its argument.
-func (c *calls) zones(cfg *gossip.SystemConfig) {
-	c.add("zone", append([]byte(nil), cfg.Lookup([]byte("zone")).GetRawBytes()...))
+func (c *zoneCalls) zones(cfg *gossip.SystemConfig) {
+	c.Add("zone", append([]byte(nil), cfg.Lookup([]byte("zone")).GetRawBytes()...))
 	clear(cfg.GetValues()[0].GetValue().GetRawBytes())
 }
 
@@ -60,38 +62,38 @@ func registerZones(
 func TestSystemConfig(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		a, b := start(t, config(net, 1)), start(t, config(net, 2))
-		var early, late, gone calls
+		var early, late, gone zoneCalls
 		registerZones(t, b, early.zones)
 		registerZones(t, b, gone.zones)()
 		pass(time.Second)
 		wantZone(t, b, "")
-		early.want(t)
+		early.Want(t)
 		mustConfigure(t, a, "eu")
 		wantZone(t, a, "eu") // visible locally without delay
 		pass(10 * time.Millisecond)
 		wantZone(t, b, "eu")
-		early.want(t, "zone=eu")
+		early.Want(t, "zone=eu")
 		unregister := registerZones(t, b, late.zones)
-		late.want(t, "zone=eu")
+		late.Want(t, "zone=eu")
 
 		clear(b.GetSystemConfig().GetValues()[0].GetValue().GetRawBytes())
 		wantZone(t, b, "eu") // GetSystemConfig returned a copy
 
 		mustConfigure(t, a, "eu")
 		pass(10 * time.Millisecond)
-		early.want(t) // an unchanged value causes no call
+		early.Want(t) // an unchanged value causes no call
 		mustConfigure(t, b, "us")
 		pass(10 * time.Millisecond)
 		wantZone(t, a, "us")
-		early.want(t, "zone=us")
-		late.want(t, "zone=us")
+		early.Want(t, "zone=us")
+		late.Want(t, "zone=us")
 		unregister()
 		unregister()
 		mustConfigure(t, b, "asia")
 		pass(10 * time.Millisecond)
-		early.want(t, "zone=asia")
-		late.want(t)
-		gone.want(t)
+		early.Want(t, "zone=asia")
+		late.Want(t)
+		gone.Want(t)
 	})
 }
 
@@ -100,7 +102,7 @@ func TestSystemConfig(t *testing.T) {
 func TestSystemConfigCallbackGetsDeletedConfig(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
-		var busy, late calls
+		var busy, late zoneCalls
 		registerZones(t, g, func(c *gossip.SystemConfig) {
 			busy.zones(c)
 			time.Sleep(time.Minute)
@@ -110,10 +112,10 @@ func TestSystemConfigCallbackGetsDeletedConfig(t *testing.T) {
 		mustConfigure(t, g, "us")
 		pass(time.Second)
 		registerZones(t, g, late.zones)
-		mustDelete(t, g, gossip.KeySystemConfig)
+		nodetest.MustDelete(t, g, gossip.KeySystemConfig)
 		pass(10 * time.Minute)
-		busy.want(t, "zone=eu", "zone=us")
-		late.want(t, "zone=us")
+		busy.Want(t, "zone=eu", "zone=us")
+		late.Want(t, "zone=us")
 	})
 }
 
@@ -125,7 +127,7 @@ func TestD18SystemConfigKeepsTheLastGoodOne(t *testing.T) {
 		cfg := config(net, 2)
 		cfg.Logger = log.Logger(slog.LevelDebug)
 		a, b := start(t, config(net, 1)), start(t, cfg)
-		var c, late calls
+		var c, late zoneCalls
 		registerZones(t, b, c.zones)
 		pass(time.Second)
 		bad := func(value string, count uint64) {
@@ -139,7 +141,7 @@ func TestD18SystemConfigKeepsTheLastGoodOne(t *testing.T) {
 		bad("\xff", 1)
 		wantZone(t, a, "")
 		wantZone(t, b, "")
-		c.want(t)
+		c.Want(t)
 		if !strings.Contains(log.String(), "ignored an invalid system config") {
 			t.Errorf("not logged:\n%s", &log)
 		}
@@ -148,13 +150,13 @@ func TestD18SystemConfigKeepsTheLastGoodOne(t *testing.T) {
 		bad("\x0a", 2)
 		wantZone(t, a, "eu")
 		wantZone(t, b, "eu")
-		c.want(t, "zone=eu")
+		c.Want(t, "zone=eu")
 		registerZones(t, b, late.zones)
-		late.want(t, "zone=eu")
+		late.Want(t, "zone=eu")
 		mustConfigure(t, a, "eu") // the value that all nodes have
 		pass(10 * time.Millisecond)
-		c.want(t)
-		mustDelete(t, a, gossip.KeySystemConfig)
+		c.Want(t)
+		nodetest.MustDelete(t, a, gossip.KeySystemConfig)
 		wantZone(t, a, "eu")
 		pass(time.Second)
 		wantZone(t, b, "eu")
@@ -164,7 +166,7 @@ func TestD18SystemConfigKeepsTheLastGoodOne(t *testing.T) {
 		pass(2 * time.Second)
 		wantInfo(t, b, gossip.KeySystemConfig, "")
 		wantZone(t, b, "us")
-		c.want(t, "zone=us")
+		c.Want(t, "zone=us")
 		// Similar keys have no effect.
 		mustAdd(t, a, gossip.KeySystemConfig+"x", "\xff")
 		pass(time.Second)
@@ -180,7 +182,7 @@ func TestSystemConfigCallbackIsIsolated(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
 		free := make(chan struct{})
-		var c, slow calls
+		var c, slow zoneCalls
 		registerZones(t, g, func(cfg *gossip.SystemConfig) {
 			<-free
 			slow.zones(cfg)
@@ -189,10 +191,10 @@ func TestSystemConfigCallbackIsIsolated(t *testing.T) {
 		registerZones(t, g, c.zones)
 		for _, name := range []string{"eu", "us", "asia"} {
 			mustConfigure(t, g, name)
-			c.want(t, "zone="+name)
+			c.Want(t, "zone="+name)
 		}
 		close(free)
-		slow.want(t, "zone=eu", "zone=asia") // the intermediate config was coalesced
+		slow.Want(t, "zone=eu", "zone=asia") // the intermediate config was coalesced
 		if s := g.Stats(); s.CallbackPanics != 3 || s.CallbacksCoalesced != 1 {
 			t.Errorf("Stats counts %d panics and %d updates coalesced, want 3 and 1",
 				s.CallbackPanics, s.CallbacksCoalesced)

@@ -11,11 +11,9 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/storage"
 )
-
-// noWait queues a write without waiting for the node.
-var noWait = &gossip.WriteOptions{NoWait: true}
 
 func TestKeyOnReplica(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -124,7 +122,7 @@ func TestNoWaitBeforeRun(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := g.Put(ctx, "k", []byte("v"), noWait); err != nil {
+	if err := g.Put(ctx, "k", []byte("v"), nodetest.NoWait); err != nil {
 		t.Fatal(err)
 	}
 	for _, opts := range []gossip.WriteOptions{{NoWait: true, Stored: true}, {NoWait: true, Replicas: 1}} {
@@ -133,7 +131,7 @@ func TestNoWaitBeforeRun(t *testing.T) {
 		}
 	}
 	wantInfo(t, g, "k", "v")
-	if err := g.Delete(ctx, "k", noWait); err != nil {
+	if err := g.Delete(ctx, "k", nodetest.NoWait); err != nil {
 		t.Fatal(err)
 	}
 	wantInfo(t, g, "k", "")

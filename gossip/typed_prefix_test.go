@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // strictCodec is a codec that decodes only the value "old". It returns an error for "new" and panics on anything else.
@@ -121,7 +122,7 @@ func TestFollowFamilyContinuesAfterDecodeError(t *testing.T) {
 				break
 			}
 			if e.Suffix == "3" {
-				mustDelete(t, g, e.Key)
+				nodetest.MustDelete(t, g, e.Key)
 			}
 		}
 		want := []string{"added 1=, error: true", "added 2=, error: true", "added 3=old, error: false",
@@ -144,7 +145,7 @@ func TestKeyEventSuffixOfOneKey(t *testing.T) {
 			{key: family.For("7"), want: "7"},
 			{key: family.For("eu").For("7"), want: "7"},
 		} {
-			if err := tt.key.Put(t.Context(), g, "old", noWait); err != nil {
+			if err := tt.key.Put(t.Context(), g, "old", nodetest.NoWait); err != nil {
 				t.Fatal(err)
 			}
 			events, err := tt.key.Follow(t.Context(), g, nil)

@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 type load struct {
@@ -35,7 +36,7 @@ func TestKey(t *testing.T) {
 			t.Errorf("Value without an entry = %v, want ErrNotFound", err)
 		}
 		want := load{CPU: 0.5, Name: "a"}
-		if err := seven.Put(t.Context(), g, want, noWait); err != nil {
+		if err := seven.Put(t.Context(), g, want, nodetest.NoWait); err != nil {
 			t.Fatal(err)
 		}
 		for range 2 { // before and after the node has processed the write
@@ -49,7 +50,7 @@ func TestKey(t *testing.T) {
 				t.Errorf("TTL = %v, want 1m", info.TTL)
 			}
 		}
-		if err := seven.Remove(t.Context(), g, noWait); err != nil {
+		if err := seven.Remove(t.Context(), g, nodetest.NoWait); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := seven.Read(g); !errors.Is(err, gossip.ErrNotFound) {
@@ -63,7 +64,7 @@ func TestKeyProto(t *testing.T) {
 		g := start(t, config(net, 1))
 		key := gossip.NewKey("node", gossip.Proto[*gossippb.NodeDescriptor](), nil)
 		want := &gossippb.NodeDescriptor{NodeId: 9}
-		if err := key.For("9").Put(t.Context(), g, want, noWait); err != nil {
+		if err := key.For("9").Put(t.Context(), g, want, nodetest.NoWait); err != nil {
 			t.Fatal(err)
 		}
 		got, err := key.For("9").Read(g)
@@ -135,7 +136,7 @@ func TestKeyErrors(t *testing.T) {
 			{name: "negative MaxSize", key: gossip.NewKey("k", codec,
 				&gossip.KeyOptions{MaxSize: -1}), want: gossip.ErrConfig},
 		} {
-			if err := tt.key.Put(t.Context(), g, tt.val, noWait); !errors.Is(err, tt.want) {
+			if err := tt.key.Put(t.Context(), g, tt.val, nodetest.NoWait); !errors.Is(err, tt.want) {
 				t.Errorf("%s: Put = %v, want %v", tt.name, err, tt.want)
 			}
 			if tt.want != gossip.ErrConfig && tt.want != gossip.ErrBadKey {
@@ -147,7 +148,7 @@ func TestKeyErrors(t *testing.T) {
 			_, familyErr := tt.key.FollowFamily(t.Context(), g, nil)
 			for use, err := range map[string]error{
 				"Value": valueErr, "WaitFor": waitErr, "Follow": watchErr, "FollowFamily": familyErr,
-				"Remove": tt.key.Remove(t.Context(), g, noWait),
+				"Remove": tt.key.Remove(t.Context(), g, nodetest.NoWait),
 			} {
 				if !errors.Is(err, tt.want) {
 					t.Errorf("%s: %s = %v, want %v", tt.name, use, err, tt.want)
@@ -177,7 +178,7 @@ func TestKeyWaitFor(t *testing.T) {
 		var asked []float64
 		go func() {
 			for _, cpu := range []float64{0.1, 0.9, 0.2} {
-				if err := key.Put(t.Context(), a, load{CPU: cpu}, noWait); err != nil {
+				if err := key.Put(t.Context(), a, load{CPU: cpu}, nodetest.NoWait); err != nil {
 					t.Error(err)
 				}
 				pass(100 * time.Millisecond)
@@ -202,7 +203,7 @@ func TestKeyWatch(t *testing.T) {
 		g := start(t, config(net, 1))
 		key := gossip.NewKey("n", gossip.JSON[int](), nil)
 		for _, k := range []gossip.Key[int]{key, key.For("1"), key.For("2")} {
-			if err := k.Put(t.Context(), g, 7, noWait); err != nil {
+			if err := k.Put(t.Context(), g, 7, nodetest.NoWait); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -222,7 +223,7 @@ func TestKeyWatch(t *testing.T) {
 			if e.Value != 7 {
 				t.Errorf("Value = %d, want 7", e.Value)
 			}
-			if err := key.Remove(t.Context(), g, noWait); err != nil {
+			if err := key.Remove(t.Context(), g, nodetest.NoWait); err != nil {
 				t.Fatal(err)
 			}
 		}

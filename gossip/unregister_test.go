@@ -13,16 +13,16 @@ import (
 func TestUnregister(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
-		var c, other calls
-		unregister := register(t, g, "^k", c.add)
-		register(t, g, "^k", other.add)
+		var c, other nodetest.Calls
+		unregister := nodetest.Register(t, g, "^k", c.Add)
+		nodetest.Register(t, g, "^k", other.Add)
 		mustAdd(t, g, "k", "1")
-		c.want(t, "k=1")
+		c.Want(t, "k=1")
 		unregister()
 		unregister()
 		mustAdd(t, g, "k", "2")
-		c.want(t)
-		other.want(t, "k=1", "k=2")
+		c.Want(t)
+		other.Want(t, "k=1", "k=2")
 	})
 }
 
@@ -31,15 +31,15 @@ func TestUnregister(t *testing.T) {
 func TestUnregisterBeforeRun(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := nodetest.New(t, config(net, 1))
-		var c, other calls
+		var c, other nodetest.Calls
 		for _, pattern := range []string{"^k$", "^k", "k$", "k", "[k]"} {
-			register(t, g, pattern, c.add)()
+			nodetest.Register(t, g, pattern, c.Add)()
 		}
-		register(t, g, "^k$", other.add)
+		nodetest.Register(t, g, "^k$", other.Add)
 		mustAdd(t, g, "k", "v")
 		stop := g.Start(t.Context())
-		other.want(t, "k=v")
-		c.want(t)
+		other.Want(t, "k=v")
+		c.Want(t)
 		mustStop(t, stop)
 	})
 }
@@ -50,18 +50,18 @@ func TestUnregisterDuringCall(t *testing.T) {
 		mustAdd(t, g, "k1", "v")
 		mustAdd(t, g, "k2", "v")
 		pass(0)
-		var c calls
+		var c nodetest.Calls
 		var unregister func()
 		free := make(chan struct{})
-		unregister = register(t, g, "^k", func(key string, content []byte) {
-			c.add(key, content)
+		unregister = nodetest.Register(t, g, "^k", func(key string, content []byte) {
+			c.Add(key, content)
 			<-free
 			unregister() // within the call
 		})
-		c.want(t, "k1=v")
+		c.Want(t, "k1=v")
 		unregister() // outside the call: does not wait for it
 		close(free)
-		c.want(t)
+		c.Want(t)
 	})
 }
 
@@ -80,7 +80,7 @@ func TestUnregisteredCallbackIsFreed(t *testing.T) {
 		for _, pattern := range []string{"^k$", "^k", "k$", "[k]", ""} {
 			data := new([1024]byte)
 			held = append(held, weak.Make(data))
-			unregisters = append(unregisters, register(t, g, pattern, func(string, []byte) {
+			unregisters = append(unregisters, nodetest.Register(t, g, pattern, func(string, []byte) {
 				data[0]++
 			}))
 		}

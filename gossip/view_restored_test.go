@@ -24,7 +24,7 @@ func TestViewOfRestoredEntries(t *testing.T) {
 		}
 		g, stop := startStop(t, keeping())
 		pass(time.Second)
-		if err := instances(nil).For("i").Put(t.Context(), g, instance{Addr: "x"}, noWait); err != nil {
+		if err := instances(nil).For("i").Put(t.Context(), g, instance{Addr: "x"}, nodetest.NoWait); err != nil {
 			t.Fatal(err)
 		}
 		pass(time.Minute)

@@ -77,7 +77,7 @@ func TestViewDecodesOnce(t *testing.T) {
 			t.Errorf("at first, the entries are %s", got)
 		}
 		for i := range 5 {
-			if err := key.For(fmt.Sprint(i)).Put(t.Context(), g, instance{Addr: "a"}, noWait); err != nil {
+			if err := key.For(fmt.Sprint(i)).Put(t.Context(), g, instance{Addr: "a"}, nodetest.NoWait); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -96,17 +96,17 @@ func TestViewDecodesOnce(t *testing.T) {
 				}
 			}
 		}
-		if err := key.For("2").Put(t.Context(), g, instance{Addr: "a"}, noWait); err != nil { // rewrites the same value
+		if err := key.For("2").Put(t.Context(), g, instance{Addr: "a"}, nodetest.NoWait); err != nil { // rewrites the same value
 			t.Fatal(err)
 		}
 		pass(time.Second)
 		if got := namesIn(v); got != "0=a 1=a 2=a 3=a 4=a" || decoded != 6 {
 			t.Errorf("6 values were decoded %d times; the entries are %s", decoded, got)
 		}
-		if err := key.For("3").Put(t.Context(), g, instance{Addr: "b"}, noWait); err != nil {
+		if err := key.For("3").Put(t.Context(), g, instance{Addr: "b"}, nodetest.NoWait); err != nil {
 			t.Fatal(err)
 		}
-		mustDelete(t, g, "instances:4")
+		nodetest.MustDelete(t, g, "instances:4")
 		pass(time.Second)
 		if got := namesIn(v); got != "0=a 1=a 2=a 3=b" || decoded != 7 {
 			t.Errorf("after two changes, the entries are %s, with %d calls of Decode", got, decoded)
@@ -252,14 +252,14 @@ func TestViewKeepsNoDeletedValues(t *testing.T) {
 		before := heap.Live()
 		for i := range values {
 			one := key.For(fmt.Sprint(i))
-			if err := one.Put(t.Context(), g, strings.Repeat("x", size), noWait); err != nil {
+			if err := one.Put(t.Context(), g, strings.Repeat("x", size), nodetest.NoWait); err != nil {
 				t.Fatal(err)
 			}
 			pass(time.Millisecond)
 			if _, ok := v.Get(fmt.Sprint(i)); !ok {
 				t.Fatal("a value is missing")
 			}
-			if err := one.Remove(t.Context(), g, noWait); err != nil {
+			if err := one.Remove(t.Context(), g, nodetest.NoWait); err != nil {
 				t.Fatal(err)
 			}
 			pass(time.Millisecond)
@@ -295,7 +295,7 @@ func TestViewChanges(t *testing.T) {
 		}
 		set := func(names ...string) {
 			for _, name := range names {
-				if err := key.For(name).Put(t.Context(), g, instance{Addr: fmt.Sprint(time.Now())}, noWait); err != nil {
+				if err := key.For(name).Put(t.Context(), g, instance{Addr: fmt.Sprint(time.Now())}, nodetest.NoWait); err != nil {
 					t.Fatal(err)
 				}
 				pass(time.Millisecond)
@@ -304,7 +304,7 @@ func TestViewChanges(t *testing.T) {
 		follow(&got[0])
 		pass(time.Minute)
 		set("b", "a", "c", "a")
-		mustDelete(t, g, "instances:c")
+		nodetest.MustDelete(t, g, "instances:c")
 		mustAdd(t, g, "other", "v")
 		pass(time.Minute)
 		follow(&got[1])
@@ -365,7 +365,7 @@ func TestViewOfOwnedEntries(t *testing.T) {
 		node := func(id gossip.NodeID) *gossip.Gossip {
 			n := start(t, config(net, id))
 			pass(time.Second)
-			if err := key.For(fmt.Sprint(id)).Put(t.Context(), n, instance{Addr: "x"}, noWait); err != nil {
+			if err := key.For(fmt.Sprint(id)).Put(t.Context(), n, instance{Addr: "x"}, nodetest.NoWait); err != nil {
 				t.Fatal(err)
 			}
 			pass(time.Second)
@@ -383,7 +383,7 @@ func TestViewOfOwnedEntries(t *testing.T) {
 		node(2)
 		leaves := node(3)
 		node(4)
-		if err := key.For("1").Put(t.Context(), g, instance{Addr: "x"}, noWait); err != nil {
+		if err := key.For("1").Put(t.Context(), g, instance{Addr: "x"}, nodetest.NoWait); err != nil {
 			t.Fatal(err)
 		}
 		pass(time.Second)
@@ -456,7 +456,7 @@ func TestViewSkipGoneShowsOwnWritesDuringStartup(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := range 1000 { // more than the loop applies in one batch
-			if err := key.For(fmt.Sprint(i)).Put(t.Context(), g, i, noWait); err != nil {
+			if err := key.For(fmt.Sprint(i)).Put(t.Context(), g, i, nodetest.NoWait); err != nil {
 				t.Fatal(err)
 			}
 		}

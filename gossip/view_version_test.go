@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 func TestViewVersion(t *testing.T) {
@@ -29,17 +30,17 @@ func TestViewVersion(t *testing.T) {
 			}
 		}
 		step("the start", time.Second, true)
-		p.must(key.For("a").Put(t.Context(), p.App(1), 1, noWait))
+		p.must(key.For("a").Put(t.Context(), p.App(1), 1, nodetest.NoWait))
 		step("a remote write", time.Second, true)
 		p.must(p.App(0).AddInfo("other", nil, 0))
 		step("a write to another key", 0, false)
 		step("refreshes", 30*time.Second, false)
-		p.must(key.For("b").Put(t.Context(), p.App(0), 1, noWait))
+		p.must(key.For("b").Put(t.Context(), p.App(0), 1, nodetest.NoWait))
 		step("a local write", 0, true)
 		step("its publication", time.Second, true)
 		p.Crash(1)
 		step("a failure", 11*time.Second, true)
-		p.must(key.For("b").Remove(t.Context(), p.App(0), noWait))
+		p.must(key.For("b").Remove(t.Context(), p.App(0), nodetest.NoWait))
 		step("a deletion", time.Second, true)
 	})
 }
@@ -49,7 +50,7 @@ func TestViewKeepWhenCutOff(t *testing.T) {
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		p := newPatternSim(s, 5, nil)
 		for i := 1; i < p.Len(); i++ {
-			p.must(key.For(fmt.Sprint(i)).Put(t.Context(), p.App(i), i, noWait))
+			p.must(key.For(fmt.Sprint(i)).Put(t.Context(), p.App(i), i, nodetest.NoWait))
 		}
 		view, err := key.View(p.App(0), &gossip.ViewOptions[int]{SkipGone: true, KeepWhenCutOff: true})
 		p.must(err)

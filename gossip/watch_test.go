@@ -14,21 +14,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
-// eventText formats an event for comparison, as in "added k=v", "replay added k=v" or "3 dropped: added k=v".
-func eventText(e gossip.Event) string {
-	s := fmt.Sprintf("%v %s", e.Kind, e.Key)
-	if e.Kind != gossip.Expired && e.Kind != gossip.Deleted {
-		s += "=" + string(e.Info.Value)
-	}
-	if e.Replay {
-		s = "replay " + s
-	}
-	if e.Dropped > 0 {
-		s = fmt.Sprintf("%d dropped: %s", e.Dropped, s)
-	}
-	return s
-}
-
 // consumer pulls the events of a watch one at a time.
 type consumer struct {
 	next func() (gossip.Event, bool)
@@ -57,7 +42,7 @@ func (c *consumer) want(t *testing.T, want ...string) {
 	t.Helper()
 	for _, w := range want {
 		e, ok := c.next()
-		if got := eventText(e); !ok || got != w {
+		if got := nodetest.EventText(e); !ok || got != w {
 			t.Errorf("event %q, %v, want %q", got, ok, w)
 		}
 	}
@@ -67,14 +52,7 @@ func (c *consumer) want(t *testing.T, want ...string) {
 func (c *consumer) wantEnd(t *testing.T) {
 	t.Helper()
 	if e, ok := c.next(); ok {
-		t.Errorf("event %q, want the end", eventText(e))
-	}
-}
-
-func mustDelete(t *testing.T, g *gossip.Gossip, key string) {
-	t.Helper()
-	if err := g.Delete(t.Context(), key, noWait); err != nil {
-		t.Fatal(err)
+		t.Errorf("event %q, want the end", nodetest.EventText(e))
 	}
 }
 
@@ -84,7 +62,7 @@ func TestWatchYieldsKnownInfosThenChanges(t *testing.T) {
 		for _, key := range []string{"k2", "k3", "k1", "other"} {
 			mustAdd(t, g, key, "old")
 		}
-		mustDelete(t, g, "k3")
+		nodetest.MustDelete(t, g, "k3")
 		c := watch(t, t.Context(), g, "^k", nil)
 		c.want(t, "replay added k1=old", "replay added k2=old")
 		mustAdd(t, g, "other", "new")
@@ -94,7 +72,7 @@ func TestWatchYieldsKnownInfosThenChanges(t *testing.T) {
 		pass(0)
 		mustAdd(t, g, "k3", "newer")
 		c.want(t, "updated k3=newer")
-		mustDelete(t, g, "k3")
+		nodetest.MustDelete(t, g, "k3")
 		c.want(t, "deleted k3")
 		if err := g.AddInfo("k4", []byte("v"), time.Second); err != nil {
 			t.Fatal(err)
@@ -129,11 +107,11 @@ func TestWatchEvents(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.want(t, "refreshed k=v")
-		mustDelete(t, b, "k")
+		nodetest.MustDelete(t, b, "k")
 		e, _ = c.next()
-		if got := e.Info; eventText(e) != "deleted k" || got.NodeID != 2 || got.Value != nil ||
+		if got := e.Info; nodetest.EventText(e) != "deleted k" || got.NodeID != 2 || got.Value != nil ||
 			got.TTL != 0 || !got.Expires.IsZero() {
-			t.Errorf("event %q with %+v, want a deletion by node 2", eventText(e), got)
+			t.Errorf("event %q with %+v, want a deletion by node 2", nodetest.EventText(e), got)
 		}
 	})
 }
@@ -162,7 +140,7 @@ func TestWatchMergesChangesForSlowConsumer(t *testing.T) {
 	add := func(val string) func(*testing.T, *gossip.Gossip) {
 		return func(t *testing.T, g *gossip.Gossip) { mustAdd(t, g, "k", val) }
 	}
-	remove := func(t *testing.T, g *gossip.Gossip) { mustDelete(t, g, "k") }
+	remove := func(t *testing.T, g *gossip.Gossip) { nodetest.MustDelete(t, g, "k") }
 	type steps = []func(*testing.T, *gossip.Gossip)
 	for _, tt := range []struct {
 		name  string
@@ -242,9 +220,9 @@ func TestWatchBeginsAtTheCall(t *testing.T) {
 			synctest.Wait()
 			mustAdd(t, g, "a", "1")
 			mustAdd(t, g, "a", "2")
-			mustDelete(t, g, "b")
+			nodetest.MustDelete(t, g, "b")
 			mustAdd(t, g, "c", "1")
-			mustDelete(t, g, "c")
+			nodetest.MustDelete(t, g, "c")
 			mustAdd(t, g, "d", "1")
 			pass(time.Hour)
 			c.want(t, tt.want...)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 func TestAddInfosUsesExpires(t *testing.T) {
@@ -45,7 +46,7 @@ func TestImportReportsEveryEntry(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, old, v := start(t, config(net, 1)), time.Now().Add(-time.Hour), []byte("v")
 		mustAdd(t, g, "newer", "v")
-		if err := g.Delete(t.Context(), "deleted", noWait); err != nil {
+		if err := g.Delete(t.Context(), "deleted", nodetest.NoWait); err != nil {
 			t.Fatal(err)
 		}
 		got, err := g.Import(t.Context(), func(yield func(string, gossip.Info) bool) {

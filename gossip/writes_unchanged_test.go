@@ -7,6 +7,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 func TestSkipUnchanged(t *testing.T) {
@@ -21,15 +22,15 @@ func TestSkipUnchanged(t *testing.T) {
 		"no refresh due": {func(p patternSim) { p.s.RunFor(leaseTTL / 4) }, true},
 		"refresh due":    {func(p patternSim) { p.s.RunFor(leaseTTL / 3) }, false},
 		"expired":        {func(p patternSim) { p.s.RunFor(2 * leaseTTL) }, false},
-		"other value":    {func(p patternSim) { p.must(key.Put(t.Context(), p.App(1), 2, noWait)) }, false},
+		"other value":    {func(p patternSim) { p.must(key.Put(t.Context(), p.App(1), 2, nodetest.NoWait)) }, false},
 		"other TTL": {func(p patternSim) {
 			p.must(key.Put(t.Context(), p.App(1), 1, &gossip.WriteOptions{TTL: 7 * time.Hour, NoWait: true}))
 			p.s.RunFor(soon)
 		}, false},
 		"ephemeral":                    {func(p patternSim) { p.lease(1, "1"); p.s.RunFor(soon) }, false},
-		"deleted here":                 {func(p patternSim) { p.must(key.Remove(t.Context(), p.App(1), noWait)) }, false},
-		"deleted there":                {func(p patternSim) { p.must(key.Remove(t.Context(), p.App(0), noWait)); p.s.RunFor(soon) }, false},
-		"same value from another node": {func(p patternSim) { p.must(key.Put(t.Context(), p.App(0), 1, noWait)); p.s.RunFor(soon) }, false},
+		"deleted here":                 {func(p patternSim) { p.must(key.Remove(t.Context(), p.App(1), nodetest.NoWait)) }, false},
+		"deleted there":                {func(p patternSim) { p.must(key.Remove(t.Context(), p.App(0), nodetest.NoWait)); p.s.RunFor(soon) }, false},
+		"same value from another node": {func(p patternSim) { p.must(key.Put(t.Context(), p.App(0), 1, nodetest.NoWait)); p.s.RunFor(soon) }, false},
 		"queued version": {func(p patternSim) {
 			p.must(key.Put(t.Context(), p.App(1), 2, &gossip.WriteOptions{Version: p.App(1).Clock().Now(), NoWait: true}))
 		}, false},
@@ -38,10 +39,10 @@ func TestSkipUnchanged(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 				p := newPatternSim(s, 2, leaseStores["persisted"])
-				p.must(key.Put(t.Context(), p.App(1), 1, noWait))
+				p.must(key.Put(t.Context(), p.App(1), 1, nodetest.NoWait))
 				s.RunFor(soon)
 				tc.between(p)
-				p.must(key.Put(t.Context(), p.App(1), 1, noWait))
+				p.must(key.Put(t.Context(), p.App(1), 1, nodetest.NoWait))
 				p.expect(soon/2, 0, "1")
 				info, err := p.App(0).WaitFor(s.Context(), "svc:a", nil)
 				p.must(err)

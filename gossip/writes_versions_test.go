@@ -8,6 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // TestNewerVersionWins writes explicit versions of the same keys on two nodes, in both orders. The newer version
@@ -59,7 +60,7 @@ func TestIdenticalVersionsAreSentOnce(t *testing.T) {
 		const nodes, infos = 10, 100
 		var all [nodes]*gossip.Gossip
 		for i := range all {
-			all[i] = start(t, configWithResolver(net, gossip.NodeID(i+1)))
+			all[i] = start(t, nodetest.ConfigWithResolver(net, gossip.NodeID(i+1)))
 		}
 		pass(10 * time.Second)
 		made := time.Now().Add(-time.Minute)

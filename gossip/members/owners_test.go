@@ -14,6 +14,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/testutil/race"
 )
 
 var spreadZones = &members.OwnerOptions{SpreadZones: true}
@@ -194,7 +195,7 @@ func TestOwnersSpreadOverZones(t *testing.T) {
 }
 
 func TestOwnersAllocatesOnlyItsResult(t *testing.T) {
-	if raceEnabled {
+	if race.Enabled {
 		t.Skip("the race detector adds allocations")
 	}
 	list := numbered(64, "a", "b", "c")

@@ -10,6 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
+	"github.com/grapevine-go/grapevine/internal/testutil/race"
 )
 
 const ping = time.Second // the ping interval in a simulation
@@ -179,7 +180,7 @@ func TestCrashedAndRestartedMembersAreSeen(t *testing.T) {
 			nodes := 200
 			if testing.Short() {
 				nodes = 30
-			} else if raceEnabled { // 200 nodes take half a minute under the race detector
+			} else if race.Enabled { // 200 nodes take half a minute under the race detector
 				nodes = 50
 			}
 			v := simulate(t, sim.Options{Nodes: nodes, Seed: uint64(i) + 1})

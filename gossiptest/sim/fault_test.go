@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
+	"github.com/grapevine-go/grapevine/internal/testutil/race"
 )
 
 // everybodyWrites writes an entry at each of the given nodes and waits until they all have every one of these
@@ -141,7 +142,7 @@ func TestMinorityCrashesAtOnce(t *testing.T) {
 // node.
 func TestRandomFaults(t *testing.T) {
 	seeds := 200
-	if testing.Short() || raceEnabled {
+	if testing.Short() || race.Enabled {
 		seeds = 20
 	}
 	for seed := range uint64(seeds) {

@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/internal/sim/tracehash"
+	"github.com/grapevine-go/grapevine/internal/testutil/race"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -259,9 +260,9 @@ func (w *twin) Step(now core.Now, in core.Input) *core.Outputs {
 func TestProductionAddsNothing(t *testing.T) {
 	sizes := unlessShort([]int{5, 50}, []int{5, 12})
 	switch {
-	case os.Getenv("GRAPEVINE_FULL") == "1" && !raceEnabled:
+	case os.Getenv("GRAPEVINE_FULL") == "1" && !race.Enabled:
 		sizes = []int{5, 50, 200}
-	case raceEnabled:
+	case race.Enabled:
 		sizes = []int{5, 20}
 	}
 	for _, nodes := range sizes {

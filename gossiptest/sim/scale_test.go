@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
+	"github.com/grapevine-go/grapevine/internal/testutil/race"
 )
 
 // runScenario returns a Swarm that has run through writes and every kind of fault. It ignores failed writes, such
@@ -109,7 +110,7 @@ func coldStart(t testing.TB, nodes int, seed uint64) *sim.Swarm {
 // minute, so it then needs GRAPEVINE_FULL=1.
 func TestThousandNodes(t *testing.T) {
 	nodes := 1000
-	if (testing.Short() || raceEnabled) && os.Getenv("GRAPEVINE_FULL") == "" {
+	if (testing.Short() || race.Enabled) && os.Getenv("GRAPEVINE_FULL") == "" {
 		nodes = 250
 	}
 	begin := time.Now()

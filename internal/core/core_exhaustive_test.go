@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/testutil/race"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -353,7 +354,7 @@ func TestTwoWritersExhaustive(t *testing.T) {
 				sc.larger(&sc)
 			case testing.Short():
 				sc.crashes, sc.restarts, sc.ticks, sc.breaks = 0, 0, 0, 0 // only the delivery order varies
-			case raceEnabled:
+			case race.Enabled:
 				sc.restarts, sc.ticks = 0, min(sc.ticks, 1)
 			}
 			w := triangle()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
+	"github.com/grapevine-go/grapevine/internal/testutil/race"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -509,7 +510,7 @@ func randomEvents(t testing.TB, w *world, base *core.Base, r *rand.Rand) {
 // startup, under the same random events.
 func TestLazyBaseCopyMatchesEagerCopy(t *testing.T) {
 	seeds := workload[uint64](40, 3)
-	if raceEnabled {
+	if race.Enabled {
 		seeds = min(seeds, 8)
 	}
 	seed := maphash.MakeSeed()

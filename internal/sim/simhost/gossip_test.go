@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
+	"github.com/grapevine-go/grapevine/internal/testutil/race"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -96,7 +97,7 @@ func TestReplay(t *testing.T) {
 		sizes = []size{{5, 100, 20, 30 * time.Second}, {50, 100, 4, 10 * time.Second}, {200, 100, 2, 2 * time.Second}}
 	}
 	for _, z := range sizes {
-		if raceEnabled || testing.Short() {
+		if race.Enabled || testing.Short() {
 			z.runs = z.races
 		}
 		var logs [2]*simhost.Log

@@ -1,5 +1,5 @@
 // Package nodetest holds the helpers that the tests of several packages share: nodes and clusters, recorders of logs
-// and observer calls, and hand-written peers.
+// and observer calls, broken plugins and hand-written peers.
 //
 // Unlike [gossiptest.NewNode], the functions here neither add defaults to a configuration nor wait for a node to
 // join, so tests can examine both. The package must not import gRPC, because a user's "go mod tidy" loads the tests

@@ -1,0 +1,88 @@
+package lifecycletest
+
+import (
+	"fmt"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// TestStopFlushesLastWritesToPeers stops a node right after a burst of writes, with and without Leave. Its peers
+// must receive the writes.
+func TestStopFlushesLastWritesToPeers(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		others := []*gossip.Gossip{start(t, config(net, 1)), start(t, config(net, 2)),
+			start(t, config(net, 3))}
+		for i := range 20 {
+			g, stop := startStop(t, config(net, 4))
+			pass(time.Duration(i+1) * 100 * time.Millisecond)
+			for j := range 1000 {
+				mustAdd(t, g, fmt.Sprint("k", j), fmt.Sprint(i))
+			}
+			if i%2 == 1 {
+				if _, err := g.Leave(t.Context()); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if took := mustStop(t, stop); took > 100*time.Millisecond {
+				t.Errorf("stop %d took %v, want a few round trips of 2ms", i, took)
+			}
+			pass(100 * time.Millisecond)
+			for _, g := range others {
+				for _, key := range []string{"k0", "k999"} {
+					wantInfo(t, g, key, fmt.Sprint(i))
+				}
+			}
+		}
+	})
+}
+
+// TestStopWithoutNewWritesIsImmediate checks that a node without recent writes stops immediately and sends nothing.
+func TestStopWithoutNewWritesIsImmediate(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		start(t, config(net, 1))
+		g, stop := startStop(t, config(net, 2))
+		mustAdd(t, g, "k", "v")
+		pass(5 * time.Second)
+		before := net.Stats().Frames
+		if took := mustStop(t, stop); took != 0 {
+			t.Errorf("stop took %v, want no time", took)
+		}
+		if sent := net.Stats().Frames - before; sent != 0 {
+			t.Errorf("stop sent %d frames, want none", sent)
+		}
+	})
+}
+
+// TestStopDoesNotWaitLongForPeers stops a node whose peers cannot confirm its last write. It must give up after a
+// bounded wait and log a warning.
+func TestStopDoesNotWaitLongForPeers(t *testing.T) {
+	for _, tt := range []struct{ shutdown, want time.Duration }{
+		{shutdown: 0, want: time.Second},
+		{shutdown: time.Second, want: time.Second / 2},
+	} {
+		bubble(t, func(t *testing.T, net *gossiptest.Network) {
+			start(t, config(net, 1))
+			cfg := config(net, 2)
+			cfg.Timers.Shutdown = tt.shutdown
+			log := recordLog(&cfg)
+			g, stop := startStop(t, cfg)
+			pass(5 * time.Second)
+			net.Partition([]transport.Addr{cfg.Transport.Addr()})
+			mustAdd(t, g, "k", "v")
+			if took := mustStop(t, stop); took != tt.want {
+				t.Errorf("with Timers.Shutdown %v, stop took %v, want %v", tt.shutdown, took,
+					tt.want)
+			}
+			got := log.Records("node is stopping before its peers confirmed its last writes", slog.LevelWarn)
+			if len(got) != 1 {
+				t.Errorf("%d warnings about unconfirmed writes, want one: %v", len(got),
+					log.Records("", slog.LevelWarn))
+			}
+		})
+	}
+}

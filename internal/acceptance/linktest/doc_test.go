@@ -1,0 +1,19 @@
+// Package linktest tests the links between nodes: dialing, handshakes, limits, zones and misbehaving peers.
+package linktest
+
+import "github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+
+// These helpers have short names because nearly every test uses them.
+var (
+	bubble      = nodetest.Bubble
+	config      = nodetest.Config
+	hello       = nodetest.Hello
+	mustAdd     = nodetest.MustAdd
+	mustStop    = nodetest.MustStop
+	pass        = nodetest.Pass
+	recordLog   = nodetest.RecordLog
+	skipIfShort = nodetest.SkipIfShort
+	start       = nodetest.Start
+	startStop   = nodetest.StartStop
+	wantInfo    = nodetest.WantInfo
+)

@@ -1,0 +1,68 @@
+package persisttest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+// TestCompactionDoesNotBlockChanges overwrites large entries until the node compacts its Store. The compaction is
+// slow, or fails because the disk is full. A small change must be persisted regardless.
+func TestCompactionDoesNotBlockChanges(t *testing.T) {
+	skipIfShort(t, "needs a large amount of data")
+	for _, full := range []bool{false, true} {
+		for rounds := 1; rounds <= 4; rounds++ { // for one of these counts, the small change triggers the compaction
+			t.Run(fmt.Sprintf("full=%t,rounds=%d", full, rounds), func(t *testing.T) {
+				bubble(t, func(t *testing.T, net *gossiptest.Network) {
+					memory, isFull := new(storage.Memory), new(atomic.Bool)
+					store := &gossipfake.Store{Base: memory, PutFunc: func(ctx context.Context, key string, value []byte) error {
+						if isFull.Load() && len(value) > 1<<16 {
+							return errors.New("disk full")
+						}
+						if strings.HasPrefix(key, "gossip.infos.") {
+							select {
+							case <-time.After(time.Second):
+							case <-ctx.Done():
+								return ctx.Err()
+							}
+						}
+						return memory.Put(ctx, key, value)
+					}}
+					g, stop := startStop(t, nodetest.PersistentConfig(net, 1, store))
+					nodetest.WaitCaughtUp(t, g)
+					for range rounds {
+						for i := range 10 {
+							mustAdd(t, g, fmt.Sprint("kept:", i), strings.Repeat("v", 900_000))
+						}
+						pass(time.Minute)
+					}
+					isFull.Store(full)
+					mustAdd(t, g, "kept:x", "old")
+					pass(4 * time.Second)
+					mustAdd(t, g, "kept:x", "new")
+					if full {
+						pass(time.Minute)
+						ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+						defer cancel()
+						if err := g.WaitStored(ctx); err != nil {
+							t.Error(err)
+						}
+					}
+					mustStop(t, stop)
+					again := start(t, nodetest.PersistentConfig(net, 1, memory))
+					nodetest.WaitCaughtUp(t, again)
+					wantInfo(t, again, "kept:x", "new")
+				})
+			})
+		}
+	}
+}

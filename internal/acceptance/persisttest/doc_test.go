@@ -1,0 +1,18 @@
+// Package persisttest tests what a node writes to its Store and how it starts from that state, also when the store is
+// slow, full or damaged.
+package persisttest
+
+import "github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+
+// These helpers have short names because nearly every test uses them.
+var (
+	bubble      = nodetest.Bubble
+	config      = nodetest.Config
+	mustAdd     = nodetest.MustAdd
+	mustStop    = nodetest.MustStop
+	pass        = nodetest.Pass
+	skipIfShort = nodetest.SkipIfShort
+	start       = nodetest.Start
+	startStop   = nodetest.StartStop
+	wantInfo    = nodetest.WantInfo
+)

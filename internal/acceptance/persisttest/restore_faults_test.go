@@ -1,0 +1,249 @@
+package persisttest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/wire"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/storage"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// storeWithInfo returns a Store in which node 1 has persisted the entry "kept:k".
+func storeWithInfo(t *testing.T, net *gossiptest.Network) *storage.Memory {
+	t.Helper()
+	var stores [1]storage.Memory
+	nodes, stop := nodetest.StartPersistent(t, net, stores[:])
+	mustAdd(t, nodes[0], "kept:k", "v")
+	pass(3 * time.Second)
+	stop(0)
+	return &stores[0]
+}
+
+// TestClockStepAfterStart steps the clock while a node is still looking for peers, which makes it rewrite the
+// entries that it loaded. The next run must still find them.
+func TestClockStepAfterStart(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		store := storeWithInfo(t, net)
+		for range 2 {
+			cfg := nodetest.PersistentConfig(net, 1, store)
+			cfg.Resolvers = []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "n9"))}
+			clock := nodetest.NewWallClock(0)
+			cfg.Clock = clock
+			g, stop := startStop(t, cfg)
+			wantInfo(t, g, "kept:k", "v")
+			clock.Offset.Add(int64(2 * time.Second))
+			pass(time.Hour)
+			mustStop(t, stop)
+		}
+	})
+}
+
+// TestVolumeComesBackEmpty makes the Store fail as the node starts, and then return empty. The node must still
+// join.
+func TestVolumeComesBackEmpty(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		first := storeWithInfo(t, net)
+		other := start(t, nodetest.ConfigWithResolver(net, 2))
+		nodetest.WaitCaughtUp(t, other)
+		const works, away, empty = 0, 1, 2
+		var state atomic.Int32
+		var second storage.Memory
+		gone := errors.New("no such device")
+		g := start(t, nodetest.PersistentConfig(net, 1, &gossipfake.Store{
+			GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+				switch state.Load() {
+				case away:
+					return nil, gone
+				case empty:
+					return second.Get(ctx, key)
+				}
+				return first.Get(ctx, key)
+			},
+			PutFunc: func(ctx context.Context, key string, value []byte) error {
+				if state.CompareAndSwap(works, away); state.Load() == away {
+					return gone
+				}
+				return second.Put(ctx, key, value)
+			},
+			DeleteFunc: second.Delete,
+		}))
+		mustAdd(t, g, "kept:new", "v")
+		pass(3500 * time.Millisecond)
+		state.Store(empty)
+		pass(2 * time.Minute)
+		wantInfo(t, other, "kept:new", "v")
+	})
+}
+
+// TestRestartWithOneClockAhead restarts three nodes, one of which has a clock that is an hour ahead, either always
+// or since the restart. An entry with a TTL of 45 minutes must not expire early.
+func TestRestartWithOneClockAhead(t *testing.T) {
+	for _, always := range []bool{true, false} {
+		bubble(t, func(t *testing.T, net *gossiptest.Network) {
+			var stores [3]storage.Memory
+			for life := range 2 {
+				var nodes []*gossip.Gossip
+				var stops []func() error
+				for i := range stores {
+					cfg := nodetest.PersistentConfig(net, gossip.NodeID(i+1), &stores[i])
+					if i == 0 && (always || life == 1) {
+						cfg.Clock = nodetest.NewWallClock(time.Hour)
+					}
+					g, stop := startStop(t, cfg)
+					nodes, stops = append(nodes, g), append(stops, stop)
+				}
+				for _, g := range nodes {
+					nodetest.WaitCaughtUp(t, g)
+				}
+				pass(10 * time.Second)
+				if life == 0 {
+					if err := nodes[0].AddInfo("kept:k", []byte("v"), 45*time.Minute); err != nil {
+						t.Fatal(err)
+					}
+				}
+				pass(time.Minute)
+				for _, g := range nodes {
+					wantInfo(t, g, "kept:k", "v")
+				}
+				for _, stop := range stops {
+					mustStop(t, stop)
+				}
+			}
+		})
+	}
+}
+
+// TestCaughtUpWithoutID checks that a node with persisted entries but no ID catches up like any other.
+func TestCaughtUpWithoutID(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		store := storeWithInfo(t, net)
+		nodetest.WaitCaughtUp(t, start(t, nodetest.ConfigWithResolver(net, 2)))
+		cfg := nodetest.PersistentConfig(net, 1, store)
+		cfg.NodeID, cfg.Resolvers = 0, []resolver.Resolver{net.Resolver()}
+		nodetest.WaitCaughtUp(t, start(t, cfg))
+	})
+}
+
+// TestInterruptedIndexRecovery corrupts both copies of the index in a Store that removes damaged values when they
+// are read, and fails the start that discovers this. The next start must still load all entries.
+func TestInterruptedIndexRecovery(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		memory := storeWithInfo(t, net)
+		damaged, interrupted := map[string]bool{"gossip.infos": true, "gossip.infos.copy": true}, true
+		store := &gossipfake.Store{Base: memory, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+			switch {
+			case damaged[key]:
+				delete(damaged, key)
+				return nil, errors.Join(storage.ErrDamaged, memory.Delete(ctx, key))
+			case interrupted && strings.HasPrefix(key, "gossip.infos.") && key != "gossip.infos.copy":
+				return nil, errors.New("killed")
+			}
+			return memory.Get(ctx, key)
+		}}
+		g := nodetest.New(t, nodetest.PersistentConfig(net, 1, store))
+		if err := g.Run(t.Context()); err == nil {
+			t.Error("Run = nil for the interrupted start, want an error")
+		}
+		interrupted = false
+		wantInfo(t, start(t, nodetest.PersistentConfig(net, 1, store)), "kept:k", "v")
+	})
+}
+
+// TestWholeStoreIsDamaged corrupts both copies of the index and all chunks, in a Store that removes damaged values
+// when they are read. The node must report the loss.
+func TestWholeStoreIsDamaged(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		memory := storeWithInfo(t, net)
+		found := make(map[string]bool)
+		g := start(t, nodetest.PersistentConfig(net, 1, &gossipfake.Store{Base: memory, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+			value, err := memory.Get(ctx, key)
+			if err != nil || found[key] || !strings.HasPrefix(key, "gossip.infos") {
+				return value, err
+			}
+			found[key] = true
+			return nil, errors.Join(storage.ErrDamaged, memory.Delete(ctx, key))
+		}}))
+		nodetest.WaitCaughtUp(t, g)
+		if n := g.Stats().StoreErrors; n != 1 {
+			t.Errorf("%d store errors, want 1", n)
+		}
+	})
+}
+
+// TestDamagedChunkDoesNotPreventCompaction loses one chunk to corruption. The Store must stay as small as usual
+// under later writes.
+func TestDamagedChunkDoesNotPreventCompaction(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		memory, values, most, damaged := storeWithInfo(t, net), map[string]bool{}, 0, true
+		var mu sync.Mutex // guards values and most
+		g := start(t, nodetest.PersistentConfig(net, 1, &gossipfake.Store{
+			GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+				if key == "gossip.infos.1" && damaged {
+					damaged = false
+					return nil, errors.Join(storage.ErrDamaged, memory.Delete(ctx, key))
+				}
+				return memory.Get(ctx, key)
+			},
+			PutFunc: func(ctx context.Context, key string, value []byte) error {
+				mu.Lock()
+				defer mu.Unlock()
+				values[key] = true
+				most = max(most, len(values))
+				return memory.Put(ctx, key, value)
+			},
+			DeleteFunc: func(ctx context.Context, key string) error {
+				mu.Lock()
+				defer mu.Unlock()
+				delete(values, key)
+				return memory.Delete(ctx, key)
+			},
+		}))
+		for i := range 300 {
+			mustAdd(t, g, "kept:0", fmt.Sprint(i, strings.Repeat("x", 100_000)))
+			pass(2 * time.Second)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		if most > 20 {
+			t.Errorf("%d values are in the store for one entry", most)
+		}
+	})
+}
+
+// TestPersistedDescriptorsAreExpired checks that member descriptors are persisted in an expired form. An earlier
+// release that loads the Store then does not republish members that are gone.
+func TestPersistedDescriptorsAreExpired(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		var stores [2]storage.Memory
+		_, stop := nodetest.StartPersistent(t, net, stores[:])
+		pass(3 * time.Second)
+		stop(0)
+		stop(1)
+		chunk, err := stores[0].Get(t.Context(), "gossip.infos.1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, frame, _ := strings.Cut(string(chunk), "\n")
+		f, err := wire.Decode([]byte(frame), wire.Limits{Frame: 1 << 20, Key: 1 << 10, Value: 1 << 20, Items: 100})
+		if err != nil || len(f.Infos) == 0 {
+			t.Fatalf("the chunk has %d entries, %v", len(f.Infos), err)
+		}
+		for i := range f.Infos {
+			if info := &f.Infos[i]; info.Key() != "node:2" || info.TTL == 0 || info.Age < info.TTL {
+				t.Errorf("the store has %s, %v old, for %v", info.Key(), time.Duration(info.Age), time.Duration(info.TTL))
+			}
+		}
+	})
+}

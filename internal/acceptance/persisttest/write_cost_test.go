@@ -1,0 +1,105 @@
+package persisttest
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+// TestEntriesArePersistedOnce measures a node's writes to its Store. A burst must persist each entry once, and a
+// later change must cost about one Put.
+func TestEntriesArePersistedOnce(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		var memory storage.Memory
+		puts, size := 0, 0
+		store := &gossipfake.Store{Base: &memory, PutFunc: func(ctx context.Context, key string, value []byte) error {
+			puts++
+			size += len(value)
+			return memory.Put(ctx, key, value)
+		}}
+		g := start(t, nodetest.PersistentConfig(net, 1, store))
+		nodetest.WaitCaughtUp(t, g)
+		pass(time.Minute)
+		puts, size = 0, 0
+		const infos, length = 10_000, 256
+		for i := range infos {
+			mustAdd(t, g, fmt.Sprint("kept:", i), string(make([]byte, length)))
+		}
+		pass(time.Minute)
+		if most := infos * (length + 100); size > most || puts > 6 {
+			t.Errorf("a burst took %d calls of Put with %d bytes, want at most 6 with %d", puts, size, most)
+		}
+		puts = 0
+		const seconds = 100
+		for i := range seconds {
+			mustAdd(t, g, "kept:0", fmt.Sprint(i))
+			pass(2 * time.Second)
+		}
+		if puts > seconds*3/2 {
+			t.Errorf("%d changes took %d calls of Put", seconds, puts)
+		}
+	})
+}
+
+// TestFrequentlyUpdatedEntryIsPersisted updates an entry faster than the Store responds. A crash must lose at most
+// two seconds of updates.
+func TestFrequentlyUpdatedEntryIsPersisted(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		var disk countingStore
+		store := &gossipfake.Store{Base: &disk, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+			time.Sleep(30 * time.Millisecond)
+			return disk.Get(ctx, key)
+		}}
+		g, stop := startStop(t, nodetest.PersistentConfig(net, 1, store))
+		nodetest.WaitCaughtUp(t, g)
+		const changes, pause = 1000, 20 * time.Millisecond
+		for i := range changes {
+			mustAdd(t, g, "kept:k", strconv.Itoa(i))
+			pass(pause)
+		}
+		crashed := &countingStore{values: maps.Clone(disk.values)}
+		mustStop(t, stop)
+		value, err := start(t, nodetest.PersistentConfig(net, 1, crashed)).GetInfo("kept:k")
+		n, _ := strconv.Atoi(string(value))
+		if lost := (changes - n) * int(pause); err != nil || lost > int(2*time.Second) {
+			t.Errorf("after a crash, the entry is %q, %v: %v are lost", value, err, time.Duration(lost))
+		}
+	})
+}
+
+// TestOrphanedChunksAreDeleted plants chunks that no index refers to, as a crash during a write leaves them. The
+// node must delete them, because they could otherwise bring back entries after their tombstones are
+// garbage-collected.
+func TestOrphanedChunksAreDeleted(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		var stores [1]storage.Memory
+		nodes, stop := nodetest.StartPersistent(t, net, stores[:])
+		mustAdd(t, nodes[0], "kept:old", "v")
+		stop(0)
+		chunk, err := stores[0].Get(t.Context(), "gossip.infos.1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		for n := 10; n < 13; n++ { // the index refers only to chunks below 10
+			if err := stores[0].Put(t.Context(), fmt.Sprint("gossip.infos.", n), chunk); err != nil {
+				t.Fatal(err)
+			}
+		}
+		_, stop = nodetest.StartPersistent(t, net, stores[:])
+		pass(time.Second)
+		stop(0)
+		for n := 10; n < 13; n++ {
+			if _, err := stores[0].Get(t.Context(), fmt.Sprint("gossip.infos.", n)); err == nil {
+				t.Errorf("chunk %d is still there", n)
+			}
+		}
+	})
+}
