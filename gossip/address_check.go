@@ -14,6 +14,7 @@ import (
 	"unicode"
 
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -270,7 +271,7 @@ func (e otherNodeError) Error() string { return fmt.Sprint("it leads to another 
 func (c *addressCheck) probe(addr transport.Addr, instance uint64, done func(error)) {
 	hello := wire.AppendHello(nil, 0, wire.Addr{}, &wire.Hello{MinVersion: 1, MaxVersion: 1, ClusterID: c.state.cluster,
 		Incarnation: c.state.incarnation, Instance: c.instance, Reason: wire.Probe, Leaf: true}, false)
-	to := c.resolvers.WithServerName(toWire(addr))
+	to := c.resolvers.WithServerName(remote.ToWire(addr))
 	ctx, cancel := c.clock.WithTimeout(c.jobs.Context, c.cfg.Timers.Dial)
 	c.jobs.Background("check the address "+addr.String(), func() error {
 		defer cancel()
@@ -279,7 +280,7 @@ func (c *addressCheck) probe(addr transport.Addr, instance uint64, done func(err
 		case err != nil && ctx.Err() != nil:
 			return timeoutError(c.cfg.Timers.Dial)
 		case err == nil && g.Instance != instance:
-			return otherNodeError{Peer{NodeID: NodeID(g.nodeID), Name: sanitizeName(g.Name), Addr: addr}}
+			return otherNodeError{Peer{NodeID: NodeID(g.nodeID), Name: remote.SanitizeName(g.Name), Addr: addr}}
 		}
 		return err
 	}, done)
@@ -291,7 +292,7 @@ func (p *callPort) ask(ctx context.Context, addr transport.Addr, hello []byte) (
 	if err != nil {
 		return nil, err
 	}
-	defer closeLink(k)
+	defer remote.Close(k)
 	frame, err := k.exchange(ctx, hello)
 	if err != nil {
 		return nil, err

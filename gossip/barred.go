@@ -8,6 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -64,7 +65,7 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 	}); err != nil {
 		peer := k.peer()
 		if peer.NodeID = NodeID(f.NodeID); f.Hello != nil {
-			peer.Name = sanitizeName(f.Hello.Name)
+			peer.Name = remote.SanitizeName(f.Hello.Name)
 		}
 		g.report(nodelog.Event{Level: slog.LevelError, Text: "Admission.NodeID panicked", Peer: peer.logged(), Err: err})
 	}

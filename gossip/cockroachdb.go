@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -236,7 +237,7 @@ func (g *Gossip) GetNodeIDAddress(id NodeID) (net.Addr, error) {
 	if desc.GetAddress().GetAddress() == "" {
 		return nil, fmt.Errorf("address of node %d: %w in its descriptor", id, ErrNotFound)
 	}
-	return fromWire(descriptorAddr(desc)), nil
+	return remote.FromWire(remote.DescriptorAddr(desc)), nil
 }
 
 // Connected returns a channel that is closed when the node first sees an entry under [KeyClusterID]. The channel

@@ -14,6 +14,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -427,14 +428,14 @@ func (c Config) complete() (Config, error) {
 		"KeepSentinel cannot be used with ClusterID %q, which is reserved for the default sentinel", c.ClusterID)
 	bad.addIf(!utf8.ValidString(c.ClusterID), "ClusterID %q is not UTF-8", c.ClusterID)
 	if c.Name != "" {
-		problem := nameProblem(c.Name)
+		problem := remote.NameProblem(c.Name)
 		bad.addIf(problem != "", "Name %s %s", quoted(c.Name), problem)
 		if c.NodeID == 0 && !c.KeepNodeID {
 			c.NodeID = MakeNodeID(c.Name)
 		}
 	}
 	if c.Zone != "" {
-		problem := nameProblem(c.Zone)
+		problem := remote.NameProblem(c.Zone)
 		bad.addIf(problem != "", "Zone %s %s", quoted(c.Zone), problem)
 	}
 	limit := min(wire.MaxText, l.Value)

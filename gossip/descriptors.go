@@ -15,6 +15,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -26,11 +27,6 @@ type NodeDescriptor = gossippb.NodeDescriptor
 // MaxMeta is the maximum size of the Meta field of a [NodeDescriptor], in bytes. The limit is small because every
 // node holds every descriptor, and a node resends its descriptor whenever it is suspected of having failed.
 const MaxMeta = 4096
-
-// descriptorAddr returns the address that d advertises.
-func descriptorAddr(d *NodeDescriptor) wire.Addr {
-	return wire.Addr{Network: d.GetAddress().GetNetwork(), Address: d.GetAddress().GetAddress()}
-}
 
 // SetDraining tells the other members whether this node wants no new work. They see that as Draining in their member
 // lists, queries skip the node, and package grpcresolver avoids its backends. The node also stops reclaiming its
@@ -242,7 +238,7 @@ func descriptorName(descriptor string) (name string) {
 		}
 		b = b[size:]
 	}
-	return sanitizeName(name)
+	return remote.SanitizeName(name)
 }
 
 // nameList is a list of node names that a text log prints with each name quoted.

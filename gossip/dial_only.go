@@ -7,6 +7,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -78,7 +79,7 @@ func (v *evictions) add(peer Peer, text string) {
 func (l *links) withRemoteAddrs(all []core.LinkInfo) []core.LinkInfo {
 	for i := range all {
 		if k := &all[i]; k.DialOnly && l.open[k.Link] != nil {
-			k.Addr = toWire(l.open[k.Link].addr)
+			k.Addr = remote.ToWire(l.open[k.Link].addr)
 		}
 	}
 	return all

@@ -10,6 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/printable"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -112,10 +113,10 @@ func (i *identity) noteHello(k *link, f *wire.Frame) {
 		return
 	}
 	i.duplicateAddr, i.duplicateName = f.Addr, k.name
-	if k.dialed && (f.Addr.Address == "" || f.Addr == toWire(i.addr)) {
+	if k.dialed && (f.Addr.Address == "" || f.Addr == remote.ToWire(i.addr)) {
 		// The advertised address is empty or the same as this node's, so identify the other process by the dialed
 		// address, as the core does.
-		i.duplicateAddr = toWire(k.addr)
+		i.duplicateAddr = remote.ToWire(k.addr)
 	}
 }
 
@@ -128,7 +129,7 @@ func (i *identity) noteDescriptor(rec *core.Record) {
 	}
 	d := syskeys.DecodeDescriptor([]byte(rec.Value()))
 	if d.GetAddress().GetAddress() != "" { // a tombstone has no address
-		i.duplicateAddr, i.duplicateName = descriptorAddr(d), sanitizeName(d.GetName())
+		i.duplicateAddr, i.duplicateName = remote.DescriptorAddr(d), remote.SanitizeName(d.GetName())
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -31,7 +32,7 @@ func (l *loop) newFinder() *seeds.Finder {
 		callTimeout = timers.Dial
 	}
 	return seeds.New(seeds.Config{
-		Addr: toWire(l.addr), Interval: l.cfg.Interval, RoundTimeout: timers.Dial, CallTimeout: callTimeout,
+		Addr: remote.ToWire(l.addr), Interval: l.cfg.Interval, RoundTimeout: timers.Dial, CallTimeout: callTimeout,
 		Rest: timers.Resolve, Jobs: l.jobs, Log: l.log, Errors: &l.stats.resolverErrors,
 		Previous:   func(failing bool) ([]wire.Addr, core.Others, bool) { return l.store.Peers.Previous(failing) },
 		IsStranded: l.isolation.isLong, Requested: l.joinCalls.withServerName, Changed: l.publishStatus, Step: l.step,

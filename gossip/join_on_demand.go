@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -46,7 +47,7 @@ import (
 // Join waits for the node to start, and has no time limit for receiving the descriptor, so ctx should have a deadline.
 // All calls of Join share four dials at a time, and further calls wait.
 func (g *Gossip) Join(ctx context.Context, addrs ...transport.Addr) (Peer, error) {
-	if len(addrs) == 0 || slices.ContainsFunc(addrs, func(a transport.Addr) bool { return toWire(a).Address == "" }) {
+	if len(addrs) == 0 || slices.ContainsFunc(addrs, func(a transport.Addr) bool { return remote.ToWire(a).Address == "" }) {
 		return Peer{}, fmt.Errorf("join: %w: an address is required", ErrConfig)
 	}
 	var errs []error
@@ -162,7 +163,7 @@ func (j *joinCalls) advanceOne(c *joinCall) (done bool, err error) {
 			if j.dialing(func(*joinCall) bool { return true }) >= maxJoinDials {
 				return false, nil
 			}
-			j.start(c, core.InProbe, toWire(c.addr))
+			j.start(c, core.InProbe, remote.ToWire(c.addr))
 		case j.hasJoined(c):
 			return true, nil
 		case c.via != nil && j.isLinked(c.via.NodeID, c.link):
@@ -172,7 +173,7 @@ func (j *joinCalls) advanceOne(c *joinCall) (done bool, err error) {
 		case len(c.targets) == 0 || len(c.asked) == maxJoinLinks:
 			j.retry(c, c.err)
 		case j.isLinkedTo(c, c.targets[0]):
-			c.via = &Peer{NodeID: NodeID(c.targets[0].NodeID), Addr: fromWire(c.targets[0].Addr)}
+			c.via = &Peer{NodeID: NodeID(c.targets[0].NodeID), Addr: remote.FromWire(c.targets[0].Addr)}
 		// Ask for one link at a time. Two links to the same node would replace each other, and the first link
 		// usually makes the second unnecessary.
 		case j.dialing(func(x *joinCall) bool { return x.incarnation != 0 }) > 0:
@@ -188,7 +189,7 @@ func (j *joinCalls) advanceOne(c *joinCall) (done bool, err error) {
 // withServerName returns the address a with the host name that a pending call has given it, or the zero value.
 func (j *joinCalls) withServerName(a wire.Addr) transport.Addr {
 	for _, c := range j.all {
-		if toWire(c.addr) == a && c.addr.ServerName() != "" {
+		if remote.ToWire(c.addr) == a && c.addr.ServerName() != "" {
 			return c.addr
 		}
 	}
@@ -293,7 +294,7 @@ func (j *joinCalls) responded(c *joinCall, k *link, f *wire.Frame, rejection wir
 	h := f.Hello
 	peer := Peer{NodeID: NodeID(f.NodeID), Name: k.name, Addr: k.addr, Dialed: true, DialOnly: h.DialOnly}
 	if f.Addr.Address != "" {
-		peer.Addr = fromWire(f.Addr)
+		peer.Addr = remote.FromWire(f.Addr)
 	}
 	refused := func(reason error) error {
 		return &RefusedError{Peer: peer, Reason: reason, ByPeer: h.Verdict == wire.Refused || h.Verdict == wire.Redirected}
@@ -307,9 +308,9 @@ func (j *joinCalls) responded(c *joinCall, k *link, f *wire.Frame, rejection wir
 		c.fail(&RefusedError{Peer: peer, Reason: ErrDuplicateNodeID})
 	case isProbed:
 		c.dial, c.peer, c.incarnation = 0, peer, max(h.Incarnation, 1)
-		c.targets = []wire.Member{{NodeID: f.NodeID, Addr: toWire(c.addr)}}
+		c.targets = []wire.Member{{NodeID: f.NodeID, Addr: remote.ToWire(c.addr)}}
 	case !isProbe && h.Verdict == wire.Admitted && k.refusal == nil:
-		if c.dial, c.via = 0, &peer; len(c.asked) == 1 && c.targets[0].Addr == toWire(c.addr) {
+		if c.dial, c.via = 0, &peer; len(c.asked) == 1 && c.targets[0].Addr == remote.ToWire(c.addr) {
 			c.peer, c.incarnation = peer, max(h.Incarnation, 1) // a load balancer may have chosen another node
 		}
 	case !isProbe && h.Verdict == wire.Redirected:

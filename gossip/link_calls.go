@@ -12,6 +12,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -163,7 +164,7 @@ func (p *callPort) serve(k *callLink, frame []byte) {
 	isPassedOn := false
 	defer func() {
 		if !isPassedOn {
-			closeLink(k)
+			remote.Close(k)
 		}
 	}()
 	g, err := p.parseGreeting(frame, k.names)

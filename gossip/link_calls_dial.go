@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -50,7 +51,7 @@ func (p *callPort) Dial(ctx context.Context, id uint64) (*hook.Conn, error) {
 	default:
 		err = refusedBy(Peer{NodeID: NodeID(id), Name: a.conn.Name, Addr: a.conn.Addr, Dialed: true}, a.Refusal)
 	}
-	closeLink(a.link)
+	remote.Close(a.link)
 	return nil, err
 }
 
@@ -78,7 +79,7 @@ func (p *callPort) reachPatiently(ctx context.Context, to NodeID) (*answer, erro
 // dialText describes a dial to a member for an error.
 func (p *callPort) dialText(to NodeID) string {
 	if desc := p.descriptor(to); desc != nil && !desc.GetDialOnly() {
-		return fmt.Sprint("dial ", fromWire(descriptorAddr(desc)))
+		return fmt.Sprint("dial ", remote.FromWire(remote.DescriptorAddr(desc)))
 	}
 	return "wait for the member to dial back"
 }
@@ -133,7 +134,7 @@ func (p *callPort) reach(ctx context.Context, to NodeID, route wire.Route) (*ans
 			case results <- r:
 			case <-decided:
 				if r.answer != nil {
-					closeLink(r.answer.link)
+					remote.Close(r.answer.link)
 				}
 			}
 		}()
@@ -257,14 +258,14 @@ func (p *callPort) relaysTo(desc *NodeDescriptor) []NodeID {
 // advertised address of hop, and the path of the gossip link to it.
 func (p *callPort) pathsThrough(hop, to NodeID, route wire.Route) (paths []callPath) {
 	desc := p.descriptor(hop)
-	advertised := descriptorAddr(desc)
+	advertised := remote.DescriptorAddr(desc)
 	if desc != nil && !desc.GetDialOnly() {
 		addr := p.resolvers.WithServerName(advertised)
 		paths = append(paths, func(ctx context.Context) (*answer, error) { return p.dial(ctx, addr, to, route, false) })
 	}
 	// A ticket arrives at a relay because the address of a link has led there, and could do so again.
 	k := p.links.to(hop)
-	if k == nil || route.Ticket != 0 || len(paths) > 0 && k.dialed && toWire(k.addr) == advertised {
+	if k == nil || route.Ticket != 0 || len(paths) > 0 && k.dialed && remote.ToWire(k.addr) == advertised {
 		return paths
 	}
 	switch shared := p.share(k); {
@@ -329,10 +330,10 @@ func (p *callPort) connect(ctx context.Context, addr transport.Addr) (*callLink,
 		return nil
 	}); err != nil {
 		if conn != nil {
-			closeLink(conn)
+			remote.Close(conn)
 		}
 		return nil, err
 	}
-	p.expectMember(conn)
+	remote.ExpectMember(conn, p.limits.peers)
 	return p.watch(conn, addr, names, true), nil
 }

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -85,7 +86,7 @@ func (p *callPort) introduce(self uint64, k *callLink, g *greeting, isResponse b
 	k.passes(NodeID(g.nodeID), NodeID(g.origin().nodeID))
 	why := p.refusal(self, k, g, isResponse)
 	if why == 0 {
-		setMember(k.Link, g.nodeID, g.Name)
+		remote.SetMember(k.Link, g.nodeID, g.Name)
 	}
 	if relay := g; why == 0 && g.relayed != nil {
 		g = g.relayed
@@ -99,7 +100,7 @@ func (p *callPort) introduce(self uint64, k *callLink, g *greeting, isResponse b
 			why = wire.NoRoute
 		}
 	}
-	return &hook.Conn{Link: k, NodeID: g.nodeID, Incarnation: g.Incarnation, Name: sanitizeName(g.Name),
+	return &hook.Conn{Link: k, NodeID: g.nodeID, Incarnation: g.Incarnation, Name: remote.SanitizeName(g.Name),
 		Cluster: g.ClusterID, Addr: k.addr, Names: g.names, Caps: g.Caps, Self: self}, why
 }
 
@@ -136,7 +137,7 @@ type answer struct {
 func (p *callPort) greet(ctx context.Context, k *callLink, to NodeID, route wire.Route) (a *answer, err error) {
 	defer func() {
 		if a == nil {
-			closeLink(k)
+			remote.Close(k)
 		}
 	}()
 	self := uint64(p.self())
@@ -163,7 +164,7 @@ func (p *callPort) greet(ctx context.Context, k *callLink, to NodeID, route wire
 		return nil, fmt.Errorf("%w: %v has refused the connection: %w", errNoRoute, peer, refusedBy(peer, g.Refusal).Reason)
 	case !isWanted:
 		return nil, fmt.Errorf("%.0wthe address %s now belongs to %v", errOtherNode, k.addr,
-			Peer{NodeID: NodeID(g.nodeID), Name: sanitizeName(g.Name)})
+			Peer{NodeID: NodeID(g.nodeID), Name: remote.SanitizeName(g.Name)})
 	case why != 0:
 		return nil, &RefusedError{Peer: peer, Reason: cmp.Or(refusalErrors[why], routineRefusals[why])}
 	case route.Relays > 0 && !g.Caps.Has(wire.CapRoutes): // it was downgraded, and takes this relay for the caller

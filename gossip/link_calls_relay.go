@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -103,7 +104,7 @@ func (p *callPort) relay(in *callLink, g *greeting) wire.Refusal {
 	if why := p.relays.add(); why != 0 {
 		if why == wire.Busy {
 			p.report(nodelog.Event{Level: slog.LevelWarn, Text: "call connection refused", Err: errRelayFull,
-				Peer: Peer{NodeID: NodeID(g.nodeID), Name: sanitizeName(g.Name), Addr: in.addr}.logged()})
+				Peer: Peer{NodeID: NodeID(g.nodeID), Name: remote.SanitizeName(g.Name), Addr: in.addr}.logged()})
 		}
 		return why
 	}
@@ -121,7 +122,7 @@ func (p *callPort) relay(in *callLink, g *greeting) wire.Refusal {
 			Peer: Peer{NodeID: to, Name: p.nodeName(to)}.logged()})
 		return wire.NoRoute
 	}
-	defer closeLink(a.link)
+	defer remote.Close(a.link)
 	in.mayLeadToCaller.Store(true)
 	a.link.mayLeadToCaller.Store(route.Ticket != 0) // either end of a gossip link may have issued the ticket
 	a.link.isRelayed.Store(true)

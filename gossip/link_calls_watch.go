@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -59,7 +60,7 @@ type callLinks struct {
 // watch wraps conn, whose peer has the given address and names. The caller must close the result.
 func (p *callPort) watch(conn transport.Link, addr transport.Addr, names []string, dialed bool) *callLink {
 	k := &callLink{Link: conn, port: p, serial: p.serial.Add(1), addr: addr, names: names,
-		remote: addr, dialed: dialed, isPlaintext: isPlaintext(conn)}
+		remote: addr, dialed: dialed, isPlaintext: remote.IsPlaintext(conn)}
 	k.heardAt.Store(p.now().Mono)
 	k.nodes.Store(new([]NodeID))
 	p.open.mu.Lock()
@@ -116,7 +117,7 @@ func (k *callLink) Close() error {
 
 // closeLater closes k without blocking. If the node has stopped, closing the Transport has the same effect.
 func (k *callLink) closeLater() {
-	k.port.extensions.Go(fmt.Sprint("close call connection ", k.serial), func() { closeLink(k) })
+	k.port.extensions.Go(fmt.Sprint("close call connection ", k.serial), func() { remote.Close(k) })
 }
 
 // linkDown closes the call connections that have gone silent together with the gossip link k, if that has. Those are the

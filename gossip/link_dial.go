@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/platform/system"
@@ -40,7 +41,7 @@ type dialing struct {
 // the core.
 func (d *dials) dial(to core.Dial) {
 	d.stats.dials.Add(1)
-	k := &dialing{id: to.ID, addr: fromWire(to.Addr)}
+	k := &dialing{id: to.ID, addr: remote.FromWire(to.Addr)}
 	d.attempts.begin(k.addr)
 	if d.open >= d.cfg.maxOpenLinks() {
 		err := fmt.Errorf("%w: %d calls to Transport.Dial have not returned", ErrLimit, d.open)
@@ -73,7 +74,7 @@ func (d *dials) dial(to core.Dial) {
 					d.failed(k, err)
 				})
 			} else if !d.inbox.put(message{kind: inLinked, link: newLink(conn, k.addr, true), body: k}) {
-				closeLink(conn)
+				remote.Close(conn)
 			}
 		}()
 		err = tasks.Guard(func() (err error) {
@@ -92,7 +93,7 @@ func (d *dials) linked(k *dialing, link *link) {
 		d.links.closeNow(link)
 		return
 	}
-	d.resolvers.NoteDialerResolves(toWire(k.addr))
+	d.resolvers.NoteDialerResolves(remote.ToWire(k.addr))
 	d.links.serve(link)
 	d.step(core.Input{Kind: core.InDialed, Dial: k.id, Link: link.id})
 }

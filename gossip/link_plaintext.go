@@ -8,7 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -19,12 +19,6 @@ import (
 func allowsPlaintext(t transport.Transport) bool {
 	a, ok := plugin.As[transport.PlaintextAllower](t)
 	return ok && a.AllowsPlaintext()
-}
-
-// isPlaintext reports whether conn is not encrypted although the Transport has credentials.
-func isPlaintext(conn transport.Link) (is bool) {
-	_ = tasks.Guard(func() error { is = conn.Peer().Plaintext; return nil })
-	return is
 }
 
 // warnPlaintextAllowed logs the warning with which a node starts if its Transport allows plaintext.
@@ -80,7 +74,7 @@ func (g *Gossip) plaintextLinks(s *snapshot) (peers []Peer) {
 			if desc := g.callPort.descriptor(peer.NodeID); desc != nil {
 				peer.DialOnly = desc.GetDialOnly()
 				if !peer.DialOnly {
-					peer.Addr = fromWire(descriptorAddr(desc))
+					peer.Addr = remote.FromWire(remote.DescriptorAddr(desc))
 				}
 			}
 			peers = append(peers, peer)

@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -21,7 +22,7 @@ import (
 // handleEvent translates an event of the core into log lines, counters and Observer calls.
 func (l *loop) handleEvent(e core.Event) {
 	stats := &l.stats
-	peer := Peer{NodeID: NodeID(e.Node), Addr: fromWire(e.Addr)}
+	peer := Peer{NodeID: NodeID(e.Node), Addr: remote.FromWire(e.Addr)}
 	k := l.links.open[e.Link]
 	if k != nil {
 		k.reported = true

@@ -60,6 +60,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
@@ -203,7 +204,7 @@ func (l *loop) handle(m message) {
 		f := m.body.(*wire.Frame)
 		m.link.heardAt = l.batchTakenAt
 		if f.Hello != nil {
-			m.link.name, m.link.limits, m.link.caps = sanitizeName(f.Hello.Name), f.Hello.Limits, f.Hello.Caps
+			m.link.name, m.link.limits, m.link.caps = remote.SanitizeName(f.Hello.Name), f.Hello.Limits, f.Hello.Caps
 			m.link.omitsPing, m.link.peerRun, m.link.instance = f.Hello.PingInterval == 0, f.Hello.Incarnation, f.Hello.Instance
 			l.links.identify(m.link, NodeID(f.NodeID))
 			m.link.reason, m.link.isDialOnly = f.Hello.Reason, f.Hello.DialOnly

@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -173,7 +174,7 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 		defer cancel()
 		conn, err := r.cfg.Transport.Dial(ctx, to)
 		if err == nil {
-			closeLink(conn)
+			remote.Close(conn)
 		}
 		expired = err != nil && ctx.Err() != nil
 		return err
@@ -289,7 +290,7 @@ func (m *memberAddresses) all() map[wire.Addr][]NodeID {
 			continue
 		}
 		d := syskeys.DecodeDescriptor([]byte(rec.Value()))
-		if addr := descriptorAddr(d); addr.Address != "" && d.GetNodeId() == rec.Node && !d.GetDialOnly() {
+		if addr := remote.DescriptorAddr(d); addr.Address != "" && d.GetNodeId() == rec.Node && !d.GetDialOnly() {
 			byAddr[addr] = append(byAddr[addr], id)
 		}
 	}

@@ -4,16 +4,14 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
-	"strings"
-	"unicode"
-	"unicode/utf8"
 
-	"github.com/grapevine-go/grapevine/internal/wire"
-	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 )
 
 // MaxName is the maximum length of a node name, in bytes. It is long enough for any DNS name.
 const MaxName = 255
+
+var _ [MaxName]byte = [remote.MaxName]byte{} // the two must be equal
 
 // CheckName returns an error wrapping [ErrConfig] if name is not a valid node name. See [Config.Name] for the
 // rules.
@@ -24,34 +22,10 @@ func CheckName(name string) error {
 	if name == "" {
 		return fmt.Errorf("%w: empty name", ErrConfig)
 	}
-	if problem := nameProblem(name); problem != "" {
+	if problem := remote.NameProblem(name); problem != "" {
 		return fmt.Errorf("%w: name %s %s", ErrConfig, quoted(name), problem)
 	}
 	return nil
-}
-
-// nameProblem describes why name is not a valid node name, or returns "" if it is valid. The name must not be
-// empty.
-func nameProblem(name string) string {
-	switch {
-	case len(name) > MaxName:
-		return fmt.Sprintf("has %d bytes, but the limit is %d", len(name), MaxName)
-	case !utf8.ValidString(name):
-		return "is not UTF-8"
-	case strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }):
-		return "contains a non-printable character"
-	case name[0] == ' ' || name[len(name)-1] == ' ':
-		return "begins or ends with a space"
-	}
-	return ""
-}
-
-// sanitizeName returns name, which came from a peer, if it is a valid node name. Otherwise it returns "".
-func sanitizeName(name string) string {
-	if name == "" || nameProblem(name) != "" {
-		return ""
-	}
-	return name
 }
 
 // MakeNodeID derives a node ID from a name. It is the ID that a node uses if [Config.Name] is set and
@@ -76,11 +50,4 @@ func quotedName(name string) string {
 		return ""
 	}
 	return fmt.Sprintf("%q ", name)
-}
-
-// fromWire and toWire convert between the wire format's address type and the transport's.
-func fromWire(a wire.Addr) transport.Addr { return transport.MakeAddr(a.Network, a.Address) }
-
-func toWire(a transport.Addr) wire.Addr {
-	return wire.Addr{Network: a.Network(), Address: a.String()}
 }

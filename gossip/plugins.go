@@ -6,41 +6,10 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/plugin"
-	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
-
-// expectMember lets the wrappers of conn find the node at the other end in its first frame; see transport.MemberOf.
-func (v *env) expectMember(conn transport.Link) {
-	eachRecorder(conn, func(r plugin.MemberRecorder) {
-		r.Expect(func(frame []byte) (plugin.Member, bool) {
-			f, err := wire.Decode(frame, v.limits.peers)
-			if err != nil || f.Hello == nil {
-				return plugin.Member{}, false
-			}
-			return plugin.Member{NodeID: f.NodeID, Name: sanitizeName(f.Hello.Name)}, true
-		})
-	})
-}
-
-// setMember tells the wrappers of conn which node is at the other end, in case they could not decode its first frame.
-func setMember(conn transport.Link, id uint64, name string) {
-	eachRecorder(conn, func(r plugin.MemberRecorder) { r.SetMember(plugin.Member{NodeID: id, Name: sanitizeName(name)}) })
-}
-
-func eachRecorder(conn transport.Link, f func(plugin.MemberRecorder)) {
-	_ = tasks.Guard(func() error { // an Unwrap method that panics only leaves the member unknown
-		for layer := range plugin.Layers(conn) {
-			if r, ok := layer.(plugin.MemberRecorder); ok {
-				f(r)
-			}
-		}
-		return nil
-	})
-}
 
 // warnAboutWrappers logs the plugins that hide optional interfaces of the plugins that they embed, unless the node would
 // behave the same with those.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 )
 
 // Status is a snapshot of a node's health and connectivity.
@@ -153,7 +154,7 @@ func (g *Gossip) Status() Status {
 	}
 	status.PlaintextLinks = g.plaintextLinks(s)
 	status.AllowPlaintext = g.allowsPlaintext || len(status.PlaintextLinks) > 0 // a wrapper may hide the interface
-	status.Zone = cmp.Or(g.cfg.Zone, sanitizeName(s.zone))
+	status.Zone = cmp.Or(g.cfg.Zone, remote.SanitizeName(s.zone))
 	u := g.commands.currentUsage()
 	status.Bytes, status.DeletionBytes, status.Incomplete = u.Bytes, u.Dead, u.Incomplete
 	status.BytesLimit, status.BytesWarning = u.Limit, g.warningLevel(u.Limit)
@@ -164,7 +165,7 @@ func (g *Gossip) Status() Status {
 			Peer:        g.peer(&k),
 			Incarnation: k.Incarnation,
 			Admitted:    k.Admitted,
-			Zone:        sanitizeName(s.zones[i]),
+			Zone:        remote.SanitizeName(s.zones[i]),
 			Caller:      k.Caller,
 			RoundTrip:   time.Duration(k.RoundTrip),
 		}
@@ -253,7 +254,7 @@ func (g *Gossip) linkPeer(id core.LinkID) Peer {
 
 func (g *Gossip) peer(k *core.LinkInfo) Peer {
 	id := NodeID(k.Node)
-	return Peer{NodeID: id, Name: g.NodeName(id), Addr: fromWire(k.Addr), Dialed: k.Dialed, DialOnly: k.DialOnly}
+	return Peer{NodeID: id, Name: g.NodeName(id), Addr: remote.FromWire(k.Addr), Dialed: k.Dialed, DialOnly: k.DialOnly}
 }
 
 // Stats returns the node's counters. It is cheap and never blocks.

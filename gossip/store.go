@@ -10,6 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 )
 
 // slowStoreTimeout is how long Start waits for the Store to load, and how long the node waits before it logs that
@@ -21,7 +22,7 @@ func (l *loop) newStore(timers core.Timers) *persist.State {
 	g, cfg := l.g, &l.cfg
 	return persist.New(persist.Config{
 		Store: cfg.Store, KeepNodeID: cfg.KeepNodeID, KeepInfos: cfg.KeepInfos, Name: cfg.Name, ClusterID: cfg.ClusterID,
-		Addr: toWire(g.addr), Timers: timers, Jobs: l.jobs, Log: l.log, Report: g.report, NodeID: &g.nodeID,
+		Addr: remote.ToWire(g.addr), Timers: timers, Jobs: l.jobs, Log: l.log, Report: g.report, NodeID: &g.nodeID,
 		Records: g.records, Errors: &g.stats.storeErrors, RetentionExceeded: &g.stats.retentionExceeded,
 		Core:     func() *core.Core { return l.core.Core },
 		Cluster:  func() string { return l.state.cluster },
