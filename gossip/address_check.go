@@ -2,7 +2,6 @@ package gossip
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"log/slog"
 	"math"
@@ -13,6 +12,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/grapevine-go/grapevine/internal/node/callport"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
@@ -42,7 +42,7 @@ type addressCheck struct {
 	loopEnv
 	state          *statusDraft
 	links          *links
-	port           *callPort
+	port           *callport.Port
 	resolvers      *seeds.Finder
 	advertisedAddr func(NodeID) transport.Addr
 	instance       uint64 // identifies this process in a Hello
@@ -123,7 +123,7 @@ func (c *addressCheck) dialSelf(r *checkRound) {
 
 // send sends a request or a response over k. If the link is closed or congested, the check times out and is repeated.
 func (c *addressCheck) send(k *link, m wire.AddressCheck) {
-	_ = c.links.sendRoute(k, wire.Route{AddressCheck: m})
+	_ = k.SendRoute(wire.Route{AddressCheck: m})
 }
 
 // receive handles a route that has arrived on k.
@@ -275,27 +275,13 @@ func (c *addressCheck) probe(addr transport.Addr, instance uint64, done func(err
 	ctx, cancel := c.clock.WithTimeout(c.jobs.Context, c.cfg.Timers.Dial)
 	c.jobs.Background("check the address "+addr.String(), func() error {
 		defer cancel()
-		g, err := c.port.ask(ctx, to, hello)
+		id, g, err := c.port.Ask(ctx, to, hello)
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return timeoutError(c.cfg.Timers.Dial)
 		case err == nil && g.Instance != instance:
-			return otherNodeError{Peer{NodeID: NodeID(g.nodeID), Name: remote.SanitizeName(g.Name), Addr: addr}}
+			return otherNodeError{Peer{NodeID: NodeID(id), Name: remote.SanitizeName(g.Name), Addr: addr}}
 		}
 		return err
 	}, done)
-}
-
-// ask sends hello over a new connection to addr, and returns the response. It closes the connection.
-func (p *callPort) ask(ctx context.Context, addr transport.Addr, hello []byte) (*greeting, error) {
-	k, err := p.connect(ctx, addr)
-	if err != nil {
-		return nil, err
-	}
-	defer remote.Close(k)
-	frame, err := k.exchange(ctx, hello)
-	if err != nil {
-		return nil, err
-	}
-	return p.parseHello(frame, nil)
 }

@@ -19,7 +19,7 @@ var errHubFull = fmt.Errorf("%w: the hub is full of dial-only nodes; "+
 // that a cluster without such members keeps the tighter bound, and likewise with the use of calls.
 func (g *Gossip) maxAccepted() int64 {
 	dialOnly := g.dialOnlySlots.Load()
-	return int64(g.cfg.maxOpenLinks()) + dialOnly + g.callPort.handshakeSlots(dialOnly > 0)
+	return int64(g.cfg.maxOpenLinks()) + dialOnly + g.callPort.HandshakeSlots(dialOnly > 0)
 }
 
 // evictions warns when nodes that cannot be dialed, but do not set Config.DialOnly, compete for the slots of the few

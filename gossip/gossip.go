@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/callport"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
@@ -56,7 +57,7 @@ type Gossip struct {
 	warned       sync.Map // the set of kinds for which warnOnce has logged a warning
 
 	nodeHook // gives the extensions access to the node; see package hook
-	callPort callPort
+	callPort *callport.Port
 
 	usageCache usageCache
 	owned      owned

@@ -17,12 +17,9 @@ type nodeHook = hook.Hook
 
 // initHook offers g to the packages that extend it.
 func (g *Gossip) initHook() {
-	g.callPort = callPort{env: &g.env, extensions: hook.Of(g), roster: &g.roster, snapshot: &g.snapshot,
-		refusalOf: g.refusalOf, nodeName: g.NodeName, waitUntil: g.waitUntil,
-		relays: relays{retiring: make(chan struct{}), retired: make(chan struct{})}}
-	g.callPort.ctx, g.callPort.cancel = context.WithCancel(context.Background())
+	g.callPort = g.newCallPort()
 	recorder, _ := g.sched.(simhook.Recorder)
-	*hook.Of(&g.nodeHook) = hook.Node{Host: host{g}, Conns: &g.callPort, Entries: host{g}, Tallies: host{g},
+	*hook.Of(&g.nodeHook) = hook.Node{Host: host{g}, Conns: g.callPort, Entries: host{g}, Tallies: host{g},
 		Created: time.Duration(g.now().Mono), Stopping: g.stopped,
 		Clock: g.cfg.Clock, Scheduler: g.sched, Recorder: recorder, Goroutines: &g.goroutines}
 }

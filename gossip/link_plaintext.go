@@ -68,17 +68,15 @@ func (g *Gossip) plaintextLinks(s *snapshot) (peers []Peer) {
 	for _, k := range s.plaintext {
 		peers = append(peers, g.peer(&k))
 	}
-	for _, k := range g.callPort.open.list() {
-		if nodes := *k.nodes.Load(); k.isPlaintext && len(nodes) > 0 {
-			peer := Peer{NodeID: nodes[0], Name: g.NodeName(nodes[0]), Addr: k.remote, Dialed: k.dialed}
-			if desc := g.callPort.descriptor(peer.NodeID); desc != nil {
-				peer.DialOnly = desc.GetDialOnly()
-				if !peer.DialOnly {
-					peer.Addr = remote.FromWire(remote.DescriptorAddr(desc))
-				}
+	for _, c := range g.callPort.Plaintext() {
+		peer := Peer{NodeID: NodeID(c.Peer), Name: g.NodeName(NodeID(c.Peer)), Addr: c.Addr, Dialed: c.Dialed}
+		if desc := g.roster.descriptor(peer.NodeID); desc != nil {
+			peer.DialOnly = desc.GetDialOnly()
+			if !peer.DialOnly {
+				peer.Addr = remote.FromWire(remote.DescriptorAddr(desc))
 			}
-			peers = append(peers, peer)
 		}
+		peers = append(peers, peer)
 	}
 	slices.SortStableFunc(peers, func(a, b Peer) int { return cmp.Compare(a.NodeID, b.NodeID) })
 	return peers

@@ -50,7 +50,9 @@ func (l *loop) handleEvent(e core.Event) {
 		l.linkDown(k, peer, e)
 		l.evictions.linkDown(k, peer, e)
 		if e.Offset >= int64(l.cfg.Timers.Ping) { // silence alone proves nothing, because the link may have been quiet
-			l.g.callPort.linkDown(k)
+			if k != nil {
+				l.g.callPort.LinkDown(uint64(k.node), k.heardAt)
+			}
 		}
 	case core.DialFailed:
 		level := slog.LevelDebug

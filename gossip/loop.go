@@ -156,7 +156,7 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l.links = links{loopEnv: e, core: &l.core, step: l.step, state: &l.state, roster: &g.roster, records: g.records,
 		incarnation: &l.store.Incarnation, attempts: &l.attempts, read: g.read, write: g.write,
 		open: make(map[core.LinkID]*link)}
-	g.callPort.links, g.callPort.resolvers = &l.links, l.resolvers
+	g.callPort.Attach(callLoop{l.resolvers, &l.links})
 	l.dials = dials{loopEnv: e, step: l.step, attempts: &l.attempts, links: &l.links, resolvers: l.resolvers}
 	l.isolation = isolation{loopEnv: e, state: &l.state, incarnation: &l.store.Incarnation, attempts: &l.attempts,
 		resolvers: l.resolvers}
@@ -174,7 +174,7 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l.heldChanges = heldChanges{loopEnv: e, core: &l.core, roster: &g.roster, publishChanges: l.publishChanges}
 	l.reachability = reachability{loopEnv: e, roster: &g.roster, addressOf: g.GetNodeIDAddress,
 		checking: make(map[NodeID]bool)}
-	l.addressCheck = addressCheck{loopEnv: e, state: &l.state, links: &l.links, port: &g.callPort, resolvers: l.resolvers,
+	l.addressCheck = addressCheck{loopEnv: e, state: &l.state, links: &l.links, port: g.callPort, resolvers: l.resolvers,
 		advertisedAddr: g.advertisedAddr, instance: cfg.Instance}
 
 	// Entries.
@@ -237,7 +237,7 @@ func (l *loop) handle(m message) {
 	case inRoute:
 		<-m.link.credit
 		route := m.body.(wire.Route)
-		l.g.callPort.receiveTicket(m.link, route)
+		l.g.callPort.ReceiveTicket(m.link, uint64(m.link.node), route)
 		l.addressCheck.receive(m.link, route)
 	case inCommand:
 		l.handleCommand(m.body.(*command))
@@ -476,7 +476,7 @@ func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 func (l *loop) descriptorChanged(c core.Change) {
 	id, _ := descriptorNode(c.Record.Key())
 	l.addresses.note(id, c.Kind)
-	l.g.callPort.members.Store(int64(len(l.addresses.members)))
+	l.g.callPort.SetMembers(len(l.addresses.members))
 	l.links.noteZone(id, c)
 	l.upkeep.noteDescriptor(id, c.Record)
 	l.identity.noteDescriptor(c.Record)

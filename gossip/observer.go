@@ -78,19 +78,7 @@ type Peer struct {
 
 // String formats p for logs, as "node 7 at 10.0.0.1:7946" or, if the peer has a name, as `node 7 "web-1" at
 // 10.0.0.1:7946`.
-func (p Peer) String() string {
-	switch {
-	case p.NodeID == 0 && p.Addr.IsZero(): // an anonymous client of the unary RPC
-		return "peer"
-	case p.NodeID == 0:
-		return "peer at " + printable.String(p.Addr.String())
-	case p.Addr.IsZero() && p.Name == "":
-		return fmt.Sprintf("node %d", p.NodeID)
-	case p.Addr.IsZero():
-		return fmt.Sprintf("node %d %q", p.NodeID, p.Name)
-	}
-	return fmt.Sprintf("node %d %sat %s", p.NodeID, quotedName(p.Name), printable.String(p.Addr.String()))
-}
+func (p Peer) String() string { return p.logged().String() }
 
 // A RefusedError reports that this node or a peer refused or closed a link, for a reason that needs an operator's
 // attention. [Gossip.Join] also returns it for the other reasons that it lists.

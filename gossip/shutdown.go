@@ -78,14 +78,19 @@ func (g *Gossip) shutDown(ctx context.Context, stays bool) error {
 // handOver finishes the calls in progress, and hands the node's writes to a member that stays. It reports whether members
 // remain of which none has confirmed the writes.
 func (g *Gossip) handOver(ctx context.Context, stays bool) (unconfirmed bool, err error) {
-	if err := g.callPort.drain(ctx); err != nil {
-		return false, err
+	if done := g.callPort.Drain(); done != nil {
+		if err := g.waitUntil(ctx, done, "the calls in progress have finished"); err != nil {
+			return false, err
+		}
 	}
 	r := g.leave(ctx, stays)
 	if r.err != nil {
 		return false, fmt.Errorf("hand over the writes: %w", r.err)
 	}
-	return r.unconfirmed, g.callPort.drainRelays(ctx)
+	if done := g.callPort.DrainRelays(); done != nil {
+		err = g.waitUntil(ctx, done, "the relayed calls have finished")
+	}
+	return r.unconfirmed, err
 }
 
 // Leave removes this node from the cluster, by deleting its descriptor and notifying its peers. It also hands the

@@ -5,6 +5,7 @@ package nodelog
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"log/slog"
 	"runtime"
 	"sync/atomic"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/printable"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -51,6 +53,23 @@ type Peer struct {
 	NodeID uint64
 	Name   string
 	Addr   transport.Addr
+}
+
+// String describes p for a message, as gossip.Peer does.
+func (p Peer) String() string {
+	switch {
+	case p.NodeID == 0 && p.Addr.IsZero(): // an anonymous client of the unary RPC
+		return "peer"
+	case p.NodeID == 0:
+		return "peer at " + printable.String(p.Addr.String())
+	case p.Addr.IsZero() && p.Name == "":
+		return fmt.Sprintf("node %d", p.NodeID)
+	case p.Addr.IsZero():
+		return fmt.Sprintf("node %d %q", p.NodeID, p.Name)
+	case p.Name == "":
+		return fmt.Sprintf("node %d at %s", p.NodeID, printable.String(p.Addr.String()))
+	}
+	return fmt.Sprintf("node %d %q at %s", p.NodeID, p.Name, printable.String(p.Addr.String()))
 }
 
 // Locate records the source position of the code that reported e, which is the caller of Locate's caller. It does

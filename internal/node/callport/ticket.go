@@ -1,4 +1,4 @@
-package gossip
+package callport
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -25,16 +26,17 @@ import (
 // asks its peer to dial back, at the caller's advertised address. That connection does not follow the path of the link, so
 // it is never relayed, and each end is known by the names that it proves on it.
 
-// maxQueuedRoutes is the maximum number of tickets and other routes that may wait for the writer of a link.
-const maxQueuedRoutes = 63
-
-var errLinkClosed = fmt.Errorf("%w: the gossip link has closed", errNoRoute)
+// The errors of Router.SendRoute.
+var (
+	ErrLinkClosed = fmt.Errorf("%w: the gossip link has closed", errNoRoute)
+	ErrCongested  = fmt.Errorf("%w: the gossip link is congested", errNoRoute)
+)
 
 // A sharedLink describes a gossip link to goroutines other than the loop.
 type sharedLink struct {
-	link   *link           // only for functions that run on the loop
+	link   Router          // only for functions that run on the loop
 	ctx    context.Context // done when the link has closed
-	node   NodeID
+	node   uint64
 	dialed bool
 	addr   transport.Addr // if the link was dialed, it includes the TLS server name
 	names  []string
@@ -43,21 +45,19 @@ type sharedLink struct {
 }
 
 // share describes k. It runs on the event loop.
-func (p *callPort) share(k *link) sharedLink {
-	if k.ctx == nil {
-		k.ctx, k.cancel = context.WithCancel(p.ctx)
-	}
-	s := sharedLink{link: k, ctx: k.ctx, node: k.node, dialed: k.dialed, addr: k.addr, names: k.names}
-	if k.dialed {
-		s.addr = p.resolvers.WithServerName(remote.ToWire(k.addr))
+func (p *Port) share(k GossipLink) sharedLink {
+	s := sharedLink{link: k.Router, ctx: k.Context(p.ctx), node: k.Node, dialed: k.Dialed, addr: k.Addr, names: k.Names}
+	if k.Dialed {
+		s.addr = p.loop.WithServerName(remote.ToWire(k.Addr))
 	}
 	return s
 }
 
 // newTicket returns a number that is not 0. Outside a simulation, other members cannot guess it.
-func (p *callPort) newTicket() uint64 {
-	if p.sched != nil {
-		return wire.Hash(uint64(p.self()), p.snapshot.Load().incarnation, p.serial.Add(1)) | 1
+func (p *Port) newTicket() uint64 {
+	if p.cfg.Scheduler != nil {
+		_, incarnation := p.cfg.Identity()
+		return wire.Hash(p.cfg.Self(), incarnation, p.serial.Add(1)) | 1
 	}
 	var b [8]byte
 	rand.Read(b[:])
@@ -65,15 +65,15 @@ func (p *callPort) newTicket() uint64 {
 }
 
 // openAlong opens a connection to the peer of s, which then waits for a Hello on it.
-func (p *callPort) openAlong(ctx context.Context, s sharedLink) (*callLink, error) {
+func (p *Port) openAlong(ctx context.Context, s sharedLink) (*callLink, error) {
 	ticket := p.newTicket()
 	route := wire.Route{Ticket: ticket}
 	if s.isReversed {
-		route.To = uint64(p.self())
+		route.To = p.cfg.Self()
 	}
 	var err error
-	if !p.onLoop(ticket, func() { err = p.links.sendRoute(s.link, route) }) {
-		return nil, ErrStopped
+	if !p.onLoop(ticket, func() { err = s.link.SendRoute(route) }) {
+		return nil, p.cfg.Errors.Stopped
 	} else if err != nil {
 		return nil, err
 	}
@@ -81,7 +81,7 @@ func (p *callPort) openAlong(ctx context.Context, s sharedLink) (*callLink, erro
 }
 
 // greetAlong returns the path that opens a connection to the peer of s, and greets the node to over it.
-func (p *callPort) greetAlong(s sharedLink, to NodeID, route wire.Route) callPath {
+func (p *Port) greetAlong(s sharedLink, to uint64, route wire.Route) callPath {
 	return func(ctx context.Context) (*answer, error) {
 		conn, err := p.openAlong(ctx, s)
 		if err != nil {
@@ -91,36 +91,24 @@ func (p *callPort) greetAlong(s sharedLink, to NodeID, route wire.Route) callPat
 	}
 }
 
-// sendRoute passes a route to the writer of k. It leaves room for a frame of the core, so that links.send never blocks.
-func (l *links) sendRoute(k *link, route wire.Route) error {
-	switch {
-	case k.closing:
-		return errLinkClosed
-	case k.out.len() >= maxQueuedRoutes:
-		return fmt.Errorf("%w: the gossip link is congested", errNoRoute)
-	}
-	k.sentRoute = true
-	k.out.put(wire.AppendRoute(nil, route))
-	return nil
-}
-
-// receiveTicket serves the connection that the peer of k has asked for. It runs on the event loop.
-func (p *callPort) receiveTicket(k *link, route wire.Route) {
-	if route.Ticket == 0 || p.links.to(k.node) != k {
+// ReceiveTicket serves the connection that the given peer has asked for over link. It must run on the event loop.
+func (p *Port) ReceiveTicket(link Router, peer uint64, route wire.Route) {
+	k, ok := p.loop.LinkTo(peer)
+	if route.Ticket == 0 || !ok || k.Router != link {
 		return // the peer's dial times out
 	}
 	s := p.share(k)
-	if !k.dialed && NodeID(route.To) == k.node {
-		desc := p.descriptor(k.node)
+	if !k.Dialed && route.To == peer {
+		desc := p.cfg.Members.Descriptor(peer)
 		if desc == nil || desc.GetDialOnly() {
 			return
 		}
-		s.isReversed, s.addr = true, p.resolvers.WithServerName(remote.DescriptorAddr(desc))
+		s.isReversed, s.addr = true, p.loop.WithServerName(remote.DescriptorAddr(desc))
 	}
 	if !p.tickets.begin() {
 		return
 	}
-	p.extensions.Go("serve calls", func() {
+	p.cfg.Extensions.Go("serve calls", func() {
 		if conn, hello := p.acceptAlong(s, route.Ticket); conn != nil {
 			p.serve(conn, hello)
 		}
@@ -129,9 +117,9 @@ func (p *callPort) receiveTicket(k *link, route wire.Route) {
 
 // acceptAlong opens the connection that the peer of s has asked for, and returns it with its first frame. It returns nil
 // if that fails, which the peer reports to its caller.
-func (p *callPort) acceptAlong(s sharedLink, ticket uint64) (*callLink, []byte) {
+func (p *Port) acceptAlong(s sharedLink, ticket uint64) (*callLink, []byte) {
 	defer p.tickets.end()
-	ctx, cancel := p.clock.WithTimeout(p.ctx, p.cfg.Timers.Dial)
+	ctx, cancel := p.cfg.Clock.WithTimeout(p.ctx, p.cfg.DialTimeout)
 	defer cancel()
 	k, err := p.connectAlong(ctx, s, ticket)
 	if err != nil {
@@ -146,7 +134,7 @@ func (p *callPort) acceptAlong(s sharedLink, ticket uint64) (*callLink, []byte) 
 }
 
 // connectAlong returns the connection with the given ticket. One end of s dials it, and the other waits for it.
-func (p *callPort) connectAlong(ctx context.Context, s sharedLink, ticket uint64) (k *callLink, err error) {
+func (p *Port) connectAlong(ctx context.Context, s sharedLink, ticket uint64) (k *callLink, err error) {
 	linked, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
@@ -166,15 +154,15 @@ func (p *callPort) connectAlong(ctx context.Context, s sharedLink, ticket uint64
 			k.names = nil
 		}
 	case ctx.Err() == nil && linked.Err() != nil:
-		err = errLinkClosed
+		err = ErrLinkClosed
 	}
 	return k, err
 }
 
-func (p *callPort) dialTicket(ctx context.Context, s sharedLink, ticket uint64) (*callLink, error) {
+func (p *Port) dialTicket(ctx context.Context, s sharedLink, ticket uint64) (*callLink, error) {
 	route := wire.Route{Ticket: ticket}
 	if !s.isReversed {
-		route.To = uint64(s.node) // any other node at the address relays the connection
+		route.To = s.node // any other node at the address relays the connection
 	}
 	a, err := p.dial(ctx, s.addr, s.node, route, !s.isReversed)
 	if err != nil {
@@ -182,12 +170,12 @@ func (p *callPort) dialTicket(ctx context.Context, s sharedLink, ticket uint64) 
 	}
 	if a.Verdict != wire.Admitted || !a.Caps.Has(wire.CapRoutes) {
 		remote.Close(a.link)
-		return nil, refusedBy(Peer{NodeID: s.node, Name: a.conn.Name, Addr: s.addr, Dialed: true}, a.Refusal)
+		return nil, p.refusedBy(nodelog.Peer{NodeID: s.node, Name: a.conn.Name, Addr: s.addr}, a.Refusal)
 	}
 	return a.link, nil
 }
 
-func (p *callPort) awaitTicket(ctx context.Context, ticket uint64) (k *callLink, err error) {
+func (p *Port) awaitTicket(ctx context.Context, ticket uint64) (k *callLink, err error) {
 	arrivals, done := p.tickets.meet(ticket)
 	select {
 	case k = <-arrivals:
@@ -198,7 +186,7 @@ func (p *callPort) awaitTicket(ctx context.Context, ticket uint64) (k *callLink,
 	if k == nil {
 		return nil, ctx.Err()
 	}
-	if err := p.respond(k, p.hello(uint64(p.self()), wire.Admitted, 0), false); err != nil {
+	if err := p.respond(k, p.hello(p.cfg.Self(), wire.Admitted, 0), false); err != nil {
 		remote.Close(k)
 		return nil, fmt.Errorf("%w: %w", errNoRoute, err)
 	}
@@ -207,12 +195,12 @@ func (p *callPort) awaitTicket(ctx context.Context, ticket uint64) (k *callLink,
 
 // redeem passes the incoming connection k to the goroutine that waits for its ticket, and reports whether there was one.
 // It waits too, because the connection may overtake the ticket on the gossip link.
-func (p *callPort) redeem(k *callLink, ticket uint64) bool {
+func (p *Port) redeem(k *callLink, ticket uint64) bool {
 	if !p.tickets.begin() {
 		return false
 	}
 	defer p.tickets.end()
-	ctx, cancel := p.clock.WithTimeout(p.ctx, p.cfg.Timers.Dial)
+	ctx, cancel := p.cfg.Clock.WithTimeout(p.ctx, p.cfg.DialTimeout)
 	defer cancel()
 	arrivals, done := p.tickets.meet(ticket)
 	defer done()

@@ -1,4 +1,4 @@
-package gossip
+package callport
 
 import (
 	"cmp"
@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
-	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
@@ -33,8 +33,8 @@ const (
 	pathDelay = 250 * time.Millisecond
 )
 
-func (p *callPort) Dial(ctx context.Context, id uint64) (*hook.Conn, error) {
-	a, err := p.reachPatiently(ctx, NodeID(id))
+func (p *Port) Dial(ctx context.Context, id uint64) (*hook.Conn, error) {
+	a, err := p.reachPatiently(ctx, id)
 	switch {
 	case err != nil:
 		return nil, err
@@ -49,7 +49,7 @@ func (p *callPort) Dial(ctx context.Context, id uint64) (*hook.Conn, error) {
 	case a.Refusal == wire.Busy:
 		err = hook.ErrFull
 	default:
-		err = refusedBy(Peer{NodeID: NodeID(id), Name: a.conn.Name, Addr: a.conn.Addr, Dialed: true}, a.Refusal)
+		err = p.refusedBy(nodelog.Peer{NodeID: id, Name: a.conn.Name, Addr: a.conn.Addr}, a.Refusal)
 	}
 	remote.Close(a.link)
 	return nil, err
@@ -57,8 +57,8 @@ func (p *callPort) Dial(ctx context.Context, id uint64) (*hook.Conn, error) {
 
 // reachPatiently is like reach, but gives a member without a route one ping interval to get one. A dial-only member needs
 // that long to link to a new hub, and to name the hub in its descriptor.
-func (p *callPort) reachPatiently(ctx context.Context, to NodeID) (*answer, error) {
-	limited, cancel := p.clock.WithTimeout(ctx, p.cfg.Timers.Dial)
+func (p *Port) reachPatiently(ctx context.Context, to uint64) (*answer, error) {
+	limited, cancel := p.cfg.Clock.WithTimeout(ctx, p.cfg.DialTimeout)
 	defer cancel()
 	for attempt, waited := 0, time.Duration(0); ; attempt++ {
 		a, err := p.reach(limited, to, wire.Route{})
@@ -68,8 +68,8 @@ func (p *callPort) reachPatiently(ctx context.Context, to NodeID) (*answer, erro
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
 		case errors.Is(err, context.Canceled):
-			return nil, fmt.Errorf("%s: %w", p.dialText(to), timeoutError(p.cfg.Timers.Dial))
-		case !errors.Is(err, errNoRoute) || limited.Err() != nil || waited >= p.cfg.Timers.Ping:
+			return nil, fmt.Errorf("%s: %w", p.dialText(to), p.cfg.Errors.Timeout(p.cfg.DialTimeout))
+		case !errors.Is(err, errNoRoute) || limited.Err() != nil || waited >= p.cfg.Ping:
 			return nil, err
 		}
 		waited += p.backOff(limited, to, attempt)
@@ -77,8 +77,8 @@ func (p *callPort) reachPatiently(ctx context.Context, to NodeID) (*answer, erro
 }
 
 // dialText describes a dial to a member for an error.
-func (p *callPort) dialText(to NodeID) string {
-	if desc := p.descriptor(to); desc != nil && !desc.GetDialOnly() {
+func (p *Port) dialText(to uint64) string {
+	if desc := p.cfg.Members.Descriptor(to); desc != nil && !desc.GetDialOnly() {
 		return fmt.Sprint("dial ", remote.FromWire(remote.DescriptorAddr(desc)))
 	}
 	return "wait for the member to dial back"
@@ -86,13 +86,13 @@ func (p *callPort) dialText(to NodeID) string {
 
 // backOff waits after a failed attempt, or until ctx is done, and returns the delay. The jitter depends on the node's ID,
 // so that callers that were turned away together do not return together.
-func (p *callPort) backOff(ctx context.Context, to NodeID, attempt int) time.Duration {
+func (p *Port) backOff(ctx context.Context, to uint64, attempt int) time.Duration {
 	delay := backoff.New(callDialBackoff, pathDelay).At(attempt)
-	delay += time.Duration(wire.Hash(uint64(p.self()), uint64(to), uint64(attempt)) % uint64(delay))
-	wait, stop := p.clock.WithTimeout(ctx, delay)
+	delay += time.Duration(wire.Hash(p.cfg.Self(), to, uint64(attempt)) % uint64(delay))
+	wait, stop := p.cfg.Clock.WithTimeout(ctx, delay)
 	defer stop()
 	<-wait.Done()
-	p.resume("backs off", uint64(to))
+	p.resume("backs off", to)
 	return delay
 }
 
@@ -102,15 +102,15 @@ type callPath func(ctx context.Context) (*answer, error)
 // reach opens a connection to a member, on which it sends a Hello with the given route. It starts each path when the
 // previous one has failed or has been tried for pathDelay, and takes the first answer. If all paths fail, it returns the
 // error of the first.
-func (p *callPort) reach(ctx context.Context, to NodeID, route wire.Route) (*answer, error) {
-	if p.roster.isBarred(uint64(to)) {
-		return nil, ErrBarred
+func (p *Port) reach(ctx context.Context, to uint64, route wire.Route) (*answer, error) {
+	if p.cfg.Members.IsBarred(to) {
+		return nil, p.cfg.Errors.Barred
 	}
 	var paths []callPath
 	var err error
 	n := p.serial.Add(1)
 	if !p.onLoop(n, func() { paths, err = p.paths(to, route) }) {
-		return nil, ErrStopped
+		return nil, p.cfg.Errors.Stopped
 	} else if err != nil {
 		return nil, err
 	} else if len(paths) == 1 {
@@ -143,10 +143,10 @@ func (p *callPort) reach(ctx context.Context, to NodeID, route wire.Route) (*ans
 	for started, failed := 0, 0; failed < started || started < len(paths) && ctx.Err() == nil; {
 		next, stop := context.Background(), func() {}
 		if i := started; i < len(paths) && ctx.Err() == nil {
-			if !p.extensions.Go("dial for calls", func() { try(i) }) {
-				return nil, ErrStopped
+			if !p.cfg.Extensions.Go("dial for calls", func() { try(i) }) {
+				return nil, p.cfg.Errors.Stopped
 			}
-			next, stop = p.clock.WithTimeout(context.Background(), pathDelay)
+			next, stop = p.cfg.Clock.WithTimeout(context.Background(), pathDelay)
 			started++
 		}
 		select {
@@ -165,44 +165,37 @@ func (p *callPort) reach(ctx context.Context, to NodeID, route wire.Route) (*ans
 }
 
 // onLoop runs f on the event loop and waits for it. If the node stops, it returns false, and f may not have finished.
-func (p *callPort) onLoop(n uint64, f func()) bool {
+func (p *Port) onLoop(n uint64, f func()) bool {
 	done := make(chan struct{})
-	p.inbox.call(func() { f(); close(done) })
+	p.cfg.Post(func() { f(); close(done) })
 	defer p.resume("leaves the loop", n)
 	select {
 	case <-done:
 		return true
-	case <-p.stopped:
+	case <-p.cfg.Stopped:
 		return false
 	}
 }
 
-// descriptor returns the live descriptor of a member, including the fields that only the protocol uses, or nil.
-func (p *callPort) descriptor(id NodeID) *NodeDescriptor {
-	rec, desc := p.roster.records.Get(MakeNodeIDKey(id)), new(NodeDescriptor)
-	if !readindex.IsLive(rec, p.now().Mono) || desc.UnmarshalVT([]byte(rec.Value())) != nil {
-		return nil
-	}
-	return desc
+func hasRoutes(d *gossippb.NodeDescriptor) bool {
+	return wire.Caps(d.GetCapabilities()).Has(wire.CapRoutes)
 }
 
-func hasRoutes(d *NodeDescriptor) bool { return wire.Caps(d.GetCapabilities()).Has(wire.CapRoutes) }
-
 // paths returns the paths to a member, best first. Unless it fails, there is at least one. It runs on the event loop.
-func (p *callPort) paths(to NodeID, route wire.Route) ([]callPath, error) {
-	desc := p.descriptor(to)
+func (p *Port) paths(to uint64, route wire.Route) ([]callPath, error) {
+	desc := p.cfg.Members.Descriptor(to)
 	if desc == nil { // the member has left since the caller chose it
 		return nil, hook.ErrStopping
 	}
 	paths := p.pathsThrough(to, to, route)
-	if k := p.links.to(to); k != nil && k.dialed && k.caps.Has(wire.CapRoutes) && route.Ticket == 0 && !p.cfg.DialOnly {
+	if k, ok := p.loop.LinkTo(to); ok && k.Dialed && k.Caps.Has(wire.CapRoutes) && route.Ticket == 0 && !p.cfg.DialOnly {
 		back := p.share(k) // the other paths all need a dial by this node
 		back.isReversed = true
 		paths = append(paths, p.greetAlong(back, to, route))
 	}
 	// A relay that has a path of its own leaves it to the caller to try other relays.
 	if hasRoutes(desc) && route.Ticket == 0 && (route.Relays == 0 || len(paths) == 0 && route.Relays < maxRelays) {
-		route.To = uint64(to)
+		route.To = to
 		for _, relay := range p.relaysTo(desc) {
 			paths = append(paths, p.pathsThrough(relay, to, route)...)
 		}
@@ -211,67 +204,66 @@ func (p *callPort) paths(to NodeID, route wire.Route) ([]callPath, error) {
 		return paths, nil
 	}
 	isOld := func(h *gossippb.Hub) bool {
-		hub := p.descriptor(NodeID(h.GetNodeId()))
+		hub := p.cfg.Members.Descriptor(h.GetNodeId())
 		return hub != nil && !hasRoutes(hub)
 	}
 	if !hasRoutes(desc) || slices.ContainsFunc(desc.GetHubs(), isOld) {
-		return nil, fmt.Errorf("%w, and it or its hubs run a release that cannot route calls", ErrDialOnly)
+		return nil, fmt.Errorf("%w, and it or its hubs run a release that cannot route calls", p.cfg.Errors.DialOnly)
 	}
 	return nil, fmt.Errorf("%w: it is dial-only, and none of its hubs is alive", errNoRoute)
 }
 
 // relaysTo returns the members that may relay a connection to the member with the given descriptor: its hubs, and then
 // those of this node. Within each group, the members that are healthy and linked to this node come first.
-func (p *callPort) relaysTo(desc *NodeDescriptor) []NodeID {
-	var theirs, ours []NodeID
+func (p *Port) relaysTo(desc *gossippb.NodeDescriptor) []uint64 {
+	var theirs, ours []uint64
 	if desc.GetDialOnly() {
 		for _, h := range desc.GetHubs()[:min(len(desc.GetHubs()), maxHubsTried)] {
-			theirs = append(theirs, NodeID(h.GetNodeId()))
+			theirs = append(theirs, h.GetNodeId())
 		}
 	}
 	if p.cfg.DialOnly {
-		for _, k := range p.links.state.links {
-			if k.Admitted && !slices.Contains(theirs, NodeID(k.Node)) {
-				ours = append(ours, NodeID(k.Node))
+		for _, id := range p.loop.Peers() {
+			if !slices.Contains(theirs, id) {
+				ours = append(ours, id)
 			}
 		}
 	}
-	rank := func(id NodeID) (n int) {
-		if !p.roster.isAlive(id) || p.descriptor(id).GetDraining() {
+	rank := func(id uint64) (n int) {
+		if !p.cfg.Members.IsAlive(id) || p.cfg.Members.Descriptor(id).GetDraining() {
 			n += 2
 		}
-		if p.links.to(id) == nil {
+		if _, ok := p.loop.LinkTo(id); !ok {
 			n++
 		}
 		return n
 	}
-	for _, group := range [][]NodeID{theirs, ours} {
-		slices.SortStableFunc(group, func(a, b NodeID) int { return cmp.Compare(rank(a), rank(b)) })
+	for _, group := range [][]uint64{theirs, ours} {
+		slices.SortStableFunc(group, func(a, b uint64) int { return cmp.Compare(rank(a), rank(b)) })
 	}
-	return slices.DeleteFunc(append(theirs, ours...), func(id NodeID) bool {
-		incarnation, _ := p.roster.liveIncarnation(id, p.now())
-		return id == p.self() || uint64(id) == desc.GetNodeId() || incarnation == 0 || !hasRoutes(p.descriptor(id))
+	return slices.DeleteFunc(append(theirs, ours...), func(id uint64) bool {
+		return id == p.cfg.Self() || id == desc.GetNodeId() || !p.cfg.Members.IsMember(id) || !hasRoutes(p.cfg.Members.Descriptor(id))
 	})
 }
 
 // pathsThrough returns the paths to the member to whose first hop is the member hop, which may be the same. They are the
 // advertised address of hop, and the path of the gossip link to it.
-func (p *callPort) pathsThrough(hop, to NodeID, route wire.Route) (paths []callPath) {
-	desc := p.descriptor(hop)
+func (p *Port) pathsThrough(hop, to uint64, route wire.Route) (paths []callPath) {
+	desc := p.cfg.Members.Descriptor(hop)
 	advertised := remote.DescriptorAddr(desc)
 	if desc != nil && !desc.GetDialOnly() {
-		addr := p.resolvers.WithServerName(advertised)
+		addr := p.loop.WithServerName(advertised)
 		paths = append(paths, func(ctx context.Context) (*answer, error) { return p.dial(ctx, addr, to, route, false) })
 	}
 	// A ticket arrives at a relay because the address of a link has led there, and could do so again.
-	k := p.links.to(hop)
-	if k == nil || route.Ticket != 0 || len(paths) > 0 && k.dialed && remote.ToWire(k.addr) == advertised {
+	k, ok := p.loop.LinkTo(hop)
+	if !ok || route.Ticket != 0 || len(paths) > 0 && k.Dialed && remote.ToWire(k.Addr) == advertised {
 		return paths
 	}
 	switch shared := p.share(k); {
-	case k.caps.Has(wire.CapRoutes):
+	case k.Caps.Has(wire.CapRoutes):
 		paths = append(paths, p.greetAlong(shared, to, route))
-	case k.dialed:
+	case k.Dialed:
 		paths = append(paths, func(ctx context.Context) (*answer, error) { return p.dial(ctx, shared.addr, to, route, true) })
 	}
 	if p.cfg.DialOnly { // it would have used the advertised address for the link if that were within its reach
@@ -281,7 +273,7 @@ func (p *callPort) pathsThrough(hop, to NodeID, route wire.Route) (paths []callP
 }
 
 // dial dials addr and greets the node to. If isBalanced is set, addr may lead to a different node each time.
-func (p *callPort) dial(ctx context.Context, addr transport.Addr, to NodeID, route wire.Route, isBalanced bool) (*answer, error) {
+func (p *Port) dial(ctx context.Context, addr transport.Addr, to uint64, route wire.Route, isBalanced bool) (*answer, error) {
 	for closed, missed := 0, 0; ; {
 		a, err := p.dialOnce(ctx, addr, to, route)
 		switch {
@@ -293,7 +285,7 @@ func (p *callPort) dial(ctx context.Context, addr transport.Addr, to NodeID, rou
 			if missed++; missed == balancerAttempts {
 				return nil, err
 			}
-		case errors.Is(err, errNoHello) && !errors.Is(err, transport.ErrUnauthorized):
+		case errors.Is(err, p.cfg.Errors.NoHello) && !errors.Is(err, transport.ErrUnauthorized):
 			if closed++; closed == callDialAttempts {
 				return nil, err
 			}
@@ -304,7 +296,7 @@ func (p *callPort) dial(ctx context.Context, addr transport.Addr, to NodeID, rou
 	}
 }
 
-func (p *callPort) dialOnce(ctx context.Context, addr transport.Addr, to NodeID, route wire.Route) (*answer, error) {
+func (p *Port) dialOnce(ctx context.Context, addr transport.Addr, to uint64, route wire.Route) (*answer, error) {
 	k, err := p.connect(ctx, addr)
 	if err != nil {
 		return nil, err
@@ -313,10 +305,10 @@ func (p *callPort) dialOnce(ctx context.Context, addr transport.Addr, to NodeID,
 }
 
 // connect opens a connection to addr that the core does not know of. The caller must close it.
-func (p *callPort) connect(ctx context.Context, addr transport.Addr) (*callLink, error) {
+func (p *Port) connect(ctx context.Context, addr transport.Addr) (*callLink, error) {
 	var conn transport.Link
 	var names []string
-	if p.sched != nil {
+	if p.cfg.Scheduler != nil {
 		ctx = simhook.WithDial(ctx, p.serial.Add(1))
 	}
 	if err := tasks.Guard(func() (err error) {
@@ -334,6 +326,6 @@ func (p *callPort) connect(ctx context.Context, addr transport.Addr) (*callLink,
 		}
 		return nil, err
 	}
-	remote.ExpectMember(conn, p.limits.peers)
+	remote.ExpectMember(conn, p.cfg.Limits)
 	return p.watch(conn, addr, names, true), nil
 }

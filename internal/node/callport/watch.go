@@ -1,4 +1,4 @@
-package gossip
+package callport
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -30,13 +31,13 @@ var errDeadPath = errors.New("the connection went silent together with a gossip 
 // A callLink is the transport's link of a call connection. It records when it has last received a frame.
 type callLink struct {
 	transport.Link
-	port   *callPort
+	port   *Port
 	serial uint64
 
 	// These fields describe the connection, and never change.
-	remote      transport.Addr
+	remoteAddr  transport.Addr
 	dialed      bool
-	isPlaintext bool // see the function isPlaintext
+	isPlaintext bool // see remote.IsPlaintext
 
 	// These fields describe the peer. They belong to the goroutine that performs the handshake.
 	addr      transport.Addr
@@ -44,7 +45,7 @@ type callLink struct {
 	isFromHub bool // whether this node is dial-only, and the peer is one of its hubs
 
 	heardAt atomic.Int64             // in monotonic time
-	nodes   atomic.Pointer[[]NodeID] // the peer, and the relays that this node knows of
+	nodes   atomic.Pointer[[]uint64] // the peer, and the relays that this node knows of
 	isDead  atomic.Bool
 
 	mayLeadToCaller atomic.Bool // the handshake has ended, and requests may arrive over the connection
@@ -58,11 +59,11 @@ type callLinks struct {
 }
 
 // watch wraps conn, whose peer has the given address and names. The caller must close the result.
-func (p *callPort) watch(conn transport.Link, addr transport.Addr, names []string, dialed bool) *callLink {
+func (p *Port) watch(conn transport.Link, addr transport.Addr, names []string, dialed bool) *callLink {
 	k := &callLink{Link: conn, port: p, serial: p.serial.Add(1), addr: addr, names: names,
-		remote: addr, dialed: dialed, isPlaintext: remote.IsPlaintext(conn)}
-	k.heardAt.Store(p.now().Mono)
-	k.nodes.Store(new([]NodeID))
+		remoteAddr: addr, dialed: dialed, isPlaintext: remote.IsPlaintext(conn)}
+	k.heardAt.Store(p.cfg.Clock.Now().Mono)
+	k.nodes.Store(new([]uint64))
 	p.open.mu.Lock()
 	defer p.open.mu.Unlock()
 	if p.open.all == nil {
@@ -79,8 +80,25 @@ func (s *callLinks) list() []*callLink {
 	return slices.SortedFunc(maps.Keys(s.all), func(a, b *callLink) int { return cmp.Compare(a.serial, b.serial) })
 }
 
+// A PlaintextConn is an open call connection that is not encrypted.
+type PlaintextConn struct {
+	Peer   uint64 // the node at the other end of the socket
+	Addr   transport.Addr
+	Dialed bool
+}
+
+// Plaintext returns the connections that are not encrypted and whose peer is known, oldest first.
+func (p *Port) Plaintext() (conns []PlaintextConn) {
+	for _, k := range p.open.list() {
+		if nodes := *k.nodes.Load(); k.isPlaintext && len(nodes) > 0 {
+			conns = append(conns, PlaintextConn{Peer: nodes[0], Addr: k.remoteAddr, Dialed: k.dialed})
+		}
+	}
+	return conns
+}
+
 // passes records that k passes through the given nodes, or ends at them.
-func (k *callLink) passes(ids ...NodeID) {
+func (k *callLink) passes(ids ...uint64) {
 	nodes := slices.Compact(slices.Concat(*k.nodes.Load(), ids))
 	k.nodes.Store(&nodes)
 }
@@ -101,7 +119,7 @@ func (k *callLink) SendBatch(frames [][]byte) error {
 func (k *callLink) Recv() ([]byte, error) {
 	frame, err := k.Link.Recv()
 	if err == nil {
-		k.heardAt.Store(k.port.now().Mono)
+		k.heardAt.Store(k.port.cfg.Clock.Now().Mono)
 	} else if k.isDead.Load() {
 		err = fmt.Errorf("%.0w%w", err, errDeadPath)
 	}
@@ -117,22 +135,19 @@ func (k *callLink) Close() error {
 
 // closeLater closes k without blocking. If the node has stopped, closing the Transport has the same effect.
 func (k *callLink) closeLater() {
-	k.port.extensions.Go(fmt.Sprint("close call connection ", k.serial), func() { remote.Close(k) })
+	k.port.cfg.Extensions.Go(fmt.Sprint("close call connection ", k.serial), func() { remote.Close(k) })
 }
 
-// linkDown closes the call connections that have gone silent together with the gossip link k, if that has. Those are the
-// connections that carry requests to or through its peer or, if all links are silent, all that carry this node's own
-// requests. It runs on the event loop.
-func (p *callPort) linkDown(k *link) {
-	since := p.clock.LastStep() - 2*int64(p.cfg.Timers.Ping)
-	if k == nil || k.heardAt > since {
+// LinkDown is called on the event loop when a gossip link to peer has closed, whose last frame arrived at the monotonic
+// time heardAt. If the link has gone silent, LinkDown closes the call connections that have gone silent with it. Those
+// are the connections that carry requests to or through peer or, if all links are silent, all that carry this node's own
+// requests.
+func (p *Port) LinkDown(peer uint64, heardAt int64) {
+	since := p.cfg.Clock.LastStep() - 2*int64(p.cfg.Ping)
+	if heardAt > since {
 		return
 	}
-	isCutOff := true
-	for _, other := range p.links.open {
-		// A link that is newer than the silence says nothing about the connections that are older.
-		isCutOff = isCutOff && (other.heardAt <= since || other.openedAt > since)
-	}
+	isCutOff := p.loop.IsCutOff(since) // a link that is newer than the silence says nothing about older connections
 	suspects := slices.DeleteFunc(p.open.list(), func(c *callLink) bool {
 		switch {
 		case c.mayLeadToCaller.Load():
@@ -140,7 +155,7 @@ func (p *callPort) linkDown(k *link) {
 		case isCutOff:
 			return c.isRelayed.Load()
 		}
-		return !slices.Contains(*c.nodes.Load(), k.node)
+		return !slices.Contains(*c.nodes.Load(), peer)
 	})
 	closeSilent := func() {
 		for _, c := range suspects {
@@ -149,8 +164,8 @@ func (p *callPort) linkDown(k *link) {
 			}
 		}
 	}
-	if wait := callQuiet - 2*p.cfg.Timers.Ping; wait > 0 && len(suspects) > 0 {
-		p.links.jobs.After(wait, closeSilent)
+	if wait := callQuiet - 2*p.cfg.Ping; wait > 0 && len(suspects) > 0 {
+		p.loop.After(wait, closeSilent)
 	} else {
 		closeSilent()
 	}
@@ -158,15 +173,15 @@ func (p *callPort) linkDown(k *link) {
 
 // checkRelays returns an error if the connection k to peer passes through a member that is banned. On the caller, it also
 // does so if the member is suspected while k is silent, because another relay may then serve the caller.
-func (p *callPort) checkRelays(k *callLink, peer NodeID) error {
+func (p *Port) checkRelays(k *callLink, peer uint64) error {
 	for _, id := range *k.nodes.Load() {
 		switch {
 		case id == peer:
-		case p.roster.isBarred(uint64(id)):
-			return fmt.Errorf("the relay, %v, is banned", Peer{NodeID: id, Name: p.nodeName(id)})
+		case p.cfg.Members.IsBarred(id):
+			return fmt.Errorf("the relay, %v, is banned", nodelog.Peer{NodeID: id, Name: p.cfg.Members.Name(id)})
 		case k.mayLeadToCaller.Load():
-		case p.now().Mono-k.heardAt.Load() > int64(callQuiet) && !p.roster.isAlive(id) && p.descriptor(id) != nil:
-			return fmt.Errorf("the relay, %v, is suspected of having failed", Peer{NodeID: id, Name: p.nodeName(id)})
+		case p.cfg.Clock.Now().Mono-k.heardAt.Load() > int64(callQuiet) && !p.cfg.Members.IsAlive(id) && p.cfg.Members.Descriptor(id) != nil:
+			return fmt.Errorf("the relay, %v, is suspected of having failed", nodelog.Peer{NodeID: id, Name: p.cfg.Members.Name(id)})
 		}
 	}
 	return nil

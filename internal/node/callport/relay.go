@@ -1,4 +1,4 @@
-package gossip
+package callport
 
 import (
 	"bytes"
@@ -42,8 +42,6 @@ const (
 	relayLinger = time.Second
 )
 
-var errRelayFull = fmt.Errorf("%w: this node already relays %d call connections; add hubs", ErrLimit, maxRelayed)
-
 // relays counts the connections that a node relays. It is safe for concurrent use.
 type relays struct {
 	retiring chan struct{} // closed when the node stops taking new connections
@@ -85,26 +83,27 @@ func (r *relays) retire() (isRelaying bool) {
 	return r.count > 0
 }
 
-// drainRelays asks the callers whose connections this node relays to use other paths, and waits until their calls in
-// progress have finished.
-func (p *callPort) drainRelays(ctx context.Context) error {
+// DrainRelays asks the callers whose connections this node relays to use other paths. It returns a channel that is closed
+// when their calls in progress have finished, or nil if there is no such connection.
+func (p *Port) DrainRelays() <-chan struct{} {
 	if !p.relays.retire() {
 		return nil
 	}
-	return p.waitUntil(ctx, p.relays.retired, "the relayed calls have finished")
+	return p.relays.retired
 }
 
 // relay extends the incoming connection in to the member that g asks for, and copies frames until either side closes. If
 // it has not responded to g, it returns the reason to refuse the connection.
-func (p *callPort) relay(in *callLink, g *greeting) wire.Refusal {
-	to := NodeID(g.route.To)
-	if p.cfg.DialOnly || g.route.Relays >= maxRelays || !hasRoutes(p.descriptor(to)) {
+func (p *Port) relay(in *callLink, g *greeting) wire.Refusal {
+	to := g.route.To
+	if p.cfg.DialOnly || g.route.Relays >= maxRelays || !hasRoutes(p.cfg.Members.Descriptor(to)) {
 		return wire.NoRoute
 	}
 	if why := p.relays.add(); why != 0 {
 		if why == wire.Busy {
-			p.report(nodelog.Event{Level: slog.LevelWarn, Text: "call connection refused", Err: errRelayFull,
-				Peer: Peer{NodeID: NodeID(g.nodeID), Name: remote.SanitizeName(g.Name), Addr: in.addr}.logged()})
+			err := fmt.Errorf("%w: this node already relays %d call connections; add hubs", p.cfg.Errors.Limit, maxRelayed)
+			p.cfg.Report(nodelog.Event{Level: slog.LevelWarn, Text: "call connection refused", Err: err,
+				Peer: nodelog.Peer{NodeID: g.nodeID, Name: remote.SanitizeName(g.Name), Addr: in.addr}})
 		}
 		return why
 	}
@@ -114,19 +113,19 @@ func (p *callPort) relay(in *callLink, g *greeting) wire.Refusal {
 	if route.Ticket == 0 { // a ticket already identifies its sender
 		route.Hello, route.Names = g.origin().frame, g.origin().names
 	}
-	ctx, cancel := p.clock.WithTimeout(p.ctx, p.cfg.Timers.Dial)
+	ctx, cancel := p.cfg.Clock.WithTimeout(p.ctx, p.cfg.DialTimeout)
 	defer cancel()
 	a, err := p.reach(ctx, to, route)
 	if cancel(); err != nil {
-		p.report(nodelog.Event{Level: slog.LevelDebug, Text: "cannot relay a call connection", Err: err,
-			Peer: Peer{NodeID: to, Name: p.nodeName(to)}.logged()})
+		p.cfg.Report(nodelog.Event{Level: slog.LevelDebug, Text: "cannot relay a call connection", Err: err,
+			Peer: nodelog.Peer{NodeID: to, Name: p.cfg.Members.Name(to)}})
 		return wire.NoRoute
 	}
 	defer remote.Close(a.link)
 	in.mayLeadToCaller.Store(true)
 	a.link.mayLeadToCaller.Store(route.Ticket != 0) // either end of a gossip link may have issued the ticket
 	a.link.isRelayed.Store(true)
-	hello := wire.AppendRoute(p.hello(uint64(p.self()), wire.Admitted, 0), wire.Route{Hello: a.frame, Names: a.names})
+	hello := wire.AppendRoute(p.hello(p.cfg.Self(), wire.Admitted, 0), wire.Route{Hello: a.frame, Names: a.names})
 	if p.respond(in, hello, false) == nil {
 		p.splice(in, a.link, route.Ticket == 0)
 	}
@@ -135,7 +134,7 @@ func (p *callPort) relay(in *callLink, g *greeting) wire.Refusal {
 
 // splice copies frames between a and b, until one of them closes or both are idle. isGreeted says whether the two ends
 // have already exchanged their Hellos. The caller must then close both links.
-func (p *callPort) splice(a, b *callLink, isGreeted bool) {
+func (p *Port) splice(a, b *callLink, isGreeted bool) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var isActive atomic.Bool
@@ -144,7 +143,7 @@ func (p *callPort) splice(a, b *callLink, isGreeted bool) {
 		if isGreeted {
 			l.turn <- struct{}{}
 		}
-		if !p.extensions.Go("relay calls", func() {
+		if !p.cfg.Extensions.Go("relay calls", func() {
 			defer cancel()
 			_ = tasks.Guard(func() error { return l.copy(ctx, isGreeted) }) // the ends learn of an error from the close
 		}) {
@@ -153,7 +152,7 @@ func (p *callPort) splice(a, b *callLink, isGreeted bool) {
 	}
 	for period, retiring := relayIdle, p.relays.retiring; ; {
 		elapsed := make(chan struct{})
-		stop := p.extensions.AfterFunc(period, func() { close(elapsed) })
+		stop := p.cfg.Extensions.AfterFunc(period, func() { close(elapsed) })
 		select {
 		case <-ctx.Done():
 		case <-elapsed:
@@ -167,11 +166,11 @@ func (p *callPort) splice(a, b *callLink, isGreeted bool) {
 		case isClosed(retiring):
 			period, retiring = relayQuiet, nil
 			isActive.Store(false)
-			if p.now().Mono-max(a.heardAt.Load(), b.heardAt.Load()) > int64(relayQuiet) {
+			if p.cfg.Clock.Now().Mono-max(a.heardAt.Load(), b.heardAt.Load()) > int64(relayQuiet) {
 				period = relayLinger
 			}
 			for _, l := range lanes { // the relay of a ticket does not know which end is the caller
-				p.extensions.Go("retire a relayed connection", func() {
+				p.cfg.Extensions.Go("retire a relayed connection", func() {
 					_ = tasks.Guard(func() error { return l.send(ctx, wire.EncodeCall(wire.Call{Retire: true})) })
 				})
 			}
@@ -222,11 +221,11 @@ func (l *lane) copy(ctx context.Context, isGreeted bool) error {
 // a second goroutine receives. That goroutine ends once ctx is done and l.from is closed.
 func (l *lane) copyBatches(ctx context.Context) error {
 	batches := make(chan [][]byte, 1)
-	if !l.from.port.extensions.Go("receive relayed calls", func() {
+	if !l.from.port.cfg.Extensions.Go("receive relayed calls", func() {
 		defer close(batches)
 		_ = tasks.Guard(func() error { return l.collect(ctx, batches) }) // the ends learn of an error from the close
 	}) {
-		return ErrStopped
+		return l.from.port.cfg.Errors.Stopped
 	}
 	for batch := range batches {
 		if err := l.send(ctx, batch...); err != nil {

@@ -1,4 +1,4 @@
-package gossip
+package callport
 
 import (
 	"bytes"
@@ -9,9 +9,11 @@ import (
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // callVersion is the protocol version in the Hello of a call connection.
@@ -41,7 +43,7 @@ type greeting struct {
 func (g *greeting) origin() *greeting { return cmp.Or(g.relayed, g) }
 
 // parseGreeting decodes the first frame from a peer with the given names. The greeting retains frame.
-func (p *callPort) parseGreeting(frame []byte, names []string) (*greeting, error) {
+func (p *Port) parseGreeting(frame []byte, names []string) (*greeting, error) {
 	g, err := p.parseHello(frame, names)
 	if err == nil && len(g.route.Hello) > 0 {
 		g.relayed, err = p.parseHello(g.route.Hello, g.route.Names)
@@ -49,48 +51,48 @@ func (p *callPort) parseGreeting(frame []byte, names []string) (*greeting, error
 	return g, err
 }
 
-func (p *callPort) parseHello(frame []byte, names []string) (*greeting, error) {
-	f, err := wire.Decode(frame, p.limits.peers)
+func (p *Port) parseHello(frame []byte, names []string) (*greeting, error) {
+	f, err := wire.Decode(frame, p.cfg.Limits)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+		return nil, fmt.Errorf("%w: %w", p.cfg.Errors.Corrupt, err)
 	}
 	if f.Hello == nil {
-		return nil, errNoHello
+		return nil, p.cfg.Errors.NoHello
 	}
 	route, err := wire.DecodeRoute(frame)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+		return nil, fmt.Errorf("%w: %w", p.cfg.Errors.Corrupt, err)
 	}
 	return &greeting{Hello: f.Hello, nodeID: f.NodeID, route: route, frame: frame, names: names}, nil
 }
 
 // hello encodes this node's half of the handshake.
-func (p *callPort) hello(self uint64, verdict wire.Verdict, why wire.Refusal) []byte {
-	s := p.snapshot.Load()
+func (p *Port) hello(self uint64, verdict wire.Verdict, why wire.Refusal) []byte {
+	cluster, incarnation := p.cfg.Identity()
 	return wire.AppendHello(nil, self, wire.Addr{}, &wire.Hello{
-		MinVersion: callVersion, MaxVersion: callVersion, ClusterID: s.cluster, Incarnation: s.incarnation,
+		MinVersion: callVersion, MaxVersion: callVersion, ClusterID: cluster, Incarnation: incarnation,
 		Name: p.cfg.Name, Caps: wire.CapCalls | wire.CapRoutes | wire.CapCallParts, Reason: wire.ForCalls,
 		Verdict: verdict, Refusal: why,
 	}, verdict != wire.Asked)
 }
 
 // sameCluster reports whether a peer with the given cluster ID may connect. An empty ID is not known yet.
-func (p *callPort) sameCluster(id string) bool {
-	own := p.snapshot.Load().cluster
+func (p *Port) sameCluster(id string) bool {
+	own, _ := p.cfg.Identity()
 	return id == "" || own == "" || id == own
 }
 
 // introduce describes the node at the other end of k, and returns the reason to refuse it, or 0. If g comes from a relay
 // that is itself refused, introduce describes the relay. isResponse says whether g responds to this node's Hello.
-func (p *callPort) introduce(self uint64, k *callLink, g *greeting, isResponse bool) (*hook.Conn, wire.Refusal) {
-	k.passes(NodeID(g.nodeID), NodeID(g.origin().nodeID))
+func (p *Port) introduce(self uint64, k *callLink, g *greeting, isResponse bool) (*hook.Conn, wire.Refusal) {
+	k.passes(g.nodeID, g.origin().nodeID)
 	why := p.refusal(self, k, g, isResponse)
 	if why == 0 {
 		remote.SetMember(k.Link, g.nodeID, g.Name)
 	}
 	if relay := g; why == 0 && g.relayed != nil {
 		g = g.relayed
-		if p.allowsPlaintext && len(relay.names) == 0 {
+		if p.cfg.AllowsPlaintext && len(relay.names) == 0 {
 			g.names = nil // anyone can pose as a relay in plaintext, even as the hub of this node
 		}
 		why = p.refusal(self, k, g, isResponse)
@@ -105,11 +107,11 @@ func (p *callPort) introduce(self uint64, k *callLink, g *greeting, isResponse b
 }
 
 // refusal returns the reason to refuse the sender of g, or 0.
-func (p *callPort) refusal(self uint64, k *callLink, g *greeting, isResponse bool) wire.Refusal {
+func (p *Port) refusal(self uint64, k *callLink, g *greeting, isResponse bool) wire.Refusal {
 	// Even if k is encrypted, the sender has no names if it has reached a relay in plaintext, or has sent a ticket that way.
-	isPlaintext := p.allowsPlaintext && len(g.names) == 0
-	why := p.refusalOf(&link{conn: k, addr: k.addr, dialed: isResponse, names: g.names, isPlaintext: isPlaintext},
-		&wire.Frame{NodeID: g.nodeID, Hello: g.Hello})
+	isPlaintext := p.cfg.AllowsPlaintext && len(g.names) == 0
+	why := p.cfg.RefusalOf(Applicant{Frame: &wire.Frame{NodeID: g.nodeID, Hello: g.Hello}, Addr: k.addr, Dialed: isResponse,
+		Names: g.names, IsPlaintext: isPlaintext})
 	switch {
 	case g.MinVersion > callVersion || g.MaxVersion < callVersion:
 		return wire.Version
@@ -133,14 +135,14 @@ type answer struct {
 }
 
 // greet sends a Hello with the given route over k, and returns the answer of the node to. If it fails, it closes k. The
-// error wraps errNoHello if the link closed during the handshake.
-func (p *callPort) greet(ctx context.Context, k *callLink, to NodeID, route wire.Route) (a *answer, err error) {
+// error wraps Errors.NoHello if the link closed during the handshake.
+func (p *Port) greet(ctx context.Context, k *callLink, to uint64, route wire.Route) (a *answer, err error) {
 	defer func() {
 		if a == nil {
 			remote.Close(k)
 		}
 	}()
-	self := uint64(p.self())
+	self := p.cfg.Self()
 	if k.isPlaintext {
 		route.Names = nil // the peer cannot authenticate this relay, and would refuse a caller that has names
 	}
@@ -153,20 +155,20 @@ func (p *callPort) greet(ctx context.Context, k *callLink, to NodeID, route wire
 		return nil, err
 	}
 	c, why := p.introduce(self, k, g, true)
-	peer := Peer{NodeID: NodeID(c.NodeID), Name: c.Name, Addr: k.addr, Dialed: true}
-	isWanted := NodeID(g.origin().nodeID) == to
+	peer := nodelog.Peer{NodeID: c.NodeID, Name: c.Name, Addr: k.addr}
+	isWanted := g.origin().nodeID == to
 	switch g = g.origin(); {
-	case !isWanted && route.To != 0 && refusalErrors[g.Refusal] != nil:
-		return nil, refusedBy(peer, g.Refusal)
+	case !isWanted && route.To != 0 && p.cfg.Errors.NeedsOperator(g.Refusal):
+		return nil, p.refusedBy(peer, g.Refusal)
 	case !isWanted && route.To != 0 && g.Refusal == wire.NoRoute:
 		return nil, fmt.Errorf("%w: the relay, %v, cannot reach it", errNoRoute, peer)
 	case !isWanted && route.To != 0, g.Refusal == wire.NoRoute:
-		return nil, fmt.Errorf("%w: %v has refused the connection: %w", errNoRoute, peer, refusedBy(peer, g.Refusal).Reason)
+		return nil, fmt.Errorf("%w: %v has refused the connection: %w", errNoRoute, peer, errors.Unwrap(p.refusedBy(peer, g.Refusal)))
 	case !isWanted:
 		return nil, fmt.Errorf("%.0wthe address %s now belongs to %v", errOtherNode, k.addr,
-			Peer{NodeID: NodeID(g.nodeID), Name: remote.SanitizeName(g.Name)})
+			nodelog.Peer{NodeID: g.nodeID, Name: remote.SanitizeName(g.Name)})
 	case why != 0:
-		return nil, &RefusedError{Peer: peer, Reason: cmp.Or(refusalErrors[why], routineRefusals[why])}
+		return nil, p.cfg.Errors.Refused(peer, why, false)
 	case route.Relays > 0 && !g.Caps.Has(wire.CapRoutes): // it was downgraded, and takes this relay for the caller
 		return nil, hook.ErrUnsupported
 	}
@@ -174,8 +176,8 @@ func (p *callPort) greet(ctx context.Context, k *callLink, to NodeID, route wire
 }
 
 // refusedBy returns the error for a refusal that peer has sent.
-func refusedBy(peer Peer, why wire.Refusal) *RefusedError {
-	return &RefusedError{Peer: peer, ByPeer: true, Reason: cmp.Or(refusalErrors[why], routineRefusals[why], errUnknown)}
+func (p *Port) refusedBy(peer nodelog.Peer, why wire.Refusal) error {
+	return p.cfg.Errors.Refused(peer, why, true)
 }
 
 // exchange sends hello unless it is nil, and returns a copy of the next frame. It closes k if ctx is done first.
@@ -191,9 +193,28 @@ func (k *callLink) exchange(ctx context.Context, hello []byte) (frame []byte, er
 		if !stop() {
 			return ctx.Err()
 		} else if err != nil {
-			return fmt.Errorf("%w: %w", errNoHello, err)
+			return fmt.Errorf("%w: %w", k.port.cfg.Errors.NoHello, err)
 		}
 		return nil
 	})
 	return bytes.Clone(frame), err
+}
+
+// Ask sends hello over a new connection to addr, and returns the sender and the Hello of the response. It closes the
+// connection.
+func (p *Port) Ask(ctx context.Context, addr transport.Addr, hello []byte) (id uint64, response *wire.Hello, err error) {
+	k, err := p.connect(ctx, addr)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer remote.Close(k)
+	frame, err := k.exchange(ctx, hello)
+	if err != nil {
+		return 0, nil, err
+	}
+	g, err := p.parseHello(frame, nil)
+	if err != nil {
+		return 0, nil, err
+	}
+	return g.nodeID, g.Hello, nil
 }
