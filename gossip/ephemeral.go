@@ -67,7 +67,7 @@ func (c *command) applyMode() error {
 // Release waits for the node to start. The error wraps context.Cause(ctx) if ctx is done, in which case the key is
 // still released, or [ErrStopped] if the node has stopped.
 func (g *Gossip) Release(ctx context.Context, key string) error {
-	c := &command{Command: core.Command{Op: core.OpSync}, release: key, reply: make(chan response, 1)}
+	c := &command{Command: core.Command{Op: core.OpSync}, waitArgs: waitArgs{release: key}, reply: make(chan response, 1)}
 	err := g.enqueue(c)
 	if err == nil {
 		err = g.awaitReply(ctx, c).err
@@ -185,7 +185,7 @@ func (u *upkeep) refresh(e *ephemeral) {
 		return
 	}
 	c := &command{Command: core.Command{Op: core.OpAdd, Key: e.key, Value: e.value, TTL: int64(e.ttl), Reserve: true},
-		isQuiet: e.isRefused}
+		writeArgs: writeArgs{isQuiet: e.isRefused}}
 	u.apply(c)
 	if e.isRefused = errors.Is(c.refusal, ErrLimit); e.isRefused {
 		e.timer.Reset(min(refreshRetryInterval, e.ttl/refreshesPerTTL))

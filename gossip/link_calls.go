@@ -25,7 +25,7 @@ var callErrors = &callport.Errors{
 	Timeout: func(d time.Duration) error { return timeoutError(d) },
 	Refused: func(p nodelog.Peer, why wire.Refusal, byPeer bool) error {
 		return &RefusedError{Peer: Peer{NodeID: NodeID(p.NodeID), Name: p.Name, Addr: p.Addr, Dialed: true}, ByPeer: byPeer,
-			Reason: cmp.Or(refusalErrors[why], routineRefusals[why], errUnknown)}
+			Reason: cmp.Or(refusalErrors[why], routineReason(why))}
 	},
 	NeedsOperator: func(why wire.Refusal) bool { return refusalErrors[why] != nil },
 }

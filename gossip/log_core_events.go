@@ -14,78 +14,45 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
-	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// handleEvent translates an event of the core into log lines, counters and Observer calls.
-func (l *loop) handleEvent(e core.Event) {
-	stats := &l.stats
-	peer := Peer{NodeID: NodeID(e.Node), Addr: remote.FromWire(e.Addr)}
-	k := l.links.open[e.Link]
-	if k != nil {
-		k.reported = true
-		peer.Dialed, peer.DialOnly = k.dialed, k.isDialOnly
-		if peer.Addr.IsZero() {
-			peer.Addr = k.addr
-		}
-	}
-	peer.Name = l.g.peerName(k, peer.NodeID)
+// logEvent translates an event of the core into log lines, counters and Observer calls. It changes nothing else.
+func (l *loop) logEvent(e coreEvent) {
+	stats, k, peer := &l.stats, e.link, e.peer
 	isSelf := peer.NodeID == l.g.GetNodeID()
 	switch e.Kind {
 	case core.LinkUp:
 		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "link up", Peer: peer.logged(),
 			Notify: l.cfg.Observer.linkUp(peer)})
-		if peer.Dialed {
-			l.g.roster.markReachable(peer.NodeID)
-		}
 		if k != nil {
 			l.warnings.compareLimits(peer, k.limits)
 			l.evictions.linkUp(k, peer)
-			l.addressCheck.linkUp(k)
 			l.links.warnPlaintext(k, peer)
 		}
 	case core.LinkDown:
-		l.linkDown(k, peer, e)
-		l.evictions.linkDown(k, peer, e)
-		if e.Offset >= int64(l.cfg.Timers.Ping) { // silence alone proves nothing, because the link may have been quiet
-			if k != nil {
-				l.g.callPort.LinkDown(uint64(k.node), k.heardAt)
-			}
-		}
+		l.logLinkDown(e)
+		l.evictions.linkDown(k, peer, e.Event)
 	case core.DialFailed:
 		level := slog.LevelDebug
 		if outOfFiles(l.dials.err) || errors.Is(l.dials.err, transport.ErrUnauthorized) {
 			level = slog.LevelWarn
 		}
 		l.log.Report(nodelog.Event{Level: level, Text: "dial failed", Peer: peer.logged(), Err: l.dials.err})
-		if wrongAddress(l.dials.err) {
-			l.resolvers.ForgetName(e.Addr)
-		}
-		l.reachability.check(peer, l.resolvers.WithServerName(e.Addr))
 	case core.PeerRefused:
 		stats.refused.add(e.Refusal)
-		l.linkRefused(k, peer, e, false)
+		l.logRefusal(e)
 	case core.PeerRefusedUs:
 		stats.refusedUs.add(e.Refusal)
-		l.linkRefused(k, peer, e, true)
-		if e.Refusal == wire.Barred {
-			l.fail(fmt.Errorf("%w, according to %v", ErrBarred, peer))
-		}
+		l.logRefusal(e)
 	case core.PeerRedirected:
 		stats.redirected.Add(1)
 		l.log.Report(nodelog.Event{Level: slog.LevelDebug, Text: "redirected a peer because this node is at capacity", Peer: peer.logged()})
 	case core.RedirectedUs:
 		stats.redirectedUs.Add(1)
 		l.log.Report(nodelog.Event{Level: slog.LevelDebug, Text: "redirected by peer", Peer: peer.logged()})
-		if k != nil {
-			l.attempts.record(k.addr, errAtCapacity)
-		}
 	case core.ClusterAdopted:
-		l.state.cluster = e.Text
-		l.fail(l.store.Entries.CheckCluster(e.Text))
-		l.publishStatus()
 		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Peer: peer.logged(), Args: []any{"cluster", e.Text},
 			Text: "cluster ID adopted"})
 	case core.InfoRefused:
@@ -139,10 +106,8 @@ func (l *loop) handleEvent(e core.Event) {
 			Text: "duplicate node ID: another process tried to use it; this node keeps the ID"})
 	case core.ClockAhead:
 		stats.clocksAhead.Add(1)
-		l.warnings.clockAhead(peer, e)
+		l.warnings.clockAhead(peer, e.Event)
 	case core.ClockCorrected:
-		l.state.clockOffset = time.Duration(e.Offset)
-		l.publishStatus()
 		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Args: []any{"offset", l.state.clockOffset},
 			Text: "clock skew: the local clock differs from the peers' clocks; correcting timestamps"})
 	case core.NoSeeds:
@@ -162,7 +127,6 @@ func (l *loop) handleEvent(e core.Event) {
 			Text: "sending heartbeats on all links because idle links keep being cut; if a proxy or firewall does that, lower Timers.Quiet"})
 	case core.Refuting:
 		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "refuted a suspicion that this node has failed", Peer: peer.logged()})
-		l.addressCheck.schedule(checkDelay) // a member that fails to dial this node suspects it
 	case core.LimitHit:
 		stats.limitHits.Add(1)
 		err := l.g.infosError()
@@ -198,22 +162,9 @@ func (g *Gossip) advertisedAddr(id NodeID) transport.Addr {
 	return transport.MakeAddr(addr.Network(), addr.String())
 }
 
-// linkDown reports that an admitted link has closed. As the cause, it prefers a refusal sent by either end, then
-// the peer's departure, then the transport's error, and then the core's own reason for closing the link.
-func (l *loop) linkDown(k *link, peer Peer, e core.Event) {
-	err := closeReasons[e.Down]
-	if k != nil {
-		err = cmp.Or(k.closeErr, err)
-		if l.core.HasLeft(e.Node, k.peerRun) {
-			// A process that exits right after Leave may not get to send its Bye. The transport's error is then the
-			// same as after a crash.
-			err = routineRefusals[wire.Leaving]
-		}
-		err = cmp.Or(k.refusal, err)
-		if k.dialed {
-			l.attempts.record(k.addr, err)
-		}
-	}
+// logLinkDown reports that an admitted link has closed.
+func (l *loop) logLinkDown(e coreEvent) {
+	k, peer, err := e.link, e.peer, e.cause
 	level := slog.LevelInfo
 	// Log an oversized frame as a warning, because the same frame is likely to close the next link too.
 	if errors.Is(err, transport.ErrFrameTooLarge) {
@@ -238,45 +189,20 @@ func (l *loop) timeoutHint(k *link, why core.DownReason) []any {
 	return []any{"hint", "the peer runs an earlier release, so Timers.Ping must be the same on both nodes"}
 }
 
-// linkRefused reports that a link was refused or closed with an explicit reason. byPeer is true if the peer refused
-// this node. Routine refusals are logged at a low level and not passed to the Observer.
-func (l *loop) linkRefused(k *link, peer Peer, e core.Event, byPeer bool) {
-	reason, routine := refusalErrors[e.Refusal], cmp.Or(routineRefusals[e.Refusal], errUnknown)
-	if e.Refusal == wire.OtherCluster && e.Cluster != "" {
-		reason = fmt.Errorf("%w: the peer has %q, this node has %q", reason, e.Cluster, l.state.cluster)
-	}
-	switch {
-	case e.Refusal != wire.Busy || e.Origins == 0:
-	case byPeer:
-		reason = originsError("the peer", e.Origins)
-	default:
-		reason = originsError("this node", e.Origins)
-	}
-	event := nodelog.Event{Level: slog.LevelWarn, Text: "link refused", Peer: peer.logged(),
+// logRefusal reports that either end has refused or closed a link with an explicit reason. Routine refusals are logged at
+// a low level and not passed to the Observer.
+func (l *loop) logRefusal(e coreEvent) {
+	byPeer := e.Kind == core.PeerRefusedUs
+	event := nodelog.Event{Level: slog.LevelWarn, Text: "link refused", Peer: e.peer.logged(),
 		Variant: strconv.Itoa(int(e.Refusal))}
-	if k != nil {
-		if !byPeer && (e.Refusal == wire.NotMember || e.Refusal == wire.WrongNodeID) {
-			reason = k.admissionError(reason, peer.NodeID)
-		}
-		if !byPeer && reason != nil && k.badFrame != nil {
-			reason = fmt.Errorf("%w: %v", reason, k.badFrame)
-		}
-		if !k.dialed && k.addr != peer.Addr {
-			event.From = k.addr
-		}
-		k.refusal = cmp.Or(reason, routine)
-		if k.dialed {
-			l.attempts.record(k.addr, k.refusal)
-		} else if reason != nil && !peer.Addr.IsZero() && e.Origins == 0 {
-			// Record the refusal of an incoming link too, because it may explain why the node is isolated.
-			l.attempts.record(peer.Addr, k.refusal)
-		}
+	if k := e.link; k != nil && !k.dialed && k.addr != e.peer.Addr {
+		event.From = k.addr
 	}
-	if reason != nil {
-		err := &RefusedError{Peer: peer, Reason: reason, ByPeer: byPeer}
+	if e.cause != nil {
+		err := &RefusedError{Peer: e.peer, Reason: e.cause, ByPeer: byPeer}
 		event.Err, event.Notify = err, l.cfg.Observer.refused(err)
 	} else {
-		event.Level, event.Args = slog.LevelDebug, []any{"why", routine.Error()}
+		event.Level, event.Args = slog.LevelDebug, []any{"why", routineReason(e.Refusal).Error()}
 		if !byPeer && (e.Refusal == wire.Busy && e.Reason == wire.Join || e.Refusal == wire.DuplicateNode) {
 			event.Level = slog.LevelInfo // more visible than Debug, because this refusal keeps the peer from joining
 		}

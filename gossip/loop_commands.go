@@ -14,29 +14,41 @@ import (
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
-// A command is an API call that is queued for the loop.
+// A command is an API call that is queued for the loop. Besides reply and abandoned, it uses at most one of writeArgs,
+// waitArgs and resolvers. They are held by value, so that a call needs only one allocation.
 type command struct {
 	core.Command
-	until     waitKind            // for OpSync and OpCatchUp, the condition that the caller waits for
-	fallback  bool                // whether this is the default descriptor, which is skipped if the application has set its own
-	abandoned atomic.Bool         // set when the caller has stopped waiting for the reply
-	resolvers []resolver.Resolver // for OpResolvers, the new resolvers
-	reply     chan response       // receives the result; buffered, and nil if the caller does not wait
-	bulk      *bulk               // the AddInfos or SetAll call that the write is part of, or nil
-	join      *joinCall           // for untilLinked, the state of the call
-	release   string              // for OpSync, an ephemeral key to stop refreshing, or ""
-	share     *tallyShare         // for the write of a Tally, the additions to publish; otherwise nil
-	refusal   error               // why the core has refused a write, or nil
-	growth    core.Growth         // what the write has been charged to the allowance
-	life      lifetime
-	mode      writeMode
-	versioned bool // whether the application supplied the timestamp
-	skipped   bool // whether submit dropped the write because it changes nothing
-	byUpkeep  bool // whether the loop itself made the write
-	isQuiet   bool // whether a refusal is not logged, because the writer reports it
+	reply     chan response // receives the result; buffered, and nil if the caller does not wait
+	abandoned atomic.Bool   // set when the caller has stopped waiting for the reply
 
+	writeArgs                     // zero unless writes returns true
+	waitArgs                      // zero unless Op is OpSync or OpCatchUp
+	resolvers []resolver.Resolver // nil unless Op is OpResolvers
+}
+
+// writeArgs holds what the loop needs to know about a write.
+type writeArgs struct {
+	bulk    *bulk       // the AddInfos or SetAll call that the write is part of, or nil
+	share   *tallyShare // for the write of a Tally, the additions to publish; otherwise nil
+	refusal error       // why the core has refused the write, or nil
+	growth  core.Growth // what the write has been charged to the allowance
+	life    lifetime
+	mode    writeMode
+
+	versioned   bool // whether the application supplied the timestamp
+	skipped     bool // whether submit dropped the write because it changes nothing
+	byUpkeep    bool // whether the loop itself made the write
+	isQuiet     bool // whether a refusal is not logged, because the writer reports it
+	fallback    bool // whether this is the default descriptor, which is skipped if the application has set its own
 	isProtected bool // whether the command deletes a key that must stay for now; see roster.isProtected
 	isUnbar     bool // whether the command comes from Gossip.Unbar
+}
+
+// waitArgs holds what a caller waits for.
+type waitArgs struct {
+	until   waitKind
+	join    *joinCall // the state of the call; nil unless until is untilLinked
+	release string    // an ephemeral key to stop refreshing, or ""
 }
 
 // waitKind is the condition on which the loop replies to an OpSync or OpCatchUp command.
@@ -317,7 +329,7 @@ func (g *Gossip) dropCommand(c *command) {
 
 // request queues a command for op, and waits until the loop replies or ctx is done.
 func (g *Gossip) request(ctx context.Context, op core.Op, until waitKind) (r response) {
-	c := &command{Command: core.Command{Op: op}, until: until, reply: make(chan response, 1)}
+	c := &command{Command: core.Command{Op: op}, waitArgs: waitArgs{until: until}, reply: make(chan response, 1)}
 	if err := g.enqueue(c); err != nil {
 		return response{err: err}
 	}

@@ -273,7 +273,7 @@ func (all *tallyShares) submit(s *tallyShare) bool {
 
 // command returns a write of the given count. The caller must hold s.mu.
 func (s *tallyShare) command(count uint64) *command {
-	return &command{share: s,
+	return &command{writeArgs: writeArgs{share: s},
 		Command: core.Command{Op: core.OpAdd, Key: s.key, Value: formatCount(count), TTL: int64(s.ttl), Reserve: true, IsShare: true}}
 }
 
