@@ -92,7 +92,7 @@ type Config struct {
 	Meta []byte
 
 	// WaitReady makes [Start] wait until the node holds the cluster's data, or fail, instead of returning a node that
-	// is alone or incomplete; see [Node.CheckReady]. Set it in production, so that a rolling update cannot
+	// is alone or incomplete; see [gossip.Gossip.CheckReady]. Set it in production, so that a rolling update cannot
 	// replace the nodes that have the data with empty ones. Until the node is ready, other members see it as draining,
 	// and so send it no work. WaitReady requires Seeds or Resolvers.
 	//

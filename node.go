@@ -20,14 +20,17 @@ import (
 
 // A Node is a running member of a cluster. Create one with [Start]. It is safe for concurrent use.
 //
-// Most programs need only [Node.Put], [Node.Delete], [Node.GetInfo], [Node.Infos], [Node.Watch] and the other methods
-// listed here. The embedded [gossip.Gossip] adds the advanced ones.
+// Most programs need only the methods listed here, and these of the embedded [gossip.Gossip]:
+//   - [gossip.Gossip.Put] and [gossip.Gossip.Delete] change an entry on all nodes.
+//   - [gossip.Gossip.GetInfo] and [gossip.Gossip.Infos] read this node's replica, and never block.
+//   - [gossip.Gossip.Watch] yields the entries that match a pattern, and then their changes.
+//   - [gossip.Gossip.CheckReady] says whether the node holds the cluster's data.
+//   - [gossip.Gossip.Done] signals that the node has stopped.
 //
 // For typed values, pass the Node to the methods of a [gossip.Key], a [calls.Method] or an [events.Topic]. Where a
 // function takes a *gossip.Gossip, as counter.New and [gossip.Key.View] do, pass node.Gossip.
 type Node struct {
 	*gossip.Gossip
-	shadowed //lint:ignore U1000 Only go doc uses it.
 
 	seedOptions resolver.Options // how to parse the address of a seed
 	simulated   bool             // whether the node runs on a Config.Host
@@ -57,54 +60,6 @@ var (
 	_ events.Publisher  = (*Node)(nil)
 	_ events.Subscriber = (*Node)(nil)
 )
-
-// shadowed makes go doc list the most common methods of the embedded Gossip as methods of Node. That command omits the
-// methods that a type gets from another package, but shows those of an unexported embedded type.
-//
-// The methods of common are never called: they are two levels below Node, so the compiler selects those of Gossip.
-// Declaring them on Node itself would move them up one level, and break a program that embeds a Node next to another
-// type with a method of the same name, such as a sync.WaitGroup with its Done.
-type shadowed struct{ common }
-
-type common struct{ g *gossip.Gossip }
-
-// Put writes a copy of val under key, and replicates it to all nodes. With nil options, the entry never expires, and
-// Put returns once this node has accepted the write. It returns an error if the node refuses the write, for example
-// because the cluster is full. See [gossip.WriteOptions] for TTLs and stronger acknowledgments, and [gossip.Gossip.Put]
-// for the errors.
-func (n *common) Put(ctx context.Context, key string, val []byte, opts *gossip.WriteOptions) error {
-	return n.g.Put(ctx, key, val, opts)
-}
-
-// Delete deletes key on all nodes, whichever node wrote it. It waits as [Node.Put] does, and opts may be nil. It is not
-// an error if the key does not exist. See [gossip.Gossip.Delete].
-func (n *common) Delete(ctx context.Context, key string, opts *gossip.WriteOptions) error {
-	return n.g.Delete(ctx, key, opts)
-}
-
-// GetInfo returns a copy of the value under key in this node's replica. It never blocks. The error wraps
-// [gossip.ErrNotFound] if the key was never written, was deleted or has expired.
-func (n *common) GetInfo(key string) ([]byte, error) { return n.g.GetInfo(key) }
-
-// Infos returns an iterator over a snapshot of the entries whose keys start with prefix, in key order. It reads this
-// node's replica, and never blocks. See [gossip.Gossip.Infos].
-func (n *common) Infos(prefix string) iter.Seq2[string, gossip.Info] { return n.g.Infos(prefix) }
-
-// Watch returns an iterator that yields the existing entries whose keys match pattern, and then their changes, until
-// ctx is done or the node stops. The pattern is a regular expression, or a key prefix with [gossip.WatchOptions.Prefix].
-// A slow consumer receives only the latest change of each key. See [gossip.Gossip.Watch].
-func (n *common) Watch(ctx context.Context, pattern string, opts *gossip.WatchOptions) (iter.Seq[gossip.Event], error) {
-	return n.g.Watch(ctx, pattern, opts)
-}
-
-// CheckReady is the readiness probe. It returns nil if the node holds the cluster's data and is not draining, and
-// otherwise an error that wraps [gossip.ErrNotReady] and gives the reason. It never blocks. See
-// [gossip.Gossip.CheckReady].
-func (n *common) CheckReady() error { return n.g.CheckReady() }
-
-// Done returns a channel that is closed when the node has stopped. If an error has stopped the node, [Node.Close]
-// returns the reason.
-func (n *common) Done() <-chan struct{} { return n.g.Done() }
 
 // A Member is a snapshot of one node of the cluster, with fields such as Name, Address, NodeID, State and Zone. Its
 // method Meta returns the metadata that the node has set in [Config.Meta] or with [Node.SetMeta]. The type is defined in
@@ -213,7 +168,7 @@ func (n *Node) Subscribe(
 
 // Run blocks until ctx is done or the node stops, and then returns the result of [Node.Close]. The node runs
 // whether or not Run is called. Run suits a program that has nothing else to wait for, and makes a Node a
-// gossiptest.App. To drain instead, wait for ctx and [Node.Done] yourself, and call [Node.Shutdown].
+// gossiptest.App. To drain instead, wait for ctx and [gossip.Gossip.Done] yourself, and call [Node.Shutdown].
 func (n *Node) Run(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -260,7 +215,7 @@ const leaveTimeout = 2 * time.Second
 // up to [gossip.Timers.Shutdown] for the node to stop. A missing confirmation is logged, but is not an error: members
 // that were not told report the node as failed. Additions to a counter that a limit refuses are also only logged.
 //
-// If an error had already stopped the node, which [Node.Done] signals, Close returns the reason. It also
+// If an error had already stopped the node, which [gossip.Gossip.Done] signals, Close returns the reason. It also
 // returns an error if the last changes could not be persisted. Later calls return the same result. Close must not
 // be called from a callback or a plugin, because it waits for those to return.
 func (n *Node) Close() error {

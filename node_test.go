@@ -4,14 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"go/ast"
-	"go/doc"
-	"go/parser"
-	"go/token"
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -367,24 +362,5 @@ func TestEmbeddedNextToAnotherType(t *testing.T) {
 	var _ gossip.Replica = both
 	if both.Done() != t.Context().Done() {
 		t.Error("Done() is not the context's")
-	}
-}
-
-// TestDocumentedMethods checks that go doc lists the common methods as those of Node.
-func TestDocumentedMethods(t *testing.T) {
-	fset := token.NewFileSet()
-	file, err := parser.ParseFile(fset, "node.go", nil, parser.ParseComments)
-	if err != nil {
-		t.Fatal(err)
-	}
-	pkg, err := doc.NewFromFiles(fset, []*ast.File{file}, "grapevine", doc.AllDecls) // the mode that go doc uses
-	if err != nil {
-		t.Fatal(err)
-	}
-	node := pkg.Types[slices.IndexFunc(pkg.Types, func(t *doc.Type) bool { return t.Name == "Node" })]
-	for _, name := range []string{"Put", "Delete", "GetInfo", "Infos", "Watch", "CheckReady", "Done"} {
-		if !slices.ContainsFunc(node.Methods, func(m *doc.Func) bool { return m.Name == name }) {
-			t.Errorf("the documentation of Node has no method %s", name)
-		}
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// ReadyHandler returns the readiness probe of n. It responds with status 200 if [Node.CheckReady] returns nil, and
+// ReadyHandler returns the readiness probe of n. It responds with status 200 if n.CheckReady returns nil, and
 // otherwise with 503 and the reason. Start serving it in [Config.Setup], so that it can say why [Start] is waiting.
 //
 // It is also the operator's way out if the node waits for seeds that will not come back: a POST with the query

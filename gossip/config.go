@@ -46,7 +46,7 @@ type Config struct {
 
 	// NodeID identifies this node and must be unique within the cluster. If it is zero, the ID is derived from Name
 	// with [MakeNodeID]. If Name is also empty, the node has no ID until [Gossip.SetNodeDescriptor] sets one; until
-	// then it receives and relays entries but cannot publish any.
+	// then it receives and forwards entries but cannot publish any.
 	//
 	// A node that has an ID publishes a default descriptor, containing the ID and the Transport's address, unless
 	// the application sets its own.
@@ -116,7 +116,7 @@ type Config struct {
 
 	// DialOnly declares that other nodes cannot connect to this node, for example because it is behind NAT or a
 	// firewall. The node keeps links to two members that do accept connections, which are called its hubs. It reads,
-	// writes and answers calls like any other member, and its failure is detected, but it is never dialed, and it relays
+	// writes and answers calls like any other member, and its failure is detected, but it is never dialed, and it forwards
 	// entries only if they have no other path. Its descriptor has no address unless the application sets one. At least one
 	// node of the cluster must not set DialOnly, and the Resolvers must name one. The node is not ready without a link.
 	DialOnly bool
@@ -179,7 +179,7 @@ type Limits struct {
 	Frame int
 
 	// Infos is the number of entries at which the node rejects local writes of new keys. It accepts up to 25% more
-	// from peers. Beyond that, it relays new keys without storing them, and fetches them within 30 seconds once it has
+	// from peers. Beyond that, it forwards new keys without storing them, and fetches them within 30 seconds once it has
 	// capacity again. The node logs a warning at 80% of the limit. The default is 1,048,576.
 	Infos int
 

@@ -23,7 +23,7 @@ type Info struct {
 	// NodeID identifies the node that wrote the entry.
 	NodeID NodeID
 
-	// Age is the time since the entry was written. It is accumulated by the nodes that relay the entry, so it is
+	// Age is the time since the entry was written. It is accumulated by the nodes that forward the entry, so it is
 	// not affected by clock skew.
 	Age time.Duration
 

@@ -69,7 +69,7 @@ func (g *Gossip) joinOne(ctx context.Context, addr transport.Addr) (Peer, error)
 		return Peer{}, context.Cause(ctx)
 	}
 	// The key orders concurrent calls in a simulation.
-	c := &command{Command: core.Command{Op: core.OpSync, Key: addr.String()}, waitArgs: waitArgs{until: untilLinked},
+	c := &command{Command: core.Command{Op: core.OpSync, Key: addr.String()}, until: untilLinked,
 		reply: make(chan response, 1)}
 	c.join = &joinCall{command: c, addr: addr}
 	if err := g.enqueue(c); err != nil {

@@ -14,15 +14,16 @@ import (
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
-// A command is an API call that is queued for the loop. Besides reply and abandoned, it uses at most one of writeArgs,
-// waitArgs and resolvers. They are held by value, so that a call needs only one allocation.
+// A command is an API call that is queued for the loop. It uses at most one of writeArgs, waitArgs and resolvers, which
+// are held by value so that a call needs only one allocation.
 type command struct {
 	core.Command
 	reply     chan response // receives the result; buffered, and nil if the caller does not wait
 	abandoned atomic.Bool   // set when the caller has stopped waiting for the reply
+	until     waitKind      // when to reply; untilProcessed unless Op is OpSync or OpCatchUp
 
 	writeArgs                     // zero unless writes returns true
-	waitArgs                      // zero unless Op is OpSync or OpCatchUp
+	waitArgs                      // zero unless Op is OpSync
 	resolvers []resolver.Resolver // nil unless Op is OpResolvers
 }
 
@@ -44,10 +45,9 @@ type writeArgs struct {
 	isUnbar     bool // whether the command comes from Gossip.Unbar
 }
 
-// waitArgs holds what a caller waits for.
+// waitArgs holds the subject of an OpSync command.
 type waitArgs struct {
-	until   waitKind
-	join    *joinCall // the state of the call; nil unless until is untilLinked
+	join    *joinCall // the state of the call; nil unless command.until is untilLinked
 	release string    // an ephemeral key to stop refreshing, or ""
 }
 
@@ -329,7 +329,7 @@ func (g *Gossip) dropCommand(c *command) {
 
 // request queues a command for op, and waits until the loop replies or ctx is done.
 func (g *Gossip) request(ctx context.Context, op core.Op, until waitKind) (r response) {
-	c := &command{Command: core.Command{Op: op}, waitArgs: waitArgs{until: until}, reply: make(chan response, 1)}
+	c := &command{Command: core.Command{Op: op}, until: until, reply: make(chan response, 1)}
 	if err := g.enqueue(c); err != nil {
 		return response{err: err}
 	}

@@ -16,7 +16,7 @@ func TestAbandonedSyncIsFreed(t *testing.T) {
 	r.pop(&e) // the callback is now running
 	l.subscriptions.index.Add(&r.patterns[0], r)
 	for n := range uint64(3) {
-		c := &command{Command: core.Command{N: n, Op: core.OpSync}, waitArgs: waitArgs{until: untilCallbacksReturn},
+		c := &command{Command: core.Command{N: n, Op: core.OpSync}, until: untilCallbacksReturn,
 			reply: make(chan response, 1)}
 		l.calls[n] = c
 		if !l.deferReply(c) {

@@ -52,7 +52,7 @@ func (r *runner) trySeed(a attempt, i int) bool {
 				first = second
 			}
 			first.unchecked = true
-			if seeded.Enabled() { // the overlay controls that order too, so the user expects the seed to repeat
+			if seeded.Enabled() { // the runtime overlay controls that order too, so the user expects the seed to repeat
 				first.rerunDiff = differs
 			}
 		case first.log.Hash() != second.log.Hash() && (first.failed() || second.failed()):
@@ -102,10 +102,10 @@ func determinismAdvice() string {
 	return determinismRules
 }
 
-// seededRules names the usual causes of different runs that the seeded overlay cannot remove.
+// seededRules names the usual causes of different runs that the seeded runtime overlay cannot remove.
 const seededRules = "look for package-level state, goroutines outside the run and maps with pointer keys (see gossiptest/locks), or call Sim.SkipCheck"
 
-// determinismRules is the advice for runs without the seeded overlay.
+// determinismRules is the advice for runs without the seeded runtime overlay.
 const determinismRules = `For runs to be reproducible, the code must follow six rules:
   - take the time from package time or Host.Clock, and randomness from Host.Rand;
   - do not let map iteration order affect what is sent (sort the keys);

@@ -37,7 +37,7 @@ func (s *Sim) Sometimes(what string, reached bool) {
 
 // Strict turns the warnings about this run into a failure. A run that passes gets a warning if it ends before all of
 // its faults have begun, if it checks an empty [History], or if every call to [History.Do] or every call to
-// [Cluster.Ask] fails. It also gets one if a fault or [Sim.Interleave] cannot have its effect, or if the seeded overlay
+// [Cluster.Ask] fails. It also gets one if a fault or [Sim.Interleave] cannot have its effect, or if the runtime overlay
 // is in use and a second run of the seed differs. GOSSIPTEST_STRICT=1 has the same effect on all tests.
 func (s *Sim) Strict() {
 	s.mu.Lock()

@@ -30,7 +30,7 @@ const (
 )
 
 // Machines makes hosts fail as real machines do. It is recommended for all tests that use the runtime overlay of
-// gossiptest/locks -seeded, and fails the run without that overlay. It panics if m is invalid or if [NewCluster] has
+// gossiptest/locks -seeded, and fails the run without it. It panics if m is invalid or if [NewCluster] has
 // been called.
 //
 // Every crash then kills the goroutines of the host: no deferred function, timer or cancellation handler runs. Hosts

@@ -51,7 +51,7 @@ func openLine(delay time.Duration) error {
 			return fmt.Errorf("ip %v: %w: %s", args, err, out)
 		}
 	}
-	go relay(os.NewFile(uintptr(fd), "tun"), delay)
+	go echo(os.NewFile(uintptr(fd), "tun"), delay)
 	return nil
 }
 
@@ -61,8 +61,8 @@ type packet struct {
 	bytes []byte
 }
 
-// relay reflects packets back to the device until the device is closed.
-func relay(device *os.File, delay time.Duration) {
+// echo reflects packets back to the device until the device is closed.
+func echo(device *os.File, delay time.Duration) {
 	queue := make(chan packet, 1<<16)
 	go func() {
 		for p := range queue {

@@ -12,7 +12,7 @@ import (
 // topic is the topic on which bridges publish and receive broadcasts.
 const topic = "memberlist"
 
-// A nativeService is the same service, rewritten for Grapevine. It needs no queue, and neither relays nor deduplicates.
+// A nativeService is the same service, rewritten for Grapevine. It needs no queue, and neither rebroadcasts nor deduplicates.
 type nativeService struct{ node *grapevine.Node }
 
 func startNativeService(s settings) (service, error) {

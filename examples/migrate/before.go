@@ -51,7 +51,7 @@ func (s *listService) members() map[string]string {
 func (s *listService) legacy() []string { return s.list.Legacy() }
 func (s *listService) stop() error      { return errors.Join(s.list.Leave(stopTimeout), s.list.Shutdown()) }
 
-// NotifyMsg handles each message once, and relays it.
+// NotifyMsg handles each message once, and rebroadcasts it.
 func (s *listService) NotifyMsg(data []byte) {
 	if _, isKnown := s.seen.LoadOrStore(string(data), true); !isKnown {
 		report(event{Received: string(data)})

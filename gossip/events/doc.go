@@ -18,7 +18,7 @@
 //
 // # Events are retained for a limited time
 //
-// Events are ordinary entries, so every node holds and relays them, whether or not it subscribes. Each sender keeps
+// Events are ordinary entries, so every node holds and forwards them, whether or not it subscribes. Each sender keeps
 // its latest [Options.Capacity] events of a topic for [Options.Retention], in a ring of keys that it reuses. Memory
 // and the cost of joining therefore do not depend on how many events have been published.
 //

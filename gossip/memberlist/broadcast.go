@@ -53,15 +53,15 @@ type broadcaster struct {
 	refusedAt  atomic.Pointer[time.Time] // when Grapevine last refused a message
 	isDraining atomic.Bool               // whether the holder of polling may hold it for long
 
-	polling       sync.Mutex // held while calling the application's GetBroadcasts; guards the fields below
-	hasStarted    bool       // whether memberlist would have called GetBroadcasts by now
-	hasFinished   bool       // whether the member has published its last broadcast
-	drain         drain
-	relays        *relays
-	searchedAt    time.Time // the last search of reportOversized
-	streak        int
-	relaysPackets bool      // whether the application has ever queued a message that had arrived in a packet
-	endlessAt     time.Time // when the application's queue turned out to be endless; zero if it has been empty since
+	polling             sync.Mutex // held while calling the application's GetBroadcasts; guards the fields below
+	hasStarted          bool       // whether memberlist would have called GetBroadcasts by now
+	hasFinished         bool       // whether the member has published its last broadcast
+	drain               drain
+	rebroadcasts        *rebroadcasts
+	searchedAt          time.Time // the last search of reportOversized
+	streak              int
+	rebroadcastsPackets bool      // whether the application has ever queued a message that had arrived in a packet
+	endlessAt           time.Time // when the application's queue turned out to be endless; zero if it has been empty since
 }
 
 func newBroadcaster(b *bridge) *broadcaster {
@@ -70,7 +70,7 @@ func newBroadcaster(b *bridge) *broadcaster {
 		inbox: newInbox(b.conf.Delegate), promptEnd: time.NewTimer(promptWindow),
 		packets: newRecentPackets(),
 	}
-	c.relays, c.repeats, c.repairs = newRelays(c.interval), newRepeater(c.interval), newRepairer(b, c.gossipRepair)
+	c.rebroadcasts, c.repeats, c.repairs = newRebroadcasts(c.interval), newRepeater(c.interval), newRepairer(b, c.gossipRepair)
 	c.limit.Store(int64(packetLimit(c.conf)))
 	c.outbox = outbox{refused: c.refused, added: make(chan struct{}, 1), flushes: make(chan chan struct{})}
 	c.outbox.publish = func(ctx context.Context, data []byte, opts *events.Options) error {
@@ -135,10 +135,10 @@ func (c *broadcaster) takeIfGossiping(overhead, limit int) [][]byte {
 // takePacket takes one packet from the application, and publishes its new messages if r includes Grapevine. The caller
 // holds c.polling.
 func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
-	packet, now, before := c.Delegate.GetBroadcasts(overhead, limit), time.Now(), c.relays.tally
+	packet, now, before := c.Delegate.GetBroadcasts(overhead, limit), time.Now(), c.rebroadcasts.tally
 	if len(packet) == 0 && int64(limit) >= c.limit.Load() { // a smaller packet may just have been too small
-		c.relays.queueEmptied(now)
-		c.relays.expire(now)
+		c.rebroadcasts.queueEmptied(now)
+		c.rebroadcasts.expire(now)
 		c.endlessAt = time.Time{}
 	}
 	for _, data := range packet {
@@ -147,13 +147,14 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 	if !r.grapevine || c.outbox.pending.isFull() {
 		return packet
 	}
-	// Only native members need an event for a relayed copy that is spreading by gossip, and every bridge would publish one.
-	// If the application has never relayed a message unchanged, whatever follows a delivery may be a changed copy.
+	// Only native members need an event for a rebroadcast copy that is spreading by gossip, and every bridge would publish one.
+	// If the application has never rebroadcast a message unchanged, whatever follows a delivery may be a changed copy.
 	hasNative := c.roster.census().native > 0
-	c.relaysPackets = c.relaysPackets || slices.ContainsFunc(packet, c.packets.hasArrived)
-	mayBeChanged := r.gossip && c.relays.tally.relayed == 0 && !c.relaysPackets && c.inbox.hasDeliveredSince(now.Add(-2*c.interval))
+	c.rebroadcastsPackets = c.rebroadcastsPackets || slices.ContainsFunc(packet, c.packets.hasArrived)
+	mayBeChanged := r.gossip && c.rebroadcasts.tally.rebroadcast == 0 && !c.rebroadcastsPackets &&
+		c.inbox.hasDeliveredSince(now.Add(-2*c.interval))
 	for _, data := range slices.Backward(packet) {
-		isNew, isCopy := c.relays.shouldPublish(data, r.gossip, now), c.packets.isRelayed(data)
+		isNew, isCopy := c.rebroadcasts.shouldPublish(data, r.gossip, now), c.packets.isRebroadcast(data)
 		switch {
 		case !isNew:
 		case hasNative || !isCopy && !mayBeChanged:
@@ -161,11 +162,11 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 				c.outbox.add(message{data: bytes.Clone(data)})
 			}
 		default:
-			c.relays.withhold(data)
+			c.rebroadcasts.withhold(data)
 		}
 	}
 	switch {
-	case c.relays.tally.since(before).fresh == 0:
+	case c.rebroadcasts.tally.since(before).fresh == 0:
 		c.streak = 0
 	case hasRoom(packet, limit):
 		c.streak += sparseStreak
@@ -215,13 +216,13 @@ func (c *broadcaster) tick(now time.Time) {
 	if counts.legacy == 0 && now.Sub(c.endlessAt) > fallbackTime {
 		c.endlessAt = time.Time{}
 	}
-	c.checkRelays(now)
-	c.relays.tick()
+	c.checkRebroadcasts(now)
+	c.rebroadcasts.tick()
 	switch r := c.route(); {
 	case c.outbox.pending.isFull(): // the messages wait in the application's queue, which may replace or prune them
 	case !r.gossip || c.drain.passes > 0:
 		if c.drainQueue(r) == emptied {
-			c.relays.expire(now)
+			c.rebroadcasts.expire(now)
 			c.reportOversized(r, now)
 		}
 	case r.grapevine && counts.listed <= 1: // memberlist has no member to gossip with, and so does not ask
@@ -260,7 +261,7 @@ func (c *broadcaster) drainQueue(r route) drainState {
 		for _, m := range c.drain.messages {
 			c.send(m.message, r, now)
 		}
-		c.relays.queueEmptied(now)
+		c.rebroadcasts.queueEmptied(now)
 	case endless:
 		c.setEndless(now)
 		r = c.route()
@@ -279,15 +280,15 @@ func (c *broadcaster) drainQueue(r route) drainState {
 
 // send sends a message that a drain has taken from the application. The caller holds c.polling.
 func (c *broadcaster) send(m message, r route, now time.Time) {
-	isOfBurst, isOfPacket := c.repeats.noteQueued(m.data), c.packets.isRelayed(m.data)
-	shouldPublish := r.grapevine && c.relays.shouldPublish(m.data, r.gossip, now)
+	isOfBurst, isOfPacket := c.repeats.noteQueued(m.data), c.packets.isRebroadcast(m.data)
+	shouldPublish := r.grapevine && c.rebroadcasts.shouldPublish(m.data, r.gossip, now)
 	switch {
 	case r.gossip:
-	case r.grapevine && !c.fitsEvent(m.data), c.relays.isWithheld(m.data): // gossip has to finish what it has begun
+	case r.grapevine && !c.fitsEvent(m.data), c.rebroadcasts.isWithheld(m.data): // gossip has to finish what it has begun
 		r.gossip = true
 	case shouldPublish && (isOfPacket || isOfBurst):
-		// This is probably a relayed copy. If it has come in a packet, Grapevine may not reach the others either. If it is
-		// from a burst, the application has relayed it late, and every member would publish it.
+		// This is probably a rebroadcast copy. If it has come in a packet, Grapevine may not reach the others either. If it is
+		// from a burst, the application has rebroadcast it late, and every member would publish it.
 		r.gossip, shouldPublish = true, c.roster.census().native > 0
 		if isOfPacket {
 			c.repairs.forward(m.data)
@@ -331,17 +332,17 @@ func (c *broadcaster) refused(m message, err error) {
 	c.log.warn("falling back to memberlist's gossip, because Grapevine has refused a broadcast: %v", err)
 }
 
-// checkRelays makes all bridges fall back to gossip if the application changes what it relays. A local decision would not
-// do, because a member that only originates messages sees no sign of that. The caller holds c.polling.
-func (c *broadcaster) checkRelays(now time.Time) {
-	if !c.relays.isMultiplying(now) {
+// checkRebroadcasts makes all bridges fall back to gossip if the application changes what it rebroadcasts. A local
+// decision would not do, because a member that only originates messages sees no sign of that. The caller holds c.polling.
+func (c *broadcaster) checkRebroadcasts(now time.Time) {
+	if !c.rebroadcasts.isMultiplying(now) {
 		return
 	}
 	if _, err := c.node().GetInfo(fallbackKey); err == nil {
 		return
 	}
 	c.log.warn("all bridges are falling back to memberlist's gossip for %v, "+
-		"because the application does not relay broadcasts promptly and unchanged", fallbackTime)
+		"because the application does not rebroadcast messages promptly and unchanged", fallbackTime)
 	if err := c.node().AddInfo(fallbackKey, nil, fallbackTime); err != nil {
 		c.refusedAt.Store(&now)
 	}
@@ -349,9 +350,9 @@ func (c *broadcaster) checkRelays(now time.Time) {
 
 // tryDrain drains the queue between two ticks, if that is allowed. The caller holds c.polling.
 func (c *broadcaster) tryDrain() (taken tally, isEmpty bool) {
-	r, before := c.route(), c.relays.tally
+	r, before := c.route(), c.rebroadcasts.tally
 	isEmpty = c.hasStarted && !r.gossip && c.drain.passes == 0 && !c.outbox.pending.isFull() && c.drainQueue(r) == emptied
-	return c.relays.tally.since(before), isEmpty
+	return c.rebroadcasts.tally.since(before), isEmpty
 }
 
 // finish publishes the messages that have been taken from the application, and with takeRest also those in its queue. It

@@ -21,17 +21,17 @@ func numbered(i int) string { return fmt.Sprintf("%-256d", i) }
 
 // These functions turn a member into another kind of application.
 
-func neverRelays(m *member) { m.relay = func(string) {} }
+func neverRebroadcasts(m *member) { m.rebroadcast = func(string) {} }
 
-func relaysLater(m *member) { relaysAfter(m, 3*time.Millisecond) }
+func rebroadcastsLater(m *member) { rebroadcastsAfter(m, 3*time.Millisecond) }
 
-func relaysAfter(m *member, d time.Duration) {
-	relay := m.relay
-	m.relay = func(msg string) { time.AfterFunc(d, func() { relay(msg) }) }
+func rebroadcastsAfter(m *member, d time.Duration) {
+	rebroadcast := m.rebroadcast
+	m.rebroadcast = func(msg string) { time.AfterFunc(d, func() { rebroadcast(msg) }) }
 }
 
 func reencodes(m *member) {
-	m.relay = func(msg string) {
+	m.rebroadcast = func(msg string) {
 		msg, _, _ = strings.Cut(msg, viaMark)
 		m.enqueue(msg + viaMark + m.conf.Name)
 	}
@@ -41,7 +41,7 @@ func reencodes(m *member) {
 func generates(size int, isConstant bool) func(*member) {
 	return func(m *member) {
 		var n atomic.Int64
-		m.relay = func(msg string) {
+		m.rebroadcast = func(msg string) {
 			if !strings.HasPrefix(msg, "state") {
 				m.enqueue(msg)
 			}
@@ -89,11 +89,11 @@ func TestTraffic(t *testing.T) {
 		app      func(*member)
 		fallback string // the reason in the log
 	}{
-		{name: "relays"},
-		{name: "relays later", app: relaysLater},
-		{name: "relays much later", app: func(m *member) { relaysAfter(m, 100*time.Millisecond) }, fallback: changed},
+		{name: "rebroadcasts"},
+		{name: "rebroadcasts later", app: rebroadcastsLater},
+		{name: "rebroadcasts much later", app: func(m *member) { rebroadcastsAfter(m, 100*time.Millisecond) }, fallback: changed},
 		{name: "re-encodes", app: reencodes, fallback: changed},
-		{name: "re-encodes later", app: func(m *member) { reencodes(m); relaysLater(m) }, fallback: changed},
+		{name: "re-encodes later", app: func(m *member) { reencodes(m); rebroadcastsLater(m) }, fallback: changed},
 		{name: "re-encodes among legacy", legacy: 4, app: reencodes},
 		{name: "repeats its state", app: generates(100, true), fallback: endless},
 		{name: "generates", app: generates(100, false), fallback: endless},
@@ -164,10 +164,10 @@ func TestBroadcastsCrossStages(t *testing.T) {
 	}
 }
 
-// An application that does not relay may send the same bytes again, even just after it has received them.
+// An application that does not rebroadcast may send the same bytes again, even just after it has received them.
 func TestRepetitionIsDelivered(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
-		c := formCluster(s, "bbb", neverRelays)
+		c := formCluster(s, "bbb", neverRebroadcasts)
 		for n, sender := range []int{0, 0, 1, 2, 1, 0, 2, 2, 1, 0} {
 			c.App(sender).broadcast("flush")
 			s.RunFor(300 * time.Millisecond)
@@ -182,7 +182,7 @@ func TestRepetitionIsDelivered(t *testing.T) {
 
 func TestCoincidencesAreDelivered(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
-		c := formCluster(s, "bbb", neverRelays)
+		c := formCluster(s, "bbb", neverRebroadcasts)
 		for i := range 10 {
 			c.wantDelivered(time.Second, c.App(0).broadcast(numbered(i)))
 			s.RunFor(50 * time.Millisecond)
@@ -194,15 +194,15 @@ func TestCoincidencesAreDelivered(t *testing.T) {
 	})
 }
 
-// An application that relays or answers only some messages must neither multiply them nor cause a fallback.
-func TestOccasionalRelaysAndReplies(t *testing.T) {
+// An application that rebroadcasts or answers only some messages must neither multiply them nor cause a fallback.
+func TestOccasionalRebroadcastsAndReplies(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
 		c := formCluster(s, "bbbb", func(m *member) {
-			relaysLater(m)
-			relay := m.relay
-			m.relay = func(msg string) {
+			rebroadcastsLater(m)
+			rebroadcast := m.rebroadcast
+			m.rebroadcast = func(msg string) {
 				if strings.Contains(msg, "5 ") {
-					relay(msg)
+					rebroadcast(msg)
 				} else if strings.Contains(msg, "0 ") && m.index == 1 {
 					m.broadcast("re:" + strings.TrimSpace(msg))
 				}
@@ -231,7 +231,7 @@ func TestQueueWithoutRetransmissions(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
 		queued := make(chan []byte, 100)
 		c := formCluster(s, "bb", func(m *member) {
-			if neverRelays(m); m.index == 0 {
+			if neverRebroadcasts(m); m.index == 0 {
 				m.generate = func(limit int) [][]byte {
 					if limit < 800 || len(queued) == 0 {
 						return nil
@@ -252,7 +252,7 @@ func TestQueueWithoutRetransmissions(t *testing.T) {
 
 func TestSlowReceiver(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
-		c := formCluster(s, "bb", func(m *member) { m.relay = func(string) { time.Sleep(time.Millisecond) } })
+		c := formCluster(s, "bb", func(m *member) { m.rebroadcast = func(string) { time.Sleep(time.Millisecond) } })
 		var messages []string
 		for i := range size(10_000, 500) {
 			messages = append(messages, c.App(0).broadcast(numbered(i)))
@@ -266,7 +266,7 @@ func TestDeliveriesTakeTurns(t *testing.T) {
 	for _, stages := range []string{"bb", "nb"} {
 		simulate(t, 1, func(s *gossiptest.Sim) {
 			c := formCluster(s, stages, func(m *member) {
-				m.relay = func(msg string) {
+				m.rebroadcast = func(msg string) {
 					if strings.HasPrefix(msg, "slow") {
 						time.Sleep(5 * time.Second)
 					}
@@ -308,7 +308,7 @@ func TestRepeatedBurstKeepsItsOrder(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
 		var last atomic.Value
 		c := formCluster(s, "bb", func(m *member) {
-			neverRelays(m)
+			neverRebroadcasts(m)
 			m.observe = func(msg string) { last.Store(msg) }
 		})
 		for i := range 100 {
@@ -325,7 +325,7 @@ func TestRepeatedBurstKeepsItsOrder(t *testing.T) {
 
 func TestRepetitionEndsUnderSteadyTraffic(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
-		c := formCluster(s, "bb", neverRelays)
+		c := formCluster(s, "bb", neverRebroadcasts)
 		for i := range 300 {
 			if c.App(0).broadcast(numbered(i)); i > 30 {
 				s.RunFor(100 * time.Millisecond)
@@ -340,7 +340,7 @@ func TestRepetitionEndsUnderSteadyTraffic(t *testing.T) {
 // The bytes of a recent burst may be sent for a new reason, and a native member cannot get them by gossip.
 func TestNativeMemberGetsBytesOfABurstAgain(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
-		c := formCluster(s, "bbn", neverRelays)
+		c := formCluster(s, "bbn", neverRebroadcasts)
 		for i := range 200 {
 			c.App(0).broadcast(numbered(i))
 		}
@@ -369,7 +369,7 @@ func TestShortPartitionLosesNothing(t *testing.T) {
 // serf tells a departure from a failure by a broadcast that precedes it.
 func TestLastBroadcastPrecedesDeparture(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
-		c := formCluster(s, strings.Repeat("b", size(15, 6))+"n", neverRelays)
+		c := formCluster(s, strings.Repeat("b", size(15, 6))+"n", neverRebroadcasts)
 		s.Always("the farewell comes first", func() error {
 			for _, m := range c.running() {
 				for _, name := range m.departures() {
@@ -442,7 +442,7 @@ func TestDirectMessages(t *testing.T) {
 	for _, stages := range []string{"bl", "bb", "bn"} {
 		t.Run(stages, func(t *testing.T) {
 			simulate(t, 1, func(s *gossiptest.Sim) {
-				c := formCluster(s, stages, neverRelays)
+				c := formCluster(s, stages, neverRebroadcasts)
 				l, peer := c.App(0).list, c.App(1)
 				to := &memberlist.Node{Name: "n1", Addr: net.IP{10, 0, 0, 1}, Port: port}
 				rtt, err := l.Ping(to.Name, &net.UDPAddr{IP: to.Addr, Port: port})

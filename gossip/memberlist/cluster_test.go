@@ -156,15 +156,15 @@ type member struct {
 	index int
 
 	// A test may change these fields before the member starts.
-	conf     *memberlist.Config
-	opts     memberlist.Options
-	seeds    []string
-	rejoin   time.Duration            // how often to join the seeds again, or 0
-	relay    func(msg string)         // called for each new message
-	maxPeers int                      // of a native member
-	created  func()                   // if not nil, called as soon as Create has returned
-	observe  func(msg string)         // if not nil, called for each copy
-	generate func(limit int) [][]byte // if not nil, adds to the result of GetBroadcasts
+	conf        *memberlist.Config
+	opts        memberlist.Options
+	seeds       []string
+	rejoin      time.Duration            // how often to join the seeds again, or 0
+	rebroadcast func(msg string)         // called for each new message
+	maxPeers    int                      // of a native member
+	created     func()                   // if not nil, called as soon as Create has returned
+	observe     func(msg string)         // if not nil, called for each copy
+	generate    func(limit int) [][]byte // if not nil, adds to the result of GetBroadcasts
 
 	list  *memberlist.Memberlist // nil if the member is native
 	node  *grapevine.Node        // nil unless the member is native
@@ -187,7 +187,7 @@ func newMember(h *gossiptest.Host) *member {
 	}
 	m.conf.Name, m.conf.Delegate, m.conf.Events, m.conf.Logger = h.String(), m, m, log.New(m, "", 0)
 	m.conf.EnableCompression = false // it takes most of the CPU time of a test
-	m.relay, m.queue.RetransmitMult = m.enqueue, m.conf.RetransmitMult
+	m.rebroadcast, m.queue.RetransmitMult = m.enqueue, m.conf.RetransmitMult
 	m.queue.NumNodes = func() int {
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -229,7 +229,7 @@ func (m *member) startNative() error {
 	if err != nil {
 		return err
 	}
-	m.relay = func(string) {}
+	m.rebroadcast = func(string) {}
 	m.node, err = grapevine.Start(context.Background(), grapevine.Config{
 		Cluster: strings.TrimSuffix("memberlist:"+m.conf.Label, ":"),
 		Name:    m.conf.Name, Meta: m.NodeMeta(0), Transport: t, Logger: quiet,
@@ -364,7 +364,7 @@ func (m *member) NotifyMsg(data []byte) {
 		m.observe(string(data))
 	}
 	if m.count(string(data)) == 1 {
-		m.relay(string(data))
+		m.rebroadcast(string(data))
 	}
 }
 

@@ -26,7 +26,7 @@
 // # Broadcasts
 //
 // While there is a legacy member, memberlist gossips the application's broadcasts, and Grapevine carries a copy of
-// those that do not seem to be relayed. Otherwise the bridge empties the application's queue every GossipInterval, and
+// those that do not seem to be rebroadcast. Otherwise the bridge empties the application's queue every GossipInterval, and
 // Grapevine delivers each message to each member, usually once. A message that the application queues again because it has
 // received it is not sent again.
 //
@@ -37,7 +37,7 @@
 // room for them.
 //
 // If Grapevine would cost more than gossip, the bridge logs the reason and leaves broadcasts to memberlist. This happens
-// if the application changes the messages that it relays, or if its GetBroadcasts always has something to return.
+// if the application changes the messages that it rebroadcasts, or if its GetBroadcasts always has something to return.
 //
 // As in memberlist, NotifyMsg is called for one broadcast or best-effort message at a time, and concurrently for reliable
 // messages. A direct message from a native member counts as reliable once its handler has taken 50 ms.
@@ -45,13 +45,13 @@
 // # Details
 //
 //   - More than 16 different broadcasts in one GossipInterval are a burst. Its messages are delivered again in their order,
-//     three times or for as long as that makes the application relay more of them. Those that have arrived in the meantime
-//     then follow once more. Relayed messages are not repeated.
+//     three times or for as long as that makes the application rebroadcast more of them. Those that have arrived in the meantime
+//     then follow once more. Rebroadcast messages are not repeated.
 //   - A broadcast whose bytes have already arrived by gossip is delivered with low priority, because it is probably a duplicate.
 //   - A message is not sent if the application queues it during the NotifyMsg of the same bytes. The same holds for the
 //     following second if the application has repeatedly queued such copies within 20 ms.
 //   - While a legacy member remains, a broadcast that closely follows a delivery goes by gossip alone, unless the application
-//     has relayed a message unchanged or there is a native member. It may be a changed copy, which every bridge would send.
+//     has rebroadcast a message unchanged or there is a native member. It may be a changed copy, which every bridge would send.
 //   - A broadcast that exceeds UDPBufferSize is not sent, as in memberlist, but is logged once no legacy member remains. One
 //     that fits a larger UDPBufferSize but exceeds 64 KiB goes by gossip, and so does a burst of more than 8 MiB. A member
 //     whose NotifyMsg falls more than 8 MiB behind can lose broadcasts, and logs that.

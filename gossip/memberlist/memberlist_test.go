@@ -160,7 +160,7 @@ func TestNoDelegateRunsDuringStart(t *testing.T) {
 func TestShutdownFromDelegate(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
 		result := make(chan error, 1)
-		c := formCluster(s, "bn", func(m *member) { m.relay = func(string) { result <- m.list.Shutdown() } })
+		c := formCluster(s, "bn", func(m *member) { m.rebroadcast = func(string) { result <- m.list.Shutdown() } })
 		c.App(1).broadcast("stop")
 		if s.RunFor(time.Second); len(result) == 0 {
 			s.Fatal("Shutdown has not returned")

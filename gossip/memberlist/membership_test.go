@@ -212,7 +212,7 @@ func TestRefusalByOneMember(t *testing.T) {
 		simulate(t, 1, func(s *gossiptest.Sim) {
 			alive := &temporaryVeto{veto: "n2"}
 			c := newCluster(s, tt.stages, func(m *member) {
-				if neverRelays(m); m.index == 0 {
+				if neverRebroadcasts(m); m.index == 0 {
 					m.conf.Alive = alive
 				} else if m.index == 2 {
 					m.meta = tt.meta

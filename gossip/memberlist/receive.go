@@ -90,7 +90,7 @@ func (c *broadcaster) takeAgain(now time.Time) (m message, ok bool, wait time.Du
 func (c *broadcaster) deliverBroadcast(m message) {
 	c.polling.Lock()
 	before, wasEmptied := c.tryDrain()
-	c.relays.beginDelivery(m.from, m.data, time.Now())
+	c.rebroadcasts.beginDelivery(m.from, m.data, time.Now())
 	c.polling.Unlock()
 
 	c.inbox.deliver(m.data)
@@ -102,8 +102,8 @@ func (c *broadcaster) deliverBroadcast(m message) {
 	if wasEmptied {
 		during, _ = c.tryDrain()
 	}
-	c.relays.endDelivery(before, during)
-	c.checkRelays(time.Now())
+	c.rebroadcasts.endDelivery(before, during)
+	c.checkRebroadcasts(time.Now())
 }
 
 // duplicates holds the broadcasts whose bytes have already arrived in a packet. When links return after an outage, Grapevine
@@ -130,13 +130,13 @@ func (d *duplicates) take(now time.Time, interval time.Duration) (m message, ok 
 type recentPackets struct {
 	seed maphash.Seed
 
-	mu               sync.Mutex     // guards the fields below
-	unrelayed, older counts[uint64] // for at least relayWindow and eventRetention
+	mu             sync.Mutex     // guards the fields below
+	pending, older counts[uint64] // for at least rebroadcastWindow and eventRetention
 }
 
 func newRecentPackets() *recentPackets {
 	return &recentPackets{
-		seed: maphash.MakeSeed(), unrelayed: counts[uint64]{period: relayWindow}, older: counts[uint64]{period: eventRetention},
+		seed: maphash.MakeSeed(), pending: counts[uint64]{period: rebroadcastWindow}, older: counts[uint64]{period: eventRetention},
 	}
 }
 
@@ -144,7 +144,7 @@ func (p *recentPackets) add(data []byte) {
 	hash := maphash.Bytes(p.seed, data)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.unrelayed.add(hash)
+	p.pending.add(hash)
 	p.older.add(hash)
 }
 
@@ -155,9 +155,9 @@ func (p *recentPackets) hasArrived(data []byte) bool {
 	return p.older.has(maphash.Bytes(p.seed, data))
 }
 
-// isRelayed reports whether data, which the application has queued, has just arrived. It forgets one such arrival.
-func (p *recentPackets) isRelayed(data []byte) bool {
+// isRebroadcast reports whether data, which the application has queued, has just arrived. It forgets one such arrival.
+func (p *recentPackets) isRebroadcast(data []byte) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.unrelayed.take(maphash.Bytes(p.seed, data))
+	return p.pending.take(maphash.Bytes(p.seed, data))
 }

@@ -22,7 +22,7 @@ const (
 // NotifyMsg must not block, so applications put messages into a bounded queue and drop the excess. On memberlist they lose
 // little, because messages arrive slowly and several times. No single rate suits every application, so a bridge first
 // delivers at full speed, and then does locally what memberlist would have done. It skips the messages that the application
-// has relayed, and has therefore handled.
+// has rebroadcast, and has therefore handled.
 //
 // Each round keeps the order of the first delivery. The messages that have arrived since the burst follow the last round once,
 // so that a repetition is never the last word on something that has changed.
@@ -44,10 +44,10 @@ type repeater struct {
 }
 
 type repeat struct {
-	message   // the field sends counts the repetitions
-	hash      uint64
-	lastRound int
-	isRelayed bool
+	message       // the field sends counts the repetitions
+	hash          uint64
+	lastRound     int
+	isRebroadcast bool
 }
 
 func newRepeater(interval time.Duration) *repeater {
@@ -66,7 +66,7 @@ func (r *repeater) note(m message, now time.Time) []byte {
 		r.window = append(r.window, hash)
 	}
 	isBurst := len(r.window) > burstSize
-	if old := r.latest[hash]; isIdle && !isBurst || old != nil && old.isRelayed {
+	if old := r.latest[hash]; isIdle && !isBurst || old != nil && old.isRebroadcast {
 		return m.data
 	}
 	if isIdle {
@@ -96,8 +96,8 @@ func (r *repeater) noteQueued(data []byte) bool {
 		return false
 	}
 	e := r.latest[maphash.Bytes(r.seed, data)]
-	if e != nil && !e.isRelayed {
-		if e.isRelayed = true; e.sends > 0 {
+	if e != nil && !e.isRebroadcast {
+		if e.isRebroadcast = true; e.sends > 0 {
 			r.lastDropping = r.round + 2
 		}
 	}
@@ -118,7 +118,7 @@ func (r *repeater) take(now time.Time, rate int) (m message, ok bool, wait time.
 			continue
 		}
 		e := shift(&r.this)
-		if e.isRelayed || r.latest[e.hash] != e || e.sends > 0 && r.round > max(e.lastRound, r.lastDropping) {
+		if e.isRebroadcast || r.latest[e.hash] != e || e.sends > 0 && r.round > max(e.lastRound, r.lastDropping) {
 			r.forget(e)
 			continue
 		}
@@ -136,7 +136,7 @@ func (r *repeater) take(now time.Time, rate int) (m message, ok bool, wait time.
 			return m, false, r.due.Sub(now)
 		}
 		e := shift(&r.later)
-		isWanted := !e.isRelayed && r.latest[e.hash] == e
+		isWanted := !e.isRebroadcast && r.latest[e.hash] == e
 		if r.forget(e); isWanted {
 			r.due = now.Add(r.interval / (2 * burstSize)) // faster than messages arrive outside a burst, so that this ends
 			return e.message, true, 0

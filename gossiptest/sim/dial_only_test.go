@@ -20,7 +20,7 @@ type hubCluster struct {
 
 	suspected map[int]time.Duration // when each node was first suspected
 	dialed    int                   // failed dials to dial-only nodes
-	relayed   int                   // copies of test writes that dial-only nodes sent on behalf of other nodes
+	forwarded int                   // copies of test writes that dial-only nodes sent on behalf of other nodes
 	writers   map[int]int           // the writer of each test write, by the write's ID
 }
 
@@ -61,7 +61,7 @@ func (c *hubCluster) observe(e sim.Event) {
 	case sim.FrameReceived:
 		for _, id := range e.Writes {
 			if writer, ok := c.writers[id]; ok && e.Peer >= c.hubs && e.Peer != writer {
-				c.relayed++
+				c.forwarded++
 			}
 		}
 	}
@@ -140,8 +140,8 @@ func TestDialOnlyNodesOutliveHubRestart(t *testing.T) {
 			}
 			writers, dials := []int{1, 3, 4, 5}, c.Stats().Dials
 			atRest := c.write(3*time.Second, 250*time.Millisecond, writers...)
-			if dials = c.Stats().Dials - dials; dials > 0 || c.relayed > 0 {
-				t.Errorf("%d dials and %d relayed copies at rest, want none", dials, c.relayed)
+			if dials = c.Stats().Dials - dials; dials > 0 || c.forwarded > 0 {
+				t.Errorf("%d dials and %d forwarded copies at rest, want none", dials, c.forwarded)
 			}
 
 			stop(c.Swarm, 0)
@@ -230,8 +230,8 @@ func TestDialOnlyNodesAmongManyOthers(t *testing.T) {
 		t.Errorf("the members have %v dial-only peers, want at most 5 each", load)
 	}
 	c.write(3*time.Second, 400*time.Millisecond, 7, hubs, hubs+1)
-	if c.relayed > 0 {
-		t.Errorf("dial-only nodes relayed %d copies, want none", c.relayed)
+	if c.forwarded > 0 {
+		t.Errorf("dial-only nodes forwarded %d copies, want none", c.forwarded)
 	}
 	c.wantSuspected()
 }
@@ -273,10 +273,10 @@ func TestDialOnlyNodesAreLastResort(t *testing.T) {
 	c.write(8*time.Second, time.Second, 0, 1)
 	c.Heal()
 	c.RunFor(15 * time.Second)
-	c.relayed = 0
+	c.forwarded = 0
 	c.write(2*time.Second, 250*time.Millisecond, 0, 1)
-	if c.relayed > 0 {
-		t.Errorf("dial-only nodes still relayed %d copies after the hubs had reconnected", c.relayed)
+	if c.forwarded > 0 {
+		t.Errorf("dial-only nodes still forwarded %d copies after the hubs had reconnected", c.forwarded)
 	}
 }
 

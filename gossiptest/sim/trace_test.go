@@ -62,8 +62,8 @@ func TestTraceIsTheSameEverywhere(t *testing.T) {
 	}
 }
 
-// relay is a fake core that forwards each frame to the next node in a ring.
-type relay struct {
+// ringNode is a fake core that forwards each frame to the next node in a ring.
+type ringNode struct {
 	next wire.Addr
 	link core.LinkID // link to the next node
 	out  core.Outputs
@@ -71,9 +71,9 @@ type relay struct {
 	left [][]byte
 }
 
-func (r *relay) Links() []core.LinkInfo { return nil }
+func (r *ringNode) Links() []core.LinkInfo { return nil }
 
-func (r *relay) Step(_ core.Now, in core.Input) *core.Outputs {
+func (r *ringNode) Step(_ core.Now, in core.Input) *core.Outputs {
 	r.out = core.Outputs{Sends: r.out.Sends[:0], Dials: r.out.Dials[:0]}
 	switch in.Kind {
 	case core.InStart:
@@ -94,7 +94,7 @@ func (r *relay) Step(_ core.Now, in core.Input) *core.Outputs {
 // ringFrame is a frame that contains only a node ID.
 var ringFrame = []byte{1 << 3, 1}
 
-func (r *relay) forward() {
+func (r *ringNode) forward() {
 	if r.busy || r.link == 0 || len(r.left) == 0 {
 		return
 	}
@@ -109,7 +109,7 @@ func BenchmarkEngine(b *testing.B) {
 	for _, nodes := range []int{10, 1000, 10_000} {
 		b.Run(fmt.Sprint("nodes=", nodes), func(b *testing.B) {
 			s := newSwarm(Options{Nodes: nodes}, func(c core.Config) machine {
-				return &relay{next: address(int(c.Node) % nodes), left: [][]byte{ringFrame}}
+				return &ringNode{next: address(int(c.Node) % nodes), left: [][]byte{ringFrame}}
 			})
 			s.StartAll(0)
 			s.RunFor(100 * time.Millisecond)

@@ -15,10 +15,10 @@ import (
 // writes of the origin, so concurrent writers share a request.
 type replicas struct {
 	*env
-	trees *trees
-	relay *relay
-	waits []*replication
-	at    int64 // monotonic time at which to send the next request, while waits is not empty
+	trees    *trees
+	overflow *overflow
+	waits    []*replication
+	at       int64 // monotonic time at which to send the next request, while waits is not empty
 }
 
 // replication is an OpReplicate command in progress.
@@ -181,9 +181,9 @@ func (r *replicas) pingIn(l *link, p *wire.Ping) {
 		l.acks.asked, l.acks.expedited, l.acks.askAt = false, false, r.now.Mono+l.acks.backoff
 		return
 	}
-	answer := wire.Ping{Holds: wire.Mark{NodeID: p.Holds.NodeID, Incarnation: p.Holds.Incarnation}, Full: r.relay.isFull()}
+	answer := wire.Ping{Holds: wire.Mark{NodeID: p.Holds.NodeID, Incarnation: p.Holds.Incarnation}, Full: r.overflow.isFull()}
 	if o := r.trees.lookup(p.Holds.NodeID, p.Holds.Incarnation); o != nil && !o.HasMissingAfter(0) &&
-		len(r.relay.infos) == 0 && (o.withheldTo == 0 || l.hs.caps.Has(wire.CapWithheld)) {
+		len(r.overflow.infos) == 0 && (o.withheldTo == 0 || l.hs.caps.Has(wire.CapWithheld)) {
 		answer.Holds.Seq, answer.HoldsAfter = o.Covered, o.withheldTo
 	}
 	l.out.queuePing(answer)

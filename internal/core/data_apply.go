@@ -6,7 +6,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// apply merges an entry of origin o, received over l, into the store. If the store is full, it only relays the
+// apply merges an entry of origin o, received over l, into the store. If the store is full, it only forwards the
 // entry.
 //
 // Before adding a rule that rejects entries here, consider the following:
@@ -48,20 +48,20 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 	if ahead := c.clock.follow(in.Stamp); ahead && (k == nil || store.CompareStamp(in.Stamp, k.Record.Stamp()) > 0) {
 		c.event(Event{Kind: ClockAhead, Link: l.id, Node: in.Node, Text: in.Key()})
 	}
-	switch passes, excess := c.store.Relayed(in.Key()), c.excess(k, rec); {
+	switch passes, excess := c.store.Forwarded(in.Key()), c.excess(k, rec); {
 	case c.withheld.hide(k, rec, o):
 	case excess > 0, k == nil && rec.State == wire.Live && c.isFullFor(rec):
-		c.relayInfo(in, rec, o, l, excess)
+		c.forwardInfo(in, rec, o, l, excess)
 	default:
 		if passes != nil && c.withheld.markers[in.Key()] == nil {
-			c.store.DropRelayed(passes) // the key was being relayed, but now fits in the store
+			c.store.DropForwarded(passes) // the key was being forwarded, but now fits in the store
 		}
 		c.put(k, rec, o)
 		wasWithheld := c.withheld.supersede(in.Key())
 		switch {
 		case k != nil || wasWithheld || in.Seq > o.Covered:
 		case o.HasMissingAfter(in.Seq - 1):
-			c.relay.restartRound() // the peers may have fetched further dropped entries from theirs
+			c.overflow.restartRound() // the peers may have fetched further dropped entries from theirs
 		case l.exchange == nil:
 			c.forwardResurrected(rec, o, l)
 		}
@@ -140,7 +140,7 @@ func (c *Core) changed(ch Change, old *Record) {
 	if ch.Kind == store.Unchanged {
 		return
 	}
-	c.relay.changed(ch)
+	c.overflow.changed(ch)
 	if ch.Kind == store.AddedDead {
 		if rec.Key() == syskeys.Sentinel {
 			c.sentinel.foundDead()

@@ -16,7 +16,7 @@ import (
 //     its peers. To stay within the margin, a writer bounds the growth that its peers have not confirmed to its
 //     share of the margin, which is called its window.
 //   - A node can still run out of room, for example when a partition heals or a writer runs an earlier release. It
-//     then relays the entries that do not fit, reports that it is incomplete, and fetches them later; see relay.
+//     then forwards the entries that do not fit, reports that it is incomplete, and fetches them later; see overflow.
 
 // margin returns how many bytes a node accepts from its peers above the given limit.
 func margin(limit int64) int64 { return limit / marginParts }
@@ -116,7 +116,7 @@ func (u *Usage) window() int64 {
 // Usage returns the node's current usage and limits.
 func (c *Core) Usage() Usage {
 	u := c.bytes.usage()
-	u.Incomplete = c.relay.isFull()
+	u.Incomplete = c.overflow.isFull()
 	return u
 }
 

@@ -514,9 +514,9 @@ func TestLeafNodeRejoinsSoleServer(t *testing.T) {
 	}
 }
 
-// A node at its entry limit garbage-collects an origin while relaying one of the origin's entries. When it later
+// A node at its entry limit garbage-collects an origin while forwarding one of the origin's entries. When it later
 // stores the entry, its digest must be correct.
-func TestOriginIsCollectedWhileItsEntryIsRelayed(t *testing.T) {
+func TestOriginIsCollectedWhileItsEntryIsForwarded(t *testing.T) {
 	const limit = 5
 	w, p := nodeWithPeer(t, func(c *core.Config) { c.Limits.Infos = limit })
 	for i := range limit {

@@ -115,11 +115,11 @@ func (b *byteLimit) findLowest() {
 // checkOwnLimit withdraws this node's limit from its descriptor if the cluster has outgrown it, and restores the limit
 // once all entries fit.
 func (c *Core) checkOwnLimit() {
-	limit, own, isFull := c.cfg.Limits.Bytes, &c.ownInfos.descriptor, c.relay.isFull()
+	limit, own, isFull := c.cfg.Limits.Bytes, &c.ownInfos.descriptor, c.overflow.isFull()
 	isOver := limit > 0 && c.bulkBytesUnder(limit) > limit
 	switch {
 	case own.hidesLimit && !isOver && !isFull:
-	case !own.hidesLimit && (isOver && !c.catchUp.isReady || isFull && c.relay.least > 0):
+	case !own.hidesLimit && (isOver && !c.catchUp.isReady || isFull && c.overflow.least > 0):
 	default:
 		return
 	}

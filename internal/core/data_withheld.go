@@ -17,7 +17,7 @@ import (
 //
 // Sending such an entry would close the link, and again after every reconnect. The sender replaces it with a marker
 // instead, which lets the receiver advance its high-water mark and receive the origin's later writes. The store holds
-// the marker as a relayed record, so it is passed on in the entry's place. A node whose limits allow the entry
+// the marker as a forwarded record, so it is passed on in the entry's place. A node whose limits allow the entry
 // fetches it; see data_withheld_fetch.go.
 //
 // Readers keep the previous value of the key, if there is one. A marker goes away when the entry or a newer one
@@ -34,7 +34,7 @@ type withheld struct {
 
 // marker describes an entry that the node does not have.
 type marker struct {
-	rec                *Record // the relayed record, which has no value unless isHidden is set
+	rec                *Record // the forwarded record, which has no value unless isHidden is set
 	keySize, valueSize int
 
 	// isHidden means that the entry did arrive, but is older than a record from disk that the node cannot publish
@@ -166,7 +166,7 @@ func (w *withheld) add(m *marker, o *origin) bool {
 		return false
 	}
 	o.withheldTo = max(o.withheldTo, m.rec.Seq)
-	k, _ := w.store.PutRelayed(m.rec, o.Origin)
+	k, _ := w.store.PutForwarded(m.rec, o.Origin)
 	if k.Record != m.rec {
 		return false
 	}
@@ -213,7 +213,7 @@ func (w *withheld) addStandin(o *origin, s wire.Standin) bool {
 	}
 	// The timestamp is the lowest possible, so that the store notes the write but keeps the marker.
 	body := wire.Body{Node: o.ID.Node, Seq: s.Seq, Stamp: wire.Stamp{Wall: math.MinInt64, Logical: math.MinInt32}}
-	w.store.PutRelayed(NewRecord(body.With(s.Key, "")), o.Origin)
+	w.store.PutForwarded(NewRecord(body.With(s.Key, "")), o.Origin)
 	o.withheldTo = max(o.withheldTo, s.Seq)
 	return true
 }
@@ -242,10 +242,10 @@ func (w *withheld) supersede(key string) (removed bool) {
 }
 
 // drop removes the marker under key. into is the stored key that supersedes it. If into is nil, the store counts the
-// write as missing, so that relay asks a peer what has become of it.
+// write as missing, so that overflow asks a peer what has become of it.
 func (w *withheld) drop(key string, into *store.Key) {
-	if k := w.store.Relayed(key); k != nil {
-		w.store.MergeRelayed(k, into)
+	if k := w.store.Forwarded(key); k != nil {
+		w.store.MergeForwarded(k, into)
 	}
 	delete(w.markers, key)
 	delete(w.names, keyAlias(key))
@@ -259,7 +259,7 @@ func (w *withheld) recount() {
 	}
 	for key, m := range w.markers { // order: irrelevant, because only maxima and a set are computed
 		writers[m.writer()] = true
-		if k := w.store.Relayed(key); k != nil {
+		if k := w.store.Forwarded(key); k != nil {
 			for index, seq := range k.Writers() {
 				o := w.trees.copied(index)
 				o.withheldTo = max(o.withheldTo, seq)
@@ -291,7 +291,7 @@ func (c *Core) withheldDue() {
 	}
 	var left []*marker
 	for _, key := range slices.Sorted(maps.Keys(w.markers)) {
-		m, k := w.markers[key], w.store.Relayed(key)
+		m, k := w.markers[key], w.store.Forwarded(key)
 		isOver := m.rec.Expires() <= w.now.Mono
 		if m.isHidden {
 			isOver = w.store.Key(key) == nil // the record from disk has been garbage-collected

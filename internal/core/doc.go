@@ -51,7 +51,7 @@
 //	frame_   handling received frames, and queuing and building outgoing ones
 //	tree     broadcast trees: push, announce, graft, prune, and gateways between zones
 //	sync_    anti-entropy, and catching up and becoming ready after a start
-//	data_    local and remote writes, acknowledgments, the byte limit, relaying when full, garbage collection
+//	data_    local and remote writes, acknowledgments, the byte limit, forwarding when full, garbage collection
 //	member   descriptors, failure detection, duplicate node IDs
 //	unary    request and response for callers without a link
 //	sim_     the shared initial state of simulations

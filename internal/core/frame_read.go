@@ -208,7 +208,7 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 		c.withheld.rangeIn(l, o, r)
 	}
 	if whole && c.store.FillMissing(o.Origin, r.From, r.To) {
-		c.relay.restartRound() // this peer had writes that we dropped, so ask all peers for the rest again
+		c.overflow.restartRound() // this peer had writes that we dropped, so ask all peers for the rest again
 	}
 	switch {
 	case whole && c.trees.claim(o, r.From, r.To):

@@ -164,7 +164,7 @@ func (f *frameBuilder) claim(o *origin, to uint64) {
 // writes that end with w. The result reports whether the entry says so.
 func (f *frameBuilder) entry(o *origin, w store.Write, claims uint64) (claimed bool) {
 	f.entries++
-	k, isRelayed := f.newest(w.Key)
+	k, isForwarded := f.newest(w.Key)
 	rec, by := k.Record, o
 	if rec.Seq != w.Seq || !o.Wrote(k) {
 		f.b = wire.AppendStandin(f.b, wire.Standin{
@@ -182,7 +182,7 @@ func (f *frameBuilder) entry(o *origin, w store.Write, claims uint64) (claimed b
 	if f.keys[rec.Key()] {
 		return false
 	}
-	if by != o || w.Seq > o.Covered || isRelayed { // another range in this frame may include the same key
+	if by != o || w.Seq > o.Covered || isForwarded { // another range in this frame may include the same key
 		f.addKey(rec.Key())
 	}
 	if len(rec.Value()) > f.limit {
@@ -194,17 +194,17 @@ func (f *frameBuilder) entry(o *origin, w store.Write, claims uint64) (claimed b
 }
 
 // newest returns the key whose record is sent for k. That is k itself, unless the node stores one record of the key
-// and relays another, as it does when it has no room for a larger value. A frame can hold only one record of a key,
-// so the winner of the two stands for both. isRelayed reports whether a record of the key is being relayed.
-func (f *frameBuilder) newest(k *store.Key) (_ *store.Key, isRelayed bool) {
-	relayed := f.w.store.Relayed(k.Name())
-	if relayed == nil || f.w.withheld.markerOf(relayed.Record) != nil {
+// and forwards another, as it does when it has no room for a larger value. A frame can hold only one record of a key,
+// so the winner of the two stands for both. isForwarded reports whether a record of the key is being forwarded.
+func (f *frameBuilder) newest(k *store.Key) (_ *store.Key, isForwarded bool) {
+	forwarded := f.w.store.Forwarded(k.Name())
+	if forwarded == nil || f.w.withheld.markerOf(forwarded.Record) != nil {
 		return k, false
 	}
-	if stored := f.w.store.Key(k.Name()); stored != nil && !stored.Record.IsStored() && !store.Wins(relayed.Record, stored.Record) {
+	if stored := f.w.store.Key(k.Name()); stored != nil && !stored.Record.IsStored() && !store.Wins(forwarded.Record, stored.Record) {
 		return stored, true
 	}
-	return relayed, true
+	return forwarded, true
 }
 
 // addKey records that the frame has an entry for key. A peer rejects a frame that has two.

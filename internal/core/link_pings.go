@@ -172,7 +172,7 @@ func (c *Core) pingIn(l *link, p *wire.Ping) {
 		return
 	}
 	c.sync.pingIn(l, p, same)
-	c.relay.pingIn(l, p.Full, l.catchUp.peer.toCaughtUp >= farBehind)
+	c.overflow.pingIn(l, p.Full, l.catchUp.peer.toCaughtUp >= farBehind)
 	if p.Stopping && !l.drain.isStopping {
 		c.withheld.fetchAllFrom(l)
 	}

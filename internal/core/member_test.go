@@ -111,7 +111,7 @@ func TestD20DescriptorIsRefreshed(t *testing.T) {
 	}
 }
 
-// A node without an ID joins, receives and relays entries, but must not publish anything or dial members. Once it
+// A node without an ID joins, receives and forwards entries, but must not publish anything or dial members. Once it
 // has an ID, it must tell its peers and become a regular member.
 func TestD23NodeWithoutIDPublishesNothing(t *testing.T) {
 	w := newWorld(3, func(c *core.Config) {

@@ -186,7 +186,7 @@ type syncState struct {
 	nextMarksAt    int64            // a full set of marks that arrives before this time is not compared
 	resendMarksAt  int64            // the earliest time at which resendMarks may send the marks again
 	foreign        bool             // the joining node already had writes of other origins when it sent its Hello
-	fullEnds       uint8            // see relay.pingIn
+	fullEnds       uint8            // see overflow.pingIn
 	wasPeerBehind  bool             // the peer had not caught up, or had dropped entries, at the last call of queueUncovered
 	bulk           bool             // when the peer's marks are complete, push everything that it is missing
 
@@ -391,7 +391,7 @@ func (s *antiEntropy) markIn(l *link, m wire.Mark, isMoving bool) wire.Refusal {
 	l.catchUp.addTarget(o, m.Seq)
 	delay := 2 * s.cfg.Timers.Graft
 	switch {
-	case s.trees.isBridge(l):
+	case s.trees.healsPartition(l):
 		delay = 0
 	case isMoving && !s.isQuiet(o): // the writes are probably in flight
 		delay = s.cfg.Timers.Ping / quietParts

@@ -22,8 +22,8 @@ import (
 // backlog. Package gossip reports either state only after the entries from disk have been republished as well.
 type catchUp struct {
 	*env
-	pings *pings
-	relay *relay
+	pings    *pings
+	overflow *overflow
 	// done reports that the node has caught up. Once the node is running, it never goes back to false.
 	done         bool
 	searched     bool  // the node has tried every seed, and an application here or nearby is waiting for that
@@ -360,7 +360,7 @@ func decodeDistances(p *wire.Ping) distances {
 // distances computes this node's distances from its own state and the last ping of each peer. A full node that has
 // dropped entries does not count as caught up.
 func (u *catchUp) distances() distances {
-	isFull := u.relay.isFull()
+	isFull := u.overflow.isFull()
 	if u.isReady && !isFull {
 		return distances{}
 	}
@@ -400,7 +400,7 @@ func (u *catchUp) distances() distances {
 func (u *catchUp) report(l *link, p *wire.Ping) {
 	d := u.distances()
 	l.catchUp.reported, l.catchUp.reportedReady = d.encode(), d.toReady
-	p.HopsBehind, p.Full = uint64(d.encode()), u.relay.isFull()
+	p.HopsBehind, p.Full = uint64(d.encode()), u.overflow.isFull()
 	if d.toCaughtUp == 0 || d.toReady < farBehind || p.Full { // otherwise the field's absence says the same
 		p.HopsToReady = uint64(d.toReady)
 	}

@@ -56,7 +56,7 @@ func (u *catchUp) joinFullCluster(holdsAll bool) {
 	}
 	u.askMarks(func(distances) bool { return true }, false)
 	if now >= u.dialAt && !isExhausted {
-		if u.fullRounds > 0 && !u.relay.isFull() {
+		if u.fullRounds > 0 && !u.overflow.isFull() {
 			u.overlay.DialAnother(u.fullRounds%2 == 1)
 		}
 		u.fullRounds, u.dialAt = u.fullRounds+1, now+settlePings*u.cfg.Timers.Ping

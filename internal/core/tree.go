@@ -126,9 +126,9 @@ func (t *trees) claim(o *origin, from, to uint64) bool {
 	return t.store.Claim(t.now.Mono, o.Origin, from, to)
 }
 
-// isBridge reports whether l has just been opened to heal a partition. No other peer will push the writes that are
+// healsPartition reports whether l has just been opened to heal a partition. No other peer will push the writes that are
 // announced over such a link, so the node can request them without waiting.
-func (t *trees) isBridge(l *link) bool {
+func (t *trees) healsPartition(l *link) bool {
 	return l.Reason == wire.Heal && t.now.Mono-l.UpAt < t.cfg.Timers.Ping/2
 }
 
@@ -338,7 +338,7 @@ func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 	}
 	if a.To > o.Covered {
 		delay := t.graftDelay(o, a.To)
-		if a.Pull || t.isBridge(l) {
+		if a.Pull || t.healsPartition(l) {
 			delay = 0
 		}
 		t.missing(l, o, a.To, a.Hops, delay, t.estimatedPushTime(a))

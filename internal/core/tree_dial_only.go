@@ -6,7 +6,7 @@ import (
 )
 
 // This file keeps dial-only nodes at the leaves of the broadcast trees. Such a node often has a slow or unreliable
-// connection, so no hub should wait for it to relay the writes of other nodes.
+// connection, so no hub should wait for it to forward the writes of other nodes.
 
 // publishToHub is the counterpart of trees.published for another node's writes on a dial-only node. It never pushes
 // them. It does announce them late, because this node may be their only way to the hub: for example, if the writer

@@ -303,7 +303,7 @@ func TestHealedLinkIsGraftedImmediately(t *testing.T) {
 		reason wire.Reason
 		age    int64 // age of the link
 		want   bool
-	}{{"a bridge", wire.Heal, 10 * ms, true}, {"an old one", wire.Heal, 600 * ms, false}, {"a chord", wire.Chord, 10 * ms, false}} {
+	}{{"a link that heals", wire.Heal, 10 * ms, true}, {"an old one", wire.Heal, 600 * ms, false}, {"a chord", wire.Chord, 10 * ms, false}} {
 		for _, marks := range []bool{false, true} {
 			tr := newTree(t, nil)
 			p := tr.admitted(t, 13, 1, tt.reason)

@@ -44,8 +44,8 @@ const (
 	// maxWindows is the number of windows in the margin. More would slow down a bulk writer in a large cluster. Rule
 	// C4; with one, concurrent writes are lost (TestConcurrentWritersStayWithinTheMargin).
 	maxWindows = 8
-	// maxRelayBytes bounds the memory of the entries being relayed. Rule C5 (TestRelayedEntriesAreBounded).
-	maxRelayBytes = 16 << 20
+	// maxOverflowBytes bounds the memory of the entries being forwarded. Rule C5 (TestForwardedEntriesAreBounded).
+	maxOverflowBytes = 16 << 20
 	// refillPings is the time between requests for dropped entries, which exceeds the link timeout. Rule C6; without
 	// it, the node gives up before a peer can respond (TestIgnoredRefillIsRepeated).
 	refillPings = 4

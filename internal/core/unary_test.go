@@ -91,7 +91,7 @@ func keysOf(f *wire.Frame) string {
 	return strings.Join(keys, " ")
 }
 
-// The first response must contain all entries, the metadata needed to relay them, and a cursor for the next
+// The first response must contain all entries, the metadata needed to forward them, and a cursor for the next
 // request.
 func TestExchangeFirstContactGetsAll(t *testing.T) {
 	w := newWorld(1, nil)
@@ -244,7 +244,7 @@ func TestExchangePublishesCallersEntries(t *testing.T) {
 			t.Errorf("node %d has %s", i, show(r))
 		}
 	}
-	// Entries that the caller has relayed are not echoed either, as long as the node remembers the caller.
+	// Entries that the caller has forwarded are not echoed either, as long as the node remembers the caller.
 	other := core.Origin{Node: 60, Incarnation: 1}
 	c.seq = -1
 	if f := c.call(1, info(other, 1, "other", "v", second, 0)); keysOf(f) != "a" {
@@ -422,9 +422,9 @@ func (c *client) tell() []part {
 	}}
 }
 
-// Three nodes write the same few keys. A caller polls one of them and relays everything it received to an isolated
+// Three nodes write the same few keys. A caller polls one of them and forwards everything it received to an isolated
 // fourth node. That node must have every write up to its high-water marks, or a newer write of the key.
-func TestExchangeCallerRelaysEntries(t *testing.T) {
+func TestExchangeCallerForwardsEntries(t *testing.T) {
 	for seed := range workload[uint64](60, 10) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		w := newWorld(4, func(c *core.Config) {
@@ -681,7 +681,7 @@ func TestExchangeCallersKeepSlotsWhenNodeJoins(t *testing.T) {
 }
 
 // A caller that sends no incarnation may have restarted. It must receive even the entries that a caller with its ID
-// wrote or relayed earlier.
+// wrote or forwarded earlier.
 func TestExchangeCallerWithoutIncarnation(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)

@@ -10,9 +10,9 @@ import (
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
 
-// relayEvents checks that an earlier release relays events. The sender and the subscriber run in this process, and
+// forwardEvents checks that an earlier release forwards events. The sender and the subscriber run in this process, and
 // are dial-only, so they cannot link to each other and the released node is the only path between them.
-func (c *cluster) relayEvents(released string, step func(string, ...any)) error {
+func (c *cluster) forwardEvents(released string, step func(string, ...any)) error {
 	const total = 3000 // the sender reuses each key twice
 	if err := c.start(1, released); err != nil {
 		return err

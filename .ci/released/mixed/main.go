@@ -88,7 +88,7 @@ func run(dirs []string) error {
 			return c.dialOnly(released, current, step)
 		}
 		scenarios[fmt.Sprint("events through build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
-			return c.relayEvents(released, step)
+			return c.forwardEvents(released, step)
 		}
 		scenarios[fmt.Sprint("readiness with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
 			return c.joinReady(released, step)

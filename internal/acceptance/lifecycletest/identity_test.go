@@ -227,8 +227,8 @@ func TestDuplicatePersistedIDFoundLater(t *testing.T) {
 			parts[i] = nodetest.Launch(t, cfg)
 		}
 		pass(time.Minute)
-		bridge := config(net, 3)
-		start(t, bridge)
+		middle := config(net, 3)
+		start(t, middle)
 		pass(3 * time.Minute)
 		lost := 0
 		if parts[0].Up {

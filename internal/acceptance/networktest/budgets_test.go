@@ -30,7 +30,7 @@ func deleteKeys(t *testing.T, p *pod, prefix string, n int) {
 	must(t, p.Sync(t.Context()))
 }
 
-// A burst of deletions that is larger than the budget still reaches every node, also through nodes that relay it.
+// A burst of deletions that is larger than the budget still reaches every node, also through nodes that forward it.
 func TestBurstOfDeletionsOverTheBudget(t *testing.T) {
 	for name, rate := range map[string]int{"fast": 0, "slow": mbit / 4} {
 		t.Run(name, func(t *testing.T) {

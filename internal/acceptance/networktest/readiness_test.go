@@ -161,7 +161,7 @@ func TestJoinWhenRefusedEntriesAreGone(t *testing.T) {
 		if err := d.shutDown(large); !errors.Is(err, gossip.ErrTooFewPeers) {
 			t.Errorf("Shutdown of the only pod with room returns %v, want ErrTooFewPeers", err)
 		}
-		time.Sleep(5 * time.Second) // until the full pods have stopped relaying the rows that they were handed
+		time.Sleep(5 * time.Second) // until the full pods have stopped forwarding the rows that they were handed
 		rows := d.rowsAnywhere()
 		fresh, err := d.try(30*time.Second, waitReady)
 		if must(t, err); fresh.count("row:") != rows {

@@ -7,7 +7,7 @@ package store
 //
 // If an older write of the same key arrives from a peer, the core must republish the restored record as its own
 // write before applying the peer's. A range that includes the peer's write must carry the key's current record, and
-// a record without an origin cannot be sent. A node that has no ID yet only relays the peer's write.
+// a record without an origin cannot be sent. A node that has no ID yet only forwards the peer's write.
 
 // PutStored adds a record that was restored from disk. Its key must not be in the store yet.
 func (s *Store) PutStored(now int64, rec *Record) Change {

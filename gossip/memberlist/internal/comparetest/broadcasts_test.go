@@ -54,9 +54,11 @@ func TestFaultsOfTCP(t *testing.T) {
 
 // What Grapevine catches up on when TCP returns must not fill the inbox ahead of new broadcasts.
 func TestLinksReturn(t *testing.T) {
-	for _, relay := range sample([]relay{reencodes, relaysNow}) {
+	for _, rebroadcast := range sample([]rebroadcast{reencodes, rebroadcastsNow}) {
 		compareDeliveries(t, 3, tolerance{stretch: forSingles.stretch, margin: 0.05}, func(w *world) delays {
-			w.tune = func(p *proc) { p.inbox, p.workTime, p.relay = make(chan string, 256), 10*time.Millisecond, relay }
+			w.tune = func(p *proc) {
+				p.inbox, p.workTime, p.rebroadcast = make(chan string, 256), 10*time.Millisecond, rebroadcast
+			}
 			all := w.cluster("a", 6)
 			w.blockTCP(reject, ips(all[:2])...)
 			chatter(all, all, 250*time.Millisecond, 20*time.Second)
@@ -72,7 +74,9 @@ func TestLinksReturn(t *testing.T) {
 // of it to its successor.
 func TestStalledLinksResume(t *testing.T) {
 	compareDeliveries(t, 3, forSingles, func(w *world) delays {
-		w.tune = func(p *proc) { p.inbox, p.workTime, p.relay = make(chan string, 256), 10*time.Millisecond, reencodes }
+		w.tune = func(p *proc) {
+			p.inbox, p.workTime, p.rebroadcast = make(chan string, 256), 10*time.Millisecond, reencodes
+		}
 		all := w.cluster("a", 8)
 		w.blockTCP(drop, ips(all)...)
 		chatter(all, all, 250*time.Millisecond, 2500*time.Millisecond)
@@ -83,7 +87,7 @@ func TestStalledLinksResume(t *testing.T) {
 	})
 }
 
-// A bridge that has relayed only what came by gossip must not take its own broadcasts for changed copies.
+// A bridge that has rebroadcast only what came by gossip must not take its own broadcasts for changed copies.
 func TestBridgesBesideALegacyMemberUseTheirLinks(t *testing.T) {
 	play(t, bridge, func(w *world) bool {
 		all := w.cluster("a", 3)
@@ -124,7 +128,7 @@ func TestBroadcastRightAfterAPartition(t *testing.T) {
 
 func TestBurstWithBlockedTCP(t *testing.T) {
 	compareDeliveries(t, 3, forBursts, func(w *world) delays {
-		w.tune = func(p *proc) { p.relay = neverRelays }
+		w.tune = func(p *proc) { p.rebroadcast = neverRebroadcasts }
 		all := w.cluster("a", 5)
 		w.blockTCP(drop, all[0].ip)
 		sent := burst(all[0], all, 300, 100)
@@ -156,17 +160,19 @@ func TestBurstIntoBoundedInbox(t *testing.T) {
 	for _, tt := range sample([]struct {
 		members, inbox int
 		work           time.Duration
-		relay          relay
+		rebroadcast    rebroadcast
 	}{
 		{5, 256, 2 * time.Millisecond, reencodes},
-		{5, 256, time.Millisecond, relaysNow},
-		{5, 32, 10 * time.Millisecond, relaysNow},
-		{2, 64, 10 * time.Millisecond, neverRelays},
-		{2, 256, time.Millisecond, neverRelays},
+		{5, 256, time.Millisecond, rebroadcastsNow},
+		{5, 32, 10 * time.Millisecond, rebroadcastsNow},
+		{2, 64, 10 * time.Millisecond, neverRebroadcasts},
+		{2, 256, time.Millisecond, neverRebroadcasts},
 	}) {
 		t.Run(fmt.Sprintf("%+v", tt), func(t *testing.T) {
 			compareDeliveries(t, 1, forBursts, func(w *world) delays {
-				w.tune = func(p *proc) { p.inbox, p.workTime, p.relay = make(chan string, tt.inbox), tt.work, tt.relay }
+				w.tune = func(p *proc) {
+					p.inbox, p.workTime, p.rebroadcast = make(chan string, tt.inbox), tt.work, tt.rebroadcast
+				}
 				all := w.cluster("a", tt.members)
 				sent := burst(all[0], all, 1000, 30)
 				time.Sleep(time.Minute)

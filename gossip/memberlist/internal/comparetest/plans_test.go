@@ -69,7 +69,7 @@ type plan struct {
 	hasLabel, hasKey     bool
 	hasSidecar           bool // CIDRsAllowed is set, and streams come from another address
 	timeoutEndsStreams   bool
-	relay                relay
+	rebroadcast          rebroadcast
 	inbox                int // 0 means that the application has none
 	workTime, directTime time.Duration
 	steps                []string
@@ -84,8 +84,8 @@ func drawPlan(seed uint64) plan {
 	pl := plan{
 		seed: seed, members: pick(rng, 2, 3, 4, 5, 5, 6, 8, 12), profile: pick(rng, "LAN", "LAN", "LAN", "local", "WAN"),
 		hasLabel: rng.IntN(3) == 0, hasKey: rng.IntN(3) == 0, hasSidecar: rng.IntN(4) == 0, timeoutEndsStreams: rng.IntN(5) == 0,
-		relay: pick(rng, relaysNow, relaysNow, relaysLater, reencodes, neverRelays),
-		inbox: pick(rng, 0, 0, 32, 256), workTime: pick[time.Duration](rng, 1, 3, 10) * time.Millisecond,
+		rebroadcast: pick(rng, rebroadcastsNow, rebroadcastsNow, rebroadcastsLater, reencodes, neverRebroadcasts),
+		inbox:       pick(rng, 0, 0, 32, 256), workTime: pick[time.Duration](rng, 1, 3, 10) * time.Millisecond,
 		directTime: pick[time.Duration](rng, 0, 300, 2000) * time.Millisecond,
 	}
 	names := slices.Sorted(maps.Keys(steps))
@@ -173,7 +173,7 @@ func (pl plan) play(w *world) outcome {
 }
 
 func (pl plan) tune(p *proc) {
-	if p.relay, p.workTime, p.directTime = pl.relay, pl.workTime, pl.directTime; pl.inbox > 0 {
+	if p.rebroadcast, p.workTime, p.directTime = pl.rebroadcast, pl.workTime, pl.directTime; pl.inbox > 0 {
 		p.inbox = make(chan string, pl.inbox)
 	}
 	if pl.hasLabel {

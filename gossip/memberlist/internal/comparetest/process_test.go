@@ -31,17 +31,17 @@ type list interface {
 	SendReliable(*ml.Node, []byte) error
 }
 
-// A relay is what an application does with a broadcast that it sees for the first time.
-type relay int
+// A rebroadcast is what an application does with a broadcast that it sees for the first time.
+type rebroadcast int
 
 const (
-	relaysNow relay = iota
-	relaysLater
+	rebroadcastsNow rebroadcast = iota
+	rebroadcastsLater
 	reencodes
-	neverRelays
+	neverRebroadcasts
 )
 
-// A proc is a process that runs an ordinary application. Messages that begin with "!" are direct, and are not relayed.
+// A proc is a process that runs an ordinary application. Messages that begin with "!" are direct, and are not rebroadcast.
 type proc struct {
 	w        *world
 	kind     kind
@@ -54,10 +54,10 @@ type proc struct {
 	stopped  bool
 
 	// A world's tune may set these fields.
-	relay      relay
-	inbox      chan string   // if not nil, NotifyMsg leaves broadcasts here, and drops them if it is full
-	workTime   time.Duration // the time to handle a message from the inbox
-	directTime time.Duration // the time to handle a direct message
+	rebroadcast rebroadcast
+	inbox       chan string   // if not nil, NotifyMsg leaves broadcasts here, and drops them if it is full
+	workTime    time.Duration // the time to handle a message from the inbox
+	directTime  time.Duration // the time to handle a direct message
 
 	delivering atomic.Int32 // the calls of NotifyMsg for broadcasts that are in progress
 
@@ -72,7 +72,7 @@ type proc struct {
 func (p *proc) addr() string { return net.JoinHostPort(p.ip, strconv.Itoa(gossipPort)) }
 
 func (p *proc) startNative(seeds []string) error {
-	p.nic.noUDP, p.relay = true, neverRelays
+	p.nic.noUDP, p.rebroadcast = true, neverRebroadcasts
 	t, err := streamtransport.Listen("", &streamtransport.Options{
 		Listener: nicListener{p.nic}, Advertise: transport.MakeAddr("tcp", p.addr()),
 		Dialer: func(ctx context.Context, to transport.Addr) (net.Conn, error) {
@@ -267,10 +267,10 @@ func (p *proc) handle(msg string) {
 	if msg, _, _ = strings.Cut(msg, " via "); !p.record(msg) {
 		return
 	}
-	switch p.relay {
-	case relaysNow:
+	switch p.rebroadcast {
+	case rebroadcastsNow:
 		p.queue.QueueBroadcast(cast(msg))
-	case relaysLater:
+	case rebroadcastsLater:
 		time.AfterFunc(5*time.Millisecond, func() { p.queue.QueueBroadcast(cast(msg)) })
 	case reencodes:
 		p.queue.QueueBroadcast(cast(msg + " via " + p.name))

@@ -1,7 +1,7 @@
 package store
 
 // A node that is at capacity cannot store a new key, but its children in the broadcast tree still depend on it for
-// the entry. So it relays the entry: the store holds the entry just long enough for the links to forward it, and
+// the entry. So the store holds the entry just long enough for the links to forward it, and
 // then discards it.
 //
 // The origin's high-water mark advances as usual, so later writes keep flowing through the node. But the node must
@@ -9,39 +9,39 @@ package store
 // the discarded writes as missing (see [Origin.HasMissingAfter]), and the core requests them again when capacity becomes
 // available.
 
-// PutRelayed makes rec, a write of o, available for forwarding without storing it permanently. It returns the
-// record's key. isNew is false if another write of the same key is already being relayed.
-func (s *Store) PutRelayed(rec *Record, o *Origin) (k *Key, isNew bool) {
-	k = s.relayed[rec.Key()]
+// PutForwarded makes rec, a write of o, available for forwarding without storing it permanently. It returns the
+// record's key. isNew is false if another write of the same key is already being forwarded.
+func (s *Store) PutForwarded(rec *Record, o *Origin) (k *Key, isNew bool) {
+	k = s.forwarded[rec.Key()]
 	if isNew = k == nil; isNew {
-		if s.relayed == nil {
-			s.relayed = map[string]*Key{}
+		if s.forwarded == nil {
+			s.forwarded = map[string]*Key{}
 		}
 		k = &Key{}
-		s.relayed[rec.Key()] = k
+		s.forwarded[rec.Key()] = k
 	}
 	if k.addWriter(o, rec.Seq) {
 		s.addWrite(o, Write{rec.Seq, k})
 	}
 	if isNew || Compare(rec, k.Record) > 0 {
-		s.RelayedBytes -= k.size()
+		s.ForwardedBytes -= k.size()
 		k.Record = rec
-		s.RelayedBytes += k.size()
+		s.ForwardedBytes += k.size()
 	}
 	return k, isNew
 }
 
-// Relayed returns the named key if it is being relayed without being stored. Otherwise it returns nil.
-func (s *Store) Relayed(name string) *Key { return s.relayed[name] }
+// Forwarded returns the named key if it is being forwarded without being stored. Otherwise it returns nil.
+func (s *Store) Forwarded(name string) *Key { return s.forwarded[name] }
 
-// DropRelayed discards a key that was being relayed, and records its writes as missing.
-func (s *Store) DropRelayed(k *Key) { s.MergeRelayed(k, nil) }
+// DropForwarded discards a key that was being forwarded, and records its writes as missing.
+func (s *Store) DropForwarded(k *Key) { s.MergeForwarded(k, nil) }
 
-// MergeRelayed discards the relayed key k, whose writes have been superseded by the record of the stored key into.
+// MergeForwarded discards the forwarded key k, whose writes have been superseded by the record of the stored key into.
 // If into is nil, it records the writes as missing instead.
-func (s *Store) MergeRelayed(k, into *Key) {
-	delete(s.relayed, k.Name())
-	s.RelayedBytes -= k.size()
+func (s *Store) MergeForwarded(k, into *Key) {
+	delete(s.forwarded, k.Name())
+	s.ForwardedBytes -= k.size()
 	k.dueAt = removed
 	for index, seq := range k.Writers() {
 		o := s.Copied(index)

@@ -9,49 +9,49 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// relay keeps a node useful when it has no room under Limits.Infos or Limits.Bytes. A full node cannot store new
+// overflow keeps a node useful when it has no room under Limits.Infos or Limits.Bytes. A full node cannot store new
 // keys or larger values, but it may be an inner node of a broadcast tree. It therefore holds each such entry for one
 // ping interval, long enough to forward it, and then drops it. Readers keep the previous value of the key.
 //
 // While it is missing entries, the node tells its peers that it has not caught up; see catchUp.distances. When
 // capacity becomes available, it requests the missing entries from one peer after another.
-type relay struct {
+type overflow struct {
 	*env
 	trees *trees
-	infos []relayedKey // the keys being relayed, oldest first
+	infos []overflowKey // the keys being forwarded, oldest first
 
-	askedAt int64          // monotonic time of the last request for missing entries
-	relayed int            // number of keys relayed since that request
-	bytes   int64          // the growth that those keys would have caused, if it did not fit under Limits.Bytes
-	least   int64          // the smallest such growth of one key, or 0
-	staleAt int64          // monotonic time from which those keys may have expired or been overwritten
-	backoff int64          // delay before the next round of requests, in ping intervals
-	asked   map[LinkID]int // the requests sent over each link in the current round, or nil between rounds
+	askedAt   int64          // monotonic time of the last request for missing entries
+	forwarded int            // number of keys forwarded since that request
+	bytes     int64          // the growth that those keys would have caused, if it did not fit under Limits.Bytes
+	least     int64          // the smallest such growth of one key, or 0
+	staleAt   int64          // monotonic time from which those keys may have expired or been overwritten
+	backoff   int64          // delay before the next round of requests, in ping intervals
+	asked     map[LinkID]int // the requests sent over each link in the current round, or nil between rounds
 }
 
-// relayedKey is a key whose entry is forwarded without being stored.
-type relayedKey struct {
+// overflowKey is a key whose entry is forwarded without being stored.
+type overflowKey struct {
 	key *store.Key
 	at  int64 // monotonic time at which the entry arrived
 }
 
 // isFull reports whether the node is missing entries because it was at capacity.
-func (p *relay) isFull() bool { return p.store.HasMissing() || len(p.infos) > 0 }
+func (p *overflow) isFull() bool { return p.store.HasMissing() || len(p.infos) > 0 }
 
 // isAboveLimit reports whether the node is using the margin above Limits.Infos or Limits.Bytes.
-func (p *relay) isAboveLimit() bool {
+func (p *overflow) isAboveLimit() bool {
 	limits := &p.cfg.Limits
 	return p.freeInfos() < limits.capacity()-limits.Infos || p.room() < margin(limits.Bytes)
 }
 
-// due drops the relayed entries that have had time to be forwarded. If the store has free capacity, it requests the
+// due drops the entries that have had time to be forwarded. If the store has free capacity, it requests the
 // entries that were dropped earlier.
-func (p *relay) due() {
+func (p *overflow) due() {
 	gone := 0
 	until := p.now.Mono - p.cfg.Timers.Ping
-	for gone < len(p.infos) && (p.store.RelayedBytes > maxRelayBytes || p.infos[gone].at <= until) {
-		if k := p.infos[gone].key; p.store.Relayed(k.Name()) == k { // false if a later write of the key was stored normally
-			p.store.DropRelayed(k)
+	for gone < len(p.infos) && (p.store.ForwardedBytes > maxOverflowBytes || p.infos[gone].at <= until) {
+		if k := p.infos[gone].key; p.store.Forwarded(k.Name()) == k { // false if a later write of the key was stored normally
+			p.store.DropForwarded(k)
 		}
 		gone++
 	}
@@ -74,7 +74,7 @@ func (p *relay) due() {
 		return
 	}
 	pause := int64(refillPings)
-	if p.asked == nil && (room < p.relayed || p.room() < p.bytes) { // most of the response would be dropped again, so back off
+	if p.asked == nil && (room < p.forwarded || p.room() < p.bytes) { // most of the response would be dropped again, so back off
 		pause = max(pause, p.backoff)
 	}
 	if p.askedAt == 0 || p.now.Mono-p.askedAt >= pause*p.cfg.Timers.Ping {
@@ -85,7 +85,7 @@ func (p *relay) due() {
 // refill asks the next peer for the entries that this node dropped while its store was full. If every peer has been
 // asked without result, or all other members have left, the entries no longer exist, and the node stops looking for
 // them. But if the peers are incomplete themselves and know of a node that is not, it dials other members.
-func (p *relay) refill() {
+func (p *overflow) refill() {
 	var to *link
 	peers, toComplete := 0, uint8(farBehind)
 	for _, l := range p.links.all {
@@ -130,23 +130,23 @@ func (p *relay) refill() {
 	if p.askedAt = p.now.Mono; !p.isReceiving(to) {
 		p.asked[to.id]++
 	}
-	p.relayed, p.bytes, p.least, p.staleAt = 0, 0, 0, never
+	p.forwarded, p.bytes, p.least, p.staleAt = 0, 0, 0, never
 	p.links.wake(to)
 }
 
-// relayInfo holds an entry that does not fit in the store until it has been forwarded. excess is the result
+// forwardInfo holds an entry that does not fit in the store until it has been forwarded. excess is the result
 // of env.excess for the entry.
-func (c *Core) relayInfo(in *wire.Info, rec *Record, o *origin, l *link, excess int64) {
-	// Report each entry only once, and not again when a peer resends it in response to relay.refill.
+func (c *Core) forwardInfo(in *wire.Info, rec *Record, o *origin, l *link, excess int64) {
+	// Report each entry only once, and not again when a peer resends it in response to overflow.refill.
 	if in.Seq > o.Covered {
 		c.event(Event{Kind: InfoRefused, Link: l.id, Node: in.Node, Refusal: wire.Busy, Text: in.Key(), Count: int(excess)})
 	}
-	p := &c.relay
+	p := &c.overflow
 	p.restartRound() // the entry still exists
 	p.staleAt = min(p.staleAt, rec.Expires())
-	if k, isNew := c.store.PutRelayed(rec, o.Origin); isNew {
-		p.infos = append(p.infos, relayedKey{k, c.now.Mono})
-		p.relayed++
+	if k, isNew := c.store.PutForwarded(rec, o.Origin); isNew {
+		p.infos = append(p.infos, overflowKey{k, c.now.Mono})
+		p.forwarded++
 		p.bytes += excess
 	}
 	if excess > 0 && (p.least == 0 || excess < p.least) {
@@ -159,7 +159,7 @@ func (c *Core) relayInfo(in *wire.Info, rec *Record, o *origin, l *link, excess 
 // that its ranges are complete. Entries that only a distant node has kept would otherwise never spread.
 //
 // The link's field fullEnds is 2 while both ends are in that situation, and counts down as they leave it.
-func (p *relay) pingIn(l *link, isPeerFull, noneComplete bool) {
+func (p *overflow) pingIn(l *link, isPeerFull, noneComplete bool) {
 	var full uint8
 	for _, isFull := range [...]bool{isPeerFull, p.isFull()} {
 		if isFull {
@@ -181,11 +181,11 @@ func (p *relay) pingIn(l *link, isPeerFull, noneComplete bool) {
 
 // changed takes note of a change of the store, which may have replaced an entry that the node has dropped. The writes
 // that an idle cluster makes automatically do not count.
-func (p *relay) changed(ch Change) {
+func (p *overflow) changed(ch Change) {
 	if p.staleAt > p.now.Mono && ch.Kind != store.Refreshed && !ch.Record.UsesReserve() && !syskeys.IsReserved(ch.Record.Key()) {
 		p.staleAt = p.now.Mono
 	}
 }
 
 // restartRound makes the next refill start again with the first peer.
-func (p *relay) restartRound() { p.asked = nil }
+func (p *overflow) restartRound() { p.asked = nil }

@@ -10,29 +10,29 @@ import (
 
 const (
 	// A copy is prompt if the application has queued it within promptWindow of its delivery, and late if it has done so within
-	// relayWindow. After that, it is a new message.
-	promptWindow, relayWindow = 20 * time.Millisecond, time.Second
+	// rebroadcastWindow. After that, it is a new message.
+	promptWindow, rebroadcastWindow = 20 * time.Millisecond, time.Second
 
-	// maxTracked bounds each of the maps of relays. Forgetting a message only causes a duplicate.
+	// maxTracked bounds each of the maps of rebroadcasts. Forgetting a message only causes a duplicate.
 	maxTracked = 1 << 16
 
 	// Each prompt copy earns one unit of trust, and each late one uses one. Copies are suppressed from minTrust on.
 	minTrust, maxTrust = 2, 1024
 
-	// An application is known to change what it relays after three replies, each of which fades within eight ticks,
+	// An application is known to change what it rebroadcasts after three replies, each of which fades within eight ticks,
 	// or after maxWaves. A wave must have more senders than memberlist sends copies, or it costs no more than gossip.
 	replyEvidence, maxEvidence = 8, 3 * 8
 	minWave, maxWaves          = 9, 3
 )
 
-// relays decides which of the application's broadcasts need publishing. It is not safe for concurrent use.
+// rebroadcasts decides which of the application's broadcasts need publishing. It is not safe for concurrent use.
 //
 // On memberlist, a message spreads because each member queues it again when it first receives it. Grapevine has already
-// delivered the message to everyone, so publishing these relayed copies would multiply the traffic by the number of
+// delivered the message to everyone, so publishing these rebroadcast copies would multiply the traffic by the number of
 // members. But the application may also have its own reason to send the same bytes. A message is therefore suppressed only
-// once per delivery, and only if the application queued it during NotifyMsg, usually relays promptly, or has it gossiped
-// anyway. An application that relays has to ignore duplicates, so it loses nothing.
-type relays struct {
+// once per delivery, and only if the application queued it during NotifyMsg, usually rebroadcasts promptly, or has it gossiped
+// anyway. An application that rebroadcasts has to ignore duplicates, so it loses nothing.
+type rebroadcasts struct {
 	seed       maphash.Seed
 	waveLength time.Duration
 
@@ -44,7 +44,7 @@ type relays struct {
 	trust      int
 
 	// Changed copies look like new messages. They show in two ways: as a reply, which is a new message that is queued
-	// during NotifyMsg, and as a wave, in which many members send something new but nothing is relayed.
+	// during NotifyMsg, and as a wave, in which many members send something new but nothing is rebroadcast.
 	replies, waves int  // the evidence of each kind
 	hasDelivered   bool // since the last tick
 	wave           wave
@@ -57,10 +57,10 @@ type delivery struct {
 }
 
 // A tally counts the distinct messages that the application has queued.
-type tally struct{ fresh, relayed int }
+type tally struct{ fresh, rebroadcast int }
 
 func (t tally) since(before tally) tally {
-	return tally{t.fresh - before.fresh, t.relayed - before.relayed}
+	return tally{t.fresh - before.fresh, t.rebroadcast - before.rebroadcast}
 }
 
 type wave struct {
@@ -69,15 +69,15 @@ type wave struct {
 	before  tally
 }
 
-func newRelays(gossipInterval time.Duration) *relays {
-	return &relays{
+func newRebroadcasts(gossipInterval time.Duration) *rebroadcasts {
+	return &rebroadcasts{
 		seed: maphash.MakeSeed(), waveLength: 3 * gossipInterval,
 		queued: make(map[uint64]int), withheld: make(map[uint64]bool), recent: make(map[uint64]delivery),
 	}
 }
 
 // beginDelivery records that Grapevine has carried data, which the application is about to receive.
-func (r *relays) beginDelivery(from gossip.NodeID, data []byte, now time.Time) {
+func (r *rebroadcasts) beginDelivery(from gossip.NodeID, data []byte, now time.Time) {
 	r.delivering = maphash.Bytes(r.seed, data)
 	if _, isDuplicate := r.recent[r.delivering]; !isDuplicate {
 		r.remember(r.delivering, delivery{at: now})
@@ -89,30 +89,30 @@ func (r *relays) beginDelivery(from gossip.NodeID, data []byte, now time.Time) {
 }
 
 // endDelivery records what the application had queued on its own just before the delivery, and what it queued during it.
-func (r *relays) endDelivery(before, during tally) {
+func (r *rebroadcasts) endDelivery(before, during tally) {
 	r.delivering, r.hasDelivered = 0, true
 	switch {
 	case before.fresh > 0: // a concurrent writer also queues messages during deliveries
 		r.replies = max(r.replies-replyEvidence, 0)
-	case during.fresh > 0 && during.relayed == 0:
+	case during.fresh > 0 && during.rebroadcast == 0:
 		r.replies += replyEvidence
 	}
 }
 
 // tick lets the evidence of replies fade by one delivery, if there has been any since the last call. The deliveries of one
 // tick count only once, because changed copies of one message arrive from every member.
-func (r *relays) tick() {
+func (r *rebroadcasts) tick() {
 	if r.hasDelivered {
 		r.replies, r.hasDelivered = max(r.replies-1, 0), false
 	}
 }
 
-func (r *relays) endWave(now time.Time) {
+func (r *rebroadcasts) endWave(now time.Time) {
 	if r.wave.senders == nil || now.Before(r.wave.end) {
 		return
 	}
 	switch senders, sent := len(r.wave.senders), r.tally.since(r.wave.before); {
-	case 4*sent.relayed >= senders:
+	case 4*sent.rebroadcast >= senders:
 		r.waves = 0
 	case senders >= minWave && sent.fresh > 0:
 		r.waves++
@@ -120,8 +120,8 @@ func (r *relays) endWave(now time.Time) {
 	r.wave = wave{}
 }
 
-// isMultiplying reports whether the application changes what it relays. If so, it resets the evidence.
-func (r *relays) isMultiplying(now time.Time) bool {
+// isMultiplying reports whether the application changes what it rebroadcasts. If so, it resets the evidence.
+func (r *rebroadcasts) isMultiplying(now time.Time) bool {
 	if r.endWave(now); r.replies < maxEvidence && r.waves < maxWaves {
 		return false
 	}
@@ -130,7 +130,7 @@ func (r *relays) isMultiplying(now time.Time) bool {
 }
 
 // shouldPublish records that the application's queue has returned data, and reports whether Grapevine has yet to carry it.
-func (r *relays) shouldPublish(data []byte, isGossiped bool, now time.Time) bool {
+func (r *rebroadcasts) shouldPublish(data []byte, isGossiped bool, now time.Time) bool {
 	hash := maphash.Bytes(r.seed, data)
 	if len(r.queued) >= maxTracked {
 		clear(r.queued)
@@ -154,18 +154,18 @@ func (r *relays) shouldPublish(data []byte, isGossiped bool, now time.Time) bool
 		r.tally.fresh++
 		return true
 	}
-	r.tally.relayed++
+	r.tally.rebroadcast++
 	return !isTrusted
 }
 
 // withhold records that data has not been published, although shouldPublish has returned true.
-func (r *relays) withhold(data []byte) { r.withheld[maphash.Bytes(r.seed, data)] = true }
+func (r *rebroadcasts) withhold(data []byte) { r.withheld[maphash.Bytes(r.seed, data)] = true }
 
-func (r *relays) isWithheld(data []byte) bool {
+func (r *rebroadcasts) isWithheld(data []byte) bool {
 	return len(r.withheld) > 0 && r.withheld[maphash.Bytes(r.seed, data)]
 }
 
-func (r *relays) remember(hash uint64, d delivery) {
+func (r *rebroadcasts) remember(hash uint64, d delivery) {
 	if len(r.recent) >= maxTracked {
 		clear(r.recent)
 	}
@@ -173,14 +173,14 @@ func (r *relays) remember(hash uint64, d delivery) {
 }
 
 // queueEmptied records that the application's queue is empty, so the next appearance of a message is not a retransmission.
-func (r *relays) queueEmptied(now time.Time) {
+func (r *rebroadcasts) queueEmptied(now time.Time) {
 	r.emptyAt = now
 	if len(r.queued) > 0 {
 		r.queued, r.withheld = make(map[uint64]int), make(map[uint64]bool)
 	}
 }
 
-// expire forgets the deliveries that the application has had time to relay. Its queue must be empty.
-func (r *relays) expire(now time.Time) {
-	maps.DeleteFunc(r.recent, func(_ uint64, d delivery) bool { return now.Sub(d.at) > relayWindow })
+// expire forgets the deliveries that the application has had time to rebroadcast. Its queue must be empty.
+func (r *rebroadcasts) expire(now time.Time) {
+	maps.DeleteFunc(r.recent, func(_ uint64, d delivery) bool { return now.Sub(d.at) > rebroadcastWindow })
 }

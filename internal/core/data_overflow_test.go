@@ -10,10 +10,10 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// A node at its entry limit sits between two others. It must report each new key that it rejects, but relay it
+// A node at its entry limit sits between two others. It must report each new key that it rejects, but forward it
 // without delay. Once it has capacity again, both it and a node that joined through it must receive the missing
 // entries.
-func TestFullNodeRelaysEntries(t *testing.T) {
+func TestFullNodeForwardsEntries(t *testing.T) {
 	const limit, more = 20, 30
 	w := newWorld(4, nil)
 	w.nodes[2].cfg.Limits.Infos, w.nodes[4].cfg.Resolvers = limit, 1
@@ -100,9 +100,9 @@ func TestStandInWithoutSequenceNumber(t *testing.T) {
 	}
 }
 
-// A peer sends small entries that the node can only relay, and then overwrites them with large ones. The memory
-// used for relaying must stay bounded.
-func TestRelayedEntriesAreBounded(t *testing.T) {
+// A peer sends small entries that the node can only forward, and then overwrites them with large ones. The memory
+// used for forwarding must stay bounded.
+func TestForwardedEntriesAreBounded(t *testing.T) {
 	const infos = 20
 	w, p := nodeWithPeer(t, func(c *core.Config) { c.Limits.Infos, c.Timers.Ping = 1, 60*second })
 	w.add(1, "own", "v", 0)
@@ -114,8 +114,8 @@ func TestRelayedEntriesAreBounded(t *testing.T) {
 			p.drop()
 		}
 	}
-	if n := w.nodes[1].core.RelayedBytes(); n < 1<<20 || n > 16<<20 {
-		t.Errorf("%d bytes are held for relaying, want 1 to 16 MiB", n)
+	if n := w.nodes[1].core.ForwardedBytes(); n < 1<<20 || n > 16<<20 {
+		t.Errorf("%d bytes are held for forwarding, want 1 to 16 MiB", n)
 	}
 }
 
@@ -241,9 +241,9 @@ func TestExcessTombstonesQuiesce(t *testing.T) {
 	}
 }
 
-// A key that node 1 can only relay, not store, is written many times in quick succession. No frame may contain the
+// A key that node 1 can only forward, not store, is written many times in quick succession. No frame may contain the
 // key twice, because the receiver would reject the frame and close the link.
-func TestRelayedKeyIsSentOncePerFrame(t *testing.T) {
+func TestForwardedKeyIsSentOncePerFrame(t *testing.T) {
 	const limit = 8
 	w := linkedPair(func(c *core.Config) {
 		if c.Node == 1 {
@@ -270,7 +270,7 @@ func TestRelayedKeyIsSentOncePerFrame(t *testing.T) {
 // Nodes 1 and 2 are at their entry limit and miss an entry from node 3, which then crashes, so the entry is lost
 // for good. Once they have capacity again, they must stop asking for it, and a joining node must be able to catch
 // up.
-func TestWriterOfRelayedEntryCrashes(t *testing.T) {
+func TestWriterOfForwardedEntryCrashes(t *testing.T) {
 	const limit = 8
 	w := newWorld(4, func(c *core.Config) {
 		if c.Node <= 2 {
