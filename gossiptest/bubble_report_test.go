@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
-	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
 // failingBubble runs body as Bubble does, and returns the failure.
@@ -67,13 +66,6 @@ func TestBubbleFailure(t *testing.T) {
 $`)
 	if !want.MatchString(text) {
 		t.Errorf("the failure is\n%s\nwant\n%v", text, want)
-	}
-}
-
-func TestDescribeBytes(t *testing.T) {
-	p := simhost.FrameEvent{At: time.Second, From: 1, Frame: []byte("GET /"), Stream: true, Fate: "cut"}
-	if got, want := new(frameHistory).describe(p), "  1000.000ms  drop  n1 -> n0  5 bytes (cut)"; got != want {
-		t.Errorf("describe() = %q, want %q", got, want)
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 //
 // Each call opens its own link. A host that uses Call must not also use [Host.Transport].
 func (h *Host) Call(ctx context.Context, to int, request []byte) (answer []byte, err error) {
-	h.sim.world.Locked(func() { h.sim.history.nonGossip = true })
+	h.sim.world.Locked(func() { h.sim.history.NonGossip = true })
 	started := h.record(simhook.Record{Kind: simhook.CallStarted, Peer: uint64(to), Payload: simhook.PayloadOf(request)})
 	defer func() { h.record(simhook.Record{Kind: simhook.CallReturned, Of: started, Err: err}) }()
 	l, err := h.Transport().Dial(ctx, simhost.Addr(to))

@@ -115,7 +115,7 @@ func (s *Sim) useConns() {
 // useSockets records that a host has opened a socket with package net, under the runtime overlay.
 func (s *Sim) useSockets(udp bool) {
 	if udp {
-		s.world.Locked(func() { s.history.nonGossip = true })
+		s.world.Locked(func() { s.history.NonGossip = true })
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -35,7 +35,7 @@ func (h *Host) Send(to int, message []byte) {
 	o := h.outboxes[to]
 	if o == nil {
 		o = &outbox{host: h, to: to}
-		h.sim.world.Locked(func() { h.sim.history.nonGossip = true })
+		h.sim.world.Locked(func() { h.sim.history.NonGossip = true })
 		h.outboxes[to] = o
 	}
 	o.queue = append(o.queue, queuedMessage{h.sim.Now(), bytes.Clone(message)})
@@ -161,7 +161,7 @@ func (o *outbox) dropQueued(dialStart time.Duration) {
 	h.mu.Unlock()
 	h.sim.world.Locked(func() {
 		for _, q := range lost {
-			h.sim.history.record(simhost.FrameEvent{At: h.sim.Now(), From: h.index, To: o.to, Frame: q.message, Fate: "no answer"})
+			h.sim.history.Record(simhost.FrameEvent{At: h.sim.Now(), From: h.index, To: o.to, Frame: q.message, Fate: "no answer"})
 		}
 	})
 }

@@ -1,7 +1,10 @@
 package gossiptest
 
 import (
+	"flag"
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"runtime/debug"
 	"slices"
@@ -11,6 +14,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/sim/report"
 	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
@@ -81,12 +85,12 @@ func (r *runner) trySeed(a attempt, i int) bool {
 // difference describes how two runs with the same seed differ. It returns "" if they match.
 func difference(first, second outcome) string {
 	switch {
-	case first.history.describeFunc != nil || second.history.describeFunc != nil:
-		if d := first.history.diff(second.history); d != "" {
+	case first.history.IsDescribed() || second.history.IsDescribed():
+		if d := first.history.Diff(second.history); d != "" {
 			return d
 		}
 	case first.log.Hash() != second.log.Hash():
-		return first.log.Diff(second.log) + diffFrames(first, second)
+		return first.log.Diff(second.log) + report.DiffFrames(first.recorded(), second.recorded())
 	}
 	if first.failed() == second.failed() {
 		return ""
@@ -167,11 +171,10 @@ func (r *runner) describe(head string, d shrinkResult, foot string) []section {
 		after = fmt.Sprintf("  %s\n%s", d.headline, d.list())
 	}
 	if r.bubbleMode && o.finalState != "" {
-		state = "  final state of the hosts:\n" + indent(strings.TrimRight(o.finalState, "\n"), "    ")
+		state = "  final state of the hosts:\n" + report.Indent(strings.TrimRight(o.finalState, "\n"), "    ")
 	}
 	first := failuresText(o.failures[:1])
-	records, clues := o.log.Records(), newClues(o)
-	episodes := episodesText(newJournal(records, o.failures[0]), clues)
+	episodes, writes := report.Activity(o.recorded())
 	return []section{
 		{major, head},
 		{major, before},
@@ -180,7 +183,7 @@ func (r *runner) describe(head string, d shrinkResult, foot string) []section {
 		{major, o.contradiction.format(len(o.operations))},
 		{minor, o.logsText()},
 		{major, episodes},
-		{minor, writesText(o.log.Writes(), instancesOf(records), clues, episodes != "")},
+		{minor, writes},
 		{minor, state},
 		{major, after},
 		{2 * major, o.lossesText()},
@@ -194,7 +197,7 @@ func (r *runner) describe(head string, d shrinkResult, foot string) []section {
 func (o outcome) logsText() string {
 	var b strings.Builder
 	for _, line := range o.logs[max(len(o.logs)-20, 0):] {
-		b.WriteString(indent(strings.TrimRight(line.String(), "\n"), "  log: "))
+		b.WriteString(report.Indent(strings.TrimRight(line.String(), "\n"), "  log: "))
 	}
 	return b.String()
 }
@@ -206,7 +209,7 @@ func failuresText(failures []failure) string {
 			fmt.Fprintf(&b, "  and %d more failures\n", len(failures)-k)
 			break
 		}
-		b.WriteString(indent(strings.TrimRight(fmt.Sprintf("%sat %v: %s", f.place, f.at, f.text), "\n"), "  "))
+		b.WriteString(report.Indent(strings.TrimRight(fmt.Sprintf("%sat %v: %s", f.place, f.at, f.text), "\n"), "  "))
 	}
 	return b.String()
 }
@@ -215,7 +218,7 @@ func (g override) list() string {
 	if len(g.Faults) == 0 {
 		return ""
 	}
-	return indent(strings.TrimRight(g.Faults.String(), "\n"), "    ")
+	return report.Indent(strings.TrimRight(g.Faults.String(), "\n"), "    ")
 }
 
 // literals formats the faults as Go code that the user can paste into the test. It emits one call to Sim.Faults for
@@ -236,7 +239,7 @@ func (g override) literals(afterOtherText bool) string {
 		if n > 0 && g.CallTimes[n-1] > g.CallTimes[0] {
 			where = fmt.Sprintf(", in place of call %d of Faults or Chaos", n)
 		}
-		fmt.Fprintf(&b, "  %s%s:\n%s", what, where, indent("s.Faults("+literals(part)+")", "    "))
+		fmt.Fprintf(&b, "  %s%s:\n%s", what, where, report.Indent("s.Faults("+literals(part)+")", "    "))
 	}
 	return b.String()
 }
@@ -291,4 +294,41 @@ func pattern(name string) string {
 		parts[i] = "^" + regexp.QuoteMeta(p) + "$"
 	}
 	return strings.Join(parts, "/")
+}
+
+// writeDiagram writes an SVG diagram of the last frames of a run and returns its path. It returns "" if go test was
+// run without -artifacts, there were no frames, or the file could not be written.
+func (r *runner) writeDiagram(o outcome) string {
+	dir := r.artifactDir()
+	if dir == "" {
+		return ""
+	}
+	picture := report.Diagram(o.recorded())
+	if picture == "" {
+		return ""
+	}
+	path := filepath.Join(dir, "frames.svg")
+	if os.WriteFile(path, []byte(picture), 0o666) != nil {
+		return ""
+	}
+	return path
+}
+
+// artifactDir returns the directory for the test's output files, or "" if go test was run without -artifacts.
+func (r *runner) artifactDir() string {
+	asked := flag.Lookup("test.artifacts")
+	t, ok := any(r.t).(interface{ ArtifactDir() string }) // added in Go 1.26
+	if !ok || asked == nil || asked.Value.String() != "true" {
+		return ""
+	}
+	return t.ArtifactDir()
+}
+
+// recorded returns o in the form that package report describes.
+func (o outcome) recorded() report.Run {
+	r := report.Run{Log: o.log, Frames: o.history, Hosts: o.hosts, Faults: o.schedule}
+	for _, f := range o.failures {
+		r.Failures = append(r.Failures, report.Failure{At: f.at, Step: f.step, Text: f.text})
+	}
+	return r
 }

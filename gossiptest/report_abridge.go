@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/grapevine-go/grapevine/internal/sim/report"
 )
 
 // A printed report fills at most maxRows rows of a terminal that is rowWidth columns wide.
@@ -166,7 +168,7 @@ func foldStacks(text string) string {
 		slices.SortFunc(all, func(a, b []string) int { return cmp.Or(len(a[2])-len(b[2]), cmp.Compare(a[2], b[2])) })
 		for _, m := range all {
 			margin = m[1]
-			calls := indent(briefCalls(frame.FindAllStringSubmatch(m[0], -1)), margin+"  ")
+			calls := report.Indent(briefCalls(frame.FindAllStringSubmatch(m[0], -1)), margin+"  ")
 			if count[calls]++; count[calls] > 1 {
 				continue
 			}

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/sim/report"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
@@ -219,6 +220,11 @@ type attempt struct {
 	trackedCheck *agreement
 }
 
+// keptFrames is the number of frames normally kept for each receiving host. When findDivergence replays a run to
+// find out when the hosts stopped agreeing, the limit is keptFramesWhenFollowing instead, because that moment may
+// be long before the end of the run.
+const keptFrames, keptFramesWhenFollowing = 200, 1 << 16
+
 // An outcome is the result of one run.
 type outcome struct {
 	evidence
@@ -226,7 +232,7 @@ type outcome struct {
 	// or were allowed to differ.
 	rerunDiff string
 	log       *simhost.Log
-	history   *frameHistory
+	history   *report.Frames
 	hosts     int
 	leaked    bool // the run leaked goroutines
 	end       time.Duration
@@ -289,9 +295,9 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 		named: make(map[string]int), skipped: make(map[operation]bool), trackedCheck: a.trackedCheck,
 		dirs: dirs{temp: t.TempDir, version: make(map[int]int)}}
 	s.rand = rand.New(rand.NewPCG(a.seed, saltTest))
-	s.history.keep = keptFrames
+	s.history.Keep = keptFrames
 	if a.trackedCheck != nil {
-		s.history.keep = keptFramesWhenFollowing
+		s.history.Keep = keptFramesWhenFollowing
 	}
 	if a.replacement != nil {
 		s.override = &override{Faults: slices.Clone(a.replacement.Faults), CallTimes: a.replacement.CallTimes, Only: a.replacement.Only}
@@ -302,7 +308,7 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	s.world = simhost.New(simhost.Options{
 		Net:      simnet.Options{Seed: a.seed, Explore: a.explore, Model: NetworkModel{}.network()},
 		MaxFrame: maxSimFrame, MaxSteps: maxSteps, Resets: true, OnSocket: s.useSockets, OnWarning: s.warn,
-		Rule: func(from, to int, frame []byte) (bool, time.Duration) { return s.rules.apply(from, to, frame) }, Seeds: s.seeds, OnFrame: s.history.record,
+		Rule: func(from, to int, frame []byte) (bool, time.Duration) { return s.rules.apply(from, to, frame) }, Seeds: s.seeds, OnFrame: s.history.Record,
 	})
 	r.progress.Store(s.world.Log())
 	r.current.Store(s)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
+	"github.com/grapevine-go/grapevine/internal/sim/report"
 	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
@@ -59,7 +60,7 @@ type Sim struct {
 
 	// The following fields are guarded by the lock of s.world, not by mu.
 	rules   frameRules
-	history frameHistory
+	history report.Frames
 }
 
 // evidence is what a run records in order to report and replay a failure.

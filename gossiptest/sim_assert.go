@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/grapevine-go/grapevine/internal/sim/report"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
@@ -207,7 +208,7 @@ func (c *Cluster[A]) report(heading string, groups []group, opts []cmp.Option) s
 		first := simhost.Name(g.hosts[0])
 		fmt.Fprintf(&b, "  diff for %s (-%s +%s):\n", names(g.hosts), simhost.Name(groups[0].hosts[0]), first)
 		diff := strings.ReplaceAll(cmp.Diff(groups[0].view, g.view, opts...), "\u00a0", " ")
-		b.WriteString(indent(strings.TrimRight(diff, "\n"), "      "))
+		b.WriteString(report.Indent(strings.TrimRight(diff, "\n"), "      "))
 		if !known {
 			b.WriteString(c.sim.framesText(g.hosts[0], c.sim.Now()))
 		}
@@ -229,7 +230,12 @@ func (c *Cluster[A]) report(heading string, groups []group, opts []cmp.Option) s
 // framesText formats the last frames sent to a host up to the given time, followed by the first frames after that
 // time.
 func (s *Sim) framesText(host int, until time.Duration) string {
-	before, after, n, aside := s.deliveries(host, until)
+	var (
+		before, after []string
+		n             int
+		aside         string
+	)
+	s.world.Locked(func() { before, after, n, aside = s.history.Deliveries(s.world.Log(), host, until) })
 	if until < s.Now() {
 		aside = " until then" + aside
 	}
@@ -251,14 +257,6 @@ func names(hosts []int) string {
 	return strings.Join(list, " ")
 }
 
-func indent(text, by string) string {
-	var b strings.Builder
-	for line := range strings.Lines(text + "\n") {
-		b.WriteString(by + line)
-	}
-	return b.String()
-}
-
 // Usage is the amount of data sent by hosts.
 type Usage struct {
 	Frames uint64 // number of frames
@@ -268,14 +266,7 @@ type Usage struct {
 // Usage returns the total that host i has sent so far, including before its restarts. If i is -1, it returns the
 // total for all hosts.
 func (s *Sim) Usage(i int) (u Usage) {
-	s.world.Locked(func() {
-		for host, sent := range s.history.usage {
-			if i < 0 || i == host {
-				u.Frames += sent.Frames
-				u.Bytes += sent.Bytes
-			}
-		}
-	})
+	s.world.Locked(func() { u.Frames, u.Bytes = s.history.Sent(i) })
 	return u
 }
 

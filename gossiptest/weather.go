@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/sim/activefaults"
 	"github.com/grapevine-go/grapevine/internal/sim/agenda"
+	"github.com/grapevine-go/grapevine/internal/sim/report"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/transport"
@@ -193,7 +194,7 @@ func (w *Weather) String() string {
 		}
 	}
 	if len(w.schedule) > 0 {
-		b.WriteString("  scheduled faults:\n" + indent(strings.TrimRight(w.schedule.String(), "\n"), "    "))
+		b.WriteString("  scheduled faults:\n" + report.Indent(strings.TrimRight(w.schedule.String(), "\n"), "    "))
 	}
 	return b.String()
 }

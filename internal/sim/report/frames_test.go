@@ -1,7 +1,8 @@
-package gossiptest
+package report
 
 import (
 	"testing"
+	"time"
 
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -18,5 +19,12 @@ func TestReportShowsCalls(t *testing.T) {
 		if got := describeContent(p); got != want || isRoutine(p) {
 			t.Errorf("frame %+v is described as %q (routine: %v), want %q", call, got, isRoutine(p), want)
 		}
+	}
+}
+
+func TestDescribeBytes(t *testing.T) {
+	p := simhost.FrameEvent{At: time.Second, From: 1, Frame: []byte("GET /"), Stream: true, Fate: "cut"}
+	if got, want := new(Frames).describe(p), "  1000.000ms  drop  n1 -> n0  5 bytes (cut)"; got != want {
+		t.Errorf("describe() = %q, want %q", got, want)
 	}
 }

@@ -1,4 +1,4 @@
-package gossiptest
+package report
 
 import (
 	"cmp"
@@ -33,11 +33,11 @@ type clues struct {
 // kitText matches what the kit itself adds to a message: the lines that list frames, and the names of hosts.
 var kitText = regexp.MustCompile(`(?m)^.*(ms  (recv|drop)  n\d|the last \d+ of \d+ frames).*$|(^|\s)n\d+:?(\s|$)`)
 
-func newClues(o outcome) *clues {
-	c := &clues{words: map[string]bool{}, faults: o.schedule}
-	for _, f := range o.failures {
-		if f.at == o.failures[0].at {
-			for _, w := range words(kitText.ReplaceAllString(f.text, " ")) {
+func newClues(r Run) *clues {
+	c := &clues{words: map[string]bool{}, faults: r.Faults}
+	for _, f := range r.Failures {
+		if f.At == r.Failures[0].At {
+			for _, w := range words(kitText.ReplaceAllString(f.Text, " ")) {
 				c.words[w] = true
 			}
 		}

@@ -1,4 +1,4 @@
-package gossiptest
+package report
 
 import (
 	"fmt"
@@ -15,29 +15,43 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// frameHistory records the frames of a run, for failure reports and for comparing two runs.
-type frameHistory struct {
+// Frames records the frames of a run, for failure reports and for comparing two runs. It is not safe for concurrent use.
+type Frames struct {
+	Keep      int  // the number of deliveries and drops to keep for each host; it must be positive
+	NonGossip bool // the test uses Host.Send or Host.Call, so frames are not decoded as gossip
+
 	last ring          // the most recent frame events on all hosts, for the diagram
 	to   map[int]*ring // the most recent deliveries and drops, by receiving host
-	keep int           // capacity of each ring buffer in the map above
 
 	received [][]byte // the earliest frames delivered, for showing where two runs differ
 	size     int      // memory used by the frames above, in bytes
 
-	nonGossip    bool                      // the test uses Host.Send or Host.Call, so frames are not decoded as gossip
-	describeFunc func(frame []byte) string // set by DescribeFrames; may be nil
+	describeFunc func(frame []byte) string // set by DescribeWith; may be nil
 	described    []string                  // the result of describeFunc for each delivered frame
 
-	usage map[int]Usage // traffic totals by sending host
+	usage map[int]usage // traffic totals by sending host
 }
+
+type usage struct{ frames, bytes uint64 }
+
+// Sent returns the totals that the given host has sent, or that all hosts have sent if it is negative.
+func (h *Frames) Sent(host int) (frames, bytes uint64) {
+	for i, u := range h.usage {
+		if host < 0 || i == host {
+			frames, bytes = frames+u.frames, bytes+u.bytes
+		}
+	}
+	return frames, bytes
+}
+
+// DescribeWith implements gossiptest.Sim.DescribeFrames.
+func (h *Frames) DescribeWith(f func(frame []byte) string) { h.describeFunc, h.described = f, nil }
+
+// IsDescribed reports whether DescribeWith has set a function.
+func (h *Frames) IsDescribed() bool { return h.describeFunc != nil }
 
 // maxCompared is the maximum number of frame descriptions kept for comparing two runs.
 const maxCompared = 100_000
-
-// keptFrames is the number of frames normally kept for each receiving host. When findDivergence replays a run to
-// find out when the hosts stopped agreeing, the limit is keptFramesWhenFollowing instead, because that moment may
-// be long before the end of the run.
-const keptFrames, keptFramesWhenFollowing = 200, 1 << 16
 
 // maxReceived is the maximum total size, in bytes, of the frames kept for comparing two runs.
 const maxReceived = 4 << 20
@@ -74,21 +88,21 @@ func (r *ring) all() []simhost.FrameEvent {
 // shows the same number of frames after that time.
 const shownFrames = 6
 
-// record notes that a frame was sent, delivered or dropped. It is called with the lock of the simhost.World held.
-func (h *frameHistory) record(p simhost.FrameEvent) {
+// Record notes that a frame was sent, delivered or dropped. It is called with the lock of the simhost.World held.
+func (h *Frames) Record(p simhost.FrameEvent) {
 	if h.to == nil {
-		h.to, h.usage = make(map[int]*ring), make(map[int]Usage)
+		h.to, h.usage = make(map[int]*ring), make(map[int]usage)
 	}
 	h.last.add(p, maxDrawn)
 	if p.Fate == "sent" {
 		u := h.usage[p.From]
-		h.usage[p.From] = Usage{u.Frames + 1, u.Bytes + uint64(len(p.Frame))}
+		h.usage[p.From] = usage{u.frames + 1, u.bytes + uint64(len(p.Frame))}
 		return
 	}
 	if h.to[p.To] == nil {
 		h.to[p.To] = &ring{}
 	}
-	h.to[p.To].add(p, h.keep)
+	h.to[p.To].add(p, h.Keep)
 	if p.Fate != "recv" || p.Stream {
 		return
 	}
@@ -107,7 +121,7 @@ func (h *frameHistory) record(p simhost.FrameEvent) {
 }
 
 // frame returns the delivered frame that has the given hash, and whether it was found.
-func (h *frameHistory) frame(hash uint64) (string, bool) {
+func (h *Frames) frame(hash uint64) (string, bool) {
 	i := slices.IndexFunc(h.received, func(f []byte) bool { return simnet.MixBytes(0, f) == hash })
 	if i < 0 {
 		return "", false
@@ -115,13 +129,13 @@ func (h *frameHistory) frame(hash uint64) (string, bool) {
 	return string(h.received[i]), true
 }
 
-// diffFrames finds the first frame that differs between two runs and shows both versions around the first differing
+// DiffFrames finds the first frame that differs between two runs and shows both versions around the first differing
 // byte. It returns "" if the runs differ in another way or the frames were not kept.
-func diffFrames(first, second outcome) string {
+func DiffFrames(first, second Run) string {
 	const before = 12 // bytes of context shown before the difference
-	x, y := first.log.DiffFrames(second.log)
-	a, ok := first.history.frame(x)
-	b, too := second.history.frame(y)
+	x, y := first.Log.DiffFrames(second.Log)
+	a, ok := first.Frames.frame(x)
+	b, too := second.Frames.frame(y)
 	if !ok || !too || a == b {
 		return ""
 	}
@@ -134,42 +148,38 @@ func diffFrames(first, second outcome) string {
 		at, quoteStart(a[at:]), quoteStart(b[at:]))
 }
 
-// deliveries describes the frames sent to a host around the given instant. It returns the last few frames up to that
+// Deliveries describes the frames sent to a host around the given instant. It returns the last few frames up to that
 // time, the first few frames after it, and the total number n of frames up to that time. If it leaves out uninformative
 // frames, omissionNote says so.
-func (s *Sim) deliveries(host int, instant time.Duration) (before, after []string, n int, omissionNote string) {
-	s.world.Locked(func() {
-		t := s.history.to[host]
-		if t == nil {
-			return
+func (h *Frames) Deliveries(log *simhost.Log, host int, instant time.Duration) (before, after []string, n int, omissionNote string) {
+	t := h.to[host]
+	if t == nil {
+		return nil, nil, 0, ""
+	}
+	kept := t.all()
+	n = t.n
+	for i := len(kept) - 1; i >= 0 && kept[i].At > instant; i-- {
+		n--
+	}
+	news, omissionNote := h.notable(h.reassemble(kept))
+	if fewer := instancesOf(log.Records()).withoutInternal(news); len(fewer) < len(news) {
+		news, omissionNote = fewer, ", omitting routine frames"
+	}
+	for _, p := range news {
+		line := strings.TrimRight(h.describe(p), " ")
+		if p.At > instant {
+			after = append(after, line)
+		} else {
+			before = append(before, line)
 		}
-		kept := t.all()
-		n = t.n
-		for i := len(kept) - 1; i >= 0 && kept[i].At > instant; i-- {
-			n--
-		}
-		news, left := s.history.notable(s.history.reassemble(kept))
-		omissionNote = left
-		nodes := instancesOf(s.world.Log().Records())
-		if fewer := nodes.withoutInternal(news); len(fewer) < len(news) {
-			news, omissionNote = fewer, ", omitting routine frames"
-		}
-		for _, p := range news {
-			line := strings.TrimRight(s.history.describe(p), " ")
-			if p.At > instant {
-				after = append(after, line)
-			} else {
-				before = append(before, line)
-			}
-		}
-	})
+	}
 	return before[max(len(before)-shownFrames, 0):], after[:min(len(after), shownFrames)], n, omissionNote
 }
 
 // notable filters out the frames that would not help the reader of a report: routine gossip frames (see isRoutine),
 // and non-gossip frames that repeat an earlier one. The second result is a note that says what was omitted. If no
 // frame would remain, notable returns all of them.
-func (h *frameHistory) notable(frames []simhost.FrameEvent) (news []simhost.FrameEvent, aside string) {
+func (h *Frames) notable(frames []simhost.FrameEvent) (news []simhost.FrameEvent, aside string) {
 	seen := map[string]bool{}
 	for _, p := range frames {
 		if h.isGossip(p) {
@@ -218,9 +228,9 @@ func (all instances) withoutInternal(frames []simhost.FrameEvent) []simhost.Fram
 }
 
 // isGossip reports whether p is a frame of the gossip protocol, in which an empty frame is a heartbeat.
-func (h *frameHistory) isGossip(p simhost.FrameEvent) bool {
+func (h *Frames) isGossip(p simhost.FrameEvent) bool {
 	_, ok := decodeGossip(p.Frame)
-	return (ok || len(p.Frame) == 0) && !h.nonGossip && !p.Stream
+	return (ok || len(p.Frame) == 0) && !h.NonGossip && !p.Stream
 }
 
 // isRoutine reports whether p is a delivered gossip frame with nothing of interest in it: no handshake, no call, no
@@ -243,7 +253,7 @@ func decodeGossip(raw []byte) (*wire.Frame, bool) {
 
 // describe formats a frame event as one line: the time, whether the frame was received or dropped, the sender, the
 // receiver and the contents.
-func (h *frameHistory) describe(p simhost.FrameEvent) string {
+func (h *Frames) describe(p simhost.FrameEvent) string {
 	what, why := p.Fate, ""
 	if what != "recv" {
 		what, why = "drop", " ("+p.Fate+")"
@@ -252,11 +262,11 @@ func (h *frameHistory) describe(p simhost.FrameEvent) string {
 }
 
 // content describes the contents of a frame, using the function passed to DescribeFrames if there is one.
-func (h *frameHistory) content(p simhost.FrameEvent) string {
+func (h *Frames) content(p simhost.FrameEvent) string {
 	switch {
 	case h.describeFunc != nil && !p.Stream:
 		return h.describeFunc(p.Frame)
-	case h.nonGossip && !p.Stream:
+	case h.NonGossip && !p.Stream:
 		return quoteStart(string(p.Frame))
 	}
 	return describeContent(p)
@@ -325,40 +335,9 @@ func gossipContent(f *wire.Frame, size int) string {
 	return strings.Join(parts, ", ")
 }
 
-// DescribeFrames makes failure reports show the result of f for each frame instead of the frame's bytes.
-//
-// It also changes the determinism check: [Run] then compares only the time, sender, receiver and description of
-// each frame. Code whose frames vary from run to run can pass the check if f omits the parts that vary, such as
-// random IDs, and sorts the parts whose order varies. DescribeFrames does not apply to connections (see
-// [Host.Listen]), for which a report shows only byte counts.
-//
-// f is called for every delivered frame, with the simulation locked. It must use nothing but the frame, and must
-// not modify it.
-func (s *Sim) DescribeFrames(f func(frame []byte) string) {
-	s.world.Locked(func() { s.history.describeFunc, s.history.described = f, nil })
-}
-
-// SkipCheck turns off the check by [Run] that two runs with the same seed are identical. Call it if the code under
-// test is not deterministic, for example because it uses its own source of randomness. A seed then produces similar
-// runs instead of identical ones. After a failure, Run still searches for a smaller set of faults and operations,
-// and reports a set with which the test failed at least once.
-func (s *Sim) SkipCheck() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.unchecked = true
-}
-
-// AllowLeaks tells [Run] to ignore goroutines of the given packages that remain after the run. Use it for libraries
-// that never stop their goroutines. The failure report for such a leak names the packages to pass.
-func (s *Sim) AllowLeaks(packages ...string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.mayLeak = append(s.mayLeak, packages...)
-}
-
-// diff describes the first frame for which DescribeFrames produced different descriptions in two runs. It returns
+// Diff describes the first frame for which DescribeFrames produced different descriptions in two runs. It returns
 // "" if all descriptions match.
-func (h *frameHistory) diff(other *frameHistory) string {
+func (h *Frames) Diff(other *Frames) string {
 	if h.describeFunc == nil || other.describeFunc == nil {
 		return "only one of the runs called DescribeFrames"
 	}

@@ -1,11 +1,8 @@
-package gossiptest
+package report
 
 import (
 	"encoding/xml"
-	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -13,34 +10,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
-
-// writeDiagram writes an SVG diagram of the last frames of a run and returns its path. It returns "" if go test was
-// run without -artifacts, there were no frames, or the file could not be written.
-func (r *runner) writeDiagram(o outcome) string {
-	dir := r.artifactDir()
-	if dir == "" {
-		return ""
-	}
-	picture := drawFrames(o)
-	if picture == "" {
-		return ""
-	}
-	path := filepath.Join(dir, "frames.svg")
-	if os.WriteFile(path, []byte(picture), 0o666) != nil {
-		return ""
-	}
-	return path
-}
-
-// artifactDir returns the directory for the test's output files, or "" if go test was run without -artifacts.
-func (r *runner) artifactDir() string {
-	asked := flag.Lookup("test.artifacts")
-	t, ok := any(r.t).(interface{ ArtifactDir() string }) // added in Go 1.26
-	if !ok || asked == nil || asked.Value.String() != "true" {
-		return ""
-	}
-	return t.ArtifactDir()
-}
 
 // Dimensions of the diagram, in pixels.
 const (
@@ -52,20 +21,20 @@ const (
 	bottom = 60
 )
 
-// drawFrames returns an SVG sequence diagram of the last frames of a run. Each host is a horizontal line, time runs
+// Diagram returns an SVG sequence diagram of the last frames of a run. Each host is a horizontal line, time runs
 // from left to right, and each frame is an arrow. Dropped frames end in a cross, and faults are shaded.
-func drawFrames(o outcome) string {
-	passes := o.history.last.all()
-	if len(passes) == 0 || o.hosts == 0 {
+func Diagram(r Run) string {
+	passes := r.Frames.last.all()
+	if len(passes) == 0 || r.Hosts == 0 {
 		return ""
 	}
-	p := plot{from: passes[0].At, to: passes[len(passes)-1].At, hosts: o.hosts}
+	p := plot{from: passes[0].At, to: passes[len(passes)-1].At, hosts: r.Hosts}
 	p.to = max(p.to, p.from+time.Millisecond)
-	p.head(o)
-	for i := range o.schedule {
-		p.fault(&o.schedule[i])
+	p.head(r)
+	for i := range r.Faults {
+		p.fault(&r.Faults[i])
 	}
-	for h := range o.hosts {
+	for h := range r.Hosts {
 		p.line("lane", left, p.y(h), wide-right, p.y(h))
 		p.text("name", left-10, p.y(h)+4, simhost.Name(h))
 	}
@@ -81,7 +50,7 @@ func drawFrames(o outcome) string {
 		if !ok {
 			begin = p.from
 		}
-		p.frame(f, begin, o.history.describe(f))
+		p.frame(f, begin, r.Frames.describe(f))
 	}
 	p.b.WriteString("</svg>\n")
 	return p.b.String()
@@ -118,7 +87,7 @@ func (p *plot) y(host int) float64 { return float64(top + lane/2 + host*lane) }
 
 func (p *plot) height() int { return top + p.hosts*lane + bottom }
 
-func (p *plot) head(o outcome) {
+func (p *plot) head(r Run) {
 	fmt.Fprintf(&p.b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" viewBox="0 0 %d %d" font-family="ui-sans-serif, system-ui, sans-serif" font-size="12">
 <style>
 svg { background: #fff; color: #222 }
@@ -130,8 +99,8 @@ text { fill: #222 }
 <defs><marker id="arrow" viewBox="0 0 8 8" refX="7" refY="4" markerWidth="6" markerHeight="6" orient="auto"><path d="M0 0 L8 4 L0 8 z" fill="#2563a8"/></marker></defs>
 `, wide, p.height(), wide, p.height())
 	what := "no failure"
-	if len(o.failures) > 0 {
-		what, _, _ = strings.Cut(o.failures[0].text, "\n")
+	if len(r.Failures) > 0 {
+		what, _, _ = strings.Cut(r.Failures[0].Text, "\n")
 	}
 	p.text("title", left, 24, what)
 	p.text("small", left, 44, fmt.Sprintf("the last frames of the run, from %v to %v; hover to see their contents", p.from.Round(time.Microsecond), p.to.Round(time.Microsecond)))

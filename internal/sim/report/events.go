@@ -1,4 +1,4 @@
-package gossiptest
+package report
 
 import (
 	"cmp"

@@ -1,4 +1,4 @@
-package gossiptest
+package report
 
 import (
 	"cmp"
@@ -61,10 +61,10 @@ type process struct{ host, n int }
 func processOf(r *simhost.Record) process { return process{r.Host, r.Process} }
 
 // newJournal omits the records that follow the failure f, and those of processes that no longer existed.
-func newJournal(records []*simhost.Record, f failure) *journal {
-	j := &journal{exits: map[process]time.Duration{}, hostOf: map[uint64]int{}, end: f.at}
+func newJournal(records []*simhost.Record, f Failure) *journal {
+	j := &journal{exits: map[process]time.Duration{}, hostOf: map[uint64]int{}, end: f.At}
 	for _, r := range records {
-		isLate := r.At > f.at || r.At == f.at && f.step > 0 && r.Step > f.step // a leak has no step
+		isLate := r.At > f.At || r.At == f.At && f.Step > 0 && r.Step > f.Step // a leak has no step
 		if _, exited := j.exits[processOf(r)]; exited || isLate {
 			continue
 		}
@@ -207,7 +207,7 @@ func episodesText(j *journal, c *clues) string {
 		}
 		b.WriteString("\n")
 		if e.outcome != nil {
-			b.WriteString(indent(strings.Join(e.outcome(), "\n"), strings.Repeat(" ", 20)))
+			b.WriteString(Indent(strings.Join(e.outcome(), "\n"), strings.Repeat(" ", 20)))
 		}
 	}
 	return b.String()

@@ -1,4 +1,4 @@
-package gossiptest_test
+package kittest
 
 import (
 	"context"

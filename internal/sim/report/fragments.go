@@ -1,4 +1,4 @@
-package gossiptest
+package report
 
 import (
 	"fmt"
@@ -11,7 +11,7 @@ import (
 // reassemble replaces each complete series of delivered fragments by one event that holds the whole frame, at the
 // time of the last fragment. A report can then show which entries arrived, and a large value does not crowd out the
 // other frames. Fragments of an incomplete frame are kept. The events must all have the same receiver.
-func (h *frameHistory) reassemble(events []simhost.FrameEvent) []simhost.FrameEvent {
+func (h *Frames) reassemble(events []simhost.FrameEvent) []simhost.FrameEvent {
 	type series struct {
 		id    uint64 // see wire.Fragment
 		size  int    // size of the whole frame, in bytes

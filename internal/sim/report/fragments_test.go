@@ -1,4 +1,4 @@
-package gossiptest
+package report
 
 import (
 	"fmt"
@@ -18,7 +18,7 @@ func TestReportReassemblesFragments(t *testing.T) {
 	fragment := func(link, from, to int) simhost.FrameEvent {
 		return simhost.FrameEvent{Link: link, Fate: "recv", Frame: wire.AppendFragment(nil, whole, 1, from, to)}
 	}
-	var h frameHistory
+	var h Frames
 	events, _ := h.notable(h.reassemble([]simhost.FrameEvent{fragment(1, 0, 100), fragment(2, 0, 50), fragment(1, 100, len(whole))}))
 	var got []string
 	for _, p := range events {
