@@ -156,7 +156,6 @@ func newLoop(ctx context.Context, g *Gossip, cfg *core.Config) *loop {
 	l.links = links{loopEnv: e, core: &l.core, step: l.step, state: &l.state, roster: &g.roster, records: g.records,
 		incarnation: &l.store.Incarnation, attempts: &l.attempts, read: g.read, write: g.write,
 		open: make(map[core.LinkID]*link)}
-	g.callPort.Attach(callLoop{l.resolvers, &l.links})
 	l.dials = dials{loopEnv: e, step: l.step, attempts: &l.attempts, links: &l.links, resolvers: l.resolvers}
 	l.isolation = isolation{loopEnv: e, state: &l.state, incarnation: &l.store.Incarnation, attempts: &l.attempts,
 		resolvers: l.resolvers}

@@ -4,14 +4,13 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/node/callport"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 )
 
 // TestAbandonedSyncIsFreed checks that canceled Sync calls do not accumulate while a callback is blocked.
 func TestAbandonedSyncIsFreed(t *testing.T) {
-	l := newLoop(t.Context(), &Gossip{callPort: new(callport.Port)}, new(core.Config))
+	l := newLoop(t.Context(), new(Gossip), new(core.Config))
 	r := callbackQueue(record("k", 1))
 	var e Event
 	r.pop(&e) // the callback is now running
