@@ -96,8 +96,9 @@
 //
 // # Ordering
 //
-// For each key, a node's reads, callbacks and watches only move forward: after seeing one write, the node never
-// sees an older one. There is no ordering between different keys. A node reads its own writes immediately.
+// For each key, a node's reads, callbacks and watches only move forward: after seeing one write, the node sees
+// no older one for as long as it retains that write or its tombstone. There is no ordering between different keys. A
+// node reads its own writes immediately.
 //
 // # Ownership
 //

@@ -1,47 +1,3 @@
-// Guide to the source files
-//
-// The public API. It runs on the goroutines of the application:
-//   - gossip.go, config.go, run.go: the Gossip type, its configuration, and starting and stopping it.
-//   - env.go: the configuration, ID, clock, counters and inbox, which nearly every part of the node uses.
-//   - readiness.go, shutdown.go: the readiness check, and draining and leaving.
-//   - info.go, keys.go, names.go, errors.go: basic types, reserved keys, node names and errors.
-//   - writes.go, put.go, reads.go, waits.go: writing entries, reading them, and waiting for the node.
-//   - writes_bulk.go, misuse.go, config_mistakes.go: bulk writes, and errors and warnings for likely mistakes.
-//   - writes_limits.go, usage.go: the limits on bytes and on the write rate, and who uses the bytes.
-//   - writes_ttl.go: when the TTL of a queued write begins.
-//   - interfaces.go: the interfaces that a node implements.
-//   - cockroachdb.go, deprecated.go: the API of CockroachDB's gossip package, and the deprecated methods.
-//   - ephemeral.go, writes_unchanged.go: writes that the node repeats or skips.
-//   - tally.go, tally_shares.go, tally_deletions.go: this node's share of a counter, its writes, and its deletion.
-//   - hook.go: what packages calls, events and counter need beyond the public API.
-//   - watch.go, event.go, typed.go, view.go, view_version.go: watches, callbacks, and typed access.
-//   - descriptors.go, admission.go, barred.go: node descriptors, and which peers may join.
-//   - zones.go: the zone in this node's descriptor, and the zones of its peers.
-//   - exchange.go: request/response gossip for callers that have no link.
-//   - status.go, status_lag.go, stats.go, observer.go, infos_json.go: monitoring.
-//
-// The event loop. One goroutine drives the protocol core (internal/core) and performs its outputs:
-//   - loop.go: the loop itself. loop_inbox.go is its queue. loop_commands.go and loop_stamps.go carry API calls
-//     to it. loop_tidy.go frees unused memory.
-//   - link.go, link_dial.go, link_io.go: open links, dialing, and the goroutines that read and write frames.
-//   - link_plaintext.go: reporting the links that are not encrypted while encryption is being turned on or off.
-//   - dial_only.go: the links of nodes that cannot be dialed.
-//   - address_check.go: finding out that peers cannot dial this node.
-//   - link_calls.go, link_calls_hello.go, link_calls_dial.go: accepting and opening the connections of package calls.
-//   - link_calls_ticket.go, link_calls_relay.go: call connections to members that cannot be dialed.
-//   - link_calls_watch.go: closing the call connections whose path is dead.
-//   - join.go: the connection to package seeds, catching up, and explaining why the node has no link.
-//   - join_on_demand.go: Gossip.Join, and the dials that it leads to.
-//   - members.go, identity.go: suspected and unreachable members, and duplicate node IDs.
-//   - members_departures.go: publishing a departure after the member's last writes.
-//   - members_removals.go: keeping deletions of reserved keys from removing live members.
-//   - store.go: the connection to package persist, which decides what is persisted and when.
-//   - watch_dispatch.go, watch_queue.go: delivering changes to watches and callbacks.
-//   - log_core_events.go, log_members.go, log_shutdown.go: the events for the Logger and the Observer.
-//
-// The first fields of each part of the loop list what it uses, and newLoop sets them. None of them is the loop or the
-// Gossip. The parts and data structures that need no type of this package are in the packages under internal/node.
-
 package gossip
 
 import (
@@ -77,6 +33,9 @@ import (
 // The loop must never block, because a stalled loop sends no heartbeats and its peers would close their links. It
 // therefore calls no application code except Config.Clock. Callbacks, plugins and the Logger run on other
 // goroutines.
+//
+// The first fields of each part list what it uses, and newLoop sets them. None of them is the loop or the Gossip. The
+// parts that need no type of this package are in the packages under internal/node.
 type loop struct {
 	loopEnv
 	phases
