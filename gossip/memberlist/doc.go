@@ -16,12 +16,20 @@
 // # Membership
 //
 // Among legacy members and bridges, memberlist still decides who is a member, detects failures, exchanges state and
-// carries direct messages. A bridge adds the native members to that list. It also rejoins the bridges that memberlist has
-// lost in a partition, if they are still the same processes.
+// carries direct messages. A bridge adds the native members to that list, without calling Config.Merge or Config.Conflict.
 //
 // The Grapevine node links only to members on that list, to processes that have been members, and to native members that
 // are joining. Config.Alive and Config.CIDRsAllowed apply to the last two, before any entry is exchanged. If another member
 // lets in one that they refuse, the bridge sends its broadcasts only by gossip, unless native members need them.
+//
+// If an error stops the Grapevine node, for example a ban, the member carries on with memberlist, and tries a new node at
+// least every two minutes.
+//
+// # Healing
+//
+// A bridge rejoins the bridges that memberlist has lost in a partition of up to an hour. For that, the cluster dials a failed
+// member's address about 50 times, and joins only if the same process responds. While another process has the address of a
+// member that failed within twice GossipToTheDeadTime, healing waits, because memberlist would gossip the news to that stranger.
 //
 // # Broadcasts
 //
@@ -38,15 +46,30 @@
 //
 // If Grapevine would cost more than gossip, the bridge logs the reason and leaves broadcasts to memberlist. This happens
 // if the application changes the messages that it rebroadcasts, or if its GetBroadcasts always has something to return.
+// Bridges recognize changed copies after a few messages. Fewer than ten bridges notice only those that are queued during
+// NotifyMsg, and only once no legacy member remains.
 //
 // As in memberlist, NotifyMsg is called for one broadcast or best-effort message at a time, and concurrently for reliable
 // messages. A direct message from a native member counts as reliable once its handler has taken 50 ms.
+//
+// # Logs
+//
+// When a bridge checks whether a legacy member is upgraded, that member logs a harmless error, which contains one of these:
+//
+//	invalid msgType
+//	unacceptable label ""
+//	remote state is not encrypted
+//
+// That happens a few times at first, and then every ten minutes, but more often after a rollback without Leave. A native
+// member likewise logs "link refused" when a bridge joins through it.
 //
 // # Details
 //
 //   - More than 16 different broadcasts in one GossipInterval are a burst. Its messages are delivered again in their order,
 //     three times or for as long as that makes the application rebroadcast more of them. Those that have arrived in the meantime
-//     then follow once more. Rebroadcast messages are not repeated.
+//     then follow once more. Rebroadcast messages are not repeated. The repetitions start at memberlist's rate, so they take
+//     minutes for thousands of messages.
+//   - If its timeout allows, Leave waits until a second after the last broadcast, so that the broadcast arrives first.
 //   - A broadcast whose bytes have already arrived by gossip is delivered with low priority, because it is probably a duplicate.
 //   - A message is not sent if the application queues it during the NotifyMsg of the same bytes. The same holds for the
 //     following second if the application has repeatedly queued such copies within 20 ms.
