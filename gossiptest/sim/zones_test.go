@@ -53,7 +53,11 @@ func spreadOverZones(t *testing.T, seed uint64) (last time.Duration) {
 	const nodes = 75
 	zone := thirds(nodes)
 	across, copies := 0, 0
+	var closedAt time.Duration
 	s := assembled(t, sim.Options{Nodes: nodes, Seed: seed, Distance: zoned(zone), OnEvent: func(e sim.Event) {
+		if e.Kind == sim.LinkDown {
+			closedAt = e.At
+		}
 		if e.Kind != sim.FrameReceived {
 			return
 		}
@@ -78,6 +82,8 @@ func spreadOverZones(t *testing.T, seed uint64) (last time.Duration) {
 	if after > nodes*5/2 || after < nodes {
 		t.Errorf("%d ends of links between zones, %d before, want 1 to 2.5 a node", after, links)
 	}
+	// The last far links are still being replaced, and the first write after each replacement waits for a graft.
+	within(t, s, 120*second, func() bool { return s.Now()-closedAt > 20*second })
 	origins := []int{3, 16, 32, 67}
 	const warm, measured = 8, 4
 	for round := range warm + measured {

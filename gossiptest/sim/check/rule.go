@@ -15,7 +15,7 @@ const (
 	Order                    // a node never replaces an entry with an older write
 	Lifetime                 // an entry expires when its TTL has elapsed, provided that clocks do not drift
 	Equal                    // nodes that can reach each other converge once no frames are in flight
-	Copies                   // once its broadcast tree has formed, an update reaches each node exactly once
+	Copies                   // once its broadcast tree has formed, an update reaches each node once from each parent
 	Trees                    // broadcast trees have no cycles once no frames are in flight
 	Bounds                   // the number of links is limited, and a link queues each [sim.Origin] at most once
 	// Incarnations requires that a node never reuses a sequence number between two restarts, and that a restarted
