@@ -61,8 +61,8 @@ type ViewOptions[T any] struct {
 	// SkipGone omits entries whose writer has left, failed or restarted since writing them. An entry's writer is
 	// the node that wrote it last. Entries written over RPC by clients that are not nodes are omitted too.
 	//
-	// To a node that has lost all its links, every other node appears to fail within about ten seconds. Set
-	// KeepWhenCutOff if the entries are still useful then, as the addresses of backends are.
+	// To a node that has lost all its links, its peers appear to fail within about ten seconds, and all other nodes
+	// within 70 seconds. Set KeepWhenCutOff if the entries are still useful then, as the addresses of backends are.
 	SkipGone bool
 
 	// KeepWhenCutOff makes SkipGone ignore the failures that it finds while the node has no link, and for ten seconds

@@ -41,8 +41,8 @@
 //   - [sim] simulates the gossip protocol alone, without applications or goroutines, for clusters of thousands of
 //     nodes. Its Swarm type is unrelated to [Sim], which is one run of your test.
 //
-// The exported names of conformance and memnet that earlier releases declared here, such as [TestStore] and
-// [NewNetwork], remain available in this package.
+// [NewNetwork] returns a network of package memnet. The names that stand for those of package conformance, such as
+// [TestStore], are deprecated.
 package gossiptest
 
 import "time"

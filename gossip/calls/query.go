@@ -16,7 +16,7 @@ import (
 
 // QueryOptions configures [Method.Query]. A nil *QueryOptions is equivalent to the zero value.
 type QueryOptions struct {
-	// Filter reports whether to ask a member. If it is nil, all living members that are not draining are asked.
+	// Filter reports whether to ask a living member that is not draining. If it is nil, all of those are asked.
 	Filter func(members.Member) bool
 
 	// Concurrency is the maximum number of calls that are in progress or whose answers have not been read. Zero means

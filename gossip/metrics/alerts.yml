@@ -268,7 +268,7 @@ groups:
         annotations:
           summary: "The entries on {{ $labels.instance }} are approaching the limit on bytes"
           description: >-
-            The live page lists the largest writers and key prefixes. Delete entries, or raise Limits.Bytes on
+            The status page lists the largest writers and key prefixes. Delete entries, or raise Limits.Bytes on
             all nodes. A node that does not set Limits.Bytes warns from 512 MiB on.
 
       - alert: GrapevineQuotaNearlyFull
@@ -383,7 +383,7 @@ groups:
         annotations:
           summary: "a callback on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind"
           description: >-
-            One of the application's callbacks or watches is stuck or too slow. The live page and
+            One of the application's callbacks or watches is stuck or too slow. The status page and
             Gossip.Callbacks identify it, and a goroutine profile shows where it is blocked. If you cannot
             investigate now, restart the application.
 
@@ -398,7 +398,7 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the calls of {{ or $labels.method \"other methods\" }} from {{ $labels.instance }} fail"
           description: >-
-            The label "result" of grapevine_method_calls_total gives the cause. The node's live page also
+            The label "result" of grapevine_method_calls_total gives the cause. The node's status page also
             shows the latest error, which names the member that was called.
 
       - alert: GrapevineInfosLate
