@@ -39,6 +39,10 @@ func (s *Sim) Sometimes(what string, reached bool) {
 // its faults have begun, if it checks an empty [History], or if every call to [History.Do] or every call to
 // [Cluster.Ask] fails. It also gets one if a fault or [Sim.Interleave] cannot have its effect, or if the runtime overlay
 // is in use and a second run of the seed differs. GOSSIPTEST_STRICT=1 has the same effect on all tests.
+//
+// A fault has no effect if it cannot have reached the code, as a store fault on hosts that never use [Host.Store]. Strict
+// makes that a failure only for faults passed to [Sim.Faults] after [Sim.Machines], and for an explicit power loss without
+// the runtime overlay. The default kinds of [Sim.Chaos] get no such warning.
 func (s *Sim) Strict() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

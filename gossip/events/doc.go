@@ -38,6 +38,26 @@
 // ten seconds for the missing one, or a minute while its node is lagging, but at most half of the retention. It does not
 // wait for an event that has expired or been overwritten.
 //
+// # Unusual restarts
+//
+//   - If a sender crashed and restarted before the subscription began, there is no gap, except for [SenderLost] with
+//     [SubscribeOptions.Replay] or an earlier position.
+//   - If a sender restarts with its clock set back, subscribers receive the events of both runs.
+//   - If a sender restarts while a node that is cut off holds its last events, a subscriber that has already received
+//     an event of the new run gets a [Missed] gap for them.
+//   - If a sender starts from a copied disk and takes a new ID, its first events arrive under the old ID, and the
+//     others under the new one.
+//
+// If the cluster has lost the run that a position refers to, the subscriber orders the sender's other runs by its own
+// clock. After the sender's clock was set back, a new run that has ended and that began within ten seconds of the
+// position may therefore yield a gap.
+//
+// Until a copy has taken its new ID, it shares the keys of the original's events. It uses keys that seem free, as does
+// any node that publishes before it has joined, and may therefore overwrite events from before its start sooner than
+// Capacity implies. If the topic is so busy or its capacity so small that the copy and the original use the same key, a
+// subscriber may receive a Missed gap for one of the two events. To rule that out, delete the saved ID from a copied
+// disk.
+//
 // # What cannot be known
 //
 // If a sender crashes, no node knows whether its last events left the node, so subscribers receive a gap of unknown

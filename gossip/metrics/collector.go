@@ -21,6 +21,37 @@
 //
 // This package is a separate module, so that programs that import only package gossip do not depend on the
 // Prometheus client library.
+//
+// # Calls by method
+//
+// The label "result" of grapevine_method_calls_total and grapevine_method_requests_total has these values:
+//
+//   - ok: the call succeeded.
+//   - interrupted: the caller canceled the call, or one of the two nodes was shutting down or had just left.
+//   - timeout: the caller's deadline passed.
+//   - unreachable: the member has failed, or the connection could not be opened or was lost.
+//   - unknown_member: the node ID is wrong, or the member left more than a minute ago.
+//   - no_handler: the member has no handler for the method.
+//   - busy: the call exceeded a limit on concurrent calls.
+//   - bad_request: the request could not be encoded or decoded.
+//   - bad_response: the caller could not decode the response.
+//   - too_large: the request or the response exceeded the size limit.
+//   - handler_error, panic: the handler returned an error or panicked.
+//   - other: any other error, such as an invalid method name.
+//
+// A node reports at most 128 methods, of which at most 16 are names for which it has never seen a handler. It counts
+// the rest with an empty method. Methods that have a handler on the node take precedence. A method's series appear with
+// its first call, and include every result once a call has succeeded.
+//
+// # Informational metrics
+//
+// These metrics never call for action: grapevine_links, grapevine_deletions, grapevine_deletions_bytes,
+// grapevine_infos_expired_total, grapevine_callbacks_total, grapevine_callbacks_pending,
+// grapevine_callbacks_coalesced_total, grapevine_frames_sent_total, grapevine_frames_received_total,
+// grapevine_sent_bytes_total, grapevine_received_bytes_total, grapevine_calls_handled_total,
+// grapevine_call_handler_errors_total, grapevine_call_connections, grapevine_call_sent_bytes_total,
+// grapevine_call_received_bytes_total, grapevine_events_published_total, grapevine_events_delivered_total,
+// grapevine_event_subscriptions, grapevine_start_time_seconds and grapevine_node_info.
 package metrics
 
 import (

@@ -2,6 +2,8 @@ package metrics_test
 
 import (
 	"encoding/json"
+	"go/parser"
+	"go/token"
 	"os"
 	"regexp"
 	"strings"
@@ -31,6 +33,9 @@ func TestNames(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		if strings.HasSuffix(file, ".md") { // the guide leaves some metrics to the package comment
+			text = append(text, packageComment(t)...)
+		}
 		plain := strings.ReplaceAll(string(text), `\"`, `"`)             // undo JSON escaping
 		named := map[string]bool{"grapevine_infos_outdated_total": true} // deprecated, so only docs/upgrading.md lists it
 		for _, name := range metricName.FindAllString(plain, -1) {
@@ -56,6 +61,15 @@ func TestNames(t *testing.T) {
 			}
 		}
 	}
+}
+
+func packageComment(t *testing.T) string {
+	t.Helper()
+	f, err := parser.ParseFile(token.NewFileSet(), "collector.go", nil, parser.PackageClauseOnly|parser.ParseComments)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return f.Doc.Text()
 }
 
 // TestClustersAreKeptApart checks that no alert aggregates over several clusters, and that every query of the dashboard

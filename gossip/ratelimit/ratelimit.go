@@ -16,6 +16,18 @@
 // A new limiter copies the buckets of another member, so what a tenant has used survives a rolling deploy. Each side
 // of a partition admits the whole limit. Nothing is persisted, so the limiter suits protection against overload and
 // abuse, but not billing. See docs/guide/ratelimit.md for details.
+//
+// # Failures and changes
+//
+//   - When a node stops or crashes, the others use the whole limit immediately. A crash loses the requests of the last
+//     half second.
+//   - When the limit changes, by [Limiter.SetLimit] or a deploy, what a tenant has used stays used, but a much lower
+//     limit makes it wait for one period at most.
+//   - While limits differ during a rollout, the total is between the lowest and the highest.
+//   - Clocks that differ or jump have no effect, because each node uses only its own monotonic time.
+//   - A node that cannot write its report admits its equal share of the limit, and sets [Stats.Err].
+//   - A new limiter copies the buckets with a call of the method "ratelimit.buckets", which appears in the statistics
+//     of calls. Members without any limiter answer it with calls.ErrNoHandler.
 package ratelimit
 
 import (

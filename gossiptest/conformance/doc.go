@@ -28,4 +28,45 @@
 // To tell a plugin's goroutines from the others in the process, the suites give them a profiler label (see
 // [runtime/pprof.Do]) and add tracebacklabels=1 to the GODEBUG environment variable. If a plugin replaces the
 // labels of a goroutine, the suites do not see that goroutine.
+//
+// # The rules for a transport
+//
+// Each rule is a case of [TestTransport]. An error may wrap the one that a rule names.
+//
+//   - frames: Frames of 0 to 65,536 bytes arrive intact, once and in order, in both directions concurrently.
+//   - shared-frame: A link modifies neither a frame nor its spare capacity, because several links send the same slice.
+//   - reused-frame: A Copier retains no part of a frame after Send returns nil.
+//   - batch: A Batcher's SendBatch acts like a Send of each frame, up to the first error, and does not retain the outer
+//     slice.
+//   - held-frame: A received frame stays valid until the next Recv, even after Send or Close.
+//   - frame-limit: Send rejects an oversized frame with ErrFrameTooLarge, not ErrClosed. It sends nothing, and the link
+//     stays usable.
+//   - said-limit: MaxFrame returns 0, or a size of at least 65,536 bytes that links carry in both directions.
+//   - back-pressure: Send blocks before it has buffered 256 MiB, and continues when the peer receives.
+//   - slow-link: A stalled link delays no other link and no Dial.
+//   - close-unblocks-recv: Closing either end makes a blocked Recv at both ends return ErrClosed, as do all later calls
+//     of Recv and Send.
+//   - close-unblocks-send: Closing either end makes a blocked Send return ErrClosed, even if neither end calls Recv.
+//   - closed-link: After Close, that end's Send and Recv return ErrClosed and transfer nothing, even if frames are
+//     queued.
+//   - close-any-time: Peer and Close may be called repeatedly, and concurrently with any method. Close returns nil.
+//   - addresses: Addr is unique, and neither zero nor a wildcard. Peer().Addr is neither zero nor the local address.
+//     Neither changes on Close.
+//   - names: Names begins with Peer().Identity, or both are empty. The names are known before the first frame, and
+//     never change.
+//   - dial-context: If its context is done, Dial returns ctx.Err(), not ErrClosed. The peer is left with no open link,
+//     and keeps accepting.
+//   - link-outlives-context: Canceling the context after Dial has returned does not affect the link.
+//   - dial-silent: Dialing a silent peer blocks until the context is done (ctx.Err()) or the transport closes
+//     (ErrClosed).
+//   - dial-nobody: Dialing an unreachable or invalid address fails, but not with ErrClosed, and with ctx.Err() if that
+//     ends the wait. The zero Addr fails without waiting for the context.
+//   - closed-transport: A transport's Close returns nil, also in repeated and concurrent calls. Blocked and later calls
+//     of Accept and Dial return ErrClosed.
+//   - transport-close-ends-links: Closing a transport closes both ends of all its links, including those not yet
+//     accepted, and no other links.
+//   - many-links: Dial may be called concurrently. Two transports support any number of links (the suite opens 1,000),
+//     which close independently.
+//   - goroutines: After a transport's Close, no goroutine of the transport or its links is still blocked.
+//   - capabilities: The harness's Wrap loses no optional interface and no field of Peer, except Batcher and Copier.
 package conformance
