@@ -1,4 +1,5 @@
-# Runs the service as a Deployment. Build an image from this directory, and update "image" below.
+# Runs the service as a Deployment. Put its binary into an image as the entry point, and update "image" below.
+# Add your own Service for HTTP clients, and give the nodes a shared key (Config.Keys) unless the network is trusted.
 #
 # If no pod is ready, a new pod waits for all others that have an address, because they may hold the only copy of the data.
 # If those are broken or their machine is lost, tell one waiting pod to go on without them:

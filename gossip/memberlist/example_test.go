@@ -6,6 +6,7 @@ import (
 	"io"
 	"log"
 	"os"
+	"strings"
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip/memberlist"
@@ -53,12 +54,12 @@ func Example_native() {
 		log.Fatal(err)
 	}
 	node, err := grapevine.Start(ctx, grapevine.Config{
-		Cluster: "memberlist:" + label,
+		Cluster: strings.TrimSuffix("memberlist:"+label, ":"), // just "memberlist" if there is no label
 		Name:    name,
 		Listen:  ":7946",
 		Seeds:   seeds,
 		Meta:    meta,
-		Keys:    [][]byte{secretKey},
+		Keys:    [][]byte{secretKey}, // omit this if there is no SecretKey
 	})
 	if err != nil {
 		log.Fatal(err)

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip/ratelimit"
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 )
@@ -45,18 +45,17 @@ func clientOf(remoteAddr string) string {
 }
 
 func Example() {
-	g, err := gossip.New(gossip.Config{ClusterID: "demo", NodeID: 1, Transport: memnet.New(nil, nil).Listen("a")})
+	node, err := grapevine.Start(context.Background(), grapevine.Config{Cluster: "demo", Transport: memnet.New(nil, nil).Listen("a")})
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer g.Start(context.Background())()
+	defer node.Close()
 	api := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprintln(w, "hello") })
 
-	limiter, err := ratelimit.New(g, "api", 3, time.Hour) // for each tenant, on all nodes together
+	limiter, err := ratelimit.New(node.Gossip, "api", 3, time.Hour) // for each tenant, on all nodes together
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer limiter.Close()
 	handler := limitByAddress(limiter, api)
 
 	for _, from := range []string{"[2001:db8::1]:80", "[2001:db8::2]:80", "[2001:db8::3]:80", "[2001:db8::4]:80", "192.0.2.1:80"} {
