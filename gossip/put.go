@@ -29,8 +29,8 @@ type WriteOptions struct {
 	// from a backup.
 	//
 	// A versioned Delete removes and blocks the versions up to and including its own. It has no effect if the key has a
-	// later tombstone: it neither extends that tombstone's retention, nor blocks a write that the tombstone is too old
-	// to block.
+	// later tombstone, of a deletion or an expired entry: it neither extends that tombstone's retention, nor blocks a
+	// write that the tombstone is too old to block.
 	//
 	// Version must be between the years 1970 and 2262. A version more than [Timers.MaxSkew] in the future is counted in
 	// [Stats.ClocksAhead], and a later write without a version still replaces it.

@@ -76,3 +76,12 @@ func TestModel(t *testing.T) {
 	}
 	t.Logf("%d plans from seed %d; failures by guarantee: %v", count, first, broken)
 }
+
+// In this plan, a versioned deletion meets the tombstone of an entry that expired long ago, and so does not block an import.
+func TestVersionedDeletionBehindExpiredEntry(t *testing.T) {
+	t.Setenv("GOSSIPTEST_SHRINK", "0")
+	t.Setenv("GOSSIPTEST_CHECK", "none")
+	if _, err := try(t, newPlan(3597022477366)); err != nil {
+		t.Error(err)
+	}
+}

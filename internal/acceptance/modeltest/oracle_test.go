@@ -146,10 +146,16 @@ func (o *oracle) mustSuppress(d, w *write) bool {
 	if w.lo.After(d.lo) || w.lo.Equal(d.lo) && !tie {
 		return false
 	}
-	// A versioned Delete has no effect of its own while the key has a deletion with a later stamp, so it holds only
-	// as long as that deletion does.
+	// A versioned Delete has no effect of its own while the key has a tombstone with a later stamp, so it holds only
+	// as long as that tombstone does. The tombstone may be that of a deletion, or of an entry that has expired.
 	return !o.exists(d.key, func(x *write) bool {
-		return (x == d || d.versioned && x.deletes() && !x.hi.Before(d.lo)) && o.mayHaveLapsed(x, w)
+		switch {
+		case x != d && (!d.versioned || x.hi.Before(d.lo)):
+			return false
+		case x.deletes():
+			return o.mayHaveLapsed(x, w)
+		}
+		return x.ttl > 0 && o.mayHaveLapsed(&write{key: x.key, at: x.expiry()}, w)
 	})
 }
 
