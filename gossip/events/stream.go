@@ -168,10 +168,6 @@ func (s *subscription) lookup(st *stream, seq uint64) (payload string, written t
 
 // readEnd handles a stream whose known events have all been read. It returns a gap if the sender has been lost.
 func (s *subscription) readEnd(st *stream, now time.Duration) (e Event[[]byte], ok bool) {
-	timeout := lostTimeout
-	if slices.ContainsFunc(s.byNode[st.id.node], st.precedes) {
-		timeout = restartTimeout
-	}
 	switch {
 	case st.isRunning || st.flags&settled != 0:
 	case st.head.ended, s.wasReplaced(st):
@@ -181,13 +177,20 @@ func (s *subscription) readEnd(st *stream, now time.Duration) (e Event[[]byte], 
 		st.flags |= settled
 	case st.lostAt == 0:
 		st.lostAt = now
-	case now-st.lostAt >= s.timeout(timeout):
+	case s.isLost(st, now-st.lostAt):
 		st.flags |= settled
 		if !s.hadLaterRun(st) {
 			return s.gap(st, SenderLost), true
 		}
 	}
 	return e, false
+}
+
+// isLost reports whether the sender of st counts as lost once it has not been running for d. Searching its other runs is
+// slow if it has thousands, so that comes last.
+func (s *subscription) isLost(st *stream, d time.Duration) bool {
+	return d >= s.timeout(lostTimeout) ||
+		d >= s.timeout(restartTimeout) && slices.ContainsFunc(s.byNode[st.id.node], st.precedes)
 }
 
 // timeout returns d, or a longer duration if the node is known to be missing entries.
