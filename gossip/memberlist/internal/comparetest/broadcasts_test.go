@@ -118,7 +118,7 @@ func TestBroadcastRightAfterAPartition(t *testing.T) {
 			time.Sleep(length)
 			w.blockTCP(drop, all[0].ip) // links take longer to return than packets
 			msg := all[1].broadcast("after the partition")
-			if time.Sleep(500 * time.Millisecond); !all[0].has(msg) {
+			if time.Sleep(5 * lanInterval); !all[0].has(msg) { // two or three intervals are usual
 				t.Errorf("the broadcast has not arrived after a partition of %v", length)
 			}
 			return true
