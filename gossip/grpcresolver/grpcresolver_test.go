@@ -108,10 +108,12 @@ func (v service) expect(d time.Duration, hosts ...int) {
 	}
 }
 
-func (v service) wantError(text string) {
+// wantError checks that a call fails with an error that mentions one of the texts.
+func (v service) wantError(texts ...string) {
 	v.s.Helper()
-	if _, err := v.call(); err == nil || !strings.Contains(err.Error(), text) {
-		v.s.Errorf("call() = %v, want an error that mentions %q", err, text)
+	_, err := v.call()
+	if err == nil || !slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(err.Error(), text) }) {
+		v.s.Errorf("call() = %v, want an error that mentions one of %q", err, texts)
 	}
 }
 
@@ -195,7 +197,7 @@ func TestBackends(t *testing.T) {
 			v.crash(2, 3, 4)
 			v.expect(30*time.Second, 2, 3, 4)
 			v.expect(15 * time.Second)
-			v.wantError(`no backend under the key "api"`)
+			v.wantError(`no backend under the key "api"`, "no children to pick from") // the latter is from recent gRPC; see New
 			v.Start(3)
 			v.expect(10*time.Second, 3)
 		},
