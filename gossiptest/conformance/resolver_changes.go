@@ -27,14 +27,15 @@ type watch struct {
 // watch starts watching until ctx is done. If the resolver is not a Watcher, the watch has already ended.
 func (tr *resolverTrial) watch(ctx context.Context) *watch {
 	w := &watch{changed: make(chan struct{}, 1), ended: make(chan struct{})}
-	if tr.watcher == nil {
+	watcher := tr.watcher // the case may replace the field
+	if watcher == nil {
 		close(w.ended)
 		return w
 	}
 	go func() {
 		defer close(w.ended)
 		for range watchAttempts {
-			if w.err = tr.watcher.Watch(ctx, w.report); w.err == nil || ctx.Err() != nil {
+			if w.err = watcher.Watch(ctx, w.report); w.err == nil || ctx.Err() != nil {
 				return
 			}
 			w.report() // a change may be missed between two calls

@@ -279,7 +279,12 @@ type trialGoroutines struct{ running, locking, waiting []string }
 // goroutines returns the stacks of the trial's goroutines, except the caller's.
 func (tr *trial) goroutines() trialGoroutines {
 	var g trialGoroutines
-	for _, stack := range tr.members.filter(dump()[1:]) {
+	stacks := dump()
+	own := stacks[0] // Before Go 1.26, the filter needs this stack in order to recognize the caller's children.
+	for _, stack := range tr.members.filter(stacks) {
+		if stack == own {
+			continue
+		}
 		header, _, _ := strings.Cut(stack, "\n")
 		_, state, _ := strings.Cut(header, "[")
 		switch {
