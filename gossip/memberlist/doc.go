@@ -29,7 +29,8 @@
 //
 // A bridge rejoins the bridges that memberlist has lost in a partition of up to an hour. For that, the cluster dials a failed
 // member's address about 50 times, and joins only if the same process responds. While another process has the address of a
-// member that failed within twice GossipToTheDeadTime, healing waits, because memberlist would gossip the news to that stranger.
+// member that failed within twice GossipToTheDeadTime, healing waits, because memberlist would gossip the news to that
+// unknown peer.
 //
 // # Broadcasts
 //

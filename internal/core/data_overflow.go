@@ -9,7 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// overflow keeps a node useful when it has no room under Limits.Infos or Limits.Bytes. A full node cannot store new
+// overflow keeps a node useful when it has reached Limits.Infos or Limits.Bytes. A full node cannot store new
 // keys or larger values, but it may be an inner node of a broadcast tree. It therefore holds each such entry for one
 // ping interval, long enough to forward it, and then drops it. Readers keep the previous value of the key.
 //
