@@ -101,7 +101,6 @@ type tenant struct {
 	ideal             exactBucket // decides all requests under the lowest limit
 	idealAdmitted     int
 
-	bound   int         // the highest limit of any pod in the previous step
 	settled exactBucket // is charged with each admitted request once it is older than reportDelay
 	recent  []admission // the other admitted requests
 }
@@ -132,14 +131,22 @@ func (t *tenant) send() {
 	}
 }
 
+// refill refills b up to the given time, at the rate of the highest limit of each moment.
+func (t *tenant) refill(b *exactBucket, until time.Duration) {
+	for _, past := range t.pastLimits {
+		b.refill(t.rateOf(past.limit), min(past.until, until))
+	}
+	b.refill(t.rateOf(t.highest), until)
+}
+
 // settle moves old requests from t.recent to t.settled, and follows a change of the limit.
 func (t *tenant) settle() {
 	for ; len(t.recent) > 0 && t.recent[0].at < t.s.Now()-reportDelay; t.recent = t.recent[1:] {
-		t.settled.refill(t.rateOf(t.bound), t.recent[0].at)
+		t.refill(&t.settled, t.recent[0].at)
 		t.settled.used += float64(t.cost)
 	}
-	t.settled.refill(t.rateOf(t.bound), t.s.Now()-reportDelay)
-	if t.bound = t.highest; t.s.Now()-t.changedAt < 2*reportDelay { // a change forgives any debt beyond one period
+	t.refill(&t.settled, t.s.Now()-reportDelay)
+	if t.s.Now()-t.changedAt < 2*reportDelay { // a change forgives any debt beyond one period
 		t.settled.used = min(t.settled.used, float64(2*t.limits[0]))
 	}
 }
@@ -151,9 +158,9 @@ func (t *tenant) forget(host int) {
 
 // check checks the guide's bound after the cluster has admitted some requests.
 func (t *tenant) check(latest []admission) {
-	now, limit, rate := t.s.Now(), float64(t.bound), t.rateOf(t.bound)
+	now, limit, rate := t.s.Now(), float64(t.highest), t.rateOf(t.highest)
 	known := t.settled
-	known.refill(rate, now)
+	t.refill(&known, now)
 	isWarm := func(a admission) bool { return now-t.App(a.host).started > warmUp }
 	if known.used > limit+rate+1 && slices.ContainsFunc(latest, isWarm) {
 		t.s.Fatalf("%s: admitted although it had used %.1f of %v a second ago", t.name, known.used, limit)

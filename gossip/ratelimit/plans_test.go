@@ -69,12 +69,19 @@ type plan struct {
 	limit   int   // of the pods that start now
 	serving []int // the hosts that get requests
 
-	addrs     sync.Map      // of the running pods, by host
-	highest   int           // the highest limit of any running pod
-	changedAt time.Duration // when the limits of the pods have last differed or changed
+	addrs      sync.Map      // of the running pods, by host
+	highest    int           // the highest limit of any running pod
+	pastLimits []pastLimit   // the earlier values of highest, in order
+	changedAt  time.Duration // when the limits of the pods have last differed or changed
 
 	tenants   []*tenant
 	returning []*tenant // are silent from the first operation until the last has ended
+}
+
+// A pastLimit was the highest limit until the given time.
+type pastLimit struct {
+	limit int
+	until time.Duration
 }
 
 func newPlan(s *gossiptest.Sim) *plan {
@@ -136,7 +143,7 @@ func (p *plan) serve(d time.Duration) {
 
 func (p *plan) serveUpTo(d time.Duration) { p.serve(time.Duration(p.s.Rand().Int64N(int64(d)))) }
 
-// observeLimits updates p.highest and p.changedAt.
+// observeLimits updates p.highest, p.pastLimits and p.changedAt.
 func (p *plan) observeLimits() {
 	previous := p.highest
 	p.highest = 0
@@ -146,6 +153,9 @@ func (p *plan) observeLimits() {
 				p.changedAt = p.s.Now()
 			}
 		}
+	}
+	if p.highest != previous {
+		p.pastLimits = append(p.pastLimits, pastLimit{previous, p.s.Now()})
 	}
 }
 
