@@ -122,8 +122,9 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) {
 	versioned := *cmd
 	if state == wire.Tombstone {
 		versioned.horizon = max(c.clock.wall(), 1)
-	} else if horizon := c.clock.wall() - c.cfg.Timers.TombstoneTTL; horizon >= cmd.Stamp.Wall {
-		versioned.horizon = horizon
+	} else {
+		// Even a recent version needs a horizon, because an old deletion may have a timestamp in the future.
+		versioned.horizon = max(c.clock.wall()-c.cfg.Timers.TombstoneTTL, 0)
 	}
 	if k != nil {
 		r := k.Record

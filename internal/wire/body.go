@@ -34,7 +34,7 @@ type Body struct {
 	TTL   int64 // in nanoseconds; 0 means that the entry never expires
 	Keep  int64 // nanoseconds for which older writes of the key must be rejected; see gossippb.Info
 
-	// Horizon is a wall time in Unix nanoseconds. A value that is restored from a backup sets it, and then ignores
+	// Horizon is a wall time in Unix nanoseconds. A versioned write, such as an import, sets it, and then ignores
 	// deletions made at or before that time. In a tombstone, it is the time of the deletion. See gossippb.Info.
 	Horizon int64
 

@@ -162,6 +162,41 @@ func TestImportOfHeldVersionWinsOverOldDeletion(t *testing.T) {
 	}
 }
 
+// The deletion is old, but has a timestamp in the future, because the deleted value had one. An import that has not seen
+// the deletion must override it, however recent its version is.
+func TestImportWinsOverOldDeletionWithFutureStamp(t *testing.T) {
+	for _, tt := range []struct {
+		name    string
+		version time.Duration // after the start of the test
+		isHeld  bool          // the importing node has received the deleted value
+	}{
+		{name: "current version", version: 30 * hour},
+		{name: "future version", version: 4 * day},
+		{name: "deleted version", version: 5 * day, isHeld: true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			run(t, 3, func(c *cluster) {
+				began := time.Now()
+				if !tt.isHeld {
+					c.partition(2*day, 2)
+				}
+				c.putAt(0, "config:k", "v", began.Add(5*day))
+				c.RunFor(hour)
+				if tt.isHeld {
+					c.partition(2*day, 2)
+				}
+				c.delete(0, "config:k")
+				c.RunFor(30 * hour)
+				c.putAt(2, "config:k", "v", began.Add(tt.version))
+				c.heal()
+				c.want("config:k", "v")
+				c.restart(0, 1, 2)
+				c.want("config:k", "v")
+			})
+		})
+	}
+}
+
 // A versioned deletion loses to a newer value, which then expires. The deleted version must not return.
 func TestVersionedDeletionOutlivesNewerValue(t *testing.T) {
 	run(t, 3, func(c *cluster) {

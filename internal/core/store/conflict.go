@@ -36,7 +36,7 @@ func (s *Store) inherit(winner, loser *Record) *Record {
 	case winner.State != wire.Tombstone:
 		// Keep the loser's Horizon, the time up to which it ignores deletions. Otherwise an old deletion that the
 		// loser had overridden could remove the winner.
-		if loser.State != wire.Tombstone && loser.Horizon() >= winner.Stamp().Wall {
+		if loser.State != wire.Tombstone {
 			horizon = max(horizon, loser.Horizon())
 		}
 		// After the winner expires, it must go on rejecting older values for as long as the loser would have, so

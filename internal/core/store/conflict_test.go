@@ -26,6 +26,7 @@ func TestHorizonInAnyOrder(t *testing.T) {
 		{"import under a recent deletion", []wire.Body{value(1, 10, 40), deletion(2, 50, 0)}, 2},
 		{"import under a newer value", []wire.Body{value(1, 10, 60), deletion(2, 50, 0), value(3, 55, 0)}, 3},
 		{"import under a newer, deleted value", []wire.Body{value(1, 10, 60), deletion(2, 50, 0), value(3, 20, 0)}, 3},
+		{"import under a newer value, and a deletion from the future", []wire.Body{value(1, 70, 60), deletion(2, 90, 50), value(3, 80, 0)}, 3},
 		{"imported version deleted again", []wire.Body{value(1, 10, 60), deletion(2, 50, 0), deletion(3, 10, 70)}, 2},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
