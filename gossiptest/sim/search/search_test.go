@@ -36,6 +36,13 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
+// In this schedule, a former parent sends its first duplicate nine updates after it was replaced.
+func TestLatePrune(t *testing.T) {
+	if _, err := search.Run(search.Draw(179852304103596)); err != nil {
+		t.Error(err)
+	}
+}
+
 // TestOutages runs random schedules in which nodes persist their entries and restart together.
 func TestOutages(t *testing.T) { trySeeds(t, search.Outage) }
 

@@ -49,6 +49,11 @@ func (r *run) testTrees() error {
 	lossy := r.losesDatagrams()
 	for _, i := range origins {
 		calm, err := r.writeUndisturbed(i)
+		if calm && !lossy && r.hasDuplicates(i) {
+			// A former parent is pruned only by its first duplicate. It sends none as long as its former child announces
+			// each update first, so that duplicate can come long after the tree has settled. It must not recur.
+			calm, err = r.writeUndisturbed(i)
+		}
 		if err == nil {
 			err = r.err()
 		}
@@ -100,6 +105,18 @@ func (r *run) writeUndisturbed(node int) (calm bool, err error) {
 		}
 	}
 	return false, nil
+}
+
+// hasDuplicates reports whether the latest update of a writer has arrived more often than once per parent.
+func (r *run) hasDuplicates(writer int) bool {
+	most := r.Nodes - 1
+	for _, parents := range r.tree(writer) {
+		if parents[0] >= 0 {
+			most++
+		}
+	}
+	u, _ := r.s.Update(updateKey(writer))
+	return u.Copies > most
 }
 
 // tree returns each node's two parents in the broadcast tree of the given writer, in ascending order. A missing
