@@ -124,13 +124,13 @@ func (c *Core) unanswered(l *link) {
 	if l.phase != closing { // if this node closed the link itself, the dial did not fail
 		c.event(Event{Kind: DialFailed, Node: d.Node, Addr: d.Addr})
 	}
+	c.departure.dialEnded(d, d.Node, wire.Busy) // a node with too many handshakes in progress closes links silently
 	c.noAnswer(d)
 }
 
 // noAnswer records that no node answered the dial d, which may lead to a suspicion of the member at that address.
 func (c *Core) noAnswer(d *overlay.Dial) {
 	c.overlay.End(d)
-	c.departure.dialEnded(d, d.Node, 0)
 	if d.IsSweep {
 		return // the probe that suspicions.probeSwept started decides whether to suspect the member
 	}
@@ -181,6 +181,7 @@ func (c *Core) dialFailed(id DialID, why wire.Refusal) {
 		c.suspicions.postpone(d.Node)
 		d.Node = 0
 	}
+	c.departure.dialEnded(d, d.Node, 0)
 	c.noAnswer(d)
 }
 

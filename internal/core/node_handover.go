@@ -30,6 +30,7 @@ type handover struct {
 	requests map[request]uint64 // the sequence number after which a peer has asked for writes
 	seeds    map[wire.Addr]bool // the seeds that the search has dialed
 	dials    map[uint64]int     // how often the search has dialed each member
+	redialAt map[uint64]int64   // the monotonic time from which the search may dial a member again
 
 	// The lengths of the longest key and value that the node holds, or -1 until they are needed.
 	longestKey, longestValue int
@@ -75,7 +76,7 @@ func (d *departure) beginHandover(cmd *Command, hasJoined, isSudden bool) {
 	d.leaving = &handover{
 		waiting: []uint64{cmd.N}, stays: cmd.Stays, hasJoined: hasJoined, longestKey: -1, longestValue: -1,
 		outcomes: map[uint64]outcome{}, seeds: map[wire.Addr]bool{}, requests: map[request]uint64{},
-		dials: map[uint64]int{}, searchAt: d.now.Mono + d.cfg.Timers.Ping/searchAfterParts, at: never,
+		dials: map[uint64]int{}, redialAt: map[uint64]int64{}, searchAt: d.now.Mono + d.cfg.Timers.Ping/searchAfterParts, at: never,
 		departedAt: d.now.Mono, isSudden: isSudden,
 	}
 	d.flushPeers()
@@ -293,8 +294,13 @@ func (d *departure) search() (hopeful bool) {
 		if hasMore = true; recent >= searchDials {
 			break
 		}
+		if now < h.redialAt[x.Node] {
+			continue
+		}
 		h.seeds[x.Addr] = true
-		h.dials[x.Node]++
+		if h.dials[x.Node]++; h.dials[x.Node] >= searchAttempts && x.Node != 0 {
+			h.redialAt[x.Node] = now + d.cfg.Timers.Ping/redialParts
+		}
 		d.overlay.DialRegardless(x)
 		recent++
 	}
@@ -339,7 +345,7 @@ func (d *departure) candidates(isCutOff bool) func(yield func(overlay.Dial) bool
 	return func(yield func(overlay.Dial) bool) {
 		for _, isLikely := range []bool{true, false} {
 			for m := range d.overlay.MembersAfter(d.node) {
-				if h.outcomes[m.Node] != 0 || h.dials[m.Node] >= maxDialsPerMember || m.Addr.Address == "" ||
+				if h.outcomes[m.Node] != 0 || h.dials[m.Node] >= searchAttempts && !d.remains(m.Node) || m.Addr.Address == "" ||
 					d.overlay.Linked(m.Node) != nil || d.overlay.IsDialing(m.Addr) {
 					continue
 				}

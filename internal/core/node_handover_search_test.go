@@ -49,3 +49,30 @@ func TestLateNodeWaitsLongerBeforeItSearches(t *testing.T) {
 		t.Error("the node has dialed no member although its peer remains silent")
 	}
 }
+
+// In a scale-down, more nodes may need a member than it has links, or handshakes in progress.
+func TestSearchKeepsDialingBusyMember(t *testing.T) {
+	for name, turnAway := range map[string]func(*peer){
+		"refusal": func(p *peer) {
+			p.hello(wire.Hello{ClusterID: "test", Reason: wire.Heal, Verdict: wire.Refused, Refusal: wire.Busy})
+		},
+		"no response": (*peer).close,
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, _ := leavingNode(t, 20)
+			dials := 0
+			for range 400 {
+				w.run(5 * ms)
+				for _, d := range w.takeDials(1) {
+					if d.Addr == addrOf(1010) {
+						dials++
+						turnAway(w.answer(t, 1, d, 1010))
+					}
+				}
+			}
+			if dials < 12 || dials > 20 {
+				t.Errorf("the node has dialed the member %d times, want about 16", dials)
+			}
+		})
+	}
+}

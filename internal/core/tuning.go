@@ -212,8 +212,11 @@ const (
 	// searchDials is the number of dials that a search starts per link latency. Rule H3; with one, it gives up before
 	// it has tried all of 200 members (TestSuccessorIsSoughtAmongManyStoppedMembers).
 	searchDials = 4
-	// maxDialsPerMember bounds how often a search dials a member that is busy, or whose link is evicted. Rule H3.
-	maxDialsPerMember = 3
+	// A search dials a member that is busy, or whose link is evicted, searchAttempts times without a pause. It then gives
+	// up on a draining member, and dials any other redialParts times per ping interval. Rule H3; a member admits only
+	// MaxPeers nodes at a time, so without the later dials, half of the nodes find no successor in a scale-down from 40
+	// to 1 (TestManyPodsStopTogether).
+	searchAttempts, redialParts = 3, 16
 	// lagChecks is for how many checks writes must be missing. It exceeds the link timeout, so that a failed parent is
 	// not lag. Rule B1; with one, a node reports lag for its join (TestProgressEndsWithCatchingUp).
 	lagChecks = 5

@@ -65,12 +65,16 @@ func load(period time.Duration, f func(n int)) (stop func()) {
 
 // In a scale-down, most peers of a pod are stopping too.
 func TestManyPodsStopTogether(t *testing.T) {
-	layouts := map[string]func(d *deployment) (stay, going []*pod){
-		"40 to 3": func(d *deployment) (stay, going []*pod) {
-			all := d.grow(40)
+	scaleDown := func(from, to int) func(d *deployment) (stay, going []*pod) {
+		return func(d *deployment) (stay, going []*pod) {
+			all := d.grow(from)
 			d.rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-			return all[:3], all[3:]
-		},
+			return all[:to], all[to:]
+		}
+	}
+	layouts := map[string]func(d *deployment) (stay, going []*pod){
+		"40 to 3": scaleDown(40, 3),
+		"40 to 1": scaleDown(40, 1), // more pods need the survivor than it has links
 		"two of three zones": func(d *deployment) (stay, going []*pod) {
 			return d.grow(8, podZone("a")), append(d.grow(8, podZone("b")), d.grow(8, podZone("c"))...)
 		},
