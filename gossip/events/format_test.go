@@ -30,9 +30,13 @@ func (h handSender) put(key string, value []byte, ttl time.Duration) {
 func (h handSender) head(ended, last byte) { h.headOf(h.g.Status().Incarnation, ended, last) }
 
 func (h handSender) headOf(incarnation uint64, ended, last byte) {
+	h.put(fmt.Sprintf("@%x:%x", uint64(h.g.GetNodeID()), h.run), headValue(incarnation, ended, last), time.Hour)
+}
+
+func headValue(incarnation uint64, ended, last byte) []byte {
 	value := binary.BigEndian.AppendUint64([]byte{1, ended}, incarnation)
 	value = append(binary.AppendUvarint(append(value, 8, 6, last), 300_000), 0, 0)
-	h.put(fmt.Sprintf("@%x:%x", uint64(h.g.GetNodeID()), h.run), append(value, "a later field"...), time.Hour)
+	return append(value, "a later field"...)
 }
 
 func (h handSender) events(numbers ...byte) {
@@ -147,7 +151,7 @@ func TestTooManySenders(t *testing.T) {
 		g := newCluster(s, 1, nil).App(0)
 		r := subscribe(s, g, nil)
 		for i := range events.MaxSenders + 1 {
-			handSender{s, g, uint64(i)}.head(1, 0)
+			handSender{s, g, 1}.put(fmt.Sprintf("@%x:1", 1000+i), headValue(1, 1, 0), time.Hour)
 			s.RunFor(time.Microsecond)
 		}
 		r.read(0)
