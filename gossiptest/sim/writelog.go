@@ -22,6 +22,17 @@ type writeLog struct {
 
 	values  []string      // value of the latest write, by key index
 	writers [][]runWrites // writes by node, grouped by incarnation
+
+	// past indexes the writes of each node's incarnations other than the latest. Searching them in turn would make a
+	// simulation quadratic in the number of restarts.
+	past map[writeID]*written
+}
+
+// A writeID identifies a write by the fields that its copies carry.
+type writeID struct {
+	node, seq uint64
+	stamp     wire.Stamp
+	key       string
 }
 
 // runWrites holds the writes of one incarnation of a node, in sequence order.
@@ -62,7 +73,7 @@ type Learned struct {
 }
 
 func newWriteLog(nodes int) writeLog {
-	return writeLog{keys: make(map[string]int32, nodes), writers: make([][]runWrites, nodes)}
+	return writeLog{keys: make(map[string]int32, nodes), writers: make([][]runWrites, nodes), past: map[writeID]*written{}}
 }
 
 func (k *writeLog) key(name string) int32 {
@@ -81,14 +92,14 @@ func (k *writeLog) find(b *wire.Body) *written {
 	if b.Node == 0 || b.Node > uint64(len(k.writers)) {
 		return nil
 	}
-	runs := k.writers[b.Node-1]
-	for i := len(runs) - 1; i >= 0; i-- {
-		j, ok := slices.BinarySearchFunc(runs[i], b.Seq, func(w written, seq uint64) int { return cmp.Compare(w.Seq, seq) })
-		if ok && runs[i][j].stamp == b.Stamp && runs[i][j].Key == b.Key() {
-			return &runs[i][j]
+	if runs := k.writers[b.Node-1]; len(runs) > 0 {
+		latest := runs[len(runs)-1]
+		i, ok := slices.BinarySearchFunc(latest, b.Seq, func(w written, seq uint64) int { return cmp.Compare(w.Seq, seq) })
+		if ok && latest[i].stamp == b.Stamp && latest[i].Key == b.Key() {
+			return &latest[i]
 		}
 	}
-	return nil
+	return k.past[writeID{b.Node, b.Seq, b.Stamp, b.Key()}]
 }
 
 func (k *writeLog) countCopies(f *wire.Frame) {
@@ -175,6 +186,11 @@ func (s *Swarm) recordWrite(n *node, r *core.Record) *written {
 	runs := k.writers[n.id]
 	last := len(runs) - 1
 	if last < 0 || runs[last][len(runs[last])-1].Seq >= r.Seq {
+		if last >= 0 {
+			for i, w := range runs[last] {
+				k.past[writeID{uint64(n.id) + 1, w.Seq, w.stamp, w.Key}] = &runs[last][i]
+			}
+		}
 		runs = append(runs, nil)
 		last++
 	}
