@@ -194,7 +194,7 @@ func (f *frameBuilder) entry(o *origin, w store.Write, claims uint64) (claimed b
 }
 
 // newest returns the key whose record is sent for k. That is k itself, unless the node stores one record of the key
-// and forwards another, as it does when it lacks capacity for a larger value. A frame can hold only one record of a key,
+// and forwards another, as it does when a larger value exceeds its capacity. A frame can hold only one record of a key,
 // so the winner of the two stands for both. isForwarded reports whether a record of the key is being forwarded.
 func (f *frameBuilder) newest(k *store.Key) (_ *store.Key, isForwarded bool) {
 	forwarded := f.w.store.Forwarded(k.Name())
