@@ -374,3 +374,39 @@ func TestConcurrentPublishersAndSubscribers(t *testing.T) {
 		}
 	})
 }
+
+// The simulator orders goroutines that it cannot tell apart by their IDs, which on a busy machine do not always follow
+// the order of the go statements. Subscriptions that differ must not depend on that order.
+func TestSimulationTellsSubscriptionsApart(t *testing.T) {
+	letters := events.NewTopic("letters", gossip.JSON[int](), nil)
+	for name, other := range map[string]struct {
+		topic events.Topic[int]
+		opts  *events.SubscribeOptions
+	}{
+		"another topic": {letters, nil},
+		"another start": {numbers(nil), &events.SubscribeOptions{Replay: true}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runs := 0
+			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) { // fails if its two runs differ
+				g := newCluster(s, 1, nil).App(0)
+				all, err := other.topic.Subscribe(s.Context(), events.For(g), other.opts)
+				if err != nil {
+					s.Fatal(err)
+				}
+				fast, slow := subscribe(s, g, nil), &reader{s: s, events: all}
+				if runs++; runs == 1 {
+					fast.read(time.Millisecond)
+					slow.read(time.Second)
+				} else {
+					slow.read(time.Second)
+					fast.read(time.Millisecond)
+				}
+				s.RunFor(time.Second)
+				publish(s, g, numbers(nil), 1, 3)
+				publish(s, g, letters, 1, 1)
+				s.RunFor(time.Minute)
+			})
+		})
+	}
+}

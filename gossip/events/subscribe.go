@@ -79,6 +79,7 @@ func (b *Bus) Position(topic string) (Position, error) {
 type subscription struct {
 	bus   *Bus
 	topic string
+	name  string        // lets a simulation order the subscriptions of a node without relying on goroutine IDs
 	since time.Duration // monotonic time before which events are too old to be delivered
 	epoch time.Duration // converts monotonic time to time since the Unix epoch; see followClock
 
@@ -123,6 +124,7 @@ func (b *Bus) subscribe(topic string, opts SubscribeOptions) (*subscription, err
 	s := &subscription{bus: b, topic: topic, since: math.MinInt64, epoch: wall - now, checked: wall,
 		byNode: make(map[gossip.NodeID][]*stream), streams: make(map[streamID]*stream),
 		wake: make(chan struct{}, 1), nextProgress: now, hasNewHead: true}
+	s.name = fmt.Sprintf("subscription %s replay=%t resume=%t", topic, opts.Replay, !from.IsZero())
 	if !from.IsZero() {
 		s.checked, s.isInherited, s.isFromFuture = from.checked, true, from.checked > wall
 		for _, c := range from.cursors() {
@@ -249,7 +251,7 @@ func (s *subscription) enqueue(st *stream) {
 // deliver yields events until the subscription ends. The function progress may be nil.
 func (s *subscription) deliver(ctx context.Context, yield func(Event[[]byte]) bool, progress func(Position)) {
 	b := s.bus
-	b.node.Gate("subscription") // the caller is often a new goroutine, whose timer would race with others
+	b.node.Gate(s.name) // the caller is often a new goroutine, whose timer would race with others
 	timer := b.g.Clock().AfterFunc(pollInterval, s.signal)
 	defer timer.Stop()
 	for ctx.Err() == nil && !b.isStopping() {
@@ -271,7 +273,7 @@ func (s *subscription) deliver(ctx context.Context, yield func(Event[[]byte]) bo
 			case <-ctx.Done():
 			case <-b.node.Stopping:
 			}
-			b.node.Gate("subscription")
+			b.node.Gate(s.name)
 			continue
 		}
 		if e.gap == nil {
