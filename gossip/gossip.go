@@ -110,6 +110,7 @@ type snapshot struct {
 	hasPartialSeeds bool
 	awaited         []core.WithheldEntry // see core.Core.Awaited
 	isTooSmall      bool                 // see core.Core.IsTooSmall
+	isStranded      bool                 // see core.Core.IsStranded
 }
 
 func (s *snapshot) hasLink() bool {

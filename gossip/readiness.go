@@ -62,7 +62,7 @@ func (g *Gossip) whyNotReady() error {
 		return fmt.Errorf("it cannot write to its Store: %v", s.storeError)
 	case s.incarnation == 0:
 		return errors.New("it is starting")
-	case status.Incomplete || s.isTooSmall:
+	case status.Incomplete && !s.isStranded || s.isTooSmall:
 		setting, limit := LimitBytes, limits.Bytes
 		if status.Infos >= limits.Infos && !s.isTooSmall {
 			setting, limit = "Limits.Infos", int64(limits.Infos)
@@ -186,10 +186,11 @@ func (j *joining) checkReady() {
 		return
 	}
 	missing, isPartial := j.core.MissingSeeds()
-	awaited := j.core.Awaited()
+	awaited, isStranded := j.core.Awaited(), j.core.IsStranded()
 	if s := j.state; !slices.Equal(missing, s.missingSeeds) || isPartial != s.hasPartialSeeds ||
-		!slices.Equal(awaited, s.awaited) || isTooSmall != s.isTooSmall {
-		s.missingSeeds, s.hasPartialSeeds, s.awaited, s.isTooSmall = missing, isPartial, awaited, isTooSmall
+		!slices.Equal(awaited, s.awaited) || isTooSmall != s.isTooSmall || isStranded != s.isStranded {
+		s.missingSeeds, s.hasPartialSeeds, s.awaited = missing, isPartial, awaited
+		s.isTooSmall, s.isStranded = isTooSmall, isStranded
 		s.publish()
 	}
 }

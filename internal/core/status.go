@@ -83,8 +83,16 @@ func (c *Core) Lag() Lag {
 func (c *Core) CaughtUp() bool { return c.catchUp.done }
 
 // LacksRoom reports whether the node could not store some of the cluster's entries. It is false for the first nodes of
-// a cluster that has restarted from disk, so that a full cluster is as usable after a restart as it was before.
-func (c *Core) LacksRoom() bool { return c.overflow.isFull() && !(c.catchUp.isFirst && c.cfg.HadStore) }
+// a cluster that has restarted from disk, so that a full cluster is as usable after a restart as it was before. It
+// is also false for a stranded node after OpBootstrap.
+func (c *Core) LacksRoom() bool {
+	return c.overflow.isFull() && !(c.catchUp.isFirst && c.cfg.HadStore) && !(c.catchUp.isNew && c.IsStranded())
+}
+
+// IsStranded reports whether the node has dropped entries and is within its limits again, but has no peer to ask for them.
+func (c *Core) IsStranded() bool {
+	return c.overflow.isFull() && !c.overflow.isAboveLimit() && c.Alone()
+}
 
 // Alone reports whether the node has no links and has stopped expecting any. It stops when there are no other nodes
 // to dial, when every seed has failed to answer two dials, or five seconds after startup.

@@ -326,7 +326,8 @@ func (f *fleet) operate() {
 		err := p.node.CheckReady()
 		return err == nil || !strings.Contains(err.Error(), "bootstrap")
 	})
-	if len(advised) == 0 || !f.isSeedMissing() {
+	isSoleSurvivor := len(live) == 1 && f.losses > 0 && live[0].node.Status().Incomplete
+	if len(advised) == 0 || !f.isSeedMissing() && !isSoleSurvivor {
 		return
 	}
 	p := oneOf(rand.New(rand.NewPCG(f.plan.seed, uint64(f.now()))), advised...)

@@ -30,7 +30,8 @@
 // and some or all of them return in any order, while discovery lists either all of them or only those that have
 // started. The pods of a broken release, and stuck pods, are listed but never run. A corrected release follows the
 // broken one. Some of these plans choose availability: every pod calls Bootstrap when it starts. In all others, an
-// operator calls Bootstrap on one pod if no pod is ready, CheckReady advises it, and a seed is not running.
+// operator calls Bootstrap on one pod if no pod is ready, CheckReady advises it, and either a seed is not running
+// or the pod has dropped entries and all other pods have crashed.
 //
 // These promises hold at all times:
 //

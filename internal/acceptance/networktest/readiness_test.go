@@ -75,6 +75,41 @@ func TestRollingUpdateToALimitBelowTheData(t *testing.T) {
 	}
 }
 
+// A new pod drops entries, and then all other pods crash. Once it has capacity again, its limits are not the obstacle.
+func TestSurvivorThatDroppedEntriesNeedsBootstrap(t *testing.T) {
+	for setting, limits := range map[string]gossip.Limits{"Limits.Bytes": {Bytes: 1 << 20}, "Limits.Infos": {Infos: 100}} {
+		for _, isEarly := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s, early bootstrap %t", setting, isEarly), func(t *testing.T) {
+				deploy(t, func(t *testing.T, d *deployment) {
+					old := d.grow(2)
+					must(t, old[0].fill("row:", 200, 10_000))
+					small := d.start(podLimits(limits))
+					time.Sleep(10 * time.Second)
+					if isEarly {
+						must(t, small.Bootstrap())
+					}
+					d.kill(old[0])
+					d.kill(old[1])
+					time.Sleep(time.Minute)
+					wantNotReady(t, small.CheckReady(), setting)
+
+					for key := range small.Infos("row:") {
+						must(t, small.Delete(t.Context(), key, &gossip.WriteOptions{NoWait: true}))
+					}
+					if time.Sleep(time.Minute); !isEarly {
+						wantNotReady(t, small.CheckReady(), "bootstrap one of its nodes")
+						must(t, small.Bootstrap())
+					}
+					within(t, 5*time.Second, "ready after Bootstrap", small.CheckReady)
+					if !small.Status().Incomplete {
+						t.Error("the pod has stopped reporting the entries that the crashed pods may still hold")
+					}
+				})
+			})
+		}
+	}
+}
+
 // The cluster is full, or holds more than fits on any node because both sides of a partition were filled.
 func TestRollingUpdateRaisesTheLimitOfAFullCluster(t *testing.T) {
 	for _, tt := range []struct{ pods, sides int }{{3, 1}, {3, 2}, {16, 2}, {16, 4}} {
