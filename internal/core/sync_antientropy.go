@@ -533,7 +533,8 @@ func (s *antiEntropy) pushAll(l *link) {
 // records that it queued before or that may still be in flight.
 //
 // While either end has dropped entries, the digests never agree and the marks are exchanged without end. Each record is
-// then queued only once, and once more when the peer can store it.
+// then queued only once, and once more when the peer can store it. The same goes for the tombstones of an origin of
+// which this node has evicted some, because each node evicts different ones.
 func (s *antiEntropy) queueUncovered(l *link, isMoving bool) {
 	if len(l.out.uncovered) > 0 {
 		return
@@ -564,6 +565,9 @@ func (s *antiEntropy) queueUncovered(l *link, isMoving bool) {
 		for _, w := range o.After(o.Covered) {
 			k := w.Key
 			if !w.IsLast(o) || s.withheld.outOfOrder(k) != o || k.Record.From == l.id {
+				continue
+			}
+			if k.Record.State != wire.Live && k.Record.Taken < l.sync.uncoveredTo && s.hasEvicted(o.Index) {
 				continue
 			}
 			if k.Record.Taken >= from && k.Record.Taken < to {

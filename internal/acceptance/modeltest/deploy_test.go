@@ -136,6 +136,14 @@ func TestLatePodsListNoFailedMember(t *testing.T) {
 	}
 }
 
+// A writer has crashed before all of its deletions spread, and the others exceed their tombstone budgets. They evict
+// different tombstones, and must not keep sending them to each other.
+func TestEvictedTombstonesAreNotResent(t *testing.T) {
+	if f := tryDeploys(t, deployPlanOf(1798533876565)); f.err != nil {
+		t.Errorf("%v\n%s", f.err, strings.Join(f.log, "\n"))
+	}
+}
+
 // deployPlanOf returns the plan that TestDeploys runs for a seed.
 func deployPlanOf(seed uint64) deployPlan {
 	p := newDeployPlan(seed, seed%2 == 1)
