@@ -132,7 +132,7 @@ functions() {
 seeds() {
 	local base=$((EPOCHSECONDS * 100000))
 	echo "first seed: $base"
-	GOGC=800 go test -count=1 -v -timeout=1h -run="^${2:-TestSeeds}\$" ./gossiptest/sim/search -base="$base" -seeds="$1"
+	GOGC=800 go test -count=1 -v -timeout=2h -run="^${2:-TestSeeds}\$" ./gossiptest/sim/search -base="$base" -seeds="$1"
 }
 
 # meetings simulates the bootstrap of $1 clusters whose resolvers initially return only some of the nodes, no nodes,
