@@ -49,7 +49,7 @@ func (c *Core) command(cmd *Command) {
 }
 
 // writeCommand validates and performs a write or deletion that the application requested. The writes that the
-// protocol itself makes use writeOwn instead. If a byte limit refuses the write, writeCommand sets reply.Growth.
+// protocol itself makes use writeOwn instead. It sets reply.Growth and reply.BlockedBy.
 func (c *Core) writeCommand(cmd *Command, reply *Reply) Problem {
 	ks, isVersion := c.current(c.store.Key(cmd.Key)), cmd.Stamp != wire.Stamp{}
 	switch {
@@ -72,9 +72,9 @@ func (c *Core) writeCommand(cmd *Command, reply *Reply) Problem {
 	}
 	switch {
 	case isVersion && cmd.Op == OpAdd:
-		c.writeVersion(ks, cmd, wire.Live)
+		reply.BlockedBy = c.writeVersion(ks, cmd, wire.Live)
 	case isVersion:
-		c.writeVersion(ks, cmd, wire.Tombstone)
+		reply.BlockedBy = c.writeVersion(ks, cmd, wire.Tombstone)
 	case cmd.Op == OpAdd:
 		c.write(cmd, wire.Live)
 	case cmd.Unseen, ks != nil && ks.Record.State != wire.Tombstone:

@@ -88,9 +88,9 @@ func (l *Limits) maxOrigins() int { return l.Origins + l.SpareOrigins }
 // (younger than Timers.TombstoneTTL) as earlier releases of this library do. The limit on older tombstones is
 // lower, because they are kept for a month and would otherwise take gigabytes.
 func (l *Limits) budget() store.Budget {
-	b := store.Budget{Lapsed: min(l.capacity(), maxLapsed), Deletions: l.capacity(), Retained: min(l.capacity(), maxRetained)}
+	b := store.Budget{Lapsed: min(l.capacity(), maxLapsed), Deletions: l.capacity(), Aged: min(l.capacity(), maxRetained)}
 	if l.Tombstones > 0 {
-		b.Deletions, b.Retained = l.Tombstones, l.Tombstones
+		b.Deletions, b.Aged = l.Tombstones, l.Tombstones
 	}
 	b.Unsent = l.capacity() // enough to delete every entry in one burst
 	// Dead records get a quarter of Bytes. Most of it is for tombstones, because evicting one can bring a key back.
@@ -100,7 +100,7 @@ func (l *Limits) budget() store.Budget {
 }
 
 // Retained returns how many tombstones a node keeps for the whole retention period.
-func (l *Limits) Retained() int { return l.budget().Retained }
+func (l *Limits) Retained() int { return l.budget().Aged }
 
 // DefaultOrigins returns the default of Origins, given the other limits. It allows one origin per record that
 // those limits allow, so that the records of past runs cannot keep a node from joining.

@@ -56,6 +56,10 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 		if passes != nil && c.withheld.markers[in.Key()] == nil {
 			c.store.DropForwarded(passes) // the key was being forwarded, but now fits in the store
 		}
+		var old *Record
+		if k != nil {
+			old = k.Record
+		}
 		c.put(k, rec, o)
 		wasWithheld := c.withheld.supersede(in.Key())
 		switch {
@@ -67,6 +71,9 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 		}
 		if k != nil && k.Record.Amended {
 			c.defendValue(k, rec)
+		}
+		if old != nil {
+			c.defendVersionedDeletion(old, rec)
 		}
 	}
 	if o.pushedBy(l.id) {

@@ -370,6 +370,8 @@ func (f *frameBuilder) withhold(rec *Record, o *origin) {
 		w.noteStranded(x.KeySize, x.ValueSize)
 	}
 	switch {
+	case rec.IsBounded():
+		x.TTL = max(rec.Expires()-w.now.Mono, 1)
 	case rec.Class == store.Recent || rec.Class == store.Aged:
 		// The marker lasts as long as the tombstone. A node whose marker expires requests the origin's writes again.
 		x.TTL = max(rec.RetainedUntil(w.now.Mono, store.Retention(w.cfg.Timers.TombstoneTTL))-w.now.Mono, 1)

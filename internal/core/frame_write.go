@@ -129,10 +129,10 @@ func (f *frameBuilder) ref(o *origin) uint64 {
 	return 0
 }
 
-// info appends the record rec to the frame. writtenBy is the origin that wrote rec. If claims is n > 0,
-// the entry also tells the peer that it now has the n consecutive writes that end with rec.
-func (f *frameBuilder) info(rec *Record, writtenBy *origin, claims uint64) {
-	inc := f.ref(writtenBy)
+// info appends the record rec to the frame. writtenBy is the origin that wrote rec, and inc its incarnation or the result
+// of frameBuilder.ref. If claims is n > 0, the entry also tells the peer that it now has the n consecutive writes that end
+// with rec.
+func (f *frameBuilder) info(rec *Record, writtenBy *origin, inc, claims uint64) {
 	if rec.State != wire.Live && !f.w.isRecent(rec.Taken) {
 		writtenBy.resentAt = f.w.now.Mono
 	}
@@ -467,37 +467,6 @@ func (f *frameBuilder) marks() {
 	f.b = wire.AppendMarksEnd(f.b)
 	*m = marksOut{}
 	w.sync.exchanged(f.l)
-}
-
-// uncovered appends the queued out-of-order records. They belong to no range, so they do not advance the peer's
-// high-water marks.
-func (f *frameBuilder) uncovered() {
-	w, l := f.w, f.l
-	if f.entries > 0 && len(l.out.uncovered) > 0 {
-		f.full = true // leave the out-of-order records for the next frame, which will contain no other entries
-		l.out.uncoveredNext = true
-		return
-	}
-	if l.out.uncoveredNext {
-		l.out.uncoveredNext = false
-		f.full = f.full || len(l.out.pushes) > 0
-	}
-	done := 0
-	for _, k := range l.out.uncovered {
-		if f.isFull() || !f.fits(k) {
-			f.full = true
-			break
-		}
-		done++
-		if o := w.withheld.outOfOrder(k); o != nil && f.mustWithhold(k.Record) {
-			f.entries++
-			f.withhold(k.Record, w.trees.of(o))
-		} else if o != nil {
-			f.entries++
-			f.info(k.Record, w.trees.of(o), 0)
-		}
-	}
-	l.out.uncovered = slices.Delete(l.out.uncovered, 0, done)
 }
 
 // marksRequest appends a request for the peer's high-water marks, if one is queued.

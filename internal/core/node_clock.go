@@ -155,6 +155,9 @@ func (k *wallClock) due() {
 	k.event(Event{Kind: ClockCorrected, Node: k.node, Offset: wrong})
 }
 
+// isAhead reports whether s is more than MaxSkew in the future.
+func (k *wallClock) isAhead(s wire.Stamp) bool { return s.Wall-k.wall() > k.cfg.Timers.MaxSkew }
+
 // follow advances the hybrid clock to s, a timestamp that the node has seen. If s is more than MaxSkew in the
 // future, the method leaves the clock alone and returns true, so that one bad clock cannot drag the whole cluster
 // forward.
@@ -162,7 +165,7 @@ func (k *wallClock) follow(s wire.Stamp) (ahead bool) {
 	if store.CompareStamp(s, k.newest) <= 0 {
 		return false
 	}
-	if s.Wall-k.wall() > k.cfg.Timers.MaxSkew {
+	if k.isAhead(s) {
 		return true
 	}
 	k.newest = wire.Stamp{Wall: s.Wall}

@@ -95,7 +95,7 @@ func (c *Core) extendBudget(records []*Record) {
 	}
 	b := &c.store.Budget
 	if held > b.Deletions {
-		b.Deletions, b.Retained = b.Deletions+all, b.Retained+all
+		b.Deletions, b.Aged = b.Deletions+all, b.Aged+all
 	}
 	if b.SharedBytes > 0 && heldBytes > b.DeletionBytes && liveBytes+heldBytes > b.SharedBytes {
 		b.DeletionBytes += allBytes

@@ -18,7 +18,7 @@ func (c *Core) Tombstones() int { return c.store.Deletions() }
 func (c *Core) DeadRecords() iter.Seq[*Record] { return c.store.DeadRecords() }
 
 // Collected returns the wall time of the newest deletion that the node has garbage-collected, or 0.
-func (c *Core) Collected() int64 { return c.store.Collected }
+func (c *Core) Collected() int64 { return c.store.Collected() }
 
 // NewestStamp returns the wall time of the hybrid logical clock, which the next write's timestamp must exceed, and
 // the correction that the node adds to its wall clock. Both are in nanoseconds.

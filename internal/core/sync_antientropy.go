@@ -1,7 +1,6 @@
 package core
 
 import (
-	"math"
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/backoff"
@@ -198,6 +197,7 @@ type syncState struct {
 	idlePair    [2]uint64 // the peer's digest and ours at that time
 	idleBackoff int64     // the delay before compareIdle may send marks again; 0 once the digests agree
 	uncoveredTo int64     // out-of-order records that arrived before this time have been queued for the peer
+	receipts    []receipt // the frames with dead out-of-order records whose arrival the peer has not confirmed
 }
 
 // stop cancels the comparison timers of a link that is not carrying gossip.
@@ -310,7 +310,7 @@ func (s *antiEntropy) due(l *link) {
 // pingIn handles the digest in a received ping. sameDigest reports whether that digest equals this node's.
 func (s *antiEntropy) pingIn(l *link, p *wire.Ping, sameDigest bool) {
 	if sameDigest {
-		l.sync.commonDigest = p.Digest
+		l.sync.commonDigest, l.sync.receipts = p.Digest, nil
 	}
 	switch {
 	case p.Ask:
@@ -324,6 +324,8 @@ func (s *antiEntropy) pingIn(l *link, p *wire.Ping, sameDigest bool) {
 		s.compareIdle(l, p, sameDigest)
 	case p.ID == l.sync.compareID:
 		s.answered(l, p.Same)
+	default:
+		l.sync.confirm(p.ID)
 	}
 }
 
@@ -525,55 +527,4 @@ func (s *antiEntropy) pushAll(l *link) {
 		s.trees.push(l, o, true)
 	}
 	l.sync.hasBase = s.store.HasBase()
-}
-
-// queueUncovered queues the out-of-order records (those above their origin's high-water mark) for the peer of l,
-// except the ones that came from that peer. The marks do not account for these records, so the records accompany
-// each exchange of marks. If isMoving is true, writes are arriving constantly, and the method omits
-// records that it queued before or that may still be in flight.
-//
-// While either end has dropped entries, the digests never agree and the marks are exchanged without end. Each record is
-// then queued only once, and once more when the peer can store it. The same goes for the tombstones of an origin of
-// which this node has evicted some, because each node evicts different ones.
-func (s *antiEntropy) queueUncovered(l *link, isMoving bool) {
-	if len(l.out.uncovered) > 0 {
-		return
-	}
-	isPeerBehind := l.catchUp.heardAt != 0 && l.catchUp.peer.toCaughtUp > 0
-	if l.sync.wasPeerBehind && !isPeerBehind {
-		l.sync.uncoveredTo = 0
-	}
-	l.sync.wasPeerBehind = isPeerBehind
-	from, to := int64(math.MinInt64), int64(never)
-	if isMoving || isPeerBehind || s.store.HasMissing() {
-		from = l.sync.uncoveredTo
-	}
-	if isMoving {
-		to = s.now.Mono - s.cfg.Timers.Ping/quietParts
-	}
-	done := min(to, s.now.Mono)
-	for _, o := range s.store.Origins() {
-		if !o.HasOutOfOrder() && !o.HasWithheldAhead() {
-			continue
-		}
-		// While the parent is still delivering a long range, its records are out of order only because the range is
-		// incomplete. The peers will get them through the tree, so sending them now would transfer them twice.
-		if parent := s.links.find(s.trees.of(o).parent); parent != nil && parent.Up && s.isReceiving(parent) {
-			done = l.sync.uncoveredTo // consider the records again next time, in case the range is never completed
-			continue
-		}
-		for _, w := range o.After(o.Covered) {
-			k := w.Key
-			if !w.IsLast(o) || s.withheld.outOfOrder(k) != o || k.Record.From == l.id {
-				continue
-			}
-			if k.Record.State != wire.Live && k.Record.Taken < l.sync.uncoveredTo && s.hasEvicted(o.Index) {
-				continue
-			}
-			if k.Record.Taken >= from && k.Record.Taken < to {
-				l.out.queueUncovered(k)
-			}
-		}
-	}
-	l.sync.uncoveredTo = done
 }

@@ -1,14 +1,21 @@
 package store
 
-import "github.com/grapevine-go/grapevine/internal/core/due"
+import (
+	"iter"
 
-// deadlines orders keys by Key.dueAt, the time at which [Store.Expire] should visit them. It has one heap per
-// garbage-collection class, so that the same heaps also give the order in which dead records are evicted.
+	"github.com/grapevine-go/grapevine/internal/core/due"
+)
+
+// deadlines orders keys by Key.dueAt, the time at which [Store.Expire] should visit them. It has one heap per group
+// and garbage-collection class, so that the same heaps also give the order in which dead records are evicted.
 //
 // An item is not removed when its key is rewritten, rescheduled or removed. It becomes stale instead; see isCurrent.
 type deadlines struct {
-	first   int64 // the earliest deadline in any of the heaps, or due.Never
-	byClass [numClasses]due.List[*Key]
+	first int64 // the earliest deadline in any of the heaps, or due.Never
+	rest  group // the records that belong to no group in busy
+	// busy holds the groups of the busy prefixes, with the longest prefix first. It is empty until the lasting
+	// deletions approach their budget.
+	busy []*group
 	// spared holds the expired records that evict skipped because each was the only record left from its origin.
 	spared due.List[*Key]
 }
@@ -18,6 +25,12 @@ func isCurrent(class GCClass, x due.Item[*Key]) bool {
 	return x.Value.dueAt == x.At && x.Value.Record.Class == class
 }
 
+// schedule adds k to the heap of its group and class.
+func (d *deadlines) schedule(k *Key) {
+	g, class := d.groupOf(k.Record), k.Record.Class
+	d.push(&g.heaps[class], class, g.counts[class], k)
+}
+
 // push adds k to q, one of the heaps. That heap is for records of the given class, and at most n of them are current.
 func (d *deadlines) push(q *due.List[*Key], class GCClass, n int, k *Key) {
 	d.compact(q, class, n)
@@ -25,9 +38,12 @@ func (d *deadlines) push(q *due.List[*Key], class GCClass, n int, k *Key) {
 	d.first = min(d.first, k.dueAt)
 }
 
-// prune is called when a key has left a class, of which n records remain. Stale items would otherwise keep removed
-// keys in memory until their deadlines.
-func (d *deadlines) prune(class GCClass, n int) { d.compact(&d.byClass[class], class, n) }
+// prune is called when the key of rec has left the class of rec. Stale items would otherwise keep removed keys in memory
+// until their deadlines.
+func (d *deadlines) prune(rec *Record) {
+	g := d.groupOf(rec)
+	d.compact(&g.heaps[rec.Class], rec.Class, g.counts[rec.Class])
+}
 
 // compact drops the stale items of q if it has well over n items. The parameters are those of push.
 func (d *deadlines) compact(q *due.List[*Key], class GCClass, n int) {
@@ -37,11 +53,28 @@ func (d *deadlines) compact(q *due.List[*Key], class GCClass, n int) {
 	}
 }
 
+// heaps iterates over all heaps.
+func (d *deadlines) heaps() iter.Seq[*due.List[*Key]] {
+	return func(yield func(*due.List[*Key]) bool) {
+		for class := range d.rest.heaps {
+			if !yield(&d.rest.heaps[class]) {
+				return
+			}
+		}
+		for _, g := range d.busy {
+			if !yield(&g.heaps[Recent]) || !yield(&g.heaps[Aged]) {
+				return
+			}
+		}
+		yield(&d.spared)
+	}
+}
+
 // earliest returns the heap that has the earliest item. It returns an empty heap if all are empty.
 func (d *deadlines) earliest() *due.List[*Key] {
 	best := &d.spared
-	for i := range d.byClass {
-		if q := &d.byClass[i]; len(*q) > 0 && (len(*best) == 0 || (*q)[0].Less((*best)[0])) {
+	for q := range d.heaps() {
+		if len(*q) > 0 && (len(*best) == 0 || (*q)[0].Less((*best)[0])) {
 			best = q
 		}
 	}
@@ -53,4 +86,14 @@ func (d *deadlines) pop(q *due.List[*Key], now int64) (at int64, k *Key, ok bool
 	at, k, ok = q.Pop(now)
 	d.first = d.earliest().First()
 	return at, k, ok
+}
+
+// oldest returns the key of g, in the given class, that has the earliest deadline. It returns nil if there is none.
+func (d *deadlines) oldest(g *group, class GCClass) *Key {
+	for q := &g.heaps[class]; len(*q) > 0; d.pop(q, due.Never) {
+		if x := (*q)[0]; isCurrent(class, x) {
+			return x.Value
+		}
+	}
+	return nil
 }

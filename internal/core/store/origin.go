@@ -55,6 +55,7 @@ type gaps struct {
 	missing      span
 	late         []Write // writes that arrived out of order, until Flush merges them into Origin.writes
 	evictedUntil int64   // see Origin.EvictedUntil
+	evictedSeq   uint64  // the highest sequence number of an evicted record; 0 if evictedUntil is
 }
 
 // editGaps returns o.gaps, which it allocates if necessary.
@@ -80,8 +81,8 @@ func (o *Origin) missing() span {
 	return o.gaps.missing
 }
 
-// EvictedUntil returns the monotonic time until which a peer with a larger Budget may hold a dead record of the origin
-// that this store has evicted, or 0.
+// EvictedUntil returns the monotonic time until which a peer may hold a dead record of the origin that this store has
+// discarded, or 0. Such a peer has a larger Budget, or retains bounded tombstones for longer.
 func (o *Origin) EvictedUntil() int64 {
 	if o.gaps == nil {
 		return 0
@@ -343,8 +344,9 @@ func (o *Origin) IsDropped() bool { return o.Index < 0 }
 func (s *Store) Shrink() bool {
 	s.keys.shrink()
 	s.rehash = shrink.Slice(s.rehash)
-	for i, q := range s.deadlines.byClass {
-		s.deadlines.byClass[i] = shrink.Slice(q)
+	s.deadlines.dissolveEmpty()
+	for q := range s.deadlines.heaps() {
+		*q = shrink.Slice(*q)
 	}
 	for _, o := range s.origins {
 		o.releaseKeys()

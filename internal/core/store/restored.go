@@ -16,7 +16,7 @@ func (s *Store) PutStored(now int64, rec *Record) Change {
 	return Change{Kind: kindOf(k.Record, nil), Record: k.Record, Redundant: true}
 }
 
-// IsDeletion reports whether rec, a record from disk, counts against the budget for tombstones.
+// IsDeletion reports whether rec, a record from disk, is a lasting deletion; see GCClass.isLasting.
 func (s *Store) IsDeletion(rec *Record) bool { return s.classOf(rec) == Recent }
 
 // Disown clears the origin of k's record, as if the record had been restored from disk. This lets the caller

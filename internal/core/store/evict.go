@@ -1,0 +1,203 @@
+package store
+
+import "github.com/grapevine-go/grapevine/internal/core/due"
+
+// Budget limits the dead records in a store. When a limit is exceeded, records are evicted, that is, garbage-collected
+// before their deadlines. A zero field means no limit.
+//
+// Evicting a lasting deletion can bring its key back for good, so nothing else may cause that: expired records have limits
+// of their own, and brief tombstones are evicted first. See groups.go for the order among the lasting deletions.
+type Budget struct {
+	Lapsed    int // limit on expired records
+	Deletions int // limit on the tombstones of all classes
+	Aged      int // limit on the class Aged, and separately on the class Brief
+	Unsent    int // tombstones above a limit that may wait to be sent; see Store.IsUnsent
+
+	// SharedBytes limits the combined size of live entries and lasting deletions, so the deletions can use the room that live
+	// entries leave. They may use DeletionBytes in any case. Brief tombstones can use the room that both leave, and
+	// LapsedBytes in any case. LapsedBytes also limits the size of the expired records. If SharedBytes is zero, none of
+	// the three applies.
+	SharedBytes, DeletionBytes, LapsedBytes int64
+}
+
+// excess returns how far n exceeds limit. A limit of zero means no limit.
+func excess(n, limit int) int {
+	if limit == 0 {
+		return 0
+	}
+	return max(0, n-limit)
+}
+
+// Deletions returns the number of records that are retained as deletions, whatever their age.
+func (s *Store) Deletions() int { return s.classCount[Brief] + s.lasting() }
+
+// lasting returns the number of lasting deletions; see GCClass.isLasting.
+func (s *Store) lasting() int { return s.classCount[Recent] + s.classCount[Aged] }
+
+// Load returns how much of their budget the lasting deletions use, in percent. It can exceed 100, because the deletions
+// that are younger than tombstoneTTL may have a higher limit.
+func (s *Store) Load() int {
+	b, z := &s.Budget, &s.sizes
+	var load int64
+	if b.Aged > 0 {
+		load = 100 * int64(s.lasting()) / int64(b.Aged)
+	}
+	if b.SharedBytes > 0 {
+		load = max(load, 100*z.lasting()/max(b.DeletionBytes, b.SharedBytes-z.byClass[NotDead], 1))
+	}
+	return int(load)
+}
+
+// TrimDeletions evicts tombstones while their number exceeds the Budget. It stops at a tombstone that has not been sent
+// yet, so the caller must call it again later. A burst of deletions would otherwise evict its own tombstones, and the
+// peers would keep the entries and spread them again.
+func (s *Store) TrimDeletions() {
+	b, d := &s.Budget, &s.deadlines
+	for s.evictSent(&d.rest, Brief, s.excessBrief()) {
+	}
+	for excess(s.classCount[Aged], b.Aged) > 0 && s.evict(d.busiest(Aged), Aged) {
+	}
+	for n := excess(s.lasting(), b.Deletions); n > 0; n-- {
+		if g := d.busiest(Recent, Aged); !s.evict(g, Aged) && !s.evictSent(g, Recent, n) {
+			return
+		}
+	}
+}
+
+// excessBrief returns the number of brief tombstones for which the Budget has no room.
+func (s *Store) excessBrief() int {
+	n := s.classCount[Brief]
+	return min(n, max(excess(n, s.Budget.Aged), excess(s.Deletions(), s.Budget.Deletions)))
+}
+
+// HasExcessDeletions reports whether [Store.TrimDeletions] has work left.
+func (s *Store) HasExcessDeletions() bool {
+	return !s.keepsAll && s.excessBrief()+excess(s.lasting(), s.Budget.Deletions) > 0
+}
+
+// trimLapsed evicts the oldest expired records while their number exceeds the Budget.
+func (s *Store) trimLapsed() {
+	for excess(s.classCount[Lapsed], s.Budget.Lapsed) > 0 && s.evict(&s.deadlines.rest, Lapsed) {
+	}
+}
+
+// trimBytes evicts dead records while they exceed the byte limits of the Budget. The arguments shared and brief are the
+// result of sizes.shared and the size of the brief tombstones before rec was stored.
+//
+// Tombstones are evicted only to make up for the growth that the change caused. Deleting an entry therefore never
+// evicts a tombstone, even in a store that is over its limit. Otherwise a burst of deletions could evict its own
+// tombstones before they have been sent, and the peers would keep the entries. The entries of the protocol evict no
+// tombstones either.
+func (s *Store) trimBytes(rec *Record, shared, brief int64) {
+	b, z, d := &s.Budget, &s.sizes, &s.deadlines
+	if b.SharedBytes == 0 {
+		return
+	}
+	for z.byClass[Lapsed] > b.LapsedBytes && s.evict(&d.rest, Lapsed) {
+	}
+	if z.shared()+z.byClass[Brief] <= b.SharedBytes || !s.Retains(rec.Key()) {
+		return
+	}
+	// Some brief tombstones stay, or each new entry would evict the latest one before it has been sent.
+	for z.shared()+z.byClass[Brief] > max(b.SharedBytes, shared+brief) && z.byClass[Brief] > b.LapsedBytes && s.evict(&d.rest, Brief) {
+	}
+	for z.shared() > max(b.SharedBytes, shared) && z.lasting() > b.DeletionBytes {
+		if g := d.busiest(Recent, Aged); !s.evict(g, Aged) && !s.evict(g, Recent) {
+			return
+		}
+	}
+}
+
+// evictSent is like evict, for a class that exceeds its limit by n tombstones. It spares a tombstone that a peer may still
+// need, unless more than Budget.Unsent would have to wait.
+func (s *Store) evictSent(g *group, class GCClass, n int) bool {
+	if n == 0 {
+		return false
+	}
+	k := s.deadlines.oldest(g, class)
+	return k != nil && (n > s.Budget.Unsent || !s.IsUnsent(k.Record)) && s.evict(g, class)
+}
+
+// evict garbage-collects the oldest record of g in the given class, and reports whether it found one. It evicts nothing
+// in legacy mode (see [Store.KeepAll]).
+//
+// It skips an expired record that is the only one left from its origin. Evicting that record would remove the origin from
+// the digest, which would then differ from that of a peer with a larger budget for a day.
+func (s *Store) evict(g *group, class GCClass) bool {
+	for d := &s.deadlines; !s.keepsAll && d.oldest(g, class) != nil; {
+		at, k, _ := d.pop(&g.heaps[class], due.Never)
+		if class == Lapsed && s.IsOnlyRecord(k.Record) {
+			d.push(&d.spared, Lapsed, s.Known(), k)
+			continue
+		}
+		if class.isLasting() {
+			s.Evicted++
+		}
+		s.noteHeldElsewhere(k.Record, at)
+		s.releaseEarly(k)
+		return true
+	}
+	return false
+}
+
+// releaseEarly is like release, for a key whose deadline has not passed.
+func (s *Store) releaseEarly(k *Key) {
+	if r := k.Record; s.isRetained(r) {
+		s.EvictedTo = max(s.EvictedTo, r.Ended(due.Never))
+	}
+	s.release(k)
+}
+
+// noteHeldElsewhere records that a peer may hold rec, which the store is about to discard, until the given monotonic time.
+// See [Origin.EvictedUntil].
+func (s *Store) noteHeldElsewhere(rec *Record, until int64) {
+	if o := s.Origin(rec.Node, rec.Incarnation); o != nil {
+		g := o.editGaps()
+		g.evictedUntil, g.evictedSeq = max(g.evictedUntil, until), max(g.evictedSeq, rec.Seq)
+	}
+}
+
+// MayHaveEvicted reports whether the store may have evicted the dead record rec, a write of o, before it arrived again.
+func (s *Store) MayHaveEvicted(rec *Record, o *Origin) bool {
+	if o.gaps == nil || rec.Seq > o.gaps.evictedSeq {
+		return false
+	}
+	return !s.isRetained(rec) || rec.deletedAt() <= s.CollectedFor(rec.Key())
+}
+
+// IsOnlyRecord reports whether rec is the only record that keeps its origin in the digest.
+func (s *Store) IsOnlyRecord(rec *Record) bool {
+	o := s.Origin(rec.Node, rec.Incarnation)
+	return o != nil && o.records == 1
+}
+
+// DeadKeys appends the keys of all records of o to keys. ok is false if [Store.EvictKeys] would not make o
+// droppable, usually because o has a live entry.
+func (s *Store) DeadKeys(keys []*Key, o *Origin) (_ []*Key, ok bool) {
+	if !s.mayDrop(o) {
+		return keys, false
+	}
+	left := o.records + o.aged
+	for i := len(o.writes) - 1; i >= 0 && left > 0; i-- {
+		if w := o.writes[i]; w.IsLast(o) && o.Wrote(w.Key) {
+			if w.Key.Record.Class == NotDead {
+				return keys, false
+			}
+			keys = append(keys, w.Key)
+			left--
+		}
+	}
+	return keys, left == 0
+}
+
+// EvictKeys garbage-collects the keys that [Store.DeadKeys] has returned, ahead of their time. It returns how many of
+// them were lasting deletions, and does not count them in Store.Evicted.
+func (s *Store) EvictKeys(keys []*Key) (deletions int) {
+	for _, k := range keys {
+		if k.Record.Class.isLasting() {
+			deletions++
+		}
+		s.releaseEarly(k)
+	}
+	return deletions
+}
