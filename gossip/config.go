@@ -201,16 +201,19 @@ type Limits struct {
 	// CommandBytes is the maximum total size of the queued calls, in bytes. The default is 64 MiB.
 	CommandBytes int
 
-	// Tombstones is the maximum number of tombstones that the node retains. Beyond this limit, the oldest are
-	// evicted, once they have been sent to the node's peers, and counted in [Stats.TombstonesEvicted].
+	// Tombstones is the maximum number of tombstones that the node retains. Beyond this limit, it evicts tombstones, once they
+	// have been sent to its peers. Those of ephemeral entries go first, which is harmless. Then it evicts the oldest
+	// under the key prefix that has the most, so that a busy prefix does not shorten the retention of the others. Those
+	// evictions are counted in [Stats.TombstonesEvicted]. The node logs a warning at 80%; see [Status.BusyPrefix].
 	//
-	// If Tombstones is zero, the node retains 131,072 tombstones for the full retention period (see [Timers]). It
-	// also retains additional tombstones while they are younger than [Timers.TombstoneTTL], but never more than
-	// 1.25 times Infos in total. Up to that number also wait to be sent, so a burst of deletions reaches every peer.
+	// If Tombstones is zero, the node retains 131,072 tombstones that are older than [Timers.TombstoneTTL] for the full
+	// retention period (see [Timers]), and up to as many of ephemeral entries. It also retains younger tombstones, but never
+	// more than 1.25 times Infos in total. Up to that number also wait to be sent, so a burst of deletions reaches every peer.
 	//
 	// Tombstones may take 3/16 of Bytes, or more while they and the live entries together stay within 23/16. Expired
-	// entries have their own budget: 1/16 of Bytes, and the lower of 65,536 and 1.25 times Infos. Tombstones loaded from
-	// the Store are kept in addition to the budget, until new deletions have filled it.
+	// entries have their own budget: 1/16 of Bytes, and the lower of 65,536 and 1.25 times Infos. The tombstones of
+	// ephemeral entries may always take another 1/16. After a limit has been lowered, the tombstones that the last run retained are
+	// kept in addition to the budget, until new deletions have filled it.
 	Tombstones int
 
 	// Bytes limits the total size of the live entries. An entry counts its key, its value and [EntryOverhead].
@@ -223,7 +226,7 @@ type Limits struct {
 	// Infos by an eighth. Counters may use only three quarters of the reserve.
 	//
 	// The node accepts up to 25% more from its peers, because they write concurrently. Tombstones and expired
-	// entries have a separate budget of another 25%. To size a process, see docs/operations.md.
+	// entries have a separate budget; see Tombstones. To size a process, see docs/operations.md.
 	//
 	// The node logs a warning at 80% of the limit. If Bytes is zero, it warns from 512 MiB on, and the limit is
 	// 4 GiB, or 1 GiB on a 32-bit platform.

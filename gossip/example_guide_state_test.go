@@ -101,3 +101,33 @@ func Example_versions() {
 	// b: written yesterday <nil>
 	// c:  get info "c": gossip: not found
 }
+
+// A key has been given a version that is far in the future, and rejects correct versions until it is repaired.
+func ExampleWriteOptions_repair() {
+	net, ctx := gossiptest.NewNetwork(nil, nil), context.Background()
+	node, err := gossip.New(gossip.Config{ClusterID: "example", NodeID: 1, Transport: net.Listen("n1"),
+		Timers: gossip.Timers{Ping: time.Millisecond}}) // a repair takes five ping intervals
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Start(ctx)()
+	put := func(color string, version time.Time) {
+		if err := node.Put(ctx, "config:color", []byte(color), &gossip.WriteOptions{Version: version}); err != nil {
+			log.Fatal(err)
+		}
+		value, _ := node.GetInfo("config:color")
+		fmt.Printf("%s, %d blocked\n", value, node.Stats().VersionsBlocked)
+	}
+	put("red", time.Now().AddDate(50, 0, 0))
+	put("blue", time.Now())
+
+	err = node.Put(ctx, "config:color", []byte("blue"), &gossip.WriteOptions{Version: time.Now(), Repair: true})
+	if err != nil {
+		log.Fatal(err)
+	}
+	put("green", time.Now())
+	// Output:
+	// red, 0 blocked
+	// red, 1 blocked
+	// green, 1 blocked
+}

@@ -46,8 +46,8 @@ type Gossip struct {
 	snapshot   atomic.Pointer[snapshot]
 	roster     roster
 	deletions  atomic.Int64                // number of deleted and expired entries that the core still tracks
+	tombstones tombstoneStatus             // the deleted entries among them
 	origins    atomic.Int64                // number of origins that the core tracks
-	tombstones atomic.Int64                // number of deleted entries that the core still tracks; included in the field deletions
 	withheld   atomic.Int64                // number of entries that are missing because of size limits
 	system     atomic.Pointer[core.Record] // the latest valid system config, or nil
 	missing    []*gossippb.NodeDescriptor  // members from the previous run that have not rejoined

@@ -84,14 +84,10 @@ func (l *loop) logEvent(e coreEvent) {
 		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Key: e.Text, Err: ErrTooLarge,
 			Args: []any{"hint", "only nodes with higher limits can receive it"},
 			Text: "persisted entry exceeds the size limits and will not be replicated"})
+	case core.DeletionsCrowded:
+		l.logCrowdedTombstones()
 	case core.DeletionsEvicted:
-		stats.tombstonesEvicted.Add(uint64(e.Count))
-		err := errEvicted
-		if e.Text == "origins" {
-			err = errEvictedForOrigins
-		}
-		l.log.Report(nodelog.Event{Level: slog.LevelError, Peer: peer.logged(), AboutSelf: true, Err: err, Args: []any{"what", "deletions"},
-			Text: "limit reached", Variant: "deletions" + e.Text})
+		l.logEvictedTombstones(e)
 	case core.RetentionExceeded:
 		stats.retentionExceeded.Add(1)
 		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(), AboutSelf: isSelf, Key: e.Text,

@@ -42,6 +42,7 @@ type writeArgs struct {
 	isQuiet     bool // whether a refusal is not logged, because the writer reports it
 	fallback    bool // whether this is the default descriptor, which is skipped if the application has set its own
 	isProtected bool // whether the command deletes a key that must stay for now; see roster.isProtected
+	isBlocked   bool // whether the write had no effect because the key has a timestamp in the future
 	isUnbar     bool // whether the command comes from Gossip.Unbar
 }
 
@@ -271,7 +272,7 @@ func (g *Gossip) enqueue(c *command) error {
 		// The application supplied this write's timestamp, and the timestamp is in the future. The write may lose
 		// to a newer entry, so do not show it to readers yet. Only record the timestamp, so that the next write of
 		// the key gets a higher one.
-		g.stamps.noteAhead(c.Key, c.Stamp)
+		g.stamps.noteAhead(c.Key, futureStamp{wall: c.Stamp.Wall})
 	}
 	// Outside a simulation, put the command straight into the inbox, which avoids allocating a closure for g.post.
 	// Do the same for the first descriptor even in a simulation, because it sets the node ID that later commands depend

@@ -20,7 +20,9 @@ type stamps struct {
 	// updates them before it publishes the changes of a step.
 	newest, correction atomic.Int64
 
-	wall int64 // wall time of the last step; used only by the loop
+	// These fields are used only by the loop.
+	wall    int64 // wall time of the last step
+	hasDead bool  // whether the map ahead has ever held the timestamp of a tombstone or expired record
 
 	// The remaining fields are guarded by commands.mu.
 	// queued is the value of the hybrid logical clock after the last queued write.
@@ -28,9 +30,15 @@ type stamps struct {
 	// The map ahead holds, by key, the future timestamps that cannot be found in Gossip.records: those of
 	// tombstones, expired records and queued versioned writes or deletions. A new write of the key must get a
 	// higher timestamp.
-	ahead map[string]int64
+	ahead map[string]futureStamp
 	// overflow counts the timestamps that were dropped because the map above was full.
 	overflow int
+}
+
+// A futureStamp is an element of stamps.ahead.
+type futureStamp struct {
+	wall   int64
+	isDead bool // the timestamp is that of a tombstone or expired record, and not of a queued write
 }
 
 // maxAhead is the maximum number of keys in the map stamps.ahead. If a key's future timestamp did not fit in the
@@ -44,18 +52,20 @@ func (s *stamps) isAhead(stamp wire.Stamp, wall int64) bool {
 }
 
 // noteAhead records a timestamp for which isAhead returned true. The caller must hold commands.mu.
-func (s *stamps) noteAhead(key string, stamp wire.Stamp) {
+func (s *stamps) noteAhead(key string, stamp futureStamp) {
 	if s.ahead == nil {
-		s.ahead = make(map[string]int64)
+		s.ahead = make(map[string]futureStamp)
 	}
 	if len(s.ahead) < maxAhead {
-		s.ahead[key] = max(s.ahead[key], stamp.Wall)
+		if stamp.wall >= s.ahead[key].wall {
+			s.ahead[key] = stamp
+		}
 		return
 	}
 	const purgeEvery = maxAhead / 4 // amortizes the scan of a full map to constant time per call
 	if s.overflow++; s.overflow%purgeEvery == 0 {
 		newest := s.newest.Load()
-		maps.DeleteFunc(s.ahead, func(_ string, at int64) bool { return at <= newest })
+		maps.DeleteFunc(s.ahead, func(_ string, at futureStamp) bool { return at.wall <= newest })
 	}
 }
 
@@ -78,7 +88,7 @@ func (s *stamps) next(q *commands, recs *readindex.Index, key string, wall int64
 		last = max(last, s.queued)
 	}
 	s.queued = max(wall+s.correction.Load(), last+1)
-	replaced := s.ahead[key]
+	replaced := s.ahead[key].wall
 	if w, ok := q.pendingWrites[key]; ok {
 		replaced = max(replaced, w.stamp.UnixNano())
 	}
@@ -103,10 +113,16 @@ func (s *stamps) publish(q *commands, c *core.Core, changes []core.Change, wall 
 		if rec.State != wire.Live && s.isAhead(rec.Stamp(), wall) {
 			q.mu.Lock()
 			defer q.mu.Unlock()
-			s.noteAhead(rec.Key(), rec.Stamp())
+			s.noteAhead(rec.Key(), futureStamp{wall: rec.Stamp().Wall, isDead: true})
+			s.hasDead = true
 		}
 	}
 	for _, ch := range changes {
+		// A write with a horizon may have overridden the dead record. Later writes must not inherit the timestamp of that
+		// record, or they would undo a repair.
+		if s.hasDead && ch.Record.Horizon() != 0 {
+			s.forgetDead(q, ch.Record.Key())
+		}
 		note(ch.Record)
 	}
 	// If the clock has moved backward, existing tombstones may now have timestamps in the future, so check all of
@@ -115,5 +131,14 @@ func (s *stamps) publish(q *commands, c *core.Core, changes []core.Change, wall 
 		for rec := range c.DeadRecords() {
 			note(rec)
 		}
+	}
+}
+
+// forgetDead removes key from the map ahead, unless its timestamp there is that of a queued write.
+func (s *stamps) forgetDead(q *commands, key string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if s.ahead[key].isDead {
+		delete(s.ahead, key)
 	}
 }

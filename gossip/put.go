@@ -23,17 +23,18 @@ type WriteOptions struct {
 	// only older entries, regardless of which node wrote them or the order in which they arrive. If two writes have the
 	// same version, the higher node ID wins. The TTL counts from the version, and reads report it as [Info.Stamp].
 	//
-	// The node sends nothing if it already has a newer entry, a newer tombstone, or the same version with the same
+	// Put sends nothing if the node already has a newer entry, a newer tombstone, or the same version with the same
 	// value. Any number of nodes can therefore load the same file and write its contents. A tombstone that is older
 	// than [Timers.TombstoneTTL] at the time of the call does not block the write, so a deleted key can be restored
 	// from a backup.
 	//
-	// A versioned Delete removes and blocks the versions up to and including its own. It has no effect if the key has a
-	// later tombstone, of a deletion or an expired entry: it neither extends that tombstone's retention, nor blocks a
-	// write that the tombstone is too old to block.
+	// A versioned Delete removes and blocks the versions up to and including its own. If the key already has a later
+	// tombstone, of a deletion or an expired entry, the Delete renews that tombstone as if it had been made now. Repeating
+	// a versioned write or deletion within an hour (a 24th of TombstoneTTL) changes nothing.
 	//
 	// Version must be between the years 1970 and 2262. A version more than [Timers.MaxSkew] in the future is counted in
-	// [Stats.ClocksAhead], and a later write without a version still replaces it.
+	// [Stats.ClocksAhead]. A later write without a version still replaces it, but takes over its timestamp. Correct
+	// versions then have no effect, which the node logs and counts in [Stats.VersionsBlocked]; see Repair.
 	Version time.Time
 
 	// Stored delays the acknowledgment until the write has been persisted in this node's Store. The key must match
@@ -54,6 +55,10 @@ type WriteOptions struct {
 	// Only this node can end the entry, by deleting the key or writing it without Ephemeral. If another node deletes
 	// the entry, this node restores it within a second; if another node overwrites it, at the next refresh. Delete
 	// ignores Ephemeral.
+	//
+	// When this node deletes the entry, the tombstone lasts only until the entry would have expired, so any number of
+	// entries can come and go. Do not write the same key without Ephemeral on other nodes: if no connected node has
+	// seen such a value, it can return after the tombstone is gone.
 	Ephemeral bool
 
 	// SkipUnchanged skips the write if the node still holds the entry that this process last wrote, with the same
@@ -73,6 +78,17 @@ type WriteOptions struct {
 	// once the node has processed it, because only then is it known to win. A write made before the node has read its
 	// Store gets a later timestamp if it replaces a stored entry whose timestamp is in the future.
 	NoWait bool
+
+	// Repair lets a versioned Put replace an entry or tombstone whose timestamp is in the future by mistake, so that correct
+	// versions take effect again. It requires Version, and cannot be combined with NoWait. Delete ignores Repair.
+	//
+	// If the key has such a timestamp, Put deletes the key, waits five times [Timers.Ping] for the deletion to spread, and
+	// then writes the value. Readers find the key absent in the meantime, and it may stay absent if Put fails. Put also
+	// fails if the key is written without a version in the meantime. For any other key, Repair has no effect.
+	//
+	// Repair a key while all nodes are running and connected. A node that misses the deletion keeps the mistaken
+	// timestamp, and spreads it again when it returns.
+	Repair bool
 }
 
 // Put sets key to a copy of val on every node, and replaces any existing value, regardless of which node wrote it. With
@@ -83,7 +99,7 @@ type WriteOptions struct {
 // Put blocks until the node is running, its command queue has space and [Limits.WriteRate] allows the write. It does
 // not wait for callbacks or watches, so they may call it.
 //
-// Nothing was written if the error wraps:
+// Nothing was written, other than the deletion of [WriteOptions.Repair], if the error wraps:
 //
 //   - [ErrNoNodeID], [ErrBadKey] or [ErrTooLarge];
 //   - [ErrConfig], if opts is invalid, as with a negative TTL;
@@ -98,16 +114,27 @@ func (g *Gossip) Put(ctx context.Context, key string, val []byte, opts *WriteOpt
 	if opts == nil {
 		opts = new(WriteOptions)
 	}
-	c := newWrite(key, val, opts.TTL)
-	c.mode = writeMode{ephemeral: opts.Ephemeral, skipUnchanged: opts.SkipUnchanged}
-	if err := g.acknowledge(ctx, c, opts); err != nil {
+	var err error
+	if opts.Repair {
+		err = g.repair(ctx, key, val, opts)
+	} else {
+		err = g.acknowledge(ctx, newPut(key, val, opts), opts)
+	}
+	if err != nil {
 		return fmt.Errorf("put %s: %w", quoted(key), err)
 	}
 	return nil
 }
 
+// newPut returns the command for a call of Put.
+func newPut(key string, val []byte, opts *WriteOptions) *command {
+	c := newWrite(key, val, opts.TTL)
+	c.mode = writeMode{ephemeral: opts.Ephemeral, skipUnchanged: opts.SkipUnchanged}
+	return c
+}
+
 // Delete deletes key on every node by writing a tombstone. An older write cannot bring the key back for as long as
-// nodes retain the tombstone (see [Timers]). Delete writes a tombstone even if the key does not exist locally, because
+// nodes retain the tombstone (see [Timers] and [WriteOptions.Ephemeral]). Delete writes a tombstone even if the key does not exist locally, because
 // a write to it may still be in flight. It waits as [Gossip.Put] does, and returns the same errors.
 //
 // Deleting a reserved key on which the cluster depends succeeds, but logs a warning and leaves the entry in place. This

@@ -32,14 +32,19 @@ type Stats struct {
 	InfosOutdated uint64
 
 	// TombstonesEvicted counts the tombstones that this node garbage-collected early because of [Limits.Tombstones],
-	// [Limits.Bytes] or [Limits.Origins]. A node that missed one of those deletions can bring the key back.
+	// [Limits.Bytes] or [Limits.Origins]. A node that missed one of those deletions can bring the key back. The
+	// tombstones of ephemeral entries do not count, because those entries expire anyway.
 	TombstonesEvicted uint64
 
 	// RetentionExceeded counts signs that some node was offline for longer than tombstones are retained, in which
 	// case deleted keys may reappear. It is incremented when this node starts from a Store that was last written
 	// longer ago than the retention period, and when it receives an unknown entry that is older than a tombstone it
-	// has garbage-collected. The second case is counted at most 24 times per [Timers.TombstoneTTL].
+	// has garbage-collected or evicted. The second case is counted at most 24 times per [Timers.TombstoneTTL].
 	RetentionExceeded uint64
+
+	// VersionsBlocked counts the local writes with a [WriteOptions.Version] that had no effect because the key has a
+	// timestamp more than [Timers.MaxSkew] in the future. The log names the keys; see [WriteOptions.Repair].
+	VersionsBlocked uint64
 
 	// Delays is a histogram of propagation delay, the time from a write on another node to its arrival at this
 	// node. Delays[i] counts the entries whose delay was greater than DelayBound(i-1) and at most DelayBound(i);
@@ -121,7 +126,7 @@ type counters struct {
 	framesSent, framesReceived, bytesReceived             atomic.Uint64
 	bytesSent                                             [zoneRelations]atomic.Uint64
 	infosReceived, infosTaken, infosRefused, infosExpired atomic.Uint64
-	tombstonesEvicted, retentionExceeded                  atomic.Uint64
+	tombstonesEvicted, retentionExceeded, versionsBlocked atomic.Uint64
 	dials, dialsFailed, accepts, acceptsDropped           atomic.Uint64
 	redirected, redirectedUs                              atomic.Uint64
 	refused, refusedUs                                    refusals
@@ -161,6 +166,7 @@ func (c *counters) load() Stats {
 		InfosExpired:       c.infosExpired.Load(),
 		TombstonesEvicted:  c.tombstonesEvicted.Load(),
 		RetentionExceeded:  c.retentionExceeded.Load(),
+		VersionsBlocked:    c.versionsBlocked.Load(),
 		Dials:              c.dials.Load(),
 		DialsFailed:        c.dialsFailed.Load(),
 		Accepts:            c.accepts.Load(),

@@ -69,6 +69,16 @@ type Status struct {
 	Tombstones      int // number of deleted entries among Deletions; these count toward Limits.Tombstones
 	TombstonesLimit int // number of tombstones that fit before any are evicted early; see Limits.Tombstones
 
+	// Retention is how far back this node remembers every deletion, and thus for how long another node may have been out of
+	// contact without bringing deleted keys back. It is 30 times [Timers.TombstoneTTL], or the age of the newest deletion
+	// that this run of the node has evicted, if that is less.
+	Retention time.Duration
+
+	// BusyPrefix is the prefix of the keys whose tombstones the node evicts first. It is "" unless the tombstones have
+	// reached 80% of their budget. A "*" stands for a word that contains a digit, as in "user:*:job", and alone also
+	// for keys that have no common prefix. See [Limits.Tombstones].
+	BusyPrefix string
+
 	Origins      int // number of runs of nodes, past and present, that count toward Limits.Origins
 	OriginsLimit int // the configured Limits.Origins, or its default
 
@@ -149,9 +159,10 @@ func (g *Gossip) Status() Status {
 		NodeID: g.GetNodeID(), ClusterID: s.cluster, Incarnation: s.incarnation, Started: s.started,
 		ClockOffset: s.clockOffset, Attempts: slices.Clone(s.attempts), Unreachable: g.roster.unreachableMembers(),
 		Infos: g.records.Len(), InfosLimit: g.cfg.Limits.Infos, Deletions: int(g.deletions.Load()),
-		Tombstones: int(g.tombstones.Load()), TombstonesLimit: limits.Retained(), StoreError: s.storeError,
+		Tombstones: int(g.tombstones.count.Load()), TombstonesLimit: limits.Retained(), StoreError: s.storeError,
 		Origins: int(g.origins.Load()), OriginsLimit: limits.Origins,
 	}
+	status.Retention, status.BusyPrefix = g.retention()
 	status.PlaintextLinks = g.plaintextLinks(s)
 	status.AllowPlaintext = g.allowsPlaintext || len(status.PlaintextLinks) > 0 // a wrapper may hide the interface
 	status.Zone = cmp.Or(g.cfg.Zone, remote.SanitizeName(s.zone))

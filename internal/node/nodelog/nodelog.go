@@ -40,6 +40,7 @@ type Event struct {
 	Key       string
 	Err       error
 	Args      []any  // additional attributes, in the form that slog.Record.Add accepts
+	LateArgs  []any  // like Args, but after Err, which keeps the sequence of the keys that scripts already match
 	Notify    func() // calls the Observer; nil if the event is only logged
 	Variant   string // distinguishes events with the same Text for rate limiting
 	Unlimited bool   // bypasses the rate limit; for events that are already limited in another way
@@ -110,6 +111,7 @@ func (e *Event) log(logger *slog.Logger) {
 	if e.Err != nil {
 		record.Add("err", e.Err)
 	}
+	record.Add(e.LateArgs...)
 	if e.self.Name != "" {
 		record.Add(SelfNameKey, e.self.Name)
 	}
