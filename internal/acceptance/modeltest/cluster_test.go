@@ -57,6 +57,10 @@ type cluster struct {
 	log     []string
 	err     error // the first violated guarantee
 
+	churned     int                  // number of sessions and jobs so far
+	hasJobs     bool                 // whether there has been a job
+	sessionEnds map[string]time.Time // when each session would have expired
+
 	// restamped is set if the timestamp of a write changed on the node that wrote it. The plan continues with the
 	// new timestamp, so that this error does not hide a later data loss.
 	restamped error
@@ -65,11 +69,11 @@ type cluster struct {
 // execute runs a plan, and then checks that all nodes converge once all faults have ended.
 func execute(s *gossiptest.Sim, p plan) *cluster {
 	s.MaxSteps(5_000_000)
-	c := &cluster{plan: p, sim: s, backups: map[int]*disk{}, began: time.Now()}
+	c := &cluster{plan: p, sim: s, backups: map[int]*disk{}, began: time.Now(), sessionEnds: map[string]time.Time{}}
 	for _, keep := range p.keeps {
 		c.nodes = append(c.nodes, &node{disk: newDisk(keep), held: writeSet{}})
 	}
-	c.logf("KeepInfos %q, KeepNodeID %t", p.keeps, p.keepID)
+	c.logf("KeepInfos %q, KeepNodeID %t, Limits.Tombstones %v", p.keeps, p.keepID, p.budgets)
 	c.hosts = gossiptest.NewCluster(s, len(c.nodes), c.newApp)
 	c.run(day / 2)
 	for _, st := range p.steps {
@@ -100,6 +104,7 @@ func (c *cluster) newApp(h *gossiptest.Host) *app {
 	cfg.Resolvers = []resolver.Resolver{resolver.Static(seeds...)}
 	cfg.Interval = ping / 2
 	cfg.Timers = gossip.Timers{Ping: ping, TombstoneTTL: day, Sentinel: 2 * day, ClusterID: 5 * day}
+	cfg.Limits.Tombstones = c.plan.budgets[h.Index()]
 	if c.plan.keepID {
 		cfg.NodeID, cfg.KeepNodeID = 0, true
 	}
@@ -151,6 +156,9 @@ func (c *cluster) view(i int) view {
 	v := view{}
 	for _, prefix := range keepSets[0] {
 		for key, info := range c.hosts.App(i).Infos(prefix) {
+			if isChurn(key) {
+				continue
+			}
 			if !slices.Contains(keys, key) {
 				c.fail(i, fmt.Errorf("invented: %s was never written", key))
 			}
@@ -185,6 +193,7 @@ func (c *cluster) observe(i int) view {
 		c.logf("    n%d shows [%s]", i, now)
 	}
 	c.fail(i, c.check(v, n.held))
+	c.checkChurn(i)
 	return v
 }
 
@@ -266,6 +275,10 @@ func (c *cluster) do(s step) {
 	switch s.action {
 	case doPut, doDelete, doPutAt, doImport, doDeleteAt:
 		c.write(s)
+	case doSessions, doJobs:
+		c.churn(s)
+	case doVisit:
+		c.visit(s)
 	case doCrash:
 		c.crash(i)
 	case doTear:
@@ -411,7 +424,7 @@ func (c *cluster) write(s step) {
 	case w.deletes():
 		err = g.Delete(context.Background(), w.key, &gossip.WriteOptions{NoWait: true})
 	default:
-		err = g.AddInfo(w.key, []byte(w.value), w.ttl)
+		err = g.Put(context.Background(), w.key, []byte(w.value), &gossip.WriteOptions{TTL: w.ttl, Ephemeral: s.ephemeral, NoWait: true})
 		w.lo = c.view(i)[w.key].stamp
 		w.hi = w.lo
 	}
@@ -492,6 +505,7 @@ func (c *cluster) converged(group []int) {
 	v, all := c.view(group[0]), writeSet{}
 	for _, i := range group {
 		other := c.view(i)
+		c.checkJobsAgree(i, group[0])
 		for _, key := range keys {
 			if !c.agree(key, v, other) {
 				c.fail(i, fmt.Errorf("diverged: %s is %q, but %q on n%d", key, other[key].value, v[key].value, group[0]))

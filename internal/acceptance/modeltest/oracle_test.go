@@ -21,6 +21,7 @@ type write struct {
 	// lo and hi bound the timestamp of the write. They differ only for doDelete, whose timestamp cannot be read.
 	lo, hi time.Time
 	saw    string // the value of the key on the writing node just before the call
+	ends   *write // for a deletion, the ephemeral write of the same node that it ends, or nil
 
 	extinct bool // whether the value is gone from every node and from every disk in use
 }
@@ -110,11 +111,34 @@ func (o *oracle) mustHaveExpired(w *write) bool {
 // mayOverride and mustOverride report whether w is a versioned write made more than TombstoneTTL after deletion d.
 // Such a write overrides the deletion regardless of its version.
 func (o *oracle) mayOverride(w, d *write) bool {
-	return w.versioned && !w.deletes() && w.at.Sub(d.at) >= day-o.slack()
+	return w.versioned && !w.deletes() && w.at.Sub(o.countsFrom(d)) >= day-o.slack()
 }
 
 func (o *oracle) mustOverride(w, d *write) bool {
-	return w.versioned && w.at.Sub(d.at) > day+o.slack()
+	return w.versioned && o.countsFrom(w).Sub(d.at) > day+o.slack()
+}
+
+// countsFrom returns the earliest time at which w may count as having been made. That is the time of the call, except that
+// a versioned write changes nothing if it repeats the effect of another within a 24th of TombstoneTTL.
+func (o *oracle) countsFrom(w *write) time.Time {
+	from := w.at
+	for _, x := range o.writes[:w.n] {
+		at := x.at
+		switch {
+		case !w.versioned || x.key != w.key:
+			continue
+		case !w.deletes() && x.versioned && !x.deletes(): // the newer value inherits the horizon of the older one
+		case w.deletes() && !x.hi.Before(w.lo) && x.deletes():
+		case w.deletes() && !x.hi.Before(w.lo) && x.ttl > 0:
+			at = x.expiry()
+		default:
+			continue
+		}
+		if at.Before(from) && w.at.Sub(at) <= day/24+o.slack() {
+			from = at
+		}
+	}
+	return from
 }
 
 // mayRemove reports whether x can remove the value of w, either by deleting it or by replacing it and then
@@ -124,7 +148,10 @@ func (o *oracle) mayRemove(x, w *write) bool {
 		return false
 	}
 	if x.deletes() {
-		return !o.mustOverride(w, x)
+		// A versioned Delete renews a tombstone with a later stamp.
+		return !o.mustOverride(w, x) || o.exists(w.key, func(d *write) bool {
+			return d.versioned && d.deletes() && !o.mustOverride(w, d)
+		})
 	}
 	return o.mayHaveExpired(x)
 }
@@ -146,17 +173,21 @@ func (o *oracle) mustSuppress(d, w *write) bool {
 	if w.lo.After(d.lo) || w.lo.Equal(d.lo) && !tie {
 		return false
 	}
-	// A versioned Delete has no effect of its own while the key has a tombstone with a later stamp, so it holds only
-	// as long as that tombstone does. The tombstone may be that of a deletion, or of an entry that has expired.
-	return !o.exists(d.key, func(x *write) bool {
-		switch {
-		case x != d && (!d.versioned || x.hi.Before(d.lo)):
+	// The tombstone of an ephemeral entry protects only against the values that its node has seen, until they expire.
+	if e := d.ends; e != nil && (w != e && w.value != e.saw || o.mayHaveExpired(w)) {
+		return false
+	}
+	// A versioned Delete that meets a newer value leaves no tombstone. If that value had already been deleted or replaced
+	// elsewhere, the Delete holds only as long as that older tombstone does.
+	if saw := o.first(d.key, d.saw); d.versioned && saw != nil && !saw.lo.Before(d.lo) {
+		if o.exists(d.key, func(x *write) bool {
+			return x.n < d.n && !x.hi.Before(saw.lo) &&
+				(x.deletes() && o.mayHaveLapsed(x, w) || x.ttl > 0 && o.mayHaveLapsed(&write{key: x.key, at: x.expiry()}, w))
+		}) {
 			return false
-		case x.deletes():
-			return o.mayHaveLapsed(x, w)
 		}
-		return x.ttl > 0 && o.mayHaveLapsed(&write{key: x.key, at: x.expiry()}, w)
-	})
+	}
+	return !o.mayHaveLapsed(d, w)
 }
 
 // mayHaveLapsed reports whether deletion d may no longer apply to the value of w.

@@ -23,7 +23,7 @@ var (
 type action int
 
 const (
-	doPut       action = iota // AddInfo
+	doPut       action = iota // Put
 	doDelete                  // Delete
 	doPutAt                   // versioned Put with a new value
 	doImport                  // versioned Put with the value and stamp of an earlier write, as from a backup
@@ -43,6 +43,9 @@ const (
 	doWait                    // hours or weeks pass
 	doLongWait                // like doWait, but for almost 30 days; used only in motifs
 	doSettle                  // checks that connected nodes converge
+	doSessions                // writes and deletes many ephemeral entries; see churn_test.go
+	doJobs                    // writes and deletes many permanent entries
+	doVisit                   // an ephemeral Put, followed by Delete
 )
 
 // weights are the relative frequencies of the actions.
@@ -82,14 +85,17 @@ type step struct {
 	span   time.Duration // duration of a wait, a partition or a clock fault
 	pick   int           // random number for the remaining choices
 	pause  time.Duration // time until the next step
+
+	ephemeral bool // whether a doPut is part of a doVisit
 }
 
 // A plan is a cluster configuration and the steps to run on it.
 type plan struct {
-	seed   uint64
-	keeps  [][]string // KeepInfos of each node
-	keepID bool       // whether nodes use KeepNodeID, which allows copying a disk to another node
-	steps  []step
+	seed    uint64
+	keeps   [][]string // KeepInfos of each node
+	keepID  bool       // whether nodes use KeepNodeID, which allows copying a disk to another node
+	budgets []int      // Limits.Tombstones of each node
+	steps   []step
 }
 
 func oneOf[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
@@ -154,5 +160,6 @@ func newPlan(seed uint64) plan {
 			}
 		}
 	}
+	p.addChurn()
 	return p
 }
