@@ -172,13 +172,15 @@ func (t *trees) graftDue() {
 // busyUntil returns until when the writes of o are presumed to be queued behind other data on a slow link. Grafting
 // another peer before then would transfer them twice. The link is that of the parent or, while a joining node has
 // no parent, that of its contact. wait is the normal graft delay.
+//
+// The result is never far ahead, because the transfer may end or the peer may begin to stop in the meantime.
 func (t *trees) busyUntil(o *origin, wait int64) (until int64) {
 	if o.hasGap {
 		return 0
 	}
 	isJoining := o.parent == 0 && o.Covered == 0
 	for _, l := range t.links.all {
-		if !l.Up || l.id != o.parent && !(isJoining && l.Joined && l.IsDialed) {
+		if !l.Up || l.id != o.parent && !(isJoining && l.Joined && l.IsDialed) || t.isReplaceable(l, o) {
 			continue
 		}
 		at := l.in.busyUntil(t.cfg.Timers.Ping, wait)
@@ -187,7 +189,19 @@ func (t *trees) busyUntil(o *origin, wait int64) (until int64) {
 		}
 		until = max(until, at)
 	}
-	return until
+	return min(until, t.now.Mono+t.cfg.Timers.Ping/busyCheckParts)
+}
+
+// isReplaceable reports whether the peer of l is stopping, and a peer that stays has announced all writes of o that the
+// stopping peer is known to have.
+//
+// A stopping peer may exit in the middle of a frame. If its network goes down with it, the link looks slow until it
+// times out. But as long as the peer has writes that no other peer offers, it may be handing them over, and a prune
+// would cancel that.
+func (t *trees) isReplaceable(l *link, o *origin) bool {
+	return !t.stays(l) && slices.ContainsFunc(o.adverts, func(a advert) bool {
+		return a.to >= l.of(o).known && t.stays(t.links.find(a.link))
+	})
 }
 
 // dropAdverts discards the announcements of o whose writes have arrived, whose link is down, or whose sender did
