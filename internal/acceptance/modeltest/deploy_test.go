@@ -144,6 +144,14 @@ func TestEvictedTombstonesAreNotResent(t *testing.T) {
 	}
 }
 
+// A pod exits in the middle of a fragmented frame, and its network goes down before its links close. A pod that received
+// events through it must get them from another peer before their sender overwrites them.
+func TestPodExitsInTheMiddleOfAFrame(t *testing.T) {
+	if f := tryDeploys(t, deployPlanOf(91001219)); f.err != nil {
+		t.Errorf("%v\n%s", f.err, strings.Join(f.log, "\n"))
+	}
+}
+
 // deployPlanOf returns the plan that TestDeploys runs for a seed.
 func deployPlanOf(seed uint64) deployPlan {
 	p := newDeployPlan(seed, seed%2 == 1)
