@@ -291,6 +291,19 @@ groups:
             The error that the application receives names the limit: Limits.Bytes, Limits.WriterBytes or
             Limits.WriteRate. Delete entries, write less, or raise that limit.
 
+      - alert: GrapevineTombstonesNearlyFull
+        expr: >- # two busy prefixes take turns in the label, which would keep restarting a "for" clause
+          last_over_time(grapevine_tombstone_retention_seconds{prefix!=""}[10m])
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is running out of room for tombstones, and evicts those of {{ $labels.prefix }} first"
+          description: >-
+            The node remembers every deletion for {{ $value | humanizeDuration }}, and evictions shorten that
+            period. Give the keys with this prefix a TTL instead of deleting them, or raise Limits.Tombstones
+            (for gossipd, --max-tombstones) on all nodes. If grapevine_tombstones is well below its limit, raise
+            Limits.Bytes instead. In the prefix, "*" stands for a word that contains a digit, or alone for any key.
+
       - alert: GrapevineTombstonesEvicted
         expr: >- # increase() alone misses events between a node's start and its first scrape
           increase(grapevine_tombstones_evicted_total[1h]) > 0
@@ -302,9 +315,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has evicted tombstones, so deleted keys may reappear"
           description: >-
-            A node that missed these deletions can restore the keys when it reconnects. Raise
-            Limits.Tombstones (for gossipd, --max-tombstones) on all nodes, or delete fewer distinct keys.
-            If grapevine_tombstones is well below its limit, raise Limits.Bytes or Limits.Origins instead.
+            A node that missed these deletions can restore the keys when it reconnects. Evictions begin with the
+            busiest key prefix, which is the label "prefix" of grapevine_tombstone_retention_seconds. The
+            tombstones of ephemeral entries do not count. Raise Limits.Tombstones (for gossipd, --max-tombstones)
+            on all nodes, or delete fewer distinct keys. If grapevine_tombstones is well below its limit, raise
+            Limits.Bytes or Limits.Origins instead.
 
       - alert: GrapevineRetentionExceeded
         expr: >- # increase() alone misses events between a node's start and its first scrape
@@ -317,9 +332,24 @@ groups:
         annotations:
           summary: "deleted keys may have reappeared on {{ $labels.instance }}"
           description: >-
-            This node or a peer was down or partitioned for longer than tombstones are retained (30 times
-            TombstoneTTL). Search the node's log for "deleted entries may reappear", and delete any keys
-            that have reappeared.
+            This node or a peer was down or partitioned for longer than tombstones are retained: 30 times
+            TombstoneTTL, or less if they were evicted (see grapevine_tombstone_retention_seconds). Search the
+            node's log for "deleted entries may reappear", and delete any keys that have reappeared.
+
+      - alert: GrapevineVersionsBlocked
+        expr: >- # increase() alone misses events between a node's start and its first scrape
+          increase(grapevine_versions_blocked_total[1h]) > 0
+          or grapevine_versions_blocked_total > 0 and time() - grapevine_start_time_seconds < 3600
+          or grapevine_versions_blocked_total > 0
+          unless last_over_time(grapevine_versions_blocked_total[1d] offset 1h)
+        labels:
+          severity: warning
+        annotations:
+          summary: "versioned writes on {{ $labels.instance }} have no effect because a key has a timestamp in the future"
+          description: >-
+            Search the node's log for "versioned write had no effect" to find the key, and fix the clock or the data
+            that the timestamp came from. Then, while all nodes are running and connected, write the key with
+            WriteOptions.Repair (for gossipd, put --repair).
 
       - alert: GrapevineClockWrong
         expr: grapevine_clock_offset_seconds != 0

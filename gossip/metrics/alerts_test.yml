@@ -378,6 +378,36 @@ tests:
         eval_time: 40m
         exp_samples: [{labels: '{alertname="GrapevineWritesLimited", job="j", instance="bad"}', value: 1}]
 
+  - name: GrapevineTombstonesNearlyFull
+    interval: 30s
+    input_series:
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad"}', values: '2592000x9 stale'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad",prefix="job:"}', values: '_x10 2592000x10 stale'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="good"}', values: '2592000x80'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="good after evictions"}', values: '60+30x80'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="GrapevineTombstonesNearlyFull", job="j", instance="bad"}', value: 1}
+      - expr: &crowded ALERTS{alertstate="firing"} # it fires at the first scrape with a prefix
+        eval_time: 5m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="GrapevineTombstonesNearlyFull", alertstate="firing", severity="warning", job="j", instance="bad", prefix="job:"}', value: 1}
+      - {expr: *crowded, eval_time: 21m}
+
+  - name: GrapevineTombstonesNearlyFull keeps firing while two prefixes take turns
+    interval: 30s
+    input_series:
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad",prefix="job:"}', values: '60 stale 60 stale'}
+      - {series: 'grapevine_tombstone_retention_seconds{job="j",instance="bad",prefix="task:"}', values: '_ 60 stale 60'}
+    promql_expr_test:
+      - expr: *crowded
+        eval_time: 90s
+        exp_samples:
+          - {labels: 'ALERTS{alertname="GrapevineTombstonesNearlyFull", alertstate="firing", severity="warning", job="j", instance="bad", prefix="job:"}', value: 1}
+          - {labels: 'ALERTS{alertname="GrapevineTombstonesNearlyFull", alertstate="firing", severity="warning", job="j", instance="bad", prefix="task:"}', value: 1}
+
   - name: GrapevineTombstonesEvicted
     interval: 1m
     input_series:
@@ -417,6 +447,26 @@ tests:
           - {labels: '{alertname="GrapevineRetentionExceeded", job="j", instance="bad"}', value: 1}
           - {labels: '{alertname="GrapevineRetentionExceeded", job="j", instance="bad at the first scrape"}', value: 1}
           - {labels: '{alertname="GrapevineRetentionExceeded", job="j", instance="bad again after a restart"}', value: 1}
+
+  - name: GrapevineVersionsBlocked
+    interval: 1m
+    input_series:
+      - {series: 'grapevine_versions_blocked_total{job="j",instance="bad"}', values: '0x150 1x30'}
+      - {series: 'grapevine_versions_blocked_total{job="j",instance="bad at the first scrape"}', values: '_x150 1x30'}
+      - {series: 'grapevine_versions_blocked_total{job="j",instance="bad again after a restart"}', values: '1x180'}
+      - {series: 'grapevine_versions_blocked_total{job="j",instance="good"}', values: '0x180'}
+      - {series: 'grapevine_versions_blocked_total{job="j",instance="good after an hour"}', values: '1x180'}
+      - {series: 'grapevine_versions_blocked_total{job="j",instance="good after a restart"}', values: '1x20 0x160'}
+      - {series: 'grapevine_start_time_seconds{job="j",instance="bad again after a restart"}', values: '1x150 9000x30'}
+      - {series: 'grapevine_start_time_seconds{job="j",instance="good"}', values: '1x150 9000x30'}
+      - {series: 'grapevine_start_time_seconds{job="j",instance="good after an hour"}', values: '1x180'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 3h
+        exp_samples:
+          - {labels: '{alertname="GrapevineVersionsBlocked", job="j", instance="bad"}', value: 1}
+          - {labels: '{alertname="GrapevineVersionsBlocked", job="j", instance="bad at the first scrape"}', value: 1}
+          - {labels: '{alertname="GrapevineVersionsBlocked", job="j", instance="bad again after a restart"}', value: 1}
 
   - name: GrapevineClockWrong
     interval: 30s

@@ -112,7 +112,7 @@ func New(g *gossip.Gossip, opts *Options) *Collector {
 func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range slices.Concat(counterDescs, gaugeDescs, callDescs, eventDescs, []*prometheus.Desc{
 		propagation, zoneBytes, redirects, refusals, nodeInfo, links, roundTrip, sentinelDelay, callbackDelay, lag,
-		callsRejected, callHandlers, callConnections, eventTopics, subscriptions, readinessCheck,
+		callsRejected, callHandlers, callConnections, eventTopics, subscriptions, readinessCheck, retention,
 		methodCalls, methodRequests, callDuration, handlerDuration,
 	}) {
 		ch <- d
@@ -233,6 +233,8 @@ func counters(s gossip.Stats) []single[uint64] {
 		{"tombstones_evicted_total", "Tombstones evicted before the end of their retention period.", s.TombstonesEvicted},
 		{"retention_exceeded_total", "Times that a node appears to have been offline for longer than tombstones " +
 			"are retained, so that deleted entries may reappear.", s.RetentionExceeded},
+		{"versions_blocked_total", "Local versioned writes that had no effect because the key has a timestamp in the future.",
+			s.VersionsBlocked},
 
 		{"dials_total", "Attempts to dial a peer.", s.Dials},
 		{"dial_failures_total", "Attempts to dial a peer that failed or timed out.", s.DialsFailed},
@@ -338,6 +340,9 @@ var (
 		"Time for which the node has been behind its peers, or 0 if it is keeping up. Lag below about five seconds is not reported.")
 	roundTrip = describe("round_trip_seconds",
 		"Minimum measured round-trip time to the most distant linked peer. Absent if no round trip has been measured.")
+	retention = describe("tombstone_retention_seconds",
+		"How far back the node remembers every deletion. The label is empty unless the tombstones are close to their "+
+			"budget, and then gives the key prefix whose tombstones are evicted first.", "prefix")
 	certificate = describe("certificate_needs_care",
 		"1 if the node's certificate has expired or expires soon, is missing a key usage, or can no longer be read, else 0.")
 	memberStates = describe("members", "Cluster members by state, as seen by this node.", "state")
@@ -421,6 +426,7 @@ func collectStatus(ch chan<- prometheus.Metric, s gossip.Status) {
 	for i, m := range gauges(s) {
 		ch <- gauge(gaugeDescs[i], m.value)
 	}
+	ch <- gauge(retention, s.Retention.Seconds(), strings.ToValidUTF8(s.BusyPrefix, "\uFFFD")) // an invalid label would panic
 	incoming, outgoing, longest := 0, 0, time.Duration(0)
 	for _, l := range s.Links {
 		longest = max(longest, l.RoundTrip)

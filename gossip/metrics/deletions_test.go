@@ -1,0 +1,49 @@
+package metrics_test
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/metrics"
+	"github.com/grapevine-go/grapevine/gossiptest"
+)
+
+// TestTombstoneRetention checks that the label names the busy prefix before the first eviction shortens the retention.
+func TestTombstoneRetention(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := gossiptest.NewNode(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Limits.Tombstones = 100 }})
+		c := metrics.New(n.Gossip, nil)
+		deleteJobs := func(from, to int) {
+			for i := from; i < to; i++ {
+				if err := n.Delete(t.Context(), fmt.Sprint("job:", i), nil); err != nil {
+					t.Fatal(err)
+				}
+			}
+			time.Sleep(time.Minute)
+			synctest.Wait()
+		}
+		const calm, busy = `grapevine_tombstone_retention_seconds{prefix=""}`, `grapevine_tombstone_retention_seconds{prefix="job:"}`
+		full := 30 * gossip.DefaultTombstoneTTL.Seconds()
+		deleteJobs(0, 50)
+		expect(t, c, map[string]float64{calm: full, busy: -1})
+		deleteJobs(50, 90)
+		expect(t, c, map[string]float64{calm: -1, busy: full, "grapevine_tombstones_evicted_total": 0})
+		deleteJobs(90, 110)
+		expect(t, c, map[string]float64{calm: -1, busy: 180, "grapevine_tombstones_evicted_total": 10})
+	})
+}
+
+func TestVersionsBlocked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := gossiptest.NewNode(t, nil)
+		for _, version := range []time.Time{time.Now().Add(time.Hour), time.Now()} {
+			if err := n.Put(t.Context(), "k", nil, &gossip.WriteOptions{Version: version}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		expect(t, metrics.New(n.Gossip, nil), map[string]float64{"grapevine_versions_blocked_total": 1})
+	})
+}
