@@ -23,6 +23,7 @@ func counters(s gossip.Stats) []counter {
 		{"WritesLimited", s.WritesLimited, "local writes refused because of Limits.Bytes, WriterBytes or WriteRate: delete entries, write less, or raise the limit", true},
 		{"TombstonesEvicted", s.TombstonesEvicted, "tombstones evicted early, so deleted keys may reappear: raise Limits.Tombstones, or Limits.Origins if that limit was reached", true},
 		{"RetentionExceeded", s.RetentionExceeded, "times that a node appears to have been offline for longer than tombstones are retained: check whether deleted keys have reappeared", true},
+		{"VersionsBlocked", s.VersionsBlocked, "versioned writes that had no effect because the key has a timestamp in the future: see the log for the key, and write it with WriteOptions.Repair (put --repair in gossipd)", true},
 		{"ClocksAhead", s.ClocksAhead, "entries from a node whose clock is ahead: check that node's time synchronization", true},
 		{"CallbackPanics", s.CallbackPanics, "panics in application callbacks: see the log for the key and the stack trace", true},
 		{"WatchDropped", s.WatchDropped, "events dropped because a watch was too slow", true},

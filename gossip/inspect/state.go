@@ -37,6 +37,10 @@ type state struct {
 	Usage usage `json:"usage"`
 
 	Stats gossip.Stats `json:"stats"`
+
+	// These fields correspond to Status.Retention and Status.BusyPrefix. Only the verdict reports them.
+	retention  time.Duration
+	busyPrefix string
 }
 
 type node struct {
@@ -141,6 +145,7 @@ func (h *handler) state() state {
 		Links: []link{}, Attempts: []attempt{}, Unreachable: []attempt{}, Callbacks: []callback{}, Stats: h.g.Stats(),
 	}
 	s.Usage = h.usage(status)
+	s.retention, s.busyPrefix = status.Retention, status.BusyPrefix
 	if id := status.Lag.Peer; id != 0 {
 		s.Node.LagPeer = label(id, h.g.NodeName(id))
 	}

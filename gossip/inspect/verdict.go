@@ -103,6 +103,12 @@ func assess(s *state) verdict {
 		say(levelWarning, "This node has nearly used up its quota.", fmt.Sprintf(
 			"Its entries take %s, and Limits.WriterBytes is %s. Delete some of them, or raise the quota.", size(u.Own), size(u.Quota)))
 	}
+	if s.busyPrefix != "" {
+		// Keep the prefix out of the headline, because it alternates between prefixes that are equally busy.
+		say(levelWarning, "This node is running out of room for tombstones.", fmt.Sprintf(
+			"It evicts those with the prefix %q first. Give such keys a TTL instead of deleting them, or raise Limits.Tombstones "+
+				"(Limits.Bytes if the tombstones are few but large). %s", s.busyPrefix, s.retentionSummary()))
+	}
 	if n := s.Node.Withheld; n > 0 {
 		say(levelWarning, fmt.Sprintf("This node is missing %s because of size limits.", plural(n, "entry", "entries")),
 			"Raise Limits.Key, Limits.Value or Limits.Frame (for gossipd, --max-value) on the nodes that log "+
@@ -206,7 +212,17 @@ func assess(s *state) verdict {
 	if problems := s.problemSummary(); problems != "" {
 		v.Details = append(v.Details, "Problems since this node was created: "+problems+". See the tables at the bottom of the page for advice.")
 	}
+	// The retention may have recovered since the last eviction, so it does not raise the level of the verdict.
+	if s.busyPrefix == "" && s.Stats.TombstonesEvicted > 0 {
+		v.Details = append(v.Details, s.retentionSummary())
+	}
 	return v
+}
+
+// retentionSummary says for how long deletions hold.
+func (s *state) retentionSummary() string {
+	return fmt.Sprintf("This node remembers every deletion of the last %s. "+
+		"A node that is out of contact for longer can bring deleted keys back.", ago(s.retention.Seconds()))
 }
 
 // lagSummary says for how long and by how much the node is behind. These figures stay out of the verdict's Text,

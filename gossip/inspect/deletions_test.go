@@ -1,0 +1,66 @@
+package inspect_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+)
+
+func wantDetail(t *testing.T, g *gossip.Gossip, want string) {
+	t.Helper()
+	if got := strings.Join(readState(t, g).Verdict.Details, " "); !strings.Contains(got, want) {
+		t.Errorf("details are %q, want %q in them", got, want)
+	}
+}
+
+func TestVerdictOfBusyPrefix(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g := nodetest.New(t, gossip.Config{NodeID: 1, Transport: net.Listen("host"), Limits: gossip.Limits{Tombstones: 100}})
+		defer g.Start(t.Context())()
+		key := func(i int) string { return fmt.Sprint("<job\u202e>:", i) }
+		deleteJobs := func(from, to int) {
+			for i := from; i < to; i++ {
+				if err := g.Delete(t.Context(), key(i), nil); err != nil {
+					t.Fatal(err)
+				}
+			}
+			pass(time.Minute)
+		}
+		const healthy = "This node is healthy and has no peers."
+		deleteJobs(0, 50)
+		wantVerdict(t, g, "ok", healthy)
+		deleteJobs(50, 90)
+		wantVerdict(t, g, "warning", "This node is running out of room for tombstones.")
+		wantDetail(t, g, `the prefix "<job\u202e>" first`)
+		wantDetail(t, g, "the last 30 days")
+		deleteJobs(90, 110)
+		wantDetail(t, g, "the last 3 min")
+
+		// Writing the keys again replaces their tombstones, but the evicted deletions remain forgotten.
+		for i := range 110 {
+			if err := g.Put(t.Context(), key(i), nil, nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		pass(time.Minute)
+		wantVerdict(t, g, "ok", healthy)
+		wantDetail(t, g, "the last 4 min")
+	})
+}
+
+func TestVerdictOfBlockedVersion(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g, _ := start(t, net, 1)
+		for _, version := range []time.Time{time.Now().Add(time.Hour), time.Now()} {
+			if err := g.Put(t.Context(), "k", nil, &gossip.WriteOptions{Version: version}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		wantDetail(t, g, "versioned writes that had no effect because the key has a timestamp in the future (1)")
+	})
+}
