@@ -231,3 +231,29 @@ func TestImportFuture(t *testing.T) {
 	p.want(`time in the future`, "import", backup)
 	p.want(`"text":"2"`, "export", "k")
 }
+
+// TestRepair imports a backup with a timestamp in the future, repairs the key, and then imports a correct backup.
+func TestRepair(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
+	p.start()
+	backup := func(value string, written time.Time) string {
+		line := fmt.Sprintf(`{"key":"k","text":%q,"written":%q}`, value, written.Format(time.RFC3339Nano))
+		return write(t, t.TempDir(), "backup", line+"\n"+`{"infos":1}`)
+	}
+	p.want("written: 1", "import", backup("wrong", time.Now().AddDate(1, 0, 0)))
+	p.want("", "put", "k", "plain") // inherits the timestamp
+	p.want(`Skipped 1 key whose timestamp in the cluster is in the future`, "import", backup("correct", time.Now()))
+	p.want("plain", "get", "k")
+	p.want(`"versions_blocked":1`, "status", "--json")
+	p.want("gossipd put --repair", "status")
+
+	if out, code := p.run("put", "--repair", "--default", "k", "v"); code == 0 || !strings.Contains(out, "not both") {
+		t.Errorf("gossipd put --repair --default: exit status %d, %q, want a refusal", code, out)
+	}
+	p.want("", "put", "--repair", "k", "repaired")
+	p.want("repaired", "get", "k")
+	p.want("written: 1", "import", backup("correct", time.Now()))
+	p.want("correct", "get", "k")
+}

@@ -144,6 +144,10 @@ type Imported struct {
 	// Future counts the entries whose write time was in the future. Each is also counted under its outcome.
 	Future int `json:"future,omitempty"`
 
+	// Blocked counts the entries that were skipped because the cluster's value or deletion of the key has a timestamp
+	// in the future. Each is also counted in Newer or Deleted.
+	Blocked int `json:"blocked,omitempty"`
+
 	// NoEnd reports that the backup does not end with the line that gives its entry count, so it may be truncated.
 	NoEnd bool `json:"no_end,omitempty"`
 }
@@ -235,6 +239,16 @@ type Status struct {
 	Holds int `json:"holds,omitempty"`
 	// Usage is nil if the daemon is too old to report it.
 	Usage *Usage `json:"usage,omitempty"`
+
+	// BusyPrefix is the prefix of the keys whose tombstones the node evicts first. It is empty unless the tombstones
+	// are close to their limit.
+	BusyPrefix string `json:"busy_prefix,omitempty"`
+	// RetentionSeconds is how far back the node remembers every deletion. It is nil unless BusyPrefix is set or
+	// evictions have shortened that period.
+	RetentionSeconds *float64 `json:"retention_seconds,omitempty"`
+	// VersionsBlocked counts the imported entries and defaults that have had no effect since the daemon started,
+	// because their key had a timestamp in the future.
+	VersionsBlocked uint64 `json:"versions_blocked,omitempty"`
 }
 
 // Usage describes how much data a node holds. Sizes count keys, values and a fixed overhead for each entry.

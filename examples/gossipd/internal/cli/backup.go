@@ -72,7 +72,8 @@ Each key keeps its original write time and expiration time. An import therefore 
 and does not restore keys that were deleted after the backup, unless the deletion is older than the daemon's
 --tombstone-ttl (one day by default). --undelete also restores keys that were deleted more recently. --overwrite
 does the same and also replaces newer values. If you edit a line by hand, remove its "written" field, so that
-the value is treated as a new write. A write time in the future causes a warning.
+the value is treated as a new write. A write time in the future causes a warning. Until that time, the key
+ignores imports with correct times, unless you reset it with "gossipd put --repair".
 
 If lines are invalid or missing, import restores all other lines, reports the problems and exits with status 1.
 It is safe to import a backup twice. You can also import selected lines if you leave out the trailer, so a
@@ -110,6 +111,10 @@ missing trailer only causes a warning, even though it may mean that the backup i
 			if done.Future > 0 {
 				cmd.PrintErrf("Kept the timestamp for %s with a \"written\" time in the future: "+
 					"later writes inherit it, so check the backup and this node's clock\n", countKeys(done.Future))
+			}
+			if done.Blocked > 0 {
+				cmd.PrintErrf("Skipped %s whose timestamp in the cluster is in the future: if that is a mistake, "+
+					"set each with \"gossipd put --repair\" (see the daemon's log for the keys)\n", countKeys(done.Blocked))
 			}
 			if done.Forgotten > 0 {
 				cmd.PrintErrf("Restored %d old keys that were missing. They may have been deleted on purpose more than "+

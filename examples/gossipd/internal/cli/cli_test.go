@@ -98,7 +98,7 @@ func TestOlderDaemon(t *testing.T) {
 	if _, err := gossipd(t, api, "", "put", "color", "red"); err != nil {
 		t.Errorf("gossipd put = %v, want nil", err)
 	}
-	for _, option := range []string{"--stored", "--default", "--replicas=1"} {
+	for _, option := range []string{"--stored", "--default", "--repair", "--replicas=1"} {
 		if _, err := gossipd(t, api, "", "put", option, "color", "red"); !errors.Is(err, errOldDaemon) {
 			t.Errorf("gossipd put %s = %v, want errOldDaemon", option, err)
 		}

@@ -90,7 +90,7 @@ printed as a JSON string.`,
 func putCommand(c *client) *cobra.Command {
 	var ttl time.Duration
 	var want ackFlags
-	var isDefault bool
+	var isDefault, repair bool
 	cmd := &cobra.Command{
 		Use:   "put KEY VALUE",
 		Short: "Set a key on all nodes",
@@ -105,6 +105,11 @@ reached this node yet. ("gossipd get KEY || gossipd put KEY VALUE" is not safe: 
 it can overwrite the value on all nodes.) If the key was deleted or expired within --tombstone-ttl (one day by
 default), --default fails, and only a plain put can set the key. After that period, --default works again.
 
+Use --repair if a key has a timestamp in the future by mistake, so that imports skip it. A plain put changes the
+value but keeps that timestamp. --repair deletes such a key, waits five seconds, and writes VALUE with the
+current time. Readers find the key absent in the meantime. Run it while all nodes are running and connected,
+because a node that misses the deletion brings the timestamp back. Any other key is written immediately.
+
 Without --stored, the command returns as soon as this node has the value in memory. Other nodes receive it
 shortly afterward. Keys that match --keep are written to disk within two seconds. If all nodes crash before
 then, the value is lost.
@@ -117,6 +122,9 @@ of this node. It fails immediately if too few peers are connected. A failure doe
   gossipd put offset -- -5`,
 		Args: args(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if isDefault && repair {
+				return errors.New("specify either --default or --repair, not both")
+			}
 			value, err := valueOf(cmd, args[1])
 			if err != nil {
 				return err
@@ -129,6 +137,8 @@ of this node. It fails immediately if too few peers are connected. A failure doe
 			path := "/v1/info"
 			if isDefault {
 				path = "/v1/default"
+			} else if repair {
+				path = "/v1/repair"
 			}
 			query := url.Values{"key": args[:1], "ttl": {ttl.String()}}
 			_, err = c.write(cmd.Context(), http.MethodPut, path, query, body, want)
@@ -137,6 +147,7 @@ of this node. It fails immediately if too few peers are connected. A failure doe
 	}
 	cmd.Flags().Var((*config.Duration)(&ttl), "ttl", "time to live, such as 10m or 7d (default: never expires)")
 	cmd.Flags().BoolVar(&isDefault, "default", false, "set the key only if it has no value on any node")
+	cmd.Flags().BoolVar(&repair, "repair", false, "also reset the key's timestamp if it is in the future")
 	want.add(cmd)
 	return cmd
 }

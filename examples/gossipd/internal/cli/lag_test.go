@@ -82,6 +82,23 @@ func TestWithheldKeys(t *testing.T) {
 	}
 }
 
+func TestStatusOfDeletions(t *testing.T) {
+	for status, want := range map[string]string{
+		`{"busy_prefix":"job:","retention_seconds":2592000}`: "tombstones running out of room; those with the prefix job: are evicted first",
+		`{"busy_prefix":"a\n","retention_seconds":60}`:       `the prefix "a\n" are`,
+		`{"retention_seconds":5400}`:                         "retention 1h30m0s: a node that is out of contact for longer",
+		`{"retention_seconds":0}`:                            "retention 0s:",
+		`{"versions_blocked":2}`:                             "blocked writes 2 lost to a timestamp in the future",
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, status) }))
+		out, err := gossipd(t, server.Listener.Addr().String(), "", "status")
+		server.Close()
+		if err != nil || !strings.Contains(strings.Join(strings.Fields(out), " "), want) {
+			t.Errorf("gossipd status with %s = %q, %v, want %q", status, out, err, want)
+		}
+	}
+}
+
 // TestStatusOfUnreachableNode checks that "gossipd status" shows why peers cannot dial the node.
 func TestStatusOfUnreachableNode(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -150,6 +150,18 @@ func printStatus(w io.Writer, s api.Status) {
 	if s.StoreError != "" {
 		rows = append(rows, []string{"not stored", s.StoreError + ": check the disk"})
 	}
+	if s.BusyPrefix != "" {
+		rows = append(rows, []string{"tombstones", "running out of room; those with the prefix " + api.Printable(s.BusyPrefix) +
+			" are evicted first: give such keys a --ttl instead of deleting them, or raise --max-tombstones or --max-bytes"})
+	}
+	if s.RetentionSeconds != nil {
+		retention := roundDuration(time.Duration(*s.RetentionSeconds * float64(time.Second)))
+		rows = append(rows, []string{"retention", retention.String() + ": a node that is out of contact for longer can bring deleted keys back"})
+	}
+	if s.VersionsBlocked > 0 {
+		rows = append(rows, []string{"blocked writes", fmt.Sprintf("%d lost to a timestamp in the future since the daemon started: "+
+			"see its log, and \"gossipd put --repair\"", s.VersionsBlocked)})
+	}
 	if s.Holds > 0 {
 		rows = append(rows, []string{"holds", strconv.Itoa(s.Holds)})
 	}

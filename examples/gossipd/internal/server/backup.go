@@ -209,21 +209,28 @@ func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew bool, do
 		}
 		info.TTL = line.Expires.Sub(from)
 	}
+	blocked := s.Node.Stats().VersionsBlocked
 	if err := s.add(ctx, line.Key, info); err != nil {
 		return err
 	}
-	if !line.Written.IsZero() {
-		e, err := s.Node.Explain(line.Key)
-		switch {
-		case err != nil:
-			done.Deleted++
-			return nil
-		case !e.Info.Stamp.Equal(line.Written) || !bytes.Equal(e.Info.Value, value):
-			done.Newer++
-			return nil
-		}
+	if line.Written.IsZero() {
+		done.Written++
+		return nil
 	}
-	done.Written++
+	switch e, err := s.Node.Explain(line.Key); {
+	case err != nil:
+		done.Deleted++
+	case !e.Info.Stamp.Equal(line.Written) || !bytes.Equal(e.Info.Value, value):
+		done.Newer++
+	default:
+		done.Written++
+		return nil
+	}
+	// No read returns the timestamp of a tombstone, so only the counter tells why the entry was skipped. If another
+	// request is blocked at the same moment, the entry may be counted by mistake.
+	if s.Node.Stats().VersionsBlocked > blocked {
+		done.Blocked++
+	}
 	return nil
 }
 

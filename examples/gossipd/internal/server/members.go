@@ -125,6 +125,10 @@ func (s *Server) status(r *http.Request) (any, error) {
 		Lag: &api.Lag{Writes: st.Lag.Writes, Stalled: st.Lag.Stalled}, Withheld: st.Withheld, Holds: s.holds.count(),
 	}
 	shown.Usage = s.usage(st)
+	shown.BusyPrefix, shown.VersionsBlocked = st.BusyPrefix, s.Node.Stats().VersionsBlocked
+	if st.BusyPrefix != "" || st.Retention < s.fullRetention() {
+		shown.RetentionSeconds = new(st.Retention.Seconds())
+	}
 	if id := st.Lag.Peer; id != 0 {
 		shown.Lag.Peer = cmp.Or(s.Node.NodeName(id), strconv.FormatUint(uint64(id), 10))
 	}
@@ -163,6 +167,12 @@ func (s *Server) status(r *http.Request) (any, error) {
 	shown.SafeReason = notSafe(s.Node, true)
 	shown.Safe = new(shown.SafeReason == "")
 	return shown, nil
+}
+
+// fullRetention returns the value that [gossip.Status.Retention] has unless evictions have shortened it.
+func (s *Server) fullRetention() time.Duration {
+	const factor, longest = 30, 100 * 365 * 24 * time.Hour // the library retains nothing for longer
+	return factor * min(cmp.Or(s.Config.Timers.TombstoneTTL, gossip.DefaultTombstoneTTL), longest/factor)
 }
 
 // usage reports how much of its limits the node uses.

@@ -136,6 +136,7 @@ func (s *Server) handler() http.Handler {
 	route("GET /v1/info", jsonHandler(s.get), "key")
 	route("PUT /v1/info", s.write(s.put), "key", "ttl", "stored", "replicas", "timeout")
 	route("PUT /v1/default", s.write(s.putDefault), "key", "ttl", "stored", "replicas", "timeout")
+	route("PUT /v1/repair", s.write(s.repair), "key", "ttl", "stored", "replicas", "timeout")
 	route("DELETE /v1/info", s.write(s.delete), "key", "stored", "replicas", "timeout")
 	route("PUT /v1/hold", http.HandlerFunc(s.hold), "key", "ttl", "newlines")
 	route("PUT /v1/bar", jsonHandler(s.bar), "node")
