@@ -86,7 +86,17 @@ func (b *outbox) queueReintroduction() { b.reintroduce = true }
 func (b *outbox) queueBye(why wire.Refusal) { b.bye = &wire.Bye{Reason: why} }
 
 // queuePing queues a ping. Each frame carries at most one.
-func (b *outbox) queuePing(p wire.Ping) { b.pings = append(b.pings, p) }
+//
+// If maxQueuedPings are waiting, the oldest that is not a request is dropped, as if the transport had lost it. Responses
+// pile up whenever the peer reads slowly, or this node finds many requests waiting, so they show no fault of the peer.
+func (b *outbox) queuePing(p wire.Ping) {
+	if len(b.pings) >= maxQueuedPings {
+		if i := slices.IndexFunc(b.pings, func(q wire.Ping) bool { return !q.Ask }); i >= 0 {
+			b.pings = slices.Delete(b.pings, i, i+1)
+		}
+	}
+	b.pings = append(b.pings, p)
+}
 
 // queueKeepalive requests a frame even if there is nothing to send.
 func (b *outbox) queueKeepalive() { b.keepalive = true }

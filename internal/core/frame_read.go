@@ -65,8 +65,6 @@ func (c *Core) readFrame(l *link, f *wire.Frame, rejection wire.Refusal) {
 	case p == nil:
 	case p.Holds.NodeID == 0:
 		c.pingIn(l, p)
-	case len(l.out.pings) >= maxQueuedPings:
-		c.refuse(l, wire.Misbehaved)
 	default:
 		c.replicas.pingIn(l, p)
 	}

@@ -411,8 +411,8 @@ func TestFrameOrderDoesNotMultiplyCost(t *testing.T) {
 	}
 }
 
-// Peers keep sending but never read. The node must queue at most one graft and one prune per origin, and must close
-// a link on which ping responses pile up.
+// Peers keep sending but never read. The node must queue at most one graft and one prune per origin, and a bounded
+// number of ping responses.
 func TestPeersThatDoNotReadCauseNoBacklog(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
@@ -435,16 +435,13 @@ func TestPeersThatDoNotReadCauseNoBacklog(t *testing.T) {
 		t.Errorf("%d and %d grafts and prunes of one origin are queued, want 2 each at most", a, b)
 	}
 	for range 1000 {
-		if q.up() {
-			q.send(wire.AppendPing(nil, wire.Ping{Ask: true, ID: 1}))
-		}
+		q.send(wire.AppendPing(nil, wire.Ping{Ask: true, ID: 1}))
 	}
-	if q.up() {
-		_, pings := w.nodes[1].core.Queued(q.link())
-		t.Errorf("%d answers wait to be sent, want the link closed", pings)
+	if _, pings := w.nodes[1].core.Queued(q.link()); pings > 16 {
+		t.Errorf("%d responses wait to be sent, want at most 16", pings)
 	}
-	if n := w.countEvents(1, core.PeerRefused); n != 1 || !p.up() {
-		t.Errorf("%d peers are refused, and the other one's link is up: %t; want 1, and the link up", n, p.up())
+	if n := w.countEvents(1, core.PeerRefused); n != 0 || !p.up() {
+		t.Errorf("%d peers are refused, and the other one's link is up: %t; want 0, and the link up", n, p.up())
 	}
 	// Once the link is free, only a few grafts and prunes are sent.
 	p.drop()

@@ -43,6 +43,16 @@ func (p *pings) ask(l *link) uint64 {
 	return p.last
 }
 
+// poll is like ask, but does nothing while a ping is queued or a response is expected. On a slow link the response waits
+// behind data, so further requests would only pile up at the peer, and earlier releases close the link when 16 have. A
+// request that has had no response for a link timeout counts as lost.
+func (p *pings) poll(l *link) {
+	if len(l.out.pings) == 0 && (l.ping.askID == 0 || !p.isRecent(l.ping.askAt)) {
+		p.ask(l)
+		p.links.wake(l)
+	}
+}
+
 // sent starts timing the round trip of a ping that is being written to a frame. Time spent in the outbox must not
 // count as network latency.
 func (p *pings) sent(l *link, ping *wire.Ping) {
@@ -167,10 +177,6 @@ func (c *Core) pingIn(l *link, p *wire.Ping) {
 	same := p.Digest == c.store.Digest()
 	c.clock.record(l, p.Wall, c.pings.heard(l, p, same))
 	c.catchUp.pingIn(l, p, same)
-	if p.Ask && len(l.out.pings) >= maxQueuedPings {
-		c.refuse(l, wire.Misbehaved) // the peer keeps sending requests without reading the responses
-		return
-	}
 	c.sync.pingIn(l, p, same)
 	c.overflow.pingIn(l, p.Full, l.catchUp.peer.toCaughtUp >= farBehind)
 	if p.Stopping && !l.drain.isStopping {

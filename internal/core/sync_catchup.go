@@ -155,9 +155,8 @@ func (u *catchUp) due() {
 			continue
 		}
 		isNew := u.pollInterval != 0 && l.catchUp.heardAt == 0 && now-l.UpAt >= u.cfg.Timers.Graft
-		if (isNew || now-max(l.catchUp.heardAt, l.UpAt) >= 2*pause) && len(l.out.pings) == 0 {
-			u.pings.ask(l)
-			u.links.wake(l)
+		if isNew || now-max(l.catchUp.heardAt, l.UpAt) >= 2*pause {
+			u.pings.poll(l)
 		}
 		if l.catchUp.reachedTarget() {
 			l.catchUp.target, l.catchUp.targetAt = nil, 0

@@ -104,9 +104,8 @@ func (u *catchUp) checkReadiness() {
 			nearest, hasComplete = min(nearest, s.peer.toReady), hasComplete || s.peer.isComplete()
 		}
 		syncedAt = min(syncedAt, s.heardAt, s.syncedAt)
-		if (s.heardAt == 0 || s.peer.toReady == 0 || hasSeeds) && now-s.heardAt >= period/2 && len(l.out.pings) == 0 {
-			u.pings.ask(l)
-			u.links.wake(l)
+		if (s.heardAt == 0 || s.peer.toReady == 0 || hasSeeds) && now-s.heardAt >= period/2 {
+			u.pings.poll(l)
 		}
 	}
 	u.checkAt = now + period/2

@@ -1,0 +1,72 @@
+package core_test
+
+import (
+	"testing"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// A slow peer keeps asking while the link to it is blocked, and a slow node finds many requests waiting. Neither is a
+// violation of the protocol. The queue must stay bounded, and the latest request must get its response.
+func TestRequestsThatPileUpDoNotCloseLink(t *testing.T) {
+	const requests = 100
+	for name, request := range map[string]func(n uint64) wire.Ping{
+		"digests": func(n uint64) wire.Ping { return wire.Ping{Ask: true, ID: n} },
+		"acknowledgments": func(n uint64) wire.Ping {
+			return wire.Ping{Ask: true, Holds: wire.Mark{NodeID: 10, Incarnation: n, Seq: 1}}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w, p := nodeWithPeer(t, nil)
+			w.slowSends = true
+			for n := range uint64(requests) {
+				p.send(wire.AppendPing(nil, request(n+1)))
+				if w.run(100 * ms); !p.admitted() {
+					t.Fatalf("the link is closed after %d requests: %+v", n+1, w.nodes[1].closes)
+				}
+			}
+			if _, n := w.nodes[1].core.Queued(p.link()); n > 16 {
+				t.Errorf("%d pings are queued, want at most 16", n)
+			}
+			var last uint64
+			for range 20 {
+				for _, ping := range p.recvAll().pings {
+					last = max(last, ping.ID, ping.Holds.Incarnation)
+				}
+				w.run(10 * ms)
+			}
+			if last != requests {
+				t.Errorf("the last response is to request %d, want %d", last, requests)
+			}
+		})
+	}
+}
+
+// A released node closes a link on which 16 responses wait, so a node that catches up must not keep asking while the
+// response is queued behind data.
+func TestCatchingUpDoesNotRepeatPendingRequests(t *testing.T) {
+	for name, isCaughtUp := range map[string]bool{"catching up": false, "waiting to be ready": true} {
+		t.Run(name, func(t *testing.T) {
+			w, p := joiningNode(t, 10, func(cfg *core.Config) { cfg.Resolvers = 1 })
+			p.hello(wire.Hello{ClusterID: "test", Reason: wire.Join, Verdict: wire.Admitted})
+			w.command(1, core.Command{Op: core.OpCatchUp})
+			if isCaughtUp {
+				p.send(wire.AppendPing(nil, wire.Ping{Digest: w.nodes[1].core.Digest(), HopsToReady: 1}))
+			}
+			requests := 0
+			for range 200 {
+				p.send(nil) // keeps the link up, but is no response
+				w.run(100 * ms)
+				for _, ping := range p.recvAll().pings {
+					if ping.Ask {
+						requests++
+					}
+				}
+			}
+			if c := w.nodes[1].core; c.CaughtUp() != isCaughtUp || c.Ready() || requests < 2 || requests >= 16 {
+				t.Errorf("%d requests in 20 s, want 2 to 15; caught up: %t, ready: %t", requests, c.CaughtUp(), c.Ready())
+			}
+		})
+	}
+}
