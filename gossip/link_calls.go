@@ -3,6 +3,7 @@ package gossip
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"log/slog"
 	"time"
 
@@ -25,7 +26,7 @@ var callErrors = &callport.Errors{
 	Timeout: func(d time.Duration) error { return timeoutError(d) },
 	Refused: func(p nodelog.Peer, why wire.Refusal, byPeer bool) error {
 		return &RefusedError{Peer: Peer{NodeID: NodeID(p.NodeID), Name: p.Name, Addr: p.Addr, Dialed: true}, ByPeer: byPeer,
-			Reason: cmp.Or(refusalErrors[why], routineReason(why))}
+			Reason: cmp.Or(callRefusal(why, byPeer), routineReason(why))}
 	},
 	NeedsOperator: func(why wire.Refusal) bool { return refusalErrors[why] != nil },
 }
@@ -47,9 +48,17 @@ func (g *Gossip) newCallPort() *callport.Port {
 	})
 }
 
+// callRefusal returns the error for the refusal of a call connection, or nil if the refusal is routine.
+func callRefusal(why wire.Refusal, byPeer bool) error {
+	if why == wire.Misbehaved && !byPeer {
+		return fmt.Errorf("%w: its handshake has no node ID, or confuses request and response", ErrMisbehaved)
+	}
+	return refusalErrors[why]
+}
+
 // callRefused counts and reports the refusal of an incoming call connection, if it needs an operator's attention.
 func (v *env) callRefused(p nodelog.Peer, why wire.Refusal) {
-	if reason := refusalErrors[why]; reason != nil {
+	if reason := callRefusal(why, false); reason != nil {
 		err := &RefusedError{Peer: Peer{NodeID: NodeID(p.NodeID), Name: p.Name, Addr: p.Addr}, Reason: reason}
 		v.stats.refused.add(why)
 		v.report(nodelog.Event{Level: slog.LevelWarn, Text: "call connection refused", Peer: p, Err: err,

@@ -16,7 +16,7 @@ func (c *Core) readFrame(l *link, f *wire.Frame, rejection wire.Refusal) {
 		return // the frame was already in flight when this node said Bye
 	}
 	if l.exchange != nil {
-		c.refuse(l, wire.Misbehaved)
+		c.refuse(l, l.violation("it sent another frame after a one-off request"))
 		return
 	}
 	if f.Hello != nil {
@@ -31,7 +31,7 @@ func (c *Core) readFrame(l *link, f *wire.Frame, rejection wire.Refusal) {
 		case f.Exchange != nil && !l.IsDialed:
 			c.exchangeIn(l, f)
 		default:
-			c.refuse(l, wire.Misbehaved)
+			c.refuse(l, l.violation("its first frame is not a handshake"))
 		}
 		return
 	}
@@ -40,7 +40,7 @@ func (c *Core) readFrame(l *link, f *wire.Frame, rejection wire.Refusal) {
 	}
 	for _, d := range f.Origins {
 		if !c.declared(l, d) {
-			c.refuse(l, c.unresolved(d.Incarnation))
+			c.refuse(l, c.unresolved(l, d.Incarnation))
 			return
 		}
 	}
@@ -80,7 +80,15 @@ func (c *Core) readFrame(l *link, f *wire.Frame, rejection wire.Refusal) {
 type inbound struct {
 	origins map[uint64]*origin // the origin that each node ID refers to, as the peer last declared it
 	parts   partsIn
+	fault   string // how the peer has violated the protocol, or ""; see link.violation
 	transfer
+}
+
+// violation returns wire.Misbehaved, and records what the peer of l has done, for the PeerRefused event. Use it only for
+// something that no correct peer does, however slow either node is, because the refusal also blocks dials to the peer.
+func (l *link) violation(what string) wire.Refusal {
+	l.in.fault = what
+	return wire.Misbehaved
 }
 
 // dropOrigin forgets the peer's declaration of o, which is being garbage-collected. The peer declares o again if it
@@ -115,7 +123,7 @@ func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 		o := c.resolve(l, in.Node, in.Incarnation)
 		switch {
 		case o == nil:
-			return c.unresolved(in.Incarnation)
+			return c.unresolved(l, in.Incarnation)
 		case o == c.trees.self && in.Seq > o.Covered:
 			return wire.DuplicateNode
 		}
@@ -127,7 +135,7 @@ func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 	for _, w := range f.Withheld {
 		o := c.resolve(l, w.NodeID, w.Incarnation)
 		if o == nil {
-			return c.unresolved(w.Incarnation)
+			return c.unresolved(l, w.Incarnation)
 		}
 		if l.exchange == nil && o != c.trees.self && w.Seq > 0 {
 			c.markerIn(w, o, l)
@@ -136,7 +144,7 @@ func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 	for _, s := range f.Standins {
 		o := c.resolve(l, s.NodeID, s.Incarnation)
 		if o == nil {
-			return c.unresolved(s.Incarnation)
+			return c.unresolved(l, s.Incarnation)
 		}
 		if s.Seq == 0 {
 			continue // sequence numbers start at 1
@@ -183,9 +191,9 @@ func (c *Core) readRange(l *link, r wire.Range, f *wire.Frame) wire.Refusal {
 	o := c.resolve(l, r.NodeID, r.Incarnation)
 	switch {
 	case o == nil:
-		return c.unresolved(r.Incarnation)
+		return c.unresolved(l, r.Incarnation)
 	case o == c.trees.self && r.To > o.Covered:
-		return wire.Misbehaved
+		return l.violation("it sent a range of writes that this node never made")
 	case l.exchange == nil:
 		c.rangeIn(l, o, r, f)
 	case r.Parts <= l.in.parts.consecutive:
@@ -279,13 +287,13 @@ func (c *Core) readTreeControl(l *link, f *wire.Frame) wire.Refusal {
 	for _, a := range f.Adverts {
 		o := c.resolve(l, a.NodeID, a.Incarnation)
 		if o == nil {
-			if said = c.unresolved(a.Incarnation); said == undeclared {
+			if said = c.unresolved(l, a.Incarnation); said == undeclared {
 				continue
 			}
 			return said
 		}
 		if o == c.trees.self && a.To > o.Covered {
-			return wire.Misbehaved
+			return l.violation("it announced writes that this node never made")
 		}
 		c.trees.advertIn(l, o, a)
 	}
@@ -300,7 +308,7 @@ func (c *Core) readTreeControl(l *link, f *wire.Frame) wire.Refusal {
 	for _, g := range f.Grafts {
 		o := c.resolve(l, g.NodeID, g.Incarnation)
 		if o == nil {
-			if said = c.unresolved(g.Incarnation); said == undeclared {
+			if said = c.unresolved(l, g.Incarnation); said == undeclared {
 				continue
 			}
 			return said
@@ -372,14 +380,14 @@ func (c *Core) resolve(l *link, node, inc uint64) *origin {
 
 // unresolved returns the reason why Core.resolve returned nil: the constant undeclared if the peer never declared
 // the node ID, Busy if the limit on origins is reached, or Misbehaved for an invalid incarnation.
-func (c *Core) unresolved(inc uint64) wire.Refusal {
+func (c *Core) unresolved(l *link, inc uint64) wire.Refusal {
 	switch {
 	case inc == 0:
 		return undeclared
 	case inc < maxIncarnation && c.store.Known() >= c.cfg.Limits.maxOrigins():
 		return wire.Busy
 	}
-	return wire.Misbehaved
+	return l.violation("it named an incarnation that is out of range")
 }
 
 // undeclared means that a section uses a node ID that the peer never declared on this link, so the frame with the

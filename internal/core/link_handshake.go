@@ -63,7 +63,7 @@ func (c *Core) helloIn(l *link, f *wire.Frame) {
 	case !l.IsDialed && h.Verdict == wire.Asked:
 		c.answerHello(l, f)
 	default:
-		c.refuse(l, wire.Misbehaved)
+		c.refuse(l, l.violation("its handshake is a request instead of a response, or the reverse"))
 	}
 }
 
@@ -105,7 +105,7 @@ func (c *Core) answerHello(l *link, f *wire.Frame) {
 			break // a probe expects to be rejected, so there is nothing to report
 		}
 		c.event(Event{Kind: PeerRefused, Link: l.id, Node: l.Node, Addr: l.Addr, Refusal: answer.Refusal, Reason: h.Reason,
-			Cluster: l.hs.cluster, Origins: answer.MaxOrigins})
+			Cluster: l.hs.cluster, Origins: answer.MaxOrigins, Text: l.in.fault})
 	}
 	l.closeBy(c.now.Mono+c.cfg.Timers.Ping, parting) // give the dialer time to read the response and close the link
 }
@@ -136,7 +136,7 @@ func (c *Core) decideAdmission(l *link, f *wire.Frame, answer *wire.Hello) (wire
 		return wire.Refused, wire.Busy
 	}
 	if l.IsLeaf && h.Reason != wire.Join {
-		return wire.Refused, wire.Misbehaved // a leaf may dial only to join
+		return wire.Refused, l.violation("it has no node ID, and dialed for another reason than to join")
 	}
 	old, wins := c.findDuplicateLink(l)
 	if !wins || c.overlay.IsCrossing(l.Node, l.hs.inc) {
@@ -151,6 +151,9 @@ func (c *Core) decideAdmission(l *link, f *wire.Frame, answer *wire.Hello) (wire
 		return wire.Redirected, 0
 	}
 	verdict, refusal, spare := c.overlay.DecideAdmission(l.Peer, h.Reason)
+	if refusal == wire.Misbehaved {
+		refusal = l.violation("its handshake gives no known reason for the link")
+	}
 	c.shedOneOf(spare)
 	return verdict, refusal
 }
@@ -280,8 +283,12 @@ func (c *Core) reintroduced(l *link, f *wire.Frame) {
 	h := f.Hello
 	why := c.checkPeer(l, f)
 	switch {
-	case h.Verdict != wire.Asked, l.Node != 0 && f.NodeID != l.Node, h.Incarnation < l.hs.inc:
-		why = wire.Misbehaved
+	case h.Verdict != wire.Asked:
+		why = l.violation("it responded to a handshake on an established link")
+	case l.Node != 0 && f.NodeID != l.Node:
+		why = l.violation("it changed its node ID on an established link")
+	case h.Incarnation < l.hs.inc:
+		why = l.violation("it lowered its incarnation on an established link")
 	case why == wire.DuplicateNode:
 		l.Addr = f.Addr
 		c.duplicates.encounter(l, h)

@@ -30,7 +30,7 @@ func (c *Core) exchangeIn(l *link, f *wire.Frame) {
 	l.enter(unary)
 	l.exchange = x
 	c.links.wake(l)
-	if why := cmp.Or(l.hs.rejection, c.checkRequest(x, f)); why != 0 {
+	if why := cmp.Or(l.hs.rejection, c.checkRequest(l, f)); why != 0 {
 		c.refuseRequest(l, why)
 		return
 	}
@@ -122,7 +122,8 @@ func (c *Core) cursorsOf(x *wire.Exchange) (own wire.Place, elsewhere []wire.Pla
 }
 
 // checkRequest returns the reason to reject a unary request without applying it, or 0.
-func (c *Core) checkRequest(x *exchange, f *wire.Frame) wire.Refusal {
+func (c *Core) checkRequest(l *link, f *wire.Frame) wire.Refusal {
+	x := l.exchange
 	switch newest := c.store.LatestIncarnation(x.node); {
 	case !c.sameCluster(f.Exchange.ClusterID):
 		return wire.OtherCluster
@@ -135,7 +136,7 @@ func (c *Core) checkRequest(x *exchange, f *wire.Frame) wire.Refusal {
 		slices.ContainsFunc(f.Standins, func(s wire.Standin) bool { return s.Incarnation == 0 }):
 		// A unary request has no origin declarations to look incarnations up in, so every section must state its
 		// incarnation.
-		return wire.Misbehaved
+		return l.violation("its request has a write without an incarnation")
 	}
 	return 0
 }
@@ -143,7 +144,7 @@ func (c *Core) checkRequest(x *exchange, f *wire.Frame) wire.Refusal {
 // refuseRequest prepares a response that rejects the unary request on l.
 func (c *Core) refuseRequest(l *link, why wire.Refusal) {
 	x := l.exchange
-	c.event(Event{Kind: PeerRefused, Link: l.id, Node: x.node, Refusal: why})
+	c.event(Event{Kind: PeerRefused, Link: l.id, Node: x.node, Refusal: why, Text: l.in.fault})
 	x.bye = &wire.Bye{Reason: why}
 	if why == wire.Leaving {
 		x.bye.Alternates = c.overlay.Alternates(x.node)
