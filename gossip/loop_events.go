@@ -120,6 +120,9 @@ func (l *loop) refusalCause(e *coreEvent) error {
 	if e.Refusal == wire.OtherCluster && e.Cluster != "" {
 		reason = fmt.Errorf("%w: the peer has %q, this node has %q", reason, e.Cluster, l.state.cluster)
 	}
+	if e.Refusal == wire.Misbehaved && e.Text != "" {
+		reason = fmt.Errorf("%w: %s", reason, e.Text)
+	}
 	switch {
 	case e.Refusal != wire.Busy || e.Origins == 0:
 	case byPeer:

@@ -243,6 +243,11 @@ func (w *world) step(i int, in core.Input) {
 	for _, c := range out.Changes {
 		w.changed(i, c)
 	}
+	for _, e := range out.Events {
+		if e.Kind == core.PeerRefused && e.Refusal == wire.Misbehaved && e.Text == "" && in.Kind != core.InBadFrame {
+			panic(fmt.Sprintf("core_test: node %d refuses node %d as misbehaved without saying why", i, e.Node))
+		}
+	}
 	n.events = append(n.events, out.Events...)
 	n.replies = append(n.replies, out.Replies...)
 	switch {

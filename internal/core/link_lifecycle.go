@@ -60,7 +60,7 @@ func (c *Core) closeLinkAs(l *link, why wire.Refusal, ending DownReason) {
 // refuse closes l because the peer is incompatible or violated the protocol. It reports an event and blocks dials
 // to the peer for a while.
 func (c *Core) refuse(l *link, why wire.Refusal) {
-	c.event(Event{Kind: PeerRefused, Link: l.id, Node: l.Node, Addr: l.Addr, Refusal: why, Cluster: l.hs.cluster})
+	c.event(Event{Kind: PeerRefused, Link: l.id, Node: l.Node, Addr: l.Addr, Refusal: why, Cluster: l.hs.cluster, Text: l.in.fault})
 	c.overlay.Block(l.DialAddr(), l.Node)
 	c.closeLink(l, why)
 }

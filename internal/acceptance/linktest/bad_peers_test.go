@@ -201,6 +201,9 @@ func TestBadFrameClosesLink(t *testing.T) {
 				if !strings.Contains(log.String(), "link refused") {
 					t.Errorf("not logged:\n%s", &log)
 				}
+				if errors.Is(tt.want, gossip.ErrMisbehaved) && !strings.Contains(log.String(), "peer misbehaved: ") {
+					t.Errorf("the log does not say what the peer did:\n%s", &log)
+				}
 				wantInfo(t, a, "k", "")
 				unharmed()
 			})
