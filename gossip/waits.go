@@ -49,6 +49,8 @@ func (g *Gossip) Sync(ctx context.Context) error {
 //     Store had entries. If the Store had no entries, the node waits until a peer responds. [Gossip.WaitJoined]
 //     does not block in this case.
 //
+// None of this applies for a minute after the node has lost a link over which it was catching up.
+//
 // WaitCaughtUp also waits for the node to start. The error wraps context.Cause(ctx) if ctx is done first, or
 // [ErrStopped] if the node stops or has stopped.
 func (g *Gossip) WaitCaughtUp(ctx context.Context) error {
@@ -69,7 +71,8 @@ func (g *Gossip) WaitCaughtUp(ctx context.Context) error {
 // (which takes about a second), or no link was established within five seconds. The node then has only the entries
 // from its Store. It keeps looking for peers and joins them when it finds them.
 //
-// Once the node has found a peer, it waits indefinitely for that peer's data, so ctx should have a deadline.
+// Once the node has found a peer, it waits indefinitely for that peer's data, so ctx should have a deadline. If the link
+// closes first, the node counts as alone only after a minute without a new one.
 // WaitJoined also waits for the node to start. It deadlocks if it is called from a callback, or while holding a
 // lock that a callback needs. It relies on timers, so a test with a manual clock must advance the clock.
 //

@@ -95,7 +95,8 @@ func (c *Core) IsStranded() bool {
 }
 
 // Alone reports whether the node has no links and has stopped expecting any. It stops when there are no other nodes
-// to dial, when every seed has failed to answer two dials, or five seconds after startup.
+// to dial, when every seed has failed to answer two dials, or five seconds after startup, unless it is waiting for a
+// lost peer; see Core.IsInterrupted.
 func (c *Core) Alone() bool { return c.catchUp.isAlone() }
 
 // Restored reports whether every entry loaded from disk has been republished or superseded. It is also true for a

@@ -18,8 +18,9 @@ import (
 // node can tell that no reachable node has caught up, has seeds left to try, or has entries on disk left to
 // publish. The nodes then only need to agree with their peers.
 //
-// For the stricter state of being ready, see sync_readiness.go. For how many writes the node is still missing, see
-// backlog. Package gossip reports either state only after the entries from disk have been republished as well.
+// For the stricter state of being ready, see sync_readiness.go. Package gossip reports either state only after the
+// entries from disk have been republished as well. For a link that closes too early, see sync_interrupted.go. For how
+// many writes the node is still missing, see backlog.
 type catchUp struct {
 	*env
 	pings    *pings
@@ -35,6 +36,8 @@ type catchUp struct {
 
 	noneAhead  bool  // the node has peers, and no node within farBehind hops has caught up
 	answeredAt int64 // monotonic time at which a peer last answered a dial or lost its link, or 0
+
+	lost lostPeers // empty once the node is ready
 
 	// The remaining fields are for sync_readiness.go.
 	isReady      bool        // see Core.Ready; implies done
@@ -71,7 +74,7 @@ func (u *catchUp) await() {
 // resolved records the outcome of a query to the resolvers. A node that has no other node to contact has caught up.
 func (u *catchUp) resolved(others Others, isPartial bool) {
 	u.others, u.hasAllSeeds = others, !isPartial
-	if others == NoOthers && !u.overlay.HasSeeds() && !u.overlay.HasPeers() {
+	if others == NoOthers && !u.overlay.HasSeeds() && !u.overlay.HasPeers() && !u.isInterrupted() {
 		u.done, u.isReady = true, u.isReady || !isPartial
 	}
 }
@@ -172,18 +175,20 @@ func (u *catchUp) due() {
 		}
 	}
 	tried := u.others == NoOthers || u.others == AllOthers && u.overlay.HasTriedSeeds()
-	u.noneAhead = peers > 0 && heardAll && nearest == farBehind && (tried || now-u.began >= bootstrapTimeout/2)
+	isInterrupted := u.isInterrupted()
+	u.noneAhead = !isInterrupted && peers > 0 && heardAll && nearest == farBehind && (tried || now-u.began >= bootstrapTimeout/2)
 	u.searched = u.isAsked() && tried
 	late, own := now-u.began >= bootstrapTimeout, u.distances()
 	u.reportChanges(own.encode())
 	first := nearest == farBehind && !own.restoring && (late || now-u.began >= period && own.toSearching == farSearch)
 	switch {
+	case peers == 0 && isInterrupted:
 	case peers == 0:
 		u.done = (late || u.others == NoOthers && u.isAlone()) && u.knowsOnlyItself() || u.isSoleSurvivor() || u.isNew && u.isAlone()
 		u.isFirst = u.done
 	case nearest > 0 && hasReady:
 		u.joinFullCluster(holdsAll)
-	case first && holdsAll:
+	case first && holdsAll && !isInterrupted:
 		u.done, u.isFirst = true, true
 	case nearest == 0 || first:
 		u.askMarks(func(d distances) bool { return d.toCaughtUp == nearest }, nearest == 0)
@@ -213,7 +218,7 @@ func (u *catchUp) reportChanges(behind uint8) {
 
 // isAlone implements Core.Alone.
 func (u *catchUp) isAlone() bool {
-	if !u.state.started() || u.overlay.HasPeers() {
+	if !u.state.started() || u.overlay.HasPeers() || u.isInterrupted() {
 		return false
 	}
 	return u.now.Mono-u.began >= bootstrapTimeout || !u.overlay.HasResolvers() ||

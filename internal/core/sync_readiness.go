@@ -21,8 +21,14 @@ import (
 // ready node; see distances.toReady.
 
 // syncedWith records that this node has everything that the peer of l had when it reported the given distances.
+//
+// That is not enough if a lost peer had more, because this one may be behind too. But a complete peer is trusted once the
+// lost one has failed, whose last writes may be gone with it.
 func (u *catchUp) syncedWith(l *link, peer distances) {
 	l.catchUp.syncedAt = u.now.Mono
+	if u.lost.forget(l.Node); u.lacksLostWrites(peer.isComplete()) {
+		return
+	}
 	u.done = u.done || peer.toCaughtUp == 0
 	if peer.isComplete() {
 		u.isReady, u.isFirst = true, false
@@ -63,9 +69,10 @@ func (u *catchUp) joinFullCluster(holdsAll bool) {
 	}
 }
 
-// bootstrap handles OpBootstrap.
+// bootstrap handles OpBootstrap. It ends the wait for the peers that have been lost so far, but not for later ones, because
+// an application may bootstrap every node at every start.
 func (u *catchUp) bootstrap() {
-	u.isNew = true
+	u.isNew, u.lost = true, lostPeers{}
 	u.checkSoon()
 }
 
@@ -116,8 +123,10 @@ func (u *catchUp) checkReadiness() {
 		u.askMarks(distances.isComplete, true)
 	case nearest == 0:
 		u.joinFullCluster(holdsAll)
-	case !hasSeeds || nearest < farBehind || u.restoring:
+	case !hasSeeds || nearest < farBehind || u.restoring || u.isInterrupted():
 		u.checkAt = now + period
+	case syncedAt == never: // the node has no peer, so it has not compared its entries with those of any live member
+		u.isReady = now >= u.seedsFoundAt && (u.isNew || u.overlay.Size() == 1)
 	case holdsAll && syncedAt >= settledAt:
 		u.isReady = true
 	default:
@@ -128,6 +137,9 @@ func (u *catchUp) checkReadiness() {
 // reportReadiness pings the peers that are not ready if a ready node is nearer than they were told. A busy link has no
 // heartbeats, so they might otherwise not find out.
 func (u *catchUp) reportReadiness() {
+	if u.isReady {
+		u.lost = lostPeers{}
+	}
 	toReady := u.distances().toReady
 	for _, l := range u.links.all {
 		s := &l.catchUp

@@ -1,0 +1,108 @@
+package core
+
+import (
+	"maps"
+
+	"github.com/grapevine-go/grapevine/internal/core/store"
+)
+
+// A node that finds nobody to catch up from concludes that the cluster is new or gone. A node that has lost its link in
+// the middle of catching up looks the same, but it knows better, and its peer is probably still running: a node that is
+// short of CPU time loses links, fails to dial, and suspects healthy members. The node therefore remembers what it was
+// missing when the link closed, and draws no such conclusion until it has that data or lostPeerTimeout has passed.
+
+// lostPeers is what a node that is not ready remembers of the peers that it has lost. It is part of catchUp. In each
+// claim, heardAt is the time at which the link closed.
+type lostPeers struct {
+	// marks has the high-water marks of those peers that the node had not reached.
+	marks map[store.OriginID]claim
+	// ahead is the last of those peers that may have had more data than its marks show, or the zero value. A link can
+	// close before any mark has arrived.
+	ahead claim
+}
+
+// linkLost is called when l no longer carries gossip.
+func (u *catchUp) linkLost(l *link) {
+	u.sawPeer()
+	if u.isReady || l.IsLeaf {
+		return
+	}
+	lost := claim{node: l.Node, inc: l.hs.inc, heardAt: u.now.Mono}
+	if u.mayBeAhead(l) {
+		u.lost.ahead = lost
+	}
+	maps.DeleteFunc(u.lost.marks, func(id store.OriginID, c claim) bool { return !u.awaitsMark(id, c) })
+	for _, o := range u.store.Origins() {
+		if lost.to = l.at(o.Slot).known; lost.to > o.Covered && lost.to >= u.lost.marks[o.ID].to {
+			if u.lost.marks == nil {
+				u.lost.marks = map[store.OriginID]claim{}
+			}
+			u.lost.marks[o.ID] = lost
+		}
+	}
+}
+
+// mayBeAhead reports whether this node may have been catching up from the peer of l, which has just closed.
+func (u *catchUp) mayBeAhead(l *link) bool {
+	switch s := &l.catchUp; {
+	case s.syncedAt != 0:
+		return false
+	case s.heardAt != 0:
+		return s.peer.toReady == 0 || s.peer.toCaughtUp == 0 && !u.done
+	}
+	// The peer's first ping may have been queued behind its data. But the nodes of a new cluster close many surplus and
+	// duplicate links at that stage, which must not delay them.
+	return !l.shed && (l.in.bulkAt != 0 || !u.overlay.HasPeers())
+}
+
+// forget discards what the node remembers of the given peer, with which it is now in sync.
+func (p *lostPeers) forget(node uint64) {
+	maps.DeleteFunc(p.marks, func(_ store.OriginID, c claim) bool { return c.node == node })
+	if p.ahead.node == node {
+		p.ahead = claim{}
+	}
+}
+
+// extendTimeouts postpones the end of the wait by d nanoseconds, a period in which this process was not running.
+func (p *lostPeers) extendTimeouts(d int64) {
+	if p.ahead.heardAt != 0 {
+		p.ahead.heardAt += d
+	}
+	for id, c := range p.marks { // order: irrelevant, because every element is visited
+		c.heardAt += d
+		p.marks[id] = c
+	}
+}
+
+// awaitsPeer reports whether the node still expects the peer that made c to return.
+func (u *catchUp) awaitsPeer(c claim) bool {
+	return c.heardAt != 0 && u.now.Mono-c.heardAt < lostPeerTimeout
+}
+
+// awaitsMark reports whether the node still waits for the writes of the given origin that a lost peer has claimed in c.
+func (u *catchUp) awaitsMark(id store.OriginID, c claim) bool {
+	o := u.store.Origin(id.Node, id.Incarnation)
+	return u.awaitsPeer(c) && (o == nil || o.Covered < c.to)
+}
+
+// lacksLostWrites reports whether the node waits for writes that a lost peer had. If onlyLive is true, it ignores the
+// peers that have left, restarted or are suspected.
+func (u *catchUp) lacksLostWrites(onlyLive bool) bool {
+	for id, c := range u.lost.marks { // order: irrelevant, because the result is a disjunction
+		m, isMember := u.overlay.Member(c.node)
+		isLive := isMember && !m.IsLost && u.store.LatestIncarnation(c.node) <= c.inc
+		if u.awaitsMark(id, c) && (isLive || !onlyLive) {
+			return true
+		}
+	}
+	return false
+}
+
+// isInterrupted reports whether the node must not conclude that there is nobody to catch up from.
+func (u *catchUp) isInterrupted() bool {
+	return !u.isReady && (u.awaitsPeer(u.lost.ahead) || u.lacksLostWrites(false))
+}
+
+// IsInterrupted reports whether the node has recently lost a peer from which it was catching up, and still waits for that
+// peer's data.
+func (c *Core) IsInterrupted() bool { return c.catchUp.isInterrupted() }
