@@ -93,7 +93,7 @@ func (c *Core) detach(l *link, why DownReason) {
 	if why == Lost || why == Silent {
 		c.writer.linkLost(l)
 	}
-	c.catchUp.sawPeer()
+	c.catchUp.linkLost(l)
 	c.pings.rescale()
 	c.departure.linkClosed(l)
 	c.trees.parentLost(l)
