@@ -105,12 +105,10 @@ type snapshot struct {
 
 	addressError error // see Status.AddressError
 
-	// What keeps the node from being ready; see core.Core.MissingSeeds.
-	missingSeeds    []wire.Addr
-	hasPartialSeeds bool
-	awaited         []core.WithheldEntry // see core.Core.Awaited
-	isTooSmall      bool                 // see core.Core.IsTooSmall
-	isStranded      bool                 // see core.Core.IsStranded
+	// What keeps the node from being ready, and the details for the error. The fields are stale once the node is ready.
+	obstacle     obstacle
+	missingSeeds []wire.Addr          // see core.Core.MissingSeeds
+	awaited      []core.WithheldEntry // see core.Core.Awaited
 }
 
 func (s *snapshot) hasLink() bool {

@@ -68,6 +68,7 @@ func (j *joining) check() {
 		j.isSynced = true
 		j.linksChanged()
 		if j.core.LacksRoom() {
+			j.checkReady() // publishes the obstacle
 			j.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "node cannot catch up", Err: j.whyNotReady()})
 		}
 		j.lacksOrigins = true

@@ -23,7 +23,8 @@ import (
 // node. The first nodes of a cluster become ready once every seed is the address or host name that one of them
 // advertises, or its address in the other IP family, or after [Gossip.Bootstrap]. If the resolvers list only the node
 // itself, it first waits up to a minute for the peers that its Store remembers, unless they had all left. A node without
-// resolvers has no cluster to join, and is ready immediately.
+// resolvers has no cluster to join, and is ready immediately. A node that loses a link while it is catching up waits a
+// minute for that peer's data before it takes itself for one of the first nodes.
 //
 // A ready node stays ready until it drains or stops, even if it is later partitioned, full or behind. Those conditions
 // can affect all nodes together, and must not take them all out of service; see [Status] to monitor them.
@@ -49,50 +50,69 @@ func (g *Gossip) CheckReady() error {
 // joinPatience is how long a node may take to get its first link before that counts as a problem.
 const joinPatience = 500 * time.Millisecond
 
-// whyNotReady explains why the node has not become ready yet.
+// whyNotReady puts the obstacle that the loop last published into words.
 func (g *Gossip) whyNotReady() error {
-	const ifNew = "start any seed that is down or, if the cluster is new or can do without that seed's data, " +
-		"bootstrap one of its nodes"
 	s, status, limits := g.snapshot.Load(), g.Status(), &g.cfg.Limits
-	refused := slices.IndexFunc(s.attempts, func(a Attempt) bool {
-		return errors.Is(a.Err, errOrigins) || errors.Is(a.Err, ErrUnauthorized) || errors.Is(a.Err, transport.ErrUnauthorized)
-	})
-	switch {
-	case s.incarnation == 0 && s.storeError != nil:
-		return fmt.Errorf("it cannot write to its Store: %v", s.storeError)
-	case s.incarnation == 0:
+	switch s.obstacle {
+	case starting:
+		if s.storeError != nil {
+			return fmt.Errorf("it cannot write to its Store: %v", s.storeError)
+		}
 		return errors.New("it is starting")
-	case status.Incomplete && !s.isStranded || s.isTooSmall:
+	case tooSmall, noRoom:
 		setting, limit := LimitBytes, limits.Bytes
-		if status.Infos >= limits.Infos && !s.isTooSmall {
+		if s.obstacle == noRoom && status.Infos >= limits.Infos {
 			setting, limit = "Limits.Infos", int64(limits.Infos)
 		}
 		return fmt.Errorf("%w: it cannot hold all of the cluster's entries; raise %s (%d), or delete entries",
 			ErrLimit, setting, limit)
-	case len(s.awaited) > 0:
+	case withheldEntries:
 		return fmt.Errorf("%w: it is missing %d entries that exceed its size limits or those of its peers; "+
 			"raise Limits.Value (%d) or Limits.Key (%d), or delete the keys if the entries are lost: %s",
 			ErrTooLarge, status.Withheld, limits.Value, limits.Key, summarize(s.awaited, g.describeWithheld))
-	case !s.hasLink() && refused >= 0: // do not suggest a bootstrap, because the cluster exists
-		return fmt.Errorf("link to %v refused: %w", s.attempts[refused].Addr, s.attempts[refused].Err)
-	case !s.hasLink() && g.cfg.Clock.Now().Sub(s.started) < joinPatience:
-		return errors.New("it is starting") // do not suggest a bootstrap while the first dials are in progress
-	case !s.hasLink() && !s.hasOthers && len(s.missingSeeds) > 0:
-		return fmt.Errorf("its seeds list no other node, so it is asking the peers of its previous run for up to a minute (%s)",
-			summarize(s.missingSeeds, func(a wire.Addr) string { return a.Address }))
-	case !s.hasLink() && len(s.attempts) > 0:
-		return fmt.Errorf("no seed has answered (%s); %s", summarize(s.attempts, Attempt.String), ifNew)
-	case !s.hasLink() && len(s.missingSeeds) == 0:
-		return fmt.Errorf("its seeds list no other node; %s", ifNew)
-	case s.caughtUp && len(s.missingSeeds) > 0:
+	case lostPeer:
+		return errors.New("it is catching up, but has lost the link to a peer that had more data, " +
+			"and waits for that peer for up to a minute")
+	case noLink:
+		return g.whyNoLink(s)
+	case missingSeeds:
 		return fmt.Errorf("no ready node has answered, and some seeds are down or not the address of a member (%s); %s",
-			summarize(s.missingSeeds, func(a wire.Addr) string { return a.Address }), ifNew)
-	case s.caughtUp && s.hasPartialSeeds:
-		return fmt.Errorf("no ready node has answered, and a resolver is failing or lists no node; %s", ifNew)
-	case status.Lag.Writes > 0:
+			summarizeAddrs(s.missingSeeds), bootstrapAdvice)
+	case partialSeeds:
+		return fmt.Errorf("no ready node has answered, and a resolver is failing or lists no node; %s", bootstrapAdvice)
+	}
+	if status.Lag.Writes > 0 {
 		return fmt.Errorf("it is catching up, and is missing at least %d writes", status.Lag.Writes)
 	}
 	return errors.New("it is catching up")
+}
+
+const bootstrapAdvice = "start any seed that is down or, if the cluster is new or can do without that seed's data, " +
+	"bootstrap one of its nodes"
+
+// whyNoLink describes the obstacle noLink by the outcome of the node's dials.
+func (g *Gossip) whyNoLink(s *snapshot) error {
+	refused := slices.IndexFunc(s.attempts, func(a Attempt) bool {
+		return errors.Is(a.Err, errOrigins) || errors.Is(a.Err, ErrUnauthorized) || errors.Is(a.Err, transport.ErrUnauthorized)
+	})
+	switch {
+	case refused >= 0: // do not suggest a bootstrap, because the cluster exists
+		return fmt.Errorf("link to %v refused: %w", s.attempts[refused].Addr, s.attempts[refused].Err)
+	case g.cfg.Clock.Now().Sub(s.started) < joinPatience:
+		return errors.New("it is starting") // do not suggest a bootstrap while the first dials are in progress
+	case !s.hasOthers && len(s.missingSeeds) > 0:
+		return fmt.Errorf("its seeds list no other node, so it is asking the peers of its previous run for up to a minute (%s)",
+			summarizeAddrs(s.missingSeeds))
+	case len(s.attempts) > 0:
+		return fmt.Errorf("no seed has answered (%s); %s", summarize(s.attempts, Attempt.String), bootstrapAdvice)
+	case len(s.missingSeeds) > 0:
+		return fmt.Errorf("no seed has answered (%s); %s", summarizeAddrs(s.missingSeeds), bootstrapAdvice)
+	}
+	return fmt.Errorf("its seeds list no other node; %s", bootstrapAdvice)
+}
+
+func summarizeAddrs(all []wire.Addr) string {
+	return summarize(all, func(a wire.Addr) string { return a.Address })
 }
 
 // describeWithheld names a missing entry, and the limit that keeps it from this node.
@@ -155,13 +175,18 @@ func (g *Gossip) WaitReady(ctx context.Context) error {
 
 // Bootstrap declares that the cluster is new, so that this node becomes ready although some of its seeds do not
 // answer. The other nodes then become ready by joining it. If the node does reach a ready node, it catches up as usual.
+// If it then loses that link, it waits a minute for the peer to return, unless Bootstrap is called again.
+//
+// Bootstrap also accepts the loss of entries that the node has dropped at capacity (see [Status.Incomplete]). Once the node
+// is within its limits again and has no peer, it becomes ready without them, even if the other nodes are only partitioned
+// from it and still hold those entries.
 //
 // If the nodes hold data that cannot be rebuilt, call Bootstrap on one node, as an explicit step by an operator: when the
 // cluster is created, or after all of its nodes were down. A node that calls it at every start or after a timeout passes
 // [Gossip.CheckReady] alone and empty whenever its network is late, so a rolling update could lose all data.
 //
 // If the nodes can rebuild their data, as with presence, caches and rate limits, call it on every node at every start.
-// A node then waits at most a few seconds for its seeds, so no outage or broken node needs an operator.
+// A node then waits at most a few seconds for seeds that it has not reached, so no outage or broken node needs an operator.
 //
 // Bootstrap may be called before Run, never blocks, and has no effect on later runs. The error wraps [ErrStopped] if
 // the node has stopped, or [ErrLimit] if the command queue is full.
@@ -172,25 +197,89 @@ func (g *Gossip) Bootstrap() error {
 	return nil
 }
 
-// checkReady closes Gossip.ready once the node is ready. Until then, it publishes what whyNotReady needs from the core.
+// checkReady closes Gossip.ready once nothing keeps the node from being ready. Until then, it publishes the obstacle.
 func (j *joining) checkReady() {
 	if j.isReady {
 		return
 	}
-	isTooSmall := j.state.caughtUp && j.core.IsTooSmall()
-	if j.state.caughtUp && j.core.Ready() && !j.core.LacksRoom() && !isTooSmall && !j.core.AwaitsWithheld() && j.endWarmUp() {
-		j.isReady = true
-		j.linksChanged()
-		close(j.ready)
-		j.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "node is ready"})
+	s := j.state
+	missing, isPartial := j.core.MissingSeeds()
+	found := readiness{
+		isStarted: s.incarnation != 0, hasLink: s.hasLink(), isCaughtUp: s.caughtUp, isConfirmed: j.core.Ready(),
+		isInterrupted: j.core.IsInterrupted(), lacksSeeds: len(missing) > 0, hasPartialSeeds: isPartial,
+		lacksRoom: j.core.LacksRoom(), isStranded: j.core.IsStranded(), isTooSmall: s.caughtUp && j.core.IsTooSmall(),
+		awaitsWithheld: j.core.AwaitsWithheld(),
+	}.obstacle()
+	if found == noObstacle {
+		if j.isReady = j.endWarmUp(); j.isReady {
+			j.linksChanged()
+			close(j.ready)
+			j.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "node is ready"})
+		}
 		return
 	}
-	missing, isPartial := j.core.MissingSeeds()
-	awaited, isStranded := j.core.Awaited(), j.core.IsStranded()
-	if s := j.state; !slices.Equal(missing, s.missingSeeds) || isPartial != s.hasPartialSeeds ||
-		!slices.Equal(awaited, s.awaited) || isTooSmall != s.isTooSmall || isStranded != s.isStranded {
-		s.missingSeeds, s.hasPartialSeeds, s.awaited = missing, isPartial, awaited
-		s.isTooSmall, s.isStranded = isTooSmall, isStranded
+	awaited := j.core.Awaited()
+	if found != s.obstacle || !slices.Equal(missing, s.missingSeeds) || !slices.Equal(awaited, s.awaited) {
+		s.obstacle, s.missingSeeds, s.awaited = found, missing, awaited
 		s.publish()
 	}
+}
+
+// An obstacle is the reason why a node is not ready.
+type obstacle uint8
+
+const (
+	starting        obstacle = iota // the incarnation is not persisted yet
+	tooSmall                        // the entries exceed Limits.Bytes, and all other members have a higher limit
+	noRoom                          // the node has dropped entries at capacity
+	withheldEntries                 // oversized entries are missing, and may still exist
+	lostPeer                        // a link closed while the node was catching up over it
+	noLink                          // the node has reached no other node
+	missingSeeds                    // no ready node is in reach, and a seed is not a member
+	partialSeeds                    // no ready node is in reach, and the list of seeds may be incomplete
+	catchingUp                      // data is on its way, or the nodes are comparing what they hold
+	noObstacle                      // the node is ready
+)
+
+// readiness holds the facts that decide whether a node is ready.
+type readiness struct {
+	isStarted       bool // the incarnation is persisted
+	hasLink         bool
+	isCaughtUp      bool // see Status.CaughtUp
+	isConfirmed     bool // see core.Core.Ready
+	isInterrupted   bool // see core.Core.IsInterrupted
+	lacksSeeds      bool // see core.Core.MissingSeeds
+	hasPartialSeeds bool // see core.Core.MissingSeeds
+	lacksRoom       bool // see core.Core.LacksRoom
+	isStranded      bool // see core.Core.IsStranded
+	isTooSmall      bool // see core.Core.IsTooSmall
+	awaitsWithheld  bool // see core.Core.AwaitsWithheld
+}
+
+// obstacle decides whether the node is ready. If there are several obstacles, it returns the one that needs an operator
+// most: limits come first, because no amount of waiting helps against them.
+func (r readiness) obstacle() obstacle {
+	switch {
+	case !r.isStarted:
+		return starting
+	case r.isTooSmall:
+		return tooSmall
+	case r.lacksRoom && !r.isStranded:
+		return noRoom
+	case r.awaitsWithheld:
+		return withheldEntries
+	case r.lacksRoom:
+		return noLink // the node has room again, but no peer to ask for the dropped entries
+	case r.isCaughtUp && r.isConfirmed:
+		return noObstacle
+	case r.isInterrupted:
+		return lostPeer
+	case !r.hasLink:
+		return noLink
+	case r.isCaughtUp && r.lacksSeeds:
+		return missingSeeds
+	case r.isCaughtUp && r.hasPartialSeeds:
+		return partialSeeds
+	}
+	return catchingUp
 }

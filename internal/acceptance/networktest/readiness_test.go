@@ -470,3 +470,39 @@ func TestReadyPodIsKnown(t *testing.T) {
 		}
 	})
 }
+
+// A pod that bootstraps at every start loses its links in the middle of the transfer. It must wait for the other pods if
+// they return, and come up alone if they do not.
+func TestBootstrappedPodLosesLinksWhileCatchingUp(t *testing.T) {
+	for name, isGone := range map[string]bool{"partition": false, "crash": true} {
+		t.Run(name, func(t *testing.T) {
+			deploy(t, func(t *testing.T, d *deployment) {
+				d.rate = 8 * mbit
+				old := d.grow(3)
+				must(t, old[0].fill("row:", 500, 10_000))
+				time.Sleep(20 * time.Second)
+				nodes, result := make(chan *grapevine.Node, 1), make(chan error, 1)
+				p, start := d.create(waitReady, podSetup(func(n *grapevine.Node) error {
+					nodes <- n
+					return n.Bootstrap()
+				}))
+				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+				defer cancel()
+				d.wg.Go(func() { result <- start(ctx) })
+				node := <-nodes
+				if time.Sleep(2 * time.Second); isGone {
+					d.kill(old...)
+				} else {
+					d.isolate(old...)
+				}
+				time.Sleep(40 * time.Second)
+				wantNotReady(t, node.CheckReady(), "has lost the link")
+				d.isolate()
+				within(t, 40*time.Second, "ready", node.CheckReady)
+				if must(t, <-result); (p.count("row:") < 500) != isGone {
+					t.Errorf("the pod is ready with %d of 500 rows", p.count("row:"))
+				}
+			})
+		})
+	}
+}
