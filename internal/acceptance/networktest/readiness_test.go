@@ -506,3 +506,27 @@ func TestBootstrappedPodLosesLinksWhileCatchingUp(t *testing.T) {
 		})
 	}
 }
+
+// The data reaches a new pod in bursts, as it does if the pod is short of CPU time and its socket's window opens rarely. Its
+// requests still reach the old pod, whose responses wait behind the data.
+func TestSlowPodIsNotRefused(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		d.rate = 8 * mbit
+		old := d.grow(1)[0]
+		must(t, old.fill("row:", 200, 10_000))
+		time.Sleep(10 * time.Second)
+		ticks := 0
+		defer every(300*time.Millisecond, func() {
+			ticks++
+			isBlocked := ticks%9 != 0
+			d.change(func() { d.cut = func(from, _ *machine) bool { return isBlocked && from == old.m } })
+		})()
+		p, err := d.try(2*time.Minute, waitReady)
+		if n := old.Stats().Refused.Misbehaved; n > 0 {
+			t.Errorf("the new pod is refused %d times as misbehaved", n)
+		}
+		if must(t, err); p.count("row:") != 200 {
+			t.Errorf("the pod is ready with %d of 200 rows", p.count("row:"))
+		}
+	})
+}
