@@ -269,7 +269,7 @@ func (r readiness) obstacle() obstacle {
 	case r.awaitsWithheld:
 		return withheldEntries
 	case r.lacksRoom:
-		return noLink // the node has room again, but no peer to ask for the dropped entries
+		return noLink // the node has capacity again, but no peer to ask for the dropped entries
 	case r.isCaughtUp && r.isConfirmed:
 		return noObstacle
 	case r.isInterrupted:

@@ -6,7 +6,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core/store"
 )
 
-// A node that finds nobody to catch up from concludes that the cluster is new or gone. A node that has lost its link in
+// A node that finds no node to catch up from concludes that the cluster is new or gone. A node that has lost its link in
 // the middle of catching up looks the same, but it knows better, and its peer is probably still running: a node that is
 // short of CPU time loses links, fails to dial, and suspects healthy members. The node therefore remembers what it was
 // missing when the link closed, and draws no such conclusion until it has that data or lostPeerTimeout has passed.
@@ -31,6 +31,7 @@ func (u *catchUp) linkLost(l *link) {
 	if u.mayBeAhead(l) {
 		u.lost.ahead = lost
 	}
+	// order: irrelevant, because every element is visited
 	maps.DeleteFunc(u.lost.marks, func(id store.OriginID, c claim) bool { return !u.awaitsMark(id, c) })
 	for _, o := range u.store.Origins() {
 		if lost.to = l.at(o.Slot).known; lost.to > o.Covered && lost.to >= u.lost.marks[o.ID].to {
@@ -57,6 +58,7 @@ func (u *catchUp) mayBeAhead(l *link) bool {
 
 // forget discards what the node remembers of the given peer, with which it is now in sync.
 func (p *lostPeers) forget(node uint64) {
+	// order: irrelevant, because every element is visited
 	maps.DeleteFunc(p.marks, func(_ store.OriginID, c claim) bool { return c.node == node })
 	if p.ahead.node == node {
 		p.ahead = claim{}
@@ -98,7 +100,7 @@ func (u *catchUp) lacksLostWrites(onlyLive bool) bool {
 	return false
 }
 
-// isInterrupted reports whether the node must not conclude that there is nobody to catch up from.
+// isInterrupted reports whether the node must not conclude that there is no node to catch up from.
 func (u *catchUp) isInterrupted() bool {
 	return !u.isReady && (u.awaitsPeer(u.lost.ahead) || u.lacksLostWrites(false))
 }

@@ -43,7 +43,7 @@ func wantReady(t *testing.T, w *world, when string, want bool) {
 	}
 }
 
-// A node has evidence that it lacks data, and then loses its link. Each way to conclude that there is nobody to catch up
+// A node has evidence that it lacks data, and then loses its link. Each way to conclude that there is no node to catch up
 // from must wait for a minute, and must then still work.
 func TestLostLinkIsNotCompletion(t *testing.T) {
 	bootstrap := func(w *world) { w.command(1, core.Command{Op: core.OpBootstrap}) }
@@ -175,7 +175,7 @@ func TestSoleSurvivorIsNotReadyBesideLiveMembers(t *testing.T) {
 	p.send(frame(advert(backlogOrigin, 1000)))
 	p.close()
 	for range 1200 {
-		for _, dial := range w.takeDials(1) { // the node lacks the resources to dial, so it suspects nobody
+		for _, dial := range w.takeDials(1) { // the node lacks the resources to dial, so it suspects no member
 			w.do(1, core.Input{Kind: core.InDialFailed, Dial: dial.ID, Reason: wire.Busy})
 		}
 		w.run(100 * ms)
