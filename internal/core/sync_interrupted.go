@@ -34,6 +34,9 @@ func (u *catchUp) linkLost(l *link) {
 	// order: irrelevant, because every element is visited
 	maps.DeleteFunc(u.lost.marks, func(id store.OriginID, c claim) bool { return !u.awaitsMark(id, c) })
 	for _, o := range u.store.Origins() {
+		if o.IsDropped() {
+			continue
+		}
 		if lost.to = l.at(o.Slot).known; lost.to > o.Covered && lost.to >= u.lost.marks[o.ID].to {
 			if u.lost.marks == nil {
 				u.lost.marks = map[store.OriginID]claim{}

@@ -249,3 +249,20 @@ func TestLostPeerReturns(t *testing.T) {
 	keepUp(w, w.admitted(t, 10, 1, wire.Chord), 10*second, agreement(w, 16, 0))
 	wantReady(t, w, "after 10 s", true)
 }
+
+// A node may wait for so long that it has garbage-collected an origin by the time that it loses a link.
+func TestLostLinkAfterOriginWasCollected(t *testing.T) {
+	w, p := nodeWithPeer(t, func(c *core.Config) { c.Resolvers = 1 })
+	past, current := core.Origin{Node: 20, Incarnation: 1}, core.Origin{Node: 21, Incarnation: 1}
+	p.send(frame(claim(past, 0, 1)))
+	p.send(frame(info(current, 1, "k", "v", 1, 0), claim(current, 0, 1), mark(current, 5)))
+	c := w.nodes[1].core
+	c.ForceGC()
+	w.do(1, core.Input{Kind: core.InDeadline})
+	if _, has := c.Marks()[past]; has || c.Ready() {
+		t.Fatal("the node is ready or has kept the origin, so there is nothing to test")
+	}
+	if p.close(); !c.IsInterrupted() {
+		t.Error("the node does not wait for the writes that the peer had")
+	}
+}
