@@ -29,7 +29,7 @@ type handover struct {
 	outcomes map[uint64]outcome // what the node has found out about other members, by ID
 	requests map[request]uint64 // the sequence number after which a peer has asked for writes
 	seeds    map[wire.Addr]bool // the seeds that the search has dialed
-	dials    map[uint64]int     // how often the search has dialed each member
+	dials    map[uint64]int     // how often the search has dialed each member; seeds are not counted
 	redialAt map[uint64]int64   // the monotonic time from which the search may dial a member again
 
 	// The lengths of the longest key and value that the node holds, or -1 until they are needed.
@@ -289,22 +289,30 @@ func (d *departure) search() (hopeful bool) {
 		h.giveUpAt = now + d.cfg.Timers.Ping - jitter
 	}
 	pending, recent := d.overlay.CountDials(now - d.overlay.Latency())
-	hasMore := false
-	for x := range d.candidates(isCutOff) {
-		if hasMore = true; recent >= searchDials {
+	var candidates []overlay.Dial
+	if recent < searchDials {
+		// The least dialed go first. Otherwise, redials of addresses that accept a connection and close it, as a proxy in
+		// front of a dead process does, would use up the search before it has reached a member that is running.
+		byDials := func(a, b overlay.Dial) int { return h.dials[a.Node] - h.dials[b.Node] }
+		candidates = slices.SortedStableFunc(d.candidates(isCutOff), byDials)
+	}
+	for _, x := range candidates {
+		if recent >= searchDials {
 			break
 		}
-		if now < h.redialAt[x.Node] {
-			continue
+		if now < h.redialAt[x.Node] || x.Node == 0 && h.seeds[x.Addr] || x.Node != 0 && d.overlay.IsDialing(x.Addr) {
+			continue // too early, or another candidate with the same address has just been dialed
 		}
 		h.seeds[x.Addr] = true
-		if h.dials[x.Node]++; h.dials[x.Node] >= searchAttempts && x.Node != 0 {
-			h.redialAt[x.Node] = now + d.cfg.Timers.Ping/redialParts
+		if x.Node != 0 {
+			if h.dials[x.Node]++; h.dials[x.Node] >= searchAttempts {
+				h.redialAt[x.Node] = now + d.cfg.Timers.Ping/redialParts
+			}
 		}
 		d.overlay.DialRegardless(x)
 		recent++
 	}
-	if !hasMore && pending == 0 {
+	if len(candidates) == 0 && pending == 0 {
 		return hopeful
 	}
 	h.at = min(h.giveUpAt, now+d.overlay.Latency())

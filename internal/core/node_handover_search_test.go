@@ -76,3 +76,50 @@ func TestSearchKeepsDialingBusyMember(t *testing.T) {
 		})
 	}
 }
+
+// A proxy in front of a dead process accepts a connection and closes it, as a busy member does. Redials of such members
+// must not keep the search from reaching the others, one of which may be running.
+func TestSearchDialsEveryMemberBeforeItRedials(t *testing.T) {
+	for _, members := range []uint64{40, 100} {
+		for _, delay := range []int64{2 * ms, 10 * ms} {
+			w, p := nodeWithManualDials(t)
+			addMembers(w, p, members)
+			seeds := []wire.Addr{addrOf(2001), addrOf(2002), addrOf(2003), addrOf(2004), addrOf(2005), addrOf(1020)}
+			w.nodes[1].seeds = seeds
+			p.close()
+			w.do(1, core.Input{Kind: core.InResolved, Addrs: seeds})
+			untried := map[wire.Addr]bool{}
+			for id := range members {
+				untried[addrOf(1001+id)] = true
+			}
+			for _, addr := range seeds {
+				untried[addr] = true
+			}
+			for _, d := range w.takeDials(1) {
+				delete(untried, d.Addr) // the overlay's own dials stay pending
+			}
+			w.do(1, core.Input{Kind: core.InCommand, Command: &core.Command{Op: core.OpLeave}})
+
+			tried, early := map[wire.Addr]bool{}, 0
+			for end := w.now + second; w.now < end && len(untried) > 0; {
+				var proxies []*peer
+				for _, d := range w.takeDials(1) {
+					if tried[d.Addr] && len(untried) > 0 {
+						early++
+					}
+					tried[d.Addr] = true
+					delete(untried, d.Addr)
+					proxies = append(proxies, w.answer(t, 1, d, 0))
+				}
+				w.run(delay)
+				for _, p := range proxies {
+					p.close()
+				}
+			}
+			if len(untried) > 0 || early > 0 {
+				t.Errorf("%d members that close after %d ms: %d addresses were never dialed, and %d redials preceded a first dial; want 0 and 0",
+					members, delay/ms, len(untried), early)
+			}
+		}
+	}
+}
