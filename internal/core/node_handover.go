@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/core/overlay"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -16,7 +17,8 @@ import (
 // members for a limited time.
 //
 // In the meantime, stopping nodes keep their links and accept new ones. When a whole cluster stops, each node thereby
-// learns that no member remains, and need not search until the time is up, or at all; see awaitsDepartures.
+// learns that no member remains, and need not search until the time is up, or at all; see awaitsDepartures. A node that
+// ends its handover passes the departures that it knows to its stopping peers; see passOnDepartures.
 type handover struct {
 	waiting   []uint64 // the N of each command to reply to
 	stays     bool     // the node remains a member, so it says no Bye, and its peers notice if it does not return
@@ -43,7 +45,7 @@ type handover struct {
 	// Monotonic times.
 	departedAt int64 // when the node last learned that a member has left, or else when it began to stop
 	searchAt   int64 // when to dial other members even though a peer may still confirm
-	giveUpAt   int64 // when the search ends or, once isSafe is set, the wait for the other peers; 0 before either
+	giveUpAt   int64 // when the search ends (0 before it begins) or, after that, the wait for the other peers
 	at         int64 // the next deadline
 }
 
@@ -227,7 +229,7 @@ func (d *departure) handOver() {
 		if d.search() {
 			return
 		}
-		h.isEnding = true
+		h.isEnding, h.giveUpAt = true, d.now.Mono+d.cfg.Timers.Ping/lingerParts
 		for _, l := range d.links.all {
 			if l.phase == linked && l.drain.stage == notChosen {
 				d.compare(l)
@@ -236,12 +238,16 @@ func (d *departure) handOver() {
 	}
 	// A peer that hangs must not delay a node whose writes are safe. It will get them from the successor.
 	isOverdue := h.isSafe && d.now.Mono >= h.giveUpAt
-	if h.isSafe {
+	isPassingOn := d.now.Mono < h.giveUpAt && d.passOnDepartures()
+	if h.isSafe || isPassingOn {
 		h.at = h.giveUpAt
 	}
 	for _, l := range d.links.all {
 		l.drain.pending = l.drain.pending && !isOverdue
-		if l.phase == linked && !l.drain.pending && !h.stays {
+		// While a stopping peer depends on this node for news, the other links are its source. The exception is a link that
+		// the search has opened to a member that stays, because other nodes may be waiting for that connection slot.
+		isSource := isPassingOn && (h.dials[l.Node] == 0 || !d.stays(l))
+		if l.phase == linked && !l.drain.pending && !isSource && !h.stays {
 			l.enter(leaving)
 			l.out.queueBye(wire.Leaving)
 			d.links.wake(l)
@@ -256,6 +262,45 @@ func (d *departure) handOver() {
 		d.out.Replies = append(d.out.Replies, reply)
 	}
 	d.leaving, d.hasHandedOver = nil, true
+}
+
+// passOnDepartures hands this node's writes over to each stopping peer that is missing a departure. It reports whether
+// any stopping peer has yet to confirm.
+//
+// Such a peer may still be searching, and this node may be its last link to the cluster. The broadcast trees would
+// deliver the departure too late, because they are repaired more slowly than their nodes exit. The peer would then
+// take a member that has stopped for an unreachable one, and report its writes as unconfirmed.
+func (d *departure) passOnDepartures() (isWaiting bool) {
+	for _, l := range d.links.all {
+		if !d.isStoppingPeer(l) {
+			continue
+		}
+		if !l.drain.pending && d.lacksDeparture(l) {
+			d.compare(l)
+		}
+		isWaiting = isWaiting || l.drain.pending
+	}
+	return isWaiting
+}
+
+// isStoppingPeer reports whether l is established, and its peer has begun to stop.
+func (d *departure) isStoppingPeer(l *link) bool { return l.phase == linked && !d.stays(l) }
+
+// lacksDeparture reports whether the peer of l may be missing the write with which a member has left or begun to drain.
+// Other writes do not count, because in a busy cluster a peer is always missing some.
+func (d *departure) lacksDeparture(l *link) bool {
+	for o := range d.trees.allOrigins() {
+		known := l.of(o).known
+		if known >= o.Covered || !d.sendsMark(l, o.Index) {
+			continue
+		}
+		rec := d.store.Record(syskeys.Descriptor(o.ID.Node))
+		isMissing := rec != nil && rec.Node == o.ID.Node && rec.Incarnation == o.ID.Incarnation && known < rec.Seq && rec.Seq <= o.Covered
+		if isMissing && (isDeparture(rec) || descriptorOf(rec).GetDraining()) {
+			return true
+		}
+	}
+	return false
 }
 
 // search dials other members if no peer is becoming the successor. It reports whether one may still be found.
@@ -330,8 +375,7 @@ func (d *departure) search() (hopeful bool) {
 // Only a sudden departure waits. A node that remains a member announces none. Nodes that have drained stop at different times,
 // so a node that waited would lose its last peers, and with them the news.
 func (d *departure) awaitsDepartures() (quietAt, jitter int64) {
-	isStopping := func(l *link) bool { return l.phase == linked && !d.stays(l) }
-	if !d.leaving.isSudden || !slices.ContainsFunc(d.links.all, isStopping) {
+	if !d.leaving.isSudden || !slices.ContainsFunc(d.links.all, d.isStoppingPeer) {
 		return 0, 0
 	}
 	h, quiet := d.leaving, d.cfg.Timers.Ping/departureGapParts
