@@ -357,11 +357,21 @@ func (d *departure) search() (hopeful bool) {
 		d.overlay.DialRegardless(x)
 		recent++
 	}
-	if len(candidates) == 0 && pending == 0 {
+	if len(candidates) == 0 && pending == 0 && !d.mayHearFromMember() {
 		return hopeful
 	}
 	h.at = min(h.giveUpAt, now+d.overlay.Latency())
 	return true
+}
+
+// mayHearFromMember reports whether the search should go on although no member is left to dial. A stopping peer may
+// still deliver the departure of a member that seems to remain, and a dial-only member that has lost its hubs may dial
+// this node. A node with a peer that stays does not wait, because that peer is its last resort.
+func (d *departure) mayHearFromMember() bool {
+	if slices.ContainsFunc(d.links.all, func(l *link) bool { return l.phase == linked && l.Node != 0 && d.stays(l) }) {
+		return false
+	}
+	return slices.ContainsFunc(d.links.all, d.isStoppingPeer) && d.anyRemains() || !d.cfg.DialOnly && d.anyDialOnlyRemains()
 }
 
 // awaitsDepartures returns the monotonic time at which no more departures are expected, and how much later this node may
@@ -445,6 +455,11 @@ func (d *departure) anyRemains() bool {
 			return true
 		}
 	}
+	return d.anyDialOnlyRemains()
+}
+
+// anyDialOnlyRemains reports whether remains is true for any dial-only member.
+func (d *departure) anyDialOnlyRemains() bool {
 	return slices.ContainsFunc(d.dialOnly.all, func(m dialOnlyMember) bool { return d.remains(m.node) })
 }
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -101,5 +102,53 @@ func TestDialedSuccessorIsReleasedFirst(t *testing.T) {
 	if w.respondFor(100*ms, successor); !successor.hasBye || len(w.nodes[1].replies) > 0 {
 		t.Errorf("the successor has received a Bye: %t, and the replies are %+v; want a Bye while the node waits for its stopping peer",
 			successor.hasBye, w.nodes[1].replies)
+	}
+}
+
+// A member that has exited refuses connections before its departure has arrived.
+func TestSearchOutlastsRefusedDials(t *testing.T) {
+	for _, hasLeft := range []bool{true, false} {
+		w, p := nodeWithManualDials(t)
+		stopping := &respondingPeer{peer: p, isStopping: true}
+		addMembers(w, p, 1)
+		beginToLeave(t, w)
+		for range 20 {
+			for _, d := range w.takeDials(1) {
+				w.do(1, core.Input{Kind: core.InDialFailed, Dial: d.ID})
+			}
+			w.respondFor(10*ms, stopping)
+		}
+		if hasLeft {
+			p.send(departureOf(w, 1001))
+		}
+		w.respondFor(second, stopping)
+		wantHandover(t, w, !hasLeft)
+	}
+}
+
+// The last hub cannot dial a dial-only member whose hubs have left, but that member is about to dial it.
+func TestLastHubWaitsForDialOnlyMember(t *testing.T) {
+	for _, dialsIn := range []bool{true, false} {
+		w, p := nodeWithPeer(t, func(c *core.Config) { c.MaxDialOnlyPeers = 1 })
+		w.describe(1)
+		value, err := (&gossippb.NodeDescriptor{NodeId: 20, DialOnly: true}).MarshalVT()
+		if err != nil {
+			t.Fatal(err)
+		}
+		o := core.Origin{Node: 20, Incarnation: 1}
+		p.send(frame(info(o, 1, "node:20", string(value), 1, 0), claim(o, 0, 1)))
+		p.send(wire.AppendPing(nil, wire.Ping{Stopping: true}))
+		p.close()
+		beginToLeave(t, w)
+		w.run(200 * ms)
+		if dialsIn {
+			member := &respondingPeer{peer: w.dialIn(t, 20, 1)}
+			member.hello(wire.Hello{ClusterID: "test", Reason: wire.Heal, DialOnly: true, Incarnation: 1})
+			if w.respondFor(100*ms, member); !slices.Contains(member.deleted, "node:1") {
+				t.Errorf("the member has received the deletions of %v, want that of the hub", member.deleted)
+			}
+		}
+		w.run(second)
+		wantHandover(t, w, !dialsIn)
 	}
 }
