@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -143,14 +142,11 @@ func TestAllPodsStopTogether(t *testing.T) {
 					deploy(t, func(t *testing.T, d *deployment) {
 						pods := d.grow(n)
 						began := time.Now()
-						var unconfirmed atomic.Int64
 						eachPod(pods, func(i int, p *pod) {
 							time.Sleep(time.Duration(i) * gap)
 							p.jobs().Add(1)
 							before := p.Stats().Dials
-							// The news of a departure can end with the pods that have it. To a pod that has missed it, as in
-							// about one run of 500, the member is merely unreachable.
-							if err := end(d, p); err != nil && (!errors.Is(err, gossip.ErrTooFewPeers) || unconfirmed.Add(1) > int64(n/10)) {
+							if err := end(d, p); err != nil {
 								t.Error(err)
 							}
 							if dials := p.Stats().Dials - before; dials > uint64(4*n) {
