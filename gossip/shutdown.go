@@ -15,14 +15,20 @@ import (
 //  2. It refuses new calls as safe to repeat, and waits for the running handlers and for their responses to be sent.
 //     Handlers may still write and make calls. It then waits for the node's own calls in progress.
 //  3. It publishes the final counts, deletes the ephemeral entries and leaves the cluster. Later writes fail.
-//  4. It hands everything that the node holds to a member that is not stopping, and dials one if necessary.
+//  4. It hands everything that the node holds to a member that is not stopping, and dials one if necessary. It also
+//     tells the peers that are stopping which other members have left, so that they do not search for those members.
 //  5. If it relays calls between other members, as a hub does, it waits for those in progress.
 //  6. It makes [Gossip.Run] return, and waits for that.
 //
 // The error wraps [ErrTooFewPeers] if other members remain but none has confirmed the writes, which may therefore be
 // lost. That includes a node that has never reached its seeds or has lost all contact with the other members, because
-// it cannot know whether they still run. The node has stopped nevertheless. It is not an error to be the last node to
-// leave, or to stop together with all others, unless the news of a departure has ended with the nodes that had it.
+// it cannot know whether they still run. The node has stopped nevertheless. A member that is draining does not count
+// as remaining if the node cannot reach it.
+//
+// It is not an error to be the last node to leave, or to stop together with all others. However, a node cannot tell a
+// member that has stopped from an unreachable one if the member stopped while no links connected the two. Dial-only
+// nodes are in that position once their last hub has stopped, so stop them before the hubs. For any other node,
+// the remaining members would all have to stop while it is dialing them.
 //
 // The error wraps [ErrLimit] if a limit has refused the last additions to a counter, which are therefore lost. The node
 // has completed all other steps.
