@@ -244,9 +244,8 @@ func (d *departure) handOver() {
 	}
 	for _, l := range d.links.all {
 		l.drain.pending = l.drain.pending && !isOverdue
-		// While a stopping peer depends on this node for news, the other links are its source. The exception is a link that
-		// the search has opened to a member that stays, because other nodes may be waiting for that connection slot.
-		isSource := isPassingOn && (h.dials[l.Node] == 0 || !d.stays(l))
+		// While this node passes departures on, its other links are their source.
+		isSource := isPassingOn && !d.takesSlot(l)
 		if l.phase == linked && !l.drain.pending && !isSource && !h.stays {
 			l.enter(leaving)
 			l.out.queueBye(wire.Leaving)
@@ -271,6 +270,9 @@ func (d *departure) handOver() {
 // deliver the departure too late, because they are repaired more slowly than their nodes exit. The peer would then
 // take a member that has stopped for an unreachable one, and report its writes as unconfirmed.
 func (d *departure) passOnDepartures() (isWaiting bool) {
+	if d.leaving.stays && d.leaving.isSafe && slices.ContainsFunc(d.links.all, d.takesSlot) {
+		return false // a node that says no Bye frees the slot only by exiting
+	}
 	for _, l := range d.links.all {
 		if !d.isStoppingPeer(l) {
 			continue
@@ -281,6 +283,12 @@ func (d *departure) passOnDepartures() (isWaiting bool) {
 		isWaiting = isWaiting || l.drain.pending
 	}
 	return isWaiting
+}
+
+// takesSlot reports whether the search has opened l to a member that stays. Such a link must close as early as possible,
+// because other nodes of a scale-down may be waiting for its connection slot.
+func (d *departure) takesSlot(l *link) bool {
+	return l.phase == linked && d.leaving.dials[l.Node] > 0 && d.stays(l)
 }
 
 // isStoppingPeer reports whether l is established, and its peer has begun to stop.
@@ -394,8 +402,14 @@ func (d *departure) awaitsDepartures() (quietAt, jitter int64) {
 
 // memberDeparts is called when a member has left.
 func (d *departure) memberDeparts() {
-	if d.leaving != nil {
-		d.leaving.departedAt = d.now.Mono
+	h := d.leaving
+	if h == nil {
+		return
+	}
+	h.departedAt = d.now.Mono
+	if d.needsSuccessor() && h.giveUpAt != 0 {
+		// The member competes for the same successors, and may occupy a connection slot while it passes on departures.
+		h.giveUpAt = d.now.Mono + d.cfg.Timers.Ping
 	}
 }
 

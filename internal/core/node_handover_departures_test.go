@@ -152,3 +152,42 @@ func TestLastHubWaitsForDialOnlyMember(t *testing.T) {
 		wantHandover(t, w, !dialsIn)
 	}
 }
+
+// The nodes that leave after this one compete with it for the connection slots of a successor.
+func TestDepartureProlongsTheSearch(t *testing.T) {
+	w, p := nodeWithManualDials(t)
+	stopping := &respondingPeer{peer: p, isStopping: true}
+	addMembers(w, p, 2)
+	beginToLeave(t, w)
+	w.respondFor(600*ms, stopping)
+	p.send(departureOf(w, 1001))
+	if w.respondFor(900*ms, stopping); len(w.nodes[1].replies) > 0 {
+		t.Error("the node has given up less than a ping interval after the last departure")
+	}
+	w.respondFor(200*ms, stopping)
+	wantHandover(t, w, true)
+}
+
+// A node that does not leave says no Bye, so it occupies the connection slot of its successor until it exits.
+func TestStayingNodeDoesNotHoldDialedSuccessor(t *testing.T) {
+	w, p := nodeWithManualDials(t)
+	q := w.admitted(t, 11, 1, wire.Chord)
+	addMembers(w, p, 2)
+	for _, d := range w.takeDials(1) {
+		w.do(1, core.Input{Kind: core.InDialFailed, Dial: d.ID})
+	}
+	q.send(wire.AppendPrune(nil, wire.Prune{NodeID: 1002, Incarnation: 1, Mode: wire.Lazy}))
+	source, uninformed := &respondingPeer{peer: p, isStopping: true}, &respondingPeer{peer: q, isStopping: true}
+	w.nodes[1].replies = nil
+	w.do(1, core.Input{Kind: core.InCommand, Command: &core.Command{Op: core.OpLeave, Stays: true}})
+	w.respondFor(20*ms, source, uninformed)
+	p.send(departureOf(w, 1002))
+	for _, d := range w.takeDials(1) {
+		if d.Addr == addrOf(1001) {
+			successor := &respondingPeer{peer: w.answer(t, 1, d, 1001)}
+			successor.hello(wire.Hello{ClusterID: "test", Reason: wire.Heal, Verdict: wire.Admitted, Incarnation: 1})
+			w.respondFor(100*ms, successor)
+		}
+	}
+	wantHandover(t, w, false)
+}
