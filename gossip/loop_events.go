@@ -25,6 +25,10 @@ type coreEvent struct {
 func (l *loop) handleEvent(event core.Event) {
 	e := coreEvent{Event: event, link: l.links.open[event.Link]}
 	e.peer = Peer{NodeID: NodeID(e.Node), Name: l.g.peerName(e.link, NodeID(e.Node)), Addr: remote.FromWire(e.Addr)}
+	if k := e.link; k != nil && (e.Kind == core.ClockAhead || e.Kind == core.InfoRefused) && k.node != e.peer.NodeID {
+		// The event is about the writer of an entry, and the peer of the link has only forwarded that entry.
+		e.peer.Name, e.peer.Addr = l.g.peerName(nil, e.peer.NodeID), l.g.advertisedAddr(e.peer.NodeID)
+	}
 	if k := e.link; k != nil {
 		k.reported = true
 		e.peer.Dialed, e.peer.DialOnly = k.dialed, k.isDialOnly

@@ -2,6 +2,7 @@ package durabilitytest
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
@@ -154,4 +155,19 @@ func TestVersionBlockedByOwnClock(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The warning about a timestamp in the future names the writer, and not the node that has forwarded the entry.
+func TestFutureVersionIsLoggedWithItsWriter(t *testing.T) {
+	run(t, 3, func(c *cluster) {
+		c.stop(2)
+		c.putAt(0, "row", "wrong", time.Now().AddDate(50, 0, 0))
+		c.RunFor(hour)
+		c.Crash(0)
+		c.start(2)
+		c.RunFor(hour)
+		if c.logs[2].Count("clock is ahead") != 1 || c.logs[2].Count("node=1 name=n1") > 0 {
+			c.Errorf("the log has no warning, or gives node 1 the name of node 2:\n%s", c.logs[2])
+		}
+	}, func(i int, cfg *gossip.Config) { cfg.Name = fmt.Sprint("n", i) })
 }
