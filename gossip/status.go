@@ -71,12 +71,13 @@ type Status struct {
 
 	// Retention is how far back this node remembers every deletion, and thus for how long another node may have been out of
 	// contact without bringing deleted keys back. It is 30 times [Timers.TombstoneTTL], or the age of the newest deletion
-	// that this run of the node has evicted, if that is less.
+	// that the node has evicted, if that is less. A node that has evicted nothing, but whose budget is nearly full, reports the
+	// age of its oldest tombstone under BusyPrefix, because its peers may have evicted the older ones.
 	Retention time.Duration
 
 	// BusyPrefix is the prefix of the keys whose tombstones the node evicts first. It is "" unless the tombstones have
-	// reached 80% of their budget. A "*" stands for a word that contains a digit, as in "user:*:job", and alone also
-	// for keys that have no common prefix. See [Limits.Tombstones].
+	// reached 80% of their budget. A "*" stands for any word, as in "user:*:job", and alone for keys that have no word in
+	// common. The prefix "node:" stands for the members that have left. See [Limits.Tombstones].
 	BusyPrefix string
 
 	Origins      int // number of runs of nodes, past and present, that count toward Limits.Origins

@@ -47,8 +47,8 @@ func (l *loop) logCrowdedTombstones() {
 	use, limits := l.core.TombstoneUse(), l.g.coreLimits()
 	l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "tombstones are approaching their budget",
 		Args: []any{"tombstones", l.core.Tombstones(), "limit", limits.Retained(), "prefix", use.Prefix,
-			"prefix_tombstones", use.Count, "oldest", time.Duration(use.Oldest).Round(time.Second),
-			"hint", "the oldest tombstones with this prefix will be evicted; give such keys a TTL instead of deleting them, " +
+			"oldest", time.Duration(use.Oldest).Round(time.Second),
+			"hint", "the oldest tombstones with this prefix will be evicted; delete fewer such keys, " +
 				"or raise Limits.Tombstones (Limits.Bytes if there are far fewer than the limit)"}})
 }
 

@@ -62,5 +62,5 @@ func (l *loop) versionBlocked(c *command, rec *core.Record) {
 	l.log.Report(nodelog.Event{Level: slog.LevelWarn, Key: c.Key,
 		Text: "versioned write had no effect because the key has a timestamp in the future",
 		Args: []any{"version", time.Unix(0, c.Stamp.Wall).UTC(), "stamp", time.Unix(0, rec.Stamp().Wall).UTC(),
-			"hint", "if that timestamp is a mistake, write the key with WriteOptions.Repair (for gossipd, put --repair)"}})
+			"hint", "if that timestamp is a mistake, Put the key with WriteOptions.Repair (for gossipd, put --repair)"}})
 }

@@ -1,6 +1,8 @@
 package core
 
 import (
+	"math"
+
 	"github.com/grapevine-go/grapevine/internal/core/store"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -11,13 +13,12 @@ import (
 // TombstoneUse describes how the tombstones of a node fit their budget.
 type TombstoneUse struct {
 	// Prefix is the prefix of the keys whose tombstones are evicted next; see store.Busiest. It is "" unless the
-	// tombstones are close to their budget, and Count and Oldest are then 0.
+	// tombstones are close to their budget, and Oldest is then 0.
 	Prefix string
-	Count  int   // number of tombstones with Prefix
-	Oldest int64 // age of the oldest of those tombstones, in nanoseconds
+	Oldest int64 // age of the oldest tombstone with Prefix, in nanoseconds
 
 	// EvictedTo is the monotonic time at which the newest evicted deletion of an application's key was made, or
-	// math.MinInt64.
+	// math.MinInt64. A node whose budget is full assumes that its peers, or its previous run, have evicted all older ones.
 	EvictedTo int64
 }
 
@@ -25,7 +26,11 @@ type TombstoneUse struct {
 func (c *Core) TombstoneUse() TombstoneUse {
 	u := TombstoneUse{EvictedTo: min(c.store.EvictedTo, c.now.Mono)}
 	if b := &c.gc.busiest; b.Oldest != nil {
-		u.Prefix, u.Count, u.Oldest = b.Prefix, b.Count, c.now.Mono-b.Oldest.Ended(c.now.Mono)
+		ended := b.Oldest.Ended(c.now.Mono)
+		u.Prefix, u.Oldest = b.Prefix, c.now.Mono-ended
+		if load, _ := c.store.Load(); load >= fullLoad && u.EvictedTo == math.MinInt64 && !syskeys.IsReserved(b.Oldest.Key()) {
+			u.EvictedTo = ended
+		}
 	}
 	return u
 }
@@ -33,7 +38,8 @@ func (c *Core) TombstoneUse() TombstoneUse {
 // checkLoad updates f.busiest, and reports a DeletionsCrowded event when the tombstones approach their budget. They must
 // fall well below that level before the event is repeated.
 func (f *originGC) checkLoad() {
-	wasCrowded, load := f.busiest.Prefix != "", f.store.Load()
+	wasCrowded := f.busiest.Prefix != ""
+	_, load := f.store.Load()
 	if load < crowdedLoad && (!wasCrowded || load < relievedLoad) {
 		f.busiest = store.Busiest{}
 		return

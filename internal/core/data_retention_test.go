@@ -1,6 +1,8 @@
 package core_test
 
 import (
+	"encoding/base64"
+	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -37,6 +39,9 @@ func TestBusyPrefixEvictsItsOwnTombstones(t *testing.T) {
 		h := wire.Hash(uint64(i))
 		return fmt.Sprintf("%08x-%04x-%04x", uint32(h), uint16(h>>32), uint16(h>>48))
 	}
+	randomID := func(i int) string {
+		return base64.RawURLEncoding.EncodeToString(binary.AppendUvarint(nil, wire.Hash(uint64(i))))
+	}
 	for _, tt := range []struct {
 		flag, busy func(int) string
 		want       string // the busy prefix, or "" if several are equally busy
@@ -49,10 +54,16 @@ func TestBusyPrefixEvictsItsOwnTombstones(t *testing.T) {
 		{format("flag:%d"), func(i int) string { return "job:" + letters(i) }, "job:"},
 		{format("/app/flags/%d"), format("/app/jobs/%d"), "/app/jobs/"},
 		{format("v1/flags/%d"), format("v1/jobs/%d"), "*/jobs/"},
+		{format("tenant:ab:block:%d"), func(i int) string { return fmt.Sprintf("tenant:%s:job:%d", letters(i%50), i) }, "tenant:*:job:"},
+		{func(i int) string { return "user:" + letters(i) + ":blocked" }, func(i int) string { return "user:" + letters(i) + ":job" }, "user:*:job"},
+		{format("block:%d"), func(i int) string { return fmt.Sprintf("%s:job:%d", letters(i%50), i) }, "*:job:"},
+		{func(i int) string { return "block:" + letters(i) }, func(i int) string { return fmt.Sprint(letters(i), ":", i) }, "*"},
+		{func(i int) string { return "block:" + letters(i) }, randomID, "*"},
+		{format("flag:%d"), format("job:2026-01-01-%d"), "job:"},
 		{format("user:%d:blocked"), format("user:%d:job"), "user:*:job"},
 		{format("flag:%d"), func(i int) string { return fmt.Sprintf("tenant%d/job/%d", i%300, i) }, "*/job/"},
 		{format("flag:%d"), func(i int) string { return fmt.Sprintf("%s/%d", letters(i%10), i) }, ""},
-		{format("flag:%d"), func(i int) string { return fmt.Sprintf("%s:%d", letters(i/50), i) }, ""},
+		{func(i int) string { return "flag:" + letters(i) }, func(i int) string { return fmt.Sprint(letters(i/50), ":", i) }, ""},
 		{format("flag:%d"), func(i int) string { return fmt.Sprint("node:", 100+i) }, "node:"},
 	} {
 		for name, limit := range map[string]func(*core.Config){
@@ -144,8 +155,8 @@ func TestEvictionIsFairAmongPrefixes(t *testing.T) {
 			if slices.ContainsFunc(all[oldest:], func(key string) bool { return !has(key) }) {
 				t.Errorf("seed %d: prefix %d has lost a tombstone before an older one", seed, prefix)
 			}
-			// A prefix shares its group with others until it has a 32nd of that group.
-			if got := len(all) - oldest; max(got-shares[prefix], shares[prefix]-got) > budget/32 {
+			// A prefix shares its group with others until a sample shows it.
+			if got := len(all) - oldest; max(got-shares[prefix], shares[prefix]-got) > budget/16 {
 				t.Errorf("seed %d: prefix %d has %d tombstones, want about %d", seed, prefix, got, shares[prefix])
 			}
 		}

@@ -119,7 +119,7 @@ func TestOperatorLearnsOfBusyPrefix(t *testing.T) {
 		c.churn(0, "config:job:second", budget*2/10, gossip.WriteOptions{})
 		c.RunFor(2 * hour)
 		want("config:job:", 30*day, 30*day, 1)
-		if c.logs[0].Count("prefix=config:job: prefix_tombstones=") != 1 || c.App(0).Stats().TombstonesEvicted > 0 {
+		if c.logs[0].Count("prefix=config:job: oldest=") != 1 || c.App(0).Stats().TombstonesEvicted > 0 {
 			c.Errorf("the warning does not name the prefix, or comes too late:\n%s", c.logs[0])
 		}
 
@@ -134,6 +134,9 @@ func TestOperatorLearnsOfBusyPrefix(t *testing.T) {
 		c.heal()
 		c.want("config:job:first0", "v")
 		c.wantRetentionExceeded(0, true)
+		if got := c.App(1).Status().Retention; got > 12*hour {
+			c.Errorf("the node that has returned reports a Retention of %v, want about that of its peer", got)
+		}
 
 		c.RunFor(31 * day)
 		want("", 30*day, 30*day, 1)

@@ -13,7 +13,7 @@ import (
 type deadlines struct {
 	first int64 // the earliest deadline in any of the heaps, or due.Never
 	rest  group // the records that belong to no group in busy
-	// busy holds the groups of the busy prefixes, with the longest prefix first. It is empty until the lasting
+	// busy holds the groups of the busy prefixes, in the order in which keys are matched. It is empty until the lasting
 	// deletions approach their budget.
 	busy []*group
 	// spared holds the expired records that evict skipped because each was the only record left from its origin.

@@ -34,18 +34,22 @@ func (s *Store) Deletions() int { return s.classCount[Brief] + s.lasting() }
 // lasting returns the number of lasting deletions; see GCClass.isLasting.
 func (s *Store) lasting() int { return s.classCount[Recent] + s.classCount[Aged] }
 
-// Load returns how much of their budget the lasting deletions use, in percent. It can exceed 100, because the deletions
-// that are younger than tombstoneTTL may have a higher limit.
-func (s *Store) Load() int {
+// Load returns two measures of how much of their budget the lasting deletions use, in percent. The store evicts when now
+// exceeds 100, and will have to when later does, once all of them have aged.
+func (s *Store) Load() (now, later int) {
+	if s.lasting() == 0 {
+		return 0, 0
+	}
 	b, z := &s.Budget, &s.sizes
-	var load int64
-	if b.Aged > 0 {
-		load = 100 * int64(s.lasting()) / int64(b.Aged)
+	percent := func(n, limit int64) int {
+		if limit <= 0 {
+			return 0
+		}
+		return int(100 * n / limit)
 	}
-	if b.SharedBytes > 0 {
-		load = max(load, 100*z.lasting()/max(b.DeletionBytes, b.SharedBytes-z.byClass[NotDead], 1))
-	}
-	return int(load)
+	now = max(percent(int64(s.lasting()), int64(b.Deletions)), percent(int64(s.classCount[Aged]), int64(b.Aged)),
+		percent(z.lasting(), max(b.DeletionBytes, b.SharedBytes-z.byClass[NotDead])))
+	return now, max(now, percent(int64(s.lasting()), int64(b.Aged)))
 }
 
 // TrimDeletions evicts tombstones while their number exceeds the Budget. It stops at a tombstone that has not been sent

@@ -3,7 +3,6 @@ package store
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/grapevine-go/grapevine/internal/core/due"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -14,15 +13,16 @@ import (
 // their keys, and the store evicts the oldest deletion of the largest group. A group loses nothing while another is larger.
 //
 // The store cannot know how an application structures its keys, and a group for every prefix would take unbounded
-// memory. So all deletions start in one group. Before the store evicts from a group, it looks for a common prefix in a
-// sample of that group, and moves the deletions with that prefix to a group of their own.
+// memory. So all deletions start in one group. Before the store evicts from a group, it looks for a common pattern in a
+// sample of that group, and moves the deletions that match it to a group of their own; see groups_pattern.go.
 
-// A group holds the lasting deletions whose keys have one prefix, except for those in a group with a longer prefix. The
-// group deadlines.rest has the empty prefix, and also holds the records of all other classes.
+// A group holds the lasting deletions whose keys match its pattern, and that of no earlier group in deadlines.busy. The
+// group deadlines.rest has the zero pattern, and also holds the records of all other classes.
 type group struct {
-	prefix string // a prefix of the patterns of the keys; see appendPattern
-	heaps  [numClasses]due.List[*Key]
-	counts [numClasses]int
+	pattern pattern
+	prefix  string // see pattern.prefix; "" for deadlines.rest
+	heaps   [numClasses]due.List[*Key]
+	counts  [numClasses]int
 
 	collected int64 // like Store.Collected, for the keys of this group
 	unsampled int   // number of deletions added since the last sample that showed no busy prefix
@@ -36,49 +36,6 @@ func (g *group) count(classes ...GCClass) (n int) {
 	return n
 }
 
-// wildcard stands for an identifier in a pattern.
-const wildcard = "*"
-
-// isSeparator reports whether the byte c of a key ends a word. All ASCII characters but letters and digits do.
-func isSeparator(c byte) bool {
-	return c < 0x80 && !isDigit(c) && (c|0x20 < 'a' || c|0x20 > 'z')
-}
-
-func isDigit(c byte) bool { return '0' <= c && c <= '9' }
-
-// appendPattern appends the pattern of key to b, which must be empty. The pattern is the key with a wildcard for each word
-// that contains a digit, so that keys such as "user:17:job" and "user:4f:job" have the same one. It ends before the first
-// word that does not fit in maxPattern bytes.
-func appendPattern(b []byte, key string) []byte {
-	for len(key) > 0 {
-		n, isID := 0, false
-		for ; n < len(key) && !isSeparator(key[n]); n++ {
-			isID = isID || isDigit(key[n])
-		}
-		word, end := key[:n], min(n+1, len(key))
-		if isID {
-			word = wildcard
-		}
-		if len(b)+len(word) >= maxPattern {
-			break
-		}
-		b, key = append(append(b, word...), key[n:end]...), key[end:]
-	}
-	return b
-}
-
-// endsPrefix reports whether pattern[:n] may be the prefix of a group. It must end with a word or the separator after it.
-// That word must not be a wildcard, which says nothing about the kind of key, unless the wildcard is the whole prefix.
-func endsPrefix(pattern []byte, n int) bool {
-	switch last := pattern[n-1]; {
-	case last == wildcard[0]:
-		return n == 1
-	case isSeparator(last):
-		return n > 1 && !isSeparator(pattern[n-2])
-	}
-	return n == len(pattern)
-}
-
 // groupOf returns the group of rec.
 func (d *deadlines) groupOf(rec *Record) *group {
 	if len(d.busy) == 0 || !rec.Class.isLasting() {
@@ -89,10 +46,9 @@ func (d *deadlines) groupOf(rec *Record) *group {
 
 // groupOfKey returns the group to which a lasting deletion of key belongs.
 func (d *deadlines) groupOfKey(key string) *group {
-	var room [maxPattern]byte
-	pattern := appendPattern(room[:0], key)
+	w := split(key)
 	for _, g := range d.busy {
-		if len(pattern) >= len(g.prefix) && string(pattern[:len(g.prefix)]) == g.prefix {
+		if g.pattern.matches(&w) {
 			return g
 		}
 	}
@@ -107,7 +63,7 @@ func (d *deadlines) count(rec *Record, n int) {
 	}
 }
 
-// busiest returns the group that has the most records in the given classes. It first splits that group for as long as a
+// busiest returns the group that has the most records in the given classes. It first divides that group for as long as a
 // sample shows a busy prefix in it.
 func (d *deadlines) busiest(classes ...GCClass) *group {
 	for splits := 0; ; splits++ {
@@ -117,79 +73,69 @@ func (d *deadlines) busiest(classes ...GCClass) *group {
 				g = x
 			}
 		}
-		if g.unsampled <= g.count(Recent, Aged)/busyParts || splits == maxGroups {
+		if g.unsampled <= g.count(Recent, Aged)/resampleParts || splits == maxGroups {
 			return g
 		}
-		if prefix, n := g.commonPrefix(); !d.split(g, prefix, n) {
+		if !d.divide(g) {
 			g.unsampled = 0
 			return g
 		}
 	}
 }
 
-// commonPrefix returns the most common prefix of the keys of g that is longer than g.prefix, and an estimate of the number
-// of keys that have it. Of equally common prefixes, it returns the longest.
-func (g *group) commonPrefix() (best string, n int) {
-	var room [maxPattern]byte
-	all := len(g.heaps[Recent]) + len(g.heaps[Aged])
-	counts, sampled := map[string]int{}, 0
+// sample returns the keys of up to groupSample deletions of g.
+func (g *group) sample() (keys []words) {
+	recent := len(g.heaps[Recent])
+	all := recent + len(g.heaps[Aged])
 	for i := range min(all, groupSample) {
 		if all > groupSample {
 			i = int(wire.Hash(uint64(i), uint64(all)) % uint64(all))
 		}
 		class := Recent
-		if recent := len(g.heaps[Recent]); i >= recent {
+		if i >= recent {
 			class, i = Aged, i-recent
 		}
-		x := g.heaps[class][i]
-		if !isCurrent(class, x) {
-			continue
-		}
-		sampled++
-		pattern := appendPattern(room[:0], x.Value.Name())
-		for end := len(g.prefix) + 1; end <= len(pattern); end++ {
-			if !endsPrefix(pattern, end) {
-				continue
-			}
-			prefix := string(pattern[:end])
-			counts[prefix]++
-			if cmp.Or(counts[prefix]-n, len(prefix)-len(best)) > 0 {
-				best, n = prefix, counts[prefix]
-			}
+		if x := g.heaps[class][i]; isCurrent(class, x) {
+			keys = append(keys, split(x.Value.Name()))
 		}
 	}
-	return best, int(int64(n) * int64(g.count(Recent, Aged)) / int64(max(sampled, 1)))
+	return keys
 }
 
-// split gives the n deletions of g that have prefix a group of their own, if the prefix is busy, and reports whether it
-// has. If the number of groups is at its limit, the new group replaces one that is much smaller.
-func (d *deadlines) split(g *group, prefix string, n int) bool {
-	if n < max(2, g.count(Recent, Aged)/busyParts) {
+// divide gives the most common pattern in g a group of its own, if it is common enough, and reports whether it has. If the
+// number of groups is at its limit, the new group replaces one that is much smaller.
+func (d *deadlines) divide(g *group) bool {
+	sample := g.sample()
+	enough := max(2, len(sample)/busyParts)
+	p, example, n := g.pattern.refine(sample, enough)
+	if n < enough {
 		return false
 	}
 	if len(d.busy) == maxGroups {
 		smallest := slices.MinFunc(d.busy, func(a, b *group) int { return a.count(Recent, Aged) - b.count(Recent, Aged) })
-		if smallest == g || 2*smallest.count(Recent, Aged) >= n {
+		if 2*int64(smallest.count(Recent, Aged))*int64(len(sample)) >= int64(n)*int64(g.count(Recent, Aged)) {
 			return false
 		}
 		d.dissolve(smallest)
 	}
-	d.busy = append(d.busy, &group{prefix: prefix, collected: g.collected})
-	slices.SortFunc(d.busy, func(a, b *group) int {
-		return cmp.Or(len(b.prefix)-len(a.prefix), strings.Compare(a.prefix, b.prefix))
-	})
+	// The new pattern is narrower than that of g. Directly before g, it therefore takes keys from no other group.
+	at := slices.Index(d.busy, g)
+	if at < 0 {
+		at = len(d.busy)
+	}
+	d.busy = slices.Insert(d.busy, at, &group{pattern: p, prefix: p.prefix(example), collected: g.collected})
 	d.regroup(g)
 	return true
 }
 
-// dissolve removes g, and moves its deletions to the group with the next shorter prefix.
+// dissolve removes g. Its keys then belong to later groups.
 func (d *deadlines) dissolve(g *group) {
-	d.busy = slices.DeleteFunc(d.busy, func(x *group) bool { return x == g })
-	to := &d.rest
-	if i := slices.IndexFunc(d.busy, func(x *group) bool { return strings.HasPrefix(g.prefix, x.prefix) }); i >= 0 {
-		to = d.busy[i]
+	at := slices.Index(d.busy, g)
+	d.busy = slices.Delete(d.busy, at, at+1)
+	for _, x := range d.busy[at:] {
+		x.collected = max(x.collected, g.collected)
 	}
-	to.collected = max(to.collected, g.collected)
+	d.rest.collected = max(d.rest.collected, g.collected)
 	d.regroup(g)
 }
 
@@ -224,10 +170,9 @@ func (d *deadlines) regroup(g *group) {
 
 // Busiest describes the group of deletions from which the store would evict next.
 type Busiest struct {
-	// Prefix is the start of the keys, with "*" for each word that contains a digit. It is only "*" if the keys have no
-	// common prefix.
+	// Prefix is the start of the keys, with "*" for each word that varies. It is only "*" if the keys have no word in
+	// common.
 	Prefix string
-	Count  int     // number of deletions
 	Oldest *Record // the deletion that would be evicted, or nil
 }
 
@@ -239,7 +184,7 @@ func (s *Store) Busiest() Busiest {
 		classes = classes[1:]
 	}
 	g := d.busiest(classes...)
-	b := Busiest{Prefix: cmp.Or(g.prefix, wildcard), Count: g.count(Recent, Aged)}
+	b := Busiest{Prefix: cmp.Or(g.prefix, wildcard)}
 	if k := cmp.Or(d.oldest(g, Aged), d.oldest(g, Recent)); k != nil {
 		b.Oldest = k.Record
 	}

@@ -21,15 +21,15 @@ const (
 	// maxGrace is the longest time by which a bounded tombstone outlasts the values that it replaced. Rule G9; without it,
 	// a delayed copy of a value reappears (TestBoundedTombstoneOutlastsLateCopy).
 	maxGrace = 10e9
-	// busyParts divides the size of a group to give the number of deletions from which a prefix gets its own group, and
-	// the number of new deletions after which the group is sampled again. Rule G10; without groups, a job queue brings a
-	// deleted flag back (TestBusyPrefixEvictsItsOwnTombstones).
-	busyParts = 32
-	// groupSample is the number of keys in a sample, which makes it unlikely that a busy prefix is missed. Rule G10.
-	groupSample = 16 * busyParts
-	// maxGroups and maxPattern bound the number of groups and the bytes of their prefixes, and thus the time to find the
+	// busyParts divides the size of a group to give the number of deletions from which a pattern gets its own group. Rule
+	// G10; without groups, a job queue brings a deleted flag back (TestBusyPrefixEvictsItsOwnTombstones).
+	busyParts = 8
+	// groupSample is the number of keys in a sample, and resampleParts divides the size of a group to give the number of new
+	// deletions after which it is sampled again. Rule G10; they bound the CPU time of sampling.
+	groupSample, resampleParts = 128, 16
+	// maxGroups and maxWords bound the number of groups and the words of a key that count, and thus the time to find the
 	// group of a key. Rule G10.
-	maxGroups, maxPattern = 32, 128
+	maxGroups, maxWords = 32, 12
 )
 
 // Ranges of writes.
