@@ -1,7 +1,9 @@
 package core_test
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
@@ -413,5 +415,41 @@ func TestRedirectedNodeIsNotSoleSurvivor(t *testing.T) {
 	}
 	if w.nodes[8].core.CaughtUp() {
 		t.Error("the node says that it has caught up, although peers answer it")
+	}
+}
+
+// A leaf node dials further members for the entries that its only peer cannot supply. It must dial them to join, because
+// a member takes any other reason from a leaf node for misbehavior.
+func TestLeafFetchesFromAnotherMember(t *testing.T) {
+	for _, tt := range []struct {
+		what  string
+		limit func(*core.Config) // lowers a limit of the leaf node's peer
+	}{
+		{"the peer is full", func(c *core.Config) { c.Limits.Infos = 10 }},
+		{"the peer has markers", func(c *core.Config) { setSizes(c, 100, 500) }},
+	} {
+		t.Run(tt.what, func(t *testing.T) {
+			const entries, leaf = 20, 3
+			w := newWorld(leaf, func(c *core.Config) { setSizes(c, 100, 2000) })
+			tt.limit(&w.nodes[2].cfg)
+			linkInARow(w, 2)
+			for i := range entries {
+				w.add(1, fmt.Sprint("k", i), strings.Repeat("v", 1000), 3600*second)
+				w.run(10 * ms)
+			}
+			w.run(5 * second)
+
+			n := &w.nodes[leaf]
+			n.cfg.Node, n.cfg.Resolvers, n.seeds = 0, 1, []wire.Addr{addrOf(2)}
+			w.manualDials = false
+			w.start(leaf)
+			w.run(30 * second)
+			if got := w.countEvents(leaf, core.PeerRefusedUs); got != 0 {
+				t.Errorf("the leaf node was refused %d times, want 0", got)
+			}
+			if last := fmt.Sprint("k", entries-1); live(n.core.Record(last)) == nil {
+				t.Errorf("the leaf node has %s under %s, want the entry", show(n.core.Record(last)), last)
+			}
+		})
 	}
 }

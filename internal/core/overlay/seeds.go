@@ -237,17 +237,13 @@ func (o *Overlay) seedAnswered(d *Dial, p *Peer) {
 		return
 	}
 	o.historyOf(d.Addr).probes = 0
-	why := wire.Heal
-	if o.self == 0 {
-		why = wire.Join // a leaf node may only dial to join
-	}
 	// A failed dial sets backoffUntil a few seconds ahead at most, so that time also dates the failure.
 	if h := o.history[p.Addr]; !o.mayJoin(p.Addr) || h != nil && h.fails > 0 && o.now-h.backoffUntil < recentFailure {
-		o.Dial(Dial{Addr: d.Addr, Reason: why})
+		o.Dial(Dial{Addr: d.Addr, Reason: wire.Heal})
 		return
 	}
 	if !o.IsDialing(p.Addr) {
-		o.Dial(Dial{Addr: p.Addr, Node: p.Node, Reason: why})
+		o.Dial(Dial{Addr: p.Addr, Node: p.Node, Reason: wire.Heal})
 	}
 }
 
