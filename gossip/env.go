@@ -28,6 +28,7 @@ type env struct {
 	describedName atomic.Pointer[string] // the name in the last descriptor that the application has set; may be nil
 	startedAt     atomic.Int64           // monotonic time from which the TTLs of writes made before Run count; 0 until then
 	joinedAt      atomic.Int64           // monotonic time at which the node joined the cluster; math.MaxInt64 before it has joined
+	confirmedAt   atomic.Int64           // like joinedAt, but the node must also be ready; never earlier than joinedAt
 	stopping      atomic.Bool
 	stopped       chan struct{} // closed when the node begins to stop, after stopping is set
 	killed        chan struct{} // closed when a simulator has killed the node; nil in production

@@ -163,6 +163,7 @@ func New(cfg Config) (*Gossip, error) {
 		g.nodeID.Store(uint64(cfg.NodeID))
 	}
 	g.joinedAt.Store(math.MaxInt64)
+	g.confirmedAt.Store(math.MaxInt64)
 	g.warmingUp.Store(cfg.DrainUntilReady)
 	g.snapshot.Store(&snapshot{cluster: cfg.ClusterID})
 	allowed := cfg.Limits.Key + cfg.Limits.Value

@@ -28,7 +28,8 @@ type Info struct {
 	Age time.Duration
 
 	// Known is how long ago this node received the entry. For an entry received while the node was joining, the
-	// field Known equals Age, because the cluster had the entry before this node did.
+	// field Known equals Age, because the cluster had the entry before this node did. For an entry that was written
+	// before the node started, joining lasts until the node is ready.
 	Known time.Duration
 
 	// Own reports whether this Gossip wrote the entry. It is false for entries that the node wrote before a

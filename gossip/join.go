@@ -115,9 +115,25 @@ func (j *joining) checkOwnOrigins() error {
 // writes, so their Info.Known equals their Info.Age. A node that waits until it is ready has joined only then, because it may
 // have caught up with other new nodes before any of them reached the cluster.
 func (j *joining) linksChanged() {
-	if j.isSynced && (j.isReady || !j.cfg.DrainUntilReady) && j.state.hasLink() && j.joinedAt.Load() == math.MaxInt64 {
-		j.joinedAt.Store(j.clock.LastStep() + int64(j.cfg.Timers.Ping))
+	if !j.isSynced || !j.state.hasLink() {
+		return
 	}
+	at := j.clock.LastStep() + int64(j.cfg.Timers.Ping)
+	if j.isReady || !j.cfg.DrainUntilReady {
+		j.joinedAt.CompareAndSwap(math.MaxInt64, at)
+	}
+	if j.isReady {
+		j.confirmedAt.CompareAndSwap(math.MaxInt64, at)
+	}
+}
+
+// cameWhileJoining reports whether rec is part of the state that the node found in the cluster.
+//
+// A node that is not ready may have joined only other new nodes, so an entry that is older than the node still counts
+// as such state. Newer entries do not, because a node may never become ready, and members need time to refute the
+// suspicions that arrive when a partition heals.
+func (v *env) cameWhileJoining(rec *core.Record) bool {
+	return rec.Taken <= v.joinedAt.Load() || rec.Taken <= v.confirmedAt.Load() && rec.Born < v.startedAt.Load()
 }
 
 // refusedByOthers returns an error if this node has no link because of an authorization, cluster ID or protocol

@@ -100,7 +100,7 @@ func (r *roster) suspicionChanged(c core.Change) {
 	case rec.State != wire.Live:
 		r.failsAt.Delete(rec.Key())
 	case !ok:
-	case rec.Taken > r.joinedAt.Load():
+	case !r.cameWhileJoining(rec):
 		r.failsAt.LoadOrStore(rec.Key(), rec.Taken+timeout)
 	// The suspicion arrived while this node was joining and may be old, so start the timeout from when it was
 	// written.

@@ -180,7 +180,7 @@ func (v *env) makeInfo(r *core.Record, now core.Now) Info {
 		Own:    isOwn(r),
 	}
 	info.Known = info.Age
-	if r.Taken > v.joinedAt.Load() {
+	if !v.cameWhileJoining(r) {
 		info.Known = max(0, time.Duration(now.Mono-r.Taken))
 	}
 	if r.Expires() != math.MaxInt64 {

@@ -131,8 +131,10 @@ func TestHubStopsWithDeadRelayedConnection(t *testing.T) {
 
 // Two new pods whose network is late find each other first. They must not take the cluster's old suspicions for new ones.
 func TestLatePodsListNoFailedMember(t *testing.T) {
-	if f := tryDeploys(t, deployPlanOf(91000156)); f.err != nil {
-		t.Errorf("%v\n%s", f.err, strings.Join(f.log, "\n"))
+	for _, seed := range []uint64{91000156, 91004055} { // with and without Config.WaitReady
+		if f := tryDeploys(t, deployPlanOf(seed)); f.err != nil {
+			t.Errorf("seed %d: %v\n%s", seed, f.err, strings.Join(f.log, "\n"))
+		}
 	}
 }
 

@@ -530,3 +530,45 @@ func TestSlowPodIsNotRefused(t *testing.T) {
 		}
 	})
 }
+
+// Two new pods find each other long before they reach the cluster. They must not take its old suspicion for a new one,
+// and list a member that failed before they started.
+func TestLatePodsInheritFailures(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		old := d.grow(3)
+		d.kill(old[2])
+		time.Sleep(time.Minute)
+		d.change(func() { d.cut = func(from, to *machine) bool { return (from.id > len(old)) != (to.id > len(old)) } })
+		late := []*pod{d.start(), d.start()}
+		time.Sleep(20 * time.Second)
+		d.isolate()
+		for _, p := range late {
+			within(t, time.Minute, "readiness", p.CheckReady)
+			time.Sleep(100 * time.Millisecond)
+			if m, ok := p.member(old[2]); ok {
+				t.Errorf("%s lists %v, which failed before it started", p.name, m)
+			}
+		}
+	})
+}
+
+// Pods that never become ready, because a seed is missing, have joined nevertheless. They must count from when an entry
+// arrives, or members would have no time to refute the suspicions from a partition.
+func TestUnreadyPodsDateNewsFromReceipt(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		all := d.grow(2, podSeeds(seeds(1, 2, 99)...))
+		time.Sleep(20 * time.Second)
+		d.isolate(all[0])
+		must(t, all[0].AddInfo("k", []byte("v"), 0))
+		time.Sleep(20 * time.Second)
+		d.isolate()
+		within(t, time.Minute, "healing", func() error { _, err := all[1].GetInfo("k"); return err })
+		if all[1].CheckReady() == nil {
+			t.Fatal("the pod is ready without one of its seeds")
+		}
+		info, err := all[1].WaitFor(t.Context(), "k", func(gossip.Info) bool { return true })
+		if must(t, err); info.Known > time.Second {
+			t.Errorf("Known = %v for an entry that has just arrived, want at most 1s", info.Known)
+		}
+	})
+}
