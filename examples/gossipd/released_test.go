@@ -23,7 +23,12 @@ var (
 )
 
 // goldenFiles maps the number of a release to the file that lists its facts.
-var goldenFiles = map[int]string{3: "testdata/0e286598.golden", 4: "testdata/de43424f.golden", 5: "testdata/7a1934ff.golden"}
+var goldenFiles = map[int]string{
+	3: "testdata/0e286598.golden",
+	4: "testdata/de43424f.golden",
+	5: "testdata/7a1934ff.golden",
+	6: "testdata/15266905.golden",
+}
 
 // TestReleased pins what scripts rely on in each release of gossipd since release 3: exit codes, HTTP status codes,
 // media types, JSON fields, metrics and flag names. Each step yields a set of facts, and a golden file lists those of

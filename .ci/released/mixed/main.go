@@ -32,7 +32,6 @@ import (
 )
 
 const (
-	nodes = 6 // cluster size; the builds are assigned to the nodes round-robin
 	// infos is the number of entries that each node writes per round. It is large enough to trigger compression:
 	// release 1 (see docs/upgrading.md) compresses frames that have 32 or more entries.
 	infos = 80
@@ -150,27 +149,18 @@ func (s scenario) run(name string) error {
 	return nil
 }
 
-// roll starts a cluster of all builds, and upgrades its nodes one by one.
+// roll starts a cluster with one node of each build, and upgrades its nodes one by one. The last node of an earlier
+// release keeps its build until the whole cluster restarts.
 func (c *cluster) roll(builds []string, step func(string, ...any)) error {
 	if err := c.mix(builds, step); err != nil {
 		return err
 	}
-	current, kept := builds[len(builds)-1], 0
-	for id := 1; id <= nodes; id++ {
-		build := (id - 1) % len(builds)
-		switch build {
-		case len(builds) - 1: // the node already runs the current build
-			continue
-		case len(builds) - 2:
-			if kept == 0 {
-				kept = id // this node keeps its old build until c.restore, below, upgrades it
-				continue
-			}
-		}
+	current, kept := builds[len(builds)-1], len(builds)-1
+	for id := 1; id < kept; id++ {
 		if err := c.upgrade(id, current); err != nil {
-			return fmt.Errorf("upgrade node %d from build %d: %w", id, build+1, err)
+			return fmt.Errorf("upgrade node %d: %w", id, err)
 		}
-		step("upgraded node %d from build %d; all nodes have %d entries", id, build+1, len(c.want))
+		step("upgraded node %d; all nodes have %d entries", id, len(c.want))
 	}
 	if err := c.restore(kept, current); err != nil {
 		return fmt.Errorf("full cluster restart: %w", err)
@@ -179,10 +169,12 @@ func (c *cluster) roll(builds []string, step func(string, ...any)) error {
 	return c.stopAll()
 }
 
-// mix starts nodes of all builds and checks that their writes, updates and deletions reach every node.
+// mix starts one node of each build and checks that their writes, updates and deletions reach every node. A node's ID
+// is the number of its build.
 func (c *cluster) mix(builds []string, step func(string, ...any)) error {
+	nodes := len(builds)
 	for id := 1; id <= nodes; id++ {
-		if err := c.start(id, builds[(id-1)%len(builds)]); err != nil {
+		if err := c.start(id, builds[id-1]); err != nil {
 			return err
 		}
 		if err := c.write(id, "first", infos); err != nil {
@@ -192,7 +184,7 @@ func (c *cluster) mix(builds []string, step func(string, ...any)) error {
 	if err := c.agree(); err != nil {
 		return fmt.Errorf("first writes: %w", err)
 	}
-	step("%d nodes of %d builds have all %d entries", nodes, len(builds), len(c.want))
+	step("the nodes of %d builds have all %d entries", nodes, len(c.want))
 
 	// Each node updates and deletes entries written by the next node, which runs a different build.
 	for id := 1; id <= nodes; id++ {
@@ -218,7 +210,7 @@ func (c *cluster) upgrade(id int, program string) error {
 	if err := c.stop(id, id == 1); err != nil {
 		return err
 	}
-	if err := c.write(id%nodes+1, "meanwhile", infos); err != nil {
+	if err := c.write(id%len(c.nodes)+1, "meanwhile", infos); err != nil {
 		return err
 	}
 	if err := c.start(id, program); err != nil {
@@ -242,7 +234,7 @@ func (c *cluster) restore(first int, program string) error {
 	if err := c.agree(); err != nil {
 		return err
 	}
-	for id := 1; id <= nodes; id++ {
+	for id := 1; id <= len(c.nodes); id++ {
 		if id != first {
 			if err := c.start(id, program); err != nil {
 				return err

@@ -2,6 +2,7 @@ package comparetest
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -245,11 +246,17 @@ func TestResetsDoNotSuspendLinks(t *testing.T) {
 	})
 }
 
-// No broadcast may be lost while bridges of release 5 are replaced one by one, and then brought back.
+// No broadcast may be lost while the bridges of a release are replaced one by one, and then brought back.
 func TestRollingUpgrade(t *testing.T) {
-	if createReleased == nil {
-		t.Skip("needs the code of release 5: run .ci/released/bridge")
+	if len(releases) == 0 {
+		t.Skip("needs the code of the releases: run .ci/released/bridge")
 	}
+	for _, released := range slices.Sorted(maps.Keys(releases)) {
+		t.Run(string(released), func(t *testing.T) { upgradeAndRollBack(t, released) })
+	}
+}
+
+func upgradeAndRollBack(t *testing.T, released kind) {
 	for _, hasKey := range []bool{false, true} {
 		d := play(t, released, func(w *world) delays {
 			if hasKey {
