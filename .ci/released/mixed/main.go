@@ -17,7 +17,7 @@
 // right error. Since release 4, it also checks calls, events and counters: between the builds, with dial-only nodes,
 // across an upgrade, and while the current build shuts down. Since release 5, it checks that both builds share a rate limit.
 //
-// A run takes a few seconds and times out after a minute. The exit status is 0 if all checks pass.
+// A scenario takes a few seconds and times out after a minute. The exit status is 0 if all checks pass.
 package main
 
 import (
@@ -27,6 +27,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"time"
 )
@@ -35,6 +36,10 @@ const (
 	// infos is the number of entries that each node writes per round. It is large enough to trigger compression:
 	// release 1 (see docs/upgrading.md) compresses frames that have 32 or more entries.
 	infos = 80
+
+	// scenariosPerCPU limits the scenarios that run concurrently. Each release adds a dozen, and on a busy machine their
+	// processes would starve each other until dials and shutdowns time out.
+	scenariosPerCPU = 6
 
 	firstWithServices = 4 // the first release that has calls, events and counters
 	firstWithRoutes   = 5 // the first release in which dial-only nodes can be called
@@ -56,7 +61,7 @@ func main() {
 // A scenario is a test that runs on its own cluster and reports its progress by calling step.
 type scenario func(c *cluster, step func(string, ...any)) error
 
-// run runs all scenarios concurrently, because they mostly wait for timers.
+// run runs the scenarios concurrently, because they mostly wait for timers.
 func run(dirs []string) error {
 	var builds []string
 	for _, dir := range dirs {
@@ -118,8 +123,14 @@ func run(dirs []string) error {
 		}
 	}
 	results := make(chan error)
+	slots := make(chan struct{}, scenariosPerCPU*runtime.NumCPU())
 	for name, s := range scenarios {
-		go func() { results <- s.run(name) }()
+		go func() {
+			slots <- struct{}{}
+			err := s.run(name)
+			<-slots
+			results <- err
+		}()
 	}
 	var errs []error
 	for range scenarios {
