@@ -201,6 +201,9 @@ func TestProtoRoundTrip(t *testing.T) {
 func TestGetInfosAsJSON(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g := start(t, config(net, 1))
+		// A node's timestamps increase, so a write at the same instant as the node's descriptor would be a nanosecond
+		// ahead of the clock.
+		pass(time.Millisecond)
 		if err := g.AddInfo("k", []byte("v"), time.Hour); err != nil {
 			t.Fatal(err)
 		}
