@@ -13,7 +13,10 @@ import (
 // forwardEvents checks that an earlier release forwards events. The sender and the subscriber run in this process, and
 // are dial-only, so they cannot link to each other and the released node is the only path between them.
 func (c *cluster) forwardEvents(released string, step func(string, ...any)) error {
-	const total = 3000 // the sender reuses each key twice
+	const (
+		capacity = 1024 // the default of events.Options.Capacity
+		total    = 3000 // the sender reuses each key twice
+	)
 	if err := c.start(1, released); err != nil {
 		return err
 	}
@@ -33,11 +36,19 @@ func (c *cluster) forwardEvents(released string, step func(string, ...any)) erro
 	if err != nil {
 		return err
 	}
+	// An event is safe from being overwritten for only a second, so a process that stalls for longer would cause a gap. The
+	// sender therefore reuses a key only after the subscriber has received its event.
+	unread := make(chan struct{}, capacity)
 	published := make(chan error, 1)
 	go func() {
 		var err error
 		for i := 0; i < total && err == nil; i++ {
-			err = topic.Publish(c.ctx, events.For(sender), i)
+			select {
+			case unread <- struct{}{}:
+				err = topic.Publish(c.ctx, events.For(sender), i)
+			case <-c.ctx.Done():
+				err = c.ctx.Err()
+			}
 		}
 		published <- err
 	}()
@@ -46,6 +57,7 @@ func (c *cluster) forwardEvents(released string, step func(string, ...any)) erro
 		if n, err := e.Value(); n != received || err != nil {
 			return fmt.Errorf("event %d is %d, %v", received, n, err)
 		}
+		<-unread
 		if received++; received == total {
 			break
 		}
