@@ -31,7 +31,7 @@ func (c *cluster) converge(ctx context.Context, rep *report) error {
 			fmt.Fprintf(c.progress, "  %7.1f ms: %d of %d nodes know all members (%.1f known on average)\n", ms(time.Since(c.started)),
 				complete, len(c.nodes), float64(known)/float64(len(c.nodes)))
 		}
-		return complete == len(c.nodes)
+		return complete == len(c.nodes) && ctx.Err() == nil // The nodes keep running after ctx is done.
 	})
 	if err != nil {
 		return fmt.Errorf("not converged: %w", err)
