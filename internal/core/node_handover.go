@@ -358,6 +358,10 @@ func (d *departure) search() (hopeful bool) {
 		}
 		h.seeds[x.Addr] = true
 		if x.Node != 0 {
+			if h.dials[x.Node] == 0 {
+				// A busy member is dialed again only after all others, so that round must not use up the time of the search.
+				h.giveUpAt = now + d.cfg.Timers.Ping
+			}
 			if h.dials[x.Node]++; h.dials[x.Node] >= searchAttempts {
 				h.redialAt[x.Node] = now + d.cfg.Timers.Ping/redialParts
 			}
@@ -374,9 +378,10 @@ func (d *departure) search() (hopeful bool) {
 
 // mayHearFromMember reports whether the search should go on although no member is left to dial. A stopping peer may
 // still deliver the departure of a member that seems to remain, and a dial-only member that has lost its hubs may dial
-// this node. A node with a peer that stays does not wait, because that peer is its last resort.
+// this node. A node with a peer that stays does not wait, because that peer is its last resort. Neither does one whose
+// clock may stand still, because it would wait forever.
 func (d *departure) mayHearFromMember() bool {
-	if slices.ContainsFunc(d.links.all, func(l *link) bool { return l.phase == linked && l.Node != 0 && d.stays(l) }) {
+	if d.cfg.Immediate || slices.ContainsFunc(d.links.all, func(l *link) bool { return l.phase == linked && l.Node != 0 && d.stays(l) }) {
 		return false
 	}
 	return slices.ContainsFunc(d.links.all, d.isStoppingPeer) && d.anyRemains() || !d.cfg.DialOnly && d.anyDialOnlyRemains()

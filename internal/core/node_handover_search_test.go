@@ -123,3 +123,29 @@ func TestSearchDialsEveryMemberBeforeItRedials(t *testing.T) {
 		}
 	}
 }
+
+// The search outlasts a ping interval if it takes that long to dial every member, and leaves time to dial a busy one again.
+func TestSearchCoversALargeCluster(t *testing.T) {
+	const members = 600
+	w, p := nodeWithManualDials(t)
+	addMembers(w, p, members)
+	p.close()
+	for _, d := range w.takeDials(1) {
+		w.do(1, core.Input{Kind: core.InDialFailed, Dial: d.ID})
+	}
+	beginToLeave(t, w)
+	var busy wire.Addr
+	dials := map[wire.Addr]int{}
+	for began := w.now; len(w.nodes[1].replies) == 0 && w.now < began+10*second; w.run(10 * ms) {
+		for _, d := range w.takeDials(1) {
+			if dials[d.Addr]++; len(dials) == 1 || d.Addr == busy {
+				busy = d.Addr
+				w.answer(t, 1, d, 0).close()
+			}
+		}
+	}
+	if len(dials) < members || dials[busy] < 3 {
+		t.Errorf("the node has dialed %d of %d members, and the busy one %d times; want all, and at least 3", len(dials), members, dials[busy])
+	}
+	wantHandover(t, w, true)
+}
