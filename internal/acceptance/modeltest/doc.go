@@ -6,11 +6,15 @@
 //
 // TestModel checks the guarantees in docs/guide/durability.md. Its plans consist of writes, deletions, versioned writes
 // and TTLs, mixed with crashes, clean restarts, wiped, damaged and copied disks, partitions, clock jumps and outages
-// that last weeks. They run with scaled timers, on nodes with different KeepInfos. After each step, the oracle checks
-// the entries of every node against these guarantees:
+// that last weeks. They run with scaled timers, on nodes with different KeepInfos. In two of three plans, sessions and
+// jobs come and go beside those keys, and exceed tombstone budgets that differ between nodes. After each step, the oracle
+// checks the entries of every node against these guarantees:
 //
 //   - A value that a node has returned or persisted disappears only through its TTL, a newer write or a deletion.
 //   - A deletion stays in effect for 30 times TombstoneTTL, as long as a node that has the tombstone survives.
+//     Sessions and jobs do not shorten that period, and sessions cause no eviction.
+//   - The deletion of an ephemeral entry stays in effect against the values that its node has seen, until they expire.
+//   - A versioned deletion blocks older versions for TombstoneTTL.
 //   - A versioned write overrides a deletion that is older than TombstoneTTL.
 //   - Connected nodes converge.
 //   - A clean restart does not change the entries that the node persists.

@@ -88,7 +88,7 @@ func (d *deadlines) pop(q *due.List[*Key], now int64) (at int64, k *Key, ok bool
 	return at, k, ok
 }
 
-// oldest returns the key of g, in the given class, that has the earliest deadline. It returns nil if there is none.
+// oldest returns the key of g, in the given class, that has the earliest deadline. It returns nil if g has no such key.
 func (d *deadlines) oldest(g *group, class GCClass) *Key {
 	for q := &g.heaps[class]; len(*q) > 0; d.pop(q, due.Never) {
 		if x := (*q)[0]; isCurrent(class, x) {

@@ -68,7 +68,7 @@ func (s *Store) TrimDeletions() {
 	}
 }
 
-// excessBrief returns the number of brief tombstones for which the Budget has no room.
+// excessBrief returns the number of brief tombstones above the Budget.
 func (s *Store) excessBrief() int {
 	n := s.classCount[Brief]
 	return min(n, max(excess(n, s.Budget.Aged), excess(s.Deletions(), s.Budget.Deletions)))
