@@ -11,12 +11,13 @@ import (
 // ignored lists the exported fields that are deliberately not hashed, with the
 // reason for each.
 var ignored = map[string]string{
-	"In.Waited":          "it depends on goroutine timing, and its effects show in the outputs",
-	"In.Frame":           "its encoding is hashed instead, as Raw and as an output of the sender",
-	"In.Command.N":       "it depends on which goroutine called first",
-	"In.Command.Cancels": "it is the N of another command",
-	"Out.Replies.Growth": "it only appears in the text of an error",
-	"Out.Replies.N":      "it is the N of a command",
+	"In.Waited":             "it depends on goroutine timing, and its effects show in the outputs",
+	"In.Frame":              "its encoding is hashed instead, as Raw and as an output of the sender",
+	"In.Command.N":          "it depends on which goroutine called first",
+	"In.Command.Cancels":    "it is the N of another command",
+	"Out.Replies.Growth":    "it only appears in the text of an error",
+	"Out.Replies.BlockedBy": "it is a record that an earlier change has reported",
+	"Out.Replies.N":         "it is the N of a command",
 }
 
 // TestEveryFieldIsHashed changes each exported field of a step in turn, and
