@@ -56,7 +56,13 @@ func (u *catchUp) mayBeAhead(l *link) bool {
 	}
 	// The peer's first ping may have been queued behind its data. But the nodes of a new cluster close many surplus and
 	// duplicate links at that stage, which must not delay them.
-	return !l.shed && (l.in.bulkAt != 0 || !u.overlay.HasPeers())
+	if l.shed || l.in.bulkAt != 0 {
+		return !l.shed
+	}
+	// The link has carried neither. A peer that closes it promptly has refused this node after the handshake, as a bridge to
+	// memberlist does. Otherwise slowness may be the cause, but only once, so that such links cannot delay the node forever.
+	isSlow := u.runningLate() || !u.isRecent(l.UpAt)
+	return isSlow && !u.overlay.HasPeers() && u.lost.ahead.heardAt == 0
 }
 
 // forget discards what the node remembers of the given peer, with which it is now in sync.

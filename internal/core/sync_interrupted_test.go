@@ -266,3 +266,26 @@ func TestLostLinkAfterOriginWasCollected(t *testing.T) {
 		t.Error("the node does not wait for the writes that the peer had")
 	}
 }
+
+// A seed completes each handshake, and then closes the link or stays silent. The node must not wait for it forever.
+func TestEmptyLinksDoNotProlongTheWait(t *testing.T) {
+	for _, tt := range []struct{ open, want int64 }{{10 * ms, 7 * second}, {4 * second, 70 * second}} {
+		w, p := joiningNode(t, 10, func(cfg *core.Config) { cfg.Resolvers = 1 })
+		began := w.now
+		for !w.nodes[1].core.Alone() && w.now < began+tt.want {
+			if p != nil {
+				p.hello(wire.Hello{ClusterID: "test", Reason: wire.Join, Verdict: wire.Admitted})
+				w.run(tt.open)
+				p.close()
+				p = nil
+			}
+			w.run(100 * ms)
+			if dials := w.takeDials(1); len(dials) > 0 && !w.nodes[1].core.Alone() {
+				p = w.answer(t, 1, dials[0], 10)
+			}
+		}
+		if !w.nodes[1].core.Alone() {
+			t.Errorf("with links that stay open for %d ms, the node still expects peers after %d s", tt.open/ms, tt.want/second)
+		}
+	}
+}
