@@ -109,29 +109,32 @@ func (s *stamps) publish(q *commands, c *core.Core, changes []core.Change, wall 
 	s.wall = wall
 	storeIfChanged(&s.newest, newest)
 	storeIfChanged(&s.correction, correction)
-	note := func(rec *core.Record) {
-		if rec.State != wire.Live && s.isAhead(rec.Stamp(), wall) {
-			q.mu.Lock()
-			defer q.mu.Unlock()
-			s.noteAhead(rec.Key(), futureStamp{wall: rec.Stamp().Wall, isDead: true})
-			s.hasDead = true
-		}
-	}
 	for _, ch := range changes {
 		// A write with a horizon may have overridden the dead record. Later writes must not inherit the timestamp of that
 		// record, or they would undo a repair.
 		if s.hasDead && ch.Record.Horizon() != 0 {
 			s.forgetDead(q, ch.Record.Key())
 		}
-		note(ch.Record)
+		s.noteDead(q, ch.Record, wall)
 	}
 	// If the clock has moved backward, existing tombstones may now have timestamps in the future, so check all of
 	// them again.
 	if fell {
 		for rec := range c.DeadRecords() {
-			note(rec)
+			s.noteDead(q, rec, wall)
 		}
 	}
+}
+
+// noteDead records the timestamp of rec if it is a tombstone or an expired record whose timestamp is in the future.
+func (s *stamps) noteDead(q *commands, rec *core.Record, wall int64) {
+	if rec.State == wire.Live || !s.isAhead(rec.Stamp(), wall) {
+		return
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	s.noteAhead(rec.Key(), futureStamp{wall: rec.Stamp().Wall, isDead: true})
+	s.hasDead = true
 }
 
 // forgetDead removes key from the map ahead, unless its timestamp there is that of a queued write.
