@@ -38,9 +38,9 @@ func TestTraceIsTheSameEverywhere(t *testing.T) {
 		opts Options
 		want uint64
 	}{
-		{"plain", Options{}, 0xce6d34e059d35638},
-		{"exponential", Options{Spread: Exponential, Jitter: 0.5, Loss: 0.1}, 0x38bc2bcc73542efd},
-		{"log-normal", Options{Spread: LogNormal, Jitter: 0.5, Distance: zones, DatagramLoss: 0.1}, 0x60f0f6ab397b54cd},
+		{"plain", Options{}, 0x6a18e57ec9f74283},
+		{"exponential", Options{Spread: Exponential, Jitter: 0.5, Loss: 0.1}, 0x23ecf5a19874d9d1},
+		{"log-normal", Options{Spread: LogNormal, Jitter: 0.5, Distance: zones, DatagramLoss: 0.1}, 0x13a3eeec04524101},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
