@@ -14,7 +14,7 @@ const (
 	Added     EventKind = iota // the key was created
 	Updated                    // the key has a new value
 	Refreshed                  // the same value was written again; see WatchOptions.Redundant
-	Expired                    // the entry reached the end of its TTL
+	Expired                    // the entry reached the end of its TTL, or the node that announced it is gone
 	Deleted                    // a node deleted the entry
 	Replayed                   // the initial replay is complete; see WatchOptions.Mark
 )

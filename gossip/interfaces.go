@@ -24,6 +24,12 @@ type Writer interface {
 	Delete(ctx context.Context, key string, opts *WriteOptions) error
 }
 
+// An Announcer publishes entries that last until they are withdrawn.
+type Announcer interface {
+	// Announce sets key to a copy of val until withdraw is called. See [Gossip.Announce].
+	Announce(ctx context.Context, key string, val []byte) (withdraw func(), err error)
+}
+
 // A Watcher reports changes to entries.
 type Watcher interface {
 	// Watch returns the existing entries whose keys match pattern, and then their changes. See [Gossip.Watch].
@@ -37,4 +43,7 @@ type Replica interface {
 	Watcher
 }
 
-var _ Replica = (*Gossip)(nil)
+var (
+	_ Replica   = (*Gossip)(nil)
+	_ Announcer = (*Gossip)(nil)
+)

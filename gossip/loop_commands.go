@@ -25,6 +25,8 @@ type command struct {
 	writeArgs                     // zero unless writes returns true
 	waitArgs                      // zero unless Op is OpSync
 	resolvers []resolver.Resolver // nil unless Op is OpResolvers
+
+	announcement *announcement // what an OpAdd announces, or an OpSync withdraws; usually nil
 }
 
 // writeArgs holds what the loop needs to know about a write.

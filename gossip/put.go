@@ -52,9 +52,12 @@ type WriteOptions struct {
 	// after the TTL, and returns when the node is reachable again. TTL defaults to 30 seconds and must be at least
 	// 100 ms, and Version must be zero. The entry may use the reserve of a full cluster; see [Limits.Bytes].
 	//
+	// Ephemeral suits a few keys that belong to this node. For users, connections and other keys that are numerous or
+	// move between nodes, use [Gossip.Announce].
+	//
 	// Only this node can end the entry, by deleting the key or writing it without Ephemeral. If another node deletes
-	// the entry, this node restores it within a second; if another node overwrites it, at the next refresh. Delete
-	// ignores Ephemeral.
+	// the entry, this node restores it within a second; if another node overwrites it, at the next refresh, with a
+	// warning in the log. Delete ignores Ephemeral.
 	//
 	// When this node deletes the entry, the tombstone lasts only until the entry would have expired, so any number of
 	// entries can come and go. Do not write the same key without Ephemeral on other nodes: if no connected node has

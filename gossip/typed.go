@@ -27,7 +27,7 @@ type KeyOptions struct {
 
 	// Ephemeral makes the node refresh each value that it writes, and delete the value when it leaves or stops. If
 	// the node crashes, the value expires after the TTL, which then defaults to 30 seconds. Versioned writes are
-	// refused. See [WriteOptions.Ephemeral].
+	// refused. See [WriteOptions.Ephemeral]. For the presence of users or connections, use [Key.Announce] instead.
 	Ephemeral bool
 
 	// SkipUnchanged skips a write if this process has already written the same encoded value and no refresh is due.
@@ -51,12 +51,13 @@ func (o KeyOptions) mode() writeMode {
 // family.
 //
 //   - [Key.Put] and [Key.Remove] write, and return an error if the node refuses the write.
+//   - [Key.Announce] writes a value that lasts as long as something is present, such as a connection.
 //   - [Key.Read] and [Key.ReadFamily] read the local replica.
 //   - [Key.Follow] and [Key.FollowFamily] report changes.
 //
-// These methods call only the [Writer], [Reader] or [Watcher] that they are given, which may be a *grapevine.Node, a
-// [*Gossip] or a mock. Set, SetWithTTL, SetAt, Delete, Value, All, Watch and WatchFamily are their deprecated
-// predecessors. The other methods that take a *Gossip, such as [Key.View], are not deprecated; pass them node.Gossip.
+// These methods call only the [Writer], [Announcer], [Reader] or [Watcher] that they are given, which may be a
+// *grapevine.Node, a [*Gossip] or a mock. Set, SetWithTTL, SetAt, Delete, Value, All, Watch and WatchFamily are their
+// deprecated predecessors. The other methods that take a *Gossip, such as [Key.View], are not deprecated; pass them node.Gossip.
 //
 // A Key is immutable and safe for concurrent use.
 type Key[T any] struct {
@@ -108,18 +109,37 @@ func (k Key[T]) String() string { return k.name }
 // Put returns an [*EncodeError] if encoding fails or the result is larger than [KeyOptions.MaxSize], an error
 // wrapping [ErrConfig] if k is invalid, or else the result of w.Put.
 func (k Key[T]) Put(ctx context.Context, w Writer, v T, opts *WriteOptions) error {
-	if err := k.checkOptions(); err != nil {
-		return fmt.Errorf("put %s: %w", quoted(k.name), err)
-	}
-	val, err := k.marshal(v)
+	val, err := k.valueFor("put", v)
 	if err != nil {
-		return &EncodeError{Key: k.name, Err: err}
+		return err
 	}
 	o := *cmp.Or(opts, &WriteOptions{})
 	o.TTL = cmp.Or(o.TTL, k.opts.TTL)
 	o.Ephemeral = o.Ephemeral || k.opts.Ephemeral
 	o.SkipUnchanged = o.SkipUnchanged || k.opts.SkipUnchanged
 	return w.Put(ctx, k.name, val, &o)
+}
+
+// Announce encodes v and sets k to it until withdraw is called or the node stops; see [Gossip.Announce]. Of k's options,
+// only MaxSize applies. Announce returns the errors that [Key.Put] describes, or else the results of a.Announce.
+func (k Key[T]) Announce(ctx context.Context, a Announcer, v T) (withdraw func(), err error) {
+	val, err := k.valueFor("announce", v)
+	if err != nil {
+		return func() {}, err
+	}
+	return a.Announce(ctx, k.name, val)
+}
+
+// valueFor checks k and encodes v for the operation op, which an error names.
+func (k Key[T]) valueFor(op string, v T) ([]byte, error) {
+	if err := k.checkOptions(); err != nil {
+		return nil, fmt.Errorf("%s %s: %w", op, quoted(k.name), err)
+	}
+	val, err := k.marshal(v)
+	if err != nil {
+		return nil, &EncodeError{Key: k.name, Err: err}
+	}
+	return val, nil
 }
 
 // Remove deletes the entry under k. With nil options, it returns once the node has accepted the deletion; see

@@ -218,12 +218,12 @@ func (w *watchQueue) addReplay(replay eventQueue) {
 	if w.isReleased {
 		return
 	}
-	// The map "added" is needed only with WatchOptions.Every. It holds the keys that are not in the replay and
-	// whose first change has been turned into an Added event. Later changes of those keys are delivered unmodified.
-	added := map[string]bool{}
+	// The map "begun" is needed only with WatchOptions.Every. It holds the keys whose first change to deliver has been
+	// found. Later changes of those keys are delivered unmodified.
+	begun := map[string]bool{}
 	for i := 0; i < len(w.live.events); i++ { // removing the last event empties the slice
 		n := &w.live.events[i]
-		if n.rec == nil || added[n.rec.Key()] {
+		if n.rec == nil || begun[n.rec.Key()] {
 			continue
 		}
 		t := replay.find(n.rec.Key())
@@ -232,10 +232,11 @@ func (w *watchQueue) addReplay(replay eventQueue) {
 			w.live.remove(n)
 		case t == nil:
 			n.kind, n.consumerHasKey = Added, false
-			added[n.rec.Key()] = w.opts.Every
+			begun[n.rec.Key()] = w.opts.Every
 		case !n.isNewer(t.rec):
 			w.live.remove(n)
 		case w.opts.Every:
+			begun[n.rec.Key()] = true // an announced entry can expire and then return with the same record
 		case n.kind.gone():
 			replay.remove(t)
 			w.live.remove(n)

@@ -17,9 +17,9 @@ type lifetime struct {
 // lifetimeOf returns the lifetime of the write c, which is being queued at the monotonic time now.
 func (g *Gossip) lifetimeOf(c *command, now int64) lifetime {
 	switch {
-	// The TTL of a versioned write counts from its version. An ephemeral entry must not expire while the node runs,
-	// and its refreshes are timed from when the loop takes the write.
-	case c.Op != core.OpAdd, c.versioned, c.mode.ephemeral:
+	// The TTL of a versioned write counts from its version. An ephemeral or announced entry must not expire while the
+	// node runs, and its refreshes are timed from when the loop takes the write.
+	case c.Op != core.OpAdd, c.versioned, c.mode.ephemeral, c.announcement != nil:
 		return lifetime{}
 	case !g.called.Load():
 		return lifetime{ttl: c.TTL}

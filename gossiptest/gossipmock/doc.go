@@ -15,9 +15,9 @@
 // Handle with DoAndReturn. Code that takes the concrete types needs a real node, which gossiptest.StartNode runs in
 // memory.
 //
-// Each small interface also has a mock of its own: [MockReader], [MockWriter], [MockInfoWatcher] and [MockReplica] for
-// entries, [MockMemberLister] and [MockMemberWatcher] for members, [MockCallClient], [MockQuerier] and [MockCallServer]
-// for calls, and [MockPublisher] and [MockSubscriber] for events.
+// Each small interface also has a mock of its own: [MockReader], [MockWriter], [MockAnnouncer], [MockInfoWatcher] and
+// [MockReplica] for entries, [MockMemberLister] and [MockMemberWatcher] for members, [MockCallClient], [MockQuerier] and
+// [MockCallServer] for calls, and [MockPublisher] and [MockSubscriber] for events.
 //
 // The mocks of the plugin interfaces are [MockTransport] and [MockLink], [MockResolver], [MockClock] and
 // [MockTimer], and [MockStore].

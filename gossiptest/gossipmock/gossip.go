@@ -115,6 +115,44 @@ func (mr *MockWriterMockRecorder) Put(ctx, key, val, opts interface{}) *gomock.C
 	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Put", reflect.TypeOf((*MockWriter)(nil).Put), ctx, key, val, opts)
 }
 
+// MockAnnouncer is a mock of Announcer interface.
+type MockAnnouncer struct {
+	ctrl     *gomock.Controller
+	recorder *MockAnnouncerMockRecorder
+}
+
+// MockAnnouncerMockRecorder is the mock recorder for MockAnnouncer.
+type MockAnnouncerMockRecorder struct {
+	mock *MockAnnouncer
+}
+
+// NewMockAnnouncer creates a new mock instance.
+func NewMockAnnouncer(ctrl *gomock.Controller) *MockAnnouncer {
+	mock := &MockAnnouncer{ctrl: ctrl}
+	mock.recorder = &MockAnnouncerMockRecorder{mock}
+	return mock
+}
+
+// EXPECT returns an object that allows the caller to indicate expected use.
+func (m *MockAnnouncer) EXPECT() *MockAnnouncerMockRecorder {
+	return m.recorder
+}
+
+// Announce mocks base method.
+func (m *MockAnnouncer) Announce(ctx context.Context, key string, val []byte) (func(), error) {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "Announce", ctx, key, val)
+	ret0, _ := ret[0].(func())
+	ret1, _ := ret[1].(error)
+	return ret0, ret1
+}
+
+// Announce indicates an expected call of Announce.
+func (mr *MockAnnouncerMockRecorder) Announce(ctx, key, val interface{}) *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Announce", reflect.TypeOf((*MockAnnouncer)(nil).Announce), ctx, key, val)
+}
+
 // MockInfoWatcher is a mock of Watcher interface.
 type MockInfoWatcher struct {
 	ctrl     *gomock.Controller

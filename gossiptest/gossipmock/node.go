@@ -101,6 +101,21 @@ func (mr *MockNodeMockRecorder) Addr() *gomock.Call {
 	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Addr", reflect.TypeOf((*MockNode)(nil).Addr))
 }
 
+// Announce mocks base method.
+func (m *MockNode) Announce(ctx context.Context, key string, val []byte) (func(), error) {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "Announce", ctx, key, val)
+	ret0, _ := ret[0].(func())
+	ret1, _ := ret[1].(error)
+	return ret0, ret1
+}
+
+// Announce indicates an expected call of Announce.
+func (mr *MockNodeMockRecorder) Announce(ctx, key, val interface{}) *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Announce", reflect.TypeOf((*MockNode)(nil).Announce), ctx, key, val)
+}
+
 // Bar mocks base method.
 func (m *MockNode) Bar(id gossip.NodeID, why string) error {
 	m.ctrl.T.Helper()

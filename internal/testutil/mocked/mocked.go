@@ -37,6 +37,7 @@ type Node interface {
 	// Writing entries
 	Put(ctx context.Context, key string, val []byte, opts *gossip.WriteOptions) error
 	Delete(ctx context.Context, key string, opts *gossip.WriteOptions) error
+	Announce(ctx context.Context, key string, val []byte) (withdraw func(), err error)
 	Release(ctx context.Context, key string) error
 	AddInfos(ctx context.Context, infos iter.Seq2[string, gossip.Info]) error
 	Import(ctx context.Context, infos iter.Seq2[string, gossip.Info]) (gossip.ImportResult, error)

@@ -1,0 +1,53 @@
+package gossip
+
+import (
+	"math/bits"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// The logical counter of an announced entry's timestamp marks the entry, and says how long before the wall time of the
+// timestamp its announcement was made. A field of its own would not do, because earlier releases drop unknown fields when
+// they forward or persist an entry. No other write has a counter of more than a few hundred.
+//
+// The counter is announcedMark plus a duration in nanoseconds, as a floating-point number. The duration is rounded down,
+// so an announcement never appears earlier than it is. Otherwise two nodes could each take their own for the later one.
+const (
+	announcedMark = 1 << (exponentBits + mantissaBits)
+	exponentBits  = 6
+	mantissaBits  = 22
+)
+
+// announcedAge is the age, in nanoseconds, with which a node writes its announcements. With an age of zero, the TTL would
+// count from the timestamp, which a refresh hardly advances.
+const announcedAge = 1
+
+// announcedStamp returns the timestamp with the given wall time for an announcement made at the time at, which is not later.
+func announcedStamp(wall, at int64) wire.Stamp {
+	d := uint64(wall - at)
+	exponent := max(0, bits.Len64(d)-mantissaBits)
+	return wire.Stamp{Wall: wall, Logical: announcedMark | int32(exponent)<<mantissaBits | int32(d>>exponent)}
+}
+
+// isAnnounced reports whether rec is a live entry that was written by Announce.
+func isAnnounced(rec *core.Record) bool {
+	return rec.Stamp().Logical&^(announcedMark-1) == announcedMark && rec.State == wire.Live && !syskeys.IsReserved(rec.Key())
+}
+
+// announcedAt returns the time at which the live entry rec was announced or, for any other entry, written.
+func announcedAt(rec *core.Record) int64 {
+	s := rec.Stamp()
+	if !isAnnounced(rec) {
+		return s.Wall
+	}
+	exponent, mantissa := s.Logical&(announcedMark-1)>>mantissaBits, s.Logical&(1<<mantissaBits-1)
+	return s.Wall - int64(mantissa)<<exponent
+}
+
+// isRepublished reports whether a node has written the announced entry rec again as its own, as it does with the entries on
+// its disk. That node is alive, but has not announced the key. The record then carries the age that it had; see ageAtWrite.
+func isRepublished(rec *core.Record) bool {
+	return announcedAge < rec.Keep() && rec.Keep() <= rec.TTL()
+}
