@@ -283,7 +283,11 @@ func (g *Gossip) enqueue(c *command) error {
 		g.inbox.put(message{kind: inCommand, body: c})
 		return nil
 	}
-	g.post(opNames[c.Op], c.Key, c.Value, func() {
+	name := opNames[c.Op]
+	if c.Op == core.OpSync && c.announcement != nil {
+		name = opNames[core.OpDelete] // a withdrawal changes the key, so the scheduler must not delay it
+	}
+	g.post(name, c.Key, c.Value, func() {
 		if !g.inbox.put(message{kind: inCommand, body: c}) { // the node stopped before the simulation ran this function
 			g.dropCommand(c)
 		}

@@ -65,6 +65,7 @@ type Run struct {
 	// posts holds the calls of Run.Post that have not been executed yet, in call order. While it is not empty,
 	// exactly one task is scheduled to execute the next of them.
 	posts      []*post
+	postedAt   map[string]int // the step of the last call of Run.Post, by goroutine ID
 	timersMade uint64
 	waiting    []*call // blocked calls, which fail if the run crashes
 	turns      uint64  // number of calls that takeTurn has executed
@@ -86,7 +87,8 @@ func (h *Host) Start(f func(r *Run) error) *Run {
 		runtime.Goexit()
 	}
 	w.net.Boot(h.id)
-	r := &Run{w: w, host: h, n: w.net.Boots(h.id), done: make(chan struct{}), queued: make(map[callKey][]*queuedCall)}
+	r := &Run{w: w, host: h, n: w.net.Boots(h.id), done: make(chan struct{}), queued: make(map[callKey][]*queuedCall),
+		postedAt: make(map[string]int)}
 	r.endpoint = endpoint{run: r, conns: make(map[simnet.ID]*conn), dials: make(map[uint64]*call), listeners: make(map[int]*Listener)}
 	labels := pprof.Labels("node", Name(h.id)+"."+strconv.Itoa(r.n), "seed", strconv.FormatUint(w.opts.Net.Seed, 10))
 	r.ctx, r.stop = context.WithCancel(pprof.WithLabels(context.Background(), labels))

@@ -53,7 +53,7 @@ func (r *Run) Post(what, key, value string, f func()) {
 	if n := len(r.posts); n > 0 && p.concurrent(r.posts[n-1]) {
 		w.log.markRace(p.step)
 	}
-	r.posts = append(r.posts, p)
+	r.posts, r.postedAt[p.goroutine] = append(r.posts, p), p.step
 	if len(r.posts) == 1 {
 		r.schedulePost()
 	}

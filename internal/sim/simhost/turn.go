@@ -31,7 +31,7 @@ func (c *call) finish(err error) {
 	}
 }
 
-// callKey groups queued calls that have the same class and name. Within a group, calls are ordered by goroutine ID.
+// callKey groups queued calls that have the same class and name. Run.takeTurn describes their order.
 type callKey struct {
 	class simnet.Class
 	key   uint64
@@ -43,6 +43,7 @@ type queuedCall struct {
 	f         func(*call) (over bool)
 	identify  chan struct{} // closed to ask the caller for its goroutine ID, which is slow to obtain
 	goroutine uint64        // ID of the calling goroutine, or 0 if it is not known yet
+	postedAt  int           // the step in which that goroutine last called Post, or 0
 	turn      uint64        // position among the executed calls of the run, or 0 while the call is waiting
 }
 
@@ -51,8 +52,9 @@ type queuedCall struct {
 // before the turn, f is not run. If ctx is done later, takeTurn returns the context's error in a separate step.
 //
 // If n is not zero, at most one call with the same name and n may be waiting at a time. If n is zero, calls with
-// the same name run in the order of their goroutine IDs. That is the order in which the goroutines were started,
-// unless the goroutine that started them moved to another processor in between.
+// the same name run in the order in which their goroutines last passed a command to the node, so that callers whose
+// commands complete together return in the order of their calls. The last resort is the order of the goroutine IDs. That
+// is the order in which the goroutines were started, unless different processors started them.
 func (r *Run) takeTurn(ctx context.Context, c simnet.Class, name string, n uint64, f func(*call) (over bool)) error {
 	t := &queuedCall{call: newCall(), f: f}
 	if ctx.Done() != nil {
@@ -86,9 +88,10 @@ func (r *Run) takeTurn(ctx context.Context, c simnet.Class, name string, n uint6
 	select {
 	case <-t.done:
 	case <-t.identify:
-		who, _ := strconv.ParseUint(goroutines.ID(), 10, 64)
+		id := goroutines.ID()
+		who, _ := strconv.ParseUint(id, 10, 64)
 		r.w.lock()
-		t.goroutine = who
+		t.goroutine, t.postedAt = who, r.postedAt[id]
 		r.w.unlock()
 		<-t.done
 	}
@@ -109,7 +112,9 @@ func (r *Run) scheduleCall(same callKey, name string) {
 			r.scheduleCall(same, name) // try again after the goroutines have reported their IDs
 			return
 		}
-		first := slices.MinFunc(calls, func(a, b *queuedCall) int { return cmp.Compare(a.goroutine, b.goroutine) })
+		first := slices.MinFunc(calls, func(a, b *queuedCall) int {
+			return cmp.Or(cmp.Compare(a.postedAt, b.postedAt), cmp.Compare(a.goroutine, b.goroutine))
+		})
 		if left := slices.DeleteFunc(calls, func(t *queuedCall) bool { return t == first }); len(left) > 0 {
 			r.queued[same] = left
 		} else {
