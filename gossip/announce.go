@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"container/list"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
@@ -23,6 +25,9 @@ const (
 
 	// announcedRefresh is the time between two writes of an announced entry.
 	announcedRefresh = announcedTTL / 2
+
+	// After refreshBatch refreshes, the loop turns to other work for refreshPause.
+	refreshBatch, refreshPause = 256, time.Millisecond
 )
 
 // Announce sets key to a copy of val for as long as something is present on this node, such as a user's connection. The
@@ -85,17 +90,19 @@ type announcement struct {
 	at         int64 // the hybrid logical time of the call, in Unix nanoseconds
 
 	// An open announcement is in a list with this node's other open announcements of its key.
-	list           *announcedKey // nil unless the announcement has been accepted and not withdrawn
+	owner          *announcedKey // nil unless the announcement has been accepted and not withdrawn
 	earlier, later *announcement
 }
 
 // An announcedKey is a key that has open announcements on this node.
 type announcedKey struct {
-	latest    *announcement
-	timer     clock.Timer // calls announcements.publish
-	restoreAt int64       // monotonic time before which the entry is not restored again
-	isLost    bool        // the next write is a restoration
-	isRefused bool        // the last write was refused, and that has been logged
+	latest    *announcement // nil once all announcements have ended
+	element   *list.Element // in announcements.refreshes
+	refreshAt int64         // monotonic time
+	restoreAt int64         // monotonic time before which the entry is not restored again
+	timer     clock.Timer   // for a restoration or a retry; nil until the first one
+	isLost    bool          // the next write is a restoration
+	isRefused bool          // the last write was refused, and that has been logged
 }
 
 // announcements keeps this node's announcements published (rules J1 to J3 in docs/protocol.md). Only the event loop may
@@ -112,6 +119,11 @@ type announcements struct {
 
 	byKey map[string]*announcedKey
 	peak  shrink.Peak
+
+	// All keys share one timer for their refreshes. With a timer each, the Go runtime would spend more time on an idle
+	// node than the node itself does.
+	refreshes list.List   // of *announcedKey, in the order of refreshAt
+	timer     *jobs.Timer // nil unless a call of refresh is scheduled or running
 }
 
 // prepare gives the write c of a call of Announce its timestamp.
@@ -150,20 +162,50 @@ func (s *announcements) open(a *announcement) {
 	k := s.byKey[a.key]
 	if k == nil {
 		k = new(announcedKey)
-		// Do not use jobs.Runner.After, which takes time proportional to the number of timers.
-		k.timer = s.cfg.Clock.AfterFunc(announcedRefresh, func() { s.inbox.call(func() { s.publish(k) }) })
-		s.byKey[a.key] = k
+		s.byKey[a.key], k.element = k, s.refreshes.PushBack(k)
 	} else {
-		k.timer.Reset(announcedRefresh)
 		k.latest.later = a
 	}
-	a.list, a.earlier, k.latest = k, k.latest, a
+	a.owner, a.earlier, k.latest = k, k.latest, a
+	s.scheduleRefresh(k)
+}
+
+// scheduleRefresh makes the next refresh of k due after announcedRefresh.
+func (s *announcements) scheduleRefresh(k *announcedKey) {
+	k.refreshAt = s.now().Mono + int64(announcedRefresh)
+	s.refreshes.MoveToBack(k.element)
+	if s.timer == nil {
+		s.timer = s.jobs.After(announcedRefresh, s.refresh)
+	}
+}
+
+// refresh publishes the keys whose refresh is due, and sets the timer for the next one.
+func (s *announcements) refresh() {
+	for n := 0; s.refreshes.Len() > 0; n++ {
+		k := s.refreshes.Front().Value.(*announcedKey)
+		if wait := time.Duration(k.refreshAt - s.now().Mono); wait > 0 || n == refreshBatch {
+			s.timer = s.jobs.After(max(wait, refreshPause), s.refresh)
+			return
+		}
+		s.publish(k)
+	}
+	s.timer = nil
+}
+
+// publishAfter calls publish after the delay d, in place of an earlier such call.
+func (s *announcements) publishAfter(k *announcedKey, d time.Duration) {
+	if k.timer != nil {
+		k.timer.Reset(d)
+		return
+	}
+	// Do not use jobs.Runner.After, which takes time proportional to the number of timers.
+	k.timer = s.cfg.Clock.AfterFunc(d, func() { s.inbox.call(func() { s.publish(k) }) })
 }
 
 // withdraw ends a, unless it has already ended. It must not be called during a step.
 func (s *announcements) withdraw(a *announcement) {
-	k, earlier, later := a.list, a.earlier, a.later
-	a.list, a.earlier, a.later = nil, nil, nil
+	k, earlier, later := a.owner, a.earlier, a.later
+	a.owner, a.earlier, a.later = nil, nil, nil
 	if k == nil || k.latest == nil {
 		return
 	}
@@ -196,8 +238,11 @@ func (s *announcements) end(key string) {
 // forget ends all of this node's announcements of key, which must have some, and leaves the entry alone.
 func (s *announcements) forget(key string) {
 	k := s.byKey[key]
-	k.timer.Stop()
+	if k.timer != nil {
+		k.timer.Stop()
+	}
 	k.latest = nil
+	s.refreshes.Remove(k.element)
 	shrink.Delete(&s.byKey, &s.peak, key)
 }
 
@@ -221,23 +266,25 @@ func outranks(rec *core.Record, a *announcement) bool {
 	return rec != nil && rec.State == wire.Live && !isOwn(rec) && announcedAt(rec) >= a.at
 }
 
-// publish writes the latest announcement of k, unless another node has a later one. In that case, noteChange restarts the
-// timer when the other announcement ends.
+// publish writes the latest announcement of k, unless another node has a later one. In that case, noteChange schedules
+// another call when the other announcement ends.
 func (s *announcements) publish(k *announcedKey) {
 	a := k.latest
-	if a == nil || outranks(s.records.Get(a.key), a) { // a is nil if the timer fired just before it was stopped
+	if a == nil {
+		return // the timer fired just before it was stopped
+	}
+	if s.scheduleRefresh(k); outranks(s.records.Get(a.key), a) {
 		return
 	}
 	if k.isLost {
 		k.isLost, k.restoreAt = false, s.now().Mono+int64(restoreInterval)
 	}
-	k.timer.Reset(announcedRefresh)
 	c := &command{Command: core.Command{Op: core.OpAdd, Key: a.key, Value: a.value, TTL: int64(announcedTTL)},
 		writeArgs: writeArgs{isQuiet: k.isRefused}}
 	s.stamp(c, a)
 	s.apply(c)
 	if k.isRefused = errors.Is(c.refusal, ErrLimit); k.isRefused {
-		k.timer.Reset(refreshRetryInterval)
+		s.publishAfter(k, refreshRetryInterval)
 	}
 }
 
@@ -255,5 +302,5 @@ func (s *announcements) noteChange(rec *core.Record) {
 		at = max(at, rec.Taken+core.RefutePings*int64(s.cfg.Timers.Ping))
 	}
 	k.isLost = true
-	k.timer.Reset(time.Duration(max(0, at-s.now().Mono)))
+	s.publishAfter(k, time.Duration(max(0, at-s.now().Mono)))
 }
