@@ -81,16 +81,14 @@ func (e *notFoundError) Unwrap() error { return ErrNotFound }
 // taken when iteration begins.
 //
 // The first read of a prefix scans all entries. A prefix that is read repeatedly is indexed, and later reads take
-// time in proportion to their results.
+// time in proportion to their results. The same holds after a few reads of different prefixes, so a program may ask
+// about another user or client on every request.
 func (g *Gossip) Infos(prefix string) iter.Seq2[string, Info] {
 	g.warnIfPattern("Infos", prefix)
 	return func(yield func(string, Info) bool) {
+		// A range loop over lookupPrefix would allocate its state, which matters to a lookup that finds nothing.
 		now := g.now()
-		for key, h := range g.lookupPrefix(prefix, now) {
-			if !yield(key, g.infoOf(h, now)) {
-				return
-			}
-		}
+		g.eachWithPrefix(prefix, now, func(key string, h visibleInfo) bool { return yield(key, g.infoOf(h, now)) })
 	}
 }
 
@@ -123,12 +121,16 @@ func (g *Gossip) InfosAfter(prefix, after string) iter.Seq2[string, Info] {
 
 // lookupPrefix is like lookup, but yields all live entries whose keys start with prefix, in key order.
 func (g *Gossip) lookupPrefix(prefix string, now core.Now) iter.Seq2[string, visibleInfo] {
-	return func(yield func(string, visibleInfo) bool) {
-		wanted := keymatch.Prefix(prefix)
-		// Read the pending writes before the published records. The event loop publishes a record and then removes
-		// its pending write, so reading in the opposite order could miss the write in both places.
-		writes := g.commands.pendingMatching(wanted.Match)
-		g.merged(g.records.Match(now.Mono, &wanted), writes, now.Mono)(yield)
+	return func(yield func(string, visibleInfo) bool) { g.eachWithPrefix(prefix, now, yield) }
+}
+
+func (g *Gossip) eachWithPrefix(prefix string, now core.Now, yield func(string, visibleInfo) bool) {
+	wanted := keymatch.Prefix(prefix)
+	// Read the pending writes before the published records. The event loop publishes a record and then removes
+	// its pending write, so reading in the opposite order could miss the write in both places.
+	writes := g.commands.pendingMatching(wanted.Match)
+	if recs := g.records.Match(now.Mono, &wanted); len(recs) > 0 || len(writes) > 0 {
+		g.merged(recs, writes, now.Mono)(yield)
 	}
 }
 
