@@ -617,6 +617,21 @@ func (mr *MockNodeMockRecorder) Release(ctx, key interface{}) *gomock.Call {
 	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Release", reflect.TypeOf((*MockNode)(nil).Release), ctx, key)
 }
 
+// Revision mocks base method.
+func (m *MockNode) Revision(ctx context.Context, key string) (string, error) {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "Revision", ctx, key)
+	ret0, _ := ret[0].(string)
+	ret1, _ := ret[1].(error)
+	return ret0, ret1
+}
+
+// Revision indicates an expected call of Revision.
+func (mr *MockNodeMockRecorder) Revision(ctx, key interface{}) *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "Revision", reflect.TypeOf((*MockNode)(nil).Revision), ctx, key)
+}
+
 // Run mocks base method.
 func (m *MockNode) Run(ctx context.Context) error {
 	m.ctrl.T.Helper()
@@ -899,6 +914,20 @@ func (m *MockNode) WaitRestored(ctx context.Context) error {
 func (mr *MockNodeMockRecorder) WaitRestored(ctx interface{}) *gomock.Call {
 	mr.mock.ctrl.T.Helper()
 	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "WaitRestored", reflect.TypeOf((*MockNode)(nil).WaitRestored), ctx)
+}
+
+// WaitRevision mocks base method.
+func (m *MockNode) WaitRevision(ctx context.Context, key, revision string) error {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "WaitRevision", ctx, key, revision)
+	ret0, _ := ret[0].(error)
+	return ret0
+}
+
+// WaitRevision indicates an expected call of WaitRevision.
+func (mr *MockNodeMockRecorder) WaitRevision(ctx, key, revision interface{}) *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "WaitRevision", reflect.TypeOf((*MockNode)(nil).WaitRevision), ctx, key, revision)
 }
 
 // WaitStored mocks base method.

@@ -43,6 +43,8 @@ type Node interface {
 	Import(ctx context.Context, infos iter.Seq2[string, gossip.Info]) (gossip.ImportResult, error)
 	Sync(ctx context.Context) error
 	WaitStored(ctx context.Context) error
+	Revision(ctx context.Context, key string) (string, error)
+	WaitRevision(ctx context.Context, key, revision string) error
 
 	// Membership
 	Addr() string
