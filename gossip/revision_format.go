@@ -34,7 +34,7 @@ const (
 	revisionFields    = 10 // the number of uvarints
 	revisionCheckSize = 8
 
-	maxRevisionText = 128 // characters; the longest token of version 1 has 107
+	maxRevisionText = 128 // characters; the longest token of version 1 has 103
 	maxRevisionSize = maxRevisionText / 4 * 3
 )
 

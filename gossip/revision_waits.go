@@ -104,17 +104,33 @@ func (l *loop) endIfReached(w *revisionWait) bool {
 // hasReached reports whether reads of the key of w reflect its revision.
 func (l *loop) hasReached(w *revisionWait) bool {
 	// Prefer the record that readers see, because the loop holds some changes back. Only the core has dead records.
-	if rec := l.g.publishedRecord(w.key); rec != nil {
-		// Of the older values, only a later versioned write can have replaced the write, by overriding its deletion, as
-		// a repair does. Any other has come back because a tombstone was collected.
-		return reachesRevision(w.want, rec, l.g.GetNodeID()) ||
-			w.want.State != wire.Tombstone && rec.Horizon() > w.want.Horizon() && l.hasReceived(w.want)
+	rec := l.g.publishedRecord(w.key)
+	if rec == nil {
+		if rec = l.core.Record(w.key); rec != nil && rec.State == wire.Live {
+			return false // the entry is not visible yet
+		}
 	}
-	rec := l.core.Record(w.key)
-	if rec != nil && rec.State == wire.Live {
-		return false // the entry is not visible yet
+	return reachesRevision(w.want, rec, l.g.GetNodeID()) || l.hasReceived(w.want) && l.mayHaveReplaced(w.want, rec)
+}
+
+// mayHaveReplaced reports whether a node that has received want can rightly hold rec now, which is nil or loses against want.
+//
+// The version vector alone does not prove that. If no reachable node had room for a write, the nodes stop looking for it,
+// and count it as received. And a deleted value may have come back after its tombstone was collected. The wall clock only
+// serves to rule those cases out, so a wrong clock cannot end a wait by itself.
+func (l *loop) mayHaveReplaced(want, rec *core.Record) bool {
+	now := l.now().Wall
+	switch {
+	case rec != nil && rec.State == wire.Live: // only a repair replaces a value with an older one
+		return want.State != wire.Tombstone && want.Stamp().Wall > now && rec.Horizon() > want.Horizon()
+	case want.State != wire.Live:
+		return true
+	case want.TTL() != 0 && want.EndedAt() <= now:
+		return true
 	}
-	return reachesRevision(w.want, rec, l.g.GetNodeID()) || l.hasReceived(w.want)
+	// A tombstone remains for as long as the value would have lived, up to the retention period.
+	written := max(want.Stamp().Wall, want.Horizon())
+	return store.After(written, store.Retention(int64(l.cfg.Timers.TombstoneTTL))) <= now
 }
 
 // hasReceived reports whether the version vector shows that the node has received the write want, or a record that
