@@ -32,6 +32,7 @@ type node struct {
 	suspects map[int]bool      // the IDs of the nodes of which it has seen a suspicion
 	removals int               // how often it has seen the deletion of a descriptor
 	stats    *traffic          // response to the last "stats" command; nil until it arrives
+	answer   string            // response to the last "revision" or "await" command; empty until it arrives
 	stopping bool              // whether stop was called, so that an exit is expected
 	exited   bool
 }
@@ -124,6 +125,8 @@ func (n *node) handle(e event) error {
 		n.stats = new(traffic)
 		_, err := fmt.Sscan(f[1]+" "+f[2], &n.stats.infos, &n.stats.bytes)
 		return err
+	case len(f) == 2 && f[0] == "answer":
+		n.answer = f[1]
 	case len(f) == 2 && f[0] == "gone":
 		delete(n.has, f[1])
 	default:

@@ -118,6 +118,25 @@ type versioned interface {
 	AddInfoAt(key string, val []byte, at time.Time, ttl time.Duration) error
 }
 
+// revisions is the API for waiting for a write, which releases 1 to 6 do not have.
+type revisions interface {
+	Revision(ctx context.Context, key string) (string, error)
+	WaitRevision(ctx context.Context, key, revision string) error
+}
+
+// await waits for a revision of key, and prints what the node reads immediately afterward.
+func await(g *gossip.Gossip, key, revision string, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	if err := any(g).(revisions).WaitRevision(ctx, key, revision); err != nil {
+		fmt.Println("answer", strings.ReplaceAll(errors.Unwrap(err).Error(), " ", "-"))
+	} else if value, err := g.GetInfo(key); err != nil {
+		fmt.Println("answer absent")
+	} else {
+		fmt.Println("answer", string(value))
+	}
+}
+
 // write executes the commands on the standard input, one per line:
 //
 //	write key value    with a TTL of an hour
@@ -125,6 +144,8 @@ type versioned interface {
 //	import key value   without a TTL, as a version from 2020
 //	delete key
 //	stats              prints "stats <infos received> <bytes received>"
+//	revision key       prints "answer <revision>"
+//	await key rev ms   prints "answer <value>", "answer absent" or "answer <error>"
 func write(g *gossip.Gossip) error {
 	in := bufio.NewScanner(os.Stdin)
 	in.Buffer(nil, 2<<20) // a line holds a whole value, which may have 1 MiB
@@ -140,6 +161,16 @@ func write(g *gossip.Gossip) error {
 		case len(f) == 1 && f[0] == "stats":
 			s := g.Stats()
 			fmt.Println("stats", s.InfosReceived, s.BytesReceived)
+		case len(f) == 2 && f[0] == "revision":
+			var revision string
+			if revision, err = any(g).(revisions).Revision(context.Background(), f[1]); err == nil {
+				fmt.Println("answer", revision)
+			}
+		case len(f) == 4 && f[0] == "await":
+			var timeout time.Duration
+			if timeout, err = time.ParseDuration(f[3] + "ms"); err == nil {
+				await(g, f[1], f[2], timeout)
+			}
 		case len(f) == 2 && f[0] == "delete":
 			//lint:ignore SA1019 Earlier releases have only this method.
 			err = g.DeleteInfo(f[1])
