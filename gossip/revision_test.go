@@ -66,9 +66,11 @@ func TestBadRevisionsAreRefused(t *testing.T) {
 		delete(bad, good)
 
 		notStarted, begin := nodetest.New(t, loneConfig(net, 3)), time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
 		for token, want := range bad {
 			for _, g := range []*gossip.Gossip{g, notStarted} {
-				err := g.WaitRevision(t.Context(), "k", token)
+				err := g.WaitRevision(ctx, "k", token)
 				if !errors.Is(err, gossip.ErrConfig) || !strings.Contains(err.Error(), want) || len(err.Error()) > 200 {
 					t.Errorf("WaitRevision(%.80q) = %.300v, want a short ErrConfig that says %q", token, err, want)
 				}
@@ -154,7 +156,7 @@ func TestRevisionsThroughTheLifecycle(t *testing.T) {
 	})
 }
 
-// A paused node still answers from its read index, and never holds a caller beyond the deadline.
+// A node that already has the entry does not need its event loop, which a pause stops.
 func TestRevisionsOnStalledNode(t *testing.T) {
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
 		c := nodetest.NewCluster(s, 2, nil)
@@ -263,20 +265,22 @@ func BenchmarkRevision(b *testing.B) {
 	nodetest.Must(b, g.Delete(b.Context(), "deletion", nil))
 	nodetest.Must(b, g.Put(b.Context(), "write", make([]byte, 100), nil))
 	for _, key := range []string{"write", "deletion"} {
-		var revision string
-		var err error
+		revision, err := g.Revision(b.Context(), key)
+		nodetest.Must(b, err)
 		b.Run("take/"+key, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				revision, err = g.Revision(b.Context(), key)
+				if _, err := g.Revision(b.Context(), key); err != nil {
+					b.Fatal(err)
+				}
 			}
 		})
-		revision, err = g.Revision(b.Context(), key)
-		nodetest.Must(b, err)
 		b.Run("reached/"+key, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				nodetest.Must(b, g.WaitRevision(b.Context(), key, revision))
+				if err := g.WaitRevision(b.Context(), key, revision); err != nil {
+					b.Fatal(err)
+				}
 			}
 		})
 	}
