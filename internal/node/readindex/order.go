@@ -11,8 +11,10 @@ import (
 // order keeps sorted lists of keys, called spans, which let a read by prefix avoid scanning every record.
 //
 // Sorting all keys costs as much as several scans, and the result takes memory. The first read of a prefix therefore
-// scans, and only a prefix that is read again gets a span. If many different prefixes are read, one span of all keys
-// replaces the others.
+// scans, and only a prefix that is read again gets a span. If many different prefixes are read, as when each request
+// asks about another client, one span serves all prefixes with the same first component. Keys that come and go under
+// other components then cost neither the loop nor these readers anything. If there are many such components too, one
+// span of all keys replaces the others.
 //
 // Readers do the sorting, so that the event loop never has to. The loop only appends added and removed keys to the
 // changes of their span, and the next reader merges them. If too many changes accumulate between two reads, the loop
@@ -27,8 +29,10 @@ type order struct {
 }
 
 const (
-	alwaysScanned = 128  // number of records up to which a scan is about as fast as a search
+	smallIndex    = 128  // number of records up to which a scan takes only microseconds
 	maxScans      = 8    // number of scans that cost about as much as sorting all keys
+	maxSmallScans = 1000 // number of scans that justify the memory of a span in a small index
+	maxSpans      = 16   // number of spans above which finding the span of a key would slow down the loop
 	minPending    = 1000 // number of pending changes that a span always tolerates, even in a small index
 )
 
@@ -40,8 +44,8 @@ func (x *Index) dropUnusedOrder() {
 	defer o.mu.Unlock()
 	var used []*span
 	for _, s := range o.all() {
-		if s.isUsed && x.Len() > alwaysScanned {
-			s.isUsed, used = false, append(used, s)
+		if s.isUsed.Swap(false) && x.Len() > smallIndex {
+			used = append(used, s)
 		}
 	}
 	if len(used) < len(o.all()) {
@@ -85,6 +89,9 @@ func (o *order) note(key string, live int64) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if len(s.changes) == 0 {
+		s.isCurrent.Store(false)
+	}
 	if s.changes = append(s.changes, strings.Clone(key)); int64(len(s.changes)) > live/4+minPending {
 		// Leave s.changes intact for readers that have already found s.
 		spans := o.without(s.prefix)
@@ -96,25 +103,38 @@ func (o *order) note(key string, live int64) {
 // spanFor returns the span from which to read the keys that begin with prefix, or nil if the caller should scan.
 // live is the current number of keys.
 func (o *order) spanFor(prefix string, live int) *span {
+	s := o.covering(prefix)
+	if s == nil {
+		return o.addSpan(prefix, live)
+	}
+	if !s.isUsed.Load() { // An unconditional store would make concurrent readers compete for the cache line.
+		s.isUsed.Store(true)
+	}
+	return s
+}
+
+// addSpan is like spanFor, for a prefix that had no span. It adds one if the scans so far justify that.
+func (o *order) addSpan(prefix string, live int) *span {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if s := o.covering(prefix); s != nil {
-		s.isUsed = true
+	if s := o.covering(prefix); s != nil { // Another reader was faster.
 		return s
-	}
-	if live <= alwaysScanned {
-		return nil
 	}
 	// Counting records instead of scans discounts the scans that were cheap because the index was still small.
 	o.visited += int64(live)
-	switch prefix = strings.Clone(prefix); {
-	case o.visited > maxScans*int64(live):
+	switch {
+	case live <= smallIndex && o.visited <= maxSmallScans*smallIndex:
+		return nil
+	case o.visited > maxScans*int64(live) && len(o.all()) >= maxSpans:
 		prefix = ""
+	case o.visited > maxScans*int64(live):
+		prefix = prefix[:strings.IndexByte(prefix, ':')+1]
 	case !slices.Contains(o.scanned, prefix):
-		o.scanned = append(o.scanned, prefix)
+		o.scanned = append(o.scanned, strings.Clone(prefix))
 		return nil
 	}
-	s := &span{prefix: prefix, isUsed: true}
+	s := &span{prefix: strings.Clone(prefix)}
+	s.isUsed.Store(true)
 	spans := append(o.without(prefix), s)
 	o.spans.Store(&spans)
 	return s
@@ -123,12 +143,15 @@ func (o *order) spanFor(prefix string, live int) *span {
 // A span is the sorted list of all keys that begin with a prefix.
 type span struct {
 	prefix  string
-	changes []string // keys added or removed since the last read; guarded by order.mu
-	isUsed  bool     // the span has been read since the last call to Index.Shrink; guarded by order.mu
+	changes []string    // keys added or removed since the last read; guarded by order.mu
+	isUsed  atomic.Bool // the span has been read since the last call to Index.Shrink
+	// isCurrent is true if the runs are filled and no changes are pending, or if that will be so once sorting is
+	// unlocked. It changes only under order.mu, and lets readers skip that lock.
+	isCurrent atomic.Bool
 
-	sorting sync.Mutex // guards the fields below; the loop never takes it
-	filled  bool       // whether a reader has collected the existing keys
-	runs    []*run     // the keys in sorted order
+	sorting sync.RWMutex // guards the fields below; the loop never takes it
+	filled  bool         // whether a reader has collected the existing keys
+	runs    []*run       // the keys in sorted order
 }
 
 // read returns up to limit keys that begin with prefix, in sorted order. It skips keys that are <= after. Keys that
@@ -136,26 +159,42 @@ type span struct {
 func (s *span) read(x *Index, prefix, after string, limit int) []string {
 	begin := max(prefix, after+"\x00") // the lowest key that read may return
 	var found []string
-	for _, r := range s.runsFrom(x, begin, prefix, limit) {
+	for _, r := range s.appendRuns(make([]*run, 0, 2), x, begin, prefix, limit) {
 		for i := r.search(begin); i < len(r.ends); i++ {
-			key := r.key(i)
-			if len(found) == limit || !strings.HasPrefix(key, prefix) {
+			if len(found) == limit || !r.hasPrefix(i, prefix) {
 				return found
 			}
-			found = append(found, key)
+			found = append(found, r.key(i))
 		}
 	}
 	return found
 }
 
-// runsFrom applies the pending changes, and then returns the runs that read has to search. They contain the lowest
-// keys that have the given prefix and are >= begin, up to the given limit.
-func (s *span) runsFrom(x *Index, begin, prefix string, limit int) []*run {
+// appendRuns applies the pending changes, and then appends to dst the runs that read has to search. They contain the
+// lowest keys that have the given prefix and are >= begin, up to the given limit.
+func (s *span) appendRuns(dst []*run, x *Index, begin, prefix string, limit int) []*run {
+	if !s.isCurrent.Load() {
+		s.update(x)
+	}
+	s.sorting.RLock()
+	defer s.sorting.RUnlock()
+	for i, r := range s.runs[s.runOf(begin):] {
+		if i > limit || i > 0 && !strings.HasPrefix(r.first, prefix) {
+			break
+		}
+		dst = append(dst, r)
+	}
+	return dst
+}
+
+// update fills the runs, or applies the pending changes to them.
+func (s *span) update(x *Index) {
 	s.sorting.Lock()
 	defer s.sorting.Unlock()
 	x.order.mu.Lock()
 	changes := s.changes
 	s.changes = nil
+	s.isCurrent.Store(true)
 	x.order.mu.Unlock()
 	if s.filled {
 		s.merge(changes, x)
@@ -167,13 +206,6 @@ func (s *span) runsFrom(x *Index, begin, prefix string, limit int) []*run {
 		}
 		s.runs, s.filled = newRuns(keys), true
 	}
-	if len(s.runs) == 0 {
-		return nil
-	}
-	first := s.runOf(begin)
-	others := s.runs[first+1:]
-	n := sort.Search(len(others), func(i int) bool { return !strings.HasPrefix(others[i].first, prefix) })
-	return slices.Clone(s.runs[first : first+1+min(n, limit)])
 }
 
 // merge applies the pending changes to the runs: a changed key is inserted if x still holds it, and removed
@@ -258,6 +290,12 @@ func (r *run) tail(i int) string {
 }
 
 func (r *run) key(i int) string { return r.first[:r.common] + r.tail(i) }
+
+// hasPrefix reports whether key i begins with prefix. Unlike key, it does not allocate.
+func (r *run) hasPrefix(i int, prefix string) bool {
+	n := min(r.common, len(prefix))
+	return r.first[:n] == prefix[:n] && strings.HasPrefix(r.tail(i), prefix[n:])
+}
 
 // keys returns all keys of r. The keys share one allocation.
 func (r *run) keys() []string {

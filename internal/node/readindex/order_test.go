@@ -127,7 +127,11 @@ func TestOnlyRepeatedReadsAreSorted(t *testing.T) {
 	for i := range maxScans {
 		keysOf(t, r, fmt.Sprint("^b:", i))
 	}
-	wantSpans(t, r, "after reads of many prefixes", "")
+	wantSpans(t, r, "after reads of many prefixes", "a:", "b:")
+	for i := range maxSpans {
+		keysOf(t, r, fmt.Sprint("^c", i, ":1"))
+	}
+	wantSpans(t, r, "after reads of many first components", "")
 	for i := range minPending {
 		r.Set(record(fmt.Sprint(i), 1))
 		r.Remove(fmt.Sprint(i))
@@ -135,6 +139,37 @@ func TestOnlyRepeatedReadsAreSorted(t *testing.T) {
 	wantSpans(t, r, "after many changes without a read")
 	keysOf(t, r, "^a:1")
 	wantSpans(t, r, "after the next read")
+}
+
+// TestManyPrefixesAreNotScanned asks about another prefix each time, while keys of another kind come and go.
+func TestManyPrefixesAreNotScanned(t *testing.T) {
+	for _, n := range []int{10, 1000} {
+		r := filled(n, "a:", "b:")
+		next := 0
+		miss := func() {
+			next++
+			p := keymatch.Prefix(fmt.Sprint("a:", next, ":"))
+			if got := r.Match(0, &p); len(got) != 0 {
+				t.Fatalf("%d keys: read %d found %d records, want none", 2*n, next, len(got))
+			}
+		}
+		for range 10 * maxSmallScans {
+			miss()
+		}
+		for i := range 2 * minPending {
+			r.Set(record(fmt.Sprint("b:new", i), 1))
+			r.Remove(fmt.Sprint("b:new", i))
+		}
+		wantSpans(t, r, fmt.Sprint("with ", 2*n, " keys"), "a:")
+		p := keymatch.Prefix("a:5:")
+		if got := testing.AllocsPerRun(100, func() { r.Match(0, &p) }); got != 0 {
+			t.Errorf("%d keys: a read without results makes %v allocations, want 0", 2*n, got)
+		}
+		r.Set(record("a:5:x", 1))
+		if got := len(r.Match(0, &p)); got != 1 {
+			t.Errorf("%d keys: found %d records after an addition, want 1", 2*n, got)
+		}
+	}
 }
 
 // TestPagesOfAwkwardKeys reads keys that share long prefixes, are prefixes of each other, or differ only in trailing
@@ -274,6 +309,38 @@ func BenchmarkOrder(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+// BenchmarkManyPrefixes reads another prefix each time. Half of the keys are of another kind.
+func BenchmarkManyPrefixes(b *testing.B) {
+	prefixes := make([]keymatch.Pattern, 1<<16)
+	for i := range prefixes {
+		prefixes[i] = keymatch.Prefix(fmt.Sprint("a:", i*7919%1_000_000, ":"))
+	}
+	for _, n := range []int{100, 100_000} {
+		r, own, other := filled(n/2, "a:", "b:"), record("a:new", 1), record("b:new", 1)
+		read := func(i int) { r.Match(0, &prefixes[i%len(prefixes)]) }
+		write := func(rec *core.Record) { r.Set(rec); r.Remove(rec.Key()) }
+		run := func(name string, op func(i int)) {
+			b.Run(fmt.Sprint(name, " among ", n), func(b *testing.B) {
+				for i := range 2 * maxSmallScans {
+					read(i)
+				}
+				for i := 0; b.Loop(); i++ {
+					op(i)
+				}
+			})
+		}
+		run("read", read)
+		run("read after a write of another kind", func(i int) { write(other); read(i) })
+		for kind, rec := range []*core.Record{own, other} {
+			run([]string{"write", "write of another kind"}[kind], func(i int) {
+				if write(rec); i%256 == 0 { // Without reads, the span would be discarded.
+					read(i)
+				}
+			})
+		}
 	}
 }
 
