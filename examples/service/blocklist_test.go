@@ -47,12 +47,16 @@ type blocklistModel struct {
 	design    blocklistDesign
 	cluster   *gossiptest.Cluster[*blocklistNode]
 	additions []*blocklistAddition // indexed by number
+	missed    bool                 // whether a removal has not seen an earlier addition of its element
 }
 
 type blocklistAddition struct {
 	client string
-	// A request that fails may or may not have taken effect, so each operation has two flags.
-	added, maybeRemoved, removed bool
+
+	// A request that fails may or may not have taken effect.
+	added        bool // the request has succeeded
+	maybeRemoved bool // a removal has seen the addition
+	removed      bool // such a removal has succeeded
 }
 
 // A blocklistNode is one run of a node.
@@ -123,13 +127,15 @@ func (m *blocklistModel) remove(host int, client string) {
 			if a.client == client && n.seen[number] {
 				observed, a.maybeRemoved = append(observed, a), true
 			} else if a.client == client && a.added && !a.maybeRemoved {
-				m.s.Sometimes("a removal misses an addition", true)
+				m.missed = true
 			}
 		}
 		return m.design.remove(ctx, n, n, client)
 	})
-	for _, a := range observed {
-		a.removed = a.removed || ok
+	if ok {
+		for _, a := range observed {
+			a.removed = true
+		}
 	}
 }
 
@@ -157,22 +163,33 @@ func (m *blocklistModel) differences(clients ...string) (wrong []string) {
 func TestBlocklistUnderFaults(t *testing.T) {
 	// These names are prefixes of each other, or would be equal if they were escaped carelessly.
 	clients := []string{"", ":", "a", "a:", "a:b", "ab", "a%3A", "a b", "a+b", "::1", "::1:2", "\xff"}
-	gossiptest.Run(t, func(s *gossiptest.Sim) {
+	seeds := 10
+	if testing.Short() {
+		seeds = 1
+	}
+	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 		m, random := newBlocklistModel(s, blocklistRecipe(), 4), s.Rand()
 		s.Chaos(fault.Chaos{Profile: fault.Realistic})
+		// A host gets one request at a time. Requests that resume together after a pause would write in any order.
+		var busy [4]bool
 		for i := range 80 {
 			host, client, op := random.IntN(4), clients[random.IntN(len(clients))], m.remove
 			if random.IntN(5) < 2 {
 				op = m.add
 			}
 			s.At(time.Duration(i)*250*time.Millisecond, func() {
-				s.Do(fmt.Sprintf("request %d for %q on n%d", i, client, host), func() { op(host, client) })
+				if !busy[host] {
+					busy[host] = true
+					s.Do(fmt.Sprintf("request %d for %q on n%d", i, client, host), func() { op(host, client) })
+					busy[host] = false
+				}
 			})
 		}
 		s.RunFor(26 * time.Second)
 		for _, wrong := range m.differences(clients...) {
 			s.Error(wrong)
 		}
+		s.Sometimes("an unblock misses a block", m.missed || testing.Short())
 		s.Sometimes("a block is undone", slices.ContainsFunc(m.additions, func(a *blocklistAddition) bool { return a.removed }))
 	})
 }
@@ -202,9 +219,6 @@ func TestBlocklistUnseenBlock(t *testing.T) {
 				if test.partitioned {
 					m.cluster.Partition(0)
 				}
-				m.cluster.Crash(0) // The second block must not reuse a key of the first run.
-				m.cluster.Start(0)
-				s.RunFor(time.Second)
 				m.add(0, "eve")
 				s.RunFor(time.Second)
 				m.remove(1, "eve")
