@@ -319,7 +319,11 @@ func BenchmarkManyPrefixes(b *testing.B) {
 		prefixes[i] = keymatch.Prefix(fmt.Sprint("a:", i*7919%1_000_000, ":"))
 	}
 	for _, n := range []int{100, 100_000} {
-		r, own, other := filled(n/2, "a:", "b:"), record("a:new", 1), record("b:new", 1)
+		r := filled(n/2, "a:", "b:")
+		var own, other [4096]*core.Record
+		for i := range own {
+			own[i], other[i] = record(fmt.Sprint("a:new", i), 1), record(fmt.Sprint("b:new", i), 1)
+		}
 		read := func(i int) { r.Match(0, &prefixes[i%len(prefixes)]) }
 		write := func(rec *core.Record) { r.Set(rec); r.Remove(rec.Key()) }
 		run := func(name string, op func(i int)) {
@@ -333,10 +337,10 @@ func BenchmarkManyPrefixes(b *testing.B) {
 			})
 		}
 		run("read", read)
-		run("read after a write of another kind", func(i int) { write(other); read(i) })
-		for kind, rec := range []*core.Record{own, other} {
+		run("read after a write of another kind", func(i int) { write(other[i%len(other)]); read(i) })
+		for kind, recs := range [][]*core.Record{own[:], other[:]} {
 			run([]string{"write", "write of another kind"}[kind], func(i int) {
-				if write(rec); i%256 == 0 { // Without reads, the span would be discarded.
+				if write(recs[i%len(recs)]); i%256 == 0 { // Without reads, the span would be discarded.
 					read(i)
 				}
 			})
