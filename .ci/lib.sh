@@ -52,6 +52,16 @@ get_prometheus() {
 	promtool=$out/prometheus/usr/bin/promtool prometheus=$out/prometheus/usr/bin/prometheus
 }
 
+# get_redis puts redis-server in the PATH if it is missing. Installing Debian's package of that name would start a server,
+# so get_redis creates what the package holds: a link to a program of redis-tools, which acts on the name of the link.
+get_redis() {
+	if command -v redis-server >/dev/null; then return; fi
+	debian redis-tools
+	mkdir -p "$out/redis"
+	ln -sf "$(command -v redis-check-rdb)" "$out/redis/redis-server"
+	PATH=$out/redis:$PATH
+}
+
 # page tests the status page of gossip/inspect in Chromium, on a cluster of $1 nodes. Screenshots go to .ci/out/page.
 page() {
 	browser

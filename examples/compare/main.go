@@ -13,6 +13,7 @@
 //	go run . -workload failure          # the time to detect a crashed and a silent node, beside memberlist
 //	go run . -workload memory -nodes 1000  # the heap of one node of a large cluster, beside memberlist
 //	go run . -workload bridge           # the traffic of gossip/memberlist, beside memberlist
+//	go run . -workload jobs             # presence, a block list, rate limits and a flag, beside redis-server
 //
 // The systems run in turn in one process, repeated -rounds times, so that background load on the machine affects
 // them all equally. The program logs the result of each run to standard error as soon as it has it. At the end, it
@@ -50,6 +51,8 @@ type flags struct {
 	wait     time.Duration
 	events   int
 	calls    int
+	users    int
+	phase    time.Duration
 	interval time.Duration
 	settle   time.Duration
 	window   time.Duration
@@ -63,12 +66,14 @@ func main() {
 	log.SetFlags(0)
 	log.SetPrefix("compare: ")
 	var f flags
-	flag.StringVar(&f.workload, "workload", "burst", "burst, paced, one, idle, join, prefix, event, calls, reads, failure, memory or bridge")
+	flag.StringVar(&f.workload, "workload", "burst", "burst, paced, one, idle, join, prefix, event, calls, reads, failure, memory, bridge or jobs")
 	flag.StringVar(&f.systems, "systems", "", "comma-separated `names` of the systems to run (default all): "+
 		names(runsOf(flags{workload: "burst"}))+"; for the other workloads, an unknown name lists the choices")
 	flag.IntVar(&f.events, "events", 50, "number of events for the event workload")
 	flag.DurationVar(&f.interval, "interval", 500*time.Millisecond, "time between two events")
 	flag.IntVar(&f.calls, "calls", 2000, "number of sequential calls; concurrent callers make ten times as many")
+	flag.IntVar(&f.users, "users", 50_000, "number of online users, and of blocked clients, for the jobs workload")
+	flag.DurationVar(&f.phase, "phase", 4*time.Second, "how long the jobs workload measures a steady load; its other measurements take a fraction of that")
 	flag.IntVar(&f.nodes, "nodes", 16, "number of nodes")
 	flag.IntVar(&f.infos, "infos", 10_000, "number of entries for the burst, join, prefix and reads workloads")
 	flag.IntVar(&f.rounds, "rounds", 3, "number of times to run each system")
@@ -87,6 +92,9 @@ func main() {
 	}
 	if f.calls < 1 {
 		log.Fatal("-calls must be at least 1")
+	}
+	if f.users < 1 || f.phase < 100*time.Millisecond {
+		log.Fatal("-users must be at least 1, and -phase at least 100ms")
 	}
 	if *profile != "" {
 		must(pprof.StartCPUProfile(try(os.Create(*profile))))
@@ -134,6 +142,10 @@ func runsOf(f flags) (all []systemRun) {
 	case "reads":
 		for _, s := range readSystems {
 			all = append(all, systemRun{s.name, func() []figure { return measureReads(f, s) }})
+		}
+	case "jobs":
+		for _, s := range jobSystems {
+			all = append(all, systemRun{s.name, func() []figure { return measureJobs(f, s) }})
 		}
 	case "failure":
 		for _, s := range detectors {
@@ -212,11 +224,43 @@ func run(f flags, out io.Writer) {
 			}
 		}
 	}
+	if f.workload == "jobs" {
+		printColumns(out, chosen, figures, results)
+		return
+	}
 	fmt.Fprintf(out, "| %s | %s |\n|%s\n", title(f), strings.Join(figures, " | "), strings.Repeat("---|", len(figures)+1))
 	for _, s := range chosen {
 		fmt.Fprintf(out, "| %s |", s.name)
 		for _, name := range figures {
 			fmt.Fprintf(out, " %s |", summary(results[s.name][name]))
+		}
+		fmt.Fprintln(out)
+	}
+}
+
+// printColumns prints the medians with a column for each system, which suits a workload with many figures. For two
+// systems, it adds the ratio of their figures.
+func printColumns(out io.Writer, systems []systemRun, figures []string, results map[string]map[string][]float64) {
+	var heads []string
+	for _, s := range systems {
+		heads = append(heads, s.name)
+	}
+	if len(systems) == 2 {
+		heads = append(heads, heads[1]+" ÷ "+heads[0])
+	}
+	fmt.Fprintf(out, "| | %s |\n|---|%s\n", strings.Join(heads, " | "), strings.Repeat("--:|", len(heads)))
+	for _, name := range figures {
+		var medians []float64
+		for _, s := range systems {
+			values := slices.Sorted(slices.Values(results[s.name][name]))
+			medians = append(medians, values[len(values)/2])
+		}
+		if len(systems) == 2 {
+			medians = append(medians, medians[1]/medians[0])
+		}
+		fmt.Fprintf(out, "| %s |", name)
+		for _, v := range medians {
+			fmt.Fprintf(out, " %s |", rounded(v))
 		}
 		fmt.Fprintln(out)
 	}

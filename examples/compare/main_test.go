@@ -5,6 +5,8 @@ import (
 	"log"
 	"maps"
 	"os"
+	"os/exec"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -68,6 +70,40 @@ func TestBurst(t *testing.T) {
 	}
 	if got := strings.Count(progress.String(), "round 1 of 1: µs CPU per delivery: "); got != len(systems) {
 		t.Errorf("logged %d results, want %d:\n%s", got, len(systems), &progress)
+	}
+}
+
+// TestJobs runs a small jobs workload, which exits if a read is wrong, and checks the table.
+func TestJobs(t *testing.T) {
+	if _, err := exec.LookPath("redis-server"); err != nil {
+		t.Skip("needs redis-server, which .ci/full compare installs")
+	}
+	dir := t.TempDir()
+	t.Setenv("TMPDIR", dir)
+	var out bytes.Buffer
+	run(flags{workload: "jobs", users: 300, phase: 400 * time.Millisecond, rounds: 1}, &out)
+	rows := make(map[string][]float64)
+	for _, line := range strings.Split(strings.TrimSpace(out.String()), "\n")[2:] {
+		cells := strings.Split(strings.Trim(line, "| "), " | ")
+		for _, cell := range cells[1:] {
+			v, err := strconv.ParseFloat(cell, 64)
+			if err != nil {
+				t.Fatalf("row %q: %v", line, err)
+			}
+			rows[cells[0]] = append(rows[cells[0]], v)
+		}
+	}
+	if len(rows) != 23 {
+		t.Fatalf("got %d rows, want 23:\n%s", len(rows), &out)
+	}
+	if got := rows["Limits: admitted of a burst, with a limit of 100"]; got[0] < 25 || got[0] > 300 || got[1] < 100 || got[1] > 101 {
+		t.Errorf("admitted %v of a burst, want 25 to 300 with Grapevine, and 100 with Redis", got[:2])
+	}
+	if got := rows["Presence: idle users, kB/s"]; got[1] <= 0 {
+		t.Errorf("Redis refreshes its users with %v kB/s, want more", got[1])
+	}
+	if left, err := os.ReadDir(dir); len(left) > 0 || err != nil {
+		t.Errorf("the servers have left %v behind (error: %v)", left, err)
 	}
 }
 

@@ -1,0 +1,136 @@
+package main
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"log"
+	"maps"
+	"net/url"
+	"sync"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossip/ratelimit"
+)
+
+// A nodeBackend embeds a node in each instance of the gateway. It follows the recipes of examples/service.
+type nodeBackend struct {
+	nodes    [instances]*grapevine.Node
+	limiters [instances]*ratelimit.Limiter
+	hasFlag  calls.Method[string, bool] // takes a revision of the flag
+
+	mu        sync.Mutex        // guards withdraws
+	withdraws map[string]func() // by user
+}
+
+func startNodeBackend() backend {
+	b := &nodeBackend{hasFlag: calls.NewMethod("has-flag", gossip.JSON[string](), gossip.JSON[bool](), nil),
+		withdraws: make(map[string]func())}
+	var seeds []string
+	for at := range instances {
+		b.nodes[at] = startNode(grapevine.Config{Seeds: seeds, Setup: func(node *grapevine.Node) error {
+			b.limiters[at] = try(ratelimit.New(node.Gossip, "api", 10, time.Second))
+			return b.hasFlag.Handle(node, func(ctx context.Context, _ calls.Caller, revision string) (bool, error) {
+				return true, node.WaitRevision(ctx, "flag:beta", revision)
+			})
+		}}, listenStream)
+		seeds = append(seeds, b.nodes[at].Addr())
+	}
+	for _, node := range b.nodes {
+		waitFor("the nodes to discover each other", func() bool { return len(node.Members()) == instances })
+	}
+	return b
+}
+
+// spread waits until all nodes have the entry that one node holds under key.
+func (b *nodeBackend) spread(at int, key string) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	revision := try(b.nodes[at].Revision(ctx, key))
+	for _, node := range b.nodes {
+		must(node.WaitRevision(ctx, key, revision))
+	}
+}
+
+func (b *nodeBackend) login(at int, user string, everywhere bool) {
+	withdraw := try(b.nodes[at].Announce(context.Background(), "online:"+user, fmt.Append(nil, "gateway-", at)))
+	b.mu.Lock()
+	earlier := b.withdraws[user]
+	b.withdraws[user] = withdraw
+	b.mu.Unlock()
+	if earlier != nil {
+		earlier()
+	}
+	if everywhere {
+		b.spread(at, "online:"+user)
+	}
+}
+
+func (b *nodeBackend) isOnline(at int, user string) bool {
+	_, err := b.nodes[at].GetInfo("online:" + user)
+	return err == nil
+}
+
+// refresh announces the users again. A node does that by itself, but not until long after the workload has ended.
+func (b *nodeBackend) refresh(at int, users []string) {
+	for _, user := range users {
+		b.login(at, user, false)
+	}
+}
+
+func (b *nodeBackend) refreshPeriod() time.Duration { return 30 * time.Minute } // see Gossip.Announce
+
+func blocksOf(client string) string { return "blocked:" + url.QueryEscape(client) + ":" }
+
+func (b *nodeBackend) block(at int, client string, everywhere bool) {
+	key := blocksOf(client) + rand.Text()
+	must(b.nodes[at].Put(context.Background(), key, nil, nil))
+	if everywhere {
+		b.spread(at, key)
+	}
+}
+
+func (b *nodeBackend) isBlocked(at int, client string) bool {
+	for range b.nodes[at].Infos(blocksOf(client)) {
+		return true
+	}
+	return false
+}
+
+func (b *nodeBackend) setLimit(tenant string, limit int, period time.Duration) {
+	for _, l := range b.limiters {
+		must(l.SetTenantLimit(tenant, limit, period))
+	}
+}
+
+func (b *nodeBackend) allow(at int, tenant string) bool { return b.limiters[at].Allow(tenant) }
+
+func (b *nodeBackend) setFlag(at int, value string) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	node := b.nodes[at]
+	must(node.Put(ctx, "flag:beta", []byte(value), nil))
+	q := b.hasFlag.Query(ctx, node, try(node.Revision(ctx, "flag:beta")), nil)
+	confirmed := maps.Collect(q.Answers())
+	if must(q.Wait()); len(confirmed) != instances {
+		log.Fatalf("%d members have confirmed the flag, want %d", len(confirmed), instances)
+	}
+}
+
+func (b *nodeBackend) flag(at int) string { return string(try(b.nodes[at].GetInfo("flag:beta"))) }
+
+// usage counts all that the process writes, because Stats.BytesSent leaves out the transport's framing.
+func (b *nodeBackend) usage() usage { return usage{cpu: cpu(), bytes: written()} }
+
+func (b *nodeBackend) memory() int64 { return int64(liveMemory().HeapAlloc) }
+
+func (b *nodeBackend) stop() {
+	var stops []func()
+	for _, node := range b.nodes {
+		stops = append(stops, func() { closeNode(node) })
+	}
+	stopAll(stops)
+}
