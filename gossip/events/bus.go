@@ -23,7 +23,7 @@ type Bus struct {
 
 	mu      sync.Mutex // guards the fields below
 	senders senders
-	timer   clock.Timer // schedules the next regular call to maintain; nil while there are no senders
+	timer   clock.Timer // schedules the next regular call to maintain; nil while there are no senders or catalogs
 	isDue   bool        // the timer has fired
 
 	expiry   clock.Timer   // calls maintain when the last event of a stream has expired; nil until it is needed
@@ -32,6 +32,9 @@ type Bus struct {
 	// subscriptions holds the active subscriptions by topic.
 	subscriptions     map[string][]*subscription
 	subscriptionsPeak shrink.Peak
+
+	catalogs     map[string]*catalog // by topic
+	catalogsPeak shrink.Peak
 }
 
 var (
@@ -43,7 +46,8 @@ var (
 func For(g *gossip.Gossip) *Bus {
 	node := hook.Of(g)
 	return hook.Attach(node, func(c *hook.Callbacks) *Bus {
-		b := &Bus{g: g, node: node, senders: newSenders(node.Instance()), subscriptions: make(map[string][]*subscription)}
+		b := &Bus{g: g, node: node, senders: newSenders(node.Instance()), subscriptions: make(map[string][]*subscription),
+			catalogs: make(map[string]*catalog)}
 		c.Notice, c.Maintain = b.notice, b.maintain
 		c.Subscriptions = b.countSubscriptions
 		return b

@@ -2,7 +2,6 @@ package events
 
 import (
 	"encoding/binary"
-	"fmt"
 	"math"
 	"strconv"
 	"strings"
@@ -37,11 +36,16 @@ func IsKey(key string) bool {
 	rest, hasPrefix := strings.CutPrefix(key, KeyPrefix)
 	topic, rest, _ := strings.Cut(rest, ":")
 	node, last, _ := strings.Cut(strings.TrimPrefix(rest, "@"), ":")
-	isHex := func(s string) bool {
-		n, err := strconv.ParseUint(s, 16, 64)
-		return err == nil && strconv.FormatUint(n, 16) == s
-	}
-	return hasPrefix && checkTopic(topic) == nil && isHex(node) && isHex(last)
+	_, isNode := parseHex(node)
+	_, isLast := parseHex(last)
+	return hasPrefix && checkTopic(topic) == nil && isNode && isLast
+}
+
+// parseHex parses a number in a key. It accepts only the canonical form.
+func parseHex(s string) (n uint64, ok bool) {
+	var buf [16]byte
+	n, err := strconv.ParseUint(s, 16, 64)
+	return n, err == nil && string(strconv.AppendUint(buf[:0], n, 16)) == s
 }
 
 const (
@@ -54,6 +58,9 @@ const (
 
 	// headRefresh is the interval at which an unchanged head is written again.
 	headRefresh = 5 * time.Minute
+
+	// staleHeadAge is the age of a head from which its sender no longer counts as running, even if it is a live member.
+	staleHeadAge = 3 * headRefresh
 
 	// paddedHeadSize is the size to which every head except a stream's first is padded with zeros, not counting the
 	// optional fields. It is the size of the longest encoding. A write that does not enlarge an entry is never refused,
@@ -77,7 +84,9 @@ func topicPrefix(topic string) string { return KeyPrefix + topic + ":" }
 func headPrefix(topic string) string { return topicPrefix(topic) + "@" }
 
 func headKey(topic string, id streamID) string {
-	return fmt.Sprintf("%s%x:%x", headPrefix(topic), uint64(id.node), id.run)
+	var buf [16 + 1 + 16]byte
+	b := append(strconv.AppendUint(buf[:0], uint64(id.node), 16), ':')
+	return headPrefix(topic) + string(strconv.AppendUint(b, id.run, 16))
 }
 
 // parseHeadKey is the inverse of headKey.
@@ -87,10 +96,9 @@ func parseHeadKey(topic, key string) (id streamID, ok bool) {
 		return id, false
 	}
 	node, run, _ := strings.Cut(rest, ":")
-	n, _ := strconv.ParseUint(node, 16, 64) // the comparison below detects errors
-	id.node = gossip.NodeID(n)
-	id.run, _ = strconv.ParseUint(run, 16, 64)
-	return id, n != 0 && headKey(topic, id) == key
+	n, isNode := parseHex(node)
+	r, isRun := parseHex(run)
+	return streamID{gossip.NodeID(n), r}, isNode && isRun && n != 0
 }
 
 // ringPrefix returns the common prefix of the keys that hold a node's events. It does not depend on the run, so
@@ -106,8 +114,12 @@ type ring struct {
 	offset   uint64 // the slot of the first event
 }
 
-func (r ring) slotKey(slot uint64) string { return r.prefix + strconv.FormatUint(slot, 16) }
-func (r ring) key(seq uint64) string      { return r.slotKey((r.offset + seq - 1) % r.capacity) }
+func (r ring) slotKey(slot uint64) string {
+	var buf [16]byte
+	return r.prefix + string(strconv.AppendUint(buf[:0], slot, 16))
+}
+
+func (r ring) key(seq uint64) string { return r.slotKey((r.offset + seq - 1) % r.capacity) }
 
 // A record is the value of a key in a ring.
 type record struct {

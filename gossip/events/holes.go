@@ -106,6 +106,12 @@ func (s *subscription) probe(st *stream, seq, high uint64, now time.Duration) bo
 // firstRetained returns the first event of st from first to last that the replica has, and the time of its write. If
 // the replica has no such event, it returns last+1, or first if that is greater.
 func (s *subscription) firstRetained(st *stream, first, last uint64) (next uint64, written time.Duration) {
+	s.mu.Lock()
+	stored := st.news.stored
+	s.mu.Unlock()
+	if stored < first { // the usual case for a past run, which is not worth a search of the ring
+		return max(first, last+1), 0
+	}
 	const shortHole = 16 // the number of lookups that are tried before a search of the ring
 	for next = first; next <= last && next < first+shortHole; next++ {
 		if _, written, ok := s.lookup(st, next); ok {
@@ -116,9 +122,9 @@ func (s *subscription) firstRetained(st *stream, first, last uint64) (next uint6
 		return next, 0
 	}
 	next = last + 1
-	s.eachEvent(st, func(seq uint64, at time.Duration) {
-		if seq >= first && seq < next {
-			next, written = seq, at
+	s.eachEvent(st.ring, func(rec record, at time.Duration) {
+		if rec.run == st.id.run && rec.seq >= first && rec.seq < next {
+			next, written = rec.seq, at
 		}
 	})
 	return next, written

@@ -27,8 +27,13 @@ type Position struct {
 	checked time.Duration // see subscription.checked
 
 	// log is a prefix of the subscription's append-only log, in which a later cursor replaces an earlier one of the
-	// same stream. Sharing the log keeps the cost of an event independent of the number of senders.
+	// same stream, and one whose field next is 0 removes it. Sharing the log keeps the cost of an event independent of
+	// the number of senders.
 	log []cursor
+
+	// The cursors of these shared streams precede the log.
+	past  []*stream
+	start start
 }
 
 // A cursor is the part of a subscription's state about one stream that a Position preserves.
@@ -69,8 +74,13 @@ func (p Position) IsZero() bool { return p.topic == "" }
 // cursors returns the latest cursor of each stream, in a fixed order.
 func (p Position) cursors() []cursor {
 	latest := make(map[streamID]cursor)
+	for _, st := range p.past {
+		latest[st.id] = p.start.apply(st.cursor)
+	}
 	for _, c := range p.log {
-		latest[c.id] = c
+		if latest[c.id] = c; c.next == 0 {
+			delete(latest, c.id)
+		}
 	}
 	return slices.SortedFunc(maps.Values(latest), func(a, b cursor) int { return a.id.compare(b.id) })
 }

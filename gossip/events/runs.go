@@ -54,13 +54,9 @@ func (s *subscription) mustWait(st *stream, high uint64, now time.Duration) bool
 	if r := s.disowned[st.id.run]; r != nil && r != st && r.flags&settled == 0 {
 		return true // the same process wrote r under its former ID
 	}
-	hasPrevious := false
-	for _, r := range s.byNode[st.id.node] {
-		if r.precedes(st) {
-			if hasPrevious = true; r.flags&settled == 0 {
-				return true
-			}
-		}
+	if r := st.unsettledPredecessor(); r != nil {
+		st.await(r)
+		return true
 	}
 
 	// A joining node receives the runs of a sender in any order. The wait for a predecessor is limited, because a node
@@ -69,8 +65,8 @@ func (s *subscription) mustWait(st *stream, high uint64, now time.Duration) bool
 		return false
 	}
 	// The member list may show st as running only because its failure has yet to be detected.
-	if st.isRunning && slices.ContainsFunc(s.byNode[st.id.node], func(r *stream) bool {
-		return r.flags&started != 0 && !r.hasHead() && r.incarnation > st.incarnation && s.mayPredate(st, r, now)
+	if st.isRunning && st.anyStartedRun(func(r *stream) bool {
+		return !r.hasHead() && r.incarnation > st.incarnation && s.mayPredate(st, r, now)
 	}) {
 		return true
 	}
@@ -79,8 +75,78 @@ func (s *subscription) mustWait(st *stream, high uint64, now time.Duration) bool
 	}
 	// A node that started without a network may count as caught up before it has joined. It is not ready then, but
 	// neither is a draining node, which must not wait if it knows the predecessor.
+	if !s.caughtUp && !s.bus.g.Status().CaughtUp {
+		return true
+	}
+	if s.anyRun(st, func(r *stream) bool { return r.precedes(st) }) {
+		return false
+	}
 	_, _, hasLastEvent := s.bus.node.Entries.Lookup(st.ring.slotKey(st.ring.offset - 1))
-	return !s.bus.g.Status().CaughtUp || !hasPrevious && !hasLastEvent && s.bus.g.CheckReady() != nil
+	return !hasLastEvent && s.bus.g.CheckReady() != nil
+}
+
+// await makes st one of the waiters of r, and of no other stream. If r is nil, st waits for none.
+func (st *stream) await(r *stream) {
+	if st.awaited == r {
+		return
+	}
+	if st.awaited != nil {
+		st.awaited.waiters = without(st.awaited.waiters, st)
+	}
+	if st.awaited = r; r != nil {
+		r.waiters = append(r.waiters, st)
+	}
+}
+
+// unsettledPredecessor returns an earlier run than st that is not settled, or nil. It prefers the nearest one, so that
+// each run of a long series is queued only when its turn has come.
+func (st *stream) unsettledPredecessor() *stream {
+	lower, others := st.siblings.split(st.incarnation)
+	for _, r := range slices.Backward(lower) {
+		if r.flags&settled == 0 && r.precedes(st) {
+			return r
+		}
+	}
+	if !st.isRunning { // only the current run can follow one with a higher incarnation
+		return nil
+	}
+	for _, r := range others {
+		if r.flags&settled == 0 && r.precedes(st) {
+			return r
+		}
+	}
+	return nil
+}
+
+// anyRun reports whether f holds for a stream of the same node as st, including st itself.
+func (s *subscription) anyRun(st *stream, f func(*stream) bool) bool {
+	if slices.ContainsFunc(st.siblings.dormant, f) {
+		return true
+	}
+	for _, r := range slices.Backward(st.siblings.active) { // most callers look for a later run
+		if f(r) {
+			return true
+		}
+	}
+	shared, _ := s.past.of(st.id.node)
+	return slices.ContainsFunc(shared, func(r *stream) bool { return f(r) && s.streams[r.id] == nil })
+}
+
+// anyStartedRun reports whether f holds for a stream of the same node that has delivered an event. It may omit the
+// dormant streams whose incarnations are not above that of st, which are not running and so cannot follow st.
+func (st *stream) anyStartedRun(f func(*stream) bool) bool {
+	n := st.siblings
+	return slices.ContainsFunc(n.started, f) || n.highestStarted > st.incarnation &&
+		slices.ContainsFunc(n.dormant, func(r *stream) bool { return r.flags&started != 0 && f(r) })
+}
+
+// hasHigherIncarnation reports whether a stream of the same node has a higher incarnation than st.
+func (s *subscription) hasHigherIncarnation(st *stream) bool {
+	isHigher := func(r *stream) bool { return r.incarnation > st.incarnation }
+	if _, highest := s.past.of(st.id.node); max(highest, st.siblings.highest) > st.incarnation {
+		return s.anyRun(st, isHigher)
+	}
+	return slices.ContainsFunc(st.siblings.active, isHigher)
 }
 
 // mayReceivePredecessor reports whether a joining node may yet receive events that precede st, although the head of st
@@ -89,7 +155,7 @@ func (s *subscription) mustWait(st *stream, high uint64, now time.Duration) bool
 // Most such streams have no predecessor, so only a replay of earlier events waits, and not for the node's own. The wait
 // ends before the first event of st expires or is overwritten, because older events are gone by then.
 func (s *subscription) mayReceivePredecessor(st *stream, high uint64, now time.Duration) bool {
-	if s.startsNow() || st.isRunning && st.id.node == s.bus.g.GetNodeID() ||
+	if s.startsNow() || s.caughtUp || st.isRunning && st.id.node == s.bus.g.GetNodeID() ||
 		high >= st.ring.capacity || now-st.began >= st.head.retention-2*restartTimeout {
 		return false
 	}
@@ -99,11 +165,14 @@ func (s *subscription) mayReceivePredecessor(st *stream, high uint64, now time.D
 
 // isLate reports whether a later run has delivered an event, so that st must deliver no more.
 func (s *subscription) isLate(st *stream, now time.Duration) bool {
-	return slices.ContainsFunc(s.byNode[st.id.node], func(r *stream) bool {
-		if r == st || r.flags&started == 0 {
+	return st.anyStartedRun(func(r *stream) bool {
+		if r == st {
 			return false
 		}
-		if s.inspect(r, now); !st.precedes(r) {
+		if r.reading != nil {
+			s.inspect(r, now)
+		}
+		if !st.precedes(r) {
 			return false
 		}
 		switch {
@@ -136,7 +205,7 @@ func (s *subscription) startsNow() bool { return s.since != math.MinInt64 }
 // wasReplaced reports whether the sender of st is known to have restarted before the subscription began. Unlike a
 // sender that is merely unreachable, it cannot have published anything that the subscriber is owed.
 func (s *subscription) wasReplaced(st *stream) bool {
-	return s.mayBeReplaced(st) && (st.isReplaced || slices.ContainsFunc(s.byNode[st.id.node], func(r *stream) bool {
+	return s.mayBeReplaced(st) && (st.isReplaced || s.anyRun(st, func(r *stream) bool {
 		return r.hasHead() && s.replaces(st, r.incarnation, r.began)
 	}))
 }
@@ -144,7 +213,7 @@ func (s *subscription) wasReplaced(st *stream) bool {
 // mayBeReplaced reports whether st has stopped without ending, and has not written anything since the subscription
 // began.
 func (s *subscription) mayBeReplaced(st *stream) bool {
-	return s.startsNow() && !st.isRunning && !st.head.ended && !st.hasRival &&
+	return s.startsNow() && !st.isRunning && !st.hasEnded && !st.hasRival &&
 		st.activeAt < s.since && st.flags&started == 0
 }
 

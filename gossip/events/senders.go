@@ -169,6 +169,7 @@ func (b *Bus) maintain(t hook.Turn) {
 	if isRegular {
 		b.isDue, b.timer = false, nil
 		all.expire(now)
+		b.expireCatalogs(now)
 	}
 	// If a stream is opened again from here on, the node processes its new head after the one that ends it.
 	ending := slices.DeleteFunc(all.ending, func(s *sender) bool { return all.open[s.topic] == s })
@@ -181,7 +182,7 @@ func (b *Bus) maintain(t hook.Turn) {
 	case t.Last && b.timer != nil:
 		b.timer.Stop()
 		b.timer = nil
-	case !t.Last && b.timer == nil && len(all.open)+len(all.ended) > 0:
+	case !t.Last && b.timer == nil && len(all.open)+len(all.ended)+len(b.catalogs) > 0:
 		b.timer = b.g.Clock().AfterFunc(headInterval, b.tick)
 	}
 	if t.Last && b.expiry != nil {

@@ -1,7 +1,6 @@
 package events
 
 import (
-	"slices"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
@@ -29,18 +28,25 @@ type stream struct {
 	cursor
 	news news // guarded by subscription.mu
 
-	headKey   string
-	head      head // the latest head that was seen; zero after a resumption until the head arrives
-	ring      ring
+	*reading           // nil unless the stream is active
+	siblings *nodeRuns // the streams of the same node, including this one; nil for a shared stream
+
+	headValue string        // the latest head that was seen, or ""; shares memory with the replica
 	began     time.Duration // monotonic time at which the stream was declared; valid if hasHead
 	activeAt  time.Duration // monotonic time at which the latest head was written; valid if hasHead
 	name      string        // the sender's, or ""
-	isGone    bool          // the replica has no head
-	isRunning bool          // the sender is a live member, and keeps its head fresh
-	lostAt    time.Duration // monotonic time since which the sender is not running and all known events are read, or 0
+
+	// These two fields are valid while the stream is dormant.
+	forgetAt  time.Duration // monotonic time before which poll would not forget the stream
+	heapIndex int           // index in subscription.dormant
 
 	// firstIncarnation is the sender's incarnation when the subscription learned of the stream.
 	firstIncarnation uint64
+
+	hasEnded       bool // the latest head that was seen ends the stream
+	isGone         bool // the replica has no head
+	isRunning      bool // the sender is a live member, and keeps its head fresh
+	isListedAsLost bool // the stream is in subscription.lost
 
 	// isUntracked means that an Untracked gap has been reported since the head was last seen.
 	isUntracked bool
@@ -51,19 +57,48 @@ type stream struct {
 	// hasRival means that the sender was seen running although a higher incarnation of its ID was known. That one
 	// came from a copied disk or a wrong clock, and does not show that the sender has restarted.
 	hasRival bool
+}
 
-	hole hole
+// reading is the state that a stream needs only while it is active.
+type reading struct {
+	headKey string
+	head    head // parsed from headValue; zero after a resumption until the head arrives
+	ring    ring
+	hole    hole
+
+	// lostAt is the monotonic time since which the sender has not been running and no event after lostHigh has become
+	// known, or 0. It runs while the stream waits for earlier runs, so that their timeouts do not add up.
+	lostAt   time.Duration
+	lostHigh uint64
+
+	// isScanned means that the ring has been searched for the events that arrived before the subscription knew the
+	// stream. The result is kept in found until the head is seen.
+	isScanned bool
+	found     news
+
+	awaited *stream   // the earlier run among whose waiters this stream is, or nil
+	waiters []*stream // the streams to queue when this one is settled
 }
 
 // hasHead reports whether the subscription has ever seen the head of st.
-func (st *stream) hasHead() bool { return st.ring.capacity > 0 }
+func (st *stream) hasHead() bool { return st.headValue != "" }
+
+// setHead sets the head of the active stream st. The first head fixes the ring.
+func (s *subscription) setHead(st *stream, value string, h head) {
+	st.headValue, st.head, st.hasEnded = value, h, h.ended
+	if st.ring.capacity == 0 {
+		st.ring = ring{prefix: ringPrefix(s.topic, st.id.node), capacity: h.capacity, offset: h.offset}
+	}
+}
 
 // news is what the node has told a subscription about a stream.
 type news struct {
-	high     uint64 // the highest sequence number that is known to have been used
-	old      uint64 // the highest sequence number that is known to precede the subscription
-	isStale  bool   // the head or the sender's state may have changed
-	isQueued bool   // the stream is in subscription.queue
+	high      uint64 // the highest sequence number that is known to have been used
+	old       uint64 // the highest sequence number that is known to precede the subscription
+	stored    uint64 // the highest sequence number of an event that the replica is known to have had
+	isStale   bool   // the head or the sender's state may have changed
+	isQueued  bool   // the stream is in subscription.queue
+	isDormant bool   // the stream is dormant, and is not in subscription.woken
 }
 
 func (n *news) note(seq uint64, isOld bool) {
@@ -86,39 +121,57 @@ func (s *subscription) inspect(st *stream, now time.Duration) news {
 	value, written, _ := node.Entries.Lookup(st.headKey)
 	h, ok := parseHead(value)
 	st.isGone = !ok
-	st.isRunning = ok && !h.ended && now-written < 3*headRefresh &&
+	st.isRunning = ok && !h.ended && now-written < staleHeadAge &&
 		node.Incarnation(uint64(st.id.node)) == h.incarnation
 	if !ok {
 		return n
 	}
 	n.note(h.last, written-h.idle < s.since)
 	st.isUntracked = false
-	st.head, st.incarnation, st.activeAt = h, h.incarnation, written
+	if st.incarnation != h.incarnation {
+		st.siblings.isSorted = false
+	}
+	isFirst := !st.hasHead()
+	s.setHead(st, value, h)
+	st.incarnation, st.activeAt = h.incarnation, written
 	s.indexDisowned(st)
-	if !st.hasHead() {
-		st.ring = ring{prefix: ringPrefix(s.topic, st.id.node), capacity: h.capacity, offset: h.offset}
+	if isFirst {
 		st.began, st.name = written-h.age, h.name
 		if h.name == "" || gossip.CheckName(h.name) != nil {
 			st.name = s.bus.g.NodeName(st.id.node)
 		}
-		// Find the events that arrived before the subscription knew the stream.
-		s.eachEvent(st, func(seq uint64, written time.Duration) { n.note(seq, written < s.since) })
+		if !st.isScanned {
+			s.scan(st)
+		}
 	}
 	st.isReplaced = !st.isRunning && (st.isReplaced || s.hasNewDescriptor(st))
-	st.hasRival = st.hasRival || st.isRunning &&
-		slices.ContainsFunc(s.byNode[st.id.node], func(r *stream) bool { return r.incarnation > st.incarnation })
+	st.hasRival = st.hasRival || st.isRunning && s.hasHigherIncarnation(st)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st.news.note(n.high, false)
-	st.news.note(n.old, true)
+	st.news.note(max(n.high, st.found.high), false)
+	st.news.note(max(n.old, st.found.old), true)
+	st.news.stored = max(st.news.stored, st.found.high)
 	return st.news
 }
 
-// eachEvent calls f for each event of st that the replica has, in no particular order.
-func (s *subscription) eachEvent(st *stream, f func(seq uint64, written time.Duration)) {
-	s.bus.node.Entries.Each(st.ring.prefix, func(_, value string, written time.Duration) {
-		if rec, ok := parseRecord(value); ok && rec.run == st.id.run {
-			f(rec.seq, written)
+// scan finds the events that arrived before the subscription knew st. All runs of a node share one ring, so it does the
+// same for the node's other active streams.
+func (s *subscription) scan(st *stream) {
+	s.eachEvent(st.ring, func(rec record, written time.Duration) {
+		if r := s.streams[streamID{st.id.node, rec.run}]; r != nil && r.reading != nil && !r.isScanned {
+			r.found.note(rec.seq, written < s.since)
+		}
+	})
+	for _, r := range st.siblings.active {
+		r.isScanned = true
+	}
+}
+
+// eachEvent calls f for each event in r that the replica has, whatever its run, in no particular order.
+func (s *subscription) eachEvent(r ring, f func(rec record, written time.Duration)) {
+	s.bus.node.Entries.Each(r.prefix, func(_, value string, written time.Duration) {
+		if rec, ok := parseRecord(value); ok {
+			f(rec, written)
 		}
 	})
 }
@@ -130,12 +183,13 @@ func (s *subscription) read(st *stream, now time.Duration) (e Event[[]byte], ok 
 	if st.isRunning {
 		st.flags &^= settled
 		st.lostAt = 0
+	} else if st.lostAt == 0 || n.high > st.lostHigh {
+		st.lostAt, st.lostHigh = now, n.high
 	}
 	if st.next > n.high {
 		return s.readEnd(st, now)
 	}
 	st.flags &^= settled
-	st.lostAt = 0
 
 	isLate := s.isLate(st, now)
 	if s.mustWait(st, n.high, now) {
@@ -150,6 +204,9 @@ func (s *subscription) read(st *stream, now time.Duration) (e Event[[]byte], ok 
 	case ok && !isLate:
 		e = Event[[]byte]{Sender: st.id.node, Run: st.id.run, Seq: st.next, senderName: st.name, value: []byte(payload)}
 		st.next, st.moved = st.next+1, s.epoch+now
+		if st.flags&started == 0 {
+			st.siblings.started = append(st.siblings.started, st)
+		}
 		st.flags |= exact | started
 		return e, true
 	}
@@ -170,13 +227,11 @@ func (s *subscription) lookup(st *stream, seq uint64) (payload string, written t
 func (s *subscription) readEnd(st *stream, now time.Duration) (e Event[[]byte], ok bool) {
 	switch {
 	case st.isRunning || st.flags&settled != 0:
-	case st.head.ended, s.wasReplaced(st):
+	case st.hasEnded, s.wasReplaced(st):
 		st.flags |= settled
 	case st.isGone && st.isUntracked && s.bus.node.Incarnation(uint64(st.id.node)) == st.incarnation:
 		// The sender is not lost: it ended the stream while the subscriber was away, and the head has expired.
 		st.flags |= settled
-	case st.lostAt == 0:
-		st.lostAt = now
 	case s.isLost(st, now-st.lostAt):
 		st.flags |= settled
 		if !s.hadLaterRun(st) {
@@ -190,7 +245,7 @@ func (s *subscription) readEnd(st *stream, now time.Duration) (e Event[[]byte], 
 // slow if it has thousands, so that comes last.
 func (s *subscription) isLost(st *stream, d time.Duration) bool {
 	return d >= s.timeout(lostTimeout) ||
-		d >= s.timeout(restartTimeout) && slices.ContainsFunc(s.byNode[st.id.node], st.precedes)
+		d >= s.timeout(restartTimeout) && s.anyRun(st, st.precedes)
 }
 
 // timeout returns d, or a longer duration if the node is known to be missing entries.

@@ -24,6 +24,10 @@ const (
 
 	// progressInterval is how long an idle subscription waits between calls to SubscribeOptions.Progress.
 	progressInterval = time.Minute
+
+	// maxNewHeads is the number of new streams that a subscription notes while its caller is busy. If there are more, it
+	// reads all heads instead.
+	maxNewHeads = 64
 )
 
 // Subscribe returns an iterator over the events that any node, including this one, publishes on the topic. Each
@@ -37,8 +41,11 @@ const (
 // The iterator can be used only once. It reads the node's replica on the caller's goroutine, so a slow caller uses no
 // additional memory and delays no sender or other subscriber.
 //
-// Subscribe itself never blocks, and takes time in proportion to the topic's retained events. The error wraps
-// [ErrBadTopic], [ErrBadPosition] if the position is from another topic, or [gossip.ErrStopped] if the node has stopped.
+// Subscribe itself never blocks, and takes time in proportion to the topic's retained events. Only the first call for a
+// topic in ten minutes, a replay and a resumption also read one entry for each run of a sender in the last hour.
+//
+// The error wraps [ErrBadTopic], [ErrBadPosition] if the position is from another topic, or [gossip.ErrStopped] if the
+// node has stopped.
 func (b *Bus) Subscribe(ctx context.Context, topic string, opts *SubscribeOptions) (iter.Seq[Event[[]byte]], error) {
 	opts = cmp.Or(opts, &SubscribeOptions{})
 	s, err := b.subscribe(topic, *opts)
@@ -94,19 +101,35 @@ type subscription struct {
 
 	nextPoll  time.Duration // monotonic time
 	isBehind  bool          // at the last poll, the node had not caught up or was lagging
+	caughtUp  bool          // the node had caught up at the last poll, and so still has
 	isFull    bool          // a stream has been ignored because of MaxSenders
 	untracked bool          // a gap with the reason Untracked is to be delivered
-	byNode    map[gossip.NodeID][]*stream
+	byNode    map[gossip.NodeID]*nodeRuns
 	disowned  map[uint64]*stream // the streams whose senders have changed their IDs, by run
 	log       []cursor           // see Position.log
 	wake      chan struct{}      // signals a change to the fields below, or that a poll is due
 
-	byNodePeak, streamsPeak shrink.Peak
+	// Each of the subscription's own streams is in active or in dormant.
+	active  map[streamID]*stream
+	dormant dormantHeap
+	lost    []*stream // includes the dormant streams for which mayReturn holds
 
-	mu         sync.Mutex           // guards the fields below and stream.news; never held while blocking
-	streams    map[streamID]*stream // only the iterating goroutine modifies it, so that one reads it without mu
-	queue      []*stream            // streams that may have something to deliver, each at most once
-	hasNewHead bool                 // the replica may have the head of an unknown stream
+	start  start
+	shared int // number of streams in past that are not in streams
+
+	byNodePeak, streamsPeak, activePeak shrink.Peak
+
+	mu sync.Mutex // guards the fields below and stream.news; never held while blocking
+
+	// Only the iterating goroutine modifies these two fields, so it reads them without mu.
+	streams map[streamID]*stream // the subscription's own streams, which take precedence over past
+	past    past
+
+	queue    []*stream            // streams that may have something to deliver, each at most once
+	woken    []*stream            // the queued streams that have yet to be activated
+	copies   map[streamID]*stream // the streams in woken that have been copied from past
+	newHeads []streamID           // unknown streams whose heads have arrived; at most maxNewHeads
+	mustScan bool                 // the replica may have the head of an unknown stream that is not in newHeads
 }
 
 func (b *Bus) subscribe(topic string, opts SubscribeOptions) (*subscription, error) {
@@ -122,8 +145,8 @@ func (b *Bus) subscribe(topic string, opts SubscribeOptions) (*subscription, err
 	}
 	now, wall := b.node.Now()
 	s := &subscription{bus: b, topic: topic, since: math.MinInt64, epoch: wall - now, checked: wall,
-		byNode: make(map[gossip.NodeID][]*stream), streams: make(map[streamID]*stream),
-		wake: make(chan struct{}, 1), nextProgress: now, hasNewHead: true}
+		byNode: make(map[gossip.NodeID]*nodeRuns), streams: make(map[streamID]*stream), active: make(map[streamID]*stream),
+		wake: make(chan struct{}, 1), nextProgress: now}
 	s.name = fmt.Sprintf("subscription %s replay=%t resume=%t", topic, opts.Replay, !from.IsZero())
 	if !from.IsZero() {
 		s.checked, s.isInherited, s.isFromFuture = from.checked, true, from.checked > wall
@@ -135,11 +158,16 @@ func (b *Bus) subscribe(topic string, opts SubscribeOptions) (*subscription, err
 	if from.IsZero() && !opts.Replay {
 		s.since = now
 	}
+	var known listing
 	b.mu.Lock()
+	if s.startsNow() {
+		known = b.list(topic, now)
+	}
+	s.past, s.shared, s.mustScan = known.past, len(known.past.streams), !s.startsNow()
 	b.subscriptions[topic] = append(b.subscriptions[topic], s)
 	b.mu.Unlock()
 	if s.startsNow() {
-		s.skipExisting(now)
+		s.skipExisting(known, now)
 	}
 	return s, nil
 }
@@ -164,70 +192,83 @@ func (b *Bus) isStopping() bool {
 }
 
 // skipExisting moves the subscription past the events that the node has already received.
-func (s *subscription) skipExisting(now time.Duration) {
-	caughtUp := s.bus.g.Status().CaughtUp
-	s.discover(now)
-	streams := s.sorted()
+func (s *subscription) skipExisting(known listing, now time.Duration) {
+	s.start = start{at: s.epoch + now, flags: settled}
+	if s.bus.g.Status().CaughtUp {
+		s.start.flags |= exact
+	}
+	if known.isComplete {
+		s.discover(known.others, now)
+	} else {
+		s.discoverAll(now)
+	}
+	streams := s.sortedActive()
 	for _, st := range streams {
 		st.next = s.inspect(st, now).high + 1
 	}
 	for _, st := range streams {
-		if caughtUp {
-			st.flags |= exact
-		}
-		if s.wasReplaced(st) {
+		st.flags |= s.start.flags & exact
+		if st.flags&settled == 0 && (st.hasEnded || s.wasReplaced(st)) {
 			st.flags |= settled
 		}
-		s.save(st)
 	}
+	s.share(streams, now)
+	s.compact()
+	s.updateCatalog(known, streams)
 }
 
 // notice tells the subscriptions and the sender of a topic about a new entry under KeyPrefix. It runs on the node's event loop.
 func (b *Bus) notice(key, value string, written time.Duration) {
 	topic, rest, _ := strings.Cut(key[len(KeyPrefix):], ":")
+	var seq uint64
+	var ok bool
+	usedAt := written // when seq was used
+	id, isHead := parseHeadKey(topic, key)
+	if isHead {
+		var h head
+		h, ok = parseHead(value)
+		seq, usedAt = h.last, written-h.idle
+	} else {
+		var rec record
+		rec, ok = parseRecord(value)
+		node, _, _ := strings.Cut(rest, ":")
+		n, _ := strconv.ParseUint(node, 16, 64) // after an error, the ID matches no stream
+		id, seq = streamID{gossip.NodeID(n), rec.run}, rec.seq
+	}
 	b.mu.Lock()
-	b.notified = append(b.notified[:0], b.subscriptions[topic]...)
+	if b.notified = b.notified[:0]; ok {
+		b.notified = append(b.notified, b.subscriptions[topic]...)
+		b.noteArrival(topic, id)
+	}
 	own := b.senders.open[topic]
 	b.mu.Unlock()
 	if own != nil {
 		own.noticeEntry(key, value, written)
 	}
-	if len(b.notified) == 0 {
-		return
-	}
-	defer clear(b.notified)
-	var seq uint64
-	id, isHead := parseHeadKey(topic, key)
-	if isHead {
-		h, ok := parseHead(value)
-		if !ok {
-			return
-		}
-		seq, written = h.last, written-h.idle
-	} else {
-		rec, ok := parseRecord(value)
-		if !ok {
-			return
-		}
-		node, _, _ := strings.Cut(rest, ":")
-		n, _ := strconv.ParseUint(node, 16, 64) // after an error, the ID matches no stream
-		id, seq = streamID{gossip.NodeID(n), rec.run}, rec.seq
-	}
 	for _, s := range b.notified {
-		s.notify(id, isHead, seq, written)
+		s.notify(id, isHead, seq, usedAt)
 	}
+	clear(b.notified)
 }
 
 // notify records that an event or a head of a stream has arrived. It shows that the event seq was written at the given
 // monotonic time.
 func (s *subscription) notify(id streamID, isHead bool, seq uint64, written time.Duration) {
 	s.mu.Lock()
-	if st := s.streams[id]; st != nil {
-		st.news.isStale = st.news.isStale || isHead
+	switch st := s.claim(id); {
+	case st != nil:
+		if isHead {
+			st.news.isStale = true
+		} else {
+			st.news.stored = max(st.news.stored, seq)
+		}
 		st.news.note(seq, written < s.since)
 		s.enqueue(st)
-	} else if isHead { // an event that precedes its head is found when the head arrives
-		s.hasNewHead = true
+	case !isHead: // an event that precedes its head is found when the head arrives
+	case len(s.newHeads) < maxNewHeads:
+		s.newHeads = append(s.newHeads, id)
+	default:
+		s.mustScan = true
 	}
 	s.mu.Unlock()
 	s.signal()
@@ -240,8 +281,12 @@ func (s *subscription) signal() {
 	}
 }
 
-// enqueue adds st to the queue unless it is there. The caller must hold s.mu.
+// enqueue adds st to the queue unless it is there, and wakes it if it is dormant. The caller must hold s.mu.
 func (s *subscription) enqueue(st *stream) {
+	if st.news.isDormant {
+		st.news.isDormant, st.news.isStale = false, true // polls have not kept it up to date
+		s.woken = append(s.woken, st)
+	}
 	if !st.news.isQueued {
 		st.news.isQueued = true
 		s.queue = append(s.queue, st)
@@ -290,45 +335,49 @@ func (s *subscription) deliver(ctx context.Context, yield func(Event[[]byte]) bo
 }
 
 func (s *subscription) position() Position {
-	return Position{topic: s.topic, checked: s.checked, log: slices.Clip(s.log)}
+	return Position{topic: s.topic, checked: s.checked, log: slices.Clip(s.log), past: s.past.streams, start: s.start}
 }
 
-// poll notes the state of the node, forgets departed senders, and queues the other streams for inspection.
+// poll notes the state of the node, forgets departed senders, and queues the active streams for inspection.
 func (s *subscription) poll(now time.Duration) {
 	status, wasBehind := s.bus.g.Status(), s.isBehind
+	s.caughtUp = status.CaughtUp
 	s.isBehind = !status.CaughtUp || !status.Lag.Since.IsZero()
 	if wasBehind && !s.isBehind {
 		s.nextProgress = now // the last position may be missing the streams that have arrived since
 	}
 	s.followClock()
+	s.wakeDue(now)
 	if status.CaughtUp && !status.Partitioned {
 		if s.isOverdue(now) {
 			s.untracked = true
-			for _, st := range s.streams {
+			for _, st := range s.active {
 				st.isUntracked = true
 			}
 		}
 		s.checked, s.isInherited = s.epoch+now, false
 	}
-	before := len(s.streams)
-	streams := s.sorted()
+
+	// After headTTL, the events that a stream has delivered have long expired, so they cannot be delivered again.
+	before := s.count()
+	if status.CaughtUp && len(s.past.streams) > 0 && now-s.since > headTTL {
+		s.forgetPast()
+	}
+	streams := s.sortedActive()
 	s.mu.Lock()
 	for _, st := range streams {
-		// After headTTL, the events that the stream delivered have long expired, so they cannot be delivered again.
 		if status.CaughtUp && st.isGone && st.flags&settled != 0 && s.epoch+now-st.moved > headTTL && !st.news.isQueued {
 			s.remove(st)
+			s.save(cursor{id: st.id})
 			continue
 		}
 		st.news.isStale = true
 		s.enqueue(st)
 	}
-	if s.isFull && len(s.streams) < before {
-		s.isFull, s.hasNewHead = false, true
+	if s.isFull && s.count() < before {
+		s.isFull, s.mustScan = false, true
 	}
 	s.mu.Unlock()
-	if len(s.streams) < before {
-		s.compact()
-	}
 }
 
 // isOverdue reports whether a sender may have come and gone unnoticed. Heads last twice as long as MaxRetention, which
@@ -349,6 +398,7 @@ func (s *subscription) followClock() {
 	if !s.isInherited {
 		s.checked += jump
 	}
+	s.start.at += jump
 	for _, st := range s.streams {
 		st.moved += jump
 	}
@@ -359,11 +409,13 @@ func (s *subscription) followClock() {
 // not hold up the others.
 func (s *subscription) next(now time.Duration) (e Event[[]byte], ok bool) {
 	s.mu.Lock()
-	hasNewHead := s.hasNewHead
-	s.hasNewHead = false
+	newHeads, mustScan := s.newHeads, s.mustScan
+	s.newHeads, s.mustScan = nil, false
 	s.mu.Unlock()
-	if hasNewHead {
-		s.discover(now)
+	if mustScan {
+		s.discoverAll(now)
+	} else {
+		s.discover(newHeads, now)
 	}
 	if s.untracked {
 		s.untracked = false
@@ -376,6 +428,11 @@ func (s *subscription) next(now time.Duration) (e Event[[]byte], ok bool) {
 			s.mu.Unlock()
 			break
 		}
+		if len(s.woken) > 0 {
+			s.mu.Unlock()
+			s.activateWoken()
+			continue
+		}
 		st := s.queue[0]
 		s.queue[0], s.queue = nil, s.queue[1:]
 		st.news.isQueued = false
@@ -384,88 +441,118 @@ func (s *subscription) next(now time.Duration) (e Event[[]byte], ok bool) {
 		before := st.cursor
 		e, ok = s.read(st, now)
 		if st.cursor == before {
+			s.sleep(st, now)
 			continue
 		}
-		s.save(st)
+		s.save(st.cursor)
 		s.mu.Lock()
 		s.enqueue(st)
-		if st.flags&^before.flags&settled != 0 {
-			for _, other := range s.byNode[st.id.node] { // a later run may have been waiting for this one
-				s.enqueue(other)
+		if st.flags&settled != 0 {
+			for _, later := range st.waiters {
+				later.awaited = nil
+				s.enqueue(later)
 			}
+			st.waiters = nil
 		}
 		s.mu.Unlock()
 	}
 	return e, ok
 }
 
-// discover adds the streams whose heads are new to the subscription.
-func (s *subscription) discover(now time.Duration) {
+// discoverAll adds all streams whose heads are new to the subscription.
+func (s *subscription) discoverAll(now time.Duration) {
 	s.bus.node.Entries.Each(headPrefix(s.topic), func(key, value string, written time.Duration) {
-		id, ok := parseHeadKey(s.topic, key)
-		if !ok || s.streams[id] != nil {
-			return
+		if id, ok := parseHeadKey(s.topic, key); ok {
+			s.addHead(id, value, written, now)
 		}
-		h, ok := parseHead(value)
-		if !ok {
-			return
-		}
-		if len(s.streams) >= MaxSenders {
-			s.untracked = s.untracked || !s.isFull
-			s.isFull = true
-			return
-		}
-		c := cursor{id: id, incarnation: h.incarnation, next: 1, moved: s.epoch + now}
-		// The subscription may have followed and forgotten a stream that is older than headTTL.
-		if began := written - h.age; began >= s.since && now-began < headTTL {
-			c.flags |= exact
-		}
-		// Do not report a sender that was lost long before the subscription began. One that was lost shortly before
-		// is reported, because it may only have been cut off, and still be publishing.
-		if written+headRefresh+2*headInterval < s.since {
-			c.flags |= settled
-		}
-		s.add(c)
 	})
 }
 
-func (s *subscription) add(c cursor) {
-	st := &stream{cursor: c, headKey: headKey(s.topic, c.id), news: news{isStale: true}, firstIncarnation: c.incarnation}
-	s.indexDisowned(st)
-	s.byNode[c.id.node] = append(s.byNode[c.id.node], st)
-	s.mu.Lock()
-	s.streams[c.id] = st
-	s.enqueue(st)
-	s.mu.Unlock()
-	s.save(st)
+// discover is like discoverAll, but looks only for the given streams.
+func (s *subscription) discover(ids []streamID, now time.Duration) {
+	for _, id := range ids {
+		if value, written, ok := s.bus.node.Entries.Lookup(headKey(s.topic, id)); ok && id.node != 0 {
+			s.addHead(id, value, written, now)
+		}
+	}
 }
 
-// remove forgets st, which must not be queued. The caller must hold s.mu, and call compact afterward.
+// addHead adds the stream whose head has the given value and time, unless the subscription knows it.
+func (s *subscription) addHead(id streamID, value string, written, now time.Duration) {
+	if s.streams[id] != nil || s.past.has(id) {
+		return
+	}
+	h, ok := parseHead(value)
+	if !ok {
+		return
+	}
+	if s.count() >= MaxSenders {
+		s.untracked = s.untracked || !s.isFull
+		s.isFull = true
+		return
+	}
+	c := cursor{id: id, incarnation: h.incarnation, next: 1, moved: s.epoch + now}
+	// The subscription may have followed and forgotten a stream that is older than headTTL.
+	if began := written - h.age; began >= s.since && now-began < headTTL {
+		c.flags |= exact
+	}
+	// Do not report a sender that was lost long before the subscription began. One that was lost shortly before
+	// is reported, because it may only have been cut off, and still be publishing.
+	if written+headRefresh+2*headInterval < s.since {
+		c.flags |= settled
+	}
+	s.add(c)
+}
+
+// count returns the number of streams that the subscription knows.
+func (s *subscription) count() int { return len(s.streams) + s.shared }
+
+func (s *subscription) add(c cursor) {
+	s.insert(&stream{cursor: c, news: news{isStale: true}, firstIncarnation: c.incarnation})
+}
+
+// insert makes st one of the subscription's own streams, and queues it.
+func (s *subscription) insert(st *stream) {
+	s.indexDisowned(st)
+	if st.siblings = s.byNode[st.id.node]; st.siblings == nil {
+		st.siblings = new(nodeRuns)
+		s.byNode[st.id.node] = st.siblings
+	}
+	s.activate(st)
+	s.mu.Lock()
+	s.streams[st.id] = st
+	if delete(s.copies, st.id); len(s.copies) == 0 {
+		s.copies = nil
+	}
+	s.enqueue(st)
+	s.mu.Unlock()
+	s.save(st.cursor)
+}
+
+// remove forgets the active stream st. The caller must hold s.mu, and keep st out of the queue and the log.
 func (s *subscription) remove(st *stream) {
 	shrink.Delete(&s.streams, &s.streamsPeak, st.id)
 	if s.disowned[st.id.run] == st {
 		delete(s.disowned, st.id.run)
 	}
-	node := st.id.node
-	s.byNode[node] = shrink.Slice(slices.DeleteFunc(s.byNode[node], func(other *stream) bool { return other == st }))
-	if len(s.byNode[node]) == 0 {
-		shrink.Delete(&s.byNode, &s.byNodePeak, node)
+	if s.deactivate(st); len(st.siblings.active)+len(st.siblings.dormant) == 0 {
+		shrink.Delete(&s.byNode, &s.byNodePeak, st.id.node)
 	}
 }
 
-// sorted returns the streams in an order that keeps simulations reproducible.
-func (s *subscription) sorted() []*stream {
-	all := make([]*stream, 0, len(s.streams))
-	for _, st := range s.streams {
+// sortedActive returns the active streams in an order that keeps simulations reproducible.
+func (s *subscription) sortedActive() []*stream {
+	all := make([]*stream, 0, len(s.active))
+	for _, st := range s.active {
 		all = append(all, st)
 	}
 	slices.SortFunc(all, func(a, b *stream) int { return a.id.compare(b.id) })
 	return all
 }
 
-// save appends the cursor of st to the log.
-func (s *subscription) save(st *stream) {
-	if s.log = append(s.log, st.cursor); len(s.log) >= s.logLimit() {
+// save appends c to the log.
+func (s *subscription) save(c cursor) {
+	if s.log = append(s.log, c); len(s.log) >= s.logLimit() || len(s.streams) == 0 {
 		s.compact()
 	}
 }
