@@ -16,9 +16,10 @@
 // # Cost
 //
 // Every run that adds to a counter leaves one small entry behind, and [Counter.Value] reads them all. Shares are
-// never merged, because no node can know that it has seen the final value of another run's share. If nodes restart
-// very often, put a period in the name, such as "hits:2026-12", and use [NewExpiring]. A name without entries takes no
-// memory, so a program may create a Counter for each request.
+// never merged, because no node can know that it has seen the final value of another run's share. If nodes are
+// replaced routinely, as pods are, put a period in the name, such as "hits:2026-12", and use [NewExpiring]. The cost
+// then depends only on the runs within one TTL. A name without entries takes no memory, so a program may create a
+// Counter for each request.
 package counter
 
 import (
@@ -105,7 +106,8 @@ func (c *Counter) Delete(ctx context.Context) error {
 
 // Value returns the sum of this node's additions and those that it has heard of, or [math.MaxUint64] if the sum is
 // larger. It never counts an addition twice, and never decreases while the node runs unless shares are
-// deleted or expire. After a restart, it is complete once the node has joined the cluster. It never blocks.
+// deleted or expire. After a restart, it is complete once the node has joined the cluster. It never blocks,
+// and takes time in proportion to the number of shares.
 func (c *Counter) Value() uint64 {
 	sum := c.own.Count()
 	for key, info := range c.g.Infos(c.prefix) {
