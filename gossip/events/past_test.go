@@ -338,10 +338,14 @@ func BenchmarkDeliver(b *testing.B) {
 					next()
 				}
 			}
-			b.ReportAllocs()
-			for b.Loop() {
+			deliver := func() {
 				nodetest.Must(b, n.bus.Publish(b.Context(), "numbers", nil, &events.Options{Capacity: events.MaxCapacity}))
 				next()
+			}
+			deliver() // the first event searches the ring
+			b.ReportAllocs()
+			for b.Loop() {
+				deliver()
 			}
 		})
 	}
