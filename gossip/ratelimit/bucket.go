@@ -23,9 +23,7 @@ const (
 
 // rules holds what all buckets of a limiter have in common.
 type rules struct {
-	limit    float64       // the capacity of a bucket, in tokens
-	rate     float64       // the rate at which a bucket refills, in tokens per second
-	maxCost  float64       // the most tokens that this node has admitted in one request; at most limit
+	maxCost  float64       // the most tokens that this node has admitted in one request
 	nodes    float64       // the number of living members; at least 1
 	interval time.Duration // the current time between two reports of a node
 	unheard  bool          // this node's reports do not reach its peers
@@ -35,22 +33,25 @@ type rules struct {
 // counts do not collapse between two reports.
 func (r *rules) memory() float64 { return 2 * r.interval.Seconds() }
 
-// slack returns the number of tokens by which two replicas of a busy bucket may differ only because of late reports.
-func (r *rules) slack() float64 { return r.rate * r.memory() }
-
-// maxDebt returns the number of tokens that a tenant can owe. It is about what a burst on all nodes can cause, so that
-// a peer with a higher limit, or a wrong report, cannot lock the tenant out for long.
-func (r *rules) maxDebt() float64 {
-	return max(2*(r.limit+r.slack()), r.nodes*(localShare*r.limit+r.slack())) + r.nodes*max(minSurge, r.maxCost)
+// A quota is a limit with its period. It is immutable, and buckets share it.
+type quota struct {
+	limit  float64 // the capacity of a bucket, in tokens
+	rate   float64 // the rate at which a bucket refills, in tokens per second
+	period time.Duration
 }
 
-// convert returns the tokens of a bucket that had the given tokens under another limit. What was used stays used. A
-// much lower limit would turn that into a debt of many periods, so the debt is limited to one.
-func (r *rules) convert(tokens, oldLimit float64) float64 {
-	if oldLimit == r.limit {
-		return tokens
-	}
-	return max(r.limit-(oldLimit-tokens), -r.limit)
+func newQuota(limit int, period time.Duration) *quota {
+	return &quota{limit: float64(limit), rate: float64(limit) / period.Seconds(), period: period}
+}
+
+// slack returns the number of tokens by which two replicas of a busy bucket may differ only because of late reports.
+func (q *quota) slack(r *rules) float64 { return q.rate * r.memory() }
+
+// maxDebt returns the number of tokens that a tenant can owe. It is about what a burst on all nodes can cause, so that
+// a wrong report cannot lock the tenant out for long.
+func (q *quota) maxDebt(r *rules) float64 {
+	slack := q.slack(r)
+	return max(2*(q.limit+slack), r.nodes*(localShare*q.limit+slack)) + r.nodes*max(minSurge, min(r.maxCost, q.limit))
 }
 
 // counts holds the total costs of some requests of one tenant, by outcome.
@@ -61,6 +62,7 @@ type counts struct{ admitted, refused uint64 }
 //
 // Call advance before any other method.
 type bucket struct {
+	*quota
 	id tenantID
 	at time.Duration // the time to which the other fields refer
 
@@ -74,12 +76,15 @@ type bucket struct {
 	// These counts of requests decay exponentially; see rules.memory.
 	own, peerAdmitted, peerRefused float64
 
-	// credit, from 0 to 1, accumulates the fractions of requests that take admits under contention.
-	credit float64
+	// formerUse is nil unless the tenant has recently had another quota, here or on a peer.
+	formerUse *formerUse
 
-	// waived is the use that a lower limit has left out of the debt; see rules.convert. It counts again if the limit
-	// changes before the debt is repaid.
-	waived float32
+	// debtKnownAt is a time from which every peer with the same quota refuses the tenant. It is set when the debt exceeds
+	// one period, and is 0 again once the debt is below half a period. See isDisputed.
+	debtKnownAt time.Duration
+
+	// credit, from 0 to 1, accumulates the fractions of requests that take admits under contention.
+	credit float32
 
 	queued bool // the bucket is in exchange.queue
 }
@@ -95,14 +100,14 @@ func (b *bucket) advance(r *rules, now time.Duration) {
 
 	// Peers have probably spent tokens that they have yet to report. A replica that stopped refilling at the limit
 	// would lose the tokens that pay for those requests, and then refuse a tenant that is within its limit.
-	b.tokens = min(b.tokens+r.rate*elapsed, r.limit+b.peerUse(r))
-	if b.tokens >= 0 {
-		b.waived = 0
+	b.tokens = min(b.tokens+b.rate*elapsed, b.limit+b.peerUse(r))
+	if b.tokens >= -b.limit/2 {
+		b.debtKnownAt = 0
 	}
 }
 
 // peerUse returns the peers' recent admissions, without any burst beyond the sustained rate.
-func (b *bucket) peerUse(r *rules) float64 { return min(b.peerAdmitted, r.slack()) }
+func (b *bucket) peerUse(r *rules) float64 { return min(b.peerAdmitted, b.slack(r)) }
 
 // take decides one request that costs n tokens, and records the outcome.
 func (b *bucket) take(r *rules, n uint64) bool {
@@ -127,7 +132,7 @@ func (b *bucket) take(r *rules, n uint64) bool {
 // It works on a copy of the bucket.
 func (b bucket) delay(r *rules, cost float64) (seconds float64) {
 	if b.tokens < cost-epsilon {
-		seconds, b.tokens = (cost-b.tokens)/r.rate, cost
+		seconds, b.tokens = (cost-b.tokens)/b.rate, cost
 	}
 	if b.isSurging(r) {
 		seconds = max(seconds, 3*r.interval.Seconds()) // two rounds, and time for their writes
@@ -147,7 +152,7 @@ func (b bucket) delay(r *rules, cost float64) (seconds float64) {
 // taken for a burst.
 func (b *bucket) isSurging(r *rules) bool {
 	spent := float64(b.pending.admitted + b.sent.admitted)
-	if local := localShare*r.limit - 1 + epsilon; r.unheard || spent <= local || r.limit-b.tokens-b.peerUse(r) <= local {
+	if local := localShare*b.limit - 1 + epsilon; r.unheard || spent <= local || b.limit-b.tokens-b.peerUse(r) <= local {
 		return false
 	}
 	share := max(1/r.nodes, b.own/(b.own+b.peerAdmitted+b.peerRefused+1))
@@ -161,7 +166,7 @@ func (b *bucket) winsContention(r *rules) bool {
 	if b.tokens >= b.peerRefused {
 		return true
 	}
-	b.credit += (b.peerUse(r) + b.tokens) / (b.peerAdmitted + b.peerRefused)
+	b.credit += float32((b.peerUse(r) + b.tokens) / (b.peerAdmitted + b.peerRefused))
 	if b.credit < 1 {
 		return false
 	}
@@ -169,30 +174,44 @@ func (b *bucket) winsContention(r *rules) bool {
 	return true
 }
 
-// charge removes n tokens, unless the tenant would then owe more than rules.maxDebt.
+// charge removes n tokens, unless the tenant would then owe more than quota.maxDebt.
 func (b *bucket) charge(r *rules, n float64) {
-	b.tokens = min(b.tokens, max(b.tokens-n, -r.maxDebt()))
+	b.tokens = min(b.tokens, max(b.tokens-n, -b.maxDebt(r)))
 }
 
 // used returns the number of whole tokens that are missing from b, not counting any debt.
-func (b *bucket) used(r *rules) uint64 {
-	return uint64(r.limit - min(max(b.tokens, 0), r.limit) + epsilon)
+func (b *bucket) used() uint64 {
+	return uint64(b.limit - min(max(b.tokens, 0), b.limit) + epsilon)
 }
 
-// merge applies a peer's record of the given age. It reports whether the peer admits requests from a replica that is
-// much fuller than b, as after a restart or a partition, and should be corrected.
-func (b *bucket) merge(r *rules, rec record, age time.Duration) (peerIsBehind bool) {
+// merge applies a peer's record of the given age. A peer that is new may not have copied the buckets yet. The result
+// says whether the peer admits requests from a replica that is much fuller than b, as after a restart or a partition,
+// and should be corrected.
+func (b *bucket) merge(r *rules, rec record, age time.Duration, peerIsNew bool) (peerIsBehind bool) {
 	b.charge(r, float64(rec.admitted))
 	b.peerAdmitted += float64(rec.admitted)
 	b.peerRefused += float64(rec.refused)
+	if b.isDisputed(r, rec, age, peerIsNew) {
+		b.forgive()
+	}
+	if used := float64(rec.used); used > b.limit {
+		b.rememberUnknown(used, b.at-age)
+	}
 
-	// If the peer has used much more, this node has missed reports.
-	tolerance := r.slack() + r.rate*age.Seconds()
-	b.tokens = min(b.tokens, max(r.limit-float64(rec.used), 0)+tolerance)
-	return rec.admitted > 0 && float64(b.used(r)) > float64(rec.used)+tolerance+1
+	tolerance := b.catchUp(r, float64(rec.used), age)
+	return rec.admitted > 0 && float64(b.used()) > float64(rec.used)+tolerance+1
+}
+
+// catchUp empties b as far as a peer's replica was the given time ago, if that is much further, because this node has
+// then missed reports. It causes no debt. It returns the difference that it tolerates.
+func (b *bucket) catchUp(r *rules, used float64, age time.Duration) (tolerance float64) {
+	tolerance = b.slack(r) + b.rate*age.Seconds()
+	b.tokens = min(b.tokens, max(b.limit-used, 0)+tolerance)
+	return tolerance
 }
 
 // isIdle reports whether b is equivalent to a new bucket.
-func (b *bucket) isIdle(r *rules) bool {
-	return b.tokens >= r.limit && !b.queued && b.sent == counts{} && b.own+b.peerAdmitted+b.peerRefused < 0.1
+func (b *bucket) isIdle() bool {
+	return b.tokens >= b.limit && !b.queued && b.sent == counts{} && b.own+b.peerAdmitted+b.peerRefused < 0.1 &&
+		b.formerUse.left(b.at) == 0
 }

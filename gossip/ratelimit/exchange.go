@@ -90,7 +90,9 @@ func (l *Limiter) observeCluster() {
 	if version == l.viewVersion {
 		return
 	}
-	l.viewVersion, l.rules.nodes, l.table.salt = version, float64(max(len(l.view.Living()), 1)), uint64(l.g.GetNodeID())
+	living := l.view.Living()
+	l.viewVersion, l.rules.nodes, l.table.salt = version, float64(max(len(living), 1)), uint64(l.g.GetNodeID())
+	l.repairs.keep(living)
 }
 
 // startRound runs a round on a new goroutine, because a write may block and the function of a timer must not.
@@ -141,10 +143,10 @@ func (l *Limiter) key(id gossip.NodeID) string { return l.prefix + strconv.Forma
 // postpone queues the tenants again that did not fit in a report, because a deploy would lose what only this node
 // knows. The later report has only their used tokens: the peers would take late counts for a burst. The caller must
 // hold l.mu.
-func (l *Limiter) postpone(omitted []record) {
+func (l *Limiter) postpone(omitted []draft) {
 	l.stats.Omitted += uint64(len(omitted))
 	for _, rec := range omitted {
-		if b := l.table.byID[rec.id]; b != nil && float64(rec.used) > l.rules.slack() {
+		if b := l.table.byID[rec.id]; b != nil && float64(rec.used) > b.slack(&l.rules) {
 			l.enqueue(b)
 		}
 	}
@@ -167,29 +169,39 @@ func (l *Limiter) flush() {
 	_, _, _ = writeWithin(sequence, records, size, func(value []byte) error { return l.g.AddInfo(key, value, reportTTL) })
 }
 
+// A draft is a record that may not fit in the report.
+type draft struct {
+	record
+	weight float64 // the tenant's use and demand, relative to its limit
+}
+
 // collect completes the previous round, and returns the records for the next report. The caller must hold l.mu.
-func (l *Limiter) collect() []record {
+func (l *Limiter) collect() []draft {
 	x, now := &l.exchange, l.now()
 	for _, b := range x.sent {
 		b.advance(&l.rules, now)
 		b.own += float64(b.sent.admitted + b.sent.refused)
 		b.sent = counts{}
 	}
-	records := make([]record, 0, len(x.queue))
+	records := make([]draft, 0, len(x.queue))
 	for _, b := range x.queue {
 		b.advance(&l.rules, now)
-		records = append(records, record{id: b.id, counts: b.pending, used: b.used(&l.rules)})
+		rec := record{id: b.id, counts: b.pending, used: b.used()}
+		records = append(records, draft{rec, float64(rec.used+rec.admitted+rec.refused) / b.limit})
 		b.sent, b.pending, b.queued = b.pending, counts{}, false
 	}
 	x.sent, x.queue, x.isShared = x.queue, nil, false
 	return records
 }
 
-// writeWithin sorts the records with the heaviest tenants first, and writes as many of them with put as fit in size
+// writeWithin sorts the drafts with the heaviest tenants first, and writes as many of them with put as fit in size
 // bytes and in the node's limits. It returns the size of the report and the number of its records.
-func writeWithin(sequence uint64, records []record, size int, put func(value []byte) error) (_, written int, err error) {
-	weight := func(r record) uint64 { return r.used + r.admitted + r.refused }
-	slices.SortFunc(records, func(a, b record) int { return cmp.Or(cmp.Compare(weight(b), weight(a)), cmp.Compare(a.id, b.id)) })
+func writeWithin(sequence uint64, drafts []draft, size int, put func(value []byte) error) (_, written int, err error) {
+	slices.SortFunc(drafts, func(a, b draft) int { return cmp.Or(cmp.Compare(b.weight, a.weight), cmp.Compare(a.id, b.id)) })
+	records := make([]record, len(drafts))
+	for i, d := range drafts {
+		records[i] = d.record
+	}
 	for {
 		value, n := encodeReport(sequence, records, size)
 		err := put(value)
@@ -235,11 +247,13 @@ func (l *Limiter) receive(key string, info gossip.Info) {
 	l.observeCluster()
 	l.noteReport(key, sequence, len(info.Value))
 	now := l.now()
+	isCopied := now-info.Age <= l.exchange.countsFrom
+	peerIsNew := l.followSequence(info.NodeID, sequence, isCopied)
 	for _, rec := range records {
-		if now-info.Age <= l.exchange.countsFrom {
+		if isCopied {
 			rec.counts = counts{} // the used tokens still apply
 		}
-		if b := l.bucket(rec.id, now); b.merge(&l.rules, rec, info.Age) {
+		if b := l.bucket(rec.id, now); b.merge(&l.rules, rec, info.Age, peerIsNew) {
 			l.enqueue(b)
 			l.startReporting()
 		}

@@ -62,6 +62,7 @@ func (l *Limiter) fetch() {
 	l.hasFetched = true
 	l.mu.Unlock()
 	for e := range changes {
+		l.noteMember(e)
 		if e.Kind == members.Left || e.Kind == members.Forgotten {
 			delete(f.lacking, e.Member.NodeID)
 		} else if _, ok := f.candidate(e.Member); ok && !e.Replay {
@@ -126,29 +127,42 @@ func (f *fetcher) askCandidates() (isOver bool) {
 
 // ask adopts the buckets of a member, if it has the limiter. An error means that another attempt may succeed.
 func (f *fetcher) ask(id gossip.NodeID) (found, isComplete bool, err error) {
-	ctx, cancel := context.WithCancel(f.ctx)
-	defer cancel()
-	defer f.g.Clock().AfterFunc(f.timeout, cancel).Stop()
 	began := f.now()
-	value, err := calls.For(f.g).Call(ctx, id, hook.BucketsMethod, []byte(f.name))
-	switch {
-	case errors.Is(err, calls.ErrNoHandler), errors.Is(err, calls.ErrUnsupported), errors.Is(err, calls.ErrDialOnly):
-		return false, false, nil
-	case errors.Is(err, context.Canceled):
+	s, size, err := f.download(id, f.timeout)
+	if errors.Is(err, context.Canceled) {
 		f.timeout = min(2*f.timeout, maxFetchTimeout)
-		return false, false, err
-	case err != nil || len(value) == 0:
-		return false, false, err
 	}
-	s, ok := decodeSnapshot(value)
-	if !ok {
-		f.mu.Lock()
-		f.stats.Malformed++
-		f.mu.Unlock()
-		return false, false, nil
+	if size == 0 {
+		return false, false, err
 	}
 	f.adopt(s, f.now()-began)
 	return true, s.isComplete, nil
+}
+
+// download returns the snapshot of a member, and its encoded size, which is 0 if the member has none to offer. An error
+// means that another attempt may succeed. It wraps context.Canceled after the timeout.
+func (l *Limiter) download(id gossip.NodeID, timeout time.Duration) (_ snapshot, size int, err error) {
+	ctx, cancel := context.WithCancel(l.ctx)
+	defer cancel()
+	defer l.g.Clock().AfterFunc(timeout, cancel).Stop()
+	value, err := calls.For(l.g).Call(ctx, id, hook.BucketsMethod, []byte(l.name+wantQuotas))
+	if err == nil && len(value) == 0 { // the member may know only the first version
+		value, err = calls.For(l.g).Call(ctx, id, hook.BucketsMethod, []byte(l.name))
+	}
+	switch {
+	case errors.Is(err, calls.ErrNoHandler), errors.Is(err, calls.ErrUnsupported), errors.Is(err, calls.ErrDialOnly):
+		return snapshot{}, 0, nil
+	case err != nil || len(value) == 0:
+		return snapshot{}, 0, err
+	}
+	s, ok := decodeSnapshot(value)
+	if !ok {
+		l.mu.Lock()
+		l.stats.Malformed++
+		l.mu.Unlock()
+		return snapshot{}, 0, nil
+	}
+	return s, len(value), nil
 }
 
 // pause waits for fetchPause. It returns false if the limiter is closed or the node stops first.

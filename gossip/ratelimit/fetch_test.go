@@ -218,7 +218,7 @@ func TestSnapshotFormat(t *testing.T) {
 		}
 	})
 	for value, wantMalformed := range map[string]uint64{
-		seven: 0, "\x01": 1, "\x02" + seven[1:]: 1, "\x01\x02" + seven[2:]: 1, "\x01\x01\x00": 1, seven + "x": 1, seven[:len(seven)-1]: 1,
+		seven: 0, "\x01": 1, "\x03" + seven[1:]: 1, "\x01\x02" + seven[2:]: 1, "\x01\x01\x00": 1, seven + "x": 1, seven[:len(seven)-1]: 1,
 		"\xef\xbb\xbf" + seven: 1, seven + "\r\n": 1,
 	} {
 		synctest.Test(t, func(t *testing.T) {

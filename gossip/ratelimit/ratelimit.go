@@ -21,12 +21,17 @@
 //
 //   - When a node stops or crashes, the others use the whole limit immediately. A crash loses the requests of the last
 //     half second.
-//   - When the limit changes, by [Limiter.SetLimit] or a deploy, what a tenant has used stays used, but a much lower
-//     limit makes it wait for one period at most.
+//   - When a limit changes, by [Limiter.SetLimit], [Limiter.SetTenantLimit] or a deploy, what a tenant has used stays
+//     used, but a much lower limit makes it wait for one period at most. The exception is a burst on many nodes just as
+//     the limit changes, which the tenant may have to repay like any other.
 //   - While limits differ during a rollout, the total is between the lowest and the highest.
+//   - A node may learn its real limits after it has copied the buckets. It keeps the copied use for as long as the other
+//     member would have, or for at least a minute if that member runs release 6 or earlier.
+//   - A node that has missed reports, as in a partition, copies the buckets of the members that wrote them, one member a
+//     second. A tenant has then used as much as on the side where it used the most.
 //   - Clocks that differ or jump have no effect, because each node uses only its own monotonic time.
 //   - A node that cannot write its report admits its equal share of the limit, and sets [Stats.Err].
-//   - A new limiter copies the buckets with a call of the method "ratelimit.buckets", which appears in the statistics
+//   - A limiter copies buckets with a call of the method "ratelimit.buckets", which appears in the statistics
 //     of calls. Members without any limiter answer it with calls.ErrNoHandler.
 package ratelimit
 
@@ -77,13 +82,14 @@ type Limiter struct {
 	stats       Stats
 	viewVersion uint64 // the version of view from which rules.nodes was counted
 	exchange    exchange
+	repairs     repairs
 	sweeper     clock.Timer // nil unless a sweep is scheduled or running
 	hasFetched  bool        // the first search for another member's buckets has ended
 }
 
 // New returns a limiter that admits limit requests per period for each tenant, summed over all nodes that have a
 // limiter of the same name. A tenant that has been idle for a period may use the whole limit in one burst, so 600 a
-// minute allows larger bursts than 10 a second.
+// minute allows larger bursts than 10 a second. This limit is the default; see [Limiter.SetTenantLimit].
 //
 // The node g need not be running yet, and should have only one open limiter for each name. The limiter writes under
 // the prefix "ratelimit:"+name+":", and runs until it is closed or the node stops. Once the node has caught up, the
@@ -114,7 +120,9 @@ func newLimiter(g *gossip.Gossip, name string, limit int, period time.Duration) 
 	}
 	l := &Limiter{g: g, name: name, prefix: "ratelimit:" + name + ":"}
 	l.started = l.now()
-	l.rules = rules{limit: float64(limit), rate: float64(limit) / period.Seconds(), nodes: 1, interval: minInterval}
+	l.rules = rules{nodes: 1, interval: minInterval}
+	l.table.defaultQuota = newQuota(limit, period)
+	l.repairs.peers = make(map[gossip.NodeID]peer)
 	l.exchange.reporters = make(map[string]reporter)
 	if l.view, err = members.New(g, nil); err != nil {
 		return nil, err
@@ -162,13 +170,13 @@ func (l *Limiter) Allow(tenant string) bool { return l.AllowN(tenant, 1) }
 
 // AllowN reports whether a request of the given tenant may proceed, and if so, charges the tenant for n requests. A
 // refused request costs the tenant nothing. The result is always true if n is 0, and always false if n is negative or
-// exceeds the limit. AllowN never waits for the node or the network, and does not retain tenant.
+// exceeds the tenant's limit. AllowN never waits for the node or the network, and does not retain tenant.
 func (l *Limiter) AllowN(tenant string, n int) bool {
 	id := hashTenant(tenant)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	ok := n == 0
-	if n > 0 && float64(n) <= l.rules.limit {
+	if n == 1 || n > 1 && float64(n) <= l.table.quotaOf(id).limit { // no limit is below 1
 		l.startReporting()
 		b := l.bucket(id, l.now())
 		l.enqueue(b)
@@ -190,7 +198,7 @@ func (l *Limiter) Delay(tenant string, n int) time.Duration {
 	id := hashTenant(tenant)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if n < 0 || float64(n) > l.rules.limit {
+	if n < 0 || float64(n) > l.table.quotaOf(id).limit {
 		return InfDuration
 	}
 	b := l.table.byID[id]
@@ -204,30 +212,58 @@ func (l *Limiter) Delay(tenant string, n int) time.Duration {
 	return InfDuration
 }
 
-// SetLimit changes the limit and the period on this node; call it on every node. What a tenant has used stays used: after
-// 100 requests, it has 20 left of a limit of 120, and owes 20 under a limit of 80. A much lower limit makes a tenant wait for
-// one period at most. The error wraps [gossip.ErrConfig] if [New] would refuse the arguments.
+// SetLimit changes the default limit and period on this node; call it on every node. It does not affect the tenants that
+// have their own limits. What a tenant has used stays used: after 100 requests, it has 20 left of a limit of 120, and
+// owes 20 under a limit of 80. A much lower limit makes a tenant wait for one period at most. The error wraps
+// [gossip.ErrConfig] if [New] would refuse the arguments.
 func (l *Limiter) SetLimit(limit int, period time.Duration) error {
 	if err := check(limit, period); err != nil {
 		return fmt.Errorf("set limit of rate limiter %q: %w", l.name, err)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.table.setLimit(&l.rules, float64(limit), float64(limit)/period.Seconds(), l.now())
+	l.table.setDefault(newQuota(limit, period), &l.rules, l.now())
+	return nil
+}
+
+// SetTenantLimit gives one tenant its own limit and period on this node; call it on every node, including those that
+// start later. A limit of 0 returns the tenant to the default limit, whatever the period is. What the tenant has used
+// stays used, as with [Limiter.SetLimit].
+//
+// The limiter keeps the tenant's limit until it is set to 0, whether or not the tenant is active, but does not retain
+// tenant. SetTenantLimit never waits for the node or the network, and causes no traffic.
+//
+// The error wraps [gossip.ErrConfig] if limit is not 0 and [New] would refuse the limit or the period, or
+// [gossip.ErrLimit] if 1,048,576 other tenants have their own limits. The tenant then keeps its limit.
+func (l *Limiter) SetTenantLimit(tenant string, limit int, period time.Duration) error {
+	var q *quota
+	if limit != 0 {
+		if err := check(limit, period); err != nil {
+			return fmt.Errorf("set limit of tenant %.64q in rate limiter %q: %w", tenant, l.name, err)
+		}
+		q = newQuota(limit, period)
+	}
+	id := hashTenant(tenant)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.table.setQuota(id, q, &l.rules, l.now()) {
+		return fmt.Errorf("set limit of tenant %.64q in rate limiter %q: %w: %d tenants already have their own limits",
+			tenant, l.name, gossip.ErrLimit, maxTenantLimits)
+	}
 	return nil
 }
 
 // Close reports the last requests, disconnects the limiter from the cluster and waits for its goroutines. It is needed
 // only to discard a limiter while its node keeps running. Afterward, Allow admits this node's equal share of the limit.
-// A limiter that is created with the same name within a minute takes over the buckets. Close may be called more than
-// once.
+// A limiter that is created with the same name within a minute takes over the buckets, but not the tenants' own limits.
+// Close may be called more than once.
 func (l *Limiter) Close() {
 	l.flush()
 	l.mu.Lock()
 	wasOpen := l.ctx.Err() == nil
 	l.cancel(errClosed)
 	l.setError(errClosed)
-	for _, t := range []clock.Timer{l.exchange.timer, l.sweeper} {
+	for _, t := range []clock.Timer{l.exchange.timer, l.repairs.timer, l.sweeper} {
 		if t != nil {
 			t.Stop()
 		}

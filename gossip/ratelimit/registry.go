@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -65,14 +66,15 @@ func (r *registry) retire(l *Limiter) {
 }
 
 // serve handles hook.BucketsMethod. It returns the snapshot of the named limiter, or nothing if there is no such limiter.
-func (r *registry) serve(_ context.Context, from calls.Caller, name []byte) ([]byte, error) {
+func (r *registry) serve(_ context.Context, from calls.Caller, request []byte) ([]byte, error) {
+	name, withQuotas := strings.CutSuffix(string(request), wantQuotas)
 	r.mu.Lock()
-	l := r.limiters[string(name)]
+	l := r.limiters[name]
 	r.mu.Unlock()
 	if l == nil {
 		return nil, nil
 	}
-	return l.snapshot(from.NodeID).encode(), nil
+	return l.snapshot(from.NodeID).encode(withQuotas), nil
 }
 
 // flush reports the last requests of all limiters, in an order that keeps simulations reproducible.

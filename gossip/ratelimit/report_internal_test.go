@@ -24,30 +24,43 @@ func FuzzDecodeReport(f *testing.F) {
 		}
 
 		// Whatever peers have said, the tenant is admitted again and its bucket is freed.
-		r, b := &rules{limit: 10, rate: 10, nodes: 3, interval: minInterval}, &bucket{tokens: 10}
+		r, b := &rules{nodes: 3, interval: minInterval}, &bucket{quota: newQuota(10, time.Second), tokens: 10}
 		for _, rec := range records {
-			b.merge(r, rec, 0)
+			b.merge(r, rec, 0, false)
 			b.take(r, 1)
 		}
 		b.pending = counts{}
-		if b.advance(r, time.Minute); !b.isIdle(r) || !b.take(r, 1) {
+		if b.advance(r, time.Minute); !b.isIdle() || !b.take(r, 1) {
 			t.Fatalf("a minute after %v, the bucket is %+v, want a full one", records, b)
 		}
 	})
 }
 
 func FuzzDecodeSnapshot(f *testing.F) {
-	valid := snapshot{isComplete: true, limit: 10, buckets: []usage{{1, 2500}, {2, math.MaxUint64}}}.encode()
-	f.Add(valid)
-	f.Add(valid[:len(valid)-1])
-	f.Add([]byte{snapshotVersion, 0, 0})
+	q := newQuota(10, time.Second)
+	s := snapshot{isComplete: true, defaultQuota: q, buckets: []usage{{id: 1, parts: 2500, quota: q},
+		{id: 2, parts: math.MaxUint64, quota: newQuota(1, math.MaxInt64), former: formerUsage{math.MaxUint64, maxMillis, maxMillis}}}}
+	for _, valid := range [][]byte{s.encode(false), s.encode(true)} {
+		f.Add(valid)
+		f.Add(valid[:len(valid)-1])
+	}
+	f.Add([]byte{1, 0, 0})
 	f.Fuzz(func(t *testing.T, value []byte) {
 		s, ok := decodeSnapshot(value)
 		if !ok {
 			return
 		}
-		if again, ok := decodeSnapshot(s.encode()); !ok || !reflect.DeepEqual(again, s) {
+		if again, ok := decodeSnapshot(s.encode(value[0] == 2)); !ok || !reflect.DeepEqual(again, s) {
 			t.Fatalf("decodeSnapshot(encode(%v)) = %v, %t", s, again, ok)
+		}
+
+		// Whatever a snapshot has said, a change of the quota leaves a debt of one period at most.
+		for _, u := range s.buckets {
+			b := &bucket{quota: q, tokens: q.limit}
+			b.tokens -= u.convert(b, 0)
+			if b.setQuota(newQuota(5, time.Hour)); !(-5 <= b.tokens && b.tokens <= 5) {
+				t.Fatalf("after %+v, the bucket has %v of 5 tokens", u, b.tokens)
+			}
 		}
 	})
 }

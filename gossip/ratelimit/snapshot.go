@@ -9,36 +9,58 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// This file implements snapshots, in which a limiter passes its buckets to a new one. Nodes of different releases must
-// understand each other, so any change of the format requires a new snapshotVersion.
+// This file implements snapshots, in which a limiter passes its buckets to another. Nodes of different releases must
+// understand each other, so any change of the format requires a new version.
 //
-// A snapshot is the version byte, a byte that is 1 if the snapshot is complete, the writer's limit, the sequence number of
-// the receiver's latest report that it includes or else 0, and then records until the end. A record is the tenant's ID as in
-// a report, and the thousandths of a token that are missing from its bucket, including any debt. Numbers are unsigned
-// varints.
+// The request is the limiter's name, which asks for version 1, or the name followed by wantQuotas, which asks for
+// version 2. Release 6 and earlier take the latter for an unknown name, and respond with nothing.
+//
+// Version 1 is the version byte, a byte that is 1 if the snapshot is complete, the writer's default limit, the sequence
+// number of the receiver's latest report that it includes or else 0, and then records until the end. A record is the
+// tenant's ID as in a report, and the thousandths of a token that are missing from its bucket, including any debt.
+// Numbers are unsigned varints.
+//
+// Version 2 has the default period, in nanoseconds, after the limit. Each record continues with a set of flags. If it has
+// hasQuota, the tenant's own limit and period follow. If it has hasFormerUse, three numbers follow: thousandths of a
+// token, their age, and their lifetime, both in milliseconds.
 
 const (
-	snapshotVersion = 1
+	wantQuotas = "\x00\x02" // cannot be part of a name
+
+	// The flags of a record.
+	hasQuota     = 1
+	hasFormerUse = 2
 
 	// tokenParts is the resolution of a snapshot. With whole tokens, every deploy would give each tenant a request.
 	tokenParts = 1000
 
-	maxSnapshotSize = 2 + 2*binary.MaxVarintLen64 + maxTenants*(idSize+binary.MaxVarintLen64)
+	// maxMillis bounds the times in a record, so that sums of them do not overflow a time.Duration. It is about 70 years.
+	maxMillis = 1 << 41
+
+	maxSnapshotSize = 2 + 3*binary.MaxVarintLen64 + maxTenants*(idSize+1+6*binary.MaxVarintLen64)
 )
 
-// A snapshot describes the buckets of a limiter that are not full.
+// A snapshot describes the buckets of a limiter that are not full, or have a former use.
 type snapshot struct {
-	isComplete bool // the limiter is open, and is not waiting for another member's buckets itself
-	limit      uint64
-	sequence   uint64 // of the receiver's latest report that the buckets include, or 0
-	buckets    []usage
+	isComplete   bool   // the limiter is open, and is not waiting for another member's buckets itself
+	defaultQuota *quota // in version 1, it has only a limit
+	sequence     uint64 // of the receiver's latest report that the buckets include, or 0
+	buckets      []usage
 }
 
 // A usage says how much is missing from one tenant's bucket.
 type usage struct {
-	id    tenantID
-	parts uint64 // in units of 1/tokenParts
+	id     tenantID
+	parts  uint64 // in units of 1/tokenParts
+	quota  *quota // snapshot.defaultQuota, unless the tenant has its own
+	former formerUsage
 }
+
+// A formerUsage is a formerUse in the units of a snapshot. The zero value means none.
+type formerUsage struct{ parts, ageMillis, lifetimeMillis uint64 }
+
+// toParts converts tokens to the resolution of a snapshot.
+func toParts(tokens float64) uint64 { return uint64(min(max(math.Round(tokens*tokenParts), 0), 1<<62)) }
 
 // snapshot returns the limiter's current buckets, for a limiter on the given node.
 func (l *Limiter) snapshot(receiver gossip.NodeID) snapshot {
@@ -46,16 +68,20 @@ func (l *Limiter) snapshot(receiver gossip.NodeID) snapshot {
 	defer l.mu.Unlock()
 	l.exchange.isShared = true
 	r, now := &l.rules, l.now()
-	s := snapshot{isComplete: l.hasFetched && l.ctx.Err() == nil, limit: uint64(r.limit),
+	s := snapshot{isComplete: l.hasFetched && len(l.repairs.pending) == 0 && l.ctx.Err() == nil, defaultQuota: l.table.defaultQuota,
 		sequence: l.exchange.reporters[l.key(receiver)].sequence, buckets: make([]usage, 0, len(l.table.buckets))}
 	for _, b := range l.table.buckets {
 		b.advance(r, now)
-		used := r.limit - b.tokens
+		used := b.limit - b.tokens
 		if !r.unheard {
 			used -= float64(b.pending.admitted) // the receiver gets these with the next report
 		}
-		if parts := math.Round(used * tokenParts); parts > 0 {
-			s.buckets = append(s.buckets, usage{b.id, uint64(parts)})
+		u := usage{id: b.id, parts: toParts(used), quota: b.quota}
+		if f := b.formerUse; f.left(now) > 0 {
+			u.former = formerUsage{toParts(f.used), uint64(min((now - f.at).Milliseconds(), maxMillis)), uint64(min(f.seconds*1000, maxMillis))}
+		}
+		if u.parts > 0 || u.former.parts > 0 {
+			s.buckets = append(s.buckets, u)
 		}
 	}
 	return s
@@ -68,51 +94,131 @@ func (l *Limiter) adopt(s snapshot, age time.Duration) {
 	l.mu.Lock()
 	l.exchange.countsFrom = l.now()
 	l.mu.Unlock()
-	limit := float64(s.limit)
+	l.eachUsage(s, age, func(b *bucket, used float64) {
+		tokens := b.limit - used + b.rate*age.Seconds()
+		if tokens -= float64(b.pending.admitted); s.sequence != l.exchange.sequence && !l.exchange.isShared {
+			tokens -= float64(b.sent.admitted)
+		}
+		b.charge(&l.rules, b.tokens-tokens)
+	})
+}
+
+// eachUsage calls f, with l.mu held, for the bucket of each tenant in s, and the tokens that the tenant has used under
+// the quota of that bucket. It lets calls to Allow proceed in between.
+func (l *Limiter) eachUsage(s snapshot, age time.Duration, f func(b *bucket, used float64)) {
 	for batch := range slices.Chunk(s.buckets, sweepBatch) {
 		l.mu.Lock()
 		l.observeCluster()
-		r, now := &l.rules, l.now()
+		now := l.now()
 		for _, u := range batch {
 			b := l.bucket(u.id, now)
-			tokens := r.convert(limit-float64(u.parts)/tokenParts, limit) + r.rate*age.Seconds()
-			if tokens -= float64(b.pending.admitted); s.sequence != l.exchange.sequence && !l.exchange.isShared {
-				tokens -= float64(b.sent.admitted)
-			}
-			b.charge(r, b.tokens-tokens)
+			f(b, u.convert(b, now-age))
 		}
 		l.mu.Unlock()
 	}
 }
 
-func (s snapshot) encode() []byte {
-	value := []byte{snapshotVersion, 0}
+// convert returns the tokens that u, which refers to the given time, stands for under the quota of b. If the quotas
+// differ, b remembers u, because this node may have yet to learn the real quota.
+func (u usage) convert(b *bucket, at time.Duration) (used float64) {
+	used = float64(u.parts) / tokenParts
+	former := formerUse{used: float64(u.former.parts) / tokenParts, at: at - time.Duration(u.former.ageMillis)*time.Millisecond,
+		seconds: float64(u.former.lifetimeMillis) / 1000}
+	b.remember(former)
+	switch {
+	case *u.quota == *b.quota:
+		return used
+	case u.quota.period == 0: // version 1
+		if b.rememberUnknown(used, at); u.quota.limit == b.limit {
+			return used
+		}
+	default:
+		b.remember(formerUse{used: used, at: at, seconds: used / u.quota.rate})
+	}
+	return max(min(used, 2*b.limit), former.under(b.quota, at))
+}
+
+// encode returns s in version 2 if withQuotas is set, and otherwise in version 1.
+func (s snapshot) encode(withQuotas bool) []byte {
+	value := []byte{1, 0}
 	if s.isComplete {
 		value[1] = 1
 	}
-	value = binary.AppendUvarint(binary.AppendUvarint(value, s.limit), s.sequence)
+	value = appendUvarints(value, uint64(s.defaultQuota.limit))
+	if withQuotas {
+		value[0] = 2
+		value = appendUvarints(value, uint64(s.defaultQuota.period))
+	}
+	value = appendUvarints(value, s.sequence)
 	for _, u := range s.buckets {
-		value = binary.AppendUvarint(binary.BigEndian.AppendUint64(value, uint64(u.id)), u.parts)
+		value = appendUvarints(binary.BigEndian.AppendUint64(value, uint64(u.id)), u.parts)
+		if !withQuotas {
+			continue
+		}
+		flags := len(value)
+		value = append(value, 0)
+		if *u.quota != *s.defaultQuota {
+			value[flags] |= hasQuota
+			value = appendUvarints(value, uint64(u.quota.limit), uint64(u.quota.period))
+		}
+		if u.former != (formerUsage{}) {
+			value[flags] |= hasFormerUse
+			value = appendUvarints(value, u.former.parts, u.former.ageMillis, u.former.lifetimeMillis)
+		}
+	}
+	return value
+}
+
+func appendUvarints(value []byte, fields ...uint64) []byte {
+	for _, field := range fields {
+		value = binary.AppendUvarint(value, field)
 	}
 	return value
 }
 
 // decodeSnapshot returns the snapshot in value. The result ok is false if any part of it is malformed.
 func decodeSnapshot(value []byte) (s snapshot, ok bool) {
-	if len(value) < 2 || value[0] != snapshotVersion || value[1] > 1 {
+	if len(value) < 2 || value[0] != 1 && value[0] != 2 || value[1] > 1 {
 		return snapshot{}, false
 	}
 	s.isComplete = value[1] == 1
-	rest := reader(value[2:])
-	if !rest.uvarint(&s.limit) || s.limit < 1 || s.limit > maxLimit || !rest.uvarint(&s.sequence) {
+	withQuotas, rest := value[0] == 2, reader(value[2:])
+	if !rest.quota(&s.defaultQuota, withQuotas) || !rest.uvarint(&s.sequence) {
 		return snapshot{}, false
 	}
 	for len(rest) > 0 {
-		var u usage
-		if !rest.id(&u.id) || !rest.uvarint(&u.parts) {
+		u := usage{quota: s.defaultQuota}
+		if !rest.id(&u.id) || !rest.uvarint(&u.parts) || withQuotas && !rest.optionalFields(&u) {
 			return snapshot{}, false
 		}
 		s.buckets = append(s.buckets, u)
 	}
 	return s, true
+}
+
+func (r *reader) quota(field **quota, withPeriod bool) bool {
+	var limit, period uint64
+	if !r.uvarint(&limit) || limit < 1 || limit > maxLimit {
+		return false
+	}
+	if !withPeriod {
+		*field = &quota{limit: float64(limit)}
+		return true
+	}
+	if !r.uvarint(&period) || time.Duration(period) < time.Second {
+		return false
+	}
+	*field = newQuota(int(limit), time.Duration(period))
+	return true
+}
+
+// optionalFields reads the flags of a record, and the fields that they announce.
+func (r *reader) optionalFields(u *usage) bool {
+	var flags uint64
+	if !r.uvarint(&flags) || flags&^(hasQuota|hasFormerUse) != 0 || flags&hasQuota != 0 && !r.quota(&u.quota, true) {
+		return false
+	}
+	f := &u.former
+	return flags&hasFormerUse == 0 ||
+		r.uvarint(&f.parts) && r.uvarint(&f.ageMillis) && r.uvarint(&f.lifetimeMillis) && max(f.ageMillis, f.lifetimeMillis) <= maxMillis
 }

@@ -1,6 +1,7 @@
 package ratelimit
 
 import (
+	"cmp"
 	"time"
 )
 
@@ -8,19 +9,28 @@ const (
 	// maxTenants bounds the memory of a limiter, because clients may be able to choose their tenant names.
 	maxTenants = 1 << 16
 
+	// maxTenantLimits bounds the number of tenants that have their own limits.
+	maxTenantLimits = 1 << 20
+
 	// evictionSample is the number of buckets among which a full table chooses the one to evict.
 	evictionSample = 8
 )
 
-// A table holds the buckets of the tenants that are not idle. The zero value is empty. No result depends on the
+// A table holds the quotas of all tenants, and the buckets of those that are not idle. No result depends on the
 // iteration order of a map, so that simulations are reproducible.
 type table struct {
+	defaultQuota *quota
+	quotas       map[tenantID]*quota // of the tenants that have their own; nil if there are none
+
 	byID    map[tenantID]*bucket
 	buckets []*bucket // the values of byID
 	hand    int       // the index in buckets at which the next search for a victim starts
 	evicted uint64
 	salt    uint64 // differs between nodes; see find
 }
+
+// quotaOf returns the quota of a tenant.
+func (t *table) quotaOf(id tenantID) *quota { return cmp.Or(t.quotas[id], t.defaultQuota) }
 
 // find returns the bucket of a tenant, advanced to now. A tenant without a bucket gets a full one.
 func (t *table) find(id tenantID, r *rules, now time.Duration) *bucket {
@@ -37,10 +47,11 @@ func (t *table) find(id tenantID, r *rules, now time.Duration) *bucket {
 	}
 	// If all nodes started with the same credit, evenly spread requests would win on all of them at the same time.
 	const golden = 0x9e3779b97f4a7c15
-	credit := float64((uint64(id)+t.salt*golden)>>11) / (1 << 53)
+	credit := float32((uint64(id)+t.salt*golden)>>40) / (1 << 24)
 
 	// An evicted bucket is reused with its place in the queue, so that the queue is bounded too.
-	*b = bucket{id: id, at: now, tokens: r.limit, credit: credit, queued: b.queued}
+	q := t.quotaOf(id)
+	*b = bucket{quota: q, id: id, at: now, tokens: q.limit, credit: credit, queued: b.queued}
 	if t.byID == nil {
 		t.byID = make(map[tenantID]*bucket)
 	}
@@ -54,7 +65,7 @@ func (t *table) evict(r *rules, now time.Duration) (victim *bucket) {
 	for range evictionSample {
 		t.hand = (t.hand + 1) % len(t.buckets)
 		b := t.buckets[t.hand]
-		if b.advance(r, now); victim == nil || b.tokens > victim.tokens {
+		if b.advance(r, now); victim == nil || t.weight(b) < t.weight(victim) {
 			victim = b
 		}
 	}
@@ -63,17 +74,44 @@ func (t *table) evict(r *rules, now time.Duration) (victim *bucket) {
 	return victim
 }
 
-// setLimit changes the limit and the rate in r, and converts all buckets.
-func (t *table) setLimit(r *rules, limit, rate float64, now time.Duration) {
-	old := *r
-	r.limit, r.rate, r.maxCost = limit, rate, min(r.maxCost, limit)
+// weight returns how much the eviction of b would lose, relative to a limit. A flood of new names has the default limit.
+// A higher limit does not count, because the flood would otherwise displace a large tenant again and again before it
+// had used a comparable part of its limit.
+func (t *table) weight(b *bucket) float64 {
+	return max(b.limit-b.tokens, b.formerUse.left(b.at)) / min(b.limit, t.defaultQuota.limit)
+}
+
+// setDefault changes the quota of the tenants that do not have their own.
+func (t *table) setDefault(q *quota, r *rules, now time.Duration) {
 	for _, b := range t.buckets {
-		if b.advance(&old, now); limit != old.limit {
-			tokens := b.tokens - float64(b.waived)
-			b.tokens = r.convert(tokens, old.limit)
-			b.waived = float32((old.limit - tokens) - (limit - b.tokens))
+		if b.quota == t.defaultQuota {
+			b.advance(r, now)
+			b.setQuota(q)
 		}
 	}
+	t.defaultQuota = q
+}
+
+// setQuota gives a tenant its own quota, or the default one if q is nil. It returns false, and changes nothing, if too
+// many tenants have their own.
+func (t *table) setQuota(id tenantID, q *quota, r *rules, now time.Duration) bool {
+	switch {
+	case q == nil:
+		if delete(t.quotas, id); len(t.quotas) == 0 {
+			t.quotas = nil // a map never shrinks
+		}
+	case t.quotas == nil:
+		t.quotas = map[tenantID]*quota{id: q}
+	case len(t.quotas) >= maxTenantLimits && t.quotas[id] == nil:
+		return false
+	default:
+		t.quotas[id] = q
+	}
+	if b := t.byID[id]; b != nil {
+		b.advance(r, now)
+		b.setQuota(t.quotaOf(id))
+	}
+	return true
 }
 
 // sweep examines up to n buckets from index i on, and frees the idle ones. It returns the index at which to continue,
@@ -84,7 +122,7 @@ func (t *table) sweep(i, n int, r *rules, now time.Duration) int {
 			return -1
 		}
 		b, last := t.buckets[i], len(t.buckets)-1
-		if b.advance(r, now); !b.isIdle(r) {
+		if b.advance(r, now); !b.isIdle() {
 			i++
 			continue
 		}

@@ -1,0 +1,90 @@
+package ratelimit
+
+import "time"
+
+// This file keeps a bucket right while its quota changes, which happens at a different time on each node. Two things
+// can go wrong. What peers admit under a higher limit looks like the excess of a burst, and would lock the tenant out
+// for many periods; see isDisputed. And a bucket forgets use that does not fit under its limit, or that it refills too
+// fast, which would refill the tenant when the real quota arrives; see formerUse.
+
+// debtSpread is the number of report intervals in which all nodes learn of a debt, and report what they have admitted
+// until then.
+const debtSpread = 4
+
+// isDisputed reports whether a record shows that its writer has a higher limit or a shorter period. Reports do not
+// state the quota. But with the same quota, a peer cannot have used more than the limit, and stops admitting soon after
+// a burst has caused a large debt.
+func (b *bucket) isDisputed(r *rules, rec record, age time.Duration, peerIsNew bool) bool {
+	if b.tokens >= -b.limit {
+		return false // there is nothing to forgive
+	}
+	if b.debtKnownAt == 0 {
+		b.debtKnownAt = b.at + debtSpread*r.interval
+	}
+	return float64(rec.used) > b.limit || rec.admitted > 0 && !peerIsNew && b.at-age >= b.debtKnownAt
+}
+
+// forgive limits the debt to one period, because it has arisen under another quota. The next requests that peers admit
+// are then disputed without delay.
+func (b *bucket) forgive() {
+	if b.tokens < -b.limit {
+		b.tokens, b.debtKnownAt = -b.limit, 1
+	}
+}
+
+// setQuota changes the quota of b. What was used stays used, up to a debt of one period.
+func (b *bucket) setQuota(q *quota) {
+	old, used := b.quota, b.limit-b.tokens
+	if b.quota = q; *q == *old {
+		return
+	}
+	b.tokens = q.limit - max(used, b.formerUse.under(q, b.at))
+	b.forgive()
+	b.remember(formerUse{used: used, at: b.at, seconds: used / old.rate})
+}
+
+// A formerUse is what a tenant had used under another quota. It has no effect until the quota changes, and then counts
+// as if the new quota had applied ever since. It is immutable. A nil *formerUse means none.
+type formerUse struct {
+	used    float64       // in tokens
+	at      time.Duration // the time to which used refers
+	seconds float64       // how long the other quota takes to refill used; the formerUse then expires
+}
+
+// secondsLeft returns the time until f expires.
+func (f *formerUse) secondsLeft(now time.Duration) float64 {
+	if f == nil {
+		return 0
+	}
+	return max(f.seconds-(now-f.at).Seconds(), 0)
+}
+
+// left returns the tokens that the other quota has yet to refill.
+func (f *formerUse) left(now time.Duration) float64 {
+	if seconds := f.secondsLeft(now); seconds > 0 {
+		return f.used * seconds / f.seconds
+	}
+	return 0
+}
+
+// under returns the tokens that would be missing now if the quota had changed to q at f.at.
+func (f *formerUse) under(q *quota, now time.Duration) float64 {
+	if f.secondsLeft(now) == 0 {
+		return 0
+	}
+	return max(min(f.used, 2*q.limit)-q.rate*(now-f.at).Seconds(), 0)
+}
+
+// remember makes f the former use of b, unless the present one is larger or lasts much longer.
+func (b *bucket) remember(f formerUse) {
+	if f.left(b.at) > b.formerUse.left(b.at) && f.secondsLeft(b.at) >= b.formerUse.secondsLeft(b.at)/2 {
+		kept := f // allocates only in this branch
+		b.formerUse = &kept
+	}
+}
+
+// rememberUnknown is like remember, for use under a quota whose period is unknown. The use lasts at least as long as a
+// starting program may take to learn its limits.
+func (b *bucket) rememberUnknown(used float64, at time.Duration) {
+	b.remember(formerUse{used: used, at: at, seconds: max(b.period.Seconds(), retention.Seconds(), b.formerUse.secondsLeft(at))})
+}
