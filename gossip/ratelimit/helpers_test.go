@@ -70,6 +70,12 @@ func newLimiter(s *gossiptest.Sim, g *gossip.Gossip, name string, limit int, per
 	return l
 }
 
+func must(s *gossiptest.Sim, err error) {
+	if s.Helper(); err != nil {
+		s.Fatal(err)
+	}
+}
+
 // burst makes n simultaneous requests on each of the given nodes, and returns how many are admitted.
 func (c *cluster) burst(tenant string, n int, nodes ...int) (admitted int) {
 	for _, i := range nodes {

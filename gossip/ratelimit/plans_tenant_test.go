@@ -98,6 +98,7 @@ type tenant struct {
 	hasPaused bool
 
 	offered, admitted int
+	admittedAt        []time.Duration
 	ideal             exactBucket // decides all requests under the lowest limit
 	idealAdmitted     int
 
@@ -123,6 +124,7 @@ func (t *tenant) send() {
 		}
 		if t.App(t.host).limiter.AllowN(t.name, t.cost) {
 			t.admitted++
+			t.admittedAt = append(t.admittedAt, t.s.Now())
 			t.recent = append(t.recent, admission{t.s.Now(), t.host})
 		}
 	}
@@ -147,7 +149,10 @@ func (t *tenant) settle() {
 	}
 	t.refill(&t.settled, t.s.Now()-reportDelay)
 	if t.s.Now()-t.changedAt < 2*reportDelay { // a change forgives any debt beyond one period
-		t.settled.used = min(t.settled.used, float64(2*t.limits[0]))
+		t.settled.used = min(t.settled.used, float64(2*t.lowest))
+	}
+	if t.disagreement != nil {
+		t.excuse()
 	}
 }
 

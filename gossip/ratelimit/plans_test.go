@@ -25,18 +25,30 @@ const maxHosts = 23
 func TestPlans(t *testing.T) {
 	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
 	gossiptest.RunSeeds(t, 5, func(s *gossiptest.Sim) {
-		s.MaxSteps(math.MaxInt)
-		p := newPlan(s)
-		for s.Now() < p.end {
-			pick(s, p.deploy, p.scaleUp, p.scaleDown, p.crash, p.changeLimit)()
-			p.serveUpTo(8 * time.Second)
-		}
-		p.tenants, p.returning = append(p.tenants, p.returning...), nil
-		p.serve(5 * time.Second)
-		for _, t := range p.tenants {
-			t.checkTotals()
-		}
+		p := newPlan(s, nil)
+		p.run(p.deploy, p.scaleUp, p.scaleDown, p.crash, p.changeLimit)
 	})
+
+	// The pods also learn their limits late or at different times, and are cut off. The tenants may have their own limits.
+	t.Run("disagreement", func(t *testing.T) {
+		gossiptest.RunSeeds(t, 3, func(s *gossiptest.Sim) {
+			p := newPlan(s, newDisagreement(s))
+			p.run(p.deploy, p.deploy, p.scaleUp, p.scaleDown, p.crash, p.changeLimit, p.lowerSlowly, p.cutOff)
+		})
+	})
+}
+
+// run performs random operations until the plan ends.
+func (p *plan) run(operations ...func()) {
+	for p.s.Now() < p.end {
+		pick(p.s, operations...)()
+		p.serveUpTo(8 * time.Second)
+	}
+	p.tenants, p.returning = append(p.tenants, p.returning...), nil
+	p.serve(5 * time.Second)
+	for _, t := range p.tenants {
+		t.checkTotals()
+	}
 }
 
 func pick[T any](s *gossiptest.Sim, choices ...T) T { return choices[s.Rand().IntN(len(choices))] }
@@ -45,7 +57,7 @@ func pick[T any](s *gossiptest.Sim, choices ...T) T { return choices[s.Rand().In
 type pod struct {
 	*gossip.Gossip
 	limiter *ratelimit.Limiter
-	limit   int
+	limit   int // 0 until the pod has learned it
 	started time.Duration
 }
 
@@ -64,6 +76,8 @@ type plan struct {
 	s   *gossiptest.Sim
 	end time.Duration
 
+	*disagreement // may be nil
+
 	period  time.Duration
 	limits  []int // the limits among which the plan changes
 	limit   int   // of the pods that start now
@@ -71,6 +85,7 @@ type plan struct {
 
 	addrs      sync.Map      // of the running pods, by host
 	highest    int           // the highest limit of any running pod
+	lowest     int           // likewise
 	pastLimits []pastLimit   // the earlier values of highest, in order
 	changedAt  time.Duration // when the limits of the pods have last differed or changed
 
@@ -84,9 +99,10 @@ type pastLimit struct {
 	until time.Duration
 }
 
-func newPlan(s *gossiptest.Sim) *plan {
+func newPlan(s *gossiptest.Sim, d *disagreement) *plan {
+	s.MaxSteps(math.MaxInt)
 	limit, size := pick(s, 10, 30, 100, 600), pick(s, 2, 3, 3, 5, 5, 8, maxHosts-3)
-	p := &plan{s: s, end: time.Minute, limits: []int{limit, limit * 6 / 5, 2 * limit},
+	p := &plan{s: s, end: time.Minute, disagreement: d, limits: []int{limit, limit * 6 / 5, 2 * limit},
 		period: pick(s, time.Second, time.Second, 10*time.Second, time.Minute, time.Hour, 24*time.Hour)}
 	p.limit = pick(s, p.limits...)
 	s.Logf("%d pods with a limit of %d in %v", size, p.limit, p.period)
@@ -97,6 +113,10 @@ func newPlan(s *gossiptest.Sim) *plan {
 		cfg.Resolvers = []resolver.Resolver{resolver.Func(p.resolve)}
 		p.addrs.Store(h.Index(), cfg.Transport.Addr())
 		g := nodetest.New(s, cfg)
+		if d != nil {
+			limit, period := d.builtIn(p)
+			return &pod{g, newLimiter(s, g, "api", limit, period), 0, s.Now()}
+		}
 		return &pod{g, newLimiter(s, g, "api", p.limit, p.period), p.limit, s.Now()}
 	})
 	s.RunFor(3 * time.Second)
@@ -109,6 +129,11 @@ func newPlan(s *gossiptest.Sim) *plan {
 
 	lasting, returning := p.newTenants(), p.newTenants()
 	p.tenants = slices.Concat(lasting, returning)
+	if d != nil {
+		for _, i := range p.serving {
+			p.setLimit(i)
+		}
+	}
 	p.serve(4 * time.Second)
 	p.tenants, p.returning = lasting, returning
 	for _, t := range returning {
@@ -143,14 +168,19 @@ func (p *plan) serve(d time.Duration) {
 
 func (p *plan) serveUpTo(d time.Duration) { p.serve(time.Duration(p.s.Rand().Int64N(int64(d)))) }
 
-// observeLimits updates p.highest, p.pastLimits and p.changedAt.
+// observeLimits updates p.highest and the fields that follow from the limits of the pods.
 func (p *plan) observeLimits() {
 	previous := p.highest
-	p.highest = 0
+	p.highest, p.lowest = 0, math.MaxInt
 	for i := range p.Len() {
 		if p.Up(i) {
 			if p.highest = max(p.highest, p.App(i).limit); p.App(i).limit != previous {
 				p.changedAt = p.s.Now()
+			}
+			if p.App(i).limit == 0 {
+				p.unlearnedAt = p.s.Now()
+			} else {
+				p.lowest = min(p.lowest, p.App(i).limit)
 			}
 		}
 	}
@@ -172,6 +202,11 @@ func (p *plan) start(n int) {
 	for deadline := p.s.Now() + time.Minute; len(starting) > 0; p.serve(step) {
 		starting = slices.DeleteFunc(starting, func(i int) bool {
 			isReady := p.App(i).CheckReady() == nil
+			if p.App(i).limit == 0 {
+				if isReady = isReady && p.s.Now() >= p.App(i).started+p.lateness; isReady {
+					p.setLimit(i)
+				}
+			}
 			if isReady {
 				p.serving = append(p.serving, i)
 			}
@@ -200,7 +235,16 @@ func (p *plan) stop(i int) {
 func (p *plan) deploy() {
 	p.limit = pick(p.s, p.limit, pick(p.s, p.limits...))
 	surge := len(p.serving) == 1 || len(p.serving) < p.Len() && pick(p.s, true, false)
-	for _, i := range slices.Clone(p.serving) {
+	p.replaceAll(surge)
+}
+
+// replaceAll replaces one pod after another. With surge, it starts the new pod first.
+func (p *plan) replaceAll(surge bool) {
+	old := slices.Clone(p.serving)
+	if p.disagreement != nil && pick(p.s, true, false) {
+		slices.Reverse(old) // the oldest pod, from which the new ones copy, goes last
+	}
+	for _, i := range old {
 		if surge {
 			p.start(1)
 			p.serve(time.Second) // a short preStop hook
@@ -233,16 +277,25 @@ func (p *plan) crash() {
 	}
 }
 
-// changeLimit calls SetLimit on one pod after another.
+// changeLimit changes the limit on one pod after another.
 func (p *plan) changeLimit() {
 	p.limit = pick(p.s, p.limits...)
 	p.s.Logf("the limit becomes %d", p.limit)
 	for _, i := range p.serving {
-		p.App(i).limit = p.limit
-		if err := p.App(i).limiter.SetLimit(p.limit, p.period); err != nil {
-			p.s.Fatal(err)
-		}
+		p.setLimit(i)
 		p.serveUpTo(200 * time.Millisecond)
+	}
+}
+
+// setLimit gives the current limit to a pod.
+func (p *plan) setLimit(i int) {
+	p.App(i).limit = p.limit
+	if p.disagreement == nil || !p.ownLimits {
+		must(p.s, p.App(i).limiter.SetLimit(p.limit, p.period))
+		return
+	}
+	for _, t := range slices.Concat(p.tenants, p.returning) {
+		must(p.s, p.App(i).limiter.SetTenantLimit(t.name, p.limit, p.period))
 	}
 }
 
