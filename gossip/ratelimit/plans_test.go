@@ -28,13 +28,15 @@ func TestPlans(t *testing.T) {
 		p := newPlan(s, nil)
 		p.run(p.deploy, p.scaleUp, p.scaleDown, p.crash, p.changeLimit)
 	})
+}
 
-	// The pods also learn their limits late or at different times, and are cut off. The tenants may have their own limits.
-	t.Run("disagreement", func(t *testing.T) {
-		gossiptest.RunSeeds(t, 3, func(s *gossiptest.Sim) {
-			p := newPlan(s, newDisagreement(s))
-			p.run(p.deploy, p.deploy, p.scaleUp, p.scaleDown, p.crash, p.changeLimit, p.lowerSlowly, p.cutOff)
-		})
+// TestPlansWithDisagreement is like TestPlans, but the pods also learn their limits late or at different times, and are
+// cut off. In half of the plans, the tenants have their own limits.
+func TestPlansWithDisagreement(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
+	gossiptest.RunSeeds(t, 3, func(s *gossiptest.Sim) {
+		p := newPlan(s, newDisagreement(s))
+		p.run(p.deploy, p.deploy, p.scaleUp, p.scaleDown, p.crash, p.changeLimit, p.lowerSlowly, p.cutOff)
 	})
 }
 

@@ -294,6 +294,23 @@ func BenchmarkAllow(b *testing.B) {
 	}
 }
 
+func BenchmarkAllowWithTenantLimits(b *testing.B) {
+	l, err := ratelimit.New(gossiptest.NewNode(b, nil).Gossip, "api", 1, time.Second)
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer l.Close()
+	for i := range 300 {
+		if err := l.SetTenantLimit(fmt.Sprint("192.0.2.", i), 1e9, time.Second); err != nil {
+			b.Fatal(err)
+		}
+	}
+	b.ReportAllocs()
+	for b.Loop() {
+		l.Allow("192.0.2.1")
+	}
+}
+
 // A client invents names, in order to exhaust the memory or to have its own empty bucket evicted.
 func TestFloodOfNames(t *testing.T) {
 	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
