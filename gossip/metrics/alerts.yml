@@ -431,6 +431,17 @@ groups:
             The label "result" of grapevine_method_calls_total gives the cause. The node's status page also
             shows the latest error, which names the member that was called.
 
+      - alert: GrapevineRateLimiterIsolated
+        expr: grapevine_ratelimit_reports_failing == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "the rate limiter {{ $labels.limiter }} on {{ $labels.instance }} cannot report to the other nodes"
+          description: >-
+            The node admits only its equal share of each limit, so it refuses tenants that are within their
+            limits. Limiter.Stats gives the cause, which is usually Limits.WriterBytes, Bytes or WriteRate.
+
       - alert: GrapevineInfosLate
         expr: >-
           histogram_quantile(0.99, sum by (cluster, namespace, job, instance, le) (

@@ -669,3 +669,14 @@ tests:
           - {labels: '{alertname="GrapevineMemberFailed", job="lost while others join"}', value: 1}
           - {labels: '{alertname="GrapevineMemberFailed", job="lost, older release"}', value: 1}
           - {labels: '{alertname="GrapevineMemberFailed", job="lost before the first scrape"}', value: 1}
+
+  - name: GrapevineRateLimiterIsolated
+    interval: 1m
+    input_series:
+      - {series: 'grapevine_ratelimit_reports_failing{job="good",instance="a",limiter="api"}', values: '0x10 1x3 0x30'}
+      - {series: 'grapevine_ratelimit_reports_failing{job="bad",instance="a",limiter="api"}', values: '0x10 1x33'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="GrapevineRateLimiterIsolated", job="bad"}', value: 1}

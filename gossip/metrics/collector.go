@@ -51,7 +51,7 @@
 // grapevine_sent_bytes_total, grapevine_received_bytes_total, grapevine_calls_handled_total,
 // grapevine_call_handler_errors_total, grapevine_call_connections, grapevine_call_sent_bytes_total,
 // grapevine_call_received_bytes_total, grapevine_events_published_total, grapevine_events_delivered_total,
-// grapevine_event_subscriptions, grapevine_start_time_seconds and grapevine_node_info.
+// grapevine_event_subscriptions, grapevine_ratelimit_tenants, grapevine_start_time_seconds and grapevine_node_info.
 package metrics
 
 import (
@@ -114,6 +114,7 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 		propagation, zoneBytes, redirects, refusals, nodeInfo, links, roundTrip, sentinelDelay, callbackDelay, lag,
 		callsRejected, callHandlers, callConnections, eventTopics, subscriptions, readinessCheck, retention,
 		methodCalls, methodRequests, callDuration, handlerDuration,
+		limiterRequests, limiterTenants, limiterTenantLimits, limiterEvicted, limiterOmitted, limiterMalformed, limiterFailing,
 	}) {
 		ch <- d
 	}
@@ -134,6 +135,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 	collectCalls(ch, calls.For(c.g).Stats())
 	collectMethods(ch, calls.For(c.g).MethodStats())
 	collectEvents(ch, events.For(c.g).Stats())
+	collectLimiters(ch, nodeview.Limiters(c.g))
 	status := c.g.Status()
 	collectStatus(ch, status)
 	ch <- gauge(readinessCheck, truth(c.g.CheckReady() == nil))

@@ -19,6 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossip/metrics"
+	"github.com/grapevine-go/grapevine/gossip/ratelimit"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
@@ -375,6 +376,9 @@ func complete(t *testing.T) *metrics.Collector {
 	if _, err := e.Call(t.Context(), g.GetNodeID(), "get", nil); err != nil {
 		t.Fatal(err)
 	}
+	limiter, err := ratelimit.New(g.Gossip, "api", 1, time.Second)
+	nodetest.Must(t, err)
+	t.Cleanup(limiter.Close)
 	return metrics.New(g.Gossip, &metrics.Options{Members: view, TLS: new(tls.Config)})
 }
 

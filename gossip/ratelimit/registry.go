@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/nodeview"
 )
 
 const (
@@ -77,12 +78,33 @@ func (r *registry) serve(_ context.Context, from calls.Caller, request []byte) (
 	return l.snapshot(from.NodeID).encode(withQuotas), nil
 }
 
-// flush reports the last requests of all limiters, in an order that keeps simulations reproducible.
-func (r *registry) flush() {
+// sorted returns the limiters by name, an order that keeps simulations reproducible.
+func (r *registry) sorted() []*Limiter {
 	r.mu.Lock()
-	limiters := maps.Clone(r.limiters)
-	r.mu.Unlock()
-	for _, name := range slices.Sorted(maps.Keys(limiters)) {
-		limiters[name].flush()
+	defer r.mu.Unlock()
+	return slices.SortedFunc(maps.Values(r.limiters), func(a, b *Limiter) int { return strings.Compare(a.name, b.name) })
+}
+
+// flush reports the last requests of all limiters.
+func (r *registry) flush() {
+	for _, l := range r.sorted() {
+		l.flush()
 	}
+}
+
+var _ nodeview.LimiterSource = (*registry)(nil)
+
+// OpenLimiters implements [nodeview.LimiterSource].
+func (r *registry) OpenLimiters() (open []nodeview.Limiter) {
+	for _, l := range r.sorted() {
+		s := l.Stats()
+		l.mu.Lock()
+		tenantLimits := len(l.table.quotas)
+		l.mu.Unlock()
+		if l.ctx.Err() == nil { // checked last, so that the error of a closed limiter is never reported
+			open = append(open, nodeview.Limiter{Name: l.name, Admitted: s.Admitted, Refused: s.Refused, Evicted: s.Evicted,
+				Omitted: s.Omitted, Malformed: s.Malformed, Tenants: s.Tenants, TenantLimits: tenantLimits, Err: s.Err})
+		}
+	}
+	return open
 }

@@ -1,8 +1,9 @@
-// Package nodeview finds the member list that a grapevine.Node keeps, given only its *gossip.Gossip. The status page
-// and the metrics use that list, so that a program need not run a second one.
+// Package nodeview finds the member list that a grapevine.Node keeps, and its rate limiters, given only its
+// *gossip.Gossip. The status page and the metrics use them, so that a program need not run a second list or register
+// each limiter.
 //
-// Package gossip/metrics is a separate module, and its releases must build against later releases of this one. [Of] is
-// therefore as permanent as a public function.
+// Package gossip/metrics is a separate module, and its releases must build against later releases of this one. [Of],
+// [Limiters] and the fields of [Limiter] are therefore as permanent as public names.
 package nodeview
 
 import (
@@ -23,4 +24,28 @@ func Of(g *gossip.Gossip) *members.View {
 	}
 	v, _ := hook.Attached[*members.View](hook.Of(g))
 	return v
+}
+
+// A Limiter describes a rate limiter. Most fields are those of ratelimit.Stats.
+type Limiter struct {
+	Name                        string
+	Admitted, Refused           uint64
+	Evicted, Omitted, Malformed uint64
+	Tenants                     int
+	TenantLimits                int // the number of tenants that have their own limits
+	Err                         error
+}
+
+// A LimiterSource is the extension that package ratelimit attaches to a node.
+type LimiterSource interface {
+	// OpenLimiters describes the limiters that have not been closed, sorted by name.
+	OpenLimiters() []Limiter
+}
+
+// Limiters describes the open rate limiters of g, sorted by name. It does not wait for the node.
+func Limiters(g *gossip.Gossip) []Limiter {
+	if source, ok := hook.Attached[LimiterSource](hook.Of(g)); ok {
+		return source.OpenLimiters()
+	}
+	return nil
 }
