@@ -679,4 +679,4 @@ tests:
       - expr: *fired
         eval_time: 40m
         exp_samples:
-          - {labels: '{alertname="GrapevineRateLimiterIsolated", job="bad"}', value: 1}
+          - {labels: '{alertname="GrapevineRateLimiterIsolated", job="bad", instance="a"}', value: 1}

@@ -4,7 +4,10 @@
 //	limiter <number> <address> <unused directory> <seed address>...
 //
 // For each line "<tenant> <n>" of standard input, it makes n requests, slowly enough for reports to arrive in between.
-// It then prints "is <tenant> <admitted requests>". It shuts down when standard input is closed.
+// It then prints "is malformed <Stats.Malformed>" and "is <tenant> <admitted requests>". It shuts down when standard input
+// is closed.
+//
+// A build that has SetTenantLimit uses it to give the tenant "own" the same limit.
 package main
 
 import (
@@ -27,12 +30,18 @@ func main() {
 	check(err)
 	limiter, err := ratelimit.New(node.Gossip, "api", 20, 24*time.Hour)
 	check(err)
+	tenantLimits, hasTenantLimits := any(limiter).(interface {
+		SetTenantLimit(tenant string, limit int, period time.Duration) error
+	})
 	fmt.Println("at", node.Addr())
 	for {
 		var tenant string
 		var n, admitted int
 		if _, err := fmt.Scanln(&tenant, &n); err != nil {
 			break
+		}
+		if hasTenantLimits && tenant == "own" {
+			check(tenantLimits.SetTenantLimit(tenant, 20, 24*time.Hour))
 		}
 		for range n {
 			time.Sleep(300 * time.Millisecond)
@@ -41,6 +50,7 @@ func main() {
 			}
 		}
 		time.Sleep(time.Second) // for the last report
+		fmt.Println("is malformed", limiter.Stats().Malformed)
 		fmt.Println("is", tenant, admitted)
 	}
 	check(node.Shutdown(ctx))

@@ -7,37 +7,46 @@ import (
 
 // shareLimit upgrades two nodes of .ci/released/limiter one by one. A tenant that sends a few requests to each node in
 // turn must get its limit of 20 once. Reports round the used tokens down, which may give it one more for each upgrade.
-func (c *cluster) shareLimit(released, current string, step func(string, ...any)) error {
-	total := 0
-	send := func(id, requests int) func() error {
+//
+// The tenant "own" has its own limit on the current build. It is idle while the nodes are upgraded and downgraded again,
+// and later reports have replaced those about it, so only the copies of the buckets can carry its use.
+func (c *cluster) shareLimit(released, current string, copiesBuckets bool, step func(string, ...any)) error {
+	total := make(map[string]int)
+	send := func(id int, tenant string, requests int) func() error {
 		return func() error {
 			n := c.nodes[id]
-			delete(n.has, "acme")
-			if err := c.tell(id, fmt.Sprint("acme ", requests)); err != nil {
+			delete(n.has, tenant)
+			if err := c.tell(id, fmt.Sprint(tenant, " ", requests)); err != nil {
 				return err
 			}
-			if err := c.until(func() bool { return n.has["acme"] != "" }); err != nil {
+			if err := c.until(func() bool { return n.has[tenant] != "" }); err != nil {
 				return err
 			}
-			admitted, err := strconv.Atoi(n.has["acme"])
-			total += admitted
+			if n.has["malformed"] != "0" {
+				return fmt.Errorf("node %d could not read %s reports or snapshots", id, n.has["malformed"])
+			}
+			admitted, err := strconv.Atoi(n.has[tenant])
+			total[tenant] += admitted
 			return err
 		}
 	}
 	start := func(id int, program string) func() error { return func() error { return c.start(id, program) } }
 	stop := func(id int) func() error { return func() error { return c.stop(id, false) } }
 	err := inOrder(
-		start(1, released), start(2, released), send(1, 4),
-		start(3, current), send(3, 4), stop(1), send(2, 4),
-		start(4, current), send(2, 4), stop(2), send(4, 4), send(3, 4),
-		stop(3), stop(4),
+		start(1, released), start(2, released), send(1, "own", 12), send(1, "acme", 4),
+		start(3, current), send(3, "own", 0), send(3, "acme", 4), stop(1), send(2, "acme", 4),
+		start(4, current), send(2, "acme", 4), stop(2), send(4, "acme", 4), send(3, "acme", 4),
+		start(5, released), send(5, "acme", 0), stop(3), stop(4), send(5, "own", 10), stop(5),
 	)
 	if err != nil {
 		return err
 	}
-	if total < 20 || total > 22 {
-		return fmt.Errorf("the nodes admitted %d of 24 requests, want 20 to 22", total)
+	if n := total["acme"]; n < 20 || n > 22 {
+		return fmt.Errorf("the nodes admitted %d of 24 requests, want 20 to 22", n)
 	}
-	step("the builds admitted %d of 24 requests under one limit of 20", total)
+	if n := total["own"]; copiesBuckets && n != 20 {
+		return fmt.Errorf("the nodes admitted %d of 22 requests of a tenant that was idle during the deploys, want 20", n)
+	}
+	step("the builds admitted %d of 24 and %d of 22 requests under limits of 20", total["acme"], total["own"])
 	return nil
 }

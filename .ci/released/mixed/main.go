@@ -106,7 +106,7 @@ func run(dirs []string) error {
 		}
 		if i+1 >= firstWithLimiter {
 			scenarios[fmt.Sprint("rate limit with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
-				return c.shareLimit(filepath.Join(dirs[i], "limiter"), filepath.Join(dirs[len(dirs)-1], "limiter"), step)
+				return c.shareLimit(filepath.Join(dirs[i], "limiter"), filepath.Join(dirs[len(dirs)-1], "limiter"), i+1 > firstWithLimiter, step)
 			}
 		}
 		if i+1 < firstWithServices {
