@@ -83,6 +83,9 @@ type bucket struct {
 	// one period, and is 0 again once the debt is below half a period. See isDisputed.
 	debtKnownAt time.Duration
 
+	// disputedUntil is the time up to which the requests in reports have probably been admitted under another quota.
+	disputedUntil time.Duration
+
 	// credit, from 0 to 1, accumulates the fractions of requests that take admits under contention.
 	credit float32
 
@@ -192,6 +195,9 @@ func (b *bucket) merge(r *rules, rec record, age time.Duration, peerIsNew bool) 
 	b.peerAdmitted += float64(rec.admitted)
 	b.peerRefused += float64(rec.refused)
 	if b.isDisputed(r, rec, age, peerIsNew) {
+		b.dispute(r)
+	}
+	if b.at-age < b.disputedUntil {
 		b.forgive()
 	}
 	if used := float64(rec.used); used > b.limit {

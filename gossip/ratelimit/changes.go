@@ -24,22 +24,21 @@ func (b *bucket) isDisputed(r *rules, rec record, age time.Duration, peerIsNew b
 	return float64(rec.used) > b.limit || rec.admitted > 0 && !peerIsNew && b.at-age >= b.debtKnownAt
 }
 
-// forgive limits the debt to one period, because it has arisen under another quota. The next requests that peers admit
-// are then disputed without delay.
-func (b *bucket) forgive() {
-	if b.tokens < -b.limit {
-		b.tokens, b.debtKnownAt = -b.limit, 1
-	}
-}
+// dispute notes that the quotas of the nodes differ, or have just differed, so that more such reports will follow.
+func (b *bucket) dispute(r *rules) { b.disputedUntil = b.at + debtSpread*r.interval }
+
+// forgive limits the debt to one period, because it has arisen under another quota.
+func (b *bucket) forgive() { b.tokens = max(b.tokens, -b.limit) }
 
 // setQuota changes the quota of b. What was used stays used, up to a debt of one period.
-func (b *bucket) setQuota(q *quota) {
+func (b *bucket) setQuota(r *rules, q *quota) {
 	old, used := b.quota, b.limit-b.tokens
 	if b.quota = q; *q == *old {
 		return
 	}
 	b.tokens = q.limit - max(used, b.formerUse.under(q, b.at))
 	b.forgive()
+	b.dispute(r)
 	b.remember(formerUse{used: used, at: b.at, seconds: used / old.rate})
 }
 

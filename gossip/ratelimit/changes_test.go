@@ -57,6 +57,19 @@ func TestLimitIsLoweredNodeByNode(t *testing.T) {
 	}
 }
 
+// The last reports about requests under the old limit arrive when all nodes have the new one.
+func TestLimitIsLoweredEverywhereUnderLoad(t *testing.T) {
+	eachSetter(t, "steady", func(s *gossiptest.Sim, set func(*cluster, int, rate)) {
+		c := newCluster(s, 4, 10_000, time.Second, nil)
+		c.offer(2, &load{tenant: "a", rate: 1000})
+		for i := range c.Len() {
+			set(c, i, rate{20, time.Minute})
+		}
+		s.RunFor(time.Second)
+		c.wantCount("seconds until the next request", int(c.App(0).limiter.Delay("a", 1).Seconds()), 0, 63)
+	})
+}
+
 // The node that hears last must not hold the requests against the tenant that the higher limit has long refilled.
 func TestLimitIsRaisedNodeByNode(t *testing.T) {
 	eachSetter(t, "steady", func(s *gossiptest.Sim, set func(*cluster, int, rate)) {

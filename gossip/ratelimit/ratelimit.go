@@ -22,8 +22,8 @@
 //   - When a node stops or crashes, the others use the whole limit immediately. A crash loses the requests of the last
 //     half second.
 //   - When a limit changes, by [Limiter.SetLimit], [Limiter.SetTenantLimit] or a deploy, what a tenant has used stays
-//     used, but a much lower limit makes it wait for one period at most. The exception is a burst on many nodes just as
-//     the limit changes, which the tenant may have to repay like any other.
+//     used, but a much lower limit makes it wait for one period at most. While limits differ, a sudden burst
+//     may have to be repaid in full, as if the lower limit had admitted it.
 //   - While limits differ during a rollout, the total is between the lowest and the highest.
 //   - A node may learn its real limits after it has copied the buckets. It keeps the copied use for as long as the other
 //     member would have, or for at least a minute if that member runs release 6 or earlier.

@@ -58,7 +58,7 @@ func FuzzDecodeSnapshot(f *testing.F) {
 		for _, u := range s.buckets {
 			b := &bucket{quota: q, tokens: q.limit}
 			b.tokens -= u.convert(b, 0)
-			if b.setQuota(newQuota(5, time.Hour)); !(-5 <= b.tokens && b.tokens <= 5) {
+			if b.setQuota(&rules{}, newQuota(5, time.Hour)); !(-5 <= b.tokens && b.tokens <= 5) {
 				t.Fatalf("after %+v, the bucket has %v of 5 tokens", u, b.tokens)
 			}
 		}

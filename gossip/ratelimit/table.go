@@ -86,7 +86,7 @@ func (t *table) setDefault(q *quota, r *rules, now time.Duration) {
 	for _, b := range t.buckets {
 		if b.quota == t.defaultQuota {
 			b.advance(r, now)
-			b.setQuota(q)
+			b.setQuota(r, q)
 		}
 	}
 	t.defaultQuota = q
@@ -109,7 +109,7 @@ func (t *table) setQuota(id tenantID, q *quota, r *rules, now time.Duration) boo
 	}
 	if b := t.byID[id]; b != nil {
 		b.advance(r, now)
-		b.setQuota(t.quotaOf(id))
+		b.setQuota(r, t.quotaOf(id))
 	}
 	return true
 }
