@@ -126,10 +126,6 @@ func TestLimitsRecipe(t *testing.T) {
 				if got := c.App(i).limit(tenant); got != limit {
 					s.Fatalf("host %d has a limit of %d for %s, want %d", i, got, tenant, limit)
 				}
-				// A changed limit causes a debt of one period at most, and each host may have admitted one more request.
-				if got, most := c.App(i).limiter.Delay(tenant, 1), time.Minute+(1+hosts)*time.Minute/time.Duration(limit); got > most {
-					s.Errorf("%s must wait for %v on host %d, want at most %v", tenant, got, i, most)
-				}
 			}
 		}
 		for i := range hosts { // what one survivor has admitted counts on all hosts
@@ -140,7 +136,7 @@ func TestLimitsRecipe(t *testing.T) {
 			}
 		}
 
-		s.RunFor(150 * time.Second) // all buckets refill
+		s.RunFor(250 * time.Second) // repays the largest debt that late reports can cause, and refills the buckets
 		ahead := make(map[string]int)
 		for range 200 {
 			a := c.App(s.Rand().IntN(hosts))

@@ -12,8 +12,8 @@ import "time"
 const debtSpread = 4
 
 // isDisputed reports whether a record shows that its writer has a higher limit or a shorter period. Reports do not
-// state the quota. But with the same quota, a peer cannot have used more than the limit, and stops admitting soon after
-// a burst has caused a large debt.
+// state the quota. But with the same quota, a peer cannot have used more than the limit, cannot admit much more between
+// two reports, and stops admitting soon after a burst has caused a large debt.
 func (b *bucket) isDisputed(r *rules, rec record, age time.Duration, peerIsNew bool) bool {
 	if b.tokens >= -b.limit {
 		return false // there is nothing to forgive
@@ -21,7 +21,8 @@ func (b *bucket) isDisputed(r *rules, rec record, age time.Duration, peerIsNew b
 	if b.debtKnownAt == 0 {
 		b.debtKnownAt = b.at + debtSpread*r.interval
 	}
-	return float64(rec.used) > b.limit || rec.admitted > 0 && !peerIsNew && b.at-age >= b.debtKnownAt
+	return float64(rec.used) > b.limit || float64(rec.admitted) > b.limit+2*b.slack(r) ||
+		rec.admitted > 0 && !peerIsNew && b.at-age >= b.debtKnownAt
 }
 
 // dispute notes that the quotas of the nodes differ, or have just differed, so that more such reports will follow.

@@ -70,6 +70,17 @@ func TestLimitIsLoweredEverywhereUnderLoad(t *testing.T) {
 	})
 }
 
+// A node has admitted requests under the old limit while its reports were stalled, and reports them under the new one.
+func TestStalledReportFromBeforeTheChange(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, 6, time.Minute, nil)
+		const abc = "\xba\x78\x16\xbf\x8f\x01\xcf\xea"
+		must(s, c.App(1).AddInfo("ratelimit:api:9", []byte("\x01\x01"+abc+"\x32\x00\x06"), 0)) // 50 admitted, and 6 used
+		s.RunFor(time.Second)
+		c.wantCount("seconds until the next request", int(c.App(0).limiter.Delay("abc", 1).Seconds()), 60, 70)
+	})
+}
+
 // The node that hears last must not hold the requests against the tenant that the higher limit has long refilled.
 func TestLimitIsRaisedNodeByNode(t *testing.T) {
 	eachSetter(t, "steady", func(s *gossiptest.Sim, set func(*cluster, int, rate)) {
