@@ -42,6 +42,7 @@ spec:
           image: jobs
           args:
             - -name=$(POD_NAME)
+            - -size=4 # replicas plus maxSurge
             # - -bootstrap # chooses availability: a pod that reaches no other becomes ready without their data
             - jobs-gossip:7946
           env:

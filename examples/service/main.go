@@ -5,6 +5,13 @@
 //	go run ./examples/service -listen 127.0.0.1:7947 -http 127.0.0.1:8081 127.0.0.1:7946
 //	curl -X POST 127.0.0.1:8080/jobs/hello
 //
+// It is also a small gateway, with presence, a block list, a rate limit for each user and confirmed flags:
+//
+//	curl 127.0.0.1:8080/poll/u1 & curl 127.0.0.1:8081/online/u1
+//	curl -X PUT 127.0.0.1:8080/blocked/u1
+//	curl -X PUT 127.0.0.1:8080/limits/u2/600
+//	curl -X PUT 127.0.0.1:8080/flags/beta/on
+//
 // A node waits for seeds that are down, because they may hold the only copy of the count. GET /ready says so, and
 // POST /ready?bootstrap ends the wait. With -bootstrap, a node never waits for them.
 //
@@ -34,11 +41,14 @@ func main() {
 	flag.StringVar(&cfg.Listen, "listen", ":7946", "`address` for other nodes")
 	web := flag.String("http", ":8080", "`address` for HTTP")
 	bootstrap := flag.Bool("bootstrap", false, "become ready although seeds do not answer, at the risk of losing the count")
+	size := flag.Int("size", 3, "most `instances` that ever run together; more than half must confirm a flag")
 	flag.Parse()
 	cfg.Seeds = flag.Args()
-	setup := register
-	if *bootstrap {
-		setup = func(node *grapevine.Node) error { return errors.Join(node.Bootstrap(), register(node)) }
+	setup := func(node *grapevine.Node) (err error) {
+		if *bootstrap {
+			err = node.Bootstrap()
+		}
+		return errors.Join(err, register(node), serveGateway(node, *size))
 	}
 
 	listener, err := net.Listen("tcp", *web)

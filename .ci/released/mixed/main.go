@@ -13,8 +13,8 @@
 // For each earlier release, mixed also checks that the current build can read the whole store of that release,
 // that an idle cluster of both builds stays quiet after its tombstones have aged, that both builds exchange large
 // values and bursts of writes, that the release can be the hub of a dial-only node, that a new node becomes ready
-// in its cluster, that live members survive the deletion of their descriptors, that revisions work for the writes that it
-// makes or relays, and that a call to it fails with the right error.
+// in its cluster, that live members survive the deletion of their descriptors, that revisions and announcements work
+// through it, and that a call to it fails with the right error.
 // Since release 4, it also checks calls, events and counters: between the builds, with dial-only nodes,
 // across an upgrade, and while the current build shuts down. Since release 5, it checks that both builds share a rate limit.
 //
@@ -103,6 +103,9 @@ func run(dirs []string) error {
 		}
 		scenarios[fmt.Sprint("revisions with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
 			return c.awaitRevisions(released, current, step)
+		}
+		scenarios[fmt.Sprint("announcements with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+			return c.announce(released, current, step)
 		}
 		if i+1 >= firstWithLimiter {
 			scenarios[fmt.Sprint("rate limit with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {

@@ -124,6 +124,11 @@ type revisions interface {
 	WaitRevision(ctx context.Context, key, revision string) error
 }
 
+// announcer is the API for presence, which releases 1 to 6 do not have.
+type announcer interface {
+	Announce(ctx context.Context, key string, val []byte) (withdraw func(), err error)
+}
+
 // await waits for a revision of key, and prints what the node reads immediately afterward.
 func await(g *gossip.Gossip, key, revision string, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
@@ -143,12 +148,15 @@ func await(g *gossip.Gossip, key, revision string, timeout time.Duration) {
 //	set key value      without a TTL
 //	import key value   without a TTL, as a version from 2020
 //	delete key
+//	announce key value
+//	withdraw key       ends the last announcement of the key
 //	stats              prints "stats <infos received> <bytes received>"
 //	revision key       prints "answer <revision>"
 //	await key rev ms   prints "answer <value>", "answer absent" or "answer <error>"
 func write(g *gossip.Gossip) error {
 	in := bufio.NewScanner(os.Stdin)
 	in.Buffer(nil, 2<<20) // a line holds a whole value, which may have 1 MiB
+	withdrawals := map[string]func(){}
 	for in.Scan() {
 		var err error
 		switch f := strings.Fields(in.Text()); {
@@ -158,6 +166,10 @@ func write(g *gossip.Gossip) error {
 			err = g.AddInfo(f[1], []byte(f[2]), 0)
 		case len(f) == 3 && f[0] == "import":
 			err = any(g).(versioned).AddInfoAt(f[1], []byte(f[2]), time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC), 0)
+		case len(f) == 3 && f[0] == "announce":
+			withdrawals[f[1]], err = any(g).(announcer).Announce(context.Background(), f[1], []byte(f[2]))
+		case len(f) == 2 && f[0] == "withdraw":
+			withdrawals[f[1]]()
 		case len(f) == 1 && f[0] == "stats":
 			s := g.Stats()
 			fmt.Println("stats", s.InfosReceived, s.BytesReceived)

@@ -1,0 +1,46 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+)
+
+// announce checks announced entries that an earlier release relays and reads. The two current nodes are dial-only,
+// so everything that passes between them goes through the earlier release.
+func (c *cluster) announce(released, current string, step func(string, ...any)) error {
+	const hub, a, b, user = 1, 2, 3, "app:user"
+	if err := c.start(hub, released); err != nil {
+		return err
+	}
+	c.env = []string{"DIAL_ONLY=1"}
+	if err := errors.Join(c.start(a, current), c.start(b, current)); err != nil {
+		return err
+	}
+	withdraw := func(id int, remains string) error {
+		c.want[user] = remains
+		_, err := fmt.Fprintln(c.nodes[id].in, "withdraw", user)
+		return err
+	}
+	err := errors.Join(
+		c.putBy(a, "announce", user, "first"), c.agree(),
+		c.putBy(b, "announce", user, "second"), c.agree(),
+		withdraw(b, "first"), c.agree(),
+		c.put(hub, user, "other"), c.agree(), c.drop(hub, user))
+	if c.want[user] = "first"; err == nil {
+		err = c.agree()
+	}
+	if err != nil {
+		return err
+	}
+	step("all nodes showed the latest open announcement")
+
+	// Only the mark that the hub has relayed can make b hide the entry.
+	if err := errors.Join(c.stop(a, true), c.until(func() bool { return c.nodes[b].has[user] == "" })); err != nil {
+		return err
+	}
+	if got := c.nodes[hub].has[user]; got != "first" {
+		return fmt.Errorf("the hub has %q, want the entry of the failed node until it expires", got)
+	}
+	step("a current node hid the announcement of a crashed node")
+	return errors.Join(c.stop(b, true), c.stop(hub, true))
+}

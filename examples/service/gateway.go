@@ -1,0 +1,83 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+)
+
+// requestTime bounds a long poll and the wait for a confirmation. It is shorter than the time that run gives a request.
+const requestTime = 10 * time.Second
+
+// serveGateway adds the routes that use the recipes in presence.go, blocklist.go, limits.go and flags.go. The size is that
+// of setFlag. A real service would authenticate the users, and serve the routes that change anything on a private port.
+func serveGateway(node *grapevine.Node, size int) error {
+	limiter, err := limitTenants(node)
+	if err != nil {
+		return err
+	}
+	handle("GET /poll/{user}", func(w http.ResponseWriter, r *http.Request) error {
+		switch user := r.PathValue("user"); {
+		case isBlocked(node, user):
+			http.Error(w, "blocked", http.StatusForbidden)
+		case !limiter.Allow(user):
+			http.Error(w, "too many requests", http.StatusTooManyRequests)
+		default:
+			return whileOnline(r.Context(), node, user, node.Addr(), func() { <-r.Context().Done() })
+		}
+		return nil
+	})
+	http.HandleFunc("GET /online/{user}", func(w http.ResponseWriter, r *http.Request) {
+		if server, ok := whereIs(node, r.PathValue("user")); ok {
+			fmt.Fprintln(w, server)
+		} else {
+			http.Error(w, "offline", http.StatusNotFound)
+		}
+	})
+	handle("PUT /blocked/{user}", func(_ http.ResponseWriter, r *http.Request) error {
+		return block(r.Context(), node, r.PathValue("user"))
+	})
+	handle("DELETE /blocked/{user}", func(_ http.ResponseWriter, r *http.Request) error {
+		return unblock(r.Context(), node, node, r.PathValue("user"))
+	})
+	handle("PUT /limits/{user}/{perMinute}", func(w http.ResponseWriter, r *http.Request) error {
+		perMinute, err := strconv.ParseUint(r.PathValue("perMinute"), 10, 32)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return nil
+		}
+		return tenantLimits.For(r.PathValue("user")).Put(r.Context(), node, uint32(perMinute), nil)
+	})
+	handle("PUT /flags/{name}/{value}", func(w http.ResponseWriter, r *http.Request) error {
+		confirmed, err := setFlag(r.Context(), node, "flag:"+r.PathValue("name"), []byte(r.PathValue("value")), size)
+		if err != nil {
+			return fmt.Errorf("confirmed by only %d members: %w", len(confirmed), err)
+		}
+		fmt.Fprintln(w, "confirmed by", len(confirmed))
+		return nil
+	})
+	http.HandleFunc("GET /flags/{name}", func(w http.ResponseWriter, r *http.Request) {
+		if value, err := node.GetInfo("flag:" + r.PathValue("name")); err == nil {
+			w.Header().Set("Content-Type", "text/plain")
+			fmt.Fprintf(w, "%s\n", value)
+		} else {
+			http.Error(w, "not set", http.StatusNotFound)
+		}
+	})
+	return confirmFlags(node)
+}
+
+// handle adds a route whose requests end after requestTime, and answers 503 if f fails.
+func handle(pattern string, f func(http.ResponseWriter, *http.Request) error) {
+	http.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), requestTime)
+		defer cancel()
+		if err := f(w, r.WithContext(ctx)); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		}
+	})
+}

@@ -1,0 +1,50 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+// TestGateway changes everything through one process, and checks the effect on another.
+func TestGateway(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t)
+	for range 2 {
+		c.admit(c.launch("-size=3"))
+	}
+	a, b := c.listed[0], c.listed[1]
+	// expect repeats a request until its response or error contains want.
+	expect := func(p *pod, method, path, want string) {
+		t.Helper()
+		c.await(method+" "+path, func() error {
+			if body, err := c.request(method, p.url+path); !strings.Contains(fmt.Sprint(body, err), want) {
+				return fmt.Errorf("got %q, %v, want %q", body, err, want)
+			}
+			return nil
+		})
+	}
+
+	expect(a, "PUT", "/flags/beta/on", "confirmed by 2")
+	if got, err := c.request("GET", b.url+"/flags/beta"); got != "on" {
+		t.Errorf("flag after its confirmation = %q, %v, want on", got, err)
+	}
+
+	expect(a, "PUT", "/limits/u1/1", "<nil>")
+	expect(a, "PUT", "/blocked/u1", "<nil>")
+	expect(a, "GET", "/poll/u1", "blocked")
+	expect(a, "DELETE", "/blocked/u1", "<nil>")
+
+	ctx, disconnect := context.WithCancel(t.Context())
+	defer disconnect()
+	poll, _ := http.NewRequestWithContext(ctx, "GET", a.url+"/poll/u1", nil)
+	go c.client.Do(poll) // ends with ctx
+	expect(b, "GET", "/online/u1", a.addr)
+	disconnect()
+	expect(b, "GET", "/online/u1", "offline")
+	expect(a, "GET", "/poll/u1", "too many requests")
+}
