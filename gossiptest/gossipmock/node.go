@@ -1402,6 +1402,20 @@ func (mr *MockLimiterMockRecorder) SetLimit(limit, period interface{}) *gomock.C
 	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "SetLimit", reflect.TypeOf((*MockLimiter)(nil).SetLimit), limit, period)
 }
 
+// SetTenantLimit mocks base method.
+func (m *MockLimiter) SetTenantLimit(tenant string, limit int, period time.Duration) error {
+	m.ctrl.T.Helper()
+	ret := m.ctrl.Call(m, "SetTenantLimit", tenant, limit, period)
+	ret0, _ := ret[0].(error)
+	return ret0
+}
+
+// SetTenantLimit indicates an expected call of SetTenantLimit.
+func (mr *MockLimiterMockRecorder) SetTenantLimit(tenant, limit, period interface{}) *gomock.Call {
+	mr.mock.ctrl.T.Helper()
+	return mr.mock.ctrl.RecordCallWithMethodType(mr.mock, "SetTenantLimit", reflect.TypeOf((*MockLimiter)(nil).SetTenantLimit), tenant, limit, period)
+}
+
 // Stats mocks base method.
 func (m *MockLimiter) Stats() ratelimit.Stats {
 	m.ctrl.T.Helper()

@@ -143,6 +143,7 @@ type Limiter interface {
 	AllowN(tenant string, n int) bool
 	Delay(tenant string, n int) time.Duration
 	SetLimit(limit int, period time.Duration) error
+	SetTenantLimit(tenant string, limit int, period time.Duration) error
 	Stats() ratelimit.Stats
 	Close()
 }
