@@ -22,6 +22,7 @@ import (
 //
 // Most programs need only the methods listed here, and these of the embedded [gossip.Gossip]:
 //   - [gossip.Gossip.Put] and [gossip.Gossip.Delete] change an entry on all nodes.
+//   - [gossip.Gossip.Announce] writes an entry that lasts as long as a connection, as for presence.
 //   - [gossip.Gossip.GetInfo] and [gossip.Gossip.Infos] read this node's replica, and never block.
 //   - [gossip.Gossip.Watch] yields the entries that match a pattern, and then their changes.
 //   - [gossip.Gossip.CheckReady] says whether the node holds the cluster's data.

@@ -38,6 +38,7 @@
 //
 //   - Write with [Key.Put] and [Key.Remove], or with [Gossip.Put] and [Gossip.Delete]. They return an error if the node
 //     refuses the write. [WriteOptions] sets a TTL or a version, and says how long to wait.
+//   - Show that a user or connection is present with [Key.Announce] or [Gossip.Announce].
 //   - Read with [Key.Read] and [Key.ReadFamily], or with [Gossip.GetInfo] and [Gossip.Infos].
 //   - Follow changes with [Key.Follow] and [Key.FollowFamily], or with [Gossip.Watch].
 //   - Probe readiness with [Gossip.CheckReady], and stop with [Gossip.Shutdown].
@@ -51,6 +52,7 @@
 //     in batches.
 //   - [Gossip.WaitRestored] and [Gossip.WaitCaughtUp] wait for single stages of startup. [Gossip.WaitFor] waits for
 //     a value, and [Gossip.Sync] and [Gossip.WaitStored] wait for earlier writes.
+//   - [Gossip.Revision] and [Gossip.WaitRevision] let a client read its own write on another node.
 //   - [Config.KeepInfos] makes entries survive a restart of the whole cluster.
 //   - [Gossip.Status], [Gossip.Stats] and [Observer] monitor a node. [Gossip.Explain] tells where an entry came from.
 //

@@ -57,7 +57,8 @@ func TestGuide(t *testing.T) {
 		t.Fatal(err)
 	}
 	sources = slices.DeleteFunc(sources, func(name string) bool { return !strings.HasPrefix(path.Base(name), "example_") })
-	sources = append(sources, "examples/service/main.go")
+	sources = append(sources, "examples/service/main.go", "examples/service/presence.go", "examples/service/blocklist.go",
+		"examples/service/limits.go", "examples/service/flags.go")
 	for _, page := range pages(t, root) {
 		if path.Dir(page) != "docs/guide" {
 			continue
