@@ -117,7 +117,7 @@ func (l *loop) hasReached(w *revisionWait) bool {
 //
 // The version vector alone does not prove that. If no reachable node had room for a write, the nodes stop looking for it,
 // and count it as received. And a deleted value may have come back after its tombstone was collected. The wall clock only
-// serves to rule those cases out, so a wrong clock cannot end a wait by itself.
+// serves to rule those cases out, so a wrong clock alone cannot end a wait.
 func (l *loop) mayHaveReplaced(want, rec *core.Record) bool {
 	now := l.now().Wall
 	switch {
