@@ -26,6 +26,10 @@ const (
 	// announcedRefresh is the time between two writes of an announced entry.
 	announcedRefresh = announcedTTL / 2
 
+	// handoverTime is how long a withdrawn entry stays if another node may have an earlier announcement. That node may have
+	// to wait for restoreInterval.
+	handoverTime = 2 * restoreInterval
+
 	// After refreshBatch refreshes, the loop turns to other work for refreshPause.
 	refreshBatch, refreshPause = 256, time.Millisecond
 )
@@ -45,17 +49,19 @@ const (
 //
 // A key may have several announcements, on one node or on many. It has the value of the latest one, and exists until all
 // have ended. A user who reconnects is therefore found at the new connection, whenever the old one is closed. To change
-// the value, announce the key again, and then withdraw the earlier announcement. If the announcements are on different nodes,
-// the key can be absent, or have an earlier value, for about a round trip after the latest one ends or a partition heals. An
-// announcement is not a lock.
+// the value, announce the key again, and then withdraw the earlier announcement. An announcement is not a lock.
+//
+// If a key has been announced on several nodes, it outlasts its last announcement by two seconds, so that it has no gap
+// if another one remains. It can still be absent, or have an earlier value, for about a round trip when the node with the
+// latest announcement stops or fails, and when a partition heals.
 //
 // A Put, Delete or [Gossip.Release] of the key on this node ends all of this node's announcements of it. If another node
 // deletes the key, this node restores it. If another node puts the key, that value stays until it is deleted or expires.
 //
 // Announce waits as [Gossip.Put] does with nil options, and returns the same errors, or one that wraps [ErrBadKey] if key
 // is reserved. After an error there is no announcement, and withdraw does nothing. The context does not limit how long the
-// announcement lasts. The function withdraw returns once local reads reflect the withdrawal, and never waits for the
-// network. It may be called more than once, from any goroutine, and after the node has stopped.
+// announcement lasts. The function withdraw returns once this node has processed the withdrawal, and never waits for
+// the network. It may be called more than once, from any goroutine, and after the node has stopped.
 func (g *Gossip) Announce(ctx context.Context, key string, val []byte) (withdraw func(), err error) {
 	c := newWrite(key, val, announcedTTL)
 	a := &announcement{key: key, value: c.Value}
@@ -87,12 +93,17 @@ func (g *Gossip) enqueueWithdrawal(a *announcement) (*command, error) {
 // An announcement is one call of Announce. Only the event loop may use the fields other than key and value.
 type announcement struct {
 	key, value string
-	at         int64 // the hybrid logical time of the call, in Unix nanoseconds
+	at         int64 // the hybrid logical time of the call, in Unix nanoseconds; 0 for a handover
+	isShared   bool  // whether the call has replaced another node's announcement
 
 	// An open announcement is in a list with this node's other open announcements of its key.
 	owner          *announcedKey // nil unless the announcement has been accepted and not withdrawn
 	earlier, later *announcement
 }
+
+// isHandover reports whether a only keeps a withdrawn entry in place. It is earlier than any real announcement, so that
+// another node that has one replaces it.
+func (a *announcement) isHandover() bool { return a.at == 0 }
 
 // An announcedKey is a key that has open announcements on this node.
 type announcedKey struct {
@@ -101,6 +112,7 @@ type announcedKey struct {
 	refreshAt int64         // monotonic time
 	restoreAt int64         // monotonic time before which the entry is not restored again
 	timer     clock.Timer   // for a restoration or a retry; nil until the first one
+	isShared  bool          // another node has announced the key too, and may not have withdrawn it
 	isLost    bool          // the next write is a restoration
 	isRefused bool          // the last write was refused, and that has been logged
 }
@@ -128,7 +140,8 @@ type announcements struct {
 
 // prepare gives the write c of a call of Announce its timestamp.
 func (s *announcements) prepare(c *command) {
-	c.announcement.at = s.nextWall(c.Key, c.At)
+	rec := s.records.Get(c.Key)
+	c.announcement.at, c.announcement.isShared = s.nextWall(c.Key, c.At), rec != nil && isAnnounced(rec) && !isOwn(rec)
 	s.stamp(c, c.announcement)
 }
 
@@ -163,10 +176,12 @@ func (s *announcements) open(a *announcement) {
 	if k == nil {
 		k = new(announcedKey)
 		s.byKey[a.key], k.element = k, s.refreshes.PushBack(k)
+	} else if k.latest.isHandover() {
+		k.latest.owner, k.latest = nil, nil
 	} else {
 		k.latest.later = a
 	}
-	a.owner, a.earlier, k.latest = k, k.latest, a
+	a.owner, a.earlier, k.latest, k.isShared = k, k.latest, a, k.isShared || a.isShared
 	s.scheduleRefresh(k)
 }
 
@@ -218,6 +233,12 @@ func (s *announcements) withdraw(a *announcement) {
 	case earlier != nil:
 		k.latest = earlier
 		s.publish(k)
+	case k.isShared && !a.isHandover() && s.isPublished(a.key):
+		// Deleting the entry would tell all watchers that a user with another open connection has gone offline.
+		handover := &announcement{key: a.key, value: a.value, owner: k}
+		k.latest = handover
+		s.publish(k)
+		s.cfg.Clock.AfterFunc(handoverTime, func() { s.inbox.call(func() { s.withdraw(handover) }) })
 	default:
 		s.end(a.key)
 	}
@@ -292,11 +313,18 @@ func (s *announcements) publish(k *announcedKey) {
 // earlier announcement.
 func (s *announcements) noteChange(rec *core.Record) {
 	k := s.byKey[rec.Key()]
-	if k == nil || rec.State == wire.Live && isOwn(rec) || outranks(rec, k.latest) {
+	if k == nil || rec.State == wire.Live && isOwn(rec) {
+		return
+	}
+	if k.latest.isHandover() {
+		s.forget(rec.Key())
+		return
+	}
+	if k.isShared = k.isShared || isAnnounced(rec); outranks(rec, k.latest) {
 		return
 	}
 	at := k.restoreAt
-	if rec.State == wire.Expired && !isOwn(rec) {
+	if rec.State == wire.Expired && !isOwn(rec) && rec.Taken >= s.clock.LastStep() {
 		// When a partition heals, an entry can arrive before the news that its writer is alive, and is hidden meanwhile.
 		// Replacing it immediately would send the whole cluster to a connection that the user has left.
 		at = max(at, rec.Taken+core.RefutePings*int64(s.cfg.Timers.Ping))

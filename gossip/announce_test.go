@@ -189,6 +189,7 @@ func TestAnnounce(t *testing.T) {
 		},
 		"later announcements end first": func(p patternSim, withdraw func()) {
 			var later []func()
+			events := p.record(0)
 			for i, host := range []int{2, 0, 1, 0} {
 				later = append(later, p.announce(host, fmt.Sprint(i)))
 				p.expectAll(roundTrips, fmt.Sprint(i))
@@ -198,7 +199,26 @@ func TestAnnounce(t *testing.T) {
 				p.expectAll(3*time.Second, want)
 			}
 			withdraw()
-			p.expectAll(roundTrips, "")
+			p.expectAll(2*time.Second+roundTrips, "")
+			events("updated 0", "updated 1", "updated 2", "updated 3", "updated 2", "updated 1", "updated 0", "updated v", "deleted")
+		},
+		"quick visits to another node": func(p patternSim, _ func()) {
+			for range 20 {
+				p.announce(2, "w")()
+				for range 10 {
+					if p.s.RunFor(10 * time.Millisecond); nodetest.CountInfos(p.App(0), "svc:") == 0 {
+						p.s.Fatal("the key is absent, although an announcement is open")
+					}
+				}
+			}
+			p.expectAll(3*time.Second, "v")
+		},
+		"the later node restarts": func(p patternSim, _ func()) {
+			p.announce(2, "w")
+			p.expectAll(roundTrips, "w")
+			p.Crash(2)
+			p.Start(2)
+			p.expectAll(time.Second, "v")
 		},
 		"the later node crashes": func(p patternSim, _ func()) {
 			p.announce(2, "w")

@@ -140,6 +140,9 @@ func newPut(key string, val []byte, opts *WriteOptions) *command {
 // nodes retain the tombstone (see [Timers] and [WriteOptions.Ephemeral]). Delete writes a tombstone even if the key does not exist locally, because
 // a write to it may still be in flight. It waits as [Gossip.Put] does, and returns the same errors.
 //
+// A deletion also undoes an earlier write that this node has not seen. If that must not happen, as in a block list, give each
+// addition its own key; see "Sets" in docs/guide/patterns.md.
+//
 // Deleting a reserved key on which the cluster depends succeeds, but logs a warning and leaves the entry in place. This
 // applies to the cluster ID, a sentinel with a TTL, the suspicion of a member, and the descriptors of this node and of
 // members that have not failed. If such a member has crashed, its descriptor is deleted once the failure is detected.

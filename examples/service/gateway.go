@@ -20,6 +20,18 @@ func serveGateway(node *grapevine.Node, size int) error {
 	if err != nil {
 		return err
 	}
+	// handle adds a route that answers 503 if f fails, or if the node does not have the block list and the limits yet.
+	handle := func(pattern string, f func(http.ResponseWriter, *http.Request) error) {
+		http.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+			ctx, cancel := context.WithTimeout(r.Context(), requestTime)
+			defer cancel()
+			if node.CheckReady() != nil {
+				http.Error(w, "not ready", http.StatusServiceUnavailable)
+			} else if err := f(w, r.WithContext(ctx)); err != nil {
+				http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			}
+		})
+	}
 	handle("GET /poll/{user}", func(w http.ResponseWriter, r *http.Request) error {
 		switch user := r.PathValue("user"); {
 		case isBlocked(node, user):
@@ -31,12 +43,13 @@ func serveGateway(node *grapevine.Node, size int) error {
 		}
 		return nil
 	})
-	http.HandleFunc("GET /online/{user}", func(w http.ResponseWriter, r *http.Request) {
+	handle("GET /online/{user}", func(w http.ResponseWriter, r *http.Request) error {
 		if server, ok := whereIs(node, r.PathValue("user")); ok {
 			fmt.Fprintln(w, server)
 		} else {
 			http.Error(w, "offline", http.StatusNotFound)
 		}
+		return nil
 	})
 	handle("PUT /blocked/{user}", func(_ http.ResponseWriter, r *http.Request) error {
 		return block(r.Context(), node, r.PathValue("user"))
@@ -60,24 +73,14 @@ func serveGateway(node *grapevine.Node, size int) error {
 		fmt.Fprintln(w, "confirmed by", len(confirmed))
 		return nil
 	})
-	http.HandleFunc("GET /flags/{name}", func(w http.ResponseWriter, r *http.Request) {
+	handle("GET /flags/{name}", func(w http.ResponseWriter, r *http.Request) error {
 		if value, err := node.GetInfo("flag:" + r.PathValue("name")); err == nil {
 			w.Header().Set("Content-Type", "text/plain")
 			fmt.Fprintf(w, "%s\n", value)
 		} else {
 			http.Error(w, "not set", http.StatusNotFound)
 		}
+		return nil
 	})
 	return confirmFlags(node)
-}
-
-// handle adds a route whose requests end after requestTime, and answers 503 if f fails.
-func handle(pattern string, f func(http.ResponseWriter, *http.Request) error) {
-	http.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), requestTime)
-		defer cancel()
-		if err := f(w, r.WithContext(ctx)); err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		}
-	})
 }

@@ -10,6 +10,18 @@ import (
 	"testing"
 )
 
+func TestGatewayWaitsForTheBlockList(t *testing.T) {
+	t.Parallel()
+	c := withBrokenPod(t)
+	p := c.launch()
+	c.await("a refusal", func() error {
+		if _, err := c.request("GET", p.url+"/online/u1"); !strings.Contains(fmt.Sprint(err), "not ready") {
+			return fmt.Errorf("got %v, want not ready", err)
+		}
+		return nil
+	})
+}
+
 // TestGateway changes everything through one process, and checks the effect on another.
 func TestGateway(t *testing.T) {
 	t.Parallel()
