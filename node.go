@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
@@ -171,10 +172,12 @@ func (n *Node) Subscribe(
 // whether or not Run is called. Run suits a program that has nothing else to wait for, and makes a Node a
 // gossiptest.App. To drain instead, wait for ctx and [gossip.Gossip.Done] yourself, and call [Node.Shutdown].
 func (n *Node) Run(ctx context.Context) error {
+	resume := n.gate("run")
 	select {
 	case <-ctx.Done():
 	case <-n.Done():
 	}
+	resume()
 	return n.Close()
 }
 
@@ -220,12 +223,23 @@ const leaveTimeout = 2 * time.Second
 // returns an error if the last changes could not be persisted. Later calls return the same result. Close must not
 // be called from a callback or a plugin, because it waits for those to return.
 func (n *Node) Close() error {
+	defer n.gate("close")()
 	if !n.closing.Swap(true) {
 		n.closeErr = n.close()
 		close(n.closed)
 	}
 	<-n.closed
 	return n.closeErr
+}
+
+// gate returns the function to call after a wait, so that a simulation can order the goroutines that it wakes together.
+func (n *Node) gate(what string) (resume func()) {
+	if n.Gossip == nil { // Start has failed
+		return func() {}
+	}
+	node := hook.Of(n.Gossip)
+	name := what + node.Ticket()
+	return func() { node.Gate(name) }
 }
 
 func (n *Node) close() (err error) {

@@ -321,8 +321,9 @@ func (g *Gossip) SetResolvers(resolvers []resolver.Resolver) error {
 //   - ErrOtherCluster, ErrDuplicateNodeID, ErrCorrupt or ErrMisbehaved if the node refuses the request. A request
 //     larger than Limits.Frame yields ErrMisbehaved.
 func (g *Gossip) Gossip(ctx context.Context, req *gossippb.Request) (*gossippb.Response, error) {
+	ticket := g.ticket()
 	resp, err := g.exchange(ctx, req)
-	g.gate("gossip")
+	g.gate("gossip" + ticket)
 	if err != nil {
 		return nil, fmt.Errorf("request from node %d: %w", req.GetNodeId(), err)
 	}

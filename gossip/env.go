@@ -91,3 +91,12 @@ func (v *env) gate(what string) {
 		v.sched.Gate(what)
 	}
 }
+
+// ticket returns a suffix for the argument of gate, which orders the goroutines that wait for the same thing by when they
+// called ticket. It returns "" outside a simulation.
+func (v *env) ticket() string {
+	if v.sched == nil {
+		return ""
+	}
+	return v.sched.Ticket()
+}

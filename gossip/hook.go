@@ -65,6 +65,7 @@ type host struct{ g *Gossip }
 
 func (h host) Instance() uint64 { return h.g.coreConfig().Instance }
 func (h host) Gate(what string) { h.g.gate(what) }
+func (h host) Ticket() string   { return h.g.ticket() }
 
 func (h host) Wake() {
 	h.g.post("events", "", "", func() { h.g.inbox.put(message{kind: inMaintain}) })
@@ -96,12 +97,12 @@ func queryLoop[T any](g *Gossip, subject string, f func(*loop) T) (result T) {
 		return result
 	}
 	reply := make(chan T, 1)
+	defer g.gate("query" + g.ticket())
 	g.post("query", subject, "", func() { g.inbox.put(message{kind: inQuery, body: func(l *loop) { reply <- f(l) }}) })
 	select {
 	case result = <-reply:
 	case <-g.stopped:
 	}
-	g.gate("query")
 	return result
 }
 

@@ -345,6 +345,7 @@ func (g *Gossip) request(ctx context.Context, op core.Op, until waitKind) (r res
 
 // awaitReply waits until the loop replies to the queued command c, or ctx is done.
 func (g *Gossip) awaitReply(ctx context.Context, c *command) (r response) {
+	defer g.gate(opNames[c.Op] + g.ticket())
 	select {
 	case r = <-c.reply:
 	case <-g.killed:
@@ -353,6 +354,5 @@ func (g *Gossip) awaitReply(ctx context.Context, c *command) (r response) {
 		r.err = context.Cause(ctx)
 		c.abandoned.Store(true)
 	}
-	g.gate(opNames[c.Op])
 	return r
 }

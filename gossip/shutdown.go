@@ -73,6 +73,7 @@ func (g *Gossip) shutDown(ctx context.Context, stays bool) error {
 	if unconfirmed {
 		err = errors.Join(err, errUnconfirmed)
 	}
+	defer g.gate("shutdown" + g.ticket())
 	select {
 	case <-g.done:
 	case <-ctx.Done():

@@ -150,13 +150,7 @@ func (g *Gossip) awaitStore(ctx context.Context, until waitKind) error {
 // WaitMissing also waits for the node to start. The error wraps context.Cause(ctx) if ctx is done first, or
 // [ErrStopped] if the node stops or has stopped.
 func (g *Gossip) WaitMissing(ctx context.Context) ([]*NodeDescriptor, error) {
-	const what = "missing nodes are known"
-	if isClosed(g.missingKnown) {
-		// A node without seeds knows the result as soon as it runs, which races with a members.View that starts at
-		// the same time. A simulation must take the same steps whichever comes first.
-		g.gate(what)
-	}
-	if err := g.waitUntil(ctx, g.missingKnown, what); err != nil {
+	if err := g.waitUntil(ctx, g.missingKnown, "missing nodes are known"); err != nil {
 		return nil, err
 	}
 	return g.missing, nil
@@ -166,12 +160,13 @@ func (g *Gossip) WaitMissing(ctx context.Context) ([]*NodeDescriptor, error) {
 // argument what describes the awaited condition in the error message.
 func (g *Gossip) waitUntil(ctx context.Context, done <-chan struct{}, what string) error {
 	if !isClosed(done) {
+		ticket := g.ticket()
 		select {
 		case <-done:
 		case <-g.stopped:
 		case <-ctx.Done():
 		}
-		g.gate(what)
+		g.gate(what + ticket)
 	}
 	var err error
 	switch {

@@ -18,6 +18,7 @@ type watch struct {
 	watchQueue
 	patterns       []keymatch.Pattern // the watch receives keys that match any of these
 	name           string             // identifies the watch in logs and goroutine names
+	ticket         string             // orders watches with the same name in a simulation
 	isUnregistered atomic.Bool
 
 	// wantsOriginChanges makes the watch also report an entry whose value is unchanged but whose writer may have
@@ -104,7 +105,7 @@ func (g *Gossip) watchPattern(p keymatch.Pattern, text string, opts WatchOptions
 
 // newWatch returns a new watch. It receives no events until it is passed to register.
 func newWatch(g *Gossip, text string, opts WatchOptions, p ...keymatch.Pattern) *watch {
-	return &watch{patterns: p, name: "watch " + quoted(text),
+	return &watch{patterns: p, name: "watch " + quoted(text), ticket: g.ticket(),
 		watchQueue: watchQueue{env: &g.env, opts: opts, wake: make(chan struct{}, 1)}}
 }
 
@@ -121,7 +122,7 @@ func (g *Gossip) register(w *watch, what string) error {
 		return fmt.Errorf("%w: %d calls are queued (Limits.Commands)", ErrLimit, q.count)
 	}
 	q.count++
-	g.post("register", what, "", func() { g.inbox.put(message{kind: inRegister, body: w}) })
+	g.post("register"+w.ticket, what, "", func() { g.inbox.put(message{kind: inRegister, body: w}) })
 	return nil
 }
 
@@ -174,7 +175,7 @@ func next[E any](ctx context.Context, w *watch, try func() (E, bool)) (e E, ok b
 		case <-ctx.Done():
 		case <-w.stopped:
 		}
-		w.gate(w.name)
+		w.gate(w.name + w.ticket)
 	}
 }
 

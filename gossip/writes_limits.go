@@ -184,7 +184,7 @@ func (g *Gossip) submitWaiting(ctx context.Context, submit func() error) error {
 
 // pause waits for d on the node's clock. It returns an error if ctx is done or the node stops first.
 func (g *Gossip) pause(ctx context.Context, d time.Duration) error {
-	defer g.gate("pause")
+	defer g.gate("pause" + g.ticket())
 	elapsed := make(chan struct{})
 	timer := g.cfg.Clock.AfterFunc(d, func() { close(elapsed) })
 	defer timer.Stop()

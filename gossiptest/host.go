@@ -319,7 +319,6 @@ func (c *Cluster[A]) Start(i int) {
 }
 
 func (c *Cluster[A]) start(i int) {
-	made := make(chan struct{})
 	s := c.sim
 	run := s.world.Host(c.first + i).Start(func(r *simhost.Run) error {
 		h := &Host{sim: s, run: r, index: c.first + i, dir: s.dirVersion(c.first + i), messageState: newMessages()}
@@ -331,15 +330,14 @@ func (c *Cluster[A]) start(i int) {
 			}
 		}()
 		app := c.boot(h)
+		// If the host crashed during newApp, it is a matter of chance whether newApp has still returned an application.
+		isUp := s.world.Host(h.index).Run() == r
 		s.mu.Lock()
-		// If the host crashed during newApp, a later run may have taken the slot already.
-		if last := c.slots[i].host; last == nil || last.Run() < h.Run() {
+		if isUp || c.slots[i].host == nil {
 			c.slots[i].app, c.slots[i].host = app, h
 		}
 		s.mu.Unlock()
-		// Signal that the application has started. The simulator runs this function only once app.Run, below, has
-		// blocked.
-		s.world.After(0, func() { close(made) })
+		r.Started()
 		err := app.Run(r.Context())
 		if r.Context().Err() == nil {
 			text := fmt.Sprintf("%v: Run: %v", h, cmp.Or(err, errors.New("returned before its context was canceled")))
@@ -347,10 +345,7 @@ func (c *Cluster[A]) start(i int) {
 		}
 		return err
 	})
-	select {
-	case <-made:
-	case <-run.Done(): // the host crashed before the application started
-	}
+	run.AwaitStart()
 }
 
 // boot creates the application on h; see Sim.crashedWhileBooting.

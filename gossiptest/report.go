@@ -41,8 +41,9 @@ type runner struct {
 // deterministic. It reports any failure and returns whether the seed passed.
 func (r *runner) trySeed(a attempt, i int) bool {
 	r.t.Helper()
+	a.isCompared = r.settings.check == "all" || r.settings.check != "none" && i == 0
 	first := r.run(a)
-	twice := r.settings.check == "all" || r.settings.check != "none" && (i == 0 || first.failed())
+	twice := a.isCompared || r.settings.check != "none" && first.failed()
 	if twice && !first.leaked && !first.unchecked {
 		second := r.run(a)
 		_, machines := r.current.Load().machines()
@@ -57,19 +58,20 @@ func (r *runner) trySeed(a attempt, i int) bool {
 			}
 			first.unchecked = true
 			if seeded.Enabled() { // the runtime overlay controls that order too, so the user expects the seed to repeat
-				first.rerunDiff = differs
+				first.rerunDiff, first.rerunAdvice = differs, determinismAdvice()
 			}
 		case first.log.Hash() != second.log.Hash() && (first.failed() || second.failed()):
+			advice := blame(first, second)
 			if !first.failed() {
 				first = second
 			}
-			first.unchecked, first.rerunDiff = true, differs
+			first.unchecked, first.rerunDiff, first.rerunAdvice = true, differs, advice
 		default:
 			text := fmt.Sprintf("seed %d produced two different runs: %s\n", a.seed, differs)
 			if both := append(first.failures, second.failures...); len(both) > 0 {
 				text += "failures in one or both runs:\n" + failuresText(both)
 			}
-			r.failWith(section{major, text}, section{major, determinismAdvice()})
+			r.failWith(section{major, text}, section{major, blame(first, second)})
 			return false
 		}
 	}
@@ -96,6 +98,18 @@ func difference(first, second outcome) string {
 		return ""
 	}
 	return "all steps are identical, but only one of the runs failed"
+}
+
+// blame says whose code has made two runs differ, and what to do about it.
+func blame(first, second outcome) string {
+	if first.history.IsDescribed() || second.history.IsDescribed() { // the runs may differ in steps that are not compared
+		return determinismAdvice()
+	}
+	text, isOurs := report.Blame(first.log, second.log)
+	if isOurs {
+		return text
+	}
+	return text + determinismAdvice()
 }
 
 // determinismAdvice returns the advice to print when two runs with the same seed differ.
@@ -126,7 +140,7 @@ If you cannot change the code, change the check:
 func (r *runner) report(a attempt, i int, first outcome) {
 	r.t.Helper()
 	d := r.shrink(a, first, nil)
-	d.o = r.findDivergence(attempt{a.seed, a.explore, &d.override, nil}, d.o)
+	d.o = r.findDivergence(attempt{seed: a.seed, explore: a.explore, replacement: &d.override}, d.o)
 	trace := fmt.Sprintf("%d steps, trace %016x", d.o.log.Len(), d.o.log.Hash())
 	if r.bubbleMode || first.unchecked {
 		trace = "which may behave differently the next time"
@@ -138,7 +152,7 @@ func (r *runner) report(a attempt, i int, first outcome) {
 	sections := r.describe(head, d, foot)
 	if first.rerunDiff != "" {
 		sections = append(sections, section{major, fmt.Sprintf("The seed also produced two different runs: %s\n", first.rerunDiff)},
-			section{minor, determinismAdvice()})
+			section{minor, first.rerunAdvice})
 	}
 	r.failWith(sections...)
 }

@@ -78,7 +78,8 @@ const (
 // # Reproducible code
 //
 // To check that the code under test is deterministic, Run executes the first seed and every failing seed twice, and
-// reports the first step at which the two runs differ. The code must follow six rules:
+// reports the first step at which the two runs differ. The report shows the frames of your code that led to that step, or
+// says that only Grapevine's code did, which is a bug in Grapevine. Your code must follow six rules:
 //
 //   - Take the time from package time or [Host.Clock], and randomness from [Host.Rand]. If no test runs in
 //     parallel, Run also seeds the global source of math/rand and, from Go 1.26 on, crypto/rand.
@@ -218,6 +219,8 @@ type attempt struct {
 	// trackedCheck is set only when findDivergence replays a run in which the hosts failed to converge. It is the
 	// convergence check, which the replay evaluates repeatedly.
 	trackedCheck *agreement
+	// isCompared is set if the run will be compared with another one, and should therefore record the origins of its steps.
+	isCompared bool
 }
 
 // keptFrames is the number of frames normally kept for each receiving host. When findDivergence replays a run to
@@ -231,11 +234,13 @@ type outcome struct {
 	// rerunDiff describes how a second run with the same seed differed from this one. It is empty if the runs matched
 	// or were allowed to differ.
 	rerunDiff string
-	log       *simhost.Log
-	history   *report.Frames
-	hosts     int
-	leaked    bool // the run leaked goroutines
-	end       time.Duration
+	// rerunAdvice says what to do about rerunDiff.
+	rerunAdvice string
+	log         *simhost.Log
+	history     *report.Frames
+	hosts       int
+	leaked      bool // the run leaked goroutines
+	end         time.Duration
 	// finalState describes the hosts at the end of the run. It is set only if the run was started by Bubble and failed,
 	// and the applications could be queried.
 	finalState string
@@ -307,7 +312,7 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	}
 	s.world = simhost.New(simhost.Options{
 		Net:      simnet.Options{Seed: a.seed, Explore: a.explore, Model: NetworkModel{}.network()},
-		MaxFrame: maxSimFrame, MaxSteps: maxSteps, Resets: true, OnSocket: s.useSockets, OnWarning: s.warn,
+		MaxFrame: maxSimFrame, MaxSteps: maxSteps, Resets: true, Origins: a.isCompared, OnSocket: s.useSockets, OnWarning: s.warn,
 		Rule: func(from, to int, frame []byte) (bool, time.Duration) { return s.rules.apply(from, to, frame) }, Seeds: s.seeds, OnFrame: s.history.Record,
 	})
 	r.progress.Store(s.world.Log())

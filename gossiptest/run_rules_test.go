@@ -158,6 +158,7 @@ func TestEndlessRunsAndMisuseAreReported(t *testing.T) {
 		}, []string{"two goroutines on n0 called Accept concurrently on the same transport"}},
 		{"faults before hosts", func(s *Sim) { s.Faults(crashOf(0, time.Second)) }, []string{"node 0 of 0: call NewCluster first"}},
 		{"endless events at one instant", func(s *Sim) {
+			s.MaxSteps(100_000)
 			c, n := NewCluster(s, 1, newMember), 0
 			c.App(0).RegisterCallback("k", func(string, []byte) {
 				if n++; n == 30_000 {

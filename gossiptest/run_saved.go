@@ -79,7 +79,7 @@ func (r *runner) replaySaved() bool {
 		if k.Test != r.name {
 			continue
 		}
-		a := attempt{k.Seed, k.Explore, &k.override, nil}
+		a := attempt{seed: k.Seed, explore: k.Explore, replacement: &k.override}
 		o := r.run(a)
 		for i := 1; i < savedReplays && (k.Varies || o.mayVary()) && !o.failed(); i++ {
 			o = r.run(a)

@@ -133,7 +133,7 @@ func (d *shrinker) try(faults fault.Schedule, keep []performedOperation) bool {
 		return false
 	}
 	d.replays++
-	next := d.r.run(attempt{d.attempt.seed, d.attempt.explore, &change, nil})
+	next := d.r.run(attempt{seed: d.attempt.seed, explore: d.attempt.explore, replacement: &change})
 	if !next.failedLike(d.first) {
 		d.triedIDs[id] = true
 		return false

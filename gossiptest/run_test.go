@@ -220,6 +220,7 @@ func TestFailureTexts(t *testing.T) {
 			s.RunFor(time.Second)
 		}, "n0: Run: no luck"},
 		"no end": {func(s *Sim) {
+			s.MaxSteps(100_000)
 			var again func()
 			n := 0
 			again = func() {

@@ -130,11 +130,12 @@ func (s *sender) publish(ctx context.Context, payload []byte, record *simhook.Re
 	select {
 	case s.turn <- struct{}{}:
 	default:
+		name := "publish" + s.bus.node.Ticket()
 		select {
 		case s.turn <- struct{}{}:
-			s.bus.node.Gate("publish")
+			s.bus.node.Gate(name)
 		case <-ctx.Done():
-			s.bus.node.Gate("publish")
+			s.bus.node.Gate(name)
 			return "", context.Cause(ctx)
 		}
 	}
@@ -343,7 +344,7 @@ func (s *sender) throttle(ctx context.Context) error {
 	elapsed := make(chan struct{})
 	timer := b.g.Clock().AfterFunc(wait, func() { close(elapsed) })
 	defer timer.Stop()
-	defer b.node.Gate("throttle")
+	defer b.node.Gate("throttle" + b.node.Ticket())
 	select {
 	case <-elapsed:
 		return nil

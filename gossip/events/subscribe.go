@@ -147,7 +147,7 @@ func (b *Bus) subscribe(topic string, opts SubscribeOptions) (*subscription, err
 	s := &subscription{bus: b, topic: topic, since: math.MinInt64, epoch: wall - now, checked: wall,
 		byNode: make(map[gossip.NodeID]*nodeRuns), streams: make(map[streamID]*stream), active: make(map[streamID]*stream),
 		wake: make(chan struct{}, 1), nextProgress: now}
-	s.name = fmt.Sprintf("subscription %s replay=%t resume=%t", topic, opts.Replay, !from.IsZero())
+	s.name = fmt.Sprintf("subscription %s replay=%t resume=%t", topic, opts.Replay, !from.IsZero()) + b.node.Ticket()
 	if !from.IsZero() {
 		s.checked, s.isInherited, s.isFromFuture = from.checked, true, from.checked > wall
 		for _, c := range from.cursors() {

@@ -43,6 +43,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
@@ -140,7 +141,8 @@ func (b *builder[T]) watch(cc resolver.ClientConn) (*watcher[T], error) {
 			w.signal()
 		}
 	})
-	w.wg.Go(func() { w.run(ctx) })
+	name := "gRPC resolver" + hook.Of(b.g).Ticket()
+	w.wg.Go(func() { w.run(ctx, func() { hook.Of(b.g).Gate(name) }) })
 	return w, nil
 }
 
@@ -189,8 +191,10 @@ func (w *watcher[T]) takeDeletions() (keys []string) {
 	return keys
 }
 
-// run reports the backends to gRPC whenever they change, until ctx is done or the node stops.
-func (w *watcher[T]) run(ctx context.Context) {
+// run reports the backends to gRPC whenever they change, until ctx is done or the node stops. It calls gate to take its turn
+// in a simulation.
+func (w *watcher[T]) run(ctx context.Context, gate func()) {
+	gate()
 	// An empty list makes calls fail, so do not report one merely because the node is still joining. A node that its
 	// peers refuse keeps trying, so carry on after that error, which noBackends finds in the node's status.
 	if _, err := w.g.WaitJoined(ctx); errors.Is(err, gossip.ErrStopped) {
@@ -211,10 +215,11 @@ func (w *watcher[T]) run(ctx context.Context) {
 	for {
 		select {
 		case <-w.wake:
+			gate()
 		case <-ctx.Done():
 			return
 		case <-w.g.Done():
-			if len(reported) == 0 {
+			if gate(); len(reported) == 0 {
 				w.cc.ReportError(fmt.Errorf("grpcresolver: %w", gossip.ErrStopped))
 			}
 			return

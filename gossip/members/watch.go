@@ -4,11 +4,13 @@ import (
 	"context"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
-// A watch is the event queue of one call to View.Watch. View.mu guards all fields except wake.
+// A watch is the event queue of one call to View.Watch. View.mu guards all fields except name and wake.
 type watch struct {
+	name      string                    // orders the watches of a node in a simulation
 	wake      chan struct{}             // signals that an event may be available
 	delivered map[gossip.NodeID]*Member // each member's state when its most recent event was computed
 	queue     []gossip.NodeID           // members with pending changes, oldest change first
@@ -79,5 +81,6 @@ func (v *View) next(ctx context.Context, w *watch) (e Event, ok bool) {
 		case <-ctx.Done():
 		case <-v.done:
 		}
+		hook.Of(v.g).Gate(w.name)
 	}
 }

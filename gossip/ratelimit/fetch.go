@@ -66,7 +66,6 @@ func (l *Limiter) fetch() {
 		if e.Kind == members.Left || e.Kind == members.Forgotten {
 			delete(f.lacking, e.Member.NodeID)
 		} else if _, ok := f.candidate(e.Member); ok && !e.Replay {
-			f.gate()
 			f.search()
 		}
 	}

@@ -72,9 +72,7 @@ func (l *Limiter) noteMember(e members.Event) {
 		return
 	}
 	node := hook.Of(l.g)
-	node.Gate("rate limiter " + l.name)
 	incarnation, startedBy := node.LatestRun(uint64(e.Member.NodeID))
-	node.Gate("rate limiter " + l.name)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if now, _ := node.Now(); e.Kind == members.Recovered || incarnation != 0 && now-startedBy > warmUp {

@@ -140,6 +140,8 @@ func (c *simClock) Gate(what string) {
 	c.posted = append(c.posted, "gate "+what)
 }
 
+func (c *simClock) Ticket() string { return "" }
+
 // TestSimulatedClockSchedulesNode checks that a simulated clock schedules the node in place of the
 // Go scheduler.
 func TestSimulatedClockSchedulesNode(t *testing.T) {

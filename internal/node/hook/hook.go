@@ -85,8 +85,11 @@ type Host interface {
 	Wake()
 
 	// Gate must be called after each blocking wait, so that a simulation can order the goroutines that became runnable
-	// together. The argument should differ between such goroutines. Outside a simulation, Gate does nothing.
+	// together. The argument must differ between such goroutines, or end with a Ticket. Outside a simulation, Gate does nothing.
 	Gate(what string)
+
+	// Ticket returns a suffix for the argument of Gate, or "" outside a simulation; see [simhook.Scheduler].
+	Ticket() string
 }
 
 // Go runs f on a goroutine that Run waits for. After Close, it returns false and does not run f.

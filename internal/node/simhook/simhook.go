@@ -25,12 +25,17 @@ type Scheduler interface {
 	// Commands take effect in call order, whichever goroutines post them. The arguments what, key and value
 	// describe the command. They let the Scheduler put concurrent commands in a fixed order where the callers
 	// cannot tell the difference: "sync", "catch up" and "gossip" may be delayed, and two "register" commands may
-	// be swapped.
+	// be swapped. A ticket may follow what.
 	Post(what, key, value string, f func())
 
 	// Gate blocks until the Scheduler lets the caller proceed. A blocking method of the node calls Gate just before
-	// returning, so that callers resume in a deterministic order. The argument is the name of that method.
+	// returning, so that callers resume in a deterministic order. The argument is the name of that method,
+	// followed by a ticket if several goroutines may be waiting in the same method.
 	Gate(what string)
+
+	// Ticket returns a suffix for the argument of Gate. Callers of Gate whose names are otherwise equal proceed in the order
+	// in which their tickets were taken. Take one before blocking, or when creating the object that goroutines wait for.
+	Ticket() string
 }
 
 // Batcher is an optional interface of a Scheduler that decides how the inputs of

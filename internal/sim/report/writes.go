@@ -1,6 +1,7 @@
 package report
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -60,13 +61,66 @@ func (all instances) classify(key string) (kind keyKind, name string) {
 	return applicationKey, key
 }
 
-// writesText formats the writes that most likely belong to the failure. Each of the given writes is the last one that a
-// host made to a key.
+// A report shows at most maxEarlier of the writes that precede a host's last write of a key.
+const maxEarlier = 8
+
+// splitWrites separates the last write by each host to each key from the earlier ones. It keeps their order.
+func splitWrites(all []simhost.Write) (last, earlier []simhost.Write) {
+	type writer struct {
+		host int
+		key  string
+	}
+	lastIndex := map[writer]int{}
+	for i, w := range all {
+		lastIndex[writer{w.Host, w.Key}] = i
+	}
+	for i, w := range all {
+		if lastIndex[writer{w.Host, w.Key}] == i {
+			last = append(last, w)
+		} else {
+			earlier = append(earlier, w)
+		}
+	}
+	return last, earlier
+}
+
+// earlierScores rates earlier writes by the scores of their keys. It prefers the values that the failure mentions, and the writes
+// from before a restart, because a program that restarts may forget which keys it has used.
+func earlierScores(earlier []simhost.Write, keyScores map[string]int, lastRuns map[int]int, c *clues) []int {
+	var texts []string
+	for _, w := range earlier {
+		texts = append(texts, payloadOf(w).Start)
+	}
+	scores := c.mentions(texts)
+	for i, w := range earlier {
+		if scores[i] += keyScores[w.Key]; w.Run < lastRuns[w.Host] {
+			scores[i] += weightUnusual
+		}
+	}
+	return scores
+}
+
+// writesText formats the writes that most likely belong to the failure: the last one by each host to each key, and the earlier
+// writes of the keys that it shows.
 //
 // Internal keys have a list of their own, so that they cannot displace the application's. It has the keys that the
 // failure mentions, or the latest ones if the report would otherwise show no activity. It never has the keys of events,
 // which are shown as episodes.
-func writesText(writes []simhost.Write, nodes instances, c *clues, hasEpisodes bool) string {
+func writesText(all []simhost.Write, nodes instances, c *clues, hasEpisodes bool) string {
+	writes, earlier := splitWrites(all)
+	earlier = slices.DeleteFunc(earlier, func(w simhost.Write) bool {
+		kind, _ := nodes.classify(w.Key)
+		return kind != applicationKey
+	})
+	// The failure may mention a value that has been overwritten, so a key is found by all of its values.
+	formerValues, firstRuns, lastRuns := map[string][]string{}, map[string]int{}, map[int]int{}
+	for _, w := range earlier {
+		formerValues[w.Key] = append(formerValues[w.Key], payloadOf(w).Start)
+		firstRuns[w.Key] = cmp.Or(firstRuns[w.Key], w.Run)
+	}
+	for _, w := range all {
+		lastRuns[w.Host] = w.Run
+	}
 	var own, internal []simhost.Write
 	var texts []string
 	var mentioned []int // for each internal write, 1 if the failure mentions it
@@ -74,7 +128,7 @@ func writesText(writes []simhost.Write, nodes instances, c *clues, hasEpisodes b
 	for _, w := range writes {
 		switch kind, name := nodes.classify(w.Key); {
 		case kind == applicationKey:
-			own, texts = append(own, w), append(texts, w.Key+" "+payloadOf(w).Start)
+			own, texts = append(own, w), append(texts, w.Key+" "+payloadOf(w).Start+" "+strings.Join(formerValues[w.Key], " "))
 			writers[w.Key]++
 		case kind == eventKey:
 		case c.words[name]:
@@ -85,7 +139,7 @@ func writesText(writes []simhost.Write, nodes instances, c *clues, hasEpisodes b
 	}
 	scores := c.mentions(texts)
 	for i, w := range own {
-		if writers[w.Key] > 1 {
+		if writers[w.Key] > 1 || cmp.Or(firstRuns[w.Key], w.Run) != w.Run {
 			scores[i] += weightUnusual
 		}
 		if c.isDisturbed([]int{w.Host}, w.At, w.At) {
@@ -102,10 +156,20 @@ func writesText(writes []simhost.Write, nodes instances, c *clues, hasEpisodes b
 			fmt.Fprintf(&b, "  %s (%d of %d shown):\n", heading, len(shown), len(all))
 		}
 		for _, i := range shown {
-			fmt.Fprintf(&b, "    %12s  %s  %s\n", millis(all[i].At), simhost.Name(all[i].Host), describeWrite(all[i], nodes, c))
+			w, note := all[i], ""
+			if w.Run < lastRuns[w.Host] {
+				note = " (before a restart)"
+			}
+			fmt.Fprintf(&b, "    %12s  %s  %s%s\n", millis(w.At), simhost.Name(w.Host), describeWrite(w, nodes, c), note)
 		}
 	}
-	list("last write by each host to each key", own, choose(scores, fewWrites, maxWrites))
+	shown, keyScores := choose(scores, fewWrites, maxWrites), map[string]int{}
+	for _, i := range shown {
+		keyScores[own[i].Key] = max(keyScores[own[i].Key], scores[i])
+	}
+	list("last write by each host to each key", own, shown)
+	earlier = slices.DeleteFunc(earlier, func(w simhost.Write) bool { _, ok := keyScores[w.Key]; return !ok })
+	list("earlier writes of these keys", earlier, choose(earlierScores(earlier, keyScores, lastRuns, c), fewWrites, maxEarlier))
 	list("last writes of internal keys", internal, choose(mentioned, least, fewWrites))
 	return b.String()
 }

@@ -37,6 +37,7 @@ func (r *Run) Clock() Clock { return Clock{r} }
 func (c Clock) Go(name string, n uint64, f func())     { c.r.Go(name, n, f) }
 func (c Clock) Post(what, key, value string, f func()) { c.r.Post(what, key, value, f) }
 func (c Clock) Gate(what string)                       { c.r.Gate(what) }
+func (c Clock) Ticket() string                         { return c.r.Ticket() }
 
 // OnKill implements [simhook.Killer].
 func (c Clock) OnKill(f func()) bool {
@@ -68,6 +69,7 @@ func (c Clock) Times() (mono, wall int64) {
 // Begin reports the configuration of a starting node's protocol state machine (its core) to Options.OnCore.
 func (c Clock) Begin(cfg core.Config) {
 	c.Record(&simhook.Record{Kind: simhook.NodeStarted, Node: cfg.Node, Run: cfg.Instance})
+	c.r.w.Locked(func() { c.r.w.log.noteConfig(c.r.host.id, &cfg) })
 	if f := c.r.w.opts.OnCore; f != nil {
 		f(c.r.host.id, c.r.n, cfg)
 	}
@@ -159,13 +161,13 @@ func (t *timer) set(d time.Duration) {
 // scheduleEvent queues an event for the time at which the timer is due, given the current drift of the host's clock.
 func (t *timer) scheduleEvent() {
 	t.scheduled++
-	turn, net := t.scheduled, t.r.w.net
+	turn, net, from := t.scheduled, t.r.w.net, t.r.w.log.caller()
 	key := t.id<<32 | turn&(1<<32-1)
 	if !t.r.w.opts.OrderedTimers {
 		key = simnet.NameKey("timer", key)
 	}
 	net.Task(net.When(t.r.host.id, t.at)-net.Now(), simnet.Timer, t.r.host.id, key, func() {
-		t.r.w.log.nameStep("timer")
+		t.r.w.log.nameStep("timer", from)
 		if t.armed && t.scheduled == turn {
 			t.clear()
 			go t.r.withLabels(t.f)

@@ -121,6 +121,9 @@ func (w *World) transmit(c *conn, frame []byte) {
 		way, _ := w.net.Direction(host, c.id)
 		drop, late = w.opts.Rule(host, way.To, frame)
 	}
+	if w.log.origins != nil {
+		w.log.noteSent(simnet.MixBytes(0, frame))
+	}
 	w.net.SendLate(host, c.id, frame, late, drop)
 }
 

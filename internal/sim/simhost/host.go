@@ -8,6 +8,7 @@ import (
 	"runtime/pprof"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -50,22 +51,24 @@ type Run struct {
 	gone    chan struct{}   // see Killed; nil if process is nil
 
 	// World.mu guards the following fields.
-	begun    bool // the function passed to Host.Start has been called
-	dead     bool // the run was halted or has crashed, so its goroutines have no further effect
-	ended    bool // the function passed to Host.Start has returned, or will never be called
-	killed   bool // KillProcess has ended the goroutines
-	reaped   bool // gone is closed
-	err      error
-	onKill   []func()       // see Clock.OnKill
-	joins    []func()       // callbacks that wake callers of Join when the function has returned
-	timers   []*timer       // armed timers
-	starting []*func()      // goroutines that have not started yet
-	delayed  []*delayedTask // tasks that Run.delay has scheduled and that have not run yet
-	writes   []*write       // store writes in progress
+	begun      bool // the function passed to Host.Start has been called
+	dead       bool // the run was halted or has crashed, so its goroutines have no further effect
+	ended      bool // the function passed to Host.Start has returned, or will never be called
+	killed     bool // KillProcess has ended the goroutines
+	reaped     bool // gone is closed
+	err        error
+	hasStarted bool           // see AwaitStart
+	onStart    func()         // wakes the caller of AwaitStart; may be nil
+	onKill     []func()       // see Clock.OnKill
+	joins      []func()       // callbacks that wake callers of Join when the function has returned
+	timers     []*timer       // armed timers
+	starting   []*func()      // goroutines that have not started yet
+	delayed    []*delayedTask // tasks that Run.delay has scheduled and that have not run yet
+	writes     []*write       // store writes in progress
 	// posts holds the calls of Run.Post that have not been executed yet, in call order. While it is not empty,
 	// exactly one task is scheduled to execute the next of them.
 	posts      []*post
-	postedAt   map[string]int // the step of the last call of Run.Post, by goroutine ID
+	tickets    uint64 // number of calls of Ticket
 	timersMade uint64
 	waiting    []*call // blocked calls, which fail if the run crashes
 	turns      uint64  // number of calls that takeTurn has executed
@@ -87,8 +90,7 @@ func (h *Host) Start(f func(r *Run) error) *Run {
 		runtime.Goexit()
 	}
 	w.net.Boot(h.id)
-	r := &Run{w: w, host: h, n: w.net.Boots(h.id), done: make(chan struct{}), queued: make(map[callKey][]*queuedCall),
-		postedAt: make(map[string]int)}
+	r := &Run{w: w, host: h, n: w.net.Boots(h.id), done: make(chan struct{}), queued: make(map[callKey][]*queuedCall)}
 	r.endpoint = endpoint{run: r, conns: make(map[simnet.ID]*conn), dials: make(map[uint64]*call), listeners: make(map[int]*Listener)}
 	labels := pprof.Labels("node", Name(h.id)+"."+strconv.Itoa(r.n), "seed", strconv.FormatUint(w.opts.Net.Seed, 10))
 	r.ctx, r.stop = context.WithCancel(pprof.WithLabels(context.Background(), labels))
@@ -112,6 +114,7 @@ func (h *Host) Start(f func(r *Run) error) *Run {
 // end records that the run's function has returned err. The caller must hold World.mu.
 func (r *Run) end(err error) {
 	r.ended, r.err = true, err
+	r.signalStart()
 	h := r.host
 	h.runs = slices.DeleteFunc(h.runs, func(other *Run) bool { return other == r })
 	close(r.done)
@@ -255,6 +258,7 @@ func (r *Run) disconnect() {
 // kill marks the run as dead, fails its blocked calls and cancels its context. The caller must hold World.mu.
 func (r *Run) kill() {
 	r.dead = true
+	r.signalStart()
 	r.Clock().Record(&simhook.Record{Kind: simhook.ProcessExited})
 	if r.host.run == r {
 		r.host.run = nil
@@ -286,8 +290,9 @@ func (r *Run) kill() {
 // task schedules f to be called after d with World.mu held, unless the process has crashed or halted by then. Tasks
 // of the same class that are due at the same instant are ordered by a hash of the arguments name and n.
 func (r *Run) task(d time.Duration, c simnet.Class, name string, n uint64, f func()) {
+	from := r.w.log.caller()
 	r.w.net.Task(d, c, r.host.id, simnet.NameKey(name, n), func() {
-		r.w.log.nameStep(name)
+		r.w.log.nameStep(name, from)
 		f()
 	})
 }
@@ -334,5 +339,29 @@ func (r *Run) Go(name string, n uint64, f func()) {
 // Gate implements simhook.Scheduler. It blocks until the World wakes the caller in a separate simulation step, so
 // that goroutines that became runnable together continue one at a time.
 func (r *Run) Gate(what string) {
-	_ = r.takeTurn(context.Background(), simnet.Leave, what+"\x00\x00", 0, func(*call) bool { return true })
+	what, ticket, _ := strings.Cut(what, ticketMark)
+	t := &queuedCall{call: newCall(), ticket: ticket, f: func(*call) bool { return true }}
+	_ = r.queue(context.Background(), simnet.Leave, what+"\x00\x00", 0, t)
+}
+
+// AwaitStart blocks until the run has called Started, has ended or has crashed, and returns in a step of its own. It does not wait
+// for the goroutines of a crashed run, which are no longer scheduled by the World. Call it at most once, immediately after
+// Host.Start. If the World is stopped, AwaitStart calls runtime.Goexit.
+func (r *Run) AwaitStart() {
+	r.w.block(true, func(done func()) {
+		if r.onStart = done; r.hasStarted {
+			r.signalStart()
+		}
+	})
+}
+
+// Started ends the wait of AwaitStart, once the calling goroutine has blocked.
+func (r *Run) Started() { r.w.Locked(r.signalStart) }
+
+// signalStart implements Started. The caller must hold World.mu.
+func (r *Run) signalStart() {
+	if r.hasStarted = true; r.onStart != nil {
+		r.w.net.After(0, r.onStart)
+		r.onStart = nil
+	}
 }

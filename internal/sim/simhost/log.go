@@ -2,7 +2,6 @@ package simhost
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -18,11 +17,21 @@ type Log struct {
 	races map[int]bool // steps during which several goroutines called Post on one node
 	count atomic.Int64 // len(steps), for concurrent readers
 
+	origins *origins // nil without Options.Origins
+	configs []config // empty without Options.Origins
+
 	lastRecord atomic.Pointer[Record]
 }
 
 // step records one event and its effects.
 type step struct {
+	trace
+	origin origin
+	run    int // for a step that runs a Post call, the number of the host's run
+}
+
+// A trace is the part of a step that must be equal in two runs of a seed.
+type trace struct {
 	simnet.Event
 	name  string // name of the task, or empty if the event is not a task
 	cores uint64 // hash of the inputs and outputs of the nodes' state machines during this step
@@ -31,11 +40,15 @@ type step struct {
 
 func (l *Log) record(h simnet.Event) {
 	l.hash = simnet.Mix(simnet.Mix(simnet.Mix(simnet.Mix(l.hash, uint64(h.At)), h.Key[0]), h.Key[1]), h.Sum)
-	l.steps = append(l.steps, step{Event: h})
+	l.steps = append(l.steps, step{trace: trace{Event: h}})
 	l.count.Store(int64(len(l.steps)))
 }
 
-func (l *Log) nameStep(name string) { l.steps[len(l.steps)-1].name = name }
+// nameStep gives the current step the name and the origin of the task that it runs.
+func (l *Log) nameStep(name string, from origin) {
+	s := &l.steps[len(l.steps)-1]
+	s.name, s.origin = name, from
+}
 
 // markRace records that several goroutines called Post on one node when the log had the given number of steps.
 func (l *Log) markRace(steps int) {
@@ -45,11 +58,10 @@ func (l *Log) markRace(steps int) {
 	l.races[steps] = true
 }
 
-// namePost names the current step after the Post call that it runs. steps is the length that the log had when Post
-// was called.
-func (l *Log) namePost(name string, steps int) {
+// namePost names the current step after the Post call that it runs in the given run of its host.
+func (l *Log) namePost(p *post, run int) {
 	s := &l.steps[len(l.steps)-1]
-	s.name, s.raced = name, l.races[steps]
+	s.name, s.raced, s.origin, s.run = p.name, l.races[p.step], p.origin, run
 }
 
 // addCoreHash adds the hash of one input and output of a node's state machine (its core) to the current step.
@@ -97,7 +109,7 @@ func (l *Log) Diff(m *Log) string {
 // single step.
 func (l *Log) DiffersByRace(m *Log) bool {
 	for i := range min(len(l.steps), len(m.steps)) {
-		if s, t := l.steps[i], m.steps[i]; s != t {
+		if s, t := l.steps[i].trace, m.steps[i].trace; s != t {
 			return s.raced && t.raced
 		}
 	}
@@ -108,7 +120,7 @@ func (l *Log) DiffersByRace(m *Log) bool {
 // a frame. Otherwise it returns zeros.
 func (l *Log) DiffFrames(m *Log) (first, second uint64) {
 	for i := range min(len(l.steps), len(m.steps)) {
-		if s, t := l.steps[i], m.steps[i]; s != t {
+		if s, t := l.steps[i].trace, m.steps[i].trace; s != t {
 			if s.At != t.At || s.Key != t.Key {
 				break
 			}
@@ -134,29 +146,19 @@ func (l *Log) describe(i int) string {
 type Write struct {
 	At         time.Duration
 	Host       int
+	Run        int // 1 for the first run of the host
 	Key, Value string
 	Deleted    bool
 }
 
-// Writes returns the latest write by each host to each key, oldest first.
+// Writes returns all writes, oldest first.
 func (l *Log) Writes() (writes []Write) {
-	type writer struct {
-		host int
-		key  string
-	}
-	seen := map[writer]bool{}
-	for _, h := range slices.Backward(l.steps) {
-		what := strings.SplitN(h.name, "\x00", 3)
+	for _, h := range l.steps {
 		// A step without a key only resumes a caller that was waiting for its write; see Run.Gate.
-		if len(what) < 3 || what[1] == "" || what[0] != "add" && what[0] != "delete" {
-			continue
-		}
-		if by := (writer{h.Host(), what[1]}); !seen[by] {
-			seen[by] = true
-			writes = append(writes, Write{h.At, by.host, what[1], what[2], what[0] == "delete"})
+		if what := strings.SplitN(h.name, "\x00", 3); len(what) == 3 && what[1] != "" && (what[0] == "add" || what[0] == "delete") {
+			writes = append(writes, Write{h.At, h.Host(), h.run, what[1], what[2], what[0] == "delete"})
 		}
 	}
-	slices.Reverse(writes)
 	return writes
 }
 

@@ -1,7 +1,9 @@
 package simhost
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
@@ -11,8 +13,10 @@ import (
 type post struct {
 	what      string
 	name      string // the three string arguments of Post, joined by NUL bytes
+	ticket    string // see Run.Ticket; may be empty
 	goroutine string // ID of the calling goroutine
 	step      int    // length of the log when Post was called
+	origin    origin
 	f         func()
 }
 
@@ -30,12 +34,12 @@ func (p *post) mayOvertake(q *post) bool {
 }
 
 // sortsBefore defines a fixed order for posts that may run in either order. Posts that only wait come last, and
-// ties are broken by name.
+// ties are broken by name and then by ticket.
 func (p *post) sortsBefore(q *post) bool {
 	if p.waits() != q.waits() {
 		return q.waits()
 	}
-	return p.name < q.name
+	return cmp.Or(cmp.Compare(p.name, q.name), cmp.Compare(p.ticket, q.ticket)) < 0
 }
 
 // Post implements simhook.Scheduler. It queues f, which hands a command to a gossip node. The queued functions
@@ -49,11 +53,13 @@ func (r *Run) Post(what, key, value string, f func()) {
 		go f()
 		return
 	}
-	p := &post{what: what, name: what + "\x00" + key + "\x00" + value, goroutine: goroutines.ID(), step: w.log.Len(), f: f}
+	what, ticket, _ := strings.Cut(what, ticketMark)
+	p := &post{what: what, ticket: ticket, name: what + "\x00" + key + "\x00" + value, goroutine: goroutines.ID(), step: w.log.Len(),
+		origin: w.log.caller(), f: f}
 	if n := len(r.posts); n > 0 && p.concurrent(r.posts[n-1]) {
 		w.log.markRace(p.step)
 	}
-	r.posts, r.postedAt[p.goroutine] = append(r.posts, p), p.step
+	r.posts = append(r.posts, p)
 	if len(r.posts) == 1 {
 		r.schedulePost()
 	}
@@ -64,7 +70,7 @@ func (r *Run) Post(what, key, value string, f func()) {
 func (r *Run) schedulePost() {
 	r.task(0, simnet.Enter, "post", 0, func() {
 		p := r.takePost()
-		r.w.log.namePost(p.name, p.step)
+		r.w.log.namePost(p, r.n)
 		go p.f()
 		if len(r.posts) > 0 {
 			r.schedulePost()

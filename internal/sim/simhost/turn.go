@@ -43,8 +43,9 @@ type queuedCall struct {
 	f         func(*call) (over bool)
 	identify  chan struct{} // closed to ask the caller for its goroutine ID, which is slow to obtain
 	goroutine uint64        // ID of the calling goroutine, or 0 if it is not known yet
-	postedAt  int           // the step in which that goroutine last called Post, or 0
-	turn      uint64        // position among the executed calls of the run, or 0 while the call is waiting
+	ticket    string        // see Run.Ticket; may be empty
+	origin    origin
+	turn      uint64 // position among the executed calls of the run, or 0 while the call is waiting
 }
 
 // takeTurn blocks until the World gives the caller a simulation step of its own, called its turn, and runs f in
@@ -52,11 +53,14 @@ type queuedCall struct {
 // before the turn, f is not run. If ctx is done later, takeTurn returns the context's error in a separate step.
 //
 // If n is not zero, at most one call with the same name and n may be waiting at a time. If n is zero, calls with
-// the same name run in the order in which their goroutines last passed a command to the node, so that callers whose
-// commands complete together return in the order of their calls. The last resort is the order of the goroutine IDs. That
+// the same name run in the order of their tickets (see Run.Gate), and otherwise in that of their goroutine IDs. That
 // is the order in which the goroutines were started, unless different processors started them.
 func (r *Run) takeTurn(ctx context.Context, c simnet.Class, name string, n uint64, f func(*call) (over bool)) error {
-	t := &queuedCall{call: newCall(), f: f}
+	return r.queue(ctx, c, name, n, &queuedCall{call: newCall(), f: f})
+}
+
+// queue implements takeTurn for the call t.
+func (r *Run) queue(ctx context.Context, c simnet.Class, name string, n uint64, t *queuedCall) error {
 	if ctx.Done() != nil {
 		defer context.AfterFunc(ctx, func() {
 			r.w.lock()
@@ -79,7 +83,7 @@ func (r *Run) takeTurn(ctx context.Context, c simnet.Class, name string, n uint6
 		r.task(0, c, name, n, func() { r.execute(t) })
 	default:
 		r.register(t.call)
-		t.identify = make(chan struct{})
+		t.identify, t.origin = make(chan struct{}), r.w.log.caller()
 		same := callKey{c, simnet.NameKey(name, 0)}
 		r.queued[same] = append(r.queued[same], t)
 		r.scheduleCall(same, name)
@@ -88,10 +92,9 @@ func (r *Run) takeTurn(ctx context.Context, c simnet.Class, name string, n uint6
 	select {
 	case <-t.done:
 	case <-t.identify:
-		id := goroutines.ID()
-		who, _ := strconv.ParseUint(id, 10, 64)
+		who, _ := strconv.ParseUint(goroutines.ID(), 10, 64)
 		r.w.lock()
-		t.goroutine, t.postedAt = who, r.postedAt[id]
+		t.goroutine = who
 		r.w.unlock()
 		<-t.done
 	}
@@ -113,13 +116,14 @@ func (r *Run) scheduleCall(same callKey, name string) {
 			return
 		}
 		first := slices.MinFunc(calls, func(a, b *queuedCall) int {
-			return cmp.Or(cmp.Compare(a.postedAt, b.postedAt), cmp.Compare(a.goroutine, b.goroutine))
+			return cmp.Or(cmp.Compare(a.ticket, b.ticket), cmp.Compare(a.goroutine, b.goroutine))
 		})
 		if left := slices.DeleteFunc(calls, func(t *queuedCall) bool { return t == first }); len(left) > 0 {
 			r.queued[same] = left
 		} else {
 			delete(r.queued, same)
 		}
+		r.w.log.nameStep(name, first.origin) // the task may have been scheduled by another of the calls
 		r.execute(first)
 	})
 }

@@ -34,6 +34,7 @@ type Options struct {
 	MaxFrame int            // maximum size of a frame, in bytes
 	MaxSteps int            // number of steps after which the simulation fails
 	Resets   bool           // whether links that lost data to a partition break when it heals
+	Origins  bool           // whether the log records which call has scheduled each step; see Log.Divergence
 
 	// OrderedTimers makes the timers of a host that are due at the same instant fire in the order of their creation,
 	// instead of in the order of a hash. A sim.Swarm uses the same order, so the two can be compared step by step.
@@ -101,19 +102,29 @@ type World struct {
 	timeout  time.Duration   // earliest time at which a waiter times out, or 0 if none is scheduled
 	err      error
 
-	strictTCP bool // StrictTCP was called
+	strictTCP  bool               // StrictTCP was called
+	codeHashes map[callers]uint64 // caches the results of hashCode
 }
+
+// A simulation counts as livelocked once it has spent this fraction of Options.MaxSteps at one instant. A lower limit would
+// find a livelock sooner, but could not tell it from a loop that loads a large table.
+const instantParts = 5
 
 // New returns a world whose hosts are all down.
 func New(opts Options) *World {
-	w := &World{opts: opts, start: time.Now(), kick: make(chan struct{}, 1), dialers: make(map[int]*Stream)}
+	w := &World{opts: opts, start: time.Now(), kick: make(chan struct{}, 1), dialers: make(map[int]*Stream),
+		codeHashes: make(map[callers]uint64)}
 	opts.Net.Driver = (*driver)(w)
 	opts.Net.Refuses = w.refuses
 	opts.Net.OnEvent = w.log.record
 	if opts.OnFrame != nil {
 		opts.Net.Watcher = (*watcher)(w)
 	}
+	if opts.Origins {
+		w.log.origins = newOrigins()
+	}
 	w.net = simnet.New(opts.Net)
+	w.net.AllowPerInstant(opts.MaxSteps / instantParts)
 	w.faults = activefaults.New(w.net, activefaults.Effects{Apply: w.applyKind, Crash: w.crashHost, Recover: w.recoverHost})
 	w.grow(opts.Net.Hosts)
 	return w
@@ -143,7 +154,12 @@ func (w *World) Len() int {
 }
 
 // SetMaxSteps sets Options.MaxSteps.
-func (w *World) SetMaxSteps(n int) { w.Locked(func() { w.opts.MaxSteps = n }) }
+func (w *World) SetMaxSteps(n int) {
+	w.Locked(func() {
+		w.opts.MaxSteps = n
+		w.net.AllowPerInstant(n / instantParts)
+	})
+}
 
 // SetModel sets the latencies of links.
 func (w *World) SetModel(m simnet.Model) { w.Locked(func() { w.net.SetModel(m) }) }
@@ -336,6 +352,8 @@ func (w *World) runUntil(isDone func() bool) error {
 func (w *World) check() error {
 	switch {
 	case w.err != nil:
+	case errors.Is(w.net.Err(), simnet.ErrLivelock):
+		w.err = fmt.Errorf("%w%s\n  If the test does that much at one instant, let some time pass, or raise Sim.MaxSteps", w.net.Err(), w.log.tail(5))
 	case w.net.Err() != nil:
 		w.err = fmt.Errorf("%w%s", w.net.Err(), w.log.tail(5))
 	case !w.returned && w.sleeping == 0 && w.log.Len()-w.activeAt > w.opts.MaxSteps/10 && !w.testSleeps():

@@ -130,10 +130,11 @@ type Net struct {
 	retransmit bool              // RetransmitStreams was called
 	refused    bool              // the result of Refused
 
-	waited int64 // nanoseconds that the current event spent waiting for its host's processor
-	counts Counts
-	budget int // events still allowed at this instant before a livelock is reported
-	err    error
+	waited  int64 // nanoseconds that the current event spent waiting for its host's processor
+	counts  Counts
+	allowed int // see AllowPerInstant
+	budget  int // events still allowed at this instant before a livelock is reported
+	err     error
 }
 
 // New returns a network at time 0 with all hosts down.
@@ -223,11 +224,20 @@ func (n *Net) Advance(at time.Duration) {
 // Refill resets the count of events at this instant, which is used to detect livelock.
 func (n *Net) Refill() { n.budget = n.eventLimit() }
 
+// ErrLivelock is the error of a Net that has run too many events at one instant.
+var ErrLivelock = errors.New("livelock: events keep occurring without time advancing")
+
+// AllowPerInstant lets at least the given number of events run at one instant, however few hosts there are.
+func (n *Net) AllowPerInstant(events int) {
+	n.allowed = events
+	n.Refill()
+}
+
 // eventsPerHost is the number of events that each host may cause at one instant before the Net reports a livelock.
 const eventsPerHost = 10_000
 
 // eventLimit returns the maximum number of events at one instant.
-func (n *Net) eventLimit() int { return eventsPerHost * (1 + len(n.hosts)) }
+func (n *Net) eventLimit() int { return max(n.allowed, eventsPerHost*(1+len(n.hosts))) }
 
 // Step runs the next event that is due at or before the deadline, and returns true. If there is no such event, it
 // advances to that time and returns false. After an error it does nothing and returns false.
@@ -250,7 +260,7 @@ func (n *Net) Step(deadline time.Duration) bool {
 	}
 	n.execute(e)
 	if n.budget--; n.budget == 0 {
-		n.Fail(errors.New("livelock: events keep occurring without time advancing"))
+		n.Fail(ErrLivelock)
 	}
 	return true
 }

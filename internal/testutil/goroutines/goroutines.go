@@ -83,7 +83,7 @@ func TopFunction(stack string) (pkg, name string) {
 		last, function, ok := strings.Cut(line[start:], ".")
 		pkg := dir + last
 		ours := strings.HasPrefix(dir, "github.com/grapevine-go/grapevine/") && !strings.HasSuffix(pkg, "_test")
-		if !ok || ours || !strings.HasPrefix(lines[i+1], "\t") || isStandard(pkg, lines[i+1][1:]) {
+		if !ok || ours || !strings.HasPrefix(lines[i+1], "\t") || IsStandard(pkg, lines[i+1][1:]) {
 			continue
 		}
 		if strings.Trim(last, "0123456789") == "v" { // the last path element is a major version suffix, such as v2
@@ -94,9 +94,9 @@ func TopFunction(stack string) (pkg, name string) {
 	return "", ""
 }
 
-// isStandard reports whether pkg, whose source includes the given file, is part of the standard library. In a
+// IsStandard reports whether pkg, whose source includes the given file, is part of the standard library. In a
 // program built with -trimpath, it treats every import path without a domain name as standard.
-func isStandard(pkg, file string) bool {
+func IsStandard(pkg, file string) bool {
 	domain, _, _ := strings.Cut(pkg, "/")
 	gc := runtime.FuncForPC(reflect.ValueOf(runtime.GC).Pointer())
 	known, _ := gc.FileLine(gc.Entry())
