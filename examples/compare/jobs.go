@@ -241,10 +241,11 @@ func (r *jobRun) steady(name string, rate float64, tick time.Duration, do func(f
 	run(r.phase)
 	after, took := r.usage(), time.Since(begin)
 	if took > r.phase*11/10 {
-		log.Printf("%s: the load of %v took %v, so the figures are too low; use a less busy machine", name, r.phase, took)
+		log.Printf("%s: the load of %v took %v, so the figures may be too high; use a less busy machine", name, r.phase, took)
 	}
-	r.add(name+", kB/s", float64(after.bytes-before.bytes)/1000/took.Seconds())
-	r.add(name+", ms CPU per second", micros(after.cpu-before.cpu)/1000/took.Seconds())
+	// Dividing by the elapsed time would favor a backend that falls behind.
+	r.add(name+", kB/s", float64(after.bytes-before.bytes)/1000/r.phase.Seconds())
+	r.add(name+", ms CPU per second", micros(after.cpu-before.cpu)/1000/r.phase.Seconds())
 }
 
 // concurrently calls op with the numbers from 0 to n-1, which it deals out to the callers.
