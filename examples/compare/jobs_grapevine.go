@@ -74,7 +74,7 @@ func (b *nodeBackend) isOnline(at int, user string) bool {
 	return err == nil
 }
 
-// refresh announces the users again. A node does that by itself, but not until long after the workload has ended.
+// refresh announces the users again. A node does that automatically, but not until long after the workload has ended.
 func (b *nodeBackend) refresh(at int, users []string) {
 	for _, user := range users {
 		b.login(at, user, false)
