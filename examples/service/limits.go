@@ -25,7 +25,7 @@ func limitTenants(node *grapevine.Node) (*ratelimit.Limiter, error) {
 	}
 	go func() { // ends when the node stops
 		for e := range changes { // a removed or malformed value is 0, which means the default
-			_ = limiter.SetTenantLimit(e.Suffix, int(min(e.Value, 1e9)), time.Minute) // has room for a million tenants
+			_ = limiter.SetTenantLimit(e.Suffix, int(min(e.Value, 1e9)), time.Minute) // fails only beyond a million limits
 		}
 	}()
 	return limiter, nil

@@ -20,7 +20,7 @@ const (
 // iteration order of a map, so that simulations are reproducible.
 type table struct {
 	defaultQuota *quota
-	quotas       map[tenantID]*quota // of the tenants that have their own; nil if there are none
+	quotas       map[tenantID]*quota // of the tenants that have their own; may be nil
 
 	byID    map[tenantID]*bucket
 	buckets []*bucket // the values of byID
