@@ -52,8 +52,8 @@ const (
 // the value, announce the key again, and then withdraw the earlier announcement. An announcement is not a lock.
 //
 // If a key has been announced on several nodes, it outlasts its last announcement by two seconds, so that it has no gap
-// if another one remains. It can still be absent, or have an earlier value, for about a round trip when the node with the
-// latest announcement stops or fails, and when a partition heals.
+// if another one remains. Until the nodes have agreed, it may have the value of any of them. It can still be absent for
+// about a round trip when the node with the latest announcement stops or fails, and when a partition heals.
 //
 // A Put, Delete or [Gossip.Release] of the key on this node ends all of this node's announcements of it. If another node
 // deletes the key, this node restores it. If another node puts the key, that value stays until it is deleted or expires.

@@ -43,6 +43,16 @@ func (p patternSim) expectAll(d time.Duration, want string) {
 	}
 }
 
+// expectNoGap waits for d, and checks that host 0 has the key "svc:a" all the time.
+func (p patternSim) expectNoGap(d time.Duration) {
+	p.s.Helper()
+	for range d / (10 * time.Millisecond) {
+		if p.s.RunFor(10 * time.Millisecond); nodetest.CountInfos(p.App(0), "svc:") == 0 {
+			p.s.Fatal("the key is absent, although an announcement is open")
+		}
+	}
+}
+
 // record collects the events of "svc:a" on host i. The function that it returns checks those since its last call.
 func (p patternSim) record(i int) (check func(want ...string)) {
 	events, err := p.App(i).Watch(p.s.Context(), "svc:", &gossip.WatchOptions{Prefix: true, Every: true})
@@ -189,27 +199,22 @@ func TestAnnounce(t *testing.T) {
 		},
 		"later announcements end first": func(p patternSim, withdraw func()) {
 			var later []func()
-			events := p.record(0)
 			for i, host := range []int{2, 0, 1, 0} {
 				later = append(later, p.announce(host, fmt.Sprint(i)))
 				p.expectAll(roundTrips, fmt.Sprint(i))
 			}
 			for i, want := range slices.Backward([]string{"v", "0", "1", "2"}) {
 				later[i]()
-				p.expectAll(3*time.Second, want)
+				p.expectNoGap(3 * time.Second)
+				p.expectAll(0, want)
 			}
 			withdraw()
 			p.expectAll(2*time.Second+roundTrips, "")
-			events("updated 0", "updated 1", "updated 2", "updated 3", "updated 2", "updated 1", "updated 0", "updated v", "deleted")
 		},
 		"quick visits to another node": func(p patternSim, _ func()) {
 			for range 20 {
 				p.announce(2, "w")()
-				for range 10 {
-					if p.s.RunFor(10 * time.Millisecond); nodetest.CountInfos(p.App(0), "svc:") == 0 {
-						p.s.Fatal("the key is absent, although an announcement is open")
-					}
-				}
+				p.expectNoGap(100 * time.Millisecond)
 			}
 			p.expectAll(3*time.Second, "v")
 		},

@@ -31,7 +31,7 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 		request = protowire.AppendTag(request, maxSeq, protowire.VarintType)
 		request = protowire.AppendVarint(request, ^uint64(0))
 	}
-	c := &call{request: request, response: make(chan []byte, 1), closed: make(chan struct{})}
+	c := &call{env: &g.env, request: request, response: make(chan []byte, 1), closed: make(chan struct{})}
 	if limit := g.maxAccepted(); g.accepted.Add(1) > limit {
 		g.accepted.Add(-1)
 		g.stats.acceptsDropped.Add(1)
@@ -94,6 +94,7 @@ func decodeResponse(b []byte) (*gossippb.Response, error) {
 // A call is an in-process transport.Link for one request. It delivers the request as its only frame. The first
 // frame sent on it is the response, which also closes it.
 type call struct {
+	env      *env
 	request  []byte // the encoded request; only the goroutine that calls Recv uses this field and the next
 	taken    bool
 	response chan []byte
@@ -109,18 +110,18 @@ func (c *call) Recv() ([]byte, error) {
 		c.taken = true
 		return c.request, nil
 	}
+	defer c.env.gate("end of a request" + c.env.ticket()) // or this would race with the return of Send
 	<-c.closed
 	return nil, transport.ErrClosed
 }
 
 // Send delivers the response and closes the link.
 func (c *call) Send(frame []byte) error {
-	select {
-	case <-c.closed:
+	if isClosed(c.closed) {
 		return transport.ErrClosed
-	case c.response <- frame:
-		return c.Close()
 	}
+	c.response <- frame // does not block, because the link is closed before a second frame
+	return c.Close()
 }
 
 // Peer returns a placeholder address, because the caller is in this process.

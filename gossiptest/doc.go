@@ -49,8 +49,8 @@
 // A report lists the calls of package calls and of [Host.Call], and the events, that most likely belong to the failure.
 // It prefers what the failure's message mentions, as it appears in the first 512 bytes of the payload. It also prefers
 // what went wrong, and what coincided with one of the remaining faults. The last writes to the application's keys are
-// chosen in the same way. Writes of counters, rate limiters and membership are listed only if the message names them,
-// or if there is nothing else to show.
+// chosen in the same way, and followed by earlier writes of those keys. Writes of counters, rate limiters and
+// membership are listed only if the message names them, or if there is nothing else to show.
 //
 // A report of more than 100 lines is abridged, and its last line names a file with the full text. The file is in the
 // system's temporary directory, or among the test's artifacts with go test -artifacts.

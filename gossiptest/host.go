@@ -70,7 +70,8 @@ func (h *Host) Store() storage.Store { return h.run.Store() }
 func (h *Host) Resolver() resolver.Resolver { return h.run.Resolver() }
 
 // Rand returns a random source derived from the seed, the host's index and [Host.Run]. Each call returns a new
-// source that produces the same sequence.
+// source that produces the same sequence, so call Rand once and keep the result: h.Rand().Uint64() is always the same number
+// within one run of the host.
 func (h *Host) Rand() *rand.Rand {
 	return rand.New(rand.NewPCG(h.seed(saltRand), uint64(h.run.Number())))
 }

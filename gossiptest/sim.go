@@ -210,7 +210,8 @@ func (s *Sim) startCompeting(d time.Duration) {
 // MaxSteps sets the maximum number of steps (simulated events) in a run. The default is 5,000,000. A run that
 // reaches the limit is assumed to be in an infinite loop; it fails and reports its last steps. A run also fails if
 // the test function stays blocked on something other than virtual time, such as a channel, for n/10 steps; the
-// report then shows where it is blocked.
+// report then shows where it is blocked. It fails as livelocked after n/5 steps at one instant, or 10,000 for each host if
+// that is more.
 //
 // Most runs take a few thousand steps. Lower the limit if your code's steps are slow, because Run replays an
 // endless run several times before reporting it.

@@ -215,14 +215,19 @@ func (w *watcher[T]) run(ctx context.Context, gate func()) {
 	for {
 		select {
 		case <-w.wake:
-			gate()
 		case <-ctx.Done():
-			return
 		case <-w.g.Done():
-			if gate(); len(reported) == 0 {
+		}
+		if gate(); ctx.Err() != nil {
+			return
+		}
+		select {
+		case <-w.g.Done():
+			if len(reported) == 0 {
 				w.cc.ReportError(fmt.Errorf("grpcresolver: %w", gossip.ErrStopped))
 			}
 			return
+		default:
 		}
 		known.remove(w.takeDeletions())
 		known = shrink.Map(known)

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"iter"
 	"log/slog"
 	"math/rand/v2"
@@ -51,7 +50,7 @@ type app struct {
 	cleanups   []func() // called in turn after the node has stopped
 }
 
-// observe makes what a goroutine has learned, and when, a part of the run's steps and of its transcript.
+// observe adds what a goroutine has learned, and when, to the transcript of the run.
 func (a *app) observe(who string, results ...any) {
 	for i, r := range results {
 		if err, ok := r.(error); ok {
@@ -62,7 +61,6 @@ func (a *app) observe(who string, results ...any) {
 	if err != nil {
 		panic(err)
 	}
-	_ = a.Put(context.Background(), "seen:"+who, fmt.Appendf(nil, "%x", crc32.ChecksumIEEE(text)), &gossip.WriteOptions{NoWait: true})
 	// The timer does not fire if the host has crashed, after which its goroutines are no longer scheduled.
 	a.host.Clock().AfterFunc(0, func() { a.transcript.add(fmt.Sprintf("%v %v %s: %s", a.host.Sim().Now(), a.host, who, text)) })
 }
@@ -80,7 +78,7 @@ func whole[T any](v T) any { return v }
 
 func newApp(h *gossiptest.Host, t *transcript) *app {
 	a, r := &app{host: h, transcript: t}, h.Rand()
-	ctx, cancel := context.WithTimeout(h.Sim().Context(), 15*time.Second+time.Duration(h.Index()))
+	ctx, cancel := context.WithTimeout(h.Sim().Context(), 6*time.Second+time.Duration(h.Index()))
 	defer cancel()
 	if _, err := grapevine.Start(ctx, a.config(r)); errors.Is(err, gossip.ErrConfig) {
 		h.Sim().Fatal(err)
@@ -153,7 +151,7 @@ func (a *app) config(r *rand.Rand) grapevine.Config {
 			LinkUp:      func(p gossip.Peer) { a.observe("link up", p.NodeID) },
 			LinkDown:    func(p gossip.Peer) { a.observe("link down", p.NodeID) },
 			Refused:     func(err *gossip.RefusedError) { a.observe("refused", err) },
-			InfoRefused: func(string, error) {}, // observing it could be refused too
+			InfoRefused: func(key string, err error) { a.observe("info refused", key, err) },
 		}
 	}
 	return cfg

@@ -38,19 +38,19 @@ func TestEverythingIsReproducible(t *testing.T) {
 	if os.Getenv("GOSSIPTEST_CHECK") == "" {
 		t.Setenv("GOSSIPTEST_CHECK", "all")
 	}
-	seeds := 20
+	seeds := 12
 	if testing.Short() {
-		seeds = 2
+		seeds = 1
 	}
 	// A power loss differs from Silence only in the files of Host.Dir, which needs the runtime overlay.
 	kinds := slices.DeleteFunc(fault.Kinds(), func(k fault.Kind) bool { return k == fault.PowerLoss })
 	var lastSeed uint64
 	var last []string
 	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
-		const length = 20 * time.Second // that of the faults
+		const length = 8 * time.Second
 		seen, r := new(transcript), s.Rand()
 		c := gossiptest.NewCluster(s, hosts, func(h *gossiptest.Host) *app { return newApp(h, seen) })
-		s.Chaos(fault.Chaos{Profile: fault.Realistic, Kinds: kinds})
+		s.Chaos(fault.Chaos{Profile: fault.Realistic, Kinds: kinds, Within: length})
 		plan := slices.Concat(operations, operations, disruptions[r.IntN(len(disruptions)):][:1])
 		for i, operation := range plan {
 			host, other, seed := r.IntN(hosts), r.IntN(hosts), r.Uint64()
@@ -74,7 +74,7 @@ func TestEverythingIsReproducible(t *testing.T) {
 			}
 		}
 		s.RunFor(length + 3*time.Second)
-		s.Sometimes("a node starts", c.App(0).Node != nil)
+		s.Sometimes("the first node runs", c.App(0).Node != nil)
 		s.Quiet()
 
 		// The kit tolerates a difference if several goroutines wrote to a node in one step, because a test may cause

@@ -170,7 +170,7 @@ func TestSimulatedClockSchedulesNode(t *testing.T) {
 				t.Errorf("the clock has not started goroutine %q, but %q", want, clk.started)
 			}
 		}
-		want := []string{"resolvers", "register ^k", "add k v", "delete k", "leave", "gate leave"}
+		want := []string{"resolvers", "register ^k", "add k v", "delete k", "leave", "gate leave", "gate stop"}
 		if !slices.Equal(clk.posted, want) {
 			t.Errorf("posted %q, want %q", clk.posted, want)
 		}

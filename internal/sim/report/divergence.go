@@ -42,11 +42,11 @@ func Blame(first, second *simhost.Log) (text string, isOurs bool) {
 	case ours == "":
 		return "", false
 	case d.InData:
-		return "Grapevine wrote or sent different data. It may come from your code, for example through a counter, a rate limiter " +
+		return "The runs differ in data that may come from your code, for example through a message, a counter, a rate limiter " +
 			"or a handler. The data was passed on here:\n" + ours, false
 	default:
 		return "This is a bug in Grapevine, because the goroutines involved ran only its code. Please report it with this text, unless a " +
-			"function in your Config, such as Admission, decides at random. Sim.SkipCheck turns the check off meanwhile.\n" + ours, true
+			"plugin or a function in your Config decides at random. Sim.SkipCheck turns the check off meanwhile.\n" + ours, true
 	}
 }
 

@@ -203,12 +203,26 @@ func (h *Frames) notable(frames []simhost.FrameEvent) (news []simhost.FrameEvent
 	return news, aside
 }
 
+// limiterMethod is the method with which rate limiters copy each other's buckets.
+const limiterMethod = "ratelimit.buckets"
+
 // withoutInternal filters out the delivered frames that carry only events, counters and rate limits, if they would
 // displace frames with the application's entries from a report.
 func (all instances) withoutInternal(frames []simhost.FrameEvent) []simhost.FrameEvent {
 	var kept []simhost.FrameEvent
 	hasOwn := false
+	type callID struct {
+		link int
+		id   uint64
+	}
+	isInternal := map[callID]bool{}
 	for _, p := range frames {
+		if c, err := wire.DecodeCall(p.Frame); err == nil && !p.Stream && p.Fate == "recv" {
+			id := callID{p.Link, uint64(c.ID)}
+			if isInternal[id] = isInternal[id] || c.Method == limiterMethod; isInternal[id] {
+				continue
+			}
+		}
 		var kinds []keyKind
 		if f, ok := decodeGossip(p.Frame); ok && !p.Stream {
 			for i := range f.Infos {

@@ -44,6 +44,7 @@ type queuedCall struct {
 	identify  chan struct{} // closed to ask the caller for its goroutine ID, which is slow to obtain
 	goroutine uint64        // ID of the calling goroutine, or 0 if it is not known yet
 	ticket    string        // see Run.Ticket; may be empty
+	arrived   int           // the length of the log when the call was queued
 	origin    origin
 	turn      uint64 // position among the executed calls of the run, or 0 while the call is waiting
 }
@@ -53,8 +54,8 @@ type queuedCall struct {
 // before the turn, f is not run. If ctx is done later, takeTurn returns the context's error in a separate step.
 //
 // If n is not zero, at most one call with the same name and n may be waiting at a time. If n is zero, calls with
-// the same name run in the order of their tickets (see Run.Gate), and otherwise in that of their goroutine IDs. That
-// is the order in which the goroutines were started, unless different processors started them.
+// the same name run in the order of their tickets (see Run.Ticket), then of the steps in which they were made, and only
+// then of their goroutine IDs. That is the order in which the goroutines were started, unless different processors started them.
 func (r *Run) takeTurn(ctx context.Context, c simnet.Class, name string, n uint64, f func(*call) (over bool)) error {
 	return r.queue(ctx, c, name, n, &queuedCall{call: newCall(), f: f})
 }
@@ -83,7 +84,7 @@ func (r *Run) queue(ctx context.Context, c simnet.Class, name string, n uint64, 
 		r.task(0, c, name, n, func() { r.execute(t) })
 	default:
 		r.register(t.call)
-		t.identify, t.origin = make(chan struct{}), r.w.log.caller()
+		t.identify, t.arrived, t.origin = make(chan struct{}), r.w.log.Len(), r.w.log.caller()
 		same := callKey{c, simnet.NameKey(name, 0)}
 		r.queued[same] = append(r.queued[same], t)
 		r.scheduleCall(same, name)
@@ -116,7 +117,7 @@ func (r *Run) scheduleCall(same callKey, name string) {
 			return
 		}
 		first := slices.MinFunc(calls, func(a, b *queuedCall) int {
-			return cmp.Or(cmp.Compare(a.ticket, b.ticket), cmp.Compare(a.goroutine, b.goroutine))
+			return cmp.Or(cmp.Compare(a.ticket, b.ticket), cmp.Compare(a.arrived, b.arrived), cmp.Compare(a.goroutine, b.goroutine))
 		})
 		if left := slices.DeleteFunc(calls, func(t *queuedCall) bool { return t == first }); len(left) > 0 {
 			r.queued[same] = left

@@ -1,0 +1,196 @@
+package kittest
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/counter"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// startCluster starts two nodes with grapevine.Start. The function configure may be nil.
+func startCluster(s *gossiptest.Sim, configure func(*gossip.Config)) *gossiptest.Cluster[*grapevine.Node] {
+	return gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) *grapevine.Node {
+		node, err := grapevine.Start(s.Context(), grapevine.Config{Cluster: "test", Host: h, Configure: configure})
+		if err != nil {
+			s.Fatal(err)
+		}
+		return node
+	})
+}
+
+func putRunNumber(s *gossiptest.Sim, node gossip.Writer, run int) {
+	_ = node.Put(s.Context(), "run", fmt.Append(nil, run), nil)
+}
+
+func TestReportSaysWhoseCodeDiffered(t *testing.T) {
+	const ours, rules = "This is a bug in Grapevine", "six rules"
+	for _, tt := range []struct {
+		name string
+		body func(s *gossiptest.Sim, run int)
+		want []string
+	}{
+		{"value", func(s *gossiptest.Sim, run int) { putRunNumber(s, startCluster(s, nil).App(0), run) },
+			[]string{"Your code was involved", "- kittest.putRunNumber (reproducible_test.go:", rules}},
+		{"time", func(s *gossiptest.Sim, run int) {
+			c := startCluster(s, nil)
+			time.Sleep(time.Duration(run))
+			_ = c.App(0).Close()
+			c.Crash(0)
+		}, []string{"Your code was involved", "TestReportSaysWhoseCodeDiffered", rules}},
+		{"message", func(s *gossiptest.Sim, run int) { startCluster(s, nil).Host(0).Send(1, []byte{byte(run)}) },
+			[]string{"data that may come from your code", rules}},
+		{"setting", func(s *gossiptest.Sim, run int) { startCluster(s, func(c *gossip.Config) { c.Seed = uint64(run) }) },
+			[]string{"Your code differed: the node on n0 was started with another", rules}},
+		{"count", func(s *gossiptest.Sim, run int) {
+			hits, _ := counter.New(startCluster(s, nil).App(0).Gossip, "hits")
+			hits.Add(1)
+			s.RunFor(time.Millisecond)
+			hits.Add(uint64(run))
+		}, []string{rules}},
+		// The resolver runs on a goroutine of the node and leaves no trace, as a race in the library would.
+		{"library", func(s *gossiptest.Sim, run int) {
+			startCluster(s, func(c *gossip.Config) {
+				c.Resolvers = []resolver.Resolver{resolver.Func(func(context.Context) ([]transport.Addr, error) {
+					return []transport.Addr{transport.MakeAddr(c.Transport.Addr().Network(), "n0")}[:run-1], nil
+				})}
+			})
+		}, []string{ours, "- "}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			t.Setenv("GOSSIPTEST_CHECK", "all")
+			var runs atomic.Int64
+			report := gossiptest.Failure(t, 1, func(s *gossiptest.Sim) {
+				tt.body(s, int(runs.Add(1)))
+				s.RunFor(time.Second)
+			})
+			for _, part := range append(tt.want, "produced two different runs") {
+				if !strings.Contains(report, part) {
+					t.Errorf("the report lacks %q:\n%s", part, report)
+				}
+			}
+			if strings.Contains(report, ours) == strings.Contains(report, rules) {
+				t.Errorf("the report must either blame the library or list the rules:\n%s", report)
+			}
+		})
+	}
+}
+
+// TestIdenticalWatchesIgnoreGoroutineIDs starts the consumers in another order in each run.
+func TestIdenticalWatchesIgnoreGoroutineIDs(t *testing.T) {
+	t.Setenv("GOSSIPTEST_CHECK", "all")
+	var runs atomic.Int64
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c := startCluster(s, nil)
+		node, ctx := c.App(0), context.Background()
+		var consumers []func()
+		for i := range 3 {
+			saw := func(what string) { _ = node.AddInfo(fmt.Sprint(what, i), nil, 0) }
+			entries, _ := node.Watch(ctx, "^key$", nil)
+			events, _ := node.Subscribe(ctx, "topic", nil)
+			members := node.WatchMembers(ctx)
+			consumers = append(consumers, func() {
+				for range entries {
+					saw("entry")
+				}
+			}, func() {
+				for range events {
+					saw("event")
+				}
+			}, func() {
+				for e := range members {
+					if !e.Replay {
+						saw("member")
+					}
+				}
+			})
+		}
+		if runs.Add(1) == 2 {
+			slices.Reverse(consumers)
+		}
+		var wg sync.WaitGroup
+		for _, consume := range consumers {
+			wg.Go(consume)
+		}
+		s.RunFor(time.Second)
+		_ = c.App(1).Put(ctx, "key", nil, nil)
+		_ = c.App(1).Publish(ctx, "topic", nil, nil)
+		_ = c.App(1).SetMeta([]byte("changed"))
+		s.RunFor(time.Second)
+		for _, key := range []string{"entry2", "event2", "member2"} {
+			if _, err := node.GetInfo(key); err != nil {
+				s.Error(err)
+			}
+		}
+	})
+}
+
+// TestCrashWhileStartingIsReproducible restarts hosts that are still in grapevine.Start, which then succeeds or fails by chance.
+func TestCrashWhileStartingIsReproducible(t *testing.T) {
+	t.Setenv("GOSSIPTEST_CHECK", "all")
+	gossiptest.RunSeeds(t, 4, func(s *gossiptest.Sim) {
+		c := gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) *grapevine.Node {
+			node, err := grapevine.Start(s.Context(), grapevine.Config{Cluster: "test", Host: h, WaitReady: true,
+				Setup: func(n *grapevine.Node) error { return n.Bootstrap() }})
+			if err != nil {
+				s.Fatal(err)
+			}
+			return node
+		})
+		for i := range 20 {
+			s.Faults(fault.Fault{Kind: fault.Restart, At: s.Now() + time.Duration(i+1)*7*time.Millisecond, Nodes: []int{1}})
+		}
+		s.RunFor(time.Second)
+		s.Eventually(time.Minute, "the host is up", func() error { _, err := c.Ask(1, func(*grapevine.Node) (any, error) { return nil, nil }); return err })
+	})
+}
+
+func TestBulkLoadIsNoLivelock(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes 100,000 steps")
+	}
+	t.Setenv("GOSSIPTEST_CHECK", "none")
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c := startCluster(s, nil)
+		began := s.Now()
+		for i := range 20_000 {
+			if err := c.App(0).Put(s.Context(), fmt.Sprint("row:", i), nil, nil); err != nil {
+				s.Fatal(err)
+			}
+		}
+		if s.Now() != began {
+			s.Errorf("the writes took %v, want one instant", s.Now()-began)
+		}
+		c.Converged(10*time.Second, func(n *grapevine.Node) any { _, err := n.GetInfo("row:19999"); return err == nil })
+	})
+}
+
+// TestReportShowsEarlierWrites has a counter of tags that restarts with its node, and so reuses a key.
+func TestReportShowsEarlierWrites(t *testing.T) {
+	checkReport(t, `
+  earlier writes of these keys (1 of 1 shown):
+      *ms  n1  tag:1 = 'pears' (before a restart)
+`, func(s *gossiptest.Sim) {
+		c := startCluster(s, nil)
+		put := func(key, value string) { _ = c.App(1).Put(s.Context(), key, []byte(value), nil); s.RunFor(time.Millisecond) }
+		put("tag:1", "pears")
+		c.Crash(1)
+		c.Start(1)
+		put("tag:1", "apples")
+		for i := range 30 {
+			put(fmt.Sprint("other:", i), "plums")
+		}
+		s.Error("the set has lost pears")
+	})
+}
