@@ -55,7 +55,7 @@ func (a *limitsApp) left(tenant string) int {
 func TestLimitsRecipe(t *testing.T) {
 	const hosts, defaultLimit, steadyLimit = 3, 100, 20
 	tenants := []string{"a", "b:eu", "c"}
-	gossiptest.Run(t, func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, recipeSeeds(), func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, hosts, func(h *gossiptest.Host) *limitsApp {
 			a := &limitsApp{steady: limitsBucket{limit: steadyLimit}}
 			var err error

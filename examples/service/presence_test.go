@@ -37,11 +37,19 @@ func (c connection) isOpen() bool {
 	return false
 }
 
+// recipeSeeds returns the number of seeds for the test of a recipe.
+func recipeSeeds() int {
+	if testing.Short() {
+		return 1
+	}
+	return 6
+}
+
 // TestPresence connects and disconnects users while hosts crash and the network fails. Each user has several connections,
 // often to the same host. In the end, every host must name the user's latest open connection.
 func TestPresence(t *testing.T) {
 	const hosts, users = 4, 5
-	gossiptest.Run(t, func(s *gossiptest.Sim) {
+	gossiptest.RunSeeds(t, recipeSeeds(), func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, hosts, func(h *gossiptest.Host) *grapevine.Node {
 			node, err := grapevine.Start(s.Context(), grapevine.Config{Cluster: "test", Host: h})
 			if err != nil {
@@ -92,8 +100,8 @@ func TestPresence(t *testing.T) {
 						want = append(want, conn.name)
 					}
 				}
-				s.Sometimes("a user has several connections", len(open) > len(want))
-				s.Sometimes("a user is offline", len(open) == 0)
+				s.Sometimes("a user has several connections", len(open) > len(want) || testing.Short())
+				s.Sometimes("a user is offline", len(open) == 0 || testing.Short())
 				for host := range hosts {
 					if got, ok := whereIs(c.App(host), user); ok != (want != nil) || ok && !slices.Contains(want, got) {
 						return fmt.Errorf("host %d finds %s at %q, want one of %q", host, user, got, want)
