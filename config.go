@@ -57,6 +57,8 @@ type Config struct {
 	// Seeds lists where to find other nodes: addresses, DNS names, or anything else that [resolver.Parse] accepts.
 	// A seed without a port uses the port in Listen, or [DefaultPort] if that is 0. Empty strings and the node's
 	// own address are ignored, so all nodes can use the same list. A node without seeds waits for others to dial it.
+	//
+	// A seed may also be the text form of any address in the network of the node's transport, such as "ws:10.0.0.1:7946".
 	Seeds []string
 
 	// Keys holds secret keys that encrypt and authenticate all traffic. Each must consist of at least 16 random
@@ -232,9 +234,13 @@ func (c *Config) seeds() ([]resolver.Resolver, error) {
 
 // seedOptions returns the options with which the address of a seed is parsed.
 func (c *Config) seedOptions() resolver.Options {
+	opts := resolver.Options{Port: DefaultPort, Own: transport.MakeAddr("tcp", c.listenAddress())}
+	if c.Transport != nil {
+		opts.Own = c.Transport.Addr()
+	}
 	_, text, _ := net.SplitHostPort(c.Listen)
 	if port, err := strconv.ParseUint(text, 10, 16); err == nil && port != 0 {
-		return resolver.Options{Port: int(port)}
+		opts.Port = int(port)
 	}
-	return resolver.Options{Port: DefaultPort}
+	return opts
 }

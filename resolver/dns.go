@@ -24,6 +24,9 @@ type Options struct {
 	// Port is the default port for addresses and SRV records that do not specify one; see [ParseWith]. If it is
 	// zero, a missing port is an error.
 	Port int
+	// Own is the address of the node's transport. If it is set, [ParseWith] also accepts the text form of any address
+	// in the same network, such as "ws:10.0.0.1:7946"; see [transport.Addr.MarshalText].
+	Own transport.Addr
 }
 
 // port returns the default port as a string, or "" if it is not set.

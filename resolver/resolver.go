@@ -42,7 +42,9 @@ type Resolver interface {
 	// transport cannot dial, such as one for another network, only costs a failed attempt. The caller owns the
 	// returned slice, and may retain or modify it.
 	//
-	// Resolve may block, for example on network I/O, but must return when ctx is done.
+	// Resolve may block, for example on network I/O, but must return when ctx is done. The context applies only to
+	// the call: its end must not affect later calls. A call must release what it has acquired, whether or not it
+	// succeeds. After a failure or an empty result, a resolver must find the addresses again once its source has them.
 	//
 	// Resolve has three outcomes:
 	//   1. One or more addresses and a nil error.
@@ -158,7 +160,20 @@ func ParseAll(specs []string, opts *Options) ([]Resolver, error) {
 	return all, nil
 }
 
+// ownNetwork returns the address whose text form is spec, if that is in the network of Options.Own.
+func (o *Options) ownNetwork(spec string) (addr transport.Addr, ok bool) {
+	addr, err := transport.ParseAddr(spec)
+	if err != nil || o == nil || addr.Network() != o.Own.Network() || addr.Network() == "unix" { // list.add knows Unix sockets
+		return addr, false
+	}
+	// In a network whose addresses have ports, "ws:7946" is a host named ws.
+	return addr, !isPort(addr.String()) || !strings.Contains(o.Own.String(), ":")
+}
+
 func parse(spec string, opts *Options) (Resolver, error) {
+	if addr, ok := opts.ownNetwork(spec); ok {
+		return Static(addr), nil
+	}
 	kind, address, _ := strings.Cut(spec, "=")
 	switch {
 	case address == "":

@@ -34,6 +34,9 @@ var ErrDamaged = errors.New("storage: damaged")
 // persist entries, values of up to 1 MiB plus 8 KiB. It needs larger values if the application raises the node's
 // size limits.
 //
+// A value must stay until it is replaced or deleted, however old it is and however many calls follow. A failure must
+// not outlast its cause, because the node repeats the call.
+//
 // A store must be safe for concurrent use. Each call must be atomic: a Get that runs concurrently with a Put
 // returns either the complete old value or the complete new value. A Get that starts after a Put has returned must
 // see the new value.

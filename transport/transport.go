@@ -77,7 +77,7 @@ type Peer struct {
 // A frame is a sequence of bytes. It may be empty, and nil counts as an empty frame. Each frame must arrive intact,
 // as a single frame, exactly once, and in the order in which it was sent. While the link is open, no frame may be
 // lost. If the link closes, the last frames may be lost, but the frames that do arrive must be a prefix of those
-// sent, with no gaps.
+// sent, with no gaps. Frames must arrive however the network splits, joins or briefly delays their bytes.
 //
 // Each transport chooses and documents a maximum frame size. It must be at least 64 KiB (65,536 bytes), and the
 // same for all of the transport's links.
@@ -92,6 +92,9 @@ type Peer struct {
 //
 // A link closes when either side calls Close, when either side's transport is closed, or when the connection is
 // lost. A peer that violates the transport's protocol counts as a lost connection. A closed link never reopens.
+//
+// A link must stay open however old it is, however much it has carried, and through 25 seconds without a frame. Clear
+// the deadline of a handshake once that is complete.
 //
 // A transport does not need heartbeats. If a peer disappears silently, the link may stay open forever; it is up to
 // the caller to detect that by sending a frame and timing out on the response.
@@ -141,7 +144,8 @@ type Link interface {
 	Peer() Peer
 
 	// Close closes the link. It must not wait for the peer, for frames in flight, which may be lost, or for the
-	// Send and Recv calls that it unblocks.
+	// Send and Recv calls that it unblocks. Closing a link must release what it holds, so that a transport can open
+	// any number of links in turn.
 	//
 	// Close has two outcomes:
 	//   1. nil: the link is closed. Every call after the first must do nothing and return nil.
@@ -224,6 +228,9 @@ type Transport interface {
 	// The context applies only to the call: canceling ctx after Dial returns must not affect the link. If the peer
 	// does not respond, Dial blocks until ctx is done or the transport is closed. The caller should therefore set a
 	// deadline, although a transport may also have its own timeout.
+	//
+	// A Dial that is blocked or has failed must not delay or prevent other links. Dial must succeed again once a peer
+	// that was unreachable, or has restarted, accepts links.
 	//
 	// Dial has four outcomes:
 	//   1. A link and a nil error. The caller owns the link and must close it. A transport that cannot tell

@@ -20,6 +20,7 @@ func TestContract(t *testing.T) {
 		return s
 	}
 	conformance.TestStore(t, conformance.StoreHarness{
+		Soak: -1, // nothing here depends on time
 		Open: open,
 		Reopen: func(t *testing.T, s storage.Store, dir string) storage.Store {
 			if err := s.(*Store).Close(); err != nil {

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"example.com/websocket"
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
@@ -18,9 +19,10 @@ func TestContract(t *testing.T) {
 		scheme string
 		serve  func(http.Handler) *httptest.Server
 		links  int
+		soak   time.Duration // wss has every timeout that ws has
 	}{
-		{scheme: "ws", serve: httptest.NewServer, links: 200},
-		{scheme: "wss", serve: httptest.NewTLSServer, links: 50},
+		{scheme: "ws", serve: httptest.NewServer, links: 200, soak: -1},
+		{scheme: "wss", serve: httptest.NewTLSServer, links: 50, soak: 12 * time.Second},
 	} {
 		t.Run(tt.scheme, func(t *testing.T) {
 			mux := http.NewServeMux()
@@ -49,6 +51,7 @@ func TestContract(t *testing.T) {
 				MaxFrame: 4 << 20,
 				Silent:   transport.MakeAddr(tt.scheme, "//"+silent.Addr().String()),
 				Links:    tt.links,
+				Soak:     tt.soak,
 			})
 		})
 	}

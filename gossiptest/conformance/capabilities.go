@@ -203,6 +203,8 @@ func tryStoreCapabilities(ctx context.Context, tr *storeTrial) {
 		tr.fatalf("Put has succeeded, although it has failed in the wrapped store")
 	}
 
+	tr.outlastFailure(ctx, wrap)
+
 	// A second wrapper has nothing cached. Its Get reads the old value, and returns only after the Put has had its chance.
 	probe := new(probeStore)
 	tr.must(putValue(ctx, wrap(probe), "key", []byte("old")))

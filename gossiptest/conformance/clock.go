@@ -24,7 +24,7 @@ type ClockHarness struct {
 	// then sleep in their synctest bubble, which takes no real time.
 	Advance func(c clock.Clock, d time.Duration)
 
-	// Timeout is the time after which a case is reported as hung, as in [TransportHarness]. Zero means one minute.
+	// Timeout is the time after which a case is reported as hung, as in [TransportHarness]. Zero means 15 seconds.
 	// It is measured in real time, although the case runs in a synctest bubble.
 	Timeout time.Duration
 
@@ -56,7 +56,7 @@ type ClockCase struct {
 // stacks of the goroutines. Run the test with -race.
 func TestClock(t *testing.T, h ClockHarness) {
 	cases := append(ClockCases(), ClockCase{capabilitiesCase, wrapperRule, tryClockCapabilities})
-	runSuite(t, &h.Timeout, cases, nil, func(c ClockCase) string { return c.Name },
+	runSuite(t, &h.Timeout, 0, cases, nil, func(c ClockCase) string { return c.Name },
 		func(t *testing.T, c ClockCase) outcome { return c.outcome(t, h) })
 }
 
@@ -100,15 +100,11 @@ func (c ClockCase) outcome(t *testing.T, h ClockHarness) outcome {
 		})
 		over <- result
 	})
-	timeout := cmp.Or(h.Timeout, defaultTimeout)
-	watchdog := time.NewTimer(timeout)
-	defer watchdog.Stop()
-	select {
-	case result := <-over:
+	timeout := cmp.Or(h.Timeout, defaultStall)
+	if result, ok := await(over, timeout); ok {
 		return result
-	case <-watchdog.C:
-		return outcome{err: tr.hang(c.Name, c.Rule, fmt.Sprintf("not finished after %v", timeout))}
 	}
+	return outcome{err: tr.hang(c.Name, c.Rule, fmt.Sprintf("not finished after %v", timeout))}
 }
 
 // Try is like Run for use without a *testing.T, for example in a program or a simulation. It runs the case with

@@ -17,17 +17,32 @@
 //
 // [BenchmarkTransport], [BenchmarkStore], [BenchmarkResolver] and [BenchmarkClock] measure a plugin.
 //
-// # Hangs
+// # Failures
 //
-// A case is abandoned after the harness's Timeout. If calls to the plugin were still returning in the second half
-// of that time, the case is reported as too slow. Otherwise it is reported as hung, with the calls that did not
-// return and their stacks, and the remaining cases of the suite get only a few seconds each. Set GOTRACEBACK=all in
+// The cases run from the most basic promise to the most demanding. After a failure the suite skips the rest, because they
+// would blame the same fault on other rules. A suite that passes ends with a list of what it has not checked.
+//
+// A case hangs if no call to the plugin returns for 15 seconds, or for half of the harness's Timeout if that is set and has
+// expired. The report shows the calls that did not return and their stacks. Set GOTRACEBACK=all in
 // the environment to see the stacks of all of the plugin's goroutines. If the test's cleanup hangs too, for example
-// in Close, go test never prints the failure, so a summary is also written to standard error immediately.
+// in Close, go test never prints the failure, so a summary is also written to standard error immediately. A case whose calls
+// are still returning at its Timeout is reported as too slow.
 //
 // To tell a plugin's goroutines from the others in the process, the suites give them a profiler label (see
 // [runtime/pprof.Do]) and add tracebacklabels=1 to the GODEBUG environment variable. If a plugin replaces the
 // labels of a goroutine, the suites do not see that goroutine.
+//
+// # Time, sockets and the process
+//
+// The case "over-time" keeps the plugin for the harness's Soak, 33 seconds by default, and mostly sleeps. Large workloads stop
+// after a few seconds, so a slow plugin gets less of them. With -short, the suites leave out these cases and say so.
+//
+// On Unix, if a transport's address names a socket of the test process, the suite also connects raw clients to that socket,
+// and dials the transport through a proxy on loopback. It never connects to any other address by itself.
+//
+// While no other test is running, the suites also measure the memory and file descriptors of the process, deny it new
+// descriptors for a moment, and break the TCP connections between a plugin and a server in the same process. So a suite checks
+// less in a test that calls t.Parallel.
 //
 // # The rules for a transport
 //
@@ -68,5 +83,22 @@
 //   - many-links: Dial may be called concurrently. Two transports support any number of links (the suite opens 1,000),
 //     which close independently.
 //   - goroutines: After a transport's Close, no goroutine of the transport or its links is still blocked.
+//   - sizes: Frames of any size and contents arrive without a later frame. Send rejects or delivers a large frame.
+//   - duplex: A blocked Send delays neither Recv nor Peer.
+//   - close-does-not-wait: Close returns although the peer does not receive.
+//   - parallel-links: Busy links do not mix their frames.
+//   - failed-dials: Blocked and failed dials delay no other link, and leave nothing behind.
+//   - close-during-dials: Closing a transport ends the dials in progress, and the links that they return.
+//   - sockets: After a transport's Close, its listener and connections are closed.
+//   - split-writes: Handshakes and frames arrive when the network splits or joins writes.
+//   - lost-connection: If a connection breaks within a frame, the link closes or resumes without a gap.
+//   - redial: An address works again after a lost connection, failed dials or a restart of the peer.
+//   - silent-peer: Dial and Close do not wait for a peer that has vanished.
+//   - strangers: Clients that are idle, send garbage or stop within their handshake delay no peer, and leave nothing behind.
+//   - no-descriptors: Accept outlasts a lack of file descriptors.
+//   - churn: 1,100 links that open and close in turn leave nothing behind.
+//   - volume: A link carries 70,000 frames and 130 MiB in each direction.
+//   - over-time: Idle, busy and one-way links stay open. Slow readers, a pausing network and 150 idle clients cause no
+//     loss. A cluster of real nodes loses no link and no entry.
 //   - capabilities: The harness's Wrap loses no optional interface and no field of Peer, except Batcher and Copier.
 package conformance

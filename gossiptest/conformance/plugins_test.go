@@ -105,6 +105,7 @@ func TestPipes(t *testing.T) {
 		},
 		MaxFrame: streamtransport.DefaultMaxFrame,
 		Silent:   silent,
+		Soak:     time.Second, // pipes have no timeouts to outlast
 	})
 }
 
@@ -125,6 +126,7 @@ func Registry(lookup func(ctx context.Context, service string) (hosts []string, 
 
 func TestRegistry(t *testing.T) {
 	conformance.TestResolver(t, conformance.ResolverHarness{
+		Soak: -1,
 		New: func(t *testing.T) resolver.Resolver {
 			return Registry(func(context.Context, string) ([]string, error) { return []string{"db1", "db2"}, nil })
 		},

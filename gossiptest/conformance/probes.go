@@ -2,11 +2,13 @@ package conformance
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 	"github.com/grapevine-go/grapevine/internal/plugin"
+	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -98,13 +100,14 @@ func (r probeResolver) Watch(ctx context.Context, changed func()) error {
 // A probeStore can fail, and can delay the result of a Get.
 type probeStore struct {
 	storage.Memory
-	err     error
+	err     error         // if not nil, all calls fail with it
+	isDown  atomic.Bool   // makes all calls fail with errOutage
 	release chan struct{} // if not nil, Get returns only once this is closed
 }
 
 func (s *probeStore) Get(ctx context.Context, key string) ([]byte, error) {
-	if s.err != nil {
-		return nil, s.err
+	if err := s.failure(); err != nil {
+		return nil, err
 	}
 	value, err := s.Memory.Get(ctx, key)
 	if s.release != nil {
@@ -114,8 +117,46 @@ func (s *probeStore) Get(ctx context.Context, key string) ([]byte, error) {
 }
 
 func (s *probeStore) Put(ctx context.Context, key string, value []byte) error {
-	if s.err != nil {
-		return s.err
+	if err := s.failure(); err != nil {
+		return err
 	}
 	return s.Memory.Put(ctx, key, value)
+}
+
+func (s *probeStore) Delete(ctx context.Context, key string) error {
+	if err := s.failure(); err != nil {
+		return err
+	}
+	return s.Memory.Delete(ctx, key)
+}
+
+func (s *probeStore) failure() error {
+	if s.isDown.Load() {
+		return errOutage
+	}
+	return s.err
+}
+
+var errOutage = errors.New("the source is down")
+
+// A probeSource is a resolver whose behavior a case replaces.
+type probeSource struct{ resolve atomic.Pointer[resolver.Func] }
+
+func (s *probeSource) set(f resolver.Func) { s.resolve.Store(&f) }
+
+func (s *probeSource) Resolve(ctx context.Context) ([]transport.Addr, error) {
+	return (*s.resolve.Load())(ctx)
+}
+
+// A probeWatcher is a resolver whose first Watch fails.
+type probeWatcher struct {
+	probeResolver
+	calls atomic.Int32
+}
+
+func (w *probeWatcher) Watch(ctx context.Context, changed func()) error {
+	if w.calls.Add(1) == 1 {
+		return errOutage
+	}
+	return w.probeResolver.Watch(ctx, changed)
 }

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -38,24 +37,32 @@ type ResolverHarness struct {
 	Silent func(t *testing.T) resolver.Resolver
 
 	// Changing returns a resolver and a function that changes the resolver's source data and returns the new set of
-	// addresses. The function is called several times. If Changing is nil, the "of-the-moment" and "watch-reports"
-	// cases are skipped. That is appropriate for a resolver whose result never changes.
+	// addresses. The function is called up to 150 times. If Changing is nil, the cases that need a change
+	// are skipped. That is appropriate for a resolver whose result never changes.
 	Changing func(t *testing.T) (r resolver.Resolver, change func() []transport.Addr)
 
 	// Partly returns a resolver with several sources, one of which returns addresses while another fails. If it is
 	// nil, the "one-answers" case is skipped, which is appropriate for a resolver with a single source.
 	Partly func(t *testing.T) resolver.Resolver
 
+	// Flaky returns a resolver that finds addresses, and a function that makes its source fail or work again. If both
+	// Flaky and Wrap are nil, the "recovers" case is skipped, which is appropriate for a resolver that never fails.
+	Flaky func(t *testing.T) (r resolver.Resolver, setFailing func(bool))
+
 	// Lag is how long a resolver that learns of changes asynchronously may take to load its first result or to
 	// reflect a change. Zero means two seconds, or a fifth of Timeout for a [resolver.Watcher] that is watching. A
 	// negative value requires every result to be current immediately.
 	Lag time.Duration
 
-	// Timeout is the time limit for a case, as in [TransportHarness]. Zero means one minute.
+	// Timeout is the time limit for a case, as in [TransportHarness].
 	Timeout time.Duration
 
+	// Soak is how long the "over-time" case keeps the resolver, as in [TransportHarness].
+	Soak time.Duration
+
 	// Wrap is for a resolver that wraps another, and applies the wrapper to r. The "capabilities" case passes it resolvers
-	// of its own, and fails if the wrapper loses their Watch, their host names or a [resolver.LookupError].
+	// of its own, and fails if the wrapper loses their Watch, their host names or a [resolver.LookupError]. The
+	// "recovers" case passes it one that fails for a while.
 	Wrap func(r resolver.Resolver) resolver.Resolver
 }
 
@@ -81,7 +88,7 @@ type ResolverCase struct {
 //
 // Run it with -race. The package documentation describes how hangs are reported.
 func TestResolver(t *testing.T, h ResolverHarness) {
-	runSuite(t, &h.Timeout, resolverCases(), h.omitted(), func(c ResolverCase) string { return c.Name },
+	runSuite(t, &h.Timeout, h.Soak, resolverCases(), h.omitted(), func(c ResolverCase) string { return c.Name },
 		func(t *testing.T, c ResolverCase) outcome { return c.outcome(t, h) })
 }
 
@@ -92,14 +99,18 @@ func (c ResolverCase) Run(t *testing.T, h ResolverHarness) error { return c.outc
 
 func (c ResolverCase) outcome(t *testing.T, h ResolverHarness) outcome {
 	tr := &resolverTrial{trial: newTrial(), harness: h, t: t}
+	if why := tr.plan(c.Name, h.Soak); why != "" {
+		return outcome{skipped: why}
+	}
+	tr.stall += max(h.Lag, 0)
 	prepare := func() {
+		tr.earlier = sockets()
 		if c.prepare != nil {
 			c.prepare(tr)
 		} else {
 			tr.r = h.New(t)
 		}
-		tr.watcher, _ = plugin.As[resolver.Watcher](tr.r)
-		tr.r = countedResolver{tr.r, &tr.progress}
+		tr.use(tr.r)
 	}
 	return tr.try(c.Name, c.Rule, h.Timeout, prepare, func(ctx context.Context) { c.run(ctx, tr) })
 }
@@ -112,10 +123,20 @@ func ResolverCases(h ResolverHarness) []ResolverCase {
 
 func (h *ResolverHarness) omitted() unset {
 	return unset{}.add(h.Silent != nil, "Silent", "silent").add(h.Nobody != nil, "Nobody", "nobody").
-		add(h.Failing != nil, "Failing", "failing").add(h.Changing != nil, "Changing", "of-the-moment", "watch-reports").
+		add(h.Failing != nil, "Failing", "failing").add(h.Changing != nil, "Changing", "of-the-moment", "watch-reports", "watch-again", "many-changes", "lost-connection").
+		add(h.Flaky != nil || h.Wrap != nil, "Flaky or Wrap", "recovers").
 		add(h.Partly != nil, "Partly", "one-answers")
 }
 
+// These rules are checked by more than one case.
+const (
+	freshRule = "Results must be fresh: a resolver that looks up addresses must do so on every call, or cache them only " +
+		"while they are still valid."
+	reportRule  = "It must call changed whenever the result of Resolve has changed, once Resolve returns the new result."
+	recoverRule = "After a failure or an empty result, a resolver must find the addresses again once its source has them."
+)
+
+// resolverCases returns the cases, the most basic first; see runSuite.
 func resolverCases() []ResolverCase {
 	return []ResolverCase{
 		{"answer", "Resolve returns the addresses at which peers may currently be found.", nil, tryAnswer},
@@ -131,15 +152,20 @@ func resolverCases() []ResolverCase {
 			func(tr *resolverTrial) { tr.r = tr.harness.Nobody(tr.t) }, tryNoAddresses},
 		{"failing", "No addresses and an error: the lookup failed.",
 			func(tr *resolverTrial) { tr.r = tr.harness.Failing(tr.t) }, tryResolveFailing},
-		{"of-the-moment", "Results must be fresh: a resolver that looks up addresses must do so on every call, or " +
-			"cache them only while they are still valid.",
-			func(tr *resolverTrial) { tr.r, tr.change = tr.harness.Changing(tr.t) }, tryFreshResults},
-		{"watch-reports", "It must call changed whenever the result of Resolve has changed, once Resolve returns the " +
-			"new result.", func(tr *resolverTrial) { tr.r, tr.change = tr.harness.Changing(tr.t) }, tryWatchReports},
+		{"of-the-moment", freshRule, (*resolverTrial).useChanging, tryFreshResults},
+		{"watch-reports", reportRule, (*resolverTrial).useChanging, tryWatchReports},
 		{"watch-ends", "Watch watches the source until ctx is done, and must return then.", nil, tryWatchEnds},
 		{"one-answers", "A resolver with several sources must return partial results instead of an error as long as at " +
 			"least one source responds.",
 			func(tr *resolverTrial) { tr.r = tr.harness.Partly(tr.t) }, tryPartialFailure},
+		{"watch-again", reportRule, (*resolverTrial).useChanging, tryWatchAgain},
+		{"first-call", "The context applies only to the call: its end must not affect later calls.", (*resolverTrial).useAny, tryFirstCall},
+		{"recovers", recoverRule, nil, tryResolverRecovers},
+		{"no-descriptors", recoverRule, nil, tryResolveWithoutDescriptors},
+		{"lost-connection", recoverRule, (*resolverTrial).useChanging, tryResolverLosesConnection},
+		{"many-lookups", "A call must release what it has acquired, whether or not it succeeds.", nil, tryManyLookups},
+		{"many-changes", freshRule, (*resolverTrial).useChanging, tryManyChanges},
+		{overTimeCase, freshRule, (*resolverTrial).useAny, tryResolverOverTime},
 		{capabilitiesCase, wrapperRule, nil, tryResolverCapabilities},
 	}
 }
@@ -152,6 +178,18 @@ type resolverTrial struct {
 	r       resolver.Resolver
 	watcher resolver.Watcher        // the resolver under test, or nil if it is not a Watcher
 	change  func() []transport.Addr // returned by harness.Changing
+	earlier []socket                // the sockets that were open before r was created
+}
+
+func (tr *resolverTrial) useChanging() { tr.r, tr.change = tr.harness.Changing(tr.t) }
+
+// useAny prefers a resolver whose source can change.
+func (tr *resolverTrial) useAny() {
+	if tr.harness.Changing != nil {
+		tr.useChanging()
+	} else {
+		tr.r = tr.harness.New(tr.t)
+	}
 }
 
 // wantAddrs returns the addresses that the resolver is expected to return.

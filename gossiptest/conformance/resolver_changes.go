@@ -11,7 +11,7 @@ import (
 
 const (
 	defaultLag    = 2 * time.Second // default of ResolverHarness.Lag
-	watchAttempts = 3               // number of errors from Watch that fail a case
+	watchAttempts = 3               // number of immediate errors from Watch that fail a case
 	changes       = 4               // number of changes that a case makes
 )
 
@@ -34,11 +34,15 @@ func (tr *resolverTrial) watch(ctx context.Context) *watch {
 	}
 	go func() {
 		defer close(w.ended)
-		for range watchAttempts {
+		for failures := 0; failures < watchAttempts; failures++ {
+			begin := time.Now()
 			if w.err = watcher.Watch(ctx, w.report); w.err == nil || ctx.Err() != nil {
 				return
 			}
 			w.report() // a change may be missed between two calls
+			if time.Since(begin) >= time.Second {
+				failures = 0 // a source may end every watch after some time
+			}
 		}
 	}()
 	tr.waitIdle(ctx) // let Watch subscribe

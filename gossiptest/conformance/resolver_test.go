@@ -7,7 +7,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
@@ -22,6 +24,7 @@ var errNoAnswer = errors.New("no answer")
 type directory struct {
 	wait   bool // lookups block forever
 	fails  bool
+	isDown atomic.Bool  // like fails, but may change
 	others []*directory // additional sources
 
 	mu    sync.Mutex // guards addrs
@@ -42,7 +45,7 @@ func (d *directory) answer(ctx context.Context) ([]transport.Addr, error) {
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("resolve: %w", ctx.Err())
 	}
-	addrs, answered := slices.Clone(d.look()), !d.fails
+	addrs, answered := slices.Clone(d.look()), !d.fails && !d.isDown.Load()
 	for _, o := range d.others {
 		if more, err := o.answer(ctx); err == nil {
 			addrs, answered = append(addrs, more...), true
@@ -90,13 +93,21 @@ func baseResolvers(br breakResolver) conformance.ResolverHarness {
 				return d.addrs
 			}
 		},
+		Flaky: func(t *testing.T) (resolver.Resolver, func(bool)) {
+			d := &directory{addrs: someAddrs(1)}
+			return open(t, d), d.isDown.Store
+		},
 		Partly: func(t *testing.T) resolver.Resolver {
 			return open(t, &directory{fails: true, others: []*directory{{addrs: someAddrs(1)}, {fails: true}}})
 		},
 	}
 }
 
-func TestCorrectResolverPasses(t *testing.T) { conformance.TestResolver(t, baseResolvers(nil)) }
+func TestCorrectResolverPasses(t *testing.T) {
+	h := baseResolvers(nil)
+	h.Soak = time.Millisecond
+	conformance.TestResolver(t, h)
+}
 
 // TestResolvers checks the resolvers of packages resolver and memnet.
 func TestResolvers(t *testing.T) {
@@ -133,6 +144,7 @@ func TestResolvers(t *testing.T) {
 			Nobody: func(*testing.T) resolver.Resolver { return memnet.New(nil, nil).Resolver() },
 		},
 	} {
+		h.Soak = time.Millisecond
 		t.Run(name, func(t *testing.T) { conformance.TestResolver(t, h) })
 	}
 }
@@ -158,7 +170,7 @@ func TestHostResolver(t *testing.T) {
 // TestResolverBroken checks that each case finds the error that it is meant to find.
 func TestResolverBroken(t *testing.T) {
 	testBroken(t, conformance.ResolverCases(baseResolvers(nil)), func(c conformance.ResolverCase) string { return c.Name },
-		brokenResolvers, func(b brokenResolverKind) (caughtBy, how string) { return b.caughtBy, b.how },
+		slices.Concat(brokenResolvers, agingResolvers), func(b brokenResolverKind) (caughtBy, how string) { return b.caughtBy, b.how },
 		func(t *testing.T, c conformance.ResolverCase, b brokenResolverKind) error {
 			return inBubble(t, func(t *testing.T) error { return c.Run(t, b.harness()) })
 		})
@@ -215,8 +227,9 @@ func TestResolverFirstAnswer(t *testing.T) {
 // This resolver hides its failures, so the "failing" case rejects it.
 func ExampleResolverCase_Run() {
 	h := conformance.ResolverHarness{
-		Lag: -1, // the resolver does nothing in the background
-		New: func(*testing.T) resolver.Resolver { return resolver.Static() },
+		Soak: -1,
+		Lag:  -1, // the resolver does nothing in the background
+		New:  func(*testing.T) resolver.Resolver { return resolver.Static() },
 		Failing: func(*testing.T) resolver.Resolver {
 			return resolver.Func(func(context.Context) ([]transport.Addr, error) { return nil, nil })
 		},

@@ -101,6 +101,9 @@ func TestAsynchronousResolvers(t *testing.T) {
 				if want := slices.Contains(tt.failing, c.Name); (err != nil) != want {
 					t.Errorf("case %s returned %v, want an error: %t", c.Name, err, want)
 				}
+				if err != nil {
+					break // as the suite does
+				}
 			}
 		})
 	}

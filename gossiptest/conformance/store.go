@@ -33,7 +33,7 @@ type StoreHarness struct {
 	// not affect the new store. To simulate a process crash, it is enough to copy the files one by one, skipping
 	// any that disappear meanwhile. A file system that discards unsynced data finds more bugs.
 	//
-	// If Crash is nil, the cases "crash-after-put", "crash-after-delete" and "crash-during-put" are skipped.
+	// If Crash is nil, the cases whose names begin with "crash", and "torn-write", are skipped.
 	Crash func(t *testing.T, s storage.Store, dir, image string) storage.Store
 
 	// Second opens the store in dir while it is already open, as a second process would. It returns an error if the
@@ -49,8 +49,11 @@ type StoreHarness struct {
 	// refuses requests. If it is nil, the "failing" case is skipped.
 	Failing func(t *testing.T, dir string) storage.Store
 
-	// Timeout is the time after which a case is reported as hung, as in [TransportHarness]. Zero means one minute.
+	// Timeout is the time after which a case is reported as hung, as in [TransportHarness].
 	Timeout time.Duration
+
+	// Soak is how long the "over-time" case keeps the store open, as in [TransportHarness].
+	Soak time.Duration
 
 	// Wrap is for a store that wraps another, and applies the wrapper to s. The "capabilities" case passes it stores that
 	// fail or are slow, and checks that the wrapper keeps their errors and caches no stale value.
@@ -89,7 +92,7 @@ type StoreCase struct {
 // The suite cannot choose the exact moment of a crash, so the "crash-during-put" case crashes the store many times.
 // It writes several hundred values of a few kilobytes each.
 func TestStore(t *testing.T, h StoreHarness) {
-	runSuite(t, &h.Timeout, storeCases(), h.omitted(), func(c StoreCase) string { return c.Name },
+	runSuite(t, &h.Timeout, h.Soak, storeCases(), h.omitted(), func(c StoreCase) string { return c.Name },
 		func(t *testing.T, c StoreCase) outcome { return c.outcome(t, h) })
 }
 
@@ -101,6 +104,9 @@ func (c StoreCase) Run(t *testing.T, h StoreHarness) error { return c.outcome(t,
 
 func (c StoreCase) outcome(t *testing.T, h StoreHarness) outcome {
 	tr := &storeTrial{trial: newTrial(), harness: h, t: t}
+	if why := tr.plan(c.Name, h.Soak); why != "" {
+		return outcome{skipped: why}
+	}
 	if t == nil {
 		defer tr.removeDirs()
 	}
@@ -120,20 +126,23 @@ func (h *StoreHarness) omitted() unset {
 	return unset{}.add(h.Waiting != nil, "Waiting", "waiting").add(h.Failing != nil, "Failing", "failing").
 		add(h.Reopen != nil, "Reopen", "reopen").add(h.Second != nil, "Second", "second-process").
 		add(h.Wrap != nil, "Wrap", capabilitiesCase).
-		add(h.Crash != nil, "Crash", "crash-after-put", "crash-after-delete", "crash-during-put")
+		add(h.Crash != nil, "Crash", "crash-after-put", "crash-after-delete", "crash-during-put", "torn-write")
 }
 
+const keepsRule = "A value must stay until it is replaced or deleted, however old it is and however many calls follow."
+
+// storeCases returns the cases, the most basic first; see runSuite.
 func storeCases() []StoreCase {
 	return []StoreCase{
 		{"missing", "A nil value and an error wrapping ErrNotFound: key is not in the store.", tryMissing},
 		{"put", "Put sets the value of key.", tryPut},
+		{"delete", "nil: key is not in the store, and the deletion is as durable as a Put.", tryDelete},
 		{"values", "A store must accept any bytes as a value, and must distinguish an empty value from a missing key.", tryValues},
 		{"keys", "A store must accept any string as a key, including the empty string and strings with slashes, zero " +
 			"bytes or invalid UTF-8.", tryKeys},
 		{"keys-differ", "Keys that differ in any byte, even only in letter case, must be treated as different keys.", tryKeysDiffer},
 		{"large", "A node needs a few short keys and, to persist entries, values of up to 1 MiB plus 8 KiB.", tryLarge},
 		{"too-long", "A store must reject a key or value that is too long for it with an error.", tryTooLong},
-		{"delete", "nil: key is not in the store, and the deletion is as durable as a Put.", tryDelete},
 		{"delete-missing", "Deleting a key that is not in the store must not be an error.", tryDeleteMissing},
 		{"atomic", "Each call must be atomic: a Get that runs concurrently with a Put returns either the complete old " +
 			"value or the complete new value.", tryAtomic},
@@ -153,7 +162,12 @@ func storeCases() []StoreCase {
 			"this kind of store survives crashes at all.", tryCrashAfterPut},
 		{"crash-after-delete", "nil: key is not in the store, and the deletion is as durable as a Put.", tryCrashAfterDelete},
 		{"crash-during-put", "A crash during Put must leave either the old value or the new value.", tryCrashDuringPut},
+		{"torn-write", "A crash during Put must leave either the old value or the new value.", tryTornWrite},
 		{"second-process", "A Get that starts after a Put has returned must see the new value.", trySecondProcess},
+		{"recovers", "A failure must not outlast its cause, because the node repeats the call.", tryStoreRecovers},
+		{"history", keepsRule, tryHistory},
+		{"node", keepsRule, tryNodeOnStore},
+		{overTimeCase, keepsRule, tryStoreOverTime},
 		{capabilitiesCase, "A wrapper must keep the contract whatever the store that it wraps does within that contract.", tryStoreCapabilities},
 	}
 }
@@ -165,10 +179,12 @@ type storeTrial struct {
 	t       *testing.T
 	dirs    []string // temporary directories; the last one holds the files of s
 	s       countedStore
-	err     error // set if a temporary directory could not be created
+	earlier []socket // the sockets that were open before s
+	err     error    // set if a temporary directory could not be created
 }
 
 func (tr *storeTrial) open() {
+	tr.earlier = sockets()
 	if dir := tr.newDir(); tr.err == nil {
 		tr.s = countedStore{tr.harness.Open(tr.t, dir), &tr.progress}
 	}

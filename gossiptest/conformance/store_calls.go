@@ -215,7 +215,8 @@ var storeKeys = []string{
 	"key", "Key", "KEY", "key ", " key", "key.", "key.tmp", "key~", "key\n", "key\x00", "key\x00key", "ke", "k",
 	"", ".", "..", "/", "//", "a/b", "a/b/", "/a/b", "a", "b", "../../a", "a/../b", `a\b`, "C:", "CON", "con", "-rf",
 	"\x00", "\xff", "\xfe\xff", "a\xc3", "ä", "a\u0308", "Ä", "日本", "%2e", "%2E", "a=b", "a%b", "*", "lock", "LOCK",
-	strings.Repeat("k", 60),
+	strings.Repeat("k", 60), strings.Repeat("k", 59) + "l",
+	"\xfe", "\ufffd", "?", "_", "a_b", "a.b", "a-b", "a b", "a+b", "a:b", "a%2Fb", "1", "01", "1.0", "'", `"`,
 }
 
 func tryMissing(ctx context.Context, tr *storeTrial) {
@@ -240,7 +241,8 @@ func tryValues(ctx context.Context, tr *storeTrial) {
 	}
 	for _, value := range [][]byte{
 		{}, nil, {0}, {'\n'}, []byte("\r\n"), []byte(" a "), []byte("a\n"), []byte("null"), every, testFrame(1, 1000),
-		bytes.Repeat([]byte{0}, 4096), testFrame(2, 8<<10),
+		bytes.Repeat([]byte{0}, 4096), testFrame(2, 8<<10), {1, 0, 0}, {0, 0, 1}, {0xff}, []byte("007"), []byte("1e3"),
+		[]byte("18446744073709551615"), []byte("\x1f\x8b\x08 looks compressed"), []byte("\xef\xbb\xbftext"),
 	} {
 		tr.must(putValue(ctx, tr.s, "key", value))
 		tr.must(wantValue(ctx, tr.s, "key", value))

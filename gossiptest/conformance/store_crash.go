@@ -4,8 +4,12 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 	"runtime"
 	"sync/atomic"
+	"time"
 
 	"github.com/grapevine-go/grapevine/storage"
 )
@@ -80,8 +84,10 @@ func tryCrashDuringPut(ctx context.Context, tr *storeTrial) {
 		return append(fmt.Appendf(nil, "%d:", n), testFrame(int(n), 2000+int(n)*37%6000)...)
 	}
 	tr.must(putValue(ctx, tr.s, "key", value(0)))
+	tr.must(putValue(ctx, tr.s, "other", []byte("value")))
 	var n int64
-	for moment := range 24 {
+	hasTime := tr.budget(2 * time.Second)
+	for moment := 0; moment < 24 || moment < scaled(96, 24) && hasTime(); moment++ {
 		// These hold the sequence numbers of the last Put that started and of the last Put that returned.
 		var begun, over atomic.Int64
 		begun.Store(n)
@@ -104,7 +110,7 @@ func tryCrashDuringPut(ctx context.Context, tr *storeTrial) {
 			return nil
 		})
 		<-first
-		for range moment {
+		for range moment % 24 {
 			runtime.Gosched()
 		}
 		oldest := over.Load()
@@ -122,7 +128,67 @@ func tryCrashDuringPut(ctx context.Context, tr *storeTrial) {
 			tr.fatalf("after a crash during Put, Get returned value %d, though the Put of value %d had returned before the "+
 				"crash and the last Put to start was of value %d", n, oldest, newest)
 		}
+
+		// What the interrupted Put has left behind, such as a temporary file, must not affect a shorter value.
+		tr.mustAfter("after a crash during Put", wantValue(ctx, tr.s, "other", []byte("value")),
+			putValue(ctx, tr.s, "key", []byte("short")), wantValue(ctx, tr.s, "key", []byte("short")), putValue(ctx, tr.s, "key", got))
 	}
+}
+
+// tryTornWrite produces a crash that timing rarely does. If all that a Put does is append to one file, any part of the
+// appended bytes is a state that a crash can leave. The store must open, and must not lose what it writes after them.
+func tryTornWrite(ctx context.Context, tr *storeTrial) {
+	tr.must(putValue(ctx, tr.s, "other", []byte("value")))
+	for round, kept := range []func(n int) int{func(n int) int { return n / 2 }, func(int) int { return 1 }, func(n int) int { return n - 1 }} {
+		old, value := testFrame(round, 100), testFrame(round, 9000)
+		tr.must(putValue(ctx, tr.s, "key", old))
+		dir := tr.dirs[len(tr.dirs)-1]
+		before := readFiles(dir)
+		tr.must(putValue(ctx, tr.s, "key", value))
+		after := readFiles(dir)
+		var changed []string
+		for path, data := range after {
+			if was, ok := before[path]; !ok || !bytes.Equal(was, data) {
+				changed = append(changed, path)
+			}
+		}
+		if len(changed) != 1 || len(before) != len(after) || len(before[changed[0]]) == 0 || !bytes.HasPrefix(after[changed[0]], before[changed[0]]) {
+			tr.skip("Put does not just append to a file")
+		}
+		path := changed[0]
+		size := len(before[path]) + kept(len(after[path])-len(before[path]))
+		if err := os.Truncate(path, int64(size)); err != nil {
+			tr.skip(err.Error())
+		}
+		tr.crash(ctx)
+		tr.must(os.WriteFile(path, after[path], 0o600)) // the old store still has to close
+
+		const what = "after a crash that left a part of what Put appends"
+		_, err := oneOf(ctx, tr.s, "key", old, value)
+		tr.mustAfter(what, err, putValue(ctx, tr.s, "key", []byte("later")))
+		tr.crash(ctx)
+		tr.mustAfter(what+", another Put and another crash",
+			wantValue(ctx, tr.s, "key", []byte("later")), wantValue(ctx, tr.s, "other", []byte("value")))
+	}
+}
+
+// readFiles returns the contents of the files under dir by their paths, or nil if a file is large or cannot be read.
+func readFiles(dir string) map[string][]byte {
+	files := make(map[string][]byte)
+	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err != nil || !d.Type().IsRegular() {
+			return err
+		}
+		if info, err := d.Info(); err != nil || info.Size() > 16<<20 {
+			return fs.ErrInvalid
+		}
+		files[path], err = os.ReadFile(path)
+		return err
+	})
+	if err != nil {
+		return nil
+	}
+	return files
 }
 
 // trySecondProcess opens the store a second time. If the store refuses, the first instance must keep working. If it

@@ -15,7 +15,11 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-func TestCorrectStorePasses(t *testing.T) { conformance.TestStore(t, baseStores(nil)) }
+func TestCorrectStorePasses(t *testing.T) {
+	h := baseStores(nil)
+	h.Soak = time.Millisecond
+	conformance.TestStore(t, h)
+}
 
 func TestCorrectStorePassesInBubble(t *testing.T) {
 	h := baseStores(nil)
@@ -34,6 +38,7 @@ func TestCorrectStorePassesInBubble(t *testing.T) {
 func TestStoreWithoutTest(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	h := baseStores(nil)
+	h.Soak = time.Millisecond
 	for _, c := range conformance.StoreCases(h) {
 		if err := c.Run(nil, h); err != nil {
 			t.Error(err)
@@ -48,6 +53,7 @@ func TestStoreWithoutTest(t *testing.T) {
 // TestMemory checks the store of package storage.
 func TestMemory(t *testing.T) {
 	conformance.TestStore(t, conformance.StoreHarness{
+		Soak: -1, // nothing here depends on time
 		Open: func(*testing.T, string) storage.Store { return &storage.Memory{} },
 	})
 }
@@ -121,7 +127,11 @@ func TestHostStore(t *testing.T) {
 	t.Setenv("GOSSIPTEST_CHECK", "none") // some cases race calls with cancellation or crashes
 	for _, c := range conformance.StoreCases(conformance.StoreHarness{Crash: baseStores(nil).Crash}) {
 		t.Run(c.Name, func(t *testing.T) {
-			gossiptest.RunSeeds(t, scaled(10, 1), func(s *gossiptest.Sim) {
+			seeds := scaled(10, 1)
+			if c.Name == "history" {
+				seeds = 1 // it is long, and its calls do not race with crashes
+			}
+			gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 				hosts := gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) idle { return idle{} })
 				h := conformance.StoreHarness{
 					Open: func(*testing.T, string) storage.Store { return hosts.Host(0).Store() },
@@ -149,7 +159,7 @@ func (idle) Run(ctx context.Context) error {
 
 // A harness with more fields set supports more cases.
 func ExampleStoreCases() {
-	memory := conformance.StoreHarness{Open: func(*testing.T, string) storage.Store { return &storage.Memory{} }}
+	memory := conformance.StoreHarness{Soak: -1, Open: func(*testing.T, string) storage.Store { return &storage.Memory{} }}
 	fmt.Println(len(conformance.StoreCases(memory)), "cases")
 	for _, c := range conformance.StoreCases(memory) {
 		if err := c.Run(nil, memory); err != nil {
@@ -165,6 +175,6 @@ func ExampleStoreCases() {
 		}
 	}
 	// Output:
-	// 16 cases
+	// 20 cases
 	// crash-during-put: A crash during Put must leave either the old value or the new value.
 }

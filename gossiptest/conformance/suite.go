@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	defaultTimeout = time.Minute     // default time limit for a case
-	shortTimeout   = 3 * time.Second // time limit for a case after an earlier case has hung
+	defaultTimeout = time.Minute      // default time limit for a case
+	defaultStall   = 15 * time.Second // time without progress after which a case hangs, unless the harness has a Timeout
+	reportTime     = 3 * time.Second  // time that a case leaves before the deadline of the test
 )
 
 // An outcome is the result of a case.
@@ -27,6 +28,8 @@ type outcome struct {
 	err     error
 	skipped string // why the case had nothing to test, or ""
 	summary string // text for the log, or ""
+
+	unchecked []string // the parts of the case that could not run, each with the reason
 }
 
 // unset maps the names of the cases that cannot run to the field of the harness that they need.
@@ -42,33 +45,48 @@ func (u unset) add(isSet bool, field string, cases ...string) unset {
 	return u
 }
 
-// runSuite runs each case as a subtest of t, and skips those in omitted. The timeout argument points to the harness's Timeout
-// field, which runSuite lowers in two situations. After a hang, the suite has already failed, and later cases are likely to hang
-// for the same reason, so they get shortTimeout. Near the test's deadline, a case must leave time for the remaining
-// ones, so that every case is reported even if all of them hang.
-func runSuite[C any](t *testing.T, timeout *time.Duration, cases []C, omitted unset, name func(C) string, run func(*testing.T, C) outcome) {
-	most, hung := cmp.Or(*timeout, defaultTimeout), false
-	for i, c := range cases {
+// runSuite runs each case as a subtest of t, and skips those in omitted. The cases are ordered so that each relies only on
+// the promises that earlier ones have checked. After a failure, runSuite therefore skips the rest, which would blame the
+// same fault on other rules.
+//
+// The timeout argument points to the harness's Timeout field, which runSuite lowers near the test's deadline so that a
+// hang is still reported. The soak argument is the harness's Soak.
+func runSuite[C any](t *testing.T, timeout *time.Duration, soak time.Duration, cases []C, omitted unset, name func(C) string, run func(*testing.T, C) outcome) {
+	given, failed := *timeout, ""
+	var unchecked []string
+	for _, c := range cases {
 		t.Run(name(c), func(t *testing.T) {
+			if failed != "" {
+				t.Skipf("not checked until the case %s passes", failed)
+			}
+			defer func() { // deferred in case the harness calls t.Fatal
+				if t.Failed() {
+					failed = name(c)
+				}
+			}()
+			skip := func(why string) {
+				unchecked = append(unchecked, name(c)+": "+why)
+				t.Skip("not checked: " + why)
+			}
 			if field := omitted[name(c)]; field != "" {
-				t.Skipf("the harness does not set %s", field)
+				skip("the harness does not set " + field)
 			}
-			limit, why := most, ""
-			if hung && shortTimeout < limit {
-				limit, why = shortTimeout, "an earlier case hung"
-			}
+			*timeout = given
 			if deadline, ok := t.Deadline(); ok {
-				left, later := time.Until(deadline), time.Duration(len(cases)-i) // the rest of the test counts as a case
-				if share := max(left/(later+1), left-later*shortTimeout); share < limit {
-					limit, why = share.Truncate(time.Millisecond), "of go test -timeout"
+				left := time.Until(deadline)
+				if name(c) == overTimeCase && soak >= 0 && !isShort() {
+					if left -= cmp.Or(soak, defaultSoak); left < defaultStall {
+						skip("go test -timeout leaves too little time")
+					}
+				}
+				if left = max(left/2, left-reportTime); left < cmp.Or(given, defaultTimeout) {
+					*timeout = max(left.Truncate(time.Millisecond), time.Millisecond)
 				}
 			}
-			*timeout = limit
 			result := run(t, c)
 			if hang := (*hangError)(nil); errors.As(result.err, &hang) {
-				hung = hung || !hang.slow
-				if why != "" {
-					hang.summary += "\nthe time limit was shortened because " + why
+				if *timeout != given {
+					hang.summary += "\nthe time limit was shortened because of go test -timeout"
 				}
 				// Print a hang immediately. If the test's cleanup hangs too, go test never prints the error.
 				fmt.Fprintf(os.Stderr, "%s: %s\n", t.Name(), hang.summary)
@@ -76,19 +94,24 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, cases []C, omitted un
 			if result.summary != "" {
 				t.Log(result.summary)
 			}
+			for _, part := range result.unchecked {
+				unchecked = append(unchecked, name(c)+": "+part)
+			}
 			if result.err != nil {
 				t.Error(result.err)
 			} else if result.skipped != "" {
-				t.Skip(result.skipped)
+				skip(result.skipped)
 			}
 		})
+	}
+	if len(unchecked) > 0 && failed == "" {
+		t.Log("not checked:\n  " + strings.Join(unchecked, "\n  "))
 	}
 }
 
 // A hangError reports a case that did not finish.
 type hangError struct {
 	summary, goroutines string
-	slow                bool // the case was still making progress
 }
 
 func (e *hangError) Error() string { return e.summary + "\n" + e.goroutines }
@@ -103,7 +126,12 @@ type trial struct {
 	skipped string        // see outcome; likewise
 	summary string        // see outcome; likewise
 
+	unchecked []string // see outcome; likewise
+	rule      string   // the rule that a failure quotes; set by try, and changed by a case that checks several rules
+
 	timeout  time.Duration // time limit of the case; set by try
+	stall    time.Duration // time without progress after which the case hangs if it has the default time limit; 0 means never
+	extra    time.Duration // time that the case spends waiting on purpose, which does not count toward its limit
 	progress progress
 }
 
@@ -161,7 +189,7 @@ func (tr *trial) skip(why string) {
 func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f func(ctx context.Context)) outcome {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	tr.timeout = cmp.Or(timeout, defaultTimeout)
+	tr.timeout, tr.rule = cmp.Or(timeout, defaultTimeout), rule
 	done := make(chan outcome, 1)
 	labelGoroutines(ctx, tr.id, func() {
 		prepare()
@@ -171,36 +199,51 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 				if tr.skipped != "" {
 					end = nil
 				}
-				done <- outcome{cmp.Or(tr.failed, end), tr.skipped, tr.summary}
+				done <- outcome{cmp.Or(tr.failed, end), tr.skipped, tr.summary, tr.unchecked}
 			}()
 			f(ctx)
 			end = nil
 		}()
 	})
 
-	// Stacks cannot tell a goroutine that waits for a timer or for the network from one that waits forever, so a
-	// case always gets its whole time limit. It is slow instead of hung if it made progress in the second half.
-	watchdog := time.NewTimer(tr.timeout)
+	// Stacks cannot tell a goroutine that waits for a timer or for the network from one that waits forever, so a hang
+	// is recognized by the lack of progress. At its time limit, a case is slow if it made progress in the second half.
+	limit := tr.timeout + tr.extra
+	watchdog := time.NewTimer(limit)
 	defer watchdog.Stop()
-	half := time.NewTimer(tr.timeout / 2)
+	half := time.NewTimer(limit - tr.timeout/2)
 	defer half.Stop()
+	var ticks <-chan time.Time
+	if timeout == 0 && tr.stall > 0 {
+		ticker := time.NewTicker(tick)
+		defer ticker.Stop()
+		ticks = ticker.C
+	}
 	atHalf := -1 // the progress when half fired
+	seen, stalled := 0, time.Duration(0)
 	for {
 		select {
 		case <-half.C:
 			atHalf = tr.progress.count()
+		case <-ticks:
+			if n := tr.progress.count(); n != seen {
+				seen, stalled = n, 0
+			} else if stalled += tick; stalled >= tr.stall+tr.extra {
+				return outcome{err: tr.hang(name, rule, fmt.Sprintf("no call has returned for %v", stalled))}
+			}
 		case f := <-tr.calls:
 			f()
+			stalled = 0
 		case result := <-done:
 			if result.err != nil {
-				result.err = fmt.Errorf("%s: %w\nrule: %s", name, result.err, rule)
+				result.err = fmt.Errorf("%s: %w\nrule: %s", name, result.err, tr.rule)
 			}
 			return result
 		case <-watchdog.C:
 			if atHalf >= 0 && tr.progress.count() != atHalf {
 				return outcome{err: tr.tooSlow(name, rule)}
 			}
-			return outcome{err: tr.hang(name, rule, fmt.Sprintf("not finished after %v", tr.timeout))}
+			return outcome{err: tr.hang(name, rule, fmt.Sprintf("not finished after %v", limit))}
 		}
 	}
 }
@@ -223,7 +266,7 @@ func (tr *trial) tooSlow(name, rule string) *hangError {
 	if len(calls) > 0 {
 		summary += "\ncalls in progress: " + strings.Join(calls, ", ")
 	}
-	return &hangError{summary: summary, slow: true}
+	return &hangError{summary: summary}
 }
 
 // labelGoroutines calls f with a profiler label that every goroutine started by f inherits.

@@ -9,6 +9,8 @@ import (
 	"time"
 )
 
+var longCases = []string{"churn", "volume", "history", "many-lookups", "many-changes", "over-time"}
+
 // testBroken runs each broken implementation with the case that is supposed to catch it, and checks that every case
 // catches at least one. caseName returns a case's name. describeBug returns the name of the case that must catch an
 // implementation, and a description of its bug.
@@ -23,6 +25,9 @@ func testBroken[C, B any](t *testing.T, cases []C, caseName func(C) string, brok
 		}
 		tried[caughtBy] = true
 		t.Run(caughtBy+"/"+how, func(t *testing.T) {
+			if testing.Short() && slices.Contains(longCases, caughtBy) {
+				t.Skip("-short leaves out this case")
+			}
 			err := run(t, cases[i], b)
 			if err == nil {
 				t.Fatal("not caught")
@@ -35,7 +40,7 @@ func testBroken[C, B any](t *testing.T, cases []C, caseName func(C) string, brok
 		})
 	}
 	for _, c := range cases {
-		if !tried[caseName(c)] {
+		if !tried[caseName(c)] && !slices.ContainsFunc(systemFaults, func(f systemFault) bool { return f.caughtBy == caseName(c) }) {
 			t.Errorf("no broken implementation is found by case %s", caseName(c))
 		}
 	}

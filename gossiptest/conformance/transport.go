@@ -44,10 +44,15 @@ type TransportHarness struct {
 	// these names. If it is nil, the names case checks only that the names of a link are consistent.
 	Names func(i int) []string
 
-	// Timeout is the time after which a case is reported as hung or too slow. Zero means one minute. It can be
-	// generous, because a passing case never waits for it. If little time remains before the deadline set by "go
-	// test -timeout", TestTransport shortens Timeout so that every case is reported even if all of them hang.
+	// Timeout is the time after which a case is reported as hung or too slow, in addition to Soak. Zero means one
+	// minute, or 15 seconds in which no call returns. It can be generous, because a passing case never waits for it.
+	// TestTransport shortens it if the deadline set by "go test -timeout" is nearer.
 	Timeout time.Duration
+
+	// Soak is how long the over-time case keeps the plugin in use. Zero means 33 seconds, which outlasts the usual
+	// timeouts of handshakes and requests. Raise it if the plugin has a longer timeout. If it is negative, the case is
+	// skipped.
+	Soak time.Duration
 
 	// Wrap is for a transport that wraps another, and applies the wrapper to t. The capabilities case passes it
 	// in-memory transports that have every optional interface, and fails if the wrapper loses one other than Batcher
@@ -89,7 +94,7 @@ type TransportCase struct {
 // Run it with -race to detect links that modify a frame. The package documentation describes how hangs are
 // reported.
 func TestTransport(t *testing.T, h TransportHarness) {
-	runSuite(t, &h.Timeout, transportCases(), h.omitted(), func(c TransportCase) string { return c.Name },
+	runSuite(t, &h.Timeout, h.Soak, transportCases(), h.omitted(), func(c TransportCase) string { return c.Name },
 		func(t *testing.T, c TransportCase) outcome { return c.outcome(t, h) })
 }
 
@@ -102,8 +107,12 @@ func (c TransportCase) Run(t *testing.T, h TransportHarness) error { return c.ou
 
 func (c TransportCase) outcome(t *testing.T, h TransportHarness) outcome {
 	tr := &transportTrial{trial: newTrial(), harness: h}
+	if why := tr.plan(c.Name, h.Soak); why != "" {
+		return outcome{skipped: why}
+	}
 	result := tr.try(c.Name, c.Rule, h.Timeout,
 		func() {
+			tr.earlier = sockets()
 			ts := h.New(t, c.nodes)
 			tr.watchRefusals(ts)
 			tr.ts = tr.counted(ts)
@@ -123,51 +132,80 @@ func (h *TransportHarness) omitted() unset {
 	return unset{}.add(h.MaxFrame != 0, "MaxFrame", "frame-limit").add(!h.Silent.IsZero(), "Silent", "dial-silent")
 }
 
+// These rules are checked by more than one case.
+const (
+	intactRule    = "Each frame must arrive intact, as a single frame, exactly once, and in the order in which it was sent."
+	splitRule     = "Frames must arrive however the network splits, joins or briefly delays their bytes."
+	lastingRule   = "A link must stay open however old it is, however much it has carried, and through 25 seconds without a frame."
+	strangersRule = "A problem with one incoming connection, such as a failed handshake or a peer that disconnects, must " +
+		"not make Accept fail or delay other connections."
+)
+
+// transportCases returns the cases, the most basic first; see runSuite.
 func transportCases() []TransportCase {
 	return []TransportCase{
-		{"frames", "Each frame must arrive intact, as a single frame, exactly once, and in the order in which it was " +
-			"sent.", 2, tryFrames},
+		{"frames", intactRule, 2, tryFrames},
+		{"link-outlives-context", "The context applies only to the call: canceling ctx after Dial returns must not " +
+			"affect the link.", 2, tryLinkOutlivesContext},
 		{"shared-frame", "Once Send is called, frame is immutable: the caller, the link and the receiver must not " +
 			"modify it.", 3, trySharedFrame},
 		{"reused-frame", "A Copier must not retain any part of a frame after Send returns nil.",
 			2, tryReusedFrame},
-		{"batch", "SendBatch must have the same effect as calling Send for each frame in order, up to the first error.",
-			2, tryBatch},
-		{"held-frame", "The frame must stay valid until the next call to Recv on this link, even if the link closes in " +
-			"the meantime.", 2, tryHeldFrame},
 		{"frame-limit", "An error wrapping ErrFrameTooLarge but not ErrClosed: the frame exceeds the size limit. No " +
 			"part of it is sent, and the link remains usable.", 2, tryFrameLimit},
 		{"said-limit", "MaxFrame returns the size in bytes of the largest frame that a link can carry in either " +
 			"direction. The result must be at least 65,536, or 0 if the limit is unknown.", 2, tryReportedLimit},
+		{"sizes", intactRule, 2, trySizes},
 		{"back-pressure", "A link must limit how much data it buffers for a peer that is not receiving. At that limit, " +
 			"Send must block until the peer receives or the link closes.", 2, tryBackPressure},
-		{"slow-link", "Links must be independent: a link whose peer stops reading must not delay any other link, even " +
-			"between the same two transports.", 2, trySlowLink},
+		{"duplex", "A link must support one Send and one Recv running concurrently, on any goroutines.", 2, tryDuplex},
 		{"close-unblocks-recv", "Closing either side of the link, or either transport, must unblock Recv.", 2, tryCloseRecv},
 		{"close-unblocks-send", "Closing either side of the link, or either transport, must unblock Send.", 2, tryCloseSend},
 		{"closed-link", "After Close returns, Send and Recv on that side must return ErrClosed immediately, without " +
 			"transferring a frame.", 2, tryClosedLink},
+		{"close-does-not-wait", "It must not wait for the peer, for frames in flight, which may be lost, or for the Send and " +
+			"Recv calls that it unblocks.", 2, tryCloseDoesNotWait},
 		{"close-any-time", "Peer and Close must be safe to call at any time from multiple goroutines.",
 			2, tryCloseAnyTime},
+		{"held-frame", "The frame must stay valid until the next call to Recv on this link, even if the link closes in " +
+			"the meantime.", 2, tryHeldFrame},
+		{"batch", "SendBatch must have the same effect as calling Send for each frame in order, up to the first error.",
+			2, tryBatch},
+		{"slow-link", "Links must be independent: a link whose peer stops reading must not delay any other link, even " +
+			"between the same two transports.", 2, trySlowLink},
+		{"parallel-links", intactRule, 3, tryParallelLinks},
+		{"closed-transport", "A nil link and an error wrapping ErrClosed: the transport was closed before or during " +
+			"the call, or is permanently unable to accept links.", 2, tryClosedTransport},
+		{"transport-close-ends-links", "Close closes the transport and all of its links: dialed links, accepted links, " +
+			"and links that are still waiting to be accepted.",
+			3, tryTransportCloseEndsLinks},
 		{"addresses", "Addr must not block, must not return the zero Addr, and must always return the same value, even " +
 			"after Close.", 3, tryAddresses},
 		{"names", "Names returns all of the peer's authenticated names, starting with Peer().Identity. It returns no " +
 			"names if the peer was not authenticated. Names must not block and must always return the same list.", 2, tryNames},
 		{"dial-context", "An error wrapping ctx.Err(): ctx was done before or during the call. If the peer has already " +
 			"accepted the link, the link must be closed.", 2, tryDialContext},
-		{"link-outlives-context", "The context applies only to the call: canceling ctx after Dial returns must not " +
-			"affect the link.", 2, tryLinkOutlivesContext},
 		{"dial-silent", "If the peer does not respond, Dial blocks until ctx is done or the transport is closed.", 1, tryDialSilent},
 		{"dial-nobody", "An error wrapping neither ctx.Err() nor ErrClosed: the peer is unreachable or refused the " +
 			"link, or the transport cannot dial the address, such as the zero Addr.", 2, tryDialNobody},
-		{"closed-transport", "A nil link and an error wrapping ErrClosed: the transport was closed before or during " +
-			"the call, or is permanently unable to accept links.", 2, tryClosedTransport},
-		{"transport-close-ends-links", "Close closes the transport and all of its links: dialed links, accepted links, " +
-			"and links that are still waiting to be accepted.",
-			3, tryTransportCloseEndsLinks},
+		{"failed-dials", "A Dial that is blocked or has failed must not delay or prevent other links.", 3, tryFailedDials},
+		{"close-during-dials", "It must unblock every Dial, Accept, Send and Recv, and must not wait for any peer.", 2, tryCloseDuringDials},
 		{"many-links", "Two transports must support any number of links between them.", 3, tryManyLinks},
 		{"goroutines", "When Close returns, every goroutine that the transport or its links started must have exited " +
 			"or be about to exit; none may still be blocked.", 3, tryGoroutines},
+		{"sockets", "Close must release the resources that the transport owns.", 2, trySockets},
+		{"split-writes", splitRule, 2, trySplitWrites},
+		{"lost-connection", "If the link closes, the last frames may be lost, but the frames that do arrive must be a prefix " +
+			"of those sent, with no gaps.", 2, tryLostConnection},
+		{"redial", "Dial must succeed again once a peer that was unreachable, or has restarted, accepts links.", 3, tryRedial},
+		{"silent-peer", "Every blocking call must be interruptible in the way that its comment describes, even if the peer " +
+			"never responds.", 2, trySilentPeer},
+		{"strangers", strangersRule, 3, tryStrangers},
+		{"no-descriptors", "Accept must also retry after temporary errors, such as running out of file descriptors, " +
+			"instead of returning them.", 2, tryAcceptWithoutDescriptors},
+		{"churn", "Closing a link must release what it holds, so that a transport can open any number of links in turn.", 2, tryChurn},
+		{"volume", lastingRule, 2, tryVolume},
+		{overTimeCase, lastingRule, overTimeNodes, tryTransportOverTime},
 		{capabilitiesCase, wrapperRule, 2, tryTransportCapabilities},
 	}
 }
@@ -177,6 +215,7 @@ type transportTrial struct {
 	trial
 	harness TransportHarness
 	ts      []transport.Transport
+	earlier []socket               // the sockets that were open before the harness created ts
 	refused atomic.Pointer[string] // describes the first connection that a transport refused, if any
 }
 

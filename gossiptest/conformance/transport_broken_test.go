@@ -104,7 +104,7 @@ func TestTransportBroken(t *testing.T) {
 		})
 }
 
-var brokenTransports = slices.Concat(brokenLinks, brokenNodes)
+var brokenTransports = slices.Concat(brokenLinks, brokenNodes, agingTransports)
 
 type broken struct {
 	caughtBy, how string

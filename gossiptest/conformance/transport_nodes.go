@@ -153,6 +153,23 @@ func tryLinkOutlivesContext(ctx context.Context, tr *transportTrial) {
 		func() error { return <-receiving },
 	))
 	tr.mustAfter("after Dial's context was canceled", exchange(d, a))
+
+	// A deadline that was copied to the connection outlasts the cancellation.
+	accepted := tr.serve(ctx, 1)
+	for limit := 50 * time.Millisecond; ; limit *= 4 {
+		dctx, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
+		begin := time.Now()
+		d, a, err := accepted.connect(dctx, 0, tr.ts[1].Addr(), tr.patience())
+		if err != nil && time.Since(begin) >= limit && limit < tr.patience() {
+			continue // the transport or the machine is slow
+		}
+		tr.must(err)
+		<-dctx.Done()
+		sleep(ctx, 10*time.Millisecond)
+		tr.mustAfter("after the deadline of Dial's context", exchange(d, a))
+		return
+	}
 }
 
 func tryDialSilent(ctx context.Context, tr *transportTrial) {

@@ -16,7 +16,11 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-func TestCorrectTransportPasses(t *testing.T) { conformance.TestTransport(t, baseHarness(nil)) }
+func TestCorrectTransportPasses(t *testing.T) {
+	h := baseHarness(nil)
+	h.Soak = -1 // the next test covers that case in virtual time
+	conformance.TestTransport(t, h)
+}
 
 func TestCorrectTransportPassesInBubble(t *testing.T) {
 	h := baseHarness(nil)

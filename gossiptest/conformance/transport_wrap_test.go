@@ -90,6 +90,8 @@ func TestWrapKeepsTheContract(t *testing.T) {
 		})
 	}
 	t.Run("real time", func(t *testing.T) {
-		conformance.TestTransport(t, wrapAll(memnetHarness(), func(*gossiptest.Weather) {}))
+		h := wrapAll(memnetHarness(), func(*gossiptest.Weather) {})
+		h.Soak = -1 // covered above
+		conformance.TestTransport(t, h)
 	})
 }

@@ -22,20 +22,21 @@ import (
 func TestContracts(t *testing.T) {
 	addr := transport.MakeAddr("mem", "a")
 	t.Run("Store", func(t *testing.T) {
-		conformance.TestStore(t, conformance.StoreHarness{Open: func(*testing.T, string) storage.Store { return &gossipfake.Store{} }})
+		conformance.TestStore(t, conformance.StoreHarness{Soak: -1, Open: func(*testing.T, string) storage.Store { return &gossipfake.Store{} }})
 	})
 	t.Run("Clock", func(t *testing.T) {
 		conformance.TestClock(t, conformance.ClockHarness{New: func(*testing.T) clock.Clock { return &gossipfake.Clock{} }})
 	})
 	t.Run("Resolver", func(t *testing.T) {
 		conformance.TestResolver(t, conformance.ResolverHarness{
+			Soak:   -1, // nothing here depends on time
 			New:    func(*testing.T) resolver.Resolver { return &gossipfake.Resolver{Base: resolver.Static(addr)} },
 			Nobody: func(*testing.T) resolver.Resolver { return &gossipfake.Resolver{} },
 			Want:   []transport.Addr{addr},
 		})
 	})
 	t.Run("Transport with Base", func(t *testing.T) {
-		conformance.TestTransport(t, conformance.TransportHarness{Links: 10, MaxFrame: 4 << 20, New: func(t *testing.T, n int) (all []transport.Transport) {
+		conformance.TestTransport(t, conformance.TransportHarness{Soak: -1, Links: 10, MaxFrame: 4 << 20, New: func(t *testing.T, n int) (all []transport.Transport) {
 			network := memnet.New(nil, nil)
 			for range n {
 				tr := &gossipfake.Transport{Base: passing{network.Listen("")}}

@@ -35,7 +35,11 @@ func harness(latency time.Duration) conformance.TransportHarness {
 	}
 }
 
-func TestNetworkContract(t *testing.T) { conformance.TestTransport(t, harness(0)) }
+func TestNetworkContract(t *testing.T) {
+	h := harness(0)
+	h.Soak = -1 // TestNetworkContractWithLatency covers that case in virtual time
+	conformance.TestTransport(t, h)
+}
 
 // TestNetworkContractWithLatency runs each case in a bubble, where latency takes no real time and hangs are
 // detected immediately.

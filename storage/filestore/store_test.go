@@ -33,6 +33,7 @@ func forget(*os.File) error { return nil }
 
 func TestContract(t *testing.T) {
 	conformance.TestStore(t, conformance.StoreHarness{
+		Soak: -1, // nothing here depends on time
 		Open: func(t *testing.T, dir string) storage.Store { return open(t, dir, forget) },
 		Reopen: func(t *testing.T, s storage.Store, dir string) storage.Store {
 			if err := s.(*filestore.Store).Close(); err != nil {

@@ -55,6 +55,7 @@ func TestContract(t *testing.T) {
 				links = 100
 			}
 			conformance.TestTransport(t, conformance.TransportHarness{
+				Soak:  -1, // TestContractInBubble covers that case in virtual time
 				Links: links,
 				New: func(t *testing.T, n int) []transport.Transport {
 					var ts []transport.Transport

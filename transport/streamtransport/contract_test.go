@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
@@ -45,10 +46,11 @@ func TestContract(t *testing.T) {
 		name, address string
 		opts          func(t *testing.T, i int) *streamtransport.Options
 		links         int
+		soak          time.Duration // TLS has every timeout that the others have
 	}{
-		{name: "tcp", address: "127.0.0.1:0", links: 1000},
-		{name: "unix", address: "unix", links: 100},
-		{name: "tls", address: "127.0.0.1:0", links: 100, opts: func(t *testing.T, i int) *streamtransport.Options {
+		{name: "tcp", address: "127.0.0.1:0", links: 1000, soak: -1},
+		{name: "unix", address: "unix", links: 100, soak: -1},
+		{name: "tls", address: "127.0.0.1:0", links: 100, soak: 12 * time.Second, opts: func(t *testing.T, i int) *streamtransport.Options {
 			return &streamtransport.Options{TLS: certs.Mutual(t, testca.Named(fmt.Sprint("node-", i)))}
 		}},
 	} {
@@ -73,6 +75,7 @@ func TestContract(t *testing.T) {
 				MaxFrame: streamtransport.DefaultMaxFrame,
 				Silent:   transport.MakeAddr("tcp", silent.Addr().String()),
 				Links:    tt.links,
+				Soak:     tt.soak,
 			})
 		})
 	}

@@ -1,0 +1,191 @@
+package conformance
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// A listener is the socket behind the address of a transport.
+type listener struct {
+	socket
+	target string         // the address at which to connect to the socket
+	addr   transport.Addr // the address of the transport
+	part   string         // the part of addr that names the socket
+}
+
+var hostPort = regexp.MustCompile(`(\[[^\]]*\]|[\w.-]*):(\d+)\b`)
+
+// listener finds the socket on which transport i listens, if that belongs to this process and is reachable on loopback.
+func (tr *transportTrial) listener(i int) (l listener, ok bool) {
+	addr := tr.ts[i].Addr()
+	for _, s := range sockets() {
+		if s.remote != "" {
+			continue
+		}
+		if s.network == "unix" {
+			if len(s.local) > 1 && strings.HasSuffix(addr.String(), s.local) {
+				return listener{s, s.local, addr, s.local}, true
+			}
+			continue
+		}
+		at, err := netip.ParseAddrPort(s.local)
+		if at.Addr().IsUnspecified() {
+			at = netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), at.Port())
+		}
+		m := hostPort.FindStringSubmatch(addr.String())
+		// TCP and UDP number their ports separately, so a match of the network that the address names is better.
+		if err == nil && at.Addr().IsLoopback() && m != nil && m[2] == fmt.Sprint(at.Port()) && (!ok || s.network == addr.Network()) {
+			l, ok = listener{s, at.String(), addr, m[0]}, true
+		}
+	}
+	return l, ok
+}
+
+// needListener returns the stream socket on which transport i listens, or skips the case.
+func (tr *transportTrial) needListener(i int) listener {
+	l, ok := tr.listener(i)
+	if !ok || l.network == "udp" {
+		tr.skip("the transport's address names no TCP or Unix socket of this process")
+	}
+	return l
+}
+
+func (l listener) dial() (net.Conn, error) { return net.DialTimeout(l.network, l.target, time.Second) }
+
+// A proxy stands for the network in front of a transport. It has the transport's address with another port or path.
+type proxy struct {
+	addr transport.Addr
+
+	target   atomic.Pointer[listener]    // nil makes the proxy close each new connection
+	forward  atomic.Pointer[forwardFunc] // nil passes data on unchanged
+	isFrozen atomic.Bool                 // makes the proxy discard all data, and hide the end of a connection
+
+	mu       sync.Mutex // guards the fields below
+	conns    []net.Conn
+	recorded []byte // the first bytes that the first client sent
+}
+
+// A forwardFunc writes data that the proxy has read from src to dst.
+type forwardFunc func(dst, src net.Conn, data []byte)
+
+func (p *proxy) setForward(f forwardFunc) { p.forward.Store(&f) }
+
+// newProxy returns a proxy for l that runs until ctx is done.
+func (tr *transportTrial) newProxy(ctx context.Context, l listener) *proxy {
+	address := filepath.Join(os.TempDir(), fmt.Sprintf("proxy%x", rand.Uint32()))
+	if host, _, _ := net.SplitHostPort(l.target); l.network == "tcp" {
+		address = net.JoinHostPort(host, "0")
+	}
+	front, err := net.Listen(l.network, address)
+	if err != nil {
+		tr.skip(err.Error())
+	}
+	address = front.Addr().String()
+	if _, port, _ := net.SplitHostPort(address); strings.HasPrefix(l.part, "localhost:") {
+		address = "localhost:" + port // a certificate may have only that name
+	}
+	p := &proxy{addr: transport.MakeAddr(l.addr.Network(), strings.Replace(l.addr.String(), l.part, address, 1)).WithServerName(l.addr.ServerName())}
+	p.target.Store(&l)
+	context.AfterFunc(ctx, func() { front.Close() })
+	go func() {
+		defer p.cut(false)
+		for isFirst := true; ; isFirst = false {
+			near, err := front.Accept()
+			if err != nil {
+				return
+			}
+			p.relay(near, isFirst)
+		}
+	}()
+	return p
+}
+
+func (p *proxy) relay(near net.Conn, record bool) {
+	var far net.Conn
+	if l := p.target.Load(); l != nil {
+		far, _ = l.dial() // the client learns of a failure when its connection closes
+	}
+	if far == nil {
+		near.Close()
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.conns = append(p.conns, near, far)
+	go p.copy(far, near, record)
+	go p.copy(near, far, false)
+}
+
+func (p *proxy) copy(dst, src net.Conn, record bool) {
+	for buf := make([]byte, 16<<10); ; {
+		n, err := src.Read(buf)
+		if err != nil {
+			if !p.isFrozen.Load() {
+				dst.Close()
+				src.Close()
+			}
+			return
+		}
+		if record {
+			p.mu.Lock()
+			p.recorded = append(p.recorded, buf[:n]...)
+			record = len(p.recorded) < len(buf)
+			p.mu.Unlock()
+		}
+		switch f := p.forward.Load(); {
+		case p.isFrozen.Load():
+		case f != nil && *f != nil:
+			(*f)(dst, src, buf[:n])
+		default:
+			dst.Write(buf[:n]) // if dst has failed, so does the Read of the other direction
+		}
+	}
+}
+
+// cut closes all connections, with a reset if abort is set.
+func (p *proxy) cut(abort bool) {
+	p.mu.Lock()
+	conns := p.conns
+	p.conns = nil
+	p.mu.Unlock()
+	for _, c := range conns {
+		hangUp(c, abort)
+	}
+}
+
+func hangUp(c net.Conn, abort bool) {
+	if tcp, ok := c.(*net.TCPConn); ok && abort {
+		tcp.SetLinger(0)
+	}
+	c.Close()
+}
+
+// recording returns the first bytes that the first client has sent so far.
+func (p *proxy) recording() []byte {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.recorded)
+}
+
+// proxied opens a link through a new proxy for l. It skips the case if the transport cannot be dialed that way.
+func (s *acceptor) proxied(ctx context.Context, from int, l listener) (p *proxy, dialed, accepted transport.Link) {
+	p = s.tr.newProxy(ctx, l)
+	dialed, accepted, err := s.connect(ctx, from, p.addr, promptly)
+	if err != nil || len(p.recording()) == 0 {
+		s.tr.skip("the transport cannot be dialed through a proxy")
+	}
+	return p, dialed, accepted
+}

@@ -1,0 +1,107 @@
+package conformance
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
+)
+
+// A socket is an open socket of this process. The suites connect only to addresses that they find among these, so they
+// never disturb another program, whatever address a plugin reports.
+type socket struct {
+	fd            int
+	network       string // "tcp", "udp" or "unix"
+	local, remote string // remote is empty unless the socket is connected
+}
+
+// inBubble reports whether the caller runs in a synctest bubble, where real I/O would stop the clock.
+func inBubble() bool { return goroutines.Bubble(goroutines.Own()) != "" }
+
+const notAlone = "other tests are running in parallel"
+
+// isAlone reports whether the caller's test is the only one that is running. Only then may a case measure or restrict
+// the whole process.
+func isAlone() bool {
+	running := 0
+	for _, stack := range goroutines.All() {
+		has := func(function string) bool { return strings.Contains(stack, "\n"+function+"(") }
+		if has("testing.tRunner") && !has("testing.(*T).Run") && !has("testing.(*T).Parallel") && !has("testing/synctest.Test") {
+			running++
+		}
+	}
+	return running == 1
+}
+
+// needProcess skips the case unless it can restrict the file descriptors of the process.
+func (tr *trial) needProcess() {
+	switch {
+	case !hasDescriptors || inBubble():
+		tr.skip("the case needs real time and a Unix system")
+	case !isAlone():
+		tr.skip(notAlone)
+	}
+}
+
+// cutConnections breaks the TCP connections that were opened after earlier was listed and have both of their ends in
+// this process, as the restart of a server would. It reports whether there were any.
+func cutConnections(earlier []socket) (found bool) {
+	all := sockets()
+	for _, s := range all {
+		isFarEnd := func(far socket) bool { return far.local == s.remote && far.remote == s.local }
+		if s.network == "tcp" && !slices.Contains(earlier, s) && slices.ContainsFunc(all, isFarEnd) {
+			s.shutdown()
+			found = true
+		}
+	}
+	return found
+}
+
+// liveHeap returns the size of the reachable objects in bytes.
+func liveHeap() int {
+	runtime.GC()
+	runtime.GC() // empties each sync.Pool
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return int(m.HeapAlloc)
+}
+
+// allocated returns the number of bytes that the process has allocated so far.
+func allocated() uint64 {
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return m.TotalAlloc
+}
+
+// watchLeaks notes the resources in use. The function that it returns fails the case if they have since grown in
+// proportion to n operations, which it calls what. Pools and caches stay below that. The memory is measured only if
+// bytesEach, the most that an operation may keep, is not zero.
+func (tr *trial) watchLeaks(ctx context.Context, bytesEach int) (check func(n int, what string)) {
+	stacks := func() []string { g := tr.goroutines(); return slices.Concat(g.waiting, g.locking, g.running) }
+	wasAlone, started, open, heap := isAlone(), len(stacks()), len(descriptors()), 0
+	if !wasAlone {
+		tr.unchecked = append(tr.unchecked, "leaks of memory and file descriptors, because "+notAlone)
+	} else if bytesEach > 0 {
+		heap = liveHeap()
+	}
+	return func(n int, what string) {
+		slack, measures := 40+n/10, wasAlone && isAlone()
+		tr.mustAfter(fmt.Sprintf("%v after %d %s", tr.patience(), n, what), tr.retry(ctx, tr.patience(), func() error {
+			if left := stacks(); len(left)-started > slack {
+				return fmt.Errorf("%d more goroutines exist:\n%s", len(left)-started, showStacks(left, left))
+			}
+			if more := len(descriptors()) - open; measures && more > slack {
+				return fmt.Errorf("%d more file descriptors are open", more)
+			}
+			if measures && bytesEach > 0 {
+				if more := liveHeap() - heap; more > 16<<20+n*bytesEach {
+					return fmt.Errorf("%d MiB more memory is in use", more>>20)
+				}
+			}
+			return nil
+		}))
+	}
+}

@@ -1,0 +1,247 @@
+package conformance
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+// A model holds what a store must contain. A nil value stands for a key that was deleted.
+type model map[string][]byte
+
+// briefly calls f with a context that ends afterward, as the contexts of a node do.
+func briefly(ctx context.Context, f func(ctx context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	return f(ctx)
+}
+
+// write puts value, or deletes key if value is nil.
+func (m model) write(ctx context.Context, s storage.Store, key string, value []byte) error {
+	m[key] = value
+	return briefly(ctx, func(ctx context.Context) error {
+		if value == nil {
+			return deleteKey(ctx, s, key)
+		}
+		given := bytes.Clone(value)
+		defer clear(given)
+		return putValue(ctx, s, key, given)
+	})
+}
+
+func (m model) check(ctx context.Context, s storage.Store, key string) error {
+	return briefly(ctx, func(ctx context.Context) error {
+		if m[key] == nil {
+			return wantMissing(ctx, s, key)
+		}
+		got, err := getValue(ctx, s, key)
+		if err != nil {
+			return err
+		}
+		defer clear(got)
+		return sameValue(key, got, m[key])
+	})
+}
+
+func (m model) checkAll(ctx context.Context, s storage.Store) error {
+	for _, key := range slices.Sorted(maps.Keys(m)) {
+		if err := m.check(ctx, s, key); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// restart reopens the store if n is even and crashes it otherwise, as far as the harness can, and says what it has done.
+func (tr *storeTrial) restart(ctx context.Context, n int) string {
+	switch h := tr.harness; {
+	case h.Crash != nil && (n%2 == 1 || h.Reopen == nil):
+		tr.crash(ctx)
+		return " and a crash"
+	case h.Reopen != nil:
+		tr.reopen(ctx)
+		return " and a restart"
+	}
+	return ""
+}
+
+// verify compares the store with m before and after a restart.
+func (tr *storeTrial) verify(ctx context.Context, m model, n int, circumstances string) {
+	tr.mustAfter(circumstances, m.checkAll(ctx, tr.s))
+	if how := tr.restart(ctx, n); how != "" {
+		tr.mustAfter(circumstances+how, m.checkAll(ctx, tr.s))
+	}
+}
+
+// nodeKey returns one of the keys that a node uses. All but the first few are those of numbered chunks.
+func nodeKey(i int) string {
+	if fixed := []string{"incarnation", "node", "peers", "infos", "infos.copy", "infos.place"}; i < len(fixed) {
+		return "gossip." + fixed[i]
+	}
+	return fmt.Sprint("gossip.infos.", i-6)
+}
+
+// tryHistory compares the store with a map through enough writes to make it compact, grow, evict and roll over.
+func tryHistory(ctx context.Context, tr *storeTrial) {
+	const largest = 1<<20 + 8<<10
+	m, data, r := model{}, newNoise(largest), rand.New(rand.NewPCG(1, 1))
+	value := func(size int) []byte {
+		switch r.IntN(8) {
+		case 0:
+			return make([]byte, size)
+		case 1:
+			return append(bytes.Clone(data.piece(r.IntN(noiseOffsets), size/2)), make([]byte, size-size/2)...)
+		}
+		return data.piece(r.IntN(noiseOffsets), size)
+	}
+	mixed := func(int) (string, []byte) {
+		switch key := nodeKey(r.IntN(30)); r.IntN(8) {
+		case 0, 1:
+			return key, nil
+		case 2:
+			return key, value(len(m[key])) // neither the size nor, on a coarse clock, the time of a file changes
+		case 3:
+			return key, m[key]
+		default:
+			return key, value(r.IntN(1 << r.IntN(14)))
+		}
+	}
+	restarts := 0
+	for _, phase := range []struct {
+		what           string
+		writes, period int // the store is verified after each period of writes
+		next           func(i int) (key string, value []byte)
+	}{
+		{"writes of values whose sizes are near powers of two", 63, 9, func(i int) (string, []byte) {
+			return nodeKey(i % 9), value(1<<(i/3) + i%3 - 1)
+		}},
+		{"mixed writes", 300, 25, mixed},
+		{"mixed writes", 2500, 1250, mixed},
+		{"writes of large values", 72, 36, func(i int) (string, []byte) { return nodeKey(6 + i%20), value(largest - i%3*1000) }},
+		{"writes of new keys", 1100, 1100, func(i int) (string, []byte) { return nodeKey(6 + i), value(r.IntN(200)) }},
+		{"deletions", 1100, 550, func(i int) (string, []byte) { return nodeKey(6 + i), nil }},
+	} {
+		hasTime := tr.budget(3 * time.Second)
+		for i, more := 0, true; more; {
+			key, value := phase.next(i)
+			i++
+			what := fmt.Sprintf("after %d %s", i, phase.what)
+			tr.mustAfter(what, m.write(ctx, tr.s, key, value))
+			tr.mustAfter(what, m.check(ctx, tr.s, nodeKey(r.IntN(len(m)))))
+			if more = i < phase.writes && hasTime(); !more || i%phase.period == 0 {
+				restarts++
+				tr.verify(ctx, m, restarts, what)
+			}
+			if !more && i < phase.writes {
+				tr.unchecked = append(tr.unchecked, fmt.Sprintf("more than %d %s, for lack of time", i, phase.what))
+			}
+		}
+	}
+
+	// A node saves its peers and its entries concurrently. A write that another overtakes is lost only on disk.
+	hasTime := tr.budget(3 * time.Second)
+	for round := 0; round < 8 && hasTime(); round++ {
+		var fs []func() error
+		var parts []model
+		for w := range 6 {
+			part := model{}
+			parts, fs = append(parts, part), append(fs, func() error {
+				for i := 0; i < 1<<round && hasTime(); i++ {
+					key := nodeKey(w + i%16*6)
+					if err := errors.Join(part.write(ctx, tr.s, key, data.piece(round*1000+w*150+i, 10+i*131%4000)), part.check(ctx, tr.s, key)); err != nil {
+						return err
+					}
+				}
+				return nil
+			})
+		}
+		tr.mustAfter("during concurrent writes", concurrently(fs...))
+		for _, part := range parts {
+			maps.Copy(m, part)
+		}
+		maps.DeleteFunc(m, func(_ string, value []byte) bool { return value == nil })
+		tr.verify(ctx, m, round, "after concurrent writes")
+	}
+
+	checkLeaks := tr.watchLeaks(ctx, 0)
+	n, hasTime := 0, tr.budget(time.Second)
+	for ; n < 300 && hasTime(); n++ {
+		key := nodeKey(n % 3)
+		tr.must(m.write(ctx, tr.s, key, value(10)), m.check(ctx, tr.s, key), m.write(ctx, tr.s, key, nil), m.check(ctx, tr.s, key))
+	}
+	checkLeaks(n, "calls of each method")
+}
+
+// throughOutage writes to s during an outage, which begin starts, and repeats the writes afterward as a node does. Calls
+// may fail during the outage, but must not give a wrong answer. It returns what s must contain.
+func (tr *storeTrial) throughOutage(ctx context.Context, s storage.Store, what string, begin func() (end func())) model {
+	m := model{}
+	for _, key := range []string{"kept", "replaced", "deleted"} {
+		tr.must(m.write(ctx, s, key, []byte("old")))
+	}
+	writes := []func(context.Context) error{
+		func(ctx context.Context) error { return m.write(ctx, s, "replaced", []byte("new")) },
+		func(ctx context.Context) error { return m.write(ctx, s, "deleted", nil) },
+	}
+	during, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	end := begin()
+	got, err := s.Get(during, "kept")
+	writes = slices.DeleteFunc(writes, func(write func(context.Context) error) bool { return write(during) == nil })
+	end()
+	if errors.Is(err, storage.ErrNotFound) || errors.Is(err, storage.ErrDamaged) || err == nil && string(got) != "old" {
+		tr.fatalf("during %s, Get returned %s and error %v, so a node would start without its state", what, showValue(got), err)
+	}
+	for _, f := range append(writes, func(ctx context.Context) error { return m.checkAll(ctx, s) }) {
+		tr.mustAfter("after "+what, tr.retry(ctx, tr.patience(), func() error { return f(ctx) }))
+	}
+	return m
+}
+
+// tryStoreRecovers causes the failures that need no help from the harness.
+func tryStoreRecovers(ctx context.Context, tr *storeTrial) {
+	tr.needProcess()
+	const noFiles, noServer = "a lack of file descriptors", "the loss of all connections"
+	tr.verify(ctx, tr.throughOutage(ctx, tr.s, noFiles, denyDescriptors), 1, "after "+noFiles)
+	m := tr.throughOutage(ctx, tr.s, noServer, func() func() { cutConnections(tr.earlier); return func() {} })
+	tr.mustAfter("after "+noServer, m.checkAll(ctx, tr.s))
+}
+
+// outlastFailure checks a wrapper around a store that fails for a while.
+func (tr *storeTrial) outlastFailure(ctx context.Context, wrap func(*probeStore) storage.Store) {
+	const what = "a failure of the wrapped store"
+	probe := new(probeStore)
+	m := tr.throughOutage(ctx, wrap(probe), what, func() func() {
+		probe.isDown.Store(true)
+		return func() { probe.isDown.Store(false) }
+	})
+	s := wrap(probe) // has nothing cached
+	probe.isDown.Store(true)
+	during, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if _, err := s.Get(during, "kept"); errors.Is(err, storage.ErrNotFound) {
+		tr.fatalf("during %s, Get returned ErrNotFound, so a node would start without its state", what)
+	}
+	probe.isDown.Store(false)
+	tr.mustAfter("in a new wrapper, after "+what, tr.retry(ctx, tr.patience(), func() error { return m.checkAll(ctx, s) }))
+}
+
+// tryStoreOverTime leaves the store idle, as a node does while nothing changes.
+func tryStoreOverTime(ctx context.Context, tr *storeTrial) {
+	m := model{}
+	for i := range 8 {
+		tr.must(m.write(ctx, tr.s, nodeKey(i), testFrame(i, 100<<i)))
+	}
+	tr.must(m.write(ctx, tr.s, nodeKey(7), nil))
+	sleep(ctx, tr.extra)
+	what := fmt.Sprintf("after %v without a call", tr.extra)
+	tr.mustAfter(what, tr.retry(ctx, promptly, func() error { return m.write(ctx, tr.s, nodeKey(0), []byte("new")) }))
+	tr.verify(ctx, m, 1, what)
+}

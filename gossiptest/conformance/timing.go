@@ -1,0 +1,109 @@
+package conformance
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"testing"
+	"time"
+)
+
+const (
+	overTimeCase = "over-time"
+	defaultSoak  = 33 * time.Second // default of the harnesses' Soak
+
+	// tick is the unit in which the suites count time against a plugin. A ticker drops ticks while the process gets no
+	// CPU time, so such limits stretch on a loaded machine.
+	tick = 20 * time.Millisecond
+
+	// promptly is the limit for a call that must not wait for a peer. Implementations that do wait usually give up
+	// after five seconds, as does a node that dials.
+	promptly = 3 * time.Second
+)
+
+// isShort reports whether go test was given -short. A case can also run in a program that is not a test.
+func isShort() bool { return flag.Lookup("test.short") != nil && flag.Parsed() && testing.Short() }
+
+// scaled returns the size of a workload: full normally, or short with go test -short.
+func scaled(full, short int) int {
+	if isShort() {
+		return short
+	}
+	return full
+}
+
+// plan sets the time limits of the named case, given the harness's Soak. It returns why the case is left out, or "".
+func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
+	tr.stall = defaultStall
+	switch name {
+	case overTimeCase:
+		if soak < 0 {
+			return "the harness's Soak is negative"
+		}
+		tr.extra = cmp.Or(soak, defaultSoak)
+		fallthrough
+	case "churn", "volume", "redial", "history", "many-lookups", "many-changes":
+		if isShort() {
+			return "-short leaves out the long cases"
+		}
+	}
+	return ""
+}
+
+// patience returns how long a case waits for something that a correct plugin does eventually.
+func (tr *trial) patience() time.Duration { return max(tr.timeout/6, 10*time.Second) }
+
+// budget returns a function that reports whether a workload may continue. Workloads are limited by time as well as by
+// count, so that a slow plugin gets a smaller one instead of failing.
+func (tr *trial) budget(d time.Duration) (hasTime func() bool) {
+	end := time.Now().Add(min(d, tr.timeout/6))
+	return func() bool { return time.Now().Before(end) }
+}
+
+// sleep waits for d or until ctx is done, and reports whether ctx is still active.
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// await receives from c, or gives up after limit, which it counts in ticks.
+func await[T any](c <-chan T, limit time.Duration) (value T, ok bool) {
+	ticker := time.NewTicker(tick)
+	defer ticker.Stop()
+	for ; limit > 0; limit -= tick {
+		select {
+		case value = <-c:
+			return value, true
+		case <-ticker.C:
+		}
+	}
+	return value, false
+}
+
+// within returns the result of f, or an error about what if that takes longer than limit.
+func within(limit time.Duration, what string, f func() error) error {
+	if err, ok := await(background(f), limit); ok {
+		return err
+	}
+	return fmt.Errorf("%s has not finished after %v", what, limit)
+}
+
+// retry calls f until it succeeds or limit has passed, and returns the last result. On a loaded machine, the
+// time that f takes must not use up the limit, so retry counts at most half of the limit for each call.
+func (tr *trial) retry(ctx context.Context, limit time.Duration, f func() error) error {
+	most := limit / 2
+	for pause := time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
+		begin := time.Now()
+		err := f()
+		tr.progress.note()
+		if limit -= pause + min(time.Since(begin), most); err == nil || limit < 0 || !sleep(ctx, pause) {
+			return err
+		}
+	}
+}

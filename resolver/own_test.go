@@ -1,0 +1,35 @@
+package resolver_test
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+func TestParseOwnNetwork(t *testing.T) {
+	ws, mem := transport.MakeAddr("ws", "10.0.0.9:80"), transport.MakeAddr("mem", "9")
+	for _, tt := range []struct {
+		own  transport.Addr
+		spec string
+		want transport.Addr // zero if spec is invalid
+	}{
+		{ws, "ws:10.0.0.1:7946", transport.MakeAddr("ws", "10.0.0.1:7946")},
+		{ws, "ws://db.example/gossip?zone=a", transport.MakeAddr("ws", "//db.example/gossip?zone=a")},
+		{ws, "10.0.0.1:7946", transport.MakeAddr("tcp", "10.0.0.1:7946")},
+		{ws, "quic:10.0.0.1:7946", transport.Addr{}},
+		{ws, "ws:", transport.Addr{}},
+		{mem, "mem:1", transport.MakeAddr("mem", "1")},
+		{transport.Addr{}, "ws:10.0.0.1:7946", transport.Addr{}},
+	} {
+		var got []transport.Addr
+		r, err := resolver.ParseWith(tt.spec, &resolver.Options{Own: tt.own})
+		if err == nil {
+			got, err = r.Resolve(t.Context())
+		}
+		if (err != nil) != tt.want.IsZero() || err == nil && !slices.Equal(got, []transport.Addr{tt.want}) {
+			t.Errorf("with Own %v, %q resolves to %v, %v, want %v", tt.own, tt.spec, got, err, tt.want)
+		}
+	}
+}
