@@ -38,6 +38,14 @@ func TestReader(t *testing.T) {
 	}
 }
 
+func TestReaderDropsBytesThatComeWithFailure(t *testing.T) {
+	broken := io.MultiReader(bytes.NewReader(written([]byte("garbled"))), iotest.ErrReader(io.ErrUnexpectedEOF))
+	in := reader{conn: iotest.DataErrReader(broken)}
+	if frame, err := in.next(100); err == nil {
+		t.Errorf("next returned the frame %q, want an error", frame)
+	}
+}
+
 // TestReaderGrowsWithReceivedData checks that the buffer stays small when a peer announces a large frame but
 // sends little of it.
 func TestReaderGrowsWithReceivedData(t *testing.T) {
