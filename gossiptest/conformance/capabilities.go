@@ -203,8 +203,6 @@ func tryStoreCapabilities(ctx context.Context, tr *storeTrial) {
 		tr.fatalf("Put has succeeded, although it has failed in the wrapped store")
 	}
 
-	tr.outlastFailure(ctx, wrap)
-
 	// A second wrapper has nothing cached. Its Get reads the old value, and returns only after the Put has had its chance.
 	probe := new(probeStore)
 	tr.must(putValue(ctx, wrap(probe), "key", []byte("old")))
@@ -217,4 +215,6 @@ func tryStoreCapabilities(ctx context.Context, tr *storeTrial) {
 	close(probe.release)
 	tr.must(<-reading, <-writing)
 	tr.mustAfter("after a Put that overlapped a slow Get", wantValue(ctx, s, "key", []byte("new")))
+
+	tr.outlastFailure(ctx, wrap)
 }

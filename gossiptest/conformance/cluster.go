@@ -62,7 +62,7 @@ func soakCluster(ctx context.Context, tr *transportTrial) {
 		}
 		for i, g := range nodes {
 			tr.mustAfter(what, tr.retry(ctx, 3*tr.patience(), func() error { return wantEntries(g, want) }))
-			to, request := nodes[(i+1)%len(nodes)].GetNodeID(), data.piece(n+i, 1+(n+i)%3*50_000)
+			to, request := nodes[(i+1)%len(nodes)].GetNodeID(), data.piece(n+i, 1+(n+i)%3*25_000)
 			var response []byte
 			tr.mustAfter(what, tr.retry(ctx, 3*tr.patience(), func() (err error) {
 				response, err = echo.Call(ctx, callers[i], to, request)

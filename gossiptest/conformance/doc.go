@@ -98,7 +98,7 @@
 //   - no-descriptors: Accept outlasts a lack of file descriptors.
 //   - churn: 1,100 links that open and close in turn leave nothing behind.
 //   - volume: A link carries 70,000 frames and 130 MiB in each direction.
-//   - over-time: Idle, busy and one-way links stay open. Slow readers, a pausing network and 150 idle clients cause no
+//   - over-time: Idle, busy and one-way links stay open. Slow readers, a pausing network and 300 idle clients cause no
 //     loss. A cluster of real nodes loses no link and no entry.
 //   - capabilities: The harness's Wrap loses no optional interface and no field of Peer, except Batcher and Copier.
 package conformance

@@ -178,6 +178,7 @@ type resolverTrial struct {
 	r       resolver.Resolver
 	watcher resolver.Watcher        // the resolver under test, or nil if it is not a Watcher
 	change  func() []transport.Addr // returned by harness.Changing
+	current []transport.Addr        // the result of the last change that follow has made
 	earlier []socket                // the sockets that were open before r was created
 }
 

@@ -43,6 +43,7 @@ func (tr *resolverTrial) watch(ctx context.Context) *watch {
 			if time.Since(begin) >= time.Second {
 				failures = 0 // a source may end every watch after some time
 			}
+			sleep(ctx, tick<<failures)
 		}
 	}()
 	tr.waitIdle(ctx) // let Watch subscribe

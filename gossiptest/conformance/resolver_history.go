@@ -62,7 +62,8 @@ func (tr *resolverTrial) follow(ctx context.Context, w *watch, n int, circumstan
 			want = tr.change()
 		}
 	})
-	if w != nil {
+	isNew := sameAddrs(want, tr.current) != nil // several changes may cancel out
+	if tr.current = slices.Clone(want); w != nil && isNew {
 		rule := tr.rule
 		tr.rule = reportRule
 		if tr.mustAfter(circumstances, tr.awaitReport(ctx, w, want)); !w.running() && w.err == nil {
@@ -78,10 +79,11 @@ func (tr *resolverTrial) follow(ctx context.Context, w *watch, n int, circumstan
 // has nothing to watch.
 func (tr *resolverTrial) subscribe(ctx context.Context) *watch {
 	w := tr.watch(ctx)
-	if tr.follow(ctx, nil, 1, "after a change"); !w.running() {
+	want := tr.follow(ctx, nil, 1, "after a change")
+	tr.awaitReport(ctx, w, want) // the change may precede the subscription
+	if tr.progress.note(); !w.running() {
 		return nil
 	}
-	sleep(ctx, tick)
 	return w
 }
 

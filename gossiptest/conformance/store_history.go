@@ -125,6 +125,7 @@ func tryHistory(ctx context.Context, tr *storeTrial) {
 		{"mixed writes", 300, 25, mixed},
 		{"mixed writes", 2500, 1250, mixed},
 		{"writes of large values", 72, 36, func(i int) (string, []byte) { return nodeKey(6 + i%20), value(largest - i%3*1000) }},
+		{"deletions of large values", 20, 20, func(i int) (string, []byte) { return nodeKey(6 + i), nil }},
 		{"writes of new keys", 1100, 1100, func(i int) (string, []byte) { return nodeKey(6 + i), value(r.IntN(200)) }},
 		{"deletions", 1100, 550, func(i int) (string, []byte) { return nodeKey(6 + i), nil }},
 	} {

@@ -132,6 +132,7 @@ type trial struct {
 	timeout  time.Duration // time limit of the case; set by try
 	stall    time.Duration // time without progress after which the case hangs if it has the default time limit; 0 means never
 	extra    time.Duration // time that the case spends waiting on purpose, which does not count toward its limit
+	work     time.Duration // time that the workloads of the case may take, which does not count toward its limit either
 	progress progress
 }
 
@@ -208,7 +209,7 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 
 	// Stacks cannot tell a goroutine that waits for a timer or for the network from one that waits forever, so a hang
 	// is recognized by the lack of progress. At its time limit, a case is slow if it made progress in the second half.
-	limit := tr.timeout + tr.extra
+	limit := tr.timeout + tr.extra + tr.work
 	watchdog := time.NewTimer(limit)
 	defer watchdog.Stop()
 	half := time.NewTimer(limit - tr.timeout/2)

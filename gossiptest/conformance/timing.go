@@ -37,6 +37,13 @@ func scaled(full, short int) int {
 func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
 	tr.stall = defaultStall
 	switch name {
+	case "history", "redial", "watch-again":
+		tr.work = 40 * time.Second
+	case "sizes", "parallel-links", "failed-dials", "strangers", "churn", "volume", "crash-during-put", "recovers", "node",
+		"many-lookups", "many-changes", overTimeCase:
+		tr.work = 10 * time.Second
+	}
+	switch name {
 	case overTimeCase:
 		if soak < 0 {
 			return "the harness's Soak is negative"
@@ -55,9 +62,9 @@ func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
 func (tr *trial) patience() time.Duration { return max(tr.timeout/6, 10*time.Second) }
 
 // budget returns a function that reports whether a workload may continue. Workloads are limited by time as well as by
-// count, so that a slow plugin gets a smaller one instead of failing.
+// count, so that a slow plugin gets a smaller one instead of failing. The case needs time for them; see plan.
 func (tr *trial) budget(d time.Duration) (hasTime func() bool) {
-	end := time.Now().Add(min(d, tr.timeout/6))
+	end := time.Now().Add(d)
 	return func() bool { return time.Now().Before(end) }
 }
 

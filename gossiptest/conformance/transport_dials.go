@@ -117,10 +117,10 @@ func (s *acceptor) reach(ctx context.Context, from int, to transport.Addr) error
 			return nil // another attempt cannot help
 		}
 		d, a, err := s.connect(ctx, from, to, s.tr.patience()/2)
-		if err != nil {
-			return err
+		if err == nil {
+			closeAll(d, a)
 		}
-		return closeAll(d, a)
+		return err
 	})
 	return cmp.Or(s.err(), err)
 }
@@ -249,20 +249,24 @@ func tryChurn(ctx context.Context, tr *transportTrial) {
 	for ; n < links && hasTime(); n++ {
 		what := fmt.Sprintf("after %d links were opened and closed", n)
 		d, a := s.mustConnect(ctx, what, 0, peer)
-		tr.mustAfter(what+", and the last was closed again", closeAll(previous...), exchange(d, a))
+		closeAll(previous...) // other cases check the result of Close
+		tr.mustAfter(what+", and the last was closed again", exchange(d, a))
 		previous = []transport.Link{d, a}
 		near, far := previous[n%2], previous[1-n%2]
 		switch n / 2 % 3 {
 		case 0: // far learns of the close before it closes
-			tr.mustAfter(what, closeAll(near), drain(far), closeAll(far))
+			near.Close()
+			tr.mustAfter(what, drain(far))
+			far.Close()
 		case 1: // frames remain unread, which must not reach a later link or use up a shared window
 			sent := background(func() error { litter(near); return nil })
 			_, err := far.Recv()
-			tr.mustAfter(what, err, closeAll(far, near), <-sent)
+			closeAll(far, near)
+			tr.mustAfter(what, err, <-sent)
 		case 2:
-			closing := func() error { return closeAll(near) }
+			closing := func() error { near.Close(); return nil }
 			tr.mustAfter(what, concurrently(closing, closing, func() error { litter(near); return nil },
-				func() error { return drain(near) }, func() error { litter(far); return closeAll(far) }))
+				func() error { return drain(near) }, func() error { litter(far); far.Close(); return nil }))
 		}
 	}
 	if n < links {

@@ -18,7 +18,7 @@ import (
 // trySplitWrites delivers bytes in other portions than they were written in. Joined writes expose a handshake that reads
 // beyond its end, and split ones a Read that is taken to fill its buffer.
 func trySplitWrites(ctx context.Context, tr *transportTrial) {
-	l, s := tr.needListener(1), tr.serve(ctx, 1, 0)
+	l, s := tr.needListener(1), tr.serve(ctx, 1)
 	for _, network := range []struct {
 		what    string
 		forward forwardFunc
@@ -100,7 +100,7 @@ func tryLostConnection(ctx context.Context, tr *transportTrial) {
 
 // tryRedial dials one address again after each of the ways in which a peer goes away and returns.
 func tryRedial(ctx context.Context, tr *transportTrial) {
-	l, s := tr.needListener(1), tr.serve(ctx, 1, 2)
+	l, s := tr.needListener(1), tr.serve(ctx, 1)
 	p, d, a := s.proxied(ctx, 0, l)
 	p.cut(true)
 	tr.mustAfter("after the connection to the peer was lost", s.reach(ctx, 0, p.addr))
@@ -123,7 +123,7 @@ func tryRedial(ctx context.Context, tr *transportTrial) {
 	p.isFrozen.Store(false)
 	tr.mustAfter("after a dial of the peer had timed out", s.reach(ctx, 0, p.addr))
 
-	next := tr.needListener(2)
+	next, s := tr.needListener(2), tr.serve(ctx, 2)
 	rest := func(l listener) string { return strings.Replace(l.addr.String(), l.part, "", 1) }
 	if _, _, err := s.connect(ctx, 0, tr.newProxy(ctx, next).addr, promptly); err != nil || rest(l) != rest(next) {
 		tr.unchecked = append(tr.unchecked, "a restart, because one transport cannot take the address of another")
@@ -179,7 +179,8 @@ func tryStrangers(ctx context.Context, tr *transportTrial) {
 		for _, what := range []string{"beside clients that ", "after clients have left that "} {
 			near, far, err := s.connect(ctx, 0, peer, promptly)
 			tr.mustAfter(what+who, err)
-			tr.mustAfter(what+who, closeAll(near, far), exchange(d, a), s.err())
+			closeAll(near, far)
+			tr.mustAfter(what+who, exchange(d, a), s.err())
 			leave()
 		}
 	}

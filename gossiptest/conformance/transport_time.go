@@ -185,7 +185,7 @@ func soakCrowd(ctx context.Context, tr *transportTrial) {
 	var crowd []net.Conn
 	defer func() { closeAll(crowd...) }()
 	var hasEvicted atomic.Bool
-	for range 150 {
+	for range 300 {
 		c, err := l.dial()
 		if err != nil {
 			break // the queue of the socket is full
