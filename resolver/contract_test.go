@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"golang.org/x/net/dns/dnsmessage"
 
@@ -122,7 +123,7 @@ func TestContract(t *testing.T) {
 			Partly: server(says("gone.test:1\nn1.test:1")),
 		},
 	} {
-		h.Soak = -1 // these resolvers keep nothing between lookups
+		h.Soak = time.Millisecond // these resolvers keep nothing between lookups
 		t.Run(kind, func(t *testing.T) { conformance.TestResolver(t, h) })
 	}
 }

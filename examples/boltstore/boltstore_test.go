@@ -3,6 +3,7 @@ package boltstore
 import (
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/storage"
@@ -20,7 +21,7 @@ func TestContract(t *testing.T) {
 		return s
 	}
 	conformance.TestStore(t, conformance.StoreHarness{
-		Soak: -1, // nothing here depends on time
+		Soak: time.Millisecond, // nothing here depends on time
 		Open: open,
 		Reopen: func(t *testing.T, s storage.Store, dir string) storage.Store {
 			if err := s.(*Store).Close(); err != nil {

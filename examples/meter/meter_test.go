@@ -48,7 +48,7 @@ func TestContract(t *testing.T) {
 		return meter.Wrap(t, func(transport.Member, int, int) {})
 	}
 	conformance.TestTransport(t, conformance.TransportHarness{
-		Soak: -1, // nothing here depends on time
+		Soak: -1, // the long cases would add nothing to other tests
 		New: func(t *testing.T, n int) (ts []transport.Transport) {
 			for range n {
 				tcp, err := streamtransport.Listen("127.0.0.1:0", nil)

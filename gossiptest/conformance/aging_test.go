@@ -31,7 +31,7 @@ func sending(send func(l *baseLink, n int, frame []byte) error) breakLink {
 	}
 }
 
-// withSlots returns a transport that can dial 100 times, unless keeps reports that a dial gives its slot back.
+// withSlots returns a transport that can dial 100 times, counting the dials for whose error keeps returns true.
 func withSlots(keeps func(error) bool) breakTransport {
 	return func(_ *baseNet, b *baseTransport) transport.Transport {
 		var used atomic.Int32
@@ -105,6 +105,12 @@ var agingTransports = []broken{
 				return brokenLink{recv: func() ([]byte, error) { <-n.over; return nil, transport.ErrClosed }, close: func() error { return nil }}, nil
 			}
 			return l, err
+		}}
+	}},
+	{caughtBy: "backlog", how: "forgets a link that it cannot queue", transport: func(_ *baseNet, b *baseTransport) transport.Transport {
+		return brokenTransport{baseTransport: b, dial: func(_ context.Context, to transport.Addr) (transport.Link, error) {
+			near, _ := newBaseLink(b, to)
+			return b.own(near)
 		}}
 	}},
 	{caughtBy: "churn", how: "keeps the slot of a closed link", transport: withSlots(func(err error) bool { return err == nil })},

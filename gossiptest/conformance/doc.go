@@ -89,6 +89,7 @@
 //   - parallel-links: Busy links do not mix their frames.
 //   - failed-dials: Blocked and failed dials delay no other link, and leave nothing behind.
 //   - close-during-dials: Closing a transport ends the dials in progress, and the links that they return.
+//   - backlog: A link that waits for Accept is either accepted or closed.
 //   - sockets: After a transport's Close, its listener and connections are closed.
 //   - split-writes: Handshakes and frames arrive when the network splits or joins writes.
 //   - lost-connection: If a connection breaks within a frame, the link closes or resumes without a gap.

@@ -253,7 +253,8 @@ func tryManyLookups(ctx context.Context, tr *resolverTrial) {
 	checkLeaks(n, "lookups")
 	if tr.harness.Failing != nil {
 		tr.onTest(ctx, func() { tr.use(tr.harness.Failing(tr.t)) })
-		checkLeaks(tr.fail(ctx, lookups, time.Second), "more lookups that failed")
+		checkLeaks = tr.watchLeaks(ctx, 0)
+		checkLeaks(tr.fail(ctx, lookups, time.Second), "lookups that failed")
 	}
 }
 

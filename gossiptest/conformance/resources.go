@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
@@ -29,7 +31,7 @@ func isAlone() bool {
 	running := 0
 	for _, stack := range goroutines.All() {
 		has := func(function string) bool { return strings.Contains(stack, "\n"+function+"(") }
-		if has("testing.tRunner") && !has("testing.(*T).Run") && !has("testing.(*T).Parallel") && !has("testing/synctest.Test") {
+		if has("testing.tRunner") && !has("testing.(*T).Run") && !has("testing.(*T).Parallel") && goroutines.Bubble(stack) == "" {
 			running++
 		}
 	}
@@ -76,6 +78,20 @@ func allocated() uint64 {
 	return m.TotalAlloc
 }
 
+// postponeGC lets the heap grow by 128 MiB before the next garbage collection, because that closes forgotten files and
+// sockets, and so hides a leak that a quiet node would suffer from.
+func postponeGC() (resume func()) {
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	limit := debug.SetMemoryLimit(-1)
+	debug.SetMemoryLimit(min(limit, int64(m.Sys-m.HeapReleased)+128<<20))
+	percent := debug.SetGCPercent(-1)
+	return sync.OnceFunc(func() {
+		debug.SetGCPercent(percent)
+		debug.SetMemoryLimit(limit)
+	})
+}
+
 // watchLeaks notes the resources in use. The function that it returns fails the case if they have since grown in
 // proportion to n operations, which it calls what. Pools and caches stay below that. The memory is measured only if
 // bytesEach, the most that an operation may keep, is not zero.
@@ -87,16 +103,29 @@ func (tr *trial) watchLeaks(ctx context.Context, bytesEach int) (check func(n in
 	} else if bytesEach > 0 {
 		heap = liveHeap()
 	}
+	resume := func() {}
+	if wasAlone && !inBubble() {
+		resume = postponeGC()
+		tr.onTest(ctx, func() { tr.undo = resume })
+	}
 	return func(n int, what string) {
+		defer resume()
 		slack, measures := 40+n/10, wasAlone && isAlone()
-		tr.mustAfter(fmt.Sprintf("%v after %d %s", tr.patience(), n, what), tr.retry(ctx, tr.patience(), func() error {
+		what = fmt.Sprintf("after %d %s", n, what)
+		tr.mustAfter(what, tr.retry(ctx, tr.patience(), func() error {
 			if left := stacks(); len(left)-started > slack {
 				return fmt.Errorf("%d more goroutines exist:\n%s", len(left)-started, showStacks(left, left))
 			}
-			if more := len(descriptors()) - open; measures && more > slack {
+			return nil
+		}))
+		if !measures {
+			return
+		}
+		tr.mustAfter(what, tr.retry(ctx, 2*promptly, func() error {
+			if more := len(descriptors()) - open; more > slack {
 				return fmt.Errorf("%d more file descriptors are open", more)
 			}
-			if measures && bytesEach > 0 {
+			if bytesEach > 0 {
 				if more := liveHeap() - heap; more > 16<<20+n*bytesEach {
 					return fmt.Errorf("%d MiB more memory is in use", more>>20)
 				}

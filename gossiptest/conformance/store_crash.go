@@ -140,7 +140,7 @@ func tryCrashDuringPut(ctx context.Context, tr *storeTrial) {
 func tryTornWrite(ctx context.Context, tr *storeTrial) {
 	tr.must(putValue(ctx, tr.s, "other", []byte("value")))
 	for round, kept := range []func(n int) int{func(n int) int { return n / 2 }, func(int) int { return 1 }, func(n int) int { return n - 1 }} {
-		old, value := testFrame(round, 100), testFrame(round, 9000)
+		old, value := testFrame(round, 100), testFrame(round+7, 9000)
 		tr.must(putValue(ctx, tr.s, "key", old))
 		dir := tr.dirs[len(tr.dirs)-1]
 		before := readFiles(dir)

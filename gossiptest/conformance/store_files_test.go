@@ -107,7 +107,7 @@ func TestFileStore(t *testing.T) {
 		t.Skip("waits for the disk")
 	}
 	conformance.TestStore(t, conformance.StoreHarness{
-		Soak:   -1, // nothing here depends on time
+		Soak:   -1, // the long cases would add nothing to other tests
 		Open:   func(_ *testing.T, dir string) storage.Store { return &fileStore{dir: dir} },
 		Reopen: func(_ *testing.T, _ storage.Store, dir string) storage.Store { return &fileStore{dir: dir} },
 		Crash: func(t *testing.T, _ storage.Store, dir, image string) storage.Store {

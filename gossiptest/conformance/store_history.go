@@ -132,7 +132,9 @@ func tryHistory(ctx context.Context, tr *storeTrial) {
 		hasTime := tr.budget(3 * time.Second)
 		for i, more := 0, true; more; {
 			key, value := phase.next(i)
-			i++
+			if i++; i%100 == 0 {
+				sleep(ctx, time.Microsecond) // a simulation expects time to advance
+			}
 			what := fmt.Sprintf("after %d %s", i, phase.what)
 			tr.mustAfter(what, m.write(ctx, tr.s, key, value))
 			tr.mustAfter(what, m.check(ctx, tr.s, nodeKey(r.IntN(len(m)))))

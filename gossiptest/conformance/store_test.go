@@ -53,7 +53,7 @@ func TestStoreWithoutTest(t *testing.T) {
 // TestMemory checks the store of package storage.
 func TestMemory(t *testing.T) {
 	conformance.TestStore(t, conformance.StoreHarness{
-		Soak: -1, // nothing here depends on time
+		Soak: -1, // the long cases would add nothing to other tests
 		Open: func(*testing.T, string) storage.Store { return &storage.Memory{} },
 	})
 }

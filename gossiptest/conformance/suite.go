@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"runtime"
 	"runtime/pprof"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -105,7 +106,7 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, soak time.Duration, c
 		})
 	}
 	if len(unchecked) > 0 && failed == "" {
-		t.Log("not checked:\n  " + strings.Join(unchecked, "\n  "))
+		t.Log("not checked:\n  " + strings.Join(slices.Compact(unchecked), "\n  "))
 	}
 }
 
@@ -134,6 +135,7 @@ type trial struct {
 	extra    time.Duration // time that the case spends waiting on purpose, which does not count toward its limit
 	work     time.Duration // time that the workloads of the case may take, which does not count toward its limit either
 	progress progress
+	undo     func() // if not nil, restores a setting of the process; accessed only by the test's goroutine
 }
 
 // newTrial returns a new trial. It must be called on the goroutine that will call trial.try.
@@ -190,6 +192,11 @@ func (tr *trial) skip(why string) {
 func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f func(ctx context.Context)) outcome {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
+	defer func() {
+		if tr.undo != nil {
+			tr.undo()
+		}
+	}()
 	tr.timeout, tr.rule = cmp.Or(timeout, defaultTimeout), rule
 	done := make(chan outcome, 1)
 	labelGoroutines(ctx, tr.id, func() {

@@ -196,6 +196,19 @@ var systemFaults = []systemFault{
 	})}.run},
 	{"no-descriptors", "stops at a temporary error", "too many open files", true, faultyTCP{accept: finally}.run},
 
+	{"churn", "keeps the buffer of each link", "more memory is in use", true, faultyTCP{wrap: func(t transport.Transport) transport.Transport {
+		var buffers sync.Map
+		return wrappingLinks(func(l transport.Link) brokenLink {
+			buffers.Store(l, make([]byte, 64<<10))
+			return brokenLink{Link: l}
+		})(t)
+	}}.run},
+	{"many-lookups", "does not close its file", "more file descriptors are open", true, func(t *testing.T, name string) error {
+		return runResolverCase(t, name, conformance.ResolverHarness{New: func(*testing.T) resolver.Resolver {
+			return resolver.Func(func(context.Context) ([]transport.Addr, error) { _, err := os.Open("doc.go"); return nil, err })
+		}})
+	}},
+
 	{"torn-write", "appends to a torn record", "another Put and another crash", false, runLogStore},
 	{"recovers", "takes any error for a missing key", "would start without its state", true, runLogStore},
 

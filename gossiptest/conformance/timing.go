@@ -45,12 +45,12 @@ func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
 	}
 	switch name {
 	case overTimeCase:
-		if soak < 0 {
-			return "the harness's Soak is negative"
-		}
 		tr.extra = cmp.Or(soak, defaultSoak)
 		fallthrough
 	case "churn", "volume", "redial", "history", "many-lookups", "many-changes":
+		if soak < 0 {
+			return "a negative Soak leaves out the long cases"
+		}
 		if isShort() {
 			return "-short leaves out the long cases"
 		}

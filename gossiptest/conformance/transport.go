@@ -50,8 +50,8 @@ type TransportHarness struct {
 	Timeout time.Duration
 
 	// Soak is how long the over-time case keeps the plugin in use. Zero means 33 seconds, which outlasts the usual
-	// timeouts of handshakes and requests. Raise it if the plugin has a longer timeout. If it is negative, the case is
-	// skipped.
+	// timeouts of handshakes and requests. Raise it if the plugin has a longer timeout. A negative value leaves out
+	// all long cases, as -short does.
 	Soak time.Duration
 
 	// Wrap is for a transport that wraps another, and applies the wrapper to t. The capabilities case passes it
@@ -191,6 +191,7 @@ func transportCases() []TransportCase {
 		{"failed-dials", "A Dial that is blocked or has failed must not delay or prevent other links.", 3, tryFailedDials},
 		{"close-during-dials", "It must unblock every Dial, Accept, Send and Recv, and must not wait for any peer.", 2, tryCloseDuringDials},
 		{"many-links", "Two transports must support any number of links between them.", 3, tryManyLinks},
+		{"backlog", "A transport may limit the number of links that are waiting to be accepted, and refuse further ones.", 2, tryBacklog},
 		{"goroutines", "When Close returns, every goroutine that the transport or its links started must have exited " +
 			"or be about to exit; none may still be blocked.", 3, tryGoroutines},
 		{"sockets", "Close must release the resources that the transport owns.", 2, trySockets},

@@ -179,11 +179,48 @@ func tryFailedDials(ctx context.Context, tr *transportTrial) {
 			}
 		}
 		wg.Wait()
+		for i := range 5 { // these end at various stages of their handshake
+			tr.dialBriefly(ctx, 0, peer, time.Duration(n+i*200)*time.Microsecond)
+		}
 	}
 	what := fmt.Sprintf("after %d failed dials", n)
 	tr.mustAfter(what, s.reach(ctx, 0, peer), exchange(d, a))
 	if silent == tr.harness.Silent { // a proxy holds resources of its own
 		checkLeaks(n, "failed dials of each dead peer")
+	}
+}
+
+// tryBacklog dials while the peer is too busy to accept. The peer may refuse such links, but must not forget them.
+func tryBacklog(ctx context.Context, tr *transportTrial) {
+	var results []<-chan error
+	for i := range min(cmp.Or(tr.harness.Links, 1000), scaled(150, 20)) {
+		results = append(results, background(func() error {
+			dialing, cancel := context.WithTimeout(ctx, promptly)
+			defer cancel()
+			l, err := tr.ts[0].Dial(dialing, tr.ts[1].Addr())
+			if err != nil {
+				return nil
+			}
+			defer l.Close()
+			if err := pass(l, l, testFrame(i, 8)); !errors.Is(err, transport.ErrClosed) {
+				return err
+			}
+			return nil
+		}))
+	}
+	sleep(ctx, 2*tick)
+	tr.waitIdle(ctx)
+	go func() {
+		for {
+			l, err := tr.ts[1].Accept()
+			if err != nil {
+				return
+			}
+			go func() { echo(l); l.Close() }()
+		}
+	}()
+	for _, r := range results {
+		tr.mustAfter("on a link that was dialed before the peer called Accept", <-r)
 	}
 }
 

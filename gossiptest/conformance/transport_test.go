@@ -18,7 +18,7 @@ import (
 
 func TestCorrectTransportPasses(t *testing.T) {
 	h := baseHarness(nil)
-	h.Soak = -1 // the next test covers that case in virtual time
+	h.Soak = -1 // the next test covers the long cases in virtual time
 	conformance.TestTransport(t, h)
 }
 
@@ -149,12 +149,11 @@ func TestTransportErrorIsWrapped(t *testing.T) {
 
 func ExampleTransportCases() {
 	for _, c := range conformance.TransportCases(conformance.TransportHarness{}) {
-		if strings.HasPrefix(c.Name, "close-") {
+		if strings.HasPrefix(c.Name, "close-unblocks") {
 			fmt.Printf("%s: %s\n", c.Name, c.Rule)
 		}
 	}
 	// Output:
 	// close-unblocks-recv: Closing either side of the link, or either transport, must unblock Recv.
 	// close-unblocks-send: Closing either side of the link, or either transport, must unblock Send.
-	// close-any-time: Peer and Close must be safe to call at any time from multiple goroutines.
 }

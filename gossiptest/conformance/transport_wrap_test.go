@@ -78,6 +78,9 @@ func TestWrapKeepsTheContract(t *testing.T) {
 			}
 			h := wrapAll(c.harness, c.prepare)
 			h.Timeout = 24 * time.Hour
+			if c.name != "loss" {
+				h.Soak = -1 // the long cases run under the harshest conditions only
+			}
 			for _, tc := range conformance.TransportCases(h) {
 				t.Run(tc.Name, func(t *testing.T) {
 					synctest.Test(t, func(t *testing.T) {

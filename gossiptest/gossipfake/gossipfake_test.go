@@ -29,7 +29,7 @@ func TestContracts(t *testing.T) {
 	})
 	t.Run("Resolver", func(t *testing.T) {
 		conformance.TestResolver(t, conformance.ResolverHarness{
-			Soak:   -1, // nothing here depends on time
+			Soak:   -1, // the long cases would add nothing to other tests
 			New:    func(*testing.T) resolver.Resolver { return &gossipfake.Resolver{Base: resolver.Static(addr)} },
 			Nobody: func(*testing.T) resolver.Resolver { return &gossipfake.Resolver{} },
 			Want:   []transport.Addr{addr},

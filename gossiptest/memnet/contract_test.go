@@ -37,7 +37,7 @@ func harness(latency time.Duration) conformance.TransportHarness {
 
 func TestNetworkContract(t *testing.T) {
 	h := harness(0)
-	h.Soak = -1 // TestNetworkContractWithLatency covers that case in virtual time
+	h.Soak = -1 // TestNetworkContractWithLatency covers the long cases in virtual time
 	conformance.TestTransport(t, h)
 }
 

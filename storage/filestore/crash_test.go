@@ -124,7 +124,7 @@ func TestContractWithCrashes(t *testing.T) {
 	}
 	crashes := 0
 	conformance.TestStore(t, conformance.StoreHarness{
-		Soak: -1, // nothing here depends on time
+		Soak: -1, // the long cases would add nothing to other tests
 		Open: openDisk,
 		Crash: func(t *testing.T, s storage.Store, _, image string) storage.Store {
 			crashes++

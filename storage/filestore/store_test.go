@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/storage"
@@ -33,7 +34,7 @@ func forget(*os.File) error { return nil }
 
 func TestContract(t *testing.T) {
 	conformance.TestStore(t, conformance.StoreHarness{
-		Soak: -1, // nothing here depends on time
+		Soak: time.Millisecond, // nothing here depends on time
 		Open: func(t *testing.T, dir string) storage.Store { return open(t, dir, forget) },
 		Reopen: func(t *testing.T, s storage.Store, dir string) storage.Store {
 			if err := s.(*filestore.Store).Close(); err != nil {

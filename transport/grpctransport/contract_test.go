@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/health"
@@ -54,8 +55,12 @@ func TestContract(t *testing.T) {
 			if i > 0 || testing.Short() {
 				links = 100
 			}
+			soak := time.Duration(-1)
+			if i == 0 {
+				soak = time.Second // TestContractInBubble outlasts the timeouts in virtual time
+			}
 			conformance.TestTransport(t, conformance.TransportHarness{
-				Soak:  -1, // TestContractInBubble covers that case in virtual time
+				Soak:  soak,
 				Links: links,
 				New: func(t *testing.T, n int) []transport.Transport {
 					var ts []transport.Transport
@@ -173,6 +178,7 @@ func TestContractInBubble(t *testing.T) {
 	}
 	for _, wrapped := range variants {
 		if wrapped {
+			harness.Soak = -1
 			harness.New = func(t *testing.T, n int) []transport.Transport {
 				w, ts := gossiptest.NewWeather(nil), plain(t, n)
 				for i := range ts {
