@@ -128,8 +128,8 @@ func TestHostStore(t *testing.T) {
 	for _, c := range conformance.StoreCases(conformance.StoreHarness{Crash: baseStores(nil).Crash}) {
 		t.Run(c.Name, func(t *testing.T) {
 			seeds := scaled(10, 1)
-			if c.Name == "history" {
-				seeds = 1 // it is long, and its calls do not race with crashes
+			if c.Name == "history" || c.Name == "node" {
+				seeds = 1 // they are long, and their calls do not race with crashes
 			}
 			gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 				hosts := gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) idle { return idle{} })

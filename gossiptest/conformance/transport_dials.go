@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -185,7 +187,9 @@ func tryFailedDials(ctx context.Context, tr *transportTrial) {
 	}
 	what := fmt.Sprintf("after %d failed dials", n)
 	tr.mustAfter(what, s.reach(ctx, 0, peer), exchange(d, a))
-	if silent == tr.harness.Silent { // a proxy holds resources of its own
+	// A proxy holds resources of its own, and package net/http continues a canceled dial on purpose.
+	isHTTPDial := func(stack string) bool { return strings.Contains(stack, "net/http.(*Transport).dialConn") }
+	if silent == tr.harness.Silent && !slices.ContainsFunc(tr.goroutines().waiting, isHTTPDial) {
 		checkLeaks(n, "failed dials of each dead peer")
 	}
 }

@@ -242,11 +242,13 @@ func tryAcceptWithoutDescriptors(ctx context.Context, tr *transportTrial) {
 		return nil
 	}}
 	c, err := dialer.Dial(l.network, l.target)
-	sleep(ctx, 2*tick)
-	if restore(); err != nil {
-		tr.skip(err.Error())
+	for range 3 {
+		sleep(ctx, tick)
+		tr.waitIdle(ctx)
 	}
-	c.Close()
+	if restore(); err == nil { // a listener that has given up resets the connection
+		c.Close()
+	}
 	tr.mustAfter("after the process had no file descriptors for a moment", s.reach(ctx, 0, tr.ts[1].Addr()))
 }
 
