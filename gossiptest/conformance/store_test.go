@@ -17,7 +17,7 @@ import (
 
 func TestCorrectStorePasses(t *testing.T) {
 	h := baseStores(nil)
-	h.Soak = time.Millisecond
+	h.Soak = -1 // TestCorrectStorePassesInBubble runs the long cases
 	conformance.TestStore(t, h)
 }
 
@@ -38,7 +38,7 @@ func TestCorrectStorePassesInBubble(t *testing.T) {
 func TestStoreWithoutTest(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	h := baseStores(nil)
-	h.Soak = time.Millisecond
+	h.Soak = -1 // TestCorrectStorePassesInBubble runs the long cases
 	for _, c := range conformance.StoreCases(h) {
 		if err := c.Run(nil, h); err != nil {
 			t.Error(err)
@@ -127,13 +127,10 @@ func TestHostStore(t *testing.T) {
 	t.Setenv("GOSSIPTEST_CHECK", "none") // some cases race calls with cancellation or crashes
 	for _, c := range conformance.StoreCases(conformance.StoreHarness{Crash: baseStores(nil).Crash}) {
 		t.Run(c.Name, func(t *testing.T) {
-			seeds := scaled(10, 1)
-			if c.Name == "history" || c.Name == "node" {
-				seeds = 1 // they are long, and their calls do not race with crashes
-			}
-			gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
+			gossiptest.RunSeeds(t, scaled(10, 1), func(s *gossiptest.Sim) {
 				hosts := gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) idle { return idle{} })
 				h := conformance.StoreHarness{
+					Soak: -1,
 					Open: func(*testing.T, string) storage.Store { return hosts.Host(0).Store() },
 					Crash: func(*testing.T, storage.Store, string, string) storage.Store {
 						hosts.Crash(0)

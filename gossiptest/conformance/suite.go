@@ -324,6 +324,12 @@ func (tr *trial) waitingGoroutines(ctx context.Context) []string {
 	return nil
 }
 
+// isIn reports whether one of the trial's other goroutines is in a call of the named function.
+func (tr *trial) isIn(function string) bool {
+	g := tr.goroutines()
+	return slices.ContainsFunc(slices.Concat(g.running, g.locking, g.waiting), func(stack string) bool { return strings.Contains(stack, function) })
+}
+
 // trialGoroutines holds the stacks of a trial's goroutines, grouped by state.
 type trialGoroutines struct{ running, locking, waiting []string }
 

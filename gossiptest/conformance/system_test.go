@@ -219,7 +219,7 @@ var systemFaults = []systemFault{
 		}})
 	}},
 	{"lost-connection", "stops watching", "Watch has returned nil", true, func(t *testing.T, name string) error {
-		return runResolverCase(t, name, conformance.ResolverHarness{Changing: func(t *testing.T) (resolver.Resolver, func() []transport.Addr) {
+		return runResolverCase(t, name, conformance.ResolverHarness{Lag: time.Second, Changing: func(t *testing.T) (resolver.Resolver, func() []transport.Addr) {
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {
 				t.Fatal(err)

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -188,8 +186,7 @@ func tryFailedDials(ctx context.Context, tr *transportTrial) {
 	what := fmt.Sprintf("after %d failed dials", n)
 	tr.mustAfter(what, s.reach(ctx, 0, peer), exchange(d, a))
 	// A proxy holds resources of its own, and package net/http continues a canceled dial on purpose.
-	isHTTPDial := func(stack string) bool { return strings.Contains(stack, "net/http.(*Transport).dialConn") }
-	if silent == tr.harness.Silent && !slices.ContainsFunc(tr.goroutines().waiting, isHTTPDial) {
+	if silent == tr.harness.Silent && !tr.isIn("net/http.(*Transport).dialConn") {
 		checkLeaks(n, "failed dials of each dead peer")
 	}
 }

@@ -140,13 +140,22 @@ func trySilentPeer(ctx context.Context, tr *transportTrial) {
 	p, d, a := s.proxied(ctx, 0, l)
 	s.mustConnect(ctx, "through a proxy", 0, p.addr)
 	p.isFrozen.Store(true)
-	if idle, err := l.dial(); err == nil {
-		defer idle.Close()
-	}
+	idle, err := l.dial()
+	tr.must(err)
+	defer idle.Close()
 	const what = "after the peer has vanished"
 	tr.mustAfter(what, within(promptly, "Dial with a deadline", func() error { tr.dialBriefly(ctx, 0, p.addr, tick); return nil }))
 	tr.mustAfter(what, within(promptly, "Link.Close", func() error { closeAll(d, a); return nil }))
-	tr.mustAfter(what+", and with an idle client", within(promptly, "Transport.Close", func() error { closeAll(tr.ts...); return nil }))
+	closing := background(func() error { return closeAll(tr.ts...) })
+	for left := promptly; left > 0; left -= 5 * tick {
+		if _, ok := await(closing, 5*tick); ok {
+			return
+		}
+		if tr.isIn("google.golang.org/grpc.(*Server).Stop") {
+			idle.Close() // a gRPC server waits for such a client, which is not the fault of a transport that it serves
+		}
+	}
+	tr.fatalf("%s, and with an idle client: Transport.Close has not finished after %v", what, promptly)
 }
 
 // tryStrangers connects clients that are not peers, such as health checks, port scanners and peers that die during

@@ -189,6 +189,9 @@ func TestContractInBubble(t *testing.T) {
 			}
 		}
 		for _, c := range conformance.TransportCases(harness) {
+			if c.Name == "churn" || c.Name == "volume" {
+				continue // virtual time adds nothing to TestContract
+			}
 			t.Run(fmt.Sprintf("%s/wrapped=%v", c.Name, wrapped), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					if err := c.Run(t, harness); err != nil {
