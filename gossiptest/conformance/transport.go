@@ -159,12 +159,12 @@ func transportCases() []TransportCase {
 		{"back-pressure", "A link must limit how much data it buffers for a peer that is not receiving. At that limit, " +
 			"Send must block until the peer receives or the link closes.", 2, tryBackPressure},
 		{"duplex", "A link must support one Send and one Recv running concurrently, on any goroutines.", 2, tryDuplex},
+		{"close-does-not-wait", "It must not wait for the peer, for frames in flight, which may be lost, or for the Send and " +
+			"Recv calls that it unblocks.", 2, tryCloseDoesNotWait},
 		{"close-unblocks-recv", "Closing either side of the link, or either transport, must unblock Recv.", 2, tryCloseRecv},
 		{"close-unblocks-send", "Closing either side of the link, or either transport, must unblock Send.", 2, tryCloseSend},
 		{"closed-link", "After Close returns, Send and Recv on that side must return ErrClosed immediately, without " +
 			"transferring a frame.", 2, tryClosedLink},
-		{"close-does-not-wait", "It must not wait for the peer, for frames in flight, which may be lost, or for the Send and " +
-			"Recv calls that it unblocks.", 2, tryCloseDoesNotWait},
 		{"close-any-time", "Peer and Close must be safe to call at any time from multiple goroutines.",
 			2, tryCloseAnyTime},
 		{"held-frame", "The frame must stay valid until the next call to Recv on this link, even if the link closes in " +

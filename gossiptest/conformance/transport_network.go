@@ -152,7 +152,8 @@ func trySilentPeer(ctx context.Context, tr *transportTrial) {
 			return
 		}
 		if tr.isIn("google.golang.org/grpc.(*Server).Stop") {
-			idle.Close() // a gRPC server waits for such a client, which is not the fault of a transport that it serves
+			idle.Close() // a gRPC server waits for such clients, which is not the fault of a transport that it serves
+			p.cut(false)
 		}
 	}
 	tr.fatalf("%s, and with an idle client: Transport.Close has not finished after %v", what, promptly)
