@@ -134,7 +134,7 @@ func (l *watchedLink) Recv() ([]byte, error) {
 	defer w.mu.Unlock()
 	if err != nil && l.isUsed && !l.hasEnded {
 		if w.closed--; w.closed < 0 && w.unexplained == nil {
-			w.unexplained = fmt.Errorf("in a cluster, a link has ended although neither node closed it: %w", err)
+			w.unexplained = fmt.Errorf("in a cluster, a link was lost although neither node closed it: %w", err)
 		}
 	}
 	l.isUsed, l.hasEnded = true, l.hasEnded || err != nil

@@ -38,7 +38,7 @@
 // after a few seconds, so a slow plugin gets less of them. With -short, the suites leave out these cases and say so.
 //
 // On Unix, if a transport's address names a socket of the test process, the suite also connects raw clients to that socket,
-// and dials the transport through a proxy on loopback. It never connects to any other address by itself.
+// and dials the transport through a proxy on loopback. Its raw clients connect to no other address.
 //
 // While no other test is running, the suites also measure the memory and file descriptors of the process, deny it new
 // descriptors for a moment, and break the TCP connections between a plugin and a server in the same process. So a suite checks
@@ -98,7 +98,7 @@
 //   - strangers: Clients that are idle, send garbage or stop within their handshake delay no peer, and leave nothing behind.
 //   - no-descriptors: Accept outlasts a lack of file descriptors.
 //   - churn: 1,100 links that open and close in turn leave nothing behind.
-//   - volume: A link carries 70,000 frames and 130 MiB in each direction.
+//   - volume: A link carries 70,000 frames, and 130 MiB in each direction.
 //   - over-time: Idle, busy and one-way links stay open. Slow readers, a pausing network and 300 idle clients cause no
 //     loss. A cluster of real nodes loses no link and no entry.
 //   - capabilities: The harness's Wrap loses no optional interface and no field of Peer, except Batcher and Copier.

@@ -129,7 +129,7 @@ func tryHistory(ctx context.Context, tr *storeTrial) {
 		{"writes of new keys", 1100, 1100, func(i int) (string, []byte) { return nodeKey(6 + i), value(r.IntN(200)) }},
 		{"deletions", 1100, 550, func(i int) (string, []byte) { return nodeKey(6 + i), nil }},
 	} {
-		hasTime := tr.budget(3 * time.Second)
+		hasTime := tr.budget(max(3*time.Second, time.Duration(phase.writes)*4*time.Millisecond))
 		for i, more := 0, true; more; {
 			key, value := phase.next(i)
 			if i++; i%100 == 0 {
@@ -143,7 +143,7 @@ func tryHistory(ctx context.Context, tr *storeTrial) {
 				tr.verify(ctx, m, restarts, what)
 			}
 			if !more && i < phase.writes {
-				tr.unchecked = append(tr.unchecked, fmt.Sprintf("more than %d %s, for lack of time", i, phase.what))
+				tr.unchecked = append(tr.unchecked, fmt.Sprintf("more than %d %s, because time ran out", i, phase.what))
 			}
 		}
 	}

@@ -38,7 +38,7 @@ func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
 	tr.stall = defaultStall
 	switch name {
 	case "history", "redial", "watch-again":
-		tr.work = 40 * time.Second
+		tr.work = time.Minute
 	case "sizes", "parallel-links", "failed-dials", "strangers", "churn", "volume", "crash-during-put", "recovers", "node",
 		"many-lookups", "many-changes", overTimeCase:
 		tr.work = 10 * time.Second

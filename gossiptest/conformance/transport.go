@@ -145,6 +145,8 @@ const (
 func transportCases() []TransportCase {
 	return []TransportCase{
 		{"frames", intactRule, 2, tryFrames},
+		{"close-does-not-wait", "It must not wait for the peer, for frames in flight, which may be lost, or for the Send and " +
+			"Recv calls that it unblocks.", 2, tryCloseDoesNotWait},
 		{"link-outlives-context", "The context applies only to the call: canceling ctx after Dial returns must not " +
 			"affect the link.", 2, tryLinkOutlivesContext},
 		{"shared-frame", "Once Send is called, frame is immutable: the caller, the link and the receiver must not " +
@@ -159,8 +161,6 @@ func transportCases() []TransportCase {
 		{"back-pressure", "A link must limit how much data it buffers for a peer that is not receiving. At that limit, " +
 			"Send must block until the peer receives or the link closes.", 2, tryBackPressure},
 		{"duplex", "A link must support one Send and one Recv running concurrently, on any goroutines.", 2, tryDuplex},
-		{"close-does-not-wait", "It must not wait for the peer, for frames in flight, which may be lost, or for the Send and " +
-			"Recv calls that it unblocks.", 2, tryCloseDoesNotWait},
 		{"close-unblocks-recv", "Closing either side of the link, or either transport, must unblock Recv.", 2, tryCloseRecv},
 		{"close-unblocks-send", "Closing either side of the link, or either transport, must unblock Send.", 2, tryCloseSend},
 		{"closed-link", "After Close returns, Send and Recv on that side must return ErrClosed immediately, without " +

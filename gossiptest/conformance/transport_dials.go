@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// An acceptor accepts links as a node does: all the time, and from anybody. Both ends send a frame as soon as they have
+// An acceptor accepts links as a node does: all the time, and from any client. Both ends send a frame as soon as they have
 // the link. The dialer's frame tells the acceptor which call of connect the link belongs to.
 type acceptor struct {
 	tr      *transportTrial
@@ -308,7 +308,7 @@ func tryChurn(ctx context.Context, tr *transportTrial) {
 		}
 	}
 	if n < links {
-		tr.unchecked = append(tr.unchecked, fmt.Sprintf("more than %d links, for lack of time", n))
+		tr.unchecked = append(tr.unchecked, fmt.Sprintf("more than %d links, because time ran out", n))
 	}
 	tr.mustAfter(fmt.Sprintf("on a link that stayed open beside %d others", n), exchange(kept, keptEnd))
 	checkLeaks(n, "links were opened and closed")

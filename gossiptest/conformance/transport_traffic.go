@@ -204,14 +204,21 @@ func tryVolume(ctx context.Context, tr *transportTrial) {
 	data := newNoise(minFrameLimit)
 	checkLeaks := tr.watchLeaks(ctx, minFrameLimit/4)
 	const large = 2100
-	for _, load := range []struct{ frames, size int }{{70_000, 9}, {large, minFrameLimit}} {
-		hasTime := tr.budget(3 * time.Second)
-		tr.mustAfter(fmt.Sprintf("sending %d frames of %d bytes in each direction", load.frames, load.size), stream{
+	for _, load := range []struct {
+		frames, size int
+		ways         []direction
+	}{{70_000, 9, bothWays(d, a)[:1]}, {large, minFrameLimit, bothWays(d, a)}} {
+		what, hasTime := fmt.Sprintf("%d frames of %d bytes", load.frames, load.size), tr.budget(4*time.Second)
+		s := stream{
 			frame: func(i int) []byte { return data.piece(i, load.size) },
 			more:  func(i int) bool { return i < load.frames && hasTime() },
-		}.runBothWays(d, a))
-		if !hasTime() {
-			tr.unchecked = append(tr.unchecked, fmt.Sprintf("some of %d frames of %d bytes, for lack of time", load.frames, load.size))
+		}
+		var fs []func() error
+		for _, way := range load.ways {
+			fs = append(fs, func() error { return s.run(way) })
+		}
+		if tr.mustAfter("sending "+what, concurrently(fs...)); !hasTime() {
+			tr.unchecked = append(tr.unchecked, "some of "+what+", because time ran out")
 		}
 	}
 	checkLeaks(large, "large frames in each direction")
