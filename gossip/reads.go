@@ -86,9 +86,14 @@ func (e *notFoundError) Unwrap() error { return ErrNotFound }
 func (g *Gossip) Infos(prefix string) iter.Seq2[string, Info] {
 	g.warnIfPattern("Infos", prefix)
 	return func(yield func(string, Info) bool) {
-		// A range loop over lookupPrefix would allocate its state, which matters to a lookup that finds nothing.
+		// A membership test usually finds nothing, and then need not read the clock.
+		recs, writes := g.withPrefix(prefix, math.MinInt64)
+		if len(recs) == 0 && len(writes) == 0 {
+			return
+		}
 		now := g.now()
-		g.eachWithPrefix(prefix, now, func(key string, h visibleInfo) bool { return yield(key, g.infoOf(h, now)) })
+		recs = slices.DeleteFunc(recs, func(rec *core.Record) bool { return !readindex.IsLive(rec, now.Mono) })
+		g.merged(recs, writes, now.Mono)(func(key string, h visibleInfo) bool { return yield(key, g.infoOf(h, now)) })
 	}
 }
 
@@ -121,17 +126,20 @@ func (g *Gossip) InfosAfter(prefix, after string) iter.Seq2[string, Info] {
 
 // lookupPrefix is like lookup, but yields all live entries whose keys start with prefix, in key order.
 func (g *Gossip) lookupPrefix(prefix string, now core.Now) iter.Seq2[string, visibleInfo] {
-	return func(yield func(string, visibleInfo) bool) { g.eachWithPrefix(prefix, now, yield) }
+	return func(yield func(string, visibleInfo) bool) {
+		recs, writes := g.withPrefix(prefix, now.Mono)
+		g.merged(recs, writes, now.Mono)(yield)
+	}
 }
 
-func (g *Gossip) eachWithPrefix(prefix string, now core.Now, yield func(string, visibleInfo) bool) {
+// withPrefix returns the records whose keys start with prefix and that are live at the monotonic time now, in key order, and the
+// pending writes of such keys.
+func (g *Gossip) withPrefix(prefix string, now int64) ([]*core.Record, map[string]pendingWrite) {
 	wanted := keymatch.Prefix(prefix)
 	// Read the pending writes before the published records. The event loop publishes a record and then removes
 	// its pending write, so reading in the opposite order could miss the write in both places.
 	writes := g.commands.pendingMatching(wanted.Match)
-	if recs := g.records.Match(now.Mono, &wanted); len(recs) > 0 || len(writes) > 0 {
-		g.merged(recs, writes, now.Mono)(yield)
-	}
+	return g.records.Match(now, &wanted), writes
 }
 
 // merged yields recs, which must be sorted by key, merged with the pending writes. A pending write replaces the

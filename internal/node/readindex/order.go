@@ -1,6 +1,7 @@
 package readindex
 
 import (
+	"encoding/binary"
 	"slices"
 	"sort"
 	"strings"
@@ -252,6 +253,14 @@ type run struct {
 	common int      // length of the prefix that all keys share
 	tails  string   // the remainder of each key, concatenated
 	ends   []uint32 // for each key, the offset in tails at which its remainder ends
+	heads  []uint32 // for each key, the head of its remainder; a search of these touches far less memory than one of tails
+}
+
+// head returns the first four bytes of s, padded with zeros. If the heads of two strings differ, the strings sort like them.
+func head(s string) uint32 {
+	var b [4]byte
+	copy(b[:], s)
+	return binary.BigEndian.Uint32(b[:])
 }
 
 // runSize is the maximum number of keys in a run.
@@ -266,14 +275,15 @@ func newRuns(keys []string) (runs []*run) {
 	}
 	var tails []byte
 	for part := range slices.Chunk(keys, size) {
-		r := &run{first: strings.Clone(part[0]), ends: make([]uint32, len(part))}
+		numbers := make([]uint32, 2*len(part))
+		r := &run{first: strings.Clone(part[0]), ends: numbers[:len(part)], heads: numbers[len(part):]}
 		for last := part[len(part)-1]; r.common < len(r.first) && r.first[r.common] == last[r.common]; {
 			r.common++
 		}
 		tails = tails[:0]
 		for i, key := range part {
 			tails = append(tails, key[r.common:]...)
-			r.ends[i] = uint32(len(tails))
+			r.ends[i], r.heads[i] = uint32(len(tails)), head(key[r.common:])
 		}
 		r.tails = string(tails)
 		runs = append(runs, r)
@@ -320,5 +330,6 @@ func (r *run) search(key string) int {
 	if !ok {
 		return len(r.ends)
 	}
-	return sort.Search(len(r.ends), func(i int) bool { return r.tail(i) >= tail })
+	h := head(tail)
+	return sort.Search(len(r.heads), func(i int) bool { return r.heads[i] > h || r.heads[i] == h && r.tail(i) >= tail })
 }
