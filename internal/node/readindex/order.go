@@ -153,6 +153,7 @@ type span struct {
 	sorting sync.RWMutex // guards the fields below; the loop never takes it
 	filled  bool         // whether a reader has collected the existing keys
 	runs    []*run       // the keys in sorted order
+	heads   []uint64     // for each run, the result of head for its first key; a search of these follows no pointers
 }
 
 // read returns up to limit keys that begin with prefix, in sorted order. It skips keys that are <= after. Keys that
@@ -205,7 +206,8 @@ func (s *span) update(x *Index) {
 		for i, rec := range recs {
 			keys[i] = rec.Key()
 		}
-		s.runs, s.filled = newRuns(keys), true
+		s.replace(0, 0, newRuns(keys))
+		s.filled = true
 	}
 }
 
@@ -235,15 +237,31 @@ func (s *span) merge(changes []string, x *Index) {
 				keys = append(keys, key)
 			}
 		}
-		s.runs = slices.Replace(s.runs, i, min(i+1, len(s.runs)), newRuns(append(keys, old...))...)
+		s.replace(i, min(i+1, len(s.runs)), newRuns(append(keys, old...)))
 		changes = changes[n:]
 	}
+}
+
+// replace puts runs in the place of s.runs[i:j].
+func (s *span) replace(i, j int, runs []*run) {
+	heads := make([]uint64, len(runs))
+	for n, r := range runs {
+		heads[n] = head(r.first[len(s.prefix):])
+	}
+	s.runs, s.heads = slices.Replace(s.runs, i, j, runs...), slices.Replace(s.heads, i, j, heads...)
 }
 
 // runOf returns the index of the run in which key belongs: the last run whose first key is not greater than key, or
 // 0 if key sorts before all runs.
 func (s *span) runOf(key string) int {
-	return max(1, sort.Search(len(s.runs), func(i int) bool { return s.runs[i].first > key })) - 1
+	rest, isWithin := strings.CutPrefix(key, s.prefix)
+	h := head(rest)
+	return max(1, sort.Search(len(s.runs), func(i int) bool {
+		if isWithin && s.heads[i] != h {
+			return s.heads[i] > h
+		}
+		return s.runs[i].first > key
+	})) - 1
 }
 
 // A run is a non-empty, immutable sequence of consecutive keys. Consecutive keys tend to begin alike, so a run stores
@@ -253,14 +271,14 @@ type run struct {
 	common int      // length of the prefix that all keys share
 	tails  string   // the remainder of each key, concatenated
 	ends   []uint32 // for each key, the offset in tails at which its remainder ends
-	heads  []uint32 // for each key, the head of its remainder; a search of these touches far less memory than one of tails
+	heads  []uint32 // for each key, four bytes of its remainder; a search of these touches far less memory than one of tails
 }
 
-// head returns the first four bytes of s, padded with zeros. If the heads of two strings differ, the strings sort like them.
-func head(s string) uint32 {
-	var b [4]byte
+// head returns the first eight bytes of s, padded with zeros. If the heads of two strings differ, the strings sort like them.
+func head(s string) uint64 {
+	var b [8]byte
 	copy(b[:], s)
-	return binary.BigEndian.Uint32(b[:])
+	return binary.BigEndian.Uint64(b[:])
 }
 
 // runSize is the maximum number of keys in a run.
@@ -283,7 +301,7 @@ func newRuns(keys []string) (runs []*run) {
 		tails = tails[:0]
 		for i, key := range part {
 			tails = append(tails, key[r.common:]...)
-			r.ends[i], r.heads[i] = uint32(len(tails)), head(key[r.common:])
+			r.ends[i], r.heads[i] = uint32(len(tails)), uint32(head(key[r.common:])>>32)
 		}
 		r.tails = string(tails)
 		runs = append(runs, r)
@@ -330,6 +348,6 @@ func (r *run) search(key string) int {
 	if !ok {
 		return len(r.ends)
 	}
-	h := head(tail)
+	h := uint32(head(tail) >> 32)
 	return sort.Search(len(r.heads), func(i int) bool { return r.heads[i] > h || r.heads[i] == h && r.tail(i) >= tail })
 }
