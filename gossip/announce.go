@@ -55,7 +55,7 @@ const (
 // if another one remains. Until the nodes have agreed, it may have the value of any of them. It can still be absent for
 // about a round trip when the node with the latest announcement stops or fails, and when a partition heals.
 //
-// A Put, Delete or [Gossip.Release] of the key on this node ends all of this node's announcements of it. If another node
+// Calling Put, Delete or [Gossip.Release] for the key on this node withdraws all of this node's announcements of it. If another node
 // deletes the key, this node restores it. If another node puts the key, that value stays until it is deleted or expires.
 //
 // Announce waits as [Gossip.Put] does with nil options, and returns the same errors, or one that wraps [ErrBadKey] if key

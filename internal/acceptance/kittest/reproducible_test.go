@@ -183,7 +183,10 @@ func TestReportShowsEarlierWrites(t *testing.T) {
       *ms  n1  tag:1 = 'pears' (before a restart)
 `, func(s *gossiptest.Sim) {
 		c := startCluster(s, nil)
-		put := func(key, value string) { _ = c.App(1).Put(s.Context(), key, []byte(value), nil); s.RunFor(time.Millisecond) }
+		put := func(key, value string) {
+			_ = c.App(1).Put(s.Context(), key, []byte(value), nil)
+			s.RunFor(time.Millisecond)
+		}
 		put("tag:1", "pears")
 		c.Crash(1)
 		c.Start(1)
