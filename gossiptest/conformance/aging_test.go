@@ -120,6 +120,21 @@ var agingTransports = []broken{
 		}
 		return l
 	}},
+	{caughtBy: "churn", how: "keeps closed links in a map", transport: func(_ *baseNet, b *baseTransport) transport.Transport {
+		var links sync.Map
+		return brokenTransport{baseTransport: b, link: func(l transport.Link) transport.Link {
+			links.Store(l, true)
+			return brokenLink{Link: l}
+		}}
+	}},
+	{caughtBy: "churn", how: "keeps accepted links behind a wrapper", transport: func(_ *baseNet, b *baseTransport) transport.Transport {
+		var links sync.Map
+		return transport.Wrap(brokenTransport{baseTransport: b, accept: func() (transport.Link, error) {
+			l, err := b.Accept()
+			links.Store(l, true)
+			return l, err
+		}}, func(l transport.Link) transport.Link { return l })
+	}},
 	{caughtBy: "volume", how: "has a 16-bit sequence number", link: sending(func(l *baseLink, n int, frame []byte) error {
 		if n == 1<<16 {
 			return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 
@@ -130,7 +131,7 @@ func (b *baseTransport) Accept() (transport.Link, error) {
 	return nil, fmt.Errorf("accept at %s: %w", b.addr, transport.ErrClosed)
 }
 
-// own registers l so that closing the transport closes it.
+// own registers l so that closing the transport closes it, and forgets the links that have closed.
 func (b *baseTransport) own(l *baseLink) (transport.Link, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -138,6 +139,7 @@ func (b *baseTransport) own(l *baseLink) (transport.Link, error) {
 		l.Close()
 		return nil, transport.ErrClosed
 	}
+	b.links = slices.DeleteFunc(b.links, func(l *baseLink) bool { return isClosed(l.closed) })
 	b.links = append(b.links, l)
 	return l, nil
 }

@@ -283,6 +283,7 @@ func tryChurn(ctx context.Context, tr *transportTrial) {
 	}
 	const links = 1100
 	var previous []transport.Link
+	var census linkCensus
 	n, hasTime := 0, tr.budget(4*time.Second)
 	for ; n < links && hasTime(); n++ {
 		what := fmt.Sprintf("after %d links were opened and closed", n)
@@ -290,6 +291,7 @@ func tryChurn(ctx context.Context, tr *transportTrial) {
 		closeAll(previous...) // other cases check the result of Close
 		tr.mustAfter(what+", and the last was closed again", exchange(d, a))
 		previous = []transport.Link{d, a}
+		census.add(d, a)
 		near, far := previous[n%2], previous[1-n%2]
 		switch n / 2 % 3 {
 		case 0: // far learns of the close before it closes
@@ -311,5 +313,6 @@ func tryChurn(ctx context.Context, tr *transportTrial) {
 		tr.unchecked = append(tr.unchecked, fmt.Sprintf("more than %d links, because time ran out", n))
 	}
 	tr.mustAfter(fmt.Sprintf("on a link that stayed open beside %d others", n), exchange(kept, keptEnd))
-	checkLeaks(n, "links were opened and closed")
+	checkLeaks(n, "links were opened and closed") // first, because a garbage collection closes forgotten sockets
+	tr.wantCollected(ctx, &census, fmt.Sprintf("after %d links were opened and closed", n))
 }
