@@ -41,8 +41,9 @@
 // and dials the transport through a proxy on loopback. Its raw clients connect to no other address.
 //
 // While no other test is running, the suites also measure the memory and file descriptors of the process, deny it new
-// descriptors for a moment, and break the TCP connections between a plugin and a server in the same process. So a suite checks
-// less in a test that calls t.Parallel.
+// descriptors for a moment, and break the TCP connections between a plugin and a server in the same process. On Linux, reads
+// of the files that a store has open in its directory also fail for a moment. So a suite checks less in a test that calls
+// t.Parallel.
 //
 // # The rules for a transport
 //

@@ -46,7 +46,8 @@ type StoreHarness struct {
 	Waiting func(t *testing.T, dir string) storage.Store
 
 	// Failing returns a store whose calls all fail, for example because its directory is a file or its server
-	// refuses requests. If it is nil, the "failing" case is skipped.
+	// refuses requests. If possible, put a value under the key "key" before the failure begins, because a store may
+	// handle a missing key without using its disk or server. If Failing is nil, the "failing" case is skipped.
 	Failing func(t *testing.T, dir string) storage.Store
 
 	// Timeout is the time after which a case is reported as hung, as in [TransportHarness].
@@ -129,7 +130,11 @@ func (h *StoreHarness) omitted() unset {
 		add(h.Crash != nil, "Crash", "crash-after-put", "crash-after-delete", "crash-during-put", "torn-write")
 }
 
-const keepsRule = "A value must stay until it is replaced or deleted, however old it is and however many calls follow."
+// These rules are checked by more than one case.
+const (
+	keepsRule   = "A value must stay until it is replaced or deleted, however old it is and however many calls follow."
+	unknownRule = "A nil value and any other error: it is unknown whether key is in the store."
+)
 
 // storeCases returns the cases, the most basic first; see runSuite.
 func storeCases() []StoreCase {
@@ -155,8 +160,7 @@ func storeCases() []StoreCase {
 			tryEndedContext},
 		{"context-ends", "If ctx interrupted the call, the error must wrap ctx.Err().", tryContextEnds},
 		{"waiting", "If ctx is canceled during a call, a method that is only waiting must return early", tryWaiting},
-		{"failing", "A nil value and any other error: it is unknown whether key is in the store.",
-			tryFailing},
+		{"failing", unknownRule, tryFailing},
 		{"reopen", "nil: the value is durable.", tryReopen},
 		{"crash-after-put", "the value is durable. It must survive a later crash of the process or the machine, if " +
 			"this kind of store survives crashes at all.", tryCrashAfterPut},

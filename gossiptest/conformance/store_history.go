@@ -199,9 +199,7 @@ func (tr *storeTrial) throughOutage(ctx context.Context, s storage.Store, what s
 	got, err := s.Get(during, "kept")
 	writes = slices.DeleteFunc(writes, func(write func(context.Context) error) bool { return write(during) == nil })
 	end()
-	if errors.Is(err, storage.ErrNotFound) || errors.Is(err, storage.ErrDamaged) || err == nil && string(got) != "old" {
-		tr.fatalf("during %s, Get returned %s and error %v, so a node would start without its state", what, showValue(got), err)
-	}
+	tr.must(checkDuringOutage(what, got, err, m["kept"]))
 	for _, f := range append(writes, func(ctx context.Context) error { return m.checkAll(ctx, s) }) {
 		tr.mustAfter("after "+what, tr.retry(ctx, tr.patience(), func() error { return f(ctx) }))
 	}
@@ -215,6 +213,44 @@ func tryStoreRecovers(ctx context.Context, tr *storeTrial) {
 	tr.verify(ctx, tr.throughOutage(ctx, tr.s, noFiles, denyDescriptors), 1, "after "+noFiles)
 	m := tr.throughOutage(ctx, tr.s, noServer, func() func() { cutConnections(tr.earlier); return func() {} })
 	tr.mustAfter("after "+noServer, m.checkAll(ctx, tr.s))
+	tr.throughFailedReads(ctx, m)
+}
+
+// throughFailedReads gets existing keys while the store can neither read its open files nor open any. It restarts the store
+// first, because a node reads at its start, when nothing is cached. The store must contain m.
+func (tr *storeTrial) throughFailedReads(ctx context.Context, m model) {
+	const what = "a failure to read its files"
+	tr.must(m.write(ctx, tr.s, "large", testFrame(0, 64<<10)))
+	tr.restart(ctx, 0)
+	during, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	allowReads, allowDescriptors := denyReads(tr.dirs[len(tr.dirs)-1]), denyDescriptors()
+	hasFailed := false
+	var wrong error
+	for _, key := range []string{"kept", "large", "kept"} { // the store may remember a failure as a missing key
+		got, err := tr.s.Get(during, key)
+		if hasFailed = hasFailed || err != nil; wrong == nil {
+			wrong = checkDuringOutage(what, got, err, m[key])
+		}
+	}
+	allowDescriptors()
+	allowReads()
+	if wrong != nil {
+		tr.rule = unknownRule
+		tr.must(wrong)
+	}
+	tr.mustAfter("after "+what, tr.retry(ctx, tr.patience(), func() error { return m.checkAll(ctx, tr.s) }))
+	if !hasFailed {
+		tr.unchecked = append(tr.unchecked, `a failed read of an existing key, unless the store from Failing holds the key "key"`)
+	}
+}
+
+// checkDuringOutage checks the result of a Get of an existing key. The call may fail, but must not give a wrong answer.
+func checkDuringOutage(what string, got []byte, err error, want []byte) error {
+	if errors.Is(err, storage.ErrNotFound) || errors.Is(err, storage.ErrDamaged) || err == nil && !bytes.Equal(got, want) {
+		return fmt.Errorf("during %s, Get returned %s and error %v, so a node would start without its state", what, showValue(got), err)
+	}
+	return nil
 }
 
 // outlastFailure checks a wrapper around a store that fails for a while.

@@ -211,6 +211,8 @@ var systemFaults = []systemFault{
 
 	{"torn-write", "appends to a torn record", "another Put and another crash", false, runLogStore},
 	{"recovers", "takes any error for a missing key", "would start without its state", true, runLogStore},
+	{"recovers", "takes a failed read of its open file for a missing key", "during a failure to read", true, runOpenFileStore(storage.ErrNotFound)},
+	{"recovers", "ignores a failed read of its open file", "during a failure to read", true, runOpenFileStore(nil)},
 
 	{"no-descriptors", "keeps its first error", "no file descriptor", true, func(t *testing.T, name string) error {
 		return runResolverCase(t, name, conformance.ResolverHarness{Timeout: 4 * time.Second, New: func(*testing.T) resolver.Resolver {
@@ -298,4 +300,46 @@ func runLogStore(t *testing.T, name string) error {
 	}}
 	cases := conformance.StoreCases(h)
 	return cases[slices.IndexFunc(cases, func(c conformance.StoreCase) bool { return c.Name == name })].Run(t, h)
+}
+
+func TestStoreThatReportsReadErrorsPasses(t *testing.T) {
+	if err := runOpenFileStore(errBroken)(t, "recovers"); err != nil {
+		t.Error(err)
+	}
+}
+
+// runOpenFileStore runs a case on a store that keeps its values in one open file, and whose Get returns readErr if it
+// cannot read that file.
+func runOpenFileStore(readErr error) func(t *testing.T, name string) error {
+	h := conformance.StoreHarness{Open: func(t *testing.T, dir string) storage.Store {
+		f, err := os.Create(filepath.Join(dir, "values"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { f.Close() })
+		index, size := map[string]*io.SectionReader{}, int64(0)
+		return &gossipfake.Store{
+			GetFunc: func(_ context.Context, key string) ([]byte, error) {
+				r, ok := index[key]
+				if !ok {
+					return nil, storage.ErrNotFound
+				}
+				value := make([]byte, r.Size())
+				if _, err := r.ReadAt(value, 0); err != nil {
+					return nil, readErr
+				}
+				return value, nil
+			},
+			PutFunc: func(_ context.Context, key string, value []byte) error {
+				n, err := f.Write(value)
+				index[key], size = io.NewSectionReader(f, size, int64(n)), size+int64(n)
+				return err
+			},
+			DeleteFunc: func(_ context.Context, key string) error { delete(index, key); return nil },
+		}
+	}}
+	return func(t *testing.T, name string) error {
+		cases := conformance.StoreCases(h)
+		return cases[slices.IndexFunc(cases, func(c conformance.StoreCase) bool { return c.Name == name })].Run(t, h)
+	}
 }

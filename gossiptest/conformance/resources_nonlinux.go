@@ -1,0 +1,5 @@
+//go:build !linux
+
+package conformance
+
+func denyReads(string) (restore func()) { return func() {} }
