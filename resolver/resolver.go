@@ -42,6 +42,8 @@ type Resolver interface {
 	// transport cannot dial, such as one for another network, only costs a failed attempt. The caller owns the
 	// returned slice, and may retain or modify it.
 	//
+	// A TCP address must have the form that net.Dial accepts, with brackets around an IPv6 address.
+	//
 	// Resolve may block, for example on network I/O, but must return when ctx is done. The context applies only to
 	// the call: its end must not affect later calls. A call must release what it has acquired, whether or not it
 	// succeeds. After a failure or an empty result, a resolver must find the addresses again once its source has them.

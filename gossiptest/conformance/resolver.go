@@ -16,7 +16,9 @@ import (
 // required. The functions are called on the goroutine running the test, each at most once per case. They must
 // register a t.Cleanup for everything they open, and call t.Fatal if they fail.
 type ResolverHarness struct {
-	// New returns a resolver whose result does not change during the case.
+	// New returns a resolver whose result does not change during the case. Its source should have every form of
+	// address that it can hold: an IPv4 address, an IPv6 address and a host name. The suite lists the missing forms
+	// as not checked.
 	New func(t *testing.T) resolver.Resolver
 
 	// Want is the set of addresses that the resolver from New must return. If it is nil, the resolver's first
@@ -62,7 +64,7 @@ type ResolverHarness struct {
 
 	// Wrap is for a resolver that wraps another, and applies the wrapper to r. The "capabilities" case passes it resolvers
 	// of its own, and fails if the wrapper loses their Watch, their host names or a [resolver.LookupError]. The
-	// "recovers" case passes it one that fails for a while.
+	// "recovers" case passes it one that fails for a while, and the "addresses" case one with every form of address.
 	Wrap func(r resolver.Resolver) resolver.Resolver
 }
 
@@ -143,6 +145,8 @@ func resolverCases() []ResolverCase {
 		{"slice", "The caller owns the returned slice, and may retain or modify it.", nil, trySlice},
 		{"concurrent", "A Resolver must be safe for concurrent use, because several nodes may share it.",
 			nil, tryResolveConcurrently},
+		{"addresses", "A TCP address must have the form that net.Dial accepts, with brackets around an IPv6 address.",
+			nil, tryAddressForms},
 		{"ended-context", "No addresses and an error: the lookup failed. If ctx is done, the error must wrap " +
 			"ctx.Err().", nil, tryResolveEnded},
 		{"context-ends", "If ctx is done, the error must wrap ctx.Err().", nil, tryResolveContextEnds},

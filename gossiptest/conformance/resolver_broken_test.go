@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"sync"
 	"testing"
@@ -34,6 +35,18 @@ var brokenResolvers = []brokenResolverKind{
 				return d.answer(ctx)
 			}
 		},
+	},
+	{
+		caughtBy: "addresses", how: "omits the brackets of an IPv6 address",
+		adapt: func(h *conformance.ResolverHarness) {
+			h.Want, h.New = nil, func(*testing.T) resolver.Resolver {
+				return withoutBrackets(resolver.Static(transport.MakeAddr("tcp", "[2001:db8::1]:7946")))
+			}
+		},
+	},
+	{
+		caughtBy: "addresses", how: "is a wrapper that omits the brackets",
+		adapt: func(h *conformance.ResolverHarness) { h.Wrap = withoutBrackets },
 	},
 	{
 		caughtBy: "slice", how: "returns its own",
@@ -270,10 +283,14 @@ type brokenResolverKind struct {
 	caughtBy, how string
 	resolver      breakResolver
 	watch         func(ctx context.Context, changed func(), over <-chan struct{}) error // set either this field or resolver
+	adapt         func(*conformance.ResolverHarness)                                    // if not nil, changes the harness
 }
 
 func (b brokenResolverKind) harness() conformance.ResolverHarness {
 	h := baseResolvers(b.resolver)
+	if b.adapt != nil {
+		b.adapt(&h)
+	}
 	if b.watch == nil {
 		return h
 	}
@@ -286,4 +303,15 @@ func (b brokenResolverKind) harness() conformance.ResolverHarness {
 	}
 	h.New = func(t *testing.T) resolver.Resolver { r, _ := h.Changing(t); return r }
 	return h
+}
+
+func withoutBrackets(r resolver.Resolver) resolver.Resolver {
+	return resolver.Func(func(ctx context.Context) ([]transport.Addr, error) {
+		addrs, err := r.Resolve(ctx)
+		for i, a := range addrs {
+			host, port, _ := net.SplitHostPort(a.String())
+			addrs[i] = transport.MakeAddr(a.Network(), host+":"+port)
+		}
+		return addrs, err
+	})
 }
