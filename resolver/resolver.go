@@ -35,7 +35,8 @@ import (
 //
 // A node calls its resolvers when it starts, about once a minute after that, and whenever it needs another peer.
 // Results must be fresh: a resolver that looks up addresses must do so on every call, or cache them only while they
-// are still valid. A Resolver must be safe for concurrent use, because several nodes may share it.
+// are still valid. That includes following a source that has restarted or been restored, and whose index or revision
+// has therefore gone backward. A Resolver must be safe for concurrent use, because several nodes may share it.
 type Resolver interface {
 	// Resolve returns the addresses at which peers may currently be found. The node tries them in its own order,
 	// and ignores duplicates and its own address. Not every address has to be reachable. An address that the node's

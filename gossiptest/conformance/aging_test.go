@@ -206,10 +206,28 @@ func freezing(isOver func(calls int, age time.Duration, err error) bool) breakRe
 	}
 }
 
+// discardingLowerIndex sets Changing to a source that restarts at every tenth change, and a resolver that then takes its
+// answers for stale ones. Each lookup takes delay.
+func discardingLowerIndex(delay time.Duration) func(*conformance.ResolverHarness) {
+	return func(h *conformance.ResolverHarness) {
+		h.Changing = func(*testing.T) (resolver.Resolver, func() []transport.Addr) {
+			changes, index, known := 0, 0, 0
+			return resolver.Func(func(context.Context) ([]transport.Addr, error) {
+				if time.Sleep(delay); changes%10 >= index {
+					index, known = changes%10, changes
+				}
+				return someAddrs(known), nil
+			}), func() []transport.Addr { changes++; return someAddrs(changes) }
+		}
+	}
+}
+
 var agingResolvers = []brokenResolverKind{
 	{caughtBy: "first-call", how: "keeps the error of a context", resolver: freezing(func(_ int, _ time.Duration, err error) bool { return err != nil })},
 	{caughtBy: "recovers", how: "keeps an error", resolver: freezing(func(_ int, _ time.Duration, err error) bool { return err != nil })},
 	{caughtBy: "many-changes", how: "stops following", resolver: freezing(func(calls int, _ time.Duration, _ error) bool { return calls > 32 })},
+	{caughtBy: "many-changes", how: "discards a lower index", adapt: discardingLowerIndex(0)},
+	{caughtBy: "many-changes", how: "is slow and discards a lower index", adapt: discardingLowerIndex(2 * time.Second)},
 	{caughtBy: "over-time", how: "has a session that expires", resolver: freezing(func(_ int, age time.Duration, _ error) bool { return age > 30*time.Second })},
 	{caughtBy: "many-lookups", how: "leaks a goroutine", resolver: func(d *directory, over <-chan struct{}) resolver.Func {
 		return func(ctx context.Context) ([]transport.Addr, error) { go idleWorker(over); return d.answer(ctx) }

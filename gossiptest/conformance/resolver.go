@@ -41,6 +41,9 @@ type ResolverHarness struct {
 	// Changing returns a resolver and a function that changes the resolver's source data and returns the new set of
 	// addresses. The function is called up to 150 times. If Changing is nil, the cases that need a change
 	// are skipped. That is appropriate for a resolver whose result never changes.
+	//
+	// If the source numbers its versions, for example with an index or a revision, the function should begin every
+	// tenth call by resetting that number, as a restart with fresh state does. The suite cannot do that itself.
 	Changing func(t *testing.T) (r resolver.Resolver, change func() []transport.Addr)
 
 	// Partly returns a resolver with several sources, one of which returns addresses while another fails. If it is

@@ -258,10 +258,16 @@ func tryManyLookups(ctx context.Context, tr *resolverTrial) {
 	}
 }
 
-// tryManyChanges makes single changes and bursts of them, of which the last is easily lost.
+// tryManyChanges makes single changes and bursts of them, of which the last is easily lost. However slow the resolver is,
+// one burst ends with the change at which the harness may restart the source.
 func tryManyChanges(ctx context.Context, tr *resolverTrial) {
+	const restart = 10 // see ResolverHarness.Changing
 	w, hasTime := tr.subscribe(ctx), tr.budget(3*time.Second)
-	for n, burst := 0, 1; n < 120 && hasTime(); n, burst = n+burst, burst%3+1 {
+	tr.unchecked = append(tr.unchecked, "a source that restarts with fresh state, unless every tenth change of Changing resets its index or revision")
+	for n, burst := 1, 1; n <= 120 && (n < restart || hasTime()); n, burst = n+burst, burst%3+1 {
+		if n < restart && (n+burst > restart || !hasTime()) {
+			burst = restart - n
+		}
 		if len(tr.follow(ctx, w, burst, fmt.Sprintf("after %d changes, and %d more in a row", n, burst))) > 500 {
 			return // a resolver may limit its result
 		}
