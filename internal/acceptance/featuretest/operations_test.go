@@ -56,7 +56,8 @@ var operations = []func(r request) []any{
 	},
 	func(r request) []any {
 		version := r.Clock().Now().Add(maybe(r.rand, time.Hour))
-		return all(r.Put(r.ctx, r.key("kept"), r.value(), &gossip.WriteOptions{Version: version, Repair: maybe(r.rand, true)}))
+		return all(r.Put(r.ctx, r.key("kept"), r.value(), &gossip.WriteOptions{Version: version, Repair: maybe(r.rand, true)}),
+			r.Put(r.ctx, r.key("kept"), r.value(), &gossip.WriteOptions{NoWait: true}))
 	},
 	func(r request) []any {
 		return all(r.Delete(r.ctx, r.key("kept"), nil), r.Release(r.ctx, r.key("kept")), r.item().Remove(r.ctx, r, nil))
