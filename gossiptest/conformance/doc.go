@@ -97,7 +97,7 @@
 //   - redial: An address works again after a lost connection, failed dials or a restart of the peer.
 //   - silent-peer: Dial and Close do not wait for a peer that has vanished.
 //   - strangers: Clients that are idle, send garbage or stop within their handshake delay no peer, and leave nothing behind.
-//   - no-descriptors: Accept outlasts a lack of file descriptors.
+//   - no-descriptors: Accept recovers after the process has run out of file descriptors.
 //   - churn: 1,100 links that open and close in turn leave nothing behind, and the garbage collector can free them.
 //   - volume: A link carries 70,000 frames, and 130 MiB in each direction.
 //   - over-time: Idle, busy and one-way links stay open. Slow readers, a pausing network and 300 idle clients cause no

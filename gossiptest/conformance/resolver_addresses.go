@@ -49,7 +49,7 @@ func checkBrackets(addrs []transport.Addr) error {
 	return nil
 }
 
-// tryAddressForms checks the addresses of the harness's source, and names the forms that it lacks, because the suite
+// tryAddressForms checks the addresses of the harness's source, and names the missing forms, because the suite
 // cannot add any. A wrapper gets every form.
 func tryAddressForms(ctx context.Context, tr *resolverTrial) {
 	got := tr.wantAddrs(ctx)

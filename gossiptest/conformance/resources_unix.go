@@ -66,7 +66,7 @@ func showSockaddr(a syscall.Sockaddr) string {
 	return ""
 }
 
-// shutdown ends the connection of s. It works on a duplicate, because the descriptor may have been reused.
+// shutdown closes both directions of s. It works on a duplicate, because the descriptor may have been reused.
 func (s socket) shutdown() {
 	fd, err := syscall.Dup(s.fd)
 	if err != nil {

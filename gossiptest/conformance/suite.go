@@ -215,7 +215,7 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 	})
 
 	// Stacks cannot tell a goroutine that waits for a timer or for the network from one that waits forever, so a hang
-	// is recognized by the lack of progress. At its time limit, a case is slow if it made progress in the second half.
+	// is recognized because it makes no progress. At its time limit, a case is slow if it made progress in the second half.
 	limit := tr.timeout + tr.extra + tr.work
 	watchdog := time.NewTimer(limit)
 	defer watchdog.Stop()

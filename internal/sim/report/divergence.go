@@ -98,7 +98,7 @@ func isLifecycle(f runtime.Frame) bool {
 	return slices.Contains([]string{".Start", ".Run", ".Shutdown", ".Stop", ".Close"}, name)
 }
 
-// userFrames formats the user's frames in s, or returns "" if there are none. With skipCallers, it ignores the frames that only
+// userFrames formats the user's frames in s, or returns "" if s has no such frame. With skipCallers, it ignores the frames that only
 // wait for a lifecycle call. With skipSetup as well, it also ignores those that such a call has invoked, like Config.Setup,
 // which run before the node does.
 func (s stack) userFrames(skipCallers, skipSetup bool) string {
