@@ -156,6 +156,30 @@ func TestCrashWhileStartingIsReproducible(t *testing.T) {
 	})
 }
 
+// The goroutines of a crashed run are not scheduled, so their reads of the clock must not affect the next run.
+func TestCrashedRunDoesNotMoveTheClock(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		var hosts []*gossiptest.Host
+		c := gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) *gossip.Gossip {
+			hosts = append(hosts, h)
+			g, err := gossip.New(h.Config())
+			if err != nil {
+				s.Fatal(err)
+			}
+			return g
+		})
+		c.Crash(0)
+		s.Faults(fault.Fault{Kind: fault.Clock, At: s.Now() + time.Second, For: 2 * time.Second, Amount: 60, Nodes: []int{0}})
+		s.RunFor(2 * time.Second)
+		ahead := hosts[0].Clock().Now()
+		s.RunFor(2 * time.Second)
+		c.Start(0)
+		if now := hosts[1].Clock().Now(); !now.Before(ahead) {
+			s.Errorf("the new run starts at %v, which only the crashed run has read", now)
+		}
+	})
+}
+
 func TestBulkLoadIsNoLivelock(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes 100,000 steps")

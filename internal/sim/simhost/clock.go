@@ -97,8 +97,11 @@ func (c Clock) Now() time.Time {
 	defer r.w.mu.Unlock()
 	h := r.host
 	h.used.Clock = true
-	h.lastNow = max(h.lastNow, r.w.net.Clock(h.id)+r.w.net.Now())
-	return r.w.start.Add(h.lastNow)
+	r.lastNow = max(r.lastNow, h.lastNow, r.w.net.Clock(h.id)+r.w.net.Now())
+	if !r.dead { // whether the goroutines of a crashed run still read the clock is a matter of chance
+		h.lastNow = r.lastNow
+	}
+	return r.w.start.Add(r.lastNow)
 }
 
 // timer is a pending call of AfterFunc.

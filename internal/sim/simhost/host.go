@@ -27,7 +27,7 @@ type Host struct {
 
 	used    Usage
 	trace   uint64        // hash of the inputs and outputs of the gossip nodes on this host
-	lastNow time.Duration // latest time that Clock.Now returned, measured from the start of the World
+	lastNow time.Duration // latest time that Clock.Now returned to a living run, measured from the start of the World
 
 	// The remaining fields hold the effects of the active faults.
 	offset time.Duration
@@ -68,7 +68,8 @@ type Run struct {
 	// posts holds the calls of Run.Post that have not been executed yet, in call order. While it is not empty,
 	// exactly one task is scheduled to execute the next of them.
 	posts      []*post
-	tickets    uint64 // number of calls of Ticket
+	lastNow    time.Duration // like Host.lastNow, but also advances after the run is dead
+	tickets    uint64        // number of calls of Ticket
 	timersMade uint64
 	waiting    []*call // blocked calls, which fail if the run crashes
 	turns      uint64  // number of calls that takeTurn has executed

@@ -293,8 +293,9 @@ func (n *Net) Task(d time.Duration, c Class, host int, key uint64, f func()) {
 
 // task schedules an event that is dropped if the host crashes or restarts before it is due.
 func (n *Net) task(at int64, c Class, h *host, peer int32, key uint64, l payload) {
-	l.boot = h.boots
-	n.schedule(newEvent(at, c, h.id, peer, key, n.payloads.put(l)))
+	e := newEvent(at, c, h.id, peer, key, n.payloads.put(l))
+	e.boot = h.boots
+	n.schedule(e)
 }
 
 // schedule queues e. If its time has already passed, it runs at the current instant.
@@ -335,7 +336,7 @@ func (n *Net) execute(e event) {
 	case evSent:
 		n.onSent(l)
 	default: // tasks, which are dropped if the host has crashed since they were scheduled
-		if !h.up || h.boots != l.boot {
+		if !h.up || h.boots != e.boot {
 			return
 		}
 		switch e.class() {

@@ -37,6 +37,10 @@ type event struct {
 	at      int64
 	hi, lo  uint64
 	payload int32 // index in Net.payloads, or -1 if the event has no payload
+
+	// For a task, boot is the value of host.boots when it was scheduled. A task from before a crash can have the same key
+	// and instant as a later one, and this field then orders them.
+	boot uint32
 }
 
 func newEvent(at int64, c Class, host, peer int32, lo uint64, payload int32) event {
@@ -53,7 +57,10 @@ func (e *event) before(f *event) bool {
 	if e.hi != f.hi {
 		return e.hi < f.hi
 	}
-	return e.lo < f.lo
+	if e.lo != f.lo {
+		return e.lo < f.lo
+	}
+	return e.boot < f.boot
 }
 
 // Event describes an event to Options.OnEvent.
@@ -175,7 +182,6 @@ type payload struct {
 	num   uint64 // for a dial, the identifier that the driver chose
 	link  int32  // index of the link or, for a dial, of the target host
 	nth   uint32 // for a dial, its position among all dials of its host
-	boot  uint32 // value of host.boots when the task was scheduled
 	side  uint8  // side of the link at which the event happens
 
 	refused        bool // for a failed dial, whether the target refused it

@@ -13,7 +13,11 @@ func TestQueueOrder(t *testing.T) {
 		for c := range evEnd + 1 {
 			for host := range int32(4) {
 				for lo := range uint64(3) {
-					want = append(want, newEvent(at, c, host, 3-host, lo, int32(len(want))))
+					for boot := range uint32(2) { // a task of a crashed run may have the key of a later one
+						e := newEvent(at, c, host, 3-host, lo, int32(len(want)))
+						e.boot = boot
+						want = append(want, e)
+					}
 				}
 			}
 		}
