@@ -87,8 +87,8 @@ func (s *Sim) Quiet() {
 // converged.
 //
 // The view function extracts the state to compare from a host's application. Views are compared by cmp.Equal with
-// opts, or with [InfoOptions] if opts is empty. Empty views are equal too, so also check the contents of one view
-// after Converged returns.
+// opts, or with [InfoOptions] if opts is empty. Empty views are equal too, so also check the contents of one view.
+// Views can also be equal for a moment while updates are still in transit, so use [Sim.Eventually] to wait for an exact value.
 //
 // The failure report shows which hosts agree, how the others differ, when they diverged, and which frames they
 // received around then. To find the time of divergence, [Run] replays the run and calls view throughout. Therefore

@@ -27,6 +27,8 @@ func TestChaos(t *testing.T) {
 			s.RunFor(time.Second)
 		}
 		expect := func(want string) {
+			s.Quiet()
+			s.RunFor(time.Minute)
 			c.Converged(time.Minute, func(app *service) any { return app.status() })
 			if got := c.App(0).status(); got != want {
 				s.Fatalf("status is %q, want %q", got, want)
@@ -35,7 +37,6 @@ func TestChaos(t *testing.T) {
 		expect("hits=20 shout=true backends=[n0 n1 n2]")
 
 		c.Crash(2)
-		s.RunFor(time.Minute)
 		expect("hits=20 shout=true backends=[n0 n1]")
 	})
 }
