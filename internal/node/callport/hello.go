@@ -183,7 +183,10 @@ func (p *Port) refusedBy(peer nodelog.Peer, why wire.Refusal) error {
 // exchange sends hello unless it is nil, and returns a copy of the next frame. It closes k if ctx is done first.
 func (k *callLink) exchange(ctx context.Context, hello []byte) (frame []byte, err error) {
 	err = tasks.Guard(func() (err error) {
-		stop := context.AfterFunc(ctx, k.closeLater)
+		stop := context.AfterFunc(ctx, func() {
+			k.port.resume("is abandoned", k.serial) // or this would race with a stopping node, which refuses new goroutines
+			k.closeLater()
+		})
 		if hello != nil {
 			err = k.Send(hello)
 		}
