@@ -136,6 +136,25 @@ func TestIdenticalWatchesIgnoreGoroutineIDs(t *testing.T) {
 	})
 }
 
+// TestCallsOnAPausedHostKeepTheirOrder makes identical calls at different times, with no step of the simulation between them.
+func TestCallsOnAPausedHostKeepTheirOrder(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		node := startCluster(s, nil).App(0)
+		s.Faults(fault.Fault{Kind: fault.Pause, At: s.Now() + time.Millisecond, For: time.Second, Nodes: []int{0}})
+		returned := make(chan time.Duration, 3)
+		for i := range time.Duration(cap(returned)) {
+			go func() {
+				time.Sleep(10*time.Millisecond - i) // the goroutine that starts last calls first
+				_ = node.Sync(s.Context())
+				returned <- i
+			}()
+		}
+		if got := []time.Duration{<-returned, <-returned, <-returned}; !slices.Equal(got, []time.Duration{2, 1, 0}) {
+			s.Errorf("the goroutines have returned in the order %d, want [2 1 0]", got)
+		}
+	})
+}
+
 // TestCrashWhileStartingIsReproducible restarts hosts that are still in grapevine.Start, which then succeeds or fails by chance.
 func TestCrashWhileStartingIsReproducible(t *testing.T) {
 	t.Setenv("GOSSIPTEST_CHECK", "all")

@@ -15,7 +15,7 @@ type post struct {
 	name      string // the three string arguments of Post, joined by NUL bytes
 	ticket    string // see Run.Ticket; may be empty
 	goroutine string // ID of the calling goroutine
-	step      int    // length of the log when Post was called
+	moment           // when Post was called
 	origin    origin
 	f         func()
 }
@@ -24,9 +24,9 @@ type post struct {
 // be observed.
 func (p *post) waits() bool { return p.what == "sync" || p.what == "catch up" || p.what == "gossip" }
 
-// concurrent reports whether different goroutines made the two calls during the same step. The World cannot tell
+// concurrent reports whether different goroutines made the two calls at the same moment. The World cannot tell
 // whether such calls raced or were ordered by a mutex.
-func (p *post) concurrent(q *post) bool { return p.step == q.step && p.goroutine != q.goroutine }
+func (p *post) concurrent(q *post) bool { return p.moment == q.moment && p.goroutine != q.goroutine }
 
 // mayOvertake reports whether p may run before q, which was called earlier, without a caller noticing.
 func (p *post) mayOvertake(q *post) bool {
@@ -54,7 +54,7 @@ func (r *Run) Post(what, key, value string, f func()) {
 		return
 	}
 	what, ticket, _ := strings.Cut(what, ticketMark)
-	p := &post{what: what, ticket: ticket, name: what + "\x00" + key + "\x00" + value, goroutine: goroutines.ID(), step: w.log.Len(),
+	p := &post{what: what, ticket: ticket, name: what + "\x00" + key + "\x00" + value, goroutine: goroutines.ID(), moment: w.moment(),
 		origin: w.log.caller(), f: f}
 	if n := len(r.posts); n > 0 && p.concurrent(r.posts[n-1]) {
 		w.log.markRace(p.step)

@@ -1,9 +1,11 @@
 package simhost
 
 import (
+	"cmp"
 	"fmt"
 	"hash/fnv"
 	"runtime"
+	"time"
 
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
@@ -14,10 +16,24 @@ const ticketMark = "\x00ticket "
 // A callers array holds the program counters of a call, innermost first.
 type callers [32]uintptr
 
-// Ticket implements simhook.Scheduler. Tickets sort by step. Goroutines that run in the same step have raced, so their tickets
-// sort by the code that has taken them, and those of one goroutine then in call order.
+// A moment is a step of the simulation and a virtual time. Goroutines that run at the same moment have raced. The step alone does
+// not tell, because a timer of package time wakes a goroutine without a step.
+type moment struct {
+	step int // the length of the log
+	at   time.Duration
+}
+
+func (m moment) compare(n moment) int {
+	return cmp.Or(cmp.Compare(m.step, n.step), cmp.Compare(m.at, n.at))
+}
+
+// moment returns the current moment. The caller must hold w.mu.
+func (w *World) moment() moment { return moment{w.log.Len(), w.Now()} }
+
+// Ticket implements simhook.Scheduler. Tickets sort by moment. Those of the same moment sort by the code that has taken them, and
+// those of one goroutine then in call order.
 //
-// Goroutine IDs decide only between goroutines that run the same code in the same step. Nothing else distinguishes those, and
+// Goroutine IDs decide only between goroutines that run the same code at the same moment. Nothing else distinguishes those, and
 // their IDs follow the order of their go statements unless the runtime has moved their parent to another processor meanwhile.
 func (r *Run) Ticket() string {
 	var pcs callers
@@ -32,7 +48,8 @@ func (r *Run) Ticket() string {
 		w.codeHashes[pcs] = code
 	}
 	r.tickets++
-	return fmt.Sprintf("%s%20d %20d %20s %20d", ticketMark, w.log.Len(), code, id, r.tickets)
+	now := w.moment()
+	return fmt.Sprintf("%s%20d %20d %20d %20s %20d", ticketMark, now.step, now.at, code, id, r.tickets)
 }
 
 // hashCode hashes the names of the functions in a call. Unlike addresses and line numbers, the names are the same on every

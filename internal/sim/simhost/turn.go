@@ -44,7 +44,7 @@ type queuedCall struct {
 	identify  chan struct{} // closed to ask the caller for its goroutine ID, which is slow to obtain
 	goroutine uint64        // ID of the calling goroutine, or 0 if it is not known yet
 	ticket    string        // see Run.Ticket; may be empty
-	arrived   int           // the length of the log when the call was queued
+	arrived   moment        // when the call was queued
 	origin    origin
 	turn      uint64 // position among the executed calls of the run, or 0 while the call is waiting
 }
@@ -84,7 +84,7 @@ func (r *Run) queue(ctx context.Context, c simnet.Class, name string, n uint64, 
 		r.task(0, c, name, n, func() { r.execute(t) })
 	default:
 		r.register(t.call)
-		t.identify, t.arrived, t.origin = make(chan struct{}), r.w.log.Len(), r.w.log.caller()
+		t.identify, t.arrived, t.origin = make(chan struct{}), r.w.moment(), r.w.log.caller()
 		same := callKey{c, simnet.NameKey(name, 0)}
 		r.queued[same] = append(r.queued[same], t)
 		r.scheduleCall(same, name)
@@ -117,7 +117,7 @@ func (r *Run) scheduleCall(same callKey, name string) {
 			return
 		}
 		first := slices.MinFunc(calls, func(a, b *queuedCall) int {
-			return cmp.Or(cmp.Compare(a.ticket, b.ticket), cmp.Compare(a.arrived, b.arrived), cmp.Compare(a.goroutine, b.goroutine))
+			return cmp.Or(cmp.Compare(a.ticket, b.ticket), a.arrived.compare(b.arrived), cmp.Compare(a.goroutine, b.goroutine))
 		})
 		if left := slices.DeleteFunc(calls, func(t *queuedCall) bool { return t == first }); len(left) > 0 {
 			r.queued[same] = left
