@@ -130,7 +130,8 @@ type Config struct {
 	// one more field. The host's network replaces Listen, Advertise, Seeds, Keys and TLS, and its clock is the
 	// default Clock. Its store replaces Dir; as in production, a node without Dir and Persist persists nothing.
 	// With WaitReady, the first run of the first host calls Bootstrap, because a simulation starts its hosts in turn.
-	// If all hosts are down later, start them concurrently, for example with Sim.At, because each waits for the others.
+	// If all hosts are down later and none calls Bootstrap, start them concurrently, for example with Sim.At, because each
+	// waits for the others.
 	Host Host
 
 	// Configure, if not nil, is called with the configuration that Start has derived from the other fields, to

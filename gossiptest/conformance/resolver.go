@@ -170,7 +170,7 @@ func resolverCases() []ResolverCase {
 		{"recovers", recoverRule, nil, tryResolverRecovers},
 		{"no-descriptors", recoverRule, nil, tryResolveWithoutDescriptors},
 		{"lost-connection", recoverRule, (*resolverTrial).useChanging, tryResolverLosesConnection},
-		{"many-lookups", "A call must release what it has acquired, whether or not it succeeds.", nil, tryManyLookups},
+		{"many-lookups", releaseRule, nil, tryManyLookups},
 		{"many-changes", freshRule, (*resolverTrial).useChanging, tryManyChanges},
 		{overTimeCase, freshRule, (*resolverTrial).useAny, tryResolverOverTime},
 		{capabilitiesCase, wrapperRule, nil, tryResolverCapabilities},

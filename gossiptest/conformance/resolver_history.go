@@ -256,6 +256,15 @@ func tryManyLookups(ctx context.Context, tr *resolverTrial) {
 		checkLeaks = tr.watchLeaks(ctx, 0)
 		checkLeaks(tr.fail(ctx, lookups, time.Second), "lookups that failed")
 	}
+	if tr.harness.Flaky != nil { // a source that responds with an error leaves more to release than one that is absent
+		tr.onTest(ctx, func() {
+			r, setFailing := tr.harness.Flaky(tr.t)
+			tr.use(r)
+			setFailing(true)
+		})
+		checkLeaks = tr.watchLeaks(ctx, 0)
+		checkLeaks(tr.fail(ctx, lookups, time.Second), "lookups while the source was failing")
+	}
 }
 
 // tryManyChanges makes single changes and bursts of them, of which the last is easily lost. However slow the resolver is,

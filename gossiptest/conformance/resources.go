@@ -23,7 +23,10 @@ type socket struct {
 // inBubble reports whether the caller runs in a synctest bubble, where real I/O would stop the clock.
 func inBubble() bool { return goroutines.Bubble(goroutines.Own()) != "" }
 
-const notAlone = "other tests are running in parallel"
+const (
+	notAlone    = "other tests are running in parallel"
+	releaseRule = "A call must release what it has acquired, whether or not it succeeds."
+)
 
 // isAlone reports whether the caller's test is the only one that is running. Only then may a case measure or restrict
 // the whole process.

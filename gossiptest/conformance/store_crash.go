@@ -153,7 +153,7 @@ func tryTornWrite(ctx context.Context, tr *storeTrial) {
 			}
 		}
 		if len(changed) != 1 || len(before) != len(after) || len(before[changed[0]]) == 0 || !bytes.HasPrefix(after[changed[0]], before[changed[0]]) {
-			tr.skip("Put does not just append to a file")
+			tr.skip("the case applies only to a store whose Put appends to one file")
 		}
 		path := changed[0]
 		size := len(before[path]) + kept(len(after[path])-len(before[path]))

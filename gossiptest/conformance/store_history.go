@@ -179,6 +179,7 @@ func tryHistory(ctx context.Context, tr *storeTrial) {
 		key := nodeKey(n % 3)
 		tr.must(m.write(ctx, tr.s, key, value(10)), m.check(ctx, tr.s, key), m.write(ctx, tr.s, key, nil), m.check(ctx, tr.s, key))
 	}
+	tr.rule = releaseRule
 	checkLeaks(n, "calls of each method")
 }
 

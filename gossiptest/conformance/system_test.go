@@ -208,6 +208,20 @@ var systemFaults = []systemFault{
 			return resolver.Func(func(context.Context) ([]transport.Addr, error) { _, err := os.Open("doc.go"); return nil, err })
 		}})
 	}},
+	{"many-lookups", "does not close its file after an error", "while the source was failing", true, func(t *testing.T, name string) error {
+		flaky := func(*testing.T) (resolver.Resolver, func(bool)) {
+			var isFailing atomic.Bool
+			return resolver.Func(func(context.Context) ([]transport.Addr, error) {
+				f, err := os.Open("doc.go")
+				if err != nil || isFailing.Load() {
+					return nil, errors.New("unavailable")
+				}
+				return nil, f.Close()
+			}), isFailing.Store
+		}
+		working := func(t *testing.T) resolver.Resolver { r, _ := flaky(t); return r }
+		return runResolverCase(t, name, conformance.ResolverHarness{New: working, Flaky: flaky})
+	}},
 
 	{"torn-write", "appends to a torn record", "another Put and another crash", false, runLogStore},
 	{"recovers", "takes any error for a missing key", "would start without its state", true, runLogStore},

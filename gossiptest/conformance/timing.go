@@ -52,7 +52,7 @@ func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
 			return "a negative Soak leaves out the long cases"
 		}
 		if isShort() {
-			return "-short leaves out the long cases"
+			return "-short leaves out the long cases, which find leaks and faults that need time or many calls"
 		}
 	}
 	return ""
