@@ -216,13 +216,15 @@ func (l *loop) commandRefused(cmd *command, err error) {
 	if cmd.isQuiet {
 		return
 	}
-	variant := ""
+	level, variant := slog.LevelWarn, ""
 	if limit := (*LimitError)(nil); errors.As(err, &limit) {
 		variant = limit.Limit
+	} else if errors.Is(err, ErrStopped) && cmd.Key == MakeNodeIDKey(l.g.GetNodeID()) {
+		level = slog.LevelDebug // a node that is stopping has no use for a new descriptor
 	} else if errors.Is(err, ErrLimit) && l.g.records.Len() >= l.cfg.Limits.Infos {
 		err = l.g.infosError()
 	}
-	l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "local write refused", Key: cmd.Key, Err: err, Variant: variant,
+	l.log.Report(nodelog.Event{Level: level, Text: "local write refused", Key: cmd.Key, Err: err, Variant: variant,
 		Notify: l.cfg.Observer.infoRefused(cmd.Key, err)})
 }
 

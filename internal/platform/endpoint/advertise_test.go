@@ -3,6 +3,7 @@ package endpoint_test
 import (
 	"encoding/binary"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
+	"github.com/grapevine-go/grapevine/internal/platform/system"
 )
 
 // TestChooseAddr checks which address is advertised for a wildcard listener, on machines with various network
@@ -173,6 +175,16 @@ func TestIsTemporary(t *testing.T) {
 		err := &net.OpError{Op: "accept", Err: tt.err}
 		if got := endpoint.IsTemporary(err); got != tt.want {
 			t.Errorf("IsTemporary(%v) = %t, want %t", err, got, tt.want)
+		}
+	}
+}
+
+func TestIsDisconnect(t *testing.T) {
+	for err, want := range map[error]bool{
+		io.EOF: true, io.ErrClosedPipe: true, net.ErrClosed: true, system.ECONNRESET: true, system.EPIPE: true, os.ErrDeadlineExceeded: false,
+	} {
+		if got := endpoint.IsDisconnect(&net.OpError{Op: "write", Err: err}); got != want {
+			t.Errorf("IsDisconnect(%v) = %t, want %t", err, got, want)
 		}
 	}
 }

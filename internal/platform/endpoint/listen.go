@@ -73,5 +73,6 @@ func IsTemporary(err error) bool {
 
 // IsDisconnect reports whether err only means that either side closed or reset the connection, as health checks do.
 func IsDisconnect(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(system.SocketError(err), system.ECONNRESET)
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrClosedPipe) || errors.Is(err, net.ErrClosed) ||
+		errors.Is(system.SocketError(err), system.ECONNRESET) || errors.Is(err, system.EPIPE)
 }

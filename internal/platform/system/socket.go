@@ -13,6 +13,7 @@ import (
 const (
 	EADDRINUSE   = syscall.EADDRINUSE   // another socket has the address
 	ECONNREFUSED = syscall.ECONNREFUSED // nothing listens at the address
+	EPIPE        = syscall.EPIPE        // the peer has closed the connection, so a write has failed
 	ECONNRESET   = syscall.ECONNRESET   // the peer reset the connection
 	EHOSTUNREACH = syscall.EHOSTUNREACH // there is no route to the host
 	ENFILE       = syscall.ENFILE       // the system has run out of file descriptors

@@ -9,6 +9,7 @@ import (
 const (
 	EADDRINUSE   = syscall.ErrorString("address in use")              // another socket has the address
 	ECONNREFUSED = syscall.ErrorString("connection refused")          // nothing listens at the address
+	EPIPE        = syscall.ErrorString("write on closed pipe")        // the peer has closed the connection, so a write has failed
 	ECONNRESET   = syscall.ErrorString("connection reset")            // the peer reset the connection
 	EHOSTUNREACH = syscall.ErrorString("no route")                    // there is no route to the host
 	ENFILE       = syscall.ErrorString("no free devices")             // the system has run out of file descriptors
