@@ -153,13 +153,13 @@ func (g *gate) checkFamiliar(l *link, peer greeting) error {
 func (g *gate) isJoining(h *gossippb.Hello) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return h.Reason == gossippb.Reason_JOIN || h.Reason == gossippb.Reason_HEAL && g.probers.has(h.Instance)
+	return h.Reason == gossippb.Reason_JOIN || h.Reason == gossippb.Reason_HEAL && g.probers.get(h.Instance)
 }
 
 func (g *gate) noteProbe(instance uint64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.probers.add(instance)
+	g.probers.put(instance, true)
 }
 
 // examine decides on l.candidate. After an error, l is closed.

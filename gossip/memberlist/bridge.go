@@ -19,13 +19,15 @@ const (
 	clusterName   = "memberlist" // followed by a colon and the label, if there is one
 	topic         = "memberlist"
 	messageMethod = "memberlist"
-	pingMethod    = "memberlist.ping"    // has no handler
-	fallbackKey   = "~memberlist:gossip" // while it exists, all bridges leave broadcasts to memberlist
+	pingMethod    = "memberlist.ping"        // has no handler
+	fallbackKey   = "~memberlist:gossip"     // while it exists, all bridges leave broadcasts to memberlist
+	markPrefix    = "~memberlist:overtaken:" // followed by a node ID; the value is a mark
 
 	// These are the attributes in the descriptor of a bridge. Release 5 has only the first two.
 	bridgeAttribute   = "memberlist-bridge"
 	fullAttribute     = "memberlist-full"     // the bridge has no capacity for events, and so needs gossip
 	receiptsAttribute = "memberlist-receipts" // the bridge takes part in repairs; see repairer
+	repairsAttribute  = "memberlist-repairs"  // the bridge understands repairs with positions, which release 6 does not
 	tokenAttribute    = "memberlist-token="   // followed by the bridge's token
 )
 
@@ -64,7 +66,7 @@ type bridge struct {
 	stopped       chan struct{} // closed when the first call of shutdown has finished
 }
 
-func createBridge(conf *Config, configure func(*grapevine.Config)) (_ *Memberlist, err error) {
+func createBridge(conf *Config, opts *Options) (_ *Memberlist, err error) {
 	b := &bridge{token: token(rand.Text()), log: newLogger(conf), sending: make(chan struct{}, maxSending), stopped: make(chan struct{})}
 	if err := installSecretKey(conf); err != nil {
 		return nil, err
@@ -85,9 +87,9 @@ func createBridge(conf *Config, configure func(*grapevine.Config)) (_ *Memberlis
 
 	ctx, cancel := context.WithCancel(context.Background())
 	b.cancel = cancel
-	if err := b.assemble(ctx, configure); err != nil {
+	if err := b.assemble(ctx, opts); err != nil {
 		cancel()
-		if configure != nil {
+		if opts.Configure != nil {
 			return nil, err
 		}
 		b.log.warn("running only memberlist: %v", err)
@@ -122,8 +124,8 @@ func createBridge(conf *Config, configure func(*grapevine.Config)) (_ *Memberlis
 
 // assemble creates the parts of the bridge and starts its first session, which can neither dial nor be dialed until the
 // port opens.
-func (b *bridge) assemble(ctx context.Context, configure func(*grapevine.Config)) (err error) {
-	if err := b.configure(configure); err != nil {
+func (b *bridge) assemble(ctx context.Context, opts *Options) (err error) {
+	if err := b.configure(opts.Configure); err != nil {
 		return err
 	}
 	if b.port, err = newPort(&b.conf, b.token); err != nil {
@@ -132,7 +134,7 @@ func (b *bridge) assemble(ctx context.Context, configure func(*grapevine.Config)
 	b.roster = newRoster(&b.conf, b.token, b.log, func(name string) { b.current.Load().gate.disconnect(name) })
 	b.dialer = newDialer(b)
 	if b.conf.Delegate != nil {
-		b.casts = newBroadcaster(b)
+		b.casts = newBroadcaster(b, opts.BroadcastID)
 		b.port.receipts = b.casts.repairs.confirm
 	}
 	return b.startSession(ctx, nil)

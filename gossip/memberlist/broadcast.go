@@ -22,6 +22,10 @@ const (
 	// While memberlist takes the broadcasts, the application counts as endless after maxStreak full packets in a row that
 	// each bring a new message. A packet with room counts as sparseStreak full ones.
 	maxStreak, sparseStreak = 1024, 64
+
+	// The retransmissions of a burst end when maxLater more messages have been queued. That rate is beyond memberlist's, so the
+	// application's queue would grow without limit.
+	maxLater = 4096
 )
 
 // A route says which protocols carry the application's broadcasts.
@@ -32,6 +36,10 @@ type route struct{ gossip, grapevine bool }
 //
 // If the route includes gossip, memberlist takes messages from the application exactly as it would without the bridge,
 // and Grapevine may get a copy. Otherwise the broadcaster drains the application's queue, and memberlist gets nothing.
+//
+// A burst is an exception, because it can overflow an application's inbox, and NotifyMsg cannot report that. The broadcaster
+// publishes its messages, and leaves their retransmissions in the queue for memberlist. Repeating them itself would be wrong,
+// because only the queue knows which of them have been replaced.
 type broadcaster struct {
 	Delegate
 	conf      *Config
@@ -40,14 +48,14 @@ type broadcaster struct {
 	log       *logger
 	interval  time.Duration
 	promptEnd *time.Timer // fires promptWindow after the last delivery
+	identify  func([]byte) messageID
 
-	inbox      *inbox
-	packets    *recentPackets
-	duplicates duplicates
-	repeats    *repeater
-	repairs    *repairer
-	outbox     outbox    // messages for Grapevine
-	leftover   leftovers // messages for memberlist that are no longer in the application's queue
+	inbox    *inbox
+	order    *sequencer
+	packets  recentPackets
+	repairs  *repairer
+	outbox   outbox    // messages for Grapevine
+	leftover leftovers // messages for memberlist that are no longer in the application's queue
 
 	limit      atomic.Int64              // the capacity of memberlist's packets, in bytes
 	refusedAt  atomic.Pointer[time.Time] // when Grapevine last refused a message
@@ -56,21 +64,34 @@ type broadcaster struct {
 	polling             sync.Mutex // held while calling the application's GetBroadcasts; guards the fields below
 	hasStarted          bool       // whether memberlist would have called GetBroadcasts by now
 	hasFinished         bool       // whether the member has published its last broadcast
+	wasGossiping        bool       // at the last tick
 	drain               drain
 	rebroadcasts        *rebroadcasts
 	searchedAt          time.Time // the last search of reportOversized
 	streak              int
 	rebroadcastsPackets bool      // whether the application has ever queued a message that had arrived in a packet
 	endlessAt           time.Time // when the application's queue turned out to be endless; zero if it has been empty since
+	drainedAt           time.Time // when a message was last published without being gossiped
+	burstEnd            time.Time // when the retransmissions of a burst end; zero if the queue has been empty since
+	burstLimit          int       // the number of queued messages at which they end sooner
+	hasMore             bool      // whether memberlist's last packet was mostly fresh, so that the burst may have grown
+
+	// Publishing a burst uses up one transmission of each message, so memberlist sends the last one twice. The field extra holds
+	// those messages. They are sent or dropped before anything else is taken from the application, which might replace them.
+	extra   leftovers
+	extraAt time.Time // when some were last sent
 }
 
-func newBroadcaster(b *bridge) *broadcaster {
+func newBroadcaster(b *bridge, broadcastID func([]byte) string) *broadcaster {
 	c := &broadcaster{
 		Delegate: b.conf.Delegate, conf: &b.conf, node: b.node, roster: b.roster, log: b.log, interval: gossipInterval(&b.conf),
 		inbox: newInbox(b.conf.Delegate), promptEnd: time.NewTimer(promptWindow),
-		packets: newRecentPackets(),
 	}
-	c.rebroadcasts, c.repeats, c.repairs = newRebroadcasts(c.interval), newRepeater(c.interval), newRepairer(b, c.gossipRepair)
+	c.rebroadcasts, c.order, c.repairs = newRebroadcasts(c.interval, broadcastID), newSequencer(b.node, c.interval, c.inbox.addBroadcast), newRepairer(b)
+	c.identify, c.packets.counts.period = c.rebroadcasts.identify, rebroadcastWindow
+	if broadcastID != nil {
+		c.packets.counts.period = eventRetention
+	}
 	c.limit.Store(int64(packetLimit(c.conf)))
 	c.outbox = outbox{refused: c.refused, added: make(chan struct{}, 1), flushes: make(chan chan struct{})}
 	c.outbox.publish = func(ctx context.Context, data []byte, opts *events.Options) error {
@@ -100,7 +121,21 @@ func (c *broadcaster) route() route {
 	if _, err := c.node().GetInfo(fallbackKey); err == nil || !c.endlessAt.IsZero() || counts.refused > 0 {
 		return route{gossip: true, grapevine: counts.native > 0}
 	}
-	return route{gossip: counts.legacy > 0, grapevine: true}
+	return route{gossip: c.roster.needsGossip(), grapevine: true}
+}
+
+// isInBurst reports whether memberlist gets the retransmissions of a burst. The caller holds c.polling.
+func (c *broadcaster) isInBurst() bool {
+	return time.Now().Before(c.burstEnd) && len(c.rebroadcasts.queued) < c.burstLimit
+}
+
+// mayDrain reports whether the broadcaster itself takes the next messages from the queue. The caller holds c.polling.
+func (c *broadcaster) mayDrain(r route) bool { return !r.gossip && (c.hasMore || !c.isInBurst()) }
+
+// queueEmptied records that the application's queue is empty. The caller holds c.polling.
+func (c *broadcaster) queueEmptied(now time.Time) {
+	c.rebroadcasts.queueEmptied(now)
+	c.burstEnd = time.Time{}
 }
 
 // GetBroadcasts returns the messages that memberlist should send.
@@ -126,7 +161,14 @@ func (c *broadcaster) GetBroadcasts(overhead, limit int) (packet [][]byte) {
 func (c *broadcaster) takeIfGossiping(overhead, limit int) [][]byte {
 	c.polling.Lock()
 	defer c.polling.Unlock()
-	if r := c.route(); r.gossip {
+	switch r := c.route(); {
+	case r.gossip && r.grapevine && time.Since(c.drainedAt) < c.repairs.patience:
+		return nil // a receiver would drop the last drained messages if gossip overtook them; see sequencer
+	case c.extra.size() > 0:
+		c.extraAt = time.Now()
+		return c.extra.takePacket(overhead, limit)
+	case time.Since(c.extraAt) < promptWindow: // packets of one round can arrive in any order
+	case r.gossip || c.isInBurst():
 		return c.takePacket(overhead, limit, r)
 	}
 	return nil
@@ -137,36 +179,45 @@ func (c *broadcaster) takeIfGossiping(overhead, limit int) [][]byte {
 func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 	packet, now, before := c.Delegate.GetBroadcasts(overhead, limit), time.Now(), c.rebroadcasts.tally
 	if len(packet) == 0 && int64(limit) >= c.limit.Load() { // a smaller packet may just have been too small
-		c.rebroadcasts.queueEmptied(now)
+		c.queueEmptied(now)
 		c.rebroadcasts.expire(now)
 		c.endlessAt = time.Time{}
 	}
-	for _, data := range packet {
-		c.repeats.noteQueued(data)
-	}
 	if !r.grapevine || c.outbox.pending.isFull() {
+		c.order.noteGossip(packet, false)
 		return packet
 	}
 	// Only native members need an event for a rebroadcast copy that is spreading by gossip, and every bridge would publish one.
 	// If the application has never rebroadcast a message unchanged, whatever follows a delivery may be a changed copy.
-	hasNative := c.roster.census().native > 0
-	c.rebroadcastsPackets = c.rebroadcastsPackets || slices.ContainsFunc(packet, c.packets.hasArrived)
-	mayBeChanged := r.gossip && c.rebroadcasts.tally.rebroadcast == 0 && !c.rebroadcastsPackets &&
+	counts := c.roster.census()
+	mayBeChanged := counts.legacy > 0 && !c.rebroadcasts.isDeclared && c.rebroadcasts.tally.rebroadcast == 0 &&
 		c.inbox.hasDeliveredSince(now.Add(-2*c.interval))
+	var news [][]byte
 	for _, data := range slices.Backward(packet) {
-		isNew, isCopy := c.rebroadcasts.shouldPublish(data, r.gossip, now), c.packets.isRebroadcast(data)
+		k, id := c.classify(message{data: data, sends: 1}, true, now)
+		isCopy := c.packets.take(id)
+		if c.rebroadcastsPackets = c.rebroadcastsPackets || isCopy; k == fresh {
+			news = append(news, data)
+		}
 		switch {
-		case !isNew:
-		case hasNative || !isCopy && !mayBeChanged:
+		case k == lastRetransmission && !r.gossip:
+			c.extra.fresh.push(message{data: bytes.Clone(data)})
+		case k != fresh:
+		case counts.native > 0 || !isCopy && (!mayBeChanged || c.rebroadcastsPackets):
 			if c.fitsEvent(data) {
 				c.outbox.add(message{data: bytes.Clone(data)})
 			}
 		default:
 			c.rebroadcasts.withhold(data)
+			c.leaveToMemberlist(now, time.Duration(transmissions(c.conf, counts.members))*c.interval)
 		}
 	}
+	if c.order.noteGossip(news, true); !r.gossip && !hasRoom(news, limit) {
+		c.hasMore = true
+		c.promptEnd.Reset(0)
+	}
 	switch {
-	case c.rebroadcasts.tally.since(before).fresh == 0:
+	case c.rebroadcasts.tally.since(before).fresh == 0, !r.gossip:
 		c.streak = 0
 	case hasRoom(packet, limit):
 		c.streak += sparseStreak
@@ -177,6 +228,15 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 		c.setEndless(now)
 	}
 	return packet
+}
+
+// classify calls rebroadcasts.classify. The caller holds c.polling.
+func (c *broadcaster) classify(m message, isGossiped bool, now time.Time) (cause, messageID) {
+	most := maxRepeats
+	if !c.burstEnd.IsZero() { // the queue may not be empty for minutes, in which the same bytes can be queued again
+		most = transmissions(c.conf, c.roster.census().members)
+	}
+	return c.rebroadcasts.classify(m, most, isGossiped, now)
 }
 
 func (c *broadcaster) fitsEvent(data []byte) bool {
@@ -218,9 +278,13 @@ func (c *broadcaster) tick(now time.Time) {
 	}
 	c.checkRebroadcasts(now)
 	c.rebroadcasts.tick()
-	switch r := c.route(); {
+	r := c.route()
+	if r.gossip && r.grapevine && !c.wasGossiping {
+		c.repairs.hurry() // before gossip overtakes the drained messages
+	}
+	switch c.wasGossiping = r.gossip; {
 	case c.outbox.pending.isFull(): // the messages wait in the application's queue, which may replace or prune them
-	case !r.gossip || c.drain.passes > 0:
+	case c.mayDrain(r) || c.drain.passes > 0:
 		if c.drainQueue(r) == emptied {
 			c.rebroadcasts.expire(now)
 			c.reportOversized(r, now)
@@ -253,15 +317,27 @@ func (c *broadcaster) reportOversized(r route, now time.Time) {
 func (c *broadcaster) drainQueue(r route) drainState {
 	c.isDraining.Store(true)
 	defer c.isDraining.Store(false)
-	state, now := c.drain.pass(c.Delegate, int(c.limit.Load())), time.Now()
+	c.extra = leftovers{}
+	isFresh := c.rebroadcasts.isFresh
+	switch {
+	case c.isInBurst():
+		c.drain.fresh, c.hasMore = burstSize+1, false
+	case !c.burstEnd.IsZero():
+		isFresh = nil
+	}
+	state, now := c.drain.pass(c.Delegate, int(c.limit.Load()), isFresh), time.Now()
 	switch state {
 	case unfinished:
 		return state
-	case emptied:
+	case emptied, burst:
 		for _, m := range c.drain.messages {
 			c.send(m.message, r, now)
 		}
-		c.rebroadcasts.queueEmptied(now)
+		if state == emptied {
+			c.queueEmptied(now)
+		} else {
+			c.leaveToMemberlist(now, max(c.burstEnd.Sub(now), 0)+2*gossipTime(c.conf, c.roster.census().members, c.drain.messages))
+		}
 	case endless:
 		c.setEndless(now)
 		r = c.route()
@@ -278,23 +354,32 @@ func (c *broadcaster) drainQueue(r route) drainState {
 	return state
 }
 
+// leaveToMemberlist lets memberlist take the retransmissions from the queue for at least d. The caller holds c.polling.
+func (c *broadcaster) leaveToMemberlist(now time.Time, d time.Duration) {
+	if c.burstEnd.IsZero() {
+		c.burstLimit, c.hasMore = len(c.rebroadcasts.queued)+maxLater, false
+	}
+	if end := now.Add(d); end.After(c.burstEnd) {
+		c.burstEnd = end
+	}
+}
+
 // send sends a message that a drain has taken from the application. The caller holds c.polling.
 func (c *broadcaster) send(m message, r route, now time.Time) {
-	isOfBurst, isOfPacket := c.repeats.noteQueued(m.data), c.packets.isRebroadcast(m.data)
-	shouldPublish := r.grapevine && c.rebroadcasts.shouldPublish(m.data, r.gossip, now)
+	k, id := retransmission, messageID(0)
+	if r.grapevine {
+		k, id = c.classify(m, r.gossip, now)
+	}
+	shouldPublish := k == fresh
 	switch {
 	case r.gossip:
-	case r.grapevine && !c.fitsEvent(m.data), c.rebroadcasts.isWithheld(m.data): // gossip has to finish what it has begun
+	case !c.fitsEvent(m.data), c.rebroadcasts.isWithheld(m.data): // gossip has to finish what it has begun
 		r.gossip = true
-	case shouldPublish && (isOfPacket || isOfBurst):
-		// This is probably a rebroadcast copy. If it has come in a packet, Grapevine may not reach the others either. If it is
-		// from a burst, the application has rebroadcast it late, and every member would publish it.
-		r.gossip, shouldPublish = true, c.roster.census().native > 0
-		if isOfPacket {
-			c.repairs.forward(m.data)
-		}
-	case shouldPublish && c.roster.hasRecentFailure(now):
-		r.gossip = c.leftover.fresh.size() < fanout(c.conf, c.roster.census().listed+1)*int(c.limit.Load()) // not a whole burst
+	case c.packets.take(id) || k == lateRebroadcast:
+		// This is a copy of a message that the other members may lack too, but every bridge would publish one.
+		r.gossip, shouldPublish = true, k != rebroadcast && c.roster.census().native > 0
+	case shouldPublish:
+		c.drainedAt = now
 	}
 	if r.gossip {
 		c.handOver(m)
@@ -303,12 +388,6 @@ func (c *broadcaster) send(m message, r route, now time.Time) {
 	if shouldPublish && c.fitsEvent(m.data) {
 		c.outbox.add(m)
 	}
-}
-
-// gossipRepair gossips a broadcast that the successor has missed.
-func (c *broadcaster) gossipRepair(m message) {
-	m.sends = transmissions(c.conf, c.roster.census().listed)
-	c.handOver(m)
 }
 
 // handOver gives memberlist a message that has already been taken from the application.
@@ -338,11 +417,16 @@ func (c *broadcaster) checkRebroadcasts(now time.Time) {
 	if !c.rebroadcasts.isMultiplying(now) {
 		return
 	}
+	if c.rebroadcasts.isDeclared {
+		c.log.warn("many members send broadcasts with new IDs in response to each other; " +
+			"if those are rebroadcast copies, Options.BroadcastID must return the ID of the original")
+		return
+	}
 	if _, err := c.node().GetInfo(fallbackKey); err == nil {
 		return
 	}
-	c.log.warn("all bridges are falling back to memberlist's gossip for %v, "+
-		"because the application does not rebroadcast messages promptly and unchanged", fallbackTime)
+	c.log.warn("all bridges are falling back to memberlist's gossip for %v, because the application does not rebroadcast "+
+		"messages promptly and unchanged; set Options.BroadcastID to avoid that", fallbackTime)
 	if err := c.node().AddInfo(fallbackKey, nil, fallbackTime); err != nil {
 		c.refusedAt.Store(&now)
 	}
@@ -351,7 +435,7 @@ func (c *broadcaster) checkRebroadcasts(now time.Time) {
 // tryDrain drains the queue between two ticks, if that is allowed. The caller holds c.polling.
 func (c *broadcaster) tryDrain() (taken tally, isEmpty bool) {
 	r, before := c.route(), c.rebroadcasts.tally
-	isEmpty = c.hasStarted && !r.gossip && c.drain.passes == 0 && !c.outbox.pending.isFull() && c.drainQueue(r) == emptied
+	isEmpty = c.hasStarted && c.mayDrain(r) && c.drain.passes == 0 && !c.outbox.pending.isFull() && c.drainQueue(r) == emptied
 	return c.rebroadcasts.tally.since(before), isEmpty
 }
 
@@ -365,7 +449,8 @@ func (c *broadcaster) finish(ctx context.Context, takeRest bool) {
 		c.polling.Lock()
 		defer c.polling.Unlock()
 		if r := c.route(); r.grapevine && (takeRest && c.endlessAt.IsZero() || c.drain.passes > 0) {
-			for c.drainQueue(r) == unfinished {
+			for state := unfinished; state == unfinished || state == burst; state = c.drainQueue(r) {
+				c.burstLimit = 0 // the member will not stay for the retransmissions
 			}
 		}
 		c.hasFinished = true

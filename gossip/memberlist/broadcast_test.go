@@ -141,11 +141,13 @@ func TestBurst(t *testing.T) {
 		}
 		c.wantDelivered(2*time.Second, messages...)
 		s.RunFor(5 * time.Second)
-		for _, m := range c.running() {
-			for _, msg := range messages {
-				if n := m.copies(msg); n != 1 {
-					s.Fatalf("%s has %d copies of %.5q, want 1", m.conf.Name, n, msg)
-				}
+		for _, msg := range messages {
+			extra := 0
+			for _, m := range c.running() {
+				extra += m.copies(msg) - 1
+			}
+			if most := size(8, 4); extra > most {
+				s.Fatalf("%.5q has arrived %d more times, want only the sender's %d transmissions", msg, extra, most)
 			}
 		}
 	})
@@ -303,22 +305,34 @@ func TestDeliveriesTakeTurns(t *testing.T) {
 	}
 }
 
-// The repetition of a burst must not undo a later message.
-func TestRepeatedBurstKeepsItsOrder(t *testing.T) {
+// memberlist cannot retransmit as fast as Grapevine publishes, so the application's queue must not wait for that.
+func TestQueueIsBoundedUnderSustainedBursts(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
-		var last atomic.Value
-		c := formCluster(s, "bb", func(m *member) {
-			neverRebroadcasts(m)
-			m.observe = func(msg string) { last.Store(msg) }
-		})
+		c := formCluster(s, "bb", neverRebroadcasts)
+		var messages []string
+		for i := range size(10_000, 6000) {
+			if messages = append(messages, c.App(0).broadcast(numbered(i))); i%200 == 0 {
+				s.RunFor(200 * time.Millisecond)
+			}
+			if n := c.App(0).queue.NumQueued(); n > 5000 {
+				s.Fatalf("%d messages are queued", n)
+			}
+		}
+		c.wantDelivered(time.Second, messages...)
+	})
+}
+
+// The retransmissions of a burst must not be mistaken for a message that is sent again meanwhile, or the reverse.
+func TestMessageOfABurstIsSentAgain(t *testing.T) {
+	simulate(t, 1, func(s *gossiptest.Sim) {
+		c := formCluster(s, "bbn", neverRebroadcasts)
 		for i := range 100 {
 			c.App(0).broadcast(numbered(i))
 		}
 		s.RunFor(time.Second)
-		c.App(0).broadcast("final")
-		s.RunFor(time.Minute)
-		if n := c.App(1).copies(numbered(50)); n != 4 || last.Load() != "final" {
-			s.Errorf("a message of the burst has arrived %d times, want 4; the last delivery was %.10q, want the final message", n, last.Load())
+		c.App(0).broadcast(numbered(50))
+		if s.RunFor(time.Minute); c.App(2).copies(numbered(50)) != 2 || c.App(2).copies(numbered(51)) != 1 {
+			s.Errorf("the native member has %d and %d copies, want 2 and 1", c.App(2).copies(numbered(50)), c.App(2).copies(numbered(51)))
 		}
 	})
 }

@@ -31,7 +31,7 @@ func (r *roster) descriptorLocked() *gossip.NodeDescriptor {
 		attrs = append(attrs, fullAttribute)
 	}
 	if r.conf.Delegate != nil {
-		attrs = append(attrs, receiptsAttribute)
+		attrs = append(attrs, receiptsAttribute, repairsAttribute)
 	}
 	return &gossip.NodeDescriptor{Meta: r.meta, Attrs: &gossippb.Attributes{Attrs: attrs}}
 }

@@ -12,6 +12,9 @@ const (
 	maxTrickle = 4  // packets of one pass that bring a new message, although the packet before had room for it
 	maxPasses  = 3  // passes of one drain; a concurrent writer can cause a trickle, but rarely several times in a row
 
+	// burstSize is the number of new messages in one drain beyond which they count as a burst.
+	burstSize = 16
+
 	// keptPackets is the number of packets that an overfull drain hands over to memberlist: about a second of gossip.
 	keptPackets = 16
 )
@@ -27,6 +30,7 @@ type drain struct {
 	bytes    int
 	packets  int
 	passes   int
+	fresh    int // the messages that are neither retransmissions nor rebroadcast copies
 }
 
 type drained struct {
@@ -41,10 +45,12 @@ const (
 	emptied    drainState = iota
 	unfinished            // another pass should follow after a pause
 	endless
+	burst // the queue still has the retransmissions of a burst
 )
 
-// pass takes packets of up to limit bytes from app, until it is empty or does not behave like a queue.
-func (d *drain) pass(app Delegate, limit int) drainState {
+// pass takes packets of up to limit bytes from app, until it is empty or does not behave like a queue. Unless isFresh is nil, it
+// also stops once it has seen each message of a burst, which works because a queue returns its new messages first.
+func (d *drain) pass(app Delegate, limit int, isFresh func([]byte) bool) drainState {
 	d.passes++
 	for trickle, hadRoom := 0, false; trickle < maxTrickle; {
 		packet := app.GetBroadcasts(messageOverhead, limit)
@@ -54,6 +60,15 @@ func (d *drain) pass(app Delegate, limit int) drainState {
 		known := len(d.messages)
 		if repeats := d.add(packet); repeats > maxRepeats || d.bytes > max(maxBacklog, 2*limit) {
 			return endless
+		}
+		var fresh [][]byte
+		for _, m := range d.messages[known:] {
+			if isFresh != nil && isFresh(m.data) {
+				fresh = append(fresh, m.data)
+			}
+		}
+		if d.fresh += len(fresh); isFresh != nil && d.fresh > burstSize && hasRoom(fresh, limit) {
+			return burst
 		}
 		if hadRoom && len(d.messages) > known {
 			trickle++

@@ -40,8 +40,8 @@ func newInbox(app Delegate) *inbox {
 	}
 }
 
-// addBroadcast queues m. It waits while the inbox is full, and returns false if ctx is done first.
-func (in *inbox) addBroadcast(ctx context.Context, m message) bool {
+// waitForRoom waits while the queue of broadcasts is full, and returns false if ctx is done first.
+func (in *inbox) waitForRoom(ctx context.Context) bool {
 	for in.broadcasts.isFull() {
 		select {
 		case <-in.taken:
@@ -49,15 +49,18 @@ func (in *inbox) addBroadcast(ctx context.Context, m message) bool {
 			return false
 		}
 	}
-	in.broadcasts.push(m)
-	signal(in.added)
 	return true
 }
 
-// takeBroadcast removes and returns the oldest broadcast, if there is one.
-func (in *inbox) takeBroadcast() (message, bool) {
-	defer signal(in.taken)
-	return in.broadcasts.pop(math.MaxInt)
+func (in *inbox) addBroadcast(m message) {
+	in.broadcasts.push(m)
+	signal(in.added)
+}
+
+// removeBroadcast removes the oldest broadcast.
+func (in *inbox) removeBroadcast() {
+	in.broadcasts.pop(math.MaxInt)
+	signal(in.taken)
 }
 
 // addDirect queues a direct message from a native member, and returns false if the inbox is full.

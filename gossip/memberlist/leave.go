@@ -50,7 +50,7 @@ func (b *bridge) leave(timeout time.Duration) (err error) {
 		}
 	}
 	if b.casts != nil {
-		b.casts.repairs.hurry()
+		b.casts.repairs.hurry() // the member may be about to stop
 	}
 	err = b.list.Leave(timeout)
 	if b.needsNode() {

@@ -31,6 +31,18 @@ type Options struct {
 	// Persist, Zone, Setup and Logger. The node's identity, metadata, network and seeds come from memberlist, and
 	// setting them is an error. Setup is called again for each node that replaces a stopped one.
 	Configure func(*grapevine.Config)
+
+	// BroadcastID, if not nil, identifies the application's broadcasts, so that the bridge need not guess which of them only
+	// relay a message that the member has received. Set it if the application changes a message before it rebroadcasts it, or does
+	// so later than 20 ms after NotifyMsg.
+	//
+	// It must return the same string for a message and for all of its rebroadcast copies, and different strings for
+	// messages that say different things, such as the sender's name and a version. The bridge does not send a message if it
+	// has delivered one with the same ID in the last minute. A message whose ID is empty is always sent.
+	//
+	// BroadcastID is called concurrently, and also for best-effort messages, so it must accept any bytes. It must not modify
+	// or retain msg, or call the Memberlist.
+	BroadcastID func(msg []byte) string
 }
 
 // A Memberlist is a running member of a cluster. It is safe for concurrent use.
@@ -58,7 +70,7 @@ func CreateWithOptions(conf *Config, opts *Options) (*Memberlist, error) {
 	opts = cmp.Or(opts, new(Options))
 	switch mode := cmp.Or(opts.Mode, Mode(os.Getenv("GRAPEVINE_MODE")), ModeBridge); mode {
 	case ModeBridge:
-		return createBridge(conf, opts.Configure)
+		return createBridge(conf, opts)
 	case ModeMemberlist:
 		return createLegacy(conf)
 	default:

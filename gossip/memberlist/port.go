@@ -1,17 +1,23 @@
 package memberlist
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
 	"log"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
+
+// packetBuffer is the number of packets that can wait for memberlist, after which they wait in the Transport. Without a buffer, each
+// packet needs both goroutines to be scheduled, so a process that is short of CPU receives only one per pass through its run queue.
+const packetBuffer = 256
 
 // A port shares the application's Transport between memberlist and Grapevine, which therefore needs no port of its own,
 // and inherits the security of a custom Transport. It is the Transport of the real memberlist.
@@ -42,9 +48,11 @@ var _ NodeAwareTransport = (*port)(nil)
 func listen(conf *Config, logger *log.Logger) (Transport, error) {
 	const attempts = 10 // a free TCP port may be in use for UDP
 	for attempt := 1; ; attempt++ {
-		t, err := NewNetTransport(&NetTransportConfig{
-			BindAddrs: []string{conf.BindAddr}, BindPort: conf.BindPort, Logger: logger, MetricLabels: conf.MetricLabels,
-		})
+		config := &NetTransportConfig{BindAddrs: []string{conf.BindAddr}, BindPort: conf.BindPort, Logger: logger}
+		if to := metricLabels(config); to.IsValid() {
+			to.Set(metricLabels(conf))
+		}
+		t, err := NewNetTransport(config)
 		if err == nil {
 			if conf.BindPort == 0 {
 				conf.BindPort, conf.AdvertisePort = t.GetAutoBindPort(), t.GetAutoBindPort()
@@ -79,7 +87,7 @@ func newPort(conf *Config, t token) (*port, error) {
 	}
 	p := &port{
 		Transport: conf.Transport, conf: conf, addr: &net.TCPAddr{IP: ip, Port: number}, token: t,
-		packets: make(chan *Packet), streams: make(chan net.Conn), opened: make(chan struct{}), closed: make(chan struct{}),
+		packets: make(chan *Packet, packetBuffer), streams: make(chan net.Conn), opened: make(chan struct{}), closed: make(chan struct{}),
 	}
 	return p, nil
 }
@@ -94,6 +102,9 @@ func (p *port) Shutdown() error {
 }
 
 func (p *port) WriteToAddress(b []byte, to Address) (time.Time, error) {
+	if rest, ok := strings.CutPrefix(to.Name, string(p.token)); ok { // see repairer.send
+		b, to.Name = append([]byte(rest[:tagSize]), b...), rest[tagSize:]
+	}
 	if t, ok := p.Transport.(NodeAwareTransport); ok {
 		return t.WriteToAddress(b, to)
 	}
@@ -163,7 +174,7 @@ func (p *port) serve(ctx context.Context) {
 
 // routePackets hands each incoming packet to its protocol, until the Transport has shut down.
 func (p *port) routePackets() {
-	for {
+	for tag := p.token.repairTag(); ; {
 		select {
 		case packet, ok := <-p.Transport.PacketCh():
 			if !ok {
@@ -173,6 +184,7 @@ func (p *port) routePackets() {
 				p.receipts(packet.Buf)
 				continue
 			}
+			packet.Buf = bytes.TrimPrefix(packet.Buf, tag)
 			select {
 			case p.packets <- packet:
 			case <-p.closed:

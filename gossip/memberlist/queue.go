@@ -3,8 +3,6 @@ package memberlist
 import (
 	"sync"
 	"sync/atomic"
-
-	"github.com/grapevine-go/grapevine/gossip"
 )
 
 // maxBacklog is the size in bytes at which a queue of messages counts as full.
@@ -13,12 +11,16 @@ const maxBacklog = 8 << 20
 // A message is data of the application on its way through the bridge.
 type message struct {
 	data  []byte
-	from  gossip.NodeID // the sender of an incoming broadcast, or 0
-	sends int           // how often memberlist should still send it, if it has to go by gossip
+	sends int // how often memberlist should still send it, if it has to go by gossip
+
+	// The remaining fields are zero unless the message has been received as an event or a repair.
+	position
+	isOwn, isRepair bool
+	followsPause    bool // whether its predecessor is too old to be repaired
 }
 
 // size returns the approximate memory of m, in bytes.
-func (m message) size() int { return len(m.data) + 64 }
+func (m message) size() int { return len(m.data) + 96 }
 
 // A queue holds messages in first-in, first-out order. It is safe for concurrent use.
 type queue struct {
@@ -31,6 +33,16 @@ func (q *queue) push(m message) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.messages, q.bytes = append(q.messages, m), q.bytes+m.size()
+}
+
+// peek returns the first message, if there is one.
+func (q *queue) peek() (m message, ok bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.messages) == 0 {
+		return m, false
+	}
+	return q.messages[0], true
 }
 
 // pop removes and returns the first message, if there is one and it has at most limit bytes.

@@ -15,6 +15,16 @@ func transmissions(conf *Config, members int) int {
 // fanout returns how many packets of broadcasts a member of memberlist can send per gossip interval.
 func fanout(conf *Config, members int) int { return max(min(conf.GossipNodes, members-1), 1) }
 
+// gossipTime returns about how long a member of memberlist needs for all transmissions of the given messages.
+func gossipTime(conf *Config, members int, messages []*drained) time.Duration {
+	size := 0
+	for _, m := range messages {
+		size += len(m.data) + messageOverhead
+	}
+	packets := transmissions(conf, members) * (size/packetLimit(conf) + 1)
+	return time.Duration(packets/fanout(conf, members)+1) * gossipInterval(conf)
+}
+
 // gossipInterval returns how often memberlist sends broadcasts.
 func gossipInterval(conf *Config) time.Duration {
 	if conf.GossipInterval <= 0 { // memberlist then sends them only with its probes

@@ -13,9 +13,6 @@ const (
 	// rebroadcastWindow. After that, it is a new message.
 	promptWindow, rebroadcastWindow = 20 * time.Millisecond, time.Second
 
-	// maxTracked bounds each of the maps of rebroadcasts. Forgetting a message only causes a duplicate.
-	maxTracked = 1 << 16
-
 	// Each prompt copy earns one unit of trust, and each late one uses one. Copies are suppressed from minTrust on.
 	minTrust, maxTrust = 2, 1024
 
@@ -29,31 +26,50 @@ const (
 //
 // On memberlist, a message spreads because each member queues it again when it first receives it. Grapevine has already
 // delivered the message to everyone, so publishing these rebroadcast copies would multiply the traffic by the number of
-// members. But the application may also have its own reason to send the same bytes. A message is therefore suppressed only
-// once per delivery, and only if the application queued it during NotifyMsg, usually rebroadcasts promptly, or has it gossiped
-// anyway. An application that rebroadcasts has to ignore duplicates, so it loses nothing.
+// members. With Options.BroadcastID, the application says which messages are copies.
+//
+// Otherwise a copy has the same bytes, but the application may also have its own reason to send them. A message is therefore
+// suppressed only once per delivery, and only if the application queued it during NotifyMsg, usually rebroadcasts promptly, or has
+// it gossiped anyway. An application that rebroadcasts has to ignore duplicates, so it loses nothing.
 type rebroadcasts struct {
+	identify   func([]byte) messageID
+	isDeclared bool // whether identify calls Options.BroadcastID
 	seed       maphash.Seed
 	waveLength time.Duration
 
-	queued     map[uint64]int      // how often the queue has returned each message since it was last empty
-	withheld   map[uint64]bool     // those of them that only gossip carries
-	recent     map[uint64]delivery // the messages that Grapevine has carried recently
-	delivering uint64              // the hash of the message that NotifyMsg is handling, or 0
-	emptyAt    time.Time           // when the queue was last empty
+	queued     map[uint64]int         // how often the queue has returned each message since it was last empty, by hash
+	withheld   map[uint64]bool        // those of them that only gossip carries
+	recent     map[messageID]delivery // the messages that Grapevine has carried recently
+	delivering messageID              // the message that NotifyMsg is handling, or 0
+	emptyAt    time.Time              // when the queue was last empty
 	trust      int
 
 	// Changed copies look like new messages. They show in two ways: as a reply, which is a new message that is queued
 	// during NotifyMsg, and as a wave, in which many members send something new but nothing is rebroadcast.
-	replies, waves int  // the evidence of each kind
-	hasDelivered   bool // since the last tick
+	replies, waves int // the evidence of each kind
+	deliveries     int // since the last tick
 	wave           wave
 	tally          tally
 }
 
+// A messageID is a hash that a message shares with its rebroadcast copies. It is 0 for a message that has no copies.
+type messageID uint64
+
+// A cause says why the application's queue has returned a message.
+type cause int
+
+const (
+	retransmission cause = iota
+	lastRetransmission
+	fresh           // it has to be published
+	rebroadcast     // Grapevine has delivered it to everyone
+	lateRebroadcast // it is probably a copy from a burst, which the application has needed a while to work through
+)
+
 type delivery struct {
 	at      time.Time
 	wasSent bool // whether the application has queued the message
+	inBurst bool
 }
 
 // A tally counts the distinct messages that the application has queued.
@@ -69,18 +85,32 @@ type wave struct {
 	before  tally
 }
 
-func newRebroadcasts(gossipInterval time.Duration) *rebroadcasts {
+// newRebroadcasts returns a rebroadcasts for the given Options.BroadcastID, which may be nil.
+func newRebroadcasts(gossipInterval time.Duration, broadcastID func([]byte) string) *rebroadcasts {
+	seed := maphash.MakeSeed()
+	identify := func(data []byte) messageID {
+		if broadcastID == nil {
+			return messageID(maphash.Bytes(seed, data))
+		}
+		if id := broadcastID(data); id != "" {
+			return messageID(maphash.String(seed, id))
+		}
+		return 0
+	}
 	return &rebroadcasts{
-		seed: maphash.MakeSeed(), waveLength: 3 * gossipInterval,
-		queued: make(map[uint64]int), withheld: make(map[uint64]bool), recent: make(map[uint64]delivery),
+		identify: identify, isDeclared: broadcastID != nil, seed: seed, waveLength: 3 * gossipInterval,
+		queued: make(map[uint64]int), withheld: make(map[uint64]bool), recent: make(map[messageID]delivery),
 	}
 }
 
-// beginDelivery records that Grapevine has carried data, which the application is about to receive.
-func (r *rebroadcasts) beginDelivery(from gossip.NodeID, data []byte, now time.Time) {
-	r.delivering = maphash.Bytes(r.seed, data)
-	if _, isDuplicate := r.recent[r.delivering]; !isDuplicate {
-		r.remember(r.delivering, delivery{at: now})
+// beginDelivery records that Grapevine has carried a message, which the application is about to receive.
+func (r *rebroadcasts) beginDelivery(from gossip.NodeID, id messageID, now time.Time) {
+	if id == 0 {
+		return
+	}
+	r.delivering, r.deliveries = id, r.deliveries+1
+	if _, isDuplicate := r.recent[id]; !isDuplicate || r.isDeclared {
+		r.remember(id, delivery{at: now, inBurst: r.deliveries > burstSize})
 	}
 	if r.endWave(now); r.wave.senders == nil {
 		r.wave = wave{now.Add(r.waveLength), make(map[gossip.NodeID]bool), r.tally}
@@ -90,7 +120,7 @@ func (r *rebroadcasts) beginDelivery(from gossip.NodeID, data []byte, now time.T
 
 // endDelivery records what the application had queued on its own just before the delivery, and what it queued during it.
 func (r *rebroadcasts) endDelivery(before, during tally) {
-	r.delivering, r.hasDelivered = 0, true
+	r.delivering = 0
 	switch {
 	case before.fresh > 0: // a concurrent writer also queues messages during deliveries
 		r.replies = max(r.replies-replyEvidence, 0)
@@ -102,8 +132,8 @@ func (r *rebroadcasts) endDelivery(before, during tally) {
 // tick lets the evidence of replies fade by one delivery, if there has been any since the last call. The deliveries of one
 // tick count only once, because changed copies of one message arrive from every member.
 func (r *rebroadcasts) tick() {
-	if r.hasDelivered {
-		r.replies, r.hasDelivered = max(r.replies-1, 0), false
+	if r.deliveries > 0 {
+		r.replies, r.deliveries = max(r.replies-1, 0), 0
 	}
 }
 
@@ -129,47 +159,69 @@ func (r *rebroadcasts) isMultiplying(now time.Time) bool {
 	return true
 }
 
-// shouldPublish records that the application's queue has returned data, and reports whether Grapevine has yet to carry it.
-func (r *rebroadcasts) shouldPublish(data []byte, isGossiped bool, now time.Time) bool {
-	hash := maphash.Bytes(r.seed, data)
+// isFresh predicts whether classify will find data to be fresh.
+func (r *rebroadcasts) isFresh(data []byte) bool {
+	if r.queued[maphash.Bytes(r.seed, data)] > 0 {
+		return false
+	}
+	d, isRecent := r.recent[r.identify(data)]
+	return !isRecent || d.wasSent
+}
+
+// classify records that the application's queue has returned a message m.sends times. A message that has been returned more than
+// most times has been queued again. The result id is 0 for a retransmission.
+func (r *rebroadcasts) classify(m message, most int, isGossiped bool, now time.Time) (_ cause, id messageID) {
+	hash := maphash.Bytes(r.seed, m.data)
 	if len(r.queued) >= maxTracked {
 		clear(r.queued)
 		clear(r.withheld)
 	}
-	if r.queued[hash]++; r.queued[hash]%maxRepeats != 1 {
-		return false // a retransmission
+	was := r.queued[hash]
+	if r.queued[hash] += m.sends; was > 0 && (was-1)/most == (was-1+m.sends)/most {
+		if r.queued[hash] == most {
+			return lastRetransmission, 0
+		}
+		return retransmission, 0
 	}
-	d, isRecent := r.recent[hash]
-	r.remember(hash, delivery{now, true})
+	id = r.identify(m.data)
+	d, isRecent := r.recent[id]
+	if !r.isDeclared {
+		r.remember(id, delivery{at: now, wasSent: true})
+	}
 	isCopy, isTrusted := isRecent && !d.wasSent, r.trust >= minTrust
 	switch {
-	case isCopy && isGossiped:
+	case isCopy && (isGossiped || r.isDeclared):
 		isTrusted = true
-	case hash == r.delivering, isCopy && r.emptyAt.Sub(d.at) < promptWindow:
-		isTrusted = isTrusted || hash == r.delivering
+	case isCopy && r.emptyAt.Sub(d.at) < promptWindow, !r.isDeclared && id == r.delivering:
+		isTrusted = isTrusted || id == r.delivering
 		r.trust = min(r.trust+1, maxTrust)
 	case isCopy && isTrusted:
 		r.trust--
+	case isCopy && d.inBurst:
+		r.tally.rebroadcast++
+		return lateRebroadcast, id
 	default:
 		r.tally.fresh++
-		return true
+		return fresh, id
 	}
-	r.tally.rebroadcast++
-	return !isTrusted
+	if r.tally.rebroadcast++; !isTrusted {
+		return fresh, id
+	}
+	return rebroadcast, id
 }
 
-// withhold records that data has not been published, although shouldPublish has returned true.
+// withhold records that data has not been published, although it is fresh.
 func (r *rebroadcasts) withhold(data []byte) { r.withheld[maphash.Bytes(r.seed, data)] = true }
 
 func (r *rebroadcasts) isWithheld(data []byte) bool {
 	return len(r.withheld) > 0 && r.withheld[maphash.Bytes(r.seed, data)]
 }
 
-func (r *rebroadcasts) remember(hash uint64, d delivery) {
+func (r *rebroadcasts) remember(id messageID, d delivery) {
 	if len(r.recent) >= maxTracked {
 		clear(r.recent)
 	}
-	r.recent[hash] = d
+	r.recent[id] = d
 }
 
 // queueEmptied records that the application's queue is empty, so the next appearance of a message is not a retransmission.
@@ -182,5 +234,7 @@ func (r *rebroadcasts) queueEmptied(now time.Time) {
 
 // expire forgets the deliveries that the application has had time to rebroadcast. Its queue must be empty.
 func (r *rebroadcasts) expire(now time.Time) {
-	maps.DeleteFunc(r.recent, func(_ uint64, d delivery) bool { return now.Sub(d.at) > rebroadcastWindow })
+	maps.DeleteFunc(r.recent, func(_ messageID, d delivery) bool {
+		return now.Sub(d.at) > eventRetention || now.Sub(d.at) > rebroadcastWindow && !d.inBurst && !r.isDeclared
+	})
 }

@@ -1,9 +1,11 @@
 package memberlist
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -17,79 +19,100 @@ const (
 	receiptsPacket = '!'
 	receiptSize    = 4
 
-	// repairSends is how often a repairer sends a broadcast, in case a packet is lost.
+	// A packet of repairs is a user message of memberlist, which encrypts it. The message consists of the receiver's repairTag
+	// and, for each broadcast, a repairHeader and the bytes.
+	repairsPacket = '#'
+	tagSize       = 9
+
+	// repairSends is how often a repairer sends a broadcast to its successor, in case a packet is lost.
 	repairSends = 3
 
-	// maxRepairs limits the packets of repairs per gossip interval, so that they fit the receiver's buffers.
-	maxRepairs = 64
+	// maxRepairs limits the repairs per gossip interval, so that they fit the receiver's buffers.
+	maxRepairs = 256
+
+	// A receipt that arrives after the repair shows that the successor is slow, and repairs would add to its load. For slowTime, the
+	// repairer then waits slowFactor times as long.
+	slowTime, slowFactor = 10 * time.Second, 16
 
 	// catchUpTime is how long a node normally needs to get the broadcasts that it has missed, once its links return.
 	catchUpTime = time.Second
 )
 
-// A ring has the neighbors of the local member among the bridges that send receipts, in the order of their names. Both are
-// the zero entry if there is no other such bridge.
-type ring struct{ predecessor, successor entry }
+// A repairHeader precedes each broadcast in a packet of repairs, in big-endian order.
+type repairHeader struct {
+	Sender, Run, Seq uint64
+	FollowsPause     bool
+	Size             uint32
+}
+
+// repairTag returns the first bytes of the repairs for the bridge with this token.
+func (t token) repairTag() []byte {
+	return binary.BigEndian.AppendUint64([]byte{repairsPacket}, t.digest([]byte{repairsPacket}))
+}
+
+// A ring has the other bridges that send receipts, in the order of their names, beginning after the local member. The first is
+// its successor and the last its predecessor. A ring is immutable.
+type ring []entry
 
 func (r *roster) neighbors() ring {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.ring == nil {
-		r.ring = new(ring)
 		names := slices.DeleteFunc(slices.Sorted(maps.Keys(r.entries)), func(name string) bool {
 			e := r.entries[name]
 			return name == r.conf.Name || !e.peer.sendsReceipts || e.listed == nil || e.listed.Address() != e.peer.Address
 		})
-		if i, _ := slices.BinarySearch(names, r.conf.Name); len(names) > 0 {
-			*r.ring = ring{r.entries[names[(i+len(names)-1)%len(names)]], r.entries[names[i%len(names)]]}
+		i, _ := slices.BinarySearch(names, r.conf.Name)
+		r.ring = make(ring, len(names))
+		for j := range names {
+			r.ring[j] = r.entries[names[(i+j)%len(names)]]
 		}
 	}
-	return *r.ring
+	return r.ring
 }
 
 // A repairer gets broadcasts to the bridges that Grapevine does not reach. It is safe for concurrent use.
 //
 // Grapevine needs seconds to notice a silent link, and may never get another one, whereas memberlist's packets may still get
 // through. So each bridge sends its predecessor on the ring a receipt for every broadcast that Grapevine delivers, in a
-// packet. If a receipt is overdue, the predecessor sends the broadcast through memberlist: directly, and by gossip for the
-// other members that may have missed it. Each bridge sends at most two packets of receipts per gossip interval, plus one
-// for every 300 broadcasts, whatever the size of the cluster.
+// packet. If a receipt is overdue, the predecessor sends the broadcast in a packet, and also to a few random bridges that may
+// have missed it. A bridge for which the broadcast is new does the same immediately. Repairs have positions, so the others ignore it.
+//
+// Each bridge sends at most two packets of receipts per gossip interval, plus one for every 300 broadcasts, whatever the size of the
+// cluster. Repairs share packets and go out once per interval, because receipts are also late when the members are overloaded.
 type repairer struct {
 	b        *bridge
+	tag      []byte
 	interval time.Duration
 	patience time.Duration // how long a receipt may take: the repair of a tree, its own batching, and the network
-	gossip   func(message) // hands a broadcast to memberlist's gossip
 	wake     chan struct{}
 
-	mu       sync.Mutex // guards the fields below
-	receipts []byte     // not sent yet
-	sentAt   time.Time  // when receipts were last sent
+	mu                 sync.Mutex // guards the fields below
+	receipts           []byte     // not sent yet
+	sentAt, repairedAt time.Time  // when receipts and repairs were last sent
 
-	confirmed   counts[uint32] // the successor's receipts that no repair has matched yet
-	isInTrouble bool           // whether the latest receipt that was due is missing
+	confirmed   aging[uint32, int]  // counts the successor's receipts that no repair has matched yet
+	repaired    aging[uint32, bool] // the receipts that were missing
+	slowAt      time.Time           // when one of those last arrived
+	isInTrouble bool                // whether the latest receipt that was due is missing
 
 	// Each of these queues is ordered by repair.due.
 	urgent, waiting, retries []repair
 	bytes                    int
-
-	windowEnd                  time.Time // the end of the current gossip interval
-	windowBytes, windowPackets int       // the repairs in that interval
 }
 
 // A repair is a broadcast for which a receipt is outstanding.
 type repair struct {
-	message // the field sends counts the direct sends so far
-	to      *Node
+	message // the field sends counts the sends so far
 	receipt uint32
 	due     time.Time
-	isHeard bool // whether memberlist's gossip carries it already
 }
 
-func newRepairer(b *bridge, gossip func(message)) *repairer {
+func newRepairer(b *bridge) *repairer {
 	interval := gossipInterval(&b.conf)
 	return &repairer{
-		b: b, interval: interval, patience: announceDelay(&b.conf) + interval/2 + 50*time.Millisecond, gossip: gossip,
-		wake: make(chan struct{}, 1), confirmed: counts[uint32]{period: eventRetention},
+		b: b, tag: b.token.repairTag(), interval: interval, patience: announceDelay(&b.conf) + interval/2 + 50*time.Millisecond,
+		wake: make(chan struct{}, 1), confirmed: aging[uint32, int]{period: eventRetention}, repaired: aging[uint32, bool]{period: slowTime / 2},
 	}
 }
 
@@ -111,50 +134,52 @@ func (r *repairer) confirm(packet []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for packet = packet[1:]; len(packet) >= receiptSize; packet = packet[receiptSize:] {
-		r.confirmed.add(binary.BigEndian.Uint32(packet))
+		receipt := binary.BigEndian.Uint32(packet)
+		if r.confirmed.put(receipt, r.confirmed.get(receipt)+1); r.repaired.get(receipt) {
+			r.slowAt = time.Now()
+		}
 	}
 }
 
-// watch makes sure that the successor gets a broadcast from the given sender, and retains data for that.
-func (r *repairer) watch(from gossip.NodeID, data []byte) { r.add(from, data, false) }
-
-// forward sends the successor a broadcast that has reached this member only through memberlist. Their links may have the
-// same fault, and gossip does not spread well if most members already have the message.
-func (r *repairer) forward(data []byte) { r.add(0, data, true) }
-
-func (r *repairer) add(from gossip.NodeID, data []byte, isHeard bool) {
-	next := r.b.roster.neighbors().successor
-	if next.listed == nil || next.peer.NodeID == from {
+// watch makes sure that the successor gets a broadcast, and retains its data for that.
+func (r *repairer) watch(received message) {
+	ring := r.b.roster.neighbors()
+	if len(ring) == 0 || ring[0].peer.NodeID == received.sender && !received.isRepair {
 		return
 	}
 	// When links return, the node catches up on broadcasts that the successor has confirmed to another predecessor.
-	if !isHeard && from != r.b.node().GetNodeID() && next.peer.isAlive() && time.Since(next.peer.Since) < catchUpTime {
+	next := ring[0].peer
+	if !received.isRepair && !received.isOwn && next.isAlive() && time.Since(next.Since) < catchUpTime {
 		return
 	}
-	receipt := uint32(next.peer.token.digest(data))
-	m := repair{message: message{data: data}, to: next.listed, receipt: receipt, due: time.Now(), isHeard: isHeard}
+	m := repair{message: received, receipt: uint32(next.token.digest(received.data)), due: time.Now()}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.bytes >= maxBacklog {
 		return // gossip would need many minutes for so much
 	}
-	// A burst may be the backlog of links that have just resumed, which the successor is receiving too.
-	q, isBurst := &r.urgent, len(r.urgent)+r.windowPackets >= burstSize
-	if r.bytes += m.size(); !isHeard && (!r.isInTrouble || isBurst) {
-		q, m.due = &r.waiting, m.due.Add(r.patience)
+	q := &r.waiting
+	switch r.bytes += m.size(); {
+	case time.Since(r.slowAt) < slowTime:
+		m.due = m.due.Add(slowFactor * r.patience)
+	case m.isRepair, r.isInTrouble && len(r.urgent) < burstSize: // a burst may be the backlog of links that have just resumed
+		q = &r.urgent
+	default:
+		m.due = m.due.Add(r.patience)
 	}
 	if *q = append(*q, m); len(*q) == 1 {
 		signal(r.wake)
 	}
 }
 
-// hurry stops waiting for the outstanding receipts, because the member may be about to stop.
+// hurry stops waiting for the outstanding receipts.
 func (r *repairer) hurry() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := range r.waiting {
 		r.waiting[i].due = time.Time{}
 	}
+	r.repairedAt = time.Time{}
 	signal(r.wake)
 }
 
@@ -162,14 +187,17 @@ func (r *repairer) hurry() {
 func (r *repairer) run(ctx context.Context) {
 	for {
 		receipts, repairs, next := r.takeDue(time.Now())
-		r.sendReceipts(receipts)
-		for _, m := range repairs {
-			if !r.b.roster.entry(m.to.Name).isShownAt(m.to.Address()) {
-				continue
-			}
-			_ = r.b.list.SendBestEffort(m.to, m.data) // memberlist logs a lasting failure when it probes the member
-			if !m.isHeard {
-				r.gossip(m.message)
+		repairs = slices.DeleteFunc(repairs, func(m message) bool {
+			_, isOvertaken := r.b.casts.order.markAfter(m.position)
+			return isOvertaken
+		})
+		if ring := r.b.roster.neighbors(); len(ring) > 0 {
+			r.sendReceipts(ring[len(ring)-1].listed, receipts)
+			r.send(ring[0], repairs)
+			if repairs = slices.DeleteFunc(repairs, func(m message) bool { return m.sends > 0 }); len(repairs) > 0 {
+				for _, i := range rand.Perm(len(ring) - 1)[:min(len(ring)-1, fanout(&r.b.conf, len(ring)))] {
+					r.send(ring[1+i], repairs)
+				}
 			}
 		}
 		var timeout <-chan time.Time
@@ -185,18 +213,52 @@ func (r *repairer) run(ctx context.Context) {
 	}
 }
 
-func (r *repairer) sendReceipts(receipts []byte) {
-	to := r.b.roster.neighbors().predecessor.listed
-	if to == nil {
-		return
-	}
+func (r *repairer) sendReceipts(to *Node, receipts []byte) {
 	for part := range slices.Chunk(receipts, max(packetLimit(&r.b.conf)/receiptSize, 1)*receiptSize) {
 		_, _ = r.b.port.WriteToAddress(append([]byte{receiptsPacket}, part...), to.FullAddress()) // a loss only causes duplicates
 	}
 }
 
+// send sends repairs to a bridge. It ignores errors, because memberlist logs a lasting failure when it probes the member.
+func (r *repairer) send(to entry, repairs []message) {
+	if !to.peer.takesRepairs {
+		for _, m := range repairs {
+			_ = r.b.list.SendBestEffort(to.listed, m.data)
+		}
+		return
+	}
+	// This name makes the port put the tag in front of the encrypted packet too. Another process at the same address, such as
+	// a member that has just been rolled back, then cannot parse the packet, and does not pass it to its application.
+	tag, node := to.peer.token.repairTag(), *to.listed
+	node.Name = string(r.b.token) + string(tag) + node.Name
+	for limit := packetLimit(&r.b.conf) - tagSize - binary.Size(repairHeader{}); len(repairs) > 0; {
+		packet := slices.Clone(tag)
+		for ; len(repairs) > 0 && (len(packet) == tagSize || len(packet)+len(repairs[0].data) <= limit); repairs = repairs[1:] {
+			m := repairs[0]
+			packet, _ = binary.Append(packet, binary.BigEndian, repairHeader{uint64(m.sender), m.run, m.seq, m.followsPause, uint32(len(m.data))})
+			packet = append(packet, m.data...)
+		}
+		_ = r.b.list.SendBestEffort(&node, packet)
+	}
+}
+
+// decode reports whether a user message is a packet of repairs, and returns copies of those that are intact.
+func (r *repairer) decode(packet []byte) (repairs []message, ok bool) {
+	for packet, ok = bytes.CutPrefix(packet, r.tag); ok; {
+		var h repairHeader
+		n, err := binary.Decode(packet, binary.BigEndian, &h)
+		if err != nil || h.Sender == 0 || uint64(h.Size) > uint64(len(packet)-n) {
+			break
+		}
+		repairs = append(repairs, message{data: bytes.Clone(packet[n:][:h.Size]), isRepair: true, followsPause: h.FollowsPause,
+			position: position{streamID{gossip.NodeID(h.Sender), h.Run}, h.Seq}})
+		packet = packet[n:][h.Size:]
+	}
+	return repairs, ok
+}
+
 // takeDue returns what to send now, and when to call it again, or the zero time.
-func (r *repairer) takeDue(now time.Time) (receipts []byte, repairs []repair, next time.Time) {
+func (r *repairer) takeDue(now time.Time) (receipts []byte, repairs []message, next time.Time) {
 	budget := fanout(&r.b.conf, r.b.roster.census().listed) * packetLimit(&r.b.conf)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -209,32 +271,34 @@ func (r *repairer) takeDue(now time.Time) (receipts []byte, repairs []repair, ne
 	if len(r.receipts) > 0 && notBefore(r.sentAt.Add(r.interval/2)) {
 		receipts, r.receipts, r.sentAt = r.receipts, nil, now
 	}
-	if !now.Before(r.windowEnd) {
-		r.windowEnd, r.windowBytes, r.windowPackets = now.Add(r.interval), 0, 0
-	}
 	for _, q := range []*[]repair{&r.waiting, &r.urgent, &r.retries} {
 		for len(*q) > 0 && notBefore((*q)[0].due) {
 			m := (*q)[0]
-			isConfirmed := r.confirmed.take(m.receipt)
-			if !isConfirmed && (r.windowBytes >= budget || r.windowPackets >= maxRepairs) {
-				notBefore(r.windowEnd)
+			isConfirmed := takeOne(&r.confirmed, m.receipt)
+			if !isConfirmed && !notBefore(r.repairedAt.Add(r.interval)) {
 				break
 			}
-			shift(q)
+			(*q)[0], *q = repair{}, (*q)[1:]
 			if isConfirmed || q == &r.waiting {
 				r.isInTrouble = !isConfirmed
 			}
 			if !isConfirmed {
-				repairs = append(repairs, m)
-				r.windowBytes, r.windowPackets = r.windowBytes+len(m.data), r.windowPackets+1
+				repairs = append(repairs, m.message)
+				r.repaired.put(m.receipt, true)
+				if budget -= len(m.data); budget <= 0 || len(repairs) == maxRepairs {
+					r.repairedAt = now
+				}
 			}
 			if m.sends++; isConfirmed || m.sends == repairSends {
 				r.bytes -= m.size()
 			} else {
-				m.due, m.isHeard = now.Add(r.patience), true
+				m.due = now.Add(r.patience)
 				r.retries = append(r.retries, m)
 			}
 		}
+	}
+	if len(repairs) > 0 {
+		r.repairedAt = now
 	}
 	return receipts, repairs, next
 }

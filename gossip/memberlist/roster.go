@@ -26,6 +26,7 @@ type peer struct {
 	isBridge      bool
 	isFull        bool  // see fullAttribute
 	sendsReceipts bool  // see receiptsAttribute
+	takesRepairs  bool  // see repairsAttribute
 	token         token // empty for native members, and for bridges of release 5
 }
 
@@ -35,6 +36,7 @@ func makePeer(m members.Member) peer {
 		p.isBridge = p.isBridge || a == bridgeAttribute
 		p.isFull = p.isFull || a == fullAttribute
 		p.sendsReceipts = p.sendsReceipts || a == receiptsAttribute
+		p.takesRepairs = p.takesRepairs || a == repairsAttribute
 		if t, ok := strings.CutPrefix(a, tokenAttribute); ok {
 			p.token = token(t)
 		}
@@ -121,7 +123,7 @@ type roster struct {
 	failed    map[string]peer // Grapevine's failed members, by name
 	failedAt  time.Time       // when a bridge last failed
 	addresses map[string]bool // the addresses of past and present peers; at most maxAddresses
-	ring      *ring           // nil if it has to be computed again
+	ring      ring            // nil if it has to be computed again
 }
 
 func newRoster(conf *Config, t token, log *logger, onRefused func(name string)) *roster {
@@ -218,12 +220,13 @@ func (r *roster) noteEvent(e members.Event) {
 	}
 }
 
-// hasRecentFailure reports whether a bridge is suspected, or has failed within GossipToTheDeadTime. memberlist would still
-// gossip to it, and reach it right after a partition, when it has no links yet.
-func (r *roster) hasRecentFailure(now time.Time) bool {
+// needsGossip reports whether some member depends on memberlist's gossip. That is a legacy member, or a bridge that is suspected or
+// has failed within GossipToTheDeadTime. memberlist still gossips to the failed bridge, and reaches it right after a partition, when
+// it has no links yet.
+func (r *roster) needsGossip() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.counts.suspects > 0 || now.Sub(r.failedAt) < r.conf.GossipToTheDeadTime
+	return r.counts.legacy+r.counts.suspects > 0 || time.Since(r.failedAt) < r.conf.GossipToTheDeadTime
 }
 
 // failedBridges returns the failed members that are bridges, by name.

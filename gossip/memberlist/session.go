@@ -33,7 +33,7 @@ func (b *bridge) configure(configure func(*grapevine.Config)) error {
 	if err := gossip.CheckName(b.conf.Name); err != nil {
 		return fmt.Errorf("Config.Name: %w", err)
 	}
-	cfg := grapevine.Config{Logger: slog.New(b.log.handler())}
+	cfg := grapevine.Config{Logger: slog.New(b.log.handler(b))}
 	if configure != nil {
 		b.isExposed.Store(true)
 		configure(&cfg)

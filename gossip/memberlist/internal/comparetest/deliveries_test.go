@@ -13,11 +13,16 @@ type sent struct {
 	to   []*proc
 }
 
+// sentTo broadcasts msg, which the given members should get.
+func sentTo(to []*proc, from *proc, msg string) sent {
+	return sent{from.broadcast(msg), from, slices.Clone(to)}
+}
+
 // chatter has the senders take turns to broadcast to the given members.
 func chatter(senders, to []*proc, every, length time.Duration) (all []sent) {
 	for i := range int(length / every) {
 		from := senders[i%len(senders)]
-		all = append(all, sent{from.broadcast(fmt.Sprint("m", from.name, time.Now().UnixMilli())), from, slices.Clone(to)})
+		all = append(all, sentTo(to, from, fmt.Sprint("m", from.name, time.Now().UnixMilli())))
 		time.Sleep(every)
 	}
 	return all

@@ -16,6 +16,7 @@ import (
 //
 //   - Its deliveries of single broadcasts or of bursts are later or fewer than the type tolerance allows.
 //   - Members that Alive refuses read more than twice as many broadcasts, plus three per run.
+//   - It delivers more replaced or repeated broadcasts than the function disorder allows.
 //   - It has a fault that memberlist does not have. The faults are in the type outcome.
 //
 // One run of each says little, because memberlist is random. So while the bridge looks worse on a plan, the plan is played
@@ -70,6 +71,7 @@ type plan struct {
 	hasSidecar           bool // CIDRsAllowed is set, and streams come from another address
 	timeoutEndsStreams   bool
 	rebroadcast          rebroadcast
+	declaresIDs          bool
 	inbox                int // 0 means that the application has none
 	workTime, directTime time.Duration
 	steps                []string
@@ -92,12 +94,14 @@ func drawPlan(seed uint64) plan {
 	for range 6 {
 		pl.steps = append(pl.steps, pick(rng, names...))
 	}
+	pl.declaresIDs = rng.IntN(4) == 0
 	return pl
 }
 
 // An outcome is the result of one run of a plan.
 type outcome struct {
 	single, bursts delays
+	arrivals       arrivals
 	leaks          int // the broadcasts that refused members have read; memberlist attaches some to its responses to their probes
 
 	// These are the faults, with descriptions. memberlist has those in chancy now and then, and the others never.
@@ -110,7 +114,7 @@ func distinct(all []string) []string { return slices.Compact(slices.Sorted(slice
 func (pl plan) compare(onPlain, onBridge []outcome) (worse []string) {
 	sum := func(all []outcome) (s outcome) {
 		for _, o := range all {
-			s.leaks += o.leaks
+			s.leaks, s.arrivals = s.leaks+o.leaks, s.arrivals.plus(o.arrivals)
 			s.single, s.bursts = append(s.single, o.single...), append(s.bursts, o.bursts...)
 			s.certain, s.chancy = append(s.certain, o.certain...), append(s.chancy, distinct(o.chancy)...)
 		}
@@ -118,6 +122,7 @@ func (pl plan) compare(onPlain, onBridge []outcome) (worse []string) {
 	}
 	p, b, interval := sum(onPlain), sum(onBridge), profiles[pl.profile]().GossipInterval
 	worse = append(worse, forSingles.lateness(p.single, b.single, interval), forBursts.lateness(p.bursts, b.bursts, interval))
+	worse = append(worse, disorder(p.arrivals, b.arrivals))
 	if b.leaks > 2*p.leaks+3*len(onPlain) {
 		worse = append(worse, fmt.Sprintf("refused members have read %d broadcasts, and on memberlist %d", b.leaks, p.leaks))
 	}
@@ -176,7 +181,7 @@ func (pl plan) tune(p *proc) {
 	if p.rebroadcast, p.workTime, p.directTime = pl.rebroadcast, pl.workTime, pl.directTime; pl.inbox > 0 {
 		p.inbox = make(chan string, pl.inbox)
 	}
-	if pl.hasLabel {
+	if p.declaresIDs = pl.declaresIDs; pl.hasLabel {
 		p.conf.Label = "shop"
 	}
 	if pl.hasKey {
@@ -190,9 +195,10 @@ func (pl plan) tune(p *proc) {
 	}
 }
 
-// chat has the running members broadcast for a while.
+// chat has the running members broadcast for a while. Two of them also keep replacing the value of a key.
 func (g *game) chat(length time.Duration) {
 	up := running(g.all)
+	keepUpdating([]*proc{up[0], up[len(up)-1]}, 250*time.Millisecond, length)
 	g.sent = append(g.sent, chatter(up, up, 250*time.Millisecond, length)...)
 }
 
@@ -299,6 +305,15 @@ var steps = map[string]func(g *game, up []*proc){
 		g.inBurst = append(g.inBurst, burst(up[0], up, pick(g.rng, 50, 300), pick(g.rng, 30, 200))...)
 		time.Sleep(30 * time.Second)
 	},
+	"replaced burst": func(g *game, up []*proc) {
+		for _, keys := range []int{pick(g.rng, 20, 200), 5} {
+			for k := range keys {
+				up[0].update(k, 30)
+			}
+			time.Sleep(g.seconds(3))
+		}
+		time.Sleep(30 * time.Second)
+	},
 	"reliable messages": func(g *game, up []*proc) {
 		go func() {
 			for range 15 {
@@ -320,7 +335,7 @@ func (g *game) check() {
 			g.tracef("the legacy members of %s are %q", p.name, p.legacy())
 		}
 	}
-	g.single, g.bursts = measure(g.sent), measure(g.inBurst)
+	g.single, g.bursts, g.arrivals = measure(g.sent), measure(g.inBurst), countArrivals(g.all)
 	reads := func(p *proc) bool { return slices.ContainsFunc(g.sent, func(s sent) bool { return p.has(s.msg) }) }
 	switch {
 	case !g.mayMerge && (hasMerged() || count(g.other, reads) > 0):

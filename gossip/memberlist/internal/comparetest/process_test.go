@@ -16,6 +16,7 @@ import (
 	ml "github.com/hashicorp/memberlist"
 
 	"github.com/grapevine-go/grapevine"
+	bridged "github.com/grapevine-go/grapevine/gossip/memberlist"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
@@ -52,12 +53,18 @@ type proc struct {
 	node     *grapevine.Node // only if native
 	queue    ml.TransmitLimitedQueue
 	stopped  bool
+	run      int // distinguishes the processes of a world
 
 	// A world's tune may set these fields.
 	rebroadcast rebroadcast
 	inbox       chan string   // if not nil, NotifyMsg leaves broadcasts here, and drops them if it is full
 	workTime    time.Duration // the time to handle a message from the inbox
 	directTime  time.Duration // the time to handle a direct message
+
+	handlingTime time.Duration    // the time that NotifyMsg takes for a broadcast
+	onNew        func(msg string) // if not nil, called for each new message
+	declaresIDs  bool             // whether a bridge gets a correct Options.BroadcastID
+	opts         bridged.Options
 
 	delivering atomic.Int32 // the calls of NotifyMsg for broadcasts that are in progress
 
@@ -67,6 +74,9 @@ type proc struct {
 	view       map[string]string // metadata by name, according to the events
 	violations []string          // the promises of memberlist that were broken
 	log        strings.Builder
+	arrivals   arrivals
+	arrived    map[string]bool
+	versions   map[string]int // the latest version of each key
 }
 
 func (p *proc) addr() string { return net.JoinHostPort(p.ip, strconv.Itoa(gossipPort)) }
@@ -241,7 +251,8 @@ func (p *proc) NotifyMsg(b []byte) {
 		withLock(&p.mu, func() { p.violations = append(p.violations, p.name+": concurrent calls of NotifyMsg") })
 	}
 	defer p.delivering.Add(-1)
-	if p.inbox == nil {
+	p.noteArrival(msg)
+	if time.Sleep(p.handlingTime); p.inbox == nil {
 		p.handle(msg)
 		return
 	}
@@ -263,9 +274,18 @@ func (p *proc) work() {
 	}
 }
 
+// original undoes the change that reencodes makes.
+func original(msg string) string {
+	msg, _, _ = strings.Cut(msg, " via ")
+	return msg
+}
+
 func (p *proc) handle(msg string) {
-	if msg, _, _ = strings.Cut(msg, " via "); !p.record(msg) {
+	if msg = original(msg); !p.record(msg) {
 		return
+	}
+	if p.onNew != nil {
+		p.onNew(msg)
 	}
 	switch p.rebroadcast {
 	case rebroadcastsNow:

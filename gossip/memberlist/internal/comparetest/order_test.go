@@ -1,0 +1,148 @@
+package comparetest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	ml "github.com/hashicorp/memberlist"
+)
+
+// An update is a broadcast that replaces the queued update of the same key.
+type update struct{ key, msg string }
+
+func (u update) Name() string                    { return u.key }
+func (u update) Invalidates(b ml.Broadcast) bool { o, ok := b.(update); return ok && o.key == u.key }
+func (u update) Message() []byte                 { return []byte(u.msg) }
+func (u update) Finished()                       {}
+
+// update broadcasts the next version of one of p's keys.
+func (p *proc) update(n, padding int) {
+	key := fmt.Sprint(p.name, ".", p.run, "/", n)
+	version := locked(&p.mu, func() int { p.versions[key]++; return p.versions[key] })
+	msg := fmt.Sprint("=", key, " ", version, " ", strings.Repeat("x", padding))
+	p.record(msg)
+	p.queue.QueueBroadcast(update{key, msg})
+}
+
+// keepUpdating has each of the writers update one key for a while, in the background.
+func keepUpdating(writers []*proc, every, length time.Duration) {
+	go func() {
+		time.Sleep(time.Millisecond / 3) // two versions would share a round of gossip, whose packets arrive in any order
+		for range length / every {
+			for _, p := range writers {
+				p.update(0, 0)
+			}
+			time.Sleep(every)
+		}
+	}()
+}
+
+// arrivals counts the calls of NotifyMsg for broadcasts.
+type arrivals struct {
+	first, repeated int
+	replaced        int // the updates that have arrived after a later one of their key
+}
+
+func (a arrivals) plus(b arrivals) arrivals {
+	return arrivals{a.first + b.first, a.repeated + b.repeated, a.replaced + b.replaced}
+}
+
+func countArrivals(all []*proc) (sum arrivals) {
+	for _, p := range all {
+		sum = sum.plus(locked(&p.mu, func() arrivals { return p.arrivals }))
+	}
+	return sum
+}
+
+// noteArrival counts a call of NotifyMsg, even if the inbox then drops the message.
+func (p *proc) noteArrival(msg string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if msg = original(msg); p.arrived[msg] {
+		p.arrivals.repeated++
+	} else {
+		p.arrived[msg] = true
+		p.arrivals.first++
+	}
+	var key string
+	var version int
+	if n, _ := fmt.Sscanf(msg, "=%s %d", &key, &version); n < 2 {
+		return
+	}
+	if version < p.versions[key] {
+		p.arrivals.replaced++
+		p.w.tracef("%s gets version %d of %s after version %d", p.name, version, key, p.versions[key])
+	}
+	p.versions[key] = max(p.versions[key], version)
+}
+
+// disorder returns how the bridge's arrivals are materially worse, or "". It may deliver a quarter more replaced updates than
+// memberlist, and so none if memberlist has none. It may repeat a quarter more, plus once what arrives by both protocols.
+func disorder(onPlain, onBridge arrivals) string {
+	if 4*onBridge.replaced > 5*onPlain.replaced || 4*(onBridge.repeated-onBridge.first) > 5*onPlain.repeated {
+		return fmt.Sprintf("the arrivals are %+v, and on memberlist %+v", onBridge, onPlain)
+	}
+	return ""
+}
+
+// Nobody rebroadcasts, so on memberlist an old value does not follow a new one.
+func TestReplacedValueDoesNotReturn(t *testing.T) {
+	afterBurst := func(keys int, pause time.Duration) func(*world, []*proc) {
+		return func(_ *world, all []*proc) {
+			for k := range keys {
+				all[0].update(k, 100)
+			}
+			time.Sleep(pause)
+			for k := range 5 {
+				all[0].update(k*keys/5, 100)
+			}
+		}
+	}
+	during := func(fault func(*world, []*proc), length time.Duration) func(*world, []*proc) {
+		return func(w *world, all []*proc) {
+			keepUpdating(all[:4], 250*time.Millisecond, length+20*time.Second)
+			time.Sleep(2 * time.Second)
+			fault(w, all)
+			time.Sleep(length)
+			w.setRule(nil)
+		}
+	}
+	block := func(v verdict, n int) func(*world, []*proc) {
+		return func(w *world, all []*proc) { w.blockTCP(v, ips(all[:n])...) }
+	}
+	split := func(w *world, all []*proc) { w.partition(ips(all[:2])...) }
+	for _, tt := range sample([]struct {
+		name     string
+		handling time.Duration
+		play     func(*world, []*proc)
+	}{
+		{"40 keys", 0, afterBurst(40, time.Second)},
+		{"slow handler", 10 * time.Millisecond, afterBurst(500, time.Second)},
+		{"crash", 0, during(func(_ *world, all []*proc) { all[4].crash(true) }, 20*time.Second)},
+		{"legacy member", 0, during(func(w *world, all []*proc) { w.start(plain, "legacy", "", all[0]) }, 5*time.Second)},
+		{"TCP stalls", 0, during(block(drop, 1), 2*time.Second)},
+		{"TCP is dropped", 0, during(block(drop, 2), 20*time.Second)},
+		{"TCP is rejected", 0, during(block(reject, 2), 10*time.Second)},
+		{"connections forgotten", 0, during(func(w *world, _ []*proc) { w.forget("") }, 0)},
+		{"short partition", 0, during(split, 2*time.Second)},
+		{"long partition", 0, during(split, 12*time.Second)},
+		{"500 keys", 0, afterBurst(500, 5*time.Second)},
+	}) {
+		t.Run(tt.name, func(t *testing.T) {
+			p, b := both(t, 1, func(w *world) arrivals {
+				w.tune = func(p *proc) { p.rebroadcast, p.handlingTime = neverRebroadcasts, tt.handling }
+				tt.play(w, w.cluster("a", 5))
+				time.Sleep(time.Minute)
+				return countArrivals(w.procs)
+			})
+			if t.Logf("memberlist: %+v; bridge: %+v", p[0], b[0]); b[0].first == 0 || b[0].replaced > 0 {
+				t.Errorf("%d of the %d updates have arrived after their replacements", b[0].replaced, b[0].first)
+			}
+			if why := disorder(p[0], b[0]); why != "" {
+				t.Error(why)
+			}
+		})
+	}
+}
