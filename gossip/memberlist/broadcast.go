@@ -22,10 +22,6 @@ const (
 	// While memberlist takes the broadcasts, the application counts as endless after maxStreak full packets in a row that
 	// each bring a new message. A packet with room counts as sparseStreak full ones.
 	maxStreak, sparseStreak = 1024, 64
-
-	// The retransmissions of a burst end when maxLater more messages have been queued. That rate is beyond memberlist's, so the
-	// application's queue would grow without limit.
-	maxLater = 4096
 )
 
 // A route says which protocols carry the application's broadcasts.
@@ -35,11 +31,8 @@ type route struct{ gossip, grapevine bool }
 // application's. It is safe for concurrent use.
 //
 // If the route includes gossip, memberlist takes messages from the application exactly as it would without the bridge,
-// and Grapevine may get a copy. Otherwise the broadcaster drains the application's queue, and memberlist gets nothing.
-//
-// A burst is an exception, because it can overflow an application's inbox, and NotifyMsg cannot report that. The broadcaster
-// publishes its messages, and leaves their retransmissions in the queue for memberlist. Repeating them itself would be wrong,
-// because only the queue knows which of them have been replaced.
+// and Grapevine may get a copy. Otherwise the broadcaster drains the application's queue, and memberlist gets nothing
+// but the retransmissions of bursts.
 type broadcaster struct {
 	Delegate
 	conf      *Config
@@ -52,6 +45,7 @@ type broadcaster struct {
 
 	inbox    *inbox
 	order    *sequencer
+	marks    marker
 	packets  recentPackets
 	repairs  *repairer
 	outbox   outbox    // messages for Grapevine
@@ -60,34 +54,28 @@ type broadcaster struct {
 	limit      atomic.Int64              // the capacity of memberlist's packets, in bytes
 	refusedAt  atomic.Pointer[time.Time] // when Grapevine last refused a message
 	isDraining atomic.Bool               // whether the holder of polling may hold it for long
+	usesBoth   atomic.Bool               // whether the route had both protocols at the last tick
 
 	polling             sync.Mutex // held while calling the application's GetBroadcasts; guards the fields below
 	hasStarted          bool       // whether memberlist would have called GetBroadcasts by now
 	hasFinished         bool       // whether the member has published its last broadcast
-	wasGossiping        bool       // at the last tick
 	drain               drain
 	rebroadcasts        *rebroadcasts
 	searchedAt          time.Time // the last search of reportOversized
 	streak              int
 	rebroadcastsPackets bool      // whether the application has ever queued a message that had arrived in a packet
 	endlessAt           time.Time // when the application's queue turned out to be endless; zero if it has been empty since
-	drainedAt           time.Time // when a message was last published without being gossiped
-	burstEnd            time.Time // when the retransmissions of a burst end; zero if the queue has been empty since
-	burstLimit          int       // the number of queued messages at which they end sooner
-	hasMore             bool      // whether memberlist's last packet was mostly fresh, so that the burst may have grown
-
-	// Publishing a burst uses up one transmission of each message, so memberlist sends the last one twice. The field extra holds
-	// those messages. They are sent or dropped before anything else is taken from the application, which might replace them.
-	extra   leftovers
-	extraAt time.Time // when some were last sent
+	drainedAt           time.Time // when a message was last published that gossip must not overtake
+	retrans             retransmissions
 }
 
 func newBroadcaster(b *bridge, broadcastID func([]byte) string) *broadcaster {
 	c := &broadcaster{
 		Delegate: b.conf.Delegate, conf: &b.conf, node: b.node, roster: b.roster, log: b.log, interval: gossipInterval(&b.conf),
-		inbox: newInbox(b.conf.Delegate), promptEnd: time.NewTimer(promptWindow),
+		inbox: newInbox(b.conf.Delegate), promptEnd: time.NewTimer(promptWindow), marks: marker{node: b.node},
 	}
-	c.rebroadcasts, c.order, c.repairs = newRebroadcasts(c.interval, broadcastID), newSequencer(b.node, c.interval, c.inbox.addBroadcast), newRepairer(b)
+	c.rebroadcasts, c.repairs = newRebroadcasts(c.interval, broadcastID), newRepairer(b)
+	c.order = newSequencer(b.node, c.interval, c.inbox.addBroadcast)
 	c.identify, c.packets.counts.period = c.rebroadcasts.identify, rebroadcastWindow
 	if broadcastID != nil {
 		c.packets.counts.period = eventRetention
@@ -99,7 +87,12 @@ func newBroadcaster(b *bridge, broadcastID func([]byte) string) *broadcaster {
 		if err := s.keys.update(); err != nil { // a member must not receive what is sent after its key was removed
 			return err
 		}
-		return s.node.Publish(ctx, topic, data, opts)
+		c.marks.notePublishing(1)
+		err := s.node.Publish(ctx, topic, data, opts)
+		if err != nil {
+			c.marks.notePublishing(-1)
+		}
+		return err
 	}
 	return c
 }
@@ -124,18 +117,10 @@ func (c *broadcaster) route() route {
 	return route{gossip: c.roster.needsGossip(), grapevine: true}
 }
 
-// isInBurst reports whether memberlist gets the retransmissions of a burst. The caller holds c.polling.
-func (c *broadcaster) isInBurst() bool {
-	return time.Now().Before(c.burstEnd) && len(c.rebroadcasts.queued) < c.burstLimit
-}
-
-// mayDrain reports whether the broadcaster itself takes the next messages from the queue. The caller holds c.polling.
-func (c *broadcaster) mayDrain(r route) bool { return !r.gossip && (c.hasMore || !c.isInBurst()) }
-
 // queueEmptied records that the application's queue is empty. The caller holds c.polling.
 func (c *broadcaster) queueEmptied(now time.Time) {
 	c.rebroadcasts.queueEmptied(now)
-	c.burstEnd = time.Time{}
+	c.retrans.end = time.Time{}
 }
 
 // GetBroadcasts returns the messages that memberlist should send.
@@ -163,12 +148,12 @@ func (c *broadcaster) takeIfGossiping(overhead, limit int) [][]byte {
 	defer c.polling.Unlock()
 	switch r := c.route(); {
 	case r.gossip && r.grapevine && time.Since(c.drainedAt) < c.repairs.patience:
-		return nil // a receiver would drop the last drained messages if gossip overtook them; see sequencer
-	case c.extra.size() > 0:
-		c.extraAt = time.Now()
-		return c.extra.takePacket(overhead, limit)
-	case time.Since(c.extraAt) < promptWindow: // packets of one round can arrive in any order
-	case r.gossip || c.isInBurst():
+		return nil // gossip must not overtake the repairs of the last drained messages; see sequencer
+	case c.retrans.extra.size() > 0:
+		c.retrans.extraAt = time.Now()
+		return c.retrans.extra.takePacket(overhead, limit)
+	case time.Since(c.retrans.extraAt) < promptWindow: // packets of one round can arrive in any order
+	case r.gossip || c.isRetransmitting():
 		return c.takePacket(overhead, limit, r)
 	}
 	return nil
@@ -184,7 +169,7 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 		c.endlessAt = time.Time{}
 	}
 	if !r.grapevine || c.outbox.pending.isFull() {
-		c.order.noteGossip(packet, false)
+		c.noteGossip(packet, false)
 		return packet
 	}
 	// Only native members need an event for a rebroadcast copy that is spreading by gossip, and every bridge would publish one.
@@ -192,7 +177,7 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 	counts := c.roster.census()
 	mayBeChanged := counts.legacy > 0 && !c.rebroadcasts.isDeclared && c.rebroadcasts.tally.rebroadcast == 0 &&
 		c.inbox.hasDeliveredSince(now.Add(-2*c.interval))
-	var news [][]byte
+	var news, published [][]byte
 	for _, data := range slices.Backward(packet) {
 		k, id := c.classify(message{data: data, sends: 1}, true, now)
 		isCopy := c.packets.take(id)
@@ -201,19 +186,26 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 		}
 		switch {
 		case k == lastRetransmission && !r.gossip:
-			c.extra.fresh.push(message{data: bytes.Clone(data)})
+			c.retrans.extra.fresh.push(message{data: bytes.Clone(data)})
 		case k != fresh:
 		case counts.native > 0 || !isCopy && (!mayBeChanged || c.rebroadcastsPackets):
-			if c.fitsEvent(data) {
-				c.outbox.add(message{data: bytes.Clone(data)})
-			}
+			published = append(published, data)
 		default:
 			c.rebroadcasts.withhold(data)
 			c.leaveToMemberlist(now, time.Duration(transmissions(c.conf, counts.members))*c.interval)
 		}
 	}
-	if c.order.noteGossip(news, true); !r.gossip && !hasRoom(news, limit) {
-		c.hasMore = true
+	c.noteGossip(news, true) // before the events are counted
+	if len(published) > 0 && c.drainedAt.IsZero() {
+		c.drainedAt = now // subscribers hold the first events after a restart, so they need the same head start
+	}
+	for _, data := range published {
+		if c.fitsEvent(data) {
+			c.outbox.add(message{data: bytes.Clone(data)})
+		}
+	}
+	if !r.gossip && !hasRoom(news, limit) {
+		c.retrans.hasMore = true
 		c.promptEnd.Reset(0)
 	}
 	switch {
@@ -230,13 +222,11 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 	return packet
 }
 
-// classify calls rebroadcasts.classify. The caller holds c.polling.
-func (c *broadcaster) classify(m message, isGossiped bool, now time.Time) (cause, messageID) {
-	most := maxRepeats
-	if !c.burstEnd.IsZero() { // the queue may not be empty for minutes, in which the same bytes can be queued again
-		most = transmissions(c.conf, c.roster.census().members)
+// noteGossip marks the member's events as overtaken by the messages of a packet, unless those are rebroadcast copies.
+func (c *broadcaster) noteGossip(messages [][]byte, isPublishing bool) {
+	if checksum, ok := c.order.firstOwn(messages); ok {
+		c.marks.noteGossip(checksum, isPublishing)
 	}
-	return c.rebroadcasts.classify(m, most, isGossiped, now)
 }
 
 func (c *broadcaster) fitsEvent(data []byte) bool {
@@ -279,10 +269,10 @@ func (c *broadcaster) tick(now time.Time) {
 	c.checkRebroadcasts(now)
 	c.rebroadcasts.tick()
 	r := c.route()
-	if r.gossip && r.grapevine && !c.wasGossiping {
+	if both := r.gossip && r.grapevine; !c.usesBoth.Swap(both) && both {
 		c.repairs.hurry() // before gossip overtakes the drained messages
 	}
-	switch c.wasGossiping = r.gossip; {
+	switch {
 	case c.outbox.pending.isFull(): // the messages wait in the application's queue, which may replace or prune them
 	case c.mayDrain(r) || c.drain.passes > 0:
 		if c.drainQueue(r) == emptied {
@@ -317,12 +307,12 @@ func (c *broadcaster) reportOversized(r route, now time.Time) {
 func (c *broadcaster) drainQueue(r route) drainState {
 	c.isDraining.Store(true)
 	defer c.isDraining.Store(false)
-	c.extra = leftovers{}
+	c.retrans.extra = leftovers{}
 	isFresh := c.rebroadcasts.isFresh
 	switch {
-	case c.isInBurst():
-		c.drain.fresh, c.hasMore = burstSize+1, false
-	case !c.burstEnd.IsZero():
+	case c.isRetransmitting():
+		c.drain.fresh, c.retrans.hasMore = burstSize+1, false // whatever is fresh continues the burst
+	case !c.retrans.end.IsZero(): // the retransmissions have reached a limit, so the queue has to be emptied
 		isFresh = nil
 	}
 	state, now := c.drain.pass(c.Delegate, int(c.limit.Load()), isFresh), time.Now()
@@ -336,7 +326,8 @@ func (c *broadcaster) drainQueue(r route) drainState {
 		if state == emptied {
 			c.queueEmptied(now)
 		} else {
-			c.leaveToMemberlist(now, max(c.burstEnd.Sub(now), 0)+2*gossipTime(c.conf, c.roster.census().members, c.drain.messages))
+			needed := gossipTime(c.conf, c.roster.census().members, c.drain.messages)
+			c.leaveToMemberlist(now, max(c.retrans.end.Sub(now), 0)+2*needed) // later messages take a part of the packets
 		}
 	case endless:
 		c.setEndless(now)
@@ -352,16 +343,6 @@ func (c *broadcaster) drainQueue(r route) drainState {
 	}
 	c.drain = drain{}
 	return state
-}
-
-// leaveToMemberlist lets memberlist take the retransmissions from the queue for at least d. The caller holds c.polling.
-func (c *broadcaster) leaveToMemberlist(now time.Time, d time.Duration) {
-	if c.burstEnd.IsZero() {
-		c.burstLimit, c.hasMore = len(c.rebroadcasts.queued)+maxLater, false
-	}
-	if end := now.Add(d); end.After(c.burstEnd) {
-		c.burstEnd = end
-	}
 }
 
 // send sends a message that a drain has taken from the application. The caller holds c.polling.
@@ -450,7 +431,7 @@ func (c *broadcaster) finish(ctx context.Context, takeRest bool) {
 		defer c.polling.Unlock()
 		if r := c.route(); r.grapevine && (takeRest && c.endlessAt.IsZero() || c.drain.passes > 0) {
 			for state := unfinished; state == unfinished || state == burst; state = c.drainQueue(r) {
-				c.burstLimit = 0 // the member will not stay for the retransmissions
+				c.retrans.limit = 0 // the member will not stay for the retransmissions
 			}
 		}
 		c.hasFinished = true

@@ -34,24 +34,31 @@
 //
 // # Broadcasts
 //
-// While there is a legacy member, memberlist gossips the application's broadcasts, and Grapevine carries a copy of
-// those that do not seem to be rebroadcast. Otherwise the bridge empties the application's queue every GossipInterval, and
-// Grapevine delivers each message to each member, usually once. A message that the application queues again because it has
-// received it is not sent again.
+// While there is a legacy member, and for GossipToTheDeadTime after a bridge has failed, memberlist gossips the application's
+// broadcasts, and Grapevine carries a copy of those that are not rebroadcast. Otherwise the bridge empties the application's queue
+// every GossipInterval, and Grapevine delivers each message to each member, usually once. A message that the application queues
+// again because it has received it is not sent again.
 //
 // Each bridge confirms what it receives to one other bridge, in a packet. If the confirmation is late, that bridge sends the
-// message through memberlist, so broadcasts keep arriving while streams fail.
+// message in a packet, so broadcasts keep arriving while streams fail.
 //
-// For GossipToTheDeadTime after a bridge has failed, memberlist gossips a copy of each broadcast too, as far as one round has
-// room for them.
-//
-// If Grapevine would cost more than gossip, the bridge logs the reason and leaves broadcasts to memberlist. This happens
-// if the application changes the messages that it rebroadcasts, or if its GetBroadcasts always has something to return.
-// Bridges recognize changed copies after a few messages. Fewer than ten bridges notice only those that are queued during
-// NotifyMsg, and only once no legacy member remains.
+// [Options.BroadcastID] tells the bridge which messages are rebroadcast copies. Without it, the bridge looks for the same bytes, and
+// if the application changes what it rebroadcasts, all bridges log that and leave broadcasts to memberlist. They recognize changed
+// copies after a few messages. Fewer than ten bridges notice only those that are queued during NotifyMsg, and only once no legacy
+// member remains. A bridge also leaves broadcasts to memberlist if GetBroadcasts always has something to return.
 //
 // As in memberlist, NotifyMsg is called for one broadcast or best-effort message at a time, and concurrently for reliable
 // messages. A direct message from a native member counts as reliable once its handler has taken 50 ms.
+//
+// # Order
+//
+// memberlist stops sending a broadcast once the application has invalidated it, so an old value does not follow its replacement. A
+// bridge cannot see invalidations. It delivers the broadcasts of each sender in the order in which they left the queue, and only the
+// queue itself repeats one. If a later broadcast has arrived by gossip while the links were down, the bridge drops the earlier ones
+// that the links then bring, as memberlist would have lost them.
+//
+// Rebroadcast copies are outside of that order, as they are on memberlist. One that another member gossips can precede
+// an earlier message that is waiting for a link, so an application that rebroadcasts needs versions.
 //
 // # Logs
 //
@@ -66,16 +73,16 @@
 //
 // # Details
 //
-//   - More than 16 different broadcasts in one GossipInterval are a burst. Its messages are delivered again in their order,
-//     three times or for as long as that makes the application rebroadcast more of them. Those that have arrived in the meantime
-//     then follow once more. Rebroadcast messages are not repeated. The repetitions start at memberlist's rate, so they take
-//     minutes for thousands of messages.
+//   - More than 16 new broadcasts from one member at a time are a burst. They are delivered at full speed, which can overflow an
+//     application's inbox. So they stay in the sender's queue, and memberlist gossips them as often as it would without the bridge. That
+//     ends early if 4,096 more follow, or if other broadcasts leave too little room.
 //   - If its timeout allows, Leave waits until a second after the last broadcast, so that the broadcast arrives first.
-//   - A broadcast whose bytes have already arrived by gossip is delivered with low priority, because it is probably a duplicate.
-//   - A message is not sent if the application queues it during the NotifyMsg of the same bytes. The same holds for the
-//     following second if the application has repeatedly queued such copies within 20 ms.
-//   - While a legacy member remains, a broadcast that closely follows a delivery goes by gossip alone, unless the application
-//     has rebroadcast a message unchanged or there is a native member. It may be a changed copy, which every bridge would send.
+//   - A best-effort message waits for the broadcasts that have arrived before it.
+//   - Without BroadcastID, a message is not sent if the application queues it during the NotifyMsg of the same bytes. The same holds
+//     for the following second if the application has repeatedly queued such copies within 20 ms.
+//   - While a legacy member remains, a broadcast that closely follows a delivery goes by gossip alone, because it may be a
+//     changed copy, which every bridge would send. That does not apply with BroadcastID, with a native member, or once the
+//     application has rebroadcast a message unchanged.
 //   - A broadcast that exceeds UDPBufferSize is not sent, as in memberlist, but is logged once no legacy member remains. One
 //     that fits a larger UDPBufferSize but exceeds 64 KiB goes by gossip, and so does a burst of more than 8 MiB. A member
 //     whose NotifyMsg falls more than 8 MiB behind can lose broadcasts, and logs that.
@@ -88,7 +95,7 @@
 //
 // # Custom transports
 //
-// Links are long-lived streams of the Transport. Their dials get a timeout of two minutes or more, because some transports
+// The Transport also carries packets that begin with "!" or "#". Links are long-lived streams. Their dials get a timeout of two minutes or more, because some transports
 // apply it to the life of the stream. If streams keep ending at an age below 100 seconds anyway, the bridge logs that, and runs only
 // memberlist for 10 to 90 minutes. It keeps dialing if there are native members, or if the application has called
 // [Memberlist.Grapevine] or set [Options.Configure], because those need the links.

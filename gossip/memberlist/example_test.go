@@ -2,6 +2,7 @@ package memberlist_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"log"
@@ -43,6 +44,30 @@ func Example() {
 	// Output:
 	// 2 members
 	// on
+}
+
+// An update is a broadcast that each member changes before it rebroadcasts it.
+type update struct {
+	Origin, Key, Value string
+	Version, Hops      int
+}
+
+// The ID of a broadcast leaves out the count of hops, so the bridge recognizes the rebroadcast copies.
+func ExampleOptions_broadcastID() {
+	conf := memberlist.DefaultLANConfig()
+	list, err := memberlist.CreateWithOptions(conf, &memberlist.Options{
+		BroadcastID: func(msg []byte) string {
+			var u update
+			if json.Unmarshal(msg, &u) != nil {
+				return "" // a direct message, for example
+			}
+			return fmt.Sprint(u.Origin, " ", u.Key, " ", u.Version) // not the fields that a relay changes
+		},
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer list.Shutdown()
 }
 
 // A program that has dropped memberlist joins the bridges with the settings that it had as a bridge.

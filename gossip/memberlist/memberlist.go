@@ -33,12 +33,13 @@ type Options struct {
 	Configure func(*grapevine.Config)
 
 	// BroadcastID, if not nil, identifies the application's broadcasts, so that the bridge need not guess which of them only
-	// relay a message that the member has received. Set it if the application changes a message before it rebroadcasts it, or does
-	// so later than 20 ms after NotifyMsg.
+	// relay a message that the member has received. Set it if the application changes a message before it rebroadcasts it, or
+	// rebroadcasts it more than 20 ms after NotifyMsg.
 	//
 	// It must return the same string for a message and for all of its rebroadcast copies, and different strings for
-	// messages that say different things, such as the sender's name and a version. The bridge does not send a message if it
-	// has delivered one with the same ID in the last minute. A message whose ID is empty is always sent.
+	// messages that say different things, such as the sender's name and a version. A message counts as a copy if the member has
+	// received one with the same ID in the last minute, and is then sent only where gossip still needs it. A message whose ID is
+	// empty is never a copy.
 	//
 	// BroadcastID is called concurrently, and also for best-effort messages, so it must accept any bytes. It must not modify
 	// or retain msg, or call the Memberlist.

@@ -1,10 +1,8 @@
 package memberlist
 
 import (
-	"encoding/binary"
 	"hash/crc32"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -31,15 +29,6 @@ type cursor struct {
 	deliveredAt time.Time // when a message was last passed on
 }
 
-const markedPackets = 8
-
-// A mark says that a sender has gossiped new messages after an event. It is the value of a key, in big-endian order.
-type mark struct {
-	Run, Seq  uint64                // the event
-	Checksums [markedPackets]uint32 // the CRC-32 of a new message from each of the latest packets, or 0
-	OldSeq    uint64                // the last event before a packet that is too old for Checksums
-}
-
 // A sequencer passes on the broadcasts of each sender in order, although they arrive in three ways. It is safe for concurrent use.
 //
 // An application replaces a broadcast by invalidating it in its queue, after which memberlist no longer sends it. The bridge
@@ -54,16 +43,12 @@ type sequencer struct {
 	deliver  func(message) // must not block
 	interval time.Duration
 
-	mu         sync.Mutex // guards the fields below, and orders the calls of deliver
-	cursors    aging[streamID, *cursor]
-	early      aging[position, *message] // the repairs that wait for their predecessors
-	held       []message                 // the messages that wait for a mark
-	packetAt   time.Time                 // when memberlist last delivered a packet
-	packets    aging[uint32, time.Time]  // when it first delivered each message, by CRC-32
-	own        streamID                  // the local member's latest stream
-	marked     mark                      // the local member's latest mark
-	markedSeqs [markedPackets]uint64     // what marked.Seq was for each of its checksums
-	marks      int                       // how many marks the local member has published
+	mu       sync.Mutex // guards the fields below, and orders the calls of deliver
+	cursors  aging[streamID, *cursor]
+	early    aging[position, *message] // the repairs that wait for their predecessors
+	held     []message                 // the messages that wait for a mark
+	packetAt time.Time                 // when memberlist last delivered a packet
+	packets  aging[uint32, time.Time]  // when it first delivered each message, by CRC-32
 }
 
 func newSequencer(node func() *grapevine.Node, interval time.Duration, deliver func(message)) *sequencer {
@@ -96,7 +81,6 @@ func (q *sequencer) add(m message) (admitted []message) {
 		c.next, c.admittedAt, admitted = m.seq+1, now, append(admitted, *m)
 	}
 	if m.isOwn {
-		q.own = m.streamID
 		return admitted
 	}
 	switch q.held = append(q.held, admitted...); {
@@ -119,7 +103,7 @@ func (q *sequencer) addPacket(data []byte) {
 	defer q.mu.Unlock()
 	q.release()
 	q.packetAt = time.Now()
-	if sum := crc32.ChecksumIEEE(data); sum != 0 && q.packets.get(sum).IsZero() {
+	if sum := crc32.ChecksumIEEE(data); q.packets.get(sum).IsZero() {
 		q.packets.put(sum, q.packetAt)
 	}
 }
@@ -141,45 +125,21 @@ func (q *sequencer) isOvertaken(p position, c *cursor) bool {
 	if !q.packetAt.After(c.deliveredAt) {
 		return false
 	}
-	m, ok := q.markAfter(p)
-	hasArrived := func(sum uint32) bool { return q.packets.get(sum).After(c.deliveredAt) }
-	return ok && (p.seq <= m.OldSeq || slices.ContainsFunc(m.Checksums[:], hasArrived))
+	m, ok := markAfter(q.node(), p)
+	overtakes := func(later markedPacket) bool {
+		return p.seq <= later.Seq && q.packets.get(later.Checksum).After(c.deliveredAt)
+	}
+	return ok && (p.seq <= m.OldSeq || slices.ContainsFunc(m.Recent[:], overtakes))
 }
 
-// markAfter returns the mark of p's sender, and whether it follows p.
-func (q *sequencer) markAfter(p position) (m mark, ok bool) {
-	value, _ := q.node().GetInfo(markKey(p.sender)) // a missing key does not decode
-	_, err := binary.Decode(value, binary.BigEndian, &m)
-	return m, err == nil && m.Run == p.run && m.Seq >= p.seq
-}
-
-// noteGossip publishes a mark for a packet that the local member is gossiping, unless it has only old or rebroadcast messages. If
-// the member has stopped publishing, one mark that needs no checksums serves for all further packets.
-func (q *sequencer) noteGossip(packet [][]byte, isPublishing bool) {
+// firstOwn returns the checksum of the first of the messages that has not arrived in a packet, and so is not a rebroadcast copy.
+func (q *sequencer) firstOwn(messages [][]byte) (checksum uint32, ok bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	c, m := q.cursors.get(q.own), &q.marked
-	if c == nil || time.Since(c.admittedAt) > eventRetention || m.Run == q.own.run && m.OldSeq == c.next-1 {
-		return // there is no event to overtake, or the mark cannot say more
-	}
-	if m.Run != q.own.run {
-		*m, q.markedSeqs = mark{Run: q.own.run}, [markedPackets]uint64{}
-	}
-	for _, data := range packet {
-		if sum := crc32.ChecksumIEEE(data); q.packets.get(sum).IsZero() && !slices.Contains(m.Checksums[:], sum) {
-			if time.Since(c.admittedAt) > q.interval/2 { // a receiver may still be holding a later event, which was on time
-				m.Seq = c.next - 1
-			}
-			i := q.marks % markedPackets
-			m.OldSeq, m.Checksums[i], q.markedSeqs[i] = q.markedSeqs[i], sum, m.Seq
-			if q.marks++; !isPublishing {
-				m.OldSeq = m.Seq
-			}
-			value, _ := binary.Append(nil, binary.BigEndian, m)
-			_ = q.node().AddInfo(markKey(q.own.sender), value, eventRetention) // the node logs a refusal, unless it has stopped
-			return
+	for _, data := range messages {
+		if sum := crc32.ChecksumIEEE(data); q.packets.get(sum).IsZero() {
+			return sum, true
 		}
 	}
+	return 0, false
 }
-
-func markKey(sender gossip.NodeID) string { return markPrefix + strconv.FormatUint(uint64(sender), 10) }

@@ -184,7 +184,9 @@ func (p *port) routePackets() {
 				p.receipts(packet.Buf)
 				continue
 			}
-			packet.Buf = bytes.TrimPrefix(packet.Buf, tag)
+			if repairs, ok := bytes.CutPrefix(packet.Buf, tag); ok {
+				packet.Buf = repairs // memberlist decrypts them, and passes them to broadcaster.NotifyMsg
+			}
 			select {
 			case p.packets <- packet:
 			case <-p.closed:

@@ -43,13 +43,16 @@ func (c *broadcaster) subscribe(ctx context.Context, s *session) {
 		var gap *events.Gap
 		switch {
 		case err == nil:
-			if !isOwn {
+			m := message{data: data, position: position{streamID{e.Sender, e.Run}, e.Seq}, isOwn: isOwn}
+			if isOwn {
+				c.marks.noteOwn(m.position)
+			} else {
 				c.repairs.acknowledge(data)
 			}
 			if !c.inbox.waitForRoom(ctx) {
 				return
 			}
-			c.admit(message{data: data, position: position{streamID{e.Sender, e.Run}, e.Seq}, isOwn: isOwn})
+			c.admit(m)
 		case !isOwn && errors.As(err, &gap) && gap.Reason != events.SenderLost:
 			c.log.warn("Grapevine has lost broadcasts, which may have arrived by gossip: %v", err)
 		}
@@ -59,7 +62,9 @@ func (c *broadcaster) subscribe(ctx context.Context, s *session) {
 // admit takes an event or a repair, for the application and for the successor.
 func (c *broadcaster) admit(m message) {
 	for _, m := range c.order.add(m) {
-		c.repairs.watch(m)
+		if m.isRepair || !c.usesBoth.Load() { // a gossiped message needs no repair, which could follow its replacement
+			c.repairs.watch(m)
+		}
 	}
 }
 

@@ -9,7 +9,8 @@ import (
 	ml "github.com/hashicorp/memberlist"
 )
 
-// An update is a broadcast that replaces the queued update of the same key.
+// An update is a broadcast that replaces the queued update of the same key. It begins with "=". No member rebroadcasts it, because
+// that would disturb the order on memberlist too.
 type update struct{ key, msg string }
 
 func (u update) Name() string                    { return u.key }
@@ -41,7 +42,7 @@ func keepUpdating(writers []*proc, every, length time.Duration) {
 
 // arrivals counts the calls of NotifyMsg for broadcasts.
 type arrivals struct {
-	first, repeated int
+	first, repeated int // by whether the member has had the same bytes before
 	replaced        int // the updates that have arrived after a later one of their key
 }
 
@@ -60,7 +61,7 @@ func countArrivals(all []*proc) (sum arrivals) {
 func (p *proc) noteArrival(msg string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if msg = original(msg); p.arrived[msg] {
+	if p.arrived[msg] {
 		p.arrivals.repeated++
 	} else {
 		p.arrived[msg] = true
@@ -87,7 +88,6 @@ func disorder(onPlain, onBridge arrivals) string {
 	return ""
 }
 
-// Nobody rebroadcasts, so on memberlist an old value does not follow a new one.
 func TestReplacedValueDoesNotReturn(t *testing.T) {
 	afterBurst := func(keys int, pause time.Duration) func(*world, []*proc) {
 		return func(_ *world, all []*proc) {

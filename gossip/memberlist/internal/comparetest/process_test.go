@@ -281,7 +281,7 @@ func original(msg string) string {
 }
 
 func (p *proc) handle(msg string) {
-	if msg = original(msg); !p.record(msg) {
+	if msg = original(msg); !p.record(msg) || msg[0] == '=' {
 		return
 	}
 	if p.onNew != nil {
