@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/resolver"
 )
@@ -144,6 +145,22 @@ func (q *commands) endWrite(c *command) {
 	defer q.mu.Unlock()
 	if w, ok := q.pendingWrites[c.Key]; ok && w.n == c.N {
 		delete(q.pendingWrites, c.Key)
+		q.pending.Store(int64(len(q.pendingWrites)))
+	}
+}
+
+// endLosingWrite removes the pendingWrite that the core is going to drop because rec has arrived from a peer. A dropped write causes
+// no event, so a watcher that read the key after the event for rec would keep the losing value. The event loop must publish
+// rec first.
+func (q *commands) endLosingWrite(rec *core.Record, wall int64) {
+	if q.pending.Load() == 0 || rec.From == 0 || rec.From == core.FromBase || syskeys.IsReserved(rec.Key()) ||
+		rec.State != wire.Live && rec.Stamp().Wall > wall { // a write replaces a tombstone from the future
+		return
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if w, ok := q.pendingWrites[rec.Key()]; ok && w.stamp.UnixNano() <= rec.Stamp().Wall {
+		delete(q.pendingWrites, rec.Key())
 		q.pending.Store(int64(len(q.pendingWrites)))
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -190,6 +191,33 @@ func TestWaitRevisionWithQueuedOlderWrite(t *testing.T) {
 		nodetest.Must(s, c.App(1).WaitRevision(s.Context(), "k", revision))
 		if got, err := c.App(1).GetInfo("k"); string(got) != "new" {
 			s.Errorf("GetInfo = %q, %v, want %q", got, err, "new")
+		}
+	})
+}
+
+// A watcher that reads a key after each event must end with the final value, although a queued write that loses has no event.
+func TestReadAfterEventSeesNoLosingWrite(t *testing.T) {
+	gossiptest.RunSeeds(t, 5, func(s *gossiptest.Sim) {
+		c := nodetest.NewCluster(s, 2, nil)
+		events, err := c.App(1).Watch(s.Context(), "^k$", nil)
+		nodetest.Must(s, err)
+		var cached atomic.Value
+		go func() {
+			for range events {
+				value, _ := c.App(1).GetInfo("k")
+				cached.Store(string(value))
+			}
+		}()
+		s.RunFor(time.Second)
+		s.Faults(fault.Fault{Kind: fault.Overload, At: s.Now(), For: time.Minute, Nodes: []int{1}, Amount: 0.01})
+		s.RunFor(0)
+		for range 20 {
+			nodetest.Must(s, c.App(1).Put(s.Context(), "k", []byte("old"), &gossip.WriteOptions{NoWait: true}))
+		}
+		s.RunFor(time.Millisecond)
+		nodetest.Must(s, c.App(0).Put(s.Context(), "k", []byte("new"), nil))
+		if s.RunFor(10 * time.Second); cached.Load() != "new" {
+			s.Errorf("the watcher has read %q last, want %q", cached.Load(), "new")
 		}
 	})
 }
