@@ -150,9 +150,9 @@ func (c *broadcaster) takeIfGossiping(overhead, limit int) [][]byte {
 	case r.gossip && r.grapevine && time.Since(c.drainedAt) < c.repairs.patience:
 		return nil // gossip must not overtake the repairs of the last drained messages; see sequencer
 	case c.retrans.extra.size() > 0:
-		c.retrans.extraAt = time.Now()
+		c.retrans.pauseEnd = time.Now().Add(promptWindow) // packets of one round can arrive in any order
 		return c.retrans.extra.takePacket(overhead, limit)
-	case time.Since(c.retrans.extraAt) < promptWindow: // packets of one round can arrive in any order
+	case time.Now().Before(c.retrans.pauseEnd):
 	case r.gossip || c.isRetransmitting():
 		return c.takePacket(overhead, limit, r)
 	}
@@ -326,8 +326,11 @@ func (c *broadcaster) drainQueue(r route) drainState {
 		if state == emptied {
 			c.queueEmptied(now)
 		} else {
+			if c.retrans.end.IsZero() { // a member gossips its copy if a retransmission arrives before it has drained that
+				c.retrans.pauseEnd = now.Add(2 * c.interval)
+			}
 			needed := gossipTime(c.conf, c.roster.census().members, c.drain.messages)
-			c.leaveToMemberlist(now, max(c.retrans.end.Sub(now), 0)+2*needed) // later messages take a part of the packets
+			c.leaveToMemberlist(now, max(c.retrans.end.Sub(now), 2*c.interval)+2*needed) // later messages take a part of the packets
 		}
 	case endless:
 		c.setEndless(now)

@@ -38,8 +38,8 @@ type Options struct {
 	//
 	// It must return the same string for a message and for all of its rebroadcast copies, and different strings for
 	// messages that say different things, such as the sender's name and a version. A message counts as a copy if the member has
-	// received one with the same ID in the last minute, and is then sent only where gossip still needs it. A message whose ID is
-	// empty is never a copy.
+	// received one with the same ID in the last minute. A copy is normally not sent, so a reply or a write that shares an ID with
+	// another member's message is lost. A message whose ID is empty is never a copy.
 	//
 	// BroadcastID is called concurrently, and also for best-effort messages, so it must accept any bytes. It must not modify
 	// or retain msg, or call the Memberlist.

@@ -13,14 +13,14 @@ const maxLater = 4096
 // would be wrong, because only the queue knows which messages have been replaced. The same applies to a message that only gossip
 // has carried when the last legacy member disappears.
 type retransmissions struct {
-	end     time.Time // when the broadcaster empties the queue; zero if it has been empty since the last burst
-	limit   int       // the number of queued messages at which it does so sooner
-	hasMore bool      // whether memberlist's last packet was mostly fresh, so that the burst may have grown
+	end      time.Time // when the broadcaster empties the queue; zero if it has been empty since the last burst
+	limit    int       // the number of queued messages at which it does so sooner
+	hasMore  bool      // whether memberlist's last packet was mostly fresh, so that the burst may have grown
+	pauseEnd time.Time // before which memberlist takes nothing from the queue
 
 	// Publishing uses up one transmission of each message, so memberlist sends the last one twice. The field extra holds those
 	// messages. They are sent or dropped before anything else is taken from the application, which might replace them.
-	extra   leftovers
-	extraAt time.Time // when some were last sent
+	extra leftovers
 }
 
 // The callers of the methods in this file hold c.polling.

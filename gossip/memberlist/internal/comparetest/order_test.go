@@ -146,3 +146,19 @@ func TestReplacedValueDoesNotReturn(t *testing.T) {
 		})
 	}
 }
+
+// A member's copies may replace each other too, so the bridge must not gossip one that it has taken from the queue without need.
+func TestCopiesOfABurstAreNotGossiped(t *testing.T) {
+	const keys, members, transmissions = 100, 8, 4
+	a := play(t, bridge, func(w *world) arrivals {
+		w.tune = func(p *proc) { p.rebroadcast, p.declaresIDs = reencodes, true }
+		all := w.cluster("a", members)
+		chatter(all[:1], all, time.Second, 2*time.Second) // the first events of a sender can be late
+		burst(all[0], all, keys, 250)
+		time.Sleep(time.Minute)
+		return countArrivals(all)
+	})
+	if a.first != (keys+2)*(members-1) || a.repeated > keys*transmissions {
+		t.Errorf("the arrivals are %+v, want each message once, and then only its sender's transmissions", a)
+	}
+}
