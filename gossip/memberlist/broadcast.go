@@ -54,11 +54,11 @@ type broadcaster struct {
 	limit      atomic.Int64              // the capacity of memberlist's packets, in bytes
 	refusedAt  atomic.Pointer[time.Time] // when Grapevine last refused a message
 	isDraining atomic.Bool               // whether the holder of polling may hold it for long
-	usesBoth   atomic.Bool               // whether the route had both protocols at the last tick
 
 	polling             sync.Mutex // held while calling the application's GetBroadcasts; guards the fields below
 	hasStarted          bool       // whether memberlist would have called GetBroadcasts by now
 	hasFinished         bool       // whether the member has published its last broadcast
+	usedBoth            bool       // whether the route had both protocols at the last tick
 	drain               drain
 	rebroadcasts        *rebroadcasts
 	searchedAt          time.Time // the last search of reportOversized
@@ -169,7 +169,7 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 		c.endlessAt = time.Time{}
 	}
 	if !r.grapevine || c.outbox.pending.isFull() {
-		c.noteGossip(packet, false)
+		c.noteGossip(packet, 0, false)
 		return packet
 	}
 	// Only native members need an event for a rebroadcast copy that is spreading by gossip, and every bridge would publish one.
@@ -189,20 +189,20 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 			c.retrans.extra.fresh.push(message{data: bytes.Clone(data)})
 		case k != fresh:
 		case counts.native > 0 || !isCopy && (!mayBeChanged || c.rebroadcastsPackets):
-			published = append(published, data)
+			if c.fitsEvent(data) {
+				published = append(published, data)
+			}
 		default:
 			c.rebroadcasts.withhold(data)
 			c.leaveToMemberlist(now, time.Duration(transmissions(c.conf, counts.members))*c.interval)
 		}
 	}
-	c.noteGossip(news, true) // before the events are counted
+	c.noteGossip(news, len(published), true) // before the events are counted
 	if len(published) > 0 && c.drainedAt.IsZero() {
 		c.drainedAt = now // subscribers hold the first events after a restart, so they need the same head start
 	}
 	for _, data := range published {
-		if c.fitsEvent(data) {
-			c.outbox.add(message{data: bytes.Clone(data)})
-		}
+		c.outbox.add(message{data: bytes.Clone(data)})
 	}
 	if !r.gossip && !hasRoom(news, limit) {
 		c.retrans.hasMore = true
@@ -223,9 +223,9 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 }
 
 // noteGossip marks the member's events as overtaken by the messages of a packet, unless those are rebroadcast copies.
-func (c *broadcaster) noteGossip(messages [][]byte, isPublishing bool) {
+func (c *broadcaster) noteGossip(messages [][]byte, events int, isPublishing bool) {
 	if checksum, ok := c.order.firstOwn(messages); ok {
-		c.marks.noteGossip(checksum, isPublishing)
+		c.marks.noteGossip(checksum, events, isPublishing)
 	}
 }
 
@@ -269,10 +269,10 @@ func (c *broadcaster) tick(now time.Time) {
 	c.checkRebroadcasts(now)
 	c.rebroadcasts.tick()
 	r := c.route()
-	if both := r.gossip && r.grapevine; !c.usesBoth.Swap(both) && both {
+	if r.gossip && r.grapevine && !c.usedBoth {
 		c.repairs.hurry() // before gossip overtakes the drained messages
 	}
-	switch {
+	switch c.usedBoth = r.gossip && r.grapevine; {
 	case c.outbox.pending.isFull(): // the messages wait in the application's queue, which may replace or prune them
 	case c.mayDrain(r) || c.drain.passes > 0:
 		if c.drainQueue(r) == emptied {

@@ -13,9 +13,10 @@ import (
 
 // A mark says which events of a sender precede the messages that it has gossiped. It is the value of a key, in big-endian order.
 type mark struct {
-	Run    uint64
-	OldSeq uint64          // the last event before a packet that Recent no longer has
-	Recent [8]markedPacket // the latest packets with new messages, newest first
+	Run      uint64
+	Gossiped uint64          // the last event that has been gossiped too
+	OldSeq   uint64          // the last event before a packet that Recent no longer has
+	Recent   [8]markedPacket // the latest packets with new messages, newest first
 }
 
 // A markedPacket stands for one of memberlist's packets in a mark.
@@ -26,11 +27,13 @@ type markedPacket struct {
 
 func markKey(sender gossip.NodeID) string { return markPrefix + strconv.FormatUint(uint64(sender), 10) }
 
-// markAfter returns the mark of p's sender, and whether the sender has gossiped a new message after p.
-func markAfter(node *grapevine.Node, p position) (m mark, ok bool) {
-	value, _ := node.GetInfo(markKey(p.sender)) // a missing key does not decode
-	_, err := binary.Decode(value, binary.BigEndian, &m)
-	return m, err == nil && m.Run == p.run && p.seq <= m.Recent[0].Seq
+// markOf returns the mark of a stream, or the zero mark.
+func markOf(node *grapevine.Node, id streamID) (m mark) {
+	value, _ := node.GetInfo(markKey(id.sender)) // a missing key does not decode
+	if _, err := binary.Decode(value, binary.BigEndian, &m); err != nil || m.Run != id.run {
+		return mark{}
+	}
+	return m
 }
 
 // A marker publishes the marks of the local member. It is safe for concurrent use.
@@ -66,16 +69,17 @@ func (k *marker) noteOwn(p position) {
 	k.seq = max(k.seq, p.seq)
 }
 
-// noteGossip records that the member is gossiping a new message with the given checksum. If it has stopped publishing, one mark
-// that needs no checksums serves for all further messages.
-func (k *marker) noteGossip(checksum uint32, isPublishing bool) {
+// noteGossip records that the member is gossiping a packet, which has a new message with the given checksum. The member is about to
+// publish the given number of its messages. If it has stopped publishing, one mark that needs no checksums serves for all packets.
+func (k *marker) noteGossip(checksum uint32, events int, isPublishing bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	m, age := &k.mark, time.Since(k.publishedAt)
 	isKnown := slices.ContainsFunc(m.Recent[:], func(p markedPacket) bool { return p.Checksum == checksum })
-	if isKnown || age > eventRetention || m.OldSeq == k.seq {
-		return
+	if events == 0 && (isKnown || age > eventRetention || m.OldSeq == k.seq) {
+		return // there is no event to overtake, or the mark cannot say more
 	}
+	m.Gossiped = max(m.Gossiped, k.seq) + uint64(events)
 	p := markedPacket{Seq: k.seq, Checksum: checksum}
 	if age < promptWindow { // a packet normally arrives before the events of its own round of gossip
 		p.Seq = m.Recent[0].Seq
@@ -89,7 +93,7 @@ func (k *marker) noteGossip(checksum uint32, isPublishing bool) {
 }
 
 func (k *marker) publish() {
-	if node := k.node(); k.mark.Run != 0 && k.mark.Recent[0].Seq > 0 {
+	if node := k.node(); k.mark.Run != 0 && k.mark.Gossiped > 0 {
 		value, _ := binary.Append(nil, binary.BigEndian, k.mark)
 		_ = node.AddInfo(markKey(node.GetNodeID()), value, eventRetention) // the node logs a refusal, unless it has stopped
 	}

@@ -64,12 +64,13 @@ func (q *sequencer) add(m message) (admitted []message) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	c, now := q.cursors.get(m.streamID), time.Now()
+	mayJump := !m.isRepair || m.followsGossip // events come in order, so an event skips only what is lost
 	switch {
-	case c == nil && (!m.isRepair || m.followsPause):
+	case c == nil && (mayJump || m.followsPause):
 		c = new(cursor)
 	case c != nil && m.seq < c.next:
 		return nil
-	case c == nil || m.isRepair && m.seq > c.next: // events come in order, so an event skips only what is lost
+	case c == nil || m.seq > c.next && !mayJump:
 		q.early.put(m.position, &m)
 		return nil
 	}
@@ -125,11 +126,11 @@ func (q *sequencer) isOvertaken(p position, c *cursor) bool {
 	if !q.packetAt.After(c.deliveredAt) {
 		return false
 	}
-	m, ok := markAfter(q.node(), p)
+	m := markOf(q.node(), p.streamID)
 	overtakes := func(later markedPacket) bool {
 		return p.seq <= later.Seq && q.packets.get(later.Checksum).After(c.deliveredAt)
 	}
-	return ok && (p.seq <= m.OldSeq || slices.ContainsFunc(m.Recent[:], overtakes))
+	return p.seq <= m.OldSeq || slices.ContainsFunc(m.Recent[:], overtakes)
 }
 
 // firstOwn returns the checksum of the first of the messages that has not arrived in a packet, and so is not a rebroadcast copy.

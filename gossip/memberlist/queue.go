@@ -17,6 +17,7 @@ type message struct {
 	position
 	isOwn, isRepair bool
 	followsPause    bool // whether its predecessor is too old to be repaired
+	followsGossip   bool // whether its predecessor has been gossiped instead of being repaired
 }
 
 // size returns the approximate memory of m, in bytes.

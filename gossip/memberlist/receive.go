@@ -62,9 +62,7 @@ func (c *broadcaster) subscribe(ctx context.Context, s *session) {
 // admit takes an event or a repair, for the application and for the successor.
 func (c *broadcaster) admit(m message) {
 	for _, m := range c.order.add(m) {
-		if m.isRepair || !c.usesBoth.Load() { // a gossiped message needs no repair, which could follow its replacement
-			c.repairs.watch(m)
-		}
+		c.repairs.watch(m)
 	}
 }
 

@@ -17,7 +17,7 @@ const (
 	// maxRepairs limits the repairs per gossip interval, so that they fit the receiver's buffers.
 	maxRepairs = 256
 
-	// A receipt that arrives after the repair shows that the successor is slow, and repairs would add to its load. For slowTime, the
+	// A receipt that arrives when it is overdue shows that the successor is slow, and repairs would add to its load. For slowTime, the
 	// repairer then waits slowFactor times as long.
 	slowTime, slowFactor = 10 * time.Second, 16
 
@@ -67,7 +67,7 @@ type repairer struct {
 	sentAt, repairedAt time.Time  // when receipts and repairs were last sent
 
 	confirmed   aging[uint32, int]  // counts the successor's receipts that no repair has matched yet
-	repaired    aging[uint32, bool] // the receipts that were missing
+	overdue     aging[uint32, bool] // the receipts that have not arrived in time
 	slowAt      time.Time           // when one of those last arrived
 	isInTrouble bool                // whether the latest receipt that was due is missing
 
@@ -87,7 +87,7 @@ func newRepairer(b *bridge) *repairer {
 	interval := gossipInterval(&b.conf)
 	return &repairer{
 		b: b, tag: b.token.repairTag(), interval: interval, patience: announceDelay(&b.conf) + interval/2 + 50*time.Millisecond,
-		wake: make(chan struct{}, 1), confirmed: aging[uint32, int]{period: eventRetention}, repaired: aging[uint32, bool]{period: slowTime / 2},
+		wake: make(chan struct{}, 1), confirmed: aging[uint32, int]{period: eventRetention}, overdue: aging[uint32, bool]{period: slowTime / 2},
 	}
 }
 
@@ -110,7 +110,7 @@ func (r *repairer) confirm(packet []byte) {
 	defer r.mu.Unlock()
 	for packet = packet[1:]; len(packet) >= receiptSize; packet = packet[receiptSize:] {
 		receipt := binary.BigEndian.Uint32(packet)
-		if r.confirmed.put(receipt, r.confirmed.get(receipt)+1); r.repaired.get(receipt) {
+		if r.confirmed.put(receipt, r.confirmed.get(receipt)+1); r.overdue.get(receipt) {
 			r.slowAt = time.Now()
 		}
 	}
@@ -135,7 +135,7 @@ func (r *repairer) watch(received message) {
 	}
 	q := &r.waiting
 	switch r.bytes += m.size(); {
-	case time.Since(r.slowAt) < slowTime:
+	case !m.isRepair && time.Since(r.slowAt) < slowTime:
 		m.due = m.due.Add(slowFactor * r.patience)
 	case m.isRepair, r.isInTrouble && len(r.urgent) < burstSize: // a burst may be the backlog of links that have just resumed
 		q = &r.urgent
@@ -162,10 +162,7 @@ func (r *repairer) hurry() {
 func (r *repairer) run(ctx context.Context) {
 	for {
 		receipts, repairs, next := r.takeDue(time.Now())
-		repairs = slices.DeleteFunc(repairs, func(m message) bool {
-			_, isOvertaken := markAfter(r.b.node(), m.position)
-			return isOvertaken
-		})
+		repairs = r.withoutGossiped(repairs)
 		if ring := r.b.roster.neighbors(); len(ring) > 0 {
 			r.sendReceipts(ring[len(ring)-1].listed, receipts)
 			r.send(ring[0], repairs)
@@ -186,6 +183,17 @@ func (r *repairer) run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// withoutGossiped removes the messages that their senders have gossiped. Those need no repair, which could follow their replacements.
+func (r *repairer) withoutGossiped(repairs []message) (rest []message) {
+	for _, m := range repairs {
+		if last := markOf(r.b.node(), m.streamID).Gossiped; m.seq > last {
+			m.followsGossip = m.followsGossip || m.seq == last+1
+			rest = append(rest, m)
+		}
+	}
+	return rest
 }
 
 // takeDue returns what to send now, and when to call it again, or the zero time.
@@ -213,9 +221,11 @@ func (r *repairer) takeDue(now time.Time) (receipts []byte, repairs []message, n
 			if isConfirmed || q == &r.waiting {
 				r.isInTrouble = !isConfirmed
 			}
+			if !isConfirmed && q == &r.waiting {
+				r.overdue.put(m.receipt, true)
+			}
 			if !isConfirmed {
 				repairs = append(repairs, m.message)
-				r.repaired.put(m.receipt, true)
 				if budget -= len(m.data); budget <= 0 || len(repairs) == maxRepairs {
 					r.repairedAt = now
 				}

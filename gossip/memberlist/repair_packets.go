@@ -24,9 +24,9 @@ const (
 
 // A repairHeader precedes each broadcast in a packet of repairs, in big-endian order.
 type repairHeader struct {
-	Sender, Run, Seq uint64
-	FollowsPause     bool
-	Size             uint32
+	Sender, Run, Seq            uint64
+	FollowsPause, FollowsGossip bool
+	Size                        uint32
 }
 
 // repairTag returns the first bytes of the repairs for the bridge with this token.
@@ -56,7 +56,8 @@ func (r *repairer) send(to entry, repairs []message) {
 		packet := slices.Clone(tag)
 		for ; len(repairs) > 0 && (len(packet) == tagSize || len(packet)+len(repairs[0].data) <= limit); repairs = repairs[1:] {
 			m := repairs[0]
-			packet, _ = binary.Append(packet, binary.BigEndian, repairHeader{uint64(m.sender), m.run, m.seq, m.followsPause, uint32(len(m.data))})
+			h := repairHeader{uint64(m.sender), m.run, m.seq, m.followsPause, m.followsGossip, uint32(len(m.data))}
+			packet, _ = binary.Append(packet, binary.BigEndian, h)
 			packet = append(packet, m.data...)
 		}
 		_ = r.b.list.SendBestEffort(&node, packet)
@@ -71,8 +72,8 @@ func (r *repairer) decode(packet []byte) (repairs []message, ok bool) {
 		if err != nil || h.Sender == 0 || uint64(h.Size) > uint64(len(packet)-n) {
 			break
 		}
-		repairs = append(repairs, message{data: bytes.Clone(packet[n:][:h.Size]), isRepair: true, followsPause: h.FollowsPause,
-			position: position{streamID{gossip.NodeID(h.Sender), h.Run}, h.Seq}})
+		repairs = append(repairs, message{data: bytes.Clone(packet[n:][:h.Size]), position: position{streamID{gossip.NodeID(h.Sender), h.Run}, h.Seq},
+			isRepair: true, followsPause: h.FollowsPause, followsGossip: h.FollowsGossip})
 		packet = packet[n:][h.Size:]
 	}
 	return repairs, ok
