@@ -1,6 +1,7 @@
 package simhost
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,10 +77,8 @@ func (t Transport) Dial(ctx context.Context, to transport.Addr) (transport.Link,
 // dial dials a link, or a stream if target is not nil.
 func (t Transport) dial(ctx context.Context, to transport.Addr, target *Target) (*conn, error) {
 	r, w := t.r, t.r.w
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
 	var end simnet.ID
+	// The dial takes a turn even if ctx is done, because the cancellation may have raced with the call.
 	err := r.takeTurn(ctx, simnet.Out, "dial "+to.String(), simhook.Dial(ctx), func(k *call) bool {
 		host, ok := w.hostAt(to)
 		switch {
@@ -101,7 +100,7 @@ func (t Transport) dial(ctx context.Context, to transport.Addr, target *Target) 
 		return false
 	})
 	if err != nil {
-		return nil, err
+		return nil, cmp.Or(ctx.Err(), err)
 	}
 	w.lock()
 	defer w.mu.Unlock()
