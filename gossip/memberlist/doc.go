@@ -57,6 +57,9 @@
 // queue itself repeats one. If a later broadcast has arrived by gossip while the links were down, the bridge drops the earlier ones
 // that the links then bring, as memberlist would have lost them.
 //
+// A bridge learns of such gossip from its sender, over the links. If that news is late or incomplete when the links return, an old
+// broadcast can still get through. Its replacement then follows again, unless only gossip has carried it.
+//
 // Rebroadcast copies are outside of that order, as they are on memberlist. One that another member gossips can precede
 // an earlier message that is waiting for a link, so an application that rebroadcasts needs versions.
 //

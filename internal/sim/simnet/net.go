@@ -112,12 +112,13 @@ type Net struct {
 	opts   Options
 	normal *logNormal // latency source if Spread is LogNormal, otherwise nil
 
-	now      int64
-	due      queue // events scheduled for a later instant
-	ready    queue // events scheduled for the current instant, which run before those in the queue above
-	payloads payloadStore
-	hosts    []host
-	calls    uint64 // number of calls to After and Last, used to order their events
+	now       int64
+	due       queue // events scheduled for a later instant
+	ready     queue // events scheduled for the current instant, which run before those in the queue above
+	payloads  payloadStore
+	hosts     []host
+	calls     uint64 // number of calls of After
+	lastCalls uint64 // the same for Last, which a test may call while a goroutine that it has just started calls After
 
 	links     []link
 	freeLinks []int32
@@ -281,8 +282,8 @@ func (n *Net) After(d time.Duration, f func()) {
 // same instant run in the order in which they were scheduled, and each waits for the events that the previous
 // function caused.
 func (n *Net) Last(d time.Duration, f func()) {
-	n.calls++
-	n.due.push(newEvent(n.instantAfter(d), evLast, 0, 0, n.calls, n.payloads.put(payload{call: f})))
+	n.lastCalls++
+	n.due.push(newEvent(n.instantAfter(d), evLast, 0, 0, n.lastCalls, n.payloads.put(payload{call: f})))
 }
 
 // Task schedules f to run on a host after d. The task is dropped if the host crashes first. Tasks with the same

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 )
 
 func TestQueueOrder(t *testing.T) {
@@ -93,5 +94,21 @@ func TestQueueComparesSiblingsOnly(t *testing.T) {
 			t.Errorf("popped %d after %d", at, last)
 		}
 		last = at
+	}
+}
+
+// A test that starts a goroutine and then waits calls After and Last in either order.
+func TestOrderOfAfterAndLastDoesNotShow(t *testing.T) {
+	var runs [2][]Event
+	for i := range runs {
+		n := New(Options{OnEvent: func(e Event) { runs[i] = append(runs[i], e) }})
+		calls := []func(time.Duration, func()){n.After, n.Last}
+		calls[i](0, func() {})
+		calls[1-i](0, func() {})
+		for n.Step(time.Second) {
+		}
+	}
+	if len(runs[0]) != 2 || !slices.Equal(runs[0], runs[1]) {
+		t.Errorf("the runs have the events %v and %v, want the same two", runs[0], runs[1])
 	}
 }
