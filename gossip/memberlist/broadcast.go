@@ -360,7 +360,7 @@ func (c *broadcaster) send(m message, r route, now time.Time) {
 	case !c.fitsEvent(m.data), c.rebroadcasts.isWithheld(m.data): // gossip has to finish what it has begun
 		r.gossip = true
 	case c.packets.take(id) || k == lateRebroadcast:
-		// This is a copy of a message that the other members may lack too, but every bridge would publish one.
+		// This is a copy of a message that the other members may be missing too, but every bridge would publish one.
 		r.gossip, shouldPublish = true, k != rebroadcast && c.roster.census().native > 0
 	case shouldPublish:
 		c.drainedAt = now
