@@ -253,7 +253,10 @@ func (t *Transport) acceptLink(conn net.Conn) {
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	err := l.handshake(context.Background(), transport.Addr{})
 	if err == nil {
-		err = conn.SetDeadline(time.Time{})
+		// The peer's Dial has succeeded, so Accept returns the link even if the peer has closed it since.
+		if err = conn.SetDeadline(time.Time{}); endpoint.IsDisconnect(err) {
+			err = nil
+		}
 	}
 	t.endHandshake(conn)
 	if err == nil {
