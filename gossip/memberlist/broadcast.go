@@ -72,9 +72,10 @@ type broadcaster struct {
 func newBroadcaster(b *bridge, broadcastID func([]byte) string) *broadcaster {
 	c := &broadcaster{
 		Delegate: b.conf.Delegate, conf: &b.conf, node: b.node, roster: b.roster, log: b.log, interval: gossipInterval(&b.conf),
-		inbox: newInbox(b.conf.Delegate), promptEnd: time.NewTimer(promptWindow), marks: marker{node: b.node},
+		inbox: newInbox(b.conf.Delegate), promptEnd: time.NewTimer(promptWindow),
 	}
 	c.rebroadcasts, c.repairs = newRebroadcasts(c.interval, broadcastID), newRepairer(b)
+	c.marks.node, c.marks.interval = b.node, c.interval
 	c.order = newSequencer(b.node, c.interval, c.inbox.addBroadcast)
 	c.identify, c.packets.counts.period = c.rebroadcasts.identify, rebroadcastWindow
 	if broadcastID != nil {
@@ -147,8 +148,9 @@ func (c *broadcaster) takeIfGossiping(overhead, limit int) [][]byte {
 	c.polling.Lock()
 	defer c.polling.Unlock()
 	switch r := c.route(); {
-	case r.gossip && r.grapevine && time.Since(c.drainedAt) < c.repairs.patience:
-		return nil // gossip must not overtake the repairs of the last drained messages; see sequencer
+	case r.gossip && r.grapevine && time.Since(c.drainedAt) < c.repairs.patience+c.interval:
+		return nil // gossip must not overtake the repairs of the last drained messages, which wait up to an interval; see sequencer
+	case time.Now().Before(c.retrans.begin):
 	case c.retrans.extra.size() > 0:
 		c.retrans.pauseEnd = time.Now().Add(promptWindow) // packets of one round can arrive in any order
 		return c.retrans.extra.takePacket(overhead, limit)
@@ -169,7 +171,7 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 		c.endlessAt = time.Time{}
 	}
 	if !r.grapevine || c.outbox.pending.isFull() {
-		c.noteGossip(packet, 0, false)
+		c.noteGossip(packet, 0)
 		return packet
 	}
 	// Only native members need an event for a rebroadcast copy that is spreading by gossip, and every bridge would publish one.
@@ -197,7 +199,7 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 			c.leaveToMemberlist(now, time.Duration(transmissions(c.conf, counts.members))*c.interval)
 		}
 	}
-	c.noteGossip(news, len(published), true) // before the events are counted
+	c.noteGossip(news, len(published)) // before the events are counted
 	if len(published) > 0 && c.drainedAt.IsZero() {
 		c.drainedAt = now // subscribers hold the first events after a restart, so they need the same head start
 	}
@@ -222,10 +224,11 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 	return packet
 }
 
-// noteGossip marks the member's events as overtaken by the messages of a packet, unless those are rebroadcast copies.
-func (c *broadcaster) noteGossip(messages [][]byte, events int, isPublishing bool) {
-	if checksum, ok := c.order.firstOwn(messages); ok {
-		c.marks.noteGossip(checksum, events, isPublishing)
+// noteGossip updates the member's mark for the messages of a packet, unless those are rebroadcast copies. The member is about to publish
+// the given number of them.
+func (c *broadcaster) noteGossip(messages [][]byte, events int) {
+	if own := c.order.countOwn(messages); own > 0 || events > 0 {
+		c.marks.noteGossip(events, own > events)
 	}
 }
 
@@ -327,8 +330,9 @@ func (c *broadcaster) drainQueue(r route) drainState {
 			c.queueEmptied(now)
 		} else {
 			if c.retrans.end.IsZero() { // a member gossips its copy if a retransmission arrives before it has drained that
-				c.retrans.pauseEnd = now.Add(2 * c.interval)
+				c.retrans.begin = now.Add(2 * c.interval)
 			}
+			c.restoreTransmissions(c.drain.messages)
 			needed := gossipTime(c.conf, c.roster.census().members, c.drain.messages)
 			c.leaveToMemberlist(now, max(c.retrans.end.Sub(now), 2*c.interval)+2*needed) // later messages take a part of the packets
 		}
@@ -409,8 +413,8 @@ func (c *broadcaster) checkRebroadcasts(now time.Time) {
 	if _, err := c.node().GetInfo(fallbackKey); err == nil {
 		return
 	}
-	c.log.warn("all bridges are falling back to memberlist's gossip for %v, because the application does not rebroadcast "+
-		"messages promptly and unchanged; set Options.BroadcastID to avoid that", fallbackTime)
+	c.log.warn("all bridges are falling back to memberlist's gossip for %v, because the application keeps sending new "+
+		"messages instead of rebroadcasting promptly and unchanged; if those are copies, set Options.BroadcastID", fallbackTime)
 	if err := c.node().AddInfo(fallbackKey, nil, fallbackTime); err != nil {
 		c.refusedAt.Store(&now)
 	}

@@ -114,7 +114,9 @@ func TestTraffic(t *testing.T) {
 						missing += 1 - min(m.copies(msg), 1)
 					}
 				}
-				if !strings.Contains(logs, tt.fallback) || tt.fallback == "" && tt.legacy == 0 && strings.Contains(logs, "falling back") {
+				// Generated messages are new and follow deliveries, as changed copies do, so either reason can show first.
+				hasReason := strings.Contains(logs, tt.fallback) || tt.fallback == endless && strings.Contains(logs, changed)
+				if !hasReason || tt.fallback == "" && tt.legacy == 0 && strings.Contains(logs, "falling back") {
 					c.s.Errorf("want the fallback %q; the logs:\n%s", tt.fallback, logs)
 				}
 				if missing > 0 && tt.fallback == "" && tt.legacy == 0 || missing > 32 { // gossip loses about one in a thousand

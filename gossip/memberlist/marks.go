@@ -2,7 +2,6 @@ package memberlist
 
 import (
 	"encoding/binary"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -11,18 +10,11 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// A mark says which events of a sender precede the messages that it has gossiped. It is the value of a key, in big-endian order.
+// A mark says which events of a sender its gossip may have overtaken. It is the value of a key, in big-endian order.
 type mark struct {
 	Run      uint64
-	Gossiped uint64          // the last event that has been gossiped too
-	OldSeq   uint64          // the last event before a packet that Recent no longer has
-	Recent   [8]markedPacket // the latest packets with new messages, newest first
-}
-
-// A markedPacket stands for one of memberlist's packets in a mark.
-type markedPacket struct {
-	Seq      uint64 // the last event before it
-	Checksum uint32 // the CRC-32 of one of its new messages
+	Gossiped uint64 // the last event that has been gossiped too, or that gossip has followed
+	Late     uint64 // the last event that should have arrived well before the mark
 }
 
 func markKey(sender gossip.NodeID) string { return markPrefix + strconv.FormatUint(uint64(sender), 10) }
@@ -38,12 +30,17 @@ func markOf(node *grapevine.Node, id streamID) (m mark) {
 
 // A marker publishes the marks of the local member. It is safe for concurrent use.
 type marker struct {
-	node func() *grapevine.Node
+	node     func() *grapevine.Node
+	interval time.Duration // of gossip
 
 	mu          sync.Mutex // guards the fields below
 	mark        mark       // its Run is 0 until the first event has come back
 	seq         uint64     // of the latest event
 	publishedAt time.Time
+
+	// The event sampled had been published at sampledAt. It becomes mark.Late once an interval has passed.
+	sampled   uint64
+	sampledAt time.Time
 }
 
 // notePublishing counts an event that is about to be published, or with n = -1 one that was refused. Waiting for the event to
@@ -64,32 +61,29 @@ func (k *marker) noteOwn(p position) {
 		k.mark.Run = p.run
 		k.publish()
 	default:
-		k.mark, k.seq = mark{Run: p.run}, 0
+		k.mark, k.seq, k.sampled = mark{Run: p.run}, 0, 0
 	}
 	k.seq = max(k.seq, p.seq)
 }
 
-// noteGossip records that the member is gossiping a packet, which has a new message with the given checksum. The member is about to
-// publish the given number of its messages. If it has stopped publishing, one mark that needs no checksums serves for all packets.
-func (k *marker) noteGossip(checksum uint32, events int, isPublishing bool) {
+// noteGossip records that the member is gossiping a packet with new messages, and is about to publish the given number of them.
+// If some go only by gossip, receivers cannot find their place among the events, so all earlier events count as late.
+func (k *marker) noteGossip(events int, isOnlyGossip bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	m, age := &k.mark, time.Since(k.publishedAt)
-	isKnown := slices.ContainsFunc(m.Recent[:], func(p markedPacket) bool { return p.Checksum == checksum })
-	if events == 0 && (isKnown || age > eventRetention || m.OldSeq == k.seq) {
-		return // there is no event to overtake, or the mark cannot say more
+	now, was := time.Now(), k.mark
+	if events == 0 && now.Sub(k.publishedAt) > eventRetention {
+		return // there is no event to overtake
 	}
-	m.Gossiped = max(m.Gossiped, k.seq) + uint64(events)
-	p := markedPacket{Seq: k.seq, Checksum: checksum}
-	if age < promptWindow { // a packet normally arrives before the events of its own round of gossip
-		p.Seq = m.Recent[0].Seq
+	if now.Sub(k.sampledAt) >= k.interval {
+		k.mark.Late, k.sampled, k.sampledAt = max(k.mark.Late, k.sampled), k.seq, now
 	}
-	if m.OldSeq = max(m.OldSeq, m.Recent[len(m.Recent)-1].Seq); !isPublishing {
-		m.OldSeq = p.Seq
+	if age := now.Sub(k.publishedAt); age >= k.interval || isOnlyGossip && age >= promptWindow {
+		k.mark.Late = k.seq
 	}
-	copy(m.Recent[1:], m.Recent[:])
-	m.Recent[0] = p
-	k.publish()
+	if k.mark.Gossiped = max(k.mark.Gossiped, k.seq) + uint64(events); k.mark != was {
+		k.publish()
+	}
 }
 
 func (k *marker) publish() {

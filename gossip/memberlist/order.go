@@ -2,7 +2,6 @@ package memberlist
 
 import (
 	"hash/crc32"
-	"slices"
 	"sync"
 	"time"
 
@@ -27,6 +26,7 @@ type cursor struct {
 	next        uint64    // each lower sequence number has been admitted or lost
 	admittedAt  time.Time // when next last advanced
 	deliveredAt time.Time // when a message was last passed on
+	lateAt      time.Time // when an event last turned out to be late
 }
 
 // A sequencer passes on the broadcasts of each sender in order, although they arrive in three ways. It is safe for concurrent use.
@@ -35,9 +35,9 @@ type cursor struct {
 // sees only bytes, so it has to assume that any later message of a sender replaces the earlier ones.
 //
 // Events and repairs have positions, which give the order. Gossip has none. It comes straight from the sender's queue, so it is
-// current, but it overtakes the events that wait for a link. When the link returns, they would bring back old values. So a sender
-// that gossips new messages publishes a mark, which arrives with its events. A receiver that has had one of those messages drops the
-// events before the mark. It has had the same chance to get them as on memberlist.
+// current, but it overtakes the events that wait for a link. When the link returns, they would bring back old values. So a sender that
+// gossips publishes a mark, which arrives with its events. While its events are late and packets are arriving, the receiver drops those
+// that the mark covers. It has had the same chance to get them as on memberlist.
 type sequencer struct {
 	node     func() *grapevine.Node
 	deliver  func(message) // must not block
@@ -109,38 +109,39 @@ func (q *sequencer) addPacket(data []byte) {
 	}
 }
 
-// release passes on the held messages. The caller holds q.mu.
+// release passes on the held messages that have not been overtaken. The caller holds q.mu.
 func (q *sequencer) release() {
+	now := time.Now()
+	for _, m := range q.held {
+		// An event is not late just because its packet was a little faster.
+		c, at := q.cursors.get(m.streamID), q.packets.get(crc32.ChecksumIEEE(m.data))
+		if c != nil && (m.seq <= markOf(q.node(), m.streamID).Late || at.After(c.deliveredAt) && c.admittedAt.Sub(at) > q.interval/2) {
+			c.lateAt = now
+		}
+	}
 	for _, m := range q.held {
 		if c := q.cursors.get(m.streamID); c != nil && !q.isOvertaken(m.position, c) {
-			c.deliveredAt = time.Now()
+			c.deliveredAt = now
 			q.deliver(m)
 		}
 	}
 	q.held = nil
 }
 
-// isOvertaken reports whether a later message of p's sender may have arrived by gossip. Once an event has followed that message, the
-// later events have to follow too, because one of them may be the replacement. The caller holds q.mu.
+// isOvertaken reports whether a later message of p's sender may have arrived by gossip. A backlog comes in pieces, and its end can lag
+// behind the packets, so the events that follow a late one are suspect too. The caller holds q.mu.
 func (q *sequencer) isOvertaken(p position, c *cursor) bool {
-	if !q.packetAt.After(c.deliveredAt) {
-		return false
-	}
-	m := markOf(q.node(), p.streamID)
-	overtakes := func(later markedPacket) bool {
-		return p.seq <= later.Seq && q.packets.get(later.Checksum).After(c.deliveredAt)
-	}
-	return p.seq <= m.OldSeq || slices.ContainsFunc(m.Recent[:], overtakes)
+	return q.packetAt.After(c.deliveredAt) && time.Since(c.lateAt) < catchUpTime && p.seq <= markOf(q.node(), p.streamID).Gossiped
 }
 
-// firstOwn returns the checksum of the first of the messages that has not arrived in a packet, and so is not a rebroadcast copy.
-func (q *sequencer) firstOwn(messages [][]byte) (checksum uint32, ok bool) {
+// countOwn returns how many of the messages have not arrived in a packet, and so are not rebroadcast copies.
+func (q *sequencer) countOwn(messages [][]byte) (n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, data := range messages {
-		if sum := crc32.ChecksumIEEE(data); q.packets.get(sum).IsZero() {
-			return sum, true
+		if q.packets.get(crc32.ChecksumIEEE(data)).IsZero() {
+			n++
 		}
 	}
-	return 0, false
+	return n
 }

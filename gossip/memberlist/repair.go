@@ -71,7 +71,7 @@ type repairer struct {
 	slowAt      time.Time           // when one of those last arrived
 	isInTrouble bool                // whether the latest receipt that was due is missing
 
-	// Each of these queues is ordered by repair.due.
+	// Each of these queues is in the order of arrival, and only its first element is checked for being due.
 	urgent, waiting, retries []repair
 	bytes                    int
 }
@@ -137,8 +137,10 @@ func (r *repairer) watch(received message) {
 	switch r.bytes += m.size(); {
 	case !m.isRepair && time.Since(r.slowAt) < slowTime:
 		m.due = m.due.Add(slowFactor * r.patience)
-	case m.isRepair, r.isInTrouble && len(r.urgent) < burstSize: // a burst may be the backlog of links that have just resumed
+	case m.isRepair:
 		q = &r.urgent
+	case r.isInTrouble && len(r.urgent) < burstSize: // a burst may be the backlog of links that have just resumed
+		q, m.due = &r.urgent, m.due.Add(r.interval/4) // the mark of the sender follows its events, and may show that they were gossiped
 	default:
 		m.due = m.due.Add(r.patience)
 	}

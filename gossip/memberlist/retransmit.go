@@ -13,6 +13,7 @@ const maxLater = 4096
 // would be wrong, because only the queue knows which messages have been replaced. The same applies to a message that only gossip
 // has carried when the last legacy member disappears.
 type retransmissions struct {
+	begin    time.Time // before which memberlist sends nothing
 	end      time.Time // when the broadcaster empties the queue; zero if it has been empty since the last burst
 	limit    int       // the number of queued messages at which it does so sooner
 	hasMore  bool      // whether memberlist's last packet was mostly fresh, so that the burst may have grown
@@ -42,6 +43,17 @@ func (c *broadcaster) leaveToMemberlist(now time.Time, d time.Duration) {
 	}
 	if end := now.Add(d); end.After(c.retrans.end) {
 		c.retrans.end = end
+	}
+}
+
+// restoreTransmissions makes up for the transmissions that the drain of a burst has used beyond the first. The queue fills the last
+// packet with them, and a small cluster has no others.
+func (c *broadcaster) restoreTransmissions(burst []*drained) {
+	most := transmissions(c.conf, c.roster.census().members)
+	for _, m := range burst {
+		if m.sends > 1 { // the last transmission is sent twice
+			c.retrans.extra.fresh.push(message{data: m.data, sends: m.sends - 1 + m.sends/most})
+		}
 	}
 }
 

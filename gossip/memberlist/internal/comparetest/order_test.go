@@ -162,3 +162,18 @@ func TestCopiesOfABurstAreNotGossiped(t *testing.T) {
 		t.Errorf("the arrivals are %+v, want each message once, and then only its sender's transmissions", a)
 	}
 }
+
+// The drain of a burst fills its last packet with second transmissions. With a low RetransmitMult, those are the only ones.
+func TestBurstKeepsItsTransmissions(t *testing.T) {
+	const messages, transmissions = 50, 2
+	a := play(t, bridge, func(w *world) arrivals {
+		w.profile, w.tune = profiles["local"], func(p *proc) { p.rebroadcast = neverRebroadcasts }
+		all := w.cluster("a", 2)
+		burst(all[0], all, messages, 30)
+		time.Sleep(time.Minute)
+		return countArrivals(all)
+	})
+	if a.first != messages || a.repeated != messages*transmissions {
+		t.Errorf("the arrivals are %+v, want %d events and %d transmissions of each", a, messages, transmissions)
+	}
+}
