@@ -180,6 +180,7 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 	mayBeChanged := counts.legacy > 0 && !c.rebroadcasts.isDeclared && c.rebroadcasts.tally.rebroadcast == 0 &&
 		c.inbox.hasDeliveredSince(now.Add(-2*c.interval))
 	var news, published [][]byte
+	needsRetransmissions := r.gossip // even if the route changes, because a member that is catching up drops the events
 	for _, data := range slices.Backward(packet) {
 		k, id := c.classify(message{data: data, sends: 1}, true, now)
 		isCopy := c.packets.take(id)
@@ -196,8 +197,15 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 			}
 		default:
 			c.rebroadcasts.withhold(data)
-			c.leaveToMemberlist(now, time.Duration(transmissions(c.conf, counts.members))*c.interval)
+			needsRetransmissions = true
 		}
+	}
+	if needsRetransmissions && len(news) > 0 {
+		needed := time.Duration(transmissions(c.conf, counts.members)) * c.interval
+		if r.gossip && !hasRoom(news, limit) {
+			needed += max(c.retrans.end.Sub(now), 0) // the earlier packets of a burst are waiting too
+		}
+		c.leaveToMemberlist(now, needed)
 	}
 	c.noteGossip(news, len(published)) // before the events are counted
 	if len(published) > 0 && c.drainedAt.IsZero() {

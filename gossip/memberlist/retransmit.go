@@ -10,8 +10,8 @@ const maxLater = 4096
 //
 // A burst can overflow an application's inbox, and NotifyMsg cannot report that. The broadcaster therefore takes each message of
 // a burst from the queue only once, to publish it, and memberlist gossips the remaining transmissions. Repeating them in any other way
-// would be wrong, because only the queue knows which messages have been replaced. The same applies to a message that only gossip
-// has carried when the last legacy member disappears.
+// would be wrong, because only the queue knows which messages have been replaced. The same applies to the messages that memberlist
+// has begun to gossip when the last legacy or suspected member disappears.
 type retransmissions struct {
 	begin    time.Time // before which memberlist sends nothing
 	end      time.Time // when the broadcaster empties the queue; zero if it has been empty since the last burst
