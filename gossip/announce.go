@@ -117,7 +117,7 @@ type announcedKey struct {
 	isRefused bool          // the last write was refused, and that has been logged
 }
 
-// announcements keeps this node's announcements published (rules J1 to J3 in docs/protocol.md). Only the event loop may
+// announcements keeps this node's announcements published (rules J1 to J3 in DESIGN.md). Only the event loop may
 // use it.
 //
 // All announcements of a key share one entry. A node writes the entry whenever readers do not see an announcement that is

@@ -14,7 +14,7 @@ import (
 )
 
 // announcers hides an announced entry from readers while its writer has failed, left or restarted (rule J4 in
-// docs/protocol.md). The core keeps and forwards the entry, so it reappears without any traffic if the writer returns. To
+// DESIGN.md). The core keeps and forwards the entry, so it reappears without any traffic if the writer returns. To
 // the rest of the loop, a hidden entry has expired, so reads, watches and views need no rule of their own. Only the event
 // loop may use announcers.
 type announcers struct {

@@ -13,7 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// This file keeps a program that deletes every key from removing live members (rules F10 to F12 in docs/protocol.md).
+// This file keeps a program that deletes every key from removing live members (rules F10 to F12 in DESIGN.md).
 // Deleting a descriptor is also how a program removes a dead member, and a member that has just crashed looks alive.
 // Such a deletion is therefore postponed until it is known whether the member is alive: by removals on the node that
 // deletes, and by heldChanges on the nodes that receive a tombstone, which may come from an earlier release.

@@ -13,7 +13,8 @@ const stalledTicks = 30
 
 var errStalled = unreachable(fmt.Errorf("a payload made no progress for %v", stalledTicks*tickInterval))
 
-// An assembly joins the parts of a payload. The zero value means that no payload is arriving. This is rule K13.
+// An assembly joins the parts of a payload. The zero value means that no payload is arriving. This is rule K13
+// in DESIGN.md.
 type assembly struct {
 	id             uint64 // ID of the call
 	size, received uint64

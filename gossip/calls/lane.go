@@ -24,7 +24,7 @@ type lane struct {
 }
 
 // A queue holds messages that are sent in order. The queues of a connection get equal shares of its bytes, by
-// start-time fair queuing. This is rule K11.
+// start-time fair queuing. This is rule K11 in DESIGN.md.
 type queue struct {
 	messages []*message
 	served   uint64 // the queue's position in the connection's virtual time, in bytes; the lowest is next

@@ -15,7 +15,8 @@ const (
 //
 // The size of a response is not known in advance, so the estimate starts at the method's limit and then follows the
 // responses. It also decays while no response is arriving: the calls are then waiting for their handlers rather than
-// for the link, and those handlers may in turn be waiting for a call that is being held back. This is rule K14.
+// for the link, and those handlers may in turn be waiting for a call that is being held back. This is rule K14
+// in DESIGN.md.
 type pace struct {
 	started   int         // number of requests that have an ID, and no response yet
 	estimate  int         // expected size of a response, in bytes

@@ -20,7 +20,7 @@ import (
 // nothing extra among healthy members, and takes the place back if the member turns out to be silent. The handler may be
 // running by then. A program that sets Concurrency may rely on the bound, for example to restart one member at a time,
 // so its query is strict: it probes each member first, and a request keeps its place. A query with large payloads is
-// strict too, because the bound limits its memory, and congestion looks like silence. This is rule K15.
+// strict too, because the bound limits its memory, and congestion looks like silence. This is rule K15 in DESIGN.md.
 
 const (
 	// probeAfter is how long a call keeps its place while it waits for a dial or for its first probe, and how long it

@@ -34,7 +34,7 @@ const (
 // A fixed size would be too small for a long link or too large for a slow one. As in FAST TCP, the size therefore
 // follows the delay of the pings: it is what the path delivers in a round trip without a queue, plus queueDelay. As in
 // LEDBAT, the queue is measured in one direction. If it were derived from the round-trip time, large responses would
-// shrink the window of the requests, and the reverse. This is rule K12.
+// shrink the window of the requests, and the reverse. This is rule K12 in DESIGN.md.
 type window struct {
 	size        int
 	sent, acked uint64 // cumulative, in bytes

@@ -50,6 +50,10 @@ type OwnerOptions struct {
 //
 // Owners takes time proportional to n times len(list). It does not modify list, and the caller owns the result.
 func Owners(list []Member, key string, n int, opts *OwnerOptions) []Member {
+	// A hash ring would need hundreds of tokens for each member to balance its keys, and would have to be rebuilt when the
+	// members change. Rendezvous hashing is a function of the member list alone, and its order also gives the fallbacks.
+	// The cost is that a lookup scores every member. The score depends on the node ID, because a member need not have a
+	// name or an address.
 	sum := sha256.Sum256([]byte(key))
 	hash := binary.BigEndian.Uint64(sum[:])
 	candidates := slices.Grow(make([]candidate, 0, 64), len(list)) // the constant capacity keeps a short list on the stack

@@ -12,6 +12,9 @@ import "github.com/grapevine-go/grapevine/internal/wire"
 // The ring alone would be slow to find many failures, because it detects only the two ends of a run of failed members. Any
 // sign of trouble therefore makes a node withdraw its offers, which unsettles its peers in turn. Within a few hops, all
 // links are being tested. The wave ends because a node can withdraw its offers only once.
+//
+// A write is not a sign of trouble. The ring watches each member whatever the application writes, and most real clusters
+// would never have quiet links if every write ended them.
 type quietLinks struct {
 	*env
 	pings   *pings

@@ -30,7 +30,8 @@ func isDeparture(rec *Record) bool {
 }
 
 // forcedLogical is the logical counter in the timestamp of a forced deletion. The timestamp carries the mark because
-// every release forwards and stores it unchanged. Other deletions have a counter of 0 or 1. Rule F12.
+// every release forwards and stores it unchanged. Other deletions have a counter of 0 or 1. This is rule F12 in
+// gossip/DESIGN.md.
 const forcedLogical = 127
 
 // IsForced reports whether rec is a tombstone that removes a member on purpose, even if the member has not failed.

@@ -1,6 +1,6 @@
 // Package callport opens and accepts a node's call connections, which the protocol core never sees, and hands them to
 // package calls after the handshake. It reaches members that cannot be dialed by way of gossip links and relays.
-// Comments cite the rules of docs/protocol.md, such as K9.
+// Comments cite the rules of gossip/calls/DESIGN.md, such as K9.
 package callport
 
 import (
