@@ -138,6 +138,7 @@
 // an incarnation. With a [Config.Store], the cluster can order a node's incarnations correctly even if the
 // machine's clock was set back between them.
 //
-// Two nodes must not run with the same ID at the same time. If they do, the node that started later stops with
-// [ErrDuplicateNodeID], and the error gives the other node's address.
+// Two nodes must not run with the same ID at the same time. If they do, one of them stops with [ErrDuplicateNodeID],
+// and the error gives the other node's address. That is normally the node that started later. But a node that was
+// suspended or cut off from all of its peers yields to a replacement that has established itself in the meantime.
 package gossip

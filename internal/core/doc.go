@@ -82,7 +82,8 @@
 //
 // # Invariants
 //
-//   - Of two records for one key, every node keeps the same one; see store.Wins.
+//   - Of two records for one key, every node keeps the same one; see store.Wins. Three records can beat each other
+//     in a cycle if one has a horizon, and replicas then converge only through the repairs of rules G6 to G8.
 //   - A live entry disappears only through its TTL, a newer write or a tombstone.
 //   - Two nodes with equal digests hold the same entries.
 //   - Nothing is sent under an incarnation that is not durable.

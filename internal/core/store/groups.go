@@ -15,6 +15,9 @@ import (
 // The store cannot know how an application structures its keys, and a group for every prefix would take unbounded
 // memory. So all deletions start in one group. Before the store evicts from a group, it looks for a common pattern in a
 // sample of that group, and moves the deletions that match it to a group of their own; see groups_pattern.go.
+//
+// The prefixes are detected instead of configured, because the first sign of a forgotten setting would be a deleted key
+// that has returned.
 
 // A group holds the lasting deletions whose keys match its pattern, and that of no earlier group in deadlines.busy. The
 // group deadlines.rest has the zero pattern, and also holds the records of all other classes.
