@@ -107,7 +107,7 @@ func TestLoneSurvivorDropsTheDead(t *testing.T) {
 	}
 }
 
-// detectionBound is the time that docs/guide/failures.md gives for hosts that vanish together.
+// detectionBound is the time that docs/benchmarks.md gives for hosts that vanish together.
 func detectionBound(dead int) time.Duration {
 	if dead == 1 {
 		return 10 * time.Second
