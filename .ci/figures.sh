@@ -4,8 +4,6 @@
 # Each metric has a target. A metric that does not meet its target yet also has a higher limit, which leaves a margin
 # for variation between seeds. A scenario fails only if a metric exceeds its limit.
 
-# seed is the first random seed of each simulation. .ci/full replaces it with a new value on every run.
-seed=1
 failures=()
 
 # simulate runs examples/simulate with the given flags and saves the metrics for at_most. It prints the command that
@@ -56,9 +54,20 @@ first_failing_seed() {
 	echo "; no single seed exceeds the limit"
 }
 
-# verdict fails if any metric exceeded its limit.
-verdict() {
+# scenarios runs the named scenarios, and then fails if any metric has exceeded its limit.
+scenarios() {
+	local scenario
+	for scenario; do "$scenario"; done
 	if ((${#failures[@]})); then fail "$(printf '%s\n' "${failures[@]}")"; fi
+}
+
+figures() {
+	scenarios settled_10 settled_100 first_100 cold_100 loss_10 loss_100 crash_10 crash_100 partition_100 clocks_20 labels_99
+}
+
+figures_large() {
+	scenarios partition_10 load_300 zones_999 placed_1000 settled_1000 first_1000 cold_1000 join_1000 loss_1000 datagrams_1000 \
+		churn_1000 partition_1000 large_10000
 }
 
 # The scenarios follow. The number in each name is the size of the cluster.

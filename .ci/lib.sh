@@ -9,6 +9,9 @@ unset GOWORK # the published nested modules need their go.work files to build ag
 # These are the two releases that the Go project supports.
 previous_go=go1.26.8 newest_go=go1.27.3
 
+# seed is the first random seed of every search. Only the nightly check draws a new one, so that the others do not depend on luck.
+seed=${GRAPEVINE_SEED:-1}
+
 out=$(mktemp -d)
 trap 'rm -rf "$out"' EXIT
 
@@ -17,6 +20,13 @@ step() { printf '\n=== %s (%d s)\n' "$*" "$SECONDS"; }
 
 # fail prints an error message and exits with status 1.
 fail() { printf '\nFAIL: %s\n' "$*" >&2; exit 1; }
+
+# not_checked ends a check that cannot run here, for the given reason. .ci/full reports it as neither passed nor failed.
+not_checked() { printf '\nNOT CHECKED: %s\n' "$*" >&2; exit "$not_checked_status"; }
+not_checked_status=77
+
+# need_root ends a check that creates network namespaces, unless it can.
+need_root() { if ((EUID != 0)) || [ "$(uname)" != Linux ]; then not_checked "it requires root on Linux"; fi; }
 
 if [ -n "$(go env GOWORK)" ]; then fail "remove or rename $(go env GOWORK): a workspace changes which module versions are tested"; fi
 
@@ -37,10 +47,11 @@ compiler() {
 	if ! echo '#include <stdlib.h>' | "$(go env CC)" -E - >/dev/null 2>&1; then debian gcc libc6-dev; fi
 }
 
-# browser installs Chromium and npm if they are missing. .ci/tools/page uses npm to fetch its accessibility checker.
-browser() {
-	command -v chromium >/dev/null || debian chromium chromium-sandbox fonts-dejavu-core
-	command -v npm >/dev/null || debian npm
+# conda installs the given packages from conda-forge into $out, and puts their programs in the PATH.
+conda() {
+	command -v micromamba >/dev/null || not_checked "it requires micromamba, or these programs: $*"
+	micromamba create -q -y -p "$out/conda-$1" --override-channels -c conda-forge "$@"
+	PATH=$out/conda-$1/bin:$PATH
 }
 
 # get_prometheus sets $prometheus and $promtool to the paths of these programs. If they are missing, it unpacks the
@@ -60,12 +71,6 @@ get_redis() {
 	mkdir -p "$out/redis"
 	ln -sf "$(command -v redis-check-rdb)" "$out/redis/redis-server"
 	PATH=$out/redis:$PATH
-}
-
-# page tests the status page of gossip/inspect in Chromium, on a cluster of $1 nodes. Screenshots go to .ci/out/page.
-page() {
-	browser
-	go -C .ci/tools run ./page -nodes "$1"
 }
 
 # together runs its arguments as concurrent commands and prints their output in argument order. It fails if any
@@ -100,8 +105,8 @@ debian() {
 	"${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "$@" >/dev/null
 }
 
-# race runs the tests under the race detector, in a random order whose seed it prints. Its arguments are passed to
-# go test: .ci/run passes -short, and the "races" part of .ci/full runs the complete tests, without -short.
+# race runs the tests under the race detector, in an order that depends on $seed. Its arguments are passed to
+# go test: .ci/run passes -short, and ".ci/full races" runs the complete tests.
 #
 # The packages that match $single do most of their work on one goroutine, where the detector is ten times slower and
 # cannot find anything. From these packages, race runs only the tests that match $several, which start goroutines.
@@ -110,7 +115,8 @@ debian() {
 #
 # The packages and nested modules that match $race_skips, if it is set, are left out entirely.
 race() {
-	local tests=(env CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -shuffle=on -count=1 -timeout=20m "$@")
+	compiler
+	local tests=(env CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -shuffle="$seed" -count=1 -timeout=20m "$@")
 	local single='/(internal/core|internal/wire|internal/syskeys|internal/lint|gossiptest/sim)(/|$)'
 	local several='Production|Seeds|Traces|^TestOutages$|^TestOverload$'
 	together race_most "low_priority race_simulator" "low_priority race_others" # most tests sleep or use only one CPU
@@ -137,18 +143,15 @@ functions() {
 		xargs grep -oE "^func $1\w*" | sed -E 's|/[^/]*:func | |'
 }
 
-# seeds simulates $1 random fault schedules with the test $2 (default TestSeeds). The seeds are derived from the
-# current time, so every run explores new schedules. A failure prints its seed.
+# seeds simulates $1 random fault schedules with the test $2 (default TestSeeds). A failure prints its seed.
 seeds() {
-	local base=$((EPOCHSECONDS * 100000))
-	echo "first seed: $base"
-	GOGC=800 go test -count=1 -v -timeout=2h -run="^${2:-TestSeeds}\$" ./gossiptest/sim/search -base="$base" -seeds="$1"
+	GOGC=800 go test -count=1 -v -timeout=2h -run="^${2:-TestSeeds}\$" ./gossiptest/sim/search -base="$seed" -seeds="$1"
 }
 
 # meetings simulates the bootstrap of $1 clusters whose resolvers initially return only some of the nodes, no nodes,
 # or dead nodes.
 meetings() {
-	go test -count=1 -v -timeout=1h -run='^TestMeet$' ./gossiptest/sim/search -base=$((EPOCHSECONDS * 100000)) -meetings="$1" | grep -v '^    .*: seed .*one \(network\|cluster\) after [0-9]*s$'
+	go test -count=1 -v -timeout=1h -run='^TestMeet$' ./gossiptest/sim/search -base="$seed" -meetings="$1" | grep -v '^    .*: seed .*one \(network\|cluster\) after [0-9]*s$'
 }
 
 # fuzz runs each fuzz target for the duration $1. It all but disables the minimization of inputs, which could use up

@@ -40,7 +40,7 @@ func (l *ledger) record(t ticket, err error) {
 	l.outcomes[t] = err
 }
 
-// TestChaos checks at-most-once delivery, also to and from dial-only nodes. The part "calls" of .ci/full runs it with
+// TestChaos checks at-most-once delivery, also to and from dial-only nodes. ".ci/full chaos" runs it with
 // 1,000 seeds.
 func TestChaos(t *testing.T) {
 	const size, hubs, operations = 5, 3, 150

@@ -6,7 +6,7 @@ import (
 )
 
 // TestUnreadLimit checks that the receive buffer grows with the round-trip time, because a fixed size would slow down
-// distant links. The "wide" part of .ci/full tests such links for real.
+// distant links. ".ci/full wide" tests such links for real.
 func TestUnreadLimit(t *testing.T) {
 	for _, tt := range []struct {
 		roundTrip time.Duration

@@ -13,19 +13,11 @@ import (
 
 // TestKilledProcesses repeatedly kills all processes of a cluster and restarts them, each time with one clock off
 // by up to an hour. A client reads, updates and deletes on each node as soon as it responds. No persisted entry may
-// be missing, every new write must win, and a banned node must receive nothing. GRAPEVINE_KILLS sets the number of
-// rounds.
+// be missing, every new write must win, and a banned node must receive nothing.
 func TestKilledProcesses(t *testing.T) {
 	skipIfShort(t, "starts and kills real processes")
 	const nodes = 5 // the last node is banned
-	rounds := 2
-	if text := os.Getenv("GRAPEVINE_KILLS"); text != "" {
-		n, err := strconv.Atoi(text)
-		if err != nil {
-			t.Fatal(err)
-		}
-		rounds = n
-	}
+	const rounds = 2
 	dir, rng := t.TempDir(), rand.New(rand.NewPCG(1, 1))
 	own := func(i int, what string) string { return fmt.Sprint("kept:", what, ":", i) }
 	for round := range rounds + 1 {

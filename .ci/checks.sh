@@ -1,0 +1,384 @@
+# The checks that .ci/full lists and runs. Each is a function, which runs in a subshell at the root of the repository.
+# A check takes its random seeds from $seed, and calls "size" to choose between the amounts for a release and for a night.
+
+# size prints $1 in the release check, and $2 otherwise.
+size() { if [ "$tier" = release ]; then echo "$1"; else echo "$2"; fi; }
+
+# full_size runs the tests that match $1 with the workloads that are too large for the complete tests. The other arguments
+# are passed to go test.
+full_size() { GRAPEVINE_FULL=1 go test -count=1 -v -timeout=2h -run="^Test($1)\$" "${@:2}"; }
+
+# busy runs a command while busy loops saturate every CPU. The loops stop when $out/burn is removed, and so also when
+# this script exits.
+busy() {
+	touch "$out/burn"
+	local i loops=() status=0
+	for i in $(seq "$(nproc)"); do
+		while [ -e "$out/burn" ]; do for ((i = 0; i < 100000; i++)); do :; done; done &
+		loops+=($!)
+	done
+	"$@" || status=$?
+	rm "$out/burn"
+	wait "${loops[@]}"
+	return "$status"
+}
+
+# The repository and its modules
+
+change() { .ci/run; }
+
+# pins checks that the published nested modules require the current code. Go selects exactly the required commit unless a
+# program asks for a later one, so users of these modules would get a library other than the one that is tested here.
+pins() { .ci/pin -n -a; }
+
+modules_tidy() { .ci/modules; }
+
+installs() { .ci/installs; }
+
+workflows() {
+	type actionlint shellcheck >/dev/null 2>&1 || conda actionlint shellcheck # actionlint checks each script with shellcheck
+	actionlint
+}
+
+releases() {
+	together .ci/released/run .ci/released/bridge
+	.ci/released/run golden
+}
+
+# The tests
+
+tests() {
+	together "go test -count=1 -timeout=30m ./..." nested_tests # many tests use only one CPU or mostly sleep
+}
+nested_tests() {
+	local dir status=0
+	for dir in "${others[@]}" "${foreign[@]}"; do go -C "$dir" test -count=1 -timeout=30m ./... || status=1; done
+	return "$status"
+}
+
+races() { race -timeout=1h; }
+
+# flakes runs the quickest tests of the modules of .ci/run 1,000 times, to find rare failures.
+# GRAPEVINE_BUDGET overrides the CPU time for the repetitions, and so how many tests are repeated. They run in a network namespace
+# that has only loopback, so that their many connections do not use up the machine's ports. It requires root and Linux.
+flakes() {
+	need_root
+	command -v ip >/dev/null || debian iproute2
+	go -C .ci/tools build -o "$out/repeater" ./repeat
+	modules test_binaries >"$out/binaries"
+	unshare --net sh -c 'ip link set lo up && exec "$@"' sh "$out/repeater" -budget="${GRAPEVINE_BUDGET:-25m}" "$out/binaries"
+}
+
+# test_binaries builds the tests of each package of the current module, and prints the binary's path and the package's directory.
+test_binaries() {
+	local dir binary
+	go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.Dir}}{{end}}' ./... | while read -r dir; do
+		binary=$(mktemp -d -p "$out")/${dir##*/}.test
+		go test -c -vet=off -ldflags=-w -o "$binary" "$dir" >&2
+		printf '%s\t%s\n' "$binary" "$dir"
+	done
+}
+
+# check_module performs the checks of .ci/run on the module in directory $1.
+check_module() {
+	go build -modfile=tools.mod -o "$out/staticcheck" honnef.co/go/tools/cmd/staticcheck
+	(cd "$1" && go mod tidy -diff && go vet -tags seeded ./... && "$out/staticcheck" ./... && go test -count=1 ./...)
+}
+
+# large_examples checks the modules whose dependencies take too long to compile for .ci/run.
+large_examples() {
+	check_module examples/silences
+	get_redis
+	check_module examples/compare
+}
+
+fuzzing() { fuzz 1m; }
+
+# platforms checks the limits on a 32-bit processor and shared keys with BoringCrypto, and compiles the library, without
+# the test kit, for Plan 9. It requires linux/amd64.
+platforms() {
+	compiler
+	GOARCH=386 go test -count=1 ./gossip/testdata/int32
+	GOARCH=386 go test -C examples/gossipd -count=1 -run='^TestAddressSpace$' ./internal/config
+	CGO_ENABLED=1 GOEXPERIMENT=boringcrypto go test -count=1 ./transport/testdata/fipsonly
+	GOOS=plan9 go build . ./gossip ./transport/streamtransport
+}
+
+# advisories tests grpctransport with the gRPC version that SECURITY.md names, and then runs govulncheck on the library
+# with that version, and on the published modules. GRAPEVINE_VULNDB overrides the URL of the vulnerability database.
+advisories() {
+	local db=${GRAPEVINE_VULNDB:-https://vuln.go.dev} dir
+	git clone -q --shared . "$out/patched"
+	go -C "$out/patched" get "$(grep -o 'google.golang.org/grpc@v[0-9.]*' SECURITY.md)"
+	go -C "$out/patched" test -mod=mod -short ./transport/grpctransport
+	command -v curl >/dev/null || debian curl
+	curl -fsS --max-time 20 -o /dev/null "$db/index/db.json" || not_checked "the database at $db is unreachable"
+	GOBIN=$out go install golang.org/x/vuln/cmd/govulncheck@v1.10.0
+	"$out/govulncheck" -db "$db" -C "$out/patched" . ./gossip/... ./resolver/... ./storage/... ./transport/...
+	for dir in gossip/metrics gossip/memberlist examples/gossipd; do "$out/govulncheck" -db "$db" -C "$dir" .; done
+}
+
+# newest runs the tests with the latest Go release and the latest version of every dependency. .ci/run tests the
+# minimum versions of the dependencies.
+newest() {
+	git clone -q --shared . "$out/newest"
+	(cd "$out/newest" && export GOTOOLCHAIN=$newest_go && go get -u -t ./... && go mod tidy && go test -timeout=30m -skip='^TestLowestVersions$' ./...)
+}
+
+# oldest runs the tests with the oldest Go release that go.mod allows.
+oldest() { GOTOOLCHAIN=go$(go list -m -f '{{.GoVersion}}') go test -timeout=30m ./...; }
+
+# Random schedules and plans
+
+schedules() {
+	together "seeds $(size 400 5000)" "seeds $(size 300 5000) TestOutages"
+	together "seeds $(size 100 1000) TestIdlePeriods" "seeds $(size 200 2000) TestCongestion" "meetings $(size 50 1000)"
+}
+
+# model runs each test of modeltest in a process of its own, because a plan uses only one CPU.
+model() {
+	go test -c -o "$out/model" ./internal/acceptance/modeltest
+	together "model_plans TestModel $(size 600 2000)" "model_plans TestDeploys $(size 300 2000)"
+}
+model_plans() { GOMAXPROCS=1 GRAPEVINE_MODEL=$2,$seed "$out/model" -test.v -test.timeout=1h -test.run="^$1\$"; }
+
+chaos() {
+	export GOSSIPTEST_BASE=$seed GOSSIPTEST_RUNS=1000
+	go test -count=1 -v -timeout=1h -run='^TestChaos$' ./gossip/calls ./gossip/events
+	go -C examples/downstream test -count=1 -v -run='^TestSilencesOutliveEverything$' ./silences
+	GOSSIPTEST_RUNS=300 go -C examples/cache test -count=1 -v -run='^TestChaos$' .
+}
+
+# ratelimit_plans compares the rate limiter with exact buckets on 600 random plans, in two processes.
+ratelimit_plans() {
+	go test -c -o "$out/ratelimit" ./gossip/ratelimit
+	together "limiter_plans $seed" "limiter_plans $((seed + 1))"
+}
+limiter_plans() { GOMAXPROCS=1 GOSSIPTEST_BASE=$1 GOSSIPTEST_RUNS=150 "$out/ratelimit" -test.timeout=1h -test.run='^TestPlans'; }
+
+# bridge takes five processes from memberlist to Grapevine and back, and checks the member lists of mixed clusters under
+# 300 random fault schedules for each pair of stages.
+bridge() {
+	GRAPEVINE_FULL=1 go -C examples/migrate test -count=1 -v .
+	GOSSIPTEST_RUNS=300 GOSSIPTEST_BASE=$seed go -C gossip/memberlist test -count=1 -v -timeout=1h -run='^TestChaos$' .
+}
+
+# bridge_plans compares the bridge with memberlist on 300 random plans.
+bridge_plans() { GRAPEVINE_PLANS=300,$seed go -C gossip/memberlist test -count=1 -v -timeout=1h -run='^TestPlans$' ./internal/comparetest; }
+
+# Workloads at full size
+
+# burst_busy writes 300,000 entries on one of 16 nodes while every CPU is busy.
+burst_busy() {
+	go test -c -o "$out/burst" ./internal/acceptance/grpctest
+	(cd internal/acceptance/grpctest && GRAPEVINE_BURST=${GRAPEVINE_BURST:-300000} busy "$out/burst" -test.v -test.timeout=1h -test.run='^TestBurstBusyGRPC$')
+}
+
+limits() {
+	full_size ByteLimitLosesNoWrite ./gossiptest/sim
+	full_size OverfullCluster ./internal/acceptance/networktest
+	full_size RestartsWithRandomLimits ./internal/acceptance/durabilitytest
+}
+
+past_runs() {
+	full_size 'CostOfPastRuns|TombstoneBudgets' ./internal/acceptance/networktest
+	full_size TopicContinuesAfterAPause ./gossip/events
+	full_size ChurnLeavesNothingBehind ./internal/acceptance/memorytest
+}
+
+ratelimit() { full_size '.*' ./gossip/ratelimit; }
+
+lines() { full_size '.*' ./internal/acceptance/networktest; }
+
+events_day() { full_size Day ./gossip/events; }
+
+years() { full_size EndedLivesAreForgotten ./gossiptest/sim; }
+
+exhaustive() { GRAPEVINE_EXHAUSTIVE=1 go test -count=1 -v -timeout=1h -run='^TestTwoWritersExhaustive$' ./internal/core; }
+
+# Real processes and programs
+
+# examples runs the programs that the README and the docs show. The first two mostly sleep.
+examples() {
+	together "example cluster -grpc -nodes 10 -for 20s -kill 2 -json" "example cluster -nodes 50 -for 30s -kill 5 -json"
+	example simulate -nodes 40 -svg "$out/overlay.svg" -html "$out/play.html" -json
+	type python3 curl jq >/dev/null || debian python3 curl jq
+	go -C examples/gossipd test -count=1 -tags=clients -run='^TestClients' .
+}
+
+alerts() {
+	get_prometheus
+	"$promtool" check rules gossip/metrics/alerts.yml
+	"$promtool" test rules gossip/metrics/alerts_test.yml
+	GRAPEVINE_SCRAPE=$out/scrape go -C gossip/metrics test -count=1 -run='^TestScrape$' .
+	"$promtool" check metrics <"$out/scrape"
+}
+
+# page leaves its screenshots in .ci/out/page. It uses npm to fetch the accessibility checker.
+page() {
+	command -v chromium >/dev/null || debian chromium chromium-sandbox fonts-dejavu-core
+	command -v npm >/dev/null || debian npm
+	go -C .ci/tools run ./page -nodes "$(size 7 200)"
+}
+
+hosts() {
+	need_root
+	.ci/hosts -test.run="$(size '^TestHosts$' '^Test(Hosts|Silent|IdleFailures)$')"
+}
+
+slow() {
+	need_root
+	.ci/slow
+}
+
+# wide compares the throughput of the transports with plain TCP at round-trip times of 40 and 150 ms, and checks that
+# they buffer a bounded amount of data for a stalled peer.
+wide() {
+	need_root
+	go build -o "$out/wide" ./.ci/wide
+	unshare --net "$out/wide"
+	unshare --net "$out/wide" -rtt=150ms
+}
+
+grpc() { full_size 'NodesJoinByOneDNSName|StrangersAtPort' ./internal/acceptance/grpctest; }
+
+proxies() { .ci/proxies; }
+
+kills() { full_size Kill ./storage/filestore; }
+
+deploys() { full_size '.*' ./examples/service; }
+
+kubernetes() {
+	need_root
+	.ci/kubernetes
+}
+
+memory_cap() { (cd examples/gossipd && full_size MemoryCap .); }
+
+week() { .ci/week; }
+
+# The test kit
+
+# reproducible runs 200 seeds twice each, a fifth of them beside busy loops: those of the test of all features, and those of
+# each example that simulates a cluster without the runtime overlay. GRAPEVINE_RUNS sets another number.
+reproducible() {
+	local dir tests fifth=$((${GRAPEVINE_RUNS:-200} / 5))
+	while read -r dir tests; do
+		echo "--- $dir"
+		go -C "$dir" test -c -o "$out/reproducible" .
+		together "twice $dir $tests $seed $((2 * fifth))" "twice $dir $tests $((seed + 1)) $((2 * fifth))"
+		busy twice "$dir" "$tests" $((seed + 2)) "$fifth"
+	done <<-EOF
+		internal/acceptance/featuretest Everything
+		examples/tutorial Chaos
+		examples/cache Chaos|LostInCrash
+		examples/ring RingConverges|OnlyKeys
+		examples/downstream FlagsConverge|TestRestart
+		examples/downstream/silences FullDisk|OutliveEverything
+		examples/raft TestRead$
+		examples/service UnderFaults|LimitsRecipe|Presence
+	EOF
+}
+twice() { (cd "$1" && GOSSIPTEST_CHECK=all GOSSIPTEST_BASE=$3 GOSSIPTEST_RUNS=$4 "$out/reproducible" -test.timeout=2h -test.run="$2"); }
+
+planted() { full_size '.*' ./internal/acceptance/plantedtest; }
+
+# with_overlay runs the function $1 with each Go release that the runtime overlay supports. The other arguments are flags
+# for gossiptest/locks. The go command refuses overlays for a toolchain in the module cache, so each one is copied.
+with_overlay() {
+	local release root overlay
+	need_root
+	command -v ip >/dev/null || debian iproute2
+	for release in $previous_go $newest_go; do
+		echo "--- $release"
+		root=$(GOTOOLCHAIN=$release go env GOROOT)
+		if [ ! -d "$out/$release" ]; then
+			cp -RL "$root" "$out/$release"
+			chmod -R u+w "$out/$release"
+		fi
+		(
+			export GOROOT=$out/$release PATH=$out/$release/bin:$PATH GOTOOLCHAIN=local
+			overlay=$(go run ./gossiptest/locks -dir "$out/overlay-$release" "${@:2}")
+			GOFLAGS="$(go env GOFLAGS) -overlay=$overlay" "$1"
+		)
+	done
+}
+
+# isolated_test runs go test with each test binary in a network namespace that has only loopback, so that a socket
+# which the runtime overlay misses cannot reach another machine. It requires root and Linux.
+isolated_test() { go test -count=1 -timeout=30m -exec "unshare --net sh -c 'ip link set lo up && exec \"\$@\"' sh" "$@"; }
+
+# overlay tests the Go runtime overlay of gossiptest/locks. Virtual time must advance while goroutines are blocked on a mutex.
+# With -seeded, runs must repeat, faults must behave as documented and expose planted bugs, package net must work on the
+# simulated network, and filestore must survive power failures.
+overlay() {
+	with_overlay locks_tests
+	with_overlay seeded_tests -seeded
+}
+locks_tests() { isolated_test -count=5 -v ./gossiptest/locks/testdata/waits; }
+seeded_tests() {
+	local test=(isolated_test -v -tags seeded)
+	"${test[@]}" -cpu=1,4 ./gossiptest/locks/testdata/seeded
+	GRAPEVINE_FULL=1 "${test[@]}" ./internal/acceptance/overlaytest
+	GRAPEVINE_FULL=1 "${test[@]}" -run='^Test(MissingFsync|GroupCommit|CheckThenAct|PowerLoss)$' ./internal/acceptance/plantedtest ./storage/filestore
+	isolated_test -tags seeded ./internal/acceptance/tcptest
+	(cd examples/raft && "${test[@]}" -run='^TestOneTrace$' .)
+	(cd examples/compare && "${test[@]}" -run='^TestOneTrace$' ./seeded)
+}
+
+# databases tests bbolt and etcd under crashes and power loss, on 100 seeds. etcd takes too long to compile for .ci/run.
+databases() {
+	go build -modfile=tools.mod -o "$out/staticcheck" honnef.co/go/tools/cmd/staticcheck
+	(cd examples/databases && go mod tidy -diff && go vet . && "$out/staticcheck" .)
+	with_overlay databases_tests -seeded
+}
+databases_tests() { (cd examples/databases && GOSSIPTEST_RUNS=100 isolated_test -v .); }
+
+# replays checks that simulations of complete nodes, goroutines included, are deterministic. With one CPU or two, and
+# with or without the race detector, a seed must give the same trace and a failure the same message. The core-only
+# simulator must also take the same steps as the complete nodes.
+replays() {
+	compiler
+	export GRAPEVINE_FULL=1
+	go test -count=1 -v -timeout=3h -run='^TestReplay$' ./internal/sim/simhost | tee "$out/replays"
+	CGO_ENABLED=1 go test -count=1 -v -race -timeout=1h -run='^TestReplay$' ./internal/sim/simhost | tee -a "$out/replays"
+	local traces
+	traces=$(grep -o '[0-9]* nodes, seed .*, trace [0-9a-f]*' "$out/replays" | sort | uniq -c)
+	echo "$traces"
+	if grep -qv '^ *2 ' <<<"$traces"; then fail "traces differ between runs with and without the race detector"; fi
+	thousand
+	go test -count=1 -v -timeout=10m -run='^TestProductionAddsNothing$' ./gossiptest/sim
+	CGO_ENABLED=1 go test -count=1 -v -timeout=10m -run='^TestSameFailure$' ./gossiptest
+}
+
+# thousand checks that a simulation of 1,000 nodes gives the same trace on every run, with and without -race.
+thousand() {
+	go test -count=2 -v -run='^TestThousandNodes$' ./gossiptest/sim | tee "$out/thousand"
+	CGO_ENABLED=1 go test -count=1 -v -race -timeout=30m -run='^TestThousandNodes$' ./gossiptest/sim | tee -a "$out/thousand"
+	local traces
+	traces=$(grep -o 'trace [0-9a-f]*' "$out/thousand" | sort | uniq -c)
+	echo "$traces"
+	[ "$(wc -l <<<"$traces")" = 1 ] || fail "the simulation of 1,000 nodes is not deterministic: its traces differ between runs"
+}
+
+# Measurements
+
+# benchmarks writes its results to .ci/out/bench.txt. To compare them with the results of another commit, run
+#	go tool -modfile=tools.mod benchstat old.txt .ci/out/bench.txt
+benchmarks() {
+	go test -run='^$' -bench=. -benchmem -count=10 -timeout=2h ./... | tee .ci/out/bench.txt
+	go tool -modfile=tools.mod benchstat .ci/out/bench.txt
+}
+
+# detection compares the time to detect a failure, and the false failures, with those of memberlist. It rewrites the chart
+# in docs/benchmarks.md.
+detection() { previous_go= with_overlay detection_test -seeded; }
+detection_test() { (cd examples/compare && isolated_test -v -tags seeded -run='^TestDetection$' ./seeded -chart="$PWD/../../docs/detection.svg"); }
+
+survivors() { full_size 'LoneSurvivorDropsTheDead|NeighborsFailTogether|CostOfHealing' ./gossiptest/sim; }
+
+quiet_1000() { full_size QuietTrafficWithRefreshes ./gossiptest/sim; }
+
+hubs_200() { full_size DialOnlyNodesOutliveHubRestart ./gossiptest/sim; }
+
+bridge_memory() { (cd gossip/memberlist && full_size Memory ./internal/comparetest); }

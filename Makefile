@@ -1,0 +1,34 @@
+# CONTRIBUTING.md explains when to run each task.
+
+.PHONY: help test lint generate check complete nightly release-check pin release
+
+help: ## list the tasks
+	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1|\2/p' Makefile | awk -F'|' '{ printf "make %-14s %s\n", $$1, $$2 }'
+
+test: ## run the short tests
+	go test -short ./... && go -C gossip/metrics test -short ./...
+
+lint: ## run go vet and staticcheck on the root module
+	go vet ./...
+	go tool -modfile=tools.mod staticcheck ./...
+
+generate: ## regenerate the protobuf code and the mocks
+	.ci/generate
+
+check: ## run the checks that every change must pass
+	.ci/run
+
+complete: ## run the complete tests of every module
+	.ci/full release tests
+
+nightly: ## run the nightly check, with new seeds
+	.ci/full nightly
+
+pin: ## make the nested modules require the current code, and commit that
+	.ci/pin -a
+
+release-check: ## run the release check, with fixed seeds
+	.ci/full release
+
+release: ## prepare a release, as in make release VERSION=v0.1.0
+	.ci/release $(VERSION)
