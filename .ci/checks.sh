@@ -31,7 +31,7 @@ change() { .ci/run; }
 # program asks for a later one, so users of these modules would get a library other than the one that is tested here.
 pins() { .ci/pin -n -a; }
 
-modules_tidy() { .ci/modules; }
+requirements() { .ci/modules; }
 
 installs() { .ci/installs; }
 
