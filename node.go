@@ -21,18 +21,20 @@ import (
 
 // A Node is a running member of a cluster. Create one with [Start]. It is safe for concurrent use.
 //
-// Most programs need only the methods listed here, and these of the embedded [gossip.Gossip]:
-//   - [gossip.Gossip.Put] and [gossip.Gossip.Delete] change an entry on all nodes.
-//   - [gossip.Gossip.Announce] writes an entry that lasts as long as a connection, as for presence.
-//   - [gossip.Gossip.GetInfo] and [gossip.Gossip.Infos] read this node's replica, and never block.
-//   - [gossip.Gossip.Watch] yields the entries that match a pattern, and then their changes.
-//   - [gossip.Gossip.CheckReady] says whether the node holds the cluster's data.
-//   - [gossip.Gossip.Done] signals that the node has stopped.
+// [Node.Put] writes an entry on all nodes, and [Node.GetInfo] reads it from this node's replica:
+//
+//	if err := node.Put(ctx, "flag:search", []byte("on"), nil); err != nil {
+//		return err
+//	}
+//	value, err := node.GetInfo("flag:search")
+//
+// Most programs need only the methods listed here. The embedded [gossip.Gossip] adds the advanced ones.
 //
 // For typed values, pass the Node to the methods of a [gossip.Key], a [calls.Method] or an [events.Topic]. Where a
 // function takes a *gossip.Gossip, as counter.New and [gossip.Key.View] do, pass node.Gossip.
 type Node struct {
 	*gossip.Gossip
+	shadowed //lint:ignore U1000 Only go doc uses it.
 
 	seedOptions resolver.Options // how to parse the address of a seed
 	simulated   bool             // whether the node runs on a Config.Host
@@ -170,7 +172,7 @@ func (n *Node) Subscribe(
 
 // Run blocks until ctx is done or the node stops, and then returns the result of [Node.Close]. The node runs
 // whether or not Run is called. Run suits a program that has nothing else to wait for, and makes a Node a
-// gossiptest.App. To drain instead, wait for ctx and [gossip.Gossip.Done] yourself, and call [Node.Shutdown].
+// gossiptest.App. To drain instead, wait for ctx and [Node.Done] yourself, and call [Node.Shutdown].
 func (n *Node) Run(ctx context.Context) error {
 	resume := n.gate("run")
 	select {
@@ -219,7 +221,7 @@ const leaveTimeout = 2 * time.Second
 // up to [gossip.Timers.Shutdown] for the node to stop. A missing confirmation is logged, but is not an error: members
 // that were not told report the node as failed. Additions to a counter that a limit refuses are also only logged.
 //
-// If an error had already stopped the node, which [gossip.Gossip.Done] signals, Close returns the reason. It also
+// If an error had already stopped the node, which [Node.Done] signals, Close returns the reason. It also
 // returns an error if the last changes could not be persisted. Later calls return the same result. Close must not
 // be called from a callback or a plugin, because it waits for those to return.
 func (n *Node) Close() error {
