@@ -67,10 +67,11 @@ func ExampleNode_Shutdown() {
 	// Output: <nil> <nil>
 }
 
-// The probe is served while Start waits. Here the seeds list no node, so an operator creates the cluster.
+// While Start waits, the public port refuses all requests, and the private port says why. Here the seeds list no node, so
+// an operator creates the cluster.
 func ExampleReadyHandler() {
-	ctx, mux := context.Background(), http.NewServeMux()
-	request := func(method, target string) {
+	public, private := http.NewServeMux(), http.NewServeMux() // Serve each on its own port.
+	request := func(mux *http.ServeMux, method, target string) {
 		w := httptest.NewRecorder()
 		mux.ServeHTTP(w, httptest.NewRequest(method, target, nil))
 		fmt.Println(strings.TrimSpace(fmt.Sprint(method, " ", target, ": ", w.Code, " ", w.Body)))
@@ -78,23 +79,32 @@ func ExampleReadyHandler() {
 	cfg := grapevine.Config{Cluster: "demo", Listen: "127.0.0.1:0", WaitReady: true, Logger: quiet,
 		Resolvers: []resolver.Resolver{resolver.Static()}}
 	cfg.Setup = func(node *grapevine.Node) error {
-		mux.Handle("/ready", grapevine.ReadyHandler(node))
-		request("GET", "/ready")
-		request("GET", "/ready?bootstrap")
-		request("POST", "/ready?bootstrap")
+		private.Handle("/ready", grapevine.ReadyHandler(node))
+		public.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
+			if node.CheckReady() != nil {
+				http.Error(w, "not ready", http.StatusServiceUnavailable)
+				return
+			}
+			fmt.Fprintln(w, "hello")
+		})
+		request(public, "GET", "/hello")
+		request(private, "GET", "/ready")
+		request(private, "POST", "/ready?bootstrap")
 		return nil
 	}
-	node, err := grapevine.Start(ctx, cfg)
+	node, err := grapevine.Start(context.Background(), cfg)
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer node.Close()
-	request("GET", "/ready")
+	request(private, "GET", "/ready")
+	request(public, "GET", "/hello")
 	// Output:
+	// GET /hello: 503 not ready
 	// GET /ready: 503 gossip: not ready: it is starting
-	// GET /ready?bootstrap: 405 a bootstrap requires the method POST
 	// POST /ready?bootstrap: 202
 	// GET /ready: 200
+	// GET /hello: 200 hello
 }
 
 func ExampleNode_SetMeta() {
