@@ -36,9 +36,12 @@ func limitByAddress(l limiter, next http.Handler) http.Handler {
 
 // clientOf returns the IPv4 address of a client, or its IPv6 /64, within which a host can choose any address.
 func clientOf(remoteAddr string) string {
-	addrPort, _ := netip.ParseAddrPort(remoteAddr) // clients without an IP address share one limit
-	addr := addrPort.Addr().Unmap()
-	if addr.Is6() {
+	addr, err := netip.ParseAddr(remoteAddr) // middleware for X-Forwarded-For stores no port
+	if err != nil {
+		addrPort, _ := netip.ParseAddrPort(remoteAddr) // clients without an IP address share one limit
+		addr = addrPort.Addr()
+	}
+	if addr = addr.Unmap(); addr.Is6() {
 		return netip.PrefixFrom(addr, 64).Masked().String()
 	}
 	return addr.String()

@@ -19,6 +19,14 @@
 //
 // # Failures and changes
 //
+//   - A node that starts or restarts copies the buckets of the oldest member that has the limiter. Readiness does not wait
+//     for the copy. For a few round trips, or for seconds if that member has just crashed, the node admits from full
+//     buckets, and the tenants repay that.
+//   - If all nodes with the limiter stop, every tenant gets a full bucket. To deploy a single replica, start the new one
+//     first.
+//   - Each side of a partition admits the whole limit, and so does a node that has not joined yet. The tenant does not
+//     owe the difference.
+//   - If reports are delayed, as on a congested link, the rate varies more, and can exceed the limit as in a partition.
 //   - When a node stops or crashes, the others use the whole limit immediately. A crash loses the requests of the last
 //     half second.
 //   - When a limit changes, by [Limiter.SetLimit], [Limiter.SetTenantLimit] or a deploy, what a tenant has used stays
@@ -26,7 +34,8 @@
 //     may have to be repaid in full, as if the lower limit had admitted it.
 //   - While limits differ during a rollout, the total is between the lowest and the highest.
 //   - A node may learn its real limits after it has copied the buckets. It keeps the copied use for as long as the other
-//     member would have, or for at least a minute if that member runs release 6 or earlier.
+//     member would have, or for at least a minute if that member runs release 6 or earlier. Newer requests refill at the
+//     rate of the limit that the node has.
 //   - A node that has missed reports, as in a partition, copies the buckets of the members that wrote them, one member a
 //     second. A tenant has then used as much as on the side where it used the most.
 //   - Clocks that differ or jump have no effect, because each node uses only its own monotonic time.
