@@ -104,11 +104,12 @@ func (c *cache) serve(_ context.Context, _ calls.Caller, key []byte) ([]byte, er
 
 // routes returns the HTTP API. An invalidation goes to all members, because fallbacks and past owners hold values too.
 func (c *cache) routes(node *grapevine.Node) http.Handler {
-	mux, registry := http.NewServeMux(), prometheus.NewRegistry()
+	mux, api, registry := http.NewServeMux(), http.NewServeMux(), prometheus.NewRegistry()
 	registry.MustRegister(metrics.New(node.Gossip, nil))
-	mux.Handle("/ready", grapevine.ReadyHandler(node))
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
-	mux.HandleFunc("GET /files/{key...}", func(w http.ResponseWriter, r *http.Request) {
+	mux.Handle("/", whenReady(node, api))
+	api.HandleFunc("GET /ready", func(http.ResponseWriter, *http.Request) {}) // The probe passes if whenReady does.
+	api.HandleFunc("GET /files/{key...}", func(w http.ResponseWriter, r *http.Request) {
 		if value, err := c.get(r.Context(), r.PathValue("key")); err != nil {
 			http.Error(w, err.Error(), http.StatusBadGateway)
 		} else if value == nil {
@@ -117,7 +118,7 @@ func (c *cache) routes(node *grapevine.Node) http.Handler {
 			w.Write(value)
 		}
 	})
-	mux.HandleFunc("DELETE /files/{key...}", func(w http.ResponseWriter, r *http.Request) {
+	api.HandleFunc("DELETE /files/{key...}", func(w http.ResponseWriter, r *http.Request) {
 		if err := changed.Publish(r.Context(), c.node, []byte(r.PathValue("key"))); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}

@@ -53,10 +53,30 @@ func TestHTTP(t *testing.T) {
 		check(servers, "GET", "/files/dir/a", http.StatusOK, "new")
 		check(servers, "GET", "/metrics", http.StatusOK, `grapevine_method_calls_total{method="cache.read"`)
 
+		check(servers, "GET", "/ready", http.StatusOK, "")
+		check(servers, "POST", "/ready?bootstrap", http.StatusMethodNotAllowed, "")
+
 		check(servers, "GET", "/files/large", http.StatusOK, large)
 		check(servers, "GET", "/files/empty", http.StatusOK, "")
 		check(servers, "GET", "/files/missing", http.StatusNotFound, "")
 		check(servers, "GET", "/files/secret", http.StatusBadGateway, "permission denied")
+	})
+}
+
+// TestNotReady checks that a node serves only its metrics until it is ready.
+func TestNotReady(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &cache{load: func(string) ([]byte, error) { return []byte("value"), nil }}
+		gossiptest.StartNode(t, gossiptest.NewNetwork(nil, nil), grapevine.Config{Setup: func(n *grapevine.Node) error {
+			err := c.join(n)
+			for path, want := range map[string]int{"/files/a": 503, "/ready": 503, "/metrics": 200} {
+				w := httptest.NewRecorder()
+				if c.routes(n).ServeHTTP(w, httptest.NewRequest("GET", path, nil)); w.Code != want {
+					t.Errorf("GET %s = %d, want %d", path, w.Code, want)
+				}
+			}
+			return err
+		}})
 	})
 }
 

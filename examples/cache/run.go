@@ -13,7 +13,8 @@ import (
 	"github.com/grapevine-go/grapevine"
 )
 
-// run serves HTTP on listener until the process is asked to stop. It follows the recipe in docs/guide/lifecycle.md.
+// run serves HTTP on listener until the process is asked to stop. It follows the recipe in docs/guide/lifecycle.md,
+// but has no private port, because a node that always bootstraps needs no operator.
 func (c *cache) run(cfg grapevine.Config, listener net.Listener) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
@@ -36,4 +37,15 @@ func (c *cache) run(cfg grapevine.Config, listener net.Listener) error {
 	defer cancel()
 	time.AfterFunc(15*time.Second, func() { server.Close() }) // A stalled request leaves the node 5 s.
 	return errors.Join(server.Shutdown(ctx), node.Shutdown(ctx))
+}
+
+// whenReady answers 503 unless the node is ready. Some load balancers send requests to all servers if none is ready.
+func whenReady(node *grapevine.Node, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if node.CheckReady() != nil {
+			http.Error(w, "not ready", http.StatusServiceUnavailable)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
 }
