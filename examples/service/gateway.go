@@ -20,14 +20,12 @@ func serveGateway(node *grapevine.Node, size int) error {
 	if err != nil {
 		return err
 	}
-	// handle adds a route that answers 503 if f fails, or if the node does not have the block list and the limits yet.
+	// handle adds a route that answers 503 if f fails.
 	handle := func(pattern string, f func(http.ResponseWriter, *http.Request) error) {
 		http.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
 			ctx, cancel := context.WithTimeout(r.Context(), requestTime)
 			defer cancel()
-			if node.CheckReady() != nil {
-				http.Error(w, "not ready", http.StatusServiceUnavailable)
-			} else if err := f(w, r.WithContext(ctx)); err != nil {
+			if err := f(w, r.WithContext(ctx)); err != nil {
 				http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			}
 		})

@@ -53,7 +53,7 @@ func register(node *grapevine.Node) error {
 
 // dispatch has one member do the job. It tries another member only if the job has certainly not run.
 func dispatch(ctx context.Context, node *grapevine.Node, job string) error {
-	err := errors.New("all members are draining")
+	err := errors.New("all members are starting or draining")
 	members := node.Members()
 	for _, i := range rand.Perm(len(members)) {
 		if members[i].Draining {

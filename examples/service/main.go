@@ -12,10 +12,12 @@
 //	curl -X PUT 127.0.0.1:8080/limits/u2/600
 //	curl -X PUT 127.0.0.1:8080/flags/beta/on
 //
-// A node waits for seeds that are down, because they may hold the only copy of the count. GET /ready says so, and
-// POST /ready?bootstrap ends the wait. With -bootstrap, a node never waits for them.
+// A node waits for seeds that are down, because they may hold the only copy of the count. Until it is ready, all routes
+// answer 503, including the probe GET /ready. On the private address in -admin, GET /ready gives the reason, and
+// POST /ready?bootstrap ends the wait. With -bootstrap, a node never waits for seeds that are down.
 //
-// The function run has all the code for starting, readiness and shutdown. kubernetes.yaml has the matching settings.
+// The functions run and whenReady have all the code for starting, readiness and shutdown. kubernetes.yaml has the
+// matching settings, and explains each of them.
 package main
 
 import (
@@ -40,6 +42,7 @@ func main() {
 	flag.StringVar(&cfg.Name, "name", "", "unique `name` of the node (default: its address)")
 	flag.StringVar(&cfg.Listen, "listen", ":7946", "`address` for other nodes")
 	web := flag.String("http", ":8080", "`address` for HTTP")
+	admin := flag.String("admin", "127.0.0.1:0", "private `address` at which an operator can bootstrap the node")
 	bootstrap := flag.Bool("bootstrap", false, "become ready although seeds do not answer, at the risk of losing the count")
 	size := flag.Int("size", 3, "most `instances` that ever run together; more than half must confirm a flag")
 	flag.Parse()
@@ -51,10 +54,13 @@ func main() {
 		return errors.Join(err, register(node), serveGateway(node, *size))
 	}
 
-	listener, err := net.Listen("tcp", *web)
+	public, publicErr := net.Listen("tcp", *web)
+	private, privateErr := net.Listen("tcp", *admin)
+	err := errors.Join(publicErr, privateErr)
 	if err == nil {
-		slog.Info("listening for HTTP", "addr", listener.Addr().String())
-		err = run(cfg, listener, setup)
+		slog.Info("listening for HTTP", "addr", public.Addr().String())
+		slog.Info("listening for operators", "addr", private.Addr().String())
+		err = run(cfg, public, private, setup)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "service:", err)
@@ -62,15 +68,18 @@ func main() {
 	}
 }
 
-// run serves HTTP on listener until the process is asked to stop. It calls setup before other members can call the node.
-func run(cfg grapevine.Config, listener net.Listener, setup func(*grapevine.Node) error) error {
+// run serves clients on the public listener, and operators on the private one, until the process is asked to stop. It
+// calls setup before other members can call the node.
+func run(cfg grapevine.Config, public, private net.Listener, setup func(*grapevine.Node) error) error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
 	defer stop()
 	var server http.Server
 	cfg.WaitReady = true
 	cfg.Setup = func(node *grapevine.Node) error {
-		http.Handle("/ready", grapevine.ReadyHandler(node))
-		go server.Serve(listener) // The probe can say why Start is waiting.
+		http.HandleFunc("GET /ready", func(http.ResponseWriter, *http.Request) {}) // The probe passes if whenReady does.
+		server.Handler = whenReady(node, http.DefaultServeMux)
+		go server.Serve(public)
+		go http.Serve(private, grapevine.ReadyHandler(node)) // Operators can see why Start is waiting, and end the wait.
 		return setup(node)
 	}
 	node, err := grapevine.Start(ctx, cfg) // Start returns once the node has the cluster's data.
@@ -83,4 +92,15 @@ func run(cfg grapevine.Config, listener net.Listener, setup func(*grapevine.Node
 	defer cancel()
 	time.AfterFunc(15*time.Second, func() { server.Close() }) // A stalled request leaves the node 5 s.
 	return errors.Join(server.Shutdown(ctx), node.Shutdown(ctx))
+}
+
+// whenReady answers 503 unless the node is ready. Some load balancers send requests to all servers if none is ready.
+func whenReady(node *grapevine.Node, next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if node.CheckReady() != nil {
+			http.Error(w, "not ready", http.StatusServiceUnavailable)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
 }

@@ -43,6 +43,7 @@ type pod struct {
 
 	mu         sync.Mutex // guards the fields below
 	addr, url  string
+	admin      string         // the URL of the private port
 	heard      map[string]int // how often the pod has logged each job
 	complaints []string       // the log lines that a deploy must not cause
 }
@@ -71,6 +72,8 @@ func (p *pod) readLog(r io.Reader) {
 		switch {
 		case line.Msg == "listening for HTTP":
 			p.url = "http://" + line.Addr
+		case line.Msg == "listening for operators":
+			p.admin = "http://" + line.Addr
 		case line.Msg == "node started":
 			p.addr = line.Addr
 		case line.Msg == "job done":

@@ -27,15 +27,30 @@ func TestOperatorEndsTheWait(t *testing.T) {
 	c := withBrokenPod(t)
 	p := c.launch()
 	c.await("the reason for waiting", func() error {
-		if _, err := c.request("GET", p.url+"/ready"); err == nil || !strings.Contains(err.Error(), "POST /ready?bootstrap") {
+		if _, err := c.request("GET", p.admin+"/ready"); err == nil || !strings.Contains(err.Error(), "POST /ready?bootstrap") {
 			return errors.Join(errors.New("the probe does not name the way out"), err)
 		}
 		return nil
 	})
-	if _, err := c.request("POST", p.url+"/ready?bootstrap"); err != nil {
+	if _, err := c.request("POST", p.admin+"/ready?bootstrap"); err != nil {
 		t.Fatal(err)
 	}
 	c.admit(p)
+}
+
+// A load balancer may send requests to a waiting node. They must not get a wrong answer, the addresses of the seeds, or
+// a way to bootstrap the node.
+func TestPublicPortOfWaitingNode(t *testing.T) {
+	t.Parallel()
+	c := withBrokenPod(t)
+	p := c.launch()
+	for _, route := range []string{"GET /jobs", "POST /jobs/a", "GET /flags/beta", "GET /ready", "POST /ready?bootstrap"} {
+		method, path, _ := strings.Cut(route, " ")
+		const want = "503 Service Unavailable: not ready\n"
+		if body, err := c.request(method, p.url+path); fmt.Sprint(err) != want {
+			t.Errorf("%s = %q, %v, want the error %q", route, body, err, want)
+		}
+	}
 }
 
 func TestBootstrapFlagNeedsNoOperator(t *testing.T) {
