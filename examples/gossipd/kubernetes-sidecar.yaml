@@ -8,7 +8,7 @@ kind: Deployment
 metadata:
   name: shop
 spec:
-  replicas: 2
+  replicas: 3
   selector:
     matchLabels: {app: shop}
   template:
@@ -19,13 +19,24 @@ spec:
         runAsNonRoot: true
         runAsUser: 65532
         seccompProfile: {type: RuntimeDefault}
+      # Spreads the pods over zones and machines. A second constraint for the machines would not work, because the
+      # scheduler ignores all preferred constraints on a machine that is missing one of their labels, such as the zone.
       topologySpreadConstraints:
-        - topologyKey: kubernetes.io/hostname
+        - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: shop}
           matchLabelKeys: [pod-template-hash] # ignores the pods that an update is about to stop
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {app: shop}
+                matchLabelKeys: [pod-template-hash]
       initContainers:
         - name: gossipd
           image: gossipd
@@ -42,7 +53,7 @@ spec:
             httpGet: {path: /safe, port: 9946}
             periodSeconds: 1
             timeoutSeconds: 5
-            failureThreshold: 60
+            failureThreshold: 86400 # a day, because a restart does not help a node that waits for its peers
           resizePolicy: # gossipd sizes its data for the memory limit when it starts
             - {resourceName: memory, restartPolicy: RestartContainer}
           resources:
@@ -55,6 +66,8 @@ spec:
       containers:
         - name: shop
           image: shop # your service
+          resources:
+            requests: {cpu: 50m, memory: 128Mi}
           securityContext: *restricted
 ---
 apiVersion: policy/v1

@@ -62,6 +62,9 @@ spec:
   # it starts even if other pods are down and ignores the disruption budget, so it can stop the last running node.
   # Before each update, run: kubectl wait --for=jsonpath='{.status.readyReplicas}'=3 statefulset/gossipd
   #
+  # That describes Kubernetes 1.34. With the feature gate MaxUnavailableStatefulSet, which is on in 1.35.0 to 1.35.3, a
+  # pod that is not ready blocks the update, even to a corrected release. Replace it with: kubectl delete pod POD
+  #
   # If no pod is ready, the pods wait for each other, because a missing one may hold the only copy of a write. If the
   # others are broken or their machines are lost, run this for one waiting pod: kubectl exec POD -- /gossipd bootstrap
   # A cluster whose clients can rebuild its data should uncomment --bootstrap below. It then never needs that step.
@@ -77,12 +80,22 @@ spec:
         runAsUser: 65532
         fsGroup: 65532
         seccompProfile: {type: RuntimeDefault}
+      # Spreads the pods over zones and machines. A second constraint for the machines would not work, because the
+      # scheduler ignores all preferred constraints on a machine that is missing one of their labels, such as the zone.
       topologySpreadConstraints:
-        - topologyKey: kubernetes.io/hostname
+        - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: gossipd}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {app: gossipd}
       containers:
         - name: gossipd
           image: gossipd

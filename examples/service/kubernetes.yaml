@@ -1,9 +1,11 @@
 # Runs the service as a Deployment. Put its binary into an image as the entry point, and update "image" below.
-# Add your own Service for HTTP clients, and give the nodes a shared key (Config.Keys) unless the network is trusted.
+# Add your own Service for the port "http", and give the nodes a shared key (Config.Keys) unless the network is trusted.
+# Never expose the port "admin", because anyone who can reach it can bootstrap a waiting pod.
 #
 # If no pod is ready, a new pod waits for all others that have an address, because they may hold the only copy of the data.
-# If those are broken or their machine is lost, tell one waiting pod to go on without them:
-#   kubectl create --raw '/api/v1/namespaces/default/pods/POD:8080/proxy/ready?bootstrap' -f /dev/null
+# Ask a pod what it is waiting for. If the others are broken or their machine is lost, tell it to go on without them:
+#   kubectl get --raw /api/v1/namespaces/default/pods/POD:9090/proxy/ready
+#   kubectl create --raw '/api/v1/namespaces/default/pods/POD:9090/proxy/ready?bootstrap' -f /dev/null
 # A service that can rebuild its data should uncomment -bootstrap below. It then never needs that step.
 apiVersion: v1
 kind: Service
@@ -30,29 +32,51 @@ spec:
       labels: {app: jobs}
     spec:
       terminationGracePeriodSeconds: 30 # longer than preStop and the timeouts of the HTTP server and the node together
-      topologySpreadConstraints: # the data is only in memory, so one machine must not have all copies
-        - topologyKey: kubernetes.io/hostname
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile: {type: RuntimeDefault}
+      # Spreads the pods over zones and machines. A second constraint for the machines would not work, because the
+      # scheduler ignores all preferred constraints on a machine that is missing one of their labels, such as the zone.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: jobs}
           matchLabelKeys: [pod-template-hash] # ignores the pods that an update is about to stop
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {app: jobs}
+                matchLabelKeys: [pod-template-hash]
       containers:
         - name: jobs
           image: jobs
           args:
             - -name=$(POD_NAME)
+            - -admin=:9090
             - -size=4 # replicas plus maxSurge
             # - -bootstrap # chooses availability: a pod that reaches no other becomes ready without their data
-            - jobs-gossip:7946
+            - jobs-gossip:7946 # the seeds, which must list every old pod
           env:
             - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-          ports: [{name: gossip, containerPort: 7946}, {name: http, containerPort: 8080}]
-          readinessProbe:
+          ports: [{name: gossip, containerPort: 7946}, {name: http, containerPort: 8080}, {name: admin, containerPort: 9090}]
+          readinessProbe: # an update continues only once the new pod has the data
             httpGet: {path: /ready, port: http}
             periodSeconds: 2
           lifecycle:
             preStop: {sleep: {seconds: 5}} # lets load balancers stop sending HTTP requests; gossip does not need it
+          resources:
+            requests: {cpu: 50m, memory: 128Mi} # a pod without requests is the first to be evicted if memory runs short
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
