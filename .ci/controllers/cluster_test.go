@@ -18,20 +18,6 @@ const (
 	stuckTime = 75 * time.Second
 )
 
-// The kubelet keeps the data of each claim itself, but the scheduler places a pod only once its claim is bound to a volume.
-// The test creates the claims already bound, because the controller that binds them takes minutes on a busy machine.
-const boundClaim = `---
-apiVersion: v1
-kind: PersistentVolume
-metadata: {name: %[1]s-%[2]d}
-spec: {capacity: {storage: 10Gi}, accessModes: [ReadWriteOnce], hostPath: {path: /unused}}
----
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata: {namespace: %[1]s, name: data-gossipd-%[2]d, annotations: {pv.kubernetes.io/bind-completed: "yes"}}
-spec: {volumeName: %[1]s-%[2]d, resources: {requests: {storage: 10Gi}}, accessModes: [ReadWriteOnce]}
-`
-
 // A cluster is one workload under load, in its own Kubernetes namespace. Its methods are the steps of the scenarios.
 type cluster struct {
 	t        *testing.T
@@ -63,13 +49,7 @@ func newCluster(t *testing.T, cp *controlPlane, w *workload, prefersAvailability
 	}
 	id := int(clusters.Add(1))
 	namespace := fmt.Sprint(w.name, "-", id)
-	objects := "{apiVersion: v1, kind: Namespace, metadata: {name: " + namespace + "}}\n"
-	if w.hasStore {
-		for i := range replicas {
-			objects += fmt.Sprintf(boundClaim, namespace, i)
-		}
-	}
-	cp.kubectl(t, "---\n"+objects, "create", "--filename=-")
+	cp.createNamespace(t, namespace, zoned, w.hasStore)
 	c.network = startNetwork(t, cp.api, id, namespace)
 	c.kubelet = startKubelet(t, cp.api, c.network)
 	c.load = startLoad(c)
@@ -100,7 +80,7 @@ func (c *cluster) release(tag string) {
 	c.t.Helper()
 	c.edit("image: "+c.image+"\n", "image: "+c.workload.image+tag+"\n")
 	c.image = c.workload.image + tag
-	c.cp.kubectl(c.t, c.manifest, "apply", "--filename=-", "--namespace="+c.network.namespace)
+	c.cp.apply(c.t, c.network.namespace, c.manifest)
 }
 
 // deploy creates a healthy cluster that has data.
@@ -171,7 +151,7 @@ func (c *cluster) awaitRecovery(n int) {
 }
 
 // checkWaiting checks that no pod becomes available for the duration d, once one of the latest release is running. It
-// returns that pod, and the response to its readiness probe.
+// returns that pod, and its reason for waiting.
 func (c *cluster) checkWaiting(d time.Duration) (waiting pod, reason error) {
 	c.t.Helper()
 	await(c.t, "a running pod", func() error {
@@ -187,9 +167,8 @@ func (c *cluster) checkWaiting(d time.Duration) (waiting pod, reason error) {
 			c.t.Fatalf("%v did not wait, although another pod may have the only copy of a write", pods)
 		}
 	}
-	spec := waiting.Spec.Containers[0]
 	await(c.t, "a probe that says why the pod waits", func() error {
-		reason = spec.ReadinessProbe.send(spec, waiting.Status.PodIP)
+		_, reason = fetch(clientFor("tcp", waiting.Status.PodIP+c.workload.reasonPort), "GET", "http://pod"+c.workload.reasonPath, "")
 		if !hasStatus(reason, http.StatusServiceUnavailable) || !strings.Contains(reason.Error(), c.workload.reason) {
 			return fmt.Errorf("got %v, want status 503 with %q", reason, c.workload.reason)
 		}
@@ -244,14 +223,8 @@ func (c *cluster) checkRequests() {
 	}
 }
 
-// checkSpread checks that each pod has its own machine.
+// checkSpread checks that each pod has its own zone.
 func (c *cluster) checkSpread() {
 	c.t.Helper()
-	taken := map[string]string{}
-	for _, p := range c.kubelet.pods() {
-		if other, ok := taken[p.Spec.NodeName]; ok {
-			c.t.Errorf("%s and %s are both on %s", other, p.Metadata.Name, p.Spec.NodeName)
-		}
-		taken[p.Spec.NodeName] = p.Metadata.Name
-	}
+	checkSpread(c.t, zoned, c.kubelet.pods())
 }

@@ -15,10 +15,25 @@ import (
 )
 
 const (
-	apiURL   = "https://127.0.0.1:6443"
-	etcdURL  = "http://127.0.0.1:2379"
-	machines = 3 // the number of Node objects, which all scenarios share
+	apiURL  = "https://127.0.0.1:6443"
+	etcdURL = "http://127.0.0.1:2379"
 )
+
+// A pool is a set of machines. The pods of each namespace run in one pool, and see it as the whole cluster.
+type pool string
+
+const (
+	zoned   pool = "zoned"   // three zones with three machines each
+	unzoned pool = "unzoned" // three machines without a zone label
+)
+
+// machineZones has the zone of each machine. The empty zone puts a machine in the pool unzoned.
+var machineZones = map[string]string{
+	"a1": "a", "a2": "a", "a3": "a",
+	"b1": "b", "b2": "b", "b3": "b",
+	"c1": "c", "c2": "c", "c3": "c",
+	"x1": "", "x2": "", "x3": "",
+}
 
 const kubeconfig = `
 apiVersion: v1
@@ -30,10 +45,10 @@ current-context: test
 `
 
 // The capacity is so large that the scheduler sees no difference between the machines, whatever other scenarios run.
-const machine = `
+const machine = `---
 apiVersion: v1
 kind: Node
-metadata: {name: machine-%[1]d, labels: {kubernetes.io/hostname: machine-%[1]d}}
+metadata: {name: %[1]s, labels: {kubernetes.io/hostname: %[1]s, %[2]s}}
 status:
   capacity: {cpu: "10000", memory: 100Ti, pods: "10000"}
   conditions: [{type: Ready, status: "True"}]
@@ -70,6 +85,7 @@ func startControlPlane(t *testing.T) *controlPlane {
 		"--bind-address=127.0.0.1", "--advertise-address=10.98.0.1", "--service-cluster-ip-range=10.96.0.0/24",
 		"--service-account-key-file=accounts.key", "--service-account-signing-key-file=accounts.key",
 		"--service-account-issuer=https://kubernetes.default",
+		"--enable-admission-plugins=PodNodeSelector",                       // confines the pods of a namespace to a pool, without editing the manifests
 		"--disable-admission-plugins=ServiceAccount,TaintNodesByCondition") // both rely on controllers that do not run
 	await(t, "the API server", func() error {
 		if cp.api, err = newAPIClient(filepath.Join(cp.dir, "apiserver.crt"), token); err != nil {
@@ -84,9 +100,15 @@ func startControlPlane(t *testing.T) *controlPlane {
 	cp.start(t, "kube-scheduler", common...)
 	cp.start(t, "kube-controller-manager",
 		append(common, "--controllers=deployment,replicaset,statefulset,endpointslice,disruption")...)
-	for i := range machines {
-		cp.kubectl(t, fmt.Sprintf(machine, i), "create", "--filename=-")
+	var machines strings.Builder
+	for name, zone := range machineZones {
+		labels := fmt.Sprint("pool: ", unzoned)
+		if zone != "" {
+			labels = fmt.Sprint("pool: ", zoned, ", topology.kubernetes.io/zone: ", zone)
+		}
+		fmt.Fprintf(&machines, machine, name, labels)
 	}
+	cp.kubectl(t, machines.String(), "create", "--filename=-")
 	t.Log(cp.kubectl(t, "", "version"))
 	return cp
 }

@@ -2,8 +2,6 @@ package controllers
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -34,7 +32,7 @@ var scenarios = []struct {
 // table that says which of them needed an operator.
 func TestScenarios(t *testing.T) {
 	cp := startControlPlane(t)
-	t.Run("manifests", func(t *testing.T) { validateManifests(t, cp) })
+	t.Run("manifests", func(t *testing.T) { testManifests(t, cp) })
 
 	const format = "%-8s %-13s %-29s %-9s %7v %7v"
 	var mu sync.Mutex // guards rows
@@ -67,22 +65,6 @@ func TestScenarios(t *testing.T) {
 					}
 				})
 			}
-		}
-	}
-}
-
-// validateManifests has the API server check all manifests, including those that no scenario runs.
-func validateManifests(t *testing.T, cp *controlPlane) {
-	files, err := filepath.Glob("examples/*/kubernetes*.yaml")
-	if err != nil || len(files) == 0 {
-		t.Fatalf("found no manifests: %v", err)
-	}
-	for _, file := range files {
-		text, err := os.ReadFile(file)
-		must(t, err)
-		objects := cp.kubectl(t, string(text), "apply", "--filename=-", "--dry-run=server", "--validate=strict", "--warnings-as-errors")
-		if !strings.Contains(objects, "poddisruptionbudget") || !strings.Contains(string(text), "topologySpreadConstraints:") {
-			t.Errorf("%s lacks a disruption budget or a spread constraint", file)
 		}
 	}
 }
@@ -138,6 +120,7 @@ func evictAll(c *cluster) {
 	c.awaitGone(pods...)
 	c.checkAvailable(replicas - 1)
 	c.awaitHealthy(replicas)
+	c.checkSpread()
 }
 
 // brokenUpdate gives a healthy cluster a release that cannot be pulled, then one that crashes, and then a correct one.

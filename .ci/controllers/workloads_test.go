@@ -18,7 +18,9 @@ type workload struct {
 	object     string // the name of its controller's object for kubectl
 	image      string
 	choice     string // the flag that chooses availability, which the manifest has in a comment
-	reason     string // a part of the response of a waiting pod to its readiness probe
+	reasonPort string // the port, after a colon, at which a waiting pod gives its reason
+	reasonPath string // the path of that request
+	reason     string // a part of the response
 	hasStore   bool   // whether the data survives the loss of all processes
 	hasSurge   bool   // whether an update starts a new pod before it stops an old one
 	hasPreStop bool   // whether a load balancer has time to stop sending requests to a terminating pod
@@ -33,7 +35,7 @@ type workload struct {
 
 var service = &workload{
 	name: "service", manifest: "examples/service/kubernetes.yaml", object: "deployment/jobs", image: "jobs", choice: "-bootstrap",
-	reason: "not ready: ", hasSurge: true, hasPreStop: true,
+	reasonPort: ":9090", reasonPath: "/ready", reason: "not ready: ", hasSurge: true, hasPreStop: true,
 	write: func(_ *cluster, to pod, n int) error {
 		_, err := fetch(clientFor("tcp", to.Status.PodIP+":8080"), "POST", fmt.Sprint("http://jobs/jobs/", n), "")
 		return err
@@ -49,13 +51,13 @@ var service = &workload{
 		return nil
 	},
 	bootstrap: func(c *cluster, p pod) {
-		c.kubectl("create", "--raw", c.kubelet.podPath(p.Metadata.Name)+":8080/proxy/ready?bootstrap", "-f", "/dev/null")
+		c.kubectl("create", "--raw", c.kubelet.podPath(p.Metadata.Name)+":9090/proxy/ready?bootstrap", "-f", "/dev/null")
 	},
 }
 
 var gossipd = &workload{
 	name: "gossipd", manifest: "examples/gossipd/kubernetes.yaml", object: "statefulset/gossipd", image: "gossipd", choice: "--bootstrap",
-	reason: "waiting for its seeds", hasStore: true,
+	reasonPort: ":9946", reasonPath: "/safe", reason: "waiting for its seeds", hasStore: true,
 	write: func(c *cluster, to pod, n int) error {
 		_, err := fetch(controlAPI(c, to), "PUT", fmt.Sprint("http://localhost/v1/info?stored=10s&key=config:", n), "value")
 		return err
