@@ -83,6 +83,7 @@ func TestImportDamaged(t *testing.T) {
 		{name: "some of its lines", text: a + b},
 		{name: "truncated line", text: a + b[:10], err: "line 2: incomplete line"},
 		{name: "a line is missing", text: a + end, err: "line 2: the trailer lists 2 entries, but found 1"},
+		{name: "a comment", text: a + "# a note\n" + b + end, err: "line 2: invalid character '#'"},
 		{name: "an array", text: "[" + a + "," + b + "]", err: "line 1: "},
 		{name: "two in a line", text: strings.TrimSpace(a) + b + end, err: "line 1: unexpected data after the JSON object"},
 		{name: "a spreadsheet", text: `"{""key"":""a"",""text"":""1""}"` + "\n" + b + end, err: "line 1: "},
@@ -102,6 +103,9 @@ func TestImportDamaged(t *testing.T) {
 		_, err := gossipd(t, api, c.text, "import", "--overwrite")
 		if text := errorText(err); !strings.Contains(text, c.err) || c.err == "" && text != "" {
 			t.Errorf("%s: error %q, want %q in it", c.name, text, c.err)
+		}
+		if text := errorText(err); strings.Contains(text, "the trailer lists") && !strings.Contains(c.err, "the trailer lists") {
+			t.Errorf("%s: error %q blames the trailer, although no entry is missing", c.name, text)
 		}
 		if c.err != "" && !strings.HasPrefix(c.text, a) {
 			continue

@@ -114,7 +114,7 @@ func (s *Server) restore(r *http.Request) (any, error) {
 	revived := make(map[string]time.Time)
 	var bad []error
 	var readErr error
-	number, infos, truncated := 0, 0, true
+	number, infos, invalid, truncated := 0, 0, 0, true
 	for len(bad) < maxBadLines && readErr == nil {
 		var text []byte
 		var tooLong bool
@@ -149,12 +149,12 @@ func (s *Server) restore(r *http.Request) (any, error) {
 			}
 			infos++
 		case err != nil:
-			infos++
-		case *line.Infos != infos:
+			invalid++ // such a line may be a comment, or any number of damaged entries
+		case *line.Infos < infos || *line.Infos > infos && invalid == 0:
 			err = fmt.Errorf("the trailer lists %d entries, but found %d: lines were removed or added", *line.Infos, infos)
-			infos = 0
+			infos, invalid = 0, 0
 		default:
-			infos = 0 // the input may continue with another backup
+			infos, invalid = 0, 0 // the input may continue with another backup
 		}
 		if err != nil {
 			bad = append(bad, fmt.Errorf("line %d: %w", number, err))
@@ -165,7 +165,7 @@ func (s *Server) restore(r *http.Request) (any, error) {
 		bad = append(bad, errors.New("too many errors: the remaining lines were not read"))
 	case readErr != io.EOF:
 		bad = append(bad, fmt.Errorf("line %d: %w", number, readErr))
-	case truncated && infos == 0:
+	case truncated && infos+invalid == 0:
 		bad = append(bad, errors.New("nothing to import: provide a file written by \"gossipd export\""))
 	}
 	done.NoEnd = truncated
