@@ -157,7 +157,7 @@ func valueOf(key string, size int) []byte {
 // floodNodes offers total bytes of entries, as Limits.Bytes counts them, through all nodes concurrently. It returns the
 // keys that were acknowledged. Values have the given size. Tiny ones are imported in batches, because one request for
 // each would take hours.
-func floodNodes(t *testing.T, nodes []*process, prefix string, size, total int) map[string]bool {
+func floodNodes(t *testing.T, nodes []*process, prefix string, size int, total int64) map[string]bool {
 	const writers = 12
 	var mu sync.Mutex
 	acked, refused, slowest := map[string]bool{}, 0, time.Duration(0)
@@ -194,7 +194,7 @@ func floodNodes(t *testing.T, nodes []*process, prefix string, size, total int) 
 				var keys []string
 				for len(keys) == 0 || size < 100 && len(keys) < 2000 {
 					key := prefix + strconv.Itoa(i*writers+w)
-					keys, i, left = append(keys, key), i+1, left-len(key)-size-gossip.EntryOverhead
+					keys, i, left = append(keys, key), i+1, left-int64(len(key)+size+gossip.EntryOverhead)
 				}
 				path, body := "/v1/info?key="+keys[0], valueOf(keys[0], size)
 				if len(keys) > 1 {
