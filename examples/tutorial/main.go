@@ -64,16 +64,7 @@ func main() {
 	defer stop()
 	name, web := os.Getenv("NAME"), os.Getenv("HTTP")
 	cfg := grapevine.Config{Name: name, Dir: "data/" + name, Listen: os.Getenv("LISTEN"), Seeds: os.Args[1:]}
-	var server http.Server
 	cfg.WaitReady = len(cfg.Seeds) > 0
-	cfg.Setup = func(node *grapevine.Node) error {
-		http.Handle("/ready", grapevine.ReadyHandler(node))
-		l, err := net.Listen("tcp", web)
-		if err == nil {
-			go server.Serve(l)
-		}
-		return err
-	}
 	s, err := start(ctx, cfg, "http://"+web)
 	if err != nil {
 		log.Fatal(err)
@@ -85,6 +76,13 @@ func main() {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		}
 	})
+	http.HandleFunc("GET /ready", func(http.ResponseWriter, *http.Request) {})
+	l, err := net.Listen("tcp", web) // The port opens only now that the node has the cluster's data.
+	if err != nil {
+		log.Fatal(errors.Join(err, s.Close()))
+	}
+	var server http.Server
+	go server.Serve(l)
 	go func() { <-s.Done(); stop() }() // If the node fails, Shutdown returns the reason.
 	<-ctx.Done()
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
