@@ -58,14 +58,14 @@ type broadcaster struct {
 	polling             sync.Mutex // held while calling the application's GetBroadcasts; guards the fields below
 	hasStarted          bool       // whether memberlist would have called GetBroadcasts by now
 	hasFinished         bool       // whether the member has published its last broadcast
-	usedBoth            bool       // whether the route had both protocols at the last tick
+	wasGossiping        bool       // whether the route included gossip at the last tick
 	drain               drain
 	rebroadcasts        *rebroadcasts
 	searchedAt          time.Time // the last search of reportOversized
 	streak              int
 	rebroadcastsPackets bool      // whether the application has ever queued a message that had arrived in a packet
 	endlessAt           time.Time // when the application's queue turned out to be endless; zero if it has been empty since
-	drainedAt           time.Time // when a message was last published that gossip must not overtake
+	headStartEnd        time.Time // before which gossip could overtake a published message; zero if none has been published
 	retrans             retransmissions
 }
 
@@ -148,8 +148,7 @@ func (c *broadcaster) takeIfGossiping(overhead, limit int) [][]byte {
 	c.polling.Lock()
 	defer c.polling.Unlock()
 	switch r := c.route(); {
-	case r.gossip && r.grapevine && time.Since(c.drainedAt) < c.repairs.patience+c.interval:
-		return nil // gossip must not overtake the repairs of the last drained messages, which wait up to an interval; see sequencer
+	case r.gossip && time.Now().Before(c.headStartEnd): // gossip must not overtake the last events and their repairs; see sequencer
 	case time.Now().Before(c.retrans.begin):
 	case c.retrans.extra.size() > 0:
 		c.retrans.pauseEnd = time.Now().Add(promptWindow) // packets of one round can arrive in any order
@@ -208,8 +207,8 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 		c.leaveToMemberlist(now, needed)
 	}
 	c.noteGossip(news, len(published)) // before the events are counted
-	if len(published) > 0 && c.drainedAt.IsZero() {
-		c.drainedAt = now // subscribers hold the first events after a restart, so they need the same head start
+	if len(published) > 0 && c.headStartEnd.IsZero() {
+		c.headStartEnd = now.Add(c.repairs.patience + c.interval) // subscribers hold the first events after a restart
 	}
 	for _, data := range published {
 		c.outbox.add(message{data: bytes.Clone(data)})
@@ -280,10 +279,10 @@ func (c *broadcaster) tick(now time.Time) {
 	c.checkRebroadcasts(now)
 	c.rebroadcasts.tick()
 	r := c.route()
-	if r.gossip && r.grapevine && !c.usedBoth {
+	if r.gossip && !c.wasGossiping {
 		c.repairs.hurry() // before gossip overtakes the drained messages
 	}
-	switch c.usedBoth = r.gossip && r.grapevine; {
+	switch c.wasGossiping = r.gossip; {
 	case c.outbox.pending.isFull(): // the messages wait in the application's queue, which may replace or prune them
 	case c.mayDrain(r) || c.drain.passes > 0:
 		if c.drainQueue(r) == emptied {
@@ -375,7 +374,7 @@ func (c *broadcaster) send(m message, r route, now time.Time) {
 		// This is a copy of a message that the other members may be missing too, but every bridge would publish one.
 		r.gossip, shouldPublish = true, k != rebroadcast && c.roster.census().native > 0
 	case shouldPublish:
-		c.drainedAt = now
+		c.headStartEnd = now.Add(2*c.repairs.patience + c.interval) // enough for a repair that has to be sent twice
 	}
 	if r.gossip {
 		c.handOver(m)

@@ -58,7 +58,8 @@
 // backlog that the links then bring. It has had the same chance to get those broadcasts as on memberlist.
 //
 // A bridge learns of such gossip from its sender, over the links. A repair that is still on its way when the gossip begins has a head
-// start of about three gossip intervals. If it is delayed for longer, it can follow its replacement.
+// start of about five gossip intervals, for which gossip pauses. If it is delayed for longer, it can follow its
+// replacement.
 //
 // Rebroadcast copies are outside of that order, as they are on memberlist. One that another member gossips can precede
 // an earlier message that is waiting for a link, so an application that rebroadcasts needs versions.
