@@ -74,6 +74,7 @@ func TestFileErrors(t *testing.T) {
 		{name: "kind", content: "file=/etc/peers\n", want: `unknown kind "file": a list allows dns, lb, tcp and unix`},
 		{name: "JSON object", content: `{"peers":["10.0.0.1:1"]}`, want: `JSON must be an array of strings`},
 		{name: "JSON entry", content: `["10.0.0.1:1","10.0.0.2"]`, want: `entry 2 of the JSON array: "10.0.0.2": missing port`},
+		{name: "JSON with a comment", content: "# seeds\n[\"10.0.0.1:1\"]\n", want: "line 2: a JSON array must not be combined with comments"},
 		{name: "half of JSON", content: `["10.0.0.1:1","10.0`, want: `JSON: unexpected end`},
 		{name: "long line", content: strings.Repeat("x", 2000) + ":1", want: `xxx"…: more than 1024 bytes`},
 		{name: "large", content: strings.Repeat("#\n", 1<<20), want: "more than 1048576 bytes"},

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"regexp"
 	"strconv"
 	"strings"
 	"unicode"
@@ -140,6 +141,9 @@ func parseList(data []byte, port string) (list, error) {
 	lines := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(data))
 	for i, line := range strings.Split(lines, "\n") {
 		if err := l.addEntry(uncomment(line)); err != nil {
+			if regexp.MustCompile(`(?m)^\s*\[\s*"`).MatchString(lines) {
+				err = errors.New("a JSON array must not be combined with comments or other lines")
+			}
 			return list{}, fmt.Errorf("line %d: %w", i+1, err)
 		}
 	}
