@@ -183,6 +183,9 @@ var flagPartitions = []struct {
 }
 
 func TestFlagsInPartitions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates a large workload")
+	}
 	for _, tt := range flagPartitions {
 		t.Run(tt.name, func(t *testing.T) {
 			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {

@@ -53,6 +53,9 @@ func (a *limitsApp) left(tenant string) int {
 
 // TestLimitsRecipe changes limits and sends requests under faults, and then compares the nodes with exact buckets.
 func TestLimitsRecipe(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates a large workload")
+	}
 	const hosts, defaultLimit, steadyLimit = 3, 100, 20
 	tenants := []string{"a", "b:eu", "c"}
 	gossiptest.RunSeeds(t, recipeSeeds(), func(s *gossiptest.Sim) {

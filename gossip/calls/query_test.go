@@ -156,6 +156,7 @@ func TestQuerySaysWhoDidNotAnswer(t *testing.T) {
 
 // The network counts the bytes, so the figures include the gossip that happens during the query.
 func TestQueryCostIsLinear(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates a large workload")
 	perMember := map[int]uint64{}
 	for _, size := range []int{10, 40} {
 		simulate(t, func(s *gossiptest.Sim) {

@@ -92,6 +92,9 @@ func TestDeleteSparesOtherKeys(t *testing.T) {
 }
 
 func TestDeletionDuringPartition(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates a large workload")
+	}
 	for _, tt := range []struct {
 		writes int
 		least  uint64

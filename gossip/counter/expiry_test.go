@@ -132,6 +132,9 @@ func TestBadTTL(t *testing.T) {
 }
 
 func TestUnusedNamesTakeNoMemory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates a large workload")
+	}
 	const names = 3000
 	for name, use := range map[string]func(c *counter.Counter){
 		"read":        func(c *counter.Counter) { c.Value() },

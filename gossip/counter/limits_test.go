@@ -143,6 +143,7 @@ func TestRefusedAdditionsWaitForCapacity(t *testing.T) {
 }
 
 func TestEveryCounterGetsItsTurn(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates a large workload")
 	for name, limit := range map[string]func(*gossip.Config){
 		"WriteRate": func(cfg *gossip.Config) { cfg.Limits.WriteRate = 80 },
 		"Commands":  func(cfg *gossip.Config) { cfg.Limits.Commands = 4 },

@@ -95,6 +95,7 @@ func TestSubscribeOmitsEarlierEvents(t *testing.T) {
 
 // A node that subscribes while it cannot reach the cluster must tell earlier events from later ones by their ages.
 func TestLateJoiner(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates a large workload")
 	for name, tc := range map[string]struct {
 		capacity int
 		want     []string
@@ -378,6 +379,7 @@ func TestConcurrentPublishersAndSubscribers(t *testing.T) {
 // The simulator orders goroutines that it cannot tell apart by their IDs, which on a busy machine do not always follow
 // the order of the go statements. Subscriptions that differ must not depend on that order.
 func TestSimulationTellsSubscriptionsApart(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates a large workload")
 	letters := events.NewTopic("letters", gossip.JSON[int](), nil)
 	for name, other := range map[string]struct {
 		topic events.Topic[int]

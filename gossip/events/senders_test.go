@@ -39,6 +39,9 @@ func useOtherTopics(s *gossiptest.Sim, g *gossip.Gossip) {
 }
 
 func TestUnusedTopicsAreReleased(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates a large workload")
+	}
 	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, 2, slowTimers)
 		bus := events.For(c.App(0))
@@ -133,6 +136,9 @@ func TestReopenedStreamReportsACrashAndIsThrottled(t *testing.T) {
 
 // With more topics than open streams, every topic is ended and opened again while other goroutines publish.
 func TestConcurrentPublishersDisplaceEachOther(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates a large workload")
+	}
 	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, 2, nil)
 		r := subscribe(s, c.App(1), nil).read(0)

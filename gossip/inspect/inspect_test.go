@@ -330,6 +330,7 @@ func TestPageHasEveryCounter(t *testing.T) {
 
 // TestResponsesAreBounded stores more entries and more bytes than one request scans.
 func TestResponsesAreBounded(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates a large workload")
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
 		g, _ := start(t, net, 1)
 		pass(time.Second)

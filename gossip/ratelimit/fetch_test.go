@@ -64,6 +64,7 @@ func TestDeploysKeepWhatAnIdleTenantHasUsed(t *testing.T) {
 }
 
 func TestFetchSurvivesFaults(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates a large workload")
 	for name, restart := range map[string]func(c *cluster){
 		"the oldest member has just crashed": func(c *cluster) {
 			c.Partition(0) // so that calls get no answer

@@ -122,6 +122,7 @@ func TestThreeHundredTenantLimits(t *testing.T) {
 
 // The oracle is a second limiter on the same nodes, which has the tenant's limit as its default.
 func TestTenantLimitIsAsAccurateAsTheDefault(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates a large workload")
 	for _, defaultLimit := range []int{1, 1e9} {
 		simulate(t, func(s *gossiptest.Sim) {
 			c := newCluster(s, 5, defaultLimit, time.Second, nil)

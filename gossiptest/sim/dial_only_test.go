@@ -126,6 +126,7 @@ func (c *hubCluster) wantSuspected(nodes ...int) {
 }
 
 func TestDialOnlyNodesOutliveHubRestart(t *testing.T) {
+	skipIfShort(t, true, "simulates large clusters or long periods")
 	n := 40
 	if os.Getenv("GRAPEVINE_FULL") != "" {
 		n = 200

@@ -85,6 +85,7 @@ func meteredSwarm(nodes int, quiet, within time.Duration) (*sim.Swarm, *packetMe
 }
 
 func TestQuietTraffic(t *testing.T) {
+	skipIfShort(t, true, "simulates large clusters or long periods")
 	var idle, writing [2]idleRates
 	for i, quiet := range []time.Duration{quietOff, quietOn} {
 		s, m := meteredSwarm(100, quiet, 5*time.Second)
@@ -182,7 +183,7 @@ func TestQuietDetection(t *testing.T) {
 		{nodes: 100, victims: 50, isPartition: true, trials: 10, allowed: 500 * time.Millisecond},
 	} {
 		t.Run(fmt.Sprintf("%d of %d", tt.victims, tt.nodes), func(t *testing.T) {
-			if testing.Short() && tt.nodes*tt.trials > 1200 {
+			if testing.Short() && tt.nodes*tt.trials > 300 {
 				t.Skip("needs many trials")
 			}
 			var mean, latest [2]time.Duration

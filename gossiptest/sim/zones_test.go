@@ -228,6 +228,7 @@ func TestJitterIsNotDistance(t *testing.T) {
 // TestZoneRejoinsAfterPartition checks that an isolated zone keeps working on its own, and rejoins
 // the others afterwards.
 func TestZoneRejoinsAfterPartition(t *testing.T) {
+	skipIfShort(t, true, "simulates large clusters or long periods")
 	const nodes = 45
 	zone := thirds(nodes)
 	s := assembled(t, sim.Options{Nodes: nodes, Seed: 1, Distance: zoned(zone)})

@@ -361,6 +361,9 @@ func TestManyEntriesExpireInSteps(t *testing.T) {
 // The node is partway through expiring many entries. The entries that it has not processed yet must already count
 // as expired for new peers, callers and writes.
 func TestExpiredEntryIsHiddenBeforeItIsProcessed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: takes many steps")
+	}
 	const ttl = 2 * second
 	infos := workload(100_000, 30_000)
 	w := newWorld(2, nil)

@@ -33,6 +33,9 @@ func letters(i int) string {
 }
 
 func TestBusyPrefixEvictsItsOwnTombstones(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: takes many steps")
+	}
 	const budget, flags = 1000, 20
 	format := func(f string) func(int) string { return func(i int) string { return fmt.Sprintf(f, i) } }
 	uuid := func(i int) string {

@@ -126,6 +126,9 @@ func TestSearchDialsEveryMemberBeforeItRedials(t *testing.T) {
 
 // The search outlasts a ping interval if it takes that long to dial every member, and leaves time to dial a busy one again.
 func TestSearchCoversALargeCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: takes many steps")
+	}
 	const members = 600
 	w, p := nodeWithManualDials(t)
 	addMembers(w, p, members)

@@ -163,6 +163,9 @@ func TestLossOutlastsFaults(t *testing.T) {
 // TestRunIsDeterministic checks that a schedule gives the same run each time. Without one of its
 // faults, the run is the same until the fault would have begun.
 func TestRunIsDeterministic(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates whole fault schedules")
+	}
 	events := func(s search.Schedule) (log []sim.Event, trace uint64) {
 		opts := s.Options()
 		opts.OnEvent = func(e sim.Event) {
@@ -306,6 +309,9 @@ func overloaded(seed uint64) search.Schedule {
 
 // TestCongestionRegressions runs schedules from [search.Congestion] that once failed.
 func TestCongestionRegressions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates whole fault schedules")
+	}
 	for seed, what := range map[uint64]string{
 		910230:  "a peer measures the latency more often than a congested link can respond",
 		5001252: "the last copy of a write is on a node that its writer reaches in one direction only",
@@ -319,6 +325,9 @@ func TestCongestionRegressions(t *testing.T) {
 
 // TestDialOnlyRegressions runs schedules with dial-only nodes that once failed.
 func TestDialOnlyRegressions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates whole fault schedules")
+	}
 	handover, zoned, early := search.Handover(1411), search.Congestion(1504), search.Generate(3044)
 	handover.DialOnly, zoned.DialOnly, zoned.Zones, early.DialOnly = 2, 1, 2, 9
 	for what, s := range map[string]search.Schedule{

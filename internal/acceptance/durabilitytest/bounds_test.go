@@ -15,6 +15,9 @@ import (
 const mayReappear = "deleted entries may reappear"
 
 func TestRetentionExceededByAbsentNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates long periods or many writes")
+	}
 	for _, tc := range []struct {
 		days     time.Duration
 		reported bool

@@ -22,6 +22,9 @@ func (c *cluster) churn(i int, prefix string, n int, opts gossip.WriteOptions) {
 
 // A flag is deleted while a node is away, and many other keys come and go before the node returns.
 func TestChurnDoesNotBringBackADeletedKey(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates long periods or many writes")
+	}
 	for name, tt := range map[string]struct {
 		prefix string
 		opts   gossip.WriteOptions
@@ -99,6 +102,9 @@ func TestSessionDoesNotOutliveItsTombstone(t *testing.T) {
 }
 
 func TestOperatorLearnsOfBusyPrefix(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates long periods or many writes")
+	}
 	const budget, warning = 100, "tombstones are approaching their budget"
 	run(t, 2, func(c *cluster) {
 		want := func(prefix string, least, most time.Duration, warnings int) {

@@ -11,6 +11,9 @@ import (
 // The tests in this file check that a deleted key stays deleted for as long as its tombstone is retained.
 
 func TestDeletionHoldsAgainstAbsentNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates long periods or many writes")
+	}
 	run(t, 2, func(c *cluster) {
 		c.put(1, "config:deleted", "v")
 		c.put(1, "config:live", "v")

@@ -14,6 +14,7 @@ import (
 // TestCostOfReplicas counts the round trips and frames of acknowledged writes, on a network whose round-trip time is far
 // below Timers.Pace.
 func TestCostOfReplicas(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates long periods or many writes")
 	const roundTrip, rounds = 100 * time.Microsecond, 100
 	for _, tt := range []struct {
 		nodes, replicas, writers int

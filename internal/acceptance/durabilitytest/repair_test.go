@@ -24,6 +24,9 @@ func (c *cluster) wantPastStamp(key string) {
 // A key gets a version 50 years ahead. Whatever the operator has tried first, correct versions are reported as blocked until
 // the key is repaired, and take effect from then on.
 func TestRepairOfVersionFromTheFuture(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates long periods or many writes")
+	}
 	const key = "config:row"
 	for name, try := range map[string]func(*cluster){
 		"nothing":        func(*cluster) {},

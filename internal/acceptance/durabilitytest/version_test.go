@@ -165,6 +165,9 @@ func TestImportOfHeldVersionWinsOverOldDeletion(t *testing.T) {
 // The deletion is old, but has a timestamp in the future, because the deleted value had one. An import that has not seen
 // the deletion must override it, however recent its version is.
 func TestImportWinsOverOldDeletionWithFutureStamp(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates long periods or many writes")
+	}
 	for _, tt := range []struct {
 		name    string
 		version time.Duration // after the start of the test

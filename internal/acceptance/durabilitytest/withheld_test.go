@@ -87,6 +87,9 @@ func TestSmallNodeWaitsForPartitionedValue(t *testing.T) {
 // which that takes longer than it keeps a surplus link. With three hubs, the link to the holder is the only surplus one,
 // and is due to be closed before the holder has answered.
 func TestDialOnlyNodeFetchesPastSmallHubs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates long periods or many writes")
+	}
 	fetchPastSmallHubs(t, 3)
 	fetchPastSmallHubs(t, 4)
 }

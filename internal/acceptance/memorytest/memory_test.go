@@ -79,6 +79,7 @@ func (p *pair) writeAll(g *gossip.Gossip, n int, write func(key string) error) {
 
 // TestBytesPerEntry measures what an entry costs a node that has received it, besides its key and value.
 func TestBytesPerEntry(t *testing.T) {
+	nodetest.SkipIfShort(t, "fills a large heap")
 	for _, tt := range []struct {
 		name    string
 		ttl     time.Duration
@@ -122,6 +123,7 @@ func TestBytesPerEntry(t *testing.T) {
 // TestMemoryReturnsAfterPeak checks that a writer and a receiver free the values of entries when they expire, and
 // nearly all the rest when the expired records are garbage-collected.
 func TestMemoryReturnsAfterPeak(t *testing.T) {
+	nodetest.SkipIfShort(t, "fills a large heap")
 	const size = 500
 	withPair(t, func(p *pair) {
 		g, stop := p.start("writer")

@@ -95,6 +95,9 @@ func explainDeploys(t *testing.T, f *fleet, p deployPlan) string {
 
 // These plans lead to situations that are too rare for the sample of TestDeploys.
 func TestRareDeploys(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: plays whole plans of deploys and faults")
+	}
 	for _, tt := range []struct {
 		name         string
 		seed         uint64
@@ -122,6 +125,9 @@ func TestRareDeploys(t *testing.T) {
 
 // Both ends of a relayed connection have stopped while their hub was cut off. The hub must not wait long for them later.
 func TestHubStopsWithDeadRelayedConnection(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: plays whole plans of deploys and faults")
+	}
 	p := newDeployPlan(1798375101579, true)
 	p.addIdlePeriods()
 	if f := tryDeploys(t, p); f.err != nil {
@@ -131,6 +137,9 @@ func TestHubStopsWithDeadRelayedConnection(t *testing.T) {
 
 // Two new pods whose network is late find each other first. They must not take the cluster's old suspicions for new ones.
 func TestLatePodsListNoFailedMember(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: plays whole plans of deploys and faults")
+	}
 	for _, seed := range []uint64{91000156, 91004055} { // with and without Config.WaitReady
 		if f := tryDeploys(t, deployPlanOf(seed)); f.err != nil {
 			t.Errorf("seed %d: %v\n%s", seed, f.err, strings.Join(f.log, "\n"))
@@ -141,6 +150,9 @@ func TestLatePodsListNoFailedMember(t *testing.T) {
 // A writer has crashed before all of its deletions spread, and the others exceed their tombstone budgets. They evict
 // different tombstones, and must not keep sending them to each other.
 func TestEvictedTombstonesAreNotResent(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: plays whole plans of deploys and faults")
+	}
 	if f := tryDeploys(t, deployPlanOf(1798533876565)); f.err != nil {
 		t.Errorf("%v\n%s", f.err, strings.Join(f.log, "\n"))
 	}
@@ -149,6 +161,9 @@ func TestEvictedTombstonesAreNotResent(t *testing.T) {
 // A pod exits in the middle of a fragmented frame, and its network goes down before its links close. A pod that received
 // events through it must get them from another peer before their sender overwrites them.
 func TestPodExitsInTheMiddleOfAFrame(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: plays whole plans of deploys and faults")
+	}
 	if f := tryDeploys(t, deployPlanOf(91001219)); f.err != nil {
 		t.Errorf("%v\n%s", f.err, strings.Join(f.log, "\n"))
 	}
@@ -167,6 +182,9 @@ func deployPlanOf(seed uint64) deployPlan {
 }
 
 func TestDeploys(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: plays whole plans of deploys and faults")
+	}
 	count, first := choosePlans(t, sampleDeployPlans, 3)
 	broken, counts := map[string]int{}, map[string]int{}
 	kinds := []struct {

@@ -185,6 +185,9 @@ func TestRestartKeepsTheQuota(t *testing.T) {
 
 // A member that joins a cluster that holds more than its limit reports that, and stops no writer at any moment.
 func TestSmallMemberJoinsALargeCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates every byte of a cluster")
+	}
 	const rows, size = 200, 4000
 	for name, limit := range map[string]int64{"half the data": rows * size / 2, "almost all the data": rows * size} {
 		t.Run(name, func(t *testing.T) {

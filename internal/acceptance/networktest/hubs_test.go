@@ -77,6 +77,9 @@ func linkedTo(n int, all ...*server) error {
 // Three servers have open ports, and all others are behind NAT. Every write must arrive on time and no running server
 // may be reported as failed, even while a hub restarts.
 func TestSpokesCanOnlyDialOut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates every byte of a cluster")
+	}
 	spokes := 30 // more than three hubs can hold under MaxPeers
 	if os.Getenv("GRAPEVINE_FULL") != "" {
 		spokes = 200
@@ -304,6 +307,9 @@ func TestSpokeWithoutSeedsIsNotReady(t *testing.T) {
 }
 
 func TestUndeclaredSpokesAreToldWhatToSet(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates every byte of a cluster")
+	}
 	for _, firewalled := range []bool{true, false} {
 		t.Run(fmt.Sprint("firewalled ", firewalled), func(t *testing.T) {
 			play(t, func(t *testing.T, s *site) {

@@ -84,6 +84,7 @@ func (l *proxiedLink) Close() error {
 }
 
 func TestQuietLinksBehindIdleTimeout(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates every byte of a cluster")
 	const size = 8
 	for _, tt := range []struct {
 		name                string
@@ -169,6 +170,7 @@ func TestIdleTimeoutOnSomePathsIsFound(t *testing.T) {
 // A member that stays down must not keep the others' links busy, nor hide the next failure. Quiet links must not look
 // unhealthy, and a member that returns must catch up without waiting for their heartbeats.
 func TestQuietLinksWithFailedMember(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates every byte of a cluster")
 	const size = 10
 	gossiptest.RunSeeds(t, 3, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, size, func(h *gossiptest.Host) *grapevine.Node {
@@ -213,6 +215,7 @@ func TestQuietLinksWithFailedMember(t *testing.T) {
 
 // Links are lost for other reasons than an idle timeout. Nobody must blame a firewall, and the links must become quiet again.
 func TestShortStallLeavesIdleTrafficLow(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates every byte of a cluster")
 	const size = 6
 	pause := func(d time.Duration) func(*gossiptest.Sim) {
 		return func(s *gossiptest.Sim) {

@@ -253,6 +253,9 @@ func TestJobWithALateSidecar(t *testing.T) {
 
 // New pods that reach only each other conclude that they have caught up, but they must not become ready.
 func TestIsolatedPodsAreNotReady(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates every byte of a cluster")
+	}
 	deploy(t, func(t *testing.T, d *deployment) {
 		d.rate = 8 * mbit
 		old := d.grow(3)
@@ -279,6 +282,9 @@ func TestIsolatedPodsAreNotReady(t *testing.T) {
 
 // New pods have learned of all members when a partition interrupts the transfer of the data.
 func TestPartitionWhileCatchingUp(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates every byte of a cluster")
+	}
 	deploy(t, func(t *testing.T, d *deployment) {
 		d.rate, d.with = 8*mbit, []podOption{podSeeds(seeds(1)...)}
 		old := d.grow(12)
@@ -330,6 +336,9 @@ func TestFirstNodeNeedsBootstrap(t *testing.T) {
 
 // Only a list of seeds that names every node, and no other, proves that a cluster is new.
 func TestNewClusterBecomesReady(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates every byte of a cluster")
+	}
 	returns := func(addrs []transport.Addr, err error) []resolver.Resolver {
 		return []resolver.Resolver{resolver.Func(func(context.Context) ([]transport.Addr, error) { return addrs, err })}
 	}
@@ -399,6 +408,9 @@ func TestNewClusterWithHostNames(t *testing.T) {
 }
 
 func TestWholeClusterStartsTogether(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates every byte of a cluster")
+	}
 	deploy(t, func(t *testing.T, d *deployment) {
 		const n = 30
 		var starts []func(context.Context) error

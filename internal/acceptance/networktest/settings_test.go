@@ -16,6 +16,9 @@ import (
 // others must log a warning, keep their links, receive all later writes, stay quiet, and get the entry once they have
 // been restarted with the higher limit.
 func TestLimitIsRaisedNodeByNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates every byte of a cluster")
+	}
 	for _, tt := range []struct {
 		name       string
 		servers    int

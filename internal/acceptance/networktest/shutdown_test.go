@@ -203,6 +203,9 @@ func TestStoppingPeerIsNoSuccessor(t *testing.T) {
 
 // The result of Shutdown says whether the pod's last write is safe.
 func TestShutdownReportsUnconfirmedWrites(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates every byte of a cluster")
+	}
 	for _, tt := range []struct {
 		name    string
 		prepare func(d *deployment, p *pod, others []*pod)
@@ -480,6 +483,9 @@ func TestStopWithoutLeaving(t *testing.T) {
 // Requests and new connections cross the shutdown at every possible moment. A call must either get its response, or
 // fail without having run.
 func TestCallsCrossAShutdown(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates every byte of a cluster")
+	}
 	for how, end := range allEndings {
 		t.Run(how, func(t *testing.T) {
 			deploy(t, func(t *testing.T, d *deployment) {

@@ -47,6 +47,9 @@ func logLengths(all []*server) map[*server]int {
 // write must arrive, although one frame takes far longer than the link timeout. A writer on the slow line sends up to
 // four copies, one to each peer.
 func TestLargeValueOverThinLine(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates every byte of a cluster")
+	}
 	for _, tt := range []struct {
 		rate, size, writer int
 		limit              time.Duration

@@ -221,6 +221,9 @@ func TestStoreAboveTheLimit(t *testing.T) {
 
 // TestDeadRecordsAreBounded writes long keys that are then deleted or expire, twenty times as many as the limit holds.
 func TestDeadRecordsAreBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates every byte of a cluster")
+	}
 	play(t, func(t *testing.T, s *site) {
 		const limit = 200_000
 		s.configure = func(_ int, c *gossip.Config) { c.Limits.Bytes = limit }

@@ -185,6 +185,9 @@ func TestZonesSaveTraffic(t *testing.T) {
 
 // A joining node downloads the entries from its own zone, although all its seeds are in another.
 func TestJoinStaysInZone(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates every byte of a cluster")
+	}
 	const size = 2_000_000
 	z := newZoned(t, 1, layout{nodes: 30})
 	for i := range 200 {
@@ -291,6 +294,9 @@ func TestZonesInSeveralRegions(t *testing.T) {
 // Real nodes start one after another. They have their labels from the start, or get them from a Locality with further
 // tiers after they have linked at random. Mimir's users asked for zones to cut their bills (dskit#762, mimir#13129).
 func TestZonesOfRealNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates every byte of a cluster")
+	}
 	t.Run("Config.Zone", func(t *testing.T) { testZonesOfRealNodes(t, false) })
 	t.Run("Locality", func(t *testing.T) { testZonesOfRealNodes(t, true) })
 }
