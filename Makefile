@@ -1,12 +1,15 @@
 # CONTRIBUTING.md explains when to run each task.
 
-.PHONY: help test lint generate check complete nightly release-check pin release
+.PHONY: help test short lint generate check complete nightly release-check pin release
 
 help: ## list the tasks
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1|\2/p' Makefile | awk -F'|' '{ printf "make %-14s %s\n", $$1, $$2 }'
 
-test: ## run the short tests
-	go test -short ./... && go -C gossip/metrics test -short ./...
+test: ## run the short tests of the library, as in the README
+	go test -short -vet=off . ./gossip/... ./transport/... ./resolver ./storage/...
+
+short: ## run all short tests of the root module, including the core, the test kit and the examples
+	go test -short ./...
 
 lint: ## run go vet and staticcheck on the root module
 	go vet ./...

@@ -132,11 +132,6 @@ race_others() {
 	done
 }
 
-# short_tests runs the README's test command. Its arguments are passed to go test.
-short_tests() {
-	go test -short "$@" ./... && go -C gossip/metrics test -short "$@" ./...
-}
-
 # functions lists the test functions of the root module whose names begin with $1, as lines of "directory name".
 functions() {
 	go list -f '{{range .TestGoFiles}}{{$.Dir}}/{{.}} {{end}}{{range .XTestGoFiles}}{{$.Dir}}/{{.}} {{end}}' ./... |

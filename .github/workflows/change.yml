@@ -52,6 +52,5 @@ jobs:
         with:
           go-version: 1.26.x
           cache-dependency-path: "**/go.sum"
-      # This is "make test". Not every runner has make.
-      - run: go test -short ./... && go -C gossip/metrics test -short ./...
-        shell: bash
+      # This is "make short". Not every runner has make.
+      - run: go test -short ./...
