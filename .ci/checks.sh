@@ -163,8 +163,14 @@ bridge() {
 	GOSSIPTEST_RUNS=300 GOSSIPTEST_BASE=$seed go -C gossip/memberlist test -count=1 -v -timeout=1h -run='^TestChaos$' .
 }
 
-# bridge_plans compares the bridge with memberlist on 300 random plans.
-bridge_plans() { GRAPEVINE_PLANS=300,$seed go -C gossip/memberlist test -count=1 -v -timeout=1h -run='^TestPlans$' ./internal/comparetest; }
+# bridge_plans compares the bridge with memberlist on 300 random plans. It also plays the plans that have found faults in the order
+# of broadcasts, or in bursts. memberlist's own randomness has no seed, so such a fault shows only in some runs.
+bridge_plans() {
+	local plans
+	for plans in 1,1798583484{101,140,171,292} 1,1798589163171 1,1798589361144 "300,$seed"; do
+		GRAPEVINE_PLANS=$plans go -C gossip/memberlist test -count=1 -v -timeout=1h -run='^TestPlans$' ./internal/comparetest
+	done
+}
 
 # Workloads at full size
 
