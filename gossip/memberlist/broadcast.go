@@ -3,6 +3,7 @@ package memberlist
 import (
 	"bytes"
 	"context"
+	"math/bits"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,6 +19,9 @@ const (
 
 	// refusalPause is how long broadcasts stay with memberlist after Grapevine has refused one.
 	refusalPause = 10 * time.Second
+
+	// maxRepairHops is the number of bridges through which a repair can pass before gossip resumes. Each holds it for up to an interval.
+	maxRepairHops = 3
 
 	// While memberlist takes the broadcasts, the application counts as endless after maxStreak full packets in a row that
 	// each bring a new message. A packet with room counts as sparseStreak full ones.
@@ -374,7 +378,8 @@ func (c *broadcaster) send(m message, r route, now time.Time) {
 		// This is a copy of a message that the other members may be missing too, but every bridge would publish one.
 		r.gossip, shouldPublish = true, k != rebroadcast && c.roster.census().native > 0
 	case shouldPublish:
-		c.headStartEnd = now.Add(2*c.repairs.patience + c.interval) // enough for a repair that has to be sent twice
+		hops := min(bits.Len(uint(c.roster.census().members-1)), maxRepairHops)
+		c.headStartEnd = now.Add(c.repairs.patience + time.Duration(hops)*c.interval)
 	}
 	if r.gossip {
 		c.handOver(m)

@@ -2,6 +2,7 @@ package memberlist
 
 import (
 	"hash/crc32"
+	"slices"
 	"sync"
 	"time"
 
@@ -27,6 +28,16 @@ type cursor struct {
 	admittedAt  time.Time // when next last advanced
 	deliveredAt time.Time // when a message was last passed on
 	lateAt      time.Time // when an event last turned out to be late
+	gossipedAt  time.Time // when a packet last brought one of the stream's messages before its event
+}
+
+// maxStrays is the number of strays that a sequencer remembers. Only the latest one matters, until an event explains it.
+const maxStrays = 256
+
+// A stray is a message that has arrived in a packet, but not as an event. It may be from any sender.
+type stray struct {
+	checksum uint32
+	at       time.Time
 }
 
 // A sequencer passes on the broadcasts of each sender in order, although they arrive in three ways. It is safe for concurrent use.
@@ -36,8 +47,8 @@ type cursor struct {
 //
 // Events and repairs have positions, which give the order. Gossip has none. It comes straight from the sender's queue, so it is
 // current, but it overtakes the events that wait for a link. When the link returns, they would bring back old values. So a sender that
-// gossips publishes a mark, which arrives with its events. While its events are late and packets are arriving, the receiver drops those
-// that the mark covers. It has had the same chance to get them as on memberlist.
+// gossips publishes a mark, which arrives with its events. While its events are late, and packets have brought messages that may be from
+// that sender, the receiver drops the events that the mark covers. It has had the same chance to get them as on memberlist.
 type sequencer struct {
 	node     func() *grapevine.Node
 	deliver  func(message) // must not block
@@ -49,12 +60,14 @@ type sequencer struct {
 	held     []message                 // the messages that wait for a mark
 	packetAt time.Time                 // when memberlist last delivered a packet
 	packets  aging[uint32, time.Time]  // when it first delivered each message, by CRC-32
+	admitted aging[uint32, bool]       // the events and repairs, likewise
+	strays   []stray                   // oldest first
 }
 
 func newSequencer(node func() *grapevine.Node, interval time.Duration, deliver func(message)) *sequencer {
 	q := &sequencer{node: node, deliver: deliver, interval: interval}
 	q.cursors.period = time.Hour // a sender that is quiet for so long starts another run
-	q.early.period, q.packets.period = 10*interval, eventRetention
+	q.early.period, q.packets.period, q.admitted.period = 10*interval, eventRetention, eventRetention
 	return q
 }
 
@@ -80,6 +93,7 @@ func (q *sequencer) add(m message) (admitted []message) {
 	}
 	for m := &m; m != nil; m = q.early.get(position{m.streamID, c.next}) {
 		c.next, c.admittedAt, admitted = m.seq+1, now, append(admitted, *m)
+		q.explain(m.data, c)
 	}
 	if m.isOwn {
 		return admitted
@@ -98,6 +112,16 @@ func (q *sequencer) add(m message) (admitted []message) {
 	return admitted
 }
 
+// explain records that data belongs to the stream of c, and so is not a stray. The caller holds q.mu.
+func (q *sequencer) explain(data []byte, c *cursor) {
+	sum := crc32.ChecksumIEEE(data)
+	q.admitted.put(sum, true)
+	q.strays = slices.DeleteFunc(q.strays, func(s stray) bool { return s.checksum == sum })
+	if at := q.packets.get(sum); at.After(c.gossipedAt) {
+		c.gossipedAt = at
+	}
+}
+
 // addPacket records that memberlist is delivering data from a packet. It passes on the held messages, which precede that.
 func (q *sequencer) addPacket(data []byte) {
 	q.mu.Lock()
@@ -105,7 +129,9 @@ func (q *sequencer) addPacket(data []byte) {
 	q.release()
 	q.packetAt = time.Now()
 	if sum := crc32.ChecksumIEEE(data); q.packets.get(sum).IsZero() {
-		q.packets.put(sum, q.packetAt)
+		if q.packets.put(sum, q.packetAt); !q.admitted.get(sum) {
+			q.strays = append(q.strays[max(len(q.strays)+1-maxStrays, 0):], stray{sum, q.packetAt})
+		}
 	}
 }
 
@@ -131,7 +157,8 @@ func (q *sequencer) release() {
 // isOvertaken reports whether a later message of p's sender may have arrived by gossip. A backlog comes in pieces, and its end can lag
 // behind the packets, so the events that follow a late one are suspect too. The caller holds q.mu.
 func (q *sequencer) isOvertaken(p position, c *cursor) bool {
-	return q.packetAt.After(c.deliveredAt) && time.Since(c.lateAt) < catchUpTime && p.seq <= markOf(q.node(), p.streamID).Gossiped
+	hasGossip := c.gossipedAt.After(c.deliveredAt) || len(q.strays) > 0 && q.strays[len(q.strays)-1].at.After(c.deliveredAt)
+	return hasGossip && time.Since(c.lateAt) < catchUpTime && p.seq <= markOf(q.node(), p.streamID).Gossiped
 }
 
 // countOwn returns how many of the messages have not arrived in a packet, and so are not rebroadcast copies.
