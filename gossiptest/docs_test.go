@@ -58,9 +58,6 @@ func (o *Orders) Paid() map[string]bool {
 }
 
 func TestOrders(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: simulates a large workload")
-	}
 	gossiptest.Run(t, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 5, func(h *gossiptest.Host) *Orders {
 			o, err := NewOrders(h.Config())

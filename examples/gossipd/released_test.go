@@ -33,7 +33,7 @@ var goldenFiles = map[int]string{
 // TestReleased pins what scripts rely on in each release of gossipd since release 3: exit codes, HTTP status codes,
 // media types, JSON fields, metrics and flag names. Each step yields a set of facts, and a golden file lists those of
 // one release. Additional facts are allowed and messages are not compared, so a golden file never has to change for a
-// compatible gossipd. To record new steps, build the released commit and run
+// compatible gossipd. To record new steps or a new release, list it in goldenFiles, build the released commit and run
 //
 //	go test -run='^TestReleased$' -released=PATH -release=NUMBER -update
 func TestReleased(t *testing.T) {
