@@ -162,6 +162,15 @@ func (g *gate) noteProbe(instance uint64) {
 	g.probers.put(instance, true)
 }
 
+// noteStranger reports whether r has been refused as a stranger before. One refusal is normal, because memberlist's news of a member
+// that has just joined can be late, or never come if the member stops again.
+func (g *gate) noteStranger(r run) bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	defer g.strangers.put(r, true)
+	return g.strangers.get(r)
+}
+
 // examine decides on l.candidate. After an error, l is closed.
 func (l *link) examine() error {
 	g, peer := l.gate, *l.candidate
@@ -218,7 +227,7 @@ func (l *link) judge(check func() error) error {
 
 // refuse closes l, and returns the error for Recv.
 func (l *link) refuse(peer greeting, why error) error {
-	if l.ctx.Err() == nil {
+	if l.ctx.Err() == nil && (!errors.Is(why, errStranger) || l.gate.noteStranger(peer.run)) {
 		l.gate.b.log.warn("refusing a link with %.255q at %s: %v", peer.name, l.Peer().Addr, why)
 	}
 	l.Close()

@@ -58,7 +58,8 @@
 // that the links then bring. It has had the same chance to get those broadcasts as on memberlist.
 //
 // A bridge learns of such gossip from its sender, over the links. To let the last repairs arrive first, a bridge that returns to
-// gossip pauses for up to five gossip intervals. A repair that is delayed for longer can follow its replacement.
+// gossip pauses for up to five gossip intervals. A repair that is delayed for longer can follow its replacement. So can an event
+// that arrives within an interval of the packet that has overtaken it, but the replacement then follows again.
 //
 // Rebroadcast copies are outside of that order, as they are on memberlist. One that another member gossips can precede
 // an earlier message that is waiting for a link, so an application that rebroadcasts needs versions.
