@@ -58,6 +58,14 @@ nested_tests() {
 
 races() { race -timeout=1h; }
 
+module_races() {
+	local dir
+	compiler
+	for dir in gossip/metrics gossip/memberlist examples/gossipd; do
+		CGO_ENABLED=1 GOSSIPTEST_RUNS=2 go -C "$dir" test -race -short -shuffle="$seed" -count=1 ./...
+	done
+}
+
 # flakes runs the quickest tests of the modules of .ci/run 1,000 times, to find rare failures.
 # GRAPEVINE_BUDGET overrides the CPU time for the repetitions, and so how many tests are repeated. They run in a network namespace
 # that has only loopback, so that their many connections do not use up the machine's ports. It requires root and Linux.

@@ -110,7 +110,7 @@ debian() {
 #
 # The packages that match $single do most of their work on one goroutine, where the detector is ten times slower and
 # cannot find anything. From these packages, race runs only the tests that match $several, which start goroutines.
-# Simulations in the nested modules use fewer seeds than usual: $race_runs, or 10. GORACE disables the detector's one-second sleep at
+# Simulations in the nested modules use 10 seeds. GORACE disables the detector's one-second sleep at
 # the exit of each process.
 #
 # The packages and nested modules that match $race_skips, if it is set, are left out entirely.
@@ -128,7 +128,7 @@ race_simulator() {
 race_others() {
 	local dir
 	for dir in $(printf '%s\n' "${others[@]}" | grep -Ev "${race_skips:-^$}"); do
-		(cd "$dir" && GOSSIPTEST_RUNS=${race_runs:-10} "${tests[@]}" ./...)
+		(cd "$dir" && GOSSIPTEST_RUNS=10 "${tests[@]}" ./...)
 	done
 }
 

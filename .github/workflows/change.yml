@@ -38,6 +38,7 @@ jobs:
           go-version: 1.26.x
           cache-dependency-path: "**/go.sum"
       - run: make complete
+      - run: .ci/full release module_races
 
   short:
     strategy:
