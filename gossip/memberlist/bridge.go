@@ -21,7 +21,7 @@ const (
 	messageMethod = "memberlist"
 	pingMethod    = "memberlist.ping"        // has no handler
 	fallbackKey   = "~memberlist:gossip"     // while it exists, all bridges leave broadcasts to memberlist
-	markPrefix    = "~memberlist:overtaken:" // followed by a node ID; the value is a mark
+	markPrefix    = "~memberlist:overtaken:" // followed by a node ID, a colon and a run; the value is a mark
 
 	// These are the attributes in the descriptor of a bridge. Release 5 has only the first two.
 	bridgeAttribute   = "memberlist-bridge"

@@ -2,27 +2,31 @@ package memberlist
 
 import (
 	"encoding/binary"
-	"strconv"
+	"fmt"
 	"sync"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
-	"github.com/grapevine-go/grapevine/gossip"
 )
 
-// A mark says which events of a sender its gossip may have overtaken. It is the value of a key, in big-endian order.
+// markTTL lets a mark outlast the events that it covers, and their repairs.
+const markTTL = 2 * eventRetention
+
+// A mark says which events of a stream its sender's gossip may have overtaken. It is the value of a key, in big-endian order.
 type mark struct {
-	Run      uint64
 	Gossiped uint64 // the last event that has been gossiped too, or that gossip has followed
 	Late     uint64 // the last event that should have arrived well before the mark
 }
 
-func markKey(sender gossip.NodeID) string { return markPrefix + strconv.FormatUint(uint64(sender), 10) }
+// markKey returns the key of a stream's mark. Each run has its own, because its events can arrive after the sender has restarted.
+func markKey(id streamID) string {
+	return fmt.Sprintf("%s%d:%d", markPrefix, uint64(id.sender), id.run)
+}
 
 // markOf returns the mark of a stream, or the zero mark.
 func markOf(node *grapevine.Node, id streamID) (m mark) {
-	value, _ := node.GetInfo(markKey(id.sender)) // a missing key does not decode
-	if _, err := binary.Decode(value, binary.BigEndian, &m); err != nil || m.Run != id.run {
+	value, _ := node.GetInfo(markKey(id)) // a missing key does not decode
+	if _, err := binary.Decode(value, binary.BigEndian, &m); err != nil {
 		return mark{}
 	}
 	return m
@@ -34,8 +38,9 @@ type marker struct {
 	interval time.Duration // of gossip
 
 	mu          sync.Mutex // guards the fields below
-	mark        mark       // its Run is 0 until the first event has come back
-	seq         uint64     // of the latest event
+	stream      streamID   // zero until the first event has come back
+	mark        mark
+	seq         uint64 // of the latest event
 	publishedAt time.Time
 
 	// The event sampled had been published at sampledAt. It becomes mark.Late once an interval has passed.
@@ -55,13 +60,13 @@ func (k *marker) notePublishing(n int) {
 func (k *marker) noteOwn(p position) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	switch k.mark.Run {
-	case p.run:
-	case 0:
-		k.mark.Run = p.run
+	switch k.stream {
+	case p.streamID:
+	case streamID{}:
+		k.stream = p.streamID
 		k.publish()
 	default:
-		k.mark, k.seq, k.sampled = mark{Run: p.run}, 0, 0
+		k.stream, k.mark, k.seq, k.sampled = p.streamID, mark{}, 0, 0
 	}
 	k.seq = max(k.seq, p.seq)
 }
@@ -87,8 +92,8 @@ func (k *marker) noteGossip(events int, isOnlyGossip bool) {
 }
 
 func (k *marker) publish() {
-	if node := k.node(); k.mark.Run != 0 && k.mark.Gossiped > 0 {
+	if k.stream != (streamID{}) && k.mark.Gossiped > 0 {
 		value, _ := binary.Append(nil, binary.BigEndian, k.mark)
-		_ = node.AddInfo(markKey(node.GetNodeID()), value, eventRetention) // the node logs a refusal, unless it has stopped
+		_ = k.node().AddInfo(markKey(k.stream), value, markTTL) // the node logs a refusal, unless it has stopped
 	}
 }

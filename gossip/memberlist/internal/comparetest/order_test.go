@@ -2,6 +2,7 @@ package comparetest
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -113,6 +114,18 @@ func TestReplacedValueDoesNotReturn(t *testing.T) {
 		return func(w *world, all []*proc) { w.blockTCP(v, ips(all[:n])...) }
 	}
 	split := func(w *world, all []*proc) { w.partition(ips(all[:2])...) }
+	// The backlog that the first member gets at the end is from the sender's earlier run.
+	restart := func(w *world, all []*proc) {
+		block(drop, 1)(w, all)
+		keepUpdating(all[4:], 250*time.Millisecond, 15*time.Second)
+		time.Sleep(16 * time.Second)
+		all[4].crash(false)
+		again := w.start(w.kind, all[4].name, all[4].ip, all[1])
+		withLock(&again.mu, func() { again.run, again.versions = all[4].run, maps.Clone(all[4].versions) }) // it updates the same key
+		keepUpdating([]*proc{again}, 250*time.Millisecond, 8*time.Second)
+		time.Sleep(10 * time.Second)
+		w.setRule(nil)
+	}
 	for _, tt := range sample([]struct {
 		name     string
 		handling time.Duration
@@ -128,6 +141,7 @@ func TestReplacedValueDoesNotReturn(t *testing.T) {
 		{"connections forgotten", 0, during(func(w *world, _ []*proc) { w.forget("") }, 0)},
 		{"short partition", 0, during(split, 2*time.Second)},
 		{"long partition", 0, during(split, 12*time.Second)},
+		{"sender restarts", 0, restart},
 		{"500 keys", 0, afterBurst(500, 5*time.Second)},
 	}) {
 		t.Run(tt.name, func(t *testing.T) {
