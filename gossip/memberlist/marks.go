@@ -15,6 +15,7 @@ const markTTL = 2 * eventRetention
 // A mark says which events of a stream its sender's gossip may have overtaken. It is the value of a key, in big-endian order.
 type mark struct {
 	Gossiped uint64 // the last event that has been gossiped too, or that gossip has followed
+	Earlier  uint64 // the last event before the latest round of gossip, whose packets may arrive in any order
 	Late     uint64 // the last event that should have arrived well before the mark
 }
 
@@ -83,8 +84,10 @@ func (k *marker) noteGossip(events int, isOnlyGossip bool) {
 	if now.Sub(k.sampledAt) >= k.interval {
 		k.mark.Late, k.sampled, k.sampledAt = max(k.mark.Late, k.sampled), k.seq, now
 	}
-	if age := now.Sub(k.publishedAt); age >= k.interval || isOnlyGossip && age >= promptWindow {
-		k.mark.Late = k.seq
+	if age := now.Sub(k.publishedAt); age >= promptWindow {
+		if k.mark.Earlier = k.seq; age >= k.interval || isOnlyGossip {
+			k.mark.Late = k.seq
+		}
 	}
 	if k.mark.Gossiped = max(k.mark.Gossiped, k.seq) + uint64(events); k.mark != was {
 		k.publish()

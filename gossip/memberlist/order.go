@@ -25,6 +25,7 @@ type position struct {
 // A cursor is the state of one stream.
 type cursor struct {
 	next        uint64    // each lower sequence number has been admitted or lost
+	overtaken   uint64    // the last message that a packet is known to have overtaken
 	admittedAt  time.Time // when next last advanced
 	deliveredAt time.Time // when a message was last passed on
 	lateAt      time.Time // when an event last turned out to be late
@@ -139,9 +140,17 @@ func (q *sequencer) addPacket(data []byte) {
 func (q *sequencer) release() {
 	now := time.Now()
 	for _, m := range q.held {
+		c := q.cursors.get(m.streamID)
+		if c == nil {
+			continue
+		}
+		mark, at := markOf(q.node(), m.streamID), q.packets.get(crc32.ChecksumIEEE(m.data))
+		hasPacket := at.After(c.deliveredAt)
+		if hasPacket {
+			c.overtaken = min(m.seq-1, mark.Earlier)
+		}
 		// An event is not late just because its packet was a little faster.
-		c, at := q.cursors.get(m.streamID), q.packets.get(crc32.ChecksumIEEE(m.data))
-		if c != nil && (m.seq <= markOf(q.node(), m.streamID).Late || at.After(c.deliveredAt) && c.admittedAt.Sub(at) > q.interval/2) {
+		if m.seq <= mark.Late || hasPacket && c.admittedAt.Sub(at) > q.interval/2 {
 			c.lateAt = now
 		}
 	}
@@ -157,6 +166,9 @@ func (q *sequencer) release() {
 // isOvertaken reports whether a later message of p's sender may have arrived by gossip. A backlog comes in pieces, and its end can lag
 // behind the packets, so the events that follow a late one are suspect too. The caller holds q.mu.
 func (q *sequencer) isOvertaken(p position, c *cursor) bool {
+	if p.seq <= c.overtaken {
+		return true
+	}
 	hasGossip := c.gossipedAt.After(c.deliveredAt) || len(q.strays) > 0 && q.strays[len(q.strays)-1].at.After(c.deliveredAt)
 	return hasGossip && time.Since(c.lateAt) < catchUpTime && p.seq <= markOf(q.node(), p.streamID).Gossiped
 }

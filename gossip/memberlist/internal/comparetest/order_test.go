@@ -126,6 +126,18 @@ func TestReplacedValueDoesNotReturn(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		w.setRule(nil)
 	}
+	// Probes carry broadcasts too, so two versions can leave a sender within one interval. A short stall lets the second overtake.
+	stutter := func(w *world, all []*proc) {
+		all[4].crash(false) // the bridges then gossip what they publish
+		time.Sleep(5 * time.Second)
+		keepUpdating(all[:4], 50*time.Millisecond, 25*time.Second)
+		for range 40 {
+			block(drop, 2)(w, all)
+			time.Sleep(120 * time.Millisecond)
+			w.setRule(nil)
+			time.Sleep(470 * time.Millisecond)
+		}
+	}
 	for _, tt := range sample([]struct {
 		name     string
 		handling time.Duration
@@ -141,6 +153,7 @@ func TestReplacedValueDoesNotReturn(t *testing.T) {
 		{"connections forgotten", 0, during(func(w *world, _ []*proc) { w.forget("") }, 0)},
 		{"short partition", 0, during(split, 2*time.Second)},
 		{"long partition", 0, during(split, 12*time.Second)},
+		{"TCP stutters", 0, stutter},
 		{"sender restarts", 0, restart},
 		{"500 keys", 0, afterBurst(500, 5*time.Second)},
 	}) {
