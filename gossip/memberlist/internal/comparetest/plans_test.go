@@ -219,6 +219,14 @@ func reunite(up []*proc) {
 	time.Sleep(5 * time.Second)
 }
 
+// prepareBurst makes sure that a burst has receivers on both libraries. If it had none on memberlist, its ordinary retransmissions
+// would count as the bridge's repetitions.
+func (g *game) prepareBurst(up []*proc) {
+	if g.wasSplit {
+		reunite(up)
+	}
+}
+
 // leave makes the first of the members leave within a timeout that may be too short.
 func (g *game) leave(up []*proc) {
 	if g.wasSplit { // a member that has stayed alone has no peer to wait for
@@ -299,6 +307,7 @@ var steps = map[string]func(g *game, up []*proc){
 		}
 	}),
 	"burst": func(g *game, up []*proc) {
+		g.prepareBurst(up)
 		if g.rng.IntN(4) == 0 {
 			g.forget(up[1].ip)
 		}
@@ -306,6 +315,7 @@ var steps = map[string]func(g *game, up []*proc){
 		time.Sleep(30 * time.Second)
 	},
 	"replaced burst": func(g *game, up []*proc) {
+		g.prepareBurst(up)
 		for _, keys := range []int{pick(g.rng, 20, 200), 5} {
 			for k := range keys {
 				up[0].update(k, 30)
