@@ -55,11 +55,12 @@
 // memberlist stops sending a broadcast once the application has invalidated it, so an old value does not follow its replacement. A
 // bridge cannot see invalidations. It delivers the broadcasts of each sender in the order in which they left the queue, and only the
 // queue itself repeats one. If gossip that may be from the sender has arrived while the links were down, the bridge drops the backlog
-// that the links then bring. It has had the same chance to get those broadcasts as on memberlist.
+// that the links then bring. memberlist loses those broadcasts too, except the last few before a partition ends, which it would still
+// have been retransmitting.
 //
 // A bridge learns of such gossip from its sender, over the links. To let the last repairs arrive first, a bridge that returns to
 // gossip pauses for up to five gossip intervals. A repair that is delayed for longer can follow its replacement. So can an event
-// that arrives within an interval of the packet that has overtaken it, but the replacement then follows again.
+// that arrives well before the sender's report of the gossip, but the replacement then follows again.
 //
 // Rebroadcast copies are outside of that order, as they are on memberlist. One that another member gossips can precede
 // an earlier message that is waiting for a link, so an application that rebroadcasts needs versions.

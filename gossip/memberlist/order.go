@@ -49,7 +49,7 @@ type stray struct {
 // Events and repairs have positions, which give the order. Gossip has none. It comes straight from the sender's queue, so it is
 // current, but it overtakes the events that wait for a link. When the link returns, they would bring back old values. So a sender that
 // gossips publishes a mark, which arrives with its events. While its events are late, and packets have brought messages that may be from
-// that sender, the receiver drops the events that the mark covers. It has had the same chance to get them as on memberlist.
+// that sender, the receiver drops the events that the mark covers.
 type sequencer struct {
 	node     func() *grapevine.Node
 	deliver  func(message) // must not block

@@ -219,9 +219,9 @@ func reunite(up []*proc) {
 	time.Sleep(5 * time.Second)
 }
 
-// prepareBurst makes sure that a burst has receivers on both libraries. If it had none on memberlist, its ordinary retransmissions
-// would count as the bridge's repetitions.
-func (g *game) prepareBurst(up []*proc) {
+// reuniteIfSplit gives both libraries the same cluster before a step. A member that has stayed alone on memberlist has no peer to
+// wait for in Leave, and keeps its broadcasts in its queue, where they are neither repeated nor lost.
+func (g *game) reuniteIfSplit(up []*proc) {
 	if g.wasSplit {
 		reunite(up)
 	}
@@ -229,9 +229,7 @@ func (g *game) prepareBurst(up []*proc) {
 
 // leave makes the first of the members leave within a timeout that may be too short.
 func (g *game) leave(up []*proc) {
-	if g.wasSplit { // a member that has stayed alone has no peer to wait for
-		reunite(up)
-	}
+	g.reuniteIfSplit(up)
 	p := up[0]
 	if timeout := pick[time.Duration](g.rng, 500, 1000, 5000) * time.Millisecond; p.leave(timeout) != nil {
 		g.chancy = append(g.chancy, fmt.Sprintf("Leave(%v) has timed out on %s", timeout, p.name))
@@ -289,6 +287,7 @@ var steps = map[string]func(g *game, up []*proc){
 		g.vetoed = append(g.vetoed, g.start(g.kind, fmt.Sprint("x", len(g.procs)), "", up[0]))
 	},
 	"partition": func(g *game, up []*proc) {
+		g.reuniteIfSplit(up)
 		g.wasSplit = true
 		g.partition(ips(up[:pick(g.rng, 1, len(up)/2)])...)
 		g.chat(g.seconds(12))
@@ -307,7 +306,7 @@ var steps = map[string]func(g *game, up []*proc){
 		}
 	}),
 	"burst": func(g *game, up []*proc) {
-		g.prepareBurst(up)
+		g.reuniteIfSplit(up)
 		if g.rng.IntN(4) == 0 {
 			g.forget(up[1].ip)
 		}
@@ -315,7 +314,7 @@ var steps = map[string]func(g *game, up []*proc){
 		time.Sleep(30 * time.Second)
 	},
 	"replaced burst": func(g *game, up []*proc) {
-		g.prepareBurst(up)
+		g.reuniteIfSplit(up)
 		for _, keys := range []int{pick(g.rng, 20, 200), 5} {
 			for k := range keys {
 				up[0].update(k, 30)
