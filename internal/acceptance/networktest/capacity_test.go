@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
@@ -318,6 +319,7 @@ func TestCountersDoNotUseUpTheReserve(t *testing.T) {
 					c.Add(1)
 				}
 				time.Sleep(time.Second)
+				synctest.Wait() // the refused shares are retried at this instant, and a write can be read while it is queued
 				if n := p.count("hits:"); n == 0 || n == 200 {
 					t.Errorf("%d of 200 counters were published, want only some", n)
 				}
