@@ -28,7 +28,7 @@ import (
 // less than the time after which a silent link is closed.
 const admissionDelay = 2 * time.Second
 
-var errStranger = errors.New("memberlist does not list it at this address, and it has not been a member")
+var errUnknownPeer = errors.New("memberlist does not list it at this address, and it has not been a member")
 
 // A run is one process of a node.
 type run struct {
@@ -136,14 +136,14 @@ func (g *gate) knownRuns() map[run]*gossip.NodeDescriptor {
 // checkFamiliar returns the reason to refuse a peer that is not joining, or nil.
 func (g *gate) checkFamiliar(l *link, peer greeting) error {
 	if !await(l.ctx, admissionDelay, func() bool { return g.isFamiliar(peer) }) {
-		return errStranger
+		return errUnknownPeer
 	}
 	desc := g.descriptorOf(peer.run)
 	switch e := g.b.roster.entry(peer.name); {
 	case e.isShownAt(peer.address) || e.isShownAt(desc.GetAddress().GetAddress()):
 		return nil
 	case desc == nil: // it has just left
-		return errStranger
+		return errUnknownPeer
 	}
 	return g.b.roster.check(desc, l.Peer().Addr.String())
 }
@@ -162,13 +162,14 @@ func (g *gate) noteProbe(instance uint64) {
 	g.probers.put(instance, true)
 }
 
-// noteStranger reports whether r has been refused as a stranger before. One refusal is normal, because memberlist's news of a member
-// that has just joined can be late, or never come if the member stops again.
-func (g *gate) noteStranger(r run) bool {
+// noteUnknown records that r has been refused as an unknown peer, and reports whether that has happened before. One refusal is
+// normal, because memberlist's news of a member that has just joined can be late, or never come if the member stops again.
+func (g *gate) noteUnknown(r run) (isRepeated bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	defer g.strangers.put(r, true)
-	return g.strangers.get(r)
+	isRepeated = g.unknown.get(r)
+	g.unknown.put(r, true)
+	return isRepeated
 }
 
 // examine decides on l.candidate. After an error, l is closed.
@@ -227,7 +228,7 @@ func (l *link) judge(check func() error) error {
 
 // refuse closes l, and returns the error for Recv.
 func (l *link) refuse(peer greeting, why error) error {
-	if l.ctx.Err() == nil && (!errors.Is(why, errStranger) || l.gate.noteStranger(peer.run)) {
+	if l.ctx.Err() == nil && (!errors.Is(why, errUnknownPeer) || l.gate.noteUnknown(peer.run)) {
 		l.gate.b.log.warn("refusing a link with %.255q at %s: %v", peer.name, l.Peer().Addr, why)
 	}
 	l.Close()

@@ -81,7 +81,7 @@
 //   - More than 16 new broadcasts from one member at a time are a burst. They are delivered at full speed, which can overflow an
 //     application's inbox. So they stay in the sender's queue, and memberlist gossips them as often as it would without the bridge. That
 //     ends early if 4,096 more follow, or if other broadcasts leave too little room. While memberlist gossips all broadcasts, a burst
-//     arrives by both protocols at once, so in a cluster of three, a full inbox can lose about a tenth more of it than on memberlist.
+//     arrives by both protocols concurrently, so in a cluster of three, a full inbox can lose about a tenth more of it than on memberlist.
 //   - If its timeout allows, Leave waits until a second after the last broadcast, so that the broadcast arrives first.
 //   - A best-effort message waits for the broadcasts that have arrived before it.
 //   - Without BroadcastID, a message is not sent if the application queues it during the NotifyMsg of the same bytes. The same holds

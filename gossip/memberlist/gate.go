@@ -27,15 +27,15 @@ type gate struct {
 	// native members can only find it by dialing it.
 	former map[run]*gossip.NodeDescriptor
 
-	mu        sync.Mutex          // guards the fields below
-	links     map[*link]greeting  // the open links that have been admitted
-	probers   aging[uint64, bool] // the instance numbers of the processes that have just probed this node
-	strangers aging[run, bool]    // the peers that have been refused as strangers
+	mu      sync.Mutex          // guards the fields below
+	links   map[*link]greeting  // the open links that have been admitted
+	probers aging[uint64, bool] // the instance numbers of the processes that have just probed this node
+	unknown aging[run, bool]    // the unknown peers that have been refused
 }
 
 func newGate(streams *streamtransport.Transport, b *bridge, former map[run]*gossip.NodeDescriptor) *gate {
 	g := &gate{Transport: streams, b: b, former: former, links: make(map[*link]greeting)}
-	g.probers.period, g.strangers.period = admissionDelay, time.Hour
+	g.probers.period, g.unknown.period = admissionDelay, time.Hour
 	return g
 }
 
