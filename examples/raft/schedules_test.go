@@ -14,10 +14,14 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
+// attempts is the number of seeds on which a schedule may show its bug. Without the runtime overlay, no seed determines
+// raft's election timeouts, so a single run occasionally misses the bug.
+const attempts = 10
+
 // TestLeaderDemotesItself shows that a leader shuts down when it demotes itself, although DemoteVoter promises that
 // "the server will continue to receive log entries".
 func TestLeaderDemotesItself(t *testing.T) {
-	fails(t, 1, "is a member, but has shut down", func(s *gossiptest.Sim) {
+	fails(t, attempts, "is a member, but has shut down", func(s *gossiptest.Sim) {
 		c := newCluster(s, 3)
 		s.RunFor(20 * time.Second) // Let the servers elect a leader.
 		a := leader(c)
@@ -32,7 +36,7 @@ func TestLeaderDemotesItself(t *testing.T) {
 // partitioned. After the partition heals, the other server cannot win an election because its log is older, and the
 // old leader does not start one.
 func TestLeaderRemovesItself(t *testing.T) {
-	fails(t, 1, "there is no leader", func(s *gossiptest.Sim) {
+	fails(t, attempts, "there is no leader", func(s *gossiptest.Sim) {
 		c := newCluster(s, 2)
 		s.RunFor(20 * time.Second)
 		a := leader(c)
@@ -48,7 +52,7 @@ func TestLeaderRemovesItself(t *testing.T) {
 // voters are up and b has the newest log. But a does not vote for b, because b is demoted in a configuration that
 // only a has.
 func TestLeaderDemotesAnother(t *testing.T) {
-	fails(t, 1, "there is no leader", func(s *gossiptest.Sim) {
+	fails(t, attempts, "there is no leader", func(s *gossiptest.Sim) {
 		c := newCluster(s, 3)
 		s.RunFor(20 * time.Second)
 		a := leader(c)
