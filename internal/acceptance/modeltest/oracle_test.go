@@ -28,6 +28,12 @@ type write struct {
 
 func (w *write) deletes() bool { return w.value == "" }
 
+// mayRenew reports whether w may renew the tombstone of deletion d. Only a versioned deletion that follows d and loses
+// to it does so.
+func (w *write) mayRenew(d *write) bool {
+	return w.versioned && w.deletes() && w.n > d.n && !w.lo.After(d.hi)
+}
+
 func (w *write) String() string {
 	if w.deletes() {
 		return fmt.Sprintf("deletion #%d of %s", w.n, w.key)
@@ -148,10 +154,7 @@ func (o *oracle) mayRemove(x, w *write) bool {
 		return false
 	}
 	if x.deletes() {
-		// A versioned Delete renews a tombstone with a later stamp.
-		return !o.mustOverride(w, x) || o.exists(w.key, func(d *write) bool {
-			return d.versioned && d.deletes() && !o.mustOverride(w, d)
-		})
+		return !o.mustOverride(w, x) || o.exists(w.key, func(d *write) bool { return d.mayRenew(x) && !o.mustOverride(w, d) })
 	}
 	return o.mayHaveExpired(x)
 }
