@@ -28,6 +28,7 @@ var goldenFiles = map[int]string{
 	4: "testdata/de43424f.golden",
 	5: "testdata/7a1934ff.golden",
 	6: "testdata/15266905.golden",
+	7: "testdata/aebffc3c.golden",
 }
 
 // TestReleased pins what scripts rely on in each release of gossipd since release 3: exit codes, HTTP status codes,

@@ -6,8 +6,8 @@ import (
 )
 
 // announce checks announced entries that an earlier release relays and reads. The two current nodes are dial-only,
-// so everything that passes between them goes through the earlier release.
-func (c *cluster) announce(released, current string, step func(string, ...any)) error {
+// so everything that passes between them goes through the earlier release, whose number is build.
+func (c *cluster) announce(released, current string, build int, step func(string, ...any)) error {
 	const hub, a, b, user = 1, 2, 3, "app:user"
 	if err := c.start(hub, released); err != nil {
 		return err
@@ -38,9 +38,37 @@ func (c *cluster) announce(released, current string, step func(string, ...any)) 
 	if err := errors.Join(c.stop(a, true), c.until(func() bool { return c.nodes[b].has[user] == "" })); err != nil {
 		return err
 	}
-	if got := c.nodes[hub].has[user]; got != "first" {
+	if build >= firstWithAnnounce {
+		if err := c.expect(hub, user+"="); err != nil {
+			return err
+		}
+	} else if got := c.nodes[hub].has[user]; got != "first" {
 		return fmt.Errorf("the hub has %q, want the entry of the failed node until it expires", got)
 	}
 	step("a current node hid the announcement of a crashed node")
 	return errors.Join(c.stop(b, true), c.stop(hub, true))
+}
+
+// shareKey checks that two builds take turns at one announced key, and that the first hides the entry of the second
+// after a crash. Both builds must have Announce.
+func (c *cluster) shareKey(first, second string, step func(string, ...any)) error {
+	const a, b, shared, single = 1, 2, "app:shared", "app:single"
+	announce := func(id int, key, value string) func() error {
+		return func() error { return c.putBy(id, "announce", key, value) }
+	}
+	err := inOrder(
+		func() error { return c.start(a, first) },
+		func() error { return c.start(b, second) },
+		announce(a, shared, "a"), c.agree,
+		announce(b, shared, "b"), c.agree,
+		func() error { c.want[shared] = "a"; return c.tell(b, "withdraw "+shared) }, c.agree,
+		announce(b, shared, "b"), announce(b, single, "b"), c.agree,
+		func() error { return c.stop(b, true) },
+		func() error { return c.expect(a, single+"=", shared+"=a") },
+		func() error { return c.stop(a, true) },
+	)
+	if err == nil {
+		step("a node restored its announcement after a withdrawal and after a crash of the other build")
+	}
+	return err
 }

@@ -17,6 +17,7 @@
 // through it, and that a call to it fails with the right error.
 // Since release 4, it also checks calls, events and counters: between the builds, with dial-only nodes,
 // across an upgrade, and while the current build shuts down. Since release 5, it checks that both builds share a rate limit.
+// Since release 7, it checks that both builds restore and hide each other's announcements.
 //
 // A scenario takes a few seconds and times out after a minute. The exit status is 0 if all checks pass.
 package main
@@ -46,6 +47,7 @@ const (
 	firstWithRoutes   = 5 // the first release in which dial-only nodes can be called
 	firstWithLimiter  = 5 // the first release that has rate limiters
 	firstWithGuard    = 5 // the first release that does not delete the descriptor of a live member
+	firstWithAnnounce = 7 // the first release that makes announcements, and hides those of a failed node
 )
 
 func main() {
@@ -105,7 +107,15 @@ func run(dirs []string) error {
 			return c.awaitRevisions(released, current, step)
 		}
 		scenarios[fmt.Sprint("announcements with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
-			return c.announce(released, current, step)
+			return c.announce(released, current, i+1, step)
+		}
+		if i+1 >= firstWithAnnounce {
+			scenarios[fmt.Sprint("announcements of build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+				return c.shareKey(current, released, step)
+			}
+			scenarios[fmt.Sprint("announcements read by build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+				return c.shareKey(released, current, step)
+			}
 		}
 		if i+1 >= firstWithLimiter {
 			scenarios[fmt.Sprint("rate limit with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
