@@ -21,6 +21,8 @@ type cluster struct {
 	env    []string        // added to the environment of each node
 	nodes  map[int]*node
 	want   map[string]string // expected value of each key
+
+	beforeGone func(n *node, key string) // if not nil, it is called before a key is removed from n.has
 }
 
 // A node is a process that runs a build of .ci/released/node.
@@ -93,6 +95,9 @@ func (c *cluster) until(done func() bool) error {
 	for !done() {
 		select {
 		case e := <-c.events:
+			if key, ok := strings.CutPrefix(e.line, "gone "); ok && c.beforeGone != nil {
+				c.beforeGone(e.n, key)
+			}
 			if err := e.n.handle(e); err != nil {
 				return err
 			}

@@ -1,10 +1,11 @@
 // Mixed tests a cluster whose nodes run different releases. Each node is a process, and the nodes connect over gRPC
 // on the loopback interface:
 //
-//	mixed <directory of an earlier release>... <directory of the current build>
+//	mixed [flags] <directory of an earlier release>... <directory of the current build>
 //
-// The directories are those of releases 1, 2 and so on. Each contains a build of .ci/released/node and, since
-// release 4, one of .ci/released/service. Since release 5, it has one of .ci/released/limiter too.
+// The directories are those of consecutive releases, from the one that -first names. Each contains a build of
+// .ci/released/node and, since release 4, one of .ci/released/service. Since release 5, it has one of .ci/released/limiter
+// too, and since release 7 one of .ci/released/presence.
 //
 // First, every node must receive all writes and deletions of the others. Then the nodes are upgraded one by one to
 // the current build, keeping their IDs and stores. Finally all nodes stop, and the cluster must recover every entry
@@ -17,18 +18,21 @@
 // through it, and that a call to it fails with the right error.
 // Since release 4, it also checks calls, events and counters: between the builds, with dial-only nodes,
 // across an upgrade, and while the current build shuts down. Since release 5, it checks that both builds share a rate limit.
-// Since release 7, it checks that both builds restore and hide each other's announcements.
+// Since release 7, it checks that both builds restore and hide each other's announcements, and that an upgrade and
+// its rollback make no more users appear offline than a rolling restart does.
 //
-// A scenario takes a few seconds and times out after a minute. The exit status is 0 if all checks pass.
+// A scenario takes a few seconds and times out after two minutes. The exit status is 0 if all checks pass.
 package main
 
 import (
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"time"
@@ -43,6 +47,10 @@ const (
 	// processes would starve each other until dials and shutdowns time out.
 	scenariosPerCPU = 6
 
+	// minRolled is the smallest cluster for a rolling upgrade: one node that is killed, one that stops cleanly, one that
+	// keeps its release, and a current one. If there are fewer builds, several nodes run the oldest.
+	minRolled = 4
+
 	firstWithServices = 4 // the first release that has calls, events and counters
 	firstWithRoutes   = 5 // the first release in which dial-only nodes can be called
 	firstWithLimiter  = 5 // the first release that has rate limiters
@@ -50,12 +58,24 @@ const (
 	firstWithAnnounce = 7 // the first release that makes announcements, and hides those of a failed node
 )
 
+// options holds the flags.
+type options struct {
+	first int
+	short bool
+	run   regexp.Regexp
+}
+
 func main() {
-	if len(os.Args) < 3 {
-		fmt.Fprintln(os.Stderr, "usage: mixed released... current")
+	var opts options
+	flag.IntVar(&opts.first, "first", 1, "`number` of the release in the first directory")
+	flag.BoolVar(&opts.short, "short", false, "omit the scenarios that a pause of a few seconds can make fail")
+	flag.TextVar(&opts.run, "run", regexp.MustCompile(""), "run only the scenarios whose names match this `regexp`")
+	if flag.Parse(); flag.NArg() < 2 {
+		fmt.Fprintln(os.Stderr, "usage: mixed [flags] released... current")
+		flag.PrintDefaults()
 		os.Exit(2)
 	}
-	if err := run(os.Args[1:]); err != nil {
+	if err := run(flag.Args(), &opts); err != nil {
 		fmt.Fprintln(os.Stderr, "mixed:", err)
 		os.Exit(1)
 	}
@@ -64,13 +84,14 @@ func main() {
 // A scenario is a test that runs on its own cluster and reports its progress by calling step.
 type scenario func(c *cluster, step func(string, ...any)) error
 
-// run runs the scenarios concurrently, because they mostly wait for timers.
-func run(dirs []string) error {
+// run runs the scenarios that opts selects.
+func run(dirs []string, opts *options) error {
 	var builds []string
 	for _, dir := range dirs {
 		builds = append(builds, filepath.Join(dir, "node"))
 	}
 	current := builds[len(builds)-1]
+	deploys := map[string]scenario{} // these run last, because a handover fails if a node gets no CPU for two seconds
 	scenarios := map[string]scenario{
 		"rolling upgrade": func(c *cluster, step func(string, ...any)) error { return c.roll(builds, step) },
 		"rolling upgrade with zones": func(c *cluster, step func(string, ...any)) error {
@@ -79,66 +100,83 @@ func run(dirs []string) error {
 		},
 	}
 	for i, released := range builds[:len(builds)-1] {
-		scenarios[fmt.Sprint("store of build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
-			return c.reopen(released, current, i+1, step)
+		build := opts.first + i
+		scenarios[fmt.Sprint("store of build ", build)] = func(c *cluster, step func(string, ...any)) error {
+			return c.reopen(released, current, build, step)
 		}
-		scenarios[fmt.Sprint("idle with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+		scenarios[fmt.Sprint("idle with build ", build)] = func(c *cluster, step func(string, ...any)) error {
 			return c.idle(released, current, step)
 		}
-		scenarios[fmt.Sprint("bulk with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+		scenarios[fmt.Sprint("bulk with build ", build)] = func(c *cluster, step func(string, ...any)) error {
 			return c.bulk(released, current, step)
 		}
-		scenarios[fmt.Sprint("calls with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
-			return c.calls(released, current, i+1, step)
+		scenarios[fmt.Sprint("calls with build ", build)] = func(c *cluster, step func(string, ...any)) error {
+			return c.calls(released, current, build, step)
 		}
-		scenarios[fmt.Sprint("dial-only with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+		scenarios[fmt.Sprint("dial-only with build ", build)] = func(c *cluster, step func(string, ...any)) error {
 			return c.dialOnly(released, current, step)
 		}
-		scenarios[fmt.Sprint("events through build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+		scenarios[fmt.Sprint("events through build ", build)] = func(c *cluster, step func(string, ...any)) error {
 			return c.forwardEvents(released, step)
 		}
-		scenarios[fmt.Sprint("readiness with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+		scenarios[fmt.Sprint("readiness with build ", build)] = func(c *cluster, step func(string, ...any)) error {
 			return c.joinReady(released, step)
 		}
-		scenarios[fmt.Sprint("reserved keys with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
-			return c.deleteMembers(released, current, i+1, step)
+		scenarios[fmt.Sprint("reserved keys with build ", build)] = func(c *cluster, step func(string, ...any)) error {
+			return c.deleteMembers(released, current, build, step)
 		}
-		scenarios[fmt.Sprint("revisions with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+		scenarios[fmt.Sprint("revisions with build ", build)] = func(c *cluster, step func(string, ...any)) error {
 			return c.awaitRevisions(released, current, step)
 		}
-		scenarios[fmt.Sprint("announcements with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
-			return c.announce(released, current, i+1, step)
+		scenarios[fmt.Sprint("announcements with build ", build)] = func(c *cluster, step func(string, ...any)) error {
+			return c.announce(released, current, build, step)
 		}
-		if i+1 >= firstWithAnnounce {
-			scenarios[fmt.Sprint("announcements of build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+		if build >= firstWithAnnounce {
+			scenarios[fmt.Sprint("announcements of build ", build)] = func(c *cluster, step func(string, ...any)) error {
 				return c.shareKey(current, released, step)
 			}
-			scenarios[fmt.Sprint("announcements read by build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+			scenarios[fmt.Sprint("announcements read by build ", build)] = func(c *cluster, step func(string, ...any)) error {
 				return c.shareKey(released, current, step)
 			}
 		}
-		if i+1 >= firstWithLimiter {
-			scenarios[fmt.Sprint("rate limit with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
-				return c.shareLimit(filepath.Join(dirs[i], "limiter"), filepath.Join(dirs[len(dirs)-1], "limiter"), i+1 > firstWithLimiter, step)
+		if build >= firstWithAnnounce && !opts.short {
+			deploys[fmt.Sprint("deploys from build ", build)] = func(c *cluster, step func(string, ...any)) error {
+				return c.compareDeploys(filepath.Join(dirs[i], "presence"), filepath.Join(dirs[len(dirs)-1], "presence"), step)
 			}
 		}
-		if i+1 < firstWithServices {
+		if build >= firstWithLimiter && !opts.short {
+			scenarios[fmt.Sprint("rate limit with build ", build)] = func(c *cluster, step func(string, ...any)) error {
+				return c.shareLimit(filepath.Join(dirs[i], "limiter"), filepath.Join(dirs[len(dirs)-1], "limiter"), build > firstWithLimiter, step)
+			}
+		}
+		if build < firstWithServices {
 			continue
 		}
 		released, current := filepath.Join(dirs[i], "service"), filepath.Join(dirs[len(dirs)-1], "service")
-		scenarios[fmt.Sprint("services with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+		scenarios[fmt.Sprint("services with build ", build)] = func(c *cluster, step func(string, ...any)) error {
 			return c.exchange(released, current, step)
 		}
-		scenarios[fmt.Sprint("stored events of build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+		scenarios[fmt.Sprint("stored events of build ", build)] = func(c *cluster, step func(string, ...any)) error {
 			return c.resume(released, current, step)
 		}
-		scenarios[fmt.Sprint("routes with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
-			return c.route(released, current, i+1, step)
+		scenarios[fmt.Sprint("routes with build ", build)] = func(c *cluster, step func(string, ...any)) error {
+			return c.route(released, current, build, step)
 		}
-		scenarios[fmt.Sprint("shutdown with build ", i+1)] = func(c *cluster, step func(string, ...any)) error {
+		scenarios[fmt.Sprint("shutdown with build ", build)] = func(c *cluster, step func(string, ...any)) error {
 			return c.shutDown(released, current, step)
 		}
 	}
+	for _, group := range []map[string]scenario{scenarios, deploys} {
+		maps.DeleteFunc(group, func(name string, _ scenario) bool { return !opts.run.MatchString(name) })
+	}
+	if len(scenarios)+len(deploys) == 0 {
+		return fmt.Errorf("no scenario matches %v", &opts.run)
+	}
+	return errors.Join(runAll(scenarios), runAll(deploys))
+}
+
+// runAll runs the scenarios concurrently, because they mostly wait for timers.
+func runAll(scenarios map[string]scenario) error {
 	results := make(chan error)
 	slots := make(chan struct{}, scenariosPerCPU*runtime.NumCPU())
 	for name, s := range scenarios {
@@ -162,7 +200,7 @@ func (s scenario) run(name string) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	c := &cluster{ctx: ctx, dir: dir, events: make(chan event), want: map[string]string{}}
 	defer c.wait()
 	defer cancel()
@@ -180,6 +218,9 @@ func (s scenario) run(name string) error {
 // roll starts a cluster with one node of each build, and upgrades its nodes one by one. The last node of an earlier
 // release keeps its build until the whole cluster restarts.
 func (c *cluster) roll(builds []string, step func(string, ...any)) error {
+	for len(builds) < minRolled {
+		builds = slices.Concat(builds[:1], builds)
+	}
 	if err := c.mix(builds, step); err != nil {
 		return err
 	}
@@ -198,7 +239,7 @@ func (c *cluster) roll(builds []string, step func(string, ...any)) error {
 }
 
 // mix starts one node of each build and checks that their writes, updates and deletions reach every node. A node's ID
-// is the number of its build.
+// is the position of its build, counting from 1.
 func (c *cluster) mix(builds []string, step func(string, ...any)) error {
 	nodes := len(builds)
 	for id := 1; id <= nodes; id++ {
