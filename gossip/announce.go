@@ -1,12 +1,13 @@
 package gossip
 
 import (
-	"container/list"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
@@ -21,14 +22,13 @@ import (
 const (
 	// announcedTTL is the TTL of an announced entry. Readers do not wait for it, so it only bounds how long the entries of a
 	// failed node and the tombstones of withdrawn entries take up memory.
-	announcedTTL = time.Hour
+	announcedTTL time.Duration = core.AnnouncedTTL
 
 	// announcedRefresh is the time between two writes of an announced entry.
 	announcedRefresh = announcedTTL / 2
 
-	// handoverTime is how long a withdrawn entry stays if another node may have an earlier announcement. That node may have
-	// to wait for restoreInterval.
-	handoverTime = 2 * restoreInterval
+	// recoveryInterval is the minimum time between two refreshes of all keys because of missed withdrawals.
+	recoveryInterval = 30 * time.Second
 
 	// After refreshBatch refreshes, the loop turns to other work for refreshPause.
 	refreshBatch, refreshPause = 256, time.Millisecond
@@ -45,7 +45,8 @@ const (
 //
 // Read and watch the key like any other. A node hides the entry while this node has failed, as after a crash or on the
 // other side of a partition, and shows it again if this node returns. Watches report that as [Expired] and [Added].
-// An entry is refreshed only twice an hour, so a node can announce many thousands of keys.
+// An entry is refreshed only twice an hour, so a node can announce many thousands of keys. [Info.Announced] marks it. It
+// does not outlive its node through a Store or a backup.
 //
 // A key may have several announcements, on one node or on many. It has the value of the latest one, and exists until all
 // have ended. A user who reconnects is therefore found at the new connection, whenever the old one is closed. To change
@@ -53,7 +54,11 @@ const (
 //
 // If a key has been announced on several nodes, it outlasts its last announcement by two seconds, so that it has no gap
 // if another one remains. Until the nodes have agreed, it may have the value of any of them. It can still be absent for
-// about a round trip when the node with the latest announcement stops or fails, and when a partition heals.
+// about a round trip when the node with the latest announcement fails, and when a partition heals. To report joins and
+// leaves, announce one key for each user and node instead; see docs/guide/patterns.md.
+//
+// A node that was cut off for longer than [Status.WithdrawalRetention] may show withdrawn entries for up to an hour, and
+// logs a warning.
 //
 // Calling Put, Delete or [Gossip.Release] for the key on this node withdraws all of this node's announcements of it. If another node
 // deletes the key, this node restores it. If another node puts the key, that value stays until it is deleted or expires.
@@ -64,7 +69,7 @@ const (
 // the network. It may be called more than once, from any goroutine, and after the node has stopped.
 func (g *Gossip) Announce(ctx context.Context, key string, val []byte) (withdraw func(), err error) {
 	c := newWrite(key, val, announcedTTL)
-	a := &announcement{key: key, value: c.Value}
+	a := new(announcement)
 	c.announcement = a
 	if syskeys.IsReserved(key) {
 		err = fmt.Errorf("%w: it is reserved", ErrBadKey)
@@ -73,48 +78,97 @@ func (g *Gossip) Announce(ctx context.Context, key string, val []byte) (withdraw
 	}
 	if err == nil {
 		return func() {
-			if c, err := g.enqueueWithdrawal(a); err == nil {
+			if c, err := g.enqueueWithdrawal(a, a.key()); err == nil {
 				g.awaitReply(context.Background(), c)
 			}
 		}, nil
 	}
 	if c.abandoned.Load() { // the write is still queued, or has just been accepted
-		_, _ = g.enqueueWithdrawal(a)
+		_, _ = g.enqueueWithdrawal(a, key)
 	}
 	return func() {}, fmt.Errorf("announce %s: %w", quoted(key), err)
 }
 
 // enqueueWithdrawal queues the command that ends a. It fails only if the node is stopping, which ends a too.
-func (g *Gossip) enqueueWithdrawal(a *announcement) (*command, error) {
-	c := &command{Command: core.Command{Op: core.OpSync, Key: a.key}, announcement: a, reply: make(chan response, 1)}
+func (g *Gossip) enqueueWithdrawal(a *announcement, key string) (*command, error) {
+	c := &command{Command: core.Command{Op: core.OpSync, Key: key}, announcement: a, reply: make(chan response, 1)}
 	return c, g.enqueue(c)
 }
 
-// An announcement is one call of Announce. Only the event loop may use the fields other than key and value.
+// An announcement is one call of Announce. Only the event loop may use the fields other than text.
 type announcement struct {
-	key, value string
-	at         int64 // the hybrid logical time of the call, in Unix nanoseconds; 0 for a handover
-	isShared   bool  // whether the call has replaced another node's announcement
+	// text is a record with the key and the value, or nil until the announcement has been accepted. It is usually the
+	// record in the store, so that neither is held twice.
+	text atomic.Pointer[core.Record]
+	at   int64 // the hybrid logical time of the call, in Unix nanoseconds; 0 for a handover
 
 	// An open announcement is in a list with this node's other open announcements of its key.
 	owner          *announcedKey // nil unless the announcement has been accepted and not withdrawn
 	earlier, later *announcement
+
+	isShared bool // whether the call has replaced another node's announcement
 }
 
-// isHandover reports whether a only keeps a withdrawn entry in place. It is earlier than any real announcement, so that
-// another node that has one replaces it.
-func (a *announcement) isHandover() bool { return a.at == 0 }
+func (a *announcement) key() string { return a.text.Load().Key() }
 
 // An announcedKey is a key that has open announcements on this node.
 type announcedKey struct {
-	latest    *announcement // nil once all announcements have ended
-	element   *list.Element // in announcements.refreshes
-	refreshAt int64         // monotonic time
-	restoreAt int64         // monotonic time before which the entry is not restored again
-	timer     clock.Timer   // for a restoration or a retry; nil until the first one
-	isShared  bool          // another node has announced the key too, and may not have withdrawn it
-	isLost    bool          // the next write is a restoration
-	isRefused bool          // the last write was refused, and that has been logged
+	latest     *announcement // nil once all announcements have ended
+	prev, next *announcedKey // neighbors in announcements.refreshes
+	refreshAt  int64         // monotonic time
+	contest    *contest      // nil until another writer or a limit has interfered
+	isShared   bool          // another node has announced the key too, and may not have withdrawn it
+}
+
+// A contest holds the state that an announcedKey needs only once it has had to compete for its entry.
+type contest struct {
+	seen      int64       // the highest wall time of another writer's record, which this node may have evicted since
+	restoreAt int64       // monotonic time before which the entry is not restored again
+	timer     clock.Timer // for a restoration or a retry; nil until the first one
+	isLost    bool        // the next write is a restoration
+	isRefused bool        // the last write was refused, and that has been logged
+}
+
+// contested returns k.contest, which it allocates if necessary.
+func (k *announcedKey) contested() *contest {
+	if k.contest == nil {
+		k.contest = new(contest)
+	}
+	return k.contest
+}
+
+// A keyQueue is a doubly linked list of keys. Unlike container/list, it needs no allocation for each key.
+type keyQueue struct{ first, last *announcedKey }
+
+// remove removes k, if it is in q.
+func (q *keyQueue) remove(k *announcedKey) {
+	if k.prev != nil {
+		k.prev.next = k.next
+	} else if q.first == k {
+		q.first = k.next
+	}
+	if k.next != nil {
+		k.next.prev = k.prev
+	} else if q.last == k {
+		q.last = k.prev
+	}
+	k.prev, k.next = nil, nil
+}
+
+// moveToBack makes k the last key of q, whether or not it is in q.
+func (q *keyQueue) moveToBack(k *announcedKey) {
+	if q.remove(k); q.last == nil {
+		q.first = k
+	} else {
+		q.last.next = k
+	}
+	k.prev, q.last = q.last, k
+}
+
+// all iterates over the keys in order. The caller must not modify q meanwhile.
+func (q *keyQueue) all(yield func(*announcedKey) bool) {
+	for k := q.first; k != nil && yield(k); k = k.next {
+	}
 }
 
 // announcements keeps this node's announcements published (rules J1 to J3 in DESIGN.md). Only the event loop may
@@ -125,36 +179,46 @@ type announcedKey struct {
 // a withdrawal loses against a later announcement that has not arrived yet.
 type announcements struct {
 	loopEnv
-	core    *coreRef
-	records *readindex.Index
-	apply   func(*command)
+	core       *coreRef
+	records    *readindex.Index
+	hidden     *hiddenEntries
+	sharesKeys *atomic.Bool // see owned.sharesKeys
+	apply      func(*command)
 
 	byKey map[string]*announcedKey
 	peak  shrink.Peak
 
 	// All keys share one timer for their refreshes. With a timer each, the Go runtime would spend more time on an idle
 	// node than the node itself does.
-	refreshes list.List   // of *announcedKey, in the order of refreshAt
+	refreshes keyQueue    // in the order of refreshAt
 	timer     *jobs.Timer // nil unless a call of refresh is scheduled or running
+
+	missedAt  int64 // monotonic time at which the node last found that it had missed withdrawals, or 0
+	recoverAt int64 // monotonic time of the latest refresh that this has caused, which may be in the future, or 0
+
+	handovers int             // number of handovers in progress
+	leaving   []chan struct{} // closed when that number falls to 0
 }
 
 // prepare gives the write c of a call of Announce its timestamp.
 func (s *announcements) prepare(c *command) {
-	rec := s.records.Get(c.Key)
-	c.announcement.at, c.announcement.isShared = s.nextWall(c.Key, c.At), rec != nil && isAnnounced(rec) && !isOwn(rec)
-	s.stamp(c, c.announcement)
+	a, rec := c.announcement, cmp.Or(s.records.Get(c.Key), s.hidden.find(c.Key))
+	a.at, a.isShared = s.nextWall(c.Key, c.At), rec != nil && isAnnounced(rec) && NodeID(rec.Node) != s.self()
+	s.stamp(c, a)
 }
 
 // stamp makes c the write that publishes a.
 func (s *announcements) stamp(c *command, a *announcement) {
-	c.Stamp, c.Age = announcedStamp(s.nextWall(a.key, a.at), a.at), announcedAge
+	c.Stamp, c.Age = announcedStamp(s.nextWall(c.Key, a.at), a.at), announcedAge
 }
 
-// nextWall returns the lowest wall time, from least on, with which a write replaces the record of key.
+// nextWall returns the lowest wall time, from least on, with which a write replaces every record of key that this node has seen.
 func (s *announcements) nextWall(key string, least int64) int64 {
 	if rec := s.core.Record(key); rec != nil {
-		wall := rec.Stamp().Wall
-		return max(least, wall, wall+1) // the sum overflows for a record that nothing can replace
+		least = max(least, wallAfter(rec.Stamp().Wall))
+	}
+	if k := s.byKey[key]; k != nil && k.contest != nil {
+		least = max(least, wallAfter(k.contest.seen))
 	}
 	return least
 }
@@ -164,31 +228,54 @@ func (s *announcements) noteResult(c *command, err error) {
 	switch {
 	case err != nil || c.byUpkeep:
 	case c.announcement != nil:
+		rec := s.stored(c)
+		if rec == nil {
+			rec = core.NewRecord(wire.Body{}.With(c.Key, c.Value))
+		}
+		c.announcement.text.Store(rec)
 		s.open(c.announcement)
 	case s.has(c.Key) && !s.isPublished(c.Key): // a versioned write may have had no effect
 		s.forget(c.Key)
 	}
 }
 
+// stored returns the record of c.Key if it has the value of the write c, and otherwise nil.
+func (s *announcements) stored(c *command) *core.Record {
+	if rec := s.core.Record(c.Key); rec != nil && rec.State == wire.Live && rec.Value() == c.Value {
+		return rec
+	}
+	return nil
+}
+
 // open adds a, which has just been published, as the latest announcement of its key.
 func (s *announcements) open(a *announcement) {
-	k := s.byKey[a.key]
+	k := s.byKey[a.key()]
 	if k == nil {
 		k = new(announcedKey)
-		s.byKey[a.key], k.element = k, s.refreshes.PushBack(k)
 	} else if k.latest.isHandover() {
 		k.latest.owner, k.latest = nil, nil
+		s.noteHandedOver()
 	} else {
 		k.latest.later = a
 	}
-	a.owner, a.earlier, k.latest, k.isShared = k, k.latest, a, k.isShared || a.isShared
+	s.byKey[a.key()] = k
+	a.owner, a.earlier, k.latest = k, k.latest, a
+	if a.isShared {
+		s.share(k)
+	}
 	s.scheduleRefresh(k)
+}
+
+// share records that another node has announced k too.
+func (s *announcements) share(k *announcedKey) {
+	k.isShared = true
+	s.sharesKeys.Store(true)
 }
 
 // scheduleRefresh makes the next refresh of k due after announcedRefresh.
 func (s *announcements) scheduleRefresh(k *announcedKey) {
 	k.refreshAt = s.now().Mono + int64(announcedRefresh)
-	s.refreshes.MoveToBack(k.element)
+	s.refreshes.moveToBack(k)
 	if s.timer == nil {
 		s.timer = s.jobs.After(announcedRefresh, s.refresh)
 	}
@@ -196,8 +283,8 @@ func (s *announcements) scheduleRefresh(k *announcedKey) {
 
 // refresh publishes the keys whose refresh is due, and sets the timer for the next one.
 func (s *announcements) refresh() {
-	for n := 0; s.refreshes.Len() > 0; n++ {
-		k := s.refreshes.Front().Value.(*announcedKey)
+	for n := 0; s.refreshes.first != nil; n++ {
+		k := s.refreshes.first
 		if wait := time.Duration(k.refreshAt - s.now().Mono); wait > 0 || n == refreshBatch {
 			s.timer = s.jobs.After(max(wait, refreshPause), s.refresh)
 			return
@@ -207,14 +294,39 @@ func (s *announcements) refresh() {
 	s.timer = nil
 }
 
+// refreshAll makes every refresh due, because other nodes may no longer have this node's entries.
+func (s *announcements) refreshAll() {
+	for k := range s.refreshes.all {
+		k.refreshAt = 0
+	}
+	if s.timer.Stop() {
+		s.timer = s.jobs.After(0, s.refresh)
+	}
+}
+
+// noteMissed is called when this node has missed withdrawals that its peers have evicted. Another node may have replaced
+// and withdrawn any of this node's entries meanwhile, so all of them are written again. A node on a slow link may miss
+// withdrawals all the time, and must not add more traffic each time.
+func (s *announcements) noteMissed() {
+	now := s.now().Mono
+	if s.missedAt = now; s.recoverAt > now || len(s.byKey) == 0 {
+		return
+	}
+	if s.recoverAt != 0 {
+		s.recoverAt += int64(recoveryInterval)
+	}
+	s.recoverAt = max(s.recoverAt, now)
+	s.jobs.After(time.Duration(s.recoverAt-now), s.refreshAll)
+}
+
 // publishAfter calls publish after the delay d, in place of an earlier such call.
 func (s *announcements) publishAfter(k *announcedKey, d time.Duration) {
-	if k.timer != nil {
-		k.timer.Reset(d)
+	if t := k.contested().timer; t != nil {
+		t.Reset(d)
 		return
 	}
 	// Do not use jobs.Runner.After, which takes time proportional to the number of timers.
-	k.timer = s.cfg.Clock.AfterFunc(d, func() { s.inbox.call(func() { s.publish(k) }) })
+	k.contest.timer = s.cfg.Clock.AfterFunc(d, func() { s.inbox.call(func() { s.publish(k) }) })
 }
 
 // withdraw ends a, unless it has already ended. It must not be called during a step.
@@ -233,14 +345,8 @@ func (s *announcements) withdraw(a *announcement) {
 	case earlier != nil:
 		k.latest = earlier
 		s.publish(k)
-	case k.isShared && !a.isHandover() && s.isPublished(a.key):
-		// Deleting the entry would tell all watchers that a user with another open connection has gone offline.
-		handover := &announcement{key: a.key, value: a.value, owner: k}
-		k.latest = handover
-		s.publish(k)
-		s.cfg.Clock.AfterFunc(handoverTime, func() { s.inbox.call(func() { s.withdraw(handover) }) })
 	default:
-		s.end(a.key)
+		s.release(k)
 	}
 }
 
@@ -251,19 +357,21 @@ func (s *announcements) end(key string) {
 		return
 	}
 	if s.forget(key); s.isPublished(key) {
-		stamp := wire.Stamp{Wall: s.nextWall(key, 0)}
-		s.apply(&command{Command: core.Command{Op: core.OpDelete, Key: key, Stamp: stamp, Bounded: true}})
+		s.apply(newWithdrawal(s.records.Get(key)))
 	}
 }
 
 // forget ends all of this node's announcements of key, which must have some, and leaves the entry alone.
 func (s *announcements) forget(key string) {
 	k := s.byKey[key]
-	if k.timer != nil {
-		k.timer.Stop()
+	if k.contest != nil && k.contest.timer != nil {
+		k.contest.timer.Stop()
+	}
+	if k.latest.isHandover() {
+		s.noteHandedOver()
 	}
 	k.latest = nil
-	s.refreshes.Remove(k.element)
+	s.refreshes.remove(k)
 	shrink.Delete(&s.byKey, &s.peak, key)
 }
 
@@ -282,9 +390,11 @@ func (s *announcements) isPublished(key string) bool {
 	return rec != nil && isOwn(rec) && isAnnounced(rec)
 }
 
-// outranks reports whether rec, the record that readers see or nil, is another node's entry that a must not replace.
-func outranks(rec *core.Record, a *announcement) bool {
-	return rec != nil && rec.State == wire.Live && !isOwn(rec) && announcedAt(rec) >= a.at
+// outranks reports whether rec, the record that readers see or nil, is another node's entry that a must not replace. An
+// announcement whose withdrawal this node may have missed does not count. If it is still open, its node restores it.
+func (s *announcements) outranks(rec *core.Record, a *announcement) bool {
+	return rec != nil && rec.State == wire.Live && !isOwn(rec) && announcedAt(rec) >= a.at &&
+		(s.missedAt == 0 || rec.Taken >= s.missedAt || !isAnnounced(rec))
 }
 
 // publish writes the latest announcement of k, unless another node has a later one. In that case, noteChange schedules
@@ -294,18 +404,24 @@ func (s *announcements) publish(k *announcedKey) {
 	if a == nil {
 		return // the timer fired just before it was stopped
 	}
-	if s.scheduleRefresh(k); outranks(s.records.Get(a.key), a) {
+	if s.scheduleRefresh(k); s.outranks(s.records.Get(a.key()), a) {
 		return
 	}
-	if k.isLost {
-		k.isLost, k.restoreAt = false, s.now().Mono+int64(restoreInterval)
+	c := &command{Command: core.Command{Op: core.OpAdd, Key: a.key(), Value: a.text.Load().Value(), TTL: int64(announcedTTL)}}
+	if x := k.contest; x != nil {
+		if x.isLost {
+			x.isLost, x.restoreAt = false, s.now().Mono+int64(restoreInterval)
+		}
+		c.isQuiet, x.isRefused = x.isRefused, false
 	}
-	c := &command{Command: core.Command{Op: core.OpAdd, Key: a.key, Value: a.value, TTL: int64(announcedTTL)},
-		writeArgs: writeArgs{isQuiet: k.isRefused}}
 	s.stamp(c, a)
 	s.apply(c)
-	if k.isRefused = errors.Is(c.refusal, ErrLimit); k.isRefused {
+	if errors.Is(c.refusal, ErrLimit) {
+		k.contested().isRefused = true
 		s.publishAfter(k, refreshRetryInterval)
+	} else if rec := s.stored(c); rec != nil && k.latest == a {
+		a.text.Store(rec)
+		s.byKey[rec.Key()] = k // replaces the map's key, which is part of the previous record
 	}
 }
 
@@ -320,15 +436,20 @@ func (s *announcements) noteChange(rec *core.Record) {
 		s.forget(rec.Key())
 		return
 	}
-	if k.isShared = k.isShared || isAnnounced(rec); outranks(rec, k.latest) {
+	if rec.IsAnnounced() && NodeID(rec.Node) != s.self() {
+		s.share(k)
+	}
+	x := k.contested()
+	if x.seen = max(x.seen, rec.Stamp().Wall); s.outranks(rec, k.latest) {
 		return
 	}
-	at := k.restoreAt
-	if rec.State == wire.Expired && !isOwn(rec) && rec.Taken >= s.clock.LastStep() {
+	at := x.restoreAt
+	if held := s.core.Record(rec.Key()); rec.State == wire.Expired && held != nil && held.State == wire.Live &&
+		!isOwn(rec) && rec.Taken >= s.clock.LastStep() {
 		// When a partition heals, an entry can arrive before the news that its writer is alive, and is hidden meanwhile.
 		// Replacing it immediately would send the whole cluster to a connection that the user has left.
 		at = max(at, rec.Taken+core.RefutePings*int64(s.cfg.Timers.Ping))
 	}
-	k.isLost = true
+	x.isLost = true
 	s.publishAfter(k, time.Duration(max(0, at-s.now().Mono)))
 }

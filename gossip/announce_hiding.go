@@ -2,169 +2,320 @@ package gossip
 
 import (
 	"cmp"
-	"container/list"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// announcers hides an announced entry from readers while its writer has failed, left or restarted (rule J4 in
-// DESIGN.md). The core keeps and forwards the entry, so it reappears without any traffic if the writer returns. To
-// the rest of the loop, a hidden entry has expired, so reads, watches and views need no rule of their own. Only the event
-// loop may use announcers.
-type announcers struct {
-	loopEnv
-	roster         *roster
-	publishChanges func([]core.Change, core.Now)
+const (
+	// A sweep examines up to sweepWrites writes, and frees up to sweepFrees entries, before the loop turns to other work.
+	sweepWrites, sweepFrees = 1024, 256
 
-	entries map[string]*list.Element // the element in announcer.entries of each announced key, except this node's own
-	runs    map[runID]*announcer     // the runs that have entries
-	timer   *jobs.Timer              // fires when the next suspected run fails; may be nil
-	isStale bool                     // whether check is due
+	// cutOffPings is the number of ping intervals without a link after which a dial-only node hides the entries of all other
+	// nodes. That is about as long as it takes to detect a failure.
+	cutOffPings = 2 * core.RefutePings
+)
 
-	entriesPeak, runsPeak shrink.Peak
+// hiddenEntries holds the announced entries that the core has and readers do not see. Any goroutine may read it, and
+// only the event loop modifies it. An entry that moves to or from Gossip.records is briefly in both, and never in neither.
+type hiddenEntries struct {
+	readindex.Index
+	bytes atomic.Int64 // their size, as counted for Limits.Bytes
 }
 
-// A runID identifies one run of a node. The zero runID stands for a writer that is always gone.
+// replace makes rec, which may be nil, the hidden entry in place of old, which may be nil too.
+func (x *hiddenEntries) replace(old, rec *core.Record) {
+	switch {
+	case rec != nil:
+		x.Set(rec)
+	case old != nil:
+		x.Remove(old.Key())
+	default:
+		return
+	}
+	x.bytes.Add(rec.LiveBytes() - old.LiveBytes())
+}
+
+// find returns the hidden entry under key, or nil. It is cheap if no entry is hidden.
+func (x *hiddenEntries) find(key string) *core.Record {
+	if x.Len() == 0 {
+		return nil
+	}
+	return x.Get(key)
+}
+
+// announcers hides an announced entry from readers while its writer is gone, and frees the entry once its writer cannot
+// return (rules J4 and J5 in DESIGN.md). The core keeps and forwards a hidden entry, so it reappears without any traffic.
+// To the rest of the loop, a hidden entry has expired, so reads and watches need no rule of their own. Only the event loop
+// may use announcers.
+//
+// It keeps nothing for a visible entry, because the core lists the writes of each run. When the state of a run changes, a
+// sweep applies that to its entries in batches, so that a node with many users cannot stall the loop by failing.
+type announcers struct {
+	loopEnv
+	core   *coreRef
+	roster *roster
+	hidden *hiddenEntries
+	show   func([]core.Change, core.Now)
+	apply  func(*command)
+
+	runs     map[runID]*announcer // the runs whose announced entries may not have expired yet
+	runsPeak shrink.Peak
+	unswept  []*announcer // the runs that await a sweep; a call of sweep is queued unless this is empty
+
+	timer    *jobs.Timer // fires when the state of a run is next due to change; may be nil
+	isStale  bool        // whether check is due
+	cutOffAt int64       // monotonic time from which this dial-only node hides all other runs, or 0 while it has a link
+}
+
+// A runID identifies one run of a node.
 type runID struct {
 	node        NodeID
 	incarnation uint64
 }
 
-// An announcer is a run of another node that has written announced entries.
+// A runState says what becomes of the announced entries of a run.
+type runState uint8
+
+const (
+	runAlive     runState = iota // readers see the entries
+	runMissing                   // the run is unknown or has failed, but may return, so the entries are hidden
+	runForgotten                 // the run is missing, and this node has removed its member, so it withdraws the entries
+	runOver                      // the run has left or has a successor, so every node expires its own copies
+)
+
+// An announcer is a run that has written announced entries.
 type announcer struct {
 	runID
-	entries list.List // of *core.Record, in order of arrival
-	isGone  bool      // whether the entries are hidden
+	state     runState
+	isUnswept bool   // whether the run is in announcers.unswept
+	swept     uint64 // if so, the sequence number up to which the entries agree with state
+
+	// The remaining fields are monotonic times.
+	since    int64 // when the first entry arrived
+	expires  int64 // when the last entry expires
+	forgetAt int64 // from when the run counts as forgotten if it is missing, or 0
 }
 
-// announcerOf returns the run on which the announced entry rec depends.
-func announcerOf(rec *core.Record) runID {
-	if isRepublished(rec) {
-		return runID{}
-	}
-	return runID{NodeID(rec.Node), rec.Incarnation}
-}
-
-// filter returns the changes as readers must see them. It does not modify changes.
-func (h *announcers) filter(changes []core.Change) []core.Change {
-	var result []core.Change // nil as long as it would equal changes
-	for i, c := range changes {
-		seen, ok := h.note(c)
-		if result == nil && (!ok || seen != c) {
-			result = append(make([]core.Change, 0, len(changes)), changes[:i]...)
-		}
-		if result != nil && ok {
-			result = append(result, seen)
-		}
-	}
-	if result == nil {
-		return changes
-	}
-	return result
-}
-
-// note records the change c. It returns the change that readers see, or false if they see none.
-func (h *announcers) note(c core.Change) (core.Change, bool) {
+// note returns the change that readers see in place of c, which has a nil Record if they see none. The caller must apply
+// that change to the read index, and then pass the second result to noteShown.
+func (h *announcers) note(c core.Change) (seen core.Change, unhidden *core.Record) {
 	rec := c.Record
-	if c.Kind == core.Unchanged || len(h.entries) == 0 && !isAnnounced(rec) {
-		return c, true
+	if c.Kind == core.Unchanged {
+		return c, nil
 	}
-	wasHidden, isHidden := h.remove(rec.Key()), h.add(rec)
+	old := h.hidden.find(rec.Key())
 	switch {
-	case isHidden && (wasHidden || c.Kind == core.Added):
-		return c, false
-	case isHidden:
-		return hide(rec), true
-	case wasHidden && rec.State == wire.Live:
-		return core.Change{Kind: core.Added, Record: rec}, true
-	case wasHidden:
-		return core.Change{Kind: core.AddedDead, Record: rec}, true
+	case isAnnounced(rec) && h.track(rec):
+		if h.hidden.replace(old, rec); old != nil || c.Kind == core.Added {
+			return core.Change{}, nil
+		}
+		return core.Change{Kind: core.Expired, Record: rec.AsExpired()}, nil
+	case old == nil:
+		return c, nil
+	case rec.State == wire.Live:
+		return core.Change{Kind: core.Added, Record: rec}, old
 	}
-	return c, true
+	return core.Change{Kind: core.AddedDead, Record: rec}, old
 }
 
-// hide returns the change that removes rec from the view of readers.
-func hide(rec *core.Record) core.Change {
-	return core.Change{Kind: core.Expired, Record: rec.AsExpired()}
-}
+// noteShown removes a hidden entry, which may be nil, once the read index has the record that replaces it.
+func (h *announcers) noteShown(unhidden *core.Record) { h.hidden.replace(unhidden, nil) }
 
-// add tracks rec if it is an announced entry that may have to be hidden, and reports whether it is hidden.
-func (h *announcers) add(rec *core.Record) (isHidden bool) {
-	if !isAnnounced(rec) || isOwn(rec) && !isRepublished(rec) {
+// track records the run of the announced entry rec, and reports whether rec must be hidden.
+func (h *announcers) track(rec *core.Record) (isHidden bool) {
+	if isOwn(rec) && !isRepublished(rec) {
 		return false
 	}
-	id := announcerOf(rec)
+	id := runID{NodeID(rec.Node), rec.Incarnation}
 	a := h.runs[id]
 	if a == nil {
-		isGone, until := h.isGone(id, h.now())
-		a = &announcer{runID: id, isGone: isGone}
+		var until int64
+		now := h.now()
+		a = &announcer{runID: id, since: rec.Taken, expires: rec.Expires()}
+		a.state, until = h.stateOf(a, now)
 		h.runs[id], h.isStale = a, h.isStale || until != math.MaxInt64
 	}
-	h.entries[rec.Key()] = a.entries.PushBack(rec)
-	return a.isGone
+	a.expires = max(a.expires, rec.Expires())
+	state := a.stateFor(rec)
+	if state > runMissing {
+		h.queueSweep(a, rec.Seq-1)
+	}
+	return state != runAlive
 }
 
-// remove stops tracking the entry under key, and reports whether it was hidden.
-func (h *announcers) remove(key string) (wasHidden bool) {
-	e := h.entries[key]
-	if e == nil {
-		return false
+// stateFor returns the state that applies to rec, an announced entry of a.
+func (a *announcer) stateFor(rec *core.Record) runState {
+	if isRepublished(rec) {
+		return runOver
 	}
-	shrink.Delete(&h.entries, &h.entriesPeak, key)
-	a := h.runs[announcerOf(e.Value.(*core.Record))]
-	if a.entries.Remove(e); a.entries.Len() == 0 {
-		shrink.Delete(&h.runs, &h.runsPeak, a.runID)
-	}
-	return a.isGone
+	return a.state
 }
 
-// isGone reports whether a run has failed or ended, or is not known yet. If the run is suspected, the second result is the
-// monotonic time at which it fails. Otherwise that is math.MaxInt64.
-func (h *announcers) isGone(id runID, now core.Now) (isGone bool, until int64) {
-	incarnation, until := h.roster.liveIncarnation(id.node, now)
-	return incarnation == 0 || incarnation > id.incarnation, until
+// stateOf returns the current state of a, and the monotonic time at which that changes by itself, or math.MaxInt64.
+func (h *announcers) stateOf(a *announcer, now core.Now) (state runState, until int64) {
+	incarnation, until := h.roster.liveIncarnation(a.node, now)
+	if incarnation != 0 && incarnation <= a.incarnation {
+		a.forgetAt = 0
+		switch {
+		case h.cutOffAt == 0:
+			return runAlive, until
+		case now.Mono < h.cutOffAt:
+			return runAlive, min(until, h.cutOffAt)
+		}
+		return runMissing, math.MaxInt64
+	}
+	// Only the node's own word counts. Any other node may be wrong about it.
+	if rec := h.core.Record(MakeNodeIDKey(a.node)); rec != nil && NodeID(rec.Node) == a.node &&
+		(rec.Incarnation > a.incarnation || h.core.HasLeft(uint64(a.node), a.incarnation)) {
+		return runOver, math.MaxInt64
+	}
+	if a.forgetAt != 0 && a.forgetAt <= now.Mono {
+		return runForgotten, math.MaxInt64
+	}
+	return runMissing, cmp.Or(a.forgetAt, math.MaxInt64)
 }
 
 // membersChanged makes check due, because a descriptor or a suspicion has changed.
 func (h *announcers) membersChanged() { h.isStale = len(h.runs) > 0 }
 
-// check returns the changes that hide the entries of the runs that are now gone, and show those of the runs that are back.
-func (h *announcers) check(now core.Now) (changes []core.Change) {
+// forget is called when this node has deleted the descriptor of a member. Unless the member has already failed, it gets as
+// long to object as a suspected one.
+func (h *announcers) forget(id NodeID) {
+	now := h.now().Mono
+	for _, a := range h.runs {
+		if a.node != id {
+			continue
+		}
+		if a.forgetAt = now; a.state == runAlive {
+			a.forgetAt += core.RefutePings * int64(h.cfg.Timers.Ping)
+		}
+	}
+}
+
+// linksChanged tracks for how long a dial-only node has been cut off. Such a node suspects only its hubs.
+func (h *announcers) linksChanged(hasLink bool, now core.Now) {
+	if !h.cfg.DialOnly || hasLink == (h.cutOffAt == 0) {
+		return
+	}
+	if h.cutOffAt = 0; !hasLink {
+		h.cutOffAt = now.Mono + cutOffPings*int64(h.cfg.Timers.Ping)
+	}
+	h.membersChanged()
+	h.check(now)
+}
+
+// check updates the states of the runs, and queues a sweep for each run whose state has changed.
+func (h *announcers) check(now core.Now) {
 	if !h.isStale {
-		return nil
+		return
 	}
 	h.isStale = false
 	var changed []*announcer
 	next := int64(math.MaxInt64)
 	for id, a := range h.runs {
-		isGone, until := h.isGone(id, now)
-		if next = min(next, until); isGone != a.isGone {
-			a.isGone, changed = isGone, append(changed, a)
+		if a.expires < now.Mono {
+			shrink.Delete(&h.runs, &h.runsPeak, id)
+			continue
+		}
+		state, until := h.stateOf(a, now)
+		if next = min(next, until); state != a.state {
+			a.state, changed = state, append(changed, a)
 		}
 	}
 	slices.SortFunc(changed, func(a, b *announcer) int {
 		return cmp.Or(cmp.Compare(a.node, b.node), cmp.Compare(a.incarnation, b.incarnation))
 	})
 	for _, a := range changed {
-		for e := a.entries.Front(); e != nil; e = e.Next() {
-			if rec := e.Value.(*core.Record); a.isGone {
-				changes = append(changes, hide(rec))
-			} else {
-				changes = append(changes, core.Change{Kind: core.Added, Record: rec})
-			}
-		}
+		h.queueSweep(a, 0)
 	}
 	if h.timer.Stop(); next != math.MaxInt64 {
 		h.timer = h.jobs.After(time.Duration(next-now.Mono), func() {
-			h.isStale = true
-			h.publishChanges(nil, h.now())
+			h.membersChanged()
+			h.check(h.now())
 		})
 	}
-	return changes
+}
+
+// queueSweep makes a sweep visit the writes of a whose sequence numbers exceed after.
+func (h *announcers) queueSweep(a *announcer, after uint64) {
+	if a.isUnswept {
+		a.swept = min(a.swept, after)
+		return
+	}
+	a.isUnswept, a.swept = true, after
+	if h.unswept = append(h.unswept, a); len(h.unswept) == 1 {
+		h.inbox.call(h.sweep)
+	}
+}
+
+// isSweeping reports whether readers have yet to see the effect of some change of a member.
+func (h *announcers) isSweeping() bool { return len(h.unswept) > 0 }
+
+// sweep hides, shows or frees the next batch of entries. If more remain, it continues after the messages that are already
+// waiting. The runs take turns, so that a large one does not delay the others.
+func (h *announcers) sweep() {
+	a := h.unswept[0]
+	changes, freed, isDone := h.nextBatch(a)
+	h.unswept[0] = nil
+	if h.unswept, a.isUnswept = h.unswept[1:], !isDone; !isDone {
+		h.unswept = append(h.unswept, a)
+	}
+	if len(h.unswept) > 0 {
+		h.inbox.call(h.sweep)
+	}
+	h.show(changes, h.now())
+	for _, rec := range freed {
+		c := &command{Command: core.Command{Op: core.OpExpire, Key: rec.Key()}}
+		if a.stateFor(rec) == runForgotten { // the run may be alive after all, and must then learn what to restore
+			c = newWithdrawal(rec)
+		}
+		c.isQuiet = true
+		h.apply(c)
+	}
+}
+
+// nextBatch advances a.swept. It returns the entries to free, and a change for each other entry that readers see but must
+// not, or the reverse. The method note turns that change into the right kind.
+func (h *announcers) nextBatch(a *announcer) (changes []core.Change, freed []*core.Record, isDone bool) {
+	examined := 0
+	for seq, rec := range h.core.WritesOf(uint64(a.node), a.incarnation, a.swept) {
+		if examined++; examined > sweepWrites || len(freed) == sweepFrees {
+			return changes, freed, false
+		}
+		a.swept = seq
+		if rec == nil || !isAnnounced(rec) || isOwn(rec) && !isRepublished(rec) {
+			continue
+		}
+		if state := a.stateFor(rec); state > runMissing {
+			freed = append(freed, rec)
+		} else if (state == runMissing) != (h.hidden.find(rec.Key()) != nil) {
+			changes = append(changes, core.Change{Kind: core.Moved, Record: rec})
+		}
+	}
+	return changes, freed, true
+}
+
+// isGone reports whether the live record rec is hidden, and will stay hidden unless a member changes.
+func (h *announcers) isGone(rec *core.Record) bool {
+	a := h.runs[runID{NodeID(rec.Node), rec.Incarnation}]
+	return a != nil && a.stateFor(rec) != runAlive && h.hidden.find(rec.Key()) != nil
+}
+
+// heldUntil returns the monotonic time by which the announced entries of the runs that were known before now will have
+// expired, or 0 if readers cannot see any such entry again.
+func (h *announcers) heldUntil(now int64) (until int64) {
+	for _, a := range h.runs {
+		if a.since < now && a.expires > now && a.state != runOver {
+			until = max(until, a.expires)
+		}
+	}
+	return until
 }

@@ -15,9 +15,8 @@ import (
 // The counter is announcedMark plus a duration in nanoseconds, as a floating-point number. The duration is rounded down,
 // so an announcement never appears earlier than it is. Otherwise two nodes could each take their own for the later one.
 const (
-	announcedMark = 1 << (exponentBits + mantissaBits)
-	exponentBits  = 6
-	mantissaBits  = 22
+	announcedMark = core.AnnouncedMark
+	mantissaBits  = 22 // leaves six bits for the exponent
 )
 
 // announcedAge is the age, in nanoseconds, with which a node writes its announcements. With an age of zero, the TTL would
@@ -31,9 +30,20 @@ func announcedStamp(wall, at int64) wire.Stamp {
 	return wire.Stamp{Wall: wall, Logical: announcedMark | int32(exponent)<<mantissaBits | int32(d>>exponent)}
 }
 
+// wallAfter returns the lowest wall time with which a write replaces a record that has the given one.
+func wallAfter(wall int64) int64 {
+	return max(wall, wall+1) // the sum overflows for a record that nothing can replace
+}
+
+// newWithdrawal returns the command that deletes the announced entry rec, but no later announcement.
+func newWithdrawal(rec *core.Record) *command {
+	stamp := wire.Stamp{Wall: wallAfter(rec.Stamp().Wall)}
+	return &command{Command: core.Command{Op: core.OpDelete, Key: rec.Key(), Stamp: stamp, Bounded: true}}
+}
+
 // isAnnounced reports whether rec is a live entry that was written by Announce.
 func isAnnounced(rec *core.Record) bool {
-	return rec.Stamp().Logical&^(announcedMark-1) == announcedMark && rec.State == wire.Live && !syskeys.IsReserved(rec.Key())
+	return rec.IsAnnounced() && rec.State == wire.Live && !syskeys.IsReserved(rec.Key())
 }
 
 // announcedAt returns the time at which the live entry rec was announced or, for any other entry, written.
@@ -46,8 +56,9 @@ func announcedAt(rec *core.Record) int64 {
 	return s.Wall - int64(mantissa)<<exponent
 }
 
-// isRepublished reports whether a node has written the announced entry rec again as its own, as it does with the entries on
-// its disk. That node is alive, but has not announced the key. The record then carries the age that it had; see ageAtWrite.
+// isRepublished reports whether a node has written the announced entry rec again as its own, as it does after a
+// change of its ID, and as earlier releases do with the entries on their disks. That node is alive, but may not have announced
+// the key. The record then carries the age that it had; see ageAtWrite.
 func isRepublished(rec *core.Record) bool {
 	return announcedAge < rec.Keep() && rec.Keep() <= rec.TTL()
 }

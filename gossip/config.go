@@ -202,18 +202,22 @@ type Limits struct {
 	CommandBytes int
 
 	// Tombstones is the maximum number of tombstones that the node retains. Beyond this limit, it evicts tombstones, once they
-	// have been sent to its peers. Those of ephemeral entries go first, which is harmless. Then it evicts the oldest
-	// under the key prefix that has the most, so that a busy prefix does not shorten the retention of the others. Those
+	// have been sent to its peers. Those of ephemeral entries go first, because those entries expire anyway. Then it evicts
+	// the oldest under the key prefix that has the most, so that a busy prefix does not shorten the retention of the others. Those
 	// evictions are counted in [Stats.TombstonesEvicted]. The node logs a warning at 80%; see [Status.BusyPrefix].
 	//
+	// The tombstones of announced entries, called withdrawals, never evict others. They may use the room that the others
+	// leave, and half of this limit in any case, so the total can exceed the limit by half. The oldest are evicted first;
+	// see [Status.WithdrawalRetention].
+	//
 	// If Tombstones is zero, the node retains 131,072 tombstones that are older than [Timers.TombstoneTTL] for the full
-	// retention period (see [Timers]), and up to as many of ephemeral entries. It also retains younger tombstones, but never
-	// more than 1.25 times Infos in total. Up to that number also wait to be sent, so a burst of deletions reaches every peer.
+	// retention period (see [Timers]), up to as many of ephemeral entries, and 262,144 withdrawals. It also retains younger
+	// tombstones, up to 1.25 times Infos in total. Up to that number also wait to be sent, so a burst of deletions reaches every peer.
 	//
 	// Tombstones may take 3/16 of Bytes, or more while they and the live entries together stay within 23/16. Expired
 	// entries have their own budget: 1/16 of Bytes, and the lower of 65,536 and 1.25 times Infos. The tombstones of
-	// ephemeral entries may always take another 1/16. After a limit has been lowered, the tombstones that the last run retained are
-	// kept in addition to the budget, until new deletions have filled it.
+	// ephemeral entries may always take another 1/16, and withdrawals another 3/16. After a limit has been lowered, the tombstones
+	// that the last run retained are kept in addition to the budget, until new deletions have filled it.
 	Tombstones int
 
 	// Bytes limits the total size of the live entries. An entry counts its key, its value and [EntryOverhead].

@@ -43,6 +43,7 @@ type Gossip struct {
 	commands   commands
 	stamps     stamps
 	records    *readindex.Index
+	hidden     hiddenEntries
 	snapshot   atomic.Pointer[snapshot]
 	roster     roster
 	deletions  atomic.Int64                // number of deleted and expired entries that the core still tracks

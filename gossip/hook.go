@@ -155,12 +155,12 @@ func (h host) CheckRoom(head, event hook.Entry) error {
 		}
 	}
 	if g.records.Get(event.Key) == nil {
-		infos := g.records.Len() + 1
+		infos := g.numInfos() + 1
 		if g.records.Get(head.Key) == nil {
 			infos++
 		}
 		if limit := g.cfg.Limits.Infos; infos > limit {
-			return fmt.Errorf("%w: the node would exceed Limits.Infos (%d)", ErrLimit, limit)
+			return g.mentionHidden(fmt.Errorf("%w: the node would exceed Limits.Infos (%d)", ErrLimit, limit))
 		}
 	}
 	head.Reserve = false // the event must fit below the limits, where the head counts too

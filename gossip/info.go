@@ -11,7 +11,8 @@ type Info struct {
 	// be slightly ahead of wall time.
 	Stamp time.Time
 
-	// TTL is the entry's time to live, measured from Stamp. Zero means that the entry never expires.
+	// TTL is the entry's time to live, measured from Stamp. Zero means that the entry never expires. The TTL of an
+	// announced entry counts from its latest refresh, which hardly advances Stamp.
 	TTL time.Duration
 
 	// Expires is when the entry expires, on this node's clock. It is the zero time if the entry never expires.
@@ -35,4 +36,8 @@ type Info struct {
 	// Own reports whether this Gossip wrote the entry. It is false for entries that the node wrote before a
 	// restart, including those loaded from the Store.
 	Own bool
+
+	// Announced reports whether the entry was written by [Gossip.Announce]. Such an entry is valid only while its writer
+	// runs, so leave it out of backups. [Gossip.AddInfos] skips it.
+	Announced bool
 }

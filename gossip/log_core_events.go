@@ -13,7 +13,6 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -92,6 +91,8 @@ func (l *loop) logEvent(e coreEvent) {
 		stats.retentionExceeded.Add(1)
 		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(), AboutSelf: isSelf, Key: e.Text,
 			Text: "deleted entries may reappear: received an entry older than the tombstones that this node retains"})
+	case core.WithdrawalsMissed:
+		l.logMissedWithdrawals(peer)
 	case core.IncarnationRaised:
 		peer.Addr = l.addr
 		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Peer: peer.logged(), AboutSelf: true,
@@ -145,7 +146,7 @@ func (l *loop) reported(m message) nodelog.Event {
 
 // infosError returns the error for an entry that does not fit under Limits.Infos.
 func (g *Gossip) infosError() error {
-	return fmt.Errorf("%w: Limits.Infos is %d; delete entries or raise the limit", ErrLimit, g.cfg.Limits.Infos)
+	return g.mentionHidden(fmt.Errorf("%w: Limits.Infos is %d; delete entries or raise the limit", ErrLimit, g.cfg.Limits.Infos))
 }
 
 // advertisedAddr returns the address in the descriptor of the given node, or the zero address if this node does not
@@ -221,7 +222,7 @@ func (l *loop) commandRefused(cmd *command, err error) {
 		variant = limit.Limit
 	} else if errors.Is(err, ErrStopped) && cmd.Key == MakeNodeIDKey(l.g.GetNodeID()) {
 		level = slog.LevelDebug // a node that is stopping has no use for a new descriptor
-	} else if errors.Is(err, ErrLimit) && l.g.records.Len() >= l.cfg.Limits.Infos {
+	} else if errors.Is(err, ErrLimit) && l.g.numInfos() >= l.cfg.Limits.Infos {
 		err = l.g.infosError()
 	}
 	l.log.Report(nodelog.Event{Level: level, Text: "local write refused", Key: cmd.Key, Err: err, Variant: variant,
@@ -233,7 +234,7 @@ func (l *loop) commandRefused(cmd *command, err error) {
 type warnings struct {
 	loopEnv
 	core         *coreRef
-	records      *readindex.Index
+	numInfos     func() int
 	usage        *core.Usage // as of the latest step
 	warningLevel func(limit int64) int64
 	topWriters   func() string
@@ -256,7 +257,7 @@ const (
 
 // checkCapacity warns when the number of entries approaches Limits.Infos, and names the nodes that wrote the most.
 func (w *warnings) checkCapacity() {
-	infos, limit := int64(w.records.Len()), int64(w.cfg.Limits.Infos)
+	infos, limit := int64(w.numInfos()), int64(w.cfg.Limits.Infos)
 	switch {
 	case infos*100 < limit*warnAgainBelow:
 		w.isFull = false
@@ -279,7 +280,7 @@ func (w *warnings) checkOrigins() {
 // topWriters lists the three nodes that wrote the most entries, with their entry counts.
 func (g *Gossip) topWriters() string {
 	written := make(map[NodeID]int)
-	g.records.Each(func(rec *core.Record) { written[NodeID(rec.Node)]++ })
+	g.eachEntry(func(rec *core.Record, _ bool) { written[NodeID(rec.Node)]++ })
 	ranked := slices.SortedFunc(maps.Keys(written), func(a, b NodeID) int {
 		return cmp.Or(written[b]-written[a], cmp.Compare(a, b))
 	})

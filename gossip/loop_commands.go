@@ -103,13 +103,13 @@ type pendingWrite struct {
 	node    NodeID
 	life    lifetime
 
-	ephemeral bool
+	ephemeral, announced bool
 }
 
 // pending returns c as a pendingWrite with the given timestamp and writer.
 func (c *command) pending(at time.Time, node NodeID) pendingWrite {
 	return pendingWrite{n: c.N, deleted: c.Op == core.OpDelete, value: c.Value, stamp: at, ttl: time.Duration(c.TTL), node: node,
-		life: c.life, ephemeral: c.mode.ephemeral}
+		life: c.life, ephemeral: c.mode.ephemeral, announced: c.announcement != nil}
 }
 
 // commands tracks the API calls that are queued for the loop. It enforces the queue limits, and holds the pending

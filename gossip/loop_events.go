@@ -97,6 +97,8 @@ func (l *loop) reactTo(e coreEvent) {
 		if k != nil {
 			l.attempts.record(k.addr, errAtCapacity)
 		}
+	case core.WithdrawalsMissed:
+		l.announcements.noteMissed()
 	case core.Refuting:
 		l.addressCheck.schedule(checkDelay) // a member that fails to dial this node suspects it
 	}

@@ -40,6 +40,7 @@ func (l *loop) tidy(now int64) {
 	l.log.Shrink()
 	l.jobs.Shrink()
 	g.records.Shrink()
+	g.hidden.Shrink()
 
 	q := &g.commands
 	q.mu.Lock()

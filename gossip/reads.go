@@ -172,7 +172,7 @@ func (g *Gossip) merged(recs []*core.Record, writes map[string]pendingWrite, now
 
 // info converts a pending local write to an Info.
 func (w *pendingWrite) info() Info {
-	info := Info{Value: []byte(w.value), Stamp: w.stamp, TTL: w.ttl, NodeID: w.node, Own: true}
+	info := Info{Value: []byte(w.value), Stamp: w.stamp, TTL: w.ttl, NodeID: w.node, Own: true, Announced: w.announced}
 	if w.ttl > 0 {
 		info.Expires = w.stamp.Add(w.ttl)
 	}
@@ -188,6 +188,8 @@ func (v *env) makeInfo(r *core.Record, now core.Now) Info {
 		NodeID: v.writerOf(r),
 		Age:    max(0, time.Duration(now.Mono-r.Born)),
 		Own:    isOwn(r),
+
+		Announced: isAnnounced(r),
 	}
 	info.Known = info.Age
 	if !v.cameWhileJoining(r) {

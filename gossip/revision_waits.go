@@ -107,7 +107,10 @@ func (l *loop) hasReached(w *revisionWait) bool {
 	rec := l.g.publishedRecord(w.key)
 	if rec == nil {
 		if rec = l.core.Record(w.key); rec != nil && rec.State == wire.Live {
-			return false // the entry is not visible yet
+			if !l.announcers.isGone(rec) || !isClosed(l.g.caughtUp) { // a joining node may not know the writer yet
+				return false // the entry is not visible yet
+			}
+			rec = rec.AsExpired()
 		}
 	}
 	return reachesRevision(w.want, rec, l.g.GetNodeID()) || l.hasReceived(w.want) && l.mayHaveReplaced(w.want, rec)

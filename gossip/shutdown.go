@@ -14,7 +14,8 @@ import (
 //  1. It announces that the node is draining; see [Gossip.SetDraining].
 //  2. It refuses new calls as safe to repeat, and waits for the running handlers and for their responses to be sent.
 //     Handlers may still write and make calls. It then waits for the node's own calls in progress.
-//  3. It publishes the final counts, deletes the ephemeral entries and leaves the cluster. Later writes fail.
+//  3. It gives other members about two seconds to take over the keys that they may have announced too; see [Gossip.Announce].
+//     It then publishes the final counts, deletes the ephemeral and announced entries and leaves the cluster. Later writes fail.
 //  4. It hands everything that the node holds to a member that is not stopping, and dials one if necessary. It also
 //     tells the peers that are stopping which other members have left, so that they do not search for those members.
 //  5. If it relays calls between other members, as a hub does, it waits for those in progress.
@@ -138,6 +139,7 @@ func (g *Gossip) leave(ctx context.Context, stays bool) response {
 	if flush := hook.Of(g).Callbacks().Flush; flush != nil {
 		flush()
 	}
+	g.completeHandovers(ctx)
 	c := &command{Command: core.Command{Op: core.OpLeave, Stays: stays}, reply: make(chan response, 1)}
 	if err := g.enqueue(c); err != nil {
 		return response{err: err}

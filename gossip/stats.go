@@ -33,13 +33,18 @@ type Stats struct {
 
 	// TombstonesEvicted counts the tombstones that this node garbage-collected early because of [Limits.Tombstones],
 	// [Limits.Bytes] or [Limits.Origins]. A node that missed one of those deletions can bring the key back. The
-	// tombstones of ephemeral entries do not count, because those entries expire anyway.
+	// tombstones of ephemeral and announced entries do not count, because those entries expire anyway.
 	TombstonesEvicted uint64
+
+	// WithdrawalsEvicted counts the tombstones of announced entries that this node garbage-collected early. That is routine
+	// if many users log out, and harmless unless a node is cut off for longer than [Status.WithdrawalRetention].
+	WithdrawalsEvicted uint64
 
 	// RetentionExceeded counts signs that some node was offline for longer than tombstones are retained, in which
 	// case deleted keys may reappear. It is incremented when this node starts from a Store that was last written
 	// longer ago than the retention period, and when it receives an unknown entry that is older than a tombstone it
 	// has garbage-collected or evicted. The second case is counted at most 24 times per [Timers.TombstoneTTL].
+	// It is also incremented when this node finds that it has missed withdrawals that its peers have evicted.
 	RetentionExceeded uint64
 
 	// VersionsBlocked counts the local writes with a [WriteOptions.Version] that had no effect because the key has a
@@ -127,6 +132,7 @@ type counters struct {
 	bytesSent                                             [zoneRelations]atomic.Uint64
 	infosReceived, infosTaken, infosRefused, infosExpired atomic.Uint64
 	tombstonesEvicted, retentionExceeded, versionsBlocked atomic.Uint64
+	withdrawalsEvicted                                    atomic.Uint64
 	dials, dialsFailed, accepts, acceptsDropped           atomic.Uint64
 	redirected, redirectedUs                              atomic.Uint64
 	refused, refusedUs                                    refusals
@@ -165,6 +171,7 @@ func (c *counters) load() Stats {
 		WritesLimited:      c.writesLimited.Load(),
 		InfosExpired:       c.infosExpired.Load(),
 		TombstonesEvicted:  c.tombstonesEvicted.Load(),
+		WithdrawalsEvicted: c.withdrawalsEvicted.Load(),
 		RetentionExceeded:  c.retentionExceeded.Load(),
 		VersionsBlocked:    c.versionsBlocked.Load(),
 		Dials:              c.dials.Load(),

@@ -62,7 +62,7 @@ type Status struct {
 	// most peers disagree with the node's clock.
 	ClockOffset time.Duration
 
-	Infos      int // number of live entries; may include entries that have just expired
+	Infos      int // number of live entries, including hidden ones (see Usage); may include entries that have just expired
 	InfosLimit int // the configured Limits.Infos
 	Deletions  int // number of deleted and expired entries that have not been garbage-collected
 
@@ -74,6 +74,11 @@ type Status struct {
 	// that the node has evicted, if that is less. A node that has evicted nothing, but whose budget is nearly full, reports the
 	// age of its oldest tombstone under BusyPrefix, because its peers may have evicted the older ones.
 	Retention time.Duration
+
+	// WithdrawalRetention is like Retention for the withdrawals of announcements: a node that has been out of contact for
+	// longer may show announced entries that have ended. It is an hour, after which those entries have expired anyway, or
+	// the age of the newest withdrawal that this node has evicted, if that is less. See [Limits.Tombstones].
+	WithdrawalRetention time.Duration
 
 	// BusyPrefix is the prefix of the keys whose tombstones the node evicts first. It is "" unless the tombstones have
 	// reached 80% of their budget. A "*" stands for any word, as in "user:*:job", and alone for keys that have no word in
@@ -159,11 +164,12 @@ func (g *Gossip) Status() Status {
 	status := Status{
 		NodeID: g.GetNodeID(), ClusterID: s.cluster, Incarnation: s.incarnation, Started: s.started,
 		ClockOffset: s.clockOffset, Attempts: slices.Clone(s.attempts), Unreachable: g.roster.unreachableMembers(),
-		Infos: g.records.Len(), InfosLimit: g.cfg.Limits.Infos, Deletions: int(g.deletions.Load()),
+		Infos: g.numInfos(), InfosLimit: g.cfg.Limits.Infos, Deletions: int(g.deletions.Load()),
 		Tombstones: int(g.tombstones.count.Load()), TombstonesLimit: limits.Retained(), StoreError: s.storeError,
 		Origins: int(g.origins.Load()), OriginsLimit: limits.Origins,
 	}
 	status.Retention, status.BusyPrefix = g.retention()
+	status.WithdrawalRetention = g.withdrawalRetention()
 	status.PlaintextLinks = g.plaintextLinks(s)
 	status.AllowPlaintext = g.allowsPlaintext || len(status.PlaintextLinks) > 0 // a wrapper may hide the interface
 	status.Zone = cmp.Or(g.cfg.Zone, remote.SanitizeName(s.zone))

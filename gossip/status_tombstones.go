@@ -16,13 +16,19 @@ type tombstoneStatus struct {
 	count     atomic.Int64
 	prefix    atomic.Pointer[string] // see core.TombstoneUse; nil before the first step
 	evictedTo atomic.Int64           // likewise; valid if prefix is not nil
+
+	withdrawalsEvictedTo atomic.Int64 // likewise; valid if Stats.WithdrawalsEvicted is not 0
 }
 
-// update copies the state of c.
-func (t *tombstoneStatus) update(c *core.Core) {
+// update copies the state of c, and its count of evicted withdrawals to stats.
+func (t *tombstoneStatus) update(c *core.Core, stats *counters) {
 	use := c.TombstoneUse()
 	storeIfChanged(&t.count, int64(c.Tombstones()))
 	storeIfChanged(&t.evictedTo, use.EvictedTo)
+	if use.WithdrawalsEvicted != stats.withdrawalsEvicted.Load() {
+		t.withdrawalsEvictedTo.Store(use.WithdrawalsEvictedTo)
+		stats.withdrawalsEvicted.Store(use.WithdrawalsEvicted)
+	}
 	if old := t.prefix.Load(); old == nil || *old != use.Prefix {
 		prefix := use.Prefix // a copy, so that use does not escape to the heap
 		t.prefix.Store(&prefix)
@@ -40,6 +46,28 @@ func (g *Gossip) retention() (_ time.Duration, busyPrefix string) {
 		full = min(full, max(0, g.now().Mono-at))
 	}
 	return time.Duration(full), *prefix
+}
+
+// withdrawalRetention returns the value of Status.WithdrawalRetention.
+func (g *Gossip) withdrawalRetention() time.Duration {
+	if g.stats.withdrawalsEvicted.Load() == 0 {
+		return announcedTTL
+	}
+	return min(announcedTTL, time.Duration(max(0, g.now().Mono-g.tombstones.withdrawalsEvictedTo.Load())))
+}
+
+// logMissedWithdrawals warns that this node has missed withdrawals that the given peer has evicted, unless it holds no entry
+// that they could have ended.
+func (l *loop) logMissedWithdrawals(peer Peer) {
+	now := l.now()
+	until := l.announcers.heldUntil(l.clock.LastStep())
+	if until == 0 {
+		return
+	}
+	l.stats.retentionExceeded.Add(1)
+	l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(), Text: "node may list announcements that have been withdrawn",
+		Args: []any{"until", time.Unix(0, now.Wall).Add(time.Duration(until - now.Mono)),
+			"hint", "it was out of contact for longer than its peers retain withdrawals; restart it, or raise Limits.Tombstones"}})
 }
 
 // logCrowdedTombstones warns that the node will soon evict tombstones.

@@ -231,6 +231,8 @@ func (k Key[T]) decodeEvents(events iter.Seq[Event]) iter.Seq[KeyEvent[T]] {
 			ke := KeyEvent[T]{Event: e, Suffix: k.suffix}
 			if suffix, ok := k.Suffix(e.Key); ok {
 				ke.Suffix = suffix
+			} else if e.Kind == Replayed {
+				ke.Suffix = ""
 			}
 			if !e.Kind.gone() && e.Kind != Replayed {
 				ke.Value, ke.Err = k.decode(e.Key, e.Info)

@@ -20,6 +20,12 @@ type Usage struct {
 	Infos int   // number of live entries
 	Bytes int64 // their size, as counted for Limits.Bytes
 
+	// Hidden is the number of those entries that were announced by members that have failed. Reads do not return them, but
+	// they count toward the limits, and in the lists below, until they expire within an hour. They are freed earlier if their
+	// member restarts, or is removed with the method Forget of members.View.
+	Hidden      int
+	HiddenBytes int64 // their size, as counted for Limits.Bytes
+
 	Writers  []WriterUsage // the ten largest writers, largest first
 	Prefixes []PrefixUsage // the ten largest key prefixes, largest first
 }
@@ -30,6 +36,7 @@ type WriterUsage struct {
 	Name   string // see Gossip.NodeName
 	Infos  int    // number of entries
 	Bytes  int64  // their size, as counted for Limits.Bytes
+	Hidden int    // number of those entries that are hidden; see Usage.Hidden
 }
 
 // PrefixUsage describes the live entries whose keys have a common prefix.
@@ -80,9 +87,18 @@ func (g *Gossip) Usage() Usage {
 	return u
 }
 
+// numInfos returns the number of live entries, including the hidden ones.
+func (g *Gossip) numInfos() int { return g.records.Len() + g.hidden.Len() }
+
+// eachEntry calls f for each live entry, including the hidden ones, in no particular order.
+func (g *Gossip) eachEntry(f func(rec *core.Record, isHidden bool)) {
+	g.records.Each(func(rec *core.Record) { f(rec, false) })
+	g.hidden.Each(func(rec *core.Record) { f(rec, true) })
+}
+
 func (g *Gossip) scanUsage() (u Usage) {
-	writers, prefixes := shares[NodeID]{}, shares[string]{}
-	g.records.Each(func(rec *core.Record) {
+	writers, prefixes, hidden := shares[NodeID]{}, shares[string]{}, map[NodeID]int{}
+	g.eachEntry(func(rec *core.Record, isHidden bool) {
 		size, prefix := rec.LiveBytes(), rec.Key()
 		if i := strings.IndexAny(prefix, ":/"); i >= 0 {
 			prefix = prefix[:i+1]
@@ -92,11 +108,16 @@ func (g *Gossip) scanUsage() (u Usage) {
 		}
 		u.Infos++
 		u.Bytes += size
+		if isHidden {
+			u.Hidden++
+			u.HiddenBytes += size
+			hidden[NodeID(rec.Node)]++
+		}
 		writers.add(NodeID(rec.Node), size)
 		prefixes.add(prefix, size)
 	})
 	for _, id := range writers.largest() {
-		u.Writers = append(u.Writers, WriterUsage{id, g.NodeName(id), writers[id].infos, writers[id].bytes})
+		u.Writers = append(u.Writers, WriterUsage{id, g.NodeName(id), writers[id].infos, writers[id].bytes, hidden[id]})
 	}
 	for _, p := range prefixes.largest() {
 		// Copy the prefix, because it shares its memory with the entry's value.

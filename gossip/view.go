@@ -8,12 +8,14 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
@@ -66,8 +68,8 @@ type ViewOptions[T any] struct {
 	SkipGone bool
 
 	// KeepWhenCutOff makes SkipGone ignore the failures that it finds while the node has no link, and for ten seconds
-	// afterward. The last survivor of a cluster therefore keeps the entries of the nodes that crashed last. Entries
-	// still expire.
+	// afterward. The last survivor of a cluster therefore keeps the entries of the nodes that crashed last. That
+	// includes announced entries, which other reads no longer return. Entries still expire.
 	KeepWhenCutOff bool
 }
 
@@ -88,7 +90,7 @@ func (k Key[T]) View(g *Gossip, opts *ViewOptions[T]) (*View[T], error) {
 func (v *View[T]) Get(suffix string) (value T, ok bool) {
 	now := v.g.now()
 	key := v.key.For(suffix).name
-	h, ok := v.g.lookup(key, now)
+	h, ok := v.lookup(key, now)
 	if !ok || !v.includes(h, now) {
 		return value, false
 	}
@@ -101,7 +103,7 @@ func (v *View[T]) Get(suffix string) (value T, ok bool) {
 func (v *View[T]) All() iter.Seq2[string, T] {
 	return func(yield func(string, T) bool) {
 		now := v.g.now()
-		for key, h := range v.g.lookupPrefix(v.key.name+separator, now) {
+		for key, h := range v.lookupAll(now) {
 			if !v.includes(h, now) {
 				continue
 			}
@@ -114,12 +116,47 @@ func (v *View[T]) All() iter.Seq2[string, T] {
 	}
 }
 
+// seesHidden reports whether the View decides for itself if the writer of a hidden, announced entry is gone.
+func (v *View[T]) seesHidden() bool { return v.opts.SkipGone && v.opts.KeepWhenCutOff }
+
+// lookup is like Gossip.lookup, but also finds the hidden entries that the View may keep.
+func (v *View[T]) lookup(key string, now core.Now) (h visibleInfo, ok bool) {
+	if h, ok = v.g.lookup(key, now); ok || !v.seesHidden() || h.write.n != 0 {
+		return h, ok
+	}
+	if rec := v.g.hidden.find(key); readindex.IsLive(rec, now.Mono) {
+		return visibleInfo{rec: rec}, true
+	}
+	return v.g.lookup(key, now) // the entry may have become visible between the two reads
+}
+
+// lookupAll is like lookup, for all keys of the View in order.
+func (v *View[T]) lookupAll(now core.Now) iter.Seq2[string, visibleInfo] {
+	prefix := v.key.name + separator
+	if !v.seesHidden() {
+		return v.g.lookupPrefix(prefix, now)
+	}
+	// An entry may be moving in either direction, so read the hidden ones both before and after the others.
+	wanted := keymatch.Prefix(prefix)
+	before := v.g.hidden.Match(now.Mono, &wanted)
+	recs, writes := v.g.withPrefix(prefix, now.Mono)
+	if hidden := append(v.g.hidden.Match(now.Mono, &wanted), before...); len(hidden) > 0 {
+		recs = append(recs, hidden...)
+		slices.SortStableFunc(recs, func(a, b *core.Record) int { return strings.Compare(a.Key(), b.Key()) })
+		recs = slices.CompactFunc(recs, func(a, b *core.Record) bool { return a.Key() == b.Key() })
+	}
+	return v.g.merged(recs, writes, now.Mono)
+}
+
 // includes reports whether the entry h passes the View's SkipGone filter.
 func (v *View[T]) includes(h visibleInfo, now core.Now) bool {
 	// Pending local writes and entries restored from the Store belong to this node, which is alive, so they are
 	// always included.
 	if !v.opts.SkipGone || h.rec == nil || h.rec.IsStored() {
 		return true
+	}
+	if isAnnounced(h.rec) && isRepublished(h.rec) {
+		return false
 	}
 	// Writes that were queued before Run are applied before the node's descriptor, so the descriptor cannot tell
 	// whether the node's own entries are live.
@@ -303,7 +340,7 @@ func (v *View[T]) trackChanges() (*viewChanges[T], error) {
 	// again. Such a write may come from a node that has restarted, or may show that a node suspected of failure is
 	// alive.
 	w := newWatch(v.g, prefixes[0], WatchOptions{Mark: true, Redundant: v.opts.SkipGone})
-	w.wantsOriginChanges = v.opts.SkipGone
+	w.wantsOriginChanges, w.wantsHidden = v.opts.SkipGone, v.seesHidden()
 	for _, prefix := range prefixes {
 		w.patterns = append(w.patterns, keymatch.Prefix(prefix))
 	}
@@ -369,7 +406,7 @@ func (c *viewChanges[T]) next() (suffixes []string, ok bool) {
 // excludes reports whether an entry with the given suffix exists but is hidden by SkipGone.
 func (c *viewChanges[T]) excludes(suffix string) bool {
 	now := c.view.g.now()
-	h, ok := c.view.g.lookup(c.view.key.For(suffix).name, now)
+	h, ok := c.view.lookup(c.view.key.For(suffix).name, now)
 	return ok && !c.view.includes(h, now)
 }
 
@@ -394,7 +431,7 @@ func (c *viewChanges[T]) checkOwners() {
 		}
 	}
 	if len(changedOwners) > 0 {
-		for key, h := range g.lookupPrefix(c.view.key.name+separator, now) {
+		for key, h := range c.view.lookupAll(now) {
 			if h.rec != nil && changedOwners[g.writerOf(h.rec)] {
 				suffix, _ := c.view.key.Suffix(key)
 				c.changed[suffix] = struct{}{}

@@ -25,6 +25,8 @@ type watch struct {
 	// changed, as when an entry restored from the Store is replaced by the cluster's copy.
 	wantsOriginChanges bool
 
+	wantsHidden bool // whether the watch also reports each change of a hidden, announced entry, as Expired
+
 	// The remaining fields are used only for callbacks. A callback runs on a worker goroutine, which exits when the
 	// queue is empty.
 	isSystemConfig bool   // the callback receives the last valid system config, even if deleted or expired

@@ -115,6 +115,20 @@ func (s *subscriptions) notify(c core.Change) {
 	clear(s.matched) // drop the pointers, so that released watches can be garbage-collected
 }
 
+// notifyHidden tells the watches that follow hidden entries that the one under the key of rec has changed.
+func (s *subscriptions) notifyHidden(rec *core.Record) {
+	if s.watches == 0 {
+		return
+	}
+	s.matched = s.index.Match(rec.Key(), s.matched[:0])
+	for _, w := range s.matched {
+		if w.wantsHidden {
+			w.push(core.Change{Kind: core.Expired, Record: rec.AsExpired()})
+		}
+	}
+	clear(s.matched)
+}
+
 func (s *subscriptions) startWorkers() {
 	for _, w := range s.notified {
 		s.startWorker(w)

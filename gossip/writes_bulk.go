@@ -19,8 +19,8 @@ import (
 //
 // An Info with a zero Stamp overwrites any existing value, so make sure that restored data includes its timestamps.
 // Any other Stamp is used as the [WriteOptions.Version]: the Info replaces only older entries, and is skipped if it
-// has already expired. The output of [Gossip.Infos] can therefore be copied unchanged to another cluster. Skipping an
-// entry is not an error; [Gossip.Import] lists the skipped entries.
+// has already expired. An Info with Announced set counts as expired. The output of [Gossip.Infos] can therefore be copied
+// unchanged to another cluster. Skipping an entry is not an error; [Gossip.Import] lists the skipped entries.
 //
 // The TTL of an Info decides when it expires. If TTL is zero, Expires does, except in an Info that came from a read
 // (its NodeID is set), so that clearing the TTL of such an Info makes the entry permanent.
@@ -115,7 +115,7 @@ func (e *BulkError) Unwrap() error {
 type ImportResult struct {
 	Written int      // number of entries that the node accepted, or already had with the same version and value
 	Lost    []string // keys of the entries that lost to a newer write or deletion on this node, in input order
-	Expired []string // keys of the entries that were skipped because they had already expired, in input order
+	Expired []string // keys of the entries that were skipped because they had expired or were announced, in input order
 }
 
 // Import is [Gossip.AddInfos] for callers that need to know which entries were skipped, such as a program that
@@ -187,6 +187,8 @@ func (b *bulk) err() error {
 // bulkTTL returns the TTL with which AddInfos writes info, or an error wrapping ErrExpired.
 func (g *Gossip) bulkTTL(key string, info Info) (time.Duration, error) {
 	switch {
+	case info.Announced:
+		return 0, ErrExpired // the copy would outlast the announcement
 	case info.TTL != 0 || info.Expires.IsZero():
 		return info.TTL, nil
 	case info.NodeID != 0:

@@ -91,7 +91,7 @@ func (g *Gossip) growthOf(c *command) core.Growth {
 		if !w.deleted {
 			old = core.EntryBytes(len(c.Key), len(w.value))
 		}
-	} else if rec := g.records.Get(c.Key); rec.Outdates(c.Stamp) {
+	} else if rec := cmp.Or(g.records.Get(c.Key), g.hidden.find(c.Key)); rec.Outdates(c.Stamp) {
 		return core.Growth{}
 	} else if rec != nil {
 		old, isOwn = rec.LiveBytes(), rec.IsChargedTo(uint64(g.GetNodeID()))
@@ -148,14 +148,27 @@ func bytesError(problem core.Problem, u core.Usage, growth core.Growth) *LimitEr
 	return &LimitError{Limit: LimitBytes, Max: u.Limit, Used: u.Bytes, Need: growth.Bytes, NodeID: NodeID(u.LimitNode)}
 }
 
-// nameNode fills in the node of err if err is a *LimitError, and returns err. It is a separate step because looking
-// up a name acquires commands.mu.
+// nameNode fills in the node of err if err is a *LimitError, and returns the error to report. It is a separate step
+// because looking up a name acquires commands.mu.
 func (g *Gossip) nameNode(err error) error {
 	if e, ok := err.(*LimitError); ok {
 		e.NodeID = cmp.Or(e.NodeID, g.GetNodeID())
 		e.Name = g.NodeName(e.NodeID)
+		if e.Limit == LimitBytes && e.RetryAfter == 0 {
+			return g.mentionHidden(err)
+		}
 	}
 	return err
+}
+
+// mentionHidden adds to the error of a refused write how much room the hidden entries take, because no listing shows them.
+func (g *Gossip) mentionHidden(err error) error {
+	n := g.hidden.Len()
+	if n == 0 {
+		return err
+	}
+	return fmt.Errorf("%w; %d hidden entries with %d bytes were announced by failed members, and are freed if you forget those members",
+		err, n, g.hidden.bytes.Load())
 }
 
 // submitWaiting calls submit until it succeeds or fails with an error that waiting does not resolve. It waits while

@@ -18,11 +18,12 @@ func (g *Gossip) isUnchanged(c *command) bool {
 	if h.rec == nil {
 		// The queued write may yet be refused, so it cannot stand in for a write whose caller waits for the result.
 		w := h.write
-		return !c.isAwaited() && w.value == c.Value && w.ttl == time.Duration(c.TTL) && w.ephemeral == c.mode.ephemeral
+		return !c.isAwaited() && !w.announced && w.value == c.Value && w.ttl == time.Duration(c.TTL) && w.ephemeral == c.mode.ephemeral
 	}
 	_, isEphemeral := g.owned.ephemerals.Load(c.Key)
 	isDue := !isEphemeral && c.TTL > 0 && now.Mono-h.rec.Born >= c.TTL/refreshesPerTTL
-	return isOwn(h.rec) && h.rec.Value() == c.Value && h.rec.TTL() == c.TTL && isEphemeral == c.mode.ephemeral && !isDue
+	return isOwn(h.rec) && !isAnnounced(h.rec) && h.rec.Value() == c.Value && h.rec.TTL() == c.TTL &&
+		isEphemeral == c.mode.ephemeral && !isDue
 }
 
 // acceptsWrites reports whether the node has neither left nor begun to stop.

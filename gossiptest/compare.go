@@ -17,7 +17,8 @@ import (
 // reached each node. With these options:
 //
 //   - A [gossip.Info] is compared by its value, TTL and origin. Its timestamp, age, local expiry time, hop count,
-//     how long it has been known, and whether the node wrote it are ignored. An empty value equals nil.
+//     how long it has been known, whether the node wrote it and whether it was announced are ignored. An empty value
+//     equals nil.
 //   - A [gossip.Event] is compared by its key, kind and Info. Replay and Dropped are ignored. A slice of events is
 //     sorted by key first, keeping the order of events with the same key.
 //   - A [gossip.Explanation] is compared without its Pending, Peer, Taken and Delay fields.
@@ -35,7 +36,7 @@ import (
 // In particular, they already include protocmp.Transform.
 func InfoOptions() gocmp.Option {
 	return gocmp.Options{
-		cmpopts.IgnoreFields(gossip.Info{}, "Stamp", "Expires", "Hops", "Age", "Known", "Own"),
+		cmpopts.IgnoreFields(gossip.Info{}, "Stamp", "Expires", "Hops", "Age", "Known", "Own", "Announced"),
 		cmpopts.IgnoreFields(gossip.Event{}, "Replay", "Dropped"),
 		cmpopts.IgnoreFields(gossip.Explanation{}, "Pending", "Peer", "Taken", "Delay"),
 		cmpopts.AcyclicTransformer("SortByKey", func(events []gossip.Event) []gossip.Event {

@@ -170,8 +170,8 @@ func TestManifestResources(t *testing.T) {
 		if err := errors.Join(parseErr, err); err != nil {
 			t.Fatal(err)
 		}
-		// A node holds up to 27/16 of its limit, its store takes up to three times that, and a file system needs a tenth.
-		if got, need := quantity(claim, "spec.resources.requests.storage"), cfg.Limits.Bytes*27/16*3*11/10; got < need {
+		// A node holds up to 30/16 of its limit, its store takes up to three times that, and a file system needs a tenth.
+		if got, need := quantity(claim, "spec.resources.requests.storage"), cfg.Limits.Bytes*30/16*3*11/10; got < need {
 			t.Errorf("%s claims %d MiB, but the store can need %d MiB", file, got>>20, need>>20)
 		}
 	}

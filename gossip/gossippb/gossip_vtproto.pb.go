@@ -1382,6 +1382,11 @@ func (m *Range) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Evicted != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Evicted))
+		i--
+		dAtA[i] = 0x38
+	}
 	if m.Parts != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Parts))
 		i--
@@ -3174,6 +3179,9 @@ func (m *Range) SizeVT() (n int) {
 	}
 	if m.Parts != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Parts))
+	}
+	if m.Evicted != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Evicted))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -7138,6 +7146,25 @@ func (m *Range) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Parts |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Evicted", wireType)
+			}
+			m.Evicted = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Evicted |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

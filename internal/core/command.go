@@ -35,6 +35,8 @@ func (c *Core) command(cmd *Command) {
 		return
 	case OpCancel:
 		c.replicas.cancel(cmd.Cancels)
+	case OpExpire:
+		c.expireEarly(cmd.Key)
 	case OpSync:
 	case OpCatchUp:
 		c.catchUp.await()

@@ -89,8 +89,9 @@ func (l *Limits) maxOrigins() int { return l.Origins + l.SpareOrigins }
 // lower, because they are kept for a month and would otherwise take gigabytes.
 func (l *Limits) budget() store.Budget {
 	b := store.Budget{Lapsed: min(l.capacity(), maxLapsed), Deletions: l.capacity(), Aged: min(l.capacity(), maxRetained)}
+	b.Withdrawn = min(l.capacity(), maxWithdrawn)
 	if l.Tombstones > 0 {
-		b.Deletions, b.Aged = l.Tombstones, l.Tombstones
+		b.Deletions, b.Aged, b.Withdrawn = l.Tombstones, l.Tombstones, l.Tombstones
 	}
 	b.Unsent = l.capacity() // enough to delete every entry in one burst
 	// Dead records get a quarter of Bytes. Most of it is for tombstones, because evicting one can bring a key back.

@@ -20,11 +20,15 @@ type TombstoneUse struct {
 	// EvictedTo is the monotonic time at which the newest evicted deletion of an application's key was made, or
 	// math.MinInt64. A node whose budget is full assumes that its peers, or its previous run, have evicted all older ones.
 	EvictedTo int64
+
+	WithdrawalsEvicted   uint64 // number of evicted tombstones of announced entries
+	WithdrawalsEvictedTo int64  // monotonic time at which the newest of them was written, or math.MinInt64
 }
 
 // TombstoneUse returns the node's use of its tombstone budget. It is cheap enough to call after every step.
 func (c *Core) TombstoneUse() TombstoneUse {
-	u := TombstoneUse{EvictedTo: min(c.store.EvictedTo, c.now.Mono)}
+	u := TombstoneUse{EvictedTo: min(c.store.EvictedTo, c.now.Mono),
+		WithdrawalsEvicted: c.store.WithdrawalsEvicted, WithdrawalsEvictedTo: c.store.WithdrawalsEvictedTo}
 	if b := &c.gc.busiest; b.Oldest != nil {
 		ended := b.Oldest.Ended(c.now.Mono)
 		u.Prefix, u.Oldest = b.Prefix, c.now.Mono-ended

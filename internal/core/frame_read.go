@@ -212,6 +212,7 @@ func (c *Core) rangeIn(l *link, o *origin, r wire.Range, f *wire.Frame) {
 	whole := r.Parts <= l.in.parts.consecutive // false if one of the range's frames was lost
 	if whole {
 		c.withheld.rangeIn(l, o, r)
+		c.noteLostEnd(l, o, r.Evicted)
 	}
 	if whole && c.store.FillMissing(o.Origin, r.From, r.To) {
 		c.overflow.restartRound() // this peer had writes that we dropped, so ask all peers for the rest again

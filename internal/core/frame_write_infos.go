@@ -78,7 +78,7 @@ func (f *frameBuilder) delta(o *origin) bool {
 			return false
 		}
 		claims := uint64(0)
-		if i == len(writes)-1 && w.Seq == o.Covered && part.first == 0 && !isShort {
+		if i == len(writes)-1 && w.Seq == o.Covered && part.first == 0 && !isShort && o.LostEnd() <= p.known {
 			// Encode the range as part of the last entry, where it takes only three bytes.
 			claims = o.Covered - p.known
 		}
@@ -148,6 +148,9 @@ func (f *frameBuilder) reserve(o *origin, seq uint64) bool {
 func (f *frameBuilder) claim(o *origin, to uint64) {
 	p := f.l.of(o)
 	r := wire.Range{NodeID: o.ID.Node, Incarnation: f.ref(o), From: p.known, To: to, Repair: p.is(asRepair)}
+	if o.LostEnd() > p.known {
+		r.Evicted = o.LostEnd()
+	}
 	if first := f.l.partial[o].first; first > 0 {
 		r.Parts = f.l.out.partsSent + 2 - first // includes this frame, and those of other origins in between
 		f.numbered = true

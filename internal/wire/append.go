@@ -159,7 +159,7 @@ func AppendRange(b []byte, r Range) []byte {
 	if r.Repair {
 		repair = 1
 	}
-	return appendIntegers(b, frameRange, r.NodeID, r.From, r.To, repair, r.Incarnation, r.Parts)
+	return appendIntegers(b, frameRange, r.NodeID, r.From, r.To, repair, r.Incarnation, r.Parts, r.Evicted)
 }
 
 // AppendPart appends the frame's part number. Frames are numbered if they belong to a range that is split across

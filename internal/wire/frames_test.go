@@ -153,7 +153,7 @@ func deltaSample() sample {
 func treeSample() sample {
 	frame := wire.Frame{
 		Origins: []wire.Origin{{NodeID: 1, Incarnation: 7, Sponsor: 3}, {NodeID: 4, Incarnation: 5}},
-		Ranges:  []wire.Range{{NodeID: 1, From: 0, To: 1 << 40, Repair: true, Incarnation: 2, Parts: 3}},
+		Ranges:  []wire.Range{{NodeID: 1, From: 0, To: 1 << 40, Repair: true, Incarnation: 2, Parts: 3, Evicted: 4}},
 		Part:    4,
 		Adverts: []wire.Advert{{NodeID: 1, To: 2, Hops: 3, Pull: true, Incarnation: 4, Held: 5}, {NodeID: 5, To: 6}},
 		Prunes:  []wire.Prune{{NodeID: 1, Mode: wire.Mute, Incarnation: 2}, {NodeID: 3, Mode: wire.Lazy}},
@@ -164,7 +164,7 @@ func treeSample() sample {
 		bytes: encode(&frame),
 		message: &gossippb.Response{
 			Origins: []uint64{1, 2 * 7, 3, 4, 2*2 - 1, 0},
-			Ranges:  []*gossippb.Range{{NodeId: 1, From: 0, To: 1 << 40, Repair: true, Incarnation: 2, Parts: 3}},
+			Ranges:  []*gossippb.Range{{NodeId: 1, From: 0, To: 1 << 40, Repair: true, Incarnation: 2, Parts: 3, Evicted: 4}},
 			Part:    4,
 			Adverts: []uint64{1, 2, 3<<3 | 4 | 2 | 1, 4, 5, 5, 6, 0},
 			Prunes:  []*gossippb.Prune{{NodeId: 1, Mode: gossippb.Mode_MUTE, Incarnation: 2}, {NodeId: 3}},

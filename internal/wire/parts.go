@@ -137,7 +137,7 @@ func decodeHello(p []byte, h *Hello, maxAlternates int) (err error) {
 }
 
 // integers holds the varint fields of a message, indexed by field number. An absent field is 0.
-type integers [7]uint64
+type integers [8]uint64
 
 func (v *integers) decode(p []byte) error {
 	r := reader{b: p}
@@ -152,11 +152,11 @@ func (v *integers) decode(p []byte) error {
 func decodeRange(p []byte, r *Range) error {
 	var v integers
 	err := v.decode(p)
-	*r = Range{NodeID: v[1], From: v[2], To: v[3], Repair: v[4] != 0, Incarnation: v[5], Parts: v[6]}
+	*r = Range{NodeID: v[1], From: v[2], To: v[3], Repair: v[4] != 0, Incarnation: v[5], Parts: v[6], Evicted: v[7]}
 	if err == nil && r.From >= r.To {
 		return malformed("node %d has the empty range (%d, %d]", r.NodeID, r.From, r.To)
 	}
-	return cmp.Or(err, needNode(r.NodeID), checkSeq(r.To))
+	return cmp.Or(err, needNode(r.NodeID), checkSeq(r.To), checkSeq(r.Evicted))
 }
 
 func decodeStandin(p []byte, s *Standin, maxKey int) error {

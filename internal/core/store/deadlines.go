@@ -16,8 +16,8 @@ type deadlines struct {
 	// busy holds the groups of the busy prefixes, in the order in which keys are matched. It is empty until the lasting
 	// deletions approach their budget.
 	busy []*group
-	// spared holds the expired records that evict skipped because each was the only record left from its origin.
-	spared due.List[*Key]
+	// These heaps hold the records that evict skipped because each was the only record left from its origin.
+	sparedLapsed, sparedWithdrawn due.List[*Key]
 }
 
 // isCurrent reports whether x, an item in the heap of the given class, is still valid.
@@ -29,6 +29,15 @@ func isCurrent(class GCClass, x due.Item[*Key]) bool {
 func (d *deadlines) schedule(k *Key) {
 	g, class := d.groupOf(k.Record), k.Record.Class
 	d.push(&g.heaps[class], class, g.counts[class], k)
+}
+
+// spare adds k, whose class is Lapsed or Withdrawn, to a heap from which nothing is evicted. At most n of its items are current.
+func (d *deadlines) spare(k *Key, n int) {
+	q := &d.sparedLapsed
+	if k.Record.Class == Withdrawn {
+		q = &d.sparedWithdrawn
+	}
+	d.push(q, k.Record.Class, n, k)
 }
 
 // push adds k to q, one of the heaps. That heap is for records of the given class, and at most n of them are current.
@@ -66,13 +75,13 @@ func (d *deadlines) heaps() iter.Seq[*due.List[*Key]] {
 				return
 			}
 		}
-		yield(&d.spared)
+		_ = yield(&d.sparedLapsed) && yield(&d.sparedWithdrawn)
 	}
 }
 
 // earliest returns the heap that has the earliest item. It returns an empty heap if all are empty.
 func (d *deadlines) earliest() *due.List[*Key] {
-	best := &d.spared
+	best := &d.sparedLapsed
 	for q := range d.heaps() {
 		if len(*q) > 0 && (len(*best) == 0 || (*q)[0].Less((*best)[0])) {
 			best = q

@@ -6,17 +6,19 @@ import "github.com/grapevine-go/grapevine/internal/core/due"
 // before their deadlines. A zero field means no limit.
 //
 // Evicting a lasting deletion can bring its key back for good, so nothing else may cause that: expired records have limits
-// of their own, and brief tombstones are evicted first. See groups.go for the order among the lasting deletions.
+// of their own, and brief tombstones are evicted first. Withdrawals can use the room that all others leave, and a share
+// in addition, so that a job queue cannot crowd them out. See groups.go for the order among the lasting deletions.
 type Budget struct {
 	Lapsed    int // limit on expired records
-	Deletions int // limit on the tombstones of all classes
+	Deletions int // limit on the tombstones of all classes; the class Withdrawn may have half as many in any case
+	Withdrawn int // limit on the class Withdrawn
 	Aged      int // limit on the class Aged, and separately on the class Brief
 	Unsent    int // tombstones above a limit that may wait to be sent; see Store.IsUnsent
 
 	// SharedBytes limits the combined size of live entries and lasting deletions, so the deletions can use the room that live
 	// entries leave. They may use DeletionBytes in any case. Brief tombstones can use the room that both leave, and
-	// LapsedBytes in any case. LapsedBytes also limits the size of the expired records. If SharedBytes is zero, none of
-	// the three applies.
+	// LapsedBytes in any case. Withdrawals can use the rest, and DeletionBytes in any case. LapsedBytes also limits the size
+	// of the expired records. If SharedBytes is zero, none of the three applies.
 	SharedBytes, DeletionBytes, LapsedBytes int64
 }
 
@@ -29,7 +31,7 @@ func excess(n, limit int) int {
 }
 
 // Deletions returns the number of records that are retained as deletions, whatever their age.
-func (s *Store) Deletions() int { return s.classCount[Brief] + s.lasting() }
+func (s *Store) Deletions() int { return s.classCount[Brief] + s.classCount[Withdrawn] + s.lasting() }
 
 // lasting returns the number of lasting deletions; see GCClass.isLasting.
 func (s *Store) lasting() int { return s.classCount[Recent] + s.classCount[Aged] }
@@ -59,6 +61,8 @@ func (s *Store) TrimDeletions() {
 	b, d := &s.Budget, &s.deadlines
 	for s.evictSent(&d.rest, Brief, s.excessBrief()) {
 	}
+	for s.evictSent(&d.rest, Withdrawn, s.excessWithdrawn()) {
+	}
 	for excess(s.classCount[Aged], b.Aged) > 0 && s.evict(d.busiest(Aged), Aged) {
 	}
 	for n := excess(s.lasting(), b.Deletions); n > 0; n-- {
@@ -71,12 +75,12 @@ func (s *Store) TrimDeletions() {
 // excessBrief returns the number of brief tombstones above the Budget.
 func (s *Store) excessBrief() int {
 	n := s.classCount[Brief]
-	return min(n, max(excess(n, s.Budget.Aged), excess(s.Deletions(), s.Budget.Deletions)))
+	return min(n, max(excess(n, s.Budget.Aged), excess(n+s.lasting(), s.Budget.Deletions)))
 }
 
 // HasExcessDeletions reports whether [Store.TrimDeletions] has work left.
 func (s *Store) HasExcessDeletions() bool {
-	return !s.keepsAll && s.excessBrief()+excess(s.lasting(), s.Budget.Deletions) > 0
+	return !s.keepsAll && s.excessBrief()+s.excessWithdrawn()+excess(s.lasting(), s.Budget.Deletions) > 0
 }
 
 // trimLapsed evicts the oldest expired records while their number exceeds the Budget.
@@ -85,27 +89,30 @@ func (s *Store) trimLapsed() {
 	}
 }
 
-// trimBytes evicts dead records while they exceed the byte limits of the Budget. The arguments shared and brief are the
-// result of sizes.shared and the size of the brief tombstones before rec was stored.
+// trimBytes evicts dead records while they exceed the byte limits of the Budget. The argument before has the
+// sizes from before rec was stored.
 //
 // Tombstones are evicted only to make up for the growth that the change caused. Deleting an entry therefore never
 // evicts a tombstone, even in a store that is over its limit. Otherwise a burst of deletions could evict its own
 // tombstones before they have been sent, and the peers would keep the entries. The entries of the protocol evict no
 // tombstones either.
-func (s *Store) trimBytes(rec *Record, shared, brief int64) {
-	b, z, d := &s.Budget, &s.sizes, &s.deadlines
+func (s *Store) trimBytes(rec *Record, before *classSizes) {
+	b, z, d := &s.Budget, &s.sizes.byClass, &s.deadlines
 	if b.SharedBytes == 0 {
 		return
 	}
-	for z.byClass[Lapsed] > b.LapsedBytes && s.evict(&d.rest, Lapsed) {
+	for z[Lapsed] > b.LapsedBytes && s.evict(&d.rest, Lapsed) {
 	}
-	if z.shared()+z.byClass[Brief] <= b.SharedBytes || !s.Retains(rec.Key()) {
+	if z.shared(Brief, Withdrawn) <= b.SharedBytes || !s.Retains(rec.Key()) {
 		return
 	}
-	// Some brief tombstones stay, or each new entry would evict the latest one before it has been sent.
-	for z.shared()+z.byClass[Brief] > max(b.SharedBytes, shared+brief) && z.byClass[Brief] > b.LapsedBytes && s.evict(&d.rest, Brief) {
+	exceeds := func(plus ...GCClass) bool { return z.shared(plus...) > max(b.SharedBytes, before.shared(plus...)) }
+	for exceeds(Brief, Withdrawn) && z[Withdrawn] > b.DeletionBytes && s.evict(&d.rest, Withdrawn) {
 	}
-	for z.shared() > max(b.SharedBytes, shared) && z.lasting() > b.DeletionBytes {
+	// Some brief tombstones stay, or each new entry would evict the latest one before it has been sent.
+	for exceeds(Brief) && z[Brief] > b.LapsedBytes && s.evict(&d.rest, Brief) {
+	}
+	for exceeds() && s.sizes.lasting() > b.DeletionBytes {
 		if g := d.busiest(Recent, Aged); !s.evict(g, Aged) && !s.evict(g, Recent) {
 			return
 		}
@@ -125,13 +132,14 @@ func (s *Store) evictSent(g *group, class GCClass, n int) bool {
 // evict garbage-collects the oldest record of g in the given class, and reports whether it found one. It evicts nothing
 // in legacy mode (see [Store.KeepAll]).
 //
-// It skips an expired record that is the only one left from its origin. Evicting that record would remove the origin from
-// the digest, which would then differ from that of a peer with a larger budget for a day.
+// It skips an expired record or a withdrawal that is the only record left from its origin. Evicting that record would remove
+// the origin from the digest, which would then differ from that of a peer with a larger budget for up to a day. A
+// returning peer would also not learn of the origin's LostEnd.
 func (s *Store) evict(g *group, class GCClass) bool {
 	for d := &s.deadlines; !s.keepsAll && d.oldest(g, class) != nil; {
 		at, k, _ := d.pop(&g.heaps[class], due.Never)
-		if class == Lapsed && s.IsOnlyRecord(k.Record) {
-			d.push(&d.spared, Lapsed, s.Known(), k)
+		if (class == Lapsed || class == Withdrawn) && s.IsOnlyRecord(k.Record) {
+			d.spare(k, s.Known())
 			continue
 		}
 		if class.isLasting() {
@@ -149,6 +157,7 @@ func (s *Store) releaseEarly(k *Key) {
 	if r := k.Record; s.isRetained(r) {
 		s.EvictedTo = max(s.EvictedTo, r.Ended(due.Never))
 	}
+	s.noteEvictedEnd(k)
 	s.release(k)
 }
 

@@ -56,6 +56,8 @@ type gaps struct {
 	late         []Write // writes that arrived out of order, until Flush merges them into Origin.writes
 	evictedUntil int64   // see Origin.EvictedUntil
 	evictedSeq   uint64  // the highest sequence number of an evicted record; 0 if evictedUntil is
+	lostEnd      uint64  // see Origin.LostEnd
+	missedEnd    uint64  // the highest LostEnd of a peer that was above Covered; at most lostEnd
 }
 
 // editGaps returns o.gaps, which it allocates if necessary.
@@ -68,7 +70,7 @@ func (o *Origin) editGaps() *gaps {
 
 // trimGaps frees o.gaps if it holds nothing.
 func (o *Origin) trimGaps() {
-	if g := o.gaps; len(g.ahead) == 0 && len(g.late) == 0 && g.missing.to == 0 && g.evictedUntil == 0 {
+	if g := o.gaps; len(g.ahead) == 0 && len(g.late) == 0 && g.missing.to == 0 && g.evictedUntil == 0 && g.lostEnd == 0 {
 		o.gaps = nil
 	}
 }

@@ -58,6 +58,10 @@ func (s *State) Load(ctx context.Context, instance uint64) (r *LastRun, err erro
 			// it only if the core later republishes it as a write of this node.
 			rec.Disown(cmp.Or(r.NodeID, s.cfg.NodeID.Load()))
 			rec.From = core.FromBase
+			if rec.IsAnnounced() {
+				// Only its writer may publish an announcement, but the record must still reject the values that it has replaced.
+				rec = rec.AsExpired()
+			}
 			r.infos = append(r.infos, rec)
 		case syskeys.IsDescriptor(key) && rec.State == wire.Live:
 			r.members[key] = rec

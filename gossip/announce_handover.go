@@ -1,0 +1,96 @@
+package gossip
+
+import (
+	"context"
+	"time"
+)
+
+// A key that several nodes have announced must not disappear when one of them withdraws it. That node therefore hands the
+// key over: it backdates its announcement, so that any other node replaces it, and deletes the entry only if none has done
+// so within handoverTime (rule J3 in DESIGN.md).
+
+// handoverTime is how long a handover waits. The node that takes over the key may have to wait for restoreInterval.
+const handoverTime = 2 * restoreInterval
+
+// isHandover reports whether a only keeps a withdrawn entry in place. It is earlier than any real announcement.
+func (a *announcement) isHandover() bool { return a.at == 0 }
+
+// release ends all of this node's announcements of k, with a handover if another node may have one too. It must not be
+// called during a step.
+func (s *announcements) release(k *announcedKey) {
+	a := k.latest
+	if !k.isShared || a.isHandover() || !s.isPublished(a.key()) {
+		s.end(a.key())
+		return
+	}
+	handover := &announcement{owner: k}
+	handover.text.Store(a.text.Load())
+	k.latest = handover
+	s.handovers++
+	s.publish(k)
+	s.cfg.Clock.AfterFunc(handoverTime, func() { s.inbox.call(func() { s.withdraw(handover) }) })
+}
+
+// noteHandedOver is called when a handover has ended, whether or not another node has taken over the key.
+func (s *announcements) noteHandedOver() {
+	if s.handovers--; s.handovers == 0 {
+		for _, done := range s.leaving {
+			close(done)
+		}
+		s.leaving = nil
+	}
+}
+
+// releaseShared hands over all keys that another node may have announced too, and closes done once no handover remains.
+func (s *announcements) releaseShared(done chan struct{}) {
+	var shared []*announcedKey
+	for k := range s.refreshes.all {
+		if k.isShared {
+			shared = append(shared, k)
+		}
+	}
+	s.leaving = append(s.leaving, done)
+	s.handovers++ // stands for the batches that have yet to begin
+	s.releaseAll(shared)
+}
+
+// releaseAll releases the keys in batches, between which the loop turns to other work.
+func (s *announcements) releaseAll(keys []*announcedKey) {
+	n := min(len(keys), refreshBatch)
+	for _, k := range keys[:n] {
+		if k.latest == nil || k.latest.isHandover() {
+			continue
+		}
+		for a := k.latest; a != nil; a = a.earlier {
+			a.owner = nil
+		}
+		s.release(k)
+	}
+	if n == len(keys) {
+		s.noteHandedOver()
+		return
+	}
+	s.inbox.call(func() { s.releaseAll(keys[n:]) })
+}
+
+// completeHandovers waits until other nodes have taken over the keys that they share with this one, which is about to leave.
+// Readers would otherwise lose those keys together with this node, until the other nodes had restored them.
+//
+// The node must leave in any case, so the wait takes at most half of the time that ctx has left. It is also limited in real
+// time, because a test's clock may stand still.
+func (g *Gossip) completeHandovers(ctx context.Context) {
+	if !g.owned.sharesKeys.Load() || g.commands.left.Load() || !g.snapshot.Load().hasLink() {
+		return
+	}
+	limit := 2 * handoverTime
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	done := make(chan struct{})
+	g.post("hand over", "", "", func() {
+		g.inbox.put(message{kind: inQuery, body: func(l *loop) { l.announcements.releaseShared(done) }})
+	})
+	_ = g.waitUntil(ctx, done, "the announcements have been handed over")
+}

@@ -1,0 +1,234 @@
+package presencetest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+)
+
+// wantHidden waits for d, and checks the number of hidden entries on the given pods.
+func (f fleet) wantHidden(d time.Duration, want int, pods ...int) {
+	f.s.Helper()
+	f.s.RunFor(d)
+	for _, i := range pods {
+		if u, status := f.App(i).Usage(), f.App(i).Status(); u.Hidden != want || u.Bytes != status.Bytes || u.Infos != status.Infos {
+			f.s.Fatalf("pod %d has %d hidden entries, want %d; Usage counts %d entries with %d bytes, and Status %d with %d",
+				i, u.Hidden, want, u.Infos, u.Bytes, status.Infos, status.Bytes)
+		}
+	}
+}
+
+// forget makes pod i forget the member with the given ID.
+func (f fleet) forget(i int, id gossip.NodeID) {
+	f.s.Helper()
+	view, err := members.New(f.App(i).Gossip, nil)
+	f.must(err)
+	f.must(view.Forget(id))
+}
+
+// TestCrashLoop has one key for each connection, which together take more than half of a limit.
+func TestCrashLoop(t *testing.T) {
+	for name, l := range map[string]gossip.Limits{
+		"Bytes": {Bytes: 256 << 10}, "Infos": {Infos: 1000}, "WriterBytes": {WriterBytes: 256 << 10},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, 3, []option{limits(l)}, func(f fleet) {
+				for run := range 4 {
+					f.connect(2, fmt.Sprintf("socket:%d-", run), 700)
+					f.wantCount(time.Second, "socket:", 700)
+					f.Crash(2)
+					f.s.RunFor(time.Duration(run) * 5 * time.Second)
+					f.Start(2)
+					f.wantHidden(3*time.Second, 0, 0, 1, 2)
+				}
+				f.s.RunFor(detection)
+				if n := f.bytesSent(time.Minute); n > 30_000 {
+					f.s.Errorf("the idle cluster has sent %d bytes in a minute", n)
+				}
+			})
+		})
+	}
+}
+
+func TestHiddenEntriesAreAccountedFor(t *testing.T) {
+	for name, l := range map[string]gossip.Limits{"Bytes": {Bytes: 256 << 10}, "Infos": {Infos: 1000}} {
+		t.Run(name, func(t *testing.T) {
+			play(t, 3, []option{limits(l)}, func(f fleet) {
+				id := f.App(2).GetNodeID()
+				f.connect(2, "online:", 700)
+				f.s.RunFor(time.Second)
+				f.Crash(2)
+				f.wantHidden(detection, 700, 0, 1)
+				if u := f.App(0).Usage(); u.Writers[0].NodeID != id || u.Writers[0].Hidden != 700 || u.Prefixes[0].Bytes != u.HiddenBytes {
+					f.s.Errorf("Usage() = %+v, want the failed pod and its prefix first", u)
+				}
+				var err error
+				for i := 0; err == nil; i++ {
+					err = f.App(0).Put(f.s.Context(), fmt.Sprint("flag:", i), nil, nil)
+				}
+				if !errors.Is(err, gossip.ErrLimit) || !strings.Contains(err.Error(), "700 hidden entries") {
+					f.s.Errorf("Put() = %v, want ErrLimit and the number of hidden entries", err)
+				}
+				f.connect(0, "online:", 100) // a user who reconnects needs no more room
+				f.wantHidden(time.Second, 600, 0, 1)
+
+				f.forget(1, id)
+				f.wantHidden(time.Second, 0, 0, 1)
+				f.wantCount(0, "online:", 100)
+				f.must(f.App(0).Put(f.s.Context(), "flag:next", make([]byte, 100<<10), nil))
+			})
+		})
+	}
+}
+
+func TestForget(t *testing.T) {
+	for name, then := range map[string]func(f fleet, forget func()){
+		"just crashed": func(f fleet, forget func()) {
+			f.Crash(2)
+			forget()
+			f.wantHidden(6*time.Second, 0, 0, 1)
+			f.wantCount(0, "online:", 0)
+		},
+		"alive": func(f fleet, forget func()) {
+			forget()
+			f.wantCount(detection, "online:", 300)
+			if n := f.App(0).Status().Tombstones; n > 1 {
+				f.s.Errorf("the entries of a live member have left %d tombstones", n)
+			}
+		},
+		"partitioned": func(f fleet, forget func()) {
+			f.Partition(2)
+			f.s.RunFor(detection)
+			forget()
+			f.wantHidden(time.Minute, 0, 0, 1) // long enough for most withdrawals to be evicted
+			f.Heal()
+			f.wantCount(time.Minute, "online:", 300)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, 3, []option{limits(gossip.Limits{Tombstones: 100})}, func(f fleet) {
+				id := f.App(2).GetNodeID()
+				f.connect(2, "online:", 300)
+				f.s.RunFor(time.Second)
+				then(f, func() { f.forget(0, id) })
+			})
+		})
+	}
+}
+
+// TestPartitionOfManyUsers has more users than a node hides or shows in one step.
+func TestPartitionOfManyUsers(t *testing.T) {
+	play(t, 3, nil, func(f fleet) {
+		const users = 2500
+		f.connect(2, "online:", users)
+		f.s.RunFor(time.Second)
+		f.Partition(2)
+		f.wantHidden(detection, users, 0, 1)
+		f.Heal()
+		if n := f.bytesSent(2 * detection); n > 20*users {
+			f.s.Errorf("healing has sent %d bytes, want the entries to return without being sent", n)
+		}
+		f.wantCount(0, "online:", users)
+
+		// The descriptor is now the last write of pod 2, so a pod that joins receives the entries first.
+		f.restart(1)
+		f.must(f.App(1).WaitCaughtUp(f.within(time.Minute)))
+		if n := nodetest.CountInfos(f.App(1).Gossip, "online:"); n != users {
+			f.s.Errorf("a pod that has just caught up lists %d users, want %d", n, users)
+		}
+	})
+}
+
+// TestSecondProcessWithSameID makes a running node raise its incarnation.
+func TestSecondProcessWithSameID(t *testing.T) {
+	nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		a, b := nodetest.Start(t, nodetest.ConfigWithResolver(net, 1)), nodetest.Start(t, nodetest.ConfigWithResolver(net, 2))
+		nodetest.Pass(time.Minute)
+		_, err := b.Announce(t.Context(), "user", []byte("b"))
+		nodetest.Must(t, err)
+		before := b.Status().Incarnation
+
+		cfg := nodetest.ConfigWithResolver(net, 3)
+		cfg.NodeID = 2
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if err := nodetest.New(t, cfg).Run(ctx); !errors.Is(err, gossip.ErrDuplicateNodeID) {
+			t.Fatalf("Run() of the second process = %v, want ErrDuplicateNodeID", err)
+		}
+		if nodetest.Pass(detection); b.Status().Incarnation == before {
+			t.Fatal("the node has not raised its incarnation")
+		}
+		nodetest.WantInfo(t, a, "user", "b")
+	})
+}
+
+// TestRestartAfterClockCorrection has a pod without a disk whose incarnation is lower than that of its previous run.
+func TestRestartAfterClockCorrection(t *testing.T) {
+	diskless := func(_ int, cfg *grapevine.Config) {
+		before := cfg.Configure
+		cfg.Configure = func(c *gossip.Config) { before(c); c.Store = nil }
+	}
+	play(t, 3, []option{diskless}, func(f fleet) {
+		f.inject(fault.Fault{Kind: fault.Clock, For: 10 * time.Second, Nodes: []int{1}, Amount: 60})
+		f.s.RunFor(time.Millisecond)
+		f.restart(1)
+		f.s.RunFor(detection)
+		f.restart(1)
+		f.connect(1, "online:", 300)
+		f.wantCount(detection, "online:", 300)
+	})
+}
+
+// TestShutdownHandsOver has users with a tab on each of two pods, and stops the pod with the later tabs.
+func TestShutdownHandsOver(t *testing.T) {
+	for name, stop := range map[string]func(f fleet, leave func()){
+		"Shutdown":              func(f fleet, _ func()) { f.shutDown(1) },
+		"withdraw and Shutdown": func(f fleet, leave func()) { leave(); f.shutDown(1) },
+		"Stop":                  func(f fleet, _ func()) { f.must(f.App(1).Stop(f.within(time.Minute))) },
+		"Close":                 func(f fleet, _ func()) { f.must(f.Stop(1)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, 3, nil, func(f fleet) {
+				f.connect(0, "online:", 300)
+				f.s.RunFor(time.Second)
+				leave := f.connect(1, "online:", 300)
+				own, other := f.countLeaves(0, "online:"), f.countLeaves(2, "online:")
+				began := f.s.Now()
+				if stop(f, leave); f.s.Now()-began > time.Second {
+					f.s.Errorf("stopping took %v, although all keys were taken over", f.s.Now()-began)
+				}
+				if f.wantCount(detection, "online:", 300, 0, 2); own.Load()+other.Load() > 0 {
+					f.s.Errorf("the pods saw %d and %d users leave", own.Load(), other.Load())
+				}
+			})
+		})
+	}
+}
+
+// TestHandoverThatNobodyTakes stops a pod whose users have closed their earlier tabs.
+func TestHandoverThatNobodyTakes(t *testing.T) {
+	for _, timeout := range []time.Duration{time.Second, time.Minute} {
+		play(t, 2, nil, func(f fleet) {
+			leave := f.connect(0, "online:", 10)
+			f.s.RunFor(time.Second)
+			f.connect(1, "online:", 10)
+			f.s.RunFor(time.Second)
+			leave()
+			began := f.s.Now()
+			if f.must(f.App(1).Shutdown(f.within(timeout))); f.s.Now()-began > 2500*time.Millisecond {
+				f.s.Errorf("Shutdown took %v", f.s.Now()-began)
+			}
+			f.wantCount(time.Second, "online:", 0, 0)
+		})
+	}
+}

@@ -1,0 +1,52 @@
+package core
+
+import (
+	"iter"
+
+	"github.com/grapevine-go/grapevine/internal/core/store"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// This file has the core's part of announcements. Package gossip has the rest; see its DESIGN.md.
+
+// These constants describe announced entries; see package store.
+const (
+	AnnouncedMark = store.AnnouncedMark
+	AnnouncedTTL  = store.AnnouncedTTL
+)
+
+// expireEarly handles OpExpire (rule G13).
+func (c *Core) expireEarly(key string) {
+	if k := c.current(c.store.Key(key)); k != nil && k.Record.State == wire.Live {
+		c.changed(c.store.ExpireLive(c.now.Mono, k))
+		c.store.Flush()
+	}
+}
+
+// noteLostEnd handles the field Evicted of a range of o, before the range is claimed (rule G12). A node that is joining has
+// no earlier entries that the evicted records would have ended.
+func (c *Core) noteLostEnd(l *link, o *origin, seq uint64) {
+	if !o.own && o.NoteMissedEnd(seq) && (o.Covered > 0 || c.catchUp.done) {
+		c.event(Event{Kind: WithdrawalsMissed, Link: l.id, Node: l.Node})
+	}
+}
+
+// WritesOf iterates over the writes of one run of a node whose sequence numbers exceed after. It yields each sequence
+// number with its record, or with nil if the store no longer holds that record. The caller must not step the core meanwhile.
+func (c *Core) WritesOf(node, incarnation, after uint64) iter.Seq2[uint64, *Record] {
+	return func(yield func(uint64, *Record) bool) {
+		o := c.store.Origin(node, incarnation)
+		if o == nil {
+			return
+		}
+		for _, w := range o.After(after) {
+			rec := w.Key.Record
+			if rec.Seq != w.Seq || !o.Wrote(w.Key) || !w.IsLast(o) || c.store.Forwarded(rec.Key()) == w.Key {
+				rec = nil
+			}
+			if !yield(w.Seq, rec) {
+				return
+			}
+		}
+	}
+}
