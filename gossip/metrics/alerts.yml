@@ -268,8 +268,9 @@ groups:
         annotations:
           summary: "The entries on {{ $labels.instance }} are approaching the limit on bytes"
           description: >-
-            The status page lists the largest writers and key prefixes. Delete entries, or raise Limits.Bytes on
-            all nodes. A node that does not set Limits.Bytes warns from 512 MiB on.
+            The status page lists the largest writers and key prefixes, and the hidden entries of failed members.
+            Delete entries, or raise Limits.Bytes on all nodes. A node that does not set Limits.Bytes warns from
+            512 MiB on.
 
       - alert: GrapevineQuotaNearlyFull
         expr: grapevine_writer_bytes >= 0.8 * (grapevine_writer_limit_bytes > 0)
@@ -317,9 +318,9 @@ groups:
           description: >-
             A node that missed these deletions can restore the keys when it reconnects. Evictions begin with the
             busiest key prefix, which is the label "prefix" of grapevine_tombstone_retention_seconds. The
-            tombstones of ephemeral entries do not count. Raise Limits.Tombstones (for gossipd, --max-tombstones)
-            on all nodes, or delete fewer distinct keys. If grapevine_tombstones is well below its limit, raise
-            Limits.Bytes or Limits.Origins instead.
+            tombstones of ephemeral and announced entries do not count. Raise Limits.Tombstones (for gossipd,
+            --max-tombstones) on all nodes, or delete fewer distinct keys. If grapevine_tombstones is well below its
+            limit, raise Limits.Bytes or Limits.Origins instead.
 
       - alert: GrapevineRetentionExceeded
         expr: >- # increase() alone misses events between a node's start and its first scrape
@@ -330,11 +331,15 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "deleted keys may have reappeared on {{ $labels.instance }}"
+          summary: "{{ $labels.instance }} may have keys that were deleted or withdrawn"
           description: >-
             This node or a peer was down or partitioned for longer than tombstones are retained: 30 times
             TombstoneTTL, or less if they were evicted (see grapevine_tombstone_retention_seconds). Search the
             node's log for "deleted entries may reappear", and delete any keys that have reappeared.
+            If the log says "may list announcements that have been withdrawn" instead, the outage exceeded the
+            grapevine_withdrawal_retention_seconds of a peer. The node may then show users who have logged out
+            until the time in that message, which is at most an hour later. To allow for longer outages, raise
+            Limits.Tombstones (for gossipd, --max-tombstones) on all nodes.
 
       - alert: GrapevineVersionsBlocked
         expr: >- # increase() alone misses events between a node's start and its first scrape

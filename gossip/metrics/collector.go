@@ -233,8 +233,10 @@ func counters(s gossip.Stats) []single[uint64] {
 		//lint:ignore SA1019 Released metrics are never removed.
 		{"infos_outdated_total", "Deprecated: always 0. Nodes no longer drop entries that their peers are missing.", s.InfosOutdated},
 		{"tombstones_evicted_total", "Tombstones evicted before the end of their retention period.", s.TombstonesEvicted},
+		{"withdrawals_evicted_total", "Tombstones of withdrawn announcements that were evicted early, " +
+			"which is routine if many users log out.", s.WithdrawalsEvicted},
 		{"retention_exceeded_total", "Times that a node appears to have been offline for longer than tombstones " +
-			"are retained, so that deleted entries may reappear.", s.RetentionExceeded},
+			"are retained, so that deleted entries may reappear or withdrawn announcements remain.", s.RetentionExceeded},
 		{"versions_blocked_total", "Local versioned writes that had no effect because the key has a timestamp in the future.",
 			s.VersionsBlocked},
 
@@ -284,7 +286,7 @@ func gauges(s gossip.Status) []single[float64] {
 		{"infos_withheld", "Entries that the node is missing because they exceed size limits.", float64(s.Withheld)},
 		{"clock_offset_seconds", "Correction that the node adds to its clock. 0 unless most peers disagree with the clock.",
 			s.ClockOffset.Seconds()},
-		{"infos", "Entries in the node's replica.", float64(s.Infos)},
+		{"infos", "Entries in the node's replica, including the hidden announcements of failed members.", float64(s.Infos)},
 		{"infos_limit", "Number of entries at which the node rejects writes of new keys (Limits.Infos).", float64(s.InfosLimit)},
 		{"infos_bytes", "Size of the live entries, as counted for Limits.Bytes.", float64(s.Bytes)},
 		{"infos_limit_bytes", "Size at which the node refuses writes: the lowest Limits.Bytes of any live member.",
@@ -299,6 +301,8 @@ func gauges(s gossip.Status) []single[float64] {
 		{"tombstones", "Tombstones that the node retains.", float64(s.Tombstones)},
 		{"tombstones_limit", "Tombstones that the node can retain for the whole retention period.",
 			float64(s.TombstonesLimit)},
+		{"withdrawal_retention_seconds", "How long another node may be out of contact and still learn of every withdrawn " +
+			"announcement from this node. An hour unless withdrawals have been evicted.", s.WithdrawalRetention.Seconds()},
 		{"origins", "Runs of nodes, past and present, that the node tracks.", float64(s.Origins)},
 		{"origins_limit", "Number of origins at which the node refuses joining nodes (Limits.Origins).",
 			float64(s.OriginsLimit)},

@@ -47,3 +47,28 @@ func TestVersionsBlocked(t *testing.T) {
 		expect(t, metrics.New(n.Gossip, nil), map[string]float64{"grapevine_versions_blocked_total": 1})
 	})
 }
+
+// TestWithdrawalRetention checks that evicted withdrawals shorten their own retention, and do not count as evicted
+// tombstones, which have an alert.
+func TestWithdrawalRetention(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := gossiptest.NewNode(t, &gossiptest.NodeOptions{Configure: func(c *gossip.Config) { c.Limits.Tombstones = 100 }})
+		c := metrics.New(n.Gossip, nil)
+		const evicted, retention = "grapevine_withdrawals_evicted_total", "grapevine_withdrawal_retention_seconds"
+		expect(t, c, map[string]float64{evicted: 0, retention: 3600})
+		for i := range 1000 {
+			withdraw, err := n.Announce(t.Context(), fmt.Sprint("online:", i), nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			withdraw()
+		}
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		want := n.Stats().WithdrawalsEvicted
+		if want == 0 {
+			t.Fatal("the node has evicted no withdrawal")
+		}
+		expect(t, c, map[string]float64{evicted: float64(want), retention: 60, "grapevine_tombstones_evicted_total": 0})
+	})
+}
