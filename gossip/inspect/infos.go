@@ -54,6 +54,8 @@ type info struct {
 	Age     float64       `json:"age_seconds"`
 	Stamp   time.Time     `json:"stamp"`
 	Expires *time.Time    `json:"expires,omitempty"`
+
+	Announced bool `json:"announced,omitempty"` // see gossip.Info.Announced
 }
 
 type value struct {
@@ -130,7 +132,7 @@ func (h *handler) search(query, lastKey string, filter func(key string) bool, pr
 
 func (h *handler) info(key string, i gossip.Info, limit int) info {
 	shown := info{Key: key, Value: h.value(key, i.Value, limit), Origin: i.NodeID,
-		Name: h.g.NodeName(i.NodeID), Own: i.Own, Hops: i.Hops, Age: i.Age.Seconds(), Stamp: i.Stamp}
+		Name: h.g.NodeName(i.NodeID), Own: i.Own, Hops: i.Hops, Age: i.Age.Seconds(), Stamp: i.Stamp, Announced: i.Announced}
 	if _, is := syskeys.ParseNode(key, gossip.KeyNodeIDPrefix+":"); is && !shown.Value.Hidden {
 		d := syskeys.DecodeDescriptor(i.Value)
 		name, addr := d.GetName(), d.GetAddress().GetAddress() // a dial-only node has no address
@@ -162,9 +164,10 @@ func (h *handler) explain(key string) (explanation, error) {
 }
 
 // fields returns the form values that prefill the edit form for e. It returns nil if the form cannot reproduce the
-// value exactly, because it is hidden, truncated or binary, or contains a carriage return.
+// value exactly, because it is hidden, truncated or binary, or contains a carriage return. It also returns nil for an
+// announced entry, because the form would write an ordinary entry, which would outlast the announcement.
 func (e *explanation) fields() url.Values {
-	if v := e.Value; v.Hidden || v.Cut || v.Text == "" && v.Size > 0 || strings.Contains(v.Text, "\r") {
+	if v := e.Value; e.Announced || v.Hidden || v.Cut || v.Text == "" && v.Size > 0 || strings.Contains(v.Text, "\r") {
 		return nil
 	}
 	form := url.Values{"key": {e.Key}, "value": {e.Value.Text}}

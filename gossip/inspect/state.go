@@ -38,9 +38,9 @@ type state struct {
 
 	Stats gossip.Stats `json:"stats"`
 
-	// These fields correspond to Status.Retention and Status.BusyPrefix. Only the verdict reports them.
-	retention  time.Duration
-	busyPrefix string
+	// These fields correspond to those of Status. Only the verdict reports them.
+	retention, withdrawalRetention time.Duration
+	busyPrefix                     string
 }
 
 type node struct {
@@ -145,7 +145,7 @@ func (h *handler) state() state {
 		Links: []link{}, Attempts: []attempt{}, Unreachable: []attempt{}, Callbacks: []callback{}, Stats: h.g.Stats(),
 	}
 	s.Usage = h.usage(status)
-	s.retention, s.busyPrefix = status.Retention, status.BusyPrefix
+	s.retention, s.withdrawalRetention, s.busyPrefix = status.Retention, status.WithdrawalRetention, status.BusyPrefix
 	if id := status.Lag.Peer; id != 0 {
 		s.Node.LagPeer = label(id, h.g.NodeName(id))
 	}

@@ -80,7 +80,9 @@ func assess(s *state) verdict {
 			"Check disk space and permissions. The node keeps running and retries every minute. "+
 				"Do not stop the whole cluster until a write succeeds, or entries that no node has persisted will be lost.")
 	}
+	isFull := false
 	if n := s.Node; 5*n.Infos > 4*n.InfosLimit {
+		isFull = true
 		level, text := levelWarning, "This node is nearly full."
 		switch {
 		case n.Infos >= n.InfosLimit+n.InfosLimit/4 && s.Stats.LimitHits > 0:
@@ -92,12 +94,16 @@ func assess(s *state) verdict {
 			"or write fewer keys. The log shows which node writes the most.", count(n.Infos), count(n.InfosLimit)))
 	}
 	if u := s.Usage; u.Bytes >= u.Warning || u.Incomplete && s.Node.Infos < s.Node.InfosLimit {
+		isFull = true
 		level, text := levelWarning, "The entries are approaching the limit on bytes."
 		if u.Incomplete {
 			level, text = levelError, "This node is missing entries because it had no room for them."
 		}
 		say(level, text, fmt.Sprintf("It holds %s, and Limits.Bytes of node %s is %s. Delete entries, or raise the limit. "+
 			"The section Memory lists the largest writers and key prefixes.", size(u.Bytes), u.LimitNode, size(u.Limit)))
+	}
+	if isFull && s.Usage.Hidden > 0 {
+		v.Details = append(v.Details, s.Usage.HiddenSummary())
 	}
 	if u := s.Usage; u.Quota > 0 && u.Own >= u.Quota-u.Quota/5 {
 		say(levelWarning, "This node has nearly used up its quota.", fmt.Sprintf(
@@ -216,8 +222,17 @@ func assess(s *state) verdict {
 	if s.busyPrefix == "" && s.Stats.TombstonesEvicted > 0 {
 		v.Details = append(v.Details, s.retentionSummary())
 	}
+	// Evicting withdrawals is routine on a busy service, so it does not raise the level either.
+	if s.withdrawalRetention < fullWithdrawalRetention {
+		v.Details = append(v.Details, fmt.Sprintf("This node remembers every withdrawn announcement of the last %s. "+
+			"A node that is out of contact for longer can list users who have logged out. "+
+			"To allow for longer outages, raise Limits.Tombstones.", ago(s.withdrawalRetention.Seconds())))
+	}
 	return v
 }
+
+// fullWithdrawalRetention is the value of Status.WithdrawalRetention unless evictions have shortened it.
+const fullWithdrawalRetention = time.Hour
 
 // retentionSummary says for how long deletions hold.
 func (s *state) retentionSummary() string {
