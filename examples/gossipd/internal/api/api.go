@@ -68,6 +68,9 @@ type Info struct {
 	NodeIDStr uint64    `json:"node_id_str,string,omitempty"`
 	Written   time.Time `json:"written"`
 	Expires   time.Time `json:"expires,omitzero"` // omitted if the entry never expires
+	// Announced is set if a program has written the entry with Announce. It lasts until the program withdraws it, or
+	// its node stops or fails. Until then, the node keeps postponing Expires.
+	Announced bool `json:"announced,omitempty"`
 }
 
 // The kinds of [Event].
@@ -246,6 +249,9 @@ type Status struct {
 	// RetentionSeconds is how far back the node remembers every deletion. It is nil unless BusyPrefix is set or
 	// evictions have shortened that period.
 	RetentionSeconds *float64 `json:"retention_seconds,omitempty"`
+	// WithdrawalRetentionSeconds is how far back the node remembers every withdrawn announcement. It is nil unless
+	// evictions have shortened that period.
+	WithdrawalRetentionSeconds *float64 `json:"withdrawal_retention_seconds,omitempty"`
 	// VersionsBlocked counts the imported entries and defaults that have had no effect since the daemon started,
 	// because their key had a timestamp in the future.
 	VersionsBlocked uint64 `json:"versions_blocked,omitempty"`
@@ -262,6 +268,11 @@ type Usage struct {
 	MaxWriterBytes int64   `json:"max_writer_bytes,omitempty"` // --max-writer-bytes; 0 if there is no quota
 	Writers        []Share `json:"writers"`                    // the largest writers, in descending order
 	Prefixes       []Share `json:"prefixes"`                   // the largest key prefixes, in descending order
+
+	// HiddenKeys and HiddenBytes describe the announced entries of failed members. Reads omit them, but the other fields
+	// include them.
+	HiddenKeys  int   `json:"hidden_keys,omitempty"`
+	HiddenBytes int64 `json:"hidden_bytes,omitempty"`
 }
 
 // A Share is the part of a node's data that belongs to one writer or key prefix.
@@ -269,6 +280,8 @@ type Share struct {
 	Name  string `json:"name"` // the writer's name or ID, or the prefix; the empty prefix stands for all other keys
 	Keys  int    `json:"keys"`
 	Bytes int64  `json:"bytes"`
+
+	HiddenKeys int `json:"hidden_keys,omitempty"` // the part of Keys that is hidden; set only for a writer
 }
 
 // Size is a number of bytes that prints in the syntax of gossipd's flags, such as 51.2MiB.

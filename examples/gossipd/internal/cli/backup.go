@@ -19,7 +19,7 @@ func exportCommand(c *client) *cobra.Command {
 		Use:   "export [PREFIX]",
 		Short: "Write a backup of the keys that start with PREFIX to standard output",
 		Long: `Write a backup of the keys that start with PREFIX to standard output, for use with "gossipd import".
-The backup does not include reserved keys or bans.
+The backup does not include reserved keys, bans, or keys that programs have announced, such as those of online users.
 
 Each line is a JSON object with the fields "key", "text" (or "raw_bytes" in base64, if the value is large or not
 UTF-8), "written" and, if the key has a TTL, "expires". The last line is a trailer with the number of entries;

@@ -245,7 +245,8 @@ func forgetCommand(c *client) *cobra.Command {
 	return &cobra.Command{
 		Use: "forget NODE", Short: "Remove a failed node from the member list, by name or ID", Args: args(1, 1),
 		Long: `Remove a failed node from the member list on all nodes, by name or ID. Use this for a node that will not
-come back. If it does come back, it rejoins the cluster; to prevent that, use "gossipd bar".`,
+come back. If it does come back, it rejoins the cluster; to prevent that, use "gossipd bar".
+Forgetting a node also frees the keys that it has announced, which "gossipd status" counts as hidden.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			resp, err := c.call(cmd.Context(), http.MethodPost, "/v1/forget", url.Values{"node": args}, nil)
 			if err != nil {

@@ -158,6 +158,11 @@ func printStatus(w io.Writer, s api.Status) {
 		retention := roundDuration(time.Duration(*s.RetentionSeconds * float64(time.Second)))
 		rows = append(rows, []string{"retention", retention.String() + ": a node that is out of contact for longer can bring deleted keys back"})
 	}
+	if s.WithdrawalRetentionSeconds != nil {
+		retention := roundDuration(time.Duration(*s.WithdrawalRetentionSeconds * float64(time.Second)))
+		rows = append(rows, []string{"withdrawals", "retained for " + retention.String() +
+			": a node that is out of contact for longer can list announced keys that have ended"})
+	}
 	if s.VersionsBlocked > 0 {
 		rows = append(rows, []string{"blocked writes", fmt.Sprintf("%d lost to a timestamp in the future since the daemon started: "+
 			"see its log, and \"gossipd put --repair\"", s.VersionsBlocked)})
@@ -193,6 +198,10 @@ func usageRows(u api.Usage) [][]string {
 	if u.MaxBytes > 0 && u.Bytes >= u.MaxBytes-u.MaxBytes/5 {
 		rows = append(rows, []string{"nearly full", "writes that do not fit are refused: delete keys, or give all nodes more memory"})
 	}
+	if u.HiddenKeys > 0 {
+		rows = append(rows, []string{"hidden", fmt.Sprintf("%v in %s that failed members have announced: "+
+			"they expire within an hour, or with \"gossipd forget NODE\"", api.Size(u.HiddenBytes), countKeys(u.HiddenKeys))})
+	}
 	if u.Incomplete {
 		rows = append(rows, []string{"missing keys", noRoom})
 	}
@@ -202,7 +211,11 @@ func usageRows(u api.Usage) [][]string {
 	list := func(title string, shares []api.Share) {
 		for _, s := range shares[:min(len(shares), shownShares)] {
 			name := api.Printable(cmp.Or(s.Name, "(others)"))
-			rows = append(rows, []string{title, fmt.Sprintf("%s has %v in %s", name, api.Size(s.Bytes), countKeys(s.Keys))})
+			text := fmt.Sprintf("%s has %v in %s", name, api.Size(s.Bytes), countKeys(s.Keys))
+			if s.HiddenKeys > 0 {
+				text += fmt.Sprintf(" (%d hidden)", s.HiddenKeys)
+			}
+			rows = append(rows, []string{title, text})
 		}
 	}
 	list("writer", u.Writers)
@@ -248,6 +261,9 @@ func abbreviate(value []byte) string {
 }
 
 func expires(i api.Info) string {
+	if i.Announced {
+		return "when withdrawn"
+	}
 	if i.Expires.IsZero() {
 		return "never"
 	}

@@ -33,8 +33,9 @@ const (
 	maxFuture = time.Minute
 )
 
-// export streams a backup of all non-reserved entries, one JSON object per line. A trailer line with the number of
-// entries lets an import detect a truncated backup.
+// export streams a backup of the entries, one JSON object per line. A trailer line with the number of
+// entries lets an import detect a truncated backup. The backup omits reserved entries, and also announced ones, because
+// a restored copy would show a user as online who has no connection.
 func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 	prefix := r.FormValue("prefix")
 	if reserved(prefix) {
@@ -49,7 +50,7 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 	out := api.ASCIIWriter{W: w}
 	n := 0
 	for key, i := range s.Node.Infos(prefix) {
-		if reserved(key) {
+		if reserved(key) || i.Announced {
 			continue
 		}
 		line := backupLine{Key: key, Written: i.Stamp}

@@ -129,6 +129,9 @@ func (s *Server) status(r *http.Request) (any, error) {
 	if st.BusyPrefix != "" || st.Retention < s.fullRetention() {
 		shown.RetentionSeconds = new(st.Retention.Seconds())
 	}
+	if st.WithdrawalRetention < fullWithdrawalRetention {
+		shown.WithdrawalRetentionSeconds = new(st.WithdrawalRetention.Seconds())
+	}
 	if id := st.Lag.Peer; id != 0 {
 		shown.Lag.Peer = cmp.Or(s.Node.NodeName(id), strconv.FormatUint(uint64(id), 10))
 	}
@@ -169,6 +172,9 @@ func (s *Server) status(r *http.Request) (any, error) {
 	return shown, nil
 }
 
+// fullWithdrawalRetention is the value of [gossip.Status.WithdrawalRetention] unless evictions have shortened it.
+const fullWithdrawalRetention = time.Hour
+
 // fullRetention returns the value that [gossip.Status.Retention] has unless evictions have shortened it.
 func (s *Server) fullRetention() time.Duration {
 	const factor, longest = 30, 100 * 365 * 24 * time.Hour // the library retains nothing for longer
@@ -181,13 +187,14 @@ func (s *Server) usage(st gossip.Status) *api.Usage {
 	u := &api.Usage{
 		Keys: largest.Infos, Bytes: st.Bytes, MaxBytes: st.BytesLimit, Incomplete: st.Incomplete,
 		WriterBytes: st.WriterBytes, MaxWriterBytes: st.WriterBytesLimit, Writers: []api.Share{}, Prefixes: []api.Share{},
+		HiddenKeys: largest.Hidden, HiddenBytes: largest.HiddenBytes,
 	}
 	label := func(id gossip.NodeID, name string) string { return cmp.Or(name, strconv.FormatUint(uint64(id), 10)) }
 	if id := st.BytesLimitNode; id != 0 && id != st.NodeID {
 		u.LimitedBy = label(id, s.Node.NodeName(id))
 	}
 	for _, w := range largest.Writers {
-		u.Writers = append(u.Writers, api.Share{Name: label(w.NodeID, w.Name), Keys: w.Infos, Bytes: w.Bytes})
+		u.Writers = append(u.Writers, api.Share{Name: label(w.NodeID, w.Name), Keys: w.Infos, Bytes: w.Bytes, HiddenKeys: w.Hidden})
 	}
 	for _, p := range largest.Prefixes {
 		u.Prefixes = append(u.Prefixes, api.Share{Name: p.Prefix, Keys: p.Infos, Bytes: p.Bytes})

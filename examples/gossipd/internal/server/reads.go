@@ -17,7 +17,7 @@ import (
 // toInfo converts an entry for a response. It leaves Text empty for a large value, and writeJSON fills it in.
 func (s *Server) toInfo(key string, i gossip.Info) api.Info {
 	shown := api.Info{
-		Key: key, RawBytes: i.Value, Written: i.Stamp, Expires: i.Expires,
+		Key: key, RawBytes: i.Value, Written: i.Stamp, Expires: i.Expires, Announced: i.Announced,
 		NodeID: uint64(i.NodeID), NodeIDStr: uint64(i.NodeID), Node: s.Node.NodeName(i.NodeID),
 	}
 	if len(i.Value) <= pieceSize && utf8.Valid(i.Value) {
