@@ -3,8 +3,12 @@ package main
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net/http"
+	"os"
+	"os/signal"
 	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
@@ -80,5 +84,45 @@ func serveGateway(node *grapevine.Node, size int) error {
 		}
 		return nil
 	})
+	serveRooms(node)
 	return confirmFlags(node)
+}
+
+// serveRooms adds the routes for rooms. It logs the joins and leaves, which a real service would send to the clients that are
+// connected to this node.
+func serveRooms(node *grapevine.Node) {
+	// The HTTP server's Shutdown waits for requests, so those that stay in a room must end on the same signals.
+	stopping, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
+	var rooms roster
+	go func() { // ends when the node stops
+		defer stop()
+		if node.WaitReady(stopping) != nil {
+			return
+		}
+		err := rooms.follow(context.Background(), node, func(c roomChange) {
+			slog.Info("room changed", "room", c.room, "user", c.user, "joined", c.joined, "count", rooms.count(c.room))
+		})
+		if err != nil {
+			slog.Error("cannot follow the rooms", "err", err)
+		}
+	}()
+	http.HandleFunc("GET /rooms/{room}", func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "text/plain")
+		for _, user := range rooms.users(r.PathValue("room")) {
+			fmt.Fprintf(w, "%q\n", user)
+		}
+	})
+	http.HandleFunc("GET /rooms/{room}/{user}", func(w http.ResponseWriter, r *http.Request) {
+		leave, err := enterRoom(r.Context(), node, r.PathValue("room"), r.PathValue("user"))
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		defer leave()
+		_ = http.NewResponseController(w).Flush() // an error also ends the request's context
+		select {
+		case <-r.Context().Done():
+		case <-stopping.Done():
+		}
+	})
 }

@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -59,4 +60,15 @@ func TestGateway(t *testing.T) {
 	disconnect()
 	expect(b, "GET", "/online/u1", "offline")
 	expect(a, "GET", "/poll/u1", "too many requests")
+
+	stay, err := c.client.Get(a.url + "/rooms/lobby/u1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stay.Body.Close()
+	expect(b, "GET", "/rooms/lobby", `"u1"`)
+	c.stop(a)
+	if _, err := io.ReadAll(stay.Body); err != nil {
+		t.Errorf("the shutdown broke a request that stayed in a room, instead of ending it: %v", err)
+	}
 }
