@@ -260,7 +260,9 @@ proxies() { .ci/proxies; }
 
 kills() { full_size Kill ./storage/filestore; }
 
-deploys() { full_size '.*' ./examples/service; }
+deploys() { full_size '.*' -skip='^TestRoomsOnRealProcesses$' ./examples/service; }
+
+presence() { full_size RoomsOnRealProcesses ./examples/service; }
 
 kubernetes() {
 	need_root

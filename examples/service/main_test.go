@@ -45,6 +45,7 @@ type pod struct {
 	addr, url  string
 	admin      string         // the URL of the private port
 	heard      map[string]int // how often the pod has logged each job
+	changes    []roomChange   // the joins and leaves that the pod has logged
 	complaints []string       // the log lines that a deploy must not cause
 }
 
@@ -66,7 +67,10 @@ type cluster struct {
 func (p *pod) readLog(r io.Reader) {
 	defer close(p.logEnded)
 	for lines := bufio.NewScanner(r); lines.Scan(); {
-		var line struct{ Msg, Addr, Job string }
+		var line struct {
+			Msg, Addr, Job, Room, User string
+			Joined                     bool
+		}
 		err := json.Unmarshal(lines.Bytes(), &line)
 		p.mu.Lock()
 		switch {
@@ -78,6 +82,8 @@ func (p *pod) readLog(r io.Reader) {
 			p.addr = line.Addr
 		case line.Msg == "job done":
 			p.heard[line.Job]++
+		case line.Msg == "room changed":
+			p.changes = append(p.changes, roomChange{room: line.Room, user: line.User, joined: line.Joined})
 		case err != nil, line.Msg == "missed some jobs", line.Msg == "member failed", strings.Contains(line.Msg, "confirmed"):
 			p.complaints = append(p.complaints, lines.Text())
 		}
