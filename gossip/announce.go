@@ -54,7 +54,7 @@ const (
 //
 // If a key has been announced on several nodes, it outlasts its last announcement by two seconds, so that it has no gap
 // if another one remains. Until the nodes have agreed, it may have the value of any of them. It can still be absent for
-// about a round trip when the node with the latest announcement fails, and when a partition heals. To report joins and
+// about a round trip when the node with the latest announcement stops or fails, and when a partition heals. To report joins and
 // leaves, announce one key for each user and node instead; see docs/guide/patterns.md.
 //
 // A node that was cut off for longer than [Status.WithdrawalRetention] may show withdrawn entries for up to an hour, and
@@ -71,6 +71,9 @@ func (g *Gossip) Announce(ctx context.Context, key string, val []byte) (withdraw
 	c := newWrite(key, val, announcedTTL)
 	a := new(announcement)
 	c.announcement = a
+	if !g.owned.hasAnnounced.Load() {
+		g.owned.hasAnnounced.Store(true)
+	}
 	if syskeys.IsReserved(key) {
 		err = fmt.Errorf("%w: it is reserved", ErrBadKey)
 	} else {
@@ -106,7 +109,7 @@ type announcement struct {
 	owner          *announcedKey // nil unless the announcement has been accepted and not withdrawn
 	earlier, later *announcement
 
-	isShared bool // whether the call has replaced another node's announcement
+	hasReplaced bool // whether the call has replaced another node's announcement
 }
 
 func (a *announcement) key() string { return a.text.Load().Key() }
@@ -117,7 +120,10 @@ type announcedKey struct {
 	prev, next *announcedKey // neighbors in announcements.refreshes
 	refreshAt  int64         // monotonic time
 	contest    *contest      // nil until another writer or a limit has interfered
-	isShared   bool          // another node has announced the key too, and may not have withdrawn it
+
+	// These fields tell whether another node may have an announcement too; see announcements.isShared.
+	foreignWrites uint32 // the result of core.Core.ForeignWrites after this node's first announcement
+	hasReplaced   bool   // whether one of this node's announcements has replaced another node's
 }
 
 // A contest holds the state that an announcedKey needs only once it has had to compete for its entry.
@@ -179,11 +185,10 @@ func (q *keyQueue) all(yield func(*announcedKey) bool) {
 // a withdrawal loses against a later announcement that has not arrived yet.
 type announcements struct {
 	loopEnv
-	core       *coreRef
-	records    *readindex.Index
-	hidden     *hiddenEntries
-	sharesKeys *atomic.Bool // see owned.sharesKeys
-	apply      func(*command)
+	core    *coreRef
+	records *readindex.Index
+	hidden  *hiddenEntries
+	apply   func(*command)
 
 	byKey map[string]*announcedKey
 	peak  shrink.Peak
@@ -203,7 +208,7 @@ type announcements struct {
 // prepare gives the write c of a call of Announce its timestamp.
 func (s *announcements) prepare(c *command) {
 	a, rec := c.announcement, cmp.Or(s.records.Get(c.Key), s.hidden.find(c.Key))
-	a.at, a.isShared = s.nextWall(c.Key, c.At), rec != nil && isAnnounced(rec) && NodeID(rec.Node) != s.self()
+	a.at, a.hasReplaced = s.nextWall(c.Key, c.At), rec != nil && isAnnounced(rec) && NodeID(rec.Node) != s.self()
 	s.stamp(c, a)
 }
 
@@ -251,7 +256,7 @@ func (s *announcements) stored(c *command) *core.Record {
 func (s *announcements) open(a *announcement) {
 	k := s.byKey[a.key()]
 	if k == nil {
-		k = new(announcedKey)
+		k = &announcedKey{foreignWrites: s.core.ForeignWrites(a.key())}
 	} else if k.latest.isHandover() {
 		k.latest.owner, k.latest = nil, nil
 		s.noteHandedOver()
@@ -259,17 +264,8 @@ func (s *announcements) open(a *announcement) {
 		k.latest.later = a
 	}
 	s.byKey[a.key()] = k
-	a.owner, a.earlier, k.latest = k, k.latest, a
-	if a.isShared {
-		s.share(k)
-	}
+	a.owner, a.earlier, k.latest, k.hasReplaced = k, k.latest, a, k.hasReplaced || a.hasReplaced
 	s.scheduleRefresh(k)
-}
-
-// share records that another node has announced k too.
-func (s *announcements) share(k *announcedKey) {
-	k.isShared = true
-	s.sharesKeys.Store(true)
 }
 
 // scheduleRefresh makes the next refresh of k due after announcedRefresh.
@@ -435,9 +431,6 @@ func (s *announcements) noteChange(rec *core.Record) {
 	if k.latest.isHandover() {
 		s.forget(rec.Key())
 		return
-	}
-	if rec.IsAnnounced() && NodeID(rec.Node) != s.self() {
-		s.share(k)
 	}
 	x := k.contested()
 	if x.seen = max(x.seen, rec.Stamp().Wall); s.outranks(rec, k.latest) {

@@ -15,11 +15,17 @@ const handoverTime = 2 * restoreInterval
 // isHandover reports whether a only keeps a withdrawn entry in place. It is earlier than any real announcement.
 func (a *announcement) isHandover() bool { return a.at == 0 }
 
+// isShared reports whether another node may have an announcement of k. If two nodes announce a key concurrently, readers on
+// the winner's node never see the other entry, so isShared asks the core.
+func (s *announcements) isShared(k *announcedKey) bool {
+	return k.hasReplaced || s.core.ForeignWrites(k.latest.key()) != k.foreignWrites
+}
+
 // release ends all of this node's announcements of k, with a handover if another node may have one too. It must not be
 // called during a step.
 func (s *announcements) release(k *announcedKey) {
 	a := k.latest
-	if !k.isShared || a.isHandover() || !s.isPublished(a.key()) {
+	if a.isHandover() || !s.isShared(k) || !s.isPublished(a.key()) {
 		s.end(a.key())
 		return
 	}
@@ -45,7 +51,7 @@ func (s *announcements) noteHandedOver() {
 func (s *announcements) releaseShared(done chan struct{}) {
 	var shared []*announcedKey
 	for k := range s.refreshes.all {
-		if k.isShared {
+		if s.isShared(k) {
 			shared = append(shared, k)
 		}
 	}
@@ -79,7 +85,7 @@ func (s *announcements) releaseAll(keys []*announcedKey) {
 // The node must leave in any case, so the wait takes at most half of the time that ctx has left. It is also limited in real
 // time, because a test's clock may stand still.
 func (g *Gossip) completeHandovers(ctx context.Context) {
-	if !g.owned.sharesKeys.Load() || g.commands.left.Load() || !g.snapshot.Load().hasLink() {
+	if !g.owned.hasAnnounced.Load() || g.commands.left.Load() || !g.snapshot.Load().hasLink() {
 		return
 	}
 	limit := 2 * handoverTime

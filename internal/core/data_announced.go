@@ -31,6 +31,19 @@ func (c *Core) noteLostEnd(l *link, o *origin, seq uint64) {
 	}
 }
 
+// ForeignWrites returns a checksum that changes whenever the node learns that another node has written key, even if that
+// write loses and so causes no Change. It may also change when old writes are garbage-collected.
+func (c *Core) ForeignWrites(key string) (sum uint32) {
+	if k := c.store.Key(key); k != nil {
+		for index, seq := range k.Writers() {
+			if c.store.At(index).ID.Node != c.node {
+				sum += uint32(seq)
+			}
+		}
+	}
+	return sum
+}
+
 // WritesOf iterates over the writes of one run of a node whose sequence numbers exceed after. It yields each sequence
 // number with its record, or with nil if the store no longer holds that record. The caller must not step the core meanwhile.
 func (c *Core) WritesOf(node, incarnation, after uint64) iter.Seq2[uint64, *Record] {

@@ -4,6 +4,7 @@ package memorytest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"testing"
@@ -118,6 +119,32 @@ func TestBytesPerEntry(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestBytesPerAnnouncement measures what an announcement costs, including a key of 20 bytes and a value of 9.
+func TestBytesPerAnnouncement(t *testing.T) {
+	nodetest.SkipIfShort(t, "fills a large heap")
+	withPair(t, func(p *pair) {
+		g, stop := p.start("writer")
+		time.Sleep(5 * time.Second)
+		const n = 50_000
+		withdrawals, before := make([]func(), 0, n), heap.Live()
+		p.writeAll(g, n, func(key string) error {
+			withdraw, err := g.Announce(p.t.Context(), key, make([]byte, 9))
+			withdrawals = append(withdrawals, withdraw)
+			return err
+		})
+		two := heap.Live()
+		third, stopThird := p.start("third")
+		time.Sleep(time.Minute)
+		replica := (heap.Live() - two) / n
+		writer := (two-before)/n - replica
+		p.t.Logf("%d bytes per announcement on a replica, and %d on its writer", replica, writer)
+		if held := nodetest.CountInfos(third, "e:"); replica > 260 || writer > 440 || held != len(withdrawals) {
+			p.t.Errorf("the replica lists %d entries, want %d of at most 260 bytes, and 440 on the writer", held, n)
+		}
+		must(p.t, errors.Join(stopThird(), stop()))
+	})
 }
 
 // TestMemoryReturnsAfterPeak checks that a writer and a receiver free the values of entries when they expire, and

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
@@ -174,18 +173,20 @@ func TestSecondProcessWithSameID(t *testing.T) {
 
 // TestRestartAfterClockCorrection has a pod without a disk whose incarnation is lower than that of its previous run.
 func TestRestartAfterClockCorrection(t *testing.T) {
-	diskless := func(_ int, cfg *grapevine.Config) {
-		before := cfg.Configure
-		cfg.Configure = func(c *gossip.Config) { before(c); c.Store = nil }
-	}
-	play(t, 3, []option{diskless}, func(f fleet) {
-		f.inject(fault.Fault{Kind: fault.Clock, For: 10 * time.Second, Nodes: []int{1}, Amount: 60})
-		f.s.RunFor(time.Millisecond)
-		f.restart(1)
-		f.s.RunFor(detection)
-		f.restart(1)
-		f.connect(1, "online:", 300)
-		f.wantCount(detection, "online:", 300)
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c := nodetest.NewCluster(s, 3, func(cfg *gossip.Config) { cfg.Store = nil })
+		s.RunFor(3 * time.Second)
+		s.Faults(fault.Fault{Kind: fault.Clock, At: s.Now(), For: 10 * time.Second, Nodes: []int{1}, Amount: 60})
+		for _, wait := range []time.Duration{time.Millisecond, detection} {
+			s.RunFor(wait)
+			c.Crash(1)
+			c.Start(1)
+		}
+		_, err := c.App(1).Announce(s.Context(), "online:a", nil) // before the node has joined
+		nodetest.Must(s, err)
+		if s.RunFor(detection); nodetest.CountInfos(c.App(0), "online:") != 1 {
+			s.Error("the user of a healthy node is not listed")
+		}
 	})
 }
 
@@ -213,6 +214,22 @@ func TestShutdownHandsOver(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestConcurrentTabs has two pods announce the same keys, each before it has the other's entries.
+func TestConcurrentTabs(t *testing.T) {
+	play(t, 3, nil, func(f fleet) {
+		f.inject(fault.Fault{Kind: fault.Partition, Nodes: []int{0}, For: time.Second})
+		f.connect(0, "online:", 10)
+		f.s.RunFor(100 * time.Millisecond)
+		leave := f.connect(1, "online:", 10)
+		f.s.RunFor(detection)
+		leaves := f.countLeaves(2, "online:")
+		leave()
+		if f.wantCount(detection, "online:", 10); leaves.Load() > 0 {
+			f.s.Errorf("a watcher saw %d users leave", leaves.Load())
+		}
+	})
 }
 
 // TestHandoverThatNobodyTakes stops a pod whose users have closed their earlier tabs.

@@ -187,12 +187,12 @@ func TestReturningNodeEvictsToo(t *testing.T) {
 }
 
 // TestLongOutageHidesNobody has users who stay on pod 2, and whose second tabs on pod 0 close while pod 2 is cut off. Nothing
-// that pod 2 receives says that its own entries were replaced.
+// that pod 2 receives afterward says that it must restore its entries.
 func TestLongOutageHidesNobody(t *testing.T) {
 	for _, opened := range []string{"before", "during"} {
 		t.Run("tabs opened "+opened, func(t *testing.T) {
-			// A dial-only pod that is cut off for a few seconds hides nothing, so it has no other reason to restore a key.
-			play(t, 3, []option{limits(gossip.Limits{Tombstones: 100}), dialOnlyFrom(2)}, func(f fleet) {
+			// The outage is too short for pod 2 to hide the entries of pod 0, which would be another reason to restore its own.
+			play(t, 3, []option{limits(gossip.Limits{Bytes: 64 << 10})}, func(f fleet) {
 				f.connect(2, "online:", 20)
 				f.s.RunFor(time.Second)
 				var leave func()
@@ -205,9 +205,10 @@ func TestLongOutageHidesNobody(t *testing.T) {
 					leave = f.connect(0, "online:", 20)
 				}
 				leave()
-				f.s.RunFor(3 * time.Second)
-				f.visit(0, 200)
-				f.s.RunFor(2 * detection)
+				f.s.RunFor(2100 * time.Millisecond) // until the handovers have ended
+				for batch := range 5 {
+					f.connect(0, fmt.Sprintf("visitor:%s:%d-", strings.Repeat("x", 900), batch), 20)()
+				}
 				f.Heal()
 				f.wantCount(2*detection, "online:", 20)
 			})
