@@ -400,8 +400,9 @@ const undeclared wire.Refusal = -1
 // heardOf is called for each incarnation that a peer mentions. If it is a newer incarnation of this node's own ID,
 // the node raises its incarnation.
 func (c *Core) heardOf(node, inc uint64) {
-	if node == c.node && c.duplicates.heardOf(inc) {
-		c.raiseIncarnation(inc)
+	if node == c.node {
+		c.duplicates.heardOf(inc)
+		c.raiseIfOutdated()
 	}
 }
 

@@ -25,6 +25,7 @@ type duplicates struct {
 	idSince    uint64 // this process has held the ID since this incarnation; reset when an isolation ends
 	newUntil   int64  // the process counts as new until this time
 	raiseAt    int64  // news from peers does not raise the incarnation again before this time
+	outdatedBy uint64 // the highest incarnation of this node's ID that a peer has mentioned, or 0
 	heardAt    int64  // when the last frame arrived on any link that has since closed, or 0
 	isolated   bool   // no link was established since startup or the last long silence
 	contested  bool   // another process uses this ID, so publish a claim in this step
@@ -56,7 +57,7 @@ func (d *duplicates) newOrigin() {
 func (d *duplicates) resume() { d.idSince = d.inc }
 
 // renamed forgets any conflict over the node's previous ID.
-func (d *duplicates) renamed() { d.stopAt, d.contested, d.clockLate = 0, false, false }
+func (d *duplicates) renamed() { d.stopAt, d.outdatedBy, d.contested, d.clockLate = 0, 0, false, false }
 
 // admitted records that a link was established, so the node is no longer isolated.
 func (d *duplicates) admitted() { d.isolated = false }
@@ -64,14 +65,30 @@ func (d *duplicates) admitted() { d.isolated = false }
 // linkClosed remembers when the peer of l was last heard, for noticeSilence.
 func (d *duplicates) linkClosed(l *link) { d.heardAt = max(d.heardAt, l.lastRecv) }
 
-// heardOf is called when a peer mentions incarnation inc of this node's ID. It reports whether the node must raise
-// its incarnation above inc.
-func (d *duplicates) heardOf(inc uint64) (raise bool) {
+// heardOf is called when a peer mentions incarnation inc of this node's ID.
+func (d *duplicates) heardOf(inc uint64) {
 	d.contested = d.contested || d.isDuplicate(inc)
-	if raise = inc > d.inc && d.now.Mono >= d.raiseAt; raise {
-		d.raiseAt = d.now.Mono + 1e9 // at most once a second (1e9 ns), because each raise costs a disk write
+	if inc < maxIncarnation-1 { // no node can exceed a higher one
+		d.outdatedBy = max(d.outdatedBy, inc)
 	}
-	return raise
+}
+
+// raiseIfOutdated raises the incarnation above those that peers have mentioned, at most once a second, because each raise
+// costs a disk write. A raise that comes too soon is postponed and not dropped. The other process may have stopped by
+// then, so that nobody mentions it again, and peers would go on taking this run for one that has ended.
+func (c *Core) raiseIfOutdated() {
+	if d := &c.duplicates; d.now.Mono >= d.nextRaise() {
+		d.raiseAt = d.now.Mono + 1e9
+		c.raiseIncarnation(d.outdatedBy)
+	}
+}
+
+// nextRaise returns the time from which the node must raise its incarnation, or due.Never.
+func (d *duplicates) nextRaise() int64 {
+	if d.outdatedBy <= d.inc || d.state.hasLeft() {
+		return never
+	}
+	return d.raiseAt
 }
 
 // lostToPredecessor reports whether rec, which replaced this node's descriptor, is the first sign that the local

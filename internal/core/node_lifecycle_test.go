@@ -188,6 +188,22 @@ func TestNodeIsSilentUntilIncarnationIsDurable(t *testing.T) {
 	w.wantValid(t)
 }
 
+// Another process with the node's ID raises its incarnation in response to the node's, and then stops. Nobody mentions it again.
+func TestSecondRaiseIsPostponed(t *testing.T) {
+	w, p := nodeWithPeer(t, nil)
+	n := &w.nodes[1]
+	for range 2 {
+		p.send(wire.AppendOrigins(nil, wire.Origin{NodeID: 1, Incarnation: n.persists[len(n.persists)-1] + 5}))
+		w.run(100 * ms)
+	}
+	if len(n.persists) != 2 {
+		t.Fatalf("the node has saved %v within a second, want one raise", n.persists)
+	}
+	if w.run(second); len(n.persists) != 3 || !follows(n.persists[2], n.persists[1]+5) {
+		t.Errorf("the node has saved %v, want a second raise above the last report", n.persists)
+	}
+}
+
 // A joining node has entries from its earlier incarnation. Like any node that has more than its own current writes,
 // it must be sent high-water marks.
 func TestJoiningNodeWithOldEntriesGetsMarks(t *testing.T) {
