@@ -159,7 +159,7 @@ func (a *announcer) stateFor(rec *core.Record) runState {
 	return a.state
 }
 
-// stateOf returns the current state of a, and the monotonic time at which that changes by itself, or math.MaxInt64.
+// stateOf returns the current state of a, and the monotonic time at which a timeout changes it, or math.MaxInt64.
 func (h *announcers) stateOf(a *announcer, now core.Now) (state runState, until int64) {
 	incarnation, until := h.roster.liveIncarnation(a.node, now)
 	if incarnation != 0 && incarnation <= a.incarnation {

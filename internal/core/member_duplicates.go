@@ -75,7 +75,7 @@ func (d *duplicates) heardOf(inc uint64) {
 
 // raiseIfOutdated raises the incarnation above those that peers have mentioned, at most once a second, because each raise
 // costs a disk write. A raise that comes too soon is postponed and not dropped. The other process may have stopped by
-// then, so that nobody mentions it again, and peers would go on taking this run for one that has ended.
+// then, so that no peer mentions it again, and peers would go on taking this run for one that has ended.
 func (c *Core) raiseIfOutdated() {
 	if d := &c.duplicates; d.now.Mono >= d.nextRaise() {
 		d.raiseAt = d.now.Mono + 1e9

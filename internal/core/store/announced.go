@@ -45,8 +45,8 @@ func (s *Store) noteEvictedEnd(k *Key) {
 	}
 }
 
-// LostEnd returns the highest sequence number with which o has ended an announced entry and whose record the store
-// lacks, because it or a peer has evicted that record. The result is 0 if there is none.
+// LostEnd returns the highest sequence number with which o has ended an announced entry and whose record is
+// missing, because this store or a peer has evicted it. The result is 0 if no such record is missing.
 func (o *Origin) LostEnd() uint64 {
 	if o.gaps == nil {
 		return 0
