@@ -59,7 +59,7 @@ func (h *handler) usage(s gossip.Status) usage {
 	return u
 }
 
-// HiddenSummary says how many entries are hidden, whose they are and how to free them. It returns "" if there are none.
+// HiddenSummary says how many entries are hidden, whose they are and how to free them. It returns "" if no entry is hidden.
 func (u usage) HiddenSummary() string {
 	if u.Hidden == 0 {
 		return ""
