@@ -21,6 +21,10 @@ const (
 	// cutOffPings is the number of ping intervals without a link after which a dial-only node hides the entries of all other
 	// nodes. That is about as long as it takes to detect a failure.
 	cutOffPings = 2 * core.RefutePings
+
+	// resumePings is the number of ping intervals for which it goes on hiding them once it has a link again. It would otherwise
+	// show the users who have left in the meantime, until it has received their withdrawals.
+	resumePings = 2
 )
 
 // hiddenEntries holds the announced entries that the core has and readers do not see. Any goroutine may read it, and
@@ -73,6 +77,7 @@ type announcers struct {
 	timer    *jobs.Timer // fires when the state of a run is next due to change; may be nil
 	isStale  bool        // whether check is due
 	cutOffAt int64       // monotonic time from which this dial-only node hides all other runs, or 0 while it has a link
+	resumeAt int64       // monotonic time until which it still hides them although it has a link, or 0
 }
 
 // A runID identifies one run of a node.
@@ -165,6 +170,10 @@ func (h *announcers) stateOf(a *announcer, now core.Now) (state runState, until 
 	if incarnation != 0 && incarnation <= a.incarnation {
 		a.forgetAt = 0
 		switch {
+		case now.Mono < h.resumeAt:
+			return runMissing, h.resumeAt
+		case a.state == runMissing && until != math.MaxInt64: // hidden entries return only once the suspicion is refuted
+			return runMissing, until
 		case h.cutOffAt == 0:
 			return runAlive, until
 		case now.Mono < h.cutOffAt:
@@ -205,8 +214,15 @@ func (h *announcers) linksChanged(hasLink bool, now core.Now) {
 	if !h.cfg.DialOnly || hasLink == (h.cutOffAt == 0) {
 		return
 	}
-	if h.cutOffAt = 0; !hasLink {
-		h.cutOffAt = now.Mono + cutOffPings*int64(h.cfg.Timers.Ping)
+	switch ping := int64(h.cfg.Timers.Ping); {
+	case !hasLink && now.Mono < h.resumeAt:
+		h.cutOffAt = now.Mono
+	case !hasLink:
+		h.cutOffAt = now.Mono + cutOffPings*ping
+	case now.Mono >= h.cutOffAt && len(h.runs) > 0:
+		h.cutOffAt, h.resumeAt = 0, now.Mono+resumePings*ping
+	default:
+		h.cutOffAt = 0
 	}
 	h.membersChanged()
 	h.check(now)

@@ -31,6 +31,26 @@ func (c *Core) noteLostEnd(l *link, o *origin, seq uint64) {
 	}
 }
 
+// isStaleAnnouncement reports whether rec, a write of o for a key that the store does not have, is an announced entry whose
+// end this node has seen and evicted (rule G12). A peer that has missed that end sends the entry if it is asked for old writes
+// again. Rejecting it is safe, because its writer rewrites every announcement that it still has once it learns of the loss.
+//
+// The node cannot tell if it may have dropped the entry for lack of room. It then accepts the entry, and reports the doubt.
+func (c *Core) isStaleAnnouncement(rec *Record, o *origin, l *link) bool {
+	if rec.State != wire.Live || !rec.IsAnnounced() || rec.Seq > o.Covered ||
+		c.withheld.markers[rec.Key()] != nil || c.store.Forwarded(rec.Key()) != nil {
+		return false
+	}
+	if from, _ := o.MissingFrom(); rec.Seq <= from || !o.HasMissingAfter(rec.Seq-1) {
+		return true
+	}
+	if rec.Born < c.store.WithdrawalsEvictedTo && c.now.Mono >= c.doubtAt {
+		c.doubtAt = c.now.Mono + doubtInterval
+		c.event(Event{Kind: WithdrawalsMissed, Link: l.id, Node: l.Node})
+	}
+	return false
+}
+
 // ForeignWrites returns a checksum that changes whenever the node learns that another node has written key, even if that
 // write loses and so causes no Change. It may also change when old writes are garbage-collected.
 func (c *Core) ForeignWrites(key string) (sum uint32) {

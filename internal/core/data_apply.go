@@ -39,6 +39,9 @@ func (c *Core) apply(in *wire.Info, o *origin, l *link) {
 	rec.Born, rec.Taken = now-min(in.Age, store.MaxDuration), now
 	c.gc.received(rec, o)
 	if k == nil {
+		if c.isStaleAnnouncement(rec, o, l) {
+			return
+		}
 		c.warnIfResurrected(rec, o)
 	} else if rec.State == wire.Live && k.Record.State != wire.Live && !store.Wins(rec, k.Record) {
 		rec = c.defendDeletion(k, rec, o, l)

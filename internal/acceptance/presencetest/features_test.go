@@ -121,6 +121,31 @@ func TestDialOnlyNodeIsCutOff(t *testing.T) {
 	})
 }
 
+// TestDialOnlyNodeReturns checks that the users who have gone while a dial-only pod was cut off do not appear again.
+func TestDialOnlyNodeReturns(t *testing.T) {
+	for _, how := range []string{"logout", "crash"} {
+		t.Run(how, func(t *testing.T) {
+			play(t, 5, []option{dialOnlyFrom(3)}, func(f fleet) {
+				leave := f.connect(3, "online:", 10)
+				f.s.RunFor(time.Second)
+				f.Partition(4)
+				f.wantCount(detection, "online:", 0, 4)
+				if how == "crash" {
+					f.Crash(3)
+				} else {
+					leave()
+				}
+				leaves := f.countLeaves(4, "online:")
+				f.s.RunFor(2 * detection)
+				f.Heal()
+				if f.wantCount(3*detection, "online:", 0); leaves.Load() > 0 {
+					f.s.Errorf("%d users have appeared and left again", leaves.Load())
+				}
+			})
+		})
+	}
+}
+
 // TestRevisionOfEndedAnnouncement waits on a pod that has seen the entry, and on one that has started since.
 func TestRevisionOfEndedAnnouncement(t *testing.T) {
 	for name, end := range map[string]func(fleet){

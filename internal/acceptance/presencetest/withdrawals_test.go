@@ -186,6 +186,43 @@ func TestReturningNodeEvictsToo(t *testing.T) {
 	})
 }
 
+// TestMissedLogoutsDoNotSpread lets both sides of a partition fill up while pod 2 lists users who have left. Once there is room,
+// the pods ask each other for old writes again.
+func TestMissedLogoutsDoNotSpread(t *testing.T) {
+	play(t, 3, []option{limits(gossip.Limits{Bytes: 128 << 10, Tombstones: 100})}, func(f fleet) {
+		leave := f.connect(0, "online:", 20)
+		f.s.RunFor(time.Second)
+		f.Partition(2)
+		f.s.RunFor(detection)
+		leave()
+		f.visit(0, 200)
+		f.s.RunFor(detection)
+		f.Heal()
+		f.wantCount(2*detection, "online:", 20, 2)
+
+		f.Partition(2)
+		f.s.RunFor(detection)
+		var fillers [3][]string
+		for _, i := range []int{0, 2} {
+			for {
+				key := fmt.Sprintf("filler:%d-%d", i, len(fillers[i]))
+				if f.App(i).Put(f.s.Context(), key, make([]byte, 500), nil) != nil {
+					break
+				}
+				fillers[i] = append(fillers[i], key)
+			}
+		}
+		f.Heal()
+		f.s.RunFor(time.Minute)
+		for i, keys := range fillers {
+			for _, key := range keys {
+				f.must(f.App(i).Delete(f.s.Context(), key, nil))
+			}
+		}
+		f.wantCount(3*time.Minute, "online:", 0, 0, 1)
+	})
+}
+
 // TestLongOutageHidesNobody has users who stay on pod 2, and whose second tabs on pod 0 close while pod 2 is cut off. Nothing
 // that pod 2 receives afterward says that it must restore its entries.
 func TestLongOutageHidesNobody(t *testing.T) {
