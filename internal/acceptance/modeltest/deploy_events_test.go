@@ -75,6 +75,7 @@ func (f *fleet) publish(p *pod) *fact {
 	if e.refused = f.checkRefusal(p, what, 0, err); err != nil {
 		return nil
 	}
+	f.exercise("Node.Publish", nil)
 	return f.acknowledge(&fact{by: p, what: what, event: e})
 }
 

@@ -26,6 +26,7 @@ type slot struct {
 	machine int
 	disk    *disk
 	pod     *pod // the latest pod
+	eager   bool // its pods get connections as soon as they run, whatever the plan says
 }
 
 // A fleet plays the part of Kubernetes, of the service's clients and of the oracle.
@@ -40,12 +41,17 @@ type fleet struct {
 
 	mu sync.Mutex // guards the following fields, the slots and the pods
 	ledger
+	presence
 	slots   []*slot
 	retired [maxSlots]int // number of names that the slot had used when it was last removed
 	pods    []*pod        // all pods that have ever started
 	free    []int         // unused machines, in the order in which they were freed
 	listed  map[int]bool  // the machines that the DNS name resolves to
 	stuck   int           // number of machines that stuck pods occupy
+	twin    *pod          // the second process of a pod, or nil
+
+	skew, skewEnd time.Duration // the most that a clock has been ahead, and when the correct time catches up
+	disturbedAt   time.Duration // when the calm last ended
 
 	rolling   bool          // a rollout is in progress
 	tasks     int           // number of goroutines from spawn that are running
@@ -62,6 +68,7 @@ type fleet struct {
 func runDeployPlan(s *gossiptest.Sim, plan deployPlan) *fleet {
 	ctx, cancel := context.WithCancel(s.Context())
 	f := &fleet{sim: s, plan: plan, ctx: ctx, ledger: newLedger(), listed: map[int]bool{}, calm: true}
+	f.upsetAt, f.closedAt = map[string]time.Duration{}, map[string]time.Duration{}
 	s.Network(gossiptest.NetworkModel{Latency: plan.latency, Jitter: 0.5})
 	f.machines = gossiptest.NewCluster(s, 2*machinesPerKind, f.boot)
 	for i := range f.machines.Len() {
@@ -73,6 +80,7 @@ func runDeployPlan(s *gossiptest.Sim, plan deployPlan) *fleet {
 	defer f.mu.Unlock()
 	f.logf("latency %v, fixed seeds %v, Config.WaitReady %v, subscribers resume %v, few events %v, availability %v",
 		plan.latency, plan.fixedSeeds, plan.gateStart, plan.resume, plan.fewEvents, plan.available)
+	f.logf("up to %d connections for each new pod, eager %v, persisted %v", plan.crowd, plan.eager, plan.persistUsers)
 	f.sleep(time.Second) // a time of 0 means "never" in the fields of a pod
 	f.monitor()
 	f.create()
@@ -179,6 +187,18 @@ func (f *fleet) make(m move) {
 		f.overfill(m, r)
 	case applyLoad:
 		f.load(m, r)
+	case traffic:
+		f.comeAndGo(m, r)
+	case rush:
+		f.rush(m, r)
+	case strand:
+		f.strand(m, r)
+	case startTwin:
+		f.startTwin(r)
+	case useEveryWay:
+		f.useEveryWay(r)
+	case repairKey:
+		f.repair(r)
 	case makeRoom:
 		f.deleteFillers()
 	case letTimePass:
@@ -287,10 +307,20 @@ func (f *fleet) rollOut(m move, r *rand.Rand) {
 		f.shrink(size, 0, r)
 	case outage:
 		f.outage(m, r)
+		f.restoreAfterOutage(r)
+	case crashLoop:
+		f.crashLoop(m, r)
+	case copyDisk:
+		f.copyDisk(m, r)
+	case correctClock:
+		f.correctClock(m, r)
+	case pausePod:
+		f.pause(m, r)
 	case brokenRelease:
 		f.releaseBroken(m, r)
 	case fatalRelease:
 		f.releaseFatal(m, r)
+		f.restoreAfterOutage(r)
 	default:
 		f.replaceAll(m, r)
 	}
@@ -402,6 +432,9 @@ func (f *fleet) awaitReady(s *slot) bool {
 
 // disturb records a fault that lasts for d.
 func (f *fleet) disturb(d time.Duration) {
+	if f.calm {
+		f.disturbedAt, f.endedWhenCalm = f.now(), f.ended
+	}
 	f.calm, f.faultsEnd = false, max(f.faultsEnd, f.now()+d)
 }
 
@@ -455,6 +488,7 @@ func (f *fleet) kill(p *pod, m move) {
 		f.logf("%v crashes for %v", p, m.span)
 	}
 	p.ended, p.unclean = f.now(), true
+	f.dropConnections(p)
 	f.forgive(p, false)
 	if len(f.live()) == 0 { // a departure is a write, and the latest ones may be on no disk
 		for _, q := range f.pods {

@@ -23,8 +23,13 @@ func (f *fleet) lacksRoom(p *pod, also ...*pod) bool {
 	if f.isTooSmall(p) {
 		return true
 	}
-	sizes, total := map[string]int{}, int64(0)
+	sizes, total, hidden := map[string]int{}, int64(0), 0
+	hasHidden := f.mayBeHidden() > 0
 	for _, q := range append(f.live(), also...) {
+		if hasHidden {
+			u := q.node.Usage()
+			hidden, total = max(hidden, u.Hidden), max(total, u.HiddenBytes)
+		}
 		for key, info := range q.node.Infos("") {
 			sizes[key] = max(sizes[key], len(info.Value))
 		}
@@ -36,7 +41,7 @@ func (f *fleet) lacksRoom(p *pod, also ...*pod) bool {
 		total += int64(len(key) + size + gossip.EntryOverhead)
 	}
 	// The documentation lets a node accept a quarter more from its peers, so a cluster that is merely full fits.
-	return limits.Bytes != 0 && total > limits.Bytes*9/8 || limits.Infos != 0 && len(sizes) > limits.Infos*9/8
+	return limits.Bytes != 0 && total > limits.Bytes*9/8 || limits.Infos != 0 && len(sizes)+hidden > limits.Infos*9/8
 }
 
 // isTooSmall reports whether p is a new pod that may not use its margin, because it exceeds its Limits.Bytes and all hubs

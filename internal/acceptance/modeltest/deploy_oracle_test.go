@@ -43,8 +43,8 @@ type fact struct {
 
 func (x *fact) String() string { return fmt.Sprintf("%s, which %v wrote at %v", x.what, x.by, x.at) }
 
-// An update is one call of Put or Delete. Clocks are correct, so an update supersedes those that were done before it
-// began.
+// An update is one call of Put or Delete. It supersedes the updates that were done before it began. While a clock is or
+// has been ahead, an update counts as done only at the latest time that its timestamp may have.
 type update struct {
 	value       string // "" for a deletion
 	began, done time.Duration
@@ -60,6 +60,7 @@ type ledger struct {
 	total    uint64 // sum of all additions to the counter
 
 	fillers, lastFiller int
+	jobs                int
 	pending             int           // number of operations in progress
 	loadEnd             time.Duration // when the last load ends
 	closing             bool          // all pods are shutting down, so nothing is owed
@@ -70,11 +71,14 @@ type ledger struct {
 	stored     map[*disk][]*fact // the entries that are certainly on each disk, unless superseded
 	hadCompany map[*disk]bool    // the disk names a peer that was alive; see noteCompany
 
-	counts map[string]int // how much was checked
+	backup map[string]gossip.Info // the latest backup, or nil
+
+	counts    map[string]int  // how much was checked
+	exercised map[string]bool // the methods and options with which writes have been made, such as "Key.Set"
 }
 
 func newLedger() ledger {
-	return ledger{updates: map[string][]*update{}, counts: map[string]int{},
+	return ledger{updates: map[string][]*update{}, counts: map[string]int{}, exercised: map[string]bool{},
 		stored: map[*disk][]*fact{}, hadCompany: map[*disk]bool{}}
 }
 
@@ -298,6 +302,9 @@ func (f *fleet) checkMemberEvent(p *pod, e members.Event) {
 		f.violate(p, "false-failure: %v reported %v as failed while the cluster was calm", p, q)
 	case e.Kind == members.Failed && !e.Replay && p.ready != 0:
 		f.logf("%v reports %v as failed", p, q)
+		if f.plan.forgets == forgetHastily && !f.calm && p.isServing() {
+			f.forget(p, q)
+		}
 	case e.Kind == members.Left && f.calm && p.isServing() && q.stopping != 0:
 		for _, x := range f.facts {
 			isWritten := x.by == q && x.event == nil && x.count <= q.shareOf(q)
@@ -321,11 +328,15 @@ func differs(p *pod, format string, args ...any) *discrepancy {
 // monitor checks the promises that hold at all times, and those that hold whenever the cluster is calm.
 func (f *fleet) monitor() {
 	f.spawn(func() {
-		for ; !f.over() && !f.closing; f.sleep(499 * time.Millisecond) {
+		for round := 0; !f.over() && !f.closing; f.sleep(499 * time.Millisecond) {
+			round++
 			f.operate()
 			for _, p := range f.live() {
 				f.noteLimits(p)
 				f.checkAvailable(p)
+				f.noteRefusals(p)
+				f.checkCutOff(p)
+				f.checkWarning(p)
 				n := p.hits.Value()
 				if n < p.counted || n > f.total {
 					f.violate(p, "count-wrong: %v counts %d after %d, and %d were added", p, n, p.counted, f.total)
@@ -333,7 +344,11 @@ func (f *fleet) monitor() {
 				if p.counted = n; !f.calm || !f.isStable(p) {
 					continue
 				}
-				if d := cmp.Or(f.compareMembers(p), f.compareRoles(p)); d != nil && !f.lacksRoom(p) {
+				d := cmp.Or(f.compareMembers(p), f.compareRoles(p))
+				if d == nil && round%4 == 0 { // this check is expensive, and watchUsers finds shorter gaps
+					d = f.compareUsers(p)
+				}
+				if d != nil && !f.lacksRoom(p) {
 					f.violate(p, "%s", d.text)
 				}
 			}
@@ -425,6 +440,9 @@ func (f *fleet) compareAll() *discrepancy {
 		if d := cmp.Or(f.compareMembers(p), f.compareRoles(p), f.compareData(p, serving[0])); d != nil {
 			return d
 		}
+		if d := cmp.Or(f.compareUsers(p), f.compareHidden(p)); d != nil {
+			return d
+		}
 		s, err := p.node.Status(), p.node.CheckReady()
 		// The only pod has no peer to ask for the entries that it dropped. It is right to report them as missing, because
 		// a member that looks failed may be partitioned and hold them.
@@ -483,7 +501,9 @@ func (f *fleet) settle() {
 		f.logf("== calm")
 		f.calm = true
 		f.probe()
+		f.forgetFailed()
 	}
+	f.backUp()
 	for _, x := range f.facts {
 		x.witnesses = f.serving()
 	}

@@ -219,6 +219,7 @@ func (f *fleet) outage(m move, r *rand.Rand) {
 // endAll ends the pods of the given slots at about the same time, and keeps them from being restarted.
 func (f *fleet) endAll(slots []*slot, m move, r *rand.Rand) {
 	f.hadOutage = true
+	f.backUp()
 	f.until(func() bool {
 		return !slices.ContainsFunc(slots, func(s *slot) bool { return s.pod.isLive() && s.pod.node == nil })
 	})

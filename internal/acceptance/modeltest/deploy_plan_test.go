@@ -58,9 +58,29 @@ const (
 	fatalRelease  verb = "fatal release"  // all pods crash and never run again, and a corrected release follows
 )
 
+// These verbs are faults that run like rollouts, because they replace or suspend a pod. Only addPresence uses them.
+const (
+	crashLoop    verb = "crash loop"
+	copyDisk     verb = "copied disk"
+	correctClock verb = "clock correction"
+	pausePod     verb = "pause"
+)
+
+// Only addPresence uses these verbs too.
+const (
+	traffic       verb = "traffic"   // users connect and disconnect for a while, in the background
+	rush          verb = "rush"      // a pod serves many short visits and jobs
+	strand        verb = "strand"    // a fault: one pod is cut off, for long enough to miss a rush
+	startTwin     verb = "twin"      // a fault: a second process starts with the ID of a running pod
+	useEveryWay   verb = "every way" // see ways
+	repairKey     verb = "repair"
+	restoreBackup verb = "restore"
+)
+
 func (v verb) isRollout() bool {
 	return slices.Contains([]verb{
 		rollInPlace, rollRestart, rollSurge, scaleDown, scaleUp, runJob, outage, brokenRelease, fatalRelease,
+		crashLoop, copyDisk, correctClock, pausePod,
 	}, v)
 }
 
@@ -89,8 +109,8 @@ var features = []verb{usePut, useDelete, useAdd, usePublish, useCall, useQuery}
 type move struct {
 	verb   verb
 	pick   uint64          // seeds the remaining choices, such as the pods
-	count  int             // number of events, pods that are affected, or pods that remain after scaling down
-	size   int             // of a filler, in bytes
+	count  int             // number of events, visits, crashes, pods that are affected, or pods that remain after scaling down
+	size   int             // of a filler, in bytes, or the number of jobs
 	span   time.Duration   // duration of a wait, a load, a fault or a scale-down, or the pause after each batch
 	uses   []verb          // the features that a load uses
 	rename bool            // whether successors get new names
@@ -108,6 +128,8 @@ type podSpec struct {
 	dialOnly bool
 	disk     bool
 	limits   gossip.Limits
+
+	tombstones int // Limits.Tombstones, which rollouts do not change
 }
 
 func (s podSpec) String() string {
@@ -125,6 +147,7 @@ func (s podSpec) String() string {
 	add(s.limits.WriterBytes != 0, fmt.Sprint("Limits.WriterBytes ", s.limits.WriterBytes))
 	add(s.limits.WriteRate != 0, fmt.Sprint("Limits.WriteRate ", s.limits.WriteRate))
 	add(s.limits.Value != 0, fmt.Sprint("Limits.Value ", s.limits.Value))
+	add(s.tombstones != 0, fmt.Sprint("Limits.Tombstones ", s.tombstones))
 	return "[" + strings.Join(words, ", ") + "]"
 }
 
@@ -147,6 +170,12 @@ type deployPlan struct {
 	available    bool          // the service chooses availability: every pod calls Bootstrap when it starts
 	patience     time.Duration // how long the operator waits before it calls Bootstrap, unless available is set
 	stuckAtFirst int           // number of stuck pods that discovery lists when the cluster is created
+
+	crowd        int  // the most connections that a new pod gets; 0 in a plan without presence
+	eager        bool // a pod gets those connections as soon as it runs, as opposed to once it is ready
+	persistUsers bool // the pods that have disks persist the prefix of the announcements
+	backups      bool // the operator makes backups, and restores the latest after an outage
+	forgets      forgetting
 
 	moves []move
 }

@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
@@ -26,6 +28,7 @@ type pod struct {
 	fleet   *fleet
 	slot    *slot
 	name    string
+	nodeID  gossip.NodeID
 	run     int // distinguishes the pods that have the same name
 	spec    podSpec
 	machine int
@@ -63,6 +66,19 @@ type pod struct {
 	stream   uint64         // the Run of its events, or 0 if none has been delivered
 	inbox    *inbox
 
+	isTwin      bool // it is a second process with the name of a running pod, and not among fleet.pods
+	eager       bool // it gets its first connections as soon as it runs
+	forgotten   bool // it had ended when a calm cluster forgot it
+	connections []*connection
+	leftBehind  int           // number of its announcements that other pods may have had when it ended
+	refusedAt   time.Duration // when the monitor last saw it too full to restore an announcement
+	pausedUntil time.Duration
+	aloneUntil  time.Duration // until when it is cut off from all other pods
+	linkedAt    time.Duration // when it may last have had a link
+
+	// staleUntil is the time in its last warning about missed withdrawals, or nil. The logger sets it without the lock.
+	staleUntil atomic.Pointer[time.Time]
+
 	subscribed     time.Duration // when it called Subscribe
 	subscribedCalm bool          // the cluster was calm then
 }
@@ -74,7 +90,7 @@ func (p *pod) String() string {
 	return p.name
 }
 
-func (p *pod) id() gossip.NodeID { return gossip.MakeNodeID(p.name) }
+func (p *pod) id() gossip.NodeID { return p.nodeID }
 func (p *pod) isLive() bool      { return p.ended == 0 }
 func (p *pod) isServing() bool   { return p.ready != 0 && p.stopping == 0 && p.isLive() }
 
@@ -95,8 +111,8 @@ func (f *fleet) start(s *slot, late time.Duration, predecessor *pod) {
 	if f.over() {
 		return
 	}
-	p := &pod{fleet: f, slot: s, name: s.name, spec: s.spec, machine: s.machine, disk: s.disk, inbox: newInbox(),
-		started: f.now(), networkAt: f.now() + late}
+	p := &pod{fleet: f, slot: s, name: s.name, nodeID: gossip.MakeNodeID(s.name), spec: s.spec, machine: s.machine, disk: s.disk,
+		inbox: newInbox(), started: f.now(), networkAt: f.now() + late, eager: f.plan.eager || s.eager}
 	p.run = 1 + len(f.podsWhere(func(q *pod) bool { return q.name == p.name }))
 	p.ctx, p.cancel = context.WithCancel(f.ctx)
 	if predecessor != nil {
@@ -124,6 +140,9 @@ func (f *fleet) boot(h *gossiptest.Host) (p *pod) {
 		if i := slices.IndexFunc(f.pods, func(p *pod) bool { return p.machine == h.Index() && p.host == nil }); i >= 0 {
 			p = f.pods[i]
 			p.host = h
+		} else if f.twin != nil && f.twin.machine == h.Index() {
+			p = f.twin
+			p.host = h
 		}
 	})
 	return p
@@ -133,6 +152,7 @@ func (f *fleet) boot(h *gossiptest.Host) (p *pod) {
 func (p *pod) Config() gossip.Config {
 	cfg := p.host.Config()
 	cfg.Interval, cfg.Limits = 0, p.spec.limits
+	cfg.Limits.Tombstones = p.spec.tombstones
 	cfg.Resolvers = []resolver.Resolver{resolver.Func(p.fleet.resolve)}
 	cfg.Store = &store{host: cfg.Store, disk: p.disk}
 	return cfg
@@ -149,8 +169,16 @@ func (p *pod) Run(ctx context.Context) error {
 	if p.spec.disk {
 		cfg.Persist = []string{entryPrefix, fillerPrefix, counterName + ":"}
 	}
+	if p.spec.disk && f.plan.persistUsers {
+		cfg.Persist = append(cfg.Persist, presencePrefix)
+	}
+	handler := slog.DiscardHandler
 	if os.Getenv("GRAPEVINE_MODEL_LOG") != "" {
-		cfg.Logger = slog.New(podLog{slog.DiscardHandler, p})
+		handler = podLog{handler, p}
+	}
+	if cfg.Logger = slog.New(warningLog{handler, p}); p.isTwin {
+		p.runTwin(ctx, cfg)
+		return nil
 	}
 	var wg sync.WaitGroup
 	cfg.WaitReady, cfg.Setup = f.plan.gateStart, func(node *grapevine.Node) error { return p.setUp(node, &wg) }
@@ -167,7 +195,9 @@ func (p *pod) Run(ctx context.Context) error {
 			p.ready = f.now()
 			f.logf("%v is ready", p)
 			f.checkReady(p)
-			f.claim(p)
+			if f.claim(p); !p.eager {
+				f.admit(p)
+			}
 		}
 	})
 	<-ctx.Done()
@@ -202,6 +232,14 @@ func (p *pod) setUp(node *grapevine.Node, wg *sync.WaitGroup) error {
 			f.inside(func() { f.checkMemberEvent(p, e) })
 		}
 	})
+	if f.plan.crowd > 0 {
+		if err := p.watchUsers(wg); err != nil {
+			return err
+		}
+	}
+	if p.eager {
+		f.inside(func() { f.spawn(func() { f.admit(p) }) })
+	}
 	return errors.Join(p.subscribe(wg), echo.Handle(node, p.handle))
 }
 
@@ -216,6 +254,7 @@ func (f *fleet) shutDown(p *pod, m move) {
 		f.logf("%v releases its key", p)
 		p.released = f.now()
 		f.outside(func() { _ = p.node.Release(p.ctx, roleKey(p.slot.index)) }) // fails only if the pod crashes
+		f.exercise("Gossip.Release", nil)
 	} else if p.isServing() && m.linger > 0 {
 		f.setDraining(p, true)
 	}
@@ -224,6 +263,8 @@ func (f *fleet) shutDown(p *pod, m move) {
 	}
 	if p.isServing() {
 		f.lastWords(p)
+		r := rand.New(rand.NewPCG(f.plan.seed, uint64(f.now())))
+		f.disconnectSome(p, oneOf(r, 0, 0, 2, maxConnections), r)
 	}
 	f.until(func() bool { return p.node != nil || !p.isLive() })
 	if !p.isLive() || f.over() {
@@ -255,6 +296,7 @@ func (f *fleet) shutDown(p *pod, m move) {
 	}
 	p.ended = f.now()
 	f.logf("%v has stopped: %v", p, err)
+	f.dropConnections(p)
 	f.noteStored(p, true)
 	f.checkShutdown(p, err, losses != f.losses)
 	p.cancel()
@@ -268,9 +310,12 @@ func (f *fleet) stopAll() {
 	}
 	f.logf("== stop all")
 	f.closing = true
-	begin := f.now()
+	begin, limit := f.now(), 2*time.Second
+	if len(f.connections) > 0 {
+		limit += handoverTime
+	}
 	f.concurrently(f.slots, func(s *slot) {
-		if f.shutDown(s.pod, move{}); f.now()-begin > 2*time.Second {
+		if f.shutDown(s.pod, move{}); f.now()-begin > limit {
 			f.violate(s.pod, "slow-stop: %v took %v to stop together with all other pods", s.pod, f.now()-begin)
 		}
 	})

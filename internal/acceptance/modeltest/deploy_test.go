@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
@@ -28,7 +29,8 @@ var simplifications = []func(*deployPlan){
 	eachSpec(func(s *podSpec) { s.zone = "" }),
 	eachSpec(func(s *podSpec) { s.dialOnly = false }),
 	eachSpec(func(s *podSpec) { s.disk = false }),
-	eachSpec(func(s *podSpec) { *s = podSpec{zone: s.zone, dialOnly: s.dialOnly, disk: s.disk} }),
+	eachSpec(func(s *podSpec) { s.limits = gossip.Limits{} }),
+	eachSpec(func(s *podSpec) { s.tombstones = 0 }),
 	eachMove(func(m *move) { m.limits = nil }),
 	eachMove(func(m *move) { m.late = 0 }),
 	eachMove(func(m *move) { m.linger, m.yield = 0, false }),
@@ -38,6 +40,11 @@ var simplifications = []func(*deployPlan){
 	eachMove(func(m *move) { m.outage.gone = 0 }),
 	eachMove(func(m *move) { m.outage.spread = 0 }),
 	func(p *deployPlan) { p.stuckAtFirst = 0 },
+	func(p *deployPlan) { p.eager = false },
+	func(p *deployPlan) { p.persistUsers = false },
+	func(p *deployPlan) { p.backups = false },
+	func(p *deployPlan) { p.forgets = forgetNever },
+	func(p *deployPlan) { p.crowd = min(p.crowd, 2) },
 	func(p *deployPlan) { p.fixedSeeds = false },
 	func(p *deployPlan) { p.ordered = false },
 	func(p *deployPlan) { p.resume = false },
@@ -169,7 +176,14 @@ func TestPodExitsInTheMiddleOfAFrame(t *testing.T) {
 	}
 }
 
-// deployPlanOf returns the plan that TestDeploys runs for a seed.
+// presencePlanOf returns the plan that TestDeploys runs for a seed.
+func presencePlanOf(seed uint64) deployPlan {
+	p := deployPlanOf(seed)
+	p.addPresence()
+	return p
+}
+
+// deployPlanOf returns the plan for a seed without announcements and the incidents that concern them.
 func deployPlanOf(seed uint64) deployPlan {
 	p := newDeployPlan(seed, seed%2 == 1)
 	if seed%5 >= 2 {
@@ -197,10 +211,16 @@ func TestDeploys(t *testing.T) {
 		{name: "had an outage", percent: 30, is: func(f *fleet) bool { return f.hadOutage }},
 		{name: "had broken or stuck pods", percent: 25, is: func(f *fleet) bool { return f.hadBrokenPod }},
 		{name: "needed an operator", percent: 5, is: func(f *fleet) bool { return f.counts["bootstraps"] > 0 }},
+		{name: "had a twin", percent: 5, is: func(f *fleet) bool { return f.counts["twins"] > 0 }},
+		{name: "corrected a clock", percent: 2, is: func(f *fleet) bool { return f.skew > 0 }},
+		{name: "forgot a member", percent: 10, is: func(f *fleet) bool { return f.counts["members forgotten"] > 0 }},
+		{name: "restored a backup", percent: 10, is: func(f *fleet) bool { return f.counts["backups restored"] > 0 }},
+		{name: "cut off a dial-only pod", percent: 1, is: func(f *fleet) bool { return f.counts["lists of cut-off pods"] > 0 }},
+		{name: "missed withdrawals", percent: 1, is: func(f *fleet) bool { return f.counts["reported stale users"] > 0 }},
 		{name: "chose availability", percent: 10, is: func(f *fleet) bool { return f.plan.available }},
 	}
 	for seed := first; seed < first+count; seed++ {
-		p := deployPlanOf(seed)
+		p := presencePlanOf(seed)
 		f := tryDeploys(t, p)
 		for i, kind := range kinds {
 			if kind.is(f) {

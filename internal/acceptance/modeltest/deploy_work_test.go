@@ -26,12 +26,14 @@ const (
 // roleKey returns the ephemeral key that the pods of a slot pass on to each other.
 func roleKey(slot int) string { return fmt.Sprint("role:", slot) }
 
+func sharedKey(i int) string { return fmt.Sprint(entryPrefix, i) }
+
 // use uses a feature on a pod, and returns when that is done.
 func (f *fleet) use(p *pod, m move, r *rand.Rand) {
 	if !p.isServing() {
 		return
 	}
-	switch key := fmt.Sprint(entryPrefix, r.IntN(sharedKeys)); m.verb {
+	switch key := sharedKey(r.IntN(sharedKeys)); m.verb {
 	case usePut:
 		f.write(p, key, 1)
 	case useDelete:
@@ -50,6 +52,8 @@ func (f *fleet) use(p *pod, m move, r *rand.Rand) {
 		f.query(p, r)
 	case fillUp:
 		f.fill(p, m.size)
+	case restoreBackup:
+		f.restore(p)
 	case toggleDrain:
 		if p.retiring == 0 {
 			f.setDraining(p, !p.draining)
@@ -86,10 +90,14 @@ func (f *fleet) lastWords(p *pod) {
 }
 
 // attempt calls a method of p's node that may block.
-func (f *fleet) attempt(p *pod, method func(context.Context) error) (err error) {
+func (f *fleet) attempt(p *pod, method func(context.Context) error) error {
+	return f.attemptFor(useTimeout, p, method)
+}
+
+func (f *fleet) attemptFor(timeout time.Duration, p *pod, method func(context.Context) error) (err error) {
 	f.pending++
 	f.outside(func() {
-		ctx, cancel := context.WithTimeout(p.ctx, useTimeout)
+		ctx, cancel := context.WithTimeout(p.ctx, timeout)
 		defer cancel()
 		err = method(ctx)
 	})
@@ -100,23 +108,31 @@ func (f *fleet) attempt(p *pod, method func(context.Context) error) (err error) 
 // write writes a unique value of at least the given size, or deletes the key if size is 0. It returns nil unless the
 // write was acknowledged.
 func (f *fleet) write(p *pod, key string, size int) *fact {
+	if size == 0 {
+		return f.writeBy(deleteWay(nil), p, key, 0)
+	}
+	return f.writeBy(putWay(nil), p, key, size)
+}
+
+// writeBy is like write, but writes or deletes in the given way.
+func (f *fleet) writeBy(w way, p *pod, key string, size int) *fact {
 	u := &update{began: f.now(), done: never}
 	f.updates[key] = append(f.updates[key], u)
 	what := "the deletion of " + key
-	if size > 0 {
+	if !w.deletes {
 		u.value = fmt.Sprintf("%-*d", size, len(f.updates[key]))
 		what = fmt.Sprintf("value %d of %s", len(f.updates[key]), key)
 	}
-	err := f.attempt(p, func(ctx context.Context) error {
-		if size == 0 {
-			return p.node.Delete(ctx, key, nil)
-		}
-		return p.node.Put(ctx, key, []byte(u.value), nil)
-	})
+	timeout := useTimeout
+	if w.opts != nil && w.opts.Repair {
+		timeout = calmLimit
+	}
+	err := f.attemptFor(timeout, p, func(ctx context.Context) error { return w.do(ctx, p, key, u.value) })
 	if u.refused = f.checkRefusal(p, what, size, err); err != nil {
 		return nil
 	}
-	u.done = f.now()
+	u.done = f.latestClock()
+	f.exercise(w.method, w.opts)
 	return f.acknowledge(&fact{by: p, what: what, key: key, update: u})
 }
 
@@ -199,6 +215,7 @@ func (f *fleet) add(p *pod, n uint64) {
 	f.total += n
 	added := p.added
 	f.outside(func() { p.hits.Add(n) })
+	f.exercise("Gossip.Tally", nil) // a counter writes through a tally
 	f.acknowledge(&fact{by: p, what: fmt.Sprintf("a count of %d", added), count: added})
 }
 
@@ -212,10 +229,10 @@ func (p *pod) shareOf(of *pod) uint64 {
 // claim writes the ephemeral key of p's slot.
 func (f *fleet) claim(p *pod) {
 	key := roleKey(p.slot.index)
-	err := f.attempt(p, func(ctx context.Context) error {
-		return p.node.Put(ctx, key, []byte(p.String()), &gossip.WriteOptions{Ephemeral: true, TTL: roleTTL})
-	})
+	w := putWay(&gossip.WriteOptions{Ephemeral: true, TTL: roleTTL})
+	err := f.attempt(p, func(ctx context.Context) error { return w.do(ctx, p, key, p.String()) })
 	if err == nil {
+		f.exercise(w.method, w.opts)
 		p.claimed = f.now()
 	} else if f.checkRefusal(p, key, 0, err) {
 		f.logf("%v cannot write %s: %v", p, key, err)
@@ -229,7 +246,9 @@ func (f *fleet) setDraining(p *pod, draining bool) {
 	f.logf("%v sets draining to %v", p, draining)
 	p.draining, p.drainingAt = draining, f.now()
 	err := f.attempt(p, func(context.Context) error { return p.node.SetDraining(draining) })
-	f.checkRefusal(p, "its descriptor", 0, err)
+	if f.checkRefusal(p, "its descriptor", 0, err); err == nil {
+		f.exercise("Gossip.SetDraining", nil)
+	}
 }
 
 // checkRefusal checks the result of a write, and reports whether the write certainly had no effect.
@@ -237,7 +256,8 @@ func (f *fleet) checkRefusal(p *pod, what string, size int, err error) (refused 
 	refused = errors.Is(err, gossip.ErrLimit) || errors.Is(err, gossip.ErrTooLarge)
 	f.reachedLimit = f.reachedLimit || refused
 	switch limit := new(gossip.LimitError); {
-	case err == nil, p.stopping != 0, !p.isLive():
+	case err == nil, p.stopping != 0, !p.isLive(), errors.Is(err, errInDoubt):
+	case errors.Is(err, context.DeadlineExceeded) && f.now() < p.pausedUntil+useTimeout:
 	case errors.As(err, &limit) && limit.Used+limit.Need > limit.Max && (limit.Max == p.node.Status().BytesLimit || limit.Max == p.spec.limits.WriterBytes):
 		// Concurrent writes count although they are still queued.
 	case refused && (isFull(p) || p.spec.limits.Value != 0 && size > p.spec.limits.Value):

@@ -37,6 +37,13 @@
 // operator calls Bootstrap on one pod if no pod is ready, CheckReady advises it, and either a seed is not running
 // or the pod has dropped entries and all other pods have crashed.
 //
+// Users connect to the pods, which announce them under shared keys and under one key for each connection. Some pods do so
+// before they have joined, and some persist that prefix. Bursts of visits and jobs exceed small tombstone budgets, often
+// while a pod is cut off. The plans with faults also have crash loops, pauses, restarts from an outdated copy of a disk,
+// clocks that are ahead and then corrected, and a second process with the ID of a running pod. An operator restores
+// backups, and forgets failed members, including those that are only cut off. Every plan writes entries in every way that
+// the API offers. TestEveryWayToWriteIsModeled fails if a method or a field of WriteOptions is missing from the plans.
+//
 // These promises hold at all times:
 //
 //   - A pod that passes the readiness check has the entries and counts that all ready pods had when it started, even if
@@ -58,6 +65,9 @@
 //   - A write is refused only at a limit, and a refused write is never visible.
 //   - An ephemeral key or a share of a counter is refused only when the reserve is nearly used up. A pod that shuts down without
 //     publishing its share returns ErrLimit.
+//   - A dial-only pod that has had no link for ten seconds lists exactly its own users.
+//   - A pod warns of missed withdrawals only if some pod has evicted withdrawals.
+//   - A second process with the ID of an established pod stops, and the pod keeps running.
 //
 // The cluster is calm from when it has converged until the next fault. A deploy is not a fault, and neither is a
 // stuck pod or a broken release that leaves the old pods running. A new pod whose network is late is a fault only with
@@ -74,16 +84,26 @@
 //   - Each member list matches the pods within 2.5 s, including their zones, addresses and Draining.
 //   - An ephemeral key exists for as long as its owner runs. Within 2.5 s, it passes to a successor once its owner
 //     drains, and disappears once its owner has stopped. A released key lasts until it is taken over or expires.
+//   - Each pod lists a user within 2.5 s of the connection, and no longer 2.5 s after the last one has ended, or 4.5 s for a
+//     shared key. The exceptions are those of a converged cluster, below.
+//   - A connected user does not disappear even for a moment, unless another pod deletes the key. A shared key may also be
+//     hidden briefly while one of its pods joins or leaves, and be deleted briefly by a pod that knew of no other announcement.
+//   - Repair replaces a version from the future on every pod.
 //
 // After the faults have ended, the cluster converges:
 //
 //   - Each pod that can hold the data passes the readiness check, so a rollout that raises the limits completes.
 //   - All pods have the same entries, everything that is not lost, and correct member lists and ephemeral keys.
+//   - Every pod lists every open connection, and a shared key has the value of the latest one, unless a wrong clock leaves
+//     the order open. The exceptions are a pod that reports missing entries, and a key that a full pod cannot restore.
+//   - No pod lists another user, such as one from a backup or a disk. The exception requires more withdrawals than their
+//     share of the smallest budget. It applies to a pod that has warned of them or has joined later, until the time in the warning.
+//   - The only hidden entries are those of failed pods that have no successor and have not been forgotten. Usage reports them.
 //   - Status reports Ready, and neither Partitioned, Incomplete nor Withheld. The exception is a sole survivor that
 //     has dropped entries, or whose seeds include a stuck pod. Every feature works on every pod.
 //   - A pod that cannot hold an entry says so in its Status.
 //   - The idle cluster is quiet, both while it exceeds a limit and after room has been made.
-//   - All pods can shut down together within two seconds.
+//   - All pods can shut down together within two seconds, in addition to two seconds for handing over shared keys.
 //
 // # Running the tests
 //
