@@ -81,7 +81,8 @@ func (p *deployPlan) addPresence() {
 		if isTight || chance(50) {
 			flood := newMove(rush)
 			flood.count = oneOf(r, 25, 250, 250)
-			insert(move{verb: makeRoom}, newMove(settleDown), newMove(strand), flood, newMove(traffic))
+			// A full cluster would refuse the visits, and a rollout would remove the stale entries before they are checked.
+			insert(move{verb: makeRoom}, newMove(settleDown), newMove(strand), flood, newMove(traffic), newMove(settleDown))
 		}
 	}
 	if chance(2) { // announcements are refreshed, and the entries of failed pods expire
