@@ -27,9 +27,6 @@ const (
 	// announcedRefresh is the time between two writes of an announced entry.
 	announcedRefresh = announcedTTL / 2
 
-	// recoveryInterval is the minimum time between two refreshes of all keys because of missed withdrawals.
-	recoveryInterval = 30 * time.Second
-
 	// After refreshBatch refreshes, the loop turns to other work for refreshPause.
 	refreshBatch, refreshPause = 256, time.Millisecond
 )
@@ -128,11 +125,12 @@ type announcedKey struct {
 
 // A contest holds the state that an announcedKey needs only once it has had to compete for its entry.
 type contest struct {
-	seen      int64       // the highest wall time of another writer's record, which this node may have evicted since
-	restoreAt int64       // monotonic time before which the entry is not restored again
-	timer     clock.Timer // for a restoration or a retry; nil until the first one
-	isLost    bool        // the next write is a restoration
-	isRefused bool        // the last write was refused, and that has been logged
+	seen        int64       // the highest wall time of another writer's record, which this node may not hold
+	restoreAt   int64       // monotonic time before which the entry is not restored again
+	timer       clock.Timer // for a restoration or a retry; nil until the first one
+	droppedFrom NodeID      // the node under which doubts.dropped lists the key, or 0
+	isLost      bool        // the next write is a restoration
+	isRefused   bool        // the last write was refused, and that has been logged
 }
 
 // contested returns k.contest, which it allocates if necessary.
@@ -198,8 +196,7 @@ type announcements struct {
 	refreshes keyQueue    // in the order of refreshAt
 	timer     *jobs.Timer // nil unless a call of refresh is scheduled or running
 
-	missedAt  int64 // monotonic time at which the node last found that it had missed withdrawals, or 0
-	recoverAt int64 // monotonic time of the latest refresh that this has caused, which may be in the future, or 0
+	doubts
 
 	handovers int             // number of handovers in progress
 	leaving   []chan struct{} // closed when that number falls to 0
@@ -214,7 +211,7 @@ func (s *announcements) prepare(c *command) {
 
 // stamp makes c the write that publishes a.
 func (s *announcements) stamp(c *command, a *announcement) {
-	c.Stamp, c.Age = announcedStamp(s.nextWall(c.Key, a.at), a.at), announcedAge
+	c.Stamp, c.Age = announcedStamp(s.nextWall(c.Key, max(a.at, s.leastWall)), a.at), announcedAge
 }
 
 // nextWall returns the lowest wall time, from least on, with which a write replaces every record of key that this node has seen.
@@ -300,21 +297,6 @@ func (s *announcements) refreshAll() {
 	}
 }
 
-// noteMissed is called when this node has missed withdrawals that its peers have evicted. Another node may have replaced
-// and withdrawn any of this node's entries meanwhile, so all of them are written again. A node on a slow link may miss
-// withdrawals all the time, and must not add more traffic each time.
-func (s *announcements) noteMissed() {
-	now := s.now().Mono
-	if s.missedAt = now; s.recoverAt > now || len(s.byKey) == 0 {
-		return
-	}
-	if s.recoverAt != 0 {
-		s.recoverAt += int64(recoveryInterval)
-	}
-	s.recoverAt = max(s.recoverAt, now)
-	s.jobs.After(time.Duration(s.recoverAt-now), s.refreshAll)
-}
-
 // publishAfter calls publish after the delay d, in place of an earlier such call.
 func (s *announcements) publishAfter(k *announcedKey, d time.Duration) {
 	if t := k.contested().timer; t != nil {
@@ -386,11 +368,9 @@ func (s *announcements) isPublished(key string) bool {
 	return rec != nil && isOwn(rec) && isAnnounced(rec)
 }
 
-// outranks reports whether rec, the record that readers see or nil, is another node's entry that a must not replace. An
-// announcement whose withdrawal this node may have missed does not count. If it is still open, its node restores it.
+// outranks reports whether rec, the record that readers see or nil, is another node's entry that a must not replace.
 func (s *announcements) outranks(rec *core.Record, a *announcement) bool {
-	return rec != nil && rec.State == wire.Live && !isOwn(rec) && announcedAt(rec) >= a.at &&
-		(s.missedAt == 0 || rec.Taken >= s.missedAt || !isAnnounced(rec))
+	return rec != nil && rec.State == wire.Live && !isOwn(rec) && announcedAt(rec) >= a.at && !s.mayHaveEnded(rec)
 }
 
 // publish writes the latest announcement of k, unless another node has a later one. In that case, noteChange schedules

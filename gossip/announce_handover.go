@@ -2,6 +2,8 @@ package gossip
 
 import (
 	"context"
+	"errors"
+	"math"
 	"time"
 )
 
@@ -40,14 +42,19 @@ func (s *announcements) release(k *announcedKey) {
 // noteHandedOver is called when a handover has ended, whether or not another node has taken over the key.
 func (s *announcements) noteHandedOver() {
 	if s.handovers--; s.handovers == 0 {
-		for _, done := range s.leaving {
-			close(done)
-		}
-		s.leaving = nil
+		s.stopWaiting()
 	}
 }
 
-// releaseShared hands over all keys that another node may have announced too, and closes done once no handover remains.
+// stopWaiting lets the node leave.
+func (s *announcements) stopWaiting() {
+	for _, done := range s.leaving {
+		close(done)
+	}
+	s.leaving = nil
+}
+
+// releaseShared hands over all keys that another node may have announced too, and closes done once those handovers have ended.
 func (s *announcements) releaseShared(done chan struct{}) {
 	var shared []*announcedKey
 	for k := range s.refreshes.all {
@@ -73,7 +80,9 @@ func (s *announcements) releaseAll(keys []*announcedKey) {
 		s.release(k)
 	}
 	if n == len(keys) {
-		s.noteHandedOver()
+		if s.noteHandedOver(); s.handovers > 0 {
+			s.jobs.After(handoverTime, s.stopWaiting) // do not wait for the handovers that begin from now on
+		}
 		return
 	}
 	s.inbox.call(func() { s.releaseAll(keys[n:]) })
@@ -82,21 +91,27 @@ func (s *announcements) releaseAll(keys []*announcedKey) {
 // completeHandovers waits until other nodes have taken over the keys that they share with this one, which is about to leave.
 // Readers would otherwise lose those keys together with this node, until the other nodes had restored them.
 //
-// The node must leave in any case, so the wait takes at most half of the time that ctx has left. It is also limited in real
-// time, because a test's clock may stand still.
+// The node must leave in any case, so the wait takes at most half of the time that ctx has left. It also ends if the node's
+// clock stands still, as a test's may.
 func (g *Gossip) completeHandovers(ctx context.Context) {
 	if !g.owned.hasAnnounced.Load() || g.commands.left.Load() || !g.snapshot.Load().hasLink() {
 		return
 	}
-	limit := 2 * handoverTime
 	if deadline, ok := ctx.Deadline(); ok {
-		limit = min(limit, time.Until(deadline)/2)
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		defer cancel()
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
 	done := make(chan struct{})
 	g.post("hand over", "", "", func() {
 		g.inbox.put(message{kind: inQuery, body: func(l *loop) { l.announcements.releaseShared(done) }})
 	})
-	_ = g.waitUntil(ctx, done, "the announcements have been handed over")
+	for at := int64(math.MinInt64); at != g.now().Mono; {
+		at = g.now().Mono
+		turn, cancel := context.WithTimeout(ctx, stoppedClockCheck)
+		err := g.waitUntil(turn, done, "the announcements have been handed over")
+		if cancel(); !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
+			return
+		}
+	}
 }

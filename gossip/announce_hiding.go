@@ -22,9 +22,9 @@ const (
 	// nodes. That is about as long as it takes to detect a failure.
 	cutOffPings = 2 * core.RefutePings
 
-	// resumePings is the number of ping intervals for which it goes on hiding them once it has a link again. It would otherwise
-	// show the users who have left in the meantime, until it has received their withdrawals.
-	resumePings = 2
+	// resumeDelay is how long it goes on hiding them once it has a link again. It would otherwise show the users who have left
+	// in the meantime, until it has received their withdrawals. A longer delay would make programs report that the others have left.
+	resumeDelay = time.Second
 )
 
 // hiddenEntries holds the announced entries that the core has and readers do not see. Any goroutine may read it, and
@@ -73,6 +73,7 @@ type announcers struct {
 	runs     map[runID]*announcer // the runs whose announced entries may not have expired yet
 	runsPeak shrink.Peak
 	unswept  []*announcer // the runs that await a sweep; a call of sweep is queued unless this is empty
+	isQueued bool         // whether a call of sweep is queued
 
 	timer    *jobs.Timer // fires when the state of a run is next due to change; may be nil
 	isStale  bool        // whether check is due
@@ -174,6 +175,9 @@ func (h *announcers) stateOf(a *announcer, now core.Now) (state runState, until 
 			return runMissing, h.resumeAt
 		case a.state == runMissing && until != math.MaxInt64: // hidden entries return only once the suspicion is refuted
 			return runMissing, until
+		case a.state == runMissing && now.Mono < h.awaitsWritesUntil(a.node):
+			h.isStale = true // the writes can arrive without any change of a member
+			return runMissing, h.awaitsWritesUntil(a.node)
 		case h.cutOffAt == 0:
 			return runAlive, until
 		case now.Mono < h.cutOffAt:
@@ -190,6 +194,16 @@ func (h *announcers) stateOf(a *announcer, now core.Now) (state runState, until 
 		return runForgotten, math.MaxInt64
 	}
 	return runMissing, cmp.Or(a.forgetAt, math.MaxInt64)
+}
+
+// awaitsWritesUntil returns 0 if this node has the whole range of writes in which the given live member's descriptor has arrived.
+// Otherwise it returns the monotonic time until which it waits for the rest, which may withdraw entries that are now hidden.
+func (h *announcers) awaitsWritesUntil(id NodeID) int64 {
+	rec := h.roster.records.Get(MakeNodeIDKey(id))
+	if h.core.HasWritesBefore(&core.Record{Node: rec.Node, Incarnation: rec.Incarnation, Seq: rec.Seq + 1}) {
+		return 0
+	}
+	return rec.Taken + core.RefutePings*int64(h.cfg.Timers.Ping)
 }
 
 // membersChanged makes check due, because a descriptor or a suspicion has changed.
@@ -209,6 +223,20 @@ func (h *announcers) forget(id NodeID) {
 	}
 }
 
+// finish withdraws the entries of the forgotten members before this node stops, because no other node would. It must not be
+// called during a step.
+func (h *announcers) finish() {
+	now := h.now()
+	for _, a := range h.runs {
+		a.forgetAt = min(a.forgetAt, now.Mono)
+	}
+	h.membersChanged()
+	h.check(now)
+	for slices.ContainsFunc(h.unswept, func(a *announcer) bool { return a.state == runForgotten }) {
+		h.sweepBatch()
+	}
+}
+
 // linksChanged tracks for how long a dial-only node has been cut off. Such a node suspects only its hubs.
 func (h *announcers) linksChanged(hasLink bool, now core.Now) {
 	if !h.cfg.DialOnly || hasLink == (h.cutOffAt == 0) {
@@ -220,7 +248,7 @@ func (h *announcers) linksChanged(hasLink bool, now core.Now) {
 	case !hasLink:
 		h.cutOffAt = now.Mono + cutOffPings*ping
 	case now.Mono >= h.cutOffAt && len(h.runs) > 0:
-		h.cutOffAt, h.resumeAt = 0, now.Mono+resumePings*ping
+		h.cutOffAt, h.resumeAt = 0, now.Mono+min(int64(resumeDelay), 2*ping)
 	default:
 		h.cutOffAt = 0
 	}
@@ -267,7 +295,14 @@ func (h *announcers) queueSweep(a *announcer, after uint64) {
 		return
 	}
 	a.isUnswept, a.swept = true, after
-	if h.unswept = append(h.unswept, a); len(h.unswept) == 1 {
+	h.unswept = append(h.unswept, a)
+	h.continueSweep()
+}
+
+// continueSweep queues a call of sweep behind the messages that are already waiting, if any run needs one.
+func (h *announcers) continueSweep() {
+	if h.isSweeping() && !h.isQueued {
+		h.isQueued = true
 		h.inbox.call(h.sweep)
 	}
 }
@@ -275,17 +310,21 @@ func (h *announcers) queueSweep(a *announcer, after uint64) {
 // isSweeping reports whether readers have yet to see the effect of some change of a member.
 func (h *announcers) isSweeping() bool { return len(h.unswept) > 0 }
 
-// sweep hides, shows or frees the next batch of entries. If more remain, it continues after the messages that are already
-// waiting. The runs take turns, so that a large one does not delay the others.
 func (h *announcers) sweep() {
+	if h.isSweeping() {
+		h.sweepBatch()
+	}
+	h.isQueued = false
+	h.continueSweep()
+}
+
+// sweepBatch hides, shows or frees the next batch of entries. The runs take turns, so that a large one does not delay the others.
+func (h *announcers) sweepBatch() {
 	a := h.unswept[0]
 	changes, freed, isDone := h.nextBatch(a)
 	h.unswept[0] = nil
 	if h.unswept, a.isUnswept = h.unswept[1:], !isDone; !isDone {
 		h.unswept = append(h.unswept, a)
-	}
-	if len(h.unswept) > 0 {
-		h.inbox.call(h.sweep)
 	}
 	h.show(changes, h.now())
 	for _, rec := range freed {

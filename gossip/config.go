@@ -208,7 +208,7 @@ type Limits struct {
 	//
 	// The tombstones of announced entries, called withdrawals, never evict others. They may use the room that the others
 	// leave, and half of this limit in any case, so the total can exceed the limit by half. The oldest are evicted first;
-	// see [Status.WithdrawalRetention].
+	// see [Status.WithdrawalRetention]. If [Timers.TombstoneTTL] is less than an hour, withdrawals are ordinary tombstones.
 	//
 	// If Tombstones is zero, the node retains 131,072 tombstones that are older than [Timers.TombstoneTTL] for the full
 	// retention period (see [Timers]), up to as many of ephemeral entries, and 262,144 withdrawals. It also retains younger

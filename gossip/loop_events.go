@@ -99,6 +99,8 @@ func (l *loop) reactTo(e coreEvent) {
 		}
 	case core.WithdrawalsMissed:
 		l.announcements.noteMissed()
+	case core.InfoRefused, core.EntryWithheld:
+		l.announcements.noteDropped(e.Text, e.peer.NodeID, l.g.roster.isAlive(e.peer.NodeID))
 	case core.Refuting:
 		l.addressCheck.schedule(checkDelay) // a member that fails to dial this node suspects it
 	}

@@ -109,7 +109,9 @@ func (g *Gossip) handOver(ctx context.Context, stays bool) (unconfirmed bool, er
 // Most programs use [Gossip.Shutdown], which also drains calls, and returns an error if no member has taken over the
 // writes. Leave only logs a warning in that case.
 //
-// Leave also waits for the node to start. It must not be called while holding a lock that a callback needs.
+// Leave first gives other members up to two seconds, and at most half of the time that ctx has left, to take over the keys
+// that they may have announced too. It also waits for the node to start.
+// It must not be called while holding a lock that a callback needs.
 //
 // The error wraps context.Cause(ctx) if ctx is done, in which case the node still leaves, or [ErrStopped] if the node
 // has stopped. It wraps [ErrLimit] if a limit has refused the last additions to a counter, which are therefore lost; the

@@ -36,8 +36,9 @@ type Stats struct {
 	// tombstones of ephemeral and announced entries do not count, because those entries expire anyway.
 	TombstonesEvicted uint64
 
-	// WithdrawalsEvicted counts the tombstones of announced entries that this node garbage-collected early. That is routine
-	// if many users log out, and harmless unless a node is cut off for longer than [Status.WithdrawalRetention].
+	// WithdrawalsEvicted counts the tombstones of announced entries that this node garbage-collected early, and the records
+	// that stand for them after a writer has restarted. That is routine if many users log out, and harmless unless a node is
+	// cut off for longer than [Status.WithdrawalRetention].
 	WithdrawalsEvicted uint64
 
 	// RetentionExceeded counts signs that some node was offline for longer than tombstones are retained, in which

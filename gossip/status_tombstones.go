@@ -67,7 +67,8 @@ func (l *loop) logMissedWithdrawals(peer Peer) {
 	l.stats.retentionExceeded.Add(1)
 	l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(), Text: "node may list announcements that have been withdrawn",
 		Args: []any{"until", time.Unix(0, now.Wall).Add(time.Duration(until - now.Mono)),
-			"hint", "it was out of contact for longer than its peers retain withdrawals; restart it, or raise Limits.Tombstones"}})
+			"hint", "it was out of contact for longer than its peers retain withdrawals; restart it, or raise Limits.Tombstones " +
+				"(Limits.Bytes if there are far fewer than the limit)"}})
 }
 
 // logCrowdedTombstones warns that the node will soon evict tombstones.

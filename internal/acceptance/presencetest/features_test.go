@@ -3,6 +3,7 @@ package presencetest
 import (
 	"fmt"
 	"maps"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -143,6 +144,51 @@ func TestDialOnlyNodeReturns(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// TestDescriptorOvertakesWithdrawals lets more users of a pod log out, while it is cut off, than one frame can report.
+func TestDescriptorOvertakesWithdrawals(t *testing.T) {
+	play(t, 3, []option{dialOnlyFrom(2)}, func(f fleet) {
+		leave := f.connect(2, "online:"+strings.Repeat("x", 500), 600)
+		f.s.RunFor(time.Second)
+		f.Partition(2)
+		f.s.RunFor(90 * time.Second)
+		leave()
+		leaves := f.countLeaves(1, "online:")
+		f.Heal()
+		if f.wantCount(time.Minute, "online:", 0); leaves.Load() > 0 {
+			f.s.Errorf("%d users have appeared and left again", leaves.Load())
+		}
+	})
+}
+
+// TestReplacementDoesNotFit has a user whose first tab is on a pod that cannot store the entry of the second one.
+func TestReplacementDoesNotFit(t *testing.T) {
+	for limit, l := range map[string]gossip.Limits{"Bytes": {Bytes: 64 << 10}, "Value": {Value: 1024}} {
+		for how, end := range map[string]func(fleet, int){"crash": fleet.Crash, "restart": fleet.restart} {
+			t.Run(limit+"/"+how, func(t *testing.T) {
+				play(t, 3, []option{limits(l, 2)}, func(f fleet) {
+					f.connect(2, "online:", 1)
+					f.s.RunFor(time.Second)
+					f.Partition(2)
+					f.s.RunFor(2 * time.Minute)
+					for i := range 200 {
+						f.must(f.App(0).Put(f.s.Context(), fmt.Sprint("filler:", i), make([]byte, 400), nil))
+					}
+					f.Heal()
+					f.s.RunFor(time.Minute)
+					_, err := f.App(1).Announce(f.s.Context(), "online:0", make([]byte, 3000))
+					f.must(err)
+					f.s.RunFor(time.Minute)
+					if value, _ := f.App(0).GetInfo("online:0"); len(value) != 3000 {
+						f.s.Fatalf("pod 0 reads %q, want the later tab", value)
+					}
+					end(f, 1)
+					f.wantCount(2*detection, "online:", 1)
+				})
+			})
+		}
 	}
 }
 

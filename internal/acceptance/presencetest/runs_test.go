@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
@@ -97,6 +98,12 @@ func TestForget(t *testing.T) {
 			forget()
 			f.wantHidden(6*time.Second, 0, 0, 1)
 			f.wantCount(0, "online:", 0)
+		},
+		"by a pod that stops": func(f fleet, forget func()) {
+			f.Crash(2)
+			forget()
+			f.shutDown(0)
+			f.wantHidden(detection, 0, 1)
 		},
 		"alive": func(f fleet, forget func()) {
 			forget()
@@ -232,6 +239,26 @@ func TestConcurrentTabs(t *testing.T) {
 	})
 }
 
+// TestHandoverUnderStoppedClock leaves with a handover that only a timer would end.
+func TestHandoverUnderStoppedClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		clk := gossiptest.NewClock(time.Now())
+		opts := &gossiptest.NodeOptions{Network: gossiptest.NewNetwork(clk, nil)}
+		c := []*gossiptest.Node{gossiptest.NewNode(t, opts), gossiptest.NewNode(t, opts)}
+		withdraw, err := c[0].Announce(t.Context(), "user", nil)
+		nodetest.Must(t, err)
+		synctest.Wait()
+		_, err = c[1].Announce(t.Context(), "user", nil)
+		nodetest.Must(t, err)
+		synctest.Wait()
+		withdraw()
+		began := time.Now()
+		if _, err := c[1].Leave(t.Context()); err != nil || time.Since(began) > 100*time.Millisecond {
+			t.Errorf("Leave() = %v after %v, want nil without waiting for the clock", err, time.Since(began))
+		}
+	})
+}
+
 // TestHandoverThatNobodyTakes stops a pod whose users have closed their earlier tabs.
 func TestHandoverThatNobodyTakes(t *testing.T) {
 	for _, timeout := range []time.Duration{time.Second, time.Minute} {
@@ -241,6 +268,15 @@ func TestHandoverThatNobodyTakes(t *testing.T) {
 			f.connect(1, "online:", 10)
 			f.s.RunFor(time.Second)
 			leave()
+			leaveLate, stopping := f.connect(0, "late:", 1), f.App(1)
+			go func() { // a handover that begins during the shutdown must not prolong it
+				time.Sleep(time.Second)
+				withdraw, _ := stopping.Announce(f.s.Context(), "late:0", nil)
+				time.Sleep(500 * time.Millisecond)
+				leaveLate()
+				time.Sleep(100 * time.Millisecond)
+				withdraw()
+			}()
 			began := f.s.Now()
 			if f.must(f.App(1).Shutdown(f.within(timeout))); f.s.Now()-began > 2500*time.Millisecond {
 				f.s.Errorf("Shutdown took %v", f.s.Now()-began)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -220,6 +221,23 @@ func TestMissedLogoutsDoNotSpread(t *testing.T) {
 			}
 		}
 		f.wantCount(3*time.Minute, "online:", 0, 0, 1)
+	})
+}
+
+// TestLargerBudgetHidesNobody has a pod that keeps the withdrawals of second tabs, which pod 3 never receives.
+func TestLargerBudgetHidesNobody(t *testing.T) {
+	play(t, 4, []option{limits(gossip.Limits{Tombstones: 100}, 0, 1, 3)}, func(f fleet) {
+		f.connect(3, "online:", 20)
+		f.s.RunFor(time.Second)
+		f.Partition(3)
+		f.s.RunFor(detection)
+		f.connect(0, "online:", 20)()
+		f.s.RunFor(3 * time.Second)
+		f.visit(0, 200)
+		f.s.RunFor(90 * time.Second)
+		f.inject(fault.Fault{Kind: fault.OneWay, Nodes: []int{2}, To: []int{3}, For: time.Minute})
+		f.Heal()
+		f.wantCount(2*time.Minute, "online:", 20)
 	})
 }
 

@@ -33,16 +33,13 @@ func (s *Store) excessWithdrawn() int {
 // withdrawals, that concerns an entry that has expired early, if it had replaced the entry of another run.
 func (s *Store) noteEvictedEnd(k *Key) {
 	r := k.Record
-	isWithdrawal := r.isWithdrawal()
 	o := s.Origin(r.Node, r.Incarnation)
-	if o == nil || !isWithdrawal && (!r.IsAnnounced() || k.more == nil || len(k.more.others.list) == 0) {
+	if o == nil || !r.isWithdrawal() && (!r.IsAnnounced() || k.more == nil || len(k.more.others.list) == 0) {
 		return
 	}
 	o.editGaps().lostEnd = max(o.LostEnd(), r.Seq)
-	if isWithdrawal {
-		s.WithdrawalsEvicted++
-		s.WithdrawalsEvictedTo = max(s.WithdrawalsEvictedTo, r.Born)
-	}
+	s.WithdrawalsEvicted++
+	s.WithdrawalsEvictedTo = max(s.WithdrawalsEvictedTo, r.Born)
 }
 
 // LostEnd returns the highest sequence number with which o has ended an announced entry and whose record is
