@@ -9,7 +9,6 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
-	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -224,9 +223,10 @@ func TestMissedLogoutsDoNotSpread(t *testing.T) {
 	})
 }
 
-// TestLargerBudgetHidesNobody has a pod that keeps the withdrawals of second tabs, which pod 3 never receives.
+// TestLargerBudgetHidesNobody has a pod that keeps the withdrawals of second tabs, which pod 3 never receives. That pod may or
+// may not send them again when it rejects an older entry, so the restored entries must be newer in the first place.
 func TestLargerBudgetHidesNobody(t *testing.T) {
-	play(t, 4, []option{limits(gossip.Limits{Tombstones: 100}, 0, 1, 3)}, func(f fleet) {
+	play(t, 4, []option{limits(gossip.Limits{Tombstones: 100}, 0, 1, 3), dialOnlyFrom(2)}, func(f fleet) {
 		f.connect(3, "online:", 20)
 		f.s.RunFor(time.Second)
 		f.Partition(3)
@@ -235,9 +235,14 @@ func TestLargerBudgetHidesNobody(t *testing.T) {
 		f.s.RunFor(3 * time.Second)
 		f.visit(0, 200)
 		f.s.RunFor(90 * time.Second)
-		f.inject(fault.Fault{Kind: fault.OneWay, Nodes: []int{2}, To: []int{3}, For: time.Minute})
+		healed := time.Now()
 		f.Heal()
 		f.wantCount(2*time.Minute, "online:", 20)
+		for key, info := range f.App(2).Infos("online:") {
+			if info.Stamp.Before(healed) {
+				f.s.Fatalf("%s was restored with a timestamp from %v before the heal", key, healed.Sub(info.Stamp))
+			}
+		}
 	})
 }
 
