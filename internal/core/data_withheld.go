@@ -30,6 +30,9 @@ type withheld struct {
 	*search                    // nil until it is needed
 
 	hasOmitted bool // a peer that does not understand markers was not sent a record; see frameBuilder.withhold
+
+	// ownLargest has the sizes of the largest writes that this dial-only node has withheld from a hub, or is nil.
+	ownLargest *marker
 }
 
 // marker describes an entry that the node does not have.

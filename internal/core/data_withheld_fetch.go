@@ -82,8 +82,15 @@ func (w *withheld) restartDials() {
 
 // noteStranded is called when this dial-only node withholds a write of its own, which has the given sizes.
 func (w *withheld) noteStranded(keySize, valueSize int) {
+	if !w.cfg.Limits.fitsFrame(keySize, valueSize) {
+		return
+	}
 	m := &marker{keySize: keySize, valueSize: valueSize}
-	if !w.cfg.Limits.fitsFrame(keySize, valueSize) || w.hasPeerFor(m) {
+	if x := w.ownLargest; x == nil || keySize > x.keySize || valueSize > x.valueSize {
+		x = cmp.Or(x, m)
+		w.ownLargest = &marker{keySize: max(x.keySize, keySize), valueSize: max(x.valueSize, valueSize)}
+	}
+	if w.hasPeerFor(m) {
 		return
 	}
 	if w.beginSearch(); w.stranded == nil {
@@ -91,6 +98,14 @@ func (w *withheld) noteStranded(keySize, valueSize int) {
 		w.restartDials()
 	}
 	w.stranded.keySize, w.stranded.valueSize = max(w.stranded.keySize, keySize), max(w.stranded.valueSize, valueSize)
+}
+
+// linkLost is called when l no longer carries gossip. Its peer may have been the only hub that allows this node's writes, and may
+// have stopped before it had them all.
+func (w *withheld) linkLost(l *link) {
+	if m := w.ownLargest; m != nil && l.hs.limits.allowSizes(m.keySize, m.valueSize) {
+		w.noteStranded(m.keySize, m.valueSize)
+	}
 }
 
 // hasPeerFor reports whether the limits of any peer allow the entry of m.

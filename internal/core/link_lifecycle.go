@@ -94,6 +94,7 @@ func (c *Core) detach(l *link, why DownReason) {
 		c.writer.linkLost(l)
 	}
 	c.catchUp.linkLost(l)
+	c.withheld.linkLost(l)
 	c.pings.rescale()
 	c.departure.linkClosed(l)
 	c.trees.parentLost(l)

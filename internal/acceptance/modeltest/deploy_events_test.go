@@ -24,6 +24,7 @@ type publication struct {
 	by       *pod
 	began    time.Duration
 	refused  bool
+	inDoubt  bool   // Publish has timed out, so subscribers may get the event, a gap in its place, or nothing
 	seq      uint64 // the sequence number, or 0 until the event has been delivered somewhere
 	received map[*pod]bool
 }
@@ -72,6 +73,7 @@ func (f *fleet) publish(p *pod) *fact {
 	err := f.attempt(p, func(ctx context.Context) error { return p.node.Publish(ctx, topic, fmt.Append(nil, n), opts) })
 	p.busy = false
 	what := fmt.Sprint("event ", n)
+	e.inDoubt = errors.Is(err, context.DeadlineExceeded)
 	if e.refused = f.checkRefusal(p, what, 0, err); err != nil {
 		return nil
 	}
@@ -180,9 +182,17 @@ func (f *fleet) checkGap(p *pod, e events.Event[[]byte], gap *events.Gap) {
 	if len(senders) > 0 && gap.SenderName != senders[0].name && (f.calm || gap.SenderName != "") && f.losses == 0 {
 		f.violate(p, "event-name: %v got a gap of %v with the name %q", p, senders, gap.SenderName)
 	}
+	var inDoubt uint64 // the sender's events that have timed out and were delivered nowhere
+	for _, x := range f.events {
+		if x.inDoubt && x.seq == 0 && slices.Contains(senders, x.by) {
+			inDoubt++
+		}
+	}
 	switch {
 	case gap.Reason == events.Untracked || gap.Reason == events.Undecodable || len(senders) == 0:
 	case !f.calm, f.closing, slices.ContainsFunc(senders, func(q *pod) bool { return q.unclean }), f.wasShort(p):
+		return
+	case gap.Reason == events.Missed && 0 < gap.Count && gap.Count <= inDoubt:
 		return
 	case f.plan.fewEvents && gap.Reason == events.Missed && !slices.ContainsFunc(f.events, wasDue):
 		// The pod joined after the event was published, and perhaps after it was overwritten or had expired.

@@ -154,6 +154,28 @@ func TestLatePodsListNoFailedMember(t *testing.T) {
 	}
 }
 
+// Each of these plans has found a fault in the product, or in the oracle.
+func TestRarePresencePlans(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: plays whole plans of deploys and faults")
+	}
+	for _, tt := range []struct {
+		name string
+		seed uint64
+	}{
+		{"the only hub that allows the values of a dial-only pod stops", 6005},
+		{"a pod without room starts with announcements on its disk", 920085},
+		{"a publication times out on a full pod", 6066},
+		{"users log out just after a write was refused", 920117},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			if f := tryDeploys(t, deployPlanOf(tt.seed)); f.err != nil {
+				t.Errorf("%v\n%s", f.err, strings.Join(f.log, "\n"))
+			}
+		})
+	}
+}
+
 // A writer has crashed before all of its deletions spread, and the others exceed their tombstone budgets. They evict
 // different tombstones, and must not keep sending them to each other.
 func TestEvictedTombstonesAreNotResent(t *testing.T) {

@@ -96,14 +96,21 @@ func (f *fleet) attempt(p *pod, method func(context.Context) error) error {
 
 func (f *fleet) attemptFor(timeout time.Duration, p *pod, method func(context.Context) error) (err error) {
 	f.pending++
+	wasFull := p.node != nil && isFull(p)
 	f.outside(func() {
 		ctx, cancel := context.WithTimeout(p.ctx, timeout)
 		defer cancel()
 		err = method(ctx)
 	})
 	f.pending--
+	if wasFull && errors.Is(err, gossip.ErrLimit) {
+		return errors.Join(err, errWasFull)
+	}
 	return err
 }
+
+// errWasFull marks a refusal by a pod that was full when the call began. Users may have logged out by the time that it returns.
+var errWasFull = errors.New("the pod was full")
 
 // write writes a unique value of at least the given size, or deletes the key if size is 0. It returns nil unless the
 // write was acknowledged.
@@ -256,7 +263,7 @@ func (f *fleet) checkRefusal(p *pod, what string, size int, err error) (refused 
 	refused = errors.Is(err, gossip.ErrLimit) || errors.Is(err, gossip.ErrTooLarge)
 	f.reachedLimit = f.reachedLimit || refused
 	switch limit := new(gossip.LimitError); {
-	case err == nil, p.stopping != 0, !p.isLive(), errors.Is(err, errInDoubt):
+	case err == nil, p.stopping != 0, !p.isLive(), errors.Is(err, errInDoubt), errors.Is(err, errWasFull):
 	case errors.Is(err, context.DeadlineExceeded) && f.now() < p.pausedUntil+useTimeout:
 	case errors.As(err, &limit) && limit.Used+limit.Need > limit.Max && (limit.Max == p.node.Status().BytesLimit || limit.Max == p.spec.limits.WriterBytes):
 		// Concurrent writes count although they are still queued.

@@ -53,13 +53,15 @@ func (s *State) Load(ctx context.Context, instance uint64) (r *LastRun, err erro
 	for _, rec := range r.Records {
 		key := rec.Key()
 		switch {
+		case rec.IsAnnounced() && rec.Keep() <= rec.TTL():
+			// Only its writer may publish an announcement. Even an expired record would be republished, as a tombstone, if the
+			// node had no room for the cluster's copy.
 		case !syskeys.IsReserved(key):
 			// Clear the writer's identity, so that the restored entry is not sent to peers as it is. Peers receive
 			// it only if the core later republishes it as a write of this node.
 			rec.Disown(cmp.Or(r.NodeID, s.cfg.NodeID.Load()))
 			rec.From = core.FromBase
-			if rec.IsAnnounced() {
-				// Only its writer may publish an announcement, but the record must still reject the values that it has replaced.
+			if rec.IsAnnounced() { // it has replaced a longer-lived value, which it must still reject
 				rec = rec.AsExpired()
 			}
 			r.infos = append(r.infos, rec)
