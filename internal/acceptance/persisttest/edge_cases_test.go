@@ -35,6 +35,27 @@ func TestStoreWithoutErrNotFound(t *testing.T) {
 	})
 }
 
+// TestStoreReportsEveryKeyAsDamaged uses a Store that is like a corrupt database, which an operator may still be able to repair.
+func TestStoreReportsEveryKeyAsDamaged(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		var gets, writes atomic.Int64
+		store := &gossipfake.Store{
+			GetFunc: func(context.Context, string) ([]byte, error) {
+				if gets.Add(1) > 1000 {
+					return nil, errors.New("too many reads")
+				}
+				return nil, storage.ErrDamaged
+			},
+			PutFunc:    func(context.Context, string, []byte) error { writes.Add(1); return nil },
+			DeleteFunc: func(context.Context, string) error { writes.Add(1); return nil },
+		}
+		g := nodetest.New(t, nodetest.PersistentConfig(net, 1, store))
+		if err := g.Run(t.Context()); !errors.Is(err, storage.ErrDamaged) || writes.Load() > 0 {
+			t.Errorf("Run() = %v after %d writes, want ErrDamaged and an unchanged store", err, writes.Load())
+		}
+	})
+}
+
 // TestPersistNearUnixEpoch checks that entries are persisted and loaded when the clock is near or before 1970, as a
 // test clock may be.
 func TestPersistNearUnixEpoch(t *testing.T) {

@@ -161,9 +161,13 @@ func (o Owner) check(owner Owner) error {
 // another node or cluster, or has an unknown format.
 func (db *DB) Open(ctx context.Context) error {
 	// Chunk 0 never exists, so reading it must fail. This check rejects a faulty Store that returns a value for
-	// every key, in which Read would search forever for the end of the log.
-	if _, err := db.store.Get(ctx, chunkKey(0)); err == nil {
+	// every key, or reports every key as damaged, as a corrupt database may. The search for the end of the log would never
+	// end in such a Store, and would overwrite the index first.
+	switch _, err := db.store.Get(ctx, chunkKey(0)); {
+	case err == nil:
 		return fmt.Errorf("Store.Get returned no error for the missing key %q; it must return storage.ErrNotFound", chunkKey(0))
+	case errors.Is(err, storage.ErrDamaged):
+		return fmt.Errorf("the store reports even the missing key %q as damaged; repair or empty the store: %w", chunkKey(0), err)
 	}
 	index, err := db.readIndex(ctx, infosKey)
 	copied, copyErr := db.readIndex(ctx, infosCopy)
