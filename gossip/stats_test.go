@@ -1,6 +1,7 @@
 package gossip_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -154,6 +155,53 @@ func TestCallbacksPending(t *testing.T) {
 			t.Errorf("CallbacksPending = %d, want 0", n)
 		}
 	})
+}
+
+// TestCallbacksPendingOfWatches checks that replayed and merged events count once, and those of a stopped watch no longer.
+func TestCallbacksPendingOfWatches(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g := start(t, config(net, 1))
+		want := func(n int) {
+			t.Helper()
+			if pass(time.Second); g.Status().CallbacksPending != n {
+				t.Errorf("CallbacksPending = %d, want %d", g.Status().CallbacksPending, n)
+			}
+		}
+		mustAdd(t, g, "k1", "v")
+		ctx, stop := context.WithCancel(t.Context())
+		for range 2 {
+			if _, err := g.Watch(ctx, "^k", nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		want(2)
+		mustAdd(t, g, "k1", "w")
+		mustAdd(t, g, "k2", "v")
+		want(4)
+		stop()
+		want(0)
+	})
+}
+
+// BenchmarkStatus shows that the cost of Status does not depend on the number of watches.
+func BenchmarkStatus(b *testing.B) {
+	for _, watches := range []int{0, 4000} {
+		b.Run(fmt.Sprint("watches=", watches), func(b *testing.B) {
+			g := gossiptest.NewNode(b, nil)
+			for i := range watches {
+				if _, err := g.Watch(b.Context(), fmt.Sprint("room:", i, ":"), &gossip.WatchOptions{Prefix: true}); err != nil {
+					b.Fatal(err)
+				}
+			}
+			if err := g.Sync(b.Context()); err != nil {
+				b.Fatal(err)
+			}
+			b.ReportAllocs()
+			for b.Loop() {
+				g.Status()
+			}
+		})
+	}
 }
 
 func TestMaxHopsFallsWhenPathsShorten(t *testing.T) {

@@ -136,7 +136,7 @@ func (w *watch) release() {
 	w.mu.Lock()
 	w.isReleased = true
 	w.replay, w.live = eventQueue{}, eventQueue{}
-	w.mu.Unlock()
+	w.unlock()
 	w.inbox.put(message{kind: inUnregister, body: w})
 }
 

@@ -145,7 +145,7 @@ func (s *subscriptions) startWorker(w *watch) {
 	}
 	w.mu.Lock()
 	hasWork := w.ready && w.isPending()
-	w.mu.Unlock()
+	w.unlock()
 	if !hasWork {
 		return
 	}

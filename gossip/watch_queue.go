@@ -25,7 +25,7 @@ type watchQueue struct {
 	wake     chan struct{} // signaled when an event may be available
 	syncs    []*syncCall   // Sync calls that are waiting for this consumer; owned by the loop
 
-	mu         sync.Mutex  // guards the fields below
+	mu         sync.Mutex  // guards the fields below; release it with the method unlock
 	isMarked   bool        // whether the Replayed event was delivered; written only by the consumer
 	isHandling bool        // whether the consumer has taken an event and not yet asked for the next
 	current    queuedEvent // the event that the consumer is handling
@@ -35,6 +35,7 @@ type watchQueue struct {
 	replay     eventQueue
 	live       eventQueue
 	dropped    uint64
+	counted    int // the number of this queue's events in env.eventsQueued
 }
 
 // signal wakes the consumer if it is waiting. It never blocks.
@@ -103,7 +104,7 @@ func (w *watchQueue) isPending() bool { return w.isHandling || w.replay.size+w.l
 func (w *watchQueue) await(s *syncCall) {
 	w.syncs = slices.DeleteFunc(w.syncs, func(old *syncCall) bool { return old.c.abandoned.Load() })
 	w.mu.Lock()
-	defer w.mu.Unlock()
+	defer w.unlock()
 	if !w.opts.Sync || w.isReleased || w.ready && !w.isPending() {
 		return
 	}
@@ -140,7 +141,7 @@ func (w *watchQueue) push(c core.Change) {
 	if !w.isReleased {
 		w.enqueue(n)
 	}
-	w.mu.Unlock()
+	w.unlock()
 	if w.callback == nil {
 		w.signal()
 	}
@@ -214,7 +215,7 @@ func newReplay(recs []*core.Record, began int64) eventQueue {
 func (w *watchQueue) addReplay(replay eventQueue) {
 	w.mu.Lock()
 	defer w.signal()
-	defer w.mu.Unlock()
+	defer w.unlock()
 	if w.isReleased {
 		return
 	}
@@ -251,7 +252,7 @@ func (w *watchQueue) addReplay(replay eventQueue) {
 // take acknowledges the previous event and returns the next one, if any.
 func (w *watchQueue) take(e *Event) (n queuedEvent, ok bool) {
 	w.mu.Lock()
-	defer w.mu.Unlock()
+	defer w.unlock()
 	w.acknowledge()
 	return w.pop(e)
 }
@@ -267,14 +268,14 @@ func (w *watchQueue) tryNext() (e Event, ok bool) {
 // tryBatch returns all queued events without blocking. The replay is always a separate batch, even if it is empty.
 func (w *watchQueue) tryBatch() (batch []Event, ok bool) {
 	w.mu.Lock()
-	defer w.mu.Unlock()
+	defer w.unlock()
 	for w.acknowledge(); ; {
 		var e Event
 		n, ok := w.pop(&e)
 		if !ok || n.kind == Replayed {
 			return batch, ok || len(batch) > 0
 		}
-		w.mu.Unlock() // do not block the loop while copying a large value
+		w.unlock() // do not block the loop while copying a large value
 		w.describe(&e, &n)
 		w.mu.Lock()
 		batch = append(batch, e)
@@ -296,7 +297,7 @@ func (w *watchQueue) describe(e *Event, n *queuedEvent) {
 // event. For a callback, an event is unhandled until the call returns; for a watch, until the consumer takes it.
 func (w *watchQueue) waitingSince() int64 {
 	w.mu.Lock()
-	defer w.mu.Unlock()
+	defer w.unlock()
 	if !w.ready {
 		return 0
 	}
@@ -309,11 +310,13 @@ func (w *watchQueue) waitingSince() int64 {
 	return 0
 }
 
-// backlog returns the number of events that the consumer has not taken yet.
-func (w *watchQueue) backlog() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.replay.size + w.live.size - w.live.barriers
+// unlock releases w.mu. It first updates the node's total of queued events, so that Status need not visit every watch.
+func (w *watchQueue) unlock() {
+	if n := w.replay.size + w.live.size - w.live.barriers; n != w.counted {
+		w.eventsQueued.Add(int64(n - w.counted))
+		w.counted = n
+	}
+	w.mu.Unlock()
 }
 
 // A queuedEvent is an element of an eventQueue: an event for the consumer, or a barrier for a Sync call. The zero
