@@ -131,7 +131,7 @@ func TestPeerReportsRaiseIncarnation(t *testing.T) {
 		wait   int64
 		told   uint64
 		raises bool
-	}{{0, 0, false}, {0, 1e9, true}, {second - 1, 2e9, false}, {1, 3e9, true}} {
+	}{{0, 0, false}, {0, 1e9, true}, {second - 1, 2e9, false}, {1 + second, 3e9, true}} { // the postponed raise comes in between
 		w.run(tt.wait)
 		was := n.core.Incarnation()
 		p.send(wire.AppendOrigins(nil, wire.Origin{NodeID: 1, Incarnation: first + tt.told}))
