@@ -100,6 +100,12 @@ large_examples() {
 	check_module examples/compare
 }
 
+# manifests checks the tools of the CI scripts, and validates the Kubernetes manifests with one of them.
+manifests() {
+	check_module .ci/tools
+	go -C .ci/tools run ./kubernetes $(git grep -l '^ *apiVersion:' -- '*.yaml' '*.yml' '*.md' | sed "s|^|$PWD/|")
+}
+
 fuzzing() { fuzz 1m; }
 
 # platforms checks the limits on a 32-bit processor and shared keys with BoringCrypto, and compiles the library, without

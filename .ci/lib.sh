@@ -38,9 +38,9 @@ modules() {
 # others lists the nested modules whose tests exercise Grapevine. They also run under the race detector.
 others=(gossip/metrics gossip/memberlist examples/downstream examples/boltstore examples/websocket examples/cache examples/migrate examples/gossipd)
 # foreign lists the nested modules whose tests, if any, mostly exercise third-party libraries.
-foreign=(examples/quic gossiptest/linearizability examples/raft .ci/tools)
-# The dependencies of examples/compare, examples/databases and examples/silences take too long to compile for
-# .ci/run, so only .ci/full checks these modules.
+foreign=(examples/quic gossiptest/linearizability examples/raft)
+# The dependencies of .ci/tools, examples/compare, examples/databases and examples/silences take too long to compile
+# for .ci/run, so only .ci/full checks these modules.
 
 # compiler installs a C compiler if there is none. The race detector needs it.
 compiler() {
