@@ -41,6 +41,8 @@ type state struct {
 	// These fields correspond to those of Status. Only the verdict reports them.
 	retention, withdrawalRetention time.Duration
 	busyPrefix                     string
+
+	reported []warning // the result of handler.reportedProblems
 }
 
 type node struct {
@@ -144,7 +146,7 @@ func (h *handler) state() state {
 		},
 		Links: []link{}, Attempts: []attempt{}, Unreachable: []attempt{}, Callbacks: []callback{}, Stats: h.g.Stats(),
 	}
-	s.Usage = h.usage(status)
+	s.Usage, s.reported = h.usage(status), h.reportedProblems()
 	s.retention, s.withdrawalRetention, s.busyPrefix = status.Retention, status.WithdrawalRetention, status.BusyPrefix
 	if id := status.Lag.Peer; id != 0 {
 		s.Node.LagPeer = label(id, h.g.NodeName(id))

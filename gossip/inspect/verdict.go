@@ -109,6 +109,9 @@ func assess(s *state) verdict {
 		say(levelWarning, "This node has nearly used up its quota.", fmt.Sprintf(
 			"Its entries take %s, and Limits.WriterBytes is %s. Delete some of them, or raise the quota.", size(u.Own), size(u.Quota)))
 	}
+	for _, p := range s.reported {
+		say(levelWarning, p.headline, p.detail)
+	}
 	if s.busyPrefix != "" {
 		// Keep the prefix out of the headline, because it alternates between prefixes that are equally busy.
 		say(levelWarning, "This node is running out of room for tombstones.", fmt.Sprintf(

@@ -48,6 +48,8 @@ type Node struct {
 	Recorder   simhook.Recorder  // nil outside a simulation
 	Goroutines *tasks.Group      // the goroutines that Run waits for
 
+	problems problems
+
 	mu        sync.Mutex // guards the fields below, but Callbacks reads without it
 	isClosed  bool
 	attached  []any                     // the results of Attach
@@ -83,6 +85,9 @@ type Host interface {
 
 	// Wake arranges for a call to Callbacks.Maintain, unless the node has left or stopped. It does not block.
 	Wake()
+
+	// LogProblem logs p, if the node is running. It does not block. Extensions call [Node.Report] instead.
+	LogProblem(p CurrentProblem)
 
 	// Gate must be called after each blocking wait, so that a simulation can order the goroutines that became runnable
 	// together. The argument must differ between such goroutines, or end with a Ticket. Outside a simulation, Gate does nothing.
