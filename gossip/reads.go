@@ -80,9 +80,9 @@ func (e *notFoundError) Unwrap() error { return ErrNotFound }
 // Infos returns an iterator over the live entries whose keys start with prefix, in key order. It yields a snapshot
 // taken when iteration begins.
 //
-// The first read of a prefix scans all entries. A prefix that is read repeatedly is indexed, and later reads take
+// The first reads of a prefix scan all entries. A prefix that is read repeatedly is indexed, and later reads take
 // time in proportion to their results. The same holds after a few reads of different prefixes, so a program may ask
-// about another user or client on every request.
+// about another user or client on every request. Readers build the index in small steps, and none waits for it.
 func (g *Gossip) Infos(prefix string) iter.Seq2[string, Info] {
 	g.warnIfPattern("Infos", prefix)
 	return func(yield func(string, Info) bool) {

@@ -16,7 +16,7 @@ import (
 // An Index maps keys to records. The zero value is an empty Index.
 //
 // Only one goroutine, the event loop, may call Set and Remove. Any goroutine may call the other methods
-// concurrently. Get, Each and Len take no lock. Match and Page may wait for another reader that is sorting keys.
+// concurrently. Get, Each and Len take no lock. Match, Within and Page take locks that are held for microseconds.
 //
 // Index is a custom hash table because a write takes less than half as long as with sync.Map, and allocates
 // nothing: a slot points directly to the record, which contains its own key. Sharding limits how many records a
@@ -29,7 +29,7 @@ type Index struct {
 
 const (
 	shards    = 1 << shardBits
-	shardBits = 4
+	shardBits = 5
 )
 
 // A shard's table is rebuilt when its load, in percent, leaves the range from minLoad to maxLoad. Its size is not a
@@ -181,14 +181,19 @@ func (x *Index) Shrink() {
 // be visited.
 func (x *Index) Each(f func(*core.Record)) {
 	for i := range x.shards {
-		t := x.shards[i].table.Load()
-		if t == nil {
-			continue
-		}
-		for j := range t.recs {
-			if rec := t.recs[j].Load(); rec != nil && rec != removedSlot {
-				f(rec)
-			}
+		x.shards[i].each(f)
+	}
+}
+
+// each is like [Index.Each], for the records of s.
+func (s *shard) each(f func(*core.Record)) {
+	t := s.table.Load()
+	if t == nil {
+		return
+	}
+	for i := range t.recs {
+		if rec := t.recs[i].Load(); rec != nil && rec != removedSlot {
+			f(rec)
 		}
 	}
 }
@@ -210,7 +215,7 @@ func (x *Index) Match(now int64, wanted *keymatch.Pattern) []*core.Record {
 	if !exact {
 		s := x.order.spanFor(prefix, x.Len())
 		if s == nil {
-			return x.scan(prefix, unlimited, func(rec *core.Record) bool {
+			return scan(x.shards[:], prefix, unlimited, func(rec *core.Record) bool {
 				return IsLive(rec, now) && wanted.Match(rec.Key())
 			})
 		}
@@ -233,7 +238,7 @@ func (x *Index) Match(now int64, wanted *keymatch.Pattern) []*core.Record {
 func (x *Index) Within(now int64, family, prefix string) []*core.Record {
 	s := x.order.spanFor(family, x.Len())
 	if s == nil {
-		return x.scan(prefix, unlimited, func(rec *core.Record) bool { return IsLive(rec, now) })
+		return scan(x.shards[:], prefix, unlimited, func(rec *core.Record) bool { return IsLive(rec, now) })
 	}
 	var recs []*core.Record
 	for _, key := range s.read(x, prefix, "", unlimited) {
@@ -251,7 +256,7 @@ func (x *Index) Page(now int64, prefix, after string) (recs []*core.Record, last
 	const limit = 256
 	s := x.order.spanFor(prefix, x.Len())
 	if s == nil {
-		recs = x.scan(prefix, limit, func(rec *core.Record) bool { return rec.Key() > after && IsLive(rec, now) })
+		recs = scan(x.shards[:], prefix, limit, func(rec *core.Record) bool { return rec.Key() > after && IsLive(rec, now) })
 		if len(recs) == limit {
 			last = recs[limit-1].Key()
 		}

@@ -13,14 +13,14 @@ import (
 // unlimited is the limit of a read that returns all matches.
 const unlimited = math.MaxInt
 
-// scan visits every record, and returns the lowest matches sorted by key, up to the given limit. A record matches if
+// scan visits every record of the given shards, and returns the lowest matches sorted by key, up to the given limit. A record matches if
 // its key begins with prefix and the function wanted is nil or returns true.
-func (x *Index) scan(prefix string, limit int, wanted func(*core.Record) bool) []*core.Record {
+func scan(shards []shard, prefix string, limit int, wanted func(*core.Record) bool) []*core.Record {
 	var found []match
 	var bound string // if not empty, enough matches up to this key have been found
 	trim := func() {
 		sortMatches(found, len(prefix))
-		// Each visits a key twice if the key is removed and added again in the meantime.
+		// A key is visited twice if it is removed and added again in the meantime.
 		found = slices.CompactFunc(found, match.isDuplicate)
 		if len(found) >= limit {
 			found = found[:limit]
@@ -46,13 +46,16 @@ func (x *Index) scan(prefix string, limit int, wanted func(*core.Record) bool) [
 			}
 		}
 	}
+	// The batch must stay on the stack. During a garbage collection, write barriers would otherwise triple the time.
 	batch := make([]*core.Record, 0, scanBatch)
-	x.Each(func(rec *core.Record) {
-		if batch = append(batch, rec); len(batch) == scanBatch {
-			visit(batch)
-			batch = batch[:0]
-		}
-	})
+	for i := range shards {
+		shards[i].each(func(rec *core.Record) {
+			if batch = append(batch, rec); len(batch) == scanBatch {
+				visit(batch)
+				batch = batch[:0]
+			}
+		})
+	}
 	visit(batch)
 	trim()
 	recs := make([]*core.Record, len(found))

@@ -1,0 +1,110 @@
+package readindex
+
+import (
+	"encoding/binary"
+	"slices"
+	"sort"
+	"strings"
+)
+
+// A run is a non-empty, immutable sequence of consecutive keys. Consecutive keys tend to begin alike, so a run stores
+// their common prefix only once.
+type run struct {
+	first  string   // the lowest key
+	common int      // length of the prefix that all keys share
+	tails  string   // the remainder of each key, concatenated
+	ends   []uint32 // for each key, the offset in tails at which its remainder ends
+	heads  []uint32 // for each key, four bytes of its remainder; a search of these touches far less memory than one of tails
+}
+
+// head returns the first eight bytes of s, padded with zeros. If the heads of two strings differ, the strings sort like them.
+func head(s string) uint64 {
+	var b [8]byte
+	copy(b[:], s)
+	return binary.BigEndian.Uint64(b[:])
+}
+
+// runSize is the maximum number of keys in a run.
+const runSize = 128
+
+// newRuns splits sorted keys into runs. It copies the keys, because a record's key shares memory with its value and
+// would keep a replaced value from being garbage-collected.
+func newRuns(keys []string) (runs []*run) {
+	size := runSize
+	if len(keys) > runSize {
+		size = runSize * 3 / 4 // leave space for later insertions
+	}
+	var tails []byte
+	for part := range slices.Chunk(keys, size) {
+		numbers := make([]uint32, 2*len(part))
+		r := &run{first: strings.Clone(part[0]), ends: numbers[:len(part)], heads: numbers[len(part):]}
+		for last := part[len(part)-1]; r.common < len(r.first) && r.first[r.common] == last[r.common]; {
+			r.common++
+		}
+		tails = tails[:0]
+		for i, key := range part {
+			tails = append(tails, key[r.common:]...)
+			r.ends[i], r.heads[i] = uint32(len(tails)), uint32(head(key[r.common:])>>32)
+		}
+		r.tails = string(tails)
+		runs = append(runs, r)
+	}
+	return runs
+}
+
+// tail returns key i without the common prefix.
+func (r *run) tail(i int) string {
+	if i == 0 {
+		return r.tails[:r.ends[0]]
+	}
+	return r.tails[r.ends[i-1]:r.ends[i]]
+}
+
+func (r *run) key(i int) string { return r.first[:r.common] + r.tail(i) }
+
+// hasPrefix reports whether key i begins with prefix. Unlike key, it does not allocate.
+func (r *run) hasPrefix(i int, prefix string) bool {
+	n := min(r.common, len(prefix))
+	return r.first[:n] == prefix[:n] && strings.HasPrefix(r.tail(i), prefix[n:])
+}
+
+// keys returns all keys of r. The keys share one allocation.
+func (r *run) keys() []string {
+	var text strings.Builder
+	text.Grow(len(r.ends)*r.common + len(r.tails))
+	keys := make([]string, len(r.ends))
+	for i := range keys {
+		from := text.Len()
+		text.WriteString(r.first[:r.common])
+		text.WriteString(r.tail(i))
+		keys[i] = text.String()[from:]
+	}
+	return keys
+}
+
+// search returns the index of the first key that is >= key, or the number of keys if all are lower.
+func (r *run) search(key string) int {
+	if key <= r.first {
+		return 0
+	}
+	tail, ok := strings.CutPrefix(key, r.first[:r.common])
+	if !ok {
+		return len(r.ends)
+	}
+	h := uint32(head(tail) >> 32)
+	return sort.Search(len(r.heads), func(i int) bool { return r.heads[i] > h || r.heads[i] == h && r.tail(i) >= tail })
+}
+
+// appendKeys appends to dst the keys of runs that q selects. The runs must be in order, and dst gains at most q.limit keys.
+func appendKeys(dst []string, runs []*run, q query) []string {
+	before := len(dst)
+	for _, r := range runs {
+		for i := r.search(q.begin); i < len(r.ends); i++ {
+			if len(dst)-before == q.limit || !r.hasPrefix(i, q.prefix) {
+				return dst
+			}
+			dst = append(dst, r.key(i))
+		}
+	}
+	return dst
+}
