@@ -18,7 +18,7 @@ var ErrNotFound = errors.New("storage: not found")
 
 // ErrDamaged is wrapped by the error that Get returns when a value is permanently lost, so that retrying cannot
 // help. If a node gets this error at startup, it continues without the value where possible. Any other read error
-// prevents the node from starting. So does this error for a key that was never written, if the node persists entries.
+// prevents the node from starting. So does this error for a key that was never written; the node then changes nothing.
 var ErrDamaged = errors.New("storage: damaged")
 
 // Store is a key-value store whose contents survive a crash.

@@ -31,6 +31,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"strconv"
 	"sync/atomic"
 
@@ -160,20 +161,19 @@ func (o Owner) check(owner Owner) error {
 // Open reads the index, and rebuilds it if it is damaged. The error wraps ErrOtherStore if the store belongs to
 // another node or cluster, or has an unknown format.
 func (db *DB) Open(ctx context.Context) error {
-	// Chunk 0 never exists, so reading it must fail. This check rejects a faulty Store that returns a value for
-	// every key, or reports every key as damaged, as a corrupt database may. The search for the end of the log would never
-	// end in such a Store, and would overwrite the index first.
+	// Chunk 0 never exists, so reading it must fail. This check rejects a faulty Store that returns a value for every key,
+	// or reports every key as damaged. The search for the end of the log would never end in such a Store.
 	switch _, err := db.store.Get(ctx, chunkKey(0)); {
 	case err == nil:
 		return fmt.Errorf("Store.Get returned no error for the missing key %q; it must return storage.ErrNotFound", chunkKey(0))
 	case errors.Is(err, storage.ErrDamaged):
-		return fmt.Errorf("the store reports even the missing key %q as damaged; repair or empty the store: %w", chunkKey(0), err)
+		return fmt.Errorf("%w: %w", ErrAllDamaged, err)
 	}
 	index, err := db.readIndex(ctx, infosKey)
 	copied, copyErr := db.readIndex(ctx, infosCopy)
 	switch {
-	case errors.Is(err, ErrOtherStore):
-	case errors.Is(copyErr, ErrOtherStore):
+	case errors.Is(err, ErrOtherStore), errors.Is(err, ErrAllDamaged):
+	case errors.Is(copyErr, ErrOtherStore), errors.Is(copyErr, ErrAllDamaged):
 		err = copyErr
 	case copyErr == nil && copied.Next > index.Next:
 		// The primary index is damaged, or it is out of step with the copy after a crash.
@@ -218,7 +218,7 @@ func (db *DB) findChunks(ctx context.Context) (infoIndex, error) {
 		return infoIndex{}, err
 	}
 	for n, last := from, from+maxSearch; n <= last; n++ {
-		_, err := db.store.Get(ctx, chunkKey(n))
+		_, err := get(ctx, db.store, chunkKey(n))
 		switch {
 		case errors.Is(err, storage.ErrNotFound):
 			continue
@@ -289,6 +289,9 @@ type Contents struct {
 	// Incomplete reports that a chunk could not be read because of an error that may be temporary. The caller
 	// must not rewrite the store in that case, because Records may be missing entries that still exist.
 	Incomplete bool
+
+	// Unusable is nil, or wraps ErrAllDamaged. In that case the other fields are zero, and the DB must not be used.
+	Unusable error
 }
 
 // Read returns the contents of the store, and deletes any chunks that a crash left outside the index. It must be
@@ -307,9 +310,12 @@ func (db *DB) Read(ctx context.Context, now core.Now) (found Contents) {
 		c.endTail()
 	}
 	for n := index.First; n < index.Next; n++ {
-		value, err := db.store.Get(ctx, chunkKey(n))
+		value, err := get(ctx, db.store, chunkKey(n))
 		if errors.Is(err, storage.ErrNotFound) {
 			continue
+		}
+		if errors.Is(err, ErrAllDamaged) {
+			return Contents{Unusable: fmt.Errorf("read %q from the store: %w", chunkKey(n), err)}
 		}
 		for c.next < n {
 			failed(storage.ErrNotFound)
@@ -500,7 +506,7 @@ func (db *DB) truncate(ctx context.Context, next uint64) uint64 {
 // ReadValue reads key from store and passes the value to decode. If the key is absent, it returns nil without
 // calling decode. Errors are annotated with the key.
 func ReadValue(ctx context.Context, store storage.Store, key string, decode func([]byte) error) error {
-	value, err := store.Get(ctx, key)
+	value, err := get(ctx, store, key)
 	if errors.Is(err, storage.ErrNotFound) {
 		return nil
 	}
@@ -511,4 +517,20 @@ func ReadValue(ctx context.Context, store storage.Store, key string, decode func
 		return fmt.Errorf("read %q from the store: %w", key, err)
 	}
 	return nil
+}
+
+// ErrAllDamaged reports a store that returns storage.ErrDamaged even for a key that was never written, as a corrupt
+// database may. It does not wrap that error, so that no caller recovers from it by overwriting the value.
+var ErrAllDamaged = errors.New("the store reports even missing keys as damaged; repair or empty the store")
+
+// get is like store.Get, but verifies a report of damage, which says nothing about key if the store makes it for every
+// key. The error then wraps ErrAllDamaged instead of storage.ErrDamaged.
+func get(ctx context.Context, store storage.Store, key string) ([]byte, error) {
+	value, err := store.Get(ctx, key)
+	if errors.Is(err, storage.ErrDamaged) {
+		if _, probed := store.Get(ctx, chunkKey(math.MaxUint64)); errors.Is(probed, storage.ErrDamaged) {
+			return nil, fmt.Errorf("%w (%v)", ErrAllDamaged, err)
+		}
+	}
+	return value, err
 }

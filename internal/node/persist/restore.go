@@ -3,6 +3,8 @@ package persist
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
@@ -16,6 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
+	"github.com/grapevine-go/grapevine/storage"
 )
 
 // LastRun is the state that the node's previous run left in the Store. The zero value stands for an empty Store.
@@ -33,6 +36,11 @@ type LastRun struct {
 // Load reads the Store, which must not be nil. It runs on a background goroutine, before the core is created. The
 // entries are returned in a random order, with the argument instance as the random seed.
 func (s *State) Load(ctx context.Context, instance uint64) (r *LastRun, err error) {
+	defer func() {
+		if errors.Is(err, infodb.ErrAllDamaged) && !errors.Is(err, storage.ErrDamaged) {
+			err = fmt.Errorf("%w: %w", storage.ErrDamaged, err) // the application can test only for this error
+		}
+	}()
 	r, store := new(LastRun), s.Entries.store
 	if r.Incarnation, err = s.Incarnation.readNumber(ctx, incarnationKey); err != nil {
 		return nil, err
@@ -49,13 +57,16 @@ func (s *State) Load(ctx context.Context, instance uint64) (r *LastRun, err erro
 		return nil, err
 	}
 	r.Contents, r.members = store.Read(ctx, s.cfg.Jobs.Now()), make(map[string]*core.Record)
+	if r.Unusable != nil {
+		return nil, r.Unusable
+	}
 	r.Owner, r.HadInfos = store.Previous()
 	for _, rec := range r.Records {
 		key := rec.Key()
 		switch {
 		case rec.IsAnnounced() && rec.Keep() <= rec.TTL():
 			// Only its writer may publish an announcement. Even an expired record would be republished, as a tombstone, if the
-			// node had no room for the cluster's copy.
+			// node's limits kept it from storing the cluster's copy.
 		case !syskeys.IsReserved(key):
 			// Clear the writer's identity, so that the restored entry is not sent to peers as it is. Peers receive
 			// it only if the core later republishes it as a write of this node.
