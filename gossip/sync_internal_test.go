@@ -14,7 +14,7 @@ func TestAbandonedSyncIsFreed(t *testing.T) {
 	r := callbackQueue(record("k", 1))
 	var e Event
 	r.pop(&e) // the callback is now running
-	l.subscriptions.index.Add(&r.patterns[0], r)
+	l.subscriptions.unsettle(r)
 	for n := range uint64(3) {
 		c := &command{Command: core.Command{N: n, Op: core.OpSync}, until: untilCallbacksReturn,
 			reply: make(chan response, 1)}

@@ -27,6 +27,8 @@ type watch struct {
 
 	wantsHidden bool // whether the watch also reports each change of a hidden, announced entry, as Expired
 
+	unsettledAt int // 1 plus the index in subscriptions.unsettled, or 0; accessed only by the event loop
+
 	// The remaining fields are used only for callbacks. A callback runs on a worker goroutine, which exits when the
 	// queue is empty.
 	isSystemConfig bool   // the callback receives the last valid system config, even if deleted or expired

@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
 // subscriptions dispatches changes to the registered callbacks and watches, and starts the worker goroutines that
@@ -28,6 +29,10 @@ type subscriptions struct {
 	matched  []*watch // scratch buffer for notify
 	notified []*watch // callbacks that received events in this step and may need a worker
 	watches  int      // number of registered watches, not counting callbacks
+
+	// unsettled holds every consumer that a Sync call may have to wait for, so that the call need not visit the idle ones.
+	// A consumer enters when it is registered or gets an event, and leaves when a Sync call finds it idle.
+	unsettled []*watch
 }
 
 // add registers a callback or watch, unless it has already been released.
@@ -37,6 +42,7 @@ func (s *subscriptions) add(w *watch) {
 		return
 	}
 	s.active.Store(w, nil)
+	s.unsettle(w)
 	w.onWorkerExit = func() { s.workerExited(w) }
 	for i := range w.patterns {
 		s.index.Add(&w.patterns[i], w)
@@ -87,6 +93,7 @@ func (s *subscriptions) remove(w *watch) {
 	if w.callback == nil {
 		s.watches--
 	}
+	s.settle(w)
 	w.finishSyncs(nil)
 }
 
@@ -103,12 +110,12 @@ func (s *subscriptions) notify(c core.Change) {
 		case w.isSystemConfig: // skip; the method subscriptions.systemConfig notifies this callback
 		case c.Kind == core.Moved:
 			if w.wantsOriginChanges {
-				w.push(core.Change{Kind: core.Refreshed, Record: c.Record})
+				s.push(w, core.Change{Kind: core.Refreshed, Record: c.Record})
 			}
 		case w.callback == nil:
-			w.push(c)
+			s.push(w, c)
 		case c.Kind != core.Refreshed:
-			w.push(c)
+			s.push(w, c)
 			s.notified = append(s.notified, w)
 		}
 	}
@@ -123,7 +130,7 @@ func (s *subscriptions) notifyHidden(rec *core.Record) {
 	s.matched = s.index.Match(rec.Key(), s.matched[:0])
 	for _, w := range s.matched {
 		if w.wantsHidden {
-			w.push(core.Change{Kind: core.Expired, Record: rec.AsExpired()})
+			s.push(w, core.Change{Kind: core.Expired, Record: rec.AsExpired()})
 		}
 	}
 	clear(s.matched)
@@ -202,7 +209,7 @@ func (s *subscriptions) systemConfig(rec *core.Record) {
 	s.system.Store(rec)
 	for _, w := range s.index.Match(KeySystemConfig, nil) {
 		if w.isSystemConfig {
-			w.push(core.Change{Kind: core.Updated, Record: rec})
+			s.push(w, core.Change{Kind: core.Updated, Record: rec})
 			s.notified = append(s.notified, w)
 		}
 	}
@@ -212,6 +219,36 @@ func (s *subscriptions) systemConfig(rec *core.Record) {
 // if there is nothing to wait for.
 func (s *subscriptions) await(c *command) (pending bool) {
 	call := &syncCall{c: c, calls: s.calls}
-	s.index.Each(func(w *watch) { w.await(call) })
+	for i := len(s.unsettled) - 1; i >= 0; i-- {
+		if w := s.unsettled[i]; w.await(call) {
+			s.settle(w)
+		}
+	}
 	return call.remaining > 0
+}
+
+// push queues a change for the consumer of w.
+func (s *subscriptions) push(w *watch, c core.Change) {
+	s.unsettle(w)
+	w.push(c)
+}
+
+// unsettle adds w to s.unsettled if Sync calls wait for its consumer.
+func (s *subscriptions) unsettle(w *watch) {
+	if w.opts.Sync && w.unsettledAt == 0 {
+		s.unsettled = append(s.unsettled, w)
+		w.unsettledAt = len(s.unsettled)
+	}
+}
+
+// settle replaces w, if it is in s.unsettled, with the last element.
+func (s *subscriptions) settle(w *watch) {
+	if w.unsettledAt == 0 {
+		return
+	}
+	last := len(s.unsettled) - 1
+	moved := s.unsettled[last]
+	s.unsettled[w.unsettledAt-1], moved.unsettledAt = moved, w.unsettledAt
+	s.unsettled[last], w.unsettledAt = nil, 0
+	s.unsettled = shrink.Slice(s.unsettled[:last])
 }

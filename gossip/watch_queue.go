@@ -101,12 +101,14 @@ func (w *watchQueue) isPending() bool { return w.isHandling || w.replay.size+w.l
 // await queues a marker (a barrier) that holds up the Sync call s until the consumer has handled all earlier
 // events. It does nothing if the consumer is idle or WatchOptions.Sync is not set. It also drops Sync calls whose
 // callers have given up, so that they do not accumulate behind a stuck consumer.
-func (w *watchQueue) await(s *syncCall) {
+//
+// The result is true if no later Sync call can have to wait for the consumer, unless another event is queued.
+func (w *watchQueue) await(s *syncCall) (isSettled bool) {
 	w.syncs = slices.DeleteFunc(w.syncs, func(old *syncCall) bool { return old.c.abandoned.Load() })
 	w.mu.Lock()
 	defer w.unlock()
 	if !w.opts.Sync || w.isReleased || w.ready && !w.isPending() {
-		return
+		return !w.opts.Mark || w.isMarked
 	}
 	for i := len(w.live.events) - 1; i >= 0 && w.live.size > 0 && w.live.events[i].rec == nil; i-- {
 		if e := &w.live.events[i]; e.sync != nil && e.sync.c.abandoned.Load() {
@@ -116,6 +118,7 @@ func (w *watchQueue) await(s *syncCall) {
 	w.live.push(queuedEvent{sync: s})
 	w.syncs = append(w.syncs, s)
 	s.remaining++
+	return false
 }
 
 // syncReached tells the loop that the consumer has handled all events before the barrier of s.

@@ -10,8 +10,6 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
-
-	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
 // form selects how a Pattern is matched. Only the expression form runs a regular expression.
@@ -34,6 +32,8 @@ type Pattern struct {
 	// starts lists prefixes, one of which a key needs in order to match expr. Testing them first saves running an
 	// expression such as "^(node|suspect):" on unrelated keys.
 	starts []string
+
+	part string // the longest literal text that every match of expr contains; may be empty
 }
 
 // Exact returns the pattern that matches only key.
@@ -56,7 +56,13 @@ func Parse(expr string) (Pattern, error) {
 		return Pattern{}, err
 	}
 	p := Pattern{form: expression, expr: re, starts: []string{""}}
-	if parts := flatten(tree, nil); len(parts) > 1 && parts[0].Op == syntax.OpBeginText {
+	parts := flatten(tree, nil)
+	for _, part := range parts {
+		if text := string(part.Rune); isText(part) && len(text) > len(p.part) {
+			p.part = text
+		}
+	}
+	if len(parts) > 1 && parts[0].Op == syntax.OpBeginText {
 		if p.starts = startsOf(parts[1]); len(p.starts) == 1 {
 			p.text = p.starts[0]
 		}
@@ -178,94 +184,4 @@ func matchesAnything(re *syntax.Regexp, open bool) bool {
 	}
 	op := re.Sub[0].Op
 	return op == syntax.OpAnyChar || open && op == syntax.OpAnyCharNotNL
-}
-
-// An Index maps patterns to values, and finds the values whose patterns match a key. Exact and prefix patterns are
-// found by map lookup; only the other patterns are tested one by one.
-//
-// The zero value is an empty Index. An Index is not safe for concurrent use.
-type Index[T comparable] struct {
-	exact    map[string][]T
-	prefixed map[string][]T
-	lengths  []int          // the distinct lengths of the prefixes in the map above
-	others   []patternOf[T] // patterns that are neither exact nor a prefix, in insertion order
-
-	exactPeak, prefixedPeak shrink.Peak
-}
-
-type patternOf[T any] struct {
-	pattern *Pattern
-	value   T
-}
-
-// Match appends the values whose patterns match key to found, and returns the extended slice.
-func (x *Index[T]) Match(key string, found []T) []T {
-	found = append(found, x.exact[key]...)
-	for _, n := range x.lengths {
-		if n <= len(key) {
-			found = append(found, x.prefixed[key[:n]]...)
-		}
-	}
-	for _, o := range x.others {
-		if o.pattern.Match(key) {
-			found = append(found, o.value)
-		}
-	}
-	return found
-}
-
-// Each calls f once for every pattern's value, in no particular order.
-func (x *Index[T]) Each(f func(T)) {
-	for _, byText := range []map[string][]T{x.exact, x.prefixed} {
-		for _, values := range byText {
-			for _, v := range values {
-				f(v)
-			}
-		}
-	}
-	for _, o := range x.others {
-		f(o.value)
-	}
-}
-
-// Add associates v with p. The Index retains p.
-func (x *Index[T]) Add(p *Pattern, v T) {
-	if x.exact == nil {
-		x.exact, x.prefixed = make(map[string][]T), make(map[string][]T)
-	}
-	switch p.form {
-	case exact:
-		x.exact[p.text] = append(x.exact[p.text], v)
-	case prefixed:
-		x.prefixed[p.text] = append(x.prefixed[p.text], v)
-		if !slices.Contains(x.lengths, len(p.text)) {
-			x.lengths = append(x.lengths, len(p.text))
-		}
-	default:
-		x.others = append(x.others, patternOf[T]{p, v})
-	}
-}
-
-// Remove removes the association of v with p. If p is neither exact nor a prefix, Remove also removes v from all
-// other such patterns.
-func (x *Index[T]) Remove(p *Pattern, v T) {
-	from, peak := &x.exact, &x.exactPeak
-	switch p.form {
-	case exact:
-	case prefixed:
-		from, peak = &x.prefixed, &x.prefixedPeak
-	default:
-		x.others = slices.DeleteFunc(x.others, func(o patternOf[T]) bool { return o.value == v })
-		return
-	}
-	if values := slices.DeleteFunc((*from)[p.text], func(other T) bool { return other == v }); len(values) > 0 {
-		(*from)[p.text] = values
-		return
-	}
-	shrink.Delete(from, peak, p.text)
-	// Reset x.lengths only when no prefix remains. Until then, an unused length costs Match just one extra map
-	// lookup.
-	if len(x.prefixed) == 0 {
-		x.lengths = nil
-	}
 }

@@ -111,11 +111,15 @@ func TestIndexFindsWhatMatches(t *testing.T) {
 		}
 		return string(b)
 	}
-	frames := []string{"^%s$", "^%s", "%s$", "%s", "^%s|b$"}
-	for range 200 {
+	frames := []string{"^%s$", "^%s", "%s$", "%s", "^%s|b$", "^%s.a+", "[ab]%s[ab]$", "(%s)b*a"}
+	for round := range 200 {
+		changes := 30
+		if round%10 == 0 { // enough for long lists, and for lookups by literal text
+			changes = 1500
+		}
 		var x Index[*Pattern]
 		var all []*Pattern
-		for range rng.IntN(30) {
+		for range rng.IntN(changes) {
 			if len(all) > 0 && rng.IntN(3) == 0 {
 				i := rng.IntN(len(all))
 				x.Remove(all[i], all[i])
