@@ -42,8 +42,8 @@ type WriterUsage struct {
 // PrefixUsage describes the live entries whose keys have a common prefix.
 type PrefixUsage struct {
 	// Prefix is the start of the keys, up to and including the first colon or slash. A key that has neither is its
-	// own prefix. The empty Prefix stands for all prefixes that were not counted separately because there were more
-	// than 4,096.
+	// own prefix. If there are more than 4,096 prefixes, the empty Prefix stands for the small ones, each of which has at
+	// most a 2,048th of the bytes.
 	Prefix string
 
 	Infos int   // number of entries
@@ -98,14 +98,9 @@ func (g *Gossip) eachEntry(f func(rec *core.Record, isHidden bool)) {
 
 func (g *Gossip) scanUsage() (u Usage) {
 	writers, prefixes, hidden := shares[NodeID]{}, shares[string]{}, map[NodeID]int{}
+	isExact := true
 	g.eachEntry(func(rec *core.Record, isHidden bool) {
-		size, prefix := rec.LiveBytes(), rec.Key()
-		if i := strings.IndexAny(prefix, ":/"); i >= 0 {
-			prefix = prefix[:i+1]
-		}
-		if len(prefixes) >= maxPrefixes && prefixes[prefix] == nil {
-			prefix = ""
-		}
+		size := rec.LiveBytes()
 		u.Infos++
 		u.Bytes += size
 		if isHidden {
@@ -114,8 +109,24 @@ func (g *Gossip) scanUsage() (u Usage) {
 			hidden[NodeID(rec.Node)]++
 		}
 		writers.add(NodeID(rec.Node), size)
-		prefixes.add(prefix, size)
+		if prefixes.add(prefixOf(rec.Key()), size); len(prefixes) > maxPrefixes {
+			prefixes.dropSmallHalf()
+			isExact = false
+		}
 	})
+	if !isExact { // the remaining prefixes include all large ones, but their sums are too low
+		for _, s := range prefixes {
+			*s = share{}
+		}
+		g.eachEntry(func(rec *core.Record, _ bool) {
+			prefix := prefixOf(rec.Key())
+			if prefixes[prefix] == nil {
+				prefix = ""
+			}
+			prefixes.add(prefix, rec.LiveBytes())
+		})
+		maps.DeleteFunc(prefixes, func(_ string, s *share) bool { return s.infos == 0 }) // deleted between the scans
+	}
 	for _, id := range writers.largest() {
 		u.Writers = append(u.Writers, WriterUsage{id, g.NodeName(id), writers[id].infos, writers[id].bytes, hidden[id]})
 	}
@@ -124,6 +135,14 @@ func (g *Gossip) scanUsage() (u Usage) {
 		u.Prefixes = append(u.Prefixes, PrefixUsage{strings.Clone(p), prefixes[p].infos, prefixes[p].bytes})
 	}
 	return u
+}
+
+// prefixOf returns the PrefixUsage.Prefix of key.
+func prefixOf(key string) string {
+	if i := strings.IndexAny(key, ":/"); i >= 0 {
+		return key[:i+1]
+	}
+	return key
 }
 
 // shares sums the entries of each writer or of each prefix.
@@ -142,6 +161,22 @@ func (m shares[K]) add(k K, size int64) {
 	}
 	s.infos++
 	s.bytes += size
+}
+
+// dropSmallHalf subtracts the median from all sums, and deletes those that are used up. This is the Misra-Gries algorithm
+// for frequent items: every call takes the same amount from half of the sums, so a key that has more than 2/len(m) of
+// all bytes is in m at the end of a scan, however late it first appears.
+func (m shares[K]) dropSmallHalf() {
+	sums := make([]int64, 0, len(m))
+	for _, s := range m {
+		sums = append(sums, s.bytes)
+	}
+	slices.Sort(sums)
+	median := sums[len(sums)/2]
+	maps.DeleteFunc(m, func(_ K, s *share) bool {
+		s.bytes -= median
+		return s.bytes <= 0
+	})
 }
 
 // largest returns up to usageRows keys of m, those with the most bytes first.

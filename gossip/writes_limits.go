@@ -242,12 +242,17 @@ func (g *Gossip) warningLevel(limit int64) int64 { return min(limit-limit/5, g.w
 
 // checkBytes warns when the live entries approach Limits.Bytes, or this node's approach Limits.WriterBytes.
 func (w *warnings) checkBytes() {
-	u := w.usage
+	u := *w.usage
 	if crossed(&w.isLarge, u.Bytes, w.warningLevel(u.Limit)) {
-		writers, prefixes := w.scanUsage().summary()
-		w.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "size of the entries is approaching Limits.Bytes",
-			Args: []any{"bytes", u.Bytes, "limit", u.Limit, "limit_node", cmp.Or(NodeID(u.LimitNode), w.self()),
-				"writers", writers, "prefixes", prefixes}})
+		var writers, prefixes string
+		w.jobs.Background("scan the entries", func() error { // a scan of a million entries would stall the loop
+			writers, prefixes = w.scanUsage().summary()
+			return nil
+		}, func(error) {
+			w.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "size of the entries is approaching Limits.Bytes",
+				Args: []any{"bytes", u.Bytes, "limit", u.Limit, "limit_node", cmp.Or(NodeID(u.LimitNode), w.self()),
+					"writers", writers, "prefixes", prefixes}})
+		})
 	}
 	if u.Quota > 0 && crossed(&w.isNearQuota, u.Own, u.Quota-u.Quota/5) {
 		w.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "size of this node's entries is approaching Limits.WriterBytes",
