@@ -7,7 +7,7 @@ import (
 )
 
 // A node restores an announcement when it sees the end of the entry that has replaced it. It may never see that end, because
-// its peers have evicted the withdrawal, or because it had no room for the entry. It then writes its announcements again, with
+// its peers have evicted the withdrawal, or because its limits rejected the entry. It then writes its announcements again, with
 // the current time as their timestamp (rule J6 in DESIGN.md). If a later announcement is still open, its node restores it.
 
 // recoveryInterval is the minimum time between two refreshes of all keys because of missed withdrawals.

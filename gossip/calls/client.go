@@ -169,7 +169,7 @@ func (e *Endpoint) start(ctx context.Context, k *call, to gossip.NodeID, method 
 		e.startLocal(k, Caller{NodeID: to, Name: e.g.NodeName(to)}, method, request)
 		return nil
 	case !c.hasRoom(method):
-		return fmt.Errorf("%w: %d calls to this member are in progress", ErrBusy, len(c.calls))
+		return fmt.Errorf("%w: %d calls to this member are in progress (MaxPending)", ErrBusy, len(c.calls))
 	}
 	e.calling++
 	k.conn, k.lane = c, c.join(method)
@@ -365,7 +365,7 @@ func (e *Endpoint) connect(to gossip.NodeID) (*conn, error) {
 	case desc.GetDialOnly() && !wire.Caps(desc.GetCapabilities()).Has(wire.CapRoutes):
 		return nil, ErrDialOnly
 	case len(e.outgoing) >= hook.MaxConns && !e.closeIdlest():
-		return nil, fmt.Errorf("%w: calls to %d members are in progress", ErrBusy, len(e.outgoing))
+		return nil, fmt.Errorf("%w: calls to %d members are in progress, which is the limit of call connections", ErrBusy, len(e.outgoing))
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	c := e.newConn(to)
@@ -435,7 +435,7 @@ func (c *conn) dialEnded(link *hook.Conn, err error) {
 	case errors.Is(err, hook.ErrStopping):
 		c.close(ErrDraining)
 	case errors.Is(err, hook.ErrFull):
-		c.close(fmt.Errorf("%w: %v", ErrBusy, err))
+		c.close(fmt.Errorf("%w: %v (%d)", ErrBusy, err, hook.MaxConns))
 	}
 }
 

@@ -107,7 +107,8 @@ func (c *Counter) Delete(ctx context.Context) error {
 // Value returns the sum of this node's additions and those that it has heard of, or [math.MaxUint64] if the sum is
 // larger. It never counts an addition twice, and never decreases while the node runs unless shares are
 // deleted or expire. After a restart, it is complete once the node has joined the cluster. It never blocks,
-// and takes time in proportion to the number of shares.
+// and takes time in proportion to the number of keys that begin with the name and a colon. Those include the shares of
+// "hits:eu" if the name is "hits", so name a total "hits:all" if it has many such parts.
 func (c *Counter) Value() uint64 {
 	sum := c.own.Count()
 	for key, info := range c.g.Infos(c.prefix) {

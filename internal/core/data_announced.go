@@ -35,7 +35,7 @@ func (c *Core) noteLostEnd(l *link, o *origin, seq uint64) {
 // end this node has seen and evicted (rule G12). A peer that has missed that end sends the entry if it is asked for old writes
 // again. Rejecting it is safe, because its writer rewrites every announcement that it still has once it learns of the loss.
 //
-// The node cannot tell if it may have dropped the entry for lack of room. It then accepts the entry, and reports the doubt.
+// The node cannot tell if its limits may have made it drop the entry. It then accepts the entry, and reports the doubt.
 func (c *Core) isStaleAnnouncement(rec *Record, o *origin, l *link) bool {
 	if rec.State != wire.Live || !rec.IsAnnounced() || rec.Seq > o.Covered ||
 		c.withheld.markers[rec.Key()] != nil || c.store.Forwarded(rec.Key()) != nil {
