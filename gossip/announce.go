@@ -303,7 +303,7 @@ func (s *announcements) publishAfter(k *announcedKey, d time.Duration) {
 		t.Reset(d)
 		return
 	}
-	// Do not use jobs.Runner.After, which takes time proportional to the number of timers.
+	// A jobs.Timer cannot be reset.
 	k.contest.timer = s.cfg.Clock.AfterFunc(d, func() { s.inbox.call(func() { s.publish(k) }) })
 }
 

@@ -2,9 +2,8 @@ package gossip
 
 import (
 	"container/heap"
-	"maps"
+	"container/list"
 	"math"
-	"slices"
 	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/internal/core"
@@ -22,11 +21,13 @@ import (
 // late, and conflicts do not always follow the order of the timestamps (see store.Wins).
 type revisionWaits struct {
 	byKey map[string]*revisionHeap // has no empty heaps
+	turns list.List                // of *revisionWait; holds every wait, in the order in which the sweep checks them
 	sweep *jobs.Timer              // pending whenever byKey is not empty
 }
 
-// sweepsPerPing is how often all waits are checked in each ping interval.
-const sweepsPerPing = 10
+// The sweep runs sweepsPerPing times in each ping interval, and checks up to sweepWaits waits each time, so that many
+// blocked calls cannot occupy the loop.
+const sweepsPerPing, sweepWaits = 10, 4096
 
 // A revisionWait is a blocked call of WaitRevision.
 type revisionWait struct {
@@ -35,6 +36,7 @@ type revisionWait struct {
 	done      chan struct{} // closed when the node has reached want
 	abandoned atomic.Bool   // set when the caller has stopped waiting
 	index     int           // position in the heap of key, or -1; used only by the loop
+	turn      *list.Element // position in revisionWaits.turns; used only by the loop
 }
 
 // addRevisionWait ends w if the node has reached its revision, and otherwise keeps it.
@@ -52,6 +54,7 @@ func (l *loop) addRevisionWait(w *revisionWait) {
 			r.byKey[w.key] = new(revisionHeap)
 		}
 		heap.Push(r.byKey[w.key], w)
+		w.turn = r.turns.PushBack(w)
 	}
 }
 
@@ -60,6 +63,7 @@ func (r *revisionWaits) remove(w *revisionWait) {
 	if w.index < 0 {
 		return
 	}
+	r.turns.Remove(w.turn)
 	h := r.byKey[w.key]
 	if heap.Remove(h, w.index); h.Len() == 0 {
 		delete(r.byKey, w.key)
@@ -82,13 +86,18 @@ func (l *loop) endRevisionWaits(changes []core.Change) {
 func (l *loop) scheduleRevisionSweep() {
 	l.revisions.sweep = l.jobs.After(max(l.cfg.Timers.Ping/sweepsPerPing, 1), func() {
 		l.scheduleRevisionSweep() // first, so that removing the last wait stops the new timer
-		byKey := l.revisions.byKey
-		for _, key := range slices.Sorted(maps.Keys(byKey)) {
-			for _, w := range slices.Clone(*byKey[key]) {
-				l.endIfReached(w)
-			}
-		}
+		l.sweepRevisionWaits()
 	})
+}
+
+// sweepRevisionWaits checks the waits whose turn it is.
+func (l *loop) sweepRevisionWaits() {
+	turns := &l.revisions.turns
+	for range min(turns.Len(), sweepWaits) {
+		if w := turns.Front().Value.(*revisionWait); !l.endIfReached(w) {
+			turns.MoveToBack(w.turn)
+		}
+	}
 }
 
 // endIfReached ends the kept wait w if the node has reached its revision, and reports whether it did.

@@ -4,7 +4,6 @@ package jobs
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
@@ -65,12 +64,13 @@ func (r *Runner) AtShutdown(name string, work func(context.Context) error) (fail
 type Timer struct {
 	runner *Runner
 	timer  clock.Timer
+	index  int // position in runner.timers, or -1 once the timer has ended
 }
 
 // After calls f on the loop after the delay d. If the loop stops the timer first, f is never called, even if the
 // underlying timer has already fired.
 func (r *Runner) After(d time.Duration, f func()) *Timer {
-	t := &Timer{runner: r}
+	t := &Timer{runner: r, index: len(r.timers)}
 	t.timer = r.Source.AfterFunc(d, func() {
 		r.Post(func() {
 			if t.Stop() {
@@ -84,14 +84,15 @@ func (r *Runner) After(d time.Duration, f func()) *Timer {
 
 // Stop cancels the timer and reports whether it was still pending. It may be called on a nil timer.
 func (t *Timer) Stop() bool {
-	if t == nil {
+	if t == nil || t.index < 0 {
 		return false
 	}
-	i := slices.Index(t.runner.timers, t)
-	if i < 0 {
-		return false
-	}
-	t.runner.timers = slices.Delete(t.runner.timers, i, i+1)
+	r := t.runner
+	last := len(r.timers) - 1
+	moved := r.timers[last]
+	r.timers[t.index], moved.index = moved, t.index
+	r.timers[last], t.index = nil, -1
+	r.timers = r.timers[:last]
 	t.timer.Stop()
 	return true
 }
@@ -100,6 +101,7 @@ func (t *Timer) Stop() bool {
 func (r *Runner) StopTimers() {
 	for _, t := range r.timers {
 		t.timer.Stop()
+		t.index = -1
 	}
 	r.timers = nil
 }

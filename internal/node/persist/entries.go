@@ -228,7 +228,7 @@ func (s *Entries) prepare() func(context.Context) error { return s.write(false) 
 // is true for the last write at shutdown. That write cannot be retried, so if it finds that the Store was emptied,
 // it stores all entries again immediately instead of returning errStoreLost.
 func (s *Entries) write(final bool) func(context.Context) error {
-	s.waitingInFlight, s.waiting = append(s.waitingInFlight, s.waiting...), nil
+	s.waitingInFlight, s.waiting = slices.DeleteFunc(append(s.waitingInFlight, s.waiting...), s.isAbandoned), nil
 	rewrite, collected := s.rewrite, s.cfg.Core().Collected()
 	s.writing, s.changed, s.supersededBytes = s.changed, nil, 0
 	s.rewrite, s.rewriting = false, rewrite
@@ -355,11 +355,17 @@ func (s *Entries) Await(call uint64) (pending bool) {
 	if len(s.changed)+len(s.writing) == 0 {
 		return false
 	}
-	isAbandoned := func(call uint64) bool { return !s.cfg.IsWaiting(call) }
-	s.waiting = append(slices.DeleteFunc(s.waiting, isAbandoned), call)
-	s.waitingInFlight = slices.DeleteFunc(s.waitingInFlight, isAbandoned)
+	// Look for abandoned calls only when the list is full, and then leave space for as many calls again, so that a call
+	// takes constant time however many are waiting.
+	if len(s.waiting) == cap(s.waiting) {
+		s.waiting = slices.DeleteFunc(s.waiting, s.isAbandoned)
+		s.waiting = slices.Grow(s.waiting, len(s.waiting))
+	}
+	s.waiting = append(s.waiting, call)
 	if s.due.Stop() {
 		s.begin()
 	}
 	return true
 }
+
+func (s *Entries) isAbandoned(call uint64) bool { return !s.cfg.IsWaiting(call) }
