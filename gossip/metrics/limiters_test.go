@@ -27,7 +27,7 @@ func TestLimiters(t *testing.T) {
 			api.Allow("acme")
 			api.Allow("other")
 		}
-		for i := range 65_536 + 3 {
+		for i := range 262_144 + 3 {
 			login.Allow(fmt.Sprint(i))
 		}
 		time.Sleep(time.Millisecond)

@@ -79,6 +79,12 @@ type bucket struct {
 	// formerUse is nil unless the tenant has recently had another quota, here or on a peer.
 	formerUse *formerUse
 
+	// waived is the debt that lowering the limit has forgiven, in tokens. It is 0 again once the bucket is full. See setQuota.
+	waived float64
+
+	// changedUntil is the time up to which reports may have been written before the quota changed here.
+	changedUntil time.Duration
+
 	// debtKnownAt is a time from which every peer with the same quota refuses the tenant. It is set when the debt exceeds
 	// one period, and is 0 again once the debt is below half a period. See isDisputed.
 	debtKnownAt time.Duration
@@ -88,6 +94,8 @@ type bucket struct {
 
 	// credit, from 0 to 1, accumulates the fractions of requests that take admits under contention.
 	credit float32
+
+	postponed uint16 // the number of successive reports that have left out the pending requests
 
 	queued bool // the bucket is in exchange.queue
 }
@@ -106,6 +114,9 @@ func (b *bucket) advance(r *rules, now time.Duration) {
 	b.tokens = min(b.tokens+b.rate*elapsed, b.limit+b.peerUse(r))
 	if b.tokens >= -b.limit/2 {
 		b.debtKnownAt = 0
+	}
+	if b.tokens >= b.limit-epsilon {
+		b.waived = 0
 	}
 }
 
@@ -198,7 +209,7 @@ func (b *bucket) merge(r *rules, rec record, age time.Duration, peerIsNew bool) 
 		b.dispute(r)
 	}
 	if b.at-age < b.disputedUntil {
-		b.forgive()
+		b.forgive(b.at - age)
 	}
 	if used := float64(rec.used); used > b.limit {
 		b.rememberUnknown(used, b.at-age)
@@ -216,8 +227,12 @@ func (b *bucket) catchUp(r *rules, used float64, age time.Duration) (tolerance f
 	return tolerance
 }
 
+// isActive reports whether the tenant has made a request on any node within the last few report intervals.
+func (b *bucket) isActive() bool {
+	return b.queued || b.sent != counts{} || b.own+b.peerAdmitted+b.peerRefused >= 0.1
+}
+
 // isIdle reports whether b is equivalent to a new bucket.
 func (b *bucket) isIdle() bool {
-	return b.tokens >= b.limit && !b.queued && b.sent == counts{} && b.own+b.peerAdmitted+b.peerRefused < 0.1 &&
-		b.formerUse.left(b.at) == 0
+	return b.tokens >= b.limit && !b.isActive() && b.formerUse.left(b.at) == 0
 }

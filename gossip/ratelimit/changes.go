@@ -11,9 +11,13 @@ import "time"
 // until then.
 const debtSpread = 4
 
+// similarity is the factor within which a change of a quota is an adjustment, which forgives no burst.
+const similarity = 2
+
 // isDisputed reports whether a record shows that its writer has a higher limit or a shorter period. Reports do not
 // state the quota. But with the same quota, a peer cannot have used more than the limit, cannot admit much more between
-// two reports, and stops admitting soon after a burst has caused a large debt.
+// two reports, and stops admitting soon after a burst has caused a large debt. Slightly more use shows nothing, because
+// the report may have crossed an adjustment.
 func (b *bucket) isDisputed(r *rules, rec record, age time.Duration, peerIsNew bool) bool {
 	if b.tokens >= -b.limit {
 		return false // there is nothing to forgive
@@ -21,27 +25,45 @@ func (b *bucket) isDisputed(r *rules, rec record, age time.Duration, peerIsNew b
 	if b.debtKnownAt == 0 {
 		b.debtKnownAt = b.at + debtSpread*r.interval
 	}
-	return float64(rec.used) > b.limit || float64(rec.admitted) > b.limit+2*b.slack(r) ||
+	return float64(rec.used) >= similarity*b.limit || float64(rec.admitted) > b.limit+2*b.slack(r) ||
 		rec.admitted > 0 && !peerIsNew && b.at-age >= b.debtKnownAt
 }
 
 // dispute notes that the quotas of the nodes differ, or have just differed, so that more such reports will follow.
 func (b *bucket) dispute(r *rules) { b.disputedUntil = b.at + debtSpread*r.interval }
 
-// forgive limits the debt to one period, because it has arisen under another quota.
-func (b *bucket) forgive() { b.tokens = max(b.tokens, -b.limit) }
+// forgive limits the debt to one period, because a report of the given time has caused it under another quota.
+func (b *bucket) forgive(reported time.Duration) {
+	excess := max(-b.limit-b.tokens, 0)
+	if b.tokens += excess; reported < b.changedUntil {
+		b.waived += excess // as if the report had arrived before the change
+	}
+}
 
-// setQuota changes the quota of b. What was used stays used, up to a debt of one period.
+// setQuota changes the quota of b. What was used stays used, but a change causes a debt of one period at most. After a
+// small change, the tenant still owes as many periods as before, so that it repays a burst.
+//
+// The rest is waived, and a higher limit gives the tenant that much less. Otherwise a limit that goes down and up all the
+// time would hand out the difference in every cycle.
 func (b *bucket) setQuota(r *rules, q *quota) {
 	old, used := b.quota, b.limit-b.tokens
 	if b.quota = q; *q == *old {
 		return
 	}
-	b.tokens = q.limit - max(used, b.formerUse.under(q, b.at))
-	b.forgive()
-	b.dispute(r)
+	most := 2 * q.limit
+	if isSimilar(q.limit, old.limit) && isSimilar(q.rate, old.rate) {
+		most = max(most, used*q.limit/old.limit)
+	} else {
+		b.dispute(r)
+	}
+	restored := min(b.waived, max(q.limit-old.limit, 0)*max(used/old.limit, 1)) // in periods, the wait does not grow
+	kept := min(max(used+restored, b.formerUse.under(q, b.at)), most)
+	b.tokens, b.waived, b.changedUntil = q.limit-kept, max(used+b.waived-kept, 0), b.at+debtSpread*r.interval
 	b.remember(formerUse{used: used, at: b.at, seconds: used / old.rate})
 }
+
+// isSimilar reports whether two limits or rates differ by less than a factor of similarity.
+func isSimilar(a, b float64) bool { return a < similarity*b && b < similarity*a }
 
 // A formerUse is what a tenant had used under another quota. It has no effect until the quota changes, and then counts
 // as if the new quota had applied ever since. It is immutable. A nil *formerUse means none.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -14,12 +15,18 @@ import (
 )
 
 const (
-	// budget is the number of bytes per second that the reports of all nodes may take together. Every node receives
-	// every report, so this is also the traffic of each node.
-	budget = 64_000
+	// The budget is the number of bytes per second that the reports of all nodes should take together. Every node
+	// receives every report, so this is also the traffic of each node. It is minBudget for up to fewTenants active
+	// tenants, and grows by tenantBudget for each further one, which pays for three records a second. Reporting less
+	// often saves traffic only if a tenant makes several requests between two reports, so with many light tenants a
+	// fixed budget would cost accuracy and save nothing.
+	minBudget    = 64_000
+	maxBudget    = 700_000
+	fewTenants   = 5000
+	tenantBudget = 40
 
-	// The interval between a node's reports is the shortest that stays within the budget. Reports are truncated to
-	// keep it below maxInterval.
+	// The interval between a node's reports is the shortest that stays within the budget. At maxInterval, reports grow
+	// beyond the budget instead. They are truncated only to stay within maxBudget.
 	minInterval = 250 * time.Millisecond
 	maxInterval = 4 * time.Second
 
@@ -28,7 +35,7 @@ const (
 
 	// The size limit of a report's value stays within these bounds, in bytes, however many nodes share the budget.
 	minReportSize = 256
-	maxReportSize = 32 << 10
+	maxReportSize = 512 << 10
 
 	// reportTTL is how long a report remains if its writer has nothing more to say. It expires instead of being
 	// deleted, so that it leaves no tombstone.
@@ -140,13 +147,23 @@ func (l *Limiter) round() {
 // key returns the key of a node's reports.
 func (l *Limiter) key(id gossip.NodeID) string { return l.prefix + strconv.FormatUint(uint64(id), 10) }
 
-// postpone queues the tenants again that did not fit in a report, because a deploy would lose what only this node
-// knows. The later report has only their used tokens: the peers would take late counts for a burst. The caller must
-// hold l.mu.
+// postpone keeps the admitted requests of the tenants that did not fit in a report for a later one. It drops those that
+// the bucket has long refilled, because the peers would take them for a burst. The caller must hold l.mu.
 func (l *Limiter) postpone(omitted []draft) {
 	l.stats.Omitted += uint64(len(omitted))
 	for _, rec := range omitted {
-		if b := l.table.byID[rec.id]; b != nil && float64(rec.used) > b.slack(&l.rules) {
+		b := l.table.byID[rec.id]
+		if b == nil {
+			continue
+		}
+		used := max(b.limit-b.tokens, 0)
+		late := min(b.sent.admitted, uint64(math.Ceil(used+b.slack(&l.rules))))
+		b.sent.admitted -= late
+		b.pending.admitted += late
+		if late > 0 {
+			b.postponed = min(rec.postponed, math.MaxUint16-1) + 1
+		}
+		if late > 0 && used > 0 || float64(rec.used) > b.slack(&l.rules) {
 			l.enqueue(b)
 		}
 	}
@@ -172,7 +189,8 @@ func (l *Limiter) flush() {
 // A draft is a record that may not fit in the report.
 type draft struct {
 	record
-	weight float64 // the tenant's use and demand, relative to its limit
+	postponed uint16  // see bucket.postponed
+	weight    float64 // the tenant's use and demand, relative to its limit; grows with postponed, so that no request waits forever
 }
 
 // collect completes the previous round, and returns the records for the next report. The caller must hold l.mu.
@@ -187,8 +205,9 @@ func (l *Limiter) collect() []draft {
 	for _, b := range x.queue {
 		b.advance(&l.rules, now)
 		rec := record{id: b.id, counts: b.pending, used: b.used()}
-		records = append(records, draft{rec, float64(rec.used+rec.admitted+rec.refused) / b.limit})
-		b.sent, b.pending, b.queued = b.pending, counts{}, false
+		weight := float64(rec.used+rec.admitted+rec.refused) / b.limit * (1 + float64(b.postponed))
+		records = append(records, draft{rec, b.postponed, weight})
+		b.sent, b.pending, b.postponed, b.queued = b.pending, counts{}, 0, false
 	}
 	x.sent, x.queue, x.isShared = x.queue, nil, false
 	return records
@@ -268,7 +287,7 @@ func (l *Limiter) noteReport(key string, sequence uint64, size int) {
 
 // reportSize returns the size limit of this node's next report, in bytes. The caller must hold l.mu.
 func (l *Limiter) reportSize() int {
-	share := budget*int(maxInterval/time.Second)/max(len(l.exchange.reporters), 1) - reportOverhead
+	share := maxBudget*int(maxInterval/time.Second)/max(len(l.exchange.reporters), 1) - reportOverhead
 	return min(max(share, minReportSize), maxReportSize)
 }
 
@@ -279,7 +298,13 @@ func (l *Limiter) adjustInterval() {
 	for _, r := range l.exchange.reporters {
 		bytes += time.Duration(r.size + reportOverhead)
 	}
-	l.rules.interval = max(bytes*time.Second/budget, minInterval)
+	l.rules.interval = max(min(bytes*time.Second/time.Duration(l.budget()), maxInterval), bytes*time.Second/maxBudget, minInterval)
+}
+
+// budget returns the current budget, in bytes per second. The caller must hold l.mu.
+func (l *Limiter) budget() int {
+	active := max(l.table.active, len(l.exchange.sent)) // tenants may have returned since the last sweep
+	return minBudget + min(max(active-fewTenants, 0), (maxBudget-minBudget)/tenantBudget)*tenantBudget
 }
 
 // checkExchange forgets the nodes that have stopped reporting, and detects a stalled write. The caller must hold l.mu.

@@ -39,6 +39,7 @@ type fetcher struct {
 	source  uint64                   // the incarnation of the oldest member whose buckets it has, or the maximum
 	lacking map[gossip.NodeID]uint64 // the incarnations of the living members that have no such limiter
 	timeout time.Duration
+	err     error // of the latest call that failed
 }
 
 // A run is an incarnation of a member.
@@ -82,7 +83,11 @@ func (f *fetcher) candidate(m members.Member) (_ run, ok bool) {
 
 // search asks the candidates, and repeats that if necessary.
 func (f *fetcher) search() {
-	for attempt := 1; !f.askCandidates() && attempt < fetchAttempts; attempt++ {
+	for attempt := 1; !f.askCandidates(); attempt++ {
+		if attempt == fetchAttempts {
+			f.warnOfFailedCopy(f.err)
+			return
+		}
 		if !f.pause() {
 			return
 		}
@@ -108,7 +113,7 @@ func (f *fetcher) askCandidates() (isOver bool) {
 		}
 		switch found, isComplete, err := f.ask(r.id); {
 		case err != nil:
-			isOver = false
+			isOver, f.err = false, err
 		case !found:
 			f.lacking[r.id] = r.incarnation
 		case isComplete:
@@ -144,9 +149,9 @@ func (l *Limiter) download(id gossip.NodeID, timeout time.Duration) (_ snapshot,
 	ctx, cancel := context.WithCancel(l.ctx)
 	defer cancel()
 	defer l.g.Clock().AfterFunc(timeout, cancel).Stop()
-	value, err := calls.For(l.g).Call(ctx, id, hook.BucketsMethod, []byte(l.name+wantQuotas))
-	if err == nil && len(value) == 0 { // the member may know only the first version
-		value, err = calls.For(l.g).Call(ctx, id, hook.BucketsMethod, []byte(l.name))
+	var value []byte
+	for version := byte(versionSequences); version >= versionPlain && err == nil && len(value) == 0; version-- {
+		value, err = calls.For(l.g).Call(ctx, id, hook.BucketsMethod, snapshotRequest(l.name, version))
 	}
 	switch {
 	case errors.Is(err, calls.ErrNoHandler), errors.Is(err, calls.ErrUnsupported), errors.Is(err, calls.ErrDialOnly):

@@ -3,13 +3,16 @@ package ratelimit_test
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
@@ -143,7 +146,41 @@ func TestFewFetches(t *testing.T) {
 	})
 }
 
-// One report has room for fewer than 3,000 tenants. The others follow within the budget, and then the limiter is silent.
+// The members have reported before the new limiter starts, and their reports have either expired or not.
+func TestNewLimiterCopiesOnce(t *testing.T) {
+	for _, pause := range []time.Duration{0, 15 * time.Second} {
+		simulate(t, func(s *gossiptest.Sim) {
+			c := newCluster(s, 4, 1000, time.Hour, nil)
+			c.offer(1, &load{tenant: "a", rate: 50})
+			for i := range c.Len() {
+				s.RunFor(pause)
+				c.restart(i)
+				s.RunFor(time.Second)
+				c.offer(1, &load{tenant: "a", rate: 50})
+			}
+			c.offer(3, &load{tenant: "a", rate: 50})
+			for i := range c.Len() {
+				c.wantCount(fmt.Sprint("calls of node ", i), int(calls.For(c.App(i).Gossip).Stats().Calls), 1, 1)
+			}
+		})
+	}
+}
+
+func TestFailedCopyIsReported(t *testing.T) {
+	nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		opts := &gossiptest.NodeOptions{Network: net}
+		fail := func(context.Context, calls.Caller, []byte) ([]byte, error) { return nil, errors.New("out of order") }
+		nodetest.Must(t, calls.For(gossiptest.NewNode(t, opts).Gossip).Handle("ratelimit.buckets", fail, nil))
+		g := gossiptest.NewNode(t, opts).Gossip
+		open(t, g, "api", 1, time.Second)
+		time.Sleep(15 * time.Second)
+		if got := hook.Of(g).Problems(); len(got) != 1 || !strings.Contains(got[0].Cause.Error(), "out of order") {
+			t.Errorf("the problems are %v, want the failed copy", got)
+		}
+	})
+}
+
+// One report has room for fewer than 50,000 tenants. The others follow within the budget, and then the limiter is silent.
 func TestManyTenantsSurviveADeploy(t *testing.T) {
 	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
 	simulate(t, func(s *gossiptest.Sim) {
@@ -157,7 +194,7 @@ func TestManyTenantsSurviveADeploy(t *testing.T) {
 		for i := range tenants {
 			c.App(0).limiter.AllowN(fmt.Sprint(i), 7)
 		}
-		c.wantCount("bytes in ten seconds", sent(10*time.Second), 500_000, 10*64_000+33_000) // the first report is immediate
+		c.wantCount("bytes in ten seconds", sent(10*time.Second), 11*tenants, 12*tenants) // each tenant once
 		s.RunFor(time.Minute)
 		c.wantCount("bytes in ten idle seconds", sent(10*time.Second), 0, 2000)
 		for i := range c.Len() {
@@ -165,8 +202,8 @@ func TestManyTenantsSurviveADeploy(t *testing.T) {
 			c.wantCount("bytes of a restart", sent(2*time.Second), 9*tenants, 12*tenants)
 		}
 		for i := range tenants {
-			if left := c.left(fmt.Sprint(i), 1); left != 3 && left != 4 { // reports round the used tokens down
-				s.Fatalf("tenant %d has %d requests left, want 3 or 4", i, left)
+			if left := c.left(fmt.Sprint(i), 1); left != 3 {
+				s.Fatalf("tenant %d has %d requests left, want 3", i, left)
 			}
 		}
 	})
@@ -217,6 +254,7 @@ func TestSnapshotFormat(t *testing.T) {
 	// and had used as many 0 ms ago under a quota that refills them in 0.7 times 2^56 ns.
 	const period = "\x80\x80\x80\x80\x80\x80\x80\x80\x01"
 	const header, record = "\x02\x01\x0a" + period + "\x01", abc + "\xd8\x36"
+	third := "\x03" + header[1:] // continues with the number of members, and the ID and the sequence number of each
 	own := header + record + "\x03\x14" + period + "\xd8\x36\x00" + string(binary.AppendUvarint(nil, 50_440_315_826))
 	simulate(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, 1, 10, 1<<56, nil)
@@ -235,8 +273,9 @@ func TestSnapshotFormat(t *testing.T) {
 		}
 	})
 	for value, wantMalformed := range map[string]uint64{
-		seven: 0, "\x01": 1, "\x03" + seven[1:]: 1, "\x01\x02" + seven[2:]: 1, "\x01\x01\x00": 1, seven + "x": 1, seven[:len(seven)-1]: 1,
+		seven: 0, "\x01": 1, "\x04" + seven[1:]: 1, "\x01\x02" + seven[2:]: 1, "\x01\x01\x00": 1, seven + "x": 1, seven[:len(seven)-1]: 1,
 		"\xef\xbb\xbf" + seven: 1, seven + "\r\n": 1,
+		third + "\x01\x01\x07" + record + "\x00": 0, third: 1, third + "\x02\x01\x07": 1, third + period: 1,
 		own: 0, header + record + "\x00": 0, own[:len(own)-1]: 1, header + record: 1, header + record + "\x04": 1,
 		header + record + "\x01\x00" + period: 1, header + record + "\x01\x01\x01": 1, header + record + "\x02\x01\x00" + period: 1,
 	} {

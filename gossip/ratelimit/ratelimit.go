@@ -32,6 +32,8 @@
 //   - When a limit changes, by [Limiter.SetLimit], [Limiter.SetTenantLimit] or a deploy, what a tenant has used stays
 //     used, but a much lower limit makes it wait for one period at most. While limits differ, a sudden burst
 //     may have to be repaid in full, as if the lower limit had admitted it.
+//   - If a limit is adjusted at least once a period, a tenant gets the mean of the limits. A lower limit that lasts until
+//     the bucket is full again cancels what the tenant had used.
 //   - While limits differ during a rollout, the total is between the lowest and the highest.
 //   - A node may learn its real limits after it has copied the buckets. It keeps the copied use for as long as the other
 //     member would have, or for at least a minute if that member runs release 6 or earlier. Newer requests refill at the
@@ -93,6 +95,7 @@ type Limiter struct {
 	exchange    exchange
 	repairs     repairs
 	sweeper     clock.Timer // nil unless a sweep is scheduled or running
+	reported    Stats       // as of the last call of reportProblems
 	hasFetched  bool        // the first search for another member's buckets has ended
 }
 
@@ -166,7 +169,7 @@ func check(limit int, period time.Duration, errs ...error) error {
 		errs = append(errs, fmt.Errorf("limit is %d, want 1 to %d", limit, maxLimit))
 	}
 	if period < time.Second {
-		errs = append(errs, fmt.Errorf("period is %v, want at least 1s", period))
+		errs = append(errs, fmt.Errorf("period is %v, want at least 1s (for the same rate, multiply both limit and period)", period))
 	}
 	if len(errs) > 0 {
 		return fmt.Errorf("%w: %w", gossip.ErrConfig, errors.Join(errs...))
@@ -223,8 +226,9 @@ func (l *Limiter) Delay(tenant string, n int) time.Duration {
 
 // SetLimit changes the default limit and period on this node; call it on every node. It does not affect the tenants that
 // have their own limits. What a tenant has used stays used: after 100 requests, it has 20 left of a limit of 120, and
-// owes 20 under a limit of 80. A much lower limit makes a tenant wait for one period at most. The error wraps
-// [gossip.ErrConfig] if [New] would refuse the arguments.
+// owes 20 under a limit of 80. A much lower limit makes a tenant wait for one period at most, and the rest of the debt is
+// deducted from the next increase, unless the bucket has been full in between. A change takes time in proportion to
+// [Stats.Tenants]. The error wraps [gossip.ErrConfig] if [New] would refuse the arguments.
 func (l *Limiter) SetLimit(limit int, period time.Duration) error {
 	if err := check(limit, period); err != nil {
 		return fmt.Errorf("set limit of rate limiter %q: %w", l.name, err)
@@ -292,12 +296,13 @@ type Stats struct {
 	Admitted uint64 // calls to Allow and AllowN that returned true
 	Refused  uint64 // calls to Allow and AllowN that returned false
 
-	// Tenants is the number of tenants whose buckets the node holds, which is at most 65,536.
+	// Tenants is the number of tenants whose buckets the node holds. It holds at most 262,144 for tenants with the
+	// default limit.
 	Tenants int
 
 	// Evicted counts the buckets that were dropped early because there were too many tenants. Omitted counts the
-	// times that a tenant was left out of a report because the report was too large. Both affect the tenants that
-	// have used the least, and can let them exceed the limit until they are among the heaviest.
+	// times that a tenant had to wait for a later report because the report was too large. Both affect the tenants that
+	// have used the least, and can let them exceed the limit. The node's log and status page warn of either.
 	Evicted, Omitted uint64
 
 	// Malformed counts the reports and copies of buckets from other nodes that were ignored because they are damaged or
@@ -314,7 +319,7 @@ func (l *Limiter) Stats() Stats {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	stats := l.stats
-	stats.Tenants, stats.Evicted = len(l.table.buckets), l.table.evicted
+	stats.Tenants, stats.Evicted = len(l.table.byID), l.table.evicted
 	return stats
 }
 
@@ -331,7 +336,7 @@ func (l *Limiter) now() time.Duration {
 // bucket returns the up-to-date bucket of a tenant, which it creates if necessary. The caller must hold l.mu.
 func (l *Limiter) bucket(id tenantID, now time.Duration) *bucket {
 	l.scheduleSweep()
-	return l.table.find(id, &l.rules, now)
+	return l.table.find(id, false, &l.rules, now)
 }
 
 // scheduleSweep makes sure that a sweep follows. The caller must hold l.mu.
@@ -343,13 +348,17 @@ func (l *Limiter) scheduleSweep() {
 
 // sweep frees what is no longer needed, and runs again as long as anything remains. An idle limiter has no timers.
 func (l *Limiter) sweep() {
-	for next := 0; next >= 0; {
-		l.mu.Lock()
-		next = l.table.sweep(next, sweepBatch, &l.rules, l.now())
-		l.mu.Unlock()
+	active := 0
+	for _, list := range [...]*[]*bucket{&l.table.own, &l.table.common} {
+		for next, n := 0, 0; next >= 0; active += n {
+			l.mu.Lock()
+			next, n = l.table.sweep(list, next, &l.rules, l.now())
+			l.mu.Unlock()
+		}
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.table.active = active
 	l.table.shrink()
 	l.checkExchange(l.now())
 	l.sweeper = nil
@@ -359,7 +368,8 @@ func (l *Limiter) sweep() {
 		return
 	default:
 	}
-	if len(l.table.buckets) > 0 || len(l.exchange.reporters) > 0 {
+	l.reportProblems()
+	if len(l.table.byID) > 0 || len(l.exchange.reporters) > 0 {
 		l.scheduleSweep()
 	} else if !l.exchange.writing && errors.Is(l.stats.Err, gossip.ErrLimit) {
 		l.setError(nil) // nothing is left to report, so no later write would clear the error

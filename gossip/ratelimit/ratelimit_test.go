@@ -318,21 +318,22 @@ func TestFloodOfNames(t *testing.T) {
 		c := newCluster(s, 2, 10, time.Minute, rarePings)
 		c.offer(1, &load{tenant: "abuser", rate: 20, node: c.on(0)})
 		before, bytes := heap.Live(), c.bytesSent()
-		for i := range 140_000 {
+		for i := range 350_000 {
 			c.burst(fmt.Sprint("name-", i), 1, 0)
-			if i%35_000 == 0 {
+			if i%87_500 == 0 {
 				s.RunFor(500 * time.Millisecond)
 			}
 		}
 		stats := c.App(0).limiter.Stats()
-		c.wantCount("Stats().Tenants", stats.Tenants, 1, 65_536)
-		c.wantCount("Stats().Evicted", int(stats.Evicted), 140_000-65_536, 140_000)
-		c.wantCount("growth of the heap", heap.Live()-before, 0, 16<<20)
-		c.wantCount("bytes sent in two seconds", c.bytesSent()-bytes, 1, 200_000)
+		c.wantCount("Stats().Tenants", stats.Tenants, 1, 262_144)
+		c.wantCount("Stats().Evicted", int(stats.Evicted), 350_000-262_144, 350_000)
+		c.wantCount("growth of the heap", heap.Live()-before, 0, 100<<20)
+		c.wantCount("bytes sent in two seconds", c.bytesSent()-bytes, 1, 2*700_000+512<<10) // the first report is immediate
 		c.wantCount("admitted for the abuser", c.burst("abuser", 10, 0), 0, 0)
 		c.wantCount("admitted for a new tenant", c.burst("customer", 1, 0), 1, 1)
 		s.RunFor(15 * time.Second)
-		c.wantCount("growth of the heap afterward", max(heap.Live()-before, 0), 0, 1<<20)
+		frames := 2 * (c.bytesSent() - bytes) // the simulator retains each report as a write and as a frame
+		c.wantCount("growth of the heap afterward", max(heap.Live()-before-frames, 0), 0, 2<<20)
 	})
 }
 

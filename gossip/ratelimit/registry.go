@@ -68,14 +68,19 @@ func (r *registry) retire(l *Limiter) {
 
 // serve handles hook.BucketsMethod. It returns the snapshot of the named limiter, or nothing if there is no such limiter.
 func (r *registry) serve(_ context.Context, from calls.Caller, request []byte) ([]byte, error) {
-	name, withQuotas := strings.CutSuffix(string(request), wantQuotas)
+	name, version := parseSnapshotRequest(request)
 	r.mu.Lock()
 	l := r.limiters[name]
 	r.mu.Unlock()
 	if l == nil {
 		return nil, nil
 	}
-	return l.snapshot(from.NodeID).encode(withQuotas), nil
+	s := l.snapshot(from.NodeID)
+	if version < versionSequences && len(s.buckets) > releasedTenants {
+		s.keepHeaviest(releasedTenants)
+		l.warn(errOldMember, "Upgrade all members.")
+	}
+	return s.encode(version), nil
 }
 
 // sorted returns the limiters by name, an order that keeps simulations reproducible.
@@ -99,11 +104,11 @@ func (r *registry) OpenLimiters() (open []nodeview.Limiter) {
 	for _, l := range r.sorted() {
 		s := l.Stats()
 		l.mu.Lock()
-		tenantLimits := len(l.table.quotas)
+		tenantLimits, interval := len(l.table.quotas), l.rules.interval
 		l.mu.Unlock()
 		if l.ctx.Err() == nil { // checked last, so that the error of a closed limiter is never reported
 			open = append(open, nodeview.Limiter{Name: l.name, Admitted: s.Admitted, Refused: s.Refused, Evicted: s.Evicted,
-				Omitted: s.Omitted, Malformed: s.Malformed, Tenants: s.Tenants, TenantLimits: tenantLimits, Err: s.Err})
+				Omitted: s.Omitted, Malformed: s.Malformed, Tenants: s.Tenants, TenantLimits: tenantLimits, Interval: interval, Err: s.Err})
 		}
 	}
 	return open

@@ -20,7 +20,7 @@ const (
 	warmUp = 5 * time.Second
 
 	// repairBudget is the mean number of bytes per second that a limiter receives for repairs at most.
-	repairBudget = budget / 4
+	repairBudget = minBudget / 4
 )
 
 // repairs tracks which reports a limiter has missed. The limiter asks one member at a time, because the members that it
@@ -52,17 +52,29 @@ func (r *repairs) keep(living []members.Member) {
 }
 
 // followSequence records the sequence number of a report, and schedules a repair if it does not follow the previous
-// one, unless a snapshot has covered the gap. It reports whether the writer is new. The caller must hold l.mu.
+// one, unless a snapshot has covered the gap or the first one is about to. It reports whether the writer is new. The
+// caller must hold l.mu.
 func (l *Limiter) followSequence(id gossip.NodeID, sequence uint64, isCopied bool) (isNew bool) {
-	p, now := l.repairs.peers[id], l.now()
+	p, isKnown := l.repairs.peers[id]
+	now := l.now()
 	if sequence == 1 {
 		p.newUntil = now + warmUp
-	} else if sequence != p.sequence+1 && !isCopied {
+	} else if sequence != p.sequence && sequence != p.sequence+1 && !isCopied && (isKnown || l.hasFetched) {
 		l.scheduleRepair(repair{id: id})
 	}
 	p.sequence = sequence
 	l.repairs.peers[id] = p
 	return now < p.newUntil
+}
+
+// adoptSequences takes from a snapshot how far it covers the reports of the living members that the limiter has not
+// heard of. Their next reports would otherwise look as if all earlier ones were lost. The caller must hold l.mu.
+func (l *Limiter) adoptSequences(sequences map[gossip.NodeID]uint64) {
+	for _, m := range l.view.Living() {
+		if _, isKnown := l.repairs.peers[m.NodeID]; !isKnown && sequences[m.NodeID] > 0 && m.NodeID != l.g.GetNodeID() {
+			l.repairs.peers[m.NodeID] = peer{sequence: sequences[m.NodeID]}
+		}
+	}
 }
 
 // noteMember schedules a repair if a member has been out of contact, because the reports that it wrote meanwhile may
@@ -124,6 +136,8 @@ func (l *Limiter) repairNext() {
 	defer l.mu.Unlock()
 	if next.failures++; err != nil && next.failures < fetchAttempts {
 		l.scheduleRepair(next)
+	} else if err != nil {
+		l.warnOfFailedCopy(err)
 	}
 	if l.ctx.Err() == nil {
 		r.timer = l.g.Clock().AfterFunc(max(fetchPause, time.Duration(size)*time.Second/repairBudget), l.startRepair)

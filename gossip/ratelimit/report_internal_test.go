@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
 )
 
 func FuzzDecodeReport(f *testing.F) {
@@ -40,7 +42,8 @@ func FuzzDecodeSnapshot(f *testing.F) {
 	q := newQuota(10, time.Second)
 	s := snapshot{isComplete: true, defaultQuota: q, buckets: []usage{{id: 1, parts: 2500, quota: q},
 		{id: 2, parts: math.MaxUint64, quota: newQuota(1, math.MaxInt64), former: formerUsage{math.MaxUint64, maxMillis, maxMillis}}}}
-	for _, valid := range [][]byte{s.encode(false), s.encode(true)} {
+	s.sequences = map[gossip.NodeID]uint64{1: 7, 300: math.MaxUint64}
+	for _, valid := range [][]byte{s.encode(versionPlain), s.encode(versionQuotas), s.encode(versionSequences)} {
 		f.Add(valid)
 		f.Add(valid[:len(valid)-1])
 	}
@@ -50,7 +53,7 @@ func FuzzDecodeSnapshot(f *testing.F) {
 		if !ok {
 			return
 		}
-		if again, ok := decodeSnapshot(s.encode(value[0] == 2)); !ok || !reflect.DeepEqual(again, s) {
+		if again, ok := decodeSnapshot(s.encode(value[0])); !ok || !reflect.DeepEqual(again, s) {
 			t.Fatalf("decodeSnapshot(encode(%v)) = %v, %t", s, again, ok)
 		}
 

@@ -1,7 +1,9 @@
 package ratelimit
 
 import (
+	"cmp"
 	"encoding/binary"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -12,8 +14,8 @@ import (
 // This file implements snapshots, in which a limiter passes its buckets to another. Nodes of different releases must
 // understand each other, so any change of the format requires a new version.
 //
-// The request is the limiter's name, which asks for version 1, or the name followed by wantQuotas, which asks for
-// version 2. Release 6 and earlier take the latter for an unknown name, and respond with nothing.
+// The request is the limiter's name, which asks for version 1, or the name followed by a zero byte and a byte with a
+// later version. A node that does not know the version takes the request for an unknown name, and responds with nothing.
 //
 // Version 1 is the version byte, a byte that is 1 if the snapshot is complete, the writer's default limit, the sequence
 // number of the receiver's latest report that it includes or else 0, and then records until the end. A record is the
@@ -23,9 +25,19 @@ import (
 // Version 2 has the default period, in nanoseconds, after the limit. Each record continues with a set of flags. If it has
 // hasQuota, the tenant's own limit and period follow. If it has hasFormerUse, three numbers follow: thousandths of a
 // token, their age, and their lifetime, both in milliseconds.
+//
+// Version 3 has a list before the records: its length, and for each member the node ID and the sequence number of its
+// latest report that the snapshot includes. Only this version may have more than releasedTenants records.
 
 const (
-	wantQuotas = "\x00\x02" // cannot be part of a name
+	// The versions of a snapshot.
+	versionPlain     = 1
+	versionQuotas    = 2
+	versionSequences = 3
+
+	// releasedTenants is the number of buckets that a node holds if it predates versionSequences. Such a node refuses a
+	// much larger snapshot altogether.
+	releasedTenants = 1 << 16
 
 	// The flags of a record.
 	hasQuota     = 1
@@ -37,7 +49,9 @@ const (
 	// maxMillis bounds the times in a record, so that sums of them do not overflow a time.Duration. It is about 70 years.
 	maxMillis = 1 << 41
 
-	maxSnapshotSize = 2 + 3*binary.MaxVarintLen64 + maxTenants*(idSize+1+6*binary.MaxVarintLen64)
+	// maxSnapshotSize is the most that a call can carry. It leaves 51 bytes for each bucket of a full table. A record
+	// usually has 11 to 20.
+	maxSnapshotSize = 64 << 20
 )
 
 // A snapshot describes the buckets of a limiter that are not full, or have a former use.
@@ -46,6 +60,24 @@ type snapshot struct {
 	defaultQuota *quota // in version 1, it has only a limit
 	sequence     uint64 // of the receiver's latest report that the buckets include, or 0
 	buckets      []usage
+
+	sequences map[gossip.NodeID]uint64 // like sequence, for the writer and the members that it has heard of
+}
+
+// snapshotRequest returns the request for the given version of a limiter's snapshot.
+func snapshotRequest(name string, version byte) []byte {
+	if version == versionPlain {
+		return []byte(name)
+	}
+	return append([]byte(name), 0, version) // a name has no zero byte
+}
+
+// parseSnapshotRequest is the inverse of snapshotRequest. An unknown version results in a name that no limiter has.
+func parseSnapshotRequest(request []byte) (name string, version byte) {
+	if n := len(request) - 2; n >= 0 && request[n] == 0 && versionQuotas <= request[n+1] && request[n+1] <= versionSequences {
+		return string(request[:n]), request[n+1]
+	}
+	return string(request), versionPlain
 }
 
 // A usage says how much is missing from one tenant's bucket.
@@ -69,8 +101,12 @@ func (l *Limiter) snapshot(receiver gossip.NodeID) snapshot {
 	l.exchange.isShared = true
 	r, now := &l.rules, l.now()
 	s := snapshot{isComplete: l.hasFetched && len(l.repairs.pending) == 0 && l.ctx.Err() == nil, defaultQuota: l.table.defaultQuota,
-		sequence: l.exchange.reporters[l.key(receiver)].sequence, buckets: make([]usage, 0, len(l.table.buckets))}
-	for _, b := range l.table.buckets {
+		sequence: l.exchange.reporters[l.key(receiver)].sequence, buckets: make([]usage, 0, len(l.table.byID))}
+	s.sequences = map[gossip.NodeID]uint64{l.g.GetNodeID(): l.exchange.sequence}
+	for id, p := range l.repairs.peers {
+		s.sequences[id] = max(s.sequences[id], p.sequence)
+	}
+	for b := range l.table.all() {
 		b.advance(r, now)
 		used := b.limit - b.tokens
 		if !r.unheard {
@@ -87,12 +123,22 @@ func (l *Limiter) snapshot(receiver gossip.NodeID) snapshot {
 	return s
 }
 
+// keepHeaviest drops all but the n buckets of s that have used the largest part of their limits.
+func (s *snapshot) keepHeaviest(n int) {
+	weight := func(u usage) float64 { return float64(max(u.parts, u.former.parts)) / u.quota.limit }
+	slices.SortFunc(s.buckets, func(a, b usage) int { return cmp.Or(cmp.Compare(weight(b), weight(a)), cmp.Compare(a.id, b.id)) })
+	s.buckets = s.buckets[:n]
+	// An earlier release evicts the lightest of a few adjacent buckets, so the heaviest must not be neighbors.
+	slices.SortFunc(s.buckets, func(a, b usage) int { return cmp.Compare(a.id, b.id) })
+}
+
 // adopt empties each bucket as far as s says, which was taken at most the given time ago. The limiter may already know
 // of some of the requests in s, so it takes the larger use instead of the sum. It adds only its own requests that s
 // does not include.
 func (l *Limiter) adopt(s snapshot, age time.Duration) {
 	l.mu.Lock()
 	l.exchange.countsFrom = l.now()
+	l.adoptSequences(s.sequences)
 	l.mu.Unlock()
 	l.eachUsage(s, age, func(b *bucket, used float64) {
 		tokens := b.limit - used + b.rate*age.Seconds()
@@ -109,9 +155,10 @@ func (l *Limiter) eachUsage(s snapshot, age time.Duration, f func(b *bucket, use
 	for batch := range slices.Chunk(s.buckets, sweepBatch) {
 		l.mu.Lock()
 		l.observeCluster()
+		l.scheduleSweep()
 		now := l.now()
 		for _, u := range batch {
-			b := l.bucket(u.id, now)
+			b := l.table.find(u.id, u.quota != s.defaultQuota, &l.rules, now)
 			f(b, u.convert(b, now-age))
 		}
 		l.mu.Unlock()
@@ -138,18 +185,23 @@ func (u usage) convert(b *bucket, at time.Duration) (used float64) {
 	return max(min(used, 2*b.limit), former.under(b.quota, at))
 }
 
-// encode returns s in version 2 if withQuotas is set, and otherwise in version 1.
-func (s snapshot) encode(withQuotas bool) []byte {
-	value := []byte{1, 0}
+// encode returns s in the given version.
+func (s snapshot) encode(version byte) []byte {
+	value, withQuotas := []byte{version, 0}, version >= versionQuotas
 	if s.isComplete {
 		value[1] = 1
 	}
 	value = appendUvarints(value, uint64(s.defaultQuota.limit))
 	if withQuotas {
-		value[0] = 2
 		value = appendUvarints(value, uint64(s.defaultQuota.period))
 	}
 	value = appendUvarints(value, s.sequence)
+	if version >= versionSequences {
+		value = appendUvarints(value, uint64(len(s.sequences)))
+		for _, id := range slices.Sorted(maps.Keys(s.sequences)) {
+			value = appendUvarints(value, uint64(id), s.sequences[id])
+		}
+	}
 	for _, u := range s.buckets {
 		value = appendUvarints(binary.BigEndian.AppendUint64(value, uint64(u.id)), u.parts)
 		if !withQuotas {
@@ -178,12 +230,13 @@ func appendUvarints(value []byte, fields ...uint64) []byte {
 
 // decodeSnapshot returns the snapshot in value. The result ok is false if any part of it is malformed.
 func decodeSnapshot(value []byte) (s snapshot, ok bool) {
-	if len(value) < 2 || value[0] != 1 && value[0] != 2 || value[1] > 1 {
+	if len(value) < 2 || value[0] < versionPlain || value[0] > versionSequences || value[1] > 1 {
 		return snapshot{}, false
 	}
 	s.isComplete = value[1] == 1
-	withQuotas, rest := value[0] == 2, reader(value[2:])
-	if !rest.quota(&s.defaultQuota, withQuotas) || !rest.uvarint(&s.sequence) {
+	withQuotas, rest := value[0] >= versionQuotas, reader(value[2:])
+	if !rest.quota(&s.defaultQuota, withQuotas) || !rest.uvarint(&s.sequence) ||
+		value[0] >= versionSequences && !rest.sequences(&s.sequences) {
 		return snapshot{}, false
 	}
 	for len(rest) > 0 {
@@ -209,6 +262,21 @@ func (r *reader) quota(field **quota, withPeriod bool) bool {
 		return false
 	}
 	*field = newQuota(int(limit), time.Duration(period))
+	return true
+}
+
+func (r *reader) sequences(field *map[gossip.NodeID]uint64) bool {
+	var n, id, sequence uint64
+	if !r.uvarint(&n) {
+		return false
+	}
+	*field = make(map[gossip.NodeID]uint64)
+	for range n {
+		if !r.uvarint(&id) || !r.uvarint(&sequence) {
+			return false
+		}
+		(*field)[gossip.NodeID(id)] = sequence
+	}
 	return true
 }
 

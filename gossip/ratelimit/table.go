@@ -2,18 +2,28 @@ package ratelimit
 
 import (
 	"cmp"
+	"iter"
 	"time"
 )
 
 const (
-	// maxTenants bounds the memory of a limiter, because clients may be able to choose their tenant names.
-	maxTenants = 1 << 16
+	// maxTenants bounds the number of buckets with the default limit, because clients may be able to choose their
+	// tenant names.
+	maxTenants = 1 << 18
+
+	// protectedTenants is the number of those buckets that are never evicted. Evicting the least used of all would not
+	// protect anyone from a flood of new names that each use up their limit.
+	protectedTenants = maxTenants / 2
 
 	// maxTenantLimits bounds the number of tenants that have their own limits.
 	maxTenantLimits = 1 << 20
 
 	// evictionSample is the number of buckets among which a full table chooses the one to evict.
 	evictionSample = 8
+
+	// evictionStride is the distance between those buckets. Neighbors are often equally heavy, because reports are
+	// sorted. It is odd, so that every bucket gets its turn.
+	evictionStride = 81_007
 )
 
 // A table holds the quotas of all tenants, and the buckets of those that are not idle. No result depends on the
@@ -22,9 +32,13 @@ type table struct {
 	defaultQuota *quota
 	quotas       map[tenantID]*quota // of the tenants that have their own; may be nil
 
-	byID    map[tenantID]*bucket
-	buckets []*bucket // the values of byID
-	hand    int       // the index in buckets at which the next search for a victim starts
+	// Each value of byID is in one of two lists, depending on whether the tenant had its own quota when the bucket was
+	// created. Only common[protectedTenants:] can be evicted. A bucket never moves to a higher index.
+	byID        map[tenantID]*bucket
+	own, common []*bucket
+
+	hand    int // the index among the unprotected buckets at which the next search for a victim starts
+	active  int // the number of buckets that the last sweep found active, plus those created since
 	evicted uint64
 	salt    uint64 // differs between nodes; see find
 }
@@ -32,25 +46,45 @@ type table struct {
 // quotaOf returns the quota of a tenant.
 func (t *table) quotaOf(id tenantID) *quota { return cmp.Or(t.quotas[id], t.defaultQuota) }
 
-// find returns the bucket of a tenant, advanced to now. A tenant without a bucket gets a full one.
-func (t *table) find(id tenantID, r *rules, now time.Duration) *bucket {
+// all returns the buckets, with the protected ones first.
+func (t *table) all() iter.Seq[*bucket] {
+	return func(yield func(*bucket) bool) {
+		for _, list := range [...][]*bucket{t.own, t.common} {
+			for _, b := range list {
+				if !yield(b) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// find returns the bucket of a tenant, advanced to now. A tenant without a bucket gets a full one. The argument
+// expectsQuota says that the tenant has its own quota on a peer, which this node may have yet to learn.
+func (t *table) find(id tenantID, expectsQuota bool, r *rules, now time.Duration) *bucket {
 	b := t.byID[id]
 	if b != nil {
 		b.advance(r, now)
 		return b
 	}
-	if len(t.buckets) < maxTenants {
+	q := t.quotaOf(id)
+	switch {
+	case (expectsQuota || q != t.defaultQuota) && len(t.own) < maxTenantLimits:
 		b = new(bucket)
-		t.buckets = append(t.buckets, b)
-	} else {
+		t.own = append(t.own, b)
+	case len(t.common) < maxTenants:
+		b = new(bucket)
+		t.common = append(t.common, b)
+	default:
 		b = t.evict(r, now)
 	}
+	t.active++
+
 	// If all nodes started with the same credit, evenly spread requests would win on all of them at the same time.
 	const golden = 0x9e3779b97f4a7c15
 	credit := float32((uint64(id)+t.salt*golden)>>40) / (1 << 24)
 
 	// An evicted bucket is reused with its place in the queue, so that the queue is bounded too.
-	q := t.quotaOf(id)
 	*b = bucket{quota: q, id: id, at: now, tokens: q.limit, credit: credit, queued: b.queued}
 	if t.byID == nil {
 		t.byID = make(map[tenantID]*bucket)
@@ -59,12 +93,13 @@ func (t *table) find(id tenantID, r *rules, now time.Duration) *bucket {
 	return b
 }
 
-// evict removes the least used of a few buckets from byID, and returns it. Evicting the oldest bucket instead would
-// let a tenant reset its own bucket with a flood of new names.
+// evict removes the least used of a few unprotected buckets from byID, and returns it. Evicting the oldest bucket
+// instead would let a tenant reset its own bucket with a flood of new names.
 func (t *table) evict(r *rules, now time.Duration) (victim *bucket) {
+	unprotected := t.common[protectedTenants:]
 	for range evictionSample {
-		t.hand = (t.hand + 1) % len(t.buckets)
-		b := t.buckets[t.hand]
+		t.hand = (t.hand + evictionStride) % len(unprotected)
+		b := unprotected[t.hand]
 		if b.advance(r, now); victim == nil || t.weight(b) < t.weight(victim) {
 			victim = b
 		}
@@ -83,7 +118,10 @@ func (t *table) weight(b *bucket) float64 {
 
 // setDefault changes the quota of the tenants that do not have their own.
 func (t *table) setDefault(q *quota, r *rules, now time.Duration) {
-	for _, b := range t.buckets {
+	if *q == *t.defaultQuota {
+		return // a program may set the limit at every reload of its settings
+	}
+	for b := range t.all() {
 		if b.quota == t.defaultQuota {
 			b.advance(r, now)
 			b.setQuota(r, q)
@@ -114,33 +152,37 @@ func (t *table) setQuota(id tenantID, q *quota, r *rules, now time.Duration) boo
 	return true
 }
 
-// sweep examines up to n buckets from index i on, and frees the idle ones. It returns the index at which to continue,
-// or -1 at the end.
-func (t *table) sweep(i, n int, r *rules, now time.Duration) int {
-	for range n {
-		if i >= len(t.buckets) {
-			return -1
+// sweep examines up to sweepBatch buckets of t.own or t.common from index i on, and frees the idle ones. It returns the
+// index at which to continue, or -1 at the end, and the number of active buckets among them.
+func (t *table) sweep(list *[]*bucket, i int, r *rules, now time.Duration) (next, active int) {
+	for range sweepBatch {
+		buckets := *list
+		if i >= len(buckets) {
+			return -1, active
 		}
-		b, last := t.buckets[i], len(t.buckets)-1
-		if b.advance(r, now); !b.isIdle() {
+		b, last := buckets[i], len(buckets)-1
+		if b.advance(r, now); b.isActive() {
+			active++
+		}
+		if !b.isIdle() {
 			i++
 			continue
 		}
 		delete(t.byID, b.id)
-		t.buckets[i], t.buckets[last] = t.buckets[last], nil
-		t.buckets = t.buckets[:last]
+		buckets[i], buckets[last] = buckets[last], nil
+		*list = buckets[:last]
 	}
-	return i
+	return i, active
 }
 
 // shrink releases the capacity of a table that is mostly empty, because a map never shrinks.
 func (t *table) shrink() {
-	if len(t.buckets) >= cap(t.buckets)/8 {
+	if len(t.byID) >= (cap(t.own)+cap(t.common))/8 {
 		return
 	}
-	t.buckets = append([]*bucket(nil), t.buckets...)
-	t.byID = make(map[tenantID]*bucket, len(t.buckets))
-	for _, b := range t.buckets {
+	t.own, t.common = append([]*bucket(nil), t.own...), append([]*bucket(nil), t.common...)
+	t.byID = make(map[tenantID]*bucket, len(t.byID))
+	for b := range t.all() {
 		t.byID[b.id] = b
 	}
 }

@@ -173,7 +173,7 @@ func TestFloodOfNamesSparesTenantLimits(t *testing.T) {
 		c.setTenantLimit("large", 1e6, day, 0)
 		l.AllowN("small", 2)
 		l.AllowN("large", 1000)
-		for i := range 140_000 {
+		for i := range 400_000 {
 			l.AllowN(fmt.Sprint("name-", i), 10)
 		}
 		if l.Allow("small") || l.AllowN("large", 1e6) {

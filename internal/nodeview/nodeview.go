@@ -7,6 +7,8 @@
 package nodeview
 
 import (
+	"time"
+
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
@@ -32,7 +34,8 @@ type Limiter struct {
 	Admitted, Refused           uint64
 	Evicted, Omitted, Malformed uint64
 	Tenants                     int
-	TenantLimits                int // the number of tenants that have their own limits
+	TenantLimits                int           // the number of tenants that have their own limits
+	Interval                    time.Duration // the current time between two reports
 	Err                         error
 }
 
