@@ -7,6 +7,9 @@
 // It then prints "is malformed <Stats.Malformed>" and "is <tenant> <admitted requests>". It shuts down when standard input
 // is closed.
 //
+// If the tenant is "many", it instead makes one request that costs the whole limit for each of n tenants, which needs
+// release 6 or later. If it is "flood", it makes one ordinary request for each of n others.
+//
 // A build that has SetTenantLimit uses it to give the tenant "own" the same limit.
 package main
 
@@ -43,9 +46,18 @@ func main() {
 		if hasTenantLimits && tenant == "own" {
 			check(tenantLimits.SetTenantLimit(tenant, 20, 24*time.Hour))
 		}
-		for range n {
-			time.Sleep(300 * time.Millisecond)
-			if limiter.Allow(tenant) {
+		for i := range n {
+			var ok bool
+			switch tenant {
+			case "many":
+				ok = any(limiter).(interface{ AllowN(string, int) bool }).AllowN(fmt.Sprint(tenant, i), 20)
+			case "flood":
+				ok = limiter.Allow(fmt.Sprint(tenant, i))
+			default:
+				time.Sleep(300 * time.Millisecond)
+				ok = limiter.Allow(tenant)
+			}
+			if ok {
 				admitted++
 			}
 		}

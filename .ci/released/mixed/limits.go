@@ -14,18 +14,7 @@ func (c *cluster) shareLimit(released, current string, copiesBuckets bool, step 
 	total := make(map[string]int)
 	send := func(id int, tenant string, requests int) func() error {
 		return func() error {
-			n := c.nodes[id]
-			delete(n.has, tenant)
-			if err := c.tell(id, fmt.Sprint(tenant, " ", requests)); err != nil {
-				return err
-			}
-			if err := c.until(func() bool { return n.has[tenant] != "" }); err != nil {
-				return err
-			}
-			if n.has["malformed"] != "0" {
-				return fmt.Errorf("node %d could not read %s reports or snapshots", id, n.has["malformed"])
-			}
-			admitted, err := strconv.Atoi(n.has[tenant])
+			admitted, err := c.request(id, tenant, requests)
 			total[tenant] += admitted
 			return err
 		}
@@ -49,4 +38,47 @@ func (c *cluster) shareLimit(released, current string, copiesBuckets bool, step 
 	}
 	step("the builds admitted %d of 24 and %d of 22 requests under limits of 20", total["acme"], total["own"])
 	return nil
+}
+
+// shareManyTenants upgrades and downgrades a cluster in which many tenants have used up their limits. Reports and copies of
+// the buckets are then larger than any that the released build writes, and the flood exceeds the number of its buckets.
+func (c *cluster) shareManyTenants(released, current string, step func(string, ...any)) error {
+	const tenants, flood = 20_000, 150_000
+	send := func(id int, tenant string, requests, least, most int) func() error {
+		return func() error {
+			admitted, err := c.request(id, tenant, requests)
+			if err == nil && (admitted < least || admitted > most) {
+				return fmt.Errorf("node %d admitted %d of %d tenants, want %d to %d", id, admitted, requests, least, most)
+			}
+			return err
+		}
+	}
+	pause := func(id int) func() error { return send(id, "pause", 10, 0, 10) } // takes four seconds
+	start := func(id int, program string) func() error { return func() error { return c.start(id, program) } }
+	stop := func(id int) func() error { return func() error { return c.stop(id, false) } }
+	err := inOrder(
+		start(1, released), start(2, current), pause(2), send(2, "many", tenants, tenants, tenants), pause(1), send(1, "many", tenants, 0, 0),
+		stop(2), start(3, current), pause(3), stop(1), send(3, "many", tenants, 0, 0), send(3, "flood", flood, flood, flood), pause(3),
+		start(4, released), pause(4), stop(3), send(4, "many", tenants, 0, tenants/100), stop(4), // the released build evicts a few
+	)
+	if err == nil {
+		step("%d tenants stayed limited through an upgrade, a flood of %d names and a downgrade", tenants, flood)
+	}
+	return err
+}
+
+// request tells a node of .ci/released/limiter to make requests, and returns how many it has admitted.
+func (c *cluster) request(id int, tenant string, requests int) (admitted int, _ error) {
+	n := c.nodes[id]
+	delete(n.has, tenant)
+	if err := c.tell(id, fmt.Sprint(tenant, " ", requests)); err != nil {
+		return 0, err
+	}
+	if err := c.until(func() bool { return n.has[tenant] != "" }); err != nil {
+		return 0, err
+	}
+	if n.has["malformed"] != "0" {
+		return 0, fmt.Errorf("node %d could not read %s reports or snapshots", id, n.has["malformed"])
+	}
+	return strconv.Atoi(n.has[tenant])
 }

@@ -149,6 +149,11 @@ func run(dirs []string, opts *options) error {
 				return c.shareLimit(filepath.Join(dirs[i], "limiter"), filepath.Join(dirs[len(dirs)-1], "limiter"), build > firstWithLimiter, step)
 			}
 		}
+		if build > firstWithLimiter && !opts.short {
+			scenarios[fmt.Sprint("rate limit of many tenants with build ", build)] = func(c *cluster, step func(string, ...any)) error {
+				return c.shareManyTenants(filepath.Join(dirs[i], "limiter"), filepath.Join(dirs[len(dirs)-1], "limiter"), step)
+			}
+		}
 		if build < firstWithServices {
 			continue
 		}
