@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -37,6 +38,26 @@ func (u *upkeep) maintainExtensions(last bool) {
 	}
 	u.extensionsEnded = last && u.self() != 0 // Leave has no effect on a node without an ID
 	maintain(hook.Turn{Incarnation: u.core.Incarnation(), Last: last, Write: write})
+}
+
+// windDownExtensions lets the extensions do most of their last writes ahead of time, in many short steps of the loop. It
+// must not be called on the loop.
+func (g *Gossip) windDownExtensions(ctx context.Context) {
+	windDown, began := hook.Of(g).Callbacks().WindDown, time.Duration(g.now().Mono)
+	for isRunning := windDown != nil; isRunning && ctx.Err() == nil && windDown(began); {
+		isRunning = queryLoop(g, "wind down", func(l *loop) bool { l.upkeep.maintainExtensions(false); return true })
+	}
+}
+
+// windDownStep is one step of windDownExtensions, for the loop of a node that is about to stop. It reports whether
+// another step is needed.
+func (u *upkeep) windDownStep() bool {
+	u.windDownBegan = cmp.Or(u.windDownBegan, time.Duration(u.now().Mono))
+	if windDown := u.extensions.Callbacks().WindDown; windDown == nil || !windDown(u.windDownBegan) {
+		return false
+	}
+	u.maintainExtensions(false)
+	return true
 }
 
 // entryWrite returns the command that writes e.

@@ -1,6 +1,7 @@
 package events
 
 import (
+	"container/list"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,24 +18,23 @@ type Bus struct {
 	g    *gossip.Gossip
 	node *hook.Node
 
-	published, throttled, delivered, gaps, missed atomic.Uint64
+	published, refused, throttled, delivered, gaps, missed atomic.Uint64
 
 	notified []*subscription // a buffer for notice, which only the event loop uses
 
 	mu      sync.Mutex // guards the fields below
 	senders senders
-	timer   clock.Timer // schedules the next regular call to maintain; nil while there are no senders or catalogs
-	isDue   bool        // the timer has fired
-
-	expiry   clock.Timer   // calls maintain when the last event of a stream has expired; nil until it is needed
-	expiryAt time.Duration // monotonic time at which expiry fires, or 0 if it is not pending
+	timer   clock.Timer   // wakes the event loop; nil until it is needed
+	wakeAt  time.Duration // monotonic time for which a call to maintain has been arranged, or never
 
 	// subscriptions holds the active subscriptions by topic.
 	subscriptions     map[string][]*subscription
 	subscriptionsPeak shrink.Peak
+	numSubscriptions  int
 
-	catalogs     map[string]*catalog // by topic
-	catalogsPeak shrink.Peak
+	catalogs       map[string]*catalog // by topic
+	catalogsPeak   shrink.Peak
+	recentCatalogs list.List // the catalogs in order of usedAt
 }
 
 var (
@@ -46,9 +46,9 @@ var (
 func For(g *gossip.Gossip) *Bus {
 	node := hook.Of(g)
 	return hook.Attach(node, func(c *hook.Callbacks) *Bus {
-		b := &Bus{g: g, node: node, senders: newSenders(node.Instance()), subscriptions: make(map[string][]*subscription),
-			catalogs: make(map[string]*catalog)}
-		c.Notice, c.Maintain = b.notice, b.maintain
+		b := &Bus{g: g, node: node, wakeAt: never, senders: newSenders(node.Instance()),
+			subscriptions: make(map[string][]*subscription), catalogs: make(map[string]*catalog)}
+		c.Notice, c.Maintain, c.WindDown = b.notice, b.maintain, b.windDown
 		c.Subscriptions = b.countSubscriptions
 		return b
 	})
@@ -65,34 +65,39 @@ type Stats struct {
 
 	Topics        int // topics on which this node has an open stream; see [MaxTopics]
 	Subscriptions int // active subscriptions
+
+	// Refused counts the calls to [Bus.Publish] that failed before the node had accepted the event, for any reason
+	// other than that the caller canceled the context.
+	Refused uint64
 }
 
 // Stats returns the current counters. It never blocks.
 func (b *Bus) Stats() Stats {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	subscriptions := 0
-	for _, all := range b.subscriptions {
-		subscriptions += len(all)
-	}
 	return Stats{
 		Published:     b.published.Load(),
+		Refused:       b.refused.Load(),
 		Throttled:     b.throttled.Load(),
 		Delivered:     b.delivered.Load(),
 		Gaps:          b.gaps.Load(),
 		Missed:        b.missed.Load(),
 		Topics:        len(b.senders.open),
-		Subscriptions: subscriptions,
+		Subscriptions: b.numSubscriptions,
 	}
 }
 
-// countSubscriptions returns the number of active subscriptions to each topic.
+// countSubscriptions returns the number of active subscriptions to each topic. It may omit topics that have gained
+// their first subscription during the call.
 func (b *Bus) countSubscriptions() map[string]int {
+	counts := make(map[string]int)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	counts := make(map[string]int, len(b.subscriptions))
 	for topic, all := range b.subscriptions {
-		counts[topic] = len(all)
+		n := len(all)
+		b.mu.Unlock() // the event loop must not wait for the whole iteration
+		counts[topic] = n
+		b.mu.Lock()
 	}
 	return counts
 }

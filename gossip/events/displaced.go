@@ -40,7 +40,7 @@ func (s *sender) noticeEntry(key, value string, written time.Duration) {
 		s.backup.byKey[key] = savedEvent{value, written}
 	case isSaved && written < saved.written:
 		s.backup.displaced = append(s.backup.displaced, key)
-		s.bus.node.Wake()
+		s.bus.visitSoon(s)
 	}
 }
 

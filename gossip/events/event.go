@@ -79,6 +79,9 @@ func (g *Gap) Error() string {
 		return fmt.Sprintf("events: %s: %v", what, printable.Error(g.Err))
 	case g.Reason == Missed:
 		return "events: " + what
+	case g.Reason == Untracked:
+		return fmt.Sprintf("events: %s (untracked): the subscriber was away for more than MaxRetention (%v), "+
+			"or the topic has more than MaxSenders (%d) senders", what, MaxRetention, MaxSenders)
 	}
 	return fmt.Sprintf("events: %s (%v)", what, g.Reason)
 }
@@ -100,7 +103,8 @@ const (
 	SenderLost
 
 	// Untracked means that the subscription cannot account for all senders. Either it was stopped, blocked or cut
-	// off for more than [MaxRetention], or the topic has more than [MaxSenders] senders.
+	// off for more than [MaxRetention], or the topic has more than [MaxSenders] senders. In the latter case, the gap
+	// is repeated every two seconds while the senders that the subscription ignores are writing.
 	Untracked
 
 	// Undecodable means that the topic's codec could not decode one event.

@@ -24,6 +24,8 @@ import (
 // also ignores trailing bytes. So a head always begins with 1, and the added fields follow the number 2. The name is
 // preceded by its length. A head that needs neither field is written in version 1.
 //
+// The topic in a key is its name or an alias; see keyTopic.
+//
 // Numbers in keys are lowercase hexadecimal without leading zeros. In values, the run and the incarnation are 8 bytes,
 // big-endian, and all other numbers are unsigned varints. A reader ignores an entry that it cannot parse.
 
@@ -38,7 +40,7 @@ func IsKey(key string) bool {
 	node, last, _ := strings.Cut(strings.TrimPrefix(rest, "@"), ":")
 	_, isNode := parseHex(node)
 	_, isLast := parseHex(last)
-	return hasPrefix && checkTopic(topic) == nil && isNode && isLast
+	return hasPrefix && isPlain(topic) && isNode && isLast
 }
 
 // parseHex parses a number in a key. It accepts only the canonical form.

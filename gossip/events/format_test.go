@@ -3,6 +3,7 @@ package events_test
 import (
 	"encoding/binary"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -158,6 +159,19 @@ func TestTooManySenders(t *testing.T) {
 		s.RunFor(time.Second)
 		r.want("untracked 0")
 		r.position() // the largest position must be readable
+
+		// One gap does not cover the events that ignored senders publish later.
+		s.RunFor(3 * time.Second)
+		r.want("untracked 0")
+		publish(s, g, numbers(nil), 1, 1)
+		s.RunFor(3 * time.Second)
+		r.want("untracked 0", "untracked 0")
+		publish(s, g, numbers(nil), 2, 2)
+		s.RunFor(10 * time.Second)
+		r.want("untracked 0", "untracked 0", "untracked 0")
+		if _, err := r.got[0].Value(); !strings.Contains(err.Error(), "MaxSenders") {
+			s.Errorf("the gap is %q, want the name of the limit", err)
+		}
 	})
 }
 

@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // A refused event must not use up a sequence number, or subscribers would be told of a gap.
@@ -51,15 +54,65 @@ func TestRefusedEventsLeaveNoGap(t *testing.T) {
 }
 
 func TestTooManyTopics(t *testing.T) {
-	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
-		bus := events.For(newCluster(s, 1, nil).App(0))
+	synctest.Test(t, func(t *testing.T) {
+		nodes := startNodes(t, 1)
+		bus := events.For(nodes[0])
 		for i := range events.MaxTopics + 1 {
-			if err := bus.Publish(s.Context(), fmt.Sprint(i%events.MaxTopics), nil, &events.Options{Capacity: 2}); err != nil {
-				s.Fatal(err)
-			}
+			nodetest.Must(t, bus.Publish(t.Context(), fmt.Sprint(i%events.MaxTopics), nil, &events.Options{Capacity: 2}))
 		}
-		if err := bus.Publish(s.Context(), "another", nil, nil); !errors.Is(err, events.ErrTooManyTopics) {
-			s.Errorf("Publish = %v, want ErrTooManyTopics", err)
+		err := bus.Publish(t.Context(), "another", nil, nil)
+		if !errors.Is(err, events.ErrTooManyTopics) || !strings.Contains(err.Error(), "MaxTopics") {
+			t.Errorf("Publish = %v, want ErrTooManyTopics with the name of the limit", err)
+		}
+		time.Sleep(time.Second)
+		nodetest.Must(t, bus.Publish(t.Context(), "another", nil, nil))
+		if got := bus.Stats(); got.Topics != events.MaxTopics || got.Refused != 1 {
+			t.Errorf("Stats() = %+v, want MaxTopics topics and 1 refused event", got)
+		}
+	})
+}
+
+func TestRefusalsAreReported(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		g := newCluster(s, 1, func(cfg *gossip.Config) { cfg.Limits.WriterBytes = 16 << 10 }).App(0)
+		bus, slow := events.For(g), &events.Options{Capacity: 1}
+		canceled, cancel := context.WithCancel(s.Context())
+		cancel()
+		brief, cancel := context.WithTimeout(s.Context(), 500*time.Millisecond)
+		defer cancel()
+		var want uint64
+		for _, tc := range []struct {
+			ctx       context.Context
+			topic     string
+			size      int
+			opts      *events.Options
+			err       error
+			isRefused bool
+		}{
+			{ctx: s.Context(), topic: "slow", opts: slow},
+			{ctx: canceled, topic: "slow", err: context.Canceled},
+			{ctx: s.Context(), topic: "a", opts: &events.Options{Replicas: 1}, err: gossip.ErrTooFewPeers}, // but published
+			{ctx: brief, topic: "slow", err: context.DeadlineExceeded, isRefused: true},
+			{ctx: s.Context(), topic: "a b", err: events.ErrBadTopic, isRefused: true},
+			{ctx: s.Context(), topic: "a", opts: slow, err: gossip.ErrConfig, isRefused: true},
+			{ctx: s.Context(), topic: "a", size: events.MaxPayload + 1, err: gossip.ErrTooLarge, isRefused: true},
+			{ctx: s.Context(), topic: "a", size: events.MaxPayload, err: gossip.ErrLimit, isRefused: true},
+		} {
+			if err := bus.Publish(tc.ctx, tc.topic, make([]byte, tc.size), tc.opts); !errors.Is(err, tc.err) {
+				s.Fatalf("Publish = %v, want %v", err, tc.err)
+			}
+			if tc.isRefused {
+				want++
+			}
+			var got hook.CurrentProblem
+			for _, p := range hook.Of(g).Problems() {
+				if p.Text == "events are refused" {
+					got = p
+				}
+			}
+			if n := bus.Stats().Refused; n != want || got.Count != want || tc.isRefused && !errors.Is(got.Cause, tc.err) {
+				s.Errorf("after %v, Refused = %d and the problem is %+v, want %d refusals", tc.err, n, got, want)
+			}
 		}
 	})
 }

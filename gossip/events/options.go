@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
@@ -13,13 +12,13 @@ import (
 // Limits of the package.
 const (
 	MaxPayload   = 64 << 10         // size of an encoded event, in bytes
-	MaxTopicName = 64               // length of a topic's name, in bytes
+	MaxTopicName = 1024             // length of a topic's name, in bytes
 	MaxCapacity  = 1 << 16          // largest Options.Capacity
 	MaxRetention = 30 * time.Minute // longest Options.Retention
 
 	// MaxTopics is the number of topics on which a node can publish within one second. It is also the number of
 	// streams that a node keeps open: publishing on another topic ends the least recently used stream.
-	MaxTopics = 256
+	MaxTopics = 8192
 
 	// MaxSenders is the number of senders that a subscription follows. Each [Event.Run] of a node counts as a sender,
 	// until an hour after it has ended.
@@ -34,7 +33,7 @@ const (
 
 var (
 	// ErrBadTopic means that a topic's name is empty, is longer than [MaxTopicName], or has a character other than
-	// an ASCII letter, a digit, '.', '_', '-' and '/'.
+	// an ASCII letter, a digit, '.', '_', '-', '/', '~', '+' and '%'. The output of [net/url.QueryEscape] has no others.
 	ErrBadTopic = errors.New("events: bad topic name")
 
 	// ErrTooManyTopics means that the node has published on [MaxTopics] other topics within the last second.
@@ -69,11 +68,11 @@ func (o *Options) check() (Options, error) {
 	opts := *cmp.Or(o, &Options{})
 	var errs []error
 	if opts.Capacity < 0 || opts.Capacity > MaxCapacity {
-		errs = append(errs, fmt.Errorf("invalid Capacity %d: want 1 to %d", opts.Capacity, MaxCapacity))
+		errs = append(errs, fmt.Errorf("invalid Capacity %d: want 1 to MaxCapacity (%d)", opts.Capacity, MaxCapacity))
 	}
 	if opts.Retention != 0 && (opts.Retention < minRetention || opts.Retention > MaxRetention) {
 		errs = append(errs,
-			fmt.Errorf("invalid Retention %v: want %v to %v", opts.Retention, minRetention, MaxRetention))
+			fmt.Errorf("invalid Retention %v: want %v to MaxRetention (%v)", opts.Retention, minRetention, MaxRetention))
 	}
 	if opts.Replicas < 0 {
 		errs = append(errs, fmt.Errorf("negative Replicas %d", opts.Replicas))
@@ -101,15 +100,4 @@ type SubscribeOptions struct {
 	// The iterator calls Progress on the goroutine that ranges over it, between two iterations. The position therefore
 	// covers exactly the events that the loop has received.
 	Progress func(Position)
-}
-
-func checkTopic(name string) error {
-	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-/"
-	switch {
-	case name == "" || len(name) > MaxTopicName:
-		return fmt.Errorf("%w: %d bytes, want 1 to %d", ErrBadTopic, len(name), MaxTopicName)
-	case strings.Trim(name, allowed) != "":
-		return fmt.Errorf("%w: want only letters, digits, '.', '_', '-' and '/'", ErrBadTopic)
-	}
-	return nil
 }

@@ -2,6 +2,7 @@ package events
 
 import (
 	"cmp"
+	"container/list"
 	"maps"
 	"slices"
 	"sort"
@@ -86,6 +87,9 @@ type catalog struct {
 	arrivals uint64        // number of entries that have arrived
 	updates  uint64        // number of times that a subscription has updated the catalog
 	usedAt   time.Duration // monotonic time
+
+	topic string
+	place *list.Element // in Bus.recentCatalogs
 }
 
 // A listing is the content of a catalog at the start of a subscription.
@@ -101,10 +105,12 @@ type listing struct {
 func (b *Bus) list(topic string, now time.Duration) listing {
 	c := b.catalogs[topic]
 	if c == nil {
-		c = &catalog{others: make(map[streamID]uint64)}
+		c = &catalog{others: make(map[streamID]uint64), topic: topic}
+		c.place = b.recentCatalogs.PushBack(c)
 		b.catalogs[topic] = c
 	}
 	c.usedAt = now
+	b.recentCatalogs.MoveToBack(c.place)
 	others := slices.SortedFunc(maps.Keys(c.others), streamID.compare)
 	if len(c.past.streams) > 0 && now >= c.past.expires || slices.ContainsFunc(others, c.past.has) {
 		streams := slices.Clone(c.past.streams)
@@ -126,7 +132,7 @@ func (b *Bus) noteArrival(topic string, id streamID) {
 	}
 	c.arrivals++
 	if c.others[id] = c.arrivals; len(c.others) > MaxSenders {
-		shrink.Delete(&b.catalogs, &b.catalogsPeak, topic)
+		b.dropCatalog(c)
 	}
 }
 
@@ -162,7 +168,7 @@ func (s *subscription) updateCatalog(l listing, streams []*stream) {
 	switch {
 	case b.catalogs[s.topic] != c || c.updates != l.updates: // a concurrent subscription has done the same
 	case s.isFull || len(p.streams) == 0:
-		shrink.Delete(&b.catalogs, &b.catalogsPeak, s.topic)
+		b.dropCatalog(c)
 	default:
 		c.past, c.isComplete = p, true
 		c.updates++
@@ -177,19 +183,28 @@ func (s *subscription) updateCatalog(l listing, streams []*stream) {
 			}
 		}
 	}
-	mustWake := b.timer == nil && b.catalogs[s.topic] != nil // maintain frees the catalog
-	b.mu.Unlock()
-	if mustWake {
-		b.node.Wake()
-	}
+	b.unlockAndSchedule() // maintain frees the catalog
 }
 
-// expireCatalogs frees the catalogs that have not been used for catalogTTL. The caller must hold b.mu.
+// dropCatalog frees c. The caller must hold b.mu.
+func (b *Bus) dropCatalog(c *catalog) {
+	shrink.Delete(&b.catalogs, &b.catalogsPeak, c.topic)
+	b.recentCatalogs.Remove(c.place)
+}
+
+// firstCatalogExpiry returns the monotonic time at which the least recently used catalog is due to be freed. The caller
+// must hold b.mu.
+func (b *Bus) firstCatalogExpiry() time.Duration {
+	if b.recentCatalogs.Len() == 0 {
+		return never
+	}
+	return b.recentCatalogs.Front().Value.(*catalog).usedAt.Truncate(regularStep) + regularStep + catalogTTL
+}
+
+// expireCatalogs frees up to maxVisits catalogs that have not been used for catalogTTL. The caller must hold b.mu.
 func (b *Bus) expireCatalogs(now time.Duration) {
-	for _, topic := range slices.Collect(maps.Keys(b.catalogs)) {
-		if now-b.catalogs[topic].usedAt >= catalogTTL {
-			shrink.Delete(&b.catalogs, &b.catalogsPeak, topic)
-		}
+	for n := 0; n < maxVisits && b.firstCatalogExpiry() <= now; n++ {
+		b.dropCatalog(b.recentCatalogs.Front().Value.(*catalog))
 	}
 }
 

@@ -64,7 +64,7 @@ const (
 const (
 	positionVersion = 1
 	maxCursorSize   = 3*8 + 3*binary.MaxVarintLen64
-	maxPositionSize = 2*MaxTopicName + MaxSenders*maxCursorSize
+	maxPositionSize = 2*maxPlainName + MaxSenders*maxCursorSize
 	maxSeconds      = math.MaxInt64 / uint64(time.Second)
 )
 
@@ -147,8 +147,8 @@ func (p *Position) UnmarshalText(text []byte) error {
 
 func parsePosition(body string) (p Position, ok bool) {
 	d := decoder{rest: body}
-	size := int(d.uvarint(MaxTopicName))
-	if size > len(d.rest) || checkTopic(d.rest[:size]) != nil {
+	size := int(d.uvarint(maxPlainName))
+	if size > len(d.rest) || !isPlain(d.rest[:size]) {
 		return p, false
 	}
 	p.topic, d.rest = d.rest[:size], d.rest[size:]

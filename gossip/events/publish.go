@@ -2,7 +2,9 @@ package events
 
 import (
 	"cmp"
+	"container/list"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -40,34 +42,51 @@ const (
 //
 // After any other error, subscribers may receive the event, a gap in its place, or nothing, so publishing it again
 // may duplicate it. Such an error wraps [gossip.ErrTooFewPeers], [gossip.ErrStopped] or context.Cause(ctx).
+//
+// An event that the node does not accept is counted in [Stats.Refused], and reported in the log and on the status page.
 func (b *Bus) Publish(ctx context.Context, topic string, payload []byte, opts *Options) error {
 	record := b.recordStart(simhook.PublishStarted, topic, payload)
-	err := b.publish(ctx, topic, payload, opts, record)
-	b.recordReturn(record, err)
-	if err != nil {
-		return fmt.Errorf("publish on %.70q: %w", topic, err)
+	key, err := b.publish(ctx, topic, payload, opts, record)
+	isAccepted := err == nil
+	if isAccepted && opts != nil && opts.Replicas > 0 {
+		err = b.node.Entries.AwaitReplicas(ctx, key, opts.Replicas)
 	}
-	return nil
+	b.recordReturn(record, err)
+	if err == nil {
+		return nil
+	}
+	isCanceled := ctx.Err() == context.Canceled && errors.Is(err, context.Cause(ctx))
+	err = fmt.Errorf("publish on %.70q: %w", topic, err)
+	if !isAccepted && !isCanceled {
+		b.noteRefusal(err)
+	}
+	return err
 }
 
-func (b *Bus) publish(ctx context.Context, topic string, payload []byte, options *Options, record *simhook.Record) error {
+// noteRefusal tells the operator about an event that was not published.
+func (b *Bus) noteRefusal(err error) {
+	b.refused.Add(1)
+	if !errors.Is(err, gossip.ErrStopped) { // publishers may outlast a node that shuts down
+		b.node.Report(hook.Problem{Text: "events are refused", Cause: err})
+	}
+}
+
+// publish writes an event, and returns its key.
+func (b *Bus) publish(ctx context.Context, name string, payload []byte, options *Options, record *simhook.Record) (string, error) {
+	topic, topicErr := keyTopic(name)
 	opts, err := options.check()
-	if err := cmp.Or(checkTopic(topic), err); err != nil {
-		return err
+	if err := cmp.Or(topicErr, err); err != nil {
+		return "", err
 	}
 	if len(payload) > MaxPayload {
-		return fmt.Errorf("%w: %d bytes exceed MaxPayload (%d)", gossip.ErrTooLarge, len(payload), MaxPayload)
+		return "", fmt.Errorf("%w: %d bytes exceed MaxPayload (%d)", gossip.ErrTooLarge, len(payload), MaxPayload)
 	}
 	s, err := b.acquire(topic, opts)
 	if err != nil {
-		return err
+		return "", err
 	}
-	key, err := s.publish(ctx, payload, record)
-	b.release(s)
-	if err != nil || opts.Replicas == 0 {
-		return err
-	}
-	return b.node.Entries.AwaitReplicas(ctx, key, opts.Replicas)
+	defer b.release(s)
+	return s.publish(ctx, payload, record)
 }
 
 // A sender publishes this node's stream on one topic.
@@ -82,6 +101,13 @@ type sender struct {
 	users   int           // number of calls to Publish that have acquired the sender
 	usedAt  time.Duration // monotonic time at which the latest of those calls ended
 	endedAt time.Duration // monotonic time at which the stream last ended after an event
+	place   *list.Element // in senders.recent, or nil
+
+	// Bus.mu also guards the stream's place in senders.agenda.
+	index      int
+	generation uint64        // value of senders.generation at the last visit
+	dueAt      time.Duration // monotonic time of the next visit
+	regularAt  time.Duration // monotonic time from which a visit is a regular one; see updateHead
 
 	// turn holds a token while a call to publish is in progress. It is a channel because its holder blocks, and a
 	// goroutine that waits for a mutex can neither be canceled nor let virtual time advance.
@@ -144,8 +170,7 @@ func (s *sender) publish(ctx context.Context, payload []byte, record *simhook.Re
 		former := s.disown()
 		b.mu.Lock()
 		b.senders.ending = append(b.senders.ending, former)
-		b.mu.Unlock()
-		b.node.Wake()
+		b.unlockAndSchedule()
 	}
 	event := hook.Entry{Value: encodeRecord(s.run, s.last+1, payload), TTL: s.retention}
 	if !s.declared || !s.hasFreshHead() {
@@ -263,7 +288,11 @@ func (s *sender) declare(ctx context.Context, event hook.Entry) error {
 	s.mu.Unlock()
 	inDoubt, err := b.node.Entries.Put(ctx, entry)
 	s.declared, s.inDoubt = err == nil, s.inDoubt || inDoubt
-	b.node.Wake() // start the timer even after an error, because a canceled write may still take effect
+	b.mu.Lock()
+	if incarnation != b.senders.incarnation { // maintain may have visited s for the new one before the head existed
+		b.senders.agenda.set(s, immediately)
+	}
+	b.unlockAndSchedule()
 	return err
 }
 
@@ -371,8 +400,8 @@ func (s *sender) advance() {
 }
 
 // updateHead writes the stream's head if it is out of date. If ended is true, the head ends the stream. Unless
-// isRegular is true, the head's age does not count, nor do new events until they have all expired, so that opening and
-// ending other streams does not cause writes of this head.
+// isRegular is true, the head's age does not count, nor do new events until they have all expired, so that the other
+// reasons for a visit cause no needless writes.
 func (s *sender) updateHead(t hook.Turn, ended, isRegular bool) {
 	node := s.bus.node
 	s.mu.Lock()

@@ -2,14 +2,13 @@ package events
 
 import (
 	"cmp"
+	"container/heap"
+	"container/list"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
@@ -32,37 +31,45 @@ const (
 	// that every subscriber still knows the stream. It must be well above MaxRetention, so that the events have expired
 	// before a new stream begins: subscribers cannot order two streams of one incarnation.
 	resumeTimeout = 45 * time.Minute
-
-	// expiryStep is the resolution of Bus.expiry. It bounds the rate of calls to maintain, which visits every stream.
-	expiryStep = 200 * time.Millisecond
 )
 
 // senders holds the streams of a node, by topic. A topic is in at most one of the maps.
 type senders struct {
-	open  map[string]*sender // at most MaxTopics
+	open  map[string]*sender // at most limit
 	ended map[string]*sender // each has a head in the cluster, so the node's limits bound their number
+
+	limit int // MaxTopics, except in tests
 
 	openPeak, endedPeak shrink.Peak
 
+	// recent holds open streams in order of sender.usedAt. It includes all that have no users.
+	recent list.List
+
+	agenda  agenda    // the streams in open and ended
 	ending  []*sender // the streams whose heads may not say yet that they have ended
 	run     uint64    // the run of the next new stream; differs from that of every forgotten stream
 	hasLeft bool      // the node writes no more heads
 
-	node gossip.NodeID // the node's ID at the last call to maintain
+	// The node's ID and incarnation at the last call to maintain, and how often they have changed.
+	node        gossip.NodeID
+	incarnation uint64
+	generation  uint64
 }
 
 func newSenders(run uint64) senders {
-	return senders{open: make(map[string]*sender), ended: make(map[string]*sender), run: run}
+	return senders{open: make(map[string]*sender), ended: make(map[string]*sender), limit: MaxTopics, run: run}
 }
 
 // end ends the open stream of s, which must have no users. The caller must then arrange for a call to Bus.maintain.
 func (all *senders) end(s *sender, now time.Duration) {
 	shrink.Delete(&all.open, &all.openPeak, s.topic)
+	all.unlist(s)
 	if s.count > 0 { // otherwise, the head may still be the one that ended the stream earlier
 		s.endedAt = now
 	}
 	s.opening = opening{}
 	if s.headKey == "" {
+		heap.Remove(&all.agenda, s.index)
 		return // nothing has been written
 	}
 	if !all.hasLeft {
@@ -70,6 +77,7 @@ func (all *senders) end(s *sender, now time.Duration) {
 	}
 	if s.last > 0 {
 		all.ended[s.topic] = s
+		all.agenda.set(s, s.endedAt+resumeTimeout)
 	} else {
 		all.forget(s)
 	}
@@ -78,37 +86,42 @@ func (all *senders) end(s *sender, now time.Duration) {
 // forget forgets the stream of s, which must have ended.
 func (all *senders) forget(s *sender) {
 	shrink.Delete(&all.ended, &all.endedPeak, s.topic)
+	heap.Remove(&all.agenda, s.index)
 	all.run += 0x9e3779b97f4a7c15 // an odd step visits every number before it repeats one
 }
 
-// expire ends and forgets the streams that have been unused for long enough.
-func (all *senders) expire(now time.Duration) {
-	for _, s := range slices.Collect(maps.Values(all.open)) {
-		if s.users == 0 && now-s.usedAt >= idleTimeout {
-			all.end(s, now)
-		}
-	}
-	for _, s := range slices.Collect(maps.Values(all.ended)) {
-		if now-s.endedAt >= resumeTimeout {
-			all.forget(s)
-		}
+// endUse records that a user of the open stream s has finished.
+func (all *senders) endUse(s *sender, now time.Duration) {
+	s.users--
+	if s.usedAt = now; s.place == nil {
+		s.place = all.recent.PushBack(s)
+	} else {
+		all.recent.MoveToBack(s.place)
 	}
 }
 
-// endOldest ends the least recently used stream, and reports whether there was one to end. It spares a stream that
-// was used within minLifetime, because an ended stream does not remember which of its events must not be overwritten.
-func (all *senders) endOldest(now time.Duration) bool {
-	var oldest *sender
-	for _, s := range all.open {
-		if s.users == 0 && now-s.usedAt >= minLifetime &&
-			(oldest == nil || cmp.Or(cmp.Compare(s.usedAt, oldest.usedAt), byTopic(s, oldest)) < 0) {
-			oldest = s
+// unlist removes s from all.recent, if it is there.
+func (all *senders) unlist(s *sender) {
+	if s.place != nil {
+		all.recent.Remove(s.place)
+		s.place = nil
+	}
+}
+
+// oldest returns the least recently used stream that has no users, or nil if there is none or it has been used after the
+// monotonic time latest.
+func (all *senders) oldest(latest time.Duration) *sender {
+	for all.recent.Len() > 0 {
+		switch s := all.recent.Front().Value.(*sender); {
+		case s.users > 0:
+			all.unlist(s) // endUse lists it again
+		case s.usedAt <= latest:
+			return s
+		default:
+			return nil
 		}
 	}
-	if oldest != nil {
-		all.end(oldest, now)
-	}
-	return oldest != nil
+	return nil
 }
 
 // byTopic is an order that keeps simulations reproducible.
@@ -116,9 +129,9 @@ func byTopic(x, y *sender) int { return strings.Compare(x.topic, y.topic) }
 
 // acquire returns the sender for the topic, whose stream stays open until the caller passes it to release.
 func (b *Bus) acquire(topic string, opts Options) (*sender, error) {
-	now, _ := b.node.Now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	now, _ := b.node.Now()
 	all := &b.senders
 	if s := all.ended[topic]; s != nil && now-s.endedAt >= resumeTimeout {
 		all.forget(s)
@@ -133,11 +146,23 @@ func (b *Bus) acquire(topic string, opts Options) (*sender, error) {
 			gossip.ErrConfig, s.capacity, s.retention)
 	}
 	if all.open[topic] == nil {
-		if len(all.open) >= MaxTopics && !all.endOldest(now) {
-			return nil, fmt.Errorf("%w: the limit is %d per second", ErrTooManyTopics, MaxTopics)
+		if len(all.open) >= all.limit {
+			// Spare a stream that was used within minLifetime, because an ended stream does not remember which of its
+			// events must not be overwritten.
+			oldest := all.oldest(now - minLifetime)
+			if oldest == nil {
+				return nil, fmt.Errorf("%w: MaxTopics allows %d within a second", ErrTooManyTopics, all.limit)
+			}
+			all.end(oldest, now)
+		}
+		if all.ended[topic] == nil {
+			s.generation = all.generation
+			heap.Push(&all.agenda, s)
 		}
 		shrink.Delete(&all.ended, &all.endedPeak, topic)
 		all.open[s.topic] = s
+		s.regularAt = (now + headInterval).Truncate(regularStep)
+		all.agenda.set(s, s.regularAt)
 	}
 	s.users++
 	return s, nil
@@ -145,104 +170,17 @@ func (b *Bus) acquire(topic string, opts Options) (*sender, error) {
 
 // release undoes acquire. It ends the stream immediately if every call since it was opened has been refused.
 func (b *Bus) release(s *sender) {
-	now, _ := b.node.Now()
 	b.mu.Lock()
-	s.users--
-	s.usedAt = now
-	isEmpty := s.users == 0 && s.count == 0 && !s.inDoubt
-	if isEmpty {
-		b.senders.end(s, now)
-	}
-	b.watchExpiry(s, now)
-	mustWake := isEmpty && len(b.senders.ending) > 0 || s.hasFormerID()
-	b.mu.Unlock()
-	if mustWake {
-		b.node.Wake()
-	}
-}
-
-// maintain ends unused streams, updates the heads, and schedules its next call. It runs on the node's event loop.
-func (b *Bus) maintain(t hook.Turn) {
+	defer b.unlockAndSchedule()
 	now, _ := b.node.Now()
-	b.mu.Lock()
-	all, isRegular := &b.senders, b.isDue
-	if isRegular {
-		b.isDue, b.timer = false, nil
-		all.expire(now)
-		b.expireCatalogs(now)
-	}
-	// If a stream is opened again from here on, the node processes its new head after the one that ends it.
-	ending := slices.DeleteFunc(all.ending, func(s *sender) bool { return all.open[s.topic] == s })
-	all.ending, all.hasLeft = nil, t.Last
-	if node := b.g.GetNodeID(); node != all.node { // the streams that have ended must be disowned too
-		all.node, ending = node, slices.AppendSeq(ending, maps.Values(all.ended))
-	}
-	open := slices.SortedFunc(maps.Values(all.open), byTopic)
+	all := &b.senders
+	all.endUse(s, now)
 	switch {
-	case t.Last && b.timer != nil:
-		b.timer.Stop()
-		b.timer = nil
-	case !t.Last && b.timer == nil && len(all.open)+len(all.ended)+len(b.catalogs) > 0:
-		b.timer = b.g.Clock().AfterFunc(headInterval, b.tick)
+	case s.users == 0 && s.count == 0 && !s.inDoubt:
+		all.end(s, now)
+	case s.hasFormerID():
+		all.agenda.set(s, immediately)
+	default:
+		all.agenda.set(s, min(s.dueAt, s.nextVisit(now)))
 	}
-	if t.Last && b.expiry != nil {
-		b.expiry.Stop()
-	}
-	var moving []*sender
-	for _, s := range open {
-		b.watchExpiry(s, now)
-		if !t.Last && s.hasFormerID() {
-			s.users++
-			moving = append(moving, s)
-		}
-	}
-	b.mu.Unlock()
-	for _, s := range moving {
-		s.move(t)
-		b.mu.Lock()
-		s.users--
-		b.mu.Unlock()
-	}
-	slices.SortStableFunc(ending, byTopic)
-	for _, s := range ending {
-		s.backup = backup{}
-		s.updateHead(t, true, isRegular)
-	}
-	for _, s := range open {
-		s.restore(t, now)
-		s.updateHead(t, t.Last, isRegular)
-	}
-}
-
-// watchExpiry arranges for a call to maintain once the last event of s has expired, unless a regular call comes first.
-// From then on, only the head can tell a subscriber what it has missed. The caller must hold b.mu.
-func (b *Bus) watchExpiry(s *sender, now time.Duration) {
-	if s.retention >= headInterval || b.senders.hasLeft {
-		return
-	}
-	s.mu.Lock()
-	expires := s.lastAt + s.retention
-	s.mu.Unlock()
-	at := expires.Truncate(expiryStep) + expiryStep
-	if expires <= now || b.expiryAt != 0 && b.expiryAt <= at {
-		return
-	}
-	if b.expiryAt = at; b.expiry != nil {
-		b.expiry.Reset(at - now)
-		return
-	}
-	b.expiry = b.g.Clock().AfterFunc(at-now, func() {
-		b.mu.Lock()
-		b.expiryAt = 0
-		b.mu.Unlock()
-		b.node.Wake()
-	})
-}
-
-// tick arranges for a regular call to maintain.
-func (b *Bus) tick() {
-	b.mu.Lock()
-	b.isDue = true
-	b.mu.Unlock()
-	b.node.Wake()
 }

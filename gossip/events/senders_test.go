@@ -26,11 +26,15 @@ func entriesUnder(g *gossip.Gossip, prefix string) (n int) {
 	return n
 }
 
+// fewTopics replaces MaxTopics in the tests in which topics displace each other.
+const fewTopics = 256
+
 // useOtherTopics makes g end its stream on the topic "numbers" in favor of other topics.
 func useOtherTopics(s *gossiptest.Sim, g *gossip.Gossip) {
 	s.Helper()
 	s.RunFor(time.Second)
-	for i := range events.MaxTopics {
+	events.LimitTopics(events.For(g), fewTopics)
+	for i := range fewTopics {
 		if err := events.For(g).Publish(s.Context(), fmt.Sprint("other/", i), nil, &events.Options{Capacity: 1}); err != nil {
 			s.Fatal(err)
 		}
@@ -45,6 +49,7 @@ func TestUnusedTopicsAreReleased(t *testing.T) {
 	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, 2, slowTimers)
 		bus := events.For(c.App(0))
+		events.LimitTopics(bus, fewTopics)
 		for room := range 600 { // all within a minute, so that every event is still retained
 			if err := bus.Publish(s.Context(), fmt.Sprint("room/", room), nil, &events.Options{Capacity: 4}); err != nil {
 				s.Fatal(err)
@@ -142,6 +147,7 @@ func TestConcurrentPublishersDisplaceEachOther(t *testing.T) {
 	gossiptest.Bubble(t, func(s *gossiptest.Sim) {
 		c := newCluster(s, 2, nil)
 		r := subscribe(s, c.App(1), nil).read(0)
+		events.LimitTopics(events.For(c.App(0)), fewTopics)
 		var wg sync.WaitGroup
 		for worker := range 4 {
 			wg.Go(func() {
@@ -225,7 +231,8 @@ func TestRefusedPublishLeavesNothingBehind(t *testing.T) {
 		g, bus := c.App(0), events.For(c.App(0))
 		r := subscribe(s, c.App(1), nil).read(0)
 		fill(s, g, "bulk", nil)
-		for i := range events.MaxTopics + 1 {
+		events.LimitTopics(bus, fewTopics)
+		for i := range fewTopics + 1 {
 			if err := bus.Publish(s.Context(), fmt.Sprint(i), nil, &events.Options{Capacity: 1}); !errors.Is(err, gossip.ErrLimit) {
 				s.Fatalf("Publish = %v, want ErrLimit", err)
 			}

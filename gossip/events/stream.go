@@ -237,6 +237,8 @@ func (s *subscription) readEnd(st *stream, now time.Duration) (e Event[[]byte], 
 		if !s.hadLaterRun(st) {
 			return s.gap(st, SenderLost), true
 		}
+	default:
+		s.nextPoll = min(s.nextPoll, (st.lostAt+s.timeout(lostTimeout)).Truncate(pollStep)+pollStep)
 	}
 	return e, false
 }

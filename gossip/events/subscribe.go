@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 )
@@ -21,6 +22,10 @@ import (
 const (
 	// pollInterval is how often a subscription looks for what no write announces: failed senders and elapsed timeouts.
 	pollInterval = 2 * time.Second
+
+	// pollStep is the resolution of the regular polls. Waking a process for each of thousands of subscriptions would cost
+	// more than the polls themselves.
+	pollStep = 250 * time.Millisecond
 
 	// progressInterval is how long an idle subscription waits between calls to SubscribeOptions.Progress.
 	progressInterval = time.Minute
@@ -85,7 +90,8 @@ func (b *Bus) Position(topic string) (Position, error) {
 // tells it which streams to look at. Its fields belong to the iterating goroutine unless mu guards them.
 type subscription struct {
 	bus   *Bus
-	topic string
+	topic string        // as it appears in keys
+	index int           // in Bus.subscriptions[topic], or -1 once the subscription has ended; guarded by Bus.mu
 	name  string        // lets a simulation order the subscriptions of a node without relying on goroutine IDs
 	since time.Duration // monotonic time before which events are too old to be delivered
 	epoch time.Duration // converts monotonic time to time since the Unix epoch; see followClock
@@ -130,10 +136,12 @@ type subscription struct {
 	copies   map[streamID]*stream // the streams in woken that have been copied from past
 	newHeads []streamID           // unknown streams whose heads have arrived; at most maxNewHeads
 	mustScan bool                 // the replica may have the head of an unknown stream that is not in newHeads
+	hasStray bool                 // an entry of an unknown stream has arrived since the last poll
 }
 
-func (b *Bus) subscribe(topic string, opts SubscribeOptions) (*subscription, error) {
-	if err := checkTopic(topic); err != nil {
+func (b *Bus) subscribe(name string, opts SubscribeOptions) (*subscription, error) {
+	topic, err := keyTopic(name)
+	if err != nil {
 		return nil, err
 	}
 	from := opts.From
@@ -164,7 +172,8 @@ func (b *Bus) subscribe(topic string, opts SubscribeOptions) (*subscription, err
 		known = b.list(topic, now)
 	}
 	s.past, s.shared, s.mustScan = known.past, len(known.past.streams), !s.startsNow()
-	b.subscriptions[topic] = append(b.subscriptions[topic], s)
+	s.index, b.subscriptions[topic] = len(b.subscriptions[topic]), append(b.subscriptions[topic], s)
+	b.numSubscriptions++
 	b.mu.Unlock()
 	if s.startsNow() {
 		s.skipExisting(known, now)
@@ -176,8 +185,15 @@ func (b *Bus) subscribe(topic string, opts SubscribeOptions) (*subscription, err
 func (b *Bus) unsubscribe(s *subscription) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	others := shrink.Slice(slices.DeleteFunc(b.subscriptions[s.topic], func(x *subscription) bool { return x == s }))
-	if b.subscriptions[s.topic] = others; len(others) == 0 {
+	if s.index < 0 {
+		return
+	}
+	all := b.subscriptions[s.topic]
+	last := len(all) - 1
+	all[s.index], all[last].index = all[last], s.index
+	all[last], s.index = nil, -1
+	b.numSubscriptions--
+	if b.subscriptions[s.topic] = shrink.Slice(all[:last]); last == 0 {
 		shrink.Delete(&b.subscriptions, &b.subscriptionsPeak, s.topic)
 	}
 }
@@ -255,7 +271,9 @@ func (b *Bus) notice(key, value string, written time.Duration) {
 // monotonic time.
 func (s *subscription) notify(id streamID, isHead bool, seq uint64, written time.Duration) {
 	s.mu.Lock()
-	switch st := s.claim(id); {
+	st := s.claim(id)
+	s.hasStray = s.hasStray || st == nil
+	switch {
 	case st != nil:
 		if isHead {
 			st.news.isStale = true
@@ -303,7 +321,7 @@ func (s *subscription) deliver(ctx context.Context, yield func(Event[[]byte]) bo
 		now, _ := b.node.Now()
 		if now >= s.nextPoll {
 			s.poll(now)
-			s.nextPoll = now + pollInterval
+			s.nextPoll = (now + pollInterval).Truncate(pollStep)
 		}
 		e, ok := s.next(now)
 		if !ok && progress != nil && now >= s.nextProgress {
@@ -374,10 +392,22 @@ func (s *subscription) poll(now time.Duration) {
 		st.news.isStale = true
 		s.enqueue(st)
 	}
+	hasIgnored := s.isFull && s.hasStray
+	s.hasStray = false
 	if s.isFull && s.count() < before {
 		s.isFull, s.mustScan = false, true
 	}
 	s.mu.Unlock()
+	if hasIgnored {
+		s.reportIgnored()
+	}
+}
+
+// reportIgnored tells the subscriber and the operator that a stream has been ignored because of MaxSenders.
+func (s *subscription) reportIgnored() {
+	s.untracked = true
+	s.bus.node.Report(hook.Problem{Text: "a topic has more than MaxSenders senders", Subject: s.topic,
+		Advice: "Its subscribers miss events. Each run of a node counts for an hour, so use more topics or fewer restarts."})
 }
 
 // isOverdue reports whether a sender may have come and gone unnoticed. Heads last twice as long as MaxRetention, which
@@ -487,7 +517,9 @@ func (s *subscription) addHead(id streamID, value string, written, now time.Dura
 		return
 	}
 	if s.count() >= MaxSenders {
-		s.untracked = s.untracked || !s.isFull
+		if !s.isFull { // poll reports the later ones
+			s.reportIgnored()
+		}
 		s.isFull = true
 		return
 	}

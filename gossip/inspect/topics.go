@@ -17,13 +17,14 @@ type topicList struct {
 
 	// The totals of this node over all topics, as in events.Stats.
 	Published uint64 `json:"published"`
+	Refused   uint64 `json:"refused"`
 	Delivered uint64 `json:"delivered"`
 	Gaps      uint64 `json:"gaps"`
 }
 
 // A topic is a row in the page's table of topics.
 type topic struct {
-	Name          string    `json:"name"`
+	Name          string    `json:"name"`            // as in keys, and so perhaps an alias
 	Subscriptions int       `json:"subscriptions"`   // active subscriptions on this node
 	Senders       int       `json:"senders"`         // nodes that have published on the topic in about the last hour
 	Events        int       `json:"events"`          // events that are still retained
@@ -36,22 +37,16 @@ const maxTopics = 100
 // topics lists the topics as of the time now. It does not use events.For, which would attach a Bus to the node.
 func (h *handler) topics(now time.Time) topicList {
 	node := hook.Of(h.g)
-	list, byName := topicList{List: []topic{}}, map[string]*topic{}
-	find := func(name string) *topic {
-		if byName[name] == nil {
-			byName[name] = &topic{Name: name}
-		}
-		return byName[name]
-	}
+	list := topicList{List: []topic{}}
+	var subscriptions map[string]int
 	if bus, ok := hook.Attached[*events.Bus](node); ok {
 		stats := bus.Stats()
-		list.Published, list.Delivered, list.Gaps = stats.Published, stats.Delivered, stats.Gaps
-		for name, n := range node.Callbacks().Subscriptions() {
-			find(name).Subscriptions = n
-		}
+		list.Published, list.Refused, list.Delivered, list.Gaps = stats.Published, stats.Refused, stats.Delivered, stats.Gaps
+		subscriptions = node.Callbacks().Subscriptions()
 	}
 	mono, _ := node.Now()
-	senders := map[[2]string]bool{}
+	var t *topic
+	var senders map[string]bool // of t
 	node.Entries.Each(events.KeyPrefix, func(key, _ string, written time.Duration) {
 		if !events.IsKey(key) {
 			return
@@ -60,20 +55,21 @@ func (h *handler) topics(now time.Time) topicList {
 		name, rest, _ := strings.Cut(key[len(events.KeyPrefix):], ":")
 		rest, isHead := strings.CutPrefix(rest, "@")
 		sender, _, _ := strings.Cut(rest, ":")
-		t := find(name)
-		if pair := [2]string{name, sender}; !senders[pair] {
-			senders[pair] = true
-			t.Senders++
+		if t == nil || t.Name != name { // the keys of a topic are consecutive
+			list.List = append(list.List, topic{Name: name, Subscriptions: subscriptions[name]})
+			t, senders = &list.List[len(list.List)-1], map[string]bool{}
+			delete(subscriptions, name)
 		}
-		if !isHead {
+		senders[sender] = true
+		if t.Senders = len(senders); !isHead {
 			t.Events++
 			if at := now.Add(min(0, written-mono)); at.After(t.Latest) {
 				t.Latest = at
 			}
 		}
 	})
-	for _, t := range byName {
-		list.List = append(list.List, *t)
+	for name, n := range subscriptions {
+		list.List = append(list.List, topic{Name: name, Subscriptions: n})
 	}
 	if list.More = max(0, len(list.List)-maxTopics); list.More > 0 {
 		// Keep the topics that this node subscribes to, and then those that were used most recently.

@@ -50,3 +50,31 @@ func TestTopics(t *testing.T) {
 		}
 	})
 }
+
+func TestThousandsOfTopics(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		a := startService(t, net, "a", nil)
+		for i := range 5000 {
+			_, err := a.Subscribe(t.Context(), fmt.Sprint("room/", i), nil)
+			must(t, err)
+		}
+		must(t, a.Publish(t.Context(), "room/999", nil, nil))
+		if err := a.Publish(t.Context(), "room 1", nil, nil); err == nil {
+			t.Fatal("Publish accepted a bad name")
+		}
+		pass(2 * time.Second)
+		got := decode[struct {
+			Verdict struct{ Level, Text string }
+			Topics  struct {
+				List          []struct{ Name string }
+				More, Refused int
+			}
+		}](t, inspect.Handler(a.Gossip, nil))
+		if all := got.Topics; len(all.List) != 100 || all.List[99].Name != "room/999" || all.More != 4900 || all.Refused != 1 {
+			t.Errorf("the topics are %+v, want 100 that end with the active one, 4,900 more, and 1 refused event", all)
+		}
+		if got.Verdict.Level == "ok" || !strings.Contains(fmt.Sprint(got.Verdict), "Events are refused") {
+			t.Errorf("the verdict is %+v, want a warning about the refused event", got.Verdict)
+		}
+	})
+}

@@ -31,6 +31,7 @@ func callCounters(s calls.Stats) []single[uint64] {
 func eventCounters(s events.Stats) []single[uint64] {
 	return []single[uint64]{
 		{"events_published_total", "Events that this node has published.", s.Published},
+		{"events_refused_total", "Events that this node could not publish, unless the caller had canceled.", s.Refused},
 		{"events_throttled_total",
 			"Events that were delayed because they exceeded the rate that their topic allows.", s.Throttled},
 		{"events_delivered_total",

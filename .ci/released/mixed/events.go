@@ -72,6 +72,38 @@ func (c *cluster) forwardEvents(released string, step func(string, ...any)) erro
 	return errors.Join(stopSender(), stopSubscriber(), c.stop(1, false))
 }
 
+// upgradeRooms replaces two nodes of .ci/released/rooms one by one, and then rolls one back. At each stage, every node
+// publishes on all topics, and must have received all events so far, including those from before its start.
+func (c *cluster) upgradeRooms(released, current string, step func(string, ...any)) error {
+	const rooms = 400
+	var rounds []string
+	exchange := func(ids ...int) func() error {
+		return func() (err error) {
+			for _, id := range ids {
+				round := fmt.Sprint("round", len(rounds))
+				rounds, err = append(rounds, fmt.Sprint(round, "=", rooms)), errors.Join(err, c.tell(id, round))
+			}
+			for _, id := range ids {
+				err = errors.Join(err, c.expect(id, rounds...))
+			}
+			return err
+		}
+	}
+	start := func(id int, program string) func() error { return func() error { return c.start(id, program) } }
+	stop := func(id int) func() error { return func() error { return c.stop(id, false) } }
+	err := inOrder(
+		start(1, released), start(2, released), start(3, current), exchange(1, 2, 3),
+		stop(1), start(4, current), exchange(2, 3, 4),
+		stop(2), exchange(3, 4),
+		start(5, released), stop(3), exchange(4, 5),
+		stop(4), exchange(5), stop(5),
+	)
+	if err == nil {
+		step("both builds received %d events on each of %d topics, without a gap", len(rounds), rooms)
+	}
+	return err
+}
+
 // startDialOnly starts a dial-only node in this process, with node 1 as its seed.
 func (c *cluster) startDialOnly(id gossip.NodeID) (g *gossip.Gossip, stop func() error, err error) {
 	seed, err := resolver.Parse("tcp=" + c.nodes[1].addr)

@@ -4,8 +4,8 @@
 //	mixed [flags] <directory of an earlier release>... <directory of the current build>
 //
 // The directories are those of consecutive releases, from the one that -first names. Each contains a build of
-// .ci/released/node and, since release 4, one of .ci/released/service. Since release 5, it has one of .ci/released/limiter
-// too, and since release 7 one of .ci/released/presence.
+// .ci/released/node and, since release 4, of .ci/released/service and .ci/released/rooms. Since release 5, it has one of
+// .ci/released/limiter too, and since release 7 one of .ci/released/presence.
 //
 // First, every node must receive all writes and deletions of the others. Then the nodes are upgraded one by one to
 // the current build, keeping their IDs and stores. Finally all nodes stop, and the cluster must recover every entry
@@ -17,7 +17,8 @@
 // in its cluster, that live members survive the deletion of their descriptors, that revisions and announcements work
 // through it, and that a call to it fails with the right error.
 // Since release 4, it also checks calls, events and counters: between the builds, with dial-only nodes,
-// across an upgrade, and while the current build shuts down. Since release 5, it checks that both builds share a rate limit.
+// across an upgrade, on hundreds of topics, and while the current build shuts down.
+// Since release 5, it checks that both builds share a rate limit.
 // Since release 7, it checks that both builds restore and hide each other's announcements, and that an upgrade and
 // its rollback make no more users appear offline than a rolling restart does.
 //
@@ -156,6 +157,11 @@ func run(dirs []string, opts *options) error {
 		}
 		if build < firstWithServices {
 			continue
+		}
+		if !opts.short {
+			deploys[fmt.Sprint("rooms with build ", build)] = func(c *cluster, step func(string, ...any)) error {
+				return c.upgradeRooms(filepath.Join(dirs[i], "rooms"), filepath.Join(dirs[len(dirs)-1], "rooms"), step)
+			}
 		}
 		released, current := filepath.Join(dirs[i], "service"), filepath.Join(dirs[len(dirs)-1], "service")
 		scenarios[fmt.Sprint("services with build ", build)] = func(c *cluster, step func(string, ...any)) error {

@@ -124,7 +124,8 @@ func (n *Node) AfterFunc(d time.Duration, f func()) (stop func() bool) {
 }
 
 // Callbacks are the functions through which a node calls its extensions. Each is nil until an extension sets it, and
-// only one extension may do so. Only Serve may block. A shutdown calls Drain, Flush, Maintain for the last time, and Stop.
+// only one extension may do so. Only Serve may block. A shutdown calls Drain, Flush, WindDown, Maintain for the last
+// time, and Stop.
 type Callbacks struct {
 	// Serve handles an incoming call connection until it closes. The node then closes c.Link.
 	Serve func(c *Conn)
@@ -135,6 +136,10 @@ type Callbacks struct {
 	// Maintain is called on the event loop after Host.Wake, when the node's incarnation changes, and with Turn.Last set
 	// when the node leaves or stops.
 	Maintain func(t Turn)
+
+	// WindDown is called before the node leaves or stops, on any goroutine, so that the last call to Maintain has little to
+	// do. For as long as it returns true, the node calls Maintain and then WindDown again, with the same monotonic time.
+	WindDown func(began time.Duration) bool
 
 	// Subscriptions returns the number of active subscriptions to each topic. Only the status page calls it.
 	Subscriptions func() map[string]int

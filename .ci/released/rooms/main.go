@@ -1,0 +1,99 @@
+// Rooms runs one node that subscribes to many topics, for the compatibility tests. It uses only the API of release 4, so
+// that .ci/released/run can compile it against that release, later ones and the current tree.
+//
+//	rooms <number> <address> <unused directory> <seed address>...
+//
+// For each line "<round>" of standard input, it publishes one event on each topic. It prints "is <round> <count>" once
+// it has received that round on all topics. A gap, a repeated round or a key that events.IsKey does not recognize is fatal.
+// It shuts down when standard input is closed.
+//
+// One topic has an escaped name. A build that rejects the name uses its alias.
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip/events"
+)
+
+const (
+	rooms = 400 // more than MaxTopics of releases 4 to 7
+	name  = "user/ann%40example.com"
+	alias = "user/ann_40example.com.fboTIRWd3pJdpjPC7lVp"
+)
+
+func main() {
+	if len(os.Args) < 4 {
+		log.Fatal("usage: rooms number address directory [seed address ...]")
+	}
+	ctx := context.Background()
+	node, err := grapevine.Start(ctx, grapevine.Config{Cluster: "released", Name: "r" + os.Args[1], Listen: os.Args[2], Seeds: os.Args[4:]})
+	check(err)
+	check(node.WaitCaughtUp(ctx))
+	bus, topics := events.For(node.Gossip), []string{name}
+	if events.MaxTopics < rooms {
+		topics[0] = alias
+	}
+	for i := 1; i < rooms; i++ {
+		topics = append(topics, fmt.Sprint("room/", i))
+	}
+	var mu sync.Mutex // guards received
+	received := map[string]int{}
+	for _, topic := range topics {
+		all, err := bus.Subscribe(ctx, topic, &events.SubscribeOptions{Replay: true})
+		check(err)
+		go func() {
+			seen := map[string]bool{}
+			for e := range all {
+				payload, err := e.Value()
+				round := string(payload)
+				if err != nil || seen[round] {
+					log.Fatalf("%s: unexpected event %q, %v", topic, round, err)
+				}
+				seen[round] = true
+				mu.Lock()
+				if received[round]++; received[round] == rooms {
+					fmt.Println("is", round, rooms)
+				}
+				mu.Unlock()
+			}
+		}()
+	}
+	fmt.Println("at", node.Addr())
+	for {
+		var round string
+		if _, err := fmt.Scanln(&round); err != nil {
+			break
+		}
+		for _, topic := range topics {
+			err := bus.Publish(ctx, topic, []byte(round), nil)
+			for events.MaxTopics < rooms && errors.Is(err, events.ErrTooManyTopics) {
+				time.Sleep(100 * time.Millisecond)
+				err = bus.Publish(ctx, topic, []byte(round), nil)
+			}
+			check(err)
+		}
+	}
+	for key := range node.Infos(events.KeyPrefix) {
+		if !events.IsKey(key) {
+			log.Fatalf("the key %q is not recognized as an event's", key)
+		}
+	}
+	if n, ok := any(node).(interface{ Shutdown(context.Context) error }); ok {
+		check(n.Shutdown(ctx))
+	}
+	check(node.Close())
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
