@@ -415,7 +415,7 @@ func TestCostIsBounded(t *testing.T) {
 	many, most := measure(10, 200)
 	t.Logf("%d series, %v to %v allocations", few, allocs, most)
 	const some = 2 // series that are absent until a node has measured a round trip and received a sentinel
-	if many > few+some || most > allocs+50 || most > 1700 {
+	if many > few+some || most > allocs+50 || most > 14*float64(many) {
 		t.Errorf("%d series and %v allocations, want about %d, and about %v", many, most, few, allocs)
 	}
 }
