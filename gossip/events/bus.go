@@ -20,6 +20,8 @@ type Bus struct {
 
 	published, refused, throttled, delivered, gaps, missed atomic.Uint64
 
+	lookout lookout
+
 	notified []*subscription // a buffer for notice, which only the event loop uses
 
 	mu      sync.Mutex // guards the fields below

@@ -108,8 +108,8 @@ func (all *senders) unlist(s *sender) {
 	}
 }
 
-// oldest returns the least recently used stream that has no users, or nil if there is none or it has been used after the
-// monotonic time latest.
+// oldest returns the least recently used stream that has no users, if it was last used by the monotonic time latest.
+// Otherwise it returns nil.
 func (all *senders) oldest(latest time.Duration) *sender {
 	for all.recent.Len() > 0 {
 		switch s := all.recent.Front().Value.(*sender); {

@@ -319,7 +319,8 @@ func (s *subscription) deliver(ctx context.Context, yield func(Event[[]byte]) bo
 	defer timer.Stop()
 	for ctx.Err() == nil && !b.isStopping() {
 		now, _ := b.node.Now()
-		if now >= s.nextPoll {
+		isPoll := now >= s.nextPoll
+		if isPoll {
 			s.poll(now)
 			s.nextPoll = (now + pollInterval).Truncate(pollStep)
 		}
@@ -330,9 +331,21 @@ func (s *subscription) deliver(ctx context.Context, yield func(Event[[]byte]) bo
 			continue
 		}
 		if !ok {
-			timer.Reset(s.nextPoll - now)
+			var changed <-chan struct{}
+			wakeAt, isQuiet := s.nextPoll, false
+			if isPoll {
+				changed, isQuiet = s.rest(now)
+			}
+			if isQuiet {
+				if wakeAt = (now + quietInterval).Truncate(pollStep); progress != nil {
+					wakeAt = min(wakeAt, s.nextProgress)
+				}
+			}
+			timer.Reset(wakeAt - now)
 			select {
 			case <-s.wake:
+			case <-changed:
+				s.nextPoll = now
 			case <-ctx.Done():
 			case <-b.node.Stopping:
 			}

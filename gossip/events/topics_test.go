@@ -176,6 +176,43 @@ func TestStepsDoNotGrowWithTopics(t *testing.T) {
 	}
 }
 
+func TestIdleSubscriptionsRarelyPoll(t *testing.T) {
+	const rooms = 100
+	synctest.Test(t, func(t *testing.T) {
+		g := newNode(t, gossiptest.NewNetwork(clock.System(), nil), 1)
+		m := meterSteps(g)
+		start(t, g)
+		listen(t, g, rooms)
+		for room := range rooms {
+			nodetest.Must(t, events.For(g).Publish(t.Context(), fmt.Sprint("room/", room), []byte("0"), nil))
+		}
+		time.Sleep(40 * time.Second)
+		m.lookups.Store(0)
+		time.Sleep(time.Minute)
+		if n := m.lookups.Load(); n > 10*rooms { // two visits of the sender take four, and each poll takes one
+			t.Errorf("an idle room takes %d lookups a minute, want at most 10", n/rooms)
+		}
+	})
+}
+
+// Whenever a sender crashes, a subscriber that has long been idle hears of it within two polls of its node.
+func TestIdleSubscriptionNoticesACrash(t *testing.T) {
+	for _, idle := range []time.Duration{41 * time.Second, 51 * time.Second} {
+		gossiptest.Bubble(t, func(s *gossiptest.Sim) {
+			c := newCluster(s, 3, nil)
+			r, id := subscribe(s, c.App(1), nil).read(0), c.App(0).GetNodeID()
+			publish(s, c.App(0), numbers(nil), 1, 1)
+			s.RunFor(idle)
+			c.Crash(0)
+			for i := 0; i < 600 && hook.Of(c.App(1)).Incarnation(uint64(id)) != 0; i++ {
+				s.RunFor(100 * time.Millisecond)
+			}
+			s.RunFor(4500 * time.Millisecond)
+			r.want("1", "sender lost 0")
+		})
+	}
+}
+
 func TestSubscriptionsEndInAnyOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		bus := events.For(startNodes(t, 1)[0])
