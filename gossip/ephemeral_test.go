@@ -260,3 +260,17 @@ func TestRestorationAtALimit(t *testing.T) {
 		})
 	}
 }
+
+// TestEphemeralIsReclaimedFromDepartingWriter checks that the owner does not wait for its next refresh if the member that has
+// overwritten its key begins to drain.
+func TestEphemeralIsReclaimedFromDepartingWriter(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		p := newPatternSim(s, 2, nil)
+		p.must(p.App(0).Put(s.Context(), "svc:a", []byte("owner"), &gossip.WriteOptions{Ephemeral: true, TTL: time.Hour}))
+		p.expect(time.Second, 1, "owner")
+		p.must(p.App(1).Put(s.Context(), "svc:a", []byte("rival"), nil))
+		p.expect(3*time.Second, 0, "rival")
+		p.must(p.App(1).SetDraining(true))
+		p.expect(2*time.Second, 1, "owner")
+	})
+}

@@ -107,6 +107,8 @@ func (p *Port) Wait(timeout time.Duration) {
 	p.cfg.Extensions.Close()
 }
 
+var errTooManyCallers = fmt.Errorf("this node has reached its limit of %d callers", hook.MaxConns)
+
 // admit counts an incoming connection, or returns the reason to refuse it.
 func (p *Port) admit() wire.Refusal {
 	p.mu.Lock()
@@ -117,6 +119,8 @@ func (p *Port) admit() wire.Refusal {
 	case p.server() == nil:
 		return wire.NoHandlers
 	case p.admitted >= hook.MaxConns:
+		p.cfg.Extensions.Report(hook.Problem{Text: "call connections are refused", Cause: errTooManyCallers,
+			Advice: "Spread the calls over more members."})
 		return wire.Busy
 	}
 	p.admitted++
