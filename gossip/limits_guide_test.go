@@ -34,6 +34,9 @@ func TestCeilingsInGuide(t *testing.T) {
 		"Members that call":             {"../internal/node/hook/ports.go", "MaxConns ="},
 		"Call connections":              {"../internal/node/callport/relay.go", "maxRelayed ="},
 		"Methods with":                  {"calls/stats.go", "maxMethods ="},
+		"Tenants that":                  {"ratelimit/table.go", "maxTenants ="},
+		"Tenants with":                  {"ratelimit/table.go", "maxTenantLimits ="},
+		"Reports of":                    {"ratelimit/exchange.go", "maxBudget ="},
 		"Broadcasts per second":         {"memberlist/outbox.go", "eventCapacity ="},
 		"Messages that wait":            {"memberlist/queue.go", "maxBacklog ="},
 	}
@@ -48,7 +51,7 @@ func TestCeilingsInGuide(t *testing.T) {
 		}
 		return match
 	}
-	shifts := map[string]int{"KiB": 10, "MiB": 20, "GiB": 30}
+	units := map[string]int64{"": 1, "bytes": 1, "kB": 1000, "KiB": 1 << 10, "MiB": 1 << 20, "GiB": 1 << 30}
 	for row, at := range definitions {
 		cell := find("../docs/guide/limits.md", `\n\| `+regexp.QuoteMeta(row)+`[^|]*\| ([\d,]+) (\w*)`)
 		got, _ := strconv.ParseInt(strings.ReplaceAll(cell[1], ",", ""), 10, 64)
@@ -57,7 +60,7 @@ func TestCeilingsInGuide(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if want, _ := constant.Int64Val(value.Value); got<<shifts[cell[2]] != want {
+		if want, _ := constant.Int64Val(value.Value); got*units[cell[2]] != want {
 			t.Errorf("the guide gives %s as %s %s, but %s has %d", row, cell[1], cell[2], at[0], want)
 		}
 	}
