@@ -76,10 +76,13 @@ func (g *Gossip) describe(desc *NodeDescriptor) error {
 		return err
 	}
 	c, err := g.descriptorCommand(desc)
-	if err != nil {
-		return err
+	if err == nil {
+		err = g.enqueue(c)
 	}
-	return g.enqueue(c)
+	if err != nil {
+		g.writeRefused(MakeNodeIDKey(g.GetNodeID()), err)
+	}
+	return err
 }
 
 // isDeparting reports whether the descriptor rec, which may be nil, says that its node is draining or has left.

@@ -222,8 +222,6 @@ func (l *loop) commandRefused(cmd *command, err error) {
 		variant = limit.Limit
 	} else if errors.Is(err, ErrStopped) && cmd.Key == MakeNodeIDKey(l.g.GetNodeID()) {
 		level = slog.LevelDebug // a node that is stopping has no use for a new descriptor
-	} else if errors.Is(err, ErrLimit) && l.g.numInfos() >= l.cfg.Limits.Infos {
-		err = l.g.infosError()
 	}
 	l.log.Report(nodelog.Event{Level: level, Text: "local write refused", Key: cmd.Key, Err: err, Variant: variant,
 		Notify: l.cfg.Observer.infoRefused(cmd.Key, err)})
@@ -263,8 +261,17 @@ func (w *warnings) checkCapacity() {
 		w.isFull = false
 	case infos*100 >= limit*nearlyFull && !w.isFull:
 		w.isFull = true
-		w.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "entry count is approaching Limits.Infos",
-			Args: []any{"infos", infos, "limit", limit, "writers", w.topWriters()}})
+		if !w.log.HasLogger() {
+			return
+		}
+		var writers string
+		w.jobs.Background("count the entries", func() error { // a scan of a million entries would stall the loop
+			writers = w.topWriters()
+			return nil
+		}, func(error) {
+			w.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "entry count is approaching Limits.Infos",
+				Args: []any{"infos", infos, "limit", limit, "writers", writers}})
+		})
 	}
 }
 

@@ -333,9 +333,9 @@ func (g *Gossip) checkCommand(c *command) error {
 		// These commands are exempt from the queue limits. Their callers block, so each caller has few of them
 		// queued.
 	case q.count >= limits.Commands:
-		return fmt.Errorf("%w: %d calls are queued (Limits.Commands)", ErrLimit, q.count)
+		return fmt.Errorf("%w: %d calls are queued (Limits.Commands)", errQueueFull, q.count)
 	case q.bytes+c.size() > limits.CommandBytes:
-		return fmt.Errorf("%w: %d bytes of calls are queued (Limits.CommandBytes)", ErrLimit, q.bytes)
+		return fmt.Errorf("%w: %d bytes of calls are queued (Limits.CommandBytes)", errQueueFull, q.bytes)
 	}
 	return nil
 }

@@ -43,6 +43,10 @@ func (l *loop) handleEvent(event core.Event) {
 
 // noteEvent updates the node's status, and sets e.cause.
 func (l *loop) noteEvent(e *coreEvent) {
+	if e.Kind == core.LinkDown && (e.Down == core.Lost || e.Down == core.Silent) {
+		l.pauses.linkLost()
+	}
+	l.lag.noteEvent(e)
 	switch k := e.link; e.Kind {
 	case core.LinkDown:
 		if e.cause = l.closeCause(e); k != nil && k.dialed {
@@ -88,7 +92,9 @@ func (l *loop) reactTo(e coreEvent) {
 		if wrongAddress(l.dials.err) {
 			l.resolvers.ForgetName(e.Addr)
 		}
-		l.reachability.check(e.peer, l.resolvers.WithServerName(e.Addr))
+		if l.recentPause() == 0 { // otherwise the dial may have timed out because this node was late
+			l.reachability.check(e.peer, l.resolvers.WithServerName(e.Addr))
+		}
 	case core.PeerRefusedUs:
 		if e.Refusal == wire.Barred {
 			l.fail(fmt.Errorf("%w, according to %v", ErrBarred, e.peer))

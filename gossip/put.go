@@ -181,7 +181,7 @@ func (g *Gossip) acknowledge(ctx context.Context, c *command, opts *WriteOptions
 		return context.Cause(ctx)
 	}
 	c.reply = make(chan response, 1)
-	if err = g.submitWaiting(ctx, submit); err == nil && !c.skipped {
+	if err = g.submitWaiting(ctx, key, submit); err == nil && !c.skipped {
 		err = g.awaitReply(ctx, c).err
 	}
 	if err == nil && opts.Stored {

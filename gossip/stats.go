@@ -23,7 +23,8 @@ type Stats struct {
 	InfosRefused  uint64 // local or remote entries that this node rejected
 	InfosExpired  uint64 // entries that reached the end of their TTL on this node
 
-	// WritesLimited counts the local writes that failed with a [*LimitError].
+	// WritesLimited counts the local writes that failed because of one of the [Limits] or a key's MaxSize. That includes a
+	// write whose context ended while it waited for a limit, and each attempt to publish a counter or refresh an entry.
 	WritesLimited uint64
 
 	// InfosOutdated is always 0.
@@ -145,6 +146,10 @@ type counters struct {
 	grafts, infosSent                                     atomic.Uint64
 	delays                                                [DelayBuckets]atomic.Uint64
 	delaySum                                              atomic.Int64
+
+	// These fields are not part of Stats. See the methods of hook.Host with the same names.
+	pauses            pauses
+	dropsLargePackets atomic.Bool
 }
 
 func (c *counters) load() Stats {

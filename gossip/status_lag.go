@@ -34,9 +34,9 @@ type Lag struct {
 	// If many nodes name the same Peer, the problem is on the network path to that peer.
 	Peer NodeID
 
-	// Stalled reports that the node is behind and has received none of the missing data for five seconds. The
-	// usual cause is a network path that drops large packets. A node that is behind but not stalled is receiving
-	// data more slowly than the data was written.
+	// Stalled reports that the node is behind and has received none of the missing data for five seconds. Either
+	// the network path drops large packets, or one of the nodes is paused or short of CPU; the log and the status page
+	// say which. A node that is behind but not stalled is receiving data more slowly than the data was written.
 	Stalled bool
 }
 
@@ -51,14 +51,34 @@ type lagReporter struct {
 	nodeName       func(NodeID) string
 	advertisedAddr func(NodeID) transport.Addr
 
+	paths   pathEvidence
 	last    core.Lag      // the lag that was last published
 	warnAt  int64         // monotonic time at which to repeat the warning
 	backoff time.Duration // the time between the last warning and warnAt
 }
 
+// noteEvent collects evidence about the network. What a node observes while it is late itself proves nothing.
+func (r *lagReporter) noteEvent(e *coreEvent) {
+	switch e.Kind {
+	case core.LinkUp, core.LinkDown, core.PeerRefused, core.PeerRefusedUs, core.DialFailed, core.Suspecting:
+		if r.recentPause() != 0 {
+			r.paths = pathEvidence{}
+		} else {
+			r.paths.note(e, r.clock.LastStep(), r.cfg.Timers.Ping)
+		}
+	}
+}
+
+func (h host) DropsLargePackets() bool { return h.g.stats.dropsLargePackets.Load() }
+
 // update is called after each step of the core, with the monotonic time of that step.
 func (r *lagReporter) update(now int64) {
 	lag, was := r.core.Lag(), r.last
+	wasPath := r.stats.dropsLargePackets.Load()
+	isPath := lag.Stalled && (wasPath || r.paths.dropsLargePackets(now)) // the diagnosis holds until the stall ends
+	if isPath != wasPath {
+		r.stats.dropsLargePackets.Store(isPath)
+	}
 	if lag != was {
 		r.last = lag
 		r.state.lag.Writes, r.state.lag.Peer, r.state.lag.Stalled = lag.Writes, NodeID(lag.Peer), lag.Stalled
@@ -74,7 +94,7 @@ func (r *lagReporter) update(now int64) {
 		r.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "this node is no longer behind its peers",
 			Args: []any{"behind", time.Duration(now - was.Since).Round(time.Second)}})
 	case lag.Since == 0:
-	case was.Since == 0, lag.Stalled && !was.Stalled:
+	case was.Since == 0, lag.Stalled && !was.Stalled, isPath && !wasPath:
 		r.backoff = 0
 		r.warn(now)
 	case now >= r.warnAt:
@@ -94,9 +114,15 @@ func (r *lagReporter) warn(now int64) {
 	if id := NodeID(r.last.Peer); id != 0 {
 		e.Peer = nodelog.Peer{NodeID: r.last.Peer, Name: r.nodeName(id), Addr: r.advertisedAddr(id)}
 	}
-	if r.last.Stalled {
-		e.Text = "this node is behind its peers and is not advancing; check whether the network drops large packets (MTU)"
-	} else if !r.core.CaughtUp() {
+	const stalled = "this node is behind its peers and is not advancing; "
+	switch {
+	case r.stats.dropsLargePackets.Load():
+		e.Text = stalled + "check whether the network drops large packets (MTU)"
+	case r.last.Stalled && r.recentPause() != 0:
+		e.Text = stalled + "it was paused or is short of CPU"
+	case r.last.Stalled:
+		e.Text = stalled + "check whether a peer is paused, short of CPU or unreachable"
+	case !r.core.CaughtUp():
 		e.Level = slog.LevelInfo // a joining node is expected to be behind
 	}
 	if r.last.Peer != 0 {

@@ -109,7 +109,7 @@ func (k Key[T]) String() string { return k.name }
 // Put returns an [*EncodeError] if encoding fails or the result is larger than [KeyOptions.MaxSize], an error
 // wrapping [ErrConfig] if k is invalid, or else the result of w.Put.
 func (k Key[T]) Put(ctx context.Context, w Writer, v T, opts *WriteOptions) error {
-	val, err := k.valueFor("put", v)
+	val, err := k.valueFor("put", w, v)
 	if err != nil {
 		return err
 	}
@@ -123,20 +123,23 @@ func (k Key[T]) Put(ctx context.Context, w Writer, v T, opts *WriteOptions) erro
 // Announce encodes v and sets k to it until withdraw is called or the node stops; see [Gossip.Announce]. Of k's options,
 // only MaxSize applies. Announce returns the errors that [Key.Put] describes, or else the results of a.Announce.
 func (k Key[T]) Announce(ctx context.Context, a Announcer, v T) (withdraw func(), err error) {
-	val, err := k.valueFor("announce", v)
+	val, err := k.valueFor("announce", a, v)
 	if err != nil {
 		return func() {}, err
 	}
 	return a.Announce(ctx, k.name, val)
 }
 
-// valueFor checks k and encodes v for the operation op, which an error names.
-func (k Key[T]) valueFor(op string, v T) ([]byte, error) {
+// valueFor checks k and encodes v for the operation op, which an error names. dst is the Writer or Announcer.
+func (k Key[T]) valueFor(op string, dst any, v T) ([]byte, error) {
 	if err := k.checkOptions(); err != nil {
 		return nil, fmt.Errorf("%s %s: %w", op, quoted(k.name), err)
 	}
 	val, err := k.marshal(v)
 	if err != nil {
+		if node, ok := dst.(interface{ writeRefused(string, error) }); ok && val != nil { // as in encode
+			node.writeRefused(k.name, err)
+		}
 		return nil, &EncodeError{Key: k.name, Err: err}
 	}
 	return val, nil
@@ -333,6 +336,9 @@ func (k Key[T]) encode(g *Gossip, v T) ([]byte, error) {
 	}
 	val, err := k.marshal(v)
 	if err != nil {
+		if val != nil { // the value exceeds MaxSize; the error of a codec could quote it
+			g.writeRefused(k.name, err)
+		}
 		return nil, &EncodeError{k.name, g.GetNodeID(), err}
 	}
 	return val, nil

@@ -71,7 +71,12 @@ func (g *Gossip) add(c *command) error {
 
 // submit validates a write or deletion and queues it for the event loop. The core may still reject the write later,
 // after local readers have already seen it.
-func (g *Gossip) submit(c *command) error {
+func (g *Gossip) submit(c *command) (err error) {
+	defer func() {
+		if err != nil && !c.isAwaited() { // otherwise submitWaiting decides whether the refusal is final
+			g.writeRefused(c.Key, err)
+		}
+	}()
 	if err := g.checkInfo(c.Key, len(c.Value)); err != nil {
 		return err
 	}

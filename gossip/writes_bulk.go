@@ -47,7 +47,7 @@ func (g *Gossip) addAll(ctx context.Context, b *bulk, infos iter.Seq2[string, In
 // write in b, and returns an error only if the whole operation must stop.
 func (g *Gossip) addToBulk(ctx context.Context, b *bulk, key string, info Info) error {
 	b.size++
-	err := g.submitWaiting(ctx, func() error { return g.addOne(b, key, info) })
+	err := g.submitWaiting(ctx, key, func() error { return g.addOne(b, key, info) })
 	switch {
 	case err == nil:
 		return nil

@@ -65,9 +65,6 @@ func (g *Gossip) admitWrite(c *command, now int64) error {
 			err = g.chargeRate(c.rateClass(), now)
 		}
 		if err != nil {
-			if err.RetryAfter == 0 || !c.isAwaited() {
-				g.stats.writesLimited.Add(1)
-			}
 			return err
 		}
 	}
@@ -173,14 +170,16 @@ func (g *Gossip) mentionHidden(err error) error {
 
 // submitWaiting calls submit until it succeeds or fails with an error that waiting does not resolve. It waits while
 // the command queue is full, Limits.WriteRate is exceeded, or peers have yet to confirm earlier writes.
-func (g *Gossip) submitWaiting(ctx context.Context, submit func() error) error {
+func (g *Gossip) submitWaiting(ctx context.Context, key string, submit func() error) error {
 	for {
 		err := submit()
-		if !errors.Is(err, ErrLimit) {
-			return err
+		if err == nil {
+			return nil
 		}
+		refusal := err
 		var limit *LimitError
 		switch {
+		case !errors.Is(err, ErrLimit):
 		case !errors.As(err, &limit):
 			err = g.awaitProcessed(ctx)
 		case limit.RetryAfter == 0:
@@ -190,6 +189,9 @@ func (g *Gossip) submitWaiting(ctx context.Context, submit func() error) error {
 			err = g.request(ctx, core.OpConfirm, untilProcessed).err
 		}
 		if err != nil {
+			if !errors.Is(err, ErrStopped) {
+				g.writeRefused(key, refusal) // also if ctx ended while the write waited for the limit
+			}
 			return err
 		}
 	}

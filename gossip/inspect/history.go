@@ -22,6 +22,7 @@ import (
 type History struct {
 	mu     sync.Mutex    // guards the fields below
 	events []event       // holds at most maxEvents events of each kind
+	cutAt  time.Time     // the time of the newest event that maxEvents has pushed out
 	view   *members.View // nil until Follow is called
 }
 
@@ -111,19 +112,21 @@ func (h *History) add(at time.Time, kind string, node peer) {
 		}
 	}
 	if same == maxEvents {
+		if at := h.events[first].Time; at.After(h.cutAt) {
+			h.cutAt = at
+		}
 		h.events = slices.Delete(h.events, first, first+1)
 	}
 	h.events = append(h.events, event{Time: at, Kind: kind, Nodes: []peer{node}})
 }
 
-// last returns the events of the hour before now, newest first. It returns nil if h is nil.
-func (h *History) last(now time.Time) []event {
+// last returns the events of the hour before now, newest first, and whether some are missing. h may be nil.
+func (h *History) last(now time.Time) (all []event, isCut bool) {
 	if h == nil {
-		return nil
+		return nil, false
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	var all []event
 	for _, e := range h.events {
 		if now.Sub(e.Time) <= historyTime {
 			e.Nodes = slices.Clone(e.Nodes)
@@ -131,7 +134,7 @@ func (h *History) last(now time.Time) []event {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b event) int { return b.Time.Compare(a.Time) })
-	return all
+	return all, now.Sub(h.cutAt) <= historyTime
 }
 
 // members returns the View passed to Follow. It returns nil if h is nil or Follow has not been called.

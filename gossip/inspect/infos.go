@@ -261,3 +261,6 @@ func (v value) DecodedText() string {
 
 // Hex returns a hex dump of the first maxDump bytes of the value.
 func (v value) Hex() string { return hex.Dump(v.Bytes[:min(len(v.Bytes), maxDump)]) }
+
+// IsDumpCut reports whether the page shows the value as a hex dump that omits its end.
+func (v value) IsDumpCut() bool { return len(v.Bytes) > maxDump && v.Decoded == nil && v.Summary == "" }

@@ -121,6 +121,10 @@ func (h *handler) members(s *state) memberList {
 		id, _ := syskeys.ParseNode(key, gossip.KeyBarredPrefix+":")
 		out[gossip.NodeID(id)] = true
 	}
+	links := map[gossip.NodeID]*link{} // the oldest link to each peer
+	for i := range slices.Backward(s.Links) {
+		links[s.Links[i].ID] = &s.Links[i]
+	}
 	count := map[string]int{} // number of members in each state
 	for key, info := range h.scan(gossip.KeyNodeIDPrefix+":", "", &list.Partial) {
 		id, d := info.NodeID, syskeys.DecodeDescriptor(info.Value)
@@ -146,9 +150,7 @@ func (h *handler) members(s *state) memberList {
 		if out[id] {
 			m.State, m.Since = barred, nil
 		}
-		if at := slices.IndexFunc(s.Links, func(k link) bool { return k.ID == m.ID }); at >= 0 {
-			m.Link = &s.Links[at]
-		}
+		m.Link = links[id]
 		count[m.State]++
 		list.List = append(list.List, m)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -27,9 +28,14 @@ type state struct {
 
 	// Events lists the events in Options.History, newest first.
 	Events []event `json:"events,omitempty"`
+	// MoreEvents reports that older events of the last hour are omitted.
+	MoreEvents bool `json:"more_events,omitempty"`
 
 	// Callbacks lists the application's callbacks and watches, longest lag first.
 	Callbacks []callback `json:"callbacks"`
+	// MoreCallbacks is the number of those that are omitted from Callbacks, and MoreLagging how many of these are lagging.
+	MoreCallbacks int `json:"more_callbacks,omitempty"`
+	MoreLagging   int `json:"more_lagging,omitempty"`
 
 	Calls  []method  `json:"calls"` // sorted by name
 	Topics topicList `json:"topics"`
@@ -42,7 +48,9 @@ type state struct {
 	retention, withdrawalRetention time.Duration
 	busyPrefix                     string
 
-	reported []warning // the result of handler.reportedProblems
+	reported          []warning // the result of handler.reportedProblems
+	pauses            hook.Pauses
+	dropsLargePackets bool
 }
 
 type node struct {
@@ -69,6 +77,9 @@ type node struct {
 
 	AddressError   string `json:"address_error,omitempty"` // why peers cannot dial this node, if they cannot
 	AllowPlaintext bool   `json:"allow_plaintext,omitempty"`
+
+	// Paused reports that the node was paused or short of CPU so recently that this explains Partitioned and Stalled.
+	Paused bool `json:"paused,omitempty"`
 
 	// The remaining fields correspond to Status.Lag and Status.Withheld.
 	LagSince  time.Time `json:"lag_since,omitzero"`
@@ -147,6 +158,8 @@ func (h *handler) state() state {
 		Links: []link{}, Attempts: []attempt{}, Unreachable: []attempt{}, Callbacks: []callback{}, Stats: h.g.Stats(),
 	}
 	s.Usage, s.reported = h.usage(status), h.reportedProblems()
+	s.pauses, s.dropsLargePackets = hook.Of(h.g).Pauses(), hook.Of(h.g).DropsLargePackets()
+	s.Node.Paused = s.pauses.IsRecovering
 	s.retention, s.withdrawalRetention, s.busyPrefix = status.Retention, status.WithdrawalRetention, status.BusyPrefix
 	if id := status.Lag.Peer; id != 0 {
 		s.Node.LagPeer = label(id, h.g.NodeName(id))
@@ -186,10 +199,14 @@ func (h *handler) state() state {
 		s.Unreachable = append(s.Unreachable, attempt{label(a.Node, h.g.NodeName(a.Node)), a.Addr.String(), a.At, a.Why})
 	}
 	all := h.g.Callbacks()
-	for _, c := range all[:min(len(all), maxCallbacks)] {
-		s.Callbacks = append(s.Callbacks, callback{c.Name, c.Behind.Seconds()})
+	for i, c := range all {
+		if i < maxCallbacks {
+			s.Callbacks = append(s.Callbacks, callback{c.Name, c.Behind.Seconds()})
+		} else if s.MoreCallbacks++; c.Behind.Seconds() >= slowCallbackLag {
+			s.MoreLagging++
+		}
 	}
-	s.Events = h.opts.History.last(s.Time)
+	s.Events, s.MoreEvents = h.opts.History.last(s.Time)
 	s.Calls, s.Topics = h.methods(), h.topics(s.Time)
 	s.Members = h.members(&s)
 	for _, m := range s.Members.all {

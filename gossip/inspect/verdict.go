@@ -58,10 +58,19 @@ func assess(s *state) verdict {
 	case s.Node.Left:
 		say(levelWarning, "This node has left the cluster.", "The page still shows the node's replica.")
 		return v
-	// A stall comes before a partition, because it closes links and lets the sentinel expire, and so is the cause.
+	// A pause or a stall comes before a partition, because it closes links and lets the sentinel expire, and so is the cause.
+	case s.Node.Paused && (s.Node.Stalled || s.Node.Partitioned):
+		say(levelError, paused, s.pauseSummary())
+		v.Details = append(v.Details, "It has not caught up with its peers since, so its entries may be out of date.")
+	case s.Node.Paused:
+		say(levelWarning, paused, s.pauseSummary())
 	case s.Node.Stalled:
-		say(levelError, "This node is behind its peers and is not advancing.", s.lagSummary()+
-			" Check whether the network drops large packets, as a tunnel or VPN with the wrong MTU does.")
+		advice := " Check whether a peer is paused, short of CPU or unreachable."
+		if s.dropsLargePackets {
+			advice = " Peers answer promptly, and then each link falls silent. " +
+				"Check whether the network drops large packets, as a tunnel or VPN with the wrong MTU does."
+		}
+		say(levelError, "This node is behind its peers and is not advancing.", s.lagSummary()+advice)
 	case s.Node.Partitioned && linked == 0:
 		say(levelError, "This node is isolated: it has no links to other nodes.", "")
 		if len(s.Attempts) > 0 {
@@ -72,7 +81,7 @@ func assess(s *state) verdict {
 		say(levelError, "The cluster is partitioned, or is recovering from a partition.",
 			"This node has links, but no longer receives updates from the node that publishes the sentinel.")
 	}
-	if s.Node.AddressError != "" {
+	if s.Node.AddressError != "" && !s.Node.Paused { // a paused node answers no dials
 		say(levelWarning, "Other nodes cannot reach this node at its advertised address.", "Cause: "+s.Node.AddressError+".")
 	}
 	if s.Node.StoreError != "" {
@@ -154,6 +163,9 @@ func assess(s *state) verdict {
 		say(levelWarning, fmt.Sprintf("%s is alive, but this node cannot dial it at its advertised address, %s.", a.Node, a.Target),
 			"Its port is blocked, or its address or certificate is wrong: "+a.Why+".")
 	}
+	if n := len(s.Unreachable) - 3; n > 0 {
+		v.Details = append(v.Details, fmt.Sprintf("This node cannot dial %s, which state.json lists.", plural(n, "more member", "more members")))
+	}
 	if addr, several := m.sharedAddress(); several != "" {
 		say(levelWarning, fmt.Sprintf("Several members advertise the same address, %s: %s.", addr, several),
 			"At most one of them is reachable. Give each node's transport its own advertised address.")
@@ -161,6 +173,9 @@ func assess(s *state) verdict {
 	failing := s.callProblems()
 	for _, p := range failing[:min(len(failing), 3)] {
 		say(levelWarning, p.headline, p.detail)
+	}
+	if n := len(failing) - 3; n > 0 {
+		v.Details = append(v.Details, fmt.Sprintf("The section Problems lists %s.", plural(n, "more failing method", "more failing methods")))
 	}
 	if s.Node.ID == 0 {
 		say(levelWarning, "This node has no ID yet.",
@@ -178,7 +193,7 @@ func assess(s *state) verdict {
 	if slow := s.Lagging(); len(slow) > 0 {
 		// Keep the lag out of the headline. It changes every second, and screen readers would announce each change.
 		say(levelWarning, fmt.Sprintf("%s %s.",
-			plural(len(slow), "callback is lagging:", "callbacks are lagging. The slowest is"),
+			plural(len(slow)+s.MoreLagging, "callback is lagging:", "callbacks are lagging. The slowest is"),
 			short(60, slow[0].Name)),
 			fmt.Sprintf("It is %s behind. If the lag grows steadily, the callback is stuck; otherwise it is slow. "+
 				"A goroutine profile shows where it is blocked. The node and other callbacks are not affected.", ago(slow[0].Behind)))
@@ -193,6 +208,9 @@ func assess(s *state) verdict {
 	} else if s.Node.NotReady != "" {
 		say(levelWarning, "This node is not ready.",
 			"Cause: "+s.Node.NotReady+". In a rolling restart, do not stop the next node yet.")
+	}
+	if s.pauses.Lost > 0 && !s.Node.Paused {
+		say(levelWarning, paused, s.pauseSummary())
 	}
 	if s.Node.AllowPlaintext {
 		detail := "It has no plaintext links. Once that is true of all nodes, remove AllowPlaintext to require encryption."
@@ -236,6 +254,15 @@ func assess(s *state) verdict {
 
 // fullWithdrawalRetention is the value of Status.WithdrawalRetention unless evictions have shortened it.
 const fullWithdrawalRetention = time.Hour
+
+// paused is the headline for a node whose event loop was late.
+const paused = "This node was paused or is short of CPU."
+
+// pauseSummary says how much time the node has lost, and what to do.
+func (s *state) pauseSummary() string {
+	return fmt.Sprintf("It has lost %s, most recently %s ago. Meanwhile, links may close and members may appear to fail. "+
+		"Check for CPU limits, swapping, and a suspended process or machine.", span(s.pauses.Lost), ago(s.pauses.Ago.Seconds()))
+}
 
 // retentionSummary says for how long deletions hold.
 func (s *state) retentionSummary() string {

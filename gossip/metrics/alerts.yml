@@ -131,9 +131,19 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is behind its peers and is not advancing"
           description: >-
-            The node reaches its peers, but their writes do not arrive, so it serves stale data. Check whether
-            the network path drops large packets (the MTU of a tunnel or VPN). If many nodes are stalled, search
-            their logs for "not advancing": the faulty path leads to the peer that most of them name.
+            The node reaches its peers, but their writes do not arrive, so it serves stale data. Its log and status
+            page say whether a node is short of CPU, or the network path drops large packets. If many nodes are
+            stalled, search their logs for "not advancing": the fault lies at the peer that most of them name.
+
+      - alert: GrapevinePaused
+        expr: increase(grapevine_paused_seconds_total[5m]) > 15
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} was paused or is short of CPU"
+          description: >-
+            The node has lost more than 15 seconds in five minutes, so its links close and its peers suspect it
+            although the network may be sound. Check for CPU limits, swapping, and a suspended process or machine.
 
       - alert: GrapevineLagging
         expr: grapevine_lag_seconds > 300 unless min_over_time(grapevine_lag_stalled[1m]) == 1
@@ -289,8 +299,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is refusing the application's writes"
           description: >-
-            The error that the application receives names the limit: Limits.Bytes, Limits.WriterBytes or
-            Limits.WriteRate. Delete entries, write less, or raise that limit.
+            The error that the application receives names the limit, and so does the status page while writes
+            are refused. Delete entries, write less, or raise that limit.
 
       - alert: GrapevineTombstonesNearlyFull
         expr: >- # two busy prefixes take turns in the label, which would keep restarting a "for" clause

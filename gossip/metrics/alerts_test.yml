@@ -368,6 +368,16 @@ tests:
         eval_time: 40m
         exp_samples: [{labels: '{alertname="GrapevineQuotaNearlyFull", job="j", instance="bad"}', value: 1}]
 
+  - name: GrapevinePaused
+    interval: 30s
+    input_series:
+      - {series: 'grapevine_paused_seconds_total{job="j",instance="bad"}', values: '0x75 20x5'}
+      - {series: 'grapevine_paused_seconds_total{job="j",instance="good"}', values: '0+0.5x80'}
+    promql_expr_test:
+      - expr: *fired
+        eval_time: 40m
+        exp_samples: [{labels: '{alertname="GrapevinePaused", job="j", instance="bad"}', value: 1}]
+
   - name: GrapevineWritesLimited
     interval: 30s
     input_series:

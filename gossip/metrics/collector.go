@@ -111,7 +111,7 @@ func New(g *gossip.Gossip, opts *Options) *Collector {
 // Describe implements [prometheus.Collector].
 func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range slices.Concat(counterDescs, gaugeDescs, callDescs, eventDescs, []*prometheus.Desc{
-		propagation, zoneBytes, redirects, refusals, nodeInfo, links, roundTrip, sentinelDelay, callbackDelay, lag,
+		propagation, zoneBytes, redirects, refusals, nodeInfo, links, roundTrip, sentinelDelay, callbackDelay, lag, paused,
 		callsRejected, callHandlers, callConnections, eventTopics, subscriptions, readinessCheck, retention,
 		methodCalls, methodRequests, callDuration, handlerDuration,
 		limiterRequests, limiterTenants, limiterTenantLimits, limiterEvicted, limiterOmitted, limiterMalformed, limiterFailing,
@@ -149,6 +149,7 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 		behind = c.g.Clock().Now().Sub(since)
 	}
 	ch <- gauge(lag, behind.Seconds())
+	ch <- prometheus.MustNewConstMetric(paused, prometheus.CounterValue, nodeview.Paused(c.g).Seconds())
 	delay := time.Duration(0)
 	for _, s := range c.g.Callbacks() {
 		delay = max(delay, s.Behind)
@@ -254,7 +255,7 @@ func counters(s gossip.Stats) []single[uint64] {
 
 		{"clocks_ahead_total", "Entries with a timestamp more than Timers.MaxSkew in the future.", s.ClocksAhead},
 		{"limit_hits_total", "Times that data from a peer was rejected because of Limits.Infos, Bytes or Origins.", s.LimitHits},
-		{"writes_limited_total", "Local writes refused because of Limits.Bytes, WriterBytes or WriteRate.", s.WritesLimited},
+		{"writes_limited_total", "Local writes refused because of a limit on size, rate or queued calls.", s.WritesLimited},
 		{"resolver_errors_total", "Resolver lookups that failed, timed out or panicked.", s.ResolverErrors},
 		{"store_errors_total", "Failed writes to the Store.", s.StoreErrors},
 		{"bad_system_configs_total", "System config values that could not be decoded.", s.BadSystemConfigs},
@@ -344,6 +345,8 @@ var (
 		"Age of the oldest change that is waiting for a callback or watch, or 0 if no change is waiting.")
 	lag = describe("lag_seconds",
 		"Time for which the node has been behind its peers, or 0 if it is keeping up. Lag below about five seconds is not reported.")
+	paused = describe("paused_seconds_total",
+		"Time by which the node ran late because it was paused or short of CPU. Delays below 50 ms are not counted.")
 	roundTrip = describe("round_trip_seconds",
 		"Minimum measured round-trip time to the most distant linked peer. Absent if no round trip has been measured.")
 	retention = describe("tombstone_retention_seconds",

@@ -86,6 +86,12 @@ type Host interface {
 	// Wake arranges for a call to Callbacks.Maintain, unless the node has left or stopped. It does not block.
 	Wake()
 
+	// Pauses says whether the node was paused or short of CPU. It does not wait for the event loop.
+	Pauses() Pauses
+
+	// DropsLargePackets reports whether the node's lag is stalled, and its links show that the network path is the cause.
+	DropsLargePackets() bool
+
 	// LogProblem logs p, if the node is running. It does not block. Extensions call [Node.Report] instead.
 	LogProblem(p CurrentProblem)
 

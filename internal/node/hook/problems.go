@@ -57,6 +57,12 @@ func (n *Node) Report(p Problem) {
 	}
 }
 
+// Show is like Report, but does not log p.
+func (n *Node) Show(p Problem) {
+	now, _ := n.Now()
+	n.problems.add(p, now)
+}
+
 // add counts an occurrence of p, and reports whether it is time to log p.
 func (s *problems) add(p Problem, now time.Duration) (_ CurrentProblem, isDue bool) {
 	s.mu.Lock()
@@ -97,4 +103,16 @@ func (n *Node) Problems() []CurrentProblem {
 	n.problems.mu.Lock()
 	defer n.problems.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(n.problems.list), func(c CurrentProblem) bool { return now-c.Last >= ProblemTime })
+}
+
+// Pauses describes the time by which a node's event loop was late, because the process was suspended or short of CPU.
+type Pauses struct {
+	Total time.Duration // the sum of all delays since the node was created, including those too short to be a pause
+
+	// Lost is the length of the latest pause, plus that of the pauses that led up to it at intervals below ProblemTime. Ago
+	// is the time since it ended. Both are 0 if there was no pause within ProblemTime.
+	Lost, Ago time.Duration
+
+	// IsRecovering reports that the latest pause is so recent that it explains lost links and missing writes.
+	IsRecovering bool
 }

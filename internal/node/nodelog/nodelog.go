@@ -45,8 +45,9 @@ type Event struct {
 	Variant   string // distinguishes events with the same Text for rate limiting
 	Unlimited bool   // bypasses the rate limit; for events that are already limited in another way
 
-	self   Peer    // the local node, without its address; set by Log.Queue
-	source uintptr // program counter of the reporting code, for slog.HandlerOptions.AddSource
+	self   Peer          // the local node, without its address; set by Log.Queue
+	paused time.Duration // the result of Config.Paused; set by Log.Queue
+	source uintptr       // program counter of the reporting code, for slog.HandlerOptions.AddSource
 }
 
 // A Peer is the node that an Event is about.
@@ -112,6 +113,9 @@ func (e *Event) log(logger *slog.Logger) {
 		record.Add("err", e.Err)
 	}
 	record.Add(e.LateArgs...)
+	if e.paused != 0 {
+		record.Add("paused", e.paused.Round(time.Millisecond))
+	}
 	if e.self.Name != "" {
 		record.Add(SelfNameKey, e.self.Name)
 	}
@@ -132,6 +136,10 @@ type Config struct {
 	// IsLimit reports whether the error of an event, which may be nil, says that a limit is reached. That is one
 	// condition for the rate limit, however many keys and peers it affects.
 	IsLimit func(error) bool
+
+	// Paused returns the time that the node has just lost to a pause, or 0. It may be nil. Warnings carry that time, because
+	// a node that was paused sees silent peers and failed dials although the network is sound.
+	Paused func() time.Duration
 }
 
 // A Log delivers the events of one node. Only the event loop may use it.
@@ -179,6 +187,9 @@ func (l *Log) Queue(e Event) {
 	}
 	if e.AboutSelf && e.Peer != (Peer{}) {
 		e.Peer.Name = cmp.Or(e.Peer.Name, e.self.Name)
+	}
+	if e.Level == slog.LevelWarn && e.paused == 0 && l.cfg.Paused != nil {
+		e.paused = l.cfg.Paused()
 	}
 	now := l.cfg.Jobs.Now().Mono
 	if l.HasLogger() && l.limiter.allow(now, &e, l.cfg.IsLimit) {

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -178,6 +179,9 @@ var limitAdvice = map[string]string{
 	gossip.LimitWriteRate:   "write less often, or start this node with a larger --max-write-rate",
 }
 
+// infosAdvice matches the library's advice at the limit on entries, which names a field instead of the flag.
+var infosAdvice = regexp.MustCompile(`: Limits\.Infos is \d+; delete entries or raise the limit`)
+
 // withAdvice adds the name of the relevant flag to an error about an exceeded limit.
 func withAdvice(err error) error {
 	limit := new(gossip.LimitError)
@@ -189,7 +193,8 @@ func withAdvice(err error) error {
 	case errors.Is(err, gossip.ErrLimit) && strings.Contains(err.Error(), "Limits.Command"): // there is no type for this error
 		return fmt.Errorf("%w: the node is busy: try again, with fewer concurrent writes", err)
 	case errors.Is(err, gossip.ErrLimit):
-		return fmt.Errorf("%w: delete keys, or start all nodes with a larger --max-keys", err)
+		text := infosAdvice.ReplaceAllString(err.Error(), "")
+		return fmt.Errorf("%.0w%s: delete keys, or start all nodes with a larger --max-keys", err, text)
 	case errors.Is(err, gossip.ErrTooLarge):
 		return fmt.Errorf("%w: use a smaller value, or start all nodes with a larger --max-value", err)
 	}
