@@ -255,6 +255,20 @@ type Status struct {
 	// VersionsBlocked counts the imported entries and defaults that have had no effect since the daemon started,
 	// because their key had a timestamp in the future.
 	VersionsBlocked uint64 `json:"versions_blocked,omitempty"`
+
+	// The daemon does not send the remaining fields. "gossipd status" takes them from the status page's state.json.
+
+	// Verdict is the summary of the node's health.
+	Verdict Verdict `json:"verdict,omitzero"`
+	// Paused reports that the node was paused or short of CPU so recently that this explains Partitioned and Lag.
+	Paused bool `json:"paused,omitempty"`
+}
+
+// Verdict is the summary at the top of the status page.
+type Verdict struct {
+	Level   string   `json:"level"`   // "ok", "warning" or "error"
+	Text    string   `json:"text"`    // the most serious problem, in one sentence
+	Details []string `json:"details"` // explanations, advice and any further problems
 }
 
 // Usage describes how much data a node holds. Sizes count keys, values and a fixed overhead for each entry.
@@ -318,7 +332,7 @@ func (l Lag) String() string {
 		text += " (peer " + Printable(l.Peer) + ")"
 	}
 	if l.Stalled {
-		return text + ", not advancing: check whether the network drops large packets (MTU)"
+		return text + ", not advancing"
 	}
 	return text + ", catching up"
 }

@@ -164,7 +164,10 @@ func clientCommands(c *client) []*cobra.Command {
 		{
 			Use: "status", Short: "Show the status of this node and its connections", Args: args(0, 0),
 			RunE: func(cmd *cobra.Command, _ []string) error {
-				return show(cmd, c, "/v1/status", nil, printStatus)
+				return getJSON(cmd.Context(), c, "/v1/status", nil, func(s api.Status) error {
+					c.addVerdict(cmd.Context(), &s)
+					return output(cmd, c, s, printStatus)
+				})
 			},
 		},
 		checkCommand(c),

@@ -235,6 +235,19 @@ func (c *client) ready(ctx context.Context, wait time.Duration) (s api.Status, e
 	}
 }
 
+// addVerdict completes s from the status page. It leaves s unchanged if the page is not available, as behind a proxy that
+// forwards only the API.
+func (c *client) addVerdict(ctx context.Context, s *api.Status) {
+	type page struct {
+		Verdict api.Verdict
+		Node    struct{ Paused bool }
+	}
+	_ = getJSON(ctx, c, "/state.json", nil, func(p page) error {
+		s.Verdict, s.Paused = p.Verdict, p.Node.Paused
+		return nil
+	})
+}
+
 // safe is like ready, but waits until the node is safe. It does not wait for a daemon that is too old to report that.
 func (c *client) safe(ctx context.Context, wait time.Duration) (api.Status, error) {
 	for end := time.Now().Add(wait); ; {

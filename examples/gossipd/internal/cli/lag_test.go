@@ -114,3 +114,23 @@ func TestStatusOfUnreachableNode(t *testing.T) {
 		t.Errorf("gossipd status = %q, %v, want a row %q", &stdout, err, want)
 	}
 }
+
+// TestStatusShowsTheVerdict checks that "gossipd status" repeats the status page, and does not call a paused node partitioned.
+func TestStatusShowsTheVerdict(t *testing.T) {
+	const paused = `{"verdict":{"level":"error","text":"It was paused.","details":["It lost\u001b 9 s."]},"node":{"paused":true}}`
+	for _, c := range []struct{ page, args, want, not string }{
+		{paused, "status", "health error: It was paused. detail It lost\uFFFD 9 s.", "partitioned"},
+		{paused, "status --json", `"verdict":{"level":"error","text":"It was paused."`, "health"},
+		{`{"verdict":{"level":"ok","text":"Healthy.","details":["3 members."]}}`, "status", "health ok: Healthy.", "3 members"},
+		{"not JSON", "status", "partitioned yes", "health"},
+	} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			io.WriteString(w, map[string]string{"/state.json": c.page, "/v1/status": `{"ready":true,"partitioned":true}`}[r.URL.Path])
+		}))
+		out, err := gossipd(t, server.Listener.Addr().String(), "", strings.Fields(c.args)...)
+		server.Close()
+		if got := strings.Join(strings.Fields(out), " "); err != nil || !strings.Contains(got, c.want) || strings.Contains(got, c.not) {
+			t.Errorf("gossipd %s with the page %s = %q, %v, want %q and no %q", c.args, c.page, out, err, c.want, c.not)
+		}
+	}
+}

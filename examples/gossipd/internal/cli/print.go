@@ -120,6 +120,14 @@ func printStatus(w io.Writer, s api.Status) {
 	if s.SafeReason != "" && s.SafeReason != s.Reason {
 		rows = append(rows, []string{"safe", "no: " + s.SafeReason})
 	}
+	if v := s.Verdict; v.Text != "" {
+		rows = append(rows, []string{"health", oneLine(v.Level + ": " + v.Text)})
+		if v.Level != "ok" {
+			for _, detail := range v.Details {
+				rows = append(rows, []string{"detail", oneLine(detail)})
+			}
+		}
+	}
 	if s.Zone != "" {
 		rows = append(rows, []string{"zone", api.Printable(s.Zone)})
 	}
@@ -135,10 +143,10 @@ func printStatus(w io.Writer, s api.Status) {
 	for _, l := range s.PlaintextLinks {
 		rows = append(rows, []string{"plaintext link", l})
 	}
-	if s.Partitioned {
+	if s.Partitioned && !s.Paused {
 		rows = append(rows, []string{"partitioned", "yes: this node cannot reach the rest of the cluster"})
 	}
-	if s.AddressError != "" {
+	if s.AddressError != "" && !s.Paused {
 		rows = append(rows, []string{"reachable", "no: " + s.AddressError})
 	}
 	if s.Lag != nil && *s.Lag != (api.Lag{}) {
@@ -180,6 +188,16 @@ func printStatus(w io.Writer, s api.Status) {
 		rows = append(rows, []string{"no link", f})
 	}
 	printTable(w, rows)
+}
+
+// oneLine replaces the characters of a sentence that a terminal would not print, because it may quote a peer.
+func oneLine(text string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsPrint(r) {
+			return r
+		}
+		return unicode.ReplacementChar
+	}, text)
 }
 
 // shownShares is the number of writers and of prefixes that "gossipd status" lists without --json.

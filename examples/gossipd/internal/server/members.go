@@ -126,10 +126,10 @@ func (s *Server) status(r *http.Request) (any, error) {
 	}
 	shown.Usage = s.usage(st)
 	shown.BusyPrefix, shown.VersionsBlocked = st.BusyPrefix, s.Node.Stats().VersionsBlocked
-	if st.BusyPrefix != "" || st.Retention < s.fullRetention() {
+	if st.BusyPrefix != "" || st.Retention < s.fullRetention {
 		shown.RetentionSeconds = new(st.Retention.Seconds())
 	}
-	if st.WithdrawalRetention < fullWithdrawalRetention {
+	if st.WithdrawalRetention < s.fullWithdrawalRetention {
 		shown.WithdrawalRetentionSeconds = new(st.WithdrawalRetention.Seconds())
 	}
 	if id := st.Lag.Peer; id != 0 {
@@ -170,15 +170,6 @@ func (s *Server) status(r *http.Request) (any, error) {
 	shown.SafeReason = notSafe(s.Node, true)
 	shown.Safe = new(shown.SafeReason == "")
 	return shown, nil
-}
-
-// fullWithdrawalRetention is the value of [gossip.Status.WithdrawalRetention] unless evictions have shortened it.
-const fullWithdrawalRetention = time.Hour
-
-// fullRetention returns the value that [gossip.Status.Retention] has unless evictions have shortened it.
-func (s *Server) fullRetention() time.Duration {
-	const factor, longest = 30, 100 * 365 * 24 * time.Hour // the library retains nothing for longer
-	return factor * min(cmp.Or(s.Config.Timers.TombstoneTTL, gossip.DefaultTombstoneTTL), longest/factor)
 }
 
 // usage reports how much of its limits the node uses.

@@ -44,6 +44,9 @@ type Server struct {
 
 	Encryption string // how links are encrypted; see [api.Status]
 
+	// Serve sets these to the retention periods of the new node, which no eviction has shortened yet.
+	fullRetention, fullWithdrawalRetention time.Duration
+
 	descriptor *gossip.NodeDescriptor // set by Describe; the node's descriptor without its metadata
 	holds      holds
 	metaTurn   chan struct{} // set by handler; has an element while a request changes the metadata
@@ -58,6 +61,8 @@ type Server struct {
 // sent to other nodes.
 func (s *Server) Serve(ctx context.Context, control net.Listener) error {
 	ctx, cancel := context.WithCancel(ctx)
+	initial := s.Node.Status()
+	s.fullRetention, s.fullWithdrawalRetention = initial.Retention, initial.WithdrawalRetention
 	stop := s.Node.Start(context.WithoutCancel(ctx))
 	running, stopping := context.WithCancel(context.WithoutCancel(ctx))
 	s.shutDown = sync.OnceValue(func() error { return shutDown(running, s.Node) })
