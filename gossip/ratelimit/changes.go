@@ -50,16 +50,17 @@ func (b *bucket) setQuota(r *rules, q *quota) {
 	if b.quota = q; *q == *old {
 		return
 	}
-	most := 2 * q.limit
-	if isSimilar(q.limit, old.limit) && isSimilar(q.rate, old.rate) {
+	most, isSmall := 2*q.limit, isSimilar(q.limit, old.limit) && isSimilar(q.rate, old.rate)
+	if isSmall {
 		most = max(most, used*q.limit/old.limit)
-	} else {
-		b.dispute(r)
 	}
 	restored := min(b.waived, max(q.limit-old.limit, 0)*max(used/old.limit, 1)) // in periods, the wait does not grow
 	kept := min(max(used+restored, b.formerUse.under(q, b.at)), most)
 	b.tokens, b.waived, b.changedUntil = q.limit-kept, max(used+b.waived-kept, 0), b.at+debtSpread*r.interval
-	b.remember(formerUse{used: used, at: b.at, seconds: used / old.rate})
+	if !isSmall { // after an adjustment, a former use would hold the tenant to the lower of the two rates
+		b.dispute(r)
+		b.remember(formerUse{used: used, at: b.at, seconds: used / old.rate})
+	}
 }
 
 // isSimilar reports whether two limits or rates differ by less than a factor of similarity.

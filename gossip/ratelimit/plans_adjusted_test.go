@@ -2,6 +2,7 @@ package ratelimit_test
 
 import (
 	"fmt"
+	"math"
 	"testing"
 	"time"
 
@@ -77,7 +78,7 @@ func TestLimitIsAdjustedAllTheTime(t *testing.T) {
 func TestPlansWithAdjustedLimits(t *testing.T) {
 	nodetest.SkipIfShort(t, "simulates a large workload")
 	gossiptest.RunSeeds(t, 5, func(s *gossiptest.Sim) {
-		s.MaxSteps(1 << 30)
+		s.MaxSteps(math.MaxInt)
 		a := adjustment{nodes: pick(s, 1, 2, 4, 6), low: pick(s, 30, 100, 300), period: pick(s, time.Second, 3*time.Second, 10*time.Second),
 			stagger: pick(s, 0, 5*time.Millisecond, 15*time.Millisecond), isRandom: pick(s, true, false), ownLimits: pick(s, true, false)}
 		a.high, a.every = a.low*pick(s, 11, 15, 30, 100)/10, a.period/pick[time.Duration](s, 1, 2, 5, 10)
