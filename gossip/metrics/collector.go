@@ -114,7 +114,7 @@ func (c *Collector) Describe(ch chan<- *prometheus.Desc) {
 		propagation, zoneBytes, redirects, refusals, nodeInfo, links, roundTrip, sentinelDelay, callbackDelay, lag, paused,
 		callsRejected, callHandlers, callConnections, eventTopics, subscriptions, readinessCheck, retention,
 		methodCalls, methodRequests, callDuration, handlerDuration,
-		limiterRequests, limiterTenants, limiterTenantLimits, limiterEvicted, limiterOmitted, limiterMalformed, limiterFailing,
+		limiterRequests, limiterTenants, limiterTenantLimits, limiterEvicted, limiterOmitted, limiterInterval, limiterMalformed, limiterFailing,
 	}) {
 		ch <- d
 	}

@@ -18,6 +18,8 @@ var (
 		"Buckets dropped early because there were too many tenants.", "limiter")
 	limiterOmitted = describe("ratelimit_omitted_total",
 		"Times that a tenant was left out of a report because the report was too large.", "limiter")
+	limiterInterval = describe("ratelimit_report_interval_seconds",
+		"Time between two reports of this node. It grows with the traffic, and above 1 bursts exceed their limits by more.", "limiter")
 	limiterMalformed = describe("ratelimit_malformed_total",
 		"Reports and copies of buckets from other nodes that were damaged or in an unknown format.", "limiter")
 	limiterFailing = describe("ratelimit_reports_failing",
@@ -32,6 +34,7 @@ func collectLimiters(ch chan<- prometheus.Metric, limiters []nodeview.Limiter) {
 		ch <- gauge(limiterTenantLimits, float64(l.TenantLimits), l.Name)
 		ch <- count(limiterEvicted, l.Evicted, l.Name)
 		ch <- count(limiterOmitted, l.Omitted, l.Name)
+		ch <- gauge(limiterInterval, l.Interval.Seconds(), l.Name)
 		ch <- count(limiterMalformed, l.Malformed, l.Name)
 		ch <- gauge(limiterFailing, truth(l.Err != nil), l.Name)
 	}

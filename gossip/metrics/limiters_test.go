@@ -37,6 +37,7 @@ func TestLimiters(t *testing.T) {
 			`grapevine_ratelimit_tenants{limiter="api"}`:                          2,
 			`grapevine_ratelimit_tenant_limits{limiter="api"}`:                    1,
 			`grapevine_ratelimit_reports_failing{limiter="api"}`:                  0,
+			`grapevine_ratelimit_report_interval_seconds{limiter="api"}`:          0.25,
 			`grapevine_ratelimit_malformed_total{limiter="api"}`:                  0,
 			`grapevine_ratelimit_evicted_total{limiter="login"}`:                  3,
 			`grapevine_ratelimit_omitted_total{limiter="login"}`:                  float64(login.Stats().Omitted),
