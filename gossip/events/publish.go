@@ -261,9 +261,14 @@ func (s *sender) hasFreshHead() bool {
 // Without that condition, refused calls on ever new topics would fill the reserve with heads.
 func (s *sender) declare(ctx context.Context, event hook.Entry) error {
 	b := s.bus
-	incarnation, err := b.node.Entries.AwaitRunning(ctx) // also waits for a node ID that comes from the Store
-	if err != nil {
-		return err
+	b.mu.Lock()
+	incarnation := b.senders.incarnation // known once maintain has run, which saves a round trip to the event loop
+	b.mu.Unlock()
+	if incarnation == 0 {
+		var err error
+		if incarnation, err = b.node.Entries.AwaitRunning(ctx); err != nil { // also waits for a node ID from the Store
+			return err
+		}
 	}
 	node := b.g.GetNodeID()
 	if node == 0 {

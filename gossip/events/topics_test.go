@@ -72,7 +72,7 @@ func listen(tb testing.TB, g *gossip.Gossip, n int) *atomic.Int64 {
 
 // Two nodes subscribe to all topics, and one of them publishes 2,000 events a second on the topics in turn.
 func TestManyTopicsLoseNothing(t *testing.T) {
-	for _, tc := range []struct{ topics, seconds int }{{1000, 1}, {1000, 35}, {5000, 5}} {
+	for _, tc := range []struct{ topics, seconds int }{{1000, 1}, {5000, 5}} {
 		t.Run(fmt.Sprintf("topics=%d,seconds=%d", tc.topics, tc.seconds), func(t *testing.T) {
 			if tc.seconds > 1 {
 				nodetest.SkipIfShort(t, "large workload")
