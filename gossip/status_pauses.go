@@ -111,7 +111,7 @@ func (r *pauseReporter) beforeStep(now core.Now, waited int64) {
 	}
 }
 
-// afterStep is called with the core's next deadline, which is 0 if there is none.
+// afterStep is called with the core's next deadline, or with 0 if the core has no deadline.
 func (r *pauseReporter) afterStep(next, now int64) {
 	if next != 0 {
 		next = max(next, now) // a deadline that has already passed is not a delay of the loop

@@ -84,7 +84,7 @@ func (s *problems) add(p Problem, now time.Duration) (_ CurrentProblem, isDue bo
 	return *c, isDue
 }
 
-// find returns the index of p. If there is none, it returns -1 and the number of problems with the same Text.
+// find returns the index of p. If p is not listed, it returns -1 and the number of problems with the same Text.
 func (s *problems) find(p Problem) (index, subjects int) {
 	for i := range s.list {
 		if c := &s.list[i]; c.Text == p.Text {
