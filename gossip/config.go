@@ -102,6 +102,15 @@ type Config struct {
 	// from KeepInfos does not remove its stored entries; they remain until they are deleted.
 	KeepInfos []string
 
+	// ProtectDeletions lists the key prefixes, such as "blocked:", whose tombstones the node evicts last when it reaches
+	// [Limits.Tombstones] or another limit. Name the keys that must not come back after a node was absent, however many other
+	// keys were deleted meanwhile. In a prefix, "*" stands for any text, as in "tenant:*:blocked:". A prefix must not be empty.
+	//
+	// Protected tombstones count toward the same limits, and are evicted only once they make up 15/16 of the tombstones, because other
+	// deletions also need time to spread. The setting does not extend the retention period, persist anything, or apply to
+	// ephemeral and announced entries. Set it on all nodes; it can be changed one node at a time.
+	ProtectDeletions []string
+
 	// Interval is the base interval for resolver retries (see [Timers.Resolve]) and for clients that poll with
 	// [Gossip.Gossip]. A poll that finds nothing new returns after about one Interval, and the node reserves a
 	// connection slot for the client for ten Intervals. Interval does not affect how quickly entries propagate. The
@@ -203,7 +212,7 @@ type Limits struct {
 
 	// Tombstones is the maximum number of tombstones that the node retains. Beyond this limit, it evicts tombstones, once they
 	// have been sent to its peers. Those of ephemeral entries go first, because those entries expire anyway. Then it evicts
-	// the oldest under the key prefix that has the most, so that a busy prefix does not shorten the retention of the others. Those
+	// the oldest under the key prefix that seems to have the most, and those of [Config.ProtectDeletions] last. Those
 	// evictions are counted in [Stats.TombstonesEvicted]. The node logs a warning at 80%; see [Status.BusyPrefix].
 	//
 	// The tombstones of announced entries, called withdrawals, never evict others. They may use the room that the others
@@ -366,6 +375,8 @@ func (c Config) complete() (Config, error) {
 	}
 	c.KeepInfos = slices.Clone(c.KeepInfos)
 	bad.addIf(len(c.KeepInfos) > 0 && c.Store == nil, "KeepInfos without a Store")
+	c.ProtectDeletions = slices.Clone(c.ProtectDeletions)
+	bad.addIf(slices.Contains(c.ProtectDeletions, ""), "ProtectDeletions contains an empty prefix")
 	bad.addIf(c.KeepNodeID && c.Store == nil, "KeepNodeID without a Store")
 	bad.addIf(c.KeepNodeID && c.Admission.NodeID != nil,
 		"KeepNodeID cannot be combined with Admission.NodeID, because a generated ID cannot be derived from a name")

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -176,6 +177,9 @@ func New(cfg Config) (*Gossip, error) {
 	g.warnAboutMistakes(&asked)
 	for _, prefix := range cfg.KeepInfos {
 		g.warnIfPattern("Config.KeepInfos", prefix)
+	}
+	for _, prefix := range cfg.ProtectDeletions {
+		g.warnIfPattern("Config.ProtectDeletions", strings.TrimRight(prefix, "*"))
 	}
 	return g, nil
 }

@@ -77,7 +77,8 @@ func (l *loop) logCrowdedTombstones() {
 	l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "tombstones are approaching their budget",
 		Args: []any{"tombstones", l.core.Tombstones(), "limit", limits.Retained(), "prefix", use.Prefix,
 			"oldest", time.Duration(use.Oldest).Round(time.Second),
-			"hint", "the oldest tombstones with this prefix will be evicted; delete fewer such keys, " +
+			"hint", "the oldest tombstones with this prefix will be evicted; list the keys that must stay deleted in " +
+				"Config.ProtectDeletions (for gossipd, --protect-deletions), and delete fewer other keys " +
 				"or raise Limits.Tombstones (Limits.Bytes if there are far fewer than the limit)"}})
 }
 

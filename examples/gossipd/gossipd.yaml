@@ -25,6 +25,7 @@ keep: ["config:"]         # prefixes of the keys to persist
 # Deletions are retained for 30 times tombstone-ttl. Use the same values on all nodes.
 # tombstone-ttl: 1d
 # max-tombstones: 131072
+# protect-deletions: ["blocked:"]
 
 # Sizes need a unit, and M and MB both mean MiB.
 # The limit on data defaults to a fifth of the memory. The quotas apply to writes through this node.

@@ -90,6 +90,7 @@ func newBlocklistModel(s *gossiptest.Sim, design blocklistDesign, nodes int) *bl
 	return &blocklistModel{s: s, design: design, cluster: gossiptest.NewCluster(s, nodes, func(h *gossiptest.Host) *blocklistNode {
 		cfg := h.Config()
 		cfg.KeepInfos = []string{"blocked:"} // Realistic faults include a crash of all nodes.
+		cfg.ProtectDeletions = []string{"blocked:"}
 		g, err := gossip.New(cfg)
 		if err != nil {
 			s.Fatal(err)

@@ -125,7 +125,7 @@ func assess(s *state) verdict {
 		// Keep the prefix out of the headline, because it alternates between prefixes that are equally busy.
 		say(levelWarning, "This node is running out of room for tombstones.", fmt.Sprintf(
 			"It evicts those with the prefix %q first. Give such keys a TTL instead of deleting them, or raise Limits.Tombstones "+
-				"(Limits.Bytes if the tombstones are few but large). %s", s.busyPrefix, s.retentionSummary()))
+				"(Limits.Bytes if the tombstones are few but large). List the keys that must stay deleted in Config.ProtectDeletions. %s", s.busyPrefix, s.retentionSummary()))
 	}
 	if n := s.Node.Withheld; n > 0 {
 		say(levelWarning, fmt.Sprintf("This node is missing %s because of size limits.", plural(n, "entry", "entries")),

@@ -313,7 +313,8 @@ groups:
             The node remembers every deletion for {{ $value | humanizeDuration }}, and evictions shorten that
             period. Give the keys with this prefix a TTL instead of deleting them, or raise Limits.Tombstones
             (for gossipd, --max-tombstones) on all nodes. If grapevine_tombstones is well below its limit, raise
-            Limits.Bytes instead. In the prefix, "*" stands for any word, or alone for any key.
+            Limits.Bytes instead. List the keys that must stay deleted in Config.ProtectDeletions
+            (--protect-deletions). In the prefix, "*" stands for any word, or alone for any key.
 
       - alert: GrapevineTombstonesEvicted
         expr: >- # increase() alone misses events between a node's start and its first scrape

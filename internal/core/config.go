@@ -29,6 +29,9 @@ type Config struct {
 	Limits     Limits
 	Timers     Timers
 
+	// ProtectDeletions lists the key prefixes whose tombstones are evicted last; see store.Store.ProtectDeletions.
+	ProtectDeletions []string
+
 	// DialOnly makes the node refuse all incoming links and keep links to two hubs. Its descriptor must say so too.
 	DialOnly bool
 	// MaxDialOnlyPeers is the maximum number of links from dial-only nodes. They do not count toward MaxPeers.

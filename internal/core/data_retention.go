@@ -48,8 +48,10 @@ func (f *originGC) checkLoad() {
 		f.busiest = store.Busiest{}
 		return
 	}
-	if f.busiest = f.store.Busiest(); !wasCrowded {
-		f.event(Event{Kind: DeletionsCrowded, Node: f.node})
+	if b, ok := f.store.Busiest(); ok {
+		if f.busiest = b; !wasCrowded {
+			f.event(Event{Kind: DeletionsCrowded, Node: f.node})
+		}
 	}
 }
 

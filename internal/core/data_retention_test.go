@@ -1,8 +1,6 @@
 package core_test
 
 import (
-	"encoding/base64"
-	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -30,78 +28,6 @@ func (w *world) jump(d int64) {
 // letters returns a distinct word without digits for each i.
 func letters(i int) string {
 	return strings.Map(func(c rune) rune { return c - '0' + 'a' }, fmt.Sprintf("%05d", i))
-}
-
-func TestBusyPrefixEvictsItsOwnTombstones(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: takes many steps")
-	}
-	const budget, flags = 1000, 20
-	format := func(f string) func(int) string { return func(i int) string { return fmt.Sprintf(f, i) } }
-	uuid := func(i int) string {
-		h := wire.Hash(uint64(i))
-		return fmt.Sprintf("%08x-%04x-%04x", uint32(h), uint16(h>>32), uint16(h>>48))
-	}
-	randomID := func(i int) string {
-		return base64.RawURLEncoding.EncodeToString(binary.AppendUvarint(nil, wire.Hash(uint64(i))))
-	}
-	for _, tt := range []struct {
-		flag, busy func(int) string
-		want       string // the busy prefix, or "" if several are equally busy
-	}{
-		{format("flag:%d"), format("job:%d"), "job:"},
-		{letters, format("job-%d"), "job-"},
-		{letters, format("job%d"), "*"},
-		{format("flag:%d"), uuid, "*"},
-		{format("flag:%d"), func(i int) string { return "job:" + uuid(i) }, "job:"},
-		{format("flag:%d"), func(i int) string { return "job:" + letters(i) }, "job:"},
-		{format("/app/flags/%d"), format("/app/jobs/%d"), "/app/jobs/"},
-		{format("v1/flags/%d"), format("v1/jobs/%d"), "*/jobs/"},
-		{format("tenant:ab:block:%d"), func(i int) string { return fmt.Sprintf("tenant:%s:job:%d", letters(i%50), i) }, "tenant:*:job:"},
-		{func(i int) string { return "user:" + letters(i) + ":blocked" }, func(i int) string { return "user:" + letters(i) + ":job" }, "user:*:job"},
-		{format("block:%d"), func(i int) string { return fmt.Sprintf("%s:job:%d", letters(i%50), i) }, "*:job:"},
-		{func(i int) string { return "block:" + letters(i) }, func(i int) string { return fmt.Sprint(letters(i), ":", i) }, "*"},
-		{func(i int) string { return "block:" + letters(i) }, randomID, "*"},
-		{format("flag:%d"), format("job:2026-01-01-%d"), "job:"},
-		{format("user:%d:blocked"), format("user:%d:job"), "user:*:job"},
-		{format("flag:%d"), func(i int) string { return fmt.Sprintf("tenant%d/job/%d", i%300, i) }, "*/job/"},
-		{format("flag:%d"), func(i int) string { return fmt.Sprintf("%s/%d", letters(i%10), i) }, ""},
-		{func(i int) string { return "flag:" + letters(i) }, func(i int) string { return fmt.Sprint(letters(i/50), ":", i) }, ""},
-		{format("flag:%d"), func(i int) string { return fmt.Sprint("node:", 100+i) }, "node:"},
-	} {
-		for name, limit := range map[string]func(*core.Config){
-			"count": func(c *core.Config) { c.Limits.Tombstones = budget },
-			"bytes": func(c *core.Config) { c.Limits.Bytes = budget * 150 },
-		} {
-			if name == "bytes" && tt.want == "node:" {
-				continue // reserved keys are exempt from the limit on bytes
-			}
-			t.Run(fmt.Sprint(tt.flag(1), " beside ", tt.busy(1), " by ", name), func(t *testing.T) {
-				w := newWorld(1, limit)
-				w.start(1)
-				for i := range flags {
-					churn(w, tt.flag(i))
-				}
-				const n = 3 * budget
-				for i := range n {
-					churn(w, tt.busy(i))
-				}
-				c := w.nodes[1].core
-				for i := range flags {
-					if c.Record(tt.flag(i)) == nil {
-						t.Fatalf("the tombstone of %s was evicted", tt.flag(i))
-					}
-				}
-				if c.Record(tt.busy(0)) != nil || c.Record(tt.busy(n-1)) == nil || c.Tombstones() > budget*11/10 {
-					t.Errorf("the node has %d tombstones, the oldest busy key has %s and the newest %s; want about %d, nothing and a tombstone",
-						c.Tombstones(), show(c.Record(tt.busy(0))), show(c.Record(tt.busy(n-1))), budget)
-				}
-				if got := c.TombstoneUse().Prefix; got != tt.want && tt.want != "" {
-					t.Errorf("the busy prefix is %q, want %q", got, tt.want)
-				}
-			})
-		}
-	}
 }
 
 // The default budget has a lower limit for tombstones that are older than TombstoneTTL. A burst of younger ones must not

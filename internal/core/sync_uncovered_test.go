@@ -12,8 +12,13 @@ import (
 )
 
 // withBudgets returns a cluster in which node i has budgets[i-1] as its Limits.Tombstones.
-func withBudgets(budgets ...int) *world {
-	w := newWorld(len(budgets), func(c *core.Config) { c.Limits.Tombstones = budgets[max(c.Node, 1)-1] })
+func withBudgets(budgets ...int) *world { return withProtection(nil, budgets...) }
+
+// withProtection is like withBudgets, and node i has protected[i] as its ProtectDeletions.
+func withProtection(protected map[uint64][]string, budgets ...int) *world {
+	w := newWorld(len(budgets), func(c *core.Config) {
+		c.Limits.Tombstones, c.ProtectDeletions = budgets[max(c.Node, 1)-1], protected[c.Node]
+	})
 	w.hiddenCaps = wire.CapFragments // so that tests can inspect whole frames
 	w.assemble(len(budgets), 0)
 	return w
@@ -81,6 +86,30 @@ func TestIdleClusterResendsNothingAfterEvictions(t *testing.T) {
 				w.run(300 * second)
 				if n := recordsSent(w, 500*second); n > 0 {
 					t.Errorf("the idle nodes sent %d records, want none", n)
+				}
+				w.wantValid(t)
+			})
+		}
+	}
+}
+
+// Nodes with different settings retain different tombstones, and even those of different origins.
+func TestIdleClusterResendsNothingWithProtectedDeletions(t *testing.T) {
+	for _, protected := range []map[uint64][]string{{1: {"k:a"}}, {3: {"k:a"}}, {1: {"k:a"}, 2: {"k:b"}}, {1: {"k:a"}, 2: {"k:a"}, 3: {"k:a"}}} {
+		for _, isComplete := range []bool{false, true} {
+			t.Run(fmt.Sprint(protected, isComplete), func(t *testing.T) {
+				w := withProtection(protected, 40, 40, 40)
+				for i, prefix := range []string{"k:a", "k:b", "k:c"} {
+					deliverTombstones(t, w, 1, 100+uint64(i), prefix, []int{20, 20, 100}[i], isComplete)
+				}
+				w.run(300 * second)
+				if n := recordsSent(w, 500*second); n > 0 {
+					t.Errorf("the idle nodes sent %d records, want none", n)
+				}
+				for i := 1; i <= 3 && isComplete; i++ {
+					if got, want := w.nodes[i].core.Record("k:a2") != nil, slices.Contains(protected[uint64(i)], "k:a"); got != want {
+						t.Errorf("node %d has the oldest tombstone: %t, want %t", i, got, want)
+					}
 				}
 				w.wantValid(t)
 			})

@@ -2,6 +2,7 @@ package durabilitytest
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -54,6 +55,40 @@ func TestChurnDoesNotBringBackADeletedKey(t *testing.T) {
 				c.want("config:flag", absent)
 				c.wantRetentionExceeded(0, false)
 			}, withLimits(gossip.Limits{Tombstones: 100}))
+		})
+	}
+}
+
+// The keys differ only in words with digits, which the node takes for identifiers, so only the setting keeps the flag deleted. One
+// node with the setting is enough, once the others can reach it.
+func TestProtectedDeletionHoldsAgainstAbsentNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates long periods or many writes")
+	}
+	for name, protectors := range map[string][]int{"no node": nil, "one node": {1}, "all nodes": {0, 1, 2}} {
+		t.Run(name, func(t *testing.T) {
+			run(t, 3, func(c *cluster) {
+				c.put(2, "config:1:flag1", "on")
+				c.RunFor(hour)
+				c.stop(2)
+				c.delete(0, "config:1:flag1")
+				for round := range 6 {
+					c.churn(round%2, fmt.Sprint("config:", round, ":job"), 60, gossip.WriteOptions{})
+					if c.RunFor(9 * hour); round == 3 {
+						c.restart(0, 1)
+					}
+				}
+				c.start(2)
+				c.heal()
+				if got := c.get(0, "config:1:flag1"); (got == absent) != (protectors != nil) {
+					c.Errorf("the flag is %q, want it to return only without the setting", got)
+				}
+				c.want("config:1:flag1", c.get(0, "config:1:flag1"))
+			}, func(i int, cfg *gossip.Config) {
+				if cfg.Limits.Tombstones = 100; slices.Contains(protectors, i) {
+					cfg.ProtectDeletions = []string{"config:*:flag"}
+				}
+			})
 		})
 	}
 }
@@ -125,8 +160,9 @@ func TestOperatorLearnsOfBusyPrefix(t *testing.T) {
 		c.churn(0, "config:job:second", budget*2/10, gossip.WriteOptions{})
 		c.RunFor(2 * hour)
 		want("config:job:", 30*day, 30*day, 1)
-		if c.logs[0].Count("prefix=config:job: oldest=") != 1 || c.App(0).Stats().TombstonesEvicted > 0 {
-			c.Errorf("the warning does not name the prefix, or comes too late:\n%s", c.logs[0])
+		if c.logs[0].Count("prefix=config:job: oldest=") != 1 || c.App(0).Stats().TombstonesEvicted > 0 ||
+			c.logs[0].Count("Config.ProtectDeletions") != 1 {
+			c.Errorf("the warning does not name the prefix and the setting, or comes too late:\n%s", c.logs[0])
 		}
 
 		c.churn(0, "config:job:third", budget/2, gossip.WriteOptions{})

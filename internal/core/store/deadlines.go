@@ -12,10 +12,16 @@ import (
 // An item is not removed when its key is rewritten, rescheduled or removed. It becomes stale instead; see isCurrent.
 type deadlines struct {
 	first int64 // the earliest deadline in any of the heaps, or due.Never
-	rest  group // the records that belong to no group in busy
-	// busy holds the groups of the busy prefixes, in the order in which keys are matched. It is empty until the lasting
-	// deletions approach their budget.
+	rest  group // the records that belong to no other group
+	// busy holds the other groups, in the order in which keys are matched. Until the lasting deletions approach their
+	// budget, it holds at most the group of all protected keys.
 	busy []*group
+	// groups holds the same groups by Key.group, and may have some that have been dissolved. Its first element stands for rest.
+	groups    []*group
+	protected []string // see Store.ProtectDeletions
+	// backlog holds, by class, the items of a group that has been divided or dissolved, until regroup has put each into the
+	// heap to which it now belongs. Their deadlines wait meanwhile.
+	backlog [numClasses][]due.Item[*Key]
 	// These heaps hold the records that evict skipped because each was the only record left from its origin.
 	sparedLapsed, sparedWithdrawn due.List[*Key]
 }
@@ -25,9 +31,16 @@ func isCurrent(class GCClass, x due.Item[*Key]) bool {
 	return x.Value.dueAt == x.At && x.Value.Record.Class == class
 }
 
-// schedule adds k to the heap of its group and class.
+// schedule adds k to the heap of its group and class. A lasting deletion is counted in that group from then on.
 func (d *deadlines) schedule(k *Key) {
-	g, class := d.groupOf(k.Record), k.Record.Class
+	g, class := &d.rest, k.Record.Class
+	if class.isLasting() {
+		d.uncount(k, class)
+		g = d.groupOf(k.Name())
+		k.group = g.index + 1
+		g.counts[class]++
+		g.unsampled++
+	}
 	d.push(&g.heaps[class], class, g.counts[class], k)
 }
 
@@ -47,11 +60,19 @@ func (d *deadlines) push(q *due.List[*Key], class GCClass, n int, k *Key) {
 	d.first = min(d.first, k.dueAt)
 }
 
-// prune is called when the key of rec has left the class of rec. Stale items would otherwise keep removed keys in memory
-// until their deadlines.
-func (d *deadlines) prune(rec *Record) {
-	g := d.groupOf(rec)
-	d.compact(&g.heaps[rec.Class], rec.Class, g.counts[rec.Class])
+// uncount removes k, whose record had the given class, from the count of its group. It also compacts the heap, because
+// stale items would otherwise keep removed keys in memory until their deadlines.
+func (d *deadlines) uncount(k *Key, class GCClass) {
+	g := &d.rest
+	switch {
+	case k.group > 1:
+		g = d.groups[k.group-1]
+	case k.group == 0 && class.isLasting():
+		return
+	}
+	k.group = 0
+	g.counts[class]--
+	d.compact(&g.heaps[class], class, g.counts[class])
 }
 
 // compact drops the stale items of q if it has well over n items. The parameters are those of push.

@@ -56,21 +56,37 @@ func (s *Store) Load() (now, later int) {
 
 // TrimDeletions evicts tombstones while their number exceeds the Budget. It stops at a tombstone that has not been sent
 // yet, so the caller must call it again later. A burst of deletions would otherwise evict its own tombstones, and the
-// peers would keep the entries and spread them again.
+// peers would keep the entries and spread them again. It also stops when Store.Allowance is used up; see [Store.IsBehind].
 func (s *Store) TrimDeletions() {
 	b, d := &s.Budget, &s.deadlines
+	s.isBehind = false
+	s.regroup()
 	for s.evictSent(&d.rest, Brief, s.excessBrief()) {
 	}
 	for s.evictSent(&d.rest, Withdrawn, s.excessWithdrawn()) {
 	}
-	for excess(s.classCount[Aged], b.Aged) > 0 && s.evict(d.busiest(Aged), Aged) {
-	}
-	for n := excess(s.lasting(), b.Deletions); n > 0; n-- {
-		if g := d.busiest(Recent, Aged); !s.evict(g, Aged) && !s.evictSent(g, Recent, n) {
-			return
+	for excess(s.classCount[Aged], b.Aged) > 0 && s.mayEvict() {
+		if g := s.busiest(Aged); g == nil || !s.evict(g, Aged) {
+			break
 		}
 	}
+	for n := excess(s.lasting(), b.Deletions); n > 0 && s.mayEvict(); n-- {
+		if g := s.busiest(Recent, Aged); g == nil || !s.evict(g, Aged) && !s.evictSent(g, Recent, n) {
+			break
+		}
+	}
+	s.trimLastingBytes()
 }
+
+// mayEvict reports whether Store.Allowance permits another eviction. If not, the store is behind.
+func (s *Store) mayEvict() bool {
+	s.isBehind = s.isBehind || s.Allowance <= 0
+	return s.Allowance > 0
+}
+
+// IsBehind reports whether the store has postponed work because Store.Allowance was used up. The caller must then renew
+// the allowance and call [Store.TrimDeletions] without delay.
+func (s *Store) IsBehind() bool { return s.isBehind || s.deadlines.hasBacklog() || s.trimBytesTo != 0 }
 
 // excessBrief returns the number of brief tombstones above the Budget.
 func (s *Store) excessBrief() int {
@@ -112,17 +128,30 @@ func (s *Store) trimBytes(rec *Record, before *classSizes) {
 	// Some brief tombstones stay, or each new entry would evict the latest one before it has been sent.
 	for exceeds(Brief) && z[Brief] > b.LapsedBytes && s.evict(&d.rest, Brief) {
 	}
-	for exceeds() && s.sizes.lasting() > b.DeletionBytes {
-		if g := d.busiest(Recent, Aged); !s.evict(g, Aged) && !s.evict(g, Recent) {
+	if exceeds() && s.trimBytesTo == 0 {
+		s.trimBytesTo = max(b.SharedBytes, before.shared())
+	}
+	s.trimLastingBytes()
+}
+
+// trimLastingBytes evicts lasting deletions until the store is down to Store.trimBytesTo.
+func (s *Store) trimLastingBytes() {
+	for s.trimBytesTo != 0 && s.sizes.byClass.shared() > s.trimBytesTo && s.sizes.lasting() > s.Budget.DeletionBytes {
+		g := s.busiest(Recent, Aged)
+		if g == nil || !s.mayEvict() {
 			return
 		}
+		if !s.evict(g, Aged) && !s.evict(g, Recent) {
+			break
+		}
 	}
+	s.trimBytesTo = 0
 }
 
 // evictSent is like evict, for a class that exceeds its limit by n tombstones. It spares a tombstone that a peer may still
 // need, unless more than Budget.Unsent would have to wait.
 func (s *Store) evictSent(g *group, class GCClass, n int) bool {
-	if n == 0 {
+	if n == 0 || !s.mayEvict() {
 		return false
 	}
 	k := s.deadlines.oldest(g, class)
@@ -147,6 +176,7 @@ func (s *Store) evict(g *group, class GCClass) bool {
 		}
 		s.noteHeldElsewhere(k.Record, at)
 		s.releaseEarly(k)
+		s.Allowance -= evictionCost
 		return true
 	}
 	return false

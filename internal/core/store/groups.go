@@ -16,16 +16,19 @@ import (
 // memory. So all deletions start in one group. Before the store evicts from a group, it looks for a common pattern in a
 // sample of that group, and moves the deletions that match it to a group of their own; see groups_pattern.go.
 //
-// The prefixes are detected instead of configured, because the first sign of a forgotten setting would be a deleted key
-// that has returned.
+// That is a guess, which fails for some layouts of keys. The application can therefore name the keys whose deletions
+// matter; see [Store.ProtectDeletions]. Those keys have groups of their own, which are divided in the same way.
 
 // A group holds the lasting deletions whose keys match its pattern, and that of no earlier group in deadlines.busy. The
 // group deadlines.rest has the zero pattern, and also holds the records of all other classes.
 type group struct {
-	pattern pattern
-	prefix  string // see pattern.prefix; "" for deadlines.rest
-	heaps   [numClasses]due.List[*Key]
-	counts  [numClasses]int
+	pattern     pattern
+	isProtected bool   // whether the group is for the keys of Store.ProtectDeletions, or for the others
+	index       uint8  // position in deadlines.groups
+	family      uint8  // shared by the groups whose patterns have the same first name; 0 only for deadlines.rest
+	prefix      string // see pattern.prefix; "" for the zero pattern
+	heaps       [numClasses]due.List[*Key]
+	counts      [numClasses]int
 
 	collected int64 // like Store.Collected, for the keys of this group
 	unsampled int   // number of deletions added since the last sample that showed no busy prefix
@@ -39,44 +42,73 @@ func (g *group) count(classes ...GCClass) (n int) {
 	return n
 }
 
-// groupOf returns the group of rec.
-func (d *deadlines) groupOf(rec *Record) *group {
-	if len(d.busy) == 0 || !rec.Class.isLasting() {
-		return &d.rest
+// isRoot reports whether g takes the keys that match no pattern. Such a group is never dissolved.
+func (g *group) isRoot() bool { return g.pattern == pattern{} }
+
+// ProtectDeletions makes the store evict the lasting deletions of keys with the given prefixes last. In a prefix, "*" stands
+// for any text. ProtectDeletions must be called before the store is used, and retains the slice.
+func (s *Store) ProtectDeletions(prefixes []string) {
+	if d := &s.deadlines; len(prefixes) > 0 {
+		d.protected = prefixes
+		d.insert(0, &group{isProtected: true})
 	}
-	return d.groupOfKey(rec.Key())
 }
 
-// groupOfKey returns the group to which a lasting deletion of key belongs.
-func (d *deadlines) groupOfKey(key string) *group {
-	w := split(key)
+// IsProtected reports whether key has one of the prefixes of [Store.ProtectDeletions].
+func (s *Store) IsProtected(key string) bool { return hasAnyPrefix(key, s.deadlines.protected) }
+
+// groupOf returns the group to which a lasting deletion of key belongs.
+func (d *deadlines) groupOf(key string) *group {
+	if len(d.busy) == 0 {
+		return &d.rest
+	}
+	w, isProtected := split(key), hasAnyPrefix(key, d.protected)
 	for _, g := range d.busy {
-		if g.pattern.matches(&w) {
+		if g.isProtected == isProtected && g.pattern.matches(&w) {
 			return g
 		}
 	}
 	return &d.rest
 }
 
-// count adds n, which is 1 or -1, to the number of records in the group and class of rec.
-func (d *deadlines) count(rec *Record, n int) {
-	g := d.groupOf(rec)
-	if g.counts[rec.Class] += n; n > 0 && rec.Class.isLasting() {
-		g.unsampled++
+// largest returns the group that has the most records in the given classes.
+//
+// It returns a group of protected keys only if the others are down to a small share. They need that share, because a tombstone
+// that is evicted immediately misses every node that is reconnecting at that moment.
+func (d *deadlines) largest(classes ...GCClass) *group {
+	protected, others := 0, d.rest.count(classes...)
+	for _, g := range d.busy {
+		if g.isProtected {
+			protected += g.count(classes...)
+		} else {
+			others += g.count(classes...)
+		}
 	}
+	isProtected := protected > (unprotectedParts-1)*others
+	// Groups with the same first name form a family, and the largest family goes first. A prefix would otherwise look
+	// smaller the more often it has been divided.
+	var families [maxGroups + 1]int
+	for _, g := range d.busy {
+		families[g.family] += g.count(classes...)
+	}
+	families[0] = d.rest.count(classes...)
+	best := &d.rest
+	for _, g := range d.busy {
+		larger := cmp.Or(families[g.family]-families[best.family], g.count(classes...)-best.count(classes...))
+		if g.isProtected == isProtected && (best.isProtected != isProtected || larger > 0) {
+			best = g
+		}
+	}
+	return best
 }
 
-// busiest returns the group that has the most records in the given classes. It first divides that group for as long as a
-// sample shows a busy prefix in it.
-func (d *deadlines) busiest(classes ...GCClass) *group {
-	for splits := 0; ; splits++ {
-		g := &d.rest
-		for _, x := range d.busy {
-			if x.count(classes...) > g.count(classes...) {
-				g = x
-			}
-		}
-		if g.unsampled <= g.count(Recent, Aged)/resampleParts || splits == maxGroups {
+// busiest returns the group to evict from, by its records in the given classes. It first divides that group for as long as a
+// sample shows a busy prefix in it. It returns nil if Store.Allowance does not suffice for that.
+func (s *Store) busiest(classes ...GCClass) *group {
+	d := &s.deadlines
+	for splits := 0; s.regroup(); splits++ {
+		g := d.largest(classes...)
+		if g.unsampled <= g.count(Recent, Aged)/resampleParts || splits == 2*maxGroups {
 			return g
 		}
 		if !d.divide(g) {
@@ -84,6 +116,7 @@ func (d *deadlines) busiest(classes ...GCClass) *group {
 			return g
 		}
 	}
+	return nil
 }
 
 // sample returns the keys of up to groupSample deletions of g.
@@ -105,8 +138,9 @@ func (g *group) sample() (keys []words) {
 	return keys
 }
 
-// divide gives the most common pattern in g a group of its own, if it is common enough, and reports whether it has. If the
-// number of groups is at its limit, the new group replaces one that is much smaller.
+// divide gives the most common pattern in g a group of its own, if it is common enough. If the number of groups is at its
+// limit, divide instead dissolves one that is much smaller. It reports whether it has changed the groups. The backlog must
+// be empty.
 func (d *deadlines) divide(g *group) bool {
 	sample := g.sample()
 	enough := max(2, len(sample)/busyParts)
@@ -114,61 +148,92 @@ func (d *deadlines) divide(g *group) bool {
 	if n < enough {
 		return false
 	}
-	if len(d.busy) == maxGroups {
-		smallest := slices.MinFunc(d.busy, func(a, b *group) int { return a.count(Recent, Aged) - b.count(Recent, Aged) })
+	if len(d.busy) >= maxGroups {
+		smallest := slices.MinFunc(slices.DeleteFunc(slices.Clone(d.busy), (*group).isRoot),
+			func(a, b *group) int { return a.count(Recent, Aged) - b.count(Recent, Aged) })
 		if 2*int64(smallest.count(Recent, Aged))*int64(len(sample)) >= int64(n)*int64(g.count(Recent, Aged)) {
 			return false
 		}
 		d.dissolve(smallest)
+		d.unsort(smallest)
+		return true
 	}
 	// The new pattern is narrower than that of g. Directly before g, it therefore takes keys from no other group.
 	at := slices.Index(d.busy, g)
 	if at < 0 {
 		at = len(d.busy)
 	}
-	d.busy = slices.Insert(d.busy, at, &group{pattern: p, prefix: p.prefix(example), collected: g.collected})
-	d.regroup(g)
+	d.insert(at, &group{pattern: p, isProtected: g.isProtected, prefix: p.prefix(example), collected: g.collected})
+	d.unsort(g)
 	return true
+}
+
+// insert adds g to d.busy at the given position. The backlog must be empty, so that no key refers to a dissolved group.
+func (d *deadlines) insert(at int, g *group) {
+	g.index = 1
+	for int(g.index) < len(d.groups) && slices.Contains(d.busy, d.groups[g.index]) {
+		g.index++
+	}
+	for len(d.groups) <= int(g.index) {
+		d.groups = append(d.groups, nil)
+	}
+	d.groups[g.index], d.busy = g, slices.Insert(d.busy, at, g)
+	for i, x := range d.busy {
+		x.family = uint8(1 + i)
+		if name := x.pattern.names[0]; name != "" {
+			x.family = uint8(1 + slices.IndexFunc(d.busy, func(y *group) bool { return y.isProtected == x.isProtected && y.pattern.names[0] == name }))
+		}
+	}
 }
 
 // dissolve removes g. Its keys then belong to later groups.
 func (d *deadlines) dissolve(g *group) {
 	at := slices.Index(d.busy, g)
 	d.busy = slices.Delete(d.busy, at, at+1)
-	for _, x := range d.busy[at:] {
-		x.collected = max(x.collected, g.collected)
+	for _, x := range append([]*group{&d.rest}, d.busy[at:]...) {
+		if x.isProtected == g.isProtected {
+			x.collected = max(x.collected, g.collected)
+		}
 	}
-	d.rest.collected = max(d.rest.collected, g.collected)
-	d.regroup(g)
 }
 
 // dissolveEmpty removes the groups that have no deletions left.
 func (d *deadlines) dissolveEmpty() {
 	for _, g := range slices.Clone(d.busy) {
-		if g.count(Recent, Aged) <= 0 {
+		if g.count(Recent, Aged) == 0 && !g.isRoot() && !d.hasBacklog() {
 			d.dissolve(g)
+			clear(g.heaps[:])
 		}
 	}
 }
 
-// regroup moves those deletions of g that belong to another group, after the set of groups has changed.
-func (d *deadlines) regroup(g *group) {
+// unsort moves the deletions of g to the backlog, which must be empty, because some of them now belong to other groups.
+func (d *deadlines) unsort(g *group) {
 	for _, class := range [...]GCClass{Recent, Aged} {
-		q := &g.heaps[class]
-		q.Keep(func(x due.Item[*Key]) bool { return isCurrent(class, x) }) // a duplicate item would be counted twice
-		// The heap is now sorted, so it remains a heap when items are deleted.
-		*q = slices.DeleteFunc(*q, func(x due.Item[*Key]) bool {
-			to := d.groupOf(x.Value.Record)
-			if to != g {
-				to.heaps[class].Push(x.At, x.Value)
-				to.counts[class]++
-				to.unsampled++
-				g.counts[class]--
-			}
-			return to != g
-		})
+		d.backlog[class], g.heaps[class] = g.heaps[class], nil
 	}
 	d.first = d.earliest().First()
+}
+
+func (d *deadlines) hasBacklog() bool { return len(d.backlog[Recent])+len(d.backlog[Aged]) > 0 }
+
+// regroup moves deletions from the backlog to their groups, as far as Store.Allowance permits. It reports whether the
+// backlog is empty. Until then the sizes of the groups are unknown, so no lasting deletion may be evicted.
+func (s *Store) regroup() bool {
+	d := &s.deadlines
+	for _, class := range [...]GCClass{Recent, Aged} {
+		for q := &d.backlog[class]; len(*q) > 0; s.Allowance-- {
+			if s.Allowance <= 0 {
+				return false
+			}
+			if x := (*q)[0]; isCurrent(class, x) {
+				d.schedule(x.Value)
+			}
+			*q = (*q)[1:]
+		}
+		d.backlog[class] = nil
+	}
+	return true
 }
 
 // Busiest describes the group of deletions from which the store would evict next.
@@ -179,28 +244,26 @@ type Busiest struct {
 	Oldest *Record // the deletion that would be evicted, or nil
 }
 
-// Busiest returns the group of deletions from which the store would evict next. Its cost is constant when amortized over
-// the deletions.
-func (s *Store) Busiest() Busiest {
+// Busiest returns the group of deletions from which the store would evict next. ok is false if that is not known yet,
+// because the store [Store.IsBehind]. The cost is constant when amortized over the deletions.
+func (s *Store) Busiest() (_ Busiest, ok bool) {
 	d, classes := &s.deadlines, []GCClass{Recent, Aged}
 	if s.Budget.Aged > 0 && s.classCount[Aged] >= s.Budget.Aged {
 		classes = classes[1:]
 	}
-	g := d.busiest(classes...)
+	g := s.busiest(classes...)
+	if g == nil {
+		return Busiest{}, false
+	}
 	b := Busiest{Prefix: cmp.Or(g.prefix, wildcard)}
 	if k := cmp.Or(d.oldest(g, Aged), d.oldest(g, Recent)); k != nil {
 		b.Oldest = k.Record
 	}
-	return b
+	return b, true
 }
 
 // CollectedFor returns an upper bound on the wall time of any deletion of key that has been garbage-collected, or 0.
-func (s *Store) CollectedFor(key string) int64 {
-	if len(s.deadlines.busy) == 0 {
-		return s.deadlines.rest.collected
-	}
-	return s.deadlines.groupOfKey(key).collected
-}
+func (s *Store) CollectedFor(key string) int64 { return s.deadlines.groupOf(key).collected }
 
 // Collected returns the wall time of the newest deletion that has been garbage-collected, or 0 if there was none.
 func (s *Store) Collected() int64 {
@@ -212,4 +275,9 @@ func (s *Store) Collected() int64 {
 }
 
 // SetCollected restores the result of [Store.Collected] in a new store.
-func (s *Store) SetCollected(at int64) { s.deadlines.rest.collected = at }
+func (s *Store) SetCollected(at int64) {
+	s.deadlines.rest.collected = at
+	for _, g := range s.deadlines.busy {
+		g.collected = at
+	}
+}

@@ -2,6 +2,7 @@ package store
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 )
 
@@ -73,6 +74,19 @@ func (p *pattern) matches(w *words) bool {
 
 // wildcard stands for any word in the prefix of a group.
 const wildcard = "*"
+
+// hasAnyPrefix reports whether key begins with one of the prefixes, in which the wildcard stands for any text.
+func hasAnyPrefix(key string, prefixes []string) bool {
+	return slices.ContainsFunc(prefixes, func(prefix string) bool {
+		part, more, _ := strings.Cut(prefix, wildcard)
+		rest, ok := strings.CutPrefix(key, part)
+		for ok && more != "" {
+			part, more, _ = strings.Cut(more, wildcard)
+			_, rest, ok = strings.Cut(rest, part)
+		}
+		return ok
+	})
+}
 
 // prefix describes p for an operator, as in "user:*:job". example is a key that matches p.
 func (p *pattern) prefix(example *words) string {

@@ -27,8 +27,11 @@ type Key struct {
 	// tombstone or expired record, that is when Store.collect next handles it. A key that has left the store
 	// has the value of the constant "removed".
 	dueAt int64
-	first writer
-	more  *keyDetails // nil for the typical key, which has one writer and whose record arrived in order
+	// firstSeq and firstOrigin are the fields of the first writer. A struct would add padding to every key.
+	firstSeq    uint64
+	firstOrigin int32
+	group       uint8       // one more than the index in deadlines.groups of the group that counts the key, or 0
+	more        *keyDetails // nil for the typical key, which has one writer and whose record arrived in order
 }
 
 // removed is the value of Key.dueAt for a key that is no longer in the store.
@@ -36,7 +39,7 @@ const removed = -1
 
 // keyDetails holds the state that few keys need.
 type keyDetails struct {
-	others writers // the writers that are not in Key.first
+	others writers // the writers after the first
 	// digest is the hash that the record contributes to the store's digest. It is 0 unless the record is out of
 	// order, meaning that its sequence number is above Origin.Covered.
 	digest uint64
@@ -183,7 +186,7 @@ func (k *Key) OutOfOrder() *Origin {
 // number of its latest write to the key.
 func (k *Key) Writers() iter.Seq2[int32, uint64] {
 	return func(yield func(int32, uint64) bool) {
-		if k.first.seq != 0 && !yield(k.first.origin, k.first.seq) {
+		if k.firstSeq != 0 && !yield(k.firstOrigin, k.firstSeq) {
 			return
 		}
 		if k.more == nil {
@@ -197,29 +200,31 @@ func (k *Key) Writers() iter.Seq2[int32, uint64] {
 	}
 }
 
-// writer returns o's element in the key's list of writers, or nil if o has not written the key.
-func (k *Key) writer(o *Origin) *writer {
-	if k.first.seq != 0 && k.first.origin == o.Index {
-		return &k.first
+// seqOf returns a pointer to the sequence number of o's latest write to the key, or nil if o has not written the key.
+func (k *Key) seqOf(o *Origin) *uint64 {
+	if k.firstSeq != 0 && k.firstOrigin == o.Index {
+		return &k.firstSeq
 	}
-	if k.more == nil {
-		return nil
+	if k.more != nil {
+		if w := k.more.others.find(o.Index); w != nil {
+			return &w.seq
+		}
 	}
-	return k.more.others.find(o.Index)
+	return nil
 }
 
 // addWriter records that o wrote the key with sequence number seq. It returns false, and changes nothing, if that
 // write or a later one by o is already known.
 func (k *Key) addWriter(o *Origin, seq uint64) bool {
-	w := k.writer(o)
+	last := k.seqOf(o)
 	switch {
-	case w != nil && w.seq >= seq:
+	case last != nil && *last >= seq:
 		return false
-	case w != nil:
+	case last != nil:
 		o.stale++
-		w.seq = seq
-	case k.first.seq == 0:
-		k.first = writer{o.Index, seq}
+		*last = seq
+	case k.firstSeq == 0:
+		k.firstOrigin, k.firstSeq = o.Index, seq
 	default:
 		k.details().others.add(writer{o.Index, seq})
 	}
@@ -229,8 +234,8 @@ func (k *Key) addWriter(o *Origin, seq uint64) bool {
 // removeWriter removes o from the key's writers.
 func (k *Key) removeWriter(o *Origin) {
 	switch {
-	case k.first.seq != 0 && k.first.origin == o.Index:
-		k.first = writer{}
+	case k.firstSeq != 0 && k.firstOrigin == o.Index:
+		k.firstOrigin, k.firstSeq = 0, 0
 	case k.more != nil:
 		k.more.others.remove(o.Index)
 		k.trimDetails()
@@ -239,8 +244,8 @@ func (k *Key) removeWriter(o *Origin) {
 
 // LastWrite returns the sequence number of o's latest write to the key, or 0 if o has not written it.
 func (k *Key) LastWrite(o *Origin) uint64 {
-	if w := k.writer(o); w != nil {
-		return w.seq
+	if last := k.seqOf(o); last != nil {
+		return *last
 	}
 	return 0
 }

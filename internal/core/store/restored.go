@@ -25,5 +25,5 @@ func (s *Store) Disown(k *Key) {
 	old, rec := k.Record, k.Record.Clone()
 	rec.Disown(s.self.Node)
 	k.Record = rec
-	s.replaced(old, rec)
+	s.replaced(k, old, rec)
 }

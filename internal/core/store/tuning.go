@@ -30,6 +30,12 @@ const (
 	// maxGroups and maxWords bound the number of groups and the words of a key that count, and thus the time to find the
 	// group of a key. Rule G10.
 	maxGroups, maxWords = 32, 12
+	// unprotectedParts divides the number of deletions to give the share that the others retain beside protected ones. Rule G10;
+	// without it, a node that reconnects misses new deletions (TestProtectedDeletionsLeaveAShare).
+	unprotectedParts = 16
+	// evictionCost is what an eviction takes from Store.Allowance, and allowancePerRecord what a stored record adds. Rule
+	// G10; a lower allowance would let a flood outrun the evictions (TestEvictionKeepsUpWithFlood).
+	evictionCost, allowancePerRecord = 4, 8
 )
 
 // Ranges of writes.

@@ -160,7 +160,8 @@ func printStatus(w io.Writer, s api.Status) {
 	}
 	if s.BusyPrefix != "" {
 		rows = append(rows, []string{"tombstones", "running out of room; those with the prefix " + api.Printable(s.BusyPrefix) +
-			" are evicted first: give such keys a --ttl instead of deleting them, or raise --max-tombstones or --max-bytes"})
+			" are evicted first: give such keys a --ttl instead of deleting them, or raise --max-tombstones or --max-bytes; " +
+			"list the keys that must stay deleted in --protect-deletions"})
 	}
 	if s.RetentionSeconds != nil {
 		retention := roundDuration(time.Duration(*s.RetentionSeconds * float64(time.Second)))

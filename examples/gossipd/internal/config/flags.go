@@ -70,6 +70,8 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 		"longest `duration` for which a link to a peer is idle; lower it if a proxy closes such links (0 means 25s)")
 	f.Var(&s.maxTombstones, "max-tombstones",
 		"maximum `number` of deletions to remember (0 means 131072, and more if they are newer than --tombstone-ttl)")
+	f.Var(&s.protectDeletions, "protect-deletions",
+		"`prefixes` of the keys whose deletions are forgotten last, such as blocked: or \"tenant:*:blocked:\"")
 
 	f = group("Memory")
 	sizeVar(f, &s.memoryFlag, "memory",

@@ -145,6 +145,12 @@ func (s *Settings) warnAboutNames(log *slog.Logger) {
 			log.Warn("--keep prefix is quoted or has an asterisk before its end, but is matched literally", "prefix", prefix)
 		}
 	}
+	for _, prefix := range s.protectDeletions {
+		if strings.ContainsAny(prefix, " ;") || strings.Trim(prefix, quotes) != prefix {
+			log.Warn("--protect-deletions prefix is quoted or contains a space or semicolon; separate multiple prefixes with commas",
+				"prefix", prefix)
+		}
+	}
 	for _, pattern := range s.tlsNames {
 		if strings.ContainsAny(pattern, " ;"+quotes) || strings.ContainsFunc(pattern, isTypographicDash) {
 			log.Warn("--tls-names pattern contains a space, semicolon, quote or typographic dash; "+

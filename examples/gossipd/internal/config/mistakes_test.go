@@ -65,6 +65,8 @@ func TestMistakes(t *testing.T) {
 		{flags: "--cluster=prod\u2011eu", want: "typographic dash"},
 		{flags: "--store=s --keep='config:'", want: "matched literally"},
 		{flags: "--store=s --keep=user:*:name", want: "matched literally"},
+		{flags: "--protect-deletions=a:;b:", want: "separate multiple prefixes with commas"},
+		{flags: "--protect-deletions=user:*:name"},
 		{flags: "--tls-ca=ca.pem --tls-names=a;b", want: "--tls-names"},
 		{flags: "--max-bytes=50 --max-bytes=1048576"},
 		{flags: "--max-bytes=0 --max-value=0MB --memory=0"},
@@ -81,5 +83,18 @@ func TestMistakes(t *testing.T) {
 		if errors.As(err, new(Error)) != c.isRejected || c.isRejected && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s --strict: error %v, want one: %t", c.flags, err, c.isRejected)
 		}
+	}
+}
+
+func TestProtectDeletionsReachesTheNode(t *testing.T) {
+	var s Settings
+	var cmd cobra.Command
+	s.AddFlags(&cmd)
+	if err := cmd.ParseFlags([]string{"--cluster=demo", "--name=a", "--protect-deletions=flag:, tenant:*:blocked:"}); err != nil {
+		t.Fatal(err)
+	}
+	cfg, err := s.NodeConfig(io.Discard)
+	if got, want := strings.Join(cfg.ProtectDeletions, " "), "flag: tenant:*:blocked:"; err != nil || got != want {
+		t.Errorf("ProtectDeletions = %q, %v, want %q", got, err, want)
 	}
 }

@@ -56,6 +56,7 @@ type Settings struct {
 	DNSServer          netip.AddrPort
 	Store              string
 	keep               list
+	protectDeletions   list
 	KeepID             bool
 	maxKeys            Count
 	maxValue           size
@@ -145,6 +146,8 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 		ClusterID: s.Cluster, Name: s.Name, Resolvers: seeds, Logger: slog.New(h), Limits: s.limits(),
 		Zone: s.zone, DialOnly: s.DialOnly, MaxDialOnlyPeers: int(s.maxDialOnlyPeers),
 		Timers: gossip.Timers{TombstoneTTL: s.tombstoneTTL, Quiet: s.maxSilence},
+
+		ProtectDeletions: s.protectDeletions,
 	}
 	if len(s.tlsNames) > 0 {
 		cfg.Admission = gossip.Admission{Names: s.tlsNames, NodeID: gossip.MakeNodeID}

@@ -28,7 +28,7 @@ var (
 // doubtsAbout returns the doubts about the value of the flag with the given name. setting says where it was set.
 func doubtsAbout(setting, name, value string) []doubt {
 	variable := placeholder.FindString(value)
-	if variable == "" && name != "keep" { // a key prefix may start with a dollar sign, as in $SYS
+	if variable == "" && name != "keep" && name != "protect-deletions" { // a key prefix may start with a dollar sign, as in $SYS
 		variable = bareVariable.FindString(value)
 	}
 	switch {
