@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/testutil/heap"
@@ -142,6 +143,43 @@ func TestJoinsEvictOnlyWhatFreesAnOrigin(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The past run with a protected deletion is evicted last. Members that disagree about it must still come to rest.
+func TestJoinsSpareProtectedDeletions(t *testing.T) {
+	for protectors := 1; protectors <= 3; protectors++ {
+		t.Run(fmt.Sprint(protectors, " of 3"), func(t *testing.T) {
+			deploy(t, func(t *testing.T, d *deployment) {
+				d.with = []podOption{podLimits(gossip.Limits{Origins: 8})}
+				var servers []*pod
+				for i := range 3 {
+					servers = append(servers, d.start(func(_ *pod, c *grapevine.Config) {
+						configure := c.Configure
+						c.Configure = func(cfg *gossip.Config) {
+							if configure(cfg); i < protectors {
+								cfg.ProtectDeletions = []string{"by-job:0"}
+							}
+						}
+					}))
+				}
+				for job := range 8 {
+					p := d.start()
+					must(t, p.Put(t.Context(), fmt.Sprint("by-job:", job), nil, nil))
+					must(t, p.Delete(t.Context(), fmt.Sprint("by-job:", job), nil))
+					must(t, d.close(p))
+					time.Sleep(4 * time.Second)
+				}
+				time.Sleep(time.Minute)
+				wantQuiet(t, 3*time.Minute, servers...)
+				// A versioned write has no effect while the tombstone exists.
+				must(t, servers[0].Put(t.Context(), "by-job:0", nil, &gossip.WriteOptions{Version: time.Now().Add(-time.Hour)}))
+				if servers[0].count("by-job:0") > 0 || servers[0].Stats().TombstonesEvicted == 0 {
+					t.Errorf("the server has evicted %d tombstones, and has %d protected keys; want some, and 0",
+						servers[0].Stats().TombstonesEvicted, servers[0].count("by-job:0"))
+				}
+			})
+		})
+	}
 }
 
 // A deletion holds against a partitioned node, however close the cluster is to the limit.
