@@ -100,6 +100,13 @@ large_examples() {
 	check_module examples/compare
 }
 
+# from_redis runs each row of docs/guide/from-redis.md on Grapevine and on a real Redis.
+from_redis() {
+	get_redis
+	go -C examples/compare test -count=1 -v ./fromredis | tee "$out/from_redis"
+	if grep -q -e '--- SKIP' "$out/from_redis"; then fail "a test was skipped"; fi
+}
+
 # manifests checks the tools of the CI scripts, and validates the Kubernetes manifests with one of them.
 manifests() {
 	check_module .ci/tools
