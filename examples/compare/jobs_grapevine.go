@@ -112,7 +112,7 @@ func (b *nodeBackend) setFlag(at int, value string) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	node := b.nodes[at]
-	must(node.Put(ctx, "flag:beta", []byte(value), nil))
+	must(node.Put(ctx, "flag:beta", []byte(value), &gossip.WriteOptions{Replicas: instances - 1})) // avoids Timers.Pace
 	q := b.hasFlag.Query(ctx, node, try(node.Revision(ctx, "flag:beta")), nil)
 	confirmed := maps.Collect(q.Answers())
 	if must(q.Wait()); len(confirmed) != instances {

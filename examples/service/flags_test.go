@@ -4,221 +4,300 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"maps"
+	"os"
 	"strings"
-	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// A flagSetter is setFlag, or a design to compare it with.
-type flagSetter func(context.Context, *grapevine.Node, string, []byte, int) (map[grapevine.Member]bool, error)
+// playFlags runs a scenario once, on a fleet with the given numbers of instances and of other programs.
+func playFlags(t *testing.T, instances, others int, scenario func(*gossiptest.Sim, *flagFleet)) {
+	t.Helper()
+	t.Setenv("GOSSIPTEST_CHECK", "none") // TestFlagsUnderFaults checks that the recipe is reproducible.
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) { scenario(s, newFlagFleet(s, instances, others)) })
+}
 
-// setFlagWithWaitAlone is the obvious design, which takes the success of the query for that of the whole cluster.
-func setFlagWithWaitAlone(ctx context.Context, node *grapevine.Node, key string, value []byte, _ int) (map[grapevine.Member]bool, error) {
-	if err := node.Put(ctx, key, value, nil); err != nil {
-		return nil, err
+// forget removes the failed members from the member lists on a host's side of the network.
+func (f *flagFleet) forget(host int, failed ...int) {
+	view, err := members.New(f.pod(host).node.Gossip, nil)
+	for _, i := range failed {
+		if err == nil {
+			err = view.Forget(f.pod(i).node.GetNodeID())
+		}
 	}
-	revision, err := node.Revision(ctx, key)
 	if err != nil {
-		return nil, err
+		f.s.Fatal(err)
 	}
-	return nil, hasFlag.Query(ctx, node, [2]string{key, revision}, nil).Wait()
+	f.s.RunFor(5 * time.Second)
 }
 
-// A flagFleet is a simulated deployment. Its model is the truth: it reads each flag on every process that has ever run.
-type flagFleet struct {
-	*gossiptest.Cluster[*grapevine.Node]
-	s      *gossiptest.Sim
-	setter flagSetter
-	size   int
-
-	mu    sync.Mutex // guards the fields below
-	runs  []flagRun
-	flags int // the number of flags so far; each has its own key
+func hostRange(from, to int) (hosts []int) {
+	for i := from; i < to; i++ {
+		hosts = append(hosts, i)
+	}
+	return hosts
 }
 
-// A flagRun is one process of a host. Its entries remain readable after a crash.
-type flagRun struct {
-	host int
-	node *grapevine.Node
-}
-
-const flagTimeout = 20 * time.Second
-
-func newFlagFleet(s *gossiptest.Sim, setter flagSetter, hosts, size int) *flagFleet {
-	f := &flagFleet{s: s, setter: setter, size: size}
-	f.Cluster = gossiptest.NewCluster(s, hosts, func(h *gossiptest.Host) *grapevine.Node {
-		node, err := grapevine.Start(context.Background(), grapevine.Config{Cluster: "flags", Host: h, Name: h.String(), WaitReady: true,
-			Setup: func(node *grapevine.Node) error {
-				f.mu.Lock()
-				defer f.mu.Unlock()
-				f.runs = append(f.runs, flagRun{h.Index(), node})
-				return confirmFlags(node)
-			}})
-		if err != nil {
-			s.Fatal(err)
-		}
-		return node
-	})
-	s.RunFor(time.Second)
-	return f
-}
-
-// set sets a new flag on a host, and returns the number of members that have confirmed it. If that succeeds, it compares
-// the promises of setFlag with the model, at that instant.
-func (f *flagFleet) set(host int) (confirmations int, err error) {
-	f.mu.Lock()
-	f.flags++
-	key := fmt.Sprint("flag:", f.flags)
-	f.mu.Unlock()
-	_, err = f.Ask(host, func(node *grapevine.Node) (any, error) {
-		ctx, cancel := context.WithTimeout(f.s.Context(), flagTimeout)
-		defer cancel()
-		before := node.Members()
-		confirmed, err := f.setter(ctx, node, key, []byte("on"), f.size)
-		if confirmations = len(confirmed); err != nil {
-			return nil, err
-		}
-		holders := f.holders(key)
-		if 2*len(holders) <= f.size {
-			f.s.Errorf("n%d reported success for %s, but only a minority has it: %v", host, key, holders)
-		}
-		for _, m := range node.Members() { // a member that has not changed since the call began has been in service throughout
-			if !m.Draining && slices.Contains(before, m) && !holders[m.Name] {
-				f.s.Errorf("n%d reported success for %s, but the living member %s does not have it", host, key, m.Name)
+func TestFlagsAfterScalingDown(t *testing.T) {
+	for _, tt := range []struct{ most, now int }{{1, 1}, {2, 1}, {4, 3}, {6, 3}, {10, 4}, {5, 1}} {
+		t.Run(fmt.Sprintf("%d of %d", tt.now, tt.most), func(t *testing.T) {
+			if tt.most > 6 && testing.Short() {
+				t.Skip("skipped with -short: simulates a large workload")
 			}
-		}
-		for m := range confirmed {
-			if !holders[m.Name] {
-				f.s.Errorf("n%d reported that %s has confirmed %s, but it does not have it", host, m.Name, key)
-			}
-		}
-		return nil, nil
-	})
-	return confirmations, err
-}
-
-// holders returns the names of the hosts that have the key, or had it when they crashed.
-func (f *flagFleet) holders(key string) map[string]bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	names := map[string]bool{}
-	for _, r := range f.runs {
-		if _, err := r.node.GetInfo(key); err == nil {
-			names[fmt.Sprint("n", r.host)] = true
-		}
-	}
-	return names
-}
-
-// wantSuccess sets a flag on a host, and expects the given number of confirmations.
-func (f *flagFleet) wantSuccess(host, want int) {
-	f.s.Helper()
-	if got, err := f.set(host); got != want || err != nil {
-		f.s.Errorf("setFlag on n%d = %d confirmations, %v, want %d, nil", host, got, err, want)
-	}
-}
-
-func (f *flagFleet) wantTimeout(host int) {
-	f.s.Helper()
-	if _, err := f.set(host); !errors.Is(err, context.DeadlineExceeded) {
-		f.s.Errorf("setFlag on n%d = %v, want a timeout", host, err)
-	}
-}
-
-// flagsUnderFaults sets flags on random hosts, during faults that can outlast failure detection.
-func flagsUnderFaults(setter flagSetter) func(*gossiptest.Sim) {
-	return func(s *gossiptest.Sim) {
-		const hosts, period = 5, 40 * time.Second
-		f := newFlagFleet(s, setter, hosts, hosts)
-		s.Chaos(fault.Chaos{Profile: fault.Realistic, Within: period, Max: 30 * time.Second})
-		var wg sync.WaitGroup
-		for end := s.Now() + period; s.Now() < end; {
-			host := s.Rand().IntN(hosts)
-			wg.Go(func() {
-				n, err := f.set(host)
-				s.Sometimes("a flag is confirmed without some members", err == nil && n < hosts || testing.Short())
-				s.Sometimes("a flag is not confirmed", err != nil || testing.Short())
-			})
-			s.RunFor(time.Duration(1+s.Rand().IntN(3000)) * time.Millisecond)
-		}
-		s.Quiet()
-		s.RunFor(flagTimeout)
-		wg.Wait()
-		s.Eventually(2*time.Minute, "all hosts are in service", func() error {
-			for i := range hosts {
-				if !f.Up(i) || f.App(i).CheckReady() != nil || len(f.App(i).Members()) != hosts {
-					return fmt.Errorf("n%d is not", i)
+			playFlags(t, tt.most, 0, func(s *gossiptest.Sim, f *flagFleet) {
+				f.shutDown(hostRange(tt.now, tt.most)...)
+				f.wantSuccess(0, tt.now)
+				s.RunFor(10 * time.Second)
+				if err := f.pod(0).checkFresh(); err != nil {
+					s.Error(err)
 				}
-			}
-			return nil
+			})
 		})
-		s.RunFor(time.Second)
-		f.wantSuccess(s.Rand().IntN(hosts), hosts)
 	}
 }
 
-func TestFlagsUnderFaults(t *testing.T) {
-	if testing.Short() {
-		gossiptest.RunSeeds(t, 1, flagsUnderFaults(setFlag))
-		return
-	}
-	gossiptest.Run(t, flagsUnderFaults(setFlag))
+func TestFlagsBesideOtherPrograms(t *testing.T) {
+	playFlags(t, 2, 3, func(s *gossiptest.Sim, f *flagFleet) {
+		f.wantSuccess(0, 2)
+		f.Partition(2, 3, 4)
+		s.RunFor(flagTimeout)
+		f.wantSuccess(0, 2)
+		f.Heal()
+		s.RunFor(flagTimeout)
+		f.Partition(1)
+		f.wantTimeout(0, `"n1" has failed or is cut off`) // The other programs have no vote.
+	})
 }
 
 // flagPartitions lists partitions of a cluster. Host 0 is always on a side that has at most half of the hosts.
 var flagPartitions = []struct {
-	name  string
-	hosts int
-	small []int
+	name         string
+	hosts, small int
 }{
-	{name: "lone node", hosts: 3, small: []int{0}},
-	{name: "two of five", hosts: 5, small: []int{0, 1}},
-	{name: "even split", hosts: 4, small: []int{0, 1}},
+	{name: "lone node", hosts: 3, small: 1},
+	{name: "two of five", hosts: 5, small: 2},
+	{name: "even split", hosts: 4, small: 2},
 }
 
 func TestFlagsInPartitions(t *testing.T) {
-	if testing.Short() {
-		t.Skip("skipped with -short: simulates a large workload")
-	}
-	for _, tt := range flagPartitions {
+	for i, tt := range flagPartitions {
 		t.Run(tt.name, func(t *testing.T) {
-			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
-				f := newFlagFleet(s, setFlag, tt.hosts, tt.hosts)
-				f.wantSuccess(0, tt.hosts)
-				f.Partition(tt.small...)
+			if i > 0 && testing.Short() {
+				t.Skip("skipped with -short: simulates a large workload")
+			}
+			playFlags(t, tt.hosts, 0, func(s *gossiptest.Sim, f *flagFleet) {
+				last, large := tt.hosts-1, tt.hosts-tt.small
+				f.Partition(hostRange(0, tt.small)...)
 				f.wantTimeout(0) // while the other side is being detected as failed
-				if got := f.App(0).Members(); len(got) != len(tt.small) {
-					s.Fatalf("n0 has the members %v, want only its own side", got)
-				}
-				f.wantTimeout(0)
-				if large := tt.hosts - len(tt.small); large > len(tt.small) {
-					f.wantSuccess(tt.hosts-1, large)
+				f.wantTimeout(0, fmt.Sprintf(`"n%d" has failed or is cut off`, last), "no majority")
+				f.forget(0, hostRange(tt.small, tt.hosts)...)
+				f.wantTimeout(0, "no majority")
+				if large > tt.small {
+					f.wantSuccess(last, large)
 				} else {
-					f.wantTimeout(tt.hosts - 1)
+					f.wantTimeout(last, "no majority")
 				}
 				f.Heal()
-				s.RunFor(time.Minute)
+				f.awaitService()
+				s.RunFor(flagTimeout)
 				f.wantSuccess(0, tt.hosts)
-				if got := f.holders("flag:2"); len(got) != tt.hosts {
-					s.Errorf("the flag whose call timed out has reached %v, want all hosts", got)
+				if !f.pod(last).has("flag:2") {
+					s.Error("the flag whose call timed out has not reached the other side")
 				}
 			})
 		})
 	}
 }
 
+// The partition outlasts the descriptors and the member lists, and the large side meanwhile removes the other from its roll.
+func TestFlagsInALongPartition(t *testing.T) {
+	if os.Getenv("GRAPEVINE_FULL") == "" {
+		t.Skip("simulates four hours; set GRAPEVINE_FULL=1")
+	}
+	playFlags(t, 3, 0, func(s *gossiptest.Sim, f *flagFleet) {
+		f.Partition(0)
+		s.RunFor(4 * time.Hour)
+		if r, err := readRoll(f.pod(1).node); len(r.instances) != 2 {
+			s.Errorf("the large side has the roll %v, %v, want only its own instances", r.instances, err)
+		}
+		f.wantTimeout(0, `"n1" has failed or is cut off`, `"n2" has failed or is cut off`)
+		f.wantSuccess(1, 2)
+		f.Heal()
+		s.RunFor(3 * time.Minute)
+		f.checkReaders()
+		f.wantSuccess(0, 3)
+	})
+}
+
+func TestSmallSideCannotGrowIntoAMajority(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates a large workload")
+	}
+	playFlags(t, 6, 0, func(s *gossiptest.Sim, f *flagFleet) {
+		f.shutDown(3, 4, 5)
+		f.Partition(1, 2)
+		for host := 3; host < 6; host++ {
+			f.Start(host)
+		}
+		s.RunFor(flagTimeout)
+		if err := f.pod(5).node.CheckReady(); err != nil {
+			s.Fatal(err)
+		}
+		f.wantTimeout(5, "no majority: 1 voted, and 2 did not answer")
+		f.wantSuccess(1, 2)
+	})
+}
+
+func TestNodeThatStartsAloneConfirmsNothing(t *testing.T) {
+	for _, tt := range []struct {
+		bootstrap bool
+		want      string
+	}{{false, "not ready"}, {true, "has not reached its seeds"}} {
+		playFlags(t, 3, 0, func(s *gossiptest.Sim, f *flagFleet) {
+			f.Crash(0)
+			f.Partition(0)
+			f.bootstrap.Store(tt.bootstrap)
+			f.Start(0)
+			s.RunFor(flagTimeout)
+			f.wantTimeout(0, tt.want)
+			if f.pod(0).checkFresh() == nil {
+				s.Error("the lone node passes the reader's check")
+			}
+			f.Heal()
+			f.awaitService()
+			f.wantSuccess(0, 3)
+		})
+	}
+}
+
+// A confirmed flag is on n0 and n1. If n1 kept its vote across a restart, it would form a majority without the flag.
+func TestRestartedInstanceHasNoVote(t *testing.T) {
+	playFlags(t, 3, 0, func(s *gossiptest.Sim, f *flagFleet) {
+		f.Partition(2)
+		f.wantSuccess(0, 2)
+		f.Crash(1)
+		f.Heal()
+		f.Partition(0)
+		f.Start(1)
+		for range 300 {
+			s.RunFor(100 * time.Millisecond)
+			f.checkReaders()
+		}
+		f.wantTimeout(1, "no majority")
+	})
+}
+
+// The caller's roll may be out of date, and a majority of it then proves nothing.
+func TestAnswerNeedsTheSameRoll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, nil)
+		node := startFlagNodes(t, network, 2)[0]
+		old, err := readRoll(node)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := compareFlags(t.Context(), node, old); err != nil {
+			t.Fatal(err)
+		}
+		gossiptest.StartNode(t, network, grapevine.Config{Name: "new", Setup: setUpFlags})
+		time.Sleep(time.Second)
+		if err := compareFlags(t.Context(), node, old); !strings.Contains(fmt.Sprint(err), "different roll") {
+			t.Errorf("compareFlags with the former roll = %v, want a different roll", err)
+		}
+	})
+}
+
+func TestCrashedInstancesThatNeverReturn(t *testing.T) {
+	playFlags(t, 5, 0, func(s *gossiptest.Sim, f *flagFleet) {
+		f.Crash(4)
+		f.Crash(3)
+		f.wantSuccess(0, 3) // waits only until the crashes have been detected
+		f.forget(0, 3, 4)   // The majority then removes them, as it does when their descriptors expire.
+		f.Crash(2)
+		f.wantSuccess(0, 2)
+		f.shutDown(1)
+		f.wantTimeout(0, `"n2" has failed or is cut off`) // One of two could be a side of a partition.
+		if err := removeInstance(s.Context(), f.pod(0).node, f.pod(2).node.GetNodeID()); err != nil {
+			s.Fatal(err)
+		}
+		f.wantSuccess(0, 1)
+	})
+}
+
+func TestFlagsThroughDeploys(t *testing.T) {
+	playFlags(t, 2, 0, func(s *gossiptest.Sim, f *flagFleet) {
+		f.shutDown(1)
+		for i := range 6 { // A single instance is replaced as soon as its successor is ready, and before that has a vote.
+			old, next := i%2, 1-i%2
+			f.Start(next)
+			s.RunFor(0)
+			s.Eventually(time.Minute, "the successor is ready", f.pod(next).node.CheckReady)
+			f.shutDown(old)
+			f.wantSuccess(next, 1)
+		}
+	})
+}
+
+func TestDrainingInstancesDoNotCount(t *testing.T) {
+	playFlags(t, 3, 0, func(s *gossiptest.Sim, f *flagFleet) {
+		for _, tt := range []struct {
+			draining bool
+			want     int
+		}{{true, 1}, {false, 3}} {
+			for host := 1; host < 3; host++ {
+				f.pod(host).stopping.Store(tt.draining)
+				if err := f.pod(host).node.SetDraining(tt.draining); err != nil {
+					s.Fatal(err)
+				}
+			}
+			s.RunFor(100 * time.Millisecond)
+			f.wantSuccess(0, tt.want)
+		}
+	})
+}
+
+// The third member stays alive, but never confirms.
+func TestErrorNamesTheMemberThatHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, nil)
+		nodes := startFlagNodes(t, network, 2)
+		gossiptest.StartNode(t, network, grapevine.Config{Name: "stuck", Setup: func(node *grapevine.Node) error {
+			return hasFlag.Handle(node, func(ctx context.Context, _ calls.Caller, _ [3]string) (bool, error) {
+				<-ctx.Done()
+				time.Sleep(time.Millisecond)
+				return false, ctx.Err()
+			})
+		}})
+		time.Sleep(time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), flagTimeout)
+		defer cancel()
+		confirmed, err := setFlag(ctx, nodes[0], "flag:a", nil)
+		if e := (*calls.Error)(nil); len(confirmed) != 2 || !errors.As(err, &e) || e.Name != "stuck" || !strings.Contains(err.Error(), "stuck") {
+			t.Errorf("setFlag = %v, %v, want two confirmations, and an error that names the third member", confirmed, err)
+		}
+	})
+}
+
+// TestFlagsNeedMoreThanQueryWait checks the model, with the obvious design.
 func TestFlagsNeedMoreThanQueryWait(t *testing.T) {
 	t.Setenv("GOSSIPTEST_SHRINK", "0")
-	for _, tt := range flagPartitions {
+	for i, tt := range flagPartitions {
+		if i > 0 && testing.Short() {
+			break
+		}
 		report := gossiptest.Failure(t, 1, func(s *gossiptest.Sim) {
-			f := newFlagFleet(s, setFlagWithWaitAlone, tt.hosts, tt.hosts)
-			f.Partition(tt.small...)
+			f := newFlagFleet(s, tt.hosts, 0)
+			f.setter = setFlagOfSize(0)
+			f.Partition(hostRange(0, tt.small)...)
 			s.RunFor(flagTimeout)
 			_, _ = f.set(0)
 		})
@@ -228,39 +307,119 @@ func TestFlagsNeedMoreThanQueryWait(t *testing.T) {
 	}
 }
 
-func TestFlagsThroughDeploys(t *testing.T) {
-	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
-		const replicas, surge = 5, 1
-		f := newFlagFleet(s, setFlag, replicas+surge, replicas+surge)
-		for old := range replicas + surge { // one instance stops, and starts again, while flags are being set
-			other := (old + 1) % f.Len()
-			var wg sync.WaitGroup
-			wg.Go(func() {
-				if err := errors.Join(f.App(old).SetDraining(true), f.Stop(old)); err != nil {
-					s.Error(err)
+// TestStaleWindow cuts a reader off, or pauses it, at each phase of its comparisons. CheckReady keeps passing, and the
+// reader's check must fail from the stated window on until the reader has the flag.
+func TestStaleWindow(t *testing.T) {
+	for _, kind := range []fault.Kind{fault.Partition, fault.Pause} {
+		t.Run(kind.String(), func(t *testing.T) {
+			playFlags(t, 3, 0, func(s *gossiptest.Sim, f *flagFleet) {
+				for victim, phase := range []time.Duration{1, 330, 660} {
+					outage := fault.Fault{Kind: kind, At: s.Now() + phase*time.Millisecond, For: 12 * time.Second, Nodes: []int{victim}}
+					s.Faults(outage)
+					reader, key := f.pod(victim), fmt.Sprint(flagPrefix, victim+1)
+					s.RunFor(outage.At + time.Second - s.Now())
+					if err := reader.checkFresh(); err != nil {
+						s.Errorf("n%d after an outage of a second: %v", victim, err)
+					}
+					s.RunFor(staleWindow - time.Second)
+					if reader.checkFresh() == nil {
+						s.Errorf("n%d passes the check %v into the outage", victim, staleWindow)
+					}
+					f.wantSuccess((victim+1)%3, 2)
+					if reader.has(key) || reader.node.CheckReady() != nil {
+						s.Fatalf("n%d is not both ready and stale", victim)
+					}
+					for end := outage.End() + time.Minute; reader.checkFresh() != nil && s.Now() < end; {
+						s.RunFor(time.Millisecond)
+					}
+					if err := reader.checkFresh(); err != nil || !reader.has(key) {
+						s.Errorf("n%d after the outage: check = %v, and has the flag = %v", victim, err, reader.has(key))
+					}
+					s.RunFor(5 * time.Second)
 				}
 			})
-			setMeanwhile := func() {
-				s.RunFor(time.Millisecond)
-				if _, err := f.set(other); err != nil {
-					s.Errorf("while n%d is being replaced: %v", old, err)
-				}
-				wg.Wait()
-				s.RunFor(time.Second)
-			}
-			setMeanwhile()
-			f.wantSuccess(other, replicas)
-			wg.Go(func() { f.Start(old) })
-			setMeanwhile()
-		}
+		})
+	}
+}
 
-		if err := f.App(1).SetDraining(true); err != nil {
-			s.Fatal(err)
+// The majority answers, but its flag does not arrive, as with the backlog after a partition.
+func TestAnswersAloneDoNotPassTheCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, nil)
+		nodes := startFlagNodes(t, network, 2)
+		var checkFresh func() error
+		gossiptest.StartNode(t, network, grapevine.Config{Name: "reader",
+			Configure: func(c *gossip.Config) { c.Limits.Value = 2000 },
+			Setup: func(node *grapevine.Node) (err error) {
+				checkFresh, err = confirmFlags(node)
+				return err
+			}})
+		for _, tt := range []struct {
+			size  int
+			fresh bool
+		}{{10, true}, {3000, false}, {20, true}} {
+			if err := nodes[0].Put(t.Context(), "flag:a", make([]byte, tt.size), nil); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(staleWindow + time.Second)
+			if err := checkFresh(); (err == nil) != tt.fresh {
+				t.Errorf("with a flag of %d bytes, checkFresh() = %v, want fresh = %v", tt.size, err, tt.fresh)
+			}
 		}
-		s.RunFor(time.Second)
-		f.Crash(2)
-		f.wantSuccess(0, 4) // waits only until the crash has been detected
-		f.Crash(3)
-		f.wantTimeout(0) // three of at most six could be one side of a partition
+	})
+}
+
+// startFlagNodes starts instances on a network without latency, and lets them settle.
+func startFlagNodes(t *testing.T, network *gossiptest.Network, n int) (nodes []*grapevine.Node) {
+	for i := range n {
+		nodes = append(nodes, gossiptest.StartNode(t, network, grapevine.Config{Name: fmt.Sprint("n", i), Setup: setUpFlags}))
+	}
+	time.Sleep(time.Minute)
+	return nodes
+}
+
+func setUpFlags(node *grapevine.Node) error {
+	_, err := confirmFlags(node)
+	return err
+}
+
+// setFlagOfSize returns the recipe of earlier releases, which needs the largest size of the cluster, and waits for Timers.Pace.
+func setFlagOfSize(size int) flagSetter {
+	hasFlag := calls.NewMethod("has-flag", gossip.JSON[[2]string](), gossip.JSON[bool](), nil)
+	return func(ctx context.Context, node *grapevine.Node, key string, value []byte) (confirmed map[grapevine.Member]bool, err error) {
+		if err := node.Put(ctx, key, value, nil); err != nil {
+			return nil, err
+		}
+		revision, err := node.Revision(ctx, key)
+		for ; err == nil; err = ctx.Err() {
+			q := hasFlag.Query(ctx, node, [2]string{key, revision}, nil)
+			if confirmed = maps.Collect(q.Answers()); q.Wait() == nil && len(confirmed) > size/2 {
+				break
+			}
+			time.Sleep(time.Second / 3)
+		}
+		return confirmed, err
+	}
+}
+
+// The network and the CPU take no virtual time, so all of it is spent waiting for timers.
+func TestSuccessiveFlagsDoNotWaitForPace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const writes = 50
+		node := startFlagNodes(t, gossiptest.NewNetwork(nil, nil), 3)[0]
+		measure := func(set flagSetter) time.Duration {
+			began := time.Now()
+			for i := range writes {
+				if confirmed, err := set(t.Context(), node, "flag:a", fmt.Append(nil, i)); len(confirmed) != 3 || err != nil {
+					t.Fatalf("write %d = %v, %v, want three confirmations", i, confirmed, err)
+				}
+			}
+			return time.Since(began) / writes
+		}
+		before, after := measure(setFlagOfSize(3)), measure(setFlag)
+		t.Logf("virtual time per write: %v without Replicas, and %v with the recipe", before, after)
+		if before < time.Millisecond || after > before/10 {
+			t.Error("want at least 1 ms without Replicas, and at most a tenth of that with the recipe")
+		}
 	})
 }

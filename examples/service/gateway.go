@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -12,15 +13,20 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
 )
 
 // requestTime bounds a long poll and the wait for a confirmation. It is shorter than the time that run gives a request.
 const requestTime = 10 * time.Second
 
-// serveGateway adds the routes that use the recipes in presence.go, blocklist.go, limits.go and flags.go. The size is that
-// of setFlag. A real service would authenticate the users, and serve the routes that change anything on a private port.
-func serveGateway(node *grapevine.Node, size int) error {
+// serveGateway adds the routes that use the recipes in presence.go, blocklist.go, limits.go and flags.go. A real service
+// would authenticate the users, and serve the routes that change anything on a private port.
+func serveGateway(node *grapevine.Node) error {
 	limiter, err := limitTenants(node)
+	if err != nil {
+		return err
+	}
+	checkFresh, err := confirmFlags(node)
 	if err != nil {
 		return err
 	}
@@ -68,7 +74,7 @@ func serveGateway(node *grapevine.Node, size int) error {
 		return tenantLimits.For(r.PathValue("user")).Put(r.Context(), node, uint32(perMinute), nil)
 	})
 	handle("PUT /flags/{name}/{value}", func(w http.ResponseWriter, r *http.Request) error {
-		confirmed, err := setFlag(r.Context(), node, "flag:"+r.PathValue("name"), []byte(r.PathValue("value")), size)
+		confirmed, err := setFlag(r.Context(), node, flagPrefix+r.PathValue("name"), []byte(r.PathValue("value")))
 		if err != nil {
 			return fmt.Errorf("confirmed by only %d members: %w", len(confirmed), err)
 		}
@@ -76,16 +82,35 @@ func serveGateway(node *grapevine.Node, size int) error {
 		return nil
 	})
 	handle("GET /flags/{name}", func(w http.ResponseWriter, r *http.Request) error {
-		if value, err := node.GetInfo("flag:" + r.PathValue("name")); err == nil {
+		check := checkFresh
+		if !r.URL.Query().Has("fresh") { // For most flags, a stale value is better than none.
+			check = func() error { return nil }
+		}
+		value, err := freshFlag(node, check, flagPrefix+r.PathValue("name"))
+		if errors.Is(err, gossip.ErrNotFound) {
+			http.Error(w, "not set", http.StatusNotFound)
+			return nil
+		}
+		if err == nil {
 			w.Header().Set("Content-Type", "text/plain")
 			fmt.Fprintf(w, "%s\n", value)
-		} else {
-			http.Error(w, "not set", http.StatusNotFound)
 		}
-		return nil
+		return err
+	})
+	handle("DELETE /instances/{id}", func(w http.ResponseWriter, r *http.Request) error {
+		id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return nil
+		}
+		if err = removeInstance(r.Context(), node, gossip.NodeID(id)); errors.Is(err, gossip.ErrNotFound) {
+			http.Error(w, "not on the roll", http.StatusNotFound)
+			return nil
+		}
+		return err
 	})
 	serveRooms(node)
-	return confirmFlags(node)
+	return nil
 }
 
 // serveRooms adds the routes for rooms. It logs the joins and leaves, which a real service would send to the clients that are

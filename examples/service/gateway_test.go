@@ -28,7 +28,7 @@ func TestGateway(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	for range 2 {
-		c.admit(c.launch("-size=3"))
+		c.admit(c.launch("-size=10")) // The flag is deprecated, and has no effect.
 	}
 	a, b := c.listed[0], c.listed[1]
 	// expect repeats a request until its response or error contains want.
@@ -46,6 +46,9 @@ func TestGateway(t *testing.T) {
 	if got, err := c.request("GET", b.url+"/flags/beta"); got != "on" {
 		t.Errorf("flag after its confirmation = %q, %v, want on", got, err)
 	}
+	expect(b, "GET", "/flags/beta?fresh", "on<nil>")
+	expect(a, "DELETE", "/instances/n1", "invalid syntax")
+	expect(a, "DELETE", "/instances/1", "not on the roll")
 
 	expect(a, "PUT", "/limits/u1/1", "<nil>")
 	expect(a, "PUT", "/blocked/u1", "<nil>")

@@ -60,7 +60,6 @@ spec:
           args:
             - -name=$(POD_NAME)
             - -admin=:9090
-            - -size=4 # replicas plus maxSurge
             # - -bootstrap # chooses availability: a pod that reaches no other becomes ready without their data
             - jobs-gossip:7946 # the seeds, which must list every old pod
           env:

@@ -11,7 +11,7 @@
 //	curl 127.0.0.1:8080/rooms/lobby/u1 & curl 127.0.0.1:8081/rooms/lobby
 //	curl -X PUT 127.0.0.1:8080/blocked/u1
 //	curl -X PUT 127.0.0.1:8080/limits/u2/600
-//	curl -X PUT 127.0.0.1:8080/flags/beta/on
+//	curl -X PUT 127.0.0.1:8080/flags/beta/on && curl '127.0.0.1:8081/flags/beta?fresh'
 //
 // A node waits for seeds that are down, because they may hold the only copy of the count. Until it is ready, all routes
 // answer 503, including the probe GET /ready. On the private address in -admin, GET /ready gives the reason, and
@@ -35,24 +35,26 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
 )
 
 func main() {
 	slog.SetDefault(slog.New(slog.NewJSONHandler(os.Stdout, nil)))
 	cfg := grapevine.Config{Cluster: "jobs", Logger: slog.Default()}
+	cfg.Configure = func(c *gossip.Config) { c.ProtectDeletions = []string{"blocked:", flagPrefix, rollPrefix} }
 	flag.StringVar(&cfg.Name, "name", "", "unique `name` of the node (default: its address)")
 	flag.StringVar(&cfg.Listen, "listen", ":7946", "`address` for other nodes")
 	web := flag.String("http", ":8080", "`address` for HTTP")
 	admin := flag.String("admin", "127.0.0.1:0", "private `address` at which an operator can bootstrap the node")
 	bootstrap := flag.Bool("bootstrap", false, "become ready although seeds do not answer, at the risk of losing the count")
-	size := flag.Int("size", 3, "most `instances` that ever run together; more than half must confirm a flag")
+	flag.Int("size", 3, "deprecated and ignored, because the `instances` count themselves")
 	flag.Parse()
 	cfg.Seeds = flag.Args()
 	setup := func(node *grapevine.Node) (err error) {
 		if *bootstrap {
 			err = node.Bootstrap()
 		}
-		return errors.Join(err, register(node), serveGateway(node, *size))
+		return errors.Join(err, register(node), serveGateway(node))
 	}
 
 	public, publicErr := net.Listen("tcp", *web)
