@@ -128,6 +128,27 @@ func TestFloodRefillsNoBucket(t *testing.T) {
 	})
 }
 
+// A request, or a peer's report, can create a tenant's bucket before the program sets the tenant's limit.
+func TestFloodSparesTenantsWhoseLimitsCameLate(t *testing.T) {
+	nodetest.SkipIfShort(t, "simulates many nodes or tenants")
+	simulate(t, func(s *gossiptest.Sim) {
+		const tenants = 1000
+		c := newCluster(s, 1, 10, day, rarePings)
+		l := c.App(0).limiter
+		for i := range 400_000 {
+			if l.AllowN(fmt.Sprint("name-", i), 10); i >= 200_000 && i < 200_000+tenants {
+				l.AllowN(strconv.Itoa(i), 3)
+				c.setTenantLimit(strconv.Itoa(i), 3, day, 0)
+			}
+		}
+		admitted := 0
+		for i := range tenants {
+			admitted += c.burst(strconv.Itoa(200_000+i), 1, 0)
+		}
+		c.wantCount("admitted beyond the limits", admitted, 0, 0)
+	})
+}
+
 // The tenants outnumber the buckets for the default limit. The second node copies them before it learns their limits.
 func TestEveryTenantWithALimitHasABucket(t *testing.T) {
 	nodetest.SkipIfShort(t, "simulates many nodes or tenants")

@@ -33,7 +33,7 @@ type table struct {
 	quotas       map[tenantID]*quota // of the tenants that have their own; may be nil
 
 	// Each value of byID is in one of two lists, depending on whether the tenant had its own quota when the bucket was
-	// created. Only common[protectedTenants:] can be evicted. A bucket never moves to a higher index.
+	// created, or when evict met it. Only common[protectedTenants:] can be evicted. No bucket moves there from a lower index.
 	byID        map[tenantID]*bucket
 	own, common []*bucket
 
@@ -94,12 +94,17 @@ func (t *table) find(id tenantID, expectsQuota bool, r *rules, now time.Duration
 }
 
 // evict removes the least used of a few unprotected buckets from byID, and returns it. Evicting the oldest bucket
-// instead would let a tenant reset its own bucket with a flood of new names.
+// instead would let a tenant reset its own bucket with a flood of new names. If it comes across a tenant that has been
+// given its own quota, it moves that bucket to t.own instead, and returns a new one in its place.
 func (t *table) evict(r *rules, now time.Duration) (victim *bucket) {
 	unprotected := t.common[protectedTenants:]
 	for range evictionSample {
 		t.hand = (t.hand + evictionStride) % len(unprotected)
 		b := unprotected[t.hand]
+		if b.quota != t.defaultQuota && len(t.own) < maxTenantLimits {
+			t.own, unprotected[t.hand] = append(t.own, b), new(bucket)
+			return unprotected[t.hand]
+		}
 		if b.advance(r, now); victim == nil || t.weight(b) < t.weight(victim) {
 			victim = b
 		}
