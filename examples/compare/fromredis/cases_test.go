@@ -313,17 +313,22 @@ var cases = []struct {
 		a SETWAIT k 2 1 100 => 1
 		a SETWAIT k 3 2 100 => 1 | ErrDeadline
 		b GET k => 3`},
-	{row: "`WAIT`", says: "`Replicas` counts only linked peers", script: `
+	{row: "`WAIT`", says: "Counts only linked peers", script: `
 		- SEVER
 		- SLEEP 30s
 		a SETWAIT k v 2 100 => 2 | ErrTooFewPeers
 		c GET k => v`},
-	{row: "`WAIT`", says: "A node that is cut off still serves the old value", script: `
-		a SETWAIT k old 2 100 => 2
+
+	{row: "`WAIT` for all replicas", says: "Skips a node that is cut off, which serves the old value unless its readers check", script: `
+		- FLAGS
+		a CONFIRM flag:k old 2 100 & => 2
+		c GET flag:k => old
+		c FRESH flag:k => old
 		c CUT
-		- SLEEP 30s
-		a SETWAIT k new 1 100 => 1
-		c GET k => new | old`},
+		a CONFIRM flag:k new 2 100 & => 1
+		b GET flag:k => new
+		c GET flag:k => new | old
+		c FRESH flag:k => new | ErrStale`},
 
 	{row: "A rate limit script", says: "A burst can exceed the limit, or be refused early", script: `
 		a ALLOW 100 & => 100 | 50

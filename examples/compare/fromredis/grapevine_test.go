@@ -43,6 +43,7 @@ type app struct {
 	lastRead []byte // by GET
 	limiter  *ratelimit.Limiter
 	roster   roster
+	fresh    func() error      // the reader's check for flags
 	end      map[string]func() // ends a login, or a visit to the room
 	position events.Position   // of the last event
 	receive  func() []string   // returns the new events or changes
@@ -267,6 +268,23 @@ func (c *cluster) translate(s step) (reply string, err error) {
 		ctx, cancel := context.WithTimeout(ctx, time.Duration(number(args[3]))*time.Millisecond)
 		defer cancel()
 		return args[2], a.Put(ctx, args[0], []byte(args[1]), &gossip.WriteOptions{Replicas: number(args[2])})
+	case "FLAGS":
+		for _, a := range c.apps {
+			a.fresh, err = confirmFlags(a.Node)
+			check(c.t, err)
+		}
+		time.Sleep(10 * time.Second)
+	case "CONFIRM":
+		ctx, cancel := context.WithTimeout(ctx, time.Minute)
+		defer cancel()
+		confirmed, err := setFlag(ctx, a.Node, args[0], []byte(args[1]))
+		return fmt.Sprint(len(confirmed) - 1), err // Redis does not count the primary.
+	case "FRESH":
+		v, err := freshFlag(a, a.fresh, args[0])
+		if err != nil && !errors.Is(err, gossip.ErrNotFound) {
+			return "ErrStale", nil
+		}
+		return value(string(v)), err
 	case "ALLOW", "STEADY":
 		admitted := 0
 		for range number(args[0]) {

@@ -101,7 +101,7 @@ func order(keys []string) string {
 
 // play runs the steps on both systems, and returns their replies.
 func play(t *testing.T, steps []step) (fromRedis, fromGrapevine []string) {
-	r := startRedis(t, slices.ContainsFunc(steps, func(s step) bool { return s.command == "SETWAIT" }))
+	r := startRedis(t, slices.ContainsFunc(steps, func(s step) bool { return s.command == "SETWAIT" || s.command == "CONFIRM" }))
 	for _, s := range steps {
 		fromRedis = append(fromRedis, r.do(s))
 	}

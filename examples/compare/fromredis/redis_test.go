@@ -152,10 +152,10 @@ func (r *redisSystem) do(s step) string {
 	}
 	scan := func(pattern string, visit func(key string)) (keys []string) {
 		it := c.Scan(ctx, 0, pattern, 10).Iterator()
-		for it.Next(ctx) {
-			if !slices.Contains(keys, it.Val()) { // SCAN may repeat a key.
-				keys = append(keys, it.Val())
-				visit(it.Val())
+		for key := range it.Vals(ctx) {
+			if !slices.Contains(keys, key) { // SCAN may repeat a key.
+				keys = append(keys, key)
+				visit(key)
 			}
 		}
 		check(t, it.Err())
@@ -245,7 +245,7 @@ func (r *redisSystem) do(s step) string {
 	case "RECEIVED": // whether the instance has received that many bytes
 		return fmt.Sprint(r.received[s.at].Load() >= int64(number(args[0])))
 
-	case "SETWAIT": // key, value, replicas, milliseconds
+	case "SETWAIT", "CONFIRM": // key, value, replicas, milliseconds
 		conn := c.Conn() // WAIT covers the writes of its own connection.
 		defer conn.Close()
 		check(t, conn.Set(ctx, args[0], args[1], 0).Err())
@@ -269,7 +269,9 @@ func (r *redisSystem) do(s step) string {
 		send("DEL", "online:"+args[0])
 	case "ONLINE":
 		return send("EXISTS", "online:"+args[0])
-	case "ROSTER": // A set needs no preparation.
+	case "FRESH":
+		return send("GET", args[0])
+	case "ROSTER", "FLAGS": // start recipes, which Redis does not need
 	case "JOIN":
 		send("SADD", "room", args[0])
 	case "LEAVE":
