@@ -29,7 +29,8 @@ func isPlain(name string) bool {
 }
 
 // keyTopic validates the name of a topic, and returns it if it is plain. Otherwise it returns the alias: the start of
-// the name with '_' for each character that is not plain, a period, and the hash in the URL alphabet of base64.
+// the name with '_' for each character that is not plain, a slash, and the hash in the URL alphabet of base64. url.QueryEscape
+// returns no slash, so nobody can reach another's topic by choosing its alias as a name.
 func keyTopic(name string) (string, error) {
 	switch {
 	case isPlain(name):
@@ -49,5 +50,5 @@ func keyTopic(name string) (string, error) {
 		}
 	}
 	sum := sha256.Sum256([]byte(name))
-	return string(base64.RawURLEncoding.AppendEncode(append(alias, '.'), sum[:aliasHash])), nil
+	return string(base64.RawURLEncoding.AppendEncode(append(alias, '/'), sum[:aliasHash])), nil
 }

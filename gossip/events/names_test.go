@@ -15,7 +15,8 @@ import (
 func TestEscapedNames(t *testing.T) {
 	releasedKey := regexp.MustCompile(`^~event:[A-Za-z0-9._/-]{1,64}:@?[0-9a-f]+:[0-9a-f]+$`) // IsKey of releases 4 to 7
 	long := strings.Repeat("a", 64)
-	raw := []string{"ann@example.com", "ann_40example.com", "a b", "a+b", "a~b", "a_b", "a:b", "山田太郎@例え.テスト", long + "1", long + "2"}
+	raw := []string{"ann@example.com", "ann_40example.com.fboTIRWd3pJdpjPC7lVp", "ann_40example.com/fboTIRWd3pJdpjPC7lVp",
+		"ann_40example.com", "a b", "a+b", "a~b", "a_b", "a:b", "山田太郎@例え.テスト", long + "1", long + "2"}
 	for c := range 256 {
 		raw = append(raw, string([]byte{byte(c)}))
 	}
@@ -48,7 +49,7 @@ func TestEscapedNames(t *testing.T) {
 		}
 
 		// The alias is part of the format. The hash is from: printf %s NAME | openssl sha256 -binary | head -c 15 | basenc --base64url
-		if n := entriesUnder(nodes[1], "~event:user/ann_40example.com.fboTIRWd3pJdpjPC7lVp:"); n != 2 {
+		if n := entriesUnder(nodes[1], "~event:user/ann_40example.com/fboTIRWd3pJdpjPC7lVp:"); n != 2 {
 			t.Errorf("%d entries have the alias of user/ann%%40example.com, want a head and an event", n)
 		}
 		if err := sender.Publish(t.Context(), "ann@example.com", nil, nil); err == nil || !strings.Contains(err.Error(), "url.QueryEscape") {

@@ -26,7 +26,7 @@ import (
 const (
 	rooms = 400 // more than MaxTopics of releases 4 to 7
 	name  = "user/ann%40example.com"
-	alias = "user/ann_40example.com.fboTIRWd3pJdpjPC7lVp"
+	alias = "user/ann_40example.com/fboTIRWd3pJdpjPC7lVp"
 )
 
 func main() {
