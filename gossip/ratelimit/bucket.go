@@ -95,6 +95,9 @@ type bucket struct {
 	// credit, from 0 to 1, accumulates the fractions of requests that take admits under contention.
 	credit float32
 
+	// jumps counts the large changes of the quota, up to maxJumps, since it last stayed the same for a minute.
+	jumps uint8
+
 	postponed uint16 // the number of successive reports that have left out the pending requests
 
 	queued bool // the bucket is in exchange.queue

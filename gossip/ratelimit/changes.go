@@ -14,6 +14,13 @@ const debtSpread = 4
 // similarity is the factor within which a change of a quota is an adjustment, which forgives no burst.
 const similarity = 2
 
+// maxJumps is the number of large changes of a quota that may be a mistake and its correction. Further ones are taken for
+// the work of a controller.
+const maxJumps = 2
+
+// maxFormerPeriod is the longest period under which use is remembered. A longer one means that the tenant is paused.
+const maxFormerPeriod = 10 * 365 * 24 * time.Hour
+
 // isDisputed reports whether a record shows that its writer has a higher limit or a shorter period. Reports do not
 // state the quota. But with the same quota, a peer cannot have used more than the limit, cannot admit much more between
 // two reports, and stops admitting soon after a burst has caused a large debt. Slightly more use shows nothing, because
@@ -56,9 +63,17 @@ func (b *bucket) setQuota(r *rules, q *quota) {
 	}
 	restored := min(b.waived, max(q.limit-old.limit, 0)*max(used/old.limit, 1)) // in periods, the wait does not grow
 	kept := min(max(used+restored, b.formerUse.under(q, b.at)), most)
+	if b.at > b.changedUntil+retention {
+		b.jumps = 0
+	}
 	b.tokens, b.waived, b.changedUntil = q.limit-kept, max(used+b.waived-kept, 0), b.at+debtSpread*r.interval
-	if !isSmall { // after an adjustment, a former use would hold the tenant to the lower of the two rates
-		b.dispute(r)
+	if isSmall { // after an adjustment, a former use would hold the tenant to the lower of the two rates
+		return
+	}
+	b.dispute(r)
+	if b.jumps == maxJumps { // and likewise if large changes keep coming
+		b.formerUse = nil
+	} else if b.jumps++; old.period <= maxFormerPeriod {
 		b.remember(formerUse{used: used, at: b.at, seconds: used / old.rate})
 	}
 }

@@ -86,6 +86,48 @@ func TestPlansWithAdjustedLimits(t *testing.T) {
 	})
 }
 
+// A tenant that stays near the mean of two very different quotas gets what an exact bucket gives it, no less.
+func TestQuotaKeepsJumping(t *testing.T) {
+	for _, other := range []struct {
+		limit  int
+		period time.Duration
+	}{{100, 10 * time.Second}, {10, time.Second}, {100, math.MaxInt64}} {
+		simulate(t, func(s *gossiptest.Sim) {
+			const tick = 20 * time.Millisecond
+			c := newCluster(s, 1, 100, time.Second, rarePings)
+			var exact exactBucket
+			var got, want int
+			for at := time.Duration(0); at < 30*time.Second; at += tick {
+				limit, period := 100, time.Second
+				if at%time.Second >= time.Second/2 {
+					limit, period = other.limit, other.period
+				}
+				must(s, c.App(0).limiter.SetLimit(limit, period))
+				rate := float64(limit) / period.Seconds()
+				if got += c.burst("a", 1, 0); exact.take(1, float64(limit), rate, s.Now()) {
+					want++
+				}
+				s.RunFor(tick)
+				exact.refill(rate, s.Now())
+			}
+			c.wantCount(fmt.Sprintf("%+v: admitted, instead of %d", other, want), got, want*95/100, want*105/100)
+		})
+	}
+}
+
+// The guide translates a rate of 0 to the longest period. What was used meanwhile must not be remembered for that long.
+func TestPauseLeavesNothing(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 1, 100, time.Second, rarePings)
+		l := c.App(0).limiter
+		must(s, l.SetLimit(100, math.MaxInt64))
+		c.wantCount("admitted in the pause", c.burst("a", 200, 0), 100, 100)
+		must(s, l.SetLimit(100, time.Second))
+		s.RunFor(2 * time.Minute)
+		c.wantCount("buckets after the pause", l.Stats().Tenants, 0, 0)
+	})
+}
+
 // Each node admits a request that costs the whole limit. Adjustments must not cancel the debt of five periods.
 func TestAdjustmentsForgiveNoBurst(t *testing.T) {
 	eachSetter(t, "by a tenth", func(s *gossiptest.Sim, set func(*cluster, int, rate)) {
