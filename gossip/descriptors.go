@@ -174,7 +174,7 @@ func invalidUTF8Field(desc *NodeDescriptor) (field, text string) {
 func (g *Gossip) completeDescriptor(desc *NodeDescriptor) *NodeDescriptor {
 	desc = proto.Clone(desc).(*NodeDescriptor)
 	desc.Name = cmp.Or(desc.Name, g.cfg.Name)
-	desc.Forgets, desc.Capabilities = true, uint64(wire.AllCaps)
+	desc.Forgets, desc.Capabilities = true, uint64(wire.AllCaps|wire.CapRollCalls)
 	desc.MaxBytes = uint64(g.cfg.Limits.Bytes)
 	desc.DialOnly, desc.Hubs, desc.Draining = g.cfg.DialOnly, nil, g.draining.Load() || g.warmingUp.Load()
 	if id := g.GetNodeID(); id != 0 || g.cfg.KeepNodeID {

@@ -105,8 +105,7 @@ func Example_versions() {
 // A key has been given a version that is far in the future, and rejects correct versions until it is repaired.
 func ExampleWriteOptions_repair() {
 	net, ctx := gossiptest.NewNetwork(nil, nil), context.Background()
-	node, err := gossip.New(gossip.Config{ClusterID: "example", NodeID: 1, Transport: net.Listen("n1"),
-		Timers: gossip.Timers{Ping: time.Millisecond}}) // a repair takes five ping intervals
+	node, err := gossip.New(gossip.Config{ClusterID: "example", NodeID: 1, Transport: net.Listen("n1")})
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -34,6 +34,7 @@ type command struct {
 type writeArgs struct {
 	bulk    *bulk       // the AddInfos or SetAll call that the write is part of, or nil
 	share   *tallyShare // for the write of a Tally, the additions to publish; otherwise nil
+	repair  *repairStep // for a write of WriteOptions.Repair, its conditions and outcome; otherwise nil
 	refusal error       // why the core has refused the write, or nil
 	growth  core.Growth // what the write has been charged to the allowance
 	life    lifetime
@@ -45,7 +46,6 @@ type writeArgs struct {
 	isQuiet     bool // whether a refusal is not logged, because the writer reports it
 	fallback    bool // whether this is the default descriptor, which is skipped if the application has set its own
 	isProtected bool // whether the command deletes a key that must stay for now; see roster.isProtected
-	isBlocked   bool // whether the write had no effect because the key has a timestamp in the future
 	isUnbar     bool // whether the command comes from Gossip.Unbar
 }
 
@@ -279,7 +279,7 @@ func (g *Gossip) enqueue(c *command) error {
 		g.noteQueuedDeletion(c)
 	}
 	switch {
-	case !c.writes(), c.isProtected:
+	case !c.writes(), c.isProtected, c.repair != nil && c.Op == core.OpDelete: // such a deletion may be skipped
 	case c.Stamp == wire.Stamp{}:
 		if c.Op != core.OpDescriptor {
 			c.At = g.stamps.next(q, g.records, c.Key, wall)

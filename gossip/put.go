@@ -85,12 +85,19 @@ type WriteOptions struct {
 	// Repair lets a versioned Put replace an entry or tombstone whose timestamp is in the future by mistake, so that correct
 	// versions take effect again. It requires Version, and cannot be combined with NoWait. Delete ignores Repair.
 	//
-	// If the key has such a timestamp, Put deletes the key, waits five times [Timers.Ping] for the deletion to spread, and
-	// then writes the value. Readers find the key absent in the meantime, and it may stay absent if Put fails. Put also
-	// fails if the key is written without a version in the meantime. For any other key, Repair has no effect.
+	// If the key has such a timestamp, Put deletes the key, waits until all members have persisted the deletion, and then
+	// writes the value. Readers find the key absent in the meantime. Any other key is written as without Repair. In both
+	// cases, Put returns nil only when all members have received the result. Concurrent repairs share their waits.
 	//
-	// Repair a key while all nodes are running and connected. A node that misses the deletion keeps the mistaken
-	// timestamp, and spreads it again when it returns.
+	// Put deletes the key only after a trial in which all members have responded fast enough for the deadline of ctx. Without
+	// a deadline, it waits for at most 120 times [Timers.Ping] at each step, and then returns [ErrTooFewPeers], as it does if
+	// a member fails and does not return. The error names the members that Put was waiting for, and says whether the key is
+	// unchanged, deleted, or repaired on this node. Repeating the call is always safe. Put also fails if the key is written
+	// without a version in the meantime.
+	//
+	// Put does not wait for nodes that had failed or left before the call. Such a node keeps the mistaken timestamp, and
+	// spreads it again when it returns. Members that run an earlier release may be unable to confirm. Put then logs a
+	// warning, and gives the deletion at least five times Timers.Ping to reach them.
 	Repair bool
 }
 
@@ -181,7 +188,11 @@ func (g *Gossip) acknowledge(ctx context.Context, c *command, opts *WriteOptions
 		return context.Cause(ctx)
 	}
 	c.reply = make(chan response, 1)
-	if err = g.submitWaiting(ctx, key, submit); err == nil && !c.skipped {
+	switch err = g.submitWaiting(ctx, key, submit); {
+	case err != nil, c.skipped:
+	case c.repair != nil:
+		err = g.awaitRepairStep(ctx, c)
+	default:
 		err = g.awaitReply(ctx, c).err
 	}
 	if err == nil && opts.Stored {

@@ -229,7 +229,15 @@ func TestRevisionCases(t *testing.T) {
 		{name: "repair that the reader has missed", reads: absent, run: func(e stage) {
 			e.put(1, "bad", asVersion(5e9))
 			e.rest()
-			e.At(e.Now()+time.Second, func() { e.Partition(2) })
+			var cutOnceWritten func() // the reader has confirmed the deletion by then
+			cutOnceWritten = func() {
+				if value, _ := e.App(0).GetInfo("k"); string(value) == "good" {
+					e.Partition(2)
+				} else {
+					e.At(e.Now()+100*time.Microsecond, cutOnceWritten)
+				}
+			}
+			cutOnceWritten()
 			e.put(0, "good", &gossip.WriteOptions{Version: time.Now(), Repair: true})
 			e.take(0)
 		}},

@@ -33,7 +33,7 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) (block
 		isSame := isDead || state == wire.Live && r.Value() == cmd.Value
 		switch {
 		case order > 0, order == 0 && !isSame && r.Node <= c.node:
-		case state == wire.Live && (c.isOldDeletion(r) || cmd.Repairs && isDead && c.clock.isAhead(r.Stamp())):
+		case state == wire.Live && (c.isOldDeletion(r) || cmd.Repairs && isDead):
 			versioned.horizon = max(versioned.horizon, r.EndedAt())
 		case state == wire.Tombstone && isDead && (r.IsBounded() || r.Class == store.Aged || c.endedBefore(r, versioned.horizon)):
 			c.renew(k, versioned.horizon, 0, false)

@@ -173,3 +173,22 @@ func (c *Core) HasWritesBefore(rec *Record) bool {
 	o := c.store.Origin(rec.Node, rec.Incarnation)
 	return o == nil || o.Covered+1 >= rec.Seq
 }
+
+// Mark returns the high-water mark of the given incarnation of a node, or 0 if that origin is unknown.
+func (c *Core) Mark(node, incarnation uint64) uint64 {
+	if o := c.store.Origin(node, incarnation); o != nil {
+		return o.Covered
+	}
+	return 0
+}
+
+// IsAhead reports whether rec has a timestamp more than MaxSkew in the future, as of the latest step. rec may be nil.
+func (c *Core) IsAhead(rec *Record) bool { return rec != nil && c.clock.isAhead(rec.Stamp()) }
+
+// Fragmenting returns a number that identifies the frame of which fragments remain to be sent on a link, or 0 if there is none.
+func (c *Core) Fragmenting(id LinkID) uint64 {
+	if l := c.links.find(id); l != nil && l.out.fragments.pending() {
+		return l.out.fragments.id
+	}
+	return 0
+}

@@ -10,8 +10,8 @@ import (
 // must carry.
 const maxRoute = 60 << 10
 
-// Route says where a call connection leads, or belongs to an address check. The message with the same name in package
-// gossippb documents the fields.
+// Route says where a call connection leads, or belongs to an address check or a roll call. The message with the same name
+// in package gossippb documents the fields.
 type Route struct {
 	To     uint64
 	Ticket uint64
@@ -19,6 +19,7 @@ type Route struct {
 	Hello  []byte
 	Names  []string
 	AddressCheck
+	RollCall *RollCall
 }
 
 // AddressCheck holds the fields of a Route that ask for an address check or respond to one.
@@ -32,7 +33,8 @@ type AddressCheck struct {
 
 // AppendRoute appends r to the frame b. It appends nothing if r is empty.
 func AppendRoute(b []byte, r Route) []byte {
-	if r.To == 0 && r.Ticket == 0 && r.Relays == 0 && len(r.Hello) == 0 && len(r.Names) == 0 && r.AddressCheck == (AddressCheck{}) {
+	if r.To == 0 && r.Ticket == 0 && r.Relays == 0 && len(r.Hello) == 0 && len(r.Names) == 0 && r.AddressCheck == (AddressCheck{}) &&
+		r.RollCall == nil {
 		return b
 	}
 	b, at := begin(b, frameRoute)
@@ -48,6 +50,9 @@ func AppendRoute(b []byte, r Route) []byte {
 	b = appendString(b, routeFailure, r.Failure)
 	b = appendString(b, routeSeenAt, r.SeenAt)
 	b = appendBool(b, routeMisplaced, r.Misplaced)
+	if r.RollCall != nil {
+		b = appendRollCall(b, r.RollCall)
+	}
 	return end(b, at)
 }
 
@@ -97,6 +102,13 @@ func DecodeRoute(frame []byte) (route Route, err error) {
 			route.SeenAt = string(r.bytes())
 		case routeMisplaced:
 			route.Misplaced = r.v != 0
+		case routeRollCall:
+			if route.RollCall == nil {
+				route.RollCall = new(RollCall)
+			}
+			if err := route.RollCall.decode(r.bytes()); err != nil {
+				return Route{}, err
+			}
 		}
 	}
 	return route, r.err

@@ -51,6 +51,15 @@ const (
 	routeSeenAt    = 9<<3 | typeBytes
 	routeMisplaced = 10<<3 | typeVarint
 
+	routeRollCall = 11<<3 | typeBytes
+
+	rollCallCaller      = 1<<3 | typeVarint
+	rollCallIncarnation = 2<<3 | typeVarint
+	rollCallRound       = 3<<3 | typeVarint
+	rollCallAttempt     = 4<<3 | typeVarint
+	rollCallHolds       = 5<<3 | typeBytes
+	rollCallAnswers     = 6<<3 | typeBytes
+
 	callID      = 1<<3 | typeVarint
 	callKind    = 2<<3 | typeVarint
 	callMethod  = 3<<3 | typeBytes

@@ -142,11 +142,27 @@ func await(g *gossip.Gossip, key, revision string, timeout time.Duration) {
 	}
 }
 
+// repair calls Put with WriteOptions.Repair, and prints the result. It uses reflection because most releases lack that option.
+func repair(g *gossip.Gossip, key, value string) {
+	put := reflect.ValueOf(g).MethodByName("Put")
+	opts := reflect.New(put.Type().In(3).Elem())
+	opts.Elem().FieldByName("Version").Set(reflect.ValueOf(time.Now()))
+	opts.Elem().FieldByName("Repair").SetBool(true)
+	result := put.Call([]reflect.Value{reflect.ValueOf(context.Background()), reflect.ValueOf(key), reflect.ValueOf([]byte(value)), opts})
+	if err, failed := result[0].Interface().(error); failed {
+		fmt.Println("answer", strings.ReplaceAll(err.Error(), " ", "-"))
+	} else {
+		fmt.Println("answer ok")
+	}
+}
+
 // write executes the commands on the standard input, one per line:
 //
 //	write key value    with a TTL of an hour
 //	set key value      without a TTL
 //	import key value   without a TTL, as a version from 2020
+//	spoil key value    with a version in the future
+//	repair key value   with WriteOptions.Repair; prints "answer ok" or "answer <error>"
 //	delete key
 //	announce key value
 //	withdraw key       ends the last announcement of the key
@@ -166,6 +182,10 @@ func write(g *gossip.Gossip) error {
 			err = g.AddInfo(f[1], []byte(f[2]), 0)
 		case len(f) == 3 && f[0] == "import":
 			err = any(g).(versioned).AddInfoAt(f[1], []byte(f[2]), time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC), 0)
+		case len(f) == 3 && f[0] == "spoil":
+			err = any(g).(versioned).AddInfoAt(f[1], []byte(f[2]), time.Now().AddDate(50, 0, 0), 0)
+		case len(f) == 3 && f[0] == "repair":
+			repair(g, f[1], f[2])
 		case len(f) == 3 && f[0] == "announce":
 			withdrawals[f[1]], err = any(g).(announcer).Announce(context.Background(), f[1], []byte(f[2]))
 		case len(f) == 2 && f[0] == "withdraw":

@@ -133,7 +133,8 @@ func TestRepairReportsConcurrentWrite(t *testing.T) {
 	run(t, 2, func(c *cluster) {
 		c.putAt(0, key, "wrong", time.Now().AddDate(50, 0, 0))
 		other := c.App(1)
-		defer c.Host(1).Clock().AfterFunc(hour/2, func() { _ = other.AddInfo(key, []byte("concurrent"), 0) }).Stop()
+		c.RunFor(hour)
+		c.whenAbsent(1, key, func() { _ = other.AddInfo(key, []byte("concurrent"), 0) })
 		if err := c.App(0).Put(c.Context(), key, []byte("repaired"), &gossip.WriteOptions{Version: time.Now(), Repair: true}); err == nil {
 			c.Error("Put with Repair = nil, want an error")
 		}

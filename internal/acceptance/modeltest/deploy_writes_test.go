@@ -175,7 +175,7 @@ func (f *fleet) useEveryWay(r *rand.Rand) {
 }
 
 // repair gives a new key a version in the future, and corrects it through another pod. The cluster settles first, because
-// Repair requires that all nodes are running and connected.
+// Repair does not wait for pods that have already failed. Often, a pod is then cut off, which the repair must outlast.
 func (f *fleet) repair(r *rand.Rand) {
 	f.settle()
 	from, by := f.someSlot(r, anyPod), f.someSlot(r, anyPod)
@@ -188,7 +188,10 @@ func (f *fleet) repair(r *rand.Rand) {
 		return
 	}
 	f.converge()
-	// If the repair fails, the key may stay absent.
+	if r.IntN(3) > 0 {
+		f.partition(move{count: 1, span: time.Duration(1+r.IntN(8)) * time.Second}, r)
+	}
+	// Readers may find the key absent during the repair.
 	deletion := &update{began: f.now(), done: f.now()}
 	f.updates[key] = append(f.updates[key], deletion)
 	f.sleep(time.Millisecond)

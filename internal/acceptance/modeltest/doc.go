@@ -88,7 +88,7 @@
 //     shared key. The exceptions are those of a converged cluster, below.
 //   - A connected user does not disappear even for a moment, unless another pod deletes the key. A shared key may also be
 //     hidden briefly while one of its pods joins or leaves, and be deleted briefly by a pod that knew of no other announcement.
-//   - Repair replaces a version from the future on every pod.
+//   - Repair replaces a version from the future on every pod, even on one that is cut off for some seconds.
 //
 // After the faults have ended, the cluster converges:
 //

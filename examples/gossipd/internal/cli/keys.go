@@ -106,9 +106,11 @@ it can overwrite the value on all nodes.) If the key was deleted or expired with
 default), --default fails, and only a plain put can set the key. After that period, --default works again.
 
 Use --repair if a key has a timestamp in the future by mistake, so that imports skip it. A plain put changes the
-value but keeps that timestamp. --repair deletes such a key, waits five seconds, and writes VALUE with the
-current time. Readers find the key absent in the meantime. Run it while all nodes are running and connected,
-because a node that misses the deletion brings the timestamp back. Any other key is written immediately.
+value but keeps that timestamp. --repair deletes such a key, waits until all members have the deletion, and
+writes VALUE with the current time. Readers find the key absent in the meantime. Any other key is written
+immediately. The command succeeds once all members have the value. Otherwise it names those that it waited for,
+and says whether the key is unchanged, deleted or repaired. It does not wait for nodes that are down, which
+bring the timestamp back when they return.
 
 Without --stored, the command returns as soon as this node has the value in memory. Other nodes receive it
 shortly afterward. Keys that match --keep are written to disk within two seconds. If all nodes crash before
@@ -149,6 +151,7 @@ of this node. It fails immediately if too few peers are connected. A failure doe
 	cmd.Flags().BoolVar(&isDefault, "default", false, "set the key only if it has no value on any node")
 	cmd.Flags().BoolVar(&repair, "repair", false, "also reset the key's timestamp if it is in the future")
 	want.add(cmd)
+	cmd.Flags().Lookup("timeout").Usage = "how long to wait for --replicas (default 10s), or for --repair alone (default 45s)"
 	return cmd
 }
 

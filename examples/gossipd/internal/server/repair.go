@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -11,36 +12,39 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
+// repairTimeout is the default timeout of a repair. It ends before a client gives up, which takes a minute.
+const repairTimeout = 45 * time.Second
+
+var errNotRepaired = errors.New("check \"gossipd status\" on the members, and repeat the repair, if necessary with a longer --timeout")
+
 // repair sets a key and gives it the current time, even if its timestamp is in the future; see
 // [gossip.WriteOptions.Repair]. It has a route of its own, because an older daemon would ignore a new parameter of put,
 // and report a plain write as a success.
 func (s *Server) repair(r *http.Request, key string, want acks) error {
-	pause := 5 * cmp.Or(s.Config.Timers.Ping, time.Second) // between the deletion and the write
-	ttl, err := api.DurationParam(r.URL.Query(), "ttl")
+	query := r.URL.Query()
+	ttl, err := api.DurationParam(query, "ttl")
 	if err != nil {
 		return err
 	}
-	if ttl > 0 && ttl <= pause {
-		return fmt.Errorf("the value would expire during the repair: use a TTL above %v", pause)
+	timeout, err := api.DurationParam(query, "timeout")
+	if err != nil {
+		return err
 	}
 	value, err := s.readValue(r)
 	if err != nil {
 		return err
 	}
-	if want.timeout != 0 {
-		want.timeout = max(want.timeout, want.timeout+pause) // the sum may overflow
+	timeout = max(minTimeout, cmp.Or(want.timeout, timeout, repairTimeout))
+	pause := 5 * cmp.Or(s.Config.Timers.Ping, time.Second) // for members of an earlier release
+	// A client that disconnects must not leave the key deleted. Put still returns when the node stops.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), max(timeout, timeout+pause)) // the sum may overflow
+	defer cancel()
+	// Without the correction, a clock that is ahead would give the key another timestamp in the future.
+	version := s.Node.Clock().Now().Add(s.Node.Status().ClockOffset)
+	err = s.Node.Put(ctx, key, value,
+		&gossip.WriteOptions{Version: version, TTL: ttl, Repair: true, Stored: want.Stored, Replicas: want.Replicas})
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, gossip.ErrTooFewPeers) {
+		return fmt.Errorf("%w: %w", err, errNotRepaired)
 	}
-	_, missingBefore := s.Node.GetInfo(key)
-	// A client that disconnects during the pause must not leave the key deleted. Put still returns when the node stops.
-	err = s.await(context.WithoutCancel(r.Context()), want, func(ctx context.Context, opts *gossip.WriteOptions) error {
-		// Without the correction, a clock that is ahead would give the key another timestamp in the future.
-		opts.Version = s.Node.Clock().Now().Add(s.Node.Status().ClockOffset)
-		opts.TTL, opts.Repair = ttl, true
-		return s.Node.Put(ctx, key, value, opts)
-	})
-	_, missing := s.Node.GetInfo(key)
-	if isUnconfirmed(err) || err != nil && missingBefore == nil && missing != nil {
-		return fmt.Errorf("%w. The key may be absent or keep its timestamp until you repeat the repair", err)
-	}
-	return err
+	return withAdvice(err)
 }

@@ -27,7 +27,7 @@ func withFutureKey(t *testing.T, test func(t *testing.T, a, b *daemon)) {
 	})
 }
 
-// TestRepairTimeout checks that the pause of a repair does not count toward the timeout for acknowledgments.
+// TestRepairTimeout checks that a short timeout for acknowledgments leaves enough time for the repair.
 func TestRepairTimeout(t *testing.T) {
 	withFutureKey(t, func(t *testing.T, a, b *daemon) {
 		a.want("PUT /v1/repair?key=k&replicas=1&timeout=1s", "repaired", http.StatusOK, `"replicas":1`)
@@ -36,14 +36,14 @@ func TestRepairTimeout(t *testing.T) {
 	})
 }
 
-// TestRepairOutlivesClient checks that a client that disconnects during the pause does not leave the key deleted.
+// TestRepairOutlivesClient checks that a client that disconnects does not end the repair.
 func TestRepairOutlivesClient(t *testing.T) {
 	withFutureKey(t, func(t *testing.T, a, b *daemon) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		if resp, err := a.send(ctx, "PUT /v1/repair?key=k", "repaired"); err == nil {
 			resp.Body.Close()
-			t.Fatalf("the repair ended within a second, with status %d", resp.StatusCode)
+			t.Fatalf("the repair ended within a millisecond, with status %d", resp.StatusCode)
 		}
 		time.Sleep(10 * time.Second)
 		b.want("GET /v1/info?key=k", "", http.StatusOK, `"text":"repaired"`)
@@ -52,8 +52,8 @@ func TestRepairOutlivesClient(t *testing.T) {
 
 func TestFailedRepair(t *testing.T) {
 	withFutureKey(t, func(t *testing.T, a, _ *daemon) {
-		a.want("PUT /v1/repair?key=k&replicas=2", "v", http.StatusServiceUnavailable, "repeat the repair")
-		a.want("PUT /v1/repair?key=k&ttl=5s", "v", http.StatusBadRequest, "use a TTL above 5s")
+		a.want("PUT /v1/repair?key=k&replicas=2", "v", http.StatusServiceUnavailable, "the key is unchanged: check")
+		a.want("PUT /v1/repair?key=k&ttl=50ms", "v", http.StatusBadRequest, "would expire during the repair")
 		a.want("GET /v1/info?key=k", "", http.StatusOK, `"text":"wrong"`)
 	})
 }

@@ -279,7 +279,7 @@ func statusCode(err error) int {
 		return http.StatusConflict
 	case errors.Is(err, gossip.ErrLimit), errors.Is(err, gossip.ErrStopped), errors.Is(err, errNotReady),
 		errors.Is(err, errTooManyWatches), errors.Is(err, errTooManyHolds), errors.Is(err, errBusy),
-		errors.Is(err, errMetaNotStored), errors.Is(err, errNotConfirmed), isUnconfirmed(err):
+		errors.Is(err, errMetaNotStored), errors.Is(err, errNotConfirmed), errors.Is(err, errNotRepaired), isUnconfirmed(err):
 		return http.StatusServiceUnavailable
 	}
 	return http.StatusBadRequest

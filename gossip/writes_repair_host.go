@@ -1,0 +1,118 @@
+package gossip
+
+import (
+	"iter"
+	"math"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/persist"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/rollcall"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// rollCallHost connects package rollcall to the node. Only the event loop may use it.
+type rollCallHost struct {
+	loopEnv
+	core      *coreRef
+	step      func(core.Input)
+	state     *statusDraft
+	links     *links
+	roster    *roster
+	addresses *memberAddresses
+	store     *persist.State
+	calls     pendingCalls
+	commands  *commands
+}
+
+var _ rollcall.Host = (*rollCallHost)(nil)
+
+func (h *rollCallHost) Now() int64 { return h.now().Mono }
+
+func (h *rollCallHost) After(d int64, f func()) (stop func()) {
+	timer := h.jobs.After(time.Duration(d), f)
+	return func() { timer.Stop() }
+}
+
+func (h *rollCallHost) Self() wire.Mark {
+	id, incarnation := uint64(h.self()), h.core.Incarnation()
+	return wire.Mark{NodeID: id, Incarnation: incarnation, Seq: h.core.Mark(id, incarnation)}
+}
+
+// Has also counts the writes that a full node has dropped, because a node always has room for a tombstone.
+func (h *rollCallHost) Has(m wire.Mark) bool { return h.core.Mark(m.NodeID, m.Incarnation) >= m.Seq }
+
+// HasJoined is also true for a full node, which never catches up, but stores all descriptors.
+func (h *rollCallHost) HasJoined() bool { return h.core.CaughtUp() || h.core.LacksRoom() }
+
+func (h *rollCallHost) IsRestored() bool { return h.core.Restored() }
+
+func (h *rollCallHost) Persist() rollcall.Flush {
+	f := storeFlush{h.calls, h.commands.next()}
+	h.calls[f.n] = &command{Command: core.Command{N: f.n, Op: core.OpSync}, until: untilWritten, reply: make(chan response, 1)}
+	if !h.store.Entries.Await(f.n) {
+		f.Abandon()
+	}
+	return f
+}
+
+// A storeFlush is a pending call that the Store completes when it has persisted the earlier changes.
+type storeFlush struct {
+	calls pendingCalls
+	n     uint64
+}
+
+func (f storeFlush) IsDone() bool { return f.calls[f.n] == nil }
+func (f storeFlush) Abandon()     { delete(f.calls, f.n) }
+
+func (h *rollCallHost) Members() iter.Seq[rollcall.Member] {
+	return func(yield func(rollcall.Member) bool) {
+		for id := range h.addresses.members {
+			if m, ok := h.Member(uint64(id)); ok && !yield(m) {
+				return
+			}
+		}
+	}
+}
+
+func (h *rollCallHost) Member(id uint64) (rollcall.Member, bool) {
+	rec := h.roster.records.Get(MakeNodeIDKey(NodeID(id)))
+	if !readindex.IsLive(rec, h.clock.LastStep()) {
+		return rollcall.Member{}, false
+	}
+	m := rollcall.Member{ID: id, FailsAt: math.MaxInt64}
+	if rec.Node == id { // otherwise another node has written the descriptor
+		m.Incarnation = rec.Incarnation
+	}
+	if at, ok := h.roster.failsAt.Load(syskeys.Suspicion(rec.Node, rec.Stamp().Wall)); ok {
+		m.IsSuspected, m.FailsAt = true, at.(int64)
+	}
+	return m, true
+}
+
+func (h *rollCallHost) TakesPart(id, incarnation uint64) bool {
+	m, ok := h.Member(id)
+	return ok && m.Incarnation == incarnation && wire.Caps(h.roster.descriptor(NodeID(id)).GetCapabilities()).Has(wire.CapRollCalls)
+}
+
+func (h *rollCallHost) Peers() (peers []rollcall.Peer) {
+	for _, info := range h.state.links {
+		if k := h.links.open[info.Link]; info.Admitted && k != nil && !k.closing {
+			peers = append(peers, rollcall.Peer{Link: k.id, ID: uint64(k.node), Incarnation: k.peerRun, Confirms: k.confirms,
+				Fragmenting: h.core.Fragmenting(k.id)})
+		}
+	}
+	return peers
+}
+
+// Send leaves half of the link's queue of routes to calls and address checks.
+func (h *rollCallHost) Send(link core.LinkID, m *wire.RollCall) bool {
+	k := h.links.open[link]
+	return k != nil && k.out.len() < maxQueuedRoutes/2 && k.SendRoute(wire.Route{RollCall: m}) == nil
+}
+
+func (h *rollCallHost) Ask(link core.LinkID, m wire.Mark) {
+	h.step(core.Input{Kind: core.InAsk, Link: link, Frame: &wire.Frame{Ping: &wire.Ping{Ask: true, Holds: m}}})
+}

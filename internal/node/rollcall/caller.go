@@ -1,0 +1,231 @@
+package rollcall
+
+import (
+	"cmp"
+	"slices"
+	"sync/atomic"
+
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+const (
+	// PatiencePings is the number of ping intervals after which a round ends the requests that have no deadline.
+	PatiencePings = 120
+
+	// maxTrials is the number of requests with IsTrial that one round serves. Each is followed by writes, which the next round
+	// then has to wait for. The duration of that round thus shows whether the links keep up.
+	maxTrials = 128
+
+	// membersPerPing stretches the time between attempts, which is one ping interval plus one for this many members. It
+	// bounds the rate at which answers reach the caller.
+	membersPerPing = 500
+
+	// silenceParts is the fraction of a ping interval without a new answer after which rule W4 gives up on members that the
+	// query may be unable to reach.
+	silenceParts = 4
+)
+
+// A Request asks whether all members have a write. Concurrent requests share their rounds.
+type Request struct {
+	// Holds names the write. It implies all earlier writes of the same origin. The zero Mark stands for this node's latest write.
+	Holds wire.Mark
+
+	IsTrial     bool         // the request only measures whether and how fast the members answer
+	HasDeadline bool         // the request may wait for more than PatiencePings
+	Done        func(Result) // called once, on the event loop, unless the request is abandoned
+
+	abandoned atomic.Bool
+	caller    atomic.Pointer[caller]
+}
+
+// Abandon withdraws q, and returns the members that the node was last waiting for. It may be called on any goroutine. The
+// result must not be modified.
+func (q *Request) Abandon() (awaited []uint64) {
+	q.abandoned.Store(true)
+	if c := q.caller.Load(); c != nil {
+		if ids := c.awaited.Load(); ids != nil {
+			return *ids
+		}
+	}
+	return nil
+}
+
+// A Result is the outcome of a round. Its slices are sorted by node ID, and must not be modified.
+//
+// Unless TimedOut is set, every member that is neither in Failed nor in Unknown has persisted the write, and this node has
+// received the writes that those members had made by then.
+type Result struct {
+	TimedOut bool
+	Took     int64    // the duration of the round, in nanoseconds
+	Awaited  []uint64 // the members that the round was last waiting for
+	Failed   []Member // the failed members that have not answered
+	Unknown  []uint64 // the members that run an earlier release, or that may only be reachable through such members
+}
+
+// caller is the state of a node's own roll calls. It makes one at a time.
+type caller struct {
+	number uint64
+	queued []*Request
+
+	own      *round // the round in progress, or nil
+	served   []*Request
+	answers  map[uint64]wire.Answer // by member
+	heardAt  int64                  // when the latest member was added to answers
+	repeatAt int64                  // when the next attempt is due
+
+	awaited atomic.Pointer[[]uint64]
+}
+
+// Call queues q. It is served by a round that begins after the call.
+func (n *Node) Call(q *Request) {
+	q.caller.Store(&n.caller)
+	if n.queued = append(n.queued, q); n.own == nil {
+		n.begin()
+	}
+}
+
+func isAbandoned(q *Request) bool { return q.abandoned.Load() }
+
+// begin starts a round for the first queued request, if there is one, and for all others that concern the same origin.
+func (n *Node) begin() {
+	if n.queued = slices.DeleteFunc(n.queued, isAbandoned); len(n.queued) == 0 {
+		n.queued = nil
+		n.awaited.Store(nil)
+		return
+	}
+	self, trials := n.host.Self(), 0
+	markOf := func(q *Request) wire.Mark {
+		if q.Holds.NodeID == 0 {
+			return self
+		}
+		return q.Holds
+	}
+	holds := markOf(n.queued[0])
+	n.queued = slices.DeleteFunc(n.queued, func(q *Request) bool {
+		m := markOf(q)
+		if m.NodeID != holds.NodeID || m.Incarnation != holds.Incarnation || q.IsTrial && trials == maxTrials {
+			return false
+		}
+		if q.IsTrial {
+			trials++
+		}
+		holds.Seq, n.served = max(holds.Seq, m.Seq), append(n.served, q)
+		return true
+	})
+	n.number++
+	now := n.host.Now()
+	n.own = &round{query: wire.RollCall{Caller: self.NodeID, Incarnation: self.Incarnation, Round: n.number, Holds: holds}, began: now}
+	n.answers, n.heardAt, n.repeatAt = map[uint64]wire.Answer{}, now, now
+	n.soon(n.own)
+}
+
+// collect records answers to the round in progress. A node that is not known as a member yet answers again after the next attempt.
+func (n *Node) collect(answers []wire.Answer) {
+	for _, a := range answers {
+		old, isRepeated := n.answers[a.NodeID]
+		if _, isMember := n.host.Member(a.NodeID); isMember && a.Incarnation >= old.Incarnation {
+			if n.answers[a.NodeID] = a; !isRepeated {
+				n.heardAt = n.host.Now()
+			}
+		}
+	}
+}
+
+// lead advances the node's own round.
+func (n *Node) lead() {
+	r, now, self := n.own, n.host.Now(), n.host.Self()
+	n.served = slices.DeleteFunc(n.served, isAbandoned)
+	if len(n.served) == 0 || self.NodeID != r.query.Caller || self.Incarnation != r.query.Incarnation {
+		n.queued = append(n.served, n.queued...)
+		n.finish()
+		return
+	}
+	isRepeated := now >= n.repeatAt
+	if isRepeated {
+		r.query.Attempt++
+	}
+	n.takePart(r)
+	r.unsent = nil
+	result, members := n.tally(now)
+	if isRepeated {
+		n.repeatAt = now + n.ping + n.ping*int64(members)/membersPerPing
+	}
+	if result.Took = now - r.began; len(result.Awaited) == 0 {
+		if last := n.awaited.Load(); last != nil {
+			result.Awaited = *last
+		}
+		for _, q := range n.served {
+			q.Done(result)
+		}
+		n.finish()
+		return
+	}
+	awaited := result.Awaited
+	n.awaited.Store(&awaited)
+	if result.TimedOut = result.Took >= PatiencePings*n.ping; result.TimedOut {
+		givesUp := func(q *Request) bool {
+			if !q.HasDeadline && !isAbandoned(q) {
+				q.Done(result)
+			}
+			return !q.HasDeadline
+		}
+		n.served, n.queued = slices.DeleteFunc(n.served, givesUp), slices.DeleteFunc(n.queued, givesUp)
+	}
+	n.poll(r)
+}
+
+// finish ends the node's own round, and begins the next.
+func (n *Node) finish() {
+	n.own.end()
+	n.own, n.served, n.answers = nil, nil, nil
+	n.begin()
+}
+
+// tally sorts the members by what they have answered, and counts them. The round is over if it awaits none.
+func (n *Node) tally(now int64) (result Result, members int) {
+	r := n.own
+	if !r.holds || !n.host.HasJoined() {
+		return Result{Awaited: []uint64{r.query.Caller}}, 0
+	}
+	noteWait := func(a wire.Answer) {
+		if a.Waits && a.Peer != 0 {
+			result.Awaited = append(result.Awaited, a.Peer)
+		} else if a.Waits {
+			result.Awaited = append(result.Awaited, a.NodeID) // a peer without an ID can only be found through this member
+		}
+	}
+	noteWait(r.answer)
+	var silent []uint64
+	for m := range n.host.Members() {
+		members++
+		a, hasAnswered := n.answers[m.ID]
+		hasAnswered = hasAnswered && a.Incarnation >= m.Incarnation
+		switch {
+		case m.ID == r.query.Caller:
+		case m.IsSuspected && m.FailsAt <= now:
+			if !hasAnswered {
+				result.Failed = append(result.Failed, m)
+			}
+		case hasAnswered && n.host.Has(a.Mark):
+			noteWait(a)
+		case hasAnswered, m.IsSuspected:
+			result.Awaited = append(result.Awaited, m.ID)
+		case n.host.TakesPart(m.ID, m.Incarnation):
+			silent = append(silent, m.ID)
+		default:
+			result.Unknown = append(result.Unknown, m.ID)
+		}
+	}
+	// Members of earlier releases do not pass the query on, so a silent member may never get it. If it is linked to a node that
+	// has answered, that node's answer makes the round wait for it anyway.
+	if len(result.Unknown) > 0 && now-n.heardAt >= n.ping/silenceParts {
+		result.Unknown = append(result.Unknown, silent...)
+	} else {
+		result.Awaited = append(result.Awaited, silent...)
+	}
+	slices.Sort(result.Awaited)
+	result.Awaited = slices.Compact(result.Awaited)
+	slices.Sort(result.Unknown)
+	slices.SortFunc(result.Failed, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
+	return result, members
+}
