@@ -19,7 +19,7 @@ import (
 // because it must take a still later timestamp in order to win. A write with a lower timestamp can replace only a tombstone,
 // so a repair deletes the key, and then overrides that deletion.
 //
-// A link sends only the latest record of a key. A member that lacks the tombstone when it is overridden therefore keeps the
+// A link sends only the latest record of a key. A member that is missing the tombstone when it is overridden therefore keeps the
 // old value, and spreads it again. So a repair makes three roll calls: a trial, one for the tombstone, and one for the value.
 
 // The following durations are in ping intervals.

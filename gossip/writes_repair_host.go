@@ -41,7 +41,7 @@ func (h *rollCallHost) Self() wire.Mark {
 	return wire.Mark{NodeID: id, Incarnation: incarnation, Seq: h.core.Mark(id, incarnation)}
 }
 
-// Has also counts the writes that a full node has dropped, because a node always has room for a tombstone.
+// Has also counts the writes that a full node has dropped, because a node always has capacity for a tombstone.
 func (h *rollCallHost) Has(m wire.Mark) bool { return h.core.Mark(m.NodeID, m.Incarnation) >= m.Seq }
 
 // HasJoined is also true for a full node, which never catches up, but stores all descriptors.
@@ -91,6 +91,8 @@ func (h *rollCallHost) Member(id uint64) (rollcall.Member, bool) {
 	}
 	return m, true
 }
+
+func (h *rollCallHost) HasLeft(id, incarnation uint64) bool { return h.core.HasLeft(id, incarnation) }
 
 func (h *rollCallHost) TakesPart(id, incarnation uint64) bool {
 	m, ok := h.Member(id)

@@ -142,7 +142,7 @@ func await(g *gossip.Gossip, key, revision string, timeout time.Duration) {
 	}
 }
 
-// repair calls Put with WriteOptions.Repair, and prints the result. It uses reflection because most releases lack that option.
+// repair calls Put with WriteOptions.Repair, and prints the result. It uses reflection because that option is missing from most releases.
 func repair(g *gossip.Gossip, key, value string) {
 	put := reflect.ValueOf(g).MethodByName("Put")
 	opts := reflect.New(put.Type().In(3).Elem())

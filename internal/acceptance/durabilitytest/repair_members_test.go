@@ -174,6 +174,22 @@ func TestRepairWaitsForPausedMember(t *testing.T) {
 	}
 }
 
+// A member is cut off, and another node removes it as soon as it has failed. It has not left, and returns with the wrong value.
+func TestRepairWaitsForRemovedMember(t *testing.T) {
+	runRepair(t, 3, func(c *cluster) {
+		c.spoil(1)
+		c.inject(fault.Fault{Kind: fault.Partition, Nodes: []int{2}, For: 14 * time.Second})
+		descriptor := gossip.MakeNodeIDKey(c.App(2).GetNodeID())
+		c.At(c.Now()+11*time.Second, func() { c.must(c.App(1).Delete(c.Context(), descriptor, &gossip.WriteOptions{NoWait: true})) })
+		wasRemoved := false
+		c.At(c.Now()+13*time.Second, func() { wasRemoved = c.get(0, descriptor) == absent })
+		c.must(c.repair(0, spoiled, "right", 0))
+		if c.wantLasting("right", spoiled); !wasRemoved {
+			c.Error("n2 was not removed")
+		}
+	})
+}
+
 // All nodes crash as soon as the repair has returned. A single disk with the wrong value would bring that value back.
 func TestRepairSurvivesCrash(t *testing.T) {
 	runRepair(t, 3, func(c *cluster) {

@@ -12,6 +12,9 @@ const (
 	// PatiencePings is the number of ping intervals after which a round ends the requests that have no deadline.
 	PatiencePings = 120
 
+	// suspectPings is for how many ping intervals after its failure a removed member is still reported as failed.
+	suspectPings = 3600
+
 	// maxTrials is the number of requests with IsTrial that one round serves. Each is followed by writes, which the next round
 	// then has to wait for. The duration of that round thus shows whether the links keep up.
 	maxTrials = 128
@@ -58,7 +61,7 @@ type Result struct {
 	TimedOut bool
 	Took     int64    // the duration of the round, in nanoseconds
 	Awaited  []uint64 // the members that the round was last waiting for
-	Failed   []Member // the failed members that have not answered
+	Failed   []Member // the failed members that have not answered, including those that have been removed since
 	Unknown  []uint64 // the members that run an earlier release, or that may only be reachable through such members
 }
 
@@ -66,6 +69,10 @@ type Result struct {
 type caller struct {
 	number uint64
 	queued []*Request
+
+	// suspects holds the members that were suspected when a round last saw them. Another node may remove a failed member, which
+	// must not make the member look as if it had left.
+	suspects map[uint64]Member
 
 	own      *round // the round in progress, or nil
 	served   []*Request
@@ -198,6 +205,11 @@ func (n *Node) tally(now int64) (result Result, members int) {
 	var silent []uint64
 	for m := range n.host.Members() {
 		members++
+		if m.IsSuspected {
+			n.suspects[m.ID] = m
+		} else {
+			delete(n.suspects, m.ID)
+		}
 		a, hasAnswered := n.answers[m.ID]
 		hasAnswered = hasAnswered && a.Incarnation >= m.Incarnation
 		switch {
@@ -214,6 +226,16 @@ func (n *Node) tally(now int64) (result Result, members int) {
 			silent = append(silent, m.ID)
 		default:
 			result.Unknown = append(result.Unknown, m.ID)
+		}
+	}
+	for id, m := range n.suspects {
+		switch _, isMember := n.host.Member(id); {
+		case isMember:
+		case n.host.HasLeft(id, m.Incarnation) || m.FailsAt <= now-suspectPings*n.ping:
+			delete(n.suspects, id)
+		case n.answers[id].NodeID == 0:
+			m.FailsAt = min(m.FailsAt, now)
+			n.suspects[id], result.Failed = m, append(result.Failed, m)
 		}
 	}
 	// Members of earlier releases do not pass the query on, so a silent member may never get it. If it is linked to a node that

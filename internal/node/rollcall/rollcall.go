@@ -55,6 +55,8 @@ type Host interface {
 	// Members returns the nodes that have a live descriptor, in any order, and Member returns one of them.
 	Members() iter.Seq[Member]
 	Member(id uint64) (m Member, ok bool)
+	// HasLeft reports whether the given incarnation of a node has deleted its own descriptor.
+	HasLeft(id, incarnation uint64) bool
 	// TakesPart reports whether the given incarnation of a member is known to take part in roll calls.
 	TakesPart(id, incarnation uint64) bool
 
@@ -98,7 +100,9 @@ type Node struct {
 }
 
 // New returns the Node for host, whose ping interval is given in nanoseconds.
-func New(host Host, ping int64) *Node { return &Node{host: host, ping: ping} }
+func New(host Host, ping int64) *Node {
+	return &Node{host: host, ping: ping, caller: caller{suspects: map[uint64]Member{}}}
+}
 
 // A round is the state of one roll call on one node.
 type round struct {
@@ -195,7 +199,7 @@ func (n *Node) enter(m *wire.RollCall) *round {
 	return r
 }
 
-// Confirmed handles the response of a peer to a request under rule W1, whoever has made that request.
+// Confirmed handles the response of a peer to a request under rule W1, which any part of the node may have made.
 func (n *Node) Confirmed(link core.LinkID, response *wire.Ping) {
 	note := func(r *round) {
 		p, want, has := r.peers[link], r.query.Holds, response.Holds
