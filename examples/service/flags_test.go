@@ -22,7 +22,6 @@ import (
 // playFlags runs a scenario once, on a fleet with the given numbers of instances and of other programs.
 func playFlags(t *testing.T, instances, others int, scenario func(*gossiptest.Sim, *flagFleet)) {
 	t.Helper()
-	t.Setenv("GOSSIPTEST_CHECK", "none") // TestFlagsUnderFaults checks that the recipe is reproducible.
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) { scenario(s, newFlagFleet(s, instances, others)) })
 }
 
