@@ -167,6 +167,7 @@ chaos() {
 	export GOSSIPTEST_BASE=$seed GOSSIPTEST_RUNS=1000
 	go test -count=1 -v -timeout=1h -run='^TestChaos$' ./gossip/calls ./gossip/events
 	go -C examples/downstream test -count=1 -v -run='^TestSilencesOutliveEverything$' ./silences
+	GOSSIPTEST_RUNS=200 go test -count=1 -v -timeout=1h -run='^TestFlagsUnderFaults$' ./examples/service
 	GOSSIPTEST_RUNS=300 go -C examples/cache test -count=1 -v -run='^TestChaos$' .
 }
 

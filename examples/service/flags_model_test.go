@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/race"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -109,7 +110,9 @@ type confirmedFlag struct {
 
 // newFlagFleet starts the given numbers of instances and of other programs, and waits until the instances serve flags.
 func newFlagFleet(s *gossiptest.Sim, instances, others int) *flagFleet {
-	s.SkipCheck() // Under the race detector, two runs of a seed can differ. The model's checks hold for any schedule.
+	if race.Enabled {
+		s.SkipCheck() // The detector reorders the recipe's own goroutines. The model's checks hold for any schedule.
+	}
 	f := &flagFleet{s: s, setter: setFlag, instances: instances, addrs: make([]transport.Addr, instances+others)}
 	f.Cluster = gossiptest.NewCluster(s, instances+others, func(h *gossiptest.Host) *flagPod { return &flagPod{fleet: f, host: h} })
 	f.awaitService()

@@ -1,5 +1,5 @@
 // These tests check the table in docs/guide/from-redis.md. Each case runs one script on a real Redis server, and on
-// three nodes that translate its commands as the guide says. The recipe files are links to examples/service, which is why
+// three nodes that translate its commands as the guide says. The recipe files are copies from examples/service, which is why
 // this is package main.
 package main
 
