@@ -22,6 +22,9 @@ type deadlines struct {
 	// backlog holds, by class, the items of a group that has been divided or dissolved, until regroup has put each into the
 	// heap to which it now belongs. Their deadlines wait meanwhile.
 	backlog [numClasses][]due.Item[*Key]
+	// splits counts the changes to the groups since Store.busiest last had a result. It spans steps, so that the search ends.
+	splits   int
+	dividing *group // the group for whose division another one has just been dissolved, or nil
 	// These heaps hold the records that evict skipped because each was the only record left from its origin.
 	sparedLapsed, sparedWithdrawn due.List[*Key]
 }

@@ -106,15 +106,22 @@ func (d *deadlines) largest(classes ...GCClass) *group {
 // sample shows a busy prefix in it. It returns nil if Store.Allowance does not suffice for that.
 func (s *Store) busiest(classes ...GCClass) *group {
 	d := &s.deadlines
-	for splits := 0; s.regroup(); splits++ {
+	for ; s.regroup(); d.splits++ {
+		// The keys of a dissolved group can make another group the largest, which would use the free place to bring it back.
+		if g := d.dividing; g != nil {
+			d.dividing = nil
+			d.divide(g)
+			continue
+		}
 		g := d.largest(classes...)
-		if g.unsampled <= g.count(Recent, Aged)/resampleParts || splits == 2*maxGroups {
-			return g
-		}
-		if !d.divide(g) {
+		if g.unsampled > g.count(Recent, Aged)/resampleParts {
+			if d.splits < 2*maxGroups && d.divide(g) {
+				continue
+			}
 			g.unsampled = 0
-			return g
 		}
+		d.splits = 0
+		return g
 	}
 	return nil
 }
@@ -156,6 +163,7 @@ func (d *deadlines) divide(g *group) bool {
 		}
 		d.dissolve(smallest)
 		d.unsort(smallest)
+		d.dividing = g
 		return true
 	}
 	// The new pattern is narrower than that of g. Directly before g, it therefore takes keys from no other group.
