@@ -43,10 +43,14 @@ func confirmFlags(node *grapevine.Node) (checkFresh func() error, err error) {
 			return true, checkRoll(node, r[2])
 		}),
 		listFlags.Handle(node, func(ctx context.Context, _ calls.Caller, r [2]string) (map[string]string, error) {
-			if err := checkRoll(node, r[1]); err != nil || r[0] == flagDigest(node) {
+			if err := checkRoll(node, r[1]); err != nil {
 				return nil, err
 			}
-			return flagRevisions(ctx, node)
+			revisions, digest, err := flagRevisions(ctx, node)
+			if digest == r[0] {
+				return nil, err
+			}
+			return revisions, err
 		}))
 	if err != nil {
 		return nil, err
@@ -107,11 +111,15 @@ func setFlag(ctx context.Context, node *grapevine.Node, key string, value []byte
 		if why == nil || ctx.Err() == nil || time.Since(began) > retryDelay { // An attempt that was cut short blames everyone.
 			confirmed, why = answered, errors.Join(err, r.explain(node, answered))
 		}
+		retry := time.After(retryDelay) // A member that has crashed counts as failed after a few seconds.
+		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= retryDelay {
+			retry = nil // An attempt at the deadline would race with it.
+		}
 		select {
 		case <-ctx.Done():
 		case <-node.Done():
 			return confirmed, fmt.Errorf("confirm %s: %w", key, errors.Join(gossip.ErrStopped, why))
-		case <-time.After(retryDelay): // A member that has crashed counts as failed after a few seconds.
+		case <-retry:
 		}
 	}
 	return confirmed, fmt.Errorf("confirm %s: %w", key, errors.Join(context.Cause(ctx), why))
@@ -142,7 +150,11 @@ func askAll(ctx context.Context, node *grapevine.Node, key, revision string) (ro
 // compareFlags returns nil once the node has all the flags that a majority of the roll has. That majority overlaps with the
 // one that confirmed any earlier write. Mere answers would prove less: after a partition, they overtake the missed writes.
 func compareFlags(ctx context.Context, node *grapevine.Node, r roll) error {
-	q := listFlags.Query(ctx, node, [2]string{flagDigest(node), r.digest}, &calls.QueryOptions{Filter: r.lists})
+	_, digest, err := flagRevisions(ctx, node)
+	if err != nil {
+		return err
+	}
+	q := listFlags.Query(ctx, node, [2]string{digest, r.digest}, &calls.QueryOptions{Filter: r.lists})
 	answered := map[grapevine.Member]bool{}
 	for m, revisions := range q.Answers() {
 		for key, revision := range revisions {
@@ -157,22 +169,16 @@ func compareFlags(ctx context.Context, node *grapevine.Node, r roll) error {
 	return errors.Join(q.Wait(), r.explain(node, answered))
 }
 
-// flagDigest returns a hash of the node's flags.
-func flagDigest(node *grapevine.Node) string {
-	h := sha256.New()
-	for key, info := range node.Infos(flagPrefix) {
-		fmt.Fprintf(h, "%d %d %s%s", len(key), len(info.Value), key, info.Value)
-	}
-	return fmt.Sprintf("%x", h.Sum(nil))
-}
-
-// flagRevisions returns the revision of each of the node's flags.
-func flagRevisions(ctx context.Context, node *grapevine.Node) (revisions map[string]string, err error) {
+// flagRevisions returns the revision of each of the node's flags, and a hash of them. A hash of the values would not do: if a flag
+// is switched on and off again, a node that has missed both writes may still receive the first one.
+func flagRevisions(ctx context.Context, node *grapevine.Node) (revisions map[string]string, digest string, err error) {
 	revisions = map[string]string{}
+	h := sha256.New()
 	for key := range node.Infos(flagPrefix) {
 		if revisions[key], err = node.Revision(ctx, key); err != nil {
-			return nil, err
+			return nil, "", err
 		}
+		fmt.Fprintf(h, "%d %s%s ", len(key), key, revisions[key])
 	}
-	return revisions, nil
+	return revisions, fmt.Sprintf("%x", h.Sum(nil)), nil
 }

@@ -422,3 +422,31 @@ func TestSuccessiveFlagsDoNotWaitForPace(t *testing.T) {
 		}
 	})
 }
+
+// A flag is switched on and off again. The reader has missed the last write, so it may yet receive the one before, and
+// must not pass the check merely because it has the right value.
+func TestEqualValuesDoNotPassTheCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, nil)
+		nodes := startFlagNodes(t, network, 3)
+		var digests [3]string
+		for i, value := range []string{"off", "on", "off"} {
+			if _, err := setFlag(t.Context(), nodes[0], "flag:a", []byte(value)); err != nil {
+				t.Fatal(err)
+			}
+			_, digests[i], _ = flagRevisions(t.Context(), nodes[1])
+		}
+		for i, want := range []int{1, 1, 0} {
+			q := listFlags.Query(t.Context(), nodes[1], [2]string{digests[i], ""}, nil)
+			answers := maps.Collect(q.Answers())
+			if err := q.Wait(); err != nil || len(answers) != len(nodes) {
+				t.Fatalf("the query has %d answers and the error %v", len(answers), err)
+			}
+			for m, revisions := range answers {
+				if len(revisions) != want {
+					t.Errorf("%s tells a reader that has write %d of 3 to wait for %d revisions, want %d", m.Name, i+1, len(revisions), want)
+				}
+			}
+		}
+	})
+}
