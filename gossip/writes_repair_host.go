@@ -45,7 +45,10 @@ func (h *rollCallHost) Self() wire.Mark {
 func (h *rollCallHost) Has(m wire.Mark) bool { return h.core.Mark(m.NodeID, m.Incarnation) >= m.Seq }
 
 // HasJoined is also true for a full node, which never catches up, but stores all descriptors.
-func (h *rollCallHost) HasJoined() bool { return h.core.CaughtUp() || h.core.LacksRoom() }
+// With a manual clock a link suffices, because catching up takes time, which may never pass.
+func (h *rollCallHost) HasJoined() bool {
+	return h.core.CaughtUp() || h.core.LacksRoom() || h.cfg.Timers.Pace == 0 && h.state.hasLink()
+}
 
 func (h *rollCallHost) IsRestored() bool { return h.core.Restored() }
 

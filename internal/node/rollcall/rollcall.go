@@ -220,6 +220,19 @@ func (n *Node) Confirmed(link core.LinkID, response *wire.Ping) {
 	}
 }
 
+// Advance advances all rounds without waiting for their timers. A host whose clock may stand still calls it after every input.
+func (n *Node) Advance() {
+	for led := (*round)(nil); n.own != nil && n.own != led; { // the end of a round begins the next
+		led = n.own
+		n.lead()
+	}
+	if len(n.rounds) > 0 {
+		for _, id := range slices.Sorted(maps.Keys(n.rounds)) {
+			n.follow(n.rounds[id])
+		}
+	}
+}
+
 // soon advances r after a short delay, in which further messages can arrive.
 func (n *Node) soon(r *round) { n.schedule(r, n.ping/shortestPoll) }
 
