@@ -95,9 +95,9 @@ type WriteOptions struct {
 	// unchanged, deleted, or repaired on this node. Repeating the call is always safe. Put also fails if the key is written
 	// without a version in the meantime.
 	//
-	// Put does not wait for nodes that had failed or left before the call. Such a node keeps the mistaken timestamp, and
-	// spreads it again when it returns. Members that run an earlier release may be unable to confirm. Put then logs a
-	// warning, and gives the deletion at least five times Timers.Ping to reach them.
+	// Put does not wait for nodes that had failed before the call, or that leave before or during it. Such a node keeps the
+	// mistaken timestamp, and spreads it again when it returns. Members that run an earlier release may be unable to confirm.
+	// Put then logs a warning, and gives the deletion at least five times Timers.Ping to reach them.
 	Repair bool
 }
 
