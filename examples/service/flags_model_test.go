@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -15,7 +16,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
-	"github.com/grapevine-go/grapevine/internal/testutil/race"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -110,7 +110,7 @@ type confirmedFlag struct {
 
 // newFlagFleet starts the given numbers of instances and of other programs, and waits until the instances serve flags.
 func newFlagFleet(s *gossiptest.Sim, instances, others int) *flagFleet {
-	if race.Enabled {
+	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		s.SkipCheck() // The detector reorders the recipe's own goroutines. The model's checks hold for any schedule.
 	}
 	f := &flagFleet{s: s, setter: setFlag, instances: instances, addrs: make([]transport.Addr, instances+others)}
