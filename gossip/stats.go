@@ -24,7 +24,7 @@ type Stats struct {
 	InfosExpired  uint64 // entries that reached the end of their TTL on this node
 
 	// WritesLimited counts the local writes that failed because of one of the [Limits] or a key's MaxSize. That includes a
-	// write whose context ended while it waited for a limit, and each attempt to publish a counter or refresh an entry.
+	// write whose context expired while it waited for a limit, and each attempt to publish a counter or refresh an entry.
 	WritesLimited uint64
 
 	// InfosOutdated is always 0.

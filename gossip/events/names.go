@@ -30,7 +30,7 @@ func isPlain(name string) bool {
 
 // keyTopic validates the name of a topic, and returns it if it is plain. Otherwise it returns the alias: the start of
 // the name with '_' for each character that is not plain, a slash, and the hash in the URL alphabet of base64. url.QueryEscape
-// returns no slash, so nobody can reach another's topic by choosing its alias as a name.
+// returns no slash, so a user cannot reach another topic by choosing its alias as a name.
 func keyTopic(name string) (string, error) {
 	switch {
 	case isPlain(name):

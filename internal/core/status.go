@@ -185,7 +185,7 @@ func (c *Core) Mark(node, incarnation uint64) uint64 {
 // IsAhead reports whether rec has a timestamp more than MaxSkew in the future, as of the latest step. rec may be nil.
 func (c *Core) IsAhead(rec *Record) bool { return rec != nil && c.clock.isAhead(rec.Stamp()) }
 
-// Fragmenting returns a number that identifies the frame of which fragments remain to be sent on a link, or 0 if there is none.
+// Fragmenting returns a number that identifies the frame of which fragments remain to be sent on a link, or 0 if no fragment remains.
 func (c *Core) Fragmenting(id LinkID) uint64 {
 	if l := c.links.find(id); l != nil && l.out.fragments.pending() {
 		return l.out.fragments.id

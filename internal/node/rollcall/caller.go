@@ -181,7 +181,7 @@ func (n *Node) lead() {
 	n.poll(r)
 }
 
-// finish ends the node's own round, and begins the next.
+// finish completes the node's own round, and begins the next.
 func (n *Node) finish() {
 	n.own.end()
 	n.own, n.served, n.answers = nil, nil, nil
