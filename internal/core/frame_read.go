@@ -373,10 +373,13 @@ func (c *Core) callerRange(o *origin, r wire.Range) {
 // resolve returns the origin that a frame section refers to. An incarnation of 0 stands for the one that the peer
 // last declared for that node ID. The result is nil if there is no such declaration or the origin cannot be added.
 func (c *Core) resolve(l *link, node, inc uint64) *origin {
-	if inc != 0 {
-		return c.trees.origin(node, inc)
+	if inc == 0 {
+		return l.in.origins[node]
 	}
-	return l.in.origins[node]
+	if node == c.node && inc > c.inc {
+		c.duplicates.heardOf(inc) // the incarnation is raised at the end of the step
+	}
+	return c.trees.origin(node, inc)
 }
 
 // unresolved returns the reason why Core.resolve returned nil: the constant undeclared if the peer never declared

@@ -204,6 +204,17 @@ func TestSecondRaiseIsPostponed(t *testing.T) {
 	}
 }
 
+// A frame that names two incarnations of one ID declares only one. The other must raise the incarnation too, because peers that
+// know it have freed the node's announcements.
+func TestUndeclaredIncarnationRaises(t *testing.T) {
+	w, p := nodeWithPeer(t, nil)
+	twin := core.Origin{Node: 1, Incarnation: w.nodes[1].core.Incarnation() + 5}
+	p.send(wire.AppendRange(nil, wire.Range{NodeID: twin.Node, Incarnation: twin.Incarnation, To: 1}))
+	if got := w.nodes[1].core.Incarnation(); !follows(got, twin.Incarnation) {
+		t.Errorf("the incarnation is %d, want the one after %d", got, twin.Incarnation)
+	}
+}
+
 // A joining node has entries from its earlier incarnation. Like any node that has more than its own current writes,
 // it must be sent high-water marks.
 func TestJoiningNodeWithOldEntriesGetsMarks(t *testing.T) {
