@@ -68,6 +68,11 @@ func (d *duplicates) linkClosed(l *link) { d.heardAt = max(d.heardAt, l.lastRecv
 // heardOf is called when a peer mentions incarnation inc of this node's ID.
 func (d *duplicates) heardOf(inc uint64) {
 	d.contested = d.contested || d.isDuplicate(inc)
+	d.noteIncarnation(inc)
+}
+
+// noteIncarnation makes the node raise its incarnation if inc, which another run with its ID has used, is higher.
+func (d *duplicates) noteIncarnation(inc uint64) {
 	if inc < maxIncarnation-1 { // no node can exceed a higher one
 		d.outdatedBy = max(d.outdatedBy, inc)
 	}
@@ -159,6 +164,9 @@ func (d *duplicates) encounter(l *link, h *wire.Hello) {
 		return
 	}
 	d.reportDuplicate(addr)
+	// Peers that have admitted the other process take this run for one that has ended. It stops now, so they may never
+	// mention its incarnation.
+	d.noteIncarnation(h.Incarnation)
 }
 
 // stop tells the driver to stop the node, because the process at addr owns its ID.

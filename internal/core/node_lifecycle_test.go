@@ -215,6 +215,21 @@ func TestUndeclaredIncarnationRaises(t *testing.T) {
 	}
 }
 
+// A second process with the node's ID has joined through a peer, and stops as soon as it meets the node. The peer may not pass
+// its descriptor on, for example because it is in another zone.
+func TestMeetingADuplicateRaises(t *testing.T) {
+	w := newWorld(2, nil)
+	w.assemble(2, 0)
+	w.run(10 * second)
+	twin, inc := w.dialIn(t, 1, 1), w.nodes[1].core.Incarnation()+5
+	twin.send(wire.AppendHello(nil, 1, addrOf(9), &wire.Hello{
+		MinVersion: 1, MaxVersion: 1, ClusterID: "test", Reason: wire.Join, Incarnation: inc, Instance: 5,
+	}, false))
+	if n := &w.nodes[1]; !follows(n.core.Incarnation(), inc) || n.fatal != 0 {
+		t.Errorf("the incarnation is %d and the reason to stop %d, want the one after %d, and 0", n.core.Incarnation(), n.fatal, inc)
+	}
+}
+
 // A joining node has entries from its earlier incarnation. Like any node that has more than its own current writes,
 // it must be sent high-water marks.
 func TestJoiningNodeWithOldEntriesGetsMarks(t *testing.T) {
