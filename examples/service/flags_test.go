@@ -450,3 +450,24 @@ func TestEqualValuesDoNotPassTheCheck(t *testing.T) {
 		}
 	})
 }
+
+// Each instance that crashes is replaced under a new name, as in a Deployment. The dead ones must not add up to a majority.
+func TestFlagsAfterSuccessiveCrashes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: simulates several minutes")
+	}
+	playFlags(t, 6, 0, func(s *gossiptest.Sim, f *flagFleet) {
+		f.shutDown(3, 4, 5)
+		for i := range 3 {
+			f.Crash(i)
+			s.RunFor(5 * time.Second)
+			f.Start(3 + i)
+			s.RunFor(absentFor + 20*time.Second)
+			ctx, cancel := context.WithTimeout(context.Background(), flagTimeout)
+			_, err := setFlag(ctx, f.pod(3).node, "flag:x", []byte("on"))
+			if cancel(); err != nil {
+				s.Fatalf("after crash %d: %v", i+1, err)
+			}
+		}
+	})
+}

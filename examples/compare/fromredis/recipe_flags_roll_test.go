@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/json"
@@ -20,6 +21,10 @@ import (
 
 // rollPrefix begins the keys of the roll. Do not persist them, or a cluster that starts again waits for its former instances.
 const rollPrefix = "flag-roll:"
+
+// absentFor is how long an instance must have failed before a majority removes it. A replacement often has another name, so
+// crashes would otherwise add up until no majority is left.
+const absentFor = time.Minute
 
 // A roll lists the instances of which a majority must confirm a flag. The member list cannot serve for that: it includes other
 // programs, and it forgets failed members, which may be running on the other side of a partition.
@@ -141,6 +146,8 @@ type rollKeeper struct {
 	node   *grapevine.Node
 	listed bool        // whether this run has written its entry, and has not resigned since
 	met    atomic.Bool // whether this run has known another instance
+
+	absent map[gossip.NodeID]time.Time // since when each instance has not been a live member
 }
 
 // keepRoll keeps the node on the roll until the node stops. While the node has a vote, keepRoll calls reachMajority every
@@ -208,12 +215,26 @@ func (k *rollKeeper) step(ctx context.Context, reachMajority func(context.Contex
 	if err := reachMajority(ctx, r); err != nil {
 		return err
 	}
-	for _, in := range r.instances { // The descriptor of a failed member expires within hours, or is deleted by Forget.
-		if _, err := node.GetNodeDescriptor(in.ID); errors.Is(err, gossip.ErrNotFound) {
+	k.noteAbsent(r)
+	for _, in := range r.instances {
+		_, err := node.GetNodeDescriptor(in.ID) // Forget deletes it.
+		if since, ok := k.absent[in.ID]; ok && time.Since(since) >= absentFor || errors.Is(err, gossip.ErrNotFound) {
 			return removeInstance(ctx, node, in.ID) // One at a time, so that the majorities before and after overlap.
 		}
 	}
 	return nil
+}
+
+// noteAbsent updates k.absent.
+func (k *rollKeeper) noteAbsent(r roll) {
+	absent := map[gossip.NodeID]time.Time{}
+	for _, in := range r.instances {
+		absent[in.ID] = cmp.Or(k.absent[in.ID], time.Now())
+	}
+	for _, m := range k.node.Members() {
+		delete(absent, m.NodeID)
+	}
+	k.absent = absent
 }
 
 // join gives the node a vote if a majority confirms its entry. If no instance has a vote, as in a new cluster, every instance must
