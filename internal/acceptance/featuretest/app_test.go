@@ -147,6 +147,7 @@ func (a *app) config(r *rand.Rand) grapevine.Config {
 			Pace: maybe(r, time.Millisecond), Resolve: maybe(r, 5*time.Second), TombstoneTTL: time.Hour, MaxSkew: maybe(r, time.Second),
 			Sentinel: maybe(r, 10*time.Second), ClusterID: maybe(r, time.Minute), Dial: maybe(r, 2*time.Second),
 			Shutdown: maybe(r, 3*time.Second), Quiet: maybe(r, 5*time.Second)}
+		c.ProtectDeletions = []string{"kept:"}
 		c.Observer = &gossip.Observer{
 			LinkUp:      func(p gossip.Peer) { a.observe("link up", p.NodeID) },
 			LinkDown:    func(p gossip.Peer) { a.observe("link down", p.NodeID) },
