@@ -134,7 +134,16 @@ func (f *fleet) writeBy(w way, p *pod, key string, size int) *fact {
 	if w.opts != nil && w.opts.Repair {
 		timeout = calmLimit
 	}
-	err := f.attemptFor(timeout, p, func(ctx context.Context) error { return w.do(ctx, p, key, u.value) })
+	err := f.attemptFor(timeout, p, func(ctx context.Context) error {
+		for {
+			// A call that does not wait may be asked to retry, as after a bulk write. The retries must succeed in time.
+			err, limit := w.do(ctx, p, key, u.value), new(gossip.LimitError)
+			if waits := !w.noWait && (w.opts == nil || !w.opts.NoWait); waits || !errors.As(err, &limit) || limit.RetryAfter == 0 || ctx.Err() != nil {
+				return err
+			}
+			time.Sleep(limit.RetryAfter)
+		}
+	})
 	if u.refused = f.checkRefusal(p, what, size, err); err != nil {
 		return nil
 	}
