@@ -417,6 +417,11 @@ func (s *announcements) noteChange(rec *core.Record) {
 		return
 	}
 	at := x.restoreAt
+	if isAnnounced(rec) && announcedAt(rec) < k.latest.at {
+		// Of concurrent restorations, the earliest announcement wins, so a pause would cost a second for each node. The two
+		// nodes cannot take turns, because the other yields to a later announcement.
+		at = 0
+	}
 	if held := s.core.Record(rec.Key()); rec.State == wire.Expired && held != nil && held.State == wire.Live &&
 		!isOwn(rec) && rec.Taken >= s.clock.LastStep() {
 		// When a partition heals, an entry can arrive before the news that its writer is alive, and is hidden meanwhile.

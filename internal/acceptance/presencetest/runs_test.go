@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -235,6 +236,28 @@ func TestConcurrentTabs(t *testing.T) {
 		leave()
 		if f.wantCount(detection, "online:", 10); leaves.Load() > 0 {
 			f.s.Errorf("a watcher saw %d users leave", leaves.Load())
+		}
+	})
+}
+
+// TestManyTabsRestoreTogether closes the latest of eight tabs. The other pods restore theirs concurrently, and the earliest wins
+// each tie. The latest must not have to wait a second for each of them.
+func TestManyTabsRestoreTogether(t *testing.T) {
+	const pods = 8
+	play(t, pods, nil, func(f fleet) {
+		var leave func()
+		for i := range pods {
+			var err error
+			leave, err = f.App(i).Announce(f.s.Context(), "online:user", []byte{byte(i)})
+			f.must(err)
+			f.s.RunFor(2 * time.Second)
+		}
+		leave()
+		f.s.RunFor(900 * time.Millisecond)
+		for i := range pods {
+			if got, err := f.App(i).GetInfo("online:user"); !slices.Equal(got, []byte{pods - 2}) {
+				f.s.Errorf("pod %d has the value %v, %v, want that of pod %d", i, got, err, pods-2)
+			}
 		}
 	})
 }
