@@ -490,7 +490,8 @@ func (f *fleet) kill(p *pod, m move) {
 	p.ended, p.unclean = f.now(), true
 	f.dropConnections(p)
 	f.forgive(p, false)
-	if len(f.live()) == 0 { // a departure is a write, and the latest ones may be on no disk
+	// A departure is a write, and the latest ones may be on no disk. A pod that has yet to become ready may not have them either.
+	if !slices.ContainsFunc(f.live(), func(q *pod) bool { return q.ready != 0 }) {
 		for _, q := range f.pods {
 			q.unclean = q.unclean || f.now() <= q.ended+persistTime
 		}
