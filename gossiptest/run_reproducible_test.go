@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -119,5 +120,19 @@ func TestConcurrentWritesPassTheCheck(t *testing.T) {
 			}()
 		}
 		s.RunFor(10 * time.Second)
+	})
+}
+
+// TestConcurrentWaitsPassTheCheck has two goroutines of a test begin to wait at the same instant, for different
+// durations. The Go scheduler decides which is first, and that must not make two runs differ. The goroutines exchange their
+// durations in the second run, which has the same effect.
+func TestConcurrentWaitsPassTheCheck(t *testing.T) {
+	first, second := time.Second, 2*time.Second
+	RunSeeds(t, 1, func(s *Sim) {
+		first, second = second, first
+		var wg sync.WaitGroup
+		wg.Go(func() { s.RunFor(second) })
+		s.RunFor(first)
+		wg.Wait()
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -110,9 +109,6 @@ type confirmedFlag struct {
 
 // newFlagFleet starts the given numbers of instances and of other programs, and waits until the instances serve flags.
 func newFlagFleet(s *gossiptest.Sim, instances, others int) *flagFleet {
-	if info, ok := debug.ReadBuildInfo(); ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
-		s.SkipCheck() // The detector reorders the recipe's own goroutines. The model's checks hold for any schedule.
-	}
 	f := &flagFleet{s: s, setter: setFlag, instances: instances, addrs: make([]transport.Addr, instances+others)}
 	f.Cluster = gossiptest.NewCluster(s, instances+others, func(h *gossiptest.Host) *flagPod { return &flagPod{fleet: f, host: h} })
 	f.awaitService()

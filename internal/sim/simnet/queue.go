@@ -66,14 +66,19 @@ func (e *event) before(f *event) bool {
 // Event describes an event to Options.OnEvent.
 type Event struct {
 	At  time.Duration
-	Key [2]uint64 // identifies the event among those at the same instant
+	Key [2]uint64 // identifies the event among those at the same instant, except that calls of Last share a key
 	Sum uint64    // hash of the frame's bytes, or 0 if there is no frame
 }
 
 func (n *Net) describe(e *event) Event {
 	h := Event{At: time.Duration(n.now), Key: [2]uint64{e.hi, e.lo}}
-	if e.class() == evFrame {
+	switch e.class() {
+	case evFrame:
 		h.Sum = MixBytes(0, n.payloads.slab[e.payload].frame)
+	case evLast:
+		// Goroutines of a test may call Last concurrently, so the number of a call depends on the Go scheduler. If their
+		// order matters, the following events show it.
+		h.Key[1] = 0
 	}
 	return h
 }
@@ -92,7 +97,9 @@ func (h Event) String() string {
 	e := event{hi: h.Key[0], lo: h.Key[1]}
 	s := classes[e.class()]
 	switch c := e.class(); {
-	case c == evCall || c == evLast:
+	case c == evLast:
+		return s
+	case c == evCall:
 		return fmt.Sprintf("%s %d", s, e.lo)
 	case c == evSent || c >= evOpen && c <= evEnd:
 		return fmt.Sprintf("n%d: %s, link %d with n%d", e.host(), s, e.lo>>33, e.hi&(1<<28-1))
