@@ -346,6 +346,7 @@ func (c *conn) receiveResponse(m wire.Call) error {
 
 // connect returns the connection to a member, and starts to dial it if necessary. It does not block.
 func (e *Endpoint) connect(to gossip.NodeID) (*conn, error) {
+	e.retireAfterPause() // the caller may resume before the ticker
 	incarnation := e.node.Incarnation(uint64(to))
 	if c := e.outgoing[to]; c != nil && incarnation != 0 {
 		err := c.checkAgainst(incarnation)

@@ -25,6 +25,9 @@ const (
 	// idleTicks is how long the caller keeps a connection without calls. Only the caller can close a connection without
 	// racing with a new request, so the callee waits twice as long, and only closes those whose caller has vanished.
 	idleTicks = 30
+
+	// maxTickGap is the longest time between two ticks after which the caller still trusts its connections.
+	maxTickGap = 3 * tickInterval
 )
 
 var (
@@ -88,7 +91,7 @@ func (c *conn) hasParts() bool { return c.link != nil && c.link.Caps.Has(wire.Ca
 func (e *Endpoint) add(c *conn) {
 	e.conns = append(e.conns, c)
 	if e.ticker == nil {
-		e.ticker = e.g.Clock().AfterFunc(tickInterval, e.tick)
+		e.ticker, e.tickedAt = e.g.Clock().AfterFunc(tickInterval, e.tick), e.now()
 	}
 }
 
@@ -96,6 +99,8 @@ func (e *Endpoint) add(c *conn) {
 func (e *Endpoint) tick() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	e.retireAfterPause()
+	e.tickedAt = e.now()
 	for _, c := range slices.Clone(e.conns) {
 		if err := c.tick(); err != nil {
 			c.close(err)
@@ -103,6 +108,23 @@ func (e *Endpoint) tick() {
 	}
 	if e.ticker != nil {
 		e.ticker.Reset(tickInterval)
+	}
+}
+
+// retireAfterPause keeps new calls from using the current connections if the process has been paused. A member or a relay
+// may have closed them over a path that was dead at the time, and a paused node does not notice dead paths (rule K10). The
+// caller must hold e.mu.
+func (e *Endpoint) retireAfterPause() {
+	now := e.now()
+	if now-e.tickedAt <= maxTickGap {
+		return
+	}
+	e.tickedAt = now
+	for _, c := range slices.Clone(e.conns) {
+		if c.dialed {
+			c.retire()
+			c.closeIfDone()
+		}
 	}
 }
 

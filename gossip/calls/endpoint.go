@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
@@ -46,7 +47,8 @@ type Endpoint struct {
 	local    map[*job]struct{}       // the calls of this node to itself that are in progress
 
 	handlersPeak shrink.Peak
-	ticker       clock.Timer // nil while there are no connections
+	ticker       clock.Timer   // nil while there are no connections
+	tickedAt     time.Duration // the monotonic time of the latest tick
 	stats        Stats
 	methods      methodTable
 

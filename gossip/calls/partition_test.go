@@ -102,3 +102,23 @@ func (r *recordingTransport) list() []transport.Link {
 	defer r.mu.Unlock()
 	return slices.Clone(r.links)
 }
+
+// A caller that is paused during a partition neither receives the close of an idle connection, nor sees its gossip links go
+// silent. It must not send its next request into that connection.
+func TestIdleConnectionsOfPausedCaller(t *testing.T) {
+	for _, after := range []time.Duration{time.Millisecond, 5 * time.Second} {
+		simulate(t, func(s *gossiptest.Sim) {
+			c := newCluster(s, 2, nil)
+			_, err := echo.Call(s.Context(), c.App(0), 2, "")
+			must(s, err)
+			s.Faults(fault.Fault{Kind: fault.Pause, At: s.Now(), For: 100 * time.Second, Nodes: []int{0}},
+				fault.Fault{Kind: fault.Partition, At: s.Now() + time.Second, For: 90 * time.Second, Nodes: []int{0}})
+			s.RunFor(100*time.Second + after)
+			ctx, cancel := context.WithTimeout(s.Context(), 2*time.Second)
+			defer cancel()
+			if _, err := echo.Call(ctx, c.App(0), 2, ""); err != nil {
+				s.Errorf("%v after the pause: %v", after, err)
+			}
+		})
+	}
+}

@@ -106,7 +106,7 @@ func (c *conn) retire() {
 	}
 }
 
-// closeIfDone closes the dialed connection c if its member or its relay is stopping, and all responses have arrived.
+// closeIfDone closes the dialed connection c if it is retired or its member is stopping, and all responses have arrived.
 func (c *conn) closeIfDone() {
 	if (c.goingAway || c.retired) && len(c.calls) == 0 {
 		c.close(ErrDraining)
