@@ -357,3 +357,23 @@ func TestLiveMemberEndsFailureBackoff(t *testing.T) {
 		}
 	}
 }
+
+// In a rolling restart, the other hub of a dial-only node may leave as soon as the first one is back.
+func TestDialOnlyNodeDialsRestartedHubAtOnce(t *testing.T) {
+	cfg := overlay.Config{
+		DialOnly: true, MaxPeers: 8,
+		Ping: int64(time.Second), Graft: int64(10 * time.Millisecond), Resolve: int64(2 * time.Second), Interval: int64(time.Second),
+	}
+	for _, successor := range []uint64{3, 4} { // with the same ID, or with a new one
+		n := &node{Overlay: overlay.New(cfg, 1, 1, rand.New(rand.NewPCG(1, 1)))}
+		n.at(time.Minute)
+		n.SetMember(overlay.Member{Node: 2, Addr: addr(2), Incarnation: 1, CanBeHub: true})
+		n.link(2, wire.Chord, true)
+		n.PeerLeft(addr(3))
+		n.run(100 * time.Millisecond)
+		n.SetMember(overlay.Member{Node: successor, Addr: addr(3), Incarnation: 2, CanBeHub: true})
+		if got := dialed(n.run(200*time.Millisecond), wire.Chord); !slices.Equal(got, []uint64{successor}) {
+			t.Errorf("dialed %v, want only node %d", got, successor)
+		}
+	}
+}

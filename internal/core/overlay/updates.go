@@ -55,8 +55,8 @@ func (o *Overlay) SetMember(x Member) {
 	o.members.insert(m)
 	o.ringVersion++
 	o.setLost(m, x.IsLost)
-	if h := o.history[x.Addr]; h != nil && h.node != x.Node && h.fails > 0 && o.cfg.DialOnly {
-		*h = history{isSeed: h.isSeed} // a new node listens there, and it cannot dial this one
+	if h := o.history[x.Addr]; h != nil && h.fails+h.busy > 0 && o.cfg.DialOnly && o.Linked(x.Node) == nil {
+		*h = history{isSeed: h.isSeed} // a new process listens there, and it cannot dial this one
 	}
 	if !x.IsLost {
 		o.endFailureBackoff(x.Addr)
