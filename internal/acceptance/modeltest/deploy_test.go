@@ -121,6 +121,9 @@ func TestRareDeploys(t *testing.T) {
 		{"a dial-only pod is cut off together with its relay", 91049, true},
 		{"a dial from before a pod had a network fails after it has joined", 1798366000352, false},
 		{"a pod that had no network is found by a member of another zone", 91032, false},
+		{"a relay closes a connection while it is cut off and the caller is paused", 1040040, false},
+		{"both hubs restart within a second", 1040446, false},
+		{"a pod misses the deletion of values that are too large for it", 1050449, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if f := tryDeploys(t, newDeployPlan(tt.seed, tt.reachesLimit)); f.err != nil {

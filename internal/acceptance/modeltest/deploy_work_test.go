@@ -191,15 +191,20 @@ func (f *fleet) deleteFillers() {
 
 // deleteUnobtainable does what the guide tells an operator to do if p keeps reporting withheld entries: it deletes the
 // large values that are lost, or that a dial-only p has no way to get because only other dial-only pods can hold them.
+// A value also counts as lost if its tombstone may have been evicted before p received it.
 // If p is not ready, its error must name one of the keys.
 func (f *fleet) deleteUnobtainable(p *pod) {
 	if !p.isLive() || p.node == nil || p.node.Status().Withheld == 0 {
 		return
 	}
 	var keys []string
+	isLarge := func(u *update) bool { return len(u.value) == largeFiller && !u.refused }
 	for _, key := range slices.Sorted(maps.Keys(f.updates)) {
 		last := f.updates[key][len(f.updates[key])-1]
-		if len(last.value) != largeFiller || last.refused {
+		if last.value == "" && f.hasEvicted() && slices.ContainsFunc(f.updates[key], isLarge) {
+			keys = append(keys, key)
+		}
+		if !isLarge(last) {
 			continue
 		}
 		holders := slices.DeleteFunc(f.live(), func(q *pod) bool { return f.shown(q, key) != last })
