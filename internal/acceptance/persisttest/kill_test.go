@@ -13,12 +13,19 @@ import (
 
 // TestKilledProcesses repeatedly kills all processes of a cluster and restarts them, each time with one clock off
 // by up to an hour. A client reads, updates and deletes on each node as soon as it responds. No persisted entry may
-// be missing, every new write must win, and a banned node must receive nothing.
+// be missing, every new write must win, and a banned node must receive nothing. GRAPEVINE_KILLS sets
+// the number of rounds and the seed, as in "200,1".
 func TestKilledProcesses(t *testing.T) {
 	skipIfShort(t, "starts and kills real processes")
 	const nodes = 5 // the last node is banned
-	const rounds = 2
-	dir, rng := t.TempDir(), rand.New(rand.NewPCG(1, 1))
+	rounds, seed := 2, uint64(1)
+	if text := os.Getenv("GRAPEVINE_KILLS"); text != "" {
+		if _, err := fmt.Sscanf(text, "%d,%d", &rounds, &seed); err != nil {
+			t.Fatalf("GRAPEVINE_KILLS=%s: %v, want rounds and a seed, as in 200,1", text, err)
+		}
+	}
+	t.Logf("GRAPEVINE_KILLS=%d,%d", rounds, seed)
+	dir, rng := t.TempDir(), rand.New(rand.NewPCG(seed, 1))
 	own := func(i int, what string) string { return fmt.Sprint("kept:", what, ":", i) }
 	for round := range rounds + 1 {
 		var addrs []string
