@@ -5,11 +5,10 @@
 help: ## list the tasks
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1|\2/p' Makefile | awk -F'|' '{ printf "make %-14s %s\n", $$1, $$2 }'
 
-test: ## run the short tests of the library, as in the README
-	go test -short -vet=off . ./gossip/... ./transport/... ./resolver ./storage/...
-
-short: ## run all short tests of the root module, including the core, the test kit and the examples
+test: ## run the short tests of the root module, as in the README
 	go test -short ./...
+
+short: test
 
 lint: ## run go vet and staticcheck on the root module
 	go vet ./...

@@ -4,6 +4,12 @@
 # size prints $1 in the release check, and $2 otherwise.
 size() { if [ "$tier" = release ]; then echo "$1"; else echo "$2"; fi; }
 
+# portion prints GRAPEVINE_PERCENT percent of the amount $1 of a random search, and at least 1.
+portion() { echo $((($1 * percent + 99) / 100)); }
+
+# amount is like size, for the amount of a random search.
+amount() { portion "$(size "$@")"; }
+
 # full_size runs the tests that match $1 with the workloads that are too large for the complete tests. The other arguments
 # are passed to go test.
 full_size() { GRAPEVINE_FULL=1 go test -count=1 -v -timeout=2h -run="^Test($1)\$" "${@:2}"; }
@@ -113,7 +119,7 @@ manifests() {
 	go -C .ci/tools run ./kubernetes $(git grep -l '^ *apiVersion:' -- '*.yaml' '*.yml' '*.md' | sed "s|^|$PWD/|")
 }
 
-fuzzing() { fuzz 1m; }
+fuzzing() { fuzz "$(portion 60)s"; }
 
 # platforms checks the limits on a 32-bit processor and shared keys with BoringCrypto, and compiles the library, without
 # the test kit, for Plan 9. It requires linux/amd64.
@@ -152,23 +158,24 @@ oldest() { GOTOOLCHAIN=go$(go list -m -f '{{.GoVersion}}') go test -timeout=30m 
 # Random schedules and plans
 
 schedules() {
-	together "seeds $(size 400 5000)" "seeds $(size 300 5000) TestOutages"
-	together "seeds $(size 100 1000) TestIdlePeriods" "seeds $(size 200 2000) TestCongestion" "meetings $(size 50 1000)"
+	together "seeds $(amount 400 5000)" "seeds $(amount 300 5000) TestOutages"
+	together "seeds $(amount 100 1000) TestIdlePeriods" "seeds $(amount 200 2000) TestCongestion" "meetings $(amount 50 1000)"
 }
 
 # model runs each test of modeltest in a process of its own, because a plan uses only one CPU.
 model() {
 	go test -c -o "$out/model" ./internal/acceptance/modeltest
-	together "model_plans TestModel $(size 600 2000)" "model_plans TestDeploys $(size 300 2000)"
+	together "model_plans TestModel $(amount 600 2000)" "model_plans TestDeploys $(amount 300 2000)"
 }
 model_plans() { GOMAXPROCS=1 GRAPEVINE_MODEL=$2,$seed "$out/model" -test.v -test.timeout=1h -test.run="^$1\$"; }
 
 chaos() {
-	export GOSSIPTEST_BASE=$seed GOSSIPTEST_RUNS=1000
+	GOSSIPTEST_RUNS=$(portion 1000)
+	export GOSSIPTEST_BASE=$seed GOSSIPTEST_RUNS
 	go test -count=1 -v -timeout=1h -run='^TestChaos$' ./gossip/calls ./gossip/events
 	go -C examples/downstream test -count=1 -v -run='^TestSilencesOutliveEverything$' ./silences
-	GOSSIPTEST_RUNS=200 go test -count=1 -v -timeout=1h -run='^TestFlagsUnderFaults$' ./examples/service
-	GOSSIPTEST_RUNS=300 go -C examples/cache test -count=1 -v -run='^TestChaos$' .
+	GOSSIPTEST_RUNS=$(portion 200) go test -count=1 -v -timeout=1h -run='^TestFlagsUnderFaults$' ./examples/service
+	GOSSIPTEST_RUNS=$(portion 300) go -C examples/cache test -count=1 -v -run='^TestChaos$' .
 }
 
 # ratelimit_plans compares the rate limiter with exact buckets on 600 random plans, in two processes.
@@ -176,20 +183,20 @@ ratelimit_plans() {
 	go test -c -o "$out/ratelimit" ./gossip/ratelimit
 	together "limiter_plans $seed" "limiter_plans $((seed + 1))"
 }
-limiter_plans() { GOMAXPROCS=1 GOSSIPTEST_BASE=$1 GOSSIPTEST_RUNS=150 "$out/ratelimit" -test.timeout=1h -test.run='^TestPlans'; }
+limiter_plans() { GOMAXPROCS=1 GOSSIPTEST_BASE=$1 GOSSIPTEST_RUNS=$(portion 150) "$out/ratelimit" -test.timeout=1h -test.run='^TestPlans'; }
 
 # bridge takes five processes from memberlist to Grapevine and back, and checks the member lists of mixed clusters under
 # 300 random fault schedules for each pair of stages.
 bridge() {
 	GRAPEVINE_FULL=1 go -C examples/migrate test -count=1 -v .
-	GOSSIPTEST_RUNS=300 GOSSIPTEST_BASE=$seed go -C gossip/memberlist test -count=1 -v -timeout=1h -run='^TestChaos$' .
+	GOSSIPTEST_RUNS=$(portion 300) GOSSIPTEST_BASE=$seed go -C gossip/memberlist test -count=1 -v -timeout=1h -run='^TestChaos$' .
 }
 
 # bridge_plans compares the bridge with memberlist on 300 random plans. It also plays the plans that have found faults in the order
 # of broadcasts, or in bursts. memberlist's own randomness has no seed, so such a fault shows only in some runs.
 bridge_plans() {
 	local plans
-	for plans in 1,1798583484{101,140,171,292} 1,1798589163171 1,1798589361144 1,1798593274039 "300,$seed"; do
+	for plans in 1,1798583484{101,140,171,292} 1,1798589163171 1,1798589361144 1,1798593274039 "$(portion 300),$seed"; do
 		GRAPEVINE_PLANS=$plans go -C gossip/memberlist test -count=1 -v -timeout=1h -run='^TestPlans$' ./internal/comparetest
 	done
 }
@@ -274,6 +281,9 @@ proxies() { .ci/proxies; }
 
 kills() { full_size Kill ./storage/filestore; }
 
+# cluster_kills kills and restarts all processes of a cluster 200 times.
+cluster_kills() { GRAPEVINE_KILLS=$(portion 200),$seed full_size KilledProcesses ./internal/acceptance/persisttest; }
+
 deploys() { full_size '.*' -skip='^TestRoomsOnRealProcesses$' ./examples/service; }
 
 presence() { full_size RoomsOnRealProcesses ./examples/service; }
@@ -292,7 +302,7 @@ week() { .ci/week; }
 # reproducible runs 200 seeds twice each, a fifth of them beside busy loops: those of the test of all features, and those of
 # each example that simulates a cluster without the runtime overlay. GRAPEVINE_RUNS sets another number.
 reproducible() {
-	local dir tests fifth=$((${GRAPEVINE_RUNS:-200} / 5))
+	local dir tests fifth=$(((${GRAPEVINE_RUNS:-$(portion 200)} + 4) / 5))
 	while read -r dir tests; do
 		echo "--- $dir"
 		go -C "$dir" test -c -o "$out/reproducible" .

@@ -55,12 +55,16 @@ conda() {
 }
 
 # get_prometheus sets $prometheus and $promtool to the paths of these programs. If they are missing, it unpacks the
-# Debian package into $out, because installing the package would start a Prometheus server.
+# Debian packages into $out, because installing them would start a Prometheus server.
 get_prometheus() {
 	if promtool=$(command -v promtool) && prometheus=$(command -v prometheus); then return; fi
 	debian # without arguments, this only updates the package index
-	(cd "$out" && apt-get download -qq -o APT::Sandbox::User=root prometheus && dpkg -x prometheus_*.deb prometheus)
+	local package
+	for package in prometheus $(apt-cache pkgnames promtool); do # since Debian 13, promtool has a package of its own
+		(cd "$out" && apt-get download -qq -o APT::Sandbox::User=root "$package" && dpkg -x "$package"_*.deb prometheus)
+	done
 	promtool=$out/prometheus/usr/bin/promtool prometheus=$out/prometheus/usr/bin/prometheus
+	[ -x "$promtool" ] && [ -x "$prometheus" ] || fail "the packages lack promtool or prometheus: install both programs"
 }
 
 # get_redis puts redis-server in the PATH if it is missing. Installing Debian's package of that name would start a server,
