@@ -27,7 +27,9 @@ import (
 // Timers.Ping, or move the clock with its own method, which the nodes experience as a suspended process, and then
 // call Advance.
 //
-// The test fails if d is negative, or if a goroutine keeps running or waits for a mutex for ten seconds of real time.
+// The test fails if d is negative, or if a goroutine keeps running or waits for a mutex for ten seconds, not counting
+// the time that it waits for a processor on a busy machine.
+//
 // Advance must be called from the goroutine running the test, and not within [Run], which has [Sim.RunFor].
 func Advance[C *Clock | *bclock.Mock](t testing.TB, clk C, d time.Duration) {
 	t.Helper()
@@ -43,7 +45,7 @@ func Advance[C *Clock | *bclock.Mock](t testing.TB, clk C, d time.Duration) {
 	}
 }
 
-// settleTimeout is how long Advance waits, in real time, for the goroutines of a test to block.
+// settleTimeout is how long Advance waits for the goroutines of a test to block; see goroutines.Stopwatch.
 const settleTimeout = 10 * time.Second
 
 // A stepper is a manual clock that knows when its next timer is due.

@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/plugin"
+	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -140,7 +141,7 @@ func Start(t testing.TB, app App) (stop func() error) {
 	return stop
 }
 
-// stopTimeout is how long to wait, in real time, for a node with a manual clock to stop. After that, the test
+// stopTimeout is how long to wait for a node with a manual clock to stop; see goroutines.Stopwatch. After that, the test
 // helper advances the clock so that the node's own shutdown timeout can expire. Otherwise a blocked callback would
 // hang the test.
 const stopTimeout = 3 * time.Second
@@ -161,20 +162,11 @@ func runUntilStopped(t testing.TB, name string, clk clock.Manual, app App) (stop
 	}()
 	end := func() error {
 		cancel()
-		var late <-chan time.Time
-		if clk != nil {
-			ticker := time.NewTicker(stopTimeout)
-			defer ticker.Stop()
-			late = ticker.C
+		for clk != nil && !isClosedWithin(done, stopTimeout) {
+			clk.Advance(time.Minute)
 		}
-		for {
-			select {
-			case <-done:
-				return result
-			case <-late:
-				clk.Advance(time.Minute)
-			}
-		}
+		<-done
+		return result
 	}
 	var stopped atomic.Bool // whether the test called the stop function, and so received the error itself
 	t.Cleanup(func() {
@@ -186,6 +178,17 @@ func runUntilStopped(t testing.TB, name string, clk clock.Manual, app App) (stop
 		stopped.Store(true)
 		return end()
 	}, done
+}
+
+// isClosedWithin waits until done is closed or the timeout has expired, and reports whether done is closed.
+func isClosedWithin(done <-chan struct{}, timeout time.Duration) bool {
+	ctx, cancel := goroutines.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+	return isDone(done)
 }
 
 // String returns the node's ID and address, for test messages.

@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/sim/nethook"
+	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -38,7 +39,7 @@ type networkResolver struct{ resolver.Resolver }
 
 // These durations are on the test's own clock, which also runs while a manual clock stands still.
 const (
-	introduceTimeout = 5 * time.Second        // how long introduce waits in total
+	introduceTimeout = 5 * time.Second        // how long introduce waits in total; see goroutines.Stopwatch
 	introduceRecheck = 100 * time.Millisecond // how often it reconsiders which nodes to wait for
 )
 
@@ -49,7 +50,7 @@ const (
 func introduce(t testing.TB, network *Network, r *resident) {
 	t.Helper()
 	nethook.Of(network).Nodes.Store(r.addr, r)
-	ctx, cancel := context.WithTimeout(context.Background(), introduceTimeout)
+	ctx, cancel := goroutines.WithTimeout(context.Background(), introduceTimeout)
 	defer cancel()
 	_ = r.g.Sync(ctx) // lets r publish its descriptor; if r has stopped instead, the test's cleanup reports that
 	for {

@@ -16,7 +16,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/internal/sim/report"
 	"github.com/grapevine-go/grapevine/internal/sim/seeded"
-	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
 // A runner runs one test with a series of seeds and reports the first failure.
@@ -27,14 +26,13 @@ type runner struct {
 	settings    settings
 	fail        func(text string)
 	dir         string        // directory of saved failures
-	hangTimeout time.Duration // a run counts as hung after this much real time without a simulation step
+	hangTimeout time.Duration // a run counts as hung once it has been blocked for this long; see stall
 	leaked      bool          // the current run leaked goroutines, and the leak has been recorded
 	bubbleMode  bool          // the runner was created by Bubble, so runs need not be deterministic
 	unabridged  bool          // the runner was created by Failure, whose caller may search for any part of the report
 	summary     summary
-	progress    atomic.Pointer[simhost.Log]
-	current     atomic.Pointer[Sim] // the run in progress, for the watchdog
-	drainChecks atomic.Int64        // iterations of awaitGoroutines, which the watchdog counts as progress
+	progress    atomic.Pointer[progress] // nil until the current run has started
+	current     atomic.Pointer[Sim]      // the run in progress, for the watchdog
 }
 
 // trySeed executes the i'th run of the test and, if the settings call for it, repeats the run to check that it is

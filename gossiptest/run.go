@@ -29,7 +29,7 @@ const (
 	hostStopTimeout    = time.Minute      // virtual time that a host gets to stop at the end of a run
 	settleTime         = 5 * time.Second  // virtual time that always passes after the hosts have stopped
 	leakTimeout        = 10 * time.Minute // virtual time after which a remaining goroutine counts as leaked
-	defaultHangTimeout = 5 * time.Second  // a run counts as hung after this much real time without an event
+	defaultHangTimeout = 5 * time.Second  // a run counts as hung once it has been blocked for this long; see stall
 	shrinkLimit        = 20 * time.Second // default real time spent minimizing a failed run; see shrinker
 )
 
@@ -70,6 +70,10 @@ const (
 //
 // Leaked goroutines also fail the run. A goroutine counts as leaked if it still exists ten virtual minutes after
 // all hosts have stopped, unless its package was passed to [Sim.AllowLeaks].
+//
+// A run that hangs ends the process with a report of the goroutines responsible. It hangs if it stays blocked for five
+// seconds on a mutex or on something outside the simulation, or uses 30 seconds of CPU time within one step. Time that it
+// spends waiting for a processor on a busy machine does not count.
 //
 // A panic in body, in a function passed to At or Cleanup, or in an application's Run method is reported like any
 // other failure. After [Sim.Machines], so is a panic on any goroutine of a host. A panic on any other goroutine ends
@@ -315,8 +319,8 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 		MaxFrame: maxSimFrame, MaxSteps: maxSteps, Resets: true, Origins: a.isCompared, OnSocket: s.useSockets, OnWarning: s.warn,
 		Rule: func(from, to int, frame []byte) (bool, time.Duration) { return s.rules.apply(from, to, frame) }, Seeds: s.seeds, OnFrame: s.history.Record,
 	})
-	r.progress.Store(s.world.Log())
 	r.current.Store(s)
+	r.progress.Store(&progress{bubble: goroutines.Bubble(goroutines.Own()), log: s.world.Log()})
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	s.ctx = runContext{ctx}

@@ -6,6 +6,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
@@ -17,44 +18,124 @@ import (
 // by endlessLimits.
 const checksPerLimit, endlessLimits = 5, 6
 
-// watch starts a watchdog that prints a diagnosis and exits the process if the run hangs. A run counts as hung if
-// the simulator has executed no event for r.hangTimeout while a goroutine in the synctest bubble is blocked on
-// something outside it, typically a mutex. It also counts as hung if a goroutine runs for several times that long
-// without blocking. Exiting is the only option, because a hung bubble never returns to the test.
+// watch starts a watchdog that prints a diagnosis and exits the process if the run hangs. Exiting is the only option,
+// because a hung bubble never returns to the test.
 func (r *runner) watch(a attempt) (stop func()) {
 	done := make(chan struct{})
 	r.progress.Store(nil)
 	go func() {
-		tick := time.NewTicker(r.hangTimeout / checksPerLimit)
-		defer tick.Stop()
-		last, still := -1, 0
+		period := r.hangTimeout / checksPerLimit
+		last, st := -1, (*stall)(nil)
 		for {
 			select {
 			case <-done:
 				return
-			case <-tick.C:
+			case <-time.After(period):
 			}
-			log := r.progress.Load()
+			p := r.progress.Load()
 			// The run has not started yet, so skip this check. If the test was built with gossiptest/locks,
 			// synctest bubbles run one at a time, and this run may be waiting for its turn.
-			if log == nil {
+			if p == nil {
 				continue
 			}
-			steps := log.Steps()
-			if n := steps + int(r.drainChecks.Load()); n != last {
-				last, still = n, 0
+			if n := p.count(); n != last {
+				last, st = n, newStall(p.bubble)
 				continue
 			}
-			if still++; still < checksPerLimit {
-				continue
-			}
-			if why := describeHang(still >= checksPerLimit*endlessLimits); why != "" {
-				fmt.Fprint(os.Stderr, r.hangText(a, steps, why))
+			if why := st.check(period, r.hangTimeout); why != "" && p.count() == last {
+				fmt.Fprint(os.Stderr, r.hangText(a, p.log.Steps(), why))
 				os.Exit(2)
 			}
 		}
 	}()
 	return func() { close(done) }
+}
+
+// progress is what the watchdog knows about a run that has started.
+type progress struct {
+	bubble      string // the number of the run's synctest bubble
+	log         *simhost.Log
+	drainChecks atomic.Int64 // iterations of awaitGoroutines
+}
+
+// count returns a number that grows while the run makes progress.
+func (p *progress) count() int { return p.log.Steps() + int(p.drainChecks.Load()) }
+
+// A stall is a period in which a run executes no step. Its durations come from a Stopwatch, so they do not grow while
+// the run is only waiting for a processor.
+type stall struct {
+	watch  *goroutines.Stopwatch
+	bubble string
+	// members holds the IDs of the goroutines that have been seen in the bubble. The runtime takes a goroutine out of
+	// its bubble while it helps the garbage collector, and the goroutine may hold a mutex meanwhile.
+	members map[string]bool
+
+	total   time.Duration
+	waits   string        // where the run's goroutines were blocked at the last check, or "" if any of them was active
+	blocked time.Duration // how long waits has stayed the same
+}
+
+func newStall(bubble string) *stall {
+	return &stall{watch: goroutines.NewStopwatch(), bubble: bubble, members: make(map[string]bool)}
+}
+
+// isMember reports whether a goroutine belongs to the run, and not, for example, to a parallel test.
+func (st *stall) isMember(stack string) bool {
+	id := goroutines.IDOf(stack)
+	if goroutines.Bubble(stack) == st.bubble {
+		st.members[id] = true
+	}
+	return st.members[id]
+}
+
+// check inspects the goroutines after the watchdog has slept for period, and returns the result of judge.
+func (st *stall) check(period, limit time.Duration) string {
+	setDebug()
+	counted, all := st.watch.Lap(period, st.isMember)
+	return st.judge(counted, limit, all)
+}
+
+// judge extends the stall by d, at the end of which the goroutines had the given stacks. It explains why the run hangs
+// and what to do about it, or returns "" if the run may still continue. A run hangs if all of its goroutines have stayed
+// blocked for limit, one of them on something outside the bubble, typically a mutex. It also hangs if it has executed no
+// step for several times that long.
+func (st *stall) judge(d, limit time.Duration, all []string) string {
+	own := slices.DeleteFunc(slices.Clone(all), func(g string) bool { return !st.isMember(g) })
+	stuck, busy := blocked(own)
+	waits := ""
+	if len(stuck) > 0 {
+		waits = positions(own)
+	}
+	st.total += d
+	if st.blocked += d; waits == "" || waits != st.waits {
+		st.waits, st.blocked = waits, 0
+	}
+	switch {
+	case st.blocked >= limit-limit/checksPerLimit: // the first check only finds the positions
+		return describeBlocked(stuck, own, all)
+	case st.total < limit*endlessLimits:
+		return ""
+	case strings.Contains(fmt.Sprint(own), "gossiptest.(*History).Check("):
+		return "The function passed to History.Check is too slow. Each operation with an unknown outcome can double the time of a " +
+			"linearizability check, so record fewer operations, or set ReadOnly in the Options of package linearizability.\n"
+	case len(busy) > 0:
+		return "These goroutines keep running, or are in a system call, and the run makes no progress:\n\n" + strings.Join(busy, "\n\n") + "\n"
+	case len(stuck) > 0 && st.total >= 2*limit*endlessLimits: // a loop that spends nearly all of its time waiting
+		return describeBlocked(stuck, own, all)
+	}
+	return ""
+}
+
+// positions returns a text that stays the same for as long as none of the goroutines gets any further.
+func positions(stacks []string) string {
+	var b strings.Builder
+	for _, g := range stacks {
+		if heldOutside(g) { // it spins, so its position varies
+			g, _, _ = strings.Cut(g, "\n")
+		}
+		b.WriteString(goroutines.Position(g))
+	}
+	return b.String()
 }
 
 // earlierFailures formats the failures that a hung run recorded before it hung, or returns "" if it recorded no
@@ -74,46 +155,79 @@ func (s *Sim) earlierFailures() string {
 const overlayAdvice = "use the overlay that lets time pass anyway: " +
 	"overlay=$(go run github.com/grapevine-go/grapevine/gossiptest/locks) && go test -overlay \"$overlay\" .\n"
 
-// describeHang explains why a run is making no progress and what to do about it. It returns "" if the run may still
-// continue. overdue is true once the run has stalled for so long that even goroutines that are still running should be
-// reported as hung.
-func describeHang(overdue bool) string {
-	all := dump()
-	stuck, busy := blocked(all)
-	switch {
-	case len(stuck) > 0:
-		text := "A goroutine is blocked by something outside the bubble:\n\n" + strings.Join(stuck, "\n\n")
-		if heldOutside(stuck[0]) {
-			text += "\n\nA goroutine outside the run holds the mutex: release it before the run, or create it during the run.\n"
-			if holders := holders(stuck[0]); len(holders) > 0 {
-				text += "These goroutines may hold it:\n\n" + strings.Join(holders, "\n\n") + "\n"
-			}
-			return text
-		}
-		if !strings.Contains(stuck[0], " [sync.") {
-			text += "\n\nIt may be waiting for a socket, a process, or a channel created before the run. Create that resource during the run, or use a fake. " +
-				"If a library keeps this goroutine for the whole process, as metrics libraries do, make it start the goroutine before the run.\n"
-			if strings.Contains(stuck[0], " [select") {
-				text += "If a library keeps the channel in a package variable, as etcd's client does, " + overlayAdvice
-			}
-			if starter := creatorStack(stuck[0]); starter != "" {
-				text += "It was started by this goroutine:\n\n" + starter + "\n"
-			}
-			return text
-		}
-		text += "\n\nDo not hold a mutex while waiting for something else: virtual time cannot advance while a goroutine is waiting for the mutex.\n" +
-			"If you cannot change the code, " + overlayAdvice
-		if holders := holders(stuck[0]); len(holders) > 0 {
-			text += "These goroutines are blocked and may hold the mutex:\n\n" + strings.Join(holders, "\n\n") + "\n"
+// describeBlocked explains why the goroutines in stuck keep a run from making progress, and what to do about it. own
+// holds the stacks of the run, and all those of the process.
+func describeBlocked(stuck, own, all []string) string {
+	// A goroutine that waits for one of Grapevine's locks is a consequence of the hang if anything else is stuck.
+	causes := slices.DeleteFunc(slices.Clone(stuck), awaitsOwnLock)
+	if len(causes) == 0 {
+		return describeOwnLock(stuck, own)
+	}
+	first := causes[0]
+	text := "A goroutine is blocked by something outside the bubble:\n\n" + strings.Join(causes, "\n\n")
+	if heldOutside(first) {
+		text += "\n\nA goroutine outside the run holds the mutex: release it before the run, or create it during the run.\n"
+		if holders := holders(first, all); len(holders) > 0 {
+			text += "These goroutines may hold it:\n\n" + strings.Join(holders, "\n\n") + "\n"
 		}
 		return text
-	case overdue && strings.Contains(fmt.Sprint(all), "gossiptest.(*History).Check("):
-		return "The function passed to History.Check is too slow. Each operation with an unknown outcome can double the time of a " +
-			"linearizability check, so record fewer operations, or set ReadOnly in the Options of package linearizability.\n"
-	case overdue && len(busy) > 0:
-		return "These goroutines keep running, or are in a system call, and the run makes no progress:\n\n" + strings.Join(busy, "\n\n") + "\n"
+	}
+	if !goroutines.AwaitsMutex(first) {
+		text += "\n\nIt may be waiting for a socket, a process, or a channel created before the run. Create that resource during the run, or use a fake. " +
+			"If a library keeps this goroutine for the whole process, as metrics libraries do, make it start the goroutine before the run.\n"
+		if strings.Contains(first, " [select") {
+			text += "If a library keeps the channel in a package variable, as etcd's client does, " + overlayAdvice
+		}
+		if i := slices.IndexFunc(all, func(g string) bool { return goroutines.IDOf(g) == goroutines.Creator(first) }); i >= 0 {
+			text += "It was started by this goroutine:\n\n" + all[i] + "\n"
+		}
+		return text
+	}
+	text += "\n\nDo not hold a mutex while waiting for something else: virtual time cannot advance while a goroutine is waiting for the mutex.\n" +
+		"If you cannot change the code, " + overlayAdvice
+	if holders := holders(first, all); len(holders) > 0 {
+		text += "These goroutines are blocked and may hold the mutex:\n\n" + strings.Join(holders, "\n\n") + "\n"
+	}
+	return text
+}
+
+// describeOwnLock explains a hang in which all goroutines in stuck wait for locks of Grapevine. own holds the stacks of
+// the run.
+func describeOwnLock(stuck, own []string) string {
+	for _, g := range own {
+		if method := lockedCallback(g); method != "" {
+			return "The function passed to " + method + " is called with the simulation locked, so it must not block or use the simulation:\n\n" + g + "\n"
+		}
+	}
+	return "These goroutines are waiting for a lock inside Grapevine. This is a bug in Grapevine, not in your code; please report it:\n\n" +
+		strings.Join(stuck, "\n\n") + "\n"
+}
+
+// lockedCallback returns the name of the method whose callback a goroutine is running with the simulation locked, or ""
+// if it is not running one.
+func lockedCallback(stack string) string {
+	switch {
+	case strings.Contains(stack, "/gossiptest.frameRules.apply("):
+		return "Sim.Rule"
+	case strings.Contains(stack, "/report.(*Frames).Record("):
+		return "Sim.DescribeFrames"
 	}
 	return ""
+}
+
+// awaitsOwnLock reports whether a goroutine is waiting for a mutex that Grapevine's code locks.
+func awaitsOwnLock(stack string) bool {
+	if !goroutines.AwaitsMutex(stack) && !heldOutside(stack) {
+		return false
+	}
+	lines := strings.Split(stack, "\n")
+	for i := 1; i+1 < len(lines); i += 2 {
+		function, file := lines[i], lines[i+1]
+		if !strings.HasPrefix(function, "sync.") && !strings.HasPrefix(function, "internal/") && !strings.HasPrefix(function, "runtime.") {
+			return goroutines.IsLibrary(function, file)
+		}
+	}
+	return false
 }
 
 // setDebug adds two settings to GODEBUG. One makes stack traces, including those of panics, show goroutine labels.
@@ -138,19 +252,14 @@ func dump() []string {
 	return goroutines.All()
 }
 
-// blocked classifies the stacks of the goroutines that are in a synctest bubble. If any of them are running, it
-// returns their stacks in busyStacks. Otherwise stuckStacks holds the stacks of those that are blocked on something
-// outside the bubble.
-func blocked(all []string) (stuckStacks, busyStacks []string) {
-	for _, g := range all {
+// blocked classifies the stacks of the goroutines of a run. If any of them are active, it returns their stacks in
+// busyStacks. Otherwise stuckStacks holds the stacks of those that are blocked on something outside the bubble.
+func blocked(own []string) (stuckStacks, busyStacks []string) {
+	for _, g := range own {
 		head, _, _ := strings.Cut(g, "\n")
 		switch {
-		case !strings.Contains(head, "synctest bubble"), strings.Contains(head, "(durable)"), strings.Contains(head, "synctest.Wait"):
-		case strings.Contains(g, "gossiptest.dump("): // skip awaitGoroutines, which is only waiting for the watchdog's stack dump to finish
-		case heldOutside(g):
-			stuckStacks = append(stuckStacks, g)
-		case strings.Contains(head, "[running"), strings.Contains(head, "[runnable"),
-			strings.Contains(head, "[syscall"): // count a system call as running, because a slow disk is not a hang
+		case strings.Contains(head, "(durable)"), strings.Contains(head, "[synctest."):
+		case goroutines.IsActive(g) && !heldOutside(g):
 			busyStacks = append(busyStacks, g)
 		default:
 			stuckStacks = append(stuckStacks, g)
@@ -169,23 +278,15 @@ func heldOutside(stack string) bool {
 	return strings.Contains(stack, "\ninternal/sync.(*Mutex).awaitOutside(")
 }
 
-// creatorStack returns the stack of the goroutine that started the one with the given stack, or "" if the creator
-// has exited.
-func creatorStack(stack string) string {
-	_, id, _ := strings.Cut(stack, " in goroutine ")
-	id, _, _ = strings.Cut(id, "\n")
-	return goroutines.Stack(id)
-}
-
 // holders takes the stack of a goroutine that is waiting for a mutex, and returns the stacks of the goroutines that
 // may hold that mutex. It picks goroutines that are blocked in the same package as the waiter and on the same
 // simulated host, or on any host if the waiter belongs to the test itself. If the mutex is held outside the
 // synctest bubble, it picks that package's goroutines outside any bubble.
-func holders(stuck string) (list []string) {
+func holders(stuck string, all []string) (list []string) {
 	head, _, _ := strings.Cut(stuck, "\n")
 	_, host, _ := strings.Cut(head, ", synctest bubble ")
 	pkg, outside := goroutines.Package(stuck), heldOutside(stuck)
-	for _, g := range dump() {
+	for _, g := range all {
 		head, _, _ := strings.Cut(g, "\n")
 		waits := strings.Contains(head, "(durable)") && strings.HasSuffix(head, ", synctest bubble "+host)
 		switch {
@@ -312,6 +413,6 @@ func (r *runner) awaitGoroutines() {
 	bubble := goroutines.Bubble(goroutines.Own())
 	for wait := 10 * time.Millisecond; wait < leakTimeout && len(inBubble(bubble)) > 2; wait += wait / 4 {
 		time.Sleep(wait / 4)
-		r.drainChecks.Add(1)
+		r.progress.Load().drainChecks.Add(1)
 	}
 }

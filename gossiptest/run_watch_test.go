@@ -1,10 +1,13 @@
 package gossiptest
 
 import (
+	"fmt"
 	"os"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -102,12 +105,123 @@ func TestLongWaitIsNoHang(t *testing.T) {
 	})
 }
 
-// TestSystemCallIsNoHang checks that a goroutine in a system call, such as fsync, counts as running.
+// TestSystemCallIsNoHang checks that a goroutine in a system call, such as fsync, or in the runtime, counts as running.
 func TestSystemCallIsNoHang(t *testing.T) {
-	for state, hangs := range map[string]bool{"syscall": false, "running": false, "sync.Mutex.Lock": true, "select (durable)": false} {
+	for state, hangs := range map[string]bool{"syscall": false, "running": false, "sync.Mutex.Lock": true, "select (durable)": false,
+		"GC assist wait": false, "GC assist marking": false, "semacquire": false, "preempted": false, "wait for GC cycle": false, "IO wait": true} {
 		stuck, _ := blocked([]string{"goroutine 7 [" + state + ", synctest bubble 3]:\n"})
 		if got := len(stuck) > 0; got != hangs {
 			t.Errorf("a goroutine in state %s hangs: %v, want %v", state, got, hangs)
+		}
+	}
+}
+
+// wantHang reruns the test as a child process that must hang, and checks what its report contains.
+func wantHang(t *testing.T, want, unwanted []string) {
+	t.Helper()
+	text, code := again(t, hangs+"=1")
+	for _, part := range want {
+		if code != 2 || !strings.Contains(text, part) {
+			t.Errorf("the process ends with %d; no %q in\n%s", code, part, text)
+		}
+	}
+	for _, part := range unwanted {
+		if strings.Contains(text, part) {
+			t.Errorf("%q in\n%s", part, text)
+		}
+	}
+}
+
+// TestHangOnOwnLockNamesCulprit checks whom the report blames when goroutines wait for the simulator's own lock.
+func TestHangOnOwnLockNamesCulprit(t *testing.T) {
+	const ours, users = "This is a bug in Grapevine", "Do not hold a mutex"
+	for _, tt := range []struct {
+		name           string
+		bug            func(s *Sim)
+		want, unwanted []string
+	}{
+		{"simulator", func(s *Sim) { s.world.Locked(func() { s.world.Len() }) }, []string{ours}, []string{users}},
+		{"Rule", func(s *Sim) {
+			s.Rule(func(*Packet) Verdict { return Verdict{Drop: s.world.Len() == 0} })
+		}, []string{"The function passed to Sim.Rule", "run_watch_test.go:"}, []string{ours, users}},
+		{"DescribeFrames", func(s *Sim) {
+			s.DescribeFrames(func([]byte) string { return fmt.Sprint(s.world.Len()) })
+		}, []string{"The function passed to Sim.DescribeFrames", "run_watch_test.go:"}, []string{ours, users}},
+		{"user", func(s *Sim) {
+			var mu sync.Mutex
+			s.world.Locked(func() {
+				go s.world.Len()
+				mu.Lock()
+				mu.Lock()
+			})
+		}, []string{users}, []string{ours, "(*World).Len("}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			if os.Getenv(hangs) == "" {
+				wantHang(t, tt.want, tt.unwanted)
+				return
+			}
+			RunWithShortHangTimeout(t, func(s *Sim) {
+				NewCluster(s, 2, newMember)
+				tt.bug(s)
+				s.RunFor(time.Second)
+			})
+		})
+	}
+}
+
+// TestHangBesideBusyBubble checks that a goroutine of another bubble neither hides a hang nor appears in its report.
+func TestHangBesideBusyBubble(t *testing.T) {
+	if os.Getenv(hangs) == "" {
+		wantHang(t, []string{"Do not hold a mutex"}, []string{"keepBusy"})
+		return
+	}
+	go t.Run("other", func(t *testing.T) { synctest.Test(t, keepBusy) })
+	RunWithShortHangTimeout(t, func(*Sim) {
+		var mu sync.Mutex
+		mu.Lock()
+		mu.Lock()
+	})
+}
+
+func keepBusy(*testing.T) {
+	for {
+		runtime.Gosched()
+	}
+}
+
+// TestStallVerdicts checks how long sequences of stack traces must last to count as a hang. Each check takes a second.
+func TestStallVerdicts(t *testing.T) {
+	stack := func(id int, state, function string) string {
+		return fmt.Sprintf("goroutine %d [%s]:\n%s()\n\t/app/main.go:7 +0x1", id, state, function)
+	}
+	waiter := stack(1, "sync.Mutex.Lock, synctest bubble 3", "app.wait")
+	for _, tt := range []struct {
+		name   string
+		others func(check int) string
+		checks int
+		want   string
+	}{
+		{"holder sleeps", func(int) string { return stack(2, "sleep (durable), synctest bubble 3", "app.hold") }, 5, "Do not hold a mutex"},
+		{"holder computes", func(int) string { return stack(2, "runnable, synctest bubble 3", "app.hold") }, 30, "keep running"},
+		{"holder helps the garbage collector", func(check int) string {
+			if check == 1 {
+				return stack(2, "runnable, synctest bubble 3", "app.hold")
+			}
+			return stack(2, "GC assist wait", "app.hold")
+		}, 30, "keep running"},
+		{"holder moves between waits", func(check int) string {
+			return stack(2, "chan receive, synctest bubble 3", fmt.Sprint("app.hold", check))
+		}, 60, "blocked by something outside"},
+		{"another bubble computes", func(int) string { return stack(2, "runnable, synctest bubble 31", "app.other") }, 5, "Do not hold a mutex"},
+	} {
+		st, checks, why := newStall("3"), 0, ""
+		for why == "" && checks < 100 {
+			checks++
+			why = st.judge(time.Second, defaultHangTimeout, []string{waiter, tt.others(checks)})
+		}
+		if checks != tt.checks || !strings.Contains(why, tt.want) {
+			t.Errorf("%s: after %d checks, the verdict is %q, want %q after %d", tt.name, checks, why, tt.want, tt.checks)
 		}
 	}
 }

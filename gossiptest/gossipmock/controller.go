@@ -29,7 +29,7 @@ type T interface {
 //
 // It differs from gomock.NewController when an unexpected call comes from a goroutine other than the test's, as a
 // node's calls do. golang/mock exits only that goroutine, so a test that waits for the goroutine's work hangs
-// forever. This controller gives the test half a second of real time to finish. After that, it prints the
+// forever. This controller gives the test half a second to finish, or longer if the machine is busy. After that, it prints the
 // unexpected call and the stack of the goroutine that called NewController, which shows what the test is waiting
 // for, and exits the process. The package's remaining tests then do not run. This also works in a testing/synctest
 // bubble, even if its virtual time has stopped.
@@ -49,11 +49,12 @@ func newController(t T, testTimeout, cleanupTimeout time.Duration) *gomock.Contr
 }
 
 // After a failure, the test function must return within testTimeout and its cleanups must finish within
-// cleanupTimeout, both in real time. Cleanups are given more time because they may stop a node that is waiting for
-// a peer to time out.
+// cleanupTimeout, both as a goroutines.Stopwatch measures them. Cleanups are given more time because they may stop a
+// node that is waiting for a peer to time out.
 const (
 	testTimeout    = 500 * time.Millisecond
 	cleanupTimeout = 10 * time.Second
+	pollInterval   = 100 * time.Millisecond
 )
 
 // reporter is the gomock.TestReporter of a controller. After a failure, it checks that the test finishes.
@@ -81,14 +82,23 @@ func (r *reporter) Fatalf(format string, args ...any) {
 
 // watch exits the process if the test does not finish in time.
 func (r *reporter) watch(text string) {
-	time.Sleep(r.testTimeout)
-	if !r.returned.Load() {
+	if !endsWithin(&r.returned, r.testTimeout) {
 		r.exit(text, r.testTimeout)
 	}
-	time.Sleep(r.cleanupTimeout)
-	if !r.over.Load() {
+	if !endsWithin(&r.over, r.cleanupTimeout) {
 		r.exit(text, r.testTimeout+r.cleanupTimeout)
 	}
+}
+
+// endsWithin reports whether isOver becomes true within the timeout. It polls, because the test may be in a bubble,
+// whose channels cannot be used from outside.
+func endsWithin(isOver *atomic.Bool, timeout time.Duration) bool {
+	ctx, cancel := goroutines.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	for ctx.Err() == nil && !isOver.Load() {
+		time.Sleep(pollInterval)
+	}
+	return isOver.Load()
 }
 
 func (r *reporter) exit(text string, waited time.Duration) {

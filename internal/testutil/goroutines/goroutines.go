@@ -94,6 +94,14 @@ func TopFunction(stack string) (pkg, name string) {
 	return "", ""
 }
 
+// IsLibrary reports whether a function, which is defined in the given file, is part of Grapevine, and not of a test, an
+// example or another module. The arguments are two consecutive lines of a stack trace.
+func IsLibrary(function, file string) bool {
+	rest, ok := strings.CutPrefix(function, "github.com/grapevine-go/grapevine")
+	return ok && strings.IndexAny(rest, "/.") == 0 && !strings.HasPrefix(rest, "/examples/") &&
+		!strings.Contains(rest, "/testdata/") && !strings.Contains(file, "_test.go:")
+}
+
 // IsStandard reports whether pkg, whose source includes the given file, is part of the standard library. In a
 // program built with -trimpath, it treats every import path without a domain name as standard.
 func IsStandard(pkg, file string) bool {

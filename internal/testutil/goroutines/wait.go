@@ -17,28 +17,39 @@ type Waiter struct {
 	buf []byte
 }
 
-// Wait returns "" once the goroutines are blocked. If that takes longer than timeout, it returns the stack trace of
-// a goroutine that is not. In a synctest bubble, where the time does not pass, Wait has no timeout.
+// Wait returns "" once the goroutines are blocked. If that takes longer than timeout, as a [Stopwatch] measures it, Wait
+// returns the stack trace of a goroutine that is not. In a synctest bubble, where the time does not pass, Wait has no
+// timeout.
 func (w *Waiter) Wait(timeout time.Duration) (busy string) {
-	began := time.Now()
-	for attempt := 0; ; attempt++ {
+	var watch *Stopwatch
+	began, period := time.Now(), timeout/lapsPerTimeout+1
+	for attempt, total := 0, time.Duration(0); ; attempt++ {
 		runtime.Gosched()
 		all := w.snapshot()
-		if busy = findBusy(all); busy == "" || time.Since(began) > timeout {
+		if busy = findBusy(all); busy == "" || total >= timeout {
 			return busy
 		}
-		// Each snapshot stops the goroutines that are being waited for, so back off. In a bubble, sleeping would
-		// advance the bubble's time.
-		if attempt >= 3 && Bubble(all[0].stack) == "" {
-			time.Sleep(time.Duration(min(attempt, 100)) * 20 * time.Microsecond)
+		if attempt < 3 || Bubble(all[0].stack) != "" { // in a bubble, sleeping would advance the bubble's time
+			continue
 		}
+		// Each snapshot stops the goroutines that are being waited for, so back off. After one period, take only one
+		// snapshot in each lap, whose CPU time would otherwise be mostly that of the snapshots.
+		if waited := time.Since(began); waited < period {
+			time.Sleep(max(time.Duration(min(attempt, 100))*20*time.Microsecond, waited/16))
+			continue
+		}
+		if watch == nil {
+			watch = NewStopwatch()
+		}
+		time.Sleep(period)
+		counted, _ := watch.Lap(period, func(stack string) bool { return IDOf(stack) == IDOf(busy) })
+		total += counted
 	}
 }
 
 // A goroutine is a parsed stack trace.
 type goroutine struct {
 	id, parent string // the parent is "" if the runtime started the goroutine
-	state      string
 	stack      string
 }
 
@@ -50,28 +61,9 @@ func (w *Waiter) snapshot() (all []goroutine) {
 		n = runtime.Stack(w.buf, true)
 	}
 	for stack := range strings.SplitSeq(string(w.buf[:n]), "\n\n") {
-		g := goroutine{stack: stack}
-		head, _, _ := strings.Cut(stack, "\n")
-		g.id, _, _ = strings.Cut(strings.TrimPrefix(head, "goroutine "), " ")
-		_, g.state, _ = strings.Cut(head, "[")
-		if _, creator, ok := strings.Cut(stack, " in goroutine "); ok {
-			g.parent, _, _ = strings.Cut(creator, "\n")
-		}
-		all = append(all, g)
+		all = append(all, goroutine{id: IDOf(stack), parent: Creator(stack), stack: stack})
 	}
 	return all
-}
-
-// blockedStates are the prefixes of the states in which a goroutine waits for something other than a processor.
-// Waiting for a mutex is not among them, because a goroutine of another test may be about to release the mutex.
-var blockedStates = []string{
-	"chan receive", "chan send", "select", "sleep", "IO wait", "coroutine", "sync.Cond.Wait", "sync.WaitGroup.Wait",
-	"synctest.", "finalizer wait", "cleanup wait",
-}
-
-func (g *goroutine) isBlocked() bool {
-	return slices.ContainsFunc(blockedStates, func(s string) bool { return strings.HasPrefix(g.state, s) }) ||
-		strings.Contains(g.stack, "\nos/signal.signal_recv(") // waits for signals in a system call
 }
 
 func (g *goroutine) isTest() bool {
@@ -94,7 +86,8 @@ func findBusy(all []goroutine) string {
 	bubble := Bubble(all[0].stack)
 	for i := 1; i < len(all); i++ {
 		g := &all[i]
-		if g.isBlocked() || Bubble(g.stack) != bubble {
+		// A goroutine that waits for a mutex is busy, because a goroutine of another test may be about to release it.
+		if awaitsEvent(g.stack) || Bubble(g.stack) != bubble {
 			continue
 		}
 		test := g
