@@ -17,7 +17,8 @@ import (
 type Clock interface {
 	// Now returns the current time. It must not block. Time must never go backward from one call to the next, as
 	// measured by [time.Time.Before] and [time.Time.Sub]. Those methods use the monotonic reading if there is one,
-	// so the wall time may still jump in either direction when the system clock is set.
+	// so the wall time may still jump in either direction when the system clock is set. A clock that follows the
+	// system's time must keep the monotonic reading of [time.Now], which UTC, In, Round and Truncate drop.
 	Now() time.Time
 
 	// AfterFunc must call f once, as soon as d has elapsed, unless the returned timer is stopped or reset first. If
@@ -31,6 +32,8 @@ type Clock interface {
 	//
 	// The clock must not hold any of its locks while f runs. This allows f to call any method of the clock or its
 	// timers, including Reset on its own timer. The function should not block, because that may delay other timers.
+	//
+	// Once the time of a timer has passed, the clock must not retain it unless it is pending again.
 	AfterFunc(d time.Duration, f func()) Timer
 }
 

@@ -73,6 +73,19 @@ var agingTransports = []broken{
 	{caughtBy: "close-does-not-wait", how: "waits for a goodbye", link: func(_ *baseNet, l *baseLink) transport.Link {
 		return brokenLink{Link: l, close: func() error { time.Sleep(5 * time.Second); return l.Close() }}
 	}},
+	{caughtBy: "close-does-not-wait", how: "waits for a blocked Send", link: func(_ *baseNet, l *baseLink) transport.Link {
+		turn := make(chan struct{}, 1)
+		return brokenLink{Link: l,
+			send: func(frame []byte) error { turn <- struct{}{}; defer func() { <-turn }(); return l.Send(frame) },
+			close: func() error {
+				select {
+				case turn <- struct{}{}:
+					<-turn
+				case <-time.After(time.Minute):
+				}
+				return l.Close()
+			}}
+	}},
 	{caughtBy: "parallel-links", how: "shares a buffer among links", transport: func(_ *baseNet, b *baseTransport) transport.Transport {
 		var mu sync.Mutex
 		var last []byte
@@ -159,6 +172,13 @@ var agingTransports = []broken{
 			return transport.ErrClosed
 		}
 		return nil
+	})},
+	{caughtBy: "over-time", how: "repeats a part of a write that was slow", link: sending(func(l *baseLink, _ int, frame []byte) error {
+		begin := time.Now()
+		if err := l.Send(frame); err != nil || time.Since(begin) < time.Second {
+			return err
+		}
+		return l.Send(frame[:len(frame)/2])
 	})},
 	{caughtBy: "over-time", how: "fails only on the frames of a node", link: sending(func(l *baseLink, n int, frame []byte) error {
 		if n > 1 && bytes.Contains(frame, []byte("3/17")) {

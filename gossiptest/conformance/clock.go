@@ -16,7 +16,8 @@ import (
 
 // ClockHarness tells [TestClock] how to create and advance a [clock.Clock] implementation. Only New is required.
 type ClockHarness struct {
-	// New returns a new clock. It is called once for each case, on the goroutine running the test.
+	// New returns a new clock. It is called once for each case, on the goroutine running the test. That is
+	// inside a synctest bubble, except for the "monotonic" case.
 	New func(t *testing.T) clock.Clock
 
 	// Advance moves c, a clock returned by New, forward by d, which is never negative. It may return before the
@@ -68,6 +69,9 @@ func (c ClockCase) Run(t *testing.T, h ClockHarness) error {
 }
 
 func (c ClockCase) outcome(t *testing.T, h ClockHarness) outcome {
+	if c.Name == monotonicCase {
+		return c.tryMonotonic(t, h)
+	}
 	tr := newTrial()
 	// A failed case blocks forever on this channel, which is never closed. It is created outside the synctest
 	// bubble so that synctest does not report the wait as a deadlock.
@@ -83,6 +87,7 @@ func (c ClockCase) outcome(t *testing.T, h ClockHarness) outcome {
 				move = func(d time.Duration) { h.Advance(made, d) }
 			}
 			ct := &clockTrial{trial: trial{id: tr.id, members: tr.members, calls: make(chan func())}, Clock: made, wrap: h.Wrap}
+			ct.followsTime = h.Advance == nil
 			ct.move = func(d time.Duration) {
 				move(d)
 				synctest.Wait()
@@ -162,6 +167,9 @@ func ClockCases() []ClockCase {
 		{"reset-idle", "Reset schedules the function to run after d, whether or not the timer is pending.", tryResetIdle},
 		{"reset-running", "false: the timer was not pending. An earlier call of its function may still be running.", tryResetRunning},
 		{"concurrent", "A Timer must be safe for concurrent use.", tryConcurrentTimers},
+		{"many-timers", "Once the time of a timer has passed, the clock must not retain it unless it is pending again.", tryManyTimers},
+		{monotonicCase, "A clock that follows the system's time must keep the monotonic reading of [time.Now]",
+			func(tr *clockTrial) { tr.skip(isManual) }}, // for Try; Run calls tryMonotonic instead
 	}
 }
 
@@ -175,6 +183,8 @@ type clockTrial struct {
 	passed time.Duration         // total time by which advanceClock has moved the clock
 	timers []*modelTimer
 	wrap   func(clock.Clock) clock.Clock // ClockHarness.Wrap
+
+	followsTime bool // the harness has no Advance
 }
 
 // A modelTimer pairs a timer of the clock under test with the state that the contract requires it to have.

@@ -74,6 +74,7 @@ func delayed(other func(d time.Duration) time.Duration) breakClock {
 type brokenClockKind struct {
 	caughtBy, how string
 	clock         breakClock
+	system        func() clock.Clock // instead of clock, returns one that follows package time
 }
 
 var brokenClocks = []brokenClockKind{

@@ -74,6 +74,7 @@ func tryOnTime(tr *clockTrial) {
 	for _, step := range []time.Duration{time.Hour, 700 * time.Millisecond} {
 		for i := range 5 {
 			tr.startTimer(time.Duration(5-i) * time.Second)
+			tr.advanceClock(0) // lets a scheduler go to sleep, from which the next, earlier timer must wake it
 		}
 		for passed := time.Duration(0); passed < 10*time.Second; passed += step {
 			tr.advanceClock(step)
@@ -319,6 +320,7 @@ func tryReset(tr *clockTrial) {
 	for _, d := range []time.Duration{time.Second, time.Minute, time.Hour} {
 		t := tr.startTimer(time.Minute)
 		for range 3 {
+			tr.advanceClock(0) // lets a scheduler go to sleep
 			t.reset(d)
 		}
 		tr.advanceClock(d - 1)

@@ -128,8 +128,11 @@ func TestClockCaseReleasesFunctions(t *testing.T) {
 // TestClockBroken checks that each case finds the error that it is meant to find.
 func TestClockBroken(t *testing.T) {
 	testBroken(t, conformance.ClockCases(), func(c conformance.ClockCase) string { return c.Name },
-		slices.Concat(brokenClocks, brokenTimers), func(b brokenClockKind) (caughtBy, how string) { return b.caughtBy, b.how },
+		slices.Concat(brokenClocks, brokenTimers, brokenSystemClocks), func(b brokenClockKind) (caughtBy, how string) { return b.caughtBy, b.how },
 		func(t *testing.T, c conformance.ClockCase, b brokenClockKind) error {
+			if b.system != nil {
+				return c.Run(t, conformance.ClockHarness{New: func(*testing.T) clock.Clock { return b.system() }})
+			}
 			return c.Run(t, manualClocks(b.clock))
 		})
 }

@@ -9,7 +9,7 @@
 // Each suite takes a harness, a struct of functions that create instances of your plugin. Most fields are
 // optional. Each case runs as a subtest and checks one rule, which its failure quotes from the documentation of the
 // interface. A case that needs an unset field, or an optional interface that the plugin does not implement, is skipped
-// with the reason. Run the suites with -race, and once with -v to see what they have skipped.
+// with the reason. Run the suites with -race, and once with -v to read the list with which they end.
 //
 // The last case, "capabilities", logs which optional interfaces the plugin has, and what each missing one costs. To test a
 // wrapper, also set the harness's Wrap. That case then wraps plugins that have every optional interface and rare error, and
@@ -20,7 +20,8 @@
 // # Failures
 //
 // The cases run from the most basic promise to the most demanding. After a failure the suite skips the rest, because they
-// would blame the same fault on other rules. A suite that passes ends with a list of what it has not checked.
+// would blame the same fault on other rules. A suite that passes ends with a list of what it has not checked with this
+// harness, and how to let it.
 //
 // A case hangs if no call to the plugin returns for 15 seconds, or for half of the harness's Timeout if that is set and has
 // expired. The report shows the calls that did not return and their stacks. Set GOTRACEBACK=all in
@@ -44,6 +45,13 @@
 // descriptors for a moment, and break the TCP connections between a plugin and a server in the same process. On Linux, reads
 // of the files that a store has open in its directory also fail for a moment. So a suite checks less in a test that calls
 // t.Parallel.
+//
+// # Failures of a backend
+//
+// The suites for stores and resolvers make calls fail in three ways: with the harness's Flaky, by restricting the process, and
+// by canceling a context at each point at which the plugin consults it. During a failure, a call may return an error or a
+// correct answer from a cache, but no empty or partial result, and neither ErrNotFound nor ErrDamaged for a value that exists.
+// Afterward the plugin must recover, and a store must still have everything that it has acknowledged, also after a restart.
 //
 // # The rules for a transport
 //

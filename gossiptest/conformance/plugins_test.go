@@ -1,10 +1,15 @@
 package conformance_test
 
 import (
+	"bufio"
 	"context"
 	"fmt"
+	"io"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -107,6 +112,93 @@ func TestPipes(t *testing.T) {
 		Silent:   silent,
 		Soak:     time.Second, // pipes have no timeouts to outlast
 	})
+}
+
+// NewUpgrade returns a transport on the HTTP server at addr, and the handler that the application must mount there.
+func NewUpgrade(addr string) (*streamtransport.Transport, http.Handler, error) {
+	l := NewListener(transport.MakeAddr("http", addr))
+	tr, err := streamtransport.Listen("", &streamtransport.Options{Listener: l, Dialer: dialUpgrade})
+	return tr, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Upgrade") != "gossip" {
+			http.Error(w, "upgrade required", http.StatusUpgradeRequired)
+			return
+		}
+		if c, rw, err := http.NewResponseController(w).Hijack(); err == nil {
+			io.WriteString(c, "HTTP/1.1 101 Switching Protocols\r\n\r\n") // a failure shows in the next Read
+			l.Deliver(context.Background(), bufferedConn{c, rw.Reader})
+		}
+	}), err
+}
+
+func dialUpgrade(ctx context.Context, to transport.Addr) (net.Conn, error) {
+	if to.Network() != "http" {
+		return nil, fmt.Errorf("cannot dial network %q", to.Network())
+	}
+	c, err := new(net.Dialer).DialContext(ctx, "tcp", to.String())
+	if err != nil {
+		return nil, err
+	}
+	stop := context.AfterFunc(ctx, func() { c.Close() })
+	fmt.Fprintf(c, "GET / HTTP/1.1\r\nHost: %s\r\nConnection: Upgrade\r\nUpgrade: gossip\r\n\r\n", to)
+	r := bufio.NewReader(c)
+	resp, err := http.ReadResponse(r, nil)
+	if !stop() {
+		return nil, ctx.Err()
+	}
+	if err == nil && resp.StatusCode != http.StatusSwitchingProtocols {
+		err = fmt.Errorf("%s has responded with %s", to, resp.Status)
+	}
+	if err != nil {
+		c.Close()
+		return nil, err
+	}
+	return bufferedConn{c, r}, nil
+}
+
+// A bufferedConn reads through the buffer of its handshake, which may hold the first bytes of the link.
+type bufferedConn struct {
+	net.Conn
+	r io.Reader
+}
+
+func (c bufferedConn) Read(p []byte) (int, error) { return c.r.Read(p) }
+
+func TestUpgrade(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for real sockets")
+	}
+	h := upgradeHarness(t)
+	h.Soak, h.Links = time.Second, 100 // there is no timeout to outlast
+	conformance.TestTransport(t, h)
+}
+
+func upgradeHarness(t *testing.T) conformance.TransportHarness {
+	var servers [15]*httptest.Server // New is never asked for more
+	var mounted [15]atomic.Pointer[http.Handler]
+	for i := range servers {
+		servers[i] = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			(*mounted[i].Load()).ServeHTTP(w, r)
+		}))
+		t.Cleanup(servers[i].Close)
+	}
+	silent := httptest.NewUnstartedServer(nil) // listens, but never responds
+	t.Cleanup(silent.Close)
+	return conformance.TransportHarness{
+		New: func(t *testing.T, n int) (ts []transport.Transport) {
+			for i := range n {
+				tr, handler, err := NewUpgrade(servers[i].Listener.Addr().String())
+				if err != nil {
+					t.Fatal(err)
+				}
+				t.Cleanup(func() { tr.Close() })
+				mounted[i].Store(&handler)
+				ts = append(ts, tr)
+			}
+			return ts
+		},
+		MaxFrame: streamtransport.DefaultMaxFrame,
+		Silent:   transport.MakeAddr("http", silent.Listener.Addr().String()),
+	}
 }
 
 // Registry is a resolver that asks a service registry for the nodes of a region.

@@ -58,12 +58,14 @@ func (tr *transportTrial) listener(i int) (l listener, ok bool) {
 func (tr *transportTrial) needListener(i int) listener {
 	l, ok := tr.listener(i)
 	if !ok || l.network == "udp" {
-		tr.skip("the transport's address names no TCP or Unix socket of this process")
+		tr.skip("the transport's address names no TCP or Unix socket of this process; listen on loopback if it can")
 	}
 	return l
 }
 
 func (l listener) dial() (net.Conn, error) { return net.DialTimeout(l.network, l.target, time.Second) }
+
+const noProxy = "the transport cannot be dialed through a proxy; let it dial any port on loopback"
 
 // A proxy stands for the network in front of a transport. It has the transport's address with another port or path.
 type proxy struct {
@@ -185,7 +187,7 @@ func (s *acceptor) proxied(ctx context.Context, from int, l listener) (p *proxy,
 	p = s.tr.newProxy(ctx, l)
 	dialed, accepted, err := s.connect(ctx, from, p.addr, promptly)
 	if err != nil || len(p.recording()) == 0 {
-		s.tr.skip("the transport cannot be dialed through a proxy")
+		s.tr.skip(noProxy)
 	}
 	return p, dialed, accepted
 }

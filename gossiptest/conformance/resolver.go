@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"testing"
 	"time"
@@ -17,8 +18,8 @@ import (
 // register a t.Cleanup for everything they open, and call t.Fatal if they fail.
 type ResolverHarness struct {
 	// New returns a resolver whose result does not change during the case. Its source should have every form of
-	// address that it can hold: an IPv4 address, an IPv6 address and a host name. The suite lists the missing forms
-	// as not checked.
+	// address that it can hold: an IPv4 address, an IPv6 address and a host name. It should also have more addresses
+	// than fit in one page, packet or buffer. The suite lists what is missing as not checked.
 	New func(t *testing.T) resolver.Resolver
 
 	// Want is the set of addresses that the resolver from New must return. If it is nil, the resolver's first
@@ -44,6 +45,7 @@ type ResolverHarness struct {
 	//
 	// If the source numbers its versions, for example with an index or a revision, the function should begin every
 	// tenth call by resetting that number, as a restart with fresh state does. The suite cannot do that itself.
+	// The changes should also add, replace and remove addresses at the end of a long list, and sometimes empty it.
 	Changing func(t *testing.T) (r resolver.Resolver, change func() []transport.Addr)
 
 	// Partly returns a resolver with several sources, one of which returns addresses while another fails. If it is
@@ -52,6 +54,10 @@ type ResolverHarness struct {
 
 	// Flaky returns a resolver that finds addresses, and a function that makes its source fail or work again. If both
 	// Flaky and Wrap are nil, the "recovers" case is skipped, which is appropriate for a resolver that never fails.
+	// The "outage" case needs Flaky.
+	//
+	// Each call of setFailing(true) should use the next of up to three kinds of failure: an error status, a response
+	// that breaks off after its header, and an error on a later page of a long list. Failures part way find the most bugs.
 	Flaky func(t *testing.T) (r resolver.Resolver, setFailing func(bool))
 
 	// Lag is how long a resolver that learns of changes asynchronously may take to load its first result or to
@@ -127,10 +133,15 @@ func ResolverCases(h ResolverHarness) []ResolverCase {
 }
 
 func (h *ResolverHarness) omitted() unset {
-	return unset{}.add(h.Silent != nil, "Silent", "silent").add(h.Nobody != nil, "Nobody", "nobody").
-		add(h.Failing != nil, "Failing", "failing").add(h.Changing != nil, "Changing", "of-the-moment", "watch-reports", "watch-again", "many-changes", "lost-connection").
-		add(h.Flaky != nil || h.Wrap != nil, "Flaky or Wrap", "recovers").
-		add(h.Partly != nil, "Partly", "one-answers")
+	const flaky = "Flaky to a resolver whose source fails and recovers, if it can fail"
+	return unset{}.
+		add(h.Silent != nil, "Silent to a resolver whose source never responds, if it can block", "silent").
+		add(h.Nobody != nil, "Nobody to a resolver whose source is empty", "nobody").
+		add(h.Failing != nil, "Failing to a resolver whose lookups fail, if they can", "failing").
+		add(h.Changing != nil, "Changing, if the source can change",
+			"of-the-moment", "watch-reports", "watch-again", "interrupted", "many-changes", "lost-connection", "cut-off").
+		add(h.Flaky != nil, flaky, "outage").add(h.Flaky != nil || h.Wrap != nil, flaky, "recovers").
+		add(h.Partly != nil, "Partly, if the resolver has several sources", "one-answers")
 }
 
 // These rules are checked by more than one case.
@@ -138,11 +149,14 @@ const (
 	freshRule = "Results must be fresh: a resolver that looks up addresses must do so on every call, or cache them only " +
 		"while they are still valid."
 	reportRule  = "It must call changed whenever the result of Resolve has changed, once Resolve returns the new result."
+	failedRule  = "No addresses and an error: the lookup failed."
+	contextRule = "The context applies only to the call: its end must not affect later calls."
 	recoverRule = "After a failure or an empty result, a resolver must find the addresses again once its source has them."
 )
 
 // resolverCases returns the cases, the most basic first; see runSuite.
 func resolverCases() []ResolverCase {
+	flaky := new(flakyResolver)
 	return []ResolverCase{
 		{"answer", "Resolve returns the addresses at which peers may currently be found.", nil, tryAnswer},
 		{"slice", "The caller owns the returned slice, and may retain or modify it.", nil, trySlice},
@@ -157,7 +171,7 @@ func resolverCases() []ResolverCase {
 			func(tr *resolverTrial) { tr.r = tr.harness.Silent(tr.t) }, tryResolveSilent},
 		{"nobody", "No addresses and a nil error: no peers are known at the moment.",
 			func(tr *resolverTrial) { tr.r = tr.harness.Nobody(tr.t) }, tryNoAddresses},
-		{"failing", "No addresses and an error: the lookup failed.",
+		{"failing", failedRule,
 			func(tr *resolverTrial) { tr.r = tr.harness.Failing(tr.t) }, tryResolveFailing},
 		{"of-the-moment", freshRule, (*resolverTrial).useChanging, tryFreshResults},
 		{"watch-reports", reportRule, (*resolverTrial).useChanging, tryWatchReports},
@@ -166,10 +180,14 @@ func resolverCases() []ResolverCase {
 			"least one source responds.",
 			func(tr *resolverTrial) { tr.r = tr.harness.Partly(tr.t) }, tryPartialFailure},
 		{"watch-again", reportRule, (*resolverTrial).useChanging, tryWatchAgain},
-		{"first-call", "The context applies only to the call: its end must not affect later calls.", (*resolverTrial).useAny, tryFirstCall},
-		{"recovers", recoverRule, nil, tryResolverRecovers},
+		{"first-call", contextRule, (*resolverTrial).useAny, tryFirstCall},
+		{"first-lookup", contextRule, nil, tryFirstLookupInterrupted},
+		{"interrupted", contextRule, (*resolverTrial).useChanging, tryUpdateInterrupted},
+		{"outage", recoverRule, nil, flaky.tryResolverOutage},
+		{"recovers", recoverRule, nil, flaky.tryResolverRecovers},
 		{"no-descriptors", recoverRule, nil, tryResolveWithoutDescriptors},
 		{"lost-connection", recoverRule, (*resolverTrial).useChanging, tryResolverLosesConnection},
+		{"cut-off", recoverRule, (*resolverTrial).useChanging, tryResolverCutOff},
 		{"many-lookups", releaseRule, nil, tryManyLookups},
 		{"many-changes", freshRule, (*resolverTrial).useChanging, tryManyChanges},
 		{overTimeCase, freshRule, (*resolverTrial).useAny, tryResolverOverTime},
@@ -187,6 +205,8 @@ type resolverTrial struct {
 	change  func() []transport.Addr // returned by harness.Changing
 	current []transport.Addr        // the result of the last change that follow has made
 	earlier []socket                // the sockets that were open before r was created
+
+	isPersistent bool // makes a watch call Watch again however often it fails, because the case causes the failures
 }
 
 func (tr *resolverTrial) useChanging() { tr.r, tr.change = tr.harness.Changing(tr.t) }
@@ -235,28 +255,52 @@ func wantAddrs(ctx context.Context, r resolver.Resolver, want []transport.Addr) 
 
 // sameAddrs returns an error unless got and want contain the same addresses, ignoring order and duplicates.
 func sameAddrs(got, want []transport.Addr) error {
-	for _, addrs := range [][2][]transport.Addr{{got, want}, {want, got}} {
-		for _, a := range addrs[0] {
-			if !slices.Contains(addrs[1], a) {
-				return fmt.Errorf("the resolver returned %s, want the set %s", showAddrs(got), showAddrs(want))
-			}
-		}
+	gotSet, wantSet := setOf(got), setOf(want)
+	if maps.Equal(gotSet, wantSet) {
+		return nil
 	}
-	return nil
+	if max(len(got), len(want)) <= shownAddrs {
+		return fmt.Errorf("the resolver returned %s, want the set %s", showAddrs(got), showAddrs(want))
+	}
+	missing := slices.DeleteFunc(slices.Clone(want), func(a transport.Addr) bool { return gotSet[a] })
+	extra := slices.DeleteFunc(slices.Clone(got), func(a transport.Addr) bool { return wantSet[a] })
+	return fmt.Errorf("the resolver returned %d addresses, want %d; missing: %s, unexpected: %s",
+		len(gotSet), len(wantSet), showAddrs(missing), showAddrs(extra))
 }
+
+func isSubset(part, all []transport.Addr) bool {
+	known := setOf(all)
+	return !slices.ContainsFunc(part, func(a transport.Addr) bool { return !known[a] })
+}
+
+func setOf(addrs []transport.Addr) map[transport.Addr]bool {
+	set := make(map[transport.Addr]bool, len(addrs))
+	for _, a := range addrs {
+		set[a] = true
+	}
+	return set
+}
+
+// shownAddrs is the number of addresses that a message lists.
+const shownAddrs = 8
 
 func showAddrs(addrs []transport.Addr) string {
 	var list []string
-	for _, a := range addrs {
+	for _, a := range addrs[:min(len(addrs), shownAddrs)] {
 		list = append(list, a.Network()+"="+a.String())
+	}
+	if len(addrs) > shownAddrs {
+		list = append(list, fmt.Sprint("and ", len(addrs)-shownAddrs, " more"))
 	}
 	return fmt.Sprint(list)
 }
 
 // contextErrorOrAddrs checks the result of a Resolve call whose context is done. The call may either fail with the
-// context's error or succeed with the correct addresses.
-func contextErrorOrAddrs(ctx context.Context, addrs []transport.Addr, err error, want []transport.Addr) error {
+// context's error or succeed with the correct addresses. A resolver with several sources may instead return the addresses
+// of those that have responded.
+func (tr *resolverTrial) contextErrorOrAddrs(ctx context.Context, addrs []transport.Addr, err error, want []transport.Addr) error {
 	switch {
+	case err == nil && len(addrs) > 0 && tr.harness.Partly != nil && isSubset(addrs, want):
 	case err == nil:
 		return sameAddrs(addrs, want)
 	case len(addrs) > 0 || !errors.Is(err, ctx.Err()):
@@ -318,7 +362,7 @@ func tryResolveEnded(ctx context.Context, tr *resolverTrial) {
 	defer cancel()
 	for _, ended := range []context.Context{canceled, past} {
 		addrs, err := tr.r.Resolve(ended)
-		tr.mustAfter("with a done context", contextErrorOrAddrs(ended, addrs, err, want))
+		tr.mustAfter("with a done context", tr.contextErrorOrAddrs(ended, addrs, err, want))
 		tr.mustAfter("after a call with a done context", wantAddrs(ctx, tr.r, want))
 	}
 }
@@ -331,7 +375,7 @@ func tryResolveContextEnds(ctx context.Context, tr *resolverTrial) {
 		others := background(func() error { return wantAddrs(ctx, tr.r, want) })
 		addrs, err := tr.r.Resolve(ends)
 		cancel()
-		tr.mustAfter("with a context canceled during the call", contextErrorOrAddrs(ends, addrs, err, want))
+		tr.mustAfter("with a context canceled during the call", tr.contextErrorOrAddrs(ends, addrs, err, want))
 		tr.mustAfter("while another call was canceled", <-others)
 	}
 }

@@ -20,6 +20,9 @@ var (
 	addressForms = []addressForm{ipv4Form, ipv6Form, hostForm}
 )
 
+// usualPage is the number of addresses that many registries return in one response.
+const usualPage = 100
+
 func isTCP(a transport.Addr) bool { return strings.TrimRight(a.Network(), "46") == "tcp" }
 
 // matches reports whether a has the form f, or has been resolved from it.
@@ -54,6 +57,11 @@ func checkBrackets(addrs []transport.Addr) error {
 func tryAddressForms(ctx context.Context, tr *resolverTrial) {
 	got := tr.wantAddrs(ctx)
 	tr.must(checkBrackets(got))
+	if tr.harness.Want == nil {
+		tr.notChecked("whether the result is complete; set the harness's Want")
+	} else if len(got) <= usualPage {
+		tr.notChecked(fmt.Sprintf("a list longer than a page or a packet, if that holds %d or more; give the source of New more addresses, and add them to Want", len(got)))
+	}
 	hasTCP, advice := slices.ContainsFunc(got, isTCP), "the resolver from New returns none; add one to its source and to Want"
 	if tr.harness.Wrap != nil {
 		var source probeResolver
@@ -66,11 +74,11 @@ func tryAddressForms(ctx context.Context, tr *resolverTrial) {
 		got, hasTCP, advice = slices.Concat(got, passed), true, "the wrapper does not pass it on"
 	}
 	if !hasTCP {
-		tr.skip("the resolver from New returns no TCP address")
+		tr.skip("the resolver from New returns no TCP address; add some if its source can hold them")
 	}
 	for _, f := range addressForms {
 		if !slices.ContainsFunc(got, f.matches) {
-			tr.unchecked = append(tr.unchecked, fmt.Sprintf("%s such as %s, because %s", f.name, f.example, advice))
+			tr.notChecked(fmt.Sprintf("%s such as %s, because %s", f.name, f.example, advice))
 		}
 	}
 }

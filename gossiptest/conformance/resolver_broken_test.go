@@ -88,6 +88,18 @@ var brokenResolvers = []brokenResolverKind{
 		},
 	},
 	{
+		caughtBy: "ended-context", how: "returns a part of its only source",
+		adapt: func(h *conformance.ResolverHarness) { h.Partly = nil },
+		resolver: func(d *directory, _ <-chan struct{}) resolver.Func {
+			return func(ctx context.Context) ([]transport.Addr, error) {
+				if ctx.Err() != nil {
+					return slices.Clone(d.look()[:1]), nil
+				}
+				return d.answer(ctx)
+			}
+		},
+	},
+	{
 		caughtBy: "ended-context", how: "remembers the error",
 		resolver: func(d *directory, _ <-chan struct{}) resolver.Func {
 			var failed error

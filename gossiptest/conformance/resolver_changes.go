@@ -15,7 +15,7 @@ const (
 	changes       = 4               // number of changes that a case makes
 )
 
-const notWatching = "the resolver is not a resolver.Watcher, or has nothing to watch"
+const notWatching = "the resolver is not a resolver.Watcher, or has nothing to watch; implement Watch if its source reports changes"
 
 // A watch runs the resolver's Watch method as a node does.
 type watch struct {
@@ -27,7 +27,7 @@ type watch struct {
 // watch starts watching until ctx is done. If the resolver is not a Watcher, the watch has already ended.
 func (tr *resolverTrial) watch(ctx context.Context) *watch {
 	w := &watch{changed: make(chan struct{}, 1), ended: make(chan struct{})}
-	watcher := tr.watcher // the case may replace the field
+	watcher, isPersistent := tr.watcher, tr.isPersistent // the case may replace the fields
 	if watcher == nil {
 		close(w.ended)
 		return w
@@ -43,7 +43,10 @@ func (tr *resolverTrial) watch(ctx context.Context) *watch {
 			if time.Since(begin) >= time.Second {
 				failures = 0 // a source may end every watch after some time
 			}
-			sleep(ctx, tick<<failures)
+			if sleep(ctx, tick<<failures); isPersistent {
+				failures = min(failures, watchAttempts-2)
+				w.report()
+			}
 		}
 	}()
 	tr.waitIdle(ctx) // let Watch subscribe

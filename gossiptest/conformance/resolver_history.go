@@ -66,9 +66,8 @@ func (tr *resolverTrial) follow(ctx context.Context, w *watch, n int, circumstan
 	if tr.current = slices.Clone(want); w != nil && isNew {
 		rule := tr.rule
 		tr.rule = reportRule
-		if tr.mustAfter(circumstances, tr.awaitReport(ctx, w, want)); !w.running() && w.err == nil {
-			tr.fatalf("%s: Watch has returned nil, so the node does not call it again; return an error instead", circumstances)
-		}
+		tr.mustAfter(circumstances, tr.awaitReport(ctx, w, want))
+		tr.wantWatching(w, circumstances)
 		tr.rule = rule
 	}
 	tr.mustAfter(circumstances, tr.awaitResult(ctx, isSet(want)))
@@ -137,26 +136,6 @@ func (tr *resolverTrial) use(r resolver.Resolver) {
 	tr.r = countedResolver{r, &tr.progress}
 }
 
-// tryResolverRecovers lets the source fail before the first lookup, and again after it has worked.
-func tryResolverRecovers(ctx context.Context, tr *resolverTrial) {
-	if tr.harness.Wrap != nil {
-		tr.recoverWrapper(ctx)
-	}
-	if tr.harness.Flaky == nil {
-		return
-	}
-	var setFailing func(bool)
-	tr.onTest(ctx, func() { tr.r, setFailing = tr.harness.Flaky(tr.t) })
-	tr.use(tr.r)
-	for _, n := range []int{1, scaled(100, 3)} {
-		tr.onTest(ctx, func() { setFailing(true) })
-		tr.fail(ctx, n, time.Second)
-		tr.onTest(ctx, func() { setFailing(false) })
-		tr.watch(ctx)
-		tr.mustAfter("after the source has failed and recovered", tr.awaitResult(ctx, isNotEmpty))
-	}
-}
-
 func (tr *resolverTrial) recoverWrapper(ctx context.Context) {
 	addrs := slices.Clone(tr.wantAddrs(ctx)) // a wrapper that filters addresses accepts these
 	if len(addrs) == 0 {
@@ -175,7 +154,7 @@ func (tr *resolverTrial) recoverWrapper(ctx context.Context) {
 	}
 	wrap(resolver.Func(working))
 	if got, _ := tr.firstResult(ctx); hasSource(got) != nil {
-		tr.unchecked = append(tr.unchecked, "the wrapper, because it does not pass on the addresses of its source")
+		tr.notChecked("the wrapper, because it does not pass on the addresses of its source; let New return some that it accepts")
 		return
 	}
 	for _, outage := range []struct {
@@ -217,7 +196,7 @@ func tryResolveWithoutDescriptors(ctx context.Context, tr *resolverTrial) {
 	restore := denyDescriptors()
 	_, err := lookUp(ctx, tr.r, 200*time.Millisecond)
 	if restore(); err == nil {
-		tr.skip("a lookup opens no file or socket")
+		tr.skip("a lookup opens no file or socket; if the resolver can, let New use a real source")
 	}
 	tr.watch(ctx)
 	tr.mustAfter("after the first lookup had found no file descriptor", tr.awaitResult(ctx, tr.isWanted))
@@ -228,7 +207,7 @@ func tryResolverLosesConnection(ctx context.Context, tr *resolverTrial) {
 	tr.needProcess()
 	w := tr.subscribe(ctx)
 	if !cutConnections(tr.earlier) {
-		tr.skip("the resolver keeps no TCP connection to a server in this process")
+		tr.skip("the resolver keeps no TCP connection to a server in this process; if it has a server, run that in the test")
 	}
 	sleep(ctx, 5*tick)
 	for range 2 { // the first change may fall between two connections
@@ -272,14 +251,22 @@ func tryManyLookups(ctx context.Context, tr *resolverTrial) {
 func tryManyChanges(ctx context.Context, tr *resolverTrial) {
 	const restart = 10 // see ResolverHarness.Changing
 	w, hasTime := tr.subscribe(ctx), tr.budget(3*time.Second)
-	tr.unchecked = append(tr.unchecked, "a source that restarts with fresh state, unless every tenth change of Changing resets its index or revision")
+	shortest, longest := len(tr.current), len(tr.current)
+	tr.notChecked("a source that restarts with fresh state, unless every tenth change of Changing resets its index or revision")
 	for n, burst := 1, 1; n <= 120 && (n < restart || hasTime()); n, burst = n+burst, burst%3+1 {
 		if n < restart && (n+burst > restart || !hasTime()) {
 			burst = restart - n
 		}
-		if len(tr.follow(ctx, w, burst, fmt.Sprintf("after %d changes, and %d more in a row", n, burst))) > 500 {
-			return // a resolver may limit its result
+		size := len(tr.follow(ctx, w, burst, fmt.Sprintf("after %d changes, and %d more in a row", n, burst)))
+		if shortest, longest = min(shortest, size), max(longest, size); size > 500 {
+			break // a resolver may limit its result
 		}
+	}
+	if shortest > 0 {
+		tr.notChecked("the removal of the last address; let a change of Changing empty the source, if that can be empty")
+	}
+	if longest <= usualPage {
+		tr.notChecked(fmt.Sprintf("a change beyond the first page, if that holds %d or more; let Changing alter the end of a longer list", longest))
 	}
 }
 

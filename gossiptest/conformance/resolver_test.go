@@ -170,7 +170,7 @@ func TestHostResolver(t *testing.T) {
 // TestResolverBroken checks that each case finds the error that it is meant to find.
 func TestResolverBroken(t *testing.T) {
 	testBroken(t, conformance.ResolverCases(baseResolvers(nil)), func(c conformance.ResolverCase) string { return c.Name },
-		slices.Concat(brokenResolvers, agingResolvers), func(b brokenResolverKind) (caughtBy, how string) { return b.caughtBy, b.how },
+		slices.Concat(brokenResolvers, agingResolvers, faultyRegistryClients), func(b brokenResolverKind) (caughtBy, how string) { return b.caughtBy, b.how },
 		func(t *testing.T, c conformance.ResolverCase, b brokenResolverKind) error {
 			return inBubble(t, func(t *testing.T) error { return c.Run(t, b.harness()) })
 		})

@@ -24,7 +24,7 @@ type socket struct {
 func inBubble() bool { return goroutines.Bubble(goroutines.Own()) != "" }
 
 const (
-	notAlone    = "other tests are running in parallel"
+	notAlone    = "other tests are running in parallel; run the suite alone, without t.Parallel"
 	releaseRule = "A call must release what it has acquired, whether or not it succeeds."
 )
 
@@ -45,7 +45,7 @@ func isAlone() bool {
 func (tr *trial) needProcess() {
 	switch {
 	case !hasDescriptors || inBubble():
-		tr.skip("the case needs real time and a Unix system")
+		tr.skip("the case restricts the process; run it on a Unix system, outside a synctest bubble")
 	case !isAlone():
 		tr.skip(notAlone)
 	}
@@ -53,16 +53,24 @@ func (tr *trial) needProcess() {
 
 // cutConnections breaks the TCP connections that were opened after earlier was listed and have both of their ends in
 // this process, as the restart of a server would. It reports whether there were any.
-func cutConnections(earlier []socket) (found bool) {
+func cutConnections(earlier []socket) (found bool) { return prepareCut(earlier)() }
+
+// prepareCut returns a function that acts like cutConnections, but needs no new file descriptor. It must be called once.
+func prepareCut(earlier []socket) (cut func() (found bool)) {
 	all := sockets()
+	var shutdowns []func()
 	for _, s := range all {
 		isFarEnd := func(far socket) bool { return far.local == s.remote && far.remote == s.local }
 		if s.network == "tcp" && !slices.Contains(earlier, s) && slices.ContainsFunc(all, isFarEnd) {
-			s.shutdown()
-			found = true
+			shutdowns = append(shutdowns, s.hold())
 		}
 	}
-	return found
+	return func() bool {
+		for _, shutdown := range shutdowns {
+			shutdown()
+		}
+		return len(shutdowns) > 0
+	}
 }
 
 // liveHeap returns the size of the reachable objects in bytes.
@@ -102,7 +110,7 @@ func (tr *trial) watchLeaks(ctx context.Context, bytesEach int) (check func(n in
 	stacks := func() []string { g := tr.goroutines(); return slices.Concat(g.waiting, g.locking, g.running) }
 	wasAlone, started, open, heap := isAlone(), len(stacks()), len(descriptors()), 0
 	if !wasAlone {
-		tr.unchecked = append(tr.unchecked, "leaks of memory and file descriptors, because "+notAlone)
+		tr.notChecked("leaks of memory and file descriptors, because " + notAlone)
 	} else if bytesEach > 0 {
 		heap = liveHeap()
 	}

@@ -6,5 +6,5 @@ const hasDescriptors = false
 
 func descriptors() []int                { return nil }
 func sockets() []socket                 { return nil }
-func (socket) shutdown()                {}
+func (socket) hold() (shutdown func())  { return func() {} }
 func denyDescriptors() (restore func()) { return func() {} }

@@ -66,15 +66,17 @@ func showSockaddr(a syscall.Sockaddr) string {
 	return ""
 }
 
-// shutdown closes both directions of s. It works on a duplicate, because the descriptor may have been reused.
-func (s socket) shutdown() {
+// hold returns a function that closes both directions of s. It works on a duplicate, because the descriptor may be reused.
+func (s socket) hold() (shutdown func()) {
 	fd, err := syscall.Dup(s.fd)
 	if err != nil {
-		return
+		return func() {}
 	}
-	defer syscall.Close(fd)
-	if now := describe(fd); now.local == s.local && now.remote == s.remote {
-		syscall.Shutdown(fd, syscall.SHUT_RDWR)
+	return func() {
+		defer syscall.Close(fd)
+		if now := describe(fd); now.local == s.local && now.remote == s.remote {
+			syscall.Shutdown(fd, syscall.SHUT_RDWR)
+		}
 	}
 }
 

@@ -37,18 +37,32 @@ type StoreHarness struct {
 	Crash func(t *testing.T, s storage.Store, dir, image string) storage.Store
 
 	// Second opens the store in dir while it is already open, as a second process would. It returns an error if the
-	// store refuses. If Second is nil, the "second-process" case is skipped.
+	// store refuses or cannot be opened. If Second is nil, the "second-process" case is skipped. If Flaky is set too,
+	// the "recovers" case calls Second while the process can open no file.
 	Second func(t *testing.T, dir string) (storage.Store, error)
 
 	// Waiting returns a store whose calls block on something that never happens, such as a response from an
-	// unresponsive server or the release of a lock. If it is nil, the "waiting" case is skipped, which is
-	// appropriate for a store whose calls never block.
+	// unresponsive server or a free connection in a pool. Get must block too, which a database's write lock may not
+	// achieve. If Waiting is nil, the "waiting" case is skipped, which is appropriate for a store whose calls never block.
 	Waiting func(t *testing.T, dir string) storage.Store
 
 	// Failing returns a store whose calls all fail, for example because its directory is a file or its server
 	// refuses requests. If possible, put a value under the key "key" before the failure begins, because a store may
 	// handle a missing key without using its disk or server. If Failing is nil, the "failing" case is skipped.
 	Failing func(t *testing.T, dir string) storage.Store
+
+	// Flaky opens the store in dir, and returns a function that makes its disk or server fail or work again. If Flaky
+	// is nil, the "outage" case is skipped, which is appropriate for a store that never fails.
+	//
+	// Cause the failure below the code under test, and let it affect reads as well as writes, without destroying data.
+	// Each call of setFailing(true) may use the next of up to three kinds of failure, such as a lock that another
+	// process holds, a table that has been renamed, and a write that stops half way. Calls may block for seven seconds,
+	// so short timeouts make the case faster.
+	//
+	// Flaky is called many times in a case, each time with a new directory. That is empty, except that the
+	// "crash-during-put" case puts a copy of the store's files into it. The suite passes s to Reopen and Crash.
+	// It calls setFailing after Reopen too, so that function must not rely on s being open.
+	Flaky func(t *testing.T, dir string) (s storage.Store, setFailing func(bool))
 
 	// Timeout is the time after which a case is reported as hung, as in [TransportHarness].
 	Timeout time.Duration
@@ -84,6 +98,7 @@ type StoreCase struct {
 //			},
 //			Reopen: …, // Reopen and Crash are needed to test durability
 //			Crash:  …,
+//			Flaky:  …, // needed to test what follows a failure
 //		})
 //	}
 //
@@ -91,7 +106,7 @@ type StoreCase struct {
 // are reported.
 //
 // The suite cannot choose the exact moment of a crash, so the "crash-during-put" case crashes the store many times.
-// It writes several hundred values of a few kilobytes each.
+// It writes several hundred values of a few kilobytes each, and about twenty of a megabyte.
 func TestStore(t *testing.T, h StoreHarness) {
 	runSuite(t, &h.Timeout, h.Soak, storeCases(), h.omitted(), func(c StoreCase) string { return c.Name },
 		func(t *testing.T, c StoreCase) outcome { return c.outcome(t, h) })
@@ -124,15 +139,21 @@ func StoreCases(h StoreHarness) []StoreCase {
 }
 
 func (h *StoreHarness) omitted() unset {
-	return unset{}.add(h.Waiting != nil, "Waiting", "waiting").add(h.Failing != nil, "Failing", "failing").
-		add(h.Reopen != nil, "Reopen", "reopen").add(h.Second != nil, "Second", "second-process").
-		add(h.Wrap != nil, "Wrap", capabilitiesCase).
-		add(h.Crash != nil, "Crash", "crash-after-put", "crash-after-delete", "crash-during-put", "torn-write")
+	return unset{}.
+		add(h.Waiting != nil, "Waiting to a store whose calls block, if they can", "waiting").
+		add(h.Failing != nil, "Failing to a store whose calls fail, if they can", "failing").
+		add(h.Flaky != nil, "Flaky to a store whose disk or server fails and recovers, if it has one", "outage").
+		add(h.Reopen != nil, "Reopen, if the store is persistent", "reopen").
+		add(h.Second != nil, "Second, if another process can open the store", "second-process").
+		add(h.Wrap != nil, "Wrap, if the store wraps another", capabilitiesCase).
+		add(h.Crash != nil, "Crash, which may simply copy the files, if the store is persistent",
+			"crash-after-put", "crash-after-delete", "crash-during-put", "torn-write")
 }
 
 // These rules are checked by more than one case.
 const (
 	keepsRule   = "A value must stay until it is replaced or deleted, however old it is and however many calls follow."
+	outlastRule = "A failure must not outlast its cause, because the node repeats the call."
 	unknownRule = "A nil value and any other error: it is unknown whether key is in the store."
 )
 
@@ -168,7 +189,9 @@ func storeCases() []StoreCase {
 		{"crash-during-put", "A crash during Put must leave either the old value or the new value.", tryCrashDuringPut},
 		{"torn-write", "A crash during Put must leave either the old value or the new value.", tryTornWrite},
 		{"second-process", "A Get that starts after a Put has returned must see the new value.", trySecondProcess},
-		{"recovers", "A failure must not outlast its cause, because the node repeats the call.", tryStoreRecovers},
+		{"interrupted", "An error: key holds either the complete old value or the complete new value.", tryInterrupted},
+		{"outage", outlastRule, tryOutage},
+		{"recovers", outlastRule, tryStoreRecovers},
 		{"history", keepsRule, tryHistory},
 		{"node", keepsRule, tryNodeOnStore},
 		{overTimeCase, keepsRule, tryStoreOverTime},

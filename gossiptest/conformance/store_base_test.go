@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,6 +18,8 @@ import (
 // baseDisk holds the data of an in-memory store that survives a simulated restart.
 type baseDisk struct {
 	over chan struct{} // closed at the end of the test, to release hanging calls
+
+	isDown atomic.Bool // makes the calls of a baseStore fail
 
 	mu     sync.Mutex // guards values
 	values map[string][]byte
@@ -48,6 +51,8 @@ func (d *baseDisk) image() *baseDisk {
 	return &baseDisk{over: d.over, values: maps.Clone(d.values)}
 }
 
+var errDown = errors.New("the disk is down")
+
 // baseStore is the simplest store that satisfies the whole contract. The broken stores are built on it.
 type baseStore struct{ disk *baseDisk }
 
@@ -56,6 +61,9 @@ var _ storage.Store = baseStore{}
 func (s baseStore) Get(ctx context.Context, key string) ([]byte, error) {
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("get: %w", ctx.Err())
+	}
+	if s.disk.isDown.Load() {
+		return nil, errDown
 	}
 	value, ok := s.disk.read(key)
 	if !ok {
@@ -68,6 +76,8 @@ func (s baseStore) Put(ctx context.Context, key string, value []byte) error {
 	switch {
 	case ctx.Err() != nil:
 		return fmt.Errorf("put: %w", ctx.Err())
+	case s.disk.isDown.Load():
+		return errDown
 	case len(key) > 1000 || len(value) > 2<<20:
 		return errors.New("put: too long")
 	}
@@ -78,6 +88,9 @@ func (s baseStore) Put(ctx context.Context, key string, value []byte) error {
 func (s baseStore) Delete(ctx context.Context, key string) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("delete: %w", ctx.Err())
+	}
+	if s.disk.isDown.Load() {
+		return errDown
 	}
 	s.disk.remove(key)
 	return nil
@@ -163,6 +176,10 @@ func baseStores(br breakStore) conformance.StoreHarness {
 			return open(disk)
 		},
 		Second: func(*testing.T, string) (storage.Store, error) { return open(disk), nil },
+		Flaky: func(*testing.T, string) (storage.Store, func(bool)) {
+			disk = &baseDisk{over: disk.over, values: map[string][]byte{}}
+			return open(disk), disk.isDown.Store
+		},
 		Waiting: func(*testing.T, string) storage.Store {
 			s, ok := open(disk).(brokenStore)
 			if ok && s.get != nil {

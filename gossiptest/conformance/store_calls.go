@@ -50,6 +50,20 @@ func tryAtomic(ctx context.Context, tr *storeTrial) {
 		return nil
 	}
 	tr.must(concurrently(write, write, read, read))
+
+	// A store may split a large value into parts.
+	values = [][]byte{largeValue(0), largeValue(1)[:largestValue*2/3]}
+	tr.must(putValue(ctx, tr.s, "key", values[0]))
+	for i, hasTime := 1, tr.budget(time.Second); i <= 4 && hasTime(); i++ {
+		wrote := background(func() error { return putValue(ctx, tr.s, "key", values[i%2]) })
+		for n := 0; n < 10 && len(wrote) == 0; n++ {
+			_, err := oneOf(ctx, tr.s, "key", values...)
+			tr.mustAfter("during the Put of a large value", err)
+			time.Sleep(time.Microsecond << n)
+		}
+		tr.must(<-wrote)
+		tr.must(wantValue(ctx, tr.s, "key", values[i%2]))
+	}
 }
 
 func trySeesPut(ctx context.Context, tr *storeTrial) {
@@ -278,7 +292,7 @@ func tryKeysDiffer(ctx context.Context, tr *storeTrial) {
 // tryLarge stores values of the maximum size that a node writes by default when gossip.Config.KeepInfos is set.
 func tryLarge(ctx context.Context, tr *storeTrial) {
 	for i := range 2 {
-		value := testFrame(i, 1<<20+8<<10)
+		value := testFrame(i, largestValue)
 		tr.must(putValue(ctx, tr.s, "key", value))
 		tr.must(wantValue(ctx, tr.s, "key", value))
 	}

@@ -51,6 +51,11 @@ func tryReopen(ctx context.Context, tr *storeTrial) {
 			tr.checkFilled(ctx, "after the store was opened again", round)
 		}
 	}
+	large := largeValue(0)
+	tr.must(putValue(ctx, tr.s, "largest", large), putValue(ctx, tr.s, "next", []byte("value")))
+	tr.reopen(ctx)
+	tr.mustAfter("after a store with a large value was opened again",
+		wantValue(ctx, tr.s, "largest", large), wantValue(ctx, tr.s, "next", []byte("value")))
 }
 
 func tryCrashAfterPut(ctx context.Context, tr *storeTrial) {
@@ -65,6 +70,10 @@ func tryCrashAfterPut(ctx context.Context, tr *storeTrial) {
 		tr.crash(ctx)
 		tr.mustAfter("after a crash", wantValue(ctx, tr.s, "last", value))
 	}
+	large := largeValue(0)
+	tr.must(putValue(ctx, tr.s, "last", large))
+	tr.crash(ctx)
+	tr.mustAfter("after a crash", wantValue(ctx, tr.s, "last", large))
 }
 
 func tryCrashAfterDelete(ctx context.Context, tr *storeTrial) {
@@ -133,14 +142,26 @@ func tryCrashDuringPut(ctx context.Context, tr *storeTrial) {
 		tr.mustAfter("after a crash during Put", wantValue(ctx, tr.s, "other", []byte("value")),
 			putValue(ctx, tr.s, "key", []byte("short")), wantValue(ctx, tr.s, "key", []byte("short")), putValue(ctx, tr.s, "key", got))
 	}
+	tr.crashDuringLargePuts(ctx)
 }
 
-// tryTornWrite produces a crash that timing rarely does. If all that a Put does is append to one file, any part of the
-// appended bytes is a state that a crash can leave. The store must open, and must not lose what it writes after them.
+// tryTornWrite produces crashes that timing rarely does.
 func tryTornWrite(ctx context.Context, tr *storeTrial) {
 	tr.must(putValue(ctx, tr.s, "other", []byte("value")))
-	for round, kept := range []func(n int) int{func(n int) int { return n / 2 }, func(int) int { return 1 }, func(n int) int { return n - 1 }} {
+	if appends, overwrites := tr.tearAppends(ctx), tr.tearOverwrite(ctx); !appends && !overwrites {
+		tr.skip("the case applies only to a store whose Put appends to one file, or overwrites the old value")
+	}
+}
+
+// tearAppends reports whether all that a Put does is append to one file. If so, any part of the appended bytes is a state
+// that a crash can leave. The store must open, and must not lose what it writes after them.
+func (tr *storeTrial) tearAppends(ctx context.Context) bool {
+	half := func(n int) int { return n / 2 }
+	for round, kept := range []func(n int) int{half, func(int) int { return 1 }, func(n int) int { return n - 1 }, half} {
 		old, value := testFrame(round, 100), testFrame(round+7, 9000)
+		if round == 3 {
+			value = largeValue(0)
+		}
 		tr.must(putValue(ctx, tr.s, "key", old))
 		dir := tr.dirs[len(tr.dirs)-1]
 		before := readFiles(dir)
@@ -153,7 +174,7 @@ func tryTornWrite(ctx context.Context, tr *storeTrial) {
 			}
 		}
 		if len(changed) != 1 || len(before) != len(after) || len(before[changed[0]]) == 0 || !bytes.HasPrefix(after[changed[0]], before[changed[0]]) {
-			tr.skip("the case applies only to a store whose Put appends to one file")
+			return round > 0
 		}
 		path := changed[0]
 		size := len(before[path]) + kept(len(after[path])-len(before[path]))
@@ -170,6 +191,7 @@ func tryTornWrite(ctx context.Context, tr *storeTrial) {
 		tr.mustAfter(what+", another Put and another crash",
 			wantValue(ctx, tr.s, "key", []byte("later")), wantValue(ctx, tr.s, "other", []byte("value")))
 	}
+	return true
 }
 
 // readFiles returns the contents of the files under dir by their paths, or nil if a file is large or cannot be read.

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"testing"
 
@@ -77,6 +78,9 @@ func (s *fileStore) put(path string, value []byte) error {
 
 // sync makes changes to the directory durable.
 func (s *fileStore) sync() error {
+	if runtime.GOOS == "windows" {
+		return nil // cannot sync a directory
+	}
 	d, err := os.Open(s.dir)
 	if err != nil {
 		return err
@@ -110,7 +114,11 @@ func TestFileStore(t *testing.T) {
 		Soak:   -1, // the long cases would add nothing to other tests
 		Open:   func(_ *testing.T, dir string) storage.Store { return &fileStore{dir: dir} },
 		Reopen: func(_ *testing.T, _ storage.Store, dir string) storage.Store { return &fileStore{dir: dir} },
-		Crash: func(t *testing.T, _ storage.Store, dir, image string) storage.Store {
+		Crash: func(t *testing.T, s storage.Store, dir, image string) storage.Store {
+			if runtime.GOOS == "windows" { // cannot replace a file that is being copied
+				s.(*fileStore).mu.RLock()
+				defer s.(*fileStore).mu.RUnlock()
+			}
 			files, err := os.ReadDir(dir)
 			if err != nil {
 				t.Fatal(err)
@@ -128,11 +136,7 @@ func TestFileStore(t *testing.T) {
 		},
 		Second: func(_ *testing.T, dir string) (storage.Store, error) { return &fileStore{dir: dir}, nil },
 		Failing: func(t *testing.T, dir string) storage.Store {
-			file := filepath.Join(dir, "file")
-			if err := os.WriteFile(file, nil, 0o600); err != nil {
-				t.Fatal(err)
-			}
-			return &fileStore{dir: file}
+			return &fileStore{dir: filepath.Join(dir, "missing")}
 		},
 	})
 }

@@ -90,8 +90,7 @@ func nodeKey(i int) string {
 
 // tryHistory compares the store with a map through enough writes to make it compact, grow, evict and roll over.
 func tryHistory(ctx context.Context, tr *storeTrial) {
-	const largest = 1<<20 + 8<<10
-	m, data, r := model{}, newNoise(largest), rand.New(rand.NewPCG(1, 1))
+	m, data, r := model{}, newNoise(largestValue), rand.New(rand.NewPCG(1, 1))
 	value := func(size int) []byte {
 		switch r.IntN(8) {
 		case 0:
@@ -124,7 +123,7 @@ func tryHistory(ctx context.Context, tr *storeTrial) {
 		}},
 		{"mixed writes", 300, 25, mixed},
 		{"mixed writes", 2500, 1250, mixed},
-		{"writes of large values", 72, 36, func(i int) (string, []byte) { return nodeKey(6 + i%20), value(largest - i%3*1000) }},
+		{"writes of large values", 72, 36, func(i int) (string, []byte) { return nodeKey(6 + i%20), value(largestValue - i%3*1000) }},
 		{"deletions of large values", 20, 20, func(i int) (string, []byte) { return nodeKey(6 + i), nil }},
 		{"writes of new keys", 1100, 1100, func(i int) (string, []byte) { return nodeKey(6 + i), value(r.IntN(200)) }},
 		{"deletions", 1100, 550, func(i int) (string, []byte) { return nodeKey(6 + i), nil }},
@@ -143,7 +142,7 @@ func tryHistory(ctx context.Context, tr *storeTrial) {
 				tr.verify(ctx, m, restarts, what)
 			}
 			if !more && i < phase.writes {
-				tr.unchecked = append(tr.unchecked, fmt.Sprintf("more than %d %s, because time ran out", i, phase.what))
+				tr.notChecked(fmt.Sprintf("more than %d %s, because "+outOfTime, i, phase.what))
 			}
 		}
 	}
@@ -215,6 +214,22 @@ func tryStoreRecovers(ctx context.Context, tr *storeTrial) {
 	m := tr.throughOutage(ctx, tr.s, noServer, func() func() { cutConnections(tr.earlier); return func() {} })
 	tr.mustAfter("after "+noServer, m.checkAll(ctx, tr.s))
 	tr.throughFailedReads(ctx, m)
+	tr.throughFailedOpen(ctx, m)
+}
+
+// throughFailedOpen finds a store that takes any error at its start for corruption, and starts afresh. It needs Flaky only
+// as a sign that the harness expects failures, because a Second that predates that field may fail the test at any error.
+func (tr *storeTrial) throughFailedOpen(ctx context.Context, m model) {
+	if tr.harness.Second == nil || tr.harness.Flaky == nil {
+		tr.notChecked("a failure while the store is opened; set the harness's Second and Flaky")
+		return
+	}
+	tr.onTest(ctx, func() {
+		defer denyDescriptors()()
+		tr.harness.Second(tr.t, tr.dirs[len(tr.dirs)-1]) // is expected to fail
+	})
+	tr.rule = keepsRule
+	tr.verify(ctx, m, 0, "after an attempt to open the store without a file descriptor")
 }
 
 // throughFailedReads gets existing keys while the store can neither read its open files nor open any. It restarts the store
@@ -230,7 +245,7 @@ func (tr *storeTrial) throughFailedReads(ctx context.Context, m model) {
 	var wrong error
 	for _, key := range []string{"kept", "large", "kept"} { // the store may remember a failure as a missing key
 		got, err := tr.s.Get(during, key)
-		if hasFailed = hasFailed || err != nil; wrong == nil {
+		if hasFailed = hasFailed || err != nil && during.Err() == nil; wrong == nil {
 			wrong = checkDuringOutage(what, got, err, m[key])
 		}
 	}
@@ -241,8 +256,8 @@ func (tr *storeTrial) throughFailedReads(ctx context.Context, m model) {
 		tr.must(wrong)
 	}
 	tr.mustAfter("after "+what, tr.retry(ctx, tr.patience(), func() error { return m.checkAll(ctx, tr.s) }))
-	if !hasFailed {
-		tr.unchecked = append(tr.unchecked, `a failed read of an existing key, unless the store from Failing holds the key "key"`)
+	if !hasFailed && tr.harness.Flaky == nil {
+		tr.notChecked("a failed read of an existing key; set the harness's Flaky")
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"strings"
 	"testing"
@@ -36,17 +37,27 @@ func TestCorrectStorePassesInBubble(t *testing.T) {
 
 // TestStoreWithoutTest runs the cases with a nil *testing.T.
 func TestStoreWithoutTest(t *testing.T) {
-	t.Setenv("TMPDIR", t.TempDir())
 	h := baseStores(nil)
 	h.Soak = -1 // TestCorrectStorePassesInBubble runs the long cases
+	var dirs []string
+	open, crash := h.Open, h.Crash
+	h.Open = func(t *testing.T, dir string) storage.Store {
+		dirs = append(dirs, dir)
+		return open(t, dir)
+	}
+	h.Crash = func(t *testing.T, s storage.Store, dir, image string) storage.Store {
+		dirs = append(dirs, dir, image)
+		return crash(t, s, dir, image)
+	}
 	for _, c := range conformance.StoreCases(h) {
 		if err := c.Run(nil, h); err != nil {
 			t.Error(err)
 		}
 	}
-	left, err := os.ReadDir(os.TempDir())
-	if err != nil || len(left) > 0 {
-		t.Errorf("the directory for temporary files contains %v, %v, want nothing", left, err)
+	for _, dir := range dirs {
+		if _, err := os.Stat(dir); dir == "" || !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("Stat of the temporary directory %q: %v, want ErrNotExist", dir, err)
+		}
 	}
 }
 
@@ -76,6 +87,7 @@ func TestStoreCasesFollowTheHarness(t *testing.T) {
 		{optional: "second-process", with: conformance.StoreHarness{Second: all.Second}},
 		{optional: "waiting", with: conformance.StoreHarness{Waiting: all.Waiting}},
 		{optional: "failing", with: conformance.StoreHarness{Failing: all.Failing}},
+		{optional: "outage", with: conformance.StoreHarness{Flaky: all.Flaky}},
 	} {
 		if got := names(conformance.StoreHarness{}); strings.Contains(got, c.optional) {
 			t.Errorf("cases of an empty harness: %s, want none named %s", got, c.optional)
@@ -172,6 +184,6 @@ func ExampleStoreCases() {
 		}
 	}
 	// Output:
-	// 20 cases
+	// 21 cases
 	// crash-during-put: A crash during Put must leave either the old value or the new value.
 }

@@ -30,10 +30,10 @@ type outcome struct {
 	skipped string // why the case had nothing to test, or ""
 	summary string // text for the log, or ""
 
-	unchecked []string // the parts of the case that could not run, each with the reason
+	unchecked []string // the parts of the case that could not run, each with the reason and the remedy
 }
 
-// unset maps the names of the cases that cannot run to the field of the harness that they need.
+// unset maps the names of the cases that cannot run to the field of the harness that they need, with a description of it.
 type unset map[string]string
 
 // add records that the given cases need field, unless it is set.
@@ -54,7 +54,7 @@ func (u unset) add(isSet bool, field string, cases ...string) unset {
 // hang is still reported. The soak argument is the harness's Soak.
 func runSuite[C any](t *testing.T, timeout *time.Duration, soak time.Duration, cases []C, omitted unset, name func(C) string, run func(*testing.T, C) outcome) {
 	given, failed := *timeout, ""
-	var unchecked []string
+	var unchecked []gap
 	for _, c := range cases {
 		t.Run(name(c), func(t *testing.T) {
 			if failed != "" {
@@ -66,18 +66,18 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, soak time.Duration, c
 				}
 			}()
 			skip := func(why string) {
-				unchecked = append(unchecked, name(c)+": "+why)
+				unchecked = append(unchecked, gap{name(c), why})
 				t.Skip("not checked: " + why)
 			}
 			if field := omitted[name(c)]; field != "" {
-				skip("the harness does not set " + field)
+				skip("set the harness's " + field)
 			}
 			*timeout = given
 			if deadline, ok := t.Deadline(); ok {
 				left := time.Until(deadline)
 				if name(c) == overTimeCase && soak >= 0 && !isShort() {
 					if left -= cmp.Or(soak, defaultSoak); left < defaultStall {
-						skip("go test -timeout leaves too little time")
+						skip("too little time is left; raise go test -timeout")
 					}
 				}
 				if left = max(left/2, left-reportTime); left < cmp.Or(given, defaultTimeout) {
@@ -96,7 +96,7 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, soak time.Duration, c
 				t.Log(result.summary)
 			}
 			for _, part := range result.unchecked {
-				unchecked = append(unchecked, name(c)+": "+part)
+				unchecked = append(unchecked, gap{name(c), part})
 			}
 			if result.err != nil {
 				t.Error(result.err)
@@ -105,9 +105,32 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, soak time.Duration, c
 			}
 		})
 	}
-	if len(unchecked) > 0 && failed == "" {
-		t.Log("not checked:\n  " + strings.Join(slices.Compact(unchecked), "\n  "))
+	if failed == "" {
+		t.Log(showUnchecked(unchecked))
 	}
+}
+
+// A gap is a case, or a part of one, that was not checked.
+type gap struct{ name, why string }
+
+// showUnchecked returns the list with which a suite ends. Cases that were left out for the same reason share a line.
+func showUnchecked(gaps []gap) string {
+	if len(gaps) == 0 {
+		return "not checked: nothing"
+	}
+	var reasons []string
+	names := make(map[string][]string)
+	for _, g := range gaps {
+		if names[g.why] == nil {
+			reasons = append(reasons, g.why)
+		}
+		names[g.why] = append(names[g.why], g.name)
+	}
+	list := "not checked:"
+	for _, why := range reasons {
+		list += "\n  " + strings.Join(slices.Compact(names[why]), ", ") + ": " + why
+	}
+	return list
 }
 
 // A hangError reports a case that did not finish.
@@ -185,6 +208,9 @@ func (tr *trial) skip(why string) {
 	tr.skipped = why
 	runtime.Goexit()
 }
+
+// notChecked records a part of the case that could not run. The text should say what lets it run, if anything does.
+func (tr *trial) notChecked(part string) { tr.unchecked = append(tr.unchecked, part) }
 
 // try calls prepare and then runs the case f on a new goroutine. If the case fails, the outcome has its error with the
 // violated rule appended. If the case does not return within timeout, the error is a *hangError. A zero

@@ -2,11 +2,15 @@ package conformance_test
 
 import (
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/storage"
 )
 
 var longCases = []string{"churn", "volume", "history", "many-lookups", "many-changes", "over-time"}
@@ -89,4 +93,33 @@ func scaled(full, short int) int {
 		return short
 	}
 	return full
+}
+
+// TestListOfUnchecked runs a suite in a child process, because only that shows its log.
+func TestListOfUnchecked(t *testing.T) {
+	const child = "GOSSIPTEST_LIST_OF_UNCHECKED"
+	if os.Getenv(child) != "" {
+		h := baseStores(nil)
+		conformance.TestStore(t, conformance.StoreHarness{Soak: -1, Open: h.Open,
+			Flaky: func(t *testing.T, dir string) (storage.Store, func(bool)) {
+				s, _ := h.Flaky(t, dir)
+				return s, func(bool) {}
+			}})
+		return
+	}
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestListOfUnchecked$/^(reopen|crash.*|outage|history)$", "-test.v")
+	cmd.Env = append(os.Environ(), child+"=1")
+	out, err := cmd.Output()
+	_, list, _ := strings.Cut(string(out), "not checked:\n")
+	for _, want := range []string{
+		"reopen: set the harness's Reopen",
+		"crash-after-put, crash-after-delete, crash-during-put: set the harness's Crash",
+		"outage: a failed read, because no Get has failed before its deadline; let Flaky",
+		"outage: a failed write",
+		"history: the long cases are left out; set a Soak",
+	} {
+		if err != nil || !strings.Contains(list, want) {
+			t.Errorf("the child returned %v, and its list has no %q:\n%s", err, want, out)
+		}
+	}
 }

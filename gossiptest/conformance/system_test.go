@@ -227,6 +227,7 @@ var systemFaults = []systemFault{
 	{"recovers", "takes any error for a missing key", "would start without its state", true, runLogStore},
 	{"recovers", "takes a failed read of its open file for a missing key", "during a failure to read", true, runOpenFileStore(storage.ErrNotFound)},
 	{"recovers", "ignores a failed read of its open file", "during a failure to read", true, runOpenFileStore(nil)},
+	{"recovers", "removes a file that it cannot open", "an attempt to open the store", true, runStoreThatStartsAfresh},
 
 	{"no-descriptors", "keeps its first error", "no file descriptor", true, func(t *testing.T, name string) error {
 		return runResolverCase(t, name, conformance.ResolverHarness{Timeout: 4 * time.Second, New: func(*testing.T) resolver.Resolver {
@@ -234,6 +235,9 @@ var systemFaults = []systemFault{
 			return resolver.Func(func(context.Context) ([]transport.Addr, error) { _, err := load(); return nil, err })
 		}})
 	}},
+	{"cut-off", "records a version before it has read the list", "could not reach its source", true, runFileResolver("records the version first")},
+	{"cut-off", "takes a failed read for an empty list", "no addresses and a nil error", true, runFileResolver("ignores errors")},
+	{"cut-off", "no longer polls after an error", "changed was not called", true, runFileResolver("stops polling")},
 	{"lost-connection", "stops watching", "Watch has returned nil", true, func(t *testing.T, name string) error {
 		return runResolverCase(t, name, conformance.ResolverHarness{Lag: time.Second, Changing: func(t *testing.T) (resolver.Resolver, func() []transport.Addr) {
 			l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -312,6 +316,22 @@ func runLogStore(t *testing.T, name string) error {
 		}
 		return open(t, image)
 	}}
+	cases := conformance.StoreCases(h)
+	return cases[slices.IndexFunc(cases, func(c conformance.StoreCase) bool { return c.Name == name })].Run(t, h)
+}
+
+// runStoreThatStartsAfresh runs a case on a store that takes any error at its start for corruption.
+func runStoreThatStartsAfresh(t *testing.T, name string) error {
+	h := baseStores(nil)
+	second := h.Second
+	h.Second = func(t *testing.T, dir string) (storage.Store, error) {
+		s, _ := second(t, dir)
+		if _, err := os.ReadDir(dir); err != nil {
+			clear(s.(baseStore).disk.values)
+			return nil, err
+		}
+		return s, nil
+	}
 	cases := conformance.StoreCases(h)
 	return cases[slices.IndexFunc(cases, func(c conformance.StoreCase) bool { return c.Name == name })].Run(t, h)
 }

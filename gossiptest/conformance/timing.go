@@ -22,6 +22,9 @@ const (
 	promptly = 3 * time.Second
 )
 
+// outOfTime is the reason why a workload has ended early; see trial.budget.
+const outOfTime = "time ran out; run on an idle machine, or without -race"
+
 // isShort reports whether go test was given -short. A case can also run in a program that is not a test.
 func isShort() bool { return flag.Lookup("test.short") != nil && flag.Parsed() && testing.Short() }
 
@@ -37,10 +40,12 @@ func scaled(full, short int) int {
 func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
 	tr.stall = defaultStall
 	switch name {
-	case "history", "redial", "watch-again":
+	case "outage":
+		tr.work = 2 * time.Minute
+	case "history", "redial", "watch-again", "interrupted", "cut-off":
 		tr.work = time.Minute
 	case "sizes", "parallel-links", "failed-dials", "strangers", "churn", "volume", "crash-during-put", "recovers", "node",
-		"many-lookups", "many-changes", overTimeCase:
+		"many-lookups", "many-changes", "torn-write", "first-lookup", overTimeCase:
 		tr.work = 10 * time.Second
 	}
 	switch name {
@@ -49,10 +54,10 @@ func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
 		fallthrough
 	case "churn", "volume", "redial", "history", "many-lookups", "many-changes":
 		if soak < 0 {
-			return "a negative Soak leaves out the long cases"
+			return "the long cases are left out; set a Soak that is not negative"
 		}
 		if isShort() {
-			return "-short leaves out the long cases, which find leaks and faults that need time or many calls"
+			return "the long cases find leaks and faults that need time or many calls; run without -short"
 		}
 	}
 	return ""

@@ -21,7 +21,10 @@ type TransportHarness struct {
 	// New returns n new transports that have distinct addresses and can dial each other. It is called once for each
 	// case, on the goroutine running the test. It must register a t.Cleanup for everything it opens; the case may
 	// already have closed the transports by then. Goroutines that New starts count as belonging to the transports,
-	// so they must exit when the transports are closed.
+	// so they must exit when the transports are closed, and so must the sockets that it opens.
+	//
+	// A transport on an application's own port borrows a server that outlives it. Start 15 servers before the suite,
+	// because n is at most 15, and let New mount a transport on each. docs/plugins.md has an example.
 	New func(t *testing.T, n int) []transport.Transport
 
 	// MaxFrame is the transport's maximum frame size in bytes. If it is zero, the frame-limit case is skipped.
@@ -129,8 +132,12 @@ func TransportCases(h TransportHarness) []TransportCase {
 }
 
 func (h *TransportHarness) omitted() unset {
-	return unset{}.add(h.MaxFrame != 0, "MaxFrame", "frame-limit").add(!h.Silent.IsZero(), "Silent", "dial-silent")
+	return unset{}.add(h.MaxFrame != 0, "MaxFrame, if the transport limits the size of a frame", "frame-limit").
+		add(!h.Silent.IsZero(), "Silent to an address that never responds", "dial-silent")
 }
+
+// borrowAdvice is for a failure that may be due to a server that the transport only borrows.
+const borrowAdvice = "if the transport borrows an application's server, start that before the suite instead of in New"
 
 // These rules are checked by more than one case.
 const (

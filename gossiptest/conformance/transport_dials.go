@@ -148,7 +148,7 @@ func tryFailedDials(ctx context.Context, tr *transportTrial) {
 		silent = p.addr
 	}
 	if silent.IsZero() {
-		tr.unchecked = append(tr.unchecked, "blocked dials, because the harness does not set Silent")
+		tr.notChecked("blocked dials; set the harness's Silent")
 	} else {
 		dead = append(dead, silent)
 		blocked, cancel := context.WithCancel(ctx)
@@ -310,7 +310,7 @@ func tryChurn(ctx context.Context, tr *transportTrial) {
 		}
 	}
 	if n < links {
-		tr.unchecked = append(tr.unchecked, fmt.Sprintf("more than %d links, because time ran out", n))
+		tr.notChecked(fmt.Sprintf("more than %d links, because "+outOfTime, n))
 	}
 	tr.mustAfter(fmt.Sprintf("on a link that stayed open beside %d others", n), exchange(kept, keptEnd))
 	checkLeaks(n, "links were opened and closed") // first, because a garbage collection closes forgotten sockets

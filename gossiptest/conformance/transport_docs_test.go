@@ -20,3 +20,10 @@ func TestGuideHasEveryTransportRule(t *testing.T) {
 		}
 	}
 }
+
+// TestNewIsAskedForAtMost15 checks the number of servers that the documentation tells a harness to start.
+func TestNewIsAskedForAtMost15(t *testing.T) {
+	if got := conformance.MostTransports(); got != 15 {
+		t.Errorf("a case asks for %d transports, but TransportHarness.New and docs/plugins.md say 15", got)
+	}
+}

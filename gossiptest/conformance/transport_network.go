@@ -126,7 +126,7 @@ func tryRedial(ctx context.Context, tr *transportTrial) {
 	next, s := tr.needListener(2), tr.serve(ctx, 2)
 	rest := func(l listener) string { return strings.Replace(l.addr.String(), l.part, "", 1) }
 	if _, _, err := s.connect(ctx, 0, tr.newProxy(ctx, next).addr, promptly); err != nil || rest(l) != rest(next) {
-		tr.unchecked = append(tr.unchecked, "a restart, because one transport cannot take the address of another")
+		tr.notChecked("a restart, because one transport cannot take the address of another; let the addresses differ only in their port")
 		return
 	}
 	tr.must(closeAll(tr.ts[1]))
@@ -164,7 +164,7 @@ func trySilentPeer(ctx context.Context, tr *transportTrial) {
 func tryStrangers(ctx context.Context, tr *transportTrial) {
 	l, ok := tr.listener(1)
 	if !ok {
-		tr.skip("the transport's address names no socket of this process")
+		tr.skip("the transport's address names no socket of this process; listen on loopback if it can")
 	}
 	s, peer := tr.serve(ctx, 1), tr.ts[1].Addr()
 	d, a := s.mustConnect(ctx, "at first", 0, peer)
@@ -221,7 +221,7 @@ func tryStrangers(ctx context.Context, tr *transportTrial) {
 		visit("send garbage after their handshake", spoiled...)
 		garbage = append(garbage, partial...)
 	} else {
-		tr.unchecked = append(tr.unchecked, "partial handshakes, because the transport cannot be dialed through a proxy")
+		tr.notChecked("partial handshakes, because " + noProxy)
 	}
 	if more := allocated() - before; more > 1<<30 && wasAlone && isAlone() {
 		tr.fatalf("a few bytes from clients made the transport allocate %d MiB; check a length before allocating for it", more>>20)
@@ -266,7 +266,7 @@ func tryAcceptWithoutDescriptors(ctx context.Context, tr *transportTrial) {
 func trySockets(ctx context.Context, tr *transportTrial) {
 	l := tr.needListener(1)
 	if slices.Contains(tr.earlier, l.socket) {
-		tr.skip("the transport borrows its listener")
+		tr.skip("the transport borrows its listener; if it owns one, open that in New")
 	}
 	d, a := tr.pair(ctx, 0, 1)
 	tr.must(exchange(d, a))
@@ -276,7 +276,7 @@ func trySockets(ctx context.Context, tr *transportTrial) {
 	tr.must(tr.retry(ctx, promptly, func() error {
 		for _, s := range sockets() {
 			if slices.Contains(used, s) {
-				return fmt.Errorf("after Close of both transports, a socket at %s is still open", s.local)
+				return fmt.Errorf("after Close of both transports, a socket at %s is still open; "+borrowAdvice, s.local)
 			}
 		}
 		return nil

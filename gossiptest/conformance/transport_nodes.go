@@ -74,7 +74,7 @@ func tryNames(ctx context.Context, tr *transportTrial) {
 		}
 	}
 	if len(first[0])+len(first[1]) == 0 && tr.harness.Names == nil {
-		tr.skip("the peers of the transport have no names")
+		tr.skip("the peers of the transport have no names; if it can authenticate them, enable that in New")
 	}
 }
 
@@ -424,6 +424,6 @@ func tryGoroutines(ctx context.Context, tr *transportTrial) {
 		tr.must(wantClosed("a call, when its transport was closed,", <-c))
 	}
 	if left := tr.waitingGoroutines(ctx); len(left) > 0 {
-		tr.fatalf("after Close of all transports, %d goroutines are still blocked:\n%s", len(left), showStacks(left, left))
+		tr.fatalf("after Close of all transports, %d goroutines are still blocked; "+borrowAdvice+":\n%s", len(left), showStacks(left, left))
 	}
 }

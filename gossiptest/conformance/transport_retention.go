@@ -65,7 +65,7 @@ func (tr *transportTrial) wantCollected(ctx context.Context, c *linkCensus, what
 	const slack = 40
 	older := c.ends[:len(c.ends)/2]
 	if len(older) <= slack {
-		tr.unchecked = append(tr.unchecked, "whether closed links become garbage, because too few of them are distinct pointers")
+		tr.notChecked("whether closed links become garbage, because too few of them are distinct pointers")
 		return
 	}
 	tr.mustAfter(what, tr.retry(ctx, tr.patience(), func() error {

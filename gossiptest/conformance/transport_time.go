@@ -39,7 +39,7 @@ func tryTransportOverTime(ctx context.Context, tr *transportTrial) {
 	}
 	finish := func(part *transportTrial) {
 		if tr.unchecked = append(tr.unchecked, part.unchecked...); part.skipped != "" {
-			tr.unchecked = append(tr.unchecked, fmt.Sprintf("%q, because %s", part.rule, part.skipped))
+			tr.notChecked(fmt.Sprintf("%q, because %s", part.rule, part.skipped))
 		}
 		tr.rule = part.rule
 		tr.must(part.failed)
@@ -180,7 +180,7 @@ func soakSlowNetwork(ctx context.Context, tr *transportTrial) {
 func soakCrowd(ctx context.Context, tr *transportTrial) {
 	l, s, peer := tr.needListener(1), tr.serve(ctx, 1), tr.ts[1].Addr()
 	if other, _ := tr.listener(0); other.socket == l.socket {
-		tr.skip("the transports share a listener")
+		tr.skip("the transports share a listener; give each its own port")
 	}
 	var crowd []net.Conn
 	defer func() { closeAll(crowd...) }()

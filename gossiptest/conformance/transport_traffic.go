@@ -218,7 +218,7 @@ func tryVolume(ctx context.Context, tr *transportTrial) {
 			fs = append(fs, func() error { return s.run(way) })
 		}
 		if tr.mustAfter("sending "+what, concurrently(fs...)); !hasTime() {
-			tr.unchecked = append(tr.unchecked, "some of "+what+", because time ran out")
+			tr.notChecked("some of " + what + ", because " + outOfTime)
 		}
 	}
 	checkLeaks(large, "large frames in each direction")

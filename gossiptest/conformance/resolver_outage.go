@@ -1,0 +1,220 @@
+package conformance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// The cases in this file make lookups fail, and check the resolver during and after the failure.
+
+// A flakyResolver is what the outage case has learned about the resolver from the harness's Flaky. The recovers case needs
+// that to judge the lookups of a resolver whose source has never worked, and may not call Flaky a second time.
+type flakyResolver struct {
+	mu            sync.Mutex       // guards the fields below
+	all           []transport.Addr // the result before any failure, or nil if the outage case has not run
+	isSynchronous bool             // the first lookup found addresses, and a later one reported a failure
+}
+
+func (f *flakyResolver) set(all []transport.Addr, isSynchronous bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.all, f.isSynchronous = all, isSynchronous
+}
+
+func (f *flakyResolver) get() (all []transport.Addr, isSynchronous bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.all, f.isSynchronous
+}
+
+func (tr *resolverTrial) useFlaky(ctx context.Context) (setFailing func(bool)) {
+	var set func(bool)
+	tr.onTest(ctx, func() { tr.r, set = tr.harness.Flaky(tr.t) })
+	tr.use(tr.r)
+	return func(isFailing bool) { tr.onTest(ctx, func() { set(isFailing) }) }
+}
+
+func hasAtLeast(n int) func([]transport.Addr) error {
+	return func(got []transport.Addr) error {
+		if len(got) > 0 && len(setOf(got)) < n {
+			return fmt.Errorf("the resolver returned only %d of %d addresses", len(setOf(got)), n)
+		}
+		return isNotEmpty(got)
+	}
+}
+
+// checkFailure checks a lookup whose source has the addresses all, but fails. The result may be an error, come from a
+// cache, or be a fallback. It may be a part of all only if mayBePartial is set.
+func checkFailure(got []transport.Addr, err error, all []transport.Addr, mayBePartial bool) error {
+	found, known := setOf(got), setOf(all)
+	isPart := len(found) < len(known) && isSubset(got, all)
+	switch {
+	case err != nil && len(got) > 0:
+		return fmt.Errorf("the resolver returned both %s and error %v", showAddrs(got), err)
+	case err != nil || !isPart:
+	case len(got) == 0:
+		return errors.New("the resolver returned no addresses and a nil error, want an error")
+	case !mayBePartial:
+		return fmt.Errorf("the resolver returned %d of %d addresses and a nil error, want an error or all of them; "+
+			"if it has several sources, set the harness's Partly", len(found), len(known))
+	}
+	return nil
+}
+
+// wantWatching fails the case if w, which was running before a failure of the source, has given up.
+func (tr *resolverTrial) wantWatching(w *watch, circumstances string) {
+	if !w.running() && w.err == nil {
+		tr.rule = reportRule
+		tr.fatalf("%s: Watch has returned nil, so the node does not call it again; return an error instead", circumstances)
+	}
+}
+
+// tryResolverOutage lets a source fail that has worked, in each of its modes.
+func (f *flakyResolver) tryResolverOutage(ctx context.Context, tr *resolverTrial) {
+	f.set(nil, false)
+	setFailing := tr.useFlaky(ctx)
+	tr.isPersistent = true
+	first, _ := lookUp(ctx, tr.r, tr.patience())
+	w := tr.watch(ctx)
+	var all []transport.Addr
+	tr.mustAfter("before the source has failed", tr.awaitResult(ctx, func(got []transport.Addr) error {
+		all = got
+		return isNotEmpty(got)
+	}))
+	n := len(setOf(all))
+	isWatching := w.running()
+	var hasFailed atomic.Bool
+	check := func() error {
+		got, err := lookUp(ctx, tr.r, time.Second)
+		if err != nil {
+			hasFailed.Store(true)
+		}
+		return checkFailure(got, err, all, tr.harness.Partly != nil)
+	}
+	for range failureModes {
+		setFailing(true)
+		var wrong error
+		for i, hasTime := 0, tr.budget(300*time.Millisecond); i < 3 && wrong == nil && hasTime(); i++ {
+			wrong = concurrently(check, check, check) // concurrent lookups may share one request, and must share its error
+			if isWatching {
+				sleep(ctx, 2*tick) // lets Watch notice the failure
+			}
+		}
+		setFailing(false)
+		tr.rule = failedRule
+		tr.mustAfter("while the source was failing", wrong)
+		tr.rule = recoverRule
+		const what = "after the source has failed and recovered"
+		if tr.mustAfter(what, tr.awaitResult(ctx, hasAtLeast(n))); isWatching {
+			tr.wantWatching(w, what)
+		}
+	}
+	if f.set(all, len(first) > 0 && hasFailed.Load()); !hasFailed.Load() {
+		tr.notChecked("a failed lookup after one that succeeded; let Flaky's setFailing affect every request, and shorten the resolver's cache")
+	}
+	tr.notChecked("a response that breaks off or a later page that fails, unless Flaky's setFailing causes those in turn")
+}
+
+// tryResolverRecovers lets the source fail before the first lookup, and for many lookups after it has worked.
+func (f *flakyResolver) tryResolverRecovers(ctx context.Context, tr *resolverTrial) {
+	if tr.harness.Wrap != nil {
+		tr.recoverWrapper(ctx)
+	}
+	if tr.harness.Flaky == nil {
+		return
+	}
+	const what = "after the source has failed and recovered"
+	all, isSynchronous := f.get()
+	setFailing, n := tr.useFlaky(ctx), len(setOf(all))
+	for range failureModes {
+		setFailing(true)
+		var wrong error
+		eventually(max(tr.harness.Lag, min(defaultLag, tr.timeout/10)), func() bool {
+			got, err := lookUp(ctx, tr.r, time.Second)
+			if len(got) == 0 && !isSynchronous {
+				return true // a resolver that loads its source in the background knows no peers yet
+			}
+			wrong = checkFailure(got, err, all, tr.harness.Partly != nil)
+			return wrong == nil || len(got) > 0
+		})
+		setFailing(false)
+		tr.rule = failedRule
+		tr.mustAfter("while the source was failing from the start", wrong)
+		tr.rule = recoverRule
+	}
+	tr.watch(ctx)
+	tr.mustAfter(what, tr.awaitResult(ctx, hasAtLeast(n)))
+
+	setFailing(true)
+	tr.fail(ctx, scaled(100, 3), time.Second)
+	setFailing(false)
+	tr.watch(ctx)
+	tr.mustAfter(what, tr.awaitResult(ctx, hasAtLeast(n)))
+}
+
+// tryFirstLookupInterrupted cancels lookups at each of their steps, such as between two pages, until one
+// succeeds. That finds a resolver that keeps a partial list, or the version of a list that it has not received.
+func tryFirstLookupInterrupted(ctx context.Context, tr *resolverTrial) {
+	tr.interrupt(ctx, func(ending context.Context, _ int) { tr.r.Resolve(ending) })
+	tr.watch(ctx)
+	tr.mustAfter("after lookups were canceled part way", tr.awaitResult(ctx, tr.isWanted))
+}
+
+// tryUpdateInterrupted cancels the lookup that follows a change at each of its steps. That finds a resolver that records
+// the new version of its source before it has the addresses.
+func tryUpdateInterrupted(ctx context.Context, tr *resolverTrial) {
+	tr.watch(ctx)
+	hasTime := tr.budget(time.Second)
+	for range 3 { // the number of steps may depend on the change
+		tr.interrupt(ctx, func(ending context.Context, _ int) {
+			if !hasTime() {
+				return
+			}
+			var want []transport.Addr
+			tr.onTest(ctx, func() { want = tr.change() })
+			tr.r.Resolve(ending)
+			tr.mustAfter("after a change, and a lookup that was canceled part way", tr.awaitResult(ctx, isSet(want)))
+		})
+	}
+}
+
+// tryResolverCutOff keeps a resolver from its source for a moment, by denying it new files and sockets. Unlike the harness's
+// Flaky, that works for a source that changes. So it finds a change that is lost in a failure, and a Watch that does not resume.
+func tryResolverCutOff(ctx context.Context, tr *resolverTrial) {
+	tr.needProcess()
+	tr.isPersistent = true
+	w := tr.watch(ctx)
+	want := tr.follow(ctx, nil, 1, "after a change")
+	isWatching := w.running()
+	lookUpCutOff := func() ([]transport.Addr, error) {
+		tr.waitIdle(ctx) // a server in this process should have accepted its connections
+		cut := prepareCut(tr.earlier)
+		defer denyDescriptors()()
+		cut()
+		if isWatching {
+			defer sleep(ctx, 5*tick) // lets Watch notice the failure
+		}
+		return lookUp(ctx, tr.r, 200*time.Millisecond)
+	}
+	got, err := lookUpCutOff()
+	tr.rule = failedRule
+	tr.mustAfter("without a connection or a file descriptor", checkFailure(got, err, want, true))
+	tr.rule = recoverRule
+
+	const what = "after a change while the resolver could not reach its source"
+	cutConnections(tr.earlier)
+	tr.onTest(ctx, func() { want = tr.change() })
+	lookUpCutOff()
+	tr.mustAfter(what, tr.awaitResult(ctx, isSet(want)))
+	if tr.current = want; isWatching {
+		tr.wantWatching(w, what)
+		tr.awaitReport(ctx, w, tr.follow(ctx, nil, 1, what)) // this change may precede the new subscription
+		tr.follow(ctx, w, 1, what)
+	}
+}

@@ -1,0 +1,301 @@
+package conformance
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+// The cases in this file make calls fail, and check the store during and after the failure.
+
+// failureModes is the number of ways in which the source or backend of a harness's Flaky may fail in turn.
+const failureModes = 3
+
+// outageLimit is how long the calls of one outage may block. A store's own error is more revealing than that of the
+// context, so the limit exceeds the five seconds after which most database clients give up.
+const outageLimit = 7 * time.Second
+
+// A ledger holds the values that each key may have, where nil stands for a missing key. There is one value after a
+// write has succeeded, and another for each write that has failed since.
+type ledger map[string][][]byte
+
+// write puts value, or deletes key if value is nil.
+func (l ledger) write(ctx context.Context, s storage.Store, key string, value []byte) error {
+	possible := append(l.possible(key), value)
+	var err error
+	if value == nil {
+		err = deleteKey(ctx, s, key)
+	} else {
+		err = putValue(ctx, s, key, value)
+	}
+	if l[key] = possible; err == nil {
+		l[key] = [][]byte{value}
+	}
+	return err
+}
+
+func (l ledger) possible(key string) [][]byte {
+	if l[key] == nil {
+		return [][]byte{nil}
+	}
+	return l[key]
+}
+
+// read gets key. The first result describes a wrong answer, and the second is the error of a Get that has no answer.
+func (l ledger) read(ctx context.Context, s storage.Store, key string) (wrong, failed error) {
+	got, err := s.Get(ctx, key)
+	isMissing := errors.Is(err, storage.ErrNotFound)
+	matches := func(value []byte) bool { return (value == nil) == isMissing && bytes.Equal(got, value) }
+	switch {
+	case errors.Is(err, storage.ErrDamaged):
+		return fmt.Errorf("a Get of %s returned ErrDamaged, which is only for a value that is permanently lost: %w", showKey(key), err), nil
+	case err != nil && !isMissing && got == nil:
+		return nil, fmt.Errorf("get of %s: %w", showKey(key), err)
+	case (err == nil || isMissing) && slices.ContainsFunc(l.possible(key), matches):
+		return nil, nil
+	}
+	want := ""
+	for _, value := range l.possible(key) {
+		if value == nil {
+			want += " or ErrNotFound"
+		} else {
+			want += " or " + showValue(value)
+		}
+	}
+	return fmt.Errorf("a Get of %s returned %s and error %v, want %s", showKey(key), showValue(got), err, want[len(" or "):]), nil
+}
+
+// settle checks the keys of l. The store may take a while to recover, but must not give a wrong answer meanwhile.
+func (tr *storeTrial) settle(ctx context.Context, l ledger, circumstances string, keys ...string) {
+	if keys == nil {
+		keys = slices.Sorted(maps.Keys(l))
+	}
+	for _, key := range keys {
+		var wrong error
+		failed := tr.retry(ctx, tr.patience(), func() (failed error) {
+			call, cancel := context.WithTimeout(ctx, tr.patience())
+			defer cancel()
+			wrong, failed = l.read(call, tr.s, key)
+			return failed
+		})
+		tr.mustAfter(circumstances, wrong, failed)
+	}
+}
+
+// insist repeats a write until it succeeds, as a node does.
+func (tr *storeTrial) insist(ctx context.Context, l ledger, circumstances, key string, value []byte) {
+	tr.mustAfter(circumstances, tr.retry(ctx, tr.patience(), func() error {
+		call, cancel := context.WithTimeout(ctx, tr.patience())
+		defer cancel()
+		return l.write(call, tr.s, key, value)
+	}))
+}
+
+// tryInterrupted cancels each method at each of its steps. That finds a transaction that is not rolled back, a response
+// that the next call reads, and a large value that is written in several transactions.
+//
+// Each write has its own key, because a server may execute a canceled request after a later one.
+func tryInterrupted(ctx context.Context, tr *storeTrial) {
+	l := ledger{}
+	for i, w := range []struct {
+		what       string
+		old, value []byte
+	}{
+		{"Put", []byte("old"), []byte("new")},
+		{"Delete", []byte("old"), nil},
+		{"Put of a large value", largeValue(0), largeValue(1)},
+	} {
+		tr.interrupt(ctx, func(ending context.Context, step int) {
+			key, what := fmt.Sprint("key/", i, "/", step), "after a "+w.what+" was canceled part way"
+			tr.insist(ctx, l, what, key, w.old)
+			l.write(ending, tr.s, key, w.value) // the ledger records a failure
+			tr.settle(ctx, l, what, key)
+			tr.insist(ctx, l, what, key, w.value)
+			tr.settle(ctx, l, what+" and repeated", key)
+			if len(w.value) == largestValue {
+				tr.insist(ctx, l, what, key, nil)
+				delete(l, key)
+			}
+		})
+	}
+	tr.interrupt(ctx, func(ending context.Context, step int) {
+		const what = "after a Get was canceled part way"
+		key, other := fmt.Sprint("key/read/", step), fmt.Sprint("key/other/", step)
+		tr.insist(ctx, l, what, key, []byte(key))
+		tr.insist(ctx, l, what, other, []byte(other))
+		wrong, _ := l.read(ending, tr.s, key)
+		tr.mustAfter("when a Get was canceled part way", wrong)
+		tr.settle(ctx, l, what, other, key)
+	})
+	tr.settle(ctx, l, "after canceled calls"+tr.restart(ctx, 0))
+}
+
+// An outage describes the calls that a store gets while its backend fails.
+type outage struct {
+	what    string
+	prepare preparation
+	reads   []string // the keys to get
+	key     string   // the key to write after the reads, or ""
+	value   []byte   // the value to write; nil deletes the key
+	then    sequel
+	times   int // how often to make the calls, if more than once
+	writers int // how many other keys to write concurrently, which a store may commit together
+}
+
+// A preparation is what happens to a store before an outage.
+type preparation int
+
+const (
+	filled   preparation = iota
+	unused               // nothing, so the outage affects the call that would connect to the backend
+	reopened             // filled and reopened, so nothing is cached, as when a node starts
+)
+
+// A sequel is what follows a write that has failed.
+type sequel int
+
+const (
+	repeated   sequel = iota // finds a store that takes the write for done
+	abandoned                // finds one that has lost the old value
+	superseded               // by another value; finds one that makes the failed write later
+)
+
+// tryOutage takes a new store from the harness's Flaky through each outage, in each mode of failure.
+func tryOutage(ctx context.Context, tr *storeTrial) {
+	value := []byte("new")
+	outages := []outage{
+		{what: "a Put", key: "key", value: value},
+		{what: "the first calls after Reopen", prepare: reopened, reads: []string{"kept", "kept"}, key: "added", value: value},
+		{what: "a Put of a large value", key: "key", value: largeValue(0), then: abandoned},
+		{what: "a Get", reads: []string{"kept", "kept", "missing"}},
+		{what: "a Delete", key: "key"},
+		{what: "the first call", prepare: unused, key: "key", value: value},
+		{what: "a Put that a later one replaces", key: "key", value: value, then: superseded},
+		{what: "a Put that is not repeated", key: "key", value: value, then: abandoned},
+		{what: "many calls", reads: []string{"kept"}, key: "key", value: value, times: 100},
+		{what: "concurrent Puts", writers: 8},
+	}
+	var failures outageFailures
+	isPartial := false
+	for mode := range failureModes {
+		// If calls block, each mode gets a different share of the outages.
+		share, hasTime := len(outages)/failureModes, tr.budget(5*time.Second)
+		for i := range outages {
+			if i >= share && !hasTime() {
+				isPartial = true
+				break
+			}
+			tr.throughFlaky(ctx, outages[(mode*share+i)%len(outages)], mode, &failures)
+		}
+	}
+	const remedy = " before its deadline; let Flaky's setFailing cause an error within "
+	if !failures.read {
+		tr.notChecked("a failed read, because no Get has failed" + remedy + outageLimit.String())
+	} else if !failures.readAfterReopen {
+		tr.notChecked("a failed read with an empty cache; set Reopen, and let Flaky's setFailing affect the store that it returns")
+	}
+	if !failures.write {
+		tr.notChecked("a failed write, because no Put or Delete has failed" + remedy + outageLimit.String())
+	}
+	if isPartial {
+		tr.notChecked("some outages, because time ran out; give the store from Flaky short timeouts")
+	}
+}
+
+// outageFailures records which calls have failed for another reason than the suite's own deadline.
+type outageFailures struct{ read, readAfterReopen, write bool }
+
+// openFlaky makes a store from the harness's Flaky the store under test. Its files are in dir, the latest of tr.dirs.
+func (tr *storeTrial) openFlaky(ctx context.Context, dir string) (setFailing func(bool)) {
+	tr.must(tr.err)
+	var set func(bool)
+	tr.onTest(ctx, func() { tr.s.Store, set = tr.harness.Flaky(tr.t, dir) })
+	return func(isFailing bool) { tr.onTest(ctx, func() { set(isFailing) }) }
+}
+
+func (tr *storeTrial) throughFlaky(ctx context.Context, o outage, mode int, failures *outageFailures) {
+	if o.prepare == reopened && tr.harness.Reopen == nil {
+		return
+	}
+	var dir string
+	tr.onTest(ctx, func() { dir = tr.newDir() })
+	l, setFailing := ledger{}, tr.openFlaky(ctx, dir)
+	if o.prepare != unused {
+		tr.must(l.write(ctx, tr.s, "kept", []byte("value")), l.write(ctx, tr.s, "key", []byte("old")))
+	}
+	if o.prepare == reopened {
+		tr.reopen(ctx)
+	}
+	checkLeaks := func(int, string) {}
+	if o.times > 0 {
+		checkLeaks = tr.watchLeaks(ctx, 0)
+	}
+	for range mode { // skips the earlier modes
+		setFailing(true)
+		setFailing(false)
+	}
+
+	setFailing(true)
+	during, cancel := context.WithTimeout(ctx, outageLimit)
+	defer cancel()
+	var wrong, writeErr error
+	n := 0
+	for hasTime := tr.budget(time.Second); wrong == nil && (n == 0 || n < o.times && hasTime()); n++ {
+		for _, key := range o.reads {
+			w, failed := l.read(during, tr.s, key)
+			if wrong == nil {
+				wrong = w
+			}
+			if failed != nil && during.Err() == nil {
+				failures.read, failures.readAfterReopen = true, failures.readAfterReopen || o.prepare == reopened
+			}
+		}
+		if o.key != "" {
+			writeErr = l.write(during, tr.s, o.key, o.value)
+			failures.write = failures.write || writeErr != nil && during.Err() == nil
+		}
+	}
+	var writes []func() error
+	parts := make([]ledger, o.writers)
+	for i := range parts {
+		parts[i] = ledger{}
+		writes = append(writes, func() error {
+			parts[i].write(during, tr.s, fmt.Sprint("key/", i), []byte("value")) // the ledger records a failure
+			return nil
+		})
+	}
+	concurrently(writes...)
+	for _, part := range parts {
+		maps.Copy(l, part)
+	}
+	isInFlight := during.Err() != nil // a server may still execute the write
+	setFailing(false)
+	tr.rule = unknownRule
+	tr.mustAfter("while the backend was failing", wrong)
+
+	tr.rule = outlastRule
+	what := "after the backend had failed during " + o.what
+	if writeErr != nil && o.then == repeated {
+		tr.insist(ctx, l, what, o.key, o.value)
+	} else if o.then == superseded && !isInFlight {
+		tr.insist(ctx, l, what, o.key, []byte("newer"))
+	}
+	tr.settle(ctx, l, what)
+	tr.insist(ctx, l, what, "later", []byte("value")) // follows whatever a failed write has left in a log
+	if o.then == superseded {
+		sleep(ctx, tick)
+	}
+	tr.settle(ctx, l, what)
+	tr.rule = releaseRule
+	checkLeaks(n, "calls of Get and Put that failed")
+	tr.rule = keepsRule
+	if how := tr.restart(ctx, mode); how != "" {
+		tr.settle(ctx, l, what+", a recovery"+how)
+	}
+}
