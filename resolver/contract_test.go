@@ -3,7 +3,9 @@ package resolver_test
 import (
 	"fmt"
 	"net/http"
+	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -28,6 +30,24 @@ func TestContract(t *testing.T) {
 	names.Set("n1.test", "10.0.0.1", "2001:db8::1")
 	names.SetSRV("_gossip._tcp.test", "n1.test:1")
 	want := named("n1.test", "10.0.0.1:1", "[2001:db8::1]:1")
+
+	// The long lists exceed a DNS packet and a buffer of 4 KiB.
+	var ips []string
+	var wantOfName, wantOfList []transport.Addr
+	list := "n1.test:1\n"
+	size := 120
+	if testing.Short() {
+		size = 2
+	}
+	for i := range size {
+		ip := fmt.Sprintf("2001:db8:1111:2222:3333:4444:5555:%d", i+1)
+		ips, list = append(ips, ip), list+"["+ip+"]:1\n"
+		wantOfName = append(wantOfName, named("long.test", "["+ip+"]:1")...)
+		wantOfList = append(wantOfList, transport.MakeAddr("tcp", "["+ip+"]:1"))
+	}
+	wantOfName, wantOfList = append(wantOfName, named("long.test", "10.0.0.1:1")...), append(wantOfList, want...)
+	names.Set("long.test", append(ips, "10.0.0.1")...)
+	names.SetSRV("_long._tcp.test", "long.test:1")
 
 	of := func(spec string) func(*testing.T) resolver.Resolver {
 		return func(t *testing.T) resolver.Resolver { return parse(t, spec) }
@@ -56,9 +76,23 @@ func TestContract(t *testing.T) {
 	server := func(handler http.HandlerFunc) func(*testing.T) resolver.Resolver {
 		return func(t *testing.T) resolver.Resolver { return parse(t, "http-lb="+serve(t, handler)) }
 	}
+	flakyDNS := func(spec string) func(*testing.T) (resolver.Resolver, func(bool)) {
+		return func(t *testing.T) (resolver.Resolver, func(bool)) {
+			t.Cleanup(func() { names.Change(nil) })
+			return parse(t, spec), func(isFailing bool) {
+				names.Change(func(_ string, reply *dnsmessage.Message) bool {
+					if isFailing {
+						reply.RCode, reply.Answers = dnsmessage.RCodeServerFailure, nil
+					}
+					return true
+				})
+			}
+		}
+	}
 	for kind, h := range map[string]conformance.ResolverHarness{
 		"dns": {
-			New: of("n1.test:1"), Want: want,
+			New: of("long.test:1"), Want: wantOfName,
+			Flaky:   flakyDNS("n1.test:1"),
 			Failing: of("gone.test:1"),
 			Silent:  must(resolver.DNS("n1.test:1", unanswered)),
 			Changing: func(t *testing.T) (resolver.Resolver, func() []transport.Addr) {
@@ -71,7 +105,8 @@ func TestContract(t *testing.T) {
 			},
 		},
 		"srv": {
-			New: of("srv=_gossip._tcp.test"), Want: want,
+			New: of("srv=_long._tcp.test"), Want: wantOfName,
+			Flaky: flakyDNS("srv=_gossip._tcp.test"),
 			Nobody: func(t *testing.T) resolver.Resolver {
 				names.SetSRV("_nobody._tcp.test", ".:0")
 				return parse(t, "srv=_nobody._tcp.test")
@@ -93,7 +128,18 @@ func TestContract(t *testing.T) {
 			},
 		},
 		"file": {
-			New: file("n1.test:1"), Want: want,
+			New: file(list), Want: wantOfList,
+			Flaky: func(t *testing.T) (resolver.Resolver, func(bool)) {
+				path := filepath.Join(t.TempDir(), "peers")
+				write(t, path, list)
+				return resolver.File(path, nil), func(isFailing bool) {
+					if !isFailing {
+						write(t, path, list)
+					} else if err := os.Remove(path); err != nil {
+						t.Fatal(err)
+					}
+				}
+			},
 			Nobody:  file("# nobody yet"),
 			Failing: func(t *testing.T) resolver.Resolver { return resolver.File(filepath.Join(t.TempDir(), "gone"), nil) },
 			Changing: func(t *testing.T) (resolver.Resolver, func() []transport.Addr) {
@@ -107,7 +153,24 @@ func TestContract(t *testing.T) {
 			Partly: file("gone.test:1\nn1.test:1"),
 		},
 		"http-lb": {
-			New: server(says("n1.test:1")), Want: want,
+			New: server(says(list)), Want: wantOfList,
+			Flaky: func(t *testing.T) (resolver.Resolver, func(bool)) {
+				breaksOff := func(part string) http.HandlerFunc {
+					return func(w http.ResponseWriter, r *http.Request) {
+						w.Header().Set("Content-Length", fmt.Sprint(len(list)))
+						says(part)(w, r)
+					}
+				}
+				handlers := []http.HandlerFunc{says(list), http.NotFound, breaksOff(""), breaksOff("n1.test:1\n")}
+				var current atomic.Int32
+				failures := int32(0)
+				return server(func(w http.ResponseWriter, r *http.Request) { handlers[current.Load()](w, r) })(t), func(isFailing bool) {
+					if current.Store(0); isFailing {
+						current.Store(1 + failures%3)
+						failures++
+					}
+				}
+			},
 			Nobody:  server(says("")),
 			Failing: server(http.NotFound),
 			Silent:  server(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }),

@@ -11,6 +11,7 @@ import (
 )
 
 func TestContract(t *testing.T) {
+	var latest *Store
 	open := func(t *testing.T, dir string) storage.Store {
 		s, err := Open(filepath.Join(dir, "store.db"))
 		if err != nil {
@@ -18,6 +19,7 @@ func TestContract(t *testing.T) {
 		}
 		s.db.NoSync = true // Skip fsync to make the tests faster.
 		t.Cleanup(func() { s.Close() })
+		latest = s
 		return s
 	}
 	conformance.TestStore(t, conformance.StoreHarness{
@@ -52,6 +54,18 @@ func TestContract(t *testing.T) {
 			s := open(t, dir)
 			s.(*Store).turn <- struct{}{} // Take the semaphore, as a hung call would.
 			return s
+		},
+		// bbolt reads from a memory map, so the only way to make reads fail is to close the database for a while.
+		Flaky: func(t *testing.T, dir string) (storage.Store, func(bool)) {
+			return open(t, dir), func(isFailing bool) {
+				s := latest // the store that Reopen has returned, if it was called
+				if isFailing {
+					s.Close()
+				} else {
+					s.db = open(t, dir).(*Store).db
+					latest = s
+				}
+			}
 		},
 		Failing: func(t *testing.T, dir string) storage.Store {
 			s := open(t, dir)

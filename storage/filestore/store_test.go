@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,18 +35,30 @@ func open(t *testing.T, dir string, sync func(*os.File) error) *filestore.Store 
 func forget(*os.File) error { return nil }
 
 func TestContract(t *testing.T) {
+	var failSync atomic.Pointer[func(*os.File) error]
+	openFlaky := func(t *testing.T, dir string) storage.Store {
+		return open(t, dir, func(f *os.File) error {
+			if fail := failSync.Load(); fail != nil {
+				return (*fail)(f)
+			}
+			return nil
+		})
+	}
 	conformance.TestStore(t, conformance.StoreHarness{
 		Soak: time.Millisecond, // nothing here depends on time
-		Open: func(t *testing.T, dir string) storage.Store { return open(t, dir, forget) },
+		Open: openFlaky,
 		Reopen: func(t *testing.T, s storage.Store, dir string) storage.Store {
 			if err := s.(*filestore.Store).Close(); err != nil {
 				t.Fatal(err)
 			}
-			return open(t, dir, forget)
+			return openFlaky(t, dir)
+		},
+		Flaky: func(t *testing.T, dir string) (storage.Store, func(bool)) {
+			return openFlaky(t, dir), failures(t, dir, &failSync)
 		},
 		Second: func(t *testing.T, dir string) (storage.Store, error) {
 			s, err := filestore.Open(dir)
-			if !errors.Is(err, filestore.ErrInUse) {
+			if !errors.Is(err, filestore.ErrInUse) && !errors.Is(err, syscall.EMFILE) { // one case denies it descriptors
 				t.Errorf("a second Open: %v, want an error that wraps ErrInUse", err)
 			}
 			return s, err
@@ -56,6 +70,42 @@ func TestContract(t *testing.T) {
 		},
 		Waiting: busy,
 	})
+}
+
+// failures returns a function that starts or ends a failure of the store in dir. In turn, the disk fills up half way through a
+// file, the directory cannot be synced after a rename, and the file of a key cannot be read.
+func failures(t *testing.T, dir string, failSync *atomic.Pointer[func(*os.File) error]) (setFailing func(bool)) {
+	syncs := []func(*os.File) error{
+		func(f *os.File) error {
+			if info, err := f.Stat(); err == nil && !info.IsDir() {
+				f.Truncate(info.Size() / 2)
+			}
+			return syscall.ENOSPC
+		},
+		func(f *os.File) error {
+			if f.Name() == dir {
+				return syscall.EIO
+			}
+			return nil
+		},
+	}
+	file, aside, n := filepath.Join(dir, "key-kept"), filepath.Join(t.TempDir(), "aside"), 0
+	return func(isFailing bool) {
+		var err error
+		switch mode := n / 2 % 3; {
+		case mode < len(syncs) && isFailing:
+			failSync.Store(&syncs[mode])
+		case mode < len(syncs):
+			failSync.Store(nil)
+		case isFailing:
+			err = errors.Join(os.Rename(file, aside), os.Mkdir(file, 0o700))
+		default:
+			err = errors.Join(os.Remove(file), os.Rename(aside, file))
+		}
+		if n++; err != nil && !errors.Is(err, fs.ErrNotExist) { // the store may be empty
+			t.Fatal(err)
+		}
+	}
 }
 
 // busy returns a store that is stuck in a Put because the disk hangs.
