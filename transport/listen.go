@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"net"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"syscall"
@@ -39,8 +40,7 @@ func Listen(address string) (net.Listener, error) {
 	}
 	// Proceed without the lock if the directory is not writable or the file system does not support locks.
 	if err == nil {
-		defer unlock()
-		defer os.Remove(lock)
+		defer system.RemoveLock(lock, unlock)
 	}
 	l, err := listenUnix(path)
 	if err != nil {
@@ -78,6 +78,12 @@ func listenUnix(path string) (net.Listener, error) {
 			return nil, fmt.Errorf("%w: delete this stale socket file manually", err)
 		}
 		l, err = net.Listen("unix", path)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		// Windows reports a missing directory as "a dead network".
+		if _, missing := os.Stat(filepath.Dir(path)); errors.Is(missing, fs.ErrNotExist) {
+			return nil, fmt.Errorf("%w: %w", err, missing)
+		}
 	}
 	const limit = 104 // maximum length of a socket path in bytes on BSD and macOS; Linux allows 108
 	if errors.Is(err, syscall.EINVAL) && len(path) >= limit {

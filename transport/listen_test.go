@@ -2,6 +2,7 @@ package transport_test
 
 import (
 	"errors"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/platform/system"
+	"github.com/grapevine-go/grapevine/internal/testutil/socketdir"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -27,7 +29,7 @@ func abandon(t *testing.T, path string) {
 // TestListenReplacesStaleSocket checks that Listen replaces a stale socket file, but not a socket in use or a regular
 // file.
 func TestListenReplacesStaleSocket(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "s")
+	path := filepath.Join(socketdir.New(t), "s")
 	abandon(t, path)
 	l, err := transport.Listen("unix:" + path)
 	if err != nil {
@@ -60,7 +62,7 @@ func TestListenReplacesStaleSocket(t *testing.T) {
 // TestListenWhileAnotherProcessStarts checks that Listen fails while another process is starting to listen on the same
 // socket.
 func TestListenWhileAnotherProcessStarts(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "s")
+	path := filepath.Join(socketdir.New(t), "s")
 	abandon(t, path)
 	unlock, err := system.Lock(path + ".starting") // simulates the other process
 	if err != nil {
@@ -84,7 +86,7 @@ func TestListenWhileAnotherProcessStarts(t *testing.T) {
 
 // TestListenConcurrently checks that exactly one of ten concurrent Listen calls on a stale socket succeeds.
 func TestListenConcurrently(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "s")
+	path := filepath.Join(socketdir.New(t), "s")
 	for range 20 {
 		abandon(t, path)
 		results := make(chan net.Listener)
@@ -114,7 +116,7 @@ func TestListenConcurrently(t *testing.T) {
 // TestCloseAfterReplacement deletes the file of a socket in use, as startup scripts often do, and listens there
 // again. Closing the first listener must not remove the second listener's file.
 func TestCloseAfterReplacement(t *testing.T) {
-	address := "unix:" + filepath.Join(t.TempDir(), "s")
+	address := "unix:" + filepath.Join(socketdir.New(t), "s")
 	before, err := transport.Listen(address)
 	if err != nil {
 		t.Fatal(err)
@@ -138,8 +140,20 @@ func TestCloseAfterReplacement(t *testing.T) {
 }
 
 func TestListenAtLongPath(t *testing.T) {
-	_, err := transport.Listen("unix:" + filepath.Join(t.TempDir(), strings.Repeat("s", 120)))
+	_, err := transport.Listen("unix:" + filepath.Join(socketdir.New(t), strings.Repeat("s", 120)))
 	if err == nil || !strings.Contains(err.Error(), "a socket path must be shorter than ") {
 		t.Errorf("Listen at a long path: %v, want an error that names the limit", err)
+	}
+}
+
+// TestListenErrorsArePortable checks errors for which Windows has codes of its own.
+func TestListenErrorsArePortable(t *testing.T) {
+	for address, want := range map[string]error{
+		"unix:" + filepath.Join(socketdir.New(t), "missing", "s"): fs.ErrNotExist,
+		"198.51.100.1:0": syscall.EADDRNOTAVAIL, // reserved for documentation, so no machine has it
+	} {
+		if l, err := transport.Listen(address); !errors.Is(err, want) {
+			t.Errorf("Listen(%q) = %v, %v, want an error that wraps %v", address, l, err, want)
+		}
 	}
 }

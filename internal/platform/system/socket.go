@@ -29,6 +29,7 @@ var windowsErrors = map[syscall.Errno]error{
 	10024: syscall.EMFILE,
 	10038: ENOTSOCK,
 	10048: EADDRINUSE,
+	10049: syscall.EADDRNOTAVAIL,
 	10053: ECONNRESET, // WSAECONNABORTED, which Windows also reports after a reset
 	10054: ECONNRESET,
 	10061: ECONNREFUSED,
