@@ -63,7 +63,7 @@ Each line is a JSON object, such as {"key":"color","text":"blue"}, with these fi
   key        the key (required)
   text       the value as text
   raw_bytes  the value in base64; exactly one of "text" and "raw_bytes" is required
-  written    the write time, such as 2026-01-31T13:45:00Z; without it, the line is a new write
+  written    the write time with its zone, such as 2026-01-31T13:45:00Z; without it, the line is a new write
   expires    the expiration time, in the same format; without it, the key does not expire
 
 The last line is a trailer with the number of entries, such as {"infos":1}.

@@ -53,9 +53,9 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 		if reserved(key) || i.Announced {
 			continue
 		}
-		line := backupLine{Key: key, Written: i.Stamp}
+		line := backupLine{Key: key, Written: backupTime{i.Stamp}}
 		if i.TTL > 0 {
-			line.Expires = i.Stamp.Add(i.TTL)
+			line.Expires.Time = i.Stamp.Add(i.TTL)
 		}
 		if writeBackupLine(out, line, i.Value) != nil {
 			return // the client disconnected
@@ -139,11 +139,11 @@ func (s *Server) restore(r *http.Request) (any, error) {
 				before, again := revived[line.Key]
 				revives := undelete && (missing != nil || again && line.Written.After(before))
 				if revives {
-					revived[line.Key] = line.Written
+					revived[line.Key] = line.Written.Time
 				}
 				written := done.Written
 				err = s.restoreOne(r.Context(), line, overwrite || revives, &done)
-				isOld := !line.Written.IsZero() && time.Since(line.Written) > tombstoneTTL
+				isOld := !line.Written.IsZero() && time.Since(line.Written.Time) > tombstoneTTL
 				if missing != nil && isOld && !isEmpty && !overwrite && !revives && done.Written > written {
 					done.Forgotten++
 				}
@@ -195,16 +195,16 @@ func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew bool, do
 		value = []byte(*line.Text)
 	}
 	if isNew {
-		line.Written = time.Time{}
+		line.Written = backupTime{}
 	}
 	// Report a timestamp in the future, but keep it. With the current time instead, importing the backup again would
 	// undo later writes.
 	if line.Written.Sub(now) > maxFuture {
 		done.Future++
 	}
-	info := gossip.Info{Value: value, Stamp: line.Written}
+	info := gossip.Info{Value: value, Stamp: line.Written.Time}
 	if !line.Expires.IsZero() {
-		from := line.Written
+		from := line.Written.Time
 		if from.IsZero() {
 			from = now
 		}
@@ -221,7 +221,7 @@ func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew bool, do
 	switch e, err := s.Node.Explain(line.Key); {
 	case err != nil:
 		done.Deleted++
-	case !e.Info.Stamp.Equal(line.Written) || !bytes.Equal(e.Info.Value, value):
+	case !e.Info.Stamp.Equal(line.Written.Time) || !bytes.Equal(e.Info.Value, value):
 		done.Newer++
 	default:
 		done.Written++
@@ -237,12 +237,12 @@ func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew bool, do
 
 // A backupLine is one line of a backup: either an entry, or the trailer, in which only Infos is set.
 type backupLine struct {
-	Key      string    `json:"key,omitempty"`
-	Text     *string   `json:"text,omitempty"`      // the value, if it is valid UTF-8 and at most maxText bytes long
-	RawBytes []byte    `json:"raw_bytes,omitempty"` // the value otherwise, encoded as base64
-	Written  time.Time `json:"written,omitzero"`    // if omitted, an import uses the current time
-	Expires  time.Time `json:"expires,omitzero"`    // omitted if the entry never expires
-	Infos    *int      `json:"infos,omitempty"`     // number of entries that precede the trailer
+	Key      string     `json:"key,omitempty"`
+	Text     *string    `json:"text,omitempty"`      // the value, if it is valid UTF-8 and at most maxText bytes long
+	RawBytes []byte     `json:"raw_bytes,omitempty"` // the value otherwise, encoded as base64
+	Written  backupTime `json:"written,omitzero"`    // if omitted, an import uses the current time
+	Expires  backupTime `json:"expires,omitzero"`    // omitted if the entry never expires
+	Infos    *int       `json:"infos,omitempty"`     // number of entries that precede the trailer
 }
 
 func parseLine(text []byte) (line backupLine, err error) {
@@ -265,7 +265,7 @@ func parseLine(text []byte) (line backupLine, err error) {
 		return line, errReserved
 	case (line.Text == nil) == (line.RawBytes == nil):
 		return line, errors.New(`exactly one of "text" and "raw_bytes" is required`)
-	case !line.Expires.IsZero() && !line.Expires.After(line.Written):
+	case !line.Expires.IsZero() && !line.Expires.After(line.Written.Time):
 		return line, errors.New(`"expires" must be later than "written"`)
 	}
 	return line, nil
@@ -275,8 +275,8 @@ func parseLine(text []byte) (line backupLine, err error) {
 func lineError(err error) error {
 	var kind *json.UnmarshalTypeError
 	switch {
-	case errors.As(err, new(*time.ParseError)):
-		return fmt.Errorf("%w: use a time such as 2026-01-31T13:45:00Z", err)
+	case errors.As(err, new(*timeError)):
+		return err
 	case strings.HasPrefix(err.Error(), "json: unknown field"): // encoding/json has no type for this error
 		return fmt.Errorf(`%w: the fields are "key", "text", "raw_bytes", "written" and "expires"`, err)
 	case errors.Is(err, io.ErrUnexpectedEOF):
