@@ -222,15 +222,14 @@ func TestCommandsBeforeCatchUp(t *testing.T) {
 func TestImportFuture(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
-	p.env = []string{"TZ=UTC"}
 	p.start()
-	year := func(n int) string { return time.Now().UTC().AddDate(n, 0, 0).Format(time.RFC3339) }
+	year := func(n int) string { return time.Now().AddDate(n, 0, 0).Format(time.RFC3339) }
 	written, expires := year(1), year(2)
 	backup := write(t, t.TempDir(), "backup", `{"key":"k","text":"1","written":"`+written+`","expires":"`+expires+`"}
 {"key":"old","text":"1","written":"2020-01-01T00:00:00Z"}`)
 	p.want(`for 1 key with a "written" time in the future`, "import", backup)
 	p.want(`"expires":"`+expires+`"`, "export", "k")
-	p.want(`"written":"2020-01-01T00:00:00Z"`, "export", "old")
+	p.want(`"written":"`+time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC).Local().Format(time.RFC3339)+`"`, "export", "old")
 	p.want("", "put", "k", "2")
 	p.want(`time in the future`, "import", backup)
 	p.want(`"text":"2"`, "export", "k")

@@ -6,6 +6,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // contents returns the names and modification times of the files in dir.
@@ -51,7 +54,7 @@ func TestCheck(t *testing.T) {
 
 // TestCheckErrors checks that --check reports every problem, each on its own line and with a remedy.
 func TestCheckErrors(t *testing.T) {
-	dir := t.TempDir()
+	dir := testenv.SocketDir(t)
 	certify(t, dir, "node.test")
 	config := write(t, dir, "gossipd.yaml", "clutser: demo\nname: a\nlog-level: loud\n")
 	seeds := write(t, dir, "seeds", "10.0.0.1:7946\ndb.example:7946\n10.0.0.2\n")
@@ -62,6 +65,11 @@ func TestCheckErrors(t *testing.T) {
 	}
 	out, err := gossipd(t, "unix:"+dir+"/nix/api", "", append([]string{"run", "--check"}, args...)...)
 	lines := strings.Split(errorText(err), "\n")
+	// These texts depend on the operating system.
+	_, noKey := os.Open(dir + "/nix.key")
+	_, noParent := os.Open(dir + "/nix/store")
+	_, noDirectory := transport.Listen("unix:" + dir + "/nix/api")
+	_, noAddress := transport.Listen("198.51.100.1:7946")
 	for _, want := range []string{
 		`gossipd.yaml:1: unknown setting "clutser": did you mean cluster? Otherwise, see "gossipd run --help"`,
 		"gossipd.yaml:3: log-level: ",
@@ -70,11 +78,11 @@ func TestCheckErrors(t *testing.T) {
 		`seeds: line 3: "10.0.0.2": missing port in address: a --seeds file must have one HOST:PORT per line`,
 		"--trusted-origins: ",
 		`--tls-names: "[": `,
-		"/nix.key: no such file or directory: check --tls-ca, --tls-cert and --tls-key",
-		"/nix/store: no such file or directory: create the parent directory, or check --store",
-		"/nix/api: bind: no such file or directory: create the directory, or check --api",
+		errorText(noKey) + ": check --tls-ca, --tls-cert and --tls-key",
+		strings.TrimPrefix(errorText(noParent), "open ") + ": create the parent directory, or check --store",
+		errorText(noDirectory) + ": create the directory, or check --api",
 		"99999: invalid port: check --metrics",
-		"198.51.100.1:7946: bind: cannot assign requested address: the address does not belong to this machine: check --listen",
+		errorText(noAddress) + ": the address does not belong to this machine: check --listen",
 		"--max-value exceeds 64MiB",
 	} {
 		found := 0
@@ -95,11 +103,15 @@ func TestCheckErrors(t *testing.T) {
 
 // TestCheckVerdict checks the result of --check for valid, questionable and invalid settings.
 func TestCheckVerdict(t *testing.T) {
-	dir := t.TempDir()
+	dir := testenv.SocketDir(t)
 	const well, warned, twice = "Configuration OK: would start", "Configuration has warnings: would start", " use the same port"
+	twoHosts := well
+	if hosts[0] == hosts[1] {
+		twoHosts = "--listen and --metrics" + twice
+	}
 	for _, c := range []struct{ args, want string }{
 		{args: "--listen=:7946 --api=:8000 --metrics=:9946", want: well},
-		{args: "--listen=127.0.0.1:7946 --metrics=127.0.0.2:7946", want: well},
+		{args: "--listen=" + hosts[0] + ":7946 --metrics=" + hosts[1] + ":7946", want: twoHosts},
 		{args: "--listen=127.0.0.1:0 --metrics=127.0.0.1:0", want: well},
 		{args: "--store=" + dir + "/store --keep=config:", want: well},
 		{args: "--store=" + dir + "/store", want: warned},
@@ -119,7 +131,7 @@ func TestCheckVerdict(t *testing.T) {
 // TestCheckCertificate checks that --check predicts whether other nodes would accept a certificate for node.test,
 // given this node's address and name.
 func TestCheckCertificate(t *testing.T) {
-	dir, other := t.TempDir(), t.TempDir()
+	dir, other := testenv.SocketDir(t), t.TempDir()
 	certify(t, dir, "node.test")
 	certify(t, other, "node.test")
 	for _, c := range []struct{ args, ca, want string }{

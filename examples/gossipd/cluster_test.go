@@ -17,7 +17,7 @@ import (
 func TestThreeNodeCluster(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	port := freePort(t)
+	port := sharedPort(t)
 	names := dnsServer(t, map[string][]string{"gossip.test": hosts[:]})
 	var nodes []*process
 	for i, name := range []string{"a", "b", "c"} {
@@ -73,11 +73,11 @@ func TestThreeNodeCluster(t *testing.T) {
 func TestBar(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	port := freePort(t)
+	addrs := freeAddrs(t)
 	var nodes []*process
 	for i, name := range []string{"a", "b", "c"} {
-		nodes = append(nodes, newProcess(t, name, "--cluster=test", "--name="+name, "--listen="+hosts[i]+":"+port,
-			"--seeds="+hosts[0]+":"+port+","+hosts[1]+":"+port, "--store="+filepath.Join(t.TempDir(), "store")))
+		nodes = append(nodes, newProcess(t, name, "--cluster=test", "--name="+name, "--listen="+addrs[i],
+			"--seeds="+addrs[0]+","+addrs[1], "--store="+filepath.Join(t.TempDir(), "store")))
 	}
 	a, b, c := nodes[0], nodes[1], nodes[2]
 	for _, p := range nodes {
@@ -130,17 +130,17 @@ func TestBar(t *testing.T) {
 // TestMetricsPort checks that the --metrics address serves the metrics but not the control API or the status page.
 func TestMetricsPort(t *testing.T) {
 	t.Parallel()
-	port := freePort(t)
+	addrs := freeAddrs(t)
 	dir := t.TempDir()
 	certify(t, dir, "node.test")
-	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":"+port, "--metrics="+hosts[1]+":"+port,
+	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+addrs[0], "--metrics="+addrs[1],
 		"--tls-ca="+dir+"/ca.pem", "--tls-cert="+dir+"/node.pem", "--tls-key="+dir+"/node.key")
 	p.start()
 	p.want("ready", "check", "--wait=1m")
 	for path, want := range map[string]int{
 		"/metrics": http.StatusOK, "/": http.StatusNotFound, "/v1/infos": http.StatusNotFound, "/v1/meta": http.StatusNotFound,
 	} {
-		resp, err := httpGet("http://" + hosts[1] + ":" + port + path)
+		resp, err := httpGet("http://" + addrs[1] + path)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -164,11 +164,11 @@ func TestMetricsPort(t *testing.T) {
 func TestLeaveAndForget(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	port := freePort(t)
+	addrs := freeAddrs(t)
 	var nodes []*process
 	for i, name := range []string{"a", "b", "c"} {
 		p := newProcess(t, name, "--cluster=test", "--name="+name,
-			"--listen="+hosts[i]+":"+port, "--seeds="+hosts[0]+":"+port)
+			"--listen="+addrs[i], "--seeds="+addrs[0])
 		p.start()
 		p.want("ready", "check", "--wait=1m")
 		nodes = append(nodes, p)
@@ -210,7 +210,7 @@ func TestLeaveAndForget(t *testing.T) {
 func TestFullClusterRestart(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	port := freePort(t)
+	port := sharedPort(t)
 	names := dnsServer(t, map[string][]string{"gossip.example": hosts[:]})
 	var nodes []*process
 	for i, name := range []string{"a", "b", "c"} {

@@ -9,11 +9,13 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/cli"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
 func TestCommands(t *testing.T) {
 	api := startNode(t, gossip.Config{})
+	_, isDirectory := os.ReadFile(".") // the text depends on the operating system
 	for _, c := range []struct {
 		args string
 		in   string
@@ -78,8 +80,8 @@ func TestCommands(t *testing.T) {
 		{args: "get big", err: "no such key"},
 		{args: "put home @home"}, // there is no such file
 		{args: "get home", want: "@home"},
-		{args: "put home @.", err: "read .: is a directory"},
-		{args: "import .", err: "read .: is a directory"},
+		{args: "put home @.", err: isDirectory.Error()},
+		{args: "import .", err: isDirectory.Error()},
 		{args: "put home -", in: "@away"},
 		{args: "get home", want: "@away"},
 		{args: "put color", err: "usage: gossipd put KEY VALUE"},
@@ -138,8 +140,9 @@ func TestPutMissingFile(t *testing.T) {
 	p.start()
 	p.want("", "put", "cert", "good")
 	for _, path := range []string{t.TempDir() + "/cert", "cert.pem", "../node"} {
+		_, missing := os.Open(path)
 		out, code := p.run("put", "cert", "@"+path)
-		if code != 1 || !strings.Contains(out, "no such file") || !strings.Contains(out, `pipe it to "gossipd put KEY -"`) {
+		if code != 1 || !strings.Contains(out, missing.Error()) || !strings.Contains(out, `pipe it to "gossipd put KEY -"`) {
 			t.Errorf("put cert @%s: exit status %d, %q, want 1 and how to write the text itself", path, code, out)
 		}
 	}
@@ -152,6 +155,7 @@ func TestPutMissingFile(t *testing.T) {
 
 // TestClosedPipe checks that commands exit silently when their output pipe is closed, as in "gossipd list | head".
 func TestClosedPipe(t *testing.T) {
+	testenv.NeedUnix(t, "SIGPIPE")
 	t.Parallel()
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
 	p.start()

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/storage"
@@ -53,7 +54,7 @@ func (p *process) wantProbe(path string, status int, want string) {
 // arrives within the given time.
 func (p *process) underSystemd() (notifies func(time.Duration) bool) {
 	p.t.Helper()
-	path := filepath.Join(p.t.TempDir(), "notify")
+	path := filepath.Join(testenv.SocketDir(p.t), "notify")
 	systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Net: "unixgram", Name: path})
 	if err != nil {
 		p.t.Fatal(err)
@@ -73,11 +74,11 @@ func (p *process) underSystemd() (notifies func(time.Duration) bool) {
 func TestRollingUpdate(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	port := freePort(t)
+	addrs := freeAddrs(t)
 	var nodes []*process
 	for i, name := range []string{"a", "b"} {
-		nodes = append(nodes, newProcess(t, name, "--cluster=test", "--name="+name, "--listen="+hosts[i]+":"+port,
-			"--seeds="+hosts[0]+":"+port+","+hosts[1]+":"+port))
+		nodes = append(nodes, newProcess(t, name, "--cluster=test", "--name="+name, "--listen="+addrs[i],
+			"--seeds="+addrs[0]+","+addrs[1]))
 	}
 	formCluster(t, nodes, "gossipd", "check", "--safe")
 	value := strings.Repeat("x", 50_000)
@@ -132,11 +133,11 @@ func TestRollingUpdate(t *testing.T) {
 func TestBootstrap(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	port := freePort(t)
+	addrs := freeAddrs(t)
 	var nodes []*process
 	for i, name := range []string{"a", "b"} {
-		nodes = append(nodes, newProcess(t, name, "--cluster=test", "--name="+name, "--listen="+hosts[i]+":"+port,
-			"--seeds="+strings.Join(hosts[:], ":"+port+",")+":"+port, "--notify-safe"))
+		nodes = append(nodes, newProcess(t, name, "--cluster=test", "--name="+name, "--listen="+addrs[i],
+			"--seeds="+strings.Join(addrs, ","), "--notify-safe"))
 	}
 	a, b := nodes[0], nodes[1]
 	notifies := b.underSystemd()
@@ -146,7 +147,7 @@ func TestBootstrap(t *testing.T) {
 	b.start()
 	for _, p := range nodes {
 		p.want("ready", "check", "--wait=1m")
-		p.wantFailure("not the address of a member ("+hosts[2], "check", "--safe")
+		p.wantFailure("not the address of a member ("+addrs[2], "check", "--safe")
 		p.wantProbe("/safe", http.StatusServiceUnavailable, "gossipd check --safe")
 		p.want(`run "gossipd bootstrap"`, "status")
 	}

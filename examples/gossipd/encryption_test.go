@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 )
 
 // TestRollingEncryption takes five processes from plaintext to a shared key and back, one restart at a time, while a
@@ -134,7 +135,7 @@ func TestRollingEncryption(t *testing.T) {
 
 // TestAllowPlaintextIsChecked checks what --check and --strict make of --allow-plaintext.
 func TestAllowPlaintextIsChecked(t *testing.T) {
-	dir := t.TempDir()
+	dir := testenv.SocketDir(t)
 	args := []string{"run", "--check", "--strict", "--cluster=demo", "--name=a", "--allow-plaintext"}
 	if _, err := gossipd(t, "unix:"+dir+"/api", "", args...); !strings.Contains(errorText(err), "--allow-plaintext requires") {
 		t.Errorf("without credentials, the error is %v, want one that asks for them", err)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 	"github.com/grapevine-go/grapevine/gossip/events"
 )
 
@@ -103,10 +104,11 @@ func TestEventGap(t *testing.T) {
 // TestWatchTopic restarts the daemon under two watches, of which one has not had an event yet.
 func TestWatchTopic(t *testing.T) {
 	skipIfShort(t)
+	testenv.NeedShell(t)
 	t.Parallel()
-	port := freePort(t)
-	a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":"+port)
-	b := newProcess(t, "b", "--cluster=test", "--name=b", "--listen="+hosts[1]+":"+port, "--seeds="+hosts[0]+":"+port)
+	addrs := freeAddrs(t)
+	a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+addrs[0])
+	b := newProcess(t, "b", "--cluster=test", "--name=b", "--listen="+addrs[1], "--seeds="+addrs[0])
 	a.start()
 	b.start()
 	b.want("ready", "check", "--wait=30s")

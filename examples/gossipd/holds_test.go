@@ -6,10 +6,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 )
 
 func TestHoldCommand(t *testing.T) {
 	skipIfShort(t)
+	testenv.NeedUnix(t, "SIGTERM")
 	t.Parallel()
 	a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
 	a.start()

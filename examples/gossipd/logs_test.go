@@ -12,11 +12,13 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 )
 
 // TestHTTPServerErrorsAreLogged makes the control API run out of file descriptors. The error that net/http logs must appear in
 // the daemon's log, in the configured format.
 func TestHTTPServerErrorsAreLogged(t *testing.T) {
+	testenv.NeedUnix(t, "limit on open files")
 	t.Parallel()
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0", "--log-format=json")
 	node := command(t, p.args...)
@@ -84,9 +86,11 @@ func TestBlockedLogDoesNotStallNode(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer r.Close()
+			defer w.Close()
 			if readerExits {
 				r.Close()
 			} else {
+				testenv.NeedUnix(t, "write deadlines on pipes, which tell when one is full")
 				for w.SetWriteDeadline(time.Now().Add(50*time.Millisecond)) == nil && err == nil {
 					_, err = w.Write([]byte("full\n"))
 				}

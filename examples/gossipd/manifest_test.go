@@ -26,7 +26,7 @@ func TestKubernetes(t *testing.T) {
 	for _, file := range []string{"kubernetes.yaml", "kubernetes-tls.yaml"} {
 		t.Run(file, func(t *testing.T) {
 			t.Parallel()
-			port, metrics := freePort(t), freePort(t)
+			port, metrics := sharedPort(t), freePort(t)
 			docs := yaml.NewDecoder(strings.NewReader(strings.ReplaceAll(sample(t, file, port), "9946", metrics)))
 			var service, set, budget any
 			for _, doc := range []*any{&service, &set, &budget} {
@@ -99,8 +99,12 @@ func TestKubernetes(t *testing.T) {
 // They must become safe without "gossipd bootstrap", although their stores list peers that no longer exist.
 func TestKubernetesFullRestart(t *testing.T) {
 	skipIfShort(t)
+	moved := []string{"127.0.0.5", "127.0.0.6", "127.0.0.7"}
+	if !hasAddresses(moved) {
+		t.Skip(`requires 127.0.0.2 to 127.0.0.7; on macOS, add each with "sudo ifconfig lo0 alias"`)
+	}
 	t.Parallel()
-	port := freePort(t)
+	port := sharedPort(t)
 	docs := yaml.NewDecoder(strings.NewReader(sample(t, "kubernetes.yaml", port)))
 	var set any
 	for range 2 { // the StatefulSet follows the Service
@@ -115,7 +119,6 @@ func TestKubernetesFullRestart(t *testing.T) {
 	for _, p := range nodes {
 		p.stop(os.Kill)
 	}
-	moved := []string{"127.0.0.5", "127.0.0.6", "127.0.0.7"}
 	names := dnsServer(t, map[string][]string{"gossipd": moved})
 	for i, p := range nodes {
 		p.args = append(p.args, "--listen="+moved[i]+":"+port, "--dns-server="+names)
@@ -198,7 +201,7 @@ func makeSecret(t *testing.T, name string) string {
 func TestKubernetesSidecar(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	port, metrics := freePort(t), freePort(t)
+	port, metrics := sharedPort(t), freePort(t)
 	var deployment any
 	if err := yaml.Unmarshal([]byte(strings.ReplaceAll(sample(t, "kubernetes-sidecar.yaml", port), "9946", metrics)), &deployment); err != nil {
 		t.Fatal(err)
@@ -255,7 +258,7 @@ func TestTLSManifestExtendsPlainManifest(t *testing.T) {
 func TestCompose(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	port := freePort(t)
+	port := sharedPort(t)
 	var file any
 	if err := yaml.Unmarshal([]byte(sample(t, "compose.yaml", port)), &file); err != nil {
 		t.Fatal(err)

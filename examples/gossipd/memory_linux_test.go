@@ -80,7 +80,7 @@ func TestMemoryCap(t *testing.T) {
 		t.Skip("takes minutes: run .ci/full memory_cap")
 	}
 	const limit = 256 << 20
-	port := freePort(t)
+	port := sharedPort(t)
 	var nodes []*process
 	for i, host := range hosts {
 		name := fmt.Sprint("n", i)

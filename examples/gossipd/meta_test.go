@@ -5,6 +5,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 )
 
 func TestMetaCommand(t *testing.T) {
@@ -52,7 +54,7 @@ func TestMetaCommand(t *testing.T) {
 }
 
 func TestInvalidMetaSettings(t *testing.T) {
-	dir := t.TempDir()
+	dir := testenv.SocketDir(t)
 	large := strings.Repeat("x", 4097)
 	for args, want := range map[string]string{
 		"--meta=" + large: "the limit is 4096",

@@ -80,7 +80,7 @@ func TestPositionsBehindNginx(t *testing.T) {
 // startBehindNginx starts a node, and nginx with its default settings in front of its control API. The argument
 // binary is as in [process]. The commands of proxy go through nginx.
 func startBehindNginx(t *testing.T, binary string) (p, proxy *process) {
-	port := freePort(t)
+	port := sharedPort(t)
 	p = newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
 	p.api = "--api=" + hosts[0] + ":" + port
 	p.args[len(p.args)-1] = p.api

@@ -20,6 +20,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"runtime/debug"
 	"slices"
 	"strconv"
@@ -33,6 +34,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/cli"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/server"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/transport"
@@ -46,9 +48,13 @@ func TestMain(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
-	os.Setenv("GOSSIPD_TEST_BINARY", filepath.Join(dir, "gossipd"))
+	binary := filepath.Join(dir, "gossipd")
+	if runtime.GOOS == "windows" {
+		binary += ".exe"
+	}
+	os.Setenv("GOSSIPD_TEST_BINARY", binary)
 	code := 1
-	build := exec.Command("go", "build", fmt.Sprintf("-race=%t", isRace()), "-o", os.Getenv("GOSSIPD_TEST_BINARY"), ".")
+	build := exec.Command("go", "build", fmt.Sprintf("-race=%t", isRace()), "-o", binary, ".")
 	if text, err := build.CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "%v: %v\n%s", build, err, text)
 	} else {
@@ -103,7 +109,7 @@ func (l *logs) Write(text []byte) (int, error) {
 
 // newProcess returns a process that has not been started. If the test fails, the process's log is printed.
 func newProcess(t *testing.T, name string, args ...string) *process {
-	p := &process{t: t, name: name, api: "--api=unix:" + filepath.Join(t.TempDir(), "api")}
+	p := &process{t: t, name: name, api: "--api=unix:" + filepath.Join(testenv.SocketDir(t), "api")}
 	p.args = append(append([]string{"run"}, args...), p.api)
 	t.Cleanup(func() {
 		if p.cmd != nil {
@@ -132,11 +138,21 @@ func (p *process) start() {
 	<-begun
 }
 
-// stop sends the process a signal, waits for it to exit and returns its exit status, or -1 if the signal killed it.
+// stop sends the process a signal, waits for it to exit and returns its exit status, which is -1 if a Unix signal killed it.
 func (p *process) stop(s os.Signal) int {
-	p.cmd.Process.Signal(s)
+	p.signal(s)
 	p.cmd.Wait()
 	return p.cmd.ProcessState.ExitCode()
+}
+
+// signal sends the process a signal that ends it. Windows can only send os.Kill, so "gossipd leave" takes the place of
+// the signals that shut a node down gracefully.
+func (p *process) signal(s os.Signal) {
+	if runtime.GOOS == "windows" && s != os.Kill {
+		p.run("leave")
+		return
+	}
+	p.cmd.Process.Signal(s)
 }
 
 // run runs a client command against the node and returns its output and exit status.
@@ -194,9 +210,27 @@ func command(t *testing.T, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, os.Getenv("GOSSIPD_TEST_BINARY"), args...)
 }
 
-// hosts are the loopback addresses on which test nodes listen. 127.0.0.1 is left out because outgoing connections
-// use it as their source address.
-var hosts = [...]string{"127.0.0.2", "127.0.0.3", "127.0.0.4"}
+// hosts are the loopback addresses on which test nodes listen. 127.0.0.1 is avoided because outgoing connections use it
+// as their source address, and could take a port from [freePort]. But macOS has no other, and then all hosts are the same.
+var hosts = func() [3]string {
+	all := [...]string{"127.0.0.2", "127.0.0.3", "127.0.0.4"}
+	if !hasAddresses(all[:]) {
+		return [...]string{"127.0.0.1", "127.0.0.1", "127.0.0.1"}
+	}
+	return all
+}()
+
+// hasAddresses reports whether this machine can listen on all of the IP addresses.
+func hasAddresses(ips []string) bool {
+	for _, ip := range ips {
+		l, err := net.Listen("tcp", ip+":0")
+		if err != nil {
+			return false
+		}
+		l.Close()
+	}
+	return true
+}
 
 // usedPorts holds the results of freePort. The kernel may offer a port again before the test that got it is listening.
 var usedPorts sync.Map
@@ -205,7 +239,7 @@ var usedPorts sync.Map
 func freePort(t *testing.T) string {
 	t.Helper()
 	isTaken := func(addr string) bool {
-		l, err := net.Listen("tcp", addr)
+		l, err := transport.Listen(addr)
 		if err == nil {
 			l.Close()
 		}
@@ -222,6 +256,30 @@ func freePort(t *testing.T) string {
 			return port
 		}
 	}
+}
+
+// freeAddrs returns a free address at each of the hosts. They share a port if the hosts differ.
+func freeAddrs(t *testing.T) []string {
+	t.Helper()
+	var addrs []string
+	var port string
+	for i, host := range hosts {
+		if i == 0 || host == hosts[0] {
+			port = freePort(t)
+		}
+		addrs = append(addrs, host+":"+port)
+	}
+	return addrs
+}
+
+// sharedPort returns a port on which a node can listen at each of the hosts, as nodes behind one DNS name must. It skips
+// the test if the hosts are the same.
+func sharedPort(t *testing.T) string {
+	t.Helper()
+	if hosts[0] == hosts[1] {
+		t.Skip(`requires 127.0.0.2 to 127.0.0.4; on macOS, add each with "sudo ifconfig lo0 alias"`)
+	}
+	return freePort(t)
 }
 
 // dnsServer starts a DNS server that serves the given A records, and returns its address.
@@ -327,7 +385,7 @@ func newNode(t *testing.T, cfg gossip.Config) (*gossip.Gossip, *members.View) {
 // startNode runs the node "web-1" and returns the address of its control API.
 func startNode(t *testing.T, cfg gossip.Config) string {
 	t.Helper()
-	api := "unix:" + filepath.Join(t.TempDir(), "api")
+	api := "unix:" + filepath.Join(testenv.SocketDir(t), "api")
 	control, err := transport.Listen(api)
 	if err != nil {
 		t.Fatal(err)

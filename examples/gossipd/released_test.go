@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 )
 
 var (
@@ -39,6 +41,7 @@ var goldenFiles = map[int]string{
 //	go test -run='^TestReleased$' -released=PATH -release=NUMBER -update
 func TestReleased(t *testing.T) {
 	skipIfShort(t)
+	testenv.NeedUnix(t, "SIGHUP, whose effect the transcript records")
 	t.Parallel()
 	if *updateGolden && *releasedBinary == "" {
 		t.Fatal("-update requires -released: the golden file describes the released commit")
@@ -47,21 +50,21 @@ func TestReleased(t *testing.T) {
 		t.Fatal("-released requires -release with the number of a release that has a golden file")
 	}
 	r := &recorder{t: t, facts: make(map[string][]string), addedIn: make(map[string]int)}
-	port := freePort(t)
+	addrs := freeAddrs(t)
 	store := "--store=" + filepath.Join(t.TempDir(), "store")
-	a := r.start("a", "--listen="+hosts[0]+":"+port, store, "--keep=config:", "--max-value=1KiB")
+	a := r.start("a", "--listen="+addrs[0], store, "--keep=config:", "--max-value=1KiB")
 	r.command(a, "", "check --wait=30s")
 	r.since(5, func() { r.command(a, "", "check --safe --wait=30s") }) // the status must not change during the next steps
 	r.keyCommands(a)
 	r.requests(a)
 
-	b := r.start("b", "--listen="+hosts[1]+":"+port, "--seeds="+hosts[0]+":"+port, "--max-value=1KiB")
+	b := r.start("b", "--listen="+addrs[1], "--seeds="+addrs[0], "--max-value=1KiB")
 	r.command(b, "", "check --wait=30s")
 	b.follow("members", "--watch")("joined a")
 	a.follow("members", "--watch")("joined b")
 	r.command(b, "", "explain config:color --json")
 	r.command(a, "", "members --json")
-	r.since(4, func() { r.eventsAndJoins(a, hosts[1]+":"+port) })
+	r.since(4, func() { r.eventsAndJoins(a, addrs[1]) })
 	r.since(5, func() { r.metadataAndSafety(a) })
 	r.command(a, "", "forget b")
 	r.command(a, "", "bar b stolen")

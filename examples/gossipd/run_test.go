@@ -1,16 +1,17 @@
 package main
 
 import (
-	"context"
 	"net"
 	"os"
-	"os/exec"
+	"os/user"
 	"path/filepath"
-	"strconv"
+	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
-	"time"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 )
 
 // TestRunErrors starts nodes with invalid settings and checks that each error includes a remedy.
@@ -21,6 +22,7 @@ func TestRunErrors(t *testing.T) {
 	}
 	defer used.Close()
 	file := write(t, t.TempDir(), "file", "")
+	_, noGroup := user.LookupGroup("nix!") // the text depends on the operating system
 	for _, c := range []struct {
 		args string
 		want []string
@@ -36,10 +38,11 @@ func TestRunErrors(t *testing.T) {
 		{"--cluster=demo --keep-id --tls-names=a", []string{"--keep-id requires --store", "--tls-names derives the node ID from the name"}},
 		{"--cluster=demo --tls-cert=a.pem", []string{"TLS needs three files"}},
 		{"--cluster=demo --store=" + file, []string{file, "--store must be a directory"}},
+		{"--cluster=demo --store=" + file + "/a/b", []string{file, "--store must be a directory"}},
 		{"--cluster=demo --listen=" + used.Addr().String(), []string{"choose another --listen address, or stop the program that is using this one"}},
 		{"--cluster=demo --listen=7946", []string{"missing port in address: check --listen: use HOST:PORT or :PORT"}},
 		{"--cluster=demo --listen=127.0.0.1:0 --metrics=" + used.Addr().String(), []string{"choose another --metrics address, or stop the program"}},
-		{"--cluster=demo --listen=127.0.0.1:0 --api-group=nix!", []string{"unknown group nix!: create the group, or check --api-group"}},
+		{"--cluster=demo --listen=127.0.0.1:0 --api-group=nix!", []string{errorText(noGroup) + ": create the group, or check --api-group"}},
 		{"--cluster=demo --max-keys=1e6", []string{"flag: not an integer: see"}},
 		{"--cluster=demo --zone=a\x1b", []string{`--zone "a\x1b" contains a non-printable character`}},
 		{"--cluster=demo --max-dial-only-peers=-1", []string{"negative --max-dial-only-peers"}},
@@ -51,7 +54,7 @@ func TestRunErrors(t *testing.T) {
 				continue // --check does not detect an address that is in use
 			}
 			args := append(strings.Fields(run), strings.Fields(c.args)...)
-			_, err := gossipd(t, "unix:"+filepath.Join(t.TempDir(), "api"), "", args...)
+			_, err := gossipd(t, "unix:"+filepath.Join(testenv.SocketDir(t), "api"), "", args...)
 			for _, want := range c.want {
 				if text := errorText(err); !strings.Contains(text, want) {
 					t.Errorf("gossipd %s %s: error %q, want %q in it", run, c.args, text, want)
@@ -69,7 +72,7 @@ func TestExitStatus(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer used.Close()
-	dir := t.TempDir()
+	dir := testenv.SocketDir(t)
 	certify(t, dir, "node.test")
 	const wrongSetting, other = 78, 1
 	for _, c := range []struct {
@@ -110,40 +113,40 @@ func TestConcurrentStart(t *testing.T) {
 		{"--api=", "choose another --api"},
 		{"--listen=", "choose another --listen"},
 	} {
-		dir := t.TempDir()
+		dir := testenv.SocketDir(t)
 		value := map[string]string{
 			"--store=": filepath.Join(dir, "store"), "--api=": "unix:" + dir + "/api", "--listen=": hosts[0] + ":" + freePort(t),
 		}[c.same]
 		if c.same == "--api=" {
 			abandon(t, dir+"/api")
 		}
-		type result struct {
-			process int
-			out     string
-			code    int
+		ended := make(chan *process, 2)
+		var both []*process
+		for range 2 {
+			p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0")
+			if c.same == "--api=" {
+				p.api = c.same + value
+			}
+			p.cmd = command(t, append(p.args, c.same+value)...)
+			p.cmd.Stderr = &p.logs
+			both = append(both, p)
 		}
-		results := make(chan result)
-		var stop [2]context.CancelFunc
-		for i := range 2 {
-			var ctx context.Context
-			ctx, stop[i] = context.WithTimeout(t.Context(), time.Minute)
-			cmd := exec.CommandContext(ctx, os.Getenv("GOSSIPD_TEST_BINARY"), "run", "--cluster=test", "--name=a",
-				"--listen=127.0.0.1:0", "--api=unix:"+dir+"/"+strconv.Itoa(i), c.same+value)
-			cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+		for _, p := range both {
 			go func() {
-				out, _ := cmd.CombinedOutput()
-				results <- result{i, string(out), cmd.ProcessState.ExitCode()}
+				p.cmd.Run()
+				ended <- p
 			}()
 		}
-		loser := <-results
-		if loser.code != 1 || !strings.Contains(loser.out, c.want) {
-			t.Errorf("with the same %s, the first to end has exit status %d and writes %q, want 1 and %q", c.same, loser.code, loser.out, c.want)
+		loser := <-ended
+		if code, out := loser.cmd.ProcessState.ExitCode(), loser.logs.text.String(); code != 1 || !strings.Contains(out, c.want) {
+			t.Errorf("with the same %s, the first to end has exit status %d and writes %q, want 1 and %q", c.same, code, out, c.want)
 		}
-		stop[1-loser.process]()
-		if winner := <-results; winner.code != 0 {
-			t.Errorf("with the same %s, the other one has exit status %d, want 0: %s", c.same, winner.code, winner.out)
+		winner := both[1-slices.Index(both, loser)]
+		winner.run("check", "--wait=1m")
+		winner.run("leave")
+		if <-ended; !winner.cmd.ProcessState.Success() {
+			t.Errorf("with the same %s, the other one ends with %v, want exit status 0", c.same, winner.cmd.ProcessState)
 		}
-		stop[loser.process]()
 	}
 }
 
@@ -152,7 +155,7 @@ func TestInvalidFlags(t *testing.T) {
 	t.Parallel()
 	for _, c := range []string{"run", "run --check"} {
 		args := c + " --max-keys a --max-value b --log-level=loud --keep-id=maybe --dns-server ns.example --listen 7946"
-		out, err := command(t, append(strings.Fields(args), "--api=unix:"+t.TempDir()+"/api")...).CombinedOutput()
+		out, err := command(t, append(strings.Fields(args), "--api=unix:"+testenv.SocketDir(t)+"/api")...).CombinedOutput()
 		if err == nil {
 			t.Errorf("gossipd %s = nil, want an error", args)
 		}
@@ -186,7 +189,7 @@ func TestSocketDeleted(t *testing.T) {
 		}
 		p.want("ready", "check", "--wait=1m")
 	}
-	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 && runtime.GOOS != "windows" { // which has no such modes
 		t.Errorf("the new socket is %v, %v, want mode 600", info, err)
 	}
 	if code := p.stop(syscall.SIGTERM); code != 0 {

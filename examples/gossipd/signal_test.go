@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 )
 
 // TestShutdownPersistsWrites stops a node with each signal right after a write. The node must shut down cleanly and still
@@ -46,7 +48,7 @@ func TestShutdownPersistsWrites(t *testing.T) {
 func TestSignalKillsCommands(t *testing.T) {
 	t.Parallel()
 	for _, args := range []string{"put color -", "import", "check --wait=1m"} {
-		cmd := command(t, append(strings.Fields(args), "--api=unix:"+t.TempDir()+"/api")...)
+		cmd := command(t, append(strings.Fields(args), "--api=unix:"+testenv.SocketDir(t)+"/api")...)
 		in, err := cmd.StdinPipe()
 		if err != nil {
 			t.Fatal(err)

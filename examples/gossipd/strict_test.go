@@ -4,6 +4,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 )
 
 const testKey = "q0l5Zk1x+3hYb0t9m2Vd8cR/7aJw4uNfE6sPiHgT1oA="
@@ -29,7 +31,7 @@ func TestStrict(t *testing.T) {
 		{file: "keep: $SYS/", flag: "--store=" + t.TempDir()},
 		{flag: "--listen=127.0.0.1:7946"},
 	} {
-		dir := t.TempDir()
+		dir := testenv.SocketDir(t)
 		args := []string{"run", "--check", "--config=" + write(t, dir, "gossipd.yaml", "cluster: demo\n"+c.file)}
 		if c.flag != "" {
 			args = append(args, c.flag)
@@ -91,7 +93,7 @@ func TestDoubtfulKeysAreReported(t *testing.T) {
 		testKey + "\n" + testKey[20:]:                          false,
 		strings.Repeat("0123456789abcdef", 4) + "\n" + testKey: false,
 	} {
-		dir := t.TempDir()
+		dir := testenv.SocketDir(t)
 		out, err := gossipd(t, "unix:"+dir+"/api", "", "run", "--check", "--strict", "--cluster=demo", "--name=a",
 			"--shared-keys="+write(t, dir, "shared.key", text))
 		if err != nil || strings.HasPrefix(out, "Configuration has warnings") != warns {

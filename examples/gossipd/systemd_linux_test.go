@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 	"unsafe"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 )
 
 // TestSystemd runs three nodes as gossipd.service and gossipd.yaml describe them. Each node must notify systemd
@@ -24,13 +26,13 @@ import (
 func TestSystemd(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	port := freePort(t)
+	port := sharedPort(t)
 	names := dnsServer(t, map[string][]string{"gossip.example": hosts[:]})
 	group := groupToShare(t)
 	var nodes []*process
 	var systemds []*net.UnixConn
 	for i, host := range hosts {
-		dir := t.TempDir()
+		dir := testenv.SocketDir(t)
 		systemd, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Net: "unixgram", Name: dir + "/notify"})
 		if err != nil {
 			t.Fatal(err)

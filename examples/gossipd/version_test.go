@@ -7,6 +7,8 @@ import (
 	"runtime/debug"
 	"strings"
 	"testing"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 )
 
 func TestVersion(t *testing.T) {
@@ -41,6 +43,7 @@ func TestVersion(t *testing.T) {
 // TestDockerfile builds gossipd with the Dockerfile's command and checks that it reports the given VERSION.
 func TestDockerfile(t *testing.T) {
 	skipIfShort(t)
+	testenv.NeedUnix(t, "shell that runs the Dockerfile's command as it is")
 	text, err := os.ReadFile("Dockerfile")
 	if err != nil {
 		t.Fatal(err)

@@ -13,11 +13,14 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 )
 
 // TestExec runs "watch --exec" with a command that blocks until a file exists, so that changes queue up, and that
 // fails for the first key. The commands must not overlap, and the watch must continue after the failure.
 func TestExec(t *testing.T) {
+	testenv.NeedShell(t)
 	t.Parallel()
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
 	p.start()
@@ -55,6 +58,7 @@ func TestExec(t *testing.T) {
 
 // TestExecJSON checks that with --json, the --exec command receives the event as a JSON object.
 func TestExecJSON(t *testing.T) {
+	testenv.NeedShell(t)
 	t.Parallel()
 	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0")
 	p.start()
@@ -69,12 +73,13 @@ func TestExecJSON(t *testing.T) {
 // run once for each changed key and not for any other key.
 func TestExecResumesAfterRestart(t *testing.T) {
 	skipIfShort(t)
+	testenv.NeedShell(t)
 	t.Parallel()
-	port := freePort(t)
+	addrs := freeAddrs(t)
 	var nodes []*process
 	for i, name := range []string{"a", "b"} {
-		p := newProcess(t, name, "--cluster=test", "--name="+name, "--listen="+hosts[i]+":"+port,
-			strings.TrimSuffix("--seeds="+hosts[0]+":"+port, hosts[i]+":"+port))
+		p := newProcess(t, name, "--cluster=test", "--name="+name, "--listen="+addrs[i],
+			strings.TrimSuffix("--seeds="+addrs[0], addrs[i]))
 		nodes = append(nodes, p)
 		p.start()
 	}
@@ -134,6 +139,7 @@ func startWithOddTexts(t *testing.T, prefix string) *process {
 
 // TestExecOddTexts runs the logging example from the help of watch, and a command that saves what it receives.
 func TestExecOddTexts(t *testing.T) {
+	testenv.NeedShell(t)
 	t.Parallel()
 	p := startWithOddTexts(t, "")
 	help, _ := p.run("watch", "--help")

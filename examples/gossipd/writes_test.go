@@ -23,11 +23,11 @@ import (
 func TestStoredWritesSurviveCrash(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	port := freePort(t)
+	addrs := freeAddrs(t)
 	store := "--store=" + filepath.Join(t.TempDir(), "store")
-	a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":"+port, store, "--keep=config:")
-	b := newProcess(t, "b", "--cluster=test", "--name=b", "--listen="+hosts[1]+":"+port,
-		"--seeds="+hosts[0]+":"+port)
+	a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+addrs[0], store, "--keep=config:")
+	b := newProcess(t, "b", "--cluster=test", "--name=b", "--listen="+addrs[1],
+		"--seeds="+addrs[0])
 	a.start()
 	a.want("", "put", "--stored", "config:color", "red")
 	a.want("", "put", "--stored", "config:size", "1")
@@ -119,10 +119,10 @@ func TestNodeIsFull(t *testing.T) {
 func TestReplicas(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	port := freePort(t)
-	a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":"+port,
+	addrs := freeAddrs(t)
+	a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+addrs[0],
 		"--store="+t.TempDir(), "--keep=*")
-	b := newProcess(t, "b", "--cluster=test", "--name=b", "--listen="+hosts[1]+":"+port, "--seeds="+hosts[0]+":"+port)
+	b := newProcess(t, "b", "--cluster=test", "--name=b", "--listen="+addrs[1], "--seeds="+addrs[0])
 	a.start()
 	b.start()
 	a.follow("members", "--watch")("joined b")
@@ -213,14 +213,14 @@ func TestTombstoneSettings(t *testing.T) {
 func TestLimits(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
-	port := freePort(t)
-	start := func(host, name string) *process {
-		p := newProcess(t, name, "--cluster=test", "--name="+name, "--listen="+host+":"+port, "--seeds="+hosts[0]+":"+port,
+	addrs := freeAddrs(t)
+	start := func(addr, name string) *process {
+		p := newProcess(t, name, "--cluster=test", "--name="+name, "--listen="+addr, "--seeds="+addrs[0],
 			"--max-value=5MiB", "--max-keys=20")
 		p.start()
 		return p
 	}
-	a, b := start(hosts[0], "a"), start(hosts[1], "b")
+	a, b := start(addrs[0], "a"), start(addrs[1], "b")
 	b.want("ready", "check", "--wait=30s")
 	changes := b.follow("watch", "config:")
 	for _, c := range []struct {

@@ -35,7 +35,7 @@ func TestFindAddress(t *testing.T) {
 	mine, theirs := filepath.Join(runtimeRoot, me, "gossipd.sock"), filepath.Join(runtimeRoot, other, "gossipd.sock")
 	t.Setenv("GOSSIPD_API", "")
 	for _, c := range []struct{ name, socket, runtime, sudo, api, want string }{
-		{name: "login", socket: mine, runtime: "/r", want: "unix:/r/gossipd.sock"},
+		{name: "login", socket: mine, runtime: "/r", want: "unix:" + filepath.FromSlash("/r/gossipd.sock")},
 		{name: "cron", socket: mine, want: "unix:" + mine},
 		{name: "sudo", socket: theirs, sudo: other, want: "unix:" + theirs},
 		{name: "no session", want: "unix:" + filepath.Join(os.TempDir(), "gossipd.sock")},

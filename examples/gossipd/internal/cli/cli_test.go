@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -36,7 +37,7 @@ func errorText(err error) string {
 
 func TestNoDaemon(t *testing.T) {
 	for _, args := range []string{"get color", "put color red", "check", "watch"} {
-		_, err := gossipd(t, "unix:"+filepath.Join(t.TempDir(), "api"), "", strings.Fields(args)...)
+		_, err := gossipd(t, "unix:"+filepath.Join(testenv.SocketDir(t), "api"), "", strings.Fields(args)...)
 		if !errors.Is(err, errNoResponse) {
 			t.Errorf("gossipd %s = %v, want errNoResponse", args, err)
 		}
@@ -45,7 +46,7 @@ func TestNoDaemon(t *testing.T) {
 
 // TestHungDaemon calls a daemon that accepts connections but never responds, like one suspended by SIGSTOP.
 func TestHungDaemon(t *testing.T) {
-	api := "unix:" + filepath.Join(t.TempDir(), "api")
+	api := "unix:" + filepath.Join(testenv.SocketDir(t), "api")
 	l, err := transport.Listen(api)
 	if err != nil {
 		t.Fatal(err)
@@ -62,7 +63,7 @@ func TestHungDaemon(t *testing.T) {
 
 // TestTruncatedResponse checks that commands fail if the connection breaks in the middle of a response.
 func TestTruncatedResponse(t *testing.T) {
-	api := "unix:" + filepath.Join(t.TempDir(), "api")
+	api := "unix:" + filepath.Join(testenv.SocketDir(t), "api")
 	l, err := transport.Listen(api)
 	if err != nil {
 		t.Fatal(err)
@@ -84,7 +85,7 @@ func TestTruncatedResponse(t *testing.T) {
 // TestOlderDaemon checks that put detects a running daemon that predates --stored, --default and --replicas, as
 // happens when the binary is upgraded but the daemon has not been restarted.
 func TestOlderDaemon(t *testing.T) {
-	api := "unix:" + filepath.Join(t.TempDir(), "api")
+	api := "unix:" + filepath.Join(testenv.SocketDir(t), "api")
 	l, err := transport.Listen(api)
 	if err != nil {
 		t.Fatal(err)
@@ -113,7 +114,7 @@ func TestOlderDaemon(t *testing.T) {
 // TestWatchSavesProgress watches a quiet topic on a current daemon, and on an older one that runs with --strict.
 func TestWatchSavesProgress(t *testing.T) {
 	for isOld, want := range map[bool]string{false: "fresh\n", true: "first\n"} {
-		dir := t.TempDir()
+		dir := testenv.SocketDir(t)
 		api, file := "unix:"+filepath.Join(dir, "api"), filepath.Join(dir, "position")
 		l, err := transport.Listen(api)
 		if err != nil {

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 )
 
 // oneEvent returns the address of a daemon whose watches have one event, which has the position "next". It refuses a
@@ -50,6 +51,7 @@ func (f callWriter) Write(p []byte) (int, error) { f(string(p)); return len(p), 
 
 // TestExecKilledWithWatch stops a watch and its command together, as systemd does.
 func TestExecKilledWithWatch(t *testing.T) {
+	testenv.NeedUnix(t, "SIGTERM")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	file := filepath.Join(t.TempDir(), "position")
@@ -70,6 +72,7 @@ func TestExecKilledWithWatch(t *testing.T) {
 }
 
 func TestEmptyPositionFile(t *testing.T) {
+	testenv.NeedShell(t)
 	for saved, want := range map[string]string{"": "gap\npublished\n", "\n": "published\n"} {
 		file := filepath.Join(t.TempDir(), "position")
 		if err := os.WriteFile(file, []byte(saved), 0o600); err != nil {

@@ -68,7 +68,7 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 	if d.Store != "" {
 		store, err := filestore.Open(d.Store)
 		if err != nil {
-			return storeError(err)
+			return d.storeError(err)
 		}
 		defer store.Close()
 		cfg.Store = store

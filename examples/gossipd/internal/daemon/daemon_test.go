@@ -14,13 +14,14 @@ import (
 	"testing"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/config"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
 // TestListenAPI checks that listenAPI replaces a stale socket file, but not a socket in use or another kind of
 // file.
 func TestListenAPI(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "api")
+	path := filepath.Join(testenv.SocketDir(t), "api")
 	abandon(t, path)
 	l, err := listenAPI("unix:"+path, transport.Listen)
 	if err != nil {

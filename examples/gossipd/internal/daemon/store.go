@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"syscall"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
@@ -19,18 +20,27 @@ import (
 
 // storeError adds advice to an error from opening the store. Most such errors are not wrapped in [config.Error], so
 // that systemd keeps retrying: the disk may simply not be mounted yet.
-func storeError(err error) error {
+func (d *Daemon) storeError(err error) error {
 	switch {
+	case isInFile(d.Store): // err does not tell, because Windows reports a missing directory in the same way
+		return config.Error{Err: fmt.Errorf("%w: --store must be a directory", err)}
 	case errors.Is(err, filestore.ErrInUse):
 		return fmt.Errorf("%w: stop the other gossipd, or give this node its own --store directory", err)
 	case errors.Is(err, fs.ErrPermission):
 		return fmt.Errorf("%w: use chown -R to give the directory to the user that runs gossipd", err)
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%w: create the parent directory, or check --store", err)
-	case errors.Is(err, syscall.ENOTDIR):
-		return config.Error{Err: fmt.Errorf("%w: --store must be a directory", err)}
 	}
 	return fmt.Errorf("%w: check the disk, or choose another --store directory", err) // for example, the disk is full
+}
+
+// isInFile reports whether path, or its nearest ancestor that exists, is something other than a directory.
+func isInFile(path string) bool {
+	info, err := os.Stat(path)
+	if parent := filepath.Dir(path); err != nil && parent != path {
+		return isInFile(parent)
+	}
+	return err == nil && !info.IsDir()
 }
 
 // storeFactor is the ratio of the disk space that a store can take to the size of its entries.
@@ -82,6 +92,10 @@ func (d *Daemon) tryStore() error {
 	if err == nil {
 		return lock.Close()
 	}
+	const sharingViolation = syscall.Errno(32)
+	if runtime.GOOS == "windows" && errors.Is(err, sharingViolation) {
+		return nil // a node is running, and Windows lets no other process open the file that it has locked
+	}
 	if errors.Is(err, fs.ErrNotExist) { // no node has used the directory yet, so check that we can write to it
 		dir := d.Store
 		if _, err := os.Stat(dir); err != nil {
@@ -95,5 +109,5 @@ func (d *Daemon) tryStore() error {
 	if failed := new(fs.PathError); errors.As(err, &failed) {
 		err = failed.Err
 	}
-	return storeError(fmt.Errorf("open store in %s: %w", d.Store, err))
+	return d.storeError(fmt.Errorf("open store in %s: %w", d.Store, err))
 }

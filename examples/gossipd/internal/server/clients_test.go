@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
@@ -36,7 +37,7 @@ func newTestServer(t *testing.T, limits ClientLimits) *testServer {
 	t.Cleanup(func() { stop() })
 	s := &testServer{
 		Server: &Server{Node: g, Members: view, Limits: limits},
-		t:      t, socket: filepath.Join(t.TempDir(), "s"), ended: make(chan string, 100),
+		t:      t, socket: filepath.Join(testenv.SocketDir(t), "s"), ended: make(chan string, 100),
 	}
 	s.handler = s.Server.handler()
 	l, err := net.Listen("unix", s.socket)
