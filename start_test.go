@@ -19,6 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/internal/testutil/socketdir"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/storage/filestore"
@@ -126,11 +127,7 @@ func TestErrorReleasesAddressAndDir(t *testing.T) {
 	} {
 		t.Run(strings.TrimPrefix(tc.text, "Config."), func(t *testing.T) {
 			t.Parallel()
-			dir, err := os.MkdirTemp("", "") // the path from t.TempDir may be too long for a socket
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { os.RemoveAll(dir) })
+			dir := socketdir.New(t)
 			good := grapevine.Config{Cluster: "test", Listen: "unix:" + filepath.Join(dir, "s"),
 				Dir: filepath.Join(dir, "a", "b"), Configure: fast}
 			bad := good

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -109,12 +110,13 @@ func TestPictures(t *testing.T) {
 }
 
 func TestSimulateFails(t *testing.T) {
+	_, missing := os.Open("/nowhere/at/all") // the text depends on the operating system
 	for _, test := range []struct{ args, want string }{
 		{"-placed -cold", "placed: cannot be combined with cold"},
 		{"-eager 3", "eager: 3, want 1 or 2"},
-		{"-events /nowhere/at/all", "no such file"},
-		{"-svg /nowhere/at/all -nodes 3 -cold", "no such file"},
-		{"-html /nowhere/at/all -nodes 5", "no such file"},
+		{"-events /nowhere/at/all", errors.Unwrap(missing).Error()},
+		{"-svg /nowhere/at/all -nodes 3 -cold", errors.Unwrap(missing).Error()},
+		{"-html /nowhere/at/all -nodes 5", errors.Unwrap(missing).Error()},
 		{"-html page.html -nodes 101", "cannot animate 101 nodes: a page supports 5 to 100"},
 		{"-nodes 10 -kill 10", "kill: 10 of 10"},
 	} {

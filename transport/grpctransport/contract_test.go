@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/testutil/socketdir"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
@@ -81,7 +82,7 @@ func TestContract(t *testing.T) {
 // socket returns a test's i-th Transport, listening on a Unix socket.
 func socket(t *testing.T, i int) transport.Transport {
 	t.Helper()
-	n, err := grpctransport.Listen("unix:"+filepath.Join(t.TempDir(), fmt.Sprint("node", i)), nil)
+	n, err := grpctransport.Listen("unix:"+filepath.Join(socketdir.New(t), fmt.Sprint("node", i)), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/grapevine-go/grapevine/internal/testutil/socketdir"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 )
@@ -30,7 +31,7 @@ func TestDialFails(t *testing.T) {
 	}{
 		{"refused", refused, true, codes.Unavailable},
 		{"no socket", func(t *testing.T) transport.Addr {
-			return transport.MakeAddr("unix", filepath.Join(t.TempDir(), "none %"))
+			return transport.MakeAddr("unix", filepath.Join(socketdir.New(t), "none %"))
 		}, true, codes.Unavailable},
 		{"unknown network", func(*testing.T) transport.Addr { return transport.MakeAddr("pigeon", "coop") }, true, codes.Unavailable},
 		{"no gossip service", func(t *testing.T) transport.Addr { return server(t) }, false, codes.Unimplemented},

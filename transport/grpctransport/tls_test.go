@@ -3,7 +3,6 @@ package grpctransport_test
 import (
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"net"
 	"net/url"
 	"path/filepath"
@@ -16,6 +15,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/platform/system"
+	"github.com/grapevine-go/grapevine/internal/testutil/socketdir"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
@@ -35,7 +36,7 @@ func TestIdentity(t *testing.T) {
 	one := listen(t, &grpctransport.Options{TLS: a.Mutual(t, template)})
 	two := listen(t, secured(t, a, "node-2"))
 	plain := listen(t, nil)
-	socket, err := grpctransport.Listen("unix:"+filepath.Join(t.TempDir(), "node 3"), secured(t, a, "node-3"))
+	socket, err := grpctransport.Listen("unix:"+filepath.Join(socketdir.New(t), "node 3"), secured(t, a, "node-3"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -208,7 +209,8 @@ func TestDialNamesCause(t *testing.T) {
 	if !errors.Is(err, syscall.ECONNREFUSED) || status.Code(err) != codes.Unavailable {
 		t.Errorf("Dial of a closed port: %v, want ECONNREFUSED and a status", err)
 	}
-	if got, want := err.Error(), fmt.Sprintf("dial tcp %s: connect: connection refused", nobody); got != want {
+	_, cause := net.Dial("tcp", nobody.String()) // the text depends on the operating system
+	if got, want := err.Error(), system.SocketError(cause).Error(); got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

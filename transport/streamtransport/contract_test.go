@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/internal/testutil/socketdir"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -24,7 +25,7 @@ import (
 func listen(t testing.TB, address string, opts *streamtransport.Options) *streamtransport.Transport {
 	t.Helper()
 	if address == "unix" {
-		address = "unix:" + filepath.Join(t.TempDir(), "s")
+		address = "unix:" + filepath.Join(socketdir.New(t), "s")
 	}
 	tr, err := streamtransport.Listen(address, opts)
 	if err != nil {
@@ -186,6 +187,8 @@ func TestDialErrors(t *testing.T) {
 	}()
 	plain := listen(t, "127.0.0.1:0", nil)
 	tlsNode := listen(t, "127.0.0.1:0", secured(certs))
+	none := filepath.Join(socketdir.New(t), "none")
+	_, noListener := net.Dial("unix", none) // the text depends on the operating system
 	for _, tt := range []struct {
 		name         string
 		from         *streamtransport.Transport
@@ -193,7 +196,7 @@ func TestDialErrors(t *testing.T) {
 		want         string
 		unauthorized bool
 	}{
-		{"no listener", plain, transport.MakeAddr("unix", filepath.Join(t.TempDir(), "none")), "no such file", false},
+		{"no listener", plain, transport.MakeAddr("unix", none), noListener.Error(), false},
 		{"no address", plain, transport.Addr{}, "network", false},
 		{"another protocol", plain, transport.MakeAddr("tcp", web.Addr().String()), "protocol mismatch", false},
 		{"without TLS", plain, tlsNode.Addr(), "the peer requires TLS", false},

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/testutil/socketdir"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -99,7 +100,7 @@ func TestKeyringIgnoresAddressAndTime(t *testing.T) {
 		t.Run(kind.name, func(t *testing.T) {
 			from := kind.listen(t, "127.0.0.1:0", at(time.Unix(0, 0)))
 			tcp := kind.listen(t, "127.0.0.1:0", at(time.Date(2300, 1, 1, 0, 0, 0, 0, time.UTC)))
-			socket := kind.listen(t, "unix:"+filepath.Join(t.TempDir(), "s"), keys.TLS())
+			socket := kind.listen(t, "unix:"+filepath.Join(socketdir.New(t), "s"), keys.TLS())
 			balanced := tcp.Addr().WithServerName("balancer.example")
 			for _, to := range []transport.Addr{tcp.Addr(), balanced, socket.Addr()} {
 				l, err := from.Dial(t.Context(), to)

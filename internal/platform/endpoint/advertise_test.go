@@ -91,9 +91,9 @@ func TestTransientAddrs(t *testing.T) {
 // TestAdvertisedSocket checks that a relative socket path is advertised as an absolute path, so that peers in other
 // working directories can dial it.
 func TestAdvertisedSocket(t *testing.T) {
-	dir := t.TempDir()
+	dir, absolute := t.TempDir(), filepath.Join(t.TempDir(), "s")
 	t.Chdir(dir)
-	for name, want := range map[string]string{"s": filepath.Join(dir, "s"), "/run/s": "/run/s", "@s": "@s"} {
+	for name, want := range map[string]string{"s": filepath.Join(dir, "s"), absolute: absolute, "@s": "@s"} {
 		if a, err := endpoint.Advertised(&net.UnixAddr{Net: "unix", Name: name}); err != nil || a.Addr.String() != want {
 			t.Errorf("%s: got %s, %v, want %s", name, a.Addr, err, want)
 		}
