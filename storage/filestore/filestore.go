@@ -241,20 +241,19 @@ const tempName = "new"
 func (s *Store) path(name string) string { return filepath.Join(s.dir, name) }
 
 // write writes the concatenation of parts to the temporary file and syncs it.
-func (s *Store) write(parts ...[]byte) error {
+func (s *Store) write(parts ...[]byte) (err error) {
 	f, err := os.OpenFile(s.path(tempName), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
+	// Close the file even after a panic, because Windows can neither rename nor delete it while it is open.
+	defer func() { err = errors.Join(err, f.Close()) }()
 	for _, part := range parts {
-		if err == nil {
-			_, err = f.Write(part)
+		if _, err := f.Write(part); err != nil {
+			return err
 		}
 	}
-	if err == nil {
-		err = s.sync(f)
-	}
-	return errors.Join(err, f.Close())
+	return s.sync(f)
 }
 
 // rename durably renames a file in the store's directory, replacing any existing file with the new name.
