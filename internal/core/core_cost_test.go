@@ -81,13 +81,27 @@ func TestSmallGraftResponsesAllocateLittle(t *testing.T) {
 func atMostTenfold(t *testing.T, what string, cost func() time.Duration, other string, than func() time.Duration) {
 	t.Helper()
 	least, most := time.Duration(math.MaxInt64), time.Duration(math.MaxInt64)
+	tick := clockTick() // a run that is shorter than a tick may measure zero
 	for range 20 {
-		least, most = min(least, cost()), min(most, 10*than())
+		least, most = min(least, cost()), min(most, 10*max(than(), tick))
 		if least <= most {
 			return
 		}
 	}
 	t.Errorf("%s take %v, and %s %v; want at most 10 times as long", what, least, other, most/10)
+}
+
+// clockTick returns the smallest step of the real clock, which is up to 15.6 ms on Windows.
+func clockTick() time.Duration {
+	tick := time.Duration(math.MaxInt64)
+	for range 3 {
+		start, step := time.Now(), time.Duration(0)
+		for step == 0 {
+			step = time.Since(start)
+		}
+		tick = min(tick, step)
+	}
+	return tick
 }
 
 // The cost of recording another writer of a key must not grow with the number of origins that have written it.
