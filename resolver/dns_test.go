@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -86,7 +87,9 @@ func TestDNS(t *testing.T) {
 // TestHosts checks that IPv4 addresses from /etc/hosts are returned as plain IPv4, although package net reports
 // them in IPv4-mapped IPv6 form.
 func TestHosts(t *testing.T) {
-	dnstest.Start(t)
+	if runtime.GOOS != "windows" { // there, localhost is built into the system's resolver, and not in the hosts file
+		dnstest.Start(t)
+	}
 	got, err := parse(t, "localhost:1").Resolve(t.Context())
 	if want := named("localhost", "127.0.0.1:1")[0]; !slices.Contains(got, want) {
 		t.Errorf("Resolve() = %v, %v, want %v among them", got, err, want)
