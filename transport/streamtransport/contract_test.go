@@ -216,6 +216,24 @@ func TestDialErrors(t *testing.T) {
 	}
 }
 
+// TestSocketPathIsNoHost checks that the part of a socket path before a colon is not taken for the name that the peer's
+// certificate must have.
+func TestSocketPathIsNoHost(t *testing.T) {
+	certs := testca.New(t)
+	to := listen(t, "127.0.0.1:0", &streamtransport.Options{TLS: certs.Mutual(t, testca.Named("node-1"))})
+	from := listen(t, "127.0.0.1:0", &streamtransport.Options{
+		TLS: certs.Mutual(t, testca.Named("node-2")),
+		Dialer: func(ctx context.Context, _ transport.Addr) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", to.Addr().String())
+		},
+	})
+	l, err := from.Dial(t.Context(), transport.MakeAddr("unix", `C:\run\node.sock`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.Close()
+}
+
 func TestIdentity(t *testing.T) {
 	certs := testca.New(t)
 	template := testca.Named("node-1")
