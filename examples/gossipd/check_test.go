@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -67,7 +68,7 @@ func TestCheckErrors(t *testing.T) {
 	lines := strings.Split(errorText(err), "\n")
 	// These texts depend on the operating system.
 	_, noKey := os.Open(dir + "/nix.key")
-	_, noParent := os.Open(dir + "/nix/store")
+	_, noParent := os.Stat(dir + "/nix")
 	_, noDirectory := transport.Listen("unix:" + dir + "/nix/api")
 	_, noAddress := transport.Listen("198.51.100.1:7946")
 	for _, want := range []string{
@@ -79,7 +80,7 @@ func TestCheckErrors(t *testing.T) {
 		"--trusted-origins: ",
 		`--tls-names: "[": `,
 		errorText(noKey) + ": check --tls-ca, --tls-cert and --tls-key",
-		strings.TrimPrefix(errorText(noParent), "open ") + ": create the parent directory, or check --store",
+		"/nix/store: " + errorText(errors.Unwrap(noParent)) + ": create the parent directory, or check --store",
 		errorText(noDirectory) + ": create the directory, or check --api",
 		"99999: invalid port: check --metrics",
 		errorText(noAddress) + ": the address does not belong to this machine: check --listen",
@@ -110,7 +111,7 @@ func TestCheckVerdict(t *testing.T) {
 		twoHosts = "--listen and --metrics" + twice
 	}
 	for _, c := range []struct{ args, want string }{
-		{args: "--listen=:7946 --api=:8000 --metrics=:9946", want: well},
+		{args: "--listen=:7946 --advertise=127.0.0.1:7946 --api=:8000 --metrics=:9946", want: well},
 		{args: "--listen=" + hosts[0] + ":7946 --metrics=" + hosts[1] + ":7946", want: twoHosts},
 		{args: "--listen=127.0.0.1:0 --metrics=127.0.0.1:0", want: well},
 		{args: "--store=" + dir + "/store --keep=config:", want: well},

@@ -153,7 +153,9 @@ func tryListen(address string) (net.Listener, error) {
 	l, err := transport.Listen(near)
 	if err != nil {
 		if failed := new(net.OpError); errors.As(err, &failed) {
+			tried := failed.Error()
 			failed.Addr = wanted
+			err = rewordedError{err, strings.Replace(err.Error(), tried, failed.Error(), 1)}
 		}
 		return nil, err
 	}
@@ -164,6 +166,16 @@ func tryListen(address string) (net.Listener, error) {
 	}
 	return trialListener{l, wanted}, nil
 }
+
+// A rewordedError gives an error another text. It is needed because fmt.Errorf keeps the text that a wrapped error had
+// at the time of the call.
+type rewordedError struct {
+	err  error
+	text string
+}
+
+func (e rewordedError) Error() string { return e.text }
+func (e rewordedError) Unwrap() error { return e.err }
 
 // A trialListener listens on a substitute address but reports the address that was requested.
 type trialListener struct {
