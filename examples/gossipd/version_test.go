@@ -43,7 +43,7 @@ func TestVersion(t *testing.T) {
 // TestDockerfile builds gossipd with the Dockerfile's command and checks that it reports the given VERSION.
 func TestDockerfile(t *testing.T) {
 	skipIfShort(t)
-	testenv.NeedUnix(t, "shell that runs the Dockerfile's command as it is")
+	testenv.NeedUnix(t, "Unix paths, which the Dockerfile's command uses")
 	text, err := os.ReadFile("Dockerfile")
 	if err != nil {
 		t.Fatal(err)

@@ -18,7 +18,7 @@ type backupTime struct{ time.Time }
 var timeSpelling = regexp.MustCompile(`^(\d{4})[-/]?(\d\d)[-/]?(\d\d)(?:[T ]+(\d\d):?(\d\d)(?::?(\d\d)([.,]\d+)?)?)? *(.*)$`)
 
 // zoneSpelling matches UTC or an offset from it, whose groups are the signed hours and the minutes. The name of a zone
-// may follow an offset, but is not enough by itself: CST and IST each stand for three zones.
+// may follow an offset, but cannot replace it: CST and IST each stand for three zones.
 var zoneSpelling = regexp.MustCompile(`^(?:Z|UTC|GMT|([+-]\d\d)(?::?(\d\d))?(?: [A-Z]{3,5}| [+-]\d{2,4})?)$`)
 
 // A timeError describes a time that an import cannot read.

@@ -29,11 +29,11 @@ func SocketDir(t testing.TB) string {
 func NeedShell(t testing.TB) {
 	t.Helper()
 	if _, err := exec.LookPath("sh"); err != nil && runtime.GOOS == "windows" {
-		t.Skip("requires sh in the PATH, such as that of Git for Windows")
+		t.Skip("requires sh in the PATH, which Git for Windows provides")
 	}
 }
 
-// NeedUnix skips the test on Windows, which lacks the named feature.
+// NeedUnix skips the test on Windows, which does not have the named feature.
 func NeedUnix(t testing.TB, feature string) {
 	t.Helper()
 	if runtime.GOOS == "windows" {
