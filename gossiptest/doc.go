@@ -22,7 +22,8 @@
 // the entries (called infos in the API) of two nodes. There are two ways to avoid waiting in real time:
 //
 //   - Run the test in a [testing/synctest] bubble, with the default system clock. Time in a bubble jumps ahead
-//     whenever all of its goroutines are blocked.
+//     whenever all of its goroutines are blocked. This is the faster way. To let writes arrive, sleep or call WaitFor:
+//     synctest.Wait alone does not deliver them, because a node paces its frames.
 //   - Use a manual [Clock], or a Mock from github.com/benbjohnson/clock, and move it with [Advance], which returns
 //     when the nodes and the application have reacted.
 //

@@ -2,7 +2,10 @@ package gossiptest_test
 
 import (
 	"context"
+	"fmt"
+	"maps"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	bclock "github.com/benbjohnson/clock"
@@ -14,7 +17,55 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// This file contains more of the code shown in docs/testing.md.
+// This file contains more of the code shown in docs/testing.md, and tests of its advice.
+
+func TestLeaseExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network, cfg := gossiptest.NewNetwork(nil, nil), grapevine.Config{}
+		a, b := gossiptest.StartNode(t, network, cfg), gossiptest.StartNode(t, network, cfg)
+		a.Put(t.Context(), "lease", nil, &gossip.WriteOptions{TTL: time.Minute})
+		time.Sleep(time.Second) // virtual time, in which the write arrives
+		if _, err := b.GetInfo("lease"); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		if _, err := b.GetInfo("lease"); err == nil {
+			t.Error("the lease has not expired")
+		}
+	})
+}
+
+// TestSynctestWaitDoesNotDeliver checks that paced writes need time to pass, and that either a sleep or WaitFor
+// lets it pass.
+func TestSynctestWaitDoesNotDeliver(t *testing.T) {
+	const writes = 10
+	for name, deliver := range map[string]func(*testing.T, *grapevine.Node){
+		"Sleep": func(*testing.T, *grapevine.Node) { time.Sleep(time.Second) },
+		"WaitFor": func(t *testing.T, n *grapevine.Node) {
+			for i := range writes {
+				if _, err := n.WaitFor(t.Context(), fmt.Sprint("k/", i), nil); err != nil {
+					t.Fatal(err)
+				}
+			}
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			network, cfg := gossiptest.NewNetwork(nil, nil), grapevine.Config{}
+			a, b := gossiptest.StartNode(t, network, cfg), gossiptest.StartNode(t, network, cfg)
+			for i := range writes {
+				if err := a.Put(t.Context(), fmt.Sprint("k/", i), nil, nil); err != nil {
+					t.Fatal(err)
+				}
+				synctest.Wait()
+			}
+			waited := len(maps.Collect(b.Infos("k/")))
+			deliver(t, b)
+			if got := len(maps.Collect(b.Infos("k/"))); waited == writes || got != writes {
+				t.Errorf("%d writes have arrived after synctest.Wait and %d after %s, want fewer than %d and then all", waited, got, name, writes)
+			}
+		})
+	}
+}
 
 func TestGreet(t *testing.T) {
 	greet := calls.NewMethod("greet", gossip.JSON[string](), gossip.JSON[string](), nil)
