@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/equal"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/platform/system"
@@ -207,6 +208,13 @@ type Attempt struct {
 	// Err is the cause of the failure. It may wrap an error of this package, such as ErrOtherCluster or ErrVersion,
 	// or an error from the Transport or the Resolver.
 	Err error `json:"-"`
+}
+
+// Equal reports whether a and other have equal fields, for go-cmp.
+func (a Attempt) Equal(other Attempt) bool {
+	same := equal.Errors(a.Err, other.Err) && a.At.Equal(other.At)
+	a.Err, other.Err, a.At = nil, nil, other.At
+	return same && a == other
 }
 
 // String returns the cause of the failure together with the address or Resolver, for use in logs.

@@ -3,6 +3,7 @@ package gossip
 import (
 	"fmt"
 
+	"github.com/grapevine-go/grapevine/internal/equal"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/printable"
 	"github.com/grapevine-go/grapevine/transport"
@@ -86,6 +87,13 @@ type RefusedError struct {
 	Peer   Peer  // the other end of the link
 	Reason error // wraps ErrOtherCluster, ErrVersion, ErrCorrupt, ErrMisbehaved or ErrUnauthorized
 	ByPeer bool  // true if the peer refused this node, false if this node refused the peer
+}
+
+// Equal reports whether e and other have equal fields, for go-cmp. To test for a kind of error, use errors.Is.
+func (e RefusedError) Equal(other RefusedError) bool {
+	same := equal.Errors(e.Reason, other.Reason)
+	e.Reason, other.Reason = nil, nil
+	return same && e == other
 }
 
 // Error describes which end refused the other, and why.

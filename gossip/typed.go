@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/grapevine-go/grapevine/internal/equal"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/printable"
 )
@@ -431,6 +432,13 @@ type EncodeError struct {
 	Err    error  // the codec's error, or one that wraps ErrTooLarge
 }
 
+// Equal reports whether e and other have equal fields, for go-cmp. To test for a kind of error, use errors.Is.
+func (e EncodeError) Equal(other EncodeError) bool {
+	same := equal.Errors(e.Err, other.Err)
+	e.Err, other.Err = nil, nil
+	return same && e == other
+}
+
 // Error describes the failure, including the key and the local node's ID.
 func (e *EncodeError) Error() string {
 	if e.NodeID == 0 {
@@ -448,6 +456,13 @@ type DecodeError struct {
 	Key    string // the key being read
 	NodeID NodeID // the node that wrote the value, or 0 if it is unknown, as in Key.Read
 	Err    error  // the codec's error, or one that wraps ErrTooLarge
+}
+
+// Equal reports whether e and other have equal fields, for go-cmp. To test for a kind of error, use errors.Is.
+func (e DecodeError) Equal(other DecodeError) bool {
+	same := equal.Errors(e.Err, other.Err)
+	e.Err, other.Err = nil, nil
+	return same && e == other
 }
 
 // Error describes the failure, including the key and the node that wrote the value.

@@ -5,6 +5,8 @@ import (
 	"math"
 	"sync"
 	"time"
+
+	"github.com/grapevine-go/grapevine/internal/equal"
 )
 
 // A History records the requests that clients make and the responses they get, so that a test can check a
@@ -47,6 +49,13 @@ type Operation struct {
 	// has not returned or returned an error. Its outcome is then unknown: it may take effect at any time after
 	// Call, or never.
 	Call, Return time.Duration
+}
+
+// Equal reports whether o and other have equal fields, for go-cmp. Inputs and outputs are compared with their Equal
+// methods, with proto.Equal, or else as by reflect.DeepEqual.
+func (o Operation) Equal(other Operation) bool {
+	return o.Client == other.Client && o.Call == other.Call && o.Return == other.Return && equal.Errors(o.Err, other.Err) &&
+		equal.Values(o.Input, other.Input) && equal.Values(o.Output, other.Output)
 }
 
 // String describes the request and its result.

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/equal"
 	"github.com/grapevine-go/grapevine/internal/platform/lookup"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -119,6 +120,11 @@ func sample[T any](all []T, n int) []T {
 type LookupError struct {
 	Addrs []transport.Addr // the unresolved host names, with their ports
 	Err   error            // the error from the lookup
+}
+
+// Equal reports whether e and other have equal fields, for go-cmp. To test for a kind of error, use errors.Is.
+func (e LookupError) Equal(other LookupError) bool {
+	return equal.Errors(e.Err, other.Err) && equal.Values(e.Addrs, other.Addrs)
 }
 
 // Error returns the message of Err.

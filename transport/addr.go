@@ -59,6 +59,9 @@ func (a Addr) Network() string { return a.network }
 // String returns the address without the network, such as "10.0.0.1:7946".
 func (a Addr) String() string { return a.address }
 
+// Equal reports whether a == b. It lets go-cmp compare addresses.
+func (a Addr) Equal(b Addr) bool { return a == b }
+
 // IsZero reports whether a is the zero Addr.
 func (a Addr) IsZero() bool { return a == Addr{} }
 

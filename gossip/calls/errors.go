@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/equal"
 	"github.com/grapevine-go/grapevine/internal/printable"
 )
 
@@ -60,6 +61,13 @@ type Error struct {
 	MayHaveRun bool
 
 	Err error // the cause
+}
+
+// Equal reports whether e and other have equal fields, for go-cmp. To test for a kind of error, use errors.Is.
+func (e Error) Equal(other Error) bool {
+	same := equal.Errors(e.Err, other.Err)
+	e.Err, other.Err = nil, nil
+	return same && e == other
 }
 
 // Error names the method, the member and the cause, and says whether the handler may have run.

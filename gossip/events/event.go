@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/equal"
 	"github.com/grapevine-go/grapevine/internal/printable"
 )
 
@@ -46,6 +47,14 @@ func (e Event[T]) Value() (T, error) {
 	return e.value, nil
 }
 
+// Equal reports whether e and other have equal fields, and an equal value or gap. Values are compared with their Equal
+// methods, with proto.Equal, or else as by reflect.DeepEqual. go-cmp uses this method, so its options do not apply to
+// the value; to use them, compare the results of [Event.Value].
+func (e Event[T]) Equal(other Event[T]) bool {
+	return e.Sender == other.Sender && e.Run == other.Run && e.Seq == other.Seq && e.Position.Equal(other.Position) &&
+		equal.Values(e.gap, other.gap) && equal.Values(e.value, other.value)
+}
+
 // A Gap reports that a subscriber has missed events, or may have. The subscription continues after it.
 type Gap struct {
 	Sender gossip.NodeID // the node whose events were missed, or 0 if it may be any node
@@ -60,6 +69,13 @@ type Gap struct {
 	// SenderName is the name of the sender, even if it has left the cluster. It is empty if the sender has no name, or
 	// if this node does not know it. See [gossip.Gossip.NodeName].
 	SenderName string
+}
+
+// Equal reports whether g and other have equal fields, for go-cmp. To test for a kind of error, use errors.Is.
+func (g Gap) Equal(other Gap) bool {
+	same := equal.Errors(g.Err, other.Err)
+	g.Err, other.Err = nil, nil
+	return same && g == other
 }
 
 // Error describes the gap.

@@ -71,6 +71,9 @@ const (
 // IsZero reports whether p is the zero Position.
 func (p Position) IsZero() bool { return p.topic == "" }
 
+// Equal reports whether p and other have the same text, so a Position equals its saved and restored copy.
+func (p Position) Equal(other Position) bool { return p.String() == other.String() }
+
 // cursors returns the latest cursor of each stream, in a fixed order.
 func (p Position) cursors() []cursor {
 	latest := make(map[streamID]cursor)

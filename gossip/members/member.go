@@ -54,6 +54,14 @@ type Member struct {
 	descriptor string // the member's latest descriptor, in protobuf encoding
 }
 
+// Equal reports whether m and other have the same fields and descriptor. Unlike ==, it compares Since with
+// [time.Time.Equal]. go-cmp uses this method; to ignore Since, pass it gossiptest.InfoOptions.
+func (m Member) Equal(other Member) bool {
+	same := m.Since.Equal(other.Since)
+	m.Since = other.Since
+	return same && m == other
+}
+
 // Descriptor returns a copy of the member's latest descriptor. If the member has left, this is the last descriptor
 // it published. Descriptor returns nil for the zero Member.
 func (m Member) Descriptor() *gossip.NodeDescriptor {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math/bits"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"time"
 )
@@ -48,6 +49,10 @@ type Aim struct {
 	fault Fault         // At is the delay after the operation; nil Nodes means the node that serves it
 	until time.Duration // the fault must end by this time
 }
+
+// Equal reports whether a and other wait for the same operation and strike with the same fault. It lets go-cmp compare
+// aims.
+func (a Aim) Equal(other Aim) bool { return reflect.DeepEqual(a, other) }
 
 // Strike returns the fault for an operation that the given node began or completed at the time now. It reports
 // false if the fault would not end within the period of the [Chaos].

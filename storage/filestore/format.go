@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strconv"
 
+	"github.com/grapevine-go/grapevine/internal/equal"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -17,6 +18,13 @@ type DamagedError struct {
 	File  string // the original path of the file
 	Moved string // the path that the file was moved to, or "" if it could not be moved
 	Err   error  // describes the damage, and also the rename error if there was one
+}
+
+// Equal reports whether e and other have equal fields, for go-cmp. To test for a kind of error, use errors.Is.
+func (e DamagedError) Equal(other DamagedError) bool {
+	same := equal.Errors(e.Err, other.Err)
+	e.Err, other.Err = nil, nil
+	return same && e == other
 }
 
 // Error returns a message with the paths and a description of the damage.
