@@ -81,8 +81,9 @@ func runMember(text string) error {
 		defer close(closed)
 		_, _ = io.Copy(io.Discard, os.Stdin)
 	}()
+	run := time.Now().UnixMilli() // a process ID would not do, because Windows soon reuses it
 	for i := 1; ; i++ {
-		e := event{At: time.Now(), Sent: fmt.Sprintf("%s/%d/%d", set.Name, os.Getpid(), i), Members: s.members(), Legacy: s.legacy()}
+		e := event{At: time.Now(), Sent: fmt.Sprintf("%s/%d/%d", set.Name, run, i), Members: s.members(), Legacy: s.legacy()}
 		if err := s.broadcast(e.Sent); err != nil {
 			return err
 		}

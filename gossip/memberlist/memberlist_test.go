@@ -1,13 +1,14 @@
 package memberlist_test
 
 import (
+	"encoding/json"
 	"errors"
 	"go/ast"
-	"go/build"
 	"go/parser"
 	"go/token"
 	"io"
 	"net"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -25,12 +26,16 @@ import (
 
 // exportedNames returns the exported package-level names of a package.
 func exportedNames(t *testing.T, path string) map[string]bool {
-	dir, err := filepath.Abs(".")
+	// Package go/build would not find a module in a test that was built with -trimpath.
+	out, err := exec.Command("go", "list", "-json=Dir,GoFiles", path).Output()
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("go list %s: %v", path, err)
 	}
-	pkg, err := build.Import(path, dir, 0)
-	if err != nil {
+	var pkg struct {
+		Dir     string
+		GoFiles []string
+	}
+	if err := json.Unmarshal(out, &pkg); err != nil {
 		t.Fatal(err)
 	}
 	names := make(map[string]bool)
