@@ -71,6 +71,7 @@ type broadcaster struct {
 	endlessAt           time.Time // when the application's queue turned out to be endless; zero if it has been empty since
 	headStartEnd        time.Time // before which gossip could overtake a published message; zero if none has been published
 	retrans             retransmissions
+	backlog             backlog
 }
 
 func newBroadcaster(b *bridge, broadcastID func([]byte) string) *broadcaster {
@@ -123,7 +124,13 @@ func (c *broadcaster) route() route {
 }
 
 // queueEmptied records that the application's queue is empty. The caller holds c.polling.
-func (c *broadcaster) queueEmptied(now time.Time) {
+func (c *broadcaster) queueEmptied(r route, now time.Time) {
+	if finished := c.backlog.end(); len(finished) > 0 && r.grapevine {
+		c.giveHeadStart(now)
+		for _, data := range finished {
+			c.outbox.add(message{data: data})
+		}
+	}
 	c.rebroadcasts.queueEmptied(now)
 	c.retrans.end = time.Time{}
 }
@@ -169,19 +176,22 @@ func (c *broadcaster) takeIfGossiping(overhead, limit int) [][]byte {
 func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 	packet, now, before := c.Delegate.GetBroadcasts(overhead, limit), time.Now(), c.rebroadcasts.tally
 	if len(packet) == 0 && int64(limit) >= c.limit.Load() { // a smaller packet may just have been too small
-		c.queueEmptied(now)
+		c.queueEmptied(r, now)
 		c.rebroadcasts.expire(now)
 		c.endlessAt = time.Time{}
 	}
 	if !r.grapevine || c.outbox.pending.isFull() {
+		c.backlog.end()
 		c.noteGossip(packet, 0)
 		return packet
 	}
 	// Only native members need an event for a rebroadcast copy that is spreading by gossip, and every bridge would publish one.
 	// If the application has never rebroadcast a message unchanged, whatever follows a delivery may be a changed copy.
 	counts := c.roster.census()
-	mayBeChanged := counts.legacy > 0 && !c.rebroadcasts.isDeclared && c.rebroadcasts.tally.rebroadcast == 0 &&
-		c.inbox.hasDeliveredSince(now.Add(-2*c.interval))
+	mayBeChanged := func(deliveries int) bool {
+		return !c.rebroadcasts.isDeclared && c.rebroadcasts.tally.rebroadcast == 0 && !c.rebroadcastsPackets &&
+			c.inbox.hasDeliveredSince(deliveries, now.Add(-2*c.interval))
+	}
 	var news, published [][]byte
 	needsRetransmissions := r.gossip // even if the route changes, because a member that is catching up drops the events
 	for _, data := range slices.Backward(packet) {
@@ -194,7 +204,7 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 		case k == lastRetransmission && !r.gossip:
 			c.retrans.extra.fresh.push(message{data: bytes.Clone(data)})
 		case k != fresh:
-		case counts.native > 0 || !isCopy && (!mayBeChanged || c.rebroadcastsPackets):
+		case counts.native > 0 || !isCopy && (counts.legacy == 0 || !mayBeChanged(1)):
 			if c.fitsEvent(data) {
 				published = append(published, data)
 			}
@@ -202,6 +212,16 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 			c.rebroadcasts.withhold(data)
 			needsRetransmissions = true
 		}
+	}
+	// The events of a burst would compete with its gossip for the application's inbox; see backlog.
+	isPostponed := c.backlog.isBurst(packet, len(news), limit) && counts.listed-1 <= c.conf.GossipNodes
+	if r.gossip && counts.native == 0 && (isPostponed || len(news) >= minChanged && mayBeChanged(burstSize)) {
+		for _, data := range published {
+			if c.rebroadcasts.withhold(data); isPostponed {
+				c.backlog.postpone(data)
+			}
+		}
+		published = nil
 	}
 	if needsRetransmissions && len(news) > 0 {
 		needed := time.Duration(transmissions(c.conf, counts.members)) * c.interval
@@ -338,7 +358,7 @@ func (c *broadcaster) drainQueue(r route) drainState {
 			c.send(m.message, r, now)
 		}
 		if state == emptied {
-			c.queueEmptied(now)
+			c.queueEmptied(r, now)
 		} else {
 			if c.retrans.end.IsZero() { // a member gossips its copy if a retransmission arrives before it has drained that
 				c.retrans.begin = now.Add(2 * c.interval)
@@ -378,8 +398,7 @@ func (c *broadcaster) send(m message, r route, now time.Time) {
 		// This is a copy of a message that the other members may be missing too, but every bridge would publish one.
 		r.gossip, shouldPublish = true, k != rebroadcast && c.roster.census().native > 0
 	case shouldPublish:
-		hops := min(bits.Len(uint(c.roster.census().members-1)), maxRepairHops)
-		c.headStartEnd = now.Add(c.repairs.patience + time.Duration(hops)*c.interval)
+		c.giveHeadStart(now)
 	}
 	if r.gossip {
 		c.handOver(m)
@@ -388,6 +407,12 @@ func (c *broadcaster) send(m message, r route, now time.Time) {
 	if shouldPublish && c.fitsEvent(m.data) {
 		c.outbox.add(m)
 	}
+}
+
+// giveHeadStart holds back gossip until a message that is published now has had time to be repaired. The caller holds c.polling.
+func (c *broadcaster) giveHeadStart(now time.Time) {
+	hops := min(bits.Len(uint(c.roster.census().members-1)), maxRepairHops)
+	c.headStartEnd = now.Add(c.repairs.patience + time.Duration(hops)*c.interval)
 }
 
 // handOver gives memberlist a message that has already been taken from the application.

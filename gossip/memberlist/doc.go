@@ -55,8 +55,8 @@
 // memberlist stops sending a broadcast once the application has invalidated it, so an old value does not follow its replacement. A
 // bridge cannot see invalidations. It delivers the broadcasts of each sender in the order in which they left the queue, and only the
 // queue itself repeats one. If gossip that may be from the sender has arrived while the links were down, the bridge drops the backlog
-// that the links then bring. memberlist loses those broadcasts too, except the last few before a partition ends, which it would still
-// have been retransmitting.
+// that the links then bring. memberlist loses those broadcasts too, except the last few before a partition ends, which it is still
+// retransmitting. A bridge gets those in packets, ahead of the gossip.
 //
 // A bridge learns of such gossip from its sender, over the links. To let the last repairs arrive first, a bridge that returns to
 // gossip pauses for up to five gossip intervals. A repair that is delayed for longer can follow its replacement. So can an event
@@ -78,10 +78,13 @@
 //
 // # Details
 //
-//   - More than 16 new broadcasts from one member at a time are a burst. They are delivered at full speed, which can overflow an
-//     application's inbox. So they stay in the sender's queue, and memberlist gossips them as often as it would without the bridge. That
-//     ends early if 4,096 more follow, or if other broadcasts leave too little room. While memberlist gossips all broadcasts, a burst
-//     arrives by both protocols concurrently, so in a cluster of three, a full inbox can lose about a tenth more of it than on memberlist.
+//   - More than 16 new broadcasts from one member at a time are a burst, which can overflow an application's inbox. So they stay in the
+//     sender's queue, and memberlist gossips them as often as it would without the bridge. That ends early if 4,096 more follow, or if
+//     other broadcasts leave too little room. A receiver delivers 64 messages per gossip interval for up to four intervals and 800 ms,
+//     and then the rest at full speed.
+//   - While memberlist gossips all broadcasts, a burst in a cluster of at most GossipNodes+1 members goes by gossip first. Grapevine
+//     follows when the queue is empty, with the messages that no later broadcast can have replaced. In any cluster, what may be the
+//     changed copies of an arriving burst go by gossip alone. Neither applies if there is a native member.
 //   - If its timeout allows, Leave waits until a second after the last broadcast, so that the broadcast arrives first.
 //   - A best-effort message waits for the broadcasts that have arrived before it.
 //   - Without BroadcastID, a message is not sent if the application queues it during the NotifyMsg of the same bytes. The same holds

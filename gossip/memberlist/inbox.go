@@ -5,6 +5,7 @@ import (
 	"math"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -23,9 +24,12 @@ const (
 // memberlist delivers all packets on one goroutine, and applications rely on that, so packets and broadcasts take turns.
 // It delivers each stream on a goroutine of its own, so reliable messages neither wait for a turn nor hold one.
 type inbox struct {
-	app         Delegate
-	turn        chan struct{} // holds a value during a delivery
-	deliveredAt atomic.Pointer[time.Time]
+	app  Delegate
+	turn chan struct{} // holds a value during a delivery
+
+	mu          sync.Mutex           // guards the fields below
+	deliveredAt [burstSize]time.Time // a ring with the ends of the latest deliveries
+	latest      int                  // an index of deliveredAt
 
 	broadcasts, direct queue
 	added, taken       chan struct{} // signal changes of broadcasts
@@ -114,14 +118,17 @@ func (in *inbox) deliver(data []byte) {
 	in.turn <- struct{}{}
 	defer func() { <-in.turn }()
 	in.app.NotifyMsg(data)
-	now := time.Now()
-	in.deliveredAt.Store(&now)
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.latest = (in.latest + 1) % burstSize
+	in.deliveredAt[in.latest] = time.Now()
 }
 
-// hasDeliveredSince reports whether a call of deliver has ended after t.
-func (in *inbox) hasDeliveredSince(t time.Time) bool {
-	at := in.deliveredAt.Load()
-	return at != nil && at.After(t)
+// hasDeliveredSince reports whether n calls of deliver have ended after t. The number is between 1 and burstSize.
+func (in *inbox) hasDeliveredSince(n int, t time.Time) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.deliveredAt[(in.latest+burstSize+1-n)%burstSize].After(t)
 }
 
 // isReadingStream reports whether memberlist has called the caller's method for a stream. Its Delegate interface does not

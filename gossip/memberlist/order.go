@@ -1,6 +1,7 @@
 package memberlist
 
 import (
+	"cmp"
 	"hash/crc32"
 	"slices"
 	"sync"
@@ -24,8 +25,8 @@ type position struct {
 
 // A cursor is the state of one stream.
 type cursor struct {
-	next        uint64    // each lower sequence number has been admitted or lost
-	overtaken   uint64    // the last message that a packet is known to have overtaken
+	next        uint64    // each lower sequence number has been admitted or lost; 0 until the first message is admitted
+	overtaken   uint64    // the last message that a packet or a repair is known to have overtaken
 	admittedAt  time.Time // when next last advanced
 	deliveredAt time.Time // when a message was last passed on
 	lateAt      time.Time // when an event last turned out to be late
@@ -34,6 +35,9 @@ type cursor struct {
 
 // maxStrays is the number of strays that a sequencer remembers. Only the latest one matters, until an event explains it.
 const maxStrays = 256
+
+// maxStranded is the number of repairs that a sequencer can pass on without their predecessors. It covers several rounds of repairs.
+const maxStranded = 4 * maxRepairs
 
 // A stray is a message that has arrived in a packet, but not as an event. It may be from any sender.
 type stray struct {
@@ -50,6 +54,9 @@ type stray struct {
 // current, but it overtakes the events that wait for a link. When the link returns, they would bring back old values. So a sender that
 // gossips publishes a mark, which arrives with its events. While its events are late, and packets have brought messages that may be from
 // that sender, the receiver drops the events that the mark covers.
+//
+// After a partition, the repairs of the last few broadcasts arrive before that gossip, but wait for predecessors that are no longer being
+// repaired. Gossip would overtake them too, so the receiver passes them on just before the first stray, and gives up the predecessors.
 type sequencer struct {
 	node     func() *grapevine.Node
 	deliver  func(message) // must not block
@@ -58,6 +65,7 @@ type sequencer struct {
 	mu       sync.Mutex // guards the fields below, and orders the calls of deliver
 	cursors  aging[streamID, *cursor]
 	early    aging[position, *message] // the repairs that wait for their predecessors
+	stranded []position                // those of them that no gossip can have overtaken, in the order of arrival; at most maxStranded
 	held     []message                 // the messages that wait for a mark
 	packetAt time.Time                 // when memberlist last delivered a packet
 	packets  aging[uint32, time.Time]  // when it first delivered each message, by CRC-32
@@ -77,14 +85,15 @@ func newSequencer(node func() *grapevine.Node, interval time.Duration, deliver f
 func (q *sequencer) add(m message) (admitted []message) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	c, now := q.cursors.get(m.streamID), time.Now()
+	c, now := cmp.Or(q.cursors.get(m.streamID), new(cursor)), time.Now()
 	mayJump := !m.isRepair || m.followsGossip // events come in order, so an event skips only what is lost
 	switch {
-	case c == nil && (mayJump || m.followsPause):
-		c = new(cursor)
-	case c != nil && m.seq < c.next:
+	case m.seq < c.next:
 		return nil
-	case c == nil || m.seq > c.next && !mayJump:
+	case !mayJump && m.seq > c.next && (c.next > 0 || !m.followsPause):
+		if at := q.strayAt(); now.Sub(at) > q.early.period || at.Before(c.deliveredAt) {
+			q.stranded = append(q.stranded[max(len(q.stranded)+1-maxStranded, 0):], m.position)
+		}
 		q.early.put(m.position, &m)
 		return nil
 	}
@@ -131,9 +140,33 @@ func (q *sequencer) addPacket(data []byte) {
 	q.packetAt = time.Now()
 	if sum := crc32.ChecksumIEEE(data); q.packets.get(sum).IsZero() {
 		if q.packets.put(sum, q.packetAt); !q.admitted.get(sum) {
+			q.releaseStranded()
 			q.strays = append(q.strays[max(len(q.strays)+1-maxStrays, 0):], stray{sum, q.packetAt})
 		}
 	}
+}
+
+// strayAt returns when the latest stray has arrived, or the zero time. The caller holds q.mu.
+func (q *sequencer) strayAt() time.Time {
+	if len(q.strays) == 0 {
+		return time.Time{}
+	}
+	return q.strays[len(q.strays)-1].at
+}
+
+// releaseStranded passes on the stranded repairs in order, except in a stream that has advanced recently, whose gaps are still being
+// repaired. The cursors keep their gaps, because a repair that arrives from now on may be older than the gossip. The caller holds q.mu.
+func (q *sequencer) releaseStranded() {
+	slices.SortFunc(q.stranded, func(a, b position) int { return cmp.Compare(a.seq, b.seq) })
+	for _, p := range q.stranded {
+		m, c := q.early.get(p), cmp.Or(q.cursors.get(p.streamID), new(cursor))
+		if m != nil && p.seq >= c.next && p.seq > c.overtaken && time.Since(c.admittedAt) > q.early.period/2 {
+			c.overtaken = p.seq
+			q.cursors.put(p.streamID, c)
+			q.deliver(*m)
+		}
+	}
+	q.stranded = nil
 }
 
 // release passes on the held messages that have not been overtaken. The caller holds q.mu.
@@ -147,7 +180,7 @@ func (q *sequencer) release() {
 		mark, at := markOf(q.node(), m.streamID), q.packets.get(crc32.ChecksumIEEE(m.data))
 		hasPacket := at.After(c.deliveredAt)
 		if hasPacket {
-			c.overtaken = min(m.seq-1, mark.Earlier)
+			c.overtaken = max(c.overtaken, min(m.seq-1, mark.Earlier))
 		}
 		// An event is not late just because its packet was a little faster.
 		if m.seq <= mark.Late || hasPacket && c.admittedAt.Sub(at) > q.interval/2 {
@@ -169,7 +202,7 @@ func (q *sequencer) isOvertaken(p position, c *cursor) bool {
 	if p.seq <= c.overtaken {
 		return true
 	}
-	hasGossip := c.gossipedAt.After(c.deliveredAt) || len(q.strays) > 0 && q.strays[len(q.strays)-1].at.After(c.deliveredAt)
+	hasGossip := c.gossipedAt.After(c.deliveredAt) || q.strayAt().After(c.deliveredAt)
 	return hasGossip && time.Since(c.lateAt) < catchUpTime && p.seq <= markOf(q.node(), p.streamID).Gossiped
 }
 

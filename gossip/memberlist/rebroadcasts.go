@@ -103,14 +103,15 @@ func newRebroadcasts(gossipInterval time.Duration, broadcastID func([]byte) stri
 	}
 }
 
-// beginDelivery records that Grapevine has carried a message, which the application is about to receive.
-func (r *rebroadcasts) beginDelivery(from gossip.NodeID, id messageID, now time.Time) {
+// beginDelivery records that Grapevine has carried a message, which the application is about to receive. A paced message
+// continues a burst of an earlier tick.
+func (r *rebroadcasts) beginDelivery(from gossip.NodeID, id messageID, isPaced bool, now time.Time) {
 	if id == 0 {
 		return
 	}
 	r.delivering, r.deliveries = id, r.deliveries+1
 	if _, isDuplicate := r.recent[id]; !isDuplicate || r.isDeclared {
-		r.remember(id, delivery{at: now, inBurst: r.deliveries > burstSize})
+		r.remember(id, delivery{at: now, inBurst: isPaced || r.deliveries > burstSize})
 	}
 	if r.endWave(now); r.wave.senders == nil {
 		r.wave = wave{now.Add(r.waveLength), make(map[gossip.NodeID]bool), r.tally}

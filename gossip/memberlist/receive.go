@@ -68,6 +68,7 @@ func (c *broadcaster) admit(m message) {
 
 // deliverAll delivers the queued messages until ctx is done.
 func (c *broadcaster) deliverAll(ctx context.Context) {
+	pace := pacer{period: min(c.interval, maxBatchPause)}
 	for ctx.Err() == nil {
 		m, ok := c.inbox.broadcasts.peek() // it stays in the queue, so that no packet overtakes it
 		switch {
@@ -77,10 +78,12 @@ func (c *broadcaster) deliverAll(ctx context.Context) {
 			case <-ctx.Done():
 			}
 			continue
+		case !pace.wait(ctx):
+			return
 		case m.sender == 0:
 			c.deliverPacket(m.data)
 		default:
-			c.deliverBroadcast(m)
+			c.deliverBroadcast(m, pace.followsBatch())
 		}
 		c.inbox.removeBroadcast()
 	}
@@ -94,7 +97,7 @@ func (c *broadcaster) deliverPacket(data []byte) {
 
 // deliverBroadcast delivers an event or a repair. Unless the application identifies its messages, it drains the queue before and
 // after the delivery, to learn what the application queues in response.
-func (c *broadcaster) deliverBroadcast(m message) {
+func (c *broadcaster) deliverBroadcast(m message, isPaced bool) {
 	id, isGuessing := c.identify(m.data), !c.rebroadcasts.isDeclared
 	var before, during tally
 	var wasEmptied bool
@@ -102,7 +105,7 @@ func (c *broadcaster) deliverBroadcast(m message) {
 	if isGuessing {
 		before, wasEmptied = c.tryDrain()
 	}
-	c.rebroadcasts.beginDelivery(m.sender, id, time.Now())
+	c.rebroadcasts.beginDelivery(m.sender, id, isPaced, time.Now())
 	c.polling.Unlock()
 
 	c.inbox.deliver(bytes.Clone(m.data)) // the application may modify its argument, and the repairer still needs m

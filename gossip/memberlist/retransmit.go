@@ -57,11 +57,13 @@ func (c *broadcaster) restoreTransmissions(burst []*drained) {
 	}
 }
 
-// classify calls rebroadcasts.classify with the number of times that the queue can return one message.
+// classify calls rebroadcasts.classify with the number of times that the queue can return one message, and tells the backlog.
 func (c *broadcaster) classify(m message, isGossiped bool, now time.Time) (cause, messageID) {
 	most := maxRepeats
 	if !c.retrans.end.IsZero() { // the queue may not be empty for minutes, in which the same bytes can be queued again
 		most = transmissions(c.conf, c.roster.census().members)
 	}
-	return c.rebroadcasts.classify(m, most, isGossiped, now)
+	k, id := c.rebroadcasts.classify(m, most, isGossiped, now)
+	c.backlog.note(m.data, k)
+	return k, id
 }
