@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -39,6 +40,9 @@ func TestHolderVanishes(t *testing.T) {
 		//lint:ignore SA1019 The replacement is in a module that gossipd does not otherwise import.
 		err = syscall.AttachLsf(int(fd), []syscall.SockFilter{{Code: syscall.BPF_RET | syscall.BPF_K, K: 0}})
 	})
+	if errors.Is(err, syscall.EPERM) {
+		t.Skip("this kernel requires root to attach a filter to a TCP socket")
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
