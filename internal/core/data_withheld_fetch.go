@@ -103,16 +103,26 @@ func (w *withheld) noteStranded(keySize, valueSize int) {
 // linkLost is called when l no longer carries gossip. Its peer may have been the only hub that allows this node's writes, and may
 // have stopped before it had them all.
 func (w *withheld) linkLost(l *link) {
-	if m := w.ownLargest; m != nil && l.hs.limits.allowSizes(m.keySize, m.valueSize) {
+	if m := w.ownLargest; m != nil && m.fits(l) {
 		w.noteStranded(m.keySize, m.valueSize)
 	}
 }
 
+// isOnlyLargeHub reports whether l leads to the only hub that allows this node's writes. Such a link is not surplus, because
+// linkLost would dial the hub again.
+func (w *withheld) isOnlyLargeHub(l *link) bool {
+	m := w.ownLargest
+	return m != nil && m.fits(l) && !slices.ContainsFunc(w.links.all, func(other *link) bool {
+		return other != l && other.phase == linked && m.fits(other)
+	})
+}
+
+// fits reports whether the limits of the peer of l allow the entry of m.
+func (m *marker) fits(l *link) bool { return l.hs.limits.allowSizes(m.keySize, m.valueSize) }
+
 // hasPeerFor reports whether the limits of any peer allow the entry of m.
 func (w *withheld) hasPeerFor(m *marker) bool {
-	return slices.ContainsFunc(w.links.all, func(l *link) bool {
-		return l.phase == linked && l.hs.limits.allowSizes(m.keySize, m.valueSize)
-	})
+	return slices.ContainsFunc(w.links.all, func(l *link) bool { return l.phase == linked && m.fits(l) })
 }
 
 // linked is called when a link has been established. The overlay may soon close a link that a search has dialed, so
@@ -161,7 +171,7 @@ func (w *withheld) rangeIn(l *link, o *origin, r wire.Range) {
 
 // noteWaiting records that the peer of l is being sent m, and will not ask this node for the entry again.
 func (w *withheld) noteWaiting(m *marker, l *link) {
-	if l.hs.limits.allowSizes(m.keySize, m.valueSize) && !slices.Contains(m.waiting, l.id) {
+	if m.fits(l) && !slices.Contains(m.waiting, l.id) {
 		m.waiting = append(slices.DeleteFunc(m.waiting, func(id LinkID) bool { return !w.links.isUp(id) }), l.id)
 	}
 }
@@ -294,7 +304,7 @@ func (w *withheld) fetch(o *origin, markers []*marker) (hopeful bool) {
 			continue
 		case l.Node == o.ID.Node:
 			writer = append(writer, c)
-		case l.hs.limits.allowSizes(c.first.keySize, c.first.valueSize):
+		case c.first.fits(l):
 			large = append(large, c)
 		}
 		all = append(all, c)

@@ -214,7 +214,7 @@ func (c *Core) overlayDue() {
 	}
 	idle := spare[:0]
 	for _, p := range spare {
-		if l := c.linkTo(p); !l.out.busy && !l.out.hasBacklog() && !c.withheld.isFetchingOver(l) {
+		if l := c.linkTo(p); !l.out.busy && !l.out.hasBacklog() && !c.withheld.isFetchingOver(l) && !c.withheld.isOnlyLargeHub(l) {
 			idle = append(idle, p)
 		}
 	}

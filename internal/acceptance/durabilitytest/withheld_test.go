@@ -123,7 +123,7 @@ func fetchPastSmallHubs(t *testing.T, hubs int) {
 }
 
 // TestDialOnlyNodeDeliversPastSmallHubs is the reverse: the one member that can hold the value must get it from its
-// dial-only writer.
+// dial-only writer. The writer must then keep that link, instead of closing it as surplus and dialing it again.
 func TestDialOnlyNodeDeliversPastSmallHubs(t *testing.T) {
 	const hubs, leaf = 4, 4
 	for holder := range hubs {
@@ -133,6 +133,11 @@ func TestDialOnlyNodeDeliversPastSmallHubs(t *testing.T) {
 			c.must(c.App(leaf).AddInfo(bigKey, []byte(large), 0))
 			c.RunFor(3 * hour)
 			c.wantNoGap(data{bigKey: large}, holder)
+			before := c.App(leaf).Stats().Dials
+			c.RunFor(3 * hour)
+			if dials := c.App(leaf).Stats().Dials - before; dials > 0 {
+				c.Errorf("the idle writer has dialed %d times, with the holder n%d", dials, holder)
+			}
 		}, s.apply)
 	}
 }

@@ -124,6 +124,7 @@ func TestRareDeploys(t *testing.T) {
 		{"a relay closes a connection while it is cut off and the caller is paused", 1040040, false},
 		{"both hubs restart within a second", 1040446, false},
 		{"a pod misses the deletion of values that are too large for it", 1050449, true},
+		{"only a third hub can hold the values of a dial-only pod", 1070257, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if f := tryDeploys(t, newDeployPlan(tt.seed, tt.reachesLimit)); f.err != nil {
