@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/equal"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 )
@@ -107,7 +106,7 @@ type Status struct {
 	// when it has room again.
 	Incomplete bool
 
-	// StoreError wraps the error from the last write to the Store, or is nil if that write succeeded.
+	// StoreError is the error from the last write to the Store, or nil if that write succeeded.
 	StoreError error
 
 	Links []LinkStatus // the open links, oldest first, followed by polling clients
@@ -166,7 +165,7 @@ func (g *Gossip) Status() Status {
 		NodeID: g.GetNodeID(), ClusterID: s.cluster, Incarnation: s.incarnation, Started: s.started,
 		ClockOffset: s.clockOffset, Attempts: slices.Clone(s.attempts), Unreachable: g.roster.unreachableMembers(),
 		Infos: g.numInfos(), InfosLimit: g.cfg.Limits.Infos, Deletions: int(g.deletions.Load()),
-		Tombstones: int(g.tombstones.count.Load()), TombstonesLimit: limits.Retained(), StoreError: equal.Wrap(s.storeError),
+		Tombstones: int(g.tombstones.count.Load()), TombstonesLimit: limits.Retained(), StoreError: s.storeError,
 		Origins: int(g.origins.Load()), OriginsLimit: limits.Origins,
 	}
 	status.Retention, status.BusyPrefix = g.retention()

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/equal"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -93,7 +92,7 @@ type BulkError struct {
 // A RefusedEntry is an entry that could not be written.
 type RefusedEntry struct {
 	Key string // the entry's key
-	Err error  // the reason, which wraps one of the errors of the call
+	Err error  // the reason, which is one of the errors of the call
 }
 
 // maxRefusedEntries bounds BulkError.Refused, because the input of a bulk write may be larger than memory.
@@ -146,7 +145,7 @@ func (b *bulk) refused(key string, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.refusal.Count++; b.refusal.Count <= maxRefusedEntries {
-		b.refusal.Refused = append(b.refusal.Refused, RefusedEntry{key, equal.Wrap(err)})
+		b.refusal.Refused = append(b.refusal.Refused, RefusedEntry{key, err})
 	}
 }
 

@@ -58,7 +58,6 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
-	"github.com/grapevine-go/grapevine/internal/equal"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
@@ -321,7 +320,6 @@ func (l *Limiter) Stats() Stats {
 	defer l.mu.Unlock()
 	stats := l.stats
 	stats.Tenants, stats.Evicted = len(l.table.byID), l.table.evicted
-	stats.Err = equal.Wrap(stats.Err)
 	return stats
 }
 

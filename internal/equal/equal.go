@@ -2,7 +2,7 @@
 //
 // go-cmp panics at an unexported field unless its struct has an Equal method, and nearly every error has unexported
 // fields. An Equal method has a price, however: go-cmp then no longer shows which field differs, and ignores options
-// such as cmpopts.IgnoreFields. A struct whose only obstacle is an error should therefore hold the result of [Wrap].
+// such as cmpopts.IgnoreFields. A large struct whose only obstacle is an error therefore has none.
 package equal
 
 import (

@@ -20,7 +20,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/gossiptest/sim"
 	"github.com/grapevine-go/grapevine/gossiptest/sim/check"
-	"github.com/grapevine-go/grapevine/internal/equal"
 	"github.com/grapevine-go/grapevine/internal/sim/activefaults"
 )
 
@@ -252,7 +251,7 @@ func (n network) Partition(part func(node int) int) {
 // Failure is a schedule that failed.
 type Failure struct {
 	Schedule Schedule // the simulated schedule
-	Err      error    // wraps the error that Run returned
+	Err      error    // the error that Run returned
 }
 
 // Summary is the result of a search.
@@ -303,7 +302,7 @@ func SeedsOf(draw func(seed uint64) Schedule, base uint64, n int) Summary {
 		sum.Quiet = max(sum.Quiet, d.res.Quiet)
 		sum.Restless += d.res.Restless
 		if d.err != nil {
-			sum.Failures = append(sum.Failures, Failure{draw(base + uint64(i)), equal.Wrap(d.err)})
+			sum.Failures = append(sum.Failures, Failure{draw(base + uint64(i)), d.err})
 		}
 	}
 	return sum

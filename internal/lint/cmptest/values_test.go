@@ -141,7 +141,7 @@ func (f *filler) fill(v reflect.Value) {
 		i := f.pick(3)
 		err := []error{fmt.Errorf("a: %w", io.EOF), fmt.Errorf("b: %w", io.EOF), fmt.Errorf("a: %w", lookalike), nil}[i]
 		if withErrors[f.path[len(f.path)-1]] != nil {
-			err = equal.Wrap(err) // TestErrorsInValues checks that the API does the same
+			err = equal.Wrap(err) // TestErrorsInValues checks the errors that the API puts there
 		}
 		v.Set(reflect.ValueOf(&err).Elem())
 	case t.Kind() == reflect.Interface:
@@ -278,6 +278,10 @@ var withErrors = map[string]func(t *testing.T) any{
 	},
 }
 
+// arbitraryErrors lists the fields of withErrors that can hold an error of any type, for which go-cmp needs
+// cmpopts.EquateErrors. Wrapping the error would break programs that use == or a type assertion on the field.
+var arbitraryErrors = []string{"gossip.Status.StoreError", "gossip.RefusedEntry.Err", "ratelimit.Stats.Err", "search.Failure.Err"}
+
 // undecodable returns a node, and a family of keys whose member "a" has a value that cannot be decoded.
 func undecodable(t *testing.T) (*gossiptest.Node, gossip.Key[int]) {
 	n, key := gossiptest.NewNode(t, nil), gossip.NewKey("k", gossip.JSON[int](), nil)
@@ -299,6 +303,9 @@ func TestErrorsInValues(t *testing.T) {
 				if cause == nil {
 					t.Fatalf("the field is nil in %+v", got)
 				}
+				if reflect.TypeOf(cause) == reflect.TypeOf(equal.Wrap(io.EOF)) {
+					t.Error("the error is wrapped, so == and type assertions no longer match it")
+				}
 				for errors.Unwrap(cause) != nil {
 					cause = errors.Unwrap(cause)
 				}
@@ -309,14 +316,17 @@ func TestErrorsInValues(t *testing.T) {
 					return v.Interface()
 				}
 				for _, opts := range []cmp.Options{nil, {gossiptest.InfoOptions()}} {
+					if diff := cmp.Diff(with(cause), got, opts, cmpopts.EquateErrors()); diff != "" {
+						t.Errorf("EquateErrors does not apply:\n%s", diff)
+					}
+					if slices.Contains(arbitraryErrors, name) {
+						opts = append(opts, cmpopts.EquateErrors())
+					}
 					if diff := cmp.Diff(got, got, opts); diff != "" {
 						t.Errorf("the value differs from itself:\n%s", diff)
 					}
 					if cmp.Diff(with(lookalike), got, opts) == "" {
 						t.Error("the value equals one with another error")
-					}
-					if diff := cmp.Diff(with(cause), got, opts, cmpopts.EquateErrors()); diff != "" {
-						t.Errorf("EquateErrors does not apply:\n%s", diff)
 					}
 				}
 			})
