@@ -131,7 +131,7 @@ func (f *filler) pick(n int) int {
 	return i
 }
 
-var lookalike = errors.New(io.EOF.Error())
+var errLookalike = errors.New(io.EOF.Error())
 
 func (f *filler) fill(v reflect.Value) {
 	switch t := v.Type(); {
@@ -139,7 +139,7 @@ func (f *filler) fill(v reflect.Value) {
 		v.Set(reflect.ValueOf(time.Unix(1, int64(f.pick(1)))))
 	case t == reflect.TypeFor[error]():
 		i := f.pick(3)
-		err := []error{fmt.Errorf("a: %w", io.EOF), fmt.Errorf("b: %w", io.EOF), fmt.Errorf("a: %w", lookalike), nil}[i]
+		err := []error{fmt.Errorf("a: %w", io.EOF), fmt.Errorf("b: %w", io.EOF), fmt.Errorf("a: %w", errLookalike), nil}[i]
 		if withErrors[f.path[len(f.path)-1]] != nil {
 			err = equal.Wrap(err) // TestErrorsInValues checks the errors that the API puts there
 		}
@@ -325,7 +325,7 @@ func TestErrorsInValues(t *testing.T) {
 					if diff := cmp.Diff(got, got, opts); diff != "" {
 						t.Errorf("the value differs from itself:\n%s", diff)
 					}
-					if cmp.Diff(with(lookalike), got, opts) == "" {
+					if cmp.Diff(with(errLookalike), got, opts) == "" {
 						t.Error("the value equals one with another error")
 					}
 				}
