@@ -18,11 +18,17 @@ const (
 	maxDialTimeout   = 10 * 365 * 24 * time.Hour
 
 	// Links cannot last if maxBreaks of them in a row to one process break at a similar age below shortLife, no other link
-	// outlives them, and none has lasted recently. Outages, in contrast, break links of any age. The bridge then stops dialing
-	// for a pause that triples from minPause to maxPause.
+	// outlives them, and none has lasted recently. The bridge then stops dialing for a pause that triples from minPause to
+	// maxPause.
 	maxBreaks          = 3
 	shortLife          = 100 * time.Second
 	minPause, maxPause = 10 * time.Minute, 90 * time.Minute
+
+	// Repeated outages can also break links at a similar age. Unlike a limit on the life of a stream, an outage either makes
+	// the next dial fail, or holds up the peer's frames until the peer times out. Those frames then arrive after at least
+	// minStall, which is two of the node's ping intervals, and the end of the stream follows within backlogTime. Silence alone
+	// says nothing, because the heartbeats of a stable cluster are far apart.
+	minStall, backlogTime = 2 * time.Second, 100 * time.Millisecond
 
 	// listDelay is how far the member list may lag behind the node's replica.
 	listDelay = 100 * time.Millisecond
@@ -63,8 +69,9 @@ type dialer struct {
 
 // A series counts consecutive links that have broken at about the same age.
 type series struct {
-	breaks int
-	age    time.Duration
+	breaks  int
+	age     time.Duration
+	address string // the peer's
 }
 
 func newDialer(b *bridge) *dialer {
@@ -119,6 +126,7 @@ func (d *dialer) authorize(ctx context.Context, addr string) (isUnexplained bool
 func (d *dialer) dial(ctx context.Context, addr string) (net.Conn, error) {
 	c, err := d.b.port.dial(ctx, Address{Addr: addr, Name: d.b.roster.nameAt(addr)}, d.dialTimeout())
 	if err != nil {
+		d.noteOutage(addr)
 		return nil, err
 	}
 	_ = c.SetDeadline(time.Time{}) // some transports apply the timeout in this way, and others have no deadlines
@@ -139,9 +147,30 @@ func (d *dialer) isSuspended() bool {
 	return time.Now().Before(d.resumesAt) && !isNeeded
 }
 
+// noteOutage records that the network has failed to reach addr, which explains the earlier breaks of links to it.
+func (d *dialer) noteOutage(addr string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	maps.DeleteFunc(d.breaks, func(_ run, s series) bool { return s.address == addr })
+}
+
+// noteAge records that a link has reached the given age, whatever has ended it.
+func (d *dialer) noteAge(age time.Duration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if age >= shortLife {
+		d.lastedAt = time.Now()
+	}
+	maps.DeleteFunc(d.breaks, func(_ run, s series) bool { return outlives(age, s.age) })
+}
+
+// outlives reports whether a link of the given age disproves a limit at the age at which another has broken.
+func outlives(age, broken time.Duration) bool { return age > 2*broken+time.Second }
+
 // noteBreak records that a link to peer has broken at the given age, while the oldest of the other links had the age
 // oldest. It reports whether the remaining links should be closed.
-func (d *dialer) noteBreak(peer run, age, oldest time.Duration, cause error) (suspend bool) {
+func (d *dialer) noteBreak(peer greeting, age, oldest time.Duration, cause error) (suspend bool) {
+	d.noteAge(max(age, oldest))
 	if d.isSuspended() || !d.countBreak(peer, age, oldest) {
 		return false
 	}
@@ -161,25 +190,22 @@ func (d *dialer) noteBreak(peer run, age, oldest time.Duration, cause error) (su
 }
 
 // countBreak reports whether a break completes the evidence that links cannot last.
-func (d *dialer) countBreak(peer run, age, oldest time.Duration) bool {
+func (d *dialer) countBreak(peer greeting, age, oldest time.Duration) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if (age - d.timeout).Abs() < time.Second {
 		d.timeout = min(d.timeout, maxDialTimeout/timeoutGrowth) * timeoutGrowth
 	}
-	if max(age, oldest) >= shortLife {
-		d.lastedAt = time.Now()
-	}
-	if time.Since(d.lastedAt) < maxPause || oldest > 2*age+time.Second || len(d.breaks) >= maxTracked {
+	if time.Since(d.lastedAt) < maxPause || outlives(oldest, age) || len(d.breaks) >= maxTracked {
 		clear(d.breaks)
 		return false
 	}
-	s := d.breaks[peer]
+	s := d.breaks[peer.run]
 	if (age - s.age).Abs() > s.age/4 {
-		s = series{age: age}
+		s = series{age: age, address: peer.address}
 	}
 	if s.breaks++; s.breaks < maxBreaks {
-		d.breaks[peer] = s
+		d.breaks[peer.run] = s
 		return false
 	}
 	clear(d.breaks)

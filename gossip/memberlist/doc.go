@@ -104,10 +104,10 @@
 //
 // # Custom transports
 //
-// The Transport also carries packets that begin with "!" or "#". Links are long-lived streams. Their dials get a timeout of two minutes or more, because some transports
-// apply it to the life of the stream. If streams keep ending at an age below 100 seconds anyway, the bridge logs that, and runs only
-// memberlist for 10 to 90 minutes. It keeps dialing if there are native members, or if the application has called
-// [Memberlist.Grapevine] or set [Options.Configure], because those need the links.
+// The Transport also carries packets that begin with "!" or "#". Links are long-lived streams. Their dials get a timeout of two
+// minutes or more, because some transports apply it to the life of the stream. If streams keep ending at an age below 100 seconds
+// without an outage, the bridge logs that, and runs only memberlist for 10 to 90 minutes. It keeps dialing if there are native
+// members, or if the application has called [Memberlist.Grapevine] or set [Options.Configure], because those need the links.
 //
 // # Native members
 //

@@ -95,7 +95,10 @@ func (g *gate) noteBreak(l *link, cause error) {
 	for other := range others {
 		oldest = max(oldest, time.Since(other.begin))
 	}
-	if g.b.dialer.noteBreak(peer.run, time.Since(l.begin), oldest, cause) {
+	if time.Since(l.resumedAt) < backlogTime {
+		g.b.dialer.noteOutage(peer.address)
+	}
+	if g.b.dialer.noteBreak(peer, time.Since(l.begin), oldest, cause) {
 		for other := range others {
 			other.Close()
 		}
@@ -125,6 +128,8 @@ type link struct {
 	request atomic.Pointer[[]byte] // if not nil, a frame that follows the response to the handshake
 
 	// These fields belong to the receiver.
+	heardAt   time.Time // when the latest frame arrived
+	resumedAt time.Time // when a frame last arrived after a silence of minStall
 	received  int       // the number of frames, except those that examine has read
 	candidate *greeting // not nil while the admission depends on the peer's descriptor
 	held      [][]byte  // what has arrived after the handshake, up to that descriptor
@@ -176,6 +181,11 @@ func (l *link) Recv() ([]byte, error) {
 		l.Close()
 		return nil, err
 	}
+	now := time.Now()
+	if l.received > 0 && now.Sub(l.heardAt) >= minStall {
+		l.resumedAt = now
+	}
+	l.heardAt = now
 	if l.received++; l.received == 1 {
 		return l.greet(frame)
 	}
@@ -195,8 +205,12 @@ func (l *link) admit(peer greeting) {
 func (l *link) Close() error {
 	err := l.stream.Close() // first, because a Send that the cancellation releases must fail
 	l.gate.mu.Lock()
-	defer l.gate.mu.Unlock()
+	_, wasOpen := l.gate.links[l]
 	l.cancel()
 	delete(l.gate.links, l)
+	l.gate.mu.Unlock()
+	if wasOpen {
+		l.gate.b.dialer.noteAge(time.Since(l.begin))
+	}
 	return err
 }

@@ -231,6 +231,22 @@ func TestTransportsThatEndStreams(t *testing.T) {
 	}
 }
 
+// The links of a stable cluster are silent for seconds, which is not an outage.
+func TestTransportThatEndsQuietLinks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs minutes of virtual time on five members")
+	}
+	play(t, bridge, func(w *world) bool {
+		w.lifetime = func(time.Duration) time.Duration { return 80 * time.Second }
+		all := w.cluster("a", 5)
+		time.Sleep(8 * time.Minute)
+		if count(all, func(p *proc) bool { return strings.Contains(p.logged(), "links do not last") }) == 0 {
+			t.Error("no bridge has noticed that links do not last")
+		}
+		return true
+	})
+}
+
 // Resets at irregular times are no reason to give up links, and nor are regular ones if links have lasted before.
 func TestResetsDoNotSuspendLinks(t *testing.T) {
 	play(t, bridge, func(w *world) bool {
@@ -244,6 +260,71 @@ func TestResetsDoNotSuspendLinks(t *testing.T) {
 		}
 		return true
 	})
+}
+
+// Outages that come at regular times break links at a similar age, but are no reason to give them up either.
+func TestOutagesDoNotSuspendLinks(t *testing.T) {
+	outage := func(v verdict, length time.Duration) func(*world, string) {
+		return func(w *world, ip string) {
+			w.blockTCP(v, ip)
+			time.Sleep(length)
+			w.setRule(nil)
+		}
+	}
+	for _, tt := range []struct {
+		name   string
+		before func(*world)
+		fail   func(w *world, ip string)
+	}{
+		{name: "refused for 1s", fail: outage(reject, time.Second)},
+		{name: "refused for 10s", fail: outage(reject, 10*time.Second)},
+		{name: "silent until one end times out", fail: func(w *world, ip string) {
+			open := slices.DeleteFunc(w.openEnds(), (*end).isClosing)
+			w.blockTCP(drop, ip)
+			until(time.Minute, func() bool { return slices.ContainsFunc(open, (*end).isClosing) })
+			w.setRule(nil)
+		}},
+		{name: "silent after a reset", fail: func(w *world, ip string) {
+			w.cut(ip)
+			outage(drop, 10*time.Second)(w, ip)
+		}},
+		{name: "resets after a lasting link has timed out", fail: (*world).cut, before: func(w *world) {
+			time.Sleep(2 * time.Minute)
+			w.forget("")
+			time.Sleep(20 * time.Second)
+		}},
+		{name: "resets of young links, each after an older one has timed out", fail: func(w *world, ip string) {
+			open := slices.DeleteFunc(w.openEnds(), (*end).isClosing)
+			w.forget("")
+			until(time.Minute, func() bool { return count(open, (*end).isClosing) == len(open) })
+			time.Sleep(5 * time.Second)
+			w.cut(ip)
+		}},
+	} {
+		for _, members := range sample([]int{5, 2}) {
+			t.Run(fmt.Sprintf("%s/%d", tt.name, members), func(t *testing.T) {
+				play(t, bridge, func(w *world) bool {
+					all := w.cluster("a", members)
+					if tt.before != nil {
+						tt.before(w)
+					}
+					for range 7 {
+						tt.fail(w, all[1].ip)
+						time.Sleep(20 * time.Second)
+					}
+					for _, p := range all {
+						if strings.Contains(p.logged(), "links do not last") {
+							t.Errorf("%s blames the Transport", p.name)
+						}
+					}
+					if until(time.Minute, func() bool { return areLinked(all) }) == never {
+						t.Error("the bridges are not linked")
+					}
+					return true
+				})
+			})
+		}
+	}
 }
 
 // No broadcast may be lost while the bridges of a release are replaced one by one, and then brought back.

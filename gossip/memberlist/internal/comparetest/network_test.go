@@ -280,6 +280,9 @@ type end struct {
 	closed, reset, stalled, forgotten bool
 }
 
+// isClosing reports whether either end has closed the connection.
+func (e *end) isClosing() bool { return locked(e.mu, func() bool { return e.closed || e.peer.closed }) }
+
 func (e *end) poke() { close(e.wake); e.wake = make(chan struct{}) }
 
 func (e *end) both(change func(*end)) {
