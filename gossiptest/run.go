@@ -72,8 +72,8 @@ const (
 // all hosts have stopped, unless its package was passed to [Sim.AllowLeaks].
 //
 // A run that hangs ends the process with a report of the goroutines responsible. It hangs if it stays blocked for five
-// seconds on a mutex or on something outside the simulation, or uses 30 seconds of CPU time within one step. Time that it
-// spends waiting for a processor on a busy machine does not count.
+// seconds on a mutex or on something outside the simulation, uses 30 seconds of CPU time within one step, or stays in one
+// system call for between 30 seconds and five minutes. Time that it spends waiting for a processor does not count.
 //
 // A panic in body, in a function passed to At or Cleanup, or in an application's Run method is reported like any
 // other failure. After [Sim.Machines], so is a panic on any goroutine of a host. A panic on any other goroutine ends

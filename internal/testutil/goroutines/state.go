@@ -34,7 +34,7 @@ func hasState(stack string, prefixes ...string) bool {
 // awaitsEvent reports whether a goroutine waits for something other than a processor or a lock.
 func awaitsEvent(stack string) bool {
 	return hasState(stack, "chan receive", "chan send", "select", "sleep", "IO wait", "coroutine", "sync.Cond.Wait",
-		"sync.WaitGroup.Wait", "synctest.", "finalizer wait", "cleanup wait") ||
+		"sync.WaitGroup.Wait", "synctest.", "finalizer wait", "cleanup wait", "trace reader") ||
 		strings.Contains(stack, "\nos/signal.signal_recv(") // waits for signals in a system call
 }
 

@@ -58,15 +58,20 @@ const idleCPU = 2 * time.Millisecond
 
 func (l *lap) counted(isWatched func(string) bool) time.Duration {
 	full := min(l.planned, l.elapsed)
-	active, watched := 0, 0
+	active, watched, least := 0, 0, time.Duration(0)
 	for _, g := range l.stacks {
 		isOwn := isWatched != nil && isWatched(g)
 		switch {
 		case isOwn && l.staysInSyscall(g):
 			// The goroutine may also be computing in C code, or repeating one call, so count the lap in full only if
 			// the process has used no CPU time although it had the chance.
-			if l.cpu < idleCPU && l.elapsed < l.planned+l.planned/5 {
+			hadChance := l.elapsed < l.planned+l.planned/5
+			if l.cpu < idleCPU && hadChance {
 				return full
+			}
+			// Any ticker in the process uses more than idleCPU, and would hide a blocked call for hours.
+			if hadChance && !strings.Contains(g, "._Cfunc_") {
+				least = full / 10
 			}
 		case !l.needsCPU(g):
 			continue
@@ -79,7 +84,7 @@ func (l *lap) counted(isWatched func(string) bool) time.Duration {
 		return full
 	}
 	// If none of the watched goroutines is active, any one of the others may be working for them.
-	return min(full, l.cpu*time.Duration(max(watched, 1))/time.Duration(active))
+	return max(least, min(full, l.cpu*time.Duration(max(watched, 1))/time.Duration(active)))
 }
 
 // needsCPU reports whether a goroutine would get further if the process had a processor. It is false for the goroutines

@@ -3,6 +3,8 @@ package goroutines
 import (
 	"context"
 	"fmt"
+	"io"
+	"runtime/trace"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -28,7 +30,9 @@ func TestLapCounts(t *testing.T) {
 		{"bubble awaiting its turn", []string{"chan receive:app.own", "semacquire:internal/synctest.Run"}, time.Second, 0, time.Second},
 		{"blocked system call", []string{"syscall:app.own"}, time.Second, ms, time.Second},
 		{"blocked system call of another", []string{"sync.Mutex.Lock:app.own", "syscall:app.other"}, time.Second, 30 * ms, time.Second},
-		{"starved C code", []string{"syscall:app.own"}, time.Second, 30 * ms, 30 * ms},
+		{"blocked system call beside a ticker", []string{"syscall:app.own", "chan receive:app.other"}, time.Second, 5 * ms, 100 * ms},
+		{"starved C code", []string{"syscall:app._Cfunc_compute()\napp.own"}, time.Second, 30 * ms, 30 * ms},
+		{"repeated system call", []string{"syscall:app.own"}, time.Second, 500 * ms, 500 * ms},
 		{"stopped system call", []string{"syscall:app.own"}, time.Minute, ms, ms},
 		{"slow disk", []string{"syscall:internal/poll.(*FD).Fsync()\napp.own"}, time.Second, ms, ms},
 	} {
@@ -65,4 +69,26 @@ func TestWithTimeoutExpires(t *testing.T) {
 			cpuTime()
 		}
 	}))
+}
+
+// TestTracerIsIdle checks that the goroutine that go test -trace starts does not make the process look busy forever.
+func TestTracerIsIdle(t *testing.T) {
+	if !trace.IsEnabled() {
+		if err := trace.Start(io.Discard); err != nil {
+			t.Fatal(err)
+		}
+		defer trace.Stop()
+	}
+	for range 10_000 {
+		for _, g := range All() {
+			if hasState(g, "trace reader") {
+				if IsActive(g) || !awaitsEvent(g) {
+					t.Errorf("this goroutine counts as active:\n%s", g)
+				}
+				return
+			}
+		}
+		time.Sleep(time.Millisecond)
+	}
+	t.Errorf("no goroutine waits for trace data:\n%s", strings.Join(All(), "\n\n"))
 }
