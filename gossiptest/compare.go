@@ -4,19 +4,23 @@ import (
 	"cmp"
 	"reflect"
 	"slices"
-	"time"
+	"strings"
 
 	gocmp "github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"google.golang.org/protobuf/testing/protocmp"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/internal/equal"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/storage/filestore"
 )
 
 // InfoOptions returns go-cmp options for comparing the state of two nodes while ignoring when and how that state
-// reached each node. An exact comparison of the values that Grapevine returns needs no options. With these options:
+// reached each node. With these options:
 //
 //   - A [gossip.Info] is compared by its value, TTL and origin. Its timestamp, age, local expiry time, hop count,
 //     how long it has been known, whether the node wrote it and whether it was announced are ignored. An empty value
@@ -26,6 +30,9 @@ import (
 //   - A [gossip.Explanation] is compared without its Pending, Peer, Taken and Delay fields.
 //   - A [members.Member] is compared by its descriptor and by all of its fields except Since.
 //   - Protobuf messages, including descriptors and the system config, are compared as by proto.Equal.
+//   - An error in a field of one of Grapevine's structs is compared by its contents and the sentinels that it wraps.
+//   - Further options, such as cmpopts.IgnoreFields and cmpopts.EquateErrors, apply inside an [Operation], a
+//     [gossip.Attempt] and Grapevine's error types, where an Equal method would otherwise disable them.
 //
 // [Cluster.Converged] uses these options by default. They also work with cmp.Diff:
 //
@@ -40,16 +47,14 @@ func InfoOptions() gocmp.Option {
 		cmpopts.IgnoreFields(gossip.Info{}, "Stamp", "Expires", "Hops", "Age", "Known", "Own", "Announced"),
 		cmpopts.IgnoreFields(gossip.Event{}, "Replay", "Dropped"),
 		cmpopts.IgnoreFields(gossip.Explanation{}, "Pending", "Peer", "Taken", "Delay"),
-		cmpopts.AcyclicTransformer("SortByKey", func(events []gossip.Event) []gossip.Event {
-			return slices.SortedStableFunc(slices.Values(events), func(a, b gossip.Event) int { return cmp.Compare(a.Key, b.Key) })
+		cmpopts.AcyclicTransformer("SortByKey", func(list []gossip.Event) []gossip.Event {
+			return slices.SortedStableFunc(slices.Values(list), func(a, b gossip.Event) int { return cmp.Compare(a.Key, b.Key) })
 		}),
 		gocmp.Transformer("Member", func(m members.Member) comparedMember {
 			return comparedMember{m.NodeID, m.Name, m.Zone, m.Network, m.Address, m.State, m.DialOnly, m.Draining, m.Meta(), m.Descriptor()}
 		}),
-		// Operation.Equal would keep these options from applying to the input and the output.
-		gocmp.Transformer("Operation", func(o Operation) comparedOperation {
-			return comparedOperation{o.Client, o.Input, o.Output, equal.Wrap(o.Err), o.Call, o.Return}
-		}),
+		gocmp.FilterPath(hidesFields, gocmp.Transformer("Fields", withoutMethods)),
+		gocmp.FilterPath(isOpaqueError, gocmp.Comparer(equal.Errors)),
 		gocmp.FilterPath(isValue, cmpopts.EquateEmpty()),
 		protocmp.Transform(),
 	}
@@ -66,12 +71,36 @@ type comparedMember struct {
 	Descriptor         *gossip.NodeDescriptor
 }
 
-// comparedOperation holds the fields of an Operation.
-type comparedOperation struct {
-	Client        int
-	Input, Output any
-	Err           error
-	Call, Return  time.Duration
+// openTypes lists the structs that have only exported fields, and an Equal method only because one of them is an error.
+var openTypes = []reflect.Type{
+	reflect.TypeFor[Operation](), reflect.TypeFor[gossip.Attempt](), reflect.TypeFor[gossip.RefusedError](),
+	reflect.TypeFor[gossip.EncodeError](), reflect.TypeFor[gossip.DecodeError](), reflect.TypeFor[calls.Error](),
+	reflect.TypeFor[events.Gap](), reflect.TypeFor[resolver.LookupError](), reflect.TypeFor[filestore.DamagedError](),
+}
+
+// hidesFields reports whether p refers to a value of one of the openTypes.
+func hidesFields(p gocmp.Path) bool { return slices.Contains(openTypes, p.Last().Type()) }
+
+// withoutMethods converts a struct to an unnamed type with the same fields. That type is assignable to the original one,
+// so cmpopts.IgnoreFields still recognizes it.
+func withoutMethods(v any) any {
+	value := reflect.ValueOf(v)
+	return value.Convert(reflect.StructOf(reflect.VisibleFields(value.Type()))).Interface()
+}
+
+// isOpaqueError reports whether p refers to an error in a field of one of Grapevine's structs, at which go-cmp may panic.
+// It selects the concrete value and not the field, so that an option for the field, such as cmpopts.EquateErrors, takes
+// precedence instead of causing a conflict.
+func isOpaqueError(p gocmp.Path) bool {
+	field, isField := p.Index(-2).(gocmp.StructField)
+	if !isField || field.Type() != reflect.TypeFor[error]() {
+		return false
+	}
+	if _, hasEqual := p.Last().Type().MethodByName("Equal"); hasEqual {
+		return false
+	}
+	owner := p.Index(-3).Type()
+	return strings.HasPrefix(owner.PkgPath(), "github.com/grapevine-go/grapevine/") || slices.ContainsFunc(openTypes, owner.AssignableTo)
 }
 
 // isValue reports whether p refers to the Value field of a gossip.Info.

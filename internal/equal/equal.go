@@ -34,21 +34,6 @@ func isNil(err error) bool {
 	return v.Kind() == reflect.Pointer && v.IsNil()
 }
 
-// Wrap returns an error that go-cmp can compare, and that otherwise behaves like err. It returns err itself if that is
-// nil or has an Equal method.
-func Wrap(err error) error {
-	if err == nil || reflect.ValueOf(err).MethodByName("Equal").IsValid() {
-		return err
-	}
-	return wrapped{err}
-}
-
-type wrapped struct{ err error }
-
-func (w wrapped) Error() string            { return w.err.Error() }
-func (w wrapped) Unwrap() error            { return w.err }
-func (w wrapped) Equal(other wrapped) bool { return Errors(w.err, other.err) }
-
 // Values reports whether a and b are equal. Like go-cmp, it uses the Equal methods of the values and of their parts.
 // Unlike go-cmp, it never panics: it compares errors with [Errors], protobuf messages with proto.Equal, and other
 // structs that have unexported fields with reflect.DeepEqual.

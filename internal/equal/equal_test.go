@@ -63,9 +63,3 @@ func TestValues(t *testing.T) {
 		}
 	}
 }
-
-func TestWrapKeepsTheError(t *testing.T) {
-	if err := equal.Wrap(io.EOF); !errors.Is(err, io.EOF) || err.Error() != "EOF" || equal.Wrap(err) != err || equal.Wrap(nil) != nil {
-		t.Errorf("Wrap(io.EOF) = %v, want the same text and cause, and no further wrapping", err)
-	}
-}

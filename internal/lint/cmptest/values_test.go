@@ -133,6 +133,11 @@ func (f *filler) pick(n int) int {
 
 var errLookalike = errors.New(io.EOF.Error())
 
+// A comparableError lets go-cmp compare any error without options.
+type comparableError struct{ error }
+
+func (e comparableError) Equal(other comparableError) bool { return equal.Errors(e.error, other.error) }
+
 func (f *filler) fill(v reflect.Value) {
 	switch t := v.Type(); {
 	case t == reflect.TypeFor[time.Time]():
@@ -140,8 +145,8 @@ func (f *filler) fill(v reflect.Value) {
 	case t == reflect.TypeFor[error]():
 		i := f.pick(3)
 		err := []error{fmt.Errorf("a: %w", io.EOF), fmt.Errorf("b: %w", io.EOF), fmt.Errorf("a: %w", errLookalike), nil}[i]
-		if withErrors[f.path[len(f.path)-1]] != nil {
-			err = equal.Wrap(err) // TestErrorsInValues checks the errors that the API puts there
+		if withErrors[f.path[len(f.path)-1]] != nil && err != nil {
+			err = comparableError{err} // TestErrorsInValues checks the errors that the API puts there
 		}
 		v.Set(reflect.ValueOf(&err).Elem())
 	case t.Kind() == reflect.Interface:
@@ -219,6 +224,53 @@ func TestEveryDifferenceIsNoticed(t *testing.T) {
 	}
 }
 
+// TestInfoOptionsLetOtherOptionsApply checks that an Equal method does not disable the options that a test combines with
+// InfoOptions, in any type whose fields go-cmp could compare by itself.
+func TestInfoOptionsLetOtherOptionsApply(t *testing.T) {
+	hidden, opts := hiddenStates(t), gossiptest.InfoOptions()
+	for name, typ := range reachableTypes() {
+		if slices.ContainsFunc(reflect.VisibleFields(typ), func(f reflect.StructField) bool { return !f.IsExported() }) {
+			continue
+		}
+		base := reflect.New(typ)
+		(&filler{t: t, hidden: hidden}).fill(base.Elem())
+		for i := range typ.NumField() {
+			field := typ.Field(i)
+			with := func(value reflect.Value) any {
+				v := reflect.New(typ)
+				v.Elem().Set(base.Elem())
+				v.Elem().Field(i).Set(value)
+				return v.Interface()
+			}
+			if !cmp.Equal(base.Interface(), with(reflect.Zero(field.Type)), opts, cmpopts.IgnoreFields(base.Elem().Interface(), field.Name)) {
+				t.Errorf("IgnoreFields does not apply to %s.%s", name, field.Name)
+			}
+			if field.Type != reflect.TypeFor[error]() {
+				continue
+			}
+			for _, err := range []error{fmt.Errorf("a: %w", io.EOF), &calls.Error{Err: io.EOF}, errorList{io.EOF}} {
+				cause, got := with(reflect.ValueOf(io.EOF)), with(reflect.ValueOf(err))
+				if !cmp.Equal(got, with(reflect.ValueOf(err)), opts) || cmp.Equal(got, cause, opts) {
+					t.Errorf("%s.%s: a %T differs from itself, or equals its cause", name, field.Name, err)
+				}
+				// EquateErrors compares a struct that is itself an error as a whole, so pass the struct and not the pointer.
+				elem := func(p any) any { return reflect.ValueOf(p).Elem().Interface() }
+				for _, want := range []any{cause, with(reflect.ValueOf(cmpopts.AnyError))} {
+					if !cmp.Equal(elem(want), elem(got), opts, cmpopts.EquateErrors()) {
+						t.Errorf("EquateErrors does not apply to a %T in %s.%s", err, name, field.Name)
+					}
+				}
+			}
+		}
+	}
+}
+
+// An errorList is an error on which == panics.
+type errorList []error
+
+func (errorList) Error() string     { return "several errors" }
+func (l errorList) Unwrap() []error { return l }
+
 var errDisk = errors.New("disk full")
 
 // withErrors holds the fields of type error in structs without an Equal method. Each function makes the API return such
@@ -278,7 +330,7 @@ var withErrors = map[string]func(t *testing.T) any{
 	},
 }
 
-// arbitraryErrors lists the fields of withErrors that can hold an error of any type, for which go-cmp needs
+// arbitraryErrors lists the fields of withErrors that can hold an error of any type, for which go-cmp needs InfoOptions or
 // cmpopts.EquateErrors. Wrapping the error would break programs that use == or a type assertion on the field.
 var arbitraryErrors = []string{"gossip.Status.StoreError", "gossip.RefusedEntry.Err", "ratelimit.Stats.Err", "search.Failure.Err"}
 
@@ -303,9 +355,6 @@ func TestErrorsInValues(t *testing.T) {
 				if cause == nil {
 					t.Fatalf("the field is nil in %+v", got)
 				}
-				if reflect.TypeOf(cause) == reflect.TypeOf(equal.Wrap(io.EOF)) {
-					t.Error("the error is wrapped, so == and type assertions no longer match it")
-				}
 				for errors.Unwrap(cause) != nil {
 					cause = errors.Unwrap(cause)
 				}
@@ -319,7 +368,7 @@ func TestErrorsInValues(t *testing.T) {
 					if diff := cmp.Diff(with(cause), got, opts, cmpopts.EquateErrors()); diff != "" {
 						t.Errorf("EquateErrors does not apply:\n%s", diff)
 					}
-					if slices.Contains(arbitraryErrors, name) {
+					if slices.Contains(arbitraryErrors, name) && opts == nil {
 						opts = append(opts, cmpopts.EquateErrors())
 					}
 					if diff := cmp.Diff(got, got, opts); diff != "" {
