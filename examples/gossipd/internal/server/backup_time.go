@@ -10,7 +10,7 @@ import (
 )
 
 // A backupTime is a time in a backup. An export writes it in the format of RFC 3339. An import also accepts the
-// spellings that databases, date(1), strftime and Go's fmt print, provided that they name exactly one instant.
+// spellings that databases, strftime and Go's fmt print, provided that they begin with the year and name exactly one instant.
 type backupTime struct{ time.Time }
 
 // timeSpelling matches a time that begins with the year. Its groups are the year, month, day, hour, minute, second,
@@ -18,8 +18,8 @@ type backupTime struct{ time.Time }
 var timeSpelling = regexp.MustCompile(`^(\d{4})[-/]?(\d\d)[-/]?(\d\d)(?:[T ]+(\d\d):?(\d\d)(?::?(\d\d)([.,]\d+)?)?)? *(.*)$`)
 
 // zoneSpelling matches UTC or an offset from it, whose groups are the signed hours and the minutes. The name of a zone
-// may follow an offset, but cannot replace it: CST and IST each stand for three zones.
-var zoneSpelling = regexp.MustCompile(`^(?:Z|UTC|GMT|([+-]\d\d)(?::?(\d\d))?(?: [A-Z]{3,5}| [+-]\d{2,4})?)$`)
+// may follow an offset, but cannot replace it: CST and IST each stand for three zones. Go appends a monotonic reading.
+var zoneSpelling = regexp.MustCompile(`^(?:Z|UTC|GMT|([+-]\d\d)(?::?(\d\d))?(?: [A-Z]{3,5}| [+-]\d{2,4})?(?: M=[+-]\d+\.\d+)?)$`)
 
 // A timeError describes a time that an import cannot read.
 type timeError struct{ text, problem string }
