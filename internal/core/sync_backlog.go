@@ -187,15 +187,18 @@ func (b *backlog) checkGaps() (writes, peer uint64) {
 	return writes, peer
 }
 
-// isGone reports whether the peer that made c has restarted, or is suspected and has no link to this node.
+// isGone reports whether the peer that made c has restarted, or has no link to this node and is not a live member. A node
+// without a working link may have missed the peer's descriptor, so it concludes nothing from its absence.
 func (b *backlog) isGone(c claim) bool {
+	isInformed := false
 	for _, l := range b.links.all {
 		if l.Up && l.Node == c.node {
 			return l.hs.inc != c.inc
 		}
+		isInformed = isInformed || l.Up && b.isWorking(l)
 	}
 	m, ok := b.overlay.Member(c.node)
-	return ok && m.IsLost
+	return ok && m.IsLost || !ok && isInformed
 }
 
 // isCredible reports whether the peer that made c is reachable and probably still has the writes. While bulk data is

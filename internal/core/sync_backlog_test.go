@@ -2,6 +2,7 @@ package core_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
@@ -78,6 +79,23 @@ func TestLagOutlastsOnePeer(t *testing.T) {
 			if got, want := c.Lag(), (core.Lag{Writes: 30, Since: before.Since, Peer: stays.id, Stalled: true}); got != want {
 				t.Errorf("after the %s of a peer with %d writes, Lag = %+v, want %+v", name, to, got, want)
 			}
+		}
+	}
+}
+
+// TestLagIgnoresPeerThatNeverJoined checks that a peer which has crashed before it sent its descriptor causes no lag. No
+// node will ever suspect it, and its writes are not queued behind the bulk data of other peers.
+func TestLagIgnoresPeerThatNeverJoined(t *testing.T) {
+	w, stays := nodeWithManualDials(t)
+	w.idle(stays, 30*second) // the link proves that it works
+	c, goes := w.nodes[1].core, w.admitted(t, 11, 1, wire.Chord)
+	goes.send(frame(advert(core.Origin{Node: goes.id, Incarnation: goes.inc}, 1)))
+	goes.close()
+	o, large := core.Origin{Node: 20, Incarnation: 1}, strings.Repeat("x", 32<<10)
+	for seq := range uint64(20) {
+		stays.send(frame(info(o, seq+1, "large", large, 1, hour), claim(o, seq, seq+1)))
+		if w.idle(stays, second); c.Lag() != (core.Lag{}) {
+			t.Fatalf("after %d s, Lag = %+v, want none", seq+1, c.Lag())
 		}
 	}
 }
