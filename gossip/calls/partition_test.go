@@ -49,6 +49,36 @@ func TestIdleConnectionsOutliveShortPartition(t *testing.T) {
 	}
 }
 
+// A relay that is cut off together with another hub still has a working link, so it takes only the path to the callee for
+// dead. Its close would not reach the callers either, and those without a gossip link to it notice nothing.
+func TestIdleConnectionsOutliveCutRelay(t *testing.T) {
+	const hubs = 9
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, hubs+1, func(host int, cfg *gossip.Config) { cfg.Interval, cfg.DialOnly = 0, host == hubs })
+		callee := c.App(hubs).Gossip.GetNodeID()
+		callAll := func(when string) {
+			for from := range hubs {
+				ctx, cancel := context.WithTimeout(s.Context(), 2*time.Second)
+				if _, err := echo.Call(ctx, c.App(from), callee, ""); err != nil {
+					s.Errorf("%s, the call of host %d: %v", when, from, err)
+				}
+				cancel()
+			}
+		}
+		s.RunFor(10 * time.Second)
+		callAll("at first")
+		for relay := range hubs {
+			cut := []int{relay, (relay + 1) % hubs, (relay + 2) % hubs}
+			s.RunFor(time.Second)
+			s.Faults(fault.Fault{Kind: fault.Partition, At: s.Now(), For: 3200 * time.Millisecond, Nodes: cut})
+			s.RunFor(13 * time.Second)
+			if callAll(fmt.Sprint("after a partition of ", cut)); testing.Short() {
+				break
+			}
+		}
+	})
+}
+
 // The silence of a quiet gossip link is no sign of a dead path, so its loss must not end the calls to its peer.
 func TestCallOutlivesQuietLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -144,8 +144,16 @@ func (p *Port) splice(a, b *callLink, isGreeted bool) {
 			l.turn <- struct{}{}
 		}
 		if !p.cfg.Extensions.Go("relay calls", func() {
-			defer cancel()
+			isRetired := false
+			defer func() {
+				if !isRetired {
+					cancel()
+				}
+			}()
 			_ = tasks.Guard(func() error { return l.copy(ctx, isGreeted) }) // the ends learn of an error from the close
+			// If the path to the callee is dead, that to the caller may be too, and a close would be lost. A caller without
+			// calls closes a retired connection itself. One with calls sends another frame, which ends the other lane.
+			isRetired = l.from.isDead.Load() && l.retire(ctx) == nil
 		}) {
 			return
 		}
@@ -170,9 +178,7 @@ func (p *Port) splice(a, b *callLink, isGreeted bool) {
 				period = relayLinger
 			}
 			for _, l := range lanes { // the relay of a ticket does not know which end is the caller
-				p.cfg.Extensions.Go("retire a relayed connection", func() {
-					_ = tasks.Guard(func() error { return l.send(ctx, wire.EncodeCall(wire.Call{Retire: true})) })
-				})
+				p.cfg.Extensions.Go("retire a relayed connection", func() { _ = l.retire(ctx) })
 			}
 		case !isActive.Swap(false):
 			return
@@ -270,6 +276,11 @@ func (l *lane) recv() ([]byte, error) {
 	}
 	l.isActive.Store(true)
 	return bytes.Clone(frame), nil
+}
+
+// retire asks the receiver, if it is the caller, to open another connection for its next calls.
+func (l *lane) retire(ctx context.Context) error {
+	return tasks.Guard(func() error { return l.send(ctx, wire.EncodeCall(wire.Call{Retire: true})) })
 }
 
 func (l *lane) send(ctx context.Context, frames ...[]byte) error {
