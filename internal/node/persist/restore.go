@@ -72,8 +72,8 @@ func (s *State) Load(ctx context.Context, instance uint64) (r *LastRun, err erro
 			// it only if the core later republishes it as a write of this node.
 			rec.Disown(cmp.Or(r.NodeID, s.cfg.NodeID.Load()))
 			rec.From = core.FromBase
-			if rec.IsAnnounced() { // it has replaced a longer-lived value, which it must still reject
-				rec = rec.AsExpired()
+			if rec.IsAnnounced() {
+				rec = predecessorOf(rec)
 			}
 			r.infos = append(r.infos, rec)
 		case syskeys.IsDescriptor(key) && rec.State == wire.Live:
@@ -186,4 +186,15 @@ func (s *Entries) AwaitMissing(report func([]*gossippb.NodeDescriptor)) {
 			})
 		}
 	})
+}
+
+// predecessorOf returns the expired record that stands in for rec, an announced entry that has replaced a longer-lived value.
+// The record must still reject that value, so the node may publish it as a tombstone. It is dated just before a live rec,
+// because that tombstone would otherwise end the announcement.
+func predecessorOf(rec *core.Record) *core.Record {
+	body := rec.Body()
+	if rec.State == wire.Live {
+		body.Stamp.Logical--
+	}
+	return rec.WithBody(body).AsExpired()
 }
