@@ -142,6 +142,26 @@ func TestDialOnlyNodeDeliversPastSmallHubs(t *testing.T) {
 	}
 }
 
+// TestDialOnlyNodeClosesTheLinksOfItsSearch checks that the link which the writer keeps does not protect its other links, even
+// if it leads to the least preferred hub.
+func TestDialOnlyNodeClosesTheLinksOfItsSearch(t *testing.T) {
+	const hubs, leaf, holder = 7, 7, 1
+	s := settings{leaf: func(cfg *gossip.Config) { cfg.DialOnly = true }}
+	for i := range hubs {
+		if i != holder {
+			s[i] = lowValue
+		}
+	}
+	seconds := func(_ int, cfg *gossip.Config) { cfg.Timers.Ping, cfg.Timers.Resolve = 0, 0 }
+	runFor(t, 10*time.Second, leaf+1, func(c *cluster) {
+		c.must(c.App(leaf).AddInfo(bigKey, []byte(large), 0))
+		c.RunFor(90 * time.Second)
+		if links := len(c.App(leaf).Outgoing()); links != 3 {
+			c.Errorf("the writer has %d links, want 3", links)
+		}
+	}, s.apply, seconds)
+}
+
 // TestPreviousValueIsNotSentAgain leaves a node with the previous value of a withheld entry. That value is all that is left
 // of its writer's run, which the other nodes therefore never mention.
 func TestPreviousValueIsNotSentAgain(t *testing.T) {

@@ -71,8 +71,7 @@ func (o *Overlay) IsFirstHubAfter(node uint64) bool {
 	return true
 }
 
-// maintainHubs is the periodic maintenance of a dial-only node. If the node has a surplus link, it returns the peer
-// whose link should be closed.
+// maintainHubs is the periodic maintenance of a dial-only node. If the node has surplus links, it returns their peers.
 func (o *Overlay) maintainHubs() (spare []*Peer) {
 	o.maintainIn(o.idleInterval())
 	// Dial one hub at a time, but do not wait for the dial timeout if a firewall or a dead host drops the packets.
@@ -93,7 +92,7 @@ func (o *Overlay) maintainHubs() (spare []*Peer) {
 	o.joined = true // every link leads to a hub, whatever it was dialed for
 	o.probeSeeds()
 	if has > Hubs {
-		return o.surplusHub()
+		return o.surplusHubs()
 	}
 	if d, ok := o.nextHub(has < Hubs); ok && o.Dial(d) {
 		o.maintainIn(patience)
@@ -166,10 +165,9 @@ func (o *Overlay) compareHubs(a, b *member) int {
 	return cmp.Or(class(a)-class(b), cmp.Compare(wire.Hash(o.self, a.Node), wire.Hash(o.self, b.Node)))
 }
 
-// surplusHub returns the worst of the node's hubs, once the newest link has had time to take over.
-func (o *Overlay) surplusHub() []*Peer {
-	var worst *Peer
-	var worstMember *member
+// surplusHubs returns all of the node's hubs except the best ones, worst first, once the newest link has had time to take over.
+func (o *Overlay) surplusHubs() []*Peer {
+	var hubs []*Peer
 	for _, p := range o.peers {
 		if !p.Up {
 			continue
@@ -178,10 +176,9 @@ func (o *Overlay) surplusHub() []*Peer {
 			o.maintainIn(left)
 			return nil
 		}
-		m := cmp.Or(o.members.member(p.Node), &member{Member: Member{IsLost: true}})
-		if worst == nil || o.compareHubs(m, worstMember) > 0 {
-			worst, worstMember = p, m
-		}
+		hubs = append(hubs, p)
 	}
-	return []*Peer{worst}
+	memberOf := func(p *Peer) *member { return cmp.Or(o.members.member(p.Node), &member{Member: Member{IsLost: true}}) }
+	slices.SortStableFunc(hubs, func(a, b *Peer) int { return o.compareHubs(memberOf(b), memberOf(a)) })
+	return hubs[:max(0, len(hubs)-Hubs)]
 }
