@@ -121,10 +121,6 @@ func TestRareDeploys(t *testing.T) {
 		{"a dial-only pod is cut off together with its relay", 91049, true},
 		{"a dial from before a pod had a network fails after it has joined", 1798366000352, false},
 		{"a pod that had no network is found by a member of another zone", 91032, false},
-		{"a relay closes a connection while it is cut off and the caller is paused", 1040040, false},
-		{"both hubs restart within a second", 1040446, false},
-		{"a pod misses the deletion of values that are too large for it", 1050449, true},
-		{"only a third hub can hold the values of a dial-only pod", 1070257, true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if f := tryDeploys(t, newDeployPlan(tt.seed, tt.reachesLimit)); f.err != nil {
@@ -171,9 +167,15 @@ func TestRarePresencePlans(t *testing.T) {
 		{"a pod without room starts with announcements on its disk", 920085},
 		{"a publication times out on a full pod", 6066},
 		{"users log out just after a write was refused", 920117},
+		{"a relay closes a connection while it is cut off and the caller is paused", 1040040},
+		{"both hubs restart within a second", 1040446},
+		{"a pod misses the deletion of values that are too large for it", 1050449},
+		{"only a third hub can hold the values of a dial-only pod", 1070257},
+		{"a pod crashes during its first handshake", 1100164},
+		{"a relay is cut off together with other pods", 1100204},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			if f := tryDeploys(t, deployPlanOf(tt.seed)); f.err != nil {
+			if f := tryDeploys(t, presencePlanOf(tt.seed)); f.err != nil {
 				t.Errorf("%v\n%s", f.err, strings.Join(f.log, "\n"))
 			}
 		})
