@@ -10,7 +10,7 @@
 //
 // When [Start] returns, the node has the cluster's entries and members, or has found that it is alone. [Node] has the
 // methods that write, read and watch entries, and [Node.Members] lists the cluster. To store typed values, pass the
-// Node to a [gossip.Key]. To send a request to one member or to all, pass it to a [calls.Method], and to announce an
+// Node to a [gossip.Key]. To send a request to one member or to all, pass it to a [calls.Method], and to publish an
 // event, to an [events.Topic]. Packages gossip/counter and gossip/ratelimit count and limit across the cluster.
 //
 // In production, set [Config.WaitReady], serve [ReadyHandler] on a private port as the readiness probe, and stop with

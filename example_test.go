@@ -267,7 +267,7 @@ func Example_query() {
 	// Output: b has it
 }
 
-// A node announces an event to the subscribers on all nodes.
+// A node publishes an event to the subscribers on all nodes.
 func Example_events() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

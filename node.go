@@ -247,7 +247,7 @@ func (n *Node) gate(what string) (resume func()) {
 func (n *Node) close() (err error) {
 	switch {
 	case n.stopGossip != nil:
-		// A node whose store is still loading has not announced itself, and Leave would only wait for the store.
+		// A node whose store is still loading is unknown to other nodes, and Leave would only wait for the store.
 		if n.Status().Incarnation != 0 && !n.stays.Load() {
 			ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 			_, _ = n.Leave(ctx) // best effort; if the node has failed, stopGossip returns the reason

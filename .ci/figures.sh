@@ -166,7 +166,7 @@ loss_100() {
 
 loss_1000() {
 	simulate -nodes 1000 -loss 0.05
-	# Grafting and announcing sooner after a late push would lower this to 8.5, but cost 25% more control bytes.
+	# Grafting and advertising sooner after a late push would lower this to 8.5, but cost 25% more control bytes.
 	at_most delivery_p99 9.3 10.5
 	at_most copies_mean 1.2
 	want_zero undelivered

@@ -279,18 +279,18 @@ type Timers struct {
 	// a time, unless a peer runs release 3 or earlier. The default is 1 s.
 	Ping time.Duration
 
-	// Advert is how long a small announcement of new entries may be delayed, so that it can share a frame with
+	// Advert is how long a small advert of new entries may be delayed, so that it can share a frame with
 	// other data. The default is 20 ms.
 	Advert time.Duration
 
-	// Graft is how long the node waits for an entry that a peer has announced, but not sent, before it requests the
+	// Graft is how long the node waits for an entry that a peer has advertised, but not sent, before it requests the
 	// entry from that peer. The default is 10 ms.
 	Graft time.Duration
 
 	// Pace limits the send rate of a busy link. After a burst of two frames, the link sends one frame per Pace, or
 	// two per Pace once the cluster is stable. The default is 10 ms.
 	//
-	// If Config.Clock is a [clock.Manual] and Advert, Graft and Pace are all zero, the node sends, announces and
+	// If Config.Clock is a [clock.Manual] and Advert, Graft and Pace are all zero, the node sends, advertises and
 	// requests entries without any delay.
 	Pace time.Duration
 

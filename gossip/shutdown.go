@@ -11,7 +11,7 @@ import (
 
 // Shutdown stops the node without losing writes or leaving calls in doubt. It works in these steps:
 //
-//  1. It announces that the node is draining; see [Gossip.SetDraining].
+//  1. It reports that the node is draining; see [Gossip.SetDraining].
 //  2. It refuses new calls as safe to repeat, and waits for the running handlers and for their responses to be sent.
 //     Handlers may still write and make calls. It then waits for the node's own calls in progress.
 //  3. It gives other members about two seconds to take over the keys that they may have announced too; see [Gossip.Announce].
@@ -58,10 +58,10 @@ func (g *Gossip) Stop(ctx context.Context) error {
 var errUnconfirmed = fmt.Errorf("%w: no member that stays has confirmed this node's last writes", ErrTooFewPeers)
 
 func (g *Gossip) shutDown(ctx context.Context, stays bool) error {
-	// A full command queue must not keep the node from stopping. Once the queue has emptied, the announcement fits.
+	// A full command queue must not keep the node from stopping. Once the queue has emptied, the command fits.
 	if err := g.SetDraining(true); errors.Is(err, ErrLimit) {
 		g.request(ctx, core.OpSync, untilProcessed)
-		_ = g.SetDraining(true) // without the announcement, callers still get errors that are safe to repeat
+		_ = g.SetDraining(true) // without the draining state, callers still get errors that are safe to repeat
 	}
 	g.inbox.put(message{kind: inQuery, body: func(l *loop) { l.shutdownLog.begin() }})
 	unconfirmed, err := g.handOver(ctx, stays)

@@ -63,7 +63,7 @@ type Stats struct {
 
 	DelaySum time.Duration // sum of the delays in Delays, each capped at one hour
 
-	// Grafts counts the times that this node had to request entries from a peer that had announced them, because no
+	// Grafts counts the times that this node had to request entries from a peer that had advertised them, because no
 	// other peer had sent the entries within [Timers.Graft].
 	Grafts uint64
 

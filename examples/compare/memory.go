@@ -33,13 +33,13 @@ type phantomSystem struct {
 	// start starts a node that joins seed, unless seed is empty. The function count returns its number of members.
 	start func(name, seed string) (addr string, count func() int, stop func())
 
-	// announce tells the node at addr about n phantoms. The caller closes the result once the node knows them.
-	announce func(addr string, n int) io.Closer
+	// introduce tells the node at addr about n phantoms. The caller closes the result once the node knows them.
+	introduce func(addr string, n int) io.Closer
 }
 
 var phantomSystems = []phantomSystem{
-	{"grapevine", startAmongPhantoms, announcePhantoms},
-	{"memberlist", startMemberlistAmongPhantoms, announceMemberlistPhantoms},
+	{"grapevine", startAmongPhantoms, introducePhantoms},
+	{"memberlist", startMemberlistAmongPhantoms, introduceMemberlistPhantoms},
 }
 
 // measureMemory measures how much the live heap grows when the last of f.nodes members joins. The growth includes the
@@ -51,7 +51,7 @@ func measureMemory(f flags, s phantomSystem) []figure {
 	}
 	seed, seedCount, stopSeed := s.start("seed", "")
 	defer stopSeed()
-	defer s.announce(seed, f.nodes-2).Close()
+	defer s.introduce(seed, f.nodes-2).Close()
 	waitFor("the seed to know the phantoms", func() bool { return seedCount() == f.nodes-1 })
 	before := settledHeap()
 	_, count, stop := s.start("measured", seed)
@@ -96,8 +96,8 @@ func startAmongPhantoms(name, seed string) (string, func() int, func()) {
 	return node.Addr(), func() int { return len(node.Members()) }, func() { must(node.Close()) }
 }
 
-// announcePhantoms links to the node as a leaf, and sends the descriptor of each phantom.
-func announcePhantoms(addr string, n int) io.Closer {
+// introducePhantoms links to the node as a leaf, and sends the descriptor of each phantom.
+func introducePhantoms(addr string, n int) io.Closer {
 	t := try(streamtransport.Listen("127.0.0.1:0", nil))
 	link := try(t.Dial(context.Background(), transport.MakeAddr("tcp", addr)))
 	send := func(r *gossippb.Request) { must(link.Send(try(r.MarshalVT()))) }
@@ -145,8 +145,8 @@ type streamsOnly struct{ memberlist.Transport }
 
 func (streamsOnly) WriteTo([]byte, string) (time.Time, error) { return time.Now(), nil }
 
-// announceMemberlistPhantoms starts a state exchange that lists the phantoms as alive.
-func announceMemberlistPhantoms(addr string, n int) io.Closer {
+// introduceMemberlistPhantoms starts a state exchange that lists the phantoms as alive.
+func introduceMemberlistPhantoms(addr string, n int) io.Closer {
 	const pushPullMsg = 6
 	message := bytes.NewBuffer([]byte{pushPullMsg})
 	enc := codec.NewEncoder(message, &codec.MsgpackHandle{})

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// healthTimeout covers several of the state exchanges with which memberlist repairs a lost announcement.
+// healthTimeout covers several of the state exchanges with which memberlist repairs a lost broadcast.
 const healthTimeout = 2 * time.Minute
 
 // A cluster runs the member processes, and checks what they report.

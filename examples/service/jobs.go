@@ -26,12 +26,12 @@ func register(node *grapevine.Node) error {
 	if err != nil {
 		return err
 	}
-	announcements, err := done.Subscribe(context.Background(), node, nil)
+	finished, err := done.Subscribe(context.Background(), node, nil)
 	if err != nil {
 		return err
 	}
 	go func() { // ends when the node stops
-		for e := range announcements {
+		for e := range finished {
 			if job, err := e.Value(); err != nil {
 				slog.Warn("missed some jobs", "err", err)
 			} else {

@@ -1,5 +1,5 @@
 // Command service is a server that can be deployed without losing anything. It passes each job that it is sent to a
-// random member, which counts the job and announces it to all. Run it in two terminals, and send it jobs:
+// random member, which counts the job and reports it to all. Run it in two terminals, and send it jobs:
 //
 //	go run ./examples/service -listen 127.0.0.1:7946 -http 127.0.0.1:8080 127.0.0.1:7946
 //	go run ./examples/service -listen 127.0.0.1:7947 -http 127.0.0.1:8081 127.0.0.1:7946

@@ -55,7 +55,7 @@ func (a *assembly) add(m wire.Call) (payload []byte, done bool, err error) {
 	return payload, true, nil
 }
 
-// grow makes room for the bytes received. Memory follows the data rather than the announced size, which costs the peer
+// grow makes room for the bytes received. Memory follows the data rather than the declared size, which costs the peer
 // nothing. Each capacity is a quarter of the next, so the copies add up to at most a third of the payload.
 func (a *assembly) grow() {
 	if a.received <= uint64(cap(a.payload)) {

@@ -147,8 +147,8 @@ func TestLargeCallsWithRelease4(t *testing.T) {
 	})
 }
 
-// Callers announce large requests, and then send only heartbeats.
-func TestAnnouncedRequestsAreBounded(t *testing.T) {
+// Callers declare large requests, and then send only heartbeats.
+func TestDeclaredRequestsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit, places = 64 << 20, 4
 		network, n, other := pair(t)
@@ -172,7 +172,7 @@ func TestAnnouncedRequestsAreBounded(t *testing.T) {
 			t.Errorf("a request beyond MaxConcurrent got %v", got)
 		}
 		if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > limit/4 {
-			t.Errorf("the announcements caused allocations of %d bytes", after.TotalAlloc-before.TotalAlloc)
+			t.Errorf("the declared sizes caused allocations of %d bytes", after.TotalAlloc-before.TotalAlloc)
 		}
 		_, err := echo.Call(t.Context(), calls.For(other.Gossip), n.GetNodeID(), "")
 		must(t, err)
@@ -213,7 +213,7 @@ func TestMalformedPartsCloseTheConnection(t *testing.T) {
 	}
 }
 
-func TestCallerRejectsAnnouncedResponse(t *testing.T) {
+func TestCallerRejectsDeclaredResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		network, one, two := pair(t)
 		impersonate(t, network, two, func(l transport.Link, admitted *gossippb.Response) {

@@ -43,7 +43,7 @@ func publishRandom(ctx context.Context, t *testing.T, g *gossip.Gossip, random *
 }
 
 // The events are far enough apart that no two share a frame. The count includes everything that the nodes send
-// meanwhile: heads, announcements and heartbeats.
+// meanwhile: heads, adverts and heartbeats.
 func TestBytesPerReceiver(t *testing.T) {
 	nodetest.SkipIfShort(t, "long simulation")
 	const nodes, warmUp, measured, limit = 32, 20, 300, 400

@@ -144,7 +144,7 @@ func TestLastWritesPrecedeLeft(t *testing.T) {
 	}
 }
 
-// TestLeftWithoutLastWrites kills a member that has announced its departure but not sent all its writes. The others
+// TestLeftWithoutLastWrites kills a member that has reported its departure but not sent all its writes. The others
 // must report it as left within five seconds. If it restarts first, the delayed departure must not remove its new run.
 func TestLeftWithoutLastWrites(t *testing.T) {
 	for name, want := range map[string]members.EventKind{"stays away": members.Left, "restarts": members.Joined} {

@@ -279,7 +279,7 @@ func TestPositionCoversRunsSinceTheLastSubscription(t *testing.T) {
 	})
 }
 
-// No entry announces that a lost sender has returned, but its next failure must be reported.
+// No entry says that a lost sender has returned, but its next failure must be reported.
 func TestLostSenderReturnsSilently(t *testing.T) {
 	nodetest.SkipIfShort(t, "long simulation")
 	scenario(t, func(s *gossiptest.Sim, c *cluster) {

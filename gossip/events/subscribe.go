@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// pollInterval is how often a subscription looks for what no write announces: failed senders and elapsed timeouts.
+	// pollInterval is how often a subscription looks for what no write reveals: failed senders and elapsed timeouts.
 	pollInterval = 2 * time.Second
 
 	// pollStep is the resolution of the regular polls. Waking a process for each of thousands of subscriptions would cost

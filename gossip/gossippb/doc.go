@@ -14,7 +14,7 @@
 //   - delta holds the entries. A [Range] declares that the receiver now has all writes of an origin between two
 //     sequence numbers. If that takes several frames, each has a part number, and the Range says how many there
 //     were. A [Standin] marks a write in the range that another origin has overwritten.
-//   - adverts announce which writes the sender has. A [Graft] asks the receiver to push an origin's writes, and a
+//   - adverts say which writes the sender has. A [Graft] asks the receiver to push an origin's writes, and a
 //     [Prune] asks it to stop.
 //   - A [Mark] is one element of the sender's version vector, and marks_end marks the end of the vector.
 //   - A [Ping] is the heartbeat of an idle link, and a [Bye] closes a link.

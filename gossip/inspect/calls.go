@@ -110,7 +110,7 @@ func causeList(counts map[string]uint64) string {
 // A callProblem describes a method whose calls are failing, on one side.
 type callProblem struct {
 	failed   uint64
-	headline string // has no figures, because screen readers announce each change of the verdict's Text
+	headline string // has no figures, because screen readers read out each change of the verdict's Text
 	detail   string
 }
 

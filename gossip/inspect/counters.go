@@ -41,7 +41,7 @@ func counters(s gossip.Stats) []counter {
 		{"InfosSent", s.InfosSent, "entries sent, counted once per peer", false},
 		{"InfosReceived", s.InfosReceived, "entries received, including duplicates", false},
 		{"InfosTaken", s.InfosTaken, "received entries that were new to this node", false},
-		{"Grafts", s.Grafts, "times that this node requested an entry that was announced but did not arrive in time", false},
+		{"Grafts", s.Grafts, "times that this node requested an entry that was advertised but did not arrive in time", false},
 		{"InfosExpired", s.InfosExpired, "entries that reached the end of their TTL", false},
 		{"WithdrawalsEvicted", s.WithdrawalsEvicted, "tombstones of withdrawn announcements evicted early, which is routine if many users log out", false},
 		{"FramesSent", s.FramesSent, "frames sent", false},

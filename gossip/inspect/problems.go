@@ -11,7 +11,7 @@ import (
 type warning struct{ headline, detail string }
 
 // reportedProblems returns the current problems that the node and its extensions have reported. The figures stay out of
-// the headlines, because screen readers announce each change of a headline.
+// the headlines, because screen readers read out each change of a headline.
 func (h *handler) reportedProblems() (all []warning) {
 	node := hook.Of(h.g)
 	problems := node.Problems()

@@ -191,7 +191,7 @@ func assess(s *state) verdict {
 			"Check time synchronization (NTP). In the meantime, this node corrects the timestamps of its writes.")
 	}
 	if slow := s.Lagging(); len(slow) > 0 {
-		// Keep the lag out of the headline. It changes every second, and screen readers would announce each change.
+		// Keep the lag out of the headline. It changes every second, and screen readers would read out each change.
 		say(levelWarning, fmt.Sprintf("%s %s.",
 			plural(len(slow)+s.MoreLagging, "callback is lagging:", "callbacks are lagging. The slowest is"),
 			short(60, slow[0].Name)),
@@ -271,7 +271,7 @@ func (s *state) retentionSummary() string {
 }
 
 // lagSummary says for how long and by how much the node is behind. These figures stay out of the verdict's Text,
-// because screen readers announce each change of it.
+// because screen readers read out each change of it.
 func (s *state) lagSummary() string {
 	writes := "unknown"
 	if s.Node.LagWrites > 0 {

@@ -22,7 +22,7 @@
 //
 // Failure detection uses suspicion and refutation, as SWIM does. Nodes exchange heartbeats only with the peers they
 // are linked to, so those peers are the first to notice a failure. When a link closes and the node at the other end
-// has not announced that it is leaving, its peer dials it once. If there is no response within one ping interval,
+// has not said that it is leaving, its peer dials it once. If there is no response within one ping interval,
 // the peer publishes a suspicion: an entry under "suspect:<id>:<stamp>", where stamp is the timestamp of the
 // suspect's descriptor. A node that is looking for new links also publishes a suspicion if it cannot dial a member
 // that has never been suspected.

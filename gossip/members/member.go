@@ -17,7 +17,7 @@ const (
 	StateAlive   State = iota // the member is running, as far as the local node knows
 	StateSuspect              // another node has reported the member as unreachable
 	StateFailed               // the member stayed suspect for too long, or its descriptor expired
-	StateLeft                 // the member announced that it was leaving the cluster
+	StateLeft                 // the member reported that it was leaving the cluster
 )
 
 // String returns the name of s in lower case.
@@ -121,7 +121,7 @@ const (
 	Suspected                       // another node has reported the member as unreachable
 	Recovered                       // the member is alive again after being suspect or failed
 	Failed                          // the member stayed suspect for too long, or its descriptor expired
-	Left                            // the member announced that it was leaving the cluster
+	Left                            // the member reported that it was leaving the cluster
 	AddressChanged                  // the member advertises a new address
 	Updated                         // a field of the member's descriptor other than the address changed
 	Forgotten                       // the member was removed from the list

@@ -229,7 +229,7 @@ func counters(s gossip.Stats) []single[uint64] {
 		{"infos_received_total", "Entries received from peers, including duplicates.", s.InfosReceived},
 		{"infos_taken_total", "Received entries that were new to this node, excluding deletions.", s.InfosTaken},
 		{"infos_refused_total", "Local or remote entries that this node rejected.", s.InfosRefused},
-		{"grafts_total", "Requests for entries that a peer announced but that did not arrive in time.", s.Grafts},
+		{"grafts_total", "Requests for entries that a peer advertised but that did not arrive in time.", s.Grafts},
 		{"infos_expired_total", "Entries that reached the end of their TTL on this node.", s.InfosExpired},
 		//lint:ignore SA1019 Released metrics are never removed.
 		{"infos_outdated_total", "Deprecated: always 0. Nodes no longer drop entries that their peers are missing.", s.InfosOutdated},

@@ -21,7 +21,7 @@ func TestLag(t *testing.T) {
 		c := metrics.New(g, nil)
 		expect(t, c, map[string]float64{"grapevine_lag_seconds": 0, "grapevine_lag_writes": 0, "grapevine_lag_stalled": 0})
 
-		// Node 9 keeps announcing 12 writes that it never sends.
+		// Node 9 keeps advertising 12 writes that it never sends.
 		link := nodetest.NewPeer(t, net).Connect(cfg.Transport.Addr())
 		frame := nodetest.Hello(nil)
 		for range 11 {

@@ -280,7 +280,7 @@ func (r *reader) sequences(field *map[gossip.NodeID]uint64) bool {
 	return true
 }
 
-// optionalFields reads the flags of a record, and the fields that they announce.
+// optionalFields reads the flags of a record, and the fields that they select.
 func (r *reader) optionalFields(u *usage) bool {
 	var flags uint64
 	if !r.uvarint(&flags) || flags&^(hasQuota|hasFormerUse) != 0 || flags&hasQuota != 0 && !r.quota(&u.quota, true) {

@@ -28,7 +28,7 @@ func TestHeuristics(t *testing.T) {
 		"small": {seeds: 3, benefits: []benefit{
 			{"T7, shorter paths", "steady.last", 31},
 			{"T8 and T11, backup parents", "healed.last", 50},
-			{"T10, one end of a link announces later", "steady.bytes", 560},
+			{"T10, one end of a link advertises later", "steady.bytes", 560},
 			{"T14, the tree of join links", "cold.time", 132},
 			{"O2, no further links while members arrive", "cold.bytes", 1280},
 		}},
@@ -50,7 +50,7 @@ func TestHeuristics(t *testing.T) {
 		}},
 		"zones": {seeds: 1, until: "scale", benefits: []benefit{
 			{"Z2, joining within the zone", "scale.cross", 0.3},
-			{"Z3, announcing to a new gateway immediately", "young.last", 11.5},
+			{"Z3, advertising to a new gateway immediately", "young.last", 11.5},
 			{"Z4, rebuilding the zone's tree", "rare.last", 28},
 		}},
 		"large": {seeds: 1, until: "steady", benefits: []benefit{

@@ -221,7 +221,7 @@ func (s *Swarm) Incarnation(node int) uint64 {
 }
 
 // Backlog returns the length of the longest queue on any of the node's links. The length is the number of origins
-// (see [Origin]) that have writes waiting to be sent, announced or requested.
+// (see [Origin]) that have writes waiting to be sent, advertised or requested.
 func (s *Swarm) Backlog(node int) int {
 	n, most := &s.nodes[node], 0
 	if n.inspected == nil {

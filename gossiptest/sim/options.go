@@ -93,8 +93,8 @@ type Options struct {
 // gossip.Timers allows are clamped.
 type Timers struct {
 	Ping   time.Duration // ping interval on an idle link, which closes after three missed pings; zero means 1s
-	Advert time.Duration // how long an announcement waits to be piggybacked on a payload; zero means 20ms
-	Graft  time.Duration // how long a node waits before requesting an announced entry; zero means 10ms
+	Advert time.Duration // how long an advert waits to be piggybacked on a payload; zero means 20ms
+	Graft  time.Duration // how long a node waits before requesting an advertised entry; zero means 10ms
 	// Pace is the send rate limit of a link, as the interval between frames. Bursts of two frames are allowed, or
 	// five once the cluster is stable. Zero means 10ms.
 	Pace    time.Duration

@@ -95,7 +95,7 @@ func runPlacedScenario(t *testing.T, nodes int, seed uint64) *sim.Swarm {
 		}
 		s.RunFor(300 * time.Millisecond)
 	}
-	add(t, s, 1, "u/1", "alone") // with no other traffic, its announcements may reveal a shorter path
+	add(t, s, 1, "u/1", "alone") // with no other traffic, its adverts may reveal a shorter path
 	s.RunFor(300 * time.Millisecond)
 	before := s.Stats()
 	add(t, s, 1, "u/1", "last")

@@ -206,16 +206,16 @@ func TestQuietDetection(t *testing.T) {
 	}
 }
 
-// An announcement that travels with a heartbeat can overtake the write, which the peer then requests a second time.
-func TestQuietHeartbeatsDoNotHastenAnnouncements(t *testing.T) {
-	learnedAt, announced, early := map[int]time.Duration{}, 0, 0
+// An advert that travels with a heartbeat can overtake the write, which the peer then requests a second time.
+func TestQuietHeartbeatsDoNotHastenAdverts(t *testing.T) {
+	learnedAt, advertised, early := map[int]time.Duration{}, 0, 0
 	opts := sim.Options{Nodes: 20, Seed: 1, Latency: 5 * time.Millisecond, Jitter: -1, Timers: sim.Timers{Graft: time.Second}}
 	opts.OnEvent = func(e sim.Event) {
 		switch {
 		case e.Kind == sim.InfoLearned:
 			learnedAt[e.Node] = e.At
 		case e.Kind == sim.FrameReceived && e.At > time.Minute && e.Parts&^sim.Ping == sim.Adverts:
-			if announced++; e.At-learnedAt[e.Peer] < 20*time.Millisecond { // Timers.Advert
+			if advertised++; e.At-learnedAt[e.Peer] < 20*time.Millisecond { // Timers.Advert
 				early++
 			}
 		}
@@ -228,7 +228,7 @@ func TestQuietHeartbeatsDoNotHastenAnnouncements(t *testing.T) {
 		}
 		s.RunFor(307 * time.Millisecond)
 	}
-	if early > 0 || announced == 0 {
-		t.Errorf("%d of %d announcements came early, want none", early, announced)
+	if early > 0 || advertised == 0 {
+		t.Errorf("%d of %d adverts came early, want none", early, advertised)
 	}
 }

@@ -132,9 +132,9 @@ type Parts uint16
 const (
 	Hello    Parts = 1 << iota // the handshake, or the decision to admit or refuse the peer
 	Infos                      // entries, or markers that account for writes that the sender omits
-	Adverts                    // announcements of entries that the peer may request
+	Adverts                    // offers of entries that the peer may request
 	Grafts                     // requests to send a writer's missing and future entries
-	Prunes                     // requests to stop sending a writer's entries, and at most announce them
+	Prunes                     // requests to stop sending a writer's entries, and at most advertise them
 	Marks                      // the sender's high-water mark for each writer; see [Origin.Covered]
 	Ping                       // a heartbeat with a digest of the high-water marks, or the response to one
 	Bye                        // the reason for closing the link

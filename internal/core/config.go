@@ -37,7 +37,7 @@ type Config struct {
 	// MaxDialOnlyPeers is the maximum number of links from dial-only nodes. They do not count toward MaxPeers.
 	MaxDialOnlyPeers int
 
-	// Immediate makes the node announce writes, and request announced ones, without the delays that save traffic.
+	// Immediate makes the node advertise writes, and request advertised ones, without the delays that save traffic.
 	// Together with a Timers.Pace of zero, it lets writes spread under a test's clock that stands still.
 	Immediate bool
 
@@ -142,11 +142,11 @@ type Timers struct {
 	// Quiet is the longest time for which a quiet link carries no frame; see quietLinks. It must not exceed
 	// MaxQuiet(Ping). With less than four times Ping, no link is quiet.
 	Quiet int64
-	// Advert is the maximum time for which an announcement of new writes is delayed, so that it can share a frame
+	// Advert is the maximum time for which an advert of new writes is delayed, so that it can share a frame
 	// with other data.
 	Advert int64
 	// Graft is how long a node that has been told of a write waits for the write to arrive. After that, it requests
-	// the write from the peer that announced it.
+	// the write from the peer that advertised it.
 	Graft int64
 	// Pace rate-limits each link. After an initial burst of two frames, a link sends one frame per Pace interval.
 	// Once the membership is stable, it sends two frames per interval.

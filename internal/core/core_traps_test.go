@@ -15,7 +15,7 @@ import (
 // broadcast trees and repair.
 
 // Two nodes push the same write to each other, and each prunes the other. In any order of arrival, the node must
-// keep its parent, and the link must still carry announcements, so that it can be grafted later.
+// keep its parent, and the link must still carry adverts, so that it can be grafted later.
 func TestTrapCrossedPrunes(t *testing.T) {
 	const pushes, prunes = "push", "prune"
 	for _, arrives := range [][]string{{pushes}, {prunes}, {pushes, prunes}, {prunes, pushes}} {
@@ -34,7 +34,7 @@ func TestTrapCrossedPrunes(t *testing.T) {
 		tr.parent.send(update(tr.writer, tr.seq+2, 1))
 		tr.run(100 * ms)
 		if s := tr.peer.recvAll(); len(s.infos) != 0 || len(s.adverts) != 1 {
-			t.Errorf("after %v the peer gets %v for the next update, want an announcement", arrives, s)
+			t.Errorf("after %v the peer gets %v for the next update, want an advert", arrives, s)
 		}
 		if s := tr.parent.recvAll(); len(s.prunes) != 0 || tr.nodes[1].core.Parent(tr.writer) != tr.parent.link() {
 			t.Errorf("after %v the parent is link %d and gets %v; want link %d, and no prune", arrives, tr.nodes[1].core.Parent(tr.writer), s, tr.parent.link())
@@ -115,7 +115,7 @@ func TestTrapBothEndsPush(t *testing.T) {
 	}
 }
 
-// Pushes consistently arrive after announcements, as happens when frames are batched. The node must not graft
+// Pushes consistently arrive after adverts, as happens when frames are batched. The node must not graft
 // writes that are about to arrive.
 func TestTrapGraftTimerWithSlowPushes(t *testing.T) {
 	tr := newTree(t, nil)
@@ -126,12 +126,12 @@ func TestTrapGraftTimerWithSlowPushes(t *testing.T) {
 		tr.seq++
 		tr.run(100 * ms)
 		if s := tr.peer.recvAll(); len(s.grafts) != 0 {
-			t.Fatalf("pushes are %d ms behind announcements, and the announcer gets %v, want no graft", late/ms, s)
+			t.Fatalf("pushes are %d ms behind adverts, and the advertiser gets %v, want no graft", late/ms, s)
 		}
 	}
 }
 
-// On a new link other than a join link, the node must only announce writes until the peer grafts it.
+// On a new link other than a join link, the node must only advertise writes until the peer grafts it.
 func TestTrapNewLinksAreEager(t *testing.T) {
 	for _, reason := range []wire.Reason{wire.Ring, wire.Chord, wire.Heal} {
 		tr := newTree(t, nil)
@@ -139,7 +139,7 @@ func TestTrapNewLinksAreEager(t *testing.T) {
 		tr.parent.send(update(tr.writer, tr.seq+1, 1))
 		tr.run(100 * ms)
 		if s := p.recvAll(); len(s.infos) != 0 || len(s.adverts) == 0 {
-			t.Errorf("over a new link, dialed for reason %d, the peer gets %v, want an announcement", reason, s)
+			t.Errorf("over a new link, dialed for reason %d, the peer gets %v, want an advert", reason, s)
 		}
 	}
 }
@@ -161,7 +161,7 @@ func TestTrapDescendantAsParent(t *testing.T) {
 	up := tr.admitted(t, 31, 1, wire.Chord)
 	tr.advertise(up, tr.seq+2, 1)
 	if s := up.recvAll(); len(s.grafts) != 1 {
-		t.Errorf("the peer that announces a new update gets %v, want a graft", s)
+		t.Errorf("the peer that advertises a new update gets %v, want a graft", s)
 	}
 }
 
@@ -185,7 +185,7 @@ func TestTrapMuteTail(t *testing.T) {
 		}
 	}
 	if len(mute) != 1 {
-		t.Fatalf("%d of three announcers get a mute, want 1", len(mute))
+		t.Fatalf("%d of three advertisers get a mute, want 1", len(mute))
 	}
 	for _, p := range append(peers, tr.parent) {
 		if p != mute[0] {

@@ -10,7 +10,7 @@ import (
 
 // replicas implements OpReplicate, which waits until enough peers have stored a write. It pings each peer to ask up
 // to which sequence number the peer has stored the writes of the same origin (the node incarnation that made the
-// write). The high-water marks and announcements that peers send anyway cannot serve as acknowledgments, because a
+// write). The high-water marks and adverts that peers send anyway cannot serve as acknowledgments, because a
 // node with a full store advances its marks over writes that it has dropped. One response confirms all earlier
 // writes of the origin, so concurrent writers share a request.
 type replicas struct {

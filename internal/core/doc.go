@@ -36,8 +36,8 @@
 //   - A frame completes (claims) a range of writes once the receiver has all of them, which advances the
 //     receiver's mark. A stand-in (superseded-write marker) represents a write in the range that another origin
 //     has overwritten.
-//   - In an origin's broadcast tree, the parent pushes writes to this node. Other peers send announcements
-//     (adverts), and may serve as backup parents (alternates).
+//   - In an origin's broadcast tree, the parent pushes writes to this node. Other peers send adverts, and
+//     may serve as backup parents (alternates).
 //   - A unary exchange is one request and one response from a caller that has no link.
 //   - A base is an initial state that many simulated nodes share.
 //
@@ -49,7 +49,7 @@
 //	node_    this node: life cycle, clock, restore from disk, own entries, sentinel, shutdown and handover
 //	link_    connections: life cycle, handshake, heartbeats, timers
 //	frame_   handling received frames, and queuing and building outgoing ones
-//	tree     broadcast trees: push, announce, graft, prune, and gateways between zones
+//	tree     broadcast trees: push, advertise, graft, prune, and gateways between zones
 //	sync_    anti-entropy, and catching up and becoming ready after a start
 //	data_    local and remote writes, acknowledgments, the byte limit, forwarding when full, garbage collection
 //	member   descriptors, failure detection, duplicate node IDs
@@ -63,21 +63,21 @@
 // # The path of a write
 //
 // An application's write arrives as InCommand. Core.write assigns a timestamp and the next sequence number, and
-// stores the record. trees.published queues a push on the links of the origin's tree, and an announcement on the
+// stores the record. trees.published queues a push on the links of the origin's tree, and an advert on the
 // others. At the end of the step, writer.sendDue builds one frame for each link that is ready to send.
 //
 // # The path of a frame
 //
 // A frame arrives as InFrame, and Core.readFrame processes its sections. Core.readDeltas applies the entries and
 // then the ranges. If a high-water mark advances, the sender becomes the origin's parent and the writes are
-// queued for the other peers. Core.readTreeControl handles announcements, prunes and grafts. An announcement of
-// a missing write starts a timer, after which the node grafts the announcer. High-water marks and pings go to
+// queued for the other peers. Core.readTreeControl handles adverts, prunes and grafts. An advert of
+// a missing write starts a timer, after which the node grafts the advertiser. High-water marks and pings go to
 // antiEntropy.
 //
 // # The path of a failure
 //
 // InDown, or three ping intervals without a frame, leads to Core.detach. For each origin that arrived over the
-// link, trees.parentLost grafts a backup parent. An origin without a backup has no parent until a peer announces
+// link, trees.parentLost grafts a backup parent. An origin without a backup has no parent until a peer advertises
 // it. The overlay dials another peer, and the failure detector dials the lost one.
 //
 // # Invariants

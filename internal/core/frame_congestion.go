@@ -19,7 +19,7 @@ type congestion struct {
 	bulkDue   bool               // the last frame was an express frame, so bulk data is next
 	writesDue bool               // the last regular frame had only control messages, so writes are next
 	urgent    []*Record          // records for the next express frame
-	adverts   []wire.Advert      // announcements for the next express frame
+	adverts   []wire.Advert      // adverts for the next express frame
 	scanned   map[*origin]uint64 // for each queued origin, the sequence number up to which it was searched for urgent records
 }
 
@@ -48,9 +48,9 @@ func (b *outbox) takeControlTurn(now int64) bool {
 	return g.writesDue
 }
 
-// announce tells the peer in the next express frame that the writes of o are on their way. The peer then waits for
+// advertise tells the peer in the next express frame that the writes of o are on their way. The peer then waits for
 // them however long they take, and knows how far behind it is. It reports false if the queue is full.
-func (g *congestion) announce(o *origin) bool {
+func (g *congestion) advertise(o *origin) bool {
 	if len(g.adverts) >= maxUrgent || o.Covered == 0 {
 		return false
 	}
@@ -170,7 +170,7 @@ func (f *frameBuilder) isSmall(o *origin) bool {
 func (f *frameBuilder) collectUrgent(o *origin, budget int) {
 	l, g := f.l, &f.l.out.congestion
 	p := l.of(o)
-	if p.advertised() < o.Covered && g.announce(o) {
+	if p.advertised() < o.Covered && g.advertise(o) {
 		p.setAdvertised(o.Covered)
 	}
 	seq := max(g.scanned[o], p.known, l.partial[o].seq)

@@ -19,10 +19,10 @@ type outbox struct {
 	marksRequest bool  // ask the peer for its high-water marks
 	lastSent     int64 // monotonic time at which the last frame was sent
 	// ahead is the number of frames sent minus the number received, counting only frames with entries or
-	// announcements. See link.advertisesFirst.
+	// adverts. See link.advertisesFirst.
 	ahead    int32
-	advertAt int64     // deadline for sending the queued announcements, or 0 if the queue is empty
-	adverts  []*origin // origins to announce
+	advertAt int64     // deadline for sending the queued adverts, or 0 if the queue is empty
+	adverts  []*origin // origins to advertise
 	// tat is the state of the rate limiter: the "theoretical arrival time" of the generic cell rate algorithm. See
 	// writer.paceAllowsAt.
 	tat   int64
@@ -125,8 +125,8 @@ func (l *link) queuePush(o *origin, repair bool) {
 	}
 }
 
-// queueAdvert queues an announcement of o, to be sent no later than the given monotonic time. It reports whether
-// the link's deadline for announcements became earlier.
+// queueAdvert queues an advert of o, to be sent no later than the given monotonic time. It reports whether
+// the link's deadline for adverts became earlier.
 func (l *link) queueAdvert(o *origin, at int64) (earlier bool) {
 	if p := l.of(o); !p.is(inAdverts) {
 		p.set(inAdverts, true)
@@ -138,7 +138,7 @@ func (l *link) queueAdvert(o *origin, at int64) (earlier bool) {
 	return earlier
 }
 
-// queuePrune queues a request that the peer stop pushing the writes of o, and instead only announce them (mode
+// queuePrune queues a request that the peer stop pushing the writes of o, and instead only advertise them (mode
 // Lazy) or send nothing (mode Mute).
 func (l *link) queuePrune(o *origin, mode wire.Mode) {
 	p := l.of(o)
@@ -175,10 +175,10 @@ func (b *outbox) sent() { b.busy = false }
 // hasBacklog reports whether writes are waiting to be pushed.
 func (b *outbox) hasBacklog() bool { return len(b.pushes) > 0 || b.fragments.pending() }
 
-// countFrame records that a frame with entries, ranges or announcements was sent (n is 1) or received (n is -1).
+// countFrame records that a frame with entries, ranges or adverts was sent (n is 1) or received (n is -1).
 func (b *outbox) countFrame(n int32) { b.ahead += n }
 
-// pending reports whether anything is queued other than announcements, which may wait. A new queue must be added
+// pending reports whether anything is queued other than adverts, which may wait. A new queue must be added
 // here, or queuing to it will not schedule a frame.
 func (b *outbox) pending() bool {
 	return b.hasBacklog() || b.hello != nil || b.bye != nil || len(b.pings) > 0 || b.keepalive || b.reintroduce ||
@@ -192,7 +192,7 @@ func (l *link) isRepairing(o *origin) bool {
 	return p.is(inPushes) && p.is(asRepair) || (l.out.busy || l.out.fragments.pending()) && l.out.repaired == o
 }
 
-// advertisesFirst reports whether this end of the link uses the shorter announcement delay. One announcement is
+// advertisesFirst reports whether this end of the link uses the shorter advert delay. One advert is
 // enough for both ends, so the end that has sent fewer frames goes first, which balances the load. On a link opened
 // to join the cluster, the joining node goes first, because its contact may have many such links.
 func (l *link) advertisesFirst() bool {

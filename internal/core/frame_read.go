@@ -279,7 +279,7 @@ func hopsOf(f *wire.Frame, o *origin, seq uint64) (uint32, bool) {
 	return 0, false
 }
 
-// readTreeControl handles the announcements, prunes and grafts of a frame.
+// readTreeControl handles the adverts, prunes and grafts of a frame.
 func (c *Core) readTreeControl(l *link, f *wire.Frame) wire.Refusal {
 	said := wire.NoRefusal // the result; set to the constant undeclared if a section has to be skipped
 	if len(f.Infos)+len(f.Standins)+len(f.Ranges)+len(f.Adverts) > 0 {
@@ -294,7 +294,7 @@ func (c *Core) readTreeControl(l *link, f *wire.Frame) wire.Refusal {
 			return said
 		}
 		if o == c.trees.self && a.To > o.Covered {
-			return l.violation("it announced writes that this node never made")
+			return l.violation("it advertised writes that this node never made")
 		}
 		c.trees.advertIn(l, o, a)
 	}

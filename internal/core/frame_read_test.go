@@ -23,7 +23,7 @@ func TestMisbehavingPeerLosesLink(t *testing.T) {
 	}{
 		{"an entry that the node never wrote", func(own core.Origin) []part { return []part{info(own, 2, "k", "v", 1, 0)} }, wire.DuplicateNode},
 		{"a range that the node never wrote", func(own core.Origin) []part { return []part{claim(own, 0, 2)} }, wire.Misbehaved},
-		{"an announcement of what the node never wrote", func(own core.Origin) []part { return []part{advert(own, 2)} }, wire.Misbehaved},
+		{"an advert of what the node never wrote", func(own core.Origin) []part { return []part{advert(own, 2)} }, wire.Misbehaved},
 		{"a mark of what the node never wrote", func(own core.Origin) []part {
 			return []part{func(b []byte) []byte {
 				return wire.AppendMark(b, wire.Mark{NodeID: own.Node, Incarnation: own.Incarnation, Seq: 2})

@@ -26,7 +26,7 @@ type writer struct {
 	infosSent uint64 // total number of entries put into frames
 
 	scratch []byte        // reusable buffer for the frame being built
-	adverts []wire.Advert // reusable buffer for that frame's announcements
+	adverts []wire.Advert // reusable buffer for that frame's adverts
 	origins []wire.Origin // reusable buffer for that frame's origin declarations
 	largeAt int64         // monotonic time of the last frame that exceeded idleScratch
 }
@@ -241,9 +241,9 @@ func (f *frameBuilder) fill() {
 		f.marks()
 	}
 	f.uncovered()
-	// Add the announcements if they are due or if the frame already carries other data. A ping alone does not
-	// count, because the announcements would then arrive long before the write itself, and the peer would request
-	// the write needlessly. The exception is announcements that are waiting for a heartbeat (rule Q6).
+	// Add the adverts if they are due or if the frame already carries other data. A ping alone does not
+	// count, because the adverts would then arrive long before the write itself, and the peer would request
+	// the write needlessly. The exception is adverts that are waiting for a heartbeat (rule Q6).
 	isQuietBeat := (l.out.keepalive || len(l.out.pings) > 0) && l.quiet.interval() != 0 &&
 		l.out.advertAt > f.w.now.Mono+f.w.cfg.Timers.Ping/2
 	if len(f.b) > was || isQuietBeat || f.w.now.Mono >= l.out.advertAt {
@@ -360,10 +360,10 @@ func (f *frameBuilder) hello(h *wire.Hello) {
 	}
 }
 
-// advertSize is the maximum encoded size of an announcement, in bytes.
+// advertSize is the maximum encoded size of an advert, in bytes.
 const advertSize = 50
 
-// adverts appends the queued announcements, including those not yet due, because a frame is being sent anyway. It
+// adverts appends the queued adverts, including those not yet due, because a frame is being sent anyway. It
 // reports whether it appended any.
 func (f *frameBuilder) adverts() bool {
 	l := f.l

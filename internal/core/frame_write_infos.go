@@ -190,7 +190,7 @@ func (f *frameBuilder) entry(o *origin, w store.Write, claims uint64) (claimed b
 	}
 	if len(rec.Value()) > f.limit {
 		f.l.out.repaired = o // so that a graft does not restart the transfer
-		f.l.out.congestion.announce(o)
+		f.l.out.congestion.advertise(o)
 	}
 	f.info(rec, by, f.ref(by), claims)
 	return claims > 0

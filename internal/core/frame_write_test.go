@@ -487,7 +487,7 @@ func TestMarksDoNotRestartLongRange(t *testing.T) {
 	}
 }
 
-// Each side of a link counts the frames with writes or announcements that it has sent, minus those it has received.
+// Each side of a link counts the frames with writes or adverts that it has sent, minus those it has received.
 // On a lossless link, the two counts must be opposite for every kind of traffic.
 func TestBothSidesAgreeOnFrameBalance(t *testing.T) {
 	w := newWorld(2, func(c *core.Config) { c.Limits.Frame = 8 << 10 })
@@ -525,7 +525,7 @@ func TestBothSidesAgreeOnFrameBalance(t *testing.T) {
 		w.add(1+i%3/2, fmt.Sprint("own", i), "v", 0)
 		alike("an update", i)
 	}
-	stabilize(w, w.admitted(t, 10, 1, wire.Chord)) // in a stable cluster, the writes of an unknown origin are announced, not pushed
+	stabilize(w, w.admitted(t, 10, 1, wire.Chord)) // in a stable cluster, the writes of an unknown origin are advertised, not pushed
 	alike("members", 0)
 	for i := 1; i <= 2; i++ {
 		p := w.admitted(t, 10+uint64(i), i, wire.Chord)

@@ -281,7 +281,7 @@ func claim(o core.Origin, from, to uint64) part {
 	}
 }
 
-// advert builds an announcement that the sender has o's writes up to sequence number to.
+// advert builds an advert, which says that the sender has o's writes up to sequence number to.
 func advert(o core.Origin, to uint64) part {
 	return func(b []byte) []byte {
 		return wire.AppendAdverts(b, wire.Advert{NodeID: o.Node, Incarnation: o.Incarnation, To: to})
@@ -330,7 +330,7 @@ func declare(o core.Origin, sponsor uint64) part {
 	}
 }
 
-// advertOver returns a frame that announces o's writes up to sequence number to, with the given hop count.
+// advertOver returns a frame that advertises o's writes up to sequence number to, with the given hop count.
 func advertOver(o core.Origin, to uint64, hops uint32) []byte {
 	return wire.AppendAdverts(nil, wire.Advert{NodeID: o.Node, Incarnation: o.Incarnation, To: to, Hops: hops})
 }

@@ -343,7 +343,7 @@ func TestTemporarilySlowPeerIsNotFarForever(t *testing.T) {
 			}
 		}
 	}
-	// grafted reports whether the node grafts tr.peer after it announces a write that it received earlier, and over
+	// grafted reports whether the node grafts tr.peer after it advertises a write that it received earlier, and over
 	// fewer hops, than the parent.
 	grafted := func() bool {
 		tr.push(tr.parent, 3)

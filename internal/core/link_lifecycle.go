@@ -158,7 +158,7 @@ func (c *Core) dialed(id DialID, lid LinkID) {
 		return
 	}
 	l.hs.dial, l.To, l.Reason, l.Node, l.Addr = d, d.Addr, d.Reason, d.Node, d.Addr
-	l.out.queueHello(&wire.Hello{Reason: d.Reason, MaxOrigins: c.gc.limitToAnnounce(d.Reason)})
+	l.out.queueHello(&wire.Hello{Reason: d.Reason, MaxOrigins: c.gc.limitToState(d.Reason)})
 	c.links.wake(l)
 	if d.Reason == wire.Join {
 		l.out.queueMarks()

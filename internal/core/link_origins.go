@@ -24,14 +24,14 @@ const (
 	inPushes                     // the origin is queued in outbox.pushes
 	asRepair                     // the queued push repairs a gap and is not a new update
 	inAdverts                    // the origin is queued in outbox.adverts
-	needed                       // the peer asked for announcements, so the link must not be muted
+	needed                       // the peer asked for adverts, so the link must not be muted
 	declared                     // the peer was told which incarnation the origin's node ID refers to
 	inGrafts                     // the origin is queued in outbox.grafts
 	wantsGraft                   // the queued graft has not been canceled
 
 	modeShift  = 8  // two bits hold the wire.Mode in which this node sends the origin
 	pruneShift = 10 // two bits: 0 no prune, 1 Lazy prune queued, 2 prune sent, 3 Mute prune queued
-	hopsShift  = 12 // four bits hold the hop count of the last announcement
+	hopsShift  = 12 // four bits hold the hop count of the last advert
 )
 
 // raiseKnown records that the peer has every write of the origin up to seq.
@@ -45,7 +45,7 @@ func (p *perOrigin) set(f flags, on bool) {
 	}
 }
 
-// mode returns what this node sends the peer about the origin: the writes (Eager), announcements (Lazy) or nothing
+// mode returns what this node sends the peer about the origin: the writes (Eager), adverts (Lazy) or nothing
 // (Mute).
 func (p *perOrigin) mode() wire.Mode { return wire.Mode(p.bits >> modeShift & 3) }
 
@@ -76,15 +76,15 @@ func (p *perOrigin) pruned() bool { return p.bits>>pruneShift&3 == flags(wire.Ea
 // prune never requests that mode.
 func (p *perOrigin) setPruned() { p.setPruning(wire.Eager) }
 
-// hops returns the hop count in the last announcement on this link, or 0 if there was no announcement.
+// hops returns the hop count in the last advert on this link, or 0 if there was no advert.
 func (p *perOrigin) hops() uint32 { return uint32(p.bits >> hopsShift) }
 
-// setHops records the hop count of an announcement, capped at 15 to fit in four bits.
+// setHops records the hop count of an advert, capped at 15 to fit in four bits.
 func (p *perOrigin) setHops(n uint32) {
 	p.bits = p.bits&(1<<hopsShift-1) | flags(min(n, 15))<<hopsShift
 }
 
-// advertised returns the highest sequence number of the origin that this node has announced to the peer.
+// advertised returns the highest sequence number of the origin that this node has advertised to the peer.
 func (p *perOrigin) advertised() uint64 {
 	if to := uint64(p.advertisedHigh)<<32 | uint64(p.advertisedLow); to != wire.MaxSeq-1 {
 		return to

@@ -266,7 +266,7 @@ func TestAnyResponseEndsProbe(t *testing.T) {
 			p.hello(wire.Hello{ClusterID: "test", Reason: wire.Chord, MinVersion: 9, MaxVersion: 9})
 			p.close()
 		}},
-		{name: "its announcement", sign: func(t *testing.T, w *world, _ *peer) {
+		{name: "its advert", sign: func(t *testing.T, w *world, _ *peer) {
 			p := w.dialIn(t, 0, 1) // the peer does not have its ID yet
 			p.inc = uint64(epoch) + 7
 			p.hello(wire.Hello{ClusterID: "test", Reason: wire.Join, Leaf: true, Instance: 77_007})

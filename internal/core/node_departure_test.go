@@ -99,9 +99,9 @@ func TestPeerThatLeftIsDialedWithBackoff(t *testing.T) {
 	}
 }
 
-// A node drains while its peer is due only an announcement of an entry. The node must push the entry, and finish
+// A node drains while its peer is due only an advert of an entry. The node must push the entry, and finish
 // only when the peer responds to the ping that follows it.
-func TestDrainSendsAnnouncedEntry(t *testing.T) {
+func TestDrainSendsAdvertisedEntry(t *testing.T) {
 	w, p := nodeWithManualDials(t)
 	w.run(second)
 	self := core.Origin{Node: 1, Incarnation: w.nodes[1].core.Incarnation()}

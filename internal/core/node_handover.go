@@ -395,7 +395,7 @@ func (d *departure) mayHearFromMember() bool {
 // news that makes them unnecessary. The jitter differs between nodes, so that they do not all dial the few members that
 // stay at the same moment. It counts toward the time of the search.
 //
-// Only a sudden departure waits. A node that remains a member announces none. Nodes that have drained stop at different times,
+// Only a sudden departure waits. A node that remains a member causes none. Nodes that have drained stop at different times,
 // so a node that waited would lose its last peers, and with them the news.
 func (d *departure) awaitsDepartures() (quietAt, jitter int64) {
 	if !d.leaving.isSudden || !slices.ContainsFunc(d.links.all, d.isStoppingPeer) {

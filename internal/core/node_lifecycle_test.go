@@ -183,7 +183,7 @@ func TestNodeIsSilentUntilIncarnationIsDurable(t *testing.T) {
 	w.drain()
 	f = p.recv()
 	if f == nil || f.Hello == nil || f.Hello.Incarnation != n.persists[1] {
-		t.Errorf("the node sends %+v, want a Hello that announces incarnation %d", f, n.persists[1])
+		t.Errorf("the node sends %+v, want a Hello with incarnation %d", f, n.persists[1])
 	}
 	w.wantValid(t)
 }

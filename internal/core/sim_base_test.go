@@ -213,7 +213,7 @@ func TestBaseIsCopiedOnlyOnDemand(t *testing.T) {
 	marks(func(uint64) uint64 { return 1 })
 	touched("equal marks")
 	if f := p.recv(); f != nil && len(f.Adverts) > 0 {
-		t.Errorf("a peer with equal marks gets announcements %+v, want none", f.Adverts)
+		t.Errorf("a peer with equal marks gets adverts %+v, want none", f.Adverts)
 	}
 	dial(206) // use a new link, because marks are rate-limited per link
 	marks(func(id uint64) uint64 {
@@ -225,7 +225,7 @@ func TestBaseIsCopiedOnlyOnDemand(t *testing.T) {
 	want++
 	touched("marks that lack one")
 	if f := p.recv(); f == nil || len(f.Adverts) != 2 || f.Adverts[1].NodeID != 77 {
-		t.Errorf("a peer that is missing origins 1 and 77 gets %+v, want an announcement of each", f)
+		t.Errorf("a peer that is missing origins 1 and 77 gets %+v, want an advert of each", f)
 	}
 	dial(306)
 	marks(func(id uint64) uint64 { return 1 + id/nodes })

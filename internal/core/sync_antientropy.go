@@ -9,7 +9,7 @@ import (
 )
 
 // antiEntropy repairs what the broadcast trees miss. It compares the state of the two ends of a link, and pushes,
-// announces or requests the writes that one end is missing.
+// advertises or requests the writes that one end is missing.
 //
 // The comparison has two levels. Pings carry a digest, a hash of the node's state, which is enough on an idle link.
 // A busy link sends no pings, and its digests differ whenever a write is in flight. If the digests have not agreed
@@ -479,7 +479,7 @@ func (s *antiEntropy) mayCompareMarks(l *link) bool {
 	return true
 }
 
-// offer pushes or announces the writes of o after seq again, depending on the link's mode.
+// offer pushes or advertises the writes of o after seq again, depending on the link's mode.
 func (s *antiEntropy) offer(l *link, o *origin, seq uint64) {
 	p := l.of(o)
 	if l.isShort(o, seq) && p.known >= o.Covered {

@@ -30,7 +30,7 @@ func TestLinkBetweenEqualNodesCarriesNothing(t *testing.T) {
 }
 
 // If the digests differ on a new ring or random link, the node must compare them again before it sends its
-// high-water marks. It must answer a peer's marks with announcements of what the peer is missing, and grafts of
+// high-water marks. It must answer a peer's marks with adverts of what the peer is missing, and grafts of
 // what it is missing itself.
 func TestNewLinkComparesDigestsThenSendsMarks(t *testing.T) {
 	w := newWorld(1, nil)
@@ -71,7 +71,7 @@ func TestNewLinkComparesDigestsThenSendsMarks(t *testing.T) {
 	})))
 	s = p.recvAll()
 	if len(s.adverts) != len(n.core.Marks()) || len(s.grafts) != 0 {
-		t.Errorf("marks are answered with %v, want an announcement of each origin", s)
+		t.Errorf("marks are answered with %v, want an advert of each origin", s)
 	}
 	w.run(50 * ms)
 	if s = p.recvAll(); len(s.grafts) != 1 || s.grafts[0].NodeID != x.Node || s.grafts[0].From != 0 {
@@ -220,7 +220,7 @@ func TestWriteDuringDigestComparisonIsSent(t *testing.T) {
 	}
 	x := core.Origin{Node: 21, Incarnation: 100}
 	p.send(frame(info(x, 1, "k", "v", 1, 0), claim(x, 0, 1)))
-	heard := q.recvAll() // a new origin may be announced or pushed immediately
+	heard := q.recvAll() // a new origin may be advertised or pushed immediately
 	q.send(wire.AppendPing(nil, wire.Ping{ID: s.pings[0].ID, Same: true}))
 	w.run(100 * ms)
 	after := q.recvAll()
@@ -438,7 +438,7 @@ func TestIdlePingsFindLostFrame(t *testing.T) {
 	}
 }
 
-// A peer's high-water marks are lower than what it was sent. The node must resend or announce the missing writes,
+// A peer's high-water marks are lower than what it was sent. The node must resend or advertise the missing writes,
 // whatever the link's mode.
 func TestMarksRevealLostFrames(t *testing.T) {
 	for _, mode := range []wire.Mode{wire.Eager, wire.Lazy, wire.Mute} {
@@ -450,13 +450,13 @@ func TestMarksRevealLostFrames(t *testing.T) {
 			o := core.Origin{Node: 20 + id, Incarnation: 100}
 			q.send(frame(info(o, 1, fmt.Sprint("k", id), "v", 1, 0), info(o, 2, fmt.Sprint("l", id), "v", 1, 0), claim(o, 0, 2)))
 			if id == 3 {
-				break // p does not graft the last origin, so it is only announced
+				break // p does not graft the last origin, so it is only advertised
 			}
 			p.send(wire.AppendGraft(frame(declare(o, 0)), wire.Graft{NodeID: o.Node, Mode: wire.Eager}))
 		}
 		w.run(100 * ms)
 		if s := p.recvAll(); len(s.infos) != 6 || len(s.adverts) != 1 {
-			t.Fatalf("the peer gets %v, want six entries and an announcement", s)
+			t.Fatalf("the peer gets %v, want six entries and an advert", s)
 		}
 		for id := range uint64(3) {
 			if mode != wire.Eager {
@@ -491,7 +491,7 @@ func TestMarksRevealLostFrames(t *testing.T) {
 			t.Errorf("mode %d: marks that show all of 20, half of 21 and nothing of the others are answered with %v, want %v", mode, got, want)
 		}
 		if opened != (mode == wire.Mute) {
-			t.Errorf("mode %d: the node asks the peer for announcements too: %t, want that for mute links", mode, opened)
+			t.Errorf("mode %d: the node asks the peer for adverts too: %t, want that for mute links", mode, opened)
 		}
 		w.run(500 * ms)
 		p.drop()
@@ -644,7 +644,7 @@ func TestUndeclaredOriginVoidsRanges(t *testing.T) {
 		{"an entry of an origin that another link has declared", info(known, 2, "k", "v", 1, 0), 1},
 		{"a range", claim(unknown, 0, 1), 1},
 		{"a stand-in", superseded(unknown, 1, "k"), 1},
-		{"an announcement", advert(unknown, 1), 1},
+		{"an advert", advert(unknown, 1), 1},
 		{"a graft", graft(unknown, 0), 1},
 		{"a prune, which says nothing", func(b []byte) []byte { return wire.AppendPrune(b, wire.Prune{NodeID: unknown.Node}) }, 0},
 	} {

@@ -21,7 +21,7 @@ type Lag struct {
 
 // backlog determines whether this node is behind its peers. It only observes, and never affects the protocol.
 //
-// There are two kinds of evidence. Usually a peer names the missing writes, in an announcement or a high-water mark.
+// There are two kinds of evidence. Usually a peer names the missing writes, in an advert or a high-water mark.
 // The trees forget that when the link closes, but the backlog does not, because links that keep timing out are a
 // common cause of lag. If even the marks are too large to get through, only failedSyncs remains.
 //
@@ -140,7 +140,7 @@ func (b *backlog) due(isCaughtUp bool) {
 	}
 }
 
-// maxLagWrites caps Lag.Writes, so that no announcements can make the sum overflow.
+// maxLagWrites caps Lag.Writes, so that no adverts can make the sum overflow.
 const maxLagWrites = 1 << 53
 
 // checkGaps drops the gaps that are filled or no longer credible, and starts a new round if the current one is
@@ -167,7 +167,7 @@ func (b *backlog) checkGaps() (writes, peer uint64) {
 		}
 	}
 	if confirmedAt != 0 {
-		// Elapsed time alone does not make a round slow, or one announcement by a peer that then crashed would.
+		// Elapsed time alone does not make a round slow, or one advert by a peer that then crashed would.
 		if b.slowSince == 0 && confirmedAt-b.roundAt >= limit {
 			b.slowSince = b.roundAt
 		}
@@ -202,7 +202,7 @@ func (b *backlog) isGone(c claim) bool {
 }
 
 // isCredible reports whether the peer that made c is reachable and probably still has the writes. While bulk data is
-// arriving, the writes are presumed to be queued behind it, because peers do not repeat their announcements.
+// arriving, the writes are presumed to be queued behind it, because peers do not repeat their adverts.
 func (b *backlog) isCredible(c claim) bool {
 	if b.isGone(c) {
 		return false

@@ -9,9 +9,9 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// TestLagFromAnnouncements checks that lag lasts only while a peer keeps announcing the missing writes, even if their
+// TestLagFromAdverts checks that lag lasts only while a peer keeps advertising the missing writes, even if their
 // origin keeps advancing.
-func TestLagFromAnnouncements(t *testing.T) {
+func TestLagFromAdverts(t *testing.T) {
 	w, p := nodeWithPeer(t, nil)
 	c, o, seq := w.nodes[1].core, core.Origin{Node: 20, Incarnation: 1}, uint64(0)
 	write := func() {
@@ -22,7 +22,7 @@ func TestLagFromAnnouncements(t *testing.T) {
 	p.send(frame(advert(o, wire.MaxSeq)))
 	for range 10 {
 		if write(); c.Lag() != (core.Lag{}) {
-			t.Fatalf("after one false announcement, Lag = %+v, want none", c.Lag())
+			t.Fatalf("after one false advert, Lag = %+v, want none", c.Lag())
 		}
 	}
 	began := w.now
@@ -31,7 +31,7 @@ func TestLagFromAnnouncements(t *testing.T) {
 		w.idle(p, second)
 	}
 	if got, want := c.Lag(), (core.Lag{Writes: 30, Since: began, Peer: p.id, Stalled: true}); got != want {
-		t.Errorf("after repeated announcements, Lag = %+v, want %+v", got, want)
+		t.Errorf("after repeated adverts, Lag = %+v, want %+v", got, want)
 	}
 	write()
 	if got := c.Lag(); got.Writes != 29 || got.Since != began || got.Stalled {
@@ -41,12 +41,12 @@ func TestLagFromAnnouncements(t *testing.T) {
 		write()
 	}
 	if got := c.Lag(); got != (core.Lag{}) {
-		t.Errorf("after the announcements ended, Lag = %+v, want none", got)
+		t.Errorf("after the adverts ended, Lag = %+v, want none", got)
 	}
 }
 
-// TestLagOutlastsOnePeer checks that the node keeps counting the writes that a peer has announced when another peer,
-// which has announced them too, restarts or is suspected.
+// TestLagOutlastsOnePeer checks that the node keeps counting the writes that a peer has advertised when another peer,
+// which has advertised them too, restarts or is suspected.
 func TestLagOutlastsOnePeer(t *testing.T) {
 	o := core.Origin{Node: 20, Incarnation: 1}
 	for name, lose := range map[string]func(w *world, p, witness *peer){

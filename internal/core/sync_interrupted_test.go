@@ -56,7 +56,7 @@ func TestLostLinkIsNotCompletion(t *testing.T) {
 		frame []byte
 	}{
 		{"a ready peer", wire.AppendPing(nil, wire.Ping{})},
-		{"announced writes", frame(advert(backlogOrigin, 1000), func(b []byte) []byte { return wire.AppendPing(b, wire.Ping{HopsBehind: 16}) })},
+		{"advertised writes", frame(advert(backlogOrigin, 1000), func(b []byte) []byte { return wire.AppendPing(b, wire.Ping{HopsBehind: 16}) })},
 		{"marks", wire.AppendMarksEnd(wire.AppendPing(frame(mark(backlogOrigin, 1000)), wire.Ping{HopsBehind: 16}))},
 		{"no ping yet", frame(info(backlogOrigin, 1, "k", "v", 1, 0))},
 	} {
@@ -241,7 +241,7 @@ func TestLostLinkDelaysRepublishing(t *testing.T) {
 	}
 }
 
-// A peer that returns without the writes that it had announced has lost them, so the wait ends.
+// A peer that returns without the writes that it had advertised has lost them, so the wait ends.
 func TestLostPeerReturns(t *testing.T) {
 	w, p := joinedNode(t, false)
 	p.send(frame(advert(backlogOrigin, 1000)))

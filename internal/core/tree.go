@@ -12,9 +12,9 @@ import (
 
 // trees maintains this node's position in the broadcast tree of each origin, following Plumtree. One peer, the
 // parent, pushes the origin's writes to this node, which pushes them on to its children. Links outside the tree
-// only carry announcements (adverts). If an announced write does not arrive in time, the node grafts the announcer,
+// only carry adverts. If an advertised write does not arrive in time, the node grafts the advertiser,
 // which means that it asks that peer to become its parent. A peer that pushes duplicates is pruned, which means
-// that it is asked to announce instead.
+// that it is asked to advertise instead.
 //
 // trees only queues messages in the outboxes of the links. The writer sends them.
 type trees struct {
@@ -127,12 +127,12 @@ func (t *trees) claim(o *origin, from, to uint64) bool {
 }
 
 // healsPartition reports whether l has just been opened to heal a partition. No other peer will push the writes that are
-// announced over such a link, so the node can request them without waiting.
+// advertised over such a link, so the node can request them without waiting.
 func (t *trees) healsPartition(l *link) bool {
 	return l.Reason == wire.Heal && t.now.Mono-l.UpAt < t.cfg.Timers.Ping/2
 }
 
-// delayEstimate tracks how long a push takes to arrive after the first announcement of the same write. Like TCP's
+// delayEstimate tracks how long a push takes to arrive after the first advert of the same write. Like TCP's
 // round-trip estimator (RFC 6298, section 2), it holds an exponentially weighted mean and deviation, in
 // nanoseconds.
 type delayEstimate struct{ mean, dev int64 }
@@ -142,7 +142,7 @@ type delayEstimate struct{ mean, dev int64 }
 type origin struct {
 	*store.Origin
 	progress int64 // when a parent last sent one of its entries
-	pushed   int64 // when a push last delivered a write that had already been announced
+	pushed   int64 // when a push last delivered a write that had already been advertised
 	resentAt int64 // when one of its old tombstones was last sent; see Core.defendDeletion
 
 	withheldTo uint64 // the highest sequence number for which this node has only a marker; see withheld
@@ -169,18 +169,18 @@ type origin struct {
 	unused      bool        // the previous garbage collection pass found it unused
 	refresh     refreshKind // describes the write that is about to be published
 
-	// The remaining fields track writes that were announced but have not arrived.
-	want      uint64 // the highest sequence number announced
-	wantSince int64  // when the first such announcement arrived, or 0 if the last write was not announced first
+	// The remaining fields track writes that were advertised but have not arrived.
+	want      uint64 // the highest sequence number advertised
+	wantSince int64  // when the first such advert arrived, or 0 if the last write was not advertised first
 	adverts   []advert
-	graftAt   int64 // when to graft an announcer, or 0 if nothing is missing
+	graftAt   int64 // when to graft an advertiser, or 0 if nothing is missing
 	graftedAt int64 // when the outstanding graft was sent, or 0
 }
 
 // Compare orders origins by when they became known.
 func (o *origin) Compare(x *origin) int { return cmp.Compare(o.Index, x.Index) }
 
-// advert records a peer's announcement that it has every write of an origin up to a sequence number, which is in
+// advert records a peer's advert that it has every write of an origin up to a sequence number, which is in
 // the field "to".
 type advert struct {
 	link   LinkID
@@ -198,7 +198,7 @@ const maxIncarnation = 1 << 62
 func (o *origin) pushedBy(id LinkID) bool { return id == o.parent || id == o.secondParent }
 
 // shortensPathOf reports whether a peer would be fewer hops from the origin if this node were its parent. p is the
-// peer's state for o. Such a peer is sent an announcement even if it asked not to receive any (mode Mute).
+// peer's state for o. Such a peer is sent an advert even if it asked not to receive any (mode Mute).
 func (o *origin) shortensPathOf(p *perOrigin) bool { return o.hops+2 <= p.hops() }
 
 // prefer makes the link id the first backup parent, to be grafted if the parent is lost.
@@ -224,7 +224,7 @@ func (t *trees) push(l *link, o *origin, repair bool) {
 	t.links.wake(l)
 }
 
-// advertise queues an announcement of this node's high-water mark for o, to be sent on l within the given number of
+// advertise queues an advert of this node's high-water mark for o, to be sent on l within the given number of
 // nanoseconds.
 func (t *trees) advertise(l *link, o *origin, delay int64) {
 	if l.queueAdvert(o, t.now.Mono+delay) || delay == 0 {
@@ -232,15 +232,15 @@ func (t *trees) advertise(l *link, o *origin, delay int64) {
 	}
 }
 
-// asksToPull reports whether o is announced on l immediately, with a request to graft without waiting. That is the
+// asksToPull reports whether o is advertised on l immediately, with a request to graft without waiting. That is the
 // case if probably no node will push the write: the origin is new and has no tree, or its tree within the zone starts
 // at the wrong member.
 func (t *trees) asksToPull(l *link, o *origin) bool {
 	return !o.hasTree && o.updates <= 1 || o.sourceMoved && t.overlay.IsSameZone(l.Peer)
 }
 
-// advertDelay returns how long an announcement of o may wait to share a frame with other data. The two ends of a
-// link use different delays, so that the first announcement usually makes the second unnecessary.
+// advertDelay returns how long an advert of o may wait to share a frame with other data. The two ends of a
+// link use different delays, so that the first advert usually makes the second unnecessary.
 func (t *trees) advertDelay(l *link, o *origin) int64 {
 	if t.cfg.Immediate || t.asksToPull(l, o) {
 		return 0
@@ -265,7 +265,7 @@ func scale(d, some, all int64) int64 {
 	return int64(part)
 }
 
-// prune asks the peer of l to stop pushing o. With mode Lazy the peer still sends announcements; with Mute it sends
+// prune asks the peer of l to stop pushing o. With mode Lazy the peer still sends adverts; with Mute it sends
 // nothing.
 func (t *trees) prune(l *link, o *origin, mode wire.Mode) {
 	l.queuePrune(o, mode)
@@ -285,7 +285,7 @@ func (t *trees) queueGraft(l *link, o *origin) {
 }
 
 // published disseminates the new writes of o. It pushes them on the links of the origin's tree (mode Eager) and
-// announces them on the others (mode Lazy). It skips peers that are known to have every write of o. The peer that
+// advertises them on the others (mode Lazy). It skips peers that are known to have every write of o. The peer that
 // delivered the writes is therefore included if it is missing earlier ones.
 func (t *trees) published(o *origin) {
 	if o.Covered == 0 {
@@ -326,15 +326,15 @@ func (t *trees) published(o *origin) {
 	o.refresh = noRefresh
 }
 
-// advertIn handles an announcement. If it names writes that this node is missing, the node waits for the parent to
-// push them and then grafts the announcer. Otherwise the announcer is considered as a better parent or as a backup
+// advertIn handles an advert. If it names writes that this node is missing, the node waits for the parent to
+// push them and then grafts the advertiser. Otherwise the advertiser is considered as a better parent or as a backup
 // parent.
 func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 	p := l.of(o)
 	p.raiseKnown(a.To)
 	p.setHops(a.Hops)
 	if l.id == o.secondParent {
-		o.secondParent = 0 // a peer that announces has stopped pushing
+		o.secondParent = 0 // a peer that advertises has stopped pushing
 	}
 	if a.To > o.Covered {
 		delay := t.graftDelay(o, a.To)
@@ -383,7 +383,7 @@ func (t *trees) advertIn(l *link, o *origin, a wire.Advert) {
 	}
 }
 
-// pruneIn handles a prune, in which the peer of l asks to receive only announcements of o (Lazy) or nothing at all
+// pruneIn handles a prune, in which the peer of l asks to receive only adverts of o (Lazy) or nothing at all
 // (Mute).
 func (t *trees) pruneIn(l *link, o *origin, mode wire.Mode) {
 	p := l.of(o)
@@ -407,13 +407,13 @@ func (t *trees) pruneIn(l *link, o *origin, mode wire.Mode) {
 	}
 }
 
-// lazyLinks returns the number of links that carry announcements of o and do not lead to a parent, not counting the
+// lazyLinks returns the number of links that carry adverts of o and do not lead to a parent, not counting the
 // link passed as "but". If that link leads to a nearby peer, only links to nearby peers are counted.
 func (t *trees) lazyLinks(o *origin, but *link) int {
 	n := 0
 	for _, l := range t.links.all {
 		if t.overlay.Crosses(l.Peer) || l.isDeadEnd(o) {
-			continue // the link probably carries no announcements of o
+			continue // the link probably carries no adverts of o
 		}
 		if p := l.of(o); l != but && (t.overlay.IsFar(but.Peer) || !t.overlay.IsFar(l.Peer)) && l.Up && !o.pushedBy(l.id) && p.mode() == wire.Lazy {
 			n++
@@ -427,7 +427,7 @@ func (t *trees) lazyLinks(o *origin, but *link) int {
 //
 // A new origin borrows the tree of the node through which it joined (its Sponsor), which is the first to receive
 // its writes. That avoids flooding the cluster for each node that joins. While the cluster is bootstrapping, the
-// links through which nodes joined serve as the tree. If neither is available, the origin is announced with a flag
+// links through which nodes joined serve as the tree. If neither is available, the origin is advertised with a flag
 // that asks peers to graft immediately.
 func (t *trees) initTree(o *origin, from *link) {
 	eager := func(*link) bool { return false }

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// graftDelay returns how long to wait for the parent to push writes of o that another peer has announced, up to the
-// given sequence number. After that time the node grafts the announcer, that is, asks it to push them. Grafting too
+// graftDelay returns how long to wait for the parent to push writes of o that another peer has advertised, up to the
+// given sequence number. After that time the node grafts the advertiser, that is, asks it to push them. Grafting too
 // early makes the writes arrive twice, so the delay adapts to how late pushes have recently been.
 func (t *trees) graftDelay(o *origin, to uint64) int64 {
 	g := t.cfg.Timers.Graft
@@ -25,7 +25,7 @@ func (t *trees) graftDelay(o *origin, to uint64) int64 {
 	return g
 }
 
-// graftTimeoutAt returns when to give up on the outstanding graft of o and try another announcer. The second
+// graftTimeoutAt returns when to give up on the outstanding graft of o and try another advertiser. The second
 // argument is the highest sequence number that is awaited. The result is 0 if no graft is outstanding.
 func (t *trees) graftTimeoutAt(o *origin, to uint64) int64 {
 	if o.graftedAt == 0 {
@@ -78,7 +78,7 @@ func (t *trees) missing(l *link, o *origin, to uint64, hops uint32, delay, due i
 	if i := slices.IndexFunc(o.adverts, func(a advert) bool { return a.link == l.id }); i >= 0 {
 		if a := &o.adverts[i]; to > a.to {
 			a.hops = hops
-			if a.grafts >= maxGrafts { // the peer has announced something new, so it gets another chance
+			if a.grafts >= maxGrafts { // the peer has advertised something new, so it gets another chance
 				a.grafts = 0
 			}
 		}
@@ -93,14 +93,14 @@ func (t *trees) missing(l *link, o *origin, to uint64, hops uint32, delay, due i
 }
 
 // arrived is called after the high-water mark of o has advanced; the argument "was" is the previous mark. The
-// method cancels the graft timer if no announced write is missing any more.
+// method cancels the graft timer if no advertised write is missing any more.
 //
-// If the parent pushed the writes, the method also updates t.pushDelay. A push that preceded every announcement
+// If the parent pushed the writes, the method also updates t.pushDelay. A push that preceded every advert
 // counts as zero delay.
 func (t *trees) arrived(o *origin, was uint64, pushed bool) {
 	late := o.want > was
 	if !late {
-		o.wantSince = 0 // this update was not announced first, so wantSince is left over from an earlier one
+		o.wantSince = 0 // this update was not advertised first, so wantSince is left over from an earlier one
 	}
 	if pushed {
 		d := int64(0)
@@ -119,7 +119,7 @@ func (t *trees) arrived(o *origin, was uint64, pushed bool) {
 
 func abs(d int64) int64 { return max(d, -d) }
 
-// graftDue grafts an announcer for each origin whose announced writes have not arrived in time.
+// graftDue grafts an advertiser for each origin whose advertised writes have not arrived in time.
 func (t *trees) graftDue() {
 	for {
 		at, o, ok := t.grafts.Pop(t.now.Mono)
@@ -138,7 +138,7 @@ func (t *trees) graftDue() {
 			}
 			continue
 		}
-		// Base the wait on the smallest announcement, because a faulty peer may announce far more writes than
+		// Base the wait on the smallest advert, because a faulty peer may advertise far more writes than
 		// exist.
 		least := slices.MinFunc(o.adverts, func(a, b advert) int { return cmp.Compare(a.to, b.to) }).to
 		wait := t.graftDelay(o, least)
@@ -159,7 +159,7 @@ func (t *trees) graftDue() {
 			return cmp.Or(cmp.Compare(readyAt(a), readyAt(b)), cmp.Compare(a.grafts, b.grafts), cmp.Compare(a.hops, b.hops))
 		})
 		if at := readyAt(a); at > t.now.Mono {
-			o.graftAt = at // postpone the graft, because only peers in other zones have announced the writes
+			o.graftAt = at // postpone the graft, because only peers in other zones have advertised the writes
 			t.grafts.Push(at, o)
 			continue
 		}
@@ -192,7 +192,7 @@ func (t *trees) busyUntil(o *origin, wait int64) (until int64) {
 	return min(until, t.now.Mono+t.cfg.Timers.Ping/busyCheckParts)
 }
 
-// isReplaceable reports whether the peer of l is stopping, and a peer that stays has announced all writes of o that the
+// isReplaceable reports whether the peer of l is stopping, and a peer that stays has advertised all writes of o that the
 // stopping peer is known to have.
 //
 // A stopping peer may exit in the middle of a frame. If its network goes down with it, the link looks slow until it
@@ -204,7 +204,7 @@ func (t *trees) isReplaceable(l *link, o *origin) bool {
 	})
 }
 
-// dropAdverts discards the announcements of o whose writes have arrived, whose link is down, or whose sender did
+// dropAdverts discards the adverts of o whose writes have arrived, whose link is down, or whose sender did
 // not deliver after maxGrafts grafts. If such a sender was the parent, it is removed as the parent and the result
 // is true.
 func (t *trees) dropAdverts(o *origin) (lost bool) {
@@ -226,9 +226,9 @@ func (t *trees) dropAdverts(o *origin) (lost bool) {
 	return lost
 }
 
-// due queues the grafts and announcements whose timers have expired.
+// due queues the grafts and adverts whose timers have expired.
 func (t *trees) due() {
-	t.announceToBackups()
+	t.advertiseToBackups()
 	t.graftDue()
 }
 

@@ -10,9 +10,9 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// A peer announces far more writes than exist. The node must still promptly graft another peer that announces the
+// A peer advertises far more writes than exist. The node must still promptly graft another peer that advertises the
 // next write.
-func TestInflatedAnnouncementDoesNotDelayGraft(t *testing.T) {
+func TestInflatedAdvertDoesNotDelayGraft(t *testing.T) {
 	tr := newTree(t, nil)
 	tr.parent.send(update(tr.writer, tr.seq+1, 3))
 	tr.other.drop()
@@ -20,12 +20,12 @@ func TestInflatedAnnouncementDoesNotDelayGraft(t *testing.T) {
 	tr.advertise(tr.other, tr.seq+2, 3)
 	tr.run(100 * ms)
 	if s := tr.other.recvAll(); len(s.grafts) == 0 {
-		t.Errorf("100 ms after its announcement, the other peer gets %v, want a graft", s)
+		t.Errorf("100 ms after its advert, the other peer gets %v, want a graft", s)
 	}
 }
 
-// A peer announces writes that it never delivers. The node must graft it only twice, drop it as the parent, and not
-// wait for it once another peer announces a write.
+// A peer advertises writes that it never delivers. The node must graft it only twice, drop it as the parent, and not
+// wait for it once another peer advertises a write.
 func TestPeerThatNeverDeliversIsGraftedTwice(t *testing.T) {
 	tr := newTree(t, nil)
 	lie := advertOver(tr.writer, tr.seq+1e6, 1)
@@ -46,12 +46,12 @@ func TestPeerThatNeverDeliversIsGraftedTwice(t *testing.T) {
 	tr.peer.send(lie)
 	tr.run(20 * ms)
 	if s := tr.peer.recvAll(); len(s.grafts) != 1 {
-		t.Fatalf("a new announcement is answered with %v, want a graft", s)
+		t.Fatalf("a new advert is answered with %v, want a graft", s)
 	}
 	tr.other.send(frame(advert(tr.writer, tr.seq+1)))
 	tr.run(100 * ms)
 	if s := tr.other.recvAll(); len(s.grafts) == 0 {
-		t.Errorf("100 ms after its announcement, the other peer gets %v, want a graft", s)
+		t.Errorf("100 ms after its advert, the other peer gets %v, want a graft", s)
 	}
 	tr.other.send(update(tr.writer, tr.seq+1, 3))
 	tr.run(2 * second)
@@ -60,8 +60,8 @@ func TestPeerThatNeverDeliversIsGraftedTwice(t *testing.T) {
 	}
 }
 
-// A peer that has ignored two grafts must be grafted again when it announces a newer write.
-func TestNewAnnouncementIsGraftedAfterUnansweredGrafts(t *testing.T) {
+// A peer that has ignored two grafts must be grafted again when it advertises a newer write.
+func TestNewAdvertIsGraftedAfterUnansweredGrafts(t *testing.T) {
 	tr := newTree(t, nil)
 	tr.advertise(tr.peer, tr.seq+1, 3)
 	for n := 0; n < 2; n += len(tr.peer.recvAll().grafts) { // both grafts go unanswered
@@ -70,11 +70,11 @@ func TestNewAnnouncementIsGraftedAfterUnansweredGrafts(t *testing.T) {
 	tr.advertise(tr.peer, tr.seq+2, 3)
 	tr.run(900 * ms)
 	if s := tr.peer.recvAll(); len(s.grafts) == 0 {
-		t.Errorf("after its new announcement the peer gets %v, want a graft", s)
+		t.Errorf("after its new advert the peer gets %v, want a graft", s)
 	}
 }
 
-// One peer always announces first but never delivers. The node must soon graft the second announcer instead.
+// One peer always advertises first but never delivers. The node must soon graft the second advertiser instead.
 func TestDeliveringPeerIsGraftedAfterUnansweredGrafts(t *testing.T) {
 	tr := newTree(t, nil)
 	tr.parent.close()
@@ -114,7 +114,7 @@ func TestBackupParentReplacesPeerThatNeverDelivers(t *testing.T) {
 	}
 }
 
-// The node must retry an unanswered graft once, and then wait for the peer's next announcement. It must answer
+// The node must retry an unanswered graft once, and then wait for the peer's next advert. It must answer
 // every duplicate push with a prune.
 func TestUnansweredGraftIsRepeatedOnce(t *testing.T) {
 	w := newWorld(1, nil)
@@ -150,14 +150,14 @@ func TestUnansweredGraftIsRepeatedOnce(t *testing.T) {
 	}
 }
 
-// On a mute link, a node must announce a write only if it offers the peer a shorter path than any announced on that
+// On a mute link, a node must advertise a write only if it offers the peer a shorter path than any advertised on that
 // link so far.
-func TestMuteLinkGetsAnnouncementOfShorterPath(t *testing.T) {
+func TestMuteLinkGetsAdvertOfShorterPath(t *testing.T) {
 	tr := newTree(t, nil)
-	tr.admitted(t, 13, 1, wire.Chord) // keeps two other links open for announcements
+	tr.admitted(t, 13, 1, wire.Chord) // keeps two other links open for adverts
 	mute := frame(prune(tr.writer, wire.Mute))
 	for _, tt := range []struct {
-		peer uint32 // hop count that the peer announces first, or 0 for no announcement
+		peer uint32 // hop count that the peer advertises first, or 0 for no advert
 		hops uint32
 		want int
 	}{{0, 1, 0}, {9, 8, 0}, {0, 7, 1}, {0, 6, 0}, {0, 5, 1}, {0, 5, 0}, {6, 5, 0}, {1 << 20, 1 << 20, 0}, {0, 14, 0}, {0, 13, 1}} {
@@ -170,17 +170,17 @@ func TestMuteLinkGetsAnnouncementOfShorterPath(t *testing.T) {
 		tr.run(100 * ms)
 		s := tr.peer.recvAll()
 		if len(s.adverts) != tt.want || len(s.infos) != 0 || tt.want > 0 && s.adverts[0].Hops != tt.hops {
-			t.Errorf("an update over %d hops: the mute link gets %v, want %d announcements", tt.hops, s, tt.want)
+			t.Errorf("an update over %d hops: the mute link gets %v, want %d adverts", tt.hops, s, tt.want)
 		}
 	}
 }
 
-func TestAnnouncementFitsReservedSize(t *testing.T) {
+func TestAdvertFitsReservedSize(t *testing.T) {
 	for _, pull := range []bool{false, true} {
 		a := wire.Advert{NodeID: math.MaxUint64, Incarnation: 1<<62 - 1, To: wire.MaxSeq, Hops: wire.MaxHops, Pull: pull, Held: math.MaxInt64 / 1000}
 		for _, n := range []int{1, 2, 1000} {
 			if got := len(wire.AppendAdverts(nil, slices.Repeat([]wire.Advert{a}, n)...)); got > n*core.AdvertSize {
-				t.Errorf("%d announcements take %d bytes, want %d each at most", n, got, core.AdvertSize)
+				t.Errorf("%d adverts take %d bytes, want %d each at most", n, got, core.AdvertSize)
 			}
 		}
 	}
@@ -206,7 +206,7 @@ func TestGraftWaitsForSlowParent(t *testing.T) {
 		tr.lateBy(later, tr.writer, tr.seq)
 	}
 	if tr.seq++; !tr.lateBy(60*ms, tr.writer, tr.seq) {
-		t.Error("after one late push, no graft within 60 ms of an announcement")
+		t.Error("after one late push, no graft within 60 ms of an advert")
 	}
 }
 
@@ -223,17 +223,17 @@ func TestGraftTimeoutShrinksWhenPushesAreOnTime(t *testing.T) {
 	tr.run(200 * ms)
 	tr.peer.drop()
 	if tr.seq++; !tr.lateBy(20*ms, tr.writer, tr.seq) {
-		t.Error("after thirty pushes in time, no graft within 20 ms of an announcement")
+		t.Error("after thirty pushes in time, no graft within 20 ms of an advert")
 	}
 }
 
-// While a long range is arriving piece by piece, announcements from another peer must not trigger another graft.
+// While a long range is arriving piece by piece, adverts from another peer must not trigger another graft.
 func TestArrivingRangeIsNotGraftedAgain(t *testing.T) {
 	tr := newTree(t, nil)
 	tr.parent.close()
 	tr.peer.send(frame(advert(tr.writer, tr.seq+50)))
 	if s := tr.peer.recvAll(); len(s.grafts) != 1 {
-		t.Fatalf("the announcement of an origin without a parent is answered with %v, want a graft", s)
+		t.Fatalf("the advert of an origin without a parent is answered with %v, want a graft", s)
 	}
 	for i := range uint64(50) {
 		tr.run(9 * ms)
@@ -245,7 +245,7 @@ func TestArrivingRangeIsNotGraftedAgain(t *testing.T) {
 	}
 }
 
-// The node must not graft an announcer while the parent keeps pushing, but must do so once the pushes stop.
+// The node must not graft an advertiser while the parent keeps pushing, but must do so once the pushes stop.
 func TestContinuingPushIsNotGrafted(t *testing.T) {
 	tr := newTree(t, nil)
 	tr.peer.send(frame(advert(tr.writer, tr.seq+50)))
@@ -253,12 +253,12 @@ func TestContinuingPushIsNotGrafted(t *testing.T) {
 		tr.run(9 * ms)
 		tr.parent.send(frame(info(tr.writer, tr.seq+1+i, fmt.Sprint("k", i), "v", 100, 0), claim(tr.writer, tr.seq+i, tr.seq+1+i)))
 		if s := tr.peer.recvAll(); len(s.grafts) != 0 {
-			t.Fatalf("after %d of 50 entries, 9 ms apart, the announcer gets %v, want no graft", i, s)
+			t.Fatalf("after %d of 50 entries, 9 ms apart, the advertiser gets %v, want no graft", i, s)
 		}
 	}
 	tr.run(500 * ms)
 	if s := tr.peer.recvAll(); len(s.grafts) == 0 || s.grafts[0].From != tr.seq+49 {
-		t.Errorf("half a second after the push has stopped, the announcer gets %v, want a graft from %d on", s, tr.seq+49)
+		t.Errorf("half a second after the push has stopped, the advertiser gets %v, want a graft from %d on", s, tr.seq+49)
 	}
 }
 
@@ -283,7 +283,7 @@ func TestGraftWaitsForRoundTrip(t *testing.T) {
 		q.drop()
 		q.send(frame(advert(o, 7)))
 		if s := q.recvAll(); len(s.grafts) != 1 {
-			t.Fatalf("the announcement of an origin without a parent is answered with %v, want a graft", s)
+			t.Fatalf("the advert of an origin without a parent is answered with %v, want a graft", s)
 		}
 		at := w.now
 		for w.now < at+second && len(q.recvAll().grafts) == 0 {
@@ -383,7 +383,7 @@ func TestPeersGraftRemovesQueuedGraft(t *testing.T) {
 			}
 			tr.advertise(tr.peer, to, tt.hops)
 			if p, s := tr.nodes[1].core.Parent(tr.writer), tr.nodes[1].core.SecondParent(tr.writer); p != tr.peer.link() && s != tr.peer.link() {
-				t.Fatalf("the parents are links %d and %d, want the announcer among them", p, s)
+				t.Fatalf("the parents are links %d and %d, want the advertiser among them", p, s)
 			}
 			tr.peer.send(frame(graft(tr.writer, to)))
 			if tt.notAsked {
@@ -468,7 +468,7 @@ func TestQueuedGraftDoesNotTimeOut(t *testing.T) {
 				tr.run(15 * ms)
 				if tt.again {
 					if s := tr.peer.recvAll(); len(s.grafts) != 1 {
-						t.Fatalf("the announcer gets %v, want a graft", s)
+						t.Fatalf("the advertiser gets %v, want a graft", s)
 					}
 					free = blockLink(tr.world, tr.peer)
 				}

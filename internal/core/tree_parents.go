@@ -38,7 +38,7 @@ func (t *trees) noParent(l *link, o *origin) {
 	}
 }
 
-// replaceParent grafts a backup parent of o. If there is no backup, it asks some muted peers to announce o again,
+// replaceParent grafts a backup parent of o. If there is no backup, it asks some muted peers to advertise o again,
 // so that it can find a new parent among them.
 func (t *trees) replaceParent(o *origin) {
 	t.graftAlternate(o)
@@ -65,7 +65,7 @@ func (t *trees) graftAlternate(o *origin) bool {
 	return true
 }
 
-// unmuteBackups asks for announcements of o on up to two muted links, chosen at random by reservoir sampling. One
+// unmuteBackups asks for adverts of o on up to two muted links, chosen at random by reservoir sampling. One
 // of these peers may then become the parent.
 func (t *trees) unmuteBackups(o *origin) {
 	var drawn [backups]*link
@@ -87,12 +87,12 @@ func (t *trees) unmuteBackups(o *origin) {
 }
 
 // parentLost grafts a backup parent for each origin that was pushed over l, which is no longer usable. An origin
-// without a backup has no parent until some peer announces it.
+// without a backup has no parent until some peer advertises it.
 func (t *trees) parentLost(l *link) {
 	// If l was closed only because it was surplus (l.shed), its peer is still alive and still receives the same
 	// origins. So does any other peer whose own writes used to arrive over l. The variable "beyond" is the link to
 	// the closest such peer. That peer becomes the parent for the origins that rarely write, because no
-	// announcement would reveal a parent for them soon.
+	// advert would reveal a parent for them soon.
 	var beyond *link
 	alone := true
 	for _, x := range t.links.all {
@@ -193,7 +193,7 @@ func (t *trees) isNotDescendant(l *link, o *origin, hops uint32) bool {
 	return o.hopsSeq == o.Covered && hops <= o.hops+2 && l.of(o).mode() != wire.Eager
 }
 
-// heldFor returns the Held field for an announcement of o: the microseconds since this node received the newest
+// heldFor returns the Held field for an advert of o: the microseconds since this node received the newest
 // write, plus one. It returns 0, which omits the field, if latency does not affect the choice of parents in this
 // cluster.
 func (t *trees) heldFor(o *origin) uint64 {
@@ -203,8 +203,8 @@ func (t *trees) heldFor(o *origin) uint64 {
 	return uint64(t.now.Mono-o.MovedAt)/1e3 + 1
 }
 
-// estimatedPushTime returns the monotonic time at which an announced write would have arrived if the announcer had
-// pushed it. It returns the constant "never" if the announcement has no valid Held field, which is in microseconds.
+// estimatedPushTime returns the monotonic time at which an advertised write would have arrived if the advertiser had
+// pushed it. It returns the constant "never" if the advert has no valid Held field, which is in microseconds.
 func (t *trees) estimatedPushTime(a wire.Advert) int64 {
 	if a.Held == 0 || a.Held > maxHeld {
 		return never
@@ -232,7 +232,7 @@ func (t *trees) prefers(l *link, o *origin, at int64) bool {
 	return o.dueAt-at+(p.Latency-l.Latency)/4 > max(1e6, min(p.Latency, l.Latency)/4)
 }
 
-// adoptFastest switches the parent of o to the best of the peers that announced the write that has just arrived, if
+// adoptFastest switches the parent of o to the best of the peers that advertised the write that has just arrived, if
 // one of them is better than the current parent.
 func (t *trees) adoptFastest(o *origin, advs []advert) {
 	var best *link

@@ -30,7 +30,7 @@ func TestChildIsNotBackupParent(t *testing.T) {
 	}
 }
 
-// A peer that announces a higher hop count than the node's may be its descendant. It must not be grafted, even when
+// A peer that advertises a higher hop count than the node's may be its descendant. It must not be grafted, even when
 // both the parent and the backup parent are lost.
 func TestDescendantIsNotBackupParent(t *testing.T) {
 	tr := newTree(t, nil)
@@ -384,9 +384,9 @@ func TestSecondParentTakesOver(t *testing.T) {
 	}
 }
 
-// A child that has another parent also sends announcements. It must not be grafted when a parent is lost, because
+// A child that has another parent also sends adverts. It must not be grafted when a parent is lost, because
 // it may have lost its other parent too.
-func TestAnnouncingChildIsNotSecondParent(t *testing.T) {
+func TestAdvertisingChildIsNotSecondParent(t *testing.T) {
 	for _, child := range []bool{false, true} {
 		tr := newTree(t, twoParents)
 		if child {
@@ -399,12 +399,12 @@ func TestAnnouncingChildIsNotSecondParent(t *testing.T) {
 		tr.other.drop()
 		tr.parent.close()
 		if asked := len(tr.other.recvAll().grafts) > 0; asked == child {
-			t.Errorf("the announcer is a child: %t; it gets a graft: %t, want the opposite", child, asked)
+			t.Errorf("the advertiser is a child: %t; it gets a graft: %t, want the opposite", child, asked)
 		}
 	}
 }
 
-// If no parent pushes an announced write, the announcer must become the first parent. The former first parent is
+// If no parent pushes an advertised write, the advertiser must become the first parent. The former first parent is
 // pruned, unless it was the only parent, in which case it becomes the second.
 func TestWriteMissingFromBothParentsIsGrafted(t *testing.T) {
 	for _, had := range []int{1, 2} {
@@ -420,7 +420,7 @@ func TestWriteMissingFromBothParentsIsGrafted(t *testing.T) {
 		tr.advertise(tr.other, tr.seq+1, 1)
 		tr.run(45 * ms)
 		if s := tr.other.recvAll(); len(s.grafts) != 1 {
-			t.Errorf("none of %d parents pushes: the announcer gets %v, want a graft", had, s)
+			t.Errorf("none of %d parents pushes: the advertiser gets %v, want a graft", had, s)
 		}
 		if s := tr.parent.recvAll(); len(s.prunes) != had-1 {
 			t.Errorf("with %d parents before, the former one gets %v, want %d prunes", had, s, had-1)

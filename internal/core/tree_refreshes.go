@@ -3,7 +3,7 @@ package core
 import "github.com/grapevine-go/grapevine/internal/syskeys"
 
 // A refreshKind identifies the writes that an idle cluster makes only to extend a TTL. They are pushed as usual. Their
-// announcements, which would take several times as many packets, wait for the heartbeats of quiet links. This is rule Q6.
+// adverts, which would take several times as many packets, wait for the heartbeats of quiet links. This is rule Q6.
 type refreshKind uint8
 
 const (
@@ -27,7 +27,7 @@ func (c *Core) noteRefresh(rec, old *Record) {
 	}
 }
 
-// mayAwaitHeartbeat reports whether the announcement of the latest write of o may wait for the next heartbeat on l. A
+// mayAwaitHeartbeat reports whether the advert of the latest write of o may wait for the next heartbeat on l. A
 // descriptor has an hour left. A sentinel has only seconds, so it waits only on watched links, and only if the node
 // has other links too.
 func (t *trees) mayAwaitHeartbeat(l *link, o *origin) bool {

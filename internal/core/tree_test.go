@@ -51,7 +51,7 @@ func (tr *tree) push(p *peer, hops uint32) {
 	p.send(update(tr.writer, tr.seq, hops))
 }
 
-// advertise makes p announce the origin's writes up to sequence number to.
+// advertise makes p advertise the origin's writes up to sequence number to.
 func (tr *tree) advertise(p *peer, to uint64, hops uint32) {
 	tr.t.Helper()
 	p.send(advertOver(tr.writer, to, hops))
@@ -87,7 +87,7 @@ func (tr *tree) wantParents(first, second *peer) {
 	}
 }
 
-// lateBy makes tr.peer announce a write, which the parent pushes after the given delay. It reports whether the node
+// lateBy makes tr.peer advertise a write, which the parent pushes after the given delay. It reports whether the node
 // grafted tr.peer in the meantime.
 func (tr *tree) lateBy(later int64, o core.Origin, seq uint64) (asked bool) {
 	tr.t.Helper()
@@ -101,7 +101,7 @@ func (tr *tree) lateBy(later int64, o core.Origin, seq uint64) (asked bool) {
 }
 
 // An origin's first write must follow the join links during bootstrap, and its contact node's tree in a stable
-// cluster. If the contact node is unknown, the write must be announced with the Pull flag, which asks for an
+// cluster. If the contact node is unknown, the write must be advertised with the Pull flag, which asks for an
 // immediate graft.
 func TestFirstWriteFollowsContactNodesTree(t *testing.T) {
 	sponsor, o := core.Origin{Node: 40, Incarnation: 100}, core.Origin{Node: 41, Incarnation: 100}
@@ -140,7 +140,7 @@ func TestFirstWriteFollowsContactNodesTree(t *testing.T) {
 					t.Errorf("peer %d: pushed immediately: %t, want %t", p.id, got, tt.pushed[i])
 				}
 				if got := len(s.adverts) == 1 && s.adverts[0].Pull; got != tt.pull {
-					t.Errorf("peer %d gets announcements %+v immediately, want one with pull: %t", p.id, s.adverts, tt.pull)
+					t.Errorf("peer %d gets adverts %+v immediately, want one with pull: %t", p.id, s.adverts, tt.pull)
 				}
 			}
 		})
@@ -198,8 +198,8 @@ func TestLinkIsRateLimited(t *testing.T) {
 	}
 }
 
-// In a cluster of more than 100 members, only two links outside an origin's tree keep carrying its announcements.
-// The node must mute any other link when it receives an announcement on it.
+// In a cluster of more than 100 members, only two links outside an origin's tree keep carrying its adverts.
+// The node must mute any other link when it receives an advert on it.
 func TestRedundantLinksBecomeMute(t *testing.T) {
 	for _, members := range []uint64{90, 110} {
 		tr := newTree(t, nil)
@@ -228,18 +228,18 @@ func TestRedundantLinksBecomeMute(t *testing.T) {
 		tr.push(tr.parent, 3)
 		tr.run(100 * ms)
 		if got := len(tr.peer.recvAll().adverts) > 0; got != (members < 100) {
-			t.Errorf("with %d members, the first announcer gets an announcement: %t, want the opposite", members, got)
+			t.Errorf("with %d members, the first advertiser gets an advert: %t, want the opposite", members, got)
 		}
 		tr.push(tr.parent, 3)
 		tr.advertise(s, tr.seq, 1)
 		tr.run(100 * ms)
 		if said := s.recvAll(); len(said.grafts) != 1 {
-			t.Errorf("with %d members, an announcement two hops shorter is answered with %+v, want a graft", members, said)
+			t.Errorf("with %d members, an advert two hops shorter is answered with %+v, want a graft", members, said)
 		}
 	}
 }
 
-// A node that needs a link's announcements must answer a mute with a lazy prune. After that, only the side that
+// A node that needs a link's adverts must answer a mute with a lazy prune. After that, only the side that
 // objected may mute the link.
 func TestNeededLinkStaysOpen(t *testing.T) {
 	tr := newTree(t, nil)
@@ -267,13 +267,13 @@ func TestNeededLinkStaysOpen(t *testing.T) {
 	tr.push(tr.parent, 3)
 	tr.run(100 * ms)
 	if s := tr.peer.recvAll(); len(s.adverts) != 1 {
-		t.Errorf("the peer that needs announcements gets %v, want one", s)
+		t.Errorf("the peer that needs adverts gets %v, want one", s)
 	}
 	if s := advert(tr.peer, 3); len(s.prunes) != 0 {
-		t.Errorf("an announcement of the peer that needs the link is answered with %v, want no prune", s)
+		t.Errorf("an advert of the peer that needs the link is answered with %v, want no prune", s)
 	}
 	if s := advert(tr.other, 3); !slices.Equal(s.modes(), []wire.Mode{wire.Mute}) {
-		t.Errorf("an announcement of the other peer is answered with %v, want a mute", s)
+		t.Errorf("an advert of the other peer is answered with %v, want a mute", s)
 	}
 	prune(tr.peer, wire.Mute)
 	if s := tr.peer.recvAll(); !slices.Equal(s.modes(), []wire.Mode{wire.Lazy}) {
@@ -281,7 +281,7 @@ func TestNeededLinkStaysOpen(t *testing.T) {
 	}
 	tr.admitted(t, 14, 1, wire.Chord)
 	if s := advert(tr.peer, 3); !slices.Equal(s.modes(), []wire.Mode{wire.Mute}) {
-		t.Errorf("an announcement of the peer that no longer needs the link is answered with %v, want a mute", s)
+		t.Errorf("an advert of the peer that no longer needs the link is answered with %v, want a mute", s)
 	}
 }
 
@@ -294,7 +294,7 @@ func TestGraftWinsOverCrossingMute(t *testing.T) {
 	tr.advertise(tr.peer, tr.seq+1, 3)
 	tr.run(5 * ms)
 	if s := tr.peer.recvAll(); len(s.grafts) != 1 {
-		t.Fatalf("the announcement of an origin without a parent is answered with %v, want a graft", s)
+		t.Fatalf("the advert of an origin without a parent is answered with %v, want a graft", s)
 	}
 	tr.peer.send(frame(prune(tr.writer, wire.Mute)))
 	tr.run(50 * ms)
@@ -303,7 +303,7 @@ func TestGraftWinsOverCrossingMute(t *testing.T) {
 	}
 }
 
-// A node that has lost its parent must unmute links. Both sides then announce on them until they turn out to be
+// A node that has lost its parent must unmute links. Both sides then advertise on them until they turn out to be
 // redundant again.
 func TestLostParentOpensMuteLinks(t *testing.T) {
 	tr := newTree(t, nil)
@@ -334,12 +334,12 @@ func TestLostParentOpensMuteLinks(t *testing.T) {
 	}
 	for _, p := range opened {
 		if n := len(p.recvAll().adverts); n == 0 {
-			t.Errorf("node %d gets no announcement over the opened link", p.id)
+			t.Errorf("node %d gets no advert over the opened link", p.id)
 		}
 		tr.advertise(p, tr.seq, 3)
 		tr.run(100 * ms)
 		if got := p.recvAll().modes(); !slices.Equal(got, []wire.Mode{wire.Mute}) {
-			t.Errorf("an announcement of node %d over a needless link is answered with modes %v, want a mute", p.id, got)
+			t.Errorf("an advert of node %d over a needless link is answered with modes %v, want a mute", p.id, got)
 		}
 	}
 }

@@ -35,7 +35,7 @@ func (t *trees) findSource(o *origin) {
 }
 
 // publishAcross is the counterpart of trees.published for a link to another zone. It pushes only to a gateway, and
-// announces only to the gateway and its backups.
+// advertises only to the gateway and its backups.
 func (t *trees) publishAcross(l *link, o *origin) {
 	p, root := l.of(o), t.rootOf(o)
 	isGateway := t.overlay.IsGateway(l.Peer, root)
@@ -53,9 +53,9 @@ func (t *trees) publishAcross(l *link, o *origin) {
 	}
 }
 
-// announceToBackups announces recent writes to the peers in other zones that have just become backups. The members
+// advertiseToBackups advertises recent writes to the peers in other zones that have just become backups. The members
 // that they replace may have failed before passing those writes on.
-func (t *trees) announceToBackups() {
+func (t *trees) advertiseToBackups() {
 	if !t.overlay.HasGateways() {
 		return
 	}
@@ -73,8 +73,8 @@ func (t *trees) announceToBackups() {
 	}
 }
 
-// dropMisplacedParent is called when the peer of l has announced writes of o that are missing. It removes a parent that
-// is not going to push them, so that the node grafts an announcer without waiting. A parent in another zone pushes
+// dropMisplacedParent is called when the peer of l has advertised writes of o that are missing. It removes a parent that
+// is not going to push them, so that the node grafts an advertiser without waiting. A parent in another zone pushes
 // only to the gateway, and the gateway's own zone has the writes only after the gateway.
 func (t *trees) dropMisplacedParent(l *link, o *origin) {
 	if !t.overlay.HasGateways() || !t.links.isUp(o.parent) || o.graftedAt != 0 || o.HasOutOfOrder() {

@@ -192,7 +192,7 @@ func AppendWithheld(b []byte, w Withheld) []byte {
 	return end(b, at)
 }
 
-// AppendAdverts appends announcements, which tell the receiver which writes the sender has without sending them.
+// AppendAdverts appends adverts, which tell the receiver which writes the sender has without sending them.
 // They are encoded as a packed list of three to five integers each.
 func AppendAdverts(b []byte, adverts ...Advert) []byte {
 	if len(adverts) == 0 {

@@ -236,7 +236,7 @@ func checkKey(p []byte, limit int) error {
 	return nil
 }
 
-// countTriples returns an upper bound on the number of announcements or declarations in the packed list p. Each
+// countTriples returns an upper bound on the number of adverts or declarations in the packed list p. Each
 // consists of at least three varints.
 func countTriples(p []byte) int {
 	numbers := 0
@@ -270,7 +270,7 @@ func decodeOrigins(s *[]Origin, p []byte) error {
 	return nil
 }
 
-// decodeAdverts decodes the packed announcements in p and appends them to *s.
+// decodeAdverts decodes the packed adverts in p and appends them to *s.
 func decodeAdverts(s *[]Advert, p []byte) error {
 	for at := 0; at < len(p); {
 		var n [5]uint64
@@ -279,7 +279,7 @@ func decodeAdverts(s *[]Advert, p []byte) error {
 				continue
 			}
 			if n[i], at = varint(p, at); at < 0 {
-				return malformed("announcement is truncated at integer %d", i)
+				return malformed("advert is truncated at integer %d", i)
 			}
 		}
 		a := Advert{NodeID: n[0], To: n[1], Hops: hops32(n[2] >> advertHops), Pull: n[2]&advertPull != 0, Incarnation: n[3], Held: n[4]}

@@ -181,7 +181,7 @@ const (
 	byeAlternate = 2<<3 | typeBytes
 )
 
-// The third integer of an encoded announcement holds these flags in its low bits, and the hop count above them.
+// The third integer of an encoded advert holds these flags in its low bits, and the hop count above them.
 const (
 	advertNamed = 1 << iota
 	advertPull

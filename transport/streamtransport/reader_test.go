@@ -46,7 +46,7 @@ func TestReaderDropsBytesThatComeWithFailure(t *testing.T) {
 	}
 }
 
-// TestReaderGrowsWithReceivedData checks that the buffer stays small when a peer announces a large frame but
+// TestReaderGrowsWithReceivedData checks that the buffer stays small when a peer declares a large frame but
 // sends little of it.
 func TestReaderGrowsWithReceivedData(t *testing.T) {
 	sent := append(binary.AppendUvarint(nil, 1<<30), make([]byte, 10_000)...)

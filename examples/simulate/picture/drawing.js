@@ -9,7 +9,7 @@ const L = film.latency
 const kinds = [
 	{name: 'infos', shape: 'disc', about: 'Entries'},
 	{name: 'grafts', shape: 'diamond', about: 'Graft: requests entries'},
-	{name: 'adverts', shape: 'ring', about: 'Announcement: offers entries'},
+	{name: 'adverts', shape: 'ring', about: 'Advert: offers entries'},
 	{name: 'prunes', shape: 'square', about: 'Prune: stops pushes'},
 	{name: 'other', shape: 'dot', about: 'Handshake, sync or close'},
 	{name: 'lost', shape: 'cross', about: 'Lost'},

@@ -147,7 +147,7 @@ func (d *director) spread() {
 	d.begin(&Scene{
 		Name: "An update spreads", Play: 14e6,
 		About: "A minute later. The node at the top has written before, so its broadcast tree has formed: each node receives the update once, from its parent. " +
-			"Announcements on a few other links tell nodes where to get it if their parent fails.",
+			"Adverts on a few other links tell nodes where to get it if their parent fails.",
 	}, d.l(0.5))
 	d.write(origin, "an update")
 	d.s.RunFor(d.l(9))
@@ -197,7 +197,7 @@ func (d *director) crash() {
 	}
 	d.begin(&Scene{
 		Name: "A node dies", Play: 18e6,
-		About: "An interior node of the tree crashes just as the update reaches it. The nodes below it send a graft to a peer that announced the update. " +
+		About: "An interior node of the tree crashes just as the update reaches it. The nodes below it send a graft to a peer that advertised the update. " +
 			"That peer sends the missing update and becomes their new parent.",
 	}, d.l(0.5))
 	d.write(origin, "an update")

@@ -17,7 +17,7 @@
 //
 // The node responds with its own Hello. If the verdict is ADMITTED, the deltas of the following messages contain
 // every entry (called an info in the API) that the node holds. After that, the node sends new writes of the same
-// origins for as long as the stream is open. For a new origin it may send only an announcement, in adverts. Send a
+// origins for as long as the stream is open. For a new origin it may send only an advert. Send a
 // Graft to request the entries.
 //
 // A client occupies one of the node's connection slots. If the verdict is REDIRECTED, the node is at capacity, and

@@ -220,7 +220,7 @@ func TestUnreachableWritesAreExcused(t *testing.T) {
 	}
 }
 
-// TestUpdateDuringTreeChangeIsNotCounted runs a schedule in which two announcements cross in flight for eight
+// TestUpdateDuringTreeChangeIsNotCounted runs a schedule in which two adverts cross in flight for eight
 // updates. On the ninth, a node learns that it is adjacent to the writer. The tenth update reaches a node twice
 // because the tree is changing, so its copies must not be checked.
 func TestUpdateDuringTreeChangeIsNotCounted(t *testing.T) {
@@ -331,9 +331,9 @@ func TestDialOnlyRegressions(t *testing.T) {
 	handover, zoned, early := search.Handover(1411), search.Congestion(1504), search.Generate(3044)
 	handover.DialOnly, zoned.DialOnly, zoned.Zones, early.DialOnly = 2, 1, 2, 9
 	for what, s := range map[string]search.Schedule{
-		"out-of-order entries are held back for a range that the crashed writer never completes":  handover,
-		"the hub in another zone is faster than the hub in the node's own zone":                   zoned,
-		"an announcement from a dial-only node shares a frame, and overtakes the push to its hub": early,
+		"out-of-order entries are held back for a range that the crashed writer never completes": handover,
+		"the hub in another zone is faster than the hub in the node's own zone":                  zoned,
+		"an advert from a dial-only node shares a frame, and overtakes the push to its hub":      early,
 	} {
 		if _, err := search.Run(s); err != nil {
 			t.Errorf("%s: %v", what, err)

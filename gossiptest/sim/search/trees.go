@@ -50,7 +50,7 @@ func (r *run) testTrees() error {
 	for _, i := range origins {
 		calm, err := r.writeUndisturbed(i)
 		if calm && !lossy && r.hasDuplicates(i) {
-			// A former parent is pruned only by its first duplicate. It sends none as long as its former child announces
+			// A former parent is pruned only by its first duplicate. It sends none as long as its former child advertises
 			// each update first, so that duplicate can come long after the tree has settled. It must not recur.
 			calm, err = r.writeUndisturbed(i)
 		}
@@ -85,7 +85,7 @@ func (r *run) testTrees() error {
 // writeUndisturbed writes updates at node until a series of measuredWrites updates goes undisturbed, and reports
 // whether it succeeded within maxTries. A series is undisturbed if no link opens or closes, the node writes nothing
 // else (such as the sentinel), and its broadcast tree does not change. Otherwise the last update may legitimately
-// arrive twice. For example, announcements of the previous update can make a node switch to a better parent while
+// arrive twice. For example, adverts of the previous update can make a node switch to a better parent while
 // the next one is in flight.
 func (r *run) writeUndisturbed(node int) (calm bool, err error) {
 	for range maxTries {

@@ -37,7 +37,7 @@ func (d *deployment) overfill(all []*pod, ttl time.Duration) []string {
 	return keys
 }
 
-// register writes the ephemeral key that a pod would write to announce a service.
+// register writes the ephemeral key that a pod would write to register a service.
 func (p *pod) register(key string) error {
 	return p.Put(context.Background(), key, []byte(p.m.addr), &gossip.WriteOptions{Ephemeral: true})
 }

@@ -229,7 +229,7 @@ func TestDeployWhileSidecarsStartLate(t *testing.T) {
 	}
 }
 
-// A job that announces something and ends has either done so, or gets an error.
+// A job that writes something and ends has either done so, or gets an error.
 func TestJobWithALateSidecar(t *testing.T) {
 	deploy(t, func(t *testing.T, d *deployment) {
 		got := d.subscribe(d.grow(3)[0], "flush")

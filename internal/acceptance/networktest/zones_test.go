@@ -161,7 +161,7 @@ func TestZonesBehindFirewalls(t *testing.T) {
 	}
 }
 
-// Every node writes once per second. The bytes that cross include announcements, pings and anti-entropy.
+// Every node writes once per second. The bytes that cross include adverts, pings and anti-entropy.
 func TestZonesSaveTraffic(t *testing.T) {
 	measure := func(unlabeled bool) (bytesPerWrite int) {
 		z := newZoned(t, 1, layout{nodes: 60, unlabeled: func(int) bool { return unlabeled }})

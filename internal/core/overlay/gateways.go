@@ -49,7 +49,7 @@ type standing struct {
 	pos     uint64
 	zone    string
 	behind  [Backups]uint64 // distances to the preceding members of the zone, nearest first
-	hears   uint64          // the node is sent announcements of the origins whose roots are less far away than this
+	hears   uint64          // the node is sent adverts of the origins whose roots are less far away than this
 	widened bool            // hears has grown since the last call to Widened
 }
 

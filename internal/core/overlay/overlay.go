@@ -66,7 +66,7 @@ type Config struct {
 	Zone     string    // this node's zone until SetZone is called, or ""
 	MaxPeers int       // limit on incoming links, and separately on outgoing links
 	Ping     int64     // ping interval of an idle link
-	// Graft is how long the node waits for an announced write before it requests the write. The overlay also uses
+	// Graft is how long the node waits for an advertised write before it requests the write. The overlay also uses
 	// it as the lowest one-way latency that it assumes.
 	Graft    int64
 	Resolve  int64 // interval at which an isolated node queries its resolvers

@@ -84,8 +84,8 @@ const (
 	// farKept is the number of links to far peers, including ring links, that a node does not replace. Rule O17; if it
 	// kept all, more writes would cross between regions (TestHeuristics).
 	farKept = 2
-	// Backups is the number of members of a zone that are sent announcements from other zones: the gateway, and those
-	// that take over if it fails. Rule Z3; it bounds the announcements that cross between zones.
+	// Backups is the number of members of a zone that are sent adverts from other zones: the gateway, and those
+	// that take over if it fails. Rule Z3; it bounds the adverts that cross between zones.
 	Backups = 3
 	// maxZones bounds the number of zones whose latency is remembered. Rule Z1.
 	maxZones = 1 << 10

@@ -100,7 +100,7 @@ func runCommand(address *string, version string) *cobra.Command {
 		Short: "Run a node until SIGTERM or SIGINT",
 		Long: `Run a node until SIGTERM or SIGINT.
 
-On either signal, the node announces that it is draining, hands its writes to a member that stays, and leaves
+On either signal, the node reports that it is draining, hands its writes to a member that stays, and leaves
 the cluster. Other nodes list it as "left" until it runs again, so use the same signal to restart a node or to
 remove it. A second signal kills the process immediately. SIGHUP also stops the node, but with exit status 129,
 so that systemd restarts it with the current configuration.

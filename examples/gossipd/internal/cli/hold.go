@@ -25,7 +25,7 @@ func holdCommand(c *client) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "hold KEY VALUE",
 		Short: "Set an ephemeral key, which exists for as long as this command runs",
-		Long: `Set an ephemeral key on all nodes, and keep it until this command exits or is killed. Use it to announce a
+		Long: `Set an ephemeral key on all nodes, and keep it until this command exits or is killed. Use it to register a
 service or a worker. VALUE has up to 64 KiB. As with "gossipd put", - stands for standard input and @FILE for the
 contents of a file.
 

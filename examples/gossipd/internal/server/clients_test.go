@@ -108,7 +108,7 @@ func TestOversizedBody(t *testing.T) {
 	over := strings.Repeat("x", 1<<20+1)
 	for _, request := range []string{"PUT /v1/info?key=k", "PUT /v1/default?key=k", "PUT /v1/bar?node=7"} {
 		for name, rest := range map[string]string{
-			"announced": "Content-Length: 62914560\r\n\r\n",
+			"declared":  "Content-Length: 62914560\r\n\r\n",
 			"expecting": "Content-Length: 62914560\r\nExpect: 100-continue\r\n\r\n",
 			"chunked":   "Transfer-Encoding: chunked\r\n\r\n3c00000\r\n" + over,
 			"complete":  fmt.Sprintf("Content-Length: %d\r\n\r\n%s", len(over), over),

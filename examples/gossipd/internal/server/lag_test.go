@@ -24,7 +24,7 @@ func TestLag(t *testing.T) {
 		}
 		defer g.Start(t.Context())()
 
-		// Node 2 keeps announcing 12 writes that it never sends.
+		// Node 2 keeps advertising 12 writes that it never sends.
 		peer := net.Listen("peer")
 		defer peer.Close()
 		link, err := peer.Dial(t.Context(), tr.Addr())

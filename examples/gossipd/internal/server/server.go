@@ -104,7 +104,7 @@ func (s *Server) Serve(ctx context.Context, control net.Listener) error {
 	return cmp.Or(err, apiErr, viewErr)
 }
 
-// shutDown announces that g is draining, hands its writes to a member that stays, and leaves the cluster. It returns
+// shutDown reports that g is draining, hands its writes to a member that stays, and leaves the cluster. It returns
 // nil once the node has left, even if no member took over the writes.
 //
 // The caller must cancel ctx when the node begins to stop, which ends the wait. Otherwise a slow disk would delay the
