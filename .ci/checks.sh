@@ -197,7 +197,7 @@ bridge() {
 bridge_plans() {
 	local plans
 	for plans in 1,1798583484{101,140,171,292} 1,1798589163171 1,1798589361144 1,1798593274039 \
-		1,1798601872{465,642} 1,1798602717221 1,1798643501176 "$(portion 300),$seed"; do
+		1,1798601872{465,642} 1,1798602717221 1,1798643501176 1,1798660000278 "$(portion 300),$seed"; do
 		GRAPEVINE_PLANS=$plans go -C gossip/memberlist test -count=1 -v -timeout=1h -run='^TestPlans$' ./internal/comparetest
 	done
 }

@@ -28,6 +28,7 @@ const (
 	fullAttribute     = "memberlist-full"     // the bridge has no capacity for events, and so needs gossip
 	receiptsAttribute = "memberlist-receipts" // the bridge takes part in repairs; see repairer
 	repairsAttribute  = "memberlist-repairs"  // the bridge understands repairs with positions, which release 6 does not
+	exactAttribute    = "memberlist-exact"    // the bridge understands receipts for positions, which release 7 does not
 	tokenAttribute    = "memberlist-token="   // followed by the bridge's token
 )
 

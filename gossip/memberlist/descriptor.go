@@ -31,7 +31,7 @@ func (r *roster) descriptorLocked() *gossip.NodeDescriptor {
 		attrs = append(attrs, fullAttribute)
 	}
 	if r.conf.Delegate != nil {
-		attrs = append(attrs, receiptsAttribute, repairsAttribute)
+		attrs = append(attrs, receiptsAttribute, repairsAttribute, exactAttribute)
 	}
 	return &gossip.NodeDescriptor{Meta: r.meta, Attrs: &gossippb.Attributes{Attrs: attrs}}
 }

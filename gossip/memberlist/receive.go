@@ -47,7 +47,7 @@ func (c *broadcaster) subscribe(ctx context.Context, s *session) {
 			if isOwn {
 				c.marks.noteOwn(m.position)
 			} else {
-				c.repairs.acknowledge(data)
+				c.repairs.acknowledge(m)
 			}
 			if !c.inbox.waitForRoom(ctx) {
 				return

@@ -92,8 +92,9 @@ func newRepairer(b *bridge) *repairer {
 }
 
 // acknowledge queues the receipt for a broadcast that Grapevine has delivered.
-func (r *repairer) acknowledge(data []byte) {
-	receipt := uint32(r.b.token.digest(data))
+func (r *repairer) acknowledge(m message) {
+	ring := r.b.roster.neighbors()
+	receipt := r.b.token.receipt(m, len(ring) == 0 || ring[len(ring)-1].peer.isExact)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if len(r.receipts) == 0 {
@@ -127,7 +128,7 @@ func (r *repairer) watch(received message) {
 	if !received.isRepair && !received.isOwn && next.isAlive() && time.Since(next.Since) < catchUpTime {
 		return
 	}
-	m := repair{message: received, receipt: uint32(next.token.digest(received.data)), due: time.Now()}
+	m := repair{message: received, receipt: next.token.receipt(received, next.isExact), due: time.Now()}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.bytes >= maxBacklog {

@@ -11,8 +11,7 @@ import (
 // This file has the formats of the repairer's packets.
 
 const (
-	// receiptsPacket is the first byte of a packet of receipts. Each receipt is four bytes: the low half of the digest of a
-	// broadcast under the token of the bridge that has received it, in big-endian order.
+	// receiptsPacket is the first byte of a packet of receipts. Each receipt is four bytes in big-endian order; see token.receipt.
 	receiptsPacket = '!'
 	receiptSize    = 4
 
@@ -32,6 +31,20 @@ type repairHeader struct {
 // repairTag returns the first bytes of the repairs for the bridge with this token.
 func (t token) repairTag() []byte {
 	return binary.BigEndian.AppendUint64([]byte{repairsPacket}, t.digest([]byte{repairsPacket}))
+}
+
+// receipt returns the receipt for m of the bridge with this token, which is the low half of a digest. If both neighbors have
+// exactAttribute, that is the digest of the position. Otherwise it is that of the bytes, which also confirms an equal broadcast of
+// another sender. The successor then gets no repair for that broadcast, and the sender's later repairs wait for it in vain.
+func (t token) receipt(m message, isExact bool) uint32 {
+	if !isExact {
+		return uint32(t.digest(m.data))
+	}
+	var at []byte
+	for _, n := range [...]uint64{uint64(m.sender), m.run, m.seq} {
+		at = binary.BigEndian.AppendUint64(at, n)
+	}
+	return uint32(t.digest(at))
 }
 
 func (r *repairer) sendReceipts(to *Node, receipts []byte) {

@@ -27,6 +27,7 @@ type peer struct {
 	isFull        bool  // see fullAttribute
 	sendsReceipts bool  // see receiptsAttribute
 	takesRepairs  bool  // see repairsAttribute
+	isExact       bool  // see exactAttribute
 	token         token // empty for native members, and for bridges of release 5
 }
 
@@ -37,6 +38,7 @@ func makePeer(m members.Member) peer {
 		p.isFull = p.isFull || a == fullAttribute
 		p.sendsReceipts = p.sendsReceipts || a == receiptsAttribute
 		p.takesRepairs = p.takesRepairs || a == repairsAttribute
+		p.isExact = p.isExact || a == exactAttribute
 		if t, ok := strings.CutPrefix(a, tokenAttribute); ok {
 			p.token = token(t)
 		}

@@ -53,6 +53,25 @@ func TestFaultsOfTCP(t *testing.T) {
 	}
 }
 
+// Two members broadcast the same bytes, but one has lost its links. The receipt for the other's message must not count for its own, because
+// all of its later repairs would wait for the missing one.
+func TestSameBroadcastWhileTCPFails(t *testing.T) {
+	compareDeliveries(t, 1, forSingles, func(w *world) delays {
+		w.tune = func(p *proc) { p.rebroadcast = neverRebroadcasts }
+		all := w.cluster("a", 3)
+		chatter(all, all, time.Second, 3*time.Second) // subscribers hold the first events of each sender
+		time.Sleep(5 * time.Second)
+		w.blockTCP(drop, all[0].ip)
+		all[0].broadcast("same")
+		time.Sleep(lanInterval) // so that the receipt precedes the repair of the second one
+		all[2].broadcast("same")
+		time.Sleep(250 * time.Millisecond)
+		sent := chatter(all[:1], all, 250*time.Millisecond, 2*time.Second)
+		time.Sleep(10 * time.Second)
+		return measure(sent)
+	})
+}
+
 // What Grapevine catches up on when TCP returns must not fill the inbox ahead of new broadcasts.
 func TestLinksReturn(t *testing.T) {
 	for _, rebroadcast := range sample([]rebroadcast{reencodes, rebroadcastsNow}) {
