@@ -72,27 +72,6 @@ module_races() {
 	done
 }
 
-# flakes runs the quickest tests of the modules of .ci/run 1,000 times, to find rare failures.
-# GRAPEVINE_BUDGET overrides the CPU time for the repetitions, and so how many tests are repeated. They run in a network namespace
-# that has only loopback, so that their many connections do not use up the machine's ports. It requires root and Linux.
-flakes() {
-	need_root
-	command -v ip >/dev/null || debian iproute2
-	go -C .ci/tools build -o "$out/repeater" ./repeat
-	modules test_binaries >"$out/binaries"
-	unshare --net sh -c 'ip link set lo up && exec "$@"' sh "$out/repeater" -budget="${GRAPEVINE_BUDGET:-25m}" "$out/binaries"
-}
-
-# test_binaries builds the tests of each package of the current module, and prints the binary's path and the package's directory.
-test_binaries() {
-	local dir binary
-	go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.Dir}}{{end}}' ./... | while read -r dir; do
-		binary=$(mktemp -d -p "$out")/${dir##*/}.test
-		go test -c -vet=off -ldflags=-w -o "$binary" "$dir" >&2
-		printf '%s\t%s\n' "$binary" "$dir"
-	done
-}
-
 # check_module performs the checks of .ci/run on the module in directory $1.
 check_module() {
 	go build -modfile=tools.mod -o "$out/staticcheck" honnef.co/go/tools/cmd/staticcheck
