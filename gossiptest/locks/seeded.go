@@ -10,7 +10,7 @@ import (
 
 // releases lists the Go releases that -seeded supports, with the patches that differ between them. Matching text is
 // not enough to support a release, because it can make a goroutine runnable in a place that the patches do not cover.
-// CONTRIBUTING.md describes how to add one.
+// gossiptest/DESIGN.md describes how to add one.
 var releases = map[string]map[string]change{
 	"go1.26": {
 		"hash/maphash/maphash_runtime.go": {edits: nameEdits},

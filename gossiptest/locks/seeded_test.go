@@ -31,7 +31,7 @@ func TestSeededOverlayOfThisGo(t *testing.T) {
 	}
 	patches, err := seededChanges(g)
 	if err != nil {
-		t.Fatalf("%v; see CONTRIBUTING.md for how to port the overlay", err)
+		t.Fatalf("%v; see gossiptest/DESIGN.md for how to port the overlay", err)
 	}
 	files, err := overlay(g, patches)
 	if err != nil {

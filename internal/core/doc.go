@@ -89,5 +89,5 @@
 //   - Nothing is sent under an incarnation that is not durable.
 //   - No input from a peer makes the core panic, block or use unbounded memory.
 //
-// docs/verification.md says how each invariant is tested.
+// docs/verification.md says how the invariants are tested.
 package core
