@@ -11,7 +11,8 @@ import (
 //
 // Releases 4 to 7 recognize the key of an event only if its topic is a plain name. They would take any other key for the
 // application's, and so list it, include it in backups, and delete it with the application's keys. A name that is not plain
-// is therefore replaced by an alias that is.
+// is therefore replaced by an alias that is. The alias ends with a hash, because every plain name is already a topic, so no
+// encoding could be reversible.
 
 const (
 	maxPlainName = 64 // bytes
