@@ -25,9 +25,9 @@ func eventCommand(c *client) *cobra.Command {
 		Short: "Send an event to the watchers of a topic on all nodes",
 		Long: `Send an event to the watchers of a topic on all nodes. Watch a topic with "gossipd watch --topic TOPIC".
 
-TOPIC has up to 64 letters, digits and the characters . _ - and /. PAYLOAD has up to 64 KiB. As with "gossipd put",
-- stands for standard input and @FILE for the contents of a file. Without PAYLOAD, the event is empty, and standard
-input is not read.
+TOPIC has up to 1,024 letters, digits and the characters . _ - / % + and ~. PAYLOAD has up to 64 KiB. As with
+"gossipd put", - stands for standard input and @FILE for the contents of a file. Without PAYLOAD, the event is empty, and
+standard input is not read.
 
 The command returns as soon as this node has the event, and does not wait for watchers. With --replicas, it waits
 until that many directly connected peers have the event, so that it survives a crash of this node.`,
