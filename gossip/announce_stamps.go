@@ -58,7 +58,5 @@ func announcedAt(rec *core.Record) int64 {
 
 // isRepublished reports whether a node has written the announced entry rec again as its own, as it does after a
 // change of its ID, and as earlier releases do with the entries on their disks. That node is alive, but may not have announced
-// the key. The record then carries the age that it had; see ageAtWrite.
-func isRepublished(rec *core.Record) bool {
-	return announcedAge < rec.Keep() && rec.Keep() <= rec.TTL()
-}
+// the key. The record then carries the age that it had.
+func isRepublished(rec *core.Record) bool { return rec.StatedAge() > announcedAge }

@@ -213,17 +213,3 @@ func (v *env) writerOf(r *core.Record) NodeID {
 // isOwn reports whether this incarnation of the node wrote rec, rather than receiving it from a peer or loading it
 // from the Store.
 func isOwn(rec *core.Record) bool { return rec.From == 0 }
-
-// ageAtWrite returns how old rec already was when a node wrote it, in nanoseconds. The result is 0 unless the write
-// was backdated, either because the application supplied its timestamp (a version) or because the node republished
-// an entry from before a restart.
-//
-// The age is not sent separately. It is inferred from rec.Keep, the time for which the record blocks older writes,
-// which the writer sets to at least that age. If Keep exceeds the record's total age, the writer extended Keep to
-// outlast a replaced entry, so the age at the write is unknown and ageAtWrite returns 0.
-func ageAtWrite(rec *core.Record) int64 {
-	if rec.Keep() > rec.Taken-rec.Born {
-		return 0
-	}
-	return rec.Keep()
-}

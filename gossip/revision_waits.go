@@ -134,14 +134,14 @@ func (l *loop) mayHaveReplaced(want, rec *core.Record) bool {
 	now := l.now().Wall
 	switch {
 	case rec != nil && rec.State == wire.Live: // only a repair replaces a value with an older one
-		return want.State != wire.Tombstone && want.Stamp().Wall > now && rec.Horizon() > want.Horizon()
+		return want.State != wire.Tombstone && want.Stamp().Wall > now && rec.IgnoresDeletionsTo() > want.IgnoresDeletionsTo()
 	case want.State != wire.Live:
 		return true
 	case want.TTL() != 0 && want.EndedAt() <= now:
 		return true
 	}
 	// A tombstone remains for as long as the value would have lived, up to the retention period.
-	written := max(want.Stamp().Wall, want.Horizon())
+	written := max(want.Stamp().Wall, want.IgnoresDeletionsTo())
 	return store.After(written, store.Retention(int64(l.cfg.Timers.TombstoneTTL))) <= now
 }
 

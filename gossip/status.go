@@ -254,7 +254,7 @@ func (g *Gossip) Explain(key string) (Explanation, error) {
 		Logical:     rec.Stamp().Logical,
 		Peer:        g.linkPeer(rec.From),
 		Taken:       time.Unix(0, now.Wall).Add(time.Duration(rec.Taken - now.Mono)),
-		Delay:       time.Duration(rec.Taken - rec.Born - ageAtWrite(rec)),
+		Delay:       time.Duration(rec.Taken - rec.Born - rec.AgeAtWrite()),
 	}, nil
 }
 

@@ -18,7 +18,7 @@ func (c *Core) command(cmd *Command) {
 		reply.Err = c.rename(cmd)
 	case OpResolvers:
 		if cmd.Resolvers > 0 && cmd.BeforeStart {
-			c.catchUp.expectPeers()
+			c.catchUp.phase.on(onResolvers)
 		}
 		c.overlay.SetResolvers(cmd.Resolvers)
 		c.sentinel.wake()

@@ -26,7 +26,7 @@ func (c *Core) expireEarly(key string) {
 // noteLostEnd handles the field Evicted of a range of o, before the range is claimed (rule G12). A node that is joining has
 // no earlier entries that the evicted records would have ended.
 func (c *Core) noteLostEnd(l *link, o *origin, seq uint64) {
-	if !o.own && o.NoteMissedEnd(seq) && (o.Covered > 0 || c.catchUp.done) {
+	if !o.own && o.NoteMissedEnd(seq) && (o.Covered > 0 || c.catchUp.phase.isCaughtUp()) {
 		c.event(Event{Kind: WithdrawalsMissed, Link: l.id, Node: l.Node})
 	}
 }

@@ -71,7 +71,7 @@ func (b *byteLimit) compare(node uint64, d *gossippb.NodeDescriptor) {
 // worse than that member. Draining members do not count, because they may be joining with the same low limit. As in
 // LacksRoom, the first nodes of a cluster that has restarted are exempt.
 func (c *Core) IsTooSmall() bool {
-	if limit := c.cfg.Limits.Bytes; limit == 0 || c.bulkBytesUnder(limit) <= limit || c.catchUp.isFirst && c.cfg.HadStore {
+	if limit := c.cfg.Limits.Bytes; limit == 0 || c.bulkBytesUnder(limit) <= limit || c.catchUp.phase.isFirst() && c.cfg.HadStore {
 		return false
 	}
 	hasHigher := false
@@ -119,7 +119,7 @@ func (c *Core) checkOwnLimit() {
 	isOver := limit > 0 && c.bulkBytesUnder(limit) > limit
 	switch {
 	case own.hidesLimit && !isOver && !isFull:
-	case !own.hidesLimit && (isOver && !c.catchUp.isReady || isFull && c.overflow.least > 0):
+	case !own.hidesLimit && (isOver && !c.catchUp.phase.isReady() || isFull && c.overflow.least > 0):
 	default:
 		return
 	}

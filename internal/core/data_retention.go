@@ -66,8 +66,8 @@ func (c *Core) warnIfResurrected(rec *Record, o *origin) {
 		return
 	}
 	collected := c.store.CollectedFor(rec.Key())
-	isImport := rec.Horizon() > collected-t.TombstoneTTL
-	isJoining := !c.catchUp.done || c.now.Mono-c.catchUp.began < bootstrapTimeout || o.HasMissingAfter(0)
+	isImport := rec.IgnoresDeletionsTo() > collected-t.TombstoneTTL
+	isJoining := !c.catchUp.phase.isCaughtUp() || c.now.Mono-c.catchUp.began < bootstrapTimeout || o.HasMissingAfter(0)
 	if rec.Stamp().Wall < collected && !isImport && !isJoining {
 		c.warnAt = c.now.Mono + t.TombstoneTTL/24
 		c.event(Event{Kind: RetentionExceeded, Node: rec.Node, Text: rec.Key()})

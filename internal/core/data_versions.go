@@ -58,7 +58,7 @@ func (c *Core) writeVersion(k *store.Key, cmd *Command, state wire.State) (block
 // the write would have. If the write is a deletion, the key must stay deleted after r expires.
 func (c *Core) absorb(k *store.Key, cmd *Command, state wire.State, age int64) {
 	r := k.Record
-	isRenewal := cmd.Stamp == r.Stamp() && cmd.horizon-r.Horizon() >= c.cfg.Timers.TombstoneTTL/repeatParts
+	isRenewal := cmd.Stamp == r.Stamp() && cmd.horizon-r.IgnoresDeletionsTo() >= c.cfg.Timers.TombstoneTTL/repeatParts
 	if r.State != wire.Tombstone && (isRenewal || state == wire.Tombstone) {
 		loser := NewRecord(wire.Body{Stamp: cmd.Stamp, TTL: cmd.TTL, State: state, Horizon: cmd.horizon})
 		loser.Born = c.now.Mono - age
@@ -87,11 +87,11 @@ func (c *Core) renew(k *store.Key, wall, age int64, isRestored bool) {
 // common, because an application loads its deletions before the node has caught up.
 func (c *Core) defendVersionedDeletion(old, rec *Record) {
 	isOwn := old.State == wire.Tombstone && (old.Node == c.node || old.IsStored())
-	if !isOwn || rec.State == wire.Live || !c.endedBefore(rec, old.Horizon()) || !store.Wins(rec, old) {
+	if !isOwn || rec.State == wire.Live || !c.endedBefore(rec, old.StatedDeletionTime()) || !store.Wins(rec, old) {
 		return
 	}
 	if k := c.store.Key(rec.Key()); k != nil && c.trees.self != nil && !c.state.hasLeft() && !syskeys.IsReserved(rec.Key()) {
-		c.renew(k, old.Horizon(), c.now.Mono-old.Born, true)
+		c.renew(k, old.StatedDeletionTime(), c.now.Mono-old.Born, true)
 	}
 }
 

@@ -92,7 +92,7 @@ func (p *pings) heartbeat(l *link) {
 		l.out.queuePing(request)
 	// Send an empty frame, but only after two full pings since the digest changed, because antiEntropy.compareIdle
 	// needs two to detect a difference.
-	case p.catchUp.done && l.ping.heartbeats > 2 && l.ping.heartbeats%fullPings != 0:
+	case p.catchUp.phase.isCaughtUp() && l.ping.heartbeats > 2 && l.ping.heartbeats%fullPings != 0:
 		l.out.queueKeepalive()
 	default:
 		l.out.queuePing(p.ping(l))

@@ -220,7 +220,7 @@ func (q *quietLinks) isEnabled() bool {
 
 // isServing reports whether this node is neither starting nor stopping.
 func (q *quietLinks) isServing() bool {
-	return q.state == running && q.catchUp.isReady && !q.pings.departure.isStopping
+	return q.state == running && q.catchUp.phase.isReady() && !q.pings.departure.isStopping
 }
 
 // next returns the monotonic time at which quietLinks.due must run next.

@@ -72,7 +72,7 @@ func (c *Core) memberChanged(rec, old *Record) {
 		return
 	}
 	c.gc.described(d.NodeId, d)
-	c.bytes.described(d.NodeId, limitOf(rec, d), !c.catchUp.done)
+	c.bytes.described(d.NodeId, limitOf(rec, d), !c.catchUp.phase.isCaughtUp())
 	c.bytes.compare(d.NodeId, d)
 	if d.NodeId != c.node && d.DialOnly {
 		c.overlay.Remove(d.NodeId) // the node may have had the other role before a restart

@@ -180,6 +180,6 @@ func (c *Core) leave(cmd *Command) (done bool) {
 	}
 	c.state.on(onLeave)
 	c.overlay.Stop()
-	c.departure.beginHandover(cmd, c.catchUp.isReady, isSudden)
+	c.departure.beginHandover(cmd, c.catchUp.phase.isReady(), isSudden)
 	return false
 }

@@ -14,7 +14,7 @@ import (
 // A node never sends under an incarnation that is not durable. After a crash it could otherwise reuse that
 // incarnation for different writes, which peers would discard as duplicates.
 //
-// Whether the node's data is up to date is independent of this state; see catchUp.done and restorePhase.
+// Whether the node's data is up to date is independent of this state; see syncPhase and restorePhase.
 type runState uint8
 
 const (

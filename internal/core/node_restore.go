@@ -89,7 +89,7 @@ func (c *Core) extendBudget(records []*Record) {
 		}
 		size := store.EntryBytes(len(rec.Key()), 0)
 		all, allBytes = all+1, allBytes+size
-		if min(rec.Stamp().Wall, rec.EndedAt()) > c.cfg.Collected {
+		if rec.DeletedAt() > c.cfg.Collected {
 			held, heldBytes = held+1, heldBytes+size
 		}
 	}
@@ -110,7 +110,7 @@ func (c *Core) restoreDue() {
 		c.store.Budget = c.cfg.Limits.budget() // undoes extendBudget
 	}
 	if r.phase == restoreWaits && c.trees.self != nil &&
-		(c.catchUp.done || c.overlay.HasPeers() && c.catchUp.noneAhead || c.Alone()) {
+		(c.catchUp.phase.isCaughtUp() || c.overlay.HasPeers() && c.catchUp.noneAhead || c.Alone()) {
 		r.begin()
 	}
 	if c.now.Mono < r.next() {

@@ -117,7 +117,7 @@ func (c *Core) loadBase() {
 // been running and caught up all along.
 func (c *Core) resume(inc uint64) {
 	c.state.on(onPersisted)
-	c.catchUp.resume()
+	c.catchUp.phase.on(onNoneUnheard)
 	c.setIdentity(c.node, inc)
 	c.loadBase()
 	c.trees.self = c.trees.origin(c.node, inc)

@@ -72,7 +72,7 @@ func (c *Core) Withheld() int { return len(c.withheld.markers) }
 // Lag returns how far the node is behind its peers. The result changes at most once per second, and when the node
 // catches up.
 func (c *Core) Lag() Lag {
-	if c.catchUp.done && c.backlog.report.Since == 0 {
+	if c.catchUp.phase.isCaughtUp() && c.backlog.report.Since == 0 {
 		return Lag{} // the report may still show the progress of catching up, until the next check
 	}
 	return c.backlog.report
@@ -80,13 +80,13 @@ func (c *Core) Lag() Lag {
 
 // CaughtUp reports whether the node has all entries that the cluster had when the node joined. Once true, it stays
 // true.
-func (c *Core) CaughtUp() bool { return c.catchUp.done }
+func (c *Core) CaughtUp() bool { return c.catchUp.phase.isCaughtUp() }
 
 // LacksRoom reports whether the node could not store some of the cluster's entries. It is false for the first nodes of
 // a cluster that has restarted from disk, so that a full cluster is as usable after a restart as it was before. It
 // is also false for a stranded node after OpBootstrap.
 func (c *Core) LacksRoom() bool {
-	return c.overflow.isFull() && !(c.catchUp.isFirst && c.cfg.HadStore) && !(c.catchUp.isNew && c.IsStranded())
+	return c.overflow.isFull() && !(c.catchUp.phase.isFirst() && c.cfg.HadStore) && !(c.catchUp.isNew && c.IsStranded())
 }
 
 // IsStranded reports whether the node has dropped entries and is within its limits again, but has no peer to ask for them.

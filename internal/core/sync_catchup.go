@@ -25,8 +25,8 @@ type catchUp struct {
 	*env
 	pings    *pings
 	overflow *overflow
-	// done reports that the node has caught up. Once the node is running, it never goes back to false.
-	done         bool
+	phase    syncPhase
+
 	searched     bool  // the node has tried every seed, and an application here or nearby is waiting for that
 	restoring    bool  // the node has entries from disk left to publish
 	pollInterval int64 // time between checks while the application is waiting, or 0 if it is not
@@ -40,8 +40,6 @@ type catchUp struct {
 	lost lostPeers // empty once the node is ready
 
 	// The remaining fields are for sync_readiness.go.
-	isReady      bool        // see Core.Ready; implies done
-	isFirst      bool        // the node is done because it found no peer to catch up from
 	isNew        bool        // OpBootstrap has declared that the cluster is new
 	hasAllSeeds  bool        // the last query to the resolvers was not partial; see Input.IsPartial
 	fullRounds   uint8       // the number of times that joinFullCluster has set dialAt
@@ -54,8 +52,11 @@ type catchUp struct {
 // immediately.
 func (u *catchUp) begin() {
 	u.began, u.checkAt = u.now.Mono, u.now.Mono+u.cfg.Timers.Ping
-	u.done = !u.overlay.HasResolvers()
-	u.isReady = u.done
+	if u.overlay.HasResolvers() {
+		u.phase.on(onResolvers)
+	} else {
+		u.phase.on(onNoneUnheard)
+	}
 }
 
 // await makes the node check more often, because the application is waiting for it to catch up.
@@ -75,16 +76,11 @@ func (u *catchUp) await() {
 func (u *catchUp) resolved(others Others, isPartial bool) {
 	u.others, u.hasAllSeeds = others, !isPartial
 	if others == NoOthers && !u.overlay.HasSeeds() && !u.overlay.HasPeers() && !u.isInterrupted() {
-		u.done, u.isReady = true, u.isReady || !isPartial
+		if u.phase.on(onCaughtUp); !isPartial {
+			u.phase.on(onNoneUnheard)
+		}
 	}
 }
-
-// expectPeers marks the node as not caught up, undoing catchUp.begin. It is called if the application added
-// resolvers before it started the node, so that there is a cluster to join after all.
-func (u *catchUp) expectPeers() { u.done, u.isReady = false, false }
-
-// resume marks a resumed, simulated node as caught up.
-func (u *catchUp) resume() { u.done, u.isReady = true, true }
 
 // sawPeer records evidence that another node was running until now; see isSoleSurvivor.
 func (u *catchUp) sawPeer() { u.answeredAt = u.now.Mono }
@@ -100,7 +96,7 @@ func (u *catchUp) checkSoon() { u.checkAt = min(u.checkAt, u.now.Mono+2*u.cfg.Ti
 func (u *catchUp) pingIn(l *link, p *wire.Ping, sameDigest bool) {
 	was, s := l.catchUp.peer, &l.catchUp
 	s.peer, s.heardAt = decodeDistances(p), u.now.Mono
-	if u.isReady {
+	if u.phase.isReady() {
 		return
 	}
 	defer u.reportReadiness()
@@ -116,7 +112,7 @@ func (u *catchUp) pingIn(l *link, p *wire.Ping, sameDigest bool) {
 	if sameDigest || p.Same {
 		u.syncedWith(l, s.peer)
 	}
-	if !u.done && u.state.started() && s.peer.toSearching > 0 &&
+	if !u.phase.isCaughtUp() && u.state.started() && s.peer.toSearching > 0 &&
 		(!u.searched || u.distances().encode() > l.catchUp.reported) {
 		u.checkSoon() // other nodes are waiting for this node's updated distances
 	}
@@ -124,7 +120,7 @@ func (u *catchUp) pingIn(l *link, p *wire.Ping, sameDigest bool) {
 
 // next returns the monotonic time at which catchUp.due must run next.
 func (u *catchUp) next() int64 {
-	if u.isReady || !u.state.started() {
+	if u.phase.isReady() || !u.state.started() {
 		return never
 	}
 	return u.checkAt
@@ -138,7 +134,7 @@ func (u *catchUp) due() {
 		return
 	}
 	defer u.reportReadiness()
-	if u.done {
+	if u.phase.isCaughtUp() {
 		u.checkReadiness()
 		return
 	}
@@ -163,7 +159,7 @@ func (u *catchUp) due() {
 		}
 		if l.catchUp.reachedTarget() {
 			l.catchUp.target, l.catchUp.targetAt = nil, 0
-			if u.syncedWith(l, l.catchUp.targetPeer); u.done {
+			if u.syncedWith(l, l.catchUp.targetPeer); u.phase.isCaughtUp() {
 				return
 			}
 		}
@@ -184,12 +180,13 @@ func (u *catchUp) due() {
 	switch {
 	case peers == 0 && isInterrupted:
 	case peers == 0:
-		u.done = (late || u.others == NoOthers && u.isAlone()) && u.knowsOnlyItself() || u.isSoleSurvivor() || u.isNew && u.isAlone()
-		u.isFirst = u.done
+		if (late || u.others == NoOthers && u.isAlone()) && u.knowsOnlyItself() || u.isSoleSurvivor() || u.isNew && u.isAlone() {
+			u.phase.on(onNoneAhead)
+		}
 	case nearest > 0 && hasReady:
 		u.joinFullCluster(holdsAll)
 	case first && holdsAll && !isInterrupted:
-		u.done, u.isFirst = true, true
+		u.phase.on(onNoneAhead)
 	case nearest == 0 || first:
 		u.askMarks(func(d distances) bool { return d.toCaughtUp == nearest }, nearest == 0)
 	}
@@ -365,11 +362,11 @@ func decodeDistances(p *wire.Ping) distances {
 // dropped entries does not count as caught up.
 func (u *catchUp) distances() distances {
 	isFull := u.overflow.isFull()
-	if u.isReady && !isFull {
+	if u.phase.isReady() && !isFull {
 		return distances{}
 	}
 	toReady := uint8(farBehind)
-	if u.isReady {
+	if u.phase.isReady() {
 		toReady = 0
 	}
 	toCaughtUp, toSearching, toRestoring := uint8(farBehind), uint8(farSearch), uint8(farRestoring)
@@ -387,7 +384,7 @@ func (u *catchUp) distances() distances {
 	}
 	d := distances{toReady: toReady, toCaughtUp: toCaughtUp}
 	switch {
-	case u.done && !isFull:
+	case u.phase.isCaughtUp() && !isFull:
 		d.toCaughtUp = 0
 	case toCaughtUp < farBehind:
 	case u.restoring:

@@ -24,7 +24,7 @@ type lostPeers struct {
 // linkLost is called when l no longer carries gossip.
 func (u *catchUp) linkLost(l *link) {
 	u.sawPeer()
-	if u.isReady || l.IsLeaf {
+	if u.phase.isReady() || l.IsLeaf {
 		return
 	}
 	lost := claim{node: l.Node, inc: l.hs.inc, heardAt: u.now.Mono}
@@ -52,7 +52,7 @@ func (u *catchUp) mayBeAhead(l *link) bool {
 	case s.syncedAt != 0:
 		return false
 	case s.heardAt != 0:
-		return s.peer.toReady == 0 || s.peer.toCaughtUp == 0 && !u.done
+		return s.peer.toReady == 0 || s.peer.toCaughtUp == 0 && !u.phase.isCaughtUp()
 	}
 	// The peer's first ping may have been queued behind its data. But the nodes of a new cluster close many surplus and
 	// duplicate links at that stage, which must not delay them.
@@ -111,7 +111,7 @@ func (u *catchUp) lacksLostWrites(onlyLive bool) bool {
 
 // isInterrupted reports whether the node must not conclude that there is no node to catch up from.
 func (u *catchUp) isInterrupted() bool {
-	return !u.isReady && (u.awaitsPeer(u.lost.ahead) || u.lacksLostWrites(false))
+	return !u.phase.isReady() && (u.awaitsPeer(u.lost.ahead) || u.lacksLostWrites(false))
 }
 
 // IsInterrupted reports whether the node has recently lost a peer from which it was catching up, and still waits for that

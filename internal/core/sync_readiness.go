@@ -18,7 +18,45 @@ import (
 // OpBootstrap waives the condition on the seeds, for a cluster that is new although some of them do not answer.
 //
 // Most nodes catch up from a ready peer, and so reach both states together. Pings carry the distance to the nearest
-// ready node; see distances.toReady.
+// ready node; see distances.toReady. Package gossip adds the conditions on limits and the disk; see readiness.obstacle there.
+
+// A syncPhase says how far a starting node has come. Once the node is running, it only advances.
+type syncPhase uint8
+
+const (
+	joining       syncPhase = iota // the node may be missing entries that the cluster has
+	caughtUp                       // it has the entries of a peer that has caught up, or its partial list of seeds is empty
+	caughtUpFirst                  // it has found no peer to catch up from, and assumes that it is one of the first nodes
+	ready
+	readyFirst // it is ready, and has not compared its entries with a ready peer: it is one of the first nodes
+)
+
+// A syncEvent is something that a node has established about its entries.
+type syncEvent uint8
+
+const (
+	onResolvers   syncEvent = iota // before it starts: it has resolvers, so there may be a cluster to join
+	onNoneAhead                    // no reachable node has caught up, and it has what its peers have
+	onCaughtUp                     // see the phase caughtUp
+	onReadyPeer                    // it has what a ready peer had
+	onNoneUnheard                  // no node exists that could hold more, or OpBootstrap says so
+)
+
+// syncTransitions gives the next syncPhase for each phase and event.
+var syncTransitions = [...][5]syncPhase{
+	joining:       {onResolvers: joining, onNoneAhead: caughtUpFirst, onCaughtUp: caughtUp, onReadyPeer: ready, onNoneUnheard: ready},
+	caughtUp:      {onResolvers: joining, onNoneAhead: caughtUp, onCaughtUp: caughtUp, onReadyPeer: ready, onNoneUnheard: ready},
+	caughtUpFirst: {onResolvers: joining, onNoneAhead: caughtUpFirst, onCaughtUp: caughtUpFirst, onReadyPeer: ready, onNoneUnheard: readyFirst},
+	ready:         {onResolvers: joining, onNoneAhead: ready, onCaughtUp: ready, onReadyPeer: ready, onNoneUnheard: ready},
+	readyFirst:    {onResolvers: joining, onNoneAhead: readyFirst, onCaughtUp: readyFirst, onReadyPeer: ready, onNoneUnheard: readyFirst},
+}
+
+// on applies the event e. It is the only way in which a syncPhase changes.
+func (p *syncPhase) on(e syncEvent) { *p = syncTransitions[*p][e] }
+
+func (p syncPhase) isCaughtUp() bool { return p != joining }
+func (p syncPhase) isReady() bool    { return p >= ready }
+func (p syncPhase) isFirst() bool    { return p == caughtUpFirst || p == readyFirst }
 
 // syncedWith records that this node has everything that the peer of l had when it reported the given distances.
 //
@@ -29,9 +67,10 @@ func (u *catchUp) syncedWith(l *link, peer distances) {
 	if u.lost.forget(l.Node); u.lacksLostWrites(peer.isComplete()) {
 		return
 	}
-	u.done = u.done || peer.toCaughtUp == 0
 	if peer.isComplete() {
-		u.isReady, u.isFirst = true, false
+		u.phase.on(onReadyPeer)
+	} else if peer.toCaughtUp == 0 {
+		u.phase.on(onCaughtUp)
 	}
 }
 
@@ -52,12 +91,12 @@ func (u *catchUp) joinFullCluster(holdsAll bool) {
 		return l.phase == linked && !l.IsLeaf && (u.isReceiving(l) || l.catchUp.syncedAt == 0 && l.catchUp.targetAt == 0)
 	}
 	rounds := min(u.overlay.Size(), maxFullRounds)
-	if !u.done && u.distances().toCaughtUp < farBehind {
+	if !u.phase.isCaughtUp() && u.distances().toCaughtUp < farBehind {
 		rounds *= completeRoundsFactor
 	}
 	isExhausted := int(u.fullRounds) > rounds
 	if holdsAll || isExhausted && !slices.ContainsFunc(u.links.all, isBusy) {
-		u.done, u.isReady, u.isFirst = true, true, false
+		u.phase.on(onReadyPeer)
 		return
 	}
 	u.askMarks(func(distances) bool { return true }, false)
@@ -118,7 +157,7 @@ func (u *catchUp) checkReadiness() {
 	u.checkAt = now + period/2
 	holdsAll := syncedAt != 0 && syncedAt > now-syncedPings*period
 	switch {
-	case u.isReady:
+	case u.phase.isReady():
 	case hasComplete:
 		u.askMarks(distances.isComplete, true)
 	case nearest == 0:
@@ -126,9 +165,11 @@ func (u *catchUp) checkReadiness() {
 	case !hasSeeds || nearest < farBehind || u.restoring || u.isInterrupted():
 		u.checkAt = now + period
 	case syncedAt == never: // the node has no peer, so it has not compared its entries with those of any live member
-		u.isReady = now >= u.seedsFoundAt && (u.isNew || u.overlay.Size() == 1)
+		if now >= u.seedsFoundAt && (u.isNew || u.overlay.Size() == 1) {
+			u.phase.on(onNoneUnheard)
+		}
 	case holdsAll && syncedAt >= settledAt:
-		u.isReady = true
+		u.phase.on(onNoneUnheard)
 	default:
 		u.askMarks(func(distances) bool { return true }, false)
 	}
@@ -137,7 +178,7 @@ func (u *catchUp) checkReadiness() {
 // reportReadiness pings the peers that are not ready if a ready node is nearer than they were told. A busy link has no
 // heartbeats, so they might otherwise not find out.
 func (u *catchUp) reportReadiness() {
-	if u.isReady {
+	if u.phase.isReady() {
 		u.lost = lostPeers{}
 	}
 	toReady := u.distances().toReady
@@ -153,13 +194,13 @@ func (u *catchUp) reportReadiness() {
 
 // Ready reports whether the node has caught up without assuming that unreachable nodes hold nothing. Once true, it
 // stays true. It does not take into account the entries that the node could not store.
-func (c *Core) Ready() bool { return c.catchUp.isReady }
+func (c *Core) Ready() bool { return c.catchUp.phase.isReady() }
 
 // FindsNoneReady reports whether the node has heard from a peer, and knows of no ready node. Its seeds may then list only a
 // part of the cluster, so the driver should pass the peers of the previous run in InRemembered.
 func (c *Core) FindsNoneReady() bool {
 	isHeard := func(l *link) bool { return l.phase == linked && !l.IsLeaf && l.catchUp.heardAt != 0 }
-	return !c.catchUp.isReady && slices.ContainsFunc(c.links.all, isHeard) && c.catchUp.distances().toReady == farBehind
+	return !c.catchUp.phase.isReady() && slices.ContainsFunc(c.links.all, isHeard) && c.catchUp.distances().toReady == farBehind
 }
 
 // UnknownAddrs returns those of addrs that the node would not dial anyway, as seeds or as the addresses of live members.

@@ -19,10 +19,6 @@ func (r *Record) IsAnnounced() bool {
 	return r.Stamp().Logical&^(AnnouncedMark-1) == AnnouncedMark && r.State != wire.Tombstone
 }
 
-// isWithdrawal reports whether r is the bounded tombstone of an announced entry. Its writer makes it last for a whole
-// AnnouncedTTL, however old the entry was, so that the order of the deadlines is the order of deletion.
-func (r *Record) isWithdrawal() bool { return r.State == wire.Tombstone && r.Keep() == AnnouncedTTL }
-
 // excessWithdrawn returns the number of withdrawals above the Budget.
 func (s *Store) excessWithdrawn() int {
 	b, n := &s.Budget, s.classCount[Withdrawn]

@@ -205,7 +205,7 @@ func (s *Store) MayHaveEvicted(rec *Record, o *Origin) bool {
 	if o.gaps == nil || rec.Seq > o.gaps.evictedSeq {
 		return false
 	}
-	return !s.isRetained(rec) || rec.deletedAt() <= s.CollectedFor(rec.Key())
+	return !s.isRetained(rec) || rec.DeletedAt() <= s.CollectedFor(rec.Key())
 }
 
 // IsOnlyRecord reports whether rec is the only record that keeps its origin in the digest.

@@ -249,15 +249,3 @@ func (k *Key) LastWrite(o *Origin) uint64 {
 	}
 	return 0
 }
-
-// rejectOlderUntil returns the monotonic time until which the writer of rec asked for older writes of the key to be
-// rejected, or 0 if it set no such time.
-func rejectOlderUntil(rec *Record) int64 {
-	switch {
-	case rec.State == wire.Tombstone:
-		return rec.Expires()
-	case rec.Keep() != 0:
-		return After(rec.Born, rec.Keep())
-	}
-	return 0
-}

@@ -196,11 +196,10 @@ func (r *Record) Stamp() wire.Stamp { return wire.Stamp{Wall: r.wall, Logical: r
 // TTL returns the time to live in nanoseconds, or 0 if the entry never expires.
 func (r *Record) TTL() int64 { return r.time(hasTTL) }
 
-// Keep returns the nanoseconds for which older writes of the key must be rejected; see [wire.Body].
+// Keep returns the field of that name in [wire.Body]. To interpret it, use the methods in record_times.go.
 func (r *Record) Keep() int64 { return r.time(hasKeep) }
 
-// Horizon returns the wall time up to which a value ignores deletions, or at which a tombstone was made; see
-// [wire.Body].
+// Horizon returns the field of that name in [wire.Body]. To interpret it, use the methods in record_times.go.
 func (r *Record) Horizon() int64 { return r.time(hasHorizon) }
 
 // UsesReserve reports whether r may use the capacity that is reserved for running the cluster.

@@ -11,13 +11,13 @@ package store
 
 // PutStored adds a record that was restored from disk. Its key must not be in the store yet.
 func (s *Store) PutStored(now int64, rec *Record) Change {
-	k := &Key{RejectOlderUntil: rejectOlderUntil(rec)}
+	k := &Key{RejectOlderUntil: rec.rejectOlderUntil()}
 	s.setRecord(now, k, rec)
 	return Change{Kind: kindOf(k.Record, nil), Record: k.Record, Redundant: true}
 }
 
 // IsDeletion reports whether rec, a record from disk, is a lasting deletion; see GCClass.isLasting.
-func (s *Store) IsDeletion(rec *Record) bool { return s.classOf(rec) == Recent }
+func (s *Store) IsDeletion(rec *Record) bool { return s.retentionOf(rec, 0).class == Recent }
 
 // Disown clears the origin of k's record, as if the record had been restored from disk. This lets the caller
 // republish it as a local write with the same timestamp, which the caller must do immediately.

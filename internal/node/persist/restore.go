@@ -64,7 +64,7 @@ func (s *State) Load(ctx context.Context, instance uint64) (r *LastRun, err erro
 	for _, rec := range r.Records {
 		key := rec.Key()
 		switch {
-		case rec.IsAnnounced() && rec.Keep() <= rec.TTL():
+		case rec.IsAnnounced() && !rec.HasReplacedLongerLived():
 			// Only its writer may publish an announcement. Even an expired record would be republished, as a tombstone, if the
 			// node's limits kept it from storing the cluster's copy.
 		case !syskeys.IsReserved(key):

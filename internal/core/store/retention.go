@@ -1,0 +1,92 @@
+package store
+
+import "github.com/grapevine-go/grapevine/internal/wire"
+
+// A dead record, which is a tombstone or an expired record, stays in the store so that an older write of its key cannot bring
+// the key back. [Wins] says which writes it rejects, and policy.retention says for how long. There are two exceptions. A store
+// that exceeds its budget evicts records sooner; see evict.go. In legacy mode, a record also stays for as long as any entry that
+// it replaced could still be live; see Store.collect.
+
+// GCClass is the garbage-collection class of a record. It determines how long a dead record is retained, and which
+// budget it counts against.
+type GCClass uint8
+
+// The garbage-collection classes.
+const (
+	NotDead   GCClass = iota // a live entry
+	Lapsed                   // an expired record that is not retained as a deletion
+	Recent                   // a deletion that is younger than tombstoneTTL
+	Aged                     // a deletion that is older than tombstoneTTL, and no longer part of the digest
+	Brief                    // a bounded tombstone (see Record.IsBounded) that is needed for at most tombstoneTTL
+	Withdrawn                // like Brief, for the tombstone of an announced entry
+	numClasses
+)
+
+// isLasting reports whether a record of class c is a lasting deletion, whose eviction can bring a key back for good.
+func (c GCClass) isLasting() bool { return c == Recent || c == Aged }
+
+// isBrief reports whether a record of class c is a bounded tombstone that is collected before it would age.
+func (c GCClass) isBrief() bool { return c == Brief || c == Withdrawn }
+
+// Retention returns how long a tombstone is retained before it is garbage-collected, in nanoseconds.
+func Retention(tombstoneTTL int64) int64 {
+	return retentionFactor * min(tombstoneTTL, MaxDuration/retentionFactor)
+}
+
+// RetainedUntil returns the monotonic time at which ttl nanoseconds have passed since r was deleted or expired. It
+// does not count from the arrival of r, so that forwarding the record does not extend its retention.
+func (r *Record) RetainedUntil(now, ttl int64) int64 { return After(r.Ended(now), ttl) }
+
+// A policy holds the settings that determine the retention of the dead records of one key.
+type policy struct {
+	tombstoneTTL int64 // in nanoseconds
+	isRetained   bool  // see Store.Retains; it is false for the keys of the protocol
+	isLegacy     bool  // see Store.KeepAll
+	keepsBounded bool  // see Store.KeepsBounded
+}
+
+// A retention says how long a dead record stays. Its times are monotonic.
+type retention struct {
+	class GCClass // never Aged, because that class begins at until
+	until int64   // when the record is collected, unless extendedTo is later
+	// extendedTo is when a record that stays beyond until is collected, or 0. The store asks again at until, because the
+	// policy may have changed by then.
+	extendedTo int64
+}
+
+// retention returns how long the dead record r stays, as seen at the monotonic time now. This is rule G2.
+func (p policy) retention(r *Record, now int64) retention {
+	// Earlier releases collect every dead record after tombstoneTTL, so that is how long it is part of the digest.
+	digested := r.RetainedUntil(now, p.tombstoneTTL)
+	if r.IsBounded() && r.Keep() <= p.tombstoneTTL {
+		brief := retention{class: Brief, until: r.neededUntil()}
+		if r.isWithdrawal() {
+			brief.class = Withdrawn
+		}
+		if p.keepsBounded {
+			brief.extendedTo = digested
+		}
+		return brief
+	}
+	if r.IsAnnounced() {
+		// Nodes expire such an entry early at different times, but their digests differ unless they collect it together.
+		digested = r.RetainedUntil(now+AnnouncedTTL, p.tombstoneTTL)
+	}
+	// A value that has replaced one with a much longer TTL has in effect deleted it, so its record is retained like a tombstone.
+	isDeletion := r.State == wire.Tombstone || p.isRetained && outlasts(r, r.Keep(), p.tombstoneTTL)
+	switch {
+	case !isDeletion:
+		return retention{class: Lapsed, until: digested}
+	case !p.isRetained || p.isLegacy:
+		return retention{class: Recent, until: digested}
+	}
+	return retention{class: Recent, until: digested, extendedTo: min(r.RetainedUntil(now, Retention(p.tombstoneTTL)), r.neededUntil())}
+}
+
+// retentionOf applies the policy of the store to r. For a live entry it returns the zero value, whose class is NotDead.
+func (s *Store) retentionOf(r *Record, now int64) retention {
+	if r.State == wire.Live {
+		return retention{}
+	}
+	return policy{s.tombstoneTTL, s.Retains(r.Key()), s.keepsAll, s.KeepsBounded}.retention(r, now)
+}
