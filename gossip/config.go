@@ -106,7 +106,7 @@ type Config struct {
 	// [Limits.Tombstones] or another limit. Name the keys that must not come back after a node was absent, however many other
 	// keys were deleted meanwhile. In a prefix, "*" stands for any text, as in "tenant:*:blocked:". A prefix must not be empty.
 	//
-	// Protected tombstones count toward the same limits, and are evicted only once they make up 15/16 of the tombstones, because other
+	// Protected tombstones count toward the same limits, and are evicted only once they fill 15/16 of one, because other
 	// deletions also need time to spread. The setting does not extend the retention period, persist anything, or apply to
 	// ephemeral and announced entries. Set it on all nodes; it can be changed one node at a time.
 	ProtectDeletions []string

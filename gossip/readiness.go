@@ -24,7 +24,7 @@ import (
 // advertises, or its address in the other IP family, or after [Gossip.Bootstrap]. If the resolvers list only the node
 // itself, it first waits up to a minute for the peers that its Store remembers, unless they had all left. A node without
 // resolvers has no cluster to join, and is ready immediately. A node that loses a link while it is catching up waits a
-// minute for that peer's data before it takes itself for one of the first nodes.
+// minute for that peer's data. Only then do the conditions for the first nodes apply to it.
 //
 // A ready node stays ready until it drains or stops, even if it is later partitioned, full or behind. Those conditions
 // can affect all nodes together, and must not take them all out of service; see [Status] to monitor them.

@@ -158,8 +158,8 @@ type Timers struct {
 	// Resolve is the minimum time between two queries to the resolvers, which supply the seed addresses. It applies
 	// in two situations: while the node has no links, and while none of the seeds has answered yet.
 	Resolve int64
-	// TombstoneTTL is how long the record of an expired entry is kept. Tombstones are kept longer, for
-	// Retention(TombstoneTTL).
+	// TombstoneTTL is how long most records of expired entries are kept. Most tombstones are kept longer, for
+	// Retention(TombstoneTTL). See retention.go in package store for the exceptions.
 	TombstoneTTL int64
 	// MaxSkew is how far a received timestamp may be ahead of the local clock and still advance the hybrid logical
 	// clock.

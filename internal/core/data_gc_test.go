@@ -127,7 +127,7 @@ func TestTTLDoesNotGrowAlongHops(t *testing.T) {
 
 // An expired record is retained for TombstoneTTL, and a tombstone for 30 times as long. A record that replaced a
 // longer-lived entry is retained until that entry would have expired, up to the same limit. While any member runs
-// an earlier release, a record is retained for as long as an older write of its key may be live anywhere.
+// release 1 or 2, a record is retained for as long as an older write of its key may be live anywhere.
 func TestTombstoneAndExpiredRecordRetention(t *testing.T) {
 	const maxTTL = 24 * hour
 	a, b := core.Origin{Node: 20, Incarnation: 100}, core.Origin{Node: 21, Incarnation: 100}

@@ -10,7 +10,7 @@ const (
 	// AnnouncedMark is the highest bit that is set in the logical counter of an announced entry's timestamp.
 	AnnouncedMark = 1 << 28
 
-	// AnnouncedTTL is the TTL of an announced entry in nanoseconds, and also how long a withdrawal is retained.
+	// AnnouncedTTL is the TTL of an announced entry in nanoseconds, and also the Keep of a withdrawal.
 	AnnouncedTTL = 3600e9
 )
 
