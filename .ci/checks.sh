@@ -285,6 +285,7 @@ week() { .ci/week; }
 # each example that simulates a cluster without the runtime overlay. GRAPEVINE_RUNS sets another number.
 reproducible() {
 	local dir tests fifth=$(((${GRAPEVINE_RUNS:-$(portion 200)} + 4) / 5))
+	((fifth >= 10)) || fifth=10 # with fewer runs, a test may not reach the states that it names with Sometimes
 	while read -r dir tests; do
 		echo "--- $dir"
 		go -C "$dir" test -c -o "$out/reproducible" .
