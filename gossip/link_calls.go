@@ -76,9 +76,9 @@ func (m callMembers) Name(id uint64) string   { return m.nodeName(NodeID(id)) }
 func (m callMembers) IsAlive(id uint64) bool  { return m.roster.isAlive(NodeID(id)) }
 func (m callMembers) IsBarred(id uint64) bool { return m.roster.isBarred(id) }
 
-func (m callMembers) IsMember(id uint64) bool {
+func (m callMembers) Incarnation(id uint64) uint64 {
 	incarnation, _ := m.roster.liveIncarnation(NodeID(id), m.roster.now())
-	return incarnation != 0
+	return incarnation
 }
 
 func (m callMembers) Descriptor(id uint64) *NodeDescriptor { return m.roster.descriptor(NodeID(id)) }

@@ -79,6 +79,23 @@ func TestIdleConnectionsOutliveCutRelay(t *testing.T) {
 	})
 }
 
+// A relay that loses power closes no connection. If it is back at once, no gossip link times out either.
+func TestIdleConnectionsOutliveRestartOfRelay(t *testing.T) {
+	const hubs = 3
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, hubs+2, func(host int, cfg *gossip.Config) { cfg.Interval, cfg.DialOnly = 0, host >= hubs })
+		for relay := range hubs + 1 {
+			s.RunFor(10 * time.Second)
+			ctx, cancel := context.WithTimeout(s.Context(), 2*time.Second)
+			if _, err := echo.Call(ctx, c.App(hubs), c.App(hubs+1).Gossip.GetNodeID(), ""); err != nil {
+				s.Errorf("after %d restarts: %v", relay, err)
+			}
+			cancel()
+			s.Faults(fault.Fault{Kind: fault.Silence, At: s.Now(), For: 10 * time.Millisecond, Nodes: []int{relay % hubs}})
+		}
+	})
+}
+
 // The silence of a quiet gossip link is no sign of a dead path, so its loss must not end the calls to its peer.
 func TestCallOutlivesQuietLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

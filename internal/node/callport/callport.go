@@ -76,8 +76,8 @@ type Members interface {
 	// Name returns the name of a member, or "".
 	Name(id uint64) string
 
-	// IsMember reports whether a node has joined, and has neither left nor failed.
-	IsMember(id uint64) bool
+	// Incarnation returns the incarnation of a node that has joined, and has neither left nor failed. Otherwise it returns 0.
+	Incarnation(id uint64) uint64
 
 	// IsAlive reports whether a node is a member that is not suspected.
 	IsAlive(id uint64) bool

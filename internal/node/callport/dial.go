@@ -242,7 +242,7 @@ func (p *Port) relaysTo(desc *gossippb.NodeDescriptor) []uint64 {
 		slices.SortStableFunc(group, func(a, b uint64) int { return cmp.Compare(rank(a), rank(b)) })
 	}
 	return slices.DeleteFunc(append(theirs, ours...), func(id uint64) bool {
-		return id == p.cfg.Self() || id == desc.GetNodeId() || !p.cfg.Members.IsMember(id) || !hasRoutes(p.cfg.Members.Descriptor(id))
+		return id == p.cfg.Self() || id == desc.GetNodeId() || p.cfg.Members.Incarnation(id) == 0 || !hasRoutes(p.cfg.Members.Descriptor(id))
 	})
 }
 

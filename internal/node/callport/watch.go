@@ -48,6 +48,8 @@ type callLink struct {
 	nodes   atomic.Pointer[[]uint64] // the peer, and the relays that this node knows of
 	isDead  atomic.Bool
 
+	incarnations sync.Map // the incarnation that each of the nodes had when it was added, by node ID, if it was a member
+
 	mayLeadToCaller atomic.Bool // the handshake has ended, and requests may arrive over the connection
 	isRelayed       atomic.Bool // this node passes on the frames of another node's connection
 }
@@ -101,6 +103,11 @@ func (p *Port) Plaintext() (conns []PlaintextConn) {
 func (k *callLink) passes(ids ...uint64) {
 	nodes := slices.Compact(slices.Concat(*k.nodes.Load(), ids))
 	k.nodes.Store(&nodes)
+	for _, id := range ids {
+		if n := k.port.cfg.Members.Incarnation(id); n != 0 {
+			k.incarnations.Store(id, n)
+		}
+	}
 }
 
 // SendBatch implements [transport.Batcher], whether or not the transport's link does.
@@ -172,16 +179,20 @@ func (p *Port) LinkDown(peer uint64, heardAt int64) {
 }
 
 // checkRelays returns an error if the connection k to peer passes through a member that is banned. On the caller, it also
-// does so if the member is suspected while k is silent, because another relay may then serve the caller.
+// does so if k is silent and the member is suspected or has restarted, because another connection may then serve the caller.
 func (p *Port) checkRelays(k *callLink, peer uint64) error {
 	for _, id := range *k.nodes.Load() {
 		switch {
 		case id == peer:
 		case p.cfg.Members.IsBarred(id):
 			return fmt.Errorf("the relay, %v, is banned", nodelog.Peer{NodeID: id, Name: p.cfg.Members.Name(id)})
-		case k.mayLeadToCaller.Load():
-		case p.cfg.Clock.Now().Mono-k.heardAt.Load() > int64(callQuiet) && !p.cfg.Members.IsAlive(id) && p.cfg.Members.Descriptor(id) != nil:
+		case k.mayLeadToCaller.Load(), p.cfg.Clock.Now().Mono-k.heardAt.Load() <= int64(callQuiet):
+		case !p.cfg.Members.IsAlive(id) && p.cfg.Members.Descriptor(id) != nil:
 			return fmt.Errorf("the relay, %v, is suspected of having failed", nodelog.Peer{NodeID: id, Name: p.cfg.Members.Name(id)})
+		default:
+			if was, ok := k.incarnations.Load(id); ok && p.cfg.Members.Incarnation(id) > was.(uint64) {
+				return fmt.Errorf("the relay, %v, has restarted", nodelog.Peer{NodeID: id, Name: p.cfg.Members.Name(id)})
+			}
 		}
 	}
 	return nil
