@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -155,6 +156,9 @@ func (r *repair) checkTime(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if old := slices.DeleteFunc(slices.Clone(c.Unknown), g.appliesRepairs); len(old) > 0 {
+			return fmt.Errorf("%w: release 3 or earlier runs on %s, which would keep the key deleted", ErrTooFewPeers, g.listMembers(old))
+		}
 		// Two roll calls remain, and each may have to wait for one that is in progress.
 		ping, took := g.cfg.Timers.Ping, time.Duration(c.Took)
 		least, need := ping/10, 4*took
@@ -179,6 +183,13 @@ func (r *repair) checkTime(ctx context.Context) error {
 			return fmt.Errorf("%w: the repair needs about %v", context.DeadlineExceeded, need.Round(time.Millisecond))
 		}
 	}
+}
+
+// appliesRepairs reports whether a member lets a value override a tombstone with a later timestamp. Release 4 began to do so, and
+// to list its capabilities.
+func (g *Gossip) appliesRepairs(id uint64) bool {
+	d := g.roster.descriptor(NodeID(id))
+	return d == nil || d.GetCapabilities() != 0
 }
 
 // awaitDeletion waits until all members have the current record of the key, and returns that record. It is normally a tombstone.

@@ -53,6 +53,7 @@ const (
 	minRolled = 4
 
 	firstWithServices = 4 // the first release that has calls, events and counters
+	firstWithHorizon  = 4 // the first release in which a value can override a tombstone with a later timestamp
 	firstWithRoutes   = 5 // the first release in which dial-only nodes can be called
 	firstWithLimiter  = 5 // the first release that has rate limiters
 	firstWithGuard    = 5 // the first release that does not delete the descriptor of a live member
@@ -130,7 +131,7 @@ func run(dirs []string, opts *options) error {
 			return c.awaitRevisions(released, current, step)
 		}
 		scenarios[fmt.Sprint("repair with build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.repair(released, current, step)
+			return c.repair(released, current, build >= firstWithHorizon, step)
 		}
 		scenarios[fmt.Sprint("announcements with build ", build)] = func(c *cluster, step func(string, ...any)) error {
 			return c.announce(released, current, build, step)
@@ -161,7 +162,7 @@ func run(dirs []string, opts *options) error {
 		if build < firstWithServices {
 			continue
 		}
-		if !opts.short {
+		if build > firstWithServices && !opts.short { // one run of release 4 can never publish on more than 256 topics
 			deploys[fmt.Sprint("rooms with build ", build)] = func(c *cluster, step func(string, ...any)) error {
 				return c.upgradeRooms(filepath.Join(dirs[i], "rooms"), filepath.Join(dirs[len(dirs)-1], "rooms"), step)
 			}
