@@ -8,7 +8,8 @@
 // is closed.
 //
 // If the tenant is "many", it instead makes one request that costs the whole limit for each of n tenants, which needs
-// release 6 or later. If it is "flood", it makes one ordinary request for each of n others.
+// release 6 or later. If it is "limited", it makes no request, and prints how many of those tenants would be refused.
+// If it is "flood", it makes one ordinary request for each of n others.
 //
 // A build that has SetTenantLimit uses it to give the tenant "own" the same limit.
 package main
@@ -51,6 +52,10 @@ func main() {
 			switch tenant {
 			case "many":
 				ok = any(limiter).(interface{ AllowN(string, int) bool }).AllowN(fmt.Sprint(tenant, i), 20)
+			case "limited":
+				ok = any(limiter).(interface {
+					Delay(string, int) time.Duration
+				}).Delay(fmt.Sprint("many", i), 20) > 0
 			case "flood":
 				ok = limiter.Allow(fmt.Sprint(tenant, i))
 			default:

@@ -44,6 +44,7 @@ func (c *cluster) shareLimit(released, current string, copiesBuckets bool, step 
 // the buckets are then larger than any that the released build writes, and the flood exceeds the number of its buckets.
 func (c *cluster) shareManyTenants(released, current string, step func(string, ...any)) error {
 	const tenants, flood = 20_000, 150_000
+	const evicted = tenants / 100 // the most that the released build may evict
 	send := func(id int, tenant string, requests, least, most int) func() error {
 		return func() error {
 			admitted, err := c.request(id, tenant, requests)
@@ -53,13 +54,28 @@ func (c *cluster) shareManyTenants(released, current string, step func(string, .
 			return err
 		}
 	}
-	pause := func(id int) func() error { return send(id, "pause", 10, 0, 10) } // takes four seconds
+	// await gives the reports four seconds to arrive. It then waits until the node limits the given number of tenants, because
+	// copying the buckets takes longer than that on a busy machine.
+	await := func(id, want int) func() error {
+		return func() error {
+			_, err := c.request(id, "pause", 10)
+			for limited := 0; err == nil && limited < want; {
+				before := limited
+				if limited, err = c.request(id, "limited", tenants); err != nil {
+					return fmt.Errorf("node %d limits %d tenants, want at least %d: %w", id, before, want, err)
+				}
+			}
+			return err
+		}
+	}
 	start := func(id int, program string) func() error { return func() error { return c.start(id, program) } }
 	stop := func(id int) func() error { return func() error { return c.stop(id, false) } }
 	err := inOrder(
-		start(1, released), start(2, current), pause(2), send(2, "many", tenants, tenants, tenants), pause(1), send(1, "many", tenants, 0, 0),
-		stop(2), start(3, current), pause(3), stop(1), send(3, "many", tenants, 0, 0), send(3, "flood", flood, flood, flood), pause(3),
-		start(4, released), pause(4), stop(3), send(4, "many", tenants, 0, tenants/100), stop(4), // the released build evicts a few
+		start(1, released), start(2, current), await(2, 0), send(2, "many", tenants, tenants, tenants),
+		await(1, tenants), send(1, "many", tenants, 0, 0), stop(2),
+		start(3, current), await(3, tenants), stop(1), send(3, "many", tenants, 0, 0),
+		send(3, "flood", flood, flood, flood), await(3, tenants),
+		start(4, released), await(4, tenants-evicted), stop(3), send(4, "many", tenants, 0, evicted), stop(4),
 	)
 	if err == nil {
 		step("%d tenants stayed limited through an upgrade, a flood of %d names and a downgrade", tenants, flood)
