@@ -96,6 +96,37 @@ func TestIdleConnectionsOutliveRestartOfRelay(t *testing.T) {
 	})
 }
 
+// A caller can connect through a relay before gossip tells it of the relay's restart. That connection works, and closing it
+// would fail a call that has begun after a pause.
+func TestConnectionOutlivesLateNewsOfRestart(t *testing.T) {
+	const hubs, caller, callee = 5, 5, 6
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, hubs+2, func(host int, cfg *gossip.Config) { cfg.Interval, cfg.DialOnly = 0, host >= hubs })
+		s.RunFor(10 * time.Second)
+		hubsOf := func(host int) (hosts []int) {
+			for _, id := range c.App(host).Outgoing() {
+				hosts = append(hosts, int(id)-1)
+			}
+			return hosts
+		}
+		own := hubsOf(caller)
+		relays := slices.DeleteFunc(hubsOf(callee), func(host int) bool { return slices.Contains(own, host) })
+		if len(relays) == 0 {
+			s.Fatalf("the caller and the callee have the same hubs, %v", own)
+		}
+		s.Faults(fault.Fault{Kind: fault.Restart, At: s.Now(), Nodes: relays},
+			fault.Fault{Kind: fault.OneWay, At: s.Now(), For: 1900 * time.Millisecond, Nodes: own, To: []int{caller}})
+		for _, pause := range []time.Duration{1200 * time.Millisecond, 4 * time.Second} {
+			s.RunFor(pause)
+			_, err := echo.Call(s.Context(), c.App(caller), c.App(callee).Gossip.GetNodeID(), "")
+			must(s, err)
+		}
+		if got := c.App(caller).Stats().Dials; got != 1 {
+			s.Errorf("the caller has opened %d connections, want 1", got)
+		}
+	})
+}
+
 // The silence of a quiet gossip link is no sign of a dead path, so its loss must not end the calls to its peer.
 func TestCallOutlivesQuietLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

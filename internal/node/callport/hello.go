@@ -92,6 +92,7 @@ func (p *Port) introduce(self uint64, k *callLink, g *greeting, isResponse bool)
 	}
 	if relay := g; why == 0 && g.relayed != nil {
 		g = g.relayed
+		k.relayIncarnation.Store(max(relay.Incarnation, p.cfg.Members.Incarnation(relay.nodeID)))
 		if p.cfg.AllowsPlaintext && len(relay.names) == 0 {
 			g.names = nil // anyone can pose as a relay in plaintext, even as the hub of this node
 		}

@@ -48,7 +48,9 @@ type callLink struct {
 	nodes   atomic.Pointer[[]uint64] // the peer, and the relays that this node knows of
 	isDead  atomic.Bool
 
-	incarnations sync.Map // the incarnation that each of the nodes had when it was added, by node ID, if it was a member
+	// relayIncarnation is the incarnation of the relay at the other end of the socket, or 0 if there is none. It comes from the
+	// handshake, because gossip may report a restart that preceded the connection only later.
+	relayIncarnation atomic.Uint64
 
 	mayLeadToCaller atomic.Bool // the handshake has ended, and requests may arrive over the connection
 	isRelayed       atomic.Bool // this node passes on the frames of another node's connection
@@ -103,11 +105,6 @@ func (p *Port) Plaintext() (conns []PlaintextConn) {
 func (k *callLink) passes(ids ...uint64) {
 	nodes := slices.Compact(slices.Concat(*k.nodes.Load(), ids))
 	k.nodes.Store(&nodes)
-	for _, id := range ids {
-		if n := k.port.cfg.Members.Incarnation(id); n != 0 {
-			k.incarnations.Store(id, n)
-		}
-	}
 }
 
 // SendBatch implements [transport.Batcher], whether or not the transport's link does.
@@ -189,10 +186,8 @@ func (p *Port) checkRelays(k *callLink, peer uint64) error {
 		case k.mayLeadToCaller.Load(), p.cfg.Clock.Now().Mono-k.heardAt.Load() <= int64(callQuiet):
 		case !p.cfg.Members.IsAlive(id) && p.cfg.Members.Descriptor(id) != nil:
 			return fmt.Errorf("the relay, %v, is suspected of having failed", nodelog.Peer{NodeID: id, Name: p.cfg.Members.Name(id)})
-		default:
-			if was, ok := k.incarnations.Load(id); ok && p.cfg.Members.Incarnation(id) > was.(uint64) {
-				return fmt.Errorf("the relay, %v, has restarted", nodelog.Peer{NodeID: id, Name: p.cfg.Members.Name(id)})
-			}
+		case k.relayIncarnation.Load() != 0 && p.cfg.Members.Incarnation(id) > k.relayIncarnation.Load():
+			return fmt.Errorf("the relay, %v, has restarted", nodelog.Peer{NodeID: id, Name: p.cfg.Members.Name(id)})
 		}
 	}
 	return nil
