@@ -197,6 +197,9 @@ func (b *backlog) isGone(c claim) bool {
 		}
 		isInformed = isInformed || l.Up && b.isWorking(l)
 	}
+	if i, ok := b.dialOnly.find(c.node); ok { // the overlay does not list such members
+		return b.dialOnly.all[i].isLost
+	}
 	m, ok := b.overlay.Member(c.node)
 	return ok && m.IsLost || !ok && isInformed
 }

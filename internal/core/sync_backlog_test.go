@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -97,6 +98,33 @@ func TestLagIgnoresPeerThatNeverJoined(t *testing.T) {
 		if w.idle(stays, second); c.Lag() != (core.Lag{}) {
 			t.Fatalf("after %d s, Lag = %+v, want none", seq+1, c.Lag())
 		}
+	}
+}
+
+// TestLagOutlastsLinkOfDialOnlyMember checks that a live member's adverts count while its link is down, even if it is dial-only.
+func TestLagOutlastsLinkOfDialOnlyMember(t *testing.T) {
+	w, stays := nodeWithPeer(t, func(c *core.Config) { c.MaxDialOnlyPeers = 1 })
+	w.describe(1)
+	w.idle(stays, 30*second) // the link proves that it works
+	c, member, o := w.nodes[1].core, w.dialIn(t, 20, 1), core.Origin{Node: 20, Incarnation: 1}
+	member.hello(wire.Hello{ClusterID: "test", Reason: wire.Join, DialOnly: true, Incarnation: 1})
+	value, err := (&gossippb.NodeDescriptor{NodeId: 20, DialOnly: true, Hubs: []*gossippb.Hub{{NodeId: stays.id, Incarnation: stays.inc}}}).MarshalVT()
+	if err != nil {
+		t.Fatal(err)
+	}
+	stays.send(firstDescriptor(core.Origin{Node: stays.id, Incarnation: stays.inc}))
+	member.send(frame(info(o, 1, "node:20", string(value), 1, 0), claim(o, 0, 1)))
+	for range 8 {
+		member.send(frame(advert(o, 2)))
+		w.idle(stays, second)
+	}
+	want := c.Lag()
+	if want.Writes != 1 || want.Peer != member.id {
+		t.Fatalf("with the link, Lag = %+v, want one write of peer %d", want, member.id)
+	}
+	member.close()
+	if w.idle(stays, 2*second); c.Lag() != want {
+		t.Errorf("without the link, Lag = %+v, want %+v", c.Lag(), want)
 	}
 }
 
