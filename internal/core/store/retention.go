@@ -56,7 +56,7 @@ type retention struct {
 
 // retention returns how long the dead record r stays, as seen at the monotonic time now. This is rule G2.
 func (p policy) retention(r *Record, now int64) retention {
-	// Releases 1 and 2 collect a dead record after tombstoneTTL, so that is how long it is part of the digest.
+	// Releases 1 to 3 collect a dead record after tombstoneTTL, so that is how long it is part of the digest.
 	digested := r.RetainedUntil(now, p.tombstoneTTL)
 	if r.IsBounded() && r.Keep() <= p.tombstoneTTL {
 		brief := retention{class: Brief, until: r.neededUntil()}

@@ -40,6 +40,7 @@ func TestRetention(t *testing.T) {
 		{"bounded deletion", tombstone(minute, 0), usual, 0, retention{Brief, minute + 10*second, 0}, 1},
 		{"very brief bounded deletion", tombstone(second, 0), usual, 0, retention{Brief, 2 * second, 0}, 1},
 		{"bounded deletion beside release 6", tombstone(minute, 0), mixed, 0, retention{Brief, minute + 10*second, day}, 1},
+		{"longest brief deletion", tombstone(day, 0), usual, 0, retention{Brief, day + 10*second, 0}, 1},
 		{"long bounded deletion", tombstone(7*day, 0), usual, 0, retention{Recent, day, 7*day + 10*second}, 1},
 		{"withdrawal", tombstone(AnnouncedTTL, 0), usual, 0, retention{Withdrawn, hour + 10*second, 0}, 1},
 		{"expired value", expired(minute, 0), usual, minute, retention{Lapsed, minute + day, 0}, minute},
