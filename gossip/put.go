@@ -97,7 +97,8 @@ type WriteOptions struct {
 	//
 	// Put does not wait for nodes that had failed before the call, or that leave before or during it. Such a node keeps the
 	// mistaken timestamp, and spreads it again when it returns. Members that run an earlier release may be unable to confirm.
-	// Put then logs a warning, and gives the deletion at least five times Timers.Ping to reach them.
+	// Put then logs a warning, and gives the deletion at least five times Timers.Ping to reach them. If a member runs release 3
+	// or earlier, Put leaves a key with such a timestamp unchanged, and returns ErrTooFewPeers.
 	Repair bool
 }
 

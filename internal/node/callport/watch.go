@@ -48,7 +48,7 @@ type callLink struct {
 	nodes   atomic.Pointer[[]uint64] // the peer, and the relays that this node knows of
 	isDead  atomic.Bool
 
-	// relayIncarnation is the incarnation of the relay at the other end of the socket, or 0 if there is none. It comes from the
+	// relayIncarnation is the incarnation of the relay at the other end of the socket, or 0 without a relay. It comes from the
 	// handshake, because gossip may report a restart that preceded the connection only later.
 	relayIncarnation atomic.Uint64
 
