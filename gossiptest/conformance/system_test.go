@@ -142,7 +142,7 @@ func wrappingLinks(replace func(transport.Link) brokenLink) func(transport.Trans
 
 var systemFaults = []systemFault{
 	{"sockets", "does not close its listener", "is still open", false, faultyTCP{isLeaky: true, accept: finally}.run},
-	{"split-writes", "takes a Read for the whole greeting", "in pieces", false, faultyTCP{accept: replacingRead(func(c net.Conn) func([]byte) (int, error) {
+	{"split-writes", "takes a Read for the whole greeting", "in pieces", true, faultyTCP{accept: replacingRead(func(c net.Conn) func([]byte) (int, error) {
 		isFirst := true
 		return func(p []byte) (int, error) {
 			n, err := c.Read(p)

@@ -19,6 +19,7 @@ import (
 // beyond its end, and split ones a Read that is taken to fill its buffer.
 func trySplitWrites(ctx context.Context, tr *transportTrial) {
 	l, s := tr.needListener(1), tr.serve(ctx, 1)
+	var greeted sync.Map // the connections that have received their first byte
 	for _, network := range []struct {
 		what    string
 		forward forwardFunc
@@ -39,7 +40,11 @@ func trySplitWrites(ctx context.Context, tr *transportTrial) {
 				}
 				dst.Write(data[:n])
 				data = data[n:]
-				sleep(ctx, 200*time.Microsecond)
+				pause := 200 * time.Microsecond
+				if _, ok := greeted.LoadOrStore(dst, true); !ok {
+					pause = 250 * time.Millisecond // on a busy machine, the reader of a new connection starts late
+				}
+				sleep(ctx, pause)
 			}
 		}},
 	} {
