@@ -94,6 +94,16 @@ func (v *env) gate(what string) {
 	}
 }
 
+// hasCrashed reports whether a simulator has ended the node's process. The event loop then runs unscheduled until it notices,
+// so a call that succeeded meanwhile would do so only in some runs of a seed.
+func (v *env) hasCrashed() bool {
+	if v.sched == nil {
+		return false
+	}
+	k, ok := v.sched.(simhook.Killer)
+	return ok && k.HasExited()
+}
+
 // ticket returns a suffix for the argument of gate, which orders the goroutines that wait for the same thing by when they
 // called ticket. It returns "" outside a simulation.
 func (v *env) ticket() string {

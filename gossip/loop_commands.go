@@ -371,5 +371,8 @@ func (g *Gossip) awaitReply(ctx context.Context, c *command) (r response) {
 		r.err = context.Cause(ctx)
 		c.abandoned.Store(true)
 	}
+	if g.hasCrashed() {
+		return response{err: ErrStopped}
+	}
 	return r
 }

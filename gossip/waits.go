@@ -170,7 +170,7 @@ func (g *Gossip) waitUntil(ctx context.Context, done <-chan struct{}, what strin
 	}
 	var err error
 	switch {
-	case isClosed(g.stopped):
+	case isClosed(g.stopped), g.hasCrashed():
 		err = ErrStopped
 	case isClosed(done):
 		return nil

@@ -2,6 +2,7 @@ package kittest
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"sync"
 	"testing"
@@ -61,6 +62,30 @@ func TestWritesDuringAPauseKeepTheirOrder(t *testing.T) {
 		s.RunFor(10 * time.Second)
 		if b, _ := g.GetInfo("k"); string(b) != "2" {
 			s.Errorf("k is %s, want 2", b)
+		}
+	})
+}
+
+// A crashed node's event loop runs unscheduled until it notices the crash. It must not complete any call meanwhile, or a seed
+// would give different runs.
+func TestCallsFailWhenAPausedHostCrashes(t *testing.T) {
+	const callers = 50
+	gossiptest.RunSeeds(t, 10, func(s *gossiptest.Sim) {
+		c := gossiptest.NewCluster(s, 1, newOrderNode)
+		g, errs := c.App(0), make(chan error, 3*callers)
+		s.Faults(fault.Fault{Kind: fault.Pause, At: time.Second, For: 5 * time.Second, Nodes: []int{0}})
+		for i := range callers {
+			key := strconv.Itoa(i)
+			s.At(2*time.Second, func() { errs <- g.Put(s.Context(), key, nil, nil) })
+			s.At(2*time.Second, func() { errs <- g.Sync(s.Context()) })
+			s.At(2*time.Second, func() { _, err := g.Revision(s.Context(), key); errs <- err })
+		}
+		s.RunFor(3 * time.Second)
+		c.Crash(0)
+		for range cap(errs) {
+			if err := <-errs; !errors.Is(err, gossip.ErrStopped) {
+				s.Fatalf("a call returned %v, want ErrStopped", err)
+			}
 		}
 	})
 }

@@ -48,11 +48,14 @@ type Batcher interface {
 	More(flush func()) bool
 }
 
-// Killer is an optional interface of a clock.Clock whose simulator can end a node's goroutines without running their
-// deferred functions.
+// Killer is an optional interface of a clock.Clock whose simulator can end a node's process. It may then kill the node's
+// goroutines without running their deferred functions.
 type Killer interface {
 	// OnKill arranges for f to be called after the goroutines were killed. It reports false if they never will be.
 	OnKill(f func()) bool
+
+	// HasExited reports whether the process has crashed or halted.
+	HasExited() bool
 }
 
 // Of returns clock as a Scheduler, or nil if it does not implement the interface.

@@ -48,6 +48,13 @@ func (c Clock) OnKill(f func()) bool {
 	return true
 }
 
+// HasExited implements [simhook.Killer].
+func (c Clock) HasExited() bool {
+	c.r.w.mu.Lock()
+	defer c.r.w.mu.Unlock()
+	return c.r.dead
+}
+
 // More implements [simhook.Batcher].
 func (c Clock) More(flush func()) bool {
 	r := c.r
