@@ -62,7 +62,13 @@ nested_tests() {
 	return "$status"
 }
 
-races() { race -timeout=1h; }
+races() { race library -timeout=1h; }
+
+races_kit() { race kit -timeout=1h; }
+
+races_accept() { race acceptance -timeout=2h; }
+
+races_nested() { race modules -timeout=1h; }
 
 module_races() {
 	local dir

@@ -93,12 +93,6 @@ together() {
 	if ((${#failed[@]})); then fail "$(printf '%s\n' "${failed[@]}")"; fi
 }
 
-# low_priority runs a command at low priority, so that it does not starve the commands that run concurrently with it.
-low_priority() {
-	renice -n 5 "$BASHPID" >/dev/null
-	"$@"
-}
-
 # debian updates the apt package index and installs the given packages, if any.
 debian() {
 	command -v apt-get >/dev/null || fail "apt-get is not available; install these packages or their equivalents: $*"
@@ -109,31 +103,37 @@ debian() {
 	"${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "$@" >/dev/null
 }
 
-# race runs the tests under the race detector, in an order that depends on $seed. Its arguments are passed to
-# go test: .ci/run passes -short, and ".ci/full races" runs the complete tests.
+# race runs one part of the tests under the race detector, in an order that depends on $seed. $1 names the part: library, kit
+# (with the examples of the root module), acceptance or modules. The other arguments are passed to go test.
 #
 # The packages that match $single do most of their work on one goroutine, where the detector is ten times slower and
 # cannot find anything. From these packages, race runs only the tests that match $several, which start goroutines.
-# Simulations in the nested modules use 10 seeds. GORACE disables the detector's one-second sleep at
-# the exit of each process.
-#
-# The packages and nested modules that match $race_skips, if it is set, are left out entirely.
+# GORACE disables the detector's one-second sleep at the exit of each process.
 race() {
 	compiler
-	local tests=(env CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -shuffle="$seed" -count=1 -timeout=20m "$@")
+	local tests=(env CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 go test -race -shuffle="$seed" -count=1 -timeout=20m "${@:2}")
 	local single='/(internal/core|internal/wire|internal/syskeys|internal/lint|gossiptest/sim)(/|$)'
 	local several='Production|Seeds|Traces|^TestOutages$|^TestOverload$'
-	together race_most "low_priority race_simulator" "low_priority race_others" # most tests sleep or use only one CPU
+	local kit='/(examples|gossiptest|sim)(/|$)' acceptance=/acceptance/
+	case $1 in
+	library) go list ./... | grep -Ev "$single|$kit|$acceptance" | xargs "${tests[@]}" ;;
+	kit) together race_kit race_simulator ;;
+	acceptance) "${tests[@]}" ./internal/acceptance/... ;;
+	modules) together "race_modules gossip" "race_modules examples" ;;
+	*) fail "unknown part $1" ;;
+	esac
 }
-race_most() { go list ./... | grep -Ev "$single${race_skips:+|$race_skips}" | xargs "${tests[@]}"; }
-race_simulator() {
-	go list ./gossiptest/sim ./gossiptest/sim/search | { grep -Ev "${race_skips:-^$}" || true; } | xargs -r "${tests[@]}" -run="$several"
-}
-race_others() {
-	local dir
-	for dir in $(printf '%s\n' "${others[@]}" | grep -Ev "${race_skips:-^$}"); do
-		(cd "$dir" && GOSSIPTEST_RUNS=10 "${tests[@]}" ./...)
+race_kit() { go list ./... | grep -E "$kit" | grep -Ev "$single" | xargs "${tests[@]}"; }
+race_simulator() { "${tests[@]}" -run="$several" ./gossiptest/sim ./gossiptest/sim/search; }
+
+# race_modules tests the nested modules in the directory $1. Simulations in the examples use 10 seeds instead of hundreds.
+race_modules() {
+	local dir status=0
+	if [ "$1" = examples ]; then export GOSSIPTEST_RUNS=10; fi
+	for dir in "${others[@]}"; do
+		if [[ $dir == "$1"/* ]]; then (cd "$dir" && "${tests[@]}" ./...) || status=1; fi
 	done
+	return "$status"
 }
 
 # functions lists the test functions of the root module whose names begin with $1, as lines of "directory name".
