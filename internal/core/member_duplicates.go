@@ -224,6 +224,12 @@ func (d *duplicates) idClaimed(rec *Record) {
 	}
 }
 
+// isOutdatedBy reports whether o is a later incarnation of the peer of l. The writes of o are pushed to such a peer even if it is
+// not in their tree. If it only heard of them, it would overwrite the ID claim among them before it could read that claim.
+func (l *link) isOutdatedBy(o *origin) bool {
+	return l.Node == o.ID.Node && l.hs.inc < o.ID.Incarnation
+}
+
 // isOwn reports whether inc is a current or former incarnation of this process.
 func (d *duplicates) isOwn(inc uint64) bool {
 	o := d.trees.lookup(d.node, inc)

@@ -308,16 +308,16 @@ func (t *trees) published(o *origin) {
 			t.publishToHub(l, o)
 			continue
 		}
-		if t.overlay.Crosses(l.Peer) {
+		if t.overlay.Crosses(l.Peer) && !l.isOutdatedBy(o) {
 			t.publishAcross(l, o)
 			continue
 		}
-		switch p.mode() {
-		case wire.Eager:
+		switch mode := p.mode(); {
+		case mode == wire.Eager, l.isOutdatedBy(o):
 			t.push(l, o, false)
-		case wire.Lazy:
+		case mode == wire.Lazy:
 			t.advertise(l, o, t.advertDelay(l, o))
-		case wire.Mute:
+		case mode == wire.Mute:
 			if o.shortensPathOf(p) {
 				t.advertise(l, o, t.advertDelay(l, o))
 			}

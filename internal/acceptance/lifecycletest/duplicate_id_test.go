@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // cloneStore returns a copy of a node's persisted incarnation and peers, as on a machine cloned from a disk image.
@@ -69,6 +70,35 @@ func TestSecondNodeWithSameIDStops(t *testing.T) {
 			}
 			if got := first.Log.Records("link down", slog.LevelInfo); len(got) != len(links) {
 				t.Errorf("the first node has lost links: %v", got)
+			}
+		})
+	}
+}
+
+// TestSecondNodeWithSameIDStopsInItsOwnZone gives both processes a zone without other members. Writes do not normally return to
+// the zone of their writer, so neither process would be sent the other's claim.
+func TestSecondNodeWithSameIDStopsInItsOwnZone(t *testing.T) {
+	for delay := time.Duration(0); delay < 2*time.Second; delay += 500 * time.Millisecond {
+		bubble(t, func(t *testing.T, net *gossiptest.Network) {
+			var seed transport.Addr
+			launch := func(address, id gossip.NodeID, zone string) *nodetest.Process {
+				cfg := config(net, address)
+				if cfg.NodeID, cfg.Zone = id, zone; id != 1 {
+					cfg.Resolvers = []resolver.Resolver{resolver.Static(seed)} // the two processes never dial each other
+				} else {
+					seed = cfg.Transport.Addr()
+				}
+				return nodetest.Launch(t, cfg)
+			}
+			for id := range gossip.NodeID(4) {
+				launch(id+1, id+1, "a")
+			}
+			first := launch(7, 7, "b")
+			pass(time.Minute + delay)
+			second := launch(8, 7, "b")
+			pass(2 * time.Second)
+			if second.WantDuplicate(t, first.Addr); !first.Up {
+				t.Fatalf("the first node stopped with %v", first.Err)
 			}
 		})
 	}
