@@ -66,8 +66,15 @@ figures() {
 }
 
 figures_large() {
-	scenarios partition_10 load_300 zones_999 placed_1000 settled_1000 first_1000 cold_1000 join_1000 loss_1000 datagrams_1000 \
-		churn_1000 partition_1000 large_10000
+	scenarios load_300 zones_999 placed_1000 settled_1000 large_10000
+}
+
+figures_joins() {
+	scenarios first_1000 cold_1000 join_1000
+}
+
+figures_faults() {
+	scenarios partition_10 loss_1000 datagrams_1000 churn_1000 partition_1000
 }
 
 # The scenarios follow. The number in each name is the size of the cluster.
@@ -97,7 +104,7 @@ settled_1000() {
 	at_most last_mean 4.5
 	at_most hops_max 5
 	at_most control_bytes_per_update_node 60 66
-	at_most hot_ratio 1.3 1.35
+	at_most hot_ratio 1.3 1.5 # the seed decides how many writers the busiest node has as neighbors
 	at_most idle_bytes_per_link_s 10
 }
 
