@@ -67,6 +67,9 @@ func (g *Gossip) shutDown(ctx context.Context, stays bool) error {
 	unconfirmed, err := g.handOver(ctx, stays)
 	if err != nil {
 		g.inbox.put(message{kind: inQuery, body: func(l *loop) { l.shutdownLog.interrupted(err) }})
+		if g.hasCrashed() { // the caller is told that the node has stopped, but the loop may never notice the crash
+			g.inbox.put(message{kind: inStop})
+		}
 		return err
 	}
 	g.inbox.put(message{kind: inStop})

@@ -90,6 +90,41 @@ func TestCallsFailWhenAPausedHostCrashes(t *testing.T) {
 	})
 }
 
+// drainingNode is an application that stops its node only with Shutdown.
+type drainingNode struct{ *gossip.Gossip }
+
+func (n drainingNode) Run(ctx context.Context) error {
+	go func() {
+		<-ctx.Done()
+		n.Shutdown(context.Background())
+	}()
+	return n.Gossip.Run(context.Background())
+}
+
+// A node notices the crash of its host when the listener fails. One with another transport does not, so Shutdown must stop it.
+func TestShutdownStopsTheNodeOfACrashedHost(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c := gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) drainingNode {
+			cfg := h.Config()
+			cfg.Transport, cfg.Resolvers = gossiptest.NewNetwork(nil, nil).Listen("alone"), nil
+			g, err := gossip.New(cfg)
+			if err != nil {
+				s.Fatal(err)
+			}
+			return drainingNode{g}
+		})
+		g := c.App(0)
+		s.RunFor(time.Second)
+		c.Crash(0)
+		s.RunFor(time.Second)
+		select {
+		case <-g.Done():
+		default:
+			s.Fatal("the node still runs after Shutdown")
+		}
+	})
+}
+
 func TestWritesKeepTheirOrderWithoutRun(t *testing.T) {
 	n := gossiptest.NewNode(t, nil)
 	for i := 1; i <= 100; i++ {
