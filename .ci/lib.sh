@@ -119,20 +119,17 @@ race() {
 	library) go list ./... | grep -Ev "$single|$kit|$acceptance" | xargs "${tests[@]}" ;;
 	kit) together race_kit race_simulator ;;
 	acceptance) "${tests[@]}" ./internal/acceptance/... ;;
-	modules) together "race_modules gossip" "race_modules examples" ;;
+	modules) together race_published race_examples ;;
 	*) fail "unknown part $1" ;;
 	esac
 }
 race_kit() { go list ./... | grep -E "$kit" | grep -Ev "$single" | xargs "${tests[@]}"; }
 race_simulator() { "${tests[@]}" -run="$several" ./gossiptest/sim ./gossiptest/sim/search; }
-
-# race_modules tests the nested modules in the directory $1. Simulations in the examples use 10 seeds instead of hundreds.
+race_published() { race_modules $(printf '%s\n' "${others[@]}" | grep -v '^examples/'); }
+race_examples() { GOSSIPTEST_RUNS=10 race_modules $(printf '%s\n' "${others[@]}" | grep '^examples/'); } # instead of hundreds of seeds
 race_modules() {
 	local dir status=0
-	if [ "$1" = examples ]; then export GOSSIPTEST_RUNS=10; fi
-	for dir in "${others[@]}"; do
-		if [[ $dir == "$1"/* ]]; then (cd "$dir" && "${tests[@]}" ./...) || status=1; fi
-	done
+	for dir; do (cd "$dir" && "${tests[@]}" ./...) || status=1; done
 	return "$status"
 }
 
