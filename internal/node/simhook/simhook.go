@@ -48,7 +48,7 @@ type Batcher interface {
 	More(flush func()) bool
 }
 
-// Killer is an optional interface of a clock.Clock whose simulator can end a node's process. It may then kill the node's
+// Killer is an optional interface of a clock.Clock whose simulator can crash a node's process. It may then kill the node's
 // goroutines without running their deferred functions.
 type Killer interface {
 	// OnKill arranges for f to be called after the goroutines were killed. It reports false if they never will be.
