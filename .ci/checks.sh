@@ -291,12 +291,11 @@ week() { .ci/week; }
 # each example that simulates a cluster without the runtime overlay. GRAPEVINE_RUNS sets another number.
 reproducible() {
 	local dir tests fifth=$(((${GRAPEVINE_RUNS:-$(portion 200)} + 4) / 5))
-	((fifth >= 10)) || fifth=10 # with fewer runs, a test may not reach the states that it names with Sometimes
 	while read -r dir tests; do
 		echo "--- $dir"
 		go -C "$dir" test -c -o "$out/reproducible" .
-		together "twice $dir $tests $seed $((2 * fifth))" "twice $dir $tests $((seed + 1)) $((2 * fifth))"
-		busy twice "$dir" "$tests" $((seed + 2)) "$fifth"
+		together "twice $dir $tests $seed $((2 * fifth))" "twice $dir $tests $((seed + 2 * fifth)) $((2 * fifth))"
+		busy twice "$dir" "$tests" $((seed + 4 * fifth)) "$fifth"
 	done <<-EOF
 		internal/acceptance/featuretest Everything
 		examples/tutorial Chaos
@@ -308,7 +307,15 @@ reproducible() {
 		examples/service UnderFaults|LimitsRecipe|Presence
 	EOF
 }
-twice() { (cd "$1" && GOSSIPTEST_CHECK=all GOSSIPTEST_BASE=$3 GOSSIPTEST_RUNS=$4 "$out/reproducible" -test.timeout=2h -test.run="$2"); }
+
+# twice runs the tests $2 in the directory $1 with $4 seeds from $3. It names each seed, because Sim.Sometimes then only warns
+# about a state that the seed does not reach.
+twice() {
+	local n
+	for ((n = $3; n < $3 + $4; n++)); do
+		(cd "$1" && GOSSIPTEST_CHECK=all GOSSIPTEST_SEED=$n "$out/reproducible" -test.run="$2") || return
+	done
+}
 
 planted() { full_size '.*' ./internal/acceptance/plantedtest; }
 
