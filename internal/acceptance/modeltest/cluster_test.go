@@ -105,7 +105,8 @@ func (c *cluster) newApp(h *gossiptest.Host) *app {
 	cfg.Interval = ping / 2
 	cfg.Timers = gossip.Timers{Ping: ping, TombstoneTTL: day, Sentinel: 2 * day, ClusterID: 5 * day}
 	cfg.Limits.Tombstones = c.plan.budgets[h.Index()]
-	cfg.ProtectDeletions = [][]string{nil, {"b:"}, {"a:1", "*:2"}}[h.Index()%3] // nodes evict in different orders
+	// Nodes evict in different orders. No prefix may match a job, or jobs could rightly push out the other tombstones.
+	cfg.ProtectDeletions = [][]string{nil, {"b:"}, {"a:1", "b*2"}}[h.Index()%3]
 	if c.plan.keepID {
 		cfg.NodeID, cfg.KeepNodeID = 0, true
 	}
