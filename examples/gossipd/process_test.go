@@ -19,6 +19,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"runtime"
 	"runtime/debug"
@@ -44,6 +45,10 @@ import (
 // TestMain builds the gossipd binary for the tests that run it as a process. It enables the race detector if the
 // tests themselves use it.
 func TestMain(m *testing.M) {
+	// Under nohup, the nodes would inherit an ignored SIGHUP. They do not inherit a handler.
+	if signal.Ignored(syscall.SIGHUP) {
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+	}
 	dir, err := os.MkdirTemp("", "gossipd")
 	if err != nil {
 		panic(err)

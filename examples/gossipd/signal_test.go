@@ -5,7 +5,6 @@ package main
 import (
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -19,9 +18,6 @@ import (
 // have the value after a restart.
 func TestShutdownPersistsWrites(t *testing.T) {
 	t.Parallel()
-	hangups := make(chan os.Signal, 1)
-	signal.Notify(hangups, syscall.SIGHUP) // otherwise, under nohup, the nodes would inherit an ignored SIGHUP
-	t.Cleanup(func() { signal.Stop(hangups) })
 	for sig, want := range map[syscall.Signal]int{syscall.SIGTERM: 0, syscall.SIGINT: 0, syscall.SIGHUP: 129} {
 		t.Run(sig.String(), func(t *testing.T) {
 			t.Parallel()
