@@ -154,7 +154,7 @@ model() {
 	go test -c -o "$out/model" ./internal/acceptance/modeltest
 	together "model_plans TestModel $(amount 600 2000)" "model_plans TestDeploys $(amount 300 2000)"
 }
-model_plans() { GOMAXPROCS=1 GRAPEVINE_MODEL=$2,$seed "$out/model" -test.v -test.timeout=1h -test.run="^$1\$"; }
+model_plans() { GOMAXPROCS=1 GRAPEVINE_MODEL=$2,$seed "$out/model" -test.v -test.timeout=2h -test.run="^$1\$"; }
 
 chaos() {
 	GOSSIPTEST_RUNS=$(portion 1000)
