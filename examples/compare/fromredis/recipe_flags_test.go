@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -159,8 +160,8 @@ func compareFlags(ctx context.Context, node *grapevine.Node, r roll) error {
 	q := listFlags.Query(ctx, node, [2]string{digest, r.digest}, &calls.QueryOptions{Filter: r.lists})
 	answered := map[grapevine.Member]bool{}
 	for m, revisions := range q.Answers() {
-		for key, revision := range revisions {
-			if err := node.WaitRevision(ctx, key, revision); err != nil {
+		for _, key := range slices.Sorted(maps.Keys(revisions)) { // the order of a map would make simulations differ
+			if err := node.WaitRevision(ctx, key, revisions[key]); err != nil {
 				return err
 			}
 		}
