@@ -394,14 +394,17 @@ func (f *fleet) withdrawalBudget() int {
 // successor or has been forgotten must be freed.
 func (f *fleet) mayBeHidden() (n int) {
 	for _, p := range f.pods {
-		if p.leftBehind == 0 {
-			continue
-		}
-		if last := f.latest(p.id()); !last.isLive() && (last.unclean || last.stays) && !last.forgotten {
+		if p.leftBehind > 0 && f.mayReturn(p) {
 			n += p.leftBehind
 		}
 	}
 	return n
+}
+
+// mayReturn reports whether p has ended, and the other pods have no proof of that.
+func (f *fleet) mayReturn(p *pod) bool {
+	last := f.latest(p.id())
+	return !last.isLive() && (last.unclean || last.stays) && !last.forgotten
 }
 
 // noteLeftBehind records how many of p's announcements other pods may still have, now that p has ended.
@@ -427,7 +430,14 @@ func (f *fleet) compareHidden(p *pod) *discrepancy {
 	for key, info := range p.node.Infos("") {
 		hidden -= int64(len(key) + len(info.Value) + gossip.EntryOverhead)
 	}
-	if most := f.mayBeHidden(); hidden > int64(most*connectionBytes) {
+	most := f.mayBeHidden()
+	for _, c := range f.connections {
+		// An entry whose withdrawal p has missed is hidden like any other when its writer fails.
+		if hidden > int64(most*connectionBytes) && c.opened != 0 && f.mayReturn(c.pod) && f.mayHaveMissed(p, c) {
+			most++
+		}
+	}
+	if hidden > int64(most*connectionBytes) {
 		return differs(p, "hidden-kept: %v holds %d hidden bytes, and failed pods have left at most %d entries", p, hidden, most)
 	}
 	if got := p.node.Usage().HiddenBytes; got != hidden {

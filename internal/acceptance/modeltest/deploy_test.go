@@ -173,6 +173,7 @@ func TestRarePresencePlans(t *testing.T) {
 		{"only a third hub can hold the values of a dial-only pod", 1070257},
 		{"a pod crashes during its first handshake", 1100164},
 		{"a relay is cut off together with other pods", 1100204},
+		{"a pod misses withdrawals, and their writer then fails", 1230125},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if f := tryDeploys(t, presencePlanOf(tt.seed)); f.err != nil {
