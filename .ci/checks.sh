@@ -139,8 +139,12 @@ newest() {
 	(cd "$out/newest" && export GOTOOLCHAIN=$newest_go && go get -u -t ./... && go mod tidy && go test -timeout=30m -skip='^TestLowestVersions$' ./...)
 }
 
-# oldest runs the tests with the oldest Go release that go.mod allows.
-oldest() { GOTOOLCHAIN=go$(go list -m -f '{{.GoVersion}}') go test -timeout=30m ./...; }
+# oldest builds the code with the oldest Go release that go.mod allows. It runs the tests with Go 1.25.2, because earlier
+# runtimes can hang in any test that uses testing/synctest (https://go.dev/issue/75134).
+oldest() {
+	GOTOOLCHAIN=go$(go list -m -f '{{.GoVersion}}') go build ./...
+	GOTOOLCHAIN=go1.25.2 go test -timeout=30m ./...
+}
 
 # Random schedules and plans
 
