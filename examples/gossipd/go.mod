@@ -5,7 +5,7 @@ go 1.26.0
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20261231035546-08800344f70e
+	github.com/grapevine-go/grapevine v0.0.0-20261231054335-2f9562d63374
 	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261230215723-fbc7d0a77485
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0

@@ -4,7 +4,7 @@ go 1.26.0
 
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20261231035546-08800344f70e
+	github.com/grapevine-go/grapevine v0.0.0-20261231054335-2f9562d63374
 	github.com/quic-go/quic-go v0.67.0
 )
 
