@@ -69,7 +69,8 @@ func (g *Gossip) WaitCaughtUp(ctx context.Context) error {
 //
 // It returns false if the node is alone: the resolvers list no other nodes, every address has been tried twice
 // (which takes about a second), or no link was established within five seconds. The node then has only the entries
-// from its Store. It keeps looking for peers and joins them when it finds them.
+// from its Store. It keeps looking for peers and joins them when it finds them. With the default Config.MaxPeers,
+// five seconds suffice to try about 140 seeds that do not respond.
 //
 // Once the node has found a peer, it waits indefinitely for that peer's data, so ctx should have a deadline. If the link
 // closes first, the node counts as alone only after a minute without a new one.

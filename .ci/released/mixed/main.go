@@ -14,8 +14,8 @@
 // For each earlier release, mixed also checks that the current build can read the whole store of that release,
 // that an idle cluster of both builds stays quiet after its tombstones have aged, that both builds exchange large
 // values and bursts of writes, that the release can be the hub of a dial-only node, that a new node becomes ready
-// in its cluster, that live members survive the deletion of their descriptors, that revisions, repairs and announcements work
-// through it, and that a call to it fails with the right error.
+// in its cluster and finds it among silent seeds, that live members survive the deletion of their descriptors, that revisions,
+// repairs and announcements work through it, and that a call to it fails with the right error.
 // Since release 4, it also checks calls, events and counters: between the builds, with dial-only nodes,
 // across an upgrade, on hundreds of topics, and while the current build shuts down.
 // Since release 5, it checks that both builds share a rate limit.
@@ -123,6 +123,9 @@ func run(dirs []string, opts *options) error {
 		}
 		scenarios[fmt.Sprint("readiness with build ", build)] = func(c *cluster, step func(string, ...any)) error {
 			return c.joinReady(released, step)
+		}
+		scenarios[fmt.Sprint("silent seeds with build ", build)] = func(c *cluster, step func(string, ...any)) error {
+			return c.searchSeeds(released, step)
 		}
 		scenarios[fmt.Sprint("reserved keys with build ", build)] = func(c *cluster, step func(string, ...any)) error {
 			return c.deleteMembers(released, current, build, step)

@@ -74,10 +74,14 @@ func (o *Overlay) Refused(d *Dial, p *Peer, why wire.Refusal) {
 			return
 		}
 	case wire.Busy, wire.HubFull:
+		o.search.end()
 		if d.Reason == wire.Probe {
-			if d.Node == 0 {
+			switch {
+			case d.IsSearch():
+				o.seedFound(d)
+			case d.Node == 0:
 				o.seedAnswered(d, p)
-			} else {
+			default:
 				o.distanceProbed(d, p.Node)
 			}
 			return
@@ -123,6 +127,7 @@ func (o *Overlay) Refused(d *Dial, p *Peer, why wire.Refusal) {
 // Redirected handles a redirect in response to the dial d. A joining node dials the first usable target in
 // alternates. If there is no such target, or after maxRedirects, it starts over with exponential backoff.
 func (o *Overlay) Redirected(d *Dial, alternates []wire.Member) {
+	o.search.end()
 	if d.Reason != wire.Join {
 		o.tryAgain(d.Reason, o.Latency())
 		return
@@ -137,7 +142,7 @@ func (o *Overlay) Redirected(d *Dial, alternates []wire.Member) {
 			if m.NodeID == o.self && o.self != 0 || o.Linked(m.NodeID) != nil || o.IsDialing(m.Addr) || !o.mayJoin(m.Addr) || slices.Contains(via, m.Addr) {
 				continue
 			}
-			if o.Dial(Dial{Addr: m.Addr, Node: m.NodeID, Reason: wire.Join, via: via}) {
+			if o.Dial(Dial{Addr: m.Addr, Node: m.NodeID, Reason: wire.Join, isFound: d.isFound, via: via}) {
 				return
 			}
 		}

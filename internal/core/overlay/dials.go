@@ -194,14 +194,15 @@ func (o *Overlay) isReplaced(m *member) bool {
 }
 
 // Dial starts the dial d and returns true, unless the overlay is stopped or at its limit of outgoing links. The
-// core collects started dials with NewDials.
+// core collects started dials with NewDials. The limit does not apply to a seed that the search has found, because dials to
+// silent seeds may have used it up.
 //
 // A leaf node dials to join or to probe, because peers refuse any other reason from it as misbehavior.
 func (o *Overlay) Dial(d Dial) bool {
 	if o.self == 0 && d.Reason != wire.Probe {
 		d.Reason = wire.Join
 	}
-	if o.stopped || !o.mayDialMore(d.Reason) {
+	if o.stopped || !d.isFound && !o.mayDialMore(d.Reason) {
 		return false
 	}
 	o.start(d)

@@ -8,7 +8,7 @@ import (
 // join dials a random seed in order to join the cluster, or a known member if no seed is available. It does nothing
 // if the node has already joined or is waiting for a response to an earlier attempt.
 func (o *Overlay) join() {
-	if o.HasJoined() || o.isPending(wire.Join) && !o.waitsForSeed() {
+	if o.HasJoined() || o.joinFound() || o.isPending(wire.Join) && !o.waitsForSeed() {
 		return
 	}
 	var to []wire.Addr
@@ -35,6 +35,7 @@ func (o *Overlay) join() {
 	}
 	if len(to) > 0 {
 		o.Dial(Dial{Addr: to[o.rng.IntN(len(to))], Reason: wire.Join})
+		o.planSearch()
 	} else if !o.isPending(wire.Join) { // no address is left to try, so query the resolvers again
 		o.resolveAt = o.now + o.retry()
 		if o.Degree() > 0 {
@@ -71,6 +72,7 @@ func (o *Overlay) HasJoined() bool { return o.joined && o.Degree() > 0 }
 // the first peer through which this node ever joined.
 func (o *Overlay) Joined(p *Peer) (sponsor uint64) {
 	p.Joined, o.joined, o.redirectedAt = true, true, 0
+	o.search.found = nil
 	if o.contact == 0 {
 		o.contact = p.Node
 	}

@@ -21,6 +21,9 @@ func (o *Overlay) Next() int64 {
 	if o.joinAt != 0 {
 		at = min(at, o.joinAt)
 	}
+	if o.search.at != 0 {
+		at = min(at, o.search.at)
+	}
 	if o.maintainAt != 0 {
 		at = min(at, o.maintainAt)
 	}
@@ -37,6 +40,9 @@ func (o *Overlay) Due() (resolve bool, spare []*Peer) {
 	if o.joinAt != 0 && o.now >= o.joinAt || o.waitsForSeed() {
 		o.joinAt = 0
 		o.join()
+	}
+	if o.search.at != 0 && o.now >= o.search.at {
+		o.searchSeeds()
 	}
 	if o.maintainAt != 0 && o.now >= o.maintainAt {
 		o.maintainAt = 0
@@ -198,6 +204,9 @@ func (o *Overlay) dialLost() {
 // Admitted must be called when a link has been established.
 func (o *Overlay) Admitted() {
 	o.redirects = 0
+	if o.Degree() > 0 {
+		o.search.end()
+	}
 	o.maintainIn(o.quietPeriod())
 }
 

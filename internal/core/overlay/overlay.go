@@ -17,6 +17,7 @@
 //   - peers.go: the linked peers and their latencies
 //   - callers.go: request/response clients, which hold a connection slot without a link
 //   - join.go, seeds.go: joining the cluster, and probing seeds to find other partitions
+//   - search.go: finding a live seed among many silent ones
 //   - seeds_missing.go: which seeds may lead to unknown nodes
 //   - dials.go, answers.go: pending dials, their outcomes, and backoff
 //   - admission.go: admitting, redirecting or refusing an incoming link
@@ -114,6 +115,7 @@ type Overlay struct {
 	resolving bool
 	noSeeds   bool // whether Resolved has already reported that there are no seeds
 	joined    bool
+	search    search
 	// redirects counts the join attempts that ended in redirects. It is reset when a link is established.
 	redirects int
 	contact   uint64 // ID of the node through which this node first joined, or 0
@@ -172,12 +174,13 @@ type Dial struct {
 	IsSame bool
 	// LacksOrigins is true if the response says that a limit on origins keeps one of the two nodes from joining.
 	LacksOrigins bool
-	// IsSweep is true if the dial only checks whether a member is alive, as part of a sweep. Such dials have a limit
-	// of their own, and their failure causes no backoff.
+	// IsSweep is true if the dial only checks whether a member is alive, as part of a sweep, or whether a seed is; see
+	// [Dial.IsSearch]. Such dials have a limit of their own, and their failure causes no backoff.
 	IsSweep bool
 
 	onDemand  bool        // the dial was started by DialNow
 	endsSweep bool        // the dial is for a link to a member that has responded to a sweep
+	isFound   bool        // the join began at a seed that the search has found
 	via       []wire.Addr // addresses that have redirected this join attempt so far
 }
 

@@ -175,13 +175,7 @@ func (o *Overlay) sweep() {
 		}
 	}
 	lost := o.lostInGap()
-	// The driver allows 4*MaxPeers+16 dials at a time, of which MaxPeers+1 must remain for links.
-	room := min(maxSweepDials, 3*o.cfg.MaxPeers+12)
-	for _, d := range o.dials {
-		if d.IsSweep {
-			room--
-		}
-	}
+	room := o.sweepRoom(maxSweepDials)
 	members, dueBefore := o.inDoubt(), o.now-2*o.Patience()
 	if isolated {
 		members, dueBefore = o.gap, o.isolatedAt
@@ -215,6 +209,19 @@ func (o *Overlay) sweep() {
 			o.start(d)
 		}
 	}
+}
+
+// sweepRoom returns how many more dials with IsSweep may start, if at most limit of them may be pending. The result may be
+// negative.
+func (o *Overlay) sweepRoom(limit int) int {
+	// The driver allows 4*MaxPeers+16 dials at a time, of which MaxPeers+1 must remain for links.
+	room := min(limit, 3*o.cfg.MaxPeers+12)
+	for _, d := range o.dials {
+		if d.IsSweep {
+			room--
+		}
+	}
+	return room
 }
 
 // Swept returns the members in doubt that have been dialed or given up since the last call. The caller should suspect

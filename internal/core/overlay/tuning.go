@@ -50,6 +50,14 @@ const (
 	// No timer is set, so the dial happens on the node's next step. Rule O10; without it, each silent seed delays the
 	// join by a dial timeout (TestJoinDialsNextSeedAfterTimeout).
 	seedTimeout, lateSeedTimeout = 250e6, 2e9
+	// The search for a live seed begins searchDelay after the first dial, with firstSearchWidth probes, and has a round every
+	// searchInterval. Rule O10; without the search, a node tries five seeds before it concludes that it is alone
+	// (TestStartFindsLiveSeedAmongSilentOnes), and with an earlier or wider one, a cold start overloads its nodes
+	// (TestColdStartDoesNotSearchSeeds).
+	searchDelay, searchInterval, firstSearchWidth = 1500e6, 500e6, 2
+	// maxSearchDials bounds the pending probes of the search. If more seeds are left, a probe ends after searchTimeout, in
+	// time for the next round. Rule O10.
+	maxSearchDials, searchTimeout = 64, searchInterval * 9 / 10
 	// minLostDials and maxLostDials limit the whole cluster's dials to suspected members per tick. Rule O11; without
 	// such dials, a few nodes carry the traffic between the sides after a partition (TestHeuristics).
 	minLostDials, maxLostDials = 12, 96
