@@ -95,8 +95,13 @@ type Config struct {
 
 	// WaitReady makes [Start] wait until the node holds the cluster's data, or fail, instead of returning a node that
 	// is alone or incomplete; see [gossip.Gossip.CheckReady]. Set it in production, so that a rolling update cannot
-	// replace the nodes that have the data with empty ones. Until the node is ready, other members see it as draining,
-	// and so send it no work. WaitReady requires Seeds or Resolvers.
+	// replace the nodes that have the data with empty ones. WaitReady requires Seeds or Resolvers.
+	//
+	// Until the node is ready, other members see it as draining, and so choose it for no work. If a member still takes
+	// it for ready after a quick restart, its calls fail with calls.ErrDraining. The node does handle the calls of a member
+	// that sees it as draining, and that member may have chosen it just before the restart. A handler should therefore
+	// begin with [gossip.Gossip.WaitReady]. For the same reason, let other servers, such as one that package grpcresolver
+	// lists, accept requests only after Start has returned.
 	//
 	// If no node is ready, the nodes wait for all seeds, which can take an operator. A service that can rebuild its data
 	// avoids that by calling [gossip.Gossip.Bootstrap] in Setup.

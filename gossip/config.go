@@ -150,8 +150,10 @@ type Config struct {
 	// publishes both keys.
 	KeepSentinel bool
 
-	// DrainUntilReady makes the node appear as draining to the other members until it is ready, so that they send it
-	// no work while it does not have the cluster's data. See [Gossip.CheckReady] and [Gossip.SetDraining].
+	// DrainUntilReady makes the node appear as draining to the other members until it is ready, so that they choose
+	// it for no work while it does not have the cluster's data. A member can still call it, deliberately or because the node
+	// has restarted since it was chosen, so a handler should begin with [Gossip.WaitReady]. See also [Gossip.CheckReady] and
+	// [Gossip.SetDraining].
 	DrainUntilReady bool
 
 	// Logger receives the node's log records. If it is nil, the node does not log. See [Observer] for how its

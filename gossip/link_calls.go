@@ -36,7 +36,7 @@ func (g *Gossip) newCallPort() *callport.Port {
 		Transport: g.cfg.Transport, Name: g.cfg.Name, DialOnly: g.cfg.DialOnly, Ping: g.cfg.Timers.Ping,
 		DialTimeout: g.cfg.Timers.Dial, Limits: g.limits.peers, AllowsPlaintext: g.allowsPlaintext,
 		Clock: &g.clock, Scheduler: g.sched, Extensions: hook.Of(g), Members: callMembers{&g.roster, g.NodeName},
-		Errors: callErrors, Stopped: g.stopped, Self: g.nodeID.Load,
+		Errors: callErrors, Stopped: g.stopped, Self: g.nodeID.Load, IsWarming: g.warmingUp.Load,
 		Identity: func() (string, uint64) {
 			s := g.snapshot.Load()
 			return s.cluster, s.incarnation

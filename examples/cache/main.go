@@ -35,6 +35,7 @@ type cluster interface {
 	calls.Server
 	events.Publisher
 	events.Subscriber
+	WaitReady(context.Context) error
 }
 
 // A cache keeps each value on the member that owns its key.
@@ -85,7 +86,10 @@ func (c *cache) get(ctx context.Context, key string) ([]byte, error) {
 }
 
 // serve never forwards a request, because two members that disagree on the owner would pass it back and forth.
-func (c *cache) serve(_ context.Context, _ calls.Caller, key []byte) ([]byte, error) {
+func (c *cache) serve(ctx context.Context, _ calls.Caller, key []byte) ([]byte, error) {
+	if err := c.node.WaitReady(ctx); err != nil {
+		return nil, err
+	}
 	s, ok := c.slots.Get(string(key))
 	if !ok || time.Now().After(s.expires) {
 		s = &slot{expires: time.Now().Add(time.Minute)}

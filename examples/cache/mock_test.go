@@ -34,6 +34,8 @@ type mockNode struct {
 	events  chan events.Event[[]byte]
 }
 
+func (*mockNode) WaitReady(context.Context) error { return nil }
+
 // newMocked returns a cache that has joined a mock. It must be called in a synctest bubble.
 func newMocked(t *testing.T, load func(string) ([]byte, error)) (*cache, *mockNode) {
 	ctrl := gossipmock.NewController(t)

@@ -23,6 +23,8 @@ type call struct {
 
 	memberDecides bool // the local node knows no size limit for the method
 
+	expectsReady bool // the call waits for a dial, and fails if the member turns out to be warming up
+
 	record *simhook.Record // the start of the call; nil outside a simulation
 
 	// Only for a call to another member. The payload of the request is the caller's slice, so the request must be
@@ -173,6 +175,7 @@ func (e *Endpoint) start(ctx context.Context, k *call, to gossip.NodeID, method 
 	}
 	e.calling++
 	k.conn, k.lane = c, c.join(method)
+	k.expectsReady = !c.isOpened && e.takesForReady(to) && !isCallBack(ctx, to)
 	k.request = message{Call: wire.Call{Kind: wire.CallRequest, Method: method, Payload: request}, call: k}
 	if k.lane.calls == 1 {
 		k.lane.pace.estimate = limit
@@ -412,8 +415,10 @@ func (c *conn) dial(ctx context.Context) error {
 func (c *conn) opened(began time.Duration) {
 	c.e.mu.Lock()
 	defer c.e.mu.Unlock()
+	c.isOpened = true
 	c.dialTime = c.e.now() - began
 	c.finishProbes()
+	c.refuseIfWarming()
 	for k := range c.calls {
 		c.checkRequest(k)
 	}

@@ -69,6 +69,7 @@ type conn struct {
 	calls       map[*call]struct{} // the calls in progress, including probes and the abandoned calls in started
 	started     map[uint64]*call   // the calls whose request has been sent, at least in part, and has no response yet
 	probes      []*call
+	isOpened    bool          // the calls that waited for the dial have been checked
 	dialTime    time.Duration // how long the dial took
 	incarnation uint64        // the member's incarnation
 	stopDial    func()

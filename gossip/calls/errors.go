@@ -33,8 +33,9 @@ var (
 	// also wraps the cause, such as [gossip.ErrUnauthorized].
 	ErrUnreachable = gossip.ErrUnreachable
 
-	// ErrDraining means that the member is shutting down and has not run the handler, so the call can be repeated on
-	// another member. It wraps ErrUnreachable.
+	// ErrDraining means that the member has not run the handler, so the call can be repeated on another member. Either the
+	// member is shutting down, or it has restarted with [gossip.Config.DrainUntilReady] and is not ready, which the local
+	// node's list of members did not show yet. ErrDraining wraps ErrUnreachable.
 	ErrDraining = fmt.Errorf("%w: it is shutting down", ErrUnreachable)
 
 	// ErrNoHandler means that the member has no handler for the method.

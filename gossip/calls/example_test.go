@@ -31,7 +31,10 @@ func start(name string, join ...*grapevine.Node) *grapevine.Node {
 func Example() {
 	has := calls.NewMethod("cache.has", gossip.JSON[string](), gossip.JSON[bool](), nil)
 	serve := func(node *grapevine.Node, cache *sync.Map) error {
-		return has.Handle(node, func(_ context.Context, _ calls.Caller, key string) (bool, error) {
+		return has.Handle(node, func(ctx context.Context, _ calls.Caller, key string) (bool, error) {
+			if err := node.WaitReady(ctx); err != nil {
+				return false, err
+			}
 			_, found := cache.Load(key)
 			return found, nil
 		})
@@ -68,7 +71,10 @@ func ExampleMethod_Call() {
 	ctx, owner := context.Background(), one.GetNodeID()
 
 	reserve := calls.NewMethod("seats.reserve", gossip.JSON[int](), gossip.JSON[string](), nil)
-	err := reserve.Handle(one, func(_ context.Context, from calls.Caller, seats int) (string, error) {
+	err := reserve.Handle(one, func(ctx context.Context, from calls.Caller, seats int) (string, error) {
+		if err := one.WaitReady(ctx); err != nil {
+			return "", err
+		}
 		return fmt.Sprint(seats, " seats for ", from.Name), nil
 	})
 	if err != nil {
@@ -113,7 +119,10 @@ func ExampleOptions() {
 
 	one := start("one")
 	defer one.Close()
-	err := snapshot.Handle(one, func(context.Context, calls.Caller, string) ([]byte, error) {
+	err := snapshot.Handle(one, func(ctx context.Context, _ calls.Caller, _ string) ([]byte, error) {
+		if err := one.WaitReady(ctx); err != nil {
+			return nil, err
+		}
 		return make([]byte, 3_000_000), nil
 	})
 	if err != nil {

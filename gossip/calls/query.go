@@ -42,7 +42,7 @@ type Query[Resp any] struct {
 // Query returns a query that calls m on each living member, including the local node and members that are suspected of
 // having failed. Members that are draining, or have failed or left, when the query starts are neither asked nor
 // reported as missing, and neither are those that a node which is still joining has yet to learn of. A member that
-// begins to shut down before it gets the request is not reported either.
+// refuses the request with [ErrDraining] is not reported either.
 //
 //	q := has.Query(ctx, e, "user:7", nil)
 //	for member, found := range q.Answers() {
@@ -177,7 +177,7 @@ func (m Method[Req, Resp]) ask(
 	return &QueryError{Members: len(to) - skipped, Missing: missing}
 }
 
-// hasDeparted reports whether a call has failed because its member is shutting down or has left. The list of members
+// hasDeparted reports whether a call has failed because its member is draining or has left. The list of members
 // with which the query began was then slightly out of date.
 func hasDeparted(err error) bool {
 	return errors.Is(err, ErrDraining) || errors.Is(err, ErrUnknownMember) && errors.As(err, new(*Error))

@@ -117,8 +117,9 @@ type job struct {
 	holds    bool      // whether hold has been called without release
 
 	// Only for a call from another member.
-	lane     *lane
-	response message // has its ID from the start
+	lane            *lane
+	response        message // has its ID from the start
+	isCallerWarming bool
 }
 
 func newJob(method string, limit int, deadline time.Time) *job {
@@ -192,6 +193,7 @@ func (c *conn) startJob(m wire.Call) *job {
 	}
 	j.lane, j.response = c.join(m.Method), message{Call: wire.Call{ID: m.ID}, job: j}
 	j.respond = func(kind wire.CallKind, payload []byte) { c.respond(j, kind, payload) }
+	j.isCallerWarming = c.link.IsWarming
 	c.lastID, c.jobs[m.ID], c.idle = m.ID, j, 0
 	return j
 }
@@ -289,6 +291,9 @@ func (e *Endpoint) dispatch(j *job, from Caller, request []byte) {
 // runHandler runs the handler of j, and responds with its result.
 func (e *Endpoint) runHandler(ctx context.Context, j *job, from Caller, request []byte) {
 	h := j.handler
+	if j.isCallerWarming {
+		ctx = context.WithValue(ctx, warmingCallerKey{}, from.NodeID)
+	}
 	if !j.deadline.IsZero() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, j.deadline)

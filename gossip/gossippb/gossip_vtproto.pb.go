@@ -831,6 +831,18 @@ func (m *Hello) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Warming {
+		i--
+		if m.Warming {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xd8
+	}
 	if m.MaxOrigins != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.MaxOrigins))
 		i--
@@ -3141,6 +3153,9 @@ func (m *Hello) SizeVT() (n int) {
 	}
 	if m.MaxOrigins != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.MaxOrigins))
+	}
+	if m.Warming {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6195,6 +6210,26 @@ func (m *Hello) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 27:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Warming", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Warming = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -44,6 +44,7 @@ func AppendHello(b []byte, nodeID uint64, addr Addr, h *Hello, response bool) []
 	b = appendString(b, helloJoinZone, h.JoinZone)
 	b = appendBool(b, helloDefaultSentinel, h.DefaultSentinel)
 	b = appendUint(b, helloMaxOrigins, uint64(h.MaxOrigins))
+	b = appendBool(b, helloWarming, h.Warming)
 	return end(b, at)
 }
 

@@ -18,7 +18,7 @@ type sample struct {
 // samples returns frames that together set every field of every section.
 func samples() []sample {
 	return []sample{helloSample(), answerSample(), redirectSample(), deltaSample(), treeSample(), marksSample(), byeSample(), requestSample(), responseSample(), namedSample(), limitsSample(), version2Sample(),
-		capsSample(), sentinelSample(), withheldSample(), fragmentSample(), stoppingSample(), accountingSample()}
+		capsSample(), sentinelSample(), warmingSample(), withheldSample(), fragmentSample(), stoppingSample(), accountingSample()}
 }
 
 func helloSample() sample {
@@ -284,6 +284,16 @@ func sentinelSample() sample {
 		name:    "hello with the kind of the sentinel and a limit on origins",
 		bytes:   wire.AppendHello(nil, 7, wire.Addr{}, hello, false),
 		message: &gossippb.Request{NodeId: 7, Hello: &gossippb.Hello{Instance: 1, DefaultSentinel: true, MaxOrigins: 128}},
+		frame:   wire.Frame{NodeID: 7, Hello: hello},
+	}
+}
+
+func warmingSample() sample {
+	hello := &wire.Hello{Instance: 1, Warming: true}
+	return sample{
+		name:    "hello of a node that is warming up",
+		bytes:   wire.AppendHello(nil, 7, wire.Addr{}, hello, false),
+		message: &gossippb.Request{NodeId: 7, Hello: &gossippb.Hello{Instance: 1, Warming: true}},
 		frame:   wire.Frame{NodeID: 7, Hello: hello},
 	}
 }

@@ -128,6 +128,8 @@ func decodeHello(p []byte, h *Hello, maxAlternates int) (err error) {
 			h.DefaultSentinel = r.v != 0
 		case helloMaxOrigins:
 			h.MaxOrigins = size(r.v)
+		case helloWarming:
+			h.Warming = r.v != 0
 		}
 	}
 	if err := cmp.Or(err, r.err); err != nil {

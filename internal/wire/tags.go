@@ -135,6 +135,7 @@ const (
 	helloJoinZone         = 24<<3 | typeBytes
 	helloDefaultSentinel  = 25<<3 | typeVarint
 	helloMaxOrigins       = 26<<3 | typeVarint
+	helloWarming          = 27<<3 | typeVarint
 
 	fragmentSize   = 1<<3 | typeVarint
 	fragmentOffset = 2<<3 | typeVarint

@@ -37,6 +37,7 @@ type Config struct {
 	// These functions query the node.
 	Self      func() uint64                               // returns the current node ID
 	Identity  func() (cluster string, incarnation uint64) // returns the other values for a Hello
+	IsWarming func() bool                                 // reports whether the node is draining until it is ready
 	RefusalOf func(Applicant) wire.Refusal                // returns the reason to refuse a peer, or 0
 
 	// These functions notify the node.

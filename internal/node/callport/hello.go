@@ -72,7 +72,7 @@ func (p *Port) hello(self uint64, verdict wire.Verdict, why wire.Refusal) []byte
 	return wire.AppendHello(nil, self, wire.Addr{}, &wire.Hello{
 		MinVersion: callVersion, MaxVersion: callVersion, ClusterID: cluster, Incarnation: incarnation,
 		Name: p.cfg.Name, Caps: wire.CapCalls | wire.CapRoutes | wire.CapCallParts, Reason: wire.ForCalls,
-		Verdict: verdict, Refusal: why,
+		Verdict: verdict, Refusal: why, Warming: p.cfg.IsWarming(),
 	}, verdict != wire.Asked)
 }
 
@@ -104,7 +104,7 @@ func (p *Port) introduce(self uint64, k *callLink, g *greeting, isResponse bool)
 		}
 	}
 	return &hook.Conn{Link: k, NodeID: g.nodeID, Incarnation: g.Incarnation, Name: remote.SanitizeName(g.Name),
-		Cluster: g.ClusterID, Addr: k.addr, Names: g.names, Caps: g.Caps, Self: self}, why
+		Cluster: g.ClusterID, Addr: k.addr, Names: g.names, Caps: g.Caps, IsWarming: g.Warming, Self: self}, why
 }
 
 // refusal returns the reason to refuse the sender of g, or 0.

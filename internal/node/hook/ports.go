@@ -43,6 +43,7 @@ type Conn struct {
 	Addr                transport.Addr
 	Names               []string // as authenticated by the transport, or by that of a relay
 	Caps                wire.Caps
+	IsWarming           bool // during the handshake, the peer was draining until it is ready
 
 	Self uint64 // the node ID that the local node presented
 }
