@@ -51,7 +51,8 @@
 // The suites for stores and resolvers make calls fail in three ways: with the harness's Flaky, by restricting the process, and
 // by canceling a context at each point at which the plugin consults it. During a failure, a call may return an error or a
 // correct answer from a cache, but no empty or partial result, and neither ErrNotFound nor ErrDamaged for a value that exists.
-// Afterward the plugin must recover, and a store must still have everything that it has acknowledged, also after a restart.
+// The same holds while the plugin recovers: the suites repeat a call that fails, but not one that gives a wrong answer.
+// Afterward a store must still have everything that it has acknowledged, also after a restart.
 //
 // # The rules for a transport
 //

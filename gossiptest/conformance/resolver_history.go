@@ -21,10 +21,21 @@ func lookUp(ctx context.Context, r resolver.Resolver, limit time.Duration) ([]tr
 
 // awaitResult repeats the lookup until check accepts its result. It allows for a resolver that backs off.
 func (tr *resolverTrial) awaitResult(ctx context.Context, check func([]transport.Addr) error) error {
+	return tr.awaitWhole(ctx, wholeList{}, check)
+}
+
+// awaitWhole is like awaitResult for a source that does not change. It fails at the first partial result instead of
+// repeating the lookup, because a node takes that result for the whole list.
+func (tr *resolverTrial) awaitWhole(ctx context.Context, whole wholeList, check func([]transport.Addr) error) error {
 	limit := max(tr.harness.Lag, min(tr.patience()*3/2, tr.timeout/2))
+	var wrong error
 	err := tr.retry(ctx, limit, func() error {
 		addrs, err := lookUp(ctx, tr.r, tr.patience())
-		if err != nil {
+		wrong = tr.checkWhole(addrs, err, whole)
+		switch {
+		case wrong != nil:
+			return nil // another attempt would hide the fault
+		case err != nil:
 			return fmt.Errorf("resolve: %w", err)
 		}
 		return check(addrs)
@@ -32,7 +43,12 @@ func (tr *resolverTrial) awaitResult(ctx context.Context, check func([]transport
 	if err != nil {
 		return fmt.Errorf("for %v: %w", limit, err)
 	}
-	return nil
+	return wrong
+}
+
+// awaitWanted waits for the complete result of the resolver from the harness's New.
+func (tr *resolverTrial) awaitWanted(ctx context.Context) error {
+	return tr.awaitWhole(ctx, wholeList{addrs: tr.harness.Want}, tr.isWanted)
 }
 
 func isSet(want []transport.Addr) func([]transport.Addr) error {
@@ -114,7 +130,7 @@ func tryFirstCall(ctx context.Context, tr *resolverTrial) {
 	lookUp(ctx, tr.r, tr.patience()) // may fail if the source is empty before its first change
 	tr.watch(ctx)
 	if tr.change == nil {
-		tr.mustAfter(what, tr.awaitResult(ctx, tr.isWanted))
+		tr.mustAfter(what, tr.awaitWanted(ctx))
 		return
 	}
 	for range 2 {
@@ -199,7 +215,7 @@ func tryResolveWithoutDescriptors(ctx context.Context, tr *resolverTrial) {
 		tr.skip("a lookup opens no file or socket; if the resolver can, let New use a real source")
 	}
 	tr.watch(ctx)
-	tr.mustAfter("after the first lookup had found no file descriptor", tr.awaitResult(ctx, tr.isWanted))
+	tr.mustAfter("after the first lookup had found no file descriptor", tr.awaitWanted(ctx))
 }
 
 // tryResolverLosesConnection breaks the connections to a source that runs in this process.
@@ -276,13 +292,13 @@ func tryResolverOverTime(ctx context.Context, tr *resolverTrial) {
 	if tr.change == nil {
 		want := tr.wantAddrs(ctx)
 		sleep(ctx, tr.extra)
-		tr.mustAfter(what, tr.awaitResult(ctx, isSet(want)))
+		tr.mustAfter(what, tr.awaitWhole(ctx, wholeList{addrs: want}, isSet(want)))
 		return
 	}
 	w := tr.subscribe(ctx)
 	want := tr.follow(ctx, w, 1, "after a change")
 	sleep(ctx, tr.extra)
-	tr.mustAfter(what, tr.awaitResult(ctx, isSet(want)))
+	tr.mustAfter(what, tr.awaitWhole(ctx, wholeList{addrs: want}, isSet(want)))
 	for range 2 {
 		tr.follow(ctx, w, 1, what)
 	}

@@ -16,21 +16,20 @@ import (
 // A flakyResolver is what the outage case has learned about the resolver from the harness's Flaky. The recovers case needs
 // that to judge the lookups of a resolver whose source has never worked, and may not call Flaky a second time.
 type flakyResolver struct {
-	mu            sync.Mutex       // guards the fields below
-	all           []transport.Addr // the result before any failure, or nil if the outage case has not run
-	isSynchronous bool             // the first lookup found addresses, and a later one reported a failure
+	mu    sync.Mutex // guards whole
+	whole wholeList  // has the result before any failure, or is zero if the outage case has not passed
 }
 
-func (f *flakyResolver) set(all []transport.Addr, isSynchronous bool) {
+func (f *flakyResolver) set(whole wholeList) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.all, f.isSynchronous = all, isSynchronous
+	f.whole = whole
 }
 
-func (f *flakyResolver) get() (all []transport.Addr, isSynchronous bool) {
+func (f *flakyResolver) get() wholeList {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.all, f.isSynchronous
+	return f.whole
 }
 
 func (tr *resolverTrial) useFlaky(ctx context.Context) (setFailing func(bool)) {
@@ -59,12 +58,31 @@ func checkFailure(got []transport.Addr, err error, all []transport.Addr, mayBePa
 		return fmt.Errorf("the resolver returned both %s and error %v", showAddrs(got), err)
 	case err != nil || !isPart:
 	case len(got) == 0:
-		return errors.New("the resolver returned no addresses and a nil error, want an error")
+		return errors.New("the resolver returned no addresses and a nil error, want an error or the addresses of its source")
 	case !mayBePartial:
 		return fmt.Errorf("the resolver returned %d of %d addresses and a nil error, want an error or all of them; "+
 			"if it has several sources, set the harness's Partly", len(found), len(known))
 	}
 	return nil
+}
+
+// A wholeList is what the suite knows about a source that does not change. The zero value accepts every result.
+type wholeList struct {
+	addrs []transport.Addr
+
+	// isSynchronous is set if the resolver has shown that it reports a missing list as an error. A resolver that loads
+	// its source in the background may return no addresses instead, because it knows no peers yet.
+	isSynchronous bool
+}
+
+// checkWhole checks a lookup that follows a failure. The resolver may still be recovering, but must not pass off a part of
+// the list as all of it, as it does if it resumes at the page that has failed.
+func (tr *resolverTrial) checkWhole(got []transport.Addr, err error, whole wholeList) error {
+	hasSources := tr.harness.Partly != nil // they may recover in turn, and the first may be empty
+	if len(whole.addrs) == 0 || len(got) == 0 && (!whole.isSynchronous || hasSources) {
+		return nil
+	}
+	return checkFailure(got, err, whole.addrs, hasSources)
 }
 
 // wantWatching fails the case if w, which was running before a failure of the source, has given up.
@@ -77,7 +95,7 @@ func (tr *resolverTrial) wantWatching(w *watch, circumstances string) {
 
 // tryResolverOutage lets a source fail that has worked, in each of its modes.
 func (f *flakyResolver) tryResolverOutage(ctx context.Context, tr *resolverTrial) {
-	f.set(nil, false)
+	f.set(wholeList{})
 	setFailing := tr.useFlaky(ctx)
 	tr.isPersistent = true
 	first, _ := lookUp(ctx, tr.r, tr.patience())
@@ -87,7 +105,7 @@ func (f *flakyResolver) tryResolverOutage(ctx context.Context, tr *resolverTrial
 		all = got
 		return isNotEmpty(got)
 	}))
-	n := len(setOf(all))
+	whole, n := wholeList{addrs: all}, len(setOf(all))
 	isWatching := w.running()
 	var hasFailed atomic.Bool
 	check := func() error {
@@ -111,12 +129,23 @@ func (f *flakyResolver) tryResolverOutage(ctx context.Context, tr *resolverTrial
 		tr.mustAfter("while the source was failing", wrong)
 		tr.rule = recoverRule
 		const what = "after the source has failed and recovered"
-		if tr.mustAfter(what, tr.awaitResult(ctx, hasAtLeast(n))); isWatching {
+		whole.isSynchronous = len(first) > 0 && hasFailed.Load()
+		tr.mustAfter(what, tr.awaitWhole(ctx, whole, hasAtLeast(n)))
+
+		// The result may have come from a cache, with the first request to the source still to come.
+		got, err := lookUp(ctx, tr.r, time.Second)
+		tr.mustAfter(what, tr.checkWhole(got, err, whole))
+		if isWatching {
 			tr.wantWatching(w, what)
 		}
 	}
-	if f.set(all, len(first) > 0 && hasFailed.Load()); !hasFailed.Load() {
+	f.set(whole)
+
+	if !hasFailed.Load() {
 		tr.notChecked("a failed lookup after one that succeeded; let Flaky's setFailing affect every request, and shorten the resolver's cache")
+	}
+	if tr.harness.Partly != nil {
+		tr.notChecked("a partial list during or after a failure, which several sources allow; also run the suite on one source, without Partly")
 	}
 	tr.notChecked("a response that breaks off or a later page that fails, unless Flaky's setFailing causes those in turn")
 }
@@ -130,17 +159,17 @@ func (f *flakyResolver) tryResolverRecovers(ctx context.Context, tr *resolverTri
 		return
 	}
 	const what = "after the source has failed and recovered"
-	all, isSynchronous := f.get()
-	setFailing, n := tr.useFlaky(ctx), len(setOf(all))
+	whole := f.get()
+	setFailing, n := tr.useFlaky(ctx), len(setOf(whole.addrs))
 	for range failureModes {
 		setFailing(true)
 		var wrong error
 		eventually(max(tr.harness.Lag, min(defaultLag, tr.timeout/10)), func() bool {
 			got, err := lookUp(ctx, tr.r, time.Second)
-			if len(got) == 0 && !isSynchronous {
+			if len(got) == 0 && !whole.isSynchronous {
 				return true // a resolver that loads its source in the background knows no peers yet
 			}
-			wrong = checkFailure(got, err, all, tr.harness.Partly != nil)
+			wrong = checkFailure(got, err, whole.addrs, tr.harness.Partly != nil)
 			return wrong == nil || len(got) > 0
 		})
 		setFailing(false)
@@ -149,21 +178,25 @@ func (f *flakyResolver) tryResolverRecovers(ctx context.Context, tr *resolverTri
 		tr.rule = recoverRule
 	}
 	tr.watch(ctx)
-	tr.mustAfter(what, tr.awaitResult(ctx, hasAtLeast(n)))
+	tr.mustAfter(what, tr.awaitWhole(ctx, wholeList{addrs: whole.addrs}, hasAtLeast(n))) // the first load may still be running
 
 	setFailing(true)
 	tr.fail(ctx, scaled(100, 3), time.Second)
 	setFailing(false)
 	tr.watch(ctx)
-	tr.mustAfter(what, tr.awaitResult(ctx, hasAtLeast(n)))
+	tr.mustAfter(what, tr.awaitWhole(ctx, whole, hasAtLeast(n)))
 }
 
 // tryFirstLookupInterrupted cancels lookups at each of their steps, such as between two pages, until one
 // succeeds. That finds a resolver that keeps a partial list, or the version of a list that it has not received.
 func tryFirstLookupInterrupted(ctx context.Context, tr *resolverTrial) {
-	tr.interrupt(ctx, func(ending context.Context, _ int) { tr.r.Resolve(ending) })
+	const what = "after lookups were canceled part way"
+	tr.interrupt(ctx, func(ending context.Context, _ int) {
+		got, err := tr.r.Resolve(ending)
+		tr.mustAfter(what, tr.checkWhole(got, err, wholeList{addrs: tr.harness.Want}))
+	})
 	tr.watch(ctx)
-	tr.mustAfter("after lookups were canceled part way", tr.awaitResult(ctx, tr.isWanted))
+	tr.mustAfter(what, tr.awaitWanted(ctx))
 }
 
 // tryUpdateInterrupted cancels the lookup that follows a change at each of its steps. That finds a resolver that records

@@ -56,6 +56,7 @@ type registryClient struct {
 	version int
 	addrs   []transport.Addr
 	err     error
+	cursor  int // the index at which a faulty client resumes
 }
 
 func (c *registryClient) Resolve(ctx context.Context) ([]transport.Addr, error) {
@@ -112,6 +113,48 @@ func (c *registryClient) load(ctx context.Context) ([]transport.Addr, error) {
 	}
 	return c.addrs, nil
 }
+
+// resuming returns a harness for a client without a cache. If keeps accepts the error of a page, the next lookup starts at
+// the index that next returns for the index of that page, and so lacks the earlier addresses.
+func resuming(keeps func(error) bool, next func(from int) int) func(*conformance.ResolverHarness) {
+	resume := func(r resolver.Resolver) resolver.Resolver {
+		c := r.(*registryClient)
+		return resolver.Func(func(ctx context.Context) (addrs []transport.Addr, _ error) {
+			c.turn <- struct{}{}
+			defer func() { <-c.turn }()
+			from := c.cursor
+			c.cursor = 0
+			for ; ; from += pageSize {
+				_, page, err := c.registry.page(ctx, from)
+				if err != nil {
+					if keeps(err) {
+						c.cursor = next(from)
+					}
+					return nil, err
+				}
+				addrs = append(addrs, page...)
+				if len(page) < pageSize {
+					return addrs, nil
+				}
+			}
+		})
+	}
+	return func(h *conformance.ResolverHarness) {
+		correct := registryClients("")
+		*h = conformance.ResolverHarness{
+			Want: correct.Want,
+			New:  func(t *testing.T) resolver.Resolver { return resume(correct.New(t)) },
+			Flaky: func(t *testing.T) (resolver.Resolver, func(bool)) {
+				r, setFailing := correct.Flaky(t)
+				return resume(r), setFailing
+			},
+		}
+	}
+}
+
+func isFailure(err error) bool      { return errors.Is(err, errNoAnswer) }
+func isCancellation(err error) bool { return errors.Is(err, context.Canceled) }
+func samePage(from int) int         { return from }
 
 func (c *registryClient) Watch(ctx context.Context, changed func()) error {
 	if c.fault != "" && c.fault != "ends its watch at an error" {
@@ -188,6 +231,9 @@ var faultyRegistryClients = []brokenResolverKind{
 	faultyRegistryClient("outage", "caches an error"),
 	faultyRegistryClient("outage", "has no cache, and returns the pages before an error"),
 	faultyRegistryClient("outage", "ends its watch at an error"),
+	{caughtBy: "outage", how: "resumes at the page that has failed", adapt: resuming(isFailure, samePage)},
+	{caughtBy: "outage", how: "resumes after the last page", adapt: resuming(isFailure, func(int) int { return 2 * pageSize })},
+	{caughtBy: "first-lookup", how: "resumes at the page that was canceled", adapt: resuming(isCancellation, samePage)},
 	faultyRegistryClient("recovers", "records the version before the body"),
 	{caughtBy: "outage", how: "tells only one of its concurrent callers about an error", resolver: func(d *directory, _ <-chan struct{}) resolver.Func {
 		var callers atomic.Int32
@@ -221,6 +267,56 @@ func TestRegistryClients(t *testing.T) {
 		}
 		if !strings.HasPrefix(fmt.Sprint(err), want) {
 			t.Errorf("with the fault %q, the cases returned %v, want %q", fault, err, want)
+		}
+	}
+}
+
+// TestResolversThatRecoverSlowly checks which results the suite accepts between the end of a failure and the whole list.
+func TestResolversThatRecoverSlowly(t *testing.T) {
+	all := someAddrs(3)
+	for _, tt := range []struct {
+		how          string
+		addrs        []transport.Addr
+		err          error
+		hasSources   bool // the harness has Partly
+		isBackground bool // the first lookup finds nothing
+		isCorrect    bool
+	}{
+		{how: "backs off", err: errNoAnswer, isCorrect: true},
+		{how: "has a fallback", addrs: someAddrs(5)[4:], isCorrect: true},
+		{how: "has sources that recover in turn", addrs: all[:1], hasSources: true, isCorrect: true},
+		{how: "loads in the background", isBackground: true, isCorrect: true},
+		{how: "shows a list that it is still loading", addrs: all[:1], isBackground: true},
+		{how: "returns addresses with its error", addrs: all, err: errNoAnswer},
+		{how: "returns no addresses"},
+	} {
+		h := conformance.ResolverHarness{New: baseResolvers(nil).New}
+		if tt.hasSources {
+			h.Partly = baseResolvers(nil).Partly
+		}
+		h.Flaky = func(*testing.T) (resolver.Resolver, func(bool)) {
+			d := &directory{addrs: all}
+			var isUsed, isRecovering atomic.Bool
+			return resolver.Func(func(ctx context.Context) ([]transport.Addr, error) {
+				addrs, err := d.answer(ctx)
+				switch wasRecovering := isRecovering.Swap(err != nil); {
+				case tt.isBackground && !isUsed.Swap(true):
+					return nil, nil
+				case wasRecovering && err == nil:
+					return slices.Clone(tt.addrs), tt.err
+				}
+				return addrs, err
+			}), d.isDown.Store
+		}
+
+		for _, name := range []string{"outage", "recovers"} {
+			if name == "recovers" && !tt.isCorrect {
+				continue // the suite would have stopped
+			}
+			err := inBubble(t, func(t *testing.T) error { return runResolverCase(t, name, h) })
+			if (err == nil) != tt.isCorrect {
+				t.Errorf("%s: the case %s returned %v, want an error: %t", tt.how, name, err, !tt.isCorrect)
+			}
 		}
 	}
 }

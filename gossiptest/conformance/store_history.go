@@ -59,6 +59,15 @@ func (m model) checkAll(ctx context.Context, s storage.Store) error {
 	return nil
 }
 
+// ledger returns a ledger in which each key has only the value that it has in m.
+func (m model) ledger() ledger {
+	l := ledger{}
+	for key, value := range m {
+		l[key] = [][]byte{value}
+	}
+	return l
+}
+
 // restart reopens the store if n is even and crashes it otherwise, as far as the harness can, and says what it has done.
 func (tr *storeTrial) restart(ctx context.Context, n int) string {
 	switch h := tr.harness; {
@@ -200,9 +209,10 @@ func (tr *storeTrial) throughOutage(ctx context.Context, s storage.Store, what s
 	writes = slices.DeleteFunc(writes, func(write func(context.Context) error) bool { return write(during) == nil })
 	end()
 	tr.must(checkDuringOutage(what, got, err, m["kept"]))
-	for _, f := range append(writes, func(ctx context.Context) error { return m.checkAll(ctx, s) }) {
-		tr.mustAfter("after "+what, tr.retry(ctx, tr.patience(), func() error { return f(ctx) }))
+	for _, write := range writes {
+		tr.mustAfter("after "+what, tr.retry(ctx, tr.patience(), func() error { return write(ctx) }))
 	}
+	tr.settleIn(ctx, s, m.ledger(), "after "+what)
 	return m
 }
 
@@ -255,7 +265,7 @@ func (tr *storeTrial) throughFailedReads(ctx context.Context, m model) {
 		tr.rule = unknownRule
 		tr.must(wrong)
 	}
-	tr.mustAfter("after "+what, tr.retry(ctx, tr.patience(), func() error { return m.checkAll(ctx, tr.s) }))
+	tr.settle(ctx, m.ledger(), "after "+what)
 	if !hasFailed && tr.harness.Flaky == nil {
 		tr.notChecked("a failed read of an existing key; set the harness's Flaky")
 	}
@@ -285,7 +295,7 @@ func (tr *storeTrial) outlastFailure(ctx context.Context, wrap func(*probeStore)
 		tr.fatalf("during %s, Get returned ErrNotFound, so a node would start without its state", what)
 	}
 	probe.isDown.Store(false)
-	tr.mustAfter("in a new wrapper, after "+what, tr.retry(ctx, tr.patience(), func() error { return m.checkAll(ctx, s) }))
+	tr.settleIn(ctx, s, m.ledger(), "in a new wrapper, after "+what)
 }
 
 // tryStoreOverTime leaves the store idle, as a node does while nothing changes.

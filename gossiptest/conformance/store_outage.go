@@ -73,6 +73,11 @@ func (l ledger) read(ctx context.Context, s storage.Store, key string) (wrong, f
 
 // settle checks the keys of l. The store may take a while to recover, but must not give a wrong answer meanwhile.
 func (tr *storeTrial) settle(ctx context.Context, l ledger, circumstances string, keys ...string) {
+	tr.settleIn(ctx, tr.s, l, circumstances, keys...)
+}
+
+// settleIn is like settle for a store other than tr.s.
+func (tr *storeTrial) settleIn(ctx context.Context, s storage.Store, l ledger, circumstances string, keys ...string) {
 	if keys == nil {
 		keys = slices.Sorted(maps.Keys(l))
 	}
@@ -81,7 +86,7 @@ func (tr *storeTrial) settle(ctx context.Context, l ledger, circumstances string
 		failed := tr.retry(ctx, tr.patience(), func() (failed error) {
 			call, cancel := context.WithTimeout(ctx, tr.patience())
 			defer cancel()
-			wrong, failed = l.read(call, tr.s, key)
+			wrong, failed = l.read(call, s, key)
 			return failed
 		})
 		tr.mustAfter(circumstances, wrong, failed)

@@ -10,8 +10,10 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -289,4 +291,28 @@ var storesOfSmallData = []brokenStoreKind{
 		maps.DeleteFunc(d.values, func(key string, _ []byte) bool { return strings.HasPrefix(key, log) })
 		return reading(d, func(key string, value []byte) { d.write(log+key, value) }, func(c *cache) { maps.Copy(d.values, c.values) })
 	}},
+}
+
+// TestWrongAnswerAfterOutage checks that the suite does not repeat a Get until the store gives the right answer.
+func TestWrongAnswerAfterOutage(t *testing.T) {
+	for _, answer := range []error{errDown, storage.ErrNotFound} {
+		err := inBubble(t, func(t *testing.T) error {
+			return storeCase(t, func(s storage.Store) storage.Store {
+				var isRecovering atomic.Bool
+				return &gossipfake.Store{Base: s, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+					value, err := s.Get(ctx, key)
+					switch {
+					case err == nil && isRecovering.Swap(false):
+						return nil, answer
+					case err != nil && !errors.Is(err, storage.ErrNotFound):
+						isRecovering.Store(true)
+					}
+					return value, err
+				}}
+			})
+		})
+		if want := answer == storage.ErrNotFound; (err != nil) != want {
+			t.Errorf("for a store whose first Get after an outage returns %q, the case returned %v, want an error: %t", answer, err, want)
+		}
+	}
 }
