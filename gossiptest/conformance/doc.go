@@ -20,7 +20,8 @@
 // # Failures
 //
 // The cases run from the most basic promise to the most demanding. After a failure the suite skips the rest, because they
-// would blame the same fault on other rules. A suite that passes ends with a list of what it has not checked with this
+// would blame the same fault on other rules. If Accept has failed on a transport that the case has not closed, every case
+// reports that error first. A suite that passes ends with a list of what it has not checked with this
 // harness, and how to let it.
 //
 // A case hangs if no call to the plugin returns for 15 seconds, or for half of the harness's Timeout if that is set and has

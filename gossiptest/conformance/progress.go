@@ -23,10 +23,12 @@ func (p *progress) note() { p.steps++ }
 //go:noinline
 func (p *progress) count() int { return p.steps }
 
-// A countedTransport notes each Dial and Accept that returns, and wraps the links to do the same.
+// A countedTransport notes each Dial and Accept that returns, and wraps the links to do the same. It also
+// records an unexpected error of Accept.
 type countedTransport struct {
 	transport.Transport
 	progress *progress
+	accepts  *acceptWatch
 }
 
 func (t countedTransport) MaxFrame() int { return transport.MaxFrame(t.Transport) }
@@ -35,7 +37,14 @@ func (t countedTransport) Dial(ctx context.Context, to transport.Addr) (transpor
 	return t.wrap(t.Transport.Dial(ctx, to))
 }
 
-func (t countedTransport) Accept() (transport.Link, error) { return t.wrap(t.Transport.Accept()) }
+func (t countedTransport) Accept() (transport.Link, error) {
+	return t.wrap(t.accepts.accept(t.Transport))
+}
+
+func (t countedTransport) Close() error {
+	t.accepts.isClosed.Store(true)
+	return t.Transport.Close()
+}
 
 func (t countedTransport) wrap(l transport.Link, err error) (transport.Link, error) {
 	t.progress.note()

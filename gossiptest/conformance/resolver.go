@@ -363,7 +363,7 @@ func tryResolveEnded(ctx context.Context, tr *resolverTrial) {
 	for _, ended := range []context.Context{canceled, past} {
 		addrs, err := tr.r.Resolve(ended)
 		tr.mustAfter("with a done context", tr.contextErrorOrAddrs(ended, addrs, err, want))
-		tr.mustAfter("after a call with a done context", wantAddrs(ctx, tr.r, want))
+		tr.mustFollow(contextRule, "after a call with a done context", wantAddrs(ctx, tr.r, want))
 	}
 }
 
@@ -375,8 +375,10 @@ func tryResolveContextEnds(ctx context.Context, tr *resolverTrial) {
 		others := background(func() error { return wantAddrs(ctx, tr.r, want) })
 		addrs, err := tr.r.Resolve(ends)
 		cancel()
+
+		// The other call comes first. If it is wrong too, the fault is not in how a canceled call reports its end.
+		tr.mustFollow(contextRule, "while another call was canceled", <-others)
 		tr.mustAfter("with a context canceled during the call", tr.contextErrorOrAddrs(ends, addrs, err, want))
-		tr.mustAfter("while another call was canceled", <-others)
 	}
 }
 

@@ -147,7 +147,7 @@ func (h *StoreHarness) omitted() unset {
 		add(h.Second != nil, "Second, if another process can open the store", "second-process").
 		add(h.Wrap != nil, "Wrap, if the store wraps another", capabilitiesCase).
 		add(h.Crash != nil, "Crash, which may simply copy the files, if the store is persistent",
-			"crash-after-put", "crash-after-delete", "crash-during-put", "torn-write")
+			"crash-after-put", "crash-after-delete", "torn-write", "crash-during-put")
 }
 
 // These rules are checked by more than one case.
@@ -155,6 +155,14 @@ const (
 	keepsRule   = "A value must stay until it is replaced or deleted, however old it is and however many calls follow."
 	outlastRule = "A failure must not outlast its cause, because the node repeats the call."
 	unknownRule = "A nil value and any other error: it is unknown whether key is in the store."
+	seesPutRule = "A Get that starts after a Put has returned must see the new value."
+	deletedRule = "nil: key is not in the store, and the deletion is as durable as a Put."
+	crashRule   = "A crash during Put must leave either the old value or the new value."
+	durableRule = "the value is durable. It must survive a later crash of the process or the machine, if " +
+		"this kind of store survives crashes at all."
+
+	failedPutRule    = "An error: key holds either the complete old value or the complete new value."
+	failedDeleteRule = "An error: key either still has its value or has been removed."
 )
 
 // storeCases returns the cases, the most basic first; see runSuite.
@@ -162,7 +170,7 @@ func storeCases() []StoreCase {
 	return []StoreCase{
 		{"missing", "A nil value and an error wrapping ErrNotFound: key is not in the store.", tryMissing},
 		{"put", "Put sets the value of key.", tryPut},
-		{"delete", "nil: key is not in the store, and the deletion is as durable as a Put.", tryDelete},
+		{"delete", deletedRule, tryDelete},
 		{"values", "A store must accept any bytes as a value, and must distinguish an empty value from a missing key.", tryValues},
 		{"keys", "A store must accept any string as a key, including the empty string and strings with slashes, zero " +
 			"bytes or invalid UTF-8.", tryKeys},
@@ -172,7 +180,7 @@ func storeCases() []StoreCase {
 		{"delete-missing", "Deleting a key that is not in the store must not be an error.", tryDeleteMissing},
 		{"atomic", "Each call must be atomic: a Get that runs concurrently with a Put returns either the complete old " +
 			"value or the complete new value.", tryAtomic},
-		{"sees-put", "A Get that starts after a Put has returned must see the new value.", trySeesPut},
+		{"sees-put", seesPutRule, trySeesPut},
 		{"concurrent", "A store must be safe for concurrent use.", tryConcurrent},
 		{"given-bytes", "Put must not modify or retain the slice that it is given.", tryGivenBytes},
 		{"returned-bytes", "The caller owns the slice that Get returns, and may retain or modify it.", tryReturnedBytes},
@@ -183,13 +191,12 @@ func storeCases() []StoreCase {
 		{"waiting", "If ctx is canceled during a call, a method that is only waiting must return early", tryWaiting},
 		{"failing", unknownRule, tryFailing},
 		{"reopen", "nil: the value is durable.", tryReopen},
-		{"crash-after-put", "the value is durable. It must survive a later crash of the process or the machine, if " +
-			"this kind of store survives crashes at all.", tryCrashAfterPut},
-		{"crash-after-delete", "nil: key is not in the store, and the deletion is as durable as a Put.", tryCrashAfterDelete},
-		{"crash-during-put", "A crash during Put must leave either the old value or the new value.", tryCrashDuringPut},
-		{"torn-write", "A crash during Put must leave either the old value or the new value.", tryTornWrite},
-		{"second-process", "A Get that starts after a Put has returned must see the new value.", trySecondProcess},
-		{"interrupted", "An error: key holds either the complete old value or the complete new value.", tryInterrupted},
+		{"crash-after-put", durableRule, tryCrashAfterPut},
+		{"crash-after-delete", deletedRule, tryCrashAfterDelete},
+		{"torn-write", crashRule, tryTornWrite},
+		{"crash-during-put", crashRule, tryCrashDuringPut},
+		{"second-process", seesPutRule, trySecondProcess},
+		{"interrupted", failedPutRule, tryInterrupted},
 		{"outage", outlastRule, tryOutage},
 		{"recovers", outlastRule, tryStoreRecovers},
 		{"history", keepsRule, tryHistory},

@@ -140,43 +140,60 @@ func tryEndedContext(ctx context.Context, tr *storeTrial) {
 // tryContextEnds cancels contexts while calls are in progress. Such a call may succeed or fail, but it must take
 // effect completely or not at all.
 func tryContextEnds(ctx context.Context, tr *storeTrial) {
-	// cancelDuring calls f with a context that is canceled concurrently, and returns f's error. Any error other than
-	// the context's fails the case.
-	cancelDuring := func(call string, f func(ctx context.Context) ([]byte, error)) error {
+	// cancelDuring calls f with a context that is canceled concurrently. It returns f's error, and what is wrong with it.
+	cancelDuring := func(call string, f func(ctx context.Context) ([]byte, error)) (err, wrong error) {
 		ends, cancel := context.WithCancel(ctx)
 		go cancel()
 		value, err := f(ends)
-		if cancel(); err != nil {
-			tr.must(wantContextError(ends, call+", when its context was done,", value, err))
+		cancel()
+		if err != nil {
+			wrong = wantContextError(ends, call+", when its context was done,", value, err)
 		}
-		return err
+		return err, wrong
 	}
+
+	// wantOneOf returns the value of key, and quotes rule unless that is one of possible, where nil means a missing key.
+	wantOneOf := func(rule, circumstances, key string, possible ...[]byte) []byte {
+		got, err := tr.s.Get(ctx, key)
+		wrong, failed := ledger{key: possible}.check(key, got, err)
+		tr.mustFollow(rule, circumstances, wrong)
+		tr.mustFollow(outlastRule, circumstances, failed)
+		return got
+	}
+
+	// Each step checks the data before the error, because a store that has lost a value returns the wrong error too.
 	old := testFrame(0, 3000)
 	tr.must(putValue(ctx, tr.s, "key", old))
 	for i := range 20 {
-		value, possible := testFrame(i+1, 3000+i), [][]byte{old}
-		err := cancelDuring("Put", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Put(ctx, "key", value) })
-		if possible = append(possible, value); err == nil {
-			possible = possible[1:]
+		value := testFrame(i+1, 3000+i)
+		err, wrong := cancelDuring("Put", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Put(ctx, "key", value) })
+		if err == nil {
+			old = wantOneOf(seesPutRule, "after a Put that succeeded while it was canceled", "key", value)
+		} else {
+			old = wantOneOf(failedPutRule, "after a Put that was canceled", "key", old, value)
 		}
-		old, err = oneOf(ctx, tr.s, "key", possible...)
-		tr.mustAfter("after a Put that was canceled", err)
+		tr.must(wrong)
 
 		var got []byte
-		if cancelDuring("Get", func(ctx context.Context) (_ []byte, err error) {
+		err, wrong = cancelDuring("Get", func(ctx context.Context) (_ []byte, err error) {
 			got, err = tr.s.Get(ctx, "key")
 			return got, err
-		}) == nil {
-			tr.must(sameValue("key", got, old))
+		})
+		if err == nil {
+			tr.mustFollow(keepsRule, "when a Get was canceled", sameValue("key", got, old))
+		} else if wrong != nil {
+			wantOneOf(keepsRule, "after a Get that was canceled", "key", old)
 		}
+		tr.must(wrong)
 
-		tr.must(putValue(ctx, tr.s, "passing", value))
-		err = cancelDuring("Delete", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Delete(ctx, "passing") })
-		if missing := wantMissing(ctx, tr.s, "passing"); missing != nil && err == nil {
-			tr.mustAfter("after a Delete that was canceled", missing)
-		} else if missing != nil {
-			tr.mustAfter("after a Delete that was canceled", wantValue(ctx, tr.s, "passing", value))
+		tr.mustFollow(outlastRule, "after a Get that was canceled", putValue(ctx, tr.s, "passing", value))
+		err, wrong = cancelDuring("Delete", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Delete(ctx, "passing") })
+		if err == nil {
+			wantOneOf(deletedRule, "after a Delete that succeeded while it was canceled", "passing", nil)
+		} else {
+			wantOneOf(failedDeleteRule, "after a Delete that was canceled", "passing", value, nil)
 		}
+		tr.must(wrong)
 	}
 }
 

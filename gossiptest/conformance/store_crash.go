@@ -188,7 +188,7 @@ func (tr *storeTrial) tearAppends(ctx context.Context) bool {
 		_, err := oneOf(ctx, tr.s, "key", old, value)
 		tr.mustAfter(what, err, putValue(ctx, tr.s, "key", []byte("later")))
 		tr.crash(ctx)
-		tr.mustAfter(what+", another Put and another crash",
+		tr.mustFollow(durableRule, what+", another Put and another crash",
 			wantValue(ctx, tr.s, "key", []byte("later")), wantValue(ctx, tr.s, "other", []byte("value")))
 	}
 	return true

@@ -50,6 +50,11 @@ func (l ledger) possible(key string) [][]byte {
 // read gets key. The first result describes a wrong answer, and the second is the error of a Get that has no answer.
 func (l ledger) read(ctx context.Context, s storage.Store, key string) (wrong, failed error) {
 	got, err := s.Get(ctx, key)
+	return l.check(key, got, err)
+}
+
+// check is like read for the results of a Get that the caller has made.
+func (l ledger) check(key string, got []byte, err error) (wrong, failed error) {
 	isMissing := errors.Is(err, storage.ErrNotFound)
 	matches := func(value []byte) bool { return (value == nil) == isMissing && bytes.Equal(got, value) }
 	switch {

@@ -83,7 +83,7 @@ func TestStoreCasesFollowTheHarness(t *testing.T) {
 		with     conformance.StoreHarness
 	}{
 		{optional: "reopen", with: conformance.StoreHarness{Reopen: all.Reopen}},
-		{optional: "crash-after-put crash-after-delete crash-during-put", with: conformance.StoreHarness{Crash: all.Crash}},
+		{optional: "crash-after-put crash-after-delete torn-write crash-during-put", with: conformance.StoreHarness{Crash: all.Crash}},
 		{optional: "second-process", with: conformance.StoreHarness{Second: all.Second}},
 		{optional: "waiting", with: conformance.StoreHarness{Waiting: all.Waiting}},
 		{optional: "failing", with: conformance.StoreHarness{Failing: all.Failing}},

@@ -159,6 +159,10 @@ type trial struct {
 	work     time.Duration // time that the workloads of the case may take, which does not count toward its limit either
 	progress progress
 	undo     func() // if not nil, restores a setting of the process; accessed only by the test's goroutine
+
+	// diagnose, if not nil, is called on the test's goroutine after the case has failed, or hung if symptom is nil. It returns
+	// a violation that explains the failure better than the case's own check, and the rule for it, or else nil.
+	diagnose func(symptom error) (cause error, rule string)
 }
 
 // newTrial returns a new trial. It must be called on the goroutine that will call trial.try.
@@ -199,6 +203,14 @@ func (tr *trial) mustAfter(circumstances string, errs ...error) {
 	if err := errors.Join(errs...); err != nil {
 		tr.must(fmt.Errorf("%s: %w", circumstances, err))
 	}
+}
+
+// mustFollow is like trial.mustAfter for a check of another rule than that of the case.
+func (tr *trial) mustFollow(rule, circumstances string, errs ...error) {
+	if errors.Join(errs...) != nil {
+		tr.rule = rule
+	}
+	tr.mustAfter(circumstances, errs...)
 }
 
 func (tr *trial) fatalf(format string, args ...any) { tr.must(fmt.Errorf(format, args...)) }
@@ -270,7 +282,7 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 			stalled = 0
 		case result := <-done:
 			if result.err != nil {
-				result.err = fmt.Errorf("%s: %w\nrule: %s", name, result.err, tr.rule)
+				result.err = tr.failure(name, result.err)
 			}
 			return result
 		case <-watchdog.C:
@@ -282,8 +294,23 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 	}
 }
 
+// failure returns the error for a case whose check has failed with err.
+func (tr *trial) failure(name string, err error) error {
+	if tr.diagnose != nil {
+		if cause, rule := tr.diagnose(err); cause != nil {
+			return fmt.Errorf("%s: %w\nrule: %s", name, cause, rule)
+		}
+	}
+	return fmt.Errorf("%s: %w\nrule: %s", name, err, tr.rule)
+}
+
 // hang returns the error for a hung case, including the stacks of the calls that do not return.
 func (tr *trial) hang(name, rule, why string) *hangError {
+	if tr.diagnose != nil {
+		if cause, broken := tr.diagnose(nil); cause != nil {
+			why, rule = fmt.Sprintf("%s, because %v", why, cause), broken
+		}
+	}
 	summary := fmt.Sprintf("%s: hangs: %s\nrule: %s", name, why, rule)
 	calls, stacks := tr.goroutines().pending()
 	if len(calls) > 0 {

@@ -119,6 +119,7 @@ func (c TransportCase) outcome(t *testing.T, h TransportHarness) outcome {
 			ts := h.New(t, c.nodes)
 			tr.watchRefusals(ts)
 			tr.ts = tr.counted(ts)
+			tr.diagnose = diagnoseAccept(tr.ts, c.Rule)
 		},
 		func(ctx context.Context) { c.run(ctx, tr) })
 	result.err = tr.addRefusal(result.err)
@@ -146,6 +147,7 @@ const (
 	lastingRule   = "A link must stay open however old it is, however much it has carried, and through 25 seconds without a frame."
 	strangersRule = "A problem with one incoming connection, such as a failed handshake or a peer that disconnects, must " +
 		"not make Accept fail or delay other connections."
+	retryRule = "Accept must also retry after temporary errors, such as running out of file descriptors, instead of returning them."
 )
 
 // transportCases returns the cases, the most basic first; see runSuite.
@@ -209,8 +211,7 @@ func transportCases() []TransportCase {
 		{"silent-peer", "Every blocking call must be interruptible in the way that its comment describes, even if the peer " +
 			"never responds.", 2, trySilentPeer},
 		{"strangers", strangersRule, 3, tryStrangers},
-		{"no-descriptors", "Accept must also retry after temporary errors, such as running out of file descriptors, " +
-			"instead of returning them.", 2, tryAcceptWithoutDescriptors},
+		{"no-descriptors", retryRule, 2, tryAcceptWithoutDescriptors},
 		{"churn", "Closing a link must release what it holds, so that a transport can open any number of links in turn.", 2, tryChurn},
 		{"volume", lastingRule, 2, tryVolume},
 		{overTimeCase, lastingRule, overTimeNodes, tryTransportOverTime},
@@ -229,7 +230,7 @@ type transportTrial struct {
 
 func (tr *transportTrial) counted(ts []transport.Transport) (all []transport.Transport) {
 	for _, t := range ts {
-		all = append(all, countedTransport{t, &tr.progress})
+		all = append(all, countedTransport{t, &tr.progress, newAcceptWatch()})
 	}
 	return all
 }
