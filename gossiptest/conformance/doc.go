@@ -22,7 +22,8 @@
 // The cases run from the most basic promise to the most demanding. After a failure the suite skips the rest, because they
 // would blame the same fault on other rules. If Accept has failed on a transport that the case has not closed, every case
 // reports that error first. A suite that passes ends with a list of what it has not checked with this
-// harness, and how to let it.
+// harness, and how to let it. Advice that the suite sees the harness follow is left out. Advice that it cannot verify, such
+// as rotating credentials, is listed separately as "possibly not checked".
 //
 // A case hangs if no call to the plugin returns for 15 seconds, or for half of the harness's Timeout if that is set and has
 // expired. The report shows the calls that did not return and their stacks. Set GOTRACEBACK=all in

@@ -46,6 +46,8 @@ type ResolverHarness struct {
 	// If the source numbers its versions, for example with an index or a revision, the function should begin every
 	// tenth call by resetting that number, as a restart with fresh state does. The suite cannot do that itself.
 	// The changes should also add, replace and remove addresses at the end of a long list, and sometimes empty it.
+	// If the source needs credentials that the resolver reads from a file or a provider, each call should first rotate
+	// them and make the source reject the old ones, as it does when a token expires.
 	Changing func(t *testing.T) (r resolver.Resolver, change func() []transport.Addr)
 
 	// Partly returns a resolver with several sources, one of which returns addresses while another fails. If it is
@@ -156,21 +158,21 @@ const (
 
 // resolverCases returns the cases, the most basic first; see runSuite.
 func resolverCases() []ResolverCase {
-	flaky := new(flakyResolver)
+	flaky, pages := new(flakyResolver), new(pageCounter)
 	return []ResolverCase{
 		{"answer", "Resolve returns the addresses at which peers may currently be found.", nil, tryAnswer},
 		{"slice", "The caller owns the returned slice, and may retain or modify it.", nil, trySlice},
 		{"concurrent", "A Resolver must be safe for concurrent use, because several nodes may share it.",
 			nil, tryResolveConcurrently},
+		{"nobody", "No addresses and a nil error: no peers are known at the moment.",
+			func(tr *resolverTrial) { tr.r = tr.harness.Nobody(tr.t) }, pages.tryNoAddresses},
 		{"addresses", "A TCP address must have the form that net.Dial accepts, with brackets around an IPv6 address.",
-			nil, tryAddressForms},
+			nil, pages.tryAddressForms},
 		{"ended-context", "No addresses and an error: the lookup failed. If ctx is done, the error must wrap " +
 			"ctx.Err().", nil, tryResolveEnded},
 		{"context-ends", "If ctx is done, the error must wrap ctx.Err().", nil, tryResolveContextEnds},
 		{"silent", "Resolve may block, for example on network I/O, but must return when ctx is done.",
 			func(tr *resolverTrial) { tr.r = tr.harness.Silent(tr.t) }, tryResolveSilent},
-		{"nobody", "No addresses and a nil error: no peers are known at the moment.",
-			func(tr *resolverTrial) { tr.r = tr.harness.Nobody(tr.t) }, tryNoAddresses},
 		{"failing", failedRule,
 			func(tr *resolverTrial) { tr.r = tr.harness.Failing(tr.t) }, tryResolveFailing},
 		{"of-the-moment", freshRule, (*resolverTrial).useChanging, tryFreshResults},
@@ -189,7 +191,7 @@ func resolverCases() []ResolverCase {
 		{"lost-connection", recoverRule, (*resolverTrial).useChanging, tryResolverLosesConnection},
 		{"cut-off", recoverRule, (*resolverTrial).useChanging, tryResolverCutOff},
 		{"many-lookups", releaseRule, nil, tryManyLookups},
-		{"many-changes", freshRule, (*resolverTrial).useChanging, tryManyChanges},
+		{"many-changes", freshRule, (*resolverTrial).useChanging, pages.tryManyChanges},
 		{overTimeCase, freshRule, (*resolverTrial).useAny, tryResolverOverTime},
 		{capabilitiesCase, wrapperRule, nil, tryResolverCapabilities},
 	}
@@ -418,9 +420,12 @@ func tryResolveSilent(ctx context.Context, tr *resolverTrial) {
 	}
 }
 
-func tryNoAddresses(ctx context.Context, tr *resolverTrial) {
+func (p *pageCounter) tryNoAddresses(ctx context.Context, tr *resolverTrial) {
 	tr.checkResults(ctx, tr.r.Resolve, "no addresses and a nil error",
 		func(addrs []transport.Addr, err error) bool { return len(addrs) == 0 && err == nil })
+	if _, requests, err := tr.countRequests(ctx); err == nil {
+		p.base.Store(int32(requests))
+	}
 }
 
 func tryResolveFailing(ctx context.Context, tr *resolverTrial) {

@@ -54,13 +54,13 @@ func checkBrackets(addrs []transport.Addr) error {
 
 // tryAddressForms checks the addresses of the harness's source, and names the missing forms, because the suite
 // cannot add any. A wrapper gets every form.
-func tryAddressForms(ctx context.Context, tr *resolverTrial) {
+func (p *pageCounter) tryAddressForms(ctx context.Context, tr *resolverTrial) {
 	got := tr.wantAddrs(ctx)
 	tr.must(checkBrackets(got))
 	if tr.harness.Want == nil {
 		tr.notChecked("whether the result is complete; set the harness's Want")
-	} else if len(got) <= usualPage {
-		tr.notChecked(fmt.Sprintf("a list longer than a page or a packet, if that holds %d or more; give the source of New more addresses, and add them to Want", len(got)))
+	} else if len(got) <= usualPage && !p.isPaged(ctx, tr) {
+		tr.maybeNotChecked(fmt.Sprintf("a list longer than a page or a packet, if that holds %d or more; give the source of New more addresses, and add them to Want", len(got)))
 	}
 	hasTCP, advice := slices.ContainsFunc(got, isTCP), "the resolver from New returns none; add one to its source and to Want"
 	if tr.harness.Wrap != nil {

@@ -126,6 +126,7 @@ func tryFreshResults(ctx context.Context, tr *resolverTrial) {
 			tr.mustAfter(fmt.Sprintf("after %d changes", n+1), wantAddrs(ctx, tr.r, want))
 		}
 	}
+	tr.maybeNotChecked("credentials that expire, if the source needs any, unless each change of Changing also rotates them")
 }
 
 // tryWatchReports checks that each change is reported to each of two callers of Watch, as for two nodes that share

@@ -78,6 +78,12 @@ func (tr *resolverTrial) follow(ctx context.Context, w *watch, n int, circumstan
 			want = tr.change()
 		}
 	})
+	tr.catchUp(ctx, w, want, circumstances)
+	return want
+}
+
+// catchUp is the part of follow that comes after the changes, whose result is want.
+func (tr *resolverTrial) catchUp(ctx context.Context, w *watch, want []transport.Addr, circumstances string) {
 	isNew := sameAddrs(want, tr.current) != nil // several changes may cancel out
 	if tr.current = slices.Clone(want); w != nil && isNew {
 		rule := tr.rule
@@ -87,7 +93,6 @@ func (tr *resolverTrial) follow(ctx context.Context, w *watch, n int, circumstan
 		tr.rule = rule
 	}
 	tr.mustAfter(circumstances, tr.awaitResult(ctx, isSet(want)))
-	return want
 }
 
 // subscribe starts a watch and makes a change, by which time Watch has reached its source. It returns nil if the resolver
@@ -264,26 +269,43 @@ func tryManyLookups(ctx context.Context, tr *resolverTrial) {
 
 // tryManyChanges makes single changes and bursts of them, of which the last is easily lost. However slow the resolver is,
 // one burst ends with the change at which the harness may restart the source.
-func tryManyChanges(ctx context.Context, tr *resolverTrial) {
+func (p *pageCounter) tryManyChanges(ctx context.Context, tr *resolverTrial) {
 	const restart = 10 // see ResolverHarness.Changing
 	w, hasTime := tr.subscribe(ctx), tr.budget(3*time.Second)
 	shortest, longest := len(tr.current), len(tr.current)
-	tr.notChecked("a source that restarts with fresh state, unless every tenth change of Changing resets its index or revision")
+	isPaged := p.isPaged(ctx, tr)
 	for n, burst := 1, 1; n <= 120 && (n < restart || hasTime()); n, burst = n+burst, burst%3+1 {
 		if n < restart && (n+burst > restart || !hasTime()) {
 			burst = restart - n
 		}
-		size := len(tr.follow(ctx, w, burst, fmt.Sprintf("after %d changes, and %d more in a row", n, burst)))
-		if shortest, longest = min(shortest, size), max(longest, size); size > 500 {
+		var want []transport.Addr
+		tr.onTest(ctx, func() {
+			for i := range burst {
+				want = tr.change()
+				if len(want) == 0 && shortest > 0 { // the resolver must see the empty source at least once
+					burst = i + 1
+					break
+				}
+			}
+		})
+		tr.catchUp(ctx, w, want, fmt.Sprintf("after %d changes, and %d more in a row", n, burst))
+
+		if len(want) > longest && !isPaged {
+			isPaged = p.isPaged(ctx, tr)
+		}
+		shortest, longest = min(shortest, len(want)), max(longest, len(want))
+		if longest > 500 {
 			break // a resolver may limit its result
 		}
 	}
+
 	if shortest > 0 {
 		tr.notChecked("the removal of the last address; let a change of Changing empty the source, if that can be empty")
 	}
-	if longest <= usualPage {
-		tr.notChecked(fmt.Sprintf("a change beyond the first page, if that holds %d or more; let Changing alter the end of a longer list", longest))
+	if longest <= usualPage && !isPaged {
+		tr.maybeNotChecked(fmt.Sprintf("a change beyond the first page, if that holds %d or more; let Changing alter the end of a longer list", longest))
 	}
+	tr.maybeNotChecked("a source that restarts with fresh state, unless every tenth change of Changing resets its index or revision")
 }
 
 // tryResolverOverTime leaves the resolver alone, as a node does between two lookups.

@@ -108,16 +108,20 @@ func (f *flakyResolver) tryResolverOutage(ctx context.Context, tr *resolverTrial
 	whole, n := wholeList{addrs: all}, len(setOf(all))
 	isWatching := w.running()
 	var hasFailed atomic.Bool
-	check := func() error {
-		got, err := lookUp(ctx, tr.r, time.Second)
+	judge := func(got []transport.Addr, err error) error {
 		if err != nil {
 			hasFailed.Store(true)
 		}
 		return checkFailure(got, err, all, tr.harness.Partly != nil)
 	}
+	check := func() error { return judge(lookUp(ctx, tr.r, time.Second)) }
+	_, requests, _ := tr.countRequests(ctx)
+	var kinds failureKinds
 	for range failureModes {
 		setFailing(true)
-		var wrong error
+		got, made, err := tr.countRequests(ctx)
+		kinds.note(made, err)
+		wrong := judge(got, err)
 		for i, hasTime := 0, tr.budget(300*time.Millisecond); i < 3 && wrong == nil && hasTime(); i++ {
 			wrong = concurrently(check, check, check) // concurrent lookups may share one request, and must share its error
 			if isWatching {
@@ -133,7 +137,7 @@ func (f *flakyResolver) tryResolverOutage(ctx context.Context, tr *resolverTrial
 		tr.mustAfter(what, tr.awaitWhole(ctx, whole, hasAtLeast(n)))
 
 		// The result may have come from a cache, with the first request to the source still to come.
-		got, err := lookUp(ctx, tr.r, time.Second)
+		got, err = lookUp(ctx, tr.r, time.Second)
 		tr.mustAfter(what, tr.checkWhole(got, err, whole))
 		if isWatching {
 			tr.wantWatching(w, what)
@@ -147,7 +151,7 @@ func (f *flakyResolver) tryResolverOutage(ctx context.Context, tr *resolverTrial
 	if tr.harness.Partly != nil {
 		tr.notChecked("a partial list during or after a failure, which several sources allow; also run the suite on one source, without Partly")
 	}
-	tr.notChecked("a response that breaks off or a later page that fails, unless Flaky's setFailing causes those in turn")
+	kinds.advise(tr, requests)
 }
 
 // tryResolverRecovers lets the source fail before the first lookup, and for many lookups after it has worked.

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/grapevine-go/grapevine/storage"
@@ -230,8 +231,15 @@ func tryStoreRecovers(ctx context.Context, tr *storeTrial) {
 // throughFailedOpen finds a store that takes any error at its start for corruption, and starts afresh. It needs Flaky only
 // as a sign that the harness expects failures, because a Second that predates that field may fail the test at any error.
 func (tr *storeTrial) throughFailedOpen(ctx context.Context, m model) {
-	if tr.harness.Second == nil || tr.harness.Flaky == nil {
-		tr.notChecked("a failure while the store is opened; set the harness's Second and Flaky")
+	var fields []string
+	if tr.harness.Second == nil {
+		fields = append(fields, "Second")
+	}
+	if tr.harness.Flaky == nil {
+		fields = append(fields, "Flaky")
+	}
+	if fields != nil {
+		tr.notChecked("a failure while the store is opened; set the harness's " + strings.Join(fields, " and "))
 		return
 	}
 	tr.onTest(ctx, func() {

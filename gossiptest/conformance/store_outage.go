@@ -207,8 +207,10 @@ func tryOutage(ctx context.Context, tr *storeTrial) {
 	const remedy = " before its deadline; let Flaky's setFailing cause an error within "
 	if !failures.read {
 		tr.notChecked("a failed read, because no Get has failed" + remedy + outageLimit.String())
+	} else if tr.harness.Reopen == nil {
+		tr.notChecked("a failed read with an empty cache; set the harness's Reopen")
 	} else if !failures.readAfterReopen {
-		tr.notChecked("a failed read with an empty cache; set Reopen, and let Flaky's setFailing affect the store that it returns")
+		tr.notChecked("a failed read with an empty cache; let Flaky's setFailing affect the store that Reopen returns")
 	}
 	if !failures.write {
 		tr.notChecked("a failed write, because no Put or Delete has failed" + remedy + outageLimit.String())

@@ -31,6 +31,7 @@ type outcome struct {
 	summary string // text for the log, or ""
 
 	unchecked []string // the parts of the case that could not run, each with the reason and the remedy
+	unsure    []string // the parts that ran only if the harness does something that the suite cannot observe
 }
 
 // unset maps the names of the cases that cannot run to the field of the harness that they need, with a description of it.
@@ -54,7 +55,7 @@ func (u unset) add(isSet bool, field string, cases ...string) unset {
 // hang is still reported. The soak argument is the harness's Soak.
 func runSuite[C any](t *testing.T, timeout *time.Duration, soak time.Duration, cases []C, omitted unset, name func(C) string, run func(*testing.T, C) outcome) {
 	given, failed := *timeout, ""
-	var unchecked []gap
+	var unchecked, unsure []gap
 	for _, c := range cases {
 		t.Run(name(c), func(t *testing.T) {
 			if failed != "" {
@@ -98,6 +99,9 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, soak time.Duration, c
 			for _, part := range result.unchecked {
 				unchecked = append(unchecked, gap{name(c), part})
 			}
+			for _, part := range result.unsure {
+				unsure = append(unsure, gap{name(c), part})
+			}
 			if result.err != nil {
 				t.Error(result.err)
 			} else if result.skipped != "" {
@@ -106,18 +110,25 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, soak time.Duration, c
 		})
 	}
 	if failed == "" {
-		t.Log(showUnchecked(unchecked))
+		t.Log(showUnchecked(unchecked, unsure))
 	}
 }
 
 // A gap is a case, or a part of one, that was not checked.
 type gap struct{ name, why string }
 
-// showUnchecked returns the list with which a suite ends. Cases that were left out for the same reason share a line.
-func showUnchecked(gaps []gap) string {
-	if len(gaps) == 0 {
-		return "not checked: nothing"
+// showUnchecked returns the list with which a suite ends. What the harness may already cover has a heading of its own, so
+// that it does not hide the known gaps.
+func showUnchecked(unchecked, unsure []gap) string {
+	list := "not checked:" + cmp.Or(showGaps(unchecked), " nothing")
+	if len(unsure) > 0 {
+		list += "\npossibly not checked, because the suite cannot observe what the harness does:" + showGaps(unsure)
 	}
+	return list
+}
+
+// showGaps returns the gaps, each after a newline. Cases that were left out for the same reason share a line.
+func showGaps(gaps []gap) (list string) {
 	var reasons []string
 	names := make(map[string][]string)
 	for _, g := range gaps {
@@ -126,7 +137,6 @@ func showUnchecked(gaps []gap) string {
 		}
 		names[g.why] = append(names[g.why], g.name)
 	}
-	list := "not checked:"
 	for _, why := range reasons {
 		list += "\n  " + strings.Join(slices.Compact(names[why]), ", ") + ": " + why
 	}
@@ -151,6 +161,7 @@ type trial struct {
 	summary string        // see outcome; likewise
 
 	unchecked []string // see outcome; likewise
+	unsure    []string // see outcome; likewise
 	rule      string   // the rule that a failure quotes; set by try, and changed by a case that checks several rules
 
 	timeout  time.Duration // time limit of the case; set by try
@@ -224,6 +235,9 @@ func (tr *trial) skip(why string) {
 // notChecked records a part of the case that could not run. The text should say what lets it run, if anything does.
 func (tr *trial) notChecked(part string) { tr.unchecked = append(tr.unchecked, part) }
 
+// maybeNotChecked is like notChecked for a part that depends on something in the harness that the suite cannot observe.
+func (tr *trial) maybeNotChecked(part string) { tr.unsure = append(tr.unsure, part) }
+
 // try calls prepare and then runs the case f on a new goroutine. If the case fails, the outcome has its error with the
 // violated rule appended. If the case does not return within timeout, the error is a *hangError. A zero
 // timeout means defaultTimeout.
@@ -245,7 +259,7 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 				if tr.skipped != "" {
 					end = nil
 				}
-				done <- outcome{cmp.Or(tr.failed, end), tr.skipped, tr.summary, tr.unchecked}
+				done <- outcome{cmp.Or(tr.failed, end), tr.skipped, tr.summary, tr.unchecked, tr.unsure}
 			}()
 			f(ctx)
 			end = nil
