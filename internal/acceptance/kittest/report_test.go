@@ -240,6 +240,44 @@ func TestReportShowsEndOfSubscription(t *testing.T) {
 	})
 }
 
+// TestReportExplainsEventWithoutGap covers the events that a subscriber misses although it stays subscribed and gets no gap.
+func TestReportExplainsEventWithoutGap(t *testing.T) {
+	partition := fault.Fault{Kind: fault.Partition, At: 2 * time.Second, For: 3 * time.Second, Nodes: []int{0}}
+	restart := func(host int, at time.Duration) fault.Fault {
+		return fault.Fault{Kind: fault.Restart, At: at, Nodes: []int{host}}
+	}
+	const (
+		unheard = "not delivered to n1, which got no gap either; n0 went down at 3000.000ms, and n1 got no event of that run"
+		cause   = "; fault at the time: partition at 2s for 3s nodes 0\n"
+	)
+	for _, tt := range []struct {
+		faults []fault.Fault
+		end    time.Duration
+		want   string
+	}{
+		{[]fault.Fault{partition, restart(0, 3*time.Second)}, 8 * time.Second, unheard + cause},
+		{[]fault.Fault{partition, restart(0, 3*time.Second), restart(1, 6*time.Second)}, 8 * time.Second, unheard + cause},
+		{[]fault.Fault{partition}, 3 * time.Second, "not delivered to n1, which was still subscribed at 3000.000ms, and had got no gap" + cause},
+	} {
+		checkReport(t, tt.want, func(s *gossiptest.Sim) {
+			c := gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) *market {
+				p := newMarket(h, new(ledger))
+				p.work = func(ctx context.Context) {
+					if all, err := shipped.Subscribe(ctx, p, nil); err == nil {
+						for range all {
+						}
+					}
+				}
+				return p
+			})
+			s.Faults(tt.faults...)
+			s.At(2500*time.Millisecond, func() { _ = shipped.Publish(s.Context(), c.App(0), "order-1") })
+			s.RunFor(tt.end - s.Now())
+			s.Error("order-1 was not shipped")
+		})
+	}
+}
+
 func TestReportShowsGap(t *testing.T) {
 	checkReport(t, `
       2*ms  n0 publishes on shipped: '"order-1"'

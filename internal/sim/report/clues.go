@@ -95,6 +95,27 @@ func (c *clues) isDisturbed(hosts []int, from, until time.Duration) bool {
 	})
 }
 
+// obstacle names the fault that could delay frames between two hosts for the largest part of the given period, as the end of
+// a sentence. It returns "" if there is none.
+func (c *clues) obstacle(from, to int, begin, end time.Duration) (text string) {
+	longest := time.Duration(-1)
+	for _, f := range c.faults {
+		applies := len(f.Nodes) == 0 || f.Concerns(from) || f.Concerns(to)
+		switch {
+		case f.Kind == fault.Partition, f.Kind == fault.Flap:
+			applies = f.Concerns(from) != f.Concerns(to)
+		case f.Kind == fault.Pause, f.Kind == fault.Overload:
+		case from == to || !f.Kind.OfNetwork():
+			applies = false
+		}
+		overlap := min(f.End(), end) - max(f.At, begin)
+		if applies && f.End() > begin && overlap > longest {
+			text, longest = "; fault at the time: "+f.String(), overlap
+		}
+	}
+	return text
+}
+
 // choose returns the indexes of the items to show, in increasing order. It takes the items that have at least half of
 // the highest score, but no more than maxItems and, if there are enough, no fewer than minItems.
 func choose(scores []int, minItems, maxItems int) []int {

@@ -110,7 +110,7 @@ func (j *journal) returnText(e *episode) string {
 
 // episodes returns all episodes, in an order that does not depend on the Go scheduler.
 func (j *journal) episodes(c *clues) []*episode {
-	all := append(j.calls(c), j.events()...)
+	all := append(j.calls(c), j.events(c)...)
 	slices.SortStableFunc(all, func(a, b *episode) int {
 		return cmp.Or(cmp.Compare(a.start.Step, b.start.Step), cmp.Compare(a.start.At, b.start.At), cmp.Compare(a.start.Host, b.start.Host),
 			strings.Compare(a.action, b.action), strings.Compare(a.payload.Start, b.payload.Start))

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
@@ -27,10 +28,14 @@ type subscriber struct {
 	subscriptions []*simhost.Record
 	ends          []*simhost.Record // the ends of subscriptions
 	gaps          []*simhost.Record
+	heard         map[run]bool // the runs of which the host got an event
 }
 
+// A run identifies the events of one start of a sender on one topic.
+type run struct{ sender, n uint64 }
+
 // events returns an episode for each call to Publish, and for each gap that covers no published event.
-func (j *journal) events() (all []*episode) {
+func (j *journal) events(c *clues) (all []*episode) {
 	type eventID struct {
 		topic            string
 		sender, run, seq uint64
@@ -53,7 +58,7 @@ func (j *journal) events() (all []*episode) {
 			if subscribers[r.Name] == nil {
 				subscribers[r.Name] = map[int]*subscriber{}
 			}
-			sub := cmp.Or(subscribers[r.Name][r.Host], new(subscriber))
+			sub := cmp.Or(subscribers[r.Name][r.Host], &subscriber{heard: map[run]bool{}})
 			subscribers[r.Name][r.Host], sub.subscriptions = sub, append(sub.subscriptions, r)
 		case r.Kind == simhook.Unsubscribed:
 			sub := subscribers[r.Of.Name][r.Host]
@@ -63,6 +68,7 @@ func (j *journal) events() (all []*episode) {
 			sub := subscribers[r.Of.Name][r.Host]
 			sub.gaps, gaps = append(sub.gaps, r), append(gaps, r)
 		default:
+			subscribers[r.Of.Name][r.Host].heard[run{r.Peer, r.Run}] = true
 			if p := byID[eventID{r.Of.Name, r.Peer, r.Run, r.Seq}]; p != nil {
 				p.deliveries[r.Host] = append(p.deliveries[r.Host], r)
 			}
@@ -71,6 +77,7 @@ func (j *journal) events() (all []*episode) {
 	explained := map[*simhost.Record]bool{}
 	for _, p := range publications {
 		j.assess(p, subscribers[p.name], explained)
+		p.outcome = func() []string { return j.publicationText(p, subscribers[p.name], c) }
 		all = append(all, p.episode)
 	}
 	for _, r := range gaps {
@@ -90,7 +97,6 @@ func (j *journal) events() (all []*episode) {
 func (j *journal) assess(p *publication, subscribers map[int]*subscriber, explained map[*simhost.Record]bool) {
 	p.action, p.end = "publishes on "+p.name, j.returnedAt(p.episode)
 	p.effects = min(len(p.deliveries), 1)
-	p.outcome = func() []string { return j.publicationText(p, subscribers) }
 	if p.isRefused() {
 		return
 	}
@@ -140,7 +146,7 @@ func (sub *subscriber) gapFor(p *publication) (found *simhost.Record) {
 func gapText(r *simhost.Record) string { return strings.TrimPrefix(r.Err.Error(), "events: ") }
 
 // publicationText says which of the hosts that subscribed to the topic got the event of p, and how often.
-func (j *journal) publicationText(p *publication, subscribers map[int]*subscriber) (lines []string) {
+func (j *journal) publicationText(p *publication, subscribers map[int]*subscriber, c *clues) (lines []string) {
 	if p.failed() {
 		lines = append(lines, j.returnText(p.episode))
 	}
@@ -154,7 +160,7 @@ func (j *journal) publicationText(p *publication, subscribers map[int]*subscribe
 	for _, host := range slices.Sorted(maps.Keys(subscribers)) {
 		sub, name, got := subscribers[host], simhost.Name(host), p.deliveries[host]
 		if len(got) == 0 {
-			missed = append(missed, "not delivered to "+name+j.whyMissed(p, sub))
+			missed = append(missed, "not delivered to "+name+j.whyMissed(p, sub, c))
 			continue
 		}
 		delivered = append(delivered, fmt.Sprintf("%s at %s", name, millis(got[0].At)))
@@ -173,17 +179,47 @@ func (j *journal) publicationText(p *publication, subscribers map[int]*subscribe
 }
 
 // whyMissed returns what is known about why sub did not get the event of p, as the end of a sentence.
-func (j *journal) whyMissed(p *publication, sub *subscriber) string {
+func (j *journal) whyMissed(p *publication, sub *subscriber, c *clues) string {
 	if gap := sub.gapFor(p); gap != nil {
 		return fmt.Sprintf(", which got a gap at %s: %s", millis(gap.At), gapText(gap))
 	}
-	switch next := slices.IndexFunc(sub.subscriptions, func(s *simhost.Record) bool { return s.At > p.start.At }); {
-	case next == 0:
+	next := slices.IndexFunc(sub.subscriptions, func(s *simhost.Record) bool { return s.At > p.start.At })
+	if next == 0 {
 		return ", which first subscribed at " + millis(sub.subscriptions[0].At)
-	case next > 0:
-		return j.resubscription(sub, sub.subscriptions[next-1], sub.subscriptions[next])
 	}
-	return j.endText(sub, sub.subscriptions[len(sub.subscriptions)-1])
+
+	// The event was due at the subscription that began last before it. Whichever ended first, that subscription or the
+	// process of the sender, is the likelier reason.
+	due := sub.subscriptions[len(sub.subscriptions)-1]
+	if next > 0 {
+		due = sub.subscriptions[next-1]
+	}
+	host, sender := simhost.Name(due.Host), simhost.Name(p.start.Host)
+	endedAt, hasEnded := j.endOf(sub, due)
+	downAt, isDown := j.exits[processOf(p.start)]
+	switch {
+	case isDown && (!hasEnded || downAt < endedAt):
+		why := fmt.Sprintf(", which got no gap either; %s went down at %s", sender, millis(downAt))
+		if !sub.heard[run{p.number.Node, p.number.Run}] {
+			why += fmt.Sprintf(", and %s got no event of that run", host)
+		}
+		return why + c.obstacle(p.start.Host, due.Host, p.start.At, downAt)
+	case next > 0:
+		return j.resubscription(sub, due, sub.subscriptions[next])
+	case hasEnded:
+		return j.endText(sub, due)
+	}
+	return fmt.Sprintf(", which was still subscribed at %s, and had got no gap", millis(j.end)) +
+		c.obstacle(p.start.Host, due.Host, p.start.At, j.end)
+}
+
+// endOf returns the time at which the subscription that began with start ended, or its process did.
+func (j *journal) endOf(sub *subscriber, start *simhost.Record) (at time.Duration, hasEnded bool) {
+	if i := slices.IndexFunc(sub.ends, func(r *simhost.Record) bool { return r.Of == start.Record }); i >= 0 {
+		return sub.ends[i].At, true
+	}
+	at, hasEnded = j.exits[processOf(start)]
+	return at, hasEnded
 }
 
 // endText says when the subscription that began with start ended, as the end of a sentence. It returns "" if the
