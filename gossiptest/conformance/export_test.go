@@ -1,29 +1,38 @@
 package conformance
 
 import (
+	"context"
 	"slices"
 	"testing"
 )
 
+// listOf returns the list with which a suite would end after the given outcome, and the error of the outcome.
+func listOf(result outcome) (list string, err error) {
+	gaps := func(parts []string) (all []gap) {
+		for _, part := range parts {
+			all = append(all, gap{"case", part})
+		}
+		return all
+	}
+	return showUnchecked(gaps(result.unchecked), gaps(result.unsure)), result.err
+}
+
 // ResolverGaps runs the named cases in the order of the suite, and returns the list with which the suite would end.
 func ResolverGaps(t *testing.T, h ResolverHarness, names ...string) (list string, err error) {
-	var unchecked, unsure []gap
+	var all outcome
 	for _, c := range ResolverCases(h) {
-		if !slices.Contains(names, c.Name) {
-			continue
-		}
-		result := c.outcome(t, h)
-		if result.err != nil {
-			return "", result.err
-		}
-		for _, part := range result.unchecked {
-			unchecked = append(unchecked, gap{c.Name, part})
-		}
-		for _, part := range result.unsure {
-			unsure = append(unsure, gap{c.Name, part})
+		if all.err == nil && slices.Contains(names, c.Name) {
+			result := c.outcome(t, h)
+			all = outcome{err: result.err, unchecked: append(all.unchecked, result.unchecked...), unsure: append(all.unsure, result.unsure...)}
 		}
 	}
-	return showUnchecked(unchecked, unsure), nil
+	return listOf(all)
+}
+
+// CrashDuringCompaction runs only that part of the crash-during-put case, and returns the list of what it has not checked.
+func CrashDuringCompaction(t *testing.T, h StoreHarness) (list string, err error) {
+	c := StoreCase{"crash-during-put", crashRule, func(ctx context.Context, tr *storeTrial) { tr.crashDuringCompaction(ctx) }}
+	return listOf(c.outcome(t, h))
 }
 
 // MostTransports returns the largest number of transports that a case needs.

@@ -143,6 +143,7 @@ func tryCrashDuringPut(ctx context.Context, tr *storeTrial) {
 			putValue(ctx, tr.s, "key", []byte("short")), wantValue(ctx, tr.s, "key", []byte("short")), putValue(ctx, tr.s, "key", got))
 	}
 	tr.crashDuringLargePuts(ctx)
+	tr.crashDuringCompaction(ctx)
 }
 
 // tryTornWrite produces crashes that timing rarely does.

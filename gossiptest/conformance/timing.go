@@ -42,9 +42,9 @@ func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
 	switch name {
 	case "outage":
 		tr.work = 2 * time.Minute
-	case "history", "redial", "watch-again", "interrupted", "cut-off":
+	case "history", "redial", "watch-again", "interrupted", "cut-off", "crash-during-put":
 		tr.work = time.Minute
-	case "sizes", "parallel-links", "failed-dials", "strangers", "churn", "volume", "crash-during-put", "recovers", "node",
+	case "sizes", "parallel-links", "failed-dials", "strangers", "churn", "volume", "recovers", "node",
 		"many-lookups", "many-changes", "torn-write", "first-lookup", overTimeCase:
 		tr.work = 10 * time.Second
 	}
