@@ -50,7 +50,10 @@ func (tr *storeTrial) crashDuringCompaction(ctx context.Context) {
 		tr.notChecked("a crash during compaction, if the store compacts its files; " + why)
 		return
 	}
-	tr.resumeCompaction(ctx, c, len(c.data), []byte("short"))
+
+	// If the old tail is much longer than the live data, the store may take it for garbage, and repair the damage with another
+	// compaction. So the first value is only a little shorter than the one in the file.
+	tr.resumeCompaction(ctx, c, len(c.data), largeValue(0)[:largestValue*3/4])
 	tr.resumeCompaction(ctx, c, len(c.data), nil) // the old record of a deleted key must not return
 	tr.resumeCompaction(ctx, c, len(c.data)/2, []byte("short"))
 }

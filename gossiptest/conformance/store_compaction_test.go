@@ -22,7 +22,7 @@ import (
 
 // A journalDesign says when a journal compacts, and how it treats the temporary file.
 type journalDesign struct {
-	when string // "garbage", "writes", "close" or "never"
+	when string // "garbage", "ratio", "writes", "close" or "never"
 	temp string // "truncates", "adopts" and "renumbers" are correct; "overwrites", "appends" and "trusts" are not
 }
 
@@ -31,9 +31,10 @@ type journal struct {
 	journalDesign
 	dir string
 
-	mu           sync.Mutex // guards the fields below, and the files
-	values       map[string][]byte
-	size, writes int // since the last compaction
+	mu     sync.Mutex // guards the fields below, and the files
+	values map[string][]byte
+	size   int // of the log, in bytes
+	writes int // since the last compaction
 }
 
 // record encodes a write. An empty key marks the end of a compaction.
@@ -103,7 +104,8 @@ func (j *journal) write(key string, value []byte) error {
 	for _, value := range j.values {
 		live += len(value)
 	}
-	if j.when == "garbage" && j.size > 2*live+1<<20 || j.when == "writes" && j.writes == 15 {
+	switch {
+	case j.when == "garbage" && j.size > 2*live+1<<20, j.when == "ratio" && j.size > 2*live+1000, j.when == "writes" && j.writes == 15:
 		return j.compact()
 	}
 	return nil
@@ -124,8 +126,15 @@ func (j *journal) compact() error {
 	case "renumbers":
 		temp = j.path(fmt.Sprint("temp", j.size))
 	}
-	j.size, j.writes = len(data), 0
-	return errors.Join(writeFile(temp, flag, data), os.Rename(temp, j.path("log")))
+	if err := writeFile(temp, flag, data); err != nil {
+		return err
+	}
+	info, err := os.Stat(temp)
+	if err != nil {
+		return err
+	}
+	j.size, j.writes = int(info.Size()), 0
+	return os.Rename(temp, j.path("log"))
 }
 
 func writeFile(path string, flag int, data []byte) error {
@@ -176,6 +185,8 @@ func TestCrashDuringCompaction(t *testing.T) {
 		{journalDesign{"garbage", "trusts"}, lost},
 		{journalDesign{"garbage", "adopts"}, "not checked: nothing"},
 		{journalDesign{"garbage", "renumbers"}, "not checked: nothing"},
+		{journalDesign{"ratio", "overwrites"}, lost},
+		{journalDesign{"ratio", "truncates"}, "not checked: nothing"},
 		{journalDesign{"writes", "overwrites"}, lost},
 		{journalDesign{"writes", "truncates"}, "not checked: nothing"},
 		{journalDesign{"close", "appends"}, lost},
