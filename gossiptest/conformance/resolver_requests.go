@@ -27,7 +27,7 @@ func (tr *resolverTrial) countRequests(ctx context.Context) (addrs []transport.A
 // A pageCounter tells whether a list has several pages. A lookup may need several requests for other reasons, such as a
 // login or a redirect, so the counter compares it with a lookup of an empty source.
 type pageCounter struct {
-	base atomic.Int32 // the requests that the nobody case has counted in one lookup, or 0
+	base atomic.Int32 // the requests in one lookup of the harness's Nobody, or 0 if unknown
 }
 
 // isPaged makes a lookup, and reports whether it has read several pages. About one request per address is not paging, but

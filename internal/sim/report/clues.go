@@ -96,7 +96,7 @@ func (c *clues) isDisturbed(hosts []int, from, until time.Duration) bool {
 }
 
 // obstacle names the fault that could delay frames between two hosts for the largest part of the given period, as the end of
-// a sentence. It returns "" if there is none.
+// a sentence. It returns "" if no such fault was active.
 func (c *clues) obstacle(from, to int, begin, end time.Duration) (text string) {
 	longest := time.Duration(-1)
 	for _, f := range c.faults {
