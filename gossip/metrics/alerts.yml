@@ -2,6 +2,9 @@
 # rule_files, and adjust the thresholds to suit your cluster. The rules treat nodes as one
 # cluster if they have the same labels "job", "namespace" and "cluster", of which the last two are optional.
 # docs/guide/metrics.md explains the metrics, and alerts_test.yml has an example of each alert.
+#
+# increase() sees only the samples within its range, so it misses what happens during a long gap in the scrapes.
+# The alerts on single events therefore also compare a counter with its last sample before that range.
 groups:
   - name: grapevine
     rules:
@@ -136,7 +139,10 @@ groups:
             stalled, search their logs for "not advancing": the fault lies at the peer that most of them name.
 
       - alert: GrapevinePaused
-        expr: increase(grapevine_paused_seconds_total[5m]) > 15
+        expr: >- # a paused node answers no scrape; the thresholds grow with the gap, over which harmless delays add up
+          increase(grapevine_paused_seconds_total[5m]) > 15
+          or grapevine_paused_seconds_total - last_over_time(grapevine_paused_seconds_total[1h] offset 5m) > 120
+          or grapevine_paused_seconds_total - last_over_time(grapevine_paused_seconds_total[1d] offset 5m) > 3000
         labels:
           severity: warning
         annotations:
@@ -224,7 +230,9 @@ groups:
             certificate, node ID or limits of the node or the peer.
 
       - alert: GrapevineInfosRefused
-        expr: increase(grapevine_infos_refused_total[10m]) > 0
+        expr: >-
+          increase(grapevine_infos_refused_total[10m]) > 0
+          or grapevine_infos_refused_total > last_over_time(grapevine_infos_refused_total[1d] offset 10m)
         labels:
           severity: warning
         annotations:
@@ -235,8 +243,9 @@ groups:
             limit on all nodes.
 
       - alert: GrapevineLimitReached
-        expr: >- # the later conditions catch a node that was already full at the first scrape
+        expr: >- # the last two conditions catch a node that was already full at the first scrape
           increase(grapevine_limit_hits_total[10m]) > 0
+          or grapevine_limit_hits_total > last_over_time(grapevine_limit_hits_total[1d] offset 10m)
           or grapevine_infos >= floor(1.25 * grapevine_infos_limit)
           or grapevine_incomplete == 1
         labels:
@@ -293,14 +302,16 @@ groups:
             Delete entries that this node wrote, or raise its Limits.WriterBytes.
 
       - alert: GrapevineWritesLimited
-        expr: increase(grapevine_writes_limited_total[10m]) > 0
+        expr: >-
+          increase(grapevine_writes_limited_total[10m]) > 0
+          or grapevine_writes_limited_total > last_over_time(grapevine_writes_limited_total[1d] offset 10m)
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is refusing the application's writes"
           description: >-
             The error that the application receives names the limit, and so does the status page while writes
-            are refused. Delete entries, write less, or raise that limit.
+            are refused. Delete entries, write less, or raise that limit. Oversized keys and values do not count.
 
       - alert: GrapevineTombstonesNearlyFull
         expr: >- # two busy prefixes take turns in the label, which would keep restarting a "for" clause
@@ -321,7 +332,7 @@ groups:
           increase(grapevine_tombstones_evicted_total[1h]) > 0
           or grapevine_tombstones_evicted_total > 0 and time() - grapevine_start_time_seconds < 3600
           or grapevine_tombstones_evicted_total > 0
-          unless last_over_time(grapevine_tombstones_evicted_total[1d] offset 1h)
+          unless grapevine_tombstones_evicted_total <= last_over_time(grapevine_tombstones_evicted_total[1d] offset 1h)
         labels:
           severity: warning
         annotations:
@@ -338,7 +349,7 @@ groups:
           increase(grapevine_retention_exceeded_total[1h]) > 0
           or grapevine_retention_exceeded_total > 0 and time() - grapevine_start_time_seconds < 3600
           or grapevine_retention_exceeded_total > 0
-          unless last_over_time(grapevine_retention_exceeded_total[1d] offset 1h)
+          unless grapevine_retention_exceeded_total <= last_over_time(grapevine_retention_exceeded_total[1d] offset 1h)
         labels:
           severity: warning
         annotations:
@@ -357,7 +368,7 @@ groups:
           increase(grapevine_versions_blocked_total[1h]) > 0
           or grapevine_versions_blocked_total > 0 and time() - grapevine_start_time_seconds < 3600
           or grapevine_versions_blocked_total > 0
-          unless last_over_time(grapevine_versions_blocked_total[1d] offset 1h)
+          unless grapevine_versions_blocked_total <= last_over_time(grapevine_versions_blocked_total[1d] offset 1h)
         labels:
           severity: warning
         annotations:
@@ -412,7 +423,9 @@ groups:
             Existing links are not affected, but the node may be unable to rejoin after a restart.
 
       - alert: GrapevineCallbackPanics
-        expr: increase(grapevine_callback_panics_total[10m]) > 0
+        expr: >-
+          increase(grapevine_callback_panics_total[10m]) > 0
+          or grapevine_callback_panics_total > last_over_time(grapevine_callback_panics_total[1d] offset 10m)
         labels:
           severity: warning
         annotations:

@@ -378,6 +378,89 @@ tests:
         eval_time: 40m
         exp_samples: [{labels: '{alertname="GrapevinePaused", job="j", instance="bad"}', value: 1}]
 
+  - name: GrapevinePaused after a pause in which the node answers no scrape
+    interval: 1m
+    input_series:
+      - {series: 'grapevine_paused_seconds_total{job="j",instance="1 minute"}', values: '0x10 stale 60x20'}
+      - {series: 'grapevine_paused_seconds_total{job="j",instance="4 minutes"}', values: '0x10 stale _x3 240x20'}
+      - {series: 'grapevine_paused_seconds_total{job="j",instance="5 minutes"}', values: '0x10 stale _x4 300x20'}
+      - {series: 'grapevine_paused_seconds_total{job="j",instance="10 minutes"}', values: '7x10 stale _x9 607x20'}
+      - {series: 'grapevine_paused_seconds_total{job="j",instance="59 minutes"}', values: '0x10 stale _x58 3540x20'}
+      - {series: 'grapevine_paused_seconds_total{job="j",instance="65 minutes"}', values: '0x10 stale _x64 3900x20'}
+      - {series: 'grapevine_paused_seconds_total{job="j",instance="2 hours"}', values: '0x10 stale _x119 7200x20'}
+      - {series: 'grapevine_paused_seconds_total{job="j",instance="pushed"}', values: '0x10 _x10 600x20'}
+      - {series: 'grapevine_paused_seconds_total{job="j",instance="just after a restart"}', values: '900x10 0 stale _x9 600x20'}
+      - {series: 'grapevine_paused_seconds_total{job="j",instance="good after a restart"}', values: '900x10 stale _x9 1x20'}
+      - {series: 'grapevine_paused_seconds_total{job="j",instance="good as a new series"}', values: '_x20 900x20'}
+      - {series: 'grapevine_paused_seconds_total{job="j",instance="good while unreachable"}', values: '900x10 stale _x9 900x20'}
+      - {series: 'grapevine_paused_seconds_total{job="j",instance="good while Prometheus is down for 30 minutes"}', values: '0+1x10 _x30 41+1x20'}
+      - {series: 'grapevine_paused_seconds_total{job="j",instance="good while Prometheus is down for 2 hours"}', values: '0+2x10 _x120 262+2x20'}
+    promql_expr_test:
+      - expr: &firedEver 'group by (alertname, job, instance) (count_over_time(ALERTS{alertstate="firing"}[4h]))'
+        eval_time: 150m
+        exp_samples:
+          - {labels: '{alertname="GrapevinePaused", job="j", instance="1 minute"}', value: 1}
+          - {labels: '{alertname="GrapevinePaused", job="j", instance="4 minutes"}', value: 1}
+          - {labels: '{alertname="GrapevinePaused", job="j", instance="5 minutes"}', value: 1}
+          - {labels: '{alertname="GrapevinePaused", job="j", instance="10 minutes"}', value: 1}
+          - {labels: '{alertname="GrapevinePaused", job="j", instance="59 minutes"}', value: 1}
+          - {labels: '{alertname="GrapevinePaused", job="j", instance="65 minutes"}', value: 1}
+          - {labels: '{alertname="GrapevinePaused", job="j", instance="2 hours"}', value: 1}
+          - {labels: '{alertname="GrapevinePaused", job="j", instance="pushed"}', value: 1}
+          - {labels: '{alertname="GrapevinePaused", job="j", instance="just after a restart"}', value: 1}
+      - expr: group by (alertname, instance) (ALERTS) # the alert ends five minutes after the pause
+        eval_time: 27m
+
+  - name: alerts on single events notice those that occur between distant scrapes
+    interval: 1m
+    input_series:
+      - {series: 'grapevine_infos_refused_total{job="j",instance="bad"}', values: '0x10 stale _x69 1x90'}
+      - {series: 'grapevine_infos_refused_total{job="j",instance="good"}', values: '0x10 stale _x69 0x90'}
+      - {series: 'grapevine_limit_hits_total{job="j",instance="bad"}', values: '0x10 stale _x69 1x90'}
+      - {series: 'grapevine_limit_hits_total{job="j",instance="good"}', values: '0x10 stale _x69 0x90'}
+      - {series: 'grapevine_writes_limited_total{job="j",instance="bad"}', values: '0x10 stale _x69 1x90'}
+      - {series: 'grapevine_writes_limited_total{job="j",instance="good"}', values: '0x10 stale _x69 0x90'}
+      - {series: 'grapevine_callback_panics_total{job="j",instance="bad"}', values: '0x10 stale _x69 1x90'}
+      - {series: 'grapevine_callback_panics_total{job="j",instance="good"}', values: '0x10 stale _x69 0x90'}
+      - {series: 'grapevine_tombstones_evicted_total{job="j",instance="bad"}', values: '0x10 stale _x69 1x90'}
+      - {series: 'grapevine_tombstones_evicted_total{job="j",instance="good"}', values: '0x10 stale _x69 0x90'}
+      - {series: 'grapevine_retention_exceeded_total{job="j",instance="bad"}', values: '0x10 stale _x69 1x90'}
+      - {series: 'grapevine_retention_exceeded_total{job="j",instance="good"}', values: '0x10 stale _x69 0x90'}
+      - {series: 'grapevine_versions_blocked_total{job="j",instance="bad"}', values: '0x10 stale _x69 1x90'}
+      - {series: 'grapevine_versions_blocked_total{job="j",instance="good"}', values: '0x10 stale _x69 0x90'}
+    promql_expr_test:
+      - expr: *firedEver
+        eval_time: 150m
+        exp_samples:
+          - {labels: '{alertname="GrapevineInfosRefused", job="j", instance="bad"}', value: 1}
+          - {labels: '{alertname="GrapevineLimitReached", job="j", instance="bad"}', value: 1}
+          - {labels: '{alertname="GrapevineWritesLimited", job="j", instance="bad"}', value: 1}
+          - {labels: '{alertname="GrapevineCallbackPanics", job="j", instance="bad"}', value: 1}
+          - {labels: '{alertname="GrapevineTombstonesEvicted", job="j", instance="bad"}', value: 1}
+          - {labels: '{alertname="GrapevineRetentionExceeded", job="j", instance="bad"}', value: 1}
+          - {labels: '{alertname="GrapevineVersionsBlocked", job="j", instance="bad"}', value: 1}
+      - {expr: ALERTS, eval_time: 150m}
+
+  - name: no alert for events that were counted before a restart or a gap in the scrapes
+    interval: 1m
+    input_series:
+      - {series: 'grapevine_infos_refused_total{job="j",instance="restarts"}', values: '3x70 stale _x69 0x20'}
+      - {series: 'grapevine_infos_refused_total{job="j",instance="returns"}', values: '3x70 stale _x69 3x20'}
+      - {series: 'grapevine_limit_hits_total{job="j",instance="restarts"}', values: '3x70 stale _x69 0x20'}
+      - {series: 'grapevine_limit_hits_total{job="j",instance="returns"}', values: '3x70 stale _x69 3x20'}
+      - {series: 'grapevine_writes_limited_total{job="j",instance="restarts"}', values: '3x70 stale _x69 0x20'}
+      - {series: 'grapevine_writes_limited_total{job="j",instance="returns"}', values: '3x70 stale _x69 3x20'}
+      - {series: 'grapevine_callback_panics_total{job="j",instance="restarts"}', values: '3x70 stale _x69 0x20'}
+      - {series: 'grapevine_callback_panics_total{job="j",instance="returns"}', values: '3x70 stale _x69 3x20'}
+      - {series: 'grapevine_tombstones_evicted_total{job="j",instance="restarts"}', values: '3x70 stale _x69 0x20'}
+      - {series: 'grapevine_tombstones_evicted_total{job="j",instance="returns"}', values: '3x70 stale _x69 3x20'}
+      - {series: 'grapevine_retention_exceeded_total{job="j",instance="restarts"}', values: '3x70 stale _x69 0x20'}
+      - {series: 'grapevine_retention_exceeded_total{job="j",instance="returns"}', values: '3x70 stale _x69 3x20'}
+      - {series: 'grapevine_versions_blocked_total{job="j",instance="restarts"}', values: '3x70 stale _x69 0x20'}
+      - {series: 'grapevine_versions_blocked_total{job="j",instance="returns"}', values: '3x70 stale _x69 3x20'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS[90m])', eval_time: 160m} # three of these alerts cover the first hour of a new series
+
   - name: GrapevineWritesLimited
     interval: 30s
     input_series:
