@@ -181,6 +181,7 @@ func (h host) CheckRoom(head, event hook.Entry) error {
 			infos++
 		}
 		if limit := g.cfg.Limits.Infos; infos > limit {
+			g.stats.writesLimited.Add(1)
 			return g.mentionHidden(fmt.Errorf("%w: the node would exceed Limits.Infos (%d)", ErrLimit, limit))
 		}
 	}

@@ -23,8 +23,9 @@ type Stats struct {
 	InfosRefused  uint64 // local or remote entries that this node rejected
 	InfosExpired  uint64 // entries that reached the end of their TTL on this node
 
-	// WritesLimited counts the local writes that failed because of one of the [Limits] or a key's MaxSize. That includes a
-	// write whose context expired while it waited for a limit, and each attempt to publish a counter or refresh an entry.
+	// WritesLimited counts the local writes that failed because the node had reached one of its [Limits] on bytes, entries,
+	// rate or queued calls. That includes a write whose context expired while it waited for a limit, and each attempt to publish
+	// a counter or refresh an entry. It excludes invalid input, such as a value that exceeds Limits.Value or a key's MaxSize.
 	WritesLimited uint64
 
 	// InfosOutdated is always 0.

@@ -14,6 +14,9 @@ var errQueueFull = fmt.Errorf("%w", ErrLimit)
 // writeRefused counts a local write of key that has failed with err, and shows it on the status page, if a limit is the
 // cause. It must be called once for each write, and not for an attempt that the node repeats while the caller waits. It
 // does not log, because the caller either returns err or logs it.
+//
+// An oversized key or value is shown but not counted. Its refusal says nothing about the node's capacity, and any client of
+// the application could otherwise fire the alert on the count.
 func (g *Gossip) writeRefused(key string, err error) {
 	p := hook.Problem{Text: "writes are refused"}
 	switch limit := (*LimitError)(nil); {
@@ -30,7 +33,9 @@ func (g *Gossip) writeRefused(key string, err error) {
 	default:
 		return
 	}
-	g.stats.writesLimited.Add(1)
+	if errors.Is(err, ErrLimit) {
+		g.stats.writesLimited.Add(1)
+	}
 	if !strings.HasPrefix(key, hook.EventPrefix) { // package events reports its own refusals
 		p.Cause = fmt.Errorf("key %s: %w", quoted(key), err)
 		hook.Of(g).Show(p)

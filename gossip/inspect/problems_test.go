@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossip/inspect"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
 // TestRefusedWrites checks, for each way to write and each limit, that the node counts exactly the errors that the caller
-// has seen, and that the page names the limit for a minute.
+// has seen, unless the input is at fault, and that the page names the limit for a minute.
 func TestRefusedWrites(t *testing.T) {
 	type write func(ctx context.Context, g *gossip.Gossip, key string, val []byte) error
 	writes := map[string]write{
@@ -33,13 +34,14 @@ func TestRefusedWrites(t *testing.T) {
 		},
 	}
 	for _, c := range []struct {
-		limits gossip.Limits
-		want   string
+		limits     gossip.Limits
+		want       string
+		isBadInput bool
 	}{
-		{gossip.Limits{Infos: 20}, "Limits.Infos"},
-		{gossip.Limits{WriterBytes: 100 << 10}, "Limits.WriterBytes"},
-		{gossip.Limits{WriteRate: 2}, "Limits.WriteRate"},
-		{gossip.Limits{Value: 1000}, "too large"},
+		{gossip.Limits{Infos: 20}, "Limits.Infos", false},
+		{gossip.Limits{WriterBytes: 100 << 10}, "Limits.WriterBytes", false},
+		{gossip.Limits{WriteRate: 2}, "Limits.WriteRate", false},
+		{gossip.Limits{Value: 1000}, "too large", true},
 	} {
 		for name, write := range writes {
 			t.Run(name+"/"+c.want, func(t *testing.T) {
@@ -60,8 +62,12 @@ func TestRefusedWrites(t *testing.T) {
 					if name == "AddInfo" && c.want == "Limits.Infos" { // the caller has returned before the refusal
 						failed = uint64(40 - nodetest.CountInfos(g, "k"))
 					}
-					if got := g.Stats().WritesLimited; got != failed || failed == 0 {
-						t.Errorf("WritesLimited = %d after %d writes have failed", got, failed)
+					limited := failed
+					if c.isBadInput {
+						limited = 0
+					}
+					if got := g.Stats().WritesLimited; got != limited || failed == 0 {
+						t.Errorf("WritesLimited = %d after %d writes have failed, want %d", got, failed, limited)
 					}
 					want := "Writes are refused: " + c.want + "."
 					if got := readState(t, g).Verdict; got.Level == "ok" || !strings.Contains(fmt.Sprint(got), want) {
@@ -104,8 +110,64 @@ func TestOtherRefusedWrites(t *testing.T) {
 		}
 		pass(time.Second)
 		got := fmt.Sprint(readState(t, g).Verdict)
-		if n := g.Stats().WritesLimited; n != 4 || !strings.Contains(got, "the queue is full") || !strings.Contains(got, "MaxSize") {
-			t.Errorf("WritesLimited = %d and verdict = %v, want 4, a full queue and MaxSize", n, got)
+		if n := g.Stats().WritesLimited; n != 2 || !strings.Contains(got, "the queue is full") || !strings.Contains(got, "MaxSize") {
+			t.Errorf("WritesLimited = %d and verdict = %v, want 2, a full queue and MaxSize", n, got)
+		}
+	})
+}
+
+// TestBadInputIsNotLimited checks that a client of the application cannot fire GrapevineWritesLimited with one request.
+func TestBadInputIsNotLimited(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		cfg := nodetest.Config(net, 1)
+		cfg.Limits.Value = 10_000
+		g := nodetest.Start(t, cfg)
+		pass(time.Second)
+
+		ctx, long := t.Context(), strings.Repeat("x", 20_000)
+		small := gossip.NewKey("small", gossip.JSON[string](), &gossip.KeyOptions{MaxSize: 10})
+		errOf := func(_ func(), err error) error { return err }
+		for name, write := range map[string]func() error{
+			"MaxSize in Put":      func() error { return small.Put(ctx, g, long, nil) },
+			"MaxSize in Set":      func() error { return small.Set(g, long) },
+			"MaxSize in Announce": func() error { return errOf(small.Announce(ctx, g, long)) },
+			"value":               func() error { return g.Put(ctx, "k", []byte(long), nil) },
+			"value with NoWait":   func() error { return g.Put(ctx, "k", []byte(long), &gossip.WriteOptions{NoWait: true}) },
+			"value in AddInfos":   func() error { return g.AddInfos(ctx, maps.All(map[string]gossip.Info{"k": {Value: []byte(long)}})) },
+			"key":                 func() error { return g.Put(ctx, long, nil, nil) },
+			"key in Delete":       func() error { return g.Delete(ctx, long, nil) },
+			"key in Announce":     func() error { return errOf(g.Announce(ctx, long, nil)) },
+			"metadata":            func() error { return g.SetNodeDescriptor(&gossip.NodeDescriptor{NodeId: 1, Meta: []byte(long)}) },
+			"descriptor":          func() error { return g.SetNodeDescriptor(&gossip.NodeDescriptor{NodeId: 1, Build: long}) },
+			"event":               func() error { return events.For(g).Publish(ctx, "t", []byte(long), nil) },
+		} {
+			before := g.Stats()
+			err := write()
+			pass(time.Millisecond)
+			after := g.Stats()
+			if err == nil || after.WritesLimited != before.WritesLimited || after.InfosRefused != before.InfosRefused {
+				t.Errorf("%s: error %.100v, WritesLimited +%d, InfosRefused +%d, want only an error", name, err,
+					after.WritesLimited-before.WritesLimited, after.InfosRefused-before.InfosRefused)
+			}
+		}
+	})
+}
+
+func TestEventBeyondEntryLimitIsLimited(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		cfg := nodetest.Config(net, 1)
+		cfg.Limits.Infos = 20
+		g := nodetest.Start(t, cfg)
+		pass(time.Second)
+
+		failed := uint64(0)
+		for i := range 20 {
+			if events.For(g).Publish(t.Context(), fmt.Sprint("t", i), nil, nil) != nil {
+				failed++
+			}
+		}
+		if got := g.Stats().WritesLimited; got != failed || failed == 0 {
+			t.Errorf("WritesLimited = %d after %d events have failed", got, failed)
 		}
 	})
 }

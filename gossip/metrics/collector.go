@@ -255,7 +255,7 @@ func counters(s gossip.Stats) []single[uint64] {
 
 		{"clocks_ahead_total", "Entries with a timestamp more than Timers.MaxSkew in the future.", s.ClocksAhead},
 		{"limit_hits_total", "Times that data from a peer was rejected because of Limits.Infos, Bytes or Origins.", s.LimitHits},
-		{"writes_limited_total", "Local writes refused because of a limit on size, rate or queued calls.", s.WritesLimited},
+		{"writes_limited_total", "Local writes refused because of a limit on total bytes, entries, rate or queued calls.", s.WritesLimited},
 		{"resolver_errors_total", "Resolver lookups that failed, timed out or panicked.", s.ResolverErrors},
 		{"store_errors_total", "Failed writes to the Store.", s.StoreErrors},
 		{"bad_system_configs_total", "System config values that could not be decoded.", s.BadSystemConfigs},
