@@ -8,12 +8,10 @@ import (
 
 	gocmp "github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
-	"google.golang.org/protobuf/testing/protocmp"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossip/events"
-	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/internal/equal"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage/filestore"
@@ -33,6 +31,9 @@ import (
 //   - An error in a field of one of Grapevine's structs is compared by its contents and the sentinels that it wraps.
 //   - Further options, such as cmpopts.IgnoreFields and cmpopts.EquateErrors, apply inside an [Operation], a
 //     [gossip.Attempt] and Grapevine's error types, where an Equal method would otherwise disable them.
+//   - cmpopts.IgnoreFields also applies to the direct fields of a [members.Member] and a [gossip.NodeDescriptor]. For a
+//     member, it extends to the same data in the descriptor. If it hides a difference between a literal and a real member,
+//     even in Since, the real member's descriptor is ignored too. Metadata is always compared; see [members.Member.WithMeta].
 //
 // [Cluster.Converged] uses these options by default. They also work with cmp.Diff:
 //
@@ -41,7 +42,10 @@ import (
 //	}
 //
 // Do not combine them with another comparer or transformer for the same types, because go-cmp panics if two apply.
-// In particular, they already include protocmp.Transform.
+// In particular, they already include protocmp.Transform. To accept more pairs of such values as equal, write the
+// comparer as a filter, which takes precedence:
+//
+//	cmp.FilterValues(func(a, b events.Gap) bool { return a.Reason == b.Reason }, cmp.Ignore())
 func InfoOptions() gocmp.Option {
 	return gocmp.Options{
 		cmpopts.IgnoreFields(gossip.Info{}, "Stamp", "Expires", "Hops", "Age", "Known", "Own", "Announced"),
@@ -50,25 +54,11 @@ func InfoOptions() gocmp.Option {
 		cmpopts.AcyclicTransformer("SortByKey", func(list []gossip.Event) []gossip.Event {
 			return slices.SortedStableFunc(slices.Values(list), func(a, b gossip.Event) int { return cmp.Compare(a.Key, b.Key) })
 		}),
-		gocmp.Transformer("Member", func(m members.Member) comparedMember {
-			return comparedMember{m.NodeID, m.Name, m.Zone, m.Network, m.Address, m.State, m.DialOnly, m.Draining, m.Meta(), m.Descriptor()}
-		}),
+		memberOptions(),
 		gocmp.FilterPath(hidesFields, gocmp.Transformer("Fields", withoutMethods)),
 		gocmp.FilterPath(isOpaqueError, gocmp.Comparer(equal.Errors)),
 		gocmp.FilterPath(isValue, cmpopts.EquateEmpty()),
-		protocmp.Transform(),
 	}
-}
-
-// comparedMember holds the fields of a members.Member that InfoOptions compares.
-type comparedMember struct {
-	NodeID             gossip.NodeID
-	Name, Zone         string
-	Network, Address   string
-	State              members.State
-	DialOnly, Draining bool
-	Meta               []byte // a Member without an ID has no Descriptor
-	Descriptor         *gossip.NodeDescriptor
 }
 
 // openTypes lists the structs that have only exported fields, and an Equal method only because one of them is an error.

@@ -1,0 +1,182 @@
+package gossiptest
+
+import (
+	"reflect"
+	"sync"
+	"time"
+
+	gocmp "github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/testing/protocmp"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/gossippb"
+	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
+)
+
+// memberOptions returns the options that compare members and protobuf messages. Only members and descriptors that differ
+// get a survey, because it takes much longer than the comparison itself.
+func memberOptions() gocmp.Option {
+	isSame := func(a, b members.Member) bool {
+		a.Since = b.Since
+		return a == b
+	}
+	differ := func(a, b members.Member) bool { return !isSame(a, b) }
+	needsNoSurvey := func(p gocmp.Path) bool { return !needsSurvey(p) }
+	outsideSurvey := func(p gocmp.Path) bool { return stepOf[*survey](p) < 0 } // samples must not be transformed
+
+	return gocmp.Options{
+		gocmp.FilterPath(outsideSurvey, gocmp.Options{
+			gocmp.FilterValues(isSame, gocmp.Transformer("Member", makeComparedMember)),
+			gocmp.FilterValues(differ, gocmp.Transformer("Member", surveyMember)),
+			gocmp.FilterPath(needsSurvey, gocmp.Transformer("Descriptor", surveyDescriptor)),
+			gocmp.FilterPath(needsNoSurvey, protocmp.Transform()),
+		}),
+		surveyOptions(),
+	}
+}
+
+// comparedMember holds the fields of a members.Member that InfoOptions compares.
+type comparedMember struct {
+	Survey             *survey // nil if the members are the same
+	NodeID             gossip.NodeID
+	Name, Zone         string
+	Network, Address   string
+	State              members.State
+	DialOnly, Draining bool
+	Meta               []byte // a Member without an ID has no Descriptor
+	Descriptor         *gossip.NodeDescriptor
+}
+
+func makeComparedMember(m members.Member) *comparedMember {
+	return &comparedMember{nil, m.NodeID, m.Name, m.Zone, m.Network, m.Address, m.State, m.DialOnly, m.Draining, m.Meta(), m.Descriptor()}
+}
+
+func surveyMember(m members.Member) *comparedMember {
+	compared := makeComparedMember(m)
+	compared.Survey = &survey{plan: memberPlan(), subject: reflect.ValueOf(m), clear: clearMembers}
+	return compared
+}
+
+// memberPlan returns the plan for members. The samples are too far apart for a tolerant comparer to equate their fields.
+var memberPlan = sync.OnceValue(func() *surveyPlan {
+	a := members.Member{NodeID: 1, Name: "a", Zone: "a", Network: "tcp", Address: "192.0.2.1:1", State: members.StateAlive,
+		Since: time.Unix(1, 0)}
+	b := members.Member{NodeID: 1 << 30, Name: "other", Zone: "other", Network: "unix", Address: "other:65535", State: members.StateLeft,
+		Since: time.Unix(1<<30, 0), DialOnly: true, Draining: true}
+	return newSurveyPlan(a, b)
+})
+
+// clearMembers clears the named fields of two values of type *comparedMember. If one member is a literal, it also removes
+// the descriptors, because a literal cannot have one.
+func clearMembers(x, y any, fields []string) {
+	a, b := x.(*comparedMember), y.(*comparedMember)
+	hasLiteral := a.Descriptor.GetNodeId() == 0 || b.Descriptor.GetNodeId() == 0
+	for _, m := range []*comparedMember{a, b} {
+		clearFields(m, fields)
+		if hasLiteral {
+			m.Descriptor = nil
+		} else {
+			clearRepeated(m.Descriptor, fields)
+		}
+	}
+}
+
+// clearRepeated removes from d what the named fields of a Member repeat.
+func clearRepeated(d *gossip.NodeDescriptor, fields []string) {
+	for _, name := range fields {
+		switch name {
+		case "NodeID":
+			d.NodeId = 1 // not 0, which marks a literal
+		case "Name", "DialOnly", "Draining":
+			clearFields(d, []string{name})
+		case "Network", "Address":
+			if d.Address == nil {
+				d.Address = new(gossippb.UnresolvedAddr)
+			}
+			clearFields(d.Address, []string{name})
+		case "Zone":
+			// The zone consists of all tiers up to the one with that name.
+			rest := new(gossippb.Locality)
+			for _, tier := range d.GetLocality().GetTiers() {
+				rest.Tiers = append(rest.Tiers, tier)
+				if tier.GetKey() == syskeys.ZoneTier {
+					rest.Tiers = nil
+				}
+			}
+			d.Locality = rest
+		}
+	}
+}
+
+// clearFields sets the named fields of the struct to which p points to their zero values. It skips unknown names.
+func clearFields(p any, fields []string) {
+	for _, name := range fields {
+		if field := reflect.ValueOf(p).Elem().FieldByName(name); field.IsValid() {
+			field.SetZero()
+		}
+	}
+}
+
+// needsSurvey reports whether p refers to two different descriptors that have had no survey yet.
+func needsSurvey(p gocmp.Path) bool {
+	vx, vy := p.Last().Values()
+	x, y := descriptorIn(vx), descriptorIn(vy)
+	return x != nil && y != nil && stepOf[*comparedDescriptor](p) < 0 && !proto.Equal(x, y)
+}
+
+// descriptorIn returns the descriptor that v is or points to, or nil. Like protocmp, it looks through an interface.
+func descriptorIn(v reflect.Value) *gossip.NodeDescriptor {
+	if v.Kind() == reflect.Interface {
+		v = v.Elem()
+	}
+	if !v.IsValid() || !v.CanInterface() {
+		return nil
+	}
+	switch v.Type() {
+	case reflect.TypeFor[*gossip.NodeDescriptor]():
+		return v.Interface().(*gossip.NodeDescriptor)
+	case reflect.TypeFor[gossip.NodeDescriptor]():
+		d := new(gossip.NodeDescriptor)
+		reflect.ValueOf(d).Elem().Set(v)
+		return d
+	}
+	return nil
+}
+
+// comparedDescriptor holds a descriptor during its survey.
+type comparedDescriptor struct {
+	Survey *survey
+
+	// Message is a copy of the descriptor. It is an interface so that options for *gossip.NodeDescriptor, which have had
+	// their turn, do not apply again.
+	Message any
+}
+
+func surveyDescriptor(v any) *comparedDescriptor {
+	d := descriptorIn(reflect.ValueOf(v))
+	return &comparedDescriptor{&survey{plan: descriptorPlan(), subject: reflect.ValueOf(d).Elem(), clear: clearDescriptors}, proto.Clone(d)}
+}
+
+// clearDescriptors clears the named fields of two values of type *comparedDescriptor.
+func clearDescriptors(x, y any, fields []string) {
+	clearFields(x.(*comparedDescriptor).Message, fields)
+	clearFields(y.(*comparedDescriptor).Message, fields)
+}
+
+// descriptorPlan is like memberPlan. No field of a sample is nil or empty, because a test's comparer may not expect that.
+var descriptorPlan = sync.OnceValue(func() *surveyPlan {
+	sample := func(n uint64, text string) any {
+		flag := n > 1
+		return gossip.NodeDescriptor{
+			NodeId: n, Capabilities: n, MaxBytes: n, Build: text, Name: text, Meta: []byte(text),
+			Forgets: flag, DialOnly: flag, Draining: flag,
+			Address:  &gossippb.UnresolvedAddr{Network: text, Address: text + ":1"},
+			Attrs:    &gossippb.Attributes{Attrs: []string{text}},
+			Locality: &gossippb.Locality{Tiers: []*gossippb.Tier{{Key: text, Value: text}}},
+			Hubs:     []*gossippb.Hub{{NodeId: n, Incarnation: n}},
+		}
+	}
+	return newSurveyPlan(sample(1, "a"), sample(1<<30, "other"))
+})

@@ -1,0 +1,218 @@
+package cmptest_test
+
+import (
+	"bytes"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+	"google.golang.org/protobuf/testing/protocmp"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
+	"github.com/grapevine-go/grapevine/gossip/events"
+	"github.com/grapevine-go/grapevine/gossip/gossippb"
+	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/gossiptest"
+)
+
+type descriptor = gossip.NodeDescriptor
+
+// realMember returns the only member of a new cluster.
+func realMember(t *testing.T, cfg grapevine.Config) (m members.Member) {
+	synctest.Test(t, func(t *testing.T) { m = gossiptest.StartNode(t, nil, cfg).Members()[0] })
+	return m
+}
+
+// A comparison is a pair of values, and the expected result of comparing them with InfoOptions and opt.
+type comparison struct {
+	name string
+	a, b any
+	opt  cmp.Option
+	want bool
+}
+
+// checkComparisons tries both orders of the options, because go-cmp stops at the first option that ignores a value.
+func checkComparisons(t *testing.T, list []comparison) {
+	info := gossiptest.InfoOptions()
+	for _, c := range list {
+		t.Run(c.name, func(t *testing.T) {
+			if diff := cmp.Diff(c.a, c.b, info, c.opt); (diff == "") != c.want {
+				t.Errorf("equal = %v, want %v\n%s", diff == "", c.want, diff)
+			}
+			if got := cmp.Equal(c.b, c.a, c.opt, info); got != c.want {
+				t.Errorf("in reverse order, equal = %v, want %v", got, c.want)
+			}
+		})
+	}
+}
+
+func TestIgnoreFieldsOfMembers(t *testing.T) {
+	one := realMember(t, grapevine.Config{Name: "web-1", Zone: "a"})
+	two := realMember(t, grapevine.Config{Name: "web-2", Zone: "b"})
+	noZone := realMember(t, grapevine.Config{Name: "web-1"})
+	var moved members.Member
+	synctest.Test(t, func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, nil)
+		gossiptest.StartNode(t, network, grapevine.Config{}) // takes the first address
+		all := gossiptest.StartNode(t, network, grapevine.Config{Name: "web-1", Zone: "a"}).Members()
+		moved = all[slices.IndexFunc(all, func(m members.Member) bool { return m.Name == "web-1" })]
+	})
+	literal := members.Member{Name: "web-1", Zone: "a", State: members.StateAlive}
+	ignore := func(names ...string) cmp.Option { return cmpopts.IgnoreFields(members.Member{}, names...) }
+	incidental := ignore("NodeID", "Network", "Address", "Since")
+	complete := literal
+	complete.NodeID, complete.Network, complete.Address = one.NodeID, one.Network, one.Address
+
+	checkComparisons(t, []comparison{
+		{"literal", []members.Member{literal}, []members.Member{one}, incidental, true},
+		{"literal with IgnoreUnexported", literal, one, cmp.Options{incidental, cmpopts.IgnoreUnexported(literal)}, true},
+		{"literal with all fields", complete, one, ignore("Since"), true},
+		{"literal of another member", literal, two, incidental, false},
+		{"literal without the metadata", literal, one.WithMeta([]byte("x")), incidental, false},
+		{"literal with the metadata", literal.WithMeta([]byte("x")), one.WithMeta([]byte("x")), incidental, true},
+		{"in an event", members.Event{Member: literal}, members.Event{Member: one}, incidental, true},
+		{"real members", one, two, ignore("NodeID", "Name", "Zone"), true},
+		{"real members in different zones", one, two, ignore("NodeID", "Name"), false},
+		{"no zone", one, noZone, ignore("Zone"), true},
+		{"another address", one, moved, ignore("Address"), true},
+		{"another address, not ignored", one, moved, ignore("Network"), false},
+		{"beside a comparer", one, two, cmp.Options{ignore("NodeID", "Name", "Zone"), cmp.Comparer(strings.EqualFold)}, true},
+	})
+}
+
+// TestIgnoreEachField checks that IgnoreFields hides a difference in the named field, and in no other.
+func TestIgnoreEachField(t *testing.T) {
+	hidden := hiddenStates(t)
+	var list []comparison
+	for _, typ := range []reflect.Type{reflect.TypeFor[members.Member](), reflect.TypeFor[descriptor]()} {
+		var names []string
+		for _, f := range reflect.VisibleFields(typ) {
+			if f.IsExported() && f.Name != "Since" {
+				names = append(names, f.Name)
+			}
+		}
+		zero := reflect.New(typ)
+		for i, name := range names {
+			changed := reflect.New(typ)
+			(&filler{t: t, hidden: hidden, path: []string{name}}).fill(changed.Elem().FieldByName(name))
+			ignore := func(names ...string) cmp.Option { return cmpopts.IgnoreFields(zero.Elem().Interface(), names...) }
+			others := slices.Concat(names[:i], names[i+1:])
+			list = append(list,
+				comparison{typ.Name() + "." + name, zero.Interface(), changed.Interface(), ignore(name), true},
+				comparison{typ.Name() + " except " + name, zero.Interface(), changed.Interface(), ignore(others...), false})
+		}
+	}
+	checkComparisons(t, list)
+}
+
+func TestIgnoreFieldsOfDescriptors(t *testing.T) {
+	a, b := &descriptor{Name: "web"}, &descriptor{Name: "web", NodeId: 7}
+	ignoreID := cmpopts.IgnoreFields(descriptor{}, "NodeId")
+	checkComparisons(t, []comparison{
+		{"with IgnoreUnexported", a, b, cmp.Options{ignoreID, cmpopts.IgnoreUnexported(descriptor{})}, true},
+		{"in an interface", map[string]any{"d": a}, map[string]any{"d": b}, ignoreID, true},
+		{"values", []descriptor{{}}, []descriptor{{NodeId: 7}}, ignoreID, true},
+		{"nil", (*descriptor)(nil), &descriptor{NodeId: 7}, ignoreID, false},
+		{"beside a comparer", &descriptor{Name: "WEB"}, b, cmp.Options{ignoreID, cmp.Comparer(strings.EqualFold)}, true},
+		{"beside protocmp", &descriptor{}, b, cmp.Options{ignoreID, protocmp.IgnoreFields(a, "name")}, true},
+	})
+	if b.NodeId != 7 {
+		t.Errorf("the comparisons have changed a descriptor to %v", b)
+	}
+}
+
+// TestOptionsOfRelease8 checks that the support for IgnoreFields affects no other option. Release 8 has the same results.
+func TestOptionsOfRelease8(t *testing.T) {
+	type member = members.Member
+	named := func(name string) *descriptor { return &descriptor{Name: name} }
+	at := func(address string) *descriptor {
+		return &descriptor{Address: &gossippb.UnresolvedAddr{Address: address}}
+	}
+	lower, upper := realMember(t, grapevine.Config{Name: "web", Zone: "a"}), realMember(t, grapevine.Config{Name: "web", Zone: "A"})
+	literal := member{NodeID: lower.NodeID, Name: "web", Zone: "a", Network: lower.Network, Address: lower.Address, State: lower.State}
+	unknown := new(descriptor)
+	unknown.ProtoReflect().SetUnknown([]byte{0xf8, 0x07, 1})
+
+	fold := cmp.Comparer(strings.EqualFold)
+	anyString := cmp.Comparer(func(a, b string) bool { return true })
+	letters := cmpopts.AcyclicTransformer("Letters", func(s string) []string { return strings.Split(strings.ToLower(s), "") })
+	byText := func(a, b any) bool { return fmt.Sprint(a) < fmt.Sprint(b) }
+	byZone := func(a, b member) bool { return a.Zone < b.Zone }
+	byNetwork := cmp.Comparer(func(a, b *gossippb.UnresolvedAddr) bool { return a.Network == b.Network })
+	otherState := cmp.FilterValues(func(a, b member) bool { return a.State != b.State }, cmp.Ignore())
+	namePath := cmp.FilterPath(func(p cmp.Path) bool { return p.String() == "Name" }, cmp.Ignore())
+
+	checkComparisons(t, []comparison{
+		{"string comparer", named("a"), named("A"), fold, true},
+		{"string comparer that rejects", named("a"), named("b"), fold, false},
+		{"string comparer and an absent field", named("a"), named(""), anyString, false},
+		{"string comparer in members", lower, upper, fold, true},
+		{"string transformer", named("web"), named("WEB"), letters, true},
+		{"string filter", named("a"), named("b"), cmp.FilterValues(strings.EqualFold, cmp.Ignore()), false},
+		{"integer comparer", &descriptor{NodeId: 1}, &descriptor{NodeId: 3}, cmp.Comparer(func(a, b uint64) bool { return a%2 == b%2 }), true},
+		{"bytes comparer", &descriptor{Meta: []byte("a")}, &descriptor{Meta: []byte("A")}, cmp.Comparer(bytes.EqualFold), true},
+		{"bytes comparer in members", lower.WithMeta([]byte("a")), lower.WithMeta([]byte("A")), cmp.Comparer(bytes.EqualFold), true},
+		{"comparer for a nested message", at("a"), named("a"), byNetwork, false},
+		{"protobuf field", named("a"), named(""), protocmp.IgnoreFields(&descriptor{}, "name"), true},
+		{"nested protobuf field", at("a"), at("b"), protocmp.IgnoreFields(&gossippb.UnresolvedAddr{}, "address"), true},
+		{"comparer for a protobuf field", named("a"), named("A"), protocmp.FilterField(&descriptor{}, "name", fold), true},
+		{"unknown field", unknown, named(""), nil, false},
+		{"ignored unknown field", unknown, named(""), protocmp.IgnoreUnknown(), true},
+		{"EquateEmpty", &descriptor{Meta: []byte{}}, named("a"), cmpopts.EquateEmpty(), false},
+		{"SortSlices", []member{lower, upper}, []member{upper, lower}, cmpopts.SortSlices(byZone), true},
+		{"SortMaps", lower, upper, cmpopts.SortMaps(byText), false},
+		{"IgnoreUnexported", lower, lower.WithMeta([]byte("a")), cmpopts.IgnoreUnexported(lower), false},
+		{"literal", literal, lower, nil, false},
+		{"filter for members that rejects", lower, upper, otherState, false},
+		{"filter for a path", member{Name: "a"}, member{Name: "b"}, namePath, true},
+		{"InfoOptions twice", gossip.Info{Value: []byte("a"), Hops: 1}, gossip.Info{Value: []byte("a")}, gossiptest.InfoOptions(), true},
+	})
+
+	onlyMembers := cmp.FilterValues(func(a, b member) bool { return true }, gossiptest.InfoOptions())
+	onlyDescriptors := cmp.FilterValues(func(a, b *descriptor) bool { return true }, gossiptest.InfoOptions())
+	if cmp.Equal(lower, upper, onlyMembers, onlyDescriptors) {
+		t.Error("with filtered InfoOptions, different members are equal")
+	}
+}
+
+// TestUpgradeSteps checks the steps that docs/upgrading.md gives for the comparisons that release 8 has changed.
+func TestUpgradeSteps(t *testing.T) {
+	busy := fmt.Errorf("%w: 512 calls", calls.ErrBusy)
+	byReason := cmp.FilterValues(func(a, b events.Gap) bool { return a.Reason == b.Reason }, cmp.Ignore())
+
+	type event = events.Event[[]byte]
+	bySeq := cmp.Comparer(func(a, b event) bool { return a.Sender == b.Sender && a.Seq == b.Seq })
+	var received event
+	synctest.Test(t, func(t *testing.T) {
+		bus := events.For(gossiptest.StartNode(t, nil, grapevine.Config{}).Gossip)
+		stream, err := bus.Subscribe(t.Context(), "orders", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := bus.Publish(t.Context(), "orders", []byte("x"), nil); err != nil {
+			t.Fatal(err)
+		}
+		for received = range stream {
+			break
+		}
+	})
+
+	checkComparisons(t, []comparison{
+		{"EquateErrors", calls.Error{Err: calls.ErrBusy}, calls.Error{Err: busy}, cmpopts.EquateErrors(), true},
+		{"EquateErrors with another error", calls.Error{Err: gossip.ErrStopped}, calls.Error{Err: busy}, cmpopts.EquateErrors(), false},
+		{"filter for a gap", events.Gap{Reason: events.Missed}, events.Gap{Reason: events.Missed, Sender: 2}, byReason, true},
+		{"filter for another gap", events.Gap{Reason: events.Missed}, events.Gap{Reason: events.Untracked}, byReason, false},
+		{"comparer for an event", event{Sender: received.Sender, Seq: 1}, received, bySeq, true},
+		{"comparer for another event", event{Sender: received.Sender, Seq: 2}, received, bySeq, false},
+	})
+	if !cmp.Equal(event{Sender: received.Sender, Seq: 1}, received, bySeq) {
+		t.Error("without InfoOptions, the comparer for events does not apply")
+	}
+}
