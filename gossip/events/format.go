@@ -15,14 +15,19 @@ import (
 //
 // An event has the key "~event:<topic>:<node ID>:<slot>", and the retention as its TTL. Its value is the version, the
 // run, the sequence number and the payload. Sequence numbers count from 1, and the slot is (offset + sequence number - 1)
-// mod capacity. The offset is chosen so that a new run overwrites the oldest events first.
+// mod capacity. The offset is chosen so that a new run overwrites the oldest events first. If the head says isUpper, the
+// slot in the key is higher by upperSlots.
 //
 // A head has the key "~event:<topic>:@<node ID>:<run>", and is written before the first event. Its value is the version
 // and then the fields of the type head in order, with durations in milliseconds. Zeros may follow as padding.
 //
-// Version 2 of a head adds the last two fields. Release 4 ignores a head that begins with another version than 1, but it
-// also ignores trailing bytes. So a head always begins with 1, and the added fields follow the number 2. The name is
-// preceded by its length. A head that needs neither field is written in version 1.
+// Release 4 ignores a head that begins with another version than 1, but it also ignores trailing bytes. So a head always
+// begins with 1, and the fields of later versions follow the number of the actual version. A head is written in the lowest
+// version that can express it.
+//
+//   - Version 2 adds name, preceded by its length, and isGuess.
+//   - Version 3 adds form and isUpper after those. Releases 5 to 8 read such a head as one of version 2. They therefore
+//     deliver its stream under both names, or report its events as missed if isUpper is set.
 //
 // The topic in a key is its name or an alias; see keyTopic.
 //
@@ -52,7 +57,13 @@ func parseHex(s string) (n uint64, ok bool) {
 
 const (
 	formatVersion = 1
-	headVersion   = 2 // precedes the optional fields of a head
+
+	// The versions of a head, which precede its optional fields.
+	headWithName = 2
+	headWithForm = 3
+
+	// upperSlots is the first slot in the keys of an upper ring. It is above the slots of every other ring.
+	upperSlots = 1 << 16
 
 	// headTTL is how long a head outlives its sender. It must be well above MaxRetention: a subscriber forgets a
 	// stream after headTTL, and would deliver an event again if the event still existed then.
@@ -114,11 +125,20 @@ type ring struct {
 	prefix   string
 	capacity uint64
 	offset   uint64 // the slot of the first event
+	isUpper  bool   // see head
+}
+
+// base returns the number that the keys add to each slot.
+func (r ring) base() uint64 {
+	if r.isUpper {
+		return upperSlots
+	}
+	return 0
 }
 
 func (r ring) slotKey(slot uint64) string {
 	var buf [16]byte
-	return r.prefix + string(strconv.AppendUint(buf[:0], slot, 16))
+	return r.prefix + string(strconv.AppendUint(buf[:0], r.base()+slot, 16))
 }
 
 func (r ring) key(seq uint64) string { return r.slotKey((r.offset + seq - 1) % r.capacity) }
@@ -157,6 +177,8 @@ type head struct {
 	// These optional fields never change within a stream.
 	name    string // the sender's, which subscribers cannot look up once it has left; not validated
 	isGuess bool   // the sender knew no earlier event, so an offset other than 0 does not imply an earlier run
+	form    nameForm
+	isUpper bool // the ring avoids the usual slots, because the sender's stream for the other form uses them
 }
 
 // disowned replaces the incarnation in the heads that a node wrote under an ID that it has given up, because it started
@@ -164,10 +186,7 @@ type head struct {
 const disowned = 0
 
 func (h head) encode() []byte {
-	b := []byte{formatVersion, 0}
-	if h.ended {
-		b[1] = 1
-	}
+	b := appendBool([]byte{formatVersion}, h.ended)
 	b = binary.BigEndian.AppendUint64(b, h.incarnation)
 	for _, n := range []uint64{h.capacity, h.offset, h.last} {
 		b = binary.AppendUvarint(b, n)
@@ -179,11 +198,23 @@ func (h head) encode() []byte {
 }
 
 func (h head) appendOptional(b []byte) []byte {
-	if h.name == "" && !h.isGuess {
-		return b
+	switch {
+	case h.form != anyForm || h.isUpper:
+		b = h.appendNameAndGuess(append(b, headWithForm))
+		return appendBool(append(b, byte(h.form)), h.isUpper)
+	case h.name != "" || h.isGuess:
+		return h.appendNameAndGuess(append(b, headWithName))
 	}
-	b = append(binary.AppendUvarint(append(b, headVersion), uint64(len(h.name))), h.name...)
-	if h.isGuess {
+	return b
+}
+
+func (h head) appendNameAndGuess(b []byte) []byte {
+	b = binary.AppendUvarint(b, uint64(len(h.name)))
+	return appendBool(append(b, h.name...), h.isGuess)
+}
+
+func appendBool(b []byte, v bool) []byte {
+	if v {
 		return append(b, 1)
 	}
 	return append(b, 0)
@@ -198,11 +229,21 @@ func parseHead(value string) (h head, ok bool) {
 		capacity: d.uvarint(MaxCapacity), offset: d.uvarint(MaxCapacity), last: d.uvarint(maxSeq),
 		retention: d.millis(MaxRetention), age: d.millis(century), idle: d.millis(century)}
 	ok = !d.failed && version == formatVersion && h.offset < h.capacity
-	if d.uvarint(math.MaxUint64) < headVersion {
+
+	version = d.uvarint(math.MaxUint64)
+	if version < headWithName {
 		return h, ok
 	}
-	if size := int(d.uvarint(gossip.MaxName)); !d.failed && size < len(d.rest) {
-		h.name, h.isGuess = d.rest[:size], d.rest[size] == 1
+	size := int(d.uvarint(gossip.MaxName))
+	if d.failed || size >= len(d.rest) {
+		return h, ok
+	}
+	h.name, h.isGuess = d.rest[:size], d.rest[size] == 1
+	d.rest = d.rest[size+1:]
+
+	if version >= headWithForm {
+		h.form = nameForm(d.uvarint(uint64(aliasForm)))
+		h.isUpper = d.uvarint(1) == 1
 	}
 	return h, ok
 }

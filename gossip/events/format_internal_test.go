@@ -8,6 +8,7 @@ import (
 func FuzzEntries(f *testing.F) {
 	f.Add(string(head{incarnation: 7, capacity: 8, offset: 3, last: 900, retention: time.Minute}.encode()))
 	f.Add(string(head{incarnation: 7, capacity: 8, offset: 3, name: "web-1", isGuess: true}.encode()))
+	f.Add(string(head{incarnation: 7, capacity: 8, form: aliasForm, isUpper: true}.encode()))
 	f.Add(string(encodeRecord(7, 900, []byte("payload"))))
 	f.Fuzz(func(t *testing.T, value string) {
 		if h, ok := parseHead(value); ok {

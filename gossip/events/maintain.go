@@ -93,7 +93,7 @@ func (s *sender) nextVisit(now time.Duration) time.Duration {
 func (b *Bus) visitSoon(s *sender) {
 	b.mu.Lock()
 	defer b.unlockAndSchedule()
-	if b.senders.open[s.topic] == s {
+	if b.senders.open[s.topicID] == s {
 		b.senders.agenda.set(s, immediately)
 	}
 }
@@ -136,7 +136,7 @@ func (all *senders) takeDue(now time.Duration, limit int) (due []visit) {
 		s := all.agenda[0]
 		s.generation = all.generation
 		heap.Fix(&all.agenda, 0)
-		switch isOpen := all.open[s.topic] == s; {
+		switch isOpen := all.open[s.topicID] == s; {
 		case !isOpen && now-s.endedAt >= resumeTimeout:
 			all.forget(s)
 		case !isOpen:
@@ -162,7 +162,7 @@ func (all *senders) takeDue(now time.Duration, limit int) (due []visit) {
 func (all *senders) takeEnding(limit int) (ending []*sender) {
 	n := min(limit, len(all.ending))
 	for _, s := range all.ending[:n] {
-		if all.open[s.topic] != s {
+		if all.open[s.topicID] != s {
 			ending = append(ending, s)
 		}
 	}

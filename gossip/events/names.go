@@ -13,6 +13,10 @@ import (
 // application's, and so list it, include it in backups, and delete it with the application's keys. A name that is not plain
 // is therefore replaced by an alias that is. The alias ends with a hash, because every plain name is already a topic, so no
 // encoding could be reversible.
+//
+// An alias is itself a plain name, so two names can have the same keys. Neither can move to other keys without cutting off
+// the nodes of earlier releases, because an ordinary name such as "tenant/7/engineering-planning" looks just like an alias.
+// Instead, a head says which of the two names its stream belongs to, and subscribers ignore the streams of the other.
 
 const (
 	maxPlainName = 64 // bytes
@@ -30,8 +34,7 @@ func isPlain(name string) bool {
 }
 
 // keyTopic validates the name of a topic, and returns it if it is plain. Otherwise it returns the alias: the start of
-// the name with '_' for each character that is not plain, a slash, and the hash in the URL alphabet of base64. url.QueryEscape
-// returns no slash, so a user cannot reach another topic by choosing its alias as a name.
+// the name with '_' for each character that is not plain, a slash, and the hash in the URL alphabet of base64.
 func keyTopic(name string) (string, error) {
 	switch {
 	case isPlain(name):
@@ -52,4 +55,42 @@ func keyTopic(name string) (string, error) {
 	}
 	sum := sha256.Sum256([]byte(name))
 	return string(base64.RawURLEncoding.AppendEncode(append(alias, '/'), sum[:aliasHash])), nil
+}
+
+// A nameForm tells apart the two names that have the same topic in keys. Heads store its values.
+type nameForm byte
+
+const (
+	anyForm   nameForm = 0 // the topic cannot be an alias, or the sender runs release 8 or earlier
+	plainForm nameForm = 1 // the topic is the name, and looks like an alias
+	aliasForm nameForm = 2 // the topic is the alias of the name
+)
+
+// formOf returns the form of a name, given the result of keyTopic.
+func formOf(name, topic string) nameForm {
+	slash := len(topic) - base64.RawURLEncoding.EncodedLen(aliasHash) - 1
+	switch {
+	case name != topic:
+		return aliasForm
+	case slash > 0 && topic[slash] == '/':
+		return plainForm
+	}
+	return anyForm
+}
+
+// belongsTo reports whether the subscribers of a name with the given form follow the stream of h.
+func (h head) belongsTo(form nameForm) bool { return h.form == anyForm || h.form == form }
+
+// A topicID identifies the name of a topic.
+type topicID struct {
+	topic string // as it appears in keys
+	form  nameForm
+}
+
+// other returns the ID of the other name with the same keys. For anyForm, it returns an ID that no name has.
+func (id topicID) other() topicID {
+	if id.form == aliasForm {
+		return topicID{id.topic, plainForm}
+	}
+	return topicID{id.topic, aliasForm}
 }

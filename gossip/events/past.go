@@ -89,6 +89,7 @@ type catalog struct {
 	usedAt   time.Duration // monotonic time
 
 	topic string
+	form  nameForm      // of the name whose streams are listed
 	place *list.Element // in Bus.recentCatalogs
 }
 
@@ -102,10 +103,14 @@ type listing struct {
 }
 
 // list returns the content of the topic's catalog, which it creates if necessary. The caller must hold b.mu.
-func (b *Bus) list(topic string, now time.Duration) listing {
+func (b *Bus) list(topic string, form nameForm, now time.Duration) listing {
 	c := b.catalogs[topic]
+	if c != nil && c.form != form { // too rare to keep a catalog for each name
+		b.dropCatalog(c)
+		c = nil
+	}
 	if c == nil {
-		c = &catalog{others: make(map[streamID]uint64), topic: topic}
+		c = &catalog{others: make(map[streamID]uint64), topic: topic, form: form}
 		c.place = b.recentCatalogs.PushBack(c)
 		b.catalogs[topic] = c
 	}

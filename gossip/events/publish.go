@@ -81,7 +81,7 @@ func (b *Bus) publish(ctx context.Context, name string, payload []byte, options 
 	if len(payload) > MaxPayload {
 		return "", fmt.Errorf("%w: %d bytes exceed MaxPayload (%d)", gossip.ErrTooLarge, len(payload), MaxPayload)
 	}
-	s, err := b.acquire(topic, opts)
+	s, err := b.acquire(topicID{topic, formOf(name, topic)}, opts)
 	if err != nil {
 		return "", err
 	}
@@ -91,8 +91,9 @@ func (b *Bus) publish(ctx context.Context, name string, payload []byte, options 
 
 // A sender publishes this node's stream on one topic.
 type sender struct {
+	topicID
+	isUpper   bool // see head
 	bus       *Bus
-	topic     string
 	run       uint64
 	capacity  int
 	retention time.Duration
@@ -124,20 +125,22 @@ type sender struct {
 
 // A declaration is the state of a sender from which its head is made.
 type declaration struct {
-	headKey string        // empty until declare has found capacity for the first event
-	node    gossip.NodeID // the ID in the keys of the stream
-	name    string        // see head
-	isGuess bool          // see head
-	ring    ring
-	last    uint64        // the highest sequence number that has been used
-	began   time.Duration // monotonic time at which the stream was declared
-	lastAt  time.Duration // monotonic time of the latest event, or began
+	headKey  string        // empty until declare has found capacity for the first event
+	node     gossip.NodeID // the ID in the keys of the stream
+	name     string        // see head
+	isGuess  bool          // see head
+	nameForm nameForm      // see head.form
+	ring     ring
+	last     uint64        // the highest sequence number that has been used
+	began    time.Duration // monotonic time at which the stream was declared
+	lastAt   time.Duration // monotonic time of the latest event, or began
 }
 
 // head returns the head of the open stream at the monotonic time now.
 func (d *declaration) head(incarnation uint64, retention, now time.Duration) head {
 	return head{incarnation: incarnation, capacity: d.ring.capacity, offset: d.ring.offset, last: d.last,
-		retention: retention, age: now - d.began, idle: now - d.lastAt, name: d.name, isGuess: d.isGuess}
+		retention: retention, age: now - d.began, idle: now - d.lastAt, name: d.name, isGuess: d.isGuess,
+		form: d.nameForm, isUpper: d.ring.isUpper}
 }
 
 // An opening is the state that a sender needs only while its stream is open.
@@ -203,7 +206,7 @@ func (s *sender) hasFormerID() bool {
 // disown prepares s for a new stream, and returns a sender with which the caller must end the former one. The new
 // stream has the same run, by which subscribers recognize it as the continuation.
 func (s *sender) disown() (former *sender) {
-	former = &sender{bus: s.bus, topic: s.topic, run: s.run, retention: s.retention, declaration: s.declaration}
+	former = &sender{bus: s.bus, topicID: s.topicID, run: s.run, retention: s.retention, declaration: s.declaration}
 	s.mu.Lock()
 	s.declaration = declaration{}
 	s.mu.Unlock()
@@ -239,7 +242,7 @@ func (s *sender) move(t hook.Turn) {
 // newDeclaration returns the declaration of a new stream under the given ID, without its offset and times.
 func (s *sender) newDeclaration(node gossip.NodeID) declaration {
 	return declaration{headKey: headKey(s.topic, streamID{node, s.run}), node: node, name: s.bus.g.NodeName(node),
-		ring: ring{prefix: ringPrefix(s.topic, node), capacity: uint64(s.capacity)}}
+		nameForm: s.form, ring: ring{prefix: ringPrefix(s.topic, node), capacity: uint64(s.capacity), isUpper: s.isUpper}}
 }
 
 // hasFreshHead reports whether subscribers can find the stream, and can account for its earlier events. The head may
@@ -326,9 +329,10 @@ func (s *sender) chooseOffset(r ring) (offset uint64, isGuess bool) {
 	s.bus.node.Entries.Each(r.prefix, func(key, value string, at time.Duration) {
 		slot, err := strconv.ParseUint(key[len(r.prefix):], 16, 64)
 		rec, ok := parseRecord(value)
-		if err != nil || slot >= r.capacity || !ok {
+		if err != nil || slot < r.base() || slot >= r.base()+r.capacity || !ok {
 			return
 		}
+		slot -= r.base()
 		used = append(used, slot)
 		// Ages are approximate, so compare them only if sequence numbers cannot decide.
 		if rec.run == newest.run && rec.seq > newest.seq || rec.run != newest.run && at > newestAt {

@@ -33,10 +33,10 @@ const (
 	resumeTimeout = 45 * time.Minute
 )
 
-// senders holds the streams of a node, by topic. A topic is in at most one of the maps.
+// senders holds the streams of a node, by name. A name is in at most one of the maps.
 type senders struct {
-	open  map[string]*sender // at most limit
-	ended map[string]*sender // each has a head in the cluster, so the node's limits bound their number
+	open  map[topicID]*sender // at most limit
+	ended map[topicID]*sender // each has a head in the cluster, so the node's limits bound their number
 
 	limit int // MaxTopics, except in tests
 
@@ -57,12 +57,12 @@ type senders struct {
 }
 
 func newSenders(run uint64) senders {
-	return senders{open: make(map[string]*sender), ended: make(map[string]*sender), limit: MaxTopics, run: run}
+	return senders{open: make(map[topicID]*sender), ended: make(map[topicID]*sender), limit: MaxTopics, run: run}
 }
 
 // end ends the open stream of s, which must have no users. The caller must then arrange for a call to Bus.maintain.
 func (all *senders) end(s *sender, now time.Duration) {
-	shrink.Delete(&all.open, &all.openPeak, s.topic)
+	shrink.Delete(&all.open, &all.openPeak, s.topicID)
 	all.unlist(s)
 	if s.count > 0 { // otherwise, the head may still be the one that ended the stream earlier
 		s.endedAt = now
@@ -76,7 +76,7 @@ func (all *senders) end(s *sender, now time.Duration) {
 		all.ending = append(all.ending, s)
 	}
 	if s.last > 0 {
-		all.ended[s.topic] = s
+		all.ended[s.topicID] = s
 		all.agenda.set(s, s.endedAt+resumeTimeout)
 	} else {
 		all.forget(s)
@@ -85,10 +85,18 @@ func (all *senders) end(s *sender, now time.Duration) {
 
 // forget forgets the stream of s, which must have ended.
 func (all *senders) forget(s *sender) {
-	shrink.Delete(&all.ended, &all.endedPeak, s.topic)
+	shrink.Delete(&all.ended, &all.endedPeak, s.topicID)
 	heap.Remove(&all.agenda, s.index)
+	all.advanceRun()
+}
+
+// advanceRun makes the run of new streams differ from that of all earlier ones.
+func (all *senders) advanceRun() {
 	all.run += 0x9e3779b97f4a7c15 // an odd step visits every number before it repeats one
 }
+
+// find returns the open or ended stream of a name, or nil.
+func (all *senders) find(id topicID) *sender { return cmp.Or(all.open[id], all.ended[id]) }
 
 // endUse records that a user of the open stream s has finished.
 func (all *senders) endUse(s *sender, now time.Duration) {
@@ -125,27 +133,42 @@ func (all *senders) oldest(latest time.Duration) *sender {
 }
 
 // byTopic is an order that keeps simulations reproducible.
-func byTopic(x, y *sender) int { return strings.Compare(x.topic, y.topic) }
+func byTopic(x, y *sender) int {
+	return cmp.Or(strings.Compare(x.topic, y.topic), cmp.Compare(x.form, y.form))
+}
+
+// newSender returns the sender of a new stream. The caller must hold b.mu.
+func (b *Bus) newSender(id topicID, opts Options) *sender {
+	s := &sender{bus: b, topicID: topicID{strings.Clone(id.topic), id.form}, turn: make(chan struct{}, 1),
+		capacity: cmp.Or(opts.Capacity, defaultCapacity), retention: cmp.Or(opts.Retention, defaultRetention)}
+	if other := b.senders.find(id.other()); other != nil {
+		// The two streams would overwrite each other's heads and events. Refusing the second one would let whoever chooses
+		// a name block the other name.
+		b.senders.advanceRun()
+		s.isUpper = !other.isUpper
+	}
+	s.run = b.senders.run
+	return s
+}
 
 // acquire returns the sender for the topic, whose stream stays open until the caller passes it to release.
-func (b *Bus) acquire(topic string, opts Options) (*sender, error) {
+func (b *Bus) acquire(id topicID, opts Options) (*sender, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	now, _ := b.node.Now()
 	all := &b.senders
-	if s := all.ended[topic]; s != nil && now-s.endedAt >= resumeTimeout {
+	if s := all.ended[id]; s != nil && now-s.endedAt >= resumeTimeout {
 		all.forget(s)
 	}
-	s := cmp.Or(all.open[topic], all.ended[topic])
+	s := all.find(id)
 	switch {
 	case s == nil:
-		s = &sender{bus: b, topic: strings.Clone(topic), run: all.run, turn: make(chan struct{}, 1),
-			capacity: cmp.Or(opts.Capacity, defaultCapacity), retention: cmp.Or(opts.Retention, defaultRetention)}
+		s = b.newSender(id, opts)
 	case cmp.Or(opts.Capacity, s.capacity) != s.capacity, cmp.Or(opts.Retention, s.retention) != s.retention:
 		return nil, fmt.Errorf("%w: the node already publishes with Capacity %d and Retention %v",
 			gossip.ErrConfig, s.capacity, s.retention)
 	}
-	if all.open[topic] == nil {
+	if all.open[id] == nil {
 		if len(all.open) >= all.limit {
 			// Spare a stream that was used within minLifetime, because an ended stream does not remember which of its
 			// events must not be overwritten.
@@ -155,12 +178,12 @@ func (b *Bus) acquire(topic string, opts Options) (*sender, error) {
 			}
 			all.end(oldest, now)
 		}
-		if all.ended[topic] == nil {
+		if all.ended[id] == nil {
 			s.generation = all.generation
 			heap.Push(&all.agenda, s)
 		}
-		shrink.Delete(&all.ended, &all.endedPeak, topic)
-		all.open[s.topic] = s
+		shrink.Delete(&all.ended, &all.endedPeak, id)
+		all.open[s.topicID] = s
 		s.regularAt = (now + headInterval).Truncate(regularStep)
 		all.agenda.set(s, s.regularAt)
 	}

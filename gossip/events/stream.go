@@ -48,6 +48,10 @@ type stream struct {
 	isRunning      bool // the sender is a live member, and keeps its head fresh
 	isListedAsLost bool // the stream is in subscription.lost
 
+	// isForeign means that the stream came from a position, but belongs to the other name with the same keys. Release 8 saves
+	// such positions. The stream counts as gone, and yields neither events nor gaps.
+	isForeign bool
+
 	// isUntracked means that an Untracked gap has been reported since the head was last seen.
 	isUntracked bool
 
@@ -87,7 +91,7 @@ func (st *stream) hasHead() bool { return st.headValue != "" }
 func (s *subscription) setHead(st *stream, value string, h head) {
 	st.headValue, st.head, st.hasEnded = value, h, h.ended
 	if st.ring.capacity == 0 {
-		st.ring = ring{prefix: ringPrefix(s.topic, st.id.node), capacity: h.capacity, offset: h.offset}
+		st.ring = ring{prefix: ringPrefix(s.topic, st.id.node), capacity: h.capacity, offset: h.offset, isUpper: h.isUpper}
 	}
 }
 
@@ -120,6 +124,10 @@ func (s *subscription) inspect(st *stream, now time.Duration) news {
 	node := s.bus.node
 	value, written, _ := node.Entries.Lookup(st.headKey)
 	h, ok := parseHead(value)
+	if ok && !h.belongsTo(s.form) {
+		st.isForeign = true
+		ok = false
+	}
 	st.isGone = !ok
 	st.isRunning = ok && !h.ended && now-written < staleHeadAge &&
 		node.Incarnation(uint64(st.id.node)) == h.incarnation
@@ -179,6 +187,11 @@ func (s *subscription) eachEvent(r ring, f func(rec record, written time.Duratio
 // read returns the next event or gap of st, if one is due, and advances the cursor past it.
 func (s *subscription) read(st *stream, now time.Duration) (e Event[[]byte], ok bool) {
 	n := s.inspect(st, now)
+	if st.isForeign {
+		st.next = max(st.next, n.high+1)
+		st.flags |= settled
+		return e, false
+	}
 	st.next = max(st.next, n.old+1)
 	if st.isRunning {
 		st.flags &^= settled

@@ -91,6 +91,7 @@ func (b *Bus) Position(topic string) (Position, error) {
 type subscription struct {
 	bus   *Bus
 	topic string        // as it appears in keys
+	form  nameForm      // of the topic's name
 	index int           // in Bus.subscriptions[topic], or -1 once the subscription has ended; guarded by Bus.mu
 	name  string        // lets a simulation order the subscriptions of a node without relying on goroutine IDs
 	since time.Duration // monotonic time before which events are too old to be delivered
@@ -152,7 +153,7 @@ func (b *Bus) subscribe(name string, opts SubscribeOptions) (*subscription, erro
 		return nil, gossip.ErrStopped
 	}
 	now, wall := b.node.Now()
-	s := &subscription{bus: b, topic: topic, since: math.MinInt64, epoch: wall - now, checked: wall,
+	s := &subscription{bus: b, topic: topic, form: formOf(name, topic), since: math.MinInt64, epoch: wall - now, checked: wall,
 		byNode: make(map[gossip.NodeID]*nodeRuns), streams: make(map[streamID]*stream), active: make(map[streamID]*stream),
 		wake: make(chan struct{}, 1), nextProgress: now}
 	s.name = fmt.Sprintf("subscription %s replay=%t resume=%t", topic, opts.Replay, !from.IsZero()) + b.node.Ticket()
@@ -169,7 +170,7 @@ func (b *Bus) subscribe(name string, opts SubscribeOptions) (*subscription, erro
 	var known listing
 	b.mu.Lock()
 	if s.startsNow() {
-		known = b.list(topic, now)
+		known = b.list(topic, s.form, now)
 	}
 	s.past, s.shared, s.mustScan = known.past, len(known.past.streams), !s.startsNow()
 	s.index, b.subscriptions[topic] = len(b.subscriptions[topic]), append(b.subscriptions[topic], s)
@@ -256,10 +257,13 @@ func (b *Bus) notice(key, value string, written time.Duration) {
 		b.notified = append(b.notified, b.subscriptions[topic]...)
 		b.noteArrival(topic, id)
 	}
-	own := b.senders.open[topic]
+	name := topicID{topic, formOf(topic, topic)} // a key does not show which of two names it belongs to
+	own := [...]*sender{b.senders.open[name], b.senders.open[name.other()]}
 	b.mu.Unlock()
-	if own != nil {
-		own.noticeEntry(key, value, written)
+	for _, s := range own {
+		if s != nil {
+			s.noticeEntry(key, value, written)
+		}
 	}
 	for _, s := range b.notified {
 		s.notify(id, isHead, seq, usedAt)
@@ -526,7 +530,7 @@ func (s *subscription) addHead(id streamID, value string, written, now time.Dura
 		return
 	}
 	h, ok := parseHead(value)
-	if !ok {
+	if !ok || !h.belongsTo(s.form) {
 		return
 	}
 	if s.count() >= MaxSenders {
