@@ -31,6 +31,9 @@
 // costs every node one small entry for another hour. An event within 45 minutes of the end continues the stream, and a
 // later one starts a new [Event.Run]. Subscribers see no gap in either case.
 //
+// A topic with a single event thus takes memory for 90 minutes, and counts toward [gossip.Limits]. Use a topic for
+// something that lasts, such as a room or a tenant, and let jobs or requests share a fixed number of topics.
+//
 // # Order
 //
 // The events of one node on one topic arrive in the order in which it published them, even across its restarts.
