@@ -68,7 +68,7 @@ func (c *cluster) exchange(released, current string, step func(string, ...any)) 
 }
 
 // resume checks that the current build reads the counter share, the events and the events.Position that an earlier
-// release has stored. The node runs alone, so no peer can supply what the store loses.
+// release has stored. The node runs alone, so no peer can supply what the store loses. It continues with exchangeOnAllNames.
 func (c *cluster) resume(released, current string, step func(string, ...any)) error {
 	err := inOrder(
 		func() error { return c.start(1, released) },
@@ -82,10 +82,11 @@ func (c *cluster) resume(released, current string, step func(string, ...any)) er
 		func() error { return c.expect(1, "count=7", "events:s1=c,d,e") },
 		c.stopAll,
 	)
-	if err == nil {
-		step("the current build has the stored count, and resumed the stored events from the stored position")
+	if err != nil {
+		return err
 	}
-	return err
+	step("the current build has the stored count, and resumed the stored events from the stored position")
+	return c.exchangeOnAllNames(released, current, step)
 }
 
 // shutDown stops the current build with Shutdown while an earlier release keeps calling it. Even if the earlier release

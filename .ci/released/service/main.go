@@ -8,6 +8,7 @@
 //
 //	count          the value of the counter
 //	events:<name>  the events that this process has received from that member, separated by commas
+//	<label>:<name> the same for the other topics, whose labels are in the table topics
 //	member:<name>  the kind of the member's latest event; "failed" is final, so that a test cannot miss it
 //	answers        the names of the members that responded to the last query, separated by commas
 //	calls          "running" once a call of the command "call" has succeeded, and then its outcome
@@ -45,14 +46,33 @@ import (
 // A note is an event. It names its sender, which may no longer be a member when the event is delivered.
 type note struct{ From, Text string }
 
+// topics lists the topics by their labels. A build that rejects a name uses its alias, which leads to the same keys.
+var topics = map[string]struct{ name, alias string }{
+	"events":   {name: "notes"},
+	"plain":    {name: "tenant/7/sales"},
+	"escaped":  {name: "user/ann%40example.com", alias: "user/ann_40example.com/fboTIRWd3pJdpjPC7lVp"},
+	"long":     {name: strings.Repeat("long", 20), alias: strings.Repeat("long", 11)[:43] + "/WqHc5yg2_k2TX3FCqxvD"},
+	"shaped":   {name: "tenant/7/engineering-planning"}, // looks like an alias
+	"room":     {name: "board+meeting", alias: "board_meeting/szRTYhHFlHR3SpHcdpML"},
+	"impostor": {name: "board_meeting/szRTYhHFlHR3SpHcdpML"},
+}
+
+// topic returns the topic with the given label.
+func topic(label string) events.Topic[note] {
+	name := topics[label].name
+	if alias := topics[label].alias; alias != "" && events.MaxTopicName <= 64 {
+		name = alias
+	}
+	return events.NewTopic(name, gossip.JSON[note](), nil)
+}
+
 type service struct {
 	*grapevine.Node
 	name, dir string
 	hits      *counter.Counter
-	notes     events.Topic[note]
 	who       calls.Method[string, string] // responds with the request followed by the member's name
 
-	unsubscribe func() // ends the subscription, and waits until its position is saved
+	unsubscribe func() // ends the subscriptions, and waits until their positions are saved
 }
 
 func main() {
@@ -62,8 +82,7 @@ func main() {
 	ctx := context.Background()
 	s := &service{
 		name: "s" + os.Args[1], dir: os.Args[3],
-		notes: events.NewTopic("notes", gossip.JSON[note](), nil),
-		who:   calls.NewMethod("who", gossip.JSON[string](), gossip.JSON[string](), nil),
+		who: calls.NewMethod("who", gossip.JSON[string](), gossip.JSON[string](), nil),
 	}
 	var err error
 	s.Node, err = grapevine.Start(ctx, grapevine.Config{
@@ -107,7 +126,10 @@ func (s *service) execute(ctx context.Context, command, arg string) {
 		check(err)
 		s.hits.Add(n)
 	case "publish":
-		check(s.notes.Publish(ctx, events.For(s.Gossip), note{s.name, arg}))
+		check(topic("events").Publish(ctx, events.For(s.Gossip), note{s.name, arg}))
+	case "publish-on":
+		label, text, _ := strings.Cut(arg, " ")
+		check(topic(label).Publish(ctx, events.For(s.Gossip), note{s.name, text}))
 	case "unsubscribe":
 		s.unsubscribe()
 	case "query":
@@ -128,16 +150,24 @@ func (s *service) execute(ctx context.Context, command, arg string) {
 	}
 }
 
-// subscribe prints the events after the position that an earlier process has saved, or all events if there is none.
+// subscribe follows all topics, and sets s.unsubscribe.
 func (s *service) subscribe(ctx context.Context) {
-	path, opts := filepath.Join(s.dir, "position"), events.SubscribeOptions{Replay: true}
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	for label := range topics {
+		s.follow(ctx, &wg, label)
+	}
+	s.unsubscribe = func() { cancel(); wg.Wait() }
+}
+
+// follow prints a topic's events after the position that an earlier process has saved, or all events if there is none.
+func (s *service) follow(ctx context.Context, wg *sync.WaitGroup, label string) {
+	path, opts := filepath.Join(s.dir, "position-"+label), events.SubscribeOptions{Replay: true}
 	if text, err := os.ReadFile(path); !errors.Is(err, fs.ErrNotExist) {
 		check(errors.Join(err, opts.From.UnmarshalText(text)))
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	notes, err := s.notes.Subscribe(ctx, events.For(s.Gossip), &opts)
+	notes, err := topic(label).Subscribe(ctx, events.For(s.Gossip), &opts)
 	check(err)
-	var wg sync.WaitGroup
 	wg.Go(func() {
 		received := map[string][]string{}
 		for e := range notes {
@@ -146,10 +176,9 @@ func (s *service) subscribe(ctx context.Context) {
 			position, err := e.Position.MarshalText()
 			check(errors.Join(err, os.WriteFile(path, position, 0o600)))
 			received[n.From] = append(received[n.From], n.Text)
-			fmt.Println("is events:"+n.From, strings.Join(received[n.From], ","))
+			fmt.Println("is "+label+":"+n.From, strings.Join(received[n.From], ","))
 		}
 	})
-	s.unsubscribe = func() { cancel(); wg.Wait() }
 }
 
 func (s *service) printCount() {
