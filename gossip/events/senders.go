@@ -142,7 +142,7 @@ func (b *Bus) newSender(id topicID, opts Options) *sender {
 	s := &sender{bus: b, topicID: topicID{strings.Clone(id.topic), id.form}, turn: make(chan struct{}, 1),
 		capacity: cmp.Or(opts.Capacity, defaultCapacity), retention: cmp.Or(opts.Retention, defaultRetention)}
 	if other := b.senders.find(id.other()); other != nil {
-		// The two streams would overwrite each other's heads and events. Refusing the second one would let whoever chooses
+		// The two streams would overwrite each other's heads and events. Refusing the second one would let a user who chooses
 		// a name block the other name.
 		b.senders.advanceRun()
 		s.isUpper = !other.isUpper

@@ -86,7 +86,7 @@ func TestTwoNamesShareNoTopic(t *testing.T) {
 	}, [2]string{escapedName, aliasName}, roomAndImpostor("board meeting"), roomAndImpostor(strings.Repeat("long", 6)))
 }
 
-// Whoever chooses the second name must not be able to block the first, or to overwrite its events.
+// A user who chooses the second name must not be able to block the first, or to overwrite its events.
 func TestOneNodePublishesOnBothNames(t *testing.T) {
 	inBothRoles(t, func(s *gossiptest.Sim, c *cluster, a, b namedTopic) {
 		sender, receiver := c.App(0), c.App(1)

@@ -160,7 +160,7 @@ func (s *service) subscribe(ctx context.Context) {
 	s.unsubscribe = func() { cancel(); wg.Wait() }
 }
 
-// follow prints a topic's events after the position that an earlier process has saved, or all events if there is none.
+// follow prints a topic's events after the position that an earlier process has saved, or all events without one.
 func (s *service) follow(ctx context.Context, wg *sync.WaitGroup, label string) {
 	path, opts := filepath.Join(s.dir, "position-"+label), events.SubscribeOptions{Replay: true}
 	if text, err := os.ReadFile(path); !errors.Is(err, fs.ErrNotExist) {
