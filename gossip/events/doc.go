@@ -16,6 +16,9 @@
 //		}
 //	}
 //
+// A sender that crashes before any peer has its events causes no gap. A cache must therefore also let its values expire,
+// or it can stay stale forever. The package's example shows that, and how a sender makes up for such a crash when it restarts.
+//
 // # Events are retained for a limited time
 //
 // Events are ordinary entries, so every node holds and forwards them, whether or not it subscribes. Each sender keeps

@@ -18,42 +18,6 @@ func startNode() *grapevine.Node {
 	return node
 }
 
-// A demoCache ends the example after the first deletion.
-type demoCache struct{ done func() }
-
-func (c demoCache) Clear() { fmt.Println("cleared") }
-
-func (c demoCache) Delete(key string) {
-	fmt.Println("deleted", key)
-	c.done()
-}
-
-// Remove a key from the caches of all nodes.
-func Example() {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	node := startNode()
-	defer node.Close()
-	cache := demoCache{done: cancel}
-
-	flush := events.NewTopic("flush", gossip.JSON[string](), nil)
-	flushes, err := flush.Subscribe(ctx, node, nil) // on every node
-	if err != nil {
-		log.Fatal(err)
-	}
-	if err := flush.Publish(ctx, node, "user:7"); err != nil { // on any node
-		log.Fatal(err)
-	}
-	for e := range flushes {
-		if key, err := e.Value(); err == nil {
-			cache.Delete(key)
-		} else {
-			cache.Clear() // some events were missed
-		}
-	}
-	// Output: deleted user:7
-}
-
 // Continue after the last event that was handled, as a program does after a restart.
 func ExamplePosition() {
 	node := startNode()
