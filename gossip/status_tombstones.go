@@ -56,19 +56,21 @@ func (g *Gossip) withdrawalRetention() time.Duration {
 	return min(announcedTTL, time.Duration(max(0, g.now().Mono-g.tombstones.withdrawalsEvictedTo.Load())))
 }
 
-// logMissedWithdrawals warns that this node has missed withdrawals that the given peer has evicted, unless it holds no entry
-// that they could have ended.
+// logMissedWithdrawals warns that this node has missed withdrawals that the given peer has evicted.
 func (l *loop) logMissedWithdrawals(peer Peer) {
-	now := l.now()
+	l.warnOfWithdrawals(peer, l.now(), "it was out of contact for longer than its peers retain withdrawals; restart it, "+
+		"or raise Limits.Tombstones (Limits.Bytes if there are far fewer than the limit)")
+}
+
+// warnOfWithdrawals warns that this node has missed withdrawals, unless it holds no entry that they could have ended.
+func (l *loop) warnOfWithdrawals(peer Peer, now core.Now, hint string) {
 	until := l.announcers.heldUntil(l.clock.LastStep())
 	if until == 0 {
 		return
 	}
 	l.stats.retentionExceeded.Add(1)
 	l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(), Text: "node may list announcements that have been withdrawn",
-		Args: []any{"until", time.Unix(0, now.Wall).Add(time.Duration(until - now.Mono)),
-			"hint", "it was out of contact for longer than its peers retain withdrawals; restart it, or raise Limits.Tombstones " +
-				"(Limits.Bytes if there are far fewer than the limit)"}})
+		Args: []any{"until", time.Unix(0, now.Wall).Add(time.Duration(until - now.Mono)), "hint", hint}})
 }
 
 // logCrowdedTombstones warns that the node will soon evict tombstones.
