@@ -27,30 +27,24 @@ func (n hubNode) Run(ctx context.Context) error {
 	return nil
 }
 
-// startHubs starts two hubs without seeds, and two dial-only nodes that have both as seeds. All share the returned log.
-// The second hub belongs to the cluster other, unless that is empty.
-func startHubs(s *gossiptest.Sim, ids [2]gossip.NodeID, other string) (*gossiptest.Cluster[hubNode], *nodetest.Log) {
+// startHubs starts two hubs with one ID and no seeds, and two dial-only nodes that have both as seeds. All share the returned log.
+func startHubs(s *gossiptest.Sim, configure func(host int, cfg *gossip.Config)) (*gossiptest.Cluster[hubNode], *nodetest.Log) {
 	s.SkipCheck()
 	log := new(nodetest.Log)
 	return gossiptest.NewCluster(s, 4, func(h *gossiptest.Host) hubNode {
 		cfg := h.Config()
-		cfg.Interval, cfg.Logger, cfg.DialOnly = 0, log.Logger(slog.LevelWarn), h.Index() >= len(ids)
+		cfg.Interval, cfg.Logger, cfg.DialOnly = 0, log.Logger(slog.LevelWarn), h.Index() >= 2
 		if !cfg.DialOnly {
-			cfg.NodeID, cfg.Resolvers = ids[h.Index()], nil
+			cfg.NodeID, cfg.Resolvers = 1, nil
 		}
-		if other != "" {
-			cfg.ClusterID = "main"
-			if h.Index() == 1 {
-				cfg.ClusterID = other
-			}
-		}
+		configure(h.Index(), &cfg)
 		return hubNode{nodetest.New(s, cfg)}
 	}), log
 }
 
 func TestTwinHubsDoNotSplitTheClusterSilently(t *testing.T) {
 	gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
-		c, log := startHubs(s, [2]gossip.NodeID{1, 1}, "")
+		c, log := startHubs(s, func(int, *gossip.Config) {})
 		c.Partition(0, 2) // so that the dial-only nodes choose different hubs
 		s.RunFor(10 * time.Second)
 		c.Heal()
@@ -70,24 +64,31 @@ func TestTwinHubsDoNotSplitTheClusterSilently(t *testing.T) {
 	})
 }
 
-// A hub that loses power leaves its links open, so its next run responds while its previous one still seems to be a peer.
-func TestRestartedHubIsNoTwin(t *testing.T) {
+// A hub that loses power leaves its links open, so its replacement responds while it still seems to be a peer.
+func TestReplacedHubIsNoTwin(t *testing.T) {
 	gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
-		c, log := startHubs(s, [2]gossip.NodeID{1, 2}, "")
-		for i := range 8 {
-			s.RunFor(15 * time.Second)
-			s.Faults(fault.Fault{Kind: fault.Silence, Nodes: []int{i % 2}, At: s.Now(), For: 10 * time.Millisecond})
-		}
-		s.RunFor(30 * time.Second)
-		if !c.Up(0) || !c.Up(1) || log.Count(rivalText) > 0 {
-			s.Errorf("the hubs run: %t, %t, and the nodes have logged:\n%v", c.Up(0), c.Up(1), log)
+		c, log := startHubs(s, func(_ int, cfg *gossip.Config) {
+			cfg.Timers.Ping = 30 * time.Second // so that the open links outlast several probes
+		})
+		c.Crash(1)
+		s.RunFor(10 * time.Second)
+		s.Faults(fault.Fault{Kind: fault.Silence, Nodes: []int{0}, At: s.Now(), For: time.Hour})
+		c.Start(1)
+		s.RunFor(10 * time.Minute)
+		if len(c.App(1).Incoming()) != 2 || log.Count(rivalText) > 0 {
+			s.Errorf("the new hub has the peers %v, and the nodes have logged:\n%v", c.App(1).Incoming(), log)
 		}
 	})
 }
 
 func TestHubOfOtherClusterIsNoTwin(t *testing.T) {
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
-		_, log := startHubs(s, [2]gossip.NodeID{1, 1}, "other")
+		_, log := startHubs(s, func(host int, cfg *gossip.Config) {
+			cfg.ClusterID = "main"
+			if host == 1 {
+				cfg.ClusterID = "other"
+			}
+		})
 		s.RunFor(5 * time.Minute)
 		if log.Count(rivalText) > 0 {
 			s.Errorf("the nodes have logged:\n%v", log)
