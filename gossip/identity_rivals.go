@@ -18,7 +18,7 @@ import (
 const rivalTimeout = 10 * time.Minute
 
 // A rival is a process that has responded to a dial with the ID of a peer, although it is not that peer. The zero value
-// means that there is none.
+// means that no rival is known.
 type rival struct {
 	instance uint64      // identifies the process
 	peer     core.LinkID // the link to the peer

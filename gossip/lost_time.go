@@ -6,7 +6,7 @@ const (
 	// clockAgreement is the largest difference at which a peer's wall clock confirms this node's.
 	clockAgreement = 10 * time.Second
 
-	// leastLostTime is the shortest time that counts as lost. It is well above what clocks that agree can differ by.
+	// leastLostTime is the shortest time that counts as lost. It exceeds the difference between any two clocks that agree.
 	leastLostTime = 3 * clockAgreement
 )
 
