@@ -180,3 +180,33 @@ func TestLagFromDigestsAlone(t *testing.T) {
 		})
 	}
 }
+
+// TestLagOutlastsLinkOfUnknownPeer checks that a node without a working link keeps counting the writes of a peer whose
+// descriptor it lacks. That descriptor may be among the missing writes, so its absence does not show that the peer is gone.
+func TestLagOutlastsLinkOfUnknownPeer(t *testing.T) {
+	w, p := nodeWithManualDials(t)
+	c, o := w.nodes[1].core, core.Origin{Node: 20, Incarnation: 1}
+	for range 8 {
+		p.send(frame(advert(o, 30)))
+		w.idle(p, second)
+	}
+	want := c.Lag()
+	if want.Writes != 30 || want.Peer != p.id {
+		t.Fatalf("with the link, Lag = %+v, want 30 writes of peer %d", want, p.id)
+	}
+	p.close()
+	w.run(5 * second)
+	if got := c.Lag(); got != want {
+		t.Errorf("without any link, Lag = %+v, want %+v", got, want)
+	}
+
+	other := w.admitted(t, 11, 1, wire.Chord)
+	w.idle(other, 2*second)
+	if got := c.Lag(); got != want {
+		t.Errorf("with a new link to another peer, Lag = %+v, want %+v", got, want)
+	}
+	w.idle(other, 15*second) // the link proves that it works
+	if got := c.Lag(); got != (core.Lag{}) {
+		t.Errorf("with a working link to another peer, Lag = %+v, want none", got)
+	}
+}
