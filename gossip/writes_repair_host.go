@@ -80,15 +80,14 @@ func (h *rollCallHost) Members() iter.Seq[rollcall.Member] {
 	}
 }
 
+// Member ignores a descriptor that another node has written. No node may exist to answer for it, and its capabilities say
+// nothing about a release. If the node does exist, its peers wait for it, and it publishes its own descriptor again.
 func (h *rollCallHost) Member(id uint64) (rollcall.Member, bool) {
 	rec := h.roster.records.Get(MakeNodeIDKey(NodeID(id)))
-	if !readindex.IsLive(rec, h.clock.LastStep()) {
+	if !readindex.IsLive(rec, h.clock.LastStep()) || rec.Node != id {
 		return rollcall.Member{}, false
 	}
-	m := rollcall.Member{ID: id, FailsAt: math.MaxInt64}
-	if rec.Node == id { // otherwise another node has written the descriptor
-		m.Incarnation = rec.Incarnation
-	}
+	m := rollcall.Member{ID: id, Incarnation: rec.Incarnation, FailsAt: math.MaxInt64}
 	if at, ok := h.roster.failsAt.Load(syskeys.Suspicion(rec.Node, rec.Stamp().Wall)); ok {
 		m.IsSuspected, m.FailsAt = true, at.(int64)
 	}

@@ -52,7 +52,7 @@ type Host interface {
 	// Persist begins to persist all changes so far.
 	Persist() Flush
 
-	// Members returns the nodes that have a live descriptor, in any order, and Member returns one of them.
+	// Members returns the nodes that have published a live descriptor, in any order, and Member returns one of them.
 	Members() iter.Seq[Member]
 	Member(id uint64) (m Member, ok bool)
 	// HasLeft reports whether the given incarnation of a node has deleted its own descriptor.
