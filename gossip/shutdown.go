@@ -13,7 +13,8 @@ import (
 //
 //  1. It reports that the node is draining; see [Gossip.SetDraining].
 //  2. It refuses new calls as safe to repeat, and waits for the running handlers and for their responses to be sent.
-//     Handlers may still write and make calls. It then waits for the node's own calls in progress.
+//     Handlers may still write and make calls. It then waits for the node's own calls in progress. A member that is
+//     copying the buckets of a rate limiter gets up to four seconds, and at most a quarter of the time that ctx has left.
 //  3. It gives other members about two seconds to take over the keys that they may have announced too; see [Gossip.Announce].
 //     It then publishes the final counts, deletes the ephemeral and announced entries and leaves the cluster. Later writes fail.
 //  4. It hands everything that the node holds to a member that is not stopping, and dials one if necessary. It also
@@ -89,6 +90,9 @@ func (g *Gossip) shutDown(ctx context.Context, stays bool) error {
 // handOver finishes the calls in progress, and hands the node's writes to a member that stays. It reports whether members
 // remain of which none has confirmed the writes.
 func (g *Gossip) handOver(ctx context.Context, stays bool) (unconfirmed bool, err error) {
+	if begin := hook.Of(g).Callbacks().BeginShutdown; begin != nil {
+		begin(ctx)
+	}
 	if done := g.callPort.Drain(); done != nil {
 		if err := g.waitUntil(ctx, done, "the calls in progress have finished"); err != nil {
 			return false, err

@@ -37,6 +37,12 @@ const (
 	minReportSize = 256
 	maxReportSize = 512 << 10
 
+	// Reports count toward Limits.Bytes and Limits.WriterBytes, and clients may be able to inflate them by inventing names. A
+	// report therefore exceeds smallReportSize, or its share of minBudget, only as far as the reports of all nodes stay within one
+	// part in limitParts of those limits, and leave the application half of the free space.
+	smallReportSize = 32 << 10
+	limitParts      = 16
+
 	// reportTTL is how long a report remains if its writer has nothing more to say. It expires instead of being
 	// deleted, so that it leaves no tombstone.
 	reportTTL = 10 * time.Second
@@ -124,7 +130,7 @@ func (l *Limiter) round() {
 	}
 	x.sequence++
 	x.writing, x.writingSince = true, l.now()
-	sequence, size := x.sequence, l.reportSize()
+	sequence, size := x.sequence, l.reportSize(limitParts)
 	l.mu.Unlock()
 
 	key := l.key(l.g.GetNodeID())
@@ -178,12 +184,18 @@ func (l *Limiter) flush() {
 		return
 	}
 	x.sequence++
-	records, sequence, size := l.collect(), x.sequence, l.reportSize()
+	sequence := x.sequence
+	records := l.collect()
+	size := l.reportSize(1) // no later report can take the tenants that this one omits
 	l.mu.Unlock()
 
 	// The write is not ephemeral, because the node would delete it when it leaves. It is best effort.
 	key := l.key(l.g.GetNodeID())
-	_, _, _ = writeWithin(sequence, records, size, func(value []byte) error { return l.g.AddInfo(key, value, reportTTL) })
+	_, written, err := writeWithin(sequence, records, size, func(value []byte) error { return l.g.AddInfo(key, value, reportTTL) })
+	if err == nil && written < len(records) {
+		l.warn(fmt.Errorf("the last report omits %d of %d tenants, because %s", len(records)-written, len(records), reportLimits),
+			"Stop sending requests to a node a few seconds before it shuts down. Those tenants may use their limits again.")
+	}
 }
 
 // A draft is a record that may not fit in the report.
@@ -285,10 +297,37 @@ func (l *Limiter) noteReport(key string, sequence uint64, size int) {
 	l.scheduleSweep()
 }
 
-// reportSize returns the size limit of this node's next report, in bytes. The caller must hold l.mu.
-func (l *Limiter) reportSize() int {
-	share := maxBudget*int(maxInterval/time.Second)/max(len(l.exchange.reporters), 1) - reportOverhead
-	return min(max(share, minReportSize), maxReportSize)
+// reportSize returns the size limit of this node's next report, in bytes. Large reports may take one part in the given number
+// of the limits on bytes. The caller must hold l.mu.
+func (l *Limiter) reportSize(parts int64) int {
+	share := func(budget int) int {
+		return budget*int(maxInterval/time.Second)/max(len(l.exchange.reporters), 1) - reportOverhead
+	}
+	small := min(share(minBudget), smallReportSize)
+	large := min(int64(share(maxBudget)), l.room(parts), maxReportSize)
+	return max(int(large), small, minReportSize)
+}
+
+// room returns the number of bytes that the limits on bytes leave for this node's report; see reportSize. The caller must hold l.mu.
+func (l *Limiter) room(parts int64) int64 {
+	status, reporters := l.g.Status(), l.exchange.reporters
+	free := status.BytesLimit - status.Bytes
+	for _, r := range reporters {
+		free += int64(r.size) // the next reports replace these
+	}
+	writers := max(int64(len(reporters)), 1)
+	room := status.BytesLimit / parts / writers
+
+	own, hasReported := reporters[l.key(status.NodeID)]
+	if !hasReported { // the same burst may have reached every member
+		writers = max(writers, int64(l.rules.nodes))
+	}
+	room = min(room, free/2/writers)
+
+	if quota := status.WriterBytesLimit; quota > 0 {
+		room = min(room, quota/parts, (quota-status.WriterBytes+int64(own.size))/2)
+	}
+	return max(room, 0)
 }
 
 // adjustInterval fits the latest reports of all nodes into the budget. The nodes see the same reports, so they arrive

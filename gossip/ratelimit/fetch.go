@@ -16,7 +16,8 @@ import (
 
 const (
 	// The timeout of a call starts short, because the member may have crashed. It doubles whenever it expires, because
-	// the network may be slow.
+	// the network may be slow. A call to the last candidate has the longest timeout, because no other member could answer
+	// instead, and a member that has begun to shut down would refuse a second call.
 	minFetchTimeout = time.Second
 	maxFetchTimeout = 32 * time.Second
 
@@ -39,7 +40,14 @@ type fetcher struct {
 	source  uint64                   // the incarnation of the oldest member whose buckets it has, or the maximum
 	lacking map[gossip.NodeID]uint64 // the incarnations of the living members that have no such limiter
 	timeout time.Duration
-	err     error // of the latest call that failed
+	err     error // of the latest call of this search that failed, or nil
+
+	// hasBuckets says that the limiter has adopted a complete snapshot, or any snapshot of an older member. Of several new
+	// limiters that have only each other's snapshots, the oldest therefore warns.
+	hasBuckets bool
+
+	// hasMissedSource says that a call of this search has failed whose member may have had buckets that this limiter lacks.
+	hasMissedSource bool
 }
 
 // A run is an incarnation of a member.
@@ -48,9 +56,11 @@ type run struct {
 	incarnation uint64
 }
 
-// fetch runs a fetcher until the limiter is closed or the node stops.
-func (l *Limiter) fetch() {
-	f := &fetcher{Limiter: l, source: math.MaxUint64, lacking: make(map[gossip.NodeID]uint64), timeout: minFetchTimeout}
+// fetch runs a fetcher until the limiter is closed or the node stops. The argument says whether the limiter has replaced
+// another on its node.
+func (l *Limiter) fetch(hasBuckets bool) {
+	f := &fetcher{Limiter: l, source: math.MaxUint64, lacking: make(map[gossip.NodeID]uint64), timeout: minFetchTimeout,
+		hasBuckets: hasBuckets}
 	f.gate()
 	if l.g.WaitCaughtUp(l.ctx) != nil {
 		return // the limiter is closed, or the node has stopped
@@ -59,11 +69,22 @@ func (l *Limiter) fetch() {
 	_ = l.g.Sync(l.ctx) // brings the view up to date; otherwise the watch reports the members later
 	changes := l.view.Watch(l.ctx)
 	f.search()
+	if !f.hasBuckets && !f.hasMissedSource {
+		if id := l.findNotice(); id != 0 {
+			l.warnOfLostBuckets(id)
+		}
+	}
+
 	l.mu.Lock()
 	l.hasFetched = true
+	l.repairUncovered()
 	l.mu.Unlock()
+
 	for e := range changes {
 		l.noteMember(e)
+		if e.Kind == members.Left && !e.Replay {
+			f.checkDeparture(e.Member.NodeID)
+		}
 		if e.Kind == members.Left || e.Kind == members.Forgotten {
 			delete(f.lacking, e.Member.NodeID)
 		} else if _, ok := f.candidate(e.Member); ok && !e.Replay {
@@ -81,8 +102,27 @@ func (f *fetcher) candidate(m members.Member) (_ run, ok bool) {
 	return run{m.NodeID, n}, n != 0 && n < f.source && n != f.lacking[m.NodeID] && m.NodeID != f.g.GetNodeID()
 }
 
-// search asks the candidates, and repeats that if necessary.
+// isOlder reports whether r began before this node's run. A younger member gets its buckets from this limiter, if from no other.
+func (f *fetcher) isOlder(r run) bool {
+	return r.incarnation < hook.Of(f.g).Incarnation(uint64(f.g.GetNodeID()))
+}
+
+// checkDeparture warns if a member has left with the only buckets before the limiter could ask it. That happens to a node that
+// has started alone.
+func (f *fetcher) checkDeparture(id gossip.NodeID) {
+	if f.hasBuckets || f.source != math.MaxUint64 || f.lacking[id] != 0 {
+		return
+	}
+	incarnation, _ := hook.Of(f.g).LatestRun(uint64(id))
+	r := run{id, incarnation}
+	if _, ok := f.notice(r); ok && f.isOlder(r) {
+		f.warnOfLostBuckets(id)
+	}
+}
+
+// search asks the candidates, and repeats that if necessary. It warns if a member keeps failing, or is gone and has no substitute.
 func (f *fetcher) search() {
+	f.err, f.hasMissedSource = nil, false
 	for attempt := 1; !f.askCandidates(); attempt++ {
 		if attempt == fetchAttempts {
 			f.warnOfFailedCopy(f.err)
@@ -91,6 +131,9 @@ func (f *fetcher) search() {
 		if !f.pause() {
 			return
 		}
+	}
+	if f.hasMissedSource && !f.hasBuckets {
+		f.warnOfFailedCopy(f.err)
 	}
 }
 
@@ -107,13 +150,19 @@ func (f *fetcher) askCandidates() (isOver bool) {
 
 	var incomplete []run
 	isOver = true
-	for _, r := range runs {
-		if len(incomplete) == maxIncomplete || f.ctx.Err() != nil {
+	for i, r := range runs {
+		if len(incomplete) == maxIncomplete || f.copying.Err() != nil {
 			break
 		}
-		switch found, isComplete, err := f.ask(r.id); {
+		timeout := f.timeout
+		if i == len(runs)-1 {
+			timeout = maxFetchTimeout
+		}
+		switch found, isComplete, err := f.ask(r, timeout); {
 		case err != nil:
 			isOver, f.err = false, err
+			// Only the fetcher sets hasFetched, so it needs no lock to read it.
+			f.hasMissedSource = f.hasMissedSource || !f.hasFetched || f.source == math.MaxUint64 && f.isOlder(r)
 		case !found:
 			f.lacking[r.id] = r.incarnation
 		case isComplete:
@@ -130,9 +179,9 @@ func (f *fetcher) askCandidates() (isOver bool) {
 }
 
 // ask adopts the buckets of a member, if it has the limiter. An error means that another attempt may succeed.
-func (f *fetcher) ask(id gossip.NodeID) (found, isComplete bool, err error) {
+func (f *fetcher) ask(r run, timeout time.Duration) (found, isComplete bool, err error) {
 	began := f.now()
-	s, size, err := f.download(id, f.timeout)
+	s, size, err := f.download(r.id, timeout)
 	if errors.Is(err, context.Canceled) {
 		f.timeout = min(2*f.timeout, maxFetchTimeout)
 	}
@@ -140,15 +189,15 @@ func (f *fetcher) ask(id gossip.NodeID) (found, isComplete bool, err error) {
 		return false, false, err
 	}
 	f.adopt(s, f.now()-began)
+	f.hasBuckets = f.hasBuckets || s.isComplete || f.isOlder(r)
 	return true, s.isComplete, nil
 }
 
 // download returns the snapshot of a member, and its encoded size, which is 0 if the member has none to offer. An error
-// means that another attempt may succeed. It wraps context.Canceled after the timeout.
+// means that another attempt may succeed. It wraps context.Canceled after the timeout, or if a shutdown ends the call.
 func (l *Limiter) download(id gossip.NodeID, timeout time.Duration) (_ snapshot, size int, err error) {
-	ctx, cancel := context.WithCancel(l.ctx)
+	ctx, cancel := l.copyContext(id, timeout)
 	defer cancel()
-	defer l.g.Clock().AfterFunc(timeout, cancel).Stop()
 	var value []byte
 	for version := byte(versionSequences); version >= versionPlain && err == nil && len(value) == 0; version-- {
 		value, err = calls.For(l.g).Call(ctx, id, hook.BucketsMethod, snapshotRequest(l.name, version))
@@ -177,7 +226,7 @@ func (f *fetcher) pause() bool {
 	select {
 	case <-over:
 		return true
-	case <-f.ctx.Done():
+	case <-f.copying.Done():
 	case <-hook.Of(f.g).Stopping:
 	}
 	return false

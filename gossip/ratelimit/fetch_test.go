@@ -234,7 +234,7 @@ func TestLastRequestsAreReported(t *testing.T) {
 				going.Allow("a")
 				time.Sleep(100 * time.Millisecond)
 				going.AllowN("a", 6)
-				if err := end(&app{a.Gossip, going}); err != nil {
+				if err := end(&app{Gossip: a.Gossip, limiter: going}); err != nil {
 					t.Fatal(err)
 				}
 				if time.Sleep(time.Second); admitted(staying, "a", 10) != 3 {
@@ -290,6 +290,45 @@ func TestSnapshotFormat(t *testing.T) {
 			if got := l.Stats(); got.Malformed != wantMalformed || got.Tenants != int(1-wantMalformed) {
 				t.Errorf("after the snapshot %x, Stats() = %+v, want %d malformed", value, got, wantMalformed)
 			}
+		})
+	}
+}
+
+// The member's fifth report shows that the new limiter has missed four. Its first search does not bring them.
+func TestReportsFromBeforeTheFirstCopyAreRecovered(t *testing.T) {
+	const abc = "\xba\x78\x16\xbf\x8f\x01\xcf\xea"
+	const header = "\x03\x01\x0a\x80\x80\x80\x80\x80\x80\x80\x80\x01\x00\x01\x01" // continues with the sequence number of node 1
+	for _, tt := range []struct {
+		name     string
+		failures int
+		stale    bool
+	}{
+		{name: "the copy fails", failures: 8},
+		{name: "the source has missed them too", stale: true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
+				source := nodetest.Start(t, nodetest.Config(net, 1))
+				requests := 0
+				respond := func(context.Context, calls.Caller, []byte) ([]byte, error) {
+					requests++
+					switch {
+					case requests <= tt.failures:
+						return nil, errors.New("out of order")
+					case requests == 1 && tt.stale:
+						time.Sleep(100 * time.Millisecond) // the report arrives first
+						return []byte(header + "\x02"), nil
+					}
+					return []byte(header + "\x05" + abc + "\xd8\x36\x00"), nil
+				}
+				nodetest.Must(t, calls.For(source).Handle("ratelimit.buckets", respond, nil))
+				nodetest.Must(t, source.AddInfo("ratelimit:api:1", []byte{1, 5}, time.Minute))
+				l := open(t, nodetest.Start(t, nodetest.Config(net, 2)), "api", 10, day)
+				time.Sleep(30 * time.Second)
+				if got := admitted(l, "abc", 10); got != 3 {
+					t.Errorf("admitted %d requests, want 3", got)
+				}
+			})
 		})
 	}
 }

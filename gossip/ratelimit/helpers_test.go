@@ -1,6 +1,7 @@
 package ratelimit_test
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"os"
@@ -38,7 +39,17 @@ func simulate(t *testing.T, body func(s *gossiptest.Sim)) {
 
 type app struct {
 	*gossip.Gossip
-	limiter *ratelimit.Limiter
+	limiter    *ratelimit.Limiter
+	isShutDown bool // by the test rather than by the simulator
+}
+
+// Run outlasts a Shutdown by the test, as a process does. The simulator would otherwise report that it has returned too early.
+func (a *app) Run(ctx context.Context) error {
+	err := a.Gossip.Run(ctx)
+	if a.isShutDown {
+		<-ctx.Done()
+	}
+	return err
 }
 
 // A cluster is a set of nodes that each have a limiter named "api".
@@ -56,7 +67,7 @@ func newCluster(s *gossiptest.Sim, n, limit int, period time.Duration, configure
 			configure(&cfg)
 		}
 		g := nodetest.New(s, cfg)
-		return &app{g, newLimiter(s, g, "api", limit, period)}
+		return &app{Gossip: g, limiter: newLimiter(s, g, "api", limit, period)}
 	})
 	s.RunFor(6 * time.Second)
 	return &cluster{c, s}

@@ -14,14 +14,21 @@ import (
 // promptInterval is the longest interval between reports for which the documented bounds on bursts hold.
 const promptInterval = time.Second
 
+// reportLimits says why a report omits tenants.
+const reportLimits = "a report is limited by Limits.Value, to a part of Limits.Bytes and Limits.WriterBytes, to 512 KiB, " +
+	"and to its share of 700 kB/s"
+
 // The causes of inaccuracy.
 var (
-	errEvicted = fmt.Errorf("more than %d tenants have the default limit and have not refilled, so the newest lose their buckets", maxTenants)
-	errOmitted = fmt.Errorf("tenants wait for a later report, because a report is limited by Limits.Value, by the node's capacity, "+
-		"to %d KiB, and to its share of %d kB/s", maxReportSize>>10, maxBudget/1000)
+	errEvicted   = fmt.Errorf("more than %d tenants have the default limit and have not refilled, so the newest lose their buckets", maxTenants)
+	errOmitted   = errors.New("tenants wait for a later report, because " + reportLimits)
 	errSlow      = fmt.Errorf("reports are more than %v apart, to stay within %d kB/s", promptInterval, maxBudget/1000)
 	errOldMember = fmt.Errorf("a member of an earlier release can copy only %d buckets", releasedTenants)
 )
+
+// overlapAdvice says how to keep the buckets in a deploy.
+const overlapAdvice = "In a deploy, keep an old node running until its successor has copied the buckets. " +
+	"Tenants may use their limits again on this node."
 
 // warn reports that tenants may get more or less than their limits.
 func (l *Limiter) warn(cause error, advice string) {
@@ -30,9 +37,16 @@ func (l *Limiter) warn(cause error, advice string) {
 
 // warnOfFailedCopy reports that the limiter has given up on the buckets of a member, unless it is stopping anyway.
 func (l *Limiter) warnOfFailedCopy(err error) {
-	if l.ctx.Err() == nil && !errors.Is(err, gossip.ErrStopped) {
-		l.warn(fmt.Errorf("copy the buckets of a member, in %d attempts of up to %v: %w", fetchAttempts, maxFetchTimeout, err),
-			"Check that calls between the members work. Tenants may use their limits again on this node.")
+	if l.copying.Err() == nil && !errors.Is(err, gossip.ErrStopped) {
+		l.warn(fmt.Errorf("copy the buckets of a member: %w", err), "Check that calls between the members work. "+overlapAdvice)
+	}
+}
+
+// warnOfLostBuckets reports that a member has stopped with buckets that no other member has, unless the limiter is stopping too.
+func (l *Limiter) warnOfLostBuckets(id gossip.NodeID) {
+	if l.copying.Err() == nil {
+		member := gossip.Peer{NodeID: id, Name: l.g.NodeName(id)}
+		l.warn(fmt.Errorf("%v stopped before its buckets were copied", member), overlapAdvice)
 	}
 }
 
@@ -45,7 +59,7 @@ func (l *Limiter) reportProblems() {
 	case err != nil && l.hasFetched && !errors.Is(err, gossip.ErrStopped): // a node that is starting cannot write yet
 		l.warn(err, "Raise the limit that the cause names. Until then, this node admits only its equal share of each limit.")
 	case l.stats.Omitted > l.reported.Omitted:
-		l.warn(errOmitted, spread)
+		l.warn(errOmitted, "Raise the limits on bytes if they are low. "+spread)
 	case l.rules.interval > promptInterval && l.budget() == maxBudget:
 		l.warn(errSlow, spread)
 	}

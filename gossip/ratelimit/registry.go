@@ -33,6 +33,7 @@ type registry struct {
 func registryOf(g *gossip.Gossip) *registry {
 	return hook.Attach(hook.Of(g), func(c *hook.Callbacks) *registry {
 		r := &registry{limiters: make(map[string]*Limiter)}
+		c.BeginShutdown = r.beginShutdown
 		c.Flush = r.flush
 		return r
 	})
@@ -90,9 +91,17 @@ func (r *registry) sorted() []*Limiter {
 	return slices.SortedFunc(maps.Values(r.limiters), func(a, b *Limiter) int { return strings.Compare(a.name, b.name) })
 }
 
+// beginShutdown keeps the copies of all limiters from delaying a shutdown with the given context for long.
+func (r *registry) beginShutdown(ctx context.Context) {
+	for _, l := range r.sorted() {
+		l.beginShutdown(graceWithin(ctx))
+	}
+}
+
 // flush reports the last requests of all limiters.
 func (r *registry) flush() {
 	for _, l := range r.sorted() {
+		l.beginShutdown(maxGrace) // Leave has no earlier step
 		l.flush()
 	}
 }

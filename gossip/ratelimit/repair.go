@@ -35,6 +35,10 @@ type repairs struct {
 type peer struct {
 	sequence uint64        // of its latest report
 	newUntil time.Duration // see warmUp
+
+	// uncovered is the latest of the reports that preceded the first one that the limiter has received, unless a snapshot has
+	// included it. It is 0 once the first search for buckets has ended.
+	uncovered uint64
 }
 
 // A repair is a member whose buckets the limiter needs.
@@ -57,9 +61,13 @@ func (r *repairs) keep(living []members.Member) {
 func (l *Limiter) followSequence(id gossip.NodeID, sequence uint64, isCopied bool) (isNew bool) {
 	p, isKnown := l.repairs.peers[id]
 	now := l.now()
-	if sequence == 1 {
+	switch {
+	case sequence == 1:
 		p.newUntil = now + warmUp
-	} else if sequence != p.sequence && sequence != p.sequence+1 && !isCopied && (isKnown || l.hasFetched) {
+	case sequence == p.sequence || sequence == p.sequence+1:
+	case !isKnown && !l.hasFetched:
+		p.uncovered = sequence - 1
+	case !isCopied:
 		l.scheduleRepair(repair{id: id})
 	}
 	p.sequence = sequence
@@ -67,12 +75,30 @@ func (l *Limiter) followSequence(id gossip.NodeID, sequence uint64, isCopied boo
 	return now < p.newUntil
 }
 
-// adoptSequences takes from a snapshot how far it covers the reports of the living members that the limiter has not
-// heard of. Their next reports would otherwise look as if all earlier ones were lost. The caller must hold l.mu.
+// adoptSequences takes from a snapshot how far it covers the reports of the living members. The next report of a member that
+// the limiter has not heard of would otherwise look as if all earlier ones were lost. The argument is nil if the snapshot is of
+// an earlier version, which is presumed to cover the reports so far. The caller must hold l.mu.
 func (l *Limiter) adoptSequences(sequences map[gossip.NodeID]uint64) {
 	for _, m := range l.view.Living() {
-		if _, isKnown := l.repairs.peers[m.NodeID]; !isKnown && sequences[m.NodeID] > 0 && m.NodeID != l.g.GetNodeID() {
-			l.repairs.peers[m.NodeID] = peer{sequence: sequences[m.NodeID]}
+		p, isKnown := l.repairs.peers[m.NodeID]
+		switch covered := sequences[m.NodeID]; {
+		case !isKnown && covered > 0 && m.NodeID != l.g.GetNodeID():
+			l.repairs.peers[m.NodeID] = peer{sequence: covered}
+		case isKnown && (sequences == nil || covered >= p.uncovered):
+			p.uncovered = 0
+			l.repairs.peers[m.NodeID] = p
+		}
+	}
+}
+
+// repairUncovered schedules a repair for each member whose earlier reports the first search has not brought, because the copy
+// has failed or its source had missed them too. The caller must hold l.mu.
+func (l *Limiter) repairUncovered() {
+	for _, id := range slices.Sorted(maps.Keys(l.repairs.peers)) {
+		if p := l.repairs.peers[id]; p.uncovered != 0 {
+			p.uncovered = 0
+			l.repairs.peers[id] = p
+			l.scheduleRepair(repair{id: id})
 		}
 	}
 }
@@ -95,7 +121,7 @@ func (l *Limiter) noteMember(e members.Event) {
 // scheduleRepair adds next to the pending repairs. The caller must hold l.mu.
 func (l *Limiter) scheduleRepair(next repair) {
 	r := &l.repairs
-	if l.ctx.Err() != nil || next.id == l.g.GetNodeID() || slices.ContainsFunc(r.pending, func(p repair) bool { return p.id == next.id }) {
+	if l.copying.Err() != nil || next.id == l.g.GetNodeID() || slices.ContainsFunc(r.pending, func(p repair) bool { return p.id == next.id }) {
 		return
 	}
 	r.pending = append(r.pending, next)

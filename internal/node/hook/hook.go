@@ -4,6 +4,7 @@ package hook
 
 import (
 	"cmp"
+	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,9 @@ import (
 
 // BucketsMethod is the name of the call with which a new rate limiter copies the buckets of another member.
 const BucketsMethod = "ratelimit.buckets"
+
+// NoticeSuffix turns the key of a rate limiter's reports into the key of the notice that it writes when its node stops.
+const NoticeSuffix = ":stopping"
 
 // A Hook holds a Node. A type that embeds a Hook can be passed to [Of], but gains no exported method.
 type Hook struct{ node Node }
@@ -130,8 +134,8 @@ func (n *Node) AfterFunc(d time.Duration, f func()) (stop func() bool) {
 }
 
 // Callbacks are the functions through which a node calls its extensions. Each is nil until an extension sets it, and
-// only one extension may do so. Only Serve may block. A shutdown calls Drain, Flush, WindDown, Maintain for the last
-// time, and Stop.
+// only one extension may do so. Only Serve may block. A shutdown calls BeginShutdown, Drain, Flush, WindDown, Maintain
+// for the last time, and Stop.
 type Callbacks struct {
 	// Serve handles an incoming call connection until it closes. The node then closes c.Link.
 	Serve func(c *Conn)
@@ -149,6 +153,9 @@ type Callbacks struct {
 
 	// Subscriptions returns the number of active subscriptions to each topic. Only the status page calls it.
 	Subscriptions func() map[string]int
+
+	// BeginShutdown is called with the context of Shutdown or Stop, and not on the event loop.
+	BeginShutdown func(ctx context.Context)
 
 	// Drain refuses new work from now on. It returns a channel that is closed once the work in progress has finished.
 	Drain func() <-chan struct{}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/grapevine-go/grapevine/gossip/events"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/printable"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
@@ -44,8 +45,12 @@ func instancesOf(records []*simhost.Record) (all instances) {
 
 // classify returns the kind of key, and the name by which the application knows the key, counter or rate limiter.
 func (all instances) classify(key string) (kind keyKind, name string) {
-	i := strings.LastIndex(key, ":")
-	name, last := key[:max(i, 0)], key[i+1:]
+	stem := key
+	if strings.HasPrefix(key, "ratelimit:") {
+		stem = strings.TrimSuffix(key, hook.NoticeSuffix)
+	}
+	i := strings.LastIndex(stem, ":")
+	name, last := stem[:max(i, 0)], stem[i+1:]
 	limiter, isLimiter := strings.CutPrefix(name, "ratelimit:")
 	instance, err := strconv.ParseUint(last, 16, 64)
 	switch {
