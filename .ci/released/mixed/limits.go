@@ -1,7 +1,10 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strconv"
 )
 
@@ -54,11 +57,12 @@ func (c *cluster) shareManyTenants(released, current string, step func(string, .
 			return err
 		}
 	}
-	// await gives the reports four seconds to arrive. It then waits until the node limits the given number of tenants, because
-	// copying the buckets takes longer than that on a busy machine.
+	pause := func(id int) func() error { return send(id, "pause", 10, 0, 10) } // takes four seconds
+	// await waits until the node limits the given number of tenants. No deployment does that, so the upgrade must not need it. The
+	// downgrade does, because release 8 and earlier abandon a copy after a second, which a busy machine exceeds.
 	await := func(id, want int) func() error {
 		return func() error {
-			_, err := c.request(id, "pause", 10)
+			var err error
 			for limited := 0; err == nil && limited < want; {
 				before := limited
 				if limited, err = c.request(id, "limited", tenants); err != nil {
@@ -71,16 +75,50 @@ func (c *cluster) shareManyTenants(released, current string, step func(string, .
 	start := func(id int, program string) func() error { return func() error { return c.start(id, program) } }
 	stop := func(id int) func() error { return func() error { return c.stop(id, false) } }
 	err := inOrder(
-		start(1, released), start(2, current), await(2, 0), send(2, "many", tenants, tenants, tenants),
+		start(1, released), start(2, current), pause(2), send(2, "many", tenants, tenants, tenants),
 		await(1, tenants), send(1, "many", tenants, 0, 0), stop(2),
-		start(3, current), await(3, tenants), stop(1), send(3, "many", tenants, 0, 0),
-		send(3, "flood", flood, flood, flood), await(3, tenants),
+		start(3, current), pause(3), stop(1), send(3, "many", tenants, 0, 0),
+		send(3, "flood", flood, flood, flood), pause(3),
 		start(4, released), await(4, tenants-evicted), stop(3), send(4, "many", tenants, 0, evicted), stop(4),
 	)
-	if err == nil {
-		step("%d tenants stayed limited through an upgrade, a flood of %d names and a downgrade", tenants, flood)
+	if err != nil {
+		return err
 	}
-	return err
+	step("%d tenants stayed limited through an upgrade, a flood of %d names and a downgrade", tenants, flood)
+	return c.replacePromptly(5, released, current, step)
+}
+
+// replacePromptly starts a node with the given ID in an empty cluster, and stops it as soon as its successor has started. The
+// successor must keep the buckets, or warn.
+func (c *cluster) replacePromptly(id int, old, current string, step func(string, ...any)) error {
+	const tenants = 20_000
+	if err := c.start(id, old); err != nil {
+		return err
+	}
+	if _, err := c.request(id, "many", tenants); err != nil {
+		return err
+	}
+	if err := c.start(id+1, current); err != nil {
+		return err
+	}
+	if err := c.stop(id, false); err != nil {
+		return err
+	}
+	for {
+		limited, err := c.request(id+1, "limited", tenants) // takes a second
+		if err != nil {
+			return fmt.Errorf("the successor neither limits all tenants nor warns: %w", err)
+		}
+		log, err := os.ReadFile(filepath.Join(c.dir, fmt.Sprint(id+1, ".log")))
+		if err != nil {
+			return err
+		}
+		hasWarned := bytes.Contains(log, []byte("a rate limiter is inaccurate"))
+		if limited == tenants || hasWarned {
+			step("the successor limits %d of %d tenants; it has warned: %t", limited, tenants, hasWarned)
+			return c.stop(id+1, false)
+		}
+	}
 }
 
 // request tells a node of .ci/released/limiter to make requests, and returns how many it has admitted.
