@@ -46,7 +46,7 @@ type fetcher struct {
 	// limiters that have only each other's snapshots, the oldest therefore warns.
 	hasBuckets bool
 
-	// hasMissedSource says that a call of this search has failed whose member may have had buckets that this limiter lacks.
+	// hasMissedSource says that a call of this search has failed whose member may have had buckets that are missing here.
 	hasMissedSource bool
 }
 
