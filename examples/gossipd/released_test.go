@@ -31,6 +31,7 @@ var goldenFiles = map[int]string{
 	5: "testdata/7a1934ff.golden",
 	6: "testdata/15266905.golden",
 	7: "testdata/aebffc3c.golden",
+	8: "testdata/ab347ef0.golden",
 }
 
 // TestReleased pins what scripts rely on in each release of gossipd since release 3: exit codes, HTTP status codes,
@@ -314,7 +315,8 @@ func jsonFacts(text string) (facts []string) {
 		case string:
 			if _, err := time.Parse(time.RFC3339Nano, v); err == nil {
 				facts = append(facts, "json "+path+" is a time")
-			} else if slices.Contains([]string{"error", "reason", "safe_reason", "version", "address", "peer", "links"}, field) {
+			} else if slices.Contains([]string{"error", "reason", "safe_reason", "version", "address", "peer", "links"}, field) ||
+				strings.Contains(path, ".verdict.") && field != "level" {
 				facts = append(facts, "json "+path+" is a string")
 			} else {
 				facts = append(facts, fmt.Sprintf("json %s = %q", path, v))
