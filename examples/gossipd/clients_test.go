@@ -1,4 +1,4 @@
-//go:build clients
+//go:build clients && unix
 
 package main
 
@@ -192,4 +192,39 @@ func readLines(t *testing.T, cmd *exec.Cmd) (until func(prefix string) string, _
 		t.Fatalf("%s exited without printing a line that starts with %q: it has printed %q", cmd, prefix, read)
 		return ""
 	}, cmd
+}
+
+// TestClientsWaitUntilSafe restarts the daemon of both clients without its data. They must not report that the keys are
+// gone.
+func TestClientsWaitUntilSafe(t *testing.T) {
+	t.Parallel()
+	a, b, c := startCluster(t)
+	a.want("", "put", "config:db", "current", "--replicas=2")
+	// Each client's standard error is merged into its output.
+	changes, _ := readLines(t, clientOf(t, c, "sh", "-c", "exec clients/client.sh watch config: 2>&1"))
+	lines, _ := readLines(t, clientOf(t, c, "sh", "-c", "exec python3 clients/service.py shop a:1 2>&1"))
+	changes("added config:db current")
+	lines(`config: {"config:db": "current"}`)
+
+	resume := restartWithoutData(a, b, c)
+	for _, read := range []func(string) string{changes, lines} {
+		for line := ""; !strings.Contains(line, "gossipd bootstrap"); {
+			line = read("")
+			if strings.HasPrefix(line, "deleted") || strings.HasPrefix(line, "config:") {
+				t.Fatalf("while the node has no data, a client prints %q", line)
+			}
+		}
+	}
+
+	resume()
+	a.want("", "put", "config:end", "x")
+	for line := ""; line != "added config:end x"; {
+		line = changes("")
+		if strings.HasPrefix(line, "deleted") {
+			t.Errorf("client.sh prints %q", line)
+		}
+	}
+	if got, want := lines("config: "), `config: {"config:db": "current", "config:end": "x"}`; got != want {
+		t.Errorf("service.py prints %s, want %s", got, want)
+	}
 }

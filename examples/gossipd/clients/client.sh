@@ -37,6 +37,10 @@ foreach inputs as $e ({watch: 0, seen: {}}; # seen maps each key to the last wat
 	else .seen[$e.key] = .watch | .print = [$e] end;
 	.print[] | "\(.event) \(.key | key) \(.text // "" | text)")'
 
+# unsafe is a jq program that prints why a node may lack the cluster's data, or an empty line if it has the data. Old
+# daemons report only whether they are ready.
+unsafe='if .safe or (.safe == null and .ready) then "" else .safe_reason // .reason // "not ready" end'
+
 case ${1-} in
 put) call "/v1/info?key=$(escape "$2")${4:+&ttl=$(escape "$4")}" -X PUT --data-raw "$3" >/dev/null ;;
 hold) # prints gossipd's JSON lines; curl replaces the shell, so that killing this process ends the hold
@@ -47,8 +51,15 @@ watch) # prints the existing keys and then each change; after an interruption, a
 	exec > >(jq --unbuffered -nr "$changes")
 	while true; do
 		echo '{"event": "connecting"}'
-		# Wait until the node has caught up. Before then, keys that it has not received would look deleted.
-		if [[ $(call "/v1/status?wait=10s" | jq .ready) == true ]]; then call "/v1/watch?prefix=$prefix&mark=true" || true; fi
+		# Wait until the node is safe. A node that is merely ready may be empty, and all keys would look deleted.
+		if reason=$(call "/v1/status?wait=10s" | jq -er "$unsafe"); then
+			if [[ -z $reason ]]; then
+				call "/v1/watch?prefix=$prefix&mark=true" || true
+			elif [[ $reason != "${reported-}" ]]; then
+				echo "waiting for gossipd: $reason" >&2
+			fi
+			reported=$reason
+		fi
 		sleep 1
 	done ;;
 *) sed -n '2,6s/^# \{0,1\}//p' "$0" >&2; exit 1 ;;

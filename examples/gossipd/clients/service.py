@@ -33,21 +33,34 @@ def call(method, path, body=None, timeout=30, **query):
     return response
 
 
+def wait_until_safe():
+    """Waits until gossipd has the cluster's data. A node that is merely "ready" may be empty."""
+    reported = None
+    while True:
+        status = json.load(call("GET", "/v1/status", wait="10s"))
+        if status.get("safe", status["ready"]):  # old daemons do not report "safe"
+            return
+        reason = status.get("safe_reason", status.get("reason"))
+        if reason != reported:
+            reported = reason
+            print("waiting for gossipd:", reason, file=sys.stderr)
+        time.sleep(1)
+
+
 def follow(prefix):
     """Yields the values of all keys that start with prefix, initially and after each change.
 
-    If gossipd restarts, nothing is yielded until it has caught up with the cluster.
+    If gossipd restarts, nothing is yielded until it has the cluster's data again.
     """
     last = None
     while True:
         try:
-            while not json.load(call("GET", "/v1/status", wait="10s"))["ready"]:
-                pass
             # Start the watch before listing the keys, so that no change is missed. gossipd sends a space every
             # 15 seconds, so the timeout detects a connection that was lost without being closed.
             changes = call("GET", "/v1/watch", timeout=60, prefix=prefix)
             line = "{}"
             while line:
+                wait_until_safe()  # each time, because gossipd may have restarted while the caller was busy
                 infos = json.load(call("GET", "/v1/infos", prefix=prefix))
                 values = {info["key"]: info.get("text", "") for info in infos}
                 if values != last:

@@ -23,6 +23,8 @@ import (
 const (
 	// Host is the host name that the gossipd client sends in its requests, regardless of where the API listens.
 	Host = "gossipd"
+	// UserAgent is the User-Agent header of the gossipd client.
+	UserAgent = "gossipd"
 	// MaxValue is the upper bound for --max-value, in bytes.
 	MaxValue = 64 << 20
 	// DefaultMaxValue is the default of --max-value, in bytes.
@@ -31,6 +33,19 @@ const (
 
 // DefaultTimeout is how long a write waits for acknowledgments if the request specifies no timeout.
 const DefaultTimeout = 10 * time.Second
+
+// SafeDelay is how long a request that needs all of the data waits for a ready node to become safe. The first nodes of
+// a cluster become safe shortly after they are ready, and a script may have waited only for the latter.
+const SafeDelay = 3 * time.Second
+
+// These are the values of [Status.SafeReason] for a node that may have the cluster's data although it is not safe.
+// Released daemons send the same texts.
+const (
+	ReasonDraining = "it is draining"
+	ReasonLeaving  = "the node is leaving"
+	ReasonNoRoom   = "the node cannot hold all of the cluster's keys: " +
+		"give it more memory, or raise --max-bytes or --max-keys"
+)
 
 // MaxHeldValue is the maximum size in bytes of the value of a held key. It is small because every node receives the
 // value again with each refresh, and because held keys may use the reserve of a full cluster.

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -23,31 +24,41 @@ The backup does not include reserved keys, bans, or keys that programs have anno
 
 Each line is a JSON object with the fields "key", "text" (or "raw_bytes" in base64, if the value is large or not
 UTF-8), "written" and, if the key has a TTL, "expires". The last line is a trailer with the number of entries;
-if it is missing, the backup is truncated. If this node has not caught up with the cluster, export writes the
-keys that the node has and then fails. If the node is missing keys because their values exceed --max-value,
-export prints a warning to standard error and still exits with status 0.`,
+if it is missing, the backup is truncated.
+
+If this node may not have the cluster's data (see "gossipd check --safe"), export writes the keys that the node
+has and then fails. If the node has caught up, but is missing keys because of --max-value or --max-bytes, export
+prints a warning to standard error and still exits with status 0.`,
 		Example: `  gossipd export >backup.jsonl`,
 		Args:    args(0, 1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			before, err := c.ready(cmd.Context(), 0)
-			if err != nil {
-				return err
-			}
-			if err := c.copy(cmd, "/v1/backup", url.Values{"prefix": args}); err != nil {
-				return err
-			}
-			if before.Withheld > 0 {
-				cmd.PrintErrln("The backup may be incomplete: " + describeWithheld(before.Withheld))
-			}
-			if isIncomplete(before) {
-				cmd.PrintErrln("The backup may be incomplete: " + noRoom)
-			}
-			if !before.Ready {
-				return errors.New("keys may be missing because this node was not ready: " + before.Reason)
-			}
-			return nil
-		},
+		RunE:    c.export,
 	}
+}
+
+// export implements "gossipd export".
+func (c *client) export(cmd *cobra.Command, prefixes []string) error {
+	before, err := c.ready(cmd.Context(), 0)
+	if err == nil && before.Ready && whyLimited(before) == "" && whyIncomplete(before) != "" {
+		before, err = c.safe(cmd.Context(), api.SafeDelay)
+	}
+	if err != nil {
+		return err
+	}
+
+	err = c.copy(cmd, "/v1/backup", url.Values{"prefix": prefixes})
+	switch {
+	case err != nil && !errors.Is(err, io.ErrUnexpectedEOF):
+		return err
+	case whyNotSafe(before) != "" && (err != nil || !before.Ready): // a daemon without the data cuts its response off
+		return errors.New("the backup may be missing keys because " + whyNotSafe(before))
+	case err != nil:
+		return err
+	case whyLimited(before) != "":
+		cmd.PrintErrln("The backup may be incomplete: " + whyLimited(before))
+	case whyIncomplete(before) != "":
+		return errors.New("the backup may be missing keys because " + whyIncomplete(before))
+	}
+	return nil
 }
 
 func importCommand(c *client) *cobra.Command {
@@ -70,9 +81,12 @@ The last line is a trailer with the number of entries, such as {"infos":1}.
 
 Each key keeps its original write time and expiration time. An import therefore does not replace newer values,
 and does not restore keys that were deleted after the backup, unless the deletion is older than the daemon's
---tombstone-ttl (one day by default). --undelete also restores keys that were deleted more recently. --overwrite
-does the same and also replaces newer values. If you edit a line by hand, remove its "written" field, so that
-the value is treated as a new write. A write time in the future causes a warning. Until that time, the key
+--tombstone-ttl (one day by default). --undelete also restores keys that were deleted more recently. It is refused
+unless this node has all of the data (see "gossipd check --safe"), because any missing key would count as deleted.
+--overwrite restores deleted keys and also replaces newer values. If you edit a line by hand, remove its "written"
+field, so that the value is treated as a new write.
+
+A write time in the future causes a warning. Until that time, the key
 ignores imports with correct times, unless you reset it with "gossipd put --repair".
 
 If lines are invalid or missing, import restores all other lines, reports the problems and exits with status 1.

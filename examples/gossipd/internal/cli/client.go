@@ -147,7 +147,7 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 	}
 	// Override Go's default User-Agent. The server takes the default to mean an older client, and would send errors
 	// as plain text instead of JSON.
-	req.Header.Set("User-Agent", "gossipd")
+	req.Header.Set("User-Agent", api.UserAgent)
 	timeout := c.timeout
 	for _, name := range []string{"wait", "stored", "timeout"} {
 		d, _ := api.DurationParam(query, name)
@@ -202,14 +202,12 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 	}
 }
 
-// notFound returns the error for a key that the node does not have. If the node is missing keys because of size
-// limits, the error says so, because the key may exist on other nodes.
+// notFound returns the error for a key that the node does not have. If the node may be missing keys, the error says
+// so, because the key may exist on other nodes.
 func (c *client) notFound(ctx context.Context, key string) error {
 	advice := `run "gossipd list" to see all keys`
-	if s, err := c.ready(ctx, 0); err == nil && s.Withheld > 0 {
-		advice = "it may exist on other nodes: " + describeWithheld(s.Withheld)
-	} else if err == nil && isIncomplete(s) {
-		advice = "it may exist on other nodes: " + noRoom
+	if s, err := c.ready(ctx, 0); err == nil && whyIncomplete(s) != "" {
+		advice = "it may exist on other nodes: " + whyIncomplete(s)
 	}
 	return fmt.Errorf("%w: %s: %s", api.ErrNotFound, api.Printable(key), advice)
 }

@@ -207,7 +207,11 @@ func deleteCommand(c *client) *cobra.Command {
 		Use:   "delete KEY",
 		Short: "Delete a key, or all keys with a prefix, on all nodes",
 		Long: `Delete a key on all nodes. --prefix deletes all keys that start with PREFIX and prints how many it deleted.
-Reserved keys are never deleted. If --stored or --replicas fails, the deletion is not undone.`,
+Reserved keys are never deleted. If --stored or --replicas fails, the deletion is not undone.
+
+If this node does not have KEY, the command fails, but still deletes the key on all nodes, because a write through
+another node may be on its way. --prefix and --all delete only the keys that this node has. They fail afterward if
+it may not have the cluster's data (see "gossipd check --safe").`,
 		Example: `  gossipd delete color
   gossipd delete --prefix job:`,
 		ValidArgsFunction: c.completeKey,
@@ -227,6 +231,9 @@ Reserved keys are never deleted. If --stored or --replicas fails, the deletion i
 			n, err := c.write(cmd.Context(), http.MethodDelete, "/v1/infos", query, nil, want)
 			if err != nil {
 				return err
+			}
+			if s, err := c.ready(cmd.Context(), 0); err == nil && whyIncomplete(s) != "" {
+				cmd.PrintErrln("More keys may remain on other nodes: " + whyIncomplete(s))
 			}
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), n)
 			return err

@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -42,7 +43,8 @@ NUL, so for a key with that character, GOSSIPD_KEY is the JSON string too.
 
 If the daemon stops, or closes the watch because its output is not being read (see --stall-timeout of "gossipd
 run"), watch exits with status 1. With --reconnect or --exec, watch instead reconnects when the daemon is ready,
-and reports whatever changed in between, including deletions. Keys that expired are reported as deleted.
+and reports whatever changed in between. It reports missing keys as deleted only once the daemon has the cluster's
+data (see "gossipd check --safe"). Keys that expired are reported as deleted.
 
 --topic watches the events that "gossipd event" sends, instead of keys. Each event is reported once, in its
 sender's order, and a "gap" is reported in place of events that were missed. The watch starts with new events,
@@ -148,13 +150,20 @@ func (c *client) resume(cmd *cobra.Command, prefixes []string, each func(api.Inf
 	query := url.Values{"prefix": prefixes, "mark": {"true"}}
 	for first, resyncing := true, false; ; first = false {
 		ctx, reconnect := context.WithCancel(cmd.Context())
+		var waiting sync.WaitGroup
+		// A missing key was deleted only if the daemon was safe when it took its snapshot. The daemon can restart at
+		// any time, so it is asked both before and after that.
+		wasSafe := resyncing && c.isSafe(ctx)
 		// missing holds the previously reported keys that the daemon has not yet sent on this connection.
 		missing := maps.Clone(values)
 		err := getJSON(ctx, c, "/v1/watch", query, func(i api.Info) error {
 			switch i.Event {
 			case "replayed":
-				if len(missing) > 0 && !resyncing {
-					time.AfterFunc(resyncDelay, reconnect)
+				if len(missing) > 0 && (!wasSafe || !c.isSafe(ctx)) {
+					waiting.Go(func() {
+						c.awaitResync(ctx, cmd)
+						reconnect()
+					})
 					return nil
 				}
 				for _, key := range slices.Sorted(maps.Keys(missing)) {
@@ -183,6 +192,7 @@ func (c *client) resume(cmd *cobra.Command, prefixes []string, each func(api.Inf
 		})
 		resyncing = ctx.Err() != nil
 		reconnect()
+		waiting.Wait()
 		switch {
 		case cmd.Context().Err() != nil:
 			return nil
@@ -192,6 +202,32 @@ func (c *client) resume(cmd *cobra.Command, prefixes []string, each func(api.Inf
 			return err
 		case !c.awaitDaemon(cmd, err):
 			return nil
+		}
+	}
+}
+
+// isSafe reports whether the daemon responds, and has received the cluster's data.
+func (c *client) isSafe(ctx context.Context) bool {
+	s, err := c.ready(ctx, 0)
+	return err == nil && whyNotSafe(s) == ""
+}
+
+// awaitResync waits until resyncDelay has passed and the daemon is safe, or until ctx is done. If the daemon is not
+// safe by the end of the delay, it tells the user why.
+func (c *client) awaitResync(ctx context.Context, cmd *cobra.Command) {
+	for delay, isReported := resyncDelay, false; ; delay = time.Second {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(delay):
+		}
+		switch s, err := c.ready(ctx, 0); {
+		case err != nil:
+		case whyNotSafe(s) == "":
+			return
+		case !isReported:
+			isReported = true
+			cmd.PrintErrln("gossipd: some keys are missing, but are not reported as deleted while " + whyNotSafe(s))
 		}
 	}
 }
@@ -210,7 +246,7 @@ func (c *client) awaitDaemon(cmd *cobra.Command, err error) bool {
 	} else {
 		cmd.PrintErrln("gossipd: the daemon has stopped; the watch will resume when it is ready again")
 	}
-	// Wait until the node has caught up. Before then, keys that it has not received would look deleted.
+	// Wait until the node has caught up, because until then it may have older values than those already reported.
 	for s := (api.Status{}); !s.Ready; s, _ = c.ready(cmd.Context(), 0) {
 		select {
 		case <-cmd.Context().Done():

@@ -11,6 +11,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"regexp"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/events"
 )
 
 const (
@@ -34,23 +36,33 @@ const (
 )
 
 // export streams a backup of the entries, one JSON object per line. A trailer line with the number of
-// entries lets an import detect a truncated backup. The backup omits reserved entries, and also announced ones, because
+// entries lets an import detect a truncated backup. The backup omits system keys, and also announced ones, because
 // a restored copy would show a user as online who has no connection.
+//
+// If the node may not have the cluster's data, export fails. The command "gossipd export" still gets the keys that the
+// node has, because they may be all that is left. Its response is cut off after the trailer, so that the commands of
+// earlier releases fail too.
 func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 	prefix := r.FormValue("prefix")
 	if reserved(prefix) {
 		writeError(w, r, errReserved.Error(), http.StatusBadRequest)
 		return
 	}
+	unsafe := s.requireData(r.Context())
+	if isCommand := r.UserAgent() == api.UserAgent || isOldClient(r); unsafe != nil && !isCommand {
+		writeError(w, r, unsafe.Error(), statusCode(unsafe))
+		return
+	}
 	if err := s.reserveSnapshot(r, listedKeyCost); err != nil {
 		writeError(w, r, err.Error(), statusCode(err))
 		return
 	}
+
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	out := api.ASCIIWriter{W: w}
 	n := 0
 	for key, i := range s.Node.Infos(prefix) {
-		if reserved(key) || i.Announced {
+		if isSystemKey(key) || i.Announced {
 			continue
 		}
 		line := backupLine{Key: key, Written: backupTime{i.Stamp}}
@@ -63,6 +75,20 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 		n++
 	}
 	api.WriteLine(w, backupLine{Infos: &n})
+
+	if unsafe != nil {
+		_ = http.NewResponseController(w).Flush() // fails only if the client disconnected
+		panic(http.ErrAbortHandler)
+	}
+}
+
+// systemKey matches the reserved keys that nodes use, apart from those of events.
+var systemKey = regexp.MustCompile(`^((node|duplicate|barred):\d+|suspect:\d+:-?\d+|cluster-id|sentinel|network-uptime|system-db)$`)
+
+// isSystemKey reports whether key is left out of backups. Clients cannot change any key with a reserved prefix, but a
+// Go program in the same cluster can store its data in keys such as "node:7:load", which a backup must not lose.
+func isSystemKey(key string) bool {
+	return reserved(key) && (systemKey.MatchString(key) || events.IsKey(key))
 }
 
 // writeBackupLine writes line, which must have a key and no value, with the given value.
@@ -93,14 +119,19 @@ func writeBackupLine(w io.Writer, line backupLine, value []byte) error {
 func (s *Server) restore(r *http.Request) (any, error) {
 	query := r.URL.Query()
 	prefix, overwrite, undelete := query.Get("prefix"), query.Get("overwrite") == "true", query.Get("undelete") == "true"
-	if undelete {
-		// With undelete, missing keys are rewritten with the current time. A node that has not caught up would do
-		// that for keys that it simply has not received yet, and would overwrite their newer values. Refuse until
-		// it has caught up.
+	// With undelete, missing keys are rewritten with the current time. A node that lacks some of the data would do that
+	// for keys that it has not received, and would overwrite their newer values, as only overwrite may.
+	if undelete && overwrite {
 		if err := s.requireCaughtUp(); err != nil {
 			return nil, err
 		}
+	} else if undelete {
+		if err := cmp.Or(s.requireData(r.Context()), s.requireRoom()); err != nil {
+			return nil, fmt.Errorf("nothing was imported, because --undelete could replace newer values: %w. "+
+				"An import without --undelete is always safe, and also restores lost keys", err)
+		}
 	}
+
 	// Accept UTF-16 and byte-order marks, which Windows tools often produce.
 	lines := bufio.NewReaderSize(transform.NewReader(r.Body, unicode.BOMOverride(transform.Nop)), pieceSize)
 	var done api.Imported
@@ -261,7 +292,7 @@ func parseLine(text []byte) (line backupLine, err error) {
 		return line, nil
 	case line.Key == "":
 		return line, errors.New(`missing "key"`)
-	case reserved(line.Key):
+	case isSystemKey(line.Key):
 		return line, errReserved
 	case (line.Text == nil) == (line.RawBytes == nil):
 		return line, errors.New(`exactly one of "text" and "raw_bytes" is required`)

@@ -51,10 +51,12 @@ func (s *Server) unbar(r *http.Request) (any, error) {
 		return nil, errNoNode
 	}
 	id := s.nodeID(r.FormValue("node"))
-	if !s.barred(id) {
-		return nil, cmp.Or(s.requireCaughtUp(), errNotBarred)
+	wasBarred := s.barred(id)
+	// Lift the ban even if this node does not have it, because it may still be on its way from another node.
+	if err := s.Node.Unbar(id); err != nil || wasBarred {
+		return struct{}{}, withAdvice(err)
 	}
-	return struct{}{}, s.Node.Unbar(id)
+	return nil, cmp.Or(s.requireCaughtUp(), errNotBarred)
 }
 
 func (s *Server) barred(id gossip.NodeID) bool {

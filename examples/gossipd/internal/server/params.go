@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// warningHeader is the response header that describes a parameter that the request was served without.
+// warningHeader is the response header that describes what a request was served without: a parameter, or some keys.
 const warningHeader = "Gossipd-Warning"
 
 // warningInterval is the minimum time between two log messages about the parameters of one route.

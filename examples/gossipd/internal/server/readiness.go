@@ -1,10 +1,13 @@
 package server
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
@@ -17,9 +20,8 @@ const (
 	reasonStarting = "the node is starting or cannot write to its --store: check its log"
 	reasonNoLink   = "cannot reach any other node: check the log"
 	reasonBehind   = "the node is still catching up with the cluster"
-	reasonLeaving  = "the node is leaving"
-	reasonNoRoom   = "the node cannot hold all of the cluster's keys: " +
-		"give it more memory, or raise --max-bytes or --max-keys"
+	reasonLeaving  = api.ReasonLeaving
+	reasonNoRoom   = api.ReasonNoRoom
 	reasonTooLarge = "the node is missing keys whose values are too large: raise --max-value here and on its peers"
 )
 
@@ -54,7 +56,7 @@ func notSafe(g *gossip.Gossip, withAddresses bool) string {
 		return notLive(g)
 	case errors.Is(err, gossip.ErrStopped):
 		return reasonLeaving
-	case errors.Is(err, gossip.ErrLimit):
+	case errors.Is(err, gossip.ErrLimit) && !strings.Contains(err.Error(), "Limits.Origins"): // that one refuses a link
 		return reasonNoRoom
 	case errors.Is(err, gossip.ErrTooLarge):
 		return reasonTooLarge
@@ -71,6 +73,65 @@ var commandNames = strings.NewReplacer(
 	gossip.ErrNotReady.Error()+": ", "", "a resolver", "an item of --seeds",
 	"bootstrap one of its nodes", `run "gossipd bootstrap" on one of its nodes`,
 )
+
+var (
+	errNotReady = errors.New("this node has not caught up with the cluster and may be missing keys: " +
+		"try again once \"gossipd check --safe\" succeeds")
+	errNotSafe = errors.New("this node may be missing keys")
+)
+
+// requireCaughtUp returns errNotReady if the node has not caught up with the cluster since it started. It suits only
+// the choice of an error. A request that would act on the absence of a key must use requireData instead.
+func (s *Server) requireCaughtUp() error {
+	if s.Node.Status().CaughtUp {
+		return nil
+	}
+	return errNotReady
+}
+
+// requireData returns nil if the node has received the cluster's data, apart from the keys that exceed its limits; see
+// requireRoom for those. Otherwise, the error wraps errNotSafe, and says what to do.
+//
+// Being ready is not enough: two nodes that restart while the one with the data is unreachable catch up from each
+// other, and are both ready and empty.
+func (s *Server) requireData(ctx context.Context) error {
+	isCaughtUp := s.Node.Status().CaughtUp
+	hasData := func(why string) bool {
+		return why == "" || s.wasSafe.Load() || isCaughtUp && (why == reasonNoRoom || why == reasonTooLarge)
+	}
+	why := notSafe(s.Node, true)
+	if isCaughtUp && !hasData(why) {
+		ctx, cancel := context.WithTimeout(ctx, api.SafeDelay)
+		defer cancel()
+		_ = s.Node.WaitReady(ctx) // notSafe reports the outcome
+		why = notSafe(s.Node, true)
+	}
+	if hasData(why) {
+		return nil
+	}
+	return fmt.Errorf("%w: %s", errNotSafe, why)
+}
+
+// requireRoom returns an error that wraps errNotSafe if the node is missing keys because of its limits.
+func (s *Server) requireRoom() error {
+	switch st := s.Node.Status(); {
+	case st.Incomplete:
+		return fmt.Errorf("%w: %s", errNotSafe, reasonNoRoom)
+	case st.Withheld > 0:
+		return fmt.Errorf("%w: %s", errNotSafe, reasonTooLarge)
+	}
+	return nil
+}
+
+// warnIfLimited passes requests on to h. If the node is missing keys because of its limits, the response says so.
+func (s *Server) warnIfLimited(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := s.requireRoom(); err != nil {
+			w.Header().Add(warningHeader, err.Error())
+		}
+		h.ServeHTTP(w, r)
+	})
+}
 
 // bootstrap declares that the cluster is new.
 func (s *Server) bootstrap(*http.Request) (any, error) { return struct{}{}, s.Node.Bootstrap() }

@@ -20,6 +20,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
@@ -52,6 +53,7 @@ type Server struct {
 	metaTurn   chan struct{} // set by handler; has an element while a request changes the metadata
 	clients    *clients      // set by handler
 	shutDown   func() error  // set by Serve; shuts the node down once, and returns the same result to every caller
+	wasSafe    atomic.Bool   // whether the node was safe when it began to drain, which ends the safe check
 }
 
 // Serve starts the node and serves the control API on the given listener until ctx is canceled, the node stops, or
@@ -65,7 +67,10 @@ func (s *Server) Serve(ctx context.Context, control net.Listener) error {
 	s.fullRetention, s.fullWithdrawalRetention = initial.Retention, initial.WithdrawalRetention
 	stop := s.Node.Start(context.WithoutCancel(ctx))
 	running, stopping := context.WithCancel(context.WithoutCancel(ctx))
-	s.shutDown = sync.OnceValue(func() error { return shutDown(running, s.Node) })
+	s.shutDown = sync.OnceValue(func() error {
+		s.wasSafe.Store(s.Node.CheckReady() == nil)
+		return shutDown(running, s.Node)
+	})
 	server := &http.Server{
 		Handler:           s.handler(),
 		BaseContext:       func(net.Listener) context.Context { return ctx }, // canceling ctx ends watches and holds
@@ -147,9 +152,9 @@ func (s *Server) handler() http.Handler {
 	route("PUT /v1/bar", jsonHandler(s.bar), "node")
 	route("DELETE /v1/bar", jsonHandler(s.unbar), "node")
 	route("GET /v1/infos", http.HandlerFunc(s.list), "prefix")
-	route("DELETE /v1/infos", jsonHandler(s.deleteAll), "prefix", "all", "stored", "replicas", "timeout")
+	route("DELETE /v1/infos", s.warnIfLimited(jsonHandler(s.deleteAll)), "prefix", "all", "stored", "replicas", "timeout")
 	route("GET /v1/keys", http.HandlerFunc(s.keys), "prefix")
-	route("GET /v1/backup", http.HandlerFunc(s.export), "prefix")
+	route("GET /v1/backup", s.warnIfLimited(http.HandlerFunc(s.export)), "prefix")
 	route("PUT /v1/backup", jsonHandler(s.restore), "prefix", "overwrite", "undelete")
 	route("GET /v1/explain", jsonHandler(s.explain), "key")
 	route("GET /v1/members", jsonHandler(s.members))
@@ -243,9 +248,8 @@ func writeError(w http.ResponseWriter, r *http.Request, text string, status int)
 
 // writeFailure is like writeError, for a response with more than a message.
 func writeFailure(w http.ResponseWriter, r *http.Request, f api.Failure, status int) {
-	isOldClient := r.Host == api.Host && strings.HasPrefix(r.UserAgent(), "Go-http-client/")
 	body, kind := []byte(f.Error), "text/plain; charset=utf-8"
-	if !isOldClient && strings.HasPrefix(r.URL.Path, "/v1/") {
+	if !isOldClient(r) && strings.HasPrefix(r.URL.Path, "/v1/") {
 		body, _ = json.Marshal(f) // cannot fail for strings
 		kind = "application/json"
 	} else {
@@ -256,6 +260,11 @@ func writeFailure(w http.ResponseWriter, r *http.Request, f api.Failure, status 
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)+1))
 	w.WriteHeader(status)
 	w.Write(append(body, '\n'))
+}
+
+// isOldClient reports whether r comes from a gossipd command that is too old to send [api.UserAgent].
+func isOldClient(r *http.Request) bool {
+	return r.Host == api.Host && strings.HasPrefix(r.UserAgent(), "Go-http-client/")
 }
 
 // unknownRoute responds to API requests that match no route, and to cross-origin API requests from browsers.
@@ -277,7 +286,7 @@ func statusCode(err error) int {
 		return http.StatusRequestEntityTooLarge
 	case errors.Is(err, errDeleted):
 		return http.StatusConflict
-	case errors.Is(err, gossip.ErrLimit), errors.Is(err, gossip.ErrStopped), errors.Is(err, errNotReady),
+	case errors.Is(err, gossip.ErrLimit), errors.Is(err, gossip.ErrStopped), errors.Is(err, errNotReady), errors.Is(err, errNotSafe),
 		errors.Is(err, errTooManyWatches), errors.Is(err, errTooManyHolds), errors.Is(err, errBusy),
 		errors.Is(err, errMetaNotStored), errors.Is(err, errNotConfirmed), errors.Is(err, errNotRepaired), isUnconfirmed(err):
 		return http.StatusServiceUnavailable

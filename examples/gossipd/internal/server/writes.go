@@ -27,8 +27,6 @@ var (
 		"check the links in \"gossipd status\"")
 	errDeleted = errors.New("the key was recently deleted or has expired, so a default cannot set it: " +
 		"write it without --default")
-	errNotReady = errors.New("this node has not caught up with the cluster and may be missing keys: " +
-		"try again once \"gossipd check\" succeeds")
 	errDefaultTTL = errors.New("a default value cannot expire: omit the TTL")
 )
 
@@ -206,16 +204,33 @@ func isUnconfirmed(err error) bool {
 	return errors.Is(err, errNotStored) || errors.Is(err, errNotReplicated)
 }
 
+// delete deletes a key. It writes a tombstone even if this node does not have the key, because a write through
+// another node may still be on its way. The response nevertheless says that the key was missing.
 func (s *Server) delete(r *http.Request, key string, want acks) error {
-	if _, err := s.Node.GetInfo(key); err != nil {
-		// The client may be retrying a deletion that was never confirmed. Repeat the deletion, and report the key
-		// as missing only once the replicas have acknowledged it.
-		if s.requireCaughtUp() == nil && want.Replicas > 0 {
-			return cmp.Or(s.remove(r.Context(), key, want), err)
-		}
-		return cmp.Or(s.requireCaughtUp(), err)
+	_, missing := s.Node.GetInfo(key)
+	if missing == nil {
+		return s.remove(r.Context(), key, want)
 	}
-	return s.remove(r.Context(), key, want)
+
+	// The request fails in any case if the node has not caught up. It does not wait then, because a node that cannot
+	// write to its store never starts.
+	behind := s.requireCaughtUp()
+	var err error
+	if behind != nil {
+		err = withAdvice(s.Node.Delete(r.Context(), key, &gossip.WriteOptions{NoWait: true}))
+	} else {
+		err = s.remove(r.Context(), key, want)
+	}
+
+	switch {
+	case errors.Is(err, gossip.ErrBadKey) && (behind != nil || want.Replicas == 0):
+		return cmp.Or(behind, missing) // no node has such a key
+	case err != nil:
+		return err
+	case behind != nil:
+		return fmt.Errorf("the deletion was accepted, but %w", behind)
+	}
+	return missing
 }
 
 func (s *Server) remove(ctx context.Context, key string, want acks) error {
@@ -226,21 +241,15 @@ func (s *Server) remove(ctx context.Context, key string, want acks) error {
 
 var errNoPrefix = errors.New("empty prefix: to delete all keys, use \"gossipd delete --all\" or ?all=true")
 
-// requireCaughtUp returns errNotReady if the node has not caught up with the cluster since it started, and so may
-// be missing keys.
-func (s *Server) requireCaughtUp() error {
-	if s.Node.Status().CaughtUp {
-		return nil
-	}
-	return errNotReady
-}
-
 // deleteBatch is the number of deletions that deleteAll runs concurrently, so that they share disk writes and round
 // trips.
 const deleteBatch = 1024
 
 // deleteAll deletes all non-reserved keys with a prefix. The request's timeout applies to each batch. If a batch is
 // not acknowledged, deleteAll deletes the remaining keys without waiting and then returns the error.
+//
+// A tombstone names one key, so deleteAll cannot delete a key that has not arrived. It therefore fails, after it has
+// deleted the keys that it found, if the node may never have received the cluster's data.
 func (s *Server) deleteAll(r *http.Request) (any, error) {
 	ctx, query := r.Context(), r.URL.Query()
 	prefix := query.Get("prefix")
@@ -251,6 +260,7 @@ func (s *Server) deleteAll(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	unsafe := s.requireData(ctx) // before the snapshot, because the data may arrive during the deletions
 	if err := s.reserveSnapshot(r, listedKeyCost); err != nil {
 		return nil, err
 	}
@@ -276,8 +286,8 @@ func (s *Server) deleteAll(r *http.Request) (any, error) {
 			}
 		}
 	}
-	if err := s.requireCaughtUp(); err != nil {
-		return nil, fmt.Errorf("more keys may remain (deleted so far: %d): %w", len(keys), err)
+	if unsafe != nil {
+		return nil, fmt.Errorf("more keys may remain (deleted so far: %d): %w", len(keys), unsafe)
 	}
 	if len(keys) == 0 && want.Written != (api.Written{}) {
 		// The client may be retrying deletions that were never confirmed. The disk and the peers acknowledge a
