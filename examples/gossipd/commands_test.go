@@ -76,7 +76,7 @@ func TestCommands(t *testing.T) {
 		{args: "check --wait -1s", want: "ready\n"},
 		{args: "put node:1 x", err: "the key is reserved for internal use"},
 		{args: "delete sentinel", err: "the key is reserved for internal use"},
-		{args: "put big -", in: strings.Repeat("x", 1<<20+1), err: "exceed Limits.Value (1048576): use a smaller value, or start all nodes with a larger --max-value"},
+		{args: "put big -", in: strings.Repeat("x", 1<<20+1), err: "exceed the limit of 1048576: use a smaller value, or start all nodes with a larger --max-value"},
 		{args: "get big", err: "no such key"},
 		{args: "put home @home"}, // there is no such file
 		{args: "get home", want: "@home"},

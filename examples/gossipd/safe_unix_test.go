@@ -43,7 +43,7 @@ func TestReadyWithoutData(t *testing.T) {
 
 	resume := restartWithoutData(a, b, c)
 	const wayOut = "gossipd bootstrap"
-	c.fails("export config:", "may be missing keys", wayOut)
+	c.fails("export config:", "keys may be missing", wayOut)
 	c.fails("import --undelete "+backup, "nothing was imported", wayOut)
 	c.fails("delete --prefix config:", "more keys may remain", wayOut)
 	if resp, text := c.fetch("GET /v1/backup", ""); resp.StatusCode != http.StatusServiceUnavailable || !strings.Contains(text, wayOut) {

@@ -45,18 +45,21 @@ func (c *client) export(cmd *cobra.Command, prefixes []string) error {
 		return err
 	}
 
-	err = c.copy(cmd, "/v1/backup", url.Values{"prefix": prefixes})
+	isEmpty, err := c.copy(cmd, "/v1/backup", url.Values{"prefix": prefixes}, `{"infos":0}`)
 	switch {
 	case err != nil && !errors.Is(err, io.ErrUnexpectedEOF):
 		return err
 	case whyNotSafe(before) != "" && (err != nil || !before.Ready): // a daemon without the data cuts its response off
-		return errors.New("the backup may be missing keys because " + whyNotSafe(before))
+		return errors.New("keys may be missing because " + whyNotSafe(before))
 	case err != nil:
 		return err
 	case whyLimited(before) != "":
 		cmd.PrintErrln("The backup may be incomplete: " + whyLimited(before))
 	case whyIncomplete(before) != "":
-		return errors.New("the backup may be missing keys because " + whyIncomplete(before))
+		return errors.New("keys may be missing because " + whyIncomplete(before))
+	}
+	if isEmpty {
+		explainEmptyBackup(cmd, prefixOf(prefixes))
 	}
 	return nil
 }
@@ -115,6 +118,9 @@ missing trailer only causes a warning, even though it may mean that the backup i
 			var done api.Imported
 			if err := json.NewDecoder(resp.Body).Decode(&done); err != nil {
 				return fmt.Errorf("%w: %w", errStopped, err)
+			}
+			if prefix != "" && done.Written+done.Newer+done.Deleted+done.Expired == 0 {
+				cmd.PrintErrf("Nothing was imported, because no key in the backup starts with %q%s\n", prefix, patternAdvice(prefix))
 			}
 			if done.NoEnd {
 				cmd.PrintErrln("The backup has no trailer line. Unless you removed it, the file is truncated and keys are missing")

@@ -20,6 +20,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/advice"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/config"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/daemon"
@@ -34,8 +35,11 @@ func Main(version string) int {
 	}
 	root.SetErr(stderr)
 	err := root.ExecuteContext(ctx)
-	if err != nil {
+	switch {
+	case errors.Is(err, api.ErrNotFound): // the message has the user's key, without quotes
 		fmt.Fprintln(stderr, "gossipd:", err)
+	case err != nil: // an older daemon passes the library's words on
+		fmt.Fprintln(stderr, "gossipd:", advice.Translate(err.Error()))
 	}
 	stderr.Close()
 	if errors.Is(context.Cause(ctx), daemon.ErrHangup) {
@@ -221,17 +225,23 @@ func endOfStream(cmd *cobra.Command, err error) error {
 	return err
 }
 
-// copy sends a GET request and copies the response body to standard output.
-func (c *client) copy(cmd *cobra.Command, path string, query url.Values) error {
+// copy sends a GET request and copies the response body to standard output. It reports whether the body begins with
+// none, the response for a prefix that matches no key.
+func (c *client) copy(cmd *cobra.Command, path string, query url.Values, none string) (isEmpty bool, err error) {
 	resp, err := c.call(cmd.Context(), http.MethodGet, path, query, nil)
 	if err != nil {
-		return err
+		return false, err
 	}
 	defer resp.Body.Close()
-	if _, err := io.Copy(cmd.OutOrStdout(), resp.Body); err != nil {
-		return fmt.Errorf("output is incomplete: %w", err)
+
+	var head bytes.Buffer
+	if _, err = io.CopyN(io.MultiWriter(cmd.OutOrStdout(), &head), resp.Body, int64(len(none))); err == nil {
+		_, err = io.Copy(cmd.OutOrStdout(), resp.Body)
 	}
-	return nil
+	if err != nil && err != io.EOF {
+		return false, fmt.Errorf("output is incomplete: %w", err)
+	}
+	return head.String() == none, nil
 }
 
 // output writes v to standard output: as JSON if --json is set, and otherwise formatted by the function print.

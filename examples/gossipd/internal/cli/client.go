@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/advice"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/config"
 )
@@ -242,6 +243,10 @@ func (c *client) addVerdict(ctx context.Context, s *api.Status) {
 	}
 	_ = getJSON(ctx, c, "/state.json", nil, func(p page) error {
 		s.Verdict, s.Paused = p.Verdict, p.Node.Paused
+		s.Verdict.Text = advice.Translate(s.Verdict.Text)
+		for i, detail := range s.Verdict.Details {
+			s.Verdict.Details[i] = advice.Translate(detail)
+		}
 		return nil
 	})
 }

@@ -62,29 +62,46 @@ printed as a JSON string.`,
 		Example: `  gossipd list --keys-only job: | while IFS= read -r key; do gossipd explain "$key"; done`,
 		Args:    args(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			query := url.Values{"prefix": args}
-			switch {
-			case keysOnly:
-				return show(cmd, c, "/v1/keys", query, func(w io.Writer, keys []string) {
-					for _, key := range keys {
-						printKey(w, key)
-					}
-				})
-			case c.json:
-				return c.copy(cmd, "/v1/infos", query)
-			}
-			rows := [][]string{{"KEY", "VALUE", "EXPIRES", "WRITTEN BY"}}
-			err := c.infos(cmd.Context(), query, func(i api.Info) {
-				rows = append(rows, []string{api.Printable(i.Key), abbreviate(i.RawBytes), expires(i), nodeLabel(i.NodeID, i.Node)})
-			})
-			if err != nil {
+			isEmpty, err := c.list(cmd, url.Values{"prefix": args}, keysOnly)
+			if err != nil || !isEmpty {
 				return err
 			}
-			return output(cmd, c, rows, printTable)
+			explainPattern(cmd, prefixOf(args))
+			c.warnIfIncomplete(cmd, "Keys may exist on other nodes")
+			return nil
 		},
 	}
 	cmd.Flags().BoolVar(&keysOnly, "keys-only", false, "print only the keys, one per line")
 	return cmd
+}
+
+// list prints the entries that match query, and reports whether there are none.
+func (c *client) list(cmd *cobra.Command, query url.Values, keysOnly bool) (isEmpty bool, err error) {
+	switch {
+	case keysOnly:
+		err := getJSON(cmd.Context(), c, "/v1/keys", query, func(keys []string) error {
+			isEmpty = len(keys) == 0
+			return output(cmd, c, keys, printKeys)
+		})
+		return isEmpty, err
+	case c.json:
+		return c.copy(cmd, "/v1/infos", query, "[]")
+	}
+
+	rows := [][]string{{"KEY", "VALUE", "EXPIRES", "WRITTEN BY"}}
+	err = c.infos(cmd.Context(), query, func(i api.Info) {
+		rows = append(rows, []string{api.Printable(i.Key), abbreviate(i.RawBytes), expires(i), nodeLabel(i.NodeID, i.Node)})
+	})
+	if err != nil {
+		return false, err
+	}
+	return len(rows) == 1, output(cmd, c, rows, printTable)
+}
+
+func printKeys(w io.Writer, keys []string) {
+	for _, key := range keys {
+		printKey(w, key)
+	}
 }
 
 func putCommand(c *client) *cobra.Command {
@@ -232,9 +249,10 @@ it may not have the cluster's data (see "gossipd check --safe").`,
 			if err != nil {
 				return err
 			}
-			if s, err := c.ready(cmd.Context(), 0); err == nil && whyIncomplete(s) != "" {
-				cmd.PrintErrln("More keys may remain on other nodes: " + whyIncomplete(s))
+			if n == 0 {
+				explainPattern(cmd, prefix)
 			}
+			c.warnIfIncomplete(cmd, "More keys may remain on other nodes")
 			_, err = fmt.Fprintln(cmd.OutOrStdout(), n)
 			return err
 		},

@@ -7,8 +7,12 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/files"
 	"github.com/grapevine-go/grapevine/gossip/events"
 )
+
+// maxPositionFile is the maximum size in bytes of a position file. Every position fits into it.
+const maxPositionFile = 1 << 20
 
 // A positionFile is the file of "gossipd watch --position-file". Its methods must be called from one goroutine.
 type positionFile struct {
@@ -29,10 +33,13 @@ type positionFile struct {
 // openPositionFile reads the file at path, or creates it. It also writes an existing file, so that a watch that cannot
 // save its position fails before it has handled an event. The caller must call close.
 func openPositionFile(path string) (*positionFile, error) {
-	saved, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
+	saved, err := files.Read(path, maxPositionFile)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
 		saved = []byte("\n")
-	} else if err != nil {
+	case errors.Is(err, files.ErrTooLarge):
+		return nil, fmt.Errorf("%w: check --position-file", err)
+	case err != nil:
 		return nil, err
 	}
 	var position events.Position

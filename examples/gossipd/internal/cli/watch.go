@@ -68,6 +68,7 @@ with the watch, the next watch gets the event again. An empty position file yiel
 			case events != eventWatch{}:
 				return errors.New("--replay and --position-file require --topic")
 			}
+			c.explainIdleWatch(cmd, prefixOf(args))
 			if command == "" {
 				print := func(i api.Info) error { return output(cmd, c, i, printChange) }
 				if reconnect {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -16,6 +15,8 @@ import (
 
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v4"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/files"
 )
 
 // ReadFile applies the config file named by --config, if any, to flags, and looks for empty and unexpanded settings
@@ -192,12 +193,18 @@ func trimQuotes(s string) string {
 	return strings.TrimSpace(strings.Trim(strings.TrimSpace(s), "“”„‘’"))
 }
 
+// maxTextFile is the maximum size in bytes of a config file or a file of shared keys.
+const maxTextFile = 1 << 20
+
 // readText returns the contents of a text file as UTF-8 with "\n" line endings. It also accepts a byte-order mark
 // and UTF-16, which editors and shells on Windows often produce.
 func readText(path string) ([]byte, error) {
-	data, err := os.ReadFile(path)
+	data, err := files.Read(path, maxTextFile)
 	if err != nil {
 		return nil, err
+	}
+	if format, _ := files.Compression(data); format != "" && !utf8.Valid(data) { // a shared key may begin like bzip2
+		return nil, fmt.Errorf("%s is compressed with %s, but must be plain text", path, format)
 	}
 	return []byte(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(toUTF8(data))), nil
 }

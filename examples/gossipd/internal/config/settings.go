@@ -18,6 +18,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/advice"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -135,7 +136,7 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 	s.Meta, err = s.readMeta()
 	errs = append(errs, err)
 
-	opts := &slog.HandlerOptions{Level: s.LogLevel}
+	opts := &slog.HandlerOptions{Level: s.LogLevel, ReplaceAttr: advice.TranslateAttr}
 	var h slog.Handler = slog.NewTextHandler(logs, opts)
 	if format := strings.ToLower(s.logFormat); format == "json" {
 		h = slog.NewJSONHandler(logs, opts)
@@ -176,7 +177,7 @@ func (s *Settings) prefixes() (all []string) {
 func checkConfig(cfg gossip.Config) error {
 	cfg.Transport = stubTransport{}
 	if _, err := gossip.New(cfg); err != nil {
-		return errors.New(FlagNames.Replace(err.Error()))
+		return errors.New(WithFlagNames(err))
 	}
 	return nil
 }
@@ -196,14 +197,13 @@ func (s *Settings) Origins() []string {
 	return origins
 }
 
-// FlagNames rewrites an error message from package gossip to name gossipd's flags instead of the corresponding
-// gossip.Config fields.
-var FlagNames = strings.NewReplacer(
+// WithFlagNames returns the message of an error about a gossip.Config, with gossipd's flags instead of the fields.
+func WithFlagNames(err error) string { return fieldNames.Replace(advice.Translate(err.Error())) }
+
+// fieldNames replaces the words that name a field only in such an error.
+var fieldNames = strings.NewReplacer(
 	gossip.ErrConfig.Error()+": ", "", "ClusterID", "--cluster", "ID or name", "--name", "KeepNodeID", "--keep-id",
-	"Admission.Names", "--tls-names", "Limits.Infos", "--max-keys", "Name ", "--name ",
-	"Zone ", "--zone ", "MaxDialOnlyPeers", "--max-dial-only-peers",
-	"Timers.TombstoneTTL", "--tombstone-ttl", "Limits.Tombstones", "--max-tombstones", "Timers.Quiet", "--max-silence",
-	"Limits.Bytes", "--max-bytes", "Limits.WriterBytes", "--max-writer-bytes", "Limits.WriteRate", "--max-write-rate",
+	"Name ", "--name ", "Zone ", "--zone ", "MaxDialOnlyPeers", "--max-dial-only-peers", "ProtectDeletions", "--protect-deletions",
 )
 
 // limits returns the node's limits. It fits the entries and the command queue into the memory limit, and raises the

@@ -29,7 +29,7 @@ func (d *Daemon) prepare(logs io.Writer) (gossip.Config, *tls.Config, error) {
 		d.warnSmallVolume(cfg, volumeSize(d.Store))
 	}
 	security, tlsErr := d.TLS(d.log)
-	return cfg, security, errors.Join(err, tlsErr, d.checkOwner())
+	return cfg, security, errors.Join(err, tlsErr, d.checkOwner(), d.checkFileSizes(cfg))
 }
 
 // Check implements "gossipd run --check". It returns an error that lists every problem with the settings, or prints

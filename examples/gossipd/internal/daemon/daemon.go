@@ -154,7 +154,7 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 	case errors.Is(err, gossip.ErrDuplicateNodeID):
 		err = fmt.Errorf("%w: give each node a unique --name", err)
 	case errors.Is(err, gossip.ErrOtherStore):
-		err = config.Error{Err: errors.New(config.FlagNames.Replace(err.Error()))}
+		err = config.Error{Err: errors.New(config.WithFlagNames(err))}
 	case errors.Is(err, gossip.ErrBarred):
 		err = config.Error{Err: fmt.Errorf(
 			"%w: to lift the ban, run \"gossipd unbar %s\" on another node, then restart this one", err, d.Name)}

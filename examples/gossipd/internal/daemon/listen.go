@@ -15,6 +15,7 @@ import (
 	"syscall"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/config"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/files"
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
@@ -195,7 +196,7 @@ func (d *Daemon) recordAddress(chosen transport.Addr, locals []net.Addr, log *sl
 // locals, the list of the machine's addresses. The node falls back on it when there are several candidates to
 // choose from, for example because a VPN interface has been added.
 func (d *Daemon) lastAddress(listening net.Addr, locals []net.Addr) (last transport.Addr, ok bool) {
-	text, err := os.ReadFile(filepath.Join(d.Store, chosenFile))
+	text, err := files.Read(filepath.Join(d.Store, chosenFile), maxStoreHeader)
 	bound, isTCP := listening.(*net.TCPAddr)
 	if d.Store == "" || err != nil || !isTCP || !d.choosesAddress() {
 		return last, false

@@ -10,10 +10,12 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"syscall"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/config"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/files"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
@@ -57,6 +59,30 @@ func (d *Daemon) warnSmallVolume(cfg gossip.Config, volume int64) {
 	}
 }
 
+// maxStoreHeader is the size in bytes above which the daemon takes a file that describes the store for damaged.
+const maxStoreHeader = 1 << 20
+
+// checkFileSizes returns an error if a file in the --store directory is too large for the node, which reads each file
+// whole. No node writes such a file, because a file holds about 1 MiB of entries, or a single larger entry. The node
+// itself sets a smaller damaged file aside.
+func (d *Daemon) checkFileSizes(cfg gossip.Config) error {
+	if d.Store == "" {
+		return nil
+	}
+	limit := max(2*api.MaxValue, cmp.Or(cfg.Limits.Bytes, config.DefaultMaxBytes))
+	entries, _ := os.ReadDir(d.Store) // opening the store reports any error
+
+	var errs []error
+	for _, e := range entries {
+		path := filepath.Join(d.Store, e.Name())
+		if info, err := os.Stat(path); err == nil && info.Size() > limit && strings.HasPrefix(e.Name(), "key-") {
+			errs = append(errs, config.Error{Err: fmt.Errorf("%w: it is damaged, so move it out of --store; "+
+				"the node then gets the missing keys from its peers", files.SizeError(path, limit))})
+		}
+	}
+	return errors.Join(errs...)
+}
+
 // checkOwner returns an error if the --store directory holds the data of another node or cluster. It neither locks
 // nor modifies the directory. Package gossip would reject such a store too, but its error could not tell the user
 // which flags to change.
@@ -65,7 +91,7 @@ func (d *Daemon) checkOwner() error {
 		Node          gossip.NodeID
 		Name, Cluster string
 	}
-	data, err := os.ReadFile(filepath.Join(d.Store, "key-gossip.infos"))
+	data, err := files.Read(filepath.Join(d.Store, "key-gossip.infos"), maxStoreHeader)
 	_, text, _ := bytes.Cut(data, []byte("\n"))
 	if d.Store == "" || err != nil || json.Unmarshal(text, &owner) != nil {
 		return nil // the store is new, or it is damaged and the node will repair it

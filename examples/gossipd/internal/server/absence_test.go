@@ -64,7 +64,7 @@ func TestBackupWhileDraining(t *testing.T) {
 		leaving.Go(func() { _ = a.shutDown() })
 		settle()
 
-		a.want("GET /v1/status", "", http.StatusOK, `"safe_reason":"`+api.ReasonDraining+`"`)
+		a.want("GET /v1/status", "", http.StatusOK, `"safe_reason":"`+api.ReasonLeaving+`"`)
 		a.want("GET /v1/backup", "", http.StatusOK, `{"infos":1}`)
 	})
 }

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/text/transform"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/files"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/events"
 )
@@ -132,8 +133,10 @@ func (s *Server) restore(r *http.Request) (any, error) {
 		}
 	}
 
-	// Accept UTF-16 and byte-order marks, which Windows tools often produce.
-	lines := bufio.NewReaderSize(transform.NewReader(r.Body, unicode.BOMOverride(transform.Nop)), pieceSize)
+	lines, err := openBackup(r.Body)
+	if err != nil {
+		return nil, err
+	}
 	var done api.Imported
 	isEmpty := true // whether the cluster has only reserved keys
 	for key := range s.Node.InfosAfter("", "") {
@@ -210,6 +213,20 @@ func (s *Server) restore(r *http.Request) (any, error) {
 			errors.Join(bad...), done)
 	}
 	return done, nil
+}
+
+// openBackup returns the text of a backup. It accepts UTF-16 and byte-order marks, which Windows tools often produce.
+func openBackup(body io.Reader) (*bufio.Reader, error) {
+	raw := bufio.NewReader(body)
+	head, err := raw.Peek(files.MagicSize)
+	if err != nil && err != io.EOF {
+		return nil, fmt.Errorf("nothing was imported: %w", err)
+	}
+	if format, command := files.Compression(head); format != "" {
+		return nil, fmt.Errorf("nothing was imported, because the backup is compressed with %s: "+
+			"decompress it, as in \"%s FILE | gossipd import\"", format, command)
+	}
+	return bufio.NewReaderSize(transform.NewReader(raw, unicode.BOMOverride(transform.Nop)), pieceSize), nil
 }
 
 // restoreOne writes one backup entry and increments the counter in "done" that matches the outcome. If isNew is

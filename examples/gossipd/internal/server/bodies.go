@@ -23,7 +23,7 @@ func (s *Server) maxValue() int { return cmp.Or(s.Config.Limits.Value, api.Defau
 func (s *Server) readValue(r *http.Request) ([]byte, error) {
 	limit := s.maxValue()
 	return s.readBody(r, limit, func(size any) error {
-		return withAdvice(fmt.Errorf("%w: %v bytes exceed Limits.Value (%d)", gossip.ErrTooLarge, size, limit))
+		return withAdvice(fmt.Errorf("%w: %v bytes exceed the limit of %d", gossip.ErrTooLarge, size, limit))
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/advice"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
@@ -150,13 +151,13 @@ func (s *Server) status(r *http.Request) (any, error) {
 		shown.PlaintextLinks = append(shown.PlaintextLinks, p.String())
 	}
 	for _, f := range st.Attempts {
-		shown.Failures = append(shown.Failures, f.String())
+		shown.Failures = append(shown.Failures, advice.Translate(f.String()))
 	}
 	if st.AddressError != nil {
-		shown.AddressError = st.AddressError.Error()
+		shown.AddressError = advice.Translate(st.AddressError.Error())
 	}
 	if st.StoreError != nil {
-		shown.StoreError = st.StoreError.Error()
+		shown.StoreError = advice.Translate(st.StoreError.Error())
 	}
 	switch {
 	case st.CaughtUp:

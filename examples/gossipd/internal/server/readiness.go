@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/advice"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/gossip"
 )
@@ -63,15 +64,14 @@ func notSafe(g *gossip.Gossip, withAddresses bool) string {
 	case g.Status().Incarnation == 0:
 		return reasonStarting
 	case withAddresses:
-		return commandNames.Replace(err.Error())
+		return advice.Translate(commandNames.Replace(err.Error()))
 	}
 	return `the node is catching up, waiting for its seeds or draining: run "gossipd check --safe" for details`
 }
 
-// commandNames rewrites an error of [gossip.Gossip.CheckReady] in the terms of gossipd.
+// commandNames rewrites the words that only an error of [gossip.Gossip.CheckReady] has in the terms of gossipd.
 var commandNames = strings.NewReplacer(
 	gossip.ErrNotReady.Error()+": ", "", "a resolver", "an item of --seeds",
-	"bootstrap one of its nodes", `run "gossipd bootstrap" on one of its nodes`,
 )
 
 var (

@@ -23,6 +23,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/advice"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/inspect"
@@ -178,7 +179,7 @@ func (s *Server) handler() http.Handler {
 		PageOf: func(id gossip.NodeID) string { return pageOf(s.Node, id) },
 	})
 	others := http.NewServeMux()
-	others.Handle("/", page)
+	others.Handle("/", translatePage(page))
 	others.HandleFunc("/v1/", unknownRoute)
 	mux.Handle("/", others)
 
@@ -248,6 +249,9 @@ func writeError(w http.ResponseWriter, r *http.Request, text string, status int)
 
 // writeFailure is like writeError, for a response with more than a message.
 func writeFailure(w http.ResponseWriter, r *http.Request, f api.Failure, status int) {
+	if status != http.StatusNotFound { // that message consists of the client's own key or path
+		f.Error = advice.Translate(f.Error)
+	}
 	body, kind := []byte(f.Error), "text/plain; charset=utf-8"
 	if !isOldClient(r) && strings.HasPrefix(r.URL.Path, "/v1/") {
 		body, _ = json.Marshal(f) // cannot fail for strings

@@ -1,0 +1,91 @@
+package server
+
+import (
+	"bytes"
+	"compress/gzip"
+	"html"
+	"io"
+	"net/http"
+	"regexp"
+	"strconv"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/advice"
+)
+
+var (
+	// pageAdvice matches the parts of the status page that give advice. The page escapes the user's data, which
+	// therefore cannot imitate these tags.
+	pageAdvice = regexp.MustCompile(`(?s)<section id="(?:verdict|memory|refusals|counters)".*?</section>|<p id="trouble".*?</p>`)
+
+	// pageText matches a tag and the text that follows it.
+	pageText = regexp.MustCompile(`<[^>]*>[^<]+`)
+)
+
+// translatePage returns a handler that serves the status page of h with its advice in the terms of gossipd.
+func translatePage(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/" {
+			h.ServeHTTP(w, r)
+			return
+		}
+		page := &bufferedResponse{ResponseWriter: w, status: http.StatusOK}
+		h.ServeHTTP(page, r)
+
+		text := page.body.Bytes()
+		if w.Header().Get("Content-Encoding") == "gzip" {
+			text = translateCompressed(text)
+		} else {
+			text = translateHTML(text)
+		}
+		w.Header().Set("Content-Length", strconv.Itoa(len(text)))
+		w.WriteHeader(page.status)
+		w.Write(text) // fails only if the client disconnected
+	})
+}
+
+// translateHTML translates the advice in the status page, except for the user's data, which the page encloses in
+// the element bdi.
+func translateHTML(page []byte) []byte {
+	return pageAdvice.ReplaceAllFunc(page, func(part []byte) []byte {
+		return pageText.ReplaceAllFunc(part, func(element []byte) []byte {
+			tag, escaped, _ := bytes.Cut(element, []byte(">"))
+			text := html.UnescapeString(string(escaped))
+			translated := advice.Translate(text)
+			if translated == text || bytes.HasPrefix(tag, []byte("<bdi")) {
+				return element
+			}
+			return []byte(string(tag) + ">" + html.EscapeString(translated))
+		})
+	})
+}
+
+// translateCompressed is like translateHTML for a page that is compressed with gzip. It returns a page that it cannot
+// read unchanged.
+func translateCompressed(page []byte) []byte {
+	r, err := gzip.NewReader(bytes.NewReader(page))
+	if err != nil {
+		return page
+	}
+	text, err := io.ReadAll(r)
+	if err != nil {
+		return page
+	}
+
+	// The level is valid, and writes to a buffer cannot fail.
+	var out bytes.Buffer
+	w, _ := gzip.NewWriterLevel(&out, gzip.BestSpeed)
+	w.Write(translateHTML(text))
+	w.Close()
+	return out.Bytes()
+}
+
+// A bufferedResponse holds back the status and the body of a response.
+type bufferedResponse struct {
+	http.ResponseWriter
+	status int
+	body   bytes.Buffer
+}
+
+func (b *bufferedResponse) WriteHeader(status int) { b.status = status }
+
+func (b *bufferedResponse) Write(text []byte) (int, error) { return b.body.Write(text) }
