@@ -109,3 +109,16 @@ func TestBackupOfKeysWithReservedPrefix(t *testing.T) {
 		a.want("PUT /v1/backup", `{"key":"node:8","text":"v"}`, http.StatusBadRequest, "reserved")
 	})
 }
+
+// TestBanAtKeyLimit checks that a ban that the node refuses is not reported as a success.
+func TestBanAtKeyLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", func(s *Server) {
+			withoutSeeds(s)
+			s.Config.Limits.Infos = 2 // the descriptor and one ban
+		})
+		a.want("PUT /v1/bar?node=7", "stolen", http.StatusOK, "")
+		a.want("PUT /v1/bar?node=8", "stolen", http.StatusServiceUnavailable, "--max-keys")
+		a.want("PUT /v1/bar?node=0", "stolen", http.StatusBadRequest, "not a valid node ID")
+	})
+}

@@ -42,7 +42,22 @@ func (s *Server) bar(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return struct{}{}, s.Node.Bar(s.nodeID(node), string(why))
+
+	// Bar only queues the ban, and a node at --max-keys then drops it. Put reports that, but would wait for a node that
+	// has not started. Only Bar rejects the ID 0.
+	id, status := s.nodeID(node), s.Node.Status()
+	if id == 0 || status.Incarnation == 0 {
+		return struct{}{}, s.Node.Bar(id, string(why))
+	}
+	err = s.Node.Put(r.Context(), banKey(id), why, nil)
+	if id == status.NodeID && errors.Is(err, gossip.ErrStopped) && s.barred(id) {
+		err = nil // the ban has stopped this node
+	}
+	return struct{}{}, withAdvice(err)
+}
+
+func banKey(id gossip.NodeID) string {
+	return gossip.MakeKey(gossip.KeyBarredPrefix, strconv.FormatUint(uint64(id), 10))
 }
 
 var errNotBarred = errors.New("the node is not banned: run \"gossipd list barred:\" to see the banned nodes")
@@ -61,7 +76,7 @@ func (s *Server) unbar(r *http.Request) (any, error) {
 }
 
 func (s *Server) barred(id gossip.NodeID) bool {
-	_, err := s.Node.GetInfo(gossip.MakeKey(gossip.KeyBarredPrefix, strconv.FormatUint(uint64(id), 10)))
+	_, err := s.Node.GetInfo(banKey(id))
 	return err == nil
 }
 
