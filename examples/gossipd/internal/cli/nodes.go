@@ -43,7 +43,8 @@ banned nodes and the reasons.`,
 				return nil
 			})
 			if errors.Is(err, errNoResponse) || errors.Is(err, errStopped) {
-				cmd.PrintErrln("The daemon has stopped because it was the banned node")
+				cmd.PrintErrln("The daemon has stopped because it was the banned node. " +
+					"It may not have sent the ban to its peers, so repeat this command on another node")
 				return nil
 			}
 			return err
