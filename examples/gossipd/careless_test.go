@@ -149,7 +149,8 @@ func TestNoAdviceAboutGo(t *testing.T) {
 	// The user's own data stays as it is.
 	const data = "raise Limits.Bytes"
 	p.want("", "put", "Limits.Bytes:x", data)
-	if resp, page := p.fetch("GET /", ""); resp.StatusCode != http.StatusOK || !strings.Contains(page, ">"+data+"<") || strings.Contains(page, "--max-bytes:") {
+	resp, page := p.fetch("GET /", "")
+	if resp.StatusCode != http.StatusOK || !strings.Contains(page, ">"+data+"<") || strings.Contains(page, "--max-bytes:") {
 		t.Errorf("the status page has status %d and changes the entry:\n%s", resp.StatusCode, page)
 	}
 	if out, _ := p.run("get", "Limits.Bytes"); !strings.Contains(out, "no such key: Limits.Bytes") {

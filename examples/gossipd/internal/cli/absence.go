@@ -28,7 +28,7 @@ func isLeaving(s api.Status) bool {
 	return s.SafeReason == api.ReasonLeaving || s.SafeReason == api.ReasonDraining
 }
 
-// whyLimited returns the limit because of which the node is missing keys, or "" if there is none.
+// whyLimited returns the limit because of which the node is missing keys, or "" if it is not.
 func whyLimited(s api.Status) string {
 	switch {
 	case s.Withheld > 0:
@@ -39,7 +39,7 @@ func whyLimited(s api.Status) string {
 	return ""
 }
 
-// whyIncomplete returns the reason why other nodes may have keys that the node lacks, or "" if there is none.
+// whyIncomplete returns the reason why other nodes may have keys that the node is missing, or "" if it has all.
 func whyIncomplete(s api.Status) string {
 	if why := whyLimited(s); why != "" || s.Ready && isLeaving(s) {
 		return why
@@ -47,7 +47,7 @@ func whyIncomplete(s api.Status) string {
 	return whyNotSafe(s)
 }
 
-// warnIfIncomplete prints the consequence and its reason if other nodes may have keys that the node lacks.
+// warnIfIncomplete prints the consequence and its reason if other nodes may have keys that the node is missing.
 func (c *client) warnIfIncomplete(cmd *cobra.Command, consequence string) {
 	if s, err := c.ready(cmd.Context(), 0); err == nil && whyIncomplete(s) != "" {
 		cmd.PrintErrln(consequence + ": " + whyIncomplete(s))

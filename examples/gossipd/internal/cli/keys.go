@@ -75,7 +75,7 @@ printed as a JSON string.`,
 	return cmd
 }
 
-// list prints the entries that match query, and reports whether there are none.
+// list prints the entries that match query, and reports whether the list is empty.
 func (c *client) list(cmd *cobra.Command, query url.Values, keysOnly bool) (isEmpty bool, err error) {
 	switch {
 	case keysOnly:

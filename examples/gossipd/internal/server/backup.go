@@ -120,7 +120,7 @@ func writeBackupLine(w io.Writer, line backupLine, value []byte) error {
 func (s *Server) restore(r *http.Request) (any, error) {
 	query := r.URL.Query()
 	prefix, overwrite, undelete := query.Get("prefix"), query.Get("overwrite") == "true", query.Get("undelete") == "true"
-	// With undelete, missing keys are rewritten with the current time. A node that lacks some of the data would do that
+	// With undelete, missing keys are rewritten with the current time. A node without all of the data would do that
 	// for keys that it has not received, and would overwrite their newer values, as only overwrite may.
 	if undelete && overwrite {
 		if err := s.requireCaughtUp(); err != nil {
