@@ -45,7 +45,9 @@ func TestReadyWithoutData(t *testing.T) {
 	const wayOut = "gossipd bootstrap"
 	c.fails("export config:", "keys may be missing", wayOut)
 	c.fails("import --undelete "+backup, "nothing was imported", wayOut)
-	c.fails("delete --prefix config:", "more keys may remain", wayOut)
+	if out, code := c.run("delete", "--prefix", "config:"); code != 0 || !strings.Contains(out, wayOut) {
+		t.Errorf("gossipd delete --prefix: exit status %d, %q, want 0 and a warning", code, out)
+	}
 	if resp, text := c.fetch("GET /v1/backup", ""); resp.StatusCode != http.StatusServiceUnavailable || !strings.Contains(text, wayOut) {
 		t.Errorf("GET /v1/backup: status %d, %s, want 503 and %q", resp.StatusCode, text, wayOut)
 	}

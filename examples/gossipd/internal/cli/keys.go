@@ -227,7 +227,7 @@ func deleteCommand(c *client) *cobra.Command {
 Reserved keys are never deleted. If --stored or --replicas fails, the deletion is not undone.
 
 If this node does not have KEY, the command fails, but still deletes the key on all nodes, because a write through
-another node may be on its way. --prefix and --all delete only the keys that this node has. They fail afterward if
+another node may be on its way. --prefix and --all delete only the keys that this node has. They warn if
 it may not have the cluster's data (see "gossipd check --safe").`,
 		Example: `  gossipd delete color
   gossipd delete --prefix job:`,

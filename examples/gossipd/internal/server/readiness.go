@@ -80,8 +80,8 @@ var (
 	errNotSafe = errors.New("this node may be missing keys")
 )
 
-// requireCaughtUp returns errNotReady if the node has not caught up with the cluster since it started. It suits only
-// the choice of an error. A request that would act on the absence of a key must use requireData instead.
+// requireCaughtUp returns errNotReady if the node has not caught up with the cluster since it started. A request
+// that would act on the absence of a key must use requireData instead.
 func (s *Server) requireCaughtUp() error {
 	if s.Node.Status().CaughtUp {
 		return nil
@@ -129,6 +129,20 @@ func (s *Server) warnIfLimited(h http.Handler) http.Handler {
 		if err := s.requireRoom(); err != nil {
 			w.Header().Add(warningHeader, err.Error())
 		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+// warnIfUnsafe is like warnIfLimited, but also warns if the node has caught up without being safe. It is for a request
+// that does no harm on such a node, but may leave work undone.
+func (s *Server) warnIfUnsafe(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		why := notSafe(s.Node, true)
+		if why == "" || s.wasSafe.Load() || s.requireCaughtUp() != nil || s.requireRoom() != nil {
+			s.warnIfLimited(h).ServeHTTP(w, r)
+			return
+		}
+		w.Header().Add(warningHeader, fmt.Sprintf("%v: %s", errNotSafe, why))
 		h.ServeHTTP(w, r)
 	})
 }

@@ -153,7 +153,7 @@ func (s *Server) handler() http.Handler {
 	route("PUT /v1/bar", jsonHandler(s.bar), "node")
 	route("DELETE /v1/bar", jsonHandler(s.unbar), "node")
 	route("GET /v1/infos", http.HandlerFunc(s.list), "prefix")
-	route("DELETE /v1/infos", s.warnIfLimited(jsonHandler(s.deleteAll)), "prefix", "all", "stored", "replicas", "timeout")
+	route("DELETE /v1/infos", s.warnIfUnsafe(jsonHandler(s.deleteAll)), "prefix", "all", "stored", "replicas", "timeout")
 	route("GET /v1/keys", http.HandlerFunc(s.keys), "prefix")
 	route("GET /v1/backup", s.warnIfLimited(http.HandlerFunc(s.export)), "prefix")
 	route("PUT /v1/backup", jsonHandler(s.restore), "prefix", "overwrite", "undelete")

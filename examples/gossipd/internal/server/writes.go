@@ -249,7 +249,7 @@ const deleteBatch = 1024
 // not acknowledged, deleteAll deletes the remaining keys without waiting and then returns the error.
 //
 // A tombstone names one key, so deleteAll cannot delete a key that has not arrived. It therefore fails, after it has
-// deleted the keys that it found, if the node may never have received the cluster's data.
+// deleted the keys that it found, if the node has not caught up. See also warnIfUnsafe.
 func (s *Server) deleteAll(r *http.Request) (any, error) {
 	ctx, query := r.Context(), r.URL.Query()
 	prefix := query.Get("prefix")
@@ -260,7 +260,7 @@ func (s *Server) deleteAll(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	unsafe := s.requireData(ctx) // before the snapshot, because the data may arrive during the deletions
+	behind := s.requireCaughtUp() // before the snapshot, because the data may arrive during the deletions
 	if err := s.reserveSnapshot(r, listedKeyCost); err != nil {
 		return nil, err
 	}
@@ -286,8 +286,8 @@ func (s *Server) deleteAll(r *http.Request) (any, error) {
 			}
 		}
 	}
-	if unsafe != nil {
-		return nil, fmt.Errorf("more keys may remain (deleted so far: %d): %w", len(keys), unsafe)
+	if behind != nil {
+		return nil, fmt.Errorf("more keys may remain (deleted so far: %d): %w", len(keys), behind)
 	}
 	if len(keys) == 0 && want.Written != (api.Written{}) {
 		// The client may be retrying deletions that were never confirmed. The disk and the peers acknowledge a
