@@ -47,7 +47,8 @@ type Stats struct {
 	// case deleted keys may reappear. It is incremented when this node starts from a Store that was last written
 	// longer ago than the retention period, and when it receives an unknown entry that is older than a tombstone it
 	// has garbage-collected or evicted. The second case is counted at most 24 times per [Timers.TombstoneTTL].
-	// It is also incremented when this node finds that it has missed withdrawals that its peers have evicted.
+	// It is also incremented when this node finds that it has missed withdrawals that its peers have evicted, or
+	// that expired while its machine was suspended.
 	RetentionExceeded uint64
 
 	// VersionsBlocked counts the local writes with a [WriteOptions.Version] that had no effect because the key has a

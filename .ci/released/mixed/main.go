@@ -17,7 +17,7 @@
 // in its cluster and finds it among silent seeds, that live members survive the deletion of their descriptors, that revisions,
 // repairs and announcements work through it, and that a call to it fails with the right error.
 // Since release 4, it also checks calls, events and counters: between the builds, with dial-only nodes,
-// across an upgrade, on hundreds of topics, and while the current build shuts down.
+// across an upgrade and a rollback, on topics with aliases, on hundreds of topics, and while the current build shuts down.
 // Since release 5, it checks that both builds share a rate limit.
 // Since release 7, it checks that both builds restore and hide each other's announcements, and that an upgrade and
 // its rollback make no more users appear offline than a rolling restart does.
