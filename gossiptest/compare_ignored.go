@@ -17,6 +17,9 @@ import (
 // transformation, protocmp's options would stop working. InfoOptions therefore first lets go-cmp compare two samples of
 // the struct, and observes which fields the test ignores. It clears those fields in copies of the real values, which it
 // then transforms as usual. A test that ignores no field is not affected.
+//
+// The test's comparers also apply to the samples, and may rely on the form of a value, such as an address. The samples
+// therefore have the real values in all fields that those comparers get in any case.
 
 // A survey finds the fields that a test ignores. It is the first field of a transformed value, so go-cmp completes it before
 // it visits the others. Each comparison has its own survey, so that goroutines can share the options.
@@ -41,6 +44,7 @@ func (*survey) Equal(*survey) bool { return true }
 type trialResult struct {
 	passes    int  // the passes that have begun
 	isEntered bool // go-cmp has reached the fields, so no option has decided on the struct as a whole
+	isOpened  bool // go-cmp has looked inside the field, so no option has decided on the field as a whole
 	isPaired  bool
 }
 
@@ -95,13 +99,39 @@ func onlyField(v any, f reflect.StructField) any {
 // begin resets s, and returns the trials for go-cmp to compare.
 func (s *survey) begin() any {
 	s.results = make([]trialResult, 2*len(s.plan.fields))
-	return s.plan.trials
+
+	planned := reflect.ValueOf(s.plan.trials)
+	trials := reflect.New(planned.Type()).Elem()
+	for i := range planned.NumField() {
+		array := planned.Field(i).Interface().(trialArray)
+		for k := 1; k < len(array); k++ {
+			array[k].Sample = s.withRealValues(array[k].Sample)
+			array[k].Copy = array[k].Sample
+		}
+		trials.Field(i).Set(reflect.ValueOf(array))
+	}
+	return trials.Interface()
+}
+
+// withRealValues returns a copy of sample with the subject's strings, bytes, numbers and booleans. The other fields keep
+// their values, because the transformation hides them from a test's comparers, which may not expect nil.
+func (s *survey) withRealValues(sample any) any {
+	v := reflect.New(reflect.TypeOf(sample)).Elem()
+	v.Set(reflect.ValueOf(sample))
+	for i := range v.NumField() {
+		f := v.Type().Field(i)
+		isComposite := slices.Contains([]reflect.Kind{reflect.Struct, reflect.Pointer, reflect.Slice}, f.Type.Kind())
+		if f.IsExported() && (!isComposite || f.Type == reflect.TypeFor[[]byte]()) {
+			v.Field(i).Set(s.subject.FieldByName(f.Name))
+		}
+	}
+	return v.Interface()
 }
 
 // needsTrial reports whether trial i can affect the comparison with other. Trials are slow, and most are not needed.
 func (s *survey) needsTrial(i int, other *survey) bool {
 	if isControl := i%2 == 1; isControl {
-		return s.results[i-1].isPaired
+		return s.results[i-1].isEquated()
 	}
 	name := s.plan.fields[i/2]
 	return !equal.Values(s.subject.FieldByName(name).Interface(), other.subject.FieldByName(name).Interface())
@@ -111,7 +141,7 @@ func (s *survey) needsTrial(i int, other *survey) bool {
 func (s *survey) ignored() (fields []string) {
 	for i := 0; i < len(s.results); i += 2 {
 		trial, control := s.results[i], s.results[i+1]
-		if trial.isEntered && trial.isPaired && !control.isPaired {
+		if trial.isEntered && trial.isEquated() && !control.isEquated() {
 			fields = append(fields, s.plan.fields[i/2])
 		}
 	}
@@ -163,7 +193,7 @@ func steerTrial(p gocmp.Path) (ignore bool) {
 	)
 	start := stepOf[*survey](p)
 	depth := len(p) - 1 - start
-	if start < 0 || depth != trialStep && depth != sampleStep && depth != fieldStep {
+	if start < 0 || depth != trialStep && depth != sampleStep && depth != fieldStep && depth != fieldStep+1 {
 		return false
 	}
 	trial, ok := p[start+trialStep].(gocmp.StructField)
@@ -177,6 +207,10 @@ func steerTrial(p gocmp.Path) (ignore bool) {
 	}
 
 	r := &s.results[i]
+	if depth > fieldStep {
+		r.isOpened = true
+		return true
+	}
 	switch step := p.Last().(type) {
 	case gocmp.StructField:
 		r.isEntered = true
@@ -186,6 +220,10 @@ func steerTrial(p gocmp.Path) (ignore bool) {
 	}
 	return false
 }
+
+// isEquated reports whether an option has accepted the two values of the field. go-cmp also pairs values that are merely
+// similar, but it has to open them to find that out.
+func (r *trialResult) isEquated() bool { return r.isPaired && !r.isOpened }
 
 // visit records that go-cmp compares the elements ix and iy of two trialArrays, and reports whether it must ignore them.
 // An index of -1 means that the other element has no counterpart.

@@ -59,7 +59,7 @@ func surveyMember(m members.Member) *comparedMember {
 	return compared
 }
 
-// memberPlan returns the plan for members. The samples are too far apart for a tolerant comparer to equate their fields.
+// memberPlan returns the plan for members. The times are too far apart for a tolerant comparer to equate them.
 var memberPlan = sync.OnceValue(func() *surveyPlan {
 	a := members.Member{NodeID: 1, Name: "a", Zone: "a", Network: "tcp", Address: "192.0.2.1:1", State: members.StateAlive,
 		Since: time.Unix(1, 0)}

@@ -3,6 +3,7 @@ package cmptest_test
 import (
 	"bytes"
 	"fmt"
+	"net/netip"
 	"reflect"
 	"slices"
 	"strings"
@@ -215,4 +216,28 @@ func TestUpgradeSteps(t *testing.T) {
 	if !cmp.Equal(event{Sender: received.Sender, Seq: 1}, received, bySeq) {
 		t.Error("without InfoOptions, the comparer for events does not apply")
 	}
+}
+
+// TestComparersGetRealValues uses options that rely on the form of the test's own values, and panic on any other.
+func TestComparersGetRealValues(t *testing.T) {
+	onField := func(name string, opt cmp.Option) cmp.Option {
+		return cmp.FilterPath(func(p cmp.Path) bool { return p.Last().String() == "."+name }, opt)
+	}
+	sameHost := onField("Address", cmp.Comparer(func(a, b string) bool {
+		return netip.MustParseAddrPort(a).Addr() == netip.MustParseAddrPort(b).Addr()
+	}))
+	deployment := onField("Name", cmp.Transformer("Deployment", func(pod string) string { return pod[:strings.LastIndex(pod, "-")] }))
+	sameVersion := cmp.Comparer(func(a, b []byte) bool { return a[len("version ")] == b[len("version ")] })
+	withMeta := func(meta string) *descriptor { return &descriptor{Meta: []byte(meta)} }
+
+	checkComparisons(t, []comparison{
+		{"same host", members.Member{Address: "10.0.0.1:1"}, members.Member{Address: "10.0.0.1:2"}, sameHost, true},
+		{"other host", members.Member{Address: "10.0.0.1:1"}, members.Member{Address: "10.0.0.2:1"}, sameHost, false},
+		{"same deployment", members.Member{Name: "web-1"}, members.Member{Name: "web-2"}, deployment, true},
+		{"other deployment", members.Member{Name: "web-1"}, members.Member{Name: "db-1"}, deployment, false},
+		{"same version", withMeta("version 1.1"), withMeta("version 1.2"), sameVersion, true},
+		{"other version", withMeta("version 1.1"), withMeta("version 2.1"), sameVersion, false},
+		{"similar metadata", withMeta("version 1.1"), withMeta("version 1.2"), cmp.Options{}, false},
+		{"similar metadata ignored", withMeta("version 1.1"), withMeta("version 1.2"), cmpopts.IgnoreFields(descriptor{}, "Meta"), true},
+	})
 }
