@@ -88,15 +88,17 @@ var phrases = []string{
 var (
 	replacer = strings.NewReplacer(phrases...)
 
-	// quoted matches a string that a message quotes, such as a key or the name of a node.
-	quoted = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
+	// userData matches a string that a message quotes, such as a key or the name of a node. It also matches what other
+	// packages report without quotes: a word of a path, and a flag that is spelled like a field.
+	userData = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|[^\s"]*[/\\][^\s"]*|--[A-Z][^\s"]*`)
 )
 
-// Translate returns text in the terms of gossipd. It leaves quoted strings unchanged, because they are the user's data.
+// Translate returns text in the terms of gossipd. It leaves quoted strings and paths unchanged, because they are the
+// user's data.
 func Translate(text string) string {
 	var out strings.Builder
 	done := 0
-	for _, at := range quoted.FindAllStringIndex(text, -1) {
+	for _, at := range userData.FindAllStringIndex(text, -1) {
 		out.WriteString(replacer.Replace(text[done:at[0]]))
 		out.WriteString(text[at[0]:at[1]])
 		done = at[1]

@@ -20,6 +20,18 @@ func TestTranslateKeepsQuotedData(t *testing.T) {
 	}
 }
 
+func TestTranslateKeepsPathsAndFlags(t *testing.T) {
+	for _, data := range []string{
+		"/etc/MaxTopics/gossipd.yaml", "/srv/the Storefront.jsonl", `C:\AllowPlaintext\key`, "MaxPayload/backup", "--AllowPlaintext",
+		`key="a/b Limits.Key"`,
+	} {
+		text, want := "cannot use "+data+": raise Limits.Bytes", "cannot use "+data+": raise --max-bytes"
+		if got := Translate(text); got != want {
+			t.Errorf("Translate(%q) = %q, want %q", text, got, want)
+		}
+	}
+}
+
 // goAdvice matches advice to use a name of the Go API.
 var goAdvice = regexp.MustCompile(`\b([Rr]aise|[Ll]ower|[Ss]et|[Uu]se|call|correct|remove|Keep|through|with|write|in) ` +
 	`(its |5 \* )?([A-Za-z]+\.[A-Z]\w+|[A-Z][a-z]+[A-Z]\w+|Announce|Bar|Forget|Leave|Put|Run)\b`)
