@@ -28,7 +28,7 @@ if it is missing, the backup is truncated.
 
 If this node may not have the cluster's data (see "gossipd check --safe"), export writes the keys that the node
 has and then fails. If the node has caught up, but is missing keys because of --max-value or --max-bytes, export
-prints a warning to standard error and still exits with status 0.`,
+prints a warning to standard error and still exits with status 0, unless the node is not safe and has no keys.`,
 		Example: `  gossipd export >backup.jsonl`,
 		Args:    args(0, 1),
 		RunE:    c.export,

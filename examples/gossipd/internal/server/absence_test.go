@@ -80,6 +80,9 @@ func TestUndeleteBesideOversizedValue(t *testing.T) {
 		time.Sleep(10 * time.Second)
 
 		b.want("PUT /v1/backup?undelete=true", backupOf("old", -time.Hour), http.StatusServiceUnavailable, "--max-value")
+		c := startDaemon(t, network, "c", func(s *Server) { s.Config.Limits.Value = 1024 })
+		time.Sleep(10 * time.Second)
+		c.want("GET /v1/backup", "", http.StatusServiceUnavailable, "--max-value") // it is not safe, and has no key
 		b.want("PUT /v1/backup", backupOf("old", -time.Hour), http.StatusOK, "")
 		settle()
 		a.want("GET /v1/info?key=k", "", http.StatusOK, current)

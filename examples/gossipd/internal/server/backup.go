@@ -50,6 +50,9 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	unsafe := s.requireData(r.Context())
+	if unsafe == nil {
+		unsafe = s.requireKeysOrSafe(prefix)
+	}
 	if isCommand := r.UserAgent() == api.UserAgent || isOldClient(r); unsafe != nil && !isCommand {
 		writeError(w, r, unsafe.Error(), statusCode(unsafe))
 		return
@@ -63,7 +66,7 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 	out := api.ASCIIWriter{W: w}
 	n := 0
 	for key, i := range s.Node.Infos(prefix) {
-		if isSystemKey(key) || i.Announced {
+		if !isBackedUp(key, i) {
 			continue
 		}
 		line := backupLine{Key: key, Written: backupTime{i.Stamp}}
@@ -82,6 +85,23 @@ func (s *Server) export(w http.ResponseWriter, r *http.Request) {
 		panic(http.ErrAbortHandler)
 	}
 }
+
+// requireKeysOrSafe returns an error that wraps errNotSafe if the node is not safe and a backup of prefix would be empty. A
+// node that exceeds its limits gives only that as its reason, although it may also have reached no node that has the data.
+func (s *Server) requireKeysOrSafe(prefix string) error {
+	why := notSafe(s.Node, true)
+	if why == "" || s.wasSafe.Load() {
+		return nil
+	}
+	for key, info := range s.Node.Infos(prefix) {
+		if isBackedUp(key, info) {
+			return nil
+		}
+	}
+	return fmt.Errorf("%w: %s", errNotSafe, why)
+}
+
+func isBackedUp(key string, info gossip.Info) bool { return !isSystemKey(key) && !info.Announced }
 
 // systemKey matches the reserved keys that nodes use, apart from those of events.
 var systemKey = regexp.MustCompile(`^((node|duplicate|barred):\d+|suspect:\d+:-?\d+|cluster-id|sentinel|network-uptime|system-db)$`)
