@@ -46,8 +46,13 @@ type fetcher struct {
 	// limiters that have only each other's snapshots, the oldest therefore warns.
 	hasBuckets bool
 
-	// hasMissedSource says that a call of this search has failed whose member may have had buckets that are missing here.
-	hasMissedSource bool
+	// isComplete says that the limiter has adopted a complete snapshot. Only that makes up for a member that has failed to
+	// answer, because the source of an incomplete one may be missing the same buckets.
+	isComplete bool
+
+	// missed holds the runs that have failed a call of this search and not answered since, if they may have buckets that are
+	// missing here.
+	missed map[run]bool
 }
 
 // A run is an incarnation of a member.
@@ -60,7 +65,7 @@ type run struct {
 // another on its node.
 func (l *Limiter) fetch(hasBuckets bool) {
 	f := &fetcher{Limiter: l, source: math.MaxUint64, lacking: make(map[gossip.NodeID]uint64), timeout: minFetchTimeout,
-		hasBuckets: hasBuckets}
+		hasBuckets: hasBuckets, isComplete: hasBuckets}
 	f.gate()
 	if l.g.WaitCaughtUp(l.ctx) != nil {
 		return // the limiter is closed, or the node has stopped
@@ -69,7 +74,7 @@ func (l *Limiter) fetch(hasBuckets bool) {
 	_ = l.g.Sync(l.ctx) // brings the view up to date; otherwise the watch reports the members later
 	changes := l.view.Watch(l.ctx)
 	f.search()
-	if !f.hasBuckets && !f.hasMissedSource {
+	if !f.hasBuckets && len(f.missed) == 0 {
 		if id := l.findNotice(); id != 0 {
 			l.warnOfLostBuckets(id)
 		}
@@ -122,7 +127,8 @@ func (f *fetcher) checkDeparture(id gossip.NodeID) {
 
 // search asks the candidates, and repeats that if necessary. It warns if a member keeps failing, or is gone and has no substitute.
 func (f *fetcher) search() {
-	f.err, f.hasMissedSource = nil, false
+	f.err = nil
+	f.missed = make(map[run]bool)
 	for attempt := 1; !f.askCandidates(); attempt++ {
 		if attempt == fetchAttempts {
 			f.warnOfFailedCopy(f.err)
@@ -132,7 +138,7 @@ func (f *fetcher) search() {
 			return
 		}
 	}
-	if f.hasMissedSource && !f.hasBuckets {
+	if len(f.missed) > 0 && !f.isComplete {
 		f.warnOfFailedCopy(f.err)
 	}
 }
@@ -158,11 +164,14 @@ func (f *fetcher) askCandidates() (isOver bool) {
 		if i == len(runs)-1 {
 			timeout = maxFetchTimeout
 		}
+		delete(f.missed, r)
 		switch found, isComplete, err := f.ask(r, timeout); {
 		case err != nil:
 			isOver, f.err = false, err
 			// Only the fetcher sets hasFetched, so it needs no lock to read it.
-			f.hasMissedSource = f.hasMissedSource || !f.hasFetched || f.source == math.MaxUint64 && f.isOlder(r)
+			if !f.hasFetched || f.source == math.MaxUint64 && f.isOlder(r) {
+				f.missed[r] = true
+			}
 		case !found:
 			f.lacking[r.id] = r.incarnation
 		case isComplete:
@@ -190,6 +199,7 @@ func (f *fetcher) ask(r run, timeout time.Duration) (found, isComplete bool, err
 	}
 	f.adopt(s, f.now()-began)
 	f.hasBuckets = f.hasBuckets || s.isComplete || f.isOlder(r)
+	f.isComplete = f.isComplete || s.isComplete
 	return true, s.isComplete, nil
 }
 

@@ -125,6 +125,24 @@ func TestDeployKeepsBucketsOrWarns(t *testing.T) {
 	}
 }
 
+// Two new nodes both miss the copy. Whichever gives up last gets a complete snapshot from the other, so the first must warn.
+func TestSuccessorsThatBothMissTheCopyWarn(t *testing.T) {
+	gossiptest.RunSeeds(t, 6, func(s *gossiptest.Sim) { // the seed decides which node gives up first
+		s.SkipCheck()
+		d := newDeploy(s, 3, 10_000)
+		must(s, d.Stop(1))
+		d.inject(fault.Fault{Kind: fault.LinkRate, Nodes: []int{0}, To: []int{1, 2}, Amount: 11 * float64(d.tenants) / 10})
+		d.Start(1)
+		d.startUntilReady(2)
+		s.RunFor(500 * time.Millisecond)
+		d.shutDown(0, 0)
+		s.RunFor(20 * time.Second)
+
+		problems := len(hook.Of(d.App(1).Gossip).Problems()) + len(hook.Of(d.App(2).Gossip).Problems())
+		d.wantCount("problems", problems, 1, 2)
+	})
+}
+
 // The old node is gone before the new ones create their limiters, so they have nobody to ask except each other.
 func TestLimiterThatComesTooLateWarns(t *testing.T) {
 	for name, leave := range map[string]func(d *deploy){
@@ -290,6 +308,25 @@ func TestNoWarningWithoutLoss(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The first limiter of a cluster asks a member that is briefly paused, and learns from its second call that it has no buckets.
+func TestMemberThatAnswersLateCausesNoWarning(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		d := newDeploy(s, 3, 0)
+		d.isLate = true
+		for i := range d.Len() {
+			d.restart(i)
+			s.RunFor(2 * time.Second)
+		}
+
+		s.Faults(fault.Fault{Kind: fault.Pause, Nodes: []int{0}, At: s.Now(), For: 1500 * time.Millisecond})
+		s.RunFor(time.Millisecond)
+		d.App(d.fresh).limiter = newLimiter(s, d.App(d.fresh).Gossip, "api", 10, day)
+		s.RunFor(15 * time.Second)
+		d.wantCount("requests", d.requests(), 3, 3)
+		d.wantWarning(d.fresh, "")
+	})
 }
 
 // The first node of a cluster has never had a source, so it asks every member that joins. Such a member has nothing that it lacks.
