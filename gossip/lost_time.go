@@ -17,33 +17,47 @@ const (
 // The evidence is the lead of the peers' wall clocks over the local monotonic clock, which grows by the time slept. The local
 // wall clock would not do, because it may stand still too, and be set at any later time.
 type lostTime struct {
-	// The latest trusted ping came from the process instance, at the monotonic time heardAt. That is 0 before the first one.
+	// The latest trusted ping came from the process instance, which was last heard at the monotonic time heardAt. That is 0
+	// before the first one.
 	instance uint64
 	heardAt  int64
 
 	// lead is the highest lead of a trusted ping, in nanoseconds. A lower one means that the ping was delayed, or that a clock is behind.
 	lead int64
+
+	// excess is how far the latest ping of instance was ahead of lead, if this node's clock did not confirm it.
+	excess time.Duration
 }
 
 // notePing records a ping that arrived on k at the monotonic time now. The arguments theirs and ours are the wall times of the
 // peer and of this node, in nanoseconds. It reports whether withdrawals may have expired while this node was suspended.
 func (t *lostTime) notePing(k *link, now, theirs, ours int64) (missedWithdrawals bool) {
+	// A peer's clock may simply be wrong, so it needs confirmation. A node with one peer cannot correct its own clock,
+	// and relies on that peer having been right before.
+	isConfirmed := time.Duration(theirs-ours).Abs() <= clockAgreement
+	if !isConfirmed && k.instance != t.instance {
+		return false
+	}
+
 	lead := theirs - now
 	lost := time.Duration(lead - t.lead)
+	if !isConfirmed {
+		lost -= t.excess
+	}
 	absence := time.Duration(now-t.heardAt) + lost
 	isNewLink := t.heardAt != 0 && k.openedAt >= t.heardAt // a link that has survived proves that only a clock was set
 	missedWithdrawals = isNewLink && lost >= leastLostTime && absence >= announcedTTL
 
-	// A peer's clock may simply be wrong, so it needs confirmation. A node with one peer cannot correct its own clock,
-	// and relies on that peer having been right before.
-	isConfirmed := time.Duration(theirs-ours).Abs() <= clockAgreement
-	if !isConfirmed && !(missedWithdrawals && k.instance == t.instance) {
+	if !isConfirmed && !missedWithdrawals {
+		if t.heardAt != 0 {
+			t.heardAt, t.excess = now, max(0, time.Duration(lead-t.lead))
+		}
 		return false
 	}
 	if t.heardAt == 0 || lead > t.lead {
 		t.lead = lead
 	}
-	t.instance, t.heardAt = k.instance, now
+	t.instance, t.heardAt, t.excess = k.instance, now, 0
 	return missedWithdrawals
 }
 

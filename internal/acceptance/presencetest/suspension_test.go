@@ -116,6 +116,7 @@ func TestMemberIsSuspendedWhileUsersLogOut(t *testing.T) {
 				f.connect(0, "online:stays", 10)
 				f.s.RunFor(5 * time.Second)
 
+				resumesAt := f.s.Now() + tt.asleep
 				f.inject(fault.Fault{Kind: fault.Pause, Nodes: []int{1}, For: tt.asleep})
 				f.s.RunFor(time.Minute)
 				leave()
@@ -125,7 +126,7 @@ func TestMemberIsSuspendedWhileUsersLogOut(t *testing.T) {
 				if tt.offline > 0 {
 					f.Partition(1)
 				}
-				f.s.RunFor(tt.asleep - time.Minute - time.Millisecond)
+				f.s.RunFor(resumesAt - f.s.Now() - time.Millisecond)
 				if !tt.monoRuns {
 					laptop.slept.Store(int64(tt.asleep))
 				}
@@ -192,6 +193,33 @@ func TestWrongClockIsNoSuspension(t *testing.T) {
 				flap()
 				f.wantCount(0, "online:", 10)
 				f.wantWarned(false, false, false)
+			})
+		})
+	}
+}
+
+// With only one peer, a pod cannot tell whose clock is wrong. It has heard from that peer since the clock was set, though.
+func TestWrongClockOfOnlyPeerIsNoSuspension(t *testing.T) {
+	for name, tt := range map[string]struct{ ahead, wait time.Duration }{
+		"far ahead":               {ahead: 2 * time.Hour, wait: time.Minute},
+		"slightly ahead for long": {ahead: 40 * time.Second, wait: 61 * time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if tt.wait > time.Hour {
+				nodetest.SkipIfShort(t, "simulates an hour")
+			}
+			play(t, 2, nil, func(f fleet) {
+				f.connect(0, "online:", 10)
+				f.s.RunFor(time.Minute)
+				f.inject(fault.Fault{Kind: fault.Clock, Nodes: []int{0}, Amount: tt.ahead.Seconds(), For: 2 * time.Hour})
+				f.s.RunFor(tt.wait)
+
+				f.Partition(1)
+				f.s.RunFor(time.Minute)
+				f.Heal()
+				f.wantCount(time.Minute, "online:", 10)
+				f.s.RunFor(time.Minute)
+				f.wantWarned(false, false)
 			})
 		})
 	}
