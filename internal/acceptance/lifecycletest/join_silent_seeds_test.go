@@ -180,6 +180,30 @@ func TestSearchOfSeedsIgnoresAnotherCluster(t *testing.T) {
 	})
 }
 
+// On a short list, the dials to join reach every seed. A probe that comes first must not hide that the cluster ID is wrong.
+func TestSearchOfSeedsDoesNotHideWrongClusterID(t *testing.T) {
+	const client = 5
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		c := newSubnet(s, client+1, gossiptest.NetworkModel{}, func(host int, cfg *gossip.Config) {
+			if host == client {
+				cfg.ClusterID = "misspelled"
+			} else {
+				cfg.ClusterID, cfg.Resolvers = "production", nil
+			}
+		})
+		silence(s, 1, client)
+		c.Start(0)
+		for start := range 20 {
+			s.RunFor(time.Second)
+			c.Start(client)
+			if joined, err := c.App(client).WaitJoined(s.Context()); !errors.Is(err, gossip.ErrOtherCluster) {
+				s.Errorf("start %d: WaitJoined = %t, %v, want ErrOtherCluster", start, joined, err)
+			}
+			c.Crash(client)
+		}
+	})
+}
+
 // In a cold start over a slow network, every seed is alive. Probes would only add to the load.
 func TestColdStartDoesNotSearchSeeds(t *testing.T) {
 	nodetest.SkipIfShort(t, "starts 50 nodes")
