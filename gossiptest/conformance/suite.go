@@ -173,7 +173,7 @@ type trial struct {
 
 	// diagnose, if not nil, is called on the test's goroutine after the case has failed, or hung if symptom is nil. It returns
 	// a violation that explains the failure better than the case's own check, and the rule for it, or else nil.
-	diagnose func(symptom error) (cause error, rule string)
+	diagnose func(symptom error) (rule string, cause error)
 }
 
 // newTrial returns a new trial. It must be called on the goroutine that will call trial.try.
@@ -311,7 +311,7 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 // failure returns the error for a case whose check has failed with err.
 func (tr *trial) failure(name string, err error) error {
 	if tr.diagnose != nil {
-		if cause, rule := tr.diagnose(err); cause != nil {
+		if rule, cause := tr.diagnose(err); cause != nil {
 			return fmt.Errorf("%s: %w\nrule: %s", name, cause, rule)
 		}
 	}
@@ -321,7 +321,7 @@ func (tr *trial) failure(name string, err error) error {
 // hang returns the error for a hung case, including the stacks of the calls that do not return.
 func (tr *trial) hang(name, rule, why string) *hangError {
 	if tr.diagnose != nil {
-		if cause, broken := tr.diagnose(nil); cause != nil {
+		if broken, cause := tr.diagnose(nil); cause != nil {
 			why, rule = fmt.Sprintf("%s, because %v", why, cause), broken
 		}
 	}

@@ -55,12 +55,12 @@ func provokeAccept(ts []transport.Transport) {
 
 // diagnoseAccept returns a function for trial.diagnose that blames the first of ts whose Accept has failed. The elements
 // of ts are countedTransports, and caseRule is the rule of the case.
-func diagnoseAccept(ts []transport.Transport, caseRule string) func(symptom error) (error, string) {
+func diagnoseAccept(ts []transport.Transport, caseRule string) func(symptom error) (string, error) {
 	rule := strangersRule
 	if caseRule == retryRule { // the case has caused the other kind of error that Accept must not return
 		rule = retryRule
 	}
-	return func(symptom error) (error, string) {
+	return func(symptom error) (string, error) {
 		if symptom != nil {
 			provokeAccept(ts)
 		}
@@ -72,12 +72,12 @@ func diagnoseAccept(ts []transport.Transport, caseRule string) func(symptom erro
 			cause := fmt.Errorf("Transport.Accept at transport %d failed although the transport was not closed: %w", i, *failed)
 			switch {
 			case symptom == nil:
-				return cause, rule
+				return rule, cause
 			case errors.Is(symptom, *failed) && strings.Contains(symptom.Error(), "Accept"): // the case has reported it
-				return symptom, rule
+				return rule, symptom
 			}
-			return fmt.Errorf("%w\nthe case then failed: %w", cause, symptom), rule
+			return rule, fmt.Errorf("%w\nthe case then failed: %w", cause, symptom)
 		}
-		return nil, ""
+		return "", nil
 	}
 }
