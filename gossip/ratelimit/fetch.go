@@ -16,8 +16,8 @@ import (
 
 const (
 	// The timeout of a call starts short, because the member may have crashed. It doubles whenever it expires, because
-	// the network may be slow. A call to the last candidate has the longest timeout, because no other member could answer
-	// instead, and a member that has begun to shut down would refuse a second call.
+	// the network may be slow. A call has the longest timeout if no other member could answer instead, because a member that
+	// has begun to shut down would refuse a second call. A member that is younger than this node is no substitute.
 	minFetchTimeout = time.Second
 	maxFetchTimeout = 32 * time.Second
 
@@ -161,7 +161,8 @@ func (f *fetcher) askCandidates() (isOver bool) {
 			break
 		}
 		timeout := f.timeout
-		if i == len(runs)-1 {
+		isLastSource := i == len(runs)-1 || f.isOlder(r) && !f.isOlder(runs[i+1])
+		if isLastSource && isOver {
 			timeout = maxFetchTimeout
 		}
 		delete(f.missed, r)
@@ -180,6 +181,9 @@ func (f *fetcher) askCandidates() (isOver bool) {
 		default:
 			incomplete = append(incomplete, r)
 		}
+	}
+	if len(f.missed) > 0 && len(incomplete) > 0 && f.isOlder(incomplete[0]) {
+		return false // that member may still be copying the buckets that this limiter has missed
 	}
 	if isOver && len(incomplete) > 0 {
 		f.source = incomplete[0].incarnation

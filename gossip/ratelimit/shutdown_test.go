@@ -143,6 +143,21 @@ func TestSuccessorsThatBothMissTheCopyWarn(t *testing.T) {
 	})
 }
 
+// A second new node cannot answer in place of the only old one, so the copy from the old node must not be abandoned for it.
+func TestTwoSuccessorsKeepTheBuckets(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		d := newDeploy(s, 3, 20_000)
+		must(s, d.Stop(1))
+		d.inject(fault.Fault{Kind: fault.LinkRate, Nodes: []int{0}, To: []int{1, 2}, Amount: 11 * float64(d.tenants) / 2})
+		d.Start(1)
+		d.startUntilReady(2)
+		s.RunFor(500 * time.Millisecond)
+		d.shutDown(0, 0)
+		s.RunFor(20 * time.Second)
+		d.wantBuckets()
+	})
+}
+
 // The old node is gone before the new ones create their limiters, so they have nobody to ask except each other.
 func TestLimiterThatComesTooLateWarns(t *testing.T) {
 	for name, leave := range map[string]func(d *deploy){
