@@ -69,6 +69,7 @@ func (l *loop) checkLostTime(k *link, wall int64) {
 	now, theirs := l.now(), wall*int64(time.Millisecond)
 	if l.lostTime.notePing(k, now.Mono, theirs, now.Wall+int64(l.state.clockOffset)) {
 		now.Wall = theirs // the local wall clock may be far behind
-		l.warnOfWithdrawals(Peer{}, now, "it was suspended, and its peers no longer retain the withdrawals of that time; restart it")
+		l.warnOfWithdrawals(Peer{}, now, "it was suspended, unless the clocks were set while it was cut off, and its peers no longer "+
+			"retain the withdrawals of that time; restart it")
 	}
 }
