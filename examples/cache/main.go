@@ -45,8 +45,7 @@ type cache struct {
 	slots *lru.Cache[string, *slot]
 }
 
-// A slot is added before its value is loaded. If an invalidation overtakes the load, the stale value therefore ends up
-// in a slot that is no longer in the cache.
+// A slot is added before its value is loaded, so that an invalidation that overtakes the load also removes the stale value.
 type slot struct {
 	value   atomic.Pointer[[]byte]
 	expires time.Time // limits the damage of an invalidation that is lost without a gap
