@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/counter"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/gossip/presence"
 	"github.com/grapevine-go/grapevine/gossip/ratelimit"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipmock"
 	"github.com/grapevine-go/grapevine/internal/testutil/mocked"
@@ -33,6 +34,7 @@ func TestMocksAreComplete(t *testing.T) {
 			deprecated: []string{"AddInfoAt", "DeleteInfo", "DeleteInfoAt", "RegisterInfoCallback", "Tally"},
 		},
 		{real: new(gossip.View[int]), mock: new(gossipmock.MockView[int])},
+		{real: new(presence.Roster[int]), mock: new(gossipmock.MockRoster[int])},
 		{real: new(members.View), mock: new(gossipmock.MockMemberView)},
 		{real: new(counter.Counter), mock: new(gossipmock.MockCounter)},
 		{real: new(ratelimit.Limiter), mock: new(gossipmock.MockLimiter)},

@@ -15,6 +15,9 @@
 // Handle with DoAndReturn. Code that takes the concrete types needs a real node, which gossiptest.StartNode runs in
 // memory.
 //
+// [MockRoster] has the methods of a *presence.Roster. Let its Enter return the result of presence.MakeSession, whose
+// functions see the calls of Update and Leave.
+//
 // Each small interface also has a mock of its own: [MockReader], [MockWriter], [MockAnnouncer], [MockInfoWatcher] and
 // [MockReplica] for entries, [MockMemberLister] and [MockMemberWatcher] for members, [MockCallClient], [MockQuerier] and
 // [MockCallServer] for calls, and [MockPublisher] and [MockSubscriber] for events.
@@ -52,3 +55,4 @@ package gossipmock
 //go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../gossip/calls/interfaces.go -destination=calls.go -package=gossipmock -mock_names=Client=MockCallClient,Server=MockCallServer
 //go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../gossip/events/topic.go -destination=events.go -package=gossipmock
 //go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../internal/testutil/mocked/mocked.go -destination=node.go -package=gossipmock
+//go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../internal/testutil/mocked/presence.go -destination=presence.go -package=gossipmock

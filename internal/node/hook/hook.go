@@ -1,5 +1,5 @@
-// Package hook connects a node to the packages that extend it: members, calls, events, counter and ratelimit. It gives
-// them the few powers that applications do not have, without adding to the public API of package gossip.
+// Package hook connects a node to the packages that extend it: members, calls, events, counter, presence and ratelimit.
+// It gives them the few powers that applications do not have, without adding to the public API of package gossip.
 package hook
 
 import (
@@ -73,6 +73,13 @@ type Host interface {
 
 	// IsDeparting reports whether a member has begun to drain, or has left, within the last minute.
 	IsDeparting(id uint64) bool
+
+	// HasLinks reports whether Status.Links is not empty. It does not allocate.
+	HasLinks() bool
+
+	// HasOtherMembers reports whether the node knows another member that has not left, and had not failed by the given
+	// monotonic time.
+	HasOtherMembers(since time.Duration) bool
 
 	// Forget deletes the descriptor of another member, with immediate effect even if the member has not failed. It
 	// returns the errors of a deletion that does not wait.

@@ -51,8 +51,11 @@ type Conn struct {
 // EventPrefix is the prefix of the keys that carry events.
 const EventPrefix = "~event:"
 
-// Entries is what a node offers to package events.
+// Entries is what a node offers to packages events and presence.
 type Entries interface {
+	// Announcement returns the live entry under key. Like Lookup, it does not block, and ignores queued writes.
+	Announcement(key string) (a Announcement, ok bool)
+
 	// Lookup returns the live entry under key, and the monotonic time of its write. That time is never too early,
 	// because the age of an entry does not include its time in transit. Lookup ignores queued writes, which the node
 	// may still refuse.
@@ -79,6 +82,16 @@ type Entries interface {
 
 	// AwaitReplicas waits until n peers have the current entry under key, as Put does.
 	AwaitReplicas(ctx context.Context, key string, n int) error
+}
+
+// An Announcement is a live entry, which was usually written by Gossip.Announce.
+type Announcement struct {
+	Value               string
+	Writer, Incarnation uint64
+
+	// At is when the entry was announced or, for any other entry, written, since the Unix epoch. Unlike the timestamp, it
+	// does not advance when the writer falls back on an earlier announcement of the key.
+	At time.Duration
 }
 
 // An Entry is an event or a head that is to be written.

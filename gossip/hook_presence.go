@@ -1,0 +1,35 @@
+package gossip
+
+import (
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
+)
+
+// This file has the methods of host that only package presence uses.
+
+func (h host) Announcement(key string) (hook.Announcement, bool) {
+	rec := h.g.records.Get(key)
+	if !readindex.IsLive(rec, h.g.now().Mono) {
+		return hook.Announcement{}, false
+	}
+	return hook.Announcement{Value: rec.Value(), Writer: rec.Node, Incarnation: rec.Incarnation, At: time.Duration(announcedAt(rec))}, true
+}
+
+func (h host) HasLinks() bool { return len(h.g.snapshot.Load().links) > 0 }
+
+func (h host) HasOtherMembers(since time.Duration) bool {
+	for _, rec := range h.g.records.Within(h.g.now().Mono, syskeys.DescriptorPrefix, syskeys.DescriptorPrefix) {
+		id, ok := descriptorNode(rec.Key())
+		if !ok || id == h.g.GetNodeID() {
+			continue
+		}
+		failsAt, isSuspected := h.g.roster.failsAt.Load(syskeys.Suspicion(rec.Node, rec.Stamp().Wall))
+		if !isSuspected || failsAt.(int64) > int64(since) {
+			return true
+		}
+	}
+	return false
+}
