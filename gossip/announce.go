@@ -52,7 +52,7 @@ const (
 // If a key has been announced on several nodes, it outlasts its last announcement by two seconds, so that it has no gap
 // if another one remains. Until the nodes have agreed, it may have the value of any of them. It can still be absent for
 // about a round trip when the node with the latest announcement has just joined, stops or fails, and when a partition heals.
-// To report joins and leaves, announce one key for each user and node instead; see docs/guide/patterns.md.
+// To report joins and leaves, use package presence, which announces one key for each user and node.
 //
 // A node that was cut off for longer than [Status.WithdrawalRetention] may show withdrawn entries for up to an hour, and
 // logs a warning.

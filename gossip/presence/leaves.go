@@ -130,7 +130,7 @@ func (x *index) isIsolated(passed time.Duration) bool {
 	return x.patience > 0
 }
 
-// endDelay handles one departure that is due, and returns false if there is none.
+// endDelay handles one departure that is due, and returns false if no departure is due.
 func (x *index) endDelay(last *writerState) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -52,7 +52,7 @@ type changeLog struct {
 type follower struct {
 	log      *changeLog
 	position uint64        // the follower has taken all changes up to this number
-	wake     chan struct{} // has room for one signal
+	wake     chan struct{} // buffers one signal
 	waiting  *list.Element // the follower's element of log.waiting, or nil
 }
 
@@ -119,7 +119,7 @@ func (l *changeLog) remove(f *follower) {
 	l.advance(f)
 }
 
-// take returns the changes that f has not taken yet. If there are none, it returns nil, and f.wake is signaled once there are.
+// take returns the changes that f has not taken yet. If f is up to date, it returns nil, and the next change signals f.wake.
 func (l *changeLog) take(f *follower) *batch {
 	if _, ok := l.followers[f]; !ok {
 		return nil // Its context is done.
