@@ -276,9 +276,28 @@ kills() { full_size Kill ./storage/filestore; }
 # cluster_kills kills and restarts all processes of a cluster 200 times.
 cluster_kills() { GRAPEVINE_KILLS=$(portion 200),$seed full_size KilledProcesses ./internal/acceptance/persisttest; }
 
-deploys() { full_size '.*' -skip='^TestRoomsOnRealProcesses$' ./examples/service; }
+deploys() { full_size '.*' -skip='^Test(RoomsOnRealProcesses|RoomsBesideRelease8|FlagsThroughUpgrades)$' ./examples/service; }
 
 presence() { full_size RoomsOnRealProcesses ./examples/service; }
+
+presence_mixed() { beside_services RoomsBesideRelease8 8; }
+
+flag_upgrades() { beside_services FlagsThroughUpgrades 7 8; }
+
+# beside_services builds examples/service of the releases from $2 on, and runs the test $1, which starts them.
+beside_services() {
+	local release commit commits
+	. .ci/released/commits.sh
+	for release in "${@:2}"; do
+		commit=${commits[release - 1]}
+		git cat-file -e "$commit^{commit}" 2>"$out/errors" ||
+			fail "release commit $commit is missing from this clone: fetch the full history with git fetch --unshallow"
+		mkdir -p "$out/services/$commit"
+		git archive "$commit" | tar -x -C "$out/services/$commit"
+		go -C "$out/services/$commit" build -o "$out/services/service$release" ./examples/service
+	done
+	GRAPEVINE_SERVICES=$out/services full_size "$1" ./examples/service
+}
 
 kubernetes() {
 	need_root

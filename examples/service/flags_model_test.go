@@ -19,13 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-const (
-	flagTimeout = 15 * time.Second // the deadline that the guide recommends
-	staleWindow = 3 * time.Second  // the window that the guide states for the reader's check
-)
-
-// A flagSetter is setFlag, or a design to compare it with.
-type flagSetter func(context.Context, *grapevine.Node, string, []byte) (map[grapevine.Member]bool, error)
+const flagTimeout = 15 * time.Second // the deadline that the guide recommends
 
 // A flagPod is one process of a host. Its entries remain readable after a crash.
 type flagPod struct {
@@ -35,16 +29,21 @@ type flagPod struct {
 	// These fields are set before the pod is added to fleet.pods.
 	ctx        context.Context // done once the process has crashed or was asked to stop
 	node       *grapevine.Node
-	checkFresh func() error // nil for another program
+	isInstance bool // false for another program
 
-	served   atomic.Bool // whether checkFresh has ever passed
 	stopping atomic.Bool // whether the test has asked the pod to drain
 }
 
 func (p *flagPod) Run(ctx context.Context) error {
 	f := p.fleet
 	cfg := grapevine.Config{Cluster: "flags", Host: p.host, Name: p.host.String(), WaitReady: true}
+	if f.renames.Load() {
+		cfg.Name = fmt.Sprint(p.host, "-", p.host.Run())
+	}
 	cfg.Configure = func(c *gossip.Config) { // The host's own resolver lists only the first three hosts.
+		if f.renames.Load() {
+			c.NodeID = gossip.MakeNodeID(cfg.Name)
+		}
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		f.addrs[p.host.Index()] = c.Transport.Addr()
@@ -52,8 +51,9 @@ func (p *flagPod) Run(ctx context.Context) error {
 	}
 	cfg.Setup = func(node *grapevine.Node) (err error) {
 		p.ctx, p.node = ctx, node
-		if p.host.Index() < f.instances {
-			p.checkFresh, err = confirmFlags(node)
+		p.isInstance = p.host.Index() < f.instances
+		if p.isInstance {
+			err = setUpFlags(node)
 		}
 		if f.bootstrap.Load() {
 			err = errors.Join(err, node.Bootstrap())
@@ -79,7 +79,11 @@ func (p *flagPod) Run(ctx context.Context) error {
 	return node.Close()
 }
 
-func (p *flagPod) isRunningInstance() bool { return p.checkFresh != nil && p.ctx.Err() == nil }
+func setUpFlags(node *grapevine.Node) error {
+	return errors.Join(confirmFlags(node), serveRevisions(node))
+}
+
+func (p *flagPod) isRunningInstance() bool { return p.isInstance && p.ctx.Err() == nil }
 
 func (p *flagPod) has(key string) bool {
 	_, err := p.node.GetInfo(key)
@@ -87,13 +91,13 @@ func (p *flagPod) has(key string) bool {
 }
 
 // A flagFleet is a simulated deployment. Its model is the truth: it knows which processes run, and reads each flag on every
-// process that has ever run. It never looks at the roll.
+// process that has ever run.
 type flagFleet struct {
 	*gossiptest.Cluster[*flagPod]
 	s         *gossiptest.Sim
-	setter    flagSetter
 	instances int         // the hosts from this index on run another program
 	bootstrap atomic.Bool // whether pods that start now call Bootstrap
+	renames   atomic.Bool // whether pods that start now get a new name, as in a Deployment
 
 	mu        sync.Mutex // guards the fields below
 	pods      []*flagPod
@@ -104,12 +108,12 @@ type flagFleet struct {
 
 type confirmedFlag struct {
 	key string
-	at  time.Duration
+	by  []*flagPod
 }
 
 // newFlagFleet starts the given numbers of instances and of other programs, and waits until the instances serve flags.
 func newFlagFleet(s *gossiptest.Sim, instances, others int) *flagFleet {
-	f := &flagFleet{s: s, setter: setFlag, instances: instances, addrs: make([]transport.Addr, instances+others)}
+	f := &flagFleet{s: s, instances: instances, addrs: make([]transport.Addr, instances+others)}
 	f.Cluster = gossiptest.NewCluster(s, instances+others, func(h *gossiptest.Host) *flagPod { return &flagPod{fleet: f, host: h} })
 	f.awaitService()
 	return f
@@ -122,14 +126,13 @@ func (f *flagFleet) seeds(context.Context) ([]transport.Addr, error) {
 	return slices.DeleteFunc(slices.Clone(f.addrs), func(a transport.Addr) bool { return a == transport.Addr{} }), nil
 }
 
-// awaitService waits until all running instances pass the reader's check.
+// awaitService waits until all running instances are ready.
 func (f *flagFleet) awaitService() {
 	f.s.Helper()
-	f.s.Eventually(2*time.Minute, "all instances serve flags", func() error {
-		f.checkReaders()
+	f.s.Eventually(2*time.Minute, "all instances are ready", func() error {
 		for i := range f.instances {
-			if p := f.pod(i); f.Up(i) && (p == nil || p.ctx.Err() != nil || p.checkFresh() != nil) {
-				return fmt.Errorf("n%d does not", i)
+			if p := f.pod(i); f.Up(i) && (p == nil || p.ctx.Err() != nil || p.node.CheckReady() != nil) {
+				return fmt.Errorf("n%d is not", i)
 			}
 		}
 		return nil
@@ -164,9 +167,9 @@ func (f *flagFleet) shutDown(hosts ...int) {
 	wg.Wait()
 }
 
-// set sets a new flag on a host, and returns the number of members that have confirmed it. If that succeeds, it compares
+// set sets a new flag on a host, and returns the number of instances that have confirmed it. If that succeeds, it compares
 // the promises of setFlag with the model, at that instant.
-func (f *flagFleet) set(host int) (confirmations int, err error) {
+func (f *flagFleet) set(host, need int) (confirmations int, err error) {
 	f.mu.Lock()
 	f.flags++
 	key := fmt.Sprint(flagPrefix, f.flags)
@@ -175,86 +178,111 @@ func (f *flagFleet) set(host int) (confirmations int, err error) {
 	if writer == nil || writer.ctx.Err() != nil {
 		return 0, errors.New("the host is down")
 	}
+
 	ctx, cancel := context.WithTimeout(writer.ctx, flagTimeout)
 	defer cancel()
 	before := writer.node.Members()
-	confirmed, err := f.setter(ctx, writer.node, key, []byte("on"))
+	confirmed, missing, err := setFlag(ctx, writer.node, key, []byte("on"), need)
 	if err != nil || writer.ctx.Err() != nil {
 		return len(confirmed), errors.Join(err, writer.ctx.Err())
 	}
 
-	holders := map[string]bool{} // the hosts whose instance has the flag, or had it when it ended
-	var lacking []string         // the instances in service that do not
+	holders := map[gossip.NodeID]*flagPod{} // the latest process of each instance that has the flag, or had it when it ended
+	lacking := map[gossip.NodeID]bool{}     // the instances in service that do not
 	for _, p := range f.allPods() {
-		if p.checkFresh != nil && p.has(key) {
-			holders[p.host.String()] = true
-		} else if p.isRunningInstance() && p.served.Load() && !p.stopping.Load() {
-			lacking = append(lacking, p.host.String())
+		if p.isInstance && p.has(key) {
+			holders[p.node.GetNodeID()] = p
+		} else if p.isRunningInstance() && p.node.CheckReady() == nil {
+			lacking[p.node.GetNodeID()] = true
 		}
 	}
-	if len(holders) <= len(lacking) {
-		f.s.Errorf("n%d reported success for %s, but only a minority has it: %v, and not %v", host, key, holders, lacking)
+	var by []*flagPod
+	for _, id := range confirmed {
+		if holders[id] == nil || slices.Contains(by, holders[id]) {
+			f.s.Fatalf("n%d reported that %v have confirmed %s, but %v does not have it, or is repeated", host, confirmed, key, id)
+		}
+		by = append(by, holders[id])
+	}
+	if len(by) < need {
+		f.s.Errorf("n%d reported success for %s with %d confirmations, want %d", host, key, len(by), need)
+	}
+	for _, e := range missing {
+		delete(lacking, e.NodeID)
 	}
 	for _, m := range writer.node.Members() { // a member that has not changed since the call began has been in service throughout
-		if !m.Draining && slices.Contains(before, m) && slices.Contains(lacking, m.Name) {
-			f.s.Errorf("n%d reported success for %s, but the living member %s does not have it", host, key, m.Name)
+		if !m.Draining && slices.Contains(before, m) && lacking[m.NodeID] {
+			f.s.Errorf("n%d reported success for %s, but the living member %s neither has it nor is missing", host, key, m.Name)
 		}
 	}
-	for m := range confirmed {
-		if !holders[m.Name] {
-			f.s.Errorf("n%d reported that %s has confirmed %s, but it does not have it", host, m.Name, key)
-		}
-	}
+
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.confirmed = append(f.confirmed, confirmedFlag{key, f.s.Now()})
+	f.confirmed = append(f.confirmed, confirmedFlag{key, by})
 	return len(confirmed), nil
 }
 
-// checkReaders compares the promise of checkFresh with the model. A flag that no running instance has is lost, because the
-// pods persist nothing.
-func (f *flagFleet) checkReaders() {
-	pods := slices.DeleteFunc(f.allPods(), func(p *flagPod) bool { return !p.isRunningInstance() })
+// readLatest makes a fresh read of the latest confirmed flag on a host, and compares the result with the model. The read
+// must find the flag or fail if it overlaps with the confirming processes that still run. The others have lost their data,
+// because the pods persist nothing.
+func (f *flagFleet) readLatest(host, need int) error {
 	f.mu.Lock()
 	confirmed := slices.Clone(f.confirmed)
 	f.mu.Unlock()
-	for _, p := range pods {
-		if p.checkFresh() != nil {
-			continue
-		}
-		p.served.Store(true)
-		for _, c := range confirmed {
-			age := f.s.Now() - c.at
-			if age >= staleWindow && !p.has(c.key) && slices.ContainsFunc(pods, func(p *flagPod) bool { return p.has(c.key) }) {
-				f.s.Fatalf("%v passes the reader's check without %s, which was confirmed %v ago", p.host, c.key, age)
-			}
-		}
+	reader := f.pod(host)
+	if reader == nil || reader.ctx.Err() != nil || len(confirmed) == 0 {
+		return errors.New("the host is down, or no flag has been confirmed")
 	}
+
+	latest := confirmed[len(confirmed)-1]
+	ctx, cancel := context.WithTimeout(reader.ctx, flagTimeout)
+	defer cancel()
+	_, err := freshFlag(ctx, reader.node, latest.key, need)
+	kept := slices.DeleteFunc(slices.Clone(latest.by), func(p *flagPod) bool { return !p.isRunningInstance() })
+	if errors.Is(err, gossip.ErrNotFound) && len(kept)+need > f.instances {
+		f.s.Errorf("a fresh read on n%d has missed %s, which %d running instances have confirmed", host, latest.key, len(kept))
+	}
+	return err
 }
 
 // wantSuccess sets a flag on a host, and expects the given number of confirmations.
-func (f *flagFleet) wantSuccess(host, want int) {
+func (f *flagFleet) wantSuccess(host, need, want int) {
 	f.s.Helper()
-	if got, err := f.set(host); got != want || err != nil {
-		f.s.Errorf("setFlag on n%d = %d confirmations, %v, want %d, nil", host, got, err, want)
+	if got, err := f.set(host, need); got != want || err != nil {
+		f.s.Errorf("setFlag on n%d with need %d = %d confirmations, %v, want %d, nil", host, need, got, err, want)
 	}
 }
 
-// wantTimeout sets a flag on a host, and expects a timeout whose message contains the given texts.
-func (f *flagFleet) wantTimeout(host int, texts ...string) {
+// wantTimeout sets a flag on a host, and expects a timeout whose message contains the given text.
+func (f *flagFleet) wantTimeout(host, need int, text string) {
 	f.s.Helper()
-	_, err := f.set(host)
-	if !errors.Is(err, context.DeadlineExceeded) ||
-		slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(err.Error(), text) }) {
-		f.s.Errorf("setFlag on n%d = %v, want a timeout with %q", host, err, texts)
+	if _, err := f.set(host, need); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), text) {
+		f.s.Errorf("setFlag on n%d with need %d = %v, want a timeout with %q", host, need, err, text)
 	}
 }
 
-// TestFlagsUnderFaults sets flags on random hosts while the fleet grows and shrinks, during faults that can outlast failure
-// detection. Afterward, the fleet must work at every size without an operator.
+// wantFresh expects fresh reads on the given hosts to find the latest confirmed flag.
+func (f *flagFleet) wantFresh(need int, hosts ...int) {
+	f.s.Helper()
+	for _, host := range hosts {
+		if err := f.readLatest(host, need); err != nil {
+			f.s.Errorf("freshFlag on n%d with need %d: %v", host, need, err)
+		}
+	}
+}
+
+// wantRefusal expects a fresh read on a host to fail.
+func (f *flagFleet) wantRefusal(host, need int) {
+	f.s.Helper()
+	if err := f.readLatest(host, need); err == nil || errors.Is(err, gossip.ErrNotFound) {
+		f.s.Errorf("freshFlag on n%d with need %d = %v, want a refusal", host, need, err)
+	}
+}
+
+// TestFlagsUnderFaults sets and reads flags on random hosts while the fleet grows and shrinks, during faults that can outlast
+// failure detection. Afterward, the fleet must work at every size without an operator.
 func TestFlagsUnderFaults(t *testing.T) {
 	gossiptest.RunSeeds(t, recipeSeeds(), func(s *gossiptest.Sim) {
-		const instances, period = 5, 60 * time.Second
+		const instances, majority, period = 5, 3, 60 * time.Second
 		f := newFlagFleet(s, instances, s.Rand().IntN(2))
 		s.Chaos(fault.Chaos{Profile: fault.Realistic, Count: 1 + s.Rand().IntN(8), From: s.Now(), Within: period, Max: 30 * time.Second})
 
@@ -263,14 +291,12 @@ func TestFlagsUnderFaults(t *testing.T) {
 		wanted, target := s.Rand().Perm(instances), instances // the first size hosts of wanted should run
 		for size, end := instances, s.Now()+period; s.Now() < end; {
 			s.RunFor(time.Duration(1+s.Rand().IntN(200)) * time.Millisecond)
-			f.checkReaders()
 			switch n := s.Rand().IntN(100); {
 			case n < 6:
-				host, size := wanted[s.Rand().IntN(size)], size
+				host, need := wanted[s.Rand().IntN(size)], 1+s.Rand().IntN(majority+1)
 				wg.Go(func() {
-					n, err := f.set(host)
-					s.Sometimes("a single instance confirms a flag", err == nil && n == 1 || testing.Short())
-					s.Sometimes("a flag is confirmed without some instances", err == nil && n < size || testing.Short())
+					n, err := f.set(host, need)
+					s.Sometimes("a flag is confirmed without some instances", err == nil && n < instances || testing.Short())
 					s.Sometimes("a flag is not confirmed", errors.Is(err, context.DeadlineExceeded) || testing.Short())
 				})
 			case n < 8 && size == target:
@@ -288,6 +314,12 @@ func TestFlagsUnderFaults(t *testing.T) {
 			case n < 20 && size < target && !changing[wanted[size]].Load():
 				f.Start(wanted[size])
 				size++
+			case n >= 80:
+				host := wanted[s.Rand().IntN(size)]
+				wg.Go(func() {
+					err := f.readLatest(host, majority)
+					s.Sometimes("a fresh read succeeds", err == nil || testing.Short())
+				})
 			}
 		}
 		s.Quiet()
@@ -300,8 +332,8 @@ func TestFlagsUnderFaults(t *testing.T) {
 		f.awaitService()
 		s.RunFor(flagTimeout) // until no instance lists another as failed
 		for size := instances; size > 0; size-- {
-			f.wantSuccess(wanted[0], size)
-			f.checkReaders()
+			f.wantSuccess(wanted[0], size, size)
+			f.wantFresh(size, wanted[:size]...)
 			if size > 1 {
 				f.shutDown(wanted[size-1])
 			}

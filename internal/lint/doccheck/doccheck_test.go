@@ -58,7 +58,7 @@ func TestGuide(t *testing.T) {
 	}
 	sources = slices.DeleteFunc(sources, func(name string) bool { return !strings.HasPrefix(path.Base(name), "example_") })
 	sources = append(sources, "examples/service/main.go", "examples/service/presence.go", "examples/service/blocklist.go",
-		"examples/service/limits.go", "examples/service/flags.go")
+		"examples/service/limits.go", "examples/service/flags.go", "examples/service/fresh.go")
 	for _, page := range pages(t, root) {
 		if path.Dir(page) != "docs/guide" {
 			continue
