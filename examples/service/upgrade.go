@@ -24,7 +24,7 @@ func removeInstance(ctx context.Context, node *grapevine.Node, id gossip.NodeID)
 }
 
 // removeFormerInstances removes the entries of this node's previous run, and of the members that leave, until the node stops.
-// Instances of release 8 remove each other, but nobody else would remove the last one, which would then count against the
+// Instances of release 8 remove each other, but no node would remove the last one, which would then count against the
 // majority after a rollback. Most members have no entry, and an operator can remove one that remains, so errors are ignored.
 func removeFormerInstances(node *grapevine.Node) {
 	ctx := context.Background()
