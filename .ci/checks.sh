@@ -248,6 +248,16 @@ page() {
 	go -C .ci/tools run ./page -nodes "$(size 7 200)"
 }
 
+# centrifuge checks the module of the chat. It then tests 300 clients through restarts and kills, also on centrifuge's Redis
+# engine, and the page in Chromium. It leaves its screenshots in .ci/out/page.
+centrifuge() {
+	check_module examples/centrifuge
+	get_redis
+	(cd examples/centrifuge && full_size Churn .)
+	get_browser
+	go -C .ci/tools run ./page -chat
+}
+
 hosts() {
 	need_root
 	.ci/hosts -test.run="$(size '^TestHosts$' '^Test(Hosts|Silent|IdleFailures)$')"

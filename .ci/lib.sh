@@ -39,8 +39,8 @@ modules() {
 others=(gossip/metrics gossip/memberlist examples/downstream examples/boltstore examples/websocket examples/cache examples/migrate examples/gossipd)
 # foreign lists the nested modules whose tests, if any, mostly exercise third-party libraries.
 foreign=(examples/quic gossiptest/linearizability examples/raft)
-# The dependencies of .ci/tools, examples/compare, examples/databases and examples/silences take too long to compile
-# for .ci/run, so only .ci/full checks these modules.
+# The dependencies of .ci/tools, examples/centrifuge, examples/compare, examples/databases and examples/silences take too
+# long to compile for .ci/run, so only .ci/full checks these modules.
 
 # compiler installs a C compiler if there is none. The race detector needs it.
 compiler() {
@@ -75,6 +75,12 @@ get_redis() {
 	mkdir -p "$out/redis"
 	ln -sf "$(command -v redis-check-rdb)" "$out/redis/redis-server"
 	PATH=$out/redis:$PATH
+}
+
+# get_browser installs what .ci/tools/page needs: Chromium, and npm, with which it fetches the accessibility checker.
+get_browser() {
+	command -v chromium >/dev/null || debian chromium chromium-sandbox fonts-dejavu-core
+	command -v npm >/dev/null || debian npm
 }
 
 # together runs its arguments as concurrent commands and prints their output in argument order. It fails if any

@@ -7,6 +7,7 @@
 //
 //	go -C .ci/tools run ./page
 //	go -C .ci/tools run ./page -picture ../../docs/page.png	# also updates the README's screenshot
+//	go -C .ci/tools run ./page -chat	# tests the page of examples/centrifuge instead
 package main
 
 import (
@@ -31,21 +32,19 @@ const root = "../.."
 
 const shots = root + "/.ci/out/page"
 
-// programs lists the directories of the programs whose pages are tested.
-var programs = []string{"examples/cluster", "examples/gossipd", "gossip/inspect/testdata/service"}
-
 func main() {
 	nodes := flag.Int("nodes", 7, "number of nodes to run, at least 4")
 	picture := flag.String("picture", shots+"/picture.png", "output file for the README's screenshot")
+	chat := flag.Bool("chat", false, "test the page of examples/centrifuge instead")
 	flag.Parse()
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer cancel()
-	if err := run(ctx, *nodes, *picture); err != nil {
+	if err := run(ctx, *nodes, *picture, *chat); err != nil {
 		log.Fatal("page: ", err)
 	}
 }
 
-func run(ctx context.Context, nodes int, picture string) error {
+func run(ctx context.Context, nodes int, picture string, chat bool) error {
 	if err := os.MkdirAll(shots, 0o777); err != nil {
 		return err
 	}
@@ -54,6 +53,10 @@ func run(ctx context.Context, nodes int, picture string) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
+	programs := []string{"examples/cluster", "examples/gossipd", "gossip/inspect/testdata/service"}
+	if chat {
+		programs = []string{"examples/centrifuge"}
+	}
 	for _, program := range programs { // built separately, because they are in different modules
 		build := exec.CommandContext(ctx, "go", "-C", filepath.Join(root, program), "build", "-o", dir, ".")
 		build.Stderr = os.Stderr
@@ -66,6 +69,9 @@ func run(ctx context.Context, nodes int, picture string) error {
 	axe, err := fetchAxe(ctx, dir)
 	if err != nil {
 		return err
+	}
+	if chat {
+		return checkChat(ctx, dir, axe)
 	}
 	link, cluster, err := start(exec.CommandContext(ctx, filepath.Join(dir, "cluster"), "-nodes", strconv.Itoa(nodes)))
 	if err != nil {
