@@ -114,28 +114,38 @@ func (p *process) end(t *testing.T, sig syscall.Signal) {
 }
 
 // A kill rarely falls between an acknowledgment and the message's arrival at a peer, so this test freezes the peer instead.
-func TestAcknowledgmentWaitsForAPeer(t *testing.T) {
+// To the other server, that looks like a partition.
+func TestFrozenPeer(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for the detection of a failure")
 	}
 	first := startOnGrapevine(t, "127.0.0.1:0")
 	second := startOnGrapevine(t, "127.0.0.1:0", first.gossip)
+	bob := enter(t, first.http, "bob", "lobby")
 	ann := enter(t, second.http, "ann", "lobby")
 	ann.say(t, "with a peer")
+	bob.hear(t, "ann: with a peer")
+	lists := func(n int) func() bool {
+		return func() bool {
+			got, err := ann.Presence(t.Context())
+			return err == nil && len(got.Clients) == n
+		}
+	}
 
 	check(t, first.cmd.Process.Signal(syscall.SIGSTOP))
 	_, err := syscall.Wait4(first.cmd.Process.Pid, nil, syscall.WUNTRACED, nil)
 	check(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	if _, err := ann.Publish(ctx, encode("to a frozen peer")); err == nil {
+	if _, err := ann.Publish(ctx, encode("unconfirmed")); err == nil {
 		t.Error("the server acknowledged a message that no peer has")
 	}
 
-	first.end(t, syscall.SIGKILL)
-	eventually(t, "the survivor acknowledges messages", func() bool {
-		time.Sleep(time.Second) // Each failure is logged.
-		_, err := ann.Publish(t.Context(), encode("alone"))
-		return err == nil
-	})
+	eventually(t, "the frozen server's client has left", lists(1))
+	ann.say(t, "alone")
+
+	check(t, first.cmd.Process.Signal(syscall.SIGCONT))
+	bob.hear(t, "ann: unconfirmed")
+	bob.hear(t, "ann: alone")
+	eventually(t, "the client has returned", lists(2))
 }
