@@ -164,6 +164,7 @@ chaos() {
 	GOSSIPTEST_RUNS=$(portion 1000)
 	export GOSSIPTEST_BASE=$seed GOSSIPTEST_RUNS
 	go test -count=1 -v -timeout=1h -run='^TestChaos$' ./gossip/calls ./gossip/events
+	GOSSIPTEST_RUNS=$(portion 200) go test -count=1 -v -timeout=1h -run='UnderFaults|OnlyTrueLeaves' ./gossip/presence
 	go -C examples/downstream test -count=1 -v -run='^TestSilencesOutliveEverything$' ./silences
 	GOSSIPTEST_RUNS=$(portion 200) go test -count=1 -v -timeout=1h -run='^TestFlagsUnderFaults$' ./examples/service
 	GOSSIPTEST_RUNS=$(portion 300) go -C examples/cache test -count=1 -v -run='^TestChaos$' .
@@ -331,6 +332,7 @@ reproducible() {
 		busy twice "$dir" "$tests" $((seed + 4 * fifth)) "$fifth"
 	done <<-EOF
 		internal/acceptance/featuretest Everything
+		gossip/presence UnderFaults|OnlyTrueLeaves|Reproducible
 		examples/tutorial Chaos
 		examples/cache Chaos|LostInCrash
 		examples/ring RingConverges|OnlyKeys

@@ -1,4 +1,4 @@
-// Package boltstore implements [storage.Store] on a go.etcd.io/bbolt database. Copy it if your program already uses
+// Package boltstore implements [storage.Store] on a go.etcd.io/bbolt database. Start from it if your program already uses
 // bbolt, or use it as a template for a store on another database.
 package boltstore
 

@@ -7,7 +7,7 @@
 // docs/guide/from-memberlist.md. It fails if a running member is reported as failed, or if a broadcast between upgraded
 // members is lost.
 //
-// The code to copy is in before.go, a service for memberlist with one changed import line, and in after.go, the same
+// The code is in before.go, a service for memberlist with one changed import line, and in after.go, the same
 // service for grapevine.Start. The other files stand in for the deployment system.
 package main
 

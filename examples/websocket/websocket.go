@@ -1,5 +1,5 @@
 // Package websocket is a transport that connects gossip nodes over WebSockets, using github.com/coder/websocket.
-// Copy it if your nodes must communicate through something that only carries HTTP, such as:
+// Start from it if your nodes must communicate through something that only carries HTTP, such as:
 //
 //   - the program's existing HTTP server, on the only open port;
 //   - a load balancer or ingress in front of that server;
