@@ -13,6 +13,7 @@ import (
 
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -167,16 +168,16 @@ func (f *flagFleet) shutDown(hosts ...int) {
 	wg.Wait()
 }
 
-// set sets a new flag on a host, and returns the number of instances that have confirmed it. If that succeeds, it compares
-// the promises of setFlag with the model, at that instant.
-func (f *flagFleet) set(host, need int) (confirmations int, err error) {
+// set sets a new flag on a host, and returns the number of instances that have confirmed it, and the errors of the others. If
+// that succeeds, it compares the promises of setFlag with the model, at that instant.
+func (f *flagFleet) set(host, need int) (confirmations int, missing []*calls.Error, err error) {
 	f.mu.Lock()
 	f.flags++
 	key := fmt.Sprint(flagPrefix, f.flags)
 	f.mu.Unlock()
 	writer := f.pod(host)
 	if writer == nil || writer.ctx.Err() != nil {
-		return 0, errors.New("the host is down")
+		return 0, nil, errors.New("the host is down")
 	}
 
 	ctx, cancel := context.WithTimeout(writer.ctx, flagTimeout)
@@ -184,7 +185,7 @@ func (f *flagFleet) set(host, need int) (confirmations int, err error) {
 	before := writer.node.Members()
 	confirmed, missing, err := setFlag(ctx, writer.node, key, []byte("on"), need)
 	if err != nil || writer.ctx.Err() != nil {
-		return len(confirmed), errors.Join(err, writer.ctx.Err())
+		return len(confirmed), missing, errors.Join(err, writer.ctx.Err())
 	}
 
 	holders := map[gossip.NodeID]*flagPod{} // the latest process of each instance that has the flag, or had it when it ended
@@ -218,7 +219,7 @@ func (f *flagFleet) set(host, need int) (confirmations int, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.confirmed = append(f.confirmed, confirmedFlag{key, by})
-	return len(confirmed), nil
+	return len(confirmed), missing, nil
 }
 
 // readLatest makes a fresh read of the latest confirmed flag on a host, and compares the result with the model. The read
@@ -244,18 +245,18 @@ func (f *flagFleet) readLatest(host, need int) error {
 	return err
 }
 
-// wantSuccess sets a flag on a host, and expects the given number of confirmations.
+// wantSuccess sets a flag on a host, and expects the given number of confirmations, with no instance missing.
 func (f *flagFleet) wantSuccess(host, need, want int) {
 	f.s.Helper()
-	if got, err := f.set(host, need); got != want || err != nil {
-		f.s.Errorf("setFlag on n%d with need %d = %d confirmations, %v, want %d, nil", host, need, got, err, want)
+	if got, missing, err := f.set(host, need); got != want || len(missing) > 0 || err != nil {
+		f.s.Errorf("setFlag on n%d with need %d = %d confirmations, %v, %v, want %d, none missing, nil", host, need, got, missing, err, want)
 	}
 }
 
 // wantTimeout sets a flag on a host, and expects a timeout whose message contains the given text.
 func (f *flagFleet) wantTimeout(host, need int, text string) {
 	f.s.Helper()
-	if _, err := f.set(host, need); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), text) {
+	if _, _, err := f.set(host, need); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), text) {
 		f.s.Errorf("setFlag on n%d with need %d = %v, want a timeout with %q", host, need, err, text)
 	}
 }
@@ -295,7 +296,7 @@ func TestFlagsUnderFaults(t *testing.T) {
 			case n < 6:
 				host, need := wanted[s.Rand().IntN(size)], 1+s.Rand().IntN(majority+1)
 				wg.Go(func() {
-					n, err := f.set(host, need)
+					n, _, err := f.set(host, need)
 					s.Sometimes("a flag is confirmed without some instances", err == nil && n < instances || testing.Short())
 					s.Sometimes("a flag is not confirmed", errors.Is(err, context.DeadlineExceeded) || testing.Short())
 				})
