@@ -14,10 +14,12 @@ import (
 // rollPrefix begins the keys in which the instances of release 8 list themselves. They require a majority of that list, the roll.
 const rollPrefix = "flag-roll:"
 
-// removeInstance takes an instance off the roll. The error wraps gossip.ErrNotFound if it is not on it.
+// removeInstance takes an instance off the roll. The error wraps gossip.ErrNotFound if it is neither on it nor a
+// member. Later instances are members without an entry, and scripts still remove them.
 func removeInstance(ctx context.Context, node *grapevine.Node, id gossip.NodeID) error {
 	key := fmt.Sprint(rollPrefix, id)
 	if _, err := node.GetInfo(key); err != nil {
+		_, err = node.GetNodeDescriptor(id)
 		return err
 	}
 	return node.Delete(ctx, key, nil)
