@@ -74,8 +74,11 @@ func TestSlowFollowersHoldABoundedLog(t *testing.T) {
 			}
 			time.Sleep(leaveDelay + time.Second)
 		}
+		// A follower may stall at any point of a round, when the room also lists the previous round's users during their delay.
 		// Between two positions, each user of either has a change. The log may double before it is compacted again.
-		if got, limit := presence.Backlog(a.Roster, "r"), 2*followers*2*users+64; got > limit {
+		const listed = 2 * users
+		const compacted = followers * 2 * listed
+		if got, limit := presence.Backlog(a.Roster, "r"), 2*compacted+64; got > limit {
 			t.Errorf("the log has %d changes, want at most %d", got, limit)
 		}
 
