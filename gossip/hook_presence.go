@@ -33,3 +33,12 @@ func (h host) HasOtherMembers(since time.Duration) bool {
 	}
 	return false
 }
+
+func (h host) WasFoundFailed(id uint64) bool {
+	rec := h.g.records.Get(MakeNodeIDKey(NodeID(id)))
+	if rec == nil {
+		return false
+	}
+	failsAt, isSuspected := h.g.roster.failsAt.Load(syskeys.Suspicion(rec.Node, rec.Stamp().Wall))
+	return isSuspected && failsAt.(int64) <= rec.Taken
+}

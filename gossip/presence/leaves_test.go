@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/presence"
+	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
 // Host 0 remains alone. It postpones its own user's leave only while it may be cut off.
@@ -193,4 +194,33 @@ func TestDialOnlyNodeIsCutOff(t *testing.T) {
 		f.play(3, "crash 30s")
 		f.want("after a crash", "bob", "")
 	})
+}
+
+// A joining node receives its contact's own writes first, and then those of the other nodes in the order of their IDs. It can
+// therefore see the entries of a failed member before the suspicion that hides them.
+func TestNewNodeDoesNotListTheUsersOfAFailedNode(t *testing.T) {
+	tune := func(host int, c *grapevine.Config) {
+		c.Configure = func(g *gossip.Config) { g.NodeID = gossip.NodeID(host + 1) }
+	}
+	for _, restartDelay := range []time.Duration{0, 15 * time.Second} {
+		withFleet(t, fleetConfig{hosts: 3, options: &presence.Options{RestartDelay: restartDelay}, tune: tune}, func(f fleet) {
+			for i := range 10 {
+				f.enter(0, fmt.Sprint("gone", i), strings.Repeat("x", 30_000)) // The entries span several frames.
+			}
+			f.s.RunFor(time.Second)
+			f.Crash(0)
+			f.s.RunFor(30 * time.Second)
+			f.s.Network(gossiptest.NetworkModel{Jitter: 1, Loss: 0.3}) // separates the frames in time
+
+			// By the second restart, the suspicion is no longer among the contact's own writes.
+			for _, host := range []int{1, 2, 1} {
+				f.check(f.Stop(host))
+				f.Start(host)
+				f.check(f.App(host).WaitReady(f.s.Context()))
+				if got := f.App(host).roster.Count("r"); got != 0 {
+					f.s.Errorf("with a RestartDelay of %v, host %d lists %d users when it is ready, want 0", restartDelay, host, got)
+				}
+			}
+		})
+	}
 }

@@ -81,6 +81,9 @@ type Host interface {
 	// monotonic time.
 	HasOtherMembers(since time.Duration) bool
 
+	// WasFoundFailed reports whether a member has failed, and had already done so when this node received its descriptor.
+	WasFoundFailed(id uint64) bool
+
 	// Forget deletes the descriptor of another member, with immediate effect even if the member has not failed. It
 	// returns the errors of a deletion that does not wait.
 	Forget(id uint64) error
