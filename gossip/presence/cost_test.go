@@ -184,38 +184,41 @@ func probe(b *testing.B, r *presence.Roster[[]byte]) (stop func()) {
 	var wg sync.WaitGroup
 	var isDone atomic.Bool
 	var results sync.Map // the longest call by name
-	for name, call := range map[string]func(){
-		"idle": func() { time.Sleep(time.Millisecond) },
-		"read": func() {
-			r.Count("room-0")
-			r.Nodes("room-0", "user-0")
-			r.List("other")
-			ctx, cancel := context.WithCancel(b.Context())
-			defer cancel()
-			if _, _, err := r.Follow(ctx, "other"); err != nil {
-				b.Error(err)
-			}
-		},
-		"write": func() {
-			session, err := r.Enter(b.Context(), "other", "ann", nil)
-			if err != nil {
-				b.Error(err)
-				return
-			}
-			session.Leave()
-		},
-	} {
+
+	// repeat makes the calls in turn, and times each of them.
+	repeat := func(name string, calls ...func()) {
 		wg.Go(func() {
 			var longest time.Duration
 			for !isDone.Load() {
-				began := time.Now()
-				call()
-				longest = max(longest, time.Since(began))
+				for _, call := range calls {
+					began := time.Now()
+					call()
+					longest = max(longest, time.Since(began))
+				}
 				time.Sleep(time.Millisecond)
 			}
 			results.Store(name, longest)
 		})
 	}
+
+	repeat("idle", func() { time.Sleep(time.Millisecond) })
+	repeat("read", func() { r.Count("room-0") }, func() { r.Nodes("room-0", "user-0") }, func() { r.List("other") }, func() {
+		ctx, cancel := context.WithCancel(b.Context())
+		defer cancel()
+		if _, _, err := r.Follow(ctx, "other"); err != nil {
+			b.Error(err)
+		}
+	})
+	session := new(presence.Session[[]byte])
+	repeat("write", func() {
+		entered, err := r.Enter(b.Context(), "other", "ann", nil)
+		if err != nil {
+			b.Error(err)
+			return
+		}
+		session = entered
+	}, func() { session.Leave() })
+
 	return func() {
 		isDone.Store(true)
 		wg.Wait()
