@@ -3,6 +3,7 @@ package gossip
 import (
 	"cmp"
 	"math"
+	"runtime"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -15,8 +16,8 @@ import (
 )
 
 const (
-	// A sweep examines up to sweepWrites writes, and frees up to sweepFrees entries, before the loop turns to other work.
-	sweepWrites, sweepFrees = 1024, 256
+	// sweepWrites is the number of writes that a sweep examines before the loop turns to other work.
+	sweepWrites = 256
 
 	// cutOffPings is the number of ping intervals without a link after which a dial-only node hides the entries of all other
 	// nodes. That is about as long as it takes to detect a failure.
@@ -316,6 +317,12 @@ func (h *announcers) sweep() {
 	}
 	h.isQueued = false
 	h.continueSweep()
+
+	// The loop does not block during a sweep, so a caller that it has just answered would wait until Go preempts the loop.
+	// A simulation does its own scheduling.
+	if h.sched == nil {
+		runtime.Gosched()
+	}
 }
 
 // sweepBatch hides, shows or frees the next batch of entries. The runs take turns, so that a large one does not delay the others.
@@ -342,7 +349,7 @@ func (h *announcers) sweepBatch() {
 func (h *announcers) nextBatch(a *announcer) (changes []core.Change, freed []*core.Record, isDone bool) {
 	examined := 0
 	for seq, rec := range h.core.WritesOf(uint64(a.node), a.incarnation, a.swept) {
-		if examined++; examined > sweepWrites || len(freed) == sweepFrees {
+		if examined++; examined > sweepWrites {
 			return changes, freed, false
 		}
 		a.swept = seq
