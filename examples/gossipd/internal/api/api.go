@@ -66,6 +66,9 @@ type Failure struct {
 	Error string `json:"error"`
 	// Reason names the cause of a failed join, such as "unreachable" or "other_cluster".
 	Reason string `json:"reason,omitempty"`
+	// Revision is set as in [Change] if a key to delete was missing or a write was not confirmed, and as in [Info] if a
+	// read found no key.
+	Revision string `json:"revision,omitempty"`
 }
 
 // Info describes an entry, or a change to an entry in a watch stream.
@@ -86,6 +89,9 @@ type Info struct {
 	// Announced is set if a program has written the entry with Announce. It lasts until the program withdraws it, or
 	// its node stops or fails. Until then, the node keeps postponing Expires.
 	Announced bool `json:"announced,omitempty"`
+	// Revision echoes the revision that a read has waited for, so that a client can detect an older gossipd, which
+	// ignores the parameter.
+	Revision string `json:"revision,omitempty"`
 }
 
 // The kinds of [Event].
@@ -139,6 +145,14 @@ type Explanation struct {
 type Written struct {
 	Stored   bool `json:"stored,omitempty"`   // the write is on this node's disk
 	Replicas int  `json:"replicas,omitempty"` // at least this many directly connected peers have the write
+}
+
+// Change is the response to a write or deletion of a single key.
+type Change struct {
+	Written
+	// Revision lets a read of the key on another node wait for this change. It is empty if the daemon is too old, or if
+	// its node has stopped in the meantime.
+	Revision string `json:"revision,omitempty"`
 }
 
 // Deletion is the response to a request that deletes all keys with a prefix.

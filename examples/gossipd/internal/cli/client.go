@@ -99,13 +99,18 @@ type ackFlags struct {
 	replicas        config.Count
 }
 
-// write sends a put or delete request. For a deletion by prefix, it returns the number of deleted keys. It returns
-// an error unless the response confirms the acknowledgments in want.
+// A writeResult has the fields of the responses to all kinds of writes.
+type writeResult struct {
+	api.Deletion
+	Revision string `json:"revision"` // see [api.Change]
+}
+
+// write sends a put or delete request. It returns an error unless the response confirms the acknowledgments in want.
 func (c *client) write(
 	ctx context.Context, method, path string, query url.Values, body io.Reader, want ackFlags,
-) (deleted int, err error) {
+) (d writeResult, err error) {
 	if want.replicas < 0 {
-		return 0, fmt.Errorf("invalid --replicas %d: specify a number of peers, such as 2", want.replicas)
+		return d, fmt.Errorf("invalid --replicas %d: specify a number of peers, such as 2", want.replicas)
 	}
 	if want.stored != 0 {
 		query.Set("stored", want.stored.String())
@@ -118,20 +123,19 @@ func (c *client) write(
 	}
 	resp, err := c.call(ctx, method, path, query, body)
 	if err != nil {
-		return 0, err
+		return d, err
 	}
 	defer resp.Body.Close()
-	var d api.Deletion
 	if err := json.NewDecoder(resp.Body).Decode(&d); err != nil {
-		return 0, fmt.Errorf("%w: %w", errStopped, err)
+		return d, fmt.Errorf("%w: %w", errStopped, err)
 	}
 	if want.stored != 0 && !d.Stored {
-		return 0, fmt.Errorf("%w. It accepted the write, which may not be on disk yet", errOldDaemon)
+		return d, fmt.Errorf("%w. It accepted the write, which may not be on disk yet", errOldDaemon)
 	}
 	if d.Replicas < int(want.replicas) {
-		return 0, fmt.Errorf("%w. It accepted the write, but did not wait for replicas", errOldDaemon)
+		return d, fmt.Errorf("%w. It accepted the write, but did not wait for replicas", errOldDaemon)
 	}
-	return d.Deleted, nil
+	return d, nil
 }
 
 // call sends a request and returns the response, or an error if the status is not 200. The caller must close the
@@ -195,7 +199,10 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 	case !isDaemon:
 		return nil, proxyError(target, resp, text)
 	case resp.StatusCode == http.StatusNotFound && query.Has("key"):
-		return nil, c.notFound(ctx, query.Get("key"))
+		if err := checkEcho(query, f.Revision); err != nil {
+			return nil, err
+		}
+		return nil, missingKeyError{c.notFound(ctx, query.Get("key")), f.Revision}
 	case resp.StatusCode == http.StatusNotFound:
 		return nil, errOldDaemon
 	default:

@@ -21,24 +21,46 @@ import (
 )
 
 func getCommand(c *client) *cobra.Command {
-	return &cobra.Command{
+	var revision string
+	var timeout time.Duration
+	cmd := &cobra.Command{
 		Use:   "get KEY",
 		Short: "Print the value of a key",
 		Long: `Print the value of a key, byte for byte. If the output is a terminal and the value does not end with a
-newline, one is added.`,
+newline, one is added.
+
+A write takes a moment to reach other nodes. To read it there, pass the output of "put --print-revision" or
+"delete --print-revision" as --revision. The command then waits until this node has that change or a later one. It
+fails if the change does not arrive within --timeout, or if the daemon is too old to wait.`,
 		Example: `  color=$(gossipd get color)
-  gossipd get logo >logo.png`,
+  gossipd get logo >logo.png
+  gossipd get color --api unix:b.sock --revision "$(gossipd put color red --print-revision)"`,
 		Args:              args(1, 1),
 		ValidArgsFunction: c.completeKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return show(cmd, c, "/v1/info", url.Values{"key": args}, func(w io.Writer, i api.Info) {
-				w.Write(i.RawBytes)
-				if isTerminal(cmd.OutOrStdout()) && !bytes.HasSuffix(i.RawBytes, []byte("\n")) {
-					fmt.Fprintln(w)
+			query := url.Values{"key": args}
+			if cmd.Flags().Changed("revision") {
+				query.Set("revision", revision)
+				query.Set("timeout", timeout.String())
+			} else if cmd.Flags().Changed("timeout") {
+				return errors.New("--timeout requires --revision")
+			}
+			return getJSON(cmd.Context(), c, "/v1/info", query, func(i api.Info) error {
+				if err := checkEcho(query, i.Revision); err != nil {
+					return err
 				}
+				return output(cmd, c, i, func(w io.Writer, i api.Info) {
+					w.Write(i.RawBytes)
+					if isTerminal(cmd.OutOrStdout()) && !bytes.HasSuffix(i.RawBytes, []byte("\n")) {
+						fmt.Fprintln(w)
+					}
+				})
 			})
 		},
 	}
+	cmd.Flags().StringVar(&revision, "revision", "", "first wait for the write or deletion with this `revision`")
+	cmd.Flags().Var((*config.Duration)(&timeout), "timeout", "how long to wait for --revision, up to 1m (default 10s)")
+	return cmd
 }
 
 func isTerminal(w io.Writer) bool {
@@ -107,7 +129,7 @@ func printKeys(w io.Writer, keys []string) {
 func putCommand(c *client) *cobra.Command {
 	var ttl time.Duration
 	var want ackFlags
-	var isDefault, repair bool
+	var isDefault, repair, wantsRevision bool
 	cmd := &cobra.Command{
 		Use:   "put KEY VALUE",
 		Short: "Set a key on all nodes",
@@ -160,13 +182,17 @@ of this node. It fails immediately if too few peers are connected. A failure doe
 				path = "/v1/repair"
 			}
 			query := url.Values{"key": args[:1], "ttl": {ttl.String()}}
-			_, err = c.write(cmd.Context(), http.MethodPut, path, query, body, want)
+			result, err := c.write(cmd.Context(), http.MethodPut, path, query, body, want)
+			if wantsRevision {
+				return printRevision(cmd, result.Revision, err)
+			}
 			return err
 		},
 	}
 	cmd.Flags().Var((*config.Duration)(&ttl), "ttl", "time to live, such as 10m or 7d (default: never expires)")
 	cmd.Flags().BoolVar(&isDefault, "default", false, "set the key only if it has no value on any node")
 	cmd.Flags().BoolVar(&repair, "repair", false, "also reset the key's timestamp if it is in the future")
+	addPrintRevision(cmd, &wantsRevision)
 	want.add(cmd)
 	cmd.Flags().Lookup("timeout").Usage = "how long to wait for --replicas (default 10s), or for --repair alone (default 45s)"
 	return cmd
@@ -218,7 +244,7 @@ func isPath(text string) bool {
 
 func deleteCommand(c *client) *cobra.Command {
 	var prefix string
-	var all bool
+	var all, wantsRevision bool
 	var want ackFlags
 	cmd := &cobra.Command{
 		Use:   "delete KEY",
@@ -238,28 +264,35 @@ it may not have the cluster's data (see "gossipd check --safe").`,
 					return err
 				}
 				query := url.Values{"key": keys}
-				_, err := c.write(cmd.Context(), http.MethodDelete, "/v1/info", query, nil, want)
+				result, err := c.write(cmd.Context(), http.MethodDelete, "/v1/info", query, nil, want)
+				if wantsRevision {
+					return printRevision(cmd, result.Revision, err)
+				}
 				return err
 			}
 			if len(keys) > 0 {
 				return errors.New("specify either a key or a prefix, not both")
 			}
+			if wantsRevision {
+				return errors.New("a revision applies to a single key: omit --print-revision")
+			}
 			query := url.Values{"prefix": {prefix}, "all": {strconv.FormatBool(all)}}
-			n, err := c.write(cmd.Context(), http.MethodDelete, "/v1/infos", query, nil, want)
+			result, err := c.write(cmd.Context(), http.MethodDelete, "/v1/infos", query, nil, want)
 			if err != nil {
 				return err
 			}
-			if n == 0 {
+			if result.Deleted == 0 {
 				explainPattern(cmd, prefix)
 			}
 			c.warnIfIncomplete(cmd, "More keys may remain on other nodes")
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), n)
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), result.Deleted)
 			return err
 		},
 	}
 	cmd.Flags().StringVar(&prefix, "prefix", "", "delete all keys that start with `PREFIX`")
 	cmd.Flags().BoolVar(&all, "all", false, "delete all keys")
 	cmd.MarkFlagsMutuallyExclusive("prefix", "all")
+	addPrintRevision(cmd, &wantsRevision)
 	want.add(cmd)
 	return cmd
 }

@@ -191,8 +191,13 @@ func (s *Settings) followMemoryLimit(ctx context.Context, log *slog.Logger, read
 // ClientLimits returns the limits on the clients of the control API. It must be called after [Settings.NodeConfig].
 func (s *Settings) ClientLimits() server.ClientLimits {
 	l := server.ClientLimits{Watches: int(s.maxWatches), Holds: int(s.maxHolds), StallTimeout: s.stallTimeout}
+	l.WaitingReads = int(s.maxWaitingReads)
 	if heap := s.memory.heap; heap > 0 {
 		l.Buffers = int(min(heap/12, server.DefaultBuffers))
+		if l.WaitingReads == 0 {
+			// A waiting read takes up to 128 KiB for its connection and the headers of its request.
+			l.WaitingReads = int(min(max(heap/8/(128<<10), 16), server.DefaultWaitingReads))
+		}
 		if l.Watches == 0 {
 			// Each watch holds a copy of the value that it is sending.
 			l.Watches = int(min(max(heap/2/max(int64(s.maxValue), api.DefaultMaxValue), 16), server.DefaultWatches))

@@ -63,12 +63,12 @@ func carriesValue(r *http.Request) bool {
 
 // rejectBody sends an error response, and then discards whatever remains of the request body.
 // Many clients read the response only after they have sent the body, and would otherwise report a broken pipe.
-func rejectBody(w http.ResponseWriter, r *http.Request, text string, status int) {
+func rejectBody(w http.ResponseWriter, r *http.Request, f api.Failure, status int) {
 	c := clientOf(r)
 	c.release()
 	conn := http.NewResponseController(w)
 	conn.EnableFullDuplex() // if unsupported, the response is only delayed
-	writeError(w, r, text, status)
+	writeFailure(w, r, f, status)
 	// A client that expects "100 Continue" does not send its body until the server has begun to read.
 	isWaiting := !c.hasRead && strings.EqualFold(r.Header.Get("Expect"), "100-continue")
 	if conn.Flush() == nil && !isWaiting {

@@ -25,6 +25,9 @@ type ClientLimits struct {
 	// for the snapshots that listings and new watches iterate over. A request waits until its budget has room.
 	Buffers int
 
+	// WaitingReads is the maximum number of reads that wait for a revision.
+	WaitingReads int
+
 	// Watches is the maximum number of open watches, of keys, members and events.
 	Watches int
 
@@ -89,10 +92,11 @@ type clients struct {
 }
 
 func newClients(l ClientLimits) *clients {
-	l = ClientLimits{
-		cmp.Or(l.Buffers, DefaultBuffers), cmp.Or(l.Watches, DefaultWatches), cmp.Or(l.Holds, DefaultHolds),
-		cmp.Or(l.StallTimeout, DefaultStallTimeout),
-	}
+	l.Buffers = cmp.Or(l.Buffers, DefaultBuffers)
+	l.WaitingReads = cmp.Or(l.WaitingReads, DefaultWaitingReads)
+	l.Watches = cmp.Or(l.Watches, DefaultWatches)
+	l.Holds = cmp.Or(l.Holds, DefaultHolds)
+	l.StallTimeout = cmp.Or(l.StallTimeout, DefaultStallTimeout)
 	return &clients{limits: l, values: newBudget(l.Buffers), snapshots: newBudget(l.Buffers), active: map[*client]bool{}}
 }
 

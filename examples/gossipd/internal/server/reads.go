@@ -74,14 +74,20 @@ func (s *Server) reserveSnapshot(r *http.Request, perKey int) error {
 }
 
 func (s *Server) get(r *http.Request) (any, error) {
+	revision, err := s.awaitRevision(r)
+	if err != nil {
+		return nil, err
+	}
 	if err := s.reserveValue(r, r.FormValue("key")); err != nil {
 		return nil, err
 	}
 	e, err := s.Node.Explain(r.FormValue("key"))
 	if err != nil {
-		return nil, err
+		return nil, revisedError{err, revision}
 	}
-	return s.toInfo(e.Key, e.Info), nil
+	i := s.toInfo(e.Key, e.Info)
+	i.Revision = revision
+	return i, nil
 }
 
 func (s *Server) list(w http.ResponseWriter, r *http.Request) {

@@ -55,6 +55,8 @@ type Server struct {
 	clients    *clients      // set by handler
 	shutDown   func() error  // set by Serve; shuts the node down once, and returns the same result to every caller
 	wasSafe    atomic.Bool   // whether the node was safe when it began to drain, which ends the safe check
+
+	waitingReads atomic.Int64 // number of reads that are waiting for a revision
 }
 
 // Serve starts the node and serves the control API on the given listener until ctx is canceled, the node stops, or
@@ -144,7 +146,7 @@ func (s *Server) handler() http.Handler {
 	s.clients, s.metaTurn = newClients(s.Limits), make(chan struct{}, 1)
 	mux := http.NewServeMux()
 	route := func(pattern string, h http.Handler, params ...string) { mux.Handle(pattern, s.checkParams(h, params)) }
-	route("GET /v1/info", jsonHandler(s.get), "key")
+	route("GET /v1/info", jsonHandler(s.get), "key", "revision", "timeout")
 	route("PUT /v1/info", s.write(s.put), "key", "ttl", "stored", "replicas", "timeout")
 	route("PUT /v1/default", s.write(s.putDefault), "key", "ttl", "stored", "replicas", "timeout")
 	route("PUT /v1/repair", s.write(s.repair), "key", "ttl", "stored", "replicas", "timeout")
@@ -233,10 +235,11 @@ func respondError(w http.ResponseWriter, r *http.Request, err error) {
 	if status == http.StatusNotFound {
 		text = api.ErrNotFound.Error() + ": " + api.Printable(r.FormValue("key"))
 	}
+	f := api.Failure{Error: text, Revision: revisionIn(err)}
 	if carriesValue(r) && r.ContentLength != 0 {
-		rejectBody(w, r, text, status)
+		rejectBody(w, r, f, status)
 	} else {
-		writeError(w, r, text, status)
+		writeFailure(w, r, f, status)
 	}
 }
 
@@ -288,6 +291,8 @@ func statusCode(err error) int {
 		return http.StatusNotFound
 	case errors.Is(err, gossip.ErrTooLarge):
 		return http.StatusRequestEntityTooLarge
+	case errors.Is(err, errNotArrived), errors.Is(err, context.Canceled): // the daemon cancels its requests when it stops
+		return http.StatusServiceUnavailable
 	case errors.Is(err, errDeleted):
 		return http.StatusConflict
 	case errors.Is(err, gossip.ErrLimit), errors.Is(err, gossip.ErrStopped), errors.Is(err, errNotReady), errors.Is(err, errNotSafe),

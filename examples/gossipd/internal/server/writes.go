@@ -107,7 +107,8 @@ func (s *Server) write(change func(r *http.Request, key string, want acks) error
 		if err != nil {
 			return nil, err
 		}
-		return want.Written, change(r, query.Get("key"), want)
+		err = change(r, query.Get("key"), want)
+		return s.withRevision(r.Context(), query.Get("key"), want.Written, err)
 	})
 }
 

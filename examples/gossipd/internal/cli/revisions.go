@@ -1,0 +1,54 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+
+	"github.com/spf13/cobra"
+)
+
+var errRevisionIgnored = fmt.Errorf("%w. It did not wait for the revision", errOldDaemon)
+
+// A missingKeyError reports that the daemon does not have a key.
+type missingKeyError struct {
+	error
+	revision string // the revision of the response, or "" if it has none
+}
+
+func (e missingKeyError) Unwrap() error { return e.error }
+
+// checkEcho returns an error if query asks for a revision, and the response has not echoed it. An older daemon ignores
+// the parameter, so its response may be stale.
+func checkEcho(query url.Values, echo string) error {
+	if query.Has("revision") && (echo == "" || echo != query.Get("revision")) {
+		return errRevisionIgnored
+	}
+	return nil
+}
+
+// addPrintRevision registers the flag --print-revision with cmd.
+func addPrintRevision(cmd *cobra.Command, isSet *bool) {
+	cmd.Flags().BoolVar(isSet, "print-revision", false, `print a revision for "gossipd get --revision" on another node`)
+}
+
+// printRevision prints the revision of a write that has ended with err, and returns the result of the command. A write
+// that has failed can still have a revision: the key to delete was missing, or the write was not confirmed.
+func printRevision(cmd *cobra.Command, revision string, err error) error {
+	missing, isMissing := errors.AsType[missingKeyError](err)
+	if isMissing {
+		revision = missing.revision
+	} else if failure, ok := errors.AsType[responseError](err); ok {
+		revision = failure.body.Revision
+	}
+
+	switch {
+	case revision != "":
+		if _, err := fmt.Fprintln(cmd.OutOrStdout(), revision); err != nil {
+			return err
+		}
+	case err == nil, isMissing:
+		return fmt.Errorf("%w. It accepted the request, but returned no revision", errOldDaemon)
+	}
+	return err
+}
