@@ -27,6 +27,10 @@ keep: ["config:"]         # prefixes of the keys to persist
 # max-tombstones: 131072
 # protect-deletions: ["blocked:"]
 
+# Rate limits for the whole cluster; see docs/ratelimits.md. Use the same limiters on all nodes.
+# rate-limits: [api=600/1m, login=5/1m]
+# proxy-api: unix:/run/gossipd/proxy.sock
+
 # Sizes need a unit, and M and MB both mean MiB.
 # The limit on data defaults to a fifth of the memory. The quotas apply to writes through this node.
 # max-bytes: 50MiB

@@ -57,6 +57,8 @@ func exitStatus(err error) int {
 		return 0
 	case errors.Is(err, api.ErrNotFound):
 		return 3
+	case errors.Is(err, errRefused):
+		return 4
 	case errors.As(err, new(config.Error)):
 		return 78
 	}
@@ -75,6 +77,7 @@ func NewCommand(version string) *cobra.Command {
 Exit status:
   0    success
   3    the key does not exist
+  4    "gossipd allow" refused the request
   78   "gossipd run" is misconfigured or the node is banned; restarting will not help
   129  stopped by SIGHUP
   1    any other failure`,
@@ -174,6 +177,7 @@ func clientCommands(c *client) []*cobra.Command {
 				})
 			},
 		},
+		allowCommand(c),
 		checkCommand(c),
 		joinCommand(c),
 	}

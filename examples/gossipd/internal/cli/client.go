@@ -134,8 +134,8 @@ func (c *client) write(
 	return d.Deleted, nil
 }
 
-// call sends a request and returns the response, or an error if the status is not 200. The caller must close the
-// response body.
+// call sends a request and returns the response, or an error if the status is not 200. A refusal by a rate limiter
+// is no error either. The caller must close the response body.
 func (c *client) call(ctx context.Context, method, path string, query url.Values, body io.Reader) (*http.Response, error) {
 	target := api.FindAddress(*c.address, "/run/user")
 	network, address, err := api.SplitAddress(target)
@@ -181,7 +181,7 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 		}
 		return nil, fmt.Errorf("%w at %s: %w: %s", errNoResponse, target, err, advice)
 	}
-	if resp.StatusCode == http.StatusOK {
+	if resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusTooManyRequests && path == api.AllowPath {
 		return resp, nil
 	}
 	defer resp.Body.Close()

@@ -73,6 +73,14 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 	f.Var(&s.protectDeletions, "protect-deletions",
 		"`prefixes` of the keys whose deletions are forgotten last, such as blocked: or \"tenant:*:blocked:\"")
 
+	f = group("Rate limits")
+	f.Var(&s.limiters, "rate-limits", "`limiters` and their default rates, such as api=600/1m; use the same on all nodes")
+	f.StringVar(&s.ProxyAPI, "proxy-api", "", "`address` that serves only rate limits to reverse proxies, unix:PATH or HOST:PORT")
+	f.StringVar(&s.ProxyAPIGroup, "proxy-api-group", "", "`group` that may also use the Unix socket of --proxy-api")
+	f.Var(&s.maxTenants, "max-tenants",
+		"`number` of active tenants at which a limiter refuses new ones (0 means no limit, unless memory is limited)")
+	f.Var(&s.maxTenantName, "max-tenant-name", "maximum `size` of a tenant's name (0 means 256 bytes)")
+
 	f = group("Memory")
 	sizeVar(f, &s.memoryFlag, "memory",
 		"`size` of the memory that this daemon may use (0 means the limit of its container, process or machine)")

@@ -20,6 +20,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/advice"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/server"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -74,6 +75,12 @@ type Settings struct {
 	maxWatches         Count
 	maxHolds           Count
 	stallTimeout       time.Duration
+	limiters           list
+	maxTenants         Count
+	maxTenantName      size
+	RateLimits         server.RateLimits // set by NodeConfig
+	ProxyAPI           string
+	ProxyAPIGroup      string
 	cert, key, ca      string
 	sharedKeys         string
 	serverName         string
@@ -133,6 +140,7 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 		"--allow-plaintext requires --shared-keys or --tls-cert: a node without them always uses plaintext")
 	seeds, err := s.resolvers()
 	errs = append(errs, err)
+	errs = append(errs, s.parseRateLimits())
 	s.Meta, err = s.readMeta()
 	errs = append(errs, err)
 

@@ -39,11 +39,11 @@ func (d *Daemon) Check(apiAddr string, out, logs io.Writer) error {
 	var warnings bytes.Buffer
 	d.LogLevel = min(d.LogLevel, slog.LevelWarn)
 	cfg, security, err := d.prepare(io.MultiWriter(logs, &warnings))
-	errs := []error{err, d.tryStore(), d.CheckSeeds(), d.checkPorts(apiAddr)}
-	control, err := listenAPI(apiAddr, tryListen)
+	errs := []error{err, d.tryStore(), d.CheckSeeds(), d.checkPorts(apiAddr), d.checkProxyAPI(apiAddr)}
+	control, err := d.controlEndpoint(apiAddr).listen(tryListen)
 	if err == nil {
 		warnOpen(d.log, control)
-		err = errors.Join(d.shareAPI(control), control.Close())
+		err = errors.Join(d.controlEndpoint(apiAddr).share(control), control.Close())
 	}
 	errs = append(errs, err)
 	if d.Metrics != "" {
@@ -99,14 +99,18 @@ func (d *Daemon) Check(apiAddr string, out, logs io.Writer) error {
 	return err
 }
 
-// checkPorts returns an error if two of --listen, --api and --metrics use the same port.
+// checkPorts returns an error if two of --listen, --api, --metrics and --proxy-api use the same port.
 func (d *Daemon) checkPorts(apiAddr string) error {
 	if network, address, _ := api.SplitAddress(apiAddr); network == "tcp" {
 		apiAddr = address
 	}
+	proxyAddr := ""
+	if network, address, _ := api.SplitAddress(d.ProxyAPI); network == "tcp" {
+		proxyAddr = address
+	}
 	var errs []error
-	flags := []string{"--listen", "--api", "--metrics"}
-	addresses := []string{d.Listen, apiAddr, d.Metrics}
+	flags := []string{"--listen", "--api", "--metrics", "--proxy-api"}
+	addresses := []string{d.Listen, apiAddr, d.Metrics, proxyAddr}
 	for i, a := range addresses {
 		for n, b := range addresses[:i] {
 			if overlap(a, b) {

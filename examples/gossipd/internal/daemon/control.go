@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/user"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -17,21 +18,34 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// listenAPI opens the listener for the control API. A Unix socket is made accessible to its owner only.
-func listenAPI(apiAddr string, listen listenFunc) (net.Listener, error) {
-	network, address, err := api.SplitAddress(apiAddr)
+// An endpoint describes the listener of the control API, or that for reverse proxies.
+type endpoint struct {
+	title   string // for messages
+	flag    string // the flag that sets address; with the suffix "-group", the one that sets group
+	address string // unix:PATH or HOST:PORT
+	group   string // the group that may also use a Unix socket, or ""
+}
+
+// controlEndpoint describes the listener of the control API.
+func (d *Daemon) controlEndpoint(apiAddr string) endpoint {
+	return endpoint{title: "control API", flag: "--api", address: apiAddr, group: d.APIGroup}
+}
+
+// listen opens the listener. A Unix socket is made accessible to its owner only.
+func (e endpoint) listen(listen listenFunc) (net.Listener, error) {
+	network, address, err := api.SplitAddress(e.address)
 	if err != nil {
-		return nil, config.Error{Err: err}
+		return nil, config.Error{Err: rewordedError{err, strings.Replace(err.Error(), "control API", e.title, 1)}}
 	}
 	if network == "unix" {
 		if f, err := os.Stat(address); err == nil && f.Mode()&fs.ModeSocket == 0 {
-			return nil, config.Error{Err: fmt.Errorf("control API: %s exists and is not a socket: check --api", address)}
+			return nil, config.Error{Err: fmt.Errorf("%s: %s exists and is not a socket: check %s", e.title, address, e.flag)}
 		}
-		address = apiAddr
+		address = e.address
 	}
 	l, err := listen(address)
 	if err != nil {
-		return nil, fmt.Errorf("control API: %w", listenError("--api", err))
+		return nil, fmt.Errorf("%s: %w", e.title, listenError(e.flag, err))
 	}
 	if socket, ok := l.Addr().(*net.UnixAddr); ok {
 		if err := os.Chmod(socket.Name, 0o600); err != nil {
@@ -41,29 +55,29 @@ func listenAPI(apiAddr string, listen listenFunc) (net.Listener, error) {
 	return l, nil
 }
 
-// shareAPI gives the group named by --api-group, if any, access to the control API, which must be a Unix socket.
-func (d *Daemon) shareAPI(control net.Listener) error {
-	if d.APIGroup == "" {
+// share gives the group, if any, access to l, which must be a Unix socket.
+func (e endpoint) share(l net.Listener) error {
+	if e.group == "" {
 		return nil
 	}
-	if near, ok := control.(trialListener); ok {
-		control = near.Listener
+	if near, ok := l.(trialListener); ok {
+		l = near.Listener
 	}
-	socket, ok := control.Addr().(*net.UnixAddr)
+	socket, ok := l.Addr().(*net.UnixAddr)
 	if !ok {
-		return config.Error{Err: errors.New("--api-group requires a Unix socket: use --api unix:PATH")}
+		return config.Error{Err: fmt.Errorf("%s-group requires a Unix socket: use %[1]s unix:PATH", e.flag)}
 	}
-	group, err := user.LookupGroup(d.APIGroup)
+	group, err := user.LookupGroup(e.group)
 	if err != nil {
 		// This is not a configuration error, because a directory service such as LDAP may not be up yet.
-		return fmt.Errorf("%w: create the group, or check --api-group", err)
+		return fmt.Errorf("%w: create the group, or check %s-group", err, e.flag)
 	}
 	id, err := strconv.Atoi(group.Gid)
 	if err != nil {
 		return err
 	}
 	if err := os.Chown(socket.Name, -1, id); err != nil {
-		return config.Error{Err: fmt.Errorf("%w: add the user that runs gossipd to the group %s", err, d.APIGroup)}
+		return config.Error{Err: fmt.Errorf("%w: add the user that runs gossipd to the group %s", err, e.group)}
 	}
 	return os.Chmod(socket.Name, 0o660)
 }
@@ -75,15 +89,15 @@ func warnOpen(log *slog.Logger, control net.Listener) {
 	}
 }
 
-// listenControl opens the listener for the control API and applies --api-group. If the listener is a Unix socket,
+// open opens the listener and shares it with the group. If the listener is a Unix socket,
 // it is recreated whenever its file is deleted.
-func (d *Daemon) listenControl(apiAddr string, log *slog.Logger) (net.Listener, error) {
+func (e endpoint) open(log *slog.Logger) (net.Listener, error) {
 	listen := func() (net.Listener, error) {
-		l, err := listenAPI(apiAddr, transport.Listen)
+		l, err := e.listen(transport.Listen)
 		if err != nil {
 			return nil, err
 		}
-		if err := d.shareAPI(l); err != nil {
+		if err := e.share(l); err != nil {
 			return nil, errors.Join(err, l.Close())
 		}
 		return l, nil
@@ -93,7 +107,7 @@ func (d *Daemon) listenControl(apiAddr string, log *slog.Logger) (net.Listener, 
 		return nil, err
 	}
 	if file, isUnix := l.Addr().(*net.UnixAddr); isUnix {
-		return &resilientSocket{Listener: l, file: file.Name, listen: listen, log: log}, nil
+		return &resilientSocket{Listener: l, title: e.title, file: file.Name, listen: listen, log: log}, nil
 	}
 	return l, nil
 }
@@ -101,6 +115,7 @@ func (d *Daemon) listenControl(apiAddr string, log *slog.Logger) (net.Listener, 
 // A resilientSocket is a Unix socket listener that recreates its socket file if the file is deleted. For example,
 // systemd removes /run/user/UID when the user logs out, even though the node is still running.
 type resilientSocket struct {
+	title  string // see endpoint
 	file   string
 	listen func() (net.Listener, error) // creates a new socket at file
 	log    *slog.Logger
@@ -134,13 +149,13 @@ func (s *resilientSocket) relisten() {
 	l, err := s.listen()
 	if err != nil {
 		if !s.warned {
-			s.log.Warn("control API socket was deleted and cannot be recreated; "+
-				"commands will fail until its directory exists again", "err", err)
+			s.log.Warn(s.title+" socket was deleted and cannot be recreated; "+
+				"requests will fail until its directory exists again", "err", err)
 		}
 		s.warned = true
 		return
 	}
-	s.log.Info("recreated the deleted control API socket", "api", s.file)
+	s.log.Info("recreated the deleted "+s.title+" socket", "api", s.file)
 	s.warned = false
 	s.mu.Lock()
 	defer s.mu.Unlock()

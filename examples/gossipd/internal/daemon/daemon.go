@@ -73,12 +73,21 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 		defer store.Close()
 		cfg.Store = store
 	}
-	control, err := d.listenControl(apiAddr, d.log)
+	control, err := d.controlEndpoint(apiAddr).open(d.log)
 	if err != nil {
 		return err
 	}
 	defer control.Close()
 	warnOpen(d.log, control)
+	var proxies net.Listener
+	if d.ProxyAPI != "" {
+		proxies, err = d.proxyEndpoint().open(d.log)
+		if err != nil {
+			return err
+		}
+		defer proxies.Close()
+		d.warnOpenToProxies(proxies)
+	}
 	d.ApplyMemoryLimit(d.log)
 	t, err := d.transport(transport.Listen, security)
 	if err != nil {
@@ -118,7 +127,7 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 	d.node.Store(g)
 	srv := &server.Server{
 		Node: g, Config: cfg, History: history, TLS: security, Origins: d.Origins(), Version: d.Version, Limits: d.ClientLimits(),
-		Strict: d.Strict, Encryption: d.Encryption(), Meta: d.Meta,
+		Strict: d.Strict, Encryption: d.Encryption(), Meta: d.Meta, RateLimits: d.RateLimits, Proxies: proxies,
 	}
 	// A signal during startup is not an error, so it must not interrupt the read from the store.
 	if err := srv.Describe(context.WithoutCancel(ctx), t.Addr().String(), control.Addr().String()); err != nil {

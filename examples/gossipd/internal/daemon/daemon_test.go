@@ -18,11 +18,14 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// TestListenAPI checks that listenAPI replaces a stale socket file, but not a socket in use or another kind of
+// TestListenAPI checks that the daemon replaces a stale socket file, but not a socket in use or another kind of
 // file.
 func TestListenAPI(t *testing.T) {
 	path := filepath.Join(testenv.SocketDir(t), "api")
 	abandon(t, path)
+	listenAPI := func(address string, listen listenFunc) (net.Listener, error) {
+		return new(Daemon).controlEndpoint(address).listen(listen)
+	}
 	l, err := listenAPI("unix:"+path, transport.Listen)
 	if err != nil {
 		t.Fatalf("listenAPI of an abandoned socket = %v, want nil", err)

@@ -101,7 +101,9 @@ func (s *Server) requireKeysOrSafe(prefix string) error {
 	return fmt.Errorf("%w: %s", errNotSafe, why)
 }
 
-func isBackedUp(key string, info gossip.Info) bool { return !isSystemKey(key) && !info.Announced }
+func isBackedUp(key string, info gossip.Info) bool {
+	return !isSystemKey(key) && !info.Announced && !isReport(key, info)
+}
 
 // systemKey matches the reserved keys that nodes use, apart from those of events.
 var systemKey = regexp.MustCompile(`^((node|duplicate|barred):\d+|suspect:\d+:-?\d+|cluster-id|sentinel|network-uptime|system-db)$`)
@@ -159,8 +161,8 @@ func (s *Server) restore(r *http.Request) (any, error) {
 	}
 	var done api.Imported
 	isEmpty := true // whether the cluster has only reserved keys
-	for key := range s.Node.InfosAfter("", "") {
-		if isEmpty = reserved(key); !isEmpty {
+	for key, info := range s.Node.InfosAfter("", "") {
+		if isEmpty = reserved(key) || isReport(key, info); !isEmpty {
 			break
 		}
 	}

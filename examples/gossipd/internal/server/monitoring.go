@@ -50,6 +50,7 @@ func (s *Server) addMonitoring(mux *http.ServeMux) {
 	}, func() float64 { return float64(s.holds.count()) })
 	registry.MustRegister(metrics.New(s.Node, &metrics.Options{Members: s.Members, TLS: s.TLS}), build, holds,
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry.MustRegister(s.limiterMetrics()...)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 }
 

@@ -104,7 +104,7 @@ func (s *Server) writeArray(w http.ResponseWriter, r *http.Request, element func
 	io.WriteString(w, "[")
 	comma := ""
 	for key, i := range s.Node.Infos(prefix) {
-		if !visible(prefix, key) {
+		if !visible(prefix, key) || hidesReport(prefix, key, i) {
 			continue
 		}
 		io.WriteString(w, comma)
@@ -136,7 +136,7 @@ func (s *Server) watch(r *http.Request) (iter.Seq[api.Info], error) {
 			clientOf(r).release()
 			return i, mark
 		}
-		return i, visible(prefix, e.Key)
+		return i, visible(prefix, e.Key) && !hidesReport(prefix, e.Key, e.Info)
 	}), nil
 }
 

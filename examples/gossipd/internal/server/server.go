@@ -44,6 +44,9 @@ type Server struct {
 	Strict  bool             // whether to reject a request with a parameter that would be ignored, instead of warning
 	Meta    []byte           // the metadata from the settings, which Describe publishes
 
+	RateLimits RateLimits   // the limiters, which Serve creates
+	Proxies    net.Listener // where Serve answers reverse proxies; may be nil
+
 	Encryption string // how links are encrypted; see [api.Status]
 
 	// Serve sets these to the retention periods of the new node, which no eviction has shortened yet.
@@ -51,6 +54,7 @@ type Server struct {
 
 	descriptor *gossip.NodeDescriptor // set by Describe; the node's descriptor without its metadata
 	holds      holds
+	limiters   limiters
 	metaTurn   chan struct{} // set by handler; has an element while a request changes the metadata
 	clients    *clients      // set by handler
 	shutDown   func() error  // set by Serve; shuts the node down once, and returns the same result to every caller
@@ -63,6 +67,12 @@ type Server struct {
 // On shutdown, Serve stops the API before the node leaves the cluster, so that every accepted write can still be
 // sent to other nodes.
 func (s *Server) Serve(ctx context.Context, control net.Listener) error {
+	stopLimiters, err := s.startLimiters()
+	if err != nil {
+		return err
+	}
+	defer stopLimiters()
+
 	ctx, cancel := context.WithCancel(ctx)
 	initial := s.Node.Status()
 	s.fullRetention, s.fullWithdrawalRetention = initial.Retention, initial.WithdrawalRetention
@@ -105,7 +115,7 @@ func (s *Server) Serve(ctx context.Context, control net.Listener) error {
 		server.Close()
 	}
 	_ = s.shutDown() // a failed handover is logged, and does not change the exit status
-	err := stop()
+	err = stop()
 	wg.Wait()
 	return cmp.Or(err, apiErr, viewErr)
 }
@@ -167,6 +177,7 @@ func (s *Server) handler() http.Handler {
 	route("POST "+publishPath, jsonHandler(s.publish), "topic", "replicas", "timeout")
 	route("GET /v1/watch-events", streamHandler(s.watchEvents), "topic", "from", "replay", "positions", "progress", "newlines")
 	route("POST "+resumePath, streamHandler(s.watchEvents), "topic", "from", "replay", "positions", "progress", "newlines")
+	route("POST "+api.AllowPath, http.HandlerFunc(s.allow), "limiter", "tenant", "cost")
 	route("POST /v1/join", http.HandlerFunc(s.join), "address", "timeout")
 	route("POST /v1/bootstrap", jsonHandler(s.bootstrap))
 	route("POST /v1/leave", jsonHandler(s.leave))
@@ -179,7 +190,7 @@ func (s *Server) handler() http.Handler {
 		PageOf: func(id gossip.NodeID) string { return pageOf(s.Node, id) },
 	})
 	others := http.NewServeMux()
-	others.Handle("/", translatePage(page))
+	others.Handle("/", translatePage(page, s.limiterSection))
 	others.HandleFunc("/v1/", unknownRoute)
 	mux.Handle("/", others)
 
@@ -292,6 +303,7 @@ func statusCode(err error) int {
 		return http.StatusConflict
 	case errors.Is(err, gossip.ErrLimit), errors.Is(err, gossip.ErrStopped), errors.Is(err, errNotReady), errors.Is(err, errNotSafe),
 		errors.Is(err, errTooManyWatches), errors.Is(err, errTooManyHolds), errors.Is(err, errBusy),
+		errors.Is(err, errTooManyTenants),
 		errors.Is(err, errMetaNotStored), errors.Is(err, errNotConfirmed), errors.Is(err, errNotRepaired), isUnconfirmed(err):
 		return http.StatusServiceUnavailable
 	}

@@ -265,8 +265,8 @@ func (s *Server) deleteAll(r *http.Request) (any, error) {
 		return nil, err
 	}
 	var keys []string
-	for key := range s.Node.Infos(prefix) {
-		if !reserved(key) {
+	for key, info := range s.Node.Infos(prefix) {
+		if !reserved(key) && !isReport(key, info) {
 			keys = append(keys, strings.Clone(key)) // the original shares its memory with the value
 		}
 	}

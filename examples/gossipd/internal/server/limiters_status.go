@@ -1,0 +1,67 @@
+package server
+
+import (
+	"bytes"
+	"html/template"
+	"maps"
+	"slices"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/gossip/ratelimit"
+)
+
+// limiterMetrics returns the metrics of the limiters that the library's collector does not have.
+func (s *Server) limiterMetrics() (all []prometheus.Collector) {
+	for name := range s.RateLimits.Rates {
+		all = append(all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name:        "gossipd_ratelimit_malformed_limits",
+			Help:        "Number of tenants that have the default limit because their keys do not hold a valid rate.",
+			ConstLabels: prometheus.Labels{"limiter": name},
+		}, func() float64 {
+			n, _ := s.limiters.countMalformed(name)
+			return float64(n)
+		}))
+	}
+	return all
+}
+
+var limiterTemplate = template.Must(template.New("").Parse(`<section id="limiters" aria-labelledby="limiters-title">
+<h2 id="limiters-title">Rate limiters <span class="soft">on this node</span></h2>
+<div class="scroll" tabindex="0" role="group" aria-label="Rate limiters"><table>
+<thead><tr><th scope="col">Limiter<th scope="col">Default limit<th scope="col" class="number">Admitted` +
+	`<th scope="col" class="number">Refused<th scope="col" class="number">Tenants</tr></thead>
+<tbody>{{range .}}<tr><th scope="row" class="text">{{.Name}}<td>{{.Limit}} in {{.Period}}<td class="number">{{.Admitted}}` +
+	`<td class="number">{{.Refused}}<td class="number">{{.Tenants}}{{with .MaxTenants}} of {{.}}{{end}}</tr>
+{{end}}</tbody></table></div>
+{{range .}}{{if .BadKeys}}<p>Keys of {{.Name}} without a valid rate: {{.BadKeys}}, such as <bdi>{{printf "%.128s" .BadKey}}</bdi>. ` +
+	`Their tenants have the default limit.</p>
+{{end}}{{end}}</section>
+
+`))
+
+// limiterSection returns the section of the status page about the limiters, or nil if there are none.
+func (s *Server) limiterSection() []byte {
+	type row struct {
+		api.Rate
+		ratelimit.Stats
+		Name, BadKey        string
+		MaxTenants, BadKeys int
+	}
+	var rows []row
+	for _, name := range slices.Sorted(maps.Keys(s.limiters.byName)) {
+		l := s.limiters.byName[name]
+		n, tenant := s.limiters.countMalformed(name)
+		rows = append(rows, row{
+			Rate: s.RateLimits.Rates[name], Stats: l.Stats(), Name: name,
+			MaxTenants: s.RateLimits.Tenants, BadKeys: n, BadKey: api.Printable(l.prefix + tenant),
+		})
+	}
+	if len(rows) == 0 {
+		return nil
+	}
+	var section bytes.Buffer
+	limiterTemplate.Execute(&section, rows) // writes to a buffer cannot fail
+	return section.Bytes()
+}

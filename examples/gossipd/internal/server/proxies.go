@@ -1,0 +1,214 @@
+package server
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/gossip/ratelimit"
+)
+
+const (
+	// maxProxyConns is the number of connections that --proxy-api serves concurrently. Each takes about 16 KiB.
+	maxProxyConns = 2048
+
+	// proxyIdleTimeout exceeds the time for which nginx and Caddy keep an idle connection, so that they close it first.
+	proxyIdleTimeout = 5 * time.Minute
+
+	// acceptPause is the wait after a failure to accept a connection, as when the process has no file descriptors left.
+	acceptPause = 50 * time.Millisecond
+
+	// lingerTimeout is how long a connection discards its input before it closes. Closing with unread input would reset
+	// the connection, and a proxy that misses a refusal takes the daemon for down, and may admit the request.
+	lingerTimeout = time.Second
+)
+
+// A proxyHandler adds the headers of the response to r to h, and returns its status and its text.
+type proxyHandler func(h http.Header, r *http.Request) (status int, text string)
+
+// decideForProxy is the proxyHandler for /v1/allow/LIMITER/HEADER.
+//
+// A proxy passes on much of its client's request: the method, the host, the query, other headers and, in the case of
+// Envoy, the path as a suffix. All of that is ignored, so that the client cannot choose its tenant, limiter or cost.
+func (s *Server) decideForProxy(h http.Header, r *http.Request) (status int, text string) {
+	rest, isRoute := strings.CutPrefix(r.URL.Path, api.AllowPath+"/")
+	name, rest, _ := strings.Cut(rest, "/")
+	header, _, _ := strings.Cut(rest, "/")
+	if !isRoute || header == "" {
+		return http.StatusNotFound, "this address serves only /v1/allow/LIMITER/HEADER\n"
+	}
+
+	tenant, err := tenantOf(r.Header, header)
+	if err != nil {
+		return http.StatusBadRequest, err.Error() + "\n"
+	}
+	switch result, err := s.decide(h, name, tenant, 1); {
+	case err != nil:
+		return statusCode(err), err.Error() + "\n"
+	case !result.Allowed:
+		return http.StatusTooManyRequests, "Too Many Requests\n"
+	}
+	return http.StatusOK, "" // nginx and Caddy would close the connection instead of reading a body
+}
+
+// tenantOf returns the tenant in the named header. Of X-Forwarded-For, it takes the last address, which the nearest proxy
+// has added, and names the tenant as a Go program does.
+func tenantOf(h http.Header, name string) (string, error) {
+	values := h.Values(name)
+	if len(values) > 0 && strings.EqualFold(name, "X-Forwarded-For") {
+		last := values[len(values)-1]
+		last = strings.TrimSpace(last[strings.LastIndexByte(last, ',')+1:])
+		return ratelimit.ByAddress(&http.Request{RemoteAddr: last}), nil
+	}
+	if len(values) != 1 {
+		return "", fmt.Errorf("the request must have exactly one header %.40q: make the proxy set it", name)
+	}
+	return values[0], nil
+}
+
+// serveProxies serves HTTP/1 on l until ctx is canceled, and then closes l and all connections.
+//
+// It does not use an http.Server, because a proxy asks for each of its own requests. The goroutine, context and deadlines
+// that an http.Server sets up for a request cost more CPU time than the rest of the decision; see TestCostOfDecisions.
+func serveProxies(ctx context.Context, l net.Listener, handle proxyHandler) {
+	context.AfterFunc(ctx, func() { l.Close() })
+	var wg sync.WaitGroup
+	defer wg.Wait()
+
+	var warnings throttle
+	slots := make(chan struct{}, maxProxyConns) // has an element for each connection; further ones wait
+	for ctx.Err() == nil {
+		if len(slots) == cap(slots) && warnings.isDue() {
+			slog.Warn("--proxy-api has too many connections, so new ones wait; make the proxies keep fewer", "limit", maxProxyConns)
+		}
+		slots <- struct{}{}
+		conn, err := l.Accept()
+		if err != nil {
+			<-slots
+			if errors.Is(err, net.ErrClosed) {
+				return
+			}
+			if warnings.isDue() {
+				slog.Warn("--proxy-api cannot accept connections", "err", err)
+			}
+			time.Sleep(acceptPause)
+			continue
+		}
+		wg.Go(func() {
+			stop := context.AfterFunc(ctx, func() { conn.Close() })
+			serveProxy(conn, handle)
+			stop()
+			conn.Close()
+			<-slots
+		})
+	}
+}
+
+// A proxyConn is a connection from a proxy.
+type proxyConn struct {
+	net.Conn
+	out      *bufio.Writer
+	left     int       // the number of bytes that the current request may still read
+	extended time.Time // when the deadline was last set
+	err      error     // of the connection, as opposed to a malformed request
+}
+
+// Read sends the pending responses before it waits for more input, so that pipelined requests share a system call.
+func (c *proxyConn) Read(p []byte) (n int, err error) {
+	if c.left <= 0 {
+		return 0, io.EOF
+	}
+	c.err = c.out.Flush()
+	if c.err == nil {
+		n, c.err = c.Conn.Read(p)
+	}
+	c.left -= n
+	return n, c.err
+}
+
+// serveProxy answers the requests on conn until it fails or a request ends it.
+//
+// It never reads a body. A request with one is the last of its connection, so that no part of a body, which the proxy's
+// client may have written, can be taken for a request.
+func serveProxy(conn net.Conn, handle proxyHandler) {
+	c := &proxyConn{Conn: conn, out: bufio.NewWriter(conn)}
+	in, h := bufio.NewReader(c), make(http.Header)
+	for isLast := false; !isLast; {
+		if time.Since(c.extended) > time.Second {
+			c.extended = time.Now()
+			conn.SetDeadline(c.extended.Add(proxyIdleTimeout)) // if this fails, so does the next read
+		}
+		c.left = maxRequest
+		r, err := http.ReadRequest(in)
+		clear(h)
+
+		switch {
+		case c.err != nil:
+			return
+		case err != nil && c.left <= 0:
+			isLast = true
+			c.respond(h, http.StatusRequestHeaderFieldsTooLarge, "the headers exceed 64 KiB\n", true, isLast)
+		case err != nil || r.ProtoMajor != 1 || hasSpaceInName(r.Header):
+			isLast = true
+			c.respond(h, http.StatusBadRequest, "malformed request\n", true, isLast)
+		default:
+			isLast = r.Close || r.ContentLength != 0 || r.ProtoMinor == 0
+			status, text := handle(h, r)
+			c.respond(h, status, text, r.Method != http.MethodHead, isLast)
+		}
+	}
+
+	c.out.Flush() // fails only if the proxy disconnected
+	if half, ok := conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
+		conn.SetDeadline(time.Now().Add(lingerTimeout))
+		io.Copy(io.Discard, conn)
+	}
+}
+
+// hasSpaceInName reports whether h has a name such as "Content-Length ". http.ReadRequest accepts that as an unknown header,
+// whereas the proxy may have taken it for the length of a body.
+func hasSpaceInName(h http.Header) bool {
+	for name := range h {
+		if strings.Contains(name, " ") {
+			return true
+		}
+	}
+	return false
+}
+
+// respond buffers a response. The values of h are written as they are, so they must not come from the request. An error
+// is returned by the next Read.
+func (c *proxyConn) respond(h http.Header, status int, text string, withBody, isLast bool) {
+	b := append(c.out.AvailableBuffer(), "HTTP/1.1 "...)
+	b = strconv.AppendInt(b, int64(status), 10)
+	b = append(append(b, ' '), http.StatusText(status)...)
+	b = strconv.AppendInt(append(b, "\r\nContent-Length: "...), int64(len(text)), 10)
+
+	if text != "" {
+		h.Set("Content-Type", "text/plain; charset=utf-8")
+		h.Set("X-Content-Type-Options", "nosniff")
+	}
+	if isLast {
+		h.Set("Connection", "close")
+	}
+	for name, values := range h {
+		b = append(append(b, "\r\n"...), name...)
+		b = append(append(b, ": "...), values[0]...)
+	}
+
+	b = append(b, "\r\n\r\n"...)
+	if withBody {
+		b = append(b, text...)
+	}
+	c.out.Write(b)
+}
