@@ -27,6 +27,9 @@ keep: ["config:"]         # prefixes of the keys to persist
 # max-tombstones: 131072
 # protect-deletions: ["blocked:"]
 
+# The users of a daemon that has stopped stay in their rooms for this long. Use the same value on all nodes.
+# restart-delay: 15s
+
 # Sizes need a unit, and M and MB both mean MiB.
 # The limit on data defaults to a fifth of the memory. The quotas apply to writes through this node.
 # max-bytes: 50MiB

@@ -255,6 +255,9 @@ type Status struct {
 	Withheld int `json:"withheld,omitempty"`
 	// Holds is the number of clients that hold a key through this node.
 	Holds int `json:"holds,omitempty"`
+	// Sessions is the number of open sessions on this node. SessionUsers counts their users, once for each room and session.
+	Sessions     int `json:"sessions,omitempty"`
+	SessionUsers int `json:"session_users,omitempty"`
 	// Usage is nil if the daemon is too old to report it.
 	Usage *Usage `json:"usage,omitempty"`
 

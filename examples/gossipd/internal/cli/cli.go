@@ -29,7 +29,7 @@ import (
 // Main runs the command given by os.Args and returns the process exit status.
 func Main(version string) int {
 	ctx, stderr, root := context.Background(), daemon.NewLogWriter(os.Stderr), NewCommand(version)
-	if cmd, _, err := root.Find(os.Args[1:]); err == nil && slices.Contains([]string{"run", "watch", "members", "hold"}, cmd.Name()) {
+	if cmd, _, err := root.Find(os.Args[1:]); err == nil && slices.Contains([]string{"run", "watch", "members", "hold", "room"}, cmd.Name()) {
 		// Only these long-running commands shut down gracefully. A signal kills the others immediately.
 		ctx = daemon.SignalContext()
 	}
@@ -156,6 +156,7 @@ func clientCommands(c *client) []*cobra.Command {
 		listCommand(c),
 		watchCommand(c),
 		holdCommand(c),
+		roomCommand(c),
 		{
 			Use: "explain KEY", Short: "Show which node wrote a key and how it reached this node",
 			Args: args(1, 1), ValidArgsFunction: c.completeKey,

@@ -176,6 +176,9 @@ func printStatus(w io.Writer, s api.Status) {
 		rows = append(rows, []string{"blocked writes", fmt.Sprintf("%d lost to a timestamp in the future since the daemon started: "+
 			"see its log, and \"gossipd put --repair\"", s.VersionsBlocked)})
 	}
+	if s.Sessions > 0 {
+		rows = append(rows, []string{"sessions", strconv.Itoa(s.Sessions)}, []string{"session users", strconv.Itoa(s.SessionUsers)})
+	}
 	if s.Holds > 0 {
 		rows = append(rows, []string{"holds", strconv.Itoa(s.Holds)})
 	}

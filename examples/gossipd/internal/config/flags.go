@@ -88,6 +88,15 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 	f.Var((*Duration)(&s.stallTimeout), "stall-timeout",
 		"close a watch whose client reads nothing for this `duration` (0 means 30s)")
 
+	f = group("Presence")
+	f.Var((*Duration)(&s.presence.restartDelay), "restart-delay",
+		"keep listing the users of a node that has stopped or failed for this `duration`; use the same on all nodes (0 means 15s)")
+	f.Var(&s.presence.maxSessions, "max-sessions", "maximum `number` of open sessions (0 means 1024, or fewer if memory is limited)")
+	f.Var(&s.presence.maxUsers, "max-users",
+		"maximum `number` of users in this node's sessions (0 means 100000, or fewer if memory is limited)")
+	sizeVar(f, &s.presence.maxBatch, "max-batch",
+		"maximum `size` of a request that enters and removes users (0 means 1MiB, or less if memory is limited)")
+
 	f = group("TLS")
 	f.StringVar(&s.cert, "tls-cert", "", "PEM `file` with this node's certificate")
 	f.StringVar(&s.key, "tls-key", "", "PEM `file` with this node's private key")

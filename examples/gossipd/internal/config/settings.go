@@ -73,6 +73,7 @@ type Settings struct {
 	maxWriteRate       Count
 	maxWatches         Count
 	maxHolds           Count
+	presence           presenceSettings
 	stallTimeout       time.Duration
 	cert, key, ca      string
 	sharedKeys         string
@@ -110,6 +111,7 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 	bad(s.memoryFlag > 0 && s.memoryFlag < minMemory, "--memory is less than 64MiB: raise it, and include the unit")
 	bad(s.maxWatches < 0, "--max-watches must not be negative")
 	bad(s.maxHolds < 0, "--max-holds must not be negative")
+	errs = append(errs, s.presence.check())
 	bad(s.stallTimeout < 0, "--stall-timeout must not be negative")
 	if s.DialOnly {
 		// Every machine has a loopback address, and a free port cannot conflict with another node.

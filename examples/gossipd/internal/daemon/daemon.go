@@ -119,6 +119,7 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 	srv := &server.Server{
 		Node: g, Config: cfg, History: history, TLS: security, Origins: d.Origins(), Version: d.Version, Limits: d.ClientLimits(),
 		Strict: d.Strict, Encryption: d.Encryption(), Meta: d.Meta,
+		Presence: d.Presence(),
 	}
 	// A signal during startup is not an error, so it must not interrupt the read from the store.
 	if err := srv.Describe(context.WithoutCancel(ctx), t.Addr().String(), control.Addr().String()); err != nil {

@@ -124,6 +124,9 @@ func writeJSON(w io.Writer, v any, end string) error {
 	case api.Explanation:
 		takeValue(&entry.RawBytes)
 		v = entry
+	case api.Presence:
+		takeValue(&entry.RawBytes)
+		v = entry
 	case api.Event:
 		takeValue(&entry.RawBytes)
 		v = entry

@@ -213,6 +213,14 @@ func (c *client) release() {
 	}
 }
 
+// shrink lowers the reservation of c to size bytes, if it has a larger one.
+func (c *client) shrink(size int) {
+	if b := c.holds.Load(); b != nil && size < c.reserved {
+		b.free.Release(int64(c.reserved - size))
+		c.reserved = size
+	}
+}
+
 func (c *client) Read(p []byte) (int, error) {
 	c.hasRead = true
 	c.blockedSince.Store(new(time.Now()))

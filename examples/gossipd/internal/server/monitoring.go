@@ -48,6 +48,7 @@ func (s *Server) addMonitoring(mux *http.ServeMux) {
 	holds := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "gossipd_holds", Help: "Number of clients that hold a key through this node. The limit is --max-holds.",
 	}, func() float64 { return float64(s.holds.count()) })
+	registry.MustRegister(s.sessions.collectors()...)
 	registry.MustRegister(metrics.New(s.Node, &metrics.Options{Members: s.Members, TLS: s.TLS}), build, holds,
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))

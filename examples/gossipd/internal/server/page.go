@@ -21,8 +21,17 @@ var (
 	pageText = regexp.MustCompile(`<[^>]*>[^<]+`)
 )
 
-// translatePage returns a handler that serves the status page of h with its advice in the terms of gossipd.
-func translatePage(h http.Handler) http.Handler {
+// translatePage returns a handler that serves the status page of h with its advice in the terms of gossipd. It adds
+// the given sections before the entries.
+func translatePage(h http.Handler, sections ...func() []byte) http.Handler {
+	translate := func(page []byte) []byte {
+		const entries = `<section id="infos"`
+		var added []byte
+		for _, section := range sections {
+			added = append(added, section()...)
+		}
+		return bytes.Replace(translateHTML(page), []byte(entries), append(added, entries...), 1)
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/" {
 			h.ServeHTTP(w, r)
@@ -33,9 +42,9 @@ func translatePage(h http.Handler) http.Handler {
 
 		text := page.body.Bytes()
 		if w.Header().Get("Content-Encoding") == "gzip" {
-			text = translateCompressed(text)
+			text = translateCompressed(text, translate)
 		} else {
-			text = translateHTML(text)
+			text = translate(text)
 		}
 		w.Header().Set("Content-Length", strconv.Itoa(len(text)))
 		w.WriteHeader(page.status)
@@ -59,9 +68,9 @@ func translateHTML(page []byte) []byte {
 	})
 }
 
-// translateCompressed is like translateHTML for a page that is compressed with gzip. It returns a page that it cannot
+// translateCompressed applies translate to a page that is compressed with gzip. It returns a page that it cannot
 // read unchanged.
-func translateCompressed(page []byte) []byte {
+func translateCompressed(page []byte, translate func([]byte) []byte) []byte {
 	r, err := gzip.NewReader(bytes.NewReader(page))
 	if err != nil {
 		return page
@@ -74,7 +83,7 @@ func translateCompressed(page []byte) []byte {
 	// The level is valid, and writes to a buffer cannot fail.
 	var out bytes.Buffer
 	w, _ := gzip.NewWriterLevel(&out, gzip.BestSpeed)
-	w.Write(translateHTML(text))
+	w.Write(translate(text))
 	w.Close()
 	return out.Bytes()
 }

@@ -46,11 +46,15 @@ type Server struct {
 
 	Encryption string // how links are encrypted; see [api.Status]
 
+	Presence PresenceOptions // the settings for rooms and sessions
+
 	// Serve sets these to the retention periods of the new node, which no eviction has shortened yet.
 	fullRetention, fullWithdrawalRetention time.Duration
 
 	descriptor *gossip.NodeDescriptor // set by Describe; the node's descriptor without its metadata
 	holds      holds
+	sessions   sessions
+	roster     *lazyRoster   // set by Serve
 	metaTurn   chan struct{} // set by handler; has an element while a request changes the metadata
 	clients    *clients      // set by handler
 	shutDown   func() error  // set by Serve; shuts the node down once, and returns the same result to every caller
@@ -68,8 +72,10 @@ func (s *Server) Serve(ctx context.Context, control net.Listener) error {
 	s.fullRetention, s.fullWithdrawalRetention = initial.Retention, initial.WithdrawalRetention
 	stop := s.Node.Start(context.WithoutCancel(ctx))
 	running, stopping := context.WithCancel(context.WithoutCancel(ctx))
+	s.roster = newLazyRoster(ctx, s.Node, s.Presence.withDefaults().RestartDelay)
 	s.shutDown = sync.OnceValue(func() error {
 		s.wasSafe.Store(s.Node.CheckReady() == nil)
+		s.roster.stop()
 		return shutDown(running, s.Node)
 	})
 	server := &http.Server{
@@ -150,6 +156,11 @@ func (s *Server) handler() http.Handler {
 	route("PUT /v1/repair", s.write(s.repair), "key", "ttl", "stored", "replicas", "timeout")
 	route("DELETE /v1/info", s.write(s.delete), "key", "stored", "replicas", "timeout")
 	route("PUT /v1/hold", http.HandlerFunc(s.hold), "key", "ttl", "newlines")
+	route("POST /v1/session", http.HandlerFunc(s.openSession), "newlines")
+	route("PUT /v1/presence", http.HandlerFunc(s.changeUsers), "session")
+	route("GET /v1/rooms", http.HandlerFunc(s.listRooms))
+	route("GET /v1/room", http.HandlerFunc(s.listRoom), "room")
+	route("GET /v1/watch-rooms", streamHandler(s.watchRooms), "room", "newlines")
 	route("PUT /v1/bar", jsonHandler(s.bar), "node")
 	route("DELETE /v1/bar", jsonHandler(s.unbar), "node")
 	route("GET /v1/infos", http.HandlerFunc(s.list), "prefix")
@@ -179,7 +190,7 @@ func (s *Server) handler() http.Handler {
 		PageOf: func(id gossip.NodeID) string { return pageOf(s.Node, id) },
 	})
 	others := http.NewServeMux()
-	others.Handle("/", translatePage(page))
+	others.Handle("/", translatePage(page, s.sessionSection))
 	others.HandleFunc("/v1/", unknownRoute)
 	mux.Handle("/", others)
 
@@ -286,6 +297,10 @@ func statusCode(err error) int {
 	switch {
 	case errors.Is(err, gossip.ErrNotFound):
 		return http.StatusNotFound
+	case errors.Is(err, errSessionEnded):
+		return http.StatusGone
+	case errors.Is(err, errTooManySessions), errors.Is(err, errTooManyUsers), errors.Is(err, errLeaving):
+		return http.StatusServiceUnavailable
 	case errors.Is(err, gossip.ErrTooLarge):
 		return http.StatusRequestEntityTooLarge
 	case errors.Is(err, errDeleted):
