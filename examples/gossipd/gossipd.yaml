@@ -31,6 +31,9 @@ keep: ["config:"]         # prefixes of the keys to persist
 # rate-limits: [api=600/1m, login=5/1m]
 # proxy-api: unix:/run/gossipd/proxy.sock
 
+# The users of a daemon that has stopped stay in their rooms for this long. Use the same value on all nodes.
+# restart-delay: 15s
+
 # Sizes need a unit, and M and MB both mean MiB.
 # The limit on data defaults to a fifth of the memory. The quotas apply to writes through this node.
 # max-bytes: 50MiB

@@ -75,6 +75,7 @@ type Settings struct {
 	maxWaitingReads    Count
 	maxWatches         Count
 	maxHolds           Count
+	presence           presenceSettings
 	stallTimeout       time.Duration
 	limiters           list
 	maxTenants         Count
@@ -119,6 +120,7 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 	bad(s.maxWaitingReads < 0, "--max-waiting-reads must not be negative")
 	bad(s.maxWatches < 0, "--max-watches must not be negative")
 	bad(s.maxHolds < 0, "--max-holds must not be negative")
+	errs = append(errs, s.presence.check())
 	bad(s.stallTimeout < 0, "--stall-timeout must not be negative")
 	if s.DialOnly {
 		// Every machine has a loopback address, and a free port cannot conflict with another node.
