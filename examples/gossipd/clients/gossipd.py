@@ -1,0 +1,586 @@
+"""A client for gossipd that needs only the standard library of Python 3.9 or later. Copy this file into your project.
+
+    import gossipd
+
+    client = gossipd.Client("unix:gossipd.sock")
+
+    revision = client.put("color", "red")
+    client.get("color", revision=revision)  # "red", through any daemon of the cluster
+
+    decision = client.allow("api", "ann")
+    if not decision:
+        print("try again in", decision.retry_after, "seconds")
+
+    with client.session() as session:
+        session.enter("lobby", "ann", "away")
+        for change in client.follow("lobby"):
+            print(change.event, change.user, change.value)
+
+Clients and sessions are safe for concurrent use, and survive a restart of the daemon. Calls block, so use
+asyncio.to_thread in a coroutine. Problems in the background are reported to the logger "gossipd".
+"""
+import base64
+import collections
+import contextlib
+import http.client
+import json
+import logging
+import math
+import os
+import socket
+import threading
+import time
+from typing import Dict, Iterator, NamedTuple, Optional, Union
+from urllib.parse import urlencode
+
+__all__ = ["Change", "Client", "Decision", "Error", "Session", "TooOld", "Unavailable"]
+
+_log = logging.getLogger("gossipd")
+
+_PAUSE = 0.1  # seconds between two attempts; short, because other nodes wait only briefly for a session to return
+_LIMIT_PAUSE = 1  # seconds after which to enter the users again that a limit has refused
+_SILENCE = 60  # seconds without a heartbeat after which a connection counts as lost
+_BATCH_SIZE = 256 << 10  # approximate number of characters in a batch of users
+_IDLE_CONNECTIONS = 16
+
+
+class Error(Exception):
+    """A request has failed. status is the HTTP status, or None without a response.
+
+    revision is set if a write has taken effect, but was not confirmed.
+    """
+
+    def __init__(self, message, status=None, revision=None):
+        super().__init__(message)
+        self.status = status
+        self.revision = revision
+
+
+class Unavailable(Error):
+    """The daemon is down, is at a limit, or has not received a write in time. A later attempt may succeed."""
+
+
+class TooOld(Error):
+    """The daemon is of a release that lacks the feature."""
+
+
+class Decision(NamedTuple):
+    """The result of Client.allow. It is true if the request is admitted."""
+
+    allowed: bool
+    limit: int
+    remaining: int
+    retry_after: float  # in seconds; 0 if the request is admitted
+    headers: Dict[str, str]  # X-RateLimit-* and Retry-After, for the response to your own client
+
+    def __bool__(self):
+        return self.allowed
+
+
+class Change(NamedTuple):
+    """A change in a room. event is "joined", "updated" or "left"."""
+
+    event: str
+    room: str
+    user: str
+    value: str
+
+
+class Client:
+    """Sends requests to one daemon. It connects on demand, and reuses its connections.
+
+    api is unix:PATH, HOST:PORT or :PORT, and defaults to $GOSSIPD_API or :8000. While the daemon is unavailable, a call
+    keeps trying for timeout seconds, and then raises Unavailable.
+    """
+
+    def __init__(self, api: Optional[str] = None, timeout: float = 10):
+        self.api = api or os.environ.get("GOSSIPD_API") or ":8000"
+        self.timeout = timeout
+        self._idle = collections.deque()
+        self._pid = os.getpid()
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.close()
+
+    def close(self) -> None:
+        """Closes the idle connections. It does not end sessions."""
+        with contextlib.suppress(IndexError):
+            while True:
+                self._idle.pop().close()
+
+    def put(self, key: str, value: Union[str, bytes], *, ttl: Optional[float] = None, replicas: Optional[int] = None) -> str:
+        """Sets a key, for ttl seconds or forever, and waits until that many replicas on other nodes have it.
+
+        Returns the revision for get, which is "" if the daemon is too old.
+        """
+        if not isinstance(value, (str, bytes)):
+            raise TypeError(f"a value must be str or bytes, not {type(value).__name__}")
+        body = value.encode() if isinstance(value, str) else value
+        return self._write("PUT", body, (200,), key=key, ttl=_duration(ttl), replicas=replicas)
+
+    def delete(self, key: str, *, replicas: Optional[int] = None) -> str:
+        """Deletes a key on all nodes, even if this daemon does not have it. Returns a revision, as put does."""
+        return self._write("DELETE", None, (200, 404), key=key, replicas=replicas)
+
+    def _write(self, method, body, accept, **query):
+        def attempt(left):
+            return self._call(method, "/v1/info", body, accept, left + 1, timeout=_duration(min(left, _SILENCE)), **query)
+
+        return self._retry(attempt).body.get("revision", "")
+
+    def get(self, key: str, *, revision: Optional[str] = None) -> Optional[str]:
+        """Returns the value of a key as text, or None if the daemon does not have the key.
+
+        With a revision from put or delete, the result reflects that change or a later one. Without one, the result may be
+        stale, and a daemon that has just started may lack the key; see wait_until_safe.
+        """
+        value = self.get_bytes(key, revision=revision)
+        return None if value is None else value.decode()
+
+    def get_bytes(self, key: str, *, revision: Optional[str] = None) -> Optional[bytes]:
+        """Is like get, for a value that is not UTF-8."""
+        if revision == "":
+            raise TooOld("the revision is empty: the daemon that accepted the write is too old to return one")
+
+        def attempt(left):
+            wait = _duration(min(left, _SILENCE)) if revision else None
+            return self._call("GET", "/v1/info", None, (200, 404), left + 1, key=key, revision=revision, timeout=wait)
+
+        response = self._retry(attempt)
+        if revision and response.body.get("revision") != revision:
+            raise TooOld("gossipd is too old to wait for a revision", response.status)
+        return base64.b64decode(response.body["raw_bytes"] or "") if response.status == 200 else None
+
+    def wait_until_safe(self) -> None:
+        """Waits until the daemon has the cluster's data, so that a missing key is really absent."""
+
+        def attempt(left):
+            status = self._call("GET", "/v1/status", None, (200,), left).body
+            if not status.get("safe", status["ready"]):
+                raise Unavailable(f"gossipd is not safe: {status.get('safe_reason', status.get('reason'))}")
+
+        self._retry(attempt)
+
+    def allow(self, limiter: str, tenant: str, cost: int = 1, *, timeout: float = 1) -> Decision:
+        """Charges a request to a tenant of a limiter from --rate-limits, and returns whether it is admitted.
+
+        It makes one attempt of up to timeout seconds, because a second one could charge the tenant twice. Catch
+        Unavailable to decide what happens to requests while the daemon is down.
+        """
+        response = self._call("POST", "/v1/allow", None, (200, 429), timeout, limiter=limiter, tenant=tenant, cost=cost)
+        names = ("X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset", "Retry-After")
+        headers = {name: response.headers[name] for name in names if name in response.headers}
+        body = response.body
+        return Decision(body["allowed"], body["limit"], body["remaining"], body["retry_after_seconds"], headers)
+
+    def session(self) -> "Session":
+        """Starts a session, which keeps users in rooms until it is closed or this process ends."""
+        return Session(self)
+
+    def room(self, room: str) -> Dict[str, str]:
+        """Returns the users in a room, with their values. Some may be missing shortly after the daemon has started."""
+        response = self._retry(lambda left: self._call("GET", "/v1/room", None, (200,), left, room=room))
+        return {user["user"]: user.get("text", "") for user in response.body["users"]}
+
+    def rooms(self) -> Dict[str, int]:
+        """Returns the number of users in each room."""
+        response = self._retry(lambda left: self._call("GET", "/v1/rooms", None, (200,), left))
+        return {room["room"]: room["users"] for room in response.body["rooms"]}
+
+    def follow(self, room: Optional[str] = None) -> Iterator[Change]:
+        """Yields "joined" for each user in a room, or in all rooms, and then each change. It never ends.
+
+        After a restart of the daemon, it yields only what has changed in the meantime.
+        """
+        known = {}  # the value for each (room, user)
+        outage = _Outage("follow rooms")
+        while True:
+            try:
+                with _Connection(self.api).stream("GET", "/v1/watch-rooms", room=room) as lines:
+                    outage.end()
+                    yield from _changes(lines, known)
+            except Unavailable as err:
+                outage.report(err)
+            time.sleep(_PAUSE)
+
+    def _retry(self, attempt):
+        """Calls attempt with the remaining seconds until it succeeds, or the client's timeout has passed."""
+        deadline = time.monotonic() + self.timeout
+        while True:
+            try:
+                return attempt(max(_PAUSE, deadline - time.monotonic()))
+            except Unavailable as err:
+                if err.revision or time.monotonic() + _PAUSE >= deadline:
+                    raise
+            time.sleep(_PAUSE)
+
+    def _call(self, method, path, body, accept, seconds, **query):
+        """Sends one request, and raises Error unless the daemon responds with a status in accept."""
+        connection = self._connection()
+        try:
+            response = connection.call(method, path, body, accept, seconds, query)
+        except BaseException:
+            connection.close()  # it may be in the middle of a response
+            raise
+        if len(self._idle) < _IDLE_CONNECTIONS:
+            self._idle.append(connection)
+        else:
+            connection.close()
+        return response
+
+    def _connection(self):
+        if self._pid != os.getpid():  # after a fork, the connections belong to the parent
+            self.close()
+            self._pid = os.getpid()
+        with contextlib.suppress(IndexError):
+            while not (connection := self._idle.pop()).is_open():
+                connection.close()
+            return connection
+        return _Connection(self.api)
+
+
+def _changes(lines, known):
+    """Yields the differences between known and the lines of one watch, and keeps known up to date."""
+    unconfirmed = set(known)
+    for line in lines:
+        place, value = (line["room"], line["user"]), line.get("text", "")
+        unconfirmed.discard(place)
+        if line["event"] == "replayed":  # the daemon sends this only when all gateways have had time to return
+            for gone in sorted(unconfirmed):
+                yield Change("left", *gone, known.pop(gone))
+            unconfirmed.clear()
+        elif line["event"] == "left" and place in known:
+            yield Change("left", *place, known.pop(place))
+        elif line["event"] in ("joined", "updated") and known.get(place) != value:
+            event = "updated" if place in known else "joined"
+            known[place] = value
+            yield Change(event, *place, value)
+
+
+class Session:
+    """Keeps users in rooms. Create it with Client.session, after any fork.
+
+    Call enter and leave once for each connection of a user, who stays until the last connection has left. They do not
+    block: a background thread sends the changes in batches, and enters all users again after the daemon has restarted.
+    """
+
+    def __init__(self, client: Client):
+        self._client = client
+        self._changed = threading.Condition()  # guards the remaining fields, whose keys are (room, user)
+        self._counts = collections.Counter()  # the connections of each user
+        self._values = {}  # the value that each user should have
+        self._accepted = {}  # the value that the daemon has last accepted
+        self._refused = {}  # the reason why the daemon has refused a user's latest change
+        self._unsent = set()
+        self._postponed = set()  # refused because of a limit, and due again at self._retry_at
+        self._retry_at = math.inf
+        self._is_sending = False
+        self._id = None  # None while there is no connection
+        self._connection = None
+        self._error = None  # the latest failure, for flush
+        self._is_closed = False
+        self._threads = [threading.Thread(target=run, name="gossipd", daemon=True) for run in (self._hold, self._send)]
+        for thread in self._threads:
+            thread.start()
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.close()
+
+    def enter(self, room: str, user: str, value: str = "") -> None:
+        """Counts a connection of a user, and sets the user's value. See flush for users that the daemon refuses."""
+        _check_text(room, user, value)
+        with self._changed:
+            self._counts[room, user] += 1
+            self._set((room, user), value)
+
+    def update(self, room: str, user: str, value: str) -> None:
+        """Sets the value of a user. It does nothing unless the user has entered the room."""
+        _check_text(value)
+        with self._changed:
+            if (room, user) in self._counts:
+                self._set((room, user), value)
+
+    def leave(self, room: str, user: str) -> None:
+        """Ends a connection of a user. It does nothing unless the user has entered the room."""
+        place = (room, user)
+        with self._changed:
+            if self._counts[place] > 1:
+                self._counts[place] -= 1
+            elif place in self._counts:
+                for table in (self._counts, self._values, self._accepted, self._refused):
+                    table.pop(place, None)
+                self._postponed.discard(place)
+                self._unsent.add(place)
+                self._changed.notify_all()
+
+    def flush(self) -> Dict[tuple, str]:
+        """Waits until the daemon has all changes, and returns the reason for each (room, user) that it has refused.
+
+        A user who was refused because of a limit is tried again every second. One with an invalid name is not.
+        """
+        with self._changed:
+            is_sent = self._changed.wait_for(
+                lambda: self._is_closed or self._id and not self._unsent and not self._is_sending, self._client.timeout)
+            if self._is_closed:
+                raise Error("the session is closed")
+            if not is_sent:
+                raise self._error or Unavailable("gossipd has not accepted all changes in time")
+            return dict(self._refused)
+
+    def close(self) -> None:
+        """Ends the session, so that all of its users leave."""
+        with self._changed:
+            self._is_closed = True
+            self._disconnect()
+        for thread in self._threads:
+            thread.join(self._client.timeout)
+
+    def _set(self, place, value):
+        if self._is_closed:
+            raise Error("the session is closed")
+        self._values[place] = value
+        self._unsent.add(place)
+        self._changed.notify_all()
+
+    def _disconnect(self):
+        if self._connection:
+            self._connection.interrupt()
+        self._id = None
+        self._connection = None
+        self._changed.notify_all()
+
+    def _hold(self):
+        """Keeps a session open. It does not wait for the daemon to be safe, because the other nodes' delay is running."""
+        outage = _Outage("open a session")
+        while not self._is_closed:
+            connection = _Connection(self._client.api)
+            try:
+                with connection.stream("POST", "/v1/session") as lines:
+                    outage.end()
+                    for line in lines:
+                        if "session" in line and not self._begin(line["session"], connection):
+                            break
+            except Error as err:
+                with self._changed:
+                    self._error = err
+                if not self._is_closed:
+                    outage.report(err)
+            with self._changed:
+                self._disconnect()
+                self._changed.wait_for(lambda: self._is_closed, _PAUSE)
+
+    def _begin(self, session, connection):
+        with self._changed:
+            if self._is_closed:
+                return False
+            self._id = session
+            self._connection = connection
+            self._error = None
+            self._unsent = set(self._values)
+            self._changed.notify_all()
+            return True
+
+    def _send(self):
+        outage = _Outage("enter users")
+        while work := self._next_batch():
+            session, batch = work
+            try:
+                self._deliver(session, batch)
+                outage.end()
+            except Error as err:
+                outage.report(err)
+                with self._changed:
+                    self._error = err
+                    self._unsent.update(place for place, _ in batch)
+                    # A batch that has timed out could still be applied after a later one, unless its session ends.
+                    if self._id == session and (err.status == 410 or isinstance(err.__cause__, socket.timeout)):
+                        self._disconnect()
+                time.sleep(_PAUSE)
+
+    def _next_batch(self):
+        """Waits for changes, and returns the session's ID and a list of (place, value), in which None means a leave."""
+        with self._changed:
+            self._is_sending = False
+            self._changed.notify_all()
+            while not self._is_closed:
+                if time.monotonic() >= self._retry_at:
+                    self._unsent |= self._postponed
+                    self._postponed = set()
+                    self._retry_at = math.inf
+                if self._id and self._unsent:
+                    break
+                self._changed.wait(_PAUSE if self._retry_at < math.inf else None)
+            if self._is_closed:
+                return None
+
+            batch, size = [], 0
+            while self._unsent and size < _BATCH_SIZE:
+                room, user = place = self._unsent.pop()
+                value = self._values.get(place)
+                batch.append((place, value))
+                size += len(room) + len(user) + len(value or "") + 32
+            self._is_sending = True
+            return self._id, batch
+
+    def _deliver(self, session, batch):
+        body = {"enter": {}, "leave": {}}
+        for (room, user), value in batch:
+            if value is None:
+                body["leave"].setdefault(room, []).append(user)
+            else:
+                body["enter"].setdefault(room, {})[user] = value
+
+        try:
+            response = self._client._call("PUT", "/v1/presence", json.dumps(body).encode(), (200,), _SILENCE, session=session)
+            refused = response.body.get("refused", {})
+        except Error as err:
+            if err.status not in (400, 413):
+                raise
+            if len(batch) > 1:  # split the batch, so that one bad user cannot block the others
+                self._deliver(session, batch[:len(batch) // 2])
+                self._deliver(session, batch[len(batch) // 2:])
+                return
+            (room, user), _ = batch[0]
+            refused = {room: {user: {"error": str(err)}}}
+
+        with self._changed:
+            news = [place for place, value in batch if self._record(place, value, refused.get(place[0], {}).get(place[1]))]
+            reason = self._refused[news[0]] if news else None
+        if news:
+            _log.warning("gossipd has refused %d users, such as %.100r: %s", len(news), news[0], reason)
+
+    def _record(self, place, value, refusal):
+        """Records the daemon's verdict on one change, and returns whether it is a new refusal."""
+        if value is None or place not in self._values:
+            return False
+        if not refusal:
+            self._accepted[place] = value
+            self._refused.pop(place, None)
+            return False
+
+        is_new = place not in self._refused
+        self._refused[place] = refusal["error"]
+        if refusal.get("retry"):
+            self._postponed.add(place)
+            self._retry_at = min(self._retry_at, time.monotonic() + _LIMIT_PAUSE)
+        elif self._values[place] == value and place in self._accepted:
+            self._values[place] = self._accepted[place]  # otherwise the user could not return after a restart
+        return is_new
+
+
+class _Outage:
+    """Logs a failure once, instead of after each attempt."""
+
+    def __init__(self, action):
+        self._action = action
+        self._reported = None
+
+    def report(self, err):
+        if str(err) != self._reported:
+            self._reported = str(err)
+            _log.warning("cannot %s, and will keep trying: %s", self._action, err)
+
+    def end(self):
+        self._reported = None
+
+
+_Response = collections.namedtuple("_Response", "status headers body")
+
+
+class _Connection(http.client.HTTPConnection):
+    """A connection to the control API, for one thread at a time. It reports every failure as an Error."""
+
+    def __init__(self, api):
+        self._api = api
+        self._socket = None  # of the latest request; HTTPConnection forgets it if the response will end the connection
+        self._is_unix = api.startswith("unix:")
+        super().__init__("localhost" if self._is_unix else "127.0.0.1" + api if api.startswith(":") else api)
+
+    def connect(self):
+        if not self._is_unix:
+            return super().connect()
+        self.sock = socket.socket(socket.AF_UNIX)
+        self.sock.settimeout(self.timeout)
+        self.sock.connect(self._api[len("unix:"):])
+
+    def is_open(self):
+        """Reports whether an idle connection can be reused. One that the daemon has closed is readable."""
+        if not self.sock:
+            return False
+        try:
+            self.sock.settimeout(0)
+            self.sock.recv(1, socket.MSG_PEEK)
+        except OSError as err:
+            return isinstance(err, BlockingIOError)
+        return False
+
+    def interrupt(self):
+        """Ends a stream that another thread is reading."""
+        with contextlib.suppress(OSError):
+            self._socket.shutdown(socket.SHUT_RDWR)
+
+    def call(self, method, path, body, accept, seconds, query):
+        target = _target(path, query)
+        with self._failures():
+            return _decode(self._open(method, target, body, seconds), accept)
+
+    @contextlib.contextmanager
+    def stream(self, method, path, **query):
+        """Sends a request, and provides an iterator over the JSON lines of the response. It then closes the connection."""
+        target = _target(path, dict(query, newlines="true"))
+        with self._failures(), contextlib.closing(self), self._open(method, target, None, _SILENCE) as response:
+            if response.status != 200:
+                _decode(response, accept=())
+            yield (json.loads(line) for line in response if line.strip())
+
+    def _open(self, method, target, body, seconds):
+        self.timeout = seconds
+        if self.sock:
+            self.sock.settimeout(seconds)
+        self.request(method, target, body)
+        self._socket = self.sock
+        return self.getresponse()
+
+    @contextlib.contextmanager
+    def _failures(self):
+        try:
+            yield
+        except (OSError, http.client.HTTPException, ValueError) as err:  # ValueError means truncated JSON
+            raise Unavailable(f"no response from gossipd at {self._api}: {err}") from err
+
+
+def _decode(response, accept):
+    """Reads a whole response, and raises Error unless it comes from gossipd and has a status in accept."""
+    text, status = response.read(), response.status
+    is_json = response.headers.get_content_type() == "application/json"
+    body = json.loads(text) if is_json else {}
+    if is_json and status in accept:
+        return _Response(status, response.headers, body)
+
+    message = body.get("error") or f"status {status}: {text[:200]!r}"
+    if status >= 500 or status in (408, 429):
+        raise Unavailable(message, status, body.get("revision"))
+    if is_json and (status in (404, 405) or message.startswith("unknown parameter")):
+        raise TooOld(f"gossipd is too old for this request: {message}", status)
+    raise Error(message, status)
+
+
+def _target(path, query):
+    return path + "?" + urlencode({name: value for name, value in query.items() if value is not None})
+
+
+def _duration(seconds):
+    return None if seconds is None else f"{math.ceil(seconds * 1000)}ms"
+
+
+def _check_text(*texts):
+    for text in texts:
+        if not isinstance(text, str):
+            raise TypeError(f"a room, user or value must be str, not {type(text).__name__}")
+        text.encode()  # raises a ValueError for a lone surrogate, which JSON would not preserve

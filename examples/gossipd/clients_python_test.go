@@ -1,0 +1,216 @@
+//go:build clients && unix
+
+package main
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+var releasedClients = flag.String("released-clients", "", "`directory` with the sample clients of -released")
+
+// interpreter is a Python program that runs each line of its input, and prints its value or its exception on one line.
+const interpreter = `
+import itertools, sys, time
+sys.path.insert(0, "clients")
+import gossipd
+
+def until(check):
+    while not check():
+        time.sleep(0.05)
+    return True
+
+def changes_before(changes, user):
+    return list(itertools.takewhile(lambda change: change.user != user, changes))
+
+for line in sys.stdin:
+    try:
+        try:
+            code = compile(line, "test", "eval")
+        except SyntaxError:
+            code = compile(line, "test", "exec")
+        print(ascii(eval(code)), flush=True)
+    except Exception as err:
+        print(type(err).__name__, ascii(str(err)), flush=True)
+`
+
+// startPython starts Python with the module gossipd, and a client for each daemon in a variable with the daemon's name. It
+// returns a function that runs a line of code, and fails the test unless the result starts with want. The result of a
+// statement is None.
+func startPython(t *testing.T, daemons ...*process) (py func(code, want string), _ *os.Process) {
+	cmd := clientOf(t, daemons[0], "python3", "-B", "-c", interpreter)
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	read, _ := readLines(t, cmd)
+	py = func(code, want string) {
+		t.Helper()
+		io.WriteString(in, code+"\n") // if Python has exited, the read fails
+		if got := read(""); !strings.HasPrefix(got, want) {
+			t.Fatalf("%s gives %.500s, want %s", code, got, want)
+		}
+	}
+	for _, p := range daemons {
+		py(fmt.Sprintf("%s = gossipd.Client(%q, timeout=60)", p.name, strings.TrimPrefix(p.api, "--api=")), "None")
+		py(p.name+".wait_until_safe()", "None")
+	}
+	return py, cmd.Process
+}
+
+// startPair starts a cluster of the daemons a and b. The API of a is a Unix socket, and that of b is a TCP port.
+func startPair(t *testing.T, args ...string) (a, b *process) {
+	addrs := freeAddrs(t)
+	args = append(args, "--cluster=python", "--strict", "--seeds="+addrs[0]+","+addrs[1])
+	a = newProcess(t, "a", append(args, "--name=a", "--listen="+addrs[0])...)
+	b = newProcess(t, "b", append(args, "--name=b", "--listen="+addrs[1])...)
+	b.api = "--api=" + addrs[2]
+	b.args[len(b.args)-1] = b.api
+	a.start()
+	b.start()
+	return a, b
+}
+
+func TestClientsPythonKeysAndLimits(t *testing.T) {
+	t.Parallel()
+	a, b := startPair(t, "--rate-limits=api=10/10h")
+	py, _ := startPython(t, a, b)
+	py(`[i for i in range(100) if b.get("k&=é", revision=a.put("k&=é", f"é{i}")) != f"é{i}"]`, "[]")
+	py(`a.get("k&=é", revision=b.delete("k&=é")), a.get("none", revision=b.delete("none"))`, "(None, None)")
+	py(`b.get_bytes("raw", revision=a.put("raw", b"\xff", ttl=3600)), b.get("e", revision=a.put("e", ""))`, `(b'\xff', '')`)
+	a.want("expires", "get", "raw", "--json")
+	py(`a.get("k", revision="nonsense")`, "Error 'invalid revision")
+	py(`a.put("k", None)`, "TypeError")
+	py(`a.put("k", "v", replicas=5)`, "Unavailable")
+	py(`import concurrent.futures as f`, "None")
+	py(`all(f.ThreadPoolExecutor(8).map(lambda k: b.get(k, revision=a.put(k, k)) == k, map(str, range(200))))`, "True")
+
+	py(`a.allow("api", "ann&cost=0").remaining`, "9")
+	py(`until(lambda: not a.allow("api", "ann")) and until(lambda: b.allow("api", "ann", cost=0).remaining == 0)`, "True")
+	py(`(d := b.allow("api", "ann")).allowed, bool(d), d.limit, d.retry_after > 0, "Retry-After" in d.headers`,
+		"(False, False, 10, True, True)")
+	py(`a.allow("typo", "ann")`, "Error")
+
+	// The client's idle connections are now closed. A decision is not repeated, so it must not use one of them.
+	b.stop(os.Kill)
+	b.start()
+	b.want("ready", "check", "--safe", "--wait=1m")
+	py(`b.allow("api", "bob").allowed`, "True")
+
+	b.stop(syscall.SIGTERM)
+	py(`b.allow("api", "bob")`, "Unavailable")
+	py(`gossipd.Client(b.api, timeout=0.2).get("k")`, "Unavailable")
+	py(`read = f.ThreadPoolExecutor().submit(b.get, "k", revision=a.put("k", "during the restart"))`, "None")
+	b.start()
+	py(`read.result()`, "'during the restart'")
+}
+
+func TestClientsPythonPresence(t *testing.T) {
+	t.Parallel()
+	a, b := startPair(t, "--restart-delay=10s", "--max-batch=64KiB", "--max-value=8KiB")
+	gateway, gatewayProcess := startPython(t, a)
+	follower, _ := startPython(t, a, b)
+	gateway(`s = a.session(); [s.enter("lobby", f"user {i}", "é") for i in range(3000)]`, "None")
+	gateway(`s.enter("lobby", "user 0", "second tab"); s.leave("lobby", "user 0"); s.leave("lobby", "nobody")`, "None")
+	gateway(`s.enter("lobby", "\ud800")`, "UnicodeEncodeError")
+	gateway(`s.enter("lobby", 7)`, "TypeError")
+	gateway(`[s.enter("lobby", name) for name in ("", "x" * 2000, "x" * 100_000)] and None`, "None")
+	gateway(`sorted(len(user) for _, user in s.flush())`, "[0, 2000, 100000]")
+	gateway(`s.update("lobby", "user 1", "x" * 10_000) or ("lobby", "user 1") in s.flush()`, "True")
+	gateway(`s.leave("lobby", "x" * 100_000) or len(s.flush())`, "3")
+	follower(`until(lambda: b.rooms() == {"lobby": 3000}), b.room("lobby")["user 0"]`, "(True, 'second tab')")
+	follower(`feeds = [a.follow("lobby"), b.follow()]`, "None")
+	follower(`[{next(feed).event for _ in range(3000)} for feed in feeds]`, "[{'joined'}, {'joined'}]")
+
+	// Both followers must report only the user who has really left, although one has lost its daemon too.
+	for i, signal := range []os.Signal{syscall.SIGTERM, os.Kill} {
+		a.stop(signal)
+		gateway(fmt.Sprintf(`s.leave("lobby", "user %d")`, 10+i), "None")
+		a.start()
+		gateway(`s.flush() and None`, "None")
+		follower(`[next(feed)[::2] for feed in feeds]`, fmt.Sprintf("[('left', 'user %d'), ('left', 'user %[1]d')]", 10+i))
+		gateway(fmt.Sprintf(`s.enter("lobby", "end %d")`, i), "None")
+		follower(fmt.Sprintf(`[changes_before(feed, "end %d") for feed in feeds]`, i), "[[], []]")
+	}
+	follower(`len(b.room("lobby")), b.room("lobby")["user 1"]`, `(3000, '\xe9')`)
+
+	gatewayProcess.Kill()
+	follower(`{next(feeds[1]).event for _ in range(3000)}, b.rooms()`, "({'left'}, {})")
+}
+
+func TestClientsPythonAtUserLimit(t *testing.T) {
+	t.Parallel()
+	a, _ := startPair(t, "--max-users=1")
+	py, _ := startPython(t, a)
+	py(`s = a.session(); s.enter("lobby", "ann"); s.flush(); s.enter("lobby", "bob")`, "None")
+	py(`"--max-users" in s.flush()["lobby", "bob"]`, "True")
+	py(`s.leave("lobby", "ann") or until(lambda: a.room("lobby") == {"bob": ""})`, "True")
+	py(`s.close() or until(lambda: a.rooms() == {}), [t.is_alive() for t in s._threads]`, "(True, [False, False])")
+	py(`s.enter("lobby", "cy")`, "Error 'the session is closed")
+}
+
+// TestClientsBesideRelease8 uses all three jobs on two daemons whose only seed is a daemon of release 8, and runs the
+// command and the sample clients of that release against them. See the check "examples" in .ci/checks.sh.
+func TestClientsBesideRelease8(t *testing.T) {
+	if *releasedBinary == "" || *releasedClients == "" {
+		t.Skip("requires -released and -released-clients")
+	}
+	t.Parallel()
+	addrs := freeAddrs(t)
+	old := newProcess(t, "old", "--cluster=mixed", "--name=old", "--listen="+addrs[0])
+	old.binary = *releasedBinary
+	old.start()
+	// Neither of the new daemons can be dialed, so everything between them passes through the old one.
+	a := newProcess(t, "a", "--cluster=mixed", "--name=a", "--dial-only", "--seeds="+addrs[0], "--rate-limits=api=10/10h")
+	b := newProcess(t, "b", "--cluster=mixed", "--name=b", "--dial-only", "--seeds="+addrs[0], "--rate-limits=api=10/10h")
+	a.start()
+	b.start()
+	py, _ := startPython(t, a, b, old)
+
+	py(`[i for i in range(200) if b.get("k", revision=a.put("k", str(i))) != str(i)]`, "[]")
+	py(`until(lambda: not a.allow("api", "ann")) and until(lambda: b.allow("api", "ann", cost=0).remaining == 0)`, "True")
+	py(`s = a.session(); s.enter("lobby", "ann", "away"); feed = b.follow()`, "None")
+	py(`tuple(next(feed))`, "('joined', 'lobby', 'ann', 'away')")
+
+	py(`revision = a.put("k", "new", replicas=1)`, "None")
+	for _, call := range []string{
+		`get("k", revision=revision)`, `get("none", revision=a.delete("none"))`, `get("k", revision=old.put("x", ""))`,
+		`allow("api", "ann")`, `room("lobby")`, `follow().__next__()`,
+	} {
+		py("old."+call, "TooOld")
+	}
+	py(`with gossipd.Client(old.api, timeout=2).session() as other: other.flush()`, "TooOld")
+	revision, _ := a.run("put", "k", "new", "--print-revision")
+	old.fails("get k --revision="+revision, "too old")
+	old.fails("put x y --print-revision", "too old")
+
+	released := func(name string, args ...string) string {
+		t.Helper()
+		out, err := clientOf(t, b, name, args...).CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s %q of release 8: %v, %s", name, args, err, out)
+		}
+		return string(out)
+	}
+	shell := filepath.Join(*releasedClients, "client.sh")
+	changes, _ := readLines(t, clientOf(t, a, shell, "watch", "service:"))
+	lines, _ := readLines(t, clientOf(t, a, "python3", filepath.Join(*releasedClients, "service.py"), "shop", "a:1"))
+	changes("added service:shop:a:1")
+	released(shell, "put", "config:color", "red")
+	lines(`config: {"config:color": "red"}`)
+	released(*releasedBinary, "put", "config:color", "blue", "--replicas=1", b.api)
+	if got := released(shell, "get", "config:color") + released(*releasedBinary, "get", "config:color", b.api); got != "blueblue" {
+		t.Errorf("client.sh and gossipd of release 8 read %q, want blue twice", got)
+	}
+	old.want("blue", "get", "config:color")
+	for _, args := range []string{"members", "status", "list", "export", "delete config:color"} {
+		released(*releasedBinary, append(strings.Fields(args), b.api)...)
+	}
+	py(`s.close() or tuple(next(feed))`, "('left', 'lobby', 'ann', 'away')")
+}
