@@ -281,6 +281,10 @@ grpc() { full_size 'NodesJoinByOneDNSName|StrangersAtPort' ./internal/acceptance
 
 proxies() { .ci/proxies; }
 
+proxy_limits() { get_proxies; (cd examples/gossipd && full_size 'LimitsBehindProxies|TenantFlood' .); }
+
+decisions() { get_redis; (cd examples/gossipd && full_size CostOfDecisions .); }
+
 kills() { full_size Kill ./storage/filestore; }
 
 # cluster_kills kills and restarts all processes of a cluster 200 times.

@@ -77,6 +77,15 @@ get_redis() {
 	PATH=$out/redis:$PATH
 }
 
+# get_proxies puts nginx and caddy in the PATH if they are missing. It unpacks the Debian packages into $out, because
+# installing them would start servers.
+get_proxies() {
+	if command -v nginx >/dev/null && command -v caddy >/dev/null; then return; fi
+	debian
+	(cd "$out" && apt-get download -qq -o APT::Sandbox::User=root nginx caddy && dpkg -x nginx_*.deb proxies && dpkg -x caddy_*.deb proxies)
+	PATH=$out/proxies/usr/sbin:$out/proxies/usr/bin:$PATH
+}
+
 # get_browser installs what .ci/tools/page needs: Chromium, and npm, with which it fetches the accessibility checker.
 get_browser() {
 	command -v chromium >/dev/null || debian chromium chromium-sandbox fonts-dejavu-core
