@@ -316,6 +316,8 @@ kubernetes() {
 
 memory_cap() { (cd examples/gossipd && full_size MemoryCap .); }
 
+gateways() { (cd examples/gossipd && full_size 'GatewaysThroughRestarts|PresenceFlood' .); }
+
 week() { .ci/week; }
 
 # The test kit
