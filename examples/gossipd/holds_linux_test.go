@@ -32,6 +32,13 @@ func TestHolderVanishes(t *testing.T) {
 		t.Fatalf("the response is %v, %v, want status 200", resp, err)
 	}
 	changes("added k")
+	dropIncoming(t, conn)
+	changes("deleted k")
+}
+
+// dropIncoming makes a TCP socket drop everything that it receives.
+func dropIncoming(t *testing.T, conn net.Conn) {
+	t.Helper()
 	raw, err := conn.(*net.TCPConn).SyscallConn()
 	if err != nil {
 		t.Fatal(err)
@@ -46,5 +53,4 @@ func TestHolderVanishes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	changes("deleted k")
 }

@@ -241,6 +241,37 @@ func testGateways(t *testing.T, signal os.Signal) {
 	}
 }
 
+// TestGatewayVanishes makes a gateway's socket drop everything that it receives, as if its machine had lost power.
+func TestGatewayVanishes(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	a := newProcess(t, "a", "--cluster=vanishing", "--name=a", "--listen="+hosts[0]+":0")
+	address := hosts[0] + ":" + freePort(t)
+	a.api = "--api=" + address
+	a.args[len(a.args)-1] = a.api
+	a.start()
+	changes := a.follow("room", "--watch")
+
+	conns := make(chan net.Conn, 2)
+	client := &http.Client{Transport: &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
+		conn, err := net.Dial("tcp", address)
+		conns <- conn
+		return conn, err
+	}}}
+	id, stream, err := openSession(t.Context(), client)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stream.Close()
+	if _, err := sendBatch(t.Context(), client, id, batchOf("u", 0, 1, "")); err != nil {
+		t.Fatal(err)
+	}
+	changes("joined lobby u-0")
+
+	dropIncoming(t, <-conns)
+	changes("left lobby u-0")
+}
+
 // TestPresenceFlood offers a daemon with 256 MiB ten times each limit on presence.
 func TestPresenceFlood(t *testing.T) {
 	if os.Getenv("GRAPEVINE_FULL") == "" {
