@@ -230,7 +230,11 @@ examples() {
 	together "example cluster -grpc -nodes 10 -for 20s -kill 2 -json" "example cluster -nodes 50 -for 30s -kill 5 -json"
 	example simulate -nodes 40 -svg "$out/overlay.svg" -html "$out/play.html" -json
 	type python3 curl jq >/dev/null || debian python3 curl jq
-	go -C examples/gossipd test -count=1 -tags=clients -run='^TestClients' .
+	mkdir -p "$out/release8"
+	git archive ab347ef0 | tar -x -C "$out/release8"
+	go -C "$out/release8/examples/gossipd" build -o gossipd .
+	go -C examples/gossipd test -count=1 -tags=clients -run='^TestClients' . \
+		-released="$out/release8/examples/gossipd/gossipd" -released-clients="$out/release8/examples/gossipd/clients"
 }
 
 alerts() {

@@ -92,7 +92,7 @@ func TestClientsPythonKeysAndLimits(t *testing.T) {
 	py(`all(f.ThreadPoolExecutor(8).map(lambda k: b.get(k, revision=a.put(k, k)) == k, map(str, range(200))))`, "True")
 
 	py(`a.allow("api", "ann&cost=0").remaining`, "9")
-	py(`until(lambda: not a.allow("api", "ann")) and until(lambda: b.allow("api", "ann", cost=0).remaining == 0)`, "True")
+	py(`until(lambda: a.allow("api", "ann").limit and b.allow("api", "ann", cost=0).remaining == 0)`, "True")
 	py(`(d := b.allow("api", "ann")).allowed, bool(d), d.limit, d.retry_after > 0, "Retry-After" in d.headers`,
 		"(False, False, 10, True, True)")
 	py(`a.allow("typo", "ann")`, "Error")
@@ -174,7 +174,7 @@ func TestClientsBesideRelease8(t *testing.T) {
 	py, _ := startPython(t, a, b, old)
 
 	py(`[i for i in range(200) if b.get("k", revision=a.put("k", str(i))) != str(i)]`, "[]")
-	py(`until(lambda: not a.allow("api", "ann")) and until(lambda: b.allow("api", "ann", cost=0).remaining == 0)`, "True")
+	py(`until(lambda: a.allow("api", "ann").limit and b.allow("api", "ann", cost=0).remaining == 0)`, "True")
 	py(`s = a.session(); s.enter("lobby", "ann", "away"); feed = b.follow()`, "None")
 	py(`tuple(next(feed))`, "('joined', 'lobby', 'ann', 'away')")
 

@@ -61,8 +61,8 @@ func startShell(t *testing.T) (run func(script string)) {
 				continue
 			}
 			t.Log("waiting for", comment)
-			want := regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(comment), `\.\.\.`, ".*") + "\r?$")
-			for !want.MatchString(read("")) {
+			want := regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(comment), `\.\.\.`, ".*") + "$")
+			for !want.MatchString(strings.TrimSpace(read(""))) { // a watch sends spaces as heartbeats
 			}
 		}
 	}

@@ -105,11 +105,16 @@ class Client:
     def __exit__(self, *_):
         self.close()
 
+    def __del__(self):
+        self.close()
+
     def close(self) -> None:
         """Closes the idle connections. It does not end sessions."""
-        with contextlib.suppress(IndexError):
+        try:
             while True:
                 self._idle.pop().close()
+        except IndexError:
+            pass
 
     def put(self, key: str, value: Union[str, bytes], *, ttl: Optional[float] = None, replicas: Optional[int] = None) -> str:
         """Sets a key, for ttl seconds or forever, and waits until that many replicas on other nodes have it.
@@ -453,7 +458,7 @@ class Session:
             news = [place for place, value in batch if self._record(place, value, refused.get(place[0], {}).get(place[1]))]
             reason = self._refused[news[0]] if news else None
         if news:
-            _log.warning("gossipd has refused %d users, such as %.100r: %s", len(news), news[0], reason)
+            _log.warning("gossipd has refused %.100r: %s (refusals in this batch: %d)", news[0], reason, len(news))
 
     def _record(self, place, value, refusal):
         """Records the daemon's verdict on one change, and returns whether it is a new refusal."""
