@@ -48,7 +48,7 @@ type Presence struct {
 
 // Room lists the users in a room.
 type Room struct {
-	// Settled is false while the daemon may lack users because it, or their own daemon, has just restarted.
+	// Settled is false while the daemon may be missing users because it, or their own daemon, has just restarted.
 	Settled bool       `json:"settled"`
 	Users   []Presence `json:"users"` // sorted by name
 }

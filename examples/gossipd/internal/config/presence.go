@@ -15,7 +15,7 @@ const (
 	minBatch, maxBatch = 8 << 10, 16 << 20
 
 	// sessionCost is the memory in bytes that a session takes with a small batch in progress. userCost is what a user of
-	// [server.UserUnit] takes in the session, the roster and the node.
+	// [server.UserUnit] costs the session, the roster and the node together.
 	sessionCost, userCost = 256 << 10, 2 << 10
 )
 

@@ -240,7 +240,7 @@ func checkSeat(st seat) error {
 	return nil
 }
 
-// namesSize returns the number of bytes that the names of a seat take in its key.
+// namesSize returns the number of bytes that the names of a seat occupy in its key.
 func namesSize(st seat) int { return len(url.QueryEscape(st.room)) + len(url.QueryEscape(st.user)) }
 
 // unitsOf returns how often a user counts toward PresenceOptions.Users.
