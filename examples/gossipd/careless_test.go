@@ -135,7 +135,7 @@ func TestNoAdviceAboutGo(t *testing.T) {
 		{"POST /v1/event?topic=", "", "the limit"},
 		{"PUT /v1/info?key=" + strings.Repeat("k", 5000), "", "the key limit"},
 		{"PUT /v1/info?key=k", strings.Repeat("x", 5000), "--max-writer-bytes of"},
-		{"PUT /v1/info?key=k&ttl=1ns", "", "{}"},
+		{"PUT /v1/info?key=k&ttl=1ns", "", "revision"},
 		{"GET /v1/infos?prefix=k*", "", "[]"},
 	} {
 		_, text := p.fetch(c.request, c.body)
