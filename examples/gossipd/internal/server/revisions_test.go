@@ -30,7 +30,7 @@ func (d *daemon) revision(request, body string, status int) string {
 
 func TestReadWithRevision(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		network := gossiptest.NewNetwork(nil, nil)
+		network := gossiptest.NewNetwork(nil, &gossiptest.NetworkOptions{Latency: 20 * time.Millisecond})
 		a, b := startDaemon(t, network, "a", nil), startDaemon(t, network, "b", nil)
 		for _, c := range []struct {
 			method, path, key, more, value string
