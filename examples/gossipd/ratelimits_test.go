@@ -54,6 +54,18 @@ func TestAllowCommand(t *testing.T) {
 	}
 }
 
+func TestLimitsWithoutSeeds(t *testing.T) {
+	skipIfShort(t)
+	addrs := freeAddrs(t)
+	p := newProcess(t, "a", "--cluster=limits", "--listen="+addrs[0], "--seeds="+addrs[1], "--rate-limits=api=1/1h")
+	p.start()
+	p.want("allowed", "allow", "api", "ann")
+	if out, code := p.run("allow", "api", "ann"); code != 4 {
+		t.Errorf("the second request has exit status %d, %q, want 4", code, out)
+	}
+	p.wantProbe("/safe", 503, "")
+}
+
 func TestRateLimitSettings(t *testing.T) {
 	for args, want := range map[string]string{
 		"--rate-limits=api":                                         `invalid limiter "api"`,
