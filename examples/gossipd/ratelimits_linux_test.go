@@ -187,10 +187,12 @@ func daemonContenders(t *testing.T) []contender {
 		_, err := in.Discard(length)
 		return status == 200 && err == nil
 	}
+	request := func(tenant string) string {
+		return "GET /v1/allow/api/User HTTP/1.1\r\nHost: localhost\r\nUser: " + tenant + "\r\n\r\n"
+	}
 	return []contender{
-		{"gossipd --proxy-api", "unix", proxy, pids, func(tenant string) string {
-			return "GET /v1/allow/api/User HTTP/1.1\r\nHost: localhost\r\nUser: " + tenant + "\r\n\r\n"
-		}, isAdmitted},
+		{"gossipd --proxy-api", "unix", proxy, pids, request, isAdmitted},
+		{"the same, on one daemon", "unix", proxy[:1], pids, request, isAdmitted},
 		{"gossipd --api", "unix", control, pids, func(tenant string) string {
 			return "POST /v1/allow?limiter=api&tenant=" + tenant + " HTTP/1.1\r\nHost: localhost\r\n\r\n"
 		}, isAdmitted},

@@ -41,7 +41,7 @@ var limiterTemplate = template.Must(template.New("").Parse(`<section id="limiter
 
 `))
 
-// limiterSection returns the section of the status page about the limiters, or nil if there are none.
+// limiterSection returns the section of the status page about the limiters, or nil without limiters.
 func (s *Server) limiterSection() []byte {
 	type row struct {
 		api.Rate

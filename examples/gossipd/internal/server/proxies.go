@@ -79,7 +79,7 @@ func tenantOf(h http.Header, name string) (string, error) {
 // serveProxies serves HTTP/1 on l until ctx is canceled, and then closes l and all connections.
 //
 // It does not use an http.Server, because a proxy asks for each of its own requests. The goroutine, context and deadlines
-// that an http.Server sets up for a request cost more CPU time than the rest of the decision; see TestCostOfDecisions.
+// that an http.Server sets up for a request are costly beside a decision; see TestCostOfDecisions.
 func serveProxies(ctx context.Context, l net.Listener, handle proxyHandler) {
 	context.AfterFunc(ctx, func() { l.Close() })
 	var wg sync.WaitGroup
