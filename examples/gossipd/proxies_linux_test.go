@@ -176,6 +176,9 @@ func startProxy(t *testing.T, file string, d *process, edit func(string) string)
 	} else {
 		settings = `daemon off; master_process off; pid pid; events {} http { access_log off; client_body_temp_path .;
 			proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;` + settings + "}"
+		if os.Geteuid() == 0 {
+			settings = "user root;" + settings // some builds default to a group that does not exist
+		}
 		cmd = exec.CommandContext(t.Context(), "nginx", "-e", "stderr", "-p", dir, "-c", write(t, dir, file, settings))
 	}
 	startServer(t, cmd, "tcp", "127.0.0.1:"+port)
