@@ -29,7 +29,7 @@ import (
 // Main runs the command given by os.Args and returns the process exit status.
 func Main(version string) int {
 	ctx, stderr, root := context.Background(), daemon.NewLogWriter(os.Stderr), NewCommand(version)
-	if cmd, _, err := root.Find(os.Args[1:]); err == nil && slices.Contains([]string{"run", "watch", "members", "hold"}, cmd.Name()) {
+	if cmd, _, err := root.Find(os.Args[1:]); err == nil && slices.Contains([]string{"run", "watch", "members", "hold", "room"}, cmd.Name()) {
 		// Only these long-running commands shut down gracefully. A signal kills the others immediately.
 		ctx = daemon.SignalContext()
 	}
@@ -57,6 +57,8 @@ func exitStatus(err error) int {
 		return 0
 	case errors.Is(err, api.ErrNotFound):
 		return 3
+	case errors.Is(err, errRefused):
+		return 4
 	case errors.As(err, new(config.Error)):
 		return 78
 	}
@@ -75,6 +77,7 @@ func NewCommand(version string) *cobra.Command {
 Exit status:
   0    success
   3    the key does not exist
+  4    "gossipd allow" refused the request
   78   "gossipd run" is misconfigured or the node is banned; restarting will not help
   129  stopped by SIGHUP
   1    any other failure`,
@@ -156,6 +159,7 @@ func clientCommands(c *client) []*cobra.Command {
 		listCommand(c),
 		watchCommand(c),
 		holdCommand(c),
+		roomCommand(c),
 		{
 			Use: "explain KEY", Short: "Show which node wrote a key and how it reached this node",
 			Args: args(1, 1), ValidArgsFunction: c.completeKey,
@@ -174,6 +178,7 @@ func clientCommands(c *client) []*cobra.Command {
 				})
 			},
 		},
+		allowCommand(c),
 		checkCommand(c),
 		joinCommand(c),
 	}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/advice"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/server"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -71,9 +72,17 @@ type Settings struct {
 	maxBytes           size
 	maxWriterBytes     size
 	maxWriteRate       Count
+	maxWaitingReads    Count
 	maxWatches         Count
 	maxHolds           Count
+	presence           presenceSettings
 	stallTimeout       time.Duration
+	limiters           list
+	maxTenants         Count
+	maxTenantName      size
+	RateLimits         server.RateLimits // set by NodeConfig
+	ProxyAPI           string
+	ProxyAPIGroup      string
 	cert, key, ca      string
 	sharedKeys         string
 	serverName         string
@@ -108,8 +117,10 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 	bad(s.KeepID && s.Store == "", "--keep-id requires --store")
 	bad(s.maxValue > api.MaxValue, "--max-value exceeds 64MiB: lower it and split large values across keys")
 	bad(s.memoryFlag > 0 && s.memoryFlag < minMemory, "--memory is less than 64MiB: raise it, and include the unit")
+	bad(s.maxWaitingReads < 0, "--max-waiting-reads must not be negative")
 	bad(s.maxWatches < 0, "--max-watches must not be negative")
 	bad(s.maxHolds < 0, "--max-holds must not be negative")
+	errs = append(errs, s.presence.check())
 	bad(s.stallTimeout < 0, "--stall-timeout must not be negative")
 	if s.DialOnly {
 		// Every machine has a loopback address, and a free port cannot conflict with another node.
@@ -133,6 +144,7 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 		"--allow-plaintext requires --shared-keys or --tls-cert: a node without them always uses plaintext")
 	seeds, err := s.resolvers()
 	errs = append(errs, err)
+	errs = append(errs, s.parseRateLimits())
 	s.Meta, err = s.readMeta()
 	errs = append(errs, err)
 
