@@ -286,7 +286,7 @@ grpc() { full_size 'NodesJoinByOneDNSName|StrangersAtPort' ./internal/acceptance
 
 proxies() { .ci/proxies; }
 
-proxy_limits() { get_proxies; (cd examples/gossipd && full_size 'LimitsBehindProxies|TenantFlood' .); }
+proxy_limits() { get_proxies; (cd examples/gossipd && full_size 'LimitsBehindProxies|TenantFlood|HeaderFlood' .); }
 
 decisions() { get_redis; (cd examples/gossipd && full_size CostOfDecisions .); }
 

@@ -111,10 +111,24 @@ func checkForgery(t *testing.T, d *process, proxy string) {
 		{"HEAD /", ""},
 		{"POST /", "Content-Length: 5\r\n\r\nhello"},
 		{"POST /", "Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n"},
-		{"GET /", ""}, // none of the above has made the proxy give up on the daemon
+		{"GET x:http://host/v1/allow/api/X-User", "X-User: x\r\n"},
+		{"GET x:y:/v1/allow/api/X-User", "X-User: y\r\n"},
 	} {
 		if status := ask(t, client, proxy, c.request, c.headers).StatusCode; status/100 != 4 {
 			t.Errorf("%s with %.80q has status %d, want a refusal", c.request, c.headers, status)
+		}
+	}
+
+	// Recent versions of Caddy accept these requests, but fail to send them on. That must not count as a failure of the daemon.
+	for _, c := range [][2]string{
+		{"POST /", "Transfer-Encoding: chunked\r\nTrailer: a b\r\n\r\n0\r\n"},
+		{"GET http://xn--é.xn--0/", ""},
+	} {
+		if status := ask(t, client, proxy, c[0], c[1]).StatusCode; status < 400 {
+			t.Errorf("%q has status %d, want a refusal", c, status)
+		}
+		if status := ask(t, client, proxy, "GET /", "").StatusCode; status != http.StatusTooManyRequests {
+			t.Errorf("after %q, the next request has status %d, want 429", c, status)
 		}
 	}
 }

@@ -80,6 +80,51 @@ func TestTenantFlood(t *testing.T) {
 	}
 }
 
+// TestHeaderFlood fills all connections of --proxy-api with unfinished requests. Short headers take the most memory for their size.
+func TestHeaderFlood(t *testing.T) {
+	if os.Getenv("GRAPEVINE_FULL") == "" {
+		t.Skip("opens thousands of connections: run .ci/full proxy_limits")
+	}
+	request := []byte("GET /v1/allow/api/User HTTP/1.1\r\nUser: ann\r\n")
+	for i := int64(0); len(request) < 60<<10; i++ {
+		request = append(strconv.AppendInt(request, i, 36), ":\n"...)
+	}
+	for _, size := range []int{4000, len(request)} {
+		p := startLimiters(t, 1, "--memory=256MiB", "--rate-limits=api=5/1h")[0]
+		var conns []net.Conn
+		for range 2048 {
+			conn, err := net.Dial("unix", p.proxySocket())
+			if err != nil {
+				t.Fatal(err)
+			}
+			conn.SetDeadline(time.Now().Add(5 * time.Minute))
+			conn.Write(request[:size]) // a failure shows in the response
+			conns = append(conns, conn)
+			if peak := p.peakMemory() >> 20; peak >= 256 {
+				t.Fatalf("%d connections with %d bytes take %d MiB, want less than 256", len(conns), size, peak)
+			}
+		}
+
+		for _, conn := range conns {
+			io.WriteString(conn, "x:\n\n")
+		}
+		for _, conn := range conns {
+			status, _ := readHTTPHead(bufio.NewReader(conn))
+			if status != 200 && status != 429 && status != 0 { // large requests take turns, and may time out
+				t.Fatalf("a request of %d bytes has status %d, want a decision or no response", size, status)
+			}
+			conn.Close()
+		}
+		peak := p.peakMemory() >> 20
+		t.Logf("requests of %d bytes: peak %d MiB", size, peak)
+		if peak >= 256 {
+			t.Error("want less than 256 MiB")
+		}
+		p.want("allowed", "allow", "api", "bob")
+		p.stop(os.Kill)
+	}
+}
+
 // tokenBucket is the usual script for Redis. It returns what a decision of gossipd has.
 const tokenBucket = `
 local limit, period = tonumber(ARGV[1]), tonumber(ARGV[2])

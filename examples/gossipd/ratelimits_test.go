@@ -1,11 +1,16 @@
 package main
 
 import (
+	"bufio"
 	"fmt"
+	"net"
+	"net/http"
 	"os"
 	"runtime"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 )
 
 // startLimiters starts a cluster of up to three daemons that listen for proxies, and waits until they are safe.
@@ -38,7 +43,7 @@ func TestAllowCommand(t *testing.T) {
 	}{
 		{"mail ann", 0, "allowed, 2 of 3 left\n"},
 		{"mail ann --cost 0 --json", 0, `{"allowed":true,"limit":3,"remaining":2,"retry_after_seconds":0}`},
-		{"mail ann --cost 2", 0, "allowed, 0 of 3 left\n"},
+		{"mail ann --cost 2", 0, "allowed, 0 of 1 left\n"},
 		{"mail ann", 4, "too many requests: retry in 1"},
 		{"mail ann --json", 4, `{"allowed":false,"limit":3,"remaining":0,"retry_after_seconds":1`},
 		{"mail bob --cost 4", 1, "exceeds the tenant's limit of 3"},
@@ -86,5 +91,73 @@ func TestRateLimitSettings(t *testing.T) {
 		if !strings.Contains(errorText(err), want) {
 			t.Errorf("gossipd run --check %.80s = %v, want %q", args, err, want)
 		}
+	}
+}
+
+// TestLimitsThroughSignals restarts two daemons in turn while a proxy asks them, and then starts one alone from its store.
+func TestLimitsThroughSignals(t *testing.T) {
+	skipIfShort(t)
+	daemons := startLimiters(t, 2, "--rate-limits=api=50/1h")
+	ask := func(p *process, tenant string) (status int, limit string) {
+		conn, err := net.Dial("unix", p.proxySocket())
+		if err != nil {
+			return 0, ""
+		}
+		defer conn.Close()
+		fmt.Fprintf(conn, "HEAD /v1/allow/api/User HTTP/1.1\r\nUser: %s\r\n\r\n", tenant)
+		resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+		if err != nil {
+			return 0, ""
+		}
+		return resp.StatusCode, resp.Header.Get("X-RateLimit-Limit")
+	}
+	awaitEmpty := func(p *process) {
+		for tries := 0; ; tries++ {
+			out, _ := p.run("allow", "api", "ann", "--cost=0")
+			if strings.Contains(out, " 0 of 50") {
+				return
+			}
+			if tries == 100 {
+				t.Fatalf("%s says %q, want an empty bucket", p.name, out)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+	}
+	for range 50 {
+		for status, _ := ask(daemons[0], "ann"); status != http.StatusOK; status, _ = ask(daemons[0], "ann") {
+			time.Sleep(50 * time.Millisecond) // a sudden burst is refused early
+		}
+	}
+	awaitEmpty(daemons[1])
+
+	for _, p := range daemons {
+		p.signal(syscall.SIGTERM)
+		for status, _ := ask(p, "ann"); status != 0; status, _ = ask(p, "ann") {
+			if status != http.StatusTooManyRequests {
+				t.Fatalf("while %s stops, a request has status %d, want 429", p.name, status)
+			}
+		}
+		p.cmd.Wait()
+		p.args = append(p.args, "--store="+t.TempDir(), "--keep=limit:")
+		p.start()
+		awaitEmpty(p)
+	}
+
+	p := daemons[0]
+	p.want("", "put", "limit:api:bob", "3/1h")
+	daemons[1].stop(syscall.SIGTERM)
+	p.stop(syscall.SIGTERM)
+	first := make(chan string, 1)
+	go func() {
+		for t.Context().Err() == nil {
+			if status, limit := ask(p, "bob"); status != 0 {
+				first <- limit
+				return
+			}
+		}
+	}()
+	p.start()
+	if limit := <-first; limit != "3" {
+		t.Errorf("the first decision has the limit %s, want 3 from the store", limit)
 	}
 }

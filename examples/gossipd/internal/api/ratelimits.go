@@ -10,7 +10,7 @@ import (
 // AllowPath is the route that decides whether a tenant's request may proceed.
 const AllowPath = "/v1/allow"
 
-// A Decision is the response of [AllowPath], with status 200 or 429.
+// A Decision is the response of [AllowPath], with status 200 or 429. Limit and Remaining count requests of the given cost.
 type Decision struct {
 	Allowed    bool    `json:"allowed"`
 	Limit      int     `json:"limit"`

@@ -172,6 +172,12 @@ func (s *Server) decide(h http.Header, name, tenant string, cost int) (ratelimit
 	if cost > 1 && result.RetryAfter == ratelimit.InfDuration {
 		return result, fmt.Errorf("the cost %d exceeds the tenant's limit of %d, so a retry cannot succeed", cost, result.Limit)
 	}
+	if cost > 1 {
+		// Count in requests of this cost, so that the headers promise none that would be refused. The limit is at least 1 even
+		// if the node has only its share of it.
+		result.Limit = max(result.Limit/cost, 1)
+		result.Remaining /= cost
+	}
 
 	noTenant := func(*http.Request) string { return "" }
 	noNext := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
@@ -251,10 +257,10 @@ var reportKey = regexp.MustCompile(`^ratelimit:.+:(\d+)(?::stopping)?$`)
 // isReport reports whether a rate limiter on any node has written an entry, which it does up to four times a second.
 //
 // The prefix cannot be reserved, because clients may keep their own data in keys such as "ratelimit:user:7". A report
-// differs from those in that it expires, and that its key has the ID of its writer. An entry that has ended has no TTL and
-// no value.
+// differs from those in that it expires, that its key has the ID of its writer, and that its value begins with a version
+// byte, which is no text.
 func isReport(key string, info gossip.Info) bool {
-	if !strings.HasPrefix(key, reportPrefix) || info.TTL == 0 && len(info.Value) > 0 {
+	if !strings.HasPrefix(key, reportPrefix) || info.TTL == 0 || len(info.Value) == 0 || info.Value[0] >= '\t' {
 		return false
 	}
 	match := reportKey.FindStringSubmatch(key)
@@ -264,4 +270,22 @@ func isReport(key string, info gossip.Info) bool {
 // hidesReport reports whether a listing or a watch of prefix omits an entry because it is a limiter's report.
 func hidesReport(prefix, key string, info gossip.Info) bool {
 	return !strings.HasPrefix(prefix, reportPrefix) && isReport(key, info)
+}
+
+// A reportFilter has the keys of the current reports that a watch has omitted. The end of an entry has no value and no TTL,
+// so only this set tells the end of a report from that of a client's key.
+type reportFilter map[string]bool
+
+// hides reports whether a watch of prefix omits e. It must be called for each event of the watch.
+func (f reportFilter) hides(prefix string, e gossip.Event) bool {
+	wasHidden := f[e.Key]
+	delete(f, e.Key)
+	if e.Kind != gossip.Added && e.Kind != gossip.Updated {
+		return wasHidden
+	}
+	if !hidesReport(prefix, e.Key, e.Info) {
+		return false
+	}
+	f[strings.Clone(e.Key)] = true // the original shares its memory with the value
+	return true
 }

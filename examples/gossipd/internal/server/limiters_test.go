@@ -71,8 +71,8 @@ func TestAllow(t *testing.T) {
 			withLimiter(s)
 			s.RateLimits.Tenants = 2
 		})
-		d.want(allowAPI+"ann&cost=9", "", 200, `{"allowed":true,"limit":10,"remaining":1,"retry_after_seconds":0}`)
-		d.want(allowAPI+"ann&cost=2", "", 429, `{"allowed":false,"limit":10,"remaining":0,"retry_after_seconds":360`)
+		d.want(allowAPI+"ann&cost=9", "", 200, `{"allowed":true,"limit":1,"remaining":0,"retry_after_seconds":0}`)
+		d.want(allowAPI+"ann&cost=2", "", 429, `{"allowed":false,"limit":5,"remaining":0,"retry_after_seconds":360`)
 		d.want(allowAPI+"ann&cost=0", "", 200, `"remaining":1,`)
 		d.want(allowAPI+"ann&cost=11", "", 400, "exceeds the tenant's limit")
 		d.want(allowAPI+"ann&cost=-1", "", 400, "invalid cost")
@@ -91,6 +91,31 @@ func TestAllow(t *testing.T) {
 		d.want(allowAPI+"bob", "", 200, `"remaining":19,`)
 		time.Sleep(2 * time.Hour)
 		d.want(allowAPI+"cy", "", 200, `"remaining":9,`)
+	})
+}
+
+// TestObedientClientWithCost sends requests for as long as the headers promise any, and otherwise waits for the reset.
+func TestObedientClientWithCost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", func(s *Server) {
+			s.RateLimits.Rates = map[string]api.Rate{"api": {Limit: 100, Period: time.Minute}}
+		})
+		for _, cost := range []int{7, 10, 60} {
+			for i := range 20 {
+				resp, err := d.send(t.Context(), fmt.Sprintf("%s%d&cost=%[2]d", allowAPI, cost), "")
+				if err != nil {
+					t.Fatal(err)
+				}
+				resp.Body.Close()
+				if resp.StatusCode != 200 || resp.Header.Get("X-RateLimit-Limit") != strconv.Itoa(100/cost) {
+					t.Fatalf("cost %d: reply %d is %d, %v, want 200 and a limit of %d", cost, i, resp.StatusCode, resp.Header, 100/cost)
+				}
+				if resp.Header.Get("X-RateLimit-Remaining") == "0" {
+					reset, _ := strconv.ParseInt(resp.Header.Get("X-RateLimit-Reset"), 10, 64)
+					time.Sleep(time.Until(time.Unix(reset, 0)))
+				}
+			}
+		}
 	})
 }
 
@@ -194,6 +219,8 @@ func TestProxyListener(t *testing.T) {
 			{forwarded + "192.0.2.1, 192.0.2.9\r\n\r\n", []int{200}},
 
 			{"GET /" + ann + "\r\nGET /v1/infos" + ann + "\r\nGET /metrics" + ann + "\r\n", []int{404, 404, 404}},
+			{"GET http://host/v1/allow/api/Other" + ann + "Other: bob\r\n\r\n", []int{400}},
+			{"GET x:/v1/allow/api/Other" + ann + "Other: bob\r\n\r\n", []int{400}},
 			{allowAPI + "bob" + ann + "\r\n", []int{404}},
 
 			{"POST " + route + ann + fmt.Sprintf("Content-Length: %d\r\n\r\n", len(second)) + second, []int{429}},
@@ -287,6 +314,33 @@ func TestReportsAreNotData(t *testing.T) {
 		a.want(allowAPI+"ann", "", 200, "")
 		time.Sleep(time.Second)
 		c.want("DELETE /v1/infos?all=true", "", 200, `"deleted":1}`)
+	})
+}
+
+// TestKeysLikeReportsAreData gives a client's keys the form of the daemon's own reports.
+func TestKeysLikeReportsAreData(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", withLimiter)
+		watched := make(chan string)
+		go func() { watched <- d.read("GET /v1/watch?prefix=rate") }()
+		settle()
+
+		id := uint64(d.Node.GetNodeID())
+		d.want(allowAPI+"ann", "", 200, "") // its report expires during the watch
+		d.want(fmt.Sprintf("PUT /v1/info?key=ratelimit:own-count:%d&ttl=1h", id), "17", 200, "")
+		d.want(fmt.Sprintf("PUT /v1/info?key=ratelimit:own-quota:%d", id), "100", 200, "")
+		d.want(fmt.Sprintf("PUT /v1/info?key=ratelimit:own-flag:%d:stopping", id), "", 200, "")
+		settle()
+		for _, request := range []string{"GET /v1/keys", "GET /v1/backup"} {
+			if got := d.read(request); strings.Count(got, "ratelimit:own") != 3 {
+				t.Errorf("%s = %s, want the client's three keys", request, got)
+			}
+		}
+
+		d.want("DELETE /v1/infos?all=true", "", 200, `"deleted":3}`)
+		if got := <-watched; strings.Count(got, "ratelimit:own") != 6 || strings.Contains(got, "ratelimit:api") {
+			t.Errorf("the watch has %s, want three additions and three deletions", got)
+		}
 	})
 }
 

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"sync"
@@ -21,6 +23,16 @@ import (
 const (
 	// maxProxyConns is the number of connections that --proxy-api serves concurrently. Each takes about 16 KiB.
 	maxProxyConns = 2048
+
+	// maxLargeRequests is the number of connections that concurrently parse large headers. 64 KiB of short headers take
+	// about 1 MiB once they are parsed, so all connections together could take gigabytes.
+	maxLargeRequests = 16
+
+	// maxSmallLines is the number of lines above which headers are large even if they fit in a connection's buffer of 4 KiB.
+	maxSmallLines = 100
+
+	// largeRequestTimeout is the time that a large request has to get its turn and to arrive.
+	largeRequestTimeout = 10 * time.Second
 
 	// proxyIdleTimeout exceeds the time for which nginx and Caddy keep an idle connection, so that they close it first.
 	proxyIdleTimeout = 5 * time.Minute
@@ -41,6 +53,10 @@ type proxyHandler func(h http.Header, r *http.Request) (status int, text string)
 // A proxy passes on much of its client's request: the method, the host, the query, other headers and, in the case of
 // Envoy, the path as a suffix. All of that is ignored, so that the client cannot choose its tenant, limiter or cost.
 func (s *Server) decideForProxy(h http.Header, r *http.Request) (status int, text string) {
+	if !strings.HasPrefix(r.RequestURI, "/") {
+		// If its client asks for "x:http://host/path", Caddy sends the part after "x:" in place of the configured path.
+		return http.StatusBadRequest, "the target of the request must be a path\n"
+	}
 	rest, isRoute := strings.CutPrefix(r.URL.Path, api.AllowPath+"/")
 	name, rest, _ := strings.Cut(rest, "/")
 	header, _, _ := strings.Cut(rest, "/")
@@ -87,6 +103,8 @@ func serveProxies(ctx context.Context, l net.Listener, handle proxyHandler) {
 
 	var warnings throttle
 	slots := make(chan struct{}, maxProxyConns) // has an element for each connection; further ones wait
+	large := make(chan struct{}, maxLargeRequests)
+	handle = recovering(handle)
 	for ctx.Err() == nil {
 		if len(slots) == cap(slots) && warnings.isDue() {
 			slog.Warn("--proxy-api has too many connections, so new ones wait; make the proxies keep fewer", "limit", maxProxyConns)
@@ -106,11 +124,30 @@ func serveProxies(ctx context.Context, l net.Listener, handle proxyHandler) {
 		}
 		wg.Go(func() {
 			stop := context.AfterFunc(ctx, func() { conn.Close() })
-			serveProxy(conn, handle)
+			serveProxy(conn, large, handle)
 			stop()
 			conn.Close()
 			<-slots
 		})
+	}
+}
+
+// recovering returns a handler that logs a panic of handle, and responds with status 500. A panic would otherwise end the
+// daemon, and closing the connection instead could make the proxy admit the request.
+func recovering(handle proxyHandler) proxyHandler {
+	var panics throttle
+	return func(h http.Header, r *http.Request) (status int, text string) {
+		defer func() {
+			cause := recover()
+			if cause == nil {
+				return
+			}
+			if panics.isDue() {
+				slog.Error("a request to --proxy-api caused a panic; report this as a bug", "err", cause, "stack", string(debug.Stack()))
+			}
+			status, text = http.StatusInternalServerError, "Internal Server Error\n"
+		}()
+		return handle(h, r)
 	}
 }
 
@@ -136,11 +173,49 @@ func (c *proxyConn) Read(p []byte) (n int, err error) {
 	return n, c.err
 }
 
+// readRequest reads the next request from in, which must read from c. It parses small headers only once they are complete,
+// and large ones only while the connection has an element in the channel large.
+func (c *proxyConn) readRequest(in *bufio.Reader, large chan struct{}) (*http.Request, error) {
+	c.left = maxRequest
+	isLarge, err := awaitHeaders(in)
+	if err != nil {
+		return nil, err
+	}
+	if isLarge {
+		c.SetDeadline(time.Now().Add(largeRequestTimeout)) // if this fails, so does the next read
+		c.extended = time.Time{}
+		large <- struct{}{}
+		defer func() { <-large }()
+	}
+	return http.ReadRequest(in)
+}
+
+// awaitHeaders waits until in has buffered the empty line that ends the headers of a request, or until they turn out to be
+// large: they exceed the buffer or maxSmallLines.
+func awaitHeaders(in *bufio.Reader) (isLarge bool, err error) {
+	for {
+		text, _ := in.Peek(in.Buffered()) // cannot fail
+		lines := 0
+		for line := range bytes.Lines(text) {
+			if string(line) == "\r\n" || string(line) == "\n" {
+				return lines > maxSmallLines, nil
+			}
+			lines++
+		}
+		if len(text) == in.Size() {
+			return true, nil
+		}
+		if _, err := in.Peek(len(text) + 1); err != nil {
+			return false, err
+		}
+	}
+}
+
 // serveProxy answers the requests on conn until it fails or a request ends it.
 //
 // It never reads a body. A request with one is the last of its connection, so that no part of a body, which the proxy's
 // client may have written, can be taken for a request.
-func serveProxy(conn net.Conn, handle proxyHandler) {
+func serveProxy(conn net.Conn, large chan struct{}, handle proxyHandler) {
 	c := &proxyConn{Conn: conn, out: bufio.NewWriter(conn)}
 	in, h := bufio.NewReader(c), make(http.Header)
 	for isLast := false; !isLast; {
@@ -148,8 +223,7 @@ func serveProxy(conn net.Conn, handle proxyHandler) {
 			c.extended = time.Now()
 			conn.SetDeadline(c.extended.Add(proxyIdleTimeout)) // if this fails, so does the next read
 		}
-		c.left = maxRequest
-		r, err := http.ReadRequest(in)
+		r, err := c.readRequest(in, large)
 		clear(h)
 
 		switch {

@@ -132,6 +132,7 @@ func (s *Server) watch(r *http.Request) (iter.Seq[api.Info], error) {
 	if err != nil {
 		return nil, err
 	}
+	reports := make(reportFilter)
 	return filterMap(changes, func(e gossip.Event) (api.Info, bool) {
 		i := s.toInfo(e.Key, e.Info)
 		i.Event, i.Time = e.Kind.String(), i.Written
@@ -142,7 +143,7 @@ func (s *Server) watch(r *http.Request) (iter.Seq[api.Info], error) {
 			clientOf(r).release()
 			return i, mark
 		}
-		return i, visible(prefix, e.Key) && !hidesReport(prefix, e.Key, e.Info)
+		return i, visible(prefix, e.Key) && !reports.hides(prefix, e)
 	}), nil
 }
 

@@ -1,0 +1,106 @@
+package server
+
+import (
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossiptest"
+)
+
+const proxyRequest = "GET /v1/allow/api/User HTTP/1.1\r\nUser: ann\r\n"
+
+// connectAsProxy opens a connection to the listener for proxies.
+func (d *daemon) connectAsProxy() net.Conn {
+	client, server := net.Pipe()
+	d.Proxies.(*daemon).conns <- server
+	return client
+}
+
+// TestUnfinishedProxyRequests checks that only a few connections hold large headers, and that they delay no small request.
+func TestUnfinishedProxyRequests(t *testing.T) {
+	large := proxyRequest + strings.Repeat("A: b\r\n", 2000)
+	synctest.Test(t, func(t *testing.T) {
+		d := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", withLimiter)
+		var held atomic.Int32
+		for range 100 {
+			conn := d.connectAsProxy()
+			go func() {
+				if _, err := io.WriteString(conn, large); err == nil {
+					held.Add(1)
+				}
+			}()
+		}
+		settle()
+		if n := held.Load(); n == 0 || n > 16 {
+			t.Errorf("the daemon has read the large headers of %d connections, want 1 to 16", n)
+		}
+		if got := d.askAsProxy(proxyRequest + "\r\n"); len(got) != 1 || got[0].StatusCode != 200 {
+			t.Errorf("a small request gets %v, want status 200", got)
+		}
+
+		time.Sleep(2 * time.Minute)
+		if got := d.askAsProxy(strings.Repeat(large+"\r\n", 20)); len(got) != 20 {
+			t.Errorf("once the unfinished requests have timed out, 20 large ones get %d responses", len(got))
+		}
+	})
+}
+
+func TestProxyRequestsInPieces(t *testing.T) {
+	const last = "GET /v1/allow/api/User HTTP/1.1\nUser: ann\nConnection: close\n\n"
+	synctest.Test(t, func(t *testing.T) {
+		d := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", withLimiter)
+		conn := d.connectAsProxy()
+		go func() {
+			for _, b := range []byte(proxyRequest + "\r\n" + last) {
+				conn.Write([]byte{b})
+			}
+		}()
+		if got, _ := io.ReadAll(conn); strings.Count(string(got), "HTTP/1.1 200 OK") != 2 {
+			t.Errorf("two requests that arrive byte by byte get %q, want status 200 twice", got)
+		}
+	})
+}
+
+func TestStopWithAllProxyConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", withLimiter)
+		texts := []string{proxyRequest, proxyRequest + "\r\n", proxyRequest + "A: " + strings.Repeat("b", 5000)}
+		for i := range maxProxyConns {
+			go io.WriteString(d.connectAsProxy(), texts[i%3])
+		}
+		settle()
+
+		began := time.Now()
+		d.stop()
+		if took := time.Since(began); took > 2*time.Second {
+			t.Errorf("stopping takes %v of simulated time, want no wait for the connections", took)
+		}
+	})
+}
+
+// TestPanicInDecision expects a status, because a proxy may admit the request if the connection closes without one.
+func TestPanicInDecision(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := &daemon{Server: new(Server)}
+		withLimiter(d.Server)
+		ctx, cancel := context.WithCancel(t.Context())
+		var serving sync.WaitGroup
+		defer serving.Wait()
+		defer cancel()
+		serving.Go(func() {
+			serveProxies(ctx, d.Proxies, func(http.Header, *http.Request) (int, string) { panic("a bug") })
+		})
+
+		if got := d.askAsProxy(strings.Repeat(proxyRequest+"\r\n", 2)); len(got) != 2 || got[1].StatusCode != 500 {
+			t.Errorf("responses %v, want status 500 twice", got)
+		}
+	})
+}
