@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/storage"
 )
 
 const proxyRequest = "GET /v1/allow/api/User HTTP/1.1\r\nUser: ann\r\n"
@@ -101,6 +102,37 @@ func TestPanicInDecision(t *testing.T) {
 
 		if got := d.askAsProxy(strings.Repeat(proxyRequest+"\r\n", 2)); len(got) != 2 || got[1].StatusCode != 500 {
 			t.Errorf("responses %v, want status 500 twice", got)
+		}
+	})
+}
+
+// A slowStore takes 10 ms for each read.
+type slowStore struct{ storage.Store }
+
+func (s slowStore) Get(ctx context.Context, key string) ([]byte, error) {
+	time.Sleep(10 * time.Millisecond)
+	return s.Store.Get(ctx, key)
+}
+
+// TestFirstDecisionHasStoredLimit asks a daemon that is still reading its store.
+func TestFirstDecisionHasStoredLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := slowStore{new(storage.Memory)}
+		configure := func(s *Server) {
+			withLimiter(s)
+			s.Config.Store, s.Config.KeepInfos = store, []string{"limit:"}
+		}
+		d := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", configure)
+		d.want("PUT /v1/info?key=limit:api:ann", "3/1h", 200, "")
+		d.stop()
+
+		first := make(chan []*http.Response, 1)
+		startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", func(s *Server) {
+			configure(s)
+			go func() { first <- (&daemon{Server: s}).askAsProxy(proxyRequest + "\r\n") }()
+		})
+		if got := <-first; len(got) != 1 || got[0].Header.Get("X-RateLimit-Limit") != "3" {
+			t.Errorf("the first responses are %v, want one with the stored limit of 3", got)
 		}
 	})
 }
