@@ -231,7 +231,11 @@ examples() {
 	together "example cluster -grpc -nodes 10 -for 20s -kill 2 -json" "example cluster -nodes 50 -for 30s -kill 5 -json"
 	example simulate -nodes 40 -svg "$out/overlay.svg" -html "$out/play.html" -json
 	type python3 curl jq >/dev/null || debian python3 curl jq
-	go -C examples/gossipd test -count=1 -tags=clients -run='^TestClients' .
+	mkdir -p "$out/release8"
+	git archive ab347ef0 | tar -x -C "$out/release8"
+	go -C "$out/release8/examples/gossipd" build -o gossipd .
+	go -C examples/gossipd test -count=1 -tags=clients -run='^TestClients' . \
+		-released="$out/release8/examples/gossipd/gossipd" -released-clients="$out/release8/examples/gossipd/clients"
 }
 
 alerts() {
@@ -282,6 +286,10 @@ grpc() { full_size 'NodesJoinByOneDNSName|StrangersAtPort' ./internal/acceptance
 
 proxies() { .ci/proxies; }
 
+proxy_limits() { get_proxies; (cd examples/gossipd && full_size 'LimitsBehindProxies|TenantFlood|HeaderFlood' .); }
+
+decisions() { get_redis; (cd examples/gossipd && full_size CostOfDecisions .); }
+
 kills() { full_size Kill ./storage/filestore; }
 
 # cluster_kills kills and restarts all processes of a cluster 200 times.
@@ -316,6 +324,8 @@ kubernetes() {
 }
 
 memory_cap() { (cd examples/gossipd && full_size MemoryCap .); }
+
+gateways() { (cd examples/gossipd && full_size 'GatewaysThroughRestarts|PresenceFlood' .); }
 
 week() { .ci/week; }
 

@@ -27,6 +27,13 @@ keep: ["config:"]         # prefixes of the keys to persist
 # max-tombstones: 131072
 # protect-deletions: ["blocked:"]
 
+# Rate limits for the whole cluster; see docs/ratelimits.md. Use the same limiters on all nodes.
+# rate-limits: [api=600/1m, login=5/1m]
+# proxy-api: unix:/run/gossipd/proxy.sock
+
+# The users of a daemon that has stopped stay in their rooms for this long. Use the same value on all nodes.
+# restart-delay: 15s
+
 # Sizes need a unit, and M and MB both mean MiB.
 # The limit on data defaults to a fifth of the memory. The quotas apply to writes through this node.
 # max-bytes: 50MiB

@@ -73,6 +73,14 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 	f.Var(&s.protectDeletions, "protect-deletions",
 		"`prefixes` of the keys whose deletions are forgotten last, such as blocked: or \"tenant:*:blocked:\"")
 
+	f = group("Rate limits")
+	f.Var(&s.limiters, "rate-limits", "`limiters` and their default rates, such as api=600/1m; use the same on all nodes")
+	f.StringVar(&s.ProxyAPI, "proxy-api", "", "`address` that serves only rate limits to reverse proxies, unix:PATH or HOST:PORT")
+	f.StringVar(&s.ProxyAPIGroup, "proxy-api-group", "", "`group` that may also use the Unix socket of --proxy-api")
+	f.Var(&s.maxTenants, "max-tenants",
+		"`number` of active tenants at which a limiter refuses new ones (0 means no limit, unless memory is limited)")
+	f.Var(&s.maxTenantName, "max-tenant-name", "maximum `size` of a tenant's name (0 means 256 bytes)")
+
 	f = group("Memory")
 	sizeVar(f, &s.memoryFlag, "memory",
 		"`size` of the memory that this daemon may use (0 means the limit of its container, process or machine)")
@@ -82,11 +90,22 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 		"maximum total `size` of the entries that this node writes (0 means no quota)")
 	f.Var(&s.maxWriteRate, "max-write-rate",
 		"maximum `number` of writes per second through this node; further writes wait (0 means no quota)")
+	f.Var(&s.maxWaitingReads, "max-waiting-reads",
+		"maximum `number` of reads that wait for a revision (0 means 1024, or fewer if memory is limited)")
 	f.Var(&s.maxWatches, "max-watches", "maximum `number` of open watches (0 means 1024, or fewer if memory is limited)")
 	f.Var(&s.maxHolds, "max-holds",
 		"maximum `number` of clients that hold an ephemeral key (0 means 1024, or fewer if memory is limited)")
 	f.Var((*Duration)(&s.stallTimeout), "stall-timeout",
 		"close a watch whose client reads nothing for this `duration` (0 means 30s)")
+
+	f = group("Presence")
+	f.Var((*Duration)(&s.presence.restartDelay), "restart-delay",
+		"keep listing the users of a node that has stopped or failed for this `duration`; use the same on all nodes (0 means 15s)")
+	f.Var(&s.presence.maxSessions, "max-sessions", "maximum `number` of open sessions (0 means 1024, or fewer if memory is limited)")
+	f.Var(&s.presence.maxUsers, "max-users",
+		"maximum `number` of users in this node's sessions (0 means 100000, or fewer if memory is limited)")
+	sizeVar(f, &s.presence.maxBatch, "max-batch",
+		"maximum `size` of a request that enters and removes users (0 means 1MiB, or less if memory is limited)")
 
 	f = group("TLS")
 	f.StringVar(&s.cert, "tls-cert", "", "PEM `file` with this node's certificate")

@@ -74,14 +74,20 @@ func (s *Server) reserveSnapshot(r *http.Request, perKey int) error {
 }
 
 func (s *Server) get(r *http.Request) (any, error) {
+	revision, err := s.awaitRevision(r)
+	if err != nil {
+		return nil, err
+	}
 	if err := s.reserveValue(r, r.FormValue("key")); err != nil {
 		return nil, err
 	}
 	e, err := s.Node.Explain(r.FormValue("key"))
 	if err != nil {
-		return nil, err
+		return nil, revisedError{err, revision}
 	}
-	return s.toInfo(e.Key, e.Info), nil
+	i := s.toInfo(e.Key, e.Info)
+	i.Revision = revision
+	return i, nil
 }
 
 func (s *Server) list(w http.ResponseWriter, r *http.Request) {
@@ -104,7 +110,7 @@ func (s *Server) writeArray(w http.ResponseWriter, r *http.Request, element func
 	io.WriteString(w, "[")
 	comma := ""
 	for key, i := range s.Node.Infos(prefix) {
-		if !visible(prefix, key) {
+		if !visible(prefix, key) || hidesReport(prefix, key, i) {
 			continue
 		}
 		io.WriteString(w, comma)
@@ -126,6 +132,7 @@ func (s *Server) watch(r *http.Request) (iter.Seq[api.Info], error) {
 	if err != nil {
 		return nil, err
 	}
+	reports := make(reportFilter)
 	return filterMap(changes, func(e gossip.Event) (api.Info, bool) {
 		i := s.toInfo(e.Key, e.Info)
 		i.Event, i.Time = e.Kind.String(), i.Written
@@ -136,7 +143,7 @@ func (s *Server) watch(r *http.Request) (iter.Seq[api.Info], error) {
 			clientOf(r).release()
 			return i, mark
 		}
-		return i, visible(prefix, e.Key)
+		return i, visible(prefix, e.Key) && !reports.hides(prefix, e)
 	}), nil
 }
 

@@ -44,17 +44,27 @@ type Server struct {
 	Strict  bool             // whether to reject a request with a parameter that would be ignored, instead of warning
 	Meta    []byte           // the metadata from the settings, which Describe publishes
 
+	RateLimits RateLimits   // the limiters, which Serve creates
+	Proxies    net.Listener // where Serve answers reverse proxies; may be nil
+
 	Encryption string // how links are encrypted; see [api.Status]
+
+	Presence PresenceOptions // the settings for rooms and sessions
 
 	// Serve sets these to the retention periods of the new node, which no eviction has shortened yet.
 	fullRetention, fullWithdrawalRetention time.Duration
 
 	descriptor *gossip.NodeDescriptor // set by Describe; the node's descriptor without its metadata
 	holds      holds
+	limiters   limiters
+	sessions   sessions
+	roster     *lazyRoster   // set by Serve
 	metaTurn   chan struct{} // set by handler; has an element while a request changes the metadata
 	clients    *clients      // set by handler
 	shutDown   func() error  // set by Serve; shuts the node down once, and returns the same result to every caller
 	wasSafe    atomic.Bool   // whether the node was safe when it began to drain, which ends the safe check
+
+	waitingReads atomic.Int64 // number of reads that are waiting for a revision
 }
 
 // Serve starts the node and serves the control API on the given listener until ctx is canceled, the node stops, or
@@ -63,13 +73,21 @@ type Server struct {
 // On shutdown, Serve stops the API before the node leaves the cluster, so that every accepted write can still be
 // sent to other nodes.
 func (s *Server) Serve(ctx context.Context, control net.Listener) error {
+	stopLimiters, err := s.startLimiters()
+	if err != nil {
+		return err
+	}
+	defer stopLimiters()
+
 	ctx, cancel := context.WithCancel(ctx)
 	initial := s.Node.Status()
 	s.fullRetention, s.fullWithdrawalRetention = initial.Retention, initial.WithdrawalRetention
 	stop := s.Node.Start(context.WithoutCancel(ctx))
 	running, stopping := context.WithCancel(context.WithoutCancel(ctx))
+	s.roster = newLazyRoster(ctx, s.Node, s.Presence.withDefaults().RestartDelay)
 	s.shutDown = sync.OnceValue(func() error {
 		s.wasSafe.Store(s.Node.CheckReady() == nil)
+		s.roster.stop()
 		return shutDown(running, s.Node)
 	})
 	server := &http.Server{
@@ -105,7 +123,7 @@ func (s *Server) Serve(ctx context.Context, control net.Listener) error {
 		server.Close()
 	}
 	_ = s.shutDown() // a failed handover is logged, and does not change the exit status
-	err := stop()
+	err = stop()
 	wg.Wait()
 	return cmp.Or(err, apiErr, viewErr)
 }
@@ -144,12 +162,17 @@ func (s *Server) handler() http.Handler {
 	s.clients, s.metaTurn = newClients(s.Limits), make(chan struct{}, 1)
 	mux := http.NewServeMux()
 	route := func(pattern string, h http.Handler, params ...string) { mux.Handle(pattern, s.checkParams(h, params)) }
-	route("GET /v1/info", jsonHandler(s.get), "key")
+	route("GET /v1/info", jsonHandler(s.get), "key", "revision", "timeout")
 	route("PUT /v1/info", s.write(s.put), "key", "ttl", "stored", "replicas", "timeout")
 	route("PUT /v1/default", s.write(s.putDefault), "key", "ttl", "stored", "replicas", "timeout")
 	route("PUT /v1/repair", s.write(s.repair), "key", "ttl", "stored", "replicas", "timeout")
 	route("DELETE /v1/info", s.write(s.delete), "key", "stored", "replicas", "timeout")
 	route("PUT /v1/hold", http.HandlerFunc(s.hold), "key", "ttl", "newlines")
+	route("POST /v1/session", http.HandlerFunc(s.openSession), "newlines")
+	route("PUT /v1/presence", http.HandlerFunc(s.changeUsers), "session")
+	route("GET /v1/rooms", http.HandlerFunc(s.listRooms))
+	route("GET /v1/room", http.HandlerFunc(s.listRoom), "room")
+	route("GET /v1/watch-rooms", streamHandler(s.watchRooms), "room", "newlines")
 	route("PUT /v1/bar", jsonHandler(s.bar), "node")
 	route("DELETE /v1/bar", jsonHandler(s.unbar), "node")
 	route("GET /v1/infos", http.HandlerFunc(s.list), "prefix")
@@ -167,6 +190,7 @@ func (s *Server) handler() http.Handler {
 	route("POST "+publishPath, jsonHandler(s.publish), "topic", "replicas", "timeout")
 	route("GET /v1/watch-events", streamHandler(s.watchEvents), "topic", "from", "replay", "positions", "progress", "newlines")
 	route("POST "+resumePath, streamHandler(s.watchEvents), "topic", "from", "replay", "positions", "progress", "newlines")
+	route("POST "+api.AllowPath, http.HandlerFunc(s.allow), "limiter", "tenant", "cost")
 	route("POST /v1/join", http.HandlerFunc(s.join), "address", "timeout")
 	route("POST /v1/bootstrap", jsonHandler(s.bootstrap))
 	route("POST /v1/leave", jsonHandler(s.leave))
@@ -179,7 +203,7 @@ func (s *Server) handler() http.Handler {
 		PageOf: func(id gossip.NodeID) string { return pageOf(s.Node, id) },
 	})
 	others := http.NewServeMux()
-	others.Handle("/", translatePage(page))
+	others.Handle("/", translatePage(page, s.limiterSection, s.sessionSection))
 	others.HandleFunc("/v1/", unknownRoute)
 	mux.Handle("/", others)
 
@@ -233,10 +257,11 @@ func respondError(w http.ResponseWriter, r *http.Request, err error) {
 	if status == http.StatusNotFound {
 		text = api.ErrNotFound.Error() + ": " + api.Printable(r.FormValue("key"))
 	}
+	f := api.Failure{Error: text, Revision: revisionIn(err)}
 	if carriesValue(r) && r.ContentLength != 0 {
-		rejectBody(w, r, text, status)
+		rejectBody(w, r, f, status)
 	} else {
-		writeError(w, r, text, status)
+		writeFailure(w, r, f, status)
 	}
 }
 
@@ -286,12 +311,19 @@ func statusCode(err error) int {
 	switch {
 	case errors.Is(err, gossip.ErrNotFound):
 		return http.StatusNotFound
+	case errors.Is(err, errSessionEnded):
+		return http.StatusGone
+	case errors.Is(err, errTooManySessions), errors.Is(err, errTooManyUsers), errors.Is(err, errLeaving):
+		return http.StatusServiceUnavailable
 	case errors.Is(err, gossip.ErrTooLarge):
 		return http.StatusRequestEntityTooLarge
+	case errors.Is(err, errNotArrived), errors.Is(err, context.Canceled): // the daemon cancels its requests when it stops
+		return http.StatusServiceUnavailable
 	case errors.Is(err, errDeleted):
 		return http.StatusConflict
 	case errors.Is(err, gossip.ErrLimit), errors.Is(err, gossip.ErrStopped), errors.Is(err, errNotReady), errors.Is(err, errNotSafe),
 		errors.Is(err, errTooManyWatches), errors.Is(err, errTooManyHolds), errors.Is(err, errBusy),
+		errors.Is(err, errTooManyTenants),
 		errors.Is(err, errMetaNotStored), errors.Is(err, errNotConfirmed), errors.Is(err, errNotRepaired), isUnconfirmed(err):
 		return http.StatusServiceUnavailable
 	}

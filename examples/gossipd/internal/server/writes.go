@@ -107,7 +107,8 @@ func (s *Server) write(change func(r *http.Request, key string, want acks) error
 		if err != nil {
 			return nil, err
 		}
-		return want.Written, change(r, query.Get("key"), want)
+		err = change(r, query.Get("key"), want)
+		return s.withRevision(r.Context(), query.Get("key"), want.Written, err)
 	})
 }
 
@@ -265,8 +266,8 @@ func (s *Server) deleteAll(r *http.Request) (any, error) {
 		return nil, err
 	}
 	var keys []string
-	for key := range s.Node.Infos(prefix) {
-		if !reserved(key) {
+	for key, info := range s.Node.Infos(prefix) {
+		if !reserved(key) && !isReport(key, info) {
 			keys = append(keys, strings.Clone(key)) // the original shares its memory with the value
 		}
 	}
