@@ -66,8 +66,8 @@ type Failure struct {
 	Error string `json:"error"`
 	// Reason names the cause of a failed join, such as "unreachable" or "other_cluster".
 	Reason string `json:"reason,omitempty"`
-	// Revision is set as in [Change] if a key to delete was missing or a write was not confirmed, and as in [Info] if a
-	// read found no key.
+	// Revision is set as in [Change] if a key to delete was missing or a write had too few peers to confirm it, and as
+	// in [Info] if a read found no key.
 	Revision string `json:"revision,omitempty"`
 }
 

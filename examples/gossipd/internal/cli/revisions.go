@@ -33,7 +33,7 @@ func addPrintRevision(cmd *cobra.Command, isSet *bool) {
 }
 
 // printRevision prints the revision of a write that has ended with err, and returns the result of the command. A write
-// that has failed can still have a revision: the key to delete was missing, or the write was not confirmed.
+// that has failed can still have a revision: the key to delete was missing, or the write had too few peers.
 func printRevision(cmd *cobra.Command, revision string, err error) error {
 	missing, isMissing := errors.AsType[missingKeyError](err)
 	if isMissing {

@@ -40,18 +40,16 @@ func revisionIn(err error) string {
 }
 
 // withRevision returns the response to a change of key that has ended with err. It adds the revision if the change has
-// taken effect, which is also true for the deletion of a missing key and for a write that was not confirmed.
+// taken effect, which is also true for the deletion of a missing key and for a write that has too few peers to confirm it.
+// A write that has timed out may never have been accepted, so the key's revision could be that of the previous value.
 func (s *Server) withRevision(ctx context.Context, key string, confirmed api.Written, err error) (any, error) {
-	timeout := api.DefaultTimeout
-	switch {
-	case isUnconfirmed(err):
-		timeout = minTimeout // the request has used up its time, and the node may be stuck on its disk
-	case err != nil && !errors.Is(err, gossip.ErrNotFound):
+	lacksPeers := isUnconfirmed(err) && errors.Is(err, gossip.ErrTooFewPeers)
+	if err != nil && !lacksPeers && !errors.Is(err, gossip.ErrNotFound) {
 		return nil, err
 	}
 
 	// The daemon cancels its requests when it begins to stop, but the node still hands this write to its peers.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), api.DefaultTimeout)
 	defer cancel()
 	revision, _ := s.Node.Revision(ctx, key) // the change stands even without a revision
 	if err != nil {

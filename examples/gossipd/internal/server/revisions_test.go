@@ -52,6 +52,27 @@ func TestReadWithRevision(t *testing.T) {
 	})
 }
 
+// TestNoRevisionForWriteInDoubt checks that a write that times out before the node has accepted it does not return the
+// revision of the previous value.
+func TestNoRevisionForWriteInDoubt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", func(s *Server) { s.Config.Limits.WriteRate = 1 })
+		d.want("PUT /v1/info?key=k", "old", http.StatusOK, "")
+		resp, err := d.send(t.Context(), "PUT /v1/info?key=k&replicas=1&timeout=100ms", "new")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer resp.Body.Close()
+
+		var f api.Failure
+		err = json.NewDecoder(resp.Body).Decode(&f)
+		if err != nil || resp.StatusCode != http.StatusServiceUnavailable || f.Revision != "" {
+			t.Errorf("status %d, %+v, %v, want 503 and no revision", resp.StatusCode, f, err)
+		}
+		d.want("GET /v1/info?key=k", "", http.StatusOK, `"text":"old"`)
+	})
+}
+
 // TestWriteInterruptedByStop checks that a client is told to try again, and not that its request was invalid.
 func TestWriteInterruptedByStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
