@@ -87,6 +87,9 @@ func TestClientsPythonKeysAndLimits(t *testing.T) {
 	a.want("expires", "get", "raw", "--json")
 	py(`a.get("k", revision="nonsense")`, "Error 'invalid revision")
 	py(`a.put("k", None)`, "TypeError")
+	for _, address := range []string{"127.0.0.1:port", "127.0.0.1:70000", "127.0.0.1", "http://127.0.0.1:1", "unix:", "a b:1"} {
+		py(fmt.Sprintf("gossipd.Client(%q)", address), "ValueError")
+	}
 	py(`a.put("k", "v", replicas=5)`, "Unavailable")
 	py(`import concurrent.futures as f`, "None")
 	py(`all(f.ThreadPoolExecutor(8).map(lambda k: b.get(k, revision=a.put(k, k)) == k, map(str, range(200))))`, "True")
@@ -153,6 +156,40 @@ func TestClientsPythonAtUserLimit(t *testing.T) {
 	py(`s.leave("lobby", "ann") or until(lambda: a.room("lobby") == {"bob": ""})`, "True")
 	py(`s.close() or until(lambda: a.rooms() == {}), [t.is_alive() for t in s._threads]`, "(True, [False, False])")
 	py(`s.enter("lobby", "cy")`, "Error 'the session is closed")
+}
+
+// TestClientsPythonRestartAtUserLimit checks that the users who are waiting for room do not take the places of those who
+// were present before a restart.
+func TestClientsPythonRestartAtUserLimit(t *testing.T) {
+	t.Parallel()
+	a, _ := startPair(t, "--max-users=20")
+	py, _ := startPython(t, a)
+	py(`s = a.session(); [s.enter("lobby", f"present {i}") for i in range(20)]; s.flush()`, "None")
+	py(`[s.enter("lobby", f"refused {i}") for i in range(200)] and len(s.flush())`, "200")
+
+	a.stop(os.Kill)
+	py(`[s.enter("lobby", f"new {i}") for i in range(200)] and None`, "None")
+	a.start()
+	py(`len(s.flush()), sum(user.startswith("present") for user in a.room("lobby"))`, "(400, 20)")
+}
+
+// TestClientsPythonFork checks that a worker process neither ends its parent's session nor keeps it open.
+func TestClientsPythonFork(t *testing.T) {
+	t.Parallel()
+	a, _ := startPair(t)
+	gateway, gatewayProcess := startPython(t, a)
+	observer, _ := startPython(t, a)
+	gateway(`import os, warnings; warnings.simplefilter("ignore")`, "None") // Python warns about a fork with threads
+	gateway(`s = a.session(); s.enter("lobby", "ann"); s.flush(); first = s._id`, "None")
+	gateway(`os.waitpid(os.fork() or s.close() or os._exit(0), 0)[1]`, "0")
+	gateway(`s.enter("lobby", "bob") or s.flush(), s._id == first`, "({}, True)")
+
+	// The worker outlives its parent, until the daemon closes the worker's own stream.
+	gateway(`def work(): os.closerange(0, 3); list(gossipd._Connection(a.api)._open("GET", "/v1/watch?prefix=x", None, None))`, "None")
+	gateway(`os.fork() > 0 or work() or os._exit(0)`, "True")
+	observer(`until(lambda: a.rooms() == {"lobby": 2})`, "True")
+	gatewayProcess.Kill()
+	observer(`until(lambda: a.rooms() == {})`, "True")
 }
 
 // TestClientsBesideRelease8 uses all three jobs on two daemons whose only seed is a daemon of release 8, and runs the

@@ -27,9 +27,11 @@ import json
 import logging
 import math
 import os
+import re
 import socket
 import threading
 import time
+import weakref
 from typing import Dict, Iterator, NamedTuple, Optional, Union
 from urllib.parse import urlencode
 
@@ -98,6 +100,7 @@ class Client:
         self.timeout = timeout
         self._idle = collections.deque()
         self._pid = os.getpid()
+        _check_address(self.api)
 
     def __enter__(self):
         return self
@@ -119,7 +122,8 @@ class Client:
     def put(self, key: str, value: Union[str, bytes], *, ttl: Optional[float] = None, replicas: Optional[int] = None) -> str:
         """Sets a key, for ttl seconds or forever, and waits until that many replicas on other nodes have it.
 
-        Returns the revision for get, which is "" if the daemon is too old.
+        Returns the revision for get, which is "" if the daemon is too old. If the daemon has too few peers for replicas, as
+        just after its start, the call raises Unavailable immediately, with the revision.
         """
         if not isinstance(value, (str, bytes)):
             raise TypeError(f"a value must be str or bytes, not {type(value).__name__}")
@@ -266,7 +270,7 @@ def _changes(lines, known):
 
 
 class Session:
-    """Keeps users in rooms. Create it with Client.session, after any fork.
+    """Keeps users in rooms. Create it with Client.session. It belongs to one process: a forked child needs its own.
 
     Call enter and leave once for each connection of a user, who stays until the last connection has left. They do not
     block: a background thread sends the changes in batches, and enters all users again after the daemon has restarted.
@@ -280,6 +284,7 @@ class Session:
         self._accepted = {}  # the value that the daemon has last accepted
         self._refused = {}  # the reason why the daemon has refused a user's latest change
         self._unsent = set()
+        self._returning = set()  # accepted by an earlier session, and not yet by this one
         self._postponed = set()  # refused because of a limit, and due again at self._retry_at
         self._retry_at = math.inf
         self._is_sending = False
@@ -365,6 +370,7 @@ class Session:
         outage = _Outage("open a session")
         while not self._is_closed:
             connection = _Connection(self._client.api)
+            _session_connections.add(connection)
             try:
                 with connection.stream("POST", "/v1/session") as lines:
                     outage.end()
@@ -388,6 +394,7 @@ class Session:
             self._connection = connection
             self._error = None
             self._unsent = set(self._values)
+            self._returning = set(self._accepted)
             self._changed.notify_all()
             return True
 
@@ -424,9 +431,12 @@ class Session:
             if self._is_closed:
                 return None
 
+            # The users who were present go first. At a limit, others would take their places, and they would seem to leave.
+            due = (self._unsent & self._returning) or self._unsent
             batch, size = [], 0
-            while self._unsent and size < _BATCH_SIZE:
-                room, user = place = self._unsent.pop()
+            while due and size < _BATCH_SIZE:
+                room, user = place = due.pop()
+                self._unsent.discard(place)
                 value = self._values.get(place)
                 batch.append((place, value))
                 size += len(room) + len(user) + len(value or "") + 32
@@ -462,6 +472,7 @@ class Session:
 
     def _record(self, place, value, refusal):
         """Records the daemon's verdict on one change, and returns whether it is a new refusal."""
+        self._returning.discard(place)
         if value is None or place not in self._values:
             return False
         if not refusal:
@@ -477,6 +488,19 @@ class Session:
         elif self._values[place] == value and place in self._accepted:
             self._values[place] = self._accepted[place]  # otherwise the user could not return after a restart
         return is_new
+
+
+_session_connections = weakref.WeakSet()
+
+
+def _abandon_sessions():
+    """Closes a forked child's copies of the sessions' sockets, which would keep the users present after the parent has died."""
+    for connection in _session_connections:
+        connection.abandon()
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_abandon_sessions)
 
 
 class _Outage:
@@ -530,6 +554,12 @@ class _Connection(http.client.HTTPConnection):
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
 
+    def abandon(self):
+        """Closes this process's copy of the socket, even if a response still refers to it."""
+        if sock := self.sock or self._socket:
+            with contextlib.suppress(OSError):
+                os.close(sock.detach())
+
     def call(self, method, path, body, accept, seconds, query):
         target = _target(path, query)
         with self._failures():
@@ -582,6 +612,12 @@ def _target(path, query):
 
 def _duration(seconds):
     return None if seconds is None else f"{math.ceil(seconds * 1000)}ms"
+
+
+def _check_address(api):
+    match = re.fullmatch(r"unix:.+|(?:[\w.-]*|\[[\w:.%]+\]):([0-9]+)", api)
+    if not match or int(match[1] or 0) > 65535:
+        raise ValueError(f"invalid address {api!r}: use unix:PATH, HOST:PORT or :PORT")
 
 
 def _check_text(*texts):
