@@ -987,8 +987,8 @@ components:
         taken: {type: string, format: date-time}
     Failure:
       description: >-
-        An error. `reason` is the cause of a failed join. `revision` is set as in a success if a key is missing or a write is
-        not confirmed.
+        An error. `reason` is the cause of a failed join. `revision` is set as in a success if a key is missing or a write has
+        too few peers to confirm it.
       type: object
       required: [error]
       properties:
