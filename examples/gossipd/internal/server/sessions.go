@@ -27,6 +27,9 @@ const (
 	// sessionWorkers is the number of a session's changes that wait for the node concurrently, so that they share the steps
 	// of its event loop.
 	sessionWorkers = 16
+
+	// lingerTime is how long a roster keeps the value of a user who has left a session: its delay of three seconds, and a margin.
+	lingerTime = 4 * time.Second
 )
 
 var (
@@ -67,6 +70,7 @@ type sessions struct {
 	held      map[seat]int // the number of sessions that have each seat
 	users     int          // sum of the lengths of session.seats
 	units     int          // what counts toward PresenceOptions.Users, including the changes in progress
+	lingering int          // the units of the large users who have left within lingerTime
 	isGuarded bool         // whether guardSeats has been started
 }
 
@@ -221,6 +225,23 @@ func (ss *sessions) charge(units, limit int) bool {
 	return true
 }
 
+// linger counts the units of a user who has just left, for lingerTime. The caller must hold ss.mu.
+func (ss *sessions) linger(units int) {
+	ss.lingering += units
+	time.AfterFunc(lingerTime, func() {
+		ss.mu.Lock()
+		defer ss.mu.Unlock()
+		ss.lingering -= units
+	})
+}
+
+// isLingering reports whether the large users who have just left have more than limit units.
+func (ss *sessions) isLingering(limit int) bool {
+	ss.mu.Lock()
+	defer ss.mu.Unlock()
+	return ss.lingering > limit
+}
+
 // put records that n has entered a seat, or has changed its value. The caller has charged for it.
 func (ss *sessions) put(n *session, st seat, o occupant) {
 	ss.mu.Lock()
@@ -239,7 +260,11 @@ func (ss *sessions) leave(n *session, st seat) {
 	if ok {
 		delete(n.seats, st)
 		ss.users--
-		ss.units -= unitsOf(st, o.value)
+		units := unitsOf(st, o.value)
+		ss.units -= units
+		if units > 1 { // small users cannot be replaced quickly enough to matter
+			ss.linger(units)
+		}
 		ss.held[st]--
 		if ss.held[st] == 0 {
 			delete(ss.held, st)

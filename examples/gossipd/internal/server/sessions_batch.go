@@ -198,6 +198,10 @@ func (s *Server) enter(ctx context.Context, n *session, st seat, encoded json.Ra
 	}
 	limit := s.Presence.withDefaults().Users
 	growth := max(units, 0) // a smaller value makes room only once it has replaced the old one
+	if growth > 0 && unitsOf(st, value) > 1 && s.sessions.isLingering(limit) {
+		return fmt.Errorf("%w with large values have just left: wait a few seconds, or start this node with a larger --max-users",
+			errTooManyUsers)
+	}
 	if !s.sessions.charge(growth, limit) {
 		return fmt.Errorf("%w: the limit is %d: use more nodes, or start this node with a larger --max-users", errTooManyUsers, limit)
 	}

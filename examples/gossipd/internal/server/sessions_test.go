@@ -328,3 +328,21 @@ func TestMarkFollowsTheQueuedChanges(t *testing.T) {
 		}
 	})
 }
+
+// TestLargeValuesCountUntilTheirUsersHaveLeft replaces one user with another, faster than the roster forgets their values.
+func TestLargeValuesCountUntilTheirUsersHaveLeft(t *testing.T) {
+	withPair(t, func(s *Server) { s.Presence.Users = 10 }, func(t *testing.T, _ *gossiptest.Network, a, _ *daemon) {
+		c := a.startSession("{}")
+		replace := func(i int) string {
+			return fmt.Sprintf(`{"enter": {"r": {"%d": %q}}, "leave": {"r": ["%d"]}}`, i, strings.Repeat("v", 8*UserUnit), i-1)
+		}
+		c.apply(replace(0), `{"users":1}`)
+		c.apply(replace(1), `{"users":1}`)
+		c.apply(replace(2), `larger --max-users","retry":true}`)
+		c.apply(`{"enter": {"r": {"ann": "small"}}}`, `{"users":1}`)
+
+		time.Sleep(pastLeave)
+		settle()
+		c.apply(replace(2), `{"users":2}`)
+	})
+}
