@@ -60,3 +60,21 @@ func TestHorizonInAnyOrder(t *testing.T) {
 		})
 	}
 }
+
+// TestExtendedKeepIsPersisted delivers an older tombstone after a short-lived value, whose Keep is long but ends before the
+// tombstone's retention does. If the change counted as redundant, a restart would undo the extension.
+func TestExtendedKeepIsPersisted(t *testing.T) {
+	n := newNode()
+	deliver := func(b wire.Body) store.Change {
+		rec := (&store.Record{Incarnation: 1, From: 1, Born: now}).WithBody(b)
+		change, _ := n.Put(n.Key("k"), now, rec, n.origin(b.Node, 1))
+		return change
+	}
+	n.Retains = func(string) bool { return true }
+	deliver(wire.Body{Node: 1, Seq: 1, Stamp: wire.Stamp{Wall: 20}, TTL: 10, Keep: 3 * maxTTL}.With("k", "v"))
+
+	change := deliver(wire.Body{Node: 2, Seq: 1, Stamp: wire.Stamp{Wall: 10}, State: wire.Tombstone}.With("k", ""))
+	if got, want := change.Record.Keep(), store.Retention(maxTTL); got != want || change.Redundant {
+		t.Errorf("Keep is %d and Redundant is %t, want %d and false", got, change.Redundant, want)
+	}
+}
