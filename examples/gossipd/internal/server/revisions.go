@@ -19,6 +19,9 @@ const DefaultWaitingReads = 1024
 // maximum, a few clients could occupy all of --max-waiting-reads indefinitely.
 const maxRevisionWait = time.Minute
 
+// floodTimeout is the timeout of a read while twice as many as --max-waiting-reads are waiting.
+const floodTimeout = time.Millisecond
+
 var (
 	errBadRevision = errors.New("invalid revision: pass the one that a write of this key in this cluster has returned")
 	errNotArrived  = errors.New("the write has not reached this node, or was lost with its writer: " +
@@ -79,14 +82,19 @@ func (s *Server) awaitRevision(r *http.Request) (string, error) {
 	// clients that wait for lost writes would make all other reads with a revision fail.
 	limit := s.clients.limits.WaitingReads
 	isOverLimit := s.waitingReads.Add(1) > int64(limit)
+	timeout = max(minTimeout, cmp.Or(timeout, api.DefaultTimeout))
 	if isOverLimit {
 		s.waitingReads.Add(-1)
 		timeout = minTimeout
+		if s.excessReads.Add(1) > int64(limit) { // they hold as much memory as the others
+			timeout = floodTimeout
+		}
+		defer s.excessReads.Add(-1)
 	} else {
 		defer s.waitingReads.Add(-1)
 	}
 
-	ctx, cancel := context.WithTimeout(r.Context(), max(minTimeout, cmp.Or(timeout, api.DefaultTimeout)))
+	ctx, cancel := context.WithTimeout(r.Context(), timeout)
 	defer cancel()
 	revision := query.Get("revision")
 	switch err := s.Node.WaitRevision(ctx, query.Get("key"), revision); {

@@ -104,6 +104,11 @@ func TestWaitingReadsAreBounded(t *testing.T) {
 		waiting.Go(func() { d.send(ctx, lost, "") })
 		synctest.Wait()
 		failsAfter(minTimeout, lost, "--max-waiting-reads")
+		for range 2 {
+			waiting.Go(func() { failsAfter(minTimeout, lost, "--max-waiting-reads") })
+		}
+		synctest.Wait()
+		failsAfter(floodTimeout, lost, "--max-waiting-reads")
 		d.want("GET /v1/info?key=k&revision="+written, "", http.StatusOK, `"text":"v"`)
 		d.want("GET /v1/info?key=gone&revision="+deleted, "", http.StatusNotFound, deleted)
 

@@ -65,6 +65,7 @@ type Server struct {
 	wasSafe    atomic.Bool   // whether the node was safe when it began to drain, which ends the safe check
 
 	waitingReads atomic.Int64 // number of reads that are waiting for a revision
+	excessReads  atomic.Int64 // number of further reads that are waiting briefly, because of the limit
 }
 
 // Serve starts the node and serves the control API on the given listener until ctx is canceled, the node stops, or
