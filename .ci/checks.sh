@@ -323,9 +323,9 @@ kubernetes() {
 	.ci/kubernetes
 }
 
-memory_cap() { (cd examples/gossipd && full_size MemoryCap .); }
+memory_cap() { (cd examples/gossipd && full_size 'MemoryCap|AllJobsFlooded' .); }
 
-gateways() { (cd examples/gossipd && full_size 'GatewaysThroughRestarts|PresenceFlood' .); }
+gateways() { (cd examples/gossipd && full_size GatewaysThroughRestarts .); }
 
 week() { .ci/week; }
 

@@ -60,7 +60,11 @@ func (s *Settings) Presence() server.PresenceOptions {
 		o.Users = int(min(max(heap/4/userCost, 1024), server.DefaultUsers))
 	}
 	if o.Batch == 0 {
-		o.Batch = int(min(max(heap/192, minBatch), server.DefaultBatch))
+		// The most costly batch must fit in the budget that it reserves its memory from.
+		o.Batch = server.DefaultBatch
+		for o.Batch > minBatch && o.Batch*server.BatchCost > s.ClientLimits().Buffers {
+			o.Batch /= 2
+		}
 	}
 	return o
 }

@@ -27,8 +27,11 @@ const (
 	maxNames = 990
 
 	// These are the approximate numbers of bytes that applying a batch takes for each user and for each room, apart from
-	// their text. For each byte of the body, they amount to batchCost if every user has a room and very short names.
-	batchUserCost, batchRoomCost, batchCost = 160, 720, 64
+	// their text. For each byte of the body, they amount to BatchCost if every user has a room and very short names.
+	batchUserCost, batchRoomCost = 160, 720
+
+	// BatchCost is the most memory in bytes that applying a batch takes for each byte of its body.
+	BatchCost = 64
 )
 
 var (
@@ -107,7 +110,7 @@ func (s *Server) readBatch(r *http.Request) (batch api.Batch, err error) {
 
 	// Reserve for the worst case. If the reservation had to grow, the request would hold its body while it waits.
 	if size > smallBody {
-		cost := min(size*batchCost, int64(s.clients.values.size))
+		cost := min(size*BatchCost, int64(s.clients.values.size))
 		if err := clientOf(r).reserve(r.Context(), s.clients.values, int(cost)); err != nil {
 			return batch, err
 		}
