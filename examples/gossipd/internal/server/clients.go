@@ -318,8 +318,13 @@ func (cs *clients) sweep(now time.Time, heapFull bool) (closed map[string][]stri
 }
 
 // isHeapFull reports whether the live heap has reached three quarters of the Go runtime's memory limit.
-func isHeapFull() bool {
+func isHeapFull() bool { return hasHeapReached(3) }
+
+// isHeapHalfFull is like isHeapFull for half of the limit.
+func isHeapHalfFull() bool { return hasHeapReached(2) }
+
+func hasHeapReached(quarters uint64) bool {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)
-	return live[0].Value.Uint64() >= uint64(debug.SetMemoryLimit(-1))/4*3
+	return live[0].Value.Uint64() >= uint64(debug.SetMemoryLimit(-1))/4*quarters
 }

@@ -95,6 +95,7 @@ func (s *Server) Serve(ctx context.Context, control net.Listener) error {
 		Handler:           s.handler(),
 		BaseContext:       func(net.Listener) context.Context { return ctx }, // canceling ctx ends watches and holds
 		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
+		ConnState:         newAdmission(isHeapHalfFull).connState,
 		ReadHeaderTimeout: 10 * time.Second,
 		IdleTimeout:       5 * time.Minute,
 		MaxHeaderBytes:    maxRequest,
