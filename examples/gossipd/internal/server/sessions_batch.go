@@ -27,8 +27,11 @@ const (
 	maxNames = 990
 
 	// These are the approximate numbers of bytes that applying a batch takes for each user and for each room, apart from
-	// their text. For each byte of the body, they amount to batchCost if every user has a room and very short names.
-	batchUserCost, batchRoomCost, batchCost = 160, 720, 64
+	// their text. For each byte of the body, they amount to BatchCost if every user has a room and very short names.
+	batchUserCost, batchRoomCost = 160, 720
+
+	// BatchCost is the most memory in bytes that applying a batch takes for each byte of its body.
+	BatchCost = 64
 )
 
 var (
@@ -107,7 +110,7 @@ func (s *Server) readBatch(r *http.Request) (batch api.Batch, err error) {
 
 	// Reserve for the worst case. If the reservation had to grow, the request would hold its body while it waits.
 	if size > smallBody {
-		cost := min(size*batchCost, int64(s.clients.values.size))
+		cost := min(size*BatchCost, int64(s.clients.values.size))
 		if err := clientOf(r).reserve(r.Context(), s.clients.values, int(cost)); err != nil {
 			return batch, err
 		}
@@ -198,6 +201,10 @@ func (s *Server) enter(ctx context.Context, n *session, st seat, encoded json.Ra
 	}
 	limit := s.Presence.withDefaults().Users
 	growth := max(units, 0) // a smaller value makes room only once it has replaced the old one
+	if growth > 0 && unitsOf(st, value) > 1 && s.sessions.isLingering(limit) {
+		return fmt.Errorf("%w with large values have just left: wait a few seconds, or start this node with a larger --max-users",
+			errTooManyUsers)
+	}
 	if !s.sessions.charge(growth, limit) {
 		return fmt.Errorf("%w: the limit is %d: use more nodes, or start this node with a larger --max-users", errTooManyUsers, limit)
 	}
