@@ -17,7 +17,7 @@ import (
 )
 
 // TestAllJobsFlooded offers one daemon with 256 MiB ten times each limit on presence, rate limits and waiting reads. The
-// floods run concurrently, and keep what they were granted. The most costly batches then arrive, beside followers that stall.
+// floods run concurrently, and keep what they were granted. Entries then fill the node, and the most costly batches follow.
 func TestAllJobsFlooded(t *testing.T) {
 	if os.Getenv("GRAPEVINE_FULL") == "" {
 		t.Skip("takes minutes: run .ci/full memory_cap")
@@ -41,6 +41,10 @@ func TestAllJobsFlooded(t *testing.T) {
 		return
 	}
 
+	revision, _ := p.run("put", "k", "v", "--print-revision")
+	f.data()
+	f.logMemory("filling --max-bytes")
+
 	floods.Go(func() { f.waitingReads(lost.Revision) }) // the first ones may have timed out
 	floods.Go(f.costlyBatches)
 	floods.Go(f.stalledFollowers)
@@ -52,7 +56,6 @@ func TestAllJobsFlooded(t *testing.T) {
 	if out, code := p.run("allow", "l0", "first"); code != 4 {
 		t.Errorf("after the flood, the first tenant gets exit status %d, %q, want 4", code, out)
 	}
-	revision, _ := p.run("put", "k", "v", "--print-revision")
 	p.want("v", "get", "k", "--revision", strings.TrimSpace(revision))
 	if peak := p.peakMemory(); peak >= limit && !isRace() {
 		t.Errorf("the daemon used %d MiB, want less than %d", peak>>20, limit>>20)
@@ -62,7 +65,7 @@ func TestAllJobsFlooded(t *testing.T) {
 // These are the default limits of a daemon with 256 MiB. floodTenants is the sum for all limiters.
 const (
 	floodSessions, floodWatches, floodReads = 102, 102, 204
-	floodUsers, floodTenants, floodBatch    = 26_214, 1 << 18, 256 << 10
+	floodUsers, floodTenants, floodBatch    = 13_107, 1 << 18, 256 << 10
 )
 
 // A flood sends a daemon more than it accepts. Its methods may run on any goroutine.
@@ -237,4 +240,20 @@ func (f *flood) idleFollowers() {
 		}
 	}
 	f.offer(10*floodWatches, 0, "--max-watches", follow)
+}
+
+// data writes entries until the node is full.
+func (f *flood) data() {
+	value := make([]byte, 2<<10)
+	for i := 0; ; i++ {
+		body, err := openRequest(f.t.Context(), f.client, http.MethodPut, "/v1/info?key=data:"+strconv.Itoa(i), value)
+		if err != nil {
+			if !strings.Contains(err.Error(), "--max-bytes") {
+				f.t.Errorf("write %d fails with %q, want --max-bytes in it", i, err)
+			}
+			return
+		}
+		io.Copy(io.Discard, body)
+		body.Close()
+	}
 }

@@ -756,7 +756,7 @@ components:
       name: cost
       in: query
       schema: {type: integer, minimum: 0, default: 1}
-      description: The number of requests to charge. 0 only reads.
+      description: The number of requests to charge. 0 only reads. Above 1, the limit and the remainder count requests of this cost.
     from:
       name: from
       in: query

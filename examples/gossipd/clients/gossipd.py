@@ -42,7 +42,7 @@ _log = logging.getLogger("gossipd")
 _PAUSE = 0.1  # seconds between two attempts; short, because other nodes wait only briefly for a session to return
 _LIMIT_PAUSE = 1  # seconds after which to enter the users again that a limit has refused
 _SILENCE = 60  # seconds without a heartbeat after which a connection counts as lost
-_BATCH_SIZE = 256 << 10  # approximate number of characters in a batch of users
+_BATCH_SIZE = 128 << 10  # approximate number of characters in a batch of users
 _IDLE_CONNECTIONS = 16
 
 
@@ -177,7 +177,8 @@ class Client:
         """Charges a request to a tenant of a limiter from --rate-limits, and returns whether it is admitted.
 
         It makes one attempt of up to timeout seconds, because a second one could charge the tenant twice. Catch
-        Unavailable to decide what happens to requests while the daemon is down.
+        Unavailable to decide what happens to requests while the daemon is down, or has --max-tenants tenants.
+        With a cost above 1, the limit and the remainder count requests of that cost.
         """
         response = self._call("POST", "/v1/allow", None, (200, 429), timeout, limiter=limiter, tenant=tenant, cost=cost)
         names = ("X-RateLimit-Limit", "X-RateLimit-Remaining", "X-RateLimit-Reset", "Retry-After")

@@ -57,7 +57,7 @@ func (s *Settings) Presence() server.PresenceOptions {
 		o.Sessions = int(min(max(heap/8/sessionCost, 16), server.DefaultSessions))
 	}
 	if o.Users == 0 {
-		o.Users = int(min(max(heap/4/userCost, 1024), server.DefaultUsers))
+		o.Users = int(min(max(heap/8/userCost, 1024), server.DefaultUsers))
 	}
 	if o.Batch == 0 {
 		// The most costly batch must fit in the budget that it reserves its memory from.
