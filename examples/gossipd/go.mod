@@ -5,8 +5,8 @@ go 1.26.0
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20261231054335-2f9562d63374
-	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261230215723-fbc7d0a77485
+	github.com/grapevine-go/grapevine v0.0.0-20261231122438-10bbe02f1dee
+	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261231122442-99d64661f1ef
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
 	github.com/spf13/cobra v1.10.2
