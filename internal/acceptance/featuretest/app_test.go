@@ -22,6 +22,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/grpcresolver"
 	"github.com/grapevine-go/grapevine/gossip/inspect"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/gossip/presence"
 	"github.com/grapevine-go/grapevine/gossip/ratelimit"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -44,6 +45,7 @@ type app struct {
 	transcript *transcript
 	counters   []*counter.Counter
 	limiters   []*ratelimit.Limiter
+	rosters    []*presence.Roster[int]
 	view       *gossip.View[int]
 	members    *members.View
 	page       http.Handler
@@ -246,7 +248,7 @@ func (a *app) startServices(twin string) error {
 	recent, err2 := counter.NewExpiring(a.Gossip, "recent", 5*time.Second)
 	limiter, err3 := ratelimit.New(a.Gossip, "api-"+twin, 10, time.Second)
 	a.counters, a.limiters = append(a.counters, hits, recent), append(a.limiters, limiter)
-	errs := []error{err1, err2, err3}
+	errs := []error{err1, err2, err3, a.startRoster(twin)}
 	address := func(s string) string { return s }
 	for _, b := range []grpcresolvers.Builder{grpcresolver.New(a.Gossip, backend, address),
 		grpcresolver.NewWithLimit(a.Gossip, backend, address, 3*time.Second)} {
@@ -258,6 +260,23 @@ func (a *app) startServices(twin string) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+func (a *app) startRoster(twin string) error {
+	roster, err := presence.New(a.Gossip, "room", gossip.JSON[int](), &presence.Options{RestartDelay: 5 * time.Second})
+	if err != nil {
+		return err
+	}
+	a.rosters = append(a.rosters, roster)
+
+	_, lobby, err1 := roster.Follow(context.Background(), "lobby")
+	_, everywhere, err2 := roster.FollowAll(context.Background())
+	if err := errors.Join(err1, err2); err != nil {
+		return err
+	}
+	follow(a, "lobby "+twin, lobby, whole)
+	follow(a, "rooms "+twin, everywhere, whole)
+	return nil
 }
 
 // A grpcClient observes what a resolver reports.

@@ -30,7 +30,7 @@ var exempt = map[string]string{
 	"it only calls Run and WaitRestored":                       `gossip.Gossip.Start`,
 	"it needs certificates, which simulated links do not have": `gossip.Config.Admission gossip.Admission.Names gossip.Admission.NodeID`,
 	"a pure function": `gossip.CheckName gossip.DelayBound gossip.MakeNodeIDKey gossip.MakePrefixPattern gossip.MakeStoreKey gossip.MakeNodeID
-		gossip.Bytes gossip.Proto gossip.Key.Suffix events.IsKey events.MakeEvent events.MakeGap events.Position.IsZero
+		gossip.Bytes gossip.Proto gossip.Key.Suffix events.IsKey events.MakeEvent events.MakeGap presence.MakeSession events.Position.IsZero
 		members.Member.Descriptor members.Member.Meta members.Member.WithMeta
 		gossip.Attempt.Equal gossip.DecodeError.Equal gossip.EncodeError.Equal gossip.RefusedError.Equal calls.Error.Equal
 		events.Event.Equal events.Gap.Equal events.Position.Equal members.Member.Equal`,

@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"math/rand/v2"
+	"net/http"
 	"net/http/httptest"
 	"slices"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/events"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/gossip/ratelimit"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -193,6 +195,27 @@ var operations = []func(r request) []any{
 				l.SetLimit(5+r.rand.IntN(10), time.Second), l.SetTenantLimit("t", r.rand.IntN(20), time.Second))
 		}
 		return results
+	},
+	func(r request) (results []any) {
+		for _, l := range r.limiters {
+			w := httptest.NewRecorder()
+			ratelimit.Handler(l, ratelimit.ByAddress, http.NotFoundHandler()).ServeHTTP(w, httptest.NewRequest("GET", "/", nil))
+			results = append(results, l.Decide("t", 2), w.Code, w.Header())
+		}
+		return results
+	},
+
+	// Presence.
+	func(r request) []any {
+		roster, user := r.rosters[r.rand.IntN(len(r.rosters))], r.key("user")
+		session, err := roster.Enter(r.ctx, "lobby", user, 1)
+		if err != nil {
+			return all(err)
+		}
+		defer session.Leave()
+		err = session.Update(r.ctx, 2)
+		<-r.ctx.Done()
+		return all(err, roster.List("lobby"), roster.Count("lobby"), roster.Nodes("lobby", user))
 	},
 
 	// Monitoring.

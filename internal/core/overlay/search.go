@@ -11,7 +11,7 @@ import (
 // had dialed a live one. It therefore searches: it probes the seeds that it has not tried, and joins through one that
 // answers.
 //
-// A silent seed looks the same as a slow one, and seeds are slowest when a large cluster starts all at once. Probes would then
+// A silent seed looks the same as a slow one, and seeds are slowest when all nodes of a large cluster start together. Probes would then
 // add to the load that causes the delay. So the search begins late, with few probes, and doubles their number in each
 // round. It ends for good at the first sign of a seed that could admit this node.
 
