@@ -5,7 +5,7 @@ go 1.26.0
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20261231122438-10bbe02f1dee
+	github.com/grapevine-go/grapevine v0.0.0-20261231125005-289794d96bf1
 	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20261231122442-99d64661f1ef
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
