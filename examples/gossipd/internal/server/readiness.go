@@ -133,12 +133,12 @@ func (s *Server) warnIfLimited(h http.Handler) http.Handler {
 	})
 }
 
-// warnIfUnsafe is like warnIfLimited, but also warns if the node has caught up without being safe. It is for a request
+// warnIfUnsafe is like warnIfLimited, but also warns if the node is not safe. It is for a request
 // that does no harm on such a node, but may leave work undone.
 func (s *Server) warnIfUnsafe(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		why := notSafe(s.Node, true)
-		if why == "" || s.wasSafe.Load() || s.requireCaughtUp() != nil || s.requireRoom() != nil {
+		if why == "" || s.wasSafe.Load() || s.requireRoom() != nil {
 			s.warnIfLimited(h).ServeHTTP(w, r)
 			return
 		}

@@ -261,7 +261,6 @@ func (s *Server) deleteAll(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	behind := s.requireCaughtUp() // before the snapshot, because the data may arrive during the deletions
 	if err := s.reserveSnapshot(r, listedKeyCost); err != nil {
 		return nil, err
 	}
@@ -287,8 +286,9 @@ func (s *Server) deleteAll(r *http.Request) (any, error) {
 			}
 		}
 	}
-	if behind != nil {
-		return nil, fmt.Errorf("more keys may remain (deleted so far: %d): %w", len(keys), behind)
+	// The check follows the deletions, because they are what lets a full node catch up.
+	if err := s.requireCaughtUp(); err != nil {
+		return nil, fmt.Errorf("more keys may remain (deleted so far: %d): %w", len(keys), err)
 	}
 	if len(keys) == 0 && want.Written != (api.Written{}) {
 		// The client may be retrying deletions that were never confirmed. The disk and the peers acknowledge a
