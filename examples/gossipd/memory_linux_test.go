@@ -137,6 +137,7 @@ func TestMemoryCap(t *testing.T) {
 		nodes[2].args = append(nodes[2].args, "--store="+t.TempDir())
 		nodes[2].start()
 		nodes[2].awaitValues(prefix, acked, size)
+		nodes[2].want("ready", "check", "--wait=1m") // a node has the values a moment before it knows that it has caught up
 		nodes[2].want("", "delete", "--prefix="+prefix, "--replicas=1", "--timeout=1m")
 		if resp, text := nodes[2].fetch("PUT /v1/info?stored=1m&key=k:room", string(valueOf("", 1<<20))); resp.StatusCode != http.StatusOK {
 			t.Errorf("put after deleting: %s", text)

@@ -256,6 +256,9 @@ func jsonHandler(f func(*http.Request) (any, error)) http.Handler {
 // respondError sends the response for a handler's error.
 func respondError(w http.ResponseWriter, r *http.Request, err error) {
 	status, text := statusCode(err), err.Error()
+	if why := context.Cause(r.Context()); why != nil && errors.Is(err, why) { // the daemon is stopping
+		status = http.StatusServiceUnavailable
+	}
 	if status == http.StatusNotFound {
 		text = api.ErrNotFound.Error() + ": " + api.Printable(r.FormValue("key"))
 	}
