@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/roster"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -65,11 +66,12 @@ func (x *hiddenEntries) find(key string) *core.Record {
 // sweep applies that to its entries in batches, so that a node with many users cannot stall the loop by failing.
 type announcers struct {
 	loopEnv
-	core   *coreRef
-	roster *roster
-	hidden *hiddenEntries
-	show   func([]core.Change, core.Now)
-	apply  func(*command)
+	core    *coreRef
+	roster  *roster.Roster
+	records *readindex.Index
+	hidden  *hiddenEntries
+	show    func([]core.Change, core.Now)
+	apply   func(*command)
 
 	runs     map[runID]*announcer // the runs whose announced entries may not have expired yet
 	runsPeak shrink.Peak
@@ -168,7 +170,7 @@ func (a *announcer) stateFor(rec *core.Record) runState {
 
 // stateOf returns the current state of a, and the monotonic time at which a timeout changes it, or math.MaxInt64.
 func (h *announcers) stateOf(a *announcer, now core.Now) (state runState, until int64) {
-	incarnation, until := h.roster.liveIncarnation(a.node, now)
+	incarnation, until := h.roster.LiveIncarnation(uint64(a.node), now)
 	if incarnation != 0 && incarnation <= a.incarnation {
 		a.forgetAt = 0
 		switch {
@@ -200,7 +202,7 @@ func (h *announcers) stateOf(a *announcer, now core.Now) (state runState, until 
 // awaitsWritesUntil returns 0 if this node has the whole range of writes in which the given live member's descriptor has arrived.
 // Otherwise it returns the monotonic time until which it waits for the rest, which may withdraw entries that are now hidden.
 func (h *announcers) awaitsWritesUntil(id NodeID) int64 {
-	rec := h.roster.records.Get(MakeNodeIDKey(id))
+	rec := h.records.Get(MakeNodeIDKey(id))
 	if h.core.HasWritesBefore(&core.Record{Node: rec.Node, Incarnation: rec.Incarnation, Seq: rec.Seq + 1}) {
 		return 0
 	}

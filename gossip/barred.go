@@ -7,13 +7,13 @@ import (
 	"strings"
 
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-func barKey(id NodeID) string { return MakeKey(KeyBarredPrefix, fmt.Sprint(uint64(id))) }
+func barKey(id NodeID) string { return syskeys.Ban(uint64(id)) }
 
 // Bar bans a node from the cluster, for example because its machine was stolen or decommissioned. All other nodes
 // close their links to the banned node and refuse new ones. The banned node's Run returns an error that wraps
@@ -49,7 +49,7 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 	if f.Hello == nil && f.Exchange == nil {
 		return 0
 	}
-	if g.roster.isBarred(f.NodeID) {
+	if g.roster.IsBarred(f.NodeID) {
 		return wire.Barred
 	}
 	if _, isLocal := k.conn.(*call); isLocal {
@@ -74,8 +74,4 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 
 func (v *env) barsSelf(key string) bool {
 	return strings.HasPrefix(key, KeyBarredPrefix+separator) && key == barKey(v.self())
-}
-
-func (r *roster) isBarred(id uint64) bool {
-	return readindex.IsLive(r.records.Get(barKey(NodeID(id))), r.now().Mono)
 }

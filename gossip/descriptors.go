@@ -16,7 +16,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
-	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -83,11 +82,6 @@ func (g *Gossip) describe(desc *NodeDescriptor) error {
 		g.writeRefused(MakeNodeIDKey(g.GetNodeID()), err)
 	}
 	return err
-}
-
-// isDeparting reports whether the descriptor rec, which may be nil, says that its node is draining or has left.
-func isDeparting(rec *core.Record) bool {
-	return rec == nil || rec.State != wire.Live || syskeys.DecodeDescriptor([]byte(rec.Value())).GetDraining()
 }
 
 // deferDescriptor validates desc and saves it for publishDescriptor if Run has not loaded the node ID yet. It

@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/roster"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -46,7 +47,7 @@ type Gossip struct {
 	records    *readindex.Index
 	hidden     hiddenEntries
 	snapshot   atomic.Pointer[snapshot]
-	roster     roster
+	roster     *roster.Roster
 	deletions  atomic.Int64                // number of deleted and expired entries that the core still tracks
 	tombstones tombstoneStatus             // the deleted entries among them
 	origins    atomic.Int64                // number of origins that the core tracks
@@ -54,6 +55,7 @@ type Gossip struct {
 	system     atomic.Pointer[core.Record] // the latest valid system config, or nil
 	missing    []*gossippb.NodeDescriptor  // members from the previous run that have not rejoined
 
+	unreachable  sync.Map // maps the NodeID of each member that cannot be dialed to the failed Attempt
 	watches      sync.Map // the set of active callbacks and watches, keyed by *watch
 	jsonDecoders sync.Map // maps a key name to the decodeFunc registered by Key.ShowAsJSON
 	warned       sync.Map // the set of kinds for which warnOnce has logged a warning
@@ -153,7 +155,8 @@ func New(cfg Config) (*Gossip, error) {
 		g.warnBytes = defaultWarnBytes
 	}
 	g.commands.allowance.usage = core.Usage{Limit: cfg.Limits.Bytes, Quota: cfg.Limits.WriterBytes}
-	g.roster = roster{env: &g.env, records: g.records}
+	g.roster = roster.New(roster.Config{Clock: &g.clock, Records: g.records, Self: g.nodeID.Load,
+		CameWhileJoining: g.cameWhileJoining})
 	g.clock.Times, _ = cfg.Clock.(simhook.Times)
 	g.initHook() // reads the clock
 	g.tracer, _ = cfg.Clock.(simhook.Tracer)

@@ -156,11 +156,11 @@ func (h host) AwaitRunning(ctx context.Context) (uint64, error) {
 }
 
 func (h host) Incarnation(id uint64) uint64 {
-	incarnation, _ := h.g.roster.liveIncarnation(NodeID(id), h.g.now())
+	incarnation, _ := h.g.roster.LiveIncarnation(id, h.g.now())
 	return incarnation
 }
 
-func (h host) IsDeparting(id uint64) bool { return h.g.roster.isDeparting(NodeID(id)) }
+func (h host) IsDeparting(id uint64) bool { return h.g.roster.IsDeparting(id) }
 
 func (h host) Forget(id uint64) error {
 	c := newDeletion(MakeNodeIDKey(NodeID(id)))

@@ -26,8 +26,8 @@ func (h host) HasOtherMembers(since time.Duration) bool {
 		if !ok || id == h.g.GetNodeID() {
 			continue
 		}
-		failsAt, isSuspected := h.g.roster.failsAt.Load(syskeys.Suspicion(rec.Node, rec.Stamp().Wall))
-		if !isSuspected || failsAt.(int64) > int64(since) {
+		failsAt, isSuspected := h.g.roster.FailsAt(rec)
+		if !isSuspected || failsAt > int64(since) {
 			return true
 		}
 	}
@@ -39,6 +39,6 @@ func (h host) WasFoundFailed(id uint64) bool {
 	if rec == nil {
 		return false
 	}
-	failsAt, isSuspected := h.g.roster.failsAt.Load(syskeys.Suspicion(rec.Node, rec.Stamp().Wall))
-	return isSuspected && failsAt.(int64) <= rec.Taken
+	failsAt, isSuspected := h.g.roster.FailsAt(rec)
+	return isSuspected && failsAt <= rec.Taken
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
+	"github.com/grapevine-go/grapevine/internal/node/roster"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -128,7 +129,7 @@ type joinCalls struct {
 	step   func(core.Input)
 	state  *statusDraft
 	calls  pendingCalls
-	roster *roster
+	roster *roster.Roster
 	links  *links
 	dials  *dials
 
@@ -235,8 +236,8 @@ func (j *joinCalls) hasJoined(c *joinCall) bool {
 	if id == 0 {
 		return c.via != nil
 	}
-	incarnation, _ := j.roster.liveIncarnation(id, j.now())
-	return incarnation >= c.incarnation && j.roster.isAlive(id) && j.state.hasLink()
+	incarnation, _ := j.roster.LiveIncarnation(uint64(id), j.now())
+	return incarnation >= c.incarnation && j.roster.IsAlive(uint64(id)) && j.state.hasLink()
 }
 
 // isLinked reports whether the given link, or another one to the given node, is established.

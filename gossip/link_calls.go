@@ -9,8 +9,9 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/node/callport"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/roster"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -35,7 +36,7 @@ func (g *Gossip) newCallPort() *callport.Port {
 	return callport.New(callport.Config{
 		Transport: g.cfg.Transport, Name: g.cfg.Name, DialOnly: g.cfg.DialOnly, Ping: g.cfg.Timers.Ping,
 		DialTimeout: g.cfg.Timers.Dial, Limits: g.limits.peers, AllowsPlaintext: g.allowsPlaintext,
-		Clock: &g.clock, Scheduler: g.sched, Extensions: hook.Of(g), Members: callMembers{&g.roster, g.NodeName},
+		Clock: &g.clock, Scheduler: g.sched, Extensions: hook.Of(g), Members: callMembers{g.roster, &g.clock, g.NodeName},
 		Errors: callErrors, Stopped: g.stopped, Self: g.nodeID.Load, IsWarming: g.warmingUp.Load,
 		Identity: func() (string, uint64) {
 			s := g.snapshot.Load()
@@ -68,29 +69,21 @@ func (v *env) callRefused(p nodelog.Peer, why wire.Refusal) {
 
 // callMembers implements callport.Members.
 type callMembers struct {
-	roster   *roster
+	roster   *roster.Roster
+	clock    *jobs.Clock
 	nodeName func(NodeID) string
 }
 
 func (m callMembers) Name(id uint64) string   { return m.nodeName(NodeID(id)) }
-func (m callMembers) IsAlive(id uint64) bool  { return m.roster.isAlive(NodeID(id)) }
-func (m callMembers) IsBarred(id uint64) bool { return m.roster.isBarred(id) }
+func (m callMembers) IsAlive(id uint64) bool  { return m.roster.IsAlive(id) }
+func (m callMembers) IsBarred(id uint64) bool { return m.roster.IsBarred(id) }
 
 func (m callMembers) Incarnation(id uint64) uint64 {
-	incarnation, _ := m.roster.liveIncarnation(NodeID(id), m.roster.now())
+	incarnation, _ := m.roster.LiveIncarnation(id, m.clock.Now())
 	return incarnation
 }
 
-func (m callMembers) Descriptor(id uint64) *NodeDescriptor { return m.roster.descriptor(NodeID(id)) }
-
-// descriptor returns the live descriptor of a member, including the fields that only the protocol uses, or nil.
-func (r *roster) descriptor(id NodeID) *NodeDescriptor {
-	rec, desc := r.records.Get(MakeNodeIDKey(id)), new(NodeDescriptor)
-	if !readindex.IsLive(rec, r.now().Mono) || desc.UnmarshalVT([]byte(rec.Value())) != nil {
-		return nil
-	}
-	return desc
-}
+func (m callMembers) Descriptor(id uint64) *NodeDescriptor { return m.roster.Descriptor(id) }
 
 // callLoop implements callport.Loop.
 type callLoop struct {

@@ -78,7 +78,7 @@ func (l *loop) reactTo(e coreEvent) {
 	switch k := e.link; e.Kind {
 	case core.LinkUp:
 		if e.peer.Dialed {
-			l.g.roster.markReachable(e.peer.NodeID)
+			l.g.unreachable.Delete(e.peer.NodeID)
 		}
 		if k != nil {
 			l.addressCheck.linkUp(k)
@@ -106,7 +106,7 @@ func (l *loop) reactTo(e coreEvent) {
 	case core.WithdrawalsMissed:
 		l.announcements.noteMissed()
 	case core.InfoRefused, core.EntryWithheld:
-		l.announcements.noteDropped(e.Text, e.peer.NodeID, l.g.roster.isAlive(e.peer.NodeID))
+		l.announcements.noteDropped(e.Text, e.peer.NodeID, l.g.roster.IsAlive(uint64(e.peer.NodeID)))
 	case core.Refuting:
 		l.addressCheck.schedule(checkDelay) // a member that fails to dial this node suspects it
 	}

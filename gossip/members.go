@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"log/slog"
 	"maps"
-	"math"
 	"net"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -15,107 +13,16 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
+	"github.com/grapevine-go/grapevine/internal/node/roster"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// A roster knows which members are alive, banned or unreachable. It is safe for concurrent use.
-type roster struct {
-	*env
-	records *readindex.Index
-
-	// failsAt maps the key of each live suspicion (a report that a node may have failed) to the monotonic time at
-	// which the suspicion times out.
-	failsAt     sync.Map
-	unreachable sync.Map // maps the NodeID of each member that cannot be dialed to the failed Attempt
-
-	mu   sync.Mutex // guards left
-	left []leaver   // the members whose descriptors were deleted most recently, oldest first
-}
-
-// A leaver is a member that has left.
-type leaver struct {
-	key string // the key of its descriptor
-	at  int64  // monotonic time
-}
-
-// The roster remembers up to maxLeavers members that have left, each for leaverTime.
-const maxLeavers, leaverTime = 1024, time.Minute
-
-// noteLeft records that the descriptor under key has been deleted.
-func (r *roster) noteLeft(key string) {
-	now := r.now().Mono
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for len(r.left) > 0 && (len(r.left) == maxLeavers || now-r.left[0].at > int64(leaverTime)) {
-		r.left = r.left[1:]
-	}
-	r.left = append(r.left, leaver{strings.Clone(key), now})
-}
-
-// isDeparting reports whether the given node has begun to drain, or has left, within leaverTime. A node may drain for
-// hours, and is expected to stay reachable meanwhile.
-func (r *roster) isDeparting(id NodeID) bool {
-	key, now := MakeNodeIDKey(id), r.now().Mono
-	if rec := r.records.Get(key); rec != nil {
-		return isDeparting(rec) && now-rec.Born <= int64(leaverTime)
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.ContainsFunc(r.left, func(l leaver) bool { return l.key == key && now-l.at <= int64(leaverTime) })
-}
-
-// isAlive reports whether the given node has a live descriptor and is not suspected of having failed.
-func (r *roster) isAlive(id NodeID) bool {
-	incarnation, until := r.liveIncarnation(id, r.now())
-	return incarnation != 0 && until == math.MaxInt64
-}
-
-// liveIncarnation returns the given node's current incarnation (the number of its current run), or 0 if the node is
-// unknown, has left or has failed. If the node is suspected of having failed, the second result is the monotonic
-// time at which it will count as failed. Otherwise the second result is math.MaxInt64.
-func (r *roster) liveIncarnation(id NodeID, now core.Now) (incarnation uint64, until int64) {
-	rec := r.records.Get(MakeNodeIDKey(id))
-	if !readindex.IsLive(rec, now.Mono) {
-		return 0, math.MaxInt64
-	}
-	at, isSuspected := r.failsAt.Load(syskeys.Suspicion(rec.Node, rec.Stamp().Wall))
-	switch {
-	case !isSuspected:
-		return rec.Incarnation, math.MaxInt64
-	case at.(int64) <= now.Mono:
-		return 0, math.MaxInt64
-	}
-	return rec.Incarnation, at.(int64)
-}
-
-// suspicionChanged records, or clears, the time at which a suspected node counts as failed. A second suspicion of
-// the same descriptor, for example from the other side of a partition, does not extend the deadline. Package
-// members applies the same rule.
-func (r *roster) suspicionChanged(c core.Change) {
-	rec := c.Record
-	timeout, ok := syskeys.RefutationTimeout(rec.Value())
-	switch {
-	case rec.State != wire.Live:
-		r.failsAt.Delete(rec.Key())
-	case !ok:
-	case !r.cameWhileJoining(rec):
-		r.failsAt.LoadOrStore(rec.Key(), rec.Taken+timeout)
-	// The suspicion arrived while this node was joining and may be old, so start the timeout from when it was
-	// written.
-	default:
-		r.failsAt.LoadOrStore(rec.Key(), rec.Born+timeout)
-	}
-}
-
-// markReachable removes a node from Status.Unreachable, because it has responded or changed its address.
-func (r *roster) markReachable(id NodeID) { r.unreachable.Delete(id) }
-
 // unreachableMembers returns the last failed dial of each live member that cannot be dialed, sorted by node ID.
-func (r *roster) unreachableMembers() (all []Attempt) {
-	for _, a := range r.unreachable.Range {
-		if a := a.(Attempt); r.isAlive(a.Node) {
+func (g *Gossip) unreachableMembers() (all []Attempt) {
+	for _, a := range g.unreachable.Range {
+		if a := a.(Attempt); g.roster.IsAlive(uint64(a.Node)) {
 			all = append(all, a)
 		}
 	}
@@ -135,8 +42,9 @@ const reachDelay, recheckDelay = 10 * time.Second, time.Minute
 // it.
 type reachability struct {
 	loopEnv
-	roster    *roster
-	addressOf func(NodeID) (net.Addr, error)
+	roster      *roster.Roster
+	unreachable *sync.Map // Gossip.unreachable
+	addressOf   func(NodeID) (net.Addr, error)
 
 	checking map[NodeID]bool // members with a retry scheduled or in progress
 }
@@ -144,7 +52,7 @@ type reachability struct {
 // advertises reports whether peer is a live member that still advertises peer.Addr.
 func (r *reachability) advertises(peer Peer) bool {
 	addr, err := r.addressOf(peer.NodeID)
-	return err == nil && addr == peer.Addr && r.roster.isAlive(peer.NodeID)
+	return err == nil && addr == peer.Addr && r.roster.IsAlive(uint64(peer.NodeID))
 }
 
 // check schedules a retry after a failed dial to peer, unless a retry is already scheduled. The last argument is
@@ -161,10 +69,10 @@ func (r *reachability) check(peer Peer, to transport.Addr) {
 func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 	advertises := r.advertises(peer)
 	if !advertises {
-		r.roster.markReachable(peer.NodeID)
+		r.unreachable.Delete(peer.NodeID)
 	}
 	// Stop probing if the peer has connected, moved or failed in the meantime.
-	if _, stillListed := r.roster.unreachable.Load(peer.NodeID); stillListed != listed || !advertises {
+	if _, stillListed := r.unreachable.Load(peer.NodeID); stillListed != listed || !advertises {
 		delete(r.checking, peer.NodeID)
 		return
 	}
@@ -182,7 +90,7 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 		text := "live member does not respond at its advertised address"
 		switch {
 		case !r.advertises(peer), !expired && !wrongAddress(err) && !unreachable(err):
-			r.roster.markReachable(peer.NodeID) // the peer moved or responded, or the error is not about its address
+			r.unreachable.Delete(peer.NodeID) // the peer moved or responded, or the error is not about its address
 			delete(r.checking, peer.NodeID)
 			return
 		case expired:
@@ -190,7 +98,7 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 		case wrongAddress(err):
 			text = "live member advertises an address that cannot be dialed"
 		}
-		r.roster.unreachable.Store(peer.NodeID, Attempt{Node: peer.NodeID, Addr: peer.Addr,
+		r.unreachable.Store(peer.NodeID, Attempt{Node: peer.NodeID, Addr: peer.Addr,
 			At: time.Unix(0, r.now().Wall), Why: reasonText(err), Err: err})
 		if !listed {
 			r.report(nodelog.Event{Level: slog.LevelWarn, Text: text, Peer: peer.logged(), Err: err, Unlimited: true})
@@ -203,7 +111,7 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 // reached there. Only the event loop may use it.
 type memberAddresses struct {
 	loopEnv
-	roster    *roster
+	roster    *roster.Roster
 	records   *readindex.Index
 	nodeNames func([]NodeID) nameList
 
@@ -286,7 +194,7 @@ func (m *memberAddresses) all() map[wire.Addr][]NodeID {
 	byAddr := make(map[wire.Addr][]NodeID)
 	for id := range m.members {
 		rec := m.records.Get(MakeNodeIDKey(id))
-		if !readindex.IsLive(rec, now) || NodeID(rec.Node) != id || !m.roster.isAlive(id) {
+		if !readindex.IsLive(rec, now) || NodeID(rec.Node) != id || !m.roster.IsAlive(uint64(id)) {
 			continue
 		}
 		d := syskeys.DecodeDescriptor([]byte(rec.Value()))

@@ -163,7 +163,7 @@ func (g *Gossip) Status() Status {
 	s, limits := g.snapshot.Load(), g.coreLimits()
 	status := Status{
 		NodeID: g.GetNodeID(), ClusterID: s.cluster, Incarnation: s.incarnation, Started: s.started,
-		ClockOffset: s.clockOffset, Attempts: slices.Clone(s.attempts), Unreachable: g.roster.unreachableMembers(),
+		ClockOffset: s.clockOffset, Attempts: slices.Clone(s.attempts), Unreachable: g.unreachableMembers(),
 		Infos: g.numInfos(), InfosLimit: g.cfg.Limits.Infos, Deletions: int(g.deletions.Load()),
 		Tombstones: int(g.tombstones.count.Load()), TombstonesLimit: limits.Retained(), StoreError: s.storeError,
 		Origins: int(g.origins.Load()), OriginsLimit: limits.Origins,

@@ -9,7 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/rollcall"
-	"github.com/grapevine-go/grapevine/internal/syskeys"
+	"github.com/grapevine-go/grapevine/internal/node/roster"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -20,7 +20,8 @@ type rollCallHost struct {
 	step      func(core.Input)
 	state     *statusDraft
 	links     *links
-	roster    *roster
+	roster    *roster.Roster
+	records   *readindex.Index
 	addresses *memberAddresses
 	store     *persist.State
 	calls     pendingCalls
@@ -83,13 +84,13 @@ func (h *rollCallHost) Members() iter.Seq[rollcall.Member] {
 // Member ignores a descriptor that another node has written. No node may exist to answer for it, and its capabilities say
 // nothing about a release. If the node does exist, its peers wait for it, and it publishes its own descriptor again.
 func (h *rollCallHost) Member(id uint64) (rollcall.Member, bool) {
-	rec := h.roster.records.Get(MakeNodeIDKey(NodeID(id)))
+	rec := h.records.Get(MakeNodeIDKey(NodeID(id)))
 	if !readindex.IsLive(rec, h.clock.LastStep()) || rec.Node != id {
 		return rollcall.Member{}, false
 	}
 	m := rollcall.Member{ID: id, Incarnation: rec.Incarnation, FailsAt: math.MaxInt64}
-	if at, ok := h.roster.failsAt.Load(syskeys.Suspicion(rec.Node, rec.Stamp().Wall)); ok {
-		m.IsSuspected, m.FailsAt = true, at.(int64)
+	if at, ok := h.roster.FailsAt(rec); ok {
+		m.IsSuspected, m.FailsAt = true, at
 	}
 	return m, true
 }
@@ -98,7 +99,7 @@ func (h *rollCallHost) HasLeft(id, incarnation uint64) bool { return h.core.HasL
 
 func (h *rollCallHost) TakesPart(id, incarnation uint64) bool {
 	m, ok := h.Member(id)
-	return ok && m.Incarnation == incarnation && wire.Caps(h.roster.descriptor(NodeID(id)).GetCapabilities()).Has(wire.CapRollCalls)
+	return ok && m.Incarnation == incarnation && wire.Caps(h.roster.Descriptor(id).GetCapabilities()).Has(wire.CapRollCalls)
 }
 
 func (h *rollCallHost) Peers() (peers []rollcall.Peer) {

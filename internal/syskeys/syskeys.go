@@ -102,6 +102,9 @@ func IsDescriptor(key string) bool {
 // apply to these keys, so that a full cluster can still manage its members.
 func IsMembership(key string) bool { return IsBan(key) || IsReserved(key) }
 
+// Ban returns the key of the entry that bans a node.
+func Ban(node uint64) string { return banPrefix + strconv.FormatUint(node, 10) }
+
 // IsBan reports whether key bans a node.
 func IsBan(key string) bool {
 	_, ok := ParseNode(key, banPrefix)

@@ -1,4 +1,4 @@
-package gossip
+package roster
 
 import (
 	"cmp"
@@ -15,35 +15,35 @@ import (
 
 // This file keeps a program that deletes every key from removing live members (rules F10 to F12 in DESIGN.md).
 // Deleting a descriptor is also how a program removes a dead member, and a member that has just crashed looks alive.
-// Such a deletion is therefore postponed until it is known whether the member is alive: by removals on the node that
+// Such a deletion is therefore postponed until it is known whether the member is alive: by Removals on the node that
 // deletes, and by heldChanges on the nodes that receive a tombstone, which may come from an earlier release.
 
-// isProtected reports whether the cluster depends on the entry under key, so that an ordinary deletion must not remove
+// IsProtected reports whether the cluster depends on the entry under key, so that an ordinary deletion must not remove
 // it now.
-func (r *roster) isProtected(key string) bool {
+func (r *Roster) IsProtected(key string) bool {
 	if !syskeys.IsReserved(key) {
 		return false
 	}
 	if id, ok := descriptorNode(key); ok {
 		// A tombstone of this node's own descriptor would tell the others that it has left.
-		return id == r.self() || r.livingDescriptor(id) != nil
+		return id == r.cfg.Self() || r.livingDescriptor(id) != nil
 	}
-	rec := r.records.Get(key)
+	rec := r.cfg.Records.Get(key)
 	if !readindex.IsLive(rec, r.now().Mono) {
 		return false
 	}
 	if id, stamp, ok := syskeys.ParseSuspicion(key); ok { // without its suspicion, a failed member would count as alive
-		about := r.records.Get(syskeys.Descriptor(id))
+		about := r.cfg.Records.Get(syskeys.Descriptor(id))
 		return about != nil && about.Stamp().Wall == stamp
 	}
 	// A sentinel that never expires hides partitions, so it must remain possible to delete it.
-	return key == KeyClusterID || key == KeySentinel && rec.TTL() > 0
+	return key == syskeys.ClusterID || key == syskeys.Sentinel && rec.TTL() > 0
 }
 
 // livingDescriptor returns the descriptor that a member has published, or nil if the member is unknown or has failed.
-func (r *roster) livingDescriptor(id NodeID) *core.Record {
-	rec := r.records.Get(MakeNodeIDKey(id))
-	if incarnation, _ := r.liveIncarnation(id, r.now()); incarnation == 0 || rec == nil || NodeID(rec.Node) != id {
+func (r *Roster) livingDescriptor(id uint64) *core.Record {
+	rec := r.cfg.Records.Get(syskeys.Descriptor(id))
+	if incarnation, _ := r.LiveIncarnation(id, r.now()); incarnation == 0 || rec == nil || rec.Node != id {
 		return nil
 	}
 	return rec
@@ -53,15 +53,18 @@ func (r *roster) livingDescriptor(id NodeID) *core.Record {
 // which a node without links suspects the members that were not its peers.
 const removalPings = 90
 
-// removals holds the application's deletions of the descriptors of members that have not failed. It performs such a
+// Removals holds the application's deletions of the descriptors of members that have not failed. It performs such a
 // deletion if the member fails, and discards it if the member turns out to be alive. Only the event loop may use it.
-type removals struct {
-	loopEnv
-	roster *roster
-	write  func(core.Command)
+type Removals struct {
+	cfg LoopConfig
 
-	waiting map[NodeID]removal
+	waiting map[uint64]removal
 	timer   *jobs.Timer // may be nil
+}
+
+// NewRemovals returns a Removals that holds no deletions.
+func NewRemovals(cfg LoopConfig) *Removals {
+	return &Removals{cfg: cfg, waiting: make(map[uint64]removal)}
 }
 
 // A removal is a deletion of a descriptor that waits for the member to fail.
@@ -70,67 +73,67 @@ type removal struct {
 	at    int64      // monotonic time of the deletion
 }
 
-// add takes over the deletion c of a protected key. It has no effect unless the key is another member's descriptor.
-func (r *removals) add(c *command) {
+// Add takes over the deletion c of a protected key. It has no effect unless the key is another member's descriptor.
+func (r *Removals) Add(c *core.Command, isVersioned bool) {
 	id, ok := descriptorNode(c.Key)
-	rec := r.roster.records.Get(c.Key)
-	if !ok || id == r.self() || rec == nil || c.versioned && c.Stamp.Wall < rec.Stamp().Wall {
+	rec := r.cfg.Roster.cfg.Records.Get(c.Key)
+	if !ok || id == r.cfg.Roster.cfg.Self() || rec == nil || isVersioned && c.Stamp.Wall < rec.Stamp().Wall {
 		return
 	}
 	if len(r.waiting) == 0 {
 		r.timer.Stop()
-		r.timer = r.jobs.After(r.cfg.Timers.Ping, r.check)
+		r.timer = r.cfg.Jobs.After(r.cfg.Ping, r.check)
 	}
-	r.waiting[id] = removal{stamp: rec.Stamp(), at: r.now().Mono}
+	r.waiting[id] = removal{stamp: rec.Stamp(), at: r.cfg.Jobs.Now().Mono}
 }
 
-// heardFrom discards the removal of a member from which a frame arrived at the given monotonic time. A frame that
+// HeardFrom discards the removal of a member from which a frame arrived at the given monotonic time. A frame that
 // arrives within a ping interval of the deletion proves nothing, because the member may have crashed after sending it.
-func (r *removals) heardFrom(id NodeID, at int64) {
-	if w, ok := r.waiting[id]; ok && at-w.at > int64(r.cfg.Timers.Ping) {
+func (r *Removals) HeardFrom(id uint64, at int64) {
+	if w, ok := r.waiting[id]; ok && at-w.at > int64(r.cfg.Ping) {
 		delete(r.waiting, id)
 	}
 }
 
 // check deletes the descriptors of the members that have failed, and discards the removals of those that have
 // published a newer descriptor or are still not suspected after removalPings.
-func (r *removals) check() {
-	now, next := r.now(), int64(r.cfg.Timers.Ping)
+func (r *Removals) check() {
+	now, next := r.cfg.Jobs.Now(), int64(r.cfg.Ping)
 	for _, id := range slices.Sorted(maps.Keys(r.waiting)) {
-		incarnation, failsAt := r.roster.liveIncarnation(id, now)
+		incarnation, failsAt := r.cfg.Roster.LiveIncarnation(id, now)
 		if incarnation == 0 || !r.isCurrent(id) {
 			r.perform(id)
-		} else if r.roster.isAlive(id) && now.Mono-r.waiting[id].at >= removalPings*int64(r.cfg.Timers.Ping) {
+		} else if r.cfg.Roster.IsAlive(id) && now.Mono-r.waiting[id].at >= removalPings*int64(r.cfg.Ping) {
 			delete(r.waiting, id)
 		} else {
 			next = min(next, failsAt-now.Mono)
 		}
 	}
 	if len(r.waiting) > 0 {
-		r.timer = r.jobs.After(time.Duration(next), r.check)
+		r.timer = r.cfg.Jobs.After(time.Duration(next), r.check)
 	}
 }
 
-// finish performs the remaining removals when the node stops, so that a tool that removes a crashed member need not
+// Finish performs the remaining removals when the node stops, so that a tool that removes a crashed member need not
 // wait for its failure. The nodes that receive the tombstones give each member time to object; see heldChanges.
-func (r *removals) finish() {
+func (r *Removals) Finish() {
 	for _, id := range slices.Sorted(maps.Keys(r.waiting)) {
 		r.perform(id)
 	}
 }
 
 // isCurrent reports whether the member still has the descriptor that the application deleted.
-func (r *removals) isCurrent(id NodeID) bool {
-	rec := r.roster.records.Get(MakeNodeIDKey(id))
+func (r *Removals) isCurrent(id uint64) bool {
+	rec := r.cfg.Roster.cfg.Records.Get(syskeys.Descriptor(id))
 	return rec != nil && rec.Stamp() == r.waiting[id].stamp
 }
 
 // perform ends the removal of a member, and deletes its descriptor unless that has changed.
-func (r *removals) perform(id NodeID) {
+func (r *Removals) perform(id uint64) {
 	isCurrent := r.isCurrent(id)
 	delete(r.waiting, id)
 	if isCurrent {
-		r.write(core.Command{Op: core.OpDelete, Key: MakeNodeIDKey(id)})
+		r.cfg.Write(core.Command{Op: core.OpDelete, Key: syskeys.Descriptor(id)})
 	}
 }
 
@@ -139,10 +142,7 @@ func (r *removals) perform(id NodeID) {
 // becomes visible after a timeout. The core stores and forwards it without delay, or the owner would never learn of it.
 // Only the event loop may use heldChanges.
 type heldChanges struct {
-	loopEnv
-	core           *coreRef
-	roster         *roster
-	publishChanges func([]core.Change, core.Now)
+	cfg LoopConfig
 
 	held []*heldChange // in order of arrival
 }
@@ -158,16 +158,16 @@ func (h *heldChanges) timeout(rec *core.Record) int64 {
 	if rec.From == 0 || rec.From == core.FromBase || rec.State == wire.Expired {
 		return 0
 	}
-	if rec.Key() == KeySentinel && rec.State == wire.Tombstone && h.roster.isProtected(KeySentinel) {
-		return min(h.roster.records.Get(KeySentinel).Expires()-h.now().Mono, int64(h.cfg.Timers.Sentinel))
+	if rec.Key() == syskeys.Sentinel && rec.State == wire.Tombstone && h.cfg.Roster.IsProtected(syskeys.Sentinel) {
+		return min(h.cfg.Roster.cfg.Records.Get(syskeys.Sentinel).Expires()-h.cfg.Jobs.Now().Mono, int64(h.cfg.Sentinel))
 	}
 	id, ok := descriptorNode(rec.Key())
-	if !ok || id == NodeID(rec.Node) || core.IsForced(rec) || h.roster.livingDescriptor(id) == nil {
+	if !ok || id == rec.Node || core.IsForced(rec) || h.cfg.Roster.livingDescriptor(id) == nil {
 		return 0
 	}
-	now := h.now()
-	_, failsAt := h.roster.liveIncarnation(id, now)
-	return min(failsAt-now.Mono, core.RefutePings*int64(h.cfg.Timers.Ping))
+	now := h.cfg.Jobs.Now()
+	_, failsAt := h.cfg.Roster.LiveIncarnation(id, now)
+	return min(failsAt-now.Mono, core.RefutePings*int64(h.cfg.Ping))
 }
 
 // filter returns the changes to publish after a step of the core: those of the step that need not be hidden, followed by
@@ -184,9 +184,9 @@ func (h *heldChanges) filter(changes []core.Change) []core.Change {
 			h.held[i].rec = c.Record
 		case h.mustHide(c):
 			k := &heldChange{rec: c.Record}
-			k.timer = h.jobs.After(time.Duration(h.timeout(c.Record)), func() {
+			k.timer = h.cfg.Jobs.After(time.Duration(h.timeout(c.Record)), func() {
 				k.overdue = true
-				h.publishChanges(nil, h.now())
+				h.cfg.Publish(nil, h.cfg.Jobs.Now())
 			})
 			h.held = append(h.held, k)
 		default:
@@ -195,7 +195,7 @@ func (h *heldChanges) filter(changes []core.Change) []core.Change {
 	}
 	h.held = slices.DeleteFunc(h.held, func(k *heldChange) bool {
 		// The core reports no change when a tombstone replaces another, as happens if the member leaves meanwhile.
-		k.rec = cmp.Or(h.core.Record(k.rec.Key()), k.rec)
+		k.rec = cmp.Or(h.cfg.Core().Record(k.rec.Key()), k.rec)
 		if !k.overdue && h.timeout(k.rec) > 0 {
 			return false
 		}
@@ -214,7 +214,7 @@ func (h *heldChanges) mustHide(c core.Change) bool {
 // changeTo returns the change from the record that readers see to rec.
 func (h *heldChanges) changeTo(rec *core.Record) core.Change {
 	c := core.Change{Kind: core.Updated, Record: rec}
-	switch visible := h.roster.records.Get(rec.Key()); {
+	switch visible := h.cfg.Roster.cfg.Records.Get(rec.Key()); {
 	case rec.State == wire.Tombstone:
 		c.Kind = core.Deleted
 	case rec.State == wire.Expired:

@@ -1,4 +1,4 @@
-package gossip
+package roster
 
 import (
 	"slices"
@@ -14,9 +14,7 @@ import (
 // frames carries the overwrites of keys in each of them, and a frame that follows a lost one is applied immediately.
 // The core acts on the tombstone without delay, so the member is neither dialed nor suspected in the meantime.
 type departures struct {
-	loopEnv
-	core           *coreRef
-	publishChanges func([]core.Change, core.Now)
+	cfg LoopConfig
 
 	held []*heldDeparture // in order of arrival
 }
@@ -33,7 +31,7 @@ func isDeparture(c core.Change) bool {
 		return false
 	}
 	id, ok := descriptorNode(c.Record.Key())
-	return ok && id == NodeID(c.Record.Node)
+	return ok && id == c.Record.Node
 }
 
 // reorder returns the changes to publish after a step of the core: those of the step except departures, followed by
@@ -53,15 +51,15 @@ func (d *departures) reorder(changes []core.Change) []core.Change {
 		}
 	}
 	result = d.release(result, func(h *heldDeparture) bool {
-		return h.overdue || d.core.HasWritesBefore(h.change.Record)
+		return h.overdue || d.cfg.Core().HasWritesBefore(h.change.Record)
 	})
 	for _, h := range d.held {
 		// The writes are lost if the member has exited before sending them. Wait as long as for a suspected member, so
 		// that a departure is not reported later than a crash would be.
 		if h.timer == nil {
-			h.timer = d.jobs.After(core.RefutePings*d.cfg.Timers.Ping, func() {
+			h.timer = d.cfg.Jobs.After(core.RefutePings*d.cfg.Ping, func() {
 				h.overdue = true
-				d.publishChanges(nil, d.now())
+				d.cfg.Publish(nil, d.cfg.Jobs.Now())
 			})
 		}
 	}
