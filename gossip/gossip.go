@@ -12,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/announce"
 	"github.com/grapevine-go/grapevine/internal/node/callport"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
@@ -45,7 +46,7 @@ type Gossip struct {
 	commands   commands
 	stamps     stamps
 	records    *readindex.Index
-	hidden     hiddenEntries
+	hidden     announce.Hidden
 	snapshot   atomic.Pointer[snapshot]
 	roster     *roster.Roster
 	deletions  atomic.Int64                // number of deleted and expired entries that the core still tracks

@@ -3,6 +3,7 @@ package gossip
 import (
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/node/announce"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
@@ -15,7 +16,7 @@ func (h host) Announcement(key string) (hook.Announcement, bool) {
 	if !readindex.IsLive(rec, h.g.now().Mono) {
 		return hook.Announcement{}, false
 	}
-	return hook.Announcement{Value: rec.Value(), Writer: rec.Node, Incarnation: rec.Incarnation, At: time.Duration(announcedAt(rec))}, true
+	return hook.Announcement{Value: rec.Value(), Writer: rec.Node, Incarnation: rec.Incarnation, At: time.Duration(announce.At(rec))}, true
 }
 
 func (h host) HasLinks() bool { return len(h.g.snapshot.Load().links) > 0 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/announce"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -27,7 +28,7 @@ type command struct {
 	waitArgs                      // zero unless Op is OpSync
 	resolvers []resolver.Resolver // nil unless Op is OpResolvers
 
-	announcement *announcement // what an OpAdd announces, or an OpSync withdraws; usually nil
+	announcement *announce.Announcement // what an OpAdd announces, or an OpSync withdraws; usually nil
 }
 
 // writeArgs holds what the loop needs to know about a write.

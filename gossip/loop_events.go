@@ -104,9 +104,9 @@ func (l *loop) reactTo(e coreEvent) {
 			l.attempts.record(k.addr, errAtCapacity)
 		}
 	case core.WithdrawalsMissed:
-		l.announcements.noteMissed()
+		l.announcements.NoteMissed()
 	case core.InfoRefused, core.EntryWithheld:
-		l.announcements.noteDropped(e.Text, e.peer.NodeID, l.g.roster.IsAlive(uint64(e.peer.NodeID)))
+		l.announcements.NoteDropped(e.Text, uint64(e.peer.NodeID), l.g.roster.IsAlive(uint64(e.peer.NodeID)))
 	case core.Refuting:
 		l.addressCheck.schedule(checkDelay) // a member that fails to dial this node suspects it
 	}

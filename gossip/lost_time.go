@@ -1,6 +1,10 @@
 package gossip
 
-import "time"
+import (
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/node/announce"
+)
 
 const (
 	// clockAgreement is the largest difference at which a peer's wall clock confirms this node's.
@@ -46,7 +50,7 @@ func (t *lostTime) notePing(k *link, now, theirs, ours int64) (missedWithdrawals
 	}
 	absence := time.Duration(now-t.heardAt) + lost
 	isNewLink := t.heardAt != 0 && k.openedAt >= t.heardAt // a link that has survived proves that only a clock was set
-	missedWithdrawals = isNewLink && lost >= leastLostTime && absence >= announcedTTL
+	missedWithdrawals = isNewLink && lost >= leastLostTime && absence >= announce.TTL
 
 	if !isConfirmed && !missedWithdrawals {
 		if t.heardAt != 0 {

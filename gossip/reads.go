@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/announce"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -187,9 +188,9 @@ func (v *env) makeInfo(r *core.Record, now core.Now) Info {
 		Hops:   int(r.Hops),
 		NodeID: v.writerOf(r),
 		Age:    max(0, time.Duration(now.Mono-r.Born)),
-		Own:    isOwn(r),
+		Own:    readindex.IsOwn(r),
 
-		Announced: isAnnounced(r),
+		Announced: announce.IsAnnounced(r),
 	}
 	info.Known = info.Age
 	if !v.cameWhileJoining(r) {
@@ -209,7 +210,3 @@ func (v *env) writerOf(r *core.Record) NodeID {
 	}
 	return NodeID(r.Node)
 }
-
-// isOwn reports whether this incarnation of the node wrote rec, rather than receiving it from a peer or loading it
-// from the Store.
-func isOwn(rec *core.Record) bool { return rec.From == 0 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/announce"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 )
 
@@ -51,9 +52,9 @@ func (g *Gossip) retention() (_ time.Duration, busyPrefix string) {
 // withdrawalRetention returns the value of Status.WithdrawalRetention.
 func (g *Gossip) withdrawalRetention() time.Duration {
 	if g.stats.withdrawalsEvicted.Load() == 0 {
-		return announcedTTL
+		return announce.TTL
 	}
-	return min(announcedTTL, time.Duration(max(0, g.now().Mono-g.tombstones.withdrawalsEvictedTo.Load())))
+	return min(announce.TTL, time.Duration(max(0, g.now().Mono-g.tombstones.withdrawalsEvictedTo.Load())))
 }
 
 // logMissedWithdrawals warns that this node has missed withdrawals that the given peer has evicted.
@@ -64,7 +65,7 @@ func (l *loop) logMissedWithdrawals(peer Peer) {
 
 // warnOfWithdrawals warns that this node has missed withdrawals, unless it holds no entry that they could have ended.
 func (l *loop) warnOfWithdrawals(peer Peer, now core.Now, hint string) {
-	until := l.announcers.heldUntil(l.clock.LastStep())
+	until := l.announcers.HeldUntil(l.clock.LastStep())
 	if until == 0 {
 		return
 	}

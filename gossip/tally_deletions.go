@@ -144,7 +144,7 @@ func (hs *histories) noteChange(rec *core.Record) {
 		return
 	}
 	v, found := hs.byKey.LoadAndDelete(key)
-	if !found || rec.State != wire.Tombstone || isOwn(rec) || hs.commands.left.Load() {
+	if !found || rec.State != wire.Tombstone || readindex.IsOwn(rec) || hs.commands.left.Load() {
 		return
 	}
 	// Born does not depend on the clock of the deleting node. It is late by the time that the tombstone has spent in

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/announce"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/shrink"
@@ -124,7 +125,7 @@ func (v *View[T]) lookup(key string, now core.Now) (h visibleInfo, ok bool) {
 	if h, ok = v.g.lookup(key, now); ok || !v.seesHidden() || h.write.n != 0 {
 		return h, ok
 	}
-	if rec := v.g.hidden.find(key); readindex.IsLive(rec, now.Mono) {
+	if rec := v.g.hidden.Find(key); readindex.IsLive(rec, now.Mono) {
 		return visibleInfo{rec: rec}, true
 	}
 	return v.g.lookup(key, now) // the entry may have become visible between the two reads
@@ -155,7 +156,7 @@ func (v *View[T]) includes(h visibleInfo, now core.Now) bool {
 	if !v.opts.SkipGone || h.rec == nil || h.rec.IsStored() {
 		return true
 	}
-	if isAnnounced(h.rec) && isRepublished(h.rec) {
+	if announce.IsAnnounced(h.rec) && announce.IsRepublished(h.rec) {
 		return false
 	}
 	// Writes that were queued before Run are applied before the node's descriptor, so the descriptor cannot tell

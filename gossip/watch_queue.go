@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
 )
 
 // A watchQueue buffers events between the loop, which produces them, and the consumer of one watch or callback.
@@ -93,7 +94,7 @@ func (w *watchQueue) pop(e *Event) (n queuedEvent, ok bool) {
 	return queuedEvent{}, false
 }
 
-func (w *watchQueue) skips(n *queuedEvent) bool { return w.opts.SkipOwn && isOwn(n.rec) }
+func (w *watchQueue) skips(n *queuedEvent) bool { return w.opts.SkipOwn && readindex.IsOwn(n.rec) }
 
 // isPending reports whether the consumer has queued events or is still handling one. The caller must hold w.mu.
 func (w *watchQueue) isPending() bool { return w.isHandling || w.replay.size+w.live.size > 0 }

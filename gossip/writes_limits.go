@@ -88,7 +88,7 @@ func (g *Gossip) growthOf(c *command) core.Growth {
 		if !w.deleted {
 			old = core.EntryBytes(len(c.Key), len(w.value))
 		}
-	} else if rec := cmp.Or(g.records.Get(c.Key), g.hidden.find(c.Key)); rec.Outdates(c.Stamp) {
+	} else if rec := cmp.Or(g.records.Get(c.Key), g.hidden.Find(c.Key)); rec.Outdates(c.Stamp) {
 		return core.Growth{}
 	} else if rec != nil {
 		old, isOwn = rec.LiveBytes(), rec.IsChargedTo(uint64(g.GetNodeID()))
@@ -165,7 +165,7 @@ func (g *Gossip) mentionHidden(err error) error {
 		return err
 	}
 	return fmt.Errorf("%w; %d hidden entries with %d bytes were announced by failed members, and are freed if you forget those members",
-		err, n, g.hidden.bytes.Load())
+		err, n, g.hidden.Bytes())
 }
 
 // submitWaiting calls submit until it succeeds or fails with an error that waiting does not resolve. It waits while

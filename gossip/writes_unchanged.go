@@ -1,6 +1,11 @@
 package gossip
 
-import "time"
+import (
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/node/announce"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
+)
 
 // isUnchanged reports whether the write c would only repeat what this run of the node has already written, and can
 // be skipped as WriteOptions.SkipUnchanged describes. It consults the replica instead of remembering the last
@@ -22,7 +27,7 @@ func (g *Gossip) isUnchanged(c *command) bool {
 	}
 	_, isEphemeral := g.owned.ephemerals.Load(c.Key)
 	isDue := !isEphemeral && c.TTL > 0 && now.Mono-h.rec.Born >= c.TTL/refreshesPerTTL
-	return isOwn(h.rec) && !isAnnounced(h.rec) && h.rec.Value() == c.Value && h.rec.TTL() == c.TTL &&
+	return readindex.IsOwn(h.rec) && !announce.IsAnnounced(h.rec) && h.rec.Value() == c.Value && h.rec.TTL() == c.TTL &&
 		isEphemeral == c.mode.ephemeral && !isDue
 }
 

@@ -273,3 +273,7 @@ func (x *Index) Page(now int64, prefix, after string) (recs []*core.Record, last
 	}
 	return recs, last
 }
+
+// IsOwn reports whether this incarnation of the node wrote rec, rather than receiving it from a peer or loading it
+// from the Store.
+func IsOwn(rec *core.Record) bool { return rec.From == 0 }

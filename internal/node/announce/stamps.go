@@ -1,4 +1,4 @@
-package gossip
+package announce
 
 import (
 	"math/bits"
@@ -36,27 +36,27 @@ func wallAfter(wall int64) int64 {
 }
 
 // newWithdrawal returns the command that deletes the announced entry rec, but no later announcement.
-func newWithdrawal(rec *core.Record) *command {
+func newWithdrawal(rec *core.Record) core.Command {
 	stamp := wire.Stamp{Wall: wallAfter(rec.Stamp().Wall)}
-	return &command{Command: core.Command{Op: core.OpDelete, Key: rec.Key(), Stamp: stamp, Bounded: true}}
+	return core.Command{Op: core.OpDelete, Key: rec.Key(), Stamp: stamp, Bounded: true}
 }
 
-// isAnnounced reports whether rec is a live entry that was written by Announce.
-func isAnnounced(rec *core.Record) bool {
+// IsAnnounced reports whether rec is a live entry that was written by Announce.
+func IsAnnounced(rec *core.Record) bool {
 	return rec.IsAnnounced() && rec.State == wire.Live && !syskeys.IsReserved(rec.Key())
 }
 
-// announcedAt returns the time at which the live entry rec was announced or, for any other entry, written.
-func announcedAt(rec *core.Record) int64 {
+// At returns the time at which the live entry rec was announced or, for any other entry, written.
+func At(rec *core.Record) int64 {
 	s := rec.Stamp()
-	if !isAnnounced(rec) {
+	if !IsAnnounced(rec) {
 		return s.Wall
 	}
 	exponent, mantissa := s.Logical&(announcedMark-1)>>mantissaBits, s.Logical&(1<<mantissaBits-1)
 	return s.Wall - int64(mantissa)<<exponent
 }
 
-// isRepublished reports whether a node has written the announced entry rec again as its own, as it does after a
+// IsRepublished reports whether a node has written the announced entry rec again as its own, as it does after a
 // change of its ID, and as earlier releases do with the entries on their disks. That node is alive, but may not have announced
 // the key. The record then carries the age that it had.
-func isRepublished(rec *core.Record) bool { return rec.StatedAge() > announcedAge }
+func IsRepublished(rec *core.Record) bool { return rec.StatedAge() > announcedAge }

@@ -1,4 +1,4 @@
-package gossip
+package announce
 
 import (
 	"cmp"
@@ -11,8 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
-	"github.com/grapevine-go/grapevine/internal/node/roster"
 	"github.com/grapevine-go/grapevine/internal/shrink"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -29,15 +29,18 @@ const (
 	resumeDelay = time.Second
 )
 
-// hiddenEntries holds the announced entries that the core has and readers do not see. Any goroutine may read it, and
+// Hidden holds the announced entries that the core has and readers do not see. Any goroutine may read it, and
 // only the event loop modifies it. An entry that moves to or from Gossip.records is briefly in both, and never in neither.
-type hiddenEntries struct {
+type Hidden struct {
 	readindex.Index
-	bytes atomic.Int64 // their size, as counted for Limits.Bytes
+	bytes atomic.Int64
 }
 
+// Bytes returns the size of the entries, as counted for Limits.Bytes.
+func (x *Hidden) Bytes() int64 { return x.bytes.Load() }
+
 // replace makes rec, which may be nil, the hidden entry in place of old, which may be nil too.
-func (x *hiddenEntries) replace(old, rec *core.Record) {
+func (x *Hidden) replace(old, rec *core.Record) {
 	switch {
 	case rec != nil:
 		x.Set(rec)
@@ -49,29 +52,23 @@ func (x *hiddenEntries) replace(old, rec *core.Record) {
 	x.bytes.Add(rec.LiveBytes() - old.LiveBytes())
 }
 
-// find returns the hidden entry under key, or nil. It is cheap if no entry is hidden.
-func (x *hiddenEntries) find(key string) *core.Record {
+// Find returns the hidden entry under key, or nil. It is cheap if no entry is hidden.
+func (x *Hidden) Find(key string) *core.Record {
 	if x.Len() == 0 {
 		return nil
 	}
 	return x.Get(key)
 }
 
-// announcers hides an announced entry from readers while its writer is gone, and frees the entry once its writer cannot
-// return (rules J4 and J5 in DESIGN.md). The core keeps and forwards a hidden entry, so it reappears without any traffic.
+// A Hider hides an announced entry from readers while its writer is gone, and frees the entry once its writer cannot
+// return (rules J4 and J5 in gossip/DESIGN.md). The core keeps and forwards a hidden entry, so it reappears without any traffic.
 // To the rest of the loop, a hidden entry has expired, so reads and watches need no rule of their own. Only the event loop
-// may use announcers.
+// may use a Hider.
 //
 // It keeps nothing for a visible entry, because the core lists the writes of each run. When the state of a run changes, a
 // sweep applies that to its entries in batches, so that a node with many users cannot stall the loop by failing.
-type announcers struct {
-	loopEnv
-	core    *coreRef
-	roster  *roster.Roster
-	records *readindex.Index
-	hidden  *hiddenEntries
-	show    func([]core.Change, core.Now)
-	apply   func(*command)
+type Hider struct {
+	cfg Config
 
 	runs     map[runID]*announcer // the runs whose announced entries may not have expired yet
 	runsPeak shrink.Peak
@@ -84,9 +81,12 @@ type announcers struct {
 	resumeAt int64       // monotonic time until which it still hides them although it has a link, or 0
 }
 
+// NewHider returns a Hider that knows no runs.
+func NewHider(cfg Config) *Hider { return &Hider{cfg: cfg, runs: make(map[runID]*announcer)} }
+
 // A runID identifies one run of a node.
 type runID struct {
-	node        NodeID
+	node        uint64
 	incarnation uint64
 }
 
@@ -104,7 +104,7 @@ const (
 type announcer struct {
 	runID
 	state     runState
-	isUnswept bool   // whether the run is in announcers.unswept
+	isUnswept bool   // whether the run is in Hider.unswept
 	swept     uint64 // if so, the sequence number up to which the entries agree with state
 
 	// The remaining fields are monotonic times.
@@ -113,17 +113,17 @@ type announcer struct {
 	forgetAt int64 // from when the run counts as forgotten if it is missing, or 0
 }
 
-// note returns the change that readers see in place of c, which has a nil Record if they see none. The caller must apply
-// that change to the read index, and then pass the second result to noteShown.
-func (h *announcers) note(c core.Change) (seen core.Change, unhidden *core.Record) {
+// Note returns the change that readers see in place of c, which has a nil Record if they see none. The caller must apply
+// that change to the read index, and then pass the second result to NoteShown.
+func (h *Hider) Note(c core.Change) (seen core.Change, unhidden *core.Record) {
 	rec := c.Record
 	if c.Kind == core.Unchanged {
 		return c, nil
 	}
-	old := h.hidden.find(rec.Key())
+	old := h.cfg.Hidden.Find(rec.Key())
 	switch {
-	case isAnnounced(rec) && h.track(rec):
-		if h.hidden.replace(old, rec); old != nil || c.Kind == core.Added {
+	case IsAnnounced(rec) && h.track(rec):
+		if h.cfg.Hidden.replace(old, rec); old != nil || c.Kind == core.Added {
 			return core.Change{}, nil
 		}
 		return core.Change{Kind: core.Expired, Record: rec.AsExpired()}, nil
@@ -135,19 +135,19 @@ func (h *announcers) note(c core.Change) (seen core.Change, unhidden *core.Recor
 	return core.Change{Kind: core.AddedDead, Record: rec}, old
 }
 
-// noteShown removes a hidden entry, which may be nil, once the read index has the record that replaces it.
-func (h *announcers) noteShown(unhidden *core.Record) { h.hidden.replace(unhidden, nil) }
+// NoteShown removes a hidden entry, which may be nil, once the read index has the record that replaces it.
+func (h *Hider) NoteShown(unhidden *core.Record) { h.cfg.Hidden.replace(unhidden, nil) }
 
 // track records the run of the announced entry rec, and reports whether rec must be hidden.
-func (h *announcers) track(rec *core.Record) (isHidden bool) {
-	if isOwn(rec) && !isRepublished(rec) {
+func (h *Hider) track(rec *core.Record) (isHidden bool) {
+	if readindex.IsOwn(rec) && !IsRepublished(rec) {
 		return false
 	}
-	id := runID{NodeID(rec.Node), rec.Incarnation}
+	id := runID{rec.Node, rec.Incarnation}
 	a := h.runs[id]
 	if a == nil {
 		var until int64
-		now := h.now()
+		now := h.cfg.Jobs.Now()
 		a = &announcer{runID: id, since: rec.Taken, expires: rec.Expires()}
 		a.state, until = h.stateOf(a, now)
 		h.runs[id], h.isStale = a, h.isStale || until != math.MaxInt64
@@ -162,15 +162,15 @@ func (h *announcers) track(rec *core.Record) (isHidden bool) {
 
 // stateFor returns the state that applies to rec, an announced entry of a.
 func (a *announcer) stateFor(rec *core.Record) runState {
-	if isRepublished(rec) {
+	if IsRepublished(rec) {
 		return runOver
 	}
 	return a.state
 }
 
 // stateOf returns the current state of a, and the monotonic time at which a timeout changes it, or math.MaxInt64.
-func (h *announcers) stateOf(a *announcer, now core.Now) (state runState, until int64) {
-	incarnation, until := h.roster.LiveIncarnation(uint64(a.node), now)
+func (h *Hider) stateOf(a *announcer, now core.Now) (state runState, until int64) {
+	incarnation, until := h.cfg.Roster.LiveIncarnation(a.node, now)
 	if incarnation != 0 && incarnation <= a.incarnation {
 		a.forgetAt = 0
 		switch {
@@ -189,8 +189,8 @@ func (h *announcers) stateOf(a *announcer, now core.Now) (state runState, until 
 		return runMissing, math.MaxInt64
 	}
 	// Only the node's own word counts. Any other node may be wrong about it.
-	if rec := h.core.Record(MakeNodeIDKey(a.node)); rec != nil && NodeID(rec.Node) == a.node &&
-		(rec.Incarnation > a.incarnation || h.core.HasLeft(uint64(a.node), a.incarnation)) {
+	if rec := h.cfg.Core().Record(syskeys.Descriptor(a.node)); rec != nil && rec.Node == a.node &&
+		(rec.Incarnation > a.incarnation || h.cfg.Core().HasLeft(a.node, a.incarnation)) {
 		return runOver, math.MaxInt64
 	}
 	if a.forgetAt != 0 && a.forgetAt <= now.Mono {
@@ -201,51 +201,51 @@ func (h *announcers) stateOf(a *announcer, now core.Now) (state runState, until 
 
 // awaitsWritesUntil returns 0 if this node has the whole range of writes in which the given live member's descriptor has arrived.
 // Otherwise it returns the monotonic time until which it waits for the rest, which may withdraw entries that are now hidden.
-func (h *announcers) awaitsWritesUntil(id NodeID) int64 {
-	rec := h.records.Get(MakeNodeIDKey(id))
-	if h.core.HasWritesBefore(&core.Record{Node: rec.Node, Incarnation: rec.Incarnation, Seq: rec.Seq + 1}) {
+func (h *Hider) awaitsWritesUntil(id uint64) int64 {
+	rec := h.cfg.Records.Get(syskeys.Descriptor(id))
+	if h.cfg.Core().HasWritesBefore(&core.Record{Node: rec.Node, Incarnation: rec.Incarnation, Seq: rec.Seq + 1}) {
 		return 0
 	}
-	return rec.Taken + core.RefutePings*int64(h.cfg.Timers.Ping)
+	return rec.Taken + core.RefutePings*int64(h.cfg.Ping)
 }
 
-// membersChanged makes check due, because a descriptor or a suspicion has changed.
-func (h *announcers) membersChanged() { h.isStale = len(h.runs) > 0 }
+// MembersChanged makes check due, because a descriptor or a suspicion has changed.
+func (h *Hider) MembersChanged() { h.isStale = len(h.runs) > 0 }
 
-// forget is called when this node has deleted the descriptor of a member. Unless the member has already failed, it gets as
+// Forget is called when this node has deleted the descriptor of a member. Unless the member has already failed, it gets as
 // long to object as a suspected one.
-func (h *announcers) forget(id NodeID) {
-	now := h.now().Mono
+func (h *Hider) Forget(id uint64) {
+	now := h.cfg.Jobs.Now().Mono
 	for _, a := range h.runs {
 		if a.node != id {
 			continue
 		}
 		if a.forgetAt = now; a.state == runAlive {
-			a.forgetAt += core.RefutePings * int64(h.cfg.Timers.Ping)
+			a.forgetAt += core.RefutePings * int64(h.cfg.Ping)
 		}
 	}
 }
 
-// finish withdraws the entries of the forgotten members before this node stops, because no other node would. It must not be
+// Finish withdraws the entries of the forgotten members before this node stops, because no other node would. It must not be
 // called during a step.
-func (h *announcers) finish() {
-	now := h.now()
+func (h *Hider) Finish() {
+	now := h.cfg.Jobs.Now()
 	for _, a := range h.runs {
 		a.forgetAt = min(a.forgetAt, now.Mono)
 	}
-	h.membersChanged()
-	h.check(now)
+	h.MembersChanged()
+	h.Check(now)
 	for slices.ContainsFunc(h.unswept, func(a *announcer) bool { return a.state == runForgotten }) {
 		h.sweepBatch()
 	}
 }
 
-// linksChanged tracks for how long a dial-only node has been cut off. Such a node suspects only its hubs.
-func (h *announcers) linksChanged(hasLink bool, now core.Now) {
+// LinksChanged tracks for how long a dial-only node has been cut off. Such a node suspects only its hubs.
+func (h *Hider) LinksChanged(hasLink bool, now core.Now) {
 	if !h.cfg.DialOnly || hasLink == (h.cutOffAt == 0) {
 		return
 	}
-	switch ping := int64(h.cfg.Timers.Ping); {
+	switch ping := int64(h.cfg.Ping); {
 	case !hasLink && now.Mono < h.resumeAt:
 		h.cutOffAt = now.Mono
 	case !hasLink:
@@ -255,12 +255,12 @@ func (h *announcers) linksChanged(hasLink bool, now core.Now) {
 	default:
 		h.cutOffAt = 0
 	}
-	h.membersChanged()
-	h.check(now)
+	h.MembersChanged()
+	h.Check(now)
 }
 
-// check updates the states of the runs, and queues a sweep for each run whose state has changed.
-func (h *announcers) check(now core.Now) {
+// Check updates the states of the runs, and queues a sweep for each run whose state has changed.
+func (h *Hider) Check(now core.Now) {
 	if !h.isStale {
 		return
 	}
@@ -284,15 +284,15 @@ func (h *announcers) check(now core.Now) {
 		h.queueSweep(a, 0)
 	}
 	if h.timer.Stop(); next != math.MaxInt64 {
-		h.timer = h.jobs.After(time.Duration(next-now.Mono), func() {
-			h.membersChanged()
-			h.check(h.now())
+		h.timer = h.cfg.Jobs.After(time.Duration(next-now.Mono), func() {
+			h.MembersChanged()
+			h.Check(h.cfg.Jobs.Now())
 		})
 	}
 }
 
 // queueSweep makes a sweep visit the writes of a whose sequence numbers exceed after.
-func (h *announcers) queueSweep(a *announcer, after uint64) {
+func (h *Hider) queueSweep(a *announcer, after uint64) {
 	if a.isUnswept {
 		a.swept = min(a.swept, after)
 		return
@@ -303,18 +303,18 @@ func (h *announcers) queueSweep(a *announcer, after uint64) {
 }
 
 // continueSweep queues a call of sweep behind the messages that are already waiting, if any run needs one.
-func (h *announcers) continueSweep() {
-	if h.isSweeping() && !h.isQueued {
+func (h *Hider) continueSweep() {
+	if h.IsSweeping() && !h.isQueued {
 		h.isQueued = true
-		h.inbox.call(h.sweep)
+		h.cfg.Jobs.Post(h.sweep)
 	}
 }
 
-// isSweeping reports whether readers have yet to see the effect of some change of a member.
-func (h *announcers) isSweeping() bool { return len(h.unswept) > 0 }
+// IsSweeping reports whether readers have yet to see the effect of some change of a member.
+func (h *Hider) IsSweeping() bool { return len(h.unswept) > 0 }
 
-func (h *announcers) sweep() {
-	if h.isSweeping() {
+func (h *Hider) sweep() {
+	if h.IsSweeping() {
 		h.sweepBatch()
 	}
 	h.isQueued = false
@@ -322,60 +322,59 @@ func (h *announcers) sweep() {
 
 	// The loop does not block during a sweep, so a caller that it has just answered would wait until Go preempts the loop.
 	// A simulation does its own scheduling.
-	if h.sched == nil {
+	if h.cfg.Jobs.Scheduler == nil {
 		runtime.Gosched()
 	}
 }
 
 // sweepBatch hides, shows or frees the next batch of entries. The runs take turns, so that a large one does not delay the others.
-func (h *announcers) sweepBatch() {
+func (h *Hider) sweepBatch() {
 	a := h.unswept[0]
 	changes, freed, isDone := h.nextBatch(a)
 	h.unswept[0] = nil
 	if h.unswept, a.isUnswept = h.unswept[1:], !isDone; !isDone {
 		h.unswept = append(h.unswept, a)
 	}
-	h.show(changes, h.now())
+	h.cfg.Show(changes, h.cfg.Jobs.Now())
 	for _, rec := range freed {
-		c := &command{Command: core.Command{Op: core.OpExpire, Key: rec.Key()}}
+		c := core.Command{Op: core.OpExpire, Key: rec.Key()}
 		if a.stateFor(rec) == runForgotten { // the run may be alive after all, and must then learn what to restore
 			c = newWithdrawal(rec)
 		}
-		c.isQuiet = true
-		h.apply(c)
+		h.cfg.Write(c, true)
 	}
 }
 
 // nextBatch advances a.swept. It returns the entries to free, and a change for each other entry that readers see but must
-// not, or the reverse. The method note turns that change into the right kind.
-func (h *announcers) nextBatch(a *announcer) (changes []core.Change, freed []*core.Record, isDone bool) {
+// not, or the reverse. The method Note turns that change into the right kind.
+func (h *Hider) nextBatch(a *announcer) (changes []core.Change, freed []*core.Record, isDone bool) {
 	examined := 0
-	for seq, rec := range h.core.WritesOf(uint64(a.node), a.incarnation, a.swept) {
+	for seq, rec := range h.cfg.Core().WritesOf(a.node, a.incarnation, a.swept) {
 		if examined++; examined > sweepWrites {
 			return changes, freed, false
 		}
 		a.swept = seq
-		if rec == nil || !isAnnounced(rec) || isOwn(rec) && !isRepublished(rec) {
+		if rec == nil || !IsAnnounced(rec) || readindex.IsOwn(rec) && !IsRepublished(rec) {
 			continue
 		}
 		if state := a.stateFor(rec); state > runMissing {
 			freed = append(freed, rec)
-		} else if (state == runMissing) != (h.hidden.find(rec.Key()) != nil) {
+		} else if (state == runMissing) != (h.cfg.Hidden.Find(rec.Key()) != nil) {
 			changes = append(changes, core.Change{Kind: core.Moved, Record: rec})
 		}
 	}
 	return changes, freed, true
 }
 
-// isGone reports whether the live record rec is hidden, and will stay hidden unless a member changes.
-func (h *announcers) isGone(rec *core.Record) bool {
-	a := h.runs[runID{NodeID(rec.Node), rec.Incarnation}]
-	return a != nil && a.stateFor(rec) != runAlive && h.hidden.find(rec.Key()) != nil
+// IsGone reports whether the live record rec is hidden, and will stay hidden unless a member changes.
+func (h *Hider) IsGone(rec *core.Record) bool {
+	a := h.runs[runID{rec.Node, rec.Incarnation}]
+	return a != nil && a.stateFor(rec) != runAlive && h.cfg.Hidden.Find(rec.Key()) != nil
 }
 
-// heldUntil returns the monotonic time by which the announced entries of the runs that were known before now will have
+// HeldUntil returns the monotonic time by which the announced entries of the runs that were known before now will have
 // expired, or 0 if readers cannot see any such entry again.
-func (h *announcers) heldUntil(now int64) (until int64) {
+func (h *Hider) HeldUntil(now int64) (until int64) {
 	for _, a := range h.runs {
 		if a.since < now && a.expires > now && a.state != runOver {
 			until = max(until, a.expires)
