@@ -144,6 +144,7 @@ func New(cfg Config) (*Gossip, error) {
 		},
 		commands:     commands{pendingWrites: make(map[string]pendingWrite)},
 		records:      new(readindex.Index),
+		owned:        owned{tallies: new(sync.Map)},
 		updating:     make(chan struct{}, 1),
 		connected:    make(chan struct{}),
 		restored:     make(chan struct{}),

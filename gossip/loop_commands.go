@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/announce"
+	"github.com/grapevine-go/grapevine/internal/node/tally"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/resolver"
@@ -33,11 +34,11 @@ type command struct {
 
 // writeArgs holds what the loop needs to know about a write.
 type writeArgs struct {
-	bulk    *bulk       // the AddInfos or SetAll call that the write is part of, or nil
-	share   *tallyShare // for the write of a Tally, the additions to publish; otherwise nil
-	repair  *repairStep // for a write of WriteOptions.Repair, its conditions and outcome; otherwise nil
-	refusal error       // why the core has refused the write, or nil
-	growth  core.Growth // what the write has been charged to the allowance
+	bulk    *bulk        // the AddInfos or SetAll call that the write is part of, or nil
+	share   *tally.Share // for the write of a Tally, the additions to publish; otherwise nil
+	repair  *repairStep  // for a write of WriteOptions.Repair, its conditions and outcome; otherwise nil
+	refusal error        // why the core has refused the write, or nil
+	growth  core.Growth  // what the write has been charged to the allowance
 	life    lifetime
 	mode    writeMode
 
@@ -277,7 +278,7 @@ func (g *Gossip) enqueue(c *command) error {
 	q.count++
 	q.bytes += c.size()
 	if c.Op == core.OpDelete {
-		g.noteQueuedDeletion(c)
+		g.owned.shares.Load().NoteQueuedDeletion(&c.Command, c.versioned)
 	}
 	switch {
 	case !c.writes(), c.isProtected, c.repair != nil && c.Op == core.OpDelete: // such a deletion may be skipped
@@ -328,7 +329,7 @@ func (g *Gossip) checkCommand(c *command) error {
 	case c.Op == core.OpDescriptor && id != 0 && id != NodeID(c.Node):
 		return fmt.Errorf("%w to %d", ErrNodeIDSet, id)
 	case c.fallback: // the default descriptor is exempt from the limits, because no caller could retry it
-	case c.share != nil: // see tallyShares.hasSlot
+	case c.share != nil: // see tally.Config.Slots
 	case c.Op == core.OpSync, c.Op == core.OpCatchUp, c.Op == core.OpReplicate, c.Op == core.OpCancel,
 		c.Op == core.OpConfirm, c.Op == core.OpLeave:
 		// These commands are exempt from the queue limits. Their callers block, so each caller has few of them

@@ -2,17 +2,20 @@ package gossip
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"runtime"
 	"sync/atomic"
 	"time"
 	"weak"
 
+	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/node/tally"
 )
 
 // minTallyTTL leaves a busy Tally several writes per TTL, so that its entry does not expire between two of them.
-const minTallyTTL = 4 * shareInterval
+const minTallyTTL = 4 * tally.Interval
 
 // A Tally is what one run of a node has added to a cluster-wide count. It is safe for concurrent use, and need not be
 // closed.
@@ -27,12 +30,12 @@ const minTallyTTL = 4 * shareInterval
 //
 // Deprecated: Use package [github.com/grapevine-go/grapevine/gossip/counter], which also sums the counts of all nodes.
 type Tally struct {
-	shares *tallyShares
+	shares *tally.Shares
 	key    string
 	ttl    time.Duration
 
 	// latest spares Add a lookup. It is nil, or a share of key that may have been retired.
-	latest atomic.Pointer[tallyShare]
+	latest atomic.Pointer[tally.Share]
 }
 
 // Tally returns this run's [Tally] for the given name. Calls with the same name return the same Tally. The error
@@ -45,7 +48,7 @@ func (g *Gossip) Tally(name string) (*Tally, error) {
 		return nil, err
 	}
 	// A Tally holds no part of the count, so it makes no difference when the garbage collector frees it.
-	handles, key, p := t.shares.handles, t.key, weak.Make(t)
+	handles, key, p := g.owned.tallies, t.key, weak.Make(t)
 	for {
 		old, found := handles.LoadOrStore(key, p)
 		if !found {
@@ -62,7 +65,7 @@ func (g *Gossip) Tally(name string) (*Tally, error) {
 // newTally implements [hook.Tallies.Open].
 func (g *Gossip) newTally(name string, ttl time.Duration) (*Tally, error) {
 	all := g.shares()
-	key := name + all.suffix
+	key := all.Key(name)
 	err := cmp.Or(g.checkInfo(name, 0), g.checkInfo(key, 0))
 	if err == nil && ttl != 0 && ttl < minTallyTTL {
 		err = fmt.Errorf("%w: TTL is %v, want zero or at least %v", ErrConfig, ttl, minTallyTTL)
@@ -81,7 +84,7 @@ func (t *Tally) Key() string { return t.key }
 
 // Count returns the sum of all additions to t, whether or not they have been published, except for those that have
 // been deleted or have expired.
-func (t *Tally) Count() uint64 { return t.shares.count(t.key) }
+func (t *Tally) Count() uint64 { return t.shares.Count(t.key) }
 
 // Add adds n to the count, which saturates at [math.MaxUint64]. It never blocks. Additions made after the node has
 // left or begun to stop are not published.
@@ -89,8 +92,8 @@ func (t *Tally) Add(n uint64) {
 	if n == 0 {
 		return
 	}
-	for s := t.latest.Load(); s == nil || !t.shares.add(s, n, t.ttl); {
-		s = t.shares.open(t.key)
+	for s := t.latest.Load(); s == nil || !t.shares.Add(s, n, t.ttl); {
+		s = t.shares.Open(t.key)
 		t.latest.Store(s)
 	}
 }
@@ -100,8 +103,70 @@ func (h host) Open(name string, ttl time.Duration) (hook.Tally, error) {
 }
 
 func (h host) Refusal(key string) error {
-	if err := h.g.shares().refusal(key); err != nil {
+	if err := h.g.shares().Refusal(key); err != nil {
 		return fmt.Errorf("publish count %s: %w", quoted(key), err)
+	}
+	return nil
+}
+
+// shares returns the shares of g, which are created on first use.
+func (g *Gossip) shares() *tally.Shares {
+	if g.owned.shares.Load() == nil {
+		g.owned.shares.CompareAndSwap(nil, tally.NewShares(tally.Config{
+			Suffix: fmt.Sprintf("%s%016x", separator, g.coreConfig().Instance), Slots: max(1, g.cfg.Limits.Commands/8),
+			Clock: &g.clock, Records: g.records, Post: g.inbox.call, Report: g.report,
+			Submit: func(s *tally.Share, c core.Command, isQuiet bool) error {
+				return g.submit(&command{Command: c, writeArgs: writeArgs{share: s, isQuiet: isQuiet}})
+			},
+			ErrStopped: ErrStopped, ErrLimit: ErrLimit, RateLimit: rateLimit}))
+	}
+	return g.owned.shares.Load()
+}
+
+// rateLimit implements tally.Config.RateLimit.
+func rateLimit(err error) (wait time.Duration, cause error) {
+	var limit *LimitError
+	if errors.As(err, &limit) && limit.Limit == LimitWriteRate {
+		return limit.RetryAfter, limit
+	}
+	return 0, nil
+}
+
+// writeShare applies the queued write c of a share.
+func (u *upkeep) writeShare(c *command) {
+	_ = u.applyShare(c) // the next cycle retries a refused write
+	u.owned.shares.Load().Applied(c.share)
+}
+
+// applyShare passes the write c of a share to the core. It returns the reason if the core refuses the write.
+func (u *upkeep) applyShare(c *command) error {
+	return u.tallies.Apply(c.share, &c.Command, func(now core.Now) error {
+		u.calls[c.N] = c
+		u.stepAt(now, core.Input{Kind: core.InCommand, Command: &c.Command})
+		return c.refusal
+	})
+}
+
+// finishShares publishes all pending additions, regardless of the write rate. It returns an error that wraps ErrLimit
+// if some of them do not fit.
+func (u *upkeep) finishShares() error {
+	all := u.owned.shares.Load()
+	if all == nil {
+		return nil
+	}
+	var first error
+	refused := 0
+	for s, cmd := range all.Final {
+		cmd.N = u.commands.next()
+		err := u.applyShare(&command{Command: cmd, writeArgs: writeArgs{share: s, byUpkeep: true, isQuiet: true}})
+		if errors.Is(err, ErrLimit) {
+			if refused++; first == nil {
+				first = fmt.Errorf("%s: %w", quoted(cmd.Key), err)
+			}
+		}
+	}
+	if first != nil {
+		return fmt.Errorf("publish the last additions to %d of the counters: %w", refused, first)
 	}
 	return nil
 }

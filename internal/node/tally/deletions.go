@@ -1,4 +1,4 @@
-package gossip
+package tally
 
 // This file makes the deletion of a Tally's entry hold.
 //
@@ -12,32 +12,33 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
 // continueVersion turns c into a versioned write that is one nanosecond newer than the live record old.
-func (u *upkeep) continueVersion(c *command, old *core.Record, now core.Now) {
-	age := now.Wall + u.stamps.correction.Load() - old.Stamp().Wall - 1
+func (w *Writer) continueVersion(c *core.Command, old *core.Record, now core.Now) {
+	age := now.Wall + w.cfg.Correction.Load() - old.Stamp().Wall - 1
 	if age <= 0 {
 		return // the clock is not past the entry's timestamp, so an ordinary write gets a version that is as close
 	}
 	c.Stamp, c.Age = wire.Stamp{Wall: old.Stamp().Wall + 1}, age
 	if c.TTL != 0 { // the TTL of a versioned write counts from its version
-		c.TTL = min(c.TTL+age, int64(maxFiniteTTL))
+		c.TTL = min(c.TTL+age, int64(w.cfg.MaxTTL))
 	}
 }
 
-// noteQueuedDeletion discards the pending additions under the key that c deletes, because they were made before the
-// deletion. A versioned deletion may lose, so it is treated like one from another node. The caller must hold
-// commands.mu.
-func (g *Gossip) noteQueuedDeletion(c *command) {
-	all := g.owned.sharesOf(c.Key)
-	for done := all == nil || c.versioned; !done; {
-		s := all.open(c.Key)
+// NoteQueuedDeletion discards the pending additions under the key that c deletes, because they were made before the
+// deletion. A versioned deletion may lose, so it is treated like one from another node. The caller must hold the lock of
+// the node's command queue. The receiver may be nil.
+func (all *Shares) NoteQueuedDeletion(c *core.Command, isVersioned bool) {
+	for done := !all.owns(c.Key) || isVersioned; !done; {
+		s := all.Open(c.Key)
 		s.mu.Lock()
 		if done = !s.isRetired; done {
 			s.pending, s.deletion = 0, c.N
@@ -46,10 +47,9 @@ func (g *Gossip) noteQueuedDeletion(c *command) {
 	}
 }
 
-// noteAppliedDeletion is called when the core has accepted or refused the deletion c.
-func (u *upkeep) noteAppliedDeletion(c *command) {
-	all := u.owned.sharesOf(c.Key)
-	if all == nil {
+// NoteAppliedDeletion is called when the core has accepted or refused the deletion c. The receiver may be nil.
+func (all *Shares) NoteAppliedDeletion(c *core.Command) {
+	if !all.owns(c.Key) {
 		return
 	}
 	if s := all.find(c.Key); s != nil {
@@ -104,64 +104,75 @@ func (h *history) thin() {
 	h.steps = slices.Delete(h.steps, best+1, best+2)
 }
 
-// histories holds the history of each live entry of a Tally, until the entry has not been written for
-// Timers.TombstoneTTL. It is owned by the loop.
-type histories struct {
-	loopEnv
-	records  *readindex.Index
-	commands *commands
-	owned    *owned
+// WriterConfig holds the settings and dependencies of a Writer.
+type WriterConfig struct {
+	TombstoneTTL time.Duration // gossip.Timers.TombstoneTTL
+	MaxTTL       time.Duration // the longest TTL that is finite
 
-	byKey    sync.Map // maps a key to its *history; unlike a built-in map, it shrinks
-	sweeping bool     // whether a call to sweep is scheduled
+	Jobs       *jobs.Runner
+	Records    *readindex.Index
+	Shares     *atomic.Pointer[Shares] // holds nil until a Tally is used
+	HasLeft    *atomic.Bool            // whether the node has left the cluster
+	Correction *atomic.Int64           // what the core adds to the wall clock; see core.Core.NewestStamp
 }
 
+// A Writer applies the writes of shares. It holds the history of each live entry of a Tally, until the entry has not been
+// written for TombstoneTTL. Only the event loop may use it.
+type Writer struct {
+	cfg       WriterConfig
+	histories sync.Map // maps a key to its *history; unlike a built-in map, it shrinks
+	sweeping  bool     // whether a call to sweep is scheduled
+}
+
+// NewWriter returns a Writer without histories.
+func NewWriter(cfg WriterConfig) *Writer { return &Writer{cfg: cfg} }
+
 // noteWrite records that the node has raised the count under key from base to total, at the monotonic time now.
-func (hs *histories) noteWrite(key string, base, total uint64, ttl time.Duration, now int64) {
+func (w *Writer) noteWrite(key string, base, total uint64, ttl time.Duration, now int64) {
 	if base == 0 {
-		hs.byKey.Delete(key)
+		w.histories.Delete(key)
 		return
 	}
-	v, _ := hs.byKey.Load(key)
+	v, _ := w.histories.Load(key)
 	h, _ := v.(*history)
 	if h == nil || h.last().count != base { // the application may have overwritten the entry
 		h = &history{steps: []historyStep{{from: math.MinInt64, count: base}}}
-		hs.byKey.Store(key, h)
+		w.histories.Store(key, h)
 	}
 	if len(h.steps) == maxHistorySteps {
 		h.thin()
 	}
 	h.steps, h.ttl = append(h.steps, historyStep{from: now, count: total}), ttl
-	hs.sweepLater()
+	w.sweepLater()
 }
 
-// noteChange is called before rec replaces the record that readers see. If rec is another node's deletion of the entry
+// NoteChange is called before rec replaces the record that readers see. If rec is another node's deletion of the entry
 // of a Tally, noteChange adds the additions that followed the deletion again.
-func (hs *histories) noteChange(rec *core.Record) {
+func (w *Writer) NoteChange(rec *core.Record) {
 	key := rec.Key()
-	all := hs.owned.sharesOf(key)
-	if all == nil || rec.State == wire.Live {
+	all := w.cfg.Shares.Load()
+	if !all.owns(key) || rec.State == wire.Live {
 		return
 	}
-	v, found := hs.byKey.LoadAndDelete(key)
-	if !found || rec.State != wire.Tombstone || readindex.IsOwn(rec) || hs.commands.left.Load() {
+	v, found := w.histories.LoadAndDelete(key)
+	if !found || rec.State != wire.Tombstone || readindex.IsOwn(rec) || w.cfg.HasLeft.Load() {
 		return
 	}
 	// Born does not depend on the clock of the deleting node. It is late by the time that the tombstone has spent in
 	// transit, so an addition that the deleting node had seen never comes back.
-	h, now := v.(*history), hs.now().Mono
+	h, now := v.(*history), w.cfg.Jobs.Now().Mono
 	n := h.addedAfter(rec.Born)
-	if n == 0 || liveCount(hs.records.Get(key), now) != h.last().count {
+	if n == 0 || liveCount(w.cfg.Records.Get(key), now) != h.last().count {
 		return
 	}
-	hs.records.Remove(key) // first, or a reader could count the additions twice
+	w.cfg.Records.Remove(key) // first, or a reader could count the additions twice
 	all.addAgain(strings.Clone(key), n, h.ttl)
 }
 
 // addAgain adds n under key, unless this node has queued a deletion of its own, which removes n too.
-func (all *tallyShares) addAgain(key string, n uint64, ttl time.Duration) {
+func (all *Shares) addAgain(key string, n uint64, ttl time.Duration) {
 	for done := false; !done; {
-		s := all.open(key)
+		s := all.Open(key)
 		s.mu.Lock()
 		wasActive := s.isActive
 		if done = !s.isRetired; done && s.deletion == 0 {
@@ -178,22 +189,22 @@ func (all *tallyShares) addAgain(key string, n uint64, ttl time.Duration) {
 	}
 }
 
-func (hs *histories) sweepLater() {
-	if !hs.sweeping {
-		hs.sweeping = true
-		hs.jobs.After(hs.cfg.Timers.TombstoneTTL, hs.sweep)
+func (w *Writer) sweepLater() {
+	if !w.sweeping {
+		w.sweeping = true
+		w.cfg.Jobs.After(w.cfg.TombstoneTTL, w.sweep)
 	}
 }
 
 // sweep frees the histories of the entries that have been idle for Timers.TombstoneTTL.
-func (hs *histories) sweep() {
-	hs.sweeping = false
-	now := hs.now().Mono
-	for key, h := range hs.byKey.Range {
-		if now-h.(*history).last().from >= int64(hs.cfg.Timers.TombstoneTTL) {
-			hs.byKey.Delete(key)
+func (w *Writer) sweep() {
+	w.sweeping = false
+	now := w.cfg.Jobs.Now().Mono
+	for key, h := range w.histories.Range {
+		if now-h.(*history).last().from >= int64(w.cfg.TombstoneTTL) {
+			w.histories.Delete(key)
 		} else {
-			hs.sweepLater()
+			w.sweepLater()
 		}
 	}
 }
