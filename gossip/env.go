@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
@@ -57,6 +58,15 @@ func (v *env) loggedSelf() nodelog.Peer {
 
 // now returns the current monotonic and wall time.
 func (v *env) now() core.Now { return v.clock.Now() }
+
+// recentPause returns the time that the node has lost to a pause that explains trouble with its peers as of the latest step,
+// or 0 if there is no such pause.
+func (v *env) recentPause() time.Duration {
+	if p := v.stats.pauses.Report(v.clock.LastStep(), v.cfg.Timers.Ping, false); p.IsRecovering {
+		return p.Lost
+	}
+	return 0
+}
 
 // report sends e to the event loop to be logged. If the loop has stopped, it counts e as dropped.
 func (v *env) report(e nodelog.Event) {

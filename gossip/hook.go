@@ -160,6 +160,10 @@ func (h host) Incarnation(id uint64) uint64 {
 	return incarnation
 }
 
+func (h host) Pauses() hook.Pauses {
+	return h.g.stats.pauses.Report(h.g.now().Mono, h.g.cfg.Timers.Ping, !h.g.stopping.Load())
+}
+
 func (h host) IsDeparting(id uint64) bool { return h.g.roster.IsDeparting(id) }
 
 func (h host) Forget(id uint64) error {

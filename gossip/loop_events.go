@@ -44,7 +44,7 @@ func (l *loop) handleEvent(event core.Event) {
 // noteEvent updates the node's status, and sets e.cause.
 func (l *loop) noteEvent(e *coreEvent) {
 	if e.Kind == core.LinkDown && (e.Down == core.Lost || e.Down == core.Silent) {
-		l.pauses.linkLost()
+		l.pauses.LinkLost()
 	}
 	l.lag.noteEvent(e)
 	switch k := e.link; e.Kind {

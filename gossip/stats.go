@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/node/pauses"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -150,7 +151,7 @@ type counters struct {
 	delaySum                                              atomic.Int64
 
 	// These fields are not part of Stats. See the methods of hook.Host with the same names.
-	pauses            pauses
+	pauses            pauses.Record
 	dropsLargePackets atomic.Bool
 }
 

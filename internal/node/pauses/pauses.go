@@ -1,4 +1,5 @@
-package gossip
+// Package pauses detects that a node's process was suspended or short of CPU time.
+package pauses
 
 import (
 	"log/slog"
@@ -24,12 +25,12 @@ const (
 	recoveryPings = 15
 )
 
-// pauses records when the event loop was late, which means that the process was suspended, or did not get the CPU time
+// A Record says when the event loop was late, which means that the process was suspended, or did not get the CPU time
 // that it needed. The two cannot be told apart from within, because CPU contention is a series of short pauses. The
 // record only serves reports; the core extends its timeouts by its own measure.
 //
 // Only the loop writes the fields. All times are monotonic, and in nanoseconds.
-type pauses struct {
+type Record struct {
 	dueAt atomic.Int64 // when the loop should take its next step, or 0 if it has no deadline
 
 	mu          sync.Mutex // guards the fields below against readers
@@ -43,7 +44,7 @@ type pauses struct {
 
 // add records that the loop has been late from the time since until now, and reports whether that makes a pause. Several
 // inputs may have waited through the same delay, which counts once.
-func (p *pauses) add(since, now int64) (isPause bool) {
+func (p *Record) add(since, now int64) (isPause bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	added := now - max(since, p.countedTo)
@@ -66,13 +67,9 @@ func (p *pauses) add(since, now int64) (isPause bool) {
 	return true
 }
 
-func (h host) Pauses() hook.Pauses {
-	return h.g.stats.pauses.report(h.g.now().Mono, h.g.cfg.Timers.Ping, !h.g.stopping.Load())
-}
-
-// report describes the pauses as of now. If isRunning is set, it includes a pause that the loop has not noticed yet, because
+// Report describes the pauses as of now. If isRunning is set, it includes a pause that the loop has not noticed yet, because
 // a reader may be the first goroutine to run when the process resumes.
-func (p *pauses) report(now int64, ping time.Duration, isRunning bool) hook.Pauses {
+func (p *Record) Report(now int64, ping time.Duration, isRunning bool) hook.Pauses {
 	dueAt := p.dueAt.Load()
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -87,52 +84,64 @@ func (p *pauses) report(now int64, ping time.Duration, isRunning bool) hook.Paus
 	return r
 }
 
-// pauseReporter feeds the node's pauses, and logs them. It is owned by the loop.
-type pauseReporter struct {
-	loopEnv
+// Config holds the settings and dependencies of a Detector.
+type Config struct {
+	Ping   time.Duration // gossip.Timers.Ping
+	Record *Record
+	Log    *nodelog.Log
+}
+
+// A Detector adds the node's pauses to a Record, and logs them. Only the event loop may use it.
+type Detector struct {
+	cfg      Config
 	last     core.Now // the time of the previous step
 	jump     int64    // by how much the wall clock last jumped forward, or 0 once that was counted
 	jumpAt   int64    // monotonic time of that jump
 	loggedAt int64    // monotonic time of the last warning, or 0
 }
 
-// beforeStep is called before each step of the core. waited is for how long its input may have been queued.
-func (r *pauseReporter) beforeStep(now core.Now, waited int64) {
+// NewDetector returns a Detector that has seen no steps.
+func NewDetector(cfg Config) *Detector { return &Detector{cfg: cfg} }
+
+// BeforeStep is called before each step of the core. waited is for how long its input may have been queued.
+func (r *Detector) BeforeStep(now core.Now, waited int64) {
 	if jump := now.Wall - r.last.Wall - (now.Mono - r.last.Mono); r.last.Mono != 0 && jump >= int64(pauseDelay) {
 		r.jump, r.jumpAt = jump, now.Mono
 	}
 	r.last = now
-	dueAt := r.stats.pauses.dueAt.Load()
+	dueAt := r.cfg.Record.dueAt.Load()
 	if dueAt == 0 { // the node is starting
 		return
 	}
-	if since := min(dueAt, now.Mono-waited); now.Mono-since >= int64(leastDelay) && r.stats.pauses.add(since, now.Mono) {
+	if since := min(dueAt, now.Mono-waited); now.Mono-since >= int64(leastDelay) && r.cfg.Record.add(since, now.Mono) {
 		r.warn(now.Mono)
 	}
 }
 
-// afterStep is called with the core's next deadline, or with 0 if the core has no deadline.
-func (r *pauseReporter) afterStep(next, now int64) {
+// AfterStep is called with the core's next deadline, or with 0 if the core has no deadline.
+func (r *Detector) AfterStep(next, now int64) {
 	if next != 0 {
 		next = max(next, now) // a deadline that has already passed is not a delay of the loop
 	}
-	storeIfChanged(&r.stats.pauses.dueAt, next)
+	if dueAt := &r.cfg.Record.dueAt; dueAt.Load() != next { // a load is cheaper than a store
+		dueAt.Store(next)
+	}
 }
 
-// linkLost is called when a link has failed. The monotonic clock of a suspended machine may stand still, in which case the
+// LinkLost is called when a link has failed. The monotonic clock of a suspended machine may stand still, in which case the
 // only trace of the pause is a jump of the wall clock. That looks like a correction of the clock, unless the peers have
 // closed their links in the meantime.
-func (r *pauseReporter) linkLost() {
-	now, timeout := r.last.Mono, 3*int64(r.cfg.Timers.Ping)
+func (r *Detector) LinkLost() {
+	now, timeout := r.last.Mono, 3*int64(r.cfg.Ping)
 	if r.jump >= timeout && now-r.jumpAt < 2*timeout {
-		r.stats.pauses.addSuspension(r.jump, now)
+		r.cfg.Record.addSuspension(r.jump, now)
 		r.jump = 0
 		r.warn(now)
 	}
 }
 
 // addSuspension records a pause of the given length that the monotonic clock has missed.
-func (p *pauses) addSuspension(length, now int64) {
+func (p *Record) addSuspension(length, now int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.total, p.windowTotal = p.total+length, p.windowTotal+length
@@ -140,28 +149,19 @@ func (p *pauses) addSuspension(length, now int64) {
 }
 
 // extend records a pause that ended now. The caller must hold p.mu.
-func (p *pauses) extend(length, now int64) {
+func (p *Record) extend(length, now int64) {
 	if now-p.pausedAt >= int64(hook.ProblemTime) {
 		p.lost = 0
 	}
 	p.pausedAt, p.lost = now, p.lost+length
 }
 
-// recentPause returns the time that the node has lost to a pause that explains trouble with its peers as of the latest step,
-// or 0 if there is no such pause.
-func (v *env) recentPause() time.Duration {
-	if p := v.stats.pauses.report(v.clock.LastStep(), v.cfg.Timers.Ping, false); p.IsRecovering {
-		return p.Lost
-	}
-	return 0
-}
-
 // warn logs the pause, at most once in hook.ProblemTime. The log adds its length, as it does to all warnings.
-func (r *pauseReporter) warn(now int64) {
+func (r *Detector) warn(now int64) {
 	if r.loggedAt != 0 && now-r.loggedAt < int64(hook.ProblemTime) {
 		return
 	}
 	r.loggedAt = now
-	r.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "this node was paused or is short of CPU", Unlimited: true,
+	r.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "this node was paused or is short of CPU", Unlimited: true,
 		Args: []any{"hint", "links may close and peers may suspect this node; check for CPU limits, swapping, and a suspended process or machine"}})
 }
