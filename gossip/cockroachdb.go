@@ -16,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
+	"github.com/grapevine-go/grapevine/internal/node/watches"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -155,16 +156,16 @@ func (g *Gossip) RegisterSystemConfigCallback(f func(*SystemConfig)) (unregister
 	if f == nil {
 		return nil, fmt.Errorf("%s: %w: nil function", what, ErrConfig)
 	}
-	p := keymatch.Exact(KeySystemConfig)
-	w := newCallback(g, p, "system config callback", func(rec *core.Record) {
+	call := func(rec *core.Record) {
 		cfg, _ := decodeSystemConfig([]byte(rec.Value())) // cannot fail: the value was validated on arrival
 		f(cfg)
-	})
-	w.isSystemConfig = true
-	if err := g.register(w, KeySystemConfig); err != nil {
+	}
+	w, err := g.register(watches.Options{Patterns: []keymatch.Pattern{keymatch.Exact(KeySystemConfig)},
+		Name: "system config callback", Sync: true, Callback: call, IsSystemConfig: true}, KeySystemConfig)
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", what, err)
 	}
-	return w.release, nil
+	return w.Release, nil
 }
 
 // GetNodeID returns this node's ID, or 0 if it does not have one yet.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
+	"github.com/grapevine-go/grapevine/internal/node/watches"
 )
 
 // This file holds the deprecated methods for writing, reading and watching entries. Released programs call them, so
@@ -103,14 +104,14 @@ func (k Key[T]) watch(
 	if err == nil {
 		err = k.check(g)
 	}
-	var w *watch
+	var w *watches.Watch
 	if err == nil {
 		w, err = g.watchPattern(p, text, opts)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("watch %s: %w", quoted(text), err)
 	}
-	return k.decodeEvents(iterate(ctx, w, w.tryNext)), nil
+	return k.decodeEvents(g.events(ctx, w)), nil
 }
 
 // AddInfoAt is [Gossip.Put] with a TTL, [WriteOptions.NoWait] and a [WriteOptions.Version], which must not be zero.

@@ -23,8 +23,6 @@ type env struct {
 	inbox  *inbox
 	stats  counters
 
-	eventsQueued atomic.Int64 // see Status.CallbacksPending
-
 	allowsPlaintext bool // see transport.PlaintextAllower
 
 	nodeID        atomic.Uint64

@@ -20,6 +20,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/roster"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/node/watches"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -57,13 +58,14 @@ type Gossip struct {
 	missing    []*gossippb.NodeDescriptor  // members from the previous run that have not rejoined
 
 	unreachable  sync.Map // maps the NodeID of each member that cannot be dialed to the failed Attempt
-	watches      sync.Map // the set of active callbacks and watches, keyed by *watch
+	watches      sync.Map // the set of active callbacks and watches, keyed by *watches.Watch
 	jsonDecoders sync.Map // maps a key name to the decodeFunc registered by Key.ShowAsJSON
 	warned       sync.Map // the set of kinds for which warnOnce has logged a warning
 
 	nodeHook // gives the extensions access to the node; see package hook
 	callPort *callport.Port
 
+	watching   watches.Config
 	usageCache usageCache
 	owned      owned
 
@@ -159,6 +161,9 @@ func New(cfg Config) (*Gossip, error) {
 	g.commands.allowance.usage = core.Usage{Limit: cfg.Limits.Bytes, Quota: cfg.Limits.WriterBytes}
 	g.roster = roster.New(roster.Config{Clock: &g.clock, Records: g.records, Self: g.nodeID.Load,
 		CameWhileJoining: g.cameWhileJoining})
+	g.watching = watches.Config{Clock: &g.clock, Counters: &g.stats.watches, Stopping: &g.stopping, Stopped: g.stopped,
+		Post: g.inbox.call, Report: g.report, Gate: g.gate,
+		Unregister: func(w *watches.Watch) { g.inbox.put(message{kind: inUnregister, body: w}) }}
 	g.clock.Times, _ = cfg.Clock.(simhook.Times)
 	g.initHook() // reads the clock
 	g.tracer, _ = cfg.Clock.(simhook.Tracer)

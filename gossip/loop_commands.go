@@ -234,21 +234,6 @@ func withoutAbandoned(all []*command) []*command {
 	return slices.DeleteFunc(all, func(c *command) bool { return c.abandoned.Load() })
 }
 
-// A syncCall is a Sync call that the core has processed, but that is still waiting for callbacks and watches.
-type syncCall struct {
-	c         *command
-	calls     pendingCalls
-	remaining int // number of callbacks and watches that still have earlier events to handle
-}
-
-// finish records that one callback or watch has handled all events that preceded the Sync call. When none remain,
-// it completes the Sync call.
-func (s *syncCall) finish() {
-	if s.remaining--; s.remaining == 0 {
-		s.calls.replyAll([]*command{s.c}, response{})
-	}
-}
-
 // enqueue queues the command c for the event loop, and never blocks. If c is a write, local reads see it
 // immediately, unless the application supplied its timestamp as a version.
 func (g *Gossip) enqueue(c *command) error {

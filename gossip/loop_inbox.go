@@ -18,8 +18,8 @@ const (
 
 	// The remaining kinds come from the application. They are handled in the order in which they were queued.
 	inCommand    // process the *command in body
-	inRegister   // register the *watch in body
-	inUnregister // unregister the *watch in body
+	inRegister   // register the *watches.Watch in body
+	inUnregister // unregister the *watches.Watch in body
 	inStop       // the context passed to Run is done
 	inDrain      // all writes are processed; wait for the peers to confirm them
 )

@@ -44,7 +44,7 @@ func TestSyncSkipsIdleConsumers(t *testing.T) {
 		synced := make(chan error, 1)
 		go func() { synced <- g.Sync(t.Context()) }()
 		synctest.Wait()
-		if n := queryLoop(g, "", func(l *loop) int { return len(l.subscriptions.unsettled) }); n != 1 || len(synced) != 0 {
+		if n := queryLoop(g, "", func(l *loop) int { return l.subscriptions.Unsettled() }); n != 1 || len(synced) != 0 {
 			t.Errorf("Sync visits %d callbacks and has returned %d times, want it to wait for one", n, len(synced))
 		}
 		close(proceed)

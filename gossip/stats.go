@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/node/pauses"
+	"github.com/grapevine-go/grapevine/internal/node/watches"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -141,8 +142,8 @@ type counters struct {
 	dials, dialsFailed, accepts, acceptsDropped           atomic.Uint64
 	redirected, redirectedUs                              atomic.Uint64
 	refused, refusedUs                                    refusals
-	callbacks, callbacksCoalesced, callbackPanics         atomic.Uint64
-	watchDropped, writesLimited                           atomic.Uint64
+	watches                                               watches.Counters
+	writesLimited                                         atomic.Uint64
 	badSystemConfigs                                      atomic.Uint64
 	commandsDropped, eventsDropped                        atomic.Uint64
 	clocksAhead, limitHits, resolverErrors, storeErrors   atomic.Uint64
@@ -191,10 +192,10 @@ func (c *counters) load() Stats {
 		RedirectedUs:       c.redirectedUs.Load(),
 		Refused:            c.refused.load(),
 		RefusedUs:          c.refusedUs.load(),
-		Callbacks:          c.callbacks.Load(),
-		CallbacksCoalesced: c.callbacksCoalesced.Load(),
-		CallbackPanics:     c.callbackPanics.Load(),
-		WatchDropped:       c.watchDropped.Load(),
+		Callbacks:          c.watches.Calls.Load(),
+		CallbacksCoalesced: c.watches.Coalesced.Load(),
+		CallbackPanics:     c.watches.Panics.Load(),
+		WatchDropped:       c.watches.Dropped.Load(),
 		BadSystemConfigs:   c.badSystemConfigs.Load(),
 		CommandsDropped:    c.commandsDropped.Load(),
 		EventsDropped:      c.eventsDropped.Load(),

@@ -195,7 +195,7 @@ func (g *Gossip) Status() Status {
 	if s.running {
 		status.CaughtUp, status.Lag, status.Withheld = s.caughtUp, s.lag, int(g.withheld.Load())
 		status.AddressError = s.addressError
-		status.CallbacksPending = int(g.eventsQueued.Load())
+		status.CallbacksPending = int(g.stats.watches.Queued.Load())
 		expired := s.sentinel && !readindex.IsLive(g.records.Get(KeySentinel), g.now().Mono)
 		status.Partitioned = expired || !s.hasLink() && (s.hasOthers || g.cfg.DialOnly)
 		status.Ready = s.incarnation != 0 && !status.Partitioned && !g.commands.left.Load()

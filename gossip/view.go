@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/announce"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/watches"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
@@ -328,7 +329,7 @@ func (v *View[T]) Changes(ctx context.Context) (iter.Seq[[]string], error) {
 	if err != nil {
 		return nil, fmt.Errorf("watch changes of %s: %w", quoted(v.key.name), err)
 	}
-	return iterate(ctx, c.watch, c.next), nil
+	return watches.Iterate(ctx, c.watch, c.next), nil
 }
 
 // trackChanges registers a watch for everything that can change the View.
@@ -340,12 +341,13 @@ func (v *View[T]) trackChanges() (*viewChanges[T], error) {
 	// With SkipGone, also watch writes that leave the value unchanged, because they can make a hidden entry visible
 	// again. Such a write may come from a node that has restarted, or may show that a node suspected of failure is
 	// alive.
-	w := newWatch(v.g, prefixes[0], WatchOptions{Mark: true, Redundant: v.opts.SkipGone})
-	w.wantsOriginChanges, w.wantsHidden = v.opts.SkipGone, v.seesHidden()
+	opts := watches.Options{Name: "watch " + quoted(prefixes[0]), Mark: true, Redundant: v.opts.SkipGone,
+		OriginChanges: v.opts.SkipGone, Hidden: v.seesHidden()}
 	for _, prefix := range prefixes {
-		w.patterns = append(w.patterns, keymatch.Prefix(prefix))
+		opts.Patterns = append(opts.Patterns, keymatch.Prefix(prefix))
 	}
-	if err := v.g.register(w, prefixes[0]); err != nil {
+	w, err := v.g.register(opts, prefixes[0])
+	if err != nil {
 		return nil, err
 	}
 	return &viewChanges[T]{view: v, watch: w,
@@ -356,7 +358,7 @@ func (v *View[T]) trackChanges() (*viewChanges[T], error) {
 // viewChanges holds the state of one call to View.Changes.
 type viewChanges[T any] struct {
 	view     *View[T]
-	watch    *watch              // watches the View's keys and, with SkipGone, descriptors and suspicions
+	watch    *watches.Watch      // watches the View's keys and, with SkipGone, descriptors and suspicions
 	changed  map[string]struct{} // suffixes to report in the next batch
 	excluded map[string]struct{} // suffixes that SkipGone excluded when they were last reported
 	begun    bool                // the first batch has been delivered
@@ -373,7 +375,7 @@ type viewChanges[T any] struct {
 
 // next returns the next batch of changed suffixes, or false if no batch is ready. It does not block.
 func (c *viewChanges[T]) next() (suffixes []string, ok bool) {
-	batch, _ := c.watch.tryBatch()
+	batch, _ := c.view.g.takeBatch(c.watch)
 	for _, e := range batch {
 		if suffix, ok := c.view.key.Suffix(e.Key); ok {
 			if _, wasExcluded := c.excluded[suffix]; e.Kind != Refreshed || wasExcluded != c.excludes(suffix) {
@@ -389,7 +391,7 @@ func (c *viewChanges[T]) next() (suffixes []string, ok bool) {
 	if c.view.opts.SkipGone {
 		c.checkOwners()
 	}
-	if !c.watch.isMarked || c.begun && len(c.changed) == 0 {
+	if !c.watch.IsMarked() || c.begun && len(c.changed) == 0 {
 		return nil, false
 	}
 	c.begun = true
@@ -444,6 +446,6 @@ func (c *viewChanges[T]) checkOwners() {
 		c.stopTimer = nil
 	}
 	if next < math.MaxInt64 {
-		c.stopTimer = g.cfg.Clock.AfterFunc(time.Duration(next-now.Mono), c.watch.signal).Stop
+		c.stopTimer = g.cfg.Clock.AfterFunc(time.Duration(next-now.Mono), c.watch.Signal).Stop
 	}
 }

@@ -35,7 +35,7 @@ func (v *View[T]) Version() uint64 {
 	s.blind = s.changes == nil || v.g.stopping.Load() || v.hasPendingWrite()
 	if c := s.changes; c != nil {
 		select {
-		case <-c.watch.wake:
+		case <-c.watch.Woken():
 			for _, more := c.next(); more; _, more = c.next() {
 				changed = true
 			}

@@ -5,37 +5,15 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"log/slog"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/watches"
 )
-
-// A watch is one subscription to changes, created by Watch or RegisterCallback.
-type watch struct {
-	watchQueue
-	patterns       []keymatch.Pattern // the watch receives keys that match any of these
-	name           string             // identifies the watch in logs and goroutine names
-	ticket         string             // orders watches with the same name in a simulation
-	isUnregistered atomic.Bool
-
-	// wantsOriginChanges makes the watch also report an entry whose value is unchanged but whose writer may have
-	// changed, as when an entry restored from the Store is replaced by the cluster's copy.
-	wantsOriginChanges bool
-
-	wantsHidden bool // whether the watch also reports each change of a hidden, announced entry, as Expired
-
-	unsettledAt int // 1 plus the index in subscriptions.unsettled, or 0; accessed only by the event loop
-
-	// The remaining fields are used only for callbacks. A callback runs on a worker goroutine, which exits when the
-	// queue is empty.
-	isSystemConfig bool   // the callback receives the last valid system config, even if deleted or expired
-	isBusy         bool   // a worker is running; accessed only by the event loop
-	isCalling      bool   // the callback is executing; accessed only by the worker
-	onWorkerExit   func() // called on the event loop each time a worker exits
-}
 
 // Watch returns an iterator over changes to the entries whose keys match pattern. It first replays the existing
 // entries in key order, with [Event.Replay] set, and then yields changes as they happen. Changes to the same key
@@ -65,7 +43,7 @@ func (g *Gossip) Watch(ctx context.Context, pattern string, opts *WatchOptions) 
 	if err != nil {
 		return nil, fmt.Errorf("watch %s: %w", quoted(pattern), err)
 	}
-	return iterate(ctx, w, w.tryNext), nil
+	return g.events(ctx, w), nil
 }
 
 // WatchBatches is like [Gossip.Watch], but yields all queued events as one slice. The first batch is the replay,
@@ -76,15 +54,19 @@ func (g *Gossip) Watch(ctx context.Context, pattern string, opts *WatchOptions) 
 func (g *Gossip) WatchBatches(
 	ctx context.Context, pattern string, opts *WatchOptions,
 ) (iter.Seq[[]Event], error) {
-	w, err := g.watch(pattern, opts)
+	var marked WatchOptions
+	if opts != nil {
+		marked = *opts
+	}
+	marked.Mark = true // the Replayed event marks the end of the first batch
+	w, err := g.watch(pattern, &marked)
 	if err != nil {
 		return nil, fmt.Errorf("watch %s: %w", quoted(pattern), err)
 	}
-	w.opts.Mark = true // the Replayed event marks the end of the first batch
-	return iterate(ctx, w, w.tryBatch), nil
+	return watches.Iterate(ctx, w, func() ([]Event, bool) { return g.takeBatch(w) }), nil
 }
 
-func (g *Gossip) watch(text string, options *WatchOptions) (*watch, error) {
+func (g *Gossip) watch(text string, options *WatchOptions) (*watches.Watch, error) {
 	opts, err := options.check()
 	if err != nil {
 		return nil, err
@@ -99,88 +81,60 @@ func (g *Gossip) watch(text string, options *WatchOptions) (*watch, error) {
 }
 
 // watchPattern creates and registers a watch for the keys that match p.
-func (g *Gossip) watchPattern(p keymatch.Pattern, text string, opts WatchOptions) (*watch, error) {
-	w := newWatch(g, text, opts, p)
-	if err := g.register(w, text); err != nil {
-		return nil, err
-	}
-	return w, nil
+func (g *Gossip) watchPattern(p keymatch.Pattern, text string, opts WatchOptions) (*watches.Watch, error) {
+	return g.register(watches.Options{Patterns: []keymatch.Pattern{p}, Name: "watch " + quoted(text),
+		Redundant: opts.Redundant, Every: opts.Every, Buffer: opts.Buffer, SkipOwn: opts.SkipOwn, Mark: opts.Mark,
+		Sync: opts.Sync}, text)
 }
 
-// newWatch returns a new watch. It receives no events until it is passed to register.
-func newWatch(g *Gossip, text string, opts WatchOptions, p ...keymatch.Pattern) *watch {
-	return &watch{patterns: p, name: "watch " + quoted(text), ticket: g.ticket(),
-		watchQueue: watchQueue{env: &g.env, opts: opts, wake: make(chan struct{}, 1)}}
-}
-
-// register queues a command that adds w to the event loop's subscriptions. The second argument is the watched key
-// or pattern, which is used only to label the command in a simulation.
-func (g *Gossip) register(w *watch, what string) error {
+// register creates a watch, and queues a command that adds it to the event loop's subscriptions. The second argument is
+// the watched key or pattern, which is used only to label the command in a simulation.
+func (g *Gossip) register(opts watches.Options, what string) (*watches.Watch, error) {
+	opts.Ticket = g.ticket()
+	w, name := watches.New(&g.watching, opts), "register"+opts.Ticket
 	q := &g.commands
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	switch {
 	case q.closed:
-		return ErrStopped
+		return nil, ErrStopped
 	case q.count >= g.cfg.Limits.Commands:
-		return fmt.Errorf("%w: %d calls are queued (Limits.Commands)", ErrLimit, q.count)
+		return nil, fmt.Errorf("%w: %d calls are queued (Limits.Commands)", ErrLimit, q.count)
 	}
 	q.count++
-	g.post("register"+w.ticket, what, "", func() { g.inbox.put(message{kind: inRegister, body: w}) })
-	return nil
+	g.post(name, what, "", func() { g.inbox.put(message{kind: inRegister, body: w}) })
+	return w, nil
 }
 
-// release unregisters w and frees its queue. It is idempotent.
-func (w *watch) release() {
-	if w.isUnregistered.Swap(true) {
-		return
-	}
-	w.mu.Lock()
-	w.isReleased = true
-	w.replay, w.live = eventQueue{}, eventQueue{}
-	w.unlock()
-	w.inbox.put(message{kind: inUnregister, body: w})
+// events returns a single-use iterator over the events of w.
+func (g *Gossip) events(ctx context.Context, w *watches.Watch) iter.Seq[Event] {
+	return watches.Iterate(ctx, w, func() (e Event, ok bool) {
+		item, ok := w.Take()
+		if ok {
+			e = g.makeEvent(item)
+		}
+		return e, ok
+	})
 }
 
-// iterate returns a single-use iterator that gets its values by calling the non-blocking function "try". It
-// releases w when the iteration stops or ctx is done.
-func iterate[E any](ctx context.Context, w *watch, try func() (E, bool)) iter.Seq[E] {
-	stop := context.AfterFunc(ctx, w.release)
-	var begun atomic.Bool
-	return func(yield func(E) bool) {
-		if begun.Swap(true) {
-			return
-		}
-		defer func() {
-			stop()
-			w.release()
-		}()
-		for {
-			e, ok := next(ctx, w, try)
-			if !ok || !yield(e) {
-				return
-			}
-		}
-	}
+// takeBatch returns all queued events of w without blocking.
+func (g *Gossip) takeBatch(w *watches.Watch) (batch []Event, ok bool) {
+	ok = w.TakeBatch(func(item watches.Item) { batch = append(batch, g.makeEvent(item)) })
+	return batch, ok
 }
 
-// next calls the non-blocking function "try" each time w is woken, until that function returns a value. It returns
-// false if ctx is done or the node is stopping.
-func next[E any](ctx context.Context, w *watch, try func() (E, bool)) (e E, ok bool) {
-	for {
-		if ctx.Err() != nil || w.stopping.Load() {
-			return e, false
-		}
-		if e, ok = try(); ok {
-			return e, true
-		}
-		select {
-		case <-w.wake:
-		case <-ctx.Done():
-		case <-w.stopped:
-		}
-		w.gate(w.name + w.ticket)
+// makeEvent returns the public form of an event.
+func (g *Gossip) makeEvent(item watches.Item) Event {
+	rec := item.Record
+	if rec == nil {
+		return Event{Kind: Replayed}
 	}
+	e := Event{Kind: eventKinds[item.Kind], Replay: item.Replay, Dropped: item.Dropped, Key: rec.Key(),
+		Info: g.makeInfo(rec, g.now())}
+	if i := &e.Info; e.Kind.gone() {
+		*i = Info{Stamp: i.Stamp, Hops: i.Hops, NodeID: i.NodeID, Age: i.Age, Own: i.Own}
+	}
+	return e
 }
 
 // WaitFor blocks until key has an entry that satisfies predicate, and returns that entry. A nil predicate accepts
@@ -209,7 +163,7 @@ func (g *Gossip) WaitFor(ctx context.Context, key string, predicate func(Info) b
 	if err != nil {
 		return fail(err)
 	}
-	for e := range iterate(ctx, w, w.tryNext) {
+	for e := range g.events(ctx, w) {
 		if !e.Kind.gone() && predicate(e.Info) {
 			return e.Info, nil
 		}
@@ -228,17 +182,12 @@ func (g *Gossip) registerCallback(pattern string, method func(*core.Record)) (un
 	if err != nil {
 		return nil, fmt.Errorf("register callback: %w: %w", ErrConfig, err)
 	}
-	w := newCallback(g, p, "callback "+quoted(pattern), method)
-	if err := g.register(w, pattern); err != nil {
+	w, err := g.register(watches.Options{Patterns: []keymatch.Pattern{p}, Name: "callback " + quoted(pattern), Sync: true,
+		Callback: method}, pattern)
+	if err != nil {
 		return nil, fmt.Errorf("register callback %s: %w", quoted(pattern), err)
 	}
-	return w.release, nil
-}
-
-func newCallback(g *Gossip, p keymatch.Pattern, name string, method func(*core.Record)) *watch {
-	w := newWatch(g, "", WatchOptions{Sync: true}, p)
-	w.name, w.callback = name, method
-	return w
+	return w.Release, nil
 }
 
 // A CallbackStatus reports how far a callback or watch lags behind the node.
@@ -260,8 +209,8 @@ func (g *Gossip) Callbacks() (all []CallbackStatus) {
 	all = []CallbackStatus{}
 	now := g.now().Mono
 	for w := range g.watches.Range {
-		s := CallbackStatus{Name: w.(*watch).name}
-		if since := w.(*watch).waitingSince(); since != 0 {
+		s := CallbackStatus{Name: w.(*watches.Watch).Name()}
+		if since := w.(*watches.Watch).WaitingSince(); since != 0 {
 			s.Behind = max(0, time.Duration(now-since))
 		}
 		all = append(all, s)
@@ -270,4 +219,21 @@ func (g *Gossip) Callbacks() (all []CallbackStatus) {
 		return cmp.Or(cmp.Compare(b.Behind, a.Behind), cmp.Compare(a.Name, b.Name))
 	})
 	return all
+}
+
+// systemConfig handles a new value under KeySystemConfig. The value is decoded on the loop so that no update is
+// skipped and the last valid config is always retained. Limits.Value bounds the time that decoding takes.
+func (l *loop) systemConfig(rec *core.Record) {
+	if last := l.g.system.Load(); last != nil && last.Value() == rec.Value() {
+		return
+	}
+	if _, err := decodeSystemConfig([]byte(rec.Value())); err != nil {
+		l.stats.badSystemConfigs.Add(1)
+		writer := Peer{NodeID: l.writerOf(rec), Name: l.g.NodeName(l.writerOf(rec))}
+		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "ignored an invalid system config",
+			Peer: writer.logged(), AboutSelf: writer.NodeID == l.self(), Key: rec.Key(), Err: err})
+		return
+	}
+	l.g.system.Store(rec)
+	l.subscriptions.NotifySystemConfig(rec)
 }

@@ -45,7 +45,7 @@ func TestLogNamesSource(t *testing.T) {
 		for text, file := range map[string]string{
 			"node started":                  "run.go",
 			"link up":                       "log_core_events.go",
-			"callback panicked":             "watch_dispatch.go",
+			"callback panicked":             "dispatch.go",
 			"resolver failed":               "resolve.go", // most of these are delayed by rate limiting
 			"failed to close the transport": "run.go",     // logged after the event loop has stopped
 		} {

@@ -1,4 +1,4 @@
-package gossip
+package watches
 
 import (
 	"cmp"
@@ -13,21 +13,18 @@ import (
 // A watchQueue buffers events between the loop, which produces them, and the consumer of one watch or callback.
 //
 // The consumer first receives the replay, which has the entries that existed when the watch began, and then the
-// live changes. Unless WatchOptions.Every is set, changes of the same key are merged, so the queue is bounded by
+// live changes. Unless Options.Every is set, changes of the same key are merged, so the queue is bounded by
 // the number of keys however slow the consumer is.
 //
 // A Sync call queues a barrier, and completes when the consumer has handled every event before the barrier.
 type watchQueue struct {
-	*env
-	opts WatchOptions
-	// callback receives each new value, but no deletions or expirations. It is nil for a watch, whose consumer
-	// iterates over the events.
-	callback func(*core.Record)
-	wake     chan struct{} // signaled when an event may be available
-	syncs    []*syncCall   // Sync calls that are waiting for this consumer; owned by the loop
+	cfg   *Config
+	opts  Options
+	wake  chan struct{} // signaled when an event may be available
+	syncs []*syncCall   // Sync calls that are waiting for this consumer; owned by the loop
 
 	mu         sync.Mutex  // guards the fields below; release it with the method unlock
-	isMarked   bool        // whether the Replayed event was delivered; written only by the consumer
+	isMarked   bool        // whether the mark of Options.Mark was delivered; written only by the consumer
 	isHandling bool        // whether the consumer has taken an event and not yet asked for the next
 	current    queuedEvent // the event that the consumer is handling
 	barriers   []*syncCall // Sync calls that complete once the consumer finishes its current batch
@@ -36,11 +33,11 @@ type watchQueue struct {
 	replay     eventQueue
 	live       eventQueue
 	dropped    uint64
-	counted    int // the number of this queue's events in env.eventsQueued
+	counted    int // the number of this queue's events in Counters.Queued
 }
 
-// signal wakes the consumer if it is waiting. It never blocks.
-func (w *watchQueue) signal() {
+// Signal wakes the consumer if it is waiting. It never blocks.
+func (w *watchQueue) Signal() {
 	select {
 	case w.wake <- struct{}{}:
 	default:
@@ -56,18 +53,17 @@ func (w *watchQueue) acknowledge() {
 	w.barriers = nil
 }
 
-// pop removes and returns the next event, and sets e.Dropped to the number of events that were dropped before it.
-// The caller must hold w.mu.
+// pop removes and returns the next event. The caller must hold w.mu.
 //
 // With SkipOwn, local writes are skipped here rather than when they are queued. They have to be queued so that they
 // supersede older events of the same key, which the consumer must no longer receive.
-func (w *watchQueue) pop(e *Event) (n queuedEvent, ok bool) {
+func (w *watchQueue) pop() (Item, bool) {
 	for w.ready {
 		q := &w.replay
 		next := q.first()
 		if next == nil && w.opts.Mark && !w.isMarked {
 			w.isMarked, w.isHandling = true, true
-			return queuedEvent{kind: Replayed}, true
+			return Item{}, true
 		}
 		if next == nil {
 			q = &w.live
@@ -76,7 +72,7 @@ func (w *watchQueue) pop(e *Event) (n queuedEvent, ok bool) {
 		if next == nil {
 			break
 		}
-		n = *next
+		n := *next
 		q.remove(next)
 		switch {
 		case n.sync != nil && w.isHandling: // the barrier must wait until the current batch is handled
@@ -85,13 +81,14 @@ func (w *watchQueue) pop(e *Event) (n queuedEvent, ok bool) {
 			w.syncReached(n.sync)
 		case !w.skips(&n):
 			w.isHandling, w.current = true, n
+			e := Item{Change: core.Change{Kind: n.kind, Record: n.rec}, Replay: n.replay}
 			if !n.replay {
 				e.Dropped, w.dropped = w.dropped, 0
 			}
-			return n, true
+			return e, true
 		}
 	}
-	return queuedEvent{}, false
+	return Item{}, false
 }
 
 func (w *watchQueue) skips(n *queuedEvent) bool { return w.opts.SkipOwn && readindex.IsOwn(n.rec) }
@@ -100,19 +97,19 @@ func (w *watchQueue) skips(n *queuedEvent) bool { return w.opts.SkipOwn && readi
 func (w *watchQueue) isPending() bool { return w.isHandling || w.replay.size+w.live.size > 0 }
 
 // await queues a marker (a barrier) that holds up the Sync call s until the consumer has handled all earlier
-// events. It does nothing if the consumer is idle or WatchOptions.Sync is not set. It also drops Sync calls whose
+// events. It does nothing if the consumer is idle or Options.Sync is not set. It also drops Sync calls whose
 // callers have given up, so that they do not accumulate behind a stuck consumer.
 //
 // The result is true if no later Sync call can have to wait for the consumer, unless another event is queued.
 func (w *watchQueue) await(s *syncCall) (isSettled bool) {
-	w.syncs = slices.DeleteFunc(w.syncs, func(old *syncCall) bool { return old.c.abandoned.Load() })
+	w.syncs = slices.DeleteFunc(w.syncs, func(old *syncCall) bool { return old.abandoned.Load() })
 	w.mu.Lock()
 	defer w.unlock()
 	if !w.opts.Sync || w.isReleased || w.ready && !w.isPending() {
 		return !w.opts.Mark || w.isMarked
 	}
 	for i := len(w.live.events) - 1; i >= 0 && w.live.size > 0 && w.live.events[i].rec == nil; i-- {
-		if e := &w.live.events[i]; e.sync != nil && e.sync.c.abandoned.Load() {
+		if e := &w.live.events[i]; e.sync != nil && e.sync.abandoned.Load() {
 			w.live.remove(e)
 		}
 	}
@@ -123,7 +120,7 @@ func (w *watchQueue) await(s *syncCall) (isSettled bool) {
 }
 
 // syncReached tells the loop that the consumer has handled all events before the barrier of s.
-func (w *watchQueue) syncReached(s *syncCall) { w.inbox.call(func() { w.finishSyncs(s) }) }
+func (w *watchQueue) syncReached(s *syncCall) { w.cfg.Post(func() { w.finishSyncs(s) }) }
 
 // finishSyncs releases the Sync call s from waiting for this consumer, or all Sync calls if s is nil. It runs on
 // the loop.
@@ -139,35 +136,35 @@ func (w *watchQueue) finishSyncs(s *syncCall) {
 
 // push queues a change for the consumer.
 func (w *watchQueue) push(c core.Change) {
-	n := queuedEvent{rec: c.Record, kind: eventKinds[c.Kind], at: w.clock.LastStep(),
-		consumerHasKey: c.Kind != core.Added && w.callback == nil}
+	n := queuedEvent{rec: c.Record, kind: c.Kind, at: w.cfg.Clock.LastStep(),
+		consumerHasKey: c.Kind != core.Added && w.opts.Callback == nil}
 	w.mu.Lock()
 	if !w.isReleased {
 		w.enqueue(n)
 	}
 	w.unlock()
-	if w.callback == nil {
-		w.signal()
+	if w.opts.Callback == nil {
+		w.Signal()
 	}
 }
 
 // enqueue appends n to the queue, or merges it into a queued event of the same key. The caller must hold w.mu.
 func (w *watchQueue) enqueue(n queuedEvent) {
 	if w.opts.Every {
-		if n.kind == Refreshed && !w.opts.Redundant || w.skips(&n) {
+		if n.kind == core.Refreshed && !w.opts.Redundant || w.skips(&n) {
 			return
 		}
 		w.live.push(n)
 		for w.live.size-w.live.barriers > w.opts.Buffer {
 			w.live.remove(w.live.oldest())
 			w.dropped++
-			w.stats.watchDropped.Add(1)
+			w.cfg.Counters.Dropped.Add(1)
 		}
 		return
 	}
 	// Look for a queued event of the same key to merge with. The search is unnecessary for an Added event sent to a
 	// callback: the key had no entry before, and a callback's queue keeps no events for deleted or expired keys.
-	if w.callback == nil || !w.ready || n.kind != Added {
+	if w.opts.Callback == nil || !w.ready || n.kind != core.Added {
 		for _, q := range [...]*eventQueue{&w.live, &w.replay} {
 			if p := q.find(n.rec.Key()); p != nil {
 				w.merge(q, p, &n)
@@ -175,7 +172,7 @@ func (w *watchQueue) enqueue(n queuedEvent) {
 			}
 		}
 	}
-	if n.kind == Refreshed && !w.opts.Redundant || w.callback != nil && w.ready && n.kind.gone() {
+	if n.kind == core.Refreshed && !w.opts.Redundant || w.opts.Callback != nil && w.ready && isGone(n.kind) {
 		return
 	}
 	w.live.push(n)
@@ -184,21 +181,21 @@ func (w *watchQueue) enqueue(n queuedEvent) {
 // merge folds the newer event n into p, an event of the same key in q. The resulting kind describes the change
 // relative to what the consumer last saw. The caller must hold w.mu.
 func (w *watchQueue) merge(q *eventQueue, p, n *queuedEvent) {
-	if w.callback != nil && !n.kind.gone() {
-		w.stats.callbacksCoalesced.Add(1)
+	if w.opts.Callback != nil && !isGone(n.kind) {
+		w.cfg.Counters.Coalesced.Add(1)
 	}
 	q.update(p, n.rec)
 	switch {
-	case n.kind.gone() && !p.consumerHasKey && w.ready:
+	case isGone(n.kind) && !p.consumerHasKey && w.ready:
 		q.remove(p)
-	case n.kind.gone():
+	case isGone(n.kind):
 		// Keep the deletion or expiry in the queue. Even if the consumer has not seen the key, the existing entries
 		// that are still being collected for it may include an older value, which this event has to cancel.
 		p.kind = n.kind
 	case !p.consumerHasKey:
-		p.kind = Added
-	case n.kind != Refreshed || p.kind != Refreshed:
-		p.kind = Updated
+		p.kind = core.Added
+	case n.kind != core.Refreshed || p.kind != core.Refreshed:
+		p.kind = core.Updated
 	}
 }
 
@@ -207,7 +204,7 @@ func (w *watchQueue) merge(q *eventQueue, p, n *queuedEvent) {
 func newReplay(recs []*core.Record, began int64) eventQueue {
 	q := eventQueue{events: make([]queuedEvent, len(recs)), size: len(recs)}
 	for i, rec := range recs {
-		q.events[i] = queuedEvent{rec: rec, kind: Added, replay: true, at: began}
+		q.events[i] = queuedEvent{rec: rec, kind: core.Added, replay: true, at: began}
 	}
 	q.find("") // a dummy lookup builds the index q.byKey here, rather than later on the event loop
 	return q
@@ -218,12 +215,12 @@ func newReplay(recs []*core.Record, began int64) eventQueue {
 // addReplay reconciles the two, so that the consumer sees no duplicates and never goes back to an older value.
 func (w *watchQueue) addReplay(replay eventQueue) {
 	w.mu.Lock()
-	defer w.signal()
+	defer w.Signal()
 	defer w.unlock()
 	if w.isReleased {
 		return
 	}
-	// The map "begun" is needed only with WatchOptions.Every. It holds the keys whose first change to deliver has been
+	// The map "begun" is needed only with Options.Every. It holds the keys whose first change to deliver has been
 	// found. Later changes of those keys are delivered unmodified.
 	begun := map[string]bool{}
 	for i := 0; i < len(w.live.events); i++ { // removing the last event empties the slice
@@ -233,16 +230,16 @@ func (w *watchQueue) addReplay(replay eventQueue) {
 		}
 		t := replay.find(n.rec.Key())
 		switch {
-		case t == nil && n.kind.gone():
+		case t == nil && isGone(n.kind):
 			w.live.remove(n)
 		case t == nil:
-			n.kind, n.consumerHasKey = Added, false
+			n.kind, n.consumerHasKey = core.Added, false
 			begun[n.rec.Key()] = w.opts.Every
 		case !n.isNewer(t.rec):
 			w.live.remove(n)
 		case w.opts.Every:
 			begun[n.rec.Key()] = true // an announced entry can expire and then return with the same record
-		case n.kind.gone():
+		case isGone(n.kind):
 			replay.remove(t)
 			w.live.remove(n)
 		default:
@@ -253,59 +250,40 @@ func (w *watchQueue) addReplay(replay eventQueue) {
 	w.replay, w.ready = replay, true
 }
 
-// take acknowledges the previous event and returns the next one, if any.
-func (w *watchQueue) take(e *Event) (n queuedEvent, ok bool) {
+// Take acknowledges the previous event and returns the next one, if any.
+func (w *watchQueue) Take() (Item, bool) {
 	w.mu.Lock()
 	defer w.unlock()
 	w.acknowledge()
-	return w.pop(e)
+	return w.pop()
 }
 
-func (w *watchQueue) tryNext() (e Event, ok bool) {
-	n, ok := w.take(&e)
-	if ok {
-		w.describe(&e, &n)
-	}
-	return e, ok
-}
-
-// tryBatch returns all queued events without blocking. The replay is always a separate batch, even if it is empty.
-func (w *watchQueue) tryBatch() (batch []Event, ok bool) {
+// TakeBatch passes all queued events to add without blocking, and reports whether they form a batch. The replay is always a
+// separate batch, even if it is empty.
+func (w *watchQueue) TakeBatch(add func(Item)) (isBatch bool) {
 	w.mu.Lock()
 	defer w.unlock()
 	for w.acknowledge(); ; {
-		var e Event
-		n, ok := w.pop(&e)
-		if !ok || n.kind == Replayed {
-			return batch, ok || len(batch) > 0
+		e, ok := w.pop()
+		if !ok || e.Record == nil {
+			return ok || isBatch
 		}
 		w.unlock() // do not block the loop while copying a large value
-		w.describe(&e, &n)
+		add(e)
 		w.mu.Lock()
-		batch = append(batch, e)
+		isBatch = true
 	}
 }
 
-// describe fills in the public event e from the queued event n.
-func (w *watchQueue) describe(e *Event, n *queuedEvent) {
-	if e.Kind = n.kind; e.Kind == Replayed {
-		return
-	}
-	e.Replay, e.Key, e.Info = n.replay, n.rec.Key(), w.makeInfo(n.rec, w.now())
-	if i := &e.Info; n.kind.gone() {
-		*i = Info{Stamp: i.Stamp, Hops: i.Hops, NodeID: i.NodeID, Age: i.Age, Own: i.Own}
-	}
-}
-
-// waitingSince returns the monotonic time at which the oldest unhandled event was queued, or 0 if there is no such
+// WaitingSince returns the monotonic time at which the oldest unhandled event was queued, or 0 if there is no such
 // event. For a callback, an event is unhandled until the call returns; for a watch, until the consumer takes it.
-func (w *watchQueue) waitingSince() int64 {
+func (w *watchQueue) WaitingSince() int64 {
 	w.mu.Lock()
 	defer w.unlock()
 	if !w.ready {
 		return 0
 	}
-	if w.callback != nil && w.isHandling {
+	if w.opts.Callback != nil && w.isHandling {
 		return w.current.at
 	}
 	if next := cmp.Or(w.replay.oldest(), w.live.oldest()); next != nil {
@@ -317,11 +295,13 @@ func (w *watchQueue) waitingSince() int64 {
 // unlock releases w.mu. It first updates the node's total of queued events, so that Status need not visit every watch.
 func (w *watchQueue) unlock() {
 	if n := w.replay.size + w.live.size - w.live.barriers; n != w.counted {
-		w.eventsQueued.Add(int64(n - w.counted))
+		w.cfg.Counters.Queued.Add(int64(n - w.counted))
 		w.counted = n
 	}
 	w.mu.Unlock()
 }
+
+func isGone(k core.ChangeKind) bool { return k == core.Expired || k == core.Deleted }
 
 // A queuedEvent is an element of an eventQueue: an event for the consumer, or a barrier for a Sync call. The zero
 // value marks a removed element.
@@ -329,7 +309,7 @@ type queuedEvent struct {
 	rec            *core.Record // the changed record; nil for a barrier
 	sync           *syncCall    // the Sync call that waits at this barrier; nil for an event
 	at             int64        // monotonic time when the event was queued
-	kind           EventKind
+	kind           core.ChangeKind
 	consumerHasKey bool // whether the consumer currently believes that the key has an entry
 	replay         bool
 }
@@ -337,7 +317,7 @@ type queuedEvent struct {
 // isNewer reports whether e describes a later state of its key than rec does.
 func (e *queuedEvent) isNewer(rec *core.Record) bool {
 	d := core.Compare(e.rec, rec)
-	return d > 0 || d == 0 && e.kind == Expired
+	return d > 0 || d == 0 && e.kind == core.Expired
 }
 
 // An eventQueue is a FIFO queue of events that also supports lookup and removal by key. Removed elements are zeroed
@@ -398,8 +378,8 @@ func (q *eventQueue) grow() {
 
 func (q *eventQueue) push(e queuedEvent) {
 	if len(q.events) >= 2*q.size+maxLinearSearch { // compact once more than half of the elements are removed
-		isGone := func(e queuedEvent) bool { return e.rec == nil && e.sync == nil }
-		kept := slices.DeleteFunc(q.events[q.next:], isGone)
+		isRemoved := func(e queuedEvent) bool { return e.rec == nil && e.sync == nil }
+		kept := slices.DeleteFunc(q.events[q.next:], isRemoved)
 		n := copy(q.events, kept)
 		clear(q.events[n:])
 		*q = eventQueue{events: q.events[:n], size: q.size, barriers: q.barriers}

@@ -1,4 +1,4 @@
-package gossip
+package watches
 
 import (
 	"context"
@@ -14,29 +14,24 @@ import (
 	"testing/synctest"
 	"unsafe"
 
-	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
-	"github.com/grapevine-go/grapevine/internal/node/readindex"
 )
 
 // takeAll takes all queued events out of w.
-func takeAll(w *watch) string {
+func takeAll(w *Watch) string {
 	var told string
-	var e Event
-	for n, ok := w.pop(&e); ok; n, ok = w.pop(&e) {
-		if n.replay {
+	for n, ok := w.pop(); ok; n, ok = w.pop() {
+		if n.Replay {
 			told += "replay "
 		}
-		told += fmt.Sprintf("%v %s%d ", n.kind, n.rec.Key(), n.rec.Stamp().Wall)
+		told += fmt.Sprintf("%v %s%d ", kindNames[n.Kind], n.Record.Key(), n.Record.Stamp().Wall)
 	}
 	return told
 }
 
 // TestWatchMergesReplayWithChanges checks how a watch merges its replay, which a goroutine reads, with the changes
-// that the event loop queues concurrently. The changes may be older or newer than the replay. Only an internal test
-// can control that order.
+// that the event loop queues concurrently. The changes may be older or newer than the replay.
 func TestWatchMergesReplayWithChanges(t *testing.T) {
 	change := func(kind core.ChangeKind, key string, wall int64) core.Change {
 		return core.Change{Kind: kind, Record: record(key, wall)}
@@ -79,8 +74,8 @@ func TestWatchMergesReplayWithChanges(t *testing.T) {
 			change(core.Updated, "a", 2)}, latest: "added a2 ", every: "added a1 updated a2 "},
 	} {
 		for _, every := range []bool{false, true} {
-			g := &Gossip{env: env{inbox: newInbox()}}
-			w := newWatch(g, "", WatchOptions{Every: every, Buffer: 8}, keymatch.Pattern{})
+			g := newNode(t)
+			w := g.watch(Options{Every: every, Buffer: 8}, keymatch.Pattern{})
 			for _, c := range tt.before {
 				w.push(c)
 			}
@@ -106,7 +101,7 @@ func TestWatchMergesReplayWithChanges(t *testing.T) {
 // TestWatchSkipsKeyThatCameAndWent updates, deletes, re-adds and deletes a key that the consumer has never seen. A
 // busy consumer must get no event.
 func TestWatchSkipsKeyThatCameAndWent(t *testing.T) {
-	w := newWatch(&Gossip{env: env{inbox: newInbox()}}, "", WatchOptions{}, keymatch.Pattern{})
+	w := newNode(t).watch(Options{}, keymatch.Pattern{})
 	w.push(core.Change{Kind: core.Updated, Record: record("a", 2)})
 	w.push(core.Change{Kind: core.Deleted, Record: record("a", 3)})
 	w.push(core.Change{Kind: core.Added, Record: record("a", 4)})
@@ -121,7 +116,7 @@ func TestWatchSkipsKeyThatCameAndWent(t *testing.T) {
 // the key. A busy consumer must get no event.
 func TestWatchSkipsKeyDeletedAfterReplay(t *testing.T) {
 	for _, kind := range []core.ChangeKind{core.Added, core.Updated, core.Refreshed} {
-		w := newWatch(&Gossip{env: env{inbox: newInbox()}}, "", WatchOptions{Redundant: true}, keymatch.Pattern{})
+		w := newNode(t).watch(Options{Redundant: true}, keymatch.Pattern{})
 		w.push(core.Change{Kind: kind, Record: record("a", 1)})
 		w.addReplay(newReplay(nil, 1))
 		w.push(core.Change{Kind: core.Deleted, Record: record("a", 2)})
@@ -166,10 +161,9 @@ func TestWatchReplayReadDuringStep(t *testing.T) {
 			want: "added a3 ", away: "added a3 "},
 	} {
 		for i := range 8 {
-			opts, quick := WatchOptions{Buffer: 8, Redundant: i&1 != 0, Every: i&2 != 0}, i&4 != 0
-			g := &Gossip{env: env{inbox: newInbox()}, records: new(readindex.Index)}
-			l := newLoop(t.Context(), g, new(core.Config))
-			w := newWatch(g, "", opts, keymatch.Prefix(""))
+			opts, quick := Options{Buffer: 8, Redundant: i&1 != 0, Every: i&2 != 0}, i&4 != 0
+			g := newNode(t)
+			w := g.watch(opts, keymatch.Prefix(""))
 			if tt.known != nil {
 				g.records.Set(tt.known)
 			}
@@ -180,22 +174,20 @@ func TestWatchReplayReadDuringStep(t *testing.T) {
 					g.records.Set(c.Record)
 				}
 			}
-			l.subscriptions.add(w) // reads the replay
+			g.Add(w) // reads the replay
 			if hung := g.goroutines.Wait(nil); hung != "" {
 				t.Fatal(hung)
 			}
 			got := takeAll(w)
 			for _, c := range tt.step {
-				l.subscriptions.notify(c)
+				g.Notify(c)
 			}
-			for _, m := range g.inbox.close() {
-				l.handle(m)
-			}
+			g.runPosted()
 			for _, c := range tt.then {
 				if quick {
 					got += takeAll(w)
 				}
-				l.subscriptions.notify(c)
+				g.Notify(c)
 			}
 			want := tt.want
 			if !quick && !opts.Every {
@@ -210,22 +202,19 @@ func TestWatchReplayReadDuringStep(t *testing.T) {
 
 // TestReleasedWatchIsFreed checks that the event loop retains nothing of a released watch.
 func TestReleasedWatchIsFreed(t *testing.T) {
-	l := newLoop(t.Context(), &Gossip{env: env{inbox: newInbox()}, records: new(readindex.Index)},
-		new(core.Config))
-	w := newWatch(l.g, "", WatchOptions{}, keymatch.Prefix(""))
-	l.subscriptions.add(w)
-	l.g.goroutines.Wait(nil)
+	g := newNode(t)
+	w := g.watch(Options{}, keymatch.Prefix(""))
+	g.Add(w)
+	g.goroutines.Wait(nil)
 	w.enqueue(queuedEvent{rec: record("k", 0)})
-	w.release()
-	w.release()
+	w.Release()
+	w.Release()
 	w.addReplay(newReplay([]*core.Record{record("k", 1)}, 1))
-	for _, m := range l.g.inbox.close() {
-		l.handle(m)
-	}
-	if s := &l.subscriptions; s.watches != 0 || len(s.index.Match("k", nil)) != 0 || w.live.first() != nil ||
+	g.runPosted()
+	if s := g.Dispatcher; s.watches != 0 || len(s.index.Match("k", nil)) != 0 || w.live.first() != nil ||
 		w.replay.first() != nil {
 		t.Errorf("after release, there are %d watches and %d registrations, and %v is queued",
-			l.subscriptions.watches, len(l.subscriptions.index.Match("k", nil)), w.live.first())
+			g.watches, len(g.index.Match("k", nil)), w.live.first())
 	}
 }
 
@@ -233,34 +222,34 @@ func TestReleasedWatchIsFreed(t *testing.T) {
 func TestEndedWatchIsReleasedOnce(t *testing.T) {
 	for _, tt := range []struct {
 		name string
-		end  func(seq iter.Seq[Event], cancel func())
+		end  func(seq iter.Seq[Item], cancel func())
 	}{
-		{name: "the context, before an iteration", end: func(_ iter.Seq[Event], cancel func()) {
+		{name: "the context, before an iteration", end: func(_ iter.Seq[Item], cancel func()) {
 			cancel()
 		}},
-		{name: "the context, while the loop waits", end: func(seq iter.Seq[Event], cancel func()) {
+		{name: "the context, while the loop waits", end: func(seq iter.Seq[Item], cancel func()) {
 			for range seq {
 				go cancel()
 			}
 		}},
-		{name: "break", end: func(seq iter.Seq[Event], _ func()) {
+		{name: "break", end: func(seq iter.Seq[Item], _ func()) {
 			for range seq {
 				break
 			}
 		}},
-		{name: "break, and the context", end: func(seq iter.Seq[Event], cancel func()) {
+		{name: "break, and the context", end: func(seq iter.Seq[Item], cancel func()) {
 			for range seq {
 				break
 			}
 			cancel()
 		}},
-		{name: "panic", end: func(seq iter.Seq[Event], _ func()) {
+		{name: "panic", end: func(seq iter.Seq[Item], _ func()) {
 			defer func() { _ = recover() }()
 			for range seq {
 				panic("on purpose")
 			}
 		}},
-		{name: "Goexit", end: func(seq iter.Seq[Event], _ func()) {
+		{name: "Goexit", end: func(seq iter.Seq[Item], _ func()) {
 			var work sync.WaitGroup
 			work.Go(func() {
 				for range seq {
@@ -271,18 +260,15 @@ func TestEndedWatchIsReleasedOnce(t *testing.T) {
 		}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			g := &Gossip{env: env{inbox: newInbox(), clock: jobs.Clock{Source: clock.System()},
-				stopped: make(chan struct{})}}
-			w := newWatch(g, "", WatchOptions{}, keymatch.Prefix(""))
+			g := newNode(t)
+			w := g.watch(Options{}, keymatch.Prefix(""))
 			w.addReplay(newReplay([]*core.Record{record("a", 1)}, 1))
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			tt.end(iterate(ctx, w, w.tryNext), cancel)
+			tt.end(Iterate(ctx, w, w.Take), cancel)
 			synctest.Wait()
-			left := g.inbox.close()
-			if len(left) != 1 || left[0].kind != inUnregister || left[0].body != w ||
-				!w.isReleased {
-				t.Errorf("%s: the inbox has %v, want one inUnregister", tt.name, left)
+			if left := g.unregistered; len(left) != 1 || left[0] != w || !w.isReleased {
+				t.Errorf("%s: unregistered %v, want the watch once", tt.name, left)
 			}
 		})
 	}
@@ -299,16 +285,16 @@ func TestLeavingLoopReleasesWatch(t *testing.T) {
 		{name: "panic", body: func() bool { panic("on purpose") }},
 		{name: "Goexit", body: func() bool { runtime.Goexit(); return false }},
 	} {
-		g := &Gossip{env: env{inbox: newInbox(), clock: jobs.Clock{Source: clock.System()}}}
-		w := newWatch(g, "", WatchOptions{}, keymatch.Prefix(""))
+		g := newNode(t)
+		w := g.watch(Options{}, keymatch.Prefix(""))
 		w.addReplay(newReplay([]*core.Record{record("a", 1), record("b", 1)}, 1))
 		ctx, cancel := context.WithCancel(t.Context())
-		loop := iterate(ctx, w, w.tryNext)
+		loop := Iterate(ctx, w, w.Take)
 		n := 0
 		var running sync.WaitGroup
 		running.Go(func() {
 			defer func() { _ = recover() }()
-			loop(func(Event) bool { n++; return tt.body() })
+			loop(func(Item) bool { n++; return tt.body() })
 		})
 		running.Wait()
 		if n != 1 || !w.isUnregistered.Load() || w.replay.first() != nil {
@@ -316,8 +302,8 @@ func TestLeavingLoopReleasesWatch(t *testing.T) {
 				tt.name, n, w.isUnregistered.Load(), w.replay.first())
 		}
 		cancel()
-		if left := g.inbox.close(); len(left) != 1 || left[0].kind != inUnregister {
-			t.Errorf("%s: the inbox has %+v, want one inUnregister", tt.name, left)
+		if left := g.unregistered; len(left) != 1 {
+			t.Errorf("%s: unregistered %v, want the watch once", tt.name, left)
 		}
 	}
 }
@@ -332,8 +318,7 @@ func TestWatchSkipOwnDuringReplay(t *testing.T) {
 		{want: ""},
 		{every: true, want: "replay added a1 "},
 	} {
-		w := newWatch(&Gossip{env: env{inbox: newInbox()}}, "",
-			WatchOptions{SkipOwn: true, Every: tt.every, Buffer: 8}, keymatch.Pattern{})
+		w := newNode(t).watch(Options{SkipOwn: true, Every: tt.every, Buffer: 8}, keymatch.Pattern{})
 		old, own := record("a", 1), record("a", 2)
 		old.From = 7
 		w.push(core.Change{Kind: core.Updated, Record: own})
@@ -354,24 +339,23 @@ func TestConsumersLearnTheStateOfAllKeys(t *testing.T) {
 	for seed := range seeds {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		isCallback := seed%3 == 0
-		w := newWatch(&Gossip{env: env{inbox: newInbox()}}, "", WatchOptions{Every: seed%3 == 1, Buffer: 10_000})
+		w := newNode(t).watch(Options{Every: seed%3 == 1, Buffer: 10_000})
 		if isCallback {
-			w = newCallback(&Gossip{env: env{inbox: newInbox()}}, keymatch.Pattern{}, "", func(*core.Record) {})
+			w = newNode(t).callback(keymatch.Pattern{})
 		}
 		is, known := map[string]*core.Record{}, map[string]*core.Record{}
 		take := func(most int) {
-			var e Event
 			for ; most > 0; most-- {
 				w.acknowledge()
-				n, ok := w.pop(&e)
+				n, ok := w.pop()
 				if !ok {
 					return
 				}
-				if old := known[n.rec.Key()]; old != nil && old.Stamp().Wall >= n.rec.Stamp().Wall {
-					t.Fatalf("seed %d: %q %d comes after %d", seed, n.rec.Key(), n.rec.Stamp().Wall, old.Stamp().Wall)
+				if old := known[n.Record.Key()]; old != nil && old.Stamp().Wall >= n.Record.Stamp().Wall {
+					t.Fatalf("seed %d: %q %d comes after %d", seed, n.Record.Key(), n.Record.Stamp().Wall, old.Stamp().Wall)
 				}
-				if known[n.rec.Key()] = n.rec; n.kind.gone() {
-					delete(known, n.rec.Key())
+				if known[n.Record.Key()] = n.Record; isGone(n.Kind) {
+					delete(known, n.Record.Key())
 				}
 			}
 		}
@@ -426,21 +410,6 @@ func TestQueueDoesNotRetainReplacedRecords(t *testing.T) {
 	for key := range q.byKey {
 		if unsafe.StringData(key) != unsafe.StringData(q.find(key).rec.Key()) {
 			t.Errorf("the index has %s of an entry that was replaced", key)
-		}
-	}
-}
-
-// TestRecordsFreeDeletedInfos checks that the read index drops deleted and expired entries.
-func TestRecordsFreeDeletedInfos(t *testing.T) {
-	l := newLoop(t.Context(), &Gossip{records: new(readindex.Index)}, new(core.Config))
-	for _, kind := range []core.ChangeKind{core.Deleted, core.Expired} {
-		l.publishChanges([]core.Change{{Kind: core.Added, Record: record("k", 1)}}, core.Now{})
-		if l.g.records.Get("k") == nil {
-			t.Error("the record of an added entry is missing")
-		}
-		l.publishChanges([]core.Change{{Kind: kind, Record: record("k", 2)}}, core.Now{})
-		if l.g.records.Get("k") != nil {
-			t.Errorf("the record is still there after a change of kind %d", kind)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package gossip
+package watches
 
 import (
 	"log/slog"
@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
@@ -14,40 +15,45 @@ import (
 	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
-// subscriptions dispatches changes to the registered callbacks and watches, and starts the worker goroutines that
-// run callbacks. It is owned by the loop.
-type subscriptions struct {
-	loopEnv
-	calls    pendingCalls
-	commands *commands
-	records  *readindex.Index
-	active   *sync.Map                    // Gossip.watches
-	system   *atomic.Pointer[core.Record] // Gossip.system
-	nodeName func(NodeID) string
+// LoopConfig holds the dependencies of a Dispatcher.
+type LoopConfig struct {
+	Jobs    *jobs.Runner
+	Log     *nodelog.Log
+	Records *readindex.Index
+	Active  *sync.Map                    // receives the set of registered watches, keyed by *Watch
+	System  *atomic.Pointer[core.Record] // the latest valid system config, or nil
+}
 
-	index    keymatch.Index[*watch]
-	matched  []*watch // scratch buffer for notify
-	notified []*watch // callbacks that received events in this step and may need a worker
+// A Dispatcher dispatches changes to the registered callbacks and watches, and starts the worker goroutines that
+// run callbacks. It is owned by the loop.
+type Dispatcher struct {
+	cfg LoopConfig
+
+	index    keymatch.Index[*Watch]
+	matched  []*Watch // scratch buffer for notify
+	notified []*Watch // callbacks that received events in this step and may need a worker
 	watches  int      // number of registered watches, not counting callbacks
 
 	// unsettled holds every consumer that a Sync call may have to wait for, so that the call need not visit the idle ones.
 	// A consumer enters when it is registered or gets an event, and leaves when a Sync call finds it idle.
-	unsettled []*watch
+	unsettled []*Watch
 }
 
-// add registers a callback or watch, unless it has already been released.
-func (s *subscriptions) add(w *watch) {
-	s.commands.dequeued(0)
+// NewDispatcher returns a Dispatcher without watches.
+func NewDispatcher(cfg LoopConfig) *Dispatcher { return &Dispatcher{cfg: cfg} }
+
+// Add registers a callback or watch, unless it has already been released.
+func (s *Dispatcher) Add(w *Watch) {
 	if w.isUnregistered.Load() {
 		return
 	}
-	s.active.Store(w, nil)
+	s.cfg.Active.Store(w, nil)
 	s.unsettle(w)
 	w.onWorkerExit = func() { s.workerExited(w) }
-	for i := range w.patterns {
-		s.index.Add(&w.patterns[i], w)
+	for i := range w.opts.Patterns {
+		s.index.Add(&w.opts.Patterns[i], w)
 	}
-	if w.callback == nil {
+	if w.opts.Callback == nil {
 		s.watches++
 	}
 	// A new watch first receives the existing entries, called the replay. Collect them in the background, but hand
@@ -55,25 +61,25 @@ func (s *subscriptions) add(w *watch) {
 	// so the background read may see a change that is not in w's queue yet. On the loop, between two steps of the
 	// core, every such change has been queued, so addReplay can detect the duplicates.
 	var replay eventQueue
-	began := s.clock.LastStep()
-	s.jobs.Background(w.name, func() error {
+	began := s.cfg.Jobs.LastStep()
+	s.cfg.Jobs.Background(w.opts.Name, func() error {
 		// For a watch, use the earliest possible time, so that Match includes entries whose TTL has just elapsed.
 		// The event loop is about to send the watch an Expired event for each of them. A callback gets no such
 		// events, so it uses the current time.
 		now := int64(math.MinInt64)
-		if w.callback != nil {
-			now = s.now().Mono
+		if w.opts.Callback != nil {
+			now = s.cfg.Jobs.Now().Mono
 		}
 		var known []*core.Record
-		for i := range w.patterns {
-			known = append(known, s.records.Match(now, &w.patterns[i])...)
+		for i := range w.opts.Patterns {
+			known = append(known, s.cfg.Records.Match(now, &w.opts.Patterns[i])...)
 		}
 		replay = newReplay(known, began)
 		return nil
 	}, func(error) {
-		if w.isSystemConfig {
+		if w.opts.IsSystemConfig {
 			replay = eventQueue{}
-			if rec := s.system.Load(); rec != nil { // the last valid config is replayed even if it was deleted or has expired
+			if rec := s.cfg.System.Load(); rec != nil { // the last valid config is replayed even if it was deleted or has expired
 				replay = newReplay([]*core.Record{rec}, began)
 			}
 		}
@@ -82,23 +88,23 @@ func (s *subscriptions) add(w *watch) {
 	})
 }
 
-// remove unregisters a callback or watch, and releases any Sync calls that are waiting for it.
-func (s *subscriptions) remove(w *watch) {
-	if _, isActive := s.active.LoadAndDelete(w); !isActive {
+// Remove unregisters a callback or watch, and releases any Sync calls that are waiting for it.
+func (s *Dispatcher) Remove(w *Watch) {
+	if _, isActive := s.cfg.Active.LoadAndDelete(w); !isActive {
 		return
 	}
-	for i := range w.patterns {
-		s.index.Remove(&w.patterns[i], w)
+	for i := range w.opts.Patterns {
+		s.index.Remove(&w.opts.Patterns[i], w)
 	}
-	if w.callback == nil {
+	if w.opts.Callback == nil {
 		s.watches--
 	}
 	s.settle(w)
 	w.finishSyncs(nil)
 }
 
-// notify queues a published change for each callback and watch whose pattern matches its key.
-func (s *subscriptions) notify(c core.Change) {
+// Notify queues a published change for each callback and watch whose pattern matches its key.
+func (s *Dispatcher) Notify(c core.Change) {
 	switch {
 	case c.Kind == core.AddedDead, c.Kind == core.Unchanged,
 		(c.Kind == core.Refreshed || c.Kind == core.Moved) && s.watches == 0:
@@ -107,12 +113,12 @@ func (s *subscriptions) notify(c core.Change) {
 	s.matched = s.index.Match(c.Record.Key(), s.matched[:0])
 	for _, w := range s.matched {
 		switch {
-		case w.isSystemConfig: // skip; the method subscriptions.systemConfig notifies this callback
+		case w.opts.IsSystemConfig: // skip; the method NotifySystemConfig notifies this callback
 		case c.Kind == core.Moved:
-			if w.wantsOriginChanges {
+			if w.opts.OriginChanges {
 				s.push(w, core.Change{Kind: core.Refreshed, Record: c.Record})
 			}
-		case w.callback == nil:
+		case w.opts.Callback == nil:
 			s.push(w, c)
 		case c.Kind != core.Refreshed:
 			s.push(w, c)
@@ -122,21 +128,21 @@ func (s *subscriptions) notify(c core.Change) {
 	clear(s.matched) // drop the pointers, so that released watches can be garbage-collected
 }
 
-// notifyHidden tells the watches that follow hidden entries that the one under the key of rec has changed.
-func (s *subscriptions) notifyHidden(rec *core.Record) {
+// NotifyHidden tells the watches that follow hidden entries that the one under the key of rec has changed.
+func (s *Dispatcher) NotifyHidden(rec *core.Record) {
 	if s.watches == 0 {
 		return
 	}
 	s.matched = s.index.Match(rec.Key(), s.matched[:0])
 	for _, w := range s.matched {
-		if w.wantsHidden {
+		if w.opts.Hidden {
 			s.push(w, core.Change{Kind: core.Expired, Record: rec.AsExpired()})
 		}
 	}
 	clear(s.matched)
 }
 
-func (s *subscriptions) startWorkers() {
+func (s *Dispatcher) StartWorkers() {
 	for _, w := range s.notified {
 		s.startWorker(w)
 	}
@@ -146,8 +152,8 @@ func (s *subscriptions) startWorkers() {
 
 // startWorker starts a goroutine that runs the callback w until its queue is empty. It does nothing if w already
 // has a worker or has no events, so an idle callback costs no goroutine.
-func (s *subscriptions) startWorker(w *watch) {
-	if w.callback == nil || w.isBusy || w.isUnregistered.Load() {
+func (s *Dispatcher) startWorker(w *Watch) {
+	if w.opts.Callback == nil || w.isBusy || w.isUnregistered.Load() {
 		return
 	}
 	w.mu.Lock()
@@ -157,68 +163,74 @@ func (s *subscriptions) startWorker(w *watch) {
 		return
 	}
 	w.isBusy = true
-	s.jobs.Spawn(w.name, func() {
-		defer s.inbox.call(w.onWorkerExit)
+	s.cfg.Jobs.Spawn(w.opts.Name, func() {
+		defer s.cfg.Jobs.Post(w.onWorkerExit)
 		w.runCallback()
 	})
 }
 
 // runCallback is the body of a worker goroutine. It calls the callback w for each queued event.
-func (w *watch) runCallback() {
-	for !w.isUnregistered.Load() && !w.stopping.Load() {
-		n, ok := w.take(new(Event))
+func (w *Watch) runCallback() {
+	for !w.isUnregistered.Load() && !w.cfg.Stopping.Load() {
+		n, ok := w.Take()
 		if !ok {
 			return
 		}
 		w.isCalling = true
-		w.stats.callbacks.Add(1)
-		err := tasks.Guard(func() error { w.callback(n.rec); return nil })
+		w.cfg.Counters.Calls.Add(1)
+		err := tasks.Guard(func() error { w.opts.Callback(n.Record); return nil })
 		w.isCalling = false
 		if err != nil {
-			w.stats.callbackPanics.Add(1)
-			w.report(nodelog.Event{Level: slog.LevelError, Text: "callback panicked", Key: n.rec.Key(), Err: err})
+			w.cfg.Counters.Panics.Add(1)
+			w.cfg.Report(nodelog.Event{Level: slog.LevelError, Text: "callback panicked", Key: n.Record.Key(), Err: err})
 		}
 	}
 }
 
 // workerExited runs on the loop after a worker has exited, and starts a new one if events have arrived since. A
 // callback that called runtime.Goexit is reported as a panic.
-func (s *subscriptions) workerExited(w *watch) {
+func (s *Dispatcher) workerExited(w *Watch) {
 	if w.isBusy = false; w.isCalling {
 		w.isCalling = false
-		s.stats.callbackPanics.Add(1)
-		s.log.Report(nodelog.Event{Level: slog.LevelError, Text: "callback panicked",
+		w.cfg.Counters.Panics.Add(1)
+		s.cfg.Log.Report(nodelog.Event{Level: slog.LevelError, Text: "callback panicked",
 			Key: w.current.rec.Key(), Err: tasks.ErrGoexit})
 	}
 	s.startWorker(w)
 }
 
-// systemConfig handles a new value under KeySystemConfig. The value is decoded on the loop so that no update is
-// skipped and the last valid config is always retained. Limits.Value bounds the time that decoding takes.
-func (s *subscriptions) systemConfig(rec *core.Record) {
-	if last := s.system.Load(); last != nil && last.Value() == rec.Value() {
-		return
-	}
-	if _, err := decodeSystemConfig([]byte(rec.Value())); err != nil {
-		s.stats.badSystemConfigs.Add(1)
-		writer := Peer{NodeID: s.writerOf(rec), Name: s.nodeName(s.writerOf(rec))}
-		s.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "ignored an invalid system config",
-			Peer: writer.logged(), AboutSelf: writer.NodeID == s.self(), Key: rec.Key(), Err: err})
-		return
-	}
-	s.system.Store(rec)
-	for _, w := range s.index.Match(KeySystemConfig, nil) {
-		if w.isSystemConfig {
+// NotifySystemConfig queues a new, valid system config for the callbacks that have Options.IsSystemConfig.
+func (s *Dispatcher) NotifySystemConfig(rec *core.Record) {
+	for _, w := range s.index.Match(rec.Key(), nil) {
+		if w.opts.IsSystemConfig {
 			s.push(w, core.Change{Kind: core.Updated, Record: rec})
 			s.notified = append(s.notified, w)
 		}
 	}
 }
 
-// await makes the Sync call c wait until callbacks and watches have handled their queued events. It returns false
-// if there is nothing to wait for.
-func (s *subscriptions) await(c *command) (pending bool) {
-	call := &syncCall{c: c, calls: s.calls}
+// A syncCall is a Sync call that the core has processed, but that is still waiting for callbacks and watches.
+type syncCall struct {
+	abandoned *atomic.Bool
+	done      func()
+	remaining int // number of callbacks and watches that still have earlier events to handle
+}
+
+// finish records that one callback or watch has handled all events that preceded the Sync call. When none remain,
+// it completes the Sync call.
+func (s *syncCall) finish() {
+	if s.remaining--; s.remaining == 0 {
+		s.done()
+	}
+}
+
+// Unsettled returns the number of consumers that the next call of Await visits.
+func (s *Dispatcher) Unsettled() int { return len(s.unsettled) }
+
+// Await calls done once callbacks and watches have handled their queued events. It may forget the call after abandoned
+// is set. It returns false, and does not call done, if there is nothing to wait for.
+func (s *Dispatcher) Await(abandoned *atomic.Bool, done func()) (pending bool) {
+	call := &syncCall{abandoned: abandoned, done: done}
 	for i := len(s.unsettled) - 1; i >= 0; i-- {
 		if w := s.unsettled[i]; w.await(call) {
 			s.settle(w)
@@ -228,13 +240,13 @@ func (s *subscriptions) await(c *command) (pending bool) {
 }
 
 // push queues a change for the consumer of w.
-func (s *subscriptions) push(w *watch, c core.Change) {
+func (s *Dispatcher) push(w *Watch, c core.Change) {
 	s.unsettle(w)
 	w.push(c)
 }
 
 // unsettle adds w to s.unsettled if Sync calls wait for its consumer.
-func (s *subscriptions) unsettle(w *watch) {
+func (s *Dispatcher) unsettle(w *Watch) {
 	if w.opts.Sync && w.unsettledAt == 0 {
 		s.unsettled = append(s.unsettled, w)
 		w.unsettledAt = len(s.unsettled)
@@ -242,7 +254,7 @@ func (s *subscriptions) unsettle(w *watch) {
 }
 
 // settle replaces w, if it is in s.unsettled, with the last element.
-func (s *subscriptions) settle(w *watch) {
+func (s *Dispatcher) settle(w *Watch) {
 	if w.unsettledAt == 0 {
 		return
 	}

@@ -1,4 +1,4 @@
-package gossip
+package watches
 
 import (
 	"cmp"
@@ -17,17 +17,16 @@ func record(key string, wall int64) *core.Record {
 }
 
 // callbackQueue returns the queue of a new callback whose initial replay consists of the given records.
-func callbackQueue(replay ...*core.Record) *watch {
-	w := newCallback(&Gossip{env: env{inbox: newInbox()}}, keymatch.Pattern{}, "", func(*core.Record) {})
+func callbackQueue(t *testing.T, replay ...*core.Record) *Watch {
+	w := newNode(t).callback(keymatch.Pattern{})
 	w.addReplay(newReplay(replay, 1))
 	return w
 }
 
-func queuedKeys(w *watch) string {
+func queuedKeys(w *Watch) string {
 	var text string
-	var e Event
-	for n, ok := w.pop(&e); ok; n, ok = w.pop(&e) {
-		text += fmt.Sprintf("%s%d ", n.rec.Key(), n.rec.Stamp().Wall)
+	for n, ok := w.pop(); ok; n, ok = w.pop() {
+		text += fmt.Sprintf("%s%d ", n.Record.Key(), n.Record.Stamp().Wall)
 	}
 	return text
 }
@@ -39,14 +38,14 @@ func changeOf(kind core.ChangeKind, key string, wall int64) core.Change {
 func TestQueuedRecordIsReplacedByNewer(t *testing.T) {
 	for _, others := range []int{0, maxLinearSearch - 3, maxLinearSearch - 2, maxLinearSearch,
 		10 * maxLinearSearch} {
-		w := callbackQueue()
+		w := callbackQueue(t)
 		for i := range others {
 			w.push(changeOf(core.Added, fmt.Sprintf("o%03d-", i), 1))
 		}
 		w.push(changeOf(core.Added, "a", 1))
 		w.push(changeOf(core.Added, "b", 1))
 		w.push(changeOf(core.Updated, "a", 2))
-		if got := w.stats.callbacksCoalesced.Load(); got != 1 {
+		if got := w.cfg.Counters.Coalesced.Load(); got != 1 {
 			t.Errorf("with %d others queued: %d records were replaced, want 1", others, got)
 		}
 		w.push(changeOf(core.Deleted, "b", 1))
@@ -64,7 +63,7 @@ func TestQueuedRecordIsReplacedByNewer(t *testing.T) {
 }
 
 func TestCallbackQueueIsBoundedByLiveKeys(t *testing.T) {
-	w := callbackQueue()
+	w := callbackQueue(t)
 	for i := range 10_000 {
 		key := fmt.Sprint(i)
 		w.push(changeOf(core.Added, key, 1))
@@ -81,7 +80,7 @@ func TestCallbackQueueIsBoundedByLiveKeys(t *testing.T) {
 }
 
 func TestQueuedRecordsCoveredByReplayAreDropped(t *testing.T) {
-	w := newCallback(&Gossip{env: env{inbox: newInbox()}}, keymatch.Pattern{}, "", func(*core.Record) {})
+	w := newNode(t).callback(keymatch.Pattern{})
 	for _, c := range []core.Change{changeOf(core.Added, "a", 1), changeOf(core.Updated, "b", 2),
 		changeOf(core.Updated, "c", 2), changeOf(core.Added, "d", 1), changeOf(core.Deleted, "d", 2)} {
 		w.push(c)
