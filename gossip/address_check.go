@@ -214,7 +214,7 @@ func peerText(text string) string {
 // respond dials the advertised address of the peer of k, and tells the peer the result. It stays silent if it cannot tell.
 func (c *addressCheck) respond(k *link, number uint64) {
 	now, addr := c.now(), c.advertisedAddr(k.node)
-	run, _ := c.links.roster.LiveIncarnation(uint64(k.node), now)
+	run, _ := c.links.liveness.LiveIncarnation(uint64(k.node), now)
 	switch {
 	case now.Mono < k.nextCheckAt:
 	case run != k.peerRun || addr.IsZero(): // the descriptor of the peer's current run has not arrived yet

@@ -49,7 +49,7 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 	if f.Hello == nil && f.Exchange == nil {
 		return 0
 	}
-	if g.roster.IsBarred(f.NodeID) {
+	if g.liveness.IsBarred(f.NodeID) {
 		return wire.Barred
 	}
 	if _, isLocal := k.conn.(*call); isLocal {

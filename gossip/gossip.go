@@ -15,9 +15,9 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/announce"
 	"github.com/grapevine-go/grapevine/internal/node/callport"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
+	"github.com/grapevine-go/grapevine/internal/node/liveness"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
-	"github.com/grapevine-go/grapevine/internal/node/roster"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/node/watches"
@@ -49,7 +49,7 @@ type Gossip struct {
 	records    *readindex.Index
 	hidden     announce.Hidden
 	snapshot   atomic.Pointer[snapshot]
-	roster     *roster.Roster
+	liveness   *liveness.Tracker
 	deletions  atomic.Int64                // number of deleted and expired entries that the core still tracks
 	tombstones tombstoneStatus             // the deleted entries among them
 	origins    atomic.Int64                // number of origins that the core tracks
@@ -159,7 +159,7 @@ func New(cfg Config) (*Gossip, error) {
 		g.warnBytes = defaultWarnBytes
 	}
 	g.commands.allowance.usage = core.Usage{Limit: cfg.Limits.Bytes, Quota: cfg.Limits.WriterBytes}
-	g.roster = roster.New(roster.Config{Clock: &g.clock, Records: g.records, Self: g.nodeID.Load,
+	g.liveness = liveness.New(liveness.Config{Clock: &g.clock, Records: g.records, Self: g.nodeID.Load,
 		CameWhileJoining: g.cameWhileJoining})
 	g.watching = watches.Config{Clock: &g.clock, Counters: &g.stats.watches, Stopping: &g.stopping, Stopped: g.stopped,
 		Post: g.inbox.call, Report: g.report, Gate: g.gate,

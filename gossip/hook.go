@@ -156,7 +156,7 @@ func (h host) AwaitRunning(ctx context.Context) (uint64, error) {
 }
 
 func (h host) Incarnation(id uint64) uint64 {
-	incarnation, _ := h.g.roster.LiveIncarnation(id, h.g.now())
+	incarnation, _ := h.g.liveness.LiveIncarnation(id, h.g.now())
 	return incarnation
 }
 
@@ -164,7 +164,7 @@ func (h host) Pauses() hook.Pauses {
 	return h.g.stats.pauses.Report(h.g.now().Mono, h.g.cfg.Timers.Ping, !h.g.stopping.Load())
 }
 
-func (h host) IsDeparting(id uint64) bool { return h.g.roster.IsDeparting(id) }
+func (h host) IsDeparting(id uint64) bool { return h.g.liveness.IsDeparting(id) }
 
 func (h host) Forget(id uint64) error {
 	c := newDeletion(MakeNodeIDKey(NodeID(id)))

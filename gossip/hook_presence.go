@@ -27,7 +27,7 @@ func (h host) HasOtherMembers(since time.Duration) bool {
 		if !ok || id == h.g.GetNodeID() {
 			continue
 		}
-		failsAt, isSuspected := h.g.roster.FailsAt(rec)
+		failsAt, isSuspected := h.g.liveness.FailsAt(rec)
 		if !isSuspected || failsAt > int64(since) {
 			return true
 		}
@@ -40,6 +40,6 @@ func (h host) WasFoundFailed(id uint64) bool {
 	if rec == nil {
 		return false
 	}
-	failsAt, isSuspected := h.g.roster.FailsAt(rec)
+	failsAt, isSuspected := h.g.liveness.FailsAt(rec)
 	return isSuspected && failsAt <= rec.Taken
 }

@@ -10,8 +10,8 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
+	"github.com/grapevine-go/grapevine/internal/node/liveness"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
-	"github.com/grapevine-go/grapevine/internal/node/roster"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -126,12 +126,12 @@ type joinRound struct {
 // joinCalls runs the pending Join calls. It is owned by the loop.
 type joinCalls struct {
 	loopEnv
-	step   func(core.Input)
-	state  *statusDraft
-	calls  pendingCalls
-	roster *roster.Roster
-	links  *links
-	dials  *dials
+	step     func(core.Input)
+	state    *statusDraft
+	calls    pendingCalls
+	liveness *liveness.Tracker
+	links    *links
+	dials    *dials
 
 	all      []*joinCall
 	starting *joinCall // the call whose dial the core is starting in the current step
@@ -236,8 +236,8 @@ func (j *joinCalls) hasJoined(c *joinCall) bool {
 	if id == 0 {
 		return c.via != nil
 	}
-	incarnation, _ := j.roster.LiveIncarnation(uint64(id), j.now())
-	return incarnation >= c.incarnation && j.roster.IsAlive(uint64(id)) && j.state.hasLink()
+	incarnation, _ := j.liveness.LiveIncarnation(uint64(id), j.now())
+	return incarnation >= c.incarnation && j.liveness.IsAlive(uint64(id)) && j.state.hasLink()
 }
 
 // isLinked reports whether the given link, or another one to the given node, is established.

@@ -10,8 +10,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/callport"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
+	"github.com/grapevine-go/grapevine/internal/node/liveness"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/roster"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -36,7 +36,7 @@ func (g *Gossip) newCallPort() *callport.Port {
 	return callport.New(callport.Config{
 		Transport: g.cfg.Transport, Name: g.cfg.Name, DialOnly: g.cfg.DialOnly, Ping: g.cfg.Timers.Ping,
 		DialTimeout: g.cfg.Timers.Dial, Limits: g.limits.peers, AllowsPlaintext: g.allowsPlaintext,
-		Clock: &g.clock, Scheduler: g.sched, Extensions: hook.Of(g), Members: callMembers{g.roster, &g.clock, g.NodeName},
+		Clock: &g.clock, Scheduler: g.sched, Extensions: hook.Of(g), Members: callMembers{g.liveness, &g.clock, g.NodeName},
 		Errors: callErrors, Stopped: g.stopped, Self: g.nodeID.Load, IsWarming: g.warmingUp.Load,
 		Identity: func() (string, uint64) {
 			s := g.snapshot.Load()
@@ -69,21 +69,21 @@ func (v *env) callRefused(p nodelog.Peer, why wire.Refusal) {
 
 // callMembers implements callport.Members.
 type callMembers struct {
-	roster   *roster.Roster
+	liveness *liveness.Tracker
 	clock    *jobs.Clock
 	nodeName func(NodeID) string
 }
 
 func (m callMembers) Name(id uint64) string   { return m.nodeName(NodeID(id)) }
-func (m callMembers) IsAlive(id uint64) bool  { return m.roster.IsAlive(id) }
-func (m callMembers) IsBarred(id uint64) bool { return m.roster.IsBarred(id) }
+func (m callMembers) IsAlive(id uint64) bool  { return m.liveness.IsAlive(id) }
+func (m callMembers) IsBarred(id uint64) bool { return m.liveness.IsBarred(id) }
 
 func (m callMembers) Incarnation(id uint64) uint64 {
-	incarnation, _ := m.roster.LiveIncarnation(id, m.clock.Now())
+	incarnation, _ := m.liveness.LiveIncarnation(id, m.clock.Now())
 	return incarnation
 }
 
-func (m callMembers) Descriptor(id uint64) *NodeDescriptor { return m.roster.Descriptor(id) }
+func (m callMembers) Descriptor(id uint64) *NodeDescriptor { return m.liveness.Descriptor(id) }
 
 // callLoop implements callport.Loop.
 type callLoop struct {

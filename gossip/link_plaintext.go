@@ -70,7 +70,7 @@ func (g *Gossip) plaintextLinks(s *snapshot) (peers []Peer) {
 	}
 	for _, c := range g.callPort.Plaintext() {
 		peer := Peer{NodeID: NodeID(c.Peer), Name: g.NodeName(NodeID(c.Peer)), Addr: c.Addr, Dialed: c.Dialed}
-		if desc := g.roster.Descriptor(uint64(peer.NodeID)); desc != nil {
+		if desc := g.liveness.Descriptor(uint64(peer.NodeID)); desc != nil {
 			peer.DialOnly = desc.GetDialOnly()
 			if !peer.DialOnly {
 				peer.Addr = remote.FromWire(remote.DescriptorAddr(desc))

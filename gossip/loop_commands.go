@@ -47,7 +47,7 @@ type writeArgs struct {
 	byUpkeep    bool // whether the loop itself made the write
 	isQuiet     bool // whether a refusal is not logged, because the writer reports it
 	fallback    bool // whether this is the default descriptor, which is skipped if the application has set its own
-	isProtected bool // whether the command deletes a key that must stay for now; see Roster.IsProtected
+	isProtected bool // whether the command deletes a key that must stay for now; see Tracker.IsProtected
 	isUnbar     bool // whether the command comes from Gossip.Unbar
 }
 

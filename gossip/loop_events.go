@@ -106,7 +106,7 @@ func (l *loop) reactTo(e coreEvent) {
 	case core.WithdrawalsMissed:
 		l.announcements.NoteMissed()
 	case core.InfoRefused, core.EntryWithheld:
-		l.announcements.NoteDropped(e.Text, uint64(e.peer.NodeID), l.g.roster.IsAlive(uint64(e.peer.NodeID)))
+		l.announcements.NoteDropped(e.Text, uint64(e.peer.NodeID), l.g.liveness.IsAlive(uint64(e.peer.NodeID)))
 	case core.Refuting:
 		l.addressCheck.schedule(checkDelay) // a member that fails to dial this node suspects it
 	}

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/liveness"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
-	"github.com/grapevine-go/grapevine/internal/node/roster"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -22,7 +22,7 @@ import (
 // unreachableMembers returns the last failed dial of each live member that cannot be dialed, sorted by node ID.
 func (g *Gossip) unreachableMembers() (all []Attempt) {
 	for _, a := range g.unreachable.Range {
-		if a := a.(Attempt); g.roster.IsAlive(uint64(a.Node)) {
+		if a := a.(Attempt); g.liveness.IsAlive(uint64(a.Node)) {
 			all = append(all, a)
 		}
 	}
@@ -42,7 +42,7 @@ const reachDelay, recheckDelay = 10 * time.Second, time.Minute
 // it.
 type reachability struct {
 	loopEnv
-	roster      *roster.Roster
+	liveness    *liveness.Tracker
 	unreachable *sync.Map // Gossip.unreachable
 	addressOf   func(NodeID) (net.Addr, error)
 
@@ -52,7 +52,7 @@ type reachability struct {
 // advertises reports whether peer is a live member that still advertises peer.Addr.
 func (r *reachability) advertises(peer Peer) bool {
 	addr, err := r.addressOf(peer.NodeID)
-	return err == nil && addr == peer.Addr && r.roster.IsAlive(uint64(peer.NodeID))
+	return err == nil && addr == peer.Addr && r.liveness.IsAlive(uint64(peer.NodeID))
 }
 
 // check schedules a retry after a failed dial to peer, unless a retry is already scheduled. The last argument is
@@ -111,7 +111,7 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 // reached there. Only the event loop may use it.
 type memberAddresses struct {
 	loopEnv
-	roster    *roster.Roster
+	liveness  *liveness.Tracker
 	records   *readindex.Index
 	nodeNames func([]NodeID) nameList
 
@@ -194,7 +194,7 @@ func (m *memberAddresses) all() map[wire.Addr][]NodeID {
 	byAddr := make(map[wire.Addr][]NodeID)
 	for id := range m.members {
 		rec := m.records.Get(MakeNodeIDKey(id))
-		if !readindex.IsLive(rec, now) || NodeID(rec.Node) != id || !m.roster.IsAlive(uint64(id)) {
+		if !readindex.IsLive(rec, now) || NodeID(rec.Node) != id || !m.liveness.IsAlive(uint64(id)) {
 			continue
 		}
 		d := syskeys.DecodeDescriptor([]byte(rec.Value()))

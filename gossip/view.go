@@ -172,10 +172,10 @@ func (v *View[T]) includes(h visibleInfo, now core.Now) bool {
 // refutationGrace is the time that other nodes get to refute their suspicions after this node was cut off.
 const refutationGrace = 10 * time.Second
 
-// liveIncarnation is like Roster.LiveIncarnation, but applies KeepWhenCutOff. For a failure that is being ignored, the
+// liveIncarnation is like Tracker.LiveIncarnation, but applies KeepWhenCutOff. For a failure that is being ignored, the
 // second result is the time at which to ask again, because no event reports that a link has opened.
 func (v *View[T]) liveIncarnation(id NodeID, now core.Now) (incarnation uint64, until int64) {
-	incarnation, until = v.g.roster.LiveIncarnation(uint64(id), now)
+	incarnation, until = v.g.liveness.LiveIncarnation(uint64(id), now)
 	if incarnation != 0 || !v.opts.KeepWhenCutOff {
 		return incarnation, until
 	}
@@ -185,7 +185,7 @@ func (v *View[T]) liveIncarnation(id NodeID, now core.Now) (incarnation uint64, 
 		v.linkedAt.Store(now.Mono)
 		return 0, until
 	}
-	if incarnation, _ = v.g.roster.LiveIncarnation(uint64(id), core.Now{Mono: v.linkedAt.Load()}); incarnation != 0 {
+	if incarnation, _ = v.g.liveness.LiveIncarnation(uint64(id), core.Now{Mono: v.linkedAt.Load()}); incarnation != 0 {
 		until = now.Mono + int64(time.Second)
 	}
 	return incarnation, until

@@ -97,7 +97,7 @@ func (g *Gossip) submit(c *command) (err error) {
 	if c.Op == core.OpAdd && c.Key == KeyClusterID && id != "" && c.Value != id {
 		return fmt.Errorf("%w: this node is in cluster %q", ErrOtherCluster, id)
 	}
-	c.isProtected = c.Op == core.OpDelete && !c.Forced && g.roster.IsProtected(c.Key)
+	c.isProtected = c.Op == core.OpDelete && !c.Forced && g.liveness.IsProtected(c.Key)
 	if c.mode.skipUnchanged && g.isUnchanged(c) {
 		c.skipped = true
 		return nil

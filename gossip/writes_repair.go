@@ -188,7 +188,7 @@ func (r *repair) checkTime(ctx context.Context) error {
 // appliesRepairs reports whether a member lets a value override a tombstone with a later timestamp. Release 4 began to do so, and
 // to list its capabilities.
 func (g *Gossip) appliesRepairs(id uint64) bool {
-	d := g.roster.Descriptor(id)
+	d := g.liveness.Descriptor(id)
 	return d == nil || d.GetCapabilities() != 0
 }
 

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/liveness"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/rollcall"
-	"github.com/grapevine-go/grapevine/internal/node/roster"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -20,7 +20,7 @@ type rollCallHost struct {
 	step      func(core.Input)
 	state     *statusDraft
 	links     *links
-	roster    *roster.Roster
+	liveness  *liveness.Tracker
 	records   *readindex.Index
 	addresses *memberAddresses
 	store     *persist.State
@@ -89,7 +89,7 @@ func (h *rollCallHost) Member(id uint64) (rollcall.Member, bool) {
 		return rollcall.Member{}, false
 	}
 	m := rollcall.Member{ID: id, Incarnation: rec.Incarnation, FailsAt: math.MaxInt64}
-	if at, ok := h.roster.FailsAt(rec); ok {
+	if at, ok := h.liveness.FailsAt(rec); ok {
 		m.IsSuspected, m.FailsAt = true, at
 	}
 	return m, true
@@ -99,7 +99,7 @@ func (h *rollCallHost) HasLeft(id, incarnation uint64) bool { return h.core.HasL
 
 func (h *rollCallHost) TakesPart(id, incarnation uint64) bool {
 	m, ok := h.Member(id)
-	return ok && m.Incarnation == incarnation && wire.Caps(h.roster.Descriptor(id).GetCapabilities()).Has(wire.CapRollCalls)
+	return ok && m.Incarnation == incarnation && wire.Caps(h.liveness.Descriptor(id).GetCapabilities()).Has(wire.CapRollCalls)
 }
 
 func (h *rollCallHost) Peers() (peers []rollcall.Peer) {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
+	"github.com/grapevine-go/grapevine/internal/node/liveness"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
-	"github.com/grapevine-go/grapevine/internal/node/roster"
 )
 
 // Config holds the settings and dependencies of a Publisher and a Hider, which call its functions on the event loop.
@@ -19,7 +19,7 @@ type Config struct {
 	Jobs    *jobs.Runner
 	Records *readindex.Index // what readers see
 	Hidden  *Hidden
-	Roster  *roster.Roster
+	Tracker *liveness.Tracker
 	Core    func() *core.Core
 	Self    func() uint64                 // returns the node's ID
 	Show    func([]core.Change, core.Now) // passes changes to Hider.Note, and makes the results visible

@@ -170,7 +170,7 @@ func (a *announcer) stateFor(rec *core.Record) runState {
 
 // stateOf returns the current state of a, and the monotonic time at which a timeout changes it, or math.MaxInt64.
 func (h *Hider) stateOf(a *announcer, now core.Now) (state runState, until int64) {
-	incarnation, until := h.cfg.Roster.LiveIncarnation(a.node, now)
+	incarnation, until := h.cfg.Tracker.LiveIncarnation(a.node, now)
 	if incarnation != 0 && incarnation <= a.incarnation {
 		a.forgetAt = 0
 		switch {

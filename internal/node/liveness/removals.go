@@ -1,4 +1,4 @@
-package roster
+package liveness
 
 import (
 	"cmp"
@@ -20,7 +20,7 @@ import (
 
 // IsProtected reports whether the cluster depends on the entry under key, so that an ordinary deletion must not remove
 // it now.
-func (r *Roster) IsProtected(key string) bool {
+func (r *Tracker) IsProtected(key string) bool {
 	if !syskeys.IsReserved(key) {
 		return false
 	}
@@ -41,7 +41,7 @@ func (r *Roster) IsProtected(key string) bool {
 }
 
 // livingDescriptor returns the descriptor that a member has published, or nil if the member is unknown or has failed.
-func (r *Roster) livingDescriptor(id uint64) *core.Record {
+func (r *Tracker) livingDescriptor(id uint64) *core.Record {
 	rec := r.cfg.Records.Get(syskeys.Descriptor(id))
 	if incarnation, _ := r.LiveIncarnation(id, r.now()); incarnation == 0 || rec == nil || rec.Node != id {
 		return nil
@@ -76,8 +76,8 @@ type removal struct {
 // Add takes over the deletion c of a protected key. It has no effect unless the key is another member's descriptor.
 func (r *Removals) Add(c *core.Command, isVersioned bool) {
 	id, ok := descriptorNode(c.Key)
-	rec := r.cfg.Roster.cfg.Records.Get(c.Key)
-	if !ok || id == r.cfg.Roster.cfg.Self() || rec == nil || isVersioned && c.Stamp.Wall < rec.Stamp().Wall {
+	rec := r.cfg.Tracker.cfg.Records.Get(c.Key)
+	if !ok || id == r.cfg.Tracker.cfg.Self() || rec == nil || isVersioned && c.Stamp.Wall < rec.Stamp().Wall {
 		return
 	}
 	if len(r.waiting) == 0 {
@@ -100,10 +100,10 @@ func (r *Removals) HeardFrom(id uint64, at int64) {
 func (r *Removals) check() {
 	now, next := r.cfg.Jobs.Now(), int64(r.cfg.Ping)
 	for _, id := range slices.Sorted(maps.Keys(r.waiting)) {
-		incarnation, failsAt := r.cfg.Roster.LiveIncarnation(id, now)
+		incarnation, failsAt := r.cfg.Tracker.LiveIncarnation(id, now)
 		if incarnation == 0 || !r.isCurrent(id) {
 			r.perform(id)
-		} else if r.cfg.Roster.IsAlive(id) && now.Mono-r.waiting[id].at >= removalPings*int64(r.cfg.Ping) {
+		} else if r.cfg.Tracker.IsAlive(id) && now.Mono-r.waiting[id].at >= removalPings*int64(r.cfg.Ping) {
 			delete(r.waiting, id)
 		} else {
 			next = min(next, failsAt-now.Mono)
@@ -124,7 +124,7 @@ func (r *Removals) Finish() {
 
 // isCurrent reports whether the member still has the descriptor that the application deleted.
 func (r *Removals) isCurrent(id uint64) bool {
-	rec := r.cfg.Roster.cfg.Records.Get(syskeys.Descriptor(id))
+	rec := r.cfg.Tracker.cfg.Records.Get(syskeys.Descriptor(id))
 	return rec != nil && rec.Stamp() == r.waiting[id].stamp
 }
 
@@ -158,15 +158,15 @@ func (h *heldChanges) timeout(rec *core.Record) int64 {
 	if rec.From == 0 || rec.From == core.FromBase || rec.State == wire.Expired {
 		return 0
 	}
-	if rec.Key() == syskeys.Sentinel && rec.State == wire.Tombstone && h.cfg.Roster.IsProtected(syskeys.Sentinel) {
-		return min(h.cfg.Roster.cfg.Records.Get(syskeys.Sentinel).Expires()-h.cfg.Jobs.Now().Mono, int64(h.cfg.Sentinel))
+	if rec.Key() == syskeys.Sentinel && rec.State == wire.Tombstone && h.cfg.Tracker.IsProtected(syskeys.Sentinel) {
+		return min(h.cfg.Tracker.cfg.Records.Get(syskeys.Sentinel).Expires()-h.cfg.Jobs.Now().Mono, int64(h.cfg.Sentinel))
 	}
 	id, ok := descriptorNode(rec.Key())
-	if !ok || id == rec.Node || core.IsForced(rec) || h.cfg.Roster.livingDescriptor(id) == nil {
+	if !ok || id == rec.Node || core.IsForced(rec) || h.cfg.Tracker.livingDescriptor(id) == nil {
 		return 0
 	}
 	now := h.cfg.Jobs.Now()
-	_, failsAt := h.cfg.Roster.LiveIncarnation(id, now)
+	_, failsAt := h.cfg.Tracker.LiveIncarnation(id, now)
 	return min(failsAt-now.Mono, core.RefutePings*int64(h.cfg.Ping))
 }
 
@@ -214,7 +214,7 @@ func (h *heldChanges) mustHide(c core.Change) bool {
 // changeTo returns the change from the record that readers see to rec.
 func (h *heldChanges) changeTo(rec *core.Record) core.Change {
 	c := core.Change{Kind: core.Updated, Record: rec}
-	switch visible := h.cfg.Roster.cfg.Records.Get(rec.Key()); {
+	switch visible := h.cfg.Tracker.cfg.Records.Get(rec.Key()); {
 	case rec.State == wire.Tombstone:
 		c.Kind = core.Deleted
 	case rec.State == wire.Expired:

@@ -1,5 +1,5 @@
-// Package roster tells which members of a cluster are alive, and delays the changes that would remove a member too early.
-package roster
+// Package liveness tells which members of a cluster are alive, and delays the changes that would remove a member too early.
+package liveness
 
 import (
 	"math"
@@ -16,7 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Config holds the dependencies of a Roster. Its functions must be safe for concurrent use.
+// Config holds the dependencies of a Tracker. Its functions must be safe for concurrent use.
 type Config struct {
 	Clock   *jobs.Clock
 	Records *readindex.Index
@@ -25,8 +25,8 @@ type Config struct {
 	CameWhileJoining func(*core.Record) bool // reports whether a record may be old although it has just arrived
 }
 
-// A Roster knows which members are alive or banned. It is safe for concurrent use.
-type Roster struct {
+// A Tracker knows which members are alive or banned. It is safe for concurrent use.
+type Tracker struct {
 	cfg Config
 
 	// failsAt maps the key of each live suspicion (a report that a node may have failed) to the monotonic time at
@@ -37,10 +37,10 @@ type Roster struct {
 	left []leaver   // the members whose descriptors were deleted most recently, oldest first
 }
 
-// New returns a Roster of the members in cfg.Records.
-func New(cfg Config) *Roster { return &Roster{cfg: cfg} }
+// New returns a Tracker of the members in cfg.Records.
+func New(cfg Config) *Tracker { return &Tracker{cfg: cfg} }
 
-func (r *Roster) now() core.Now { return r.cfg.Clock.Now() }
+func (r *Tracker) now() core.Now { return r.cfg.Clock.Now() }
 
 // A leaver is a member that has left.
 type leaver struct {
@@ -48,11 +48,11 @@ type leaver struct {
 	at  int64  // monotonic time
 }
 
-// The roster remembers up to maxLeavers members that have left, each for leaverTime.
+// The liveness tracker remembers up to maxLeavers members that have left, each for leaverTime.
 const maxLeavers, leaverTime = 1024, time.Minute
 
 // NoteLeft records that the descriptor under key has been deleted.
-func (r *Roster) NoteLeft(key string) {
+func (r *Tracker) NoteLeft(key string) {
 	now := r.now().Mono
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -64,7 +64,7 @@ func (r *Roster) NoteLeft(key string) {
 
 // IsDeparting reports whether the given node has begun to drain, or has left, within leaverTime. A node may drain for
 // hours, and is expected to stay reachable meanwhile.
-func (r *Roster) IsDeparting(id uint64) bool {
+func (r *Tracker) IsDeparting(id uint64) bool {
 	key, now := syskeys.Descriptor(id), r.now().Mono
 	if rec := r.cfg.Records.Get(key); rec != nil {
 		return IsDeparting(rec) && now-rec.Born <= int64(leaverTime)
@@ -75,7 +75,7 @@ func (r *Roster) IsDeparting(id uint64) bool {
 }
 
 // IsAlive reports whether the given node has a live descriptor and is not suspected of having failed.
-func (r *Roster) IsAlive(id uint64) bool {
+func (r *Tracker) IsAlive(id uint64) bool {
 	incarnation, until := r.LiveIncarnation(id, r.now())
 	return incarnation != 0 && until == math.MaxInt64
 }
@@ -83,7 +83,7 @@ func (r *Roster) IsAlive(id uint64) bool {
 // LiveIncarnation returns the given node's current incarnation (the number of its current run), or 0 if the node is
 // unknown, has left or has failed. If the node is suspected of having failed, the second result is the monotonic
 // time at which it will count as failed. Otherwise the second result is math.MaxInt64.
-func (r *Roster) LiveIncarnation(id uint64, now core.Now) (incarnation uint64, until int64) {
+func (r *Tracker) LiveIncarnation(id uint64, now core.Now) (incarnation uint64, until int64) {
 	rec := r.cfg.Records.Get(syskeys.Descriptor(id))
 	if !readindex.IsLive(rec, now.Mono) {
 		return 0, math.MaxInt64
@@ -99,7 +99,7 @@ func (r *Roster) LiveIncarnation(id uint64, now core.Now) (incarnation uint64, u
 }
 
 // FailsAt returns the monotonic time at which the member with the given descriptor counts as failed, if it is suspected.
-func (r *Roster) FailsAt(descriptor *core.Record) (at int64, isSuspected bool) {
+func (r *Tracker) FailsAt(descriptor *core.Record) (at int64, isSuspected bool) {
 	v, isSuspected := r.failsAt.Load(syskeys.Suspicion(descriptor.Node, descriptor.Stamp().Wall))
 	at, _ = v.(int64)
 	return at, isSuspected
@@ -108,7 +108,7 @@ func (r *Roster) FailsAt(descriptor *core.Record) (at int64, isSuspected bool) {
 // SuspicionChanged records, or clears, the time at which a suspected node counts as failed. A second suspicion of
 // the same descriptor, for example from the other side of a partition, does not extend the deadline. Package
 // members applies the same rule.
-func (r *Roster) SuspicionChanged(c core.Change) {
+func (r *Tracker) SuspicionChanged(c core.Change) {
 	rec := c.Record
 	timeout, ok := syskeys.RefutationTimeout(rec.Value())
 	switch {
@@ -124,12 +124,12 @@ func (r *Roster) SuspicionChanged(c core.Change) {
 	}
 }
 
-func (r *Roster) IsBarred(id uint64) bool {
+func (r *Tracker) IsBarred(id uint64) bool {
 	return readindex.IsLive(r.cfg.Records.Get(syskeys.Ban(id)), r.now().Mono)
 }
 
 // Descriptor returns the live descriptor of a member, including the fields that only the protocol uses, or nil.
-func (r *Roster) Descriptor(id uint64) *gossippb.NodeDescriptor {
+func (r *Tracker) Descriptor(id uint64) *gossippb.NodeDescriptor {
 	rec, desc := r.cfg.Records.Get(syskeys.Descriptor(id)), new(gossippb.NodeDescriptor)
 	if !readindex.IsLive(rec, r.now().Mono) || desc.UnmarshalVT([]byte(rec.Value())) != nil {
 		return nil

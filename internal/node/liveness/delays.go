@@ -1,4 +1,4 @@
-package roster
+package liveness
 
 import (
 	"time"
@@ -11,7 +11,7 @@ import (
 type LoopConfig struct {
 	Ping, Sentinel time.Duration // see gossip.Timers
 
-	Roster  *Roster
+	Tracker *Tracker
 	Jobs    *jobs.Runner
 	Core    func() *core.Core
 	Write   func(core.Command)            // passes a write straight to the core
