@@ -312,7 +312,8 @@ func TestShutdownWithManualClock(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		for i, n := range nodes {
-			if synctest.Wait(); len(n.Members()) != 3-i {
+			synctest.Wait()
+			if len(n.Members()) != 3-i {
 				t.Errorf("node %d lists %v", i, n.Members())
 			}
 			if err := n.Shutdown(ctx); err != nil {

@@ -113,7 +113,8 @@ func TestContract(t *testing.T) {
 			timer = c.AfterFunc(0, func() {
 				mu.Lock()
 				defer mu.Unlock()
-				if f.add(); c.Now().Sub(f.start) < 10*time.Second {
+				f.add()
+				if c.Now().Sub(f.start) < 10*time.Second {
 					timer.Reset(time.Second)
 				}
 				c.AfterFunc(time.Hour, f.add).Stop()

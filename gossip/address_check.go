@@ -114,7 +114,8 @@ func (c *addressCheck) dialSelf(r *checkRound) {
 	if !c.dialsSelf {
 		c.dialsSelf = true
 		c.probe(r.addr, c.instance, func(err error) {
-			if c.dialsSelf = false; !outOfFiles(err) {
+			c.dialsSelf = false
+			if !outOfFiles(err) {
 				r.ownErr = err
 			}
 		})

@@ -98,7 +98,8 @@ func (g *Gossip) completeHandovers(ctx context.Context) {
 		at = g.now().Mono
 		turn, cancel := context.WithTimeout(ctx, stoppedClockCheck)
 		err := g.waitUntil(turn, done, "the announcements have been handed over")
-		if cancel(); !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 			return
 		}
 	}

@@ -50,7 +50,8 @@ func TestAnnounceModel(t *testing.T) {
 							open = slices.Delete(open, i, i+1)
 						case dice == 22:
 							p.Heal()
-							if side = [hosts]bool{}; r.IntN(3) > 0 {
+							side = [hosts]bool{}
+							if r.IntN(3) > 0 {
 								other := r.IntN(hosts)
 								side[host], side[other] = true, true
 								p.Partition(host, other)

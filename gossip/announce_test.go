@@ -47,7 +47,8 @@ func (p patternSim) expectAll(d time.Duration, want string) {
 func (p patternSim) expectNoGap(d time.Duration) {
 	p.s.Helper()
 	for range d / (10 * time.Millisecond) {
-		if p.s.RunFor(10 * time.Millisecond); nodetest.CountInfos(p.App(0), "svc:") == 0 {
+		p.s.RunFor(10 * time.Millisecond)
+		if nodetest.CountInfos(p.App(0), "svc:") == 0 {
 			p.s.Fatal("the key is absent, although an announcement is open")
 		}
 	}
@@ -395,7 +396,8 @@ func TestAnnouncedUsersCostLittle(t *testing.T) {
 		}
 		nodetest.Pass(time.Minute)
 		got := traffic()
-		if t.Logf("%d idle users on three nodes: %.0f B/s", users, got); got > budget*float64(users) {
+		t.Logf("%d idle users on three nodes: %.0f B/s", users, got)
+		if got > budget*float64(users) {
 			t.Errorf("idle traffic = %.0f B/s, want at most %.0f", got, budget*float64(users))
 		}
 		if n := nodetest.CountInfos(nodes[0], "online:"); n != users {

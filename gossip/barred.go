@@ -64,7 +64,8 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 		return nil
 	}); err != nil {
 		peer := k.peer()
-		if peer.NodeID = NodeID(f.NodeID); f.Hello != nil {
+		peer.NodeID = NodeID(f.NodeID)
+		if f.Hello != nil {
 			peer.Name = remote.SanitizeName(f.Hello.Name)
 		}
 		g.report(nodelog.Event{Level: slog.LevelError, Text: "Admission.NodeID panicked", Peer: peer.logged(), Err: err})

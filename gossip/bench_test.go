@@ -66,7 +66,8 @@ func BenchmarkBurst(b *testing.B) {
 					left := infos
 					unregister, err := g.RegisterCallback(fmt.Sprintf("^burst%d:", run),
 						func(string, []byte) {
-							if left--; left == 0 {
+							left--
+							if left == 0 {
 								told.Done()
 							}
 						})

@@ -165,7 +165,8 @@ func churn(t *testing.T, g *gossip.Gossip, updates, keys int) {
 		late := 0
 		unregister := nodetest.Register(t, g, "^k", func(key string, content []byte) {
 			if over.Load() {
-				if late++; late > 1 {
+				late++
+				if late > 1 {
 					t.Error("a second call has begun after unregister returned")
 				}
 			}
@@ -173,7 +174,8 @@ func churn(t *testing.T, g *gossip.Gossip, updates, keys int) {
 		})
 		shy, calls := make(chan func(), 1), 0
 		shy <- nodetest.Register(t, g, "^k", func(string, []byte) {
-			if calls++; calls > 1 {
+			calls++
+			if calls > 1 {
 				t.Error("called after unregister was called from within the first call")
 				return
 			}

@@ -356,7 +356,8 @@ const (
 // complete returns a copy of c with defaults filled in. If c is invalid, the error lists every problem.
 func (c Config) complete() (Config, error) {
 	var bad problems
-	if bad.addIf(c.Transport == nil, "no Transport"); c.Transport != nil {
+	bad.addIf(c.Transport == nil, "no Transport")
+	if c.Transport != nil {
 		a := c.Transport.Addr()
 		bad.addIf(a.String() == "" || len(a.Network()) > wire.MaxText || len(a.String()) > wire.MaxText,
 			"Transport address %q is empty or longer than %d bytes", a, wire.MaxText)

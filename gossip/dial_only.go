@@ -70,7 +70,8 @@ func (v *evictions) linkUp(k *link, peer Peer) {
 }
 
 func (v *evictions) add(peer Peer, text string) {
-	if v.count++; v.count == evictionsToWarn {
+	v.count++
+	if v.count == evictionsToWarn {
 		v.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: text, Peer: peer.logged(), Unlimited: true})
 	}
 }

@@ -155,7 +155,8 @@ func New(cfg Config) (*Gossip, error) {
 		missingKnown: make(chan struct{}),
 		done:         make(chan struct{}),
 	}
-	if g.warnBytes = math.MaxInt64; asked.Limits.Bytes == 0 {
+	g.warnBytes = math.MaxInt64
+	if asked.Limits.Bytes == 0 {
 		g.warnBytes = defaultWarnBytes
 	}
 	g.commands.allowance.usage = core.Usage{Limit: cfg.Limits.Bytes, Quota: cfg.Limits.WriterBytes}

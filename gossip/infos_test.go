@@ -268,7 +268,8 @@ func TestWriteInfosAsJSON(t *testing.T) {
 			if err := encoder.Encode(got); err != nil {
 				t.Fatal(err)
 			}
-			if text.WriteByte('\n'); text.String() != want.String() {
+			text.WriteByte('\n')
+			if text.String() != want.String() {
 				t.Errorf("%q: the text is %.300s\nwant %.300s", tt.prefix, &text, &want)
 			}
 		}
@@ -315,7 +316,8 @@ func TestInfosAfter(t *testing.T) {
 				n := 0
 				for key := range g.InfosAfter("k:", after) {
 					got, after = append(got, key), key
-					if n++; n == size {
+					n++
+					if n == size {
 						more = true
 						break
 					}

@@ -211,14 +211,16 @@ func (j *joinCalls) dialing(counts func(*joinCall) bool) (n int) {
 func (j *joinCalls) start(c *joinCall, kind core.Kind, addr wire.Addr) {
 	c.link, j.starting = 0, c
 	j.step(core.Input{Kind: kind, Addrs: []wire.Addr{addr}})
-	if j.starting = nil; c.dial == 0 {
+	j.starting = nil
+	if c.dial == 0 {
 		c.fail(fmt.Errorf("%w: the node has left the cluster", ErrStopped))
 	}
 }
 
 // retry ends the current round of c, which has failed with err. It schedules the next round, if there is one.
 func (j *joinCalls) retry(c *joinCall, err error) {
-	if c.rounds++; c.rounds == maxJoinRounds {
+	c.rounds++
+	if c.rounds == maxJoinRounds {
 		c.fail(err)
 		return
 	}
@@ -311,7 +313,8 @@ func (j *joinCalls) responded(c *joinCall, k *link, f *wire.Frame, rejection wir
 		c.dial, c.peer, c.incarnation = 0, peer, max(h.Incarnation, 1)
 		c.targets = []wire.Member{{NodeID: f.NodeID, Addr: remote.ToWire(c.addr)}}
 	case !isProbe && h.Verdict == wire.Admitted && k.refusal == nil:
-		if c.dial, c.via = 0, &peer; len(c.asked) == 1 && c.targets[0].Addr == remote.ToWire(c.addr) {
+		c.dial, c.via = 0, &peer
+		if len(c.asked) == 1 && c.targets[0].Addr == remote.ToWire(c.addr) {
 			c.peer, c.incarnation = peer, max(h.Incarnation, 1) // a load balancer may have chosen another node
 		}
 	case !isProbe && h.Verdict == wire.Redirected:

@@ -49,11 +49,13 @@ func (l *loop) noteEvent(e *coreEvent) {
 	l.lag.noteEvent(e)
 	switch k := e.link; e.Kind {
 	case core.LinkDown:
-		if e.cause = l.closeCause(e); k != nil && k.dialed {
+		e.cause = l.closeCause(e)
+		if k != nil && k.dialed {
 			l.attempts.record(k.addr, e.cause)
 		}
 	case core.PeerRefused, core.PeerRefusedUs:
-		if e.cause = l.refusalCause(e); k == nil {
+		e.cause = l.refusalCause(e)
+		if k == nil {
 			break
 		}
 		k.refusal = cmp.Or(e.cause, routineReason(e.Refusal))

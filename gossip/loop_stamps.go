@@ -63,7 +63,8 @@ func (s *stamps) noteAhead(key string, stamp futureStamp) {
 		return
 	}
 	const purgeEvery = maxAhead / 4 // amortizes the scan of a full map to constant time per call
-	if s.overflow++; s.overflow%purgeEvery == 0 {
+	s.overflow++
+	if s.overflow%purgeEvery == 0 {
 		newest := s.newest.Load()
 		maps.DeleteFunc(s.ahead, func(_ string, at futureStamp) bool { return at.wall <= newest })
 	}

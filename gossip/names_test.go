@@ -149,11 +149,13 @@ func TestDescriptorHasName(t *testing.T) {
 		if desc.Name != "" {
 			t.Errorf("SetNodeDescriptor has set the name %q in the caller's descriptor", desc.Name)
 		}
-		if desc.Name = "web-2"; !errors.Is(a.SetNodeDescriptor(desc), gossip.ErrConfig) {
+		desc.Name = "web-2"
+		if !errors.Is(a.SetNodeDescriptor(desc), gossip.ErrConfig) {
 			t.Error("SetNodeDescriptor accepts another name than that of the Config")
 		}
 		own := nodetest.Descriptor(2, "n2")
-		if own.Name = "two\nlines"; !errors.Is(b.SetNodeDescriptor(own), gossip.ErrConfig) {
+		own.Name = "two\nlines"
+		if !errors.Is(b.SetNodeDescriptor(own), gossip.ErrConfig) {
 			t.Error("SetNodeDescriptor accepts a name of two lines")
 		}
 		own.Name = "second"

@@ -113,7 +113,8 @@ func (g *Gossip) InfosAfter(prefix, after string) iter.Seq2[string, Info] {
 				return key > after && strings.HasPrefix(key, prefix)
 			})
 			recs, last := g.records.Page(now.Mono, prefix, after)
-			if after, more = last, last != ""; more {
+			after, more = last, last != ""
+			if more {
 				maps.DeleteFunc(writes, func(key string, _ pendingWrite) bool { return key > last })
 			}
 			for key, h := range g.merged(recs, writes, now.Mono) {

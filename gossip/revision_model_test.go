@@ -30,7 +30,8 @@ func afterRevision(s *gossiptest.Sim, wg *sync.WaitGroup, reader *gossip.Gossip,
 		ctx, cancel := context.WithTimeout(s.Context(), 2*time.Second)
 		defer cancel()
 		err := reader.WaitRevision(ctx, key, revision)
-		if s.Sometimes("a wait fails", err != nil || testing.Short()); err == nil {
+		s.Sometimes("a wait fails", err != nil || testing.Short())
+		if err == nil {
 			check()
 		}
 	})
@@ -93,7 +94,8 @@ func TestRevisionsWithOneWriter(t *testing.T) {
 			}
 			wasStale := isStale()
 			afterRevision(s, &wg, reader, key, revision, func() {
-				if s.Sometimes("a wait prevents a stale read", wasStale); isStale() {
+				s.Sometimes("a wait prevents a stale read", wasStale)
+				if isStale() {
 					s.Errorf("node %d reads a value of %s from before operation %d", to, key, op)
 				}
 			})

@@ -216,7 +216,8 @@ func TestReadAfterEventSeesNoLosingWrite(t *testing.T) {
 		}
 		s.RunFor(time.Millisecond)
 		nodetest.Must(s, c.App(0).Put(s.Context(), "k", []byte("new"), nil))
-		if s.RunFor(10 * time.Second); cached.Load() != "new" {
+		s.RunFor(10 * time.Second)
+		if cached.Load() != "new" {
 			s.Errorf("the watcher has read %q last, want %q", cached.Load(), "new")
 		}
 	})

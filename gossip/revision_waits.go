@@ -65,7 +65,8 @@ func (r *revisionWaits) remove(w *revisionWait) {
 	}
 	r.turns.Remove(w.turn)
 	h := r.byKey[w.key]
-	if heap.Remove(h, w.index); h.Len() == 0 {
+	heap.Remove(h, w.index)
+	if h.Len() == 0 {
 		delete(r.byKey, w.key)
 	}
 	if len(r.byKey) == 0 {

@@ -62,12 +62,14 @@ func TestRevisionSweepIsBounded(t *testing.T) {
 			for i := range waits {
 				body := wire.Body{Node: 2, Seq: 1, Stamp: wire.Stamp{Wall: 1}}.With(fmt.Sprint("k", i), "")
 				w := &revisionWait{key: body.Key(), want: core.NewRecord(body), done: make(chan struct{}), index: -1}
-				if l.addRevisionWait(w); i >= sweepWaits {
+				l.addRevisionWait(w)
+				if i >= sweepWaits {
 					g.records.Set(w.want) // without a change, so that only a sweep notices
 				}
 			}
 			for i, want := range []int{waits, waits - sweepWaits, sweepWaits} {
-				if l.sweepRevisionWaits(); len(l.revisions.byKey) != want {
+				l.sweepRevisionWaits()
+				if len(l.revisions.byKey) != want {
 					t.Errorf("%d waits remain after sweep %d, want %d", len(l.revisions.byKey), i+1, want)
 				}
 			}

@@ -163,7 +163,8 @@ func TestCallbacksPendingOfWatches(t *testing.T) {
 		g := start(t, config(net, 1))
 		want := func(n int) {
 			t.Helper()
-			if pass(time.Second); g.Status().CallbacksPending != n {
+			pass(time.Second)
+			if g.Status().CallbacksPending != n {
 				t.Errorf("CallbacksPending = %d, want %d", g.Status().CallbacksPending, n)
 			}
 		}

@@ -74,7 +74,8 @@ const maxRefused = 1 << 10
 func (r *refusedWrites) note(c *command, err error) {
 	key := c.Key
 	if err == nil {
-		if delete(r.byKey, key); r.reported {
+		delete(r.byKey, key)
+		if r.reported {
 			*r = refusedWrites{}
 		}
 		return

@@ -160,7 +160,8 @@ func (u *upkeep) finishShares() error {
 		cmd.N = u.commands.next()
 		err := u.applyShare(&command{Command: cmd, writeArgs: writeArgs{share: s, byUpkeep: true, isQuiet: true}})
 		if errors.Is(err, ErrLimit) {
-			if refused++; first == nil {
+			refused++
+			if first == nil {
 				first = fmt.Errorf("%s: %w", quoted(cmd.Key), err)
 			}
 		}

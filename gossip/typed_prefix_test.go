@@ -92,7 +92,8 @@ func TestReadFamilyOfWrongKey(t *testing.T) {
 		mustAdd(t, g, "f:1", "v")
 		n := 0
 		for suffix, info := range gossip.NewKey("f", gossip.Codec[string]{}, nil).ReadFamily(g) {
-			if n++; suffix != "1" || !errors.Is(info.Err, gossip.ErrConfig) {
+			n++
+			if suffix != "1" || !errors.Is(info.Err, gossip.ErrConfig) {
 				t.Errorf("ReadFamily without a codec yields %q with %v, want ErrConfig", suffix, info.Err)
 			}
 		}

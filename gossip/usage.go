@@ -109,7 +109,8 @@ func (g *Gossip) scanUsage() (u Usage) {
 			hidden[NodeID(rec.Node)]++
 		}
 		writers.add(NodeID(rec.Node), size)
-		if prefixes.add(prefixOf(rec.Key()), size); len(prefixes) > maxPrefixes {
+		prefixes.add(prefixOf(rec.Key()), size)
+		if len(prefixes) > maxPrefixes {
 			prefixes.dropSmallHalf()
 			isExact = false
 		}

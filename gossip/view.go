@@ -426,10 +426,12 @@ func (c *viewChanges[T]) checkOwners() {
 		if c.incarnations[id] != incarnation {
 			changedOwners[id] = true
 		}
-		if c.incarnations[id] = incarnation; incarnation == 0 {
+		c.incarnations[id] = incarnation
+		if incarnation == 0 {
 			shrink.Delete(&c.incarnations, &c.incarnationsPeak, id)
 		}
-		if next = min(next, until); until < math.MaxInt64 {
+		next = min(next, until)
+		if until < math.MaxInt64 {
 			c.suspected[id] = struct{}{}
 		}
 	}

@@ -131,7 +131,8 @@ func (g *Gossip) makeEvent(item watches.Item) Event {
 	}
 	e := Event{Kind: eventKinds[item.Kind], Replay: item.Replay, Dropped: item.Dropped, Key: rec.Key(),
 		Info: g.makeInfo(rec, g.now())}
-	if i := &e.Info; e.Kind.gone() {
+	i := &e.Info
+	if e.Kind.gone() {
 		*i = Info{Stamp: i.Stamp, Hops: i.Hops, NodeID: i.NodeID, Age: i.Age, Own: i.Own}
 	}
 	return e

@@ -144,7 +144,8 @@ type bulk struct {
 func (b *bulk) refused(key string, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.refusal.Count++; b.refusal.Count <= maxRefusedEntries {
+	b.refusal.Count++
+	if b.refusal.Count <= maxRefusedEntries {
 		b.refusal.Refused = append(b.refusal.Refused, RefusedEntry{key, err})
 	}
 }

@@ -98,7 +98,8 @@ func (r *repair) run(ctx context.Context) error {
 			if err != nil || !c.isBlocked {
 				return err
 			}
-			if blockedBy = c.after; deletion == nil {
+			blockedBy = c.after
+			if deletion == nil {
 				r.state = keyUnchanged
 			}
 		}
@@ -123,7 +124,8 @@ func (r *repair) run(ctx context.Context) error {
 func (r *repair) write(ctx context.Context, deletion *core.Record) (blockedBy *core.Record, err error) {
 	c, step := newPut(r.key, r.val, r.opts), &repairStep{overrides: deletion}
 	c.repair = step
-	if err = r.g.acknowledge(ctx, c, r.opts); !step.isProcessed {
+	err = r.g.acknowledge(ctx, c, r.opts)
+	if !step.isProcessed {
 		return nil, err
 	}
 	if step.blockedBy == nil {

@@ -73,7 +73,8 @@ func advance(c stepper, d, timeout time.Duration) error {
 			}
 			next = end
 		}
-		if immediate++; next.After(now) {
+		immediate++
+		if next.After(now) {
 			immediate = 0
 		}
 		c.Advance(max(0, next.Sub(now)))

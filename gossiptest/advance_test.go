@@ -118,7 +118,8 @@ func TestAdvanceStopsAtEveryTimer(t *testing.T) {
 			}
 		}()
 		for _, want := range []int64{10, 20} {
-			if advance(10 * time.Minute); ticks.Load() != want {
+			advance(10 * time.Minute)
+			if ticks.Load() != want {
 				t.Fatalf("%d ticks, want %d", ticks.Load(), want)
 			}
 		}
@@ -186,7 +187,8 @@ func TestStartAndCloseWhileClockStandsStill(t *testing.T) {
 		if err := b.Put(ctx, "k", nil, &gossip.WriteOptions{Ephemeral: true, Replicas: 1}); err != nil {
 			t.Fatal(err)
 		}
-		if advance(0); len(a.Members()) != 2 {
+		advance(0)
+		if len(a.Members()) != 2 {
 			t.Errorf("Members() = %v, want two", a.Members())
 		}
 		if err := b.Close(); err != nil {

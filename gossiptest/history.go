@@ -95,7 +95,8 @@ func (h *History) Do(client int, input any, f func() (output any, err error)) {
 			output, err := f()
 			h.mu.Lock()
 			defer h.mu.Unlock()
-			if o.Err = err; err == nil {
+			o.Err = err
+			if err == nil {
 				o.Output, o.Return = output, h.uniqueTime()
 			}
 			return err

@@ -166,7 +166,8 @@ func TestUnknownOutcomes(t *testing.T) {
 			s.Errorf("the operations are\n%v, want\n%v", got, want)
 		}
 		s.RunFor(5 * time.Second)
-		if h.Check(func(list []Operation) bool { got = list; return true }); got[2].String() != "client 1: c, answer 3 at 4s" {
+		h.Check(func(list []Operation) bool { got = list; return true })
+		if got[2].String() != "client 1: c, answer 3 at 4s" {
 			s.Errorf("the last operation is %v", got[2])
 		}
 	})

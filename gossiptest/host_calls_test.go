@@ -66,7 +66,8 @@ func TestCallEndsInFlight(t *testing.T) {
 		if _, err := c.Host(0).Call(ctx, 1, []byte("request")); !errors.Is(err, context.DeadlineExceeded) {
 			s.Errorf("Call: %v, want %v", err, context.DeadlineExceeded)
 		}
-		if s.RunFor(time.Second); c.App(1).received() != "" {
+		s.RunFor(time.Second)
+		if c.App(1).received() != "" {
 			s.Errorf("n1 has received %q, and nobody has sent a message", c.App(1).received())
 		}
 	})

@@ -56,7 +56,8 @@ func (s *dnsConn) Write(query []byte) (int, error) {
 	for end < len(query) && query[end] != 0 {
 		end += 1 + int(query[end])
 	}
-	if end++; end+fixed > len(query) {
+	end++
+	if end+fixed > len(query) {
 		return 0, errors.New("the query is too short")
 	}
 	name := query[header : end-1]

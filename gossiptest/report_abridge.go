@@ -169,7 +169,8 @@ func foldStacks(text string) string {
 		for _, m := range all {
 			margin = m[1]
 			calls := report.Indent(briefCalls(frame.FindAllStringSubmatch(m[0], -1)), margin+"  ")
-			if count[calls]++; count[calls] > 1 {
+			count[calls]++
+			if count[calls] > 1 {
 				continue
 			}
 			heads[calls] = firstLine(m[0])

@@ -98,7 +98,8 @@ func TestConvergedWithoutHosts(t *testing.T) {
 		c := NewCluster(s, 1, newIdle)
 		c.Crash(0)
 		s.At(time.Second, func() { c.Start(0) })
-		if c.Converged(2*time.Second, view); s.Now() != time.Second {
+		c.Converged(2*time.Second, view)
+		if s.Now() != time.Second {
 			s.Errorf("Converged returned at %v, want 1s", s.Now())
 		}
 	})

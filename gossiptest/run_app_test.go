@@ -94,7 +94,8 @@ func (o *orders) rumours() (lines []string) {
 	defer o.mu.Unlock()
 	for _, k := range slices.Sorted(maps.Keys(o.hot)) {
 		lines = append(lines, k+"="+o.all[k])
-		if o.hot[k]--; o.hot[k] <= 0 {
+		o.hot[k]--
+		if o.hot[k] <= 0 {
 			delete(o.hot, k)
 		}
 	}

@@ -161,7 +161,8 @@ func TestEndlessRunsAndMisuseAreReported(t *testing.T) {
 			s.MaxSteps(100_000)
 			c, n := NewCluster(s, 1, newMember), 0
 			c.App(0).RegisterCallback("k", func(string, []byte) {
-				if n++; n == 30_000 {
+				n++
+				if n == 30_000 {
 					s.Errorf("the run was not stopped")
 					return
 				}
@@ -174,7 +175,8 @@ func TestEndlessRunsAndMisuseAreReported(t *testing.T) {
 			s.MaxSteps(1000)
 			c, n := NewCluster(s, 2, newMember), 0
 			c.App(1).RegisterCallback("k", func(string, []byte) {
-				if n++; n == 1000 {
+				n++
+				if n == 1000 {
 					s.Errorf("the run was not stopped")
 					return
 				}

@@ -106,7 +106,8 @@ func TestShrinkLeak(t *testing.T) {
 	text := failing(t, func(s *Sim) {
 		c := NewCluster(s, 2, newIdle)
 		s.Faults(crashOf(0, time.Second), crashOf(1, 2*time.Second))
-		if s.RunFor(4 * time.Second); c.Host(1).Run() > 1 {
+		s.RunFor(4 * time.Second)
+		if c.Host(1).Run() > 1 {
 			go func() { <-make(chan bool) }()
 		}
 	})
@@ -133,12 +134,14 @@ func TestShrinkResumes(t *testing.T) {
 				for i := range 3 {
 					s.Do(fmt.Sprint(i), func() {})
 				}
-				if s.RunFor(4 * time.Second); c.Host(1).Run() > 1 {
+				s.RunFor(4 * time.Second)
+				if c.Host(1).Run() > 1 {
 					s.Errorf("the bug")
 				}
 			}
 			for i, want := range []string{"operations and faults", "(0 of 3 operations and 1 of 2 faults kept", "  with these faults:\n"} {
-				if r.runAll(); !strings.Contains(text, want) {
+				r.runAll()
+				if !strings.Contains(text, want) {
 					t.Errorf("run %d: no %q in\n%s", i, want, text)
 				}
 				r.settings = settings{runs: 1, save: true, shrink: true}
@@ -172,7 +175,8 @@ func TestShrinkRepeatsNothing(t *testing.T) {
 		runs++
 		c := NewCluster(s, 2, newIdle)
 		s.Faults(crashOf(0, time.Second), crashOf(1, 2*time.Second))
-		if s.RunFor(4 * time.Second); c.Host(1).Run() > 1 {
+		s.RunFor(4 * time.Second)
+		if c.Host(1).Run() > 1 {
 			s.Errorf("the bug")
 		}
 	}}
@@ -228,7 +232,8 @@ func TestMessagesOfOneInstantAreSorted(t *testing.T) {
 				time.Sleep(time.Second)
 				s.Logf("%v wakes", h)
 				s.Errorf("%v fails", h)
-				if <-ctx.Done(); h.Index() == 0 {
+				<-ctx.Done()
+				if h.Index() == 0 {
 					s.Logf("n0 ends")
 				}
 				return nil
@@ -338,11 +343,13 @@ func TestSavedFailureWithoutCalls(t *testing.T) {
 	r := &runner{t: t, name: "TestOld", settings: settings{runs: 1}, dir: dir, hangTimeout: defaultHangTimeout, fail: func(string) { n++ }, body: func(s *Sim) {
 		c := NewCluster(s, 1, newIdle)
 		s.Faults(crashOf(0, 5*time.Second))
-		if s.RunFor(3 * time.Second); c.Host(0).Run() > 1 {
+		s.RunFor(3 * time.Second)
+		if c.Host(0).Run() > 1 {
 			s.Errorf("the bug")
 		}
 	}}
-	if r.runAll(); n != 1 {
+	r.runAll()
+	if n != 1 {
 		t.Errorf("%d failures, want that of the file", n)
 	}
 }

@@ -131,7 +131,8 @@ func TestSavedFailureThatChanged(t *testing.T) {
 			{"no orders", ` fails differently now (the saved failure was "3 orders lost"): seed `},
 		} {
 			bug = tt.bug
-			if r.runAll(); !strings.Contains(text, tt.want) {
+			r.runAll()
+			if !strings.Contains(text, tt.want) {
 				t.Errorf("with the failure %q:\n%s\nwant %q in it", begin+bug, text, tt.want)
 			}
 		}
@@ -224,7 +225,8 @@ func TestFailureTexts(t *testing.T) {
 			var again func()
 			n := 0
 			again = func() {
-				if n++; n == 30_000 {
+				n++
+				if n == 30_000 {
 					s.Fatalf("the run was not stopped")
 				}
 				s.At(s.Now(), again)

@@ -107,7 +107,8 @@ func (st *stall) judge(d, limit time.Duration, all []string) string {
 		waits = positions(own)
 	}
 	st.total += d
-	if st.blocked += d; waits == "" || waits != st.waits {
+	st.blocked += d
+	if waits == "" || waits != st.waits {
 		st.waits, st.blocked = waits, 0
 	}
 	switch {
@@ -379,7 +380,8 @@ func describeLeaks(bubble string, allowedPackages []string) string {
 	for _, g := range stacks {
 		place := goroutines.Functions(g)
 		if n := count[place]; n > 0 {
-			if places++; places <= shown {
+			places++
+			if places <= shown {
 				text += fmt.Sprintf("\n\n%d of them:\n%s", n, g)
 			}
 			count[place] = 0

@@ -56,7 +56,8 @@ func TestHangOnOutsideChannelEndsProcess(t *testing.T) {
 	if os.Getenv(hangs) != "" {
 		outside, runs := make(chan bool), 0
 		RunWithShortHangTimeout(t, func(s *Sim) {
-			if runs++; runs == 1 {
+			runs++
+			if runs == 1 {
 				go time.Sleep(2 * settleTime) // Run waits for this goroutine without executing any steps
 				return
 			}

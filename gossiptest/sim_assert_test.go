@@ -74,7 +74,8 @@ func TestEventuallyChecksFirstAndLast(t *testing.T) {
 	attempts(t, 1, func(s *Sim) {
 		var at []time.Duration
 		s.Eventually(25*time.Millisecond, "the end", func() error {
-			if at = append(at, s.Now()); s.Now() < 25*time.Millisecond {
+			at = append(at, s.Now())
+			if s.Now() < 25*time.Millisecond {
 				return errors.New("not yet")
 			}
 			return nil

@@ -177,7 +177,8 @@ func (r *runner) cover(a attempt, i int, c *coverage) bool {
 		m.runs, m.examples = make(map[string]int), make(map[string]string)
 	}
 	for _, w := range warnings {
-		if m.runs[w.what]++; m.runs[w.what] == 1 {
+		m.runs[w.what]++
+		if m.runs[w.what] == 1 {
 			m.examples[w.what] = fmt.Sprintf("(seed %d: %s)", a.seed, w.detail)
 			if !w.advisory {
 				m.examples[w.what] += ". Sim.Strict makes this a failure"

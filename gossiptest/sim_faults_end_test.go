@@ -87,15 +87,18 @@ func TestFaultsDoNotRestartStoppedHosts(t *testing.T) {
 						if err := end(c); err != nil {
 							s.Fatal(err)
 						}
-						if s.RunFor(10 * time.Second); c.Up(0) {
+						s.RunFor(10 * time.Second)
+						if c.Up(0) {
 							s.Errorf("after the end of the fault the host is up")
 						}
 						c.Start(0)
 						s.Faults(fault.Fault{Kind: fault.Crash, At: s.Now() + time.Second, For: time.Second, Nodes: []int{0}})
-						if s.RunFor(time.Second); c.Up(0) {
+						s.RunFor(time.Second)
+						if c.Up(0) {
 							s.Errorf("a fault does not crash the restarted host")
 						}
-						if s.RunFor(time.Second); !c.Up(0) {
+						s.RunFor(time.Second)
+						if !c.Up(0) {
 							s.Errorf("the restarted host stays down after the end of a fault")
 						}
 					})

@@ -57,7 +57,8 @@ func TestOperationsWithoutFaults(t *testing.T) {
 			for range 9 {
 				s.Do("add", func() { done++ })
 			}
-			if s.RunFor(4 * time.Second); done >= need {
+			s.RunFor(4 * time.Second)
+			if done >= need {
 				s.Errorf("the bug")
 			}
 		})
@@ -74,7 +75,8 @@ func TestShrinkFaultsAgain(t *testing.T) {
 		c, careful := NewCluster(s, 2, newIdle), false
 		s.Faults(crashOf(0, time.Second), crashOf(1, 2*time.Second))
 		s.Do("take care", func() { careful = true })
-		if s.RunFor(4 * time.Second); c.Host(1).Run() > 1 && (c.Host(0).Run() > 1 || !careful) {
+		s.RunFor(4 * time.Second)
+		if c.Host(1).Run() > 1 && (c.Host(0).Run() > 1 || !careful) {
 			s.Errorf("the bug")
 		}
 	})
@@ -130,7 +132,8 @@ func TestSavedNames(t *testing.T) {
 		}
 		s.Errorf("the sum is %b", sum)
 	}}
-	if r.runAll(); !strings.Contains(text, "the sum is 101\n") {
+	r.runAll()
+	if !strings.Contains(text, "the sum is 101\n") {
 		t.Errorf("the failure is\n%s", text)
 	}
 }
@@ -140,12 +143,14 @@ func TestSavedNondeterministicFailure(t *testing.T) {
 	text, runs := "", 0
 	r := &runner{t: t, name: "TestOfUser", settings: settings{runs: 1, save: true}, dir: t.TempDir(), hangTimeout: defaultHangTimeout, fail: func(s string) { text = s }, body: func(s *Sim) {
 		s.SkipCheck()
-		if runs++; runs%savedReplays == 1 {
+		runs++
+		if runs%savedReplays == 1 {
 			s.Errorf("the bug")
 		}
 	}}
 	r.runAll()
-	if r.runAll(); !strings.Contains(text, "still fails") || runs != 1+savedReplays {
+	r.runAll()
+	if !strings.Contains(text, "still fails") || runs != 1+savedReplays {
 		t.Errorf("after %d runs, the failure is\n%s", runs, text)
 	}
 }
@@ -155,7 +160,8 @@ func TestUnshrinkable(t *testing.T) {
 	text := failing(t, func(s *Sim) {
 		NewCluster(s, 2, newIdle)
 		s.Faults(crashOf(1, 2*time.Second))
-		if s.RunFor(4 * time.Second); s.override == nil {
+		s.RunFor(4 * time.Second)
+		if s.override == nil {
 			s.Errorf("the bug")
 		}
 	})
@@ -263,7 +269,8 @@ func TestFailureBeforeDifference(t *testing.T) {
 		s.Faults(crashOf(0, 2*time.Second), crashOf(1, 3*time.Second))
 		s.RunFor(time.Second)
 		c.Host(0).Send(1, fmt.Appendf(nil, "the same beginning, then run %d", runs))
-		if s.RunFor(4 * time.Second); c.Host(1).Run() > 1 {
+		s.RunFor(4 * time.Second)
+		if c.Host(1).Run() > 1 {
 			s.Errorf("the bug")
 		}
 	}
@@ -282,11 +289,13 @@ func TestFailureBeforeDifference(t *testing.T) {
 	}
 	body := r.body
 	runs, r.body = 0, func(s *Sim) {
-		if body(s); runs < savedReplays {
+		body(s)
+		if runs < savedReplays {
 			s.failures = nil
 		}
 	}
-	if r.runAll(); !strings.Contains(text, "still fails") || runs != savedReplays {
+	r.runAll()
+	if !strings.Contains(text, "still fails") || runs != savedReplays {
 		t.Errorf("after %d runs, the saved failure is\n%s", runs, text)
 	}
 }

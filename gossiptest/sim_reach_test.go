@@ -20,7 +20,8 @@ func warningsOf(t *testing.T, body func(s *Sim, h *Host, powerOff func(int))) (a
 		t.Fatal(o.failures)
 	}
 	for _, w := range o.coverage.warnings() {
-		if all++; !w.advisory {
+		all++
+		if !w.advisory {
 			binding++
 		}
 	}

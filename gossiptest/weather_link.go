@@ -287,7 +287,8 @@ func (l *wrappedLink) sendOutbox() {
 func (l *wrappedLink) onLost(from int) {
 	p := l.sending
 	if p == nil {
-		if p = &l.in; from == l.out.host {
+		p = &l.in
+		if from == l.out.host {
 			p = &l.out
 		}
 	}

@@ -165,7 +165,8 @@ func TestContract(t *testing.T) {
 				var current atomic.Int32
 				failures := int32(0)
 				return server(func(w http.ResponseWriter, r *http.Request) { handlers[current.Load()](w, r) })(t), func(isFailing bool) {
-					if current.Store(0); isFailing {
+					current.Store(0)
+					if isFailing {
 						current.Store(1 + failures%3)
 						failures++
 					}

@@ -96,7 +96,8 @@ func newTransport(proxy *string) http.RoundTripper {
 	if choose := t.Proxy; choose != nil {
 		t.Proxy = func(r *http.Request) (*url.URL, error) {
 			u, err := choose(r)
-			if *proxy = ""; u != nil {
+			*proxy = ""
+			if u != nil {
 				*proxy = u.Redacted()
 			}
 			return u, err

@@ -209,7 +209,8 @@ func watch[T any](t *testing.T, a *apiClient, path string, changed func(object T
 	}
 	go func() {
 		defer close(done)
-		if err := follow(); ctx.Err() == nil {
+		err := follow()
+		if ctx.Err() == nil {
 			t.Errorf("watch %s: %v", path, err)
 		}
 	}()

@@ -63,7 +63,8 @@ func (n *network) publish(changed endpointSlice, exists bool) {
 	const serviceLabel = "kubernetes.io/service-name"
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.slices[changed.Metadata.Name] = changed; !exists {
+	n.slices[changed.Metadata.Name] = changed
+	if !exists {
 		delete(n.slices, changed.Metadata.Name)
 	}
 	service := changed.Metadata.Labels[serviceLabel]

@@ -33,8 +33,11 @@ func (p *prober) check(c container, ip string) bool {
 	}
 	if (p.probe.send(c, ip) == nil) == p.passes {
 		p.differs = 0
-	} else if p.differs++; p.differs >= threshold {
-		p.passes, p.differs = !p.passes, 0
+	} else {
+		p.differs++
+		if p.differs >= threshold {
+			p.passes, p.differs = !p.passes, 0
+		}
 	}
 	return p.passes
 }

@@ -20,7 +20,8 @@ func startProcess(cmd *exec.Cmd, log string) (*process, error) {
 		return nil, err
 	}
 	defer f.Close()
-	if cmd.Stderr = f; cmd.Stdout == nil {
+	cmd.Stderr = f
+	if cmd.Stdout == nil {
 		cmd.Stdout = f
 	}
 	if err := cmd.Start(); err != nil {

@@ -84,7 +84,8 @@ func (w *worker) log() string { return filepath.Join(w.k.logs, w.pod.Metadata.Na
 func (w *worker) advance() error {
 	switch c := w.container.Load(); {
 	case w.sandbox.Load() == nil:
-		if w.waiting = "ContainerCreating"; w.k.attach(w) {
+		w.waiting = "ContainerCreating"
+		if w.k.attach(w) {
 			return w.createSandbox()
 		}
 	case c == nil && strings.HasSuffix(w.spec().Image, missingTag):

@@ -71,7 +71,8 @@ func TestNotReady(t *testing.T) {
 			err := c.join(n)
 			for path, want := range map[string]int{"/files/a": 503, "/ready": 503, "/metrics": 200} {
 				w := httptest.NewRecorder()
-				if c.routes(n).ServeHTTP(w, httptest.NewRequest("GET", path, nil)); w.Code != want {
+				c.routes(n).ServeHTTP(w, httptest.NewRequest("GET", path, nil))
+				if w.Code != want {
 					t.Errorf("GET %s = %d, want %d", path, w.Code, want)
 				}
 			}

@@ -36,7 +36,8 @@ func (n *node) listen() (transport.Transport, error) {
 	}
 	n.addr = lis.Addr().String()
 	var t transport.Transport
-	if lis = n.sockets.listener(lis); n.grpc {
+	lis = n.sockets.listener(lis)
+	if n.grpc {
 		t, err = grpctransport.Listen("", &grpctransport.Options{Listener: lis, Dialer: n.sockets.dial})
 	} else {
 		t, err = streamtransport.Listen("", &streamtransport.Options{Listener: lis, Dialer: n.sockets.dial})

@@ -118,7 +118,8 @@ func (b *nodeBackend) setFlag(at int, value string) {
 	must(node.Put(ctx, "flag:beta", []byte(value), &gossip.WriteOptions{Replicas: instances - 1})) // avoids Timers.Pace
 	q := b.hasFlag.Query(ctx, node, try(node.Revision(ctx, "flag:beta")), nil)
 	confirmed := maps.Collect(q.Answers())
-	if must(q.Wait()); len(confirmed) != instances {
+	must(q.Wait())
+	if len(confirmed) != instances {
 		log.Fatalf("%d members have confirmed the flag, want %d", len(confirmed), instances)
 	}
 }

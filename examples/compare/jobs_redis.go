@@ -160,7 +160,8 @@ func startRedisServer(args ...string) *redisServer {
 	// Connect only once this server says that it listens, because another process may have taken the port.
 	for text := ""; !strings.Contains(text, "Ready to accept connections"); {
 		line, err := out.ReadString('\n')
-		if text += line; err != nil {
+		text += line
+		if err != nil {
 			log.Fatalf("redis-server has exited:\n%s", text)
 		}
 	}

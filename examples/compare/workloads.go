@@ -114,7 +114,8 @@ func spread(f flags, s system, infos int, pace time.Duration) []figure {
 	used, copies, begin := cpu(), w.copies(), time.Now()
 	for i, v := range vals {
 		w.write(strconv.Itoa(i), v)
-		if next := begin.Add(time.Duration(i) * pace); pace > 0 {
+		next := begin.Add(time.Duration(i) * pace)
+		if pace > 0 {
 			time.Sleep(time.Until(next))
 		}
 	}

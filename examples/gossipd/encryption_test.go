@@ -91,7 +91,8 @@ func TestRollingEncryption(t *testing.T) {
 			if code := p.stop(syscall.SIGTERM); code != 0 {
 				t.Fatalf("%s exits with status %d, want 0", p.name, code)
 			}
-			if p.args, p.binary = append(p.args[:common], flags...), ""; flags == nil {
+			p.args, p.binary = append(p.args[:common], flags...), ""
+			if flags == nil {
 				p.binary = *releasedBinary
 			}
 			p.start()

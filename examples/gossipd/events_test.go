@@ -127,7 +127,8 @@ func TestWatchTopic(t *testing.T) {
 	quietFile := filepath.Join(t.TempDir(), "position")
 	quiet := b.follow("watch", "--topic=quiet", "--reconnect", "--position-file="+quietFile)
 	for saved, end := []byte(nil), time.Now().Add(time.Minute); len(saved) <= len("\n"); time.Sleep(10 * time.Millisecond) {
-		if saved, _ = os.ReadFile(quietFile); time.Now().After(end) { // the watch prints nothing when it starts
+		saved, _ = os.ReadFile(quietFile)
+		if time.Now().After(end) { // the watch prints nothing when it starts
 			t.Fatal("the watch saved no position before its first event")
 		}
 	}

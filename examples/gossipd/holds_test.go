@@ -26,7 +26,8 @@ func TestHoldCommand(t *testing.T) {
 		}
 		changes("added k = up")
 		cmd.Process.Signal(signal)
-		if cmd.Wait(); cmd.ProcessState.ExitCode() != code {
+		cmd.Wait()
+		if cmd.ProcessState.ExitCode() != code {
 			t.Errorf("after %v, hold exits with status %d, want %d", signal, cmd.ProcessState.ExitCode(), code)
 		}
 		changes("deleted k")
@@ -58,7 +59,8 @@ func TestHoldCommand(t *testing.T) {
 		t.Fatalf("hold --json prints %q, %v", line, err)
 	}
 	a.stop(os.Kill)
-	if plain.Wait(); plain.ProcessState.ExitCode() != 1 {
+	plain.Wait()
+	if plain.ProcessState.ExitCode() != 1 {
 		t.Errorf("after a crash of the daemon, hold exits with status %d, want 1", plain.ProcessState.ExitCode())
 	}
 	a.start()

@@ -101,7 +101,8 @@ func TestMemoryCap(t *testing.T) {
 		var peaks []int
 		for _, p := range nodes {
 			peak := p.peakMemory()
-			if peaks = append(peaks, peak>>20); peak >= limit && !isRace() {
+			peaks = append(peaks, peak>>20)
+			if peak >= limit && !isRace() {
 				t.Errorf("%s used %d MiB, want less than %d", p.name, peak>>20, limit>>20)
 			}
 		}
@@ -214,7 +215,8 @@ func floodNodes(t *testing.T, nodes []*process, prefix string, size int, total i
 			}
 		})
 	}
-	if wg.Wait(); t.Failed() || refused == 0 {
+	wg.Wait()
+	if t.Failed() || refused == 0 {
 		t.Fatalf("%d writes were accepted and %d refused", len(acked), refused)
 	}
 	t.Logf("%d requests were refused, the slowest after %v", refused, slowest)

@@ -98,7 +98,8 @@ func TestExitStatus(t *testing.T) {
 		{"list --clutser=demo", other},
 	} {
 		cmd := command(t, append(strings.Fields(c.args), "--api=unix:"+filepath.Join(dir, "api"))...)
-		if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() != c.want {
+		out, _ := cmd.CombinedOutput()
+		if cmd.ProcessState.ExitCode() != c.want {
 			t.Errorf("gossipd %s: exit status %d, want %d: %s", c.args, cmd.ProcessState.ExitCode(), c.want, out)
 		}
 	}
@@ -144,7 +145,8 @@ func TestConcurrentStart(t *testing.T) {
 		winner := both[1-slices.Index(both, loser)]
 		winner.run("check", "--wait=1m")
 		winner.run("leave")
-		if <-ended; !winner.cmd.ProcessState.Success() {
+		<-ended
+		if !winner.cmd.ProcessState.Success() {
 			t.Errorf("with the same %s, the other one ends with %v, want exit status 0", c.same, winner.cmd.ProcessState)
 		}
 	}

@@ -133,7 +133,8 @@ func confine(t *testing.T, tool, unit string) {
 	}
 	allowed := calls("@default")
 	for _, m := range regexp.MustCompile(`(?m)^SystemCallFilter=(~?)(@[a-z-]+)$`).FindAllStringSubmatch(unit, -1) {
-		if names := calls(m[2]); m[1] == "" {
+		names := calls(m[2])
+		if m[1] == "" {
 			allowed = append(allowed, names...)
 		} else {
 			allowed = slices.DeleteFunc(allowed, func(name string) bool { return slices.Contains(names, name) })

@@ -165,7 +165,8 @@ func (c *cluster) checkMembers() error {
 	want := make(map[string]string)
 	var wantLegacy []string
 	for _, p := range c.running {
-		if want[p.Name] = string(p.Stage); p.Stage == legacy {
+		want[p.Name] = string(p.Stage)
+		if p.Stage == legacy {
 			wantLegacy = append(wantLegacy, p.Name)
 		}
 	}
@@ -195,7 +196,8 @@ func (c *cluster) deliveries(match func(from, to stage) bool) (due int, lost []s
 			}
 			for _, e := range from.sent {
 				if e.At.Before(c.checkedAt) && to.ranAt(e.At, to.checkedAt) && (!c.kill || from.ranAt(e.At, from.checkedAt)) {
-					if due++; !to.received[e.Sent] {
+					due++
+					if !to.received[e.Sent] {
 						lost = append(lost, fmt.Sprintf("%s from %v to %v", e.Sent, from, to))
 					}
 				}

@@ -69,7 +69,8 @@ func writeAndRead(s *gossiptest.Sim, readAt func(leader *server) (any, error)) {
 	var waiting [4]sync.Mutex // A client's mutex is held while it has a request in flight.
 	for i := range 800 {
 		client, input, ask := i%4, any(read{}), readAt
-		if value := fmt.Sprint(i); client%2 == 0 { // Even clients write, and odd clients read.
+		value := fmt.Sprint(i)
+		if client%2 == 0 { // Even clients write, and odd clients read.
 			input = write(value)
 			ask = func(leader *server) (any, error) { return nil, leader.Apply([]byte(value), 0).Error() }
 		}

@@ -306,7 +306,8 @@ func TestFlagsUnderFaults(t *testing.T) {
 				size--
 				i := s.Rand().IntN(size + 1)
 				wanted[i], wanted[size] = wanted[size], wanted[i]
-				if host := wanted[size]; s.Rand().IntN(5) == 0 {
+				host := wanted[size]
+				if s.Rand().IntN(5) == 0 {
 					f.Crash(host)
 				} else {
 					changing[host].Store(true)

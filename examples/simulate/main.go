@@ -157,7 +157,8 @@ func bar(w io.Writer, trials int) func(trial int, what string) {
 	)
 	last, phase := -1, 0
 	return func(trial int, what string) {
-		if phase = min(phase+1, phases-1); trial != last {
+		phase = min(phase+1, phases-1)
+		if trial != last {
 			last, phase = trial, 0
 		}
 		done := width * (trial*phases + phase) / (trials * phases)

@@ -97,17 +97,20 @@ func TestChaos(t *testing.T) {
 					defer cancel()
 					if !t.Query {
 						got, err := punch.Call(ctx, caller, t.To, t)
-						if l.record(t, err); err == nil && got != t {
+						l.record(t, err)
+						if err == nil && got != t {
 							s.Errorf("the response to %+v is %+v", t, got)
 						}
 						return
 					}
 					q := punch.Query(ctx, caller, t, &calls.QueryOptions{Concurrency: 2})
 					for m, got := range q.Answers() {
-						if t.To = m.NodeID; got != t {
+						t.To = m.NodeID
+						if got != t {
 							s.Errorf("the answer to %+v is %+v", t, got)
 						}
-						if l.record(t, nil); leavesEarly(t) {
+						l.record(t, nil)
+						if leavesEarly(t) {
 							break
 						}
 					}

@@ -324,7 +324,8 @@ func (c *conn) receiveResponse(m wire.Call) error {
 	}
 	if m.Kind == wire.CallOK && m.Offset == 0 {
 		size := max(m.Size, uint64(len(m.Payload)))
-		if k.lane.pace.observe(size); size > uint64(k.limit) {
+		k.lane.pace.observe(size)
+		if size > uint64(k.limit) {
 			k.receive(wire.CallTooLarge, tooLarge("response", k.limit))
 		}
 		if isPart {

@@ -308,7 +308,8 @@ func TestMemberOfEarlierRelease(t *testing.T) {
 			NodeId: 9, Address: &gossippb.UnresolvedAddr{Network: "sim", Address: "n1"}}, 0))
 		s.RunFor(100 * time.Millisecond)
 		_, err := echo.Call(s.Context(), c.App(0), 9, "")
-		if wantError(s, err, calls.ErrUnsupported, false); c.App(0).Stats().Dials != 0 {
+		wantError(s, err, calls.ErrUnsupported, false)
+		if c.App(0).Stats().Dials != 0 {
 			s.Error("the member was dialed")
 		}
 	})

@@ -136,12 +136,14 @@ func (c *conn) tick() error {
 	}
 	if len(c.calls)+len(c.jobs) == 0 {
 		c.silent = 0
-		if c.idle++; c.idle > idleTicks && c.dialed || c.idle > 2*idleTicks {
+		c.idle++
+		if c.idle > idleTicks && c.dialed || c.idle > 2*idleTicks {
 			return errIdle
 		}
 		return nil
 	}
-	if c.silent++; c.silent > silentTicks {
+	c.silent++
+	if c.silent > silentTicks {
 		return errSilent
 	}
 	for _, l := range c.lanes {
@@ -364,7 +366,8 @@ func (c *conn) nextBatch(batch [][]byte) (_ [][]byte, isShared bool) {
 			break
 		}
 		frame := c.encode(m)
-		if batch, size = append(batch, frame), size+len(frame); len(m.Payload) > minPart {
+		batch, size = append(batch, frame), size+len(frame)
+		if len(m.Payload) > minPart {
 			return batch, false
 		}
 	}

@@ -98,7 +98,8 @@ func (e *Endpoint) serveConn(link *hook.Conn) {
 	c := e.newConn(gossip.NodeID(link.NodeID))
 	c.link = link
 	e.mu.Lock()
-	if e.add(c); e.stopped {
+	e.add(c)
+	if e.stopped {
 		c.goAway()
 	}
 	e.mu.Unlock()

@@ -53,7 +53,8 @@ type message struct {
 func (c *conn) join(method string) *lane {
 	l := c.lanes[method]
 	if l == nil {
-		if l, c.spare = c.spare, nil; l == nil {
+		l, c.spare = c.spare, nil
+		if l == nil {
 			l = new(lane)
 		}
 		l.method, c.lanes[method] = method, l
@@ -67,7 +68,8 @@ func (c *conn) leave(l *lane, id uint64) {
 	if l.arriving.id == id {
 		l.arriving = assembly{}
 	}
-	if l.calls--; l.calls > 0 {
+	l.calls--
+	if l.calls > 0 {
 		return
 	}
 	delete(c.lanes, l.method)
@@ -96,7 +98,8 @@ func (c *conn) enqueue(l *lane, m *message) {
 // dequeue removes m from its queue, if it is in one, and lets go of its payload.
 func (c *conn) dequeue(m *message) {
 	q := m.queue
-	if m.queue, m.Payload = nil, nil; q == nil {
+	m.queue, m.Payload = nil, nil
+	if q == nil {
 		return
 	}
 	if i := slices.Index(q.messages, m); i == 0 && len(q.messages) > 1 { // the common case, which need not move the rest
@@ -134,8 +137,10 @@ func (c *conn) takeFrame(m *message) wire.Call {
 	if m.taken > 0 {
 		f = wire.Call{ID: m.ID, Kind: m.Kind, Offset: uint64(m.taken)}
 	}
-	if f.Payload = rest; c.hasParts() && len(rest) > c.window.partSize() {
-		if f.Payload = rest[:c.window.partSize()]; m.taken == 0 {
+	f.Payload = rest
+	if c.hasParts() && len(rest) > c.window.partSize() {
+		f.Payload = rest[:c.window.partSize()]
+		if m.taken == 0 {
 			f.Size = uint64(len(rest))
 		}
 	}
@@ -145,7 +150,8 @@ func (c *conn) takeFrame(m *message) wire.Call {
 	}
 	c.served = max(c.served, m.queue.served)
 	m.queue.served = c.served + uint64(cost)
-	switch m.taken += len(f.Payload); {
+	m.taken += len(f.Payload)
+	switch {
 	case m.taken < len(m.Payload):
 	case m.call != nil:
 		m.call.sent = true

@@ -50,7 +50,8 @@ func (c *conn) timePace(l *lane) {
 	p.stopTimer = c.e.node.AfterFunc(paceInterval, func() {
 		c.e.mu.Lock()
 		defer c.e.mu.Unlock()
-		if p.stopTimer = nil; !p.responded && l.arriving.id == 0 {
+		p.stopTimer = nil
+		if !p.responded && l.arriving.id == 0 {
 			p.estimate /= 2
 		}
 		c.wakeWriter()

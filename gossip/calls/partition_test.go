@@ -72,7 +72,8 @@ func TestIdleConnectionsOutliveCutRelay(t *testing.T) {
 			s.RunFor(time.Second)
 			s.Faults(fault.Fault{Kind: fault.Partition, At: s.Now(), For: 3200 * time.Millisecond, Nodes: cut})
 			s.RunFor(13 * time.Second)
-			if callAll(fmt.Sprint("after a partition of ", cut)); testing.Short() {
+			callAll(fmt.Sprint("after a partition of ", cut))
+			if testing.Short() {
 				break
 			}
 		}

@@ -147,7 +147,8 @@ func (m Method[Req, Resp]) ask(
 			break
 		}
 		ev := <-events
-		if room.update(ev); ev.kind != callReturned {
+		room.update(ev)
+		if ev.kind != callReturned {
 			continue
 		}
 		running--

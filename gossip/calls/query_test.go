@@ -95,7 +95,8 @@ func TestQuery(t *testing.T) {
 				q := echo.Query(ctx, cluster, "hi", &tt.opts)
 				var answers []string
 				for m, resp := range q.Answers() {
-					if answers = append(answers, fmt.Sprintf("%d@%v", m.NodeID, time.Since(began))); resp != "hi" {
+					answers = append(answers, fmt.Sprintf("%d@%v", m.NodeID, time.Since(began)))
+					if resp != "hi" {
 						t.Errorf("%v answered %q", m, resp)
 					}
 					if len(answers) == tt.stopAfter {
@@ -145,7 +146,8 @@ func TestQuerySaysWhoDidNotAnswer(t *testing.T) {
 			names = append(names, m.Name)
 		}
 		err := q.Wait()
-		if slices.Sort(names); !slices.Equal(names, []string{"n0", "n1", "n5"}) || missing(err) != "3 4 of 5" {
+		slices.Sort(names)
+		if !slices.Equal(names, []string{"n0", "n1", "n5"}) || missing(err) != "3 4 of 5" {
 			s.Fatalf("%v answered, and Wait = %v", names, err)
 		}
 		for i, want := range []error{calls.ErrNoHandler, calls.ErrUnreachable} {
@@ -177,7 +179,8 @@ func TestQueryCostIsLinear(t *testing.T) {
 			}
 			first, second := cost(), cost()
 			t.Logf("%d nodes: %d bytes, or %d with the handshakes", size, second, first)
-			if perMember[size] = second / uint64(size-1); second > 16_200 {
+			perMember[size] = second / uint64(size-1)
+			if second > 16_200 {
 				s.Errorf("a query of %d nodes cost %d bytes, want at most 16,200", size, second)
 			}
 		})

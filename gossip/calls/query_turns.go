@@ -218,7 +218,8 @@ func (c *conn) finishProbes() {
 func (e *Endpoint) endProbe(p *call) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if c := p.conn; !p.finished {
+	c := p.conn
+	if !p.finished {
 		c.probes = slices.DeleteFunc(c.probes, func(other *call) bool { return other == p })
 		delete(c.calls, p)
 		c.closeIfDone()

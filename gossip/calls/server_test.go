@@ -198,7 +198,8 @@ func TestCanceledRequestDoesNotStartHandler(t *testing.T) {
 		wantError(s, err, context.DeadlineExceeded, true)
 		s.RunFor(2 * time.Second)
 		got := c.App(1).Stats()
-		if s.Sometimes("the handler is skipped", got.Handled == 1); got.Running != 0 {
+		s.Sometimes("the handler is skipped", got.Handled == 1)
+		if got.Running != 0 {
 			s.Errorf("Running = %d, want 0", got.Running)
 		}
 	})

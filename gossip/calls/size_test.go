@@ -72,7 +72,8 @@ func TestLowerSizeLimitApplies(t *testing.T) {
 			request, response, runs := noise(tt.request), noise(tt.response), 0
 			must(t, sized("m", tt.callee).Handle(calls.For(two.Gossip),
 				func(_ context.Context, _ calls.Caller, got []byte) ([]byte, error) {
-					if runs++; !bytes.Equal(got, request) {
+					runs++
+					if !bytes.Equal(got, request) {
 						return nil, errors.New("the request has changed")
 					}
 					return response, nil
@@ -80,7 +81,8 @@ func TestLowerSizeLimitApplies(t *testing.T) {
 			for _, from := range []*calls.Endpoint{calls.For(one.Gossip), calls.For(two.Gossip)} {
 				var got []byte
 				var err error
-				if runs = 0; tt.caller < 0 {
+				runs = 0
+				if tt.caller < 0 {
 					got, err = from.Call(t.Context(), two.GetNodeID(), "m", request)
 				} else {
 					got, err = sized("m", tt.caller).Call(t.Context(), from, two.GetNodeID(), request)
@@ -122,7 +124,8 @@ func TestLargeCallsWithRelease4(t *testing.T) {
 		})
 		for range 2 { // before and after the dial
 			_, err := large.Call(t.Context(), e, two.GetNodeID(), make([]byte, calls.MaxPayload+1))
-			if wantError(t, err, gossip.ErrTooLarge, false); !strings.Contains(fmt.Sprint(err), "release") {
+			wantError(t, err, gossip.ErrTooLarge, false)
+			if !strings.Contains(fmt.Sprint(err), "release") {
 				t.Errorf("the error %q does not blame the member's release", err)
 			}
 		}
@@ -171,7 +174,8 @@ func TestDeclaredRequestsAreBounded(t *testing.T) {
 		if got := recv(t, links[places]).GetCall(); got.GetKind() != gossippb.CallKind_CALL_BUSY {
 			t.Errorf("a request beyond MaxConcurrent got %v", got)
 		}
-		if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc > limit/4 {
+		runtime.ReadMemStats(&after)
+		if after.TotalAlloc-before.TotalAlloc > limit/4 {
 			t.Errorf("the declared sizes caused allocations of %d bytes", after.TotalAlloc-before.TotalAlloc)
 		}
 		_, err := echo.Call(t.Context(), calls.For(other.Gossip), n.GetNodeID(), "")

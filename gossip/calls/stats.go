@@ -348,7 +348,8 @@ func (m *methodTable) reserve(method string, handlers map[string]*handler) {
 		}
 		m.rest.made.merge(&least.made)
 		m.rest.handled.merge(&least.handled)
-		if delete(m.rows, name); !least.isConfirmed {
+		delete(m.rows, name)
+		if !least.isConfirmed {
 			m.unconfirmed--
 		}
 	}

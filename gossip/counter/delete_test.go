@@ -158,7 +158,8 @@ func TestDeletionsRaceWithAdditions(t *testing.T) {
 				}
 			}
 			c.App(s.Rand().IntN(3)).hits.Add(bit)
-			if added |= bit; s.Now() > deletedAt+time.Second {
+			added |= bit
+			if s.Now() > deletedAt+time.Second {
 				kept |= bit
 			}
 		}

@@ -184,7 +184,8 @@ func TestFullQueueAdmitsAFirstAddition(t *testing.T) {
 	for g.AddInfo("bulk", nil, 0) == nil { // the node is not running, so the queue fills
 	}
 	hits := open(g, "hits", 0)
-	if hits.Add(1); hits.Err() != nil || published(g, "hits") != 1 {
+	hits.Add(1)
+	if hits.Err() != nil || published(g, "hits") != 1 {
 		t.Errorf("Err() = %v and the entries add up to %d, want nil and 1", hits.Err(), published(g, "hits"))
 	}
 }

@@ -128,7 +128,8 @@ func (a *chaosApp) produce(ctx context.Context) {
 			began := l.s.Now()
 			err := a.topic.Publish(ctx, events.For(a.g), message{r.host, r.run, r.attempted + 1})
 			l.mu.Lock()
-			if r.attempted++; err == nil {
+			r.attempted++
+			if err == nil {
 				r.published = append(r.published, began)
 			}
 			if r.attempted == 1 {
@@ -218,7 +219,8 @@ func (l *ledger) check(con *consumer, g *gossip.Gossip, total map[string]int) er
 			if prev := latest[m.Host]; m.Run < prev.Run || m.Run == prev.Run && m.N <= prev.N {
 				return fmt.Errorf("received %+v after %+v", m, prev)
 			}
-			if latest[m.Host] = m; m.Host != r.host || m.Run != r.run || uint64(m.N) != e.Seq {
+			latest[m.Host] = m
+			if m.Host != r.host || m.Run != r.run || uint64(m.N) != e.Seq {
 				return fmt.Errorf("%+v is attributed to run %d of host %d, with Seq %d", m, r.run, r.host, e.Seq)
 			}
 		case gap.Reason == events.SenderLost:

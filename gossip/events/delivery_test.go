@@ -369,7 +369,8 @@ func TestConcurrentPublishersAndSubscribers(t *testing.T) {
 			if err != nil || v[1] != next[v[0]] {
 				t.Fatalf("event %d is %v, %v after the counts %v", e.Seq, v, err, next)
 			}
-			if next[v[0]]++; e.Seq == publishers*each {
+			next[v[0]]++
+			if e.Seq == publishers*each {
 				break
 			}
 		}
@@ -397,7 +398,8 @@ func TestSimulationTellsSubscriptionsApart(t *testing.T) {
 					s.Fatal(err)
 				}
 				fast, slow := subscribe(s, g, nil), &reader{s: s, events: all}
-				if runs++; runs == 1 {
+				runs++
+				if runs == 1 {
 					fast.read(time.Millisecond)
 					slow.read(time.Second)
 				} else {

@@ -54,7 +54,8 @@ func farewell(s *gossiptest.Sim, size int, slow []int) (*cluster, []*witness) {
 					continue
 				}
 				w.mu.Lock()
-				if w.kinds = append(w.kinds, e.Kind); e.Kind == members.Left {
+				w.kinds = append(w.kinds, e.Kind)
+				if e.Kind == members.Left {
 					w.leftAt = s.Now()
 					w.atLeft = fmt.Sprintf("%d rows, %d leases, count %d, %d events", countKeys(g, "row:"),
 						countKeys(g, "lease"), hits.Value(), countKeys(g, events.KeyPrefix))

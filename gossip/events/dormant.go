@@ -84,7 +84,8 @@ func (s *subscription) sleep(st *stream, now time.Duration) {
 	if st.flags&settled == 0 || st.isRunning {
 		return
 	}
-	if st.forgetAt = st.moved - s.epoch + headTTL; !st.isGone {
+	st.forgetAt = st.moved - s.epoch + headTTL
+	if !st.isGone {
 		st.forgetAt = max(st.forgetAt, st.activeAt+headTTL)
 	}
 	if st.forgetAt <= now {

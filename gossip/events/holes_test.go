@@ -53,7 +53,8 @@ func TestExpiredEventsAreNotAwaited(t *testing.T) {
 					publish(s, c.App(0), topic, 1, 1)
 					s.RunFor(100 * time.Millisecond)
 					r.cancel()
-					if tc.away(s, c.App(0)); restarts {
+					tc.away(s, c.App(0))
+					if restarts {
 						c.Crash(1)
 						c.Start(1)
 					}

@@ -179,7 +179,8 @@ func (b *Bus) maintain(t hook.Turn) {
 	b.mu.Lock()
 	now, _ := b.node.Now()
 	all, limit := &b.senders, maxVisits
-	if b.wakeAt = never; b.timer != nil {
+	b.wakeAt = never
+	if b.timer != nil {
 		b.timer.Stop()
 	}
 	if node := b.g.GetNodeID(); node != all.node || t.Incarnation != all.incarnation {
@@ -192,7 +193,8 @@ func (b *Bus) maintain(t hook.Turn) {
 	b.expireCatalogs(now)
 	due := all.takeDue(now, limit)
 	ending := all.takeEnding(limit)
-	if all.hasLeft = t.Last; t.Last {
+	all.hasLeft = t.Last
+	if t.Last {
 		due = nil
 		for _, s := range slices.SortedFunc(maps.Values(all.open), byTopic) {
 			due = append(due, visit{sender: s})

@@ -33,7 +33,8 @@ type past struct {
 func makePast(streams []*stream, now time.Duration) past {
 	p := past{streams: streams, highest: make([]uint64, len(streams)), expires: now + headTTL}
 	for i, st := range streams {
-		if p.highest[i] = st.incarnation; i > 0 && streams[i-1].id.node == st.id.node {
+		p.highest[i] = st.incarnation
+		if i > 0 && streams[i-1].id.node == st.id.node {
 			p.highest[i] = max(p.highest[i], p.highest[i-1])
 		}
 		if st.mayReturn(now) {
@@ -136,7 +137,8 @@ func (b *Bus) noteArrival(topic string, id streamID) {
 		return
 	}
 	c.arrivals++
-	if c.others[id] = c.arrivals; len(c.others) > MaxSenders {
+	c.others[id] = c.arrivals
+	if len(c.others) > MaxSenders {
 		b.dropCatalog(c)
 	}
 }

@@ -81,7 +81,8 @@ func (p Position) cursors() []cursor {
 		latest[st.id] = p.start.apply(st.cursor)
 	}
 	for _, c := range p.log {
-		if latest[c.id] = c; c.next == 0 {
+		latest[c.id] = c
+		if c.next == 0 {
 			delete(latest, c.id)
 		}
 	}

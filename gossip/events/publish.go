@@ -169,7 +169,8 @@ func (s *sender) publish(ctx context.Context, payload []byte, record *simhook.Re
 		}
 	}
 	defer func() { <-s.turn }()
-	if b := s.bus; s.hasFormerID() {
+	b := s.bus
+	if s.hasFormerID() {
 		former := s.disown()
 		b.mu.Lock()
 		b.senders.ending = append(b.senders.ending, former)
@@ -418,7 +419,8 @@ func (s *sender) updateHead(t hook.Turn, ended, isRegular bool) {
 	key, r, h := s.headKey, s.ring, s.head(t.Incarnation, s.retention, now)
 	isDisowned := s.node != s.bus.g.GetNodeID()
 	s.mu.Unlock()
-	if h.ended = ended || isDisowned; isDisowned {
+	h.ended = ended || isDisowned
+	if isDisowned {
 		h.incarnation = disowned
 	}
 	value, written, exists := node.Entries.Lookup(key)

@@ -93,7 +93,8 @@ func (st *stream) await(r *stream) {
 	if st.awaited != nil {
 		st.awaited.waiters = without(st.awaited.waiters, st)
 	}
-	if st.awaited = r; r != nil {
+	st.awaited = r
+	if r != nil {
 		r.waiters = append(r.waiters, st)
 	}
 }

@@ -261,7 +261,8 @@ func TestCorrectedClockLosesNoEvent(t *testing.T) {
 		}
 		t.Run(fmt.Sprint(tc), func(t *testing.T) {
 			pair(t, func(cfg *gossip.Config) {
-				if cfg.KeepInfos = []string{events.KeyPrefix}; !tc.persisted || cfg.NodeID == 1 {
+				cfg.KeepInfos = []string{events.KeyPrefix}
+				if !tc.persisted || cfg.NodeID == 1 {
 					cfg.Store, cfg.KeepInfos = nil, nil
 				}
 			}, func(s *gossiptest.Sim, c *cluster) {
@@ -343,7 +344,8 @@ func TestJoiningNodeReplaysRunsInOrder(t *testing.T) {
 				publish(s, c.App(0), topic, 1, last)
 				s.RunFor(time.Second)
 				c.Crash(0) // a final head would overtake the rows
-				if c.Start(0); tc.isReady {
+				c.Start(0)
+				if tc.isReady {
 					check(s, c.App(0).WaitReady(s.Context()))
 				}
 				publish(s, c.App(0), topic, last+1, last+1)

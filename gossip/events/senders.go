@@ -101,7 +101,8 @@ func (all *senders) find(id topicID) *sender { return cmp.Or(all.open[id], all.e
 // endUse records that a user of the open stream s has finished.
 func (all *senders) endUse(s *sender, now time.Duration) {
 	s.users--
-	if s.usedAt = now; s.place == nil {
+	s.usedAt = now
+	if s.place == nil {
 		s.place = all.recent.PushBack(s)
 	} else {
 		all.recent.MoveToBack(s.place)

@@ -194,7 +194,8 @@ func (b *Bus) unsubscribe(s *subscription) {
 	all[s.index], all[last].index = all[last], s.index
 	all[last], s.index = nil, -1
 	b.numSubscriptions--
-	if b.subscriptions[s.topic] = shrink.Slice(all[:last]); last == 0 {
+	b.subscriptions[s.topic] = shrink.Slice(all[:last])
+	if last == 0 {
 		shrink.Delete(&b.subscriptions, &b.subscriptionsPeak, s.topic)
 	}
 }
@@ -253,7 +254,8 @@ func (b *Bus) notice(key, value string, written time.Duration) {
 		id, seq = streamID{gossip.NodeID(n), rec.run}, rec.seq
 	}
 	b.mu.Lock()
-	if b.notified = b.notified[:0]; ok {
+	b.notified = b.notified[:0]
+	if ok {
 		b.notified = append(b.notified, b.subscriptions[topic]...)
 		b.noteArrival(topic, id)
 	}
@@ -341,7 +343,8 @@ func (s *subscription) deliver(ctx context.Context, yield func(Event[[]byte]) bo
 				changed, isQuiet = s.rest(now)
 			}
 			if isQuiet {
-				if wakeAt = (now + quietInterval).Truncate(pollStep); progress != nil {
+				wakeAt = (now + quietInterval).Truncate(pollStep)
+				if progress != nil {
 					wakeAt = min(wakeAt, s.nextProgress)
 				}
 			}
@@ -570,7 +573,8 @@ func (s *subscription) insert(st *stream) {
 	s.activate(st)
 	s.mu.Lock()
 	s.streams[st.id] = st
-	if delete(s.copies, st.id); len(s.copies) == 0 {
+	delete(s.copies, st.id)
+	if len(s.copies) == 0 {
 		s.copies = nil
 	}
 	s.enqueue(st)
@@ -584,7 +588,8 @@ func (s *subscription) remove(st *stream) {
 	if s.disowned[st.id.run] == st {
 		delete(s.disowned, st.id.run)
 	}
-	if s.deactivate(st); len(st.siblings.active)+len(st.siblings.dormant) == 0 {
+	s.deactivate(st)
+	if len(st.siblings.active)+len(st.siblings.dormant) == 0 {
 		shrink.Delete(&s.byNode, &s.byNodePeak, st.id.node)
 	}
 }
@@ -610,7 +615,8 @@ func (s *subscription) logLimit() int { return 2*len(s.streams) + 32 }
 
 // compact starts a new log with one cursor for each stream. Positions may still refer to the old one.
 func (s *subscription) compact() {
-	if s.log = nil; len(s.streams) > 0 {
+	s.log = nil
+	if len(s.streams) > 0 {
 		s.log = make([]cursor, 0, s.logLimit())
 	}
 	for _, st := range s.streams {

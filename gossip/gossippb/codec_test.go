@@ -374,7 +374,8 @@ func TestGetters(t *testing.T) {
 		t.Error("a getter of a nil message returned a nonzero value")
 	}
 	for _, m := range messages(t) {
-		if m.(interface{ Reset() }).Reset(); proto.Size(m) != 0 {
+		m.(interface{ Reset() }).Reset()
+		if proto.Size(m) != 0 {
 			t.Errorf("after Reset, %T holds %v", m, m)
 		}
 	}

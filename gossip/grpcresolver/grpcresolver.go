@@ -218,7 +218,8 @@ func (w *watcher[T]) run(ctx context.Context, gate func()) {
 		case <-ctx.Done():
 		case <-w.g.Done():
 		}
-		if gate(); ctx.Err() != nil {
+		gate()
+		if ctx.Err() != nil {
 			return
 		}
 		select {

@@ -159,7 +159,8 @@ func (c *circle) place(dots []dot, part []int) (bands []band) {
 	first := 0 // the position in part at which the current zone begins
 	for at, i := range part {
 		if zone := dots[i].Zone; at+1 == len(part) || dots[part[at+1]].Zone != zone {
-			if depth := 15 * (rings - 1); zone != "" && n > 1 {
+			depth := 15 * (rings - 1)
+			if zone != "" && n > 1 {
 				bands = append(bands, c.band(zone, angle(first), angle(at), c.r-float64(depth)/2, depth+2*size+8))
 			}
 			first = at + 1
@@ -196,7 +197,8 @@ func assignSlots(dots []dot, part []int) (slots []float64, n float64) {
 	gap := 1 + float64(len(part))/25
 	for at, i := range part {
 		slots = append(slots, n)
-		if n++; dots[part[(at+1)%len(part)]].Zone != dots[i].Zone {
+		n++
+		if dots[part[(at+1)%len(part)]].Zone != dots[i].Zone {
 			n += gap
 		}
 	}

@@ -107,7 +107,8 @@ func (h *History) add(at time.Time, kind string, node peer) {
 			}
 			return
 		}
-		if same++; same == 1 {
+		same++
+		if same == 1 {
 			first = i
 		}
 	}

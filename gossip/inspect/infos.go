@@ -136,7 +136,8 @@ func (h *handler) info(key string, i gossip.Info, limit int) info {
 	if _, is := syskeys.ParseNode(key, gossip.KeyNodeIDPrefix+":"); is && !shown.Value.Hidden {
 		d := syskeys.DecodeDescriptor(i.Value)
 		name, addr := d.GetName(), d.GetAddress().GetAddress() // a dial-only node has no address
-		if shown.Value.Summary = name + addr; name != "" && addr != "" {
+		shown.Value.Summary = name + addr
+		if name != "" && addr != "" {
 			shown.Value.Summary = name + " at " + addr
 		}
 	}

@@ -169,7 +169,8 @@ func TestStallIsBlamedOnItsCause(t *testing.T) {
 				isNamed := false
 				for i, n := range nodes {
 					inLog, onPage := n.said("MTU")
-					if isNamed = isNamed || inLog && onPage; !isMTU && (inLog || onPage) {
+					isNamed = isNamed || inLog && onPage
+					if !isMTU && (inLog || onPage) {
 						s.Errorf("node %d blames the MTU:\n%s", i, &n.log)
 					}
 				}

@@ -202,8 +202,11 @@ func (h *handler) state() state {
 	for i, c := range all {
 		if i < maxCallbacks {
 			s.Callbacks = append(s.Callbacks, callback{c.Name, c.Behind.Seconds()})
-		} else if s.MoreCallbacks++; c.Behind.Seconds() >= slowCallbackLag {
-			s.MoreLagging++
+		} else {
+			s.MoreCallbacks++
+			if c.Behind.Seconds() >= slowCallbackLag {
+				s.MoreLagging++
+			}
 		}
 	}
 	s.Events, s.MoreEvents = h.opts.History.last(s.Time)
@@ -242,7 +245,8 @@ func quantile(buckets [gossip.DelayBuckets]uint64, share float64) time.Duration 
 		total += n
 	}
 	for i, n := range buckets[:gossip.DelayBuckets-1] { // the last bucket has no upper bound
-		if count += n; total > 0 && float64(count) >= share*float64(total) {
+		count += n
+		if total > 0 && float64(count) >= share*float64(total) {
 			return gossip.DelayBound(i)
 		}
 	}

@@ -61,7 +61,8 @@ func (h *handler) topics(now time.Time) topicList {
 			delete(subscriptions, name)
 		}
 		senders[sender] = true
-		if t.Senders = len(senders); !isHead {
+		t.Senders = len(senders)
+		if !isHead {
 			t.Events++
 			if at := now.Add(min(0, written-mono)); at.After(t.Latest) {
 				t.Latest = at

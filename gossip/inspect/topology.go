@@ -97,7 +97,8 @@ func (n *topology) addTree(members []member) {
 		if m.Via == 0 || m.State != alive || m.Link != nil || !n.add(m.Via, "", alive) {
 			continue
 		}
-		if n.links[pairOf(m.ID, m.Via)] = solid; m.Hops > 2 {
+		n.links[pairOf(m.ID, m.Via)] = solid
+		if m.Hops > 2 {
 			n.links[pairOf(m.ID, m.Via)] = far
 		}
 	}

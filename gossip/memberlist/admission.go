@@ -70,7 +70,8 @@ func (l *link) greet(frame []byte) ([]byte, error) {
 	case !g.isFamiliar(peer) && (peer.isChosen || l.dialed == "" && g.isJoining(h)) && !g.isNameTaken(peer):
 		// The node must not learn of the peer's writes yet, or it would report itself as behind if the peer is refused.
 		handshake, rest := splitHandshake(frame)
-		if l.candidate = &peer; len(rest) > 0 {
+		l.candidate = &peer
+		if len(rest) > 0 {
 			l.held = append(l.held, rest)
 		}
 		if l.dialed == "" {

@@ -24,10 +24,12 @@ func (a *aging[K, V]) get(k K) V {
 
 // put sets the value of k. The zero V removes k.
 func (a *aging[K, V]) put(k K, v V) {
-	if a.expire(); a.young == nil {
+	a.expire()
+	if a.young == nil {
 		a.young = make(map[K]V)
 	}
-	if delete(a.aged, k); v == *new(V) {
+	delete(a.aged, k)
+	if v == *new(V) {
 		delete(a.young, k)
 	} else {
 		a.young[k] = v

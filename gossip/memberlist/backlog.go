@@ -26,7 +26,8 @@ type backlog struct {
 // isBurst records a packet of up to limit bytes with the given number of new messages, and reports whether they belong to a burst.
 func (b *backlog) isBurst(packet [][]byte, news, limit int) bool {
 	room := limit - packetSize(packet, messageOverhead) - messageOverhead
-	if b.news += news; len(packet) == 0 || slices.ContainsFunc(packet, func(data []byte) bool { return len(data) <= room }) {
+	b.news += news
+	if len(packet) == 0 || slices.ContainsFunc(packet, func(data []byte) bool { return len(data) <= room }) {
 		b.news = 0
 	}
 	return b.news > burstSize

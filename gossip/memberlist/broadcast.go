@@ -197,7 +197,8 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 	for _, data := range slices.Backward(packet) {
 		k, id := c.classify(message{data: data, sends: 1}, true, now)
 		isCopy := c.packets.take(id)
-		if c.rebroadcastsPackets = c.rebroadcastsPackets || isCopy; k == fresh {
+		c.rebroadcastsPackets = c.rebroadcastsPackets || isCopy
+		if k == fresh {
 			news = append(news, data)
 		}
 		switch {
@@ -217,7 +218,8 @@ func (c *broadcaster) takePacket(overhead, limit int, r route) [][]byte {
 	isPostponed := c.backlog.isBurst(packet, len(news), limit) && counts.listed-1 <= c.conf.GossipNodes
 	if r.gossip && counts.native == 0 && (isPostponed || len(news) >= minChanged && mayBeChanged(burstSize)) {
 		for _, data := range published {
-			if c.rebroadcasts.withhold(data); isPostponed {
+			c.rebroadcasts.withhold(data)
+			if isPostponed {
 				c.backlog.postpone(data)
 			}
 		}
@@ -306,7 +308,8 @@ func (c *broadcaster) tick(now time.Time) {
 	if r.gossip && !c.wasGossiping {
 		c.repairs.hurry() // before gossip overtakes the drained messages
 	}
-	switch c.wasGossiping = r.gossip; {
+	c.wasGossiping = r.gossip
+	switch {
 	case c.outbox.pending.isFull(): // the messages wait in the application's queue, which may replace or prune them
 	case c.mayDrain(r) || c.drain.passes > 0:
 		if c.drainQueue(r) == emptied {

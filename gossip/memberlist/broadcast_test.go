@@ -74,7 +74,8 @@ func steadyTraffic(t *testing.T, stages string, app func(*member), check func(*c
 			s.RunFor(250 * time.Millisecond)
 		}
 		s.RunFor(2 * time.Second)
-		if sent = float64(s.Usage(-1).Bytes - before); check != nil {
+		sent = float64(s.Usage(-1).Bytes - before)
+		if check != nil {
 			check(c, messages)
 		}
 	})
@@ -127,7 +128,8 @@ func TestTraffic(t *testing.T) {
 			if tt.fallback != "" || tt.legacy > 0 {
 				most = 1.05 // allows for Grapevine's heartbeats, and for memberlist's randomness
 			}
-			if t.Logf("%.3f of memberlist's bytes", sent/base); sent > most*base {
+			t.Logf("%.3f of memberlist's bytes", sent/base)
+			if sent > most*base {
 				t.Errorf("the bridges have sent %.0f bytes, want at most %.2f of memberlist's %.0f", sent, most, base)
 			}
 		})
@@ -191,7 +193,8 @@ func TestCoincidencesAreDelivered(t *testing.T) {
 			c.wantDelivered(time.Second, c.App(0).broadcast(numbered(i)))
 			s.RunFor(50 * time.Millisecond)
 			c.App(1).broadcast(numbered(i))
-			if s.RunFor(time.Second); c.App(2).copies(numbered(i)) != 2 {
+			s.RunFor(time.Second)
+			if c.App(2).copies(numbered(i)) != 2 {
 				s.Fatalf("%d copies of message %d have arrived, want 2", c.App(2).copies(numbered(i)), i)
 			}
 		}
@@ -235,7 +238,8 @@ func TestQueueWithoutRetransmissions(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
 		queued := make(chan []byte, 100)
 		c := formCluster(s, "bb", func(m *member) {
-			if neverRebroadcasts(m); m.index == 0 {
+			neverRebroadcasts(m)
+			if m.index == 0 {
 				m.generate = func(limit int) [][]byte {
 					if limit < 800 || len(queued) == 0 {
 						return nil
@@ -279,7 +283,8 @@ func TestDeliveriesTakeTurns(t *testing.T) {
 			from, to := c.App(0), c.App(1)
 			for i := range 40 {
 				var err error
-				if msg := fmt.Append(nil, "slow request ", i); from.node != nil {
+				msg := fmt.Append(nil, "slow request ", i)
+				if from.node != nil {
 					_, err = from.node.Call(s.Context(), gossip.MakeNodeID("n1"), "memberlist", msg)
 				} else {
 					err = from.list.SendReliable(to.list.LocalNode(), msg)
@@ -289,7 +294,8 @@ func TestDeliveriesTakeTurns(t *testing.T) {
 				}
 			}
 			c.wantDelivered(300*time.Millisecond, from.broadcast("reply"))
-			if s.RunFor(10 * time.Second); to.copies("slow request 39") != 1 {
+			s.RunFor(10 * time.Second)
+			if to.copies("slow request 39") != 1 {
 				s.Error("the last request has not been handled")
 			}
 			if from.node != nil {
@@ -299,7 +305,8 @@ func TestDeliveriesTakeTurns(t *testing.T) {
 				s.Fatal(err)
 			}
 			from.broadcast("next")
-			if s.RunFor(4 * time.Second); to.copies("next") > 0 {
+			s.RunFor(4 * time.Second)
+			if to.copies("next") > 0 {
 				s.Error("the broadcast has not waited for its turn")
 			}
 			c.wantDelivered(2*time.Second, "next")
@@ -313,7 +320,8 @@ func TestQueueIsBoundedUnderSustainedBursts(t *testing.T) {
 		c := formCluster(s, "bb", neverRebroadcasts)
 		var messages []string
 		for i := range size(10_000, 6000) {
-			if messages = append(messages, c.App(0).broadcast(numbered(i))); i%200 == 0 {
+			messages = append(messages, c.App(0).broadcast(numbered(i)))
+			if i%200 == 0 {
 				s.RunFor(200 * time.Millisecond)
 			}
 			if n := c.App(0).queue.NumQueued(); n > 5000 {
@@ -333,7 +341,8 @@ func TestMessageOfABurstIsSentAgain(t *testing.T) {
 		}
 		s.RunFor(time.Second)
 		c.App(0).broadcast(numbered(50))
-		if s.RunFor(time.Minute); c.App(2).copies(numbered(50)) != 2 || c.App(2).copies(numbered(51)) != 1 {
+		s.RunFor(time.Minute)
+		if c.App(2).copies(numbered(50)) != 2 || c.App(2).copies(numbered(51)) != 1 {
 			s.Errorf("the native member has %d and %d copies, want 2 and 1", c.App(2).copies(numbered(50)), c.App(2).copies(numbered(51)))
 		}
 	})
@@ -343,11 +352,13 @@ func TestRepetitionEndsUnderSteadyTraffic(t *testing.T) {
 	simulate(t, 1, func(s *gossiptest.Sim) {
 		c := formCluster(s, "bb", neverRebroadcasts)
 		for i := range 300 {
-			if c.App(0).broadcast(numbered(i)); i > 30 {
+			c.App(0).broadcast(numbered(i))
+			if i > 30 {
 				s.RunFor(100 * time.Millisecond)
 			}
 		}
-		if s.RunFor(time.Minute); c.App(1).copies(numbered(290)) != 1 {
+		s.RunFor(time.Minute)
+		if c.App(1).copies(numbered(290)) != 1 {
 			s.Errorf("a message long after the burst has arrived %d times, want once", c.App(1).copies(numbered(290)))
 		}
 	})
@@ -362,7 +373,8 @@ func TestNativeMemberGetsBytesOfABurstAgain(t *testing.T) {
 		}
 		s.RunFor(3 * time.Second)
 		c.App(1).broadcast(numbered(100))
-		if s.RunFor(time.Second); c.App(2).copies(numbered(100)) != 2 {
+		s.RunFor(time.Second)
+		if c.App(2).copies(numbered(100)) != 2 {
 			s.Errorf("the native member has %d copies, want 2", c.App(2).copies(numbered(100)))
 		}
 	})
@@ -444,7 +456,8 @@ func TestLoneMemberKeepsItsBroadcasts(t *testing.T) {
 		c := newCluster(s, "bb", nil)
 		m := c.App(0)
 		m.broadcast("early")
-		if s.RunFor(2 * time.Minute); m.polls.Load() > 0 {
+		s.RunFor(2 * time.Minute)
+		if m.polls.Load() > 0 {
 			s.Error("GetBroadcasts was called, although memberlist would have nobody to send to")
 		}
 		if _, err := m.list.Join([]string{address(1)}); err != nil {
@@ -464,7 +477,8 @@ func TestDirectMessages(t *testing.T) {
 				rtt, err := l.Ping(to.Name, &net.UDPAddr{IP: to.Addr, Port: port})
 				err = errors.Join(err, l.SendReliable(to, []byte("hi")), l.SendBestEffort(to, []byte("hi")),
 					l.SendToAddress(memberlist.Address{Addr: address(1)}, []byte("hi")))
-				if s.RunFor(time.Second); err != nil || rtt <= 0 || peer.copies("hi") != 3 {
+				s.RunFor(time.Second)
+				if err != nil || rtt <= 0 || peer.copies("hi") != 3 {
 					s.Errorf("%d of 3 messages arrived, and a ping took %v: %v", peer.copies("hi"), rtt, err)
 				}
 				if peer.node == nil {

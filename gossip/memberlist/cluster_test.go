@@ -109,7 +109,8 @@ func (c *cluster) settle(within time.Duration) {
 		want := make(map[string]string)
 		var wantLegacy []string
 		for _, m := range c.running() {
-			if want[m.conf.Name] = string(m.NodeMeta(0)); c.stages[m.index] == legacy {
+			want[m.conf.Name] = string(m.NodeMeta(0))
+			if c.stages[m.index] == legacy {
 				wantLegacy = append(wantLegacy, m.conf.Name)
 			}
 		}
@@ -200,7 +201,8 @@ func (m *member) start(stage byte) (err error) {
 	if stage == native {
 		return m.startNative()
 	}
-	if m.opts.Mode = memberlist.ModeBridge; stage == legacy {
+	m.opts.Mode = memberlist.ModeBridge
+	if stage == legacy {
 		m.opts.Mode = memberlist.ModeMemberlist
 	}
 	m.conf.Transport = newSimTransport(m.host)
@@ -390,7 +392,8 @@ func (m *member) notify(n *memberlist.Node, was, is bool) {
 	if _, ok := m.view[n.Name]; ok != was {
 		m.host.Sim().Errorf("%s: an event says that %s was a member: %v; the earlier events say %v", m.conf.Name, n, was, ok)
 	}
-	if m.view[n.Name] = string(n.Meta); !is {
+	m.view[n.Name] = string(n.Meta)
+	if !is {
 		delete(m.view, n.Name)
 		m.left = append(m.left, n.Name)
 	}

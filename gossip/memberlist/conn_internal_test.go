@@ -45,11 +45,13 @@ func TestLinkConnClosesConcurrently(t *testing.T) {
 		if err := c.Close(); err != nil {
 			t.Error(err)
 		}
-		if synctest.Wait(); len(readErr) == 0 {
+		synctest.Wait()
+		if len(readErr) == 0 {
 			t.Error("Close has not interrupted Read")
 		}
 		far.Close()
-		if synctest.Wait(); !inner.isClosed.Load() {
+		synctest.Wait()
+		if !inner.isClosed.Load() {
 			t.Error("the connection is still open after the Write has returned")
 		}
 		if _, err := c.Write([]byte("late")); !errors.Is(err, net.ErrClosed) {

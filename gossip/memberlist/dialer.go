@@ -204,7 +204,8 @@ func (d *dialer) countBreak(peer greeting, age, oldest time.Duration) bool {
 	if (age - s.age).Abs() > s.age/4 {
 		s = series{age: age, address: peer.address}
 	}
-	if s.breaks++; s.breaks < maxBreaks {
+	s.breaks++
+	if s.breaks < maxBreaks {
 		d.breaks[peer.run] = s
 		return false
 	}

@@ -83,7 +83,8 @@ func (b *bridge) introduce(ctx context.Context) {
 			case running[i.kind] > 0 && now.Sub(startedAt[i.kind]) < stagger:
 				next = min(next, stagger)
 			default:
-				if r.delay = min(3*r.delay, maxRetry); p.hasFailed() {
+				r.delay = min(3*r.delay, maxRetry)
+				if p.hasFailed() {
 					r.delay = min(max(now.Sub(p.Since)/6, minSearch), maxSearch)
 				}
 				r.due, r.isRunning, startedAt[i.kind] = now.Add(r.delay), true, now

@@ -67,7 +67,8 @@ func (d *drain) pass(app Delegate, limit int, isFresh func([]byte) bool) drainSt
 				fresh = append(fresh, m.data)
 			}
 		}
-		if d.fresh += len(fresh); isFresh != nil && d.fresh > burstSize && hasRoom(fresh, limit) {
+		d.fresh += len(fresh)
+		if isFresh != nil && d.fresh > burstSize && hasRoom(fresh, limit) {
 			return burst
 		}
 		if hadRoom && len(d.messages) > known {
@@ -83,7 +84,8 @@ func (d *drain) pass(app Delegate, limit int, isFresh func([]byte) bool) drainSt
 
 // add adds the messages of a packet, and returns the highest number of packets in which one of them has appeared.
 func (d *drain) add(packet [][]byte) (repeats int) {
-	if d.packets++; d.index == nil {
+	d.packets++
+	if d.index == nil {
 		d.index = make(map[string]*drained)
 	}
 	for _, data := range slices.Backward(packet) { // memberlist's queue returns the newest message first

@@ -44,7 +44,8 @@ func TestDescriptorFinder(t *testing.T) {
 		finder.find(nil) // a heartbeat between two fragments
 		fragment := &gossippb.Fragment{Size: uint64(len(whole)), Offset: uint64(offset), Data: piece}
 		desc := finder.find(encodeFrame(t, &gossippb.Request{Fragment: fragment}))
-		if offset += len(piece); (desc != nil) != (offset == len(whole)) {
+		offset += len(piece)
+		if (desc != nil) != (offset == len(whole)) {
 			t.Errorf("find = %v after %d of %d bytes", desc, offset, len(whole))
 		}
 	}
@@ -65,7 +66,8 @@ func FuzzFrames(f *testing.F) {
 		}
 		finder := descriptorFinder{id: 7}
 		finder.find(frame)
-		if finder.find(frame); len(finder.pieces) > 2*len(frame) {
+		finder.find(frame)
+		if len(finder.pieces) > 2*len(frame) {
 			t.Errorf("the finder holds %d bytes after two frames of %d", len(finder.pieces), len(frame))
 		}
 	})

@@ -88,7 +88,8 @@ func (g *gate) noteBreak(l *link, cause error) {
 	others := g.openLinks()
 	peer, isAdmitted := others[l]
 	isRefusal := l.received <= 2 // the peer's gate sends only the handshake and its request
-	if delete(others, l); !isAdmitted || !peer.opensLink || isRefusal || g.b.isEnding() {
+	delete(others, l)
+	if !isAdmitted || !peer.opensLink || isRefusal || g.b.isEnding() {
 		return
 	}
 	var oldest time.Duration
@@ -140,7 +141,8 @@ func (l *link) Send(frame []byte) error {
 		l.awaitAdmission()
 		return l.stream.Send(frame)
 	}
-	if l.hasSent = true; l.isUnexplained {
+	l.hasSent = true
+	if l.isUnexplained {
 		l.noteJoin(frame)
 	}
 	if request := l.request.Load(); request != nil {
@@ -186,7 +188,8 @@ func (l *link) Recv() ([]byte, error) {
 		l.resumedAt = now
 	}
 	l.heardAt = now
-	if l.received++; l.received == 1 {
+	l.received++
+	if l.received == 1 {
 		return l.greet(frame)
 	}
 	return frame, nil

@@ -122,7 +122,8 @@ type observedConn struct {
 func (c *observedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n > 0 && !c.hasResponse {
-		if c.hasResponse = true; streamtransport.IsFirstByte(b[0]) {
+		c.hasResponse = true
+		if streamtransport.IsFirstByte(b[0]) {
 			c.report()
 		}
 	}

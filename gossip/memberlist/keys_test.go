@@ -60,7 +60,8 @@ func TestRemovedKeyShutsMemberOut(t *testing.T) {
 		}
 		s.RunFor(time.Second)
 		msg := c.App(0).broadcast("top secret")
-		if s.RunFor(30 * time.Second); c.App(1).copies(msg) == 0 || c.App(2).copies(msg) != 0 {
+		s.RunFor(30 * time.Second)
+		if c.App(1).copies(msg) == 0 || c.App(2).copies(msg) != 0 {
 			s.Errorf("the members with the new and the old key got %d and %d copies", c.App(1).copies(msg), c.App(2).copies(msg))
 		}
 		c.Crash(2)
@@ -82,7 +83,8 @@ func TestFirstKeyAfterStart(t *testing.T) {
 		s.RunFor(10 * time.Second)
 		c.App(1).wantLogged("runs only memberlist")
 		c.App(1).wantLogged("has received its first key")
-		if c.settle(time.Minute); c.isVisible("another secret") {
+		c.settle(time.Minute)
+		if c.isVisible("another secret") {
 			s.Error("the next node has sent a broadcast in plaintext")
 		}
 	})

@@ -42,14 +42,16 @@ func TestHealthyStartAndStop(t *testing.T) {
 				for n := range 4 {
 					conf := memberlist.DefaultLocalConfig()
 					conf.Name, conf.BindAddr, conf.BindPort, conf.Delegate = fmt.Sprint("n", n), "127.0.0.1", 0, app
-					if conf.Label, conf.Logger = t.Name(), log.New(app, conf.Name+" ", 0); i%2 == 0 {
+					conf.Label, conf.Logger = t.Name(), log.New(app, conf.Name+" ", 0)
+					if i%2 == 0 {
 						conf.SecretKey = []byte("0123456789abcdef")
 					}
 					l, err := memberlist.CreateWithOptions(conf, &memberlist.Options{Mode: memberlist.ModeBridge})
 					if err != nil {
 						t.Fatal(err)
 					}
-					if all = append(all, l); n > 0 {
+					all = append(all, l)
+					if n > 0 {
 						if _, err := l.Join([]string{all[0].LocalNode().Address()}); err != nil {
 							t.Error(err)
 						}
@@ -59,14 +61,15 @@ func TestHealthyStartAndStop(t *testing.T) {
 				var wg sync.WaitGroup
 				for n, l := range all {
 					app.QueueBroadcast(broadcast(fmt.Sprint("farewell ", n)))
-					if wg.Go(func() {
+					wg.Go(func() {
 						if tt.leaves {
 							_ = l.Leave(time.Second) // memberlist times out if the others have stopped
 						}
 						if err := l.Shutdown(); err != nil {
 							t.Error(err)
 						}
-					}); !tt.together {
+					})
+					if !tt.together {
 						wg.Wait()
 					}
 				}

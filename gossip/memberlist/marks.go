@@ -85,11 +85,13 @@ func (k *marker) noteGossip(events int, isOnlyGossip bool) {
 		k.mark.Late, k.sampled, k.sampledAt = max(k.mark.Late, k.sampled), k.seq, now
 	}
 	if age := now.Sub(k.publishedAt); age >= promptWindow {
-		if k.mark.Earlier = k.seq; age >= k.interval || isOnlyGossip {
+		k.mark.Earlier = k.seq
+		if age >= k.interval || isOnlyGossip {
 			k.mark.Late = k.seq
 		}
 	}
-	if k.mark.Gossiped = max(k.mark.Gossiped, k.seq) + uint64(events); k.mark != was {
+	k.mark.Gossiped = max(k.mark.Gossiped, k.seq) + uint64(events)
+	if k.mark != was {
 		k.publish()
 	}
 }

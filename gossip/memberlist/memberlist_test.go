@@ -153,10 +153,12 @@ func TestNoDelegateRunsDuringStart(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer receiver.Shutdown()
-		if synctest.Wait(); len(got) > 0 {
+		synctest.Wait()
+		if len(got) > 0 {
 			t.Errorf("the %s was delivered immediately", <-got)
 		}
-		if time.Sleep(time.Second); len(got) != 2 {
+		time.Sleep(time.Second)
+		if len(got) != 2 {
 			t.Errorf("%d of 2 messages were delivered", len(got))
 		}
 	})
@@ -167,7 +169,8 @@ func TestShutdownFromDelegate(t *testing.T) {
 		result := make(chan error, 1)
 		c := formCluster(s, "bn", func(m *member) { m.rebroadcast = func(string) { result <- m.list.Shutdown() } })
 		c.App(1).broadcast("stop")
-		if s.RunFor(time.Second); len(result) == 0 {
+		s.RunFor(time.Second)
+		if len(result) == 0 {
 			s.Fatal("Shutdown has not returned")
 		}
 		if err := <-result; err != nil {

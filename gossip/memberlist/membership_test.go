@@ -185,7 +185,8 @@ func TestRefusedJoins(t *testing.T) {
 					if n, err := l.Join([]string{address(1)}); n != 0 || err == nil {
 						s.Errorf("Join = %d, %v; want an error", n, err)
 					}
-					if s.RunFor(10 * time.Second); l.NumMembers() != 1 || len(l.Grapevine().Members()) != 1 {
+					s.RunFor(10 * time.Second)
+					if l.NumMembers() != 1 || len(l.Grapevine().Members()) != 1 {
 						s.Errorf("the members are %v and %v, want one", l.Members(), l.Grapevine().Members())
 					}
 				})
@@ -212,7 +213,8 @@ func TestRefusalByOneMember(t *testing.T) {
 		simulate(t, 1, func(s *gossiptest.Sim) {
 			alive := &temporaryVeto{veto: "n2"}
 			c := newCluster(s, tt.stages, func(m *member) {
-				if neverRebroadcasts(m); m.index == 0 {
+				neverRebroadcasts(m)
+				if m.index == 0 {
 					m.conf.Alive = alive
 				} else if m.index == 2 {
 					m.meta = tt.meta
@@ -228,7 +230,8 @@ func TestRefusalByOneMember(t *testing.T) {
 				s.Fatalf("Grapevine has %d members, want 3; the log of the first:\n%s", n, c.App(0).logged())
 			}
 			msg := c.App(0).broadcast("not for n2")
-			if s.RunFor(10 * time.Second); c.App(1).copies(msg) == 0 {
+			s.RunFor(10 * time.Second)
+			if c.App(1).copies(msg) == 0 {
 				s.Error("the broadcast has not arrived")
 			}
 			for key, info := range refused.Infos("") {
@@ -236,7 +239,8 @@ func TestRefusalByOneMember(t *testing.T) {
 					s.Errorf("the refused member holds the broadcast under %q", key)
 				}
 			}
-			if alive.isLifted.Store(true); tt.meta == "" {
+			alive.isLifted.Store(true)
+			if tt.meta == "" {
 				c.settle(5 * time.Minute)
 			}
 		})
@@ -359,8 +363,11 @@ func TestStoppedNodeIsReplaced(t *testing.T) {
 			}
 			if setupPanics {
 				victim.wantLogged("registered twice")
-			} else if c.settle(3 * time.Minute); victim.list.Grapevine() == first || setups.Load() < 2 {
-				s.Errorf("Grapevine returns the stopped node, or Setup has run only %d times", setups.Load())
+			} else {
+				c.settle(3 * time.Minute)
+				if victim.list.Grapevine() == first || setups.Load() < 2 {
+					s.Errorf("Grapevine returns the stopped node, or Setup has run only %d times", setups.Load())
+				}
 			}
 			c.wantDelivered(time.Second, victim.broadcast("from the victim"), c.App(1).broadcast("to the victim"))
 		})
@@ -424,10 +431,14 @@ func TestDuplicateNameLeavesOriginalRunning(t *testing.T) {
 		c.Start(2)
 		s.RunFor(time.Minute)
 		c.App(0).wantLogged("Conflicting address for n1")
-		if msg := c.App(0).broadcast("only for the original"); len(c.App(0).list.Legacy()) > 0 {
+		msg := c.App(0).broadcast("only for the original")
+		if len(c.App(0).list.Legacy()) > 0 {
 			s.Errorf("the legacy members are %q, want none", c.App(0).list.Legacy())
-		} else if s.RunFor(time.Second); c.App(1).copies(msg) == 0 || c.App(2).copies(msg) > 0 {
-			s.Errorf("the original has %d copies and the duplicate %d, want only the former", c.App(1).copies(msg), c.App(2).copies(msg))
+		} else {
+			s.RunFor(time.Second)
+			if c.App(1).copies(msg) == 0 || c.App(2).copies(msg) > 0 {
+				s.Errorf("the original has %d copies and the duplicate %d, want only the former", c.App(1).copies(msg), c.App(2).copies(msg))
+			}
 		}
 		c.Crash(2)
 		c.settle(time.Second)

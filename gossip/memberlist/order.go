@@ -139,7 +139,8 @@ func (q *sequencer) addPacket(data []byte) {
 	q.release()
 	q.packetAt = time.Now()
 	if sum := crc32.ChecksumIEEE(data); q.packets.get(sum).IsZero() {
-		if q.packets.put(sum, q.packetAt); !q.admitted.get(sum) {
+		q.packets.put(sum, q.packetAt)
+		if !q.admitted.get(sum) {
 			q.releaseStranded()
 			q.strays = append(q.strays[max(len(q.strays)+1-maxStrays, 0):], stray{sum, q.packetAt})
 		}

@@ -37,14 +37,16 @@ func (p *pacer) wait(ctx context.Context) bool {
 		p.pauses = 0
 	}
 	if rest := p.period - time.Since(p.began); rest > 0 && p.count >= batchSize && p.pauses < maxBatchPauses {
-		if p.pauses++; !sleep(ctx, rest) {
+		p.pauses++
+		if !sleep(ctx, rest) {
 			return false
 		}
 	}
 	if time.Since(p.began) >= p.period {
 		p.began, p.count = time.Now(), 0
 	}
-	if p.count++; p.count == batchSize {
+	p.count++
+	if p.count == batchSize {
 		p.fullAt = time.Now()
 	}
 	return true

@@ -84,7 +84,8 @@ func (l *leftovers) takePacket(overhead, limit int) (packet [][]byte) {
 	for _, q := range []*queue{&l.fresh, &l.sent} {
 		for m, ok := q.pop(limit - overhead); ok; m, ok = q.pop(limit - overhead) {
 			packet, limit = append(packet, m.data), limit-overhead-len(m.data)
-			if m.sends--; m.sends > 0 {
+			m.sends--
+			if m.sends > 0 {
 				defer l.sent.push(m) // for a later packet
 			}
 		}

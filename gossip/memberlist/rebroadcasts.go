@@ -113,7 +113,8 @@ func (r *rebroadcasts) beginDelivery(from gossip.NodeID, id messageID, isPaced b
 	if _, isDuplicate := r.recent[id]; !isDuplicate || r.isDeclared {
 		r.remember(id, delivery{at: now, inBurst: isPaced || r.deliveries > burstSize})
 	}
-	if r.endWave(now); r.wave.senders == nil {
+	r.endWave(now)
+	if r.wave.senders == nil {
 		r.wave = wave{now.Add(r.waveLength), make(map[gossip.NodeID]bool), r.tally}
 	}
 	r.wave.senders[from] = true
@@ -153,7 +154,8 @@ func (r *rebroadcasts) endWave(now time.Time) {
 
 // isMultiplying reports whether the application changes what it rebroadcasts. If so, it resets the evidence.
 func (r *rebroadcasts) isMultiplying(now time.Time) bool {
-	if r.endWave(now); r.replies < maxEvidence && r.waves < maxWaves {
+	r.endWave(now)
+	if r.replies < maxEvidence && r.waves < maxWaves {
 		return false
 	}
 	r.replies, r.waves = 0, 0
@@ -178,7 +180,8 @@ func (r *rebroadcasts) classify(m message, most int, isGossiped bool, now time.T
 		clear(r.withheld)
 	}
 	was := r.queued[hash]
-	if r.queued[hash] += m.sends; was > 0 && (was-1)/most == (was-1+m.sends)/most {
+	r.queued[hash] += m.sends
+	if was > 0 && (was-1)/most == (was-1+m.sends)/most {
 		if r.queued[hash] == most {
 			return lastRetransmission, 0
 		}
@@ -205,7 +208,8 @@ func (r *rebroadcasts) classify(m message, most int, isGossiped bool, now time.T
 		r.tally.fresh++
 		return fresh, id
 	}
-	if r.tally.rebroadcast++; !isTrusted {
+	r.tally.rebroadcast++
+	if !isTrusted {
 		return fresh, id
 	}
 	return rebroadcast, id

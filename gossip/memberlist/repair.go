@@ -111,7 +111,8 @@ func (r *repairer) confirm(packet []byte) {
 	defer r.mu.Unlock()
 	for packet = packet[1:]; len(packet) >= receiptSize; packet = packet[receiptSize:] {
 		receipt := binary.BigEndian.Uint32(packet)
-		if r.confirmed.put(receipt, r.confirmed.get(receipt)+1); r.overdue.get(receipt) {
+		r.confirmed.put(receipt, r.confirmed.get(receipt)+1)
+		if r.overdue.get(receipt) {
 			r.slowAt = time.Now()
 		}
 	}
@@ -135,7 +136,8 @@ func (r *repairer) watch(received message) {
 		return // gossip would need many minutes for so much
 	}
 	q := &r.waiting
-	switch r.bytes += m.size(); {
+	r.bytes += m.size()
+	switch {
 	case !m.isRepair && time.Since(r.slowAt) < slowTime:
 		m.due = m.due.Add(slowFactor * r.patience)
 	case m.isRepair:
@@ -229,11 +231,13 @@ func (r *repairer) takeDue(now time.Time) (receipts []byte, repairs []message, n
 			}
 			if !isConfirmed {
 				repairs = append(repairs, m.message)
-				if budget -= len(m.data); budget <= 0 || len(repairs) == maxRepairs {
+				budget -= len(m.data)
+				if budget <= 0 || len(repairs) == maxRepairs {
 					r.repairedAt = now
 				}
 			}
-			if m.sends++; isConfirmed || m.sends == repairSends {
+			m.sends++
+			if isConfirmed || m.sends == repairSends {
 				r.bytes -= m.size()
 			} else {
 				m.due = now.Add(r.patience)

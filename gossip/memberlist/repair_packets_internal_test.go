@@ -26,7 +26,8 @@ func FuzzDecodeRepairs(f *testing.F) {
 		}
 		offset := len(r.tag)
 		for _, m := range repairs {
-			if offset += binary.Size(repairHeader{}); m.sender == 0 || !bytes.HasPrefix(packet[offset:], m.data) {
+			offset += binary.Size(repairHeader{})
+			if m.sender == 0 || !bytes.HasPrefix(packet[offset:], m.data) {
 				t.Fatalf("decode(%q) has %+v at offset %d", packet, m, offset)
 			}
 			offset += len(m.data)

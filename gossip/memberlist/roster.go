@@ -373,7 +373,8 @@ func (r *roster) updatePeer(name string, m members.Member) {
 // store replaces the entry of a name, and returns the previous one.
 func (r *roster) store(name string, e entry) (was entry) {
 	defer func() {
-		if signal(r.changed); e.isRefused && !was.isRefused {
+		signal(r.changed)
+		if e.isRefused && !was.isRefused {
 			r.onRefused(name)
 		}
 	}()
@@ -382,7 +383,8 @@ func (r *roster) store(name string, e entry) (was entry) {
 	was, r.ring = r.entries[name], nil
 	r.counts.add(was, -1)
 	r.counts.add(e, 1)
-	if r.entries[name] = e; e == (entry{}) {
+	r.entries[name] = e
+	if e == (entry{}) {
 		delete(r.entries, name)
 	}
 	return was

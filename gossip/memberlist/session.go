@@ -43,7 +43,8 @@ func (b *bridge) configure(configure func(*grapevine.Config)) error {
 		return fmt.Errorf("%w: Options.Configure must not set Cluster, Name, Meta, Transport, Host, Seeds, Resolvers, "+
 			"DialOnly or WaitReady, because a bridge follows memberlist", gossip.ErrConfig)
 	}
-	if cfg.Cluster, cfg.Name = clusterName, b.conf.Name; b.conf.Label != "" {
+	cfg.Cluster, cfg.Name = clusterName, b.conf.Name
+	if b.conf.Label != "" {
 		cfg.Cluster += ":" + b.conf.Label
 	}
 	b.base = cfg
@@ -127,7 +128,8 @@ func announceDelay(conf *Config) time.Duration {
 func (b *bridge) supervise(ctx context.Context) {
 	for delay := minRetry; ; {
 		s, begin := b.current.Load(), time.Now()
-		if b.serve(ctx, s); b.isEnding() {
+		b.serve(ctx, s)
+		if b.isEnding() {
 			return
 		}
 		b.roster.setNode(nil)

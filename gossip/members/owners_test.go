@@ -109,7 +109,8 @@ func TestOwnersEligibility(t *testing.T) {
 			if ids := slices.Sorted(slices.Values(idsOf(got))); !slices.Equal(ids, tt.want) {
 				t.Errorf("%s: Owners(%+v) = %v, want %v in some order", tt.name, opts, ids, tt.want)
 			}
-			if clear(got); !slices.Equal(tt.list, before) {
+			clear(got)
+			if !slices.Equal(tt.list, before) {
 				t.Errorf("%s: Owners(%+v) modified its list, or returned a part of it", tt.name, opts)
 			}
 		}

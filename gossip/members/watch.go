@@ -45,7 +45,8 @@ func (w *watch) pop(r *reducer) (e Event, ok bool) {
 		shrink.Delete(&w.queued, &w.queuedPeak, id)
 		var base *Member
 		w.events, base = diff(w.delivered[id], r.member(id))
-		if w.delivered[id] = base; base == nil {
+		w.delivered[id] = base
+		if base == nil {
 			shrink.Delete(&w.delivered, &w.deliveredPeak, id)
 		}
 		for i := range w.events {

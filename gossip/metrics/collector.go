@@ -377,7 +377,8 @@ func count(d *prometheus.Desc, value uint64, labels ...string) prometheus.Metric
 func histogram(d *prometheus.Desc, buckets [gossip.DelayBuckets]uint64, sum time.Duration, labels ...string) prometheus.Metric {
 	total, upTo := uint64(0), make(map[float64]uint64, len(buckets)-1)
 	for i, n := range buckets {
-		if total += n; i < len(buckets)-1 {
+		total += n
+		if i < len(buckets)-1 {
 			upTo[gossip.DelayBound(i).Seconds()] = total
 		}
 	}

@@ -61,7 +61,8 @@ func TestEveryCounterHasAMetric(t *testing.T) {
 			got = append(got, float64(h.GetSampleCount()-below), h.GetSampleSum())
 		}
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		t.Errorf("the metrics have the values %v, want %v", got, want)
 	}
 }
@@ -91,7 +92,8 @@ func TestEveryCallAndEventCounterHasAMetric(t *testing.T) {
 			got = append(got, m.GetCounter().GetValue()+m.GetGauge().GetValue())
 		}
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		t.Errorf("the metrics have the values %v, want %v", got, want)
 	}
 }

@@ -39,7 +39,8 @@ func TestNames(t *testing.T) {
 		plain := strings.ReplaceAll(string(text), `\"`, `"`)             // undo JSON escaping
 		named := map[string]bool{"grapevine_infos_outdated_total": true} // deprecated, so only docs/upgrading.md lists it
 		for _, name := range metricName.FindAllString(plain, -1) {
-			if named[name] = true; !exists[name] {
+			named[name] = true
+			if !exists[name] {
 				t.Errorf("%s names %s, which does not exist", file, name)
 			}
 		}

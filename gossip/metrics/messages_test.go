@@ -26,7 +26,8 @@ func TestCallsByMethod(t *testing.T) {
 			_, _ = n.Call(t.Context(), n.GetNodeID(), fmt.Sprint("junk\n", i), nil)
 		}
 		nodetest.Must(t, n.Handle("get", func(_ context.Context, _ calls.Caller, request []byte) ([]byte, error) {
-			if time.Sleep(time.Millisecond); len(request) == 0 {
+			time.Sleep(time.Millisecond)
+			if len(request) == 0 {
 				return nil, errors.New("no key")
 			}
 			return nil, nil

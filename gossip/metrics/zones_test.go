@@ -27,7 +27,8 @@ func TestBytesByZone(t *testing.T) {
 			want := map[string]float64{}
 			for _, l := range []string{"same", "other", "unknown"} {
 				series := `grapevine_zone_sent_bytes_total{peer_zone="` + l + `"}`
-				if want[series] = before[series]; l == label {
+				want[series] = before[series]
+				if l == label {
 					want[series] += float64(b.Stats().BytesReceived - received)
 				}
 			}

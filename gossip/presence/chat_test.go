@@ -46,7 +46,8 @@ func seatsAfter(changes []roomChange) (map[seat]bool, error) {
 		if present[at] == c.joined {
 			return nil, fmt.Errorf("report %d changes nothing: %+v", i, c)
 		}
-		if present[at] = true; !c.joined {
+		present[at] = true
+		if !c.joined {
 			delete(present, at)
 		}
 	}
@@ -239,7 +240,8 @@ func (c chat) expect(joins, leaves int, hosts ...int) {
 		if err == nil {
 			err = n.check(present)
 		}
-		if left := (len(changes) - len(present)) / 2; err != nil {
+		left := (len(changes) - len(present)) / 2
+		if err != nil {
 			c.s.Errorf("host %d: %v", host, err)
 		} else if joined := len(changes) - left; joined != joins || left != leaves {
 			c.s.Errorf("host %d has reported %d joins and %d leaves, want %d and %d", host, joined, left, joins, leaves)

@@ -133,7 +133,8 @@ func (r *roster) follow(ctx context.Context, node *grapevine.Node, report func(r
 // overdue adds a tick to the time of each absent key. It removes the keys that exceed leaveDelay, and returns them in order.
 func overdue(absent map[string]time.Duration) (keys []string) {
 	for key := range absent {
-		if absent[key] += rosterTick; absent[key] > leaveDelay {
+		absent[key] += rosterTick
+		if absent[key] > leaveDelay {
 			delete(absent, key)
 			keys = append(keys, key)
 		}
@@ -165,7 +166,8 @@ func (r *roster) remove(room, user, key string) (left bool) {
 	defer r.mu.Unlock()
 	keys := r.rooms[room][user]
 	left = keys[key] && len(keys) == 1
-	if delete(keys, key); left {
+	delete(keys, key)
+	if left {
 		delete(r.rooms[room], user)
 	}
 	if len(r.rooms[room]) == 0 {

@@ -136,7 +136,8 @@ func TestFloodSparesTenantsWhoseLimitsCameLate(t *testing.T) {
 		c := newCluster(s, 1, 10, day, rarePings)
 		l := c.App(0).limiter
 		for i := range 400_000 {
-			if l.AllowN(fmt.Sprint("name-", i), 10); i >= 200_000 && i < 200_000+tenants {
+			l.AllowN(fmt.Sprint("name-", i), 10)
+			if i >= 200_000 && i < 200_000+tenants {
 				l.AllowN(strconv.Itoa(i), 3)
 				c.setTenantLimit(strconv.Itoa(i), 3, day, 0)
 			}

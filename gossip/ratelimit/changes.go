@@ -42,7 +42,8 @@ func (b *bucket) dispute(r *rules) { b.disputedUntil = b.at + debtSpread*r.inter
 // forgive limits the debt to one period, because a report of the given time has caused it under another quota.
 func (b *bucket) forgive(reported time.Duration) {
 	excess := max(-b.limit-b.tokens, 0)
-	if b.tokens += excess; reported < b.changedUntil {
+	b.tokens += excess
+	if reported < b.changedUntil {
 		b.waived += excess // as if the report had arrived before the change
 	}
 }
@@ -54,7 +55,8 @@ func (b *bucket) forgive(reported time.Duration) {
 // time would hand out the difference in every cycle.
 func (b *bucket) setQuota(r *rules, q *quota) {
 	old, used := b.quota, b.limit-b.tokens
-	if b.quota = q; *q == *old {
+	b.quota = q
+	if *q == *old {
 		return
 	}
 	most, isSmall := 2*q.limit, isSimilar(q.limit, old.limit) && isSimilar(q.rate, old.rate)
@@ -73,8 +75,11 @@ func (b *bucket) setQuota(r *rules, q *quota) {
 	b.dispute(r)
 	if b.jumps == maxJumps { // and likewise if large changes keep coming
 		b.formerUse = nil
-	} else if b.jumps++; old.period <= maxFormerPeriod {
-		b.remember(formerUse{used: used, at: b.at, seconds: used / old.rate})
+	} else {
+		b.jumps++
+		if old.period <= maxFormerPeriod {
+			b.remember(formerUse{used: used, at: b.at, seconds: used / old.rate})
+		}
 	}
 }
 

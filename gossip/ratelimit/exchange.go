@@ -142,7 +142,8 @@ func (l *Limiter) round() {
 	if l.ctx.Err() != nil {
 		return
 	}
-	if l.setError(err); err == nil {
+	l.setError(err)
+	if err == nil {
 		l.postpone(records[written:])
 		l.noteReport(key, sequence, size)
 	}

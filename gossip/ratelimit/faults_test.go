@@ -203,7 +203,8 @@ func TestRefusedReportsDivideTheLimit(t *testing.T) {
 			s.Errorf("Stats().Err = %v, want ErrLimit", err)
 		}
 		c.wantWarning(0, "WriterBytes")
-		if s.RunFor(15 * time.Second); c.App(0).limiter.Stats().Err != nil {
+		s.RunFor(15 * time.Second)
+		if c.App(0).limiter.Stats().Err != nil {
 			s.Errorf("Stats().Err of an idle limiter = %v, want nil", c.App(0).limiter.Stats().Err)
 		}
 

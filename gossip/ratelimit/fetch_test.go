@@ -237,7 +237,8 @@ func TestLastRequestsAreReported(t *testing.T) {
 				if err := end(&app{Gossip: a.Gossip, limiter: going}); err != nil {
 					t.Fatal(err)
 				}
-				if time.Sleep(time.Second); admitted(staying, "a", 10) != 3 {
+				time.Sleep(time.Second)
+				if admitted(staying, "a", 10) != 3 {
 					t.Errorf("Stats() = %+v on the other node, want 3 admitted", staying.Stats())
 				}
 			})

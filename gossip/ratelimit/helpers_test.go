@@ -82,7 +82,8 @@ func newLimiter(s *gossiptest.Sim, g *gossip.Gossip, name string, limit int, per
 }
 
 func must(s *gossiptest.Sim, err error) {
-	if s.Helper(); err != nil {
+	s.Helper()
+	if err != nil {
 		s.Fatal(err)
 	}
 }

@@ -52,7 +52,8 @@ func (a adjustment) run(s *gossiptest.Sim, duration time.Duration) {
 	rateOf := func(limit int) float64 { return float64(limit) / a.period.Seconds() }
 	for end := s.Now() + duration; s.Now() < end; s.RunFor(step) {
 		for range int(3*rateOf(a.high)*step.Seconds() + s.Rand().Float64()) {
-			if got += c.burst("greedy", 1, s.Rand().IntN(a.nodes)); exact.take(1, float64(limit), rateOf(limit), s.Now()) {
+			got += c.burst("greedy", 1, s.Rand().IntN(a.nodes))
+			if exact.take(1, float64(limit), rateOf(limit), s.Now()) {
 				want++
 			}
 		}
@@ -104,7 +105,8 @@ func TestQuotaKeepsJumping(t *testing.T) {
 				}
 				must(s, c.App(0).limiter.SetLimit(limit, period))
 				rate := float64(limit) / period.Seconds()
-				if got += c.burst("a", 1, 0); exact.take(1, float64(limit), rate, s.Now()) {
+				got += c.burst("a", 1, 0)
+				if exact.take(1, float64(limit), rate, s.Now()) {
 					want++
 				}
 				s.RunFor(tick)

@@ -104,7 +104,8 @@ func (p *plan) awaitContact(pods []int) {
 	deadline := p.s.Now() + 2*time.Minute
 	for _, i := range pods {
 		for len(maps.Collect(p.App(i).Infos(prefix))) < len(pods) {
-			if p.serve(step); p.s.Now() > deadline {
+			p.serve(step)
+			if p.s.Now() > deadline {
 				p.s.Fatal("the partition has not healed after two minutes")
 			}
 		}

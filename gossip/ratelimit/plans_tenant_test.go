@@ -28,7 +28,8 @@ func (b *exactBucket) refill(rate float64, now time.Duration) {
 
 // take charges n tokens, if the bucket has them.
 func (b *exactBucket) take(n, limit, rate float64, now time.Duration) bool {
-	if b.refill(rate, now); b.used+n > limit {
+	b.refill(rate, now)
+	if b.used+n > limit {
 		return false
 	}
 	b.used += n

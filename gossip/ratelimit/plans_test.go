@@ -123,7 +123,8 @@ func newPlan(s *gossiptest.Sim, d *disagreement) *plan {
 	})
 	s.RunFor(3 * time.Second)
 	for i := range p.Len() {
-		if p.serving = append(p.serving, i); i >= size {
+		p.serving = append(p.serving, i)
+		if i >= size {
 			p.stop(i)
 		}
 	}
@@ -176,7 +177,8 @@ func (p *plan) observeLimits() {
 	p.highest, p.lowest = 0, math.MaxInt
 	for i := range p.Len() {
 		if p.Up(i) {
-			if p.highest = max(p.highest, p.App(i).limit); p.App(i).limit != previous {
+			p.highest = max(p.highest, p.App(i).limit)
+			if p.App(i).limit != previous {
 				p.changedAt = p.s.Now()
 			}
 			if p.App(i).limit == 0 {

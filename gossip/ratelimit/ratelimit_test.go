@@ -263,7 +263,8 @@ func TestConcurrentUse(t *testing.T) {
 				limiters[i%2].Close()
 			})
 		}
-		if wg.Wait(); total.Load() < 100 || total.Load() > 116 {
+		wg.Wait()
+		if total.Load() < 100 || total.Load() > 116 {
 			t.Errorf("admitted %d, want 100 and at most two rounds more", total.Load())
 		}
 	})

@@ -160,7 +160,8 @@ func (l *Limiter) repairNext() {
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if next.failures++; err != nil && next.failures < fetchAttempts {
+	next.failures++
+	if err != nil && next.failures < fetchAttempts {
 		l.scheduleRepair(next)
 	} else if err != nil {
 		l.warnOfFailedCopy(err)

@@ -32,7 +32,8 @@ func FuzzDecodeReport(f *testing.F) {
 			b.take(r, 1)
 		}
 		b.pending = counts{}
-		if b.advance(r, time.Minute); !b.isIdle() || !b.take(r, 1) {
+		b.advance(r, time.Minute)
+		if !b.isIdle() || !b.take(r, 1) {
 			t.Fatalf("a minute after %v, the bucket is %+v, want a full one", records, b)
 		}
 	})
@@ -61,7 +62,8 @@ func FuzzDecodeSnapshot(f *testing.F) {
 		for _, u := range s.buckets {
 			b := &bucket{quota: q, tokens: q.limit}
 			b.tokens -= u.convert(b, 0)
-			if b.setQuota(&rules{}, newQuota(5, time.Hour)); !(-5 <= b.tokens && b.tokens <= 5) {
+			b.setQuota(&rules{}, newQuota(5, time.Hour))
+			if !(-5 <= b.tokens && b.tokens <= 5) {
 				t.Fatalf("after %+v, the bucket has %v of 5 tokens", u, b.tokens)
 			}
 		}

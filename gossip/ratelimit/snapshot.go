@@ -142,7 +142,8 @@ func (l *Limiter) adopt(s snapshot, age time.Duration) {
 	l.mu.Unlock()
 	l.eachUsage(s, age, func(b *bucket, used float64) {
 		tokens := b.limit - used + b.rate*age.Seconds()
-		if tokens -= float64(b.pending.admitted); s.sequence != l.exchange.sequence && !l.exchange.isShared {
+		tokens -= float64(b.pending.admitted)
+		if s.sequence != l.exchange.sequence && !l.exchange.isShared {
 			tokens -= float64(b.sent.admitted)
 		}
 		b.charge(&l.rules, b.tokens-tokens)
@@ -176,7 +177,8 @@ func (u usage) convert(b *bucket, at time.Duration) (used float64) {
 	case *u.quota == *b.quota:
 		return used
 	case u.quota.period == 0: // version 1
-		if b.rememberUnknown(used, at); u.quota.limit == b.limit {
+		b.rememberUnknown(used, at)
+		if u.quota.limit == b.limit {
 			return used
 		}
 	default:

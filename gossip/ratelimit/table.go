@@ -105,7 +105,8 @@ func (t *table) evict(r *rules, now time.Duration) (victim *bucket) {
 			t.own, unprotected[t.hand] = append(t.own, b), new(bucket)
 			return unprotected[t.hand]
 		}
-		if b.advance(r, now); victim == nil || t.weight(b) < t.weight(victim) {
+		b.advance(r, now)
+		if victim == nil || t.weight(b) < t.weight(victim) {
 			victim = b
 		}
 	}
@@ -140,7 +141,8 @@ func (t *table) setDefault(q *quota, r *rules, now time.Duration) {
 func (t *table) setQuota(id tenantID, q *quota, r *rules, now time.Duration) bool {
 	switch {
 	case q == nil:
-		if delete(t.quotas, id); len(t.quotas) == 0 {
+		delete(t.quotas, id)
+		if len(t.quotas) == 0 {
 			t.quotas = nil // a map never shrinks
 		}
 	case t.quotas == nil:
@@ -166,7 +168,8 @@ func (t *table) sweep(list *[]*bucket, i int, r *rules, now time.Duration) (next
 			return -1, active
 		}
 		b, last := buckets[i], len(buckets)-1
-		if b.advance(r, now); b.isActive() {
+		b.advance(r, now)
+		if b.isActive() {
 			active++
 		}
 		if !b.isIdle() {

@@ -114,7 +114,8 @@ var agingTransports = []broken{
 	{caughtBy: "close-during-dials", how: "returns a link that Close has missed", transport: func(n *baseNet, b *baseTransport) transport.Transport {
 		return brokenTransport{baseTransport: b, dial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
 			l, err := b.Dial(ctx, to)
-			if pause(); isClosed(b.closed) {
+			pause()
+			if isClosed(b.closed) {
 				return brokenLink{recv: func() ([]byte, error) { <-n.over; return nil, transport.ErrClosed }, close: func() error { return nil }}, nil
 			}
 			return l, err
@@ -217,7 +218,8 @@ func freezing(isOver func(calls int, age time.Duration, err error) bool) breakRe
 		var addrs []transport.Addr
 		var err error
 		return func(ctx context.Context) ([]transport.Addr, error) {
-			if calls++; !isFrozen {
+			calls++
+			if !isFrozen {
 				addrs, err = d.answer(ctx)
 				isFrozen = isOver(calls, time.Since(begin), err)
 			}
@@ -233,7 +235,8 @@ func discardingLowerIndex(delay time.Duration) func(*conformance.ResolverHarness
 		h.Changing = func(*testing.T) (resolver.Resolver, func() []transport.Addr) {
 			changes, index, known := 0, 0, 0
 			return resolver.Func(func(context.Context) ([]transport.Addr, error) {
-				if time.Sleep(delay); changes%10 >= index {
+				time.Sleep(delay)
+				if changes%10 >= index {
 					index, known = changes%10, changes
 				}
 				return someAddrs(known), nil

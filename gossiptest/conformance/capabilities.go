@@ -184,7 +184,8 @@ func tryClockCapabilities(tr *clockTrial) {
 		_, ok := plugin.As[clock.Manual](c)
 		return []capability{{"Manual", yes(ok), "if the clock stands still, writes and Start wait until it is advanced", mustEqual}}
 	}
-	if tr.list(describe(tr.Clock)); tr.wrap != nil {
+	tr.list(describe(tr.Clock))
+	if tr.wrap != nil {
 		probe := clock.Wrap(bclock.NewMock())
 		tr.compare(describe(probe), describe(tr.wrap(probe)))
 	}

@@ -86,7 +86,8 @@ var brokenClocks = []brokenClockKind{
 			return brokenClock{Clock: c, now: func() time.Time {
 				mu.Lock()
 				defer mu.Unlock()
-				if n++; n%50 == 0 {
+				n++
+				if n%50 == 0 {
 					return c.Now().Add(-time.Nanosecond)
 				}
 				return c.Now()

@@ -23,7 +23,8 @@ func registering(removesFired, removesStopped bool) func() clock.Clock {
 		return clock.From(time.Now, func(d time.Duration, f func()) clock.Timer {
 			timers.Store(&f, true)
 			t := time.AfterFunc(d, func() {
-				if f(); removesFired {
+				f()
+				if removesFired {
 					timers.Delete(&f)
 				}
 			})

@@ -133,7 +133,8 @@ func (l *watchedLink) Recv() ([]byte, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if err != nil && l.isUsed && !l.hasEnded {
-		if w.closed--; w.closed < 0 && w.unexplained == nil {
+		w.closed--
+		if w.closed < 0 && w.unexplained == nil {
 			w.unexplained = fmt.Errorf("in a cluster, a link was lost although neither node closed it: %w", err)
 		}
 	}

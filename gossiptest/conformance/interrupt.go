@@ -33,7 +33,8 @@ func (tr *trial) interrupt(ctx context.Context, f func(ending context.Context, s
 		c.Context, c.cancel = context.WithCancel(ctx)
 		c.left.Store(int64(step))
 		f(c, step)
-		if c.cancel(); c.left.Load() > 0 {
+		c.cancel()
+		if c.left.Load() > 0 {
 			return
 		}
 	}

@@ -88,7 +88,8 @@ func (p *proxy) setForward(f forwardFunc) { p.forward.Store(&f) }
 // newProxy returns a proxy for l that runs until ctx is done.
 func (tr *transportTrial) newProxy(ctx context.Context, l listener) *proxy {
 	address := filepath.Join(os.TempDir(), fmt.Sprintf("proxy%x", rand.Uint32()))
-	if host, _, _ := net.SplitHostPort(l.target); l.network == "tcp" {
+	host, _, _ := net.SplitHostPort(l.target)
+	if l.network == "tcp" {
 		address = net.JoinHostPort(host, "0")
 	}
 	front, err := net.Listen(l.network, address)
@@ -96,7 +97,8 @@ func (tr *transportTrial) newProxy(ctx context.Context, l listener) *proxy {
 		tr.skip(err.Error())
 	}
 	address = front.Addr().String()
-	if _, port, _ := net.SplitHostPort(address); strings.HasPrefix(l.part, "localhost:") {
+	_, port, _ := net.SplitHostPort(address)
+	if strings.HasPrefix(l.part, "localhost:") {
 		address = "localhost:" + port // a certificate may have only that name
 	}
 	p := &proxy{addr: transport.MakeAddr(l.addr.Network(), strings.Replace(l.addr.String(), l.part, address, 1)).WithServerName(l.addr.ServerName())}

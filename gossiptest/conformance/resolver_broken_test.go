@@ -132,7 +132,8 @@ var brokenResolvers = []brokenResolverKind{
 			var all context.Context
 			return func(ctx context.Context) ([]transport.Addr, error) {
 				mu.Lock()
-				if asking++; asking == 1 {
+				asking++
+				if asking == 1 {
 					all = ctx // use the first caller's context for everyone
 				}
 				shared := all

@@ -43,7 +43,8 @@ func (tr *resolverTrial) watch(ctx context.Context) *watch {
 			if time.Since(begin) >= time.Second {
 				failures = 0 // a source may end every watch after some time
 			}
-			if sleep(ctx, tick<<failures); isPersistent {
+			sleep(ctx, tick<<failures)
+			if isPersistent {
 				failures = min(failures, watchAttempts-2)
 				w.report()
 			}
@@ -141,7 +142,8 @@ func tryWatchReports(ctx context.Context, tr *resolverTrial) {
 		tr.onTest(ctx, func() { want = tr.change() })
 		for i, w := range watches {
 			// The first change may precede the subscription, in which case Watch does not have to report it.
-			if err := tr.awaitReport(ctx, w, want); n > 0 {
+			err := tr.awaitReport(ctx, w, want)
+			if n > 0 {
 				tr.mustAfter(fmt.Sprintf("change %d, caller %d of Watch", n+1, i+1), err)
 			}
 		}

@@ -85,7 +85,8 @@ func (tr *resolverTrial) follow(ctx context.Context, w *watch, n int, circumstan
 // catchUp is the part of follow that comes after the changes, whose result is want.
 func (tr *resolverTrial) catchUp(ctx context.Context, w *watch, want []transport.Addr, circumstances string) {
 	isNew := sameAddrs(want, tr.current) != nil // several changes may cancel out
-	if tr.current = slices.Clone(want); w != nil && isNew {
+	tr.current = slices.Clone(want)
+	if w != nil && isNew {
 		rule := tr.rule
 		tr.rule = reportRule
 		tr.mustAfter(circumstances, tr.awaitReport(ctx, w, want))
@@ -101,7 +102,8 @@ func (tr *resolverTrial) subscribe(ctx context.Context) *watch {
 	w := tr.watch(ctx)
 	want := tr.follow(ctx, nil, 1, "after a change")
 	tr.awaitReport(ctx, w, want) // the change may precede the subscription
-	if tr.progress.note(); !w.running() {
+	tr.progress.note()
+	if !w.running() {
 		return nil
 	}
 	return w
@@ -216,7 +218,8 @@ func tryResolveWithoutDescriptors(ctx context.Context, tr *resolverTrial) {
 	tr.needProcess()
 	restore := denyDescriptors()
 	_, err := lookUp(ctx, tr.r, 200*time.Millisecond)
-	if restore(); err == nil {
+	restore()
+	if err == nil {
 		tr.skip("a lookup opens no file or socket; if the resolver can, let New use a real source")
 	}
 	tr.watch(ctx)

@@ -249,7 +249,8 @@ func tryResolverCutOff(ctx context.Context, tr *resolverTrial) {
 	tr.onTest(ctx, func() { want = tr.change() })
 	lookUpCutOff()
 	tr.mustAfter(what, tr.awaitResult(ctx, isSet(want)))
-	if tr.current = want; isWatching {
+	tr.current = want
+	if isWatching {
 		tr.wantWatching(w, what)
 		tr.awaitReport(ctx, w, tr.follow(ctx, nil, 1, what)) // this change may precede the new subscription
 		tr.follow(ctx, w, 1, what)

@@ -194,7 +194,8 @@ func registryClients(fault string) conformance.ResolverHarness {
 				r.mu.Lock()
 				defer r.mu.Unlock()
 				r.version++
-				if r.addrs = all[:len(all)-r.version%4]; r.version%4 == 3 {
+				r.addrs = all[:len(all)-r.version%4]
+				if r.version%4 == 3 {
 					r.addrs = nil
 				}
 				return r.addrs
@@ -206,7 +207,8 @@ func registryClients(fault string) conformance.ResolverHarness {
 			return c, func(isFailing bool) {
 				r.mu.Lock()
 				defer r.mu.Unlock()
-				if r.failure = ""; isFailing {
+				r.failure = ""
+				if isFailing {
 					r.failure = []string{"status", "body", "page"}[failures%3]
 					failures++
 				}

@@ -121,7 +121,8 @@ func showStacks(relevant, all []string) string {
 	count := make(map[string]int)
 	for _, text := range relevant {
 		s := parseStack(text).String()
-		if count[s]++; count[s] == 1 {
+		count[s]++
+		if count[s] == 1 {
 			distinct = append(distinct, s)
 		}
 	}

@@ -220,7 +220,8 @@ type storeTrial struct {
 
 func (tr *storeTrial) open() {
 	tr.earlier = sockets()
-	if dir := tr.newDir(); tr.err == nil {
+	dir := tr.newDir()
+	if tr.err == nil {
 		tr.s = countedStore{tr.harness.Open(tr.t, dir), &tr.progress}
 	}
 }

@@ -68,7 +68,8 @@ var brokenDisks = []brokenStoreKind{
 	{
 		caughtBy: "context-ends", how: "hides the error of the context",
 		store: putting(func(ctx context.Context, s baseStore, key string, value []byte) error {
-			if pause(); ctx.Err() != nil {
+			pause()
+			if ctx.Err() != nil {
 				return fmt.Errorf("put: %v", ctx.Err())
 			}
 			return s.Put(ctx, key, value)

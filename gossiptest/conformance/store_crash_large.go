@@ -129,7 +129,8 @@ func (tr *storeTrial) crashDuringLargePuts(ctx context.Context) {
 				tr.mustAfter(what, err, wantValue(ctx, tr.s, "other", []byte("value")))
 				isChecked = true
 			}
-			if old = value; err != nil {
+			old = value
+			if err != nil {
 				break // Windows cannot replace a file while the suite reads it
 			}
 		}

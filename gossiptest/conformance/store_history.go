@@ -141,7 +141,8 @@ func tryHistory(ctx context.Context, tr *storeTrial) {
 		hasTime := tr.budget(max(3*time.Second, time.Duration(phase.writes)*4*time.Millisecond))
 		for i, more := 0, true; more; {
 			key, value := phase.next(i)
-			if i++; i%100 == 0 {
+			i++
+			if i%100 == 0 {
 				sleep(ctx, time.Microsecond) // a simulation expects time to advance
 			}
 			what := fmt.Sprintf("after %d %s", i, phase.what)
@@ -263,7 +264,8 @@ func (tr *storeTrial) throughFailedReads(ctx context.Context, m model) {
 	var wrong error
 	for _, key := range []string{"kept", "large", "kept"} { // the store may remember a failure as a missing key
 		got, err := tr.s.Get(during, key)
-		if hasFailed = hasFailed || err != nil && during.Err() == nil; wrong == nil {
+		hasFailed = hasFailed || err != nil && during.Err() == nil
+		if wrong == nil {
 			wrong = checkDuringOutage(what, got, err, m[key])
 		}
 	}

@@ -34,7 +34,8 @@ func (l ledger) write(ctx context.Context, s storage.Store, key string, value []
 	} else {
 		err = putValue(ctx, s, key, value)
 	}
-	if l[key] = possible; err == nil {
+	l[key] = possible
+	if err == nil {
 		l[key] = [][]byte{value}
 	}
 	return err

@@ -113,7 +113,8 @@ var unrecoveringStores = []brokenStoreKind{
 			if err := ctx.Err(); err != nil {
 				return nil, err
 			}
-			if requests = append(requests, key); ctx.Err() != nil {
+			requests = append(requests, key)
+			if ctx.Err() != nil {
 				return nil, ctx.Err()
 			}
 			key, requests = requests[0], requests[1:]
@@ -175,7 +176,8 @@ var unrecoveringStores = []brokenStoreKind{
 			isFirst := writers.Add(1) == 1
 			defer writers.Add(-1)
 			pause()
-			if err := call(); isFirst {
+			err := call()
+			if isFirst {
 				return err
 			}
 			return nil

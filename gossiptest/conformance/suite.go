@@ -77,7 +77,8 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, soak time.Duration, c
 			if deadline, ok := t.Deadline(); ok {
 				left := time.Until(deadline)
 				if name(c) == overTimeCase && soak >= 0 && !isShort() {
-					if left -= cmp.Or(soak, defaultSoak); left < defaultStall {
+					left -= cmp.Or(soak, defaultSoak)
+					if left < defaultStall {
 						skip("too little time is left; raise go test -timeout")
 					}
 				}
@@ -288,8 +289,11 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 		case <-ticks:
 			if n := tr.progress.count(); n != seen {
 				seen, stalled = n, 0
-			} else if stalled += tick; stalled >= tr.stall+tr.extra {
-				return outcome{err: tr.hang(name, rule, fmt.Sprintf("no call has returned for %v", stalled))}
+			} else {
+				stalled += tick
+				if stalled >= tr.stall+tr.extra {
+					return outcome{err: tr.hang(name, rule, fmt.Sprintf("no call has returned for %v", stalled))}
+				}
 			}
 		case f := <-tr.calls:
 			f()

@@ -96,7 +96,8 @@ func (f faultyTCP) run(t *testing.T, name string) error {
 				t.Fatal(err)
 			}
 			t.Cleanup(func() { l.Close(); tr.Close() })
-			if ts = append(ts, tr); f.wrap != nil {
+			ts = append(ts, tr)
+			if f.wrap != nil {
 				ts[len(ts)-1] = f.wrap(tr)
 			}
 		}
@@ -187,7 +188,8 @@ var systemFaults = []systemFault{
 		last := 0
 		return func(p []byte) (n int, err error) {
 			begin := time.Now()
-			if n, err = c.Read(p); last == 1 && time.Since(begin) > time.Second {
+			n, err = c.Read(p)
+			if last == 1 && time.Since(begin) > time.Second {
 				return 0, os.ErrDeadlineExceeded
 			}
 			last = n
@@ -284,7 +286,8 @@ func (s logStore) Get(_ context.Context, key string) (value []byte, err error) {
 	for line := range strings.Lines(string(data)) {
 		var r logRecord
 		if json.Unmarshal([]byte(line), &r) == nil && r.Key == key {
-			if value, err = r.Value, nil; r.Deleted {
+			value, err = r.Value, nil
+			if r.Deleted {
 				err = storage.ErrNotFound
 			}
 		}

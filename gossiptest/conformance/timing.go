@@ -114,7 +114,8 @@ func (tr *trial) retry(ctx context.Context, limit time.Duration, f func() error)
 		begin := time.Now()
 		err := f()
 		tr.progress.note()
-		if limit -= pause + min(time.Since(begin), most); err == nil || limit < 0 || !sleep(ctx, pause) {
+		limit -= pause + min(time.Since(begin), most)
+		if err == nil || limit < 0 || !sleep(ctx, pause) {
 			return err
 		}
 	}

@@ -59,7 +59,8 @@ func baseHarness(wrap func(*baseNet, *baseTransport) transport.Transport) confor
 			net := newBaseNet(t)
 			ts := make([]transport.Transport, n)
 			for i := range ts {
-				if b := net.listen(t); wrap != nil {
+				b := net.listen(t)
+				if wrap != nil {
 					ts[i] = wrap(net, b)
 				} else {
 					ts[i] = b

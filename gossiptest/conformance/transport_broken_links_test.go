@@ -104,7 +104,8 @@ var brokenLinks = []broken{
 			var queued []byte
 			return falseCopier{brokenLink{Link: l, send: func(frame []byte) error {
 				last := queued
-				if queued = frame; last == nil {
+				queued = frame
+				if last == nil {
 					return nil
 				}
 				return l.Send(slices.Clone(last)) // for the race detector

@@ -272,7 +272,8 @@ var brokenNodes = []broken{
 			return brokenTransport{baseTransport: b, close: func() error {
 				mu.Lock()
 				defer mu.Unlock()
-				if closing++; closing > 1 {
+				closing++
+				if closing > 1 {
 					return errBroken
 				}
 				return b.Close()

@@ -261,7 +261,8 @@ func tryAcceptWithoutDescriptors(ctx context.Context, tr *transportTrial) {
 		sleep(ctx, tick)
 		tr.waitIdle(ctx)
 	}
-	if restore(); err == nil { // a listener that has given up resets the connection
+	restore()
+	if err == nil { // a listener that has given up resets the connection
 		c.Close()
 	}
 	tr.mustAfter("after the process had no file descriptors for a moment", s.reach(ctx, 0, tr.ts[1].Addr()))

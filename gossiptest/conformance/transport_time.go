@@ -38,7 +38,8 @@ func tryTransportOverTime(ctx context.Context, tr *transportTrial) {
 		}()
 	}
 	finish := func(part *transportTrial) {
-		if tr.unchecked = append(tr.unchecked, part.unchecked...); part.skipped != "" {
+		tr.unchecked = append(tr.unchecked, part.unchecked...)
+		if part.skipped != "" {
 			tr.notChecked(fmt.Sprintf("%q, because %s", part.rule, part.skipped))
 		}
 		tr.rule = part.rule

@@ -217,7 +217,8 @@ func tryVolume(ctx context.Context, tr *transportTrial) {
 		for _, way := range load.ways {
 			fs = append(fs, func() error { return s.run(way) })
 		}
-		if tr.mustAfter("sending "+what, concurrently(fs...)); !hasTime() {
+		tr.mustAfter("sending "+what, concurrently(fs...))
+		if !hasTime() {
 			tr.notChecked("some of " + what + ", because " + outOfTime)
 		}
 	}

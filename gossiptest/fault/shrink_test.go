@@ -52,7 +52,8 @@ func TestShrink(t *testing.T) {
 					t.Errorf("fails without %v", &got[i])
 				}
 				half := append(fault.Schedule(nil), got...)
-				if half[i].For /= 2; tt.fails(half) {
+				half[i].For /= 2
+				if tt.fails(half) {
 					t.Errorf("fails with half of %v", &got[i])
 				}
 			}

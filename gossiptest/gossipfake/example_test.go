@@ -24,7 +24,8 @@ func ExampleStore() {
 	var disk storage.Memory
 	puts := 0
 	s := &gossipfake.Store{Base: &disk, PutFunc: func(ctx context.Context, key string, value []byte) error {
-		if puts++; puts == 1 {
+		puts++
+		if puts == 1 {
 			return errors.New("disk full")
 		}
 		return disk.Put(ctx, key, value)

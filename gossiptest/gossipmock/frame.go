@@ -59,7 +59,8 @@ func (s *fragments) add(p *wire.Fragment) []byte {
 	if s.bySize == nil {
 		s.bySize = map[int][]byte{}
 	}
-	if s.bySize[p.Size] = data; p.Offset+len(p.Data) < p.Size {
+	s.bySize[p.Size] = data
+	if p.Offset+len(p.Data) < p.Size {
 		return nil
 	}
 	return bytes.Clone(data)

@@ -63,7 +63,8 @@ func TestMockClock(t *testing.T) {
 	if !c.AfterFunc(1, func() { called = true }).Stop() {
 		t.Error("Stop returned false, want true")
 	}
-	if due(); !called {
+	due()
+	if !called {
 		t.Error("the mock did not receive the function passed to AfterFunc")
 	}
 }

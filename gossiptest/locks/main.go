@@ -95,7 +95,8 @@ func write(name, text string) error {
 	}
 	defer os.Remove(f.Name()) // has no effect after a successful rename
 	_, err = f.WriteString(text)
-	if closeErr := f.Close(); err == nil {
+	closeErr := f.Close()
+	if err == nil {
 		err = closeErr
 	}
 	if err != nil {

@@ -308,7 +308,8 @@ func TestBrokenCores(t *testing.T) {
 		{name: "queue too long", rule: check.Bounds, text: "queued on a link", core: func(b *broken) { b.backlog = 1000 }},
 		{name: "an incarnation twice", rule: check.Incarnations, text: "as write 1", core: func(b *broken) {
 			b.in = func(now *core.Now, in *core.Input) {
-				if now.Wall = 1; in.Kind == core.InStart {
+				now.Wall = 1
+				if in.Kind == core.InStart {
 					in.Incarnation = 7
 				}
 			}

@@ -44,7 +44,8 @@ func TestOnlyWrongClockIsCorrected(t *testing.T) {
 			if n := corrected[wrong]; n > 2 || (n > 0) != (ahead != 0) {
 				t.Errorf("%s: a clock that is ahead by %v is corrected %d times", tt.name, ahead, n)
 			}
-			if delete(corrected, wrong); len(corrected) > 0 {
+			delete(corrected, wrong)
+			if len(corrected) > 0 {
 				t.Errorf("%s: with one clock ahead by %v, others are corrected, by node: %v",
 					tt.name, ahead, corrected)
 			}

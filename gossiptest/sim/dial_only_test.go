@@ -89,7 +89,8 @@ func (c *hubCluster) write(d, limit time.Duration, writers ...int) (slowest time
 	}
 	for _, key := range keys {
 		u, _ := c.Update(key)
-		if slowest = max(slowest, u.Last-u.At); u.Nodes < others || u.Last-u.At > limit {
+		slowest = max(slowest, u.Last-u.At)
+		if u.Nodes < others || u.Last-u.At > limit {
 			late++
 		}
 	}

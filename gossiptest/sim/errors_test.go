@@ -15,7 +15,8 @@ type fatal struct {
 
 func (f *fatal) Step(now core.Now, in core.Input) *core.Outputs {
 	out := f.Core.Step(now, in)
-	if f.steps--; f.steps == 0 {
+	f.steps--
+	if f.steps == 0 {
 		out.Fatal = 1
 	}
 	return out
@@ -43,7 +44,8 @@ func TestWritesFailAfterError(t *testing.T) {
 func TestTimeStopsAfterCallbackPanics(t *testing.T) {
 	events := 0
 	s := sim.New(sim.Options{Nodes: 40, Seed: 1, OnEvent: func(sim.Event) {
-		if events++; events == 1500 {
+		events++
+		if events == 1500 {
 			panic("enough")
 		}
 	}})

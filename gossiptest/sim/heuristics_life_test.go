@@ -266,7 +266,8 @@ func (l *life) run(last string) figures {
 		{"healed", func() { l.rounds(2); l.rare() }},
 	}
 	for _, p := range phases {
-		if l.phase(p.name, p.run); p.name == last {
+		l.phase(p.name, p.run)
+		if p.name == last {
 			break
 		}
 	}

@@ -99,7 +99,8 @@ func (s *Swarm) placedBase(wallOffset time.Duration) *core.Base {
 
 func (s *Swarm) descriptor(i int) string {
 	var addr *gossippb.UnresolvedAddr
-	if a := address(i); !s.opts.dialOnly(i) {
+	a := address(i)
+	if !s.opts.dialOnly(i) {
 		addr = &gossippb.UnresolvedAddr{Network: a.Network, Address: a.Address}
 	}
 	var locality *gossippb.Locality

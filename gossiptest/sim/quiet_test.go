@@ -115,7 +115,8 @@ func TestQuietTrafficWithRefreshes(t *testing.T) {
 	}
 	s, m := meteredSwarm(100, quietOn, time.Minute)
 	got := measureIdle(t, s, m, time.Hour)
-	if t.Logf("100 nodes: %.2f", got); got.packets > 2 || got.bytes > 150 {
+	t.Logf("100 nodes: %.2f", got)
+	if got.packets > 2 || got.bytes > 150 {
 		t.Errorf("an idle node sends %+.2f, want at most 2 packets and 150 bytes", got)
 	}
 	if os.Getenv("GRAPEVINE_FULL") == "" {
@@ -125,7 +126,8 @@ func TestQuietTrafficWithRefreshes(t *testing.T) {
 	before := measureIdle(t, s, m, 20*time.Second)
 	s, m = meteredSwarm(1000, quietOn, 2*time.Minute)
 	got = measureIdle(t, s, m, time.Hour)
-	if t.Logf("1,000 nodes: %.2f, and %.2f without quiet links or refreshes", got, before); got.frames > before.frames/3 {
+	t.Logf("1,000 nodes: %.2f, and %.2f without quiet links or refreshes", got, before)
+	if got.frames > before.frames/3 {
 		t.Errorf("an idle node sends %.2f frames per second, want at most a third of %.2f", got.frames, before.frames)
 	}
 }
@@ -141,7 +143,8 @@ func timeToSuspect(t *testing.T, opts sim.Options, victims int, isPartition bool
 			if !isVictim[id-1] {
 				t.Errorf("seed %d: node %d suspects the healthy node %d", opts.Seed, ch.Node, id-1)
 			}
-			if suspects[[2]int{ch.Node, id}] = true; first == 0 {
+			suspects[[2]int{ch.Node, id}] = true
+			if first == 0 {
 				first = ch.At
 			}
 		}
@@ -151,7 +154,8 @@ func timeToSuspect(t *testing.T, opts sim.Options, victims int, isPartition bool
 	s.RunFor(20*time.Second + time.Duration(r.Int64N(int64(25*time.Second))))
 	began := s.Now()
 	for _, i := range order[:victims] {
-		if isVictim[i] = true; !isPartition {
+		isVictim[i] = true
+		if !isPartition {
 			s.Silence(i)
 		}
 	}
@@ -215,7 +219,8 @@ func TestQuietHeartbeatsDoNotHastenAdverts(t *testing.T) {
 		case e.Kind == sim.InfoLearned:
 			learnedAt[e.Node] = e.At
 		case e.Kind == sim.FrameReceived && e.At > time.Minute && e.Parts&^sim.Ping == sim.Adverts:
-			if advertised++; e.At-learnedAt[e.Peer] < 20*time.Millisecond { // Timers.Advert
+			advertised++
+			if e.At-learnedAt[e.Peer] < 20*time.Millisecond { // Timers.Advert
 				early++
 			}
 		}

@@ -23,7 +23,8 @@ func TestLargeValueOverASlowLine(t *testing.T) {
 			if e.Parts&sim.Fragment == 0 {
 				return
 			}
-			if fragments++; e.Control < 0 || e.Control > 200 {
+			fragments++
+			if e.Control < 0 || e.Control > 200 {
 				t.Errorf("%s: a fragment of %d bytes has %d bytes of overhead, want 0 to 200", name, e.Bytes, e.Control)
 			}
 		}})

@@ -44,7 +44,8 @@ func (s *Swarm) addresses(node int) []wire.Addr {
 	seeds := s.Seeds(node)
 	out := make([]wire.Addr, len(seeds))
 	for i, seed := range seeds {
-		if out[i] = anyoneAddr; seed != Anyone {
+		out[i] = anyoneAddr
+		if seed != Anyone {
 			out[i] = address(seed)
 		}
 	}

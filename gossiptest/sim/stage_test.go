@@ -48,7 +48,8 @@ func (s stage) endsWith(want []string) {
 		keys := slices.DeleteFunc(s.Keys(i), func(k string) bool {
 			return strings.HasPrefix(k, "node:")
 		})
-		if slices.Sort(keys); !slices.Equal(keys, want) {
+		slices.Sort(keys)
+		if !slices.Equal(keys, want) {
 			s.t.Errorf("node %d holds %q, want %q", i, keys, want)
 		}
 	}

@@ -100,7 +100,8 @@ func TestLoneSurvivorDropsTheDead(t *testing.T) {
 				victims = append(victims, i)
 			}
 			got := newSuspicionLog(opts).timeToFail(t, victims)
-			if t.Log(got); got > 70*time.Second {
+			t.Log(got)
+			if got > 70*time.Second {
 				t.Errorf("the last member fails after %v, want at most 70 s", got)
 			}
 		})

@@ -78,7 +78,8 @@ func TestOutageLongerThanTombstoneTTL(t *testing.T) {
 				keys := slices.DeleteFunc(s.Keys(i), func(k string) bool {
 					return strings.HasPrefix(k, "node:") || tt.halves && strings.HasPrefix(k, "deleted")
 				})
-				if slices.Sort(keys); !slices.Equal(keys, want) {
+				slices.Sort(keys)
+				if !slices.Equal(keys, want) {
 					t.Errorf("node %d holds %q, want %q", i, keys, want)
 				}
 			}

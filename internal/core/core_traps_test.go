@@ -328,11 +328,13 @@ func TestTrapLinksTooEarly(t *testing.T) {
 		w.run(second)
 		from, dialed := w.now, int64(0)
 		for i := range 50 {
-			if id := uint64(30 + i); i < tt.members {
+			id := uint64(30 + i)
+			if i < tt.members {
 				o := core.Origin{Node: id, Incarnation: 1}
 				p.send(firstDescriptor(o))
 			}
-			if w.run(20 * ms); dialed == 0 && len(w.nodes[1].dials) > 0 {
+			w.run(20 * ms)
+			if dialed == 0 && len(w.nodes[1].dials) > 0 {
 				dialed = w.now - from
 			}
 		}

@@ -116,7 +116,8 @@ func (l keyLayout) check(t *testing.T, protect ...string) {
 		}
 		t.Run(fmt.Sprint(l.flags, " ", l.flag(1), " beside ", l.busy(1), " by ", limit), func(t *testing.T) {
 			w := newWorld(1, func(c *core.Config) {
-				if c.ProtectDeletions = protect; limit == "count" {
+				c.ProtectDeletions = protect
+				if limit == "count" {
 					c.Limits.Tombstones = l.budget
 				} else {
 					c.Limits.Bytes = int64(l.budget) * 150

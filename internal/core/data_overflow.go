@@ -93,7 +93,8 @@ func (p *overflow) refill() {
 			if n := p.asked[l.id]; n < refillAttempts && (to == nil || n <= p.asked[to.id]) {
 				to = l
 			}
-			if peers++; l.catchUp.heardAt != 0 {
+			peers++
+			if l.catchUp.heardAt != 0 {
 				toComplete = min(toComplete, l.catchUp.peer.toCaughtUp)
 			}
 		}
@@ -127,7 +128,8 @@ func (p *overflow) refill() {
 		p.asked = map[LinkID]int{}
 		p.backoff = backoff.New[int64](refillPings, maxSyncPings).After(p.backoff)
 	}
-	if p.askedAt = p.now.Mono; !p.isReceiving(to) {
+	p.askedAt = p.now.Mono
+	if !p.isReceiving(to) {
 		p.asked[to.id]++
 	}
 	p.forwarded, p.bytes, p.least, p.staleAt = 0, 0, 0, never

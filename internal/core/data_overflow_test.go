@@ -329,7 +329,8 @@ func TestIgnoredRefillIsRepeated(t *testing.T) {
 	requests := 0
 	for range 20 {
 		if slices.ContainsFunc(p.recvAll().grafts, func(g wire.Graft) bool { return g.NodeID == o.Node && g.From == 0 }) {
-			if requests++; requests > 1 {
+			requests++
+			if requests > 1 {
 				p.send(dropped)
 			}
 		}
@@ -416,14 +417,16 @@ func TestRefillLooksBeyondFullPeers(t *testing.T) {
 		w.remove(1, fmt.Sprint("k", i))
 	}
 	last := fmt.Sprint("k", entries-1)
-	if w.run(120 * second); !w.nodes[3].core.Usage().Incomplete {
+	w.run(120 * second)
+	if !w.nodes[3].core.Usage().Incomplete {
 		t.Errorf("the node does not report that it is incomplete, and has %s under %s", show(w.nodes[3].core.Record(last)), last)
 	}
 	for _, d := range w.takeDials(3) {
 		w.do(3, core.Input{Kind: core.InDialFailed, Dial: d.ID})
 	}
 	w.manualDials = false
-	if w.run(120 * second); live(w.nodes[3].core.Record(last)) == nil {
+	w.run(120 * second)
+	if live(w.nodes[3].core.Record(last)) == nil {
 		t.Error("the node has not fetched the entries")
 	}
 }
@@ -439,13 +442,15 @@ func TestEntryThatNeverFitsIsNotRefetched(t *testing.T) {
 			w.add(1, "k", strings.Repeat("v", 20_000), ttl)
 			w.run(60 * second)
 			sent := entriesSentTo(w, 2)
-			if w.run(500 * second); *sent > 0 || !w.nodes[2].core.Usage().Incomplete {
+			w.run(500 * second)
+			if *sent > 0 || !w.nodes[2].core.Usage().Incomplete {
 				t.Errorf("the entry was sent %d more times; Incomplete is %v", *sent, w.nodes[2].core.Usage().Incomplete)
 			}
 			if ttl == 0 {
 				w.remove(1, "k")
 			}
-			if w.run(90 * second); w.nodes[2].core.Usage().Incomplete {
+			w.run(90 * second)
+			if w.nodes[2].core.Usage().Incomplete {
 				t.Error("the node is still incomplete after the entry is gone")
 			}
 		})
@@ -470,7 +475,8 @@ func TestPreviousValuesAreNotResent(t *testing.T) {
 	}
 	w.run(300 * second)
 	sent := entriesSentTo(w, 2)
-	if w.run(600 * second); *sent > 0 || !w.nodes[1].core.Usage().Incomplete {
+	w.run(600 * second)
+	if *sent > 0 || !w.nodes[1].core.Usage().Incomplete {
 		t.Errorf("the full node has sent %d entries; Incomplete is %v", *sent, w.nodes[1].core.Usage().Incomplete)
 	}
 }

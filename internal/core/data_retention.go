@@ -49,7 +49,8 @@ func (f *originGC) checkLoad() {
 		return
 	}
 	if b, ok := f.store.Busiest(); ok {
-		if f.busiest = b; !wasCrowded {
+		f.busiest = b
+		if !wasCrowded {
 			f.event(Event{Kind: DeletionsCrowded, Node: f.node})
 		}
 	}

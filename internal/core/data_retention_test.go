@@ -69,7 +69,8 @@ func TestEvictionIsFairAmongPrefixes(t *testing.T) {
 			key := fmt.Sprint(letters(prefix), ":", i)
 			churn(w, key)
 			keys[prefix] = append(keys[prefix], key)
-			if shares[prefix]++; want == budget {
+			shares[prefix]++
+			if want == budget {
 				shares[slices.Index(shares, slices.Max(shares))]--
 			} else {
 				want++

@@ -93,7 +93,8 @@ func (w *withheld) noteStranded(keySize, valueSize int) {
 	if w.hasPeerFor(m) {
 		return
 	}
-	if w.beginSearch(); w.stranded == nil {
+	w.beginSearch()
+	if w.stranded == nil {
 		w.stranded = m
 		w.restartDials()
 	}
@@ -363,7 +364,8 @@ func (w *withheld) dialNext(markers []*marker) {
 			continue
 		}
 		pause := maxSyncPings * w.cfg.Timers.Ping
-		if w.dials++; w.dials < quickDials {
+		w.dials++
+		if w.dials < quickDials {
 			pause = w.cfg.Timers.Ping / 2
 		}
 		w.dialAt = w.now.Mono + pause

@@ -117,7 +117,8 @@ func (m *mixedCluster) act(t *testing.T) {
 	if err := m.command(i, cmd); err != core.OK {
 		t.Fatalf("node %d cannot write %.4s: %v", i, key, err)
 	}
-	if m.last[key] = cmd.Value; cmd.TTL == 2*second {
+	m.last[key] = cmd.Value
+	if cmd.TTL == 2*second {
 		m.last[key] = ""
 	}
 }
@@ -132,8 +133,10 @@ func (m *mixedCluster) mismatch() string {
 	for i := 1; i <= mixedNodes; i++ {
 		least, most, lim := 0, 0, m.nodes[i].cfg.Limits // bounds on the number of markers
 		for _, key := range keys {
-			if got, want := m.valueAt(i, key), m.last[key]; !m.allows(i, key, want) {
-				if most++; want != "" { // a node need not keep the marker of an entry that is gone
+			got, want := m.valueAt(i, key), m.last[key]
+			if !m.allows(i, key, want) {
+				most++
+				if want != "" { // a node need not keep the marker of an entry that is gone
 					least++
 				}
 			} else if got != want {

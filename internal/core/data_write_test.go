@@ -107,7 +107,8 @@ func TestNodeRunsUnderAnyClock(t *testing.T) {
 		first := w.nodes[1].stored
 		w.crash(1)
 		w.nodes[1].stored = first
-		if w.start(1); w.nodes[1].core.Incarnation() <= first {
+		w.start(1)
+		if w.nodes[1].core.Incarnation() <= first {
 			t.Errorf("at %d ns, incarnation %d follows %d", wall, w.nodes[1].core.Incarnation(), first)
 		}
 	}

@@ -157,7 +157,8 @@ func (f *frameBuilder) isSmall(o *origin) bool {
 	size := 0
 	for _, w := range o.After(f.l.of(o).known) {
 		if w.IsLast(o.Origin) {
-			if size += w.Key.Record.Size(); size > smallBacklog {
+			size += w.Key.Record.Size()
+			if size > smallBacklog {
 				return false
 			}
 		}

@@ -32,7 +32,8 @@ func (g *fragmenter) start(frame []byte) {
 // count adds n sent bytes to the measurement of throughput per interval.
 func (g *fragmenter) count(now, interval int64, n int) {
 	if elapsed := now - g.windowAt; elapsed >= interval {
-		if g.windowAt, g.previous, g.window = now, g.window, 0; elapsed >= 2*interval {
+		g.windowAt, g.previous, g.window = now, g.window, 0
+		if elapsed >= 2*interval {
 			g.previous = 0
 		}
 	}
@@ -61,7 +62,8 @@ func (w *writer) sendFragment(l *link) {
 	}
 	to := min(g.offset+size, len(g.frame))
 	b := wire.AppendFragment(w.scratch[:0], g.frame, g.id, g.offset, to)
-	if g.offset, g.usedAt = to, w.now.Mono; to == len(g.frame) {
+	g.offset, g.usedAt = to, w.now.Mono
+	if to == len(g.frame) {
 		g.frame = nil
 	}
 	w.transmit(l, b)
@@ -92,7 +94,8 @@ type transfer struct {
 func (t *transfer) noteArrival(now, ping int64, f *wire.Frame) (lost bool) {
 	switch p := f.Fragment; {
 	case p != nil:
-		if t.bulkAt = now; p.Offset == 0 {
+		t.bulkAt = now
+		if p.Offset == 0 {
 			t.startedAt = now
 		}
 		t.lossy = t.lossy || p.Lost

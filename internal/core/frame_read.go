@@ -149,7 +149,8 @@ func (c *Core) readDeltas(l *link, f *wire.Frame) wire.Refusal {
 		if s.Seq == 0 {
 			continue // sequence numbers start at 1
 		}
-		if c.withheld.supersede(s.Key); o != c.trees.self && c.withheld.addStandin(o, s) {
+		c.withheld.supersede(s.Key)
+		if o != c.trees.self && c.withheld.addStandin(o, s) {
 			continue
 		}
 		k := c.defendStored(c.store.Key(s.Key), nil)

@@ -216,7 +216,8 @@ func (p *hasher) add(v reflect.Value) {
 			return
 		}
 		p.seen[v.UnsafePointer()] = uint64(len(p.seen)) + 11
-		if p.add(v.Elem()); v.Type() == reflect.TypeFor[*Record]() { // most of a record lies beyond its struct
+		p.add(v.Elem())
+		if v.Type() == reflect.TypeFor[*Record]() { // most of a record lies beyond its struct
 			p.add(reflect.ValueOf((*Record)(v.UnsafePointer()).Body()))
 		}
 	case reflect.Slice, reflect.Array:

@@ -91,7 +91,8 @@ func (n *lines) runUntil(d int64, done func() bool) bool {
 // transmit moves one tick's worth of bytes from the given side of connection k.
 func (n *lines) transmit(k, side int) {
 	from, to := n.conns[k].ends[side], n.conns[k].ends[1-side]
-	if n.conns[k].ends[side].hold = true; !to.up {
+	n.conns[k].ends[side].hold = true
+	if !to.up {
 		return
 	}
 	l := n.line(from.node, from.id)
@@ -105,10 +106,14 @@ func (n *lines) transmit(k, side int) {
 		case len(e.out[0]) > l.credit:
 			return
 		}
-		if l.credit -= len(e.out[0]); n.loss == 0 || n.rng.Float64() >= n.loss {
+		l.credit -= len(e.out[0])
+		if n.loss == 0 || n.rng.Float64() >= n.loss {
 			n.deliver(k, side)
-		} else if e.out = e.out[1:]; e.up {
-			n.do(from.node, core.Input{Kind: core.InSent, Link: from.id})
+		} else {
+			e.out = e.out[1:]
+			if e.up {
+				n.do(from.node, core.Input{Kind: core.InSent, Link: from.id})
+			}
 		}
 	}
 }

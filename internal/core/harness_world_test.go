@@ -194,7 +194,8 @@ func (w *world) endBatches() (found bool) {
 
 func (w *world) step(i int, in core.Input) {
 	n := &w.nodes[i]
-	if w.steps++; w.steps > 100_000 {
+	w.steps++
+	if w.steps > 100_000 {
 		panic("core_test: livelock: too many steps without time passing")
 	}
 	if in.Kind == core.InDeadline && !w.isEarly {
@@ -214,7 +215,8 @@ func (w *world) step(i int, in core.Input) {
 	if w.watch != nil && !w.isEarly {
 		w.watch(i, in, out)
 	}
-	if n.batching = in.More; !in.More {
+	n.batching = in.More
+	if !in.More {
 		n.next = out.Next
 	}
 	if out.Persist != 0 {

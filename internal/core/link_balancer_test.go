@@ -55,7 +55,8 @@ func (s split) mergeTime(t *testing.T, seed uint64, limit int64) int64 {
 			turns[from]++
 			to = 1 + map[balancing]int{roundRobin: turns[0], perClient: turns[from], atRandom: rng.IntN(n)}[s.balancing]%n
 		}
-		if d.Addr = addrOf(uint64(to)); isBlocked && isAcross(from, to) {
+		d.Addr = addrOf(uint64(to))
+		if isBlocked && isAcross(from, to) {
 			d.Addr = wire.Addr{} // no node has this address, so the dial fails
 		}
 		w.connect(from, d)

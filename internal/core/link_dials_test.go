@@ -60,14 +60,16 @@ func TestShortLivedLinksBackOff(t *testing.T) {
 	w.idle(p, 2*second)
 	before := dialed()
 	p.close()
-	if w.run(100 * ms); dialed() == before {
+	w.run(100 * ms)
+	if dialed() == before {
 		t.Error("after a link that lasted, not dialed again within 100 ms")
 	}
 	p = meet()
 	w.run(10 * ms)
 	p.close()
 	before = dialed()
-	if w.run(1250*ms + 2*second); dialed() == before {
+	w.run(1250*ms + 2*second)
+	if dialed() == before {
 		t.Error("after a link that lasted, earlier short ones still delay the next dial")
 	}
 }
@@ -102,7 +104,8 @@ func TestDialsToBusyPeersBackOff(t *testing.T) {
 func TestIsolatedNodeDialsBusyPeersImmediately(t *testing.T) {
 	w, p := amongBusyPeers(t)
 	p.close()
-	if w.run(100 * ms); len(w.takeDials(1)) == 0 {
+	w.run(100 * ms)
+	if len(w.takeDials(1)) == 0 {
 		t.Error("no dial within 100 ms of losing the last link")
 	}
 }
@@ -113,7 +116,8 @@ func TestFailedDialResetsBusyBackoff(t *testing.T) {
 	p.close()
 	for end, failed := w.now+4*second, 0; w.now < end; w.run(10 * ms) {
 		for _, d := range w.takeDials(1) {
-			if failed++; failed > 2 {
+			failed++
+			if failed > 2 {
 				return
 			}
 			w.do(1, core.Input{Kind: core.InDialFailed, Dial: d.ID})
@@ -308,7 +312,8 @@ func TestFruitlessLatencyProbesBackOff(t *testing.T) {
 	}
 	all := len(probes)
 	first.send(wire.AppendPing(nil, wire.Ping{Measure: true}))
-	if run(130*second, 40*ms); len(probes) > all {
+	run(130*second, 40*ms)
+	if len(probes) > all {
 		t.Errorf("%d probes once the node is not far any more, want none", len(probes)-all)
 	}
 	first.send(wire.AppendPing(nil, wire.Ping{Measure: true, Far: true}))
@@ -357,7 +362,8 @@ func TestTemporarilySlowPeerIsNotFarForever(t *testing.T) {
 	if grafted() || !far {
 		t.Fatalf("the slow peer was grafted, or was not marked as far (far = %t)", far)
 	}
-	if answers(40*second, 0); !grafted() || far {
+	answers(40*second, 0)
+	if !grafted() || far {
 		t.Errorf("40 s after it was slow, the peer still counts as far, and is told so: %t", far)
 	}
 }

@@ -132,7 +132,8 @@ func TestLeafWithNewIDCounts(t *testing.T) {
 				p.id = 60
 			}
 			for i := range 6 { // links younger than five seconds are never evicted
-				if w.run(second); i == 3 {
+				w.run(second)
+				if i == 3 {
 					member(31) // a new member postpones the shedding of surplus links
 				}
 				for _, p := range peers {
@@ -151,7 +152,8 @@ func TestLeafWithNewIDCounts(t *testing.T) {
 				return n
 			}
 			before := up()
-			if p.inc++; tt.twice {
+			p.inc++
+			if tt.twice {
 				p.id, p.inc = peers[0].id, peers[0].inc-1
 			}
 			p.hello(wire.Hello{ClusterID: "test"})
@@ -184,7 +186,8 @@ func TestLateIDsLeaveNoExtraLinks(t *testing.T) {
 	} {
 		t.Run(tt.what, func(t *testing.T) {
 			w := newWorld(n, func(c *core.Config) {
-				if c.MaxPeers = 40; c.Node > 1 {
+				c.MaxPeers = 40
+				if c.Node > 1 {
 					c.Node = 0
 				}
 			})
@@ -235,7 +238,8 @@ func TestLeafMayOnlyJoin(t *testing.T) {
 			p.hello(wire.Hello{ClusterID: "test", Reason: reason, Leaf: true, Instance: 7000 + i})
 			want := wire.Refused
 			if reason == wire.Join {
-				if want = wire.Redirected; i < 2 { // two of the six slots are free
+				want = wire.Redirected
+				if i < 2 { // two of the six slots are free
 					want = wire.Admitted
 				}
 			}
@@ -288,7 +292,8 @@ func TestLeafDialsOnlyToJoin(t *testing.T) {
 	w.watch = func(i int, _ core.Input, out *core.Outputs) {
 		for _, s := range out.Sends {
 			if f, err := decode(s.Frame); err == nil && i == n && f.Hello != nil && f.Hello.Verdict == wire.Asked {
-				if hellos++; f.Hello.Reason != wire.Join {
+				hellos++
+				if f.Hello.Reason != wire.Join {
 					t.Errorf("a leaf dials for reason %d", f.Hello.Reason)
 				}
 			}

@@ -41,7 +41,8 @@ func TestD15CrossingDialsLeaveOneLink(t *testing.T) {
 			}
 			busy = false
 			for _, k := range rng.Perm(len(w.conns)) {
-				if busy = w.deliver(k, rng.IntN(2)) || busy; rng.IntN(2) == 0 {
+				busy = w.deliver(k, rng.IntN(2)) || busy
+				if rng.IntN(2) == 0 {
 					break
 				}
 			}

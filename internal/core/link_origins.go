@@ -40,7 +40,8 @@ func (p *perOrigin) raiseKnown(seq uint64) { p.known = max(p.known, seq) }
 func (p *perOrigin) is(f flags) bool { return p.bits&f != 0 }
 
 func (p *perOrigin) set(f flags, on bool) {
-	if p.bits &^= f; on {
+	p.bits &^= f
+	if on {
 		p.bits |= f
 	}
 }

@@ -22,7 +22,8 @@ func TestRequestsThatPileUpDoNotCloseLink(t *testing.T) {
 			w.slowSends = true
 			for n := range uint64(requests) {
 				p.send(wire.AppendPing(nil, request(n+1)))
-				if w.run(100 * ms); !p.admitted() {
+				w.run(100 * ms)
+				if !p.admitted() {
 					t.Fatalf("the link is closed after %d requests: %+v", n+1, w.nodes[1].closes)
 				}
 			}

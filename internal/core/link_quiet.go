@@ -136,7 +136,8 @@ func (q *quietLinks) frameIn(l *link, f *wire.Frame) {
 		offer = int64(min(p.Quiet, maxOfferTenths)) * q.tenth()
 	}
 	if offer != s.peerOffer {
-		if q.setOffers(l, s.offer, offer); offer == 0 {
+		q.setOffers(l, s.offer, offer)
+		if offer == 0 {
 			q.unsettle()
 		}
 	}
@@ -162,7 +163,8 @@ func (q *quietLinks) offer(l *link, interval int64) {
 	for i := range l.out.pings {
 		l.out.pings[i].Quiet = uint64(interval / q.tenth())
 	}
-	if l.ping.heartbeats = 0; l.Up {
+	l.ping.heartbeats = 0
+	if l.Up {
 		q.pings.heartbeat(l)
 		q.links.wake(l)
 	}
@@ -249,7 +251,8 @@ func (q *quietLinks) due() {
 // settle makes this node's offers, or postpones that if the node cannot be watched from both sides.
 func (q *quietLinks) settle() {
 	successor, index, size := q.overlay.PlaceOnRing()
-	if q.forgetUnlinked(); successor == nil || q.node == 0 || !q.isServing() {
+	q.forgetUnlinked()
+	if successor == nil || q.node == 0 || !q.isServing() {
 		q.unsettle()
 		return
 	}

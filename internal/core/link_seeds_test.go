@@ -347,7 +347,8 @@ func TestLostMemberIsDialedForAnHour(t *testing.T) {
 		if _, lost := n.core.Member(30); !lost {
 			t.Fatal("the member is not lost")
 		}
-		if n.seeds = []wire.Addr{one}; tt.empty {
+		n.seeds = []wire.Addr{one}
+		if tt.empty {
 			n.seeds = nil
 		}
 		dials(90 * second)

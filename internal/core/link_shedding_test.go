@@ -123,7 +123,8 @@ func TestSurplusLinksAreShed(t *testing.T) {
 		k.peers = append(k.peers, p)
 	}
 	k.peers = append(k.peers, leaf)
-	if k.run(4 * second); len(k.linked()) != 10 {
+	k.run(4 * second)
+	if len(k.linked()) != 10 {
 		t.Fatalf("%d links soon after, want all 10", len(k.linked()))
 	}
 	for _, p := range k.peers {
@@ -163,7 +164,8 @@ func TestJoinLinksAreShedSlowly(t *testing.T) {
 		k := newCrowdedNode(t, tenIDs()[:6], 6, 4, func(c *core.Config) { c.Seed = seed })
 		k.run(7 * second)
 		soon += 6 - len(k.linked())
-		if k.run(60 * second); len(k.linked()) != 5 {
+		k.run(60 * second)
+		if len(k.linked()) != 5 {
 			t.Errorf("seed %d: %d links in the end, want 5", seed, len(k.linked()))
 		}
 	}
@@ -176,7 +178,8 @@ func TestJoinLinksAreShedSlowly(t *testing.T) {
 func TestJoinLinksStayInLargerClusters(t *testing.T) {
 	for more, want := range map[uint64]int{7: 5, 8: 7} {
 		k := newCrowdedNode(t, tenIDs()[:8], 7, more)
-		if k.run(180 * second); len(k.linked()) != want {
+		k.run(180 * second)
+		if len(k.linked()) != want {
 			t.Errorf("%d links in the end in a cluster of %d, want %d", len(k.linked()), 1+8+more, want)
 		}
 	}

@@ -112,7 +112,8 @@ func (n *addressChanges) delay(ch *Change, oldRec *Record) bool {
 		return false
 	}
 	if p, ok := n.drop(rec.Key()); ok {
-		if oldRec = p.visible; p.inc == rec.Incarnation {
+		oldRec = p.visible
+		if p.inc == rec.Incarnation {
 			at = p.at
 		}
 		switch {

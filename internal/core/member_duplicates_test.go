@@ -99,7 +99,8 @@ func TestLaterProcessWithSameIDStops(t *testing.T) {
 				w.run(60 * second)
 				old, later := &w.nodes[first], &w.nodes[first+1]
 				old.events = nil
-				if later.skew = tt.skew; tt.stored {
+				later.skew = tt.skew
+				if tt.stored {
 					later.stored = old.stored
 				}
 				w.launch(first + 1)
@@ -291,7 +292,8 @@ func TestRestartIsNotDuplicate(t *testing.T) {
 				w.suspend(3) // a crash that leaves the links open
 				w.run(tt.after)
 				again := &w.nodes[4]
-				if again.skew = tt.skew; tt.stored {
+				again.skew = tt.skew
+				if tt.stored {
 					again.stored = w.nodes[3].stored
 				}
 				if !tt.moved {
@@ -451,7 +453,8 @@ func TestLaterProcessTakesAnotherID(t *testing.T) {
 				}
 				w.run(60 * second) // the conflict must cause no further activity
 				for i := 1; i <= later; i++ {
-					if w.nodes[i].events = nil; !w.nodes[i].up {
+					w.nodes[i].events = nil
+					if !w.nodes[i].up {
 						t.Errorf("seed %d: process %d has stopped", seed, i)
 					}
 				}

@@ -199,7 +199,8 @@ func (s *suspicions) dialFailed(x *overlay.Dial) {
 		if d.node != x.Node || d.isIndirect {
 			continue
 		}
-		if d.dialed, d.at = true, s.now.Mono; isLate && d.lateRetries < busyPings {
+		d.dialed, d.at = true, s.now.Mono
+		if isLate && d.lateRetries < busyPings {
 			d.lateRetries++
 			d.dialed, d.at = false, s.now.Mono+s.cfg.Timers.Ping
 		}

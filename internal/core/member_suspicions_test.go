@@ -495,16 +495,19 @@ func TestUnreachableMemberIsSuspectedOnce(t *testing.T) {
 			}
 		}
 	}
-	if fail(5 * second); len(suspicions(w, 1, 8)) != 1 || countEventsOf(w, 1, core.Suspecting, 8) != 1 {
+	fail(5 * second)
+	if len(suspicions(w, 1, 8)) != 1 || countEventsOf(w, 1, core.Suspecting, 8) != 1 {
 		t.Fatalf("suspicions of node 8 are %q, want one", suspicions(w, 1, 8))
 	}
 	p.send(frame(info(other, 2, "node:8", descriptor(8), 20*second, hour), claim(other, 1, 2)))
-	if fail(30 * second); countEventsOf(w, 1, core.Suspecting, 8) != 1 || dialsTo(w, 1, 8) < 4 {
+	fail(30 * second)
+	if countEventsOf(w, 1, core.Suspecting, 8) != 1 || dialsTo(w, 1, 8) < 4 {
 		t.Errorf("after its answer and %d dials, suspected %d times, want once", dialsTo(w, 1, 8), countEventsOf(w, 1, core.Suspecting, 8))
 	}
 	next := core.Origin{Node: 8, Incarnation: 101}
 	p.send(frame(info(next, 1, "node:8", descriptor(8), 60*second, hour), claim(next, 0, 1)))
-	if fail(30 * second); countEventsOf(w, 1, core.Suspecting, 8) != 2 {
+	fail(30 * second)
+	if countEventsOf(w, 1, core.Suspecting, 8) != 2 {
 		t.Errorf("in its next incarnation, suspected %d times in all, want twice", countEventsOf(w, 1, core.Suspecting, 8))
 	}
 }

@@ -250,7 +250,8 @@ func TestReusedAddressDoesNotChurnLinks(t *testing.T) {
 				return n
 			}
 			before := links()
-			if w.run(3 * second); links() > before+4 { // allow for two new random links, counted at both ends
+			w.run(3 * second)
+			if links() > before+4 { // allow for two new random links, counted at both ends
 				t.Errorf("%d links come up within three seconds, as counted at both ends, want 4 at most", links()-before)
 			}
 			if len(w.nodes[last].core.Links()) == 0 {

@@ -181,7 +181,8 @@ func (k *wallClock) stamp(oldRec *Record) wire.Stamp {
 	if oldRec != nil && store.CompareStamp(s, oldRec.Stamp()) <= 0 {
 		// Increment the wall time rather than the logical counter, because a suspicion identifies a descriptor by
 		// its wall time alone.
-		if s = (wire.Stamp{Wall: oldRec.Stamp().Wall + 1}); oldRec.Stamp().Wall == math.MaxInt64 {
+		s = (wire.Stamp{Wall: oldRec.Stamp().Wall + 1})
+		if oldRec.Stamp().Wall == math.MaxInt64 {
 			s = wire.Stamp{Wall: oldRec.Stamp().Wall, Logical: oldRec.Stamp().Logical + 1}
 		}
 	}

@@ -116,7 +116,8 @@ func TestDrainSendsAdvertisedEntry(t *testing.T) {
 			sent = sent || in.Key() == "k"
 		}
 		if f.Ping != nil && f.Ping.Ask {
-			if ping = f.Ping.ID; !sent {
+			ping = f.Ping.ID
+			if !sent {
 				t.Error("the ping is sent before the entry")
 			}
 		}

@@ -362,7 +362,8 @@ func (d *departure) search() (hopeful bool) {
 				// A busy member is dialed again only after all others, so that round must not use up the time of the search.
 				h.giveUpAt = now + d.cfg.Timers.Ping
 			}
-			if h.dials[x.Node]++; h.dials[x.Node] >= searchAttempts {
+			h.dials[x.Node]++
+			if h.dials[x.Node] >= searchAttempts {
 				h.redialAt[x.Node] = now + d.cfg.Timers.Ping/redialParts
 			}
 		}

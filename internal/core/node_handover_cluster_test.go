@@ -165,7 +165,8 @@ func (c *stoppingCluster) tick() {
 	for i := range c.nodes {
 		n := &c.nodes[i]
 		if n.up && c.began[i] != 0 && len(n.replies) > 0 {
-			if c.ended[i] = c.now; n.replies[0].Unconfirmed {
+			c.ended[i] = c.now
+			if n.replies[0].Unconfirmed {
 				c.unconfirmed = append(c.unconfirmed, i)
 			}
 			c.crash(i)

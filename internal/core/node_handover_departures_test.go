@@ -29,7 +29,8 @@ func (w *world) respondFor(d int64, peers ...*respondingPeer) {
 						p.deleted = append(p.deleted, in.Key())
 					}
 				}
-				if p.hasBye = p.hasBye || f.Bye != nil; f.Ping != nil && f.Ping.Ask {
+				p.hasBye = p.hasBye || f.Bye != nil
+				if f.Ping != nil && f.Ping.Ask {
 					p.send(wire.AppendPing(nil, wire.Ping{ID: f.Ping.ID, Stopping: p.isStopping}))
 				}
 			}
@@ -70,7 +71,8 @@ func TestStoppingPeerIsToldOfDepartures(t *testing.T) {
 	stopping.send(wire.AppendPing(nil, wire.Ping{Stopping: true}))
 	successor.send(departureOf(w, 1001))
 	beginToLeave(t, w)
-	if w.respondFor(100*ms, successor); successor.hasBye {
+	w.respondFor(100*ms, successor)
+	if successor.hasBye {
 		t.Error("the node has closed its source of departures before the stopping peer has confirmed")
 	}
 	successor.send(departureOf(w, 1002))
@@ -99,7 +101,8 @@ func TestDialedSuccessorIsReleasedFirst(t *testing.T) {
 	}
 	successor := &respondingPeer{peer: w.answer(t, 1, dials[0], 1001)}
 	successor.hello(wire.Hello{ClusterID: "test", Reason: wire.Heal, Verdict: wire.Admitted, Incarnation: 1})
-	if w.respondFor(100*ms, successor); !successor.hasBye || len(w.nodes[1].replies) > 0 {
+	w.respondFor(100*ms, successor)
+	if !successor.hasBye || len(w.nodes[1].replies) > 0 {
 		t.Errorf("the successor has received a Bye: %t, and the replies are %+v; want a Bye while the node waits for its stopping peer",
 			successor.hasBye, w.nodes[1].replies)
 	}
@@ -144,7 +147,8 @@ func TestLastHubWaitsForDialOnlyMember(t *testing.T) {
 		if dialsIn {
 			member := &respondingPeer{peer: w.dialIn(t, 20, 1)}
 			member.hello(wire.Hello{ClusterID: "test", Reason: wire.Heal, DialOnly: true, Incarnation: 1})
-			if w.respondFor(100*ms, member); !slices.Contains(member.deleted, "node:1") {
+			w.respondFor(100*ms, member)
+			if !slices.Contains(member.deleted, "node:1") {
 				t.Errorf("the member has received the deletions of %v, want that of the hub", member.deleted)
 			}
 		}
@@ -161,7 +165,8 @@ func TestDepartureProlongsTheSearch(t *testing.T) {
 	beginToLeave(t, w)
 	w.respondFor(600*ms, stopping)
 	p.send(departureOf(w, 1001))
-	if w.respondFor(900*ms, stopping); len(w.nodes[1].replies) > 0 {
+	w.respondFor(900*ms, stopping)
+	if len(w.nodes[1].replies) > 0 {
 		t.Error("the node has given up less than a ping interval after the last departure")
 	}
 	w.respondFor(200*ms, stopping)

@@ -42,10 +42,12 @@ func TestLateNodeWaitsLongerBeforeItSearches(t *testing.T) {
 	w, _ := leavingNode(t, 20)
 	w.run(240 * ms)
 	w.now += 60 * ms // the deadline of the search is met 50 ms late
-	if w.run(600 * ms); len(w.takeDials(1)) > 0 {
+	w.run(600 * ms)
+	if len(w.takeDials(1)) > 0 {
 		t.Error("the node has dialed other members although it is running late")
 	}
-	if w.run(second); len(w.takeDials(1)) == 0 {
+	w.run(second)
+	if len(w.takeDials(1)) == 0 {
 		t.Error("the node has dialed no member although its peer remains silent")
 	}
 }
@@ -141,7 +143,8 @@ func TestSearchCoversALargeCluster(t *testing.T) {
 	dials := map[wire.Addr]int{}
 	for began := w.now; len(w.nodes[1].replies) == 0 && w.now < began+10*second; w.run(10 * ms) {
 		for _, d := range w.takeDials(1) {
-			if dials[d.Addr]++; len(dials) == 1 || d.Addr == busy {
+			dials[d.Addr]++
+			if len(dials) == 1 || d.Addr == busy {
 				busy = d.Addr
 				w.answer(t, 1, d, 0).close()
 			}

@@ -199,7 +199,8 @@ func TestSecondRaiseIsPostponed(t *testing.T) {
 	if len(n.persists) != 2 {
 		t.Fatalf("the node has saved %v within a second, want one raise", n.persists)
 	}
-	if w.run(second); len(n.persists) != 3 || !follows(n.persists[2], n.persists[1]+5) {
+	w.run(second)
+	if len(n.persists) != 3 || !follows(n.persists[2], n.persists[1]+5) {
 		t.Errorf("the node has saved %v, want a second raise above the last report", n.persists)
 	}
 }

@@ -84,7 +84,8 @@ func (c *Core) extendBudget(records []*Record) {
 	var all, held int
 	var allBytes, heldBytes, liveBytes int64
 	for _, rec := range records {
-		if liveBytes += rec.LiveBytes(); !c.store.IsDeletion(rec) {
+		liveBytes += rec.LiveBytes()
+		if !c.store.IsDeletion(rec) {
 			continue
 		}
 		size := store.EntryBytes(len(rec.Key()), 0)

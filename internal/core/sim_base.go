@@ -43,7 +43,8 @@ func (b *Base) addMembers() {
 	for _, rec := range b.Live() {
 		if d := descriptorOf(rec); d != nil {
 			said := b.Record(syskeys.Suspicion(rec.Node, rec.Stamp().Wall))
-			if isLost := said != nil && said.State == wire.Live; d.DialOnly {
+			isLost := said != nil && said.State == wire.Live
+			if d.DialOnly {
 				b.dialOnly = append(b.dialOnly, dialOnlyMemberOf(d, isLost))
 			} else {
 				members = append(members, memberOf(rec, d, isLost))

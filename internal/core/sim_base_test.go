@@ -314,10 +314,12 @@ func TestBaseCountsAgainstLimits(t *testing.T) {
 		t.Errorf("an entry in place of another: %v, want OK", got)
 	}
 	p := w.admitted(t, 10, 1, wire.Chord)
-	if p.send(claim(core.Origin{Node: 3, Incarnation: 100}, 1, 2)(nil)); !p.up() {
+	p.send(claim(core.Origin{Node: 3, Incarnation: 100}, 1, 2)(nil))
+	if !p.up() {
 		t.Error("a link closes over an origin that is known")
 	}
-	if p.send(claim(core.Origin{Node: 3, Incarnation: 101}, 0, 2)(nil)); p.up() {
+	p.send(claim(core.Origin{Node: 3, Incarnation: 101}, 0, 2)(nil))
+	if p.up() {
 		t.Error("the link is still up after a range from the 12th origin")
 	}
 }

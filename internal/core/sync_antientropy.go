@@ -104,7 +104,8 @@ func (s *antiEntropy) equalSince(l *link, since map[int32]uint64) {
 			covered = was
 		}
 		p := l.of(o)
-		if p.raiseKnown(covered); max(p.known, p.advertised()) < o.Covered {
+		p.raiseKnown(covered)
+		if max(p.known, p.advertised()) < o.Covered {
 			s.trees.advertise(l, o, s.trees.advertDelay(l, o)) // the write arrived before the link was established
 		}
 	}

@@ -380,15 +380,18 @@ func TestNodeCatchesUpByMarks(t *testing.T) {
 		t.Errorf("a peer that has caught up gets %d requests for marks, want 1; the node has caught up: %t, want false", asked, caughtUp())
 	}
 	p.send(wire.AppendMarksEnd(wire.AppendMark(nil, wire.Mark{NodeID: 10, Incarnation: p.inc, Seq: 2})))
-	if talk(2*second, 0); caughtUp() {
+	talk(2*second, 0)
+	if caughtUp() {
 		t.Error("the node counts as caught up without the entries below the marks")
 	}
 	p.send(frame(info(o, 1, "a", "v", 1, 0), claim(o, 0, 1)))
-	if talk(2*second, 0); caughtUp() {
+	talk(2*second, 0)
+	if caughtUp() {
 		t.Error("the node counts as caught up with half of the entries below the marks")
 	}
 	p.send(frame(info(o, 2, "b", "v", 2, 0), claim(o, 1, 2)))
-	if talk(second, 0); !caughtUp() {
+	talk(second, 0)
+	if !caughtUp() {
 		t.Error("the node does not count as caught up with all entries below the marks")
 	}
 }

@@ -22,7 +22,8 @@ func TestLagFromAdverts(t *testing.T) {
 	}
 	p.send(frame(advert(o, wire.MaxSeq)))
 	for range 10 {
-		if write(); c.Lag() != (core.Lag{}) {
+		write()
+		if c.Lag() != (core.Lag{}) {
 			t.Fatalf("after one false advert, Lag = %+v, want none", c.Lag())
 		}
 	}
@@ -95,7 +96,8 @@ func TestLagIgnoresPeerThatNeverJoined(t *testing.T) {
 	o, large := core.Origin{Node: 20, Incarnation: 1}, strings.Repeat("x", 32<<10)
 	for seq := range uint64(20) {
 		stays.send(frame(info(o, seq+1, "large", large, 1, hour), claim(o, seq, seq+1)))
-		if w.idle(stays, second); c.Lag() != (core.Lag{}) {
+		w.idle(stays, second)
+		if c.Lag() != (core.Lag{}) {
 			t.Fatalf("after %d s, Lag = %+v, want none", seq+1, c.Lag())
 		}
 	}
@@ -123,7 +125,8 @@ func TestLagOutlastsLinkOfDialOnlyMember(t *testing.T) {
 		t.Fatalf("with the link, Lag = %+v, want one write of peer %d", want, member.id)
 	}
 	member.close()
-	if w.idle(stays, 2*second); c.Lag() != want {
+	w.idle(stays, 2*second)
+	if c.Lag() != want {
 		t.Errorf("without the link, Lag = %+v, want %+v", c.Lag(), want)
 	}
 }

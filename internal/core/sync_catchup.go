@@ -76,7 +76,8 @@ func (u *catchUp) await() {
 func (u *catchUp) resolved(others Others, isPartial bool) {
 	u.others, u.hasAllSeeds = others, !isPartial
 	if others == NoOthers && !u.overlay.HasSeeds() && !u.overlay.HasPeers() && !u.isInterrupted() {
-		if u.phase.on(onCaughtUp); !isPartial {
+		u.phase.on(onCaughtUp)
+		if !isPartial {
 			u.phase.on(onNoneUnheard)
 		}
 	}
@@ -159,7 +160,8 @@ func (u *catchUp) due() {
 		}
 		if l.catchUp.reachedTarget() {
 			l.catchUp.target, l.catchUp.targetAt = nil, 0
-			if u.syncedWith(l, l.catchUp.targetPeer); u.phase.isCaughtUp() {
+			u.syncedWith(l, l.catchUp.targetPeer)
+			if u.phase.isCaughtUp() {
 				return
 			}
 		}

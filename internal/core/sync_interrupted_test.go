@@ -86,7 +86,8 @@ func TestLostLinkIsNotCompletion(t *testing.T) {
 				}
 				w.describe(1)
 				pass(55 * second)
-				if wantReady(t, w, "after 55 s", false); w.nodes[1].core.Alone() {
+				wantReady(t, w, "after 55 s", false)
+				if w.nodes[1].core.Alone() {
 					t.Error("after 55 s, the node has stopped expecting peers")
 				}
 				pass(15 * second)
@@ -192,7 +193,8 @@ func TestWordOfReadyNodeOutlivesItsLink(t *testing.T) {
 	p.send(wire.AppendPing(nil, wire.Ping{HopsBehind: 1, HopsToReady: 1}))
 	p.close()
 	for _, want := range []bool{false, true} {
-		if failDials(w, 10*second); w.nodes[1].core.Ready() != want {
+		failDials(w, 10*second)
+		if w.nodes[1].core.Ready() != want {
 			t.Fatalf("after %d s, Ready() = %t, want %t", w.now/second-1, !want, want)
 		}
 	}
@@ -231,10 +233,12 @@ func TestLostLinkDelaysRepublishing(t *testing.T) {
 				q := w.admitted(t, 11, 1, wire.Join)
 				pass = func(d int64) { keepUp(w, q, d, agreement(w, 16, 0)) }
 			}
-			if pass(55 * second); w.nodes[1].core.Restored() {
+			pass(55 * second)
+			if w.nodes[1].core.Restored() {
 				t.Error("the entry is republished within 55 s")
 			}
-			if pass(15 * second); !w.nodes[1].core.Restored() {
+			pass(15 * second)
+			if !w.nodes[1].core.Restored() {
 				t.Error("the entry is not republished after 70 s")
 			}
 		})
@@ -262,7 +266,8 @@ func TestLostLinkAfterOriginWasCollected(t *testing.T) {
 	if _, has := c.Marks()[past]; has || c.Ready() {
 		t.Fatal("the node is ready or has kept the origin, so there is nothing to test")
 	}
-	if p.close(); !c.IsInterrupted() {
+	p.close()
+	if !c.IsInterrupted() {
 		t.Error("the node does not wait for the writes that the peer had")
 	}
 }

@@ -64,7 +64,8 @@ func (p syncPhase) isFirst() bool    { return p == caughtUpFirst || p == readyFi
 // lost one has failed, whose last writes may be gone with it.
 func (u *catchUp) syncedWith(l *link, peer distances) {
 	l.catchUp.syncedAt = u.now.Mono
-	if u.lost.forget(l.Node); u.lacksLostWrites(peer.isComplete()) {
+	u.lost.forget(l.Node)
+	if u.lacksLostWrites(peer.isComplete()) {
 		return
 	}
 	if peer.isComplete() {
@@ -119,7 +120,8 @@ func (u *catchUp) bootstrap() {
 func (u *catchUp) checkSeeds() bool {
 	// If the resolvers list only this node, the seeds are the peers of its previous run, which may be gone. They matter
 	// only while the driver reports the result as partial.
-	if u.missingSeeds = nil; u.others != NoOthers || !u.hasAllSeeds {
+	u.missingSeeds = nil
+	if u.others != NoOthers || !u.hasAllSeeds {
 		u.missingSeeds = u.overlay.MissingSeeds()
 	}
 	if !u.isNew && (!u.hasAllSeeds || len(u.missingSeeds) > 0) {

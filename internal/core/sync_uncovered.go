@@ -132,7 +132,8 @@ func (f *frameBuilder) uncovered() {
 		if o == nil {
 			continue
 		}
-		if f.entries++; k.Record.State != wire.Live {
+		f.entries++
+		if k.Record.State != wire.Live {
 			dead = append(dead, k)
 		}
 		if f.mustWithhold(k.Record) {

@@ -205,7 +205,8 @@ func TestGraftWaitsForSlowParent(t *testing.T) {
 		tr.seq++
 		tr.lateBy(later, tr.writer, tr.seq)
 	}
-	if tr.seq++; !tr.lateBy(60*ms, tr.writer, tr.seq) {
+	tr.seq++
+	if !tr.lateBy(60*ms, tr.writer, tr.seq) {
 		t.Error("after one late push, no graft within 60 ms of an advert")
 	}
 }
@@ -222,7 +223,8 @@ func TestGraftTimeoutShrinksWhenPushesAreOnTime(t *testing.T) {
 	}
 	tr.run(200 * ms)
 	tr.peer.drop()
-	if tr.seq++; !tr.lateBy(20*ms, tr.writer, tr.seq) {
+	tr.seq++
+	if !tr.lateBy(20*ms, tr.writer, tr.seq) {
 		t.Error("after thirty pushes in time, no graft within 20 ms of an advert")
 	}
 }
@@ -370,7 +372,8 @@ func TestPeersGraftRemovesQueuedGraft(t *testing.T) {
 	} {
 		t.Run(tt.what, func(t *testing.T) {
 			tr := newTree(t, func(c *core.Config) {
-				if c.Parents = tt.parents; tt.high {
+				c.Parents = tt.parents
+				if tt.high {
 					c.Node += 100
 				}
 			})

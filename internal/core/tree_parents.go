@@ -74,7 +74,8 @@ func (t *trees) unmuteBackups(o *origin) {
 		if !x.Up || x.of(o).mode() != wire.Mute {
 			continue
 		}
-		if n++; n <= len(drawn) {
+		n++
+		if n <= len(drawn) {
 			drawn[n-1] = x
 		} else if i := t.rng.IntN(n); i < len(drawn) {
 			drawn[i] = x

@@ -304,7 +304,8 @@ func TestWhoBecomesSecondParent(t *testing.T) {
 func TestLowerIDWithdrawsCrossingGraft(t *testing.T) {
 	for _, lower := range []bool{true, false} {
 		tr := newTree(t, func(c *core.Config) {
-			if c.Parents = 2; !lower {
+			c.Parents = 2
+			if !lower {
 				c.Node += 100
 			}
 		})

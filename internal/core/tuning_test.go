@@ -112,10 +112,12 @@ func TestEntryOfDepartedWriterIsAwaited(t *testing.T) {
 	o := core.Origin{Node: 20, Incarnation: 100}
 	marker := wire.Withheld{Key: "k", NodeID: o.Node, Incarnation: o.Incarnation, Seq: 1, KeySize: 1, ValueSize: 100, Stamp: wire.Stamp{Wall: epoch}}
 	p.send(claim(o, 0, 1)(wire.AppendWithheld(nil, marker)))
-	if w.idle(p, 5*second); !w.nodes[1].core.AwaitsWithheld() {
+	w.idle(p, 5*second)
+	if !w.nodes[1].core.AwaitsWithheld() {
 		t.Error("the node gives up the entry before it has had time to dial other members")
 	}
-	if w.idle(p, 60*second); w.nodes[1].core.AwaitsWithheld() {
+	w.idle(p, 60*second)
+	if w.nodes[1].core.AwaitsWithheld() {
 		t.Error("the node still waits for an entry that no member has")
 	}
 }

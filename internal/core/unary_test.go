@@ -340,14 +340,16 @@ func TestExchangeLinkCarriesOneRequest(t *testing.T) {
 	c.call(1)
 	p := c.ask(1)
 	p.hello(wire.Hello{ClusterID: "test", Reason: wire.Join})
-	if w.run(ms); p.up() || p.recv() != nil {
+	w.run(ms)
+	if p.up() || p.recv() != nil {
 		t.Error("a Hello behind a request is answered")
 	}
 	w.manualDials = true
 	w2, d := joiningNode(t, 7, nil)
 	d.recv()
 	d.send(wire.AppendExchange(nil, 7, addrOf(7), &wire.Exchange{MaxSeq: -1}))
-	if w2.run(ms); d.up() {
+	w2.run(ms)
+	if d.up() {
 		t.Error("a request on a dialed link does not close the link")
 	}
 }
@@ -389,7 +391,8 @@ func TestExchangePaginatesLongResponses(t *testing.T) {
 func TestExchangeChangelogStaysShort(t *testing.T) {
 	w := newWorld(1, nil)
 	w.start(1)
-	if w.add(1, "k", "v", 0); w.nodes[1].core.ChangelogLen() != 0 {
+	w.add(1, "k", "v", 0)
+	if w.nodes[1].core.ChangelogLen() != 0 {
 		t.Error("the changelog begins before the first request")
 	}
 	c := w.client(t, 50)

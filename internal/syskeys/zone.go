@@ -15,7 +15,8 @@ const ZoneTier = "zone"
 func Zone(l *gossippb.Locality) string {
 	var path []string
 	for _, t := range l.GetTiers() {
-		if path = append(path, t.GetValue()); t.GetKey() == ZoneTier && t.GetValue() != "" {
+		path = append(path, t.GetValue())
+		if t.GetKey() == ZoneTier && t.GetValue() != "" {
 			return strings.Join(path, "/")
 		}
 	}

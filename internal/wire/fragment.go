@@ -90,7 +90,8 @@ func (a *Assembler) Decode(f *Frame, b []byte, lim Limits) error {
 	if err := f.Decode(whole, lim); err != nil {
 		return err
 	}
-	if f.Reassembled = true; f.Fragment != nil {
+	f.Reassembled = true
+	if f.Fragment != nil {
 		return malformed("fragment nested in a fragmented frame")
 	}
 	return nil

@@ -138,7 +138,8 @@ func FuzzAssembler(f *testing.F) {
 			fragments, intact := split(whole, uint64(id+1), min(1+int(pieces%8), len(whole))), true
 			for i, b := range fragments {
 				isLost := lost&1 != 0
-				if lost >>= 1; isLost {
+				lost >>= 1
+				if isLost {
 					intact = false
 					continue
 				}
@@ -154,7 +155,8 @@ func FuzzAssembler(f *testing.F) {
 					}
 					return // the link is closed
 				default:
-					if want.Reassembled = true; err != nil || !reflect.DeepEqual(&got, want) {
+					want.Reassembled = true
+					if err != nil || !reflect.DeepEqual(&got, want) {
 						t.Fatalf("got %+v, %v, want %+v", got, err, want)
 					}
 				}

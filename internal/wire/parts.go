@@ -220,7 +220,8 @@ func decodeWithheld(p []byte, w *Withheld, maxKey int) error {
 	if err := cmp.Or(r.err, checkKey(key, maxKey)); err != nil {
 		return err
 	}
-	if w.Key = string(key); w.TTL < 0 {
+	w.Key = string(key)
+	if w.TTL < 0 {
 		return malformed("negative TTL %d", w.TTL)
 	}
 	return cmp.Or(needNode(w.NodeID), checkSeq(w.Seq))

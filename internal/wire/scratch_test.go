@@ -36,7 +36,8 @@ func TestScratch(t *testing.T) {
 			if in.Value() != value(i) {
 				t.Fatalf("round %d: value %d is %.20q, want %.20q", round, i, in.Value(), value(i))
 			}
-			if kept = append(kept, [2]string{in.Key(), fmt.Sprint(i)}); len(in.Value()) > wire.MaxScratchValue {
+			kept = append(kept, [2]string{in.Key(), fmt.Sprint(i)})
+			if len(in.Value()) > wire.MaxScratchValue {
 				kept = append(kept, [2]string{in.Value(), value(i)})
 			}
 		}

@@ -88,7 +88,8 @@ func TestUnpack(t *testing.T) {
 	if got.Size != len(small) {
 		t.Errorf("Size = %d, want %d, what was sent", got.Size, len(small))
 	}
-	if got.Size = want.Size; !reflect.DeepEqual(got, want) {
+	got.Size = want.Size
+	if !reflect.DeepEqual(got, want) {
 		t.Errorf("packed: %+v, want %+v", got, want)
 	}
 }

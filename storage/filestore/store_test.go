@@ -102,7 +102,8 @@ func failures(t *testing.T, dir string, failSync *atomic.Pointer[func(*os.File) 
 		default:
 			err = errors.Join(os.Remove(file), os.Rename(aside, file))
 		}
-		if n++; err != nil && !errors.Is(err, fs.ErrNotExist) { // the store may be empty
+		n++
+		if err != nil && !errors.Is(err, fs.ErrNotExist) { // the store may be empty
 			t.Fatal(err)
 		}
 	}
@@ -223,7 +224,8 @@ func TestRetry(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			calls := 0
 			err := filestore.Retry(isBusy, func() error {
-				if calls++; calls <= c.busy {
+				calls++
+				if calls <= c.busy {
 					return busy
 				}
 				return c.then

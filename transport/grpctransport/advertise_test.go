@@ -55,7 +55,8 @@ func TestAdvertisedWildcard(t *testing.T) {
 			if err == nil {
 				n.Close()
 			}
-			if checkError(t, err, want); err != nil && !strings.Contains(err.Error(), "gossip") {
+			checkError(t, err, want)
+			if err != nil && !strings.Contains(err.Error(), "gossip") {
 				t.Errorf("%s: error %q does not say what failed", name, err)
 			}
 		}

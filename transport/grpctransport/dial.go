@@ -93,7 +93,8 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr, skipTLS bool) (
 	l.attach(s.Context(), s, to)
 	l.peer.Plaintext = skipTLS
 	untrack := l.trackKeys(s.Context(), cmp.Or(t.opts.DialTLS, t.opts.TLS))
-	if untrackKeys.Store(&untrack); l.isDone() {
+	untrackKeys.Store(&untrack)
+	if l.isDone() {
 		untrack() // release may have run too early to do so
 	}
 	return l, nil

@@ -53,7 +53,8 @@ func TestServerName(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			l, err := tt.from.Dial(t.Context(), tt.to)
-			if checkError(t, err, tt.err); err != nil {
+			checkError(t, err, tt.err)
+			if err != nil {
 				if errors.Is(err, transport.ErrClosed) || !errors.Is(err, transport.ErrUnauthorized) {
 					t.Errorf("Dial: got %v, want %v and not %v", err, transport.ErrUnauthorized, transport.ErrClosed)
 				}

@@ -160,7 +160,8 @@ func TestUnaryRefused(t *testing.T) {
 	refused := make(chan error)
 	for range grpctransport.Backlog + 1 { // the node never calls Accept, so one call overflows the backlog
 		go func() {
-			if _, err := cc.Gossip(t.Context(), request(1)); t.Context().Err() == nil {
+			_, err := cc.Gossip(t.Context(), request(1))
+			if t.Context().Err() == nil {
 				refused <- err
 			}
 		}()

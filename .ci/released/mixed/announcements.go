@@ -26,7 +26,8 @@ func (c *cluster) announce(released, current string, build int, step func(string
 		c.putBy(b, "announce", user, "second"), c.agree(),
 		withdraw(b, "first"), c.agree(),
 		c.put(hub, user, "other"), c.agree(), c.drop(hub, user))
-	if c.want[user] = "first"; err == nil {
+	c.want[user] = "first"
+	if err == nil {
 		err = c.agree()
 	}
 	if err != nil {

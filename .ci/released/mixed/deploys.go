@@ -48,7 +48,8 @@ func (c *cluster) compareDeploys(released, current string, step func(string, ...
 		if err != nil {
 			return fmt.Errorf("%s: %w", d.name, err)
 		}
-		if step("%s caused %v", d.name, got); i == 0 {
+		step("%s caused %v", d.name, got)
+		if i == 0 {
 			limit = got
 		} else if got.shared > limit.shared || got.perNode > limit.perNode {
 			return fmt.Errorf("%s caused %v, want at most %d and %d", d.name, got, limit.shared, limit.perNode)

@@ -58,7 +58,8 @@ func (c *cluster) forwardEvents(released string, step func(string, ...any)) erro
 			return fmt.Errorf("event %d is %d, %v", received, n, err)
 		}
 		<-unread
-		if received++; received == total {
+		received++
+		if received == total {
 			break
 		}
 	}

@@ -72,7 +72,8 @@ func main() {
 	flag.IntVar(&opts.first, "first", 1, "`number` of the release in the first directory")
 	flag.BoolVar(&opts.short, "short", false, "omit the scenarios that a pause of a few seconds can make fail")
 	flag.TextVar(&opts.run, "run", regexp.MustCompile(""), "run only the scenarios whose names match this `regexp`")
-	if flag.Parse(); flag.NArg() < 2 {
+	flag.Parse()
+	if flag.NArg() < 2 {
 		fmt.Fprintln(os.Stderr, "usage: mixed [flags] released... current")
 		flag.PrintDefaults()
 		os.Exit(2)

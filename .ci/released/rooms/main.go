@@ -59,7 +59,8 @@ func main() {
 				}
 				seen[round] = true
 				mu.Lock()
-				if received[round]++; received[round] == rooms {
+				received[round]++
+				if received[round] == rooms {
 					fmt.Println("is", round, rooms)
 				}
 				mu.Unlock()

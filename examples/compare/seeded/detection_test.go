@@ -230,7 +230,8 @@ func (c trialCluster) detect(kind fault.Kind) (first, last float64) {
 	}
 	b.await(s, "all members notice the failure", func() bool { return len(b.failures(victim)) == b.nodes-1 })
 	times := b.failures(victim)
-	if c.Crash(victim); kind != fault.Crash {
+	c.Crash(victim)
+	if kind != fault.Crash {
 		s.RunFor(max(began+longest-s.Now(), 0))
 	}
 	c.Start(victim)

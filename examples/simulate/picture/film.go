@@ -108,7 +108,8 @@ func Record(o Options) (*Film, error) {
 	})
 	d.layout()
 	for _, scene := range []func(){d.assemble, d.spread, d.crash, d.cut, d.heal} {
-		if scene(); d.err != nil || d.s.Err() != nil {
+		scene()
+		if d.err != nil || d.s.Err() != nil {
 			return nil, fmt.Errorf("picture: %w", errors.Join(d.err, d.s.Err()))
 		}
 	}

@@ -208,10 +208,12 @@ func compare(t *testing.T, s *Scene, events []sim.Event, recorded *Scene) {
 	}
 	for _, f := range s.Frames {
 		a, b := frame{from: f[0], to: f[1], sent: f[2]}, frame{from: f[0], to: f[1], got: f[3], parts: f[4]}
-		if sent[a]--; sent[a] < 0 {
+		sent[a]--
+		if sent[a] < 0 {
 			t.Errorf("%s: a frame %v that was not sent", s.Name, f)
 		}
-		if came[b]--; came[b] < 0 {
+		came[b]--
+		if came[b] < 0 {
 			t.Errorf("%s: a frame %v that did not arrive, or had different contents", s.Name, f)
 		}
 		if f[4] >= 0 && f[3] > int(s.From)+20_000 {

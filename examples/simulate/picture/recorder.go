@@ -48,7 +48,8 @@ func (r *recorder) end(to int64) {
 	s := r.scene
 	s.To = to
 	for _, l := range r.links {
-		if from, until := max(l[2]-int(s.Zero), int(s.From)), l[3]-int(s.Zero); until > int(s.From) {
+		from, until := max(l[2]-int(s.Zero), int(s.From)), l[3]-int(s.Zero)
+		if until > int(s.From) {
 			s.Links = append(s.Links, [4]int{l[0], l[1], from, min(until, int(to)+1)})
 		}
 	}

@@ -128,7 +128,8 @@ func (d *director) assemble() {
 	d.note(0, "the nodes start")
 	known, first := make([]int, d.film.Nodes), true
 	for _, l := range s.Learned {
-		if known[l[1]]++; known[l[1]] == d.film.Nodes-1 && first {
+		known[l[1]]++
+		if known[l[1]] == d.film.Nodes-1 && first {
 			d.note(l[2], "node %d is the first to know all members", l[1])
 			first = false
 		}
@@ -210,7 +211,8 @@ func (d *director) crash() {
 	grafts := 0
 	for _, f := range s.Frames {
 		if f[4] > 0 && f[4]&int(sim.Grafts) != 0 {
-			if grafts++; grafts == 1 {
+			grafts++
+			if grafts == 1 {
 				d.note(f[2], "the first graft: node %d asks node %d", f[0], f[1])
 			}
 		}

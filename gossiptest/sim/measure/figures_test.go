@@ -98,7 +98,8 @@ func (r *recount) coldStart(lines []line, then *state) {
 		case "link up":
 			if a, b := root(e.Node), root(e.Peer); a != b {
 				part[a] = b
-				if parts--; parts == 1 {
+				parts--
+				if parts == 1 {
 					connected = frames
 				}
 			}
@@ -203,7 +204,8 @@ func (r *recount) joined(before, lines []line, at int64) {
 			continue
 		}
 		if (e.Kind == "written" || e.Kind == "learned") && missing[e.Key] {
-			if delete(missing, e.Key); len(missing) == 0 {
+			delete(missing, e.Key)
+			if len(missing) == 0 {
 				r.JoinStateTime = max(r.JoinStateTime, r.latencies(e.At-at))
 			}
 		}

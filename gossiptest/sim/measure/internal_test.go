@@ -206,7 +206,8 @@ func TestAppendEvent(t *testing.T) {
 type brokenWriter int
 
 func (w *brokenWriter) Write(b []byte) (int, error) {
-	if *w--; *w < 0 {
+	*w--
+	if *w < 0 {
 		return 0, fmt.Errorf("no space left")
 	}
 	return len(b), nil

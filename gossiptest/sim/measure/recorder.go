@@ -161,7 +161,8 @@ func (r *recorder) connect(a, b int) {
 		return
 	}
 	r.parent[a] = b
-	if r.components--; r.components == 1 {
+	r.components--
+	if r.components == 1 {
 		r.connected = r.frames
 	}
 }
@@ -256,7 +257,8 @@ func (l *eventLog) begin(at time.Duration, kind, text string) {
 }
 
 func (l *eventLog) close() error {
-	if err := l.w.Flush(); l.err == nil {
+	err := l.w.Flush()
+	if l.err == nil {
 		l.err = err
 	}
 	return l.err

@@ -160,7 +160,8 @@ func (t *trial) run() error {
 		}
 	}
 	for _, step := range steps {
-		if step(); t.err() != nil {
+		step()
+		if t.err() != nil {
 			return t.err()
 		}
 	}

@@ -271,7 +271,8 @@ func (g generator) addOutage(s *Schedule) {
 		Kind: fault.Clock, At: g.between(at-margin, at+margin), For: g.between(time.Second, running),
 		Nodes: g.randomNodes(1), Amount: float64(g.IntN(7201) - 3600),
 	})
-	if all := g.randomNodes(g.nodes); g.IntN(2) == 0 {
+	all := g.randomNodes(g.nodes)
+	if g.IntN(2) == 0 {
 		add(fault.Fault{Kind: fault.Restart, At: at, Nodes: all})
 	} else {
 		longest = 3 * time.Second

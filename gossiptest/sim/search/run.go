@@ -188,7 +188,8 @@ func (r *run) writeRepeatedly(node int, end time.Duration) {
 
 func (r *run) beginFault(i int) {
 	r.flood.Spread()
-	if r.active.Begin(i, 0); r.Faults[i].Kind == fault.Restart {
+	r.active.Begin(i, 0)
+	if r.Faults[i].Kind == fault.Restart {
 		r.endFault(i)
 	}
 }

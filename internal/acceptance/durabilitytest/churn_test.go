@@ -43,7 +43,8 @@ func TestChurnDoesNotBringBackADeletedKey(t *testing.T) {
 				c.delete(0, "config:flag")
 				for round := range 10 {
 					c.churn(round%2, fmt.Sprint(tt.prefix, round, "x"), 40, tt.opts)
-					if c.RunFor(6 * hour); round == 5 {
+					c.RunFor(6 * hour)
+					if round == 5 {
 						c.restart(0, 1)
 					}
 				}
@@ -74,7 +75,8 @@ func TestProtectedDeletionHoldsAgainstAbsentNode(t *testing.T) {
 				c.delete(0, "config:1:flag1")
 				for round := range 6 {
 					c.churn(round%2, fmt.Sprint("config:", round, ":job"), 60, gossip.WriteOptions{})
-					if c.RunFor(9 * hour); round == 3 {
+					c.RunFor(9 * hour)
+					if round == 3 {
 						c.restart(0, 1)
 					}
 				}
@@ -85,7 +87,8 @@ func TestProtectedDeletionHoldsAgainstAbsentNode(t *testing.T) {
 				}
 				c.want("config:1:flag1", c.get(0, "config:1:flag1"))
 			}, func(i int, cfg *gossip.Config) {
-				if cfg.Limits.Tombstones = 100; slices.Contains(protectors, i) {
+				cfg.Limits.Tombstones = 100
+				if slices.Contains(protectors, i) {
 					cfg.ProtectDeletions = []string{"config:*:flag"}
 				}
 			})
@@ -125,7 +128,8 @@ func TestSessionDoesNotOutliveItsTombstone(t *testing.T) {
 				c.RunFor(hour / 6)
 				leave(c)
 				c.delete(0, "config:session")
-				if c.RunFor(2 * hour); !c.Up(2) {
+				c.RunFor(2 * hour)
+				if !c.Up(2) {
 					c.start(2)
 				}
 				c.want("config:session", absent)

@@ -90,7 +90,8 @@ func (c *cluster) reportsGap(i int) bool {
 func (c *cluster) wantNoGap(d data, nodes ...int) {
 	c.wantData(d, nodes...)
 	for _, i := range nodes {
-		if s := c.App(i).Status(); c.reportsGap(i) {
+		s := c.App(i).Status()
+		if c.reportsGap(i) {
 			c.Errorf("hour %d: n%d has Withheld %d, Incomplete %t and Lag %v, want none", c.Now()/hour, i, s.Withheld, s.Incomplete, s.Lag)
 		}
 	}
@@ -303,7 +304,8 @@ func TestRestartsWithRandomLimits(t *testing.T) {
 // tryWrite writes or deletes key on node i, and reports whether the node's size limits allowed that.
 func (c *cluster) tryWrite(i int, key, value string) bool {
 	var err error
-	if opts := (&gossip.WriteOptions{Stored: true}); value == absent {
+	opts := (&gossip.WriteOptions{Stored: true})
+	if value == absent {
 		err = c.App(i).Delete(c.Context(), key, opts)
 	} else {
 		err = c.App(i).Put(c.Context(), key, []byte(value), opts)

@@ -92,7 +92,8 @@ func (c *cluster) wantLasting(want string, keys ...string) {
 	c.Quiet()
 	c.RunFor(40 * time.Second)
 	for _, key := range keys {
-		if c.want(key, want); c.Failed() {
+		c.want(key, want)
+		if c.Failed() {
 			return
 		}
 	}
@@ -184,7 +185,8 @@ func TestRepairWaitsForRemovedMember(t *testing.T) {
 		wasRemoved := false
 		c.At(c.Now()+13*time.Second, func() { wasRemoved = c.get(0, descriptor) == absent })
 		c.must(c.repair(0, spoiled, "right", 0))
-		if c.wantLasting("right", spoiled); !wasRemoved {
+		c.wantLasting("right", spoiled)
+		if !wasRemoved {
 			c.Error("n2 was not removed")
 		}
 	})
@@ -296,7 +298,8 @@ func TestRepairThatCannotFinishChangesNothing(t *testing.T) {
 				tt.fault.Nodes, tt.fault.For = []int{3}, time.Minute
 				c.inject(tt.fault)
 				err := c.repair(0, spoiled, "right", tt.timeout)
-				if c.wantFailure(err, tt.want, tt.text, "is unchanged"); err != nil && tt.text != "" && strings.Contains(err.Error(), "pod-1") {
+				c.wantFailure(err, tt.want, tt.text, "is unchanged")
+				if err != nil && tt.text != "" && strings.Contains(err.Error(), "pod-1") {
 					c.Errorf("repair = %v, which blames a healthy member", err)
 				}
 				c.wantLasting("wrong", spoiled)

@@ -186,7 +186,8 @@ func (a *app) setUp(bootstrap bool) func(*grapevine.Node) error {
 // start runs a function that registers something and returns an iterator, and follows that iterator.
 func start[T any](a *app, errs *[]error, who string, describe func(T) any) func(iter.Seq[T], error) {
 	return func(items iter.Seq[T], err error) {
-		if *errs = append(*errs, err); err == nil {
+		*errs = append(*errs, err)
+		if err == nil {
 			follow(a, who, items, describe)
 		}
 	}
@@ -221,7 +222,8 @@ func (a *app) watchOthers(twin string) (err error) {
 	start(a, &errs, "raw "+twin, describeEvent[[]byte])(a.Subscribe(ctx, "raw", nil))
 
 	view, err := members.New(a.Gossip, &members.Options{Forget: 5 * time.Second})
-	if a.members = view; err != nil {
+	a.members = view
+	if err != nil {
 		return err
 	}
 	if twin == "a" {
@@ -255,7 +257,8 @@ func (a *app) startServices(twin string) error {
 		var target grpcresolvers.Target
 		target.URL.Path = "/backend"
 		r, err := b.Build(target, grpcClient{app: a, who: fmt.Sprint("gRPC ", twin, len(errs))}, grpcresolvers.BuildOptions{})
-		if errs = append(errs, err); err == nil {
+		errs = append(errs, err)
+		if err == nil {
 			a.cleanups = append(a.cleanups, r.Close)
 		}
 	}

@@ -184,7 +184,8 @@ var operations = []func(r request) []any{
 	},
 	func(r request) []any {
 		c := r.counters[r.rand.IntN(len(r.counters))]
-		if c.Add(1); r.rand.IntN(4) == 0 {
+		c.Add(1)
+		if r.rand.IntN(4) == 0 {
 			return all(c.Delete(r.ctx))
 		}
 		return all(c.Value(), c.Err())

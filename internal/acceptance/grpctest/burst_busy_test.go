@@ -67,7 +67,8 @@ func TestBurstBusyGRPC(t *testing.T) {
 			still = 100
 		case <-time.After(time.Second):
 			now := taken()
-			if still++; now != last {
+			still++
+			if now != last {
 				last, still = now, 0
 			}
 			if testing.Verbose() && time.Now().Unix()%5 == 0 {

@@ -30,7 +30,8 @@ func BenchmarkStopTogether(b *testing.B) {
 				err := c.stops[i]()
 				mu.Lock()
 				defer mu.Unlock()
-				if dials += float64(g.Stats().Dials - before); err != nil {
+				dials += float64(g.Stats().Dials - before)
+				if err != nil {
 					failures++
 					b.Log(err)
 				}

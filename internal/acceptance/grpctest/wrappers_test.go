@@ -68,7 +68,8 @@ func startOn(t testing.TB, kind string, c *tls.Config, wrap func(transport.Trans
 	if err != nil {
 		t.Fatal(err)
 	}
-	if cfg.Cluster, cfg.Transport = "test", tr; wrap != nil {
+	cfg.Cluster, cfg.Transport = "test", tr
+	if wrap != nil {
 		cfg.Transport = wrap(tr)
 	}
 	if cfg.Logger == nil {

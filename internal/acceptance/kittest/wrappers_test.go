@@ -65,7 +65,8 @@ func TestNodeWatchesAWrappedResolver(t *testing.T) {
 		var calls atomic.Int32
 		wrapped := unwrappingResolver{watchCounter{resolver.Static(), &calls}}
 		gossiptest.StartNode(t, nil, grapevine.Config{Configure: func(c *gossip.Config) { c.Resolvers = append(c.Resolvers, wrapped) }})
-		if synctest.Wait(); calls.Load() != 1 {
+		synctest.Wait()
+		if calls.Load() != 1 {
 			t.Errorf("Watch was called %d times, want once", calls.Load())
 		}
 	})

@@ -48,7 +48,8 @@ func TestRepeatedDuplicateIDIsHarmless(t *testing.T) {
 					}
 					for range min(100, 40*time.Second/pause) {
 						cfg := config(net, 8)
-						if cfg.NodeID = 3; copied {
+						cfg.NodeID = 3
+						if copied {
 							cfg.Store = cloneStore(t, disk)
 						}
 						second := nodetest.Launch(t, cfg)

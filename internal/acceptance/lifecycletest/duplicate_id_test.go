@@ -51,7 +51,8 @@ func TestSecondNodeWithSameIDStops(t *testing.T) {
 			links := first.Log.Records("link down", slog.LevelInfo)
 			for i := range 3 {
 				cfg := config(net, 8+gossip.NodeID(i))
-				if cfg.NodeID = 7; copied {
+				cfg.NodeID = 7
+				if copied {
 					cfg.Store = cloneStore(t, disk)
 				}
 				second := nodetest.Launch(t, cfg)
@@ -83,7 +84,8 @@ func TestSecondNodeWithSameIDStopsInItsOwnZone(t *testing.T) {
 			var seed transport.Addr
 			launch := func(address, id gossip.NodeID, zone string) *nodetest.Process {
 				cfg := config(net, address)
-				if cfg.NodeID, cfg.Zone = id, zone; id != 1 {
+				cfg.NodeID, cfg.Zone = id, zone
+				if id != 1 {
 					cfg.Resolvers = []resolver.Resolver{resolver.Static(seed)} // the two processes never dial each other
 				} else {
 					seed = cfg.Transport.Addr()
@@ -97,7 +99,8 @@ func TestSecondNodeWithSameIDStopsInItsOwnZone(t *testing.T) {
 			pass(time.Minute + delay)
 			second := launch(8, 7, "b")
 			pass(2 * time.Second)
-			if second.WantDuplicate(t, first.Addr); !first.Up {
+			second.WantDuplicate(t, first.Addr)
+			if !first.Up {
 				t.Fatalf("the first node stopped with %v", first.Err)
 			}
 		})

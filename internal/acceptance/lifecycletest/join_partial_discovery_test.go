@@ -56,7 +56,8 @@ func TestPairsMergeBehindOneName(t *testing.T) {
 				OnDial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
 					if to == service {
 						behind := id ^ 1
-						if calls++; calls > 1 {
+						calls++
+						if calls > 1 {
 							behind = (id + gossip.NodeID(calls)) % 4
 						}
 						to = transport.MakeAddr("mem", fmt.Sprint("n", behind+1))

@@ -38,7 +38,8 @@ func (s site) launch(t *testing.T, network *gossiptest.Network, i int) *nodetest
 	if i == s.seedless {
 		cfg.Resolvers = nil
 	}
-	if direct := cfg.Transport; s.route != nil {
+	direct := cfg.Transport
+	if s.route != nil {
 		cfg.Transport = &nodetest.BrokenTransport{Transport: direct, OnDial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
 			switch target := s.route(i, to.String()); target {
 			case "drop":

@@ -66,7 +66,8 @@ func TestGossipRedirects(t *testing.T) {
 		if got := a.Incoming(); !slices.Equal(got, []gossip.NodeID{2}) {
 			t.Errorf("Incoming = %v, want the link", got)
 		}
-		if c.Call(t, b, c.Request()); c.Infos["node:1"] == "" {
+		c.Call(t, b, c.Request())
+		if c.Infos["node:1"] == "" {
 			t.Errorf("the alternate answers %v", c.Last)
 		}
 		if s := b.Status().Links; len(s) != 2 || !s[1].Caller || s[1].Peer.NodeID != 50 ||

@@ -28,7 +28,8 @@ func TestGossipExchangesNewInfos(t *testing.T) {
 		pass(time.Second)
 		c := nodetest.NewCaller(50, 1)
 		begin := time.Now()
-		if c.Call(t, a, c.Request()); c.Infos["a"] != "1" || c.Infos["node:1"] == "" ||
+		c.Call(t, a, c.Request())
+		if c.Infos["a"] != "1" || c.Infos["node:1"] == "" ||
 			c.Infos["node:2"] == "" || time.Since(begin) != 0 {
 			t.Errorf("first contact brings %q after %v", c.Infos, time.Since(begin))
 		}
@@ -116,7 +117,8 @@ func TestGossipReturnsAllInfosAfterRestart(t *testing.T) {
 		mustAdd(t, g, "new", "2")
 		pass(time.Second)
 		clear(c.Infos) // the node sends all entries again
-		if c.Call(t, g, c.Write("mine", "2", time.Now())); c.Infos["new"] != "2" ||
+		c.Call(t, g, c.Write("mine", "2", time.Now()))
+		if c.Infos["new"] != "2" ||
 			c.Infos["old"] != "1" || c.Last.GetMaxSeq() <= before {
 			t.Errorf("after the restart, the caller gets %q, up to %d after %d", c.Infos,
 				c.Last.GetMaxSeq(), before)
@@ -135,14 +137,17 @@ func TestGossipCallerRepeatsLostInfos(t *testing.T) {
 		pass(time.Second)
 		c := nodetest.NewCaller(50, 1)
 		net.Silence(cfg.Transport.Addr())
-		if c.Call(t, dies, c.Write("lost", "1", time.Now())); c.Covered != 1 {
+		c.Call(t, dies, c.Write("lost", "1", time.Now()))
+		if c.Covered != 1 {
 			t.Errorf("node 3 has the caller's writes up to %d, want 1", c.Covered)
 		}
 		mustStop(t, stop)
-		if c.Call(t, a, c.Write("k", "2", time.Now())); c.Covered != 0 {
+		c.Call(t, a, c.Write("k", "2", time.Now()))
+		if c.Covered != 0 {
 			t.Errorf("node 1 has the caller's writes up to %d, want 0 because the first is missing", c.Covered)
 		}
-		if c.Call(t, a, c.Repeat(c.Write("l", "3", time.Now()))); c.Covered != 3 {
+		c.Call(t, a, c.Repeat(c.Write("l", "3", time.Now())))
+		if c.Covered != 3 {
 			t.Errorf("node 1 has the caller's writes up to %d, want 3", c.Covered)
 		}
 		pass(100 * time.Millisecond)

@@ -50,7 +50,8 @@ func TestNodeDialsAgainAfterBrokenLink(t *testing.T) {
 		{name: "Recv exits after a frame", fail: func(l *nodetest.BrokenLink) {
 			frames := 0
 			l.OnRecv = func() ([]byte, error) {
-				if frames++; frames > 1 {
+				frames++
+				if frames > 1 {
 					runtime.Goexit()
 				}
 				return l.Link.Recv()
@@ -65,7 +66,8 @@ func TestNodeDialsAgainAfterBrokenLink(t *testing.T) {
 				links := 0
 				cfg.Transport = &nodetest.BrokenTransport{Transport: cfg.Transport,
 					OnAccept: func(l transport.Link) transport.Link {
-						if links++; links > 1 {
+						links++
+						if links > 1 {
 							return l
 						}
 						bad := &nodetest.BrokenLink{Link: l}

@@ -39,7 +39,8 @@ func TestMemberWithWrongAddressIsReported(t *testing.T) {
 		named := 0
 		for _, g := range nodes {
 			for _, a := range g.Status().Unreachable {
-				if named++; a.Addr.String() != lost[a.Node] {
+				named++
+				if a.Addr.String() != lost[a.Node] {
 					t.Errorf("node %d says that node %d does not answer: %v", g.GetNodeID(), a.Node, a)
 				}
 			}
@@ -89,7 +90,8 @@ func TestMemberWithWrongCertificateIsReported(t *testing.T) {
 		named := 0
 		for _, g := range nodes {
 			for _, a := range g.Status().Unreachable {
-				if named++; a.Addr != wrong.addr || a.Node != 4 || !strings.Contains(a.Why, "valid for localhost") {
+				named++
+				if a.Addr != wrong.addr || a.Node != 4 || !strings.Contains(a.Why, "valid for localhost") {
 					t.Errorf("node %d says that node %d cannot be dialed: %v", g.GetNodeID(), a.Node, a)
 				}
 			}

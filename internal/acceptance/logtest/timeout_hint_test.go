@@ -30,7 +30,8 @@ func TestTimeoutHint(t *testing.T) {
 			link := nodetest.NewPeer(t, net).Connect(transport.MakeAddr("mem", p.Addr), hello(func(r *gossippb.Request) {
 				r.Hello.PingInterval = int64(c.theirs)
 			}))
-			if pass(time.Second); c.closes {
+			pass(time.Second)
+			if c.closes {
 				link.Close()
 			}
 			pass(5 * time.Second)

@@ -71,7 +71,8 @@ func (p *pair) start(name string) (*gossip.Gossip, func() error) {
 func (p *pair) writeAll(g *gossip.Gossip, n int, write func(key string) error) {
 	must(p.t, g.WaitCaughtUp(p.t.Context()))
 	for i := range n {
-		if must(p.t, write(key(i))); i%4096 == 0 { // stay below Limits.Commands
+		must(p.t, write(key(i)))
+		if i%4096 == 0 { // stay below Limits.Commands
 			must(p.t, g.Sync(p.t.Context()))
 		}
 	}

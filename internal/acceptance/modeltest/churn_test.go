@@ -93,11 +93,13 @@ func (c *cluster) visit(s step) {
 	}
 	n := len(c.writes)
 	s.action, s.ephemeral = doPut, true
-	if c.write(s); len(c.writes) == n {
+	c.write(s)
+	if len(c.writes) == n {
 		return
 	}
 	s.action, s.stored = doDelete, s.pick%2 == 0
-	if c.write(s); len(c.writes) == n+2 {
+	c.write(s)
+	if len(c.writes) == n+2 {
 		c.writes[n+1].ends = c.writes[n]
 	}
 }

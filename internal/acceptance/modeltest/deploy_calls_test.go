@@ -45,10 +45,12 @@ func (p *pod) handle(ctx context.Context, from calls.Caller, n int) (int, error)
 	f := p.fleet
 	var q *request
 	f.inside(func() {
-		if q = f.requests[n]; !p.isLive() {
+		q = f.requests[n]
+		if !p.isLive() {
 			return
 		}
-		if q.ranOn = append(q.ranOn, p); q.runs(p.id()) > 1 || from.NodeID != q.from.id() {
+		q.ranOn = append(q.ranOn, p)
+		if q.runs(p.id()) > 1 || from.NodeID != q.from.id() {
 			f.violate(p, "call-twice: request %d of %v ran on %v, with the caller %v", n, q.from, q.ranOn, from.NodeID)
 		}
 	})

@@ -74,7 +74,8 @@ func (f *fleet) publish(p *pod) *fact {
 	p.busy = false
 	what := fmt.Sprint("event ", n)
 	e.inDoubt = errors.Is(err, context.DeadlineExceeded)
-	if e.refused = f.checkRefusal(p, what, 0, err); err != nil {
+	e.refused = f.checkRefusal(p, what, 0, err)
+	if err != nil {
 		return nil
 	}
 	f.exercise("Node.Publish", nil)

@@ -60,10 +60,12 @@ func (p *deployPlan) addPresence() {
 	hasFaults := false
 	for _, m := range p.moves {
 		isFault := slices.Contains([]verb{crashSome, crashHubs, cutOff, overfill, outage, fatalRelease}, m.verb)
-		if hasFaults = hasFaults || isFault; (isFault || m.verb.isRollout()) && chance(60) {
+		hasFaults = hasFaults || isFault
+		if (isFault || m.verb.isRollout()) && chance(60) {
 			moves = append(moves, newMove(traffic))
 		}
-		if moves = append(moves, m); (isFault || m.verb.isRollout()) && chance(20) {
+		moves = append(moves, m)
+		if (isFault || m.verb.isRollout()) && chance(20) {
 			moves = append(moves, newMove(rush))
 		}
 	}

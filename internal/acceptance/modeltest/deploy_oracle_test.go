@@ -197,7 +197,8 @@ func (f *fleet) forgive(p *pod, promised bool) {
 			n++
 		}
 	}
-	if f.counts["forgiven"] += n; n > 0 {
+	f.counts["forgiven"] += n
+	if n > 0 {
 		f.logf("%d writes may have been lost with %v", n, p)
 	}
 	// A pod cannot know of a cluster that none of its seeds belongs to.
@@ -341,7 +342,8 @@ func (f *fleet) monitor() {
 				if n < p.counted || n > f.total {
 					f.violate(p, "count-wrong: %v counts %d after %d, and %d were added", p, n, p.counted, f.total)
 				}
-				if p.counted = n; !f.calm || !f.isStable(p) {
+				p.counted = n
+				if !f.calm || !f.isStable(p) {
 					continue
 				}
 				d := cmp.Or(f.compareMembers(p), f.compareRoles(p))
@@ -397,7 +399,8 @@ func (f *fleet) compareRoles(p *pod) *discrepancy {
 				named = q
 			}
 			if q.isServing() && past(q.claimed, grace) && q.released == 0 {
-				if keeper = q; !q.draining && f.isStable(q) {
+				keeper = q
+				if !q.draining && f.isStable(q) {
 					heir = q
 				}
 			}

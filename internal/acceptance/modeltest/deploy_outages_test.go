@@ -113,7 +113,8 @@ func (f *fleet) addStuckPod(silent bool) {
 // The old pods keep running, so the cluster stays calm.
 func (f *fleet) releaseBroken(m move, r *rand.Rand) {
 	var broken []int
-	if last := f.slots[len(f.slots)-1]; len(f.slots) > 1 && (f.plan.fixedSeeds || r.IntN(2) == 0) {
+	last := f.slots[len(f.slots)-1]
+	if len(f.slots) > 1 && (f.plan.fixedSeeds || r.IntN(2) == 0) {
 		m.verb = rollInPlace
 		f.shutDown(last.pod, m)
 		f.logf("the successor of %v is broken", last.pod)
@@ -236,7 +237,8 @@ func (f *fleet) endAll(slots []*slot, m move, r *rand.Rand) {
 	f.disturb(0)
 	span := upTo(r, 0, 20*time.Millisecond, 2*time.Second)
 	f.concurrently(slots, func(s *slot) {
-		switch f.sleep(time.Duration(r.Int64N(int64(span) + 1))); m.outage.ending {
+		f.sleep(time.Duration(r.Int64N(int64(span) + 1)))
+		switch m.outage.ending {
 		case byCrash:
 			f.kill(s.pod, m)
 		case byShutdown:
@@ -279,7 +281,8 @@ func (f *fleet) beginRecovery() {
 func (f *fleet) checkRecovery(p *pod) {
 	defer delete(f.hadCompany, p.disk)
 	sources, rec := []*pod{p}, f.recovery
-	if f.recovery = nil; rec != nil {
+	f.recovery = nil
+	if rec != nil {
 		f.counts["recoveries"]++
 		isSole := !slices.ContainsFunc(f.pods, func(q *pod) bool { return q != p && q.started >= rec.began })
 		if isSole && f.hadCompany[p.disk] && !p.bootstrapped && f.now() < p.started+rememberTime {
@@ -306,7 +309,8 @@ func (f *fleet) checkRecovery(p *pod) {
 	}
 	for _, q := range sources {
 		for _, x := range f.stored[q.disk] {
-			if f.counts["entries restored"]++; f.lacks(p, x) {
+			f.counts["entries restored"]++
+			if f.lacks(p, x) {
 				f.violate(p, "ready-stale: %v passed the check without %v, and which is on the disk of %v", p, x, q)
 			}
 			x.forgiven = x.forgiven && !f.holds(p, x)
@@ -335,7 +339,8 @@ func (f *fleet) operate() {
 	f.logf("the operator bootstraps %v: %v", p, p.node.CheckReady())
 	f.counts["bootstraps"]++
 	f.disturb(0)
-	if p.bootstrapped = true; f.recovery != nil {
+	p.bootstrapped = true
+	if f.recovery != nil {
 		f.recovery.reached = slices.DeleteFunc(live, func(q *pod) bool { return !f.isSeed(q.machine) })
 	}
 	if err := p.node.Bootstrap(); err != nil {

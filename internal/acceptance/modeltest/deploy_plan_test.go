@@ -250,7 +250,8 @@ func newDeployPlan(seed uint64, reachesLimit bool) deployPlan {
 				m.size = smallFiller
 			}
 		case rollInPlace, rollRestart, rollSurge:
-			if m.span = upTo(r, 0, 500*time.Millisecond, 2*time.Second); chance(70) {
+			m.span = upTo(r, 0, 500*time.Millisecond, 2*time.Second)
+			if chance(70) {
 				m.limits = someLimits()
 			}
 		case scaleDown:

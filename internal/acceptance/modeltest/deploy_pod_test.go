@@ -176,7 +176,8 @@ func (p *pod) Run(ctx context.Context) error {
 	if os.Getenv("GRAPEVINE_MODEL_LOG") != "" {
 		handler = podLog{handler, p}
 	}
-	if cfg.Logger = slog.New(warningLog{handler, p}); p.isTwin {
+	cfg.Logger = slog.New(warningLog{handler, p})
+	if p.isTwin {
 		p.runTwin(ctx, cfg)
 		return nil
 	}
@@ -195,7 +196,8 @@ func (p *pod) Run(ctx context.Context) error {
 			p.ready = f.now()
 			f.logf("%v is ready", p)
 			f.checkReady(p)
-			if f.claim(p); !p.eager {
+			f.claim(p)
+			if !p.eager {
 				f.admit(p)
 			}
 		}
@@ -315,7 +317,8 @@ func (f *fleet) stopAll() {
 		limit += handoverTime
 	}
 	f.concurrently(f.slots, func(s *slot) {
-		if f.shutDown(s.pod, move{}); f.now()-begin > limit {
+		f.shutDown(s.pod, move{})
+		if f.now()-begin > limit {
 			f.violate(s.pod, "slow-stop: %v took %v to stop together with all other pods", s.pod, f.now()-begin)
 		}
 	})

@@ -77,7 +77,8 @@ func (f *fleet) connect(p *pod, isShared bool, r *rand.Rand) *connection {
 		return nil
 	}
 	c := &connection{n: len(f.connections), pod: p, began: f.now()}
-	if c.key = fmt.Sprint(presencePrefix, "conn:", c.n); isShared {
+	c.key = fmt.Sprint(presencePrefix, "conn:", c.n)
+	if isShared {
 		c.key = fmt.Sprint(presencePrefix, "user:", r.IntN(sharedUsers))
 	}
 	f.connections = append(f.connections, c)
@@ -97,11 +98,13 @@ func (f *fleet) connect(p *pod, isShared bool, r *rand.Rand) *connection {
 		return err
 	})
 	f.connecting--
-	if c.refused = f.checkRefusal(p, c.key, 0, err); err != nil || !p.isLive() {
+	c.refused = f.checkRefusal(p, c.key, 0, err)
+	if err != nil || !p.isLive() {
 		f.end(c)
 		return nil
 	}
-	if f.exercised["Gossip.Announce"] = true; isTyped {
+	f.exercised["Gossip.Announce"] = true
+	if isTyped {
 		f.exercised["Key.Announce"] = true
 	}
 	if isShared {
@@ -118,11 +121,13 @@ func (f *fleet) end(c *connection) {
 	if c.closed != 0 {
 		return
 	}
-	if c.closed, c.closedAfter = f.now(), f.ended; !f.calm {
+	c.closed, c.closedAfter = f.now(), f.ended
+	if !f.calm {
 		c.closedAfter = f.endedWhenCalm
 	}
 	f.ended++
-	if f.closedAt[c.key] = f.now(); !c.replaces {
+	f.closedAt[c.key] = f.now()
+	if !c.replaces {
 		f.upsetAt[c.key] = f.now()
 	}
 	f.open = slices.DeleteFunc(f.open, func(o *connection) bool { return o == c })

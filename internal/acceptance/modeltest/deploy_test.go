@@ -263,7 +263,8 @@ func TestDeploys(t *testing.T) {
 			continue
 		}
 		t.Errorf("GRAPEVINE_MODEL=1,%d: %v", seed, f.err)
-		if broken[guarantee(f.err)]++; broken[guarantee(f.err)] > 1 {
+		broken[guarantee(f.err)]++
+		if broken[guarantee(f.err)] > 1 {
 			continue
 		}
 		if os.Getenv("GRAPEVINE_MODEL_SHRINK") == "0" {

@@ -144,7 +144,8 @@ func (f *fleet) writeBy(w way, p *pod, key string, size int) *fact {
 			time.Sleep(limit.RetryAfter)
 		}
 	})
-	if u.refused = f.checkRefusal(p, what, size, err); err != nil {
+	u.refused = f.checkRefusal(p, what, size, err)
+	if err != nil {
 		return nil
 	}
 	u.done = f.latestClock()
@@ -267,7 +268,8 @@ func (f *fleet) setDraining(p *pod, draining bool) {
 	f.logf("%v sets draining to %v", p, draining)
 	p.draining, p.drainingAt = draining, f.now()
 	err := f.attempt(p, func(context.Context) error { return p.node.SetDraining(draining) })
-	if f.checkRefusal(p, "its descriptor", 0, err); err == nil {
+	f.checkRefusal(p, "its descriptor", 0, err)
+	if err == nil {
 		f.exercise("Gossip.SetDraining", nil)
 	}
 }

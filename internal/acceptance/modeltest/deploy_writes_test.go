@@ -115,7 +115,8 @@ func (w way) do(ctx context.Context, p *pod, key, value string) error {
 	c := writeCall{ctx: ctx, node: p.node, key: key, value: []byte(value), version: p.node.Clock().Now()}
 	var opts gossip.WriteOptions
 	if w.opts != nil {
-		if opts, c.opts = *w.opts, &opts; opts.Version.Equal(anyVersion) {
+		opts, c.opts = *w.opts, &opts
+		if opts.Version.Equal(anyVersion) {
 			opts.Version = c.version
 		}
 	}
@@ -141,7 +142,8 @@ func (w way) do(ctx context.Context, p *pod, key, value string) error {
 
 // exercise records that a write with the given method and options has been acknowledged.
 func (f *fleet) exercise(method string, opts *gossip.WriteOptions) {
-	if f.exercised[method] = true; opts != nil {
+	f.exercised[method] = true
+	if opts != nil {
 		v := reflect.ValueOf(*opts)
 		for _, field := range reflect.VisibleFields(v.Type()) {
 			if !v.FieldByIndex(field.Index).IsZero() {
@@ -166,7 +168,8 @@ func (f *fleet) useEveryWay(r *rand.Rand) {
 		if s := f.someSlot(r, anyPod); s != nil {
 			p := s.pod
 			err := f.attempt(p, func(context.Context) error { return p.node.SetMeta([]byte("m")) })
-			if f.checkRefusal(p, "its metadata", 0, err); err == nil {
+			f.checkRefusal(p, "its metadata", 0, err)
+			if err == nil {
 				f.exercise("Node.SetMeta", nil)
 			}
 		}

@@ -70,7 +70,8 @@ func TestModel(t *testing.T) {
 			continue
 		}
 		t.Errorf("GRAPEVINE_MODEL=1,%d: %v", seed, err)
-		if broken[guarantee(err)]++; broken[guarantee(err)] == 1 {
+		broken[guarantee(err)]++
+		if broken[guarantee(err)] == 1 {
 			t.Log(explain(t, p, err))
 		}
 	}

@@ -177,7 +177,8 @@ func TestFullNodeLogsLittle(t *testing.T) {
 				lines := 0
 				for line := range strings.Lines(small.log.String()) {
 					if strings.Contains(line, "entry from peer refused") {
-						if lines++; !strings.Contains(line, limit) && lines < 5 {
+						lines++
+						if !strings.Contains(line, limit) && lines < 5 {
 							t.Errorf("the line does not name %s: %s", limit, line)
 						}
 					}

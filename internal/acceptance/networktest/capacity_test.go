@@ -143,7 +143,8 @@ func TestBulkWritesDoNotDelayRegistrations(t *testing.T) {
 		if took := time.Since(began); took != 0 {
 			t.Errorf("%d registrations took %v, want no wait", rate, took)
 		}
-		if must(t, p.register("api:more")); time.Since(began) != time.Second/rate {
+		must(t, p.register("api:more"))
+		if time.Since(began) != time.Second/rate {
 			t.Errorf("one more took %v, want %v", time.Since(began), time.Second/rate)
 		}
 	})
@@ -204,7 +205,8 @@ func TestSmallMemberJoinsALargeCluster(t *testing.T) {
 				d.rate = 200_000
 				small := d.start(podLimits(gossip.Limits{Bytes: limit}))
 				time.Sleep(10 * time.Second)
-				if stop(); results.others("<nil>") > 0 {
+				stop()
+				if results.others("<nil>") > 0 {
 					t.Errorf("writes while the small member joined: %v", results)
 				}
 
@@ -300,7 +302,8 @@ func TestFullMemberDoesNotSlowWriters(t *testing.T) {
 		d.start(podLimits(gossip.Limits{Bytes: 100_000}))
 		time.Sleep(10 * time.Second)
 		began := time.Now()
-		if must(t, all[0].fill("row:more:", 400, 4000)); time.Since(began) > time.Second {
+		must(t, all[0].fill("row:more:", 400, 4000))
+		if time.Since(began) > time.Second {
 			t.Errorf("the writes took %v of virtual time, want less than a second", time.Since(began))
 		}
 	})

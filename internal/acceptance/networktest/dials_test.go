@@ -20,7 +20,8 @@ func TestIdleClusterStopsDialing(t *testing.T) {
 		t.Run(fmt.Sprintf("%+v", tc), func(t *testing.T) {
 			play(t, func(t *testing.T, s *site) {
 				s.configure = func(id int, c *gossip.Config) {
-					if c.MaxPeers = tc.maxPeers; tc.zones > 0 {
+					c.MaxPeers = tc.maxPeers
+					if tc.zones > 0 {
 						c.Zone = fmt.Sprint("zone-", id%tc.zones)
 					}
 				}

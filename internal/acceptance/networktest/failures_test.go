@@ -70,7 +70,8 @@ func TestUnreachableServersAreNotReportedAsFailed(t *testing.T) {
 				time.Sleep(90 * time.Second)
 				// Three failures justify at most three suspicions of each server, besides its first.
 				n := all[0].suspicions()
-				if t.Logf("%d suspicions", n); n > 4*len(rest) {
+				t.Logf("%d suspicions", n)
+				if n > 4*len(rest) {
 					t.Errorf("%d suspicions, want at most 4 for each of the %d servers", n, len(rest))
 				}
 				s.noAlarms()
@@ -100,7 +101,8 @@ func TestLinksWithoutProgressBackOff(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		// A round takes at least 15 s instead of 3 s, and each server dials at most twice in it.
 		n := s.dials() - before
-		if t.Logf("%d dials in ten minutes", n); n > 160 {
+		t.Logf("%d dials in ten minutes", n)
+		if n > 160 {
 			t.Errorf("%d dials in ten minutes, want at most 160", n)
 		}
 		s.change(func() { s.mtu = nil })

@@ -51,7 +51,8 @@ func TestSmallCallsBesideLargeOnes(t *testing.T) {
 				nodetest.SkipIfShort(t, "transfers 10 MB")
 			}
 			deploy(t, func(t *testing.T, d *deployment) {
-				if d.buffer = 4 << 20; tt.oneWay > 0 {
+				d.buffer = 4 << 20
+				if tt.oneWay > 0 {
 					d.delay = func(_, _ *machine) time.Duration { return tt.oneWay }
 				}
 				d.with = []podOption{servesWhoAmI}

@@ -226,7 +226,8 @@ func (d *deployment) grow(n int, opts ...podOption) []*pod {
 		})
 		time.Sleep(20 * time.Millisecond)
 	}
-	if wg.Wait(); d.t.Failed() {
+	wg.Wait()
+	if d.t.Failed() {
 		d.t.FailNow()
 	}
 	time.Sleep(15 * time.Second)

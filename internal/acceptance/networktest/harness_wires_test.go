@@ -249,7 +249,8 @@ func (c *conn) Write(b []byte) (int, error) {
 		if n > 0 {
 			s.moved.Broadcast()
 		}
-		if done += n; done == len(b) {
+		done += n
+		if done == len(b) {
 			return done, nil
 		}
 	}
@@ -307,7 +308,8 @@ func (c *conn) SetDeadline(t time.Time) error {
 	if c.deadline != nil {
 		c.deadline.Stop()
 	}
-	if c.late = false; !t.IsZero() {
+	c.late = false
+	if !t.IsZero() {
 		c.deadline = time.AfterFunc(time.Until(t), func() { c.in.mu.Lock(); c.late = true; c.in.moved.Broadcast(); c.in.mu.Unlock() })
 	}
 	return nil

@@ -192,7 +192,8 @@ func TestSpokesAsApplicationsSeeThem(t *testing.T) {
 		s.behindNAT(true)
 		declare, store := s.configure, new(storage.Memory)
 		s.configure = func(id int, c *gossip.Config) {
-			if declare(id, c); id == 2 {
+			declare(id, c)
+			if id == 2 {
 				c.Store = store
 			}
 		}
@@ -247,7 +248,8 @@ func TestSpokesAsApplicationsSeeThem(t *testing.T) {
 func TestSpokeAsSeed(t *testing.T) {
 	play(t, func(t *testing.T, s *site) {
 		s.configure = func(id int, c *gossip.Config) {
-			if c.DialOnly = id == 4; id == 5 {
+			c.DialOnly = id == 4
+			if id == 5 {
 				c.Resolvers = seeds(4)
 			}
 		}
@@ -265,7 +267,8 @@ func TestSpokesWithOneID(t *testing.T) {
 		all := s.grow(1, hubs+1)
 		second := s.grow(hubs+2, hubs+2)[0]
 		err := second.stop()
-		if t.Log(err); !errors.Is(err, gossip.ErrDuplicateNodeID) {
+		t.Log(err)
+		if !errors.Is(err, gossip.ErrDuplicateNodeID) {
 			t.Errorf("the second process stopped with %v, want ErrDuplicateNodeID", err)
 		}
 		must(t, errors.Join(living(all...), linkedTo(2, all[hubs])))

@@ -156,7 +156,8 @@ func TestJoinsSpareProtectedDeletions(t *testing.T) {
 					servers = append(servers, d.start(func(_ *pod, c *grapevine.Config) {
 						configure := c.Configure
 						c.Configure = func(cfg *gossip.Config) {
-							if configure(cfg); i < protectors {
+							configure(cfg)
+							if i < protectors {
 								cfg.ProtectDeletions = []string{"by-job:0"}
 							}
 						}

@@ -38,7 +38,8 @@ func (t proxiedTransport) Dial(ctx context.Context, to transport.Addr) (transpor
 	l := &proxiedLink{Link: inner, proxy: t.proxy}
 	l.timer = time.AfterFunc(t.proxy.timeout, func() {
 		t.proxy.cuts.Add(1)
-		if l.isCut.Store(true); !t.proxy.isSilent {
+		l.isCut.Store(true)
+		if !t.proxy.isSilent {
 			inner.Close()
 		}
 	})
@@ -197,7 +198,8 @@ func TestQuietLinksWithFailedMember(t *testing.T) {
 		}
 
 		c.Partition(size - 2)
-		if s.RunFor(10 * time.Second); len(c.App(0).Members()) != size-2 {
+		s.RunFor(10 * time.Second)
+		if len(c.App(0).Members()) != size-2 {
 			s.Errorf("ten seconds after a second failure, the members are %v", c.App(0).Members())
 		}
 
@@ -241,7 +243,8 @@ func TestShortStallLeavesIdleTrafficLow(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			seeds := 20
 			if os.Getenv("GRAPEVINE_FULL") == "" {
-				if seeds = 1; tt.times > 2 {
+				seeds = 1
+				if tt.times > 2 {
 					t.Skip("set GRAPEVINE_FULL=1 to simulate many faults")
 				}
 			}

@@ -52,7 +52,8 @@ func TestRollingUpdateToALimitBelowTheData(t *testing.T) {
 				must(t, old[0].fill("row:", 200, 10_000))
 				time.Sleep(5 * time.Second)
 				_, err := d.try(30*time.Second, waitReady, podLimits(tt.limits))
-				if wantNotReady(t, err, tt.setting); !errors.Is(err, tt.want) {
+				wantNotReady(t, err, tt.setting)
+				if !errors.Is(err, tt.want) {
 					t.Errorf("Start returns %v, want %v", err, tt.want)
 				}
 
@@ -96,7 +97,8 @@ func TestSurvivorThatDroppedEntriesNeedsBootstrap(t *testing.T) {
 					for key := range small.Infos("row:") {
 						must(t, small.Delete(t.Context(), key, &gossip.WriteOptions{NoWait: true}))
 					}
-					if time.Sleep(time.Minute); !isEarly {
+					time.Sleep(time.Minute)
+					if !isEarly {
 						wantNotReady(t, small.CheckReady(), "bootstrap one of its nodes")
 						must(t, small.Bootstrap())
 					}
@@ -199,7 +201,8 @@ func TestJoinWhenRefusedEntriesAreGone(t *testing.T) {
 		time.Sleep(5 * time.Second) // until the full pods have stopped forwarding the rows that they were handed
 		rows := d.rowsAnywhere()
 		fresh, err := d.try(30*time.Second, waitReady)
-		if must(t, err); fresh.count("row:") != rows {
+		must(t, err)
+		if fresh.count("row:") != rows {
 			t.Errorf("the pod is ready with %d of %d rows", fresh.count("row:"), rows)
 		}
 		must(t, d.shutDown(old[0]))
@@ -245,7 +248,8 @@ func TestJobWithALateSidecar(t *testing.T) {
 		job := d.start(lateSidecar(3*time.Second), waitReady)
 		must(t, job.Publish(t.Context(), "flush", []byte("all"), nil))
 		must(t, d.shutDown(job))
-		if time.Sleep(time.Second); got.get("all") != 1 {
+		time.Sleep(time.Second)
+		if got.get("all") != 1 {
 			t.Errorf("the subscriber got %v, want the job's event", got)
 		}
 	})
@@ -265,7 +269,8 @@ func TestIsolatedPodsAreNotReady(t *testing.T) {
 		fresh := d.grow(8)
 		time.Sleep(2 * time.Minute)
 		for _, p := range fresh {
-			if wantNotReady(t, p.CheckReady(), old[0].m.addr); !p.Status().CaughtUp {
+			wantNotReady(t, p.CheckReady(), old[0].m.addr)
+			if !p.Status().CaughtUp {
 				t.Error("the pod has not caught up with the other new pods")
 			}
 		}
@@ -303,7 +308,8 @@ func TestPartitionWhileCatchingUp(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second)
 		d.isolate(old...)
-		if time.Sleep(2 * time.Minute); ready.others() > 0 {
+		time.Sleep(2 * time.Minute)
+		if ready.others() > 0 {
 			t.Errorf("pods became ready with %v", &ready)
 		}
 	})
@@ -502,7 +508,8 @@ func TestBootstrappedPodLosesLinksWhileCatchingUp(t *testing.T) {
 				defer cancel()
 				d.wg.Go(func() { result <- start(ctx) })
 				node := <-nodes
-				if time.Sleep(2 * time.Second); isGone {
+				time.Sleep(2 * time.Second)
+				if isGone {
 					d.kill(old...)
 				} else {
 					d.isolate(old...)
@@ -511,7 +518,8 @@ func TestBootstrappedPodLosesLinksWhileCatchingUp(t *testing.T) {
 				wantNotReady(t, node.CheckReady(), "has lost the link")
 				d.isolate()
 				within(t, 40*time.Second, "ready", node.CheckReady)
-				if must(t, <-result); (p.count("row:") < 500) != isGone {
+				must(t, <-result)
+				if (p.count("row:") < 500) != isGone {
 					t.Errorf("the pod is ready with %d of 500 rows", p.count("row:"))
 				}
 			})
@@ -537,7 +545,8 @@ func TestSlowPodIsNotRefused(t *testing.T) {
 		if n := old.Stats().Refused.Misbehaved; n > 0 {
 			t.Errorf("the new pod is refused %d times as misbehaved", n)
 		}
-		if must(t, err); p.count("row:") != 200 {
+		must(t, err)
+		if p.count("row:") != 200 {
 			t.Errorf("the pod is ready with %d of 200 rows", p.count("row:"))
 		}
 	})
@@ -579,7 +588,8 @@ func TestUnreadyPodsDateNewsFromReceipt(t *testing.T) {
 			t.Fatal("the pod is ready without one of its seeds")
 		}
 		info, err := all[1].WaitFor(t.Context(), "k", func(gossip.Info) bool { return true })
-		if must(t, err); info.Known > time.Second {
+		must(t, err)
+		if info.Known > time.Second {
 			t.Errorf("Known = %v for an entry that has just arrived, want at most 1s", info.Known)
 		}
 	})

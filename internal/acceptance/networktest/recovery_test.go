@@ -137,13 +137,15 @@ func TestDualStackSeeds(t *testing.T) {
 			deploy(t, func(t *testing.T, d *deployment) {
 				var addrs []transport.Addr
 				for id := 1; id <= tt.with6; id++ {
-					if addrs = append(addrs, ipv6(id).WithServerName(tt.host)); id <= tt.withIPv4 {
+					addrs = append(addrs, ipv6(id).WithServerName(tt.host))
+					if id <= tt.withIPv4 {
 						addrs = append(addrs, address(id).WithServerName(tt.host))
 					}
 				}
 				id := 0
 				listens := func(p *pod, _ *grapevine.Config) {
-					if id++; tt.listensOnBoth {
+					id++
+					if tt.listensOnBoth {
 						p.ipv6 = ipv6(id).String()
 					}
 				}
@@ -165,7 +167,8 @@ func TestLimitJustBelowTheData(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			lower := []podOption{waitReady, podLimits(gossip.Limits{Bytes: old[0].Status().Bytes * 100 / percent})}
 			pods, err := d.startTogether(30*time.Second, lower, lower)
-			if wantNotReady(t, err, "Limits.Bytes"); !errors.Is(err, gossip.ErrLimit) || len(d.running()) != len(old) {
+			wantNotReady(t, err, "Limits.Bytes")
+			if !errors.Is(err, gossip.ErrLimit) || len(d.running()) != len(old) {
 				t.Errorf("at %d%% of the limit, %d of %d pods are ready: %v", percent, len(d.running())-len(old), len(pods), err)
 			}
 		})

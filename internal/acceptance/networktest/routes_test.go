@@ -117,7 +117,8 @@ func TestAllMembersCallEachOther(t *testing.T) {
 				nodetest.SkipIfShort(t, "performs hundreds of TLS handshakes")
 			}
 			deploy(t, func(t *testing.T, d *deployment) {
-				if d.with = []podOption{servesWhoAmI}; tt.hasCertificates {
+				d.with = []podOption{servesWhoAmI}
+				if tt.hasCertificates {
 					d.with = append(d.with, certificates(t))
 				}
 				hubs := d.grow(4)
@@ -250,7 +251,8 @@ func TestCallsRecoverWithGossip(t *testing.T) {
 				outcomes, stop := keepAsking(from, to, 0, time.Second)
 				time.Sleep(20 * time.Second)
 				// Gossip notices after two to three seconds, and a call connection by itself after ten.
-				if stop(); outcomes.others("ok") > 35 {
+				stop()
+				if outcomes.others("ok") > 35 {
 					t.Errorf("calls of %s to %s: %v", from.name, to.name, outcomes)
 				}
 			})
@@ -300,7 +302,8 @@ func TestRelayLosesPower(t *testing.T) {
 			time.Sleep(time.Second)
 			d.kill(hub)
 			time.Sleep(20 * time.Second)
-			if stop(); outcomes.others("ok") > 55 {
+			stop()
+			if outcomes.others("ok") > 55 {
 				t.Errorf("calls while %s lost power: %v", hub.name, outcomes)
 			}
 		}
@@ -350,7 +353,8 @@ func TestDeployOfRelaysFailsNoCall(t *testing.T) {
 				}
 			}
 			time.Sleep(3 * time.Second)
-			if stop(); outcomes.others("ok") > 0 || outcomes.get("ok") < 100 {
+			stop()
+			if outcomes.others("ok") > 0 || outcomes.get("ok") < 100 {
 				t.Errorf("with a load balancer: %v; calls: %v", isBalanced, outcomes)
 			}
 		})
@@ -379,7 +383,8 @@ func TestRelayForgetsVanishedPeers(t *testing.T) {
 					}
 				}
 			})
-			if time.Sleep(wait); wait == 0 {
+			time.Sleep(wait)
+			if wait == 0 {
 				began := time.Now()
 				if err := d.shutDown(hub); time.Since(began) > 5*time.Second || err != nil && !errors.Is(err, gossip.ErrTooFewPeers) {
 					t.Errorf("after %v, Shutdown returns %v", time.Since(began), err)
@@ -420,7 +425,8 @@ func TestCallsToADialOnlyPodDoNotDelayGossip(t *testing.T) {
 			within(t, 50*time.Millisecond, "the write arrives", func() error { _, err := leaf.GetInfo(key); return err })
 		}
 		cancel()
-		if wg.Wait(); stored.Load() < 30 {
+		wg.Wait()
+		if stored.Load() < 30 {
 			t.Errorf("only %d calls have succeeded, so the line was not full", stored.Load())
 		}
 	})
@@ -439,7 +445,8 @@ func TestLinkedPodsCallEachOtherAfterAFirewallRule(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			deploy(t, func(t *testing.T, d *deployment) {
-				if d.with = []podOption{servesWhoAmI}; tt.hasCertificates {
+				d.with = []podOption{servesWhoAmI}
+				if tt.hasCertificates {
 					d.with = append(d.with, certificates(t))
 				}
 				all := d.grow(2)

@@ -33,7 +33,8 @@ func TestLimitIsRaisedNodeByNode(t *testing.T) {
 			play(t, func(t *testing.T, s *site) {
 				raised := slices.Clone(tt.large)
 				s.configure = func(id int, c *gossip.Config) {
-					if c.Limits.Key, c.Limits.Value = 100, 10_000; slices.Contains(raised, id) {
+					c.Limits.Key, c.Limits.Value = 100, 10_000
+					if slices.Contains(raised, id) {
 						c.Limits.Key, c.Limits.Value = 400, 40_000
 					}
 				}
@@ -52,10 +53,13 @@ func TestLimitIsRaisedNodeByNode(t *testing.T) {
 				for _, p := range all {
 					if slices.Contains(tt.large, p.id) {
 						within(t, 30*time.Second, "a server with the higher limit has the entry", func() error { return have(tt.key, tt.value, p) })
-					} else if small = p; strings.Count(p.log.String(), "exceeds this node's size limits") != 1 {
-						t.Errorf("server %d did not warn exactly once:\n%s", p.id, p.log.String()[logged[p]:])
-					} else if log := p.log.String()[logged[p]:]; strings.Contains(log, `addr=""`) {
-						t.Errorf("server %d did not log the writer's address:\n%s", p.id, log)
+					} else {
+						small = p
+						if strings.Count(p.log.String(), "exceeds this node's size limits") != 1 {
+							t.Errorf("server %d did not warn exactly once:\n%s", p.id, p.log.String()[logged[p]:])
+						} else if log := p.log.String()[logged[p]:]; strings.Contains(log, `addr=""`) {
+							t.Errorf("server %d did not log the writer's address:\n%s", p.id, log)
+						}
 					}
 				}
 				time.Sleep(time.Minute)

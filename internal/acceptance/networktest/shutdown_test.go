@@ -178,7 +178,8 @@ func TestLastPodStopsLookingForDroppedEntries(t *testing.T) {
 		for key := range small.Infos("row:") {
 			must(t, small.Delete(t.Context(), key, &gossip.WriteOptions{NoWait: true}))
 		}
-		if time.Sleep(10 * time.Minute); small.Status().Incomplete {
+		time.Sleep(10 * time.Minute)
+		if small.Status().Incomplete {
 			t.Errorf("the pod is still incomplete with %d entries", small.Status().Infos)
 		}
 	})
@@ -377,7 +378,8 @@ func TestJoiningPodHasItsHandlers(t *testing.T) {
 		var queries census
 		stop := load(20*time.Millisecond, func(int) { queries.add(fmt.Sprint(work.Query(t.Context(), all[0], nil, nil).Wait())) })
 		handled := calls.For(d.start().Gossip).Stats().Handled
-		if stop(); queries.others("<nil>") > 0 || handled == 0 {
+		stop()
+		if queries.others("<nil>") > 0 || handled == 0 {
 			t.Errorf("the pod has handled %d queries during Start; the results are %v", handled, &queries)
 		}
 	})
@@ -433,7 +435,8 @@ func TestSuccessorTakesOverAnEphemeralKey(t *testing.T) {
 				all := d.grow(3)
 				old, ephemeral := all[2], &gossip.WriteOptions{Ephemeral: true}
 				must(t, old.Put(t.Context(), key, []byte("old"), ephemeral))
-				if time.Sleep(2 * time.Second); tt.before != nil {
+				time.Sleep(2 * time.Second)
+				if tt.before != nil {
 					must(t, tt.before(old))
 				}
 				time.Sleep(2 * time.Second)
@@ -441,7 +444,8 @@ func TestSuccessorTakesOverAnEphemeralKey(t *testing.T) {
 					t.Errorf("before the successor starts, the key is %q", v)
 				}
 				must(t, d.start().Put(t.Context(), key, []byte("new"), ephemeral))
-				if time.Sleep(100 * time.Millisecond); tt.after != nil {
+				time.Sleep(100 * time.Millisecond)
+				if tt.after != nil {
 					must(t, tt.after(old))
 					time.Sleep(100 * time.Millisecond)
 				}
@@ -450,7 +454,8 @@ func TestSuccessorTakesOverAnEphemeralKey(t *testing.T) {
 				time.Sleep(28 * time.Second)
 				must(t, d.shutDown(old))
 				time.Sleep(40 * time.Second)
-				if stop(); seen.others("new") > 0 {
+				stop()
+				if seen.others("new") > 0 {
 					t.Errorf("the values of the key were %v", &seen)
 				}
 			})
@@ -474,7 +479,8 @@ func TestStopWithoutLeaving(t *testing.T) {
 
 		must(t, p.Stop(t.Context()))
 		d.delete(p)
-		if time.Sleep(15 * time.Second); seen.get("left") > 0 || seen.get("failed") != 1 {
+		time.Sleep(15 * time.Second)
+		if seen.get("left") > 0 || seen.get("failed") != 1 {
 			t.Errorf("without a restart, the events are %v, want one failure", seen)
 		}
 	})

@@ -130,7 +130,8 @@ func TestBackfillKeepsHeartbeats(t *testing.T) {
 					return err
 				})
 				copies := float64(s.bytes()-before) / float64(tt.writers*10*batch*10_000) / 7
-				if t.Logf("%.2f copies for each server", copies); copies > 1.3 {
+				t.Logf("%.2f copies for each server", copies)
+				if copies > 1.3 {
 					t.Errorf("each server received %.2f copies, want at most 1.3", copies)
 				}
 				if lapses := stop(); len(lapses) > 0 {

@@ -42,7 +42,8 @@ func TestReportBeginsWithMentionedFile(t *testing.T) {
 		for i := range 30 {
 			r.run(fmt.Sprint("mkdir d", i))
 		}
-		if r.run("poweroff"); r.state() == "log=1" {
+		r.run("poweroff")
+		if r.state() == "log=1" {
 			s.Error("read log: too short")
 		}
 	})
@@ -56,7 +57,8 @@ func TestReportBeginsWithMentionedFile(t *testing.T) {
 func TestMsyncHintWithoutMachines(t *testing.T) {
 	report := gossiptest.Failure(t, 30, func(s *gossiptest.Sim) {
 		r := newDiskRig(s)
-		if r.run("write a 1; fsync a; fsync .; mmap a; store 2; msync; munmap; crash"); r.state() != "a=2" {
+		r.run("write a 1; fsync a; fsync .; mmap a; store 2; msync; munmap; crash")
+		if r.state() != "a=2" {
 			s.Error("data is missing")
 		}
 	})

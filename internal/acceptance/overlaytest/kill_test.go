@@ -148,7 +148,8 @@ func TestKillReleasesSharedObjects(t *testing.T) {
 		}
 		s.RunFor(0)
 		c.Crash(0)
-		if in <- 1; len(in) != 1 {
+		in <- 1
+		if len(in) != 1 {
 			s.Error("a dead goroutine received a value")
 		}
 		select {
@@ -261,10 +262,12 @@ func TestFaultsReachPackageTime(t *testing.T) {
 		})
 		s.Faults(fault.Fault{Kind: fault.Pause, At: time.Millisecond, For: 10 * time.Second, Nodes: []int{0}},
 			fault.Fault{Kind: fault.Clock, At: time.Millisecond, For: time.Minute, Nodes: []int{0}, Amount: 3600})
-		if s.RunFor(9 * time.Second); ticks.Load() != 1 {
+		s.RunFor(9 * time.Second)
+		if ticks.Load() != 1 {
 			s.Errorf("%d ticks during the pause, want 1", ticks.Load())
 		}
-		if s.RunFor(2 * time.Second); ticks.Load() != 2 {
+		s.RunFor(2 * time.Second)
+		if ticks.Load() != 2 {
 			s.Errorf("%d ticks after the pause, want 2", ticks.Load())
 		}
 		for i, read := range []func() time.Time{
@@ -333,7 +336,8 @@ func TestKillNodes(t *testing.T) {
 				}
 				for i := range 50 {
 					var err error
-					if s.RunFor(100 * time.Millisecond); direct {
+					s.RunFor(100 * time.Millisecond)
+					if direct {
 						_, err = write(c.App(i % 3))
 					} else {
 						_, err = c.Ask(i%3, write)

@@ -26,7 +26,8 @@ func (webServer) Run(ctx context.Context) error {
 	srv.Protocols.SetHTTP1(true)
 	srv.Protocols.SetUnencryptedHTTP2(true)
 	context.AfterFunc(ctx, func() { srv.Close() })
-	if err := srv.ListenAndServe(); ctx.Err() == nil {
+	err := srv.ListenAndServe()
+	if ctx.Err() == nil {
 		return err
 	}
 	return nil

@@ -59,7 +59,8 @@ func TestInterleaveFindsALockGap(t *testing.T) {
 				for range 4 {
 					s.Interleave(time.Second, func() { call(s, c, gap) })
 				}
-				if s.RunFor(2 * time.Second); c.App(0).owners != 1 {
+				s.RunFor(2 * time.Second)
+				if c.App(0).owners != 1 {
 					s.Errorf("the seat has %d owners", c.App(0).owners)
 				}
 			})
@@ -137,7 +138,8 @@ func TestDifferentRunsAreReported(t *testing.T) {
 				}
 				return nil, c.Close()
 			})
-			if s.RunFor(time.Second); tt.fails {
+			s.RunFor(time.Second)
+			if tt.fails {
 				s.Fail()
 			}
 		})

@@ -72,7 +72,8 @@ func TestVolumeComesBackEmpty(t *testing.T) {
 				return first.Get(ctx, key)
 			},
 			PutFunc: func(ctx context.Context, key string, value []byte) error {
-				if state.CompareAndSwap(works, away); state.Load() == away {
+				state.CompareAndSwap(works, away)
+				if state.Load() == away {
 					return gone
 				}
 				return second.Put(ctx, key, value)

@@ -177,7 +177,8 @@ func TestNodeJoinsOnlyOnceStoreWorks(t *testing.T) {
 		cfg := config(net, 2)
 		puts := 0
 		cfg.Store = &nodetest.BrokenStore{OnPut: func() error {
-			if puts++; puts < 4 {
+			puts++
+			if puts < 4 {
 				return errors.New("disk full")
 			}
 			return nil

@@ -58,7 +58,8 @@ func TestCollectedTombstonesArePersisted(t *testing.T) {
 				}
 				pass(tt.later)
 				for i := range tt.others {
-					if end(fmt.Sprint("kept:other:", i)); i%10_000 == 9999 {
+					end(fmt.Sprint("kept:other:", i))
+					if i%10_000 == 9999 {
 						synctest.Wait()
 					}
 				}

@@ -139,7 +139,8 @@ func TestDialOnlyNodeReturns(t *testing.T) {
 				leaves := f.countLeaves(4, "online:")
 				f.s.RunFor(2 * detection)
 				f.Heal()
-				if f.wantCount(3*detection, "online:", 0); leaves.Load() > 0 {
+				f.wantCount(3*detection, "online:", 0)
+				if leaves.Load() > 0 {
 					f.s.Errorf("%d users have appeared and left again", leaves.Load())
 				}
 			})
@@ -157,7 +158,8 @@ func TestDescriptorOvertakesWithdrawals(t *testing.T) {
 		leave()
 		leaves := f.countLeaves(1, "online:")
 		f.Heal()
-		if f.wantCount(time.Minute, "online:", 0); leaves.Load() > 0 {
+		f.wantCount(time.Minute, "online:", 0)
+		if leaves.Load() > 0 {
 			f.s.Errorf("%d users have appeared and left again", leaves.Load())
 		}
 	})

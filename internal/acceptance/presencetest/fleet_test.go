@@ -45,7 +45,8 @@ type option func(index int, cfg *grapevine.Config)
 // limits sets the limits of the given pods, or of all pods if none is given.
 func limits(l gossip.Limits, pods ...int) option {
 	return func(index int, cfg *grapevine.Config) {
-		if before := cfg.Configure; len(pods) == 0 || slices.Contains(pods, index) {
+		before := cfg.Configure
+		if len(pods) == 0 || slices.Contains(pods, index) {
 			cfg.Configure = func(c *gossip.Config) { before(c); c.Limits = l }
 		}
 	}

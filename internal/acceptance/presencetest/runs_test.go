@@ -172,7 +172,8 @@ func TestSecondProcessWithSameID(t *testing.T) {
 		if err := nodetest.New(t, cfg).Run(ctx); !errors.Is(err, gossip.ErrDuplicateNodeID) {
 			t.Fatalf("Run() of the second process = %v, want ErrDuplicateNodeID", err)
 		}
-		if nodetest.Pass(detection); b.Status().Incarnation == before {
+		nodetest.Pass(detection)
+		if b.Status().Incarnation == before {
 			t.Fatal("the node has not raised its incarnation")
 		}
 		nodetest.WantInfo(t, a, "user", "b")
@@ -192,7 +193,8 @@ func TestRestartAfterClockCorrection(t *testing.T) {
 		}
 		_, err := c.App(1).Announce(s.Context(), "online:a", nil) // before the node has joined
 		nodetest.Must(s, err)
-		if s.RunFor(detection); nodetest.CountInfos(c.App(0), "online:") != 1 {
+		s.RunFor(detection)
+		if nodetest.CountInfos(c.App(0), "online:") != 1 {
 			s.Error("the user of a healthy node is not listed")
 		}
 	})
@@ -213,10 +215,12 @@ func TestShutdownHandsOver(t *testing.T) {
 				leave := f.connect(1, "online:", 300)
 				own, other := f.countLeaves(0, "online:"), f.countLeaves(2, "online:")
 				began := f.s.Now()
-				if stop(f, leave); f.s.Now()-began > time.Second {
+				stop(f, leave)
+				if f.s.Now()-began > time.Second {
 					f.s.Errorf("stopping took %v, although all keys were taken over", f.s.Now()-began)
 				}
-				if f.wantCount(detection, "online:", 300, 0, 2); own.Load()+other.Load() > 0 {
+				f.wantCount(detection, "online:", 300, 0, 2)
+				if own.Load()+other.Load() > 0 {
 					f.s.Errorf("the pods saw %d and %d users leave", own.Load(), other.Load())
 				}
 			})
@@ -234,7 +238,8 @@ func TestConcurrentTabs(t *testing.T) {
 		f.s.RunFor(detection)
 		leaves := f.countLeaves(2, "online:")
 		leave()
-		if f.wantCount(detection, "online:", 10); leaves.Load() > 0 {
+		f.wantCount(detection, "online:", 10)
+		if leaves.Load() > 0 {
 			f.s.Errorf("a watcher saw %d users leave", leaves.Load())
 		}
 	})
@@ -301,7 +306,8 @@ func TestHandoverThatNobodyTakes(t *testing.T) {
 				withdraw()
 			}()
 			began := f.s.Now()
-			if f.must(f.App(1).Shutdown(f.within(timeout))); f.s.Now()-began > 2500*time.Millisecond {
+			f.must(f.App(1).Shutdown(f.within(timeout)))
+			if f.s.Now()-began > 2500*time.Millisecond {
 				f.s.Errorf("Shutdown took %v", f.s.Now()-began)
 			}
 			f.wantCount(time.Second, "online:", 0, 0)

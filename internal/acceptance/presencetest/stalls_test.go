@@ -84,7 +84,8 @@ func TestUsersVanishInBatches(t *testing.T) {
 				}
 				clk.sample.Store(&sample)
 				end(o)
-				if nodetest.Pass(2 * detection); expired.Load() < users || largest.Load() > most {
+				nodetest.Pass(2 * detection)
+				if expired.Load() < users || largest.Load() > most {
 					t.Errorf("%d entries have expired, up to %d in one step, want %d and at most %d", expired.Load(), largest.Load(), users, most)
 				}
 			})

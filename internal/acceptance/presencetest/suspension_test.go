@@ -25,7 +25,8 @@ type sleeper struct {
 // of makes c the clock of the given pod.
 func (c *sleeper) of(pod int) option {
 	return func(index int, cfg *grapevine.Config) {
-		if before := cfg.Configure; index == pod {
+		before := cfg.Configure
+		if index == pod {
 			cfg.Configure = func(g *gossip.Config) {
 				before(g)
 				c.Clock = g.Clock

@@ -122,7 +122,8 @@ func TestBoundaries(t *testing.T) {
 			short, long := 0, 0
 			for total := 0; total < 2000; {
 				n, err := b.Read(make([]byte, 100))
-				if total += n; err != nil {
+				total += n
+				if err != nil {
 					s.Fatal(err)
 				} else if n < 10 {
 					short++

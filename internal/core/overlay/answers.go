@@ -38,7 +38,8 @@ func (o *Overlay) Failed(d *Dial) {
 	onlyFailures := h.backoffUntil <= o.now || h.backoffUntil == h.failedUntil
 	o.backOff(&h.backoffUntil, o.cfg.Resolve, longest, h.fails)
 	if onlyFailures {
-		if h.failedUntil = h.backoffUntil; d.At < h.aliveAt { // the dial is older than the news of a live member
+		h.failedUntil = h.backoffUntil
+		if d.At < h.aliveAt { // the dial is older than the news of a live member
 			h.failedUntil, h.backoffUntil = o.now, o.now
 		}
 	}
@@ -57,7 +58,8 @@ func (o *Overlay) endFailureBackoff(addr wire.Addr) {
 	if h == nil {
 		return
 	}
-	if h.aliveAt = o.now; h.backoffUntil == h.failedUntil {
+	h.aliveAt = o.now
+	if h.backoffUntil == h.failedUntil {
 		h.failedUntil = min(h.failedUntil, o.now)
 		h.backoffUntil = h.failedUntil
 	}

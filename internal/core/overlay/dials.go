@@ -89,7 +89,8 @@ func (o *Overlay) Cut(p *Peer) {
 	hasLasted := o.now-p.UpAt >= o.cfg.Ping
 	for _, addr := range slices.Compact([]wire.Addr{p.To, p.DialAddr()}) {
 		h := o.historyOf(addr)
-		if h.shortLinks++; hasLasted {
+		h.shortLinks++
+		if hasLasted {
 			h.shortLinks = 0
 			continue
 		}
@@ -104,7 +105,8 @@ func (o *Overlay) Cut(p *Peer) {
 func (o *Overlay) Stalled(p *Peer) {
 	for _, addr := range o.addressesOf(p) {
 		h := o.historyOf(addr)
-		if h.stalls++; h.stalls > 1 {
+		h.stalls++
+		if h.stalls > 1 {
 			o.backOff(&h.stalledUntil, o.cfg.Resolve, maxStallBackoff, h.stalls-2)
 		}
 	}

@@ -138,7 +138,8 @@ func (o *Overlay) farLinks() (n int, farthest *Peer) {
 		if !p.Up || !o.IsFar(p) && !(o.linksWithinZone() && o.isOtherZone(p)) {
 			continue
 		}
-		if n++; p.Reason != wire.Ring && !p.IsLeaf && (farthest == nil || p.Latency > farthest.Latency) {
+		n++
+		if p.Reason != wire.Ring && !p.IsLeaf && (farthest == nil || p.Latency > farthest.Latency) {
 			farthest = p
 		}
 	}

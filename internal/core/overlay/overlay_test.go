@@ -228,7 +228,8 @@ func TestSurplusLinksAreEvictable(t *testing.T) {
 		old = append(old, n.link(id, wire.Chord, false))
 	}
 	for _, why := range []string{"the links are new", "a member has just come"} {
-		if n.run(4 * time.Second); n.spare != nil {
+		n.run(4 * time.Second)
+		if n.spare != nil {
 			t.Errorf("%s, and %d links are evictable, want 0", why, len(n.spare))
 		}
 		n.SetMember(overlay.Member{Node: 13, Addr: addr(13), Incarnation: 1})
@@ -319,13 +320,15 @@ func TestUnreachableSuccessorIsRarelyInDoubt(t *testing.T) {
 		n.SetSuspected(ring[0], true, false)
 	}
 	refute()
-	if n.at(n.now + time.Hour); n.IsInDoubt(ring[0]) {
+	n.at(n.now + time.Hour)
+	if n.IsInDoubt(ring[0]) {
 		t.Error("the successor is in doubt although no member has failed")
 	}
 	doubts := 0
 	for _, id := range ring[2:] {
 		n.SetSuspected(id, true, true)
-		if n.at(n.now + 10*time.Second); n.IsInDoubt(ring[0]) {
+		n.at(n.now + 10*time.Second)
+		if n.IsInDoubt(ring[0]) {
 			doubts++
 			refute()
 			n.at(n.now + time.Second)

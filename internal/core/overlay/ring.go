@@ -86,8 +86,10 @@ func (r *ring) from(i int) iter.Seq[*member] {
 			if !yield(p.members[i-before]) {
 				return
 			}
-			if i++; i-before == len(p.members) {
-				if k, before = k+1, i; k == len(r.parts) {
+			i++
+			if i-before == len(p.members) {
+				k, before = k+1, i
+				if k == len(r.parts) {
 					k, before, i = 0, 0, 0
 				}
 			}

@@ -70,7 +70,8 @@ func (o *Overlay) Resolved(addrs []wire.Addr) (noSeeds bool) {
 		}
 		is[a] = true
 		o.seeds = append(o.seeds, a)
-		if h := o.historyOf(a); !was[a] {
+		h := o.historyOf(a)
+		if !was[a] {
 			h.isSeed, h.probedAt, h.probes = true, 0, 0
 		}
 	}

@@ -85,7 +85,8 @@ func (o *Overlay) inDoubt() iter.Seq[*member] {
 			if isAlive && !o.mayHaveLostPeers(m, aliveAt) || !yield(m) {
 				return
 			}
-			if room--; room == 0 {
+			room--
+			if room == 0 {
 				return
 			}
 		}

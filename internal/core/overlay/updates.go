@@ -38,7 +38,8 @@ func (o *Overlay) SetMember(x Member) {
 		}
 		o.setLost(m, x.IsLost)
 		m = o.members.member(x.Node)
-		if x.IsSuspected = m.IsSuspected; m.Member != x {
+		x.IsSuspected = m.IsSuspected
+		if m.Member != x {
 			m = o.members.edit(m)
 			o.recheckSeeds(m)
 			x.IsSuspected = x.IsLost
@@ -104,7 +105,8 @@ func (o *Overlay) setLost(m *member, isLost bool) {
 	m = o.members.edit(m)
 	m.lostChangedAt = o.now
 	o.ringVersion++
-	if m.IsLost = isLost; isLost {
+	m.IsLost = isLost
+	if isLost {
 		o.lost++
 		o.recheckSeeds(m)
 	} else {
@@ -175,7 +177,8 @@ func (o *Overlay) PlaceOnRing() (successor *Peer, index, size int) {
 		if !m.CanBeQuiet {
 			return nil, 0, 0
 		}
-		if first, last, size = cmp.Or(first, m), m, size+1; m.pos < own {
+		first, last, size = cmp.Or(first, m), m, size+1
+		if m.pos < own {
 			index++
 		}
 	}

@@ -111,7 +111,8 @@ func (o *Overlay) rings() []func(*member) bool {
 	if o.zone == "" || o.cfg.MaxPeers < 3 {
 		return rings
 	}
-	if rings = append(rings, o.isMate); o.scale.multiZone {
+	rings = append(rings, o.isMate)
+	if o.scale.multiZone {
 		rings = append(rings, o.isInRegion)
 	}
 	return rings

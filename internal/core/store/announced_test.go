@@ -42,7 +42,8 @@ func TestLastWithdrawalOfOriginIsSpared(t *testing.T) {
 	if !n.Counts(o.Index) || o.LostEnd() != 1 || n.Deletions() != 2 {
 		t.Errorf("the origin is active: %t, with LostEnd %d and %d tombstones in all, want true, 1 and 2", n.Counts(o.Index), o.LostEnd(), n.Deletions())
 	}
-	if n.expire(2 * store.AnnouncedTTL); n.Len() != 0 {
+	n.expire(2 * store.AnnouncedTTL)
+	if n.Len() != 0 {
 		t.Errorf("%d records remain after their deadlines, want 0", n.Len())
 	}
 }

@@ -46,10 +46,12 @@ func TestExpiredRecordRejectsOlderWrites(t *testing.T) {
 				t.Errorf("an older write causes a change of kind %d, and the record has state %d; want %d and %d",
 					change.Kind, change.Record.State, store.Unchanged, wire.Expired)
 			}
-			if n.Expire(tt.forgets - 1); n.Record("k") == nil {
+			n.Expire(tt.forgets - 1)
+			if n.Record("k") == nil {
 				t.Errorf("the key was garbage-collected before %d", tt.forgets)
 			}
-			if n.Expire(tt.forgets); n.Record("k") != nil {
+			n.Expire(tt.forgets)
+			if n.Record("k") != nil {
 				t.Errorf("at %d the key has not been garbage-collected", tt.forgets)
 			}
 		})

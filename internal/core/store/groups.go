@@ -48,7 +48,8 @@ func (g *group) isRoot() bool { return g.pattern == pattern{} }
 // ProtectDeletions makes the store evict the lasting deletions of keys with the given prefixes last. In a prefix, "*" stands
 // for any text. ProtectDeletions must be called before the store is used, and retains the slice.
 func (s *Store) ProtectDeletions(prefixes []string) {
-	if d := &s.deadlines; len(prefixes) > 0 {
+	d := &s.deadlines
+	if len(prefixes) > 0 {
 		d.protected = prefixes
 		d.insert(0, &group{isProtected: true})
 	}

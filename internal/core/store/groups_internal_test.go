@@ -97,13 +97,15 @@ func evictAtRandom(t *testing.T, seed uint64) {
 		key := randomKeys(rng)
 		for range 20 {
 			for range 100 {
-				if write(key(), wire.Tombstone); rng.IntN(8) == 0 {
+				write(key(), wire.Tombstone)
+				if rng.IntN(8) == 0 {
 					write(key(), wire.Live)
 				}
 				step()
 			}
 			for work := int64(0); s.IsBehind(); work += allowance {
-				if step(); work > 200*budget {
+				step()
+				if work > 200*budget {
 					t.Fatalf("the store is still behind after %d units of work, with %d deletions", work, s.Deletions())
 				}
 			}

@@ -112,7 +112,8 @@ func (p *pattern) prefix(example *words) string {
 func (p *pattern) refine(sample []words, enough int) (_ pattern, example *words, n int) {
 	counts, best := map[pattern]int{}, *p
 	count := func(x pattern) {
-		if counts[x]++; counts[x] > n {
+		counts[x]++
+		if counts[x] > n {
 			best, n = x, counts[x]
 		}
 	}

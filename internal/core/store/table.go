@@ -27,7 +27,8 @@ func (t *table) home(hash uint32) int { return int(uint64(hash) * uint64(len(t.h
 
 // next returns the slot after slot i.
 func (t *table) next(i int) int {
-	if i++; i == len(t.hashes) {
+	i++
+	if i == len(t.hashes) {
 		return 0
 	}
 	return i
@@ -56,7 +57,8 @@ func (t *table) find(hash uint32, name string) int {
 
 // add inserts k. The table must not already contain a key with the same name.
 func (t *table) add(k *Key) {
-	if t.n++; 100*int64(t.n) > maxLoad*int64(len(t.hashes)) {
+	t.n++
+	if 100*int64(t.n) > maxLoad*int64(len(t.hashes)) {
 		t.resize()
 	}
 	t.place(hashName(k.Name()), k)
@@ -99,7 +101,8 @@ func (t *table) remove(k *Key) {
 		}
 	}
 	t.hashes[free], t.keys[free] = 0, nil
-	if t.n--; len(t.hashes) > minSlots && 100*int64(t.n) < minLoad*int64(len(t.hashes)) {
+	t.n--
+	if len(t.hashes) > minSlots && 100*int64(t.n) < minLoad*int64(len(t.hashes)) {
 		t.resize()
 	}
 }

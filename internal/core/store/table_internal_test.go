@@ -50,11 +50,13 @@ func TestTableKeepsKeysWithSameHash(t *testing.T) {
 	}
 	var keys table
 	keys.add(a)
-	if keys.remove(b); keys.get(b.Name()) != nil || keys.get(a.Name()) != a {
+	keys.remove(b)
+	if keys.get(b.Name()) != nil || keys.get(a.Name()) != a {
 		t.Error("the table takes one key for the other")
 	}
 	keys.add(b)
-	if keys.remove(a); keys.get(b.Name()) != b || keys.get(a.Name()) != nil {
+	keys.remove(a)
+	if keys.get(b.Name()) != b || keys.get(a.Name()) != nil {
 		t.Error("removing the first key did not leave just the second")
 	}
 }

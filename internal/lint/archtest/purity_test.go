@@ -58,7 +58,8 @@ func TestPurity(t *testing.T) {
 					return false
 				}
 				if what, excuse := impurity(info, n); what != "" {
-					if at := fset.Position(n.Pos()); excuse == "" {
+					at := fset.Position(n.Pos())
+					if excuse == "" {
 						t.Errorf("%s: %s in a pure package", at, what)
 					} else if !strings.Contains(comments[at.Line], excuse+": ") {
 						t.Errorf("%s: %s needs a comment \"// %s: REASON\"", at, what, excuse)

@@ -124,7 +124,8 @@ type filler struct {
 // pick returns 0 for the usual content of a part, or the number of one of its n alternatives.
 func (f *filler) pick(n int) int {
 	i := f.choice - f.count
-	if f.count += n; i < 1 || i > n {
+	f.count += n
+	if i < 1 || i > n {
 		return 0
 	}
 	f.changed = append([]string{"value"}, f.path...)

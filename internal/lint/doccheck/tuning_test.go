@@ -42,7 +42,8 @@ func TestTuningCitations(t *testing.T) {
 	})
 	cited := 0
 	each("tuning.go", `\b([A-Z]\d+|(?:Test|Benchmark)[A-Z]\w+|[a-z]+_\d+)\b`, func(file, name string) {
-		if cited++; !exists[name] {
+		cited++
+		if !exists[name] {
 			t.Errorf("%s cites %s, which does not exist", file, name)
 		}
 	})

@@ -37,7 +37,8 @@ func (s *Publisher) latestWall() int64 {
 // withdrawals all the time, and must not add more traffic each time.
 func (s *Publisher) NoteMissed() {
 	now := s.cfg.Jobs.Now().Mono
-	if s.missedAt = now; s.recoverAt > now || len(s.byKey) == 0 {
+	s.missedAt = now
+	if s.recoverAt > now || len(s.byKey) == 0 {
 		return
 	}
 	if s.recoverAt != 0 {
@@ -58,7 +59,8 @@ func (s *Publisher) NoteDropped(key string, writer uint64, isAlive bool) {
 		return
 	}
 	x := k.contested()
-	if x.seen = max(x.seen, s.latestWall()); !isAlive {
+	x.seen = max(x.seen, s.latestWall())
+	if !isAlive {
 		s.publishAfter(k, core.RefutePings*s.cfg.Ping)
 	} else if x.droppedFrom != writer {
 		if s.dropped == nil {

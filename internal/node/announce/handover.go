@@ -34,7 +34,8 @@ func (s *Publisher) release(k *announcedKey) {
 
 // noteHandedOver is called when a handover has ended, whether or not another node has taken over the key.
 func (s *Publisher) noteHandedOver() {
-	if s.handovers--; s.handovers == 0 {
+	s.handovers--
+	if s.handovers == 0 {
 		s.stopWaiting()
 	}
 }
@@ -73,7 +74,8 @@ func (s *Publisher) releaseAll(keys []*announcedKey) {
 		s.release(k)
 	}
 	if n == len(keys) {
-		if s.noteHandedOver(); s.handovers > 0 {
+		s.noteHandedOver()
+		if s.handovers > 0 {
 			s.cfg.Jobs.After(handoverTime, s.stopWaiting) // do not wait for the handovers that begin from now on
 		}
 		return

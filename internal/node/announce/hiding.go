@@ -123,7 +123,8 @@ func (h *Hider) Note(c core.Change) (seen core.Change, unhidden *core.Record) {
 	old := h.cfg.Hidden.Find(rec.Key())
 	switch {
 	case IsAnnounced(rec) && h.track(rec):
-		if h.cfg.Hidden.replace(old, rec); old != nil || c.Kind == core.Added {
+		h.cfg.Hidden.replace(old, rec)
+		if old != nil || c.Kind == core.Added {
 			return core.Change{}, nil
 		}
 		return core.Change{Kind: core.Expired, Record: rec.AsExpired()}, nil
@@ -220,7 +221,8 @@ func (h *Hider) Forget(id uint64) {
 		if a.node != id {
 			continue
 		}
-		if a.forgetAt = now; a.state == runAlive {
+		a.forgetAt = now
+		if a.state == runAlive {
 			a.forgetAt += core.RefutePings * int64(h.cfg.Ping)
 		}
 	}
@@ -273,7 +275,8 @@ func (h *Hider) Check(now core.Now) {
 			continue
 		}
 		state, until := h.stateOf(a, now)
-		if next = min(next, until); state != a.state {
+		next = min(next, until)
+		if state != a.state {
 			a.state, changed = state, append(changed, a)
 		}
 	}
@@ -283,7 +286,8 @@ func (h *Hider) Check(now core.Now) {
 	for _, a := range changed {
 		h.queueSweep(a, 0)
 	}
-	if h.timer.Stop(); next != math.MaxInt64 {
+	h.timer.Stop()
+	if next != math.MaxInt64 {
 		h.timer = h.cfg.Jobs.After(time.Duration(next-now.Mono), func() {
 			h.MembersChanged()
 			h.Check(h.cfg.Jobs.Now())
@@ -332,7 +336,8 @@ func (h *Hider) sweepBatch() {
 	a := h.unswept[0]
 	changes, freed, isDone := h.nextBatch(a)
 	h.unswept[0] = nil
-	if h.unswept, a.isUnswept = h.unswept[1:], !isDone; !isDone {
+	h.unswept, a.isUnswept = h.unswept[1:], !isDone
+	if !isDone {
 		h.unswept = append(h.unswept, a)
 	}
 	h.cfg.Show(changes, h.cfg.Jobs.Now())
@@ -350,7 +355,8 @@ func (h *Hider) sweepBatch() {
 func (h *Hider) nextBatch(a *announcer) (changes []core.Change, freed []*core.Record, isDone bool) {
 	examined := 0
 	for seq, rec := range h.cfg.Core().WritesOf(a.node, a.incarnation, a.swept) {
-		if examined++; examined > sweepWrites {
+		examined++
+		if examined > sweepWrites {
 			return changes, freed, false
 		}
 		a.swept = seq

@@ -101,7 +101,8 @@ func (q *keyQueue) remove(k *announcedKey) {
 
 // moveToBack makes k the last key of q, whether or not it is in q.
 func (q *keyQueue) moveToBack(k *announcedKey) {
-	if q.remove(k); q.last == nil {
+	q.remove(k)
+	if q.last == nil {
 		q.first = k
 	} else {
 		q.last.next = k
@@ -274,7 +275,8 @@ func (s *Publisher) End(key string) {
 	if !s.Has(key) {
 		return
 	}
-	if s.forget(key); s.isPublished(key) {
+	s.forget(key)
+	if s.isPublished(key) {
 		s.cfg.Write(newWithdrawal(s.cfg.Records.Get(key)), false)
 	}
 }
@@ -321,7 +323,8 @@ func (s *Publisher) publish(k *announcedKey) {
 	if a == nil {
 		return // the timer fired just before it was stopped
 	}
-	if s.scheduleRefresh(k); s.outranks(s.cfg.Records.Get(a.Key()), a) {
+	s.scheduleRefresh(k)
+	if s.outranks(s.cfg.Records.Get(a.Key()), a) {
 		return
 	}
 	c, isQuiet := &core.Command{Op: core.OpAdd, Key: a.Key(), Value: a.text.Load().Value(), TTL: int64(TTL)}, false
@@ -353,7 +356,8 @@ func (s *Publisher) NoteChange(rec *core.Record) {
 		return
 	}
 	x := k.contested()
-	if x.seen = max(x.seen, rec.Stamp().Wall); s.outranks(rec, k.latest) {
+	x.seen = max(x.seen, rec.Stamp().Wall)
+	if s.outranks(rec, k.latest) {
 		return
 	}
 	at := x.restoreAt

@@ -153,10 +153,12 @@ func (p *Port) reach(ctx context.Context, to uint64, route wire.Route) (*answer,
 		case <-next.Done():
 			stop()
 		case r := <-results:
-			if stop(); r.err == nil {
+			stop()
+			if r.err == nil {
 				return r.answer, nil
 			}
-			if failed++; r.path == 0 {
+			failed++
+			if r.path == 0 {
 				err = r.err
 			}
 		}
@@ -282,11 +284,13 @@ func (p *Port) dial(ctx context.Context, addr transport.Addr, to uint64, route w
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
 		case isBalanced && (errors.Is(err, errOtherNode) || errors.Is(err, errNoRoute)):
-			if missed++; missed == balancerAttempts {
+			missed++
+			if missed == balancerAttempts {
 				return nil, err
 			}
 		case errors.Is(err, p.cfg.Errors.NoHello) && !errors.Is(err, transport.ErrUnauthorized):
-			if closed++; closed == callDialAttempts {
+			closed++
+			if closed == callDialAttempts {
 				return nil, err
 			}
 			p.backOff(ctx, to, closed-1)

@@ -90,7 +90,8 @@ func (p *Port) introduce(self uint64, k *callLink, g *greeting, isResponse bool)
 	if why == 0 {
 		remote.SetMember(k.Link, g.nodeID, g.Name)
 	}
-	if relay := g; why == 0 && g.relayed != nil {
+	relay := g
+	if why == 0 && g.relayed != nil {
 		g = g.relayed
 		k.relayIncarnation.Store(max(relay.Incarnation, p.cfg.Members.Incarnation(relay.nodeID)))
 		if p.cfg.AllowsPlaintext && len(relay.names) == 0 {

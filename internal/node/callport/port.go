@@ -82,7 +82,8 @@ func (p *Port) Drain() <-chan struct{} {
 // Stop refuses new connections, aborts the node's own calls and cancels its handlers.
 func (p *Port) Stop() {
 	p.mu.Lock()
-	if p.idle = make(chan struct{}); p.admitted == 0 {
+	p.idle = make(chan struct{})
+	if p.admitted == 0 {
 		p.cfg.Extensions.Close()
 		close(p.idle)
 	}
@@ -131,7 +132,8 @@ func (p *Port) admit() wire.Refusal {
 func (p *Port) release() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.admitted--; p.admitted == 0 && p.idle != nil {
+	p.admitted--
+	if p.admitted == 0 && p.idle != nil {
 		close(p.idle)
 	}
 }

@@ -68,7 +68,8 @@ func (r *relays) add() wire.Refusal {
 func (r *relays) remove() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.count--; r.count == 0 && isClosed(r.retiring) {
+	r.count--
+	if r.count == 0 && isClosed(r.retiring) {
 		close(r.retired)
 	}
 }
@@ -116,7 +117,8 @@ func (p *Port) relay(in *callLink, g *greeting) wire.Refusal {
 	ctx, cancel := p.cfg.Clock.WithTimeout(p.ctx, p.cfg.DialTimeout)
 	defer cancel()
 	a, err := p.reach(ctx, to, route)
-	if cancel(); err != nil {
+	cancel()
+	if err != nil {
 		p.cfg.Report(nodelog.Event{Level: slog.LevelDebug, Text: "cannot relay a call connection", Err: err,
 			Peer: nodelog.Peer{NodeID: to, Name: p.cfg.Members.Name(to)}})
 		return wire.NoRoute
@@ -251,7 +253,8 @@ func (l *lane) collect(ctx context.Context, batches chan [][]byte) error {
 		}
 		cost := 1 + len(frame) // empty frames must fill a batch too
 		var batch [][]byte
-		if size += cost; size <= maxRelayBatch {
+		size += cost
+		if size <= maxRelayBatch {
 			select {
 			case batch = <-batches:
 			default:

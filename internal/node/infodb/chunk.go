@@ -85,7 +85,8 @@ func newChunkMerger(tombstoneTTL, ping int64) *chunkMerger {
 func (cm *chunkMerger) records(now core.Now, runTime int64) []*core.Record {
 	kept := cm.infos[:0]
 	for i, rec := range cm.infos {
-		if from := cm.from[i]; rec.State != wire.Live {
+		from := cm.from[i]
+		if rec.State != wire.Live {
 			if from.seq == 0 && !cm.legacy.age(rec, from, now) {
 				continue
 			}
@@ -174,7 +175,8 @@ func (cm *chunkMerger) add(rec *core.Record, from *chunkTimes) {
 func appendChunk(b []byte, now core.Now, meta chunkMeta, recs []*core.Record) (chunk []byte, n int) {
 	size := len(chunkHeader) + 20 + 48 // upper bound for the header, including the wall time and the chunkMeta
 	for ; n < len(recs); n++ {
-		if size += recs[n].Size(); n > 0 && size > ChunkSize {
+		size += recs[n].Size()
+		if n > 0 && size > ChunkSize {
 			break
 		}
 	}

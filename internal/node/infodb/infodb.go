@@ -328,7 +328,8 @@ func (db *DB) Read(ctx context.Context, now core.Now) (found Contents) {
 			failed(err)
 			continue
 		}
-		if c.add(len(value)); newest.isLegacy {
+		c.add(len(value))
+		if newest.isLegacy {
 			found.HasLegacy = true
 			c.endTail()
 		}
@@ -485,7 +486,8 @@ func (db *DB) mergeTail(ctx context.Context, now core.Now, c *chunks) error {
 	}
 	c.size += len(value) - size
 	// Keep the merged chunk in the tail only if it is small. A large one would soon have to be rewritten again.
-	if c.endTail(); len(value) <= tailSize/2 {
+	c.endTail()
+	if len(value) <= tailSize/2 {
 		c.tail, c.bytes = first, len(value)
 	}
 	return nil

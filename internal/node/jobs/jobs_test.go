@@ -34,7 +34,8 @@ func TestTimersStopInAnyOrder(t *testing.T) {
 			}
 		}
 		last := r.After(time.Second, func() {})
-		if r.StopTimers(); last.Stop() || len(r.timers) != 0 {
+		r.StopTimers()
+		if last.Stop() || len(r.timers) != 0 {
 			t.Error("a timer is pending after StopTimers")
 		}
 	})

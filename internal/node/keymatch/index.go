@@ -79,7 +79,8 @@ func (x *Index[T]) Add(p *Pattern, v T) {
 func (x *Index[T]) Remove(p *Pattern, v T) {
 	e := patternOf[T]{p, v}
 	t, text := x.tableOf(p)
-	if t.remove(text, e); t == &x.byPart {
+	t.remove(text, e)
+	if t == &x.byPart {
 		x.others = x.othersAt.remove(x.others, e)
 	}
 }
@@ -118,8 +119,11 @@ func (t *table[T]) add(text string, e patternOf[T]) {
 func (t *table[T]) remove(text string, e patternOf[T]) {
 	if list := t.at.remove(t.byText[text], e); len(list) > 0 {
 		t.byText[text] = list
-	} else if shrink.Delete(&t.byText, &t.peak, text); len(t.byText) == 0 {
-		t.lengths = nil
+	} else {
+		shrink.Delete(&t.byText, &t.peak, text)
+		if len(t.byText) == 0 {
+			t.lengths = nil
+		}
 	}
 }
 

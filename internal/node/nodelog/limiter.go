@@ -83,7 +83,8 @@ func (m *limiter) allow(now int64, e *Event, isLimit func(error) bool) bool {
 		return true
 	}
 	x := (*m)[i]
-	if x.count++; x.count <= logBurst {
+	x.count++
+	if x.count <= logBurst {
 		return true
 	}
 	x.omitted++

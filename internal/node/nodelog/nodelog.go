@@ -268,7 +268,8 @@ func (l *Log) QueueLast(e Event) {
 	for _, suppressed := range l.limiter.expire(l.cfg.Jobs.Now().Mono, true) {
 		l.Queue(suppressed)
 	}
-	if e.self = l.cfg.Self(); l.HasLogger() {
+	e.self = l.cfg.Self()
+	if l.HasLogger() {
 		l.logger.queue = append(l.logger.queue, func() { e.log(l.cfg.Logger) })
 	}
 }

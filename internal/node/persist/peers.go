@@ -124,7 +124,8 @@ func (p *Peers) Check(alone bool) {
 	if alone == p.current.alone {
 		return
 	}
-	if p.current.alone = alone; !p.linkedOnce && !p.lastRun.alone {
+	p.current.alone = alone
+	if !p.linkedOnce && !p.lastRun.alone {
 		p.current.addrs = p.lastRun.addrs // the node has waited for them in vain
 	}
 	if len(p.current.addrs) > 0 {

@@ -340,7 +340,8 @@ func BenchmarkManyPrefixes(b *testing.B) {
 		run("read after a write of another kind", func(i int) { write(other[i%len(other)]); read(i) })
 		for kind, recs := range [][]*core.Record{own[:], other[:]} {
 			run([]string{"write", "write of another kind"}[kind], func(i int) {
-				if write(recs[i%len(recs)]); i%256 == 0 { // Without reads, the span would be discarded.
+				write(recs[i%len(recs)])
+				if i%256 == 0 { // Without reads, the span would be discarded.
 					read(i)
 				}
 			})

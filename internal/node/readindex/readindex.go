@@ -85,7 +85,8 @@ func (t *table) home(hash uint32) int { return int(uint64(hash) * uint64(len(t.r
 
 // next returns the slot after slot i.
 func (t *table) next(i int) int {
-	if i++; i == len(t.recs) {
+	i++
+	if i == len(t.recs) {
 		return 0
 	}
 	return i
@@ -160,7 +161,8 @@ func (x *Index) Remove(key string) {
 		return
 	}
 	t.recs[i].Store(removedSlot)
-	if s.live--; len(t.recs) > minSlots && 100*s.live < minLoad*len(t.recs) {
+	s.live--
+	if len(t.recs) > minSlots && 100*s.live < minLoad*len(t.recs) {
 		s.rebuild()
 	}
 	x.order.note(key, x.live.Add(-1))

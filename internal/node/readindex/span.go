@@ -114,7 +114,8 @@ func (s *span) advance(x *Index, share int) {
 	// The reader spends on sorting the time that it saves because some shards no longer need a scan.
 	for extra := s.claimed.Load() / sortCost; share > 0 && s.claimed.Load() < shards; extra-- {
 		if i := s.claimed.Add(1) - 1; i < shards {
-			if n := s.sortShard(x, int(i)); extra <= 0 {
+			n := s.sortShard(x, int(i))
+			if extra <= 0 {
 				share -= n
 			}
 		}
@@ -124,7 +125,8 @@ func (s *span) advance(x *Index, share int) {
 	}
 	defer s.merging.Unlock()
 	if !s.isMoved {
-		if share -= s.moveParts(share); !s.isMoved {
+		share -= s.moveParts(share)
+		if !s.isMoved {
 			return
 		}
 	}
@@ -195,7 +197,8 @@ func (s *span) merge(changes []string, isPresent func(key string) bool) {
 		keys := make([]string, 0, len(old)+n)
 		for _, key := range changes[:n] {
 			j, found := slices.BinarySearch(old, key)
-			if keys = append(keys, old[:j]...); found {
+			keys = append(keys, old[:j]...)
+			if found {
 				old = old[j+1:]
 			} else {
 				old = old[j:]

@@ -53,7 +53,8 @@ func TestReadersShareTheSorting(t *testing.T) {
 		x.Set(record(fmt.Sprint("a:new", i), 1))
 	}
 	for want := 2 * share; want >= 0; want -= share {
-		if read(); len(s.changes) != want {
+		read()
+		if len(s.changes) != want {
 			t.Fatalf("%d changes are pending after a read, want %d", len(s.changes), want)
 		}
 	}

@@ -86,7 +86,8 @@ type caller struct {
 // Call queues q. It is served by a round that begins after the call.
 func (n *Node) Call(q *Request) {
 	q.caller.Store(&n.caller)
-	if n.queued = append(n.queued, q); n.own == nil {
+	n.queued = append(n.queued, q)
+	if n.own == nil {
 		n.begin()
 	}
 }
@@ -131,7 +132,8 @@ func (n *Node) collect(answers []wire.Answer) {
 	for _, a := range answers {
 		old, isRepeated := n.answers[a.NodeID]
 		if _, isMember := n.host.Member(a.NodeID); isMember && a.Incarnation >= old.Incarnation {
-			if n.answers[a.NodeID] = a; !isRepeated {
+			n.answers[a.NodeID] = a
+			if !isRepeated {
 				n.heardAt = n.host.Now()
 			}
 		}
@@ -157,7 +159,8 @@ func (n *Node) lead() {
 	if isRepeated {
 		n.repeatAt = now + n.ping + n.ping*int64(members)/membersPerPing
 	}
-	if result.Took = now - r.began; len(result.Awaited) == 0 {
+	result.Took = now - r.began
+	if len(result.Awaited) == 0 {
 		if last := n.awaited.Load(); last != nil {
 			result.Awaited = *last
 		}

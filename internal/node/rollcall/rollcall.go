@@ -246,7 +246,8 @@ func (n *Node) schedule(r *round, d int64) {
 		r.stop()
 	}
 	r.dueAt, r.stop = at, n.host.After(max(d, 1), func() {
-		if r.stop = nil; r == n.own {
+		r.stop = nil
+		if r == n.own {
 			n.lead()
 		} else {
 			n.follow(r)
@@ -264,7 +265,8 @@ func (n *Node) follow(r *round) {
 	left := r.askedAt + memoryPings*n.ping - n.host.Now()
 	if left <= 0 {
 		r.end()
-		if delete(n.rounds, r.query.Caller); len(n.rounds) == 0 {
+		delete(n.rounds, r.query.Caller)
+		if len(n.rounds) == 0 {
 			n.rounds = nil
 		}
 		return

@@ -67,7 +67,8 @@ func (s *resolverState) update(addrs []transport.Addr, err error, now int64) (mo
 	} else if err == nil {
 		s.dialerResolves = false
 	}
-	if s.lastErr = err; err != nil {
+	s.lastErr = err
+	if err != nil {
 		if s.succeeded || !errors.As(err, &failed) {
 			return false
 		}
@@ -183,7 +184,8 @@ func (r *Finder) Resolve() {
 			r.call(s)
 		}
 	}
-	if round := r.round; r.pending == 0 {
+	round := r.round
+	if r.pending == 0 {
 		r.cfg.Jobs.Post(func() {
 			if r.active && r.round == round {
 				r.sendResolved()

@@ -37,7 +37,8 @@ func (g *Group) Go(sched simhook.Scheduler, name string, f func()) {
 	if g.running == nil {
 		g.running, g.started = make(map[string]int), make(map[string]uint64)
 	}
-	if g.running[name]++; sched == nil {
+	g.running[name]++
+	if sched == nil {
 		g.mu.Unlock()
 		go run()
 		return
@@ -52,7 +53,8 @@ func (g *Group) Go(sched simhook.Scheduler, name string, f func()) {
 func (g *Group) done(name string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.running[name]--; g.running[name] == 0 {
+	g.running[name]--
+	if g.running[name] == 0 {
 		delete(g.running, name)
 	}
 	if len(g.running) == 0 && g.idle != nil {

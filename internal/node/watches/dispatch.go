@@ -190,7 +190,8 @@ func (w *Watch) runCallback() {
 // workerExited runs on the loop after a worker has exited, and starts a new one if events have arrived since. A
 // callback that called runtime.Goexit is reported as a panic.
 func (s *Dispatcher) workerExited(w *Watch) {
-	if w.isBusy = false; w.isCalling {
+	w.isBusy = false
+	if w.isCalling {
 		w.isCalling = false
 		w.cfg.Counters.Panics.Add(1)
 		s.cfg.Log.Report(nodelog.Event{Level: slog.LevelError, Text: "callback panicked",
@@ -219,7 +220,8 @@ type syncCall struct {
 // finish records that one callback or watch has handled all events that preceded the Sync call. When none remain,
 // it completes the Sync call.
 func (s *syncCall) finish() {
-	if s.remaining--; s.remaining == 0 {
+	s.remaining--
+	if s.remaining == 0 {
 		s.done()
 	}
 }

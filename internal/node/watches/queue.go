@@ -460,9 +460,11 @@ func (q *eventQueue) remove(e *queuedEvent) {
 		delete(q.byKey, e.rec.Key())
 	}
 	*e = queuedEvent{}
-	if q.size--; q.size == 0 {
+	q.size--
+	if q.size == 0 {
 		events := q.events
-		if *q = (eventQueue{}); cap(events) <= maxReusedEvents {
+		*q = (eventQueue{})
+		if cap(events) <= maxReusedEvents {
 			q.events = events[:0]
 		} else {
 			recycleEvents(events)

@@ -193,7 +193,8 @@ func TestWatchReplayReadDuringStep(t *testing.T) {
 			if !quick && !opts.Every {
 				want = tt.away
 			}
-			if got += takeAll(w); got != want {
+			got += takeAll(w)
+			if got != want {
 				t.Errorf("%s, %+v, quick %v: got %q, want %q", tt.name, opts, quick, got, want)
 			}
 		}
@@ -354,7 +355,8 @@ func TestConsumersLearnTheStateOfAllKeys(t *testing.T) {
 				if old := known[n.Record.Key()]; old != nil && old.Stamp().Wall >= n.Record.Stamp().Wall {
 					t.Fatalf("seed %d: %q %d comes after %d", seed, n.Record.Key(), n.Record.Stamp().Wall, old.Stamp().Wall)
 				}
-				if known[n.Record.Key()] = n.Record; isGone(n.Kind) {
+				known[n.Record.Key()] = n.Record
+				if isGone(n.Kind) {
 					delete(known, n.Record.Key())
 				}
 			}
@@ -372,7 +374,8 @@ func TestConsumersLearnTheStateOfAllKeys(t *testing.T) {
 			if is[key] != nil {
 				c.Kind = []core.ChangeKind{core.Updated, core.Updated, core.Deleted}[rng.IntN(3)]
 			}
-			if is[key] = c.Record; c.Kind == core.Deleted {
+			is[key] = c.Record
+			if c.Kind == core.Deleted {
 				delete(is, key)
 			}
 			w.push(c)

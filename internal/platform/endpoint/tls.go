@@ -76,7 +76,8 @@ func AcceptTLS(config *tls.Config) *tls.Config {
 			own := config.Clone()
 			// If Renew clears GetConfigForClient, the function was the one that LoadTLS installed, so use the
 			// refreshed clone. Otherwise it is the application's own function, whose result is returned below.
-			if l.Renew(own); own.GetConfigForClient == nil {
+			l.Renew(own)
+			if own.GetConfigForClient == nil {
 				return own, nil
 			}
 		}

@@ -70,7 +70,8 @@ func (l *Set) phase(i int, until time.Duration) {
 	l.effects.Apply(f.Kind, false)
 	if (f.Kind == fault.Flap || f.Kind == fault.ResolverFlap) && l.clock.Now()+f.Every < until {
 		l.clock.After(f.Every, func() {
-			if l.off[i] = !l.off[i]; l.active[i] {
+			l.off[i] = !l.off[i]
+			if l.active[i] {
 				l.phase(i, until)
 			}
 		})
@@ -80,7 +81,8 @@ func (l *Set) phase(i int, until time.Duration) {
 // End ends the i-th fault, unless it has already ended.
 func (l *Set) End(i int) {
 	f, was := l.Fault(i), l.active[i]
-	if l.active[i] = false; was && stopsNodes(f.Kind) {
+	l.active[i] = false
+	if was && stopsNodes(f.Kind) {
 		for _, n := range f.Nodes {
 			l.down[n]--
 			l.effects.Recover(f.Kind, n, l.down[n] == 0)

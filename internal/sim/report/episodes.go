@@ -173,14 +173,16 @@ func scoreEpisodes(all []*episode, c *clues) []int {
 	}
 	// Show a chain as a whole. If it is too long, omit the attempts that had no effect.
 	for i, e := range all {
-		if scores[i] = chains[e].score; e.repeats != nil && e.effects == 0 {
+		scores[i] = chains[e].score
+		if e.repeats != nil && e.effects == 0 {
 			scores[i]--
 		}
 	}
 	// A fault disturbs every call of a method that is polled, which must not displace the other methods and topics.
 	shown := map[string]int{}
 	for _, i := range ranking(scores) {
-		if shown[all[i].name]++; shown[all[i].name] > maxEpisodes-fewEpisodes {
+		shown[all[i].name]++
+		if shown[all[i].name] > maxEpisodes-fewEpisodes {
 			scores[i] /= 2
 		}
 	}

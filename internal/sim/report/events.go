@@ -105,7 +105,8 @@ func (j *journal) assess(p *publication, subscribers map[int]*subscriber, explai
 		switch got := p.deliveries[host]; {
 		case len(got) > 0:
 			last := got[len(got)-1]
-			if p.end = max(p.end, last.At); len(got) > 1 && sub.startOf(last).Step > got[0].Step {
+			p.end = max(p.end, last.At)
+			if len(got) > 1 && sub.startOf(last).Step > got[0].Step {
 				p.suspicion = weightWrong // concurrent subscriptions are meant to get the same events
 			}
 		case sub.subscriptions[0].At > p.start.At:

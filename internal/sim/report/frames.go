@@ -231,7 +231,8 @@ func (all instances) withoutInternal(frames []simhost.FrameEvent) []simhost.Fram
 			}
 		}
 		isOwn := slices.Contains(kinds, applicationKey)
-		if hasOwn = hasOwn || isOwn; isOwn || len(kinds) == 0 || p.Fate != "recv" || slices.Contains(kinds, membershipKey) {
+		hasOwn = hasOwn || isOwn
+		if isOwn || len(kinds) == 0 || p.Fate != "recv" || slices.Contains(kinds, membershipKey) {
 			kept = append(kept, p)
 		}
 	}

@@ -98,7 +98,8 @@ func earlierScores(earlier []simhost.Write, keyScores map[string]int, lastRuns m
 	}
 	scores := c.mentions(texts)
 	for i, w := range earlier {
-		if scores[i] += keyScores[w.Key]; w.Run < lastRuns[w.Host] {
+		scores[i] += keyScores[w.Key]
+		if w.Run < lastRuns[w.Host] {
 			scores[i] += weightUnusual
 		}
 	}

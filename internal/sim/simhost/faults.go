@@ -44,7 +44,8 @@ func (w *World) recoverHost(k fault.Kind, n int, isLast bool) {
 	if IsSilent(k) && !w.faults.Has(fault.Silence, n) && !w.faults.Has(fault.PowerLoss, n) && w.hosts[n].run == nil {
 		w.net.EndSilence(n)
 	}
-	if life := w.life; isLast {
+	life := w.life
+	if isLast {
 		w.async(func() { life.Start(n) })
 	}
 }
@@ -115,7 +116,8 @@ func (w *World) applyFaults() {
 		}
 		if paused := !w.shutdown && a.Has(fault.Pause, i); paused != h.paused {
 			seeded.Pause(h.process(), paused)
-			if h.paused = paused; paused {
+			h.paused = paused
+			if paused {
 				n.Pause(i)
 			} else {
 				n.Resume(i)

@@ -248,7 +248,8 @@ func (r *Run) halt() {
 func (r *Run) disconnect() {
 	for _, id := range slices.Sorted(maps.Keys(r.endpoint.conns)) {
 		if s := r.endpoint.conns[id].stream; s != nil {
-			if s.abortIfUnread(); len(s.out) > 0 {
+			s.abortIfUnread()
+			if len(s.out) > 0 {
 				r.w.transmit(s.c, s.out)
 			}
 		}
@@ -350,7 +351,8 @@ func (r *Run) Gate(what string) {
 // Host.Start. If the World is stopped, AwaitStart calls runtime.Goexit.
 func (r *Run) AwaitStart() {
 	r.w.block(true, func(done func()) {
-		if r.onStart = done; r.hasStarted {
+		r.onStart = done
+		if r.hasStarted {
 			r.signalStart()
 		}
 	})
@@ -361,7 +363,8 @@ func (r *Run) Started() { r.w.Locked(r.signalStart) }
 
 // signalStart implements Started. The caller must hold World.mu.
 func (r *Run) signalStart() {
-	if r.hasStarted = true; r.onStart != nil {
+	r.hasStarted = true
+	if r.onStart != nil {
 		r.w.net.After(0, r.onStart)
 		r.onStart = nil
 	}

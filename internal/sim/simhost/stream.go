@@ -73,7 +73,8 @@ func (l *deadline) set(t time.Time, f func()) {
 		l.timer.Stop()
 		l.timer = nil
 	}
-	if l.at = t; !t.IsZero() {
+	l.at = t
+	if !t.IsZero() {
 		l.timer = time.AfterFunc(time.Until(t), f)
 	}
 }
@@ -152,7 +153,8 @@ func (s *Stream) Write(b []byte) (n int, err error) {
 		s.wait()
 	}
 	defer func() {
-		if s.writesDone++; s.writesDone < s.writesBegun {
+		s.writesDone++
+		if s.writesDone < s.writesBegun {
 			s.changed.Broadcast()
 		}
 	}()
@@ -261,7 +263,8 @@ func (s *Stream) addr(host, side int) net.Addr {
 	if side == 0 && port != 0 {
 		port = firstEphemeral + s.link%ephemeralPorts
 	}
-	if name := Addr(host); port != 0 && !s.hasIP {
+	name := Addr(host)
+	if port != 0 && !s.hasIP {
 		return transport.MakeAddr(name.Network(), fmt.Sprintf("%s:%d", name, port))
 	}
 	return streamAddr(host, s.target.ip(host), port)

@@ -24,7 +24,8 @@ func newCall() *call { return &call{done: make(chan struct{})} }
 // finish unblocks the caller with the given error. Later calls of finish do nothing. The caller must hold World.mu.
 func (c *call) finish(err error) {
 	if !c.over {
-		if c.over = true; err != nil {
+		c.over = true
+		if err != nil {
 			c.err = err
 		}
 		close(c.done)

@@ -330,11 +330,13 @@ func (w *World) runUntil(isDone func() bool) error {
 			return errors.New("the test is blocked, and no event has happened for a day")
 		}
 		again := stepped && w.releaseWaiters(now)
-		if w.wakeAt = at; !ok {
+		w.wakeAt = at
+		if !ok {
 			w.wakeAt = now + 24*time.Hour
 		}
 		w.mu.Unlock()
-		if stepped = again; again {
+		stepped = again
+		if again {
 			continue
 		}
 		timer.Reset(w.wakeAt - now)

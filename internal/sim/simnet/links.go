@@ -73,7 +73,8 @@ func (n *Net) newLink(dialer, target int32, dial uint32) int32 {
 // release drops one reference to link i, and frees the link if no references remain.
 func (n *Net) release(i int32) {
 	l := &n.links[i]
-	if l.refs--; l.refs == 0 {
+	l.refs--
+	if l.refs == 0 {
 		*l = link{}
 		n.freeLinks = append(n.freeLinks, i)
 	}
@@ -332,7 +333,8 @@ func (n *Net) onSent(v payload) {
 	defer n.release(v.link)
 	e := &n.links[v.link].ends[v.side]
 	host, id, over := int(e.host), e.id, e.closing
-	if e.busy = false; e.state == open {
+	e.busy = false
+	if e.state == open {
 		n.opts.Driver.Sent(host, id)
 	}
 	if e := &n.links[v.link].ends[v.side]; over && e.state == open {

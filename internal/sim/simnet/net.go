@@ -171,7 +171,8 @@ type Model struct {
 
 // SetModel replaces the latency model. Existing links keep their mean latency.
 func (n *Net) SetModel(m Model) {
-	if n.opts.Model, n.normal = m, nil; m.Spread == LogNormal {
+	n.opts.Model, n.normal = m, nil
+	if m.Spread == LogNormal {
 		n.normal = newLogNormal(m.Jitter)
 	}
 }
@@ -260,7 +261,8 @@ func (n *Net) Step(deadline time.Duration) bool {
 		n.opts.OnEvent(n.describe(&e))
 	}
 	n.execute(e)
-	if n.budget--; n.budget == 0 {
+	n.budget--
+	if n.budget == 0 {
 		n.Fail(ErrLivelock)
 	}
 	return true

@@ -253,7 +253,8 @@ func TestGrowAllowsMoreEvents(t *testing.T) {
 	for range 2 * eventsPerHost {
 		n.After(0, func() {})
 	}
-	if run(n, 0); n.Err() != nil {
+	run(n, 0)
+	if n.Err() != nil {
 		t.Error(n.Err())
 	}
 }

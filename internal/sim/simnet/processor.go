@@ -25,7 +25,8 @@ func (n *Net) ShareProcessor(hosts []int) {
 // is busy wait in order. Functions passed to After and Last neither wait nor take time.
 func (n *Net) SetWork(host int, d time.Duration) {
 	h := &n.hosts[host]
-	if h.work = int64(d); h.processor == nil {
+	h.work = int64(d)
+	if h.processor == nil {
 		h.processor = &processor{}
 	}
 }

@@ -104,7 +104,8 @@ func pack[A, B integer](hi A, lo B) uint64 { return uint64(hi)<<32 | uint64(uint
 // flags returns a word with one bit for each argument.
 func flags(bits ...bool) (word uint64) {
 	for _, b := range bits {
-		if word <<= 1; b {
+		word <<= 1
+		if b {
 			word |= 1
 		}
 	}

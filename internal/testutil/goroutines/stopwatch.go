@@ -76,7 +76,8 @@ func (l *lap) counted(isWatched func(string) bool) time.Duration {
 		case !l.needsCPU(g):
 			continue
 		}
-		if active++; isOwn {
+		active++
+		if isOwn {
 			watched++
 		}
 	}

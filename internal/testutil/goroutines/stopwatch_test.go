@@ -56,7 +56,8 @@ func TestWithTimeoutExpires(t *testing.T) {
 			began := time.Now()
 			ctx, cancel := WithTimeout(t.Context(), timeout)
 			defer cancel()
-			if wait(ctx); time.Since(began) < timeout {
+			wait(ctx)
+			if time.Since(began) < timeout {
 				t.Errorf("expired after %v, want at least %v", time.Since(began), timeout)
 			}
 		}

@@ -21,7 +21,8 @@ func TestWaiterFollowsAChain(t *testing.T) {
 	var done atomic.Bool
 	var hand func(n int)
 	hand = func(n int) {
-		if done.Store(n == 0); n > 0 {
+		done.Store(n == 0)
+		if n > 0 {
 			go hand(n - 1)
 		}
 	}

@@ -150,7 +150,8 @@ func TestPrintKey(t *testing.T) {
 		`"a"`:      `"\"a\""` + "\n",
 	} {
 		var out strings.Builder
-		if printKey(&out, key); out.String() != want {
+		printKey(&out, key)
+		if out.String() != want {
 			t.Errorf("printKey(%q) prints %q, want %q", key, &out, want)
 		}
 	}

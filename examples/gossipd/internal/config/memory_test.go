@@ -59,7 +59,8 @@ func TestAddressSpace(t *testing.T) {
 	}
 	t.Setenv("GOMEMLIMIT", "")
 	s := Settings{memoryFlag: 8 << 30}
-	if s.detectMemory(); fits(s.memory) != (strconv.IntSize == 32) {
+	s.detectMemory()
+	if fits(s.memory) != (strconv.IntSize == 32) {
 		t.Errorf("with %d bits, --memory=8GiB yields %+v", strconv.IntSize, s.memory)
 	}
 }
@@ -68,7 +69,8 @@ func TestSmallMemoryLimit(t *testing.T) {
 	for total, warns := range map[int64]bool{32 << 20: true, 64 << 20: false} {
 		var log strings.Builder
 		s := Settings{memory: limitOf(total, "cgroup")}
-		if s.Warn(slog.New(slog.NewTextHandler(&log, nil))); strings.Contains(log.String(), "below 64MiB") != warns {
+		s.Warn(slog.New(slog.NewTextHandler(&log, nil)))
+		if strings.Contains(log.String(), "below 64MiB") != warns {
 			t.Errorf("with a limit of %d bytes, the log is %q, want a warning: %t", total, &log, warns)
 		}
 	}

@@ -166,7 +166,8 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 		cfg.Admission = gossip.Admission{Names: s.tlsNames, NodeID: gossip.MakeNodeID}
 	}
 	errs = append(errs, checkConfig(cfg))
-	if cfg.KeepInfos, cfg.KeepNodeID = s.prefixes(), s.KeepID; s.Store != "" {
+	cfg.KeepInfos, cfg.KeepNodeID = s.prefixes(), s.KeepID
+	if s.Store != "" {
 		// Always persist bans, so that a banned node stays out even after the whole cluster restarts.
 		cfg.KeepInfos = append(cfg.KeepInfos, gossip.KeyBarredPrefix+":")
 	}

@@ -191,7 +191,8 @@ func notifySystemd(ctx context.Context, g *gossip.Gossip, onlyIfSafe bool) error
 	} else {
 		waiting, cancel := context.WithTimeout(ctx, notifyTimeout)
 		defer cancel()
-		if err = g.WaitCaughtUp(waiting); waiting.Err() != nil {
+		err = g.WaitCaughtUp(waiting)
+		if waiting.Err() != nil {
 			err = nil
 		}
 	}

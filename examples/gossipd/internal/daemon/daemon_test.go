@@ -190,7 +190,8 @@ type brokenPipe struct {
 }
 
 func (p *brokenPipe) Write(line []byte) (int, error) {
-	if p.fails--; p.fails >= 0 {
+	p.fails--
+	if p.fails >= 0 {
 		return 0, syscall.EPIPE
 	}
 	return p.Builder.Write(line)

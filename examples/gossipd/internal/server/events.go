@@ -120,7 +120,8 @@ func (s *Server) watchEvents(r *http.Request) (iter.Seq[api.Event], error) {
 			shown.Reason = strings.ReplaceAll(gap.Reason.String(), " ", "_")
 			return shown, true
 		}
-		if shown.RawBytes = payload; payload == nil {
+		shown.RawBytes = payload
+		if payload == nil {
 			shown.RawBytes = []byte{} // null is reserved for gaps
 		}
 		if len(payload) <= pieceSize && utf8.Valid(payload) { // writeJSON fills in the text of a larger payload

@@ -166,7 +166,8 @@ func (hs *holds) exit(k *heldKey) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 	hs.total--
-	if k.requests--; k.requests == 0 {
+	k.requests--
+	if k.requests == 0 {
 		delete(hs.keys, k.key)
 	}
 }

@@ -190,7 +190,8 @@ func TestHolderMovesToAnotherDaemon(t *testing.T) {
 		}
 		start, writes := time.Now(), 0
 		for e := range changes {
-			if writes++; time.Since(start) >= time.Minute && e.Info.Own {
+			writes++
+			if time.Since(start) >= time.Minute && e.Info.Own {
 				break
 			}
 		}

@@ -87,7 +87,8 @@ func TestProxy(t *testing.T) {
 			r, w := httptest.NewRequest(http.MethodPut, path, nil), httptest.NewRecorder()
 			r.Host = c.host
 			r.Header.Set("Origin", c.origin)
-			if h.ServeHTTP(w, r); (w.Code == http.StatusBadRequest) != (c.want == http.StatusSeeOther) {
+			h.ServeHTTP(w, r)
+			if (w.Code == http.StatusBadRequest) != (c.want == http.StatusSeeOther) {
 				t.Errorf("PUT %s for %s from %s: status %d, %s", path, c.host, c.origin, w.Code, w.Body)
 			}
 		}

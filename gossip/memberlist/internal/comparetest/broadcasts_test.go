@@ -121,7 +121,8 @@ func TestBridgesBesideALegacyMemberUseTheirLinks(t *testing.T) {
 			return pass
 		})
 		msg := all[0].broadcast("without packets")
-		if time.Sleep(time.Second); !all[1].has(msg) || !all[2].has(msg) {
+		time.Sleep(time.Second)
+		if !all[1].has(msg) || !all[2].has(msg) {
 			t.Error("the broadcast has not arrived over the links")
 		}
 		return true
@@ -138,7 +139,8 @@ func TestBroadcastRightAfterAPartition(t *testing.T) {
 			time.Sleep(length)
 			w.blockTCP(drop, all[0].ip) // links take longer to return than packets
 			msg := all[1].broadcast("after the partition")
-			if time.Sleep(5 * lanInterval); !all[0].has(msg) { // two or three intervals are usual
+			time.Sleep(5 * lanInterval)
+			if !all[0].has(msg) { // two or three intervals are usual
 				t.Errorf("the broadcast has not arrived after a partition of %v", length)
 			}
 			return true
@@ -381,7 +383,8 @@ func upgradeAndRollBack(t *testing.T, released kind) {
 			}
 			return measure(sent)
 		})
-		if t.Log(d); d.lost() > 0 {
+		t.Log(d)
+		if d.lost() > 0 {
 			t.Errorf("%d broadcasts were lost", d.lost())
 		}
 	}

@@ -40,7 +40,8 @@ func TestReusedAddress(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			p, b := both(t, 1, func(w *world) (hasMerged bool) {
 				w.tune = func(p *proc) {
-					if p.conf.PushPullInterval = 0; tt.isSame {
+					p.conf.PushPullInterval = 0
+					if tt.isSame {
 						p.conf.Label, p.conf.SecretKey = "shop", secretKey
 					}
 				}
@@ -96,7 +97,8 @@ func TestReusedAddressDuringJoin(t *testing.T) {
 		for _, p := range all[:3] {
 			go p.join(&proc{ip: w.newIP()})
 		}
-		if time.Sleep(time.Minute); all[0].lists("stranger") || stranger.lists("a0") {
+		time.Sleep(time.Minute)
+		if all[0].lists("stranger") || stranger.lists("a0") {
 			t.Error("the clusters have merged")
 		}
 		return true
@@ -199,7 +201,8 @@ func TestLeaveWithAShortTimeout(t *testing.T) {
 func TestVetoedSuccessorIsCutOff(t *testing.T) {
 	play(t, bridge, func(w *world) bool {
 		w.tune = func(p *proc) {
-			if p.conf.Alive = (veto{}); p.kind == native {
+			p.conf.Alive = (veto{})
+			if p.kind == native {
 				p.meta = "x"
 			}
 		}

@@ -25,7 +25,8 @@ func TestMemory(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		return (inUse() - before) / members / 1000
 	})
-	if t.Logf("memberlist: %d kB; bridge: %d kB", p[0], b[0]); b[0] > 1000 {
+	t.Logf("memberlist: %d kB; bridge: %d kB", p[0], b[0])
+	if b[0] > 1000 {
 		t.Error("a bridge needs more than 1 MB")
 	}
 }

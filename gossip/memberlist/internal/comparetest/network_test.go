@@ -391,7 +391,8 @@ func (e *end) Close() error {
 	}
 	gone := e.peer.closed
 	e.mu.Unlock()
-	if f := e.nic.f; gone {
+	f := e.nic.f
+	if gone {
 		withLock(&f.mu, func() { delete(f.ends, e); delete(f.ends, e.peer) })
 	}
 	return nil

@@ -164,7 +164,8 @@ func TestReplacedValueDoesNotReturn(t *testing.T) {
 				time.Sleep(time.Minute)
 				return countArrivals(w.procs)
 			})
-			if t.Logf("memberlist: %+v; bridge: %+v", p[0], b[0]); b[0].first == 0 || b[0].replaced > 0 {
+			t.Logf("memberlist: %+v; bridge: %+v", p[0], b[0])
+			if b[0].first == 0 || b[0].replaced > 0 {
 				t.Errorf("%d of the %d updates have arrived after their replacements", b[0].replaced, b[0].first)
 			}
 			if why := disorder(p[0], b[0]); why != "" {

@@ -154,7 +154,8 @@ type game struct {
 }
 
 func (pl plan) play(w *world) outcome {
-	if w.profile = profiles[pl.profile]; pl.hasSidecar {
+	w.profile = profiles[pl.profile]
+	if pl.hasSidecar {
 		w.source = "127.0.0.6"
 	}
 	if pl.timeoutEndsStreams {
@@ -178,10 +179,12 @@ func (pl plan) play(w *world) outcome {
 }
 
 func (pl plan) tune(p *proc) {
-	if p.rebroadcast, p.workTime, p.directTime = pl.rebroadcast, pl.workTime, pl.directTime; pl.inbox > 0 {
+	p.rebroadcast, p.workTime, p.directTime = pl.rebroadcast, pl.workTime, pl.directTime
+	if pl.inbox > 0 {
 		p.inbox = make(chan string, pl.inbox)
 	}
-	if p.declaresIDs = pl.declaresIDs; pl.hasLabel {
+	p.declaresIDs = pl.declaresIDs
+	if pl.hasLabel {
 		p.conf.Label = "shop"
 	}
 	if pl.hasKey {
@@ -358,7 +361,8 @@ func (g *game) check() {
 	for _, p := range running(g.all) {
 		members := p.members()
 		withLock(&p.mu, func() {
-			if g.certain = append(g.certain, p.violations...); !maps.Equal(p.view, members) {
+			g.certain = append(g.certain, p.violations...)
+			if !maps.Equal(p.view, members) {
 				g.certain = append(g.certain, p.name+": the events do not add up to Members")
 			}
 		})

@@ -252,7 +252,8 @@ func (p *proc) NotifyMsg(b []byte) {
 	}
 	defer p.delivering.Add(-1)
 	p.noteArrival(msg)
-	if time.Sleep(p.handlingTime); p.inbox == nil {
+	time.Sleep(p.handlingTime)
+	if p.inbox == nil {
 		p.handle(msg)
 		return
 	}
@@ -307,7 +308,8 @@ func (p *proc) event(what string, n *ml.Node) {
 	if _, isKnown := p.view[n.Name]; isKnown == (what == "join") {
 		p.violations = append(p.violations, fmt.Sprintf("%s: %s of %s out of order", p.name, what, n.Name))
 	}
-	if p.view[n.Name] = string(n.Meta); what == "leave" {
+	p.view[n.Name] = string(n.Meta)
+	if what == "leave" {
 		delete(p.view, n.Name)
 	}
 }

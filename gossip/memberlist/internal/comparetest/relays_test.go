@@ -30,7 +30,8 @@ func TestBroadcastID(t *testing.T) {
 				}
 				w.tune = func(p *proc) {
 					p.rebroadcast, p.declaresIDs, p.conf.UDPBufferSize = reencodes, true, 10<<20
-					if p.handlingTime = tt.handling; tt.inbox > 0 {
+					p.handlingTime = tt.handling
+					if tt.inbox > 0 {
 						p.handlingTime, p.workTime, p.inbox = 0, tt.handling, make(chan string, tt.inbox)
 					}
 					p.onNew = func(msg string) {

@@ -97,7 +97,8 @@ func TestGossipedBurstPrecedesItsEvents(t *testing.T) {
 			if n := events.Load(); n > 16 {
 				t.Errorf("%d members: %d events have competed with the gossip, want at most the 16 that do not yet make a burst", members, n)
 			}
-			if time.Sleep(10 * time.Second); measure(sent).lost() > 0 {
+			time.Sleep(10 * time.Second)
+			if measure(sent).lost() > 0 {
 				t.Errorf("%d members: %v", members, measure(sent))
 			}
 			return true
@@ -135,7 +136,8 @@ func TestChangedCopiesOfAGossipedBurstAreNotPublished(t *testing.T) {
 		events, sent := countEvents(all[0], " via "), burst(all[0], all, messages, 30)
 		time.Sleep(10 * time.Second)
 		copies := len(measure(sent)) - measure(sent).lost()
-		if t.Logf("%d of %d copies were published", events.Load(), copies); 4*int(events.Load()) > copies {
+		t.Logf("%d of %d copies were published", events.Load(), copies)
+		if 4*int(events.Load()) > copies {
 			t.Error("want at most a quarter")
 		}
 		return true
