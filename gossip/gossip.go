@@ -3,11 +3,9 @@ package gossip
 import (
 	"log/slog"
 	"math"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
@@ -21,7 +19,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/node/watches"
-	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
 // A Gossip is one node of a cluster, with its own replica of all entries. Create one with [New] and start it with
@@ -87,39 +84,6 @@ type Gossip struct {
 	ready        chan struct{} // the node has become ready; see CheckReady
 	missingKnown chan struct{} // the list Gossip.missing has been filled in
 	done         chan struct{} // Run returns
-}
-
-// A snapshot is the immutable status that the event loop publishes for readers. The loop publishes a new snapshot
-// when a link or the node's state changes, but not for each entry. Counts that change with every entry, such as
-// Gossip.deletions, are therefore atomic fields of Gossip instead.
-type snapshot struct {
-	running     bool
-	started     time.Time
-	incarnation uint64 // the node's incarnation (restart) number; 0 until it has been persisted
-	cluster     string
-	zone        string // this node's zone; not validated if it comes from a descriptor
-	hasOthers   bool   // whether the resolvers have returned other nodes, or may still do so
-	sentinel    bool   // whether the node has ever seen an entry under KeySentinel
-	caughtUp    bool
-	lag         Lag
-	clockOffset time.Duration // correction applied to this node's timestamps
-	links       []core.LinkInfo
-	traffic     []*traffic      // byte counters for each element of links; nil for a polling client
-	zones       []string        // the peer's zone for each element of links; not validated
-	plaintext   []core.LinkInfo // the elements of links that are established and in plaintext
-	attempts    []Attempt
-	storeError  error
-
-	addressError error // see Status.AddressError
-
-	// What keeps the node from being ready, and the details for the error. The fields are stale once the node is ready.
-	obstacle     obstacle
-	missingSeeds []wire.Addr          // see core.Core.MissingSeeds
-	awaited      []core.WithheldEntry // see core.Core.Awaited
-}
-
-func (s *snapshot) hasLink() bool {
-	return slices.ContainsFunc(s.links, func(k core.LinkInfo) bool { return k.Admitted && !k.Caller })
 }
 
 // New returns a node with the given configuration. It copies cfg, starts no goroutines and performs no I/O; call

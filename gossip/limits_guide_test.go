@@ -23,7 +23,7 @@ func TestCeilingsInGuide(t *testing.T) {
 		"`Limits.Commands`":             {"config.go", "&l.Commands,"},
 		"`Limits.CommandBytes`":         {"config.go", "&l.CommandBytes,"},
 		"`WatchOptions.Buffer`":         {"event.go", "opts.Buffer ="},
-		"Entries listed":                {"writes_bulk.go", "maxRefusedEntries ="},
+		"Entries listed":                {"bulk.go", "maxRefusedEntries ="},
 		"Prefixes that":                 {"usage.go", "maxPrefixes ="},
 		"`gossip.MaxName`":              {"names.go", "MaxName ="},
 		"`gossip.MaxMeta`":              {"descriptors.go", "MaxMeta ="},

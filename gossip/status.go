@@ -275,3 +275,44 @@ func (g *Gossip) peer(k *core.LinkInfo) Peer {
 
 // Stats returns the node's counters. It is cheap and never blocks.
 func (g *Gossip) Stats() Stats { return g.stats.load() }
+
+// Lag describes how far a node is behind the peers that it can reach. The zero value means that the node is keeping
+// up. A node updates its Lag once per second, or once per [Timers.Ping] if that is longer, and the durations below
+// grow in the same proportion.
+//
+// Lag does not affect [Status.Ready] or [Status.CaughtUp]. A burst of writes can put all nodes behind together, and
+// must not take them all out of a load balancer.
+type Lag struct {
+	// Since is when the node fell behind, on the node's clock. It is the zero time unless writes that a peer has
+	// have been missing here for five to ten seconds. It is reset when writes arrive promptly again, or when no
+	// reachable peer has the missing ones any more.
+	Since time.Time
+
+	// Writes is the number of writes that peers are known to have and this node does not. It includes writes that
+	// have since been overwritten, so fewer entries may arrive. A node that has not caught up yet reports Writes
+	// even while Since is zero, to show its progress.
+	//
+	// If Writes is 0 although Since is set, the number is unknown: the node's replica differs from those of its
+	// peers, and its links fail before it can find out how.
+	Writes uint64
+
+	// Peer is the ID of a peer that has some of the missing writes, or 0 if Since is zero or no such peer is known.
+	// If many nodes name the same Peer, the problem is on the network path to that peer.
+	Peer NodeID
+
+	// Stalled reports that the node is behind and has received none of the missing data for five seconds. Either
+	// the network path drops large packets, or one of the nodes is paused or short of CPU; the log and the status page
+	// say which. A node that is behind but not stalled is receiving data more slowly than the data was written.
+	Stalled bool
+}
+
+// unreachableMembers returns the last failed dial of each live member that cannot be dialed, sorted by node ID.
+func (g *Gossip) unreachableMembers() (all []Attempt) {
+	for _, a := range g.unreachable.Range {
+		if a := a.(Attempt); g.liveness.IsAlive(uint64(a.Node)) {
+			all = append(all, a)
+		}
+	}
+	slices.SortFunc(all, func(a, b Attempt) int { return cmp.Compare(a.Node, b.Node) })
+	return all
+}

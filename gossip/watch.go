@@ -5,13 +5,11 @@ import (
 	"context"
 	"fmt"
 	"iter"
-	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
-	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/watches"
 )
 
@@ -220,21 +218,4 @@ func (g *Gossip) Callbacks() (all []CallbackStatus) {
 		return cmp.Or(cmp.Compare(b.Behind, a.Behind), cmp.Compare(a.Name, b.Name))
 	})
 	return all
-}
-
-// systemConfig handles a new value under KeySystemConfig. The value is decoded on the loop so that no update is
-// skipped and the last valid config is always retained. Limits.Value bounds the time that decoding takes.
-func (l *loop) systemConfig(rec *core.Record) {
-	if last := l.g.system.Load(); last != nil && last.Value() == rec.Value() {
-		return
-	}
-	if _, err := decodeSystemConfig([]byte(rec.Value())); err != nil {
-		l.stats.badSystemConfigs.Add(1)
-		writer := Peer{NodeID: l.writerOf(rec), Name: l.g.NodeName(l.writerOf(rec))}
-		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "ignored an invalid system config",
-			Peer: writer.logged(), AboutSelf: writer.NodeID == l.self(), Key: rec.Key(), Err: err})
-		return
-	}
-	l.g.system.Store(rec)
-	l.subscriptions.NotifySystemConfig(rec)
 }

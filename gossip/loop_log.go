@@ -13,6 +13,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -340,4 +341,50 @@ func (w *warnings) compareLimits(peer Peer, theirs wire.Limits) {
 	w.log.Report(nodelog.Event{Level: slog.LevelWarn, Unlimited: true, Peer: peer.logged(),
 		Args: []any{"what", what, "own", ownLimit, "peer", peerLimit},
 		Text: "peer has lower size limits than this node; configure the same limits on all nodes"})
+}
+
+// nameList is a list of node names that a text log prints with each name quoted.
+type nameList []string
+
+func (n nameList) String() string { return fmt.Sprintf("%q", []string(n)) }
+
+// nodeNames returns the name of each node in ids, in the same order, or nil if none of them has a name.
+func (g *Gossip) nodeNames(ids []NodeID) nameList {
+	names, found := make(nameList, len(ids)), false
+	for i, id := range ids {
+		names[i] = g.NodeName(id)
+		found = found || names[i] != ""
+	}
+	if !found {
+		return nil
+	}
+	return names
+}
+
+// peerName returns the name of the node with the given ID. It uses the name from the handshake on link k if there
+// is one, and otherwise the name in the node's descriptor. The link k may be nil.
+func (g *Gossip) peerName(k *link, id NodeID) string {
+	if k != nil && k.name != "" {
+		return k.name
+	}
+	// If the peer is another process that uses this node's ID, the descriptor would give this node's own name, so
+	// return no name.
+	if id == g.GetNodeID() {
+		return ""
+	}
+	return g.NodeName(id)
+}
+
+// describes reports whether value is an encoded descriptor of the given node.
+func describes(value string, id NodeID) bool {
+	d := syskeys.DecodeDescriptor([]byte(value))
+	return d != nil && NodeID(d.GetNodeId()) == id
+}
+
+// descriptorRecord returns the record of a node's descriptor, or nil if the key is absent or holds other data.
+func (g *Gossip) descriptorRecord(id NodeID) *core.Record {
+	if rec := g.records.Get(MakeNodeIDKey(id)); rec != nil && describes(rec.Value(), id) {
+		return rec
+	}
+	return nil
 }

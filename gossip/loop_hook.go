@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"strings"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 )
@@ -216,4 +218,28 @@ func (h host) Put(ctx context.Context, e hook.Entry) (inDoubt bool, err error) {
 
 func (h host) AwaitReplicas(ctx context.Context, key string, n int) error {
 	return h.g.awaitReplicas(ctx, key, n)
+}
+
+func (h host) LogProblem(p hook.CurrentProblem) {
+	if h.g.cfg.Logger == nil || !h.g.snapshot.Load().running {
+		return
+	}
+	e := nodelog.Event{Level: slog.LevelWarn, Text: p.Text, Err: p.Cause, Args: []any{"count", p.Count}, Unlimited: true}
+	if p.Subject != "" {
+		e.Args = append(e.Args, "subject", p.Subject)
+	}
+	h.g.post("problem", p.Text, "", func() {
+		h.g.inbox.put(message{kind: inQuery, body: func(l *loop) { l.log.Report(e) }})
+	})
+}
+
+func (h host) Open(name string, ttl time.Duration) (hook.Tally, error) {
+	return h.g.newTally(name, ttl)
+}
+
+func (h host) Refusal(key string) error {
+	if err := h.g.shares().Refusal(key); err != nil {
+		return fmt.Errorf("publish count %s: %w", quoted(key), err)
+	}
+	return nil
 }

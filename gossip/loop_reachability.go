@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"cmp"
 	"log/slog"
 	"maps"
 	"net"
@@ -18,17 +17,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
-
-// unreachableMembers returns the last failed dial of each live member that cannot be dialed, sorted by node ID.
-func (g *Gossip) unreachableMembers() (all []Attempt) {
-	for _, a := range g.unreachable.Range {
-		if a := a.(Attempt); g.liveness.IsAlive(uint64(a.Node)) {
-			all = append(all, a)
-		}
-	}
-	slices.SortFunc(all, func(a, b Attempt) int { return cmp.Compare(a.Node, b.Node) })
-	return all
-}
 
 // A member cannot be dialed if its port is blocked, or its advertised address or certificate is wrong. It can still
 // open links itself, so the problem stays hidden until too many members have it. To expose it early, a node that

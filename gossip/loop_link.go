@@ -3,6 +3,7 @@ package gossip
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -11,9 +12,11 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/liveness"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -23,7 +26,7 @@ import (
 const maxQueuedFrames = 4
 
 // A link is an open connection to a peer. Each link has a reader goroutine and, while it sends, a writer goroutine (see
-// link_io.go), so that the loop never blocks on the network.
+// loop_link_io.go), so that the loop never blocks on the network.
 type link struct {
 	conn   transport.Link
 	addr   transport.Addr // the dialed address, or the remote address of an accepted link
@@ -292,4 +295,38 @@ func (l *links) barred(rec *core.Record) error {
 		}
 	})
 	return nil
+}
+
+// refusalOf returns the reason to refuse the peer that sent frame f over link k, or 0 to admit it. Only frames that
+// identify the peer, a handshake or a unary request, are checked.
+func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
+	if f.Hello == nil && f.Exchange == nil {
+		return 0
+	}
+	if g.liveness.IsBarred(f.NodeID) {
+		return wire.Barred
+	}
+	if _, isLocal := k.conn.(*call); isLocal {
+		return 0 // admit: the application passed this request to Gossip.Gossip, and must authenticate it itself
+	}
+	if k.isPlaintext && g.allowsPlaintext {
+		return 0 // admit: a node that has no certificate yet would otherwise be cut off from the nodes that have one
+	}
+	refusal := wire.NotMember // the result if Admission.NodeID panics
+	if err := tasks.Guard(func() error {
+		refusal = g.cfg.Admission.refusal(k.names, NodeID(f.NodeID))
+		return nil
+	}); err != nil {
+		peer := k.peer()
+		peer.NodeID = NodeID(f.NodeID)
+		if f.Hello != nil {
+			peer.Name = remote.SanitizeName(f.Hello.Name)
+		}
+		g.report(nodelog.Event{Level: slog.LevelError, Text: "Admission.NodeID panicked", Peer: peer.logged(), Err: err})
+	}
+	return refusal
+}
+
+func (v *env) barsSelf(key string) bool {
+	return strings.HasPrefix(key, KeyBarredPrefix+separator) && key == barKey(v.self())
 }

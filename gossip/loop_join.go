@@ -1,0 +1,330 @@
+package gossip
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/backoff"
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/jobs"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/persist"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
+	"github.com/grapevine-go/grapevine/internal/node/seeds"
+	"github.com/grapevine-go/grapevine/internal/wire"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// resolveTimeout limits a call of a Resolver, unless Timers.Dial is configured. It is longer than the dial timeout
+// because many systems wait 5 s for one DNS server before trying the next, and an HTTP resolver waits up to 10 s.
+const resolveTimeout = 15 * time.Second
+
+// newFinder connects package seeds to the loop.
+func (l *loop) newFinder() *seeds.Finder {
+	timers, callTimeout := &l.cfg.Timers, resolveTimeout
+	if timers.Dial != defaultDial {
+		callTimeout = timers.Dial
+	}
+	return seeds.New(seeds.Config{
+		Addr: remote.ToWire(l.addr), Interval: l.cfg.Interval, RoundTimeout: timers.Dial, CallTimeout: callTimeout,
+		Rest: timers.Resolve, Jobs: l.jobs, Log: l.log, Errors: &l.stats.resolverErrors,
+		Previous:   func(failing bool) ([]wire.Addr, core.Others, bool) { return l.store.Peers.Previous(failing) },
+		IsStranded: l.isolation.isLong, Requested: l.joinCalls.withServerName, Changed: l.publishStatus, Step: l.step,
+	}, l.cfg.Resolvers)
+}
+
+// joining detects when the node has caught up and joined the cluster. It is owned by the loop.
+type joining struct {
+	loopEnv
+	core            *coreRef
+	state           *statusDraft
+	calls           pendingCalls
+	isolation       *isolation
+	caughtUp, ready chan<- struct{} // the channels of Gossip
+	whyNotReady     func() error
+	endWarmUp       func() bool
+
+	waiting []*command // pending WaitJoined calls
+
+	isSynced bool // the node has been sent the cluster's entries, whether or not it had room for them
+	isReady  bool // Gossip.ready is closed
+
+	// lacksOrigins is true if the cluster had more origins than Limits.Origins when the node joined, and no WaitJoined
+	// call has found since that they fit.
+	lacksOrigins bool
+}
+
+// check runs after the event loop handles each message. Once the node holds the cluster's existing entries (has
+// caught up), check unblocks WaitCaughtUp. Pending WaitJoined calls return once the node has been sent those entries
+// and has a link, or has concluded that no peer responds.
+func (j *joining) check() {
+	if !j.isSynced && j.state.incarnation != 0 && j.core.Restored() && j.core.CaughtUp() {
+		j.isSynced = true
+		j.linksChanged()
+		if j.core.LacksRoom() {
+			j.checkReady() // publishes the obstacle
+			j.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "node cannot catch up", Err: j.whyNotReady()})
+		}
+		j.lacksOrigins = true
+		if err := j.checkOwnOrigins(); err != nil {
+			j.stats.limitHits.Add(1)
+			j.log.Report(nodelog.Event{Level: slog.LevelError, Text: "limit reached", Variant: "origins", Err: err,
+				Args: []any{"what", "origins"}})
+		}
+	}
+	if j.isSynced && !j.state.caughtUp && !j.core.LacksRoom() {
+		j.state.caughtUp = true
+		j.state.publish()
+		close(j.caughtUp) // must follow publish, so that Status is current when WaitCaughtUp returns
+	}
+	j.checkReady()
+	if len(j.waiting) == 0 {
+		return
+	}
+	var r response
+	switch {
+	case j.isSynced && j.state.hasLink():
+		r.peers, r.err = 1, j.checkOwnOrigins()
+	case !j.core.Alone() || !j.core.Restored():
+		return
+	default:
+		r.err = j.refusedByOthers()
+	}
+	j.calls.replyAll(j.waiting, r)
+	j.waiting = nil
+}
+
+// checkOwnOrigins returns an error if the node has joined a cluster that has more origins than the node's own limit
+// allows. The peers cannot tell, so they have admitted the node.
+func (j *joining) checkOwnOrigins() error {
+	limit := j.cfg.Limits.Origins
+	if j.lacksOrigins = j.lacksOrigins && j.core.KnownOrigins() > limit && j.core.NeededOrigins() > limit; j.lacksOrigins {
+		return originsError("this node", limit)
+	}
+	return nil
+}
+
+// linksChanged records when the node counts as joined: one ping interval after it has both caught up and linked to
+// a peer. Entries that arrive before that time, env.joinedAt, are treated as existing state rather than as new
+// writes, so their Info.Known equals their Info.Age. A node that waits until it is ready has joined only then, because it may
+// have caught up with other new nodes before any of them reached the cluster.
+func (j *joining) linksChanged() {
+	if !j.isSynced || !j.state.hasLink() {
+		return
+	}
+	at := j.clock.LastStep() + int64(j.cfg.Timers.Ping)
+	if j.isReady || !j.cfg.DrainUntilReady {
+		j.joinedAt.CompareAndSwap(math.MaxInt64, at)
+	}
+	if j.isReady {
+		j.confirmedAt.CompareAndSwap(math.MaxInt64, at)
+	}
+}
+
+// cameWhileJoining reports whether rec is part of the state that the node found in the cluster.
+//
+// A node that is not ready may have joined only other new nodes, so an entry that is older than the node still counts
+// as such state. Newer entries do not, because a node may never become ready, and members need time to refute the
+// suspicions that arrive when a partition heals.
+func (v *env) cameWhileJoining(rec *core.Record) bool {
+	return rec.Taken <= v.joinedAt.Load() || rec.Taken <= v.confirmedAt.Load() && rec.Born < v.startedAt.Load()
+}
+
+// refusedByOthers returns an error if this node has no link because of an authorization, cluster ID or protocol
+// version mismatch with a peer, or because of a peer's Limits.Origins. Otherwise it returns nil.
+func (j *joining) refusedByOthers() error {
+	for _, a := range j.isolation.failures() {
+		for _, reason := range []error{transport.ErrUnauthorized, ErrUnauthorized, ErrOtherCluster, ErrVersion, errOrigins} {
+			if errors.Is(a.Err, reason) {
+				return fmt.Errorf("link to %v refused: %w", a.Addr, a.Err)
+			}
+		}
+	}
+	return nil
+}
+
+// isolation tracks and logs the periods in which the node is isolated. A node is isolated if it has no link even
+// though other nodes may exist, meaning that a resolver has returned another node or has not yet succeeded. It is
+// owned by the event loop.
+type isolation struct {
+	loopEnv
+	state       *statusDraft
+	incarnation *persist.Incarnation
+	attempts    *attempts
+	resolvers   *seeds.Finder
+
+	since          int64         // monotonic time when the node became isolated, or 0 if it is not isolated
+	backoff        time.Duration // delay until the next warning
+	warned         bool
+	selfOnlyLogged bool // whether "the only seed is this node itself" was logged during this isolation
+	warnTimer      *jobs.Timer
+}
+
+// An isolated node logs a warning after firstWarning, and repeats it at the intervals of isolationWarnings.
+const firstWarning = 5 * time.Second
+
+var isolationWarnings = backoff.New(firstWarning, 5*time.Minute)
+
+// maxLoggedAttempts is the maximum number of failed attempts listed in one log line.
+const maxLoggedAttempts = 8
+
+// update starts or ends a period of isolation according to the current links and resolver results.
+func (s *isolation) update() {
+	linked := s.state.hasLink()
+	isolated := s.state.running && !linked && s.resolvers.MayHaveOthers()
+	switch {
+	case isolated == (s.since != 0):
+	case isolated:
+		s.since, s.backoff = s.now().Mono, firstWarning
+		s.warned, s.selfOnlyLogged = false, false
+		if s.cfg.Logger != nil {
+			s.warnTimer = s.jobs.After(s.backoff, s.warn)
+		}
+	default:
+		s.warnTimer.Stop()
+		if s.warned && s.state.running {
+			text := "node is no longer isolated"
+			if !linked {
+				text = "resolvers no longer return other nodes"
+			}
+			s.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: text, Unlimited: true, Args: s.duration()})
+		}
+		s.since = 0
+	}
+}
+
+// isLong reports whether the node has been isolated for as long as firstWarning.
+func (s *isolation) isLong() bool { return s.since != 0 && s.now().Mono-s.since >= int64(firstWarning) }
+
+func (s *isolation) duration() []any {
+	return []any{"after", time.Duration(s.now().Mono - s.since).Round(time.Millisecond)}
+}
+
+// warn logs why the node has no link, and schedules the next warning. If every seed turns out to be this node
+// itself, it is probably the first node of the cluster, so warn logs that only once and at level Info.
+func (s *isolation) warn() {
+	all := s.failures()
+	isOther := func(a Attempt) bool { return !errors.Is(a.Err, ErrSelf) }
+	others := len(all) == 0 || slices.ContainsFunc(all, isOther)
+	if others || !s.selfOnlyLogged {
+		var texts []string
+		if err := s.incarnation.Err(); err != nil {
+			texts = append(texts, "the node cannot write to its Store: "+reasonText(err))
+		} else if s.state.incarnation == 0 {
+			texts = append(texts, "the node is waiting for a write to its Store")
+		}
+		for _, a := range all[:min(len(all), maxLoggedAttempts)] {
+			texts = append(texts, a.String())
+		}
+		e := nodelog.Event{Level: slog.LevelWarn, Text: "no link to any peer", Unlimited: true,
+			Args: append(s.duration(), "why", strings.Join(texts, "; "))}
+		if more := len(all) - maxLoggedAttempts; more > 0 {
+			e.Args = append(e.Args, "more", more)
+		}
+		if others {
+			s.warned = true
+		} else {
+			s.selfOnlyLogged = true
+			e.Level, e.Text = slog.LevelInfo, "the only seed is this node itself"
+		}
+		s.log.Report(e)
+	}
+	s.backoff = isolationWarnings.After(s.backoff)
+	s.warnTimer = s.jobs.After(s.backoff, s.warn)
+}
+
+// failures returns the failed attempts of the current period of isolation, with the most informative errors first.
+// Among equally informative errors, resolver failures come before dial failures, and newer dials before older ones.
+func (s *isolation) failures() (all []Attempt) {
+	if s.since == 0 {
+		return nil
+	}
+	now := s.now()
+	add := func(a Attempt, mono int64, err error) {
+		a.At, a.Why, a.Err = time.Unix(0, now.Wall-(now.Mono-mono)), reasonText(err), err
+		all = append(all, a)
+	}
+	s.resolvers.Failures(func(name string, at int64, err error) {
+		if err != nil {
+			add(Attempt{Resolver: name}, at, err)
+		} else if s.state.incarnation != 0 { // no resolver is called before the incarnation is persisted
+			add(Attempt{Resolver: name}, s.since, errNoResponseYet)
+		}
+	})
+	for _, a := range slices.Backward(s.attempts.all) {
+		// Start one second before the isolation began, to include the failure that closed the last link.
+		if a.at >= s.since-int64(time.Second) {
+			add(Attempt{Addr: a.addr}, a.at, a.err)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b Attempt) int { return cmp.Compare(failureRank(a.Err), failureRank(b.Err)) })
+	return all
+}
+
+// failureRank orders errors from most to least informative: 0 for a specific cause, 1 if the address did not
+// respond, and 2 if the address belongs to this node.
+func failureRank(err error) int {
+	switch {
+	case errors.Is(err, ErrSelf):
+		return 2
+	case unreachable(err):
+		return 1
+	}
+	return 0
+}
+
+// maxAttempts is the maximum number of addresses whose last attempt is remembered.
+const maxAttempts = 64
+
+// attempts remembers the outcome of the last attempt to link to each address, for use in Status and in the log. It
+// is owned by the loop.
+type attempts struct {
+	*env
+	state     *statusDraft
+	isolation *isolation
+
+	all []attempt // ordered from oldest to newest
+}
+
+type attempt struct {
+	addr transport.Addr
+	at   int64 // monotonic time of the outcome
+	err  error
+}
+
+func (a *attempts) find(addr transport.Addr) int {
+	return slices.IndexFunc(a.all, func(x attempt) bool { return x.addr == addr })
+}
+
+// begin records that addr is being dialed, with the placeholder error "no response yet". If addr already has an
+// error from the current period of isolation, begin keeps that error, because it is more informative.
+func (a *attempts) begin(addr transport.Addr) {
+	if i := a.find(addr); i < 0 || a.all[i].at < a.isolation.since {
+		a.record(addr, errNoResponseYet)
+	}
+}
+
+func (a *attempts) record(addr transport.Addr, err error) {
+	if i := a.find(addr); i >= 0 {
+		a.all = slices.Delete(a.all, i, i+1)
+	} else if len(a.all) == maxAttempts {
+		a.all = slices.Delete(a.all, 0, 1)
+	}
+	a.all = append(a.all, attempt{addr, a.clock.LastStep(), err})
+	if a.isolation.since != 0 {
+		a.state.publish()
+	}
+}
+
+func (a *attempts) last(addr transport.Addr) error {
+	if i := a.find(addr); i >= 0 {
+		return a.all[i].err
+	}
+	return nil
+}

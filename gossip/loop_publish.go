@@ -1,0 +1,207 @@
+package gossip
+
+import (
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/announce"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// publishChanges makes the changes of one step visible, except those that must be delayed or hidden.
+func (l *loop) publishChanges(changes []core.Change, now core.Now) {
+	l.show(l.delays.Filter(changes), now)
+	l.announcers.Check(now) // the changes may have concerned a member that has announced entries
+}
+
+// show applies changes to the read index and to the parts of the loop that track particular keys. It then queues them for
+// callbacks and watches. It does not modify changes.
+func (l *loop) show(changes []core.Change, now core.Now) {
+	if len(changes) == 0 {
+		return
+	}
+	seen, isCopy := changes, false // an element with a nil Record stands for a change that readers do not see
+	for i, c := range changes {
+		c, unhidden := l.announcers.Note(c)
+		if c.Record != nil {
+			c.Kind = l.showChange(c, now)
+		}
+		l.announcers.NoteShown(unhidden)
+		if c != changes[i] {
+			if !isCopy {
+				seen, isCopy = slices.Clone(changes), true
+			}
+			seen[i] = c
+		}
+	}
+	for i, c := range seen {
+		if c.Record != nil {
+			l.g.commands.endLosingWrite(c.Record, now.Wall)
+			l.subscriptions.Notify(c)
+		}
+		if c.Record == nil || c.Kind == core.AddedDead && changes[i].Kind != core.AddedDead {
+			l.subscriptions.NotifyHidden(changes[i].Record)
+		}
+	}
+	l.subscriptions.StartWorkers()
+}
+
+// showChange does the work of show for one change, up to the callbacks and watches. It returns the kind to report to those.
+func (l *loop) showChange(c core.Change, now core.Now) core.ChangeKind {
+	g, rec := l.g, c.Record
+	missed := l.store.Entries.IsMissing(rec.Key())
+	l.store.Entries.Note(c)
+	l.upkeep.noteChange(rec)
+	l.announcements.NoteChange(rec)
+	l.tallies.NoteChange(rec)
+	switch c.Kind {
+	case core.AddedDead:
+		// The node received an entry that is already deleted or expired. Normally there is nothing to report.
+		// But if it is the descriptor of a missing member (see Gossip.WaitMissing), report a deletion, so that
+		// watchers learn that another node has removed the member.
+		if missed {
+			return core.Deleted
+		}
+		return c.Kind
+	case core.Unchanged:
+		l.identity.noteDescriptor(rec)
+		return c.Kind
+	}
+	if c.Kind != core.Moved && syskeys.IsDescriptor(rec.Key()) {
+		if c.Kind == core.Deleted {
+			g.liveness.NoteLeft(rec.Key())
+		}
+		l.descriptorChanged(c)
+	}
+	if strings.HasPrefix(rec.Key(), KeySuspectPrefix+separator) {
+		g.liveness.SuspicionChanged(c)
+		l.memberLog.suspicionChanged(rec.Key())
+		if id, _, ok := syskeys.ParseSuspicion(rec.Key()); ok {
+			l.announcements.NoteMember(id)
+		}
+		l.announcers.MembersChanged()
+	}
+	switch c.Kind {
+	case core.Deleted:
+		g.records.Remove(rec.Key())
+		return c.Kind
+	case core.Expired:
+		g.records.Remove(rec.Key())
+		g.stats.infosExpired.Add(1)
+		return c.Kind
+	}
+	g.records.Set(rec)
+	g.noticeEvent(rec)
+	if c.Kind == core.Moved {
+		return c.Kind
+	}
+	if rec.From != 0 && rec.From != core.FromBase {
+		g.stats.infosTaken.Add(1)
+		if !g.cameWhileJoining(rec) && !announce.IsAnnounced(rec) { // the timestamp of an announcement is not the time of its write
+			age := max(0, rec.Taken-rec.Born, now.Wall+int64(l.state.clockOffset)-rec.Stamp().Wall)
+			g.stats.addDelay(age - rec.AgeAtWrite())
+		}
+	}
+	if strings.HasPrefix(rec.Key(), KeyBarredPrefix+separator) {
+		l.fail(l.links.barred(rec))
+	}
+	switch rec.Key() {
+	case KeyClusterID:
+		if !isClosed(g.connected) {
+			close(g.connected)
+		}
+	case KeySystemConfig:
+		l.systemConfig(rec)
+	case KeySentinel:
+		if !l.state.sentinel {
+			l.state.sentinel = true
+			l.publishStatus()
+		}
+	}
+	return c.Kind
+}
+
+// descriptorChanged notifies the parts of the loop that track members about a changed node descriptor.
+func (l *loop) descriptorChanged(c core.Change) {
+	id, _ := descriptorNode(c.Record.Key())
+	l.addresses.note(id, c.Kind)
+	l.g.callPort.SetMembers(len(l.addresses.members))
+	l.links.noteZone(id, c)
+	l.upkeep.noteDescriptor(id, c.Record)
+	l.identity.noteDescriptor(c.Record)
+	if c.Kind != core.Refreshed { // the node may have a new address, so earlier dial failures no longer apply
+		l.g.unreachable.Delete(NodeID(c.Record.Node))
+	}
+	l.memberLog.descriptorChanged(id, c)
+	l.announcements.NoteMember(uint64(id))
+	if c.Kind == core.Deleted && readindex.IsOwn(c.Record) {
+		l.announcers.Forget(uint64(id))
+	}
+	l.announcers.MembersChanged()
+}
+
+// publishStatus gives readers a new snapshot of the node's status.
+func (l *loop) publishStatus() {
+	l.isolation.update()
+	s := l.state.snapshot
+	s.hasOthers, s.traffic, s.attempts = l.resolvers.MayHaveOthers(), l.links.traffic(), l.isolation.failures()
+	s.zones, s.plaintext = l.links.zones(), l.links.plaintext()
+	s.storeError = l.store.Err()
+	l.g.snapshot.Store(&s)
+}
+
+// systemConfig handles a new value under KeySystemConfig. The value is decoded on the loop so that no update is
+// skipped and the last valid config is always retained. Limits.Value bounds the time that decoding takes.
+func (l *loop) systemConfig(rec *core.Record) {
+	if last := l.g.system.Load(); last != nil && last.Value() == rec.Value() {
+		return
+	}
+	if _, err := decodeSystemConfig([]byte(rec.Value())); err != nil {
+		l.stats.badSystemConfigs.Add(1)
+		writer := Peer{NodeID: l.writerOf(rec), Name: l.g.NodeName(l.writerOf(rec))}
+		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "ignored an invalid system config",
+			Peer: writer.logged(), AboutSelf: writer.NodeID == l.self(), Key: rec.Key(), Err: err})
+		return
+	}
+	l.g.system.Store(rec)
+	l.subscriptions.NotifySystemConfig(rec)
+}
+
+// A snapshot is the immutable status that the event loop publishes for readers. The loop publishes a new snapshot
+// when a link or the node's state changes, but not for each entry. Counts that change with every entry, such as
+// Gossip.deletions, are therefore atomic fields of Gossip instead.
+type snapshot struct {
+	running     bool
+	started     time.Time
+	incarnation uint64 // the node's incarnation (restart) number; 0 until it has been persisted
+	cluster     string
+	zone        string // this node's zone; not validated if it comes from a descriptor
+	hasOthers   bool   // whether the resolvers have returned other nodes, or may still do so
+	sentinel    bool   // whether the node has ever seen an entry under KeySentinel
+	caughtUp    bool
+	lag         Lag
+	clockOffset time.Duration // correction applied to this node's timestamps
+	links       []core.LinkInfo
+	traffic     []*traffic      // byte counters for each element of links; nil for a polling client
+	zones       []string        // the peer's zone for each element of links; not validated
+	plaintext   []core.LinkInfo // the elements of links that are established and in plaintext
+	attempts    []Attempt
+	storeError  error
+
+	addressError error // see Status.AddressError
+
+	// What keeps the node from being ready, and the details for the error. The fields are stale once the node is ready.
+	obstacle     obstacle
+	missingSeeds []wire.Addr          // see core.Core.MissingSeeds
+	awaited      []core.WithheldEntry // see core.Core.Awaited
+}
+
+func (s *snapshot) hasLink() bool {
+	return slices.ContainsFunc(s.links, func(k core.LinkInfo) bool { return k.Admitted && !k.Caller })
+}

@@ -1,0 +1,95 @@
+package gossip
+
+import (
+	"log/slog"
+	"slices"
+
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+)
+
+// checkReady closes Gossip.ready once nothing keeps the node from being ready. Until then, it publishes the obstacle.
+func (j *joining) checkReady() {
+	if j.isReady {
+		return
+	}
+	s := j.state
+	missing, isPartial := j.core.MissingSeeds()
+	found := readiness{
+		isStarted: s.incarnation != 0, hasLink: s.hasLink(), isCaughtUp: s.caughtUp, isConfirmed: j.core.Ready(),
+		isInterrupted: j.core.IsInterrupted(), lacksSeeds: len(missing) > 0, hasPartialSeeds: isPartial,
+		lacksRoom: j.core.LacksRoom(), isStranded: j.core.IsStranded(), isTooSmall: s.caughtUp && j.core.IsTooSmall(),
+		awaitsWithheld: j.core.AwaitsWithheld(),
+	}.obstacle()
+	if found == noObstacle {
+		if j.isReady = j.endWarmUp(); j.isReady {
+			j.linksChanged()
+			close(j.ready)
+			j.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "node is ready"})
+		}
+		return
+	}
+	awaited := j.core.Awaited()
+	if found != s.obstacle || !slices.Equal(missing, s.missingSeeds) || !slices.Equal(awaited, s.awaited) {
+		s.obstacle, s.missingSeeds, s.awaited = found, missing, awaited
+		s.publish()
+	}
+}
+
+// An obstacle is the reason why a node is not ready.
+type obstacle uint8
+
+const (
+	starting        obstacle = iota // the incarnation is not persisted yet
+	tooSmall                        // the entries exceed Limits.Bytes, and all other members have a higher limit
+	noRoom                          // the node has dropped entries at capacity
+	withheldEntries                 // oversized entries are missing, and may still exist
+	lostPeer                        // a link closed while the node was catching up over it
+	noLink                          // the node has reached no other node
+	missingSeeds                    // no ready node is in reach, and a seed is not a member
+	partialSeeds                    // no ready node is in reach, and the list of seeds may be incomplete
+	catchingUp                      // data is on its way, or the nodes are comparing what they hold
+	noObstacle                      // the node is ready
+)
+
+// readiness holds the facts that decide whether a node is ready.
+type readiness struct {
+	isStarted       bool // the incarnation is persisted
+	hasLink         bool
+	isCaughtUp      bool // see Status.CaughtUp
+	isConfirmed     bool // see core.Core.Ready
+	isInterrupted   bool // see core.Core.IsInterrupted
+	lacksSeeds      bool // see core.Core.MissingSeeds
+	hasPartialSeeds bool // see core.Core.MissingSeeds
+	lacksRoom       bool // see core.Core.LacksRoom
+	isStranded      bool // see core.Core.IsStranded
+	isTooSmall      bool // see core.Core.IsTooSmall
+	awaitsWithheld  bool // see core.Core.AwaitsWithheld
+}
+
+// obstacle decides whether the node is ready. If there are several obstacles, it returns the one that needs an operator
+// most: limits come first, because no amount of waiting helps against them.
+func (r readiness) obstacle() obstacle {
+	switch {
+	case !r.isStarted:
+		return starting
+	case r.isTooSmall:
+		return tooSmall
+	case r.lacksRoom && !r.isStranded:
+		return noRoom
+	case r.awaitsWithheld:
+		return withheldEntries
+	case r.lacksRoom:
+		return noLink // the node has capacity again, but no peer to ask for the dropped entries
+	case r.isCaughtUp && r.isConfirmed:
+		return noObstacle
+	case r.isInterrupted:
+		return lostPeer
+	case !r.hasLink:
+		return noLink
+	case r.isCaughtUp && r.lacksSeeds:
+		return missingSeeds
+	case r.isCaughtUp && r.hasPartialSeeds:
+		return partialSeeds
+	}
+	return catchingUp
+}

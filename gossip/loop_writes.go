@@ -1,0 +1,217 @@
+package gossip
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"time"
+	"unicode/utf8"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/announce"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// addVersion submits the write c with the given time as its version, and adds the key and version to any error.
+func (g *Gossip) addVersion(c *command, at time.Time) error {
+	if err := g.submitVersion(c, at); err != nil {
+		return fmt.Errorf("add info %s with version %v: %w", quoted(c.Key), at, err)
+	}
+	return nil
+}
+
+// submitVersion submits c with the given time as its timestamp. It rejects a time at the end of the timestamp
+// range, because no later write could supersede it.
+func (g *Gossip) submitVersion(c *command, at time.Time) error {
+	if at.Unix() <= 0 || at.Unix() >= math.MaxInt64/int64(time.Second) {
+		return fmt.Errorf("%w: version must be between the years 1970 and 2262", ErrConfig)
+	}
+	if err := g.checkAge(at, time.Duration(c.TTL)); err != nil {
+		return err
+	}
+	c.Stamp = wire.Stamp{Wall: at.UnixNano()}
+	if c.Op == core.OpDelete {
+		c.Stamp.Logical = 1 // a deletion wins over a write of the same version
+	}
+	c.versioned = true
+	g.owned.versionsQueued.Add(1)
+	err := g.submit(c)
+	if err != nil {
+		g.owned.versionsQueued.Add(-1)
+	}
+	return err
+}
+
+// checkAge returns an error wrapping ErrExpired if an entry with the given timestamp and TTL has already expired.
+func (g *Gossip) checkAge(at time.Time, ttl time.Duration) error {
+	if age := g.cfg.Clock.Now().Round(0).Sub(at.Round(0)); ttl > 0 && age >= ttl {
+		return fmt.Errorf("%w: TTL of %v has elapsed since the version's timestamp", ErrExpired, ttl)
+	}
+	return nil
+}
+
+func (g *Gossip) awaitProcessed(ctx context.Context) error {
+	return g.request(ctx, core.OpSync, untilProcessed).err
+}
+
+func newWrite(key string, val []byte, ttl time.Duration) *command {
+	return &command{Command: core.Command{Op: core.OpAdd, Key: key, Value: string(val), TTL: int64(ttl)}}
+}
+
+func newDeletion(key string) *command {
+	return &command{Command: core.Command{Op: core.OpDelete, Key: key}}
+}
+
+// add submits the write c, and adds the key to any error.
+func (g *Gossip) add(c *command) error {
+	if err := g.submit(c); err != nil {
+		return fmt.Errorf("add info %s: %w", quoted(c.Key), err)
+	}
+	return nil
+}
+
+// submit validates a write or deletion and queues it for the event loop. The core may still reject the write later,
+// after local readers have already seen it.
+func (g *Gossip) submit(c *command) (err error) {
+	defer func() {
+		if err != nil && !c.isAwaited() { // otherwise submitWaiting decides whether the refusal is final
+			g.writeRefused(c.Key, err)
+		}
+	}()
+	if err := g.checkInfo(c.Key, len(c.Value)); err != nil {
+		return err
+	}
+	if err := g.checkReserved(c); err != nil {
+		return err
+	}
+	if c.TTL < 0 {
+		return fmt.Errorf("%w: negative ttl %v", ErrConfig, time.Duration(c.TTL))
+	}
+	g.warnIfFleeting(c)
+	if err := c.applyMode(); err != nil {
+		return err
+	}
+	if c.TTL > int64(maxFiniteTTL) {
+		c.TTL = 0
+	}
+	id := g.cfg.ClusterID
+	if c.Op == core.OpAdd && c.Key == KeyClusterID && id != "" && c.Value != id {
+		return fmt.Errorf("%w: this node is in cluster %q", ErrOtherCluster, id)
+	}
+	c.isProtected = c.Op == core.OpDelete && !c.Forced && g.liveness.IsProtected(c.Key)
+	if c.mode.skipUnchanged && g.isUnchanged(c) {
+		c.skipped = true
+		return nil
+	}
+	return g.nameNode(g.enqueue(c))
+}
+
+func (g *Gossip) checkInfo(key string, value int) error {
+	switch limit := g.cfg.Limits; {
+	case key == "":
+		return fmt.Errorf("%w: empty", ErrBadKey)
+	case len(key) > limit.Key:
+		return fmt.Errorf("%w: %d bytes exceed Limits.Key (%d)", ErrBadKey, len(key), limit.Key)
+	case !utf8.ValidString(key):
+		return fmt.Errorf("%w: not UTF-8", ErrBadKey)
+	case value > limit.Value:
+		return fmt.Errorf("%w: %d bytes exceed Limits.Value (%d)", ErrTooLarge, value, limit.Value)
+	case len(key)+value > g.limits.info:
+		return fmt.Errorf("%w: key and value have %d bytes, but the Transport allows only %d; "+
+			"raise its MaxFrame on all nodes", ErrTooLarge, len(key)+value, g.limits.info)
+	}
+	return nil
+}
+
+// checkReserved returns an error if c would replace the descriptor of a known node with other data. Such a write
+// makes the node disappear from member lists, and the node overwrites the data when it republishes its descriptor.
+func (g *Gossip) checkReserved(c *command) error {
+	if c.Op != core.OpAdd || !syskeys.IsDescriptor(c.Key) {
+		return nil
+	}
+	id, _ := descriptorNode(c.Key)
+	if id == 0 || describes(c.Value, id) || id != g.GetNodeID() && g.descriptorRecord(id) == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: it is reserved for the descriptor of node %d; use a prefix other than %q",
+		ErrBadKey, id, KeyNodeIDPrefix)
+}
+
+// A lifetime is the TTL of a queued write, together with the time from which it counts. The TTL counts from the
+// application's call and not from when the loop takes the write, so that an entry expires at the same time however
+// long it was queued. The zero lifetime never ends.
+type lifetime struct {
+	ttl    int64 // in nanoseconds
+	called int64 // monotonic time of the call, or 0 if the call preceded Run
+}
+
+// lifetimeOf returns the lifetime of the write c, which is being queued at the monotonic time now.
+func (g *Gossip) lifetimeOf(c *command, now int64) lifetime {
+	switch {
+	// The TTL of a versioned write counts from its version. An ephemeral or announced entry must not expire while the
+	// node runs, and its refreshes are timed from when the loop takes the write.
+	case c.Op != core.OpAdd, c.versioned, c.mode.ephemeral, c.announcement != nil:
+		return lifetime{}
+	case !g.called.Load():
+		return lifetime{ttl: c.TTL}
+	}
+	return lifetime{ttl: c.TTL, called: now}
+}
+
+// noteRun records that Start or Run has been called. Without a Store, this is when the node starts. With one, the
+// node starts once the Store is loaded; see loop.begin.
+func (g *Gossip) noteRun() {
+	if g.cfg.Store == nil {
+		g.startedAt.CompareAndSwap(0, g.now().Mono)
+	}
+	g.called.Store(true)
+}
+
+// elapsed returns how much of l has elapsed at the monotonic time now, in nanoseconds.
+func (g *Gossip) elapsed(l lifetime, now int64) int64 {
+	from := cmp.Or(l.called, g.startedAt.Load())
+	if l.ttl == 0 || from == 0 {
+		return 0
+	}
+	return max(0, now-from)
+}
+
+// isGone reports whether the pending write w hides its key from readers at the monotonic time now, because it is a
+// deletion or has expired in the queue.
+func (g *Gossip) isGone(w *pendingWrite, now int64) bool {
+	return w.deleted || w.life.ttl > 0 && g.elapsed(w.life, now) >= w.life.ttl
+}
+
+// isUnchanged reports whether the write c would only repeat what this run of the node has already written, and can
+// be skipped as WriteOptions.SkipUnchanged describes. It consults the replica instead of remembering the last
+// write, so an entry that has expired, been deleted or been replaced is always written again.
+func (g *Gossip) isUnchanged(c *command) bool {
+	// A queued versioned write is invisible to readers, but may be about to replace the entry.
+	if c.versioned || g.owned.versionsQueued.Load() > 0 || !g.commands.acceptsWrites() {
+		return false
+	}
+	now := g.now()
+	h, ok := g.lookup(c.Key, now)
+	if !ok {
+		return false
+	}
+	if h.rec == nil {
+		// The queued write may yet be refused, so it cannot stand in for a write whose caller waits for the result.
+		w := h.write
+		return !c.isAwaited() && !w.announced && w.value == c.Value && w.ttl == time.Duration(c.TTL) && w.ephemeral == c.mode.ephemeral
+	}
+	_, isEphemeral := g.owned.ephemerals.Load(c.Key)
+	isDue := !isEphemeral && c.TTL > 0 && now.Mono-h.rec.Born >= c.TTL/refreshesPerTTL
+	return readindex.IsOwn(h.rec) && !announce.IsAnnounced(h.rec) && h.rec.Value() == c.Value && h.rec.TTL() == c.TTL &&
+		isEphemeral == c.mode.ephemeral && !isDue
+}
+
+// acceptsWrites reports whether the node has neither left nor begun to stop.
+func (q *commands) acceptsWrites() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return !q.closed && !q.left.Load()
+}
