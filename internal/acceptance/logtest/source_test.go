@@ -43,11 +43,11 @@ func TestLogNamesSource(t *testing.T) {
 			return files
 		}
 		for text, file := range map[string]string{
-			"node started":                  "run.go",
-			"link up":                       "log_core_events.go",
+			"node started":                  "loop_phases.go",
+			"link up":                       "loop_log.go",
 			"callback panicked":             "dispatch.go",
 			"resolver failed":               "resolve.go", // most of these are delayed by rate limiting
-			"failed to close the transport": "run.go",     // logged after the event loop has stopped
+			"failed to close the transport": "loop_phases.go",     // logged after the event loop has stopped
 		} {
 			if got := sources(text); len(got) != 1 || got[file] == 0 {
 				t.Errorf("%q was logged from %v, want %s", text, got, file)
