@@ -52,11 +52,13 @@ func (g *Gossip) Announce(ctx context.Context, key string, val []byte) (withdraw
 	if !g.owned.hasAnnounced.Load() {
 		g.owned.hasAnnounced.Store(true)
 	}
+
 	if syskeys.IsReserved(key) {
 		err = fmt.Errorf("%w: it is reserved", ErrBadKey)
 	} else {
 		err = g.acknowledge(ctx, c, new(WriteOptions))
 	}
+
 	if err == nil {
 		return func() {
 			if c, err := g.enqueueWithdrawal(a, a.Key()); err == nil {
@@ -64,6 +66,7 @@ func (g *Gossip) Announce(ctx context.Context, key string, val []byte) (withdraw
 			}
 		}, nil
 	}
+
 	if c.abandoned.Load() { // the write is still queued, or has just been accepted
 		_, _ = g.enqueueWithdrawal(a, key)
 	}
@@ -85,15 +88,18 @@ func (g *Gossip) completeHandovers(ctx context.Context) {
 	if !g.owned.hasAnnounced.Load() || g.commands.left.Load() || !g.snapshot.Load().hasLink() {
 		return
 	}
+
 	if deadline, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
 		defer cancel()
 	}
+
 	done := make(chan struct{})
 	g.post("hand over", "", "", func() {
 		g.inbox.put(message{kind: inQuery, body: func(l *loop) { l.announcements.ReleaseShared(done) }})
 	})
+
 	for at := int64(math.MinInt64); at != g.now().Mono; {
 		at = g.now().Mono
 		turn, cancel := context.WithTimeout(ctx, stoppedClockCheck)

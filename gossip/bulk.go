@@ -74,8 +74,10 @@ func (g *Gossip) addOne(b *bulk, key string, info Info) error {
 	if err != nil {
 		return err
 	}
+
 	c := newWrite(key, info.Value, ttl)
-	c.bulk, c.mode = b, b.mode
+	c.bulk = b
+	c.mode = b.mode
 	if info.Stamp.IsZero() {
 		return g.add(c)
 	}
@@ -131,7 +133,7 @@ func (g *Gossip) Import(ctx context.Context, infos iter.Seq2[string, Info]) (Imp
 	return result, err
 }
 
-// bulk collects the outcome of one AddInfos, Import or SetAll call.
+// bulk collects the outcome of one AddInfos, Import or SetAll call. The caller's goroutine and the loop share it.
 type bulk struct {
 	mode writeMode
 	size int // number of entries so far; used only by the caller
@@ -195,10 +197,13 @@ func (g *Gossip) bulkTTL(key string, info Info) (time.Duration, error) {
 	case info.NodeID != 0:
 		// The Info came from a read. Its Expires may be left over from a TTL that the caller cleared in order to
 		// make the entry permanent, in which case using Expires would lose the entry.
-		g.warnOnce("Info.Expires", nodelog.Event{Key: key,
-			Text: "ignored Info.Expires of an entry that was read from a node; set Info.TTL, or clear Info.Expires"})
+		g.warnOnce("Info.Expires", nodelog.Event{
+			Text: "ignored Info.Expires of an entry that was read from a node; set Info.TTL, or clear Info.Expires",
+			Key:  key,
+		})
 		return 0, nil
 	}
+
 	now := g.cfg.Clock.Now()
 	from := info.Stamp
 	if from.IsZero() {

@@ -74,8 +74,11 @@ type Gossip struct {
 
 	describing sync.Mutex               // guards described, and orders the descriptors that the application sets
 	described  *gossippb.NodeDescriptor // the argument of the last successful SetNodeDescriptor, or nil
-	draining   atomic.Bool              // see SetDraining; changes only while describing is held
-	warmingUp  atomic.Bool              // Config.DrainUntilReady applies; likewise
+
+	// The node's descriptor says that it is draining while either of these flags is set. They change only while describing
+	// is held, so that the last descriptor agrees with them.
+	draining  atomic.Bool // the argument of the last successful call of SetDraining
+	warmingUp atomic.Bool // Config.DrainUntilReady is set, and the node has not become ready yet
 
 	// Each of these channels is closed when the event in its comment occurs.
 	connected    chan struct{} // the node first sees an entry under KeyClusterID
@@ -96,6 +99,7 @@ func New(cfg Config) (*Gossip, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	g := &Gossip{
 		env: env{
 			cfg:     cfg,
@@ -119,22 +123,37 @@ func New(cfg Config) (*Gossip, error) {
 		missingKnown: make(chan struct{}),
 		done:         make(chan struct{}),
 	}
+
 	g.warnBytes = math.MaxInt64
 	if asked.Limits.Bytes == 0 {
 		g.warnBytes = defaultWarnBytes
 	}
 	g.commands.allowance.usage = core.Usage{Limit: cfg.Limits.Bytes, Quota: cfg.Limits.WriterBytes}
-	g.liveness = liveness.New(liveness.Config{Clock: &g.clock, Records: g.records, Self: g.nodeID.Load,
-		CameWhileJoining: g.cameWhileJoining})
-	g.watching = watches.Config{Clock: &g.clock, Counters: &g.stats.watches, Stopping: &g.stopping, Stopped: g.stopped,
-		Post: g.inbox.call, Report: g.report, Gate: g.gate,
-		Unregister: func(w *watches.Watch) { g.inbox.put(message{kind: inUnregister, body: w}) }}
+
+	g.liveness = liveness.New(liveness.Config{
+		Clock:            &g.clock,
+		Records:          g.records,
+		Self:             g.nodeID.Load,
+		CameWhileJoining: g.cameWhileJoining,
+	})
+	g.watching = watches.Config{
+		Clock:      &g.clock,
+		Counters:   &g.stats.watches,
+		Stopping:   &g.stopping,
+		Stopped:    g.stopped,
+		Post:       g.inbox.call,
+		Report:     g.report,
+		Gate:       g.gate,
+		Unregister: func(w *watches.Watch) { g.inbox.put(message{kind: inUnregister, body: w}) },
+	}
+
 	g.clock.Times, _ = cfg.Clock.(simhook.Times)
 	g.initHook() // reads the clock
 	g.tracer, _ = cfg.Clock.(simhook.Tracer)
 	if k, ok := cfg.Clock.(simhook.Killer); ok && k.OnKill(g.releaseCallers) {
 		g.killed = make(chan struct{})
 	}
+
 	// With KeepNodeID, leave the ID unset, because Run reads it from the Store.
 	if !cfg.KeepNodeID {
 		g.nodeID.Store(uint64(cfg.NodeID))
@@ -143,11 +162,14 @@ func New(cfg Config) (*Gossip, error) {
 	g.confirmedAt.Store(math.MaxInt64)
 	g.warmingUp.Store(cfg.DrainUntilReady)
 	g.snapshot.Store(&snapshot{cluster: cfg.ClusterID})
+
 	allowed := cfg.Limits.Key + cfg.Limits.Value
 	if g.limits.info < allowed && (asked.Limits.Key > 0 || asked.Limits.Value > 0) {
-		g.report(nodelog.Event{Level: slog.LevelWarn,
-			Text: "the transport's frame limit is below the configured Limits; larger entries will be refused",
-			Args: []any{"allowed", allowed, "carried", g.limits.info}})
+		g.report(nodelog.Event{
+			Level: slog.LevelWarn,
+			Text:  "the transport's frame limit is below the configured Limits; larger entries will be refused",
+			Args:  []any{"allowed", allowed, "carried", g.limits.info},
+		})
 	}
 	g.warnAboutMistakes(&asked)
 	for _, prefix := range cfg.KeepInfos {
@@ -156,6 +178,7 @@ func New(cfg Config) (*Gossip, error) {
 	for _, prefix := range cfg.ProtectDeletions {
 		g.warnIfPattern("Config.ProtectDeletions", strings.TrimRight(prefix, "*"))
 	}
+
 	return g, nil
 }
 
@@ -165,9 +188,18 @@ func (g *Gossip) Clock() clock.Clock { return g.cfg.Clock }
 // coreLimits converts the node's limits to the form that the core uses.
 func (g *Gossip) coreLimits() core.Limits {
 	l := &g.cfg.Limits
-	return core.Limits{Infos: l.Infos, Spare: l.Infos / 4, Origins: l.Origins, Tombstones: l.Tombstones,
+	return core.Limits{
+		Infos:        l.Infos,
+		Spare:        l.Infos / 4,
+		Origins:      l.Origins,
+		Tombstones:   l.Tombstones,
 		SpareOrigins: l.spareOrigins(),
-		Frame:        g.limits.frame, Key: l.Key, Value: l.Value, Bytes: l.Bytes, WriterBytes: l.WriterBytes}
+		Frame:        g.limits.frame,
+		Key:          l.Key,
+		Value:        l.Value,
+		Bytes:        l.Bytes,
+		WriterBytes:  l.WriterBytes,
+	}
 }
 
 // Done returns a channel that is closed when [Gossip.Run] returns, for any reason. If Run is never called, the

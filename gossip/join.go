@@ -45,6 +45,7 @@ func (g *Gossip) Join(ctx context.Context, addrs ...transport.Addr) (Peer, error
 	if len(addrs) == 0 || slices.ContainsFunc(addrs, func(a transport.Addr) bool { return remote.ToWire(a).Address == "" }) {
 		return Peer{}, fmt.Errorf("join: %w: an address is required", ErrConfig)
 	}
+
 	var errs []error
 	for _, addr := range addrs {
 		peer, err := g.joinOne(ctx, addr)
@@ -63,10 +64,15 @@ func (g *Gossip) joinOne(ctx context.Context, addr transport.Addr) (Peer, error)
 	if ctx.Err() != nil {
 		return Peer{}, context.Cause(ctx)
 	}
+
 	// The key orders concurrent calls in a simulation.
-	c := &command{Command: core.Command{Op: core.OpSync, Key: addr.String()}, until: untilLinked,
-		reply: make(chan response, 1)}
+	c := &command{
+		Command: core.Command{Op: core.OpSync, Key: addr.String()},
+		until:   untilLinked,
+		reply:   make(chan response, 1),
+	}
 	c.join = &joinCall{command: c, addr: addr}
+
 	if err := g.enqueue(c); err != nil {
 		return Peer{}, err
 	}

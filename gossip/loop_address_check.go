@@ -93,11 +93,13 @@ func (c *addressCheck) begin() {
 			r.awaited = append(r.awaited, k)
 		}
 	}
+
 	// A node that has left has no address, and one that cannot persist its incarnation closes incoming links on purpose.
 	if len(r.awaited) == 0 || r.addr.IsZero() || c.links.incarnation.Err() != nil {
 		c.conclude(nil)
 		return
 	}
+
 	if r.confirms {
 		c.dialSelf(r)
 	} else {
@@ -106,6 +108,7 @@ func (c *addressCheck) begin() {
 	for _, k := range r.awaited {
 		c.send(k, wire.AddressCheck{Check: r.number})
 	}
+
 	c.round = r
 	c.jobs.After(c.cfg.Timers.Dial+2*c.cfg.Timers.Ping, func() { c.end(r) })
 }
@@ -156,7 +159,9 @@ func (c *addressCheck) end(r *checkRound) {
 	if c.round != r {
 		return
 	}
-	c.round, c.isInDoubt = nil, true
+	c.round = nil
+	c.isInDoubt = true
+
 	isLinked := func(k *link) bool { return c.links.to(k.node) == k }
 	switch {
 	case !r.confirms:
@@ -172,7 +177,8 @@ func (c *addressCheck) end(r *checkRound) {
 
 // conclude publishes the result of a check. It repeats the check for as long as err is not nil.
 func (c *addressCheck) conclude(err error) {
-	if c.isInDoubt = err != nil; c.isInDoubt {
+	c.isInDoubt = err != nil
+	if c.isInDoubt {
 		c.schedule(repeatDelay)
 	}
 	if err != nil && c.state.addressError == nil {
@@ -214,8 +220,10 @@ func peerText(text string) string {
 
 // respond dials the advertised address of the peer of k, and tells the peer the result. It stays silent if it cannot tell.
 func (c *addressCheck) respond(k *link, number uint64) {
-	now, addr := c.now(), c.advertisedAddr(k.node)
+	now := c.now()
+	addr := c.advertisedAddr(k.node)
 	run, _ := c.links.liveness.LiveIncarnation(uint64(k.node), now)
+
 	switch {
 	case now.Mono < k.nextCheckAt:
 	case run != k.peerRun || addr.IsZero(): // the descriptor of the peer's current run has not arrived yet
@@ -229,7 +237,8 @@ func (c *addressCheck) respond(k *link, number uint64) {
 			m := wire.AddressCheck{Checked: number}
 			if err != nil {
 				_, isTaken := err.(otherNodeError)
-				m.Failure, m.SeenAt = cmp.Or(reasonText(err), "unknown error"), k.seenAt()
+				m.Failure = cmp.Or(reasonText(err), "unknown error")
+				m.SeenAt = k.seenAt()
 				m.Misplaced = isTaken || isOtherHost(k.addr, addr)
 			}
 			if !outOfFiles(err) {
@@ -270,8 +279,16 @@ func (e otherNodeError) Error() string { return fmt.Sprint("it leads to another 
 // probe dials addr in the background, and calls done on the loop with nil if the process with the given instance has
 // responded. Its Hello is an anonymous probe, which nodes of every release and cluster refuse without side effects.
 func (c *addressCheck) probe(addr transport.Addr, instance uint64, done func(error)) {
-	hello := wire.AppendHello(nil, 0, wire.Addr{}, &wire.Hello{MinVersion: 1, MaxVersion: 1, ClusterID: c.state.cluster,
-		Incarnation: c.state.incarnation, Instance: c.instance, Reason: wire.Probe, Leaf: true}, false)
+	hello := wire.AppendHello(nil, 0, wire.Addr{}, &wire.Hello{
+		MinVersion:  1,
+		MaxVersion:  1,
+		ClusterID:   c.state.cluster,
+		Incarnation: c.state.incarnation,
+		Instance:    c.instance,
+		Reason:      wire.Probe,
+		Leaf:        true,
+	}, false)
+
 	to := c.resolvers.WithServerName(remote.ToWire(addr))
 	ctx, cancel := c.clock.WithTimeout(c.jobs.Context, c.cfg.Timers.Dial)
 	c.jobs.Background("check the address "+addr.String(), func() error {

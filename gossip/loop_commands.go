@@ -18,7 +18,8 @@ import (
 )
 
 // A command is an API call that is queued for the loop. It uses at most one of writeArgs, waitArgs and resolvers, which
-// are held by value so that a call needs only one allocation.
+// are held by value so that a call needs only one allocation. The caller fills in a command and queues it, after which the
+// loop may modify it.
 type command struct {
 	core.Command
 	reply     chan response // receives the result; buffered, and nil if the caller does not wait
@@ -47,7 +48,7 @@ type writeArgs struct {
 	byUpkeep    bool // whether the loop itself made the write
 	isQuiet     bool // whether a refusal is not logged, because the writer reports it
 	fallback    bool // whether this is the default descriptor, which is skipped if the application has set its own
-	isProtected bool // whether the command deletes a key that must stay for now; see Tracker.IsProtected
+	isProtected bool // whether the command deletes a key that must stay for now; see liveness.Tracker.IsProtected
 	isUnbar     bool // whether the command comes from Gossip.Unbar
 }
 
@@ -88,9 +89,17 @@ func (c *command) isAwaited() bool { return c.reply != nil || c.bulk != nil }
 
 // opNames names the operations for the scheduler of a simulation; see simhook.Scheduler.
 var opNames = map[core.Op]string{
-	core.OpAdd: "add", core.OpDescriptor: "add", core.OpDelete: "delete", core.OpResolvers: "resolvers",
-	core.OpLeave: "leave", core.OpSync: "sync", core.OpCatchUp: "catch up", core.OpReplicate: "replicate",
-	core.OpCancel: "cancel", core.OpConfirm: "confirm", core.OpBootstrap: "bootstrap",
+	core.OpAdd:        "add",
+	core.OpDescriptor: "add",
+	core.OpDelete:     "delete",
+	core.OpResolvers:  "resolvers",
+	core.OpLeave:      "leave",
+	core.OpSync:       "sync",
+	core.OpCatchUp:    "catch up",
+	core.OpReplicate:  "replicate",
+	core.OpCancel:     "cancel",
+	core.OpConfirm:    "confirm",
+	core.OpBootstrap:  "bootstrap",
 }
 
 // A pendingWrite is a local write that the loop has not published yet. Local reads consult pending writes first, so
@@ -110,8 +119,17 @@ type pendingWrite struct {
 
 // pending returns c as a pendingWrite with the given timestamp and writer.
 func (c *command) pending(at time.Time, node NodeID) pendingWrite {
-	return pendingWrite{n: c.N, deleted: c.Op == core.OpDelete, value: c.Value, stamp: at, ttl: time.Duration(c.TTL), node: node,
-		life: c.life, ephemeral: c.mode.ephemeral, announced: c.announcement != nil}
+	return pendingWrite{
+		n:         c.N,
+		deleted:   c.Op == core.OpDelete,
+		value:     c.Value,
+		stamp:     at,
+		ttl:       time.Duration(c.TTL),
+		node:      node,
+		life:      c.life,
+		ephemeral: c.mode.ephemeral,
+		announced: c.announcement != nil,
+	}
 }
 
 // commands tracks the API calls that are queued for the loop. It enforces the queue limits, and holds the pending
@@ -239,9 +257,11 @@ func withoutAbandoned(all []*command) []*command {
 func (g *Gossip) enqueue(c *command) error {
 	now := g.now()
 	wall := now.Wall
+
 	q := &g.commands
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if err := g.checkCommand(c); err != nil {
 		return err
 	}
@@ -250,6 +270,7 @@ func (g *Gossip) enqueue(c *command) error {
 			return err
 		}
 	}
+
 	setsID := c.Op == core.OpDescriptor && !q.described
 	if c.Op == core.OpDescriptor {
 		if c.fallback && q.described {
@@ -258,6 +279,7 @@ func (g *Gossip) enqueue(c *command) error {
 		q.described = true
 		g.nodeID.Store(c.Node)
 	}
+
 	q.n++
 	c.N = q.n
 	q.count++
@@ -265,6 +287,7 @@ func (g *Gossip) enqueue(c *command) error {
 	if c.Op == core.OpDelete {
 		g.owned.shares.Load().NoteQueuedDeletion(&c.Command, c.versioned)
 	}
+
 	switch {
 	case !c.writes(), c.isProtected, c.repair != nil && c.Op == core.OpDelete: // such a deletion may be skipped
 	case c.Stamp == wire.Stamp{}:
@@ -280,6 +303,7 @@ func (g *Gossip) enqueue(c *command) error {
 		// the key gets a higher one.
 		g.stamps.noteAhead(c.Key, futureStamp{wall: c.Stamp.Wall})
 	}
+
 	// Outside a simulation, put the command straight into the inbox, which avoids allocating a closure for g.post.
 	// Do the same for the first descriptor even in a simulation, because it sets the node ID that later commands depend
 	// on. Later descriptors must be scheduled, or nodes that start draining at the same instant would race.
@@ -287,6 +311,7 @@ func (g *Gossip) enqueue(c *command) error {
 		g.inbox.put(message{kind: inCommand, body: c})
 		return nil
 	}
+
 	name := opNames[c.Op]
 	if c.Op == core.OpSync && c.announcement != nil {
 		name = opNames[core.OpDelete] // a withdrawal changes the key, so the scheduler must not delay it
@@ -301,7 +326,9 @@ func (g *Gossip) enqueue(c *command) error {
 
 // checkCommand returns an error if c cannot be queued. The caller must hold commands.mu.
 func (g *Gossip) checkCommand(c *command) error {
-	q, limits := &g.commands, &g.cfg.Limits
+	q := &g.commands
+	limits := &g.cfg.Limits
+
 	switch id := g.GetNodeID(); {
 	case q.closed:
 		return ErrStopped
@@ -358,6 +385,7 @@ func (g *Gossip) awaitReply(ctx context.Context, c *command) (r response) {
 		r.err = context.Cause(ctx)
 		c.abandoned.Store(true)
 	}
+
 	if g.hasCrashed() {
 		return response{err: ErrStopped}
 	}

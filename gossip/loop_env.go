@@ -12,8 +12,8 @@ import (
 )
 
 // An env holds what nearly every part of a node uses: its configuration, ID, clock and counters, and the inbox of its
-// loop. It leads to no entries and to no other part; a part that needs those has fields for them. It is safe for
-// concurrent use.
+// loop. An env deliberately gives no access to the entries or to the other parts of the loop. A part that needs either
+// declares a field for it, so that its struct shows what it depends on. An env is safe for concurrent use.
 type env struct {
 	cfg    Config
 	addr   transport.Addr // the Transport's advertised address

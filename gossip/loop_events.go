@@ -27,15 +27,18 @@ func (l *loop) handleEvent(event core.Event) {
 	e.peer = Peer{NodeID: NodeID(e.Node), Name: l.g.peerName(e.link, NodeID(e.Node)), Addr: remote.FromWire(e.Addr)}
 	if k := e.link; k != nil && (e.Kind == core.ClockAhead || e.Kind == core.InfoRefused) && k.node != e.peer.NodeID {
 		// The event is about the writer of an entry, and the peer of the link has only forwarded that entry.
-		e.peer.Name, e.peer.Addr = l.g.peerName(nil, e.peer.NodeID), l.g.advertisedAddr(e.peer.NodeID)
+		e.peer.Name = l.g.peerName(nil, e.peer.NodeID)
+		e.peer.Addr = l.g.advertisedAddr(e.peer.NodeID)
 	}
 	if k := e.link; k != nil {
 		k.reported = true
-		e.peer.Dialed, e.peer.DialOnly = k.dialed, k.isDialOnly
+		e.peer.Dialed = k.dialed
+		e.peer.DialOnly = k.isDialOnly
 		if e.peer.Addr.IsZero() {
 			e.peer.Addr = k.addr
 		}
 	}
+
 	l.noteEvent(&e)
 	l.logEvent(e)
 	l.reactTo(e)
@@ -47,6 +50,7 @@ func (l *loop) noteEvent(e *coreEvent) {
 		l.pauses.LinkLost()
 	}
 	l.lag.noteEvent(e)
+
 	switch k := e.link; e.Kind {
 	case core.LinkDown:
 		e.cause = l.closeCause(e)
@@ -132,13 +136,15 @@ func (l *loop) closeCause(e *coreEvent) error {
 
 // refusalCause returns the reason for a refusal that needs an operator's attention, or nil for a routine one.
 func (l *loop) refusalCause(e *coreEvent) error {
-	reason, byPeer := refusalErrors[e.Refusal], e.Kind == core.PeerRefusedUs
+	reason := refusalErrors[e.Refusal]
+	byPeer := e.Kind == core.PeerRefusedUs
 	if e.Refusal == wire.OtherCluster && e.Cluster != "" {
 		reason = fmt.Errorf("%w: the peer has %q, this node has %q", reason, e.Cluster, l.state.cluster)
 	}
 	if e.Refusal == wire.Misbehaved && e.Text != "" {
 		reason = fmt.Errorf("%w: %s", reason, e.Text)
 	}
+
 	switch {
 	case e.Refusal != wire.Busy || e.Origins == 0:
 	case byPeer:
@@ -146,6 +152,7 @@ func (l *loop) refusalCause(e *coreEvent) error {
 	default:
 		reason = originsError("this node", e.Origins)
 	}
+
 	if k := e.link; k != nil && !byPeer {
 		if e.Refusal == wire.NotMember || e.Refusal == wire.WrongNodeID {
 			reason = k.admissionError(reason, e.peer.NodeID)

@@ -22,9 +22,18 @@ type nodeHook = hook.Hook
 func (g *Gossip) initHook() {
 	g.callPort = g.newCallPort()
 	recorder, _ := g.sched.(simhook.Recorder)
-	*hook.Of(&g.nodeHook) = hook.Node{Host: host{g}, Conns: g.callPort, Entries: host{g}, Tallies: host{g},
-		Created: time.Duration(g.now().Mono), Stopping: g.stopped,
-		Clock: g.cfg.Clock, Scheduler: g.sched, Recorder: recorder, Goroutines: &g.goroutines}
+	*hook.Of(&g.nodeHook) = hook.Node{
+		Host:       host{g},
+		Conns:      g.callPort,
+		Entries:    host{g},
+		Tallies:    host{g},
+		Created:    time.Duration(g.now().Mono),
+		Stopping:   g.stopped,
+		Clock:      g.cfg.Clock,
+		Scheduler:  g.sched,
+		Recorder:   recorder,
+		Goroutines: &g.goroutines,
+	}
 }
 
 // maintainExtensions lets the extensions write their entries. It must not be called during a step.
@@ -45,9 +54,13 @@ func (u *upkeep) maintainExtensions(last bool) {
 // windDownExtensions lets the extensions do most of their last writes ahead of time, in many short steps of the loop. It
 // must not be called on the loop.
 func (g *Gossip) windDownExtensions(ctx context.Context) {
-	windDown, began := hook.Of(g).Callbacks().WindDown, time.Duration(g.now().Mono)
+	windDown := hook.Of(g).Callbacks().WindDown
+	began := time.Duration(g.now().Mono)
 	for isRunning := windDown != nil; isRunning && ctx.Err() == nil && windDown(began); {
-		isRunning = queryLoop(g, "wind down", func(l *loop) bool { l.upkeep.maintainExtensions(false); return true })
+		isRunning = queryLoop(g, "wind down", func(l *loop) bool {
+			l.upkeep.maintainExtensions(false)
+			return true
+		})
 	}
 }
 
@@ -60,6 +73,13 @@ func (u *upkeep) windDownStep() bool {
 	}
 	u.maintainExtensions(false)
 	return true
+}
+
+// noteIncarnation is called when the core has chosen a new incarnation.
+func (u *upkeep) noteIncarnation(n uint64) {
+	if u.owned.incarnation.Swap(n) != 0 && u.extensions.Callbacks().Maintain != nil {
+		u.extensions.Wake()
+	}
 }
 
 // entryWrite returns the command that writes e.
@@ -76,14 +96,24 @@ func (g *Gossip) noticeEvent(rec *core.Record) {
 	}
 }
 
-// noteIncarnation is called when the core has chosen a new incarnation.
-func (u *upkeep) noteIncarnation(n uint64) {
-	if u.owned.incarnation.Swap(n) != 0 && u.extensions.Callbacks().Maintain != nil {
-		u.extensions.Wake()
+// queryLoop runs f on the event loop, between two steps, and returns its result. It returns the zero value if the node
+// is not running. The argument subject describes the query to a simulation.
+func queryLoop[T any](g *Gossip, subject string, f func(*loop) T) (result T) {
+	if !g.snapshot.Load().running {
+		return result
 	}
+	reply := make(chan T, 1)
+	defer g.gate("query" + g.ticket())
+	g.post("query", subject, "", func() { g.inbox.put(message{kind: inQuery, body: func(l *loop) { reply <- f(l) }}) })
+	select {
+	case result = <-reply:
+	case <-g.stopped:
+	}
+	return result
 }
 
-// host implements [hook.Host], [hook.Entries] and [hook.Tallies], which document its methods.
+// host implements [hook.Host], [hook.Entries] and [hook.Tallies], which document its methods. A host is not
+// confined to the loop, so a method that needs the state of the loop uses queryLoop.
 type host struct{ g *Gossip }
 
 func (h host) Instance() uint64 { return h.g.coreConfig().Instance }
@@ -111,22 +141,6 @@ func (h host) Each(prefix string, f func(key, value string, written time.Duratio
 	for _, rec := range h.g.records.Within(h.g.now().Mono, hook.EventPrefix, prefix) {
 		f(rec.Key(), rec.Value(), time.Duration(rec.Born))
 	}
-}
-
-// queryLoop runs f on the event loop, between two steps, and returns its result. It returns the zero value if the node
-// is not running. The argument subject describes the query to a simulation.
-func queryLoop[T any](g *Gossip, subject string, f func(*loop) T) (result T) {
-	if !g.snapshot.Load().running {
-		return result
-	}
-	reply := make(chan T, 1)
-	defer g.gate("query" + g.ticket())
-	g.post("query", subject, "", func() { g.inbox.put(message{kind: inQuery, body: func(l *loop) { reply <- f(l) }}) })
-	select {
-	case result = <-reply:
-	case <-g.stopped:
-	}
-	return result
 }
 
 func (h host) HasEarlierWrites(key string, incarnation uint64) bool {
@@ -181,6 +195,7 @@ func (h host) CheckRoom(head, event hook.Entry) error {
 			return err
 		}
 	}
+
 	if g.records.Get(event.Key) == nil {
 		infos := g.numInfos() + 1
 		if g.records.Get(head.Key) == nil {
@@ -191,16 +206,19 @@ func (h host) CheckRoom(head, event hook.Entry) error {
 			return g.mentionHidden(fmt.Errorf("%w: the node would exceed Limits.Infos (%d)", ErrLimit, limit))
 		}
 	}
+
 	head.Reserve = false // the event must fit below the limits, where the head counts too
 	c := entryWrite(event)
 	g.commands.mu.Lock()
 	growth := g.growthOf(c)
 	if growth.Bytes > 0 {
 		more := g.growthOf(entryWrite(head))
-		growth.Bytes, growth.Own = growth.Bytes+more.Bytes, growth.Own+more.Own
+		growth.Bytes += more.Bytes
+		growth.Own += more.Own
 	}
 	err := g.checkBytes(c, growth)
 	g.commands.mu.Unlock()
+
 	if err == nil || err.RetryAfter > 0 {
 		return nil
 	}

@@ -44,8 +44,11 @@ func (i *identity) adopt(stored, first NodeID) {
 	id := cmp.Or(stored, first, i.newID())
 	i.nodeID.Store(uint64(id))
 	if stored == 0 {
-		i.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "store has no node ID; assigning one",
-			Args: []any{"node", uint64(id)}})
+		i.log.Report(nodelog.Event{
+			Level: slog.LevelInfo,
+			Text:  "store has no node ID; assigning one",
+			Args:  []any{"node", uint64(id)},
+		})
 	}
 }
 
@@ -64,7 +67,9 @@ func (i *identity) mayRename() bool {
 // new ID and keeps running, while a node that joined earlier persists a new ID for its next start and then stops.
 // The result is the error with which the node must stop, or nil.
 func (i *identity) handleDuplicate(winner wire.Addr) (fatal error) {
-	id, err := i.newID(), i.duplicateError(winner)
+	id := i.newID()
+	err := i.duplicateError(winner)
+
 	switch {
 	case !i.cfg.KeepNodeID:
 		return err
@@ -72,9 +77,13 @@ func (i *identity) handleDuplicate(winner wire.Addr) (fatal error) {
 		i.incarnation.ReplaceNodeID(uint64(id))
 		return err
 	default:
-		i.log.Report(nodelog.Event{Level: slog.LevelWarn, Err: err,
-			Args: []any{nodelog.PeerKey, uint64(i.self()), "new", uint64(id)},
-			Text: "duplicate node ID: another process keeps it; this node is switching to a new ID"})
+		i.log.Report(nodelog.Event{
+			Level: slog.LevelWarn,
+			Text:  "duplicate node ID: another process keeps it; this node is switching to a new ID",
+			Err:   err,
+			Args:  []any{nodelog.PeerKey, uint64(i.self()), "new", uint64(id)},
+		})
+
 		i.nodeID.Store(uint64(id))
 		c := core.Command{Op: core.OpDescriptor, Value: i.descriptor}
 		i.applyNodeID(&c)
@@ -92,6 +101,7 @@ func (i *identity) applyNodeID(c *core.Command) {
 		c.Node = uint64(id)
 		return
 	}
+
 	if NodeID(c.Node) != id {
 		desc := new(NodeDescriptor)
 		if err := proto.Unmarshal([]byte(c.Value), desc); err != nil {
@@ -102,7 +112,10 @@ func (i *identity) applyNodeID(c *core.Command) {
 		if err != nil {
 			panic(err) // cannot happen: the descriptor was just unmarshaled
 		}
-		c.Node, c.Key, c.Value = uint64(id), MakeNodeIDKey(id), string(value)
+
+		c.Node = uint64(id)
+		c.Key = MakeNodeIDKey(id)
+		c.Value = string(value)
 	}
 	i.descriptor = c.Value
 }
@@ -112,7 +125,8 @@ func (i *identity) noteHello(k *link, f *wire.Frame) {
 	if f.NodeID == 0 || f.NodeID != uint64(i.self()) {
 		return
 	}
-	i.duplicateAddr, i.duplicateName = f.Addr, k.name
+	i.duplicateAddr = f.Addr
+	i.duplicateName = k.name
 	if k.dialed && (f.Addr.Address == "" || f.Addr == remote.ToWire(i.addr)) {
 		// The advertised address is empty or the same as this node's, so identify the other process by the dialed
 		// address, as the core does.
@@ -129,7 +143,8 @@ func (i *identity) noteDescriptor(rec *core.Record) {
 	}
 	d := syskeys.DecodeDescriptor([]byte(rec.Value()))
 	if d.GetAddress().GetAddress() != "" { // a tombstone has no address
-		i.duplicateAddr, i.duplicateName = remote.DescriptorAddr(d), remote.SanitizeName(d.GetName())
+		i.duplicateAddr = remote.DescriptorAddr(d)
+		i.duplicateName = remote.SanitizeName(d.GetName())
 	}
 }
 

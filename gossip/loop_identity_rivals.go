@@ -40,7 +40,8 @@ func (l *loop) checkRival(k *link) {
 		return
 	}
 
-	r, now := &l.rival, l.now().Mono
+	r := &l.rival
+	now := l.now().Mono
 	if r.peer != peer.id || r.instance != k.instance {
 		if l.links.open[r.peer] == nil || now-r.seenAt > int64(rivalTimeout) {
 			*r = rival{instance: k.instance, peer: peer.id, seenAt: now}
@@ -48,9 +49,14 @@ func (l *loop) checkRival(k *link) {
 		return
 	}
 	if peer.heardAt-r.seenAt > renameWindowPings*int64(l.cfg.Timers.Ping) {
-		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "duplicate node ID: two other processes use it",
-			Peer: nodelog.Peer{NodeID: uint64(peer.node), Name: peer.name, Addr: peer.addr},
-			Args: []any{"other", printable.String(k.addr.String()),
-				"hint", "the cluster may be split between them; give each its own ID, and give hubs each other as seeds"}})
+		l.log.Report(nodelog.Event{
+			Level: slog.LevelWarn,
+			Text:  "duplicate node ID: two other processes use it",
+			Peer:  nodelog.Peer{NodeID: uint64(peer.node), Name: peer.name, Addr: peer.addr},
+			Args: []any{
+				"other", printable.String(k.addr.String()),
+				"hint", "the cluster may be split between them; give each its own ID, and give hubs each other as seeds",
+			},
+		})
 	}
 }

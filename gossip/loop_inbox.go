@@ -64,11 +64,13 @@ func (b *inbox) put(m message) bool {
 	if b.closed {
 		return false
 	}
+
 	if m.kind >= inCommand {
 		b.calls = append(b.calls, m)
 	} else {
 		b.queue = append(b.queue, m)
 	}
+
 	// If the inbox was empty before this message, wake the event loop. The channel is empty in that case, so the
 	// send cannot block.
 	if len(b.queue)+len(b.calls) == 1 {
@@ -86,14 +88,17 @@ func (b *inbox) take() []message {
 	<-b.wake
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	n := min(len(b.calls), maxCallsPerBatch)
 	batch := append(b.queue, b.calls[:n]...)
 	clear(b.calls[:n])
-	if b.calls = b.calls[n:]; len(b.calls) == 0 {
+	b.calls = b.calls[n:]
+	if len(b.calls) == 0 {
 		b.calls = nil
 	} else {
 		b.wake <- struct{}{}
 	}
+
 	clear(b.spare) // let the contents of the previous batch be garbage-collected
 	b.queue = b.spare[:0]
 	b.spare = nil
@@ -109,6 +114,8 @@ func (b *inbox) close() []message {
 	defer b.mu.Unlock()
 	b.closed = true
 	left := append(b.queue, b.calls...)
-	b.queue, b.calls, b.spare = nil, nil, nil
+	b.queue = nil
+	b.calls = nil
+	b.spare = nil
 	return left
 }

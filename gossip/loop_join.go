@@ -27,15 +27,26 @@ const resolveTimeout = 15 * time.Second
 
 // newFinder connects package seeds to the loop.
 func (l *loop) newFinder() *seeds.Finder {
-	timers, callTimeout := &l.cfg.Timers, resolveTimeout
+	timers := &l.cfg.Timers
+	callTimeout := resolveTimeout
 	if timers.Dial != defaultDial {
 		callTimeout = timers.Dial
 	}
+
 	return seeds.New(seeds.Config{
-		Addr: remote.ToWire(l.addr), Interval: l.cfg.Interval, RoundTimeout: timers.Dial, CallTimeout: callTimeout,
-		Rest: timers.Resolve, Jobs: l.jobs, Log: l.log, Errors: &l.stats.resolverErrors,
-		Previous:   func(failing bool) ([]wire.Addr, core.Others, bool) { return l.store.Peers.Previous(failing) },
-		IsStranded: l.isolation.isLong, Requested: l.joinCalls.withServerName, Changed: l.publishStatus, Step: l.step,
+		Addr:         remote.ToWire(l.addr),
+		Interval:     l.cfg.Interval,
+		RoundTimeout: timers.Dial,
+		CallTimeout:  callTimeout,
+		Rest:         timers.Resolve,
+		Jobs:         l.jobs,
+		Log:          l.log,
+		Errors:       &l.stats.resolverErrors,
+		Previous:     func(failing bool) ([]wire.Addr, core.Others, bool) { return l.store.Peers.Previous(failing) },
+		IsStranded:   l.isolation.isLong,
+		Requested:    l.joinCalls.withServerName,
+		Changed:      l.publishStatus,
+		Step:         l.step,
 	}, l.cfg.Resolvers)
 }
 
@@ -74,23 +85,32 @@ func (j *joining) check() {
 		j.lacksOrigins = true
 		if err := j.checkOwnOrigins(); err != nil {
 			j.stats.limitHits.Add(1)
-			j.log.Report(nodelog.Event{Level: slog.LevelError, Text: "limit reached", Variant: "origins", Err: err,
-				Args: []any{"what", "origins"}})
+			j.log.Report(nodelog.Event{
+				Level:   slog.LevelError,
+				Text:    "limit reached",
+				Variant: "origins",
+				Err:     err,
+				Args:    []any{"what", "origins"},
+			})
 		}
 	}
+
 	if j.isSynced && !j.state.caughtUp && !j.core.LacksRoom() {
 		j.state.caughtUp = true
 		j.state.publish()
 		close(j.caughtUp) // must follow publish, so that Status is current when WaitCaughtUp returns
 	}
 	j.checkReady()
+
 	if len(j.waiting) == 0 {
 		return
 	}
+
 	var r response
 	switch {
 	case j.isSynced && j.state.hasLink():
-		r.peers, r.err = 1, j.checkOwnOrigins()
+		r.peers = 1
+		r.err = j.checkOwnOrigins()
 	case !j.core.Alone() || !j.core.Restored():
 		return
 	default:
@@ -104,7 +124,8 @@ func (j *joining) check() {
 // allows. The peers cannot tell, so they have admitted the node.
 func (j *joining) checkOwnOrigins() error {
 	limit := j.cfg.Limits.Origins
-	if j.lacksOrigins = j.lacksOrigins && j.core.KnownOrigins() > limit && j.core.NeededOrigins() > limit; j.lacksOrigins {
+	j.lacksOrigins = j.lacksOrigins && j.core.KnownOrigins() > limit && j.core.NeededOrigins() > limit
+	if j.lacksOrigins {
 		return originsError("this node", limit)
 	}
 	return nil
@@ -178,11 +199,14 @@ const maxLoggedAttempts = 8
 func (s *isolation) update() {
 	linked := s.state.hasLink()
 	isolated := s.state.running && !linked && s.resolvers.MayHaveOthers()
+
 	switch {
 	case isolated == (s.since != 0):
 	case isolated:
-		s.since, s.backoff = s.now().Mono, firstWarning
-		s.warned, s.selfOnlyLogged = false, false
+		s.since = s.now().Mono
+		s.backoff = firstWarning
+		s.warned = false
+		s.selfOnlyLogged = false
 		if s.cfg.Logger != nil {
 			s.warnTimer = s.jobs.After(s.backoff, s.warn)
 		}
@@ -222,19 +246,27 @@ func (s *isolation) warn() {
 		for _, a := range all[:min(len(all), maxLoggedAttempts)] {
 			texts = append(texts, a.String())
 		}
-		e := nodelog.Event{Level: slog.LevelWarn, Text: "no link to any peer", Unlimited: true,
-			Args: append(s.duration(), "why", strings.Join(texts, "; "))}
+
+		e := nodelog.Event{
+			Level:     slog.LevelWarn,
+			Text:      "no link to any peer",
+			Unlimited: true,
+			Args:      append(s.duration(), "why", strings.Join(texts, "; ")),
+		}
 		if more := len(all) - maxLoggedAttempts; more > 0 {
 			e.Args = append(e.Args, "more", more)
 		}
+
 		if others {
 			s.warned = true
 		} else {
 			s.selfOnlyLogged = true
-			e.Level, e.Text = slog.LevelInfo, "the only seed is this node itself"
+			e.Level = slog.LevelInfo
+			e.Text = "the only seed is this node itself"
 		}
 		s.log.Report(e)
 	}
+
 	s.backoff = isolationWarnings.After(s.backoff)
 	s.warnTimer = s.jobs.After(s.backoff, s.warn)
 }
@@ -245,11 +277,15 @@ func (s *isolation) failures() (all []Attempt) {
 	if s.since == 0 {
 		return nil
 	}
+
 	now := s.now()
 	add := func(a Attempt, mono int64, err error) {
-		a.At, a.Why, a.Err = time.Unix(0, now.Wall-(now.Mono-mono)), reasonText(err), err
+		a.At = time.Unix(0, now.Wall-(now.Mono-mono))
+		a.Why = reasonText(err)
+		a.Err = err
 		all = append(all, a)
 	}
+
 	s.resolvers.Failures(func(name string, at int64, err error) {
 		if err != nil {
 			add(Attempt{Resolver: name}, at, err)
@@ -257,12 +293,14 @@ func (s *isolation) failures() (all []Attempt) {
 			add(Attempt{Resolver: name}, s.since, errNoResponseYet)
 		}
 	})
+
 	for _, a := range slices.Backward(s.attempts.all) {
 		// Start one second before the isolation began, to include the failure that closed the last link.
 		if a.at >= s.since-int64(time.Second) {
 			add(Attempt{Addr: a.addr}, a.at, a.err)
 		}
 	}
+
 	slices.SortStableFunc(all, func(a, b Attempt) int { return cmp.Compare(failureRank(a.Err), failureRank(b.Err)) })
 	return all
 }

@@ -144,7 +144,8 @@ func (j *joinCalls) dialing(counts func(*joinCall) bool) (n int) {
 
 // start makes the core dial addr for c.
 func (j *joinCalls) start(c *joinCall, kind core.Kind, addr wire.Addr) {
-	c.link, j.starting = 0, c
+	c.link = 0
+	j.starting = c
 	j.step(core.Input{Kind: kind, Addrs: []wire.Addr{addr}})
 	j.starting = nil
 	if c.dial == 0 {
@@ -163,7 +164,11 @@ func (j *joinCalls) retry(c *joinCall, err error) {
 }
 
 // fail ends the call with err.
-func (c *joinCall) fail(err error) { c.dial, c.err, c.isFinal = 0, err, true }
+func (c *joinCall) fail(err error) {
+	c.dial = 0
+	c.err = err
+	c.isFinal = true
+}
 
 // hasJoined reports whether the node that responded to the probe of c is in this node's cluster. The descriptor of
 // an earlier incarnation does not show that, because the node may have restarted without seeds. Nor does any
@@ -223,7 +228,9 @@ func (c *joinCall) dialFailed(err error) {
 		c.fail(err)
 		return
 	}
-	c.dial, c.err, c.targets = 0, err, c.targets[1:]
+	c.dial = 0
+	c.err = err
+	c.targets = c.targets[1:]
 }
 
 // responded handles the Hello in f, which has arrived on k in response to the pending dial of c. If rejection is
@@ -237,6 +244,7 @@ func (j *joinCalls) responded(c *joinCall, k *link, f *wire.Frame, rejection wir
 	refused := func(reason error) error {
 		return &RefusedError{Peer: peer, Reason: reason, ByPeer: h.Verdict == wire.Refused || h.Verdict == wire.Redirected}
 	}
+
 	isProbe := c.incarnation == 0
 	isProbed := isProbe && h.Verdict == wire.Refused && h.Refusal == wire.Busy // the regular response to a probe
 	switch why := h.Refusal; {
@@ -245,12 +253,17 @@ func (j *joinCalls) responded(c *joinCall, k *link, f *wire.Frame, rejection wir
 	case isProbed && peer.NodeID != 0 && peer.NodeID == j.self():
 		c.fail(&RefusedError{Peer: peer, Reason: ErrDuplicateNodeID})
 	case isProbed:
-		c.dial, c.peer, c.incarnation = 0, peer, max(h.Incarnation, 1)
+		c.dial = 0
+		c.peer = peer
+		c.incarnation = max(h.Incarnation, 1)
 		c.targets = []wire.Member{{NodeID: f.NodeID, Addr: remote.ToWire(c.addr)}}
 	case !isProbe && h.Verdict == wire.Admitted && k.refusal == nil:
-		c.dial, c.via = 0, &peer
+		c.dial = 0
+		c.via = &peer
 		if len(c.asked) == 1 && c.targets[0].Addr == remote.ToWire(c.addr) {
-			c.peer, c.incarnation = peer, max(h.Incarnation, 1) // a load balancer may have chosen another node
+			// A load balancer may have chosen another node than the one that responded to the probe.
+			c.peer = peer
+			c.incarnation = max(h.Incarnation, 1)
 		}
 	case !isProbe && h.Verdict == wire.Redirected:
 		c.dialFailed(refused(errNoSlot))

@@ -89,13 +89,18 @@ type link struct {
 	cancel context.CancelFunc
 }
 
-// traffic counts the frame bytes sent and received on a link.
+// traffic counts the frame bytes sent and received on a link. It is safe for concurrent use.
 type traffic struct{ sent, received atomic.Uint64 }
 
 // newLink wraps conn in a link. Its goroutines are started later, by links.serve.
 func newLink(conn transport.Link, addr transport.Addr, dialed bool) *link {
-	k := &link{conn: conn, addr: addr, dialed: dialed,
-		credit: make(chan struct{}, maxQueuedFrames), open: new(atomic.Pointer[link])}
+	k := &link{
+		conn:   conn,
+		addr:   addr,
+		dialed: dialed,
+		credit: make(chan struct{}, maxQueuedFrames),
+		open:   new(atomic.Pointer[link]),
+	}
 	k.open.Store(k)
 	return k
 }
@@ -176,10 +181,13 @@ func (l *links) releaseHeld() {
 // serve assigns an ID to k, starts its reader goroutine, and arranges for writers.
 func (l *links) serve(k *link) {
 	l.lastID++
-	k.id, k.openedAt = l.lastID, l.now().Mono
+	k.id = l.lastID
+	k.openedAt = l.now().Mono
 	l.open[k.id] = k
+
 	l.jobs.Spawn("read from "+k.addr.String(), func() { l.read(k) })
-	name, write := "write to "+k.addr.String(), func() { l.write(k) }
+	name := "write to " + k.addr.String()
+	write := func() { l.write(k) }
 	k.out.startWriter = func() { l.jobs.Spawn(name, write) }
 	if l.jobs.Scheduler != nil {
 		k.out.keepWriter()
@@ -203,7 +211,8 @@ func (l *links) send(s core.Send) {
 		if k.sending {
 			panic("gossip: the core sent a frame while the previous one was still in flight")
 		}
-		k.sending, k.relation = true, relateZones(l.state.zone, k.zone)
+		k.sending = true
+		k.relation = relateZones(l.state.zone, k.zone)
 		k.out.put(s.Frame)
 	}
 }
@@ -297,12 +306,17 @@ func (l *links) barred(rec *core.Record) error {
 	return nil
 }
 
+func (v *env) barsSelf(key string) bool {
+	return strings.HasPrefix(key, KeyBarredPrefix+separator) && key == barKey(v.self())
+}
+
 // refusalOf returns the reason to refuse the peer that sent frame f over link k, or 0 to admit it. Only frames that
 // identify the peer, a handshake or a unary request, are checked.
 func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 	if f.Hello == nil && f.Exchange == nil {
 		return 0
 	}
+
 	if g.liveness.IsBarred(f.NodeID) {
 		return wire.Barred
 	}
@@ -312,6 +326,7 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 	if k.isPlaintext && g.allowsPlaintext {
 		return 0 // admit: a node that has no certificate yet would otherwise be cut off from the nodes that have one
 	}
+
 	refusal := wire.NotMember // the result if Admission.NodeID panics
 	if err := tasks.Guard(func() error {
 		refusal = g.cfg.Admission.refusal(k.names, NodeID(f.NodeID))
@@ -325,8 +340,4 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 		g.report(nodelog.Event{Level: slog.LevelError, Text: "Admission.NodeID panicked", Peer: peer.logged(), Err: err})
 	}
 	return refusal
-}
-
-func (v *env) barsSelf(key string) bool {
-	return strings.HasPrefix(key, KeyBarredPrefix+separator) && key == barKey(v.self())
 }

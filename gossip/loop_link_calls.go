@@ -22,22 +22,41 @@ import (
 const maxQueuedRoutes = 63
 
 var callErrors = &callport.Errors{
-	Barred: ErrBarred, Corrupt: ErrCorrupt, DialOnly: ErrDialOnly, Limit: ErrLimit, NoHello: errNoHello,
-	OtherCluster: ErrOtherCluster, Stopped: ErrStopped,
-	Timeout: func(d time.Duration) error { return timeoutError(d) },
+	Barred:       ErrBarred,
+	Corrupt:      ErrCorrupt,
+	DialOnly:     ErrDialOnly,
+	Limit:        ErrLimit,
+	NoHello:      errNoHello,
+	OtherCluster: ErrOtherCluster,
+	Stopped:      ErrStopped,
+	Timeout:      func(d time.Duration) error { return timeoutError(d) },
 	Refused: func(p nodelog.Peer, why wire.Refusal, byPeer bool) error {
-		return &RefusedError{Peer: Peer{NodeID: NodeID(p.NodeID), Name: p.Name, Addr: p.Addr, Dialed: true}, ByPeer: byPeer,
-			Reason: cmp.Or(callRefusal(why, byPeer), routineReason(why))}
+		return &RefusedError{
+			Peer:   Peer{NodeID: NodeID(p.NodeID), Name: p.Name, Addr: p.Addr, Dialed: true},
+			ByPeer: byPeer,
+			Reason: cmp.Or(callRefusal(why, byPeer), routineReason(why)),
+		}
 	},
 	NeedsOperator: func(why wire.Refusal) bool { return refusalErrors[why] != nil },
 }
 
 func (g *Gossip) newCallPort() *callport.Port {
 	return callport.New(callport.Config{
-		Transport: g.cfg.Transport, Name: g.cfg.Name, DialOnly: g.cfg.DialOnly, Ping: g.cfg.Timers.Ping,
-		DialTimeout: g.cfg.Timers.Dial, Limits: g.limits.peers, AllowsPlaintext: g.allowsPlaintext,
-		Clock: &g.clock, Scheduler: g.sched, Extensions: hook.Of(g), Members: callMembers{g.liveness, &g.clock, g.NodeName},
-		Errors: callErrors, Stopped: g.stopped, Self: g.nodeID.Load, IsWarming: g.warmingUp.Load,
+		Transport:       g.cfg.Transport,
+		Name:            g.cfg.Name,
+		DialOnly:        g.cfg.DialOnly,
+		Ping:            g.cfg.Timers.Ping,
+		DialTimeout:     g.cfg.Timers.Dial,
+		Limits:          g.limits.peers,
+		AllowsPlaintext: g.allowsPlaintext,
+		Clock:           &g.clock,
+		Scheduler:       g.sched,
+		Extensions:      hook.Of(g),
+		Members:         callMembers{g.liveness, &g.clock, g.NodeName},
+		Errors:          callErrors,
+		Stopped:         g.stopped,
+		Self:            g.nodeID.Load,
+		IsWarming:       g.warmingUp.Load,
 		Identity: func() (string, uint64) {
 			s := g.snapshot.Load()
 			return s.cluster, s.incarnation
@@ -45,7 +64,9 @@ func (g *Gossip) newCallPort() *callport.Port {
 		RefusalOf: func(a callport.Applicant) wire.Refusal {
 			return g.refusalOf(&link{addr: a.Addr, dialed: a.Dialed, names: a.Names, isPlaintext: a.IsPlaintext}, a.Frame)
 		},
-		Post: g.inbox.call, Report: g.report, Refused: g.callRefused,
+		Post:    g.inbox.call,
+		Report:  g.report,
+		Refused: g.callRefused,
 	})
 }
 
@@ -62,12 +83,17 @@ func (v *env) callRefused(p nodelog.Peer, why wire.Refusal) {
 	if reason := callRefusal(why, false); reason != nil {
 		err := &RefusedError{Peer: Peer{NodeID: NodeID(p.NodeID), Name: p.Name, Addr: p.Addr}, Reason: reason}
 		v.stats.refused.add(why)
-		v.report(nodelog.Event{Level: slog.LevelWarn, Text: "call connection refused", Peer: p, Err: err,
-			Notify: v.cfg.Observer.refused(err)})
+		v.report(nodelog.Event{
+			Level:  slog.LevelWarn,
+			Text:   "call connection refused",
+			Peer:   p,
+			Err:    err,
+			Notify: v.cfg.Observer.refused(err),
+		})
 	}
 }
 
-// callMembers implements callport.Members.
+// callMembers implements callport.Members. It is safe for concurrent use.
 type callMembers struct {
 	liveness *liveness.Tracker
 	clock    *jobs.Clock

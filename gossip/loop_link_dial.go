@@ -43,11 +43,13 @@ func (d *dials) dial(to core.Dial) {
 	d.stats.dials.Add(1)
 	k := &dialing{id: to.ID, addr: remote.FromWire(to.Addr)}
 	d.attempts.begin(k.addr)
+
 	if d.open >= d.cfg.maxOpenLinks() {
 		err := fmt.Errorf("%w: %d calls to Transport.Dial have not returned", ErrLimit, d.open)
 		d.inbox.call(func() { d.failed(k, err) })
 		return
 	}
+
 	d.open++
 	ctx, cancel := context.WithCancel(d.jobs.Context)
 	limit := d.cfg.Timers.Dial
@@ -63,6 +65,7 @@ func (d *dials) dial(to core.Dial) {
 		cancel()
 		timeout.Stop()
 	}
+
 	addr := d.resolvers.WithServerName(to.Addr)
 	d.jobs.Spawn("dial "+k.addr.String(), func() {
 		var conn transport.Link
@@ -77,6 +80,7 @@ func (d *dials) dial(to core.Dial) {
 				remote.Close(conn)
 			}
 		}()
+
 		err = tasks.Guard(func() (err error) {
 			if conn, err = d.cfg.Transport.Dial(ctx, addr); err == nil && conn == nil {
 				err = errors.New("Transport.Dial returned neither a link nor an error")

@@ -46,7 +46,9 @@ func (v *evictions) linkDown(k *link, peer Peer, e core.Event) {
 		return
 	}
 	if now := v.clock.LastStep(); v.evicted == nil || now-v.since >= int64(evictionPeriod) {
-		v.evicted, v.count, v.since = map[NodeID]bool{}, 0, now
+		v.evicted = map[NodeID]bool{}
+		v.count = 0
+		v.since = now
 	}
 	if !k.dialed && len(v.evicted) < maxEvictedMemory {
 		v.evicted[peer.NodeID] = true

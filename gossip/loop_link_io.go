@@ -38,9 +38,11 @@ func (g *Gossip) accept() error {
 		if err != nil {
 			return err
 		}
+
 		g.stats.accepts.Add(1)
 		open = slices.DeleteFunc(open, func(p slot) bool { return p.Load() == nil })
-		if n, limit := g.accepted.Add(1), g.maxAccepted(); n > limit {
+		n := g.accepted.Add(1)
+		if limit := g.maxAccepted(); n > limit {
 			g.stats.acceptsDropped.Add(1)
 			i := slices.IndexFunc(open, func(p slot) bool { return !g.isAdmitted(p.Load()) })
 			// Drop the new link if no link can be evicted, or if too many evicted links are still being cleaned up.
@@ -54,6 +56,7 @@ func (g *Gossip) accept() error {
 			}
 			open = slices.Delete(open, i, i+1)
 		}
+
 		k := newLink(conn, from, false)
 		open = append(open, k.open)
 		if !g.inbox.put(message{kind: inLinked, link: k}) {
@@ -80,6 +83,7 @@ func (g *Gossip) refusedByTransport(from transport.Addr, reason error) {
 	if timedOut(reason) { // the peer connected but did not complete the handshake
 		refusal = wire.Misbehaved
 	}
+
 	// %.0w wraps the error without printing it, because the text of reason already says what happened.
 	err := &RefusedError{Peer: Peer{Addr: from}, Reason: fmt.Errorf("%.0w%w", refusalErrors[refusal], reason)}
 	var alert *net.OpError
@@ -89,8 +93,14 @@ func (g *Gossip) refusedByTransport(from transport.Addr, reason error) {
 	} else {
 		g.stats.refused.add(refusal)
 	}
-	g.report(nodelog.Event{Level: slog.LevelWarn, Text: "link refused", Peer: err.Peer.logged(), Err: err,
-		Notify: g.cfg.Observer.refused(err)})
+
+	g.report(nodelog.Event{
+		Level:  slog.LevelWarn,
+		Text:   "link refused",
+		Peer:   err.Peer.logged(),
+		Err:    err,
+		Notify: g.cfg.Observer.refused(err),
+	})
 }
 
 // read is the reader goroutine of a link. It decodes frames and puts them into the event loop's inbox. When it
@@ -102,18 +112,25 @@ func (g *Gossip) refusedByTransport(from transport.Addr, reason error) {
 func (g *Gossip) read(k *link) {
 	r := linkReader{g: g, link: k, isFirst: true}
 	defer r.exit()
-	if r.err = tasks.Guard(func() error { k.names = transport.Names(k.conn); return nil }); r.err != nil {
+
+	r.err = tasks.Guard(func() error {
+		k.names = transport.Names(k.conn)
+		return nil
+	})
+	if r.err != nil {
 		return
 	}
 	k.isPlaintext = remote.IsPlaintext(k.conn)
 	remote.ExpectMember(k.conn, g.limits.peers)
+
 	for ; ; r.isFirst = false {
 		var raw []byte
 		r.err = tasks.ErrGoexit
-		if r.err = tasks.Guard(func() (err error) {
+		r.err = tasks.Guard(func() (err error) {
 			raw, err = k.conn.Recv()
 			return err
-		}); r.err != nil || !r.handle(raw) {
+		})
+		if r.err != nil || !r.handle(raw) {
 			return
 		}
 	}
@@ -130,7 +147,8 @@ type linkReader struct {
 }
 
 func (r *linkReader) exit() {
-	g, k := r.g, r.link
+	g := r.g
+	k := r.link
 	k.open.Store(nil)
 	if k.forCalls.Load() == nil {
 		remote.Close(k.conn)
@@ -146,24 +164,30 @@ func (r *linkReader) exit() {
 
 // handle passes one frame to the event loop, and reports whether the reader should go on.
 func (r *linkReader) handle(raw []byte) bool {
-	g, k := r.g, r.link
+	g := r.g
+	k := r.link
+
 	if !r.isBad && wire.IsRoute(raw) {
 		if route, err := wire.DecodeRoute(raw); err == nil {
 			k.credit <- struct{}{}
 			return g.inbox.put(message{kind: inRoute, link: k, body: route})
 		}
 	}
+
 	g.stats.framesReceived.Add(1)
 	g.stats.bytesReceived.Add(uint64(len(raw)))
 	k.received.Add(uint64(len(raw)))
 	if r.isBad { // discard input until the loop closes the link
 		return true
 	}
+
 	m := message{kind: core.InFrame, link: k}
 	frame := frames.Get().(*wire.Frame)
 	if err := g.limits.decode(&r.fragments, frame, raw); err != nil {
 		r.isBad = true
-		m.kind, m.reason, m.body = core.InBadFrame, wire.Corrupt, err
+		m.kind = core.InBadFrame
+		m.reason = wire.Corrupt
+		m.body = err
 		if errors.Is(err, wire.ErrTooLarge) {
 			m.reason = wire.Misbehaved
 		}
@@ -175,11 +199,13 @@ func (r *linkReader) handle(raw []byte) bool {
 			r.err = transport.ErrClosed // to the core, the peer has disconnected without a handshake
 			return false
 		}
-		m.body, m.reason = frame, g.refusalOf(k, frame)
+		m.body = frame
+		m.reason = g.refusalOf(k, frame)
 		if r.isFirst && m.reason == 0 {
 			remote.SetMember(k.conn, frame.NodeID, cmp.Or(frame.Hello, new(wire.Hello)).Name)
 		}
 	}
+
 	k.credit <- struct{}{}
 	if !g.inbox.put(m) {
 		<-k.credit
@@ -201,6 +227,7 @@ func (g *Gossip) write(k *link) {
 			remote.Close(k.conn)
 		}
 	}()
+
 	_, copies := k.conn.(transport.Copier)
 	for {
 		frame, ok, isClosed := k.out.take()
@@ -232,12 +259,16 @@ func (g *Gossip) sendFrame(k *link, frame []byte) (err error) {
 			g.inbox.put(message{kind: core.InSent, link: k})
 		case errors.Is(err, transport.ErrClosed):
 		case errors.Is(err, transport.ErrFrameTooLarge):
-			g.reportOn(k, nodelog.Event{Level: slog.LevelError, Err: err,
-				Text: "frame exceeds the transport's limit; raise that limit or lower Limits.Frame"})
+			g.reportOn(k, nodelog.Event{
+				Level: slog.LevelError,
+				Text:  "frame exceeds the transport's limit; raise that limit or lower Limits.Frame",
+				Err:   err,
+			})
 		default:
 			g.reportOn(k, nodelog.Event{Level: slog.LevelError, Text: "transport violated its contract", Err: err})
 		}
 	}()
+
 	return tasks.Guard(func() error { return k.conn.Send(frame) })
 }
 

@@ -24,8 +24,11 @@ func allowsPlaintext(t transport.Transport) bool {
 // warnPlaintextAllowed logs the warning with which a node starts if its Transport allows plaintext.
 func (l *links) warnPlaintextAllowed() {
 	if l.allowsPlaintext {
-		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "plaintext links are allowed, so anyone who can reach " +
-			"this node can join without credentials; remove AllowPlaintext once encryption is on or off on all nodes"})
+		l.log.Report(nodelog.Event{
+			Level: slog.LevelWarn,
+			Text: "plaintext links are allowed, so anyone who can reach " +
+				"this node can join without credentials; remove AllowPlaintext once encryption is on or off on all nodes",
+		})
 	}
 }
 

@@ -23,7 +23,8 @@ type sendQueue struct {
 
 // keepWriter starts a writer that runs until the queue is closed.
 func (q *sendQueue) keepWriter() {
-	q.added, q.hasWriter = sync.NewCond(&q.mu), true
+	q.added = sync.NewCond(&q.mu)
+	q.hasWriter = true
 	q.startWriter()
 }
 

@@ -19,6 +19,7 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
+
 	request, err := req.MarshalVT()
 	if req.GetHello() != nil {
 		err = errors.New("the request contains a Hello, which is only valid on a link")
@@ -31,6 +32,7 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 		request = protowire.AppendTag(request, maxSeq, protowire.VarintType)
 		request = protowire.AppendVarint(request, ^uint64(0))
 	}
+
 	c := &call{env: &g.env, request: request, response: make(chan []byte, 1), closed: make(chan struct{})}
 	if limit := g.maxAccepted(); g.accepted.Add(1) > limit {
 		g.accepted.Add(-1)
@@ -43,11 +45,13 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 			_ = c.Close()
 		}
 	})
+
 	select {
 	case <-c.closed:
 	case <-ctx.Done():
 		_ = c.Close()
 	}
+
 	select {
 	case response := <-c.response:
 		return decodeResponse(response)
@@ -59,6 +63,7 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 	case g.stopping.Load():
 		return nil, ErrStopped
 	}
+
 	// The link was closed without a response. Decode the request again to find the reason.
 	if err := g.limits.decode(new(wire.Assembler), new(wire.Frame), request); errors.Is(err, wire.ErrTooLarge) {
 		return nil, fmt.Errorf("%w: %v", ErrMisbehaved, err)

@@ -61,7 +61,8 @@ func relateZones(a, b string) zoneRelation {
 // descriptor has not arrived yet, noteZone sets the zone later.
 func (l *links) identify(k *link, id NodeID) {
 	if k.node != id {
-		k.node, k.zone = id, zoneOf(l.records.Get(MakeNodeIDKey(id)), id)
+		k.node = id
+		k.zone = zoneOf(l.records.Get(MakeNodeIDKey(id)), id)
 	}
 }
 
@@ -71,8 +72,12 @@ func (l *links) noteZone(id NodeID, c core.Change) {
 	if c.Kind == core.Deleted || c.Kind == core.Expired {
 		return
 	}
+
 	changed := false
-	set := func(zone *string, to string) { *zone, changed = to, changed || *zone != to }
+	set := func(zone *string, to string) {
+		changed = changed || *zone != to
+		*zone = to
+	}
 	if id == l.self() {
 		set(&l.state.zone, cmp.Or(l.cfg.Zone, zoneOf(c.Record, id)))
 	}
@@ -81,6 +86,7 @@ func (l *links) noteZone(id NodeID, c core.Change) {
 			set(&k.zone, zoneOf(c.Record, id))
 		}
 	}
+
 	if changed {
 		l.state.publish()
 	}

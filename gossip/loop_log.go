@@ -20,46 +20,67 @@ import (
 
 // logEvent translates an event of the core into log lines, counters and Observer calls. It changes nothing else.
 func (l *loop) logEvent(e coreEvent) {
-	stats, k, peer := &l.stats, e.link, e.peer
+	stats := &l.stats
+	k := e.link
+	peer := e.peer
 	isSelf := peer.NodeID == l.g.GetNodeID()
+
 	switch e.Kind {
 	case core.LinkUp:
-		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "link up", Peer: peer.logged(),
-			Notify: l.cfg.Observer.linkUp(peer)})
+		l.log.Report(nodelog.Event{
+			Level:  slog.LevelInfo,
+			Text:   "link up",
+			Peer:   peer.logged(),
+			Notify: l.cfg.Observer.linkUp(peer),
+		})
 		if k != nil {
 			l.warnings.compareLimits(peer, k.limits)
 			l.evictions.linkUp(k, peer)
 			l.links.warnPlaintext(k, peer)
 		}
+
 	case core.LinkDown:
 		l.logLinkDown(e)
 		l.evictions.linkDown(k, peer, e.Event)
+
 	case core.DialFailed:
 		level := slog.LevelDebug
 		if outOfFiles(l.dials.err) || errors.Is(l.dials.err, transport.ErrUnauthorized) {
 			level = slog.LevelWarn
 		}
 		l.log.Report(nodelog.Event{Level: level, Text: "dial failed", Peer: peer.logged(), Err: l.dials.err})
+
 	case core.PeerRefused:
 		stats.refused.add(e.Refusal)
 		l.logRefusal(e)
+
 	case core.PeerRefusedUs:
 		stats.refusedUs.add(e.Refusal)
 		l.logRefusal(e)
+
 	case core.PeerRedirected:
 		stats.redirected.Add(1)
 		l.log.Report(nodelog.Event{Level: slog.LevelDebug, Text: "redirected a peer because this node is at capacity", Peer: peer.logged()})
+
 	case core.RedirectedUs:
 		stats.redirectedUs.Add(1)
 		l.log.Report(nodelog.Event{Level: slog.LevelDebug, Text: "redirected by peer", Peer: peer.logged()})
+
 	case core.ClusterAdopted:
-		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Peer: peer.logged(), Args: []any{"cluster", e.Text},
-			Text: "cluster ID adopted"})
+		l.log.Report(nodelog.Event{
+			Level: slog.LevelInfo,
+			Text:  "cluster ID adopted",
+			Peer:  peer.logged(),
+			Args:  []any{"cluster", e.Text},
+		})
+
 	case core.InfoRefused:
 		stats.infosRefused.Add(1)
-		err, variant := cmp.Or(refusalErrors[e.Refusal], errUnknown), ""
+		err := cmp.Or(refusalErrors[e.Refusal], errUnknown)
+		variant := ""
 		if e.Refusal == wire.Busy { // the node is at capacity and accepts no new keys
-			err, variant = l.g.infosError(), "Limits.Infos"
+			err = l.g.infosError()
+			variant = "Limits.Infos"
 			stats.limitHits.Add(1)
 		}
 		if e.Count > 0 {
@@ -67,47 +88,97 @@ func (l *loop) logEvent(e coreEvent) {
 			err = fmt.Errorf("%w: this node holds %d bytes, and %s is %d; the entry is missing here until "+
 				"entries are deleted or the limit is raised", ErrLimit, l.usage.Bytes, LimitBytes, l.cfg.Limits.Bytes)
 		}
-		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "entry from peer refused", Peer: peer.logged(), Key: e.Text, Err: err,
-			Variant: variant, Notify: l.cfg.Observer.infoRefused(e.Text, err)})
+		l.log.Report(nodelog.Event{
+			Level:   slog.LevelWarn,
+			Text:    "entry from peer refused",
+			Peer:    peer.logged(),
+			Key:     e.Text,
+			Err:     err,
+			Variant: variant,
+			Notify:  l.cfg.Observer.infoRefused(e.Text, err),
+		})
+
 	case core.EntryWithheld:
 		peer.Addr = l.g.advertisedAddr(peer.NodeID) // the peer is the entry's writer, which may have no link to this node
-		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(), Key: e.Text, Err: ErrTooLarge, Args: []any{"bytes", e.Count},
+		l.log.Report(nodelog.Event{
+			Level: slog.LevelWarn,
 			Text: "entry exceeds this node's size limits and is missing here; " +
 				"raise Limits.Key, Limits.Value or Limits.Frame (for gossipd, --max-value)",
-			Notify: l.cfg.Observer.infoRefused(e.Text, ErrTooLarge)})
+			Peer:   peer.logged(),
+			Key:    e.Text,
+			Err:    ErrTooLarge,
+			Args:   []any{"bytes", e.Count},
+			Notify: l.cfg.Observer.infoRefused(e.Text, ErrTooLarge),
+		})
+
 	case core.EntryUnavailable:
 		peer.Addr = l.g.advertisedAddr(peer.NodeID)
-		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(), Key: e.Text, Err: ErrTooLarge, Args: []any{"bytes", e.Count},
+		l.log.Report(nodelog.Event{
+			Level: slog.LevelWarn,
 			Text: "entry exceeds the size limits of other nodes, and no member has supplied it; " +
-				"raise their limits, or write or delete the key if the entry is lost"})
+				"raise their limits, or write or delete the key if the entry is lost",
+			Peer: peer.logged(),
+			Key:  e.Text,
+			Err:  ErrTooLarge,
+			Args: []any{"bytes", e.Count},
+		})
+
 	case core.StoredTooLarge:
-		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Key: e.Text, Err: ErrTooLarge,
-			Args: []any{"hint", "only nodes with higher limits can receive it"},
-			Text: "persisted entry exceeds the size limits and will not be replicated"})
+		l.log.Report(nodelog.Event{
+			Level: slog.LevelWarn,
+			Text:  "persisted entry exceeds the size limits and will not be replicated",
+			Key:   e.Text,
+			Err:   ErrTooLarge,
+			Args:  []any{"hint", "only nodes with higher limits can receive it"},
+		})
+
 	case core.DeletionsCrowded:
 		l.logCrowdedTombstones()
+
 	case core.DeletionsEvicted:
 		l.logEvictedTombstones(e)
+
 	case core.RetentionExceeded:
 		stats.retentionExceeded.Add(1)
-		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(), AboutSelf: isSelf, Key: e.Text,
-			Text: "deleted entries may reappear: received an entry older than the tombstones that this node retains"})
+		l.log.Report(nodelog.Event{
+			Level:     slog.LevelWarn,
+			Text:      "deleted entries may reappear: received an entry older than the tombstones that this node retains",
+			Peer:      peer.logged(),
+			AboutSelf: isSelf,
+			Key:       e.Text,
+		})
+
 	case core.WithdrawalsMissed:
 		l.logMissedWithdrawals(peer)
+
 	case core.IncarnationRaised:
 		peer.Addr = l.addr
-		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Peer: peer.logged(), AboutSelf: true,
-			Text: "raised the incarnation because peers know a newer one; another process may be using this node ID"})
+		l.log.Report(nodelog.Event{
+			Level:     slog.LevelInfo,
+			Text:      "raised the incarnation because peers know a newer one; another process may be using this node ID",
+			Peer:      peer.logged(),
+			AboutSelf: true,
+		})
+
 	case core.DuplicateID:
 		peer.Name = l.identity.nameOf(e.Addr)
-		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(),
-			Text: "duplicate node ID: another process tried to use it; this node keeps the ID"})
+		l.log.Report(nodelog.Event{
+			Level: slog.LevelWarn,
+			Text:  "duplicate node ID: another process tried to use it; this node keeps the ID",
+			Peer:  peer.logged(),
+		})
+
 	case core.ClockAhead:
 		stats.clocksAhead.Add(1)
 		l.warnings.clockAhead(peer, e.Event)
+
 	case core.ClockCorrected:
-		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Args: []any{"offset", l.state.clockOffset},
-			Text: "clock skew: the local clock differs from the peers' clocks; correcting timestamps"})
+		l.log.Report(nodelog.Event{
+			Level: slog.LevelWarn,
+			Text:  "clock skew: the local clock differs from the peers' clocks; correcting timestamps",
+			Args:  []any{"offset", l.state.clockOffset},
+		})
+
 	case core.NoSeeds:
 		// Skip this message if a resolver failed, because that failure has already been logged and explains why
 		// there are no seeds.
@@ -118,62 +189,62 @@ func (l *loop) logEvent(e coreEvent) {
 		default:
 			l.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "no seeds found"})
 		}
+
 	case core.Suspecting:
 		l.memberLog.suspected(peer)
+
 	case core.QuietLinkCut:
-		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(),
-			Text: "sending heartbeats on all links because idle links keep being cut; if a proxy or firewall does that, lower Timers.Quiet"})
+		l.log.Report(nodelog.Event{
+			Level: slog.LevelWarn,
+			Text:  "sending heartbeats on all links because idle links keep being cut; if a proxy or firewall does that, lower Timers.Quiet",
+			Peer:  peer.logged(),
+		})
+
 	case core.Refuting:
 		l.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "refuted a suspicion that this node has failed", Peer: peer.logged()})
+
 	case core.LimitHit:
 		stats.limitHits.Add(1)
 		err := l.g.infosError()
 		if e.Text == "origins" {
 			err = originsError("this node", l.cfg.Limits.Origins)
 		}
-		l.log.Report(nodelog.Event{Level: slog.LevelError, Peer: peer.logged(), Err: err, Args: []any{"what", e.Text},
-			Text: "limit reached", Variant: e.Text, AboutSelf: isSelf})
+		l.log.Report(nodelog.Event{
+			Level:     slog.LevelError,
+			Text:      "limit reached",
+			Peer:      peer.logged(),
+			Err:       err,
+			Args:      []any{"what", e.Text},
+			Variant:   e.Text,
+			AboutSelf: isSelf,
+		})
 	}
-}
-
-// reported returns the event of m, a message of the kind inReport.
-func (l *loop) reported(m message) nodelog.Event {
-	e := *m.body.(*nodelog.Event)
-	if k := m.link; k != nil {
-		e.Peer.NodeID, e.Peer.Name = uint64(k.node), l.g.peerName(k, k.node)
-	}
-	return e
-}
-
-// infosError returns the error for an entry that does not fit under Limits.Infos.
-func (g *Gossip) infosError() error {
-	return g.mentionHidden(fmt.Errorf("%w: Limits.Infos is %d; delete entries or raise the limit", ErrLimit, g.cfg.Limits.Infos))
-}
-
-// advertisedAddr returns the address in the descriptor of the given node, or the zero address if this node does not
-// have that descriptor.
-func (g *Gossip) advertisedAddr(id NodeID) transport.Addr {
-	addr, err := g.GetNodeIDAddress(id)
-	if err != nil {
-		return transport.Addr{}
-	}
-	return transport.MakeAddr(addr.Network(), addr.String())
 }
 
 // logLinkDown reports that an admitted link has closed.
 func (l *loop) logLinkDown(e coreEvent) {
-	k, peer, err := e.link, e.peer, e.cause
+	k := e.link
+	peer := e.peer
+	err := e.cause
 	level := slog.LevelInfo
 	// Log an oversized frame as a warning, because the same frame is likely to close the next link too.
 	if errors.Is(err, transport.ErrFrameTooLarge) {
 		level = slog.LevelWarn
 	}
+
 	args := l.timeoutHint(k, e.Down)
 	if e.Down == core.Lost && errors.Is(err, transport.ErrClosed) { // the error reads as if this node had closed its Transport
 		args = append(args, "why", "the peer or the network closed the connection")
 	}
-	l.log.Report(nodelog.Event{Level: level, Text: "link down", Peer: peer.logged(), Err: err, Args: args,
-		Notify: l.cfg.Observer.linkDown(peer)})
+
+	l.log.Report(nodelog.Event{
+		Level:  level,
+		Text:   "link down",
+		Peer:   peer.logged(),
+		Err:    err,
+		Args:   args,
+		Notify: l.cfg.Observer.linkDown(peer),
+	})
 }
 
 // timeoutHint returns log attributes with advice if the link k, which may be nil, may have timed out because its two
@@ -191,20 +262,28 @@ func (l *loop) timeoutHint(k *link, why core.DownReason) []any {
 // a low level and not passed to the Observer.
 func (l *loop) logRefusal(e coreEvent) {
 	byPeer := e.Kind == core.PeerRefusedUs
-	event := nodelog.Event{Level: slog.LevelWarn, Text: "link refused", Peer: e.peer.logged(),
-		Variant: strconv.Itoa(int(e.Refusal))}
+	event := nodelog.Event{
+		Level:   slog.LevelWarn,
+		Text:    "link refused",
+		Peer:    e.peer.logged(),
+		Variant: strconv.Itoa(int(e.Refusal)),
+	}
 	if k := e.link; k != nil && !k.dialed && k.addr != e.peer.Addr {
 		event.From = k.addr
 	}
+
 	if e.cause != nil {
 		err := &RefusedError{Peer: e.peer, Reason: e.cause, ByPeer: byPeer}
-		event.Err, event.Notify = err, l.cfg.Observer.refused(err)
+		event.Err = err
+		event.Notify = l.cfg.Observer.refused(err)
 	} else {
-		event.Level, event.Args = slog.LevelDebug, []any{"why", routineReason(e.Refusal).Error()}
+		event.Level = slog.LevelDebug
+		event.Args = []any{"why", routineReason(e.Refusal).Error()}
 		if !byPeer && (e.Refusal == wire.Busy && e.Reason == wire.Join || e.Refusal == wire.DuplicateNode) {
 			event.Level = slog.LevelInfo // more visible than Debug, because this refusal keeps the peer from joining
 		}
 	}
+
 	l.log.Report(event)
 }
 
@@ -218,14 +297,33 @@ func (l *loop) commandRefused(cmd *command, err error) {
 	if cmd.isQuiet {
 		return
 	}
-	level, variant := slog.LevelWarn, ""
+
+	level := slog.LevelWarn
+	variant := ""
 	if limit := (*LimitError)(nil); errors.As(err, &limit) {
 		variant = limit.Limit
 	} else if errors.Is(err, ErrStopped) && cmd.Key == MakeNodeIDKey(l.g.GetNodeID()) {
 		level = slog.LevelDebug // a node that is stopping has no use for a new descriptor
 	}
-	l.log.Report(nodelog.Event{Level: level, Text: "local write refused", Key: cmd.Key, Err: err, Variant: variant,
-		Notify: l.cfg.Observer.infoRefused(cmd.Key, err)})
+
+	l.log.Report(nodelog.Event{
+		Level:   level,
+		Text:    "local write refused",
+		Key:     cmd.Key,
+		Err:     err,
+		Variant: variant,
+		Notify:  l.cfg.Observer.infoRefused(cmd.Key, err),
+	})
+}
+
+// reported returns the event of m, a message of the kind inReport.
+func (l *loop) reported(m message) nodelog.Event {
+	e := *m.body.(*nodelog.Event)
+	if k := m.link; k != nil {
+		e.Peer.NodeID = uint64(k.node)
+		e.Peer.Name = l.g.peerName(k, k.node)
+	}
+	return e
 }
 
 // warnings logs persistent problems, and remembers what it has logged to avoid repeating itself. It is owned by the
@@ -256,7 +354,8 @@ const (
 
 // checkCapacity warns when the number of entries approaches Limits.Infos, and names the nodes that wrote the most.
 func (w *warnings) checkCapacity() {
-	infos, limit := int64(w.numInfos()), int64(w.cfg.Limits.Infos)
+	infos := int64(w.numInfos())
+	limit := int64(w.cfg.Limits.Infos)
 	switch {
 	case infos*100 < limit*warnAgainBelow:
 		w.isFull = false
@@ -265,23 +364,31 @@ func (w *warnings) checkCapacity() {
 		if !w.log.HasLogger() {
 			return
 		}
+
 		var writers string
 		w.jobs.Background("count the entries", func() error { // a scan of a million entries would stall the loop
 			writers = w.topWriters()
 			return nil
 		}, func(error) {
-			w.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "entry count is approaching Limits.Infos",
-				Args: []any{"infos", infos, "limit", limit, "writers", writers}})
+			w.log.Report(nodelog.Event{
+				Level: slog.LevelWarn,
+				Text:  "entry count is approaching Limits.Infos",
+				Args:  []any{"infos", infos, "limit", limit, "writers", writers},
+			})
 		})
 	}
 }
 
 // checkOrigins warns when the number of origins approaches Limits.Origins.
 func (w *warnings) checkOrigins() {
-	origins, limit := w.core.KnownOrigins(), w.cfg.Limits.Origins
+	origins := w.core.KnownOrigins()
+	limit := w.cfg.Limits.Origins
 	if crossed(&w.isCrowded, int64(origins), int64(limit-limit/5)) {
-		w.log.Report(nodelog.Event{Level: slog.LevelWarn, Args: []any{"origins", origins, "limit", limit},
-			Text: "origin count is approaching Limits.Origins, at which nodes cannot join"})
+		w.log.Report(nodelog.Event{
+			Level: slog.LevelWarn,
+			Text:  "origin count is approaching Limits.Origins, at which nodes cannot join",
+			Args:  []any{"origins", origins, "limit", limit},
+		})
 	}
 }
 
@@ -320,14 +427,22 @@ const maxLimitedPeers = 1024
 // write. The argument theirs holds the limits from the peer's handshake. It is zero if the peer runs an earlier
 // release that does not send them.
 func (w *warnings) compareLimits(peer Peer, theirs wire.Limits) {
-	own, maxInfo := &w.cfg.Limits, w.limits.info
-	what, ownLimit, peerLimit := "Limits.Value", min(own.Value, maxInfo), theirs.Value
+	own := &w.cfg.Limits
+	maxInfo := w.limits.info
+	what := "Limits.Value"
+	ownLimit := min(own.Value, maxInfo)
+	peerLimit := theirs.Value
 	if peerLimit == 0 || peerLimit >= ownLimit {
-		what, ownLimit, peerLimit = "Limits.Key", min(own.Key, maxInfo), theirs.Key
+		what = "Limits.Key"
+		ownLimit = min(own.Key, maxInfo)
+		peerLimit = theirs.Key
 	}
 	if peerLimit == 0 || peerLimit >= ownLimit {
-		what, ownLimit, peerLimit = "Limits.Frame", maxInfo+frameOverhead, theirs.Frame
+		what = "Limits.Frame"
+		ownLimit = maxInfo + frameOverhead
+		peerLimit = theirs.Frame
 	}
+
 	switch {
 	case peerLimit == 0 || peerLimit >= ownLimit:
 		delete(w.limitedPeers, peer.NodeID)
@@ -337,10 +452,30 @@ func (w *warnings) compareLimits(peer Peer, theirs wire.Limits) {
 	case w.limitedPeers == nil || len(w.limitedPeers) >= maxLimitedPeers:
 		w.limitedPeers = make(map[NodeID]wire.Limits)
 	}
+
 	w.limitedPeers[peer.NodeID] = theirs
-	w.log.Report(nodelog.Event{Level: slog.LevelWarn, Unlimited: true, Peer: peer.logged(),
-		Args: []any{"what", what, "own", ownLimit, "peer", peerLimit},
-		Text: "peer has lower size limits than this node; configure the same limits on all nodes"})
+	w.log.Report(nodelog.Event{
+		Level:     slog.LevelWarn,
+		Text:      "peer has lower size limits than this node; configure the same limits on all nodes",
+		Unlimited: true,
+		Peer:      peer.logged(),
+		Args:      []any{"what", what, "own", ownLimit, "peer", peerLimit},
+	})
+}
+
+// infosError returns the error for an entry that does not fit under Limits.Infos.
+func (g *Gossip) infosError() error {
+	return g.mentionHidden(fmt.Errorf("%w: Limits.Infos is %d; delete entries or raise the limit", ErrLimit, g.cfg.Limits.Infos))
+}
+
+// advertisedAddr returns the address in the descriptor of the given node, or the zero address if this node does not
+// have that descriptor.
+func (g *Gossip) advertisedAddr(id NodeID) transport.Addr {
+	addr, err := g.GetNodeIDAddress(id)
+	if err != nil {
+		return transport.Addr{}
+	}
+	return transport.MakeAddr(addr.Network(), addr.String())
 }
 
 // nameList is a list of node names that a text log prints with each name quoted.
@@ -350,7 +485,8 @@ func (n nameList) String() string { return fmt.Sprintf("%q", []string(n)) }
 
 // nodeNames returns the name of each node in ids, in the same order, or nil if none of them has a name.
 func (g *Gossip) nodeNames(ids []NodeID) nameList {
-	names, found := make(nameList, len(ids)), false
+	names := make(nameList, len(ids))
+	found := false
 	for i, id := range ids {
 		names[i] = g.NodeName(id)
 		found = found || names[i] != ""

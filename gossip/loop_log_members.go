@@ -36,8 +36,12 @@ type loggedMember struct {
 
 func (m *loggedMember) peer() Peer {
 	d := syskeys.DecodeDescriptor([]byte(m.descriptor.Value()))
-	return Peer{NodeID: NodeID(d.GetNodeId()), Name: remote.SanitizeName(d.GetName()), Addr: remote.FromWire(remote.DescriptorAddr(d)),
-		DialOnly: d.GetDialOnly()}
+	return Peer{
+		NodeID:   NodeID(d.GetNodeId()),
+		Name:     remote.SanitizeName(d.GetName()),
+		Addr:     remote.FromWire(remote.DescriptorAddr(d)),
+		DialOnly: d.GetDialOnly(),
+	}
 }
 
 func (m *memberLog) logChange(level slog.Level, text string, member *loggedMember) {
@@ -59,11 +63,13 @@ func (m *memberLog) descriptorChanged(id NodeID, c core.Change) {
 		m.remove(id, c)
 		return
 	}
+
 	rec := c.Record
 	d := syskeys.DecodeDescriptor([]byte(rec.Value()))
 	if id == 0 || id == m.self() || NodeID(rec.Node) != id || NodeID(d.GetNodeId()) != id {
 		return
 	}
+
 	member := &loggedMember{descriptor: rec}
 	switch old := m.all[id]; {
 	case old == nil:
@@ -81,6 +87,7 @@ func (m *memberLog) descriptorChanged(id NodeID, c core.Change) {
 			m.logChange(slog.LevelInfo, "member recovered", member)
 		}
 	}
+
 	m.all[id] = member
 	m.checkFailed(member) // a suspicion can arrive before the descriptor that it refers to
 }
@@ -93,6 +100,7 @@ func (m *memberLog) remove(id NodeID, c core.Change) {
 	}
 	member.failTimer.Stop()
 	delete(m.all, id)
+
 	switch {
 	case c.Kind == core.Expired:
 		if !member.failed {
@@ -107,7 +115,8 @@ func (m *memberLog) remove(id NodeID, c core.Change) {
 	}
 }
 
-// suspicionChanged handles a change to the suspicion under key. It must be called after Tracker.SuspicionChanged.
+// suspicionChanged handles a change to the suspicion under key. It must be called after
+// liveness.Tracker.SuspicionChanged.
 func (m *memberLog) suspicionChanged(key string) {
 	if id, _, ok := syskeys.ParseSuspicion(key); ok && m.all[NodeID(id)] != nil {
 		m.checkFailed(m.all[NodeID(id)])
@@ -122,11 +131,13 @@ func (m *memberLog) checkFailed(member *loggedMember) {
 	if !isSuspected || member.failed {
 		return
 	}
-	at, now := at, m.now().Mono
+
+	now := m.now().Mono
 	if now < at {
 		member.failTimer = m.jobs.After(time.Duration(at-now), func() { m.checkFailed(member) })
 		return
 	}
+
 	member.failed = true
 	if at >= m.startedAt.Load() {
 		m.logChange(slog.LevelWarn, "member failed", member)
@@ -139,7 +150,9 @@ func (m *memberLog) suspected(peer Peer) {
 	text := "member suspected: the link was lost and its address does not respond"
 	err := m.attempts.last(peer.Addr)
 	if d, _ := m.descriptorOf(peer.NodeID); d.GetDialOnly() {
-		text, err, peer.DialOnly = "member suspected: it is dial-only and has not reconnected to a hub", nil, true
+		text = "member suspected: it is dial-only and has not reconnected to a hub"
+		err = nil
+		peer.DialOnly = true
 	} else if err != nil && !unreachable(err) {
 		text = "member suspected: the link was lost and reconnecting failed"
 	}

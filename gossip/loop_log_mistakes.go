@@ -60,8 +60,11 @@ func (l *loop) isConventional(c *command) bool {
 // therefore probably matches no key. The argument "use" names the setting or method that received the prefix.
 func (g *Gossip) warnIfPattern(use, prefix string) {
 	if strings.HasPrefix(prefix, "^") || strings.HasSuffix(prefix, "*") {
-		g.warnOnce(use, nodelog.Event{Key: prefix, Args: []any{"what", use},
-			Text: `key prefix looks like a pattern but is matched literally; use a plain prefix such as "load:"`})
+		g.warnOnce(use, nodelog.Event{
+			Key:  prefix,
+			Args: []any{"what", use},
+			Text: `key prefix looks like a pattern but is matched literally; use a plain prefix such as "load:"`,
+		})
 	}
 }
 
@@ -84,7 +87,9 @@ func (g *Gossip) warnAboutMistakes(c *Config) {
 	warn := func(text, setting string, value any) {
 		g.report(nodelog.Event{Level: slog.LevelWarn, Text: text, Variant: setting, Args: []any{"setting", setting, "value", value}})
 	}
-	l, t := &c.Limits, &c.Timers
+
+	l := &c.Limits
+	t := &c.Timers
 	for _, s := range []struct {
 		name        string
 		value, most int64
@@ -101,6 +106,7 @@ func (g *Gossip) warnAboutMistakes(c *Config) {
 	if 0 < l.Infos && l.Infos <= 3 { // a descriptor, the sentinel and the cluster ID
 		warn("entry limit allows only the reserved keys; raise it", "Limits.Infos", l.Infos)
 	}
+
 	for _, s := range []struct {
 		name         string
 		value, least time.Duration
@@ -124,6 +130,7 @@ func (g *Gossip) warnAboutMistakes(c *Config) {
 			warn("duration is too short to be intended; it is in nanoseconds, so write 5 * time.Second for 5 s", s.name, s.value)
 		}
 	}
+
 	for _, s := range [][2]string{{"ClusterID", c.ClusterID}, {"Name", c.Name}, {"Zone", c.Zone}} {
 		if looksMistyped(s[1]) {
 			warn("name has stray punctuation, whitespace or a typographic dash, so it differs from the name without it", s[0], s[1])
@@ -142,8 +149,11 @@ func looksMistyped(name string) bool {
 // warnIfFleeting logs a warning if the write c expires before any other node can read it.
 func (g *Gossip) warnIfFleeting(c *command) {
 	if ttl := time.Duration(c.TTL); 0 < ttl && ttl < leastTTL {
-		g.warnOnce("TTL", nodelog.Event{Key: c.Key, Args: []any{"ttl", ttl},
-			Text: "TTL is too short to be intended; it is in nanoseconds, so write 5 * time.Second for 5 s"})
+		g.warnOnce("TTL", nodelog.Event{
+			Text: "TTL is too short to be intended; it is in nanoseconds, so write 5 * time.Second for 5 s",
+			Key:  c.Key,
+			Args: []any{"ttl", ttl},
+		})
 	}
 }
 
@@ -153,10 +163,15 @@ func (l *loop) warnAboutWrappers() {
 	warn := func(wrapper any, hidden string, matters bool) {
 		if matters {
 			kind := fmt.Sprintf("%T", wrapper)
-			l.log.Report(nodelog.Event{Level: slog.LevelWarn, Variant: kind + hidden, Args: []any{"type", kind, "hides", hidden},
-				Text: "plugin hides an optional interface of the plugin that it wraps; give it an Unwrap method"})
+			l.log.Report(nodelog.Event{
+				Level:   slog.LevelWarn,
+				Text:    "plugin hides an optional interface of the plugin that it wraps; give it an Unwrap method",
+				Variant: kind + hidden,
+				Args:    []any{"type", kind, "hides", hidden},
+			})
 		}
 	}
+
 	t := l.cfg.Transport
 	limiter, ok := plugin.Hidden[transport.FrameLimiter](t)
 	warn(t, "transport.FrameLimiter", ok && limiter.MaxFrame() > 0 && limiter.MaxFrame() < l.cfg.Limits.Frame)
@@ -166,6 +181,7 @@ func (l *loop) warnAboutWrappers() {
 	warn(t, "transport.Refuser", ok)
 	_, ok = plugin.Hidden[clock.Manual](l.cfg.Clock)
 	warn(l.cfg.Clock, "clock.Manual", ok)
+
 	for _, r := range l.cfg.Resolvers {
 		_, ok = plugin.Hidden[resolver.Watcher](r)
 		warn(r, "resolver.Watcher", ok)

@@ -29,7 +29,8 @@ const lateLogTimeout = 100 * time.Millisecond
 // begin logs that the shutdown has begun, unless it has done so before.
 func (s *shutdownLog) begin() {
 	if !s.isBegun {
-		s.isBegun, s.began = true, s.now().Mono
+		s.isBegun = true
+		s.began = s.now().Mono
 		s.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "node is shutting down"})
 	}
 }
@@ -39,7 +40,8 @@ func (s *shutdownLog) leave(stays bool) {
 	if s.isHandingOver {
 		return
 	}
-	s.isHandingOver, s.hasLeft = true, !stays
+	s.isHandingOver = true
+	s.hasLeft = !stays
 	if !s.isBegun {
 		s.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "node is leaving the cluster"})
 	}
@@ -66,7 +68,8 @@ func (s *shutdownLog) finish(err error) {
 	if s.isUnconfirmed {
 		err = errors.Join(err, errUnconfirmed)
 	}
-	if e.Err = errors.Join(s.interruption, err); e.Err != nil {
+	e.Err = errors.Join(s.interruption, err)
+	if e.Err != nil {
 		e.Level = slog.LevelWarn
 	}
 	s.log.QueueLast(e)

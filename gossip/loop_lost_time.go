@@ -54,14 +54,18 @@ func (t *lostTime) notePing(k *link, now, theirs, ours int64) (missedWithdrawals
 
 	if !isConfirmed && !missedWithdrawals {
 		if t.heardAt != 0 {
-			t.heardAt, t.excess = now, max(0, time.Duration(lead-t.lead))
+			t.heardAt = now
+			t.excess = max(0, time.Duration(lead-t.lead))
 		}
 		return false
 	}
+
 	if t.heardAt == 0 || lead > t.lead {
 		t.lead = lead
 	}
-	t.instance, t.heardAt, t.excess = k.instance, now, 0
+	t.instance = k.instance
+	t.heardAt = now
+	t.excess = 0
 	return missedWithdrawals
 }
 
@@ -70,7 +74,8 @@ func (l *loop) checkLostTime(k *link, wall int64) {
 	if wall == 0 || k.node == 0 {
 		return
 	}
-	now, theirs := l.now(), wall*int64(time.Millisecond)
+	now := l.now()
+	theirs := wall * int64(time.Millisecond)
 	if l.lostTime.notePing(k, now.Mono, theirs, now.Wall+int64(l.state.clockOffset)) {
 		now.Wall = theirs // the local wall clock may be far behind
 		l.warnOfWithdrawals(Peer{}, now, "it was suspended, unless the clocks were set while it was cut off, and its peers no longer "+

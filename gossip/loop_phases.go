@@ -43,6 +43,7 @@ func (l *loop) start(cfg core.Config) {
 		l.inbox.call(func() { l.begin(last, cfg) })
 		return
 	}
+
 	slow := l.jobs.After(slowStoreTimeout, func() {
 		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "store is slow to load; the node cannot join until it is loaded"})
 	})
@@ -67,7 +68,9 @@ func (l *loop) begin(last *persist.LastRun, cfg core.Config) {
 		l.identity.adopt(NodeID(last.NodeID), cmp.Or(NodeID(last.Owner.Node), g.cfg.NodeID))
 		cfg.Node = uint64(g.GetNodeID())
 	}
-	cfg.Stored, cfg.Collected = l.store.Restore(last), last.Collected
+
+	cfg.Stored = l.store.Restore(last)
+	cfg.Collected = last.Collected
 	for _, m := range l.deferred {
 		if c, ok := m.body.(*command); ok && c.Op == core.OpResolvers {
 			l.resolvers.Replace(c.resolvers) // apply an early SetResolvers call before the core starts
@@ -75,25 +78,39 @@ func (l *loop) begin(last *persist.LastRun, cfg core.Config) {
 		}
 	}
 	cfg.HadStore = last.HadInfos
+
 	if g.tracer != nil {
 		g.tracer.Begin(cfg)
 	}
 	l.core.Core = core.New(cfg)
 	g.startedAt.CompareAndSwap(0, g.now().Mono)
-	l.state.running, l.state.started = true, g.cfg.Clock.Now()
+	l.state.running = true
+	l.state.started = g.cfg.Clock.Now()
 	l.publishStatus()
-	l.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "node started", AboutSelf: true,
-		Peer: Peer{NodeID: g.GetNodeID(), Name: g.cfg.Name, Addr: g.addr}.logged(),
-		Args: []any{"cluster", l.state.cluster, "seed", g.cfg.Seed}})
+
+	l.log.Report(nodelog.Event{
+		Level:     slog.LevelInfo,
+		Text:      "node started",
+		AboutSelf: true,
+		Peer:      Peer{NodeID: g.GetNodeID(), Name: g.cfg.Name, Addr: g.addr}.logged(),
+		Args:      []any{"cluster", l.state.cluster, "seed", g.cfg.Seed},
+	})
 	if g.cfg.ClusterID == "" {
-		l.log.Report(nodelog.Event{Level: slog.LevelWarn,
-			Text: "node has no cluster ID, so it can merge with another cluster; set Config.ClusterID"})
+		l.log.Report(nodelog.Event{
+			Level: slog.LevelWarn,
+			Text:  "node has no cluster ID, so it can merge with another cluster; set Config.ClusterID",
+		})
 	}
 	l.links.warnPlaintextAllowed()
 	l.warnAboutWrappers()
+
 	if t, ok := plugin.As[transport.Refuser](g.cfg.Transport); ok {
-		_ = tasks.Guard(func() error { t.OnRefused(g.refusedByTransport); return nil })
+		_ = tasks.Guard(func() error {
+			t.OnRefused(g.refusedByTransport)
+			return nil
+		})
 	}
+
 	l.step(core.Input{Kind: core.InStart, Incarnation: last.Incarnation})
 	close(g.restored)
 	l.store.Entries.StartCheckpoints()
@@ -101,6 +118,7 @@ func (l *loop) begin(last *persist.LastRun, cfg core.Config) {
 	if err := g.publishDescriptor(); err != nil {
 		l.log.Report(nodelog.Event{Level: slog.LevelError, Text: "failed to publish the node descriptor", Err: err})
 	}
+
 	held := l.deferred
 	l.deferred = nil
 	for i, m := range held {
@@ -110,6 +128,7 @@ func (l *loop) begin(last *persist.LastRun, cfg core.Config) {
 			return
 		}
 	}
+
 	if l.stopsEarly {
 		l.stopDrainTimers()
 		l.drain()
@@ -140,6 +159,7 @@ func (l *loop) handleMessages() (left []message) {
 			default:
 				l.deferred = append(l.deferred, m)
 			}
+
 			if l.state.running {
 				l.joinCalls.advance()
 				if !l.announcers.IsSweeping() { // a node has not caught up until it shows the announcements that it has received
@@ -148,10 +168,12 @@ func (l *loop) handleMessages() (left []message) {
 				l.store.Peers.Check(l.joining.isReady && len(l.addresses.members) <= 1)
 				l.awaitMissing()
 			}
+
 			if l.isDrained || l.fatal != nil {
 				return append(l.deferred, batch[i+1:]...)
 			}
 		}
+
 		if l.holds {
 			// The core delayed some frames because it expected more input, but the rest of the batch had no input
 			// for it. Step it once more to send those frames.
@@ -198,9 +220,11 @@ func (l *loop) stopRequested() {
 		// The Store is still loading, and writes may be waiting for it. Postpone the stop by up to maxDrain, so
 		// that those writes can still be sent to the peers if loading finishes in time.
 		l.stopsEarly = true
-		l.drainTimers = []clock.Timer{l.cfg.Clock.AfterFunc(maxDrain, func() {
-			l.inbox.put(message{kind: inStop})
-		})}
+		l.drainTimers = []clock.Timer{
+			l.cfg.Clock.AfterFunc(maxDrain, func() {
+				l.inbox.put(message{kind: inStop})
+			}),
+		}
 	default:
 		l.isDrained = true
 	}
@@ -211,6 +235,7 @@ func (l *loop) drain() {
 	g := l.g
 	g.commands.close()
 	l.startShutdownTimer()
+
 	wait := min(maxDrain, g.cfg.Timers.Shutdown/2)
 	end := func() { g.inbox.call(l.endDrain) }
 	if g.sched != nil {
@@ -225,9 +250,12 @@ func (l *loop) drain() {
 				end()
 			}
 		}
-		l.drainTimers = []clock.Timer{time.AfterFunc(wait, end),
-			time.AfterFunc(min(wait, stoppedClockCheck), check)}
+		l.drainTimers = []clock.Timer{
+			time.AfterFunc(wait, end),
+			time.AfterFunc(min(wait, stoppedClockCheck), check),
+		}
 	}
+
 	// The message must follow all accepted writes, including those that a simulation's scheduler still holds.
 	put := func() { g.inbox.put(message{kind: inDrain}) }
 	if g.commands.pending.Load() > 0 {
@@ -255,7 +283,8 @@ func (l *loop) stopDrainTimers() {
 func (l *loop) startShutdownTimer() {
 	if l.shutdownExpired == nil {
 		expired := make(chan struct{})
-		l.shutdownExpired, l.shutdownBegan = expired, l.now().Mono
+		l.shutdownExpired = expired
+		l.shutdownBegan = l.now().Mono
 		l.shutdownTimer = l.cfg.Clock.AfterFunc(l.cfg.Timers.Shutdown, func() { close(expired) })
 	}
 }
@@ -269,20 +298,24 @@ func (l *loop) stop(left []message) error {
 	close(g.stopped)
 	g.commands.close()
 	left = append(left, g.inbox.close()...)
+
 	if l.timer != nil {
 		l.timer.Stop()
 	}
 	l.stopDrainTimers()
 	l.jobs.StopTimers()
 	defer l.jobs.StopTimers() // logging during shutdown may start new timers
+
 	l.links.closeAll()
 	g.callPort.Stop()
+
 	for _, m := range left {
 		l.discard(m)
 	}
 	for _, n := range slices.Sorted(maps.Keys(l.calls)) {
 		g.dropCommand(l.calls[n])
 	}
+
 	l.startShutdownTimer()
 	defer l.shutdownTimer.Stop()
 	// Leave a tenth of the time for closing the Transport, in case a handler never returns.
@@ -292,8 +325,10 @@ func (l *loop) stop(left []message) error {
 		g.callPort.Wait(callsTimeout)
 		closed = tasks.Guard(g.cfg.Transport.Close)
 	})
+
 	l.store.WriteFinal(errors.Is(l.fatal, ErrDuplicateNodeID), l.addresses.sorted())
-	l.state.running, l.state.links = false, nil
+	l.state.running = false
+	l.state.links = nil
 	l.publishStatus()
 
 	var err error
@@ -304,6 +339,7 @@ func (l *loop) stop(left []message) error {
 			err = fmt.Errorf("gossip: the last changes were not persisted: %w", lost)
 		}
 	}
+
 	finish := func(err error) { l.shutdownLog.finish(errors.Join(l.fatal, g.lostCounts(), err)) }
 	if hung != "" {
 		err = errors.Join(l.hungError(hung), err)
@@ -311,12 +347,14 @@ func (l *loop) stop(left []message) error {
 		l.shutdownLog.flushLate()
 		return err
 	}
+
 	if closed != nil {
 		l.log.Queue(nodelog.Event{Level: slog.LevelWarn, Text: "failed to close the transport", Err: closed})
 	}
 	_ = l.store.Incarnation.ReportFinal() // a failure is logged but not returned; the next run gets a new node ID
 	_ = l.store.Peers.ReportFinal()       // a failure is logged but not returned; the next run can use its resolvers
 	finish(err)
+
 	for l.log.Flush() {
 		if hung := g.goroutines.Wait(l.shutdownExpired); hung != "" {
 			return errors.Join(l.hungError(hung), err)

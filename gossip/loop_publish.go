@@ -26,7 +26,9 @@ func (l *loop) show(changes []core.Change, now core.Now) {
 	if len(changes) == 0 {
 		return
 	}
-	seen, isCopy := changes, false // an element with a nil Record stands for a change that readers do not see
+
+	seen := changes // an element with a nil Record stands for a change that readers do not see
+	isCopy := false
 	for i, c := range changes {
 		c, unhidden := l.announcers.Note(c)
 		if c.Record != nil {
@@ -35,11 +37,13 @@ func (l *loop) show(changes []core.Change, now core.Now) {
 		l.announcers.NoteShown(unhidden)
 		if c != changes[i] {
 			if !isCopy {
-				seen, isCopy = slices.Clone(changes), true
+				seen = slices.Clone(changes)
+				isCopy = true
 			}
 			seen[i] = c
 		}
 	}
+
 	for i, c := range seen {
 		if c.Record != nil {
 			l.g.commands.endLosingWrite(c.Record, now.Wall)
@@ -49,17 +53,20 @@ func (l *loop) show(changes []core.Change, now core.Now) {
 			l.subscriptions.NotifyHidden(changes[i].Record)
 		}
 	}
+
 	l.subscriptions.StartWorkers()
 }
 
 // showChange does the work of show for one change, up to the callbacks and watches. It returns the kind to report to those.
 func (l *loop) showChange(c core.Change, now core.Now) core.ChangeKind {
-	g, rec := l.g, c.Record
+	g := l.g
+	rec := c.Record
 	missed := l.store.Entries.IsMissing(rec.Key())
 	l.store.Entries.Note(c)
 	l.upkeep.noteChange(rec)
 	l.announcements.NoteChange(rec)
 	l.tallies.NoteChange(rec)
+
 	switch c.Kind {
 	case core.AddedDead:
 		// The node received an entry that is already deleted or expired. Normally there is nothing to report.
@@ -73,6 +80,7 @@ func (l *loop) showChange(c core.Change, now core.Now) core.ChangeKind {
 		l.identity.noteDescriptor(rec)
 		return c.Kind
 	}
+
 	if c.Kind != core.Moved && syskeys.IsDescriptor(rec.Key()) {
 		if c.Kind == core.Deleted {
 			g.liveness.NoteLeft(rec.Key())
@@ -87,6 +95,7 @@ func (l *loop) showChange(c core.Change, now core.Now) core.ChangeKind {
 		}
 		l.announcers.MembersChanged()
 	}
+
 	switch c.Kind {
 	case core.Deleted:
 		g.records.Remove(rec.Key())
@@ -96,11 +105,13 @@ func (l *loop) showChange(c core.Change, now core.Now) core.ChangeKind {
 		g.stats.infosExpired.Add(1)
 		return c.Kind
 	}
+
 	g.records.Set(rec)
 	g.noticeEvent(rec)
 	if c.Kind == core.Moved {
 		return c.Kind
 	}
+
 	if rec.From != 0 && rec.From != core.FromBase {
 		g.stats.infosTaken.Add(1)
 		if !g.cameWhileJoining(rec) && !announce.IsAnnounced(rec) { // the timestamp of an announcement is not the time of its write
@@ -108,9 +119,11 @@ func (l *loop) showChange(c core.Change, now core.Now) core.ChangeKind {
 			g.stats.addDelay(age - rec.AgeAtWrite())
 		}
 	}
+
 	if strings.HasPrefix(rec.Key(), KeyBarredPrefix+separator) {
 		l.fail(l.links.barred(rec))
 	}
+
 	switch rec.Key() {
 	case KeyClusterID:
 		if !isClosed(g.connected) {
@@ -150,8 +163,11 @@ func (l *loop) descriptorChanged(c core.Change) {
 func (l *loop) publishStatus() {
 	l.isolation.update()
 	s := l.state.snapshot
-	s.hasOthers, s.traffic, s.attempts = l.resolvers.MayHaveOthers(), l.links.traffic(), l.isolation.failures()
-	s.zones, s.plaintext = l.links.zones(), l.links.plaintext()
+	s.hasOthers = l.resolvers.MayHaveOthers()
+	s.traffic = l.links.traffic()
+	s.attempts = l.isolation.failures()
+	s.zones = l.links.zones()
+	s.plaintext = l.links.plaintext()
 	s.storeError = l.store.Err()
 	l.g.snapshot.Store(&s)
 }
@@ -162,13 +178,21 @@ func (l *loop) systemConfig(rec *core.Record) {
 	if last := l.g.system.Load(); last != nil && last.Value() == rec.Value() {
 		return
 	}
+
 	if _, err := decodeSystemConfig([]byte(rec.Value())); err != nil {
 		l.stats.badSystemConfigs.Add(1)
 		writer := Peer{NodeID: l.writerOf(rec), Name: l.g.NodeName(l.writerOf(rec))}
-		l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "ignored an invalid system config",
-			Peer: writer.logged(), AboutSelf: writer.NodeID == l.self(), Key: rec.Key(), Err: err})
+		l.log.Report(nodelog.Event{
+			Level:     slog.LevelWarn,
+			Text:      "ignored an invalid system config",
+			Peer:      writer.logged(),
+			AboutSelf: writer.NodeID == l.self(),
+			Key:       rec.Key(),
+			Err:       err,
+		})
 		return
 	}
+
 	l.g.system.Store(rec)
 	l.subscriptions.NotifySystemConfig(rec)
 }

@@ -22,9 +22,14 @@ import (
 // open links itself, so the problem stays hidden until too many members have it. To expose it early, a node that
 // fails to dial a live member tries again, and lists the member in Status.Unreachable if that fails too.
 
-// reachDelay is the delay before the first retry of a failed dial. It is long enough for a member that has really
-// failed to be suspected by then. recheckDelay is the interval between later retries.
-const reachDelay, recheckDelay = 10 * time.Second, time.Minute
+const (
+	// reachDelay is the delay before the first retry of a failed dial. It is long enough for a member that has really
+	// failed to be suspected by then.
+	reachDelay = 10 * time.Second
+
+	// recheckDelay is the interval between later retries.
+	recheckDelay = time.Minute
+)
 
 // reachability detects live members that cannot be dialed at their advertised address. Only the event loop may use
 // it.
@@ -59,11 +64,13 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 	if !advertises {
 		r.unreachable.Delete(peer.NodeID)
 	}
+
 	// Stop probing if the peer has connected, moved or failed in the meantime.
 	if _, stillListed := r.unreachable.Load(peer.NodeID); stillListed != listed || !advertises {
 		delete(r.checking, peer.NodeID)
 		return
 	}
+
 	ctx, cancel := r.clock.WithTimeout(r.jobs.Context, r.cfg.Timers.Dial)
 	expired := false
 	r.jobs.Background("dial "+peer.Addr.String(), func() error {
@@ -86,11 +93,18 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 		case wrongAddress(err):
 			text = "live member advertises an address that cannot be dialed"
 		}
-		r.unreachable.Store(peer.NodeID, Attempt{Node: peer.NodeID, Addr: peer.Addr,
-			At: time.Unix(0, r.now().Wall), Why: reasonText(err), Err: err})
+
+		r.unreachable.Store(peer.NodeID, Attempt{
+			Node: peer.NodeID,
+			Addr: peer.Addr,
+			At:   time.Unix(0, r.now().Wall),
+			Why:  reasonText(err),
+			Err:  err,
+		})
 		if !listed {
 			r.report(nodelog.Event{Level: slog.LevelWarn, Text: text, Peer: peer.logged(), Err: err, Unlimited: true})
 		}
+
 		r.jobs.After(recheckDelay, func() { r.dial(peer, to, true) })
 	})
 }
@@ -142,8 +156,10 @@ func (m *memberAddresses) schedule() {
 // one.
 func (m *memberAddresses) check() {
 	m.scheduled = false
-	byAddr, previous := m.all(), m.shared
+	byAddr := m.all()
+	previous := m.shared
 	m.shared = map[wire.Addr]bool{}
+
 	var shared []wire.Addr
 	for addr, ids := range byAddr {
 		warned, wasShared := previous[addr]
@@ -162,6 +178,7 @@ func (m *memberAddresses) check() {
 			shared = append(shared, addr)
 		}
 	}
+
 	slices.SortFunc(shared, wire.Addr.Compare)
 	for _, addr := range shared {
 		ids := byAddr[addr]
@@ -171,8 +188,13 @@ func (m *memberAddresses) check() {
 		if names := m.nodeNames(logged); names != nil {
 			args = append(args, "names", names)
 		}
-		m.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "members advertise the same address",
-			Unlimited: true, Args: append(args, "count", len(ids))})
+
+		m.log.Report(nodelog.Event{
+			Level:     slog.LevelWarn,
+			Text:      "members advertise the same address",
+			Unlimited: true,
+			Args:      append(args, "count", len(ids)),
+		})
 	}
 }
 

@@ -12,25 +12,38 @@ func (j *joining) checkReady() {
 	if j.isReady {
 		return
 	}
+
 	s := j.state
 	missing, isPartial := j.core.MissingSeeds()
 	found := readiness{
-		isStarted: s.incarnation != 0, hasLink: s.hasLink(), isCaughtUp: s.caughtUp, isConfirmed: j.core.Ready(),
-		isInterrupted: j.core.IsInterrupted(), lacksSeeds: len(missing) > 0, hasPartialSeeds: isPartial,
-		lacksRoom: j.core.LacksRoom(), isStranded: j.core.IsStranded(), isTooSmall: s.caughtUp && j.core.IsTooSmall(),
-		awaitsWithheld: j.core.AwaitsWithheld(),
+		isStarted:       s.incarnation != 0,
+		hasLink:         s.hasLink(),
+		isCaughtUp:      s.caughtUp,
+		isConfirmed:     j.core.Ready(),
+		isInterrupted:   j.core.IsInterrupted(),
+		lacksSeeds:      len(missing) > 0,
+		hasPartialSeeds: isPartial,
+		lacksRoom:       j.core.LacksRoom(),
+		isStranded:      j.core.IsStranded(),
+		isTooSmall:      s.caughtUp && j.core.IsTooSmall(),
+		awaitsWithheld:  j.core.AwaitsWithheld(),
 	}.obstacle()
+
 	if found == noObstacle {
-		if j.isReady = j.endWarmUp(); j.isReady {
+		j.isReady = j.endWarmUp()
+		if j.isReady {
 			j.linksChanged()
 			close(j.ready)
 			j.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "node is ready"})
 		}
 		return
 	}
+
 	awaited := j.core.Awaited()
 	if found != s.obstacle || !slices.Equal(missing, s.missingSeeds) || !slices.Equal(awaited, s.awaited) {
-		s.obstacle, s.missingSeeds, s.awaited = found, missing, awaited
+		s.obstacle = found
+		s.missingSeeds = missing
+		s.awaited = awaited
 		s.publish()
 	}
 }

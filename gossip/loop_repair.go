@@ -28,7 +28,8 @@ const (
 	// If some members cannot answer a roll call, the value is written no earlier than blindPings after the deletion, which
 	// covers the loss of a link. It is also written no earlier than persistPings after the roll call, because the peers of
 	// those members only report what they have in memory.
-	blindPings, persistPings = 5, 3
+	blindPings   = 5
+	persistPings = 3
 
 	// failedPings is how long a repair waits for a member that has failed during the call, and may only be paused.
 	failedPings = 30
@@ -53,7 +54,7 @@ var (
 	errRepairEvicted = fmt.Errorf("%w: the tombstone was evicted before all members had it; raise Limits.Tombstones", ErrLimit)
 )
 
-// A repair is a call of Put with WriteOptions.Repair.
+// A repair is a call of Put with WriteOptions.Repair. Only the caller's goroutine may use it.
 type repair struct {
 	g     *Gossip
 	key   string
@@ -85,6 +86,7 @@ func (r *repair) run(ctx context.Context) error {
 			return err
 		}
 	}
+
 	var deletion *core.Record // the latest tombstone that all members have
 	for range maxRepairWrites {
 		// The first write also checks the arguments, so that an invalid call deletes nothing.
@@ -103,11 +105,13 @@ func (r *repair) run(ctx context.Context) error {
 				r.state = keyUnchanged
 			}
 		}
+
 		switch {
 		case deletion == nil:
 			deletion, err = r.delete(ctx)
 		case blockedBy.State == wire.Live:
-			r.state, err = keyOvertaken, errRepairOvertaken
+			r.state = keyOvertaken
+			err = errRepairOvertaken
 		default: // another repair has deleted the key, and possibly a value that this one has not seen
 			r.state = keyDeleted
 			deletion, err = r.awaitDeletion(ctx)
@@ -122,7 +126,8 @@ func (r *repair) run(ctx context.Context) error {
 // write writes the value, overriding the given tombstone if that is not nil. If the write has no effect because of a timestamp in
 // the future, it returns the record that has it.
 func (r *repair) write(ctx context.Context, deletion *core.Record) (blockedBy *core.Record, err error) {
-	c, step := newPut(r.key, r.val, r.opts), &repairStep{overrides: deletion}
+	c := newPut(r.key, r.val, r.opts)
+	step := &repairStep{overrides: deletion}
 	c.repair = step
 	err = r.g.acknowledge(ctx, c, r.opts)
 	if !step.isProcessed {
@@ -140,7 +145,8 @@ func (r *repair) delete(ctx context.Context) (*core.Record, error) {
 	if err := r.checkTime(ctx); err != nil {
 		return nil, err
 	}
-	c, step := newDeletion(r.key), new(repairStep)
+	c := newDeletion(r.key)
+	step := new(repairStep)
 	c.repair = step
 	if err := r.g.acknowledge(ctx, c, new(WriteOptions)); err != nil || step.isSkipped {
 		return nil, err
@@ -161,16 +167,22 @@ func (r *repair) checkTime(ctx context.Context) error {
 		if old := slices.DeleteFunc(slices.Clone(c.Unknown), g.appliesRepairs); len(old) > 0 {
 			return fmt.Errorf("%w: release 3 or earlier runs on %s, which would keep the key deleted", ErrTooFewPeers, g.listMembers(old))
 		}
+
 		// Two roll calls remain, and each may have to wait for one that is in progress.
-		ping, took := g.cfg.Timers.Ping, time.Duration(c.Took)
-		least, need := ping/10, 4*took
+		ping := g.cfg.Timers.Ping
+		took := time.Duration(c.Took)
+		least := ping / 10
+		need := 4 * took
 		if len(c.Unknown) > 0 {
-			least, need = least+blindPings*ping, max(2*took, need-(blindPings-persistPings)*ping)
+			least += blindPings * ping
+			need = max(2*took, need-(blindPings-persistPings)*ping)
 		}
 		need += least
+
 		if err := g.checkAge(r.opts.Version.Add(-need), r.opts.TTL); err != nil {
 			return fmt.Errorf("%w: the value would expire during the repair, which needs about %v", ErrExpired, need.Round(time.Millisecond))
 		}
+
 		deadline, ok := ctx.Deadline()
 		switch left := time.Until(deadline); {
 		case !ok || left >= need:
@@ -196,7 +208,9 @@ func (g *Gossip) appliesRepairs(id uint64) bool {
 
 // awaitDeletion waits until all members have the current record of the key, and returns that record. It is normally a tombstone.
 func (r *repair) awaitDeletion(ctx context.Context) (*core.Record, error) {
-	g, began := r.g, r.g.now().Mono
+	g := r.g
+	began := g.now().Mono
+
 	c, err := r.call(ctx, forDeletion)
 	switch {
 	case err != nil:
@@ -206,9 +220,18 @@ func (r *repair) awaitDeletion(ctx context.Context) (*core.Record, error) {
 	case len(c.Unknown) == 0:
 		return c.before, nil
 	}
-	g.report(nodelog.Event{Level: slog.LevelWarn, Text: "repair cannot be confirmed by all members", Key: r.key,
-		Args: []any{"count", len(c.Unknown), "nodes", c.Unknown[:min(len(c.Unknown), maxLoggedNodes)],
-			"hint", "some members run an earlier release; if the timestamp in the future returns, repeat the repair"}})
+
+	g.report(nodelog.Event{
+		Level: slog.LevelWarn,
+		Text:  "repair cannot be confirmed by all members",
+		Key:   r.key,
+		Args: []any{
+			"count", len(c.Unknown),
+			"nodes", c.Unknown[:min(len(c.Unknown), maxLoggedNodes)],
+			"hint", "some members run an earlier release; if the timestamp in the future returns, repeat the repair",
+		},
+	})
+
 	ping := g.cfg.Timers.Ping
 	return c.before, g.pause(ctx, max(persistPings*ping, blindPings*ping-time.Duration(g.now().Mono-began)))
 }
@@ -222,7 +245,8 @@ const (
 	forValue                       // the current record of the key, which a failed member can get when it returns
 )
 
-// A repairCall is the outcome of a roll call.
+// A repairCall is the outcome of a roll call. The loop fills it in, and the caller of the repair reads it once the roll call
+// has ended.
 type repairCall struct {
 	rollcall.Result
 	before, after *core.Record // the record of the key at the start and at the end, or nil
@@ -237,16 +261,19 @@ func (r *repair) call(ctx context.Context, purpose callPurpose) (*repairCall, er
 		if err != nil || purpose == forValue {
 			return c, err
 		}
+
 		var failed []uint64
 		last := r.began
 		for _, m := range c.Failed {
 			if m.FailsAt > r.began {
-				failed, last = append(failed, m.ID), max(last, m.FailsAt)
+				failed = append(failed, m.ID)
+				last = max(last, m.FailsAt)
 			}
 		}
 		if len(failed) == 0 {
 			return c, nil
 		}
+
 		if time.Duration(g.now().Mono-last) >= failedPings*g.cfg.Timers.Ping {
 			return nil, fmt.Errorf("%w: %s failed during the repair", ErrTooFewPeers, g.listMembers(failed))
 		}
@@ -257,24 +284,32 @@ func (r *repair) call(ctx context.Context, purpose callPurpose) (*repairCall, er
 }
 
 func (r *repair) callOnce(ctx context.Context, purpose callPurpose) (*repairCall, error) {
-	g, c, done := r.g, new(repairCall), make(chan struct{})
+	g := r.g
+	c := new(repairCall)
+	done := make(chan struct{})
 	if err := g.waitUntil(ctx, g.restored, "the node has started"); err != nil {
 		return nil, err
 	}
+
 	_, hasDeadline := ctx.Deadline()
 	q := &rollcall.Request{IsTrial: purpose == trial, HasDeadline: hasDeadline}
-	key, version := r.key, r.opts.Version.UnixNano()
+	key := r.key
+	version := r.opts.Version.UnixNano()
+
 	request := func(l *loop) {
-		if c.before = l.core.Record(key); purpose != trial && c.before != nil && !c.before.IsStored() {
+		c.before = l.core.Record(key)
+		if purpose != trial && c.before != nil && !c.before.IsStored() {
 			q.Holds = wire.Mark{NodeID: c.before.Node, Incarnation: c.before.Incarnation, Seq: c.before.Seq}
 		}
 		q.Done = func(result rollcall.Result) {
-			c.Result, c.after = result, l.core.Record(key)
+			c.Result = result
+			c.after = l.core.Record(key)
 			c.isBlocked = l.core.IsAhead(c.after) && c.after.Stamp().Wall > version
 			close(done)
 		}
 		l.rollCalls.Call(q)
 	}
+
 	g.post("roll call", key, string(r.val), func() { g.inbox.put(message{kind: inQuery, body: request}) })
 	err := g.waitUntil(ctx, done, "all members confirm")
 	var awaited []uint64
@@ -282,8 +317,10 @@ func (r *repair) callOnce(ctx context.Context, purpose callPurpose) (*repairCall
 	case err != nil:
 		awaited = q.Abandon()
 	case c.TimedOut:
-		awaited, err = c.Awaited, fmt.Errorf("%w: not all members confirmed within %v", ErrTooFewPeers, rollcall.PatiencePings*g.cfg.Timers.Ping)
+		awaited = c.Awaited
+		err = fmt.Errorf("%w: not all members confirmed within %v", ErrTooFewPeers, rollcall.PatiencePings*g.cfg.Timers.Ping)
 	}
+
 	switch {
 	case err == nil:
 		return c, nil
@@ -347,8 +384,14 @@ func (l *loop) versionBlocked(c *command, rec *core.Record) {
 		return
 	}
 	l.stats.versionsBlocked.Add(1)
-	l.log.Report(nodelog.Event{Level: slog.LevelWarn, Key: c.Key,
-		Text: "versioned write had no effect because the key has a timestamp in the future",
-		Args: []any{"version", time.Unix(0, c.Stamp.Wall).UTC(), "stamp", time.Unix(0, rec.Stamp().Wall).UTC(),
-			"hint", "if that timestamp is a mistake, Put the key with WriteOptions.Repair (for gossipd, put --repair)"}})
+	l.log.Report(nodelog.Event{
+		Level: slog.LevelWarn,
+		Text:  "versioned write had no effect because the key has a timestamp in the future",
+		Key:   c.Key,
+		Args: []any{
+			"version", time.Unix(0, c.Stamp.Wall).UTC(),
+			"stamp", time.Unix(0, rec.Stamp().Wall).UTC(),
+			"hint", "if that timestamp is a mistake, Put the key with WriteOptions.Repair (for gossipd, put --repair)",
+		},
+	})
 }

@@ -38,7 +38,8 @@ func (h *rollCallHost) After(d int64, f func()) (stop func()) {
 }
 
 func (h *rollCallHost) Self() wire.Mark {
-	id, incarnation := uint64(h.self()), h.core.Incarnation()
+	id := uint64(h.self())
+	incarnation := h.core.Incarnation()
 	return wire.Mark{NodeID: id, Incarnation: incarnation, Seq: h.core.Mark(id, incarnation)}
 }
 
@@ -90,7 +91,8 @@ func (h *rollCallHost) Member(id uint64) (rollcall.Member, bool) {
 	}
 	m := rollcall.Member{ID: id, Incarnation: rec.Incarnation, FailsAt: math.MaxInt64}
 	if at, ok := h.liveness.FailsAt(rec); ok {
-		m.IsSuspected, m.FailsAt = true, at
+		m.IsSuspected = true
+		m.FailsAt = at
 	}
 	return m, true
 }
@@ -105,8 +107,13 @@ func (h *rollCallHost) TakesPart(id, incarnation uint64) bool {
 func (h *rollCallHost) Peers() (peers []rollcall.Peer) {
 	for _, info := range h.state.links {
 		if k := h.links.open[info.Link]; info.Admitted && k != nil && !k.closing {
-			peers = append(peers, rollcall.Peer{Link: k.id, ID: uint64(k.node), Incarnation: k.peerRun, Confirms: k.confirms,
-				Fragmenting: h.core.Fragmenting(k.id)})
+			peers = append(peers, rollcall.Peer{
+				Link:        k.id,
+				ID:          uint64(k.node),
+				Incarnation: k.peerRun,
+				Confirms:    k.confirms,
+				Fragmenting: h.core.Fragmenting(k.id),
+			})
 		}
 	}
 	return peers

@@ -27,7 +27,10 @@ type revisionWaits struct {
 
 // The sweep runs sweepsPerPing times in each ping interval, and checks up to sweepWaits waits each time, so that many
 // blocked calls cannot occupy the loop.
-const sweepsPerPing, sweepWaits = 10, 4096
+const (
+	sweepsPerPing = 10
+	sweepWaits    = 4096
+)
 
 // A revisionWait is a blocked call of WaitRevision.
 type revisionWait struct {
@@ -180,7 +183,8 @@ func (h *revisionHeap) Push(x any) {
 func (h *revisionHeap) Pop() any {
 	last := len(*h) - 1
 	w := (*h)[last]
-	(*h)[last], *h = nil, (*h)[:last]
+	(*h)[last] = nil
+	*h = (*h)[:last]
 	w.index = -1
 	return w
 }

@@ -88,6 +88,7 @@ func (s *stamps) next(q *commands, recs *readindex.Index, key string, wall int64
 	if len(q.pendingWrites) > 0 {
 		last = max(last, s.queued)
 	}
+
 	s.queued = max(wall+s.correction.Load(), last+1)
 	replaced := s.ahead[key].wall
 	if w, ok := q.pendingWrites[key]; ok {
@@ -96,6 +97,7 @@ func (s *stamps) next(q *commands, recs *readindex.Index, key string, wall int64
 	if rec := recs.Get(key); rec != nil {
 		replaced = max(replaced, rec.Stamp().Wall)
 	}
+
 	if replaced == math.MaxInt64 {
 		return 0
 	}
@@ -110,6 +112,7 @@ func (s *stamps) publish(q *commands, c *core.Core, changes []core.Change, wall 
 	s.wall = wall
 	storeIfChanged(&s.newest, newest)
 	storeIfChanged(&s.correction, correction)
+
 	for _, ch := range changes {
 		// A write with a horizon may have overridden the dead record. Later writes must not inherit the timestamp of that
 		// record, or they would undo a repair.
@@ -118,6 +121,7 @@ func (s *stamps) publish(q *commands, c *core.Core, changes []core.Change, wall 
 		}
 		s.noteDead(q, ch.Record, wall)
 	}
+
 	// If the clock has moved backward, existing tombstones may now have timestamps in the future, so check all of
 	// them again.
 	if fell {

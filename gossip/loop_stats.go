@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// counters holds the atomic counters from which Stats is built.
+// counters holds the atomic counters from which Stats is built. It is safe for concurrent use.
 type counters struct {
 	framesSent, framesReceived, bytesReceived             atomic.Uint64
 	bytesSent                                             [zoneRelations]atomic.Uint64
@@ -46,7 +46,10 @@ func (c *counters) load() Stats {
 	for i := range delays {
 		delays[i] = c.delays[i].Load()
 	}
-	same, other, unknown := c.bytesSent[sameZone].Load(), c.bytesSent[otherZone].Load(), c.bytesSent[unknownZone].Load()
+	same := c.bytesSent[sameZone].Load()
+	other := c.bytesSent[otherZone].Load()
+	unknown := c.bytesSent[unknownZone].Load()
+
 	return Stats{
 		BytesSentSameZone:    same,
 		BytesSentOtherZone:   other,

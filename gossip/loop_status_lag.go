@@ -39,19 +39,22 @@ func (r *lagReporter) noteEvent(e *coreEvent) {
 	}
 }
 
-func (h host) DropsLargePackets() bool { return h.g.stats.dropsLargePackets.Load() }
-
 // update is called after each step of the core, with the monotonic time of that step.
 func (r *lagReporter) update(now int64) {
-	lag, was := r.core.Lag(), r.last
+	lag := r.core.Lag()
+	was := r.last
+
 	wasPath := r.stats.dropsLargePackets.Load()
 	isPath := lag.Stalled && (wasPath || r.paths.dropsLargePackets(now)) // the diagnosis holds until the stall ends
 	if isPath != wasPath {
 		r.stats.dropsLargePackets.Store(isPath)
 	}
+
 	if lag != was {
 		r.last = lag
-		r.state.lag.Writes, r.state.lag.Peer, r.state.lag.Stalled = lag.Writes, NodeID(lag.Peer), lag.Stalled
+		r.state.lag.Writes = lag.Writes
+		r.state.lag.Peer = NodeID(lag.Peer)
+		r.state.lag.Stalled = lag.Stalled
 		if lag.Since == 0 {
 			r.state.lag.Since = time.Time{}
 		} else if lag.Since != was.Since {
@@ -59,10 +62,14 @@ func (r *lagReporter) update(now int64) {
 		}
 		r.state.publish()
 	}
+
 	switch {
 	case lag.Since == 0 && was.Since != 0:
-		r.log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "this node is no longer behind its peers",
-			Args: []any{"behind", time.Duration(now - was.Since).Round(time.Second)}})
+		r.log.Report(nodelog.Event{
+			Level: slog.LevelInfo,
+			Text:  "this node is no longer behind its peers",
+			Args:  []any{"behind", time.Duration(now - was.Since).Round(time.Second)},
+		})
 	case lag.Since == 0:
 	case was.Since == 0, lag.Stalled && !was.Stalled, isPath && !wasPath:
 		r.backoff = 0
@@ -76,14 +83,19 @@ func (r *lagReporter) update(now int64) {
 func (r *lagReporter) warn(now int64) {
 	r.backoff = lagWarnings.After(r.backoff)
 	r.warnAt = now + int64(r.backoff)
-	e := nodelog.Event{Level: slog.LevelWarn, Text: "this node is behind its peers and is catching up",
-		Args: []any{"behind", time.Duration(now - r.last.Since).Round(time.Second)}}
+
+	e := nodelog.Event{
+		Level: slog.LevelWarn,
+		Text:  "this node is behind its peers and is catching up",
+		Args:  []any{"behind", time.Duration(now - r.last.Since).Round(time.Second)},
+	}
 	if r.last.Writes > 0 {
 		e.Args = append(e.Args, "writes", r.last.Writes)
 	}
 	if id := NodeID(r.last.Peer); id != 0 {
 		e.Peer = nodelog.Peer{NodeID: r.last.Peer, Name: r.nodeName(id), Addr: r.advertisedAddr(id)}
 	}
+
 	const stalled = "this node is behind its peers and is not advancing; "
 	switch {
 	case r.stats.dropsLargePackets.Load():
@@ -98,5 +110,8 @@ func (r *lagReporter) warn(now int64) {
 	if r.last.Peer != 0 {
 		e.Text += "; the named peer has some of the missing writes"
 	}
+
 	r.log.Report(e)
 }
+
+func (h host) DropsLargePackets() bool { return h.g.stats.dropsLargePackets.Load() }

@@ -33,14 +33,16 @@ type pathLink struct {
 
 // note records e, which is about a dial or a link and happened at the monotonic time now.
 func (p *pathEvidence) note(e *coreEvent, now int64, ping time.Duration) {
-	k, isSlow := e.link, false
+	k := e.link
+	isSlow := false
 	switch {
 	case e.Kind == core.DialFailed, e.Kind == core.Suspecting:
 		isSlow = true
 	case k == nil:
 		return
 	case e.Kind != core.LinkDown: // the handshake has ended, with or without a link
-		if isSlow = now-k.openedAt >= int64(promptHandshake); !isSlow {
+		isSlow = now-k.openedAt >= int64(promptHandshake)
+		if !isSlow {
 			return
 		}
 	case e.Down != core.Silent && e.Down != core.Lost:
@@ -51,6 +53,7 @@ func (p *pathEvidence) note(e *coreEvent, now int64, ping time.Duration) {
 		// The link has worked. If only this node's frames were blocked, it would have heard the peer for one link timeout.
 		return
 	}
+
 	p.links = slices.DeleteFunc(p.links, func(old pathLink) bool {
 		return now-old.at >= int64(pathMemory) || isSlow && old.isAbout(e.peer)
 	})

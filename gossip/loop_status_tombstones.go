@@ -16,9 +16,9 @@ import (
 type tombstoneStatus struct {
 	count     atomic.Int64
 	prefix    atomic.Pointer[string] // see core.TombstoneUse; nil before the first step
-	evictedTo atomic.Int64           // likewise; valid if prefix is not nil
+	evictedTo atomic.Int64           // see core.TombstoneUse; valid if prefix is not nil
 
-	withdrawalsEvictedTo atomic.Int64 // likewise; valid if Stats.WithdrawalsEvicted is not 0
+	withdrawalsEvictedTo atomic.Int64 // see core.TombstoneUse; valid if Stats.WithdrawalsEvicted is not 0
 }
 
 // update copies the state of c, and its count of evicted withdrawals to stats.
@@ -70,29 +70,52 @@ func (l *loop) warnOfWithdrawals(peer Peer, now core.Now, hint string) {
 		return
 	}
 	l.stats.retentionExceeded.Add(1)
-	l.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: peer.logged(), Text: "node may list announcements that have been withdrawn",
-		Args: []any{"until", time.Unix(0, now.Wall).Add(time.Duration(until - now.Mono)), "hint", hint}})
+	l.log.Report(nodelog.Event{
+		Level: slog.LevelWarn,
+		Text:  "node may list announcements that have been withdrawn",
+		Peer:  peer.logged(),
+		Args:  []any{"until", time.Unix(0, now.Wall).Add(time.Duration(until - now.Mono)), "hint", hint},
+	})
 }
 
 // logCrowdedTombstones warns that the node will soon evict tombstones.
 func (l *loop) logCrowdedTombstones() {
-	use, limits := l.core.TombstoneUse(), l.g.coreLimits()
-	l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "tombstones are approaching their budget",
-		Args: []any{"tombstones", l.core.Tombstones(), "limit", limits.Retained(), "prefix", use.Prefix,
+	use := l.core.TombstoneUse()
+	limits := l.g.coreLimits()
+	l.log.Report(nodelog.Event{
+		Level: slog.LevelWarn,
+		Text:  "tombstones are approaching their budget",
+		Args: []any{
+			"tombstones", l.core.Tombstones(),
+			"limit", limits.Retained(),
+			"prefix", use.Prefix,
 			"oldest", time.Duration(use.Oldest).Round(time.Second),
 			"hint", "the oldest tombstones with this prefix will be evicted; list the keys that must stay deleted in " +
 				"Config.ProtectDeletions (for gossipd, --protect-deletions), and delete fewer other keys " +
-				"or raise Limits.Tombstones (Limits.Bytes if there are far fewer than the limit)"}})
+				"or raise Limits.Tombstones (Limits.Bytes if there are far fewer than the limit)",
+		},
+	})
 }
 
 // logEvictedTombstones reports the DeletionsEvicted event e.
 func (l *loop) logEvictedTombstones(e coreEvent) {
 	l.stats.tombstonesEvicted.Add(uint64(e.Count))
 	retention, prefix := l.g.retention()
-	err, args := errEvictedForOrigins, []any{"retention", retention.Round(time.Second)}
+	err := errEvictedForOrigins
+	args := []any{"retention", retention.Round(time.Second)}
 	if e.Text != "origins" {
-		err, args = errEvicted, append(args, "prefix", prefix)
+		err = errEvicted
+		args = append(args, "prefix", prefix)
 	}
-	l.log.Report(nodelog.Event{Level: slog.LevelError, Peer: e.peer.logged(), AboutSelf: true, Err: err,
-		Args: []any{"what", "deletions"}, LateArgs: args, Text: "limit reached", Variant: "deletions" + e.Text})
+
+	l.log.Report(nodelog.Event{
+		Level:     slog.LevelError,
+		Text:      "limit reached",
+		Peer:      e.peer.logged(),
+		AboutSelf: true,
+		Err:       err,
+		Args:      []any{"what", "deletions"},
+		LateArgs:  args,
+		Variant:   "deletions" + e.Text,
+	})
 }

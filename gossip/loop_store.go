@@ -19,16 +19,33 @@ const slowStoreTimeout = 5 * time.Second
 
 // newStore connects package persist to the loop.
 func (l *loop) newStore(timers core.Timers) *persist.State {
-	g, cfg := l.g, &l.cfg
+	g := l.g
+	cfg := &l.cfg
 	return persist.New(persist.Config{
-		Store: cfg.Store, KeepNodeID: cfg.KeepNodeID, KeepInfos: cfg.KeepInfos, Name: cfg.Name, ClusterID: cfg.ClusterID,
-		Addr: remote.ToWire(g.addr), Timers: timers, Jobs: l.jobs, Log: l.log, Report: g.report, NodeID: &g.nodeID,
-		Records: g.records, Errors: &g.stats.storeErrors, RetentionExceeded: &g.stats.retentionExceeded,
-		Core:     func() *core.Core { return l.core.Core },
-		Cluster:  func() string { return l.state.cluster },
-		IsOwnBan: g.barsSelf, IsWaiting: l.calls.isWaiting, Stored: l.calls.succeed,
-		ErrChanged: l.publishStatus, Persisted: l.persisted, Attempted: l.links.releaseHeld,
-		SeedsChanged: l.resolvers.Resend, Step: l.step,
+		Store:             cfg.Store,
+		KeepNodeID:        cfg.KeepNodeID,
+		KeepInfos:         cfg.KeepInfos,
+		Name:              cfg.Name,
+		ClusterID:         cfg.ClusterID,
+		Addr:              remote.ToWire(g.addr),
+		Timers:            timers,
+		Jobs:              l.jobs,
+		Log:               l.log,
+		Report:            g.report,
+		NodeID:            &g.nodeID,
+		Records:           g.records,
+		Errors:            &g.stats.storeErrors,
+		RetentionExceeded: &g.stats.retentionExceeded,
+		Core:              func() *core.Core { return l.core.Core },
+		Cluster:           func() string { return l.state.cluster },
+		IsOwnBan:          g.barsSelf,
+		IsWaiting:         l.calls.isWaiting,
+		Stored:            l.calls.succeed,
+		ErrChanged:        l.publishStatus,
+		Persisted:         l.persisted,
+		Attempted:         l.links.releaseHeld,
+		SeedsChanged:      l.resolvers.Resend,
+		Step:              l.step,
 	})
 }
 
@@ -45,6 +62,7 @@ func (l *loop) awaitMissing() {
 	if l.awaitsMissing || !l.core.Restored() || !l.core.CaughtUp() && !l.core.Alone() {
 		return
 	}
+
 	l.awaitsMissing = true
 	l.store.Entries.AwaitMissing(func(missing []*NodeDescriptor) {
 		var names []string
@@ -54,8 +72,11 @@ func (l *loop) awaitMissing() {
 		l.g.missing = missing
 		close(l.g.missingKnown)
 		if len(missing) > 0 {
-			l.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "members of the previous run have not rejoined",
-				Args: []any{"count", len(missing), "nodes", names}})
+			l.log.Report(nodelog.Event{
+				Level: slog.LevelWarn,
+				Text:  "members of the previous run have not rejoined",
+				Args:  []any{"count", len(missing), "nodes", names},
+			})
 		}
 	})
 }
@@ -80,11 +101,13 @@ func (r *refusedWrites) note(c *command, err error) {
 		}
 		return
 	}
+
 	isReturned := c.bulk != nil || c.reply != nil && !c.abandoned.Load() // the writer receives err directly
 	r.reported = isReturned && (r.reported || len(r.byKey) == 0)
 	if r.byKey == nil {
 		r.byKey = make(map[string]error)
 	}
+
 	err = fmt.Errorf("write of %s was refused: %w", quoted(key), err)
 	if len(r.byKey) >= maxRefused {
 		key = ""

@@ -109,10 +109,12 @@ func (u *upkeep) noteResult(c *command, err error) {
 	if c.Op == core.OpDelete {
 		u.owned.shares.Load().NoteAppliedDeletion(&c.Command)
 	}
+
 	c.refusal = err
 	if err != nil || c.byUpkeep {
 		return
 	}
+
 	u.forget(c.Key)
 	if c.mode.ephemeral {
 		e := &ephemeral{key: c.Key, value: c.Value, ttl: time.Duration(c.TTL)}
@@ -123,11 +125,16 @@ func (u *upkeep) noteResult(c *command, err error) {
 		if u.otherWriter(e.key) != 0 { // the write has lost
 			u.noteOverwritten(e)
 		}
+
 		u.count++
 		if u.count == manyEphemerals && !u.hasAdvised {
 			u.hasAdvised = true
-			u.log.Report(nodelog.Event{Level: slog.LevelInfo, Key: c.Key, Args: []any{"count", u.count},
-				Text: "node refreshes many ephemeral entries; Announce needs far less traffic"})
+			u.log.Report(nodelog.Event{
+				Level: slog.LevelInfo,
+				Text:  "node refreshes many ephemeral entries; Announce needs far less traffic",
+				Key:   c.Key,
+				Args:  []any{"count", u.count},
+			})
 		}
 	}
 }
@@ -159,21 +166,27 @@ func (u *upkeep) refresh(e *ephemeral) {
 	if u.find(e.key) != e {
 		return // the timer fired just before it was stopped
 	}
+
 	if e.isLost {
 		e.isLost = false
 		e.delayRestoration(u.now().Mono)
 	}
 	e.timer.Reset(e.ttl / refreshesPerTTL)
+
 	if rival := u.otherWriter(e.key); rival != 0 {
 		if u.draining.Load() {
 			return
 		}
 		u.warnOfRival(e.key, rival)
 	}
-	c := &command{Command: core.Command{Op: core.OpAdd, Key: e.key, Value: e.value, TTL: int64(e.ttl), Reserve: true},
-		writeArgs: writeArgs{isQuiet: e.isRefused}}
+
+	c := &command{
+		Command:   core.Command{Op: core.OpAdd, Key: e.key, Value: e.value, TTL: int64(e.ttl), Reserve: true},
+		writeArgs: writeArgs{isQuiet: e.isRefused},
+	}
 	u.apply(c)
-	if e.isRefused = errors.Is(c.refusal, ErrLimit); e.isRefused {
+	e.isRefused = errors.Is(c.refusal, ErrLimit)
+	if e.isRefused {
 		e.timer.Reset(min(refreshRetryInterval, e.ttl/refreshesPerTTL))
 	}
 }
@@ -182,9 +195,12 @@ func (u *upkeep) refresh(e *ephemeral) {
 func (u *upkeep) warnOfRival(key string, rival NodeID) {
 	if rec := u.records.Get(MakeNodeIDKey(rival)); rec != nil && !liveness.IsDeparting(rec) {
 		// The key is not in the field Key, so that all keys share one rate limit.
-		u.log.Report(nodelog.Event{Level: slog.LevelWarn, Peer: Peer{NodeID: rival, Name: u.nodeName(rival)}.logged(),
-			Text: "another node writes an ephemeral key of this node; use Announce for a key that moves between nodes",
-			Args: []any{"key", key}})
+		u.log.Report(nodelog.Event{
+			Level: slog.LevelWarn,
+			Text:  "another node writes an ephemeral key of this node; use Announce for a key that moves between nodes",
+			Peer:  Peer{NodeID: rival, Name: u.nodeName(rival)}.logged(),
+			Args:  []any{"key", key},
+		})
 	}
 }
 
@@ -201,7 +217,8 @@ func (u *upkeep) otherWriter(key string) NodeID {
 // earlier run of this node or from a departing node. A live value from any other node waits for the regular refresh,
 // so that two nodes that claim one key cause no more traffic than two keys.
 func (u *upkeep) noteChange(rec *core.Record) {
-	e, writer := u.find(rec.Key()), NodeID(rec.Node)
+	e := u.find(rec.Key())
+	writer := NodeID(rec.Node)
 	switch {
 	case e == nil:
 		return
@@ -248,9 +265,11 @@ func (u *upkeep) finish() {
 	if u.commands.left.Load() {
 		return
 	}
+
 	u.maintainExtensions(true)
 	err := u.finishShares()
 	u.announcements.Finish()
+
 	for _, key := range sortedKeys(&u.owned.ephemerals) {
 		u.forget(key)
 		// If another node has taken over the key, as a replacement instance does, leave its entry alone.
@@ -258,13 +277,17 @@ func (u *upkeep) finish() {
 			u.write(core.Command{Op: core.OpDelete, Key: key, Unseen: true, Bounded: true})
 		}
 	}
+
 	if err != nil {
 		err = u.finishShares() // the deletions may have freed enough capacity
 	}
 	if err != nil {
 		u.owned.lostCounts.Store(&err)
-		u.log.Report(nodelog.Event{Level: slog.LevelError, Text: "additions to counters are lost; delete entries or raise the limit",
-			Err: err})
+		u.log.Report(nodelog.Event{
+			Level: slog.LevelError,
+			Text:  "additions to counters are lost; delete entries or raise the limit",
+			Err:   err,
+		})
 	}
 }
 
@@ -281,7 +304,8 @@ func (u *upkeep) writeAnnounced(cmd core.Command, isQuiet bool) (isLimited bool)
 
 // apply is like write, but lets the caller read c.refusal afterward.
 func (u *upkeep) apply(c *command) {
-	c.N, c.byUpkeep = u.commands.next(), true
+	c.N = u.commands.next()
+	c.byUpkeep = true
 	u.calls[c.N] = c
 	u.stepAt(u.now(), core.Input{Kind: core.InCommand, Command: &c.Command})
 }

@@ -29,6 +29,7 @@ func (u *upkeep) finishShares() error {
 	if all == nil {
 		return nil
 	}
+
 	var first error
 	refused := 0
 	for s, cmd := range all.Final {
@@ -41,6 +42,7 @@ func (u *upkeep) finishShares() error {
 			}
 		}
 	}
+
 	if first != nil {
 		return fmt.Errorf("publish the last additions to %d of the counters: %w", refused, first)
 	}

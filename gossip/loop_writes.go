@@ -15,6 +15,22 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
+func newWrite(key string, val []byte, ttl time.Duration) *command {
+	return &command{Command: core.Command{Op: core.OpAdd, Key: key, Value: string(val), TTL: int64(ttl)}}
+}
+
+func newDeletion(key string) *command {
+	return &command{Command: core.Command{Op: core.OpDelete, Key: key}}
+}
+
+// add submits the write c, and adds the key to any error.
+func (g *Gossip) add(c *command) error {
+	if err := g.submit(c); err != nil {
+		return fmt.Errorf("add info %s: %w", quoted(c.Key), err)
+	}
+	return nil
+}
+
 // addVersion submits the write c with the given time as its version, and adds the key and version to any error.
 func (g *Gossip) addVersion(c *command, at time.Time) error {
 	if err := g.submitVersion(c, at); err != nil {
@@ -32,6 +48,7 @@ func (g *Gossip) submitVersion(c *command, at time.Time) error {
 	if err := g.checkAge(at, time.Duration(c.TTL)); err != nil {
 		return err
 	}
+
 	c.Stamp = wire.Stamp{Wall: at.UnixNano()}
 	if c.Op == core.OpDelete {
 		c.Stamp.Logical = 1 // a deletion wins over a write of the same version
@@ -53,26 +70,6 @@ func (g *Gossip) checkAge(at time.Time, ttl time.Duration) error {
 	return nil
 }
 
-func (g *Gossip) awaitProcessed(ctx context.Context) error {
-	return g.request(ctx, core.OpSync, untilProcessed).err
-}
-
-func newWrite(key string, val []byte, ttl time.Duration) *command {
-	return &command{Command: core.Command{Op: core.OpAdd, Key: key, Value: string(val), TTL: int64(ttl)}}
-}
-
-func newDeletion(key string) *command {
-	return &command{Command: core.Command{Op: core.OpDelete, Key: key}}
-}
-
-// add submits the write c, and adds the key to any error.
-func (g *Gossip) add(c *command) error {
-	if err := g.submit(c); err != nil {
-		return fmt.Errorf("add info %s: %w", quoted(c.Key), err)
-	}
-	return nil
-}
-
 // submit validates a write or deletion and queues it for the event loop. The core may still reject the write later,
 // after local readers have already seen it.
 func (g *Gossip) submit(c *command) (err error) {
@@ -81,6 +78,7 @@ func (g *Gossip) submit(c *command) (err error) {
 			g.writeRefused(c.Key, err)
 		}
 	}()
+
 	if err := g.checkInfo(c.Key, len(c.Value)); err != nil {
 		return err
 	}
@@ -90,6 +88,7 @@ func (g *Gossip) submit(c *command) (err error) {
 	if c.TTL < 0 {
 		return fmt.Errorf("%w: negative ttl %v", ErrConfig, time.Duration(c.TTL))
 	}
+
 	g.warnIfFleeting(c)
 	if err := c.applyMode(); err != nil {
 		return err
@@ -101,6 +100,7 @@ func (g *Gossip) submit(c *command) (err error) {
 	if c.Op == core.OpAdd && c.Key == KeyClusterID && id != "" && c.Value != id {
 		return fmt.Errorf("%w: this node is in cluster %q", ErrOtherCluster, id)
 	}
+
 	c.isProtected = c.Op == core.OpDelete && !c.Forced && g.liveness.IsProtected(c.Key)
 	if c.mode.skipUnchanged && g.isUnchanged(c) {
 		c.skipped = true
@@ -138,6 +138,10 @@ func (g *Gossip) checkReserved(c *command) error {
 	}
 	return fmt.Errorf("%w: it is reserved for the descriptor of node %d; use a prefix other than %q",
 		ErrBadKey, id, KeyNodeIDPrefix)
+}
+
+func (g *Gossip) awaitProcessed(ctx context.Context) error {
+	return g.request(ctx, core.OpSync, untilProcessed).err
 }
 
 // A lifetime is the TTL of a queued write, together with the time from which it counts. The TTL counts from the
@@ -193,16 +197,19 @@ func (g *Gossip) isUnchanged(c *command) bool {
 	if c.versioned || g.owned.versionsQueued.Load() > 0 || !g.commands.acceptsWrites() {
 		return false
 	}
+
 	now := g.now()
 	h, ok := g.lookup(c.Key, now)
 	if !ok {
 		return false
 	}
+
 	if h.rec == nil {
 		// The queued write may yet be refused, so it cannot stand in for a write whose caller waits for the result.
 		w := h.write
 		return !c.isAwaited() && !w.announced && w.value == c.Value && w.ttl == time.Duration(c.TTL) && w.ephemeral == c.mode.ephemeral
 	}
+
 	_, isEphemeral := g.owned.ephemerals.Load(c.Key)
 	isDue := !isEphemeral && c.TTL > 0 && now.Mono-h.rec.Born >= c.TTL/refreshesPerTTL
 	return readindex.IsOwn(h.rec) && !announce.IsAnnounced(h.rec) && h.rec.Value() == c.Value && h.rec.TTL() == c.TTL &&

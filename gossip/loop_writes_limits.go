@@ -69,7 +69,9 @@ func (g *Gossip) admitWrite(c *command, now int64) error {
 			return err
 		}
 	}
-	c.growth, c.Promised = growth, !c.isAwaited()
+
+	c.growth = growth
+	c.Promised = !c.isAwaited()
 	a.account(growth, 1)
 	return nil
 }
@@ -80,6 +82,7 @@ func (g *Gossip) growthOf(c *command) core.Growth {
 	if c.isProtected {
 		return core.Growth{}
 	}
+
 	var old, next int64
 	isOwn := true
 	if w, ok := g.commands.pendingWrites[c.Key]; ok {
@@ -92,11 +95,13 @@ func (g *Gossip) growthOf(c *command) core.Growth {
 	} else if rec := cmp.Or(g.records.Get(c.Key), g.hidden.Find(c.Key)); rec.Outdates(c.Stamp) {
 		return core.Growth{}
 	} else if rec != nil {
-		old, isOwn = rec.LiveBytes(), rec.IsChargedTo(uint64(g.GetNodeID()))
+		old = rec.LiveBytes()
+		isOwn = rec.IsChargedTo(uint64(g.GetNodeID()))
 	}
 	if c.Op == core.OpAdd {
 		next = core.EntryBytes(len(c.Key), len(c.Value))
 	}
+
 	if next < old && c.Stamp != (wire.Stamp{}) {
 		return core.Growth{} // a versioned write is not a pendingWrite, so repeating it would free the same room twice
 	}
@@ -125,7 +130,8 @@ func (g *Gossip) checkBytes(c *command, growth core.Growth) *LimitError {
 // chargeRate counts one write toward Limits.WriteRate, unless the rate does not allow it. The caller must hold
 // commands.mu.
 func (g *Gossip) chargeRate(class rateClass, now int64) *LimitError {
-	a, rate := &g.commands.allowance, int64(g.cfg.Limits.WriteRate)
+	a := &g.commands.allowance
+	rate := int64(g.cfg.Limits.WriteRate)
 	if rate == 0 {
 		return nil
 	}
@@ -177,6 +183,7 @@ func (g *Gossip) submitWaiting(ctx context.Context, key string, submit func() er
 		if err == nil {
 			return nil
 		}
+
 		refusal := err
 		var limit *LimitError
 		switch {
@@ -189,6 +196,7 @@ func (g *Gossip) submitWaiting(ctx context.Context, key string, submit func() er
 		default:
 			err = g.request(ctx, core.OpConfirm, untilProcessed).err
 		}
+
 		if err != nil {
 			if !errors.Is(err, ErrStopped) {
 				g.writeRefused(key, refusal) // also if ctx ended while the write waited for the limit
@@ -211,6 +219,44 @@ func (g *Gossip) pause(ctx context.Context, d time.Duration) error {
 		return ErrStopped
 	case <-ctx.Done():
 		return context.Cause(ctx)
+	}
+}
+
+// errQueueFull is wrapped by the errors for a full command queue. It reads like ErrLimit.
+var errQueueFull = fmt.Errorf("%w", ErrLimit)
+
+// writeRefused counts a local write of key that has failed with err, and shows it on the status page, if a limit is the
+// cause. It must be called once for each write, and not for an attempt that the node repeats while the caller waits. It
+// does not log, because the caller either returns err or logs it.
+//
+// An oversized key or value is shown but not counted. Its refusal says nothing about the node's capacity, and any client of
+// the application could otherwise fire the alert on the count.
+func (g *Gossip) writeRefused(key string, err error) {
+	p := hook.Problem{Text: "writes are refused"}
+	switch limit := (*LimitError)(nil); {
+	case errors.As(err, &limit) && limit.Limit == LimitWriteRate:
+		p.Subject = limit.Limit
+		p.Advice = "Write less often, or raise the limit."
+	case limit != nil:
+		p.Subject = limit.Limit
+	case errors.Is(err, errQueueFull):
+		p.Subject = "the queue is full"
+		p.Advice = "Use Put or AddInfos, which wait for room, or give the node more CPU."
+	case errors.Is(err, ErrLimit):
+		p.Subject = "Limits.Infos"
+	case errors.Is(err, ErrTooLarge), errors.Is(err, ErrBadKey) && len(key) > g.cfg.Limits.Key:
+		p.Subject = "too large"
+		p.Advice = "Write smaller entries, or raise the limit on all nodes."
+	default:
+		return
+	}
+
+	if errors.Is(err, ErrLimit) {
+		g.stats.writesLimited.Add(1)
+	}
+	if !strings.HasPrefix(key, hook.EventPrefix) { // package events reports its own refusals
+		p.Cause = fmt.Errorf("key %s: %w", quoted(key), err)
+		hook.Of(g).Show(p)
 	}
 }
 
@@ -252,14 +298,26 @@ func (w *warnings) checkBytes() {
 			writers, prefixes = w.scanUsage().summary()
 			return nil
 		}, func(error) {
-			w.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "size of the entries is approaching Limits.Bytes",
-				Args: []any{"bytes", u.Bytes, "limit", u.Limit, "limit_node", cmp.Or(NodeID(u.LimitNode), w.self()),
-					"writers", writers, "prefixes", prefixes}})
+			w.log.Report(nodelog.Event{
+				Level: slog.LevelWarn,
+				Text:  "size of the entries is approaching Limits.Bytes",
+				Args: []any{
+					"bytes", u.Bytes,
+					"limit", u.Limit,
+					"limit_node", cmp.Or(NodeID(u.LimitNode), w.self()),
+					"writers", writers,
+					"prefixes", prefixes,
+				},
+			})
 		})
 	}
+
 	if u.Quota > 0 && crossed(&w.isNearQuota, u.Own, u.Quota-u.Quota/5) {
-		w.log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "size of this node's entries is approaching Limits.WriterBytes",
-			Args: []any{"bytes", u.Own, "limit", u.Quota}})
+		w.log.Report(nodelog.Event{
+			Level: slog.LevelWarn,
+			Text:  "size of this node's entries is approaching Limits.WriterBytes",
+			Args:  []any{"bytes", u.Own, "limit", u.Quota},
+		})
 	}
 }
 
@@ -281,38 +339,4 @@ func (u Usage) summary() (writers, prefixes string) {
 		ps = append(ps, fmt.Sprintf("%s: %d", quoted(p.Prefix), p.Bytes))
 	}
 	return strings.Join(ws, ", "), strings.Join(ps, ", ")
-}
-
-// errQueueFull is wrapped by the errors for a full command queue. It reads like ErrLimit.
-var errQueueFull = fmt.Errorf("%w", ErrLimit)
-
-// writeRefused counts a local write of key that has failed with err, and shows it on the status page, if a limit is the
-// cause. It must be called once for each write, and not for an attempt that the node repeats while the caller waits. It
-// does not log, because the caller either returns err or logs it.
-//
-// An oversized key or value is shown but not counted. Its refusal says nothing about the node's capacity, and any client of
-// the application could otherwise fire the alert on the count.
-func (g *Gossip) writeRefused(key string, err error) {
-	p := hook.Problem{Text: "writes are refused"}
-	switch limit := (*LimitError)(nil); {
-	case errors.As(err, &limit) && limit.Limit == LimitWriteRate:
-		p.Subject, p.Advice = limit.Limit, "Write less often, or raise the limit."
-	case limit != nil:
-		p.Subject = limit.Limit
-	case errors.Is(err, errQueueFull):
-		p.Subject, p.Advice = "the queue is full", "Use Put or AddInfos, which wait for room, or give the node more CPU."
-	case errors.Is(err, ErrLimit):
-		p.Subject = "Limits.Infos"
-	case errors.Is(err, ErrTooLarge), errors.Is(err, ErrBadKey) && len(key) > g.cfg.Limits.Key:
-		p.Subject, p.Advice = "too large", "Write smaller entries, or raise the limit on all nodes."
-	default:
-		return
-	}
-	if errors.Is(err, ErrLimit) {
-		g.stats.writesLimited.Add(1)
-	}
-	if !strings.HasPrefix(key, hook.EventPrefix) { // package events reports its own refusals
-		p.Cause = fmt.Errorf("key %s: %w", quoted(key), err)
-		hook.Of(g).Show(p)
-	}
 }

@@ -46,8 +46,11 @@ func (g *Gossip) Tally(name string) (*Tally, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// A Tally holds no part of the count, so it makes no difference when the garbage collector frees it.
-	handles, key, p := g.owned.tallies, t.key, weak.Make(t)
+	handles := g.owned.tallies
+	key := t.key
+	p := weak.Make(t)
 	for {
 		old, found := handles.LoadOrStore(key, p)
 		if !found {
@@ -101,12 +104,19 @@ func (t *Tally) Add(n uint64) {
 func (g *Gossip) shares() *tally.Shares {
 	if g.owned.shares.Load() == nil {
 		g.owned.shares.CompareAndSwap(nil, tally.NewShares(tally.Config{
-			Suffix: fmt.Sprintf("%s%016x", separator, g.coreConfig().Instance), Slots: max(1, g.cfg.Limits.Commands/8),
-			Clock: &g.clock, Records: g.records, Post: g.inbox.call, Report: g.report,
+			Suffix:  fmt.Sprintf("%s%016x", separator, g.coreConfig().Instance),
+			Slots:   max(1, g.cfg.Limits.Commands/8),
+			Clock:   &g.clock,
+			Records: g.records,
+			Post:    g.inbox.call,
+			Report:  g.report,
 			Submit: func(s *tally.Share, c core.Command, isQuiet bool) error {
 				return g.submit(&command{Command: c, writeArgs: writeArgs{share: s, isQuiet: isQuiet}})
 			},
-			ErrStopped: ErrStopped, ErrLimit: ErrLimit, RateLimit: rateLimit}))
+			ErrStopped: ErrStopped,
+			ErrLimit:   ErrLimit,
+			RateLimit:  rateLimit,
+		}))
 	}
 	return g.owned.shares.Load()
 }

@@ -80,16 +80,25 @@ func (g *Gossip) watch(text string, options *WatchOptions) (*watches.Watch, erro
 
 // watchPattern creates and registers a watch for the keys that match p.
 func (g *Gossip) watchPattern(p keymatch.Pattern, text string, opts WatchOptions) (*watches.Watch, error) {
-	return g.register(watches.Options{Patterns: []keymatch.Pattern{p}, Name: "watch " + quoted(text),
-		Redundant: opts.Redundant, Every: opts.Every, Buffer: opts.Buffer, SkipOwn: opts.SkipOwn, Mark: opts.Mark,
-		Sync: opts.Sync}, text)
+	return g.register(watches.Options{
+		Patterns:  []keymatch.Pattern{p},
+		Name:      "watch " + quoted(text),
+		Redundant: opts.Redundant,
+		Every:     opts.Every,
+		Buffer:    opts.Buffer,
+		SkipOwn:   opts.SkipOwn,
+		Mark:      opts.Mark,
+		Sync:      opts.Sync,
+	}, text)
 }
 
 // register creates a watch, and queues a command that adds it to the event loop's subscriptions. The second argument is
 // the watched key or pattern, which is used only to label the command in a simulation.
 func (g *Gossip) register(opts watches.Options, what string) (*watches.Watch, error) {
 	opts.Ticket = g.ticket()
-	w, name := watches.New(&g.watching, opts), "register"+opts.Ticket
+	w := watches.New(&g.watching, opts)
+	name := "register" + opts.Ticket
+
 	q := &g.commands
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -99,6 +108,7 @@ func (g *Gossip) register(opts watches.Options, what string) (*watches.Watch, er
 	case q.count >= g.cfg.Limits.Commands:
 		return nil, fmt.Errorf("%w: %d calls are queued (Limits.Commands)", ErrLimit, q.count)
 	}
+
 	q.count++
 	g.post(name, what, "", func() { g.inbox.put(message{kind: inRegister, body: w}) })
 	return w, nil
@@ -127,8 +137,13 @@ func (g *Gossip) makeEvent(item watches.Item) Event {
 	if rec == nil {
 		return Event{Kind: Replayed}
 	}
-	e := Event{Kind: eventKinds[item.Kind], Replay: item.Replay, Dropped: item.Dropped, Key: rec.Key(),
-		Info: g.makeInfo(rec, g.now())}
+	e := Event{
+		Kind:    eventKinds[item.Kind],
+		Replay:  item.Replay,
+		Dropped: item.Dropped,
+		Key:     rec.Key(),
+		Info:    g.makeInfo(rec, g.now()),
+	}
 	i := &e.Info
 	if e.Kind.gone() {
 		*i = Info{Stamp: i.Stamp, Hops: i.Hops, NodeID: i.NodeID, Age: i.Age, Own: i.Own}
@@ -149,15 +164,18 @@ func (g *Gossip) WaitFor(ctx context.Context, key string, predicate func(Info) b
 	fail := func(err error) (Info, error) {
 		return Info{}, fmt.Errorf("wait for info %s: %w", quoted(key), err)
 	}
+
 	if err := g.checkInfo(key, 0); err != nil {
 		return fail(err)
 	}
 	if predicate == nil {
 		predicate = func(Info) bool { return true }
 	}
+
 	if info, ok := g.info(key); ok && predicate(info) {
 		return info, nil
 	}
+
 	w, err := g.watchPattern(keymatch.Exact(key), key, WatchOptions{Redundant: true})
 	if err != nil {
 		return fail(err)
@@ -167,6 +185,7 @@ func (g *Gossip) WaitFor(ctx context.Context, key string, predicate func(Info) b
 			return e.Info, nil
 		}
 	}
+
 	if ctx.Err() != nil {
 		return fail(context.Cause(ctx))
 	}
@@ -181,8 +200,13 @@ func (g *Gossip) registerCallback(pattern string, method func(*core.Record)) (un
 	if err != nil {
 		return nil, fmt.Errorf("register callback: %w: %w", ErrConfig, err)
 	}
-	w, err := g.register(watches.Options{Patterns: []keymatch.Pattern{p}, Name: "callback " + quoted(pattern), Sync: true,
-		Callback: method}, pattern)
+
+	w, err := g.register(watches.Options{
+		Patterns: []keymatch.Pattern{p},
+		Name:     "callback " + quoted(pattern),
+		Sync:     true,
+		Callback: method,
+	}, pattern)
 	if err != nil {
 		return nil, fmt.Errorf("register callback %s: %w", quoted(pattern), err)
 	}
