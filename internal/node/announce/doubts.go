@@ -13,13 +13,13 @@ import (
 // recoveryInterval is the minimum time between two refreshes of all keys because of missed withdrawals.
 const recoveryInterval = 30 * time.Second
 
-// doubts is the part of a Publisher that tracks the entries that other nodes may have replaced unseen.
+// doubts is the part of a Publisher that tracks which of its entries other nodes may have replaced without its knowledge.
 type doubts struct {
 	missedAt  int64 // monotonic time at which the node last found that it had missed withdrawals, or 0
 	recoverAt int64 // monotonic time of the latest refresh that this has caused, which may be in the future, or 0
 	leastWall int64 // the lowest wall time of any further write; above that of the records that the node has missed
 
-	dropped map[uint64][]*announcedKey // the keys under which this node could not store a write of each other node
+	dropped map[uint64][]*announcedKey // for each other node, the keys for which a limit has rejected that node's write
 }
 
 // mayHaveEnded reports whether this node may have missed the withdrawal of the live entry rec.
@@ -28,55 +28,61 @@ func (d *doubts) mayHaveEnded(rec *core.Record) bool {
 }
 
 // latestWall returns the current time of the hybrid logical clock, in Unix nanoseconds.
-func (s *Publisher) latestWall() int64 {
-	newest, correction := s.cfg.Core().NewestStamp()
-	return max(newest, s.cfg.Jobs.Now().Wall+correction)
+func (p *Publisher) latestWall() int64 {
+	newest, correction := p.cfg.Core().NewestStamp()
+	return max(newest, p.cfg.Jobs.Now().Wall+correction)
 }
 
-// NoteMissed is called when this node has missed withdrawals that its peers have evicted. A node on a slow link may miss
-// withdrawals all the time, and must not add more traffic each time.
-func (s *Publisher) NoteMissed() {
-	now := s.cfg.Jobs.Now().Mono
-	s.missedAt = now
-	if s.recoverAt > now || len(s.byKey) == 0 {
+// NoteMissed records that this node has missed withdrawals that its peers have evicted, and schedules a refresh of all keys.
+// Such refreshes are recoveryInterval apart, because a node on a slow link may miss withdrawals all the time, and must not add
+// more traffic each time.
+func (p *Publisher) NoteMissed() {
+	now := p.cfg.Jobs.Now().Mono
+	p.missedAt = now
+	if p.recoverAt > now || len(p.byKey) == 0 {
 		return
 	}
-	if s.recoverAt != 0 {
-		s.recoverAt += int64(recoveryInterval)
+
+	if p.recoverAt != 0 {
+		p.recoverAt += int64(recoveryInterval)
 	}
-	s.recoverAt = max(s.recoverAt, now)
-	s.cfg.Jobs.After(time.Duration(s.recoverAt-now), func() {
-		s.leastWall = wallAfter(s.latestWall()) // a node with a larger budget still has the withdrawals
-		s.RefreshAll()
+	p.recoverAt = max(p.recoverAt, now)
+	p.cfg.Jobs.After(time.Duration(p.recoverAt-now), func() {
+		p.leastWall = wallAfter(p.latestWall()) // a node with a larger budget still has the withdrawals
+		p.RefreshAll()
 	})
 }
 
-// NoteDropped is called when a limit has kept this node from storing another node's write of key. The argument isAlive
-// tells whether that node is a live member.
-func (s *Publisher) NoteDropped(key string, writer uint64, isAlive bool) {
-	k := s.byKey[key]
+// NoteDropped records that a limit has kept this node from storing a write of key by the node writer. If this node announces
+// key, it writes the entry again later. If writer is a live member, as isAlive tells, that happens at the next
+// [Publisher.NoteMember] for writer, and otherwise after [core.RefutePings] ping intervals.
+func (p *Publisher) NoteDropped(key string, writer uint64, isAlive bool) {
+	k := p.byKey[key]
 	if k == nil {
 		return
 	}
+
 	x := k.contested()
-	x.seen = max(x.seen, s.latestWall())
+	x.seen = max(x.seen, p.latestWall())
 	if !isAlive {
-		s.publishAfter(k, core.RefutePings*s.cfg.Ping)
+		p.publishAfter(k, core.RefutePings*p.cfg.Ping)
 	} else if x.droppedFrom != writer {
-		if s.dropped == nil {
-			s.dropped = make(map[uint64][]*announcedKey)
+		if p.dropped == nil {
+			p.dropped = make(map[uint64][]*announcedKey)
 		}
-		x.droppedFrom, s.dropped[writer] = writer, append(s.dropped[writer], k)
+		x.droppedFrom = writer
+		p.dropped[writer] = append(p.dropped[writer], k)
 	}
 }
 
-// NoteMember is called when a member's descriptor or suspicion has changed, as when it fails or restarts.
-func (s *Publisher) NoteMember(id uint64) {
-	for _, k := range s.dropped[id] {
+// NoteMember schedules a write of the keys for which [Publisher.NoteDropped] has named the member id. The loop calls it when
+// the member's descriptor or suspicion has changed, as when the member fails or restarts.
+func (p *Publisher) NoteMember(id uint64) {
+	for _, k := range p.dropped[id] {
 		if k.latest != nil && k.contest.droppedFrom == id {
 			k.contest.droppedFrom = 0
-			s.publishAfter(k, 0)
+			p.publishAfter(k, 0)
 		}
 	}
-	delete(s.dropped, id)
+	delete(p.dropped, id)
 }
