@@ -1,0 +1,98 @@
+package tally
+
+import (
+	"math"
+	"slices"
+	"time"
+)
+
+// A history records when the count of an entry grew, so that the node can tell which additions followed a deletion.
+// An entry that has been written only once has none.
+type history struct {
+	steps []historyStep // in order of time; at least two and at most maxHistorySteps
+	ttl   time.Duration // of the last write
+}
+
+// A historyStep says that a deletion made at or after the monotonic time from, and before the next step, removes
+// count.
+type historyStep struct {
+	from  int64
+	count uint64
+}
+
+// maxHistorySteps bounds the memory of a history. A longer history loses precision; see history.thin.
+const maxHistorySteps = 32
+
+// last returns the latest step, whose count is that of the entry.
+func (h *history) last() historyStep { return h.steps[len(h.steps)-1] }
+
+// addedAfter returns how much was added after the given monotonic time. The result may be too low, but is never too
+// high.
+func (h *history) addedAfter(at int64) uint64 {
+	next := slices.IndexFunc(h.steps, func(s historyStep) bool { return s.from > at })
+	if next <= 0 {
+		return 0
+	}
+	return h.last().count - h.steps[next-1].count
+}
+
+// thin merges two neighboring steps. A deletion made during the earlier step then also removes the additions of the
+// later one, so thin chooses the pair that is smallest in relation to everything that has been added since.
+func (h *history) thin() {
+	best := 0
+	least := math.Inf(1)
+	for i := 1; i < len(h.steps)-1; i++ {
+		before := h.steps[i-1].count
+		loss := float64(h.steps[i+1].count-before) / float64(h.last().count-before)
+		if loss < least {
+			best = i
+			least = loss
+		}
+	}
+
+	h.steps[best].count = h.steps[best+1].count
+	h.steps = slices.Delete(h.steps, best+1, best+2)
+}
+
+// noteWrite records that the node has raised the count under key from base to total, at the monotonic time now.
+func (w *Writer) noteWrite(key string, base, total uint64, ttl time.Duration, now int64) {
+	if base == 0 {
+		w.histories.Delete(key)
+		return
+	}
+
+	v, _ := w.histories.Load(key)
+	h, _ := v.(*history)
+	if h == nil || h.last().count != base { // the application may have overwritten the entry
+		h = &history{steps: []historyStep{{from: math.MinInt64, count: base}}}
+		w.histories.Store(key, h)
+	}
+
+	if len(h.steps) == maxHistorySteps {
+		h.thin()
+	}
+	h.steps = append(h.steps, historyStep{from: now, count: total})
+	h.ttl = ttl
+	w.sweepLater()
+}
+
+// sweepLater schedules a call of sweep, unless one is scheduled.
+func (w *Writer) sweepLater() {
+	if !w.sweeping {
+		w.sweeping = true
+		w.cfg.Jobs.After(w.cfg.TombstoneTTL, w.sweep)
+	}
+}
+
+// sweep frees the histories of the entries that have been idle for WriterConfig.TombstoneTTL.
+func (w *Writer) sweep() {
+	w.sweeping = false
+	now := w.cfg.Jobs.Now().Mono
+	for key, h := range w.histories.Range {
+		if now-h.(*history).last().from >= int64(w.cfg.TombstoneTTL) {
+			w.histories.Delete(key)
+		} else {
+			w.sweepLater()
+		}
+	}
+}
