@@ -12,7 +12,8 @@ import (
 )
 
 // Hidden holds the announced entries that the core has and readers do not see. The zero value is empty. Any goroutine may read
-// it, and only the event loop modifies it. An entry that moves to or from [Config.Records] is briefly in both, and never in neither.
+// it, and only the event loop modifies it. An entry that moves to or from [Config.Records] is briefly in both, and never in
+// neither.
 type Hidden struct {
 	readindex.Index // only a Hider may call Set and Remove
 
@@ -138,8 +139,8 @@ func (h *Hider) IsGone(rec *core.Record) bool {
 	return a != nil && a.stateFor(rec) != runAlive && h.cfg.Hidden.Find(rec.Key()) != nil
 }
 
-// HeldUntil returns the monotonic time by which the entries that readers see, or may see again, will have expired, or 0 if there
-// are none. It considers only the runs whose first announced entry arrived before the monotonic time now.
+// HeldUntil returns the monotonic time by which the entries that readers see, or may see again, will have expired, or 0 if no
+// such entry exists. It considers only the runs whose first announced entry arrived before the monotonic time now.
 func (h *Hider) HeldUntil(now int64) (until int64) {
 	for _, a := range h.runs {
 		if a.since < now && a.expires > now && a.state != runOver {

@@ -198,7 +198,7 @@ func (p *Publisher) publish(k *announcedKey) {
 }
 
 // Withdraw ends a, and does nothing if a is not open. If a was this node's latest announcement of its key, the one before it
-// is published again. If there is none, the key is deleted or handed over. Withdraw must not be called during a step.
+// is published again. If a was the only one, the key is deleted or handed over. Withdraw must not be called during a step.
 func (p *Publisher) Withdraw(a *Announcement) {
 	k := a.owner
 	earlier, later := a.earlier, a.later

@@ -153,7 +153,8 @@ func (h *Hider) Finish() {
 }
 
 // LinksChanged records whether the node has a link, and does nothing unless [Config.DialOnly] is set. A dial-only node suspects
-// only its hubs, so it cannot tell which other members have failed while it is cut off. It hides the entries of all of them instead.
+// only its hubs, so it cannot tell which other members have failed while it is cut off. It hides the entries of all of them
+// instead.
 func (h *Hider) LinksChanged(hasLink bool, now core.Now) {
 	hadLink := h.cutOffAt == 0
 	if !h.cfg.DialOnly || hasLink == hadLink {

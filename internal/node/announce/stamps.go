@@ -9,7 +9,8 @@ import (
 )
 
 // The logical counter of an announced entry's timestamp marks the entry, and says how long before the wall time of the
-// timestamp its announcement was made (rule J1 in gossip/DESIGN.md). No other write has a counter of more than a few hundred.
+// timestamp its announcement was made (rule J1 in gossip/DESIGN.md). No other write has a counter of more than a few
+// hundred.
 //
 // A field of its own would not do. Earlier releases forward and persist an unknown field, but drop it when they republish the
 // entry, as they do with the entries on their disks (rule X1 in docs/protocol.md). The announcement would then look like an
