@@ -1,4 +1,3 @@
-// Package watches queues the changes of a node's entries for its watches and callbacks, and runs the callbacks.
 package watches
 
 import (
@@ -7,104 +6,74 @@ import (
 	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/node/jobs"
-	"github.com/grapevine-go/grapevine/internal/node/keymatch"
-	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 )
 
-// Config holds the dependencies that all watches of a node share. Its functions must be safe for concurrent use.
-type Config struct {
-	Clock      *jobs.Clock
-	Counters   *Counters
-	Stopping   *atomic.Bool        // whether the node has begun to stop
-	Stopped    <-chan struct{}     // closed after Stopping is set
-	Post       func(func())        // queues a function to run on the event loop
-	Unregister func(*Watch)        // queues a call of Dispatcher.Remove
-	Report     func(nodelog.Event) // logs an event
-	Gate       func(what string)   // see simhook.Scheduler
-}
-
-// Counters holds the totals of all watches and callbacks of a node.
-type Counters struct {
-	Calls, Coalesced, Panics atomic.Uint64 // of callbacks
-	Dropped                  atomic.Uint64 // events that did not fit in Options.Buffer
-	Queued                   atomic.Int64  // events that are queued now
-}
-
-// Options describes a Watch.
-type Options struct {
-	Patterns []keymatch.Pattern // the watch receives keys that match any of these
-	Name     string             // identifies the watch in logs and goroutine names
-	Ticket   string             // orders watches with the same name in a simulation
-
-	// See gossip.WatchOptions.
-	Redundant, Every, SkipOwn, Mark, Sync bool
-	Buffer                                int
-
-	// OriginChanges makes the watch also report an entry whose value is unchanged but whose writer may have
-	// changed, as when an entry restored from the Store is replaced by the cluster's copy.
-	OriginChanges bool
-
-	Hidden bool // whether the watch also reports each change of a hidden, announced entry, as Expired
-
-	// Callback receives each new value, but no deletions or expirations. It is nil for a watch, whose consumer
-	// iterates over the events.
-	Callback       func(*core.Record)
-	IsSystemConfig bool // the callback receives the last valid system config, even if deleted or expired
-}
-
-// An Item is an event as a consumer takes it. Its Record is nil if it marks the end of the replay.
+// An Item is an event in the form in which a consumer takes it. Its Record is shared, and must not be modified. The
+// Record is nil if the Item marks the end of the replay; see Options.Mark.
 type Item struct {
 	core.Change
 	Replay  bool   // whether the entry existed before the watch began
 	Dropped uint64 // the number of events that were dropped before this one
 }
 
-// A Watch is one subscription to changes.
+// A Watch is one subscription to changes, with the queue of its events. It has a single consumer, which is either a
+// goroutine that takes the events or, if Options.Callback is set, a worker.
 type Watch struct {
 	watchQueue
-	isUnregistered atomic.Bool
+	isUnregistered atomic.Bool // whether Release has been called
 
 	unsettledAt int // 1 plus the index in Dispatcher.unsettled, or 0; accessed only by the event loop
 
 	// The remaining fields are used only for callbacks. A callback runs on a worker goroutine, which exits when the
 	// queue is empty.
 	isBusy       bool   // a worker is running; accessed only by the event loop
-	isCalling    bool   // the callback is executing; accessed only by the worker
+	isCalling    bool   // the callback is executing; accessed by the worker, and by the loop after the worker has exited
 	onWorkerExit func() // called on the event loop each time a worker exits
 }
 
-// New returns a Watch. It receives no events until it is passed to Dispatcher.Add.
+// New returns a Watch that keeps using cfg. It receives no events until it is passed to [Dispatcher.Add].
 func New(cfg *Config, opts Options) *Watch {
-	return &Watch{watchQueue: watchQueue{cfg: cfg, opts: opts, wake: make(chan struct{}, 1)}}
+	return &Watch{watchQueue: watchQueue{
+		cfg:  cfg,
+		opts: opts,
+		wake: make(chan struct{}, 1),
+	}}
 }
 
-// Name returns Options.Name.
+// Name returns Options.Name. Any goroutine may call it.
 func (w *Watch) Name() string { return w.opts.Name }
 
-// Woken returns a channel that receives a value when an event may be available.
+// Woken returns a channel that receives a value when an event may be available. Only the consumer may receive from it.
 func (w *Watch) Woken() <-chan struct{} { return w.wake }
 
 // IsMarked reports whether the consumer has taken the end of the replay. Only the consumer may call it.
 func (w *Watch) IsMarked() bool { return w.isMarked }
 
-// Release unregisters w and frees its queue. It is idempotent.
+// Release frees the queue of w, and asks the event loop to unregister w. It does not wait for a running callback. Any
+// goroutine may call it, any number of times.
 func (w *Watch) Release() {
 	if w.isUnregistered.Swap(true) {
 		return
 	}
+
 	w.mu.Lock()
 	w.isReleased = true
-	w.replay, w.live = eventQueue{}, eventQueue{}
+	w.replay = eventQueue{}
+	w.live = eventQueue{}
 	w.unlock()
+
 	w.cfg.Unregister(w)
 }
 
-// Iterate returns a single-use iterator that gets its values by calling the non-blocking function "try". It
-// releases w when the iteration stops or ctx is done.
+// Iterate returns a single-use iterator over the values that the function try makes from the events of w. That function
+// must not block, and returns false if it has no value yet. It runs on the iterating goroutine, which is the consumer of w.
+//
+// The iteration ends when ctx is done or the node is stopping. The watch is released when the iteration ends for any
+// reason, or when ctx is done, even if the iteration has not begun.
 func Iterate[E any](ctx context.Context, w *Watch, try func() (E, bool)) iter.Seq[E] {
 	stop := context.AfterFunc(ctx, w.Release)
 	var begun atomic.Bool
+
 	return func(yield func(E) bool) {
 		if begun.Swap(true) {
 			return
@@ -113,6 +82,7 @@ func Iterate[E any](ctx context.Context, w *Watch, try func() (E, bool)) iter.Se
 			stop()
 			w.Release()
 		}()
+
 		for {
 			e, ok := next(ctx, w, try)
 			if !ok || !yield(e) {
@@ -124,14 +94,16 @@ func Iterate[E any](ctx context.Context, w *Watch, try func() (E, bool)) iter.Se
 
 // next calls the non-blocking function "try" each time w is woken, until that function returns a value. It returns
 // false if ctx is done or the node is stopping.
-func next[E any](ctx context.Context, w *Watch, try func() (E, bool)) (e E, ok bool) {
+func next[E any](ctx context.Context, w *Watch, try func() (E, bool)) (E, bool) {
 	for {
 		if ctx.Err() != nil || w.cfg.Stopping.Load() {
-			return e, false
+			var none E
+			return none, false
 		}
-		if e, ok = try(); ok {
+		if e, ok := try(); ok {
 			return e, true
 		}
+
 		select {
 		case <-w.wake:
 		case <-ctx.Done():
