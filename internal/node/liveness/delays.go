@@ -1,24 +1,10 @@
 package liveness
 
-import (
-	"time"
+import "github.com/grapevine-go/grapevine/internal/core"
 
-	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/node/jobs"
-)
-
-// LoopConfig holds the settings and dependencies of Delays and Removals, which call its functions on the event loop.
-type LoopConfig struct {
-	Ping, Sentinel time.Duration // see gossip.Timers
-
-	Tracker *Tracker
-	Jobs    *jobs.Runner
-	Core    func() *core.Core
-	Write   func(core.Command)            // passes a write straight to the core
-	Publish func([]core.Change, core.Now) // passes changes to Delays.Filter, and makes the result visible
-}
-
-// Delays holds back the changes of membership that readers must not see yet. Only the event loop may use it.
+// Delays holds back two kinds of change that readers must not see yet: a peer's deletion of an entry that its owner is
+// expected to write again, and the departure of a member whose earlier writes are still missing. Only the event loop may
+// use it.
 type Delays struct {
 	changes    heldChanges
 	departures departures
@@ -26,10 +12,16 @@ type Delays struct {
 
 // NewDelays returns a Delays that holds no changes.
 func NewDelays(cfg LoopConfig) *Delays {
-	return &Delays{changes: heldChanges{cfg: cfg}, departures: departures{cfg: cfg}}
+	return &Delays{
+		changes:    heldChanges{cfg: cfg},
+		departures: departures{cfg: cfg},
+	}
 }
 
-// Filter returns the changes to publish after a step of the core that has made the given ones. It does not modify changes.
+// Filter returns the changes to publish after a step of the core that has made the given ones. It omits those that have to
+// wait, and adds earlier ones whose wait is over, so the loop must call it after every step, even one without changes. It
+// does not modify changes, but may return the same slice.
 func (d *Delays) Filter(changes []core.Change) []core.Change {
-	return d.departures.reorder(d.changes.filter(changes))
+	changes = d.changes.filter(changes)
+	return d.departures.reorder(changes)
 }

@@ -1,31 +1,18 @@
-// Package liveness tells which members of a cluster are alive, and delays the changes that would remove a member too early.
 package liveness
 
 import (
 	"math"
-	"slices"
-	"strings"
 	"sync"
-	"time"
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Config holds the dependencies of a Tracker. Its functions must be safe for concurrent use.
-type Config struct {
-	Clock   *jobs.Clock
-	Records *readindex.Index
-	Self    func() uint64 // returns the node's ID, or 0
-
-	CameWhileJoining func(*core.Record) bool // reports whether a record may be old although it has just arrived
-}
-
-// A Tracker knows which members are alive or banned. It is safe for concurrent use.
+// A Tracker tells which members are alive, departing or banned. It is safe for concurrent use. It reads descriptors and
+// bans from Config.Records, and relies on the event loop to call [Tracker.SuspicionChanged] and [Tracker.NoteLeft].
 type Tracker struct {
 	cfg Config
 
@@ -40,55 +27,22 @@ type Tracker struct {
 // New returns a Tracker of the members in cfg.Records.
 func New(cfg Config) *Tracker { return &Tracker{cfg: cfg} }
 
-func (r *Tracker) now() core.Now { return r.cfg.Clock.Now() }
-
-// A leaver is a member that has left.
-type leaver struct {
-	key string // the key of its descriptor
-	at  int64  // monotonic time
-}
-
-// The liveness tracker remembers up to maxLeavers members that have left, each for leaverTime.
-const maxLeavers, leaverTime = 1024, time.Minute
-
-// NoteLeft records that the descriptor under key has been deleted.
-func (r *Tracker) NoteLeft(key string) {
-	now := r.now().Mono
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for len(r.left) > 0 && (len(r.left) == maxLeavers || now-r.left[0].at > int64(leaverTime)) {
-		r.left = r.left[1:]
-	}
-	r.left = append(r.left, leaver{strings.Clone(key), now})
-}
-
-// IsDeparting reports whether the given node has begun to drain, or has left, within leaverTime. A node may drain for
-// hours, and is expected to stay reachable meanwhile.
-func (r *Tracker) IsDeparting(id uint64) bool {
-	key, now := syskeys.Descriptor(id), r.now().Mono
-	if rec := r.cfg.Records.Get(key); rec != nil {
-		return IsDeparting(rec) && now-rec.Born <= int64(leaverTime)
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return slices.ContainsFunc(r.left, func(l leaver) bool { return l.key == key && now-l.at <= int64(leaverTime) })
-}
-
 // IsAlive reports whether the given node has a live descriptor and is not suspected of having failed.
-func (r *Tracker) IsAlive(id uint64) bool {
-	incarnation, until := r.LiveIncarnation(id, r.now())
+func (t *Tracker) IsAlive(id uint64) bool {
+	incarnation, until := t.LiveIncarnation(id, t.now())
 	return incarnation != 0 && until == math.MaxInt64
 }
 
 // LiveIncarnation returns the given node's current incarnation (the number of its current run), or 0 if the node is
 // unknown, has left or has failed. If the node is suspected of having failed, the second result is the monotonic
 // time at which it will count as failed. Otherwise the second result is math.MaxInt64.
-func (r *Tracker) LiveIncarnation(id uint64, now core.Now) (incarnation uint64, until int64) {
-	rec := r.cfg.Records.Get(syskeys.Descriptor(id))
+func (t *Tracker) LiveIncarnation(id uint64, now core.Now) (incarnation uint64, until int64) {
+	rec := t.record(syskeys.Descriptor(id))
 	if !readindex.IsLive(rec, now.Mono) {
 		return 0, math.MaxInt64
 	}
-	at, isSuspected := r.FailsAt(rec)
+
+	at, isSuspected := t.FailsAt(rec)
 	switch {
 	case !isSuspected:
 		return rec.Incarnation, math.MaxInt64
@@ -98,50 +52,105 @@ func (r *Tracker) LiveIncarnation(id uint64, now core.Now) (incarnation uint64, 
 	return rec.Incarnation, at
 }
 
-// FailsAt returns the monotonic time at which the member with the given descriptor counts as failed, if it is suspected.
-func (r *Tracker) FailsAt(descriptor *core.Record) (at int64, isSuspected bool) {
-	v, isSuspected := r.failsAt.Load(syskeys.Suspicion(descriptor.Node, descriptor.Stamp().Wall))
-	at, _ = v.(int64)
-	return at, isSuspected
-}
-
-// SuspicionChanged records, or clears, the time at which a suspected node counts as failed. A second suspicion of
-// the same descriptor, for example from the other side of a partition, does not extend the deadline. Package
-// members applies the same rule.
-func (r *Tracker) SuspicionChanged(c core.Change) {
-	rec := c.Record
-	timeout, ok := syskeys.RefutationTimeout(rec.Value())
-	switch {
-	case rec.State != wire.Live:
-		r.failsAt.Delete(rec.Key())
-	case !ok:
-	case !r.cfg.CameWhileJoining(rec):
-		r.failsAt.LoadOrStore(rec.Key(), rec.Taken+timeout)
-	// The suspicion arrived while this node was joining and may be old, so start the timeout from when it was
-	// written.
-	default:
-		r.failsAt.LoadOrStore(rec.Key(), rec.Born+timeout)
+// FailsAt returns the monotonic time at which the member with the given descriptor counts as failed, which may be in the
+// past. It returns 0 and false if that descriptor is not suspected. The descriptor must not be nil.
+func (t *Tracker) FailsAt(descriptor *core.Record) (at int64, isSuspected bool) {
+	v, isSuspected := t.failsAt.Load(syskeys.Suspicion(descriptor.Node, descriptor.Stamp().Wall))
+	if !isSuspected {
+		return 0, false
 	}
+	return v.(int64), true
 }
 
-func (r *Tracker) IsBarred(id uint64) bool {
-	return readindex.IsLive(r.cfg.Records.Get(syskeys.Ban(id)), r.now().Mono)
+// SuspicionChanged records, or clears, the time at which a suspected node counts as failed. The event loop calls it when
+// it publishes a change of a suspicion. A second suspicion of the same descriptor, for example from the other side of a
+// partition, does not extend the deadline. Package gossip/members applies the same rule.
+func (t *Tracker) SuspicionChanged(c core.Change) {
+	rec := c.Record
+	if rec.State != wire.Live {
+		t.failsAt.Delete(rec.Key())
+		return
+	}
+	timeout, ok := syskeys.RefutationTimeout(rec.Value())
+	if !ok {
+		return
+	}
+
+	// The timeout normally starts when the suspicion arrives. A suspicion that arrived while this node was joining may
+	// be old, so its timeout starts when it was written.
+	start := rec.Taken
+	if t.cfg.CameWhileJoining(rec) {
+		start = rec.Born
+	}
+	t.failsAt.LoadOrStore(rec.Key(), start+timeout)
 }
 
-// Descriptor returns the live descriptor of a member, including the fields that only the protocol uses, or nil.
-func (r *Tracker) Descriptor(id uint64) *gossippb.NodeDescriptor {
-	rec, desc := r.cfg.Records.Get(syskeys.Descriptor(id)), new(gossippb.NodeDescriptor)
-	if !readindex.IsLive(rec, r.now().Mono) || desc.UnmarshalVT([]byte(rec.Value())) != nil {
+// IsBarred reports whether a live entry bans the given node from the cluster.
+func (t *Tracker) IsBarred(id uint64) bool {
+	return readindex.IsLive(t.record(syskeys.Ban(id)), t.now().Mono)
+}
+
+// Descriptor returns the live descriptor of a member, including the fields that only the protocol uses. It returns nil if
+// there is none, or if it cannot be decoded. The member may have failed. The caller owns the result.
+func (t *Tracker) Descriptor(id uint64) *gossippb.NodeDescriptor {
+	rec := t.record(syskeys.Descriptor(id))
+	if !readindex.IsLive(rec, t.now().Mono) {
+		return nil
+	}
+
+	desc := new(gossippb.NodeDescriptor)
+	if err := desc.UnmarshalVT([]byte(rec.Value())); err != nil {
 		return nil
 	}
 	return desc
 }
 
-// IsDeparting reports whether the descriptor rec, which may be nil, says that its node is draining or has left.
-func IsDeparting(rec *core.Record) bool {
-	return rec == nil || rec.State != wire.Live || syskeys.DecodeDescriptor([]byte(rec.Value())).GetDraining()
+// IsProtected reports whether the cluster depends on the entry under key, so that an ordinary deletion must not remove
+// it now. That is true of this node's descriptor, the descriptor of a member that has not failed, the suspicion of a
+// current descriptor, the cluster ID, and a sentinel with a TTL.
+func (t *Tracker) IsProtected(key string) bool {
+	if !syskeys.IsReserved(key) {
+		return false
+	}
+	if id, ok := descriptorNode(key); ok {
+		// A tombstone of this node's own descriptor would tell the others that it has left.
+		return id == t.self() || t.livingDescriptor(id) != nil
+	}
+
+	rec := t.record(key)
+	if !readindex.IsLive(rec, t.now().Mono) {
+		return false
+	}
+	if id, stamp, ok := syskeys.ParseSuspicion(key); ok { // without its suspicion, a failed member would count as alive
+		about := t.record(syskeys.Descriptor(id))
+		return about != nil && about.Stamp().Wall == stamp
+	}
+
+	// A sentinel that never expires hides partitions, so it must remain possible to delete it.
+	return key == syskeys.ClusterID || (key == syskeys.Sentinel && rec.TTL() > 0)
 }
 
+// livingDescriptor returns the descriptor that a member has published, or nil if the member is unknown or has failed.
+// It also returns nil if another node has written the descriptor.
+func (t *Tracker) livingDescriptor(id uint64) *core.Record {
+	rec := t.record(syskeys.Descriptor(id))
+	incarnation, _ := t.LiveIncarnation(id, t.now())
+	if incarnation == 0 || rec == nil || rec.Node != id {
+		return nil
+	}
+	return rec
+}
+
+// now returns the current time.
+func (t *Tracker) now() core.Now { return t.cfg.Clock.Now() }
+
+// self returns the ID of this node, or 0 if it has none yet.
+func (t *Tracker) self() uint64 { return t.cfg.Self() }
+
+// record returns the record that readers see under key, or nil.
+func (t *Tracker) record(key string) *core.Record { return t.cfg.Records.Get(key) }
+
+// descriptorNode returns the ID of the node whose descriptor has the given key, or false for any other key.
 func descriptorNode(key string) (id uint64, ok bool) {
 	return syskeys.ParseNode(key, syskeys.DescriptorPrefix)
 }

@@ -19,10 +19,11 @@ type departures struct {
 	held []*heldDeparture // in order of arrival
 }
 
+// A heldDeparture is the tombstone of a member that has left, which waits for the member's earlier writes.
 type heldDeparture struct {
 	change  core.Change
 	timer   *jobs.Timer // nil until the end of the step in which the tombstone arrived
-	overdue bool
+	overdue bool        // whether the timer has fired
 }
 
 // isDeparture reports whether c is another node's deletion of its own descriptor.
@@ -40,19 +41,24 @@ func (d *departures) reorder(changes []core.Change) []core.Change {
 	if len(d.held) == 0 && !slices.ContainsFunc(changes, isDeparture) {
 		return changes
 	}
+
 	var result []core.Change
 	for _, c := range changes {
 		// If the member has returned, the changes of its descriptor must stay in order.
-		result = d.release(result, func(h *heldDeparture) bool { return h.change.Record.Key() == c.Record.Key() })
+		result = d.release(result, func(h *heldDeparture) bool {
+			return h.change.Record.Key() == c.Record.Key()
+		})
 		if isDeparture(c) {
 			d.held = append(d.held, &heldDeparture{change: c})
 		} else {
 			result = append(result, c)
 		}
 	}
+
 	result = d.release(result, func(h *heldDeparture) bool {
 		return h.overdue || d.cfg.Core().HasWritesBefore(h.change.Record)
 	})
+
 	for _, h := range d.held {
 		// The writes are lost if the member has exited before sending them. Wait as long as for a suspected member, so
 		// that a departure is not reported later than a crash would be.
