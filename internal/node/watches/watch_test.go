@@ -161,7 +161,8 @@ func TestWatchReplayReadDuringStep(t *testing.T) {
 			want: "added a3 ", away: "added a3 "},
 	} {
 		for i := range 8 {
-			opts, quick := Options{Buffer: 8, Redundant: i&1 != 0, Every: i&2 != 0}, i&4 != 0
+			opts := Options{Buffer: 8, Redundant: i&1 != 0, Every: i&2 != 0}
+			quick := i&4 != 0
 			g := newNode(t)
 			w := g.watch(opts, keymatch.Prefix(""))
 			if tt.known != nil {
@@ -212,7 +213,7 @@ func TestReleasedWatchIsFreed(t *testing.T) {
 	w.Release()
 	w.addReplay(newReplay([]*core.Record{record("k", 1)}, 1))
 	g.runPosted()
-	if s := g.Dispatcher; s.watches != 0 || len(s.index.Match("k", nil)) != 0 || w.live.first() != nil ||
+	if g.watches != 0 || len(g.index.Match("k", nil)) != 0 || w.live.first() != nil ||
 		w.replay.first() != nil {
 		t.Errorf("after release, there are %d watches and %d registrations, and %v is queued",
 			g.watches, len(g.index.Match("k", nil)), w.live.first())
@@ -284,7 +285,10 @@ func TestLeavingLoopReleasesWatch(t *testing.T) {
 	}{
 		{name: "break", body: func() bool { return false }},
 		{name: "panic", body: func() bool { panic("on purpose") }},
-		{name: "Goexit", body: func() bool { runtime.Goexit(); return false }},
+		{name: "Goexit", body: func() bool {
+			runtime.Goexit()
+			return false
+		}},
 	} {
 		g := newNode(t)
 		w := g.watch(Options{}, keymatch.Prefix(""))
@@ -295,7 +299,10 @@ func TestLeavingLoopReleasesWatch(t *testing.T) {
 		var running sync.WaitGroup
 		running.Go(func() {
 			defer func() { _ = recover() }()
-			loop(func(Item) bool { n++; return tt.body() })
+			loop(func(Item) bool {
+				n++
+				return tt.body()
+			})
 		})
 		running.Wait()
 		if n != 1 || !w.isUnregistered.Load() || w.replay.first() != nil {
@@ -361,7 +368,8 @@ func TestConsumersLearnTheStateOfAllKeys(t *testing.T) {
 				}
 			}
 		}
-		keys, steps := 1+rng.IntN(60), rng.IntN(200)
+		keys := 1 + rng.IntN(60)
+		steps := rng.IntN(200)
 		replayAt := rng.IntN(steps + 1)
 		for i := range int64(steps + 1) {
 			if int(i) == replayAt {
@@ -423,7 +431,8 @@ func TestEventQueuesShareMemory(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var queues [2]eventQueue
 	var want [2][]int64
-	rec, pushed := new(core.Record), int64(0)
+	rec := new(core.Record)
+	var pushed int64
 	for range 400 {
 		i := rng.IntN(2)
 		q := &queues[i]
