@@ -91,7 +91,7 @@ func (t *Tracker) IsBarred(id uint64) bool {
 }
 
 // Descriptor returns the live descriptor of a member, including the fields that only the protocol uses. It returns nil if
-// there is none, or if it cannot be decoded. The member may have failed. The caller owns the result.
+// the descriptor is missing or cannot be decoded. The member may have failed. The caller owns the result.
 func (t *Tracker) Descriptor(id uint64) *gossippb.NodeDescriptor {
 	rec := t.record(syskeys.Descriptor(id))
 	if !readindex.IsLive(rec, t.now().Mono) {

@@ -71,7 +71,8 @@ func TestEntriesCountUntilTheyExpire(t *testing.T) {
 		n.pass(sec)
 		n.checkState(4, "gone")
 		if n.Descriptor(4) != nil || n.IsBarred(5) {
-			n.t.Errorf("after the TTL, Descriptor(4) = %v and IsBarred(5) = %t, want nil and false", n.Descriptor(4), n.IsBarred(5))
+			n.t.Errorf("after the TTL, Descriptor(4) = %v and IsBarred(5) = %t, want nil and false",
+				n.Descriptor(4), n.IsBarred(5))
 		}
 	})
 }

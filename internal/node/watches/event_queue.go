@@ -165,7 +165,7 @@ func (q *eventQueue) grow() {
 // Pool i holds empty, zeroed slices with a capacity of maxReusedEvents<<(i+1).
 var eventBuffers [8]sync.Pool
 
-// eventPool returns the pool for slices of the given capacity, or nil if there is none.
+// eventPool returns the pool for slices of the given capacity, or nil if such slices are not pooled.
 func eventPool(capacity int) *sync.Pool {
 	for i := range eventBuffers {
 		if capacity == maxReusedEvents<<(i+1) {

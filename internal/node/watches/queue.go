@@ -122,7 +122,7 @@ func (w *watchQueue) Signal() {
 }
 
 // Take records that the consumer has handled the previous event, and returns the next one. It returns false instead of
-// blocking if there is none. Only the consumer may call it.
+// blocking if no event is ready. Only the consumer may call it.
 func (w *watchQueue) Take() (Item, bool) {
 	w.mu.Lock()
 	defer w.unlock()

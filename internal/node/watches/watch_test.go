@@ -351,7 +351,8 @@ func TestConsumersLearnTheStateOfAllKeys(t *testing.T) {
 		if isCallback {
 			w = newNode(t).callback(keymatch.Pattern{})
 		}
-		is, known := map[string]*core.Record{}, map[string]*core.Record{}
+		is := map[string]*core.Record{}    // the actual entries
+		known := map[string]*core.Record{} // the entries according to the consumer
 		take := func(most int) {
 			for ; most > 0; most-- {
 				w.acknowledge()
