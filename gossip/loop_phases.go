@@ -149,7 +149,7 @@ func (l *loop) handleMessages() (left []message) {
 				l.stopRequested()
 			case m.kind == inDrain:
 				l.removals.Finish()
-				l.announcers.Finish()
+				l.hider.Finish()
 				l.upkeep.finish()
 				c := core.Command{Op: core.OpDrain} // the core replies once the peers have confirmed all earlier writes
 				l.calls[0] = &command{Command: c}
@@ -162,7 +162,7 @@ func (l *loop) handleMessages() (left []message) {
 
 			if l.state.running {
 				l.joinCalls.advance()
-				if !l.announcers.IsSweeping() { // a node has not caught up until it shows the announcements that it has received
+				if !l.hider.IsSweeping() { // a node has not caught up until it shows the announcements that it has received
 					l.joining.check()
 				}
 				l.store.Peers.Check(l.joining.isReady && len(l.addresses.members) <= 1)

@@ -17,7 +17,7 @@ import (
 // publishChanges makes the changes of one step visible, except those that must be delayed or hidden.
 func (l *loop) publishChanges(changes []core.Change, now core.Now) {
 	l.show(l.delays.Filter(changes), now)
-	l.announcers.Check(now) // the changes may have concerned a member that has announced entries
+	l.hider.Check(now) // the changes may have concerned a member that has announced entries
 }
 
 // show applies changes to the read index and to the parts of the loop that track particular keys. It then queues them for
@@ -30,11 +30,11 @@ func (l *loop) show(changes []core.Change, now core.Now) {
 	seen := changes // an element with a nil Record stands for a change that readers do not see
 	isCopy := false
 	for i, c := range changes {
-		c, unhidden := l.announcers.Note(c)
+		c, unhidden := l.hider.Note(c)
 		if c.Record != nil {
 			c.Kind = l.showChange(c, now)
 		}
-		l.announcers.NoteShown(unhidden)
+		l.hider.NoteShown(unhidden)
 		if c != changes[i] {
 			if !isCopy {
 				seen = slices.Clone(changes)
@@ -93,7 +93,7 @@ func (l *loop) showChange(c core.Change, now core.Now) core.ChangeKind {
 		if id, _, ok := syskeys.ParseSuspicion(rec.Key()); ok {
 			l.announcements.NoteMember(id)
 		}
-		l.announcers.MembersChanged()
+		l.hider.MembersChanged()
 	}
 
 	switch c.Kind {
@@ -154,9 +154,9 @@ func (l *loop) descriptorChanged(c core.Change) {
 	l.memberLog.descriptorChanged(id, c)
 	l.announcements.NoteMember(uint64(id))
 	if c.Kind == core.Deleted && readindex.IsOwn(c.Record) {
-		l.announcers.Forget(uint64(id))
+		l.hider.Forget(uint64(id))
 	}
-	l.announcers.MembersChanged()
+	l.hider.MembersChanged()
 }
 
 // publishStatus gives readers a new snapshot of the node's status.

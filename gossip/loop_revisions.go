@@ -120,7 +120,7 @@ func (l *loop) hasReached(w *revisionWait) bool {
 	rec := l.g.publishedRecord(w.key)
 	if rec == nil {
 		if rec = l.core.Record(w.key); rec != nil && rec.State == wire.Live {
-			if !l.announcers.IsGone(rec) || !isClosed(l.g.caughtUp) { // a joining node may not know the writer yet
+			if !l.hider.IsGone(rec) || !isClosed(l.g.caughtUp) { // a joining node may not know the writer yet
 				return false // the entry is not visible yet
 			}
 			rec = rec.AsExpired()

@@ -65,7 +65,7 @@ func (l *loop) logMissedWithdrawals(peer Peer) {
 
 // warnOfWithdrawals warns that this node has missed withdrawals, unless it holds no entry that they could have ended.
 func (l *loop) warnOfWithdrawals(peer Peer, now core.Now, hint string) {
-	until := l.announcers.HeldUntil(l.clock.LastStep())
+	until := l.hider.HeldUntil(l.clock.LastStep())
 	if until == 0 {
 		return
 	}

@@ -193,7 +193,7 @@ func (u *upkeep) refresh(e *ephemeral) {
 
 // warnOfRival logs that this node is about to take key back from another node. A departing node is expected to lose its keys.
 func (u *upkeep) warnOfRival(key string, rival NodeID) {
-	if rec := u.records.Get(MakeNodeIDKey(rival)); rec != nil && !liveness.IsDeparting(rec) {
+	if rec := u.records.Get(MakeNodeIDKey(rival)); rec != nil && !liveness.SaysDeparting(rec) {
 		// The key is not in the field Key, so that all keys share one rate limit.
 		u.log.Report(nodelog.Event{
 			Level: slog.LevelWarn,
@@ -228,7 +228,7 @@ func (u *upkeep) noteChange(rec *core.Record) {
 	case rec.State == wire.Live:
 		u.noteOverwritten(e)
 	}
-	if rec.State != wire.Live || writer == u.self() || liveness.IsDeparting(u.records.Get(MakeNodeIDKey(writer))) {
+	if rec.State != wire.Live || writer == u.self() || liveness.SaysDeparting(u.records.Get(MakeNodeIDKey(writer))) {
 		u.refreshSoon(e)
 	}
 }
@@ -243,7 +243,7 @@ func (u *upkeep) noteOverwritten(e *ephemeral) {
 // noteDescriptor reclaims the keys that the given member has overwritten, if its new descriptor rec says that it is
 // draining or has left.
 func (u *upkeep) noteDescriptor(id NodeID, rec *core.Record) {
-	if len(u.overwritten) == 0 || !liveness.IsDeparting(rec) {
+	if len(u.overwritten) == 0 || !liveness.SaysDeparting(rec) {
 		return
 	}
 	for _, key := range slices.Sorted(maps.Keys(u.overwritten)) {

@@ -44,7 +44,7 @@ func (t *Tracker) IsDeparting(id uint64) bool {
 	key := syskeys.Descriptor(id)
 	now := t.now().Mono
 	if rec := t.record(key); rec != nil {
-		return IsDeparting(rec) && now-rec.Born <= int64(leaverTime)
+		return SaysDeparting(rec) && now-rec.Born <= int64(leaverTime)
 	}
 
 	t.mu.Lock()
@@ -54,7 +54,7 @@ func (t *Tracker) IsDeparting(id uint64) bool {
 	})
 }
 
-// IsDeparting reports whether the descriptor rec, which may be nil, says that its node is draining or has left.
-func IsDeparting(rec *core.Record) bool {
+// SaysDeparting reports whether the descriptor rec, which may be nil, says that its node is draining or has left.
+func SaysDeparting(rec *core.Record) bool {
 	return rec == nil || rec.State != wire.Live || syskeys.DecodeDescriptor([]byte(rec.Value())).GetDraining()
 }
