@@ -88,9 +88,9 @@ func TestBytesPerEntry(t *testing.T) {
 		deleted bool
 		most    int
 	}{
-		{name: "plain", most: 180},
-		{name: "with a TTL", ttl: time.Hour, most: 215},
-		{name: "tombstone", deleted: true, most: 200},
+		{name: "plain", most: 170},
+		{name: "with a TTL", ttl: time.Hour, most: 200},
+		{name: "tombstone", deleted: true, most: 180},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			withPair(t, func(p *pair) {
@@ -141,8 +141,8 @@ func TestBytesPerAnnouncement(t *testing.T) {
 		replica := (heap.Live() - two) / n
 		writer := (two-before)/n - replica
 		p.t.Logf("%d bytes per announcement on a replica, and %d on its writer", replica, writer)
-		if held := nodetest.CountInfos(third, "e:"); replica > 260 || writer > 440 || held != len(withdrawals) {
-			p.t.Errorf("the replica lists %d entries, want %d of at most 260 bytes, and 440 on the writer", held, n)
+		if held := nodetest.CountInfos(third, "e:"); replica > 240 || writer > 440 || held != len(withdrawals) {
+			p.t.Errorf("the replica lists %d entries, want %d of at most 240 bytes, and 440 on the writer", held, n)
 		}
 		must(p.t, errors.Join(stopThird(), stop()))
 	})

@@ -62,6 +62,51 @@ func TestEvictedEarlyExpiry(t *testing.T) {
 	}
 }
 
+// TestEvictedEarlyExpiryByWriters checks for which histories of a key the eviction of an entry that has expired early
+// counts as a lost end. Peers are told of such an end. In each history, node 1 has written the entry.
+func TestEvictedEarlyExpiryByWriters(t *testing.T) {
+	for _, tt := range []struct {
+		name    string
+		history func(n *node)
+		want    uint64
+	}{
+		{name: "a later write of the only writer is known", want: 0, history: func(n *node) {
+			o := n.announce(1, 1, "k", wire.Live)
+			n.PutStandin(n.Key("k"), o, 2)
+		}},
+		{name: "the only writer has republished it", want: 0, history: func(n *node) {
+			n.announce(1, 1, "k", wire.Live)
+			n.Disown(n.Key("k"))
+			n.announce(1, 1, "k", wire.Live)
+		}},
+		{name: "a later writer has lost and was dropped", want: 0, history: func(n *node) {
+			n.announce(2, 1, "k", wire.Live)
+			n.Drop(n.announce(1, 2, "k", wire.Live))
+		}},
+		{name: "the replaced writer was dropped", want: 1, history: func(n *node) {
+			replaced := n.announce(1, 2, "k", wire.Live)
+			n.announce(2, 1, "k", wire.Live)
+			n.Drop(replaced)
+		}},
+		{name: "the replaced writer was dropped during a withdrawal", want: 1, history: func(n *node) {
+			replaced := n.announce(1, 2, "k", wire.Live)
+			n.announce(2, 1, "k", wire.Tombstone)
+			n.Drop(replaced)
+			n.announce(3, 1, "k", wire.Live)
+		}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			n := newPresenceStore()
+			tt.history(n)
+			n.ExpireLive(10, n.Key("k"))
+			n.EvictKeys([]*store.Key{n.Key("k")})
+			if n.WithdrawalsEvicted != tt.want {
+				t.Errorf("WithdrawalsEvicted = %d, want %d", n.WithdrawalsEvicted, tt.want)
+			}
+		})
+	}
+}
+
 // TestEarlyExpiryIsCollectedOnTime checks that digests stay equal on nodes that expire an entry at different times.
 func TestEarlyExpiryIsCollectedOnTime(t *testing.T) {
 	early, late := newPresenceStore(), newPresenceStore()
