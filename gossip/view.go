@@ -9,7 +9,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/announce"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
+	"github.com/grapevine-go/grapevine/internal/node/viewcache"
 	"github.com/grapevine-go/grapevine/internal/node/watches"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
@@ -37,22 +37,13 @@ type View[T any] struct {
 	key  Key[T]
 	opts ViewOptions[T]
 
-	decoded sync.Map     // cache that maps each key to its *decoded[T]
-	size    atomic.Int64 // number of keys in the cache
-	sweepAt atomic.Int64 // cache size above which sweep runs
+	cache viewcache.Cache[T]
 
 	// With KeepWhenCutOff, these are the latest monotonic times at which a reader found a failed writer while the
 	// node had no link, and while it had been linked for refutationGrace. Zero means never.
 	cutOffAt, linkedAt atomic.Int64
 
 	version viewVersion[T]
-}
-
-// decoded is the cached result of decoding one record.
-type decoded[T any] struct {
-	rec   *core.Record
-	value T
-	bad   bool // decoding failed
 }
 
 // ViewOptions configures [Key.View]. A nil *ViewOptions is equivalent to the zero value.
@@ -198,38 +189,10 @@ func (v *View[T]) decode(key string, h visibleInfo) (value T, ok bool) {
 		value, err := v.key.decode(key, h.write.info())
 		return value, err == nil
 	}
-	d, _ := v.decoded.Load(key)
-	old, cached := d.(*decoded[T])
-	if cached && old.rec == h.rec {
-		return old.value, !old.bad
-	}
-	next := &decoded[T]{rec: h.rec}
-	if cached && old.rec.Value() == h.rec.Value() { // the record is new but its bytes are not, so reuse the decoded value
-		next.value, next.bad = old.value, old.bad
-	} else {
-		var err error
-		next.value, err = v.key.decode(key, v.g.makeInfo(h.rec, v.g.now()))
-		next.bad = err != nil
-	}
-	if _, cached := v.decoded.Swap(h.rec.Key(), next); !cached && v.size.Add(1) > v.sweepAt.Load() {
-		v.sweep()
-	}
-	return next.value, !next.bad
-}
-
-// sweep evicts cached values whose records have been replaced or removed. It schedules the next sweep for when the
-// cache has doubled in size, which keeps the amortized cost constant.
-func (v *View[T]) sweep() {
-	kept := int64(0)
-	for key, d := range v.decoded.Range {
-		if v.g.records.Get(key.(string)) == d.(*decoded[T]).rec {
-			kept++
-		} else {
-			v.decoded.Delete(key)
-		}
-	}
-	v.size.Store(kept)
-	v.sweepAt.Store(2*kept + 16)
+	return v.cache.Value(h.rec, v.g.records, func() (T, bool) {
+		value, err := v.key.decode(key, v.g.makeInfo(h.rec, v.g.now()))
+		return value, err == nil
+	})
 }
 
 // Update performs a read-modify-write on the entry with the given suffix. It calls the function change with the
