@@ -22,7 +22,7 @@ func TestCeilingsInGuide(t *testing.T) {
 		"`Limits.Value`":                {"config.go", "&l.Value,"},
 		"`Limits.Commands`":             {"config.go", "&l.Commands,"},
 		"`Limits.CommandBytes`":         {"config.go", "&l.CommandBytes,"},
-		"`WatchOptions.Buffer`":         {"event.go", "opts.Buffer ="},
+		"`WatchOptions.Buffer`":         {"watch.go", "opts.Buffer ="},
 		"Entries listed":                {"bulk.go", "maxRefusedEntries ="},
 		"Prefixes that":                 {"usage.go", "maxPrefixes ="},
 		"`gossip.MaxName`":              {"names.go", "MaxName ="},

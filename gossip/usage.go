@@ -97,7 +97,7 @@ func (g *Gossip) eachEntry(f func(rec *core.Record, isHidden bool)) {
 }
 
 func (g *Gossip) scanUsage() (u Usage) {
-	writers, prefixes, hidden := shares[NodeID]{}, shares[string]{}, map[NodeID]int{}
+	writers, prefixes, hidden := usageTable[NodeID]{}, usageTable[string]{}, map[NodeID]int{}
 	isExact := true
 	g.eachEntry(func(rec *core.Record, isHidden bool) {
 		size := rec.LiveBytes()
@@ -117,7 +117,7 @@ func (g *Gossip) scanUsage() (u Usage) {
 	})
 	if !isExact { // the remaining prefixes include all large ones, but their sums are too low
 		for _, s := range prefixes {
-			*s = share{}
+			*s = usageRow{}
 		}
 		g.eachEntry(func(rec *core.Record, _ bool) {
 			prefix := prefixOf(rec.Key())
@@ -126,7 +126,7 @@ func (g *Gossip) scanUsage() (u Usage) {
 			}
 			prefixes.add(prefix, rec.LiveBytes())
 		})
-		maps.DeleteFunc(prefixes, func(_ string, s *share) bool { return s.infos == 0 }) // deleted between the scans
+		maps.DeleteFunc(prefixes, func(_ string, s *usageRow) bool { return s.infos == 0 }) // deleted between the scans
 	}
 	for _, id := range writers.largest() {
 		u.Writers = append(u.Writers, WriterUsage{id, g.NodeName(id), writers[id].infos, writers[id].bytes, hidden[id]})
@@ -146,18 +146,18 @@ func prefixOf(key string) string {
 	return key
 }
 
-// shares sums the entries of each writer or of each prefix.
-type shares[K cmp.Ordered] map[K]*share
+// A usageTable sums the entries of each writer or of each prefix.
+type usageTable[K cmp.Ordered] map[K]*usageRow
 
-type share struct {
+type usageRow struct {
 	infos int
 	bytes int64
 }
 
-func (m shares[K]) add(k K, size int64) {
+func (m usageTable[K]) add(k K, size int64) {
 	s := m[k]
 	if s == nil {
-		s = new(share)
+		s = new(usageRow)
 		m[k] = s
 	}
 	s.infos++
@@ -167,21 +167,21 @@ func (m shares[K]) add(k K, size int64) {
 // dropSmallHalf subtracts the median from all sums, and deletes those that are used up. This is the Misra-Gries algorithm
 // for frequent items: every call takes the same amount from half of the sums, so a key that has more than 2/len(m) of
 // all bytes is in m at the end of a scan, however late it first appears.
-func (m shares[K]) dropSmallHalf() {
+func (m usageTable[K]) dropSmallHalf() {
 	sums := make([]int64, 0, len(m))
 	for _, s := range m {
 		sums = append(sums, s.bytes)
 	}
 	slices.Sort(sums)
 	median := sums[len(sums)/2]
-	maps.DeleteFunc(m, func(_ K, s *share) bool {
+	maps.DeleteFunc(m, func(_ K, s *usageRow) bool {
 		s.bytes -= median
 		return s.bytes <= 0
 	})
 }
 
 // largest returns up to usageRows keys of m, those with the most bytes first.
-func (m shares[K]) largest() []K {
+func (m usageTable[K]) largest() []K {
 	ranked := slices.SortedFunc(maps.Keys(m), func(a, b K) int {
 		return cmp.Or(cmp.Compare(m[b].bytes, m[a].bytes), cmp.Compare(a, b))
 	})

@@ -13,6 +13,53 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/watches"
 )
 
+// WatchOptions configures [Gossip.Watch]. A nil *WatchOptions is equivalent to the zero value.
+type WatchOptions struct {
+	// If Prefix is true, the pattern is a literal key prefix instead of a regular expression.
+	Prefix bool
+
+	// If Redundant is true, the watch also reports writes that leave the value unchanged, as [Refreshed] events.
+	Redundant bool
+
+	// If Every is true, the watch reports each change that the node applies. By default, changes to the same key
+	// are coalesced while they wait for the consumer.
+	Every bool
+
+	// Buffer is the maximum number of queued changes when the Every option is set, not counting the initial replay
+	// of existing entries. The default is 1,024.
+	Buffer int
+
+	// SkipOwn omits events whose [Info.Own] is set: this node's writes, refreshes and deletions, and the expiry of
+	// its own entries. That includes local writes and deletions that replace another node's entry; a consumer that
+	// needs to see those should leave SkipOwn unset and check Info.Own itself. When another node overwrites one of
+	// this node's entries, the event's Kind may be either Added or Updated.
+	SkipOwn bool
+
+	// If Mark is true, the watch sends a [Replayed] event, which has no key, after it has reported all existing
+	// entries. The event is sent even if there were no existing entries.
+	Mark bool
+
+	// Sync makes [Gossip.Sync] wait for this watch, as it does for callbacks. Gossip.Sync then returns only after
+	// the consumer has handled every event queued before the call and has asked for the next. If the consumer calls
+	// Gossip.Sync itself, or never iterates, Gossip.Sync blocks until its context is done.
+	Sync bool
+}
+
+// check validates the options and returns a copy with defaults filled in. The receiver may be nil.
+func (o *WatchOptions) check() (WatchOptions, error) {
+	var opts WatchOptions
+	if o != nil {
+		opts = *o
+	}
+	switch {
+	case opts.Buffer < 0:
+		return opts, fmt.Errorf("%w: negative Buffer %d", ErrConfig, opts.Buffer)
+	case opts.Buffer == 0:
+		opts.Buffer = 1024
+	}
+	return opts, nil
+}
+
 // Watch returns an iterator over changes to the entries whose keys match pattern. It first replays the existing
 // entries in key order, with [Event.Replay] set, and then yields changes as they happen. Changes to the same key
 // arrive in timestamp order. The pattern is a regular expression that may match any part of the key, or a key prefix

@@ -34,7 +34,8 @@
 //
 // The package reaches the rest of the node only through [Config]. It queries the core, the read index and the liveness of
 // members, and sets timers. It changes the core only by calling [Config.Write], and what readers see only by calling
-// [Config.Show] and through the results of [Hider.Note]. It does no I/O, and does not log.
+// [Config.Show] and through the results of [Hider.Note]. It does no I/O. It has nothing to log, so Config has no
+// function for that; tally.Config.Report shows how to add one.
 //
 // Only the event loop may use a Publisher or a Hider, so they have no locks. Their timers post their work to the loop. Any
 // goroutine may read a [Hidden], and call [Announcement.Key], [IsAnnounced], [IsRepublished] and [At].
@@ -48,7 +49,7 @@
 //   - stamps.go: how a timestamp marks and dates an announcement (J1).
 //   - publisher.go: opening, writing and withdrawing announcements (J2).
 //   - refresh.go: the periodic refresh (J2).
-//   - restore.go: when to restore an entry (J3).
+//   - restore.go: when to restore an entry (J3). Publisher.publish then performs the write, as it does all others.
 //   - handover.go: withdrawing a key that another node may have announced too (J3).
 //   - doubts.go: recovering from a replacement or a withdrawal that the node has not seen (J6).
 //   - hider.go: the hidden entries, and what readers see of each change (J4).

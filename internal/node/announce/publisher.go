@@ -15,7 +15,8 @@ import (
 )
 
 // TTL is the TTL of an announced entry. Readers do not wait for it, so it only bounds how long the entries of a failed node
-// and the tombstones of withdrawn entries take up memory.
+// and the tombstones of withdrawn entries take up memory. It is part of the protocol and must not change, because nodes
+// recognize a withdrawal by this retention time.
 const TTL time.Duration = core.AnnouncedTTL
 
 // retryInterval is the wait before a write that a limit has refused is tried again.

@@ -3,7 +3,8 @@ package announce
 import "time"
 
 const (
-	// refreshInterval is the time between two writes of an announced entry that nothing else has replaced.
+	// refreshInterval is the time between two writes of an announced entry that nothing else has replaced: 30
+	// minutes. The documentation of gossip.Gossip.Announce, rule J2 and the guides state it.
 	refreshInterval = TTL / 2
 
 	// refreshBatch is the number of keys that the Publisher writes before the loop turns to other work.

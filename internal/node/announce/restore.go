@@ -19,7 +19,7 @@ type contest struct {
 	restoreAt   int64       // monotonic time before which the entry is not restored again
 	timer       clock.Timer // for a restoration or a retry; nil until the first one
 	droppedFrom uint64      // the node under which doubts.dropped lists the key, or 0
-	isLost      bool        // whether the next write is a restoration
+	isLost      bool        // whether the next attempt to write advances restoreAt; false for a retry, and for rule J6
 	isRefused   bool        // whether the last write was refused, which has then been logged
 }
 
