@@ -25,6 +25,7 @@ func benchNodes(b *testing.B, n int) []*gossip.Gossip {
 	var nodes []*gossip.Gossip
 	for id := range gossip.NodeID(n) {
 		cfg := gossip.Config{ClusterID: "bench", NodeID: id + 1, Transport: net.Listen("")}
+		cfg.Limits.Infos = 1 << 26 // a long BenchmarkBurst would otherwise wait forever for refused writes
 		if id > 0 {
 			cfg.Resolvers = []resolver.Resolver{net.Resolver()}
 		}
