@@ -46,8 +46,8 @@ func TestLogNamesSource(t *testing.T) {
 			"node started":                  "loop_phases.go",
 			"link up":                       "loop_log.go",
 			"callback panicked":             "dispatch.go",
-			"resolver failed":               "resolve.go", // most of these are delayed by rate limiting
-			"failed to close the transport": "loop_phases.go",     // logged after the event loop has stopped
+			"resolver failed":               "resolve.go",     // most of these are delayed by rate limiting
+			"failed to close the transport": "loop_phases.go", // logged after the event loop has stopped
 		} {
 			if got := sources(text); len(got) != 1 || got[file] == 0 {
 				t.Errorf("%q was logged from %v, want %s", text, got, file)
