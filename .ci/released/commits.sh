@@ -1,4 +1,4 @@
-# The commits that count as releases, oldest first. docs/upgrading.md lists them too.
+# The commits that count as releases, oldest first. docs/releases.md lists them too.
 
 commits=( # releases 1 to 8
 	e2615620de2d9b1014c03f5a5315baadb0692143

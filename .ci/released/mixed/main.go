@@ -41,7 +41,7 @@ import (
 
 const (
 	// infos is the number of entries that each node writes per round. It is large enough to trigger compression:
-	// release 1 (see docs/upgrading.md) compresses frames that have 32 or more entries.
+	// release 1 (see docs/releases.md) compresses frames that have 32 or more entries.
 	infos = 80
 
 	// scenariosPerCPU limits the scenarios that run concurrently. Each release adds a dozen, and on a busy machine their

@@ -39,7 +39,7 @@ func (c *cluster) fill(id, deleter int, round string) error {
 // node to write one of the deleted keys again, with a timestamp from before its deletion. If the conversion wrongly
 // brought the key's tombstone back, the tombstone would win over that value, and the test would fail.
 func (c *cluster) reopen(released, current string, build int, step func(string, ...any)) error {
-	// build is the number of the earlier release, as listed in docs/upgrading.md. Release 1 does not persist entries,
+	// build is the number of the earlier release, as listed in docs/releases.md. Release 1 does not persist entries,
 	// and release 2 never garbage-collects the tombstone of a value without a TTL.
 	keeps, collects := build > 1, build > 2
 	c.env = []string{"TOMBSTONE_TTL=" + tombstoneTTL.String()}

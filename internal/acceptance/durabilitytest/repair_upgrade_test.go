@@ -38,7 +38,7 @@ func TestRepairBesideWrittenDescriptor(t *testing.T) {
 	}
 }
 
-// importValue follows the step in docs/upgrading.md for a program that has set Repair on every write.
+// importValue follows the step in docs/releases.md for a program that has set Repair on every write.
 func importValue(ctx context.Context, g *gossip.Gossip, key, value string) error {
 	opts := &gossip.WriteOptions{Version: time.Now()}
 	before := g.Stats().VersionsBlocked

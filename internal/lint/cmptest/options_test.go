@@ -183,7 +183,7 @@ func TestOptionsOfRelease8(t *testing.T) {
 	}
 }
 
-// TestUpgradeSteps checks the steps that docs/upgrading.md gives for the comparisons that release 8 has changed.
+// TestUpgradeSteps checks the steps that docs/releases.md gives for the comparisons that release 8 has changed.
 func TestUpgradeSteps(t *testing.T) {
 	busy := fmt.Errorf("%w: 512 calls", calls.ErrBusy)
 	byReason := cmp.FilterValues(func(a, b events.Gap) bool { return a.Reason == b.Reason }, cmp.Ignore())

@@ -37,7 +37,13 @@ func TestNamedTests(t *testing.T) {
 }
 
 func TestReadme(t *testing.T) {
-	for _, err := range doccheck.Shown(root, "README.md", "examples/hello/main.go", "examples/tutorial/main_test.go") {
+	sources := []string{
+		"examples/hello/main.go",
+		"examples/tutorial/main_test.go",
+		"gossip/presence/example_test.go",
+		"gossip/ratelimit/example_test.go",
+	}
+	for _, err := range doccheck.Shown(root, "README.md", sources...) {
 		t.Error(err)
 	}
 }
