@@ -24,124 +24,143 @@ const DefaultPort = 7946
 
 // Config configures a [Node]. Only Cluster is required.
 type Config struct {
-	// Cluster is the name of the cluster. Nodes with different names refuse each other, which keeps two clusters
-	// from merging when an address is reused.
+	// Cluster is the name of the cluster. It is required, and has no default. Nodes with different names refuse
+	// each other, which keeps two clusters from merging when an address is reused.
 	Cluster string
 
-	// Name identifies the node. It must be unique in the cluster, and should stay the same across restarts. See
-	// [gossip.Config.Name] for the valid names.
+	// Name identifies the node. The default is the node's advertised address, which is unique even among nodes on
+	// one machine.
 	//
-	// If Name is empty, the node is named after its advertised address, which is unique even among nodes on one
-	// machine. If it has a Dir or a Store, such a node keeps its ID when its address changes.
+	// A name must be unique in the cluster, and should stay the same across restarts, because the node's ID is
+	// derived from it. See [gossip.Config.Name] for the valid names. A node that has no Name but has a Dir or a
+	// Store keeps its ID when its address changes.
 	Name string
 
-	// Zone optionally names the availability zone in which the node runs, such as "eu-west-1a". Nodes that have a
-	// zone send little traffic to other zones; see [gossip.Config.Zone].
+	// Zone names the availability zone in which the node runs, such as "eu-west-1a". By default the node has no
+	// zone. Nodes that have a zone send little traffic to other zones; see [gossip.Config.Zone].
 	Zone string
 
-	// DialOnly declares that other nodes cannot connect to this node, for example because it is behind NAT; see
-	// [gossip.Config.DialOnly]. Such a node needs Seeds, and a Name because the default name is an address. It ignores
-	// Advertise and listens only on a free loopback port, so Listen has no effect other than on the default port of Seeds.
+	// DialOnly declares that other nodes cannot connect to this node, for example because it is behind NAT. By
+	// default the node accepts connections. See [gossip.Config.DialOnly].
+	//
+	// A dial-only node needs Seeds or Resolvers. It also needs a Name, because the default name is an address. It
+	// ignores Advertise, and listens only on a free loopback port, so Listen only sets the default port of Seeds.
 	DialOnly bool
 
-	// Listen is the address to listen on: "host:port", ":port" for all interfaces, or "unix:" followed by a path.
-	// Port 0 picks a free port, which [Node.Addr] reports. The default is ":7946".
+	// Listen is the address to listen on. The default is ":7946". The forms are "host:port", ":port" for all
+	// interfaces, and "unix:" followed by a path. Port 0 picks a free port, which [Node.Addr] reports.
 	Listen string
 
-	// Advertise is the address that other nodes dial, as "host:port", or as "host" to use the listening port. The
-	// default is the listening address or, if the node listens on all interfaces, the machine's private address,
-	// or its only one. Start logs a warning if that choice is a guess or a loopback address, and if the address is public
-	// and neither Keys nor TLS is set. If peers cannot dial the address, see [gossip.Status.AddressError].
+	// Advertise is the address that other nodes dial. The default is the listening address. If the node listens on
+	// all interfaces, the default is the machine's private address, or its only address. The forms are "host:port",
+	// and "host" to use the listening port.
+	//
+	// Start logs a warning if the default is a guess or a loopback address. It also warns if the address is public
+	// and neither Keys nor TLS is set. If peers cannot dial the address, [gossip.Status.AddressError] says so.
 	Advertise string
 
-	// Seeds lists where to find other nodes: addresses, DNS names, or anything else that [resolver.Parse] accepts.
-	// A seed without a port uses the port in Listen, or [DefaultPort] if that is 0. Empty strings and the node's
-	// own address are ignored, so all nodes can use the same list. A node without seeds waits for others to dial it.
+	// Seeds lists where to find other nodes. By default there are no seeds, and the node waits for other nodes to
+	// dial it.
+	//
+	// A seed is an address, a DNS name, or anything else that [resolver.Parse] accepts. A seed without a port uses
+	// the port in Listen, or [DefaultPort] if Listen has no port or port 0. Empty strings and the node's own
+	// address are ignored, so all nodes can use the same list.
 	//
 	// A seed may also be the text form of any address in the network of the node's transport, such as "ws:10.0.0.1:7946".
 	Seeds []string
 
-	// Keys holds secret keys that encrypt and authenticate all traffic. Each must consist of at least 16 random
-	// bytes. The node uses the first key and accepts all of them; see [transport.Keyring] for key rotation.
+	// Keys holds secret keys that encrypt and authenticate all traffic. By default, with neither Keys nor TLS,
+	// traffic is not encrypted, and anyone who can reach the node can read and write entries.
 	//
-	// If Keys and TLS are both nil, anyone who can reach the node can read and write entries. An empty key or an
-	// empty non-nil list is an error, so that an unset environment variable cannot turn encryption off.
+	// Each key must consist of at least 16 random bytes. The node uses the first key and accepts all of them; see
+	// [transport.Keyring] for key rotation. An empty key or an empty non-nil list is an error, so that an unset
+	// environment variable cannot turn encryption off.
 	Keys [][]byte
 
-	// TLS secures all traffic with certificates instead of Keys. Create it with [transport.LoadTLS].
+	// TLS encrypts and authenticates all traffic with certificates. By default the node uses no certificates.
+	// Create the value with [transport.LoadTLS]. TLS cannot be combined with Keys.
 	TLS *tls.Config
 
-	// AllowPlaintext lets a node with Keys or TLS also link to nodes that have neither, so that encryption can be turned
-	// on or off one node at a time. Restart every node with the credentials and AllowPlaintext, and then every node
-	// without AllowPlaintext or, to turn encryption off, with neither. [gossip.Status.PlaintextLinks] lists the links
-	// that are not encrypted yet.
+	// AllowPlaintext lets a node with Keys or TLS also link to nodes that have neither. By default a node with Keys
+	// or TLS never dials or accepts a plaintext link. While any node has this setting, anyone who can reach that
+	// node can join the cluster, so the node logs a warning.
 	//
-	// While any node has this setting, anyone who can reach that node can join the cluster, so the node logs a warning.
-	// Without it, a node with Keys or TLS never dials or accepts a plaintext link.
+	// Use it to turn encryption on or off one node at a time. First restart every node with both the credentials
+	// and AllowPlaintext. Then restart every node without AllowPlaintext. To turn encryption off, also remove the
+	// credentials in that second round. [gossip.Status.PlaintextLinks] lists the links that are not encrypted yet.
 	AllowPlaintext bool
 
 	// Dir is the directory in which the node persists its identity, the addresses of its peers, and the entries
-	// selected by Persist. It is created if necessary, and only one node can use it at a time. If Dir is empty,
-	// the node persists nothing.
+	// selected by Persist. By default the node persists nothing. The directory is created if necessary, and only
+	// one node can use it at a time.
 	Dir string
 
-	// Persist lists the key prefixes, such as "flag:", whose entries survive a restart of the whole cluster. It
-	// requires Dir or Store. A prefix must not be empty. See [gossip.Config.KeepInfos].
+	// Persist lists the key prefixes, such as "flag:", whose entries survive a restart of the whole cluster. By
+	// default no entries are persisted, even if Dir is set. Persist requires Dir or Store, and a prefix must not be
+	// empty. See [gossip.Config.KeepInfos].
 	Persist []string
 
-	// Meta is the node's initial metadata, which other nodes read with the Meta method of a [Member]. It may have
-	// any encoding, and at most [gossip.MaxMeta] bytes.
+	// Meta is the node's initial metadata, which other nodes read with the Meta method of a [Member]. By default it
+	// is empty. It may have any encoding, and at most [gossip.MaxMeta] bytes.
 	Meta []byte
 
-	// WaitReady makes [Start] wait until the node holds the cluster's data, or fail, instead of returning a node that
-	// is alone or incomplete; see [gossip.Gossip.CheckReady]. Set it in production, so that a rolling update cannot
-	// replace the nodes that have the data with empty ones. WaitReady requires Seeds or Resolvers.
+	// WaitReady makes [Start] wait until the node holds the cluster's data; see [gossip.Gossip.CheckReady]. By
+	// default Start also returns a node that has reached no other node, or that is missing entries.
 	//
-	// Until the node is ready, other members see it as draining, and so choose it for no work. If a member still takes
-	// it for ready after a quick restart, its calls fail with calls.ErrDraining. The node does handle the calls of a member
-	// that sees it as draining, and that member may have chosen it just before the restart. A handler should therefore
-	// begin with [gossip.Gossip.WaitReady]. For the same reason, let other servers, such as one that package grpcresolver
-	// lists, accept requests only after Start has returned.
+	// Set WaitReady in production, so that a rolling update cannot replace the nodes that have the data with empty
+	// ones. It requires Seeds or Resolvers. If no node of the cluster is ready, the nodes wait until every seed is
+	// running, or until an operator calls [gossip.Gossip.Bootstrap]. A service that can rebuild its data avoids
+	// that wait by calling Bootstrap in Setup.
 	//
-	// If no node is ready, the nodes wait for all seeds, which can take an operator. A service that can rebuild its data
-	// avoids that by calling [gossip.Gossip.Bootstrap] in Setup.
+	// Until the node is ready, other members see it as draining, and so choose it for no work. A request can still
+	// reach it, for example from a member that chose the node just before it restarted. If that member still lists
+	// the node as ready, the call fails with calls.ErrDraining. If the member already lists it as draining, the
+	// node handles the call. A handler should therefore begin with [gossip.Gossip.WaitReady]. For the same reason,
+	// the program's other servers, such as one that package grpcresolver lists, should accept requests only after
+	// Start has returned.
 	WaitReady bool
 
-	// Setup, if not nil, is called before the node runs and other members learn of it. Use it to register handlers
-	// and callbacks. It must not wait for the node, so a write needs [gossip.WriteOptions.NoWait]. If Setup returns an
-	// error, Start fails with that error.
+	// Setup is called before the node runs, and so before other members learn of it. By default nothing is called.
+	// Use Setup to register handlers and callbacks. It must not wait for the node, so a write needs
+	// [gossip.WriteOptions.NoWait]. If Setup returns an error, Start fails with that error.
 	Setup func(*Node) error
 
-	// Logger receives the node's log records. If it is nil, warnings and errors go to [slog.Default], except on a
-	// Host. To log nothing, use a logger with [slog.DiscardHandler].
+	// Logger receives the node's log records. By default warnings and errors go to [slog.Default], and other
+	// records are dropped. On a Host, the node logs nothing by default. To log nothing elsewhere, use a logger with
+	// [slog.DiscardHandler].
 	Logger *slog.Logger
 
-	// Transport, if not nil, replaces the default, which is package streamtransport. Listen, Advertise, Keys and
-	// TLS configure the default, and must then be unset. Start takes ownership of the Transport, and closes it even
-	// if it returns an error.
+	// Transport connects the node to other nodes. The default is TCP, from package streamtransport. Listen,
+	// Advertise, Keys, TLS and AllowPlaintext configure the default, and must be unset if Transport is set. Start
+	// takes ownership of the Transport, and closes it even if Start fails.
 	Transport transport.Transport
 
-	// Resolvers find other nodes, in addition to Seeds.
+	// Resolvers find other nodes, in addition to Seeds. By default the node uses only Seeds.
 	Resolvers []resolver.Resolver
 
-	// Clock is the node's source of time. If it is nil, the system clock is used. With a test's [clock.Manual], Start
+	// Clock is the node's source of time. The default is the system clock. With a test's [clock.Manual], Start
 	// returns as soon as the node runs, without waiting for it to join; call gossiptest.Advance to wait for that.
 	Clock clock.Clock
 
-	// Store, if not nil, holds the node's persistent state instead of Dir. The node does not close it.
+	// Store holds the node's persistent state, in place of Dir. By default the node uses Dir, if that is set. Store
+	// cannot be combined with Dir. The node does not close the Store.
 	Store storage.Store
 
-	// Host, if not nil, runs the node on a simulated machine, so that a test can use the production Config with
-	// one more field. The host's network replaces Listen, Advertise, Seeds, Keys and TLS, and its clock is the
-	// default Clock. Its store replaces Dir; as in production, a node without Dir and Persist persists nothing.
-	// With WaitReady, the first run of the first host calls Bootstrap, because a simulation starts its hosts in turn.
-	// If all hosts are down later and none calls Bootstrap, start them concurrently, for example with Sim.At, because each
-	// waits for the others.
+	// Host runs the node on a simulated machine, so that a test can use the production Config with one more field.
+	// By default the node runs on the real machine.
+	//
+	// The host's network replaces Listen, Advertise, Seeds, Keys and TLS, and its clock is the default Clock. Its
+	// store replaces Dir. As in production, the node persists nothing unless Dir, Persist or Store is set.
+	//
+	// A simulation starts its hosts one after another, so with WaitReady, Start calls Bootstrap the first time that
+	// it runs on the first host. If all hosts are down later, each of them waits for the others when it restarts.
+	// Start them concurrently, for example with Sim.At, or call Bootstrap on one.
 	Host Host
 
-	// Configure, if not nil, is called with the configuration that Start has derived from the other fields, to
-	// change advanced settings such as limits and timers. The default Name is applied afterward. To replace the
-	// transport or the store, use the fields above instead.
+	// Configure changes advanced settings, such as limits and timers. By default those settings have the defaults
+	// of [gossip.Config]. Start calls Configure with the configuration that it has derived from the other fields,
+	// and applies the default Name afterward. To replace the transport or the store, use the fields Transport and
+	// Store instead.
 	Configure func(*gossip.Config)
 }
 
@@ -168,8 +187,8 @@ func isFirstHost(h Host) bool {
 	return ok && numbered.Index() == 0 && numbered.Run() == 1
 }
 
-// check returns an error that lists every invalid field, before Start opens anything. It leaves Seeds to the method
-// seeds, and addresses to the transport.
+// check returns an error that lists every invalid field, before Start opens anything. It does not check Seeds or
+// the addresses, which Config.seeds and the transport do.
 func (c *Config) check() error {
 	var bad []error
 	addIf := func(failed bool, format string, args ...any) {

@@ -13,8 +13,9 @@
 // Node to a [gossip.Key]. To send a request to one member or to all, pass it to a [calls.Method], and to publish an
 // event, to an [events.Topic]. Packages gossip/counter and gossip/ratelimit count and limit across the cluster.
 //
-// In production, set [Config.WaitReady], serve [ReadyHandler] on a private port as the readiness probe, and stop with
-// [Node.Shutdown], so that a rolling update loses nothing.
+// In production, set [Config.WaitReady], serve [ReadyHandler] on a private port as the readiness probe, and stop
+// with [Node.Shutdown], so that a rolling update loses nothing. Also set [Config.Keys] or [Config.TLS], because
+// traffic is neither encrypted nor authenticated by default.
 //
 // This package is a thin layer over the following ones, and does not link gRPC:
 //
@@ -26,10 +27,10 @@
 //   - [github.com/grapevine-go/grapevine/resolver] discovers other nodes through DNS, files or HTTP.
 //
 // [Config.Configure] reaches all settings of package gossip, so few programs need to assemble a node themselves.
-// [gossip.New] returns a node that is not running yet, and [gossip.Gossip.Run] runs it. Such a node accepts reads
-// immediately, but its replica is incomplete until WaitReady or WaitJoined returns. It has no member list until you create
-// a [members.View]. Canceling the context of Run neither drains nor leaves, so call Shutdown first, and close the Store
-// after Run has returned.
+// [gossip.New] returns a node that is not running yet, and [gossip.Gossip.Run] runs it. A node that is assembled in
+// this way accepts reads immediately, but its replica is incomplete until WaitReady or WaitJoined returns. It has
+// no member list until you create a [members.View]. Canceling the context of Run neither drains nor leaves, so call
+// Shutdown first, and close the Store after Run has returned.
 //
 // In a test, start nodes with StartNode from [github.com/grapevine-go/grapevine/gossiptest], or set [Config.Host] to
 // one of its hosts to simulate faults. See README.md for an overview, and docs/guide for the user guide.

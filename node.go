@@ -74,16 +74,18 @@ type Member = members.Member
 // With [Config.DialOnly], it is a loopback address that the node does not advertise.
 func (n *Node) Addr() string { return n.transport.Addr().String() }
 
-// Members returns the living members of the cluster, including this node, sorted by ID. A member that is suspected
-// of having failed counts as living until the suspicion is confirmed. The caller may modify the returned slice.
+// Members returns the living members of the cluster, including this node, sorted by ID. The list includes members
+// that are draining, and members that are suspected of having failed until the suspicion is confirmed. The caller
+// may modify the returned slice.
 func (n *Node) Members() []Member { return n.view.Living() }
 
 // MembersVersion returns a number that increases whenever the result of [Node.Members] changes. It is cheap enough
 // to call for each request; see [members.View.Version].
 func (n *Node) MembersVersion() uint64 { return n.view.Version() }
 
-// WatchMembers returns an iterator that yields a [members.Joined] event for each known member, and then every
-// change, until ctx is done or the node stops. A change of metadata is a [members.Updated] event. See
+// WatchMembers returns an iterator over the changes to the member list, until ctx is done or the node stops. It
+// first yields a [members.Joined] event for each known member, even one that has since failed or left, in which
+// case a second event gives the member's state. A change of metadata is a [members.Updated] event. See
 // [members.View.Watch] for details.
 func (n *Node) WatchMembers(ctx context.Context) iter.Seq[members.Event] { return n.view.Watch(ctx) }
 
@@ -101,13 +103,13 @@ func (n *Node) SetMeta(meta []byte) error {
 	return n.SetNodeDescriptor(desc)
 }
 
-// Join dials address immediately, and returns the node there once both nodes are in one cluster and
-// [Node.Members] lists it. The address has the syntax of an element of [Config.Seeds]. If it stands for several
-// addresses, as a DNS name may, Join tries them in turn until one succeeds. On a [Config.Host], it is the result of
-// [Node.Addr] on another host.
+// Join dials address immediately, and returns the node there once both nodes are in one cluster and [Node.Members]
+// lists it. The address has the syntax of an element of [Config.Seeds]. If it stands for several addresses, as a
+// DNS name may, Join tries them in turn until one succeeds. On a [Config.Host], the address is the result of
+// [Node.Addr] on another host. Join must not be called from a callback, because it waits for callbacks to return.
 //
 // The error wraps [gossip.ErrConfig] if the address is malformed, and [gossip.ErrUnreachable] if it does not
-// resolve. See [gossip.Gossip.Join] for the other errors, and for what the node remembers.
+// resolve. See [gossip.Gossip.Join] for the other errors, and for how the nodes reconnect later.
 func (n *Node) Join(ctx context.Context, address string) (gossip.Peer, error) {
 	addrs, err := n.resolve(ctx, strings.TrimSpace(address))
 	if err != nil {
@@ -162,17 +164,18 @@ func (n *Node) Publish(ctx context.Context, topic string, payload []byte, opts *
 	return events.For(n.Gossip).Publish(ctx, topic, payload, opts)
 }
 
-// Subscribe returns an iterator over the events of a topic, with a gap in place of those that it misses; see
-// [events.Bus.Subscribe].
+// Subscribe returns an iterator over the events of a topic. If the subscriber misses events, the iterator yields a
+// gap that reports the loss; see [events.Bus.Subscribe].
 func (n *Node) Subscribe(
 	ctx context.Context, topic string, opts *events.SubscribeOptions,
 ) (iter.Seq[events.Event[[]byte]], error) {
 	return events.For(n.Gossip).Subscribe(ctx, topic, opts)
 }
 
-// Run blocks until ctx is done or the node stops, and then returns the result of [Node.Close]. The node runs
-// whether or not Run is called. Run suits a program that has nothing else to wait for, and makes a Node a
-// gossiptest.App. To drain instead, wait for ctx and [Node.Done] yourself, and call [Node.Shutdown].
+// Run does not start the node, which has been running since [Start], but waits until ctx is done or the node stops.
+// It then calls [Node.Close], and returns the result. Run suits a program that has nothing else to wait for, and
+// makes a Node a gossiptest.App. Close does not drain the node. To drain it, wait for ctx and [Node.Done] yourself,
+// and call [Node.Shutdown].
 func (n *Node) Run(ctx context.Context) error {
 	resume := n.gate("run")
 	select {
@@ -184,22 +187,24 @@ func (n *Node) Run(ctx context.Context) error {
 }
 
 // Shutdown drains the node, leaves the cluster, stops the node, and releases its address and directory. Calls in
-// progress finish, and a member that stays confirms the node's last writes; see [gossip.Gossip.Shutdown] for the steps.
+// progress finish, and a member that is not stopping confirms the node's last writes; see [gossip.Gossip.Shutdown]
+// for the steps.
 //
-// The error wraps [gossip.ErrTooFewPeers] if other members remain but none has confirmed, [gossip.ErrLimit] if the last
-// additions to a counter did not fit, and any error of [Node.Close]. If ctx is done first, Shutdown returns an error that
-// wraps context.Cause(ctx), and closes the node in the background; call Close to wait for that. Shutdown must not be
-// called from a handler, a callback or a plugin.
+// The error wraps [gossip.ErrTooFewPeers] if other members remain but none has confirmed the writes,
+// [gossip.ErrLimit] if a limit has refused the last additions to a counter, and any error of [Node.Close]. If ctx
+// is done first, Shutdown returns an error that wraps context.Cause(ctx), and closes the node in the background;
+// call Close to wait for that. Shutdown must not be called from a handler, a callback or a plugin.
 func (n *Node) Shutdown(ctx context.Context) error { return n.closeAfter(ctx, n.Gossip.Shutdown(ctx)) }
 
-// Stop is like [Node.Shutdown], but the node does not leave the cluster. It is for a quick restart under the same name;
-// see [gossip.Gossip.Stop].
+// Stop stops the node without leaving the cluster, so other members report it as failed unless it restarts within
+// seconds. It is for a quick restart under the same name; most programs use [Node.Shutdown]. In all other respects
+// Stop is like Shutdown; see [gossip.Gossip.Stop].
 func (n *Node) Stop(ctx context.Context) error {
 	n.stays.Store(true)
 	return n.closeAfter(ctx, n.Gossip.Stop(ctx))
 }
 
-// closeAfter closes the node after a shutdown under ctx has returned err.
+// closeAfter closes the node after Gossip.Shutdown or Gossip.Stop, which was called with ctx and has returned err.
 func (n *Node) closeAfter(ctx context.Context, err error) error {
 	switch {
 	case errors.Is(err, gossip.ErrStopped):
@@ -217,9 +222,10 @@ const leaveTimeout = 2 * time.Second
 // Close leaves the cluster, stops the node, and releases its address and directory. Unlike [Node.Shutdown], it does not
 // drain: it cancels the contexts of running handlers, although it still delivers their responses.
 //
-// Close waits up to two seconds for a member that stays to confirm the departure and the node's last writes, and then
-// up to [gossip.Timers.Shutdown] for the node to stop. A missing confirmation is logged, but is not an error: members
-// that were not told report the node as failed. Additions to a counter that a limit refuses are also only logged.
+// Close waits up to two seconds for a member that is not stopping to confirm the departure and the node's last
+// writes, and then up to [gossip.Timers.Shutdown] for the node to stop. A missing confirmation is logged, but is
+// not an error: members that were not told report the node as failed. Additions to a counter that a limit refuses
+// are also only logged.
 //
 // If an error had already stopped the node, which [Node.Done] signals, Close returns the reason. It also
 // returns an error if the last changes could not be persisted. Later calls return the same result. Close must not

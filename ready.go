@@ -10,13 +10,14 @@ import (
 // ReadyHandler returns the readiness probe of n. It responds with status 200 if n.CheckReady returns nil, and
 // otherwise with 503 and the reason. Start serving it in [Config.Setup], so that it can say why [Start] is waiting.
 //
-// It is also the operator's way out if the node waits for seeds that will not come back: a POST with the query
+// The handler also lets an operator end the wait for seeds that will not come back. A POST with the query
 // "?bootstrap" or "?bootstrap=true" calls [gossip.Gossip.Bootstrap], and responds with 202. A request with
 // "?bootstrap=false" is an ordinary probe. A value that [strconv.ParseBool] rejects gets status 400.
 //
-// Serve the handler on a private port. A bootstrap can lose data, and the reason can contain keys and the addresses of
-// other nodes. A load balancer is no protection, because some send requests to all servers if none is ready. For the
-// same reason, answer 503 on the public port while n.CheckReady fails, as the example does.
+// Serve the handler on a private port. A bootstrap can lose data, and the reason can contain keys and the addresses
+// of other nodes. A load balancer is no protection, because some send requests to all servers if none is ready.
+// Because of those load balancers, also answer 503 on the public port while n.CheckReady fails, as the example
+// does.
 func ReadyHandler(n *Node) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		action, status := n.CheckReady, http.StatusOK

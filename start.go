@@ -142,11 +142,12 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 // storePoll is how often waitJoined checks whether the node's first write to its store has finished.
 const storePoll = 5 * time.Millisecond
 
-// waitJoined waits until the node has joined or is alone. It returns an error if the node is alone through its own
-// fault, because such a node would run as a cluster of one indefinitely.
+// waitJoined waits until the node has joined or is alone. It returns an error if the node's own configuration or
+// disk keeps it from joining, because the node would otherwise run as a cluster of one indefinitely.
 func (n *Node) waitJoined(ctx context.Context) (joined bool, err error) {
 	for {
-		// A node cannot link until it has persisted its incarnation, so WaitJoined's "alone" counts only afterward.
+		// A node cannot link until it has persisted its incarnation, so until then, WaitJoined finds it alone even
+		// if its seeds are running.
 		canLink := n.Status().Incarnation != 0
 		if joined, err := n.WaitJoined(ctx); joined || err != nil {
 			return joined, err
