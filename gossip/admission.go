@@ -8,9 +8,9 @@ import (
 )
 
 // Admission restricts which peers may join the cluster, based on the names under which the Transport has
-// authenticated them; see [transport.Names]. With mutual TLS, a peer's names are the URIs in its certificate, or
-// else its common name, or else its DNS names. A peer is admitted only if one of its names passes both the Names
-// check and the NodeID check.
+// authenticated them; see [transport.Names]. The zero value admits every peer that the Transport accepts. With
+// mutual TLS, a peer's names are the URIs in its certificate, or else its common name, or else its DNS names. A
+// peer is admitted only if one of its names passes both the Names check and the NodeID check.
 //
 // Configure all nodes with the same Admission. Each node checks its own peers, regardless of which end dialed, and
 // also the callers of the Gossip RPC.

@@ -21,25 +21,28 @@ import (
 //	}
 //	defer withdraw()
 //
-// Read and watch the key like any other. A node hides the entry while this node has failed, as after a crash or on the
-// other side of a partition, and shows it again if this node returns. Watches report that as [Expired] and [Added].
-// An entry is refreshed only twice an hour, so a node can announce many thousands of keys. [Info.Announced] marks it. It
-// does not outlive its node through a Store or a backup.
+// Read and watch the key like any other. While this node counts as failed, as after a crash or on the other side of
+// a partition, the other nodes hide the entry. They show it again if this node returns. Watches report those
+// changes as [Expired] and [Added]. The entry is refreshed only twice an hour, so a node can announce many
+// thousands of keys. Reads return it with [Info.Announced] set. It is not restored from a Store or a backup.
 //
-// A key may have several announcements, on one node or on many. It has the value of the latest one, and exists until all
-// have ended. A user who reconnects is therefore found at the new connection, whenever the old one is closed. To change
-// the value, announce the key again, and then withdraw the earlier announcement. An announcement is not a lock.
+// A key may have several announcements, on one node or on many. The key has the value of the latest announcement,
+// and exists until all of them have ended. A user who reconnects is therefore found at the new connection, whether
+// the old one is closed before or afterward. To change the value, announce the key again, and then withdraw the
+// earlier announcement. An announcement is not a lock.
 //
-// If a key has been announced on several nodes, it outlasts its last announcement by two seconds, so that it has no gap
-// if another one remains. Until the nodes have agreed, it may have the value of any of them. It can still be absent for
-// about a round trip when the node with the latest announcement has just joined, stops or fails, and when a partition heals.
-// To report joins and leaves, use package presence, which announces one key for each user and node.
+// If several nodes have announced a key, the key remains for two seconds after a node has withdrawn it, so that
+// another node can take it over without the key disappearing. Until the nodes have agreed, the key may have the
+// value of any of those announcements. It can still be absent for about a round trip when a partition heals, and
+// when the node with the latest announcement has just joined, stops or fails. To report joins and leaves,
+// therefore, use package presence, which announces one key for each user and node.
 //
 // A node that was cut off for longer than [Status.WithdrawalRetention] may show withdrawn entries for up to an hour, and
 // logs a warning.
 //
-// Calling Put, Delete or [Gossip.Release] for the key on this node withdraws all of this node's announcements of it. If another node
-// deletes the key, this node restores it. If another node puts the key, that value stays until it is deleted or expires.
+// Calling Put, Delete or [Gossip.Release] for the key on this node withdraws all of this node's announcements of
+// the key. If another node deletes the key, this node restores it. If another node writes the key with Put, that
+// value stays until it is deleted or expires.
 //
 // Announce waits as [Gossip.Put] does with nil options, and returns the same errors, or one that wraps [ErrBadKey] if key
 // is reserved. After an error there is no announcement, and withdraw does nothing. The context does not limit how long the

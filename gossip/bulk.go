@@ -22,8 +22,9 @@ import (
 // has already expired. An Info with Announced set counts as expired. The output of [Gossip.Infos] can therefore be copied
 // unchanged to another cluster. Skipping an entry is not an error; [Gossip.Import] lists the skipped entries.
 //
-// The TTL of an Info decides when it expires. If TTL is zero, Expires does, except in an Info that came from a read
-// (its NodeID is set), so that clearing the TTL of such an Info makes the entry permanent.
+// The TTL of an Info decides when the entry expires. If TTL is zero, the entry expires at Expires, or never if that
+// is zero too. Expires is ignored in an Info that came from a read, which is one whose NodeID is set. To make an
+// entry that you have read permanent, it is therefore enough to clear its TTL.
 //
 // If an entry cannot be written, AddInfos continues with the rest. It then returns a [*BulkError] that lists the
 // failures and wraps the first of them, which is one of the errors of Put. AddInfos stops early only if ctx is done or
@@ -120,9 +121,10 @@ type ImportResult struct {
 	Expired []string // keys of the entries that were skipped because they had expired or were announced, in input order
 }
 
-// Import is [Gossip.AddInfos] for callers that need to know which entries were skipped, such as a program that
-// restores a backup. It returns the same errors. The result is complete if the error is nil or a [*BulkError], and
-// otherwise covers the entries that the node had processed. The caller owns the result.
+// Import writes any number of entries, and reports which of them were skipped. Use it to restore a backup. In all
+// other respects it is like [Gossip.AddInfos], and it returns the same errors. The result is complete if the error
+// is nil or a [*BulkError], and otherwise covers the entries that the node had processed. The caller owns the
+// result.
 func (g *Gossip) Import(ctx context.Context, infos iter.Seq2[string, Info]) (ImportResult, error) {
 	b := &bulk{result: new(ImportResult)}
 	err := g.addAll(ctx, b, infos)

@@ -23,9 +23,10 @@ import (
 // This file holds the methods that match CockroachDB's gossip package, except Start and GetInfo, which are in run.go
 // and reads.go. The key constants and the functions that make keys are in keys.go.
 
-// AddInfo sets key to val on every node, and replaces any existing value. The entry expires after ttl, or never if ttl
-// is 0. AddInfo is [Gossip.Put] with [WriteOptions.NoWait], and returns the same errors: it queues a copy of val and
-// never blocks, so it is safe to call while holding a lock. Local reads see the new value immediately.
+// AddInfo queues a write that sets key to a copy of val on every node, and replaces any existing value. The entry
+// expires after ttl, or never if ttl is 0. AddInfo is equivalent to [Gossip.Put] with [WriteOptions.NoWait], and
+// returns the same errors. It never blocks, so it is safe to call while holding a lock. Local reads see the new
+// value immediately.
 //
 // The node may still refuse the write after AddInfo has returned, for example because it has reached [Limits.Infos].
 // Put reports such a refusal to its caller.
@@ -83,15 +84,16 @@ func (g *Gossip) GetInfosAsJSON() ([]byte, error) {
 // A Callback receives the key and the new value of an entry. It may retain or modify the byte slice.
 type Callback func(key string, content []byte)
 
-// RegisterCallback arranges for the given callback to be called for each entry whose key matches pattern: first for
-// the existing entries, in key order, and then for each new write. The pattern is a regular expression that may
-// match any part of the key. Matching is fastest for a literal that is anchored at the start, like those from
-// [MakePrefixPattern], or at both ends.
+// RegisterCallback registers a callback for the keys that match pattern, which is a regular expression, whereas
+// [Gossip.Infos] takes a prefix. The callback is called for the existing entries, in key order, and then for each
+// new write. The expression may match any part of the key; [MakePrefixPattern] builds one that matches a prefix.
+// Matching is fastest for a literal that is anchored at the start, or at both ends.
 //
 // Calls to the callback are made one at a time, on a goroutine dedicated to this registration, and only once Run
-// has been called. A slow or blocked callback does not delay the node or other callbacks. It may call any method of
-// g except Sync, WaitJoined and WaitReady, and must not call the stop function returned by Start, because these wait for
-// the callback to return. If the callback panics, the panic is logged and counted, and later calls are still made.
+// has been called. A slow or blocked callback does not delay the node or other callbacks. It may call the methods
+// of g, except those that wait for callbacks to return: Sync, WaitJoined, WaitReady, Shutdown, Stop, and the stop
+// function that Start returns. If the callback panics, the panic is logged and counted, and later calls are still
+// made.
 //
 // For each key, the callback sees writes in timestamp order, but may not see all of them: if a key is written
 // several times during a call, only the latest value is delivered. It is not called when an entry is deleted,
@@ -241,8 +243,9 @@ func (g *Gossip) GetNodeIDAddress(id NodeID) (net.Addr, error) {
 	return remote.FromWire(remote.DescriptorAddr(desc)), nil
 }
 
-// Connected returns a channel that is closed when the node first sees an entry under [KeyClusterID]. The channel
-// stays closed even if the node later loses its links. To wait for the cluster's entries too, use [Gossip.WaitJoined].
+// Connected returns a channel that is closed when the node first sees an entry under [KeyClusterID], which does not
+// prove that the node has a link. The node may have written that entry itself, and the channel stays closed even if
+// the node later loses its links. To wait for the cluster's entries, use [Gossip.WaitJoined].
 func (g *Gossip) Connected() <-chan struct{} { return g.connected }
 
 // Incoming returns the sorted IDs of the peers that dialed this node and were admitted. A peer that polls through
@@ -303,22 +306,24 @@ func (g *Gossip) SetResolvers(resolvers []resolver.Resolver) error {
 	return nil
 }
 
-// Gossip handles a one-off request from a caller that has no link to the node. The node applies the entries in the
-// request, and responds with the entries that the caller is missing. It is the same operation as the Gossip RPC,
-// for programs that receive requests in their own way, such as in an HTTP handler. Package gossipgrpc documents
-// what a request must contain.
+// Gossip handles a one-off request from a caller that has no link to the node; a node gossips with its peers
+// without this call. The node applies the entries in the request, and responds with the entries that the caller is
+// missing. It is the same operation as the Gossip RPC, for programs that receive requests in their own way, such as
+// in an HTTP handler. Package gossipgrpc documents what a request must contain.
 //
 // The first response contains all entries, or as many as fit. A request counts as the first if its MaxSeq is -1 or
 // 0, or if its Cursor predates the node's current incarnation. Later responses contain the entries that arrived
 // since the previous response. If nothing is new, Gossip waits for up to about one Config.Interval before it
-// responds. A node that is at capacity responds with no entries and with an Alternate, another node to try.
+// responds. A node that has no free connection slot responds with no entries and with an Alternate, another node to
+// try.
 //
 // Gossip blocks until the node has handled the request; if Run has not been called yet, it waits for that too. It
 // does not modify req, but reads it until it returns. The caller owns the response. The error wraps:
 //
 //   - context.Cause(ctx) if ctx is done;
 //   - ErrStopped if Run has returned or the node has left;
-//   - ErrLimit if too many requests are waiting, or if the node is at capacity and knows no other node;
+//   - ErrLimit if too many requests are waiting, or if the node has no free connection slot and knows no other
+//     node;
 //   - ErrOtherCluster, ErrDuplicateNodeID, ErrCorrupt or ErrMisbehaved if the node refuses the request. A request
 //     larger than Limits.Frame yields ErrMisbehaved.
 func (g *Gossip) Gossip(ctx context.Context, req *gossippb.Request) (*gossippb.Response, error) {

@@ -27,13 +27,13 @@ type NodeDescriptor = gossippb.NodeDescriptor
 // node holds every descriptor, and a node resends its descriptor whenever it is suspected of having failed.
 const MaxMeta = 4096
 
-// SetDraining tells the other members whether this node wants no new work. They see that as Draining in their member
-// lists, queries skip the node, and package grpcresolver avoids its backends. The node also stops reclaiming its
-// ephemeral keys from other nodes, so that a successor can take them over.
+// SetDraining tells the other members whether this node wants no new work. By default a node is not draining. While
+// it is, member lists show it as Draining, queries skip it, and package grpcresolver avoids its backends. The node
+// also stops reclaiming its ephemeral keys from other nodes, so that a successor can take them over.
 //
 // A draining node still reads, writes and handles the calls that it receives. [Gossip.Shutdown] calls SetDraining
-// itself, so call it only to start draining earlier, or to keep work away from a node that is warming up its caches. It
-// may be called before Run, and never blocks. Members of release 4 and earlier ignore the state.
+// itself, so call it only to start draining earlier, or to keep work away from a node that is warming up its
+// caches. It may be called before Run, and never blocks.
 //
 // The error wraps [ErrLimit] if the command queue is full, or [ErrStopped] if the node has left or stopped.
 func (g *Gossip) SetDraining(draining bool) error {

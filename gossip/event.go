@@ -38,7 +38,7 @@ func (k EventKind) gone() bool { return k == Expired || k == Deleted }
 // An Event describes a change to one key. [Gossip.Watch] yields Events.
 type Event struct {
 	Kind   EventKind // the kind of change
-	Replay bool      // whether the entry existed before the watch began; if so, Kind is Added
+	Replay bool      // whether the entry existed before the watch began; if so, Kind is Added, not Replayed
 
 	// Dropped is the number of events that were dropped between the previous event and this one, because the
 	// watch's buffer was full. It is always 0 unless [WatchOptions.Every] is set.

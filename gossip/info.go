@@ -11,8 +11,9 @@ type Info struct {
 	// be slightly ahead of wall time.
 	Stamp time.Time
 
-	// TTL is the entry's time to live, measured from Stamp. Zero means that the entry never expires. The TTL of an
-	// announced entry counts from its latest refresh, which hardly advances Stamp.
+	// TTL is the entry's time to live, measured from Stamp. Zero means that the entry never expires. An announced
+	// entry is the exception: its TTL counts from its latest refresh, although Stamp stays near the time of the
+	// announcement. Use Expires to learn when an entry ends.
 	TTL time.Duration
 
 	// Expires is when the entry expires, on this node's clock. It is the zero time if the entry never expires.
@@ -28,9 +29,9 @@ type Info struct {
 	// not affected by clock skew.
 	Age time.Duration
 
-	// Known is how long ago this node received the entry. For an entry received while the node was joining, the
-	// field Known equals Age, because the cluster had the entry before this node did. For an entry that was written
-	// before the node started, joining lasts until the node is ready.
+	// Known is how long ago this node received the entry. If the node received the entry while it was joining,
+	// Known equals Age instead, because the cluster had the entry before this node did. Known also equals Age if
+	// the entry was written before the node started, and arrived before the node was ready.
 	Known time.Duration
 
 	// Own reports whether this Gossip wrote the entry. It is false for entries that the node wrote before a

@@ -17,13 +17,14 @@ import (
 //
 // When Join returns nil, this node has the descriptor of the returned peer, unless the peer has no ID. The other
 // members and entries may still be on their way, in both directions. The two nodes need not have a link: Join opens
-// none to a node that is already a member, and follows the redirect of one that is at capacity.
+// none to a node that is already a member, and if the node at the address has no free connection slot, Join links
+// to a peer that it suggests.
 //
 // The address does not become a seed, and the resolvers are not changed. From now on, the nodes know each other as
 // members, so they reconnect after a partition of up to an hour, and after a restart if they have a [Config.Store].
 //
-// The error joins one error for each address, which wraps one of the following. It is a [*RefusedError] if the
-// other node has identified itself.
+// The error joins one error for each address, which wraps one of the following. The error for an address is a
+// [*RefusedError] if the node there has identified itself.
 //
 //   - [ErrUnreachable]: no node responded within [Timers.Dial], or the node there is leaving.
 //   - [ErrSelf]: the address leads to this node.

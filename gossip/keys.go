@@ -23,11 +23,13 @@ const (
 	// cluster ID.
 	KeyClusterID = "cluster-id"
 
-	// KeyStorePrefix is the first component of the keys under which an application describes its data stores.
+	// KeyStorePrefix is the first component of the keys under which an application describes its data stores. It is
+	// unrelated to [Config.Store].
 	KeyStorePrefix = "store"
 
-	// KeyNodeIDPrefix is the first component of the keys that hold node descriptors, such as "node:7". Do not use it
-	// for other data. Such a write fails with [ErrBadKey] if the node is known, and logs a warning otherwise.
+	// KeyNodeIDPrefix is the first component of the keys that hold node descriptors, such as "node:7". Do not use
+	// it for other data. A write of other data fails with [ErrBadKey] if the key is that of a known node's
+	// descriptor, and logs a warning otherwise.
 	KeyNodeIDPrefix = "node"
 
 	// KeySuspectPrefix is the first component of the keys that hold suspicions, which report that a node may have
@@ -46,8 +48,7 @@ const (
 	// node with the next lowest ID takes over. A node that has resolvers but no links never takes over.
 	KeySentinel = "sentinel"
 
-	// KeyNetworkUptime is the key of a counter that an earlier release of this package writes (release 3 in
-	// docs/upgrading.md). The key remains reserved.
+	// KeyNetworkUptime is a reserved key, under which nodes once kept a counter. Do not use it for other data.
 	//
 	// Deprecated: Nodes no longer write or read it.
 	KeyNetworkUptime = "network-uptime"
@@ -75,9 +76,9 @@ func MakeStoreKey(id StoreID) string {
 	return MakeKey(KeyStorePrefix, strconv.FormatUint(uint64(id), 10))
 }
 
-// MakePrefixPattern returns a regular expression, for use with [Gossip.RegisterCallback], that matches exactly the
-// keys that start with prefix and a colon. These are the keys that [MakeKey] builds from prefix and at least one
-// more component. The expression is anchored at both ends.
+// MakePrefixPattern returns a regular expression that matches exactly the keys that start with prefix and a colon.
+// Pass it to [Gossip.RegisterCallback], or to [Gossip.Watch] without [WatchOptions.Prefix]. The matching keys are
+// those that [MakeKey] builds from prefix and at least one more component. The expression is anchored at both ends.
 //
 // The prefix may include the colon, as it does for [Gossip.Infos]: "load" and "load:" give the same expression.
 func MakePrefixPattern(prefix string) string {

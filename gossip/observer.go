@@ -13,8 +13,8 @@ import (
 //
 // The functions are called one at a time, in event order, on a dedicated goroutine. They may be slow, block or
 // panic without delaying the node. The handler of [Config.Logger] is called in the same way, on a separate
-// goroutine. Each of the two has a queue of 1,024 events; when it is full, further events are dropped and counted
-// in [Stats.EventsDropped].
+// goroutine. The Observer and the Logger each have a queue of 1,024 events. When a queue is full, further events
+// are dropped and counted in [Stats.EventsDropped].
 type Observer struct {
 	// LinkUp is called when a link to a peer has been admitted by both ends.
 	LinkUp func(Peer)

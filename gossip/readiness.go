@@ -18,13 +18,18 @@ import (
 // CheckReady returns nil if the node holds everything that the cluster held when the node joined, so that the node
 // that it replaces may stop. It is the recommended readiness probe. It never blocks.
 //
-// Unlike [Status.CaughtUp], the check does not pass merely because no other node has answered for some time, nor
-// while the node is missing entries that exceed its size limits. A node becomes ready by catching up from a ready
-// node. The first nodes of a cluster become ready once every seed is the address or host name that one of them
-// advertises, or its address in the other IP family, or after [Gossip.Bootstrap]. If the resolvers list only the node
-// itself, it first waits up to a minute for the peers that its Store remembers, unless they had all left. A node without
-// resolvers has no cluster to join, and is ready immediately. A node that loses a link while it is catching up waits a
-// minute for that peer's data. Only then do the conditions for the first nodes apply to it.
+// The check is stricter than [Status.CaughtUp], and unrelated to [Status.Ready]. It does not pass merely because no
+// other node has answered for some time, nor while the node is missing entries that exceed its size limits. A node
+// becomes ready in one of these ways:
+//
+//   - It catches up from a ready node. This is the usual case. If the link is lost before the data has arrived, the
+//     node waits a minute for that peer before it considers the other cases.
+//   - No node is ready, and every seed is running. A seed counts as running if it is the address or host name that
+//     a member advertises, or that member's address in the other IP family.
+//   - No node is ready, and [Gossip.Bootstrap] has been called.
+//   - Its resolvers list only the node itself. The node first waits up to a minute for the peers that its Store
+//     remembers, unless they had all left.
+//   - It has no resolvers, and so has no cluster to join. The node is ready immediately.
 //
 // A ready node stays ready until it drains or stops, even if it is later partitioned, full or behind. Those conditions
 // can affect all nodes together, and must not take them all out of service; see [Status] to monitor them.
@@ -50,7 +55,8 @@ func (g *Gossip) CheckReady() error {
 // joinPatience is how long a node may take to get its first link before that counts as a problem.
 const joinPatience = 500 * time.Millisecond
 
-// whyNotReady puts the obstacle that the loop last published into words.
+// whyNotReady returns an error that describes what keeps the node from being ready, according to the latest
+// snapshot.
 func (g *Gossip) whyNotReady() error {
 	s, status, limits := g.snapshot.Load(), g.Status(), &g.cfg.Limits
 	switch s.obstacle {
@@ -90,7 +96,7 @@ func (g *Gossip) whyNotReady() error {
 const bootstrapAdvice = "start any seed that is down or, if the cluster is new or can do without that seed's data, " +
 	"bootstrap one of its nodes"
 
-// whyNoLink describes the obstacle noLink by the outcome of the node's dials.
+// whyNoLink returns an error that explains why the node has no link, based on the outcome of its dials.
 func (g *Gossip) whyNoLink(s *snapshot) error {
 	refused := slices.IndexFunc(s.attempts, func(a Attempt) bool {
 		return errors.Is(a.Err, errOrigins) || errors.Is(a.Err, ErrUnauthorized) || errors.Is(a.Err, transport.ErrUnauthorized)
@@ -173,23 +179,27 @@ func (g *Gossip) WaitReady(ctx context.Context) error {
 	return fmt.Errorf("%w: %w: %w", err, ErrNotReady, g.whyNotReady())
 }
 
-// Bootstrap declares that the cluster is new, so that this node becomes ready although some of its seeds do not
-// answer. The other nodes then become ready by joining it. If the node does reach a ready node, it catches up as usual.
-// If it then loses that link, it waits a minute for the peer to return, unless Bootstrap is called again.
+// Bootstrap lets this node become ready although some of its seeds do not answer, by declaring that the cluster is
+// new. The other nodes then become ready by joining it. Bootstrap does not start the node, and deletes nothing. If
+// the node does reach a ready node, it catches up as usual.
 //
-// Bootstrap also accepts the loss of entries that the node has dropped at capacity (see [Status.Incomplete]). Once the node
-// is within its limits again and has no peer, it becomes ready without them, even if the other nodes are only partitioned
-// from it and still hold those entries.
-//
-// If the nodes hold data that cannot be rebuilt, call Bootstrap on one node, as an explicit step by an operator: when the
-// cluster is created, or after all of its nodes were down. A node that calls it at every start or after a timeout passes
-// [Gossip.CheckReady] alone and empty whenever its network is late, so a rolling update could lose all data.
+// If the nodes hold data that cannot be rebuilt, call Bootstrap on one node, as an explicit step by an operator:
+// when the cluster is created, or after all of its nodes were down. Do not call it at every start or after a
+// timeout. A new node that cannot reach the others yet would then pass [Gossip.CheckReady] while it is empty, and a
+// rolling update could lose all data.
 //
 // If the nodes can rebuild their data, as with presence, caches and rate limits, call it on every node at every start.
 // A node then waits at most a few seconds for seeds that it has not reached, so no outage or broken node needs an operator.
 //
-// Bootstrap may be called before Run, never blocks, and has no effect on later runs. The error wraps [ErrStopped] if
-// the node has stopped, or [ErrLimit] if the command queue is full.
+// If the node loses its link to a ready node while it is catching up, it waits a minute for that node, despite an
+// earlier call of Bootstrap. Another call ends the wait.
+//
+// Bootstrap also accepts the loss of entries that the node has dropped because it was full (see
+// [Status.Incomplete]). Once the node is within its limits again and has no peer, it becomes ready without those
+// entries, even if they still exist on the other side of a partition.
+//
+// Bootstrap may be called before Run, never blocks, and has no effect on later runs. The error wraps [ErrStopped]
+// if the node has stopped, or [ErrLimit] if the command queue is full.
 func (g *Gossip) Bootstrap() error {
 	if err := g.enqueue(&command{Command: core.Command{Op: core.OpBootstrap}}); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)

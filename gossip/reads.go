@@ -16,8 +16,11 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// GetInfo returns a copy of the value stored under key in the local replica. The error wraps [ErrNotFound] if the
-// key was never written, was deleted or has expired. GetInfo never blocks, and works before, during and after Run.
+// GetInfo returns a copy of the value stored under key in the local replica, and not an [Info]. For the writer and
+// timestamp of the entry, use [Gossip.Infos] or [Gossip.Explain].
+//
+// The error wraps [ErrNotFound] if the key was never written, was deleted or has expired. GetInfo never blocks,
+// and works before, during and after Run.
 func (g *Gossip) GetInfo(key string) ([]byte, error) {
 	// This repeats the logic of Gossip.lookup, to avoid copying a visibleInfo on the hot path.
 	if w, ok := g.commands.pendingUnder(key); ok {
@@ -79,11 +82,11 @@ func (e *notFoundError) Error() string {
 func (e *notFoundError) Unwrap() error { return ErrNotFound }
 
 // Infos returns an iterator over the live entries whose keys start with prefix, in key order. It yields a snapshot
-// taken when iteration begins.
+// taken when iteration begins. The prefix is literal text, unlike the pattern of [Gossip.Watch].
 //
-// The first reads of a prefix scan all entries. A prefix that is read repeatedly is indexed, and later reads take
-// time in proportion to their results. The same holds after a few reads of different prefixes, so a program may ask
-// about another user or client on every request. Readers build the index in small steps, and none waits for it.
+// The first reads of a prefix scan all entries. The node then indexes the prefix, and later reads take time in
+// proportion to their results. A few reads of different prefixes also create an index, so a program may ask about
+// another user or client on every request. The reads build the index in small steps, and no read waits for it.
 func (g *Gossip) Infos(prefix string) iter.Seq2[string, Info] {
 	g.warnIfPattern("Infos", prefix)
 	return func(yield func(string, Info) bool) {
@@ -98,9 +101,8 @@ func (g *Gossip) Infos(prefix string) iter.Seq2[string, Info] {
 	}
 }
 
-// InfosAfter returns an iterator over the live entries whose keys start with prefix, in key order. It skips all
-// keys up to and including the one given as the second argument. Use it for pagination and for streaming large
-// results.
+// InfosAfter returns an iterator over the live entries whose keys start with prefix, in key order. It begins with
+// the first key that is greater than its second argument. Use it for pagination and for streaming large results.
 //
 // Unlike [Gossip.Infos], it does not take a snapshot, but reads a few hundred entries at a time. Stopping early is
 // therefore cheap, and a long iteration may see entries that were written after it began.

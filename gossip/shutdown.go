@@ -9,28 +9,31 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
 
-// Shutdown stops the node without losing writes or leaving calls in doubt. It works in these steps:
+// Shutdown drains the node, leaves the cluster and stops the node, without losing writes or leaving the outcome of
+// a call unknown. It works in these steps:
 //
 //  1. It reports that the node is draining; see [Gossip.SetDraining].
-//  2. It refuses new calls as safe to repeat, and waits for the running handlers and for their responses to be sent.
-//     Handlers may still write and make calls. It then waits for the node's own calls in progress. A member that is
-//     copying the buckets of a rate limiter gets up to four seconds, and at most a quarter of the time that ctx has left.
-//  3. It gives other members about two seconds to take over the keys that they may have announced too; see [Gossip.Announce].
-//     It then publishes the final counts, deletes the ephemeral and announced entries and leaves the cluster. Later writes fail.
+//  2. It refuses new calls with an error that tells the caller to repeat them elsewhere, and waits for the running
+//     handlers and for their responses to be sent. Handlers may still write and make calls. It then waits for the
+//     node's own calls in progress. If a member is copying the state of a rate limiter from this node, Shutdown
+//     waits for the copy for up to four seconds, and at most a quarter of the time that ctx has left.
+//  3. It gives other members about two seconds to take over the keys that both they and this node may have
+//     announced; see [Gossip.Announce]. It then publishes the last additions to counters, deletes the ephemeral and
+//     announced entries and leaves the cluster. Later writes fail.
 //  4. It hands everything that the node holds to a member that is not stopping, and dials one if necessary. It also
 //     tells the peers that are stopping which other members have left, so that they do not search for those members.
 //  5. If it relays calls between other members, as a hub does, it waits for those in progress.
 //  6. It makes [Gossip.Run] return, and waits for that.
 //
-// The error wraps [ErrTooFewPeers] if other members remain but none has confirmed the writes, which may therefore be
-// lost. That includes a node that has never reached its seeds or has lost all contact with the other members, because
-// it cannot know whether they still run. The node has stopped nevertheless. A member that is draining does not count
-// as remaining if the node cannot reach it.
+// The error wraps [ErrTooFewPeers] if other members remain but none has confirmed the writes, which may therefore
+// be lost. The node has stopped nevertheless. A node that has never reached its seeds, or has lost all contact with
+// the other members, returns this error too, because it cannot know whether they still run. A member that is
+// draining does not count as remaining if the node cannot reach it.
 //
-// It is not an error to be the last node to leave, or to stop together with all others. However, a node cannot tell a
-// member that has stopped from an unreachable one if the member stopped while no links connected the two. Dial-only
-// nodes are in that position once their last hub has stopped, so stop them before the hubs. For any other node,
-// the remaining members would all have to stop while it is dialing them.
+// It is not an error to be the last node to leave, or to stop together with all others. However, if a member stops
+// while no path of links leads to this node, this node takes it for unreachable, and may return ErrTooFewPeers.
+// That happens to a dial-only node once its last hub has stopped, so stop dial-only nodes before the hubs. To any
+// other node it happens only if all remaining members stop while the node is dialing them.
 //
 // The error wraps [ErrLimit] if a limit has refused the last additions to a counter, which are therefore lost. The node
 // has completed all other steps.
@@ -45,9 +48,10 @@ func (g *Gossip) Shutdown(ctx context.Context) error {
 	return nil
 }
 
-// Stop is like [Gossip.Shutdown], but the node does not leave. It suits a restart under the same ID that must not
-// change the member lists, for example because they determine a hash ring. The other members list the node as draining
-// and then as suspect, and as failed unless it is back within about five seconds.
+// Stop stops the node without leaving the cluster, so other members report it as failed unless it is back within
+// about five seconds. Before that, they list it as draining and then as suspect. In all other respects Stop is like
+// [Gossip.Shutdown], which most programs should use. Stop suits a restart under the same ID that must not change
+// the member lists, for example because they determine a hash ring.
 func (g *Gossip) Stop(ctx context.Context) error {
 	if err := g.shutDown(ctx, true); err != nil {
 		return fmt.Errorf("stop: %w", err)
@@ -108,17 +112,18 @@ func (g *Gossip) handOver(ctx context.Context, stays bool) (unconfirmed bool, er
 	return r.unconfirmed, err
 }
 
-// Leave removes this node from the cluster, by deleting its descriptor and notifying its peers. It also hands the
-// node's writes to a member that stays. It blocks until the peers have confirmed, or ctx is done, and returns the
-// number of peers that confirmed. Afterward the node can no longer write, but it keeps running and serving reads until
-// the context passed to Run is done. If the node has already left or has no ID, Leave returns 0 and nil.
+// Leave removes this node from the cluster, but does not stop it. It deletes the node's descriptor, notifies the
+// peers, and hands the node's writes to a member that is not stopping. It blocks until the peers have confirmed, or
+// ctx is done, and returns the number of peers that confirmed. Afterward the node can no longer write, but it
+// serves reads until the context passed to Run is done. If the node has already left or has no ID, Leave returns 0
+// and nil.
 //
 // Most programs use [Gossip.Shutdown], which also drains calls, and returns an error if no member has taken over the
 // writes. Leave only logs a warning in that case.
 //
-// Leave first gives other members up to two seconds, and at most half of the time that ctx has left, to take over the keys
-// that they may have announced too. It also waits for the node to start.
-// It must not be called while holding a lock that a callback needs.
+// Leave first gives other members up to two seconds, and at most half of the time that ctx has left, to take over
+// the keys that both they and this node may have announced. It also waits for the node to start. It must not be
+// called while holding a lock that a callback needs.
 //
 // The error wraps context.Cause(ctx) if ctx is done, in which case the node still leaves, or [ErrStopped] if the node
 // has stopped. It wraps [ErrLimit] if a limit has refused the last additions to a counter, which are therefore lost; the

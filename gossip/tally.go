@@ -15,16 +15,17 @@ import (
 // a busy Tally does not expire between two writes.
 const minTallyTTL = time.Second
 
-// A Tally is what one run of a node has added to a cluster-wide count. It is safe for concurrent use, and need not be
-// closed.
+// A Tally is what one run of a node has added to a cluster-wide count, and not the total of all nodes. It is safe
+// for concurrent use, and need not be closed.
 //
 // The node publishes the count in decimal, under a key that no other run of any node uses. It writes the first
 // addition immediately, later ones at most every 250 ms, and the final count when it leaves or stops. The writes may
 // use the capacity that [Limits] reserves for running the cluster. A write that is still refused is logged and
 // retried.
 //
-// If the entry is deleted or expires, the count starts again from zero. So that a deletion wins against concurrent
-// writes, the entry is versioned by its creation: [Info.Stamp], [Info.Age] and [Info.TTL] count from its first write.
+// If the entry is deleted or expires, the count starts again from zero. The entry keeps the version of its first
+// write, so that a deletion wins against concurrent additions. [Info.Stamp], [Info.Age] and [Info.TTL] therefore
+// count from that first write.
 //
 // Deprecated: Use package [github.com/grapevine-go/grapevine/gossip/counter], which also sums the counts of all nodes.
 type Tally struct {

@@ -18,21 +18,23 @@ import (
 	"github.com/grapevine-go/grapevine/internal/printable"
 )
 
-// KeyOptions configures [NewKey]. A nil *KeyOptions is equivalent to the zero value.
+// KeyOptions configures [NewKey]. A nil *KeyOptions is equivalent to the zero value, in which every option is off.
 type KeyOptions struct {
-	// TTL is the time to live of each value written by [Key.Put]. Zero means that values never expire.
+	// TTL is the time to live of each value written by [Key.Put]. By default values never expire, unless Ephemeral
+	// is set.
 	TTL time.Duration
 
-	// MaxSize is the maximum size of an encoded value, in bytes. If it is zero, only [Limits.Value] applies.
+	// MaxSize is the maximum size of an encoded value, in bytes. By default only [Limits.Value] applies.
 	MaxSize int
 
-	// Ephemeral makes the node refresh each value that it writes, and delete the value when it leaves or stops. If
-	// the node crashes, the value expires after the TTL, which then defaults to 30 seconds. Versioned writes are
-	// refused. See [WriteOptions.Ephemeral]. For the presence of users or connections, use [Key.Announce] instead.
+	// Ephemeral makes the node refresh each value that it writes, and delete the value when it leaves or stops. By
+	// default a value outlives its writer. If the node crashes, the value expires after the TTL, which then
+	// defaults to 30 seconds. Versioned writes are refused. See [WriteOptions.Ephemeral]. For the presence of users
+	// or connections, use [Key.Announce] instead.
 	Ephemeral bool
 
 	// SkipUnchanged skips a write if this process has already written the same encoded value and no refresh is due.
-	// See [WriteOptions.SkipUnchanged].
+	// By default every write is sent. See [WriteOptions.SkipUnchanged].
 	SkipUnchanged bool
 }
 
@@ -56,9 +58,12 @@ func (o KeyOptions) mode() writeMode {
 //   - [Key.Read] and [Key.ReadFamily] read the local replica.
 //   - [Key.Follow] and [Key.FollowFamily] report changes.
 //
-// These methods call only the [Writer], [Announcer], [Reader] or [Watcher] that they are given, which may be a
-// *grapevine.Node, a [*Gossip] or a mock. Set, SetWithTTL, SetAt, Delete, Value, All, Watch and WatchFamily are their
-// deprecated predecessors. The other methods that take a *Gossip, such as [Key.View], are not deprecated; pass them node.Gossip.
+// These methods need only the [Writer], [Announcer], [Reader] or [Watcher] that they are given, which may be a
+// *grapevine.Node, a [*Gossip] or a mock.
+//
+// The methods Set, SetWithTTL, SetAt, Delete, Value, All, Watch and WatchFamily are deprecated. In particular,
+// delete a typed key with Remove, although the method of a Gossip is called Delete. The other methods that take a
+// *Gossip, such as [Key.SetAll] and [Key.View], are not deprecated; pass them node.Gossip.
 //
 // A Key is immutable and safe for concurrent use.
 type Key[T any] struct {
@@ -131,7 +136,8 @@ func (k Key[T]) Announce(ctx context.Context, a Announcer, v T) (withdraw func()
 	return a.Announce(ctx, k.name, val)
 }
 
-// valueFor checks k and encodes v for the operation op, which an error names. dst is the Writer or Announcer.
+// valueFor checks k and encodes v. The argument op names the operation in an error, and dst is the Writer or
+// Announcer that will get the value.
 func (k Key[T]) valueFor(op string, dst any, v T) ([]byte, error) {
 	if err := k.checkOptions(); err != nil {
 		return nil, fmt.Errorf("%s %s: %w", op, quoted(k.name), err)
@@ -146,8 +152,9 @@ func (k Key[T]) valueFor(op string, dst any, v T) ([]byte, error) {
 	return val, nil
 }
 
-// Remove deletes the entry under k. With nil options, it returns once the node has accepted the deletion; see
-// [Gossip.Delete]. It returns an error wrapping [ErrConfig] if k is invalid, or else the result of w.Delete.
+// Remove deletes the entry under k, and leaves the keys derived from k with [Key.For] in place. With nil options,
+// it returns once the node has accepted the deletion; see [Gossip.Delete]. It returns an error wrapping [ErrConfig]
+// if k is invalid, or else the result of w.Delete.
 func (k Key[T]) Remove(ctx context.Context, w Writer, opts *WriteOptions) error {
 	if err := k.checkOptions(); err != nil {
 		return fmt.Errorf("delete %s: %w", quoted(k.name), err)
@@ -272,9 +279,10 @@ func (k Key[T]) WaitFor(ctx context.Context, g *Gossip, predicate func(T) bool) 
 	return v, err
 }
 
-// SetAll writes any number of values under keys derived from k, as [Gossip.AddInfos] does. For each suffix and
-// KeyInfo that the iterator yields, it writes k.For(suffix) with the KeyInfo's Value, Stamp and TTL. It ignores k's
-// own TTL, so a value with a zero TTL never expires, unless k is ephemeral.
+// SetAll writes any number of values under keys derived from k, and leaves the other keys of the family unchanged.
+// It writes them as [Gossip.AddInfos] does. For each suffix and KeyInfo that the iterator yields, it writes
+// k.For(suffix) with the KeyInfo's Value, Stamp and TTL. It ignores k's own TTL, so a value with a zero TTL never
+// expires, unless k is ephemeral.
 //
 // The output of [Key.ReadFamily] is valid input. If you modify such a value, clear its Stamp, or the write may lose to
 // the existing entry.

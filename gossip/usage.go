@@ -20,9 +20,9 @@ type Usage struct {
 	Infos int   // number of live entries
 	Bytes int64 // their size, as counted for Limits.Bytes
 
-	// Hidden is the number of those entries that were announced by members that have failed. Reads do not return them, but
-	// they count toward the limits, and in the lists below, until they expire within an hour. They are freed earlier if their
-	// member restarts, or is removed with the method Forget of members.View.
+	// Hidden is the number of entries in Infos that were announced by members that have failed. Reads do not return
+	// them, but they count toward the limits, and are included in Writers and Prefixes, until they expire within an
+	// hour. They are freed earlier if their member restarts, or is removed with the method Forget of members.View.
 	Hidden      int
 	HiddenBytes int64 // their size, as counted for Limits.Bytes
 
@@ -42,8 +42,8 @@ type WriterUsage struct {
 // PrefixUsage describes the live entries whose keys have a common prefix.
 type PrefixUsage struct {
 	// Prefix is the start of the keys, up to and including the first colon or slash. A key that has neither is its
-	// own prefix. If there are more than 4,096 prefixes, the empty Prefix stands for the small ones, each of which has at
-	// most a 2,048th of the bytes.
+	// own prefix. If there are more than 4,096 prefixes, the small ones are summed under the empty Prefix. A prefix
+	// that has more than 0.05% of the bytes is always counted separately.
 	Prefix string
 
 	Infos int   // number of entries

@@ -46,23 +46,30 @@ type View[T any] struct {
 	version viewVersion[T]
 }
 
-// ViewOptions configures [Key.View]. A nil *ViewOptions is equivalent to the zero value.
+// ViewOptions configures [Key.View]. A nil *ViewOptions is equivalent to the zero value, in which every option is
+// off.
 type ViewOptions[T any] struct {
 	// Version extracts a version timestamp from a value, such as the time of the last heartbeat that the value
-	// records. If Version is set, [View.Update] uses the result as the [WriteOptions.Version]. If it is nil, the last
-	// writer wins.
+	// records. By default values have no version, and the last writer wins. [View.Update] uses the result as the
+	// [WriteOptions.Version]. This option is unrelated to [View.Version].
 	Version func(T) time.Time
 
-	// SkipGone omits entries whose writer has left, failed or restarted since writing them. An entry's writer is
-	// the node that wrote it last. Entries written over RPC by clients that are not nodes are omitted too.
+	// SkipGone omits entries whose writer has left, failed or restarted since writing them. By default the View
+	// includes them. An entry's writer is the node that wrote it last. Entries written over RPC by clients that are
+	// not nodes are omitted too.
 	//
-	// To a node that has lost all its links, its peers appear to fail within about ten seconds, and all other nodes
-	// within 70 seconds. Set KeepWhenCutOff if the entries are still useful then, as the addresses of backends are.
+	// A node that has lost all its links soon sees every other node as failed, so its View becomes empty except for
+	// its own entries. Set KeepWhenCutOff if the other entries are still useful then, as the addresses of backends
+	// are.
 	SkipGone bool
 
-	// KeepWhenCutOff makes SkipGone ignore the failures that it finds while the node has no link, and for ten seconds
-	// afterward. The last survivor of a cluster therefore keeps the entries of the nodes that crashed last. That
-	// includes announced entries, which other reads no longer return. Entries still expire.
+	// KeepWhenCutOff makes SkipGone keep the entries of nodes that appear to fail while this node has no link, or
+	// within ten seconds after it has a link again. By default SkipGone omits them. The option has no effect
+	// without SkipGone.
+	//
+	// With this option, the last survivor of a cluster keeps the entries of the nodes that crashed last. The View
+	// keeps even announced entries, which other reads no longer return. Entries still expire at the end of their
+	// TTL.
 	KeepWhenCutOff bool
 }
 
@@ -91,8 +98,7 @@ func (v *View[T]) Get(suffix string) (value T, ok bool) {
 }
 
 // All returns an iterator over the View's suffixes and values, in key order. It yields a snapshot taken when
-// iteration begins. The iterator may wait for a concurrent reader that is sorting new keys, but never for the
-// node's event loop.
+// iteration begins. Like [Gossip.Infos], it never waits for the node's event loop.
 func (v *View[T]) All() iter.Seq2[string, T] {
 	return func(yield func(string, T) bool) {
 		now := v.g.now()
@@ -195,10 +201,11 @@ func (v *View[T]) decode(key string, h visibleInfo) (value T, ok bool) {
 	})
 }
 
-// Update performs a read-modify-write on the entry with the given suffix. It calls the function change with the
-// current value and writes the result. The function receives a private copy of the value, which it may modify or
-// retain, and a flag that is false if the View has no such entry. If the function returns an error, Update writes
-// nothing and returns that error. When Update succeeds, local reads see the new value.
+// Update performs a read-modify-write on the entry with the given suffix, which is atomic only on this node and not
+// across the cluster. It calls the function change with the current value and writes the result. The function
+// receives a private copy of the value, which it may modify or retain, and a flag that is false if the View has no
+// such entry. If the function returns an error, Update writes nothing and returns that error. When Update succeeds,
+// local reads see the new value.
 //
 // Updates on the same node are not lost: if the entry is modified while the function is running, Update calls the
 // function again. Updates on different nodes are not coordinated, so the last writer wins and the other updates are

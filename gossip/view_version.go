@@ -14,13 +14,13 @@ type viewVersion[T any] struct {
 }
 
 // Version returns a number that increases whenever the View's contents change, and occasionally when they do not.
-// Refreshes and writes under other prefixes leave it unchanged. It is never 0 and never waits for the node. While
-// nothing changes it does not allocate, so a program can call it for each request to check whether something that it
-// derived from the View, such as a hash ring, is out of date. Call Version before reading the View, so that a change
-// between the two calls is not missed.
+// Refreshes and writes under other prefixes leave it unchanged. It is never 0 and never waits for the node. Use it
+// to check whether something derived from the View, such as a hash ring, is out of date. Version does not allocate
+// while nothing changes, so a program can call it for each request. Call Version before reading the View, so that a
+// change between the two calls is not missed.
 //
-// Local writes count immediately, and other changes as soon as a watch would report them. The first call registers a
-// watch that lasts until the node stops, and that [Gossip.Callbacks] lists, so create such a View once and keep it.
+// Local writes count immediately, and other changes as soon as a watch would report them. The first call registers
+// a watch that lasts until the node stops, and that [Gossip.Callbacks] lists, so create the View once and keep it.
 // Until the watch is active, every call returns a new number. Versions of different Views are not comparable.
 func (v *View[T]) Version() uint64 {
 	s := &v.version
@@ -30,7 +30,8 @@ func (v *View[T]) Version() uint64 {
 		s.changes, _ = v.trackChanges() // after an error, the next call tries again
 	}
 	// Check for pending writes before the watch, because the loop notifies the watch before it removes a pending
-	// write. A refused write disappears without an event, so the call after a blind one must report a change too.
+	// write. A refused write disappears without an event, so if one call could not rely on the watch, the next call
+	// must report a change too.
 	changed := s.blind
 	s.blind = s.changes == nil || v.g.stopping.Load() || v.hasPendingWrite()
 	if c := s.changes; c != nil {

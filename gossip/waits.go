@@ -7,7 +7,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 )
 
-// Sync blocks until this node has processed all earlier calls. When it returns nil:
+// Sync blocks until this node has processed all earlier calls, but waits neither for other nodes nor for the disk.
+// When it returns nil:
 //
 //   - Every earlier write, even one that was only queued, has either been rejected, or is visible to all local reads
 //     and is being sent to peers.
@@ -16,9 +17,9 @@ import (
 //   - The consumer of every watch with [WatchOptions.Sync] has handled those changes and is waiting for the next
 //     event.
 //
-// Sync does not wait for peers to receive the writes. Nor does it wait for callback calls that were skipped because
-// a newer write superseded them, for callbacks that have been unregistered, or for watches without
-// WatchOptions.Sync.
+// To wait for peers or the disk, use [WriteOptions.Replicas] or [WriteOptions.Stored]. Sync does not wait for
+// callback calls that were skipped because a newer write superseded them, for callbacks that have been
+// unregistered, or for watches without WatchOptions.Sync.
 //
 // Sync waits for the node to start, and for callbacks however long they take. It deadlocks if it is called from a
 // callback, or while holding a lock that a callback needs.
@@ -31,12 +32,12 @@ func (g *Gossip) Sync(ctx context.Context) error {
 	return nil
 }
 
-// WaitCaughtUp blocks until the node has all the entries that the cluster had when the node joined, except those that
-// exceed its size limits (see [Status.Withheld]). A node that cannot hold the others does not catch up until they
-// fit.
+// WaitCaughtUp blocks until the node has the entries that the cluster had when the node joined, or assumes that no
+// node has more, which is weaker than being ready. To decide whether the next node of a rolling update may stop,
+// use [Gossip.WaitReady] instead.
 //
-// To decide whether the next node of a rolling update may stop, use [Gossip.WaitReady] instead, which makes neither
-// that exception nor the assumptions below.
+// WaitCaughtUp does not wait for entries that exceed the node's size limits; see [Status.Withheld]. If the node
+// cannot hold the other entries, it does not catch up until they fit.
 //
 // If there is no peer to catch up from, the node counts as caught up as follows:
 //
@@ -46,10 +47,11 @@ func (g *Gossip) Sync(ctx context.Context) error {
 //   - If no node in the cluster has caught up, as when a cluster first starts, it takes one to five seconds. A node
 //     that can reach only itself takes five.
 //   - A node that cannot reach any of the other nodes that its resolvers list is caught up after one minute if its
-//     Store had entries. If the Store had no entries, the node waits until a peer responds. [Gossip.WaitJoined]
-//     does not block in this case.
+//     Store had entries. If the Store had no entries, the node waits until a peer responds or [Gossip.Bootstrap] is
+//     called. [Gossip.WaitJoined] does not block in this case.
 //
-// None of this applies for a minute after the node has lost a link over which it was catching up.
+// These cases do not apply for a minute after the node has lost the link to a peer from which it was catching up,
+// because that peer may return with more entries.
 //
 // WaitCaughtUp also waits for the node to start. The error wraps context.Cause(ctx) if ctx is done first, or
 // [ErrStopped] if the node stops or has stopped.
@@ -61,27 +63,28 @@ func (g *Gossip) WaitCaughtUp(ctx context.Context) error {
 	return g.waitUntil(ctx, g.caughtUp, "the node has caught up")
 }
 
-// WaitJoined blocks until the node has either joined the cluster or found that no other node is reachable. Call it
-// at startup, before relying on reads.
+// WaitJoined blocks until the node has either joined the cluster or found that no other node is reachable, so a nil
+// error alone does not mean that it has joined. Call it at startup, before relying on reads.
 //
 // It returns true if the node has joined and received the cluster's entries, as far as they fit its limits, and
 // callbacks have been called for those entries.
 //
 // It returns false if the node is alone: the resolvers list no other nodes, every address has been tried twice
 // (which takes about a second), or no link was established within five seconds. The node then has only the entries
-// from its Store. It keeps looking for peers and joins them when it finds them. With the default Config.MaxPeers,
-// five seconds suffice to try about 140 seeds that do not respond.
+// from its Store. It keeps looking for peers and joins them when it finds them. If hundreds of seeds do not
+// respond, five seconds may not suffice to try them all; see docs/guide/discovery.md.
 //
-// Once the node has found a peer, it waits indefinitely for that peer's data, so ctx should have a deadline. If the link
-// closes first, the node counts as alone only after a minute without a new one.
+// Once the node has found a peer, it waits indefinitely for that peer's data, so ctx should have a deadline. If the
+// link closes before the data has arrived, the node counts as alone only after a minute without a new link.
+//
 // WaitJoined also waits for the node to start. It deadlocks if it is called from a callback, or while holding a
 // lock that a callback needs. It relies on timers, so a test with a manual clock must advance the clock.
 //
 // If other nodes respond but refuse this node, WaitJoined returns their reason, and the node keeps trying. The
 // error then wraps [transport.ErrUnauthorized] for a wrong certificate or key, [ErrUnauthorized], [ErrOtherCluster]
-// or [ErrVersion]. It wraps [ErrLimit] if the cluster has reached [Limits.Origins] of those nodes, or exceeded that of
-// this node when it joined. Otherwise, the error wraps context.Cause(ctx) if ctx is done first, or [ErrStopped] if the
-// node stops or has stopped.
+// or [ErrVersion]. It wraps [ErrLimit] if those nodes have reached their [Limits.Origins], or if the cluster
+// already exceeded this node's Limits.Origins when the node joined. Otherwise, the error wraps context.Cause(ctx)
+// if ctx is done first, or [ErrStopped] if the node stops or has stopped.
 func (g *Gossip) WaitJoined(ctx context.Context) (joined bool, err error) {
 	r := g.request(ctx, core.OpCatchUp, untilJoined)
 	if r.err == nil {
@@ -115,10 +118,10 @@ func (g *Gossip) WaitRestored(ctx context.Context) error {
 // nodes would lose the entry. If the Store is failing, WaitStored waits for it to recover.
 //
 // If the node has rejected a local write to a persisted key, WaitStored immediately returns the reason, such as
-// [ErrLimit]. It succeeds again once that key has been written successfully, or once the rejection has been
-// reported and a later write has been accepted. Losing to a newer version does not count as a rejection. WaitStored
-// cannot tell which caller's write was rejected, so concurrent writers should use [Gossip.Put] with
-// [WriteOptions.Stored] instead.
+// [ErrLimit]. WaitStored succeeds again once that key has been written successfully. It also succeeds again if it
+// has already returned the rejection, and the node has accepted a later write. Losing to a newer version does not
+// count as a rejection. WaitStored cannot tell which caller's write was rejected, so concurrent writers should use
+// [Gossip.Put] with [WriteOptions.Stored] instead.
 //
 // Otherwise, the error wraps [ErrConfig] if KeepInfos is empty, context.Cause(ctx) if ctx is done, or [ErrStopped]
 // if the node has stopped. If the Store is failing at that point, the error also wraps [Status.StoreError].
@@ -144,9 +147,9 @@ func (g *Gossip) awaitStore(ctx context.Context, until waitKind) error {
 }
 
 // WaitMissing returns the descriptors of the nodes that were members during this node's previous run but have not
-// been seen since it restarted. It blocks until this node has joined the cluster or found no peers, and then for
-// another 30 seconds to let the others return. Members are persisted only if [Config.KeepInfos] is set; otherwise
-// the result is empty. The caller must not modify the result.
+// been seen since it restarted. It blocks until this node has joined the cluster or found no peers, and then, if
+// any member is missing, for another 30 seconds to let the members return. Members are persisted only if
+// [Config.KeepInfos] is set; otherwise the result is empty. The caller must not modify the result.
 //
 // WaitMissing also waits for the node to start. The error wraps context.Cause(ctx) if ctx is done first, or
 // [ErrStopped] if the node stops or has stopped.

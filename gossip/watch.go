@@ -13,35 +13,42 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/watches"
 )
 
-// WatchOptions configures [Gossip.Watch]. A nil *WatchOptions is equivalent to the zero value.
+// WatchOptions configures [Gossip.Watch]. A nil *WatchOptions is equivalent to the zero value, in which every
+// option is off.
 type WatchOptions struct {
-	// If Prefix is true, the pattern is a literal key prefix instead of a regular expression.
+	// Prefix makes the pattern a literal key prefix. By default the pattern is a regular expression that may match
+	// any part of the key.
 	Prefix bool
 
-	// If Redundant is true, the watch also reports writes that leave the value unchanged, as [Refreshed] events.
+	// Redundant makes the watch also report writes that leave the value unchanged, as [Refreshed] events. By
+	// default it omits them.
 	Redundant bool
 
-	// If Every is true, the watch reports each change that the node applies. By default, changes to the same key
-	// are coalesced while they wait for the consumer.
+	// Every makes the watch report each change that this node applies, unless Buffer overflows. By default, changes
+	// to the same key are coalesced while they wait for the consumer. Even with Every, the watch does not see a
+	// write that was replaced before it reached this node.
 	Every bool
 
-	// Buffer is the maximum number of queued changes when the Every option is set, not counting the initial replay
-	// of existing entries. The default is 1,024.
+	// Buffer is the maximum number of queued changes if Every is set. The default is 1,024. The initial replay of
+	// existing entries does not count.
 	Buffer int
 
-	// SkipOwn omits events whose [Info.Own] is set: this node's writes, refreshes and deletions, and the expiry of
-	// its own entries. That includes local writes and deletions that replace another node's entry; a consumer that
-	// needs to see those should leave SkipOwn unset and check Info.Own itself. When another node overwrites one of
-	// this node's entries, the event's Kind may be either Added or Updated.
+	// SkipOwn omits the events whose [Info.Own] is set: this node's writes, refreshes and deletions, and the expiry
+	// of its own entries. By default the watch reports them.
+	//
+	// SkipOwn also omits a local write or deletion that replaces another node's entry. A consumer that needs to see
+	// such a change should leave SkipOwn unset, and check Info.Own itself. When another node overwrites one of this
+	// node's entries, the event's Kind may be either Added or Updated.
 	SkipOwn bool
 
-	// If Mark is true, the watch sends a [Replayed] event, which has no key, after it has reported all existing
-	// entries. The event is sent even if there were no existing entries.
+	// Mark makes the watch send a [Replayed] event, which has no key, after it has reported all existing entries.
+	// By default nothing marks the end of the replay. The event is sent even if there were no existing entries.
 	Mark bool
 
-	// Sync makes [Gossip.Sync] wait for this watch, as it does for callbacks. Gossip.Sync then returns only after
-	// the consumer has handled every event queued before the call and has asked for the next. If the consumer calls
-	// Gossip.Sync itself, or never iterates, Gossip.Sync blocks until its context is done.
+	// Sync makes [Gossip.Sync] wait for this watch, as it does for callbacks. By default Gossip.Sync ignores the
+	// watch. With this option, Gossip.Sync returns only after the consumer has handled every event queued before
+	// the call and has asked for the next. If the consumer calls Gossip.Sync itself, or never iterates, Gossip.Sync
+	// blocks until its context is done.
 	Sync bool
 }
 
@@ -60,10 +67,12 @@ func (o *WatchOptions) check() (WatchOptions, error) {
 	return opts, nil
 }
 
-// Watch returns an iterator over changes to the entries whose keys match pattern. It first replays the existing
-// entries in key order, with [Event.Replay] set, and then yields changes as they happen. Changes to the same key
-// arrive in timestamp order. The pattern is a regular expression that may match any part of the key, or a key prefix
-// if [WatchOptions.Prefix] is set.
+// Watch follows the entries whose keys match pattern, which is a regular expression unless [WatchOptions.Prefix] is
+// set, whereas [Gossip.Infos] takes a prefix. The expression may match any part of the key, so "load:" also matches
+// "download:1".
+//
+// The iterator first replays the existing entries in key order, with [Event.Replay] set, and then yields changes as
+// they happen. Changes to the same key arrive in timestamp order.
 //
 // The watch starts when Watch is called, not when iteration begins, so it misses no change made after the call; the
 // earliest changes may be folded into the replay. It stops when ctx is done, when the caller breaks out of the
@@ -77,8 +86,8 @@ func (o *WatchOptions) check() (WatchOptions, error) {
 //
 // With [WatchOptions.Every], changes are not coalesced, and up to [WatchOptions.Buffer] of them are queued. When
 // the buffer overflows, the oldest changes are dropped. The next event that is not part of the replay reports their
-// number in [Event.Dropped], which may include changes that the replay already reflected. The consumer can then
-// resynchronize with [Gossip.Infos].
+// number in [Event.Dropped], and the consumer can then resynchronize with [Gossip.Infos]. The number may include
+// changes that the replay already reflected.
 //
 // Watch itself never blocks. The iterator blocks until there is an event, and yields nothing before Run is called.
 // The error wraps [ErrConfig] if the pattern or an option is invalid, [ErrStopped] if the node has stopped, or
@@ -91,9 +100,10 @@ func (g *Gossip) Watch(ctx context.Context, pattern string, opts *WatchOptions) 
 	return g.events(ctx, w), nil
 }
 
-// WatchBatches is like [Gossip.Watch], but yields all queued events as one slice. The first batch is the replay,
-// and is empty if no entries matched. Every later batch has at least one event. The caller owns each batch.
-// [WatchOptions.Mark] is ignored.
+// WatchBatches follows, in batches, the entries whose keys match pattern, which is a regular expression unless
+// [WatchOptions.Prefix] is set. It is like [Gossip.Watch], but yields all queued events as one slice. The first
+// batch is the replay, and is empty if no entries matched. Every later batch has at least one event. The caller
+// owns each batch. [WatchOptions.Mark] is ignored.
 //
 // WatchBatches is an advanced call for consumers with a high cost per update. Most programs use Watch.
 func (g *Gossip) WatchBatches(
@@ -139,8 +149,8 @@ func (g *Gossip) watchPattern(p keymatch.Pattern, text string, opts WatchOptions
 	}, text)
 }
 
-// register creates a watch, and queues a command that adds it to the event loop's subscriptions. The second argument is
-// the watched key or pattern, which is used only to label the command in a simulation.
+// register creates a watch, and queues a command that adds it to the event loop's subscriptions. The second
+// argument is the watched key or pattern, which only labels the command in a simulation.
 func (g *Gossip) register(opts watches.Options, what string) (*watches.Watch, error) {
 	opts.Ticket = g.ticket()
 	w := watches.New(&g.watching, opts)
