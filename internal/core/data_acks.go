@@ -168,8 +168,9 @@ func (r *replicas) ask(l *link, target wire.Mark) {
 	}
 }
 
-// pingIn handles a request for an acknowledgment, or the response to one. A node that has dropped entries because
-// it is full confirms nothing. One that has only a marker for an oversized write confirms the writes after it.
+// pingIn handles a request for an acknowledgment, or the response to one. A node confirms nothing while it is
+// forwarding entries that it cannot store, and confirms no write of an origin while a discarded write of that origin is
+// missing. A node that has only a marker for an oversized write confirms the writes after that write.
 func (r *replicas) pingIn(l *link, p *wire.Ping) {
 	if !p.Ask {
 		l.acks.backoff = backoff.New(r.cfg.Timers.Graft, r.cfg.Timers.Ping).After(l.acks.backoff)

@@ -29,7 +29,8 @@
 // Identifiers use the short names in parentheses.
 //
 //   - An entry (info) is a key, a value and a TTL. A record is an entry as the store holds it. A deleted entry
-//     leaves a tombstone, and an expired one a record without the value. Both keep older writes from returning.
+//     leaves a tombstone, and an expired one a record without the value. Both keep older writes from returning,
+//     except for a versioned write that is made more than TombstoneTTL later (rule G5).
 //   - An origin is one incarnation of a node. It gives its writes consecutive sequence numbers.
 //   - A node's high-water mark (mark, Covered) for an origin is the sequence number up to which it has every
 //     write, or a newer write of the same key. A record above the mark is out of order (uncovered).
@@ -64,7 +65,8 @@
 //
 // An application's write arrives as InCommand. Core.write assigns a timestamp and the next sequence number, and
 // stores the record. trees.published queues a push on the links of the origin's tree, and an advert on the
-// others. At the end of the step, writer.sendDue builds one frame for each link that is ready to send.
+// other links that are not muted. At the end of the step, writer.sendDue builds one frame for each link that is
+// ready to send.
 //
 // # The path of a frame
 //
@@ -76,17 +78,22 @@
 //
 // # The path of a failure
 //
-// InDown, or three ping intervals without a frame, leads to Core.detach. For each origin that arrived over the
-// link, trees.parentLost grafts a backup parent. An origin without a backup has no parent until a peer advertises
-// it. The overlay dials another peer, and the failure detector dials the lost one.
+// InDown, or a link's timeout (normally three ping intervals without a frame), leads to Core.detach. For each origin
+// that arrived over the link, trees.parentLost grafts a backup parent. An origin without a backup usually has no
+// parent until a peer advertises it. The overlay dials another peer, and the failure detector dials the lost one.
 //
 // # Invariants
 //
-//   - Of two records for one key, every node keeps the same one; see store.Wins. Three records can beat each other
-//     in a cycle if one has a horizon, and replicas then converge only through the repairs of rules G6 to G8.
-//   - A live entry disappears only through its TTL, a newer write or a tombstone.
-//   - Two nodes with equal digests hold the same entries.
-//   - Nothing is sent under an incarnation that is not durable.
+//   - Of two records for one key, every node that can store both keeps the same one; see store.Wins. Three records
+//     can beat each other in a cycle if one has a horizon, and replicas then converge only through the repairs of
+//     rules G6 to G8.
+//   - A live entry disappears only through its TTL, a newer write, a tombstone, or [OpExpire], with which the driver
+//     expires an announced entry early (rules G1 and G13).
+//   - Barring a hash collision, two nodes with equal digests have the same high-water marks for the origins that
+//     the digest includes. Equal digests do not prove that the nodes hold the same entries. The entries can differ,
+//     for example if one node has evicted a tombstone that the other never received. The digest reveals such a
+//     difference only for an entry with no TTL or a TTL of more than a day, and not in legacy mode (rules V6 and G8).
+//   - The core sends nothing under an incarnation until the driver has reported that the incarnation is durable.
 //   - No input from a peer makes the core panic, block or use unbounded memory.
 //
 // docs/verification.md says how the invariants are tested.

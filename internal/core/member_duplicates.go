@@ -225,7 +225,8 @@ func (d *duplicates) idClaimed(rec *Record) {
 }
 
 // isOutdatedBy reports whether o is a later incarnation of the peer of l. The writes of o are pushed to such a peer even if it is
-// not in their tree. If it only heard of them, it would overwrite the ID claim among them before it could read that claim.
+// not in their tree. An advert would only tell the peer that o exists. The peer would then write an ID claim of its own, and so
+// overwrite the claim of o before reading it.
 func (l *link) isOutdatedBy(o *origin) bool {
 	return l.Node == o.ID.Node && l.hs.inc < o.ID.Incarnation
 }

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Body is the part of an entry that is the same on every node. It is the form in which entries are encoded and
-// decoded. A node holds them in the more compact form of store.Record.
+// Body is the part of an entry that does not change from hop to hop. It is the form in which entries are encoded and
+// decoded. A node holds entries in the more compact form of store.Record.
 //
 // Nodes forward fields that they do not know, but drop them if they republish the entry. Adding a field involves
 // these places:

@@ -3,9 +3,11 @@ package store
 import "github.com/grapevine-go/grapevine/internal/wire"
 
 // A dead record, which is a tombstone or an expired record, stays in the store so that an older write of its key cannot bring
-// the key back. [Wins] says which writes it rejects, and policy.retention says for how long. There are two exceptions. A store
-// that exceeds its budget evicts records sooner; see evict.go. In legacy mode, a record also stays for as long as any entry that
-// it replaced could still be live; see Store.collect.
+// the key back. It does not reject a versioned write whose horizon is at or after the deletion; see [Wins].
+//
+// The method policy.retention says how long a dead record stays, with two exceptions. A store that exceeds its budget evicts
+// records sooner; see evict.go. In legacy mode, a record also stays for as long as any entry that it replaced could still be
+// live; see Store.collect.
 
 // GCClass is the garbage-collection class of a record. It determines how long a dead record is retained, and which
 // budget it counts against.
@@ -45,13 +47,16 @@ type policy struct {
 	keepsBounded bool  // see Store.KeepsBounded
 }
 
-// A retention says how long a dead record stays. Its times are monotonic.
+// A retention says how long a dead record stays in the store. It has a first period and, for some records, an extension.
+// For example, the tombstone of an application's key is Recent for tombstoneTTL, and then stays as Aged for the rest of the
+// retention period.
+//
+// The store computes the retention again when the first period ends, because the policy may have changed by then. It
+// collects the record at that time unless the extension ends later.
 type retention struct {
-	class GCClass // never Aged, because that class begins at until
-	until int64   // when the record is collected, unless extendedTo is later
-	// extendedTo is when a record that stays beyond until is collected, or 0. The store asks again at until, because the
-	// policy may have changed by then.
-	extendedTo int64
+	class      GCClass // the record's class during the first period, which is never Aged
+	until      int64   // monotonic time at which the first period ends
+	extendedTo int64   // monotonic time at which the extension ends, or 0 if the record has no extension
 }
 
 // retention returns how long the dead record r stays, as seen at the monotonic time now. This is rule G2.
@@ -69,7 +74,8 @@ func (p policy) retention(r *Record, now int64) retention {
 		return brief
 	}
 	if r.IsAnnounced() {
-		// Nodes expire such an entry early at different times, but their digests differ unless they collect it together.
+		// Nodes expire an announced entry early at different times (rule G13). Count from the end of its full TTL, so that
+		// all nodes collect the record at the same time. Their digests would differ otherwise.
 		digested = r.RetainedUntil(now+AnnouncedTTL, p.tombstoneTTL)
 	}
 	// A value that has replaced one with a much longer TTL has in effect deleted it, so its record is retained like a tombstone.
