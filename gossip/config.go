@@ -28,55 +28,61 @@ const MaxPeers = 10
 // DefaultMaxDialOnlyPeers is the default value of [Config.MaxDialOnlyPeers].
 const DefaultMaxDialOnlyPeers = 256
 
-// Config configures a node. Only Transport is required.
+// Config configures a node. Only Transport is required, but a node also needs a Name or NodeID in order to write,
+// and should have a ClusterID. [New] returns an error wrapping [ErrConfig] if a field is invalid.
 type Config struct {
-	// ClusterID identifies the cluster. The node refuses peers that have a different cluster ID. If ClusterID is
-	// empty, the node adopts the ID of the first peer that has one. It also logs a warning, because a stale or
-	// mistyped address can then merge two unrelated clusters, with all their entries.
+	// ClusterID is the name of the cluster. The node refuses peers that have a different cluster ID.
+	//
+	// If ClusterID is empty, the node adopts the cluster ID of the first peer that has one. It also logs a warning,
+	// because a stale or mistyped address can then merge two unrelated clusters, with all their entries.
 	ClusterID string
 
-	// Transport dials and accepts links, the connections to other nodes. [Gossip.Run] closes it before returning.
+	// Transport dials and accepts links, the connections to other nodes. It is required. [Gossip.Run] closes it
+	// before returning.
 	Transport transport.Transport
 
-	// Resolvers supply the seed addresses through which the node joins the cluster. Use resolver.Parse to build
-	// them from a flag or configuration string; docs/guide/discovery.md compares the available kinds. If there are
-	// no Resolvers, the node dials the peers that it saved in Store during its last run, or else waits for other
-	// nodes to dial it.
+	// Resolvers supply the seed addresses through which the node joins the cluster. If there are no Resolvers, the
+	// node dials the peers that it saved in Store during its last run, or else waits for other nodes to dial it.
+	//
+	// Use [resolver.Parse] to build a Resolver from a flag or configuration string. docs/guide/discovery.md
+	// compares the available kinds.
 	Resolvers []resolver.Resolver
 
-	// NodeID identifies this node and must be unique within the cluster. If it is zero, the ID is derived from Name
-	// with [MakeNodeID]. If Name is also empty, the node has no ID until [Gossip.SetNodeDescriptor] sets one; until
-	// then it receives and forwards entries but cannot publish any.
+	// NodeID identifies this node, and must be unique within the cluster. If it is zero, the ID is derived from
+	// Name with [MakeNodeID], unless KeepNodeID is set.
 	//
-	// A node that has an ID publishes a default descriptor, containing the ID and the Transport's address, unless
-	// the application sets its own.
+	// A node that has an ID publishes a descriptor with the ID and the Transport's address, unless the application
+	// sets its own descriptor. A node that has no ID receives and forwards entries, but cannot write any until
+	// [Gossip.SetNodeDescriptor] gives it an ID.
 	NodeID NodeID
 
-	// KeepNodeID persists the node's ID in Store instead of deriving it from Name. A container whose host name
-	// changes on every start then keeps its identity. On the first start, the node stores NodeID, or generates an
-	// ID if NodeID is zero. [Gossip.GetNodeID] returns 0 until Run has read the Store, and writes made before then
-	// are queued.
+	// KeepNodeID persists the node's ID in Store instead of deriving it from Name, so that a container keeps its
+	// identity although its host name changes on every start. It requires a Store, and cannot be combined with
+	// [Admission.NodeID].
 	//
-	// If two nodes run from copies of the same Store, the one that started later switches to a new ID as soon as it
-	// learns of the other, usually within five seconds. If it has been connected for longer by then, it stops with
-	// [ErrDuplicateNodeID] instead, and uses a new ID on its next start.
+	// On its first start, the node stores NodeID, or generates an ID if NodeID is zero. Until Run has read the
+	// Store, [Gossip.GetNodeID] returns 0 and writes are queued.
+	//
+	// If two nodes run from copies of the same Store, the node that started later switches to a new ID when it
+	// learns of the other, which usually takes less than five seconds. If it has been connected for longer than
+	// five seconds by then, it stops with [ErrDuplicateNodeID] instead, and uses a new ID on its next start.
 	KeepNodeID bool
 
-	// Name is an optional human-readable name for the node, such as its host name. It is published in the node's
-	// descriptor and appears next to the ID in logs. It does not default to the host name. If neither NodeID nor
-	// KeepNodeID is set, the ID is derived from Name, which must then be unique and stable across restarts.
+	// Name is a human-readable name for the node, such as its host name. The default is no name. Name is published
+	// in the node's descriptor, and appears next to the ID in logs. If neither NodeID nor KeepNodeID is set, the ID
+	// is derived from Name, which must then be unique and stable across restarts.
 	//
-	// Name must be valid UTF-8 and, because every node stores it, at most [MaxName] bytes long. It must consist of
-	// printable characters and must not begin or end with a space. Line breaks and escape sequences could forge log
-	// lines or control a terminal, and invisible characters could make two names look the same.
+	// Name must be valid UTF-8 of at most [MaxName] bytes, because every node stores it. It must consist of
+	// printable characters, and must not begin or end with a space. Line breaks and escape sequences could forge
+	// log lines or control a terminal, and invisible characters could make two names look the same.
 	Name string
 
-	// Zone optionally names the availability zone in which the node runs, such as "eu-west-1a". Nodes that have a
-	// zone send each update into every other zone about once, because cloud providers charge for that traffic; see
-	// docs/guide/zones.md. Zone must satisfy the same rules as Name, and must identify the zone across all regions.
+	// Zone names the availability zone in which the node runs, such as "eu-west-1a". If Zone is empty, the node
+	// takes its zone from its descriptor, or else has none. Nodes that have a zone send each update into every
+	// other zone about once, because cloud providers charge for that traffic; see docs/guide/zones.md.
 	//
-	// The zone is published as the first tier of the Locality in the node's descriptor, with the key "zone". If Zone
-	// is empty, the node takes its zone from such a tier; see [Gossip.SetNodeDescriptor].
+	// Zone must satisfy the same rules as Name, and must identify the zone across all regions. In the descriptor,
+	// the zone is the first tier of the Locality, with the key "zone"; see [Gossip.SetNodeDescriptor].
 	Zone string
 
 	// Admission restricts which peers may join the cluster. The zero value admits every peer that the Transport
@@ -86,74 +92,82 @@ type Config struct {
 	// Clock is the node's source of time. If nil, [clock.System] is used.
 	Clock clock.Clock
 
-	// Store persists the node's incarnation number, the addresses of its recent peers, and the entries selected by
-	// KeepInfos. If Store is nil, the node keeps no state across restarts.
+	// Store persists the node's state across restarts. If Store is nil, nothing is persisted. The state consists of
+	// the node's incarnation number, the addresses of its recent peers, and what KeepInfos and KeepNodeID select.
 	Store storage.Store
 
-	// KeepInfos lists the key prefixes, such as "silence:", whose entries are persisted in Store. Those entries
-	// survive a restart of the whole cluster, with their timestamps and remaining TTLs. Tombstones under the same
-	// prefixes are persisted too, as is the member list (see [Gossip.WaitMissing]). If KeepInfos is empty, no
-	// entries, tombstones or members are persisted.
+	// KeepInfos lists the key prefixes, such as "silence:", whose entries are persisted in Store. By default, no
+	// entries are persisted. KeepInfos requires a Store.
 	//
-	// On startup, the node loads the stored entries before it connects to peers or applies writes. Once it has
-	// caught up, it republishes, as its own writes, any stored entries that the cluster is missing.
+	// Persisted entries survive a restart of the whole cluster, with their timestamps and remaining TTLs. The node
+	// also persists the tombstones under these prefixes and, if there is any prefix, the member list (see
+	// [Gossip.WaitMissing]). On startup, it loads the stored entries before it connects to peers or applies writes.
+	// Once it has caught up, it republishes, as its own writes, the stored entries that the cluster is missing.
 	//
-	// A crash can lose the last two seconds of changes, unless another node has received them. Removing a prefix
-	// from KeepInfos does not remove its stored entries; they remain until they are deleted.
+	// A crash can lose the last two seconds of changes, unless another node has received them; see
+	// [WriteOptions.Stored]. Removing a prefix from KeepInfos does not remove its stored entries, which remain
+	// until they are deleted.
 	KeepInfos []string
 
-	// ProtectDeletions lists the key prefixes, such as "blocked:", whose tombstones the node evicts last when it reaches
-	// [Limits.Tombstones] or another limit. Name the keys that must not come back after a node was absent, however many other
-	// keys were deleted meanwhile. In a prefix, "*" stands for any text, as in "tenant:*:blocked:". A prefix must not be empty.
+	// ProtectDeletions lists the key prefixes, such as "blocked:", whose tombstones the node evicts last when it
+	// reaches [Limits.Tombstones] or another limit. By default, no prefix is protected. In a prefix, "*" stands for
+	// any text, as in "tenant:*:blocked:". A prefix must not be empty.
 	//
-	// Protected tombstones count toward the same limits, and are evicted only once they fill 15/16 of one, because other
-	// deletions also need time to spread. The setting does not extend the retention period, persist anything, or apply to
-	// ephemeral and announced entries. Set it on all nodes; it can be changed one node at a time.
+	// List the keys that must stay deleted when an absent node returns, however many other keys were deleted during
+	// its absence. Set the same prefixes on all nodes; you can change them one node at a time.
+	//
+	// Protected tombstones count toward the same limits as others, and are evicted too once they alone take up
+	// nearly a whole limit. The setting does not extend the retention period, does not persist anything, and does
+	// not apply to ephemeral and announced entries.
 	ProtectDeletions []string
 
-	// Interval is the base interval for resolver retries (see [Timers.Resolve]) and for clients that poll with
-	// [Gossip.Gossip]. A poll that finds nothing new returns after about one Interval, and the node reserves a
-	// connection slot for the client for ten Intervals. Interval does not affect how quickly entries propagate. The
-	// default is 200 ms, and the maximum is one day.
+	// Interval is the base interval for resolver retries and for polling clients; it does not affect how quickly
+	// entries propagate. The default is 200 ms, and the maximum is one day.
+	//
+	// Interval determines the default of [Timers.Resolve]. If a client polls with [Gossip.Gossip] and there is
+	// nothing new, the call returns after about one Interval. The node reserves a connection slot for the client
+	// for ten Intervals.
 	Interval time.Duration
 
-	// MaxPeers limits the number of outgoing links and, separately, the number of incoming links. If it is zero,
-	// the constant [MaxPeers] is used. With a limit of 1, a cluster of more than three nodes may fail to form.
-	// Up to 4*MaxPeers+16 incoming links may be open, including those not yet admitted, of which the oldest is closed first.
-	// As many calls of Transport.Dial may be in progress, and further dials fail.
+	// MaxPeers limits the number of outgoing links and, separately, the number of incoming links. The default is
+	// 10, the constant [MaxPeers]. It does not limit the size of the cluster, because nodes forward each other's
+	// entries. With a limit of 1, however, a cluster of more than three nodes may fail to form.
 	MaxPeers int
 
 	// DialOnly declares that other nodes cannot connect to this node, for example because it is behind NAT or a
-	// firewall. The node keeps links to two members that do accept connections, which are called its hubs. It reads,
-	// writes and answers calls like any other member, and its failure is detected, but it is never dialed, and it forwards
-	// entries only if they have no other path. Its descriptor has no address unless the application sets one. At least one
-	// node of the cluster must not set DialOnly, and the Resolvers must name one. The node is not ready without a link.
+	// firewall. The node keeps links to two members that do accept connections, which are called its hubs. At least
+	// one node of the cluster must not set DialOnly, and the Resolvers must name such a node.
+	//
+	// A dial-only node reads, writes and answers calls like any other member, and its failure is detected. But
+	// other nodes do not dial it, and it forwards entries only if they have no other path. Its descriptor has no
+	// address unless the application sets one. The node is not ready without a link.
 	DialOnly bool
 
-	// MaxDialOnlyPeers limits the number of links from nodes that set DialOnly. These links do not count toward
-	// MaxPeers. Beyond the limit, the node refuses such a peer, which then tries another hub. If MaxDialOnlyPeers
-	// is zero, [DefaultMaxDialOnlyPeers] is used.
+	// MaxDialOnlyPeers limits the number of links from nodes that set DialOnly. The default is 256,
+	// [DefaultMaxDialOnlyPeers]. These links do not count toward MaxPeers. At the limit, the node refuses further
+	// dial-only nodes, which then try another hub.
 	MaxDialOnlyPeers int
 
-	// Parents is the number of peers that push each writer's entries to this node. Each writer's entries spread
-	// along a tree of links, and these peers are the node's parents in that tree. It must be 1 or 2; the default is
-	// 1. Nodes in a cluster may use different values.
+	// Parents is the number of peers that push each writer's entries to this node. The default is 1, and the only
+	// other valid value is 2. Nodes in a cluster may use different values.
 	//
-	// With 2, the node receives most entries twice, which roughly doubles its incoming traffic but reduces tail
-	// latency: an entry that is lost or delayed on one link still arrives over the other. In a cluster of 1,000
-	// nodes where 5% of frames are delayed by four times the link latency, 99% of entries arrive within 6 times the
-	// link latency instead of 9.
+	// With 2, the node receives most entries twice. That roughly doubles its incoming traffic, but reduces tail
+	// latency, because an entry that is lost or delayed on one link still arrives over the other.
+	// docs/benchmarks.md has measurements.
 	Parents int
 
 	// KeepSentinel makes this node publish and refresh [KeyClusterID] and [KeySentinel], which other nodes use to
-	// detect partitions. It requires a ClusterID. If no node sets KeepSentinel, the node with the lowest ID
-	// publishes both keys.
+	// detect partitions. If no node sets KeepSentinel, the live node with the lowest ID publishes both keys.
+	// KeepSentinel requires a ClusterID.
 	KeepSentinel bool
 
-	// DrainUntilReady makes the node appear as draining to the other members until it is ready, so that they choose
-	// it for no work while it does not have the cluster's data. A member can still call it, deliberately or because the node
-	// has restarted since it was chosen, so a handler should begin with [Gossip.WaitReady]. See also [Gossip.CheckReady] and
-	// [Gossip.SetDraining].
+	// DrainUntilReady makes the node appear as draining to the other members until [Gossip.CheckReady] succeeds, so
+	// that they do not choose it for work before it has the cluster's data. By default, they may choose the node as
+	// soon as it is a member. See also [Gossip.SetDraining].
+	//
+	// A draining node can still receive calls, either because the caller addresses it deliberately or because it
+	// has restarted since the caller chose it. A handler that needs the cluster's data should therefore begin with
+	// [Gossip.WaitReady].
 	DrainUntilReady bool
 
 	// Logger receives the node's log records. If it is nil, the node does not log. See [Observer] for how its
@@ -163,156 +177,175 @@ type Config struct {
 	// Observer, if not nil, is notified of link events and rejected entries.
 	Observer *Observer
 
-	// Seed seeds the protocol's random number generator. If it is zero, the node chooses a random seed and logs it.
+	// Seed is the random seed of the protocol, and has nothing to do with the seed addresses of Resolvers. If it is
+	// zero, the node chooses a random seed and logs it.
 	Seed uint64
 
-	Limits Limits // size and memory limits
-	Timers Timers // timeouts and intervals
+	// Limits bounds the size and number of entries. The zero value selects the defaults.
+	Limits Limits
+
+	// Timers holds timeouts and intervals. The zero value selects the defaults.
+	Timers Timers
 }
 
 // Limits bounds the data that a node accepts and holds. A zero field selects the default, and a negative field is
-// an error. All nodes should use the same values, but Key, Value and Frame can be changed one node at a time. A
-// node misses an entry that exceeds them, logs a warning, and counts the entry in [Status.Withheld]. Its readers keep
-// the previous value until the limit is raised. With a peer of release 3 or earlier, such an entry closes the link
-// instead.
+// an error. Most programs need to set only Bytes. docs/guide/limits.md describes what happens at each limit.
 //
-// A Transport may have a lower frame size limit than Frame (see [transport.FrameLimiter]). The node then sends
-// smaller frames, and a write that does not fit in one returns [ErrTooLarge] even if it is within Key and Value.
+// All nodes should use the same limits, except for WriterBytes and WriteRate, but you can change the limits one
+// node at a time. While Key, Value or Frame differ between nodes, a node misses the entries that exceed its own
+// limits. It logs a warning and counts them in [Status.Withheld], and its readers see the previous values until the
+// limit is raised.
 type Limits struct {
-	// Key is the maximum size of a key, in bytes. The default is 1 KiB.
+	// Key is the maximum size of a key, in bytes. The default is 1 KiB. A write of a longer key fails with
+	// [ErrBadKey].
 	Key int
 
-	// Value is the maximum size of a value, in bytes. The default is 1 MiB.
+	// Value is the maximum size of a value, in bytes. The default is 1 MiB. A write of a larger value fails with
+	// [ErrTooLarge].
 	Value int
 
-	// Frame is the maximum size of a frame (one message between nodes), in bytes. It must be at least Key plus
-	// Value plus 8 KiB. The default is 2 MiB.
+	// Frame is the maximum size of a frame (one message between nodes), in bytes. The default is 2 MiB. Frame must
+	// be at least Key plus Value plus 8 KiB.
+	//
+	// If the Transport has a lower limit (see [transport.FrameLimiter]), the node sends smaller frames. A write
+	// that does not fit in one of them fails with [ErrTooLarge], even if it is within Key and Value.
 	Frame int
 
-	// Infos is the number of entries at which the node rejects local writes of new keys. It accepts up to 25% more
-	// from peers. Beyond that, it forwards new keys without storing them, and fetches them within 30 seconds once it has
-	// capacity again. The node logs a warning at 80% of the limit. The default is 1,048,576.
+	// Infos limits the number of entries. The default is 1,048,576. At the limit, a local write of a new key fails
+	// with [ErrLimit]. The node logs a warning at 80% of the limit.
+	//
+	// The node accepts somewhat more entries from its peers, because they write concurrently. If it runs out of
+	// room nevertheless, it sets [Status.Incomplete].
 	Infos int
 
-	// Origins is the number of origins at which this node refuses nodes that want to join. An origin is one run of a
-	// node, from start to stop, and counts for as long as one of its entries, tombstones or expired entries remains.
-	// The default allows for an origin per record that the other limits permit, so past runs cannot block a join.
+	// Origins limits the number of origins that the node tracks. The default is derived from the other limits, and
+	// is high enough that past runs of nodes cannot keep a node from joining. Most programs should leave Origins
+	// zero.
 	//
-	// The node logs a warning at 80% of the limit. At the limit, it makes room for a joining node by evicting a past run
-	// that has no live entry: first those with only expired entries, then those with only tombstones of reserved keys,
-	// such as a departed member's descriptor, and then the others, oldest first. If no run qualifies, the joining
-	// node gets an error from [Gossip.WaitJoined], as does one whose own limit is too low for the cluster. Members keep
-	// their links in either case. They admit a node that has a higher limit, so a rolling update can raise it.
+	// An origin is one run of a node, from start to stop. It counts for as long as one of its entries, tombstones
+	// or expired entries remains. The node logs a warning at 80% of the limit. At the limit, it makes room for a
+	// joining node by evicting a past run that has no live entry, together with the tombstones of that run. If
+	// there is no such run, it refuses the joining node, whose [Gossip.WaitJoined] returns an error wrapping
+	// [ErrLimit].
 	Origins int
 
-	// Commands is the maximum number of calls, such as writes, that can be queued for the event loop, including
-	// calls made before Run. The default is 65,536.
+	// Commands is the maximum number of calls, such as writes, that can be queued for the node to process,
+	// including calls made before Run. The default is 65,536. While the queue is full, [Gossip.Put] waits, and a
+	// write with [WriteOptions.NoWait] fails with [ErrLimit].
 	Commands int
 
-	// CommandBytes is the maximum total size of the queued calls, in bytes. The default is 64 MiB.
+	// CommandBytes is the maximum total size of the queued calls, in bytes. The default is 64 MiB. CommandBytes
+	// must be at least Key plus Value.
 	CommandBytes int
 
-	// Tombstones is the maximum number of tombstones that the node retains. Beyond this limit, it evicts tombstones, once they
-	// have been sent to its peers. Those of ephemeral entries go first, because those entries expire anyway. Then it evicts
-	// the oldest under the key prefix that seems to have the most, and those of [Config.ProtectDeletions] last. Those
-	// evictions are counted in [Stats.TombstonesEvicted]. The node logs a warning at 80%; see [Status.BusyPrefix].
+	// Tombstones limits the number of tombstones, the records of deleted keys, that the node retains. By default,
+	// the node retains 131,072 tombstones for the full retention period (see [Timers.TombstoneTTL]), and has
+	// additional room for a burst of recent deletions. Low values of Infos or Bytes reduce that number;
+	// "Tombstones" in docs/guide/limits.md has the exact budgets.
 	//
-	// The tombstones of announced entries, called withdrawals, never evict others. They may use the room that the others
-	// leave, and half of this limit in any case, so the total can exceed the limit by half. The oldest are evicted first;
-	// see [Status.WithdrawalRetention]. If [Timers.TombstoneTTL] is less than an hour, withdrawals are ordinary tombstones.
+	// A deletion never fails because of this limit. Instead, the node evicts tombstones early, and a node that was
+	// absent when a key was deleted can then bring the key back. To keep important keys deleted, list them in
+	// [Config.ProtectDeletions]. The node logs a warning at 80% of the limit, and counts evictions in
+	// [Stats.TombstonesEvicted]; see also [Status.Retention] and [Status.BusyPrefix].
 	//
-	// If Tombstones is zero, the node retains 131,072 tombstones that are older than [Timers.TombstoneTTL] for the full
-	// retention period (see [Timers]), up to as many of ephemeral entries, and 262,144 withdrawals. It also retains younger
-	// tombstones, up to 1.25 times Infos in total. Up to that number also wait to be sent, so a burst of deletions reaches every peer.
-	//
-	// Tombstones may take 3/16 of Bytes, or more while they and the live entries together stay within 23/16. Expired
-	// entries have their own budget: 1/16 of Bytes, and the lower of 65,536 and 1.25 times Infos. The tombstones of
-	// ephemeral entries may always take another 1/16, and withdrawals another 3/16. After a limit has been lowered, the tombstones
-	// that the last run retained are kept in addition to the budget, until new deletions have filled it.
+	// The limit also applies to withdrawals, the tombstones of announced entries, of which the node retains 262,144
+	// by default. Withdrawals do not displace other tombstones, so the total can exceed the limit by half; see
+	// [Status.WithdrawalRetention].
 	Tombstones int
 
-	// Bytes limits the total size of the live entries. An entry counts its key, its value and [EntryOverhead].
-	// Every node holds every entry, so the lowest Bytes of any live member applies to all writers: a write that
-	// would raise the total above it is refused with a [*LimitError]. Deletions, and writes that do not enlarge an
-	// entry, are never refused for their size. If the cluster already holds more when this node joins, the limit does not
-	// apply to other writers until the entries fit.
+	// Bytes limits the total size of the live entries. The default is 4 GiB, or 1 GiB on a 32-bit platform. The
+	// size of an entry is that of its key and value, plus [EntryOverhead]. The node logs a warning at 80% of the
+	// limit, or at 512 MiB if Bytes is zero.
 	//
-	// Ephemeral entries, counters and the bookkeeping of events have a reserve: they may exceed Bytes, WriterBytes and
-	// Infos by an eighth. Counters may use only three quarters of the reserve.
+	// Every node holds every entry, so the lowest Bytes of any live member applies to all writers. A write that
+	// would raise the total above that limit fails with a [*LimitError]. Deletions, and writes that do not enlarge
+	// an entry, are not refused for their size. The limit of a member that joins a cluster that already holds more
+	// does not apply to other writers until the entries fit.
 	//
-	// The node accepts up to 25% more from its peers, because they write concurrently. Tombstones and expired
-	// entries have a separate budget; see Tombstones. To size a process, see docs/operations.md.
-	//
-	// The node logs a warning at 80% of the limit. If Bytes is zero, it warns from 512 MiB on, and the limit is
-	// 4 GiB, or 1 GiB on a 32-bit platform.
+	// Bytes is not a limit on the memory of the process. The node accepts somewhat more from its peers, because
+	// they write concurrently, and tombstones have a separate budget. Ephemeral entries, counters and the
+	// bookkeeping of events may also use a reserve beyond Bytes, WriterBytes and Infos. To size a process, see
+	// docs/operations.md.
 	Bytes int64
 
 	// WriterBytes is this node's quota: the maximum size of the live entries that were last written under its node
-	// ID, counted as for Bytes. It keeps one writer from using up the room of all others. The node logs a warning
-	// at 80% of the quota. Zero means no quota.
+	// ID, counted as for Bytes. The default is no quota. A quota keeps one writer from using up the room of all
+	// others. A write that would exceed it fails with a [*LimitError], and the node logs a warning at 80%.
 	WriterBytes int64
 
-	// WriteRate is the maximum number of writes per second that this node accepts from the application, with bursts
-	// of up to one second's worth. Beyond it, a write waits, or with NoWait returns a [*LimitError]. Deletions
-	// do not count, and the writes that may use the reserve (see Bytes) are counted separately. Zero means no limit.
+	// WriteRate is the maximum number of writes per second that this node accepts from the application. The default
+	// is no limit. The node allows bursts of up to one second's worth of writes. A further write waits, or fails
+	// with a [*LimitError] if it sets [WriteOptions.NoWait].
+	//
+	// Deletions do not count toward the rate. Writes that may use the reserve (see Bytes) are counted separately
+	// from other writes.
 	WriteRate int
 }
 
 // Timers holds a node's timeouts and intervals. A zero field selects the default, and a negative field is an error.
-// Other values are clamped to these ranges:
+// A value outside the following ranges is replaced by the nearest value within them:
 //
 //	Ping                  1 ms to a day
 //	Resolve               1 µs to a day
 //	Advert, Graft, Pace   1 µs to a minute, and Pace no longer than Ping
-//	Quiet                 at most 25 times Ping, and at most 25 s
+//	Quiet                 at most its default
 //	Sentinel, ClusterID   1 ms to ten years
 //	all others            1 µs to ten years
-//
-// Nodes retain a tombstone for 30 times TombstoneTTL, which is called the retention period, unless
-// [Limits.Tombstones] or [Limits.Origins] forces them to evict it sooner. A node that is offline or partitioned for
-// longer than the retention period can bring deleted keys back.
-//
-// During its first TombstoneTTL, a tombstone also blocks writes of an older [WriteOptions.Version]. An
-// expired entry blocks older versions for TombstoneTTL as well. All nodes should use the same TombstoneTTL; to
-// raise it, do a rolling restart.
 type Timers struct {
-	// Ping is the interval between heartbeats on an idle link, unless Quiet applies. The link is closed if a heartbeat
-	// is two intervals late. Two nodes with different values send at the shorter one, so Ping can be changed one node at
-	// a time, unless a peer runs release 3 or earlier. The default is 1 s.
+	// Ping is the interval between heartbeats on an idle link. The default is 1 s. The node closes a link that has
+	// been silent for three intervals, so Ping determines how quickly failures are detected. In a stable cluster,
+	// most links carry fewer heartbeats; see Quiet.
+	//
+	// Two nodes with different values send heartbeats at the shorter interval, so you can change Ping one node at a
+	// time.
 	Ping time.Duration
 
-	// Advert is how long a small advert of new entries may be delayed, so that it can share a frame with
-	// other data. The default is 20 ms.
+	// Advert is how long the node may delay an advert, so that the advert can share a frame with other data. The
+	// default is 20 ms. An advert tells a peer that the node has new entries, without sending them.
 	Advert time.Duration
 
-	// Graft is how long the node waits for an entry that a peer has advertised, but not sent, before it requests the
-	// entry from that peer. The default is 10 ms.
+	// Graft is how long the node waits for an entry that a peer has advertised, but not sent, before it requests
+	// the entry from that peer. The default is 10 ms.
 	Graft time.Duration
 
-	// Pace limits the send rate of a busy link. After a burst of two frames, the link sends one frame per Pace, or
-	// two per Pace once the cluster is stable. The default is 10 ms.
+	// Pace is the interval between frames on a busy link, during which writes are collected into one frame. The
+	// default is 10 ms. An idle link sends immediately, and a stable cluster uses half of the interval.
 	//
-	// If Config.Clock is a [clock.Manual] and Advert, Graft and Pace are all zero, the node sends, advertises and
-	// requests entries without any delay.
+	// If [Config.Clock] is a [clock.Manual], and Advert, Graft and Pace are all zero, the node sends, advertises
+	// and requests entries without any delay. Writes then spread in a test whose clock stands still.
 	Pace time.Duration
 
-	// Resolve is the minimum interval between two rounds of resolver queries. The node keeps querying its resolvers
-	// for as long as it runs. The default is 5 times [Config.Interval].
+	// Resolve is the minimum interval between two rounds of resolver queries. The default is 5 times
+	// [Config.Interval], which is 1 s unless Interval is set. The node keeps querying its resolvers for as long as
+	// it runs.
 	Resolve time.Duration
 
-	// TombstoneTTL determines how long tombstones are retained: the retention period is 30 times this value. The
-	// default is [DefaultTombstoneTTL].
+	// TombstoneTTL is not the lifetime of a tombstone, but determines it: nodes retain a tombstone for 30 times
+	// TombstoneTTL, which is called the retention period. The default is one day, [DefaultTombstoneTTL], so the
+	// retention period is 30 days.
+	//
+	// A node that is offline or partitioned for longer than the retention period can bring deleted keys back. A
+	// shorter absence can be enough if [Limits.Tombstones], [Limits.Bytes] or [Limits.Origins] has forced the other
+	// nodes to evict tombstones early.
+	//
+	// TombstoneTTL itself is how long a deleted or expired entry blocks writes that have an older
+	// [WriteOptions.Version]. All nodes should use the same TombstoneTTL; to raise it, do a rolling restart.
 	TombstoneTTL time.Duration
 
-	// MaxSkew is the tolerated clock skew. A received timestamp that is further in the future than MaxSkew does not
-	// advance this node's hybrid logical clock. The default is 500 ms.
+	// MaxSkew is the tolerated clock skew between nodes. The default is 500 ms. The node accepts an entry whose
+	// timestamp is further in the future, but counts it in [Stats.ClocksAhead] and does not advance its hybrid
+	// logical clock to that timestamp.
 	MaxSkew time.Duration
 
-	// Sentinel is the TTL of [KeySentinel], which is refreshed every half TTL. The default is 10 s. With that value,
-	// and without KeepSentinel, a cluster whose links are quiet refreshes it about once per Quiet, and lengthens its TTL.
+	// Sentinel is the TTL of [KeySentinel], whose expiry tells a node that it may be partitioned. The default is 10
+	// s. The entry is refreshed when half of its TTL has elapsed.
+	//
+	// If Sentinel has its default value and no node sets [Config.KeepSentinel], a cluster whose links are quiet
+	// lengthens the TTL, and refreshes the entry only about once per Quiet.
 	Sentinel time.Duration
 
-	// ClusterID is the TTL of [KeyClusterID], which is refreshed every half TTL. The default is 2 min.
+	// ClusterID is the TTL of [KeyClusterID]. The default is 2 min. The entry is refreshed when half of its TTL has
+	// elapsed.
 	ClusterID time.Duration
 
 	// Dial is the timeout for dialing a peer and for querying a Resolver. The default is 5 s for a dial and 15 s
@@ -323,11 +356,12 @@ type Timers struct {
 	// last writes. The default is 5 s.
 	Shutdown time.Duration
 
-	// Quiet is the longest time for which a link carries no frame. Once the membership has not changed for ten ping
-	// intervals, only a node's two neighbors on the ring exchange frequent heartbeats with it, and detect its failure as
-	// quickly as all of its peers would. Lower Quiet if a proxy or firewall closes idle connections sooner. A value below
-	// four times Ping keeps one heartbeat per Ping on every link of this node. The default and maximum is 25 times Ping,
-	// but at most 25 s.
+	// Quiet is the longest time for which a link carries no frame. The default, which is also the maximum, is 25
+	// times Ping or 25 s, whichever is less. Lower Quiet if a proxy or firewall closes idle connections sooner.
+	//
+	// While the membership is stable, a node exchanges frequent heartbeats with only two of its peers, which detect
+	// its failure as quickly as all peers would. Its other links are called quiet. To keep one heartbeat per Ping
+	// on every link of this node, set Quiet to less than four times Ping.
 	Quiet time.Duration
 
 	// MaxTTL is the former name of TombstoneTTL. New returns an error if both are set and differ.

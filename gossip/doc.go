@@ -37,11 +37,12 @@
 // There is one recommended way to do each job, for typed values and for bytes:
 //
 //   - Write with [Key.Put] and [Key.Remove], or with [Gossip.Put] and [Gossip.Delete]. They return an error if the node
-//     refuses the write. [WriteOptions] sets a TTL or a version, and says how long to wait.
+//     refuses the write. [WriteOptions] sets a TTL or a version, and says what to wait for.
 //   - Show that a user or connection is present with [Key.Announce] or [Gossip.Announce].
 //   - Read with [Key.Read] and [Key.ReadFamily], or with [Gossip.GetInfo] and [Gossip.Infos].
-//   - Follow changes with [Key.Follow] and [Key.FollowFamily], or with [Gossip.Watch].
-//   - Probe readiness with [Gossip.CheckReady], and stop with [Gossip.Shutdown].
+//   - Follow changes with [Key.Follow] and [Key.FollowFamily], or with [Gossip.Watch], which takes a regular
+//     expression instead of a prefix.
+//   - Probe readiness with [Gossip.CheckReady], not with [Status.Ready], and stop with [Gossip.Shutdown].
 //
 // # Advanced API
 //
@@ -82,51 +83,75 @@
 //
 // An entry reaches every node that is connected to the writer, directly or through other nodes, at some point
 // before the entry expires. A node that joins the cluster receives all live entries. When a partition heals, each
-// side receives the writes that it missed. If a key is overwritten while its previous value is still propagating,
-// some nodes may never see the previous value.
+// side receives the writes that it missed.
+//
+// There are two exceptions. If a key is overwritten while its previous value is still propagating, some nodes may
+// never see the previous value. And a node misses the entries that exceed its [Limits], which it reports in
+// [Status.Incomplete] and [Status.Withheld].
 //
 // # Conflicts and deletions
 //
 // All nodes resolve conflicting writes to a key in the same way: the write with the later timestamp wins, and ties
-// go to the higher node ID. Timestamps come from a hybrid logical clock, which follows wall time but never falls
-// behind a timestamp that the node has seen, unless that timestamp is more than [Timers.MaxSkew] in the future. A
-// write therefore supersedes every value that its writer could have read.
+// go to the higher node ID. Timestamps come from a hybrid logical clock, which follows wall time but stays ahead of
+// the timestamps that the node has seen (within [Timers.MaxSkew]). A write supersedes every value of its key that
+// the writer could have read, even if the clocks are wrong. A versioned write is different, because the application
+// supplies its timestamp in [WriteOptions.Version].
 //
-// A deletion is a write that leaves a tombstone. Reads never return an entry that has been deleted or has expired,
-// and an older write cannot bring the entry back until its tombstone is garbage-collected. See [Timers] for the
-// retention period.
+// A deletion is a write that leaves a tombstone. Reads do not return an entry that has expired, or whose tombstone
+// has reached the node. Nodes retain the tombstone for 30 days by default (see [Timers.TombstoneTTL] and
+// [Limits.Tombstones]). During that time, a node that missed the deletion cannot bring back the value that it still
+// holds.
+//
+// A new versioned write, however, is blocked by a newer tombstone for only one day by default. After that, the
+// write restores the key although its version is older than the deletion, so that you can recover deleted keys from
+// a backup.
 //
 // # Ordering
 //
-// For each key, a node's reads, callbacks and watches only move forward: after seeing one write, the node sees
-// no older one for as long as it retains that write or its tombstone. There is no ordering between different keys. A
-// node reads its own writes immediately.
+// For each key, a node's reads, callbacks and watches move forward in timestamp order, although they may skip
+// writes. There is no ordering between different keys. A node reads its own write as soon as [Gossip.Put] has
+// returned, unless a newer write has won.
+//
+// A live entry is never replaced by an older one. But after an entry has been deleted or has expired, an older
+// value of its key can appear in these cases:
+//
+//   - The node has garbage-collected or evicted its record of the entry, and another node still has the older
+//     value.
+//   - A versioned write restores the key, as described above, or [WriteOptions.Repair] corrects its timestamp.
+//   - The latest announcement of the key has ended, and an earlier one still lasts; see [Gossip.Announce].
 //
 // # Ownership
 //
 // Methods copy byte slices that they are given, so the caller may reuse them as soon as the method returns. The
-// caller owns the slices that methods return. Package transport describes the ownership of frames.
+// caller owns the byte slices that methods return. Package transport describes the ownership of frames.
 //
 // # Concurrency
 //
-// All methods of [Gossip] are safe for concurrent use. They fall into three groups:
+// All methods of [Gossip] are safe for concurrent use. One goroutine, the event loop, makes all changes to a node's
+// state. The methods fall into three groups:
 //
-//   - Reads, such as [Gossip.GetInfo] and [Gossip.Status], never block. Each read sees a consistent snapshot, which
-//     may be slightly stale but always includes the node's own writes.
-//   - Commands, such as a write with [WriteOptions.NoWait], validate their arguments, queue the work for the node's
-//     event loop, and return.
-//   - Waits, such as [Gossip.Put] and [Gossip.Sync], block and take a context. Some wait for callbacks, as Sync does,
-//     and therefore deadlock if the caller holds a lock that a callback needs. Put does not.
+//   - Reads, such as [Gossip.GetInfo] and [Gossip.Status], do not wait for the event loop or the network. They may
+//     be slightly stale, but include the node's own writes.
+//   - Commands, such as a write with [WriteOptions.NoWait], validate their arguments, queue the work for the event
+//     loop, and return.
+//   - Waits, such as [Gossip.Put] and [Gossip.Sync], block and take a context. Sync and some others wait for
+//     callbacks, and therefore deadlock if they are called from a callback, or while holding a lock that a callback
+//     needs. Put does not wait for callbacks.
 //
-// Callbacks, the [Observer], the log handler and plugins are never called with a lock held or on the event loop's
-// goroutine. They may call the node's methods. If one is slow, blocks or panics, it does not delay the node or
-// other callbacks. Panics are recovered, logged and counted.
+// Callbacks, the [Observer] and the log handler run outside the event loop, with no lock held, and may call the
+// node's methods. If one of them is slow, blocks or panics, it does not delay the event loop or other callbacks.
+// Panics are recovered and counted in [Stats]. The I/O of the transport, the resolvers and the store also runs
+// outside the event loop, so a slow plugin delays only the work that needs its result.
+//
+// The clock is the exception among the plugins. The node calls [Config.Clock] from the event loop and while holding
+// locks, so a clock must not block, panic or call the node's methods. The same applies to the few methods of other
+// plugins that only report or change a setting, such as MaxFrame and OnRefused of a transport.
 //
 // # Limits
 //
-// The node never drops data silently. An operation that exceeds one of the [Limits] returns an error that can be
-// matched with [errors.Is]. If there is no caller to return an error to, the node logs the problem, counts it in
-// [Stats] and reports it to the Observer.
+// A write that exceeds one of the [Limits] returns an error that can be matched with [errors.Is]. If there is no
+// caller to return an error to, the node logs the problem, counts it in [Stats] and reports it to the Observer. The
+// node does not remove live entries to make room for others.
 //
 // The node checks the size of everything that a peer sends before allocating memory for it, and closes the link to
 // a peer that violates the protocol. A slow peer does not cause a backlog in memory: when it is ready for more, it
@@ -138,7 +163,12 @@
 // an incarnation. With a [Config.Store], the cluster can order a node's incarnations correctly even if the
 // machine's clock was set back between them.
 //
-// Two nodes must not run with the same ID at the same time. If they do, one of them stops with [ErrDuplicateNodeID],
-// and the error gives the other node's address. That is normally the node that started later. But a node that was
-// suspended or cut off from all of its peers yields to a replacement that has established itself in the meantime.
+// Two nodes must not run with the same ID at the same time. If they do, one of them stops with
+// [ErrDuplicateNodeID], and the error gives the other node's address. Normally the node that started later stops.
+// But if a node was suspended or cut off from all of its peers, and a replacement has joined the cluster in the
+// meantime, the earlier node stops.
+//
+// # Source files
+//
+// The files named loop*.go are private to the implementation, and docs/architecture.md describes them.
 package gossip

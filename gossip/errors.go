@@ -18,64 +18,75 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// The errors returned by this package wrap the following values. Test for them with errors.Is.
+// The errors returned by this package wrap the following values. Test for them with [errors.Is].
 var (
 	// ErrNotFound means that the key has no entry, or that its entry was deleted or has expired.
 	ErrNotFound = errors.New("gossip: not found")
 
-	// ErrConfig means that a Config or an argument is invalid. The error text lists every problem.
+	// ErrConfig means that a [Config], an option or another argument is invalid. For a Config, the error text lists
+	// every problem.
 	ErrConfig = errors.New("gossip: bad configuration")
 
 	// ErrStopped means that the node has stopped or has left the cluster.
 	ErrStopped = errors.New("gossip: stopped")
 
-	// ErrNotReady means that the node does not hold the cluster's data yet, or is draining; see Gossip.CheckReady.
+	// ErrNotReady means that the node does not hold the cluster's data yet, or is draining; see
+	// [Gossip.CheckReady].
 	ErrNotReady = errors.New("gossip: not ready")
 
-	// ErrAlreadyRun is returned by a second call of Run. A Gossip can only run once.
+	// ErrAlreadyRun is returned by a second call of [Gossip.Run]. A node runs only once; to restart it, create a
+	// new one.
 	ErrAlreadyRun = errors.New("gossip: Run was already called")
 
-	// ErrNoNodeID means that the node cannot write entries because it has no ID yet.
+	// ErrNoNodeID means that the node cannot write entries because it has no ID yet. Set [Config.Name] or
+	// [Config.NodeID].
 	ErrNoNodeID = errors.New("gossip: no node ID")
 
-	// ErrNodeIDSet means that the node already has a different ID.
+	// ErrNodeIDSet means that the descriptor passed to [Gossip.SetNodeDescriptor] has a different ID than the node
+	// already has.
 	ErrNodeIDSet = errors.New("gossip: node ID is already set")
 
-	// ErrDuplicateNodeID is returned by Run if another process uses the same node ID and started using it first.
-	// The error text includes the addresses of both processes, and their names if they have any.
+	// ErrDuplicateNodeID means that another process uses the same node ID. [Gossip.Run] returns it on the node that
+	// yields, which is normally the one that started later. That error gives the addresses of both processes, and
+	// their names if they have any.
 	ErrDuplicateNodeID = errors.New("gossip: duplicate node ID")
 
 	// ErrExpired means that an entry with a [WriteOptions.Version] has already expired, because its TTL counts from
 	// its version.
 	ErrExpired = errors.New("gossip: expired")
 
-	// ErrOldVersion means that the node already has the same or a newer version of the entry.
+	// ErrOldVersion means that [View.Update] wrote nothing, because the node already has the same or a newer
+	// version of the entry. [Gossip.Put] returns nil in that case.
 	ErrOldVersion = errors.New("gossip: old version")
 
-	// ErrOtherStore means that the entries in the Store belong to another node or cluster, or were written by a
-	// newer release in a format that this release cannot read.
+	// ErrOtherStore means that the entries in [Config.Store] belong to another node or cluster, or were written by
+	// a newer release in a format that this release cannot read.
 	ErrOtherStore = infodb.ErrOtherStore
 
-	// ErrBadKey means that a key is empty, too long or not valid UTF-8, or that a write would replace a node's
-	// descriptor with other data (see [KeyNodeIDPrefix]).
+	// ErrBadKey means that a key is empty, longer than [Limits.Key] or not valid UTF-8, or that a write would
+	// replace a node's descriptor with other data (see [KeyNodeIDPrefix]).
 	ErrBadKey = errors.New("gossip: bad key")
 
-	// ErrTooLarge means that a value exceeds Limits.Value, or that an entry is too large for the Transport.
+	// ErrTooLarge means that a value exceeds a size limit, such as [Limits.Value], [KeyOptions.MaxSize] or
+	// [MaxMeta], or that an entry does not fit in a frame of the Transport.
 	ErrTooLarge = errors.New("gossip: too large")
 
-	// ErrLimit means that the node has reached a capacity limit, such as Limits.Infos or Limits.Commands. A
-	// write that is refused because of Limits.Bytes, WriterBytes or WriteRate returns a [*LimitError].
+	// ErrLimit means that the node has reached a capacity limit, such as [Limits.Infos] or [Limits.Commands]. If a
+	// write is refused because of [Limits.Bytes], [Limits.WriterBytes] or [Limits.WriteRate], the error is a
+	// [*LimitError], which wraps ErrLimit.
 	ErrLimit = errors.New("gossip: limit reached")
 
-	// ErrTooFewPeers means that the node has fewer linked peers than WriteOptions.Replicas requires, or that no
-	// member has confirmed the last writes of a node that is shutting down.
+	// ErrTooFewPeers means that too few nodes have confirmed a write, which may still take effect. It is returned
+	// for [WriteOptions.Replicas] and [WriteOptions.Repair], and by [Gossip.Shutdown] if no member has confirmed
+	// the node's last writes.
 	ErrTooFewPeers = errors.New("gossip: too few peers")
 
-	// ErrOtherCluster means that a peer's cluster ID, or a value written under KeyClusterID, differs from this
+	// ErrOtherCluster means that a peer's cluster ID, or a value written under [KeyClusterID], differs from this
 	// node's cluster ID.
 	ErrOtherCluster = errors.New("gossip: cluster ID mismatch")
 
-	// ErrVersion means that this node and a peer have no protocol version in common.
+	// ErrVersion means that this node and a peer have no protocol version in common. It is unrelated to
+	// [WriteOptions.Version].
 	ErrVersion = errors.New("gossip: no common protocol version")
 
 	// ErrCorrupt means that a peer sent a malformed frame, or an entry with a wrong checksum.
@@ -87,24 +98,26 @@ var (
 	// ErrUnauthorized means that a peer failed authentication or is not allowed to join.
 	ErrUnauthorized = errors.New("gossip: unauthorized")
 
-	// ErrNotMember means that none of a peer's authenticated names matches Admission.Names. It wraps
+	// ErrNotMember means that none of a peer's authenticated names matches [Admission.Names]. It wraps
 	// ErrUnauthorized.
 	ErrNotMember = fmt.Errorf("%w: not a member", ErrUnauthorized)
 
-	// ErrWrongNodeID means that Admission.NodeID does not allow a peer's node ID for its authenticated name. It
+	// ErrWrongNodeID means that [Admission.NodeID] does not allow a peer's node ID for its authenticated name. It
 	// wraps ErrUnauthorized.
 	ErrWrongNodeID = fmt.Errorf("%w: node ID does not match the authenticated name", ErrUnauthorized)
 
-	// ErrBarred is returned by Run if the node has been banned with [Gossip.Bar]. It wraps ErrUnauthorized.
+	// ErrBarred means that a node has been banned with [Gossip.Bar]. [Gossip.Run] returns it on the banned node. It
+	// wraps ErrUnauthorized.
 	ErrBarred = fmt.Errorf("%w: node is banned", ErrUnauthorized)
 
 	// ErrUnreachable means that no running node responded at an address.
 	ErrUnreachable = errors.New("gossip: unreachable")
 
-	// ErrSelf means that a dial has led back to the node that made it.
+	// ErrSelf means that the node has dialed an address that leads to the node itself.
 	ErrSelf = errors.New("the address belongs to this node")
 
-	// ErrDialOnly means that the node at an address sets [Config.DialOnly], and has no hub to offer in its place.
+	// ErrDialOnly means that the node at an address accepts no links because it sets [Config.DialOnly], and that it
+	// has no hub to which it could redirect the dialer.
 	ErrDialOnly = errors.New("gossip: peer is dial-only and accepts no links")
 )
 
@@ -124,8 +137,9 @@ type LimitError struct {
 	Name   string // the name of that node; see Gossip.NodeName
 
 	// RetryAfter is how long to wait before trying again, or 0 if waiting does not help. It is set for
-	// LimitWriteRate. It is also set for LimitBytes if there is room, but this node has taken its share of it faster
-	// than its peers could confirm. Put and AddInfos wait instead of returning such an error.
+	// LimitWriteRate. It is also set for LimitBytes if the cluster is not full, but this node must wait for its peers
+	// to confirm its latest writes before it adds more. Put and AddInfos wait instead of returning such an error,
+	// unless [WriteOptions.NoWait] is set.
 	RetryAfter time.Duration
 }
 

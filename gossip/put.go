@@ -11,116 +11,136 @@ import (
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
-// WriteOptions configures [Gossip.Put] and [Gossip.Delete]. With nil or zero options, the write never expires and
-// is acknowledged as soon as this node has accepted it. [Key.Put] also applies the key's options, such as its TTL.
+// WriteOptions configures [Gossip.Put] and [Gossip.Delete]. With nil or zero options, the entry never expires, and
+// the call returns as soon as this node has accepted the write. [Key.Put] also applies the key's options, such as
+// its TTL.
 type WriteOptions struct {
-	// TTL is the entry's time to live, after which it expires on every node. Zero, or more than 100 years, means that
-	// it never expires. The TTL counts from the call, however long the write is queued. For a write made before Start
-	// or Run, it counts from when the node starts. Delete ignores TTL.
+	// TTL is the entry's time to live, after which it expires on every node. If TTL is zero, or more than 100
+	// years, the entry never expires. Delete ignores TTL.
+	//
+	// The TTL counts from the call, however long the write is queued. For a write that is made before Start or Run,
+	// it counts from when the node starts.
 	TTL time.Duration
 
-	// Version, if not zero, is the time when the application created this value. On every node, the write then replaces
-	// only older entries, regardless of which node wrote them or the order in which they arrive. If two writes have the
-	// same version, the higher node ID wins. The TTL counts from the version, and reads report it as [Info.Stamp].
+	// Version is the time at which the application created the value, and becomes the timestamp of the write. If
+	// Version is zero, the write gets the current time, and replaces whatever entry this node has. A write that
+	// sets Version is called a versioned write. Version must be between the years 1970 and 2262.
 	//
-	// Put sends nothing if the node already has a newer entry, a newer tombstone, or the same version with the same
-	// value. Any number of nodes can therefore load the same file and write its contents. A tombstone that is older
-	// than [Timers.TombstoneTTL] at the time of the call does not block the write, so a deleted key can be restored
-	// from a backup.
+	// A versioned write replaces only older entries, whichever node wrote them and in whatever order they arrive.
+	// Of two writes with the same version, the one from the higher node ID wins. The TTL counts from the version,
+	// and reads report the version as [Info.Stamp]. Put sends nothing if this node already has a newer entry, or
+	// the same version with the same value, so any number of nodes can load the same file and write its contents.
 	//
-	// A versioned Delete removes and blocks the versions up to and including its own. If the key already has a later
-	// tombstone, of a deletion or an expired entry, the Delete renews that tombstone as if it had been made now. Repeating
-	// a versioned write or deletion within an hour (a 24th of TombstoneTTL) changes nothing.
+	// A newer deletion blocks a versioned write only for [Timers.TombstoneTTL] after the deletion was made. From
+	// then on the write succeeds, so that a deleted key can be restored from a backup. A versioned Delete removes
+	// and blocks the versions up to and including its own, and counts as made at the time of the call.
 	//
-	// Version must be between the years 1970 and 2262. A version more than [Timers.MaxSkew] in the future is counted in
-	// [Stats.ClocksAhead]. A later write without a version still replaces it, but takes over its timestamp. Correct
-	// versions then have no effect, which the node logs and counts in [Stats.VersionsBlocked]; see Repair.
+	// A version that is more than [Timers.MaxSkew] in the future is accepted, and is counted in
+	// [Stats.ClocksAhead]. Writes with correct versions then have no effect, which the node logs and counts in
+	// [Stats.VersionsBlocked]. A write without a version still replaces the value, but its timestamp is in the
+	// future too. Use Repair to correct such a key.
 	Version time.Time
 
-	// Stored delays the acknowledgment until the write has been persisted in this node's Store. The key must match
-	// a prefix in [Config.KeepInfos].
+	// Stored makes the call wait until the write has been persisted in this node's Store. The key must match a
+	// prefix in [Config.KeepInfos], and must not be a reserved key.
 	Stored bool
 
-	// Replicas delays the acknowledgment until this many directly linked peers have the write, or a newer write to
-	// the same key, in memory. A peer does not count if it has no node ID, is missing entries for lack of room, or does not
-	// support protocol version 2. Keep Replicas small, because even in a large cluster a node may have as few as
-	// four links.
+	// Replicas makes the call wait until this many directly linked peers have the write, or a newer write of the
+	// same key, in memory. By default, the call waits for no peer. If too few peers can confirm the write, the
+	// error wraps [ErrTooFewPeers], but the write is not undone.
+	//
+	// Keep Replicas small, because even in a large cluster a node may have as few as four links. A peer does not
+	// count if it has no node ID, is missing entries because it is full, or does not support protocol version 2.
 	Replicas int
 
-	// Ephemeral ties the entry to this run of the node. The node refreshes the entry three times per TTL, and
-	// deletes it when it leaves or stops. If the node crashes or is cut off, the entry expires on the other nodes
-	// after the TTL, and returns when the node is reachable again. TTL defaults to 30 seconds and must be at least
-	// 100 ms, and Version must be zero. The entry may use the reserve of a full cluster; see [Limits.Bytes].
+	// Ephemeral ties the entry to this run of the node: the node keeps refreshing the entry, and deletes it when
+	// the node leaves or stops. With Ephemeral, TTL defaults to 30 seconds and must be at least 100 ms, and Version
+	// must be zero. Delete ignores Ephemeral.
 	//
-	// Ephemeral suits a few keys that belong to this node. For users, connections and other keys that are numerous or
-	// move between nodes, use [Gossip.Announce].
+	// Ephemeral suits a few keys that belong to this node. For users, connections and other keys that are numerous
+	// or move between nodes, use [Gossip.Announce].
 	//
-	// Only this node can end the entry, by deleting the key or writing it without Ephemeral. If another node deletes
-	// the entry, this node restores it within a second; if another node overwrites it, at the next refresh, with a
-	// warning in the log. Delete ignores Ephemeral.
+	// The node refreshes the entry three times per TTL. If the node crashes or is cut off, the entry expires on the
+	// other nodes after the TTL, and returns when the node is reachable again. The entry may use the reserve of a
+	// full cluster; see [Limits.Bytes].
 	//
-	// When this node deletes the entry, the tombstone lasts only until the entry would have expired, so any number of
-	// entries can come and go. Do not write the same key without Ephemeral on other nodes: if no connected node has
-	// seen such a value, it can return after the tombstone is gone.
+	// Only this node can end the entry, by deleting the key or by writing it without Ephemeral. If another node
+	// deletes the entry, this node restores it within a second. If another node overwrites it, this node restores
+	// it at the next refresh, and logs a warning.
+	//
+	// When this node deletes the entry, the tombstone lasts only about as long as the entry would have, so any
+	// number of ephemeral entries can come and go. For the same reason, do not write the key without Ephemeral on
+	// other nodes. If no connected node has seen such a permanent value, the value can return after the tombstone
+	// is gone.
 	Ephemeral bool
 
-	// SkipUnchanged skips the write if the node still holds the entry that this process last wrote, with the same
-	// value, TTL and Ephemeral setting, and less than a third of the TTL has elapsed. An entry that has expired, been
-	// deleted or been replaced is written again. A skipped write still waits for Stored and Replicas.
+	// SkipUnchanged skips a write that would change nothing. The write is skipped if the node still holds the entry
+	// that this process last wrote, with the same value, TTL and Ephemeral setting, and less than a third of the
+	// TTL has elapsed. An entry that has expired, or has been deleted or replaced, is written again. A skipped
+	// write still waits for Stored and Replicas. Delete and versioned writes ignore SkipUnchanged.
 	//
-	// Use it for keys with one writer: a skipped write gets no new timestamp, so it does not override another node's
-	// write that is still in flight. Delete and versioned writes ignore SkipUnchanged.
+	// Use SkipUnchanged only for keys that have one writer. A skipped write gets no new timestamp, so it does not
+	// override another node's write that is still in flight.
 	SkipUnchanged bool
 
-	// NoWait makes the call queue the write and return immediately. The call ignores its context and never
-	// blocks, so it works before the node runs. It returns [ErrLimit] where it would otherwise wait for the command queue
-	// or a limit. If the node refuses the write later, as it does at [Limits.Infos], it only logs the refusal, counts it
-	// and reports it to the [Observer]. Stored and Replicas must not be set.
+	// NoWait makes the call queue the write and return immediately, before the node has accepted the write. The
+	// call ignores its context and never blocks, so it can be made before the node runs. NoWait cannot be combined
+	// with Stored, Replicas or Repair.
 	//
-	// Local reads see the write immediately, with its final timestamp, with two exceptions. A versioned write appears
-	// once the node has processed it, because only then is it known to win. A write made before the node has read its
-	// Store gets a later timestamp if it replaces a stored entry whose timestamp is in the future.
+	// The call returns [ErrLimit] where it would otherwise wait for the command queue or a limit. If the node
+	// refuses the write later, as it does at [Limits.Infos], the caller gets no error. The node logs the refusal,
+	// counts it, and reports it to the [Observer].
+	//
+	// Local reads see the write immediately, unless it is versioned. A versioned write appears once the node has
+	// processed it, because only then is it known to win. The timestamp that reads report is final, with one
+	// exception: a write that is made before the node has read its Store gets a later timestamp if it replaces a
+	// stored entry whose timestamp is in the future.
 	NoWait bool
 
-	// Repair lets a versioned Put replace an entry or tombstone whose timestamp is in the future by mistake, so that correct
-	// versions take effect again. It requires Version, and cannot be combined with NoWait. Delete ignores Repair.
+	// Repair lets a versioned Put replace an entry or tombstone whose timestamp is in the future by mistake, so
+	// that correct versions take effect again. Repair requires Version, and cannot be combined with NoWait. Delete
+	// ignores Repair.
 	//
-	// If the key has such a timestamp, Put deletes the key, waits until all members have persisted the deletion, and then
-	// writes the value. Readers find the key absent in the meantime. Any other key is written as without Repair. In both
-	// cases, Put returns nil only when all members have received the result. Concurrent repairs share their waits.
+	// Put deletes the key, waits until all members have persisted the deletion, and then writes the value. Readers
+	// find the key absent in the meantime. If the key's timestamp is not in the future, Put only writes the value.
+	// In both cases, Put also waits until all members have received the result.
 	//
-	// Put deletes the key only after a trial in which all members have responded fast enough for the deadline of ctx. Without
-	// a deadline, it waits for at most 120 times [Timers.Ping] at each step, and then returns [ErrTooFewPeers], as it does if
-	// a member fails and does not return. The error names the members that Put was waiting for, and says whether the key is
-	// unchanged, deleted, or repaired on this node. Repeating the call is always safe. Put also fails if the key is written
-	// without a version in the meantime.
+	// Repair a key only while all nodes are running and nothing writes the key without a version. Put does not wait
+	// for a node that had failed before the call, or that leaves the cluster. Such a node keeps the mistaken
+	// timestamp, and spreads it again when it returns.
 	//
-	// Put does not wait for nodes that had failed before the call, or that leave before or during it. Such a node keeps the
-	// mistaken timestamp, and spreads it again when it returns. Members that run an earlier release may be unable to confirm.
-	// Put then logs a warning, and gives the deletion at least five times Timers.Ping to reach them. If a member runs release 3
-	// or earlier, Put leaves a key with such a timestamp unchanged, and returns ErrTooFewPeers.
+	// The error wraps [ErrTooFewPeers] if a member fails and does not return, or if ctx has no deadline and a
+	// member does not respond within two minutes (with the default [Timers.Ping]). Every error of a repair that has
+	// begun says whether the key is unchanged, deleted, or repaired on this node. Repeating the call is safe. See
+	// "Repairing a version from the future" in docs/guide/durability.md.
 	Repair bool
 }
 
-// Put sets key to a copy of val on every node, and replaces any existing value, regardless of which node wrote it. With
-// nil options, the entry never expires, and Put returns once this node has accepted the write and local reads see it.
-// It is not an error if the write loses to a newer write of the same key. When the node stops, it first hands its
-// remaining writes to its peers, if it has any.
+// Put sets key to a copy of val on every node, replacing the existing value, whichever node wrote it. With nil
+// options, the entry never expires, and Put returns once this node has accepted the write and local reads see it.
+// Other nodes receive the write afterward; to wait for some of them, set [WriteOptions.Replicas]. A node that stops
+// first hands its remaining writes to its peers, if it has any.
 //
-// Put blocks until the node is running, its command queue has space and [Limits.WriteRate] allows the write. It does
-// not wait for callbacks or watches, so they may call it.
+// A nil error does not mean that the value has won. If another write of the same key is newer, all nodes keep that
+// write instead.
 //
-// Nothing was written, other than the deletion of [WriteOptions.Repair], if the error wraps:
+// Put blocks until the node is running, its command queue has space, and [Limits.WriteRate] allows the write. It
+// does not wait for callbacks or watches, so they may call Put.
 //
-//   - [ErrNoNodeID], [ErrBadKey] or [ErrTooLarge];
+// If the error wraps one of the following, the value was not written, although [WriteOptions.Repair] may have
+// deleted the key:
+//
+//   - [ErrNoNodeID], if the node has no ID;
+//   - [ErrBadKey] or [ErrTooLarge], if the key is invalid or the value is too large;
 //   - [ErrConfig], if opts is invalid, as with a negative TTL;
 //   - [ErrExpired], if the TTL has already elapsed since [WriteOptions.Version];
-//   - [ErrLimit], if the node has reached [Limits.Infos], [Limits.Bytes] or [Limits.WriterBytes] (see [LimitError]), or,
-//     with NoWait, [Limits.WriteRate], [Limits.Commands] or [Limits.CommandBytes];
+//   - [ErrLimit], if the node has reached [Limits.Infos], [Limits.Bytes] or [Limits.WriterBytes] (see
+//     [LimitError]), or, with NoWait, [Limits.WriteRate], [Limits.Commands] or [Limits.CommandBytes];
 //   - [ErrOtherCluster], if key is [KeyClusterID] and val is not this node's cluster ID.
 //
-// After any other error, the write may still take effect. Such an error wraps [ErrTooFewPeers] if the node has too few
-// peers, context.Cause(ctx) if ctx is done, or [ErrStopped] if the node has left the cluster or stopped.
+// After any other error, the write may still take effect. Such an error wraps [ErrTooFewPeers] if too few nodes can
+// confirm the write, context.Cause(ctx) if ctx is done, or [ErrStopped] if the node has left the cluster or
+// stopped.
 func (g *Gossip) Put(ctx context.Context, key string, val []byte, opts *WriteOptions) error {
 	if opts == nil {
 		opts = new(WriteOptions)
@@ -144,17 +164,22 @@ func newPut(key string, val []byte, opts *WriteOptions) *command {
 	return c
 }
 
-// Delete deletes key on every node by writing a tombstone. An older write cannot bring the key back for as long as
-// nodes retain the tombstone (see [Timers] and [WriteOptions.Ephemeral]). Delete writes a tombstone even if the key does not exist locally, because
-// a write to it may still be in flight. It waits as [Gossip.Put] does, and returns the same errors.
+// Delete deletes key on every node by writing a tombstone. It waits as [Gossip.Put] does, and returns the same
+// errors. It writes the tombstone even if this node has no entry for the key, because a write of the key may still
+// be in flight.
 //
-// A deletion also undoes an earlier write that this node has not seen. If that must not happen, as in a block list, give each
-// addition its own key; see "Sets" in docs/guide/patterns.md.
+// For as long as nodes retain the tombstone (see [Timers.TombstoneTTL] and [WriteOptions.Ephemeral]), a node that
+// missed the deletion cannot bring back the value that it still holds. A new write with an older
+// [WriteOptions.Version] is blocked for a shorter time: once the deletion is older than TombstoneTTL, one day by
+// default, such a write restores the key.
 //
-// Deleting a reserved key on which the cluster depends succeeds, but logs a warning and leaves the entry in place. This
-// applies to the cluster ID, a sentinel with a TTL, the suspicion of a member, and the descriptors of this node and of
-// members that have not failed. If such a member has crashed, its descriptor is deleted once the failure is detected.
-// The method Forget of members.View removes a member without waiting.
+// A deletion also undoes an earlier write that this node has not seen. If that must not happen, as in a block list,
+// give each addition its own key; see "Sets" in docs/guide/patterns.md.
+//
+// Delete does not remove the reserved entries on which the cluster depends; it logs a warning and returns nil.
+// These entries are the cluster ID, a sentinel with a TTL, the suspicion of a member, and the descriptors of this
+// node and of members that have not failed. If such a member has in fact crashed, its descriptor is deleted once
+// the failure is detected. To remove a member without waiting, use the method Forget of members.View.
 func (g *Gossip) Delete(ctx context.Context, key string, opts *WriteOptions) error {
 	return g.delete(ctx, newDeletion(key), cmp.Or(opts, new(WriteOptions)))
 }

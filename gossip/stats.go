@@ -4,13 +4,15 @@ import (
 	"time"
 )
 
-// Stats holds counters of a node's activity since [New]. The counters never decrease.
+// Stats holds counters of a node's activity since [New], as returned by [Gossip.Stats]. The counters never
+// decrease. For the node's current state, see [Status].
 type Stats struct {
 	FramesSent, FramesReceived uint64 // frames on links and in calls to Gossip.Gossip
 	BytesSent, BytesReceived   uint64 // total size of those frames, excluding transport overhead
 
-	// These counters divide BytesSent by the zone of the receiver (see [Config.Zone]). The zone is unknown if either
-	// node has none, until the peer's descriptor has arrived, and for clients that poll.
+	// These counters break down BytesSent by the zone of the receiver (see [Config.Zone]). Bytes count toward
+	// BytesSentUnknownZone if either node has no zone, if the peer's descriptor has not arrived yet, or if the
+	// receiver is a polling client.
 	BytesSentSameZone, BytesSentOtherZone, BytesSentUnknownZone uint64
 
 	InfosSent     uint64 // entries sent to peers, counted once per peer
@@ -19,9 +21,10 @@ type Stats struct {
 	InfosRefused  uint64 // local or remote entries that this node rejected
 	InfosExpired  uint64 // entries that reached the end of their TTL on this node
 
-	// WritesLimited counts the local writes that failed because the node had reached one of its [Limits] on bytes, entries,
-	// rate or queued calls. That includes a write whose context expired while it waited for a limit, and each attempt to publish
-	// a counter or refresh an entry. It excludes invalid input, such as a value that exceeds Limits.Value or a key's MaxSize.
+	// WritesLimited counts the local writes that failed because the node had reached one of its [Limits] on bytes,
+	// entries, rate or queued calls. It includes writes whose context expired while they waited for a limit, and
+	// each refused attempt to publish a counter or refresh an entry. It does not include invalid input, such as a
+	// value that exceeds [Limits.Value] or [KeyOptions.MaxSize].
 	WritesLimited uint64
 
 	// InfosOutdated is always 0.
@@ -29,22 +32,26 @@ type Stats struct {
 	// Deprecated: Nodes no longer drop entries that their peers are missing.
 	InfosOutdated uint64
 
-	// TombstonesEvicted counts the tombstones that this node garbage-collected early because of [Limits.Tombstones],
-	// [Limits.Bytes] or [Limits.Origins]. A node that missed one of those deletions can bring the key back. The
-	// tombstones of ephemeral and announced entries do not count, because those entries expire anyway.
+	// TombstonesEvicted counts the tombstones that this node evicted before the end of their retention period,
+	// because of [Limits.Tombstones], [Limits.Bytes] or [Limits.Origins]. A node that missed one of those deletions
+	// can bring the key back. The tombstones of ephemeral and announced entries are not counted, because those
+	// entries expire anyway.
 	TombstonesEvicted uint64
 
-	// WithdrawalsEvicted counts the tombstones of announced entries that this node garbage-collected early, and the records
-	// that stand for them after a writer has restarted. That is routine if many users log out, and harmless unless a node is
-	// cut off for longer than [Status.WithdrawalRetention].
+	// WithdrawalsEvicted counts the withdrawals, or tombstones of announced entries, that this node evicted early.
+	// Such evictions are routine if many users log out, and are harmless unless a node is cut off for longer than
+	// [Status.WithdrawalRetention]. The count includes the records of announced entries that ended because their
+	// writer restarted.
 	WithdrawalsEvicted uint64
 
-	// RetentionExceeded counts signs that some node was offline for longer than tombstones are retained, in which
-	// case deleted keys may reappear. It is incremented when this node starts from a Store that was last written
-	// longer ago than the retention period, and when it receives an unknown entry that is older than a tombstone it
-	// has garbage-collected or evicted. The second case is counted at most 24 times per [Timers.TombstoneTTL].
-	// It is also incremented when this node finds that it has missed withdrawals that its peers have evicted, or
-	// that expired while its machine was suspended.
+	// RetentionExceeded counts signs that some node was out of contact for longer than tombstones are retained, in
+	// which case deleted keys may reappear. The node counts these signs:
+	//
+	//   - It starts from a Store that was last written longer ago than the retention period.
+	//   - It receives an unknown entry that is older than a tombstone that it has garbage-collected or evicted.
+	//     This sign is counted at most 24 times per [Timers.TombstoneTTL].
+	//   - It finds that it has missed withdrawals of announced entries, because its peers have evicted them or
+	//     because they expired while its machine was suspended.
 	RetentionExceeded uint64
 
 	// VersionsBlocked counts the local writes with a [WriteOptions.Version] that had no effect because the key has a

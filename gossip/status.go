@@ -11,32 +11,33 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 )
 
-// Status is a snapshot of a node's health and connectivity.
+// Status is a snapshot of a node's connectivity, health and use of its limits, as returned by [Gossip.Status].
 type Status struct {
-	// Ready reports whether the node is running, has recorded its incarnation in the Store, is not Partitioned, and
-	// has not left the cluster.
-	//
-	// Ready describes connectivity, and says nothing about the node's data. For a readiness probe, use
-	// [Gossip.CheckReady].
+	// Ready is not readiness to serve, for which you should use [Gossip.CheckReady]: it describes only
+	// connectivity, and can be true before the node has any of the cluster's data. Ready reports whether the node
+	// is running, has recorded its incarnation in the Store (if there is one), is not Partitioned, and has not left
+	// the cluster.
 	Ready bool
 
-	// Partitioned reports whether the node appears to be cut off from the cluster. It is true if the node has seen
-	// [KeySentinel] and the sentinel has since expired, or if the node has no links although its resolvers list
-	// other nodes or have not responded.
+	// Partitioned reports whether the node appears to be cut off from the cluster. It is true in two cases: the
+	// node has seen [KeySentinel], which has since expired; or the node has no links although it expects some. A
+	// node expects links if its resolvers list other nodes or have not responded, or if it sets [Config.DialOnly].
 	Partitioned bool
 
-	// CaughtUp reports whether the node has all the entries that the cluster had when the node joined (see
-	// [Gossip.WaitCaughtUp]). Once true, it stays true until the node stops. [Gossip.CheckReady] is stricter, and
-	// says what the node is waiting for.
+	// CaughtUp reports whether the node has received the entries that the cluster had when the node joined. It can
+	// also become true because no peer has responded; see [Gossip.WaitCaughtUp]. Once true, it stays true until the
+	// node stops. [Gossip.CheckReady] is stricter, and says what the node is waiting for.
 	CaughtUp bool
 
 	// Lag reports whether the node is behind its peers now, and by how much. It is zero unless the node is running.
 	Lag Lag
 
-	// Withheld is the number of entries that this node is missing because they exceed its size limits, or those of
-	// the peers through which they would arrive (see [Limits]). Readers see the previous value of such a key, if
-	// there is one. These entries do not count as Lag. An entry whose last copy is lost counts until its key is written
-	// or deleted. A node without an ID also counts the keys for which its Store has a newer version than its peers.
+	// Withheld is the number of entries that this node is missing because they exceed its size limits, or the
+	// limits of the peers through which they would arrive (see [Limits]). Readers see the previous value of such a
+	// key, if there is one. These entries do not count as Lag.
+	//
+	// If the last copy of such an entry is lost, the entry counts until its key is written or deleted. A node
+	// without an ID also counts the keys for which its Store has a newer version than its peers have.
 	Withheld int
 
 	// CallbacksPending is the number of changes that are queued for callbacks and watches, summed over all of them.
@@ -50,8 +51,9 @@ type Status struct {
 	// the zone in the descriptor fails [CheckName].
 	Zone string
 
-	// Incarnation identifies this run of the node, and is higher than the incarnation of any earlier run. It is 0
-	// until it has been recorded in the Store.
+	// Incarnation is the number that identifies this run of the node. It is 0 until the node has started and
+	// recorded the number in the Store, if there is one. Each run has a higher number than the earlier runs that
+	// the Store or the node's peers know of.
 	Incarnation uint64
 
 	// Started is when this incarnation started, on the node's clock. It is the zero time until the node has
@@ -66,23 +68,29 @@ type Status struct {
 	InfosLimit int // the configured Limits.Infos
 	Deletions  int // number of deleted and expired entries that have not been garbage-collected
 
-	Tombstones      int // number of deleted entries among Deletions; these count toward Limits.Tombstones
+	Tombstones      int // number of deleted entries among Deletions, which count toward Limits.Tombstones
 	TombstonesLimit int // number of tombstones that fit before any are evicted early; see Limits.Tombstones
 
-	// Retention is how far back this node remembers every deletion, and thus for how long another node may have been out of
-	// contact without bringing deleted keys back. It is 30 times [Timers.TombstoneTTL], or the age of the newest deletion
-	// that the node has evicted, if that is less. A node that has evicted nothing, but whose budget is nearly full, reports the
-	// age of its oldest tombstone under BusyPrefix, because its peers may have evicted the older ones.
+	// Retention is how long another node may have been out of contact without bringing deleted keys back, because
+	// this node remembers every deletion of that period. Normally it is the full retention period; see
+	// [Timers.TombstoneTTL].
+	//
+	// Once the node has evicted tombstones, Retention is at most the age of the newest one that it has evicted. If
+	// the node has evicted none but its budget is nearly full, Retention is the age of its oldest tombstone under
+	// BusyPrefix, because its peers may have evicted older ones.
 	Retention time.Duration
 
-	// WithdrawalRetention is like Retention for the withdrawals of announcements: a node that has been out of contact for
-	// longer may show announced entries that have ended. It is an hour, after which those entries have expired anyway, or
-	// the age of the newest withdrawal that this node has evicted, if that is less. See [Limits.Tombstones].
+	// WithdrawalRetention is how long another node may have been out of contact without missing the withdrawal of
+	// an announced entry. A node that misses a withdrawal shows the entry until it expires. Normally
+	// WithdrawalRetention is an hour, the lifetime of such an entry. Once this node has evicted withdrawals, it is
+	// at most the age of the newest one that was evicted; see [Limits.Tombstones].
 	WithdrawalRetention time.Duration
 
-	// BusyPrefix is the prefix of the keys whose tombstones the node evicts first. It is "" unless the tombstones have
-	// reached 80% of their budget. A "*" stands for any word, as in "user:*:job", and alone for keys that have no word in
-	// common. The prefix "node:" stands for the members that have left. See [Limits.Tombstones].
+	// BusyPrefix is the key prefix whose tombstones the node evicts first. It is "" until the tombstones reach 80%
+	// of their budget; see [Limits.Tombstones].
+	//
+	// A "*" in the prefix stands for any word, as in "user:*:job". The prefix "*" stands for keys that have no word
+	// in common, and the prefix "node:" for the members that have left.
 	BusyPrefix string
 
 	Origins      int // number of runs of nodes, past and present, that count toward Limits.Origins
@@ -91,11 +99,12 @@ type Status struct {
 	// Bytes is the size of the live entries, as counted for [Limits.Bytes]. [Gossip.Usage] breaks it down.
 	Bytes int64
 
-	// BytesLimit is the size at which this node refuses writes: the lowest Limits.Bytes of this node and the live
-	// members, except for those that the cluster has outgrown.
+	// BytesLimit is the value of Bytes at which this node refuses writes. It is the lowest [Limits.Bytes] of this
+	// node and the live members, not counting members that are too small for the entries that the cluster already
+	// holds.
 	BytesLimit     int64
 	BytesLimitNode NodeID // the node whose limit is BytesLimit
-	BytesWarning   int64  // the size from which this node warns
+	BytesWarning   int64  // the value of Bytes at which this node logs a warning
 
 	WriterBytes      int64 // the part of Bytes that was written under this node's ID
 	WriterBytesLimit int64 // the configured Limits.WriterBytes, or 0 if there is no quota
@@ -115,9 +124,9 @@ type Status struct {
 	// encryption is being turned on or off; see [transport.PlaintextAllower].
 	AllowPlaintext bool
 
-	// PlaintextLinks has the peer of each link, call connection and polling client that is not encrypted, sorted by ID.
-	// It is empty unless AllowPlaintext is true. Once all nodes have credentials and none lists a link here, it is
-	// safe to stop allowing plaintext.
+	// PlaintextLinks lists the peer of each link, call connection and polling client that is not encrypted, sorted
+	// by ID. It is empty unless AllowPlaintext is true. Once all nodes have credentials and PlaintextLinks is empty
+	// on all of them, it is safe to stop allowing plaintext.
 	PlaintextLinks []Peer
 
 	// Attempts explains why the node has no links although it expects to reach other nodes. The most informative
@@ -129,10 +138,11 @@ type Status struct {
 	// links that they open themselves.
 	Unreachable []Attempt
 
-	// AddressError is not nil while this node's peers cannot dial it at its advertised address. Its text says why, at
-	// which address they see the node, and what to change. The node asks its peers to dial it when its links change, and
-	// normally knows within 40 seconds. It does not ask peers that run an earlier release, and a node that sets
-	// [Config.DialOnly] does not ask at all. AddressError does not affect Ready.
+	// AddressError reports that this node's peers cannot dial it at its advertised address, and is nil otherwise.
+	// The error says why, at which address the peers see the node, and what to change. It does not affect Ready.
+	//
+	// The node asks its peers to dial it whenever its links change, and normally has the result within 40 seconds.
+	// A node that sets [Config.DialOnly] does not ask.
 	AddressError error
 }
 
@@ -277,15 +287,15 @@ func (g *Gossip) peer(k *core.LinkInfo) Peer {
 func (g *Gossip) Stats() Stats { return g.stats.load() }
 
 // Lag describes how far a node is behind the peers that it can reach. The zero value means that the node is keeping
-// up. A node updates its Lag once per second, or once per [Timers.Ping] if that is longer, and the durations below
-// grow in the same proportion.
+// up. A node updates its Lag once per second. If [Timers.Ping] is longer than a second, the node updates it once
+// per Ping, and the durations below grow in the same proportion.
 //
-// Lag does not affect [Status.Ready] or [Status.CaughtUp]. A burst of writes can put all nodes behind together, and
-// must not take them all out of a load balancer.
+// Lag does not affect [Gossip.CheckReady] once the node is ready, nor [Status.Ready] or [Status.CaughtUp]. A burst
+// of writes can put all nodes behind together, and must not take them all out of a load balancer.
 type Lag struct {
-	// Since is when the node fell behind, on the node's clock. It is the zero time unless writes that a peer has
-	// have been missing here for five to ten seconds. It is reset when writes arrive promptly again, or when no
-	// reachable peer has the missing ones any more.
+	// Since is when the node fell behind, on the node's clock, or the zero time if the node is not behind. A node
+	// counts as behind once it has been missing some of a peer's writes for five to ten seconds. Since is reset
+	// when writes arrive promptly again, or when no reachable peer has the missing writes any more.
 	Since time.Time
 
 	// Writes is the number of writes that peers are known to have and this node does not. It includes writes that
