@@ -1,4 +1,3 @@
-// Package networktest tests real nodes on slow, filtered and failing networks, in virtual time. It has only tests.
 package networktest
 
 import (

@@ -1,5 +1,3 @@
-// Package tlstest_test tests the TLS support of package transport with both transports. The tests are not in that
-// package because they import gRPC; package grpctest explains the problem.
 package tlstest_test
 
 import (

@@ -1,5 +1,3 @@
-// Package archtest_test checks the layering of the repository, the determinism of the protocol, and the versions in
-// go.mod.
 package archtest_test
 
 import (

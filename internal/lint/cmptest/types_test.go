@@ -1,4 +1,3 @@
-// Package cmptest_test checks that go-cmp can compare every value of the public API, and notices every difference.
 package cmptest_test
 
 import (

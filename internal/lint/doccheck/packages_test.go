@@ -2,6 +2,7 @@ package doccheck_test
 
 import (
 	"io/fs"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -128,5 +129,17 @@ func TestExampleFindings(t *testing.T) {
 		if errs := append(doccheck.Examples(fsys, dir), doccheck.Comments(fsys, dir)...); len(errs) != want {
 			t.Errorf("%s: got errors %v, want %d", dir, errs, want)
 		}
+	}
+}
+
+// TestInternalPackages checks that the command in internal/README.md prints the purpose of every package. The go
+// command ignores a package comment in a test file, so a package that has only tests needs a doc.go.
+func TestInternalPackages(t *testing.T) {
+	out, err := exec.Command("go", "list", "-find", "-f", "{{if not .Doc}}{{.ImportPath}}{{end}}", "../../...").Output()
+	if err != nil {
+		t.Fatalf("go list: %v", err)
+	}
+	for pkg := range strings.FieldsSeq(string(out)) {
+		t.Errorf("%s has no package comment outside its test files", pkg)
 	}
 }

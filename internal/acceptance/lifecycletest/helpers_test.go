@@ -1,5 +1,4 @@
-// Package logtest tests what a node tells its Logger and its Observer.
-package logtest
+package lifecycletest
 
 import "github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 
@@ -15,4 +14,5 @@ var (
 	skipIfShort = nodetest.SkipIfShort
 	start       = nodetest.Start
 	startStop   = nodetest.StartStop
+	wantInfo    = nodetest.WantInfo
 )

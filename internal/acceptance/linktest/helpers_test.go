@@ -1,5 +1,4 @@
-// Package lifecycletest tests how a node starts, joins, keeps its identity and its time, notices failed members, and stops.
-package lifecycletest
+package linktest
 
 import "github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 

@@ -1,5 +1,4 @@
-// Package linktest tests the links between nodes: dialing, handshakes, limits, zones and misbehaving peers.
-package linktest
+package logtest
 
 import "github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 
@@ -15,5 +14,4 @@ var (
 	skipIfShort = nodetest.SkipIfShort
 	start       = nodetest.Start
 	startStop   = nodetest.StartStop
-	wantInfo    = nodetest.WantInfo
 )

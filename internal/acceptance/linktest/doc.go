@@ -1,0 +1,2 @@
+// Package linktest tests the links between nodes: dialing, handshakes, limits, zones and misbehaving peers.
+package linktest

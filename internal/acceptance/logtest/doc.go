@@ -1,0 +1,2 @@
+// Package logtest tests what a node tells its Logger and its Observer.
+package logtest

@@ -1,0 +1,2 @@
+// Package networktest tests real nodes on slow, filtered and failing networks, in virtual time. It has only tests.
+package networktest
