@@ -14,6 +14,9 @@ import (
 )
 
 // Clock tells the time and schedules function calls. A Clock must be safe for concurrent use.
+//
+// A node calls its Clock and the Clock's timers directly from its event loop. A slow method therefore delays the whole
+// node, including its heartbeats, and the node does not recover from a panic in a method.
 type Clock interface {
 	// Now returns the current time. It must not block. Time must never go backward from one call to the next, as
 	// measured by [time.Time.Before] and [time.Time.Sub]. Those methods use the monotonic reading if there is one,
@@ -87,16 +90,12 @@ func (c from[T]) AfterFunc(d time.Duration, f func()) Timer { return c.afterFunc
 // function returns, satisfies the whole contract.
 //
 // For the package's Mock, the result implements [Manual]. Move a Mock with gossiptest.Advance, which waits for the
-// nodes to react. On its own, a Mock has limitations that the manual clock in gossiptest does not have. These were
-// measured with version 1.3.5 on two cores:
-//   - Each timer that fires costs 1 ms of real time, because Mock sleeps to let other goroutines run, so 1,000
-//     timers take 1.1 s. In a testing/synctest bubble they take 20 ms, but the bubble's time advances by 1 ms per
-//     timer.
-//   - Timer functions run on their own goroutines, and Add and Set may return before the functions finish. With a
-//     function that takes 5 ms, Add returned early in 46 of 100 runs, in every run under the race detector, and
-//     never in a bubble.
-//   - A function that resets its own timer may do so too late for the Add that triggered it. With 20 periods in one
-//     Add, the number of calls was wrong in 4 of 200 runs, in 37 under the race detector, and never in a bubble.
+// nodes to react. A test that calls the Mock's Add or Set itself meets limitations that the manual clock in gossiptest
+// does not have:
+//   - Each timer that fires costs 1 ms, because Mock sleeps to let other goroutines run. In a testing/synctest bubble,
+//     the sleep advances the bubble's time instead of taking real time.
+//   - Timer functions run on their own goroutines. Outside a bubble, Add and Set may return before the functions
+//     finish, and a function that resets its own timer may do so too late for the Add that triggered it.
 //   - A timer with a zero or negative duration does not fire until the next Add or Set; Add(0) is enough. A
 //     negative duration briefly moves the clock backward.
 //   - A Stop or Reset that races with Add or Set may return true even though the function is called.

@@ -10,8 +10,8 @@ import (
 // Manual is an optional interface of a [Clock] whose time stands still until a test advances it. The clock of
 // package gossiptest implements it, and so does the result of [Wrap] for a Mock.
 //
-// By default, a node with a Manual clock does not delay frames in order to batch them, because the delay would not
-// end by itself. Writes therefore reach the node's peers while the clock stands still.
+// By default, a node with a Manual clock does not delay frames in order to batch them, because the delay would last
+// until the test advances the clock. Writes therefore reach the node's peers while the clock stands still.
 //
 // The node also finds a Manual clock behind a wrapper that has a method "Unwrap() Clock", which returns what it wraps.
 type Manual interface {

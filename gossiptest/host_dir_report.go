@@ -24,7 +24,7 @@ type lossLog struct {
 	msync  atomic.Bool // msync was called, and had no effect because the test did not call Sim.Machines
 }
 
-// An outage is a power loss that lost something.
+// An outage records a power loss in which a host lost unsynced changes to its files.
 type outage struct {
 	host     int
 	at       time.Duration

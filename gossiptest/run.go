@@ -380,7 +380,7 @@ func (s *Sim) runCleanups() {
 }
 
 // stopAll forcibly ends the simulation. It records a failure for each host whose application does not return within
-// hostStopTimeout, and likewise for the test function.
+// hostStopTimeout, and another if the test function does not return.
 func (r *runner) stopAll(s *Sim) {
 	hung, body := s.world.Abandon(hostStopTimeout)
 	for _, host := range hung {

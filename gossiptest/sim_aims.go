@@ -9,16 +9,17 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 )
 
-// An aimer holds the faults that wait for an operation; see fault.Aim. It stays empty in a replay, whose schedule
-// already contains the faults that struck in the original run. Sim.mu guards it.
+// An aimer holds the faults that begin during an operation of the test instead of at a fixed time; see fault.Aim. It
+// stays empty in a replay, whose schedule already contains those faults with their times. Sim.mu guards it.
 type aimer struct {
 	waiting []fault.Aim   // ordered by From
 	current *shot         // the shot whose operation has just begun and has not blocked yet, or nil
 	quiets  int           // number of times that Quiet has discarded the aims
-	end     time.Duration // when the last fault that has struck ends
+	end     time.Duration // when the last fault that strike has scheduled ends
 }
 
-// A shot is an aim that has chosen its operation.
+// A shot is a waiting fault (a fault.Aim) that has been assigned to one operation of the test. It records which host
+// serves the operation, so that the fault can be scheduled on that host when the operation begins or succeeds.
 type shot struct {
 	aim    fault.Aim
 	host   int // the first host whose application the operation used, or -1
@@ -37,7 +38,8 @@ func (a *aimer) touch(host int) {
 	}
 }
 
-// expose calls operation, which reports whether it succeeded, and lets a waiting aim strike it.
+// expose calls operation, which reports whether it succeeded, and schedules a waiting fault for it if one is due.
+// The fault is timed from the start of the operation, or from its successful return if Aim.OnReturn is set.
 func (s *Sim) expose(operation func() (ok bool)) {
 	t := s.takeAim()
 	if t == nil {
@@ -66,8 +68,8 @@ func (s *Sim) expose(operation func() (ok bool)) {
 	}
 }
 
-// takeAim assigns the first aim that is due to the operation that is beginning. It returns nil if no aim is due, or
-// if an enclosing operation, such as History.Do around Cluster.Ask, has just taken one.
+// takeAim assigns the earliest waiting fault to the operation that is beginning. It returns nil if no fault is due, or
+// if an enclosing operation, such as History.Do around Cluster.Ask, has just been assigned one.
 func (s *Sim) takeAim() *shot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,7 +81,9 @@ func (s *Sim) takeAim() *shot {
 	return a.current
 }
 
-// strike schedules the fault of t. If the operation used no application, the seed chooses the host.
+// strike schedules the fault of t on the host that served the operation. If the operation used no application, the
+// run's random seed chooses the host. The fault is discarded if it would end too late, or if Quiet has returned since
+// the operation began.
 func (s *Sim) strike(t *shot) {
 	now, hosts := s.Now(), s.world.Len()
 	s.mu.Lock()
@@ -97,7 +101,8 @@ func (s *Sim) strike(t *shot) {
 	}
 }
 
-// endAims waits for the aimed faults to end, including those that strike meanwhile, and discards the remaining aims.
+// endAims advances virtual time until all faults that strike has scheduled have ended, including those that it
+// schedules meanwhile. It then discards the faults that are still waiting for an operation.
 func (s *Sim) endAims() {
 	for {
 		s.mu.Lock()

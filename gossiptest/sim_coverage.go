@@ -64,7 +64,7 @@ type coverage struct {
 	chosen       fault.Schedule  // the faults that the test passed to Faults, without those of Chaos
 }
 
-// A goal is the state that the calls to Sometimes with one description assert.
+// A goal records whether any call to Sometimes with a given description has found its condition true.
 type goal struct {
 	place   string // file and line of the first call
 	reached bool

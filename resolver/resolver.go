@@ -3,7 +3,7 @@
 // [Parse] builds a resolver from a string that an operator provides, such as an address, a DNS name, a file or a
 // URL. [DNS], [SRV], [File] and [HTTP] build the same resolvers directly, and [Options] selects a custom DNS
 // resolver or HTTP client. [Static] returns fixed addresses, and [Func] adapts a function. [Handler] serves
-// addresses to other nodes over HTTP. The package uses only the standard library.
+// addresses to other nodes over HTTP.
 //
 // You can also implement [Resolver] yourself. Its doc comment is the complete contract, and TestResolver in package
 // gossiptest/conformance checks an implementation against it.

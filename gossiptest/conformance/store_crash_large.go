@@ -28,12 +28,12 @@ func largeValue(n int) []byte {
 	return value
 }
 
-// A footprint is what a Put has done to the files of a store.
+// A footprint records how one Put has changed the files of a store.
 type footprint struct {
 	isKnown       bool              // false if the files are too large or cannot be read
 	before, after map[string][]byte // the contents of the files, by path
 	touched       []string          // the files that were written, created or removed, except temporary ones
-	isReplaced    bool              // another file has taken the name of one of those
+	isReplaced    bool              // another file has taken the name of a file in touched
 	hasNewNames   bool              // a file was created, renamed or removed, even if only a temporary one
 }
 

@@ -159,7 +159,7 @@ type outage struct {
 	writers int // how many other keys to write concurrently, which a store may commit together
 }
 
-// A preparation is what happens to a store before an outage.
+// A preparation says how the test uses a store before it makes the store's backend fail.
 type preparation int
 
 const (
@@ -168,13 +168,13 @@ const (
 	reopened             // filled and reopened, so nothing is cached, as when a node starts
 )
 
-// A sequel is what follows a write that has failed.
+// A sequel says what the test does after a write has failed. Each choice exposes a different bug in a store.
 type sequel int
 
 const (
-	repeated   sequel = iota // finds a store that takes the write for done
-	abandoned                // finds one that has lost the old value
-	superseded               // by another value; finds one that makes the failed write later
+	repeated   sequel = iota // repeat the write; exposes a store that treats the failed write as done
+	abandoned                // do not write again; exposes a store that has lost the old value
+	superseded               // write another value; exposes a store that performs the failed write later
 )
 
 // tryOutage takes a new store from the harness's Flaky through each outage, in each mode of failure.

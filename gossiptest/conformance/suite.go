@@ -158,11 +158,11 @@ type trial struct {
 	members *goroutineSet // selects the trial's goroutines from a stack dump
 	calls   chan func()   // functions for the test's goroutine to run; see onTest
 	failed  error         // why the case failed; accessed only by the case's goroutine
-	skipped string        // see outcome; likewise
-	summary string        // see outcome; likewise
+	skipped string        // becomes outcome.skipped; accessed only by the case's goroutine
+	summary string        // becomes outcome.summary; accessed only by the case's goroutine
 
-	unchecked []string // see outcome; likewise
-	unsure    []string // see outcome; likewise
+	unchecked []string // becomes outcome.unchecked; accessed only by the case's goroutine
+	unsure    []string // becomes outcome.unsure; accessed only by the case's goroutine
 	rule      string   // the rule that a failure quotes; set by try, and changed by a case that checks several rules
 
 	timeout  time.Duration // time limit of the case; set by try

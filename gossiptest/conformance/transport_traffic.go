@@ -12,7 +12,8 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// A noise is incompressible data, from which cases cut frames and values without the cost of generating each.
+// noise is a buffer of incompressible data. Test cases use slices of it as frames and values, which is cheaper than
+// generating each of them.
 type noise []byte
 
 const noiseOffsets = 65521 // a prime, so that all offsets occur

@@ -14,7 +14,7 @@ type Chaos struct {
 	Count  int           // number of faults, or of incidents in the Realistic profile; zero means 8
 	From   time.Duration // earliest time at which a fault may start
 	Within time.Duration // all faults end within this time after From; zero means 20s
-	Min    time.Duration // minimum duration of a fault; zero means 500ms
+	Min    time.Duration // minimum duration of a fault; zero means 500ms, or Within if that is less
 	Max    time.Duration // maximum duration of a fault; zero means 6s, or Within if that is less
 
 	// Kinds lists the kinds of fault to choose from. If it is nil, [DefaultKinds] is used.

@@ -33,9 +33,9 @@ import (
 
 // Options configures [Checker]. The zero value and a nil *Options are valid.
 type Options struct {
-	// ReadOnly reports whether the operation with the given input never changes the state. The checker then ignores
-	// such operations if their outcome is unknown. Set ReadOnly if many reads fail, because each operation with an
-	// unknown outcome can double the time that a check takes. Nil means that any operation may change the state.
+	// ReadOnly reports whether the operation with the given input never changes the state. Nil means that any operation
+	// may change the state. The checker ignores a read-only operation whose outcome is unknown. Set ReadOnly if many
+	// reads fail, because each operation with an unknown outcome can double the time that a check takes.
 	ReadOnly func(input any) bool
 }
 

@@ -17,7 +17,7 @@ type Options struct {
 	Seed  uint64 // seed for all random choices
 
 	Latency     time.Duration // mean one-way latency of a frame; zero means 10ms
-	Spread      Spread        // distribution of latencies around the mean
+	Spread      Spread        // distribution of latencies around the mean; zero means Uniform
 	Jitter      float64       // width of the distribution relative to the mean; zero means 0.1, negative means none
 	DialLatency time.Duration // extra time that it takes to open a link
 	DialTimeout time.Duration // time after which an unanswered dial fails; zero means 1s
@@ -34,22 +34,22 @@ type Options struct {
 	Loss         float64 // fraction of frames that are lost and retransmitted; see [Swarm.SetLoss]
 	DatagramLoss float64 // fraction of frames that are lost permanently
 
-	// Processors is the number of processors that the nodes share. Node i runs on processor i % Processors. Zero
-	// gives each node its own processor. The setting matters only with [Swarm.Busy].
+	// Processors is the number of processors that the nodes share. Zero gives each node its own processor. Otherwise,
+	// node i runs on processor i % Processors. The setting matters only with [Swarm.Busy].
 	Processors int
 
-	// Batch makes nodes handle their inputs in random batches, as a busy real node does: a node sends no frames
-	// until the last input of a batch. The value is the maximum duration of a batch, which adds to the latency of
-	// the frames that are held back. Zero means that nodes do not batch.
+	// Batch is the maximum duration of the random batches in which nodes handle their inputs. Zero means that nodes do
+	// not batch. Like a busy real node, a simulated node sends no frames until the last input of a batch, so batching
+	// adds to the latency of those frames.
 	Batch time.Duration
 
-	// Seeds is the number of seed nodes. Every resolver returns nodes 0 to Seeds-1 unless [Swarm.SetSeeds]
-	// overrides it. Zero means 3.
+	// Seeds is the number of seed nodes. Zero means 3. Every resolver returns nodes 0 to Seeds-1 unless
+	// [Swarm.SetSeeds] overrides it.
 	Seeds         int
 	MaxPeers      int           // limit on outbound links, and separately on inbound links; zero means 10
 	DescriptorTTL time.Duration // TTL of node descriptors; zero means 2h
-	// Sentinel is the TTL of the sentinel, the entry whose expiry tells a node that it is partitioned. The cluster
-	// ID entry has twelve times this TTL. If Sentinel is zero, neither entry is written.
+	// Sentinel is the TTL of the sentinel, the entry whose expiry tells a node that it is partitioned. Zero means that
+	// neither the sentinel nor the cluster ID entry is written. The cluster ID entry has twelve times this TTL.
 	Sentinel time.Duration
 	Timers   Timers // protocol timers
 
@@ -58,13 +58,13 @@ type Options struct {
 	KeepInfos bool
 
 	// Parents returns the number of parents (1 or 2) that a node has in each broadcast tree, like
-	// gossip.Config.Parents. A parent is a peer that forwards a writer's updates to the node. If Parents is nil,
-	// every node has one parent. Parents is called whenever a node starts and must always return the same value for
+	// gossip.Config.Parents. If Parents is nil, every node has one parent. A parent is a peer that forwards a writer's
+	// updates to the node. Parents is called whenever a node starts and must always return the same value for
 	// the same node.
 	Parents func(node int) int
 
-	// DialOnly reports whether a node only dials out, like gossip.Config.DialOnly. Dials to such a node time out.
-	// DialOnly must always return the same value for the same node. If it is nil, every node can be dialed.
+	// DialOnly reports whether a node only dials out, like gossip.Config.DialOnly. If it is nil, every node can be
+	// dialed. Dials to a dial-only node time out. DialOnly must always return the same value for the same node.
 	DialOnly func(node int) bool
 	// MaxDialOnlyPeers is a node's limit on links from dial-only nodes. Zero means 256.
 	MaxDialOnlyPeers int
@@ -95,12 +95,12 @@ type Timers struct {
 	Ping   time.Duration // ping interval on an idle link, which closes after three missed pings; zero means 1s
 	Advert time.Duration // how long an advert waits to be piggybacked on a payload; zero means 20ms
 	Graft  time.Duration // how long a node waits before requesting an advertised entry; zero means 10ms
-	// Pace is the send rate limit of a link, as the interval between frames. Bursts of two frames are allowed, or
-	// five once the cluster is stable. Zero means 10ms.
+	// Pace is the send rate limit of a link, as the interval between frames. Zero means 10ms. Bursts of two frames
+	// are allowed, or five once the cluster is stable.
 	Pace    time.Duration
 	Resolve time.Duration // minimum interval between resolver queries of an isolated node; zero means 1s
-	// TombstoneTTL is how long the tombstone of an expired entry is retained. The tombstone of a deletion is
-	// retained for 1/30 of this time. Zero means 24h.
+	// TombstoneTTL is how long the tombstone of an expired entry is retained. Zero means 24h. Most tombstones
+	// of deletions are retained for longer, as with gossip.Timers.TombstoneTTL.
 	TombstoneTTL time.Duration
 	// MaxSkew is how far in the future a received timestamp may be and still advance the node's hybrid logical
 	// clock. Zero means 500ms.

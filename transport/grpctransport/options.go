@@ -25,8 +25,8 @@ const DefaultMaxFrame = 4<<20 - 4<<10
 // Options configures a [Transport]. The zero value and a nil *Options are valid, and give plaintext links without
 // authentication. [Listen] and [Register] do not retain or modify the Options.
 type Options struct {
-	// MaxFrame is the maximum size in bytes of a frame that is sent or received. It must be at least 65,536. Zero
-	// means DefaultMaxFrame.
+	// MaxFrame is the maximum size in bytes of a frame that is sent or received. Zero means [DefaultMaxFrame],
+	// which is 4 KiB less than 4 MiB. Any other value must be at least 65,536.
 	//
 	// A node rejects writes whose entry would not fit in a frame. Sending a larger frame returns
 	// transport.ErrFrameTooLarge and leaves the link open. Receiving a larger frame closes the link, so use the
@@ -38,11 +38,11 @@ type Options struct {
 	// the smaller of the two.
 	MaxFrame int
 
-	// TLS secures both dialed and accepted links, and must have a certificate. Create it from PEM files with
-	// transport.LoadTLS, or from shared keys with transport.Keyring. The peer's name is verified as described for
-	// DialCredentials.
+	// TLS secures both dialed and accepted links. Nil means that DialCredentials and ServerCredentials apply, which
+	// default to plaintext. If TLS is set, those two fields must be nil.
 	//
-	// If TLS is nil, DialCredentials and ServerCredentials apply; otherwise they must be nil. With Register, TLS
+	// The configuration must have a certificate. Create it from PEM files with transport.LoadTLS, or from shared keys
+	// with transport.Keyring. The peer's name is verified as described for DialCredentials. With Register, TLS
 	// applies only to dialed links, because the shared server has its own credentials.
 	TLS *tls.Config
 
@@ -62,11 +62,11 @@ type Options struct {
 	// them for keepalive settings, or for interceptors and per-RPC credentials that add headers.
 	DialOptions []grpc.DialOption
 
-	// Dialer opens the connection for a dialed link. Its ctx is canceled when the dial attempt is over.
+	// Dialer opens the connection for a dialed link. Nil means a dialer that supports the networks "tcp" and "unix" and
+	// tries all addresses of a host name. Unlike gRPC's default dialer, it does not use an HTTP proxy.
 	//
-	// If Dialer is nil, the default supports the networks "tcp" and "unix" and tries all addresses of a host name.
-	// Unlike gRPC's default dialer, it does not use an HTTP proxy. A net.Dialer reliably tries all addresses only
-	// if its Timeout is set, for example to 4 seconds.
+	// The context is canceled when the dial attempt is over. A net.Dialer reliably tries all addresses only if its
+	// Timeout is set, for example to 4 seconds.
 	Dialer func(ctx context.Context, to transport.Addr) (net.Conn, error)
 
 	// The remaining fields configure the server that Listen starts. Register returns an error if any of them is

@@ -19,16 +19,16 @@ const minMaxFrame = 64 << 10
 // Options configures a [Transport]. The zero value and a nil *Options are valid, and give plaintext links without
 // authentication. [Listen] does not retain or modify the Options.
 type Options struct {
-	// MaxFrame is the maximum size in bytes of a frame that is sent or received. It must be at least 65,536. Zero
-	// means DefaultMaxFrame.
+	// MaxFrame is the maximum size in bytes of a frame that is sent or received. Zero means [DefaultMaxFrame],
+	// which is 4 MiB. Any other value must be at least 65,536.
 	//
 	// A node rejects writes whose entry would not fit in a frame. Sending a larger frame returns
 	// transport.ErrFrameTooLarge and leaves the link open. Receiving a larger frame closes the link, so use the
 	// same value on all nodes of a cluster.
 	MaxFrame int
 
-	// TLS secures both dialed and accepted links, and must have a certificate. Create it from PEM files with
-	// transport.LoadTLS, or from shared keys with transport.Keyring. Nil means plaintext.
+	// TLS secures both dialed and accepted links. Nil means plaintext. The configuration must have a certificate.
+	// Create it from PEM files with transport.LoadTLS, or from shared keys with transport.Keyring.
 	//
 	// If TLS.ServerName is empty, the peer's certificate is verified against the ServerName of the dialed address,
 	// which resolvers set. If that is empty too, it is verified against the address's host, or "localhost" for a
@@ -62,12 +62,12 @@ type Options struct {
 	// the listener's connections. Connections that are already secure can implement [Authenticated] instead.
 	Listener net.Listener
 
-	// Dialer opens the connection for a dialed link. Its ctx is canceled when the dial attempt is over. If TLS is
-	// set, the Transport adds it to the connection. One that is already secure can implement [Authenticated] instead.
+	// Dialer opens the connection for a dialed link. Nil means a dialer that supports the networks "tcp" and "unix" and
+	// tries all addresses of a host name.
 	//
-	// If Dialer is nil, the default supports the networks "tcp" and "unix" and tries all addresses of a host name.
-	// Because ctx has no deadline, a net.Dialer moves on from an unresponsive address only if its Timeout is set,
-	// for example to 4 seconds.
+	// The context is canceled when the dial attempt is over. It has no deadline, so a net.Dialer moves on from an
+	// unresponsive address only if its Timeout is set, for example to 4 seconds. If TLS is set, the Transport adds it
+	// to the connection. A connection that is already secure can implement [Authenticated] instead.
 	Dialer func(ctx context.Context, to transport.Addr) (net.Conn, error)
 }
 

@@ -22,7 +22,7 @@
 //  3. A partition cuts node 2 off. When node 2 counts as failed, the Hiders of nodes 1 and 3 hide its entry. The Publisher of
 //     node 1 sees the entry expire, and restores its own announcement, with a timestamp one nanosecond after that of the
 //     hidden entry. The step is so small because the write must lose against any new announcement that is still in flight.
-//  4. The partition heals, and node 1's entry replaces node 2's. It stands for an earlier announcement, so node 2 restores
+//  4. The partition heals, and node 1's entry replaces node 2's. That entry stands for an earlier announcement, so node 2 restores
 //     its own, and all nodes see node 2's value again.
 //  5. She disconnects from node 2. A deletion would make her absent until node 1 had restored the key, so node 2 hands the
 //     key over: it backdates its announcement to 1970. Node 1 replaces that entry, and node 3 sees no gap.

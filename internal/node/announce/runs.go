@@ -38,7 +38,7 @@ const (
 	runOver                      // the run has left or has a successor, so every node expires its own copies
 )
 
-// An announcer is a run that has written announced entries.
+// An announcer is what the Hider knows about one run of a node (one incarnation) that has written announced entries.
 type announcer struct {
 	runID
 	state     runState

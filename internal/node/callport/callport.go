@@ -115,7 +115,8 @@ type GossipLink struct {
 	Caps   wire.Caps
 }
 
-// A Router is the part of a gossip link that changes. Only the event loop may use it.
+// A Router sends routing messages over a gossip link, and tells when the link has closed. Only the event loop may use
+// it, because the state of the link changes there.
 type Router interface {
 	// SendRoute queues a route for the peer, or returns ErrLinkClosed or ErrCongested.
 	SendRoute(wire.Route) error

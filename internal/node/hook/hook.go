@@ -178,7 +178,8 @@ type Callbacks struct {
 	Stop func()
 }
 
-// A Turn is valid during one call to Callbacks.Maintain.
+// A Turn lets an extension write entries from the event loop. It is valid only during the call to Callbacks.Maintain
+// that receives it.
 type Turn struct {
 	Incarnation uint64
 	Last        bool // the node accepts no further writes

@@ -94,7 +94,7 @@ type Announcement struct {
 	At time.Duration
 }
 
-// An Entry is an event or a head that is to be written.
+// An Entry is a write that package events asks the node to make: an event, or the head of a sender's stream of events.
 type Entry struct {
 	Key     string
 	Value   []byte

@@ -15,7 +15,7 @@ import (
 // A report shows at most maxEpisodes episodes. If none seems to belong to the failure, it shows the last few.
 const maxEpisodes, fewEpisodes = 6, 2
 
-// An episode is a call, an event or a gap, together with what became of it.
+// An episode is one item of a failure report: a call, an event or a gap in a subscription, together with its outcome.
 type episode struct {
 	subject
 	start    *simhost.Record
@@ -31,7 +31,7 @@ type episode struct {
 	repeats   *episode // the earlier episode with the same subject that had failed, or nil
 }
 
-// A subject is what an episode has in common with its repetitions.
+// A subject identifies a call or an event by its contents, so that a report can recognize a retry of it.
 type subject struct {
 	kind    simhook.RecordKind
 	name    string

@@ -17,7 +17,7 @@ const ticketMark = "\x00ticket "
 type callers [32]uintptr
 
 // A moment is a step of the simulation and a virtual time. Goroutines that run at the same moment have raced. The step alone does
-// not tell, because a timer of package time wakes a goroutine without a step.
+// not identify a moment, because a timer of package time wakes a goroutine without a step.
 type moment struct {
 	step int // the length of the log
 	at   time.Duration
