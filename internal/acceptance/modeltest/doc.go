@@ -1,6 +1,7 @@
 // Package modeltest contains two model-based, black-box tests. Each generates a plan from a seed, runs it in virtual
 // time, and compares what the nodes report with an oracle. The oracles must stay independent of the implementation.
-// They use only the public API, and know nothing about digests, origins, handovers or the disk format.
+// They use the public API, and know nothing about digests, origins, handovers or the disk format. The one use of an
+// internal package is to ask a node for the key of its share of a counter.
 //
 // # Durability
 //
