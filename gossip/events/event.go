@@ -14,9 +14,9 @@ type Event[T any] struct {
 	// Sender is the node that published the event. It is 0 for a gap that concerns all senders.
 	Sender gossip.NodeID
 
-	// Run identifies the sequence to which the event belongs. It changes when the sender restarts, and may change when
-	// the sender has published nothing on the topic for 45 minutes or more. Its values have no order, and may differ
-	// between topics.
+	// Run identifies the sequence of events to which Seq refers, which can be shorter than a run of the sender's
+	// process. It changes when the sender restarts, and may change when the sender has published nothing on the topic
+	// for 45 minutes or more. Its values have no order, and may differ between topics.
 	Run uint64
 
 	// Seq is the event's sequence number, which counts from 1 for each run and topic. For a gap, it is the first

@@ -16,8 +16,9 @@ const (
 	MaxCapacity  = 1 << 16          // largest Options.Capacity
 	MaxRetention = 30 * time.Minute // longest Options.Retention
 
-	// MaxTopics is the number of topics on which a node can publish within one second. It is also the number of
-	// streams that a node keeps open: publishing on another topic ends the least recently used stream.
+	// MaxTopics is the number of different topics on which a node can publish within one second. It does not limit the
+	// number of topics over a longer time. A node keeps this many streams open, where a stream is the sequence of its
+	// events on one topic. Publishing on a further topic ends the least recently used stream, which causes no gap.
 	MaxTopics = 8192
 
 	// MaxSenders is the number of senders that a subscription follows. Each [Event.Run] of a node counts as a sender,
@@ -43,23 +44,25 @@ var (
 	ErrBadPosition = errors.New("events: bad position")
 )
 
-// Options configures how events are published. A nil *Options is equivalent to the zero value. Subscribers learn
-// the options from each sender, so nodes need not agree on them.
+// Options configures how a node publishes the events of a topic. A nil *Options is equivalent to the zero value.
+// Subscribers learn the options from each sender, so nodes need not agree on them.
 //
-// A node's first event on a topic fixes Capacity and Retention for as long as its [Event.Run] lasts. For later events,
-// they must be zero or the same.
+// Pass the same options for every event on a topic. A node's first event fixes Capacity and Retention for as long as
+// its [Event.Run] lasts. If a later event has a different value other than zero, Publish fails with [gossip.ErrConfig].
 type Options struct {
-	// Capacity is the number of this node's latest events that the cluster retains. It is also the number of events
-	// that the node can publish per second, because an event is not overwritten within a second. The default is
-	// 1,024.
+	// Capacity is the number of this node's latest events on the topic that the cluster retains. The default is 1,024,
+	// and the maximum is [MaxCapacity].
+	//
+	// Capacity is also the number of events that the node can publish on the topic per second, because Publish waits
+	// rather than overwrite an event that is less than a second old.
 	Capacity int
 
-	// Retention is how long an event is retained if it is not overwritten. It must be at least a second. The default
-	// is 5 minutes.
+	// Retention is how long the cluster retains an event, unless later events overwrite it first. The default is
+	// 5 minutes. Other values must be between one second and [MaxRetention].
 	Retention time.Duration
 
-	// Replicas makes Publish wait until this many peers have the event, so that it survives a crash of the sender.
-	// See [gossip.WriteOptions.Replicas].
+	// Replicas is the number of peers that must have the event before Publish returns, so that the event survives a
+	// crash of the sender. By default, Publish waits for no peer. See [gossip.WriteOptions.Replicas].
 	Replicas int
 }
 
@@ -86,16 +89,19 @@ func (o *Options) check() (Options, error) {
 // SubscribeOptions says where a subscription starts. With nil or zero options, it starts with the events that are
 // published after the call.
 type SubscribeOptions struct {
-	// From, if not zero, is the [Event.Position] or [Bus.Position] from which to resume.
+	// From is the position from which to resume, taken from [Event.Position], [Bus.Position] or Progress. The zero
+	// Position, which is the default, means that the subscription does not resume.
 	From Position
 
-	// Replay makes a subscription without a position start with the first event of each sender. Events that are no
-	// longer retained are reported as gaps, and so are senders that have crashed.
+	// Replay makes the subscription start with the first event of each sender. By default, earlier events are omitted.
+	// A replay reports gaps for the events that are no longer retained, and for senders that have crashed. Replay has
+	// no effect if From is set.
 	Replay bool
 
 	// Progress, if not nil, is called with the subscription's position while there is nothing to deliver: when the
-	// subscription has started, and then after each minute without an event. Save it like an [Event.Position]. Otherwise,
-	// the saved position of a quiet topic grows older than [MaxRetention], and resuming from it yields an [Untracked] gap.
+	// subscription has started, and then after each minute without an event. Save the position as you save an
+	// [Event.Position]. Otherwise, the saved position of a quiet topic grows older than [MaxRetention], and resuming
+	// from it yields an [Untracked] gap.
 	//
 	// The iterator calls Progress on the goroutine that ranges over it, between two iterations. The position therefore
 	// covers exactly the events that the loop has received.

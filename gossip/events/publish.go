@@ -37,7 +37,8 @@ const (
 //   - [ErrBadTopic] or [ErrTooManyTopics]
 //   - [gossip.ErrTooLarge], if the payload exceeds [MaxPayload] or the node's limit on values
 //   - [gossip.ErrConfig], if opts is invalid or contradicts the node's first event on the topic
-//   - [gossip.ErrLimit], if there is no capacity for the event, or for the entry that points subscribers to it
+//   - [gossip.ErrLimit], if there is no capacity for the event, or for the entry that describes this node's events
+//     on the topic to subscribers
 //   - [gossip.ErrNoNodeID]
 //
 // After any other error, subscribers may receive the event, a gap in its place, or nothing, so publishing it again

@@ -36,7 +36,8 @@ const (
 )
 
 // Subscribe returns an iterator over the events that any node, including this one, publishes on the topic. Each
-// event is delivered at most once and in its sender's order, and a [Gap] is delivered in place of those that are not.
+// event is delivered at most once and in its sender's order, and a [Gap] is delivered in place of missed events.
+// The package comment lists the losses that cause no gap.
 //
 // The subscription starts when Subscribe is called, not when iteration begins. Unless opts says otherwise, it omits
 // earlier events, even those that arrive later because the node is still joining. An event that is in transit during
@@ -46,8 +47,9 @@ const (
 // The iterator can be used only once. It reads the node's replica on the caller's goroutine, so a slow caller uses no
 // additional memory and delays no sender or other subscriber.
 //
-// Subscribe itself never blocks, and takes time in proportion to the topic's retained events. Only the first call for a
-// topic in ten minutes, a replay and a resumption also read one entry for each run of a sender in the last hour.
+// Subscribe itself never blocks, and takes time in proportion to the topic's retained events. A replay, a
+// resumption, or the first call for a topic in ten minutes also takes time in proportion to the number of runs that
+// have published on the topic in the last hour; see [Event.Run].
 //
 // The error wraps [ErrBadTopic], [ErrBadPosition] if the position is from another topic, or [gossip.ErrStopped] if the
 // node has stopped.
