@@ -87,8 +87,9 @@ func (k *call) receive(kind wire.CallKind, payload []byte) {
 // not retain request, and the caller owns the response. A call to the node's own ID runs the handler in the same way,
 // without the network.
 //
-// The size limit is the [Options.MaxSize] of the [Method] that makes the call. In a direct call, it is that of the
-// local node's handler for the method, if there is one. The limit of the member's handler applies in any case.
+// The size limit is the [Options.MaxSize] of the [Method] that makes the call. If the program calls Endpoint.Call
+// without a Method, the limit is the MaxSize of the local node's handler for the method, if there is one. The limit
+// of the member's handler applies in any case.
 //
 // Call returns when ctx is done, and the handler's context is then canceled. Every error is an [*Error].
 func (e *Endpoint) Call(ctx context.Context, to gossip.NodeID, method string, request []byte) ([]byte, error) {

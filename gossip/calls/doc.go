@@ -13,14 +13,15 @@
 //
 // # Delivery
 //
-// A request is handled at most once, because it is never sent twice. A call that returns nil was handled exactly once.
-// Every other call returns an [*Error], which says whether the handler may have run. Concurrent calls are handled
-// concurrently and in no particular order, also with respect to entries: a handler may not yet see an entry that its
-// caller wrote before the call.
+// A request is handled at most once, because it is never sent twice. A call that returns nil was handled exactly
+// once. Every other call returns an [*Error], which says whether the handler may have run. Concurrent calls are
+// handled concurrently and in no particular order. A call can also overtake entries, so a handler may not yet see
+// an entry that its caller wrote before the call.
 //
 // A call waits for as long as its context allows and the member is alive. It fails within a second after the local
-// node learns that the member has failed, restarted or been banned, and after ten seconds of silence on the connection,
-// or sooner if a gossip link on the same path has timed out.
+// node learns that the member has failed, restarted or been banned. It also fails if the connection has been silent
+// for ten seconds, or sooner if a gossip link on the same path has timed out. A slow handler does not make a
+// connection silent.
 //
 // # Size and fairness
 //
@@ -32,10 +33,11 @@
 //
 // # Connections
 //
-// A call goes directly to the member, through the node's own Transport and port, and is subject to the same cluster ID,
-// [gossip.Admission] and bans as gossip. All calls to one member share a connection, which closes after 30 seconds
-// without a call. These connections do not count toward [gossip.Config.MaxPeers]. A node has at most 1,024 in each
-// direction; to call a further member, it closes the one that has been idle the longest.
+// A call normally goes directly to the member. It uses the node's own Transport and port, and is subject to the
+// same cluster ID, [gossip.Admission] and bans as gossip. All calls to one member share a connection, which closes
+// after 30 seconds without a call. These connections do not count toward [gossip.Config.MaxPeers]. A node has at
+// most 1,024 outgoing and 1,024 incoming connections. To call a further member, it closes the outgoing connection
+// that has been idle the longest. If none is idle, the call fails with [ErrBusy].
 //
 // Two nodes that share a gossip link can call each other even if neither can be dialed at its advertised address. Other
 // members reach a node that sets [gossip.Config.DialOnly] through one of its hubs.

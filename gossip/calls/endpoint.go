@@ -26,8 +26,9 @@ const (
 	MaxName = wire.MaxCallMethod
 
 	// MaxPending is the maximum number of calls of one method that a node can have in progress to one other member.
-	// Once that many calls of any methods are in progress, only the methods that have few of them can make more: the
-	// first such method can have 128, and each further one somewhat fewer.
+	// Further calls fail with [ErrBusy]. Once all methods together have MaxPending calls in progress to a member, only
+	// a method that has few of those calls can make more. For example, if one method hangs with MaxPending calls, a
+	// second method can still have 128, and each further method somewhat fewer.
 	MaxPending = 512
 )
 

@@ -33,9 +33,10 @@ var (
 	// also wraps the cause, such as [gossip.ErrUnauthorized].
 	ErrUnreachable = gossip.ErrUnreachable
 
-	// ErrDraining means that the member has not run the handler, so the call can be repeated on another member. Either the
-	// member is shutting down, or it has restarted with [gossip.Config.DrainUntilReady] and is not ready, which the local
-	// node's list of members did not show yet. ErrDraining wraps ErrUnreachable.
+	// ErrDraining means that the member has not run the handler, so the call can be repeated on another member. Either
+	// the member is shutting down, or it has restarted with [gossip.Config.DrainUntilReady] and is not ready, and the
+	// local node did not know of the restart yet. A member that has only called [gossip.Gossip.SetDraining] still
+	// handles calls. ErrDraining wraps ErrUnreachable.
 	ErrDraining = fmt.Errorf("%w: it is shutting down", ErrUnreachable)
 
 	// ErrNoHandler means that the member has no handler for the method.

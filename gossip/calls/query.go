@@ -22,11 +22,13 @@ type QueryOptions struct {
 	// Concurrency is the maximum number of calls that are in progress or whose answers have not been read. Zero means
 	// 64. A negative value is an error.
 	//
-	// Unreachable members do not keep the query from the others: a member that ignores a dial or a probe for 100 ms does
-	// not count, and its request waits until it responds and a place is free. If Concurrency is set, or if the method
-	// raises Options.MaxSize, a request that has been sent always counts. A query that has more members than places then
-	// takes one more round trip for each member. Otherwise a request stops counting while its member ignores probes,
-	// which a slow handler does not cause.
+	// Unreachable members do not keep the query from asking the others. A member that does not respond to a dial or a
+	// probe does not count toward the limit, and its request waits until the member responds.
+	//
+	// If Concurrency is set, or if the method raises Options.MaxSize, the limit is strict: every request that has been
+	// sent counts until its call ends. A query of more members than the limit then takes one more round trip for each
+	// member. Otherwise, a request stops counting while its member does not respond to probes. A member whose handler is
+	// merely slow does respond to them.
 	Concurrency int
 }
 
@@ -39,10 +41,10 @@ type Query[Resp any] struct {
 	err error
 }
 
-// Query returns a query that calls m on each living member, including the local node and members that are suspected of
-// having failed. Members that are draining, or have failed or left, when the query starts are neither asked nor
-// reported as missing, and neither are those that a node which is still joining has yet to learn of. A member that
-// refuses the request with [ErrDraining] is not reported either.
+// Query returns a query that calls m on each living member, including the local node and members that are suspected
+// of having failed. The query neither asks nor reports as missing the members that are draining, have failed or
+// have left when it starts. If the local node is still joining, the query also omits the members that the node does
+// not know yet. A member that refuses the request with [ErrDraining] is not reported either.
 //
 //	q := has.Query(ctx, e, "user:7", nil)
 //	for member, found := range q.Answers() {

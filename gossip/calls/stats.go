@@ -16,8 +16,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// Stats holds the counters of an [Endpoint]. They start at zero and only increase, except where noted. Calls of a node
-// to itself count on both sides.
+// Stats holds the counters of an [Endpoint]. They start at zero and never decrease, except for Running, Outgoing
+// and Incoming. Calls of a node to itself count on both sides.
 type Stats struct {
 	Calls     uint64 // calls that this node has made and that have returned, including those of queries
 	Failed    uint64 // the calls that returned an error

@@ -2,9 +2,10 @@
 //
 //	hits, err := counter.New(node.Gossip, "hits")
 //
-// It is a grow-only counter (a G-counter): each run of each node publishes its own share under its own key, and the
-// value is the sum of the shares. A restarted node starts a new share, so it cannot overwrite or repeat what it
-// counted before, even if it has lost its disk and cannot reach the cluster.
+// The counter cannot be decremented, only reset with [Counter.Delete]. It is a G-counter: each run of each node,
+// from its start to its stop, publishes the sum of its own additions under its own key. That sum is the run's
+// share, and the counter's value is the sum of all shares. A restarted node starts a new share, so it cannot
+// overwrite or repeat what it counted before, even if it has lost its disk and cannot reach the cluster.
 //
 // # What a crash loses
 //
@@ -15,11 +16,11 @@
 //
 // # Cost
 //
-// Every run that adds to a counter leaves one small entry behind, and [Counter.Value] reads them all. Shares are
-// never merged, because no node can know that it has seen the final value of another run's share. If nodes are
-// replaced routinely, as pods are, put a period in the name, such as "hits:2026-12", and use [NewExpiring]. The cost
-// then depends only on the runs within one TTL. A name without entries takes no memory, so a program may create a
-// Counter for each request.
+// Every run that adds to a counter leaves one small entry behind, until the counter is deleted or the share
+// expires. [Counter.Value] reads all of these entries. Shares are never merged, because no node can know that it
+// has seen the final value of another run's share. If nodes are replaced routinely, as pods are, put a period in
+// the name, such as "hits:2026-12", and use [NewExpiring]. The cost then depends only on the runs within one TTL. A
+// name without entries takes no memory, so a program may create a Counter for each request.
 package counter
 
 import (
@@ -80,9 +81,10 @@ func (c *Counter) Err() error { return hook.Of(c.g).Tallies.Refusal(c.own.Key())
 // a tombstone. Later additions count from zero. An addition that another node makes concurrently may or may not be
 // deleted, and all nodes agree on the outcome.
 //
-// A node that is cut off keeps its later additions if it still runs when the partition heals, but may lose the earliest
-// if it has written its share more than 30 times. The deleted count can come back if the partition outlasts
-// [gossip.Timers.TombstoneTTL], or if a share is younger than the difference between the two nodes' clocks.
+// If another node is cut off during the deletion, the additions that it makes afterward are kept, provided that it
+// is still running when the partition heals. It may lose the earliest of them if it has published its share more
+// than 30 times. The deleted count can come back if the partition outlasts [gossip.Timers.TombstoneTTL], or if a
+// share is younger than the difference between the two nodes' clocks.
 //
 // Delete blocks until this node has accepted the deletions, and returns the errors of [gossip.Gossip.Delete]. After an
 // error, some shares may remain, and it is safe to call Delete again.

@@ -47,10 +47,11 @@
 // When a sender crashes, no other node knows whether all of its events were sent, so subscribers receive a [SenderLost]
 // gap of unknown size. They receive no further gap for that sender until their node hears from it again.
 //
-// A subscriber gets a gap only if its node knows that the sender was publishing. Events are lost without a gap if the
-// sender crashes before its first event has reached a peer, which [Options.Replicas] prevents, or if the sender stays
-// on the other side of a partition from before its first event. A subscription also does not report a sender that had
-// been unreachable for six minutes when the subscription began, unless it resumes or replays earlier events.
+// A subscriber gets a gap only if its node knows that the sender was publishing. Events are lost without a gap if
+// the sender crashes before its first event has reached a peer, which [Options.Replicas] prevents, or if the sender
+// stays on the other side of a partition from before its first event. Unless a subscription resumes or replays
+// earlier events, it may also omit the gap for a sender that was already unreachable half a minute before the
+// subscription began.
 //
 // The guide, docs/guide/events.md, describes costs, partitions, and restarts from a copied disk or with a wrong clock.
 package events

@@ -6,19 +6,20 @@
 //
 // # Which backends are listed
 //
-// A backend is removed immediately when its entry is deleted or its node leaves. It is lost when its entry expires or
-// its node fails or restarts, and draining while its node is (see [gossip.Gossip.SetDraining]). Otherwise it is live.
-// The resolver lists the first of these groups that is not empty:
+// A backend is removed immediately when its entry is deleted or its node leaves. A backend counts as lost when its
+// entry expires or its node fails or restarts. It counts as draining while its node is draining; see
+// [gossip.Gossip.SetDraining]. Every other backend is live. The resolver lists the first of these groups that is
+// not empty:
 //
 //  1. The live backends, including those on the client's own node.
 //  2. The draining backends.
-//  3. The backends that were lost last, within ten seconds of each other. A client that has lost every backend cannot
-//     tell whether they or only gossip have failed, so it keeps them until another appears, or for the time given to
-//     [NewWithLimit].
+//  3. The backends that were lost last, within ten seconds of each other. A client that has lost every backend
+//     cannot tell whether the backends have failed or only gossip has, so it keeps them until another backend
+//     appears, or for the time given to [NewWithLimit].
 //
-// While the client's node has no gossip link, only its own backends displace lost ones, because the others are about
-// to time out too. If several clients are cut off together, the list may shrink for a few seconds until the last
-// backend times out.
+// While the client's node has no gossip link, only the backends on that node count as live, because the backends on
+// other nodes are about to time out too. If several clients are cut off together, the list may shrink for a few
+// seconds until the last backend times out.
 //
 // Set a keepalive on the client, as the example does. Without one, gRPC keeps sending calls to a listed backend whose
 // machine has lost power until TCP gives up, which takes about 15 minutes on Linux.

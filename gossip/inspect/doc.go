@@ -15,7 +15,8 @@
 // The verdict reports a method as failing while at least 1% of its calls in the last minute have failed. Calls that
 // were canceled or met a shutdown do not count as failed; see [calls.Counts].
 //
-// Refused writes and events, and a pause or a shortage of CPU, are warnings until they have not occurred for a minute.
+// The verdict also warns of refused writes and events, pauses and a shortage of CPU, until a minute after the last
+// occurrence.
 //
 // The page refreshes every second, or less often if responses are slow. Without JavaScript it shows a snapshot.
 //

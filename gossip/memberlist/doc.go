@@ -18,19 +18,20 @@
 // Among legacy members and bridges, memberlist still decides who is a member, detects failures, exchanges state and
 // carries direct messages. A bridge adds the native members to that list, without calling Config.Merge or Config.Conflict.
 //
-// The Grapevine node links only to members on that list, to processes that have been members, and to native members that
-// are joining. Config.Alive and Config.CIDRsAllowed apply to the last two, before any entry is exchanged. If another member
-// lets in one that they refuse, the bridge sends its broadcasts only by gossip, unless native members need them.
+// The Grapevine node links only to members on that list, to processes that have been members, and to native members
+// that are joining. The bridge checks former and joining members against Config.Alive and Config.CIDRsAllowed
+// before any entry is exchanged. If another member admits a process that these checks refuse, the bridge sends its
+// broadcasts only by memberlist's gossip, unless native members need them.
 //
 // If an error stops the Grapevine node, for example a ban, the member carries on with memberlist, and tries a new node at
 // least every two minutes.
 //
 // # Healing
 //
-// A bridge rejoins the bridges that memberlist has lost in a partition of up to an hour. For that, the cluster dials a failed
-// member's address about 50 times, and joins only if the same process responds. While another process has the address of a
-// member that failed within twice GossipToTheDeadTime, healing waits, because memberlist would gossip the news to that
-// unknown peer.
+// A bridge rejoins the bridges that memberlist has lost in a partition of up to an hour. To find them, the cluster
+// dials a failed member's address about 50 times, and joins only if the same process responds. If a different
+// process has taken over the address of a recently failed member, healing waits until twice GossipToTheDeadTime
+// after the failure. memberlist would otherwise gossip the news of the healing to that unknown process.
 //
 // # Broadcasts
 //
@@ -39,31 +40,32 @@
 // every GossipInterval, and Grapevine delivers each message to each member, usually once. A message that the application queues
 // again because it has received it is not sent again.
 //
-// Each bridge confirms what it receives to one other bridge, in a packet. If the confirmation is late, that bridge sends the
-// message in a packet, so broadcasts keep arriving while streams fail.
+// Each bridge confirms the broadcasts that it receives to one other bridge, in a packet. If a confirmation is late,
+// that other bridge sends the broadcast in a packet, called a repair, so broadcasts keep arriving while streams
+// fail.
 //
-// [Options.BroadcastID] tells the bridge which messages are rebroadcast copies. Without it, the bridge looks for the same bytes, and
-// if the application changes what it rebroadcasts, all bridges log that and leave broadcasts to memberlist. They recognize changed
-// copies after a few messages. Fewer than ten bridges notice only those that are queued during NotifyMsg, and only once no legacy
-// member remains. A bridge also leaves broadcasts to memberlist if GetBroadcasts always has something to return.
+// [Options.BroadcastID] tells the bridge which messages are rebroadcast copies. Without that option, the bridge
+// recognizes a copy by its bytes. If the application changes the messages that it rebroadcasts, the bridges notice
+// after a few messages, log a message, and leave broadcasts to memberlist. In a cluster of fewer than ten bridges,
+// they notice only the changed copies that are queued during NotifyMsg, and only once no legacy member remains. A
+// bridge also leaves broadcasts to memberlist if GetBroadcasts always has something to return.
 //
 // As in memberlist, NotifyMsg is called for one broadcast or best-effort message at a time, and concurrently for reliable
 // messages. A direct message from a native member counts as reliable once its handler has taken 50 ms.
 //
 // # Order
 //
-// memberlist stops sending a broadcast once the application has invalidated it, so an old value does not follow its replacement. A
-// bridge cannot see invalidations. It delivers the broadcasts of each sender in the order in which they left the queue, and only the
-// queue itself repeats one. If gossip that may be from the sender has arrived while the links were down, the bridge drops the backlog
-// that the links then bring. memberlist loses those broadcasts too, except the last few before a partition ends, which it is still
-// retransmitting. A bridge gets those in packets, ahead of the gossip.
+// memberlist stops sending a broadcast once the application has invalidated it, so an old value does not follow its
+// replacement. A bridge cannot see invalidations, so it delivers the broadcasts of each sender in the order in which they
+// left the application's queue. To keep that order after its links have been down, it may drop broadcasts that memberlist
+// would lose too.
 //
-// A bridge learns of such gossip from its sender, over the links. To let the last repairs arrive first, a bridge that returns to
-// gossip pauses for up to five gossip intervals. A repair that is delayed for longer can follow its replacement. So can an event
-// that arrives well before the sender's report of the gossip, but the replacement then follows again.
+// An old value can still follow its replacement in two cases: if a repair is delayed for more than five gossip intervals,
+// and briefly if a sender has used both Grapevine and memberlist's gossip. In the second case, the replacement is then
+// delivered again. DESIGN.md in this package's directory describes the mechanism.
 //
-// Rebroadcast copies are outside of that order, as they are on memberlist. One that another member gossips can precede
-// an earlier message that is waiting for a link, so an application that rebroadcasts needs versions.
+// Rebroadcast copies are not ordered, just as in memberlist. A copy that another member gossips can precede an
+// earlier message that is waiting for a link, so an application that rebroadcasts needs versions.
 //
 // # Logs
 //
@@ -78,36 +80,32 @@
 //
 // # Details
 //
-//   - More than 16 new broadcasts from one member at a time are a burst, which can overflow an application's inbox. So they stay in the
-//     sender's queue, and memberlist gossips them as often as it would without the bridge. That ends early if 4,096 more follow, or if
-//     other broadcasts leave too little room. A receiver delivers 64 messages per gossip interval for up to four intervals and 800 ms,
-//     and then the rest at full speed.
-//   - While memberlist gossips all broadcasts, a burst in a cluster of at most GossipNodes+1 members goes by gossip first. Grapevine
-//     follows when the queue is empty, with the messages that no later broadcast can have replaced. In any cluster, what may be the
-//     changed copies of an arriving burst go by gossip alone. Neither applies if there is a native member.
+//   - More than 16 new broadcasts from one member at a time are a burst, which can overflow an application's inbox. To make
+//     up for such losses, the broadcasts normally also stay in the sender's queue, and memberlist gossips them as often as it
+//     would without the bridge. A receiver paces the first messages of a burst, for up to 800 ms.
 //   - If its timeout allows, Leave waits until a second after the last broadcast, so that the broadcast arrives first.
 //   - A best-effort message waits for the broadcasts that have arrived before it.
-//   - Without BroadcastID, a message is not sent if the application queues it during the NotifyMsg of the same bytes. The same holds
-//     for the following second if the application has repeatedly queued such copies within 20 ms.
-//   - While a legacy member remains, a broadcast that closely follows a delivery goes by gossip alone, because it may be a
-//     changed copy, which every bridge would send. That does not apply with BroadcastID, with a native member, or once the
-//     application has rebroadcast a message unchanged.
+//   - Without BroadcastID, a message counts as a rebroadcast copy, and is not sent, if the application queues it during the
+//     NotifyMsg of the same bytes. If the application has repeatedly queued such copies within 20 ms of NotifyMsg, the same
+//     bytes count as a copy for a second.
 //   - A broadcast that exceeds UDPBufferSize is not sent, as in memberlist, but is logged once no legacy member remains. One
 //     that fits a larger UDPBufferSize but exceeds 64 KiB goes by gossip, and so does a burst of more than 8 MiB. A member
 //     whose NotifyMsg falls more than 8 MiB behind can lose broadcasts, and logs that.
 //   - A fork's choice of gossip targets does not apply to Grapevine; set the node's Zone instead.
-//   - Links use TLS with the keyring's keys, and follow its changes within a second. They are in plaintext only if one end
-//     has no key, and the other has none or has turned off both GossipVerifyIncoming and GossipVerifyOutgoing.
+//   - Links use TLS with the keyring's keys, and follow its changes within a second. They are in plaintext only if
+//     one end has no key, and the other end either has no key or has turned off both GossipVerifyIncoming and
+//     GossipVerifyOutgoing.
 //   - Bridges with different labels treat each other as legacy members, even with SkipInboundLabelCheck.
 //   - Config is copied, so changes after Create have no effect, except to Ping and to the contents of the keyring.
 //   - Metadata that is assigned to LocalNode().Meta reaches native members within a second or so.
 //
 // # Custom transports
 //
-// The Transport also carries packets that begin with "!" or "#". Links are long-lived streams. Their dials get a timeout of two
-// minutes or more, because some transports apply it to the life of the stream. If streams keep ending at an age below 100 seconds
-// without an outage, the bridge logs that, and runs only memberlist for 10 to 90 minutes. It keeps dialing if there are native
-// members, or if the application has called [Memberlist.Grapevine] or set [Options.Configure], because those need the links.
+// The Transport also carries packets that begin with "!" or "#". Links are long-lived streams. Their dials get a
+// timeout of two minutes or more, because some transports apply it to the life of the stream. If streams keep
+// ending at an age below 100 seconds without an outage, the bridge logs that, and runs only memberlist for 10 to 90
+// minutes. It keeps dialing if there are native members, or if the application has called [Memberlist.Grapevine] or
+// set [Options.Configure], because native members and the application's own use of the node need the links.
 //
 // # Native members
 //

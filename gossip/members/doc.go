@@ -22,16 +22,17 @@
 //
 // Failure detection uses suspicion and refutation, as SWIM does. Nodes exchange heartbeats only with the peers they
 // are linked to, so those peers are the first to notice a failure. When a link closes and the node at the other end
-// has not said that it is leaving, its peer dials it once. If there is no response within one ping interval,
-// the peer publishes a suspicion: an entry under "suspect:<id>:<stamp>", where stamp is the timestamp of the
-// suspect's descriptor. A node that is looking for new links also publishes a suspicion if it cannot dial a member
-// that has never been suspected.
+// has not said that it is leaving, its peer dials it once. If there is no response within one ping interval
+// ([gossip.Timers.Ping]), or longer on a slow link, the peer publishes a suspicion: an entry under
+// "suspect:<id>:<stamp>", where stamp is the timestamp of the suspect's descriptor. A node that is looking for new
+// links also publishes a suspicion if it cannot dial a member that has never been suspected.
 //
 // A live node refutes a suspicion by publishing its descriptor again. Nodes that have the new descriptor ignore
 // suspicions of the old one.
 //
 // Every node takes part in failure detection, whether or not it has a View. One failure costs two or three writes,
-// or a few more when many nodes fail together. A cluster without failures pays nothing.
+// or a few more when many nodes fail together. Without failures, the detection normally costs nothing beyond the
+// heartbeats.
 //
 // # States
 //
@@ -39,9 +40,9 @@
 //   - [StateSuspect]: the descriptor is suspected, and this node received the suspicion less than five ping
 //     intervals ago. For a suspicion received while this node was joining, the intervals count from when the
 //     suspicion was written.
-//   - [StateFailed]: the five ping intervals passed without a refutation, or the descriptor expired. A live node
-//     refreshes its descriptor at most once an hour.
-//   - [StateLeft]: the descriptor was deleted, normally by [gossip.Gossip.Leave].
+//   - [StateFailed]: the five ping intervals passed without a refutation, or the descriptor expired. A running node
+//     refreshes its descriptor before it expires.
+//   - [StateLeft]: the node deleted its own descriptor, normally with [gossip.Gossip.Leave].
 //
 // A node that stops without calling Leave is reported as failed. It becomes alive again as soon as a newer
 // descriptor arrives, for example after it restarts or a partition heals. A member that has left, or whose
@@ -50,12 +51,15 @@
 //
 // # Guarantees
 //
-// A member's state depends only on the entries that the local node holds and on when it received them. Nodes with
-// the same entries therefore agree, except that a suspicion may time out at a different moment on each.
+// The state of a member that has a descriptor depends only on the entries that the local node holds and on when it
+// received them. Nodes with the same entries therefore agree on that state, except that a suspicion may time out at
+// a different moment on each node. They may differ on members without a descriptor: a node lists those only if it
+// saw the descriptor end, or if it remembers the member from before its own restart.
 //
-// A node that is running and reachable is not reported as failed, except briefly after a restart, until its new
-// descriptor has propagated. A node on the other side of a partition is reported as failed until the partition
-// heals and the node refutes the suspicion, which takes one round trip through the cluster.
+// A node that is reachable, and is not paused or too overloaded to refute a suspicion in time, is not reported as
+// failed, except briefly after a restart, until its new descriptor has propagated. A node on the other side of a
+// partition is reported as failed until the partition heals and the node refutes the suspicion, which takes one
+// round trip through the cluster.
 //
 // When a member is reported as left, the local node holds every earlier write of that member that fits its limits,
 // including its events, its counts and the deletions of its ephemeral keys. The node waits at most five ping intervals

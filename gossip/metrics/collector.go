@@ -39,9 +39,9 @@
 //   - handler_error, panic: the handler returned an error or panicked.
 //   - other: any other error, such as an invalid method name.
 //
-// A node reports at most 128 methods, of which at most 16 are names for which it has never seen a handler. It counts
-// the rest with an empty method. Methods that have a handler on the node take precedence. A method's series appear with
-// its first call, and include every result once a call has succeeded.
+// A node reports at most 128 methods, of which at most 16 are names for which it has never seen a handler. It
+// counts the other methods together, with an empty label "method". Methods that have a handler on the node take
+// precedence. A method's series appear with its first call, and include every result once a call has succeeded.
 //
 // # Informational metrics
 //
