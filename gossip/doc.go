@@ -139,7 +139,8 @@
 //     needs. Put does not wait for callbacks.
 //
 // Callbacks, the [Observer] and the log handler run outside the event loop, with no lock held, and may call the
-// node's methods. If one of them is slow, blocks or panics, it does not delay the event loop or other callbacks.
+// node's methods, except for those that wait for callbacks, such as [Gossip.Sync] and [Gossip.Shutdown].
+// If one of them is slow, blocks or panics, it does not delay the event loop or other callbacks.
 // Panics are recovered and counted in [Stats]. The I/O of the transport, the resolvers and the store also runs
 // outside the event loop, so a slow plugin delays only the work that needs its result.
 //

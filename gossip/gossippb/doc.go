@@ -27,7 +27,8 @@
 //
 // An [Info] is an entry of the key-value store. Its key is its key in the delta map, and its [Value] holds the
 // bytes, the timestamp of the write, and a [Checksum] of the key and the bytes. An entry that was deleted or has
-// expired is kept for a while without its bytes, so that an older write cannot bring it back. See [State].
+// expired is kept for a while without its bytes, so that a node that still has an older value cannot bring it back.
+// See [State].
 //
 // The value of the key "node:<id>" is a [NodeDescriptor], and the value of "system-db" is a [SystemConfig]. The
 // application defines the values of its own keys.

@@ -225,7 +225,8 @@ func unpruned(b *broken) {
 	}
 }
 
-// TestBrokenCores violates each rule of package check with a faulty core and checks that the violation is detected.
+// TestBrokenCores violates the rules of package check, other than Together and Current, with a faulty core, and checks that
+// each violation is detected.
 func TestBrokenCores(t *testing.T) {
 	// The nodes in each pair use each other as their parent, which forms a cycle if they are
 	// linked.
