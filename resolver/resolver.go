@@ -13,7 +13,9 @@
 // The resolvers in this package limit what they accept from DNS servers, files and HTTP servers. One call returns
 // at most 1,000 addresses and looks up at most 50 names; if there are more, each call picks a different random
 // subset. A file or HTTP response may be at most 1 MiB, and each entry in it at most 1 KiB. A malformed entry
-// causes an error that quotes it. Duplicate addresses are removed, and the order of addresses is not significant.
+// causes an error that quotes it, although [File] first keeps using the last valid contents for a while. Duplicate
+// addresses are removed, and the order of addresses is not significant. [Static] and [Func] return their addresses
+// unchanged.
 //
 // A DNS query that gets no response within one second is retried, including on the next DNS server. If only some
 // names can be resolved, the call returns their addresses and no error. Once the first address is known, the

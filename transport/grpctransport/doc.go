@@ -108,7 +108,7 @@
 // half of the stream. The final status is:
 //
 //   - OK if this node closed the link;
-//   - UNAVAILABLE if the node is stopping;
+//   - UNAVAILABLE if the node is stopping, or if [transport.Keyring.CloseRemoved] has closed the link;
 //   - UNIMPLEMENTED if the method path lacks its leading slash;
 //   - RESOURCE_EXHAUSTED if the accept backlog is full or a message was too large.
 //

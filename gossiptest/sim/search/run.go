@@ -5,8 +5,9 @@
 // a schedule, checks the rules of package check, and compares the final state with a reference model that floods
 // every write. [Seeds] does this for many seeds.
 //
-// Adding or removing a fault or a write does not disturb the rest of a schedule, because each has its own start
-// time, and each random choice in the simulation depends only on the seed and on the purpose of the choice.
+// Adding or removing a fault or a write does not move the rest of a schedule, because each has its own start time.
+// It changes the simulation's random choices only for the links and nodes that it affects; see "Randomness" in the
+// documentation of package sim.
 package search
 
 import (
