@@ -181,6 +181,7 @@ type syncState struct {
 	commonDigest   uint64           // the last digest that both ends were seen to share, or 0
 	peerMarks      map[int32]uint64 // the peer's high-water marks by origin Index, while they are being received
 	diverged       []*origin        // origins with equal marks but different entries at the two ends; see exchangeAll
+	isDiverged     map[int32]bool   // the Index of each element of diverged
 	uneven         bool             // some origin has different marks at the two ends in the current exchange
 	wasUneven      bool             // the previous exchange skipped exchangeAll because some marks differed
 	nextMarksAt    int64            // a full set of marks that arrives before this time is not compared
@@ -237,6 +238,19 @@ func (s *syncState) recordMark(index int32, seq uint64) {
 	s.peerMarks[index] = seq
 }
 
+// noteDiverged adds o to s.diverged. It adds each origin only once, because a peer could otherwise grow the list without
+// bound by repeating a mark.
+func (s *syncState) noteDiverged(o *origin) {
+	if s.isDiverged[o.Index] {
+		return
+	}
+	if s.isDiverged == nil {
+		s.isDiverged = map[int32]bool{}
+	}
+	s.isDiverged[o.Index] = true
+	s.diverged = append(s.diverged, o)
+}
+
 // baseMark returns the peer's high-water mark for o, or 0 if it is unknown. o is an origin in Config.Base, the
 // initial state that simulated nodes share.
 func (s *syncState) baseMark(o *store.Origin) uint64 {
@@ -249,6 +263,7 @@ func (s *syncState) baseMark(o *store.Origin) uint64 {
 // dropOrigin removes all references to o, which is being garbage-collected.
 func (s *syncState) dropOrigin(o *origin) {
 	s.diverged = slices.DeleteFunc(s.diverged, func(x *origin) bool { return x == o })
+	delete(s.isDiverged, o.Index)
 	delete(s.since, o.Index)
 	delete(s.peerMarks, o.Index)
 }
@@ -355,7 +370,9 @@ func (s *antiEntropy) marksIn(l *link, marks []wire.Mark, isLastBatch bool) wire
 		if s.mayCompareMarks(l) {
 			s.allMarksIn(l, moving)
 		}
-		l.sync.peerMarks, l.sync.diverged, l.sync.uneven = nil, nil, false
+		l.sync.peerMarks = nil
+		l.sync.diverged, l.sync.isDiverged = nil, nil
+		l.sync.uneven = false
 	}
 	s.links.wake(l)
 	return 0
@@ -387,7 +404,7 @@ func (s *antiEntropy) markIn(l *link, m wire.Mark, isMoving bool) wire.Refusal {
 	l.sync.uneven = l.sync.uneven || m.Seq != o.Covered
 	if m.Seq <= o.Covered {
 		if m.Seq == o.Covered && s.isQuiet(o) && s.hasDiverged(o.Index, m) {
-			l.sync.diverged = append(l.sync.diverged, o)
+			l.sync.noteDiverged(o)
 		}
 		return 0
 	}

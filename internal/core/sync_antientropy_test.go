@@ -787,3 +787,18 @@ func TestMarksRepeatDeclarations(t *testing.T) {
 		}
 	}
 }
+
+// A peer that repeats a diverged mark, and never ends its marks, must not make the node's memory grow.
+func TestRepeatedMarkIsRememberedOnce(t *testing.T) {
+	w, p := nodeWithPeer(t, nil)
+	o := core.Origin{Node: 20, Incarnation: 100}
+	p.send(frame(info(o, 1, "k", "v", 1, 0), claim(o, 0, 1)))
+	w.run(900 * ms)
+
+	for range 100 {
+		p.send(wire.AppendMark(nil, wire.Mark{NodeID: o.Node, Incarnation: o.Incarnation, Seq: 1, Lasting: 7}))
+	}
+	if got := w.nodes[1].core.NumDiverged(p.link()); got != 1 {
+		t.Errorf("after 100 copies of a diverged mark, the node remembers %d origins, want 1", got)
+	}
+}
