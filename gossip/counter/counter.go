@@ -2,17 +2,20 @@
 //
 //	hits, err := counter.New(node.Gossip, "hits")
 //
-// The counter cannot be decremented, only reset with [Counter.Delete]. It is a G-counter: each run of each node,
-// from its start to its stop, publishes the sum of its own additions under its own key. That sum is the run's
-// share, and the counter's value is the sum of all shares. A restarted node starts a new share, so it cannot
+// The counter cannot be decremented, but it can expire or be reset with [Counter.Delete]. It is a G-counter: each run
+// of each node, from its start to its stop, publishes the sum of its own additions under its own key. That sum is the
+// run's share, and the counter's value is the sum of all shares. A restarted node starts a new share, so it cannot
 // overwrite or repeat what it counted before, even if it has lost its disk and cannot reach the cluster.
 //
 // # What a crash loses
 //
-// A node that leaves or stops publishes its final share first. A node that crashes loses the additions that had
-// reached neither another node nor its Store: those of the last 250 ms or so if it was connected, and otherwise those
-// since it was cut off. To keep them through a partition, or through a restart of all nodes, persist the prefix
-// name+":" (see [gossip.Config.KeepInfos]).
+// A node that leaves or stops publishes its final share first, unless it has no capacity for the share. A node that
+// crashes loses the additions that had reached neither another node nor its Store. If the node was connected, those are
+// the additions of the last 250 ms or so, and any that a limit such as [gossip.Limits.WriteRate] has held back; see
+// [Counter.Err]. Otherwise they are all additions since the node was cut off.
+//
+// To keep additions through a crash during a partition, or through a restart of all nodes, persist the prefix name+":"
+// (see [gossip.Config.KeepInfos]). A crash can then still lose those of the last two seconds or so.
 //
 // # Cost
 //

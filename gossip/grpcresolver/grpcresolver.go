@@ -17,9 +17,9 @@
 //     cannot tell whether the backends have failed or only gossip has, so it keeps them until another backend
 //     appears, or for the time given to [NewWithLimit].
 //
-// While the client's node has no gossip link, only the backends on that node count as live, because the backends on
-// other nodes are about to time out too. If several clients are cut off together, the list may shrink for a few
-// seconds until the last backend times out.
+// While the client's node has no gossip link, the backends on other nodes are about to time out too. They stay listed,
+// but only a backend on the client's own node makes the resolver omit lost or draining backends. If several clients
+// are cut off together, the list may shrink for a few seconds until the last backend times out.
 //
 // Set a keepalive on the client, as the example does. Without one, gRPC keeps sending calls to a listed backend whose
 // machine has lost power until TCP gives up, which takes about 15 minutes on Linux.

@@ -18,10 +18,10 @@
 // Among legacy members and bridges, memberlist still decides who is a member, detects failures, exchanges state and
 // carries direct messages. A bridge adds the native members to that list, without calling Config.Merge or Config.Conflict.
 //
-// The Grapevine node links only to members on that list, to processes that have been members, and to native members
-// that are joining. The bridge checks former and joining members against Config.Alive and Config.CIDRsAllowed
-// before any entry is exchanged. If another member admits a process that these checks refuse, the bridge sends its
-// broadcasts only by memberlist's gossip, unless native members need them.
+// The Grapevine node links only to members on that list, to processes that have been members, to native members that
+// are joining, and to the members through which the application joins. The bridge checks those that are not on the list
+// against Config.Alive and Config.CIDRsAllowed before any entry is exchanged. If another member admits a process that
+// these checks refuse, the bridge sends its broadcasts only by memberlist's gossip, unless native members need them.
 //
 // If an error stops the Grapevine node, for example a ban, the member carries on with memberlist, and tries a new node at
 // least every two minutes.
@@ -35,10 +35,11 @@
 //
 // # Broadcasts
 //
-// While there is a legacy member, and for GossipToTheDeadTime after a bridge has failed, memberlist gossips the application's
-// broadcasts, and Grapevine carries a copy of those that are not rebroadcast. Otherwise the bridge empties the application's queue
-// every GossipInterval, and Grapevine delivers each message to each member, usually once. A message that the application queues
-// again because it has received it is not sent again.
+// While there is a legacy member or a bridge that is suspected or at capacity, and for GossipToTheDeadTime after a bridge
+// has failed, memberlist gossips the application's broadcasts, and Grapevine carries a copy of those that are not
+// rebroadcast. Otherwise the bridge empties the application's queue every GossipInterval, and Grapevine delivers each
+// message to each member, usually once. A message that the application queues again because it has received it is not
+// sent again.
 //
 // Each bridge confirms the broadcasts that it receives to one other bridge, in a packet. If a confirmation is late,
 // that other bridge sends the broadcast in a packet, called a repair, so broadcasts keep arriving while streams
@@ -60,9 +61,9 @@
 // left the application's queue. To keep that order after its links have been down, it may drop broadcasts that memberlist
 // would lose too.
 //
-// An old value can still follow its replacement in two cases: if a repair is delayed for more than five gossip intervals,
-// and briefly if a sender has used both Grapevine and memberlist's gossip. In the second case, the replacement is then
-// delivered again. DESIGN.md in this package's directory describes the mechanism.
+// An old value can still follow its replacement if a sender has used both Grapevine and memberlist's gossip. The bridge
+// normally delivers the replacement again, but not if the old value came in a repair that took more than a few gossip
+// intervals. DESIGN.md in this package's directory describes the mechanism.
 //
 // Rebroadcast copies are not ordered, just as in memberlist. A copy that another member gossips can precede an
 // earlier message that is waiting for a link, so an application that rebroadcasts needs versions.
@@ -83,11 +84,12 @@
 //   - More than 16 new broadcasts from one member at a time are a burst, which can overflow an application's inbox. To make
 //     up for such losses, the broadcasts normally also stay in the sender's queue, and memberlist gossips them as often as it
 //     would without the bridge. A receiver paces the first messages of a burst, for up to 800 ms.
-//   - If its timeout allows, Leave waits until a second after the last broadcast, so that the broadcast arrives first.
+//   - If its timeout allows, Leave waits until five gossip intervals after the last broadcast, but for at most a second, so
+//     that the broadcast arrives first.
 //   - A best-effort message waits for the broadcasts that have arrived before it.
 //   - Without BroadcastID, a message counts as a rebroadcast copy, and is not sent, if the application queues it during the
 //     NotifyMsg of the same bytes. If the application has repeatedly queued such copies within 20 ms of NotifyMsg, the same
-//     bytes count as a copy for a second.
+//     bytes count as a copy for a second, once for each delivery.
 //   - A broadcast that exceeds UDPBufferSize is not sent, as in memberlist, but is logged once no legacy member remains. One
 //     that fits a larger UDPBufferSize but exceeds 64 KiB goes by gossip, and so does a burst of more than 8 MiB. A member
 //     whose NotifyMsg falls more than 8 MiB behind can lose broadcasts, and logs that.
