@@ -337,8 +337,8 @@ type Timers struct {
 	// logical clock to that timestamp.
 	MaxSkew time.Duration
 
-	// Sentinel is the TTL of [KeySentinel], whose expiry tells a node that it may be partitioned. The default is 10
-	// s. The entry is refreshed when half of its TTL has elapsed.
+	// Sentinel is the TTL of [KeySentinel], whose expiry tells a node that it may be partitioned. The default is
+	// 10 s. The entry is refreshed when half of its TTL has elapsed.
 	//
 	// If Sentinel has its default value and no node sets [Config.KeepSentinel], a cluster whose links are quiet
 	// lengthens the TTL, and refreshes the entry only about once per Quiet.

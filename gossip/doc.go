@@ -112,13 +112,14 @@
 // writes. There is no ordering between different keys. A node reads its own write as soon as [Gossip.Put] has
 // returned, unless a newer write has won.
 //
-// A live entry is never replaced by an older one. But after an entry has been deleted or has expired, an older
-// value of its key can appear in these cases:
+// An older value of a key can appear in these cases:
 //
-//   - The node has garbage-collected or evicted its record of the entry, and another node still has the older
-//     value.
-//   - A versioned write restores the key, as described above, or [WriteOptions.Repair] corrects its timestamp.
+//   - The newer entry has expired, or its tombstone has been garbage-collected or evicted, and another node still
+//     has the older value.
+//   - A versioned write restores a deleted key, as described above, or [WriteOptions.Repair] corrects a timestamp.
 //   - The latest announcement of the key has ended, and an earlier one still lasts; see [Gossip.Announce].
+//   - The node refuses a write that it had queued, such as one with [WriteOptions.NoWait]. Local reads may already
+//     have returned the value of that write.
 //
 // # Ownership
 //
@@ -166,8 +167,10 @@
 //
 // Two nodes must not run with the same ID at the same time. If they do, one of them stops with
 // [ErrDuplicateNodeID], and the error gives the other node's address. Normally the node that started later stops.
-// But if a node was suspended or cut off from all of its peers, and a replacement has joined the cluster in the
-// meantime, the earlier node stops.
+// But a node that was suspended or cut off from all of its peers yields to a replacement that has been
+// running for more than five times [Timers.Ping]. With [Config.KeepNodeID], a node that has only just joined takes a
+// new ID instead of stopping. Two nodes that have no resolvers and only dial-only peers may never learn of each
+// other, in which case both keep running.
 //
 // # Source files
 //
