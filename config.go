@@ -105,7 +105,7 @@ type Config struct {
 	Meta []byte
 
 	// WaitReady makes [Start] wait until the node holds the cluster's data; see [gossip.Gossip.CheckReady]. By
-	// default Start also returns a node that has reached no other node, or that is missing entries.
+	// default, Start returns even if the node has reached no other node, or is missing entries.
 	//
 	// Set WaitReady in production, so that a rolling update cannot replace the nodes that have the data with empty
 	// ones. It requires Seeds or Resolvers. If no node of the cluster is ready, the nodes wait until every seed is

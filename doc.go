@@ -11,7 +11,8 @@
 // When [Start] returns, the node has the cluster's entries and members, or has found that it is alone. [Node] has the
 // methods that write, read and watch entries, and [Node.Members] lists the cluster. To store typed values, pass the
 // Node to a [gossip.Key]. To send a request to one member or to all, pass it to a [calls.Method], and to publish an
-// event, to an [events.Topic]. Packages gossip/counter and gossip/ratelimit count and limit across the cluster.
+// event, to an [events.Topic]. Packages gossip/counter and gossip/ratelimit count and limit across the cluster, and
+// package gossip/presence lists the users in each room.
 //
 // In production, set [Config.WaitReady], serve [ReadyHandler] on a private port as the readiness probe, and stop
 // with [Node.Shutdown], so that a rolling update loses nothing. Also set [Config.Keys] or [Config.TLS], because

@@ -49,7 +49,8 @@ func (n *everyday) Infos(prefix string) iter.Seq2[string, gossip.Info] { return 
 // Watch follows the entries whose keys match pattern, which is a regular expression unless
 // [gossip.WatchOptions.Prefix] is set, whereas [Node.Infos] takes a prefix. The iterator yields the existing
 // entries, and then their changes, until ctx is done or the node stops. With nil options, a slow consumer receives
-// only the latest change of each key. See [gossip.Gossip.Watch].
+// only the latest change of each key. The expression may match any part of a key, so begin it with "^", or pass
+// &gossip.WatchOptions{Prefix: true}. See [gossip.Gossip.Watch].
 func (n *everyday) Watch(ctx context.Context, pattern string, opts *gossip.WatchOptions) (iter.Seq[gossip.Event], error) {
 	return n.g.Watch(ctx, pattern, opts)
 }

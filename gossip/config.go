@@ -65,7 +65,7 @@ type Config struct {
 	//
 	// If two nodes run from copies of the same Store, the node that started later switches to a new ID when it
 	// learns of the other, which usually takes less than five seconds. If it has been connected for longer than
-	// five seconds by then, it stops with [ErrDuplicateNodeID] instead, and uses a new ID on its next start.
+	// ten times [Timers.Ping] by then, it stops with [ErrDuplicateNodeID] instead, and uses a new ID on its next start.
 	KeepNodeID bool
 
 	// Name is a human-readable name for the node, such as its host name. The default is no name. Name is published
@@ -239,8 +239,8 @@ type Limits struct {
 	CommandBytes int
 
 	// Tombstones limits the number of tombstones, the records of deleted keys, that the node retains. By default,
-	// the node retains 131,072 tombstones for the full retention period (see [Timers.TombstoneTTL]), and has
-	// additional room for a burst of recent deletions. Low values of Infos or Bytes reduce that number;
+	// the node retains 131,072 tombstones for the full retention period (see [Timers.TombstoneTTL]), and about
+	// 1.3 million during a burst of recent deletions. Low values of Infos or Bytes reduce those numbers;
 	// "Tombstones" in docs/guide/limits.md has the exact budgets.
 	//
 	// A deletion never fails because of this limit. Instead, the node evicts tombstones early, and a node that was
@@ -320,16 +320,15 @@ type Timers struct {
 	// it runs.
 	Resolve time.Duration
 
-	// TombstoneTTL is not the lifetime of a tombstone, but determines it: nodes retain a tombstone for 30 times
-	// TombstoneTTL, which is called the retention period. The default is one day, [DefaultTombstoneTTL], so the
-	// retention period is 30 days.
+	// TombstoneTTL is how long a deleted or expired entry blocks writes that have an older [WriteOptions.Version];
+	// despite the name, nodes retain a tombstone for 30 times as long, which is called the retention period. The
+	// default is one day, [DefaultTombstoneTTL], so the retention period is 30 days.
 	//
 	// A node that is offline or partitioned for longer than the retention period can bring deleted keys back. A
 	// shorter absence can be enough if [Limits.Tombstones], [Limits.Bytes] or [Limits.Origins] has forced the other
 	// nodes to evict tombstones early.
 	//
-	// TombstoneTTL itself is how long a deleted or expired entry blocks writes that have an older
-	// [WriteOptions.Version]. All nodes should use the same TombstoneTTL; to raise it, do a rolling restart.
+	// All nodes should use the same TombstoneTTL; to raise it, do a rolling restart.
 	TombstoneTTL time.Duration
 
 	// MaxSkew is the tolerated clock skew between nodes. The default is 500 ms. The node accepts an entry whose
