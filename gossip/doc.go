@@ -41,7 +41,7 @@
 //   - Show that a user or connection is present with [Key.Announce] or [Gossip.Announce].
 //   - Read with [Key.Read] and [Key.ReadFamily], or with [Gossip.GetInfo] and [Gossip.Infos].
 //   - Follow changes with [Key.Follow] and [Key.FollowFamily], or with [Gossip.Watch], which takes a regular
-//     expression instead of a prefix.
+//     expression unless [WatchOptions.Prefix] is set.
 //   - Probe readiness with [Gossip.CheckReady], not with [Status.Ready], and stop with [Gossip.Shutdown].
 //
 // # Advanced API
