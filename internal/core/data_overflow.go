@@ -1,8 +1,6 @@
 package core
 
 import (
-	"math"
-
 	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/core/store"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
@@ -115,7 +113,7 @@ func (p *overflow) refill() {
 		switch _, lacks := o.MissingFrom(); {
 		case !lacks:
 		case to == nil:
-			p.store.FillMissing(o.Origin, 0, math.MaxUint64)
+			p.store.AbandonMissing(o.Origin)
 		default:
 			to.queueRequest(o)
 		}

@@ -174,6 +174,7 @@ func TestRarePresencePlans(t *testing.T) {
 		{"a pod crashes during its first handshake", 1100164},
 		{"a relay is cut off together with other pods", 1100204},
 		{"a pod misses withdrawals, and their writer then fails", 1230125},
+		{"an announcement arrives just after a full pod has stopped looking for it", 1400399},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if f := tryDeploys(t, presencePlanOf(tt.seed)); f.err != nil {

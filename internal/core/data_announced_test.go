@@ -1,0 +1,100 @@
+package core_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/grapevine-go/grapevine/gossip/gossippb"
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// announcedInfo builds an announced entry.
+func announcedInfo(o core.Origin, seq uint64, key string) part {
+	stamp := &gossippb.Timestamp{WallTime: epoch + int64(seq), Logical: core.AnnouncedMark}
+	return anyInfo(key, &gossippb.Info{
+		NodeId: o.Node, Incarnation: o.Incarnation, Seq: seq, Hops: 1, Ttl: core.AnnouncedTTL,
+		Value: &gossippb.Value{RawBytes: []byte("v"), Timestamp: stamp},
+	})
+}
+
+// An announced entry arrives below the node's high-water mark, and the node has no record of its key. The node may reject it
+// only if it may have lost the entry's end, and has not dropped the entry itself (rule G12).
+func TestLateAnnouncement(t *testing.T) {
+	const key = "online:late"
+	writer := core.Origin{Node: 30, Incarnation: 100}
+	other := core.Origin{Node: 31, Incarnation: 100}
+
+	// A step brings the node into the state in which the entry, write 1 of writer, arrives.
+	type step func(*world, *peer)
+	skip := func(_ *world, p *peer) { p.send(frame(claim(writer, 0, 1))) }
+	receive := func(_ *world, p *peer) { p.send(frame(announcedInfo(writer, 1, key), claim(writer, 0, 1))) }
+	drop := func(w *world, p *peer) {
+		w.add(1, "filler", "v", 0)
+		receive(w, p)
+		w.idle(p, 3*second)
+		w.remove(1, "filler")
+	}
+	giveUp := func(w *world, p *peer) { w.idle(p, 60*second) }
+	miss := func(_ *world, p *peer) {
+		p.send(wire.AppendRange(nil, wire.Range{NodeID: other.Node, Incarnation: other.Incarnation, To: 1, Evicted: 1}))
+	}
+	// evict makes the node evict a bounded tombstone of first, by sending it further ones.
+	evict := func(first string, keep int64) step {
+		return func(w *world, p *peer) {
+			w.idle(p, second)
+			for i, name := range []string{first, "online:a", "online:b", "online:c", "online:d", "online:e"} {
+				seq := uint64(i + 1)
+				p.send(frame(boundedTombstone(other, seq, name, w.now, keep, 0), claim(other, seq-1, seq)))
+				w.idle(p, second)
+			}
+			w.idle(p, 30*second)
+		}
+	}
+	// overwrite replaces the entry with a value that soon expires, and makes the node evict the expired record.
+	overwrite := func(w *world, p *peer) {
+		for _, name := range []string{key, "a", "b", "c", "d", "e", "f"} {
+			w.add(1, name, "v", second)
+			w.idle(p, 10*second)
+		}
+	}
+	evictOther := evict("online:other", core.AnnouncedTTL)
+
+	for _, tt := range []struct {
+		name                  string
+		steps                 []step
+		isStored, isForwarded bool
+	}{
+		{"a peer has completed the range without it", []step{skip}, true, true},
+		{"the node has stopped looking for it", []step{drop, giveUp}, true, true},
+		{"the same, and it has evicted a withdrawal", []step{drop, giveUp, evictOther}, true, false},
+		{"the node has fetched it again, and evicted its withdrawal", []step{drop, receive, evict(key, core.AnnouncedTTL)}, false, false},
+		{"the node has evicted its withdrawal", []step{receive, evict(key, core.AnnouncedTTL)}, false, false},
+		{"the same, with a republished withdrawal", []step{receive, evict(key, core.AnnouncedTTL+second)}, false, false},
+		{"the node has evicted an ordinary entry that replaced it", []step{receive, overwrite}, false, false},
+		{"the node has missed a withdrawal", []step{skip, miss}, false, false},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			w, p := nodeWithPeer(t, func(c *core.Config) { c.Limits.Infos, c.Limits.Tombstones = 1, 2 })
+			for _, do := range tt.steps {
+				do(w, p)
+			}
+			if rec := w.nodes[1].core.Record(key); rec != nil {
+				t.Fatalf("the node still has the record %v", rec)
+			}
+			next := w.admitted(t, 11, 1, wire.Chord)
+			next.send(frame(claim(writer, 0, 1)))
+			next.drop()
+
+			p.send(frame(announcedInfo(writer, 1, key)))
+			w.run(100 * ms)
+
+			isStored := live(w.nodes[1].core.Record(key)) != nil
+			isForwarded := slices.Contains(next.recvAll().infos, fmt.Sprint(key, "=v"))
+			if isStored != tt.isStored || isForwarded != tt.isForwarded {
+				t.Errorf("stored: %t, forwarded: %t, want %t and %t", isStored, isForwarded, tt.isStored, tt.isForwarded)
+			}
+		})
+	}
+}
