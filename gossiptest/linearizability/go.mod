@@ -5,7 +5,7 @@ go 1.25.0
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
 	github.com/anishathalye/porcupine v1.3.1
-	github.com/grapevine-go/grapevine v0.0.0-20261231125005-289794d96bf1
+	github.com/grapevine-go/grapevine v0.0.0-20261231143836-8f9734187731
 )
 
 require (
