@@ -32,6 +32,7 @@ var goldenFiles = map[int]string{
 	6: "testdata/15266905.golden",
 	7: "testdata/aebffc3c.golden",
 	8: "testdata/ab347ef0.golden",
+	9: "testdata/68522288.golden",
 }
 
 // TestReleased pins what scripts rely on in each release of gossipd since release 3: exit codes, HTTP status codes,
