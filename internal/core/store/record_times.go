@@ -23,9 +23,9 @@ import (
 // both say when the last of them expires. Earlier releases never set Keep in a tombstone.
 func (r *Record) IsBounded() bool { return r.State == wire.Tombstone && r.Keep() != 0 }
 
-// isWithdrawal reports whether r is the bounded tombstone of an announced entry. Its writer makes it last for a whole
+// IsWithdrawal reports whether r is the bounded tombstone of an announced entry. Its writer makes it last for a whole
 // AnnouncedTTL, however old the entry was, so that the order of the deadlines is the order of deletion.
-func (r *Record) isWithdrawal() bool { return r.State == wire.Tombstone && r.Keep() == AnnouncedTTL }
+func (r *Record) IsWithdrawal() bool { return r.State == wire.Tombstone && r.Keep() == AnnouncedTTL }
 
 // HasReplacedLongerLived reports whether r, which has a TTL, has replaced a tombstone or a value that would have outlived it.
 func (r *Record) HasReplacedLongerLived() bool { return r.Keep() > r.TTL() }

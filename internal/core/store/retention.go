@@ -65,7 +65,7 @@ func (p policy) retention(r *Record, now int64) retention {
 	digested := r.RetainedUntil(now, p.tombstoneTTL)
 	if r.IsBounded() && r.Keep() <= p.tombstoneTTL {
 		brief := retention{class: Brief, until: r.neededUntil()}
-		if r.isWithdrawal() {
+		if r.IsWithdrawal() {
 			brief.class = Withdrawn
 		}
 		if p.keepsBounded {
