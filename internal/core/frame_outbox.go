@@ -48,6 +48,8 @@ type outbox struct {
 	uncoveredNext bool         // the next frame carries out-of-order records instead of ranges
 	repaired      *origin      // the origin whose missing writes the last frame finished resending, or nil
 	partsSent     uint64       // number of frames sent that belong to multi-frame ranges
+	// exchanged holds the origins in pushes that are being sent in full; see frameBuilder.repeatsWinner.
+	exchanged map[*origin]bool
 	// redeclare maps an origin's Slot to the number of further frames that must repeat the origin's declaration.
 	// See declaringFrames.
 	redeclare map[int32]int
@@ -123,6 +125,17 @@ func (l *link) queuePush(o *origin, repair bool) {
 		p.set(inPushes, true)
 		l.out.pushes = append(l.out.pushes, o)
 	}
+}
+
+// noteExchange records that the queued push of o, if there is one, is part of a full exchange (rule G8).
+func (l *link) noteExchange(o *origin) {
+	if !l.of(o).is(inPushes) {
+		return
+	}
+	if l.out.exchanged == nil {
+		l.out.exchanged = map[*origin]bool{}
+	}
+	l.out.exchanged[o] = true
 }
 
 // queueAdvert queues an advert of o, to be sent no later than the given monotonic time. It reports whether
@@ -222,6 +235,7 @@ func (l *link) cancelPush(o *origin) {
 	}
 	delete(l.partial, o)
 	delete(l.out.congestion.scanned, o)
+	delete(l.out.exchanged, o)
 }
 
 // dropCanceled removes the canceled pushes from the queue. Doing so in one pass avoids quadratic time when one

@@ -324,6 +324,9 @@ func (c *Core) readTreeControl(l *link, f *wire.Frame) wire.Refusal {
 		if !l.isShort(o, g.From) || p.known <= g.From || g.Mode == wire.Lazy {
 			c.resend(l, o, g.From)
 		}
+		if g.Mode == wire.Lazy && g.From == 0 { // the peer's half of antiEntropy.exchangeAll
+			l.noteExchange(o)
+		}
 		if g.From < o.Covered && c.overlay.Crosses(l.Peer) {
 			p.set(needed, true) // the gateways failed this peer, and may do so again
 		}
