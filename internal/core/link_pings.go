@@ -119,7 +119,13 @@ func (p *pings) needsMeasuring(l *link) bool {
 	if !p.overlay.MayBeMultiZone() {
 		return false
 	}
-	return !l.IsDistanceKnown() || p.overlay.IsFar(l.Peer) != l.ping.toldFar || l.ping.toldFar && p.now.Mono-l.ping.askAt >= remeasurePings*p.cfg.Timers.Ping
+	return !l.IsDistanceKnown() || p.overlay.IsFar(l.Peer) != l.ping.toldFar || p.isOutdated(l)
+}
+
+// isOutdated reports whether l leads to a far peer, and was last measured long ago. No timer fires when the result becomes
+// true, so that on an idle link the measurement takes the place of the next heartbeat instead of costing a frame.
+func (p *pings) isOutdated(l *link) bool {
+	return l.ping.toldFar && p.now.Mono-l.ping.askAt >= remeasurePings*p.cfg.Timers.Ping
 }
 
 // heard updates the heartbeat and latency state of l from a received ping. sameDigest reports whether the

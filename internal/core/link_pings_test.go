@@ -71,3 +71,38 @@ func TestCatchingUpDoesNotRepeatPendingRequests(t *testing.T) {
 		})
 	}
 }
+
+// The measurement of a far link becomes outdated between two heartbeats. That sets no timer, so the link's cached deadline is
+// then later than the one that it would compute, and the next heartbeat must renew the measurement.
+func TestFarLinkIsMeasuredAgainWithoutTimer(t *testing.T) {
+	w, near := nodeWithPeer(t, nil)
+	far := w.admitted(t, 11, 1, wire.Chord)
+	near.send(wire.AppendPing(nil, wire.Ping{Ask: true, ID: 1, Measure: true}))
+
+	// respond answers the node's requests to p, and returns the number of measurements among them.
+	respond := func(p *peer) (measurements int) {
+		response := wire.Ping{Digest: w.nodes[1].core.Digest(), Same: true}
+		for _, ping := range p.recvAll().pings {
+			response.ID = ping.ID
+			p.send(wire.AppendPing(nil, response))
+			if ping.Measure {
+				measurements++
+			}
+		}
+		p.send(nil) // keeps the link up, and makes the node step
+		return measurements
+	}
+	w.run(ms) // the responses of the near peer take a millisecond, and those of the far one 250
+	measurements := 0
+	for tick := range 20_000 { // 100 s
+		w.run(5 * ms)
+		respond(near)
+		if tick%100 == 50 && respond(far) > 0 && tick > 2000 {
+			measurements++
+		}
+	}
+	if measurements != 3 {
+		t.Errorf("%d measurements after the first 10 s, want one every 30 s", measurements)
+	}
+	w.wantValid(t)
+}
