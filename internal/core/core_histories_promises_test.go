@@ -1,0 +1,393 @@
+package core_test
+
+import (
+	"cmp"
+	"slices"
+	"testing"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+// This file is the oracle of the histories. It keeps a ledger of what the application has done and what each node has seen,
+// and compares the outcome with the promises and limits of docs/convergence.md. It knows no rule of the merge.
+
+// A problem is a way in which a history can end badly.
+type problem string
+
+const (
+	noisy       problem = "records keep flowing"
+	disagree    problem = "the nodes disagree"
+	returns     problem = "a deleted value or user returns"
+	lingers     problem = "a deleted value or user stays on a node that has missed the deletion"
+	userMissing problem = "a connected user is missing"
+	lostWrite   problem = "the last ordinary write is lost"
+	lostImport  problem = "an import does not restore the key"
+	notBlocked  problem = "a versioned deletion does not block an older version"
+)
+
+// A limit is a case in which docs/convergence.md allows a problem. Its value is its name on that page.
+type limit string
+
+const (
+	allGone    limit = "Every tombstone is gone"
+	overridden limit = "An import has overridden the deletion"
+	shortLived limit = "Only short-lived values differ"
+	missedEnd  limit = "A node has missed a withdrawal"
+	abandoned  limit = "A full node has given up"
+	lateBlock  limit = "A versioned deletion has lost to another record"
+	tooLarge   limit = "A value is too large"
+)
+
+// isTemporary reports whether the problems that l allows must end when the values of the history have expired.
+func (l limit) isTemporary() bool { return l == shortLived || l == missedEnd || l == abandoned }
+
+// A finding is a problem, and the limit that allows it, if any.
+type finding struct {
+	problem problem
+	limit   limit
+}
+
+// A nodeSet has an element for each node.
+type nodeSet [maxNodes + 1]bool
+
+// A ledger holds the facts about a history that the promises refer to. All times are those of the world.
+type ledger struct {
+	values []valueFacts
+	facts  [maxNodes + 1]nodeFacts
+
+	last    string // the value that the last write leaves, if hasLast is true
+	hasLast bool   // the last write is ordinary, and its effect is permanent
+
+	firstDeadAt int64 // when the first deletion was made or the first TTL elapses, or 0
+	deletedAt   int64 // when the last deletion was made, or 0
+	blockedAt   int64 // when the last versioned deletion took effect, or 0
+	importedAt  int64 // when the last import took effect, or 0
+
+	hasImport    bool
+	hasOverride  bool // an import may have overridden a deletion or an expiry
+	hasOverwrite bool // an ordinary write has ended an announcement
+	hasTTL       bool // a value with a TTL was written
+	hasFuture    bool // a version was in the future
+	hasSkew      bool // a clock is wrong
+}
+
+// nodeFacts is what the ledger knows about one node.
+type nodeFacts struct {
+	open         string // the value of its open announcement, or ""
+	isFull       bool
+	hasDropped   bool // it has dropped an entry at capacity
+	gaveUp       int  // how often it has reported that it has stopped looking for entries
+	hasLost      bool // it may have lost a dead record before the end of its retention
+	evicts       bool // it may evict any tombstone from now on
+	wasSuspended bool
+	hasWarned    bool // it has reported that it has missed withdrawals
+}
+
+// valueFacts is what the ledger knows about one value, or about the announcement with that value.
+type valueFacts struct {
+	name   string
+	origin core.Origin // its first writer
+	seq    uint64      // that writer's first write of it
+	stamp  wire.Stamp  // its latest timestamp
+
+	wasHeldBy nodeSet
+
+	// A value has ended once a node that had held it has deleted or overwritten it, and an announcement once it is withdrawn.
+	endedAt    int64
+	isGoneFrom nodeSet             // the nodes that have since been without the value, although their marks cover it
+	keptUntil  [maxNodes + 1]int64 // until when each node must retain a newer record, or 0 if it has none
+}
+
+// value returns the facts about the named value, which are zero if no node has held it.
+func (l *ledger) value(name string) *valueFacts {
+	if i := slices.IndexFunc(l.values, func(v valueFacts) bool { return v.name == name }); i >= 0 {
+		return &l.values[i]
+	}
+	return new(valueFacts)
+}
+
+// any reports whether has returns true for the facts of some node.
+func (l *ledger) any(has func(nodeFacts) bool) bool { return slices.ContainsFunc(l.facts[:], has) }
+
+// hasLoss reports whether some node may have evicted or lost a dead record.
+func (l *ledger) hasLoss() bool { return l.any(func(f nodeFacts) bool { return f.hasLost }) }
+
+// observe records the outputs of a step of node i.
+func (h *history) observe(i int, out *core.Outputs) {
+	for _, c := range out.Changes {
+		r := c.Record
+		if r.Key() != theKey || r.State != wire.Live {
+			continue
+		}
+		if h.value(valueOf(r)).name == "" {
+			h.values = append(h.values, valueFacts{name: valueOf(r), origin: h.origin(i), seq: r.Seq})
+		}
+		v := h.value(valueOf(r))
+		v.wasHeldBy[i] = true
+		if r.Stamp().Wall > v.stamp.Wall {
+			v.stamp = r.Stamp()
+		}
+	}
+
+	f, gaveUp := &h.facts[i], false
+	for _, e := range out.Events {
+		f.hasDropped = f.hasDropped || e.Kind == core.InfoRefused && e.Refusal == wire.Busy
+		f.hasWarned = f.hasWarned || e.Kind == core.WithdrawalsMissed
+		gaveUp = gaveUp || e.Kind == core.EntriesAbandoned
+	}
+	if gaveUp {
+		f.gaveUp++
+	}
+}
+
+// noteState records which nodes know of the end of each value. It is called after each step of the history.
+func (h *history) noteState() {
+	for n := range h.values {
+		v := &h.values[n]
+		for _, i := range h.upNodes() {
+			if v.endedAt == 0 || h.holds(i) == v.name {
+				continue
+			}
+			v.isGoneFrom[i] = v.isGoneFrom[i] || h.nodes[i].core.Marks()[v.origin] >= v.seq
+			if r := h.record(i); r != nil && r.Stamp().Wall >= v.stamp.Wall && v.keptUntil[i] == 0 {
+				v.keptUntil[i] = v.endedAt + h.family.retention()
+			}
+		}
+	}
+}
+
+// keepers returns the nodes that must still have a record that rejects v.
+func (h *history) keepers(v *valueFacts) (nodes nodeSet) {
+	for _, i := range h.upNodes() {
+		nodes[i] = v.keptUntil[i] > h.now && !h.facts[i].evicts
+	}
+	return nodes
+}
+
+// noteLoss records that node i may lose its dead record now.
+func (h *history) noteLoss(i int) {
+	h.facts[i].hasLost = true
+	for n := range h.values {
+		h.values[n].keptUntil[i] = 0
+	}
+}
+
+// noteEmptyStart records that node i starts without a record. Like a new node, it then believes whichever peer it joins through.
+func (h *history) noteEmptyStart(i int) {
+	for n := range h.values {
+		h.values[n].isGoneFrom[i] = false
+	}
+}
+
+// noteSuspension records that the records of node i have not aged for d nanoseconds.
+func (h *history) noteSuspension(i int, d int64) {
+	h.facts[i].wasSuspended = true
+	for n := range h.values {
+		if until := &h.values[n].keptUntil[i]; *until > h.now-d {
+			*until += d
+		}
+	}
+}
+
+// endValues records that node i has replaced all values that it has held, except for the named one.
+func (h *history) endValues(i int, except string) {
+	for n := range h.values {
+		if v := &h.values[n]; v.wasHeldBy[i] && v.name != except {
+			v.endedAt = cmp.Or(v.endedAt, h.now)
+		}
+	}
+}
+
+// noteDeath records that the key is deleted, or expires, at the given time.
+func (h *history) noteDeath(at int64) { h.firstDeadAt = min(cmp.Or(h.firstDeadAt, at), at) }
+
+// notePut records an ordinary write on node i.
+func (h *history) notePut(i int, value string, ttl int64) {
+	h.endValues(i, value)
+	h.last, h.hasLast = value, ttl == 0
+	if ttl != 0 {
+		h.hasTTL = true
+		h.noteDeath(h.now + ttl)
+	}
+}
+
+// noteDeletion records the deletion cmd on node i.
+func (h *history) noteDeletion(i int, cmd *core.Command) {
+	h.deletedAt = h.now
+	h.noteDeath(h.now)
+	switch {
+	case cmd.Stamp.Wall == 0:
+		h.endValues(i, "")
+		h.last, h.hasLast = "", !cmd.Bounded
+	case h.record(i).State == wire.Tombstone: // a versioned deletion that loses to a value leaves no tombstone
+		h.blockedAt = h.now
+	}
+}
+
+// noteImport records the versioned write cmd on node i.
+func (h *history) noteImport(i int, cmd *core.Command) {
+	if cmd.Repairs || h.firstDeadAt != 0 && h.now-h.firstDeadAt > day {
+		h.hasOverride = true
+		h.value(cmd.Value).endedAt = 0 // the application has asked for this value to return
+	}
+	if r := live(h.record(i)); r == nil || r.Stamp() == cmd.Stamp { // an import that loses to a newer value leaves no trace
+		h.importedAt = h.now
+	}
+	h.hasImport = true
+	h.hasTTL = h.hasTTL || cmd.TTL != 0
+	h.hasFuture = h.hasFuture || cmd.Stamp.Wall == futureVersion
+	h.hasLast = h.hasLast && h.last != ""
+}
+
+// noteWithdrawal records the end of the open announcement of node i, if it has one.
+func (h *history) noteWithdrawal(i int) {
+	h.value(h.facts[i].open).endedAt = h.now
+	h.facts[i].open = ""
+}
+
+// conclude gives all nodes room, ends the partitions with the step how, and returns the findings. If there are none, it checks
+// again after the nodes have sent each other all records, as any other key can make them do.
+func (h *history) conclude(how string) []finding {
+	for _, i := range h.upNodes() {
+		if h.facts[i].isFull {
+			h.setFull(i, false)
+		}
+	}
+	h.perform(how)
+	findings := h.judge()
+	if len(findings) == 0 {
+		findings = h.tryDefault()
+	}
+	if !slices.ContainsFunc(findings, func(f finding) bool { return f.limit == "" }) {
+		h.perform("resend")
+		findings = append(findings, h.judge()...)
+	}
+
+	if !testing.Short() && slices.ContainsFunc(findings, func(f finding) bool { return f.limit.isTemporary() }) {
+		h.run(h.family.longestTTL())
+		for _, f := range h.judge() {
+			if f.limit.isTemporary() {
+				f = finding{problem: f.problem + " after all TTLs have elapsed"}
+			}
+			findings = append(findings, f)
+		}
+	}
+	for _, err := range h.violations {
+		findings = append(findings, finding{problem: problem(err.Error())})
+	}
+
+	slices.SortFunc(findings, compareFindings)
+	return slices.Compact(findings)
+}
+
+func compareFindings(a, b finding) int {
+	return cmp.Or(cmp.Compare(a.limit, b.limit), cmp.Compare(a.problem, b.problem))
+}
+
+// judge waits for silence, and returns the promises that the nodes have broken.
+func (h *history) judge() (findings []finding) {
+	if !h.quiesce(h.family.calm(), h.shows) {
+		return []finding{{problem: noisy}}
+	}
+
+	var shown []string
+	for _, i := range h.upNodes() {
+		if h.isBehindSmallNode(i) && h.knowsOfMarker(i) {
+			findings = append(findings, finding{disagree, tooLarge})
+			continue
+		}
+		shown = append(shown, h.shows(i))
+		switch v := h.value(h.shows(i)); {
+		case v.name == "" && h.any(func(f nodeFacts) bool { return f.open != "" }):
+			findings = append(findings, h.excuse(userMissing, v))
+		case v.endedAt != 0 && v.isGoneFrom[i]:
+			findings = append(findings, h.excuse(returns, v))
+		case v.endedAt != 0:
+			findings = append(findings, h.excuse(lingers, v))
+		}
+	}
+	h.noteState()
+
+	switch shown = slices.Compact(shown); {
+	case len(shown) == 0:
+	case len(shown) > 1:
+		findings = append(findings, h.excuse(disagree, nil))
+	case h.hasLoss() || h.hasSkew || h.hasFuture || len(findings) > 0: // the latest write may rightly lose
+	case h.hasLast && shown[0] != h.last && (h.last != "" || h.now-h.deletedAt < retention):
+		findings = append(findings, h.excuse(lostWrite, nil))
+	case shown[0] == "" && !h.hasTTL && h.importedAt != 0 && (h.deletedAt == 0 || h.importedAt-h.deletedAt > day):
+		findings = append(findings, finding{problem: lostImport})
+	}
+	return findings
+}
+
+// isBehindSmallNode reports whether node i is small, or reaches some node only through a small one.
+func (h *history) isBehindSmallNode(i int) bool {
+	small := h.family.small
+	if small == 0 || isLarge(h, small) {
+		return false
+	}
+	return i == small || slices.ContainsFunc(h.upNodes(), func(j int) bool { return j != small && h.apart[i][j] })
+}
+
+// knowsOfMarker reports whether node i has a marker for the key. A large value that returns because the record of its successor
+// has been collected leaves a marker only on the small node, which then counts for the nodes behind it.
+func (h *history) knowsOfMarker(i int) bool {
+	mayHaveReturned := h.hasTTL && h.now-h.firstDeadAt > day && h.record(i) == nil
+	return h.nodes[i].core.HasMarker(theKey) || mayHaveReturned && h.nodes[h.family.small].core.HasMarker(theKey)
+}
+
+// tryDefault writes the default on each node of a copy of h, if a recent versioned deletion should block it.
+func (h *history) tryDefault() []finding {
+	if h.blockedAt == 0 || h.now-h.blockedAt >= day-2*second || h.hasLoss() || h.hasSkew || h.hasFuture {
+		return nil
+	}
+	for _, i := range h.upNodes() {
+		x := h.fork()
+		x.load(i, core.Command{Value: "default", Stamp: wire.Stamp{Wall: defaultVersion}})
+		if x.holds(i) != "default" {
+			continue
+		}
+		mayHaveLost := h.hasImport || len(h.upNodes()) < 3
+		if mayHaveLost && x.quiesce(x.family.calm(), x.shows) && x.holds(i) != "default" { // the repairs have removed it again
+			return []finding{{notBlocked, lateBlock}}
+		}
+		return []finding{{problem: notBlocked}}
+	}
+	return nil
+}
+
+// excuse returns the finding for p, with the limit that applies to it, if any. If p concerns one value, v describes that value.
+func (h *history) excuse(p problem, v *valueFacts) finding {
+	var (
+		isAboutEnd   = p == returns || p == lingers
+		gaveUp       = h.any(func(f nodeFacts) bool { return f.gaveUp > 0 })
+		hasDropped   = h.any(func(f nodeFacts) bool { return f.hasDropped })
+		wasSuspended = h.any(func(f nodeFacts) bool { return f.wasSuspended })
+		hasWarned    = h.any(func(f nodeFacts) bool { return f.hasWarned })
+	)
+	if h.family.announces {
+		mayHaveMissed := wasSuspended || h.hasLoss() && (hasWarned || h.hasOverwrite)
+		switch {
+		case mayHaveMissed && (p == lingers || p == disagree):
+			return finding{p, missedEnd}
+		case gaveUp && p != returns, hasDropped && mayHaveMissed && p == returns:
+			return finding{p, abandoned}
+		}
+		return finding{problem: p}
+	}
+
+	hasLongLived := slices.ContainsFunc(h.upNodes(), func(i int) bool { return h.holds(i) != "" && h.record(i).TTL() == 0 })
+	switch {
+	case isAboutEnd && (h.hasOverride || h.hasImport && h.hasSkew):
+		return finding{p, overridden}
+	case isAboutEnd && h.keepers(v) == nodeSet{}:
+		return finding{p, allGone}
+	case !hasLongLived && p != lostWrite && (h.hasLoss() || h.hasOverride || wasSuspended):
+		return finding{p, shortLived}
+	case !hasLongLived && p != returns && gaveUp:
+		return finding{p, abandoned}
+	}
+	return finding{problem: p}
+}
