@@ -141,3 +141,38 @@ func TestConcurrentReaders(t *testing.T) {
 		t.Errorf("%d slots are in use, want one for each of %d keys", used, keys)
 	}
 }
+
+// TestKeysWithSameHash reads two keys whose hashes collide, as some do in a View of 100,000 keys. If they shared a slot,
+// each read would evict the other key's value and decode its own again.
+func TestKeysWithSameHash(t *testing.T) {
+	// The hash has a random seed, so the keys cannot be constants. The search takes about 80,000 steps.
+	var keys []string
+	byHash := make(map[uint32]string)
+	for i := 0; keys == nil; i++ {
+		key := strconv.Itoa(i)
+		hash := uint32(wire.HashKey(key))
+		if other, ok := byHash[hash]; ok {
+			keys = []string{other, key}
+		}
+		byHash[hash] = key
+	}
+
+	var cache Cache[string]
+	current := new(readindex.Index)
+	for _, key := range keys {
+		current.Set(core.NewRecord(wire.Body{}.With(key, key)))
+	}
+	decodes := 0
+	for _, key := range append(keys, keys...) {
+		got, _ := cache.Value(current.Get(key), current, func() (string, bool) {
+			decodes++
+			return key, true
+		})
+		if got != key {
+			t.Errorf("Value(%q) = %q, want %q", key, got, key)
+		}
+	}
+	if decodes != len(keys) {
+		t.Errorf("two reads each of the keys %q decode %d times, want %d", keys, decodes, len(keys))
+	}
+}
