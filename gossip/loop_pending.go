@@ -1,0 +1,194 @@
+package gossip
+
+import (
+	"slices"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/shrink"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
+	"github.com/grapevine-go/grapevine/internal/wire"
+)
+
+const (
+	// pendingBatch is the maximum number of pending writes that are copied without releasing commands.mu.
+	pendingBatch = 128
+
+	// largeBurst is the number of pending writes from which their map is freed as soon as it is empty. A smaller map, which takes
+	// about a megabyte at most, stays until loop.tidy runs, so that frequent bursts need not allocate it again.
+	largeBurst = 4096
+)
+
+// A pendingWrite is a local write that the loop has not published yet. Local reads consult pending writes first, so
+// a caller reads its own write as soon as the call returns. The fields are copied from the command, because the
+// loop may modify the command.
+type pendingWrite struct {
+	n       uint64 // sequence number (Command.N) of the command
+	deleted bool
+	value   string
+	stamp   time.Time
+	ttl     time.Duration
+	node    NodeID
+	life    lifetime
+	block   *keyBlock // the block of commands.pendingKeys that lists the key for this write
+
+	ephemeral, announced bool
+}
+
+// pending returns c as a pendingWrite with the given timestamp and writer.
+func (c *command) pending(at time.Time, node NodeID) pendingWrite {
+	return pendingWrite{
+		n:         c.N,
+		deleted:   c.Op == core.OpDelete,
+		value:     c.Value,
+		stamp:     at,
+		ttl:       time.Duration(c.TTL),
+		node:      node,
+		life:      c.life,
+		ephemeral: c.mode.ephemeral,
+		announced: c.announcement != nil,
+	}
+}
+
+// addPending makes w the pending write of key. The caller must hold q.mu.
+func (q *commands) addPending(key string, w pendingWrite) {
+	w.block = q.pendingKeys.add(key, q.pendingWrites[key].block)
+	q.pendingWrites[key] = w
+	q.pending.Store(int64(len(q.pendingWrites)))
+	q.pendingPeak = max(q.pendingPeak, len(q.pendingWrites))
+}
+
+// removePending removes the pending write of key, which is listed in the given block. The caller must hold q.mu.
+func (q *commands) removePending(key string, block *keyBlock) {
+	q.pendingKeys.release(block)
+	delete(q.pendingWrites, key)
+	q.pending.Store(int64(len(q.pendingWrites)))
+	if len(q.pendingWrites) == 0 && q.pendingPeak >= largeBurst {
+		q.pendingWrites = make(map[string]pendingWrite)
+		q.pendingPeak = 0
+	}
+}
+
+// shrinkPending frees the memory that earlier bursts have left behind. It does nothing during a burst.
+func (q *commands) shrinkPending() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.pendingWrites) <= pendingBatch {
+		q.pendingWrites = shrink.Map(q.pendingWrites)
+		q.pendingPeak = len(q.pendingWrites)
+		q.pendingKeys.shrink()
+	}
+}
+
+// endWrite removes the pendingWrite for command c, unless a newer write of the key has replaced it. The event loop
+// must publish the result of c first, or readers would briefly see the old value.
+func (q *commands) endWrite(c *command) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if w, ok := q.pendingWrites[c.Key]; ok && w.n == c.N {
+		q.removePending(c.Key, w.block)
+	}
+}
+
+// endLosingWrite removes the pendingWrite that the core is going to drop because rec has arrived from a peer. A dropped write causes
+// no event, so a watcher that read the key after the event for rec would keep the losing value. The event loop must publish
+// rec first.
+func (q *commands) endLosingWrite(rec *core.Record, wall int64) {
+	if q.pending.Load() == 0 || rec.From == 0 || rec.From == core.FromBase || syskeys.IsReserved(rec.Key()) ||
+		rec.State != wire.Live && rec.Stamp().Wall > wall { // a write replaces a tombstone from the future
+		return
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if w, ok := q.pendingWrites[rec.Key()]; ok && w.stamp.UnixNano() <= rec.Stamp().Wall {
+		q.removePending(rec.Key(), w.block)
+	}
+}
+
+// pendingUnder returns the pending write of key, if there is one.
+func (q *commands) pendingUnder(key string) (pendingWrite, bool) {
+	if q.pending.Load() == 0 {
+		return pendingWrite{}, false
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	w, ok := q.pendingWrites[key]
+	return w, ok
+}
+
+// A keyedWrite is a pending write with its key.
+type keyedWrite struct {
+	key string
+	pendingWrite
+}
+
+// pendingIn returns the pending writes of the keys in r, in key order. It considers only the lowest keys, up to the positive
+// limit. If that may have omitted a write, last is the highest key that it has considered, and otherwise "".
+//
+// A write that ends during the call may be missing. The caller must therefore read the published records afterwards: the
+// loop publishes a record before it removes the pending write, so the opposite order could miss the write in both places.
+func (q *commands) pendingIn(r keyRange, limit int) (writes []keyedWrite, last string) {
+	if q.pending.Load() == 0 {
+		return nil, ""
+	}
+	q.mu.Lock()
+	keys := slices.Collect(q.pendingKeys.recent(r))
+	sealed := q.pendingKeys.sealed
+	q.mu.Unlock()
+
+	keys, last = lowestKeys(keys, sealed, r, limit)
+	writes = make([]keyedWrite, 0, len(keys))
+	for batch := range slices.Chunk(keys, pendingBatch) {
+		writes = q.appendPending(writes, batch)
+	}
+	return writes, last
+}
+
+// appendPending appends the pending writes of the given keys to dst.
+func (q *commands) appendPending(dst []keyedWrite, keys []string) []keyedWrite {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, key := range keys {
+		if w, ok := q.pendingWrites[key]; ok {
+			dst = append(dst, keyedWrite{key, w})
+		}
+	}
+	return dst
+}
+
+// hasPending reports whether a key that begins with prefix has a pending write. Like pendingIn, it may miss a write that ends
+// during the call. It does not allocate.
+func (q *commands) hasPending(prefix string) bool {
+	if q.pending.Load() == 0 {
+		return false
+	}
+	r := keyRange{prefix: prefix}
+	q.mu.Lock()
+	found := false
+	for key := range q.pendingKeys.recent(r) {
+		if _, found = q.pendingWrites[key]; found {
+			break
+		}
+	}
+	sealed := q.pendingKeys.sealed
+	q.mu.Unlock()
+
+	// Writes end in about the order in which they were queued, so the keys of the last blocks are the most likely to be pending.
+	for i := len(sealed) - 1; i >= 0 && !found; i-- {
+		found = q.isAnyPending(sealed[i].search(r))
+	}
+	return found
+}
+
+// isAnyPending reports whether one of the given keys, which are from one block, has a pending write.
+func (q *commands) isAnyPending(keys []string) bool {
+	if len(keys) == 0 {
+		return false
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return slices.ContainsFunc(keys, func(key string) bool {
+		_, ok := q.pendingWrites[key]
+		return ok
+	})
+}
