@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/nodeview"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/plugin"
@@ -35,7 +36,8 @@ import (
 //
 //   - [gossip.ErrConfig] if a field of cfg is invalid;
 //   - the cause if the address or the directory cannot be used, such as [filestore.ErrInUse];
-//   - [transport.ErrUnauthorized] or [gossip.ErrOtherCluster] if the seeds refuse the node;
+//   - [transport.ErrUnauthorized] or [gossip.ErrOtherCluster] if the seeds refuse the node, although in a long list
+//     a refusal may only be logged (see [Config.Seeds]);
 //   - [gossip.ErrLimit] if the cluster has reached [gossip.Limits.Origins] of this node or of its seeds;
 //   - context.Cause(ctx) if ctx is done first, and then also [gossip.ErrNotReady] with Config.WaitReady;
 //   - the error of Config.Setup;
@@ -59,7 +61,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 // hint names the field to check for an error that comes from a lower layer, or returns "".
 func hint(err error) string {
 	switch {
-	case errors.Is(err, endpoint.ErrTLSRequired), errors.Is(err, endpoint.ErrPlaintextPeer):
+	case endpoint.IsMismatch(err):
 		return " (check Config.Keys and Config.TLS); to turn encryption on or off node by node, see Config.AllowPlaintext"
 	case errors.Is(err, transport.ErrUnauthorized):
 		return " (check Config.Keys and Config.TLS)"
@@ -169,10 +171,11 @@ func (n *Node) waitJoined(ctx context.Context) (joined bool, err error) {
 	}
 }
 
-// tlsMismatch returns an error if an attempt to link failed because only one of the two nodes uses TLS.
+// tlsMismatch returns an error if an attempt to link failed because only one of the two nodes uses TLS. Like
+// WaitJoined, it ignores the seeds that may belong to another cluster.
 func tlsMismatch(attempts []gossip.Attempt) error {
 	for _, a := range attempts {
-		if errors.Is(a.Err, endpoint.ErrTLSRequired) || errors.Is(a.Err, endpoint.ErrPlaintextPeer) {
+		if endpoint.IsMismatch(a.Err) && !errors.Is(a.Err, seeds.ErrStranger) {
 			return fmt.Errorf("link to %v: %w: %w", a.Addr, transport.ErrUnauthorized, a.Err)
 		}
 	}
@@ -181,7 +184,7 @@ func tlsMismatch(attempts []gossip.Attempt) error {
 
 // open validates c, opens the directory and the listener, and returns the configuration of the gossip node.
 func (n *Node) open(c *Config) (cfg gossip.Config, err error) {
-	seeds, err := c.seeds()
+	resolvers, err := c.seeds()
 	if err := errors.Join(c.check(), err); err != nil {
 		return cfg, fmt.Errorf("%w: %w", gossip.ErrConfig, err)
 	}
@@ -194,7 +197,7 @@ func (n *Node) open(c *Config) (cfg gossip.Config, err error) {
 			cfg.NodeID = 0 // derive the ID from the name, as in production
 		}
 	} else {
-		cfg.Resolvers, cfg.Logger = seeds, slog.New(warningsOnly{slog.Default().Handler()})
+		cfg.Resolvers, cfg.Logger = resolvers, slog.New(warningsOnly{slog.Default().Handler()})
 		if c.Dir != "" {
 			if n.store, err = openDir(c.Dir); err != nil {
 				return cfg, fmt.Errorf("Config.Dir: %w", err)

@@ -64,7 +64,7 @@ func (l *loop) noteEvent(e *coreEvent) {
 		}
 		k.refusal = cmp.Or(e.cause, routineReason(e.Refusal))
 		if k.dialed {
-			l.attempts.record(k.addr, k.refusal)
+			l.attempts.recordDial(k.addr, k.refusal, k.mayMeetStranger)
 		} else if e.cause != nil && !e.peer.Addr.IsZero() && e.Origins == 0 {
 			// Record the refusal of an incoming link too, because it may explain why the node is isolated.
 			l.attempts.record(e.peer.Addr, k.refusal)

@@ -17,6 +17,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
+	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -158,17 +159,25 @@ func (v *env) cameWhileJoining(rec *core.Record) bool {
 }
 
 // refusedByOthers returns an error if this node has no link because of an authorization, cluster ID or protocol
-// version mismatch with a peer, or because of a peer's Limits.Origins. Otherwise it returns nil.
+// version mismatch with a peer, or because of a peer's Limits.Origins. Otherwise it returns nil. It ignores the
+// seeds that may belong to another cluster; see attempts.recordDial.
 func (j *joining) refusedByOthers() error {
 	for _, a := range j.isolation.failures() {
-		for _, reason := range []error{transport.ErrUnauthorized, ErrUnauthorized, ErrOtherCluster, ErrVersion, errOrigins} {
-			if errors.Is(a.Err, reason) {
-				return fmt.Errorf("link to %v refused: %w", a.Addr, a.Err)
-			}
+		if isRefusal(a.Err) && !errors.Is(a.Err, seeds.ErrStranger) {
+			return fmt.Errorf("link to %v refused: %w", a.Addr, a.Err)
 		}
 	}
 	return nil
 }
+
+// isRefusal reports whether err is one of the errors that WaitJoined returns if other nodes refuse this node.
+func isRefusal(err error) bool {
+	reasons := []error{transport.ErrUnauthorized, ErrUnauthorized, ErrOtherCluster, ErrVersion, errOrigins}
+	return slices.ContainsFunc(reasons, func(reason error) bool { return errors.Is(err, reason) })
+}
+
+// failsStart reports whether err can fail grapevine.Start, which also checks whether only one of two nodes uses TLS.
+func failsStart(err error) bool { return isRefusal(err) || endpoint.IsMismatch(err) }
 
 // isolation tracks and logs the periods in which the node is isolated. A node is isolated if it has no link even
 // though other nodes may exist, meaning that a resolver has returned another node or has not yet succeeded. It is
@@ -323,7 +332,7 @@ const maxAttempts = 64
 // attempts remembers the outcome of the last attempt to link to each address, for use in Status and in the log. It
 // is owned by the loop.
 type attempts struct {
-	*env
+	loopEnv
 	state     *statusDraft
 	isolation *isolation
 
@@ -348,11 +357,31 @@ func (a *attempts) begin(addr transport.Addr) {
 	}
 }
 
+// recordDial records why a dial of addr has not led to a link. If the dial may have met a node of another cluster (see
+// core.Dial), a refusal is marked so that it does not fail the start. The search of the seeds reaches every such node, so
+// the first node of a cluster could otherwise never start. The refusal is logged, because this node may be the one at fault.
+func (a *attempts) recordDial(addr transport.Addr, err error, mayMeetStranger bool) {
+	if mayMeetStranger && failsStart(err) {
+		// The event has no Peer, so that all seeds share one rate limit.
+		a.log.Report(nodelog.Event{
+			Level: slog.LevelWarn,
+			Text:  "ignoring a seed that refuses this node; unless it belongs to another cluster, check this node's configuration",
+			Err:   fmt.Errorf("link to %v refused: %w", addr, err),
+		})
+		err = fmt.Errorf("%.0w%w", seeds.ErrStranger, err) // %.0w wraps without printing
+	}
+	a.record(addr, err)
+}
+
 func (a *attempts) record(addr transport.Addr, err error) {
 	if i := a.find(addr); i >= 0 {
 		a.all = slices.Delete(a.all, i, i+1)
 	} else if len(a.all) == maxAttempts {
-		a.all = slices.Delete(a.all, 0, 1)
+		// An isolated node keeps the refusals, so that silent seeds do not displace the reason why it cannot join.
+		since := a.isolation.since
+		isSpare := func(x attempt) bool { return since == 0 || x.at < since || !failsStart(x.err) }
+		oldest := max(0, slices.IndexFunc(a.all, isSpare))
+		a.all = slices.Delete(a.all, oldest, oldest+1)
 	}
 	a.all = append(a.all, attempt{addr, a.clock.LastStep(), err})
 	if a.isolation.since != 0 {

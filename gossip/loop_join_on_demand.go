@@ -294,7 +294,7 @@ var errNoSlot = fmt.Errorf("%w: the node has no free connection slot", ErrLimit)
 // dialError classifies the error of a failed dial for the caller of Join.
 func dialError(err error) error {
 	switch {
-	case errors.Is(err, endpoint.ErrTLSRequired), errors.Is(err, endpoint.ErrPlaintextPeer):
+	case endpoint.IsMismatch(err):
 		return fmt.Errorf("%.0w%w: %w", ErrUnauthorized, transport.ErrUnauthorized, err)
 	case errors.Is(err, transport.ErrUnauthorized):
 		return fmt.Errorf("%.0w%w", ErrUnauthorized, err) // %.0w wraps without printing; err says the same

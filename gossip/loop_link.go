@@ -81,6 +81,8 @@ type link struct {
 	reported  bool        // whether the core has emitted an event for this link
 	stopTimer func() bool // cancels the timeout that links.close sets for the final frame; may be nil
 
+	mayMeetStranger bool // from the core.Dial that opened the link
+
 	sentRoute   bool  // whether the writer has been given a wire.Route, whose sending the loop does not track
 	nextCheckAt int64 // monotonic time before which the peer's requests for an address check are ignored
 
@@ -250,7 +252,7 @@ func (l *links) closed(k *link, err error) {
 		if k.closing {
 			err = errNoHello
 		}
-		l.attempts.record(k.addr, err)
+		l.attempts.recordDial(k.addr, err, k.mayMeetStranger)
 	}
 	l.step(core.Input{Kind: core.InDown, Link: k.id})
 	delete(l.open, k.id)

@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/platform/system"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -34,6 +35,8 @@ type dialing struct {
 	addr     transport.Addr
 	release  func() // cancels the dial's context and timeout once Dial has returned
 	reported bool   // whether the core has been told that the dial failed
+
+	mayMeetStranger bool // see core.Dial
 }
 
 // dial calls Transport.Dial on a new goroutine. Once Timers.Dial or the shorter to.Timeout has elapsed, the dial is
@@ -41,7 +44,7 @@ type dialing struct {
 // the core.
 func (d *dials) dial(to core.Dial) {
 	d.stats.dials.Add(1)
-	k := &dialing{id: to.ID, addr: remote.FromWire(to.Addr)}
+	k := &dialing{id: to.ID, addr: remote.FromWire(to.Addr), mayMeetStranger: to.MayMeetStranger}
 	d.attempts.begin(k.addr)
 
 	if d.open >= d.cfg.maxOpenLinks() {
@@ -98,6 +101,7 @@ func (d *dials) linked(k *dialing, link *link) {
 		return
 	}
 	d.resolvers.NoteDialerResolves(remote.ToWire(k.addr))
+	link.mayMeetStranger = k.mayMeetStranger
 	d.links.serve(link)
 	d.step(core.Input{Kind: core.InDialed, Dial: k.id, Link: link.id})
 }
@@ -109,13 +113,13 @@ func (d *dials) failed(k *dialing, err error) {
 	}
 	k.reported = true
 	d.stats.dialsFailed.Add(1)
-	d.attempts.record(k.addr, err)
+	d.attempts.recordDial(k.addr, err, k.mayMeetStranger)
 	d.err = err
 	in := core.Input{Kind: core.InDialFailed, Dial: k.id}
 	switch {
 	case outOfFiles(err):
 		in.Reason = wire.Busy
-	case errors.Is(err, transport.ErrUnauthorized):
+	case errors.Is(err, transport.ErrUnauthorized), k.mayMeetStranger && endpoint.IsMismatch(err):
 		in.Reason = wire.Unauthorized
 	}
 	d.step(in)

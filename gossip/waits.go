@@ -85,6 +85,9 @@ func (g *Gossip) WaitCaughtUp(ctx context.Context) error {
 // or [ErrVersion]. It wraps [ErrLimit] if those nodes have reached their [Limits.Origins], or if the cluster
 // already exceeded this node's Limits.Origins when the node joined. Otherwise, the error wraps context.Cause(ctx)
 // if ctx is done first, or [ErrStopped] if the node stops or has stopped.
+//
+// Among more than eight seeds, of which many do not respond, a refusal may only be logged, because it may come from
+// a node of another cluster.
 func (g *Gossip) WaitJoined(ctx context.Context) (joined bool, err error) {
 	r := g.request(ctx, core.OpCatchUp, untilJoined)
 	if r.err == nil {

@@ -219,8 +219,7 @@ func (c *Core) helloAnswered(l *link, f *wire.Frame) {
 		c.closeLink(l, 0)
 		c.overlay.Redirected(d, h.Alternates)
 	default:
-		// A search dials every seed. It must not fail a start merely because some address on a long list has another cluster ID.
-		if isRoutine := d.Reason == wire.Probe && h.Refusal == wire.Busy || d.IsSearch() && h.Refusal == wire.OtherCluster; !isRoutine {
+		if isRoutine := d.Reason == wire.Probe && h.Refusal == wire.Busy; !isRoutine {
 			c.event(Event{Kind: PeerRefusedUs, Link: l.id, Node: l.Node, Addr: d.Addr, Refusal: h.Refusal,
 				Cluster: l.hs.cluster, Origins: h.MaxOrigins})
 		}

@@ -178,6 +178,9 @@ func (c *Core) dialFailed(id DialID, why wire.Refusal) {
 	switch why {
 	case wire.Unauthorized:
 		c.catchUp.sawPeer()
+		if d.MayMeetStranger {
+			c.overlay.Block(d.Addr, 0) // as after a refusal in a Hello, so that no dial to join fails the start
+		}
 	case wire.Busy:
 		c.suspicions.postpone(d.Node)
 		d.Node = 0

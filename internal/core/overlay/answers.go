@@ -79,7 +79,7 @@ func (o *Overlay) Refused(d *Dial, p *Peer, why wire.Refusal) {
 		o.search.end()
 		if d.Reason == wire.Probe {
 			switch {
-			case d.IsSearch():
+			case d.isSearch():
 				o.seedFound(d)
 			case d.Node == 0:
 				o.seedAnswered(d, p)
@@ -120,12 +120,6 @@ func (o *Overlay) Refused(d *Dial, p *Peer, why wire.Refusal) {
 	case wire.DuplicateNode:
 		// The peer knows another node with this node's ID. Do not back off, because the peer may admit this node as
 		// soon as this node has raised its incarnation number.
-	case wire.OtherCluster:
-		// The search does not report this refusal. If the list is short, a dial to join must still be able to get it.
-		if d.IsSearch() && len(o.seeds) <= shortSeedList {
-			return
-		}
-		o.Block(d.Addr, p.Node)
 	default:
 		o.Block(d.Addr, p.Node)
 	}

@@ -61,7 +61,7 @@ func (o *Overlay) searchSeeds() {
 	room := o.sweepRoom(maxSearchDials)
 	o.rng.Shuffle(len(untried), func(i, j int) { untried[i], untried[j] = untried[j], untried[i] })
 	for i, a := range untried[:max(0, min(len(untried), s.width, room))] {
-		d := Dial{Addr: a, Reason: wire.Probe, IsSweep: true}
+		d := Dial{Addr: a, Reason: wire.Probe, IsSweep: true, MayMeetStranger: o.hasManySeeds()}
 		if len(untried)-i > room {
 			d.Timeout = searchTimeout // the other seeds need its place
 		}
@@ -74,8 +74,11 @@ func (o *Overlay) searchSeeds() {
 	s.width = min(2*s.width, maxSearchDials)
 }
 
-// IsSearch reports whether d is a probe of the search for a live seed.
-func (d *Dial) IsSearch() bool { return d.IsSweep && d.Node == 0 }
+// hasManySeeds reports whether the dials to join reach only a part of the seeds during a start.
+func (o *Overlay) hasManySeeds() bool { return len(o.seeds) > shortSeedList }
+
+// isSearch reports whether d is a probe of the search for a live seed.
+func (d *Dial) isSearch() bool { return d.IsSweep && d.Node == 0 }
 
 // seedFound handles the answer of a seed to a probe of the search.
 func (o *Overlay) seedFound(d *Dial) {

@@ -58,9 +58,9 @@ const (
 	// maxSearchDials bounds the pending probes of the search. If more seeds are left, a probe ends after searchTimeout, in
 	// time for the next round. Rule O10.
 	maxSearchDials, searchTimeout = 64, searchInterval * 9 / 10
-	// shortSeedList is the length up to which the dials to join reach nearly every seed during a start. On such a list, a node
-	// of another cluster fails the start even if the search meets it first. Rule O10; without it, a node with a wrong cluster ID
-	// may start alone (TestSearchOfSeedsDoesNotHideWrongClusterID).
+	// shortSeedList is the length up to which the dials to join reach nearly every seed during a start. On such a list, a
+	// refusal fails the start even if the search gets it. Rule O10; without it, a node with a wrong cluster ID or key may start
+	// alone (TestRefusalFailsStart).
 	shortSeedList = 8
 	// minLostDials and maxLostDials limit the whole cluster's dials to suspected members per tick. Rule O11; without
 	// such dials, a few nodes carry the traffic between the sides after a partition (TestHeuristics).
