@@ -115,7 +115,78 @@ func TestStartFindsLiveSeedAmongSilentOnes(t *testing.T) {
 	}
 }
 
-// A node that is really alone concludes so as early as it would without a search, and probes each seed only once.
+// An unroutedTransport fails every dial immediately while isDown returns true, like a machine that has no route yet.
+type unroutedTransport struct {
+	transport.Transport
+	isDown func() bool
+}
+
+func (t unroutedTransport) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
+	if t.isDown() {
+		return nil, errors.New("network is unreachable")
+	}
+	return t.Transport.Dial(ctx, to)
+}
+
+// A node whose network comes late has tried its only live seed in vain. The dials to join would need 40 s on average to
+// pick that seed again.
+func TestSeedsAreSearchedAgainIfNetworkComesLate(t *testing.T) {
+	for i, tt := range []struct {
+		name     string
+		late     time.Duration
+		silent   int
+		unrouted bool // whether dials fail immediately until then, instead of timing out
+		dialOnly bool
+	}{
+		{name: "5s", late: 5 * time.Second, silent: 30},
+		{name: "2s", late: 2 * time.Second, silent: 30},
+		{name: "10s", late: 10 * time.Second, silent: 30},
+		{name: "dial-only", late: 5 * time.Second, silent: 30, dialOnly: true},
+		{name: "250 seeds", late: 5 * time.Second, silent: 249},
+		{name: "no route for 2s", late: 2 * time.Second, silent: 30, unrouted: true},
+		{name: "no route for 20s", late: 20 * time.Second, silent: 30, unrouted: true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			if i > 0 {
+				nodetest.SkipIfShort(t, "repeats the first case with other settings")
+			}
+			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+				client := tt.silent + 1
+				var upAt time.Duration
+				c := newSubnet(s, client+1, gossiptest.NetworkModel{}, func(host int, cfg *gossip.Config) {
+					if host != client {
+						cfg.Resolvers = nil // so that the seed does not find the client
+						return
+					}
+					cfg.DialOnly = tt.dialOnly
+					if tt.unrouted {
+						cfg.Transport = unroutedTransport{cfg.Transport, func() bool { return s.Now() < upAt }}
+					}
+				})
+				silence(s, 1, client)
+				c.Start(0)
+
+				for start := range 10 {
+					upAt = s.Now() + tt.late
+					s.Faults(fault.Fault{Kind: fault.Partition, At: s.Now(), For: tt.late, Nodes: []int{client}})
+					c.Start(client)
+					ctx, cancel := context.WithTimeout(s.Context(), tt.late+12*time.Second)
+					err := c.App(client).WaitReady(ctx)
+					cancel()
+					if err != nil {
+						s.Errorf("start %d: 12s after the network has come, WaitReady = %v", start, err)
+					}
+					_, err = c.App(client).Leave(s.Context())
+					nodetest.Must(s, err)
+					c.Crash(client)
+					s.RunFor(2 * time.Second)
+				}
+			})
+		})
+	}
+}
+
+// A node that is really alone concludes so as early as it would without a search, and stops searching after 15 s.
 func TestSearchOfSeedsEnds(t *testing.T) {
 	const silent = 40
 	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {

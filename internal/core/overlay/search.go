@@ -1,6 +1,7 @@
 package overlay
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -14,6 +15,9 @@ import (
 // A silent seed looks the same as a slow one, and seeds are slowest when all nodes of a large cluster start together. Probes would then
 // add to the load that causes the delay. So the search begins late, with few probes, and doubles their number in each
 // round. It ends for good at the first sign of a seed that could admit this node.
+//
+// All seeds also look silent to a node whose own network comes a few seconds late. If the list is long, the search therefore
+// makes further passes through it. Their number is limited, because the node may really be alone.
 
 // search is the state of the search for a live seed.
 type search struct {
@@ -21,6 +25,9 @@ type search struct {
 	at     int64       // time of the next round, or 0 if none is planned
 	width  int         // number of probes in that round
 	found  []wire.Addr // seeds that have answered a probe, and have not been dialed since
+
+	passAt  int64 // time at which the current pass through the seeds began, or 0 before the first
+	repeats int   // number of passes that have begun after the first
 }
 
 // end stops the search. Probes that are pending may still find seeds.
@@ -31,16 +38,27 @@ func (s *search) end() {
 
 // planSearch schedules the first round of a search, unless the search is under way or there is nothing to search for.
 func (o *Overlay) planSearch() {
-	if s := &o.search; !s.isOver && s.at == 0 && slices.ContainsFunc(o.seeds, o.isUntried) {
+	if s := &o.search; !s.isOver && s.at == 0 && (o.mayRepeatSearch() || slices.ContainsFunc(o.seeds, o.isUntried)) {
 		s.at = o.now + searchDelay
+		s.passAt = cmp.Or(s.passAt, s.at)
 		s.width = firstSearchWidth
 	}
 }
 
-// isUntried reports whether the search has yet to probe the given seed.
+// isUntried reports whether the current pass of the search has yet to probe the given seed.
 func (o *Overlay) isUntried(seed wire.Addr) bool {
 	h := o.history[seed]
-	return (h == nil || h.probedAt == 0 && h.fails == 0) && o.mayJoin(seed) && !o.IsDialing(seed)
+	isNew := h == nil || h.probedAt == 0 && h.fails == 0
+	isDue := isNew || o.search.repeats > 0 && h.probedAt < o.search.passAt
+	return isDue && o.mayJoin(seed) && !o.IsDialing(seed)
+}
+
+// mayRepeatSearch reports whether another pass may follow the current one. A pass helps only while a dial is waiting for a
+// silent seed. If dials fail immediately, as on a machine without a route, the dials to join get through the list by
+// themselves, so the passes are saved for later.
+func (o *Overlay) mayRepeatSearch() bool {
+	isWaiting := func(d *Dial) bool { return o.now-d.At >= seedTimeout }
+	return o.search.repeats < maxSearchRepeats && o.hasManySeeds() && slices.ContainsFunc(o.dials, isWaiting)
 }
 
 // searchSeeds runs one round of the search. A node that is running late skips the round, because its dials are likely to
@@ -48,13 +66,25 @@ func (o *Overlay) isUntried(seed wire.Addr) bool {
 func (o *Overlay) searchSeeds() {
 	s := &o.search
 	untried := slices.DeleteFunc(slices.Clone(o.seeds), func(a wire.Addr) bool { return !o.isUntried(a) })
-	if len(untried) == 0 || o.stopped {
+
+	// A repeated pass has to wait for the seeds whose earlier probes are still pending.
+	isEarly := o.now-s.passAt < searchPassInterval
+	hasMore := len(untried) > 0 || s.repeats > 0 && isEarly || o.mayRepeatSearch()
+	if !hasMore || o.stopped {
 		s.at = 0
 		return
 	}
 
 	s.at = o.now + searchInterval
 	if o.runningLate {
+		return
+	}
+	if len(untried) == 0 {
+		if !isEarly {
+			s.repeats++
+			s.passAt = o.now
+			s.width = firstSearchWidth
+		}
 		return
 	}
 

@@ -58,6 +58,10 @@ const (
 	// maxSearchDials bounds the pending probes of the search. If more seeds are left, a probe ends after searchTimeout, in
 	// time for the next round. Rule O10.
 	maxSearchDials, searchTimeout = 64, searchInterval * 9 / 10
+	// The search of a long list is repeated maxSearchRepeats times, with at least searchPassInterval between the beginnings of
+	// two passes. Rule O10; without them, a node whose network comes late needs a minute to join
+	// (TestSeedsAreSearchedAgainIfNetworkComesLate), and with more, a node that is alone keeps dialing (TestSearchOfSeedsEnds).
+	maxSearchRepeats, searchPassInterval = 2, 5e9
 	// shortSeedList is the length up to which the dials to join reach nearly every seed during a start. On such a list, a
 	// refusal fails the start even if the search gets it. Rule O10; without it, a node with a wrong cluster ID or key may start
 	// alone (TestRefusalFailsStart).
