@@ -84,3 +84,40 @@ func BenchmarkViewVersion(b *testing.B) {
 		view.Version()
 	}
 }
+
+// BenchmarkViewVersionAfterJoin measures the scan of a View with SkipGone, in the first call after a node has joined.
+func BenchmarkViewVersionAfterJoin(b *testing.B) {
+	for _, keys := range []int{10_000, 100_000} {
+		b.Run(fmt.Sprint("keys=", keys), func(b *testing.B) {
+			net := gossiptest.NewNetwork(nil, nil)
+			start := func(id gossip.NodeID) (g *gossip.Gossip, stop func() error) {
+				g = nodetest.New(b, nodetest.Config(net, id))
+				return g, g.Start(b.Context())
+			}
+			g, stop := start(1)
+			defer stop()
+			view, err := gossip.NewKey("svc", gossip.Bytes(), nil).View(g, &gossip.ViewOptions[[]byte]{SkipGone: true})
+			nodetest.Must(b, err)
+			for i := range keys {
+				nodetest.Must(b, g.Put(b.Context(), fmt.Sprint("svc:", i), nil, nil))
+			}
+			for last := uint64(0); view.Version() != last; { // until the watch has reported the existing entries
+				nodetest.Must(b, g.Sync(b.Context()))
+				last = view.Version()
+			}
+
+			for id := gossip.NodeID(2); b.Loop(); id++ {
+				b.StopTimer()
+				joined, stop := start(id)
+				_, err := g.WaitFor(b.Context(), gossip.MakeNodeIDKey(id), nil)
+				nodetest.Must(b, err)
+				nodetest.Must(b, joined.WaitCaughtUp(b.Context())) // keeps the transfer of the entries out of the measurement
+				b.StartTimer()
+				view.Version()
+				b.StopTimer()
+				nodetest.Must(b, stop())
+				b.StartTimer()
+			}
+		})
+	}
+}
