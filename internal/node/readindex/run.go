@@ -52,6 +52,54 @@ func newRuns(keys []string) (runs []*run) {
 	return runs
 }
 
+// edited returns a copy of r that has those of the sorted changes for which isPresent returns true, and lacks the others. It
+// copies the unchanged keys in bulk, which is several times faster than newRuns. That matters beside a burst of writes in random
+// order, where nearly every change is in another run. It returns nil if the first key or the common prefix might change, or
+// the run might have to be split.
+func (r *run) edited(changes []string, isPresent func(key string) bool) *run {
+	size := len(r.ends) + len(changes)
+	if size > runSize || changes[0] <= r.first || !strings.HasPrefix(changes[len(changes)-1], r.first[:r.common]) {
+		return nil
+	}
+	numbers := make([]uint32, 2*size)
+	e := &run{first: r.first, common: r.common, ends: numbers[:0:size], heads: numbers[size:size]}
+	length := len(r.tails)
+	for _, key := range changes {
+		length += len(key) - r.common
+	}
+	var tails strings.Builder
+	tails.Grow(length)
+
+	next := 0 // the first key of r that has been neither copied nor skipped
+	copyUntil := func(j int) {
+		if j == next {
+			return
+		}
+		start := r.ends[next] - uint32(len(r.tail(next)))
+		for _, end := range r.ends[next:j] {
+			e.ends = append(e.ends, end-start+uint32(tails.Len()))
+		}
+		e.heads = append(e.heads, r.heads[next:j]...)
+		tails.WriteString(r.tails[start:r.ends[j-1]])
+		next = j
+	}
+	for _, key := range changes {
+		tail := key[r.common:]
+		copyUntil(r.search(key))
+		if next < len(r.ends) && r.tail(next) == tail {
+			next++
+		}
+		if isPresent(key) {
+			tails.WriteString(tail)
+			e.ends = append(e.ends, uint32(tails.Len()))
+			e.heads = append(e.heads, uint32(head(tail)>>32))
+		}
+	}
+	copyUntil(len(r.ends))
+	e.tails = tails.String()
+	return e
+}
+
 // tail returns key i without the common prefix.
 func (r *run) tail(i int) string {
 	if i == 0 {

@@ -187,12 +187,17 @@ func (s *span) merge(changes []string, isPresent func(key string) bool) {
 	changes = slices.Compact(changes)
 	for len(changes) > 0 {
 		i, n := s.runOf(changes[0]), len(changes)
-		var old []string
-		if i < len(s.runs) {
-			old = s.runs[i].keys()
-		}
 		if i+1 < len(s.runs) { // keys from changes[n] on belong to later runs
 			n = sort.SearchStrings(changes, s.runs[i+1].first)
+		}
+		var old []string
+		if i < len(s.runs) {
+			if r := s.runs[i].edited(changes[:n], isPresent); r != nil {
+				s.replace(i, i+1, []*run{r})
+				changes = changes[n:]
+				continue
+			}
+			old = s.runs[i].keys()
 		}
 		keys := make([]string, 0, len(old)+n)
 		for _, key := range changes[:n] {
