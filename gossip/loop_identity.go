@@ -93,6 +93,16 @@ func (i *identity) handleDuplicate(winner wire.Addr) (fatal error) {
 	}
 }
 
+// republish writes the node's descriptor again, if it has one. It must not be called during a step.
+func (i *identity) republish() {
+	if i.descriptor == "" {
+		return
+	}
+	c := core.Command{Op: core.OpDescriptor, Value: i.descriptor}
+	i.applyNodeID(&c)
+	i.step(core.Input{Kind: core.InCommand, Command: &c})
+}
+
 // applyNodeID rewrites c, a command that publishes this node's descriptor, to use the node's current ID. The ID may
 // have changed since the command was queued.
 func (i *identity) applyNodeID(c *core.Command) {

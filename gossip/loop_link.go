@@ -83,6 +83,8 @@ type link struct {
 
 	mayMeetStranger bool // from the core.Dial that opened the link
 
+	lead time.Duration // of the peer's wall clock over the local monotonic clock, or 0 if it is unknown
+
 	sentRoute   bool  // whether the writer has been given a wire.Route, whose sending the loop does not track
 	nextCheckAt int64 // monotonic time before which the peer's requests for an address check are ignored
 

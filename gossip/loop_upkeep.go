@@ -59,9 +59,10 @@ type owned struct {
 type ephemeral struct {
 	key, value string
 	ttl        time.Duration
-	restoreAt  int64 // monotonic time before which the entry is not restored again
-	isLost     bool  // the next refresh is a restoration
-	isRefused  bool  // the last refresh was refused, and that has been logged
+	slept      time.Duration // for how long timer has stood still since the last refresh
+	restoreAt  int64         // monotonic time before which the entry is not restored again
+	isLost     bool          // the next refresh is a restoration
+	isRefused  bool          // the last refresh was refused, and that has been logged
 	timer      clock.Timer
 }
 
@@ -171,6 +172,7 @@ func (u *upkeep) refresh(e *ephemeral) {
 		e.isLost = false
 		e.delayRestoration(u.now().Mono)
 	}
+	e.slept = 0
 	e.timer.Reset(e.ttl / refreshesPerTTL)
 
 	if rival := u.otherWriter(e.key); rival != 0 {
@@ -257,6 +259,18 @@ func (u *upkeep) noteDescriptor(id NodeID, rec *core.Record) {
 func (u *upkeep) refreshSoon(e *ephemeral) {
 	e.isLost = true
 	e.timer.Reset(time.Duration(max(0, e.restoreAt-u.now().Mono)))
+}
+
+// noteSleep records that the timers have stood still for d, and refreshes the ephemeral entries that might otherwise expire on
+// other nodes.
+func (u *upkeep) noteSleep(d time.Duration) {
+	for _, key := range sortedKeys(&u.owned.ephemerals) {
+		e := u.find(key)
+		e.slept += d
+		if e.slept >= e.ttl/refreshesPerTTL {
+			e.timer.Reset(0)
+		}
+	}
 }
 
 // finish closes the event streams, publishes the final count of each Tally, and deletes the ephemeral and announced

@@ -41,10 +41,16 @@ func (c *sleeper) Times() (mono, wall int64) {
 	return mono - c.slept.Load(), wall - c.behind.Load()
 }
 
+// mono returns the monotonic time. Unlike Now, it does not move when a test sets the host's clock.
+func (c *sleeper) mono() time.Duration {
+	mono, _ := c.Times()
+	return time.Duration(mono)
+}
+
 func (c *sleeper) Now() time.Time { return c.Clock.Now().Add(-time.Duration(c.slept.Load())) }
 
 func (c *sleeper) AfterFunc(d time.Duration, f func()) clock.Timer {
-	t := &sleeperTimer{clock: c, due: c.Now().Add(d)}
+	t := &sleeperTimer{clock: c, due: c.mono() + d}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.Timer = c.Clock.AfterFunc(d, func() {
@@ -59,14 +65,14 @@ type sleeperTimer struct {
 	clock.Timer
 	clock *sleeper
 
-	mu  sync.Mutex // guards due
-	due time.Time
+	mu  sync.Mutex    // guards due
+	due time.Duration // in monotonic time
 }
 
 func (t *sleeperTimer) Reset(d time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.due = t.clock.Now().Add(d)
+	t.due = t.clock.mono() + d
 	return t.Timer.Reset(d)
 }
 
@@ -74,7 +80,7 @@ func (t *sleeperTimer) Reset(d time.Duration) bool {
 func (t *sleeperTimer) postpone() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	left := t.due.Sub(t.clock.Now())
+	left := t.due - t.clock.mono()
 	if left > 0 {
 		t.Timer.Reset(left)
 	}

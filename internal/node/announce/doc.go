@@ -1,5 +1,5 @@
 // Package announce keeps a node's announcements published, and hides those of the nodes that are gone. It implements
-// gossip.Gossip.Announce, by rules J1 to J6 in gossip/DESIGN.md.
+// gossip.Gossip.Announce, by rules J1 to J7 in gossip/DESIGN.md.
 //
 // An announcement says that something, such as a user's connection, is present on a node. It is published as an entry with a
 // TTL of an hour. A key has one entry however many announcements it has, and last writer wins applies to that entry as to
@@ -51,7 +51,7 @@
 //   - refresh.go: the periodic refresh (J2).
 //   - restore.go: when to restore an entry (J3). Publisher.publish then performs the write, as it does all others.
 //   - handover.go: withdrawing a key that another node may have announced too (J3).
-//   - doubts.go: recovering from a replacement or a withdrawal that the node has not seen (J6).
+//   - doubts.go: recovering from a replacement or a withdrawal that the node has not seen (J6 and J7).
 //   - hider.go: the hidden entries, and what readers see of each change (J4).
 //   - runs.go: whether the entries of a writer are to be shown, hidden or freed (J4 and J5).
 //   - sweep.go: applying that decision to the entries, in batches.

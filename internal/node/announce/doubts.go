@@ -53,6 +53,13 @@ func (p *Publisher) NoteMissed() {
 	})
 }
 
+// DoubtBefore records that the other nodes' announcements that arrived before the monotonic time at may have ended, so that the
+// next refresh replaces them. The loop calls it after a suspension during which their withdrawals may have expired (rule J7).
+//
+// Unlike [Publisher.NoteMissed], it does not advance the timestamps to the current time. No node has those withdrawals any more,
+// and the refresh must lose against the writes that this node has yet to receive, such as an ordinary entry under the same key.
+func (p *Publisher) DoubtBefore(at int64) { p.missedAt = max(p.missedAt, at) }
+
 // NoteDropped records that a limit has kept this node from storing a write of key by the node writer. If this node announces
 // key, it writes the entry again later. If writer is a live member, as isAlive tells, that happens at the next
 // [Publisher.NoteMember] for writer, and otherwise after [core.RefutePings] ping intervals.

@@ -266,6 +266,33 @@ func TestMissedWithdrawalsCauseRewrite(t *testing.T) {
 	n1.wantWrites(2)
 }
 
+// Rule J7.
+func TestDoubtedAnnouncementIsReplaced(t *testing.T) {
+	c, n1, n2, _ := newCluster(t)
+	for _, key := range []string{"old", "new", "put"} {
+		n1.announce(key, "at 1")
+	}
+	c.advance(settleTime)
+	n2.announce("old", "at 2")
+	c.advance(settleTime)
+	resumedAt := n1.cfg.Jobs.Now().Mono
+	n2.announce("new", "at 2")
+	c.advance(settleTime)
+
+	// Node 1 writes while an ordinary entry is in flight.
+	n2.put("put", "ordinary")
+	c.advance(latency / 2)
+	n1.publisher.DoubtBefore(resumedAt)
+	n1.publisher.RefreshAll()
+	c.advance(0)
+	wantValue(t, "old", "at 1", n1)
+	wantValue(t, "new", "at 2", n1)
+
+	c.advance(detectionTime)
+	wantValue(t, "old", "at 2", n1, n2) // that announcement is still open after all
+	wantValue(t, "put", "ordinary", n1, n2)
+}
+
 // Rule J6.
 func TestDroppedWriteCausesRewrite(t *testing.T) {
 	c, n1, _, _ := newCluster(t)
