@@ -3,6 +3,7 @@ package core_test
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
@@ -30,13 +31,14 @@ const (
 type limit string
 
 const (
-	allGone    limit = "Every tombstone is gone"
-	overridden limit = "An import has overridden the deletion"
-	shortLived limit = "Only short-lived values differ"
-	missedEnd  limit = "A node has missed a withdrawal"
-	abandoned  limit = "A full node has given up"
-	lateBlock  limit = "A versioned deletion has lost to another record"
-	tooLarge   limit = "A value is too large"
+	allGone     limit = "Every tombstone is gone"
+	overridden  limit = "An import has overridden the deletion"
+	shortLived  limit = "Only short-lived values differ"
+	missedEnd   limit = "A node has missed a withdrawal"
+	abandoned   limit = "A full node has given up"
+	lateBlock   limit = "A versioned deletion has lost to another record"
+	tooLarge    limit = "A value is too large"
+	largeImport limit = "An import is too large"
 )
 
 // isTemporary reports whether the problems that l allows must end when the values of the history have expired.
@@ -229,7 +231,7 @@ func (h *history) noteDeletion(i int, cmd *core.Command) {
 func (h *history) noteImport(i int, cmd *core.Command) {
 	if cmd.Repairs || h.firstDeadAt != 0 && h.now-h.firstDeadAt > day {
 		h.hasOverride = true
-		h.value(cmd.Value).endedAt = 0 // the application has asked for this value to return
+		h.value(strings.TrimSpace(cmd.Value)).endedAt = 0 // the application has asked for this value to return
 	}
 	if r := live(h.record(i)); r == nil || r.Stamp() == cmd.Stamp { // an import that loses to a newer value leaves no trace
 		h.importedAt = h.now
@@ -288,7 +290,7 @@ func compareFindings(a, b finding) int {
 // judge waits for silence, and returns the promises that the nodes have broken.
 func (h *history) judge() (findings []finding) {
 	if !h.quiesce(h.family.calm(), h.shows) {
-		return []finding{{problem: noisy}}
+		return []finding{h.excuse(noisy, nil)}
 	}
 
 	var shown []string
@@ -367,6 +369,13 @@ func (h *history) excuse(p problem, v *valueFacts) finding {
 		wasSuspended = h.any(func(f nodeFacts) bool { return f.wasSuspended })
 		hasWarned    = h.any(func(f nodeFacts) bool { return f.hasWarned })
 	)
+	if p == noisy {
+		hasLargeImport := slices.ContainsFunc(h.upNodes(), func(i int) bool { return h.holds(i) == "large" })
+		if hasLargeImport && h.hasOverride && !isLarge(h, h.family.small) {
+			return finding{p, largeImport}
+		}
+		return finding{problem: p}
+	}
 	if h.family.announces {
 		mayHaveMissed := wasSuspended || h.hasLoss() && (hasWarned || h.hasOverwrite)
 		switch {

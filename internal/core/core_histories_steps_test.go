@@ -69,6 +69,7 @@ var steps = map[string]step{
 	"future":         importOf("future", futureVersion, 0),
 	"future-lease":   importOf("future-lease", futureVersion, leaseTTL),
 	"delete-version": {each: func(h *history, i int) { h.delete(i, core.Command{Stamp: wire.Stamp{Wall: backupVersion, Logical: 1}}) }},
+	"import-large":   {applies: isLarge, each: importOf(fmt.Sprintf("%-*s", 2*smallValue, "large"), backupVersion, 0).each},
 	"repair": {
 		applies: func(h *history, i int) bool { return hasRecord(h, i) && h.record(i).Stamp().Wall >= futureVersion },
 		each: func(h *history, i int) {
@@ -372,7 +373,8 @@ func (h *history) suspend(i int) {
 	n.slept += d
 	h.noteSuspension(i, d)
 	h.do(i, core.Input{Kind: core.InDeadline})
-	if p := h.presences[i]; p != nil {
+	if p := h.presences[i]; p != nil { // rule J7, whose measurement of the sleep is part of package gossip
+		p.publisher.DoubtBefore(h.now - n.slept)
 		p.publisher.RefreshAll()
 	}
 }
