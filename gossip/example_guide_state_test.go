@@ -130,3 +130,20 @@ func ExampleWriteOptions_repair() {
 	// red, 1 blocked
 	// green, 1 blocked
 }
+
+// A default in the reader's code needs no write, so it cannot end the retention of a deletion.
+func Example_defaultValue() {
+	net := gossiptest.NewNetwork(nil, nil)
+	node, err := gossip.New(gossip.Config{ClusterID: "example", NodeID: 1, Transport: net.Listen("n1")})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Start(context.Background())()
+
+	color, err := node.GetInfo("config:color")
+	if errors.Is(err, gossip.ErrNotFound) {
+		color, err = []byte("blue"), nil
+	}
+	fmt.Println(string(color), err)
+	// Output: blue <nil>
+}

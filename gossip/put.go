@@ -32,7 +32,9 @@ type WriteOptions struct {
 	// the same version with the same value, so any number of nodes can load the same file and write its contents.
 	//
 	// A newer deletion blocks a versioned write only for [Timers.TombstoneTTL] after the deletion was made. From
-	// then on the write succeeds, so that a deleted key can be restored from a backup. A versioned Delete removes
+	// then on the write succeeds, so that a deleted key can be restored from a backup. It also replaces the
+	// tombstone, so a node that has been absent since before the deletion can bring the deleted value back. Keep a
+	// default in the code that reads the key instead of writing it with an old version. A versioned Delete removes
 	// and blocks the versions up to and including its own, and counts as made at the time of the call.
 	//
 	// A version that is more than [Timers.MaxSkew] in the future is accepted, and is counted in

@@ -86,7 +86,7 @@
 //
 //   - Of two records for one key, every node that can store both keeps the same one; see store.Wins. Three records
 //     can beat each other in a cycle if one has a horizon, and replicas then converge only through the repairs of
-//     rules G6 to G8.
+//     rules G6 to G8; see docs/convergence.md.
 //   - A live entry disappears only through its TTL, a newer write, a tombstone, or [OpExpire], with which the driver
 //     expires an announced entry early (rules G1 and G13).
 //   - Barring a hash collision, two nodes with equal digests have the same high-water marks for the origins that

@@ -142,7 +142,9 @@ is used literally, with a warning. Put -- before a value that starts with a dash
 Use --default to set default values from scripts. It never replaces a regular value, even one that has not
 reached this node yet. ("gossipd get KEY || gossipd put KEY VALUE" is not safe: on a node that has just started,
 it can overwrite the value on all nodes.) If the key was deleted or expired within --tombstone-ttl (one day by
-default), --default fails, and only a plain put can set the key. After that period, --default works again.
+default), --default fails, and only a plain put can set the key. After that period, --default works again,
+but a node that has been absent since before the deletion can then bring the deleted value back. A default in
+the script that reads the key has no such risk.
 
 Use --repair if a key has a timestamp in the future by mistake, so that imports skip it. A plain put changes the
 value but keeps that timestamp. --repair deletes such a key, waits until all members have the deletion, and
