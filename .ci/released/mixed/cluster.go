@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -34,7 +35,7 @@ type node struct {
 	suspects map[int]bool      // the IDs of the nodes of which it has seen a suspicion
 	removals int               // how often it has seen the deletion of a descriptor
 	stats    *traffic          // response to the last "stats" command; nil until it arrives
-	answer   string            // response to the last "revision" or "await" command; empty until it arrives
+	answer   string            // response to the last command that cluster.ask sent; empty until it arrives
 	stopping bool              // whether stop was called, so that an exit is expected
 	exited   bool
 }
@@ -48,23 +49,29 @@ type event struct {
 
 // start runs program as node id, with all running nodes as its seeds, and waits until it is listening.
 func (c *cluster) start(id int, program string) error {
+	var seeds []string
+	for _, n := range c.nodes {
+		if !n.exited {
+			seeds = append(seeds, n.addr)
+		}
+	}
+	return c.startWith(id, program, nil, seeds...)
+}
+
+// startWith is like start, with the given seed addresses. It adds env to the environment of this node only.
+func (c *cluster) startWith(id int, program string, env []string, seeds ...string) error {
 	dir := filepath.Join(c.dir, strconv.Itoa(id))
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	args := []string{strconv.Itoa(id), "127.0.0.1:0", dir}
-	for _, n := range c.nodes {
-		if !n.exited {
-			args = append(args, n.addr)
-		}
-	}
+	args := append([]string{strconv.Itoa(id), "127.0.0.1:0", dir}, seeds...)
 	n := &node{cmd: exec.CommandContext(c.ctx, program, args...), has: map[string]string{}, suspects: map[int]bool{}}
 	log, err := os.OpenFile(filepath.Join(c.dir, fmt.Sprint(id, ".log")), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
-	n.cmd.Stderr, n.cmd.Env = log, append(os.Environ(), c.env...)
+	n.cmd.Stderr, n.cmd.Env = log, slices.Concat(os.Environ(), c.env, env)
 	if n.in, err = n.cmd.StdinPipe(); err != nil {
 		return err
 	}

@@ -21,6 +21,7 @@
 // Since release 5, it checks that both builds share a rate limit.
 // Since release 7, it checks that both builds restore and hide each other's announcements, and that an upgrade and
 // its rollback make no more users appear offline than a rolling restart does.
+// Since release 8, it checks that a released node accepts the winner of a conflict, which it has lost, in a full exchange.
 //
 // A scenario takes a few seconds and times out after two minutes. The exit status is 0 if all checks pass.
 package main
@@ -58,6 +59,7 @@ const (
 	firstWithLimiter  = 5 // the first release that has rate limiters
 	firstWithGuard    = 5 // the first release that does not delete the descriptor of a live member
 	firstWithAnnounce = 7 // the first release that makes announcements, and hides those of a failed node
+	firstWithWinners  = 8 // the first release that is tested as a peer that has lost the winner of a conflict
 )
 
 // options holds the flags.
@@ -151,6 +153,22 @@ func run(dirs []string, opts *options) error {
 		if build >= firstWithAnnounce && !opts.short {
 			deploys[fmt.Sprint("deploys from build ", build)] = func(c *cluster, step func(string, ...any)) error {
 				return c.compareDeploys(filepath.Join(dirs[i], "presence"), filepath.Join(dirs[len(dirs)-1], "presence"), step)
+			}
+		}
+		if build >= firstWithWinners && !opts.short {
+			for dialer, holderDials := range map[string]bool{"peer": false, "holder": true} {
+				suffix := fmt.Sprintf("with build %d, %s dials", build, dialer)
+				scenarios["replaced overrides "+suffix] = func(c *cluster, step func(string, ...any)) error {
+					return c.replaceOverrides(released, current, holderDials, step)
+				}
+				if holderDials {
+					// Only the dialer sends its marks, and a holder's marks omit the origin of the losing tombstones. The peer
+					// then resends those tombstones every few seconds, and neither node starts a full exchange.
+					continue
+				}
+				scenarios["replaced tombstones "+suffix] = func(c *cluster, step func(string, ...any)) error {
+					return c.replaceTombstones(released, current, holderDials, step)
+				}
 			}
 		}
 		if build >= firstWithLimiter && !opts.short {

@@ -5,6 +5,9 @@ import (
 	"fmt"
 )
 
+// absent is a node's answer about a key that it does not have.
+const absent = "absent"
+
 // awaitRevisions checks WaitRevision for writes that an earlier release has made or relayed. The two current nodes are
 // dial-only, so everything that passes between them goes through the earlier release.
 func (c *cluster) awaitRevisions(released, current string, step func(string, ...any)) error {
@@ -40,7 +43,7 @@ func (c *cluster) awaitRevisions(released, current string, step func(string, ...
 			if err := errors.Join(c.put(by, key, value), seen(value), check(key, value, patience)); err != nil {
 				return err
 			}
-			if err := errors.Join(c.agree(), c.drop(by, key), seen(""), check(key, "absent", patience), c.agree()); err != nil {
+			if err := errors.Join(c.agree(), c.drop(by, key), seen(""), check(key, absent, patience), c.agree()); err != nil {
 				return err
 			}
 		}

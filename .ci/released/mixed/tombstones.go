@@ -102,7 +102,17 @@ func (c *cluster) idle(released, current string, step func(string, ...any)) erro
 		return err
 	}
 	time.Sleep(aged)
+	if err := c.awaitSilence(step); err != nil {
+		return err
+	}
+	if err := c.agree(); err != nil {
+		return err
+	}
+	return c.stopAll()
+}
 
+// awaitSilence waits until a cluster of up to three nodes has no more traffic than an idle one.
+func (c *cluster) awaitSilence(step func(string, ...any)) error {
 	// The traffic of an idle cluster (pings and the entries that nodes publish about themselves) reaches about half
 	// of these limits, whereas sending the tombstones even once exceeds them. On a busy machine, the nodes may
 	// still be synchronizing, so repeat the measurement until it passes or c.ctx expires.
@@ -115,12 +125,9 @@ func (c *cluster) idle(released, current string, step func(string, ...any)) erro
 			break
 		}
 		infos, bytes := after.infos-before.infos, after.bytes-before.bytes
-		step("three nodes received %d entries and %d bytes in %v", infos, bytes, window)
+		step("%d nodes received %d entries and %d bytes in %v", len(c.nodes), infos, bytes, window)
 		if infos <= maxInfos && bytes <= maxBytes {
-			if err := c.agree(); err != nil {
-				return err
-			}
-			return c.stopAll()
+			return nil
 		}
 		before = after
 	}

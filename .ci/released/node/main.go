@@ -5,7 +5,8 @@
 //	node <id> <address> <store directory> <seed address>...
 //
 // If $TOMBSTONE_TTL is set, it overrides Timers.TombstoneTTL. If $DIAL_ONLY is set, so is Config.DialOnly. If $ZONES is
-// set, Config.Zone depends on whether the ID is odd.
+// set, Config.Zone depends on whether the ID is odd. $TOMBSTONES sets Limits.Tombstones, which the oldest releases do not
+// have. If $SEEDS_ONLY is set, the node dials only its seeds.
 package main
 
 import (
@@ -79,6 +80,18 @@ func run(args []string) error {
 			return errors.Join(err, t.Close())
 		}
 	}
+	if text := os.Getenv("TOMBSTONES"); text != "" {
+		limit, err := strconv.ParseInt(text, 10, 0)
+		if err != nil {
+			return errors.Join(err, t.Close())
+		}
+		reflect.ValueOf(&cfg.Limits).Elem().FieldByName("Tombstones").SetInt(limit)
+	}
+	var dials *gate
+	if os.Getenv("SEEDS_ONLY") != "" {
+		dials = &gate{Transport: t, seeds: args[3:]}
+		cfg.Transport = dials
+	}
 	g, err := gossip.New(cfg)
 	if err != nil {
 		return errors.Join(err, t.Close())
@@ -106,7 +119,7 @@ func run(args []string) error {
 			}
 		}
 	}()
-	err = write(g)
+	err = write(g, dials)
 	err = errors.Join(err, stop())
 	<-printed
 	return err
@@ -118,6 +131,11 @@ type versioned interface {
 	AddInfoAt(key string, val []byte, at time.Time, ttl time.Duration) error
 }
 
+// purger is the API for deleting with an explicit timestamp, which the oldest release does not have.
+type purger interface {
+	DeleteInfoAt(key string, at time.Time) error
+}
+
 // revisions is the API for waiting for a write, which releases 1 to 6 do not have.
 type revisions interface {
 	Revision(ctx context.Context, key string) (string, error)
@@ -127,6 +145,20 @@ type revisions interface {
 // announcer is the API for presence, which releases 1 to 6 do not have.
 type announcer interface {
 	Announce(ctx context.Context, key string, val []byte) (withdraw func(), err error)
+}
+
+// printRevision prints the revision of key, or "absent" if the node has neither an entry nor a tombstone.
+func printRevision(g *gossip.Gossip, key string) error {
+	revision, err := any(g).(revisions).Revision(context.Background(), key)
+	switch {
+	case errors.Is(err, gossip.ErrNotFound):
+		fmt.Println("answer absent")
+	case err != nil:
+		return err
+	default:
+		fmt.Println("answer", revision)
+	}
+	return nil
 }
 
 // await waits for a revision of key, and prints what the node reads immediately afterward.
@@ -164,12 +196,18 @@ func repair(g *gossip.Gossip, key, value string) {
 //	spoil key value    with a version in the future
 //	repair key value   with WriteOptions.Repair; prints "answer ok" or "answer <error>"
 //	delete key
+//	purge key          deletes it as a version from 2020
 //	announce key value
 //	withdraw key       ends the last announcement of the key
 //	stats              prints "stats <infos received> <bytes received>"
-//	revision key       prints "answer <revision>"
+//	violations         prints "answer <links that the node has refused as corrupt or misbehaving>"
+//	revision key       prints "answer <revision>" or "answer absent"
 //	await key rev ms   prints "answer <value>", "answer absent" or "answer <error>"
-func write(g *gossip.Gossip) error {
+//	cut                closes the links that the node has dialed, fails its dials, and prints "answer ok"
+//	heal               ends a cut
+//
+// The last two need dials, which is nil without $SEEDS_ONLY.
+func write(g *gossip.Gossip, dials *gate) error {
 	in := bufio.NewScanner(os.Stdin)
 	in.Buffer(nil, 2<<20) // a line holds a whole value, which may have 1 MiB
 	withdrawals := map[string]func(){}
@@ -193,11 +231,11 @@ func write(g *gossip.Gossip) error {
 		case len(f) == 1 && f[0] == "stats":
 			s := g.Stats()
 			fmt.Println("stats", s.InfosReceived, s.BytesReceived)
+		case len(f) == 1 && f[0] == "violations":
+			refused := g.Stats().Refused
+			fmt.Println("answer", refused.Corrupt+refused.Misbehaved)
 		case len(f) == 2 && f[0] == "revision":
-			var revision string
-			if revision, err = any(g).(revisions).Revision(context.Background(), f[1]); err == nil {
-				fmt.Println("answer", revision)
-			}
+			err = printRevision(g, f[1])
 		case len(f) == 4 && f[0] == "await":
 			var timeout time.Duration
 			if timeout, err = time.ParseDuration(f[3] + "ms"); err == nil {
@@ -206,6 +244,13 @@ func write(g *gossip.Gossip) error {
 		case len(f) == 2 && f[0] == "delete":
 			//lint:ignore SA1019 Earlier releases have only this method.
 			err = g.DeleteInfo(f[1])
+		case len(f) == 2 && f[0] == "purge":
+			err = any(g).(purger).DeleteInfoAt(f[1], time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC))
+		case len(f) == 1 && f[0] == "cut" && dials != nil:
+			dials.cut()
+			fmt.Println("answer ok")
+		case len(f) == 1 && f[0] == "heal" && dials != nil:
+			dials.heal()
 		default:
 			err = fmt.Errorf("unknown command: %q", in.Text())
 		}
