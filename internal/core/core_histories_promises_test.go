@@ -36,13 +36,16 @@ const (
 	shortLived  limit = "Only short-lived values differ"
 	missedEnd   limit = "A node has missed a withdrawal"
 	abandoned   limit = "A full node has given up"
+	doubted     limit = "A node that was full has lost a withdrawal"
 	lateBlock   limit = "A versioned deletion has lost to another record"
 	tooLarge    limit = "A value is too large"
 	largeImport limit = "An import is too large"
 )
 
 // isTemporary reports whether the problems that l allows must end when the values of the history have expired.
-func (l limit) isTemporary() bool { return l == shortLived || l == missedEnd || l == abandoned }
+func (l limit) isTemporary() bool {
+	return l == shortLived || l == missedEnd || l == doubted || l == abandoned
+}
 
 // A finding is a problem, and the limit that allows it, if any.
 type finding struct {
@@ -381,7 +384,9 @@ func (h *history) excuse(p problem, v *valueFacts) finding {
 		switch {
 		case mayHaveMissed && (p == lingers || p == disagree):
 			return finding{p, missedEnd}
-		case gaveUp && p != returns, hasDropped && mayHaveMissed && p == returns:
+		case mayHaveMissed && hasDropped && p == returns:
+			return finding{p, doubted}
+		case gaveUp && p != returns:
 			return finding{p, abandoned}
 		}
 		return finding{problem: p}

@@ -127,7 +127,8 @@ func (l *link) queuePush(o *origin, repair bool) {
 	}
 }
 
-// noteExchange records that the queued push of o, if there is one, is part of a full exchange (rule G8).
+// noteExchange records that the queued push of o, if there is one, is part of a full exchange (rule G8). A request for all writes
+// of o looks the same whether it comes from an exchange, a refill or a fetch, so it always counts as one.
 func (l *link) noteExchange(o *origin) {
 	if !l.of(o).is(inPushes) {
 		return

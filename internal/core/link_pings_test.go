@@ -97,6 +97,9 @@ func TestFarLinkIsMeasuredAgainWithoutTimer(t *testing.T) {
 	for tick := range 20_000 { // 100 s
 		w.run(5 * ms)
 		respond(near)
+		if tick == 2100 {
+			w.add(1, "k", "v", 0) // shifts the heartbeats against the last measurement
+		}
 		if tick%100 == 50 && respond(far) > 0 && tick > 2000 {
 			measurements++
 		}

@@ -104,6 +104,11 @@ func run(dirs []string, opts *options) error {
 			return c.roll(builds, step)
 		},
 	}
+	if !opts.short {
+		scenarios["replaced tombstones, holder dials"] = func(c *cluster, step func(string, ...any)) error {
+			return c.replaceTombstones(current, current, true, step)
+		}
+	}
 	for i, released := range builds[:len(builds)-1] {
 		build := opts.first + i
 		scenarios[fmt.Sprint("store of build ", build)] = func(c *cluster, step func(string, ...any)) error {
@@ -162,9 +167,7 @@ func run(dirs []string, opts *options) error {
 					return c.replaceOverrides(released, current, holderDials, step)
 				}
 				if holderDials {
-					// Only the dialer sends its marks, and a holder's marks omit the origin of the losing tombstones. The peer
-					// then resends those tombstones every few seconds, and neither node starts a full exchange.
-					continue
+					continue // the peer would have to request the winners, which only the current build does; see above
 				}
 				scenarios["replaced tombstones "+suffix] = func(c *cluster, step func(string, ...any)) error {
 					return c.replaceTombstones(released, current, holderDials, step)

@@ -52,7 +52,7 @@ func newRuns(keys []string) (runs []*run) {
 	return runs
 }
 
-// edited returns a copy of r that has those of the sorted changes for which isPresent returns true, and lacks the others. It
+// edited returns a copy of r that has those of the sorted changes for which isPresent returns true, and not the others. It
 // copies the unchanged keys in bulk, which is several times faster than newRuns. That matters beside a burst of writes in random
 // order, where nearly every change is in another run. It returns nil if the first key or the common prefix might change, or
 // the run might have to be split.
