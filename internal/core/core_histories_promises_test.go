@@ -18,6 +18,7 @@ type problem string
 
 const (
 	noisy       problem = "records keep flowing"
+	restless    problem = "two nodes that evict nothing keep exchanging marks"
 	disagree    problem = "the nodes disagree"
 	returns     problem = "a deleted value or user returns"
 	lingers     problem = "a deleted value or user stays on a node that has missed the deletion"
@@ -178,6 +179,15 @@ func (h *history) noteLoss(i int) {
 	}
 }
 
+// noteCrash records that node i stops for good. The writes that no other node has received are lost.
+func (h *history) noteCrash(i int) {
+	o := h.origin(i)
+	hasAll := func(j int) bool { return j != i && h.nodes[j].core.Marks()[o] == h.nodes[i].core.Marks()[o] }
+	if !slices.ContainsFunc(h.upNodes(), hasAll) {
+		h.hasLast, h.blockedAt = false, 0
+	}
+}
+
 // noteEmptyStart records that node i starts without a record. Like a new node, it then believes whichever peer it joins through.
 func (h *history) noteEmptyStart(i int) {
 	for n := range h.values {
@@ -295,6 +305,12 @@ func (h *history) judge() (findings []finding) {
 	if !h.quiesce(h.family.calm(), h.shows) {
 		return []finding{h.excuse(noisy, nil)}
 	}
+	if h.isRestless() {
+		h.pass(patience) // over a lazy link, the difference shows only once one end has collected the origin and fetches it again
+		if h.isRestless() {
+			return []finding{{problem: restless}}
+		}
+	}
 
 	var shown []string
 	for _, i := range h.upNodes() {
@@ -325,6 +341,18 @@ func (h *history) judge() (findings []finding) {
 		findings = append(findings, finding{problem: lostImport})
 	}
 	return findings
+}
+
+// isRestless reports whether two peers have different digests, although both can hold every record and their records age alike.
+func (h *history) isRestless() bool {
+	plain := slices.DeleteFunc(h.upNodes(), func(i int) bool {
+		return h.facts[i].evicts || h.facts[i].wasSuspended || h.family.small != 0
+	})
+	return slices.ContainsFunc(plain, func(i int) bool {
+		return slices.ContainsFunc(plain, func(j int) bool {
+			return h.linkOf(i, j) != 0 && h.nodes[i].core.Digest() != h.nodes[j].core.Digest()
+		})
+	})
 }
 
 // isBehindSmallNode reports whether node i is small, or reaches some node only through a small one.

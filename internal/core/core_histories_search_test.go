@@ -271,7 +271,7 @@ func (h *history) healings() []string {
 		all = append(all, "chain:1+2+3", "chain:2+3+1", "chain:3+1+2")
 		if h.hasLoss() { // the result now depends on which node notices the difference first
 			for _, chain := range []string{"1+2+3", "2+1+3", "3+2+1"} {
-				all = append(all, "slow-chain:"+chain, "slower-chain:"+chain)
+				all = append(all, "slow-chain:"+chain, "reversed-chain:"+chain)
 			}
 		}
 	}

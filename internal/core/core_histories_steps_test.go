@@ -100,7 +100,10 @@ var steps = map[string]step{
 			h.restart(i, h.disk(i))
 		},
 	},
-	"crash": {each: (*history).stop},
+	"crash": {each: func(h *history, i int) {
+		h.noteCrash(i)
+		h.stop(i)
+	}},
 	"leave": {each: (*history).leave},
 	"join":  {applies: func(h *history, _ int) bool { return h.nodes[4].starts == 0 }, each: (*history).join},
 
@@ -141,11 +144,11 @@ var steps = map[string]step{
 			h.cutOff([]int{3})
 		}
 	}},
-	"heal":         {applies: func(h *history, _ int) bool { return len(h.sides()) > 1 }, all: (*history).unite},
-	"unite":        {all: (*history).unite, isHasty: true},
-	"chain":        chainWith(0),
-	"slow-chain":   chainWith(15),
-	"slower-chain": chainWith(16), // changes the phase of the heartbeats
+	"heal":           {applies: func(h *history, _ int) bool { return len(h.sides()) > 1 }, all: (*history).unite},
+	"unite":          {all: (*history).unite, isHasty: true},
+	"chain":          chainWith(0, false),
+	"slow-chain":     chainWith(15, false),
+	"reversed-chain": chainWith(15, true),
 	"resend": {isHasty: true, all: func(h *history, _ []int) {
 		for _, i := range h.upNodes() {
 			h.nodes[i].core.ResendAll()
@@ -295,7 +298,7 @@ func (h *history) restart(i int, disk []*core.Record) {
 		h.noteEmptyStart(i)
 	}
 	cfg := &h.nodes[i].cfg
-	cfg.Stored, cfg.Resolvers = disk, 1 // with a resolver, the node tries to catch up before it republishes
+	cfg.Stored = disk
 	h.boot(i, i%3+1)
 	cfg.Stored = nil
 	h.shareSeeds()
@@ -408,15 +411,21 @@ func (h *history) unite([]int) {
 }
 
 // chainWith returns a step in which each of its nodes meets the next one, the given number of ping intervals apart. The other
-// partitions remain.
-func chainWith(pause int64) step {
+// partitions remain. Of each pair, the first node dials, or the second if isReversed is true. That matters because only the dialer
+// of an idle link sends its marks (rule A1).
+func chainWith(pause int64, isReversed bool) step {
 	return step{isHasty: true, all: func(h *history, nodes []int) {
 		for n := 1; n < len(nodes); n++ {
 			if n > 1 {
 				h.pass(pause)
 			}
-			h.setApart(nodes[n-1], nodes[n], false)
+			from, to := nodes[n-1], nodes[n]
+			if isReversed {
+				from, to = to, from
+			}
+			h.apart[from][to] = false
 			h.awaitPath(nodes[:n+1])
+			h.apart[to][from] = false
 		}
 	}}
 }
