@@ -188,8 +188,9 @@ func (h *history) noteCrash(i int) {
 	}
 }
 
-// noteEmptyStart records that node i starts without a record. Like a new node, it then believes whichever peer it joins through.
-func (h *history) noteEmptyStart(i int) {
+// noteRestart records that node i has lost its marks. Unless its disk has a newer record, it then believes whichever peer it
+// joins through, as a new node does.
+func (h *history) noteRestart(i int) {
 	for n := range h.values {
 		h.values[n].isGoneFrom[i] = false
 	}
@@ -345,6 +346,9 @@ func (h *history) judge() (findings []finding) {
 
 // isRestless reports whether two peers have different digests, although both can hold every record and their records age alike.
 func (h *history) isRestless() bool {
+	if h.family.announces && h.any(func(f nodeFacts) bool { return f.wasSuspended }) {
+		return false // a node that rejects a stale entry (rule G12) never gets the expired record that others retain for a day
+	}
 	plain := slices.DeleteFunc(h.upNodes(), func(i int) bool {
 		return h.facts[i].evicts || h.facts[i].wasSuspended || h.family.small != 0
 	})

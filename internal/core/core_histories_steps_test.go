@@ -294,9 +294,7 @@ func (h *history) stop(i int) {
 // restart begins a new run of node i, which loads the given records.
 func (h *history) restart(i int, disk []*core.Record) {
 	h.stop(i)
-	if len(disk) == 0 {
-		h.noteEmptyStart(i)
-	}
+	h.noteRestart(i)
 	cfg := &h.nodes[i].cfg
 	cfg.Stored = disk
 	h.boot(i, i%3+1)

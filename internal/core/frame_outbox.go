@@ -48,6 +48,8 @@ type outbox struct {
 	uncoveredNext bool         // the next frame carries out-of-order records instead of ranges
 	repaired      *origin      // the origin whose missing writes the last frame finished resending, or nil
 	partsSent     uint64       // number of frames sent that belong to multi-frame ranges
+	// isRequested holds the elements of requests, because one set of marks can add every origin. It is nil after they are sent.
+	isRequested map[*origin]bool
 	// exchanged holds the origins in pushes that are being sent in full; see frameBuilder.repeatsWinner.
 	exchanged map[*origin]bool
 	// redeclare maps an origin's Slot to the number of further frames that must repeat the origin's declaration.
@@ -178,9 +180,14 @@ func (l *link) queueGraft(o *origin) {
 // queueRequest queues a one-time request for the writes of o. The request starts at the first write that this node
 // dropped while its store was full or, if it dropped none, at the first write of o.
 func (l *link) queueRequest(o *origin) {
-	if !slices.Contains(l.out.requests, o) {
-		l.out.requests = append(l.out.requests, o)
+	if l.out.isRequested[o] {
+		return
 	}
+	if l.out.isRequested == nil {
+		l.out.isRequested = map[*origin]bool{}
+	}
+	l.out.isRequested[o] = true
+	l.out.requests = append(l.out.requests, o)
 }
 
 // sent records that the driver has sent the pending frame, so the link can send another.
@@ -271,6 +278,7 @@ func (l *link) dropQueued(o *origin) {
 	}
 	l.cancelPush(o)
 	*l.of(o) = perOrigin{}
+	delete(b.isRequested, o)
 	delete(b.redeclare, o.Slot)
 	if b.repaired == o {
 		b.repaired = nil
