@@ -70,6 +70,8 @@ type ledger struct {
 	blockedAt   int64 // when the last versioned deletion took effect, or 0
 	importedAt  int64 // when the last import took effect, or 0
 
+	hasPut       bool // an ordinary write was made
+	hasDelete    bool // an ordinary deletion was made
 	hasImport    bool
 	hasOverride  bool // an import may have overridden a deletion or an expiry
 	hasOverwrite bool // an ordinary write has ended an announcement
@@ -221,6 +223,7 @@ func (h *history) noteDeath(at int64) { h.firstDeadAt = min(cmp.Or(h.firstDeadAt
 // notePut records an ordinary write on node i.
 func (h *history) notePut(i int, value string, ttl int64) {
 	h.endValues(i, value)
+	h.hasPut = true
 	h.last, h.hasLast = value, ttl == 0
 	if ttl != 0 {
 		h.hasTTL = true
@@ -235,6 +238,7 @@ func (h *history) noteDeletion(i int, cmd *core.Command) {
 	switch {
 	case cmd.Stamp.Wall == 0:
 		h.endValues(i, "")
+		h.hasDelete = true
 		h.last, h.hasLast = "", !cmd.Bounded
 	case h.record(i).State == wire.Tombstone: // a versioned deletion that loses to a value leaves no tombstone
 		h.blockedAt = h.now
@@ -386,8 +390,10 @@ func (h *history) tryDefault() []finding {
 		if x.holds(i) != "default" {
 			continue
 		}
-		mayHaveLost := h.hasImport || len(h.upNodes()) < 3
-		if mayHaveLost && x.quiesce(x.family.calm(), x.shows) && x.holds(i) != "default" { // the repairs have removed it again
+		x.quiesce(x.family.calm(), x.shows)
+		isRemoved := x.holds(i) != "default"
+		mayHaveLost := len(h.values) > 0 || len(h.upNodes()) < 3
+		if isRemoved && mayHaveLost || h.hasPut && h.hasDelete {
 			return []finding{{notBlocked, lateBlock}}
 		}
 		return []finding{{problem: notBlocked}}
