@@ -60,6 +60,7 @@ const (
 	firstWithGuard    = 5 // the first release that does not delete the descriptor of a live member
 	firstWithAnnounce = 7 // the first release that makes announcements, and hides those of a failed node
 	firstWithWinners  = 8 // the first release that is tested as a peer that has lost the winner of a conflict
+	firstWithNames    = 9 // the first release in which a topic and its alias are separate
 )
 
 // options holds the flags.
@@ -197,7 +198,7 @@ func run(dirs []string, opts *options) error {
 			return c.exchange(released, current, step)
 		}
 		scenarios[fmt.Sprint("stored events of build ", build)] = func(c *cluster, step func(string, ...any)) error {
-			return c.resume(released, current, step)
+			return c.resume(released, current, build, step)
 		}
 		scenarios[fmt.Sprint("routes with build ", build)] = func(c *cluster, step func(string, ...any)) error {
 			return c.route(released, current, build, step)

@@ -69,7 +69,7 @@ func (c *cluster) exchange(released, current string, step func(string, ...any)) 
 
 // resume checks that the current build reads the counter share, the events and the events.Position that an earlier
 // release has stored. The node runs alone, so no peer can supply what the store loses. It continues with exchangeOnAllNames.
-func (c *cluster) resume(released, current string, step func(string, ...any)) error {
+func (c *cluster) resume(released, current string, build int, step func(string, ...any)) error {
 	err := inOrder(
 		func() error { return c.start(1, released) },
 		func() error { return c.tell(1, "add 5", "publish a", "publish b") },
@@ -86,7 +86,7 @@ func (c *cluster) resume(released, current string, step func(string, ...any)) er
 		return err
 	}
 	step("the current build has the stored count, and resumed the stored events from the stored position")
-	return c.exchangeOnAllNames(released, current, step)
+	return c.exchangeOnAllNames(released, current, build, step)
 }
 
 // shutDown stops the current build with Shutdown while an earlier release keeps calling it. Even if the earlier release
