@@ -52,7 +52,7 @@ func mixOutputs(h uint64, o *core.Outputs) uint64 {
 		h = simnet.MixBytes(mix(h, uint64(s.Link)), s.Frame)
 	}
 	for _, d := range o.Dials {
-		h = mixAddr(mix(h, uint64(d.ID), uint64(d.Timeout)), d.Addr)
+		h = mixAddr(mix(h, uint64(d.ID)|flags(d.MayMeetStranger)<<63, uint64(d.Timeout)), d.Addr)
 	}
 	for _, c := range o.Closes {
 		h = mix(h, pack(c.Link, c.Reason))
