@@ -19,7 +19,7 @@ func (h host) Announcement(key string) (hook.Announcement, bool) {
 	return hook.Announcement{Value: rec.Value(), Writer: rec.Node, Incarnation: rec.Incarnation, At: time.Duration(announce.At(rec))}, true
 }
 
-func (h host) HasLinks() bool { return len(h.g.snapshot.Load().links) > 0 }
+func (h host) HasLinks() bool { return h.g.snapshot.Load().hasLink() }
 
 func (h host) HasOtherMembers(since time.Duration) bool {
 	for _, rec := range h.g.records.Within(h.g.now().Mono, syskeys.DescriptorPrefix, syskeys.DescriptorPrefix) {

@@ -17,6 +17,9 @@ const (
 
 	// maxIsolation is how long a node postpones all leaves after it has lost its last link. The node is probably cut off,
 	// and the other nodes' users are still there. The wait must end, because the node may be the only survivor.
+	//
+	// It also bounds the total postponement of each departure. A peer in a crash loop would otherwise postpone the same
+	// departure again with every link that it opens and loses.
 	maxIsolation = time.Minute
 
 	// These times are counted in ticks instead of being read from a clock, so they do not elapse while the process is paused.
@@ -24,10 +27,15 @@ const (
 	busyInterval, idleInterval = 250 * time.Millisecond, time.Second
 )
 
+// A tickTime is a point in time, measured as a sum of ticks.
+type tickTime struct {
+	total     time.Duration
+	connected time.Duration // the part of total during which the node was not isolated
+}
+
 // leaves holds the entries that have disappeared, until their delay ends.
 type leaves struct {
-	// elapsed is the sum of the ticks during which the node was not isolated.
-	elapsed time.Duration
+	elapsed tickTime
 
 	// Every departure waits in leaving for leaveDelay. If its writer may be restarting, it then moves to restarting. Both
 	// queues are in the order of departure.since, so a tick looks only at the departures that are due.
@@ -44,9 +52,9 @@ type leaves struct {
 type departure struct {
 	seat
 	entry      *entry
-	since      time.Duration // leaves.elapsed at the time
-	number     uint32        // entry.departures at the time
-	hasExpired bool          // the entry was hidden because its writer had failed, instead of being withdrawn
+	since      tickTime // leaves.elapsed at the time
+	number     uint32   // entry.departures at the time
+	hasExpired bool     // the entry was hidden because its writer had failed, instead of being withdrawn
 }
 
 // isCurrent reports whether the entry has stayed away since d.
@@ -91,9 +99,13 @@ func (x *index) stopTicking() {
 // tick does the roster's periodic work. Ticks do not overlap, because each sets the timer when it has finished.
 func (x *index) tick() {
 	x.mu.Lock()
+	isIsolated := x.isIsolated(x.interval)
 	// An idle tick that was too late to be stopped must not count toward the delay of the departure that tried to.
-	if !x.isIsolated(x.interval) && x.interval == busyInterval {
-		x.elapsed += busyInterval
+	if x.interval == busyInterval {
+		x.elapsed.total += busyInterval
+		if !isIsolated {
+			x.elapsed.connected += busyInterval
+		}
 	}
 	x.interval = 0
 	x.mu.Unlock()
@@ -134,7 +146,7 @@ func (x *index) isIsolated(passed time.Duration) bool {
 func (x *index) endDelay(last *writerState) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	d, ok := popBefore(&x.restarting, x.elapsed-x.restartDelay)
+	d, ok := x.popDue(&x.restarting, x.restartDelay)
 	if ok {
 		if d.isCurrent() {
 			x.remove(d.seat, d.entry)
@@ -142,7 +154,7 @@ func (x *index) endDelay(last *writerState) bool {
 		return true
 	}
 
-	d, ok = popBefore(&x.leaving, x.elapsed-leaveDelay)
+	d, ok = x.popDue(&x.leaving, leaveDelay)
 	switch {
 	case !ok || !d.isCurrent():
 	case x.restartDelay > leaveDelay && (d.hasExpired || !x.isServing(d.entry, last)):
@@ -153,10 +165,15 @@ func (x *index) endDelay(last *writerState) bool {
 	return ok
 }
 
-// popBefore removes and returns the first departure of a queue, if it began before the given time.
-func popBefore(queue *[]departure, limit time.Duration) (d departure, ok bool) {
+// waited returns how much of the time since d counts toward its delay: all of it, except up to maxIsolation of isolation.
+func (l *leaves) waited(d departure) time.Duration {
+	return max(l.elapsed.connected-d.since.connected, l.elapsed.total-d.since.total-maxIsolation)
+}
+
+// popDue removes and returns the first departure of a queue, if it has waited for longer than delay.
+func (l *leaves) popDue(queue *[]departure, delay time.Duration) (d departure, ok bool) {
 	q := *queue
-	if len(q) == 0 || q[0].since >= limit {
+	if len(q) == 0 || l.waited(q[0]) <= delay {
 		return departure{}, false
 	}
 	d = q[0]

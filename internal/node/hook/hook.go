@@ -74,7 +74,8 @@ type Host interface {
 	// IsDeparting reports whether a member has begun to drain, or has left, within the last minute.
 	IsDeparting(id uint64) bool
 
-	// HasLinks reports whether Status.Links is not empty. It does not allocate.
+	// HasLinks reports whether the node has an established link. A link whose handshake is unanswered does not count, because
+	// a proxy, or the kernel of a paused peer, also accepts connections. HasLinks does not allocate.
 	HasLinks() bool
 
 	// HasOtherMembers reports whether the node knows another member that has not left, and had not failed by the given
