@@ -28,6 +28,7 @@ func (g *Gossip) initHook() {
 		Entries:    host{g},
 		Tallies:    host{g},
 		Created:    time.Duration(g.now().Mono),
+		Ping:       g.cfg.Timers.Ping,
 		Stopping:   g.stopped,
 		Clock:      g.cfg.Clock,
 		Scheduler:  g.sched,

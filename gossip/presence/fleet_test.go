@@ -14,7 +14,8 @@ import (
 // A pod is a node with a roster.
 type pod struct {
 	*grapevine.Node
-	roster *presence.Roster[string]
+	roster   *presence.Roster[string]
+	sessions []*presence.Session[string] // opened by fleet.play
 }
 
 func (p *pod) Run(ctx context.Context) error {

@@ -46,7 +46,8 @@ func TestPeerInACrashLoop(t *testing.T) {
 				f.play(1, "Enter 1s crash 6s")
 				wantGone("ann", maxIsolation+restartDelay)
 				for i := range 6 {
-					if user := fmt.Sprint("local", i); i < 3 {
+					if i < 3 {
+						user := fmt.Sprint("local", i)
 						f.enter(0, user, "online").Leave()
 						wantGone(user, maxIsolation+leaveDelay+time.Second/2)
 					}

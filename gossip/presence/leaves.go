@@ -55,6 +55,7 @@ type departure struct {
 	since      tickTime // leaves.elapsed at the time
 	number     uint32   // entry.departures at the time
 	hasExpired bool     // the entry was hidden because its writer had failed, instead of being withdrawn
+	hasMoved   bool     // the user has moved to another node, so the entry is not expected to return
 }
 
 // isCurrent reports whether the entry has stayed away since d.
@@ -64,7 +65,7 @@ func (d departure) isCurrent() bool { return d.entry.isGone && d.entry.departure
 func (x *index) depart(s seat, e *entry, hasExpired bool) {
 	e.isGone = true
 	e.departures++
-	x.leaving = append(x.leaving, departure{s, e, x.elapsed, e.departures, hasExpired})
+	x.leaving = append(x.leaving, departure{s, e, x.elapsed, e.departures, hasExpired, x.hasMoved(e, hasExpired)})
 	if x.timer != nil && x.interval == idleInterval && x.timer.Stop() {
 		x.schedule()
 	}
@@ -157,7 +158,7 @@ func (x *index) endDelay(last *writerState) bool {
 	d, ok = x.popDue(&x.leaving, leaveDelay)
 	switch {
 	case !ok || !d.isCurrent():
-	case x.restartDelay > leaveDelay && (d.hasExpired || !x.isServing(d.entry, last)):
+	case x.restartDelay > leaveDelay && !d.hasMoved && (d.hasExpired || !x.isServing(d.entry, last)):
 		x.restarting = append(x.restarting, d)
 	default:
 		x.remove(d.seat, d.entry)

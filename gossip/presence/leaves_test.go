@@ -45,13 +45,15 @@ func TestLastNode(t *testing.T) {
 // play applies steps to a host. A step is a duration to wait, or one of the words below.
 func (f fleet) play(host int, steps string) {
 	f.s.Helper()
-	var session *presence.Session[string]
 	for step := range strings.FieldsSeq(steps) {
 		switch step {
 		case "Enter":
-			session = f.enter(host, "ann", "online")
+			p := f.App(host)
+			p.sessions = append(p.sessions, f.enter(host, "ann", "online"))
 		case "Leave":
-			session.Leave()
+			for _, session := range f.App(host).sessions {
+				session.Leave()
+			}
 		case "drain":
 			f.check(f.App(host).SetDraining(true))
 		case "Shutdown":
@@ -64,6 +66,10 @@ func (f fleet) play(host int, steps string) {
 			f.check(f.Stop(host))
 		case "crash":
 			f.Crash(host)
+		case "vanish":
+			f.PowerOff(host)
+		case "partition":
+			f.Partition(host)
 		case "start":
 			f.Start(host)
 		default:

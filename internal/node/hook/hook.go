@@ -46,6 +46,7 @@ type Node struct {
 	Tallies Tallies
 
 	Created    time.Duration   // monotonic time at which the node was created
+	Ping       time.Duration   // Timers.Ping
 	Stopping   <-chan struct{} // closed when the node begins to stop
 	Clock      clock.Clock
 	Scheduler  simhook.Scheduler // nil outside a simulation
