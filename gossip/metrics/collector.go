@@ -165,9 +165,9 @@ func (c *Collector) Collect(ch chan<- prometheus.Metric) {
 
 // sentinelDelay returns how long the latest sentinel spent in other nodes before it reached this node. The sentinel
 // is an entry that one node rewrites periodically so that the others can detect a partition. The result ok is false
-// if this node has no links, does not have the sentinel, or wrote the sentinel itself.
+// if this node has no established link, does not have the sentinel, or wrote the sentinel itself.
 func (c *Collector) sentinelDelay(status gossip.Status) (delay time.Duration, ok bool) {
-	if len(status.Links) == 0 {
+	if !slices.ContainsFunc(status.Links, func(l gossip.LinkStatus) bool { return l.Admitted }) {
 		return 0, false
 	}
 	now, cancel := context.WithCancel(context.Background())

@@ -103,3 +103,11 @@ type collectorFunc func(chan<- prometheus.Metric)
 func (f collectorFunc) Collect(ch chan<- prometheus.Metric) { f(ch) }
 
 func (f collectorFunc) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(f, ch) }
+
+// The sentinel of an isolated node is stale, even while the node waits for the answer to a handshake.
+func TestNoSentinelDelayDuringAHandshake(t *testing.T) {
+	status := gossip.Status{Links: []gossip.LinkStatus{{Admitted: false}}}
+	if delay, ok := new(Collector).sentinelDelay(status); ok {
+		t.Errorf("sentinelDelay = %v, true, want false", delay)
+	}
+}
