@@ -83,7 +83,14 @@ func TestServerSentEvents(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second)
 		defer cancel()
 		time.AfterFunc(20*time.Second, func() {
-			if _, err := rooms.Enter(ctx, "r", "bob", profile{}); err != nil {
+			bob, err := rooms.Enter(ctx, "r", "bob", profile{})
+			if err != nil {
+				t.Error(err)
+				return
+			}
+			defer bob.Leave()
+			time.Sleep(time.Second)
+			if err := bob.Update(ctx, profile{Status: "away"}); err != nil {
 				t.Error(err)
 			}
 		})
@@ -91,7 +98,9 @@ func TestServerSentEvents(t *testing.T) {
 		w := httptest.NewRecorder()
 		err = stream(w, httptest.NewRequestWithContext(ctx, "GET", "/", nil), rooms, "r", "ann")
 		want := `data: {"ann":{"Name":"ann","Status":"online"}}` + "\n\n: heartbeat\n\n" +
-			`data: {"Kind":0,"Room":"r","User":"bob","Value":{"Name":"","Status":""}}` + "\n\n"
+			`data: {"Kind":0,"Room":"r","User":"bob","Value":{"Name":"","Status":""}}` + "\n\n" +
+			`data: {"Kind":1,"Room":"r","User":"bob","Value":{"Name":"","Status":"away"}}` + "\n\n" +
+			`data: {"Kind":4,"Room":"r","User":"bob","Value":{"Name":"","Status":"away"}}` + "\n\n"
 		if got := w.Body.String(); err != nil || got != want {
 			t.Errorf("stream = %v after sending %q, want nil after %q", err, got, want)
 		}
