@@ -316,7 +316,7 @@ func jsonFacts(text string) (facts []string) {
 		case string:
 			if _, err := time.Parse(time.RFC3339Nano, v); err == nil {
 				facts = append(facts, "json "+path+" is a time")
-			} else if slices.Contains([]string{"error", "reason", "safe_reason", "version", "address", "peer", "links"}, field) ||
+			} else if slices.Contains([]string{"error", "reason", "safe_reason", "version", "address", "peer", "links", "revision"}, field) ||
 				strings.Contains(path, ".verdict.") && field != "level" {
 				facts = append(facts, "json "+path+" is a string")
 			} else {
