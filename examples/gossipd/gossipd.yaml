@@ -27,8 +27,9 @@ keep: ["config:"]         # prefixes of the keys to persist
 # max-tombstones: 131072
 # protect-deletions: ["blocked:"]
 
-# Rate limits for the whole cluster; see docs/ratelimits.md. Use the same limiters on all nodes.
+# Rate limits for the whole cluster; see docs/ratelimits.md. Use the same limiters and allowances on all nodes.
 # rate-limits: [api=600/1m, login=5/1m]
+# rate-allowances: [api=1]
 # proxy-api: unix:/run/gossipd/proxy.sock
 
 # The users of a daemon that has stopped stay in their rooms for this long. Use the same value on all nodes.

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"syscall"
@@ -79,6 +80,15 @@ func TestRateLimitSettings(t *testing.T) {
 		"--rate-limits=api=5/10ms":                                  `--rate-limits: invalid rate "5/10ms"`,
 		"--rate-limits=a=5/1s,a=6/1s":                               "declared twice",
 		"--rate-limits=" + strings.Repeat("a=5/1s,", 65):            "more than 64 limiters",
+		"--rate-limits=a=5/1s --rate-allowances=1":                  `invalid allowance "1"`,
+		"--rate-limits=a=5/1s --rate-allowances=a=":                 `invalid allowance "a="`,
+		"--rate-limits=a=5/1s --rate-allowances=a=NaN":              `invalid allowance "a=NaN"`,
+		"--rate-limits=a=5/1s --rate-allowances=a=1.01":             `invalid allowance "a=1.01"`,
+		"--rate-limits=a=5/1s --rate-allowances=a=-0.1":             `invalid allowance "a=-0.1"`,
+		"--rate-limits=a=5/1s --rate-allowances=a=50%":              `invalid allowance "a=50%"`,
+		"--rate-limits=a=5/1s --rate-allowances=a=0,a=1":            "the limiter a has two allowances",
+		"--rate-limits=a=5/1s --rate-allowances=a=2,b=1":            `--rate-allowances: unknown limiter "b"`,
+		"--rate-allowances=a=1":                                     "declare it with --rate-limits",
 		"--max-tenants=-1":                                          "--max-tenants must not be negative",
 		"--max-tenant-name=1MiB":                                    "--max-tenant-name exceeds",
 		"--proxy-api=:0":                                            "--proxy-api requires --rate-limits",
@@ -91,6 +101,42 @@ func TestRateLimitSettings(t *testing.T) {
 		if !strings.Contains(errorText(err), want) {
 			t.Errorf("gossipd run --check %.80s = %v, want %q", args, err, want)
 		}
+	}
+}
+
+// TestRateAllowances sends a burst to one of three daemons, which would admit only half of the limit by default.
+func TestRateAllowances(t *testing.T) {
+	skipIfShort(t)
+	file := filepath.Join(t.TempDir(), "gossipd.yaml")
+	if err := os.WriteFile(file, []byte("rate-allowances: [api=1, login=0]\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for name, arg := range map[string]string{"flag": "--rate-allowances=api=1,login=0", "file": "--config=" + file} {
+		t.Run(name, func(t *testing.T) {
+			p := startLimiters(t, 3, "--rate-limits=api=50/24h,login=5/1m", arg)[0]
+			conn, err := net.Dial("unix", p.proxySocket())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer conn.Close()
+			conn.SetDeadline(time.Now().Add(time.Minute))
+
+			in := bufio.NewReader(conn)
+			admitted := 0
+			for range 60 {
+				fmt.Fprint(conn, "HEAD /v1/allow/api/User HTTP/1.1\r\nUser: ann\r\n\r\n")
+				resp, err := http.ReadResponse(in, &http.Request{Method: http.MethodHead})
+				if err != nil {
+					t.Fatal(err)
+				}
+				if resp.StatusCode == http.StatusOK {
+					admitted++
+				}
+			}
+			if admitted != 50 {
+				t.Errorf("the daemon admitted %d of 60 requests, want 50", admitted)
+			}
+		})
 	}
 }
 

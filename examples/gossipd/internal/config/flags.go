@@ -75,6 +75,9 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 
 	f = group("Rate limits")
 	f.Var(&s.limiters, "rate-limits", "`limiters` and their default rates, such as api=600/1m; use the same on all nodes")
+	f.Var(&s.allowances, "rate-allowances",
+		"`shares` of a limit, from 0 to 1, that this node admits before it has heard from the others, such as api=1; "+
+			"use the same on all nodes (default 0.25)")
 	f.StringVar(&s.ProxyAPI, "proxy-api", "", "`address` that serves only rate limits to reverse proxies, unix:PATH or HOST:PORT")
 	f.StringVar(&s.ProxyAPIGroup, "proxy-api-group", "", "`group` that may also use the Unix socket of --proxy-api")
 	f.Var(&s.maxTenants, "max-tenants",

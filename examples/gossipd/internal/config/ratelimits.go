@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
@@ -57,7 +58,10 @@ func (s *Settings) parseRateLimits() error {
 		rates[name] = rate
 	}
 
-	s.RateLimits = server.RateLimits{Rates: rates, Tenants: int(s.maxTenants), TenantName: int(s.maxTenantName)}
+	allowances, err := parseAllowances(s.allowances, rates)
+	errs = append(errs, err)
+
+	s.RateLimits = server.RateLimits{Rates: rates, Allowances: allowances, Tenants: int(s.maxTenants), TenantName: int(s.maxTenantName)}
 	if s.maxTenants == 0 && len(rates) > 0 {
 		// The limiters share a quarter of the heap. If that holds all of their buckets, they evict instead of refusing.
 		if fitting := s.memory.heap / 4 / bucketBytes / int64(len(rates)); fitting < libraryTenants {
@@ -65,4 +69,31 @@ func (s *Settings) parseRateLimits() error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// parseAllowances parses the items of --rate-allowances, which must name limiters in rates. The returned error lists every
+// invalid item.
+func parseAllowances(items []string, rates map[string]api.Rate) (map[string]float64, error) {
+	var errs []error
+	allowances := make(map[string]float64)
+	for _, item := range items {
+		name, text, _ := strings.Cut(item, "=")
+		share, err := strconv.ParseFloat(strings.TrimSpace(text), 64)
+		isShare := err == nil && share >= 0 && share <= 1 // false for NaN
+		_, isDeclared := rates[name]
+		_, isRepeated := allowances[name]
+		switch {
+		case !isShare:
+			err = fmt.Errorf("invalid allowance %.80q: use a limiter's name and a number from 0 to 1, such as api=0.5", item)
+		case !isDeclared:
+			err = fmt.Errorf("unknown limiter %.80q: declare it with --rate-limits", name)
+		case isRepeated:
+			err = fmt.Errorf("the limiter %s has two allowances: remove one of them", name)
+		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("--rate-allowances: %w", err))
+		}
+		allowances[name] = share
+	}
+	return allowances, errors.Join(errs...)
 }

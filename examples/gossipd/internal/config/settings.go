@@ -78,6 +78,7 @@ type Settings struct {
 	presence           presenceSettings
 	stallTimeout       time.Duration
 	limiters           list
+	allowances         list
 	maxTenants         Count
 	maxTenantName      size
 	RateLimits         server.RateLimits // set by NodeConfig

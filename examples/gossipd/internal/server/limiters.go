@@ -24,6 +24,10 @@ type RateLimits struct {
 	// Rates has the default rate of each limiter, by its name.
 	Rates map[string]api.Rate
 
+	// Allowances has the shares for [ratelimit.Limiter.SetAllowance], by the limiter's name. A limiter without an entry keeps
+	// the library's default.
+	Allowances map[string]float64
+
 	// Tenants is the number of buckets at which a limiter refuses new tenants. Zero means that it never does, and evicts
 	// buckets at the library's limit instead.
 	Tenants int
@@ -72,6 +76,12 @@ func (s *Server) startLimiters() (stop func(), err error) {
 		if err != nil {
 			stop()
 			return nil, err
+		}
+		if share, ok := s.RateLimits.Allowances[name]; ok {
+			if err := l.SetAllowance(share); err != nil {
+				stop()
+				return nil, err
+			}
 		}
 		changes, err := s.Node.Watch(ctx, l.prefix, &gossip.WatchOptions{Prefix: true, Sync: true})
 		if err != nil {

@@ -94,6 +94,34 @@ func TestAllow(t *testing.T) {
 	})
 }
 
+// TestAllowances sends a burst to one of ten daemons. In a small cluster, an allowance of 0 would admit as much as the default.
+func TestAllowances(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, nil)
+		rate := api.Rate{Limit: 44, Period: time.Hour}
+		var d *daemon
+		for _, name := range strings.Split("abcdefghij", "") {
+			d = startDaemon(t, network, name, func(s *Server) {
+				s.RateLimits.Rates = map[string]api.Rate{"zero": rate, "default": rate, "half": rate, "whole": rate}
+				s.RateLimits.Allowances = map[string]float64{"zero": 0, "half": 0.5, "whole": 1}
+			})
+		}
+		time.Sleep(10 * time.Second)
+
+		for name, want := range map[string]int{"zero": 7, "default": 11, "half": 22, "whole": 44} {
+			admitted := 0
+			for range 50 {
+				if strings.Contains(d.read("POST /v1/allow?tenant=ann&limiter="+name), `"allowed":true`) {
+					admitted++
+				}
+			}
+			if admitted != want {
+				t.Errorf("the limiter %q admitted %d of 50 requests, want %d", name, admitted, want)
+			}
+		}
+	})
+}
+
 // TestObedientClientWithCost sends requests for as long as the headers promise any, and otherwise waits for the reset.
 func TestObedientClientWithCost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
