@@ -9,16 +9,23 @@
 //
 // If the tenant is "many", it instead makes one request that costs the whole limit for each of n tenants, which needs
 // release 6 or later. If it is "limited", it makes no request, and prints how many of those tenants would be refused.
-// If it is "flood", it makes one ordinary request for each of n others.
+// If it is "flood", it makes one ordinary request for each of n others. If it is "overload", it makes requests at random times
+// for n seconds, at five times the rate of the limit.
 //
 // A build that has SetTenantLimit uses it to give the tenant "own" the same limit.
+//
+// The environment variable RATE_LIMIT replaces the limit, as in "500/5s". ALLOWANCE is passed to SetAllowance, which the build must have.
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log"
+	"math/rand/v2"
 	"os"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
@@ -32,8 +39,14 @@ func main() {
 	ctx := context.Background()
 	node, err := grapevine.Start(ctx, grapevine.Config{Cluster: "released", Name: "l" + os.Args[1], Listen: os.Args[2], Seeds: os.Args[4:]})
 	check(err)
-	limiter, err := ratelimit.New(node.Gossip, "api", 20, 24*time.Hour)
+	limit, period := chooseLimit()
+	limiter, err := ratelimit.New(node.Gossip, "api", limit, period)
 	check(err)
+	if text := os.Getenv("ALLOWANCE"); text != "" {
+		share, err := strconv.ParseFloat(text, 64)
+		check(err)
+		check(any(limiter).(interface{ SetAllowance(float64) error }).SetAllowance(share))
+	}
 	tenantLimits, hasTenantLimits := any(limiter).(interface {
 		SetTenantLimit(tenant string, limit int, period time.Duration) error
 	})
@@ -45,19 +58,22 @@ func main() {
 			break
 		}
 		if hasTenantLimits && tenant == "own" {
-			check(tenantLimits.SetTenantLimit(tenant, 20, 24*time.Hour))
+			check(tenantLimits.SetTenantLimit(tenant, limit, period))
 		}
+		begin := time.Now()
 		for i := range n {
 			var ok bool
 			switch tenant {
 			case "many":
-				ok = any(limiter).(interface{ AllowN(string, int) bool }).AllowN(fmt.Sprint(tenant, i), 20)
+				ok = any(limiter).(interface{ AllowN(string, int) bool }).AllowN(fmt.Sprint(tenant, i), limit)
 			case "limited":
 				ok = any(limiter).(interface {
 					Delay(string, int) time.Duration
-				}).Delay(fmt.Sprint("many", i), 20) > 0
+				}).Delay(fmt.Sprint("many", i), limit) > 0
 			case "flood":
 				ok = limiter.Allow(fmt.Sprint(tenant, i))
+			case "overload":
+				admitted += sendForSecond(limiter, tenant, begin.Add(time.Duration(i)*time.Second), period/time.Duration(5*limit))
 			default:
 				time.Sleep(300 * time.Millisecond)
 				ok = limiter.Allow(tenant)
@@ -71,6 +87,29 @@ func main() {
 		fmt.Println("is", tenant, admitted)
 	}
 	check(node.Shutdown(ctx))
+}
+
+// chooseLimit returns the limit from the environment, or the default.
+func chooseLimit() (limit int, period time.Duration) {
+	count, per, _ := strings.Cut(cmp.Or(os.Getenv("RATE_LIMIT"), "20/24h"), "/")
+	limit, err := strconv.Atoi(count)
+	check(err)
+	period, err = time.ParseDuration(per)
+	check(err)
+	return limit, period
+}
+
+// sendForSecond makes requests with the given mean gap in the second after begin, and returns how many were admitted. The gaps
+// are random, so that the same node is not always the first to ask for a new token. Overdue requests are made immediately,
+// so that a busy machine does not reduce the load.
+func sendForSecond(limiter *ratelimit.Limiter, tenant string, begin time.Time, gap time.Duration) (admitted int) {
+	for due := rand.N(gap); due < time.Second; due += rand.N(2 * gap) {
+		time.Sleep(time.Until(begin.Add(due)))
+		if limiter.Allow(tenant) {
+			admitted++
+		}
+	}
+	return admitted
 }
 
 func check(err error) {

@@ -121,13 +121,68 @@ func (c *cluster) replacePromptly(id int, old, current string, step func(string,
 	}
 }
 
+// shareOverload overloads two nodes of each build equally, under a limit that refills by rate tokens a second. Together they must
+// admit what one bucket would, and each build must get a fair part. The current nodes have the given allowance, or the
+// default if it is empty.
+func (c *cluster) shareOverload(released, current string, rate int, allowance string, step func(string, ...any)) error {
+	const (
+		seconds   = 40 // the duration of the overload
+		period    = 5  // in seconds; no refill is lost while a busy machine pauses the nodes for less than this
+		tolerance = 10 // in percent of what one bucket admits
+		minShare  = 20 // in percent of the admitted requests; the initial tokens alone give a build less
+	)
+	c.env = append(c.env, fmt.Sprintf("RATE_LIMIT=%d/%ds", rate*period, period))
+	programs := []string{released, current, released, current}
+	env := map[string][]string{current: {"ALLOWANCE=" + allowance}}
+	var seeds []string
+	for i, program := range programs {
+		if err := c.startWith(i+1, program, env[program], seeds...); err != nil {
+			return err
+		}
+		seeds = append(seeds, c.nodes[i+1].addr)
+	}
+	if _, err := c.request(len(programs), "pause", 4); err != nil { // takes two seconds, in which the limiters find each other
+		return err
+	}
+
+	for id := range c.nodes {
+		if err := c.tell(id, fmt.Sprint("overload ", seconds)); err != nil {
+			return err
+		}
+	}
+	admitted := make(map[string]int)
+	for i, program := range programs {
+		n, err := c.awaitAdmitted(i+1, "overload")
+		if err != nil {
+			return err
+		}
+		admitted[program] += n
+	}
+
+	total, want := admitted[released]+admitted[current], rate*(period+seconds)
+	result := fmt.Sprintf("the released nodes admitted %d requests and the current ones %d", admitted[released], admitted[current])
+	if 100*max(total-want, want-total) > tolerance*want {
+		return fmt.Errorf("%s, want a total within %d%% of %d", result, tolerance, want)
+	}
+	if 100*min(admitted[released], admitted[current]) < minShare*total {
+		return fmt.Errorf("%s, want at least %d%% for each build", result, minShare)
+	}
+	step("%s; one bucket admits %d", result, want)
+	return nil
+}
+
 // request tells a node of .ci/released/limiter to make requests, and returns how many it has admitted.
 func (c *cluster) request(id int, tenant string, requests int) (admitted int, _ error) {
-	n := c.nodes[id]
-	delete(n.has, tenant)
+	delete(c.nodes[id].has, tenant)
 	if err := c.tell(id, fmt.Sprint(tenant, " ", requests)); err != nil {
 		return 0, err
 	}
+	return c.awaitAdmitted(id, tenant)
+}
+
+// awaitAdmitted waits until a node of .ci/released/limiter has made the tenant's requests, and returns how many it has admitted.
+func (c *cluster) awaitAdmitted(id int, tenant string) (int, error) {
+	n := c.nodes[id]
 	if err := c.until(func() bool { return n.has[tenant] != "" }); err != nil {
 		return 0, err
 	}

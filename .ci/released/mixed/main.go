@@ -22,11 +22,13 @@
 // Since release 7, it checks that both builds restore and hide each other's announcements, and that an upgrade and
 // its rollback make no more users appear offline than a rolling restart does.
 // Since release 8, it checks that a released node accepts the winner of a conflict, which it has lost, in a full exchange.
+// Since release 9, it checks that both builds hold the mean rate of an overloaded limiter, and that neither starves the other.
 //
-// A scenario takes a few seconds and times out after two minutes. The exit status is 0 if all checks pass.
+// Most scenarios take a few seconds, and each times out after two minutes. The exit status is 0 if all checks pass.
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -61,6 +63,7 @@ const (
 	firstWithAnnounce = 7 // the first release that makes announcements, and hides those of a failed node
 	firstWithWinners  = 8 // the first release that is tested as a peer that has lost the winner of a conflict
 	firstWithNames    = 9 // the first release in which a topic and its alias are separate
+	firstWithOverload = 9 // the first release whose rate limiter is tested under sustained overload
 )
 
 // options holds the flags.
@@ -183,6 +186,16 @@ func run(dirs []string, opts *options) error {
 		if build > firstWithLimiter && !opts.short {
 			scenarios[fmt.Sprint("rate limit of many tenants with build ", build)] = func(c *cluster, step func(string, ...any)) error {
 				return c.shareManyTenants(filepath.Join(dirs[i], "limiter"), filepath.Join(dirs[len(dirs)-1], "limiter"), step)
+			}
+		}
+		if build >= firstWithOverload && !opts.short {
+			for _, rate := range []int{2, 20} { // at the low rate, the nodes compete for each single token
+				for _, allowance := range []string{"", "1"} {
+					name := fmt.Sprintf("overload with build %d, %d a second, allowance %s", build, rate, cmp.Or(allowance, "unset"))
+					scenarios[name] = func(c *cluster, step func(string, ...any)) error {
+						return c.shareOverload(filepath.Join(dirs[i], "limiter"), filepath.Join(dirs[len(dirs)-1], "limiter"), rate, allowance, step)
+					}
+				}
 			}
 		}
 		if build < firstWithServices {
