@@ -20,10 +20,11 @@ const reportLimits = "a report is limited by Limits.Value, to a part of Limits.B
 
 // The causes of inaccuracy.
 var (
-	errEvicted   = fmt.Errorf("more than %d tenants have the default limit and have not refilled, so the newest lose their buckets", maxTenants)
-	errOmitted   = errors.New("tenants wait for a later report, because " + reportLimits)
-	errSlow      = fmt.Errorf("reports are more than %v apart, to stay within %d kB/s", promptInterval, maxBudget/1000)
-	errOldMember = fmt.Errorf("a member of an earlier release can copy only %d buckets", releasedTenants)
+	errEvicted     = fmt.Errorf("more than %d tenants have the default limit and have not refilled, so the newest lose their buckets", maxTenants)
+	errOmitted     = errors.New("tenants wait for a later report, because " + reportLimits)
+	errSlow        = fmt.Errorf("reports are more than %v apart, to stay within %d kB/s", promptInterval, maxBudget/1000)
+	errInterrupted = errors.New("the node stops before it could copy the buckets, and another member has copied its incomplete ones")
+	errOldMember   = fmt.Errorf("a member of an earlier release can copy only %d buckets", releasedTenants)
 )
 
 // overlapAdvice says how to keep the buckets in a deploy.

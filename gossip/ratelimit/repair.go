@@ -155,7 +155,7 @@ func (l *Limiter) repairNext() {
 	l.mu.Unlock()
 
 	began := l.now()
-	s, size, err := l.download(next.id, min(minFetchTimeout<<next.failures, maxFetchTimeout))
+	s, size, err := l.download(l.copying, next.id, min(minFetchTimeout<<next.failures, maxFetchTimeout))
 	l.catchUp(s, l.now()-began)
 
 	l.mu.Lock()

@@ -84,10 +84,10 @@ func (l *Limiter) findNotice() gossip.NodeID {
 }
 
 // copyContext returns the context for a copy from the given member. It is canceled after the timeout, or earlier if either
-// node shuts down. The caller must call cancel.
-func (l *Limiter) copyContext(id gossip.NodeID, timeout time.Duration) (_ context.Context, cancel func()) {
+// node shuts down. The parent must derive from l.copying, and the caller must call cancel.
+func (l *Limiter) copyContext(parent context.Context, id gossip.NodeID, timeout time.Duration) (_ context.Context, cancel func()) {
 	node := hook.Of(l.g)
-	ctx, cancel := context.WithCancel(l.copying)
+	ctx, cancel := context.WithCancel(parent)
 	source := run{id, node.Incarnation(uint64(id))}
 	wasDraining := l.isDraining(id)
 	end := l.now() + timeout
