@@ -31,6 +31,15 @@ const (
 	DefaultMaxValue = 1 << 20
 )
 
+const (
+	// HeaderDropIfClosed is a request header. With the value "true", the daemon drops a change that it has not begun when
+	// the client closes its connection.
+	HeaderDropIfClosed = "Gossipd-Drop-If-Closed"
+	// HeaderWarning is a response header that says what a request was served without, or what will have no effect. It may
+	// occur several times.
+	HeaderWarning = "Gossipd-Warning"
+)
+
 // DefaultTimeout is how long a write waits for acknowledgments if the request specifies no timeout.
 const DefaultTimeout = 10 * time.Second
 

@@ -92,7 +92,7 @@ func TestUndeleteBesideOversizedValue(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer resp.Body.Close()
-		if got := resp.Header.Get(warningHeader); resp.StatusCode != http.StatusOK || !strings.Contains(got, "--max-value") {
+		if got := resp.Header.Get(api.HeaderWarning); resp.StatusCode != http.StatusOK || !strings.Contains(got, "--max-value") {
 			t.Errorf("GET /v1/backup: status %d and the warning %q, want 200 and the limit", resp.StatusCode, got)
 		}
 	})

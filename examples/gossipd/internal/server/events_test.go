@@ -18,7 +18,7 @@ func (d *daemon) watchTopic(query string, duration time.Duration) (lines []api.E
 	ctx, cancel := context.WithTimeout(d.t.Context(), duration)
 	defer cancel()
 	resp, err := d.send(ctx, "GET /v1/watch-events?topic=t&"+query, "")
-	if err != nil || resp.StatusCode != http.StatusOK || resp.Header.Get(warningHeader) != "" {
+	if err != nil || resp.StatusCode != http.StatusOK || resp.Header.Get(api.HeaderWarning) != "" {
 		d.t.Fatalf("watch with %s: %v, %v, want status 200 and no warning", query, resp, err)
 	}
 	defer resp.Body.Close()

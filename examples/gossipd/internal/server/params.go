@@ -12,10 +12,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
-)
 
-// warningHeader is the response header that describes what a request was served without: a parameter, or some keys.
-const warningHeader = "Gossipd-Warning"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+)
 
 // warningInterval is the minimum time between two log messages about the same problem.
 const warningInterval = time.Minute
@@ -52,7 +51,7 @@ func (s *Server) checkParams(h http.Handler, known []string) http.Handler {
 				jsonHandler(func(*http.Request) (any, error) { return nil, err }).ServeHTTP(w, r)
 				return
 			}
-			w.Header().Set(warningHeader, err.Error())
+			w.Header().Add(api.HeaderWarning, err.Error())
 			if warnings.isDue() {
 				slog.Warn("ignored a parameter of a control API request; --strict rejects such requests",
 					"route", r.Pattern, "err", err)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/advice"
@@ -37,7 +38,7 @@ func notReady(g *gossip.Gossip) string {
 		return reasonStarting
 	case !s.CaughtUp && s.Incomplete:
 		return reasonNoRoom
-	case !s.CaughtUp && len(s.Links) == 0:
+	case !s.CaughtUp && !slices.ContainsFunc(s.Links, func(l gossip.LinkStatus) bool { return l.Admitted }):
 		return reasonNoLink
 	case !s.CaughtUp:
 		return reasonBehind
@@ -127,7 +128,7 @@ func (s *Server) requireRoom() error {
 func (s *Server) warnIfLimited(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := s.requireRoom(); err != nil {
-			w.Header().Add(warningHeader, err.Error())
+			w.Header().Add(api.HeaderWarning, err.Error())
 		}
 		h.ServeHTTP(w, r)
 	})
@@ -142,7 +143,7 @@ func (s *Server) warnIfUnsafe(h http.Handler) http.Handler {
 			s.warnIfLimited(h).ServeHTTP(w, r)
 			return
 		}
-		w.Header().Add(warningHeader, fmt.Sprintf("%v: %s", errNotSafe, why))
+		w.Header().Add(api.HeaderWarning, fmt.Sprintf("%v: %s", errNotSafe, why))
 		h.ServeHTTP(w, r)
 	})
 }
