@@ -190,11 +190,9 @@ func (s *Server) enter(ctx context.Context, n *session, st seat, encoded json.Ra
 	if json.Unmarshal(encoded, &value) != nil {
 		return errNotText
 	}
-	o, isSeated := s.sessions.occupantOf(n, st)
-	if isSeated && o.value == value {
-		return nil
-	}
 
+	// An unchanged value is written too. Another session may have set a later one, which this node need not have received.
+	o, isSeated := s.sessions.occupantOf(n, st)
 	units := unitsOf(st, value)
 	if isSeated {
 		units -= unitsOf(st, o.value)

@@ -138,17 +138,17 @@ func TestSession(t *testing.T) {
 func TestGoProgramSharesTheRooms(t *testing.T) {
 	withPair(t, nil, func(t *testing.T, _ *gossiptest.Network, a, b *daemon) {
 		type profile struct{ Status string }
-		rooms, err := presence.New(b.Node, "room", gossip.JSON[profile](), nil)
+		roster, err := presence.New(b.Node, "room", gossip.JSON[profile](), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := rooms.Enter(t.Context(), "a b:c", "bob", profile{"busy"}); err != nil {
+		if _, err := roster.Enter(t.Context(), "a b:c", "bob", profile{"busy"}); err != nil {
 			t.Fatal(err)
 		}
 		a.startSession(`{"enter": {"a b:c": {"änn:1": "{\"Status\": \"away\"}"}}}`)
 		settle()
 
-		if got := rooms.List("a b:c"); len(got) != 2 || got["änn:1"].Status != "away" {
+		if got := roster.List("a b:c"); len(got) != 2 || got["änn:1"].Status != "away" {
 			t.Errorf("List = %v, want bob, and änn:1 with the status away", got)
 		}
 		a.want("GET /v1/room?room=a+b:c", "", http.StatusOK, `"user":"bob","text":"{\"Status\":\"busy\"}`)
@@ -344,5 +344,21 @@ func TestLargeValuesCountUntilTheirUsersHaveLeft(t *testing.T) {
 		time.Sleep(pastLeave)
 		settle()
 		c.apply(replace(2), `{"users":2}`)
+	})
+}
+
+func TestSessionSetsItsValueAgain(t *testing.T) {
+	withPair(t, nil, func(t *testing.T, _ *gossiptest.Network, a, b *daemon) {
+		for room, other := range map[string]*daemon{"same": a, "other": b} {
+			set := func(value string) string { return fmt.Sprintf(`{"enter": {%q: {"ann": %q}}}`, room, value) }
+			laptop := a.startSession(set("online"))
+			settle()
+			other.startSession(set("away"))
+			time.Sleep(time.Microsecond)
+			laptop.apply(set("online"), `{"users":1}`)
+			settle()
+			a.want("GET /v1/room?room="+room, "", http.StatusOK, `"text":"online"`)
+			b.want("GET /v1/room?room="+room, "", http.StatusOK, `"text":"online"`)
+		}
 	})
 }
