@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"runtime/debug"
 	"runtime/metrics"
@@ -108,6 +109,8 @@ type client struct {
 	all    *clients
 	path   string
 	cancel context.CancelFunc
+
+	mustBeOpen net.Conn // the connection of a change with [api.HeaderDropIfClosed], and otherwise nil
 
 	blockedSince atomic.Pointer[time.Time] // start of the read or write in progress; nil if there is none
 	holds        atomic.Pointer[budget]    // the budget of the current reservation; nil if there is none
@@ -229,7 +232,11 @@ func (c *client) Read(p []byte) (int, error) {
 	c.hasRead = true
 	c.blockedSince.Store(new(time.Now()))
 	defer c.blockedSince.Store(nil)
-	return c.body.Read(p)
+	n, err := c.body.Read(p)
+	if err := c.checkAbandoned(); err != nil {
+		return 0, err
+	}
+	return n, err
 }
 
 func (c *client) Close() error { return c.body.Close() }

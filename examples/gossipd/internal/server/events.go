@@ -48,7 +48,7 @@ func (s *Server) publish(r *http.Request) (any, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), max(minTimeout, cmp.Or(timeout, api.DefaultTimeout)))
 	defer cancel()
-	err = events.For(s.Node).Publish(ctx, query.Get("topic"), payload, &events.Options{Replicas: replicas})
+	err = events.For(s.Node).Publish(untilAbandoned(ctx), query.Get("topic"), payload, &events.Options{Replicas: replicas})
 	switch {
 	case errors.Is(err, gossip.ErrTooFewPeers), errors.Is(err, gossip.ErrStopped), err != nil && ctx.Err() != nil:
 		return nil, fmt.Errorf("%w: %w", err, errNotConfirmed)

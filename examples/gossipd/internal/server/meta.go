@@ -93,6 +93,9 @@ func (s *Server) setMeta(r *http.Request) (any, error) {
 	case <-r.Context().Done():
 		return nil, fmt.Errorf("set the metadata: %w", gossip.ErrStopped) // or the client is gone, and reads nothing
 	}
+	if err := clientOf(r).checkAbandoned(); err != nil {
+		return nil, err
+	}
 	if err := s.publishDescriptor(meta); err != nil {
 		return nil, withAdvice(err)
 	}

@@ -151,6 +151,9 @@ func compareParameters(t *testing.T, spec, operation object, refusal string) {
 	var described []string
 	for _, item := range operation.list("parameters") {
 		p := spec.resolve(item.(map[string]any))
+		if p["in"] == "header" {
+			continue
+		}
 		name := fmt.Sprint(p["name"])
 		described = append(described, name)
 		if (p.at("schema")["type"] == "boolean") != isBoolean(name) {

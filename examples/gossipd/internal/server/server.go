@@ -219,7 +219,7 @@ func (s *Server) handler() http.Handler {
 	// Send rejected cross-origin requests to the status page or to unknownRoute. Both also reject them, but with a
 	// message that explains why.
 	sites.SetDenyHandler(others)
-	return restrictHosts(requireValidQuery(sites.Handler(s.clients.track(mux))), hosts)
+	return restrictHosts(requireValidQuery(sites.Handler(s.clients.track(dropAbandoned(mux)))), hosts)
 }
 
 // restrictHosts rejects requests whose Host header is neither an IP address nor listed in hosts. This prevents DNS
@@ -328,7 +328,7 @@ func statusCode(err error) int {
 		return http.StatusConflict
 	case errors.Is(err, gossip.ErrLimit), errors.Is(err, gossip.ErrStopped), errors.Is(err, errNotReady), errors.Is(err, errNotSafe),
 		errors.Is(err, errTooManyWatches), errors.Is(err, errTooManyHolds), errors.Is(err, errBusy),
-		errors.Is(err, errTooManyTenants),
+		errors.Is(err, errTooManyTenants), errors.Is(err, errAbandoned),
 		errors.Is(err, errMetaNotStored), errors.Is(err, errNotConfirmed), errors.Is(err, errNotRepaired), isUnconfirmed(err):
 		return http.StatusServiceUnavailable
 	}

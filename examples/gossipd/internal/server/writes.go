@@ -85,7 +85,7 @@ func (s *Server) await(ctx context.Context, want acks, write func(context.Contex
 		ctx, cancel = context.WithTimeout(ctx, want.timeout)
 		defer cancel()
 	}
-	err := write(ctx, &gossip.WriteOptions{Stored: want.Stored, Replicas: want.Replicas})
+	err := write(untilAbandoned(ctx), &gossip.WriteOptions{Stored: want.Stored, Replicas: want.Replicas})
 	interrupted := errors.Is(err, gossip.ErrStopped) || ctx.Err() != nil && errors.Is(err, context.Cause(ctx))
 	switch {
 	case errors.Is(err, gossip.ErrTooFewPeers):
@@ -166,6 +166,9 @@ func (s *Server) putDefault(r *http.Request, key string, want acks) error {
 // add writes an entry. It uses AddInfos rather than AddInfo, because only AddInfos returns an error if the node has
 // reached its limit on the number of entries.
 func (s *Server) add(ctx context.Context, key string, i gossip.Info) error {
+	if c, ok := ctx.Value(clientKey{}).(*client); ok && c.checkAbandoned() != nil {
+		return errAbandoned
+	}
 	err := s.Node.AddInfos(ctx, maps.All(map[string]gossip.Info{key: i}))
 	return withAdvice(cmp.Or(errors.Unwrap(err), err)) // unwrap to drop the batch summary from the message
 }
