@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
-	"github.com/grapevine-go/grapevine/examples/gossipd/internal/server"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/rooms"
 )
 
 // A gateway keeps users in the room "lobby" through one daemon, and enters them again whenever its session has ended.
@@ -209,7 +209,7 @@ func testGateways(t *testing.T, signal os.Signal) {
 	}
 
 	// The gateway's connection passes to a process of its own, which can be killed.
-	time.Sleep(server.DefaultRestartDelay + downtime) // until every delay has ended
+	time.Sleep(rooms.DefaultRestartDelay + downtime) // until every delay has ended
 	conn, err := victim.session.Load().File()
 	if err != nil {
 		t.Fatal(err)

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/grapevine-go/grapevine/examples/gossipd/internal/server"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/rooms"
 )
 
 const (
@@ -15,7 +15,7 @@ const (
 	minBatch, maxBatch = 8 << 10, 16 << 20
 
 	// sessionCost is the memory in bytes that a session takes with a small batch in progress. userCost is what a user of
-	// [server.UserUnit] costs the session, the roster and the node together.
+	// [rooms.UserUnit] costs the session, the roster and the node together.
 	sessionCost, userCost = 256 << 10, 2 << 10
 )
 
@@ -45,24 +45,24 @@ func (p presenceSettings) check() error {
 }
 
 // Presence returns the settings for rooms and sessions. It must be called after [Settings.NodeConfig].
-func (s *Settings) Presence() server.PresenceOptions {
+func (s *Settings) Presence() rooms.Options {
 	p := s.presence
-	o := server.PresenceOptions{RestartDelay: p.restartDelay, Sessions: int(p.maxSessions), Users: int(p.maxUsers), Batch: int(p.maxBatch)}
+	o := rooms.Options{RestartDelay: p.restartDelay, Sessions: int(p.maxSessions), Users: int(p.maxUsers), Batch: int(p.maxBatch)}
 	heap := s.memory.heap
 	if heap == 0 {
 		return o
 	}
 
 	if o.Sessions == 0 {
-		o.Sessions = int(min(max(heap/8/sessionCost, 16), server.DefaultSessions))
+		o.Sessions = int(min(max(heap/8/sessionCost, 16), rooms.DefaultSessions))
 	}
 	if o.Users == 0 {
-		o.Users = int(min(max(heap/8/userCost, 1024), server.DefaultUsers))
+		o.Users = int(min(max(heap/8/userCost, 1024), rooms.DefaultUsers))
 	}
 	if o.Batch == 0 {
 		// The most costly batch must fit in the budget that it reserves its memory from.
-		o.Batch = server.DefaultBatch
-		for o.Batch > minBatch && o.Batch*server.BatchCost > s.ClientLimits().Buffers {
+		o.Batch = rooms.DefaultBatch
+		for o.Batch > minBatch && o.Batch*rooms.BatchCost > s.ClientLimits().Buffers {
 			o.Batch /= 2
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
-	"github.com/grapevine-go/grapevine/examples/gossipd/internal/server"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/limiters"
 )
 
 const (
@@ -61,7 +61,7 @@ func (s *Settings) parseRateLimits() error {
 	allowances, err := parseAllowances(s.allowances, rates)
 	errs = append(errs, err)
 
-	s.RateLimits = server.RateLimits{Rates: rates, Allowances: allowances, Tenants: int(s.maxTenants), TenantName: int(s.maxTenantName)}
+	s.RateLimits = limiters.Config{Rates: rates, Allowances: allowances, Tenants: int(s.maxTenants), TenantName: int(s.maxTenantName)}
 	if s.maxTenants == 0 && len(rates) > 0 {
 		// The limiters share a quarter of the heap. If that holds all of their buckets, they evict instead of refusing.
 		if fitting := s.memory.heap / 4 / bucketBytes / int64(len(rates)); fitting < libraryTenants {

@@ -20,7 +20,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/advice"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
-	"github.com/grapevine-go/grapevine/examples/gossipd/internal/server"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/limiters"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -81,7 +81,7 @@ type Settings struct {
 	allowances         list
 	maxTenants         Count
 	maxTenantName      size
-	RateLimits         server.RateLimits // set by NodeConfig
+	RateLimits         limiters.Config // set by NodeConfig
 	ProxyAPI           string
 	ProxyAPIGroup      string
 	cert, key, ca      string

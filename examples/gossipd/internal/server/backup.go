@@ -21,6 +21,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/files"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/limiters"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/events"
 )
@@ -102,7 +103,7 @@ func (s *Server) requireKeysOrSafe(prefix string) error {
 }
 
 func isBackedUp(key string, info gossip.Info) bool {
-	return !isSystemKey(key) && !info.Announced && !isReport(key, info)
+	return !isSystemKey(key) && !info.Announced && !limiters.IsReport(key, info)
 }
 
 // systemKey matches the reserved keys that nodes use, apart from those of events.
@@ -162,7 +163,7 @@ func (s *Server) restore(r *http.Request) (any, error) {
 	var done api.Imported
 	isEmpty := true // whether the cluster has only reserved keys
 	for key, info := range s.Node.InfosAfter("", "") {
-		if isEmpty = reserved(key) || isReport(key, info); !isEmpty {
+		if isEmpty = reserved(key) || limiters.IsReport(key, info); !isEmpty {
 			break
 		}
 	}

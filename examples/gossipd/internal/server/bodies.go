@@ -8,7 +8,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -183,4 +185,19 @@ func writeRawBytes(w io.Writer, value []byte) error {
 	encoder.Close()
 	b.WriteString(`"`)
 	return b.Flush()
+}
+
+// writeSorted writes a JSON array or object between the two given brackets, and calls writeElement for each entry of m in
+// the order of the keys. It stops at the first error.
+func writeSorted[V any](out *bufio.Writer, brackets string, m map[string]V, writeElement func(string, V) error) error {
+	out.WriteByte(brackets[0])
+	for i, name := range slices.Sorted(maps.Keys(m)) {
+		if i > 0 {
+			out.WriteByte(',')
+		}
+		if err := writeElement(name, m[name]); err != nil {
+			return err
+		}
+	}
+	return out.WriteByte(brackets[1])
 }

@@ -46,7 +46,9 @@ func TestLag(t *testing.T) {
 			request = &gossippb.Request{Adverts: []uint64{2, 12, 1, 1}} // node, sequence number, flags, incarnation
 		}
 		synctest.Wait()
-		shown, err := (&Server{Node: g}).status(httptest.NewRequest(http.MethodGet, "/v1/status", nil))
+		s := &Server{Node: g}
+		s.setUp()
+		shown, err := s.status(httptest.NewRequest(http.MethodGet, "/v1/status", nil))
 		if err != nil {
 			t.Fatal(err)
 		}

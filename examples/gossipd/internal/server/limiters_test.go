@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/limiters"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/proxyapi"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/ratelimit"
 	"github.com/grapevine-go/grapevine/gossiptest"
@@ -80,8 +82,8 @@ func TestAllow(t *testing.T) {
 		d.want(allowAPI+"ann&tenant=bob", "", 400, "repeated parameter tenant")
 		d.want(allowAPI, "", 400, "empty tenant")
 		d.want("POST /v1/allow?limiter=other&tenant=ann", "", 400, "--rate-limits")
-		d.want(allowAPI+strings.Repeat("x", DefaultTenantName+1), "", 400, "--max-tenant-name")
-		d.want(allowAPI+strings.Repeat("x", DefaultTenantName), "", 200, `"remaining":9,`)
+		d.want(allowAPI+strings.Repeat("x", limiters.DefaultTenantName+1), "", 400, "--max-tenant-name")
+		d.want(allowAPI+strings.Repeat("x", limiters.DefaultTenantName), "", 200, `"remaining":9,`)
 
 		// The limiter is full, which affects only new tenants without their own limits.
 		d.want(allowAPI+"bob", "", 503, "--max-tenants")
@@ -241,7 +243,7 @@ func TestProxyListener(t *testing.T) {
 			{"DELETE " + route + "/../Other?tenant=bob&cost=0&%zz" + ann + "Other: bob\r\nHost: shop.example\r\n\r\n", []int{429}},
 			{"GET " + route + ann + "User: bob\r\n\r\n", []int{400}},
 			{"GET " + route + " HTTP/1.1\r\n\r\n", []int{400}},
-			{"GET " + route + " HTTP/1.1\r\nUser: " + strings.Repeat("x", 10*DefaultTenantName) + "\r\n\r\n", []int{400}},
+			{"GET " + route + " HTTP/1.1\r\nUser: " + strings.Repeat("x", 10*limiters.DefaultTenantName) + "\r\n\r\n", []int{400}},
 			{"GET /v1/allow/a%0d%0aX:y/User" + ann + "\r\n", []int{400}},
 			{forwarded + "192.0.2.9\r\nX-Forwarded-For: 192.0.2.8, ::ffff:192.0.2.1\r\n\r\n", []int{429}},
 			{forwarded + "192.0.2.1, 192.0.2.9\r\n\r\n", []int{200}},
@@ -284,11 +286,11 @@ func TestProxyConnectionsAreBounded(t *testing.T) {
 			}
 		}
 		n := 0
-		for n <= maxProxyConns && accepts(time.Second) {
+		for n <= proxyapi.MaxConns && accepts(time.Second) {
 			n++
 		}
-		if n != maxProxyConns || !accepts(proxyIdleTimeout) {
-			t.Errorf("accepted %d connections, want %d, and another once they have been idle", n, maxProxyConns)
+		if n != proxyapi.MaxConns || !accepts(5*time.Minute) {
+			t.Errorf("accepted %d connections, want %d, and another once they have been idle", n, proxyapi.MaxConns)
 		}
 	})
 }

@@ -143,7 +143,7 @@ func (s *Server) status(r *http.Request) (any, error) {
 		Lag: &api.Lag{Writes: st.Lag.Writes, Stalled: st.Lag.Stalled}, Withheld: st.Withheld, Holds: s.holds.count(),
 	}
 	shown.Usage = s.usage(st)
-	shown.Sessions, shown.SessionUsers = s.sessions.count()
+	shown.Sessions, shown.SessionUsers = s.rooms.Count()
 	shown.BusyPrefix, shown.VersionsBlocked = st.BusyPrefix, s.Node.Stats().VersionsBlocked
 	if st.BusyPrefix != "" || st.Retention < s.fullRetention {
 		shown.RetentionSeconds = new(st.Retention.Seconds())

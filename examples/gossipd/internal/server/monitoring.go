@@ -38,6 +38,7 @@ func (s *Server) ServeMetrics(l net.Listener) (stop func()) {
 
 // addMonitoring registers the health probes and the Prometheus endpoint with mux.
 func (s *Server) addMonitoring(mux *http.ServeMux) {
+	s.setUp()
 	addHealth(mux, s.Node)
 	registry := prometheus.NewRegistry()
 	build := prometheus.NewGauge(prometheus.GaugeOpts{
@@ -48,10 +49,10 @@ func (s *Server) addMonitoring(mux *http.ServeMux) {
 	holds := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "gossipd_holds", Help: "Number of clients that hold a key through this node. The limit is --max-holds.",
 	}, func() float64 { return float64(s.holds.count()) })
-	registry.MustRegister(s.sessions.collectors()...)
+	registry.MustRegister(s.rooms.Collectors()...)
 	registry.MustRegister(metrics.New(s.Node, &metrics.Options{Members: s.Members, TLS: s.TLS}), build, holds,
 		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	registry.MustRegister(s.limiterMetrics()...)
+	registry.MustRegister(s.limiters.Collectors()...)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 }
 

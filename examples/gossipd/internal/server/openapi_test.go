@@ -180,7 +180,7 @@ func TestOpenAPIProxyRoute(t *testing.T) {
 		ask := func(method, target string) (int, http.Header) {
 			r, h := httptest.NewRequest(method, target, nil), make(http.Header)
 			r.Header.Set("X-User", method)
-			status, _ := d.decideForProxy(h, r)
+			status, _ := d.limiters.DecideForProxy(h, r)
 			h.Del("Content-Type")
 			h.Del("X-Content-Type-Options")
 			return status, h

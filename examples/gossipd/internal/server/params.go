@@ -10,23 +10,10 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync/atomic"
-	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/throttle"
 )
-
-// warningInterval is the minimum time between two log messages about the same problem.
-const warningInterval = time.Minute
-
-// A throttle limits a log message to one for each warningInterval. It is safe for concurrent use.
-type throttle struct{ last atomic.Pointer[time.Time] }
-
-// isDue reports whether the caller should log the message now.
-func (t *throttle) isDue() bool {
-	last := t.last.Load()
-	return (last == nil || time.Since(*last) >= warningInterval) && t.last.CompareAndSwap(last, new(time.Now()))
-}
 
 // requireValidQuery rejects requests with a malformed query string. net/http silently drops malformed parameters,
 // so a request with a badly escaped prefix, for example, would otherwise list all keys.
@@ -44,7 +31,7 @@ func requireValidQuery(h http.Handler) http.Handler {
 // ttl, for example, would otherwise keep a key forever without anyone noticing. Such a request is still served unless
 // s.Strict is set, because existing clients may depend on that.
 func (s *Server) checkParams(h http.Handler, known []string) http.Handler {
-	var warnings throttle
+	var warnings throttle.Log
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := findIgnored(r.URL.Query(), known); err != nil {
 			if s.Strict {
@@ -52,7 +39,7 @@ func (s *Server) checkParams(h http.Handler, known []string) http.Handler {
 				return
 			}
 			w.Header().Add(api.HeaderWarning, err.Error())
-			if warnings.isDue() {
+			if warnings.IsDue() {
 				slog.Warn("ignored a parameter of a control API request; --strict rejects such requests",
 					"route", r.Pattern, "err", err)
 			}

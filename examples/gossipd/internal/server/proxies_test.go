@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/proxyapi"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/storage"
 )
@@ -74,7 +75,7 @@ func TestStopWithAllProxyConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", withLimiter)
 		texts := []string{proxyRequest, proxyRequest + "\r\n", proxyRequest + "A: " + strings.Repeat("b", 5000)}
-		for i := range maxProxyConns {
+		for i := range proxyapi.MaxConns {
 			go io.WriteString(d.connectAsProxy(), texts[i%3])
 		}
 		settle()
@@ -97,7 +98,7 @@ func TestPanicInDecision(t *testing.T) {
 		defer serving.Wait()
 		defer cancel()
 		serving.Go(func() {
-			serveProxies(ctx, d.Proxies, func(http.Header, *http.Request) (int, string) { panic("a bug") })
+			proxyapi.Serve(ctx, d.Proxies, func(http.Header, *http.Request) (int, string) { panic("a bug") })
 		})
 
 		if got := d.askAsProxy(strings.Repeat(proxyRequest+"\r\n", 2)); len(got) != 2 || got[1].StatusCode != 500 {

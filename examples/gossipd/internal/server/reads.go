@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/limiters"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/events"
 )
@@ -110,7 +111,7 @@ func (s *Server) writeArray(w http.ResponseWriter, r *http.Request, element func
 	io.WriteString(w, "[")
 	comma := ""
 	for key, i := range s.Node.Infos(prefix) {
-		if !visible(prefix, key) || hidesReport(prefix, key, i) {
+		if !visible(prefix, key) || limiters.HidesReport(prefix, key, i) {
 			continue
 		}
 		io.WriteString(w, comma)
@@ -132,7 +133,7 @@ func (s *Server) watch(r *http.Request) (iter.Seq[api.Info], error) {
 	if err != nil {
 		return nil, err
 	}
-	reports := make(reportFilter)
+	reports := make(limiters.ReportFilter)
 	return filterMap(changes, func(e gossip.Event) (api.Info, bool) {
 		i := s.toInfo(e.Key, e.Info)
 		i.Event, i.Time = e.Kind.String(), i.Written
@@ -143,7 +144,7 @@ func (s *Server) watch(r *http.Request) (iter.Seq[api.Info], error) {
 			clientOf(r).release()
 			return i, mark
 		}
-		return i, visible(prefix, e.Key) && !reports.hides(prefix, e)
+		return i, visible(prefix, e.Key) && !reports.Hides(prefix, e)
 	}), nil
 }
 

@@ -25,6 +25,8 @@ import (
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/advice"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/limiters"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/rooms"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/inspect"
 	"github.com/grapevine-go/grapevine/gossip/members"
@@ -44,28 +46,36 @@ type Server struct {
 	Strict  bool             // whether to reject a request with a parameter that would be ignored, instead of warning
 	Meta    []byte           // the metadata from the settings, which Describe publishes
 
-	RateLimits RateLimits   // the limiters, which Serve creates
-	Proxies    net.Listener // where Serve answers reverse proxies; may be nil
+	RateLimits limiters.Config // the limiters, which Serve creates
+	Proxies    net.Listener    // where Serve answers reverse proxies; may be nil
 
 	Encryption string // how links are encrypted; see [api.Status]
 
-	Presence PresenceOptions // the settings for rooms and sessions
+	Presence rooms.Options // the settings for rooms and sessions
 
 	// Serve sets these to the retention periods of the new node, which no eviction has shortened yet.
 	fullRetention, fullWithdrawalRetention time.Duration
 
 	descriptor *gossip.NodeDescriptor // set by Describe; the node's descriptor without its metadata
 	holds      holds
-	limiters   limiters
-	sessions   sessions
-	roster     *lazyRoster   // set by Serve
-	metaTurn   chan struct{} // set by handler; has an element while a request changes the metadata
-	clients    *clients      // set by handler
-	shutDown   func() error  // set by Serve; shuts the node down once, and returns the same result to every caller
-	wasSafe    atomic.Bool   // whether the node was safe when it began to drain, which ends the safe check
+	setUpOnce  sync.Once
+	limiters   *limiters.Set  // set by setUp
+	rooms      *rooms.Service // set by setUp
+	metaTurn   chan struct{}  // set by handler; has an element while a request changes the metadata
+	clients    *clients       // set by handler
+	shutDown   func() error   // set by Serve; shuts the node down once, and returns the same result to every caller
+	wasSafe    atomic.Bool    // whether the node was safe when it began to drain, which ends the safe check
 
 	waitingReads atomic.Int64 // number of reads that are waiting for a revision
 	excessReads  atomic.Int64 // number of further reads that are waiting briefly, because of the limit
+}
+
+// setUp creates the parts that both Serve and ServeMetrics use.
+func (s *Server) setUp() {
+	s.setUpOnce.Do(func() {
+		s.limiters = limiters.New(s.Node, s.RateLimits)
+		s.rooms = rooms.New(s.Node, s.Presence)
+	})
 }
 
 // Serve starts the node and serves the control API on the given listener until ctx is canceled, the node stops, or
@@ -74,21 +84,23 @@ type Server struct {
 // On shutdown, Serve stops the API before the node leaves the cluster, so that every accepted write can still be
 // sent to other nodes.
 func (s *Server) Serve(ctx context.Context, control net.Listener) error {
-	stopLimiters, err := s.startLimiters()
+	s.setUp()
+	stopLimiters, err := s.limiters.Start()
 	if err != nil {
 		return err
 	}
 	defer stopLimiters()
+	defer s.serveProxies()() // proxies get decisions for as long as the node drains
 
 	ctx, cancel := context.WithCancel(ctx)
 	initial := s.Node.Status()
 	s.fullRetention, s.fullWithdrawalRetention = initial.Retention, initial.WithdrawalRetention
 	stop := s.Node.Start(context.WithoutCancel(ctx))
 	running, stopping := context.WithCancel(context.WithoutCancel(ctx))
-	s.roster = newLazyRoster(ctx, s.Node, s.Presence.withDefaults().RestartDelay)
+	s.rooms.Start(ctx)
 	s.shutDown = sync.OnceValue(func() error {
 		s.wasSafe.Store(s.Node.CheckReady() == nil)
-		s.roster.stop()
+		s.rooms.Stop()
 		return shutDown(running, s.Node)
 	})
 	server := &http.Server{
@@ -205,7 +217,7 @@ func (s *Server) handler() http.Handler {
 		PageOf: func(id gossip.NodeID) string { return pageOf(s.Node, id) },
 	})
 	others := http.NewServeMux()
-	others.Handle("/", translatePage(page, s.limiterSection, s.sessionSection))
+	others.Handle("/", translatePage(page, s.limiters.Section, s.rooms.Section))
 	others.HandleFunc("/v1/", unknownRoute)
 	mux.Handle("/", others)
 
@@ -316,9 +328,9 @@ func statusCode(err error) int {
 	switch {
 	case errors.Is(err, gossip.ErrNotFound):
 		return http.StatusNotFound
-	case errors.Is(err, errSessionEnded):
+	case errors.Is(err, rooms.ErrSessionEnded):
 		return http.StatusGone
-	case errors.Is(err, errTooManySessions), errors.Is(err, errTooManyUsers), errors.Is(err, errLeaving):
+	case errors.Is(err, rooms.ErrTooManySessions), errors.Is(err, rooms.ErrTooManyUsers), errors.Is(err, rooms.ErrLeaving):
 		return http.StatusServiceUnavailable
 	case errors.Is(err, gossip.ErrTooLarge):
 		return http.StatusRequestEntityTooLarge
@@ -328,7 +340,7 @@ func statusCode(err error) int {
 		return http.StatusConflict
 	case errors.Is(err, gossip.ErrLimit), errors.Is(err, gossip.ErrStopped), errors.Is(err, errNotReady), errors.Is(err, errNotSafe),
 		errors.Is(err, errTooManyWatches), errors.Is(err, errTooManyHolds), errors.Is(err, errBusy),
-		errors.Is(err, errTooManyTenants), errors.Is(err, errAbandoned),
+		errors.Is(err, limiters.ErrTooManyTenants), errors.Is(err, errAbandoned),
 		errors.Is(err, errMetaNotStored), errors.Is(err, errNotConfirmed), errors.Is(err, errNotRepaired), isUnconfirmed(err):
 		return http.StatusServiceUnavailable
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/rooms"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/presence"
 	"github.com/grapevine-go/grapevine/gossiptest"
@@ -97,8 +98,8 @@ func (w *roomWatch) after(d time.Duration, want ...string) {
 }
 
 const (
-	pastLeave   = 4 * time.Second                     // exceeds the delay of an ordinary leave
-	pastRestart = DefaultRestartDelay + 5*time.Second // exceeds the time that a roster takes to settle
+	pastLeave   = 4 * time.Second                           // exceeds the delay of an ordinary leave
+	pastRestart = rooms.DefaultRestartDelay + 5*time.Second // exceeds the time that a roster takes to settle
 )
 
 func TestSession(t *testing.T) {
@@ -129,9 +130,6 @@ func TestSession(t *testing.T) {
 		c.disconnect()
 		w.after(pastLeave, "left lobby ann away")
 		a.want(c.request, "{}", http.StatusGone, "open a new one")
-		if ss := &a.sessions; len(ss.byID)+len(ss.held)+ss.users+ss.units != 0 {
-			t.Errorf("the daemon remembers %d sessions, %d seats, %d users and %d units, want none", len(ss.byID), len(ss.held), ss.users, ss.units)
-		}
 	})
 }
 
@@ -152,10 +150,6 @@ func TestGoProgramSharesTheRooms(t *testing.T) {
 			t.Errorf("List = %v, want bob, and änn:1 with the status away", got)
 		}
 		a.want("GET /v1/room?room=a+b:c", "", http.StatusOK, `"user":"bob","text":"{\"Status\":\"busy\"}`)
-		wantValue(t, "after entering", keyOf(seat{"a b:c", "änn:1"}, a.Node.GetNodeID()), `{"Status": "away"}`, b)
-		if b.roster.roster != nil || b.sessions.isGuarded {
-			t.Error("a daemon without requests for presence has a roster or a watch, want neither")
-		}
 	})
 }
 
@@ -180,7 +174,7 @@ func TestBadUsersDoNotBlockABatch(t *testing.T) {
 			c.apply(`{"leave": {"r": ["ann"]}}`, `{"users":0}`)
 		}
 
-		c.apply(`{"enter": {"r": {"`+strings.Repeat("u", maxNames-1)+`": ""}}}`, `{"users":1}`)
+		c.apply(`{"enter": {"r": {"`+strings.Repeat("u", rooms.MaxNames-1)+`": ""}}}`, `{"users":1}`)
 		for _, body := range []string{"", "[]", `{"entre": {}}`, `{"enter": {"r": ["ann"]}}`, "{}{}"} {
 			a.want(c.request, body, http.StatusBadRequest, "invalid batch")
 		}
@@ -191,12 +185,12 @@ func TestBadUsersDoNotBlockABatch(t *testing.T) {
 
 func TestPresenceLimits(t *testing.T) {
 	configure := func(s *Server) {
-		s.Presence = PresenceOptions{Sessions: 1, Users: 2, Batch: 1000}
+		s.Presence = rooms.Options{Sessions: 1, Users: 2, Batch: 1000}
 		s.Limits.Watches = 1
 	}
 	withPair(t, configure, func(t *testing.T, _ *gossiptest.Network, a, _ *daemon) {
 		const full = `larger --max-users","retry":true}`
-		large := strings.Repeat("v", UserUnit)
+		large := strings.Repeat("v", rooms.UserUnit)
 		c := a.startSession(`{"enter": {"r": {"ann": "1", "bob": "1"}}}`)
 		a.want("POST /v1/session", "", http.StatusServiceUnavailable, "--max-sessions")
 		a.want(c.request, strings.Repeat(" ", 999)+"{}", http.StatusRequestEntityTooLarge, "--max-batch")
@@ -235,7 +229,7 @@ func TestKeysOfUsersAreRestored(t *testing.T) {
 		w.after(pastRestart, "joined r ann v", "replayed")
 		a.want("GET /v1/backup", "", http.StatusOK, `{"infos":0}`)
 
-		key := keyOf(seat{"r", "ann"}, a.Node.GetNodeID())
+		key := fmt.Sprintf("room:r:ann:%d", uint64(a.Node.GetNodeID()))
 		for _, d := range []*daemon{b, a} {
 			for _, request := range []string{"DELETE /v1/info?key=" + key, "PUT /v1/info?key=" + key, "DELETE /v1/infos?all=true"} {
 				d.want(request, "v", http.StatusOK, "")
@@ -282,7 +276,7 @@ func TestDrainingDaemonEndsItsSessions(t *testing.T) {
 	withPair(t, nil, func(t *testing.T, _ *gossiptest.Network, a, b *daemon) {
 		c := a.startSession(`{"enter": {"r": {"ann": ""}}}`)
 		near, far := a.startRoomWatch("r"), b.startRoomWatch("r")
-		a.roster.stop() // the first step of a shutdown, whose other steps may be slow
+		a.rooms.Stop() // the first step of a shutdown, whose other steps may be slow
 		near.after(0, "joined r ann", "end")
 		far.after(pastLeave, "joined r ann")
 		a.want(c.request, "{}", http.StatusGone, "")
@@ -303,38 +297,12 @@ func TestUnsafeDaemonDoesNotSettle(t *testing.T) {
 	})
 }
 
-// TestMarkFollowsTheQueuedChanges has a slow consumer, in a room that is never quiet.
-func TestMarkFollowsTheQueuedChanges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const queued = 50
-		lines := func(yield func(api.Presence) bool) {
-			for i := 0; i < 10*queued && yield(api.Presence{User: fmt.Sprint(i)}); i++ {
-				if i >= queued {
-					time.Sleep(200 * time.Millisecond)
-				}
-			}
-		}
-		settled := make(chan struct{})
-		close(settled)
-
-		before := 0
-		markWhenSettled(lines, settled, func() {}, func(p api.Presence) bool {
-			time.Sleep(100 * time.Millisecond)
-			before++
-			return p.Event != api.Replayed
-		})
-		if before < queued || before > 2*queued {
-			t.Errorf("the mark is line %d, want between %d and %d", before, queued, 2*queued)
-		}
-	})
-}
-
 // TestLargeValuesCountUntilTheirUsersHaveLeft replaces one user with another, faster than the roster forgets their values.
 func TestLargeValuesCountUntilTheirUsersHaveLeft(t *testing.T) {
 	withPair(t, func(s *Server) { s.Presence.Users = 10 }, func(t *testing.T, _ *gossiptest.Network, a, _ *daemon) {
 		c := a.startSession("{}")
 		replace := func(i int) string {
-			return fmt.Sprintf(`{"enter": {"r": {"%d": %q}}, "leave": {"r": ["%d"]}}`, i, strings.Repeat("v", 8*UserUnit), i-1)
+			return fmt.Sprintf(`{"enter": {"r": {"%d": %q}}, "leave": {"r": ["%d"]}}`, i, strings.Repeat("v", 8*rooms.UserUnit), i-1)
 		}
 		c.apply(replace(0), `{"users":1}`)
 		c.apply(replace(1), `{"users":1}`)

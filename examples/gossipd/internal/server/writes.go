@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/limiters"
 	"github.com/grapevine-go/grapevine/gossip"
 )
 
@@ -269,7 +270,7 @@ func (s *Server) deleteAll(r *http.Request) (any, error) {
 	}
 	var keys []string
 	for key, info := range s.Node.Infos(prefix) {
-		if !reserved(key) && !isReport(key, info) {
+		if !reserved(key) && !limiters.IsReport(key, info) {
 			keys = append(keys, strings.Clone(key)) // the original shares its memory with the value
 		}
 	}

@@ -1,4 +1,4 @@
-package server
+package rooms
 
 import (
 	"context"
@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 )
@@ -13,6 +14,9 @@ import (
 // A node takes any local write or deletion of a key as the end of its announcements. "gossipd delete --all", an import or the
 // status page would thus remove users without their gateway knowing. The code in this file restores their keys, well within
 // the delay of a leave.
+
+// restoreInterval is the longest time until a lost key is noticed.
+const restoreInterval = time.Second
 
 // keyOf returns the key that package presence announces for a seat on a node.
 func keyOf(st seat, node gossip.NodeID) string {
@@ -29,15 +33,15 @@ func seatOf(key string) (st seat) {
 }
 
 // guardSeats raises a doubt whenever the key of a session's user may have been deleted or overwritten, until ctx is done.
-func (s *Server) guardSeats(ctx context.Context) {
+func (s *Service) guardSeats(ctx context.Context) {
 	ss := &s.sessions
 	// Without Every, a key that is deleted just after it was announced would not be reported.
 	opts := &gossip.WatchOptions{Prefix: true, Every: true, Redundant: true}
-	every(ctx, restoreInterval, func() bool { // repeats only if the node's command queue was full
-		changes, err := s.Node.Watch(ctx, rosterName+":", opts)
+	for sleep(ctx, restoreInterval) { // repeats only if the node's command queue was full
+		changes, err := s.node.Watch(ctx, rosterName+":", opts)
 		ss.doubts.Add(1) // for the time before the watch
 		if err != nil {
-			return true
+			continue
 		}
 		for e := range changes {
 			isLost := e.Kind == gossip.Deleted || e.Kind == gossip.Expired || !e.Info.Announced
@@ -45,8 +49,8 @@ func (s *Server) guardSeats(ctx context.Context) {
 				ss.doubts.Add(1)
 			}
 		}
-		return false
-	})
+		return
+	}
 }
 
 func (ss *sessions) isHeld(st seat) bool {
@@ -56,18 +60,17 @@ func (ss *sessions) isHeld(st seat) bool {
 }
 
 // keepSeats restores the keys of a session's users after each doubt, until the session has ended.
-func (s *Server) keepSeats(n *session) {
+func (s *Service) keepSeats(n *Session) {
 	var checked uint64
-	every(n.ctx, restoreInterval/2, func() bool {
+	for sleep(n.ctx, restoreInterval/2) {
 		if doubts := s.sessions.doubts.Load(); doubts != checked && s.restoreSeats(n) {
 			checked = doubts
 		}
-		return true
-	})
+	}
 }
 
 // restoreSeats announces each user of n again whose key is not an announcement, and reports whether that has succeeded.
-func (s *Server) restoreSeats(n *session) bool {
+func (s *Service) restoreSeats(n *Session) bool {
 	if !n.takeTurn(n.ctx) {
 		return false
 	}
@@ -75,7 +78,7 @@ func (s *Server) restoreSeats(n *session) bool {
 
 	var hasFailed atomic.Bool
 	inParallel(s.sessions.seatsOf(n), func(st seat) {
-		if e, err := s.Node.Explain(keyOf(st, s.Node.GetNodeID())); err == nil && e.Info.Announced {
+		if e, err := s.node.Explain(keyOf(st, s.node.GetNodeID())); err == nil && e.Info.Announced {
 			return
 		}
 		o, _ := s.sessions.occupantOf(n, st)

@@ -1,11 +1,14 @@
-package server
+// Package proxyapi is the HTTP/1 server of --proxy-api.
+//
+// It does not use an http.Server, in order to bound its memory. A proxy passes on the headers that its clients have chosen, and
+// an http.Server parses them on all connections concurrently, with no limit on their number; see maxLargeRequests.
+package proxyapi
 
 import (
 	"bufio"
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -16,13 +19,15 @@ import (
 	"sync"
 	"time"
 
-	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
-	"github.com/grapevine-go/grapevine/gossip/ratelimit"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/throttle"
 )
 
 const (
-	// maxProxyConns is the number of connections that --proxy-api serves concurrently. Each takes about 16 KiB.
-	maxProxyConns = 2048
+	// MaxConns is the number of connections that --proxy-api serves concurrently. Each takes about 16 KiB.
+	MaxConns = 2048
+
+	// maxHeaders is the maximum size in bytes of the headers of a request.
+	maxHeaders = 64 << 10
 
 	// maxLargeRequests is the number of connections that concurrently parse large headers. 64 KiB of short headers take
 	// about 1 MiB once they are parsed, so all connections together could take gigabytes.
@@ -34,8 +39,8 @@ const (
 	// largeRequestTimeout is the time that a large request has to get its turn and to arrive.
 	largeRequestTimeout = 10 * time.Second
 
-	// proxyIdleTimeout exceeds the time for which nginx and Caddy keep an idle connection, so that they close it first.
-	proxyIdleTimeout = 5 * time.Minute
+	// idleTimeout exceeds the time for which nginx and Caddy keep an idle connection, so that they close it first.
+	idleTimeout = 5 * time.Minute
 
 	// acceptPause is the wait after a failure to accept a connection, as when the process has no file descriptors left.
 	acceptPause = 50 * time.Millisecond
@@ -45,69 +50,22 @@ const (
 	lingerTimeout = time.Second
 )
 
-// A proxyHandler adds the headers of the response to r to h, and returns its status and its text.
-type proxyHandler func(h http.Header, r *http.Request) (status int, text string)
+// A Handler adds the headers of the response to r to h, and returns its status and its text.
+type Handler func(h http.Header, r *http.Request) (status int, text string)
 
-// decideForProxy is the proxyHandler for /v1/allow/LIMITER/HEADER.
-//
-// A proxy passes on much of its client's request: the method, the host, the query, other headers and, in the case of
-// Envoy, the path as a suffix. All of that is ignored, so that the client cannot choose its tenant, limiter or cost.
-func (s *Server) decideForProxy(h http.Header, r *http.Request) (status int, text string) {
-	if !strings.HasPrefix(r.RequestURI, "/") {
-		// If its client asks for "x:http://host/path", Caddy sends the part after "x:" in place of the configured path.
-		return http.StatusBadRequest, "the target of the request must be a path\n"
-	}
-	rest, isRoute := strings.CutPrefix(r.URL.Path, api.AllowPath+"/")
-	name, rest, _ := strings.Cut(rest, "/")
-	header, _, _ := strings.Cut(rest, "/")
-	if !isRoute || header == "" {
-		return http.StatusNotFound, "this address serves only /v1/allow/LIMITER/HEADER\n"
-	}
-
-	tenant, err := tenantOf(r.Header, header)
-	if err != nil {
-		return http.StatusBadRequest, err.Error() + "\n"
-	}
-	switch result, err := s.decide(h, name, tenant, 1); {
-	case err != nil:
-		return statusCode(err), err.Error() + "\n"
-	case !result.Allowed:
-		return http.StatusTooManyRequests, "Too Many Requests\n"
-	}
-	return http.StatusOK, "" // nginx and Caddy would close the connection instead of reading a body
-}
-
-// tenantOf returns the tenant in the named header. Of X-Forwarded-For, it takes the last address, which the nearest proxy
-// has added, and names the tenant as a Go program does.
-func tenantOf(h http.Header, name string) (string, error) {
-	values := h.Values(name)
-	if len(values) > 0 && strings.EqualFold(name, "X-Forwarded-For") {
-		last := values[len(values)-1]
-		last = strings.TrimSpace(last[strings.LastIndexByte(last, ',')+1:])
-		return ratelimit.ByAddress(&http.Request{RemoteAddr: last}), nil
-	}
-	if len(values) != 1 {
-		return "", fmt.Errorf("the request must have exactly one header %.40q: make the proxy set it", name)
-	}
-	return values[0], nil
-}
-
-// serveProxies serves HTTP/1 on l until ctx is canceled, and then closes l and all connections.
-//
-// It does not use an http.Server, because a proxy asks for each of its own requests. The goroutine, context and deadlines
-// that an http.Server sets up for a request are costly beside a decision; see TestCostOfDecisions.
-func serveProxies(ctx context.Context, l net.Listener, handle proxyHandler) {
+// Serve serves HTTP/1 on l until ctx is canceled, and then closes l and all connections.
+func Serve(ctx context.Context, l net.Listener, handle Handler) {
 	context.AfterFunc(ctx, func() { l.Close() })
 	var wg sync.WaitGroup
 	defer wg.Wait()
 
-	var warnings throttle
-	slots := make(chan struct{}, maxProxyConns) // has an element for each connection; further ones wait
+	var warnings throttle.Log
+	slots := make(chan struct{}, MaxConns) // has an element for each connection; further ones wait
 	large := make(chan struct{}, maxLargeRequests)
 	handle = recovering(handle)
 	for ctx.Err() == nil {
-		if len(slots) == cap(slots) && warnings.isDue() {
-			slog.Warn("--proxy-api has too many connections, so new ones wait; make the proxies keep fewer", "limit", maxProxyConns)
+		if len(slots) == cap(slots) && warnings.IsDue() {
+			slog.Warn("--proxy-api has too many connections, so new ones wait; make the proxies keep fewer", "limit", MaxConns)
 		}
 		slots <- struct{}{}
 		conn, err := l.Accept()
@@ -116,7 +74,7 @@ func serveProxies(ctx context.Context, l net.Listener, handle proxyHandler) {
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
-			if warnings.isDue() {
+			if warnings.IsDue() {
 				slog.Warn("--proxy-api cannot accept connections", "err", err)
 			}
 			time.Sleep(acceptPause)
@@ -124,7 +82,7 @@ func serveProxies(ctx context.Context, l net.Listener, handle proxyHandler) {
 		}
 		wg.Go(func() {
 			stop := context.AfterFunc(ctx, func() { conn.Close() })
-			serveProxy(conn, large, handle)
+			serveConn(conn, large, handle)
 			stop()
 			conn.Close()
 			<-slots
@@ -134,15 +92,15 @@ func serveProxies(ctx context.Context, l net.Listener, handle proxyHandler) {
 
 // recovering returns a handler that logs a panic of handle, and responds with status 500. A panic would otherwise end the
 // daemon, and closing the connection instead could make the proxy admit the request.
-func recovering(handle proxyHandler) proxyHandler {
-	var panics throttle
+func recovering(handle Handler) Handler {
+	var panics throttle.Log
 	return func(h http.Header, r *http.Request) (status int, text string) {
 		defer func() {
 			cause := recover()
 			if cause == nil {
 				return
 			}
-			if panics.isDue() {
+			if panics.IsDue() {
 				slog.Error("a request to --proxy-api caused a panic; report this as a bug", "err", cause, "stack", string(debug.Stack()))
 			}
 			status, text = http.StatusInternalServerError, "Internal Server Error\n"
@@ -176,7 +134,7 @@ func (c *proxyConn) Read(p []byte) (n int, err error) {
 // readRequest reads the next request from in, which must read from c. It parses small headers only once they are complete,
 // and large ones only while the connection has an element in the channel large.
 func (c *proxyConn) readRequest(in *bufio.Reader, large chan struct{}) (*http.Request, error) {
-	c.left = maxRequest
+	c.left = maxHeaders
 	isLarge, err := awaitHeaders(in)
 	if err != nil {
 		return nil, err
@@ -211,17 +169,17 @@ func awaitHeaders(in *bufio.Reader) (isLarge bool, err error) {
 	}
 }
 
-// serveProxy answers the requests on conn until it fails or a request ends it.
+// serveConn answers the requests on conn until it fails or a request ends it.
 //
 // It never reads a body. A request with one is the last of its connection, so that no part of a body, which the proxy's
 // client may have written, can be taken for a request.
-func serveProxy(conn net.Conn, large chan struct{}, handle proxyHandler) {
+func serveConn(conn net.Conn, large chan struct{}, handle Handler) {
 	c := &proxyConn{Conn: conn, out: bufio.NewWriter(conn)}
 	in, h := bufio.NewReader(c), make(http.Header)
 	for isLast := false; !isLast; {
 		if time.Since(c.extended) > time.Second {
 			c.extended = time.Now()
-			conn.SetDeadline(c.extended.Add(proxyIdleTimeout)) // if this fails, so does the next read
+			conn.SetDeadline(c.extended.Add(idleTimeout)) // if this fails, so does the next read
 		}
 		r, err := c.readRequest(in, large)
 		clear(h)

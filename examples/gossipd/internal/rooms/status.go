@@ -1,4 +1,4 @@
-package server
+package rooms
 
 import (
 	"bytes"
@@ -13,23 +13,23 @@ import (
 // maxShownSessions is the number of sessions that the status page lists.
 const maxShownSessions = 50
 
-// collectors returns the metrics of the sessions.
-func (ss *sessions) collectors() []prometheus.Collector {
+// Collectors returns the metrics of the sessions.
+func (s *Service) Collectors() []prometheus.Collector {
 	open := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "gossipd_sessions", Help: "Number of open presence sessions on this node. The limit is --max-sessions.",
 	}, func() float64 {
-		n, _ := ss.count()
+		n, _ := s.Count()
 		return float64(n)
 	})
 	users := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "gossipd_session_users", Help: "Number of users in this node's sessions, counted once for each room and session.",
 	}, func() float64 {
-		_, n := ss.count()
+		_, n := s.Count()
 		return float64(n)
 	})
 	refusals := prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "gossipd_session_refusals_total", Help: "Number of sessions, batches and users refused for a limit or as invalid.",
-	}, func() float64 { return float64(ss.refusals.Load()) })
+	}, func() float64 { return float64(s.sessions.refusals.Load()) })
 	return []prometheus.Collector{open, users, refusals}
 }
 
@@ -45,8 +45,8 @@ var sessionTemplate = template.Must(template.New("").Parse(`<section id="session
 
 `))
 
-// sessionSection returns the section of the status page about the largest sessions, or nil if there is nothing to show.
-func (s *Server) sessionSection() []byte {
+// Section returns the section of the status page about the largest sessions, or nil if there is nothing to show.
+func (s *Service) Section() []byte {
 	type row struct {
 		ID    string
 		Users int
@@ -68,7 +68,7 @@ func (s *Server) sessionSection() []byte {
 	var section bytes.Buffer
 	sessionTemplate.Execute(&section, map[string]any{ // writes to a buffer cannot fail
 		"Rows": rows[:min(len(rows), maxShownSessions)], "Open": len(rows), "Units": units,
-		"Limits": s.Presence.withDefaults(), "Refusals": ss.refusals.Load(),
+		"Limits": s.opts, "Refusals": ss.refusals.Load(),
 	})
 	return section.Bytes()
 }

@@ -1,4 +1,4 @@
-package server
+package limiters
 
 import (
 	"bytes"
@@ -12,15 +12,15 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/ratelimit"
 )
 
-// limiterMetrics returns the metrics of the limiters that the library's collector does not have.
-func (s *Server) limiterMetrics() (all []prometheus.Collector) {
-	for name := range s.RateLimits.Rates {
+// Collectors returns the metrics of the limiters that the library's collector does not have.
+func (s *Set) Collectors() (all []prometheus.Collector) {
+	for name := range s.cfg.Rates {
 		all = append(all, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name:        "gossipd_ratelimit_malformed_limits",
 			Help:        "Number of tenants that have the default limit because their keys do not hold a valid rate.",
 			ConstLabels: prometheus.Labels{"limiter": name},
 		}, func() float64 {
-			n, _ := s.limiters.countMalformed(name)
+			n, _ := s.countMalformed(name)
 			return float64(n)
 		}))
 	}
@@ -41,8 +41,8 @@ var limiterTemplate = template.Must(template.New("").Parse(`<section id="limiter
 
 `))
 
-// limiterSection returns the section of the status page about the limiters, or nil without limiters.
-func (s *Server) limiterSection() []byte {
+// Section returns the section of the status page about the limiters, or nil without limiters.
+func (s *Set) Section() []byte {
 	type row struct {
 		api.Rate
 		ratelimit.Stats
@@ -50,12 +50,12 @@ func (s *Server) limiterSection() []byte {
 		MaxTenants, BadKeys int
 	}
 	var rows []row
-	for _, name := range slices.Sorted(maps.Keys(s.limiters.byName)) {
-		l := s.limiters.byName[name]
-		n, tenant := s.limiters.countMalformed(name)
+	for _, name := range slices.Sorted(maps.Keys(s.byName)) {
+		l := s.byName[name]
+		n, tenant := s.countMalformed(name)
 		rows = append(rows, row{
-			Rate: s.RateLimits.Rates[name], Stats: l.Stats(), Name: name,
-			MaxTenants: s.RateLimits.Tenants, BadKeys: n, BadKey: api.Printable(l.prefix + tenant),
+			Rate: s.cfg.Rates[name], Stats: l.Stats(), Name: name,
+			MaxTenants: s.cfg.Tenants, BadKeys: n, BadKey: api.Printable(l.prefix + tenant),
 		})
 	}
 	if len(rows) == 0 {

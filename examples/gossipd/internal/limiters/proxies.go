@@ -1,0 +1,57 @@
+package limiters
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/gossip/ratelimit"
+)
+
+// DecideForProxy serves /v1/allow/LIMITER/HEADER. It adds the headers of the response to h, and returns its status and text.
+//
+// A proxy passes on much of its client's request: the method, the host, the query, other headers and, in the case of
+// Envoy, the path as a suffix. All of that is ignored, so that the client cannot choose its tenant, limiter or cost.
+func (s *Set) DecideForProxy(h http.Header, r *http.Request) (status int, text string) {
+	if !strings.HasPrefix(r.RequestURI, "/") {
+		// If its client asks for "x:http://host/path", Caddy sends the part after "x:" in place of the configured path.
+		return http.StatusBadRequest, "the target of the request must be a path\n"
+	}
+	rest, isRoute := strings.CutPrefix(r.URL.Path, api.AllowPath+"/")
+	name, rest, _ := strings.Cut(rest, "/")
+	header, _, _ := strings.Cut(rest, "/")
+	if !isRoute || header == "" {
+		return http.StatusNotFound, "this address serves only /v1/allow/LIMITER/HEADER\n"
+	}
+
+	tenant, err := tenantOf(r.Header, header)
+	if err != nil {
+		return http.StatusBadRequest, err.Error() + "\n"
+	}
+	switch result, err := s.Decide(h, name, tenant, 1); {
+	case errors.Is(err, ErrTooManyTenants):
+		return http.StatusServiceUnavailable, err.Error() + "\n"
+	case err != nil:
+		return http.StatusBadRequest, err.Error() + "\n"
+	case !result.Allowed:
+		return http.StatusTooManyRequests, "Too Many Requests\n"
+	}
+	return http.StatusOK, "" // nginx and Caddy would close the connection instead of reading a body
+}
+
+// tenantOf returns the tenant in the named header. Of X-Forwarded-For, it takes the last address, which the nearest proxy
+// has added, and names the tenant as a Go program does.
+func tenantOf(h http.Header, name string) (string, error) {
+	values := h.Values(name)
+	if len(values) > 0 && strings.EqualFold(name, "X-Forwarded-For") {
+		last := values[len(values)-1]
+		last = strings.TrimSpace(last[strings.LastIndexByte(last, ',')+1:])
+		return ratelimit.ByAddress(&http.Request{RemoteAddr: last}), nil
+	}
+	if len(values) != 1 {
+		return "", fmt.Errorf("the request must have exactly one header %.40q: make the proxy set it", name)
+	}
+	return values[0], nil
+}

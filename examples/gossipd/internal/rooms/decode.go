@@ -1,0 +1,40 @@
+package rooms
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+)
+
+const (
+	// These are the approximate numbers of bytes that applying a batch takes for each user and for each room, apart from
+	// their text. For each byte of the body, they amount to BatchCost if every user has a room and very short names.
+	batchUserCost, batchRoomCost = 160, 720
+
+	// BatchCost is the most memory in bytes that applying a batch takes for each byte of its body.
+	BatchCost = 64
+)
+
+// DecodeBatch decodes the body of a request.
+func DecodeBatch(body []byte) (batch api.Batch, err error) {
+	decoder := json.NewDecoder(bytes.NewReader(body))
+	decoder.DisallowUnknownFields()
+	if decoder.Decode(&batch) != nil || len(bytes.TrimSpace(body[decoder.InputOffset():])) > 0 {
+		return batch, errors.New(`invalid batch: send one JSON object such as {"enter": {"ROOM": {"USER": "VALUE"}}, "leave": {"ROOM": ["USER"]}}`)
+	}
+	return batch, nil
+}
+
+// CostOf estimates the memory in bytes for applying a batch whose body has the given size.
+func CostOf(batch api.Batch, size int) int {
+	cost := 2*size + batchRoomCost*(len(batch.Enter)+len(batch.Leave))
+	for _, users := range batch.Enter {
+		cost += batchUserCost * len(users)
+	}
+	for _, users := range batch.Leave {
+		cost += batchUserCost * len(users)
+	}
+	return cost
+}
