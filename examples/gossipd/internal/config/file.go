@@ -90,7 +90,7 @@ func (s *Settings) readConfig(path string, flags *pflag.FlagSet) error {
 			if value.Kind == yaml.SequenceNode && len(value.Content) == 0 && !slices.Contains(securitySettings, name) {
 				break
 			}
-			text := trimQuotes(strings.Join(scalars(value), " "))
+			text := trimQuotes(strings.Join(scalars(value, ":"), " "))
 			s.doubts = append(s.doubts, doubtsAbout(fmt.Sprintf("%s:%d: %s", path, key.Line, name), name, text)...)
 		}
 		lines[name] = key.Line
@@ -156,7 +156,11 @@ func setFlag(flags *pflag.FlagSet, flag *pflag.Flag, value *yaml.Node) error {
 		return errors.New("expected a single value")
 	}
 	_, usage := pflag.UnquoteUsage(flag)
-	for _, text := range scalars(value) {
+	separator := ":"
+	if flag.Name == "rate-limits" || flag.Name == "rate-allowances" {
+		separator = "=" // "api: 600/1m" stands for api=600/1m
+	}
+	for _, text := range scalars(value, separator) {
 		text = trimQuotes(text)
 		if flag.Value.Type() == "bool" {
 			usage, text = "true or false", cmp.Or(boolWords[strings.ToLower(text)], text)
@@ -169,20 +173,21 @@ func setFlag(flags *pflag.FlagSet, flag *pflag.Flag, value *yaml.Node) error {
 }
 
 // scalars returns the values in node as strings. YAML parses list items that contain a colon, such as "- config:"
-// and "- db.example: 7946", as mappings. This function turns them back into the text that the user meant.
-func scalars(node *yaml.Node) (all []string) {
+// and "- db.example: 7946", as mappings. This function turns them back into the text that the user meant, with
+// separator in place of the colon.
+func scalars(node *yaml.Node, separator string) (all []string) {
 	switch {
 	case node.Kind == yaml.MappingNode:
 		for i := 0; i < len(node.Content); i += 2 {
-			all = append(all, node.Content[i].Value+":"+strings.Join(scalars(node.Content[i+1]), ","))
+			all = append(all, node.Content[i].Value+separator+strings.Join(scalars(node.Content[i+1], separator), ","))
 		}
 	case node.Kind == yaml.AliasNode:
-		return scalars(node.Alias)
+		return scalars(node.Alias, separator)
 	case node.Kind == yaml.ScalarNode && node.Tag != "!!null":
 		all = append(all, node.Value)
 	default:
 		for _, item := range node.Content {
-			all = append(all, scalars(item)...)
+			all = append(all, scalars(item, separator)...)
 		}
 	}
 	return all

@@ -56,6 +56,8 @@ func TestConfig(t *testing.T) {
 		args             []string
 	}{
 		{name: "plain", text: plain, want: want},
+		{name: "limiters as a mapping", text: "rate-limits:\n  api: 600/1m\n  login: 5/m\n", want: "rate-limits=api=600/1m,login=5/m"},
+		{name: "a list of mappings", text: "rate-allowances:\n  - api: 1\n  - login=0\n", want: "rate-allowances=api=1,login=0"},
 		{name: "byte-order mark", text: "\ufeff" + plain, want: want},
 		{name: "Windows", text: strings.ReplaceAll(plain, "\n", "\r\n"), want: want},
 		{name: "UTF-16", text: utf16LE(plain), want: want},

@@ -28,6 +28,9 @@ const (
 	// which half is left for thread stacks and fragmentation.
 	maxHeap32 = 3 << 29
 
+	// idleConnCost is the memory in bytes that an idle connection to the control API takes.
+	idleConnCost = 20 << 10
+
 	// memoryInterval is how often the limit of the cgroup is read again.
 	memoryInterval = 10 * time.Second
 )
@@ -124,6 +127,23 @@ func (s *Settings) warnAboutMemory(log *slog.Logger) {
 	if int64(s.maxBytes) > 2*s.memory.entryBytes() {
 		log.Warn("--max-bytes may not fit in memory; lower it, or give the node five times as much memory",
 			"max_bytes", api.Size(s.maxBytes), "heap", api.Size(heap))
+	}
+	for _, limit := range []struct {
+		flag  string
+		count Count
+		cost  int64 // of each, in bytes
+	}{
+		{"--max-users", s.presence.maxUsers, userCost},
+		{"--max-sessions", s.presence.maxSessions, 3 * idleConnCost},
+		{"--max-tenants", s.maxTenants, bucketBytes * int64(max(len(s.limiters), 1))},
+		{"--max-watches", s.maxWatches, 2 * idleConnCost},
+		{"--max-holds", s.maxHolds, 3 * idleConnCost},
+		{"--max-waiting-reads", s.maxWaitingReads, 2 * idleConnCost},
+	} {
+		if fitting := heap / limit.cost; int64(limit.count) > fitting {
+			log.Warn(limit.flag+" may not fit in memory; lower it, or give the node more memory",
+				"limit", int64(limit.count), "fitting", fitting, "heap", api.Size(heap))
+		}
 	}
 	if int64(s.maxValue) > heap/32 {
 		log.Warn("values of --max-value may not fit in memory; lower it, or give the node 40 times as much memory",

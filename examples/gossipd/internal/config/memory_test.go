@@ -121,3 +121,14 @@ func TestResize(t *testing.T) {
 		}
 	})
 }
+
+func TestCountsBeyondTheMemory(t *testing.T) {
+	for users, warns := range map[Count]bool{50_000: false, 5_000_000: true} {
+		var text strings.Builder
+		s := Settings{memory: limitOf(256<<20, "cgroup"), presence: presenceSettings{maxUsers: users}}
+		s.Warn(slog.New(slog.NewTextHandler(&text, nil)))
+		if strings.Contains(text.String(), "--max-users may not fit") != warns {
+			t.Errorf("with %d users, the log is %q, want a warning: %t", users, &text, warns)
+		}
+	}
+}

@@ -43,6 +43,7 @@ func (s *Settings) parseRateLimits() error {
 	rates := make(map[string]api.Rate)
 	for _, item := range s.limiters {
 		name, text, hasRate := strings.Cut(item, "=")
+		name = strings.TrimSpace(name)
 		rate, err := api.ParseRate(text)
 		_, isRepeated := rates[name]
 		switch {
@@ -78,6 +79,7 @@ func parseAllowances(items []string, rates map[string]api.Rate) (map[string]floa
 	allowances := make(map[string]float64)
 	for _, item := range items {
 		name, text, _ := strings.Cut(item, "=")
+		name = strings.TrimSpace(name)
 		share, err := strconv.ParseFloat(strings.TrimSpace(text), 64)
 		isShare := err == nil && share >= 0 && share <= 1 // false for NaN
 		_, isDeclared := rates[name]

@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -95,8 +97,18 @@ func (d *Daemon) Check(apiAddr string, out, logs io.Writer) error {
 	if cfg.Zone != "" {
 		where += fmt.Sprintf(" in zone %q", cfg.Zone)
 	}
-	_, err = fmt.Fprintf(out, "%s: would start node %q %s in cluster %q.\n%s\n", verdict, d.Name, where, d.Cluster, links)
+	_, err = fmt.Fprintf(out, "%s: would start node %q %s in cluster %q.\n%s\n%s", verdict, d.Name, where, d.Cluster, links, d.describeLimiters())
 	return err
+}
+
+// describeLimiters returns a line for each rate limiter, which shows how its rate was understood.
+func (d *Daemon) describeLimiters() string {
+	var text strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(d.RateLimits.Rates)) {
+		rate := d.RateLimits.Rates[name]
+		fmt.Fprintf(&text, "Limiter %s admits %d in %v for each tenant.\n", name, rate.Limit, rate.Period)
+	}
+	return text.String()
 }
 
 // checkPorts returns an error if two of --listen, --api, --metrics and --proxy-api use the same port.

@@ -40,12 +40,14 @@ const DefaultTenantName = 256
 // ErrTooManyTenants reports that a limiter refuses a new tenant because of Config.Tenants.
 var ErrTooManyTenants = errors.New("too many tenants")
 
-// A Set holds the rate limiters of a daemon. It is safe for concurrent use. Only Collectors may be called before Start.
+// A Set holds the rate limiters of a daemon. It is safe for concurrent use. Decisions require Start.
 type Set struct {
 	node   *gossip.Gossip
 	cfg    Config
 	byName map[string]*limiter // filled by Start, and constant afterward
 	loaded chan struct{}       // closed once the limiters have the tenants' limits from the store
+
+	unknownLog, pathLog, headerLog, addressLog throttle.Log // for the mistakes of proxies and clients
 
 	mu        sync.Mutex                 // guards malformed
 	malformed map[string]map[string]bool // by limiter, the tenants whose keys have no effect
@@ -114,15 +116,16 @@ func (s *Set) newLimiter(ctx context.Context, name string) (*limiter, iter.Seq[g
 // It does not require the node to be ready. A daemon that is cut off still limits its own requests, whereas an error
 // would make a proxy admit or refuse all of them.
 func (s *Set) Decide(h http.Header, name, tenant string, cost int) (ratelimit.Result, error) {
-	l, longest := s.byName[name], s.cfg.TenantName
-	switch {
-	case l == nil:
+	l := s.byName[name]
+	if l == nil {
+		if s.unknownLog.IsDue() {
+			slog.Warn("a request names an unknown limiter; correct the proxy or the client, or declare it with --rate-limits",
+				"limiter", fmt.Sprintf("%.80s", name), "declared", s.names())
+		}
 		return ratelimit.Result{}, fmt.Errorf("unknown limiter %.80q: declare it with --rate-limits", name)
-	case tenant == "":
-		return ratelimit.Result{}, errors.New("empty tenant: specify whose limit to charge")
-	case len(tenant) > longest:
-		return ratelimit.Result{}, fmt.Errorf("the tenant's name has %d bytes, and the limit is %d: "+
-			"shorten it, or start the daemon with a larger --max-tenant-name", len(tenant), longest)
+	}
+	if err := s.checkTenant(tenant); err != nil {
+		return ratelimit.Result{}, err
 	}
 
 	<-s.loaded
@@ -149,6 +152,18 @@ func (s *Set) Decide(h http.Header, name, tenant string, cost int) (ratelimit.Re
 	noNext := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
 	ratelimit.Handler(decided(result), noTenant, noNext).ServeHTTP(headersOnly(h), nil)
 	return result, nil
+}
+
+// checkTenant returns an error if no request may name tenant.
+func (s *Set) checkTenant(tenant string) error {
+	switch {
+	case tenant == "":
+		return errors.New("empty tenant: specify whose limit to charge")
+	case len(tenant) > s.cfg.TenantName:
+		return fmt.Errorf("the tenant's name has %d bytes, and the limit is %d: "+
+			"shorten it, or start the daemon with a larger --max-tenant-name", len(tenant), s.cfg.TenantName)
+	}
+	return nil
 }
 
 // hasRoomFor reports whether l may charge a tenant under --max-tenants. A flood of new names does not affect the tenants

@@ -3,7 +3,10 @@ package limiters
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
+	"net/netip"
+	"net/url"
 	"strings"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
@@ -23,11 +26,18 @@ func (s *Set) DecideForProxy(h http.Header, r *http.Request) (status int, text s
 	name, rest, _ := strings.Cut(rest, "/")
 	header, _, _ := strings.Cut(rest, "/")
 	if !isRoute || header == "" {
+		if s.pathLog.IsDue() {
+			slog.Warn("a request to --proxy-api has a wrong path; make the proxy ask /v1/allow/LIMITER/HEADER",
+				"path", fmt.Sprintf("%.80s", r.URL.Path))
+		}
 		return http.StatusNotFound, "this address serves only /v1/allow/LIMITER/HEADER\n"
 	}
 
-	tenant, err := tenantOf(r.Header, header)
+	tenant, err := s.tenantOf(r, header)
 	if err != nil {
+		if s.headerLog.IsDue() {
+			slog.Warn("a request to --proxy-api names no tenant", "limiter", fmt.Sprintf("%.80s", name), "err", err)
+		}
 		return http.StatusBadRequest, err.Error() + "\n"
 	}
 	switch result, err := s.Decide(h, name, tenant, 1); {
@@ -43,15 +53,31 @@ func (s *Set) DecideForProxy(h http.Header, r *http.Request) (status int, text s
 
 // tenantOf returns the tenant in the named header. Of X-Forwarded-For, it takes the last address, which the nearest proxy
 // has added, and names the tenant as a Go program does.
-func tenantOf(h http.Header, name string) (string, error) {
-	values := h.Values(name)
+func (s *Set) tenantOf(r *http.Request, name string) (string, error) {
+	if r.Host != "" && strings.EqualFold(name, "Host") { // net/http removes it from the headers
+		// A client must not get a new limit by spelling the site's name differently.
+		return strings.TrimSuffix(strings.ToLower((&url.URL{Host: r.Host}).Hostname()), "."), nil
+	}
+	values := r.Header.Values(name)
 	if len(values) > 0 && strings.EqualFold(name, "X-Forwarded-For") {
 		last := values[len(values)-1]
 		last = strings.TrimSpace(last[strings.LastIndexByte(last, ',')+1:])
-		return ratelimit.ByAddress(&http.Request{RemoteAddr: last}), nil
+		tenant, ok := tenantAt(last)
+		// An error would take down a site whose proxy listens on a Unix socket, and reports the address "unix:".
+		if !ok && s.addressLog.IsDue() {
+			slog.Warn("X-Forwarded-For does not end with an IP address, so these requests share one limit; make the proxy set it",
+				"address", fmt.Sprintf("%.80s", last), "tenant", tenant)
+		}
+		return tenant, nil
 	}
 	if len(values) != 1 {
 		return "", fmt.Errorf("the request must have exactly one header %.40q: make the proxy set it", name)
 	}
 	return values[0], nil
+}
+
+// tenantAt returns the tenant of a client's address, and reports whether the address is valid.
+func tenantAt(address string) (tenant string, ok bool) {
+	tenant = ratelimit.ByAddress(&http.Request{RemoteAddr: address})
+	return tenant, tenant != netip.Addr{}.String()
 }

@@ -115,6 +115,7 @@ type proxyConn struct {
 	out      *bufio.Writer
 	left     int       // the number of bytes that the current request may still read
 	extended time.Time // when the deadline was last set
+	date     []byte    // the time in extended, as the value of the header Date
 	err      error     // of the connection, as opposed to a malformed request
 }
 
@@ -129,6 +130,15 @@ func (c *proxyConn) Read(p []byte) (n int, err error) {
 	}
 	c.left -= n
 	return n, c.err
+}
+
+// extend renews the deadline and the date, at most once a second.
+func (c *proxyConn) extend() {
+	if time.Since(c.extended) >= time.Second {
+		c.extended = time.Now()
+		c.date = c.extended.UTC().AppendFormat(c.date[:0], http.TimeFormat)
+		c.SetDeadline(c.extended.Add(idleTimeout)) // if this fails, so does the next read
+	}
 }
 
 // readRequest reads the next request from in, which must read from c. It parses small headers only once they are complete,
@@ -176,12 +186,10 @@ func awaitHeaders(in *bufio.Reader) (isLarge bool, err error) {
 func serveConn(conn net.Conn, large chan struct{}, handle Handler) {
 	c := &proxyConn{Conn: conn, out: bufio.NewWriter(conn)}
 	in, h := bufio.NewReader(c), make(http.Header)
+	c.extend()
 	for isLast := false; !isLast; {
-		if time.Since(c.extended) > time.Second {
-			c.extended = time.Now()
-			conn.SetDeadline(c.extended.Add(idleTimeout)) // if this fails, so does the next read
-		}
 		r, err := c.readRequest(in, large)
+		c.extend()
 		clear(h)
 
 		switch {
@@ -225,6 +233,8 @@ func (c *proxyConn) respond(h http.Header, status int, text string, withBody, is
 	b = strconv.AppendInt(b, int64(status), 10)
 	b = append(append(b, ' '), http.StatusText(status)...)
 	b = strconv.AppendInt(append(b, "\r\nContent-Length: "...), int64(len(text)), 10)
+	b = append(b, "\r\nCache-Control: no-store"...) // a cached decision would apply to all clients
+	b = append(append(b, "\r\nDate: "...), c.date...)
 
 	if text != "" {
 		h.Set("Content-Type", "text/plain; charset=utf-8")

@@ -4,6 +4,9 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"strings"
+	"unicode/utf8"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 )
@@ -37,4 +40,23 @@ func CostOf(batch api.Batch, size int) int {
 		cost += batchUserCost * len(users)
 	}
 	return cost
+}
+
+// CheckValues returns an error if a value in batch is not valid Unicode. Such a user is not refused, because a status that was
+// cut within an emoji should not keep the user offline.
+func CheckValues(batch api.Batch) error {
+	const replacement = string(utf8.RuneError)
+	for room, users := range batch.Enter {
+		for user, encoded := range users {
+			var value string
+			if utf8.Valid(encoded) && !bytes.Contains(encoded, []byte(`\u`)) || json.Unmarshal(encoded, &value) != nil {
+				continue
+			}
+			sent := bytes.Count(encoded, []byte(replacement)) + bytes.Count(bytes.ToLower(encoded), []byte(`\ufffd`))
+			if strings.Count(value, replacement) > sent {
+				return fmt.Errorf("the value of %.80q in %.80q is not valid Unicode, so U+FFFD replaces a part of it", user, room)
+			}
+		}
+	}
+	return nil
 }

@@ -265,6 +265,7 @@ func (s *Server) restoreOne(ctx context.Context, line backupLine, isNew bool, do
 	if line.Text != nil {
 		value = []byte(*line.Text)
 	}
+	warn(ctx, s.limiters.CheckLimit(line.Key, value))
 	if isNew {
 		line.Written = backupTime{}
 	}

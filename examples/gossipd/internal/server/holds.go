@@ -42,6 +42,7 @@ func (s *Server) hold(w http.ResponseWriter, r *http.Request) {
 		respondError(w, r, err)
 		return
 	}
+	warn(ctx, s.limiters.CheckLimit(key, h.value))
 	k, err := s.holds.enter(s.Node, key, s.clients.limits.Holds)
 	if err != nil {
 		respondError(w, r, err)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"regexp"
+	"slices"
 	"strconv"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/advice"
@@ -21,17 +22,14 @@ var (
 	pageText = regexp.MustCompile(`<[^>]*>[^<]+`)
 )
 
+// pageSections returns the sections that gossipd adds to the status page.
+func (s *Server) pageSections(r *http.Request) []byte {
+	return slices.Concat(s.limiters.Section(), s.rooms.Section(), s.limitWarningSection(r))
+}
+
 // translatePage returns a handler that serves the status page of h with its advice in the terms of gossipd. It adds
 // the given sections before the entries.
-func translatePage(h http.Handler, sections ...func() []byte) http.Handler {
-	translate := func(page []byte) []byte {
-		const entries = `<section id="infos"`
-		var added []byte
-		for _, section := range sections {
-			added = append(added, section()...)
-		}
-		return bytes.Replace(translateHTML(page), []byte(entries), append(added, entries...), 1)
-	}
+func translatePage(h http.Handler, sections func(*http.Request) []byte) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/" {
 			h.ServeHTTP(w, r)
@@ -40,6 +38,9 @@ func translatePage(h http.Handler, sections ...func() []byte) http.Handler {
 		page := &bufferedResponse{ResponseWriter: w, status: http.StatusOK}
 		h.ServeHTTP(page, r)
 
+		const entries = `<section id="infos"`
+		added := append(sections(r), entries...)
+		translate := func(page []byte) []byte { return bytes.Replace(translateHTML(page), []byte(entries), added, 1) }
 		text := page.body.Bytes()
 		if w.Header().Get("Content-Encoding") == "gzip" {
 			text = translateCompressed(text, translate)

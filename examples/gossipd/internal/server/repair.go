@@ -34,6 +34,7 @@ func (s *Server) repair(r *http.Request, key string, want acks) error {
 	if err != nil {
 		return err
 	}
+	warn(r.Context(), s.limiters.CheckLimit(key, value))
 	timeout = max(minTimeout, cmp.Or(want.timeout, timeout, repairTimeout))
 	pause := 5 * cmp.Or(s.Config.Timers.Ping, time.Second) // for members of an earlier release
 	// A client that disconnects must not leave the key deleted. Put still returns when the node stops.

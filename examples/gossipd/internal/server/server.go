@@ -175,7 +175,12 @@ func followMembers(ctx context.Context, view *members.View) error {
 func (s *Server) handler() http.Handler {
 	s.clients, s.metaTurn = newClients(s.Limits), make(chan struct{}, 1)
 	mux := http.NewServeMux()
-	route := func(pattern string, h http.Handler, params ...string) { mux.Handle(pattern, s.checkParams(h, params)) }
+	methods := make(map[string][]string) // by path
+	route := func(pattern string, h http.Handler, params ...string) {
+		mux.Handle(pattern, s.checkParams(h, params))
+		method, path, _ := strings.Cut(pattern, " ")
+		methods[path] = append(methods[path], strings.Replace(method, "GET", "GET, HEAD", 1))
+	}
 	route("GET /v1/info", jsonHandler(s.get), "key", "revision", "timeout")
 	route("PUT /v1/info", s.write(s.put), "key", "ttl", "stored", "replicas", "timeout")
 	route("PUT /v1/default", s.write(s.putDefault), "key", "ttl", "stored", "replicas", "timeout")
@@ -217,8 +222,8 @@ func (s *Server) handler() http.Handler {
 		PageOf: func(id gossip.NodeID) string { return pageOf(s.Node, id) },
 	})
 	others := http.NewServeMux()
-	others.Handle("/", translatePage(page, s.limiters.Section, s.rooms.Section))
-	others.HandleFunc("/v1/", unknownRoute)
+	others.Handle("/", translatePage(page, s.pageSections))
+	others.HandleFunc("/v1/", func(w http.ResponseWriter, r *http.Request) { unknownRoute(w, r, methods[r.URL.Path]) })
 	mux.Handle("/", others)
 
 	hosts := []string{api.Host, "localhost"}
@@ -313,8 +318,10 @@ func isOldClient(r *http.Request) bool {
 	return r.Host == api.Host && strings.HasPrefix(r.UserAgent(), "Go-http-client/")
 }
 
-// unknownRoute responds to API requests that match no route, and to cross-origin API requests from browsers.
-func unknownRoute(w http.ResponseWriter, r *http.Request) {
+// unknownRoute responds to API requests that match no route, and to cross-origin API requests from browsers. The path
+// has routes for the given methods. A GET request gets status 404 even then, because scripts may depend on it.
+func unknownRoute(w http.ResponseWriter, r *http.Request, methods []string) {
+	w.Header().Set("Allow", strings.Join(methods, ", "))
 	status := http.StatusMethodNotAllowed
 	if r.Method == http.MethodGet || r.Method == http.MethodHead {
 		status = http.StatusNotFound

@@ -82,6 +82,7 @@ func (s *Server) applyBatch(r *http.Request) (api.BatchResult, error) {
 		s.rooms.CountRefusal()
 		return api.BatchResult{}, err
 	}
+	warn(r.Context(), rooms.CheckValues(batch))
 	return s.rooms.Apply(r.Context(), clientOf(r).cancel, n, batch, toRefusal)
 }
 

@@ -127,6 +127,7 @@ func (s *Server) put(r *http.Request, key string, want acks) error {
 	if err != nil {
 		return err
 	}
+	warn(r.Context(), s.limiters.CheckLimit(key, value))
 	return s.await(r.Context(), want, func(ctx context.Context, opts *gossip.WriteOptions) error {
 		opts.TTL = ttl
 		return s.Node.Put(ctx, key, value, opts)
@@ -153,6 +154,7 @@ func (s *Server) putDefault(r *http.Request, key string, want acks) error {
 		if value, err = s.readValue(r); err != nil {
 			return err
 		}
+		warn(r.Context(), s.limiters.CheckLimit(key, value))
 	}
 	err = s.await(r.Context(), want, func(ctx context.Context, opts *gossip.WriteOptions) error {
 		opts.Version = api.DefaultVersion
