@@ -4,12 +4,14 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -21,24 +23,17 @@ import (
 var (
 	releasedBinary = flag.String("released", "", "`path` of a released gossipd that TestReleased runs instead of this one")
 	releaseNumber  = flag.Int("release", 0, "`number` of the release that -released was built from")
-	updateGolden   = flag.Bool("update", false, "rewrite the golden file of TestReleased from the gossipd of -released")
+	updateGolden   = flag.Bool("update", false, "add the facts of -released to the golden file of TestReleased")
 )
 
-// goldenFiles maps the number of a release to the file that lists its facts.
-var goldenFiles = map[int]string{
-	3: "testdata/0e286598.golden",
-	4: "testdata/de43424f.golden",
-	5: "testdata/7a1934ff.golden",
-	6: "testdata/15266905.golden",
-	7: "testdata/aebffc3c.golden",
-	8: "testdata/ab347ef0.golden",
-	9: "testdata/68522288.golden",
-}
+// goldenFile has a line for each step of TestReleased, followed by an indented line for each fact. A fact begins with the
+// number of the first release that has it.
+const goldenFile = "testdata/released.golden"
 
 // TestReleased pins what scripts rely on in each release of gossipd since release 3: exit codes, HTTP status codes,
-// media types, JSON fields, metrics and flag names. Each step yields a set of facts, and a golden file lists those of
-// one release. Additional facts are allowed and messages are not compared, so a golden file never has to change for a
-// compatible gossipd. To record new steps or a new release, list it in goldenFiles, build the released commit and run
+// media types, JSON fields, metrics and flag names. Each step yields a set of facts, and the golden file lists those of
+// all releases. Additional facts are allowed and messages are not compared, so the file never has to change for a
+// compatible gossipd. To add the facts of a new release or of new steps, build the released commit and run
 //
 //	go test -run='^TestReleased$' -released=PATH -release=NUMBER -update
 func TestReleased(t *testing.T) {
@@ -48,10 +43,10 @@ func TestReleased(t *testing.T) {
 	if *updateGolden && *releasedBinary == "" {
 		t.Fatal("-update requires -released: the golden file describes the released commit")
 	}
-	if *releasedBinary != "" && goldenFiles[*releaseNumber] == "" {
-		t.Fatal("-released requires -release with the number of a release that has a golden file")
+	if *releasedBinary != "" && *releaseNumber < 3 {
+		t.Fatal("-released requires -release with the number of that release, which must be at least 3")
 	}
-	r := &recorder{t: t, facts: make(map[string][]string), addedIn: make(map[string]int)}
+	r := &recorder{t: t, facts: make(map[string][]string)}
 	addrs := freeAddrs(t)
 	store := "--store=" + filepath.Join(t.TempDir(), "store")
 	a := r.start("a", "--listen="+addrs[0], store, "--keep=config:", "--max-value=1KiB")
@@ -123,11 +118,13 @@ func TestReleased(t *testing.T) {
 			r.command(a, "", name+" --help")
 		}
 	})
-	for release := range goldenFiles {
-		if *releasedBinary == "" || release == *releaseNumber {
-			r.compare(release)
-		}
+
+	g := readGolden(t)
+	if *updateGolden {
+		g.add(r, *releaseNumber)
+		g.write(t)
 	}
+	r.compare(g)
 }
 
 // eventsAndJoins records the commands and routes that release 4 added. peer is the address of a member.
@@ -212,20 +209,18 @@ type recorder struct {
 	t     *testing.T
 	steps []string            // in order
 	facts map[string][]string // by step
-
-	addedIn map[string]int // for each step that release 3 lacks, the first release that has it
 }
 
 // since runs steps that need the given release or a later one.
 func (r *recorder) since(release int, steps func()) {
-	if *releasedBinary != "" && *releaseNumber < release {
-		return
+	if isAtLeast(release) {
+		steps()
 	}
-	before := len(r.steps)
-	steps()
-	for _, step := range r.steps[before:] {
-		r.addedIn[step] = release
-	}
+}
+
+// isAtLeast reports whether the gossipd under test is the given release or a later one.
+func isAtLeast(release int) bool {
+	return *releasedBinary == "" || *releaseNumber >= release
 }
 
 func (r *recorder) record(p *process, step string, facts ...string) {
@@ -364,34 +359,74 @@ func metricFacts(text string) (facts []string) {
 	return facts
 }
 
-// compare reports each fact in the golden file of a release that its step did not yield. The file has a line for each
-// step, followed by an indented line for each fact.
-func (r *recorder) compare(release int) {
-	goldenFile := goldenFiles[release]
-	if *updateGolden {
-		var text strings.Builder
-		for _, step := range r.steps {
-			fmt.Fprintf(&text, "%s\n\t%s\n", step, strings.Join(r.facts[step], "\n\t"))
-		}
-		if err := os.WriteFile(goldenFile, []byte(text.String()), 0o666); err != nil {
-			r.t.Fatal(err)
+// compare reports each fact that the gossipd under test must have, and that its step did not yield.
+func (r *recorder) compare(g golden) {
+	for _, step := range slices.Sorted(maps.Keys(g)) {
+		for _, fact := range slices.Sorted(maps.Keys(g[step])) {
+			if release := g[step][fact]; isAtLeast(release) && !slices.Contains(r.facts[step], fact) {
+				r.t.Errorf("since release %d, %s\nwant %s\ngot  %s", release, step, fact, strings.Join(r.facts[step], "\n     "))
+			}
 		}
 	}
-	golden, err := os.ReadFile(goldenFile)
+	for _, step := range r.steps {
+		if len(g[step]) == 0 {
+			r.t.Errorf("%s lacks the step %q: record it with -released and -update", goldenFile, step)
+		}
+	}
+}
+
+// A golden holds the first release that has each fact, by step and fact.
+type golden map[string]map[string]int
+
+func readGolden(t *testing.T) golden {
+	text, err := os.ReadFile(goldenFile)
 	if err != nil {
-		r.t.Fatal(err)
+		t.Fatal(err)
 	}
-	var steps []string
-	for _, line := range strings.Split(strings.TrimSpace(string(golden)), "\n") {
-		fact, indented := strings.CutPrefix(line, "\t")
-		if !indented {
-			steps = append(steps, line)
-		} else if step := steps[len(steps)-1]; !slices.Contains(r.facts[step], fact) {
-			r.t.Errorf("release %d, %s\nwant %s\ngot  %s", release, step, fact, strings.Join(r.facts[step], "\n     "))
+	g, step := make(golden), ""
+	for line := range strings.SplitSeq(strings.TrimSpace(string(text)), "\n") {
+		line, isFact := strings.CutPrefix(line, "\t")
+		if !isFact {
+			step = line
+			continue
+		}
+		number, fact, _ := strings.Cut(line, " ")
+		release, err := strconv.Atoi(number)
+		if err != nil {
+			t.Fatalf("%s: the fact %q does not begin with the number of a release", goldenFile, line)
+		}
+		g.addFact(step, fact, release)
+	}
+	return g
+}
+
+// add adds the facts of a release. It removes none, so that recording a release cannot hide that it breaks an earlier one.
+func (g golden) add(r *recorder, release int) {
+	for step, facts := range r.facts {
+		for _, fact := range facts {
+			g.addFact(step, fact, release)
 		}
 	}
-	want := slices.DeleteFunc(slices.Clone(r.steps), func(step string) bool { return r.addedIn[step] > release })
-	if !slices.Equal(steps, want) {
-		r.t.Errorf("%s has other steps than the test: record it again with -released and -update", goldenFile)
+}
+
+func (g golden) addFact(step, fact string, release int) {
+	if g[step] == nil {
+		g[step] = make(map[string]int)
+	}
+	if first, ok := g[step][fact]; !ok || release < first {
+		g[step][fact] = release
+	}
+}
+
+func (g golden) write(t *testing.T) {
+	var text strings.Builder
+	for _, step := range slices.Sorted(maps.Keys(g)) {
+		fmt.Fprintln(&text, step)
+		for _, fact := range slices.Sorted(maps.Keys(g[step])) {
+			fmt.Fprintf(&text, "\t%d %s\n", g[step][fact], fact)
+		}
+	}
+	if err := os.WriteFile(goldenFile, []byte(text.String()), 0o666); err != nil {
+		t.Fatal(err)
 	}
 }
