@@ -96,7 +96,8 @@ Exit status:
 		"control API address, unix:PATH or HOST:PORT; $GOSSIPD_API overrides the default")
 	root.SetFlagErrorFunc(config.FlagError)
 	root.AddCommand(runCommand(address, version))
-	root.AddCommand(clientCommands(&client{address: address, timeout: time.Minute})...)
+	warn := func(text string) { root.PrintErrln("gossipd: warning:", oneLine(text)) }
+	root.AddCommand(clientCommands(&client{address: address, timeout: time.Minute, warn: warn})...)
 	return root
 }
 

@@ -32,6 +32,7 @@ type client struct {
 	// timeout is how long to wait for the response headers, in addition to any wait that the request itself asks
 	// for.
 	timeout time.Duration
+	warn    func(text string) // reports a warning of the daemon about a write
 }
 
 // getJSON sends a GET request and passes every JSON value in the response to the callback "each".
@@ -153,12 +154,17 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 	// Override Go's default User-Agent. The server takes the default to mean an older client, and would send errors
 	// as plain text instead of JSON.
 	req.Header.Set("User-Agent", api.UserAgent)
+	isWrite := method != http.MethodGet && path != "/v1/watch-events"
+	if isWrite {
+		// Otherwise a daemon that resumes after a pause would apply an abandoned write on top of newer ones.
+		req.Header.Set(api.HeaderDropIfClosed, "true")
+	}
 	timeout := c.timeout
 	for _, name := range []string{"wait", "stored", "timeout"} {
 		d, _ := api.DurationParam(query, name)
 		timeout += d
 	}
-	if method != http.MethodGet && (path == "/v1/infos" || path == "/v1/backup") {
+	if isWrite && (path == "/v1/infos" || path == "/v1/backup") {
 		timeout = 0 // no timeout, because a bulk write can involve any number of keys
 	}
 	h := &http.Client{Transport: &http.Transport{
@@ -182,8 +188,16 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 			advice = "run this command as the same user as the daemon, or start the daemon with --api-group"
 		} else if errors.Is(err, context.DeadlineExceeded) {
 			advice = "the daemon appears to be hung: check its log, or restart it"
+			if isWrite {
+				advice += ". The change may still take effect"
+			}
 		}
 		return nil, fmt.Errorf("%w at %s: %w: %s", errNoResponse, target, err, advice)
+	}
+	if isWrite && path != "/v1/infos" { // "delete --prefix" has its own warning, which also works with older daemons
+		for _, text := range resp.Header.Values(api.HeaderWarning) {
+			c.warn(text)
+		}
 	}
 	if resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusTooManyRequests && path == api.AllowPath {
 		return resp, nil

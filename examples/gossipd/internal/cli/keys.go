@@ -256,7 +256,9 @@ Reserved keys are never deleted. If --stored or --replicas fails, the deletion i
 
 If this node does not have KEY, the command fails, but still deletes the key on all nodes, because a write through
 another node may be on its way. --prefix and --all delete only the keys that this node has. They warn if
-it may not have the cluster's data (see "gossipd check --safe").`,
+it may not have the cluster's data (see "gossipd check --safe").
+
+Do not poll with delete alone, which can erase a write on its way. Use "gossipd get KEY && gossipd delete KEY".`,
 		Example: `  gossipd delete color
   gossipd delete --prefix job:`,
 		ValidArgsFunction: c.completeKey,

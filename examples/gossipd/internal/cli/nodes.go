@@ -92,7 +92,8 @@ when it joined. If it is not, print the reason and exit with status 1.
 
 Use --safe for probes and rolling restarts. The check then passes only if the previous node may stop without a
 loss of data. It fails while the node is missing values that exceed --max-value, and never passes merely because
-no other node has answered. For a new cluster whose seeds do not all answer, see "gossipd bootstrap".
+no other node has answered. For a new cluster whose seeds do not all answer, see "gossipd bootstrap". Both checks
+print "ready" when they pass.
 
 A node stays ready if it falls behind later. With --max-lag, the check also fails if the node has been behind
 its peers for longer than that, or is missing keys because their values exceed --max-value or --max-bytes. A node reports lag

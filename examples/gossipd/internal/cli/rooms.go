@@ -28,7 +28,8 @@ func roomCommand(c *client) *cobra.Command {
 		Use:   "room [ROOM]",
 		Short: "List the rooms or the users in a room, or follow their joins and leaves",
 		Long: `List the users in ROOM with their values. Without ROOM, list the rooms with their numbers of users. Users enter
-rooms through a session of the control API, or through package presence in a Go program.
+rooms through a session of the control API, or through package presence in a Go program. Until the rooms are settled, as
+after a restart, users may be missing. The command then warns, and --json has "settled": false.
 
 --watch prints "joined" for each user who is present, and then each change: joined, updated or left. Without ROOM, it
 follows all rooms. It exits with status 1 when it loses the daemon. With --reconnect, it instead waits for the daemon, and
@@ -45,9 +46,9 @@ reports what changed in between. A restarted daemon waits for its --restart-dela
 			case watch:
 				return c.watchRooms(cmd, query, reconnect)
 			case len(args) == 0:
-				return listRooms(cmd, c, "/v1/rooms", nil, printRooms)
+				return listRooms(cmd, c, "/v1/rooms", nil, printRooms, func(r api.Rooms) bool { return r.Settled })
 			default:
-				return listRooms(cmd, c, "/v1/room", query, printRoom)
+				return listRooms(cmd, c, "/v1/room", query, printRoom, func(r api.Room) bool { return r.Settled })
 			}
 		},
 	}
@@ -57,12 +58,25 @@ reports what changed in between. A restarted daemon waits for its --restart-dela
 }
 
 // listRooms is like show, but warns if the node may be missing users.
-func listRooms[T any](cmd *cobra.Command, c *client, path string, query url.Values, print func(io.Writer, T)) error {
-	if err := show(cmd, c, path, query, print); err != nil {
+func listRooms[T any](
+	cmd *cobra.Command, c *client, path string, query url.Values, print func(io.Writer, T), isSettled func(T) bool,
+) error {
+	var reasons []string
+	err := getJSON(cmd.Context(), c, path, query, func(listing T) error {
+		if !isSettled(listing) {
+			reasons = append(reasons, "the rooms are not settled, because the daemon is still waiting for gateways to return")
+		}
+		return output(cmd, c, listing, print)
+	})
+	if err != nil {
 		return err
 	}
+
 	if s, err := c.ready(cmd.Context(), 0); err == nil && whyIncomplete(s) != "" {
-		cmd.PrintErrln("gossipd: users may be missing: " + whyIncomplete(s))
+		reasons = append(reasons, whyIncomplete(s))
+	}
+	for _, why := range reasons {
+		cmd.PrintErrln("gossipd: users may be missing: " + why)
 	}
 	return nil
 }
@@ -90,7 +104,8 @@ func (c *client) watchRooms(cmd *cobra.Command, query url.Values, reconnect bool
 			return endOfStream(cmd, err)
 		}
 		if isConnected {
-			cmd.PrintErrln("gossipd: the watch was interrupted, and will resume when the daemon responds")
+			cmd.PrintErrln("gossipd: the watch was interrupted, and will resume when the daemon responds. " +
+				"Users who leave in between are reported once the daemon is safe and its rooms are settled")
 		}
 		select {
 		case <-ctx.Done():
