@@ -86,6 +86,7 @@ func TestClientsPythonKeysAndLimits(t *testing.T) {
 	py(`b.get_bytes("raw", revision=a.put("raw", b"\xff", ttl=3600)), b.get("e", revision=a.put("e", ""))`, `(b'\xff', '')`)
 	a.want("expires", "get", "raw", "--json")
 	py(`a.get("k", revision="nonsense")`, "Error 'invalid revision")
+	py(`a.get("k", revision="")`, "TooOld 'the revision is empty: pass None")
 	py(`a.put("k", None)`, "TypeError")
 	for _, address := range []string{"127.0.0.1:port", "127.0.0.1:70000", "127.0.0.1", "http://127.0.0.1:1", "unix:", "a b:1"} {
 		py(fmt.Sprintf("gossipd.Client(%q)", address), "ValueError")

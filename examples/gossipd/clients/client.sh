@@ -10,6 +10,9 @@ api=${GOSSIPD_API:-127.0.0.1:8000} # or unix:PATH
 to=(--noproxy '*') base=http://${api/#:/127.0.0.1:}
 if [[ $api == unix:* ]]; then to=(--unix-socket "${api#unix:}") base=http://localhost; fi
 
+# write holds the arguments of curl that precede a value. The header makes gossipd drop a write that curl has abandoned.
+write=(-X PUT -H 'Gossipd-Drop-If-Closed: true' --data-raw)
+
 # call sends a request for the path $1, passing the remaining arguments to curl. It prints the response, or fails
 # with the error message from the response.
 call() {
@@ -42,9 +45,9 @@ foreach inputs as $e ({watch: 0, seen: {}}; # seen maps each key to the last wat
 unsafe='if .safe or (.safe == null and .ready) then "" else .safe_reason // .reason // "not ready" end'
 
 case ${1-} in
-put) call "/v1/info?key=$(escape "$2")${4:+&ttl=$(escape "$4")}" -X PUT --data-raw "$3" >/dev/null ;;
+put) call "/v1/info?key=$(escape "$2")${4:+&ttl=$(escape "$4")}" "${write[@]}" "$3" >/dev/null ;;
 hold) # prints gossipd's JSON lines; curl replaces the shell, so that killing this process ends the hold
-	exec curl -sSN --fail-with-body "${to[@]}" "$base/v1/hold?key=$(escape "$2")${4:+&ttl=$(escape "$4")}" -X PUT --data-raw "$3" ;;
+	exec curl -sSN --fail-with-body "${to[@]}" "$base/v1/hold?key=$(escape "$2")${4:+&ttl=$(escape "$4")}" "${write[@]}" "$3" ;;
 get) call "/v1/info?key=$(escape "$2")" | jq -r '.raw_bytes // ""' | base64 -d ;;
 watch) # prints the existing keys and then each change; after an interruption, also the keys deleted in between
 	prefix=$(escape "$2")

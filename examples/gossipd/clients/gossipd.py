@@ -17,7 +17,8 @@
             print(change.event, change.user, change.value)
 
 Clients and sessions are safe for concurrent use, and survive a restart of the daemon. Calls block, so use
-asyncio.to_thread in a coroutine. Problems in the background are reported to the logger "gossipd".
+asyncio.to_thread in a coroutine; Follower has an example. A client also survives a fork, but a session does not.
+Problems in the background and the daemon's warnings about a write are reported to the logger "gossipd".
 """
 import base64
 import collections
@@ -27,15 +28,16 @@ import json
 import logging
 import math
 import os
+import queue
 import re
 import socket
 import threading
 import time
 import weakref
-from typing import Dict, Iterator, NamedTuple, Optional, Union
+from typing import Any, Counter, Deque, Dict, Generator, Iterator, NamedTuple, Optional, Set, Tuple, TypeVar, Union, overload
 from urllib.parse import urlencode
 
-__all__ = ["Change", "Client", "Decision", "Error", "Session", "TooOld", "Unavailable"]
+__all__ = ["Change", "Client", "Decision", "Error", "Follower", "Room", "Rooms", "Session", "TooOld", "Unavailable"]
 
 _log = logging.getLogger("gossipd")
 
@@ -44,6 +46,11 @@ _LIMIT_PAUSE = 1  # seconds after which to enter the users again that a limit ha
 _SILENCE = 60  # seconds without a heartbeat after which a connection counts as lost
 _BATCH_SIZE = 128 << 10  # approximate number of characters in a batch of users
 _IDLE_CONNECTIONS = 16
+_READ_AHEAD = 64  # lines that a follower holds for its consumer
+
+_T = TypeVar("_T")
+_Place = Tuple[str, str]  # a room and a user
+_Line = Dict[str, Any]  # a decoded line of a stream
 
 
 class Error(Exception):
@@ -88,17 +95,32 @@ class Change(NamedTuple):
     value: str
 
 
+class Room(NamedTuple):
+    """The result of Client.list_room."""
+
+    users: Dict[str, str]  # the value of each user
+    settled: bool  # if false, as after a restart of the daemon, do not take a missing user to have left
+
+
+class Rooms(NamedTuple):
+    """The result of Client.list_rooms."""
+
+    rooms: Dict[str, int]  # the number of users in each room
+    settled: bool  # see Room
+
+
 class Client:
     """Sends requests to one daemon. It connects on demand, and reuses its connections.
 
     api is unix:PATH, HOST:PORT or :PORT, and defaults to $GOSSIPD_API or :8000. While the daemon is unavailable, a call
-    keeps trying for timeout seconds, and then raises Unavailable.
+    keeps trying for timeout seconds, and then raises Unavailable. The client asks the daemon to drop a write that has timed
+    out, but one that the daemon has already begun can still take effect.
     """
 
     def __init__(self, api: Optional[str] = None, timeout: float = 10):
         self.api = api or os.environ.get("GOSSIPD_API") or ":8000"
         self.timeout = timeout
-        self._idle = collections.deque()
+        self._idle: Deque[_Connection] = collections.deque()
         self._pid = os.getpid()
         _check_address(self.api)
 
@@ -112,7 +134,7 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Closes the idle connections. It does not end sessions."""
+        """Closes the idle connections. Sessions and followers continue until you call their own close."""
         try:
             while True:
                 self._idle.pop().close()
@@ -120,7 +142,9 @@ class Client:
             pass
 
     def put(self, key: str, value: Union[str, bytes], *, ttl: Optional[float] = None, replicas: Optional[int] = None) -> str:
-        """Sets a key, for ttl seconds or forever, and waits until that many replicas on other nodes have it.
+        """Sets a key for ttl seconds, and waits until that many replicas on other nodes have it.
+
+        With a ttl of None or 0, the key never expires. A warning, as about a rate limit that has no effect, is logged.
 
         Returns the revision for get, which is "" if the daemon is too old. If the daemon has too few peers for replicas, as
         just after its start, the call raises Unavailable immediately, with the revision.
@@ -144,7 +168,8 @@ class Client:
         """Returns the value of a key as text, or None if the daemon does not have the key.
 
         With a revision from put or delete, the result reflects that change or a later one. Without one, the result may be
-        stale, and a daemon that has just started may lack the key; see wait_until_safe.
+        stale, and a daemon that has just started may lack the key; see wait_until_safe. An empty revision raises TooOld,
+        so pass "cookie or None" for one that may be missing.
         """
         value = self.get_bytes(key, revision=revision)
         return None if value is None else value.decode()
@@ -152,7 +177,8 @@ class Client:
     def get_bytes(self, key: str, *, revision: Optional[str] = None) -> Optional[bytes]:
         """Is like get, for a value that is not UTF-8."""
         if revision == "":
-            raise TooOld("the revision is empty: the daemon that accepted the write is too old to return one")
+            raise TooOld("the revision is empty: pass None to read without one. "
+                         "If put or delete has returned it, that daemon is too old for revisions")
 
         def attempt(left):
             wait = _duration(min(left, _SILENCE)) if revision else None
@@ -191,30 +217,42 @@ class Client:
         return Session(self)
 
     def room(self, room: str) -> Dict[str, str]:
-        """Returns the users in a room, with their values. Some may be missing shortly after the daemon has started."""
-        response = self._retry(lambda left: self._call("GET", "/v1/room", None, (200,), left, room=room))
-        return {user["user"]: user.get("text", "") for user in response.body["users"]}
+        """Returns the users in a room, with their values. Some may be missing after a restart; see list_room."""
+        return self.list_room(room).users
 
     def rooms(self) -> Dict[str, int]:
-        """Returns the number of users in each room."""
-        response = self._retry(lambda left: self._call("GET", "/v1/rooms", None, (200,), left))
-        return {room["room"]: room["users"] for room in response.body["rooms"]}
+        """Returns the number of users in each room. Some may be missing after a restart; see list_rooms."""
+        return self.list_rooms().rooms
 
-    def follow(self, room: Optional[str] = None) -> Iterator[Change]:
-        """Yields "joined" for each user in a room, or in all rooms, and then each change. It never ends.
+    def list_room(self, room: str) -> Room:
+        """Is like room, but also returns whether the listing is settled, which a program that polls must check."""
+        body = self._retry(lambda left: self._call("GET", "/v1/room", None, (200,), left, room=room)).body
+        return Room({user["user"]: user.get("text", "") for user in body["users"]}, body["settled"])
 
-        After a restart of the daemon, it yields only what has changed in the meantime.
+    def list_rooms(self) -> Rooms:
+        """Is like rooms, but also returns whether the listing is settled."""
+        body = self._retry(lambda left: self._call("GET", "/v1/rooms", None, (200,), left)).body
+        return Rooms({room["room"]: room["users"] for room in body["rooms"]}, body["settled"])
+
+    @overload
+    def follow(self, room: Optional[str] = None, *, idle: None = None) -> "Follower[Change]": ...
+
+    @overload
+    def follow(self, room: Optional[str] = None, *, idle: float) -> "Follower[Optional[Change]]": ...
+
+    def follow(self, room: Optional[str] = None, *, idle: Optional[float] = None) -> "Follower[Any]":
+        """Yields "joined" for each user in a room, or in all rooms, and then each change, until the Follower is closed.
+
+        With idle, it also yields None after that many seconds without a change, even while the daemon is down. A handler
+        can then write to its browser, and so notice that the browser has gone.
+
+        After a restart of the daemon, it yields only what has changed in the meantime. It raises TooOld if the daemon has
+        no rooms, which can also happen after a rollback.
         """
-        known = {}  # the value for each (room, user)
-        outage = _Outage("follow rooms")
-        while True:
-            try:
-                with _Connection(self.api).stream("GET", "/v1/watch-rooms", room=room) as lines:
-                    outage.end()
-                    yield from _changes(lines, known)
-            except Unavailable as err:
-                outage.report(err)
-            time.sleep(_PAUSE)
+        if idle is not None and not 0 < idle < threading.TIMEOUT_MAX:
+            raise ValueError(f"invalid idle {idle!r}: pass a positive number of seconds, or None")
+        watch = _RoomWatch(self.api, room)
+        return Follower(watch, _follow(watch, idle))
 
     def _retry(self, attempt):
         """Calls attempt with the remaining seconds until it succeeds, or the client's timeout has passed."""
@@ -233,6 +271,7 @@ class Client:
         try:
             response = connection.call(method, path, body, accept, seconds, query)
         except BaseException:
+            connection.interrupt()  # close alone would not reach the daemon while a forked child has a copy of the socket
             connection.close()  # it may be in the middle of a response
             raise
         if len(self._idle) < _IDLE_CONNECTIONS:
@@ -252,16 +291,66 @@ class Client:
         return _Connection(self.api)
 
 
-def _changes(lines, known):
-    """Yields the differences between known and the lines of one watch, and keeps known up to date."""
-    unconfirmed = set(known)
-    for line in lines:
-        place, value = (line["room"], line["user"]), line.get("text", "")
+class Follower(Generator[_T, None, None]):
+    """The generator that Client.follow returns. One thread at a time may iterate over it, and any thread may close it.
+
+    Canceling a task does not stop its thread, so close the follower when a coroutine ends:
+
+        with client.follow("lobby") as changes:
+            while change := await asyncio.to_thread(next, changes, None):
+                print(change)
+
+    Such a loop occupies one of asyncio's few threads, so let one follower serve all browsers of a process.
+    """
+
+    def __init__(self, watch: "_RoomWatch", changes: Generator[_T, None, None]) -> None:
+        self._watch = watch
+        self._changes = changes  # does not refer to self, so that dropping the follower ends the watch immediately
+
+    def __enter__(self) -> "Follower[_T]":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    @property
+    def settled(self) -> bool:
+        """Whether the changes so far add up to the users who are present. It advances only while you iterate.
+
+        It is false at first, and from the loss of the daemon until the daemon's rooms have settled. Users who have left
+        during an outage are reported only then.
+        """
+        return self._watch.is_settled
+
+    def close(self) -> None:
+        """Ends the iteration, also in a thread that is waiting for a change. It does not block."""
+        self._watch.close()
+
+    def send(self, value: None) -> _T:
+        if self._watch.is_closed:
+            raise StopIteration
+        return self._changes.send(value)
+
+    def throw(self, *exception: Any) -> _T:
+        return self._changes.throw(*exception)
+
+
+def _follow(watch: "_RoomWatch", idle: Optional[float]) -> Generator[Optional[Change], None, None]:
+    """Yields the changes in the lines of watch, and None after idle seconds without a change."""
+    known: Dict[_Place, str] = {}  # the value for each (room, user)
+    unconfirmed: Set[_Place] = set()  # the part of known that the current connection has not mentioned
+
+    def apply(line: _Line) -> Iterator[Change]:
+        place, value = (line.get("room", ""), line.get("user", "")), line.get("text", "")
         unconfirmed.discard(place)
-        if line["event"] == "replayed":  # the daemon sends this only when all gateways have had time to return
+        if line["event"] == "disconnected":
+            unconfirmed.update(known)
+            watch.is_settled = False
+        elif line["event"] == "replayed":  # the daemon sends this only when all gateways have had time to return
             for gone in sorted(unconfirmed):
                 yield Change("left", *gone, known.pop(gone))
             unconfirmed.clear()
+            watch.is_settled = True
         elif line["event"] == "left" and place in known:
             yield Change("left", *place, known.pop(place))
         elif line["event"] in ("joined", "updated") and known.get(place) != value:
@@ -269,9 +358,92 @@ def _changes(lines, known):
             known[place] = value
             yield Change(event, *place, value)
 
+    with contextlib.closing(watch):
+        resumed = time.monotonic()
+        while True:
+            line = watch.next_line(None if idle is None else max(0, resumed + idle - time.monotonic()))
+            if watch.is_closed:
+                return
+            for change in apply(line) if line else [None]:
+                yield change
+                resumed = time.monotonic()
+
+
+class _RoomWatch:
+    """Reads the lines of successive watches, with the event "disconnected" before each.
+
+    A thread does the reading, because http.client can neither continue after a timeout nor interrupt a connection attempt.
+    There is no lock, so that close is safe in a signal handler, in a finalizer and after a fork.
+    """
+
+    def __init__(self, api: str, room: Optional[str]) -> None:
+        self.is_closed = False
+        self.is_settled = False  # set by the consumer
+        self._api = api
+        self._room = room
+        self._pid: Optional[int] = None  # of the process in which the thread runs
+        self._connection: Optional[_Connection] = None
+        self._reset()
+
+    def _reset(self) -> None:
+        self._lines: "queue.SimpleQueue[Union[_Line, Exception, None]]" = queue.SimpleQueue()
+        self._credits: "queue.SimpleQueue[None]" = queue.SimpleQueue()  # one for each line that the thread may add
+        for _ in range(_READ_AHEAD):
+            self._credits.put(None)
+
+    def next_line(self, timeout: Optional[float]) -> Optional[_Line]:
+        """Returns the next line, or None after timeout seconds or once the watch is closed."""
+        if self._pid != os.getpid():  # the first call, or the first after a fork
+            self._pid = os.getpid()
+            self._reset()
+            threading.Thread(target=self._read, name="gossipd", daemon=True).start()
+        try:
+            line = None if self.is_closed else self._lines.get(timeout=timeout)
+        except queue.Empty:
+            return None
+        self._credits.put(None)
+        if isinstance(line, Exception):
+            raise line
+        return line
+
+    def close(self) -> None:
+        self.is_closed = True
+        self._lines.put(None)
+        self._credits.put(None)
+        if self._connection:
+            self._connection.interrupt()
+
+    def _add(self, line: _Line) -> None:
+        if not self.is_closed:
+            self._credits.get()
+            self._lines.put(line)
+
+    def _read(self) -> None:
+        outage = _Outage("follow rooms")
+        while True:
+            self._add({"event": "disconnected"})
+            try:
+                self._connection = _Connection(self._api)
+                if self.is_closed:  # after the assignment, so that close cannot miss the connection
+                    return
+                with self._connection.stream("GET", "/v1/watch-rooms", room=self._room) as lines:
+                    outage.end()
+                    for line in lines:
+                        self._add(line)
+            except Unavailable as err:
+                if not self.is_closed:
+                    outage.report(err)
+            except Exception as err:
+                self._lines.put(err)
+                return
+            time.sleep(_PAUSE)
+
 
 class Session:
-    """Keeps users in rooms. Create it with Client.session. It belongs to one process: a forked child needs its own.
+    """Keeps users in rooms. Create it with Client.session.
+
+    It belongs to one process. In a forked child, close does nothing, and the other methods raise Error. Under gunicorn
+    --preload, create the session in each worker, as in the hook post_worker_init.
 
     Call enter and leave once for each connection of a user, who stays until the last connection has left. They do not
     block: a background thread sends the changes in batches, and enters all users again after the daemon has restarted.
@@ -279,14 +451,15 @@ class Session:
 
     def __init__(self, client: Client):
         self._client = client
+        self._pid = os.getpid()
         self._changed = threading.Condition()  # guards the remaining fields, whose keys are (room, user)
-        self._counts = collections.Counter()  # the connections of each user
-        self._values = {}  # the value that each user should have
-        self._accepted = {}  # the value that the daemon has last accepted
-        self._refused = {}  # the reason why the daemon has refused a user's latest change
-        self._unsent = set()
-        self._returning = set()  # accepted by an earlier session, and not yet by this one
-        self._postponed = set()  # refused because of a limit, and due again at self._retry_at
+        self._counts: Counter[_Place] = collections.Counter()  # the connections of each user
+        self._values: Dict[_Place, str] = {}  # the value that each user should have
+        self._accepted: Dict[_Place, str] = {}  # the value that the daemon has last accepted
+        self._refused: Dict[_Place, str] = {}  # the reason why the daemon has refused a user's latest change
+        self._unsent: Set[_Place] = set()
+        self._returning: Set[_Place] = set()  # accepted by an earlier session, and not yet by this one
+        self._postponed: Set[_Place] = set()  # refused because of a limit, and due again at self._retry_at
         self._retry_at = math.inf
         self._is_sending = False
         self._id = None  # None while there is no connection
@@ -305,6 +478,7 @@ class Session:
 
     def enter(self, room: str, user: str, value: str = "") -> None:
         """Counts a connection of a user, and sets the user's value. See flush for users that the daemon refuses."""
+        self._check_process()
         _check_text(room, user, value)
         with self._changed:
             self._counts[room, user] += 1
@@ -312,6 +486,7 @@ class Session:
 
     def update(self, room: str, user: str, value: str) -> None:
         """Sets the value of a user. It does nothing unless the user has entered the room."""
+        self._check_process()
         _check_text(value)
         with self._changed:
             if (room, user) in self._counts:
@@ -319,6 +494,7 @@ class Session:
 
     def leave(self, room: str, user: str) -> None:
         """Ends a connection of a user. It does nothing unless the user has entered the room."""
+        self._check_process()
         place = (room, user)
         with self._changed:
             if self._counts[place] > 1:
@@ -335,6 +511,7 @@ class Session:
 
         A user who was refused because of a limit is tried again every second. One with an invalid name is not.
         """
+        self._check_process()
         with self._changed:
             is_sent = self._changed.wait_for(
                 lambda: self._is_closed or self._id and not self._unsent and not self._is_sending, self._client.timeout)
@@ -346,11 +523,19 @@ class Session:
 
     def close(self) -> None:
         """Ends the session, so that all of its users leave."""
+        if self._pid != os.getpid():
+            return
         with self._changed:
             self._is_closed = True
             self._disconnect()
         for thread in self._threads:
             thread.join(self._client.timeout)
+
+    def _check_process(self) -> None:
+        """Raises Error in a forked child. Call it before taking the lock, which a thread may have held during the fork."""
+        if self._pid != os.getpid():
+            raise Error(f"this session was created in process {self._pid} before a fork, as under gunicorn --preload, "
+                        f"and does not work in process {os.getpid()}: call Client.session in each worker, after the fork")
 
     def _set(self, place, value):
         if self._is_closed:
@@ -371,7 +556,6 @@ class Session:
         outage = _Outage("open a session")
         while not self._is_closed:
             connection = _Connection(self._client.api)
-            _session_connections.add(connection)
             try:
                 with connection.stream("POST", "/v1/session") as lines:
                     outage.end()
@@ -491,17 +675,17 @@ class Session:
         return is_new
 
 
-_session_connections = weakref.WeakSet()
+_streams: "weakref.WeakSet[_Connection]" = weakref.WeakSet()
 
 
-def _abandon_sessions():
-    """Closes a forked child's copies of the sessions' sockets, which would keep the users present after the parent has died."""
-    for connection in _session_connections:
+def _abandon_streams():
+    """Closes a forked child's copies of the streams' sockets, which would keep a session open after the parent has died."""
+    for connection in _streams:
         connection.abandon()
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_abandon_sessions)
+    os.register_at_fork(after_in_child=_abandon_streams)
 
 
 class _Outage:
@@ -529,6 +713,7 @@ class _Connection(http.client.HTTPConnection):
     def __init__(self, api):
         self._api = api
         self._socket = None  # of the latest request; HTTPConnection forgets it if the response will end the connection
+        self._is_interrupted = False
         self._is_unix = api.startswith("unix:")
         super().__init__("localhost" if self._is_unix else "127.0.0.1" + api if api.startswith(":") else api)
 
@@ -551,9 +736,11 @@ class _Connection(http.client.HTTPConnection):
         return False
 
     def interrupt(self):
-        """Ends a stream that another thread is reading."""
-        with contextlib.suppress(OSError):
-            self._socket.shutdown(socket.SHUT_RDWR)
+        """Ends the request, even if another thread is about to send it or is reading its response."""
+        self._is_interrupted = True
+        if sock := self.sock or self._socket:
+            with contextlib.suppress(OSError):
+                sock.shutdown(socket.SHUT_RDWR)
 
     def abandon(self):
         """Closes this process's copy of the socket, even if a response still refers to it."""
@@ -564,12 +751,16 @@ class _Connection(http.client.HTTPConnection):
     def call(self, method, path, body, accept, seconds, query):
         target = _target(path, query)
         with self._failures():
-            return _decode(self._open(method, target, body, seconds), accept)
+            response = self._open(method, target, body, seconds)
+            for warning in response.headers.get_all("Gossipd-Warning", ()):
+                _log.warning("gossipd warns about %.200r: %s", query.get("key", path), warning)
+            return _decode(response, accept)
 
     @contextlib.contextmanager
     def stream(self, method, path, **query):
         """Sends a request, and provides an iterator over the JSON lines of the response. It then closes the connection."""
         target = _target(path, dict(query, newlines="true"))
+        _streams.add(self)
         with self._failures(), contextlib.closing(self), self._open(method, target, None, _SILENCE) as response:
             if response.status != 200:
                 _decode(response, accept=())
@@ -579,8 +770,11 @@ class _Connection(http.client.HTTPConnection):
         self.timeout = seconds
         if self.sock:
             self.sock.settimeout(seconds)
-        self.request(method, target, body)
+        # Without the header, a daemon that resumes after a pause would apply an abandoned write on top of newer ones.
+        self.request(method, target, body, {} if method == "GET" else {"Gossipd-Drop-If-Closed": "true"})
         self._socket = self.sock
+        if self._is_interrupted:
+            raise ConnectionAbortedError("the request was interrupted")
         return self.getresponse()
 
     @contextlib.contextmanager
