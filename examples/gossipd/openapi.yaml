@@ -2,11 +2,17 @@ openapi: 3.1.0
 info:
   title: gossipd
   version: "1"
+  license: {name: Apache 2.0, identifier: Apache-2.0}
   description: |
     The HTTP API of gossipd. It has no authentication. README.md and the pages in docs explain how to use it.
 
     A duration is text such as 500ms, 10s, 12h or 7d. A response of the type application/x-ndjson has one JSON value on
     each line, and its schema describes one line. Streams also send spaces between the lines as a heartbeat.
+
+    A body of the type application/octet-stream is stored byte for byte, so a generated client must not encode it as JSON.
+    With openapi-fetch, pass `bodySerializer: (body) => body`. For a stream, pass `parseAs: "stream"`, or the call never returns.
+
+    Any route of the control API can respond with status 503 while all of its --max-connections connections are busy.
 
     The address of --metrics serves only /metrics, /live, /ready and /safe.
 servers:
@@ -46,11 +52,13 @@ paths:
         - $ref: "#/components/parameters/stored"
         - $ref: "#/components/parameters/replicas"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {application/octet-stream: {schema: {}}}
       responses:
         "200":
           description: OK
+          headers: {Gossipd-Warning: {$ref: "#/components/headers/Gossipd-Warning"}}
           content: {application/json: {schema: {$ref: "#/components/schemas/Change"}}}
         "413":
           $ref: "#/components/responses/Failure"
@@ -68,6 +76,7 @@ paths:
         - $ref: "#/components/parameters/stored"
         - $ref: "#/components/parameters/replicas"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: OK
@@ -92,11 +101,13 @@ paths:
         - $ref: "#/components/parameters/stored"
         - $ref: "#/components/parameters/replicas"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {application/octet-stream: {schema: {}}}
       responses:
         "200":
           description: OK
+          headers: {Gossipd-Warning: {$ref: "#/components/headers/Gossipd-Warning"}}
           content: {application/json: {schema: {$ref: "#/components/schemas/Change"}}}
         "409":
           $ref: "#/components/responses/Failure"
@@ -120,11 +131,13 @@ paths:
         - $ref: "#/components/parameters/stored"
         - $ref: "#/components/parameters/replicas"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {application/octet-stream: {schema: {}}}
       responses:
         "200":
           description: OK
+          headers: {Gossipd-Warning: {$ref: "#/components/headers/Gossipd-Warning"}}
           content: {application/json: {schema: {$ref: "#/components/schemas/Change"}}}
         "413":
           $ref: "#/components/responses/Failure"
@@ -143,11 +156,13 @@ paths:
         - $ref: "#/components/parameters/key"
         - $ref: "#/components/parameters/ttl"
         - $ref: "#/components/parameters/newlines"
+        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {application/octet-stream: {schema: {}}}
       responses:
         "200":
           description: OK
+          headers: {Gossipd-Warning: {$ref: "#/components/headers/Gossipd-Warning"}}
           content: {application/x-ndjson: {schema: {$ref: "#/components/schemas/Hold"}}}
         "413":
           $ref: "#/components/responses/Failure"
@@ -177,9 +192,11 @@ paths:
         - $ref: "#/components/parameters/stored"
         - $ref: "#/components/parameters/replicas"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: OK
+          headers: {Gossipd-Warning: {$ref: "#/components/headers/Gossipd-Warning"}}
           content: {application/json: {schema: {$ref: "#/components/schemas/Deletion"}}}
         "503":
           $ref: "#/components/responses/Failure"
@@ -240,6 +257,7 @@ paths:
       responses:
         "200":
           description: OK
+          headers: {Gossipd-Warning: {$ref: "#/components/headers/Gossipd-Warning"}}
           content: {application/x-ndjson: {schema: {type: object}}}
         "503":
           $ref: "#/components/responses/Failure"
@@ -252,11 +270,13 @@ paths:
         - $ref: "#/components/parameters/prefix"
         - $ref: "#/components/parameters/overwrite"
         - $ref: "#/components/parameters/undelete"
+        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {application/x-ndjson: {schema: {type: object}}}
       responses:
         "200":
           description: OK
+          headers: {Gossipd-Warning: {$ref: "#/components/headers/Gossipd-Warning"}}
           content: {application/json: {schema: {$ref: "#/components/schemas/Imported"}}}
         "503":
           $ref: "#/components/responses/Failure"
@@ -271,10 +291,12 @@ paths:
         - $ref: "#/components/parameters/limiter"
         - $ref: "#/components/parameters/tenant"
         - $ref: "#/components/parameters/cost"
+        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: The request is admitted.
           headers:
+            Cache-Control: {$ref: "#/components/headers/Cache-Control"}
             X-RateLimit-Limit: {$ref: "#/components/headers/X-RateLimit-Limit"}
             X-RateLimit-Remaining: {$ref: "#/components/headers/X-RateLimit-Remaining"}
             X-RateLimit-Reset: {$ref: "#/components/headers/X-RateLimit-Reset"}
@@ -282,6 +304,7 @@ paths:
         "429":
           description: The request is refused.
           headers:
+            Cache-Control: {$ref: "#/components/headers/Cache-Control"}
             X-RateLimit-Limit: {$ref: "#/components/headers/X-RateLimit-Limit"}
             X-RateLimit-Remaining: {$ref: "#/components/headers/X-RateLimit-Remaining"}
             X-RateLimit-Reset: {$ref: "#/components/headers/X-RateLimit-Reset"}
@@ -299,6 +322,7 @@ paths:
       description: When the response ends, open a new session immediately and enter all users again.
       parameters:
         - $ref: "#/components/parameters/newlines"
+        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: OK
@@ -314,11 +338,13 @@ paths:
       summary: Enter and leave rooms
       parameters:
         - $ref: "#/components/parameters/session"
+        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {application/json: {schema: {$ref: "#/components/schemas/Batch"}}}
       responses:
         "200":
           description: OK
+          headers: {Gossipd-Warning: {$ref: "#/components/headers/Gossipd-Warning"}}
           content: {application/json: {schema: {$ref: "#/components/schemas/BatchResult"}}}
         "410":
           $ref: "#/components/responses/Failure"
@@ -384,6 +410,7 @@ paths:
         - $ref: "#/components/parameters/topic"
         - $ref: "#/components/parameters/replicas"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {application/octet-stream: {schema: {}}}
       responses:
@@ -477,6 +504,8 @@ paths:
     put:
       operationId: setMeta
       summary: Set this node's metadata
+      parameters:
+        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {application/octet-stream: {schema: {}}}
       responses:
@@ -494,6 +523,7 @@ paths:
       summary: Ban a node, with the reason in the body
       parameters:
         - $ref: "#/components/parameters/node"
+        - $ref: "#/components/parameters/dropIfClosed"
       requestBody:
         content: {text/plain: {schema: {type: string}}}
       responses:
@@ -506,6 +536,7 @@ paths:
       summary: Lift a ban
       parameters:
         - $ref: "#/components/parameters/node"
+        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: OK
@@ -531,6 +562,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/address"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: OK
@@ -547,6 +579,8 @@ paths:
     post:
       operationId: bootstrap
       summary: Declare that this node has the cluster's data
+      parameters:
+        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: OK
@@ -557,6 +591,8 @@ paths:
     post:
       operationId: leave
       summary: Leave the cluster and stop the daemon
+      parameters:
+        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: OK
@@ -569,6 +605,7 @@ paths:
       summary: Remove a failed member
       parameters:
         - $ref: "#/components/parameters/node"
+        - $ref: "#/components/parameters/dropIfClosed"
       responses:
         "200":
           description: OK
@@ -687,48 +724,56 @@ paths:
         description: The request header that holds the tenant. Of X-Forwarded-For, the last address counts.
     get:
       operationId: allowProxiedGet
+      summary: Charge a proxied GET request
       responses:
         "200": {$ref: "#/components/responses/ProxyAdmitted"}
         "429": {$ref: "#/components/responses/ProxyRefused"}
         default: {$ref: "#/components/responses/ProxyFailure"}
     head:
       operationId: allowProxiedHead
+      summary: Charge a proxied HEAD request
       responses:
         "200": {$ref: "#/components/responses/ProxyAdmitted"}
         "429": {$ref: "#/components/responses/ProxyRefused"}
         default: {$ref: "#/components/responses/ProxyFailure"}
     post:
       operationId: allowProxiedPost
+      summary: Charge a proxied POST request
       responses:
         "200": {$ref: "#/components/responses/ProxyAdmitted"}
         "429": {$ref: "#/components/responses/ProxyRefused"}
         default: {$ref: "#/components/responses/ProxyFailure"}
     put:
       operationId: allowProxiedPut
+      summary: Charge a proxied PUT request
       responses:
         "200": {$ref: "#/components/responses/ProxyAdmitted"}
         "429": {$ref: "#/components/responses/ProxyRefused"}
         default: {$ref: "#/components/responses/ProxyFailure"}
     patch:
       operationId: allowProxiedPatch
+      summary: Charge a proxied PATCH request
       responses:
         "200": {$ref: "#/components/responses/ProxyAdmitted"}
         "429": {$ref: "#/components/responses/ProxyRefused"}
         default: {$ref: "#/components/responses/ProxyFailure"}
     delete:
       operationId: allowProxiedDelete
+      summary: Charge a proxied DELETE request
       responses:
         "200": {$ref: "#/components/responses/ProxyAdmitted"}
         "429": {$ref: "#/components/responses/ProxyRefused"}
         default: {$ref: "#/components/responses/ProxyFailure"}
     options:
       operationId: allowProxiedOptions
+      summary: Charge a proxied OPTIONS request
       responses:
         "200": {$ref: "#/components/responses/ProxyAdmitted"}
         "429": {$ref: "#/components/responses/ProxyRefused"}
         default: {$ref: "#/components/responses/ProxyFailure"}
     trace:
       operationId: allowProxiedTrace
+      summary: Charge a proxied TRACE request
       responses:
         "200": {$ref: "#/components/responses/ProxyAdmitted"}
         "429": {$ref: "#/components/responses/ProxyRefused"}
@@ -757,6 +802,13 @@ components:
       in: query
       schema: {type: integer, minimum: 0, default: 1}
       description: The number of requests to charge. 0 only reads. Above 1, the limit and the remainder count requests of this cost.
+    dropIfClosed:
+      name: Gossipd-Drop-If-Closed
+      in: header
+      schema: {type: boolean}
+      description: >-
+        Drop the request if the client has closed the connection, so that a write that has timed out does not replace a newer
+        one. A write that the daemon has begun can still take effect. A client that closes only its sending direction gets status 503.
     from:
       name: from
       in: query
@@ -881,6 +933,12 @@ components:
       description: Wait for up to this duration until the node is ready.
 
   headers:
+    Cache-Control: {description: A decision must not be cached., schema: {type: string, const: no-store}}
+    Gossipd-Warning:
+      description: >-
+        A problem that did not fail the request, such as an ignored parameter or a tenant's limit that has no effect. The header
+        may be repeated.
+      schema: {type: string}
     X-RateLimit-Limit: {description: The tenant's limit., schema: {type: integer}}
     X-RateLimit-Remaining: {description: The number of requests that remain., schema: {type: integer}}
     X-RateLimit-Reset: {description: "The Unix time of the next admission if none remain, or else of a full bucket.", schema: {type: integer}}
