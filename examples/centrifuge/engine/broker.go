@@ -29,10 +29,11 @@ type broker struct {
 	topics map[string]context.CancelFunc // ends the subscription to each topic, which otherwise ends with the node
 }
 
-// A header is the first line of an event, and has one field set. A publication's data follows it without encoding.
+// A header is the first line of an event, and has one of its pointers set. A publication's data follows it without encoding.
 type header struct {
 	Publication *centrifuge.Publication `json:",omitempty"`
 	Join, Leave *centrifuge.ClientInfo  `json:",omitempty"`
+	UseDelta    bool                    `json:",omitempty"` // whether subscribers may get the publication as a delta
 }
 
 func channelTopic(channel string) string { return "centrifuge/" + url.QueryEscape(shorten(channel)) }
@@ -50,8 +51,16 @@ func (b *broker) Publish(channel string, data []byte, o centrifuge.PublishOption
 	if len(b.node.Members()) > 1 {
 		replicas = 1
 	}
-	pub := &centrifuge.Publication{Info: o.ClientInfo, Tags: o.Tags, Key: o.Key, Time: time.Now().UnixMilli()}
-	return centrifuge.PublishResult{}, b.send(channel, header{Publication: pub}, data, replicas)
+	pub := &centrifuge.Publication{
+		Info:    o.ClientInfo,
+		Tags:    o.Tags,
+		Key:     o.Key,
+		Removed: o.Removed,
+		Version: o.Version,
+		Epoch:   o.Epoch,
+		Time:    time.Now().UnixMilli(),
+	}
+	return centrifuge.PublishResult{}, b.send(channel, header{Publication: pub, UseDelta: o.UseDelta}, data, replicas)
 }
 
 func (b *broker) PublishJoin(channel string, info *centrifuge.ClientInfo) error {
@@ -156,7 +165,7 @@ func (b *broker) deliver(channel string, payload []byte) error {
 	switch {
 	case h.Publication != nil:
 		h.Publication.Data = data
-		return b.handler.HandlePublication(channel, h.Publication, centrifuge.StreamPosition{}, false, nil)
+		return b.handler.HandlePublication(channel, h.Publication, centrifuge.StreamPosition{}, h.UseDelta, nil)
 	case h.Join != nil:
 		return b.handler.HandleJoin(channel, h.Join)
 	case h.Leave != nil:
