@@ -41,6 +41,9 @@ keep: ["config:"]         # prefixes of the keys to persist
 # max-writer-bytes: 10MiB
 # max-write-rate: 1000
 
+# At this many connections, the control API closes idle ones. The default follows from the memory.
+# max-connections: 5000
+
 # Encrypt links with a shared key, on all nodes or on none. Create the file with: openssl rand -base64 32
 # shared-keys: /etc/gossipd/shared.key
 

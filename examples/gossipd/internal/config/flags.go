@@ -93,6 +93,8 @@ func (s *Settings) AddFlags(cmd *cobra.Command) {
 		"maximum total `size` of the entries that this node writes (0 means no quota)")
 	f.Var(&s.maxWriteRate, "max-write-rate",
 		"maximum `number` of writes per second through this node; further writes wait (0 means no quota)")
+	f.Var(&s.maxConnections, "max-connections",
+		"maximum `number` of connections to the control API; idle ones are closed first (0 means what fits in memory)")
 	f.Var(&s.maxWaitingReads, "max-waiting-reads",
 		"maximum `number` of reads that wait for a revision (0 means 1024, or fewer if memory is limited)")
 	f.Var(&s.maxWatches, "max-watches", "maximum `number` of open watches (0 means 1024, or fewer if memory is limited)")

@@ -14,7 +14,6 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
-	"github.com/grapevine-go/grapevine/examples/gossipd/internal/server"
 )
 
 const (
@@ -133,6 +132,7 @@ func (s *Settings) warnAboutMemory(log *slog.Logger) {
 		count Count
 		cost  int64 // of each, in bytes
 	}{
+		{"--max-connections", s.maxConnections, idleConnCost},
 		{"--max-users", s.presence.maxUsers, userCost},
 		{"--max-sessions", s.presence.maxSessions, 3 * idleConnCost},
 		{"--max-tenants", s.maxTenants, bucketBytes * int64(max(len(s.limiters), 1))},
@@ -160,7 +160,7 @@ func (s *Settings) ApplyMemoryLimit(log *slog.Logger) {
 	s.memory.apply()
 	log.Info("sized the node for its memory limit; set --memory or --max-bytes to override",
 		"source", s.memory.source, "heap", api.Size(s.memory.heap), "max_bytes", api.Size(s.limits().Bytes),
-		"max_watches", s.ClientLimits().Watches, "max_holds", s.ClientLimits().Holds)
+		"max_watches", s.ClientLimits().Watches, "max_holds", s.ClientLimits().Holds, "max_connections", s.ClientLimits().Connections)
 }
 
 // apply passes m to the Go runtime, unless GOMEMLIMIT is set.
@@ -206,26 +206,4 @@ func (s *Settings) followMemoryLimit(ctx context.Context, log *slog.Logger, read
 			log.Warn("memory limit was raised; restart the node to size it for the new limit", args...)
 		}
 	}
-}
-
-// ClientLimits returns the limits on the clients of the control API. It must be called after [Settings.NodeConfig].
-func (s *Settings) ClientLimits() server.ClientLimits {
-	l := server.ClientLimits{Watches: int(s.maxWatches), Holds: int(s.maxHolds), StallTimeout: s.stallTimeout}
-	l.WaitingReads = int(s.maxWaitingReads)
-	if heap := s.memory.heap; heap > 0 {
-		l.Buffers = int(min(heap/12, server.DefaultBuffers))
-		if l.WaitingReads == 0 {
-			// A waiting read takes up to 128 KiB for its connection and the headers of its request.
-			l.WaitingReads = int(min(max(heap/8/(128<<10), 16), server.DefaultWaitingReads))
-		}
-		if l.Watches == 0 {
-			// Each watch holds a copy of the value that it is sending.
-			l.Watches = int(min(max(heap/2/max(int64(s.maxValue), api.DefaultMaxValue), 16), server.DefaultWatches))
-		}
-		if l.Holds == 0 {
-			// A hold takes two copies of its value, and about as much again for its connection and its goroutines.
-			l.Holds = int(min(max(heap/4/(3*api.MaxHeldValue), 16), server.DefaultHolds))
-		}
-	}
-	return l
 }

@@ -108,6 +108,7 @@ func (s *Settings) Warn(log *slog.Logger) {
 	}
 	s.warnAboutNames(log)
 	s.warnAboutMemory(log)
+	s.warnAboutConnections(log)
 	own, err := netip.ParseAddrPort(s.Listen)
 	isRemote := func(seed string) bool {
 		a, err := netip.ParseAddrPort(seed)

@@ -62,7 +62,7 @@ func (s *Settings) Presence() rooms.Options {
 	if o.Batch == 0 {
 		// The most costly batch must fit in the budget that it reserves its memory from.
 		o.Batch = rooms.DefaultBatch
-		for o.Batch > minBatch && o.Batch*rooms.BatchCost > s.ClientLimits().Buffers {
+		for o.Batch > minBatch && o.Batch*rooms.BatchCost > s.requestLimits().Buffers {
 			o.Batch /= 2
 		}
 	}

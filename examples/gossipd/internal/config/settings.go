@@ -72,6 +72,7 @@ type Settings struct {
 	maxBytes           size
 	maxWriterBytes     size
 	maxWriteRate       Count
+	maxConnections     Count
 	maxWaitingReads    Count
 	maxWatches         Count
 	maxHolds           Count
@@ -118,6 +119,7 @@ func (s *Settings) NodeConfig(logs io.Writer) (gossip.Config, error) {
 	bad(s.KeepID && s.Store == "", "--keep-id requires --store")
 	bad(s.maxValue > api.MaxValue, "--max-value exceeds 64MiB: lower it and split large values across keys")
 	bad(s.memoryFlag > 0 && s.memoryFlag < minMemory, "--memory is less than 64MiB: raise it, and include the unit")
+	bad(s.maxConnections < 0, "--max-connections must not be negative")
 	bad(s.maxWaitingReads < 0, "--max-waiting-reads must not be negative")
 	bad(s.maxWatches < 0, "--max-watches must not be negative")
 	bad(s.maxHolds < 0, "--max-holds must not be negative")

@@ -1,4 +1,3 @@
-// Package conns inspects the connections of the daemon's HTTP listeners.
 package conns
 
 import (

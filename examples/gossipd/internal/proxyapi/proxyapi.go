@@ -19,12 +19,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/conns"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/throttle"
 )
 
 const (
-	// MaxConns is the number of connections that --proxy-api serves concurrently. Each takes about 16 KiB.
-	MaxConns = 2048
+	// idleGrace is how long a connection must have been idle before it is closed for a new one. It is well below the 250 ms
+	// after which the shipped configurations admit a request without a decision.
+	idleGrace = 50 * time.Millisecond
 
 	// maxHeaders is the maximum size in bytes of the headers of a request.
 	maxHeaders = 64 << 10
@@ -35,9 +37,6 @@ const (
 
 	// maxSmallLines is the number of lines above which headers are large even if they fit in a connection's buffer of 4 KiB.
 	maxSmallLines = 100
-
-	// largeRequestTimeout is the time that a large request has to get its turn and to arrive.
-	largeRequestTimeout = 10 * time.Second
 
 	// idleTimeout exceeds the time for which nginx and Caddy keep an idle connection, so that they close it first.
 	idleTimeout = 5 * time.Minute
@@ -53,24 +52,22 @@ const (
 // A Handler adds the headers of the response to r to h, and returns its status and its text.
 type Handler func(h http.Header, r *http.Request) (status int, text string)
 
-// Serve serves HTTP/1 on l until ctx is canceled, and then closes l and all connections.
-func Serve(ctx context.Context, l net.Listener, handle Handler) {
+// Serve serves HTTP/1 on up to maxConns connections until ctx is canceled, and then closes them and the listener.
+func Serve(ctx context.Context, listener net.Listener, maxConns int, handle Handler) {
+	l := conns.Limit(listener, conns.Config{
+		Max: maxConns, Grace: idleGrace,
+		Warning: "--proxy-api has too many connections, so it closes idle ones; make the proxies keep fewer",
+	})
 	context.AfterFunc(ctx, func() { l.Close() })
 	var wg sync.WaitGroup
 	defer wg.Wait()
 
 	var warnings throttle.Log
-	slots := make(chan struct{}, MaxConns) // has an element for each connection; further ones wait
 	large := make(chan struct{}, maxLargeRequests)
 	handle = recovering(handle)
 	for ctx.Err() == nil {
-		if len(slots) == cap(slots) && warnings.IsDue() {
-			slog.Warn("--proxy-api has too many connections, so new ones wait; make the proxies keep fewer", "limit", MaxConns)
-		}
-		slots <- struct{}{}
 		conn, err := l.Accept()
 		if err != nil {
-			<-slots
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
@@ -82,10 +79,9 @@ func Serve(ctx context.Context, l net.Listener, handle Handler) {
 		}
 		wg.Go(func() {
 			stop := context.AfterFunc(ctx, func() { conn.Close() })
-			serveConn(conn, large, handle)
+			serveConn(l, conn.(*conns.Conn), large, handle)
 			stop()
 			conn.Close()
-			<-slots
 		})
 	}
 }
@@ -111,7 +107,7 @@ func recovering(handle Handler) Handler {
 
 // A proxyConn is a connection from a proxy.
 type proxyConn struct {
-	net.Conn
+	*conns.Conn
 	out      *bufio.Writer
 	left     int       // the number of bytes that the current request may still read
 	extended time.Time // when the deadline was last set
@@ -150,9 +146,12 @@ func (c *proxyConn) readRequest(in *bufio.Reader, large chan struct{}) (*http.Re
 		return nil, err
 	}
 	if isLarge {
-		c.SetDeadline(time.Now().Add(largeRequestTimeout)) // if this fails, so does the next read
+		c.SetDeadline(time.Now().Add(conns.HeaderTimeout)) // if this fails, so does the next read
 		c.extended = time.Time{}
-		large <- struct{}{}
+		c.err = c.TakeTurn(large)
+		if c.err != nil {
+			return nil, c.err
+		}
 		defer func() { <-large }()
 	}
 	return http.ReadRequest(in)
@@ -183,7 +182,7 @@ func awaitHeaders(in *bufio.Reader) (isLarge bool, err error) {
 //
 // It never reads a body. A request with one is the last of its connection, so that no part of a body, which the proxy's
 // client may have written, can be taken for a request.
-func serveConn(conn net.Conn, large chan struct{}, handle Handler) {
+func serveConn(l *conns.Listener, conn *conns.Conn, large chan struct{}, handle Handler) {
 	c := &proxyConn{Conn: conn, out: bufio.NewWriter(conn)}
 	in, h := bufio.NewReader(c), make(http.Header)
 	c.extend()
@@ -202,14 +201,15 @@ func serveConn(conn net.Conn, large chan struct{}, handle Handler) {
 			isLast = true
 			c.respond(h, http.StatusBadRequest, "malformed request\n", true, isLast)
 		default:
-			isLast = r.Close || r.ContentLength != 0 || r.ProtoMinor == 0
+			isLast = r.Close || r.ContentLength != 0 || r.ProtoMinor == 0 || l.IsCrowded()
 			status, text := handle(h, r)
 			c.respond(h, status, text, r.Method != http.MethodHead, isLast)
+			c.MarkIdle()
 		}
 	}
 
 	c.out.Flush() // fails only if the proxy disconnected
-	if half, ok := conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
+	if conn.CloseWrite() == nil {
 		conn.SetDeadline(time.Now().Add(lingerTimeout))
 		io.Copy(io.Discard, conn)
 	}

@@ -106,6 +106,15 @@ func (s *Service) enter(ctx context.Context, n *Session, st seat, encoded json.R
 		return errNotText
 	}
 
+	if s.writers != nil {
+		select {
+		case s.writers <- struct{}{}:
+			defer func() { <-s.writers }()
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+
 	// An unchanged value is written too. Another session may have set a later one, which this node need not have received.
 	o, isSeated := s.sessions.occupantOf(n, st)
 	units := unitsOf(st, value)

@@ -30,6 +30,13 @@ func DecodeBatch(body []byte) (batch api.Batch, err error) {
 	return batch, nil
 }
 
+// MaxCostOf bounds CostOf before body has been decoded. Each room begins with a bracket, and each further user with a comma.
+func MaxCostOf(body []byte) int {
+	count := func(char string) int64 { return int64(bytes.Count(body, []byte(char))) }
+	size := int64(len(body))
+	return int(min(BatchCost*size, 2*size+(batchRoomCost+batchUserCost)*(count("{")+count("["))+batchUserCost*count(",")))
+}
+
 // CostOf estimates the memory in bytes for applying a batch whose body has the given size.
 func CostOf(batch api.Batch, size int) int {
 	cost := 2*size + batchRoomCost*(len(batch.Enter)+len(batch.Leave))

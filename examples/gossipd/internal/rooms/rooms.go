@@ -28,6 +28,9 @@ type Options struct {
 
 	// Batch is the maximum size in bytes of a request that changes a session's users.
 	Batch int
+
+	// WriteRate is the node's [gossip.Limits.WriteRate]. Zero means that it has none.
+	WriteRate int
 }
 
 // These are the defaults of Options.
@@ -54,6 +57,7 @@ func (o Options) withDefaults() Options {
 		Sessions:     cmp.Or(o.Sessions, DefaultSessions),
 		Users:        cmp.Or(o.Users, DefaultUsers),
 		Batch:        cmp.Or(o.Batch, DefaultBatch),
+		WriteRate:    o.WriteRate,
 	}
 }
 
@@ -65,6 +69,10 @@ type Service struct {
 	node     *gossip.Gossip
 	opts     Options
 	sessions sessions
+
+	// writers has an element for each user that is being written. It is nil without a write rate. All writes that wait for
+	// the rate compete equally, so the workers of many batches would otherwise starve the other clients.
+	writers chan struct{}
 
 	// Start sets these fields.
 	serving context.Context // done once the control API begins to close
@@ -83,7 +91,11 @@ type Service struct {
 
 // New returns the rooms of the node g.
 func New(g *gossip.Gossip, opts Options) *Service {
-	return &Service{node: g, opts: opts.withDefaults(), settled: make(chan struct{})}
+	s := &Service{node: g, opts: opts.withDefaults(), settled: make(chan struct{})}
+	if opts.WriteRate > 0 {
+		s.writers = make(chan struct{}, 1+opts.WriteRate/100) // the writes of about 10 ms
+	}
+	return s
 }
 
 // Start lets s serve requests, whose contexts must derive from serving. The caller must call Stop before the node leaves.

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -60,7 +61,8 @@ func (s *Server) serveProxies() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var serving sync.WaitGroup
 	if s.Proxies != nil {
-		serving.Go(func() { proxyapi.Serve(ctx, s.Proxies, s.limiters.DecideForProxy) })
+		limit := cmp.Or(s.Limits.ProxyConnections, DefaultProxyConnections)
+		serving.Go(func() { proxyapi.Serve(ctx, s.Proxies, limit, s.limiters.DecideForProxy) })
 	}
 	return func() {
 		cancel()

@@ -33,25 +33,39 @@ func (s *Server) readValue(r *http.Request) ([]byte, error) {
 // tooLarge: without reading it if the request has a Content-Length, and otherwise as soon as the body passes the limit.
 // The memory stays reserved until the request ends.
 func (s *Server) readBody(r *http.Request, limit int, tooLarge func(size any) error) ([]byte, error) {
+	return readWithin(s.clients.values, r, limit, tooLarge)
+}
+
+// readWithin is like readBody, and takes the memory from b.
+func readWithin(b *budget, r *http.Request, limit int, tooLarge func(size any) error) ([]byte, error) {
 	if r.ContentLength > int64(limit) {
 		return nil, tooLarge(r.ContentLength)
 	}
-	size := int(r.ContentLength)
-	if size < 0 {
-		size = limit
-	}
-	if size > smallBody {
-		// The node copies the value, so it is in memory twice.
-		if err := clientOf(r).reserve(r.Context(), s.clients.values, 2*size); err != nil {
-			return nil, err
+	reserve := func(size int) error {
+		if size <= smallBody {
+			return nil
 		}
+		return clientOf(r).reserve(r.Context(), b, 2*size) // the body is copied once
 	}
 	if r.ContentLength >= 0 {
-		value := make([]byte, size)
+		if err := reserve(int(r.ContentLength)); err != nil {
+			return nil, err
+		}
+		value := make([]byte, r.ContentLength)
 		_, err := io.ReadFull(r.Body, value)
 		return value, err
 	}
-	value, err := io.ReadAll(io.LimitReader(r.Body, int64(limit)+1))
+
+	// A body of unknown length reserves for the limit, but only once it has turned out not to be small.
+	body := io.LimitReader(r.Body, int64(limit)+1)
+	value, err := io.ReadAll(io.LimitReader(body, smallBody+1))
+	if err == nil && len(value) > smallBody {
+		if err := reserve(limit); err != nil {
+			return nil, err
+		}
+		value, err = io.ReadAll(io.MultiReader(bytes.NewReader(value), body))
+		clientOf(r).shrink(2 * len(value))
+	}
 	if len(value) > limit {
 		return nil, tooLarge(fmt.Sprint("at least ", len(value)))
 	}

@@ -22,9 +22,13 @@ import (
 // ClientLimits bounds the memory that clients of the control API can make the daemon use. A zero field selects the
 // default.
 type ClientLimits struct {
-	// Buffers is the size in bytes of each of two budgets: one for values that are being received or sent, and one
-	// for the snapshots that listings and new watches iterate over. A request waits until its budget has room.
+	// Buffers is the size in bytes of each of three budgets: for values that are being received or sent, for the snapshots
+	// that listings and new watches iterate over, and for the batches of sessions. A request waits until its budget has room.
 	Buffers int
+
+	// Connections is the maximum number of connections to the control API. The other two fields apply to the listeners for
+	// proxies and for metrics.
+	Connections, ProxyConnections, MetricsConnections int
 
 	// WaitingReads is the maximum number of reads that wait for a revision.
 	WaitingReads int
@@ -45,6 +49,10 @@ const (
 	DefaultWatches      = 1024
 	DefaultHolds        = 1024
 	DefaultStallTimeout = 30 * time.Second
+
+	DefaultConnections        = 1 << 18
+	DefaultProxyConnections   = 2048 // each takes about 16 KiB
+	DefaultMetricsConnections = 256
 )
 
 const (
@@ -87,6 +95,10 @@ type clients struct {
 	limits            ClientLimits
 	values, snapshots *budget
 
+	// A batch can wait long for --max-write-rate, so it shares no budget with other requests. It takes from batchBodies
+	// while it arrives, and from batches once its cost is known.
+	batchBodies, batches *budget
+
 	mu      sync.Mutex
 	active  map[*client]bool
 	watches int
@@ -98,7 +110,10 @@ func newClients(l ClientLimits) *clients {
 	l.Watches = cmp.Or(l.Watches, DefaultWatches)
 	l.Holds = cmp.Or(l.Holds, DefaultHolds)
 	l.StallTimeout = cmp.Or(l.StallTimeout, DefaultStallTimeout)
-	return &clients{limits: l, values: newBudget(l.Buffers), snapshots: newBudget(l.Buffers), active: map[*client]bool{}}
+	return &clients{
+		limits: l, values: newBudget(l.Buffers), snapshots: newBudget(l.Buffers),
+		batchBodies: newBudget(l.Buffers / 4), batches: newBudget(l.Buffers), active: map[*client]bool{},
+	}
 }
 
 // A client is one request in progress. It wraps the request's body and its ResponseWriter, in order to record when
@@ -186,6 +201,11 @@ func (c *client) beginWatch() error {
 // replaces any earlier reservation of c, so requests cannot deadlock. A size above that of b reserves all of b.
 func (c *client) reserve(ctx context.Context, b *budget, size int) error {
 	c.release()
+	return c.exchange(ctx, b, size)
+}
+
+// exchange is like reserve, but keeps the earlier reservation while it waits. No request may exchange in the other direction.
+func (c *client) exchange(ctx context.Context, b *budget, size int) error {
 	if size = min(size, b.size); !b.free.TryAcquire(int64(size)) {
 		b.waiting.Add(1)
 		defer b.waiting.Add(-1)
@@ -193,6 +213,7 @@ func (c *client) reserve(ctx context.Context, b *budget, size int) error {
 			return fmt.Errorf("%w: %w", errBusy, err)
 		}
 	}
+	c.release()
 	c.reserved = size
 	c.holds.Store(b)
 	return nil
@@ -325,13 +346,8 @@ func (cs *clients) sweep(now time.Time, heapFull bool) (closed map[string][]stri
 }
 
 // isHeapFull reports whether the live heap has reached three quarters of the Go runtime's memory limit.
-func isHeapFull() bool { return hasHeapReached(3) }
-
-// isHeapHalfFull is like isHeapFull for half of the limit.
-func isHeapHalfFull() bool { return hasHeapReached(2) }
-
-func hasHeapReached(quarters uint64) bool {
+func isHeapFull() bool {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)
-	return live[0].Value.Uint64() >= uint64(debug.SetMemoryLimit(-1))/4*quarters
+	return live[0].Value.Uint64() >= uint64(debug.SetMemoryLimit(-1))/4*3
 }

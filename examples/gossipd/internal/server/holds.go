@@ -29,9 +29,6 @@ const (
 
 var errTooManyHolds = errors.New("too many holds")
 
-// connKey is the context key of the [net.Conn] that a request arrived on.
-type connKey struct{}
-
 // hold sets a key to the body of r, and keeps it set until the client disconnects. The response is a stream that
 // reports whenever the key loses or regains that value.
 func (s *Server) hold(w http.ResponseWriter, r *http.Request) {

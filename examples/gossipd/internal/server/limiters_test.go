@@ -19,7 +19,6 @@ import (
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/limiters"
-	"github.com/grapevine-go/grapevine/examples/gossipd/internal/proxyapi"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/ratelimit"
 	"github.com/grapevine-go/grapevine/gossiptest"
@@ -269,28 +268,6 @@ func TestProxyListener(t *testing.T) {
 			if !slices.Equal(got, c.want) {
 				t.Errorf("%.150q: statuses %v, want %v", c.text, got, c.want)
 			}
-		}
-	})
-}
-
-func TestProxyConnectionsAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		d := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", withLimiter)
-		accepts := func(wait time.Duration) bool {
-			_, server := net.Pipe()
-			select {
-			case d.Proxies.(*daemon).conns <- server:
-				return true
-			case <-time.After(wait):
-				return false
-			}
-		}
-		n := 0
-		for n <= proxyapi.MaxConns && accepts(time.Second) {
-			n++
-		}
-		if n != proxyapi.MaxConns || !accepts(5*time.Minute) {
-			t.Errorf("accepted %d connections, want %d, and another once they have been idle", n, proxyapi.MaxConns)
 		}
 	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/conns"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossip/metrics"
@@ -25,11 +26,11 @@ func (s *Server) ServeMetrics(l net.Listener) (stop func()) {
 	mux := http.NewServeMux()
 	s.addMonitoring(mux)
 	server := &http.Server{
-		Handler: mux, ReadHeaderTimeout: 10 * time.Second, WriteTimeout: 30 * time.Second,
+		Handler: mux, ReadHeaderTimeout: conns.HeaderTimeout, WriteTimeout: 30 * time.Second,
 		IdleTimeout: 5 * time.Minute, MaxHeaderBytes: maxRequest,
 	}
 	var wg sync.WaitGroup
-	wg.Go(func() { server.Serve(l) }) // returns when the server is closed
+	wg.Go(func() { conns.Serve(server, s.limitMetrics(l)) }) // returns when the server is closed
 	return func() {
 		server.Close()
 		wg.Wait()

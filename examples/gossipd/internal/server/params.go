@@ -19,12 +19,21 @@ import (
 // so a request with a badly escaped prefix, for example, would otherwise list all keys.
 func requireValidQuery(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, err := url.ParseQuery(r.URL.RawQuery); err != nil {
+		if err := checkQuery(r.URL.RawQuery); err != nil {
 			writeError(w, r, err.Error()+": escape % as %25 and ; as %3B in the query string", http.StatusBadRequest)
 			return
 		}
 		h.ServeHTTP(w, r)
 	})
+}
+
+// checkQuery returns the error of [url.ParseQuery]. It does not parse a query that cannot have one, such as that of most decisions.
+func checkQuery(query string) error {
+	if len(query) <= smallBody && !strings.ContainsAny(query, "%;") {
+		return nil
+	}
+	_, err := url.ParseQuery(query)
+	return err
 }
 
 // checkParams reports requests with a query parameter that h would ignore, given the names that h knows. A misspelled

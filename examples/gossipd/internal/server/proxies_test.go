@@ -75,7 +75,7 @@ func TestStopWithAllProxyConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", withLimiter)
 		texts := []string{proxyRequest, proxyRequest + "\r\n", proxyRequest + "A: " + strings.Repeat("b", 5000)}
-		for i := range proxyapi.MaxConns {
+		for i := range DefaultProxyConnections {
 			go io.WriteString(d.connectAsProxy(), texts[i%3])
 		}
 		settle()
@@ -98,7 +98,7 @@ func TestPanicInDecision(t *testing.T) {
 		defer serving.Wait()
 		defer cancel()
 		serving.Go(func() {
-			proxyapi.Serve(ctx, d.Proxies, func(http.Header, *http.Request) (int, string) { panic("a bug") })
+			proxyapi.Serve(ctx, d.Proxies, 1, func(http.Header, *http.Request) (int, string) { panic("a bug") })
 		})
 
 		if got := d.askAsProxy(strings.Repeat(proxyRequest+"\r\n", 2)); len(got) != 2 || got[1].StatusCode != 500 {

@@ -25,6 +25,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/advice"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/conns"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/limiters"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/rooms"
 	"github.com/grapevine-go/grapevine/gossip"
@@ -74,7 +75,9 @@ type Server struct {
 func (s *Server) setUp() {
 	s.setUpOnce.Do(func() {
 		s.limiters = limiters.New(s.Node, s.RateLimits)
-		s.rooms = rooms.New(s.Node, s.Presence)
+		opts := s.Presence
+		opts.WriteRate = s.Config.Limits.WriteRate
+		s.rooms = rooms.New(s.Node, opts)
 	})
 }
 
@@ -106,9 +109,8 @@ func (s *Server) Serve(ctx context.Context, control net.Listener) error {
 	server := &http.Server{
 		Handler:           s.handler(),
 		BaseContext:       func(net.Listener) context.Context { return ctx }, // canceling ctx ends watches and holds
-		ConnContext:       func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
-		ConnState:         newAdmission(isHeapHalfFull).connState,
-		ReadHeaderTimeout: 10 * time.Second,
+		ConnContext:       withConn,
+		ReadHeaderTimeout: conns.HeaderTimeout,
 		IdleTimeout:       5 * time.Minute,
 		MaxHeaderBytes:    maxRequest,
 	}
@@ -120,7 +122,7 @@ func (s *Server) Serve(ctx context.Context, control net.Listener) error {
 		if s.Node.WaitRestored(ctx) != nil {
 			return // the call to stop below returns the cause
 		}
-		if err := server.Serve(control); !errors.Is(err, http.ErrServerClosed) {
+		if err := conns.Serve(server, s.limitControl(control)); !errors.Is(err, http.ErrServerClosed) {
 			apiErr = fmt.Errorf("control API: %w", err)
 		}
 	})

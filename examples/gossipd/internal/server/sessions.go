@@ -94,31 +94,16 @@ func toRefusal(err error) *api.Refusal {
 // readBatch reads and decodes the body of r. The memory stays reserved until the request ends.
 func (s *Server) readBatch(r *http.Request) (batch api.Batch, err error) {
 	limit := cmp.Or(s.Presence.Batch, rooms.DefaultBatch)
-	tooLarge := fmt.Errorf("%.0wthe batch exceeds %v: split it, or start this node with a larger --max-batch",
-		gossip.ErrTooLarge, api.Size(limit))
-	size := r.ContentLength
-	if size > int64(limit) {
-		return batch, tooLarge
-	}
-	if size < 0 {
-		size = int64(limit)
-	}
-
-	// Reserve for the worst case. If the reservation had to grow, the request would hold its body while it waits.
-	if size > smallBody {
-		cost := min(size*rooms.BatchCost, int64(s.clients.values.size))
-		if err := clientOf(r).reserve(r.Context(), s.clients.values, int(cost)); err != nil {
-			return batch, err
-		}
-	}
-	body, err := io.ReadAll(io.LimitReader(r.Body, int64(limit)+1))
-	if len(body) > limit {
-		return batch, tooLarge
+	body, err := readWithin(s.clients.batchBodies, r, limit, func(any) error {
+		return fmt.Errorf("%.0wthe batch exceeds %v: split it, or start this node with a larger --max-batch",
+			gossip.ErrTooLarge, api.Size(limit))
+	})
+	if err == nil && len(body) > smallBody {
+		err = clientOf(r).exchange(r.Context(), s.clients.batches, rooms.MaxCostOf(body))
 	}
 	if err != nil {
 		return batch, err
 	}
-
 	batch, err = rooms.DecodeBatch(body)
 	clientOf(r).shrink(rooms.CostOf(batch, len(body)))
 	return batch, err

@@ -330,3 +330,31 @@ func TestSessionSetsItsValueAgain(t *testing.T) {
 		}
 	})
 }
+
+// TestWaitingBatchesBlockNothingElse has batches that wait for the rate, for their budget, and for the rest of their bodies.
+func TestWaitingBatchesBlockNothingElse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", func(s *Server) {
+			s.Limits.Buffers = 256 << 10
+			s.Config.Limits.WriteRate = 20
+		})
+		var users strings.Builder
+		for i := range 1000 {
+			fmt.Fprintf(&users, `"%d":"",`, i)
+		}
+		for range 2 {
+			request := d.startSession("{}").request
+			go d.send(t.Context(), request, `{"enter": {"r": {`+users.String()+`"ann":""}}}`)
+			io.WriteString(d.connect(), request+" HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n{\r\n")
+			settle()
+		}
+
+		start := time.Now()
+		d.want("PUT /v1/info?key=k", strings.Repeat("v", 100<<10), http.StatusOK, "")
+		d.want("GET /v1/info?key=k", "", http.StatusOK, "")
+		// The batches take 100 s. Every 50 ms, the write competes with one of their users for the rate.
+		if took := time.Since(start); took > 5*time.Second {
+			t.Errorf("a write and a read take %v of simulated time, want no wait for a batch", took)
+		}
+	})
+}

@@ -1,0 +1,22 @@
+package config
+
+import "testing"
+
+func TestConnectionLimits(t *testing.T) {
+	plan := limitOf(256<<20, "cgroup")
+	for i, c := range []struct {
+		Settings
+		descriptors, control, proxies int
+	}{
+		{Settings{}, 1 << 20, 1 << 18, 0},
+		{Settings{memory: plan, ProxyAPI: ":1"}, 1 << 20, 5254, 2048},
+		{Settings{memory: plan, maxWatches: 5102}, 1 << 20, 10254, 0},
+		{Settings{memory: plan, maxConnections: 10}, 1 << 20, 10, 0},
+		{Settings{maxConnections: 5000}, 1024, 896, 0},
+		{Settings{ProxyAPI: ":1", Metrics: ":2"}, 1024, 392, 448},
+	} {
+		if l := c.clientLimits(c.descriptors); l.Connections != c.control || l.ProxyConnections != c.proxies {
+			t.Errorf("case %d: the limits are %d and %d, want %d and %d", i, l.Connections, l.ProxyConnections, c.control, c.proxies)
+		}
+	}
+}

@@ -1,0 +1,150 @@
+package server
+
+import (
+	"bufio"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossiptest"
+)
+
+const liveRequest = "GET /live HTTP/1.1\r\nHost: localhost\r\n"
+
+// connect opens a connection to the listener d.
+func (d *daemon) connect() net.Conn {
+	client, server := net.Pipe()
+	d.conns <- server
+	return client
+}
+
+// flood opens 20 connections that send text and then only read. It returns the number of those that are open.
+func (d *daemon) flood(text string) *atomic.Int32 {
+	open := new(atomic.Int32)
+	for range 20 {
+		conn := d.connect()
+		open.Add(1)
+		go io.WriteString(conn, text)
+		go func() {
+			io.Copy(io.Discard, conn)
+			open.Add(-1)
+		}()
+	}
+	time.Sleep(time.Second)
+	return open
+}
+
+func startWithConnections(t *testing.T, n int) *daemon {
+	return startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", func(s *Server) {
+		withLimiter(s)
+		s.Limits.Connections, s.Limits.ProxyConnections = n, n
+	})
+}
+
+func TestIdleConnectionsMakeRoom(t *testing.T) {
+	for _, text := range []string{"", liveRequest, liveRequest + "\r\n", liveRequest + strings.Repeat("A: b\r\n", 1000)} {
+		synctest.Test(t, func(t *testing.T) {
+			d := startWithConnections(t, 18)
+			w, session := d.startRoomWatch("r"), d.startSession("{}")
+			d.openStream("PUT /v1/hold?key=k", "v")
+			if control, proxies := d.flood(text).Load(), d.Proxies.(*daemon).flood(text).Load(); control > 15 || proxies > 18 {
+				t.Errorf("%.50q: %d and %d connections are open, want at most 15 and 18", text, control, proxies)
+			}
+
+			start := time.Now()
+			d.want("GET /v1/info?key=k", "", 200, "")
+			if got := d.askAsProxy(proxyRequest + "Connection: close\r\n\r\n"); len(got) != 1 || time.Since(start) > 0 {
+				t.Errorf("%.50q: a proxy gets %v after %v, want a response immediately", text, got, time.Since(start))
+			}
+			session.apply(`{"enter": {"r": {"ann": ""}}}`, `{"users":1}`)
+			w.after(0, "joined r ann")
+		})
+	}
+}
+
+func TestProxyThatDoesNotReadMakesRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := startWithConnections(t, 1)
+		io.WriteString(d.connectAsProxy(), proxyRequest+"\r\n")
+		if got := d.askAsProxy(proxyRequest + "\r\n"); len(got) != 1 {
+			t.Errorf("responses %v, want one", got)
+		}
+	})
+}
+
+func TestAllConnectionsInUse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := startWithConnections(t, 1)
+		_, disconnect := d.openStream("GET /v1/watch", "")
+		d.want("PUT /v1/info?key=k", "v", 503, "--max-connections")
+		disconnect()
+		settle()
+		d.want("GET /v1/info?key=k", "", 404, "")
+	})
+}
+
+// TestActiveClientsTakeTurns has more clients than connections. None is ever idle for long, or repeats a request.
+func TestActiveClientsTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := startWithConnections(t, 2)
+		var clients sync.WaitGroup
+		for _, l := range slices.Repeat([]*daemon{d, d.Proxies.(*daemon)}, 4) {
+			clients.Go(func() {
+				var conn net.Conn
+				for range 30 {
+					start := time.Now()
+					if conn == nil {
+						conn = l.connect()
+					}
+					time.Sleep(20 * time.Millisecond)
+					io.WriteString(conn, liveRequest+"\r\n")
+					resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
+					if err != nil || resp.StatusCode == 503 || time.Since(start) > 400*time.Millisecond {
+						t.Errorf("a request gets %v, %v after %v, want a prompt response", resp, err, time.Since(start))
+						return
+					}
+					if resp.Close {
+						conn = nil
+					}
+				}
+			})
+		}
+		clients.Wait()
+	})
+}
+
+func TestUnfinishedControlRequests(t *testing.T) {
+	large := liveRequest + strings.Repeat("A: b\r\n", 1000)
+	synctest.Test(t, func(t *testing.T) {
+		d := startWithConnections(t, 100)
+		send := func(text string) int32 {
+			var read atomic.Int32
+			for range 20 {
+				go func() {
+					io.WriteString(d.connect(), text)
+					read.Add(1)
+				}()
+			}
+			settle()
+			return read.Load()
+		}
+		if n := send(strings.Replace(large, "/live", "/v1/watch", 1) + "\r\n"); n != 20 {
+			t.Errorf("the daemon has read the large headers of %d watches, want 20", n)
+		}
+		if n := send(large); n != 16 {
+			t.Errorf("the daemon has read %d large, unfinished headers, want 16", n)
+		}
+		start := time.Now()
+		d.want("PUT /v1/info?key=k", strings.Repeat("line\n", 2000), 200, "")
+		if time.Since(start) > time.Second {
+			t.Errorf("a request with small headers waits for %v", time.Since(start))
+		}
+	})
+}
