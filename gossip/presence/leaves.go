@@ -65,7 +65,7 @@ func (d departure) isCurrent() bool { return d.entry.isGone && d.entry.departure
 func (x *index) depart(s seat, e *entry, hasExpired bool) {
 	e.isGone = true
 	e.departures++
-	x.leaving = append(x.leaving, departure{s, e, x.elapsed, e.departures, hasExpired, x.hasMoved(e, hasExpired)})
+	x.leaving = append(x.leaving, departure{s, e, x.elapsed, e.departures, hasExpired, x.hasMoved(s, e, hasExpired)})
 	if x.timer != nil && x.interval == idleInterval && x.timer.Stop() {
 		x.schedule()
 	}

@@ -20,8 +20,8 @@ type moves struct {
 	supersededAtPeak shrink.Peak
 }
 
-// supersede records that the live entry e has a new announcement, and removes the user's entries that are already gone. The
-// caller must hold x.mu.
+// supersede records that the live entry e has a new announcement. If the user may have moved, it removes
+// the other entries that are already gone. The caller must hold x.mu.
 func (x *index) supersede(s seat, e *entry) {
 	if x.restartDelay == leaveDelay {
 		return
@@ -29,10 +29,14 @@ func (x *index) supersede(s seat, e *entry) {
 	if x.supersededAt == nil {
 		x.supersededAt = make(map[*entry]time.Duration)
 	}
+
+	// An old announcement is no move, even if this node sees it for the first time, as after its start or a partition.
+	isOld := x.node.Clock.Now().Sub(time.Unix(0, int64(e.at))) > detectionPings*x.node.Ping
 	for other := x.entries(s); other != nil; other = other.next {
 		switch {
 		case other == e:
 			shrink.Delete(&x.supersededAt, &x.supersededAtPeak, e)
+		case isOld:
 		case other.isGone:
 			x.remove(s, other)
 		default:
@@ -43,11 +47,19 @@ func (x *index) supersede(s seat, e *entry) {
 
 // hasMoved reports whether e, which has just disappeared, was superseded so recently that its user has probably moved. A client
 // usually reconnects before its node's failure is detected, and a new entry can overtake a withdrawal. The caller must hold x.mu.
-func (x *index) hasMoved(e *entry, hasExpired bool) bool {
+func (x *index) hasMoved(s seat, e *entry, hasExpired bool) bool {
 	at, ok := x.supersededAt[e]
 	if !ok {
 		return false
 	}
 	now, _ := x.node.Now()
-	return now-at <= leaveDelay || hasExpired && now-at <= detectionPings*x.node.Ping
+	if hasExpired {
+		return now-at <= max(leaveDelay, detectionPings*x.node.Ping)
+	}
+	for other := x.entries(s); other != nil; other = other.next {
+		if !other.isGone {
+			return now-at <= leaveDelay
+		}
+	}
+	return false // the other session has ended first, so it was only a second tab
 }

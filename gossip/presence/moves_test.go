@@ -28,6 +28,8 @@ func TestLogoutWithRestartDelay(t *testing.T) {
 
 		{name: "another device during a crash", steps: "1 Enter 6s, 0 crash 20s, 1 Leave", isListed: true},
 		{name: "another device during a shutdown", steps: "1 Enter 4s, 0 Shutdown 5s, 1 Leave", isListed: true},
+		{name: "another device, seen by a new node", steps: "1 Enter 20s, 2 crash start 2s, 0 Shutdown 5s, 1 Leave", isListed: true},
+		{name: "a tab that closes before a shutdown", steps: "1 Enter 1s Leave 1s, 0 Shutdown 5s", isListed: true},
 		{name: "the new node stops too", steps: "0 crash, 1 Enter 20s Shutdown 20s", isListed: true},
 		{name: "move and return", steps: "1 Enter 1s Leave, 0 Enter 1s crash 20s", isListed: true},
 	} {
