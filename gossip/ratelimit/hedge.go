@@ -14,9 +14,12 @@ const hedgeDelay = minFetchTimeout / 2
 // cannot simply give up on that member, which may have the only buckets. A hedge makes one call at a time, so that it cannot
 // crowd out the fetcher's call on a slow link.
 type hedge struct {
-	l          *Limiter
-	ctx        context.Context // canceled when the fetcher's search ends
-	hasStarted bool            // guarded by l.mu
+	l   *Limiter
+	ctx context.Context // canceled when the fetcher's search ends
+
+	// These fields are guarded by l.mu.
+	hasStarted bool
+	source     run // the member whose complete snapshot the hedge has merged, or the zero value
 }
 
 // start asks the given members in the background, unless the hedge has started before or the limiter is no longer new. The members
@@ -42,6 +45,11 @@ func (h *hedge) ask(runs []run) {
 		began := l.now()
 		s, _, err := l.download(h.ctx, r.id, timeout)
 		l.catchUp(s, l.now()-began)
+		if s.isComplete {
+			l.mu.Lock()
+			h.source = r
+			l.mu.Unlock()
+		}
 		if s.isComplete || h.ctx.Err() != nil {
 			return
 		}
@@ -49,4 +57,11 @@ func (h *hedge) ask(runs []run) {
 			timeout = min(2*timeout, maxFetchTimeout)
 		}
 	}
+}
+
+// completeSource returns the member whose complete snapshot the hedge has merged, if there is one.
+func (h *hedge) completeSource() (_ run, ok bool) {
+	h.l.mu.Lock()
+	defer h.l.mu.Unlock()
+	return h.source, h.source != run{}
 }

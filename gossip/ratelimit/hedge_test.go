@@ -50,6 +50,7 @@ func TestHealthyMemberStandsInForUnreachableOnes(t *testing.T) {
 				}
 				s.RunFor(tt.within)
 				d.wantBuckets()
+				d.Crash(strings.Index(tt.nodes, "H")) // nothing is lost, so the new node must not warn
 				s.RunFor(30 * second)
 				d.wantBuckets()
 			})

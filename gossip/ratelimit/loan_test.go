@@ -116,6 +116,30 @@ func TestLoanIsBoundedAndRepaid(t *testing.T) {
 	}
 }
 
+// Nodes of an earlier release do not lend, so they would get no token if early retries could borrow as much as they are apart.
+func TestEarlyRetryBorrowsLess(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, 1, 10*second, nil)
+		c.burst("a", 1, 0)
+		s.RunFor(9100 * ms)
+		for _, want := range []int{0, 0, 1} {
+			c.wantCount("admitted", c.burst("a", 1, 1), want, want)
+			s.RunFor(500 * ms)
+		}
+	})
+}
+
+func TestLoanDoesNotEnlargeABurst(t *testing.T) {
+	simulate(t, func(s *gossiptest.Sim) {
+		c := newCluster(s, 2, 1000, second, nil)
+		c.burst("a", 1, 0)
+		s.RunFor(600 * ms)
+		if l := c.App(1).limiter; !l.AllowN("a", 650) || l.AllowN("a", 650) {
+			s.Error("a full bucket of 1,000 must admit exactly one request of 650")
+		}
+	})
+}
+
 func TestRefusedExpensiveRequestsDoNotStarveCheapOnes(t *testing.T) {
 	for _, tt := range []struct {
 		name             string
