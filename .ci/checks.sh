@@ -240,6 +240,17 @@ examples() {
 		-released="$out/release8/examples/gossipd/gossipd" -released-clients="$out/release8/examples/gossipd/clients"
 }
 
+# gossipd_clients runs the Python client under gunicorn, and mixes the current clients and daemon with those of release 9.
+gossipd_clients() {
+	type python3 curl jq gunicorn >/dev/null || debian python3 curl jq gunicorn
+	local old=$out/release9/examples/gossipd
+	mkdir -p "$out/release9"
+	git archive 68522288 | tar -x -C "$out/release9"
+	go -C "$old" build -o gossipd .
+	go -C examples/gossipd test -count=1 -v -tags=clients -run='^(TestGunicorn|TestRelease9Clients)$' . \
+		-released="$old/gossipd" -released-clients="$old/clients"
+}
+
 alerts() {
 	get_prometheus
 	"$promtool" check rules gossip/metrics/alerts.yml
@@ -288,7 +299,11 @@ grpc() { full_size 'NodesJoinByOneDNSName|StrangersAtPort' ./internal/acceptance
 
 proxies() { .ci/proxies; }
 
-proxy_limits() { get_proxies; (cd examples/gossipd && full_size 'LimitsBehindProxies|TenantFlood|HeaderFlood' .); }
+proxy_limits() {
+	get_proxies
+	command -v traefik >/dev/null || conda traefik
+	(cd examples/gossipd && full_size '.*BehindProxies|TenantFlood|HeaderFlood' .)
+}
 
 decisions() { get_redis; (cd examples/gossipd && full_size CostOfDecisions .); }
 
@@ -325,7 +340,7 @@ kubernetes() {
 	.ci/kubernetes
 }
 
-memory_cap() { (cd examples/gossipd && full_size 'MemoryCap|AllJobsFlooded' .); }
+memory_cap() { (cd examples/gossipd && full_size 'MemoryCap|MemoryCapWithIdleConnections|AllJobsFlooded' .); }
 
 gateways() { (cd examples/gossipd && full_size GatewaysThroughRestarts .); }
 

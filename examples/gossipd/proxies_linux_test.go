@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"io"
 	"net"
@@ -21,47 +22,75 @@ import (
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 )
 
-// TestLimitsBehindProxies runs the configurations in the directory proxies, with three proxies that each ask their own daemon.
-func TestLimitsBehindProxies(t *testing.T) {
+// The configurations in the directory proxies.
+const (
+	nginxFile   = "nginx.conf"
+	caddyFile   = "Caddyfile"
+	traefikFile = "traefik.yml"
+)
+
+// forEachProxy runs a subtest for each configuration.
+func forEachProxy(t *testing.T, test func(t *testing.T, file string)) {
 	if os.Getenv("GRAPEVINE_FULL") == "" {
-		t.Skip("requires nginx and Caddy: run .ci/full proxy_limits")
+		t.Skip("requires nginx, Caddy and Traefik: run .ci/full proxy_limits")
 	}
-	for _, file := range []string{"nginx.conf", "Caddyfile"} {
-		t.Run(file, func(t *testing.T) {
-			daemons := startLimiters(t, 3, "--rate-limits=api=50/1h")
-			var proxies []string
-			for _, d := range daemons {
-				// On a busy machine, the short timeout would admit requests that the test then counts.
-				proxies = append(proxies, startProxy(t, file, d, func(text string) string { return strings.ReplaceAll(text, "250ms", "30s") }))
-			}
-			checkPaced(t, proxies)
-			checkBursts(t, proxies)
-			checkForgery(t, daemons[0], proxies[0])
-			checkOutages(t, file, daemons[0])
-		})
+	for _, file := range []string{nginxFile, caddyFile, traefikFile} {
+		t.Run(file, func(t *testing.T) { test(t, file) })
 	}
 }
 
-// checkPaced sends twice the limit to the proxies in turn, at ten requests a second.
-func checkPaced(t *testing.T, proxies []string) {
-	admitted := 0
-	for i := range 100 {
-		resp := ask(t, "127.0.1.1", proxies[i%3], "GET /", "")
-		h := resp.Header
-		if resp.StatusCode == http.StatusOK {
-			admitted++
-		} else if resp.StatusCode != http.StatusTooManyRequests {
-			t.Fatalf("request %d has status %d, want 200 or 429", i, resp.StatusCode)
+// TestLimitsBehindProxies runs each configuration on three proxies that each ask their own daemon.
+func TestLimitsBehindProxies(t *testing.T) {
+	forEachProxy(t, func(t *testing.T, file string) {
+		daemons := startDaemonsFor(t, file, 3, "--rate-limits=api=50/1h")
+		var proxies []string
+		for _, d := range daemons {
+			proxies = append(proxies, startProxy(t, file, d, append(siteEdits[file], longTimeouts)...))
 		}
-		if h.Get("X-RateLimit-Limit") != "50" || h.Get("X-RateLimit-Remaining") == "" || h.Get("X-RateLimit-Reset") == "" ||
-			(h.Get("Retry-After") == "") != (resp.StatusCode == http.StatusOK) {
+		checkPaced(t, file, proxies)
+		checkBursts(t, proxies)
+		checkForgery(t, daemons[0], proxies[0])
+		checkOutages(t, file, daemons[0])
+	})
+}
+
+// checkPaced sends twice the limit to the proxies in turn, at ten requests a second. The proxies must have the siteEdits.
+func checkPaced(t *testing.T, file string, proxies []string) {
+	admitted, cached := 0, 0
+	for i := range 100 {
+		path := []string{"/", "/moved", "/missing", "/handed-over"}[i%4]
+		resp := ask(t, "127.0.1.1", proxies[i%3], "GET "+path, "")
+		h := resp.Header
+		switch resp.StatusCode {
+		case http.StatusOK:
+			admitted++
+			if h.Get("Seen-Path") != "/" || h.Get("Retry-After") != "" || h.Get("Cache-Control") != "" {
+				t.Fatalf("request %d for %s has the headers %v, want those of the application for /", i, path, h)
+			}
+		case http.StatusTooManyRequests:
+			if h.Get("Retry-After") == "" || h.Get("Cache-Control") != "no-store" {
+				t.Fatalf("request %d is refused with the headers %v, want Retry-After and no-store", i, h)
+			}
+		default:
+			t.Fatalf("request %d for %s has status %d, want 200 or 429", i, path, resp.StatusCode)
+		}
+
+		hasLimit := h.Get("X-RateLimit-Limit") == "50" && h.Get("X-RateLimit-Remaining") != "" && h.Get("X-RateLimit-Reset") != ""
+		if !hasLimit && (file != traefikFile || resp.StatusCode != http.StatusOK) {
 			t.Fatalf("request %d has status %d and the headers %v, want those of ratelimit.Handler", i, resp.StatusCode, h)
+		}
+		if h.Get("X-Cache") == "HIT" {
+			cached++
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	t.Logf("admitted %d of 100 paced requests", admitted)
+
+	t.Logf("admitted %d of 100 paced requests, %d of them from a cache", admitted, cached)
 	if admitted < 50 || admitted > 55 {
 		t.Errorf("admitted %d paced requests, want 50 to 55", admitted)
+	}
+	if file == nginxFile && cached == 0 {
+		t.Error("no response came from the site's cache")
 	}
 }
 
@@ -95,7 +124,8 @@ func checkBursts(t *testing.T, proxies []string) {
 func checkForgery(t *testing.T, d *process, proxy string) {
 	const client = "127.0.3.1"
 	d.want("", "put", "limit:api:"+client, "1/1h")
-	for ask(t, client, proxy, "GET /", "").StatusCode == http.StatusOK { // at most 50 times
+	for range 51 { // uses up the default limit too, in case the client's own does not apply yet
+		ask(t, client, proxy, "GET /", "")
 	}
 	for _, c := range []struct{ request, headers string }{
 		{"GET /?tenant=x&limiter=y&cost=0", ""},
@@ -135,8 +165,8 @@ func checkForgery(t *testing.T, d *process, proxy string) {
 
 // checkOutages checks both variants of a configuration while d hangs, while it is down, and after it has restarted.
 func checkOutages(t *testing.T, file string, d *process) {
-	open := startProxy(t, file, d, func(text string) string { return text })
-	closed := startProxy(t, file, d, func(text string) string { return regexp.MustCompile(`.*# fail open\n`).ReplaceAllString(text, "") })
+	open := startProxy(t, file, d)
+	closed := startProxy(t, file, d, failClosed)
 	check := func(state string) {
 		for range 3 {
 			for _, request := range [][2]string{{"GET /", ""}, {"POST /", "Content-Length: 5\r\n\r\nhello"}} {
@@ -157,8 +187,9 @@ func checkOutages(t *testing.T, file string, d *process) {
 	check("is down")
 
 	d.start()
+	d.want("", "put", "limit:api:127.0.4.2", "1/1h")
 	for _, proxy := range []string{open, closed} {
-		for tries := 0; ask(t, "127.0.4.2", proxy, "GET /", "").Header.Get("X-RateLimit-Limit") != "50"; tries++ {
+		for tries := 0; ask(t, "127.0.4.2", proxy, "GET /", "").StatusCode != http.StatusTooManyRequests; tries++ {
 			if tries == 600 {
 				t.Fatal("a proxy does not ask the daemon again after its restart")
 			}
@@ -167,27 +198,70 @@ func checkOutages(t *testing.T, file string, d *process) {
 	}
 }
 
-// startProxy runs the proxy of a sample configuration, as changed by edit, in front of an application that echoes the
-// request's body. It returns the proxy's address.
-func startProxy(t *testing.T, file string, d *process, edit func(string) string) string {
-	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, _ := io.ReadAll(r.Body)
-		fmt.Fprintf(w, "application: %s %s", r.Method, body)
-	}))
-	t.Cleanup(app.Close)
-	text, err := os.ReadFile(filepath.Join("proxies", file))
+// startDaemonsFor starts a cluster of n daemons with the kind of --proxy-api that the given configuration connects to.
+func startDaemonsFor(t *testing.T, file string, n int, args ...string) []*process {
+	daemons := startLimiters(t, n, args...)
+	if file == traefikFile {
+		for _, d := range daemons {
+			d.stop(syscall.SIGTERM)
+			d.args[len(d.args)-1] = "--proxy-api=:" + freePort(t)
+			d.start()
+			d.want("ready", "check", "--safe", "--wait=1m")
+		}
+	}
+	return daemons
+}
+
+// A proxyEdit replaces all matches of a regular expression in a configuration, as Regexp.ReplaceAllString does.
+type proxyEdit struct{ pattern, replacement string }
+
+var (
+	// On a busy machine, the short timeouts would admit requests that a test then counts.
+	longTimeouts = proxyEdit{`250ms`, "30s"}
+	failClosed   = proxyEdit{`.*# fail open\n`, ""}
+)
+
+// readProxyFile returns a configuration with the given edits.
+func readProxyFile(t *testing.T, file string, edits []proxyEdit) string {
+	data, err := os.ReadFile(filepath.Join("proxies", file))
 	if err != nil {
 		t.Fatal(err)
 	}
+	text := string(data)
+	for _, edit := range edits {
+		pattern := regexp.MustCompile(edit.pattern)
+		if !pattern.MatchString(text) {
+			t.Fatalf("%s has no match for %q", file, edit.pattern)
+		}
+		text = pattern.ReplaceAllString(text, edit.replacement)
+	}
+	return text
+}
+
+// startProxy runs the proxy of a sample configuration in front of serveSite, and returns its address. The daemon must be
+// from startDaemonsFor.
+func startProxy(t *testing.T, file string, d *process, edits ...proxyEdit) string {
+	app := httptest.NewServer(http.HandlerFunc(serveSite))
+	t.Cleanup(app.Close)
 	dir, port := testenv.SocketDir(t), freePort(t)
-	settings := strings.NewReplacer("/run/gossipd/proxy.sock", d.proxySocket(), ":8080", ":"+port, ":8089", ":"+freePort(t),
-		"127.0.0.1:9000", app.Listener.Addr().String(), "\tservers {", "\tadmin off\n\tservers {").Replace(edit(string(text)))
+	settings := strings.NewReplacer(
+		"/run/gossipd/proxy.sock", d.proxySocket(),
+		":8100", strings.TrimPrefix(d.args[len(d.args)-1], "--proxy-api="),
+		":8080", ":"+port,
+		":8089", ":"+freePort(t),
+		"127.0.0.1:9000", app.Listener.Addr().String(),
+		"\tservers {", "\tadmin off\n\tservers {",
+	).Replace(readProxyFile(t, file, edits))
 
 	var cmd *exec.Cmd
-	if file == "Caddyfile" {
+	switch file {
+	case caddyFile:
 		cmd = exec.CommandContext(t.Context(), "caddy", "run", "--config", write(t, dir, file, settings))
 		cmd.Env = append(os.Environ(), "XDG_CONFIG_HOME="+dir, "XDG_DATA_HOME="+dir)
-	} else {
+	case traefikFile:
+		cmd = exec.CommandContext(t.Context(), "traefik", "--configFile="+write(t, dir, file, settings))
+		cmd.Dir = dir
+	case nginxFile:
 		settings = `daemon off; master_process off; pid pid; events {} http { access_log off; client_body_temp_path .;
 			proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;` + settings + "}"
 		if os.Geteuid() == 0 {
@@ -195,8 +269,17 @@ func startProxy(t *testing.T, file string, d *process, edit func(string) string)
 		}
 		cmd = exec.CommandContext(t.Context(), "nginx", "-e", "stderr", "-p", dir, "-c", write(t, dir, file, settings))
 	}
-	startServer(t, cmd, "tcp", "127.0.0.1:"+port)
-	return "127.0.0.1:" + port
+	proxy := "127.0.0.1:" + port
+	startServer(t, cmd, "tcp", proxy)
+
+	// Traefik listens before it has loaded its routes.
+	for tries := 0; ask(t, "127.0.0.1", proxy, "GET /", "").StatusCode == http.StatusNotFound; tries++ {
+		if tries == 600 {
+			t.Fatal("the proxy has no route to the application")
+		}
+		time.Sleep(50 * time.Millisecond)
+	}
+	return proxy
 }
 
 // startServer starts cmd, which must end with the test's context, and waits until it listens on the given address.
@@ -244,9 +327,10 @@ func ask(t *testing.T, from, proxy, request, rest string) *http.Response {
 		return new(http.Response)
 	}
 	got, _ := io.ReadAll(resp.Body)
+	resp.Body = io.NopCloser(bytes.NewReader(got))
 	_, body, _ := strings.Cut(rest, "\r\n\r\n")
 	if want := "application: " + method + " " + body; resp.StatusCode == http.StatusOK && string(got) != want {
-		t.Errorf("%s has the body %q, want %q", request, got, want)
+		t.Errorf("%s has the body %.80q, want %.80q", request, got, want)
 	}
 	return resp
 }
