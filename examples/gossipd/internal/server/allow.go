@@ -17,7 +17,7 @@ import (
 // allow serves the route of the control API, whose caller names the tenant.
 func (s *Server) allow(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
-	query := r.URL.Query()
+	query := clientOf(r).query
 	cost, err := parseCost(query)
 	if err != nil {
 		respondError(w, r, err)

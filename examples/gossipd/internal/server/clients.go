@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/url"
 	"runtime/debug"
 	"runtime/metrics"
 	"strings"
@@ -125,7 +126,8 @@ type client struct {
 	path   string
 	cancel context.CancelFunc
 
-	mustBeOpen net.Conn // the connection of a change with [api.HeaderDropIfClosed], and otherwise nil
+	query      url.Values // set by checkParams, so that a decision need not parse it again
+	mustBeOpen net.Conn   // the connection of a change with [api.HeaderDropIfClosed], and otherwise nil
 
 	blockedSince atomic.Pointer[time.Time] // start of the read or write in progress; nil if there is none
 	holds        atomic.Pointer[budget]    // the budget of the current reservation; nil if there is none

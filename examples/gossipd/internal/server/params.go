@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -42,7 +41,9 @@ func checkQuery(query string) error {
 func (s *Server) checkParams(h http.Handler, known []string) http.Handler {
 	var warnings throttle.Log
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := findIgnored(r.URL.Query(), known); err != nil {
+		c := clientOf(r)
+		c.query = r.URL.Query()
+		if err := findIgnored(c.query, known); err != nil {
 			if s.Strict {
 				jsonHandler(func(*http.Request) (any, error) { return nil, err }).ServeHTTP(w, r)
 				return
@@ -60,7 +61,12 @@ func (s *Server) checkParams(h http.Handler, known []string) http.Handler {
 // findIgnored returns an error for the first parameter that is unknown, is repeated, or is a boolean with a value
 // other than true or false. The message is short and in ASCII, so that it fits in a header.
 func findIgnored(query url.Values, known []string) error {
-	for _, name := range slices.Sorted(maps.Keys(query)) {
+	names := make([]string, 0, 8) // stays on the stack, unlike the result of slices.Sorted
+	for name := range query {
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	for _, name := range names {
 		switch value := query.Get(name); {
 		case !slices.Contains(known, name):
 			return fmt.Errorf("unknown parameter %+.40q: this route accepts %s", name, cmp.Or(strings.Join(known, ", "), "none"))
