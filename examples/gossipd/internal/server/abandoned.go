@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/conns"
@@ -39,6 +40,24 @@ func dropAbandoned(h http.Handler) http.Handler {
 			r = r.WithContext(untilAbandoned(r.Context()))
 		}
 		h.ServeHTTP(w, r)
+	})
+}
+
+// despiteClose gives a request without [api.HeaderDropIfClosed] minTimeout before it can be canceled. The write of a script that
+// sends and closes would otherwise be lost whenever net/http notices the close first.
+func despiteClose(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if clientOf(r).mustBeOpen != nil {
+			h.ServeHTTP(w, r)
+			return
+		}
+		ctx, cancel := context.WithCancelCause(context.WithoutCancel(r.Context()))
+		defer cancel(nil)
+		timer := time.AfterFunc(minTimeout, func() {
+			context.AfterFunc(r.Context(), func() { cancel(context.Cause(r.Context())) })
+		})
+		defer timer.Stop()
+		h.ServeHTTP(w, r.WithContext(ctx))
 	})
 }
 

@@ -6,14 +6,17 @@ import (
 	"context"
 	"io"
 	"net"
+	"net/http"
 	"net/http/httptest"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
+	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
 // socketPair returns the daemon's end of a new connection, and a function that closes the client's end and waits until
@@ -87,4 +90,22 @@ func TestAbandonedChanges(t *testing.T) {
 			}
 		}
 	}
+}
+
+// TestSendAndClose has net/http notice the close before the handler starts.
+func TestSendAndClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", nil)
+		h := (&Server{Node: d.Node, Members: d.Members}).handler()
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		for _, request := range []string{"PUT /v1/info?key=k", "DELETE /v1/info?key=k", "POST /v1/event?topic=t"} {
+			method, path, _ := strings.Cut(request, " ")
+			w := httptest.NewRecorder()
+			h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, method, "http://localhost"+path, nil))
+			if w.Code != http.StatusOK {
+				t.Errorf("%s: status %d, %s, want 200", request, w.Code, w.Body)
+			}
+		}
+	})
 }

@@ -102,7 +102,7 @@ func (s *Server) await(ctx context.Context, want acks, write func(context.Contex
 
 // write returns the handler of a request that changes a single key.
 func (s *Server) write(change func(r *http.Request, key string, want acks) error) http.Handler {
-	return jsonHandler(func(r *http.Request) (any, error) {
+	return despiteClose(jsonHandler(func(r *http.Request) (any, error) {
 		query := r.URL.Query()
 		want, err := s.parseAcks(query, query.Get("key"))
 		if err != nil {
@@ -110,7 +110,7 @@ func (s *Server) write(change func(r *http.Request, key string, want acks) error
 		}
 		err = change(r, query.Get("key"), want)
 		return s.withRevision(r.Context(), query.Get("key"), want.Written, err)
-	})
+	}))
 }
 
 // persists reports whether key matches one of the --keep prefixes.
