@@ -251,6 +251,14 @@ gossipd_clients() {
 		-released="$old/gossipd" -released-clients="$old/clients"
 }
 
+# openapi lints the description of gossipd's API. The linter runs without a network, so that it cannot report its use.
+openapi() {
+	need_root
+	command -v npm >/dev/null || conda nodejs
+	npm install --silent --ignore-scripts --no-audit --prefix "$out/redocly" @redocly/cli@2.83.0
+	REDOCLY_TELEMETRY=off unshare --net "$out/redocly/node_modules/.bin/redocly" lint --format=stylish examples/gossipd/openapi.yaml
+}
+
 alerts() {
 	get_prometheus
 	"$promtool" check rules gossip/metrics/alerts.yml
