@@ -711,7 +711,8 @@ paths:
     summary: Charge a request on behalf of a reverse proxy
     description: >-
       This is the only route of --proxy-api, and the control API does not have it. The method, the host, the query, the body
-      and any further segments of the path are ignored, because the proxy's client can choose them.
+      and any further segments of the path are ignored, because the proxy's client can choose them. Every response has
+      `Cache-Control: no-store`.
     servers:
       - url: http://127.0.0.1:8100
         description: The address of --proxy-api, which may also be a Unix socket

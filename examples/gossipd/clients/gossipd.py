@@ -500,13 +500,14 @@ class Session:
             if self._counts[place] > 1:
                 self._counts[place] -= 1
             elif place in self._counts:
-                for table in (self._counts, self._values, self._accepted, self._refused):
+                del self._counts[place]
+                for table in (self._values, self._accepted, self._refused):
                     table.pop(place, None)
                 self._postponed.discard(place)
                 self._unsent.add(place)
                 self._changed.notify_all()
 
-    def flush(self) -> Dict[tuple, str]:
+    def flush(self) -> Dict[Tuple[str, str], str]:
         """Waits until the daemon has all changes, and returns the reason for each (room, user) that it has refused.
 
         A user who was refused because of a limit is tried again every second. One with an invalid name is not.
