@@ -4,7 +4,6 @@ import (
 	"container/list"
 	"errors"
 	"net"
-	"os"
 	"sync/atomic"
 	"time"
 )
@@ -80,17 +79,16 @@ func (c *Conn) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// TakeTurn puts an element into turns. It closes c and fails if that takes HeaderTimeout, or if a new connection needs the room.
+// TakeTurn puts an element into turns. It closes c and fails if a new connection needs the room.
 func (c *Conn) TakeTurn(turns chan<- struct{}) error {
-	err := os.ErrDeadlineExceeded
+	err := net.ErrClosed
 	c.state.Store(blocked)
 	select {
 	case turns <- struct{}{}:
 		err = nil
 	case <-c.interrupted:
-	case <-time.After(HeaderTimeout):
 	}
-	if c.state.Swap(running) == evicted || err != nil {
+	if c.state.Swap(running) == evicted {
 		c.endEviction(err == nil)
 	}
 	return err

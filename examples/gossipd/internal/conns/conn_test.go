@@ -24,7 +24,7 @@ func (c lateConn) Read(p []byte) (int, error) {
 	return c.UnixConn.Read(p)
 }
 
-func TestArrivedRequestSurvivesEviction(t *testing.T) {
+func TestArrivedRequestIsNotLost(t *testing.T) {
 	socket, err := net.Listen("unix", filepath.Join(testenv.SocketDir(t), "s"))
 	if err != nil {
 		t.Fatal(err)
@@ -53,5 +53,12 @@ func TestArrivedRequestSurvivesEviction(t *testing.T) {
 	}
 	if _, err := io.WriteString(c, "OK"); err != nil || l.victim != nil {
 		t.Errorf("Write = %v, and the victim is %v, want neither", err, l.victim)
+	}
+
+	// The rest of large headers has arrived, and the deadline has passed during the wait for a turn.
+	io.WriteString(client, "rest")
+	c.SetReadDeadline(time.Unix(1, 0))
+	if n, err := (&httpConn{Conn: c, endTurn: func() {}}).Read(make([]byte, 10)); n != 4 {
+		t.Errorf("after the deadline, Read = %d, %v, want the rest of the request", n, err)
 	}
 }

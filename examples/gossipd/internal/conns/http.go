@@ -2,9 +2,12 @@ package conns
 
 import (
 	"bytes"
+	"errors"
 	"net"
 	"net/http"
+	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -16,6 +19,9 @@ const (
 	// A request with large headers keeps its turn until it ends, but for at most turnTime after they have arrived. Otherwise thousands
 	// of requests that are about to be refused could outrun the garbage collector.
 	turnTime = 20 * time.Millisecond
+
+	// The queue for turns is long above maxQueued connections, and has stalled if no headers arrive for stallTime.
+	maxQueued, stallTime = 64, 500 * time.Millisecond
 )
 
 // Serve is like server.Serve(l). It tells l which connections are idle, and bounds the memory of unfinished headers. It
@@ -29,7 +35,7 @@ func Serve(server *http.Server, l *Listener) error {
 		h.ServeHTTP(w, r)
 	})
 	server.ConnState = func(conn net.Conn, state http.ConnState) { conn.(*httpConn).setState(state) }
-	return server.Serve(httpListener{l, make(chan struct{}, maxLarge)})
+	return server.Serve(&httpListener{Listener: l, turns: make(chan struct{}, maxLarge), advanced: make(chan struct{}, 1)})
 }
 
 // Socket returns the original of a connection that [Serve] has passed to its server.
@@ -37,21 +43,35 @@ func Socket(conn net.Conn) net.Conn { return conn.(*httpConn).Conn.Conn }
 
 type httpListener struct {
 	*Listener
-	turns chan struct{} // has an element for each connection with large headers
+	turns     chan struct{} // has an element for each connection with large headers
+	queued    atomic.Int32  // the number of connections that wait for a turn
+	advanced  chan struct{} // signaled when large headers have arrived
+	isStalled bool          // whether the last wait for advanced has timed out; used only by Accept
 }
 
-func (l httpListener) Accept() (net.Conn, error) {
+// Accept leaves new connections in the kernel, where they take none of the daemon's memory, while the queue for turns is long
+// and advancing.
+func (l *httpListener) Accept() (net.Conn, error) {
+	if l.queued.Load() > maxQueued && (!l.isStalled || len(l.advanced) > 0) {
+		select {
+		case <-l.advanced:
+			l.isStalled = false
+		case <-time.After(stallTime):
+			l.isStalled = true
+		}
+	}
 	conn, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &httpConn{Conn: conn.(*Conn), turns: l.turns}, nil
+	return &httpConn{Conn: conn.(*Conn), from: l}, nil
 }
 
 // An httpConn is a connection of an http.Server. Only the goroutine that serves it uses its fields.
 type httpConn struct {
 	*Conn
-	turns       chan struct{}
+	from        *httpListener
+	isCutOff    bool   // whether reading large headers has failed
 	size, lines int    // of the headers so far
 	endTurn     func() // may be called repeatedly; nil unless the current request has had a turn
 }
@@ -59,6 +79,15 @@ type httpConn struct {
 // Read waits for a turn before it hands large, unfinished headers to the parser.
 func (c *httpConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
+	for err != nil && !c.isBusy.Load() && c.endTurn != nil {
+		// The wait for the turn may have outlasted the deadline, although the client has sent its request in time.
+		if isReadable, _ := probe(c.Conn.Conn); !isReadable || !errors.Is(err, os.ErrDeadlineExceeded) {
+			c.isCutOff = true
+			break
+		}
+		c.SetReadDeadline(time.Now().Add(turnTime))
+		n, err = c.Conn.Read(p)
+	}
 	if n == 0 || c.isBusy.Load() || c.endTurn != nil {
 		return n, err
 	}
@@ -69,18 +98,21 @@ func (c *httpConn) Read(p []byte) (int, error) {
 		return n, err
 	}
 
-	if err := c.TakeTurn(c.turns); err != nil {
+	c.from.queued.Add(1)
+	defer c.from.queued.Add(-1)
+	if err := c.TakeTurn(c.from.turns); err != nil {
 		return 0, err
 	}
-	c.endTurn = sync.OnceFunc(func() { <-c.turns })
+	c.endTurn = sync.OnceFunc(func() { <-c.from.turns })
 	return n, err
 }
 
 func (c *httpConn) setState(state http.ConnState) {
 	switch state {
-	case http.StateActive: // the headers have arrived
+	case http.StateActive: // the headers have arrived, or have failed to
 		c.isBusy.Store(true)
-		if c.endTurn != nil {
+		if c.endTurn != nil && !c.isCutOff {
+			signal(c.from.advanced)
 			time.AfterFunc(turnTime, c.endTurn)
 		}
 	case http.StateIdle, http.StateClosed:
