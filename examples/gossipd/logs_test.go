@@ -20,7 +20,7 @@ import (
 func TestHTTPServerErrorsAreLogged(t *testing.T) {
 	testenv.NeedUnix(t, "limit on open files")
 	t.Parallel()
-	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0", "--log-format=json")
+	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0", "--log-format=json", "--max-connections=100")
 	node := command(t, p.args...)
 	p.cmd = exec.CommandContext(t.Context(), "sh", append([]string{"-c", `ulimit -n 30 && exec "$0" "$@"`}, node.Args...)...)
 	logs, err := p.cmd.StderrPipe()
@@ -31,6 +31,7 @@ func TestHTTPServerErrorsAreLogged(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.want("ready", "check", "--wait=1m")
+	defer time.AfterFunc(time.Minute, func() { logs.Close() }).Stop()
 	for range 30 {
 		conn, err := net.Dial("unix", strings.TrimPrefix(p.api, "--api=unix:"))
 		if err != nil {

@@ -15,7 +15,7 @@ func (s *Settings) ClientLimits() server.ClientLimits { return s.clientLimits(de
 // them up, or the node could neither dial its peers nor write its store, and no idle connection would be closed for a new one.
 func (s *Settings) clientLimits(descriptors int) server.ClientLimits {
 	l := s.requestLimits()
-	free := descriptors - min(max(descriptors/8, 32), 1024)
+	free := spareDescriptors(descriptors)
 	if s.Metrics != "" {
 		l.MetricsConnections = min(max(free/16, 1), server.DefaultMetricsConnections)
 	}
@@ -33,15 +33,19 @@ func (s *Settings) clientLimits(descriptors int) server.ClientLimits {
 		}
 		fitting = min(fitting, lasting+heap/12*5/idleConnCost)
 	}
-	l.Connections = min(cmp.Or(int(s.maxConnections), int(fitting)), max(free, 1))
+	l.Connections = cmp.Or(int(s.maxConnections), min(int(fitting), max(free, 1)))
 	return l
 }
 
-// warnAboutConnections logs a warning if --max-connections cannot be reached.
+// spareDescriptors returns how many of n file descriptors the node leaves to the HTTP listeners.
+func spareDescriptors(n int) int { return n - min(max(n/8, 32), 1024, n/2) }
+
+// warnAboutConnections logs a warning if --max-connections can use up the file descriptors.
 func (s *Settings) warnAboutConnections(log *slog.Logger) {
-	if limit := s.ClientLimits().Connections; limit < int(s.maxConnections) {
-		log.Warn("--max-connections was lowered to fit the limit on open files; raise that with ulimit -n or LimitNOFILE",
-			"max_connections", limit, "open_files", descriptorLimit())
+	l := s.ClientLimits()
+	if s.maxConnections > 0 && l.Connections > spareDescriptors(descriptorLimit())-l.MetricsConnections-l.ProxyConnections {
+		log.Warn("--max-connections does not fit the limit on open files; lower it, or raise ulimit -n or LimitNOFILE",
+			"max_connections", l.Connections, "open_files", descriptorLimit())
 	}
 }
 

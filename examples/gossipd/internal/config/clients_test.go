@@ -12,7 +12,8 @@ func TestConnectionLimits(t *testing.T) {
 		{Settings{memory: plan, ProxyAPI: ":1"}, 1 << 20, 5254, 2048},
 		{Settings{memory: plan, maxWatches: 5102}, 1 << 20, 10254, 0},
 		{Settings{memory: plan, maxConnections: 10}, 1 << 20, 10, 0},
-		{Settings{maxConnections: 5000}, 1024, 896, 0},
+		{Settings{maxConnections: 5000}, 1024, 5000, 0},
+		{Settings{}, 1024, 896, 0},
 		{Settings{ProxyAPI: ":1", Metrics: ":2"}, 1024, 392, 448},
 	} {
 		if l := c.clientLimits(c.descriptors); l.Connections != c.control || l.ProxyConnections != c.proxies {
