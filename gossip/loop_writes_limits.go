@@ -196,6 +196,9 @@ func (g *Gossip) submitWaiting(ctx context.Context, key string, submit func() er
 		default:
 			err = g.request(ctx, core.OpConfirm, untilProcessed).err
 		}
+		if err == nil && ctx.Err() != nil { // ctx and the wait have both ended, as when a paused process resumes
+			err = context.Cause(ctx)
+		}
 
 		if err != nil {
 			if !errors.Is(err, ErrStopped) {

@@ -289,3 +289,33 @@ func TestBytesTrackTheHeap(t *testing.T) {
 		})
 	}
 }
+
+// A lateContext has ended at the given time, but its Done channel does not show that yet.
+type lateContext struct {
+	context.Context
+	end time.Time
+}
+
+func (c lateContext) Err() error {
+	if time.Now().After(c.end) {
+		return context.Canceled
+	}
+	return nil
+}
+
+// When a paused process resumes, the wait for the rate can end before the caller's cancellation is noticed.
+func TestWriteThatIsCanceledWhileItWaitsIsDropped(t *testing.T) {
+	play(t, func(t *testing.T, s *site) {
+		s.configure = func(_ int, c *gossip.Config) { c.Limits.WriteRate = 1 }
+		p := s.grow(1, 1)[0]
+		must(t, p.AddInfo("first", nil, 0))
+		ctx := lateContext{context.Background(), time.Now().Add(time.Millisecond)}
+		if err := p.Put(ctx, "second", nil, nil); !errors.Is(err, context.Canceled) {
+			t.Errorf("Put = %v, want context.Canceled", err)
+		}
+		time.Sleep(time.Second)
+		if _, err := p.GetInfo("second"); !errors.Is(err, gossip.ErrNotFound) {
+			t.Errorf("GetInfo = %v, want ErrNotFound", err)
+		}
+	})
+}
