@@ -41,6 +41,11 @@ var ErrDamaged = errors.New("storage: damaged")
 // returns either the complete old value or the complete new value. A Get that starts after a Put has returned must
 // see the new value.
 //
+// A Put or Delete that has returned an error may still take effect later, but not after a later Put or Delete of the
+// same key has succeeded. That includes a later write by the next process that opens the store. Until then, each Get may
+// see the old value or the result of any failed write. A plain client of a server does not keep this rule, because a
+// canceled request can arrive after the next one; make each write conditional on a version, as docs/plugins.md describes.
+//
 // Put must not modify or retain the slice that it is given. The caller owns the slice that Get returns, and may
 // retain or modify it.
 //

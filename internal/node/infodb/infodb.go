@@ -98,6 +98,7 @@ type DB struct {
 
 	unreadable map[uint64]bool // chunks that Read failed to decode; a rewrite does not delete them
 	end        uint64          // one past the highest chunk number that may exist, including failed writes
+	isFenced   bool            // whether this run has written the index; see fence
 
 	chunks atomic.Pointer[chunks] // current layout of the log; replaced as a whole, never modified
 }
@@ -350,7 +351,7 @@ func (db *DB) Read(ctx context.Context, now core.Now) (found Contents) {
 // deleteChunk deletes chunk n, and reports whether it existed and was deleted.
 func (db *DB) deleteChunk(ctx context.Context, n uint64) bool {
 	_, err := db.store.Get(ctx, chunkKey(n))
-	return err == nil && db.store.Delete(ctx, chunkKey(n)) == nil
+	return err == nil && db.fence(ctx) == nil && db.store.Delete(ctx, chunkKey(n)) == nil
 }
 
 // IsLost reports whether both copies of the index have disappeared, which means that the store was emptied while
@@ -378,7 +379,20 @@ func (db *DB) putIndex(ctx context.Context, index *infoIndex) error {
 			return err
 		}
 	}
+	db.isFenced = true
 	return nil
+}
+
+// fence writes the index once before this run first changes a chunk.
+//
+// A write of the index that failed in the previous run may take effect until a later one succeeds; see storage.Store.
+// Suppose that it was to complete a rewrite into chunk 10. This run finds the old index, and deletes chunk 10 or merges
+// it into chunk 1. The late index would then refer to no entries at all.
+func (db *DB) fence(ctx context.Context) error {
+	if db.isFenced || db.found.Next == 0 { // in an empty store, the first Write stores an index anyway
+		return nil
+	}
+	return db.putIndex(ctx, &db.found)
 }
 
 // Write appends recs, which must have distinct keys, to the log. now is the current time, cluster is the cluster ID
@@ -389,6 +403,9 @@ func (db *DB) putIndex(ctx context.Context, index *infoIndex) error {
 func (db *DB) Write(
 	ctx context.Context, now core.Now, cluster string, collected int64, recs []*core.Record, rewrite bool,
 ) error {
+	if err := db.fence(ctx); err != nil {
+		return err
+	}
 	c := *db.chunks.Load()
 	stored, first, size := c.index, c.next, c.size
 	if rewrite {

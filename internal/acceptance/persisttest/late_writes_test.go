@@ -1,0 +1,155 @@
+package persisttest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+// A lateStore has one outage, whose first write stays in flight until the test delivers it.
+type lateStore struct {
+	storage.Memory
+	isPlain bool // breaks the contract: a later write of the same key does not void the one in flight
+
+	mu     sync.Mutex // guards what follows
+	left   int        // the outage begins with the write that takes this to zero
+	isDown bool
+	key    string
+	late   func() error
+}
+
+func (s *lateStore) Put(_ context.Context, key string, value []byte) error {
+	value = slices.Clone(value)
+	return s.write(key, func() error { return s.Memory.Put(context.Background(), key, value) })
+}
+
+func (s *lateStore) Delete(_ context.Context, key string) error {
+	return s.write(key, func() error { return s.Memory.Delete(context.Background(), key) })
+}
+
+func (s *lateStore) write(key string, apply func() error) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.left--
+	if s.left == 0 {
+		s.isDown = true
+		s.key, s.late = key, apply
+	}
+	if s.isDown {
+		return errors.New("timeout")
+	}
+	if key == s.key && !s.isPlain {
+		s.late = nil
+	}
+	return apply()
+}
+
+func (s *lateStore) isFailing() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.isDown
+}
+
+func (s *lateStore) endOutage() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.isDown = false
+}
+
+// lostToLateWrite stores entries until the outage of s begins, optionally restarts the node, and stores the given number of
+// further entries. Then the late write arrives. It returns how many acknowledged entries the next start lacks.
+func lostToLateWrite(t *testing.T, s *lateStore, restarts bool, further int) (lost int) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		clock := nodetest.NewWallClock(0)
+		boot := func() (*gossip.Gossip, func() error) {
+			cfg := nodetest.PersistentConfig(net, 1, s)
+			cfg.Clock = clock
+			return startStop(t, cfg)
+		}
+		g, stop := boot()
+		var stored []string
+		put := func(key string, size int) {
+			ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+			defer cancel()
+			if g.Put(ctx, key, []byte(strings.Repeat(".", size)), &gossip.WriteOptions{Stored: true}) == nil {
+				stored = append(stored, key)
+			}
+		}
+		for i := 0; i < 14 && !s.isFailing(); i++ {
+			size := 1
+			switch i {
+			case 2, 9: // The second compaction writes beyond the range of the index.
+				clock.Offset.Add(int64(time.Minute))
+			case 11, 12: // The tail is merged.
+				size = 300_000
+			}
+			put(fmt.Sprint("kept:", i), size)
+		}
+
+		if restarts {
+			_ = stop() // The final write fails.
+			s.endOutage()
+			g, stop = boot()
+		}
+		s.endOutage()
+		for i := range further {
+			put(fmt.Sprint("kept:further", i), 300_000)
+		}
+		_ = stop() // The outage may only begin here.
+		s.endOutage()
+		if s.late != nil {
+			if err := s.late(); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		s.left = -1
+		g, _ = boot()
+		nodetest.WaitCaughtUp(t, g)
+		for _, key := range stored {
+			if _, err := g.GetInfo(key); err != nil {
+				lost++
+			}
+		}
+	})
+	return lost
+}
+
+// TestLateWrites delays each write of a node in turn, to show that the rule of storage.Store for late writes is enough.
+func TestLateWrites(t *testing.T) {
+	skipIfShort(t, "starts hundreds of nodes")
+	for n, isReached := 1, true; isReached; n++ {
+		for _, restarts := range []bool{false, true} {
+			for _, further := range []int{0, 2} {
+				s := &lateStore{left: n}
+				if lost := lostToLateWrite(t, s, restarts, further); lost > 0 {
+					t.Errorf("write %d, of %q, is late: %d entries lost, want 0; restart: %t, further entries: %d", n, s.key, lost, restarts, further)
+				}
+				isReached = s.key != ""
+			}
+		}
+	}
+}
+
+// TestLateWriteRuleIsNeeded shows that a node loses entries without the rule, within a run and across a restart.
+func TestLateWriteRuleIsNeeded(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		lost := 0
+		for n := 1; n < 10 && lost == 0; n++ {
+			lost = lostToLateWrite(t, &lateStore{left: n, isPlain: true}, restarts, 1)
+		}
+		if lost == 0 {
+			t.Errorf("no entry was lost, so the contract asks for too much; restart: %t", restarts)
+		}
+	}
+}
