@@ -39,6 +39,12 @@ import (
 // Results must be fresh: a resolver that looks up addresses must do so on every call, or cache them only while they
 // are still valid. That includes following a source that has restarted or been restored, and whose index or revision
 // has therefore gone backward. A Resolver must be safe for concurrent use, because several nodes may share it.
+//
+// A resolver should list instances that are not ready or not healthy yet. A node becomes ready only after it has found
+// its peers, so a cluster whose instances all start together would otherwise never form.
+//
+// The node backs off after an error. A resolver that retries by itself, in Resolve or in Watch, should back off
+// exponentially, or every node floods a source that is already failing.
 type Resolver interface {
 	// Resolve returns the addresses at which peers may currently be found. The node tries them in its own order,
 	// and ignores duplicates and its own address. Not every address has to be reachable. An address that the node's

@@ -232,6 +232,10 @@ type Transport interface {
 	// A Dial that is blocked or has failed must not delay or prevent other links. Dial must succeed again once a peer
 	// that was unreachable, or has restarted, accepts links.
 	//
+	// A transport that keeps a connection for later links should send keepalives on it, and discard it within 20 seconds
+	// if the peer stops responding. The node closes a silent link and dials again, which does not help if the new link
+	// uses the same dead connection.
+	//
 	// Dial has four outcomes:
 	//   1. A link and a nil error. The caller owns the link and must close it. A transport that cannot tell
 	//      immediately whether the peer exists may return a link whose first Recv fails.

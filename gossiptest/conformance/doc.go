@@ -22,8 +22,12 @@
 // The cases run from the most basic promise to the most demanding. After a failure the suite skips the rest, because they
 // would blame the same fault on other rules. If Accept has failed on a transport that the case has not closed, every case
 // reports that error first. A suite that passes ends with a list of what it has not checked with this
-// harness, and how to let it. Advice that the suite sees the harness follow is left out. Advice that it cannot verify, such
+// harness, and how to let it. What the suite sees the harness do is left out. What it cannot verify, such
 // as rotating credentials, is listed separately as "possibly not checked".
+//
+// After that list comes advice, if there is any: findings that do not fail the suite, such as a resolver without backoff or a
+// connection pool without keepalives. A rule that a contract states with "should" only leads to advice. The Run method
+// of a case does not return advice.
 //
 // A case hangs if no call to the plugin returns for 15 seconds, or for half of the harness's Timeout if that is set and has
 // expired. The report shows the calls that did not return and their stacks. Set GOTRACEBACK=all in
@@ -55,6 +59,9 @@
 // correct answer from a cache, but no empty or partial result, and neither ErrNotFound nor ErrDamaged for a value that exists.
 // The same holds while the plugin recovers: the suites repeat a call that fails, but not one that gives a wrong answer.
 // Afterward a store must still have everything that it has acknowledged, also after a restart.
+//
+// Without -short, an outage also ends within a call if the plugin retries, so that the retry succeeds. The resolver suite
+// then also counts the HTTP requests and dials that Resolve and Watch make with their contexts during an outage.
 //
 // # The rules for a transport
 //
@@ -112,6 +119,7 @@
 //   - churn: 1,100 links that open and close in turn leave nothing behind, and the garbage collector can free them.
 //   - volume: A link carries 70,000 frames, and 130 MiB in each direction.
 //   - over-time: Idle, busy and one-way links stay open. Slow readers, a pausing network and 300 idle clients cause no
-//     loss. A cluster of real nodes loses no link and no entry.
+//     loss. A cluster of real nodes loses no link and no entry. If the open connections freeze, a new link should
+//     work within 20 seconds.
 //   - capabilities: The harness's Wrap loses no optional interface and no field of Peer, except Batcher and Copier.
 package conformance

@@ -42,3 +42,26 @@ func MostTransports() (n int) {
 	}
 	return n
 }
+
+// Advice is like Run, but also returns the advice.
+func (c StoreCase) Advice(t *testing.T, h StoreHarness) (string, error) {
+	return adviceOf(c.outcome(t, h))
+}
+
+// ResolverAdvice runs the outage case, and returns its advice.
+func ResolverAdvice(t *testing.T, h ResolverHarness) (string, error) {
+	cases := ResolverCases(h)
+	return adviceOf(cases[slices.IndexFunc(cases, func(c ResolverCase) bool { return c.Name == "outage" })].outcome(t, h))
+}
+
+// SlowNetworkAdvice runs only that part of the over-time case, and returns its advice.
+func SlowNetworkAdvice(t *testing.T, h TransportHarness) (string, error) {
+	return adviceOf(TransportCase{overTimeCase, splitRule, 2, soakSlowNetwork}.outcome(t, h))
+}
+
+func adviceOf(result outcome) (text string, err error) {
+	for _, a := range result.advice {
+		text += a.finding + "\nrule: " + a.rule + "\n"
+	}
+	return text, result.err
+}

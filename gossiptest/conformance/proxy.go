@@ -74,6 +74,7 @@ type proxy struct {
 	target   atomic.Pointer[listener]    // nil makes the proxy close each new connection
 	forward  atomic.Pointer[forwardFunc] // nil passes data on unchanged
 	isFrozen atomic.Bool                 // makes the proxy discard all data, and hide the end of a connection
+	freezes  atomic.Int32                // the number of calls of freezeOpen
 
 	mu       sync.Mutex // guards the fields below
 	conns    []net.Conn
@@ -84,6 +85,9 @@ type proxy struct {
 type forwardFunc func(dst, src net.Conn, data []byte)
 
 func (p *proxy) setForward(f forwardFunc) { p.forward.Store(&f) }
+
+// freezeOpen has the effect of isFrozen on the open connections only.
+func (p *proxy) freezeOpen() { p.freezes.Add(1) }
 
 // newProxy returns a proxy for l that runs until ctx is done.
 func (tr *transportTrial) newProxy(ctx context.Context, l listener) *proxy {
@@ -129,15 +133,17 @@ func (p *proxy) relay(near net.Conn, record bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.conns = append(p.conns, near, far)
-	go p.copy(far, near, record)
-	go p.copy(near, far, false)
+	freezes := p.freezes.Load()
+	isFrozen := func() bool { return p.isFrozen.Load() || p.freezes.Load() != freezes }
+	go p.copy(far, near, record, isFrozen)
+	go p.copy(near, far, false, isFrozen)
 }
 
-func (p *proxy) copy(dst, src net.Conn, record bool) {
+func (p *proxy) copy(dst, src net.Conn, record bool, isFrozen func() bool) {
 	for buf := make([]byte, 16<<10); ; {
 		n, err := src.Read(buf)
 		if err != nil {
-			if !p.isFrozen.Load() {
+			if !isFrozen() {
 				dst.Close()
 				src.Close()
 			}
@@ -150,7 +156,7 @@ func (p *proxy) copy(dst, src net.Conn, record bool) {
 			p.mu.Unlock()
 		}
 		switch f := p.forward.Load(); {
-		case p.isFrozen.Load():
+		case isFrozen():
 		case f != nil && *f != nil:
 			(*f)(dst, src, buf[:n])
 		default:

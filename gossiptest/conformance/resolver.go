@@ -60,6 +60,7 @@ type ResolverHarness struct {
 	//
 	// Each call of setFailing(true) should use the next of up to three kinds of failure: an error status, a response
 	// that breaks off after its header, and an error on a later page of a long list. Failures part way find the most bugs.
+	// If the resolver retries, the suite also calls setFailing(false) between two attempts.
 	Flaky func(t *testing.T) (r resolver.Resolver, setFailing func(bool))
 
 	// Lag is how long a resolver that learns of changes asynchronously may take to load its first result or to
@@ -208,7 +209,8 @@ type resolverTrial struct {
 	current []transport.Addr        // the result of the last change that follow has made
 	earlier []socket                // the sockets that were open before r was created
 
-	isPersistent bool // makes a watch call Watch again however often it fails, because the case causes the failures
+	setFailing   func(bool) // returned by harness.Flaky
+	isPersistent bool       // makes a watch call Watch again however often it fails, because the case causes the failures
 }
 
 func (tr *resolverTrial) useChanging() { tr.r, tr.change = tr.harness.Changing(tr.t) }
@@ -317,6 +319,8 @@ func tryAnswer(ctx context.Context, tr *resolverTrial) {
 	for range 3 {
 		tr.must(wantAddrs(ctx, tr.r, want))
 	}
+	tr.notChecked("whether instances that are not ready or not healthy are listed, which the suite cannot see; " +
+		"if the source has health checks, let some of the instances in Want fail them")
 }
 
 // trySlice checks that the caller owns the returned slice: modifying it must not affect later results, and later

@@ -33,10 +33,9 @@ func (f *flakyResolver) get() wholeList {
 }
 
 func (tr *resolverTrial) useFlaky(ctx context.Context) (setFailing func(bool)) {
-	var set func(bool)
-	tr.onTest(ctx, func() { tr.r, set = tr.harness.Flaky(tr.t) })
+	tr.onTest(ctx, func() { tr.r, tr.setFailing = tr.harness.Flaky(tr.t) })
 	tr.use(tr.r)
-	return func(isFailing bool) { tr.onTest(ctx, func() { set(isFailing) }) }
+	return func(isFailing bool) { tr.onTest(ctx, func() { tr.setFailing(isFailing) }) }
 }
 
 func hasAtLeast(n int) func([]transport.Addr) error {
@@ -98,7 +97,9 @@ func (f *flakyResolver) tryResolverOutage(ctx context.Context, tr *resolverTrial
 	f.set(wholeList{})
 	setFailing := tr.useFlaky(ctx)
 	tr.isPersistent = true
-	first, _ := lookUp(ctx, tr.r, tr.patience())
+	var uncached requestCounter
+	first, _ := lookUp(uncached.attach(ctx), tr.r, tr.patience())
+	perLookup := uncached.take()
 	w := tr.watch(ctx)
 	var all []transport.Addr
 	tr.mustAfter("before the source has failed", tr.awaitResult(ctx, func(got []transport.Addr) error {
@@ -151,7 +152,8 @@ func (f *flakyResolver) tryResolverOutage(ctx context.Context, tr *resolverTrial
 	if tr.harness.Partly != nil {
 		tr.notChecked("a partial list during or after a failure, which several sources allow; also run the suite on one source, without Partly")
 	}
-	kinds.advise(tr, requests)
+	kinds.listUnseen(tr, requests)
+	tr.checkRetries(ctx, whole, perLookup)
 }
 
 // tryResolverRecovers lets the source fail before the first lookup, and for many lookups after it has worked.

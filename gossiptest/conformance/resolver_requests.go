@@ -60,9 +60,9 @@ func (k *failureKinds) note(requests int, err error) {
 	}
 }
 
-// advise lists the kinds of failure that were not seen. A lookup that succeeds needs the given number of requests, so a
+// listUnseen lists the kinds of failure that were not seen. A lookup that succeeds needs the given number of requests, so a
 // failed one with more has only been retrying.
-func (k *failureKinds) advise(tr *resolverTrial, requests int) {
+func (k *failureKinds) listUnseen(tr *resolverTrial, requests int) {
 	if !k.breaksOff {
 		tr.maybeNotChecked("a response that breaks off, unless one kind of failure of Flaky's setFailing causes that")
 	}

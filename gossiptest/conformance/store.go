@@ -57,7 +57,7 @@ type StoreHarness struct {
 	// Cause the failure below the code under test, and let it affect reads as well as writes, without destroying data.
 	// Each call of setFailing(true) may use the next of up to three kinds of failure, such as a lock that another
 	// process holds, a table that has been renamed, and a write that stops half way. Calls may block for seven seconds,
-	// so short timeouts make the case faster.
+	// so short timeouts make the case faster. If the store retries, the suite also calls setFailing(false) between two attempts.
 	//
 	// Flaky is called many times in a case, each time with a new directory. That is empty, except that the
 	// "crash-during-put" case puts a copy of the store's files into it. The suite passes s to Reopen and Crash.
@@ -124,6 +124,7 @@ func (c StoreCase) outcome(t *testing.T, h StoreHarness) outcome {
 	if why := tr.plan(c.Name, h.Soak); why != "" {
 		return outcome{skipped: why}
 	}
+	tr.diagnose = diagnoseLateWrite
 	if t == nil {
 		defer tr.removeDirs()
 	}

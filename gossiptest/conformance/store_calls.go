@@ -138,7 +138,7 @@ func tryEndedContext(ctx context.Context, tr *storeTrial) {
 }
 
 // tryContextEnds cancels contexts while calls are in progress. Such a call may succeed or fail, but it must take
-// effect completely or not at all.
+// effect completely or not at all. A write that fails may do so until a later write of its key has succeeded.
 func tryContextEnds(ctx context.Context, tr *storeTrial) {
 	// cancelDuring calls f with a context that is canceled concurrently. It returns f's error, and what is wrong with it.
 	cancelDuring := func(call string, f func(ctx context.Context) ([]byte, error)) (err, wrong error) {
@@ -152,25 +152,23 @@ func tryContextEnds(ctx context.Context, tr *storeTrial) {
 		return err, wrong
 	}
 
-	// wantOneOf returns the value of key, and quotes rule unless that is one of possible, where nil means a missing key.
-	wantOneOf := func(rule, circumstances, key string, possible ...[]byte) []byte {
-		got, err := tr.s.Get(ctx, key)
-		wrong, failed := ledger{key: possible}.check(key, got, err)
+	l := ledger{}
+	check := func(rule, circumstances, key string) {
+		wrong, failed := l.read(ctx, tr.s, key)
 		tr.mustFollow(rule, circumstances, wrong)
 		tr.mustFollow(outlastRule, circumstances, failed)
-		return got
 	}
 
 	// Each step checks the data before the error, because a store that has lost a value returns the wrong error too.
-	old := testFrame(0, 3000)
-	tr.must(putValue(ctx, tr.s, "key", old))
+	tr.must(l.write(ctx, tr.s, "key", testFrame(0, 3000)))
 	for i := range 20 {
 		value := testFrame(i+1, 3000+i)
 		err, wrong := cancelDuring("Put", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Put(ctx, "key", value) })
+		l.record("key", value, err)
 		if err == nil {
-			old = wantOneOf(seesPutRule, "after a Put that succeeded while it was canceled", "key", value)
+			check(seesPutRule, "after a Put that succeeded while it was canceled", "key")
 		} else {
-			old = wantOneOf(failedPutRule, "after a Put that was canceled", "key", old, value)
+			check(failedPutRule, "after a Put that was canceled", "key")
 		}
 		tr.must(wrong)
 
@@ -180,21 +178,36 @@ func tryContextEnds(ctx context.Context, tr *storeTrial) {
 			return got, err
 		})
 		if err == nil {
-			tr.mustFollow(keepsRule, "when a Get was canceled", sameValue("key", got, old))
+			wrong, _ = l.check("key", got, nil)
+			tr.mustFollow(keepsRule, "when a Get was canceled", wrong)
 		} else if wrong != nil {
-			wantOneOf(keepsRule, "after a Get that was canceled", "key", old)
+			check(keepsRule, "after a Get that was canceled", "key")
 		}
 		tr.must(wrong)
 
-		tr.mustFollow(outlastRule, "after a Get that was canceled", putValue(ctx, tr.s, "passing", value))
+		tr.mustFollow(outlastRule, "after a Get that was canceled", l.write(ctx, tr.s, "passing", value))
 		err, wrong = cancelDuring("Delete", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Delete(ctx, "passing") })
+		l.record("passing", nil, err)
 		if err == nil {
-			wantOneOf(deletedRule, "after a Delete that succeeded while it was canceled", "passing", nil)
+			check(deletedRule, "after a Delete that succeeded while it was canceled", "passing")
 		} else {
-			wantOneOf(failedDeleteRule, "after a Delete that was canceled", "passing", value, nil)
+			check(failedDeleteRule, "after a Delete that was canceled", "passing")
 		}
 		tr.must(wrong)
 	}
+
+	const what = "after canceled writes, and a Put that succeeded"
+	keys := []string{"key", "passing"}
+	for _, key := range keys {
+		tr.insist(ctx, l, "after canceled writes", key, []byte("last"))
+	}
+	if !isShort() {
+		sleep(ctx, 5*tick) // lets a late write arrive
+	}
+	for _, key := range keys {
+		check(seesPutRule, what, key)
+	}
+	tr.maybeNotChecked("a late write that the network delays for long, if the store has a server; make each write conditional on a version")
 }
 
 func tryWaiting(ctx context.Context, tr *storeTrial) {

@@ -79,7 +79,7 @@ func (tr *storeTrial) findCompaction(ctx context.Context) (_ *compaction, why st
 	observe := func(step func(), key string, values ...[]byte) *compaction {
 		c := &compaction{dir: dir, before: readFiles(dir), possible: maps.Clone(l)}
 		isConsistent := c.before != nil && len(w.changes()) == 0
-		c.possible[key] = slices.Concat(l[key], values)
+		c.possible[key] = keyWrites{stored: l[key].stored, pending: values}
 		step()
 		tr.waitIdle(ctx) // the store may compact in the background
 		c.temp, c.data = findTemporary(w.changes())

@@ -64,7 +64,7 @@ func (m model) checkAll(ctx context.Context, s storage.Store) error {
 func (m model) ledger() ledger {
 	l := ledger{}
 	for key, value := range m {
-		l[key] = [][]byte{value}
+		l.record(key, value, nil)
 	}
 	return l
 }

@@ -1,9 +1,7 @@
 package conformance
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -21,62 +19,6 @@ const failureModes = 3
 // context, so the limit exceeds the five seconds after which most database clients give up.
 const outageLimit = 7 * time.Second
 
-// A ledger holds the values that each key may have, where nil stands for a missing key. There is one value after a
-// write has succeeded, and another for each write that has failed since.
-type ledger map[string][][]byte
-
-// write puts value, or deletes key if value is nil.
-func (l ledger) write(ctx context.Context, s storage.Store, key string, value []byte) error {
-	possible := append(l.possible(key), value)
-	var err error
-	if value == nil {
-		err = deleteKey(ctx, s, key)
-	} else {
-		err = putValue(ctx, s, key, value)
-	}
-	l[key] = possible
-	if err == nil {
-		l[key] = [][]byte{value}
-	}
-	return err
-}
-
-func (l ledger) possible(key string) [][]byte {
-	if l[key] == nil {
-		return [][]byte{nil}
-	}
-	return l[key]
-}
-
-// read gets key. The first result describes a wrong answer, and the second is the error of a Get that has no answer.
-func (l ledger) read(ctx context.Context, s storage.Store, key string) (wrong, failed error) {
-	got, err := s.Get(ctx, key)
-	return l.check(key, got, err)
-}
-
-// check is like read for the results of a Get that the caller has made.
-func (l ledger) check(key string, got []byte, err error) (wrong, failed error) {
-	isMissing := errors.Is(err, storage.ErrNotFound)
-	matches := func(value []byte) bool { return (value == nil) == isMissing && bytes.Equal(got, value) }
-	switch {
-	case errors.Is(err, storage.ErrDamaged):
-		return fmt.Errorf("a Get of %s returned ErrDamaged, which is only for a value that is permanently lost: %w", showKey(key), err), nil
-	case err != nil && !isMissing && got == nil:
-		return nil, fmt.Errorf("get of %s: %w", showKey(key), err)
-	case (err == nil || isMissing) && slices.ContainsFunc(l.possible(key), matches):
-		return nil, nil
-	}
-	want := ""
-	for _, value := range l.possible(key) {
-		if value == nil {
-			want += " or ErrNotFound"
-		} else {
-			want += " or " + showValue(value)
-		}
-	}
-	return fmt.Errorf("a Get of %s returned %s and error %v, want %s", showKey(key), showValue(got), err, want[len(" or "):]), nil
-}
-
 // settle checks the keys of l. The store may take a while to recover, but must not give a wrong answer meanwhile.
 func (tr *storeTrial) settle(ctx context.Context, l ledger, circumstances string, keys ...string) {
 	tr.settleIn(ctx, tr.s, l, circumstances, keys...)
@@ -88,15 +30,20 @@ func (tr *storeTrial) settleIn(ctx context.Context, s storage.Store, l ledger, c
 		keys = slices.Sorted(maps.Keys(l))
 	}
 	for _, key := range keys {
-		var wrong error
-		failed := tr.retry(ctx, tr.patience(), func() (failed error) {
-			call, cancel := context.WithTimeout(ctx, tr.patience())
-			defer cancel()
-			wrong, failed = l.read(call, s, key)
-			return failed
-		})
+		wrong, failed := tr.readSettled(ctx, s, l, key)
 		tr.mustAfter(circumstances, wrong, failed)
 	}
+}
+
+// readSettled repeats ledger.read until the store answers.
+func (tr *storeTrial) readSettled(ctx context.Context, s storage.Store, l ledger, key string) (wrong, failed error) {
+	failed = tr.retry(ctx, tr.patience(), func() (failed error) {
+		call, cancel := context.WithTimeout(ctx, tr.patience())
+		defer cancel()
+		wrong, failed = l.read(call, s, key)
+		return failed
+	})
+	return wrong, failed
 }
 
 // insist repeats a write until it succeeds, as a node does.
@@ -111,7 +58,7 @@ func (tr *storeTrial) insist(ctx context.Context, l ledger, circumstances, key s
 // tryInterrupted cancels each method at each of its steps. That finds a transaction that is not rolled back, a response
 // that the next call reads, and a large value that is written in several transactions.
 //
-// Each write has its own key, because a server may execute a canceled request after a later one.
+// Each write has its own key, so that a late write is not mistaken for one of these faults.
 func tryInterrupted(ctx context.Context, tr *storeTrial) {
 	l := ledger{}
 	for i, w := range []struct {
@@ -145,6 +92,7 @@ func tryInterrupted(ctx context.Context, tr *storeTrial) {
 		tr.settle(ctx, l, what, other, key)
 	})
 	tr.settle(ctx, l, "after canceled calls"+tr.restart(ctx, 0))
+	tr.raceLateWrites(ctx)
 }
 
 // An outage describes the calls that a store gets while its backend fails.
@@ -205,6 +153,8 @@ func tryOutage(ctx context.Context, tr *storeTrial) {
 			tr.throughFlaky(ctx, outages[(mode*share+i)%len(outages)], mode, &failures)
 		}
 	}
+	tr.throughBriefOutages(ctx)
+
 	const remedy = " before its deadline; let Flaky's setFailing cause an error within "
 	if !failures.read {
 		tr.notChecked("a failed read, because no Get has failed" + remedy + outageLimit.String())

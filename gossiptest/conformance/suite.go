@@ -32,7 +32,13 @@ type outcome struct {
 
 	unchecked []string // the parts of the case that could not run, each with the reason and the remedy
 	unsure    []string // the parts that ran only if the harness does something that the suite cannot observe
+	advice    []advice
 }
+
+// An advice is a finding that does not fail its case.
+type advice struct{ finding, rule string }
+
+func (a advice) String() string { return a.finding + "\n    rule: " + a.rule }
 
 // unset maps the names of the cases that cannot run to the field of the harness that they need, with a description of it.
 type unset map[string]string
@@ -55,7 +61,7 @@ func (u unset) add(isSet bool, field string, cases ...string) unset {
 // hang is still reported. The soak argument is the harness's Soak.
 func runSuite[C any](t *testing.T, timeout *time.Duration, soak time.Duration, cases []C, omitted unset, name func(C) string, run func(*testing.T, C) outcome) {
 	given, failed := *timeout, ""
-	var unchecked, unsure []gap
+	var unchecked, unsure, advised []gap
 	for _, c := range cases {
 		t.Run(name(c), func(t *testing.T) {
 			if failed != "" {
@@ -103,6 +109,9 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, soak time.Duration, c
 			for _, part := range result.unsure {
 				unsure = append(unsure, gap{name(c), part})
 			}
+			for _, a := range result.advice {
+				advised = append(advised, gap{name(c), a.String()})
+			}
 			if result.err != nil {
 				t.Error(result.err)
 			} else if result.skipped != "" {
@@ -112,6 +121,9 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, soak time.Duration, c
 	}
 	if failed == "" {
 		t.Log(showUnchecked(unchecked, unsure))
+	}
+	if len(advised) > 0 {
+		t.Log("advice, which does not fail the suite:" + showGaps(advised))
 	}
 }
 
@@ -163,6 +175,7 @@ type trial struct {
 
 	unchecked []string // becomes outcome.unchecked; accessed only by the case's goroutine
 	unsure    []string // becomes outcome.unsure; accessed only by the case's goroutine
+	advice    []advice // becomes outcome.advice; accessed only by the case's goroutine
 	rule      string   // the rule that a failure quotes; set by try, and changed by a case that checks several rules
 
 	timeout  time.Duration // time limit of the case; set by try
@@ -239,6 +252,13 @@ func (tr *trial) notChecked(part string) { tr.unchecked = append(tr.unchecked, p
 // maybeNotChecked is like notChecked for a part that depends on something in the harness that the suite cannot observe.
 func (tr *trial) maybeNotChecked(part string) { tr.unsure = append(tr.unsure, part) }
 
+// advise records a finding without failing the case. It keeps only the first finding for each rule.
+func (tr *trial) advise(finding, rule string) {
+	if !slices.ContainsFunc(tr.advice, func(a advice) bool { return a.rule == rule }) {
+		tr.advice = append(tr.advice, advice{finding, rule})
+	}
+}
+
 // try calls prepare and then runs the case f on a new goroutine. If the case fails, the outcome has its error with the
 // violated rule appended. If the case does not return within timeout, the error is a *hangError. A zero
 // timeout means defaultTimeout.
@@ -260,7 +280,7 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 				if tr.skipped != "" {
 					end = nil
 				}
-				done <- outcome{cmp.Or(tr.failed, end), tr.skipped, tr.summary, tr.unchecked, tr.unsure}
+				done <- outcome{cmp.Or(tr.failed, end), tr.skipped, tr.summary, tr.unchecked, tr.unsure, tr.advice}
 			}()
 			f(ctx)
 			end = nil

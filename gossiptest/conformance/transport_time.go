@@ -39,6 +39,7 @@ func tryTransportOverTime(ctx context.Context, tr *transportTrial) {
 	}
 	finish := func(part *transportTrial) {
 		tr.unchecked = append(tr.unchecked, part.unchecked...)
+		tr.advice = append(tr.advice, part.advice...)
 		if part.skipped != "" {
 			tr.notChecked(fmt.Sprintf("%q, because %s", part.rule, part.skipped))
 		}
@@ -156,8 +157,14 @@ func soakSlowReaders(ctx context.Context, tr *transportTrial) {
 	tr.must(concurrently(fs...))
 }
 
-// soakSlowNetwork pauses within a frame, as TCP does when it retransmits.
+// soakSlowNetwork pauses within a frame, as TCP does when it retransmits. Then it freezes the connection for good.
 func soakSlowNetwork(ctx context.Context, tr *transportTrial) {
+	defer func() {
+		if tr.skipped != "" {
+			tr.notChecked("keepalives, because " + tr.skipped)
+		}
+	}()
+	end := time.Now().Add(tr.extra)
 	l, s := tr.needListener(1), tr.serve(ctx, 1)
 	p, d, a := s.proxied(ctx, 0, l)
 	hasTime, data := time.Now().Add(tr.extra/2).After, newNoise(2000)
@@ -175,6 +182,8 @@ func soakSlowNetwork(ctx context.Context, tr *transportTrial) {
 		tr.mustAfter("when the network pauses for a second within a frame",
 			within(tr.patience(), "its delivery", func() error { return pass(way.from, way.to, data.piece(k, 2000), []byte("next")) }))
 	}
+	p.setForward(nil)
+	tr.outlastFrozenConnections(ctx, s, p, end, d, a)
 }
 
 // soakCrowd connects more idle clients than a transport may be willing to serve. It must then get rid of some.
