@@ -49,13 +49,14 @@ func TestCheckLimit(t *testing.T) {
 	}
 }
 
+// TestMistakesOfProxiesAreLoggedOnce begins with Caddy's health check, which must not use up the warning about a path.
 func TestMistakesOfProxiesAreLoggedOnce(t *testing.T) {
 	var logged strings.Builder
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(&logged) // the default slog handler writes here
 	synctest.Test(t, func(*testing.T) {
 		s := newSet()
-		for _, path := range slices.Repeat([]string{"/v1/alow", "/v1/allow/api/Usr", "/v1/allow/apj/X-Forwarded-For"}, 3) {
+		for _, path := range slices.Repeat([]string{"/health", "/v1/alow", "/v1/allow/api/Usr", "/v1/allow/apj/X-Forwarded-For"}, 3) {
 			r := httptest.NewRequest(http.MethodGet, path, nil)
 			r.Header.Set("X-Forwarded-For", "unix:")
 			s.DecideForProxy(make(http.Header), r)

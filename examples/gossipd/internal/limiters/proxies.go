@@ -26,7 +26,7 @@ func (s *Set) DecideForProxy(h http.Header, r *http.Request) (status int, text s
 	name, rest, _ := strings.Cut(rest, "/")
 	header, _, _ := strings.Cut(rest, "/")
 	if !isRoute || header == "" {
-		if s.pathLog.IsDue() {
+		if r.URL.Path != "/health" && s.pathLog.IsDue() { // the health check of the shipped Caddyfile expects this 404
 			slog.Warn("a request to --proxy-api has a wrong path; make the proxy ask /v1/allow/LIMITER/HEADER",
 				"path", fmt.Sprintf("%.80s", r.URL.Path))
 		}
