@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
@@ -42,6 +43,17 @@ func (s *Server) limitMetrics(l net.Listener) *conns.Listener {
 	return conns.Limit(l, conns.Config{
 		Max: cmp.Or(s.Limits.MetricsConnections, DefaultMetricsConnections), Grace: idleGrace,
 		Warning: "--metrics has too many connections, so it closes idle ones; make its clients keep fewer",
+	})
+}
+
+// withoutBodies wraps a handler that reads no body. net/http would wait forever for one in order to discard it, and such
+// connections would keep the health probes out, because they are not idle.
+func withoutBodies(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ContentLength != 0 {
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(idleGrace)) // fails only on a closed connection
+		}
+		h.ServeHTTP(w, r)
 	})
 }
 

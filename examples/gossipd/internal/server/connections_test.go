@@ -79,6 +79,28 @@ func TestProxyThatDoesNotReadMakesRoom(t *testing.T) {
 	})
 }
 
+func TestUnsentBodiesDoNotBlockProbes(t *testing.T) {
+	for _, text := range []string{
+		liveRequest + "Content-Length: 5\r\n\r\n",
+		liveRequest + "Transfer-Encoding: chunked\r\n\r\n",
+		"OPTIONS * HTTP/1.1\r\nHost: localhost\r\nContent-Length: 5\r\n\r\n",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", func(s *Server) { s.Limits.MetricsConnections = 20 })
+			metrics := &daemon{conns: make(chan net.Conn), closed: make(chan struct{})}
+			defer d.ServeMetrics(metrics)()
+			metrics.flood(text)
+
+			probe := metrics.connect()
+			probe.SetDeadline(time.Now().Add(time.Second))
+			io.WriteString(probe, liveRequest+"\r\n")
+			if resp, err := http.ReadResponse(bufio.NewReader(probe), nil); err != nil || resp.StatusCode != http.StatusOK {
+				t.Errorf("after %q, a probe gets %v, %v, want status 200", text, resp, err)
+			}
+		})
+	}
+}
+
 func TestAllConnectionsInUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := startWithConnections(t, 1)

@@ -26,8 +26,8 @@ func (s *Server) ServeMetrics(l net.Listener) (stop func()) {
 	mux := http.NewServeMux()
 	s.addMonitoring(mux)
 	server := &http.Server{
-		Handler: mux, ReadHeaderTimeout: conns.HeaderTimeout, WriteTimeout: 30 * time.Second,
-		IdleTimeout: 5 * time.Minute, MaxHeaderBytes: maxRequest,
+		Handler: withoutBodies(mux), ReadHeaderTimeout: conns.HeaderTimeout, WriteTimeout: 30 * time.Second,
+		IdleTimeout: 5 * time.Minute, MaxHeaderBytes: maxRequest, DisableGeneralOptionsHandler: true, // it waits for a body
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() { conns.Serve(server, s.limitMetrics(l)) }) // returns when the server is closed
