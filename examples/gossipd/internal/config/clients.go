@@ -20,7 +20,8 @@ func (s *Settings) clientLimits(descriptors int) server.ClientLimits {
 		l.MetricsConnections = min(max(free/16, 1), server.DefaultMetricsConnections)
 	}
 	if s.ProxyAPI != "" {
-		l.ProxyConnections = min(max(free/2, 1), server.DefaultProxyConnections)
+		// The share is small because proxies can take turns, whereas a watch or a hold without a connection is refused.
+		l.ProxyConnections = min(max(free/8, 1), server.DefaultProxyConnections)
 	}
 	free -= l.MetricsConnections + l.ProxyConnections
 

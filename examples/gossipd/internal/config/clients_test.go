@@ -14,7 +14,7 @@ func TestConnectionLimits(t *testing.T) {
 		{Settings{memory: plan, maxConnections: 10}, 1 << 20, 10, 0},
 		{Settings{maxConnections: 5000}, 1024, 5000, 0},
 		{Settings{}, 1024, 896, 0},
-		{Settings{ProxyAPI: ":1", Metrics: ":2"}, 1024, 392, 448},
+		{Settings{ProxyAPI: ":1", Metrics: ":2"}, 1024, 728, 112},
 	} {
 		if l := c.clientLimits(c.descriptors); l.Connections != c.control || l.ProxyConnections != c.proxies {
 			t.Errorf("case %d: the limits are %d and %d, want %d and %d", i, l.Connections, l.ProxyConnections, c.control, c.proxies)
