@@ -772,7 +772,8 @@ class _Connection(http.client.HTTPConnection):
         if self.sock:
             self.sock.settimeout(seconds)
         # Without the header, a daemon that resumes after a pause would apply an abandoned write on top of newer ones.
-        self.request(method, target, body, {} if method == "GET" else {"Gossipd-Drop-If-Closed": "true"})
+        is_write = method != "GET" and not target.startswith("/v1/allow?")
+        self.request(method, target, body, {"Gossipd-Drop-If-Closed": "true"} if is_write else {})
         self._socket = self.sock
         if self._is_interrupted:
             raise ConnectionAbortedError("the request was interrupted")

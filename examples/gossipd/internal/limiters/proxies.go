@@ -78,6 +78,9 @@ func (s *Set) tenantOf(r *http.Request, name string) (string, error) {
 
 // tenantAt returns the tenant of a client's address, and reports whether the address is valid.
 func tenantAt(address string) (tenant string, ok bool) {
+	if addr, err := netip.ParseAddr(address); err == nil && addr.Is4() {
+		return address, true // a valid IPv4 address has only one spelling, so the usual case needs no allocation
+	}
 	tenant = ratelimit.ByAddress(&http.Request{RemoteAddr: address})
 	return tenant, tenant != netip.Addr{}.String()
 }
