@@ -21,15 +21,12 @@ import (
 // The test's comparers also apply to the samples, and may rely on the form of a value, such as an address. The samples
 // therefore have the real values in all fields that those comparers get in any case.
 
-// A survey finds the fields that a test ignores. It is the first field of a transformed value, so go-cmp completes it before
-// it visits the others. Each comparison has its own survey, so that goroutines can share the options.
+// A survey finds the fields that a test ignores. go-cmp completes it before it visits the rest of a transformed value.
+// Each comparison has its own survey, so that goroutines can share the options.
 type survey struct {
 	plan    *surveyPlan
 	subject reflect.Value // the struct before its transformation
 	results []trialResult // one for each of plan.trials
-
-	// clear removes the named fields from two transformed values, which it gets as pointers. It must be idempotent.
-	clear func(x, y any, fields []string)
 }
 
 // Equal keeps go-cmp from the unexported fields if a test has filtered InfoOptions so that surveyOptions do not apply.
@@ -161,11 +158,11 @@ func surveyOptions() gocmp.Option {
 	}
 }
 
-// clearIgnored applies the outcome of a survey if p refers to one of the fields after it. It acts on each of those fields,
+// clearIgnored applies the outcome of a member's survey if p refers to one of the fields after it. It acts on each of those fields,
 // because go-cmp calls no further filter for a field that another option has ignored.
 func clearIgnored(p gocmp.Path) {
 	field, ok := p.Last().(gocmp.StructField)
-	if !ok || field.Index() == 0 || p.Index(-2).Type().Field(0).Type != reflect.TypeFor[*survey]() {
+	if !ok || field.Index() == 0 || p.Index(-2).Type() != reflect.TypeFor[comparedMember]() {
 		return
 	}
 	x, y := p.Index(-2).Values()
@@ -174,7 +171,7 @@ func clearIgnored(p gocmp.Path) {
 		return
 	}
 	if fields := s.ignored(); len(fields) > 0 {
-		s.clear(x.Addr().Interface(), y.Addr().Interface(), fields)
+		clearMembers(x.Addr().Interface().(*comparedMember), y.Addr().Interface().(*comparedMember), fields)
 	}
 }
 

@@ -31,6 +31,7 @@ func memberOptions() gocmp.Option {
 			gocmp.FilterValues(isSame, gocmp.Transformer("Member", makeComparedMember)),
 			gocmp.FilterValues(differ, gocmp.Transformer("Member", surveyMember)),
 			gocmp.FilterPath(needsSurvey, gocmp.Transformer("Descriptor", surveyDescriptor)),
+			gocmp.FilterPath(visitDescriptors, gocmp.Transformer("Message", (*comparedDescriptor).content)),
 			gocmp.FilterPath(needsNoSurvey, protocmp.Transform()),
 		}),
 		surveyOptions(),
@@ -55,7 +56,7 @@ func makeComparedMember(m members.Member) *comparedMember {
 
 func surveyMember(m members.Member) *comparedMember {
 	compared := makeComparedMember(m)
-	compared.Survey = &survey{plan: memberPlan(), subject: reflect.ValueOf(m), clear: clearMembers}
+	compared.Survey = &survey{plan: memberPlan(), subject: reflect.ValueOf(m)}
 	return compared
 }
 
@@ -68,10 +69,9 @@ var memberPlan = sync.OnceValue(func() *surveyPlan {
 	return newSurveyPlan(a, b)
 })
 
-// clearMembers clears the named fields of two values of type *comparedMember. If one member is a literal, it also removes
+// clearMembers clears the named fields of two members. If one member is a literal, it also removes
 // the descriptors, because a literal cannot have one.
-func clearMembers(x, y any, fields []string) {
-	a, b := x.(*comparedMember), y.(*comparedMember)
+func clearMembers(a, b *comparedMember, fields []string) {
 	hasLiteral := a.Descriptor.GetNodeId() == 0 || b.Descriptor.GetNodeId() == 0
 	for _, m := range []*comparedMember{a, b} {
 		clearFields(m, fields)
@@ -146,23 +146,54 @@ func descriptorIn(v reflect.Value) *gossip.NodeDescriptor {
 }
 
 // comparedDescriptor holds a descriptor during its survey.
+//
+// go-cmp must not reach the descriptor through a struct field or a map key, because a filter that lists the fields to compare
+// would hide that step, and with it every difference. A comparedDescriptor is therefore the only element of an array, which
+// go-cmp visits twice; see trialResult. The first visit gets the survey, and the visit that counts gets the descriptor.
 type comparedDescriptor struct {
-	Survey *survey
-
-	// Message is a copy of the descriptor. It is an interface so that options for *gossip.NodeDescriptor, which have had
-	// their turn, do not apply again.
-	Message any
+	survey  *survey
+	message proto.Message // a copy of the descriptor
+	visits  int
 }
 
-func surveyDescriptor(v any) *comparedDescriptor {
+func surveyDescriptor(v any) [1]*comparedDescriptor {
 	d := descriptorIn(reflect.ValueOf(v))
-	return &comparedDescriptor{&survey{plan: descriptorPlan(), subject: reflect.ValueOf(d).Elem(), clear: clearDescriptors}, proto.Clone(d)}
+	return [1]*comparedDescriptor{{survey: &survey{plan: descriptorPlan(), subject: reflect.ValueOf(d).Elem()}, message: proto.Clone(d)}}
 }
 
-// clearDescriptors clears the named fields of two values of type *comparedDescriptor.
-func clearDescriptors(x, y any, fields []string) {
-	clearFields(x.(*comparedDescriptor).Message, fields)
-	clearFields(y.(*comparedDescriptor).Message, fields)
+// Equal applies only if a test has filtered InfoOptions so that c is not transformed.
+func (c *comparedDescriptor) Equal(d *comparedDescriptor) bool {
+	return proto.Equal(c.message, d.message)
+}
+
+// content returns what the current visit compares. The result is an interface so that options for *gossip.NodeDescriptor, which
+// have had their turn, do not apply again.
+func (c *comparedDescriptor) content() any {
+	if c.visits == 1 {
+		return c.survey
+	}
+	return c.message
+}
+
+// visitDescriptors reports whether p refers to a pair of type *comparedDescriptor. If so, it counts the visit, and clears the
+// fields that the survey has found to be ignored.
+func visitDescriptors(p gocmp.Path) bool {
+	vx, vy := p.Last().Values()
+	if p.Last().Type() == reflect.TypeFor[[1]*comparedDescriptor]() {
+		// go-cmp may have compared one of the arrays before, to check that the transformation is deterministic.
+		for _, v := range []reflect.Value{vx, vy} {
+			v.Index(0).Interface().(*comparedDescriptor).visits = 0
+		}
+	}
+	if p.Last().Type() != reflect.TypeFor[*comparedDescriptor]() || !vx.IsValid() || !vy.IsValid() {
+		return false
+	}
+	x, y := vx.Interface().(*comparedDescriptor), vy.Interface().(*comparedDescriptor)
+	for _, c := range []*comparedDescriptor{x, y} {
+		c.visits++
+		clearFields(c.message, x.survey.ignored())
+	}
+	return true
 }
 
 // descriptorPlan is like memberPlan. No field of a sample is nil or empty, because a test's comparer may not expect that.

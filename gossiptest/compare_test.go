@@ -79,3 +79,25 @@ func TestConvergedIgnoresLocalFields(t *testing.T) {
 		t.Errorf("with options that ignore nothing, hosts agree although hops differ:\n%s", text)
 	}
 }
+
+// A filter that lists the fields to compare must not hide the steps that InfoOptions adds on the way to those fields.
+func TestAllowListStillComparesDescriptors(t *testing.T) {
+	a, b := &gossip.NodeDescriptor{Name: "a"}, &gossip.NodeDescriptor{Name: "b"}
+	for name, isIgnored := range map[string]func(cmp.Path) bool{
+		"struct fields": func(p cmp.Path) bool {
+			f, ok := p.Last().(cmp.StructField)
+			return ok && f.Name() != "Name"
+		},
+		"protobuf fields": func(p cmp.Path) bool {
+			f, ok := p.Last().(cmp.MapIndex)
+			return ok && f.Key().String() != "name"
+		},
+		"paths": func(p cmp.Path) bool { return p.String() != "" && p.String() != "Name" },
+	} {
+		for _, pair := range [][2]any{{a, b}, {[]any{a}, []any{b}}, {members.Member{Name: "a"}, members.Member{Name: "b"}}} {
+			if cmp.Diff(pair[0], pair[1], InfoOptions(), cmp.FilterPath(isIgnored, cmp.Ignore())) == "" {
+				t.Errorf("with a list of %s, %v equals %v", name, pair[0], pair[1])
+			}
+		}
+	}
+}
