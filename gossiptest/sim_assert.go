@@ -302,6 +302,7 @@ func (r *runner) findDivergence(a attempt, o outcome) outcome {
 	}
 	a.trackedCheck = o.agreement
 	if followed := r.run(a); followed.failedLike(o) {
+		followed.failures[0].step = o.failures[0].step // refers to o.log, which lacks the steps of the comparisons
 		o.failures = followed.failures
 	}
 	return o

@@ -1,6 +1,6 @@
 package simhook
 
-// Recorder is an optional interface of a Scheduler that collects calls and events for failure reports.
+// Recorder is an optional interface of a Scheduler that collects calls, events and writes for failure reports.
 //
 // Recording must not change a run. With the seeded runtime overlay, locking a mutex and creating a map both draw from
 // the seed, so neither Record nor the code that prepares its argument may do either.
@@ -9,7 +9,7 @@ type Recorder interface {
 	Record(r *Record)
 }
 
-// A Record is one thing that has happened to a call, an event or a node. Its Kind says which fields are set.
+// A Record is one thing that has happened to a call, an event, a write or a node. Its Kind says which fields are set.
 type Record struct {
 	Kind RecordKind
 	Of   *Record // the earlier record that this one continues
@@ -17,10 +17,11 @@ type Record struct {
 	Node, Peer uint64 // the IDs of the recording node and of the other one
 	ByHost     bool   // Node and Peer are indexes of simulated hosts instead, because the call involves no nodes
 
-	Name     string // the method or the topic
+	Name     string // the method, the topic or the key
 	Payload  Payload
 	Run, Seq uint64
 	Err      error
+	Deletes  bool // whether the write is a deletion
 }
 
 // A RecordKind says what a [Record] describes.
@@ -43,6 +44,10 @@ const (
 	Subscribed      // Node, Name
 	Unsubscribed    // Of the Subscribed
 	Delivered       // Of the Subscribed; Peer, Run and Seq identify the event, and Err is set for a gap
+
+	WriteQueued  // Node, Name, Deletes, and the whole value as Payload
+	WriteApplied // the same fields; Of the WriteQueued, if the write has one
+	WriteDropped // like WriteApplied, for a write that has changed nothing; Err is set if it was refused
 )
 
 // A Payload is the beginning of a request, a response or an event.

@@ -29,8 +29,9 @@ type Failure struct {
 // Activity describes the calls and events, and the writes, that belong to the first failure of r. There must be one.
 func Activity(r Run) (episodes, writes string) {
 	records, clues := r.Log.Records(), newClues(r)
-	episodes = episodesText(newJournal(records, r.Failures[0]), clues)
-	return episodes, writesText(r.Log.Writes(), instancesOf(records), clues, episodes != "")
+	j := newJournal(records, r.Failures[0])
+	episodes = episodesText(j, clues)
+	return episodes, writesText(writesOf(j, records), instancesOf(records), clues, episodes != "")
 }
 
 // Indent returns text with the prefix by on every line, and with a final newline.

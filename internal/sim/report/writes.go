@@ -66,21 +66,35 @@ func (all instances) classify(key string) (kind keyKind, name string) {
 	return applicationKey, key
 }
 
+// classifyWrite is like classify for the key of w. A rate limiter writes only under the ID of its node, so a key such as
+// "ratelimit:user:42" otherwise belongs to the application.
+func (all instances) classifyWrite(w write) (kind keyKind, name string) {
+	kind, name = all.classify(w.Key)
+	if kind == rateLimitKey && !strings.HasSuffix(strings.TrimSuffix(w.Key, hook.NoticeSuffix), fmt.Sprint(":", w.Node)) {
+		return applicationKey, w.Key
+	}
+	return kind, name
+}
+
 // A report shows at most maxEarlier of the writes that precede a host's last write of a key.
 const maxEarlier = 8
 
 // splitWrites separates the last write by each host to each key from the earlier ones. It keeps their order.
-func splitWrites(all []simhost.Write) (last, earlier []simhost.Write) {
+// If the last write was not applied, the last one that was applied counts as last too.
+func splitWrites(all []write) (last, earlier []write) {
 	type writer struct {
 		host int
 		key  string
 	}
-	lastIndex := map[writer]int{}
+	lastIndex, lastApplied := map[writer]int{}, map[writer]int{}
 	for i, w := range all {
 		lastIndex[writer{w.Host, w.Key}] = i
+		if w.Outcome == simhook.WriteApplied {
+			lastApplied[writer{w.Host, w.Key}] = i
+		}
 	}
 	for i, w := range all {
-		if lastIndex[writer{w.Host, w.Key}] == i {
+		if by := (writer{w.Host, w.Key}); lastIndex[by] == i || w.Outcome == simhook.WriteApplied && lastApplied[by] == i {
 			last = append(last, w)
 		} else {
 			earlier = append(earlier, w)
@@ -91,7 +105,7 @@ func splitWrites(all []simhost.Write) (last, earlier []simhost.Write) {
 
 // earlierScores rates earlier writes by the scores of their keys. It prefers the values that the failure mentions, and the writes
 // from before a restart, because a program that restarts may forget which keys it has used.
-func earlierScores(earlier []simhost.Write, keyScores map[string]int, lastRuns map[int]int, c *clues) []int {
+func earlierScores(earlier []write, keyScores map[string]int, lastRuns map[int]int, c *clues) []int {
 	var texts []string
 	for _, w := range earlier {
 		texts = append(texts, payloadOf(w).Start)
@@ -112,10 +126,10 @@ func earlierScores(earlier []simhost.Write, keyScores map[string]int, lastRuns m
 // Internal keys have a list of their own, so that they cannot displace the application's. It has the keys that the
 // failure mentions, or the latest ones if the report would otherwise show no activity. It never has the keys of events,
 // which are shown as episodes.
-func writesText(all []simhost.Write, nodes instances, c *clues, hasEpisodes bool) string {
+func writesText(all []write, nodes instances, c *clues, hasEpisodes bool) string {
 	writes, earlier := splitWrites(all)
-	earlier = slices.DeleteFunc(earlier, func(w simhost.Write) bool {
-		kind, _ := nodes.classify(w.Key)
+	earlier = slices.DeleteFunc(earlier, func(w write) bool {
+		kind, _ := nodes.classifyWrite(w)
 		return kind != applicationKey
 	})
 	// The failure may mention a value that has been overwritten, so a key is found by all of its values.
@@ -127,12 +141,12 @@ func writesText(all []simhost.Write, nodes instances, c *clues, hasEpisodes bool
 	for _, w := range all {
 		lastRuns[w.Host] = w.Run
 	}
-	var own, internal []simhost.Write
+	var own, internal []write
 	var texts []string
 	var mentioned []int // for each internal write, 1 if the failure mentions it
 	writers := map[string]int{}
 	for _, w := range writes {
-		switch kind, name := nodes.classify(w.Key); {
+		switch kind, name := nodes.classifyWrite(w); {
 		case kind == applicationKey:
 			own, texts = append(own, w), append(texts, w.Key+" "+payloadOf(w).Start+" "+strings.Join(formerValues[w.Key], " "))
 			writers[w.Key]++
@@ -157,7 +171,7 @@ func writesText(all []simhost.Write, nodes instances, c *clues, hasEpisodes bool
 		least = fewWrites
 	}
 	var b strings.Builder
-	list := func(heading string, all []simhost.Write, shown []int) {
+	list := func(heading string, all []write, shown []int) {
 		if len(shown) > 0 {
 			fmt.Fprintf(&b, "  %s (%d of %d shown):\n", heading, len(shown), len(all))
 		}
@@ -174,29 +188,45 @@ func writesText(all []simhost.Write, nodes instances, c *clues, hasEpisodes bool
 		keyScores[own[i].Key] = max(keyScores[own[i].Key], scores[i])
 	}
 	list("last write by each host to each key", own, shown)
-	earlier = slices.DeleteFunc(earlier, func(w simhost.Write) bool { _, ok := keyScores[w.Key]; return !ok })
+	earlier = slices.DeleteFunc(earlier, func(w write) bool { _, ok := keyScores[w.Key]; return !ok })
 	list("earlier writes of these keys", earlier, choose(earlierScores(earlier, keyScores, lastRuns, c), fewWrites, maxEarlier))
 	list("last writes of internal keys", internal, choose(mentioned, least, fewWrites))
 	return b.String()
 }
 
-// describeWrite formats the key and the value of w. It omits the internal values that are binary.
-func describeWrite(w simhost.Write, nodes instances, c *clues) string {
-	kind, name := nodes.classify(w.Key)
-	name = printable.String(name)
+// describeWrite formats the key, the value and the outcome of w. It omits the internal values that are binary.
+func describeWrite(w write, nodes instances, c *clues) string {
+	kind, name := nodes.classifyWrite(w)
+	subject, value := printable.String(name), c.excerpt(payloadOf(w))
+	assigns := " = "
 	switch {
 	case kind == counterKey && w.Deleted:
-		return "counter " + name + ": a share is deleted"
-	case w.Deleted:
-		return printable.String(w.Key) + " is deleted"
+		subject = "counter " + subject + ": a share"
 	case kind == counterKey:
-		return fmt.Sprintf("counter %s: own share = %s", name, printable.String(w.Value))
+		subject, value = "counter "+subject+": own share", printable.String(w.Value)
+	case kind == rateLimitKey && strings.HasSuffix(w.Key, hook.NoticeSuffix):
+		subject, assigns, value = "rate limiter "+subject+": a shutdown notice", " of ", sizeOf(w)
 	case kind == rateLimitKey:
-		return fmt.Sprintf("rate limiter %s: a report of %d bytes", name, len(w.Value))
-	case syskeys.IsDescriptor(w.Key):
-		return fmt.Sprintf("%s: a descriptor of %d bytes", name, len(w.Value))
+		subject, assigns, value = "rate limiter "+subject+": a report", " of ", sizeOf(w)
+	case syskeys.IsDescriptor(w.Key) && syskeys.DecodeDescriptor([]byte(w.Value)) != nil:
+		assigns, value = ": ", "a descriptor of "+sizeOf(w)
 	}
-	return name + " = " + c.excerpt(payloadOf(w))
+
+	attempt, effect := subject+": the write of "+value, subject+assigns+value
+	if w.Deleted {
+		attempt, effect = subject+": the deletion", subject+" is deleted"
+	}
+	switch {
+	case w.Err != nil:
+		return fmt.Sprintf("%s was refused: %v", attempt, w.Err)
+	case w.Outcome == simhook.WriteDropped:
+		return attempt + " had no effect"
+	case w.Outcome == simhook.WriteQueued:
+		return effect + " (only queued)"
+	}
+	return effect
 }
 
-func payloadOf(w simhost.Write) simhook.Payload { return simhook.PayloadOf([]byte(w.Value)) }
+func sizeOf(w write) string { return fmt.Sprintf("%d bytes", len(w.Value)) }
+
+func payloadOf(w write) simhook.Payload { return simhook.PayloadOf([]byte(w.Value)) }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 )
@@ -27,7 +26,6 @@ type Log struct {
 type step struct {
 	trace
 	origin origin
-	run    int // for a step that runs a Post call, the number of the host's run
 }
 
 // A trace is the part of a step that must be equal in two runs of a seed.
@@ -58,10 +56,10 @@ func (l *Log) markRace(steps int) {
 	l.races[steps] = true
 }
 
-// namePost names the current step after the Post call that it runs in the given run of its host.
-func (l *Log) namePost(p *post, run int) {
+// namePost names the current step after the Post call that it runs.
+func (l *Log) namePost(p *post) {
 	s := &l.steps[len(l.steps)-1]
-	s.name, s.raced, s.origin, s.run = p.name, l.races[p.step], p.origin, run
+	s.name, s.raced, s.origin = p.name, l.races[p.step], p.origin
 }
 
 // addCoreHash adds the hash of one input and output of a node's state machine (its core) to the current step.
@@ -140,26 +138,6 @@ func (l *Log) describe(i int) string {
 		text += fmt.Sprintf(" %q", strings.ReplaceAll(strings.TrimRight(s.name, "\x00"), "\x00", " "))
 	}
 	return text
-}
-
-// Write records that the gossip node on a host wrote or deleted a key.
-type Write struct {
-	At         time.Duration
-	Host       int
-	Run        int // 1 for the first run of the host
-	Key, Value string
-	Deleted    bool
-}
-
-// Writes returns all writes, oldest first.
-func (l *Log) Writes() (writes []Write) {
-	for _, h := range l.steps {
-		// A step without a key only resumes a caller that was waiting for its write; see Run.Gate.
-		if what := strings.SplitN(h.name, "\x00", 3); len(what) == 3 && what[1] != "" && (what[0] == "add" || what[0] == "delete") {
-			writes = append(writes, Write{h.At, h.Host(), h.run, what[1], what[2], what[0] == "delete"})
-		}
-	}
-	return writes
 }
 
 // tail describes the last n steps.

@@ -70,7 +70,7 @@ func (r *Run) Post(what, key, value string, f func()) {
 func (r *Run) schedulePost() {
 	r.task(0, simnet.Enter, "post", 0, func() {
 		p := r.takePost()
-		r.w.log.namePost(p, r.n)
+		r.w.log.namePost(p)
 		go p.f()
 		if len(r.posts) > 0 {
 			r.schedulePost()
