@@ -14,6 +14,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -157,8 +158,9 @@ type Config struct {
 	// store replaces Dir. As in production, the node persists nothing unless Dir, Persist or Store is set.
 	//
 	// A simulation starts its hosts one after another, so with WaitReady, Start calls Bootstrap the first time that
-	// it runs on the first host. If all hosts are down later, each of them waits for the others when it restarts.
-	// Start them concurrently, for example with Sim.At, or call Bootstrap on one.
+	// it runs on the first host. Clusters that run no node do not count. If all hosts are down later, each of them waits
+	// for the first three when it restarts. Hosts that a fault has crashed recover by themselves. Cluster.Start waits for its
+	// host, so give each such call its own Sim.At, or call Bootstrap on one node.
 	Host Host
 
 	// Configure changes advanced settings, such as limits and timers. By default those settings have the defaults
@@ -183,12 +185,17 @@ type startingHost interface {
 }
 
 // isFirstHost reports whether h, which may be nil, is the first machine of a simulation, and has never run before.
-func isFirstHost(h Host) bool {
+// Clusters that run no node do not count, which only hostClock can tell.
+func isFirstHost(h Host, hostClock clock.Clock) bool {
 	numbered, ok := h.(interface {
 		Index() int
 		Run() int
 	})
-	return ok && numbered.Index() == 0 && numbered.Run() == 1
+	if !ok || numbered.Run() != 1 {
+		return false
+	}
+	registry, ok := hostClock.(simhook.Registry)
+	return numbered.Index() == 0 || ok && numbered.Index() == registry.FirstNodeHost()
 }
 
 // check returns an error that lists every invalid field, before Start opens anything. It does not check Seeds or

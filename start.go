@@ -104,7 +104,7 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	if n.stopView, err = n.view.Start(background); err != nil {
 		return err
 	}
-	if c.WaitReady && isFirstHost(c.Host) {
+	if c.WaitReady && n.isFirst {
 		if err := n.Bootstrap(); err != nil {
 			return err
 		}
@@ -190,6 +190,7 @@ func (n *Node) open(c *Config) (cfg gossip.Config, err error) {
 	}
 	if c.Host != nil {
 		cfg = c.Host.Config()
+		n.isFirst = isFirstHost(c.Host, cfg.Clock)
 		if c.Dir == "" && len(c.Persist) == 0 {
 			cfg.Store = nil
 		}

@@ -77,8 +77,9 @@ type Gossip struct {
 
 	// The node's descriptor says that it is draining while either of these flags is set. They change only while describing
 	// is held, so that the last descriptor agrees with them.
-	draining  atomic.Bool // the argument of the last successful call of SetDraining
-	warmingUp atomic.Bool // Config.DrainUntilReady is set, and the node has not become ready yet
+	draining       atomic.Bool // the argument of the last successful call of SetDraining
+	warmingUp      atomic.Bool // Config.DrainUntilReady is set, and the node has not become ready yet
+	isReadyAwaited atomic.Bool // whether WaitReady has had to wait
 
 	// Each of these channels is closed when the event in its comment occurs.
 	connected    chan struct{} // the node first sees an entry under KeyClusterID
@@ -162,6 +163,9 @@ func New(cfg Config) (*Gossip, error) {
 	g.confirmedAt.Store(math.MaxInt64)
 	g.warmingUp.Store(cfg.DrainUntilReady)
 	g.snapshot.Store(&snapshot{cluster: cfg.ClusterID})
+	if r, ok := cfg.Clock.(simhook.Registry); ok {
+		r.AddNode(g.checkStarted)
+	}
 
 	allowed := cfg.Limits.Key + cfg.Limits.Value
 	if g.limits.info < allowed && (asked.Limits.Key > 0 || asked.Limits.Value > 0) {

@@ -52,6 +52,14 @@ func (g *Gossip) CheckReady() error {
 	return fmt.Errorf("%w: %w", ErrNotReady, why)
 }
 
+// checkStarted implements simhook.StartCheck.
+func (g *Gossip) checkStarted() (isAwaited bool, why error) {
+	if isClosed(g.ready) || isClosed(g.stopped) {
+		return false, nil
+	}
+	return g.cfg.DrainUntilReady || g.isReadyAwaited.Load(), g.CheckReady()
+}
+
 // joinPatience is how long a node may take to get its first link before that counts as a problem.
 const joinPatience = 500 * time.Millisecond
 
@@ -163,6 +171,7 @@ const slowReadiness = 10 * time.Second
 // wraps [ErrStopped] if the node stops or has stopped.
 func (g *Gossip) WaitReady(ctx context.Context) error {
 	if !isClosed(g.ready) {
+		g.isReadyAwaited.Store(true)
 		c := &command{Command: core.Command{Op: core.OpCatchUp}, reply: make(chan response, 1)}
 		_ = g.enqueue(c) // prompts the core to check now; if this fails, the core checks later anyway
 		defer g.cfg.Clock.AfterFunc(slowReadiness, func() {

@@ -55,7 +55,7 @@ func (h *Host) Sim() *Sim { return h.sim }
 
 // Transport returns the host's transport. It satisfies the contract of package transport, except under faults that
 // deliberately violate it. The host with index 2 has the address transport.MakeAddr("sim", "n2").
-func (h *Host) Transport() transport.Transport { return h.run.Transport() }
+func (h *Host) Transport() transport.Transport { return h.run.LendTransport() }
 
 // Clock returns the host's clock. It follows the virtual time of the Sim, skewed by any [fault.Clock] and
 // [fault.Drift] faults. For package time, see [Sim.Machines]. The clock's Now never goes backward: if a fault
@@ -66,7 +66,8 @@ func (h *Host) Clock() clock.Clock { return h.run.Clock() }
 // keys all begin with "gossip.".
 func (h *Host) Store() storage.Store { return h.run.Store() }
 
-// Resolver returns a resolver that lists the first three hosts of each Cluster in the Sim.
+// Resolver returns a resolver that lists the first three hosts of each Cluster in the Sim. When a gossip node
+// uses it, it omits the clusters in which no host has created a node or accepted links on [Host.Transport], such as clients.
 func (h *Host) Resolver() resolver.Resolver { return h.run.Resolver() }
 
 // Rand returns a random source derived from the seed, the host's index and [Host.Run]. Each call returns a new

@@ -20,7 +20,7 @@ func (h *Host) Call(ctx context.Context, to int, request []byte) (answer []byte,
 	h.sim.world.Locked(func() { h.sim.history.NonGossip = true })
 	started := h.record(simhook.Record{Kind: simhook.CallStarted, Peer: uint64(to), Payload: simhook.PayloadOf(request)})
 	defer func() { h.record(simhook.Record{Kind: simhook.CallReturned, Of: started, Err: err}) }()
-	l, err := h.Transport().Dial(ctx, simhost.Addr(to))
+	l, err := h.run.Transport().Dial(ctx, simhost.Addr(to))
 	if err != nil {
 		return nil, err
 	}

@@ -140,7 +140,7 @@ func (o *outbox) sendQueued() {
 			_ = o.link.Close() // Send failed, so the link is already down
 		}
 		begin := h.sim.Now()
-		if l, err := h.Transport().Dial(context.Background(), simhost.Addr(o.to)); err == nil {
+		if l, err := h.run.Transport().Dial(context.Background(), simhost.Addr(o.to)); err == nil {
 			o.link = l
 		} else {
 			o.dropQueued(begin)
@@ -173,7 +173,7 @@ func (h *Host) acceptLinks() {
 
 // acceptMessages accepts the links that other hosts open for messages and calls, until this host crashes or stops.
 func (h *Host) acceptMessages() {
-	tr := h.Transport()
+	tr := h.run.Transport()
 	for n := uint64(1); ; n++ {
 		l, err := tr.Accept()
 		if err != nil {

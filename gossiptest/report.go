@@ -191,6 +191,7 @@ func (r *runner) describe(head string, d shrinkResult, foot string) []section {
 		{major, head},
 		{major, before},
 		{2 * major, first},
+		{major, o.starting},
 		{minor, strings.TrimPrefix(failuresText(o.failures), first)},
 		{major, o.contradiction.format(len(o.operations))},
 		{minor, o.logsText()},

@@ -339,16 +339,17 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	if err != nil {
 		s.Error(err.Error() + s.killAdvice())
 	}
+	if err != nil || s.world.IsStarting() {
+		go s.noteStarting() // may wait for a lock that a paused host holds
+		synctest.Wait()
+	}
 	cancel()
 	state := ""
 	if r.bubbleMode && s.Failed() {
 		state = s.finalState()
 	}
 	if err == nil && !s.fatal {
-		s.world.End(hostStopTimeout, func(host int) {
-			s.Errorf("%s: Run did not return within %v after its context was canceled%s",
-				simhost.Name(host), hostStopTimeout, stacksOf(simhost.Name(host)))
-		})
+		s.world.End(hostStopTimeout, func(host int) { s.reportHung(host, "its context was canceled") })
 	}
 	r.stopAll(s)
 	end := s.Now()
@@ -384,7 +385,7 @@ func (s *Sim) runCleanups() {
 func (r *runner) stopAll(s *Sim) {
 	hung, body := s.world.Abandon(hostStopTimeout)
 	for _, host := range hung {
-		s.Errorf("%s: Run did not return within %v after a crash%s", simhost.Name(host), hostStopTimeout, stacksOf(simhost.Name(host)))
+		s.reportHung(host, "a crash")
 	}
 	if body {
 		s.Errorf("the test function did not return within %v after the run ended%s", hostStopTimeout, testStack())

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
@@ -40,7 +41,8 @@ type Sim struct {
 	// bootingHosts holds the *Host of each goroutine that is creating an application, by goroutine ID.
 	bootingHosts sync.Map
 
-	helpers helperSet
+	helpers          helperSet
+	hasNotedStarting atomic.Bool // see noteStarting
 
 	mu sync.Mutex // guards the following fields
 	evidence
@@ -67,6 +69,7 @@ type Sim struct {
 type evidence struct {
 	failures      []failure
 	logs          []message
+	starting      string               // the lines of the report about hosts that are still starting
 	schedule      fault.Schedule       // all faults scheduled in this run
 	faultCalls    []time.Duration      // time of each call to Faults
 	unusedFaults  bool                 // some faults to be replayed could not be scheduled; see takeFaults

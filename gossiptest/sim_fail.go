@@ -125,6 +125,9 @@ func (s *Sim) recordFailureAt(place, what, text string) {
 	line := s.newMessage(text)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if len(s.failures) == 0 {
+		s.world.Inspect(s.noteStarting) // the caller may hold locks that noteStarting needs
+	}
 	s.failures = append(s.failures, failure{line, what, place})
 }
 

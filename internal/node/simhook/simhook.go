@@ -58,6 +58,28 @@ type Killer interface {
 	HasExited() bool
 }
 
+// Registry is an optional interface of a clock.Clock whose simulator keeps track of which hosts run nodes. Like a
+// [Recorder], it takes no lock.
+type Registry interface {
+	// AddNode is called when a node has been created.
+	AddNode(check StartCheck)
+
+	// FirstNodeHost returns the index of the first host of the first cluster that runs nodes. The caller's cluster counts as one.
+	FirstNodeHost() int
+}
+
+// A StartCheck returns the error of a node's CheckReady method, or nil once the node has been ready or has stopped. It also
+// reports whether the application waits for the node to become ready.
+type StartCheck func() (isAwaited bool, why error)
+
+type nodeKey struct{}
+
+// WithNode marks the context that a node passes to its plugins, so that a simulated resolver can recognize the node's lookups.
+func WithNode(ctx context.Context) context.Context { return context.WithValue(ctx, nodeKey{}, true) }
+
+// IsNode reports whether ctx derives from a result of [WithNode].
+func IsNode(ctx context.Context) bool { return ctx.Value(nodeKey{}) != nil }
+
 // Of returns clock as a Scheduler, or nil if it does not implement the interface.
 func Of(clock any) Scheduler {
 	s, _ := clock.(Scheduler)

@@ -27,6 +27,7 @@ var (
 	_ simhook.Batcher   = Clock{}
 	_ simhook.Killer    = Clock{}
 	_ simhook.Recorder  = Clock{}
+	_ simhook.Registry  = Clock{}
 	_ simhook.Times     = Clock{}
 	_ simhook.Tracer    = Clock{}
 )

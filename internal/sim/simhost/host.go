@@ -21,6 +21,7 @@ import (
 type Host struct {
 	w     *World
 	id    int
+	group *group
 	store *store // persists across restarts
 	run   *Run   // nil if the host is down
 	runs  []*Run // processes whose function has not returned yet, including crashed ones
@@ -45,7 +46,9 @@ type Run struct {
 	stop context.CancelFunc
 	done chan struct{} // closed when the function passed to Host.Start has returned
 
-	httpTransport atomic.Value // see NetTransport
+	httpTransport    atomic.Value                       // see NetTransport
+	hasLentTransport atomic.Bool                        // see LendTransport
+	startCheck       atomic.Pointer[simhook.StartCheck] // see Clock.AddNode; may be nil
 
 	process *seeded.Process // nil without World.SetMachines
 	gone    chan struct{}   // see Killed; nil if process is nil
@@ -99,6 +102,7 @@ func (h *Host) Start(f func(r *Run) error) *Run {
 		r.process, r.gone = new(seeded.Process), make(chan struct{})
 		seeded.SetSkew(r.process, h.offset)
 	}
+	w.starting.Add(1)
 	h.run = r
 	h.runs = append(h.runs, r)
 	r.task(0, simnet.Begin, "run", 0, func() {
@@ -260,6 +264,7 @@ func (r *Run) disconnect() {
 // kill marks the run as dead, fails its blocked calls and cancels its context. The caller must hold World.mu.
 func (r *Run) kill() {
 	r.dead = true
+	r.startCheck.Store(nil) // lets the node be garbage-collected
 	r.signalStart()
 	r.Clock().Record(&simhook.Record{Kind: simhook.ProcessExited})
 	if r.host.run == r {
@@ -363,6 +368,9 @@ func (r *Run) Started() { r.w.Locked(r.signalStart) }
 
 // signalStart implements Started. The caller must hold World.mu.
 func (r *Run) signalStart() {
+	if !r.hasStarted {
+		r.w.starting.Add(-1)
+	}
 	r.hasStarted = true
 	if r.onStart != nil {
 		r.w.net.After(0, r.onStart)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
@@ -138,6 +139,10 @@ func (r *Run) Resolver() resolver.Resolver { return resolver.Func(r.resolve) }
 
 func (r *Run) resolve(ctx context.Context) (addrs []transport.Addr, err error) {
 	w, host := r.w, r.host.id
+	isNode := simhook.IsNode(ctx)
+	if isNode {
+		r.host.group.hasNodes.Store(true)
+	}
 	err = r.request(ctx, "resolve", simnet.Resolved, fault.ResolverSlow, func(*call) { r.host.used.Resolver = true }, func() error {
 		switch {
 		case w.faults.Has(fault.ResolverError, host):
@@ -146,7 +151,9 @@ func (r *Run) resolve(ctx context.Context) (addrs []transport.Addr, err error) {
 			return nil
 		}
 		for _, i := range w.seeds(host) {
-			addrs = append(addrs, Addr(i))
+			if !isNode || w.hosts[i].group.hasNodes.Load() { // a node would wait forever for a seed that runs no node
+				addrs = append(addrs, Addr(i))
+			}
 		}
 		return nil
 	})

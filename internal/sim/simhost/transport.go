@@ -112,6 +112,9 @@ func (t Transport) Accept() (transport.Link, error) {
 	e := &r.endpoint
 	err := r.await("accept", 0, func(k *call) bool {
 		e.links = true
+		if r.hasLentTransport.Load() {
+			r.host.group.hasNodes.Store(true)
+		}
 		if len(e.backlog) == 0 && !e.closed {
 			if e.accept != nil {
 				w.failRace(r, "Accept", "transport")

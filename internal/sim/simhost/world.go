@@ -80,7 +80,9 @@ type World struct {
 	start time.Time
 	kick  chan struct{} // wakes runUntil
 
-	machines atomic.Pointer[Machines] // nil unless SetMachines was called
+	machines   atomic.Pointer[Machines] // nil unless SetMachines was called
+	inspection atomic.Pointer[func()]   // see Inspect; usually nil
+	starting   atomic.Int64             // the number of runs whose hasStarted is false
 
 	// mu guards the following fields and all hosts. It is held while an event runs.
 	mu       sync.Mutex
@@ -131,8 +133,12 @@ func New(opts Options) *World {
 }
 
 func (w *World) grow(hosts int) {
+	g := &group{first: len(w.hosts)}
+	if g.first > 0 {
+		g.previous = w.hosts[g.first-1].group
+	}
 	for range hosts {
-		w.hosts = append(w.hosts, &Host{w: w, id: len(w.hosts), store: newStore()})
+		w.hosts = append(w.hosts, &Host{w: w, id: len(w.hosts), group: g, store: newStore()})
 	}
 }
 
@@ -235,6 +241,10 @@ func (w *World) wake(f func()) {
 	w.wakeUp()
 }
 
+// Inspect arranges for f to be called before the next step, while all other goroutines are blocked. It replaces a function
+// that is still waiting. Inspect may be called with any lock held, and adds no step to the log.
+func (w *World) Inspect(f func()) { w.inspection.Store(&f) }
+
 // Stop makes Run return before the next event.
 func (w *World) Stop() { w.wake(func() { w.stopped = true }) }
 
@@ -255,7 +265,8 @@ func (w *World) End(limit time.Duration, onHang func(host int)) {
 		r.End()
 		late := false
 		timer := time.AfterFunc(limit, func() { w.wake(func() { late = true }) })
-		if err := w.runUntil(func() bool { return r.ended || late }); err != nil || !r.ended {
+		// If Stop cuts the wait short, the process has not had its time to return.
+		if err := w.runUntil(func() bool { return r.ended || late }); err != nil || late && !r.ended {
 			onHang(i)
 		}
 		timer.Stop()
@@ -308,6 +319,10 @@ func (w *World) runUntil(isDone func() bool) error {
 	idle := false    // no event has run for a day of virtual time
 	for {
 		synctest.Wait()
+		if f := w.inspection.Swap(nil); f != nil {
+			go (*f)()
+			synctest.Wait()
+		}
 		select { // discard a stale wake-up, because the state is about to be checked anyway
 		case <-w.kick:
 		default:

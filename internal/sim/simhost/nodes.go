@@ -1,0 +1,57 @@
+package simhost
+
+// This file keeps track of which hosts run gossip nodes, and of which are still starting.
+
+import (
+	"sync/atomic"
+
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
+)
+
+// A group is a set of hosts that were added together, such as a gossiptest.Cluster.
+type group struct {
+	first    int    // the index of its first host
+	previous *group // nil for the first group
+
+	// hasNodes is set once any host has run a node. A node whose clock is not the host's is recognized by its lookups, or
+	// because it accepts links; see Run.LendTransport.
+	hasNodes atomic.Bool
+}
+
+// AddNode implements simhook.Registry.
+func (c Clock) AddNode(check simhook.StartCheck) {
+	c.r.host.group.hasNodes.Store(true)
+	c.r.startCheck.Store(&check)
+}
+
+// FirstNodeHost implements simhook.Registry.
+func (c Clock) FirstNodeHost() int {
+	first := c.r.host.group.first
+	for g := c.r.host.group; g != nil; g = g.previous {
+		if g.hasNodes.Load() {
+			first = g.first
+		}
+	}
+	return first
+}
+
+// LendTransport returns the transport for use by the application. If the run then accepts links, it may be running a node.
+func (r *Run) LendTransport() Transport {
+	r.hasLentTransport.Store(true)
+	return r.Transport()
+}
+
+// IsStarting reports whether any run has yet to call Started. It takes no lock, so it does not affect a seeded schedule.
+func (w *World) IsStarting() bool { return w.starting.Load() > 0 }
+
+// Startup reports whether the run has yet to call Started, or waits for its latest node to become ready. The error says why
+// that node is not ready, and may be nil.
+func (r *Run) Startup() (isStarting bool, why error) {
+	isAwaited := false
+	if check := r.startCheck.Load(); check != nil {
+		isAwaited, why = (*check)()
+	}
+	r.w.mu.Lock()
+	defer r.w.mu.Unlock()
+	return !r.hasStarted || isAwaited && why != nil, why
+}
