@@ -207,6 +207,18 @@ func TestPodExitsInTheMiddleOfAFrame(t *testing.T) {
 	}
 }
 
+// Several pods crash during their shutdowns. The order in which those calls return decides which machines later pods get.
+func TestCrashesDuringShutdownsReplay(t *testing.T) {
+	if testing.Short() {
+		t.Skip("skipped with -short: plays whole plans of deploys and faults")
+	}
+	t.Setenv("GOSSIPTEST_CHECK", "all")
+	t.Setenv("GOSSIPTEST_SHRINK", "0")
+	if f := tryDeploys(t, presencePlanOf(911401)); f.err != nil {
+		t.Error(f.err)
+	}
+}
+
 // presencePlanOf returns the plan that TestDeploys runs for a seed.
 func presencePlanOf(seed uint64) deployPlan {
 	p := deployPlanOf(seed)

@@ -96,7 +96,7 @@ func (h *Host) Start(f func(r *Run) error) *Run {
 	w.net.Boot(h.id)
 	r := &Run{w: w, host: h, n: w.net.Boots(h.id), done: make(chan struct{}), queued: make(map[callKey][]*queuedCall)}
 	r.endpoint = endpoint{run: r, conns: make(map[simnet.ID]*conn), dials: make(map[uint64]*call), listeners: make(map[int]*Listener)}
-	labels := pprof.Labels("node", Name(h.id)+"."+strconv.Itoa(r.n), "seed", strconv.FormatUint(w.opts.Net.Seed, 10))
+	labels := pprof.Labels("node", r.label(), "seed", strconv.FormatUint(w.opts.Net.Seed, 10))
 	r.ctx, r.stop = context.WithCancel(pprof.WithLabels(context.Background(), labels))
 	if w.Machines() != nil {
 		r.process, r.gone = new(seeded.Process), make(chan struct{})
@@ -147,6 +147,9 @@ func (h *Host) Run() *Run {
 	defer h.w.mu.Unlock()
 	return h.run
 }
+
+// label returns the value of the profiler label "node" on the goroutines of the run.
+func (r *Run) label() string { return r.HostName() + "." + strconv.Itoa(r.n) }
 
 // withLabels sets the run's profiler labels on the current goroutine, makes the run its owner, and calls f.
 func (r *Run) withLabels(f func()) {
@@ -348,7 +351,9 @@ func (r *Run) Go(name string, n uint64, f func()) {
 func (r *Run) Gate(what string) {
 	what, ticket, _ := strings.Cut(what, ticketMark)
 	t := &queuedCall{call: newCall(), ticket: ticket, f: func(*call) bool { return true }}
-	_ = r.queue(context.Background(), simnet.Leave, what+"\x00\x00", 0, t)
+	if r.queue(context.Background(), simnet.Leave, what+"\x00\x00", 0, t) != nil { // the run is dead
+		r.waitAsOrphan(what, ticket)
+	}
 }
 
 // AwaitStart blocks until the run has called Started, has ended or has crashed, and returns in a step of its own. It does not wait

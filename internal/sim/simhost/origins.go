@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 )
 
 // This file records which goroutine has scheduled each step, so that a report of two different runs can say whose code
@@ -76,8 +77,9 @@ type Divergence struct {
 	// Concurrent holds all calls that scheduled anything in the same step as one of those.
 	Concurrent [][]uintptr
 
-	InData bool // whether the runs wrote or sent different bytes, instead of taking different steps
-	InTime bool // whether the runs took the same step at different times
+	InData    bool // whether the runs wrote or sent different bytes, instead of taking different steps
+	InTime    bool // whether the runs took the same step at different times
+	AfterExit bool // whether a host had gone down before the step
 
 	// Misconfigured is the name of a host whose node had started with different settings, or "".
 	Misconfigured string
@@ -92,6 +94,7 @@ func (l *Log) Divergence(m *Log) (d Divergence) {
 	for i < min(l.Len(), m.Len()) && l.steps[i].trace == m.steps[i].trace {
 		i++
 	}
+	d.AfterExit = slices.ContainsFunc(l.Records(), func(r *Record) bool { return r.Kind == simhook.ProcessExited && r.Step <= i })
 	for k, c := range l.configs[:min(len(l.configs), len(m.configs))] {
 		if other := m.configs[k]; c.step <= i+1 && c.host == other.host && c.settings != other.settings {
 			d.Misconfigured = Name(c.host)

@@ -49,7 +49,7 @@ func (r *Run) Ticket() string {
 	}
 	r.tickets++
 	now := w.moment()
-	return fmt.Sprintf("%s%20d %20d %20d %20s %20d", ticketMark, now.step, now.at, code, id, r.tickets)
+	return fmt.Sprintf("%s%20d %20d %20d %20d %20s %20d", ticketMark, now.step, now.at, code, w.orphans.resumed, id, r.tickets)
 }
 
 // hashCode hashes the names of the functions in a call. Unlike addresses and line numbers, the names are the same on every

@@ -46,6 +46,7 @@ type queuedCall struct {
 	goroutine uint64        // ID of the calling goroutine, or 0 if it is not known yet
 	ticket    string        // see Run.Ticket; may be empty
 	arrived   moment        // when the call was queued
+	resumed   uint64        // orphans.resumed at that time
 	origin    origin
 	turn      uint64 // position among the executed calls of the run, or 0 while the call is waiting
 }
@@ -86,6 +87,7 @@ func (r *Run) queue(ctx context.Context, c simnet.Class, name string, n uint64, 
 	default:
 		r.register(t.call)
 		t.identify, t.arrived, t.origin = make(chan struct{}), r.w.moment(), r.w.log.caller()
+		t.resumed = r.w.orphans.resumed
 		same := callKey{c, simnet.NameKey(name, 0)}
 		r.queued[same] = append(r.queued[same], t)
 		r.scheduleCall(same, name)
@@ -118,7 +120,8 @@ func (r *Run) scheduleCall(same callKey, name string) {
 			return
 		}
 		first := slices.MinFunc(calls, func(a, b *queuedCall) int {
-			return cmp.Or(cmp.Compare(a.ticket, b.ticket), a.arrived.compare(b.arrived), cmp.Compare(a.goroutine, b.goroutine))
+			return cmp.Or(cmp.Compare(a.ticket, b.ticket), a.arrived.compare(b.arrived),
+				cmp.Compare(a.resumed, b.resumed), cmp.Compare(a.goroutine, b.goroutine))
 		})
 		if left := slices.DeleteFunc(calls, func(t *queuedCall) bool { return t == first }); len(left) > 0 {
 			r.queued[same] = left

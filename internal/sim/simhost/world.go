@@ -102,6 +102,7 @@ type World struct {
 	sleepers []chan struct{} // one channel for each goroutine in World.block, closed to wake it
 	waiters  []waiter        // goroutines in Change, Watch or Settle, in call order
 	timeout  time.Duration   // earliest time at which a waiter times out, or 0 if none is scheduled
+	orphans  orphans
 	err      error
 
 	strictTCP  bool               // StrictTCP was called
