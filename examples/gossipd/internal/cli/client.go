@@ -154,7 +154,7 @@ func (c *client) call(ctx context.Context, method, path string, query url.Values
 	// Override Go's default User-Agent. The server takes the default to mean an older client, and would send errors
 	// as plain text instead of JSON.
 	req.Header.Set("User-Agent", api.UserAgent)
-	isWrite := method != http.MethodGet && path != "/v1/watch-events" && path != api.AllowPath
+	isWrite := method != http.MethodGet && path != "/v1/watch-events"
 	if isWrite {
 		// Otherwise a daemon that resumes after a pause would apply an abandoned write on top of newer ones.
 		req.Header.Set(api.HeaderDropIfClosed, "true")
