@@ -29,9 +29,9 @@ func TestPackages(t *testing.T) {
 	}
 }
 
-// TestPackageTable checks that docs/README.md links to every public package.
+// TestPackageTable checks that docs/packages.md links to every public package.
 func TestPackageTable(t *testing.T) {
-	page, err := fs.ReadFile(root, "docs/README.md")
+	page, err := fs.ReadFile(root, "docs/packages.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func TestPackageTable(t *testing.T) {
 	}
 	for _, dir := range dirs {
 		if dir != "." && !strings.HasPrefix(dir, "examples/") && !strings.Contains(string(page), "](../"+dir+")") {
-			t.Errorf("docs/README.md has no link to %s", dir)
+			t.Errorf("docs/packages.md has no link to %s", dir)
 		}
 	}
 }
