@@ -63,7 +63,8 @@
 //   - A subscriber receives each event at most once and in its sender's order, and a gap in place of those that it
 //     skips. That holds across pods if it resumes from a position, including one that Progress reported.
 //   - A counter never decreases on a pod, and never exceeds the sum of all additions.
-//   - A write is refused only at a limit, and a refused write is never visible.
+//   - A write is refused only at a limit, and is not visible once the refusal has been returned. A write that does
+//     not wait can be read on its own pod until the pod refuses it.
 //   - An ephemeral key or a share of a counter is refused only when the reserve is nearly used up. A pod that shuts down without
 //     publishing its share returns ErrLimit.
 //   - A dial-only pod that has had no link for ten seconds lists exactly its own users.
