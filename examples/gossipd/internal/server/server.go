@@ -1,5 +1,5 @@
 // Package server implements gossipd's HTTP endpoints: the JSON control API under /v1/, the health probes, the
-// Prometheus metrics and the status page. The routes are documented in gossipd's README.md.
+// Prometheus metrics and the status page. The routes are documented in gossipd's openapi.yaml.
 //
 // The API has no authentication. It relies on the permissions of its Unix socket, or on listening on a loopback
 // address, and it rejects requests that a browser makes on behalf of another site.
