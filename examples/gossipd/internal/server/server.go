@@ -329,7 +329,7 @@ func unknownRoute(w http.ResponseWriter, r *http.Request, methods []string) {
 		status = http.StatusNotFound
 	}
 	writeError(w, r, r.Method+" "+r.URL.Path+" is not a route of this API, or is a cross-origin request: "+
-		"see the list of routes in README.md, and --trusted-origins", status)
+		"see the list of routes in openapi.yaml, and --trusted-origins", status)
 }
 
 // statusCode returns the HTTP status code for a handler's error.
