@@ -115,7 +115,7 @@ func blame(first, second outcome) string {
 
 // crashAdvice names the goroutines that the simulator does not order after a crash.
 const crashAdvice = "A host went down before the runs differed. After a crash, the host's own goroutines resume in a random order, as do " +
-	"those that wait for its channels or connections. The test must not depend on that order.\n"
+	"those that wait for its channels or connections, and its callers if there are more than 200. The test must not depend on that order.\n"
 
 // determinismAdvice returns the advice to print when two runs with the same seed differ.
 func determinismAdvice() string {

@@ -60,6 +60,7 @@ type Run struct {
 	killed     bool // KillProcess has ended the goroutines
 	reaped     bool // gone is closed
 	err        error
+	endedAt    time.Duration
 	hasStarted bool           // see AwaitStart
 	onStart    func()         // wakes the caller of AwaitStart; may be nil
 	onKill     []func()       // see Clock.OnKill
@@ -118,7 +119,7 @@ func (h *Host) Start(f func(r *Run) error) *Run {
 
 // end records that the run's function has returned err. The caller must hold World.mu.
 func (r *Run) end(err error) {
-	r.ended, r.err = true, err
+	r.ended, r.endedAt, r.err = true, r.w.Now(), err
 	r.signalStart()
 	h := r.host
 	h.runs = slices.DeleteFunc(h.runs, func(other *Run) bool { return other == r })

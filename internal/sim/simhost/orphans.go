@@ -15,6 +15,9 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
+// maxOrphans is the most orphans that are ordered. Each turn takes the stack traces of all of them, so the cost is quadratic.
+const maxOrphans = 200
+
 // An orphan is a goroutine that waits in the Gate of a dead run to which it does not belong.
 type orphan struct {
 	run          *Run
@@ -32,8 +35,9 @@ func (o *orphan) compare(p *orphan) int {
 
 // orphans holds the orphans of a World. World.mu guards its fields.
 type orphans struct {
-	waiting    []*orphan
-	isResuming bool // whether resumeOrphans is running
+	waiting     []*orphan
+	isResuming  bool // whether resumeOrphans is running
+	isUnordered bool // whether it has found more than maxOrphans
 
 	// current is the ID of the goroutine that has the turn, or 0. It passes further gates without waiting, because their
 	// number depends on how far the crashed node got.
@@ -56,7 +60,8 @@ func (r *Run) waitAsOrphan(what, ticket string) {
 
 	w, o := r.w, &orphan{r, what, ticket, id, make(chan struct{})}
 	w.mu.Lock()
-	if w.stopped || w.orphans.current == id {
+	isLaterCall := r.ended && w.Now() > r.endedAt // the crash has not woken the caller
+	if w.stopped || w.orphans.current == id || w.orphans.isUnordered || isLaterCall {
 		w.mu.Unlock()
 		return
 	}
@@ -77,11 +82,19 @@ func (w *World) resumeOrphans() {
 	}
 }
 
-// resumeOrphan resumes the first orphan, and reports whether there was one.
+// resumeOrphan resumes the first orphan, or all if there are too many, and reports whether there was one.
 func (w *World) resumeOrphan() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	all := &w.orphans
+	if len(all.waiting) > maxOrphans {
+		all.isUnordered = true
+		for _, o := range all.waiting {
+			close(o.resume)
+		}
+		all.waiting = nil
+		return true
+	}
 	if len(all.waiting) == 0 {
 		*all = orphans{resumed: all.resumed}
 		return false
