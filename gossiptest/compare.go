@@ -41,6 +41,9 @@ import (
 //		t.Errorf("entries differ (-want +got):\n%s", diff)
 //	}
 //
+// Restrict an option that ignores slice elements to your own element type. One that applies to every type, such as
+// cmpopts.IgnoreSliceElements with a func(any) bool, may also hide the differences between two descriptors.
+//
 // Do not combine them with another comparer or transformer for the same types, because go-cmp panics if two apply.
 // In particular, they already include protocmp.Transform. To accept more pairs of such values as equal, write the
 // comparer as a filter, which takes precedence:
