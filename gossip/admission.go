@@ -1,9 +1,13 @@
 package gossip
 
 import (
+	"log/slog"
 	"path"
 	"slices"
 
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -54,4 +58,36 @@ func (a *Admission) admits(name string) bool {
 		ok, err := path.Match(pattern, name)
 		return ok && err == nil
 	})
+}
+
+// refusalOf returns the reason to refuse the peer that sent frame f over link k, or 0 to admit it. Only frames that
+// identify the peer, a handshake or a unary request, are checked.
+func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
+	if f.Hello == nil && f.Exchange == nil {
+		return 0
+	}
+
+	if g.liveness.IsBarred(f.NodeID) {
+		return wire.Barred
+	}
+	if _, isLocal := k.conn.(*call); isLocal {
+		return 0 // admit: the application passed this request to Gossip.Gossip, and must authenticate it itself
+	}
+	if k.isPlaintext && g.allowsPlaintext {
+		return 0 // admit: a node that has no certificate yet would otherwise be cut off from the nodes that have one
+	}
+
+	refusal := wire.NotMember // the result if Admission.NodeID panics
+	if err := tasks.Guard(func() error {
+		refusal = g.cfg.Admission.refusal(k.names, NodeID(f.NodeID))
+		return nil
+	}); err != nil {
+		peer := k.peer()
+		peer.NodeID = NodeID(f.NodeID)
+		if f.Hello != nil {
+			peer.Name = remote.SanitizeName(f.Hello.Name)
+		}
+		g.report(nodelog.Event{Level: slog.LevelError, Text: "Admission.NodeID panicked", Peer: peer.logged(), Err: err})
+	}
+	return refusal
 }

@@ -3,6 +3,7 @@ package gossip
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
@@ -35,4 +36,8 @@ func (g *Gossip) Unbar(id NodeID) error {
 	c := newDeletion(barKey(id))
 	c.isUnbar = true
 	return g.delete(context.Background(), c, &WriteOptions{NoWait: true})
+}
+
+func (v *env) barsSelf(key string) bool {
+	return strings.HasPrefix(key, KeyBarredPrefix+separator) && key == barKey(v.self())
 }

@@ -597,3 +597,8 @@ func (l *frameLimits) decode(a *wire.Assembler, f *wire.Frame, raw []byte) error
 // maximum number of dials in progress. The limit is higher than MaxPeers, so that a surplus peer can connect and be
 // redirected to another node, but low enough that such connections use few resources.
 func (c *Config) maxOpenLinks() int { return 4*c.MaxPeers + 16 }
+
+func allowsPlaintext(t transport.Transport) bool {
+	a, ok := plugin.As[transport.PlaintextAllower](t)
+	return ok && a.AllowsPlaintext()
+}

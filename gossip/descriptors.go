@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -16,7 +17,9 @@ import (
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
+	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // A NodeDescriptor describes a node: its ID, address and name, and any attributes that the application adds. The
@@ -236,4 +239,46 @@ func descriptorName(descriptor string) (name string) {
 		b = b[size:]
 	}
 	return remote.SanitizeName(name)
+}
+
+// describes reports whether value is an encoded descriptor of the given node.
+func describes(value string, id NodeID) bool {
+	d := syskeys.DecodeDescriptor([]byte(value))
+	return d != nil && NodeID(d.GetNodeId()) == id
+}
+
+// descriptorRecord returns the record of a node's descriptor, or nil if the key is absent or holds other data.
+func (g *Gossip) descriptorRecord(id NodeID) *core.Record {
+	if rec := g.records.Get(MakeNodeIDKey(id)); rec != nil && describes(rec.Value(), id) {
+		return rec
+	}
+	return nil
+}
+
+// advertisedAddr returns the address in the descriptor of the given node, or the zero address if this node does not
+// have that descriptor.
+func (g *Gossip) advertisedAddr(id NodeID) transport.Addr {
+	addr, err := g.GetNodeIDAddress(id)
+	if err != nil {
+		return transport.Addr{}
+	}
+	return transport.MakeAddr(addr.Network(), addr.String())
+}
+
+// applyZone makes desc name the given zone, which is Config.Zone. It returns an error if desc names another zone,
+// and does nothing if zone is empty.
+//
+// The new tier comes first, because the tiers before the zone are part of its name (see syskeys.Zone). Appended to a
+// locality that names a rack or a host, it would put every rack or host into a zone of its own.
+func applyZone(desc *NodeDescriptor, zone string) error {
+	switch named := syskeys.Zone(desc.GetLocality()); {
+	case zone == "" || named == zone:
+	case named != "":
+		return fmt.Errorf("%w: the locality names zone %s, which differs from Config.Zone %q", ErrConfig,
+			quoted(named), zone)
+	default:
+		tier := &gossippb.Tier{Key: syskeys.ZoneTier, Value: zone}
+		desc.Locality = &gossippb.Locality{Tiers: slices.Insert(desc.GetLocality().GetTiers(), 0, tier)}
+	}
+	return nil
 }

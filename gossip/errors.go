@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -315,3 +316,15 @@ func wrongAddress(err error) bool {
 	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(*net.AddrError)) ||
 		errors.As(err, new(*net.DNSError))
 }
+
+// errHubFull is the reason why a hub refuses a dial-only node.
+var errHubFull = fmt.Errorf("%w: the hub is full of dial-only nodes; "+
+	"add hubs, or raise Config.MaxDialOnlyPeers (for gossipd, --max-dial-only-peers)", ErrLimit)
+
+// routineReason describes a refusal that needs no attention.
+func routineReason(why wire.Refusal) error { return cmp.Or(routineRefusals[why], errUnknown) }
+
+// An addressError is the value of Status.AddressError.
+type addressError string
+
+func (e addressError) Error() string { return string(e) }

@@ -190,11 +190,6 @@ func (c *addressCheck) conclude(err error) {
 	}
 }
 
-// An addressError is the value of Status.AddressError.
-type addressError string
-
-func (e addressError) Error() string { return string(e) }
-
 // err describes the failures of r, of which there must be at least one.
 func (r *checkRound) err() error {
 	var seen []string

@@ -163,6 +163,3 @@ func (l *loop) refusalCause(e *coreEvent) error {
 	}
 	return reason
 }
-
-// routineReason describes a refusal that needs no attention.
-func routineReason(why wire.Refusal) error { return cmp.Or(routineRefusals[why], errUnknown) }

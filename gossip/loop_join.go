@@ -11,45 +11,13 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/backoff"
-	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
-	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
-	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
-
-// resolveTimeout limits a call of a Resolver, unless Timers.Dial is configured. It is longer than the dial timeout
-// because many systems wait 5 s for one DNS server before trying the next, and an HTTP resolver waits up to 10 s.
-const resolveTimeout = 15 * time.Second
-
-// newFinder connects package seeds to the loop.
-func (l *loop) newFinder() *seeds.Finder {
-	timers := &l.cfg.Timers
-	callTimeout := resolveTimeout
-	if timers.Dial != defaultDial {
-		callTimeout = timers.Dial
-	}
-
-	return seeds.New(seeds.Config{
-		Addr:         remote.ToWire(l.addr),
-		Interval:     l.cfg.Interval,
-		RoundTimeout: timers.Dial,
-		CallTimeout:  callTimeout,
-		Rest:         timers.Resolve,
-		Jobs:         l.jobs,
-		Log:          l.log,
-		Errors:       &l.stats.resolverErrors,
-		Previous:     func(failing bool) ([]wire.Addr, core.Others, bool) { return l.store.Peers.Previous(failing) },
-		IsStranded:   l.isolation.isLong,
-		Requested:    l.joinCalls.withServerName,
-		Changed:      l.publishStatus,
-		Step:         l.step,
-	}, l.cfg.Resolvers)
-}
 
 // joining detects when the node has caught up and joined the cluster. It is owned by the loop.
 type joining struct {
@@ -147,15 +115,6 @@ func (j *joining) linksChanged() {
 	if j.isReady {
 		j.confirmedAt.CompareAndSwap(math.MaxInt64, at)
 	}
-}
-
-// cameWhileJoining reports whether rec is part of the state that the node found in the cluster.
-//
-// A node that is not ready may have joined only other new nodes, so an entry that is older than the node still counts
-// as such state. Newer entries do not, because a node may never become ready, and members need time to refute the
-// suspicions that arrive when a partition heals.
-func (v *env) cameWhileJoining(rec *core.Record) bool {
-	return rec.Taken <= v.joinedAt.Load() || rec.Taken <= v.confirmedAt.Load() && rec.Born < v.startedAt.Load()
 }
 
 // refusedByOthers returns an error if this node has no link because of an authorization, cluster ID or protocol

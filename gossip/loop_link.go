@@ -1,116 +1,19 @@
 package gossip
 
 import (
-	"context"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/liveness"
-	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
-	"github.com/grapevine-go/grapevine/transport"
 )
-
-// maxQueuedFrames is the maximum number of frames from one link that may wait in the event loop's inbox. At the
-// limit, the link's reader goroutine blocks, which applies backpressure to the peer.
-const maxQueuedFrames = 4
-
-// A link is an open connection to a peer. Each link has a reader goroutine and, while it sends, a writer goroutine (see
-// loop_link_io.go), so that the loop never blocks on the network.
-type link struct {
-	conn   transport.Link
-	addr   transport.Addr // the dialed address, or the remote address of an accepted link
-	dialed bool
-	out    sendQueue     // frames for the writer: at most one of the core, which sends one at a time, and routes
-	credit chan struct{} // holds one token for each of this link's frames in the inbox
-	traffic
-
-	// The field open points to this link while it is open, and the reader goroutine sets it to nil when the link
-	// closes. Gossip.accept tracks incoming links through this pointer instead of holding them directly. Otherwise
-	// a closed link could not be garbage-collected until the next connection arrived.
-	open *atomic.Pointer[link]
-
-	// The field names lists the identities under which the transport authenticated the peer. The reader goroutine
-	// sets it before sending its first message to the event loop.
-	names []string
-
-	// The field isPlaintext is set together with names; see remote.IsPlaintext.
-	isPlaintext bool
-
-	// The reader goroutine sets forCalls to the peer's first frame if that asks for a call connection, and exits. The
-	// writer goroutine then hands the connection over instead of closing it.
-	forCalls atomic.Pointer[[]byte]
-
-	// The field relation selects the counter for the frame that is being sent. The loop sets it before it passes a
-	// frame to the writer, which reads it before it reports the frame as sent.
-	relation zoneRelation
-
-	// The remaining fields are owned by the loop.
-	id         core.LinkID
-	node       NodeID      // the peer's ID, from its handshake
-	peerRun    uint64      // the peer's incarnation, from its handshake
-	instance   uint64      // identifies the peer's process, from its handshake
-	zone       string      // the peer's zone, from its descriptor
-	name       string      // the peer's name, from its handshake
-	limits     wire.Limits // the peer's size limits, from its handshake
-	caps       wire.Caps   // the peer's capabilities, from its handshake
-	openedAt   int64       // in monotonic time
-	heardAt    int64       // the monotonic time of the last frame from the peer, or 0
-	isCaller   bool        // whether the peer sent a one-off request instead of a handshake
-	reason     wire.Reason // why the link was dialed, from the peer's handshake
-	confirms   bool        // whether the peer responds to requests for confirmations (rule W1), from its handshake
-	isDialOnly bool        // whether the peer's handshake says that it accepts no links
-	// omitsPing is true if the peer's handshake had no ping interval, which means that it runs an earlier release.
-	omitsPing bool
-	// sending is true from the time a frame is passed to the writer until the loop learns that it was sent.
-	sending   bool
-	closing   bool // whether k.out has been closed
-	closeErr  error
-	badFrame  error       // the decoding error, if the peer sent an invalid frame
-	refusal   error       // the reason, if either end refused the link
-	reported  bool        // whether the core has emitted an event for this link
-	stopTimer func() bool // cancels the timeout that links.close sets for the final frame; may be nil
-
-	mayMeetStranger bool // from the core.Dial that opened the link
-
-	lead time.Duration // of the peer's wall clock over the local monotonic clock, or 0 if it is unknown
-
-	sentRoute   bool  // whether the writer has been given a wire.Route, whose sending the loop does not track
-	nextCheckAt int64 // monotonic time before which the peer's requests for an address check are ignored
-
-	// The field ctx is done when the link has closed. It is nil until Context has been called.
-	ctx    context.Context
-	cancel context.CancelFunc
-}
-
-// traffic counts the frame bytes sent and received on a link. It is safe for concurrent use.
-type traffic struct{ sent, received atomic.Uint64 }
-
-// newLink wraps conn in a link. Its goroutines are started later, by links.serve.
-func newLink(conn transport.Link, addr transport.Addr, dialed bool) *link {
-	k := &link{
-		conn:   conn,
-		addr:   addr,
-		dialed: dialed,
-		credit: make(chan struct{}, maxQueuedFrames),
-		open:   new(atomic.Pointer[link]),
-	}
-	k.open.Store(k)
-	return k
-}
-
-// peer describes the other end of the link using only what is known before the handshake.
-func (k *link) peer() Peer { return Peer{Addr: k.addr, Dialed: k.dialed} }
 
 // release makes a writer goroutine close k, and stops the link's timer.
 func (k *link) release() {
@@ -308,40 +211,4 @@ func (l *links) barred(rec *core.Record) error {
 		}
 	})
 	return nil
-}
-
-func (v *env) barsSelf(key string) bool {
-	return strings.HasPrefix(key, KeyBarredPrefix+separator) && key == barKey(v.self())
-}
-
-// refusalOf returns the reason to refuse the peer that sent frame f over link k, or 0 to admit it. Only frames that
-// identify the peer, a handshake or a unary request, are checked.
-func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
-	if f.Hello == nil && f.Exchange == nil {
-		return 0
-	}
-
-	if g.liveness.IsBarred(f.NodeID) {
-		return wire.Barred
-	}
-	if _, isLocal := k.conn.(*call); isLocal {
-		return 0 // admit: the application passed this request to Gossip.Gossip, and must authenticate it itself
-	}
-	if k.isPlaintext && g.allowsPlaintext {
-		return 0 // admit: a node that has no certificate yet would otherwise be cut off from the nodes that have one
-	}
-
-	refusal := wire.NotMember // the result if Admission.NodeID panics
-	if err := tasks.Guard(func() error {
-		refusal = g.cfg.Admission.refusal(k.names, NodeID(f.NodeID))
-		return nil
-	}); err != nil {
-		peer := k.peer()
-		peer.NodeID = NodeID(f.NodeID)
-		if f.Hello != nil {
-			peer.Name = remote.SanitizeName(f.Hello.Name)
-		}
-		g.report(nodelog.Event{Level: slog.LevelError, Text: "Admission.NodeID panicked", Peer: peer.logged(), Err: err})
-	}
-	return refusal
 }

@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"fmt"
 	"log/slog"
 	"time"
 
@@ -10,17 +9,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
-
-// errHubFull is the reason why a hub refuses a dial-only node.
-var errHubFull = fmt.Errorf("%w: the hub is full of dial-only nodes; "+
-	"add hubs, or raise Config.MaxDialOnlyPeers (for gossipd, --max-dial-only-peers)", ErrLimit)
-
-// maxAccepted returns the maximum number of open incoming links. It grows with the number of dial-only members, so
-// that a cluster without such members keeps the tighter bound, and likewise with the use of calls.
-func (g *Gossip) maxAccepted() int64 {
-	dialOnly := g.dialOnlySlots.Load()
-	return int64(g.cfg.maxOpenLinks()) + dialOnly + g.callPort.HandshakeSlots(dialOnly > 0)
-}
 
 // evictions warns when nodes that cannot be dialed, but do not set Config.DialOnly, compete for the slots of the few
 // nodes that can be. Each one that joins then evicts another, which has no other link and must join again. An

@@ -1,25 +1,16 @@
 package gossip
 
 import (
-	"cmp"
 	"log/slog"
 	"maps"
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/remote"
-	"github.com/grapevine-go/grapevine/internal/plugin"
-	"github.com/grapevine-go/grapevine/transport"
 )
 
 // While encryption is being turned on or off, a Transport with credentials also links to peers without any; see
 // transport.PlaintextAllower. The node reports those links, so that an operator knows when the next step is safe.
-
-func allowsPlaintext(t transport.Transport) bool {
-	a, ok := plugin.As[transport.PlaintextAllower](t)
-	return ok && a.AllowsPlaintext()
-}
 
 // warnPlaintextAllowed logs the warning with which a node starts if its Transport allows plaintext.
 func (l *links) warnPlaintextAllowed() {
@@ -64,23 +55,4 @@ func (l *links) plaintext() (found []core.LinkInfo) {
 		}
 	}
 	return found
-}
-
-// plaintextLinks returns the value of Status.PlaintextLinks.
-func (g *Gossip) plaintextLinks(s *snapshot) (peers []Peer) {
-	for _, k := range s.plaintext {
-		peers = append(peers, g.peer(&k))
-	}
-	for _, c := range g.callPort.Plaintext() {
-		peer := Peer{NodeID: NodeID(c.Peer), Name: g.NodeName(NodeID(c.Peer)), Addr: c.Addr, Dialed: c.Dialed}
-		if desc := g.liveness.Descriptor(uint64(peer.NodeID)); desc != nil {
-			peer.DialOnly = desc.GetDialOnly()
-			if !peer.DialOnly {
-				peer.Addr = remote.FromWire(remote.DescriptorAddr(desc))
-			}
-		}
-		peers = append(peers, peer)
-	}
-	slices.SortStableFunc(peers, func(a, b Peer) int { return cmp.Compare(a.NodeID, b.NodeID) })
-	return peers
 }

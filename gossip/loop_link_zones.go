@@ -2,31 +2,10 @@ package gossip
 
 import (
 	"cmp"
-	"fmt"
-	"slices"
 
-	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
-
-// applyZone makes desc name the given zone, which is Config.Zone. It returns an error if desc names another zone,
-// and does nothing if zone is empty.
-//
-// The new tier comes first, because the tiers before the zone are part of its name (see syskeys.Zone). Appended to a
-// locality that names a rack or a host, it would put every rack or host into a zone of its own.
-func applyZone(desc *NodeDescriptor, zone string) error {
-	switch named := syskeys.Zone(desc.GetLocality()); {
-	case zone == "" || named == zone:
-	case named != "":
-		return fmt.Errorf("%w: the locality names zone %s, which differs from Config.Zone %q", ErrConfig,
-			quoted(named), zone)
-	default:
-		tier := &gossippb.Tier{Key: syskeys.ZoneTier, Value: zone}
-		desc.Locality = &gossippb.Locality{Tiers: slices.Insert(desc.GetLocality().GetTiers(), 0, tier)}
-	}
-	return nil
-}
 
 // zoneOf returns the zone that rec names, or "" if rec is not a descriptor that the node with the given ID wrote.
 // The record may be nil.
@@ -36,16 +15,6 @@ func zoneOf(rec *core.Record, id NodeID) string {
 	}
 	return syskeys.Zone(syskeys.DecodeDescriptor([]byte(rec.Value())).GetLocality())
 }
-
-// A zoneRelation says whether the two ends of a link are in the same zone.
-type zoneRelation uint8
-
-const (
-	unknownZone zoneRelation = iota // at least one end has no zone, or the peer's descriptor has not arrived
-	sameZone
-	otherZone
-	zoneRelations // the number of relations
-)
 
 func relateZones(a, b string) zoneRelation {
 	switch {

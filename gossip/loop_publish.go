@@ -4,14 +4,13 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
-	"time"
+	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/announce"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
-	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
 // publishChanges makes the changes of one step visible, except those that must be delayed or hidden.
@@ -197,35 +196,29 @@ func (l *loop) systemConfig(rec *core.Record) {
 	l.subscriptions.NotifySystemConfig(rec)
 }
 
-// A snapshot is the immutable status that the event loop publishes for readers. The loop publishes a new snapshot
-// when a link or the node's state changes, but not for each entry. Counts that change with every entry, such as
-// Gossip.deletions, are therefore atomic fields of Gossip instead.
-type snapshot struct {
-	running     bool
-	started     time.Time
-	incarnation uint64 // the node's incarnation (restart) number; 0 until it has been persisted
-	cluster     string
-	zone        string // this node's zone; not validated if it comes from a descriptor
-	hasOthers   bool   // whether the resolvers have returned other nodes, or may still do so
-	sentinel    bool   // whether the node has ever seen an entry under KeySentinel
-	caughtUp    bool
-	lag         Lag
-	clockOffset time.Duration // correction applied to this node's timestamps
-	links       []core.LinkInfo
-	traffic     []*traffic      // byte counters for each element of links; nil for a polling client
-	zones       []string        // the peer's zone for each element of links; not validated
-	plaintext   []core.LinkInfo // the elements of links that are established and in plaintext
-	attempts    []Attempt
-	storeError  error
-
-	addressError error // see Status.AddressError
-
-	// What keeps the node from being ready, and the details for the error. The fields are stale once the node is ready.
-	obstacle     obstacle
-	missingSeeds []wire.Addr          // see core.Core.MissingSeeds
-	awaited      []core.WithheldEntry // see core.Core.Awaited
+// storeIfChanged sets *a to n. It skips the store if the value is unchanged, because an atomic load is cheaper than
+// a store. No other goroutine may write to *a.
+func storeIfChanged(a *atomic.Int64, n int64) {
+	if a.Load() != n {
+		a.Store(n)
+	}
 }
 
-func (s *snapshot) hasLink() bool {
-	return slices.ContainsFunc(s.links, func(k core.LinkInfo) bool { return k.Admitted && !k.Caller })
+// publishUsage gives callers the core's usage after a step. If the step processed a command, the command's growth
+// moves from the queue to the usage atomically, so that it is never counted twice or not at all.
+func (l *loop) publishUsage(cmd *core.Command) {
+	var done core.Growth
+	if cmd != nil && l.calls[cmd.N] != nil {
+		done = l.calls[cmd.N].growth
+	}
+	u := l.core.Usage()
+	if u == l.usage && done == (core.Growth{}) {
+		return
+	}
+	l.usage = u
+	q := &l.g.commands
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.allowance.usage = u
+	q.allowance.account(done, -1)
 }

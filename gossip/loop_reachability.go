@@ -130,9 +130,6 @@ type memberAddresses struct {
 // restart does not cause a false warning.
 const addressCheckDelay = 10 * time.Second
 
-// maxLoggedNodes is the maximum number of members listed in one log record.
-const maxLoggedNodes = 8
-
 // note records a change to a member's descriptor, and schedules a check if the address may have changed.
 func (m *memberAddresses) note(id NodeID, kind core.ChangeKind) {
 	if kind == core.Deleted || kind == core.Expired {

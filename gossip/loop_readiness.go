@@ -48,22 +48,6 @@ func (j *joining) checkReady() {
 	}
 }
 
-// An obstacle is the reason why a node is not ready.
-type obstacle uint8
-
-const (
-	starting        obstacle = iota // the incarnation is not persisted yet
-	tooSmall                        // the entries exceed Limits.Bytes, and all other members have a higher limit
-	noRoom                          // the node has dropped entries at capacity
-	withheldEntries                 // oversized entries are missing, and may still exist
-	lostPeer                        // a link closed while the node was catching up over it
-	noLink                          // the node has reached no other node
-	missingSeeds                    // no ready node is in reach, and a seed is not a member
-	partialSeeds                    // no ready node is in reach, and the list of seeds may be incomplete
-	catchingUp                      // data is on its way, or the nodes are comparing what they hold
-	noObstacle                      // the node is ready
-)
-
 // readiness holds the facts that decide whether a node is ready.
 type readiness struct {
 	isStarted       bool // the incarnation is persisted

@@ -113,5 +113,3 @@ func (r *lagReporter) warn(now int64) {
 
 	r.log.Report(e)
 }
-
-func (h host) DropsLargePackets() bool { return h.g.stats.dropsLargePackets.Load() }

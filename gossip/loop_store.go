@@ -5,49 +5,10 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/persist"
-	"github.com/grapevine-go/grapevine/internal/node/remote"
 )
-
-// slowStoreTimeout is how long Start waits for the Store to load, and how long the node waits before it logs that
-// the Store is slow.
-const slowStoreTimeout = 5 * time.Second
-
-// newStore connects package persist to the loop.
-func (l *loop) newStore(timers core.Timers) *persist.State {
-	g := l.g
-	cfg := &l.cfg
-	return persist.New(persist.Config{
-		Store:             cfg.Store,
-		KeepNodeID:        cfg.KeepNodeID,
-		KeepInfos:         cfg.KeepInfos,
-		Name:              cfg.Name,
-		ClusterID:         cfg.ClusterID,
-		Addr:              remote.ToWire(g.addr),
-		Timers:            timers,
-		Jobs:              l.jobs,
-		Log:               l.log,
-		Report:            g.report,
-		NodeID:            &g.nodeID,
-		Records:           g.records,
-		Errors:            &g.stats.storeErrors,
-		RetentionExceeded: &g.stats.retentionExceeded,
-		Core:              func() *core.Core { return l.core.Core },
-		Cluster:           func() string { return l.state.cluster },
-		IsOwnBan:          g.barsSelf,
-		IsWaiting:         l.calls.isWaiting,
-		Stored:            l.calls.succeed,
-		ErrChanged:        l.publishStatus,
-		Persisted:         l.persisted,
-		Attempted:         l.links.releaseHeld,
-		SeedsChanged:      l.resolvers.Resend,
-		Step:              l.step,
-	})
-}
 
 // persisted tells the core that incarnation n is durable.
 func (l *loop) persisted(n uint64) {

@@ -3,10 +3,8 @@ package gossip
 import (
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/node/tally"
 )
 
 // writeShare applies the queued write c of a share.
@@ -49,34 +47,4 @@ func (u *upkeep) finishShares() error {
 		return fmt.Errorf("publish the last additions to %d of the counters: %w", refused, first)
 	}
 	return nil
-}
-
-// shares returns the shares of g, which are created on first use.
-func (g *Gossip) shares() *tally.Shares {
-	if g.owned.shares.Load() == nil {
-		g.owned.shares.CompareAndSwap(nil, tally.NewShares(tally.Config{
-			Suffix:  fmt.Sprintf("%s%016x", separator, g.coreConfig().Instance),
-			Slots:   max(1, g.cfg.Limits.Commands/8),
-			Clock:   &g.clock,
-			Records: g.records,
-			Post:    g.inbox.call,
-			Report:  g.report,
-			Submit: func(s *tally.Share, c core.Command, isQuiet bool) error {
-				return g.submit(&command{Command: c, writeArgs: writeArgs{share: s, isQuiet: isQuiet}})
-			},
-			ErrStopped: ErrStopped,
-			ErrLimit:   ErrLimit,
-			RateLimit:  rateLimit,
-		}))
-	}
-	return g.owned.shares.Load()
-}
-
-// rateLimit implements tally.Config.RateLimit.
-func rateLimit(err error) (wait time.Duration, cause error) {
-	var limit *LimitError
-	if errors.As(err, &limit) && limit.Limit == LimitWriteRate {
-		return limit.RetryAfter, limit
-	}
-	return 0, nil
 }

@@ -38,23 +38,6 @@ const (
 	refreshRetryInterval = 500 * time.Millisecond
 )
 
-// owned holds the entries that the node writes on the application's behalf. It is safe for concurrent use.
-type owned struct {
-	ephemerals sync.Map // maps a key to its *ephemeral; only the loop modifies the map or uses its values
-
-	shares     atomic.Pointer[tally.Shares] // nil until a Tally is used
-	lostCounts atomic.Pointer[error]        // why the node could not publish its last additions, or nil
-
-	// tallies maps a key to a weak.Pointer[Tally]. It is a separate allocation, because the cleanup of a Tally refers to
-	// it and must not keep the node in memory.
-	tallies *sync.Map
-
-	versionsQueued atomic.Int64 // number of versioned writes that the loop has not completed
-	hasAnnounced   atomic.Bool  // whether Announce has been called
-
-	incarnation atomic.Uint64 // the core's incarnation, which may not be persisted yet
-}
-
 // An ephemeral is an entry that the loop refreshes until the node leaves or stops.
 type ephemeral struct {
 	key, value string

@@ -51,3 +51,39 @@ func quotedName(name string) string {
 	}
 	return fmt.Sprintf("%q ", name)
 }
+
+// maxLoggedNodes is the maximum number of members listed in one log record.
+const maxLoggedNodes = 8
+
+// nameList is a list of node names that a text log prints with each name quoted.
+type nameList []string
+
+func (n nameList) String() string { return fmt.Sprintf("%q", []string(n)) }
+
+// nodeNames returns the name of each node in ids, in the same order, or nil if none of them has a name.
+func (g *Gossip) nodeNames(ids []NodeID) nameList {
+	names := make(nameList, len(ids))
+	found := false
+	for i, id := range ids {
+		names[i] = g.NodeName(id)
+		found = found || names[i] != ""
+	}
+	if !found {
+		return nil
+	}
+	return names
+}
+
+// peerName returns the name of the node with the given ID. It uses the name from the handshake on link k if there
+// is one, and otherwise the name in the node's descriptor. The link k may be nil.
+func (g *Gossip) peerName(k *link, id NodeID) string {
+	if k != nil && k.name != "" {
+		return k.name
+	}
+	// If the peer is another process that uses this node's ID, the descriptor would give this node's own name, so
+	// return no name.
+	if id == g.GetNodeID() {
+		return ""
+	}
+	return g.NodeName(id)
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
@@ -160,4 +161,17 @@ func (g *Gossip) leave(ctx context.Context, stays bool) response {
 		return response{err: err}
 	}
 	return g.awaitReply(ctx, c)
+}
+
+// windDownExtensions lets the extensions do most of their last writes ahead of time, in many short steps of the loop. It
+// must not be called on the loop.
+func (g *Gossip) windDownExtensions(ctx context.Context) {
+	windDown := hook.Of(g).Callbacks().WindDown
+	began := time.Duration(g.now().Mono)
+	for isRunning := windDown != nil; isRunning && ctx.Err() == nil && windDown(began); {
+		isRunning = queryLoop(g, "wind down", func(l *loop) bool {
+			l.upkeep.maintainExtensions(false)
+			return true
+		})
+	}
 }

@@ -326,3 +326,22 @@ func (g *Gossip) unreachableMembers() (all []Attempt) {
 	slices.SortFunc(all, func(a, b Attempt) int { return cmp.Compare(a.Node, b.Node) })
 	return all
 }
+
+// plaintextLinks returns the value of Status.PlaintextLinks.
+func (g *Gossip) plaintextLinks(s *snapshot) (peers []Peer) {
+	for _, k := range s.plaintext {
+		peers = append(peers, g.peer(&k))
+	}
+	for _, c := range g.callPort.Plaintext() {
+		peer := Peer{NodeID: NodeID(c.Peer), Name: g.NodeName(NodeID(c.Peer)), Addr: c.Addr, Dialed: c.Dialed}
+		if desc := g.liveness.Descriptor(uint64(peer.NodeID)); desc != nil {
+			peer.DialOnly = desc.GetDialOnly()
+			if !peer.DialOnly {
+				peer.Addr = remote.FromWire(remote.DescriptorAddr(desc))
+			}
+		}
+		peers = append(peers, peer)
+	}
+	slices.SortStableFunc(peers, func(a, b Peer) int { return cmp.Compare(a.NodeID, b.NodeID) })
+	return peers
+}

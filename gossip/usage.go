@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -186,4 +187,33 @@ func (m usageTable[K]) largest() []K {
 		return cmp.Or(cmp.Compare(m[b].bytes, m[a].bytes), cmp.Compare(a, b))
 	})
 	return ranked[:min(len(ranked), usageRows)]
+}
+
+// warningLevel returns the size from which the node warns, given the limit that applies to it.
+func (g *Gossip) warningLevel(limit int64) int64 { return min(limit-limit/5, g.warnBytes) }
+
+// summary lists the three largest writers and prefixes with their bytes, for a log record.
+func (u Usage) summary() (writers, prefixes string) {
+	var ws, ps []string
+	for _, w := range u.Writers[:min(len(u.Writers), 3)] {
+		ws = append(ws, fmt.Sprintf("%v: %d", Peer{NodeID: w.NodeID, Name: w.Name}, w.Bytes))
+	}
+	for _, p := range u.Prefixes[:min(len(u.Prefixes), 3)] {
+		ps = append(ps, fmt.Sprintf("%s: %d", quoted(p.Prefix), p.Bytes))
+	}
+	return strings.Join(ws, ", "), strings.Join(ps, ", ")
+}
+
+// topWriters lists the three nodes that wrote the most entries, with their entry counts.
+func (g *Gossip) topWriters() string {
+	written := make(map[NodeID]int)
+	g.eachEntry(func(rec *core.Record, _ bool) { written[NodeID(rec.Node)]++ })
+	ranked := slices.SortedFunc(maps.Keys(written), func(a, b NodeID) int {
+		return cmp.Or(written[b]-written[a], cmp.Compare(a, b))
+	})
+	var names []string
+	for _, id := range ranked[:min(len(ranked), 3)] {
+		names = append(names, fmt.Sprintf("%v: %d", Peer{NodeID: id, Name: g.peerName(nil, id)}, written[id]))
+	}
+	return strings.Join(names, ", ")
 }

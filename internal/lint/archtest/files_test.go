@@ -7,12 +7,15 @@ import (
 	"go/types"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
 
-// TestFileNames checks that the name of each file of package gossip says who should read it. A file whose name begins with
-// "loop" declares nothing that a user can name. Every other file declares some of the API, and no part of the event loop.
+// TestFileNames checks the names of the files of package gossip, which docs/architecture.md explains. A file whose name says
+// who runs its code declares nothing that a user can name, and every other file declares some of the API. Only the loop's
+// files and wiring.go declare parts of the event loop. The loop's files declare no methods of Gossip, env or host,
+// through which other goroutines use the node.
 func TestFileNames(t *testing.T) {
 	files := parseSources(t, filepath.Join(root, "gossip"))
 	parts := loopParts(files)
@@ -20,26 +23,33 @@ func TestFileNames(t *testing.T) {
 		t.Fatalf("the parts of the loop are %v, want the types that embed loopEnv", parts)
 	}
 
+	prefixes := []string{"loop", "submit", "link", "shared", "wiring"}
 	for name, file := range files {
-		var exported, ofLoop []string
+		var exported, ofLoop, shared []string
 		for _, d := range declarations(file) {
 			owner, member, _ := strings.Cut(d, ".")
 			if token.IsExported(owner) && (member == "" || token.IsExported(member)) {
 				exported = append(exported, d)
+			}
+			if owner == "Gossip" || owner == "env" || owner == "host" {
+				shared = append(shared, d)
 			}
 			if parts[owner] {
 				ofLoop = append(ofLoop, d)
 			}
 		}
 
-		isPrivate := strings.HasPrefix(name, "loop")
+		prefix, _, _ := strings.Cut(strings.TrimSuffix(name, ".go"), "_")
+		isPrivate := slices.Contains(prefixes, prefix)
 		switch {
 		case isPrivate && len(exported) > 0:
 			t.Errorf("gossip/%s declares the API %v: move it to a file that is named after its feature", name, exported)
-		case !isPrivate && len(ofLoop) > 0:
+		case prefix == "loop" && len(shared) > 0:
+			t.Errorf("gossip/%s declares %v, which any goroutine can call: move that out of the loop's files", name, shared)
+		case prefix != "loop" && prefix != "wiring" && len(ofLoop) > 0:
 			t.Errorf("gossip/%s declares %v of the event loop: move that to a file named loop_*.go", name, ofLoop)
 		case !isPrivate && len(exported) == 0 && name != "doc.go":
-			t.Errorf("gossip/%s declares no API: name it loop_*.go, or merge it into the file of its feature", name)
+			t.Errorf("gossip/%s declares no API: begin its name with one of %v, or merge it into the file of its feature", name, prefixes)
 		}
 	}
 }

@@ -1,7 +1,5 @@
 package gossip
 
-// This file records writes for the failure reports of a simulation; see simhook.Recorder.
-
 import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
@@ -9,15 +7,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
-
-// recordQueued records c if it is a write. The loop decides the value of a share, and whether a repair needs its deletion,
-// so only the outcomes of those writes are recorded.
-func (g *Gossip) recordQueued(c *command) {
-	isUndecided := c.share != nil || c.repair != nil && c.Op == core.OpDelete
-	if hook.Of(g).Recorder != nil && c.writes() && !isUndecided {
-		c.queued = g.recordWrite(simhook.WriteQueued, c, nil)
-	}
-}
 
 // recordOutcome records what the command c has done to its key, whose previous record was old. The argument err is the reason
 // for a refusal. Of the node's own writes, recordOutcome omits the refreshes and those without an effect.
@@ -44,13 +33,6 @@ func isReplaced(old, rec *core.Record) bool {
 		return rec != nil
 	}
 	return rec.Stamp() != old.Stamp() || rec.State != wire.Expired && (rec.State != old.State || rec.Value() != old.Value())
-}
-
-func (g *Gossip) recordWrite(kind simhook.RecordKind, c *command, err error) *simhook.Record {
-	r := &simhook.Record{Kind: kind, Of: c.queued, Node: uint64(g.self()), Name: c.Key, Deletes: c.Op == core.OpDelete,
-		Payload: simhook.Payload{Start: c.Value, Size: len(c.Value)}, Err: err}
-	hook.Of(g).Recorder.Record(r)
-	return r
 }
 
 // previousRecord returns the record that the input in may replace. It returns nil outside a simulation.

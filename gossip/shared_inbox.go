@@ -119,3 +119,19 @@ func (b *inbox) close() []message {
 	b.spare = nil
 	return left
 }
+
+// queryLoop runs f on the event loop, between two steps, and returns its result. It returns the zero value if the node
+// is not running. The argument subject describes the query to a simulation.
+func queryLoop[T any](g *Gossip, subject string, f func(*loop) T) (result T) {
+	if !g.snapshot.Load().running {
+		return result
+	}
+	reply := make(chan T, 1)
+	defer g.gate("query" + g.ticket())
+	g.post("query", subject, "", func() { g.inbox.put(message{kind: inQuery, body: func(l *loop) { reply <- f(l) }}) })
+	select {
+	case result = <-reply:
+	case <-g.stopped:
+	}
+	return result
+}

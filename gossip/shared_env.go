@@ -35,13 +35,6 @@ type env struct {
 	killed        chan struct{} // closed when a simulator has killed the node; nil in production
 }
 
-// A loopEnv adds the services that only the event loop may use.
-type loopEnv struct {
-	*env
-	jobs *jobs.Runner
-	log  *nodelog.Log
-}
-
 // self returns the node's ID, or 0 if it does not have one yet.
 func (v *env) self() NodeID { return NodeID(v.nodeID.Load()) }
 
@@ -119,4 +112,13 @@ func (v *env) ticket() string {
 		return ""
 	}
 	return v.sched.Ticket()
+}
+
+// cameWhileJoining reports whether rec is part of the state that the node found in the cluster.
+//
+// A node that is not ready may have joined only other new nodes, so an entry that is older than the node still counts
+// as such state. Newer entries do not, because a node may never become ready, and members need time to refute the
+// suspicions that arrive when a partition heals.
+func (v *env) cameWhileJoining(rec *core.Record) bool {
+	return rec.Taken <= v.joinedAt.Load() || rec.Taken <= v.confirmedAt.Load() && rec.Born < v.startedAt.Load()
 }

@@ -2,60 +2,11 @@ package gossip
 
 import (
 	"log/slog"
-	"math"
-	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/node/announce"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 )
-
-// tombstoneStatus is the part of Status that describes the tombstones. The loop updates it after each step, and any
-// goroutine may read it.
-type tombstoneStatus struct {
-	count     atomic.Int64
-	prefix    atomic.Pointer[string] // see core.TombstoneUse; nil before the first step
-	evictedTo atomic.Int64           // see core.TombstoneUse; valid if prefix is not nil
-
-	withdrawalsEvictedTo atomic.Int64 // see core.TombstoneUse; valid if Stats.WithdrawalsEvicted is not 0
-}
-
-// update copies the state of c, and its count of evicted withdrawals to stats.
-func (t *tombstoneStatus) update(c *core.Core, stats *counters) {
-	use := c.TombstoneUse()
-	storeIfChanged(&t.count, int64(c.Tombstones()))
-	storeIfChanged(&t.evictedTo, use.EvictedTo)
-	if use.WithdrawalsEvicted != stats.withdrawalsEvicted.Load() {
-		t.withdrawalsEvictedTo.Store(use.WithdrawalsEvictedTo)
-		stats.withdrawalsEvicted.Store(use.WithdrawalsEvicted)
-	}
-	if old := t.prefix.Load(); old == nil || *old != use.Prefix {
-		prefix := use.Prefix // a copy, so that use does not escape to the heap
-		t.prefix.Store(&prefix)
-	}
-}
-
-// retention returns the values of Status.Retention and Status.BusyPrefix.
-func (g *Gossip) retention() (_ time.Duration, busyPrefix string) {
-	full := core.Retention(int64(g.cfg.Timers.TombstoneTTL))
-	prefix := g.tombstones.prefix.Load()
-	if prefix == nil {
-		return time.Duration(full), ""
-	}
-	if at := g.tombstones.evictedTo.Load(); at != math.MinInt64 {
-		full = min(full, max(0, g.now().Mono-at))
-	}
-	return time.Duration(full), *prefix
-}
-
-// withdrawalRetention returns the value of Status.WithdrawalRetention.
-func (g *Gossip) withdrawalRetention() time.Duration {
-	if g.stats.withdrawalsEvicted.Load() == 0 {
-		return announce.TTL
-	}
-	return min(announce.TTL, time.Duration(max(0, g.now().Mono-g.tombstones.withdrawalsEvictedTo.Load())))
-}
 
 // logMissedWithdrawals warns that this node has missed withdrawals that the given peer has evicted.
 func (l *loop) logMissedWithdrawals(peer Peer) {

@@ -70,14 +70,6 @@ func (s *stamps) noteAhead(key string, stamp futureStamp) {
 	}
 }
 
-// storeIfChanged sets *a to n. It skips the store if the value is unchanged, because an atomic load is cheaper than
-// a store. No other goroutine may write to *a.
-func storeIfChanged(a *atomic.Int64, n int64) {
-	if a.Load() != n {
-		a.Store(n)
-	}
-}
-
 // next returns the timestamp for a new write of key, which is higher than that of every write of key that the node
 // knows. It returns 0 if there is no higher timestamp, in which case the core chooses one. The caller must hold
 // commands.mu.

@@ -1,7 +1,6 @@
 package gossip
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -37,80 +36,11 @@ func (g *Gossip) initHook() {
 	}
 }
 
-// maintainExtensions lets the extensions write their entries. It must not be called during a step.
-func (u *upkeep) maintainExtensions(last bool) {
-	maintain := u.extensions.Callbacks().Maintain
-	if maintain == nil || !u.state.running || u.extensionsEnded {
-		return
-	}
-	write := func(e hook.Entry) {
-		cmd := entryWrite(e).Command
-		cmd.Promised = true
-		u.write(cmd)
-	}
-	u.extensionsEnded = last && u.self() != 0 // Leave has no effect on a node without an ID
-	maintain(hook.Turn{Incarnation: u.core.Incarnation(), Last: last, Write: write})
-}
-
-// windDownExtensions lets the extensions do most of their last writes ahead of time, in many short steps of the loop. It
-// must not be called on the loop.
-func (g *Gossip) windDownExtensions(ctx context.Context) {
-	windDown := hook.Of(g).Callbacks().WindDown
-	began := time.Duration(g.now().Mono)
-	for isRunning := windDown != nil; isRunning && ctx.Err() == nil && windDown(began); {
-		isRunning = queryLoop(g, "wind down", func(l *loop) bool {
-			l.upkeep.maintainExtensions(false)
-			return true
-		})
-	}
-}
-
-// windDownStep is one step of windDownExtensions, for the loop of a node that is about to stop. It reports whether
-// another step is needed.
-func (u *upkeep) windDownStep() bool {
-	u.windDownBegan = cmp.Or(u.windDownBegan, time.Duration(u.now().Mono))
-	if windDown := u.extensions.Callbacks().WindDown; windDown == nil || !windDown(u.windDownBegan) {
-		return false
-	}
-	u.maintainExtensions(false)
-	return true
-}
-
-// noteIncarnation is called when the core has chosen a new incarnation.
-func (u *upkeep) noteIncarnation(n uint64) {
-	if u.owned.incarnation.Swap(n) != 0 && u.extensions.Callbacks().Maintain != nil {
-		u.extensions.Wake()
-	}
-}
-
 // entryWrite returns the command that writes e.
 func entryWrite(e hook.Entry) *command {
 	c := newWrite(e.Key, e.Value, e.TTL)
 	c.Reserve = e.Reserve
 	return c
-}
-
-// noticeEvent passes the live record rec to the extensions, if it carries an event.
-func (g *Gossip) noticeEvent(rec *core.Record) {
-	if notice := hook.Of(g).Callbacks().Notice; notice != nil && strings.HasPrefix(rec.Key(), hook.EventPrefix) {
-		notice(rec.Key(), rec.Value(), time.Duration(rec.Born))
-	}
-}
-
-// queryLoop runs f on the event loop, between two steps, and returns its result. It returns the zero value if the node
-// is not running. The argument subject describes the query to a simulation.
-func queryLoop[T any](g *Gossip, subject string, f func(*loop) T) (result T) {
-	if !g.snapshot.Load().running {
-		return result
-	}
-	reply := make(chan T, 1)
-	defer g.gate("query" + g.ticket())
-	g.post("query", subject, "", func() { g.inbox.put(message{kind: inQuery, body: func(l *loop) { reply <- f(l) }}) })
-	select {
-	case result = <-reply:
-	case <-g.stopped:
-	}
-	return result
 }
 
 // host implements [hook.Host], [hook.Entries] and [hook.Tallies], which document its methods. A host is not
@@ -261,4 +191,13 @@ func (h host) Refusal(key string) error {
 		return fmt.Errorf("publish count %s: %w", quoted(key), err)
 	}
 	return nil
+}
+
+func (h host) DropsLargePackets() bool { return h.g.stats.dropsLargePackets.Load() }
+
+// noticeEvent passes the live record rec to the extensions, if it carries an event.
+func (g *Gossip) noticeEvent(rec *core.Record) {
+	if notice := hook.Of(g).Callbacks().Notice; notice != nil && strings.HasPrefix(rec.Key(), hook.EventPrefix) {
+		notice(rec.Key(), rec.Value(), time.Duration(rec.Born))
+	}
 }

@@ -1,8 +1,6 @@
 package gossip
 
 import (
-	"cmp"
-	"context"
 	"fmt"
 	"math"
 	"time"
@@ -10,6 +8,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/announce"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -140,55 +139,6 @@ func (g *Gossip) checkReserved(c *command) error {
 		ErrBadKey, id, KeyNodeIDPrefix)
 }
 
-func (g *Gossip) awaitProcessed(ctx context.Context) error {
-	return g.request(ctx, core.OpSync, untilProcessed).err
-}
-
-// A lifetime is the TTL of a queued write, together with the time from which it counts. The TTL counts from the
-// application's call and not from when the loop takes the write, so that an entry expires at the same time however
-// long it was queued. The zero lifetime never ends.
-type lifetime struct {
-	ttl    int64 // in nanoseconds
-	called int64 // monotonic time of the call, or 0 if the call preceded Run
-}
-
-// lifetimeOf returns the lifetime of the write c, which is being queued at the monotonic time now.
-func (g *Gossip) lifetimeOf(c *command, now int64) lifetime {
-	switch {
-	// The TTL of a versioned write counts from its version. An ephemeral or announced entry must not expire while the
-	// node runs, and its refreshes are timed from when the loop takes the write.
-	case c.Op != core.OpAdd, c.versioned, c.mode.ephemeral, c.announcement != nil:
-		return lifetime{}
-	case !g.called.Load():
-		return lifetime{ttl: c.TTL}
-	}
-	return lifetime{ttl: c.TTL, called: now}
-}
-
-// noteRun records that Start or Run has been called. Without a Store, this is when the node starts. With one, the
-// node starts once the Store is loaded; see loop.begin.
-func (g *Gossip) noteRun() {
-	if g.cfg.Store == nil {
-		g.startedAt.CompareAndSwap(0, g.now().Mono)
-	}
-	g.called.Store(true)
-}
-
-// elapsed returns how much of l has elapsed at the monotonic time now, in nanoseconds.
-func (g *Gossip) elapsed(l lifetime, now int64) int64 {
-	from := cmp.Or(l.called, g.startedAt.Load())
-	if l.ttl == 0 || from == 0 {
-		return 0
-	}
-	return max(0, now-from)
-}
-
-// isGone reports whether the pending write w hides its key from readers at the monotonic time now, because it is a
-// deletion or has expired in the queue.
-func (g *Gossip) isGone(w *pendingWrite, now int64) bool {
-	return w.deleted || w.life.ttl > 0 && g.elapsed(w.life, now) >= w.life.ttl
-}
-
 // isUnchanged reports whether the write c would only repeat what this run of the node has already written, and can
 // be skipped as WriteOptions.SkipUnchanged describes. It consults the replica instead of remembering the last
 // write, so an entry that has expired, been deleted or been replaced is always written again.
@@ -216,9 +166,16 @@ func (g *Gossip) isUnchanged(c *command) bool {
 		isEphemeral == c.mode.ephemeral && !isDue
 }
 
-// acceptsWrites reports whether the node has neither left nor begun to stop.
-func (q *commands) acceptsWrites() bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return !q.closed && !q.left.Load()
+// leastTTL is the TTL below which a write is assumed to be missing its unit. A day, given in seconds, is still below it.
+const leastTTL = 100 * time.Microsecond
+
+// warnIfFleeting logs a warning if the write c expires before any other node can read it.
+func (g *Gossip) warnIfFleeting(c *command) {
+	if ttl := time.Duration(c.TTL); 0 < ttl && ttl < leastTTL {
+		g.warnOnce("TTL", nodelog.Event{
+			Text: "TTL is too short to be intended; it is in nanoseconds, so write 5 * time.Second for 5 s",
+			Key:  c.Key,
+			Args: []any{"ttl", ttl},
+		})
+	}
 }

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -191,4 +192,40 @@ func (q *commands) isAnyPending(keys []string) bool {
 		_, ok := q.pendingWrites[key]
 		return ok
 	})
+}
+
+// A lifetime is the TTL of a queued write, together with the time from which it counts. The TTL counts from the
+// application's call and not from when the loop takes the write, so that an entry expires at the same time however
+// long it was queued. The zero lifetime never ends.
+type lifetime struct {
+	ttl    int64 // in nanoseconds
+	called int64 // monotonic time of the call, or 0 if the call preceded Run
+}
+
+// lifetimeOf returns the lifetime of the write c, which is being queued at the monotonic time now.
+func (g *Gossip) lifetimeOf(c *command, now int64) lifetime {
+	switch {
+	// The TTL of a versioned write counts from its version. An ephemeral or announced entry must not expire while the
+	// node runs, and its refreshes are timed from when the loop takes the write.
+	case c.Op != core.OpAdd, c.versioned, c.mode.ephemeral, c.announcement != nil:
+		return lifetime{}
+	case !g.called.Load():
+		return lifetime{ttl: c.TTL}
+	}
+	return lifetime{ttl: c.TTL, called: now}
+}
+
+// elapsed returns how much of l has elapsed at the monotonic time now, in nanoseconds.
+func (g *Gossip) elapsed(l lifetime, now int64) int64 {
+	from := cmp.Or(l.called, g.startedAt.Load())
+	if l.ttl == 0 || from == 0 {
+		return 0
+	}
+	return max(0, now-from)
+}
+
+// isGone reports whether the pending write w hides its key from readers at the monotonic time now, because it is a
+// deletion or has expired in the queue.
+func (g *Gossip) isGone(w *pendingWrite, now int64) bool {
+	return w.deleted || w.life.ttl > 0 && g.elapsed(w.life, now) >= w.life.ttl
 }
