@@ -98,7 +98,7 @@ type commands struct {
 	bytes         int
 	closed        bool                    // whether the node is stopping and accepts no more commands
 	described     bool                    // whether a descriptor has ever been queued
-	pendingWrites map[string]pendingWrite // changed only by the methods in loop_pending.go
+	pendingWrites map[string]pendingWrite // changed only by the methods in shared_pending.go
 	pendingKeys   keyBlocks               // the keys of pendingWrites, for reads by prefix
 	pendingPeak   int                     // the largest length that pendingWrites has had since it was allocated
 	allowance     allowance

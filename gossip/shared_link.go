@@ -15,7 +15,7 @@ import (
 const maxQueuedFrames = 4
 
 // A link is an open connection to a peer. Each link has a reader goroutine and, while it sends, a writer goroutine (see
-// loop_link_io.go), so that the loop never blocks on the network.
+// link_read.go and link_write.go), so that the loop never blocks on the network.
 type link struct {
 	conn   transport.Link
 	addr   transport.Addr // the dialed address, or the remote address of an accepted link

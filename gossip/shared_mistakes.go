@@ -9,8 +9,8 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 )
 
-// This file detects calls and settings that are valid but almost certainly mistakes. They only cause a warning, because
-// a working program may depend on them.
+// This file and loop_log_mistakes.go detect calls and settings that are valid but almost certainly mistakes. They only
+// cause a warning, because a working program may depend on them.
 
 // warnIfPattern logs a warning if prefix, which is matched literally, looks like a regular expression or a glob and
 // therefore probably matches no key. The argument "use" names the setting or method that received the prefix.
