@@ -99,6 +99,8 @@ type DB struct {
 	unreadable map[uint64]bool // chunks that Read failed to decode; a rewrite does not delete them
 	end        uint64          // one past the highest chunk number that may exist, including failed writes
 	isFenced   bool            // whether this run has written the index; see fence
+	needsFence bool            // whether the start has found signs of an interrupted write, so that even an append needs the fence
+	hasCopy    bool            // whether Open found the copy of the index to be current
 
 	chunks atomic.Pointer[chunks] // current layout of the log; replaced as a whole, never modified
 }
@@ -185,10 +187,11 @@ func (db *DB) Open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	db.found = index
+	db.found, db.hasCopy = index, index == copied
 	if index.Next == 0 { // the store is empty
 		index = infoIndex{Version: infosVersion, First: 1, Next: 1}
-	} else if index != copied {
+	} else if !db.hasCopy {
+		db.needsFence = true
 		_ = db.putIndex(ctx, &index) // repair the stale copy, because Read may delete chunks that it still refers to
 	}
 	db.chunks.Store(&chunks{index: index})
@@ -345,13 +348,22 @@ func (db *DB) Read(ctx context.Context, now core.Now) (found Contents) {
 	}
 	for n := index.Next; db.deleteChunk(ctx, n); n++ {
 	}
+	if db.needsFence {
+		_ = db.fence(ctx) // the deletions may have made room; otherwise Write tries again
+	}
 	return found
 }
 
 // deleteChunk deletes chunk n, and reports whether it existed and was deleted.
 func (db *DB) deleteChunk(ctx context.Context, n uint64) bool {
 	_, err := db.store.Get(ctx, chunkKey(n))
-	return err == nil && db.fence(ctx) == nil && db.store.Delete(ctx, chunkKey(n)) == nil
+	db.needsFence = db.needsFence || !errors.Is(err, storage.ErrNotFound)
+	if err != nil {
+		return false
+	}
+	// A full store may accept no Put until the chunk is gone. Deleting the primary index voids its late writes too.
+	isSafe := db.fence(ctx) == nil || db.hasCopy && db.store.Delete(ctx, infosKey) == nil
+	return isSafe && db.store.Delete(ctx, chunkKey(n)) == nil
 }
 
 // IsLost reports whether both copies of the index have disappeared, which means that the store was emptied while
@@ -383,7 +395,7 @@ func (db *DB) putIndex(ctx context.Context, index *infoIndex) error {
 	return nil
 }
 
-// fence writes the index once before this run first changes a chunk.
+// fence writes the index once before this run first deletes or merges a chunk.
 //
 // A write of the index that failed in the previous run may take effect until a later one succeeds; see storage.Store.
 // Suppose that it was to complete a rewrite into chunk 10. This run finds the old index, and deletes chunk 10 or merges
@@ -403,8 +415,10 @@ func (db *DB) fence(ctx context.Context) error {
 func (db *DB) Write(
 	ctx context.Context, now core.Now, cluster string, collected int64, recs []*core.Record, rewrite bool,
 ) error {
-	if err := db.fence(ctx); err != nil {
-		return err
+	if db.needsFence {
+		if err := db.fence(ctx); err != nil {
+			return err
+		}
 	}
 	c := *db.chunks.Load()
 	stored, first, size := c.index, c.next, c.size
@@ -494,7 +508,7 @@ func (db *DB) mergeTail(ctx context.Context, now core.Now, c *chunks) error {
 	meta.seq-- // order the merged chunk after the tail, but before the chunk that Write is about to append
 	infos := newest.records(now, meta.runTime)
 	value, n := appendChunk(nil, now, meta, infos)
-	if n < len(infos) || db.store.Put(ctx, chunkKey(first), value) != nil {
+	if n < len(infos) || db.fence(ctx) != nil || db.store.Put(ctx, chunkKey(first), value) != nil {
 		return nil
 	}
 	if c.next = min(next, db.truncate(ctx, first+1)); c.next > first+1 {
