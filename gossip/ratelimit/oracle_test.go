@@ -27,13 +27,6 @@ type score struct {
 	inVain   int // refused by the cluster after a wait for Retry-After
 }
 
-func (s *score) add(other score) {
-	s.offered += other.offered
-	s.admitted += other.admitted
-	s.expected += other.expected
-	s.inVain += other.inVain
-}
-
 // percent returns the cluster's admissions as a percentage of the oracle's.
 func (s score) percent() float64 { return 100 * float64(s.admitted) / float64(s.expected) }
 
