@@ -159,7 +159,7 @@ type Config struct {
 	//
 	// A simulation starts its hosts one after another, so with WaitReady, Start calls Bootstrap the first time that
 	// it runs on the first host. Clusters that run no node do not count. If all hosts are down later, each of them waits
-	// for the first three when it restarts. Hosts that a fault has crashed recover by themselves. Cluster.Start waits for its
+	// for the first three when it restarts. Hosts that a fault has crashed recover automatically. Cluster.Start waits for its
 	// host, so give each such call its own Sim.At, or call Bootstrap on one node.
 	Host Host
 

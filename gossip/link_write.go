@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// write is the writer goroutine of a link. It sends the frames from k.out until there are none, and closes the connection
+// write is the writer goroutine of a link. It sends the frames from k.out until it is empty, and closes the connection
 // when k.out is closed or a send fails. It is also the goroutine that hands over a call connection, because only at its
 // end is it certain that no gossip frame is being sent.
 func (g *Gossip) write(k *link) {

@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/throttle"
 )
 
-// A new connection that finds no room looks again after retryInterval. It is refused after maxRetries attempts that found no
+// A new connection that arrives at the limit tries again after retryInterval. It is refused after maxRetries attempts that found no
 // idle connection. Attempts are counted instead of time, so that a pause of the process causes no refusal.
 const retryInterval, maxRetries = 10 * time.Millisecond, 200
 
@@ -52,7 +52,7 @@ func Limit(l net.Listener, cfg Config) *Listener {
 	return &Listener{Listener: l, cfg: cfg, changed: make(chan struct{}, 1)}
 }
 
-// Accept returns the next connection, a [*Conn], once there is room for it. It must not be called concurrently.
+// Accept returns the next connection, a [*Conn], once l is below its limit. It must not be called concurrently.
 func (l *Listener) Accept() (net.Conn, error) {
 	for {
 		conn, err := l.Listener.Accept()
@@ -104,7 +104,7 @@ func (l *Listener) admit(c *Conn) bool {
 	return true
 }
 
-// add adds c to the open connections, if there is room.
+// add adds c to the open connections, unless l is at its limit.
 func (l *Listener) add(c *Conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -24,7 +24,7 @@ import (
 // default.
 type ClientLimits struct {
 	// Buffers is the size in bytes of each of three budgets: for values that are being received or sent, for the snapshots
-	// that listings and new watches iterate over, and for the batches of sessions. A request waits until its budget has room.
+	// that listings and new watches iterate over, and for the batches of sessions. A request waits until its budget has enough capacity.
 	Buffers int
 
 	// Connections is the maximum number of connections to the control API. The other two fields apply to the listeners for
