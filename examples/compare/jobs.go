@@ -40,8 +40,13 @@ type backend interface {
 	setLimit(tenant string, limit int, period time.Duration) // must not be called concurrently with allow
 	allow(at int, tenant string) bool
 
-	setFlag(at int, value string) // returns once all copies have confirmed the value
+	replicateFlag(at int, value string) // returns once the two other copies have acknowledged the value
+	setFlag(at int, value string)       // returns once all copies have confirmed the value
 	flag(at int) string
+
+	// fullCopy adds an empty copy, and removes it again. It returns the time until that copy is ready, and the number of
+	// users that it then has.
+	fullCopy() (took time.Duration, users int)
 
 	usage() usage
 	memory() int64 // bytes in use by all copies
@@ -72,17 +77,34 @@ type jobRun struct {
 // disturb the other figures.
 func measureJobs(f flags, s jobSystem) []figure {
 	r := &jobRun{backend: s.start(), phase: f.phase}
-	defer r.stop()
 	r.measureFlags()
 	r.measureLimits()
 	r.measureBlockList(f.users)
 	r.measurePresence(f.users)
-	return r.figures
+	r.stop()
+	return append(r.figures, measureFullCopy(s, f.users))
+}
+
+// measureFullCopy measures how long a new node or replica takes to receive size users. It starts a backend of its own,
+// because the other jobs leave different keys in each system.
+func measureFullCopy(s jobSystem, size int) figure {
+	b := s.start()
+	defer b.stop()
+	users := numbered("user-", size)
+	writeAll(size, func(i int) string { return users[i] }, b.login, b.isOnline)
+	runtime.GC()
+	took, got := b.fullCopy()
+	if got != size {
+		log.Fatalf("the new copy has %d users, want %d", got, size)
+	}
+	return figure{"Presence: full copy for a new node, ms", micros(took) / 1000}
 }
 
 func (r *jobRun) measureFlags() {
 	r.add("Flag: set and confirmed everywhere, µs", r.isolated(func(i int) { r.setFlag(0, fmt.Sprint(i)) }))
 	r.add("Flag: the same without pauses, µs", r.latency(1, func(i int) { r.setFlag(0, fmt.Sprint(i)) }))
+	r.add("Flag: set on two replicas, µs", r.isolated(func(i int) { r.replicateFlag(0, fmt.Sprint(i)) }))
+	r.add("Flag: set on two replicas without pauses, µs", r.latency(1, func(i int) { r.replicateFlag(0, fmt.Sprint(i)) }))
 	r.setFlag(0, "on")
 	r.reads("Flag: read", func(int) {
 		if got := r.flag(reader); got != "on" {
@@ -165,14 +187,19 @@ func (r *jobRun) add(name string, value float64) { r.figures = append(r.figures,
 // fill writes size names, and measures the CPU time until all instances have them, and the memory that they take.
 func (r *jobRun) fill(job, op string, size int, name func(int) string, write func(int, string, bool), has func(int, string) bool) {
 	memory, before := r.memory(), r.usage()
+	writeAll(size, name, write, has)
+	r.add(job+": "+op+", µs CPU", micros(r.usage().cpu-before.cpu)/float64(size))
+	r.add(job+": memory of all copies, MB", float64(r.memory()-memory)/1e6)
+}
+
+// writeAll writes size names, and waits until all instances have them.
+func writeAll(size int, name func(int) string, write func(int, string, bool), has func(int, string) bool) {
 	concurrently(size, func(i int) { write(i%instances, name(i), i >= size-callers) })
 	for at := range instances {
 		for i := max(0, size-10*callers); i < size; i++ { // The last writes of the callers arrive in any order.
 			waitFor("the writes to arrive", func() bool { return has(at, name(i)) })
 		}
 	}
-	r.add(job+": "+op+", µs CPU", micros(r.usage().cpu-before.cpu)/float64(size))
-	r.add(job+": memory of all copies, MB", float64(r.memory()-memory)/1e6)
 }
 
 // writes measures the latency of writing new names.

@@ -111,11 +111,18 @@ func (b *nodeBackend) setLimit(tenant string, limit int, period time.Duration) {
 
 func (b *nodeBackend) allow(at int, tenant string) bool { return b.limiters[at].Allow(tenant) }
 
+func (b *nodeBackend) replicateFlag(at int, value string) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	must(b.nodes[at].Put(ctx, "flag:beta", []byte(value), &gossip.WriteOptions{Replicas: instances - 1}))
+}
+
+// setFlag takes a second round trip, in which it asks each member, as a cluster of any size would have to.
 func (b *nodeBackend) setFlag(at int, value string) {
+	b.replicateFlag(at, value) // avoids Timers.Pace
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	node := b.nodes[at]
-	must(node.Put(ctx, "flag:beta", []byte(value), &gossip.WriteOptions{Replicas: instances - 1})) // avoids Timers.Pace
 	q := b.hasFlag.Query(ctx, node, try(node.Revision(ctx, "flag:beta")), nil)
 	confirmed := maps.Collect(q.Answers())
 	must(q.Wait())
@@ -125,6 +132,17 @@ func (b *nodeBackend) setFlag(at int, value string) {
 }
 
 func (b *nodeBackend) flag(at int) string { return string(try(b.nodes[at].GetInfo("flag:beta"))) }
+
+func (b *nodeBackend) fullCopy() (took time.Duration, users int) {
+	begin := time.Now()
+	node := startNode(grapevine.Config{Seeds: []string{b.nodes[0].Addr()}, WaitReady: true}, listenStream)
+	took = time.Since(begin)
+	defer closeNode(node)
+	for range node.Infos("online:") {
+		users++
+	}
+	return took, users
+}
 
 // usage counts all that the process writes, because Stats.BytesSent leaves out the transport's framing.
 func (b *nodeBackend) usage() usage { return usage{cpu: cpu(), bytes: written()} }

@@ -104,10 +104,30 @@ func (b *redisBackend) allow(at int, tenant string) bool {
 	return try(b.limiters[at].Allow(context.Background(), tenant, b.limits[tenant])).Allowed > 0
 }
 
-func (b *redisBackend) setFlag(at int, value string) { b.write(at, true, "set", "flag:beta", value) }
+func (b *redisBackend) replicateFlag(at int, value string) {
+	b.write(at, true, "set", "flag:beta", value)
+}
+
+func (b *redisBackend) setFlag(at int, value string) { b.replicateFlag(at, value) }
 
 func (b *redisBackend) flag(at int) string {
 	return try(b.clients[at].Get(context.Background(), "flag:beta").Result())
+}
+
+// fullCopy does not count the start of the process, because a new node needs none here.
+func (b *redisBackend) fullCopy() (took time.Duration, users int) {
+	ctx, s := context.Background(), startRedisServer()
+	defer s.stop()
+	begin := time.Now()
+	must(s.admin.Do(ctx, "replicaof", "127.0.0.1", b.servers[0].port).Err())
+	for !strings.Contains(try(s.admin.Info(ctx, "replication").Result()), "master_link_status:up") {
+		if time.Since(begin) > presenceTTL {
+			log.Fatal("timed out waiting for the new replica")
+		}
+		time.Sleep(time.Millisecond) // waitFor polls too rarely for this measurement.
+	}
+	took = time.Since(begin)
+	return took, len(try(s.admin.Keys(ctx, "online:*").Result()))
 }
 
 // usage takes the traffic from the primary, which is one end of every connection that matters. Its totals include replication.

@@ -225,6 +225,7 @@ func run(f flags, out io.Writer) {
 		}
 	}
 	if f.workload == "jobs" {
+		logRanges(chosen, figures, results)
 		printColumns(out, chosen, figures, results)
 		return
 	}
@@ -235,6 +236,18 @@ func run(f flags, out io.Writer) {
 			fmt.Fprintf(out, " %s |", summary(results[s.name][name]))
 		}
 		fmt.Fprintln(out)
+	}
+}
+
+// logRanges logs the median and range of each figure, because the table of printColumns has only the medians.
+func logRanges(systems []systemRun, figures []string, results map[string]map[string][]float64) {
+	log.SetPrefix("compare: ")
+	for _, name := range figures {
+		var cells []string
+		for _, s := range systems {
+			cells = append(cells, s.name+" "+summary(results[s.name][name]))
+		}
+		log.Printf("%s: %s", name, strings.Join(cells, ", "))
 	}
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"io"
 	"log"
 	"maps"
 	"os"
@@ -80,7 +81,9 @@ func TestJobs(t *testing.T) {
 	}
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
-	var out bytes.Buffer
+	var out, progress bytes.Buffer
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(io.MultiWriter(log.Writer(), &progress))
 	run(flags{workload: "jobs", users: 300, phase: 400 * time.Millisecond, rounds: 1}, &out)
 	rows := make(map[string][]float64)
 	for _, line := range strings.Split(strings.TrimSpace(out.String()), "\n")[2:] {
@@ -93,8 +96,11 @@ func TestJobs(t *testing.T) {
 			rows[cells[0]] = append(rows[cells[0]], v)
 		}
 	}
-	if len(rows) != 23 {
-		t.Fatalf("got %d rows, want 23:\n%s", len(rows), &out)
+	if len(rows) != 26 {
+		t.Fatalf("got %d rows, want 26:\n%s", len(rows), &out)
+	}
+	if got := strings.Count(progress.String(), "), Redis "); got != len(rows) {
+		t.Errorf("logged the ranges of %d figures, want %d", got, len(rows))
 	}
 	if got := rows["Limits: admitted of a burst, with a limit of 100"]; got[0] < 25 || got[0] > 300 || got[1] < 100 || got[1] > 101 {
 		t.Errorf("admitted %v of a burst, want 25 to 300 with Grapevine, and 100 with Redis", got[:2])
