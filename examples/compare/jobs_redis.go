@@ -116,7 +116,8 @@ func (b *redisBackend) flag(at int) string {
 
 // fullCopy does not count the start of the process, because a new node needs none here.
 func (b *redisBackend) fullCopy() (took time.Duration, users int) {
-	ctx, s := context.Background(), startRedisServer()
+	ctx := context.Background()
+	s := startRedisServer("--repl-diskless-load", "on-empty-db") // By default, a replica first writes the data to a file.
 	defer s.stop()
 	begin := time.Now()
 	must(s.admin.Do(ctx, "replicaof", "127.0.0.1", b.servers[0].port).Err())
