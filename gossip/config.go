@@ -44,8 +44,7 @@ type Config struct {
 	// Resolvers supply the seed addresses through which the node joins the cluster. If there are no Resolvers, the
 	// node dials the peers that it saved in Store during its last run, or else waits for other nodes to dial it.
 	//
-	// Use [resolver.Parse] to build a Resolver from a flag or configuration string. docs/guide/discovery.md
-	// compares the available kinds.
+	// Use [resolver.Parse] to build a Resolver from a flag or configuration string.
 	Resolvers []resolver.Resolver
 
 	// NodeID identifies this node, and must be unique within the cluster. If it is zero, the ID is derived from

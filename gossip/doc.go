@@ -174,5 +174,6 @@
 //
 // # Source files
 //
-// The files named loop*.go are private to the implementation, and docs/architecture.md describes them.
+// The files named loop*.go, submit*.go, link_*.go, shared_*.go and wiring.go are private to the implementation, and
+// docs/architecture.md describes them.
 package gossip

@@ -24,6 +24,7 @@ func stream(w http.ResponseWriter, r *http.Request, rooms *presence.Roster[profi
 		})
 	}()
 	w.Header().Set("Content-Type", "text/event-stream")
+	w.Header().Set("X-Accel-Buffering", "no") // otherwise nginx holds the events back
 	for {
 		select {
 		case m := <-messages:

@@ -104,6 +104,9 @@ func TestServerSentEvents(t *testing.T) {
 		if got := w.Body.String(); err != nil || got != want {
 			t.Errorf("stream = %v after sending %q, want nil after %q", err, got, want)
 		}
+		if got := w.Result().Header.Get("X-Accel-Buffering"); got != "no" {
+			t.Errorf("X-Accel-Buffering = %q, want no", got)
+		}
 		if got := rooms.Nodes("r", "ann"); len(got) != 0 {
 			t.Errorf("after the request, the user is on nodes %v, want none", got)
 		}

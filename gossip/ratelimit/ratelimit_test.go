@@ -338,7 +338,7 @@ func TestFloodOfNames(t *testing.T) {
 	})
 }
 
-// The reports are written as the guide specifies them. The tenant ID is the start of the SHA-256 hash of "abc".
+// The reports are written as report.go specifies them. The tenant ID is the start of the SHA-256 hash of "abc".
 func TestReportFormat(t *testing.T) {
 	const abc = "\xba\x78\x16\xbf\x8f\x01\xcf\xea"
 	simulate(t, func(s *gossiptest.Sim) {
