@@ -31,9 +31,18 @@ type step struct {
 // A trace is the part of a step that must be equal in two runs of a seed.
 type trace struct {
 	simnet.Event
-	name  string // name of the task, or empty if the event is not a task
-	cores uint64 // hash of the inputs and outputs of the nodes' state machines during this step
-	raced bool   // the step ran a Post call whose order may depend on the Go scheduler
+	name  stepName // name of the task, or zero if the event is not a task
+	cores uint64   // hash of the inputs and outputs of the nodes' state machines during this step
+	raced bool     // the step ran a Post call whose order may depend on the Go scheduler
+}
+
+// A stepName names a task or a call of Run.Post.
+type stepName struct {
+	text string // for Post, its first two arguments, each followed by a NUL byte
+
+	// value is the third argument of Post. The record of a write already retains it until the simulation ends, so appending it
+	// to text would double the memory of each write.
+	value string
 }
 
 func (l *Log) record(h simnet.Event) {
@@ -45,7 +54,7 @@ func (l *Log) record(h simnet.Event) {
 // nameStep gives the current step the name and the origin of the task that it runs.
 func (l *Log) nameStep(name string, from origin) {
 	s := &l.steps[len(l.steps)-1]
-	s.name, s.origin = name, from
+	s.name, s.origin = stepName{text: name}, from
 }
 
 // markRace records that several goroutines called Post on one node when the log had the given number of steps.
@@ -134,8 +143,8 @@ func (l *Log) describe(i int) string {
 	}
 	s := l.steps[i]
 	text := fmt.Sprintf("%v %v", s.At, s.Event)
-	if s.name != "" {
-		text += fmt.Sprintf(" %q", strings.ReplaceAll(strings.TrimRight(s.name, "\x00"), "\x00", " "))
+	if s.name.text != "" {
+		text += fmt.Sprintf(" %q", strings.ReplaceAll(strings.TrimRight(s.name.text+s.name.value, "\x00"), "\x00", " "))
 	}
 	return text
 }

@@ -124,7 +124,7 @@ func (l *Log) Divergence(m *Log) (d Divergence) {
 }
 
 // takesLater reports whether a step with the given name follows step i at the same instant.
-func (l *Log) takesLater(i int, name string) bool {
+func (l *Log) takesLater(i int, name stepName) bool {
 	for _, s := range l.steps[i:] {
 		if s.At != l.steps[i].At {
 			break

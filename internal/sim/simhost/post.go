@@ -12,7 +12,7 @@ import (
 // post is a call of Run.Post that has not been executed yet.
 type post struct {
 	what      string
-	name      string // the three string arguments of Post, joined by NUL bytes
+	name      stepName
 	ticket    string // see Run.Ticket; may be empty
 	goroutine string // ID of the calling goroutine
 	moment           // when Post was called
@@ -39,7 +39,7 @@ func (p *post) sortsBefore(q *post) bool {
 	if p.waits() != q.waits() {
 		return q.waits()
 	}
-	return cmp.Or(cmp.Compare(p.name, q.name), cmp.Compare(p.ticket, q.ticket)) < 0
+	return cmp.Or(cmp.Compare(p.name.text, q.name.text), cmp.Compare(p.name.value, q.name.value), cmp.Compare(p.ticket, q.ticket)) < 0
 }
 
 // Post implements simhook.Scheduler. It queues f, which hands a command to a gossip node. The queued functions
@@ -54,8 +54,8 @@ func (r *Run) Post(what, key, value string, f func()) {
 		return
 	}
 	what, ticket, _ := strings.Cut(what, ticketMark)
-	p := &post{what: what, ticket: ticket, name: what + "\x00" + key + "\x00" + value, goroutine: goroutines.ID(), moment: w.moment(),
-		origin: w.log.caller(), f: f}
+	p := &post{what: what, ticket: ticket, name: stepName{what + "\x00" + key + "\x00", value}, goroutine: goroutines.ID(),
+		moment: w.moment(), origin: w.log.caller(), f: f}
 	if n := len(r.posts); n > 0 && p.concurrent(r.posts[n-1]) {
 		w.log.markRace(p.step)
 	}
