@@ -193,7 +193,8 @@ var operations = []func(r request) []any{
 	func(r request) (results []any) {
 		for _, l := range r.limiters {
 			results = append(results, l.Allow("t"), l.AllowN(r.key("tenant"), 4), l.Delay("t", 9), l.Stats().Tenants,
-				l.SetLimit(5+r.rand.IntN(10), time.Second), l.SetTenantLimit("t", r.rand.IntN(20), time.Second))
+				l.SetLimit(5+r.rand.IntN(10), time.Second), l.SetTenantLimit("t", r.rand.IntN(20), time.Second),
+				l.SetAllowance(r.rand.Float64()))
 		}
 		return results
 	},
