@@ -9,7 +9,7 @@
 // Each suite takes a harness, a struct of functions that create instances of your plugin. Most fields are
 // optional. Each case runs as a subtest and checks one rule, which its failure quotes from the documentation of the
 // interface. A case that needs an unset field, or an optional interface that the plugin does not implement, is skipped
-// with the reason. Run the suites with -race, and once with -v to read the list with which they end.
+// with the reason. Run the suites both with and without -race, and once with -v to read the list with which they end.
 //
 // The last case, "capabilities", logs which optional interfaces the plugin has, and what each missing one costs. To test a
 // wrapper, also set the harness's Wrap. That case then wraps plugins that have every optional interface and rare error, and
@@ -60,8 +60,9 @@
 // The same holds while the plugin recovers: the suites repeat a call that fails, but not one that gives a wrong answer.
 // Afterward a store must still have everything that it has acknowledged, also after a restart.
 //
-// Without -short, an outage also ends within a call if the plugin retries, so that the retry succeeds. The resolver suite
-// then also counts the HTTP requests and dials that Resolve and Watch make with their contexts during an outage.
+// Without -short and -race, an outage also ends within a call if the plugin retries, so that the retry succeeds. If a lookup
+// then omits addresses, the suite only gives advice, because one of several sources may already have given up. Without -short,
+// the resolver suite also counts the HTTP requests and dials that Resolve and Watch make with their contexts during an outage.
 //
 // # The rules for a transport
 //

@@ -60,7 +60,8 @@ type ResolverHarness struct {
 	//
 	// Each call of setFailing(true) should use the next of up to three kinds of failure: an error status, a response
 	// that breaks off after its header, and an error on a later page of a long list. Failures part way find the most bugs.
-	// If the resolver retries, the suite also calls setFailing(false) between two attempts.
+	// If the resolver retries, the suite also calls setFailing(false) between two attempts. Other goroutines of the
+	// resolver may be running then.
 	Flaky func(t *testing.T) (r resolver.Resolver, setFailing func(bool))
 
 	// Lag is how long a resolver that learns of changes asynchronously may take to load its first result or to

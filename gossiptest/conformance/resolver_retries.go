@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/testutil/race"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -75,7 +76,7 @@ func (tr *resolverTrial) checkRetries(ctx context.Context, whole wholeList, requ
 		if hasTime() && tr.awaitResult(ctx, hasAtLeast(len(setOf(whole.addrs)))) == nil {
 			return true
 		}
-		tr.notChecked("some retries, because time ran out; give the resolver from Flaky short timeouts")
+		tr.notChecked("some retries, because time ran out or the resolver has not recovered; give the resolver from Flaky short timeouts")
 		return false
 	}
 
@@ -91,6 +92,10 @@ func (tr *resolverTrial) checkRetries(ctx context.Context, whole wholeList, requ
 			"count the requests at a failing source")
 	}
 
+	if race.Enabled {
+		tr.notChecked(retriesLeftOut)
+		return
+	}
 	b := briefOutage{tr: &tr.trial, setFailing: tr.setFailing, call: func(ctx context.Context) (wrong, failed error) {
 		got, err := tr.r.Resolve(ctx)
 		return tr.checkWhole(got, err, whole), err
@@ -100,7 +105,13 @@ func (tr *resolverTrial) checkRetries(ctx context.Context, whole wholeList, requ
 		if !isReady() {
 			return
 		}
-		hasRetried = tr.judgeRetry(recoverRule, "a lookup", b.run(ctx)) || hasRetried
+		result := b.run(ctx)
+		// The outage may have ended after one source had given up. The contract then requires the results of the others,
+		// which the suite cannot tell from a retry that has lost addresses.
+		if result.endedWithin && result.failed == nil {
+			result.unless = "the lookup combines several sources, such as A and AAAA records, or " + mayBeDisturbed
+		}
+		hasRetried = tr.judgeRetry(recoverRule, "a lookup", result) || hasRetried
 	}
 	if !hasRetried {
 		tr.maybeNotChecked(noRetrySeen)

@@ -8,20 +8,20 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/grapevine-go/grapevine/internal/testutil/race"
 )
 
 // The code in this file ends an outage within a call, so that a retry inside the plugin succeeds. That finds a retry that
 // sends a consumed request body, or keeps a part of the failed response.
 //
 // A harness's setFailing need not be safe to call while the plugin is running. So the suites do this only to a plugin
-// that retries, and hold the plugin in a method of its context meanwhile.
+// that retries, and meanwhile hold the retrying goroutine in a method of its context. They cannot hold the plugin's other
+// goroutines, so they omit the check under the race detector.
 
 const (
-	retriesLeftOut = "a retry that succeeds within a call; run without -short"
+	retriesLeftOut = "a retry that succeeds within a call; run without -short and -race"
 	noRetrySeen    = "a retry that succeeds within a call, if the plugin retries, unless one kind of failure of Flaky's " +
 		"setFailing affects only every other request"
+	mayBeDisturbed = "Flaky's setFailing disturbs a call in progress"
 )
 
 // A callSite identifies the code that consults a context. It is the same in each attempt, whether the plugin retries in
@@ -78,8 +78,8 @@ type briefOutage struct {
 type briefResult struct {
 	wrong, failed error
 	took          time.Duration
-	endedWithin   bool // the outage has ended before the call
-	overlapped    bool // the plugin may have been running during setFailing, so a wrong answer may be due to the harness
+	endedWithin   bool   // the outage ended before the call returned
+	unless        string // if set, the condition under which wrong is not the plugin's fault; the suite cannot test it
 }
 
 // run returns the result of the last call. By then, the outage is over.
@@ -92,10 +92,9 @@ func (b *briefOutage) run(ctx context.Context) briefResult {
 
 	b.tr.onTest(ctx, func() { b.setFailing(true) })
 	result := b.endAtRetry(ctx)
-	// A plugin may also pause between its attempts without consulting its context. It cannot be held then, so the race
-	// detector would report a harness that does not synchronize setFailing.
+	// A plugin may also pause between its attempts without consulting its context. It cannot be held then.
 	hasPaused := result.took > 4*before.took+time.Millisecond && result.took < outageLimit
-	if !result.endedWithin && result.failed != nil && hasPaused && !race.Enabled {
+	if !result.endedWithin && result.failed != nil && hasPaused {
 		result = b.endAfter(ctx, result.took/3)
 	}
 	if !result.endedWithin {
@@ -163,7 +162,10 @@ func (b *briefOutage) endAtRetry(ctx context.Context) briefResult {
 		b.setFailing(false)
 	})
 	result := <-done
-	result.endedWithin, result.overlapped = true, <-overlapped
+	result.endedWithin = true
+	if <-overlapped {
+		result.unless = mayBeDisturbed
+	}
 	return result
 }
 
@@ -200,7 +202,9 @@ func (b *briefOutage) endAfter(ctx context.Context, d time.Duration) briefResult
 		b.tr.onTest(ctx, func() { b.setFailing(false) })
 	}
 	result := <-done
-	result.endedWithin, result.overlapped = isWaiting, isWaiting
+	if isWaiting {
+		result.endedWithin, result.unless = true, mayBeDisturbed
+	}
 	return result
 }
 
@@ -210,8 +214,8 @@ func (tr *trial) judgeRetry(rule, call string, r briefResult) bool {
 	if r.endedWithin {
 		circumstances = "when an outage ended during " + call + ", so that a retry could succeed (each attempt must start afresh)"
 	}
-	if r.wrong != nil && r.overlapped {
-		tr.advise(fmt.Sprintf("%s: %v; this is a fault unless Flaky's setFailing disturbs a call in progress", circumstances, r.wrong), rule)
+	if r.wrong != nil && r.unless != "" {
+		tr.advise(fmt.Sprintf("%s: %v; this is a fault unless %s", circumstances, r.wrong, r.unless), rule)
 	} else {
 		tr.mustFollow(rule, circumstances, r.wrong)
 	}

@@ -37,7 +37,7 @@ func waitFor(ctx context.Context, d time.Duration) bool {
 }
 
 // TestRetryOfStore uses stores that try each Put twice. The broken ones send the rest of a consumed body. The harness
-// does not synchronize setFailing, so the race detector checks that the suite does.
+// does not synchronize setFailing, so the suite must omit the check under the race detector.
 func TestRetryOfStore(t *testing.T) {
 	needLongChecks(t)
 	for _, how := range []string{"immediately", "after a timer", "with a derived context", "after a sleep", "under the lock of the harness"} {
@@ -96,7 +96,7 @@ func TestRetryOfStore(t *testing.T) {
 			}
 			advice, err := storeAdvice(t, "outage", h)
 			wantAdvice := isBroken && how == "after a sleep" && !race.Enabled
-			wantErr := isBroken && how != "after a sleep" && how != "under the lock of the harness"
+			wantErr := isBroken && how != "after a sleep" && how != "under the lock of the harness" && !race.Enabled
 			if (advice != "") != wantAdvice || (err != nil) != wantErr || wantErr && !strings.Contains(err.Error(), "retry") {
 				t.Errorf("retry %s, broken: %t: the case returned %q, %v, want advice: %t, an error: %t", how, isBroken, advice, err, wantAdvice, wantErr)
 			}
@@ -121,6 +121,11 @@ func resolverAdvice(t *testing.T, newResolver func(request resolver.Func) resolv
 			return someAddrs(4), nil
 		}), isDown.Store
 	}
+	return flakyAdvice(t, flaky)
+}
+
+// flakyAdvice runs the outage case with a harness that has only New and Flaky.
+func flakyAdvice(t *testing.T, flaky func(*testing.T) (resolver.Resolver, func(bool))) (advice string, err error) {
 	h := conformance.ResolverHarness{Flaky: flaky, New: func(t *testing.T) resolver.Resolver { r, _ := flaky(t); return r }}
 	err = inBubble(t, func(t *testing.T) (err error) {
 		advice, err = conformance.ResolverAdvice(t, h)
@@ -133,8 +138,8 @@ func TestRetryOfResolver(t *testing.T) {
 	needLongChecks(t)
 	for _, tt := range []struct {
 		attempts, skipped int // A retry skips the addresses that the failed attempt has consumed.
-		advice, err       string
-	}{{3, 0, "", "<nil>"}, {3, 1, "", "a retry could succeed"}, {100, 0, "Resolve made 100 requests", "<nil>"}} {
+		advice            string
+	}{{3, 0, ""}, {3, 1, "3 of 4 addresses"}, {3, 4, "no addresses"}, {100, 0, "Resolve made 100 requests"}} {
 		advice, err := resolverAdvice(t, func(request resolver.Func) resolver.Resolver {
 			return resolver.Func(func(ctx context.Context) (addrs []transport.Addr, err error) {
 				for i := range tt.attempts {
@@ -145,9 +150,81 @@ func TestRetryOfResolver(t *testing.T) {
 				return nil, err
 			})
 		})
-		if (advice == "") != (tt.advice == "") || !strings.Contains(advice, tt.advice) || !strings.Contains(fmt.Sprint(err), tt.err) {
+		if race.Enabled && tt.skipped > 0 {
+			tt.advice = "" // no retry succeeds
+		}
+		if (advice == "") != (tt.advice == "") || !strings.Contains(advice, tt.advice) || err != nil {
 			t.Errorf("the case returned %q, %v, want %+v", advice, err, tt)
 		}
+	}
+}
+
+// TestRetryKeepsError checks that the case fails a resolver that returns both addresses and an error.
+func TestRetryKeepsError(t *testing.T) {
+	needLongChecks(t)
+	if race.Enabled {
+		t.Skip("-race leaves out this check")
+	}
+	_, err := resolverAdvice(t, func(request resolver.Func) resolver.Resolver {
+		return resolver.Func(func(ctx context.Context) ([]transport.Addr, error) {
+			addrs, err := request(ctx)
+			if err != nil {
+				addrs, _ = request(ctx)
+			}
+			return addrs, err
+		})
+	})
+	if want := "a retry could succeed"; !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("the case returned %v, want an error with %q", err, want)
+	}
+}
+
+// TestOutageEndsBetweenSources uses correct resolvers with two sources, such as the A and AAAA records of a name. The first
+// source has given up when the second retries. The harness has no Partly, and does not synchronize setFailing.
+func TestOutageEndsBetweenSources(t *testing.T) {
+	needLongChecks(t)
+	for _, how := range []string{"sequential", "concurrent", "second is empty"} {
+		t.Run(how, func(t *testing.T) {
+			advice, err := flakyAdvice(t, func(*testing.T) (resolver.Resolver, func(bool)) {
+				isDown := false
+				return resolver.Func(func(ctx context.Context) ([]transport.Addr, error) {
+					var found [2][]transport.Addr
+					first := func() {
+						if !isDown {
+							found[0] = someAddrs(1)
+						}
+					}
+					second := func() {
+						for range 2 {
+							if waitFor(ctx, time.Millisecond) && !isDown {
+								found[1] = someAddrs(2)[1:]
+								return
+							}
+						}
+					}
+					if how == "concurrent" {
+						var wg sync.WaitGroup
+						wg.Go(first)
+						second()
+						wg.Wait()
+					} else {
+						first()
+						second()
+					}
+
+					switch {
+					case found[0] == nil && found[1] == nil:
+						return nil, errors.Join(errDown, ctx.Err())
+					case how == "second is empty":
+						return found[0], nil
+					}
+					return append(found[0], found[1]...), nil
+				}), func(isFailing bool) { isDown = isFailing }
+			})
+			if want := !race.Enabled; err != nil || strings.Contains(advice, "A and AAAA") != want {
+				t.Errorf("the case returned %q, %v, want no error, and advice: %t", advice, err, want)
+			}
+		})
 	}
 }
 

@@ -58,6 +58,7 @@ type StoreHarness struct {
 	// Each call of setFailing(true) may use the next of up to three kinds of failure, such as a lock that another
 	// process holds, a table that has been renamed, and a write that stops half way. Calls may block for seven seconds,
 	// so short timeouts make the case faster. If the store retries, the suite also calls setFailing(false) between two attempts.
+	// Other goroutines of the store may be running then.
 	//
 	// Flaky is called many times in a case, each time with a new directory. That is empty, except that the
 	// "crash-during-put" case puts a copy of the store's files into it. The suite passes s to Reopen and Crash.

@@ -3,11 +3,13 @@ package conformance
 import (
 	"context"
 	"time"
+
+	"github.com/grapevine-go/grapevine/internal/testutil/race"
 )
 
 // throughBriefOutages ends an outage within each kind of call, in each mode of failure.
 func (tr *storeTrial) throughBriefOutages(ctx context.Context) {
-	if isShort() {
+	if isShort() || race.Enabled {
 		tr.notChecked(retriesLeftOut)
 		return
 	}
