@@ -4,6 +4,7 @@ package filestore_test
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"os"
@@ -159,6 +160,68 @@ func TestSyncFails(t *testing.T) {
 	}
 	if _, err := filestore.OpenSync(t.TempDir(), func(*os.File) error { return failure }); !errors.Is(err, syscall.EIO) {
 		t.Errorf("Open: %v, want an error that wraps %v", err, failure)
+	}
+}
+
+// TestFailedWriteThatGetHasShown checks that a power failure cannot undo what Get has returned, even if that is the
+// result of a write whose rename could not be synced.
+func TestFailedWriteThatGetHasShown(t *testing.T) {
+	writes := map[string]func(storage.Store) error{
+		"Put":    func(s storage.Store) error { return s.Put(t.Context(), "key", []byte("new")) },
+		"Delete": func(s storage.Store) error { return s.Delete(t.Context(), "key") },
+	}
+	for name, write := range writes {
+		for _, reader := range []string{"same Store", "next Store"} {
+			t.Run(name+"/"+reader, func(t *testing.T) {
+				dir := t.TempDir()
+				d := newDisk(t, dir)
+				isFailing := false
+				s := open(t, dir, func(f *os.File) error {
+					if isFailing && f.Name() == dir {
+						return syscall.EIO
+					}
+					return d.sync(f)
+				})
+				if err := errors.Join(s.Put(t.Context(), "key", []byte("old")), s.Put(t.Context(), "other", nil)); err != nil {
+					t.Fatal(err)
+				}
+				checkGet := func() {
+					t.Helper()
+					shown, err := s.Get(t.Context(), "key")
+					if isFailing && errors.Is(err, syscall.EIO) {
+						return
+					}
+					image := t.TempDir()
+					d.crash(t, image, false)
+					kept, keptErr := open(t, image, forget).Get(t.Context(), "key")
+					if string(shown) != string(kept) || fmt.Sprint(err) != fmt.Sprint(keptErr) {
+						t.Errorf("Get = %q, %v, but after a power failure %q, %v", shown, err, kept, keptErr)
+					}
+				}
+
+				isFailing = true
+				if err := write(s); !errors.Is(err, syscall.EIO) {
+					t.Fatalf("%s: %v, want an error that wraps %v", name, err, syscall.EIO)
+				}
+				checkGet()
+				checkGet()
+				if _, err := s.Get(t.Context(), "other"); err != nil {
+					t.Errorf("Get of another key: %v", err)
+				}
+
+				isFailing = false
+				if reader == "next Store" {
+					s.Close()
+					s = open(t, dir, d.sync)
+				}
+				checkGet()
+
+				isFailing = true
+				if _, err := s.Get(t.Context(), "key"); errors.Is(err, syscall.EIO) {
+					t.Errorf("Get synced the directory again: %v", err)
+				}
+			})
+		}
 	}
 }
 

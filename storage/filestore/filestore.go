@@ -54,6 +54,10 @@ type Store struct {
 	turn      chan struct{}
 	lockedDir *os.File     // the directory that Open locked
 	unlock    func() error // releases the locks; nil after Close
+
+	// unsynced contains the names of the files that a failed Put or Delete has replaced or removed since the directory
+	// was last synced. A power failure could undo those changes.
+	unsynced map[string]bool
 }
 
 var _ storage.Store = (*Store)(nil)
@@ -68,7 +72,7 @@ func Open(dir string) (*Store, error) { return open(dir, os.Mkdir, (*os.File).Sy
 func open(
 	dir string, mkdir func(string, fs.FileMode) error, sync func(*os.File) error,
 ) (*Store, error) {
-	s := &Store{dir: dir, sync: sync, turn: make(chan struct{}, 1)}
+	s := &Store{dir: dir, sync: sync, turn: make(chan struct{}, 1), unsynced: map[string]bool{}}
 	if err := s.open(mkdir); err != nil {
 		return nil, fmt.Errorf("open store in %s: %w", dir, err)
 	}
@@ -99,7 +103,7 @@ func (s *Store) open(mkdir func(string, fs.FileMode) error) (err error) {
 	if err = os.Remove(s.path(tempName)); err == nil || errors.Is(err, fs.ErrNotExist) {
 		// Sync the directory, because a previous process may have crashed after renaming a file but before making
 		// the rename durable.
-		err = syncDir(s.dir, s.sync)
+		err = s.syncRenames()
 	}
 	if err != nil {
 		return errors.Join(err, s.unlock())
@@ -154,6 +158,9 @@ func (s *Store) Close() error {
 
 // Get returns the value of key. The error wraps [storage.ErrNotFound] if key is not in the store.
 //
+// Get returns only what is durable. If a failed Put or Delete has changed key, Get first syncs the directory, and
+// returns an error if that fails.
+//
 // If the key's file is damaged, Get renames the file, which removes key from the store, and returns an error
 // wrapping a [*DamagedError] and [storage.ErrDamaged]. If a later release wrote the file in a newer format, Get
 // leaves the file in place and returns an error wrapping a [*FormatError].
@@ -187,7 +194,7 @@ func (s *Store) Delete(ctx context.Context, key string) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			// The file is already gone. Sync anyway, because an earlier Delete may have removed it but failed to
 			// sync.
-			err = syncDir(s.dir, s.sync)
+			err = s.syncRenames()
 		}
 		// Remove the temporary file even after an error. Otherwise the next Put would overwrite its contents. If
 		// the rename did not reach the disk, a crash could then bring the file back under the deleted key's name,
@@ -261,7 +268,18 @@ func (s *Store) rename(from, to string) error {
 	if err := retry(isBusy, func() error { return rename(s.path(from), s.path(to)) }); err != nil {
 		return err
 	}
-	return syncDir(s.dir, s.sync)
+	s.unsynced[from] = true
+	s.unsynced[to] = true
+	return s.syncRenames()
+}
+
+// syncRenames makes all renames in the store's directory durable.
+func (s *Store) syncRenames() error {
+	if err := syncDir(s.dir, s.sync); err != nil {
+		return err
+	}
+	clear(s.unsynced)
+	return nil
 }
 
 // retry calls f, and repeats the call with exponential backoff for about half a second while its error is
@@ -277,6 +295,11 @@ func retry(isTemporary func(error) bool, f func() error) error {
 
 func (s *Store) read(key string) ([]byte, error) {
 	name := fileName(key)
+	if s.unsynced[name] {
+		if err := s.syncRenames(); err != nil {
+			return nil, err
+		}
+	}
 	data, err := os.ReadFile(s.path(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		if err := s.checkDir(); err != nil {
