@@ -35,7 +35,8 @@ import (
 // another node can take it over without the key disappearing. Until the nodes have agreed, the key may have the
 // value of any of those announcements. It can still be absent for about a round trip when a partition heals, and
 // when the node with the latest announcement has just joined, stops or fails. To report joins and leaves,
-// therefore, use package presence, which announces one key for each user and node.
+// therefore, use package presence, which announces one key for each user and node. A shared key may name a node for
+// up to two seconds after that node has left.
 //
 // A node that was cut off for longer than [Status.WithdrawalRetention] may show withdrawn entries for up to an hour, and
 // logs a warning.

@@ -55,15 +55,17 @@ const (
 	// keeps its release, and a current one. If there are fewer builds, several nodes run the oldest.
 	minRolled = 4
 
-	firstWithServices = 4 // the first release that has calls, events and counters
-	firstWithHorizon  = 4 // the first release in which a value can override a tombstone with a later timestamp
-	firstWithRoutes   = 5 // the first release in which dial-only nodes can be called
-	firstWithLimiter  = 5 // the first release that has rate limiters
-	firstWithGuard    = 5 // the first release that does not delete the descriptor of a live member
-	firstWithAnnounce = 7 // the first release that makes announcements, and hides those of a failed node
-	firstWithWinners  = 8 // the first release that is tested as a peer that has lost the winner of a conflict
-	firstWithNames    = 9 // the first release in which a topic and its alias are separate
-	firstWithOverload = 9 // the first release whose rate limiter is tested under sustained overload
+	firstWithServices = 4  // the first release that has calls, events and counters
+	firstWithHorizon  = 4  // the first release in which a value can override a tombstone with a later timestamp
+	firstWithRoutes   = 5  // the first release in which dial-only nodes can be called
+	firstWithLimiter  = 5  // the first release that has rate limiters
+	firstWithGuard    = 5  // the first release that does not delete the descriptor of a live member
+	firstWithAnnounce = 7  // the first release that makes announcements, and hides those of a failed node
+	firstWithWinners  = 8  // the first release that is tested as a peer that has lost the winner of a conflict
+	firstWithHandover = 8  // the first release that hands over its shared keys before it leaves
+	firstWithNames    = 9  // the first release in which a topic and its alias are separate
+	firstWithOverload = 9  // the first release whose rate limiter is tested under sustained overload
+	firstWithGrace    = 11 // the first release that keeps a departed node's shared keys until their handover arrives
 )
 
 // options holds the flags.
@@ -161,7 +163,7 @@ func run(dirs []string, opts *options) error {
 		}
 		if build >= firstWithAnnounce && !opts.short {
 			deploys[fmt.Sprint("deploys from build ", build)] = func(c *cluster, step func(string, ...any)) error {
-				return c.compareDeploys(filepath.Join(dirs[i], "presence"), filepath.Join(dirs[len(dirs)-1], "presence"), step)
+				return c.compareDeploys(filepath.Join(dirs[i], "presence"), filepath.Join(dirs[len(dirs)-1], "presence"), build, step)
 			}
 		}
 		if build >= firstWithWinners && !opts.short {

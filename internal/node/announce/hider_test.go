@@ -123,6 +123,54 @@ func TestEntriesOfEndedRunAreFreed(t *testing.T) {
 }
 
 // Rule J5.
+func TestEntriesOutlastDeparture(t *testing.T) {
+	c, n1, n2, _ := newCluster(t)
+	n2.announce("k", "v")
+	c.advance(settleTime)
+
+	n2.command(core.Command{Op: core.OpLeave})
+	c.advance(handoverTime - 1)
+	wantValue(t, "k", "v", n1)
+	c.advance(handoverTime / 2)
+	wantValue(t, "k", absent, n1)
+	n1.wantHidden(0)
+}
+
+// Rule J5.
+func TestDepartureShowsNoHiddenEntry(t *testing.T) {
+	c, n1, n2, _ := newCluster(t)
+	n2.announce("k", "v")
+	c.advance(settleTime)
+	n2.cutOff()
+	c.advance(detectionTime)
+
+	n2.isCutOff = false
+	n2.command(core.Command{Op: core.OpLeave})
+	c.advance(detectionTime)
+	if got, want := n1.seen["k"], []string{"v", absent}; !slices.Equal(got, want) {
+		t.Errorf("node 1 sees %q, want %q", got, want)
+	}
+}
+
+// Rule J5.
+func TestEntryThatArrivesWithDepartureIsFreed(t *testing.T) {
+	c, n1, n2, _ := newCluster(t)
+	n1.cutOff()
+	n2.announce("k", "v")
+	n2.command(core.Command{Op: core.OpLeave})
+	c.advance(settleTime)
+
+	n1.isCutOff = false
+	for range detectionTime / settleTime {
+		c.advance(settleTime)
+		wantValue(t, "k", absent, n1)
+	}
+	if n1.core.Record("k") == nil {
+		t.Error("node 1 has not received the entry")
+	}
+}
+
+// Rule J5.
 func TestRepublishedEntryIsFreed(t *testing.T) {
 	c, n1, n2, _ := newCluster(t)
 	wall := c.now.UnixNano()
