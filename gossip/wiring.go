@@ -298,10 +298,13 @@ func (l *loop) newFinder() *seeds.Finder {
 		Log:          l.log,
 		Errors:       &l.stats.resolverErrors,
 		Previous:     func(failing bool) ([]wire.Addr, core.Others, bool) { return l.store.Peers.Previous(failing) },
-		IsStranded:   l.isolation.isLong,
-		Requested:    l.joinCalls.withServerName,
-		Changed:      l.publishStatus,
-		Step:         l.step,
+		Found: func(names []string, others []wire.Addr, isKnown bool) bool {
+			return l.store.Peers.NoteSeeds(names, others, isKnown)
+		},
+		IsStranded: l.isolation.isLong,
+		Requested:  l.joinCalls.withServerName,
+		Changed:    l.publishStatus,
+		Step:       l.step,
 	}, l.cfg.Resolvers)
 }
 
@@ -326,6 +329,7 @@ func (l *loop) newStore(timers core.Timers) *persist.State {
 		RetentionExceeded: &g.stats.retentionExceeded,
 		Core:              func() *core.Core { return l.core.Core },
 		Cluster:           func() string { return l.state.cluster },
+		Members:           l.addresses.sorted,
 		IsOwnBan:          g.barsSelf,
 		IsWaiting:         l.calls.isWaiting,
 		Stored:            l.calls.succeed,

@@ -220,8 +220,12 @@ func (u *catchUp) isAlone() bool {
 	if !u.state.started() || u.overlay.HasPeers() || u.isInterrupted() {
 		return false
 	}
-	return u.now.Mono-u.began >= bootstrapTimeout || !u.overlay.HasResolvers() ||
-		(u.others == NoOthers || u.others == AllOthers) && u.overlay.AreSeedsUnreachable()
+	if u.now.Mono-u.began >= bootstrapTimeout || !u.overlay.HasResolvers() {
+		return true
+	}
+	// A former peer that has answered is worth waiting for. One that is silent is not, because it may be gone.
+	knowsAllSeeds := u.others == NoOthers || u.others == AllOthers
+	return knowsAllSeeds && u.overlay.AreSeedsUnreachable() && !u.overlay.IsJoiningFound()
 }
 
 // knowsOnlyItself reports whether the resolvers lead to no node but this one. Such a node must not wait forever,

@@ -121,7 +121,7 @@ func TestStopStoresCurrentPeers(t *testing.T) {
 		pass(30 * time.Second)
 		stop()
 		value, err := store.Memory.Get(t.Context(), peersKey)
-		if want := `{"version":1,"peers":[{"network":"mem","address":"n3"}]}`; err != nil || string(value) != want {
+		if want := `{"version":1,"peers":[{"network":"mem","address":"n3"}]}`; err != nil || withoutSeeds(value) != want {
 			t.Errorf("the store has %s, %v, want %s", value, err, want)
 		}
 	})
@@ -178,7 +178,7 @@ func TestFinalPeersReplaceWriteInFlight(t *testing.T) {
 		stop()
 		value, err := store.Get(t.Context(), peersKey)
 		if want := `{"version":1,"peers":[{"network":"mem","address":"n2"},{"network":"mem","address":"n3"}]}`; err != nil ||
-			string(value) != want {
+			withoutSeeds(value) != want {
 			t.Errorf("the store has %s, %v, want %s", value, err, want)
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -136,8 +137,13 @@ func storePeers(t *testing.T, addrs ...string) *storage.Memory {
 	return store
 }
 
-// TestStoredPeersAreDialedOnlyWithoutSeeds checks that persisted peer addresses are dialed only if the resolvers
-// return no seed, and that a node never dials its own.
+// withoutSeeds returns a stored record of peers without the hashes of the seeds.
+func withoutSeeds(value []byte) string {
+	return regexp.MustCompile(`,"seeds":\{.*?\}`).ReplaceAllString(string(value), "")
+}
+
+// TestStoredPeersAreDialedOnlyWithoutSeeds checks that the peers in a record of release 10, which has no hashes of the
+// seeds, are dialed only if the resolvers return no seed, and that a node never dials its own address.
 func TestStoredPeersAreDialedOnlyWithoutSeeds(t *testing.T) {
 	for _, tt := range []struct {
 		name      string
@@ -342,7 +348,7 @@ func TestPeersAreStoredRarely(t *testing.T) {
 		}
 		value, err := store.Memory.Get(t.Context(), peersKey)
 		if want := `{"version":1,"peers":[{"network":"mem","address":"n2"}]}`; err != nil ||
-			string(value) != want {
+			withoutSeeds(value) != want {
 			t.Errorf("the store has %s, %v, want %s", value, err, want)
 		}
 		if got := store.gets.Load(); got > 1 {
@@ -380,7 +386,7 @@ func TestOwnAddressIsNotStored(t *testing.T) {
 		}
 		value, err := store.Memory.Get(t.Context(), peersKey)
 		if want := `{"version":1,"peers":[{"network":"mem","address":"n3"}]}`; err != nil ||
-			string(value) != want {
+			withoutSeeds(value) != want {
 			t.Errorf("the store has %s, %v, want %s", value, err, want)
 		}
 	})

@@ -186,13 +186,31 @@ func (o *Overlay) UnknownAddrs(addrs []wire.Addr) []wire.Addr {
 	return addrs
 }
 
-// ProbeOnce probes addrs regardless of limits. A node of another partition that responds is dialed, as for a seed.
+// ProbeOnce probes addrs, the peers of the previous run, regardless of limits. A node without links joins through one that
+// responds, as in a search. Otherwise, a node of another partition that responds is dialed, as for a seed.
 func (o *Overlay) ProbeOnce(addrs []wire.Addr) {
 	for _, a := range addrs {
-		if !o.stopped {
-			o.start(Dial{Addr: a, Reason: wire.Probe})
+		isPending := o.IsDialing(a) || slices.Contains(o.search.found, a)
+		if !o.stopped && !isPending && !o.isStranger(a) {
+			o.start(Dial{Addr: a, Reason: wire.Probe, IsSweep: o.Degree() == 0, MayMeetStranger: true})
 		}
 	}
+}
+
+// isStranger reports whether the node at addr has rejected this node, or is this node itself. Further probes would be useless, and
+// each answer would keep the last node of a cluster from concluding that no other is left.
+func (o *Overlay) isStranger(addr wire.Addr) bool {
+	h := o.history[addr]
+	if h == nil {
+		return false
+	}
+	isBlocked := h.fails > 0 && h.backoffUntil != h.failedUntil // see Block
+	return isBlocked || h.node != 0 && h.node == o.self
+}
+
+// IsJoiningFound reports whether the node is dialing to join through a node that has answered a probe.
+func (o *Overlay) IsJoiningFound() bool {
+	return slices.ContainsFunc(o.dials, func(d *Dial) bool { return d.isFound })
 }
 
 // isProbeDue reports whether the backoff since the last probe of a seed has elapsed. The backoff doubles with each

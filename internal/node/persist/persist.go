@@ -43,6 +43,7 @@ type Config struct {
 	// These functions query the node.
 	Core      func() *core.Core      // returns nil until the node has loaded the Store
 	Cluster   func() string          // returns the current cluster ID
+	Members   func() []wire.Addr     // returns the addresses of the live members
 	IsOwnBan  func(key string) bool  // reports whether an entry under key bans this node
 	IsWaiting func(call uint64) bool // reports whether the caller of Entries.Await still waits
 
@@ -51,7 +52,7 @@ type Config struct {
 	Persisted    func(incarnation uint64) // the argument of Incarnation.Persist is durable
 	Attempted    func()                   // a write of the incarnation has ended; follows Persisted
 	Stored       func(call uint64)        // the changes that preceded Entries.Await are durable
-	SeedsChanged func()                   // the result of Peers.Previous may have changed
+	SeedsChanged func()                   // the result of Peers.Previous or Peers.NoteSeeds may have changed
 	Step         func(core.Input)         // passes an input to the core
 }
 

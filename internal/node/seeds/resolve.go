@@ -3,12 +3,14 @@
 package seeds
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -26,6 +28,7 @@ type resolverState struct {
 	name           string
 	succeeded      bool                 // whether any call has succeeded
 	addrs          []wire.Addr          // addresses returned by the last successful call
+	names          []string             // see namesOf; from the last successful call, or else from a failed DNS lookup
 	serverNames    map[wire.Addr]string // the host name that each of addrs was resolved from, if any
 	unresolved     []wire.Addr          // host names whose DNS lookup failed; nil once a call has succeeded
 	dialerResolves bool                 // whether the transport has connected to a name in the unresolved list
@@ -74,15 +77,31 @@ func (s *resolverState) update(addrs []transport.Addr, err error, now int64) (mo
 		}
 		was := s.unresolved
 		s.unresolved = toWires(failed.Addrs)
+		s.names = namesOf(failed.Addrs)
 		return !slices.Equal(s.unresolved, was)
 	}
 	s.succeeded, s.addrs, s.unresolved, s.serverNames = true, toWires(addrs), nil, make(map[wire.Addr]string)
+	s.names = namesOf(addrs)
 	for _, a := range addrs {
 		if a.ServerName() != "" {
 			s.serverNames[toWire(a)] = a.ServerName()
 		}
 	}
 	return false
+}
+
+// namesOf returns the seeds in the form in which they were configured, as far as addrs show it: the host name and port
+// of an address that DNS has supplied, and otherwise the address. That form is the same whether or not DNS works.
+func namesOf(addrs []transport.Addr) (names []string) {
+	for _, a := range addrs {
+		name := a.String()
+		if host, port, err := net.SplitHostPort(name); err == nil {
+			host = strings.TrimSuffix(cmp.Or(a.ServerName(), host), ".")
+			name = net.JoinHostPort(strings.ToLower(host), port)
+		}
+		names = append(names, name)
+	}
+	return names
 }
 
 // nameNotFound reports whether the last call failed because DNS has no record for the name, which is normal for a
@@ -142,6 +161,9 @@ type Config struct {
 
 	// Previous returns the peers of the previous run, and what they mean for the core; see persist.Peers.Previous.
 	Previous func(failing bool) (addrs []wire.Addr, others core.Others, isPartial bool)
+
+	// Found receives every result of the resolvers; see persist.Peers.NoteSeeds.
+	Found func(names []string, others []wire.Addr, isKnown bool) (isPartial bool)
 
 	IsStranded func() bool                    // reports whether the node has had no link for a long time
 	Requested  func(wire.Addr) transport.Addr // returns the address as a pending Join call gave it, or the zero value
@@ -274,7 +296,12 @@ func (r *Finder) sendResolved() {
 		return !s.succeeded || s.lastErr != nil
 	})
 	own, others := r.cfg.Addr, core.NoOthers
-	if !slices.ContainsFunc(addrs, func(a wire.Addr) bool { return a != own && a.Address != "" }) {
+	named := slices.DeleteFunc(slices.Clone(addrs), func(a wire.Addr) bool { return a == own || a.Address == "" })
+	names, isKnown := r.names()
+	if r.cfg.Found(names, named, isKnown) {
+		isPartial = true
+	}
+	if len(named) == 0 {
 		var isAsking bool
 		addrs, others, isAsking = r.cfg.Previous(failing)
 		isPartial = isPartial || isAsking
@@ -287,6 +314,18 @@ func (r *Finder) sendResolved() {
 	r.cfg.Step(core.Input{
 		Kind: core.InResolved, Addrs: addrs, Hosts: r.hostsOf(addrs), Others: others, IsPartial: isPartial,
 	})
+}
+
+// names returns the names of all seeds; see namesOf. isKnown is false if a resolver has neither succeeded nor said which
+// names it has failed to look up.
+func (r *Finder) names() (names []string, isKnown bool) {
+	for _, s := range r.all {
+		if !s.succeeded && len(s.names) == 0 {
+			return nil, false
+		}
+		names = append(names, s.names...)
+	}
+	return names, true
 }
 
 // hostsOf returns the host name that each address was resolved from, or nil if none has one.
