@@ -150,6 +150,12 @@ oldest() {
 
 histories() { GRAPEVINE_EXHAUSTIVE=1 GOGC=400 go test -count=1 -v -timeout=1h -run='^TestHistories$' ./internal/core; }
 
+store_faults() {
+	export GRAPEVINE_EXHAUSTIVE=1 GOGC=400
+	go test -count=1 -v -timeout=1h -run='^TestStoreFaults$' ./internal/node/infodb
+	.ci/released/stores -v
+}
+
 schedules() {
 	together "seeds $(amount 400 5000)" "seeds $(amount 300 5000) TestOutages"
 	together "seeds $(amount 100 1000) TestIdlePeriods" "seeds $(amount 200 2000) TestCongestion" "meetings $(amount 50 1000)"

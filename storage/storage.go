@@ -18,7 +18,8 @@ var ErrNotFound = errors.New("storage: not found")
 
 // ErrDamaged is wrapped by the error that Get returns when a value is permanently lost, so that retrying cannot
 // help. If a node gets this error at startup, it continues without the value where possible. Any other read error
-// prevents the node from starting. So does this error for a key that was never written; the node then changes nothing.
+// prevents the node from starting, unless the node has a sound copy of the value or does not depend on it. So does this error
+// for a key that was never written; the node then changes nothing.
 var ErrDamaged = errors.New("storage: damaged")
 
 // Store is a key-value store whose contents survive a crash.
@@ -45,6 +46,11 @@ var ErrDamaged = errors.New("storage: damaged")
 // same key has succeeded. That includes a later write by the next process that opens the store. Until then, each Get may
 // see the old value or the result of any failed write. A plain client of a server does not keep this rule, because a
 // canceled request can arrive after the next one; make each write conditional on a version, as docs/plugins.md describes.
+//
+// A store should not let a failed write vanish once a Get has returned its result, because a restarted node takes what it
+// reads for durable. If such a write does vanish, the node loses none of the writes that the store has acknowledged. But it may
+// report damage, and lose entries that it has restored from the failed write, even if it has since reported them as stored.
+// Package filestore does not do this: its Get returns only what has been synced.
 //
 // Put must not modify or retain the slice that it is given. The caller owns the slice that Get returns, and may
 // retain or modify it.

@@ -64,6 +64,7 @@ type chunkMerger struct {
 	latest   chunkMeta // maximum of each field over the chunks decoded so far
 	lastAt   int64     // wall time at which the last decoded chunk was written
 	isLegacy bool      // whether the last decoded chunk is a legacy chunk
+	isStale  bool      // whether the last decoded chunk is older than one before it, as an interrupted merge leaves it
 	legacy   legacyClock
 }
 
@@ -126,6 +127,7 @@ func (cm *chunkMerger) decode(value []byte, now core.Now) error {
 	} else {
 		from.uptime = cm.legacy.advance(cm.frame.Infos)
 	}
+	cm.isStale = from.seq < cm.latest.seq && from.seq != 0
 	cm.latest = chunkMeta{max(cm.latest.seq, from.seq), max(cm.latest.runTime, from.runTime), max(cm.latest.collected, from.collected)}
 	cm.lastAt, cm.isLegacy = at, from.seq == 0
 	for i := range cm.frame.Infos {
@@ -170,18 +172,18 @@ func (cm *chunkMerger) add(rec *core.Record, from *chunkTimes) {
 	}
 }
 
-// appendChunk encodes a chunk into b with as many of recs as fit in ChunkSize. It returns the chunk and the number
+// appendChunk encodes a chunk into b with as many of recs as fit in limit bytes. It returns the chunk and the number
 // of records that it contains.
-func appendChunk(b []byte, now core.Now, meta chunkMeta, recs []*core.Record) (chunk []byte, n int) {
+func appendChunk(b []byte, limit int, now core.Now, meta chunkMeta, recs []*core.Record) (chunk []byte, n int) {
 	size := len(chunkHeader) + 20 + 48 // upper bound for the header, including the wall time and the chunkMeta
 	for ; n < len(recs); n++ {
 		size += recs[n].Size()
-		if n > 0 && size > ChunkSize {
+		if n > 0 && size > limit {
 			break
 		}
 	}
 	if n < len(recs) {
-		size = max(size, ChunkSize) // allocate enough to reuse the buffer for the next chunk
+		size = max(size, limit) // allocate enough to reuse the buffer for the next chunk
 	}
 	if cap(b) < size {
 		b = make([]byte, 0, size)

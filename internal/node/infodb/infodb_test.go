@@ -12,7 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/storage"
 )
 
-// Crashes, damaged stores and the stores of earlier releases are tested with whole nodes, in package gossip.
+const primaryKey, copyKey = "gossip.infos", "gossip.infos.copy"
 
 var (
 	owner = infodb.Owner{Node: 7, Name: "web-1", Cluster: "prod"}

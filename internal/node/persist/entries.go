@@ -57,7 +57,6 @@ type Entries struct {
 	liveBytes        int            // size of the live entries that are persisted
 	rewrite          bool           // whether the next write must be a rewrite
 	rewriting        bool           // whether the write in flight is a required rewrite, which is repeated if it fails
-	partial          bool           // whether the store has entries that were not loaded, which a rewrite would lose
 	wallOffset       int64          // wall time minus monotonic time, in nanoseconds; s.NoteTime uses it to detect clock jumps
 	waiting          []uint64       // calls of Await that the next write completes
 	waitingInFlight  []uint64       // calls of Await that the write in flight completes
@@ -73,11 +72,10 @@ type Entries struct {
 }
 
 // scheduleRewrite makes the next write replace the Store's entries with the full current set, instead of appending
-// changes. It does nothing if the Store has entries that were not loaded, because they would be lost.
+// changes.
 func (s *Entries) scheduleRewrite() {
-	if s.rewrite = !s.partial; s.rewrite {
-		s.schedule(infosWriteDelay)
-	}
+	s.rewrite = true
+	s.schedule(infosWriteDelay)
 }
 
 // persists reports whether changes to key are written to the Store. That is the case for the keys selected by
@@ -141,13 +139,10 @@ func (s *Entries) coalesce() {
 	if len(s.changed) <= max(s.coalesceAbove, maxChanges) {
 		return
 	}
-	s.changed = lastPerKey(s.changed)
-	if !s.partial {
-		s.rewrite = true
-		s.changed = slices.DeleteFunc(s.changed, func(rec *core.Record) bool {
-			return rec.State != wire.Live && s.cfg.Core().Record(rec.Key()) == nil
-		})
-	}
+	s.rewrite = true
+	s.changed = slices.DeleteFunc(lastPerKey(s.changed), func(rec *core.Record) bool {
+		return rec.State != wire.Live && s.cfg.Core().Record(rec.Key()) == nil
+	})
 	s.coalesceAbove = 2 * len(s.changed)
 }
 
@@ -234,7 +229,7 @@ func (s *Entries) write(final bool) func(context.Context) error {
 	s.rewrite, s.rewriting = false, rewrite
 	// Also rewrite to compact the Store, except at shutdown or after a failure. A rewrite takes more time and
 	// space, so it could fail where appending the changes would succeed.
-	rewrite = rewrite || !final && s.err == nil && !s.partial && s.isBloated()
+	rewrite = rewrite || !final && s.err == nil && s.isBloated()
 	isDue := s.checkpointDue || final && s.deadBytes > 0
 	s.checkpointDue = false
 	if rewrite {
@@ -311,7 +306,7 @@ func (s *Entries) noteWritten(failed error) {
 		s.rewrite = s.rewrite || s.rewriting
 		s.coalesce()
 		if errors.Is(failed, errStoreLost) {
-			s.rewrite, s.partial = true, false
+			s.rewrite = true
 			s.incarnation.stored = incarnationRecord{}
 			s.incarnation.Persist(s.incarnation.latest.incarnation)
 		}

@@ -118,13 +118,16 @@ func (s *Entries) restore(r *LastRun) []*core.Record {
 			s.deadStored++
 		}
 	}
-	s.partial = r.Incomplete
 	if len(r.infos) > 0 {
 		s.cfg.Log.Report(nodelog.Event{Level: slog.LevelInfo, Text: "loaded persisted entries", Args: []any{"infos", len(r.infos)}})
 	}
 	for _, err := range r.Damaged {
 		s.cfg.Errors.Add(1)
 		s.cfg.Log.Report(nodelog.Event{Level: slog.LevelError, Text: "skipped unreadable persisted entries", Err: err})
+	}
+	if r.Unsettled != nil {
+		s.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Err: r.Unsettled,
+			Text: "cannot clean up the store after an interrupted write; if it is full, free some space, but delete none of the node's keys or files"})
 	}
 	at, retention := r.WrittenAt, core.Retention(s.cfg.Timers.TombstoneTTL)
 	if live > 0 && at >= core.FirstTime && now.Wall-at > retention {

@@ -1,0 +1,53 @@
+// Package infodb persists the entries (infos) selected by gossip.Config.KeepInfos in a storage.Store.
+//
+// The format is an append-only log of numbered chunks, plus an index that gives the range of valid chunk numbers:
+//
+//	gossip.infos    {"version":1,"node":7,"cluster":"prod","first":3,"next":13}
+//	gossip.infos.3  "grapevine infos 1 1797843574000000000\n", followed by entries encoded as a wire frame
+//	gossip.infos.4  the next chunk, in the same format
+//
+// A chunk holds the entries that changed since the previous chunk. Its header has the wall time of the write in
+// Unix nanoseconds, to which the ages of its entries refer. If a key appears in several chunks, the record that was
+// persisted last wins.
+//
+// # Compaction
+//
+// Small chunks at the end of the log, called the tail, are merged from time to time. When the log has grown to
+// twice the size of the data, the caller asks for a rewrite, which appends all entries as new chunks and deletes
+// the old ones. Neither operation ever leaves a gap in the numbering, because earlier releases treat a gap as
+// corruption.
+//
+// # The index
+//
+// The index is duplicated under "gossip.infos.copy" in case one copy is damaged. Its range includes a few chunks
+// that are not written yet, so that most writes do not have to update it. If both copies are damaged, Open scans
+// for the chunks. Once chunk numbers are large, "gossip.infos.place" holds a number close to the first chunk's,
+// which tells the scan where to start.
+//
+// # Invariants
+//
+// A Put or Delete that has failed, or that a crash has interrupted, is pending: it may take effect at any time until a
+// later write of its key succeeds, even in another run. A key therefore has several possible values, and a Get shows
+// only one of them. These invariants hold for all possible values:
+//
+//  1. The range of each copy of the index holds every acknowledged entry. So an index is written after its chunks, and a
+//     Write that changes the index succeeds only when both copies are stored. No index is ever deleted.
+//  2. A chunk is deleted or merged only if no index needs it. A run cannot see the pending indexes of earlier runs, so it
+//     first stores both copies, which cancels them. This is called the fence.
+//  3. The chunks in a range have no gap. So chunks are deleted from the ends of the log inward, and a pending write of the
+//     last chunk or its successor is canceled before the end of the log moves.
+//  4. Of two records of a key, the later one is in the chunk with the higher sequence number. So a merge includes no chunk
+//     that is older than its predecessor, and the index changes only when no chunk follows the log.
+//  5. A failed read says nothing about a key. The DB reads the key again, relies on the other copy of the index, or gives up.
+//
+// By 1 and 2, nothing acknowledged is lost. By 3, a gap is real damage. By 4 and 5, nothing deleted returns.
+// TestStoreFaults checks these results under every placement of a few faults, and its comment lists the exceptions.
+// If both copies of the index are damaged, the scan cannot tell the log from old chunks whose deletion was interrupted.
+//
+// # Full stores
+//
+// A full store may refuse the fence. Chunks below the range are then still deleted if both copies show the same range. That
+// breaks invariant 2 only for a pending index with an older range, which Open recognizes by its missing first chunk.
+// Chunks above the range stay, because they may be a complete rewrite whose index is pending. To avoid them, a Write that cannot
+// store a chunk deletes those that it has stored above the range.
+package infodb

@@ -1,0 +1,193 @@
+package infodb_test
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/infodb"
+	"github.com/grapevine-go/grapevine/internal/wire"
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+// A startFunc opens and reads a store with the code of one release.
+type startFunc func(context.Context, storage.Store, core.Now) (loaded, error)
+
+// loaded is the result of a start.
+type loaded struct {
+	db interface {
+		Write(ctx context.Context, now core.Now, cluster string, collected int64, recs []*core.Record, rewrite bool) error
+		IsLost(context.Context) bool
+	}
+	records      []*core.Record
+	damaged      []error
+	errChunkLost error
+}
+
+func startCurrent(ctx context.Context, store storage.Store, now core.Now) (loaded, error) {
+	db := infodb.New(store, owner, core.Timers{})
+	db.Shrink()
+	if err := db.Open(ctx); err != nil {
+		return loaded{}, err
+	}
+	found := db.Read(ctx, now)
+	return loaded{db, found.Records, found.Damaged, infodb.ErrChunkLost}, found.Unusable
+}
+
+// A promise is what the acknowledged writes of one key require of every later start.
+type promise struct {
+	version     int64 // the number of the last acknowledged write
+	isDeleted   bool  // whether that write was a deletion
+	mayBeAbsent bool  // whether a deletion has been attempted
+}
+
+// A state is all that outlasts a process.
+type state struct {
+	disk
+	promises   map[string]promise
+	writes     int64 // the number of writes so far, which is also the time
+	writesLeft int
+	release    int // the release that runs next, or current
+
+	mayGetGap bool // whether a write that was pending when the release changed may leave a gap in the log
+}
+
+func (s state) clone() state {
+	s.disk, s.promises = s.disk.clone(), maps.Clone(s.promises)
+	return s
+}
+
+// The kinds of write. Each overwrites one key, adds two, and deletes one that the previous write has added.
+const (
+	appendSmall = 'a'
+	appendLarge = 'l' // also overwrites two values that need a chunk each
+	rewriteAll  = 'r' // drops the tombstones, as if they had been garbage-collected
+)
+
+// These are the problems that a process can have.
+const (
+	lostEntry     = "an acknowledged entry is lost"
+	returnedEntry = "a deleted entry returns"
+	falseDamage   = "damage is falsely reported"
+	failedStart   = "a start fails although it could read every key"
+	failedWrite   = "a Write fails although the store works"
+	deletedIndex  = "an index is deleted"
+	leakedChunk   = "a chunk outside the index outlasts a start"
+)
+
+// A process uses a DB as package persist does, and checks the results against the promises.
+type process struct {
+	*state
+	store *faultyStore
+	loaded
+
+	all, changed map[string]*core.Record
+	mustRewrite  bool
+	problem      string // the first problem, or ""
+}
+
+// newProcess returns a process that changes s.
+func newProcess(s *state, c *chooser) *process {
+	return &process{state: s, store: &faultyStore{disk: &s.disk, chooser: c},
+		all: map[string]*core.Record{}, changed: map[string]*core.Record{}}
+}
+
+func (p *process) now() core.Now { return core.Now{Mono: 1, Wall: now.Wall + 1000*p.writes} }
+
+func (p *process) check(ok bool, problem string) {
+	if !ok && p.problem == "" {
+		p.problem = problem
+	}
+}
+
+// start reports whether the process is running.
+func (p *process) start(start startFunc) bool {
+	var err error
+	p.loaded, err = start(context.Background(), p.store, p.now())
+	if p.store.isCrashed {
+		return false
+	}
+	if err != nil {
+		p.check(len(p.store.unreadable) > 0 || p.store.hasFailed, failedStart)
+		return false
+	}
+	for _, rec := range p.records {
+		p.all[rec.Key()] = rec
+	}
+	for _, key := range slices.Sorted(maps.Keys(p.promises)) {
+		switch want, got := p.promises[key], p.all[key]; {
+		case got == nil:
+			p.check(want.mayBeAbsent, lostEntry)
+		case want.isDeleted:
+			p.check(got.State != wire.Live, returnedEntry)
+		default:
+			p.check(got.Body().Stamp.Wall >= want.version, lostEntry)
+		}
+	}
+	p.mustRewrite = len(p.damaged) > 0
+	p.check(!p.mustRewrite, falseDamage)
+	return true
+}
+
+// set changes key in memory. A negative size deletes it.
+func (p *process) set(key string, size int) {
+	body := wire.Body{Node: 1, Seq: 1, Stamp: wire.Stamp{Wall: p.writes}}
+	if size < 0 {
+		body.State = wire.Tombstone
+		want := p.promises[key]
+		want.mayBeAbsent = true
+		p.promises[key] = want
+	}
+	rec := core.NewRecord(body.With(key, strings.Repeat(".", max(size, 0))))
+	p.all[key], p.changed[key] = rec, rec
+}
+
+// write changes some keys, and persists all changes since the last write that succeeded.
+func (p *process) write(kind rune) {
+	p.writes++
+	for key, rec := range p.all {
+		if strings.HasPrefix(key, "brief") && rec.State == wire.Live {
+			p.set(key, -1)
+		}
+	}
+	suffix := strconv.FormatInt(p.writes, 10)
+	p.set("shared", 1)
+	p.set("brief"+suffix, 1)
+	p.set("kept"+suffix, 40)
+	if kind == appendLarge {
+		p.set("large1", 800)
+		p.set("large2", 800)
+	}
+	recs, isRewrite := slices.Collect(maps.Values(p.changed)), kind == rewriteAll || p.mustRewrite
+	if isRewrite {
+		maps.DeleteFunc(p.all, func(_ string, rec *core.Record) bool { return rec.State != wire.Live })
+		recs = slices.Collect(maps.Values(p.all))
+	}
+	slices.SortFunc(recs, func(a, b *core.Record) int { return strings.Compare(a.Key(), b.Key()) })
+
+	p.store.begin("write " + string(kind))
+	faultsLeft := p.faultsLeft
+	p.faultsLeft = 0 // IsLost changes nothing
+	p.check(!p.db.IsLost(context.Background()), falseDamage)
+	p.faultsLeft = faultsLeft
+	err := p.db.Write(context.Background(), p.now(), owner.Cluster, 0, recs, isRewrite)
+	switch couldRead := len(p.store.unreadable) == 0; {
+	case p.store.isCrashed:
+	case errors.Is(err, p.errChunkLost):
+		p.check(!couldRead, falseDamage)
+		p.mustRewrite = true
+	case err != nil:
+		p.check(!couldRead || p.store.hasFailed, failedWrite)
+	default:
+		for key, rec := range p.changed {
+			isDeleted := rec.State != wire.Live
+			p.promises[key] = promise{rec.Body().Stamp.Wall, isDeleted, isDeleted}
+		}
+		clear(p.changed)
+		p.mustRewrite = false
+	}
+}

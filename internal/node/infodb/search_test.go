@@ -1,0 +1,267 @@
+package infodb_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"hash/maphash"
+	"maps"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// current stands for the code in this directory where a release's number is expected.
+const current = 0
+
+// A bound limits the histories of a search.
+type bound struct{ faults, writes int }
+
+// bounds returns the sizes of the searches. GRAPEVINE_EXHAUSTIVE=1 selects the full size.
+func bounds(isMixed bool) []bound {
+	isFull := os.Getenv("GRAPEVINE_EXHAUSTIVE") != ""
+	switch {
+	case isFull && isMixed:
+		return []bound{{1, 4}, {3, 2}}
+	case isFull:
+		return []bound{{1, 5}, {2, 3}, {3, 2}}
+	case testing.Short():
+		return []bound{{1, 2}, {2, 1}}
+	}
+	return []bound{{1, 3}, {2, 2}}
+}
+
+// beginnings are the writes, without faults, that precede each history. They leave an empty store, a tail that the next
+// append merges, an index that the next chunk outgrows, and data of several chunks.
+var beginnings = []string{"", "aaa", "aa", "l"}
+
+// TestStoreFaults tries every history of a few writes and any number of restarts, with every placement of a few faults:
+// a crash or a failure at any Put or Delete, which may then take effect late; a store that is full for a while; a key that
+// is unreadable during one start or Write; and a damaged copy of the index.
+//
+// It checks every start and Write for the problems that search_process_test.go lists. If a Get has returned the result of a
+// failed write, and a later Get returns an older state, it excuses a false report of damage and a leftover chunk;
+// storage.Store states that limit. It never excuses a lost entry, or one that returns.
+func TestStoreFaults(t *testing.T) { searchAll(t, current, current) }
+
+// TestStoreFaultsAcrossReleases is like TestStoreFaults, but an earlier release runs the first or the last processes. These
+// releases have faults of their own, so the search leaves out:
+//   - an upgrade of a store that the release itself could no longer read correctly;
+//   - faults after a rollback, and damaged indexes;
+//   - failed writes that are still pending after release 9 has started.
+//
+// It also excuses a false report of damage if a Delete of a chunk was pending at an upgrade, or any write of a chunk at a
+// rollback, because those releases do not keep invariant 3.
+func TestStoreFaultsAcrossReleases(t *testing.T) {
+	if len(released()) == 0 {
+		t.Skip("needs the code of earlier releases; run .ci/released/stores")
+	}
+	t.Run("finds the faults of release 10", func(t *testing.T) {
+		s := newSearch(current, current)
+		s.code[current] = s.code[10]
+		s.explore(s.begin(t, "aa", bound{faults: 2, writes: 1}), nil)
+		t.Logf("%d runs: %v", s.runs, s.counts)
+		if s.counts[deletedIndex] == 0 || s.counts[lostEntry] == 0 {
+			t.Error("want a deleted index and a lost entry")
+		}
+	})
+	for _, release := range slices.Sorted(maps.Keys(released())) {
+		t.Run(fmt.Sprint("upgrade from ", release), func(t *testing.T) { searchAll(t, release, current) })
+		t.Run(fmt.Sprint("rollback to ", release), func(t *testing.T) { searchAll(t, current, release) })
+	}
+}
+
+// searchAll searches the histories that begin with the release from, continue with the current code, and end with the release to.
+func searchAll(t *testing.T, from, to int) {
+	for _, b := range bounds(from != to) {
+		for _, beginning := range beginnings {
+			t.Run(fmt.Sprintf("faults=%d/writes=%d/after=%s", b.faults, b.writes, beginning), func(t *testing.T) {
+				t.Parallel()
+				s := newSearch(from, to)
+				s.explore(s.begin(t, beginning, b), nil)
+				t.Logf("%d states, %d runs, %d excused, %d states left out", len(s.visited), s.runs, s.excused, s.leftOut)
+				for _, problem := range slices.Sorted(maps.Keys(s.counts)) {
+					var lines strings.Builder
+					for _, e := range s.examples[problem] {
+						fmt.Fprintln(&lines, e)
+					}
+					t.Errorf("in %d runs, %s. For example:\n%s", s.counts[problem], problem, &lines)
+				}
+			})
+		}
+	}
+}
+
+// A search visits every state that a store can have between two processes. A run is the life of one process.
+type search struct {
+	from, to int
+	code     map[int]startFunc
+	visited  map[uint64]bool // by state.hash
+	seed     maphash.Seed
+
+	runs, excused, leftOut int
+	counts                 map[string]int     // by problem
+	examples               map[string][]event // the shortest history with each problem
+}
+
+func newSearch(from, to int) *search {
+	s := &search{from: from, to: to, code: map[int]startFunc{current: startCurrent},
+		visited: map[uint64]bool{}, seed: maphash.MakeSeed(), counts: map[string]int{}, examples: map[string][]event{}}
+	maps.Copy(s.code, released())
+	return s
+}
+
+// begin returns the state after the given writes, with the faults and writes of b still to come.
+func (s *search) begin(t *testing.T, writes string, b bound) state {
+	first := state{disk: disk{cells: map[string]cell{}}, promises: map[string]promise{}, release: s.from}
+	p := newProcess(&first, new(chooser))
+	p.start(s.code[s.from])
+	for _, kind := range writes {
+		p.write(kind)
+	}
+	if p.problem != "" {
+		t.Fatalf("without any fault, %s", p.problem)
+	}
+	first.faultsLeft, first.writesLeft = b.faults, b.writes
+	return first
+}
+
+// explore tries every run that can follow before, and explores the states that they leave. history has led to before.
+func (s *search) explore(before state, history []event) {
+	hash := before.hash(s.seed)
+	if s.visited[hash] {
+		return
+	}
+	s.visited[hash] = true
+	isBeforeUpgrade := before.release != current && before.release == s.from
+	next := before
+	hasPut, hasDelete := before.pendingChunks()
+	switch {
+	case isBeforeUpgrade && !s.isIntact(before):
+		s.leftOut++
+		return
+	case isBeforeUpgrade:
+		next.release, next.mayGetGap = current, hasDelete
+		s.explore(next, history)
+	case before.release != s.to:
+		next.release, next.mayGetGap = s.to, hasPut || hasDelete
+		next.faultsLeft, next.isFull = 0, false
+		s.explore(next, history)
+	}
+
+	for c, more := new(chooser), true; more; more = c.next() {
+		after := before.clone()
+		p := s.run(&after, c)
+		s.runs++
+		history := append(history, p.store.log...)
+		switch {
+		case s.excuses(p):
+			s.excused++
+			s.explore(after, history)
+		case p.problem == "":
+			s.explore(after, history)
+		case !isBeforeUpgrade:
+			s.counts[p.problem]++
+			if known := s.examples[p.problem]; known == nil || len(history) < len(known) {
+				s.examples[p.problem] = slices.Clone(history)
+			}
+			if p.problem == deletedIndex {
+				s.explore(after, history) // to show what it leads to
+			}
+		}
+	}
+}
+
+// excuses reports whether the problem of p is one that the comments of the tests allow.
+func (s *search) excuses(p *process) bool {
+	switch p.problem {
+	case falseDamage:
+		return p.hasVanished || p.mayGetGap
+	case leakedChunk:
+		return p.hasVanished
+	}
+	return false
+}
+
+// isIntact reports whether the release of st can read the store correctly, given no further faults.
+func (s *search) isIntact(st state) bool {
+	st.faultsLeft, st.writesLeft, st.isFull = 0, 0, false
+	for c, more := new(chooser), true; more; more = c.next() {
+		after := st.clone()
+		if s.run(&after, c).problem != "" {
+			return false
+		}
+	}
+	return true
+}
+
+// run starts a process, and lets it write until it stops or crashes.
+func (s *search) run(st *state, c *chooser) *process {
+	p := newProcess(st, c)
+	if st.release == current {
+		p.store.begin("start")
+	} else {
+		p.store.begin(fmt.Sprint("start of release ", st.release))
+	}
+	if s.from == s.to {
+		p.store.mayDamage()
+	}
+	if st.release == 9 {
+		p.store.settle()
+	}
+	isRunning := p.start(s.code[st.release])
+	if isFlawless := isRunning && !p.store.hasFailed && len(p.store.unreadable) == 0; isFlawless && s.from == s.to {
+		p.check(!hasLeftovers(st.disk), leakedChunk)
+	}
+	for isRunning && !p.store.isCrashed && st.writesLeft > 0 {
+		kind := []rune{0, appendSmall, appendLarge, rewriteAll}[c.choose(4)]
+		if kind == 0 {
+			break
+		}
+		st.writesLeft--
+		p.write(kind)
+	}
+	p.check(st.release != current || !p.store.hasDeletedIndex, deletedIndex)
+	return p
+}
+
+// hasLeftovers reports whether d is certain to hold a chunk outside the range of its primary index.
+func hasLeftovers(d disk) bool {
+	var index struct{ First, Next int }
+	if primary := d.cells[primaryKey]; len(primary.pending) > 0 || json.Unmarshal([]byte(primary.value), &index) != nil {
+		return false
+	}
+	for key, c := range d.cells {
+		n, err := strconv.Atoi(strings.TrimPrefix(key, primaryKey+"."))
+		isCertain := err == nil && c.value != "" && len(c.pending) == 0
+		if isCertain && (n < index.First || n >= index.Next) {
+			return true
+		}
+	}
+	return false
+}
+
+// hash identifies s. It is a sum, so it does not depend on the order of the maps.
+func (s state) hash(seed maphash.Seed) uint64 {
+	sum := maphash.String(seed, fmt.Sprint(s.faultsLeft, s.isFull, s.mayGetGap, s.hasVanished, s.writesLeft, s.release))
+	for key, c := range s.cells {
+		if c.value == "" && len(c.pending) == 0 {
+			continue
+		}
+		var h maphash.Hash
+		h.SetSeed(seed)
+		maphash.WriteComparable(&h, c.seen)
+		for _, text := range append([]string{key, c.value}, c.pending...) {
+			maphash.WriteComparable(&h, maphash.String(seed, text))
+		}
+		sum += h.Sum64()
+	}
+	for key, p := range s.promises {
+		sum += maphash.Comparable(seed, struct {
+			string
+			promise
+		}{key, p})
+	}
+	return sum
+}

@@ -1,0 +1,148 @@
+package infodb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+)
+
+// ErrChunkLost reports that a chunk written earlier can no longer be read. The node still has its entries in
+// memory.
+var ErrChunkLost = errors.New("some persisted entries cannot be read, and will be written again")
+
+// Write appends recs, which must have distinct keys, to the log. now is the current time, cluster is the cluster ID
+// to record in the index, and collected is the value of core.Core.Collected.
+//
+// If rewrite is true, recs must be the complete set of persisted records, and Write deletes all older chunks. If
+// the error wraps ErrChunkLost, the caller has to do a rewrite to restore older entries.
+func (db *DB) Write(
+	ctx context.Context, now core.Now, cluster string, collected int64, recs []*core.Record, rewrite bool,
+) error {
+	if err := db.settle(ctx); err != nil {
+		return err
+	}
+	c := *db.chunks.Load()
+	first, size := c.next, c.size
+	if rewrite {
+		c.endTail()
+	}
+	var value []byte
+	var lost error
+	// Write at least one chunk even if recs is empty, because every chunk also stores the wall time and how long
+	// the node has run.
+	for n := 0; len(recs) > 0 || value == nil; recs = recs[n:] {
+		value, n = appendChunk(value[:0], db.chunkSize, now, db.nextMeta(now, collected), recs) // Put does not retain the buffer
+		if !rewrite && db.needsMerge(&c, len(value)) {
+			lost = errors.Join(lost, db.mergeTail(ctx, now, &c))
+		}
+		db.end = max(db.end, c.next+1)
+		if err := db.store.Put(ctx, chunkKey(c.next), value); err != nil {
+			// The chunks above the range may be what has filled the store, and only this run knows that no index needs them.
+			if keep := max(c.index.Next, db.chunks.Load().next); c.next > keep {
+				_ = db.truncate(ctx, keep)
+			}
+			return errors.Join(err, lost)
+		}
+		c.add(len(value), db.tailSize)
+	}
+	c.index.Node, c.index.Name, c.index.Cluster = db.owner.Node, db.owner.Name, cluster
+	if rewrite {
+		c.index.First = first
+		c.size -= size
+	}
+	if c.next > c.index.Next {
+		c.index.Next = c.next + db.spareChunks
+	}
+	return errors.Join(db.commit(ctx, &c), lost)
+}
+
+// commit makes c, whose chunks are stored, the layout of the log, and deletes the chunks that are not part of it.
+func (db *DB) commit(ctx context.Context, c *chunks) error {
+	stored := db.chunks.Load().index
+	// A failed write may have left chunks after the log. They are harmless until the range grows over them, or a rewrite
+	// drops the tombstones of their entries.
+	if err := db.truncate(ctx, c.next); err != nil && c.index != stored {
+		return err
+	}
+	if hint := c.index.First &^ (hintStep - 1); hint > stored.First {
+		if err := db.store.Put(ctx, infosHint, strconv.AppendUint(nil, hint, 10)); err != nil {
+			return err
+		}
+	}
+	// A write of the new index may take effect even if it fails, so there is no way back. The next Write completes it.
+	db.chunks.Store(c)
+	if c.index != stored {
+		db.isFenced, db.needsFence, db.copiesAgree = false, true, false
+		if err := db.fence(ctx); err != nil {
+			return err
+		}
+	}
+	db.deleteOld(ctx)
+	return nil
+}
+
+// nextMeta returns the metadata for the next chunk.
+//
+// It advances the sequence number by two, because mergeTail uses the number in between for a merged chunk. It also
+// raises the sequence number to at least the current wall time in nanoseconds. That way, the new chunk sorts after
+// any chunk that could not be read at startup, whose sequence number is unknown.
+func (db *DB) nextMeta(now core.Now, collected int64) chunkMeta {
+	db.meta = chunkMeta{seq: max(db.meta.seq, uint64(max(now.Wall, 0))) + 2, collected: collected,
+		runTime: min(db.meta.runTime+now.Mono-db.metaAt, maxRunTime)}
+	db.metaAt = now.Mono
+	return db.meta
+}
+
+// needsMerge reports whether the tail of c has several chunks, and no capacity for another of the given size in bytes.
+func (db *DB) needsMerge(c *chunks, size int) bool {
+	n := c.next - c.tail
+	isFull := n >= db.tailChunks || c.bytes+size > db.tailSize
+	return isFull && n > 1
+}
+
+// mergeTail replaces the chunks of the tail with a single chunk. It overwrites the first chunk of the tail and then
+// deletes the others, last to first. A crash at any point therefore leaves no gap in the numbering and loses no
+// entry.
+//
+// It only returns an error if a chunk cannot be read. A failure to merge is otherwise harmless.
+func (db *DB) mergeTail(ctx context.Context, now core.Now, c *chunks) error {
+	first, next, size := c.tail, c.next, c.bytes
+	c.endTail() // if the merge fails, these chunks are not merged again
+	defer func() {
+		left := *c
+		db.chunks.Store(&left)
+	}()
+	newest := newChunkMerger(db.timers.TombstoneTTL, db.timers.Ping)
+	for n := first; n < next; n++ {
+		value, err := db.store.Get(ctx, chunkKey(n))
+		if err == nil {
+			err = newest.decode(value, now)
+		}
+		if err != nil {
+			return fmt.Errorf("%w: read %q: %w", ErrChunkLost, chunkKey(n), err)
+		}
+	}
+	meta := db.meta
+	meta.seq-- // order the merged chunk after the tail, but before the chunk that Write is about to append
+	infos := newest.records(now, meta.runTime)
+	value, n := appendChunk(nil, db.chunkSize, now, meta, infos)
+	if n < len(infos) || db.fence(ctx) != nil || db.store.Put(ctx, chunkKey(first), value) != nil {
+		return nil
+	}
+	if db.truncate(ctx, first+1) != nil {
+		c.next = min(next, db.end-1) // the next chunk overwrites the one whose deletion is pending
+		c.endTail()
+		return nil
+	}
+	c.next = first + 1
+	c.size += len(value) - size
+	// Keep the merged chunk in the tail only if it is small. A large one would soon have to be rewritten again.
+	c.endTail()
+	if len(value) <= db.tailSize/2 {
+		c.tail, c.bytes = first, len(value)
+	}
+	return nil
+}
