@@ -73,6 +73,13 @@ func (o *Overlay) Refused(d *Dial, p *Peer, why wire.Refusal) {
 	case wire.DuplicateLink:
 		if o.Linked(p.Node) != nil {
 			o.joined = o.joined || d.Reason == wire.Join
+			// A link to a dial-only or leaf node does not end the join. While another seed hangs, this one would be dialed
+			// again in every round trip.
+			if d.Reason == wire.Join && o.waitsForSeed() {
+				h := o.historyOf(d.Addr)
+				o.backOff(&h.backoffUntil, seedTimeout, maxBackoff, h.busy)
+				h.busy++
+			}
 			return
 		}
 	case wire.Busy, wire.HubFull:
