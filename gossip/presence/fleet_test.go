@@ -9,6 +9,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/presence"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
 // A pod is a node with a roster.
@@ -73,6 +74,12 @@ func (f fleet) enter(host int, user, value string) *presence.Session[string] {
 	session, err := f.App(host).roster.Enter(f.s.Context(), "r", user, value)
 	f.check(err)
 	return session
+}
+
+// setClock moves the wall clock of a host by d, for the rest of the test.
+func (f fleet) setClock(host int, d time.Duration) {
+	f.s.Faults(fault.Fault{Kind: fault.Clock, Nodes: []int{host}, Amount: d.Seconds(), At: f.s.Now(), For: 24 * time.Hour})
+	f.s.RunFor(time.Millisecond)
 }
 
 // want checks a user's value on all hosts that are up. The value "" means that the user is absent.

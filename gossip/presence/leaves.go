@@ -1,6 +1,7 @@
 package presence
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
@@ -46,6 +47,8 @@ type leaves struct {
 	patience  time.Duration // what remains of maxIsolation
 	wasLinked bool          // whether the node had a link at the last check
 	linkedAt  time.Duration // the monotonic time of the last check that found a link
+
+	firstLinkedAt time.Duration // the monotonic time of the first check that found a link, or 0
 }
 
 // A departure is the disappearance of an entry.
@@ -129,6 +132,7 @@ func (x *index) isIsolated(passed time.Duration) bool {
 	if x.node.HasLinks() {
 		x.wasLinked = true
 		x.linkedAt, _ = x.node.Now()
+		x.firstLinkedAt = cmp.Or(x.firstLinkedAt, x.linkedAt)
 		return false
 	}
 

@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/presence"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
 // Host 0 remains alone. It postpones its own user's leave only while it may be cut off.
@@ -50,10 +51,27 @@ func (f fleet) play(host int, steps string) {
 		case "Enter":
 			p := f.App(host)
 			p.sessions = append(p.sessions, f.enter(host, "ann", "online"))
+		case "EnterAway":
+			p := f.App(host)
+			p.sessions = append(p.sessions, f.enter(host, "ann", "away"))
+		case "UpdateAway":
+			f.check(f.App(host).sessions[0].Update(f.s.Context(), "away"))
+		case "UpdateOnline":
+			f.check(f.App(host).sessions[0].Update(f.s.Context(), "online"))
+		case "ahead":
+			f.setClock(host, time.Hour)
+		case "behind":
+			f.setClock(host, -time.Hour)
+		case "pause": // for 25 s, during which the steps continue
+			f.s.Faults(fault.Fault{Kind: fault.Pause, Nodes: []int{host}, At: f.s.Now(), For: 25 * time.Second})
+			f.s.RunFor(time.Millisecond)
 		case "Leave":
 			for _, session := range f.App(host).sessions {
 				session.Leave()
 			}
+		case "LeaveLast":
+			sessions := f.App(host).sessions
+			sessions[len(sessions)-1].Leave()
 		case "drain":
 			f.check(f.App(host).SetDraining(true))
 		case "Shutdown":
@@ -70,6 +88,8 @@ func (f fleet) play(host int, steps string) {
 			f.PowerOff(host)
 		case "partition":
 			f.Partition(host)
+		case "heal":
+			f.Heal()
 		case "start":
 			f.Start(host)
 		default:

@@ -24,11 +24,18 @@ type fakeEntries struct {
 
 func (n *fakeNode) HasLinks() bool                  { return true }
 func (n *fakeNode) Now() (mono, wall time.Duration) { return 0, 0 }
+func (n *fakeNode) Pauses() hook.Pauses             { return hook.Pauses{} }
 func (n *fakeNode) WasFoundFailed(id uint64) bool   { return n.foundFailed[id] }
 
 func (e fakeEntries) Announcement(key string) (hook.Announcement, bool) {
 	a, ok := e.byKey[key]
 	return a, ok
+}
+
+// Lookup dates every write at the monotonic time 0.
+func (e fakeEntries) Lookup(key string) (value string, written time.Duration, ok bool) {
+	a, ok := e.byKey[key]
+	return a.Value, 0, ok
 }
 
 func newFakeNode() *fakeNode {
@@ -41,14 +48,14 @@ func newFakeNode() *fakeNode {
 func (n *fakeNode) announce(writer gossip.NodeID, value string) {
 	key := makeKey(n.index.prefix, seat{"r", "ann"}, writer)
 	n.live.byKey[key] = hook.Announcement{Value: value, Writer: uint64(writer), Incarnation: 1, At: time.Hour}
-	n.index.refresh(key, reportedLive)
+	n.index.refresh(key, reportedLive, time.Time{})
 }
 
 // hide reports that the entry of announce has disappeared.
 func (n *fakeNode) hide(writer gossip.NodeID) {
 	key := makeKey(n.index.prefix, seat{"r", "ann"}, writer)
 	delete(n.live.byKey, key)
-	n.index.refresh(key, reportedExpired)
+	n.index.refresh(key, reportedExpired, time.Time{})
 }
 
 // Nodes receive simultaneous announcements in different orders, and must still list the same value.
@@ -85,5 +92,19 @@ func TestDepartureEndsAfterWriterWasFoundFailed(t *testing.T) {
 	}
 	if got, want := x.usersOf("r"), []userValue{{"ann", "elsewhere"}}; !slices.Equal(got, want) || len(x.leaving) != 0 {
 		t.Errorf("after the delay, the users are %v and %d departures wait, want %v and none", got, len(x.leaving), want)
+	}
+}
+
+// A new roster cannot tell whether a recent write from before its first link was an Enter or an Update, so it goes by the value.
+func TestAnnouncementBeforeFirstLink(t *testing.T) {
+	for value, wantMove := range map[string]bool{"online": true, "away": false} {
+		n := newFakeNode()
+		n.index.restartDelay = time.Minute
+		n.index.firstLinkedAt = time.Second
+		n.announce(1, "online")
+		n.announce(2, value)
+		if got := len(n.index.supersededAt) > 0; got != wantMove {
+			t.Errorf("the value %q after \"online\" is a move: %t, want %t", value, got, wantMove)
+		}
 	}
 }
