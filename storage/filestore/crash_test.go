@@ -225,6 +225,47 @@ func TestFailedWriteThatGetHasShown(t *testing.T) {
 	}
 }
 
+// TestOpenSyncsInterruptedDelete opens the directory of a process that was killed between the rename of a Delete and its sync.
+func TestOpenSyncsInterruptedDelete(t *testing.T) {
+	dir := t.TempDir()
+	file := filepath.Join(dir, "key-key")
+	if err := os.WriteFile(file, filestore.Encode("key", nil), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	d := newDisk(t, dir)
+	if err := os.Rename(file, filepath.Join(dir, "new")); err != nil {
+		t.Fatal(err)
+	}
+	open(t, dir, func(f *os.File) error {
+		if f.Name() != dir {
+			return nil // the parent
+		}
+		return d.sync(f)
+	})
+
+	image := t.TempDir()
+	d.crash(t, image, false)
+	if got := names(t, image); got != "lock" {
+		t.Errorf("files after a power failure: %s, want lock", got)
+	}
+}
+
+// TestParentSyncFails checks that Open fails only if it has just created the directory, which a power failure could then lose.
+func TestParentSyncFails(t *testing.T) {
+	parent := t.TempDir()
+	dir := filepath.Join(parent, "store")
+	failParent := func(f *os.File) error {
+		if f.Name() == parent {
+			return syscall.EIO
+		}
+		return nil
+	}
+	if _, err := filestore.OpenSync(dir, failParent); !errors.Is(err, syscall.EIO) {
+		t.Fatalf("Open of a new directory: %v, want an error that wraps %v", err, syscall.EIO)
+	}
+	open(t, dir, failParent)
+}
+
 // TestDirCannotBeSynced checks that the store works on a file system that can sync files but not directories,
 // such as one that a virtual machine shares with its host.
 func TestDirCannotBeSynced(t *testing.T) {
@@ -263,5 +304,26 @@ func TestDirRemoved(t *testing.T) {
 		if !errors.Is(err, fs.ErrNotExist) || errors.Is(err, storage.ErrNotFound) {
 			t.Errorf("call after the directory was removed: %v, want an error that wraps fs.ErrNotExist, not storage.ErrNotFound", err)
 		}
+	}
+}
+
+// TestDirRemovedDuringGet removes the directory in the sync with which Get begins after a failed Put.
+func TestDirRemovedDuringGet(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "store")
+	syncDir := func() error { return nil }
+	s := open(t, dir, func(f *os.File) error {
+		if f.Name() == dir {
+			return syncDir()
+		}
+		return nil
+	})
+	syncDir = func() error { return syscall.EIO }
+	if err := s.Put(t.Context(), "key", nil); !errors.Is(err, syscall.EIO) {
+		t.Fatalf("Put: %v, want an error that wraps %v", err, syscall.EIO)
+	}
+
+	syncDir = func() error { return os.RemoveAll(dir) }
+	if _, err := s.Get(t.Context(), "key"); !errors.Is(err, fs.ErrNotExist) || errors.Is(err, storage.ErrNotFound) {
+		t.Errorf("Get: %v, want an error that wraps fs.ErrNotExist, not storage.ErrNotFound", err)
 	}
 }

@@ -116,6 +116,27 @@ func TestPermissions(t *testing.T) {
 	}
 }
 
+// TestDamagedFileCannotBeMoved checks that Get does not claim to have set aside a file in a read-only directory.
+func TestDamagedFileCannotBeMoved(t *testing.T) {
+	dir := t.TempDir()
+	s := open(t, dir, forget)
+	file := filepath.Join(dir, "key-key")
+	err := errors.Join(os.WriteFile(file, nil, 0o600), os.Chmod(file, 0o644), os.Chmod(filepath.Dir(dir), 0o755), os.Chmod(dir, 0o555))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.Chmod(dir, 0o700)
+
+	asUser(func() { _, err = s.Get(t.Context(), "key") })
+	damaged := (*filestore.DamagedError)(nil)
+	if !errors.As(err, &damaged) || !errors.Is(err, fs.ErrPermission) {
+		t.Fatalf("Get: %v, want a DamagedError that wraps fs.ErrPermission", err)
+	}
+	if damaged.Moved != "" || strings.Contains(err.Error(), "moved to") {
+		t.Errorf("Get: %v, with Moved %q, want no mention of a move", err, damaged.Moved)
+	}
+}
+
 // TestParentNotReadable creates a store in a parent directory that is writable but not readable.
 func TestParentNotReadable(t *testing.T) {
 	parent := t.TempDir()

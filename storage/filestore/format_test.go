@@ -3,6 +3,7 @@ package filestore_test
 import (
 	"bytes"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -38,7 +39,7 @@ func TestFormat1(t *testing.T) {
 func TestDamaged(t *testing.T) {
 	good := string(filestore.Encode("key", []byte("a\nvalue")))
 	for _, c := range []struct{ name, file, cause string }{
-		{name: "empty", file: "", cause: "empty"},
+		{name: "empty", file: "", cause: "it is empty"},
 		{name: "zeros", file: strings.Repeat("\x00", len(good)), cause: "begins with"},
 		{name: "cut short", file: good[:len(good)-1], cause: "truncated or modified"},
 		{name: "cut in the first line", file: good[:20], cause: "truncated or modified"},
@@ -49,6 +50,7 @@ func TestDamaged(t *testing.T) {
 		{name: "UTF-16", file: "\xff\xfeg\x00r\x00", cause: "begins with"},
 		{name: "CRLF", file: strings.ReplaceAll(good, "\n", "\r\n"), cause: "carriage return"},
 		{name: "CR", file: strings.ReplaceAll(good, "\n", "\r"), cause: "modified"},
+		{name: "format out of range", file: string(filestore.Seal([]byte("99999999999999999999 x"))), cause: "belongs to another key"},
 		{name: "other key", file: string(filestore.Encode("other", nil)), cause: `belongs to another key: its first line ends with "1 \"other\""`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -86,6 +88,19 @@ func TestDamaged(t *testing.T) {
 				t.Errorf("Get after a Put = %q, %v, want new", value, err)
 			}
 		})
+	}
+}
+
+func TestDamagedErrorEqual(t *testing.T) {
+	e := filestore.DamagedError{File: "file", Moved: "moved", Err: io.EOF}
+	for other, want := range map[filestore.DamagedError]bool{
+		e:                           true,
+		{File: "file", Err: io.EOF}: false,
+		{File: "file", Moved: "moved", Err: io.ErrUnexpectedEOF}: false,
+	} {
+		if got := e.Equal(other); got != want {
+			t.Errorf("%#v.Equal(%#v) = %t, want %t", e, other, got, want)
+		}
 	}
 }
 

@@ -140,6 +140,17 @@ func TestClose(t *testing.T) {
 	open(t, dir, forget)
 }
 
+func TestClosedStoreIgnoresItsDir(t *testing.T) {
+	dir := t.TempDir()
+	s := open(t, dir, forget)
+	if err := errors.Join(s.Close(), os.RemoveAll(dir)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.Get(t.Context(), "key"); !errors.Is(err, fs.ErrClosed) {
+		t.Errorf("Get after Close: %v, want an error that wraps fs.ErrClosed", err)
+	}
+}
+
 func TestOpenErrors(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "file")
