@@ -6,6 +6,7 @@ import "github.com/grapevine-go/grapevine/internal/shrink"
 // origins needed, so that a node returns to its former size after a burst of short-lived members.
 func (c *Core) freeUnused() {
 	c.overlay.ForgetAddresses()
+	c.backoffs.freeUnused()
 	c.out.Changes, c.out.Events = shrink.Slice(c.out.Changes), shrink.Slice(c.out.Events)
 	w := &c.writer
 	if cap(w.scratch) > maxIdleScratch {

@@ -123,7 +123,9 @@ func (t *trees) claim(o *origin, from, to uint64) bool {
 		}
 		o.dueAt, t.lastLearned = t.now.Mono, t.now.Mono
 	}
-	return t.store.Claim(t.now.Mono, o.Origin, from, to)
+	hasAdvanced := t.store.Claim(t.now.Mono, o.Origin, from, to)
+	t.sampleHashes(o)
+	return hasAdvanced
 }
 
 // healsPartition reports whether l has just been opened to heal a partition. No other peer will push the writes that are
