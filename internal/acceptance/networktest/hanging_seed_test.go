@@ -41,7 +41,9 @@ func TestJoinsBackOffWhileSeedHangs(t *testing.T) {
 				s.Network(gossiptest.NetworkModel{DialTimeout: 100 * time.Millisecond})
 				c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *gossip.Gossip {
 					cfg := h.Config()
-					at := func(address string) transport.Addr { return transport.MakeAddr(cfg.Transport.Addr().Network(), address) }
+					at := func(address string) transport.Addr {
+						return transport.MakeAddr(cfg.Transport.Addr().Network(), address)
+					}
 					seeds := []transport.Addr{at("n0")}
 					if h.Index() == 2 {
 						seeds = []transport.Addr{at("hang"), at("n1")}
