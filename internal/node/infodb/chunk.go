@@ -103,7 +103,7 @@ func (cm *chunkMerger) decode(value []byte, now core.Now) error {
 	header, frame, _ := bytes.Cut(value, []byte("\n"))
 	var version int
 	var at int64
-	if n, err := fmt.Sscanf(string(header)+"\n", chunkHeader, &version, &at); err != nil || n != 2 || at <= 0 {
+	if _, err := fmt.Sscanf(string(header)+"\n", chunkHeader, &version, &at); err != nil || at <= 0 {
 		return fmt.Errorf("invalid chunk header %.40q", value)
 	}
 	if version != infosVersion {
@@ -127,7 +127,7 @@ func (cm *chunkMerger) decode(value []byte, now core.Now) error {
 	} else {
 		from.uptime = cm.legacy.advance(cm.frame.Infos)
 	}
-	cm.isStale = from.seq < cm.latest.seq && from.seq != 0
+	cm.isStale = from.seq < cm.latest.seq
 	cm.latest = chunkMeta{max(cm.latest.seq, from.seq), max(cm.latest.runTime, from.runTime), max(cm.latest.collected, from.collected)}
 	cm.lastAt, cm.isLegacy = at, from.seq == 0
 	for i := range cm.frame.Infos {

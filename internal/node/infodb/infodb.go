@@ -111,6 +111,14 @@ func (c *chunks) add(size, tailSize int) {
 	c.bytes += size
 }
 
+// extendIndex makes the range of the index include the whole log. If the range has to grow, it gets the given number of
+// spare chunks. Read and Write share this rule, so an index that is derived from a lagging copy ends no earlier than the primary one.
+func (c *chunks) extendIndex(spare uint64) {
+	if c.next > c.index.Next {
+		c.index.Next = c.next + spare
+	}
+}
+
 // endTail starts a new, empty tail, so that the existing chunks will not be merged.
 func (c *chunks) endTail() { c.tail, c.bytes = c.next, 0 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"strings"
 	"testing"
 
 	"github.com/grapevine-go/grapevine/internal/core"
@@ -78,6 +79,10 @@ func TestOpenRefusesOtherOwner(t *testing.T) {
 	var store storage.Memory
 	db, _ := load(t, &store)
 	write(t, db, "k", "v", false)
+	err := infodb.New(&store, infodb.Owner{Node: 8}, core.Timers{}).Open(t.Context())
+	if want := `it belongs to node 7 "web-1", but this is node 8.`; !strings.Contains(fmt.Sprint(err), want) {
+		t.Errorf("Open = %v, want it to say: %s", err, want)
+	}
 	for _, other := range []infodb.Owner{{Node: 8}, {Node: 7, Cluster: "staging"}} {
 		if err := infodb.New(&store, other, core.Timers{}).Open(t.Context()); !errors.Is(err, infodb.ErrOtherStore) {
 			t.Errorf("Open as %+v = %v, want ErrOtherStore", other, err)

@@ -20,14 +20,15 @@ func (db *DB) settle(ctx context.Context) error {
 		return nil
 	}
 	err := db.cancelPending(ctx)
-	if err != nil && db.copiesAgree && db.deleteOld(ctx) {
-		err = db.cancelPending(ctx) // the old chunks may have filled the store
+	if hasOld := db.begin < db.chunks.Load().index.First; err != nil && hasOld && db.copiesAgree {
+		db.deleteOld(ctx) // the old chunks may have filled the store
+		err = db.cancelPending(ctx)
 	}
 	if err != nil {
 		return err
 	}
 	db.deleteOld(ctx)
-	_ = db.truncate(ctx, db.chunks.Load().next) // Write tries again before it changes the index
+	_ = db.truncate(ctx, db.chunks.Load().index.Next) // Write tries again before it changes the index
 	return nil
 }
 
@@ -88,16 +89,14 @@ func (db *DB) firstMissing(ctx context.Context, n uint64, next func(uint64) uint
 	return n, nil
 }
 
-// deleteOld deletes the chunks below the range of the index, lowest first, so that findLeftovers finds any that remain. It
-// reports whether it has got past at least one. After a failure, the next Write continues.
-func (db *DB) deleteOld(ctx context.Context) bool {
-	from := db.begin
+// deleteOld deletes the chunks below the range of the index, lowest first, so that findLeftovers finds any that remain.
+// After a failure, the next Write continues.
+func (db *DB) deleteOld(ctx context.Context) {
 	for ; db.begin < db.chunks.Load().index.First; db.begin++ {
 		if !db.unreadable[db.begin] && db.store.Delete(ctx, chunkKey(db.begin)) != nil {
-			break
+			return
 		}
 	}
-	return db.begin > from
 }
 
 // truncate deletes the chunks whose numbers are >= next, highest first. After an error, the deletion of chunk db.end-1 is

@@ -80,7 +80,7 @@ func (db *DB) Read(ctx context.Context, now core.Now) (found Contents) {
 	if isSound := c.next > index.First && !hasGap; !isSound && db.indexErr != nil {
 		return Contents{Unusable: fmt.Errorf("%w; the other copy of the index does not match the stored entries", db.indexErr)}
 	}
-	c.index.Next = max(index.Next, c.next)
+	c.extendIndex(db.spareChunks)
 	db.chunks.Store(&c)
 	db.meta, db.metaAt = newest.latest, now.Mono
 	found.Records, found.Collected, found.WrittenAt = newest.records(now, db.meta.runTime), db.meta.collected, newest.lastAt

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -129,11 +130,13 @@ func TestStartWithUnusualIndex(t *testing.T) {
 		"late primary without its chunks":   {planted: map[string]string{primaryKey: index(10, 19)}, want: "abc"},
 		"stale copy, half of its chunks":    {planted: map[string]string{primaryKey: index(3, 10), chunk(2): ""}, want: "c"},
 		"stale primary":                     {planted: map[string]string{primaryKey: index(1, 2), copyKey: index(2, 10)}, want: "bc"},
-		"range from chunk 0":                {planted: map[string]string{primaryKey: index(0, 10)}, want: "abc"},
+		"range from chunk 0":                {planted: map[string]string{primaryKey: index(0, 10), copyKey: ""}, want: "abc"},
 		"reversed range":                    {planted: map[string]string{primaryKey: index(3, 2), copyKey: ""}, want: "abc"},
 		"damaged copy, no primary":          {planted: map[string]string{primaryKey: "", copyKey: "?"}, want: "abc"},
 		"both damaged, gap": {planted: map[string]string{primaryKey: "?", copyKey: "?", infosHint: "?", chunk(2): ""},
 			want: "ac", damaged: 1},
+		"leftover after a gap":           {planted: map[string]string{chunk(10): "?"}, want: "abc"},
+		"both damaged, hint just ahead":  {planted: map[string]string{primaryKey: "?", copyKey: "?", infosHint: "4096"}, want: "abc"},
 		"both damaged, unreadable chunk": {planted: map[string]string{primaryKey: "?", copyKey: "?"}, unreadable: chunk(1), want: fails},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -164,6 +167,106 @@ func TestStartWithUnusualIndex(t *testing.T) {
 }
 
 const infosHint = primaryKey + ".place"
+
+// Each of these failures would let a start mistake the log for a shorter one, or another node's store for its own.
+func TestOpenFails(t *testing.T) {
+	const later = `{"version":2,"first":1,"next":10}`
+	for name, tt := range map[string]struct {
+		primary, copied string
+		op, key         string
+		want            error
+	}{
+		"primary of a later format":        {primary: later, copied: index(1, 10), want: infodb.ErrOtherStore},
+		"copy of a later format":           {primary: index(1, 10), copied: later, want: infodb.ErrOtherStore},
+		"first chunk of the later range":   {index(3, 10), index(1, 10), "get", chunk(3), errFault},
+		"first chunk of a scan":            {"?", "?", "get", chunk(1), errFault},
+		"mark of a scan that is under way": {"?", "?", "put", primaryKey, errFault},
+	} {
+		s := threeChunks(t)
+		s.plant(primaryKey, tt.primary)
+		s.plant(copyKey, tt.copied)
+		s.refuse(tt.op, tt.key)
+		if err := infodb.New(s, owner, core.Timers{}).Open(t.Context()); !errors.Is(err, tt.want) {
+			t.Errorf("%s: Open = %v, want %v", name, err, tt.want)
+		}
+	}
+}
+
+// damagedFrom returns a view of s that reports every key as damaged, from the first Get of the given key on.
+func damagedFrom(s storage.Store, first string) storage.Store {
+	isDamaged := false
+	return &gossipfake.Store{Base: s, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+		isDamaged = isDamaged || key == first
+		if isDamaged {
+			return nil, storage.ErrDamaged
+		}
+		return s.Get(ctx, key)
+	}}
+}
+
+func TestStoreThatBreaksDuringStart(t *testing.T) {
+	for _, key := range []string{chunk(0), primaryKey, copyKey, chunk(2)} {
+		s := threeChunks(t)
+		s.puts = 0
+		if _, _, err := start(t, damagedFrom(s, key)); !errors.Is(err, infodb.ErrAllDamaged) || s.puts > 0 {
+			t.Errorf("from %s on: start = %v after %d Puts, want ErrAllDamaged and none", key, err, s.puts)
+		}
+	}
+}
+
+// A Store may remove a value that it reports as damaged, so the scan may be the only one to see the damage.
+func TestScanReportsDamage(t *testing.T) {
+	s := threeChunks(t)
+	s.plant(primaryKey, "?")
+	s.plant(copyKey, "?")
+	quarantining := &gossipfake.Store{Base: s, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+		if key == chunk(3) && s.has(key) {
+			s.plant(key, "")
+			return nil, storage.ErrDamaged
+		}
+		return s.Get(ctx, key)
+	}}
+	if got, found, err := start(t, quarantining); got != "ab" || len(found.Damaged) != 1 {
+		t.Errorf("start = %q, %v with the damage %v, want ab and one error", got, err, found.Damaged)
+	}
+
+	empty := new(pickyStore)
+	empty.plant(copyKey, "?")
+	if _, found, err := start(t, empty); len(found.Damaged) != 1 || !empty.has(primaryKey) {
+		t.Errorf("start without chunks = %v with the damage %v, want one error and no deletion", err, found.Damaged)
+	}
+}
+
+// An operator may be able to recover a chunk that the node cannot decode.
+func TestRewriteKeepsDamagedChunk(t *testing.T) {
+	s := threeChunks(t)
+	s.plant(chunk(2), "?")
+	db := infodb.New(s, owner, core.Timers{})
+	if err := db.Open(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	db.Read(t.Context(), now)
+	write(t, db, "k", "v", true)
+	if got := [...]bool{s.has(chunk(1)), s.has(chunk(2)), s.has(chunk(3))}; got != [...]bool{false, true, false} {
+		t.Errorf("chunks 1 to 3 exist: %v, want only chunk 2", got)
+	}
+}
+
+// An earlier run may have tried to delete a chunk above the range. Only writing the chunk again cancels that.
+func TestChunkBeyondLoneCopyIsWrittenAgain(t *testing.T) {
+	s := threeChunks(t)
+	s.plant(primaryKey, "")
+	s.plant(copyKey, index(1, 3))
+	s.refuse("put", chunk(3))
+	if _, found, err := start(t, s); err != nil || !errors.Is(found.Unsettled, errFault) || s.has(primaryKey) {
+		t.Errorf("start = %v with Unsettled = %v, want the error of the Put of chunk 3 before any index is written", err, found.Unsettled)
+	}
+	s.refuses = nil
+	load(t, s)
+	if got, _ := s.Get(t.Context(), primaryKey); string(got) != index(1, 12) {
+		t.Errorf("the index is %s, want the spare chunks that the lost one may have had", got)
+	}
+}
 
 func TestFailedReadOfChunk(t *testing.T) {
 	for failures, want := range map[int]string{2: "abc", 3: ""} {
@@ -309,9 +412,9 @@ func TestStaleChunkIsNotMerged(t *testing.T) {
 	s.refuses = nil
 
 	db, want := load(t, s)
-	for _, key := range []string{"b", "c", "d"} {
-		want[key] = third
-		write(t, db, key, third, false)
+	for i := range 70 { // enough chunks for a merge
+		want["b"] = fmt.Sprint(i)
+		write(t, db, "b", want["b"], false)
 	}
 	if _, got := load(t, s); !maps.Equal(got, want) {
 		t.Errorf("the value of k ends in %q, want %q", strings.Trim(got["k"], "."), strings.Trim(want["k"], "."))

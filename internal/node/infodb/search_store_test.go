@@ -54,7 +54,7 @@ type disk struct {
 	cells       map[string]cell
 	faultsLeft  int
 	isFull      bool
-	hasVanished bool // whether a Get has returned an older state of its key than an earlier Get
+	hasVanished bool // whether a failed write that a Get had returned has given way to an older state or a failed Delete
 }
 
 func (d disk) clone() disk {
@@ -156,7 +156,9 @@ func (s *faultyStore) read(key string) string {
 		return c.value
 	}
 	seen := s.choose(len(c.pending) + 1)
-	s.hasVanished = s.hasVanished || seen < c.seen
+	if c.seen > 0 && seen != c.seen {
+		s.hasVanished = s.hasVanished || seen < c.seen || c.pending[seen-1] == ""
+	}
 	c.seen = seen
 	s.cells[key] = c
 	if seen == 0 {

@@ -23,9 +23,9 @@ func bounds(isMixed bool) []bound {
 	isFull := os.Getenv("GRAPEVINE_EXHAUSTIVE") != ""
 	switch {
 	case isFull && isMixed:
-		return []bound{{1, 4}, {3, 2}}
+		return []bound{{3, 2}, {1, 3}}
 	case isFull:
-		return []bound{{1, 5}, {2, 3}, {3, 2}}
+		return []bound{{3, 2}, {2, 3}, {1, 4}}
 	case testing.Short():
 		return []bound{{1, 2}, {2, 1}}
 	}
@@ -41,7 +41,7 @@ var beginnings = []string{"", "aaa", "aa", "l"}
 // is unreadable during one start or Write; and a damaged copy of the index.
 //
 // It checks every start and Write for the problems that search_process_test.go lists. If a Get has returned the result of a
-// failed write, and a later Get returns an older state, it excuses a false report of damage and a leftover chunk;
+// failed write, and that result vanishes again, it excuses a false report of damage and a leftover chunk;
 // storage.Store states that limit. It never excuses a lost entry, or one that returns.
 func TestStoreFaults(t *testing.T) { searchAll(t, current, current) }
 

@@ -53,9 +53,7 @@ func (db *DB) Write(
 		c.index.First = first
 		c.size -= size
 	}
-	if c.next > c.index.Next {
-		c.index.Next = c.next + db.spareChunks
-	}
+	c.extendIndex(db.spareChunks)
 	return errors.Join(db.commit(ctx, &c), lost)
 }
 

@@ -1,0 +1,130 @@
+package infodb_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/grapevine-go/grapevine/internal/node/infodb"
+)
+
+// A chunk without entries still records how long the node has run.
+func TestEmptyWriteStoresChunk(t *testing.T) {
+	s := threeChunks(t)
+	db, _ := load(t, s)
+	if err := db.Write(t.Context(), now, owner.Cluster, 0, nil, false); err != nil || !s.has(chunk(4)) {
+		t.Errorf("Write = %v, and chunk 4 exists: %t", err, s.has(chunk(4)))
+	}
+}
+
+func TestRewriteDeletesOldChunks(t *testing.T) {
+	s := threeChunks(t)
+	db, _ := load(t, s)
+	if err := db.Write(t.Context(), now, owner.Cluster, 0, large(1), true); err != nil || s.has(chunk(1)) || !s.has(chunk(4)) {
+		t.Errorf("Write = %v; chunk 1 exists: %t, chunk 4: %t; want only chunk 4", err, s.has(chunk(1)), s.has(chunk(4)))
+	}
+}
+
+// A merge into a chunk below the range would lose the entries of the rewrite.
+func TestRewriteEndsTail(t *testing.T) {
+	s := threeChunks(t)
+	db, _ := load(t, s)
+	write(t, db, "d", "v", true)
+	write(t, db, "e", "v", false)
+	if err := db.Write(t.Context(), now, owner.Cluster, 0, large(1), false); err != nil {
+		t.Fatal(err)
+	}
+	if got, _, err := start(t, s); got != "0de" {
+		t.Errorf("start = %q, %v, want 0de", got, err)
+	}
+}
+
+func TestMergeOfTail(t *testing.T) {
+	for name, tt := range map[string]struct {
+		op, key string
+		chunks  int // the number of chunks after the Write
+		wantErr error
+	}{
+		"no failure":        {chunks: 2},
+		"failed fence":      {op: "put", key: copyKey, chunks: 4},
+		"failed deletion":   {op: "delete", key: chunk(3), chunks: 3},
+		"unreadable chunk":  {op: "get", key: chunk(2), chunks: 4, wantErr: errFault},
+		"pending successor": {op: "delete", key: chunk(4), chunks: 4},
+	} {
+		s := threeChunks(t)
+		db, _ := load(t, s)
+		s.refuse(tt.op, tt.key)
+		if err := db.Write(t.Context(), now, owner.Cluster, 0, large(1), false); !errors.Is(err, tt.wantErr) {
+			t.Errorf("%s: Write = %v, want %v", name, err, tt.wantErr)
+		}
+		if !s.has(chunk(tt.chunks)) || s.has(chunk(tt.chunks+1)) {
+			t.Errorf("%s: the last chunk is not chunk %d", name, tt.chunks)
+		}
+		s.refuses = nil
+		if got, found, err := start(t, s); got != "0abc" || len(found.Damaged) > 0 {
+			t.Errorf("%s: start = %q, %v with the damage %v, want 0abc", name, got, err, found.Damaged)
+		}
+	}
+}
+
+// A small merged chunk is merged again, which bounds the number of chunks. A large one is not, which bounds the bytes written.
+func TestMergedChunkStaysInTailIfSmall(t *testing.T) {
+	for size, wantPuts := range map[int]int{1: 3, infodb.ChunkSize / 3: 2} {
+		s := new(pickyStore)
+		puts, indexPuts := 0, 0
+		db, _ := load(t, s)
+		s.refuses = func(op, key string) bool {
+			if op == "put" && key == chunk(1) {
+				puts++
+			}
+			return false
+		}
+		write(t, db, "first", strings.Repeat(".", size), false)
+		for i := range 130 { // two merges
+			if i == 100 {
+				indexPuts = -s.puts
+			}
+			write(t, db, "k", fmt.Sprint(i), false)
+		}
+		if puts != wantPuts {
+			t.Errorf("chunk 1 with %d bytes was stored %d times, want %d", size, puts, wantPuts)
+		}
+		if indexPuts += s.puts - 31; indexPuts != 0 {
+			t.Errorf("30 appends and a merge within the range stored an index %d times, want never", indexPuts)
+		}
+	}
+}
+
+// The stale chunk is harmless while the range stays, but a rewrite would drop the tombstones of its entries.
+func TestChunkAfterLogBlocksOnlyNewIndex(t *testing.T) {
+	s := threeChunks(t)
+	db, _ := load(t, s)
+	write(t, db, "d", "v", true)
+	s.refuse("put", chunk(8))
+	if err := db.Write(t.Context(), now, owner.Cluster, 0, large(4), false); !errors.Is(err, errFault) {
+		t.Fatalf("Write = %v, want the store's error", err)
+	}
+	s.refuse("delete", chunk(7))
+	write(t, db, "e", "v", false)
+	if err := db.Write(t.Context(), now, owner.Cluster, 0, nil, true); !errors.Is(err, errFault) {
+		t.Errorf("rewrite before a chunk that cannot be deleted = %v, want the store's error", err)
+	}
+}
+
+// Without the hint, a scan for the chunks would begin too early to reach them.
+func TestHintPrecedesIndex(t *testing.T) {
+	s := new(pickyStore)
+	s.plant(primaryKey, index(4095, 4095))
+	db, _ := load(t, s)
+	write(t, db, "a", "v", false)
+	s.refuse("put", infosHint)
+	if err := db.Write(t.Context(), now, owner.Cluster, 0, nil, true); !errors.Is(err, errFault) {
+		t.Errorf("rewrite without a hint = %v, want the store's error", err)
+	}
+	s.refuses = nil
+	write(t, db, "b", "v", true)
+	if got, _, err := start(t, s); got != "b" || !s.has(infosHint) {
+		t.Errorf("start = %q, %v, and the hint exists: %t; want b and the hint", got, err, s.has(infosHint))
+	}
+}
