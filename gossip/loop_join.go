@@ -319,8 +319,9 @@ func (a *attempts) begin(addr transport.Addr) {
 // recordDial records why a dial of addr has not led to a link. If the dial may have met a node of another cluster (see
 // core.Dial), a refusal is marked so that it does not fail the start. The search of the seeds reaches every such node, so
 // the first node of a cluster could otherwise never start. The refusal is logged, because this node may be the one at fault.
+// A refusal because of Limits.Origins is never marked, because it comes from the node's own cluster.
 func (a *attempts) recordDial(addr transport.Addr, err error, mayMeetStranger bool) {
-	if mayMeetStranger && failsStart(err) {
+	if mayMeetStranger && failsStart(err) && !errors.Is(err, errOrigins) {
 		// The event has no Peer, so that all seeds share one rate limit.
 		a.log.Report(nodelog.Event{
 			Level: slog.LevelWarn,

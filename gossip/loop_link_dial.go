@@ -36,7 +36,7 @@ type dialing struct {
 	release  func() // cancels the dial's context and timeout once Dial has returned
 	reported bool   // whether the core has been told that the dial failed
 
-	mayMeetStranger bool // see core.Dial
+	mayMeetStranger bool // see core.Dial; also true for the address of a former peer
 }
 
 // dial calls Transport.Dial on a new goroutine. Once Timers.Dial or the shorter to.Timeout has elapsed, the dial is
@@ -44,7 +44,8 @@ type dialing struct {
 // the core.
 func (d *dials) dial(to core.Dial) {
 	d.stats.dials.Add(1)
-	k := &dialing{id: to.ID, addr: remote.FromWire(to.Addr), mayMeetStranger: to.MayMeetStranger}
+	k := &dialing{id: to.ID, addr: remote.FromWire(to.Addr)}
+	k.mayMeetStranger = to.MayMeetStranger || d.resolvers.IsFormerPeer(to.Addr)
 	d.attempts.begin(k.addr)
 
 	if d.open >= d.cfg.maxOpenLinks() {

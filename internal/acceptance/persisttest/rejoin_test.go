@@ -253,7 +253,7 @@ func TestFormerPeersAreProbedOnlyAsNeeded(t *testing.T) {
 
 // TestStrangersAtFormerAddresses restarts a node after another cluster has taken over the address of its peer.
 func TestStrangersAtFormerAddresses(t *testing.T) {
-	for name, seeds := range map[string][]resolver.Resolver{"dead seed": fixed("seed")} {
+	for name, seeds := range map[string][]resolver.Resolver{"dead seed": fixed("seed"), "failing resolver": failing, "DNS is down": dns("db")} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
 				r := newRestart(t, net, fixed("seed"))
@@ -268,6 +268,34 @@ func TestStrangersAtFormerAddresses(t *testing.T) {
 				}
 				if r.log.Count("refuses this node") == 0 {
 					t.Errorf("the refusal is not logged:\n%s", r.log)
+				}
+			})
+		})
+	}
+}
+
+// TestRefusalsBesideFormerPeers checks that two kinds of refusal still fail the start of a node that has stored peers.
+func TestRefusalsBesideFormerPeers(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
+		seeds  []resolver.Resolver
+		change func(peer *gossip.Config)
+		want   error
+	}{
+		{"seed in another cluster", fixed("peer"), func(c *gossip.Config) { c.ClusterID = "other" }, gossip.ErrOtherCluster},
+		{"too many origins", failing, func(c *gossip.Config) { c.Limits.Origins = 1 }, gossip.ErrLimit},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, net *gossiptest.Network) {
+				r := newRestart(t, net, fixed("seed"))
+				r.stopWithSeed()
+				r.stopPeer()
+				peer := r.config(2, "peer", nil)
+				tt.change(&peer)
+				start(t, peer)
+				r.start(r.config(3, "moved", tt.seeds))
+				if _, err := r.node.WaitJoined(t.Context()); !errors.Is(err, tt.want) {
+					t.Errorf("WaitJoined = %v, want %v", err, tt.want)
 				}
 			})
 		})

@@ -181,6 +181,8 @@ type Finder struct {
 	cfg Config
 	all []*resolverState
 
+	formerPeers []wire.Addr // the peers of the previous run, while they take the place of the seeds
+
 	round     uint64      // number of the current or most recent round
 	active    bool        // whether a round is in progress
 	timeout   *jobs.Timer // ends the current round
@@ -301,10 +303,12 @@ func (r *Finder) sendResolved() {
 	if r.cfg.Found(names, named, isKnown) {
 		isPartial = true
 	}
+	r.formerPeers = nil
 	if len(named) == 0 {
 		var isAsking bool
 		addrs, others, isAsking = r.cfg.Previous(failing)
 		isPartial = isPartial || isAsking
+		r.formerPeers = addrs
 	}
 	addrs = slices.Concat(addrs, r.namesToDial())
 	if r.MayHaveOthers() {
@@ -327,6 +331,10 @@ func (r *Finder) names() (names []string, isKnown bool) {
 	}
 	return names, true
 }
+
+// IsFormerPeer reports whether a is a seed only because a peer of the previous run had that address. It may have been
+// reassigned since.
+func (r *Finder) IsFormerPeer(a wire.Addr) bool { return slices.Contains(r.formerPeers, a) }
 
 // hostsOf returns the host name that each address was resolved from, or nil if none has one.
 func (r *Finder) hostsOf(addrs []wire.Addr) (hosts []string) {
