@@ -72,6 +72,7 @@ func TestInvalidChunkIsDamage(t *testing.T) {
 		"time of zero":        numberedChunk(0, 2, 0, k),
 		"later format":        strings.Replace(valid, "infos 1", "infos 2", 1),
 		"truncated frame":     valid[:len(valid)-1],
+		"wrong checksum":      "grapevine infos 1 1\n" + string(wire.AppendPing(nil, wire.Ping{ID: 2})),
 		"negative run time":   numberedChunk(now.Wall, 2, -1, k),
 		"endless run time":    numberedChunk(now.Wall, 2, 200*365*24*hour, k),
 	} {
@@ -93,7 +94,7 @@ func TestRecordsOfChunks(t *testing.T) {
 		wall   int64 // the time of the start; zero means 30 hours after at
 		want   string
 	}{
-		"value ages by the wall clock":   {chunks: []string{numberedChunk(at, 2, 0, k("v", 1, 0))}, want: "v for 30h"},
+		"value ages by the wall clock":   {chunks: []string{numberedChunk(at, 2, 0, k("v", 1, 0)), numberedChunk(at, 4, hour)}, want: "v for 30h"},
 		"clock that was not set":         {chunks: []string{numberedChunk(hour, 2, 0, k("v", 1, 0))}, want: "v for 0h"},
 		"clock that is still not set":    {chunks: []string{numberedChunk(hour, 2, 0, k("v", 1, 0))}, wall: 3 * hour, want: "v for 2h"},
 		"tombstone ages by the run time": {chunks: []string{numberedChunk(at, 2, 0, k("deleted", 1, hour)), numberedChunk(at, 4, 2*hour)}, want: "deleted for 2h"},
@@ -110,6 +111,9 @@ func TestRecordsOfChunks(t *testing.T) {
 		"dropped entry without a TTL":         {chunks: []string{legacyChunk(at, k("expired", 1, 0))}, want: "absent"},
 		"dropped entry with a TTL":            {chunks: []string{legacyChunk(at, dropped)}, want: "absent"},
 
+		"release 3, collected tombstone": {want: "absent", chunks: []string{
+			legacyChunk(at, k("deleted", 1, 0), uptime("10 x")), legacyChunk(at, uptime("30 x")), legacyChunk(at, uptime("40 x")),
+		}},
 		"release 3, uptime": {want: "deleted for 3h", chunks: []string{
 			legacyChunk(at, k("deleted", 1, 0)), legacyChunk(at, uptime("10 x")), legacyChunk(at, uptime("13 x"), body("other", "20", 1, 0)),
 			legacyChunk(at, uptime("11 x")), legacyChunk(at, uptime("99999999999999 x")),

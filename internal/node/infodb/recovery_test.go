@@ -135,9 +135,10 @@ func TestStartWithUnusualIndex(t *testing.T) {
 		"damaged copy, no primary":          {planted: map[string]string{primaryKey: "", copyKey: "?"}, want: "abc"},
 		"both damaged, gap": {planted: map[string]string{primaryKey: "?", copyKey: "?", infosHint: "?", chunk(2): ""},
 			want: "ac", damaged: 1},
-		"leftover after a gap":           {planted: map[string]string{chunk(10): "?"}, want: "abc"},
-		"both damaged, hint just ahead":  {planted: map[string]string{primaryKey: "?", copyKey: "?", infosHint: "4096"}, want: "abc"},
-		"both damaged, unreadable chunk": {planted: map[string]string{primaryKey: "?", copyKey: "?"}, unreadable: chunk(1), want: fails},
+		"leftover after a gap":            {planted: map[string]string{chunk(10): "?"}, want: "abc"},
+		"both damaged, hint just ahead":   {planted: map[string]string{primaryKey: "?", copyKey: "?", infosHint: "4096"}, want: "abc"},
+		"both damaged, hint out of range": {planted: map[string]string{primaryKey: "?", copyKey: "?", infosHint: strings.Repeat("9", 30)}, want: "abc"},
+		"both damaged, unreadable chunk":  {planted: map[string]string{primaryKey: "?", copyKey: "?"}, unreadable: chunk(1), want: fails},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := threeChunks(t)
@@ -401,10 +402,13 @@ func TestInterruptedRewriteLeavesOneSetOfChunks(t *testing.T) {
 func TestStaleChunkIsNotMerged(t *testing.T) {
 	s := new(pickyStore)
 	db, _ := load(t, s)
-	third := strings.Repeat(".", infodb.ChunkSize/6)
-	write(t, db, "a", third, false)
-	write(t, db, "k", third+"old", false)
-	write(t, db, "k", third[1000:]+"new", false)
+	write(t, db, "a", "v", false)
+	// The merged chunk and chunk 2 both hold the padding, so they do not fit into one tail.
+	padding := core.NewRecord(body("padding", strings.Repeat(".", infodb.ChunkSize/3), 1, 0))
+	if err := db.Write(t.Context(), now, owner.Cluster, 0, []*core.Record{padding, core.NewRecord(body("k", "old", 1, 0))}, false); err != nil {
+		t.Fatal(err)
+	}
+	write(t, db, "k", "new", false)
 	s.refuses = func(op, key string) bool { return op == "delete" && key == chunk(2) || op == "put" && key == chunk(2) }
 	if err := db.Write(t.Context(), now, owner.Cluster, 0, large(1), false); !errors.Is(err, errFault) || s.has(chunk(3)) {
 		t.Fatalf("Write = %v, and chunk 3 exists: %t; want an interrupted merge", err, s.has(chunk(3)))
@@ -417,7 +421,7 @@ func TestStaleChunkIsNotMerged(t *testing.T) {
 		write(t, db, "b", want["b"], false)
 	}
 	if _, got := load(t, s); !maps.Equal(got, want) {
-		t.Errorf("the value of k ends in %q, want %q", strings.Trim(got["k"], "."), strings.Trim(want["k"], "."))
+		t.Errorf("k = %q, want %q", got["k"], want["k"])
 	}
 }
 

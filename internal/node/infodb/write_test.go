@@ -18,6 +18,16 @@ func TestEmptyWriteStoresChunk(t *testing.T) {
 	}
 }
 
+func TestOversizedEntryGetsOneChunk(t *testing.T) {
+	s := new(pickyStore)
+	s.refuse("put", chunk(2))
+	db, _ := load(t, s)
+	write(t, db, "k", strings.Repeat(".", infodb.ChunkSize), false)
+	if got, _, err := start(t, s); got != "k" {
+		t.Errorf("start = %q, %v, want k", got, err)
+	}
+}
+
 func TestRewriteDeletesOldChunks(t *testing.T) {
 	s := threeChunks(t)
 	db, _ := load(t, s)
