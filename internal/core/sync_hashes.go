@@ -172,7 +172,7 @@ func (s *antiEntropy) exchangeDiverged(l *link, isMoving bool) {
 		isConfirmed := x.sets >= set.setsNeeded(s.isQuiet(o), isMoving)
 		if isConfirmed && s.backoffs.allow(l, o, x.difference) {
 			s.exchangeAll(l, o)
-			set.mismatches[i] = mismatch{} // count anew, because the next set may cross the exchange
+			set.mismatches[i] = mismatch{} // reset the count, because the next set may cross the exchange
 		}
 	}
 	h.previous = set
