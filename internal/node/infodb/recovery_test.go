@@ -238,6 +238,19 @@ func TestScanReportsDamage(t *testing.T) {
 	}
 }
 
+func TestDamagedChunkIsReportedWithItsCause(t *testing.T) {
+	s := threeChunks(t)
+	damaged := &gossipfake.Store{Base: s, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+		if key == chunk(2) {
+			return nil, storage.ErrDamaged
+		}
+		return s.Get(ctx, key)
+	}}
+	if got, found, err := start(t, damaged); got != "ac" || !errors.Is(errors.Join(found.Damaged...), storage.ErrDamaged) {
+		t.Errorf("start = %q, %v with the damage %v, want ac and the store's error", got, err, found.Damaged)
+	}
+}
+
 // An operator may be able to recover a chunk that the node cannot decode.
 func TestRewriteKeepsDamagedChunk(t *testing.T) {
 	s := threeChunks(t)
@@ -444,6 +457,11 @@ func TestFenceOfEmptyStore(t *testing.T) {
 	db, _ := load(t, s)
 	if _, ok := db.Previous(); ok || s.has(chunk(1)) {
 		t.Errorf("Previous = %t, and the leftover exists: %t, want neither", ok, s.has(chunk(1)))
+	}
+	write(t, db, "k", "v", false)
+	db, _ = load(t, s)
+	if got, ok := db.Previous(); got != owner || !ok {
+		t.Errorf("Previous after a Write = %v, %t, want %v", got, ok, owner)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
 )
 
@@ -75,6 +76,40 @@ func TestMergeOfTail(t *testing.T) {
 		if got, found, err := start(t, s); got != "0abc" || len(found.Damaged) > 0 {
 			t.Errorf("%s: start = %q, %v with the damage %v, want 0abc", name, got, err, found.Damaged)
 		}
+	}
+}
+
+// The size of a chunk is estimated from above, so the tiny entries of a tail may not fit into one.
+func TestTailOfTinyEntriesIsNotCutShort(t *testing.T) {
+	s := new(pickyStore)
+	db, _ := load(t, s)
+	const perChunk = 7000
+	for i := range 2 {
+		var recs []*core.Record
+		for j := range perChunk {
+			recs = append(recs, core.NewRecord(body(fmt.Sprint(i, ".", j), "", 1, 0)))
+		}
+		if err := db.Write(t.Context(), now, owner.Cluster, 0, recs, false); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write(t, db, "large", strings.Repeat(".", infodb.ChunkSize/2), false)
+	if _, got := load(t, s); len(got) != 2*perChunk+1 {
+		t.Errorf("Read has %d entries, want %d", len(got), 2*perChunk+1)
+	}
+}
+
+// A restored record has no sequence number, which the encoding requires.
+func TestRestoredRecordIsWrittenAgain(t *testing.T) {
+	s := new(pickyStore)
+	db, _ := load(t, s)
+	rec := core.NewRecord(body("k", "v", 1, 0))
+	rec.Disown(owner.Node)
+	if err := db.Write(t.Context(), now, owner.Cluster, 0, []*core.Record{rec}, true); err != nil {
+		t.Fatal(err)
+	}
+	if _, got := load(t, s); got["k"] != "v" {
+		t.Errorf("Read = %v, want the entry", got)
 	}
 }
 
