@@ -67,6 +67,7 @@ func (d departure) isCurrent() bool { return d.entry.isGone && d.entry.departure
 // depart starts the delay of an entry. The caller must hold x.mu.
 func (x *index) depart(s seat, e *entry, hasExpired bool) {
 	e.isGone = true
+	e.isDeleted = !hasExpired
 	e.departures++
 	x.leaving = append(x.leaving, departure{s, e, x.elapsed, e.departures, hasExpired, x.hasMoved(s, e, hasExpired)})
 	if x.timer != nil && x.interval == idleInterval && x.timer.Stop() {

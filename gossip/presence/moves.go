@@ -34,8 +34,9 @@ func (a announcement) isRewritten() bool { return a.stamp.After(time.Unix(0, int
 // isConnection reports whether a, which is about to replace the contents of e, stands for a session that has just begun. The
 // argument shown is the user's current value. The caller must hold x.mu.
 //
-// Enter and Update make the same write. A run's first announcement of a key is an Enter. Any other counts as one only if it
-// changes no value, which an Update normally does. In doubt, a late leave is better than a false one.
+// Enter and Update make the same write. A run's first announcement of a key is an Enter, and so is the first after a withdrawal.
+// Any other counts as one only if it changes no value, which an Update normally does. In doubt, a late leave is
+// better than a false one.
 func (x *index) isConnection(e *entry, a announcement, shown string) bool {
 	if x.restartDelay == leaveDelay || a.At <= e.at || a.isRewritten() {
 		return false
@@ -46,6 +47,8 @@ func (x *index) isConnection(e *entry, a announcement, shown string) bool {
 	}
 
 	switch {
+	case e.isGone && e.isDeleted:
+		return true
 	case e.run == a.Incarnation:
 		return a.Value == shown && a.Value == e.value
 	case written < x.firstLinkedAt: // The roster cannot have seen the announcements before a.

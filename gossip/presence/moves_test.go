@@ -132,6 +132,7 @@ func TestMoveBesideUpdates(t *testing.T) {
 		"with another value":     "0 crash 1s, 1 EnterAway 15s",
 		"with an Update at once": "0 crash 1s, 1 Enter UpdateAway 15s",
 		"with a later Update":    "0 crash 1s, 1 Enter 1s UpdateAway 15s",
+		"after a brief absence":  "1 Enter 20s, 0 crash 15s, 1 Leave 1s EnterAway 15s",
 		"after a reader's pause": "2 pause 30s, 0 crash 1s, 1 Enter 15s",
 	} {
 		t.Run(name, func(t *testing.T) {
