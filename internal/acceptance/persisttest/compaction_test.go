@@ -1,6 +1,7 @@
 package persisttest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,5 +65,53 @@ func TestCompactionDoesNotBlockChanges(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// TestStopDuringCompaction stops a node while a compaction writes its index or deletes its many old chunks, in a slow Store. The
+// last change must not wait for those deletions.
+func TestStopDuringCompaction(t *testing.T) {
+	for _, stopsAt := range []string{"put gossip.infos", "delete gossip.infos.2"} {
+		bubble(t, func(t *testing.T, net *gossiptest.Network) {
+			memory, reached := new(storage.Memory), make(chan struct{})
+			var isSlow, isArmed atomic.Bool
+			wait := func(ctx context.Context, call string) error {
+				if call == stopsAt && isArmed.Load() && !isSlow.Swap(true) {
+					close(reached)
+				}
+				if isSlow.Load() {
+					time.Sleep(200 * time.Millisecond)
+				}
+				return ctx.Err()
+			}
+			cfg := nodetest.PersistentConfig(net, 1, &gossipfake.Store{Base: memory,
+				PutFunc: func(ctx context.Context, key string, value []byte) error {
+					return cmp.Or(wait(ctx, "put "+key), memory.Put(ctx, key, value))
+				},
+				DeleteFunc: func(ctx context.Context, key string) error {
+					return cmp.Or(wait(ctx, "delete "+key), memory.Delete(ctx, key))
+				}})
+			clock := nodetest.NewWallClock(0)
+			cfg.Clock = clock
+			g, stop := startStop(t, cfg)
+			nodetest.WaitCaughtUp(t, g)
+			for i := range 40 {
+				mustAdd(t, g, fmt.Sprint("kept:", i), strings.Repeat("v", 500))
+				pass(2 * time.Second)
+			}
+			isArmed.Store(true)
+			clock.Offset.Add(int64(time.Minute)) // a clock step triggers a compaction
+			mustAdd(t, g, "other", "v")
+			<-reached
+			mustAdd(t, g, "kept:last", "v")
+			if took := mustStop(t, stop); took > 2*time.Second {
+				t.Errorf("at %q, the node takes %v to stop", stopsAt, took)
+			}
+
+			wantInfo(t, start(t, nodetest.PersistentConfig(net, 1, memory)), "kept:last", "v")
+			if _, err := memory.Get(t.Context(), "gossip.infos.30"); err == nil {
+				t.Errorf("at %q, the next start has not deleted the old chunks", stopsAt)
+			}
+		})
 	}
 }

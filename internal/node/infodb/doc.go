@@ -37,12 +37,14 @@
 //  3. The chunks in a range have no gap. So chunks are deleted from the ends of the log inward, and a pending write of the
 //     last chunk or its successor is canceled before the end of the log moves.
 //  4. Of two records of a key, the later one is in the chunk with the higher sequence number. So a merge includes no chunk
-//     that is older than its predecessor, and the index changes only when no chunk follows the log.
+//     that is older than its predecessor, the range never grows over a chunk that follows the log, and a rewrite deletes
+//     all such chunks.
 //  5. A failed read says nothing about a key. The DB reads the key again, relies on the other copy of the index, or gives up.
 //
 // By 1 and 2, nothing acknowledged is lost. By 3, a gap is real damage. By 4 and 5, nothing deleted returns.
 // TestStoreFaults checks these results under every placement of a few faults, and its comment lists the exceptions.
-// If both copies of the index are damaged, the scan cannot tell the log from old chunks whose deletion was interrupted.
+// If both copies of the index are damaged, the scan cannot tell the log from old chunks whose deletion was interrupted. If
+// both are missing, the log is found only if it begins at chunk 1.
 //
 // # Full stores
 //

@@ -103,7 +103,8 @@ func (db *DB) Open(ctx context.Context) error {
 //
 // If they differ, a write of the index was interrupted. Each range then holds all acknowledged entries, so reconcile
 // takes the later one, which lets the node delete the chunks that a rewrite has replaced. But release 9 and earlier have no
-// fence, and may have deleted the chunks of a rewrite before its index arrived.
+// fence, and may have deleted the chunks of a rewrite before its index arrived. So the earlier range stays if the later one
+// has lost its first chunk.
 func (db *DB) reconcile(ctx context.Context, primary, copied infoIndex) (infoIndex, error) {
 	index := primary
 	index.First, index.Next = max(primary.First, copied.First), max(primary.Next, copied.Next)
@@ -115,6 +116,9 @@ func (db *DB) reconcile(ctx context.Context, primary, copied infoIndex) (infoInd
 		index.First = min(primary.First, copied.First)
 	case isFailure(err):
 		return infoIndex{}, err
+	case err != nil:
+		db.recoveryErr = err // a Store may quarantine a damaged value, so Read may not see it again
+		index.First = min(primary.First, copied.First)
 	}
 	return index, nil
 }

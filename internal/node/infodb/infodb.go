@@ -50,7 +50,7 @@ type DB struct {
 	// Open sets these fields for Read.
 	hasPrimary  bool  // whether the primary index was readable and valid
 	indexErr    error // the error of a copy of the index that could not be read, but may be intact
-	recoveryErr error // set if Open had to rebuild the index, and found either a damaged chunk or no chunks at all
+	recoveryErr error // set if Open has met a damaged chunk, or has scanned for the chunks and found none
 
 	// Every chunk that may exist, including those of pending writes, has a number in [begin, end). Both are zero until
 	// findLeftovers has succeeded.
@@ -60,6 +60,7 @@ type DB struct {
 	doubtful   []byte          // the last chunk, if its deletion may be pending; see cancelPending
 
 	hasIndex    bool // whether Open has found an index, or this run has stored one
+	isStopping  bool // see Stop
 	isFenced    bool // whether both copies hold the current index, and no write of them is pending
 	needsFence  bool // whether there are signs of an interrupted write, so that even an append needs the fence
 	copiesAgree bool // whether Open found the current index in both copies
@@ -75,11 +76,8 @@ func New(store storage.Store, owner Owner, timers core.Timers) *DB {
 	}
 }
 
-// Previous returns the owner that Open found in the store. ok is false if the store held no index, or only the empty one
-// of a fence.
-func (db *DB) Previous() (owner Owner, ok bool) {
-	return db.found.Owner, db.found.Next > db.found.First
-}
+// Previous returns the owner that Open found in the store. ok is false if the store held no index.
+func (db *DB) Previous() (owner Owner, ok bool) { return db.found.Owner, db.found.Next > 0 }
 
 // CheckCluster returns an error that wraps ErrOtherStore if Open found the entries of a different cluster.
 func (db *DB) CheckCluster(cluster string) error {

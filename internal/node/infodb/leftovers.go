@@ -27,10 +27,16 @@ func (db *DB) settle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	db.deleteOld(ctx)
-	_ = db.truncate(ctx, db.chunks.Load().index.Next) // Write tries again before it changes the index
+	if !db.isStopping {
+		db.deleteOld(ctx)
+		_ = db.truncate(ctx, db.chunks.Load().index.Next) // commit tries again
+	}
 	return nil
 }
+
+// Stop makes later Writes leave to the next start all deletions that can wait. A shutdown has little time, and the old
+// chunks of a rewrite that it has interrupted may be many.
+func (db *DB) Stop() { db.isStopping = true }
 
 // cancelPending writes the last chunk again if its deletion may be pending, and then the index.
 //

@@ -41,9 +41,9 @@ func (db *DB) Read(ctx context.Context, now core.Now) (found Contents) {
 		c.next++
 		c.endTail()
 	}
-	// Releases 9 and 10 can leave a copy that lags behind the primary index. If only the copy is known, the log therefore
-	// includes the chunks that follow its range.
-	mayLag := !db.hasPrimary && db.hasIndex
+	// The copy may lag behind the primary index, or be lost too. Without the primary index, the log therefore includes the chunks
+	// that follow the range. At worst, they are those of a Write that has failed.
+	mayLag := !db.hasPrimary
 	hasGap := false
 	for n := index.First; n < index.Next || mayLag; n++ {
 		value, err := db.readChunk(ctx, n)
@@ -79,6 +79,9 @@ func (db *DB) Read(ctx context.Context, now core.Now) (found Contents) {
 	}
 	if isSound := c.next > index.First && !hasGap; !isSound && db.indexErr != nil {
 		return Contents{Unusable: fmt.Errorf("%w; the other copy of the index does not match the stored entries", db.indexErr)}
+	}
+	if !db.hasIndex && c.next == 1 {
+		db.begin, db.end = 1, 2 // the store is empty, so there are no leftovers to look for
 	}
 	c.extendIndex(db.spareChunks)
 	db.chunks.Store(&c)

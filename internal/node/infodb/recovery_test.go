@@ -135,6 +135,8 @@ func TestStartWithUnusualIndex(t *testing.T) {
 		"damaged copy, no primary":          {planted: map[string]string{primaryKey: "", copyKey: "?"}, want: "abc"},
 		"both damaged, gap": {planted: map[string]string{primaryKey: "?", copyKey: "?", infosHint: "?", chunk(2): ""},
 			want: "ac", damaged: 1},
+		"no index":                        {planted: map[string]string{primaryKey: "", copyKey: ""}, want: "abc"},
+		"no index, unreadable chunk":      {planted: map[string]string{primaryKey: "", copyKey: ""}, unreadable: chunk(1), want: fails},
 		"leftover after a gap":            {planted: map[string]string{chunk(10): "?"}, want: "abc"},
 		"both damaged, hint just ahead":   {planted: map[string]string{primaryKey: "?", copyKey: "?", infosHint: "4096"}, want: "abc"},
 		"both damaged, hint out of range": {planted: map[string]string{primaryKey: "?", copyKey: "?", infosHint: strings.Repeat("9", 30)}, want: "abc"},
@@ -215,19 +217,22 @@ func TestStoreThatBreaksDuringStart(t *testing.T) {
 	}
 }
 
-// A Store may remove a value that it reports as damaged, so the scan may be the only one to see the damage.
-func TestScanReportsDamage(t *testing.T) {
-	s := threeChunks(t)
-	s.plant(primaryKey, "?")
-	s.plant(copyKey, "?")
-	quarantining := &gossipfake.Store{Base: s, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
-		if key == chunk(3) && s.has(key) {
+// quarantining returns a view of s that reports the given key as damaged once, and removes it, as filestore does.
+func quarantining(s *pickyStore, damaged string) storage.Store {
+	return &gossipfake.Store{Base: s, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+		if key == damaged && s.has(key) {
 			s.plant(key, "")
 			return nil, storage.ErrDamaged
 		}
 		return s.Get(ctx, key)
 	}}
-	if got, found, err := start(t, quarantining); got != "ab" || len(found.Damaged) != 1 {
+}
+
+func TestScanReportsDamage(t *testing.T) {
+	s := threeChunks(t)
+	s.plant(primaryKey, "?")
+	s.plant(copyKey, "?")
+	if got, found, err := start(t, quarantining(s, chunk(3))); got != "ab" || len(found.Damaged) != 1 {
 		t.Errorf("start = %q, %v with the damage %v, want ab and one error", got, err, found.Damaged)
 	}
 
@@ -449,19 +454,23 @@ func TestLostChunkIsReportedBesideFailure(t *testing.T) {
 	}
 }
 
-// A node that has persisted entries may become ready as the sole survivor, so the index of a fence must not count.
-func TestFenceOfEmptyStore(t *testing.T) {
+func TestPrevious(t *testing.T) {
 	s := new(pickyStore)
-	s.plant(chunk(1), "?")
-	load(t, s)
-	db, _ := load(t, s)
-	if _, ok := db.Previous(); ok || s.has(chunk(1)) {
-		t.Errorf("Previous = %t, and the leftover exists: %t, want neither", ok, s.has(chunk(1)))
+	for _, want := range []bool{false, true} {
+		db, _ := load(t, s)
+		if got, ok := db.Previous(); ok != want || ok && got != owner {
+			t.Errorf("Previous = %v, %t, want %t", got, ok, want)
+		}
+		write(t, db, "k", "v", false)
 	}
-	write(t, db, "k", "v", false)
-	db, _ = load(t, s)
-	if got, ok := db.Previous(); got != owner || !ok {
-		t.Errorf("Previous after a Write = %v, %t, want %v", got, ok, owner)
+}
+
+// The old chunks of an interrupted rewrite still hold the entries.
+func TestDamagedStartOfLaterRange(t *testing.T) {
+	s := threeChunks(t)
+	s.plant(primaryKey, index(3, 10))
+	if got, found, err := start(t, quarantining(s, chunk(3))); got != "ab" || len(found.Damaged) != 1 {
+		t.Errorf("start = %q, %v with the damage %v, want ab and one error", got, err, found.Damaged)
 	}
 }
 

@@ -87,7 +87,7 @@ type process struct {
 
 	all, changed map[string]*core.Record
 	mustRewrite  bool
-	problem      string // the first problem, or ""
+	problems     []string
 }
 
 // newProcess returns a process that changes s.
@@ -99,8 +99,8 @@ func newProcess(s *state, c *chooser) *process {
 func (p *process) now() core.Now { return core.Now{Mono: 1, Wall: now.Wall + 1000*p.writes} }
 
 func (p *process) check(ok bool, problem string) {
-	if !ok && p.problem == "" {
-		p.problem = problem
+	if !ok && !slices.Contains(p.problems, problem) {
+		p.problems = append(p.problems, problem)
 	}
 }
 

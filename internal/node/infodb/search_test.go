@@ -120,8 +120,8 @@ func (s *search) begin(t *testing.T, writes string, b bound) state {
 	for _, kind := range writes {
 		p.write(kind)
 	}
-	if p.problem != "" {
-		t.Fatalf("without any fault, %s", p.problem)
+	if len(p.problems) > 0 {
+		t.Fatalf("without any fault: %q", p.problems)
 	}
 	first.faultsLeft, first.writesLeft = b.faults, b.writes
 	return first
@@ -155,31 +155,36 @@ func (s *search) explore(before state, history []event) {
 		p := s.run(&after, c)
 		s.runs++
 		history := append(history, p.store.log...)
-		switch {
-		case s.excuses(p):
+		problems := slices.DeleteFunc(slices.Clone(p.problems), after.excuses)
+		if len(problems) < len(p.problems) {
 			s.excused++
+		}
+		if !isBeforeUpgrade {
+			s.record(problems, history)
+		}
+		if len(problems) == 0 || slices.Equal(problems, []string{deletedIndex}) { // go on, to show what the deletion leads to
 			s.explore(after, history)
-		case p.problem == "":
-			s.explore(after, history)
-		case !isBeforeUpgrade:
-			s.counts[p.problem]++
-			if known := s.examples[p.problem]; known == nil || len(history) < len(known) {
-				s.examples[p.problem] = slices.Clone(history)
-			}
-			if p.problem == deletedIndex {
-				s.explore(after, history) // to show what it leads to
-			}
 		}
 	}
 }
 
-// excuses reports whether the problem of p is one that the comments of the tests allow.
-func (s *search) excuses(p *process) bool {
-	switch p.problem {
+// record counts the problems of the last run of history.
+func (s *search) record(problems []string, history []event) {
+	for _, problem := range problems {
+		s.counts[problem]++
+		if known := s.examples[problem]; known == nil || len(history) < len(known) {
+			s.examples[problem] = slices.Clone(history)
+		}
+	}
+}
+
+// excuses reports whether the comments of the tests allow the given problem in s.
+func (s state) excuses(problem string) bool {
+	switch problem {
 	case falseDamage:
-		return p.hasVanished || p.mayGetGap
+		return s.hasVanished || s.mayGetGap
 	case leakedChunk:
-		return p.hasVanished
+		return s.hasVanished
 	}
 	return false
 }
@@ -189,7 +194,7 @@ func (s *search) isIntact(st state) bool {
 	st.faultsLeft, st.writesLeft, st.isFull = 0, 0, false
 	for c, more := new(chooser), true; more; more = c.next() {
 		after := st.clone()
-		if s.run(&after, c).problem != "" {
+		if len(s.run(&after, c).problems) > 0 {
 			return false
 		}
 	}

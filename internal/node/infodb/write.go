@@ -50,21 +50,24 @@ func (db *DB) Write(
 	}
 	c.index.Node, c.index.Name, c.index.Cluster = db.owner.Node, db.owner.Name, cluster
 	if rewrite {
+		// A failed write may have left chunks after the log, and the rewrite has dropped the tombstones of their entries.
+		if err := db.truncate(ctx, c.next); err != nil {
+			return err
+		}
 		c.index.First = first
 		c.size -= size
 	}
-	c.extendIndex(db.spareChunks)
 	return errors.Join(db.commit(ctx, &c), lost)
 }
 
 // commit makes c, whose chunks are stored, the layout of the log, and deletes the chunks that are not part of it.
 func (db *DB) commit(ctx context.Context, c *chunks) error {
 	stored := db.chunks.Load().index
-	// A failed write may have left chunks after the log. They are harmless until the range grows over them, or a rewrite
-	// drops the tombstones of their entries.
-	if err := db.truncate(ctx, c.next); err != nil && c.index != stored {
-		return err
+	spare := db.spareChunks
+	if db.end > c.next {
+		spare = 0 // the range must not grow over the chunks that a failed write has left
 	}
+	c.extendIndex(spare)
 	if hint := c.index.First &^ (hintStep - 1); hint > stored.First {
 		if err := db.store.Put(ctx, infosHint, strconv.AppendUint(nil, hint, 10)); err != nil {
 			return err
@@ -78,7 +81,10 @@ func (db *DB) commit(ctx context.Context, c *chunks) error {
 			return err
 		}
 	}
-	db.deleteOld(ctx)
+	if !db.isStopping {
+		_ = db.truncate(ctx, c.next) // the next Write tries again
+		db.deleteOld(ctx)
+	}
 	return nil
 }
 

@@ -135,25 +135,29 @@ func TestMergedChunkStaysInTailIfSmall(t *testing.T) {
 		if puts != wantPuts {
 			t.Errorf("chunk 1 with %d bytes was stored %d times, want %d", size, puts, wantPuts)
 		}
-		if indexPuts += s.puts - 31; indexPuts != 0 {
+		indexPuts += s.puts - 31
+		if indexPuts != 0 {
 			t.Errorf("30 appends and a merge within the range stored an index %d times, want never", indexPuts)
 		}
 	}
 }
 
-// The stale chunk is harmless while the range stays, but a rewrite would drop the tombstones of its entries.
-func TestChunkAfterLogBlocksOnlyNewIndex(t *testing.T) {
+// The stale chunk is harmless outside the range, but a rewrite would drop the tombstones of its entries.
+func TestStaleChunkAfterLog(t *testing.T) {
 	s := threeChunks(t)
+	s.plant(primaryKey, index(1, 4))
+	s.plant(copyKey, index(1, 4))
+	s.plant(chunk(4), "?")
+	s.plant(chunk(5), "?")
+	s.plant(chunk(6), "?")
+	s.refuse("delete", chunk(6))
 	db, _ := load(t, s)
-	write(t, db, "d", "v", true)
-	s.refuse("put", chunk(8))
-	if err := db.Write(t.Context(), now, owner.Cluster, 0, large(4), false); !errors.Is(err, errFault) {
-		t.Fatalf("Write = %v, want the store's error", err)
-	}
-	s.refuse("delete", chunk(7))
-	write(t, db, "e", "v", false)
+	write(t, db, "d", "v", false)
 	if err := db.Write(t.Context(), now, owner.Cluster, 0, nil, true); !errors.Is(err, errFault) {
 		t.Errorf("rewrite before a chunk that cannot be deleted = %v, want the store's error", err)
+	}
+	if got, found, err := start(t, s); got != "abcd" || len(found.Damaged) > 0 {
+		t.Errorf("start = %q, %v with the damage %v, want abcd", got, err, found.Damaged)
 	}
 }
 

@@ -57,6 +57,7 @@ type Entries struct {
 	liveBytes        int            // size of the live entries that are persisted
 	rewrite          bool           // whether the next write must be a rewrite
 	rewriting        bool           // whether the write in flight is a required rewrite, which is repeated if it fails
+	isLost           bool           // whether the Store was emptied, and the rewrite that restores it has yet to succeed
 	wallOffset       int64          // wall time minus monotonic time, in nanoseconds; s.NoteTime uses it to detect clock jumps
 	waiting          []uint64       // calls of Await that the next write completes
 	waitingInFlight  []uint64       // calls of Await that the write in flight completes
@@ -224,13 +225,14 @@ func (s *Entries) prepare() func(context.Context) error { return s.write(false) 
 // it stores all entries again immediately instead of returning errStoreLost.
 func (s *Entries) write(final bool) func(context.Context) error {
 	s.waitingInFlight, s.waiting = slices.DeleteFunc(append(s.waitingInFlight, s.waiting...), s.isAbandoned), nil
-	rewrite, collected := s.rewrite, s.cfg.Core().Collected()
+	rewrite, wasLost, collected := s.rewrite, s.isLost, s.cfg.Core().Collected()
 	s.writing, s.changed, s.supersededBytes = s.changed, nil, 0
 	s.rewrite, s.rewriting = false, rewrite
 	// Also rewrite to compact the Store, except at shutdown or after a failure. A rewrite takes more time and
 	// space, so it could fail where appending the changes would succeed.
 	rewrite = rewrite || !final && s.err == nil && s.isBloated()
-	isDue := s.checkpointDue || final && s.deadBytes > 0
+	isRetry := !final && s.err != nil // only a write that reaches the Store shows that it has recovered
+	isDue := s.checkpointDue || isRetry || final && s.deadBytes > 0
 	s.checkpointDue = false
 	if rewrite {
 		now := s.cfg.Jobs.Now()
@@ -253,7 +255,10 @@ func (s *Entries) write(final bool) func(context.Context) error {
 	// start must detect the mismatch too.
 	cluster := cmp.Or(previous.Cluster, s.cfg.Cluster())
 	return func(ctx context.Context) error {
-		if !rewrite && s.store.IsLost(ctx) {
+		if final {
+			s.store.Stop()
+		}
+		if !wasLost && s.store.IsLost(ctx) {
 			if !final {
 				return errStoreLost
 			}
@@ -306,7 +311,7 @@ func (s *Entries) noteWritten(failed error) {
 		s.rewrite = s.rewrite || s.rewriting
 		s.coalesce()
 		if errors.Is(failed, errStoreLost) {
-			s.rewrite = true
+			s.rewrite, s.isLost = true, true
 			s.incarnation.stored = incarnationRecord{}
 			s.incarnation.Persist(s.incarnation.latest.incarnation)
 		}
@@ -315,7 +320,7 @@ func (s *Entries) noteWritten(failed error) {
 		}
 		return
 	}
-	s.writing, s.rewriting = nil, false
+	s.writing, s.rewriting, s.isLost = nil, false, false
 	s.release(&s.waitingInFlight)
 	switch {
 	case len(s.changed) == 0 && !s.rewrite: // nothing changed during the write, so later callers are satisfied too
@@ -347,7 +352,7 @@ func (s *Entries) writeFinal() {
 // Await arranges for Config.Stored to be called with the given number after the next write, and starts that write
 // immediately if it was only scheduled. It returns false, and does nothing, if everything is already persisted.
 func (s *Entries) Await(call uint64) (pending bool) {
-	if len(s.changed)+len(s.writing) == 0 {
+	if len(s.changed)+len(s.writing) == 0 && !s.isLost {
 		return false
 	}
 	// Look for abandoned calls only when the list is full, and then leave space for as many calls again, so that a call

@@ -433,3 +433,47 @@ func TestPendingChangesAreBounded(t *testing.T) {
 		})
 	}
 }
+
+func TestFailedCheckpointIsNoRecovery(t *testing.T) {
+	withHost(t, func(h *host) {
+		h.seed("k=1")
+		h.start()
+		h.putErr = errBroken
+		h.pass(checkpoint + time.Minute)
+		h.want("Err", h.Err(), errBroken)
+		h.want("lines 'store recovered'", strings.Count(h.log.String(), "store recovered"), 0)
+	})
+}
+
+func TestAwaitWaitsForEmptiedStore(t *testing.T) {
+	withHost(t, func(h *host) {
+		h.seed("k=1")
+		h.start()
+		clear(h.values)
+		h.putErr = errBroken
+		h.pass(checkpoint + time.Minute)
+		h.wantStored("")
+		h.want("failing", h.Entries.Err() != nil, true)
+		h.want("Await", h.Entries.Await(1), true)
+		h.putErr = nil
+		h.pass(time.Minute)
+		h.wantStored("k=1")
+		h.want("Await after the rewrite", h.Entries.Await(2), false)
+	})
+}
+
+func TestRewriteNoticesEmptiedStore(t *testing.T) {
+	withHost(t, func(h *host) {
+		h.cfg.KeepNodeID = true
+		h.start()
+		h.Incarnation.Persist(3)
+		h.write("k=1")
+		clear(h.values)
+		h.setClock(time.Hour)
+		h.pass(2 * checkpoint)
+		h.stop()
+		h.wantStored("k=1")
+		h.want("incarnation", string(h.values["gossip.incarnation"]), 3)
+		h.want("node ID", string(h.values["gossip.node"]), self)
+	})
+}
