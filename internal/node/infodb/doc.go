@@ -44,7 +44,7 @@
 // By 1 and 2, nothing acknowledged is lost. By 3, a gap is real damage. By 4 and 5, nothing deleted returns.
 // TestStoreFaults checks these results under every placement of a few faults, and its comment lists the exceptions.
 // If both copies of the index are damaged, the scan cannot tell the log from old chunks whose deletion was interrupted. If
-// both are missing, the log is found only if it begins at chunk 1.
+// both are missing, the log is found only if it begins at chunk 1, and nothing shows whose it is.
 //
 // # Full stores
 //

@@ -34,8 +34,8 @@ func (db *DB) settle(ctx context.Context) error {
 	return nil
 }
 
-// Stop makes later Writes leave to the next start all deletions that can wait. A shutdown has little time, and the old
-// chunks of a rewrite that it has interrupted may be many.
+// Stop makes later appends leave the old chunks of an interrupted rewrite to the next start. They may be many, and a
+// shutdown has little time.
 func (db *DB) Stop() { db.isStopping = true }
 
 // cancelPending writes the last chunk again if its deletion may be pending, and then the index.

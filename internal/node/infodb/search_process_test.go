@@ -65,6 +65,7 @@ func (s state) clone() state {
 const (
 	appendSmall = 'a'
 	appendLarge = 'l' // also overwrites two values that need a chunk each
+	appendLast  = 's' // is the last write of a shutdown
 	rewriteAll  = 'r' // drops the tombstones, as if they had been garbage-collected
 )
 
@@ -169,6 +170,9 @@ func (p *process) write(kind rune) {
 	}
 	slices.SortFunc(recs, func(a, b *core.Record) int { return strings.Compare(a.Key(), b.Key()) })
 
+	if db, ok := p.db.(*infodb.DB); ok && kind == appendLast {
+		db.Stop()
+	}
 	p.store.begin("write " + string(kind))
 	faultsLeft := p.faultsLeft
 	p.faultsLeft = 0 // IsLost changes nothing

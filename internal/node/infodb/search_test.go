@@ -220,12 +220,13 @@ func (s *search) run(st *state, c *chooser) *process {
 		p.check(!hasLeftovers(st.disk), leakedChunk)
 	}
 	for isRunning && !p.store.isCrashed && st.writesLeft > 0 {
-		kind := []rune{0, appendSmall, appendLarge, rewriteAll}[c.choose(4)]
+		kind := []rune{0, appendSmall, appendLarge, rewriteAll, appendLast}[c.choose(5)]
 		if kind == 0 {
 			break
 		}
 		st.writesLeft--
 		p.write(kind)
+		isRunning = kind != appendLast
 	}
 	p.check(st.release != current || !p.store.hasDeletedIndex, deletedIndex)
 	return p

@@ -81,8 +81,8 @@ func (db *DB) commit(ctx context.Context, c *chunks) error {
 			return err
 		}
 	}
-	if !db.isStopping {
-		_ = db.truncate(ctx, c.next) // the next Write tries again
+	_ = db.truncate(ctx, c.next) // the next Write tries again
+	if isRewrite := c.index.First > stored.First; isRewrite || !db.isStopping {
 		db.deleteOld(ctx)
 	}
 	return nil

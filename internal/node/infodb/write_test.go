@@ -161,6 +161,30 @@ func TestStaleChunkAfterLog(t *testing.T) {
 	}
 }
 
+// Only old chunks can wait for the next start. It would take the chunks of a failed rewrite for part of the log, and would not
+// find the old chunks below a gap, which the last rewrite may be repairing.
+func TestLastWriteCleansUpWhatNoStartCould(t *testing.T) {
+	s := threeChunks(t)
+	db, _ := load(t, s)
+	s.refuse("put", chunk(6))
+	if err := db.Write(t.Context(), now, owner.Cluster, 0, large(3), true); !errors.Is(err, errFault) {
+		t.Fatalf("Write = %v, want the store's error", err)
+	}
+	db.Stop()
+	write(t, db, "d", "v", false)
+	if s.has(chunk(5)) {
+		t.Error("the last append has left a chunk of the failed rewrite")
+	}
+
+	db, _ = load(t, s)
+	s.plant(chunk(2), "")
+	db.Stop()
+	write(t, db, "e", "v", true)
+	if s.has(chunk(1)) {
+		t.Error("the last rewrite has left a chunk below a gap")
+	}
+}
+
 // Without the hint, a scan for the chunks would begin too early to reach them.
 func TestHintPrecedesIndex(t *testing.T) {
 	s := new(pickyStore)
