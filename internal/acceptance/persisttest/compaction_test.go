@@ -91,17 +91,16 @@ func TestStopDuringCompaction(t *testing.T) {
 				DeleteFunc: func(ctx context.Context, key string) error {
 					return cmp.Or(wait(ctx, "delete "+key), memory.Delete(ctx, key))
 				}})
-			clock := nodetest.NewWallClock(0)
-			cfg.Clock = clock
 			g, stop := startStop(t, cfg)
 			nodetest.WaitCaughtUp(t, g)
 			for i := range 40 {
 				mustAdd(t, g, fmt.Sprint("kept:", i), strings.Repeat("v", 500))
 				pass(2 * time.Second)
 			}
+			mustAdd(t, g, "kept:large", strings.Repeat("v", 100_000))
+			pass(2 * time.Second)
 			isArmed.Store(true)
-			clock.Offset.Add(int64(time.Minute)) // a clock step triggers a compaction
-			mustAdd(t, g, "other", "v")
+			mustAdd(t, g, "kept:large", "v") // most of the Store is now obsolete
 			<-reached
 			mustAdd(t, g, "kept:last", "v")
 			if took := mustStop(t, stop); took > 2*time.Second {
