@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
@@ -48,7 +49,7 @@ func (d *dials) dial(to core.Dial) {
 	k.mayMeetStranger = to.MayMeetStranger || d.resolvers.IsFormerPeer(to.Addr)
 	d.attempts.begin(k.addr)
 
-	if d.open >= d.cfg.maxOpenLinks() {
+	if d.open >= d.limit() {
 		err := fmt.Errorf("%w: %d calls to Transport.Dial have not returned", ErrLimit, d.open)
 		d.inbox.call(func() { d.failed(k, err) })
 		return
@@ -92,6 +93,15 @@ func (d *dials) dial(to core.Dial) {
 			return err
 		})
 	})
+}
+
+// limit returns the maximum number of concurrent dials. The probes of the stored peers have capacity of their own, because the
+// core does not count them.
+func (d *dials) limit() int {
+	if d.cfg.Store == nil {
+		return d.cfg.maxOpenLinks()
+	}
+	return d.cfg.maxOpenLinks() + persist.MaxStoredPeers
 }
 
 // linked passes a newly dialed link to the core. If the dial has already timed out, it closes the link instead.

@@ -227,7 +227,11 @@ func (c *Core) helloAnswered(l *link, f *wire.Frame) {
 			c.gc.refusedAt = h.MaxOrigins
 		}
 		c.closeLink(l, 0)
-		c.overlay.Refused(d, l.Peer, h.Refusal)
+		why := h.Refusal
+		if d.IsFormerPeer && h.ClusterID == "" && c.cluster != "" {
+			why = wire.OtherCluster // a node without a cluster ID admits anyone, so nothing shows that it is the former peer
+		}
+		c.overlay.Refused(d, l.Peer, why)
 		c.departure.dialEnded(d, l.Node, h.Refusal)
 	}
 }

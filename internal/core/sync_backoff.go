@@ -3,6 +3,7 @@ package core
 import (
 	"cmp"
 	"maps"
+	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/backoff"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -53,10 +54,22 @@ func (b *exchangeBackoffs) allow(l *link, o *origin, difference uint64) bool {
 		b.byPeer = map[uint64]map[int32]exchangeBackoff{}
 	}
 	if b.byPeer[peer] == nil {
+		b.forgetUnlinked()
 		b.byPeer[peer] = map[int32]exchangeBackoff{}
 	}
 	b.byPeer[peer][o.Index] = x
 	return true
+}
+
+// forgetUnlinked forgets the peers that have no link, if there are many peers. A client that keeps returning under a new identity would
+// otherwise leave an element for every origin each time.
+func (b *exchangeBackoffs) forgetUnlinked() {
+	if len(b.byPeer) < maxBackoffPeers+len(b.links.all) {
+		return
+	}
+	maps.DeleteFunc(b.byPeer, func(peer uint64, _ map[int32]exchangeBackoff) bool { // order: irrelevant, because every element is visited
+		return !slices.ContainsFunc(b.links.all, func(l *link) bool { return peerKey(l) == peer })
+	})
 }
 
 // forget records that the two ends of l agree on o.

@@ -137,3 +137,40 @@ func TestWhatEndsExchangeBackoff(t *testing.T) {
 		want("after a new difference", 20, 1)
 	}
 }
+
+// withOneOrigin returns a node that holds one record, its peer, and a set of marks with a wrong hash for that record's origin.
+func withOneOrigin(t *testing.T) (w *world, p *peer, wrongMarks []byte) {
+	o := core.Origin{Node: 30, Incarnation: 100}
+	w, p = nodeWithPeer(t, nil)
+	p.send(frame(agedInfo(o, 1, "k", 0, 0), claim(o, 0, 1)))
+	w.idle(p, 2*second)
+	return w, p, wire.AppendMarksEnd(wire.AppendMark(nil, wire.Mark{NodeID: o.Node, Incarnation: o.Incarnation, Seq: 1, Lasting: 7}))
+}
+
+func TestBackoffsOfPassingPeersAreBounded(t *testing.T) {
+	w, _, wrongMarks := withOneOrigin(t)
+	for i := range uint64(50) {
+		p := w.admitted(t, 50000+i, 1, wire.Chord)
+		p.send(wrongMarks)
+		p.close()
+		w.run(100 * ms)
+	}
+	if n := w.nodes[1].core.NumExchangeBackoffs(); n == 0 || n > 20 {
+		t.Errorf("after 50 peers, the node has %d backoffs, want 1 to 20", n)
+	}
+}
+
+// Sampling takes time for each origin that differs, so a peer must not cause it with every ping.
+func TestRepeatedRequestsCauseOneSample(t *testing.T) {
+	w, p, wrongMarks := withOneOrigin(t)
+	p.send(wrongMarks)
+	w.run(100 * ms)
+	samples := 0
+	for i := range uint64(10) {
+		p.send(wire.AppendPing(nil, wire.Ping{Ask: true, ID: i + 1, Digest: 5}))
+		samples += w.nodes[1].core.TakeSamples(p.link())
+	}
+	if samples != 1 {
+		t.Errorf("ten requests cause %d samples, want 1", samples)
+	}
+}

@@ -26,6 +26,7 @@ type hashState struct {
 	// samples holds the hashes that this node has had of the origins in previous.mismatches while it expected the peer's marks.
 	samples     map[position]uint64
 	sampleUntil int64 // monotonic time until which the marks are expected
+	nextVisitAt int64 // monotonic time before which a request does not sample the origins again
 }
 
 // A position is a high-water mark of the origin with the given Index.
@@ -59,9 +60,10 @@ func (h *hashState) dropOrigin(index int32) {
 // expectMarks is called when the peer of l requests a comparison of the digests, which its marks may follow.
 func (s *antiEntropy) expectMarks(l *link) {
 	h := &l.sync.hashes
-	if len(h.previous.mismatches) == 0 {
+	if len(h.previous.mismatches) == 0 || s.now.Mono < h.nextVisitAt {
 		return
 	}
+	h.nextVisitAt = s.now.Mono + s.cfg.Timers.Graft // a correct peer waits longer between requests; see compareSoon
 	if s.now.Mono >= h.sampleUntil {
 		h.samples = map[position]uint64{}
 	}

@@ -274,6 +274,23 @@ func TestStrangersAtFormerAddresses(t *testing.T) {
 	}
 }
 
+// TestStrangerWithoutClusterID puts a node that would admit anyone at the address of the former peer.
+func TestStrangerWithoutClusterID(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		r := newRestart(t, net, fixed("seed"))
+		r.stopWithSeed()
+		r.stopPeer()
+		stranger := r.config(9, "peer", nil)
+		stranger.ClusterID = ""
+		mustAdd(t, start(t, stranger), "k", "v")
+		r.start(r.config(3, "moved", fixed("seed")))
+		pass(time.Minute)
+		if r.hasEntry() {
+			t.Error("the node has joined the stranger")
+		}
+	})
+}
+
 // TestRefusalsBesideFormerPeers checks that two kinds of refusal still fail the start of a node that has stored peers.
 func TestRefusalsBesideFormerPeers(t *testing.T) {
 	for _, tt := range []struct {

@@ -331,10 +331,10 @@ func (o *Overlay) isPending(why wire.Reason) bool {
 
 // countDials returns the number of pending dials, and how many of them are likely to become links. The second count
 // excludes probes, which never become links, and dials to suspected members (wire.Heal), which rarely get a
-// response. Neither count includes the dials of a sweep.
+// response. Neither count includes the dials of a sweep, or the probes of former peers.
 func (o *Overlay) countDials() (all, hopeful int) {
 	for _, d := range o.dials {
-		if !d.IsSweep {
+		if !d.IsSweep && !d.IsFormerPeer {
 			all++
 		}
 		if d.Reason != wire.Heal && d.Reason != wire.Probe {

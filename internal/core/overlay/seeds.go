@@ -192,7 +192,7 @@ func (o *Overlay) ProbeOnce(addrs []wire.Addr) {
 	for _, a := range addrs {
 		isPending := o.IsDialing(a) || slices.Contains(o.search.found, a)
 		if !o.stopped && !isPending && !o.isStranger(a) {
-			o.start(Dial{Addr: a, Reason: wire.Probe, IsSweep: o.Degree() == 0, MayMeetStranger: true})
+			o.start(Dial{Addr: a, Reason: wire.Probe, IsSweep: o.Degree() == 0, MayMeetStranger: true, IsFormerPeer: true})
 		}
 	}
 }

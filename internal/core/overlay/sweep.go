@@ -218,7 +218,7 @@ func (o *Overlay) sweepRoom(limit int) int {
 	// The driver allows 4*MaxPeers+16 dials at a time, of which MaxPeers+1 must remain for links.
 	room := min(limit, 3*o.cfg.MaxPeers+12)
 	for _, d := range o.dials {
-		if d.IsSweep {
+		if d.IsSweep && !d.IsFormerPeer {
 			room--
 		}
 	}

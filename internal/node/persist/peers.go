@@ -77,7 +77,7 @@ func (p *Peers) LinksChanged(links []core.LinkInfo) {
 	}
 	slices.SortFunc(linked, wire.Addr.Compare)
 	linked = slices.Compact(linked)
-	p.current.addrs = linked[:min(len(linked), maxStoredPeers)]
+	p.current.addrs = linked[:min(len(linked), MaxStoredPeers)]
 	if !p.linkedOnce {
 		p.linkedOnce = true
 		p.cfg.Jobs.After(storedPeersWindow, p.forget)
@@ -155,7 +155,7 @@ func (p *Peers) Leave(members []wire.Addr) {
 	}
 }
 
-// writeFinal persists the addresses of the linked peers at shutdown. If there are fewer than maxStoredPeers, it
+// writeFinal persists the addresses of the linked peers at shutdown. If there are fewer than MaxStoredPeers, it
 // adds the addresses of other live members up to that limit.
 func (p *Peers) writeFinal(members []wire.Addr) {
 	if len(p.current.addrs) == 0 || p.awaitsRead() {
@@ -166,7 +166,7 @@ func (p *Peers) writeFinal(members []wire.Addr) {
 	}
 	addrs, own := slices.Clone(p.current.addrs), p.cfg.Addr
 	for _, a := range members {
-		if len(addrs) < maxStoredPeers && a != own && storable(a) && !slices.Contains(addrs, a) {
+		if len(addrs) < MaxStoredPeers && a != own && storable(a) && !slices.Contains(addrs, a) {
 			addrs = append(addrs, a)
 		}
 	}

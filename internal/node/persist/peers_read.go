@@ -25,7 +25,7 @@ const (
 var readPauses = backoff.New(250*time.Millisecond, 4*time.Second)
 
 // awaitsRead reports whether the node needs the stored peers and does not have them yet. It must then neither overwrite
-// them nor conclude that there are none.
+// them nor conclude that it had no peers.
 func (p *Peers) awaitsRead() bool { return p.reading == readBegun && !p.forgotten }
 
 // load begins to read the stored peers, unless that has already happened.

@@ -24,9 +24,11 @@ type storedPeer struct {
 	Address string `json:"address"`
 }
 
+// MaxStoredPeers is the number of addresses that a node stores. It is more than the number of links of a typical node.
+const MaxStoredPeers = 16
+
 const (
 	peersVersion   = 1
-	maxStoredPeers = 16      // more than the number of links of a typical node
 	maxStoredAddr  = 255     // maximum bytes of network plus address; enough for any DNS name
 	maxStoredBytes = 1 << 15 // maximum size of the value, allowing for JSON escaping of every byte
 )
@@ -67,8 +69,8 @@ func decodePeers(value []byte) (peerSet, error) {
 	if record.Version != peersVersion {
 		return peerSet{}, fmt.Errorf("unsupported format version %d, want %d", record.Version, peersVersion)
 	}
-	if len(record.Peers) > maxStoredPeers {
-		return peerSet{}, fmt.Errorf("%d peers exceed the limit of %d", len(record.Peers), maxStoredPeers)
+	if len(record.Peers) > MaxStoredPeers {
+		return peerSet{}, fmt.Errorf("%d peers exceed the limit of %d", len(record.Peers), MaxStoredPeers)
 	}
 	peers := peerSet{alone: record.Alone, seeds: record.Seeds}
 	for _, p := range record.Peers {

@@ -79,7 +79,7 @@ func differ(names, other string) bool { return names != "" && other != "" && nam
 // isSameDeployment reports whether a node with the hashes h belongs to the same cluster as one with the hashes last.
 //
 // Equal names do not show that, because a name such as "db" leads to other nodes in each Kubernetes namespace. But the
-// addresses behind a name come and go, so one in common is enough. Without a cluster ID, the node would join whoever has
+// addresses behind a name come and go, so one in common is enough. Without a cluster ID, the node would join any node that has
 // the addresses of its former peers now.
 func (h seedHashes) isSameDeployment(last seedHashes) bool {
 	isSameCluster := h.Cluster != "" && h.Cluster == last.Cluster

@@ -416,7 +416,7 @@ func TestLargestRecordIsReadable(t *testing.T) {
 	for i := range 1000 {
 		seeds = append(seeds, fmt.Sprint(i))
 	}
-	for range maxStoredPeers {
+	for range MaxStoredPeers {
 		peers = append(peers, strings.Repeat("<", maxStoredAddr-len("mem")))
 	}
 	want := peerSet{addrs(peers...), true, newSeedList(seeds, addrs(seeds...), true).hashes("test")}
