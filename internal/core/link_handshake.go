@@ -173,6 +173,11 @@ func (c *Core) helloAnswered(l *link, f *wire.Frame) {
 	l.introduce(f)
 	c.pings.measured(l, c.now.Mono-l.out.lastSent)
 	d := c.finishDial(l, h.Verdict == wire.Refused)
+	if d.NeedsClusterID && h.ClusterID == "" {
+		// The node may be unrelated, and would admit anyone. If it is a member that has yet to adopt the ID, a later probe finds it.
+		c.closeLink(l, 0)
+		return
+	}
 	d.IsSame = h.Digest == l.sync.helloDigest
 	d.LacksOrigins = h.Refusal == wire.Busy && h.MaxOrigins > 0
 	c.catchUp.sawPeer()
@@ -227,11 +232,7 @@ func (c *Core) helloAnswered(l *link, f *wire.Frame) {
 			c.gc.refusedAt = h.MaxOrigins
 		}
 		c.closeLink(l, 0)
-		why := h.Refusal
-		if d.IsFormerPeer && h.ClusterID == "" && c.cluster != "" {
-			why = wire.OtherCluster // a node without a cluster ID admits anyone, so nothing shows that it is the former peer
-		}
-		c.overlay.Refused(d, l.Peer, why)
+		c.overlay.Refused(d, l.Peer, h.Refusal)
 		c.departure.dialEnded(d, l.Node, h.Refusal)
 	}
 }

@@ -15,6 +15,7 @@ var ignored = map[string]string{
 	"In.Frame":              "its encoding is hashed instead, as Raw and as an output of the sender",
 	"In.Command.N":          "it depends on which goroutine called first",
 	"In.Command.Cancels":    "it is the N of another command",
+	"Out.Events.Writer":     "it only appears in the text of a warning",
 	"Out.Replies.Growth":    "it only appears in the text of an error",
 	"Out.Replies.BlockedBy": "it is a record that an earlier change has reported",
 	"Out.Replies.N":         "it is the N of a command",
