@@ -173,11 +173,6 @@ func (c *Core) helloAnswered(l *link, f *wire.Frame) {
 	l.introduce(f)
 	c.pings.measured(l, c.now.Mono-l.out.lastSent)
 	d := c.finishDial(l, h.Verdict == wire.Refused)
-	if d.NeedsClusterID && h.ClusterID == "" {
-		// The node may be unrelated, and would admit anyone. If it is a member that has yet to adopt the ID, a later probe finds it.
-		c.closeLink(l, 0)
-		return
-	}
 	d.IsSame = h.Digest == l.sync.helloDigest
 	d.LacksOrigins = h.Refusal == wire.Busy && h.MaxOrigins > 0
 	c.catchUp.sawPeer()

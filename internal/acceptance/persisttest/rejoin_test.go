@@ -274,31 +274,6 @@ func TestStrangersAtFormerAddresses(t *testing.T) {
 	}
 }
 
-// TestStrangerWithoutClusterID puts a node that would admit anyone at the address of the former peer.
-func TestStrangerWithoutClusterID(t *testing.T) {
-	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		r := newRestart(t, net, fixed("seed"))
-		r.stopWithSeed()
-		r.stopPeer()
-		stranger := r.config(9, "peer", nil)
-		stranger.ClusterID = ""
-		g := start(t, stranger)
-		mustAdd(t, g, "k", "v")
-		r.start(r.config(3, "moved", fixed("seed")))
-		pass(time.Minute)
-		if r.hasEntry() {
-			t.Error("the node has joined the stranger")
-		}
-
-		// It was a member after all, which had yet to adopt the cluster ID again.
-		start(t, r.config(4, "other", fixed("peer")))
-		pass(10 * time.Second)
-		if !r.hasEntry() {
-			t.Errorf("the node has not joined its former peer, whose cluster ID is now %q", g.Status().ClusterID)
-		}
-	})
-}
-
 // TestFormerPeerWithoutClusterID restarts two nodes whose seeds list only each other. Their former peer has no cluster ID, as while
 // IDs are being rolled out, and they must still not form a cluster of their own.
 func TestFormerPeerWithoutClusterID(t *testing.T) {

@@ -187,14 +187,12 @@ func (o *Overlay) UnknownAddrs(addrs []wire.Addr) []wire.Addr {
 }
 
 // ProbeOnce probes addrs, the peers of the previous run, regardless of limits. A node without links joins through one that
-// responds, as in a search. Otherwise, a node of another partition that responds is dialed, as for a seed. For
-// needsClusterID, see Dial.
-func (o *Overlay) ProbeOnce(addrs []wire.Addr, needsClusterID bool) {
+// responds, as in a search. Otherwise, a node of another partition that responds is dialed, as for a seed.
+func (o *Overlay) ProbeOnce(addrs []wire.Addr) {
 	for _, a := range addrs {
 		isPending := o.IsDialing(a) || slices.Contains(o.search.found, a)
 		if !o.stopped && !isPending && !o.isStranger(a) {
-			o.start(Dial{Addr: a, Reason: wire.Probe, IsSweep: o.Degree() == 0, MayMeetStranger: true,
-				IsFormerPeer: true, NeedsClusterID: needsClusterID})
+			o.start(Dial{Addr: a, Reason: wire.Probe, IsSweep: o.Degree() == 0, MayMeetStranger: true, IsFormerPeer: true})
 		}
 	}
 }

@@ -106,7 +106,7 @@ func (p *Peers) useLastRun() {
 		p.cfg.SeedsChanged()
 	}
 	if p.wantsProbes {
-		p.probeUnknown(core.InRemembered)
+		p.probeUnknown()
 	}
 	if p.fallsBack {
 		p.fallBack(0)
@@ -125,7 +125,7 @@ func (p *Peers) mayProbe() bool {
 func (p *Peers) probe() {
 	p.wantsProbes = true
 	if p.reading == readIsDone {
-		p.probeUnknown(core.InRemembered)
+		p.probeUnknown()
 		return
 	}
 	p.load()
@@ -161,16 +161,16 @@ func (p *Peers) fallBack(round int) {
 			p.cfg.Log.Report(nodelog.Event{Level: slog.LevelInfo, Args: []any{"peers", len(p.lastRun.addrs)},
 				Text: "no seed has answered yet; trying the peers of the previous run"})
 		}
-		p.probeUnknown(core.InFallback)
+		p.probeUnknown()
 	}
 	p.cfg.Jobs.After(probePauses.At(round), func() { p.fallBack(round + 1) })
 }
 
 // probeUnknown has the core probe the stored peers that it would not dial anyway.
-func (p *Peers) probeUnknown(kind core.Kind) {
+func (p *Peers) probeUnknown() {
 	if addrs := p.cfg.Core().UnknownAddrs(p.lastRun.addrs); len(addrs) > 0 {
 		p.tried = addrs
-		p.cfg.Step(core.Input{Kind: kind, Addrs: addrs})
+		p.cfg.Step(core.Input{Kind: core.InRemembered, Addrs: addrs})
 	}
 }
 
