@@ -37,6 +37,28 @@ func TestRewriteDeletesOldChunks(t *testing.T) {
 	}
 }
 
+func TestAppendRetriesDeletionOfOldChunks(t *testing.T) {
+	s := threeChunks(t)
+	db, _ := load(t, s)
+	s.refuse("delete", chunk(2))
+	write(t, db, "d", "v", true)
+	s.refuses = nil
+	write(t, db, "e", "v", false)
+	if s.has(chunk(2)) || s.has(chunk(3)) {
+		t.Error("old chunks are left")
+	}
+}
+
+func TestMergeOfLogThatHadNoIndex(t *testing.T) {
+	s := threeChunks(t)
+	s.plant(primaryKey, "")
+	s.plant(copyKey, "")
+	db, _ := load(t, s)
+	if err := db.Write(t.Context(), now, owner.Cluster, 0, large(1), false); err != nil || s.has(chunk(3)) {
+		t.Errorf("Write = %v, and chunk 3 exists: %t; want it merged", err, s.has(chunk(3)))
+	}
+}
+
 // A merge into a chunk below the range would lose the entries of the rewrite.
 func TestRewriteEndsTail(t *testing.T) {
 	s := threeChunks(t)
