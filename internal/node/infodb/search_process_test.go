@@ -53,7 +53,8 @@ type state struct {
 	writesLeft int
 	release    int // the release that runs next, or current
 
-	mayGetGap bool // whether a write that was pending when the release changed may leave a gap in the log
+	mayGetGap    bool // whether a write that was pending when the release changed may leave a gap in the log
+	mayUseDoomed bool // whether the current code has relied on the copy of the index while a Delete of release 9 was pending
 }
 
 func (s state) clone() state {

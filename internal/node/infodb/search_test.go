@@ -52,7 +52,9 @@ func TestStoreFaults(t *testing.T) { searchAll(t, current, current) }
 //   - failed writes that are still pending after release 9 has started.
 //
 // It also excuses a false report of damage if a Delete of a chunk was pending at an upgrade, or any write of a chunk at a
-// rollback, because those releases do not keep invariant 3.
+// rollback, because those releases do not keep invariant 3. And it excuses a deleted entry that returns in one case, which no
+// start can recognize: release 9 has tried to delete a chunk that a stale copy of the index still includes, that Delete is pending
+// at the upgrade, and the primary index is then unreadable.
 func TestStoreFaultsAcrossReleases(t *testing.T) {
 	if len(released()) == 0 {
 		t.Skip("needs the code of earlier releases; run .ci/released/stores")
@@ -185,6 +187,8 @@ func (s state) excuses(problem string) bool {
 		return s.hasVanished || s.mayGetGap
 	case leakedChunk:
 		return s.hasVanished
+	case returnedEntry:
+		return s.mayUseDoomed
 	}
 	return false
 }
@@ -216,6 +220,9 @@ func (s *search) run(st *state, c *chooser) *process {
 		p.store.settle()
 	}
 	isRunning := p.start(s.code[st.release])
+	if s.from == 9 && st.mayGetGap && slices.Contains(p.store.unreadable, primaryKey) {
+		st.mayUseDoomed = true
+	}
 	if isFlawless := isRunning && !p.store.hasFailed && len(p.store.unreadable) == 0; isFlawless && s.from == s.to {
 		p.check(!hasLeftovers(st.disk), leakedChunk)
 	}
@@ -250,7 +257,7 @@ func hasLeftovers(d disk) bool {
 
 // hash identifies s. It is a sum, so it does not depend on the order of the maps.
 func (s state) hash(seed maphash.Seed) uint64 {
-	sum := maphash.String(seed, fmt.Sprint(s.faultsLeft, s.isFull, s.mayGetGap, s.hasVanished, s.writesLeft, s.release))
+	sum := maphash.String(seed, fmt.Sprint(s.faultsLeft, s.isFull, s.mayGetGap, s.mayUseDoomed, s.hasVanished, s.writesLeft, s.release))
 	for key, c := range s.cells {
 		if c.value == "" && len(c.pending) == 0 {
 			continue
