@@ -48,8 +48,9 @@ var ErrDamaged = errors.New("storage: damaged")
 // canceled request can arrive after the next one; make each write conditional on a version, as docs/plugins.md describes.
 //
 // A store should not let a failed write vanish once a Get has returned its result, because a restarted node takes what it
-// reads for durable. If such a write does vanish, the node loses none of the writes that the store has acknowledged. But it may
-// report damage, and lose entries that it has restored from the failed write, even if it has since reported them as stored.
+// reads for durable. If such a write does vanish, the node loses none of the writes that the store has acknowledged, unless a
+// failed write of release 10 or earlier is pending too. But it may report damage, and lose entries that it has restored from the
+// failed write, even if it has since reported them as stored.
 // Package filestore does not do this: its Get returns only what has been synced.
 //
 // Put must not modify or retain the slice that it is given. The caller owns the slice that Get returns, and may

@@ -2,10 +2,12 @@ package infodb_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/grapevine-go/grapevine/storage"
@@ -73,6 +75,28 @@ func (d disk) pendingChunks() (hasPut, hasDelete bool) {
 		}
 	}
 	return hasPut, hasDelete
+}
+
+// hasPutAfterGap reports whether a failed Put would store a chunk whose predecessor is missing.
+func (d disk) hasPutAfterGap() bool {
+	for key, c := range d.cells {
+		n, _ := strconv.Atoi(strings.TrimPrefix(key, primaryKey+"."))
+		if n > 1 && len(c.pending) > 0 && d.cells[chunk(n-1)].value == "" {
+			return true
+		}
+	}
+	return false
+}
+
+// hasShorterIndex reports whether a failed write would move the end of the primary index back.
+func (d disk) hasShorterIndex() bool {
+	end := func(value string) int {
+		var index struct{ Next int }
+		_ = json.Unmarshal([]byte(value), &index) // a missing index ends at 0
+		return index.Next
+	}
+	c := d.cells[primaryKey]
+	return slices.ContainsFunc(c.pending, func(value string) bool { return isIndex(value) && end(value) < end(c.value) })
 }
 
 // A faultyStore is an exact model of the contract of storage.Store, for one process. Each call may fail, and each Get may

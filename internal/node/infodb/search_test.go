@@ -51,10 +51,11 @@ func TestStoreFaults(t *testing.T) { searchAll(t, current, current) }
 //   - faults after a rollback, and damaged indexes;
 //   - failed writes that are still pending after release 9 has started.
 //
-// It also excuses a false report of damage if a Delete of a chunk was pending at an upgrade, or any write of a chunk at a
-// rollback, because those releases do not keep invariant 3. And it excuses a deleted entry that returns in one case, which no
-// start can recognize: release 9 has tried to delete a chunk that a stale copy of the index still includes, that Delete is pending
-// at the upgrade, and the primary index is then unreadable.
+// It also excuses what no start can foresee, because those releases do not keep the invariants:
+//   - a false report of damage, if a pending write of a chunk may leave a gap. At an upgrade, that is a Delete, or a Put after
+//     a missing chunk. At a rollback, it is any write;
+//   - a deleted entry that returns, if a Delete of release 9 was pending at the upgrade, and the primary index is then unreadable;
+//   - an entry that is lost or returns, if release 10 has left a pending index that ends too early, and a failed write also vanishes.
 func TestStoreFaultsAcrossReleases(t *testing.T) {
 	if len(released()) == 0 {
 		t.Skip("needs the code of earlier releases; run .ci/released/stores")
@@ -145,6 +146,9 @@ func (s *search) explore(before state, history []event) {
 		return
 	case isBeforeUpgrade:
 		next.release, next.mayGetGap = current, hasDelete
+		if s.from == 10 {
+			next.mayGetGap, next.mayShrink = hasDelete || before.hasPutAfterGap(), before.hasShorterIndex()
+		}
 		s.explore(next, history)
 	case before.release != s.to:
 		next.release, next.mayGetGap = s.to, hasPut || hasDelete
@@ -188,7 +192,9 @@ func (s state) excuses(problem string) bool {
 	case leakedChunk:
 		return s.hasVanished
 	case returnedEntry:
-		return s.mayUseDoomed
+		return s.mayUseDoomed || s.mayShrink && s.hasVanished
+	case lostEntry:
+		return s.mayShrink && s.hasVanished
 	}
 	return false
 }
@@ -257,7 +263,7 @@ func hasLeftovers(d disk) bool {
 
 // hash identifies s. It is a sum, so it does not depend on the order of the maps.
 func (s state) hash(seed maphash.Seed) uint64 {
-	sum := maphash.String(seed, fmt.Sprint(s.faultsLeft, s.isFull, s.mayGetGap, s.mayUseDoomed, s.hasVanished, s.writesLeft, s.release))
+	sum := maphash.String(seed, fmt.Sprint(s.faultsLeft, s.isFull, s.mayGetGap, s.mayUseDoomed, s.mayShrink, s.hasVanished, s.writesLeft, s.release))
 	for key, c := range s.cells {
 		if c.value == "" && len(c.pending) == 0 {
 			continue
