@@ -455,6 +455,7 @@ func TestAwaitWaitsForEmptiedStore(t *testing.T) {
 		h.wantStored("")
 		h.want("failing", h.Entries.Err() != nil, true)
 		h.want("Await", h.Entries.Await(1), true)
+		h.pass(time.Second) // the write that Await has started fails too
 		h.putErr = nil
 		h.pass(time.Minute)
 		h.wantStored("k=1")
