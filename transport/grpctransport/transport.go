@@ -203,8 +203,8 @@ func (t *Transport) shutdown(serverErr error) {
 // when the peer has acknowledged the data sent on it, or after at most 100 milliseconds. A server passed to
 // [Register] keeps running, without its gossip streams.
 func (t *Transport) Close() error {
-	t.shutdown(nil)
 	t.stop.Do(func() {
+		t.shutdown(nil)
 		if t.server != nil {
 			t.server.stop()
 		}

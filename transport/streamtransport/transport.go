@@ -40,6 +40,7 @@ type Transport struct {
 	closing   context.Context
 	cancel    context.CancelFunc // cancels t.closing; called by shutdown
 	work      sync.WaitGroup     // counts the serve goroutine and the handshakes that it starts
+	stop      sync.Once          // makes a concurrent Close wait until the first has closed the links
 
 	mu          sync.Mutex            // guards the fields below
 	conns       map[net.Conn]struct{} // all open connections; nil once the transport is closed
@@ -346,7 +347,8 @@ func (t *Transport) shutdown(listenerErr error) error {
 
 // Close closes the listener and all links. It does not wait for peers.
 func (t *Transport) Close() error {
-	err := t.shutdown(nil)
+	var err error
+	t.stop.Do(func() { err = t.shutdown(nil) })
 	t.work.Wait()
 	for {
 		select {
