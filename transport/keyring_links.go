@@ -13,6 +13,8 @@ import (
 // Nodes that have a remaining key reconnect immediately. The links include call connections, so a call in progress
 // may fail. CloseRemoved covers the transports that have the result of [Keyring.TLS], or a clone, in their option TLS or
 // DialTLS. It does not close the connections of other servers and clients.
+//
+// A link that was opening during Set is judged by its peer's key alone, because TLS does not report a connection's own key.
 func (k *Keyring) CloseRemoved() int {
 	var removed []*keyedLink
 	k.links.mu.Lock()
