@@ -118,8 +118,8 @@ debian() {
 	"${sudo[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qq -y --no-install-recommends "$@" >/dev/null
 }
 
-# race runs one part of the tests under the race detector, in an order that depends on $seed. $1 names the part: library, kit
-# (with the examples of the root module), acceptance or modules. The other arguments are passed to go test.
+# race runs one part of the tests under the race detector, in an order that depends on $seed. $1 names the part: library (with
+# threadtest), kit (with the examples of the root module), acceptance or modules. The other arguments are passed to go test.
 #
 # The packages that match $single do most of their work on one goroutine, where the detector is ten times slower and
 # cannot find anything. From these packages, race runs only the tests that match $several, which start goroutines.
@@ -131,7 +131,7 @@ race() {
 	local several='Production|Seeds|Traces|^TestOutages$|^TestOverload$'
 	local kit='/(examples|gossiptest|sim)(/|$)' acceptance=/acceptance/
 	case $1 in
-	library) go list ./... | grep -Ev "$single|$kit|$acceptance" | xargs "${tests[@]}" ;;
+	library) go list ./... | grep -Ev "$single|$kit|$acceptance" | xargs "${tests[@]}" ./internal/acceptance/threadtest ;;
 	kit) together race_kit race_simulator ;;
 	acceptance) "${tests[@]}" ./internal/acceptance/... ;;
 	modules) together race_published race_examples ;;
