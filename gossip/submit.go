@@ -38,19 +38,21 @@ func (g *Gossip) addVersion(c *command, at time.Time) error {
 	return nil
 }
 
-// submitVersion submits c with the given time as its timestamp. It rejects a time at the end of the timestamp
-// range, because no later write could supersede it.
+// submitVersion submits c with the given time as its timestamp.
 func (g *Gossip) submitVersion(c *command, at time.Time) error {
-	if at.Unix() <= 0 || at.Unix() >= math.MaxInt64/int64(time.Second) {
-		return fmt.Errorf("%w: version must be between the years 1970 and 2262", ErrConfig)
+	if err := g.checkVersion(at); err != nil {
+		return err
 	}
 	if err := g.checkAge(at, time.Duration(c.TTL)); err != nil {
 		return err
 	}
 
 	c.Stamp = wire.Stamp{Wall: at.UnixNano()}
+	if c.Stamp.Wall == 0 {
+		c.Stamp.Logical++ // the zero Stamp stands for a write without a version
+	}
 	if c.Op == core.OpDelete {
-		c.Stamp.Logical = 1 // a deletion wins over a write of the same version
+		c.Stamp.Logical++ // a deletion wins over a write of the same version
 	}
 	c.versioned = true
 	g.owned.versionsQueued.Add(1)
@@ -59,6 +61,20 @@ func (g *Gossip) submitVersion(c *command, at time.Time) error {
 		g.owned.versionsQueued.Add(-1)
 	}
 	return err
+}
+
+// checkVersion returns an error wrapping ErrConfig if at cannot be a version. No later write could supersede a time at the end of
+// the timestamp range. The Unix epoch is normally a timestamp that was never set, but it is also the time of a new mock clock.
+func (g *Gossip) checkVersion(at time.Time) error {
+	const outOfRange = "version must be between the years 1970 and 2262"
+	switch {
+	case at.Unix() < 0, at.Unix() >= math.MaxInt64/int64(time.Second):
+		return fmt.Errorf("%w: %s", ErrConfig, outOfRange)
+	case at.UnixNano() == 0 && g.cfg.Clock.Now().UTC().Year() != 1970:
+		return fmt.Errorf("%w: %s, and after the Unix epoch; if it is the time of a new mock clock, advance that clock first",
+			ErrConfig, outOfRange)
+	}
+	return nil
 }
 
 // checkAge returns an error wrapping ErrExpired if an entry with the given timestamp and TTL has already expired.
