@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/nodeview"
@@ -77,7 +78,7 @@ func hint(err error) string {
 
 // start records each resource in n as soon as it has acquired it, so that Close can clean up after any error.
 func (n *Node) start(ctx context.Context, c *Config) error {
-	if ctx.Err() != nil {
+	if contexts.Err(ctx) != nil {
 		return context.Cause(ctx)
 	}
 	cfg, err := n.open(c)
@@ -131,7 +132,7 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	if err == nil {
 		joined, err = n.waitJoined(ctx)
 	}
-	if c.WaitReady && (err == nil || ctx.Err() != nil) {
+	if c.WaitReady && (err == nil || contexts.Err(ctx) != nil) {
 		return n.WaitReady(ctx) // also explains why the time ran out
 	}
 	if why := n.CheckReady(); err == nil && !joined && why != nil && n.Status().Partitioned && cfg.Logger != nil {

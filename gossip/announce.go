@@ -5,10 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"time"
 
+	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/announce"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
@@ -93,9 +94,13 @@ func (g *Gossip) completeHandovers(ctx context.Context) {
 		return
 	}
 
-	if deadline, ok := ctx.Deadline(); ok {
+	if deadline := hook.Of(g).Deadline(ctx); deadline.IsSet {
+		withTimeout := contexts.WithTimeout
+		if deadline.OnNodeClock {
+			withTimeout = g.clock.WithTimeout
+		}
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/2)
+		ctx, cancel = withTimeout(ctx, deadline.Left/2)
 		defer cancel()
 	}
 
@@ -106,10 +111,10 @@ func (g *Gossip) completeHandovers(ctx context.Context) {
 
 	for at := int64(math.MinInt64); at != g.now().Mono; {
 		at = g.now().Mono
-		turn, cancel := context.WithTimeout(ctx, stoppedClockCheck)
+		turn, cancel := contexts.WithTimeout(ctx, stoppedClockCheck)
 		err := g.waitUntil(turn, done, "the announcements have been handed over")
 		cancel()
-		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
+		if !errors.Is(err, context.DeadlineExceeded) || contexts.Err(ctx) != nil {
 			return
 		}
 	}

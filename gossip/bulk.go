@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -55,7 +56,7 @@ func (g *Gossip) addToBulk(ctx context.Context, b *bulk, key string, info Info) 
 	case errors.Is(err, ErrExpired):
 		b.expired(key)
 		return nil
-	case errors.Is(err, ErrStopped) || ctx.Err() != nil:
+	case errors.Is(err, ErrStopped) || contexts.Err(ctx) != nil:
 		return fmt.Errorf("bulk write stopped at entry %d: %w", b.size, err)
 	}
 	b.refused(key, err)

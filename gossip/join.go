@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/transport"
@@ -54,7 +55,7 @@ func (g *Gossip) Join(ctx context.Context, addrs ...transport.Addr) (Peer, error
 			return peer, nil
 		}
 		errs = append(errs, fmt.Errorf("join %v: %w", addr, err))
-		if ctx.Err() != nil || errors.Is(err, ErrStopped) {
+		if contexts.Err(ctx) != nil || errors.Is(err, ErrStopped) {
 			break
 		}
 	}
@@ -62,7 +63,7 @@ func (g *Gossip) Join(ctx context.Context, addrs ...transport.Addr) (Peer, error
 }
 
 func (g *Gossip) joinOne(ctx context.Context, addr transport.Addr) (Peer, error) {
-	if ctx.Err() != nil {
+	if contexts.Err(ctx) != nil {
 		return Peer{}, context.Cause(ctx)
 	}
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
@@ -24,7 +25,8 @@ type WriteOptions struct {
 
 	// Version is the time at which the application created the value, and becomes the timestamp of the write. If
 	// Version is zero, the write gets the current time, and replaces whatever entry this node has. A write that
-	// sets Version is called a versioned write. Version must be between the years 1970 and 2262.
+	// sets Version is called a versioned write. Version must be between the years 1970 and 2262. The Unix epoch itself is
+	// valid only while the node's clock is in 1970, as a new mock clock is.
 	//
 	// A versioned write replaces only older entries, whichever node wrote them and in whatever order they arrive.
 	// Of two writes with the same version, the one from the higher node ID wins. The TTL counts from the version,
@@ -212,7 +214,7 @@ func (g *Gossip) acknowledge(ctx context.Context, c *command, opts *WriteOptions
 		return submit()
 	case opts.Stored && (!hasAnyPrefix(key, g.cfg.KeepInfos) || syskeys.IsReserved(key)):
 		return fmt.Errorf("%w: Stored is set, but KeepInfos does not cover the key", ErrConfig)
-	case ctx.Err() != nil:
+	case contexts.Err(ctx) != nil:
 		return context.Cause(ctx)
 	}
 	c.reply = make(chan response, 1)

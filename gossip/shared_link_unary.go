@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
+	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -16,7 +17,7 @@ import (
 // exchange presents req to the loop as an incoming link that carries a single frame, so that it takes the same path
 // as a request that arrives over the transport.
 func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb.Response, error) {
-	if ctx.Err() != nil {
+	if contexts.Err(ctx) != nil {
 		return nil, context.Cause(ctx)
 	}
 
@@ -58,7 +59,7 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 	default:
 	}
 	switch {
-	case ctx.Err() != nil:
+	case contexts.Err(ctx) != nil:
 		return nil, context.Cause(ctx)
 	case g.stopping.Load():
 		return nil, ErrStopped

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 )
@@ -96,7 +97,7 @@ func (g *Gossip) shutDown(ctx context.Context, stays bool) error {
 // remain of which none has confirmed the writes.
 func (g *Gossip) handOver(ctx context.Context, stays bool) (unconfirmed bool, err error) {
 	if begin := hook.Of(g).Callbacks().BeginShutdown; begin != nil {
-		begin(ctx)
+		begin(hook.Of(g).Deadline(ctx))
 	}
 	if done := g.callPort.Drain(); done != nil {
 		if err := g.waitUntil(ctx, done, "the calls in progress have finished"); err != nil {
@@ -168,7 +169,7 @@ func (g *Gossip) leave(ctx context.Context, stays bool) response {
 func (g *Gossip) windDownExtensions(ctx context.Context) {
 	windDown := hook.Of(g).Callbacks().WindDown
 	began := time.Duration(g.now().Mono)
-	for isRunning := windDown != nil; isRunning && ctx.Err() == nil && windDown(began); {
+	for isRunning := windDown != nil; isRunning && contexts.Err(ctx) == nil && windDown(began); {
 		isRunning = queryLoop(g, "wind down", func(l *loop) bool {
 			l.upkeep.maintainExtensions(false)
 			return true

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -140,7 +141,7 @@ func (g *Gossip) submitWaiting(ctx context.Context, key string, submit func() er
 		default:
 			err = g.request(ctx, core.OpConfirm, untilProcessed).err
 		}
-		if err == nil && ctx.Err() != nil { // ctx and the wait have both ended, as when a paused process resumes
+		if err == nil && contexts.Err(ctx) != nil { // ctx and the wait have both ended, as when a paused process resumes
 			err = context.Cause(ctx)
 		}
 

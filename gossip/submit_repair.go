@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/rollcall"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -182,9 +183,9 @@ func (r *repair) checkTime(ctx context.Context) error {
 			return fmt.Errorf("%w: the value would expire during the repair, which needs about %v", ErrExpired, need.Round(time.Millisecond))
 		}
 
-		deadline, ok := ctx.Deadline()
-		switch left := time.Until(deadline); {
-		case !ok || left >= need:
+		deadline := hook.Of(g).Deadline(ctx)
+		switch left := deadline.Left; {
+		case !deadline.IsSet || left >= need:
 			return nil
 		case left < least+took && len(c.Unknown) > 0:
 			return fmt.Errorf("%w: the repair needs about %v, because an earlier release keeps %s from confirming it",

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/node/watches"
@@ -243,7 +244,7 @@ func (g *Gossip) WaitFor(ctx context.Context, key string, predicate func(Info) b
 		}
 	}
 
-	if ctx.Err() != nil {
+	if contexts.Err(ctx) != nil {
 		return fail(context.Cause(ctx))
 	}
 	return fail(ErrStopped)

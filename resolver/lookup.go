@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/equal"
 	"github.com/grapevine-go/grapevine/internal/platform/lookup"
 	"github.com/grapevine-go/grapevine/transport"
@@ -80,7 +81,7 @@ func (n name) lookUp(ctx context.Context, r *net.Resolver) ([]transport.Addr, er
 // wrapContextErr returns err unchanged unless ctx is done. In that case it returns an error that wraps both err and
 // ctx.Err(), as the [Resolver] contract requires.
 func wrapContextErr(ctx context.Context, err error) error {
-	if ended := ctx.Err(); ended != nil && !errors.Is(err, ended) {
+	if ended := contexts.Err(ctx); ended != nil && !errors.Is(err, ended) {
 		return fmt.Errorf("%w: %w", ended, err)
 	}
 	return err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -93,14 +94,13 @@ func (k *call) receive(kind wire.CallKind, payload []byte) {
 //
 // Call returns when ctx is done, and the handler's context is then canceled. Every error is an [*Error].
 func (e *Endpoint) Call(ctx context.Context, to gossip.NodeID, method string, request []byte) ([]byte, error) {
-	k := &call{done: make(chan struct{})}
-	k.deadline, _ = ctx.Deadline()
+	k := &call{deadline: e.handlerDeadline(ctx), done: make(chan struct{})}
 	e.gate(method, uint64(to), request)
 	e.recordCall(k, to, method, request)
 	serial, began := e.serial.Add(1), e.now()
 	var err error
 	t := takeTurn(ctx, to)
-	if t != nil && ctx.Err() == nil {
+	if t != nil && contexts.Err(ctx) == nil {
 		err = e.awaitTurn(ctx, t, serial)
 	}
 	if err == nil {
@@ -138,6 +138,19 @@ func (e *Endpoint) Call(ctx context.Context, to gossip.NodeID, method string, re
 	return k.response, nil
 }
 
+// handlerDeadline returns the deadline for the handler of a call under ctx, or the zero Time for none.
+//
+// A request carries the real time that is left, and cannot name another clock. A deadline that has passed only in real time
+// is therefore left out, because the handler would never start. The caller cancels the handler when ctx is done.
+func (e *Endpoint) handlerDeadline(ctx context.Context) time.Time {
+	at, _ := ctx.Deadline()
+	deadline := e.node.Deadline(ctx)
+	if !deadline.IsSet || deadline.OnNodeClock && time.Until(at) < 0 {
+		return time.Time{}
+	}
+	return at
+}
+
 // foundNoHandler reports whether the cause of a failed call says that there is no handler, as opposed to one that is
 // busy or out of reach.
 func foundNoHandler(cause error) bool {
@@ -148,7 +161,7 @@ func foundNoHandler(cause error) bool {
 func (e *Endpoint) start(ctx context.Context, k *call, to gossip.NodeID, method string, request []byte) error {
 	limit, _ := ctx.Value(sizeKey{}).(int)
 	var ctxErr error
-	if ctx.Err() != nil {
+	if contexts.Err(ctx) != nil {
 		ctxErr = contextError(ctx)
 	}
 	e.mu.Lock()

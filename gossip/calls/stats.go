@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -265,7 +266,7 @@ func (o outcome) isFailure() bool { return o > interrupted }
 // outcomeOf classifies the error of a call that was made under ctx.
 func outcomeOf(ctx context.Context, err error) outcome {
 	// The context comes first, because its cause may be any error, for example from another call in an errgroup.
-	switch done := ctx.Err(); {
+	switch done := contexts.Err(ctx); {
 	case done == context.DeadlineExceeded && errors.Is(err, done):
 		return failedTimeout
 	case done != nil && errors.Is(err, done), errors.Is(err, ErrDraining), errors.Is(err, gossip.ErrStopped):

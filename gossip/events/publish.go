@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 )
@@ -56,7 +57,7 @@ func (b *Bus) Publish(ctx context.Context, topic string, payload []byte, opts *O
 	if err == nil {
 		return nil
 	}
-	isCanceled := ctx.Err() == context.Canceled && errors.Is(err, context.Cause(ctx))
+	isCanceled := contexts.Err(ctx) == context.Canceled && errors.Is(err, context.Cause(ctx))
 	err = fmt.Errorf("publish on %.70q: %w", topic, err)
 	if !isAccepted && !isCanceled {
 		b.noteRefusal(err)
@@ -154,7 +155,7 @@ type opening struct {
 
 // publish writes the next event, and returns its key.
 func (s *sender) publish(ctx context.Context, payload []byte, record *simhook.Record) (key string, err error) {
-	if ctx.Err() != nil {
+	if contexts.Err(ctx) != nil {
 		return "", context.Cause(ctx)
 	}
 	select {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/shrink"
@@ -325,7 +326,7 @@ func (s *subscription) deliver(ctx context.Context, yield func(Event[[]byte]) bo
 	b.node.Gate(s.name) // the caller is often a new goroutine, whose timer would race with others
 	timer := b.g.Clock().AfterFunc(pollInterval, s.signal)
 	defer timer.Stop()
-	for ctx.Err() == nil && !b.isStopping() {
+	for contexts.Err(ctx) == nil && !b.isStopping() {
 		now, _ := b.node.Now()
 		isPoll := now >= s.nextPoll
 		if isPoll {

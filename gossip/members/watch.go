@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 )
@@ -63,7 +64,7 @@ func (w *watch) pop(r *reducer) (e Event, ok bool) {
 // next blocks until w has an event and returns it. It returns false once the watch has stopped.
 func (v *View) next(ctx context.Context, w *watch) (e Event, ok bool) {
 	for {
-		if ctx.Err() != nil {
+		if contexts.Err(ctx) != nil {
 			return Event{}, false
 		}
 		v.mu.Lock()

@@ -91,10 +91,10 @@ func (r *registry) sorted() []*Limiter {
 	return slices.SortedFunc(maps.Values(r.limiters), func(a, b *Limiter) int { return strings.Compare(a.name, b.name) })
 }
 
-// beginShutdown keeps the copies of all limiters from delaying a shutdown with the given context for long.
-func (r *registry) beginShutdown(ctx context.Context) {
+// beginShutdown keeps the copies of all limiters from delaying a shutdown with the given deadline for long.
+func (r *registry) beginShutdown(deadline hook.Deadline) {
 	for _, l := range r.sorted() {
-		l.beginShutdown(graceWithin(ctx))
+		l.beginShutdown(graceWithin(deadline))
 	}
 }
 

@@ -30,14 +30,13 @@ const (
 // noticeKey returns the key of a node's notice.
 func (l *Limiter) noticeKey(id gossip.NodeID) string { return l.key(id) + hook.NoticeSuffix }
 
-// graceWithin returns how long a shutdown with the given context can wait for copies. It leaves most of the time to the
+// graceWithin returns how long a shutdown with the given deadline can wait for copies. It leaves most of the time to the
 // remaining steps, which on a slow link queue behind what has been sent of the copy.
-func graceWithin(ctx context.Context) time.Duration {
-	deadline, ok := ctx.Deadline()
-	if !ok {
+func graceWithin(deadline hook.Deadline) time.Duration {
+	if !deadline.IsSet {
 		return maxGrace
 	}
-	return min(max(time.Until(deadline)/4, 0), maxGrace)
+	return min(max(deadline.Left/4, 0), maxGrace)
 }
 
 // beginShutdown cancels the limiter's own copies, and gives those of other members the time grace to finish. Only the first

@@ -4,7 +4,6 @@ package hook
 
 import (
 	"cmp"
-	"context"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -166,8 +165,8 @@ type Callbacks struct {
 	// Subscriptions returns the number of active subscriptions to each topic. Only the status page calls it.
 	Subscriptions func() map[string]int
 
-	// BeginShutdown is called with the context of Shutdown or Stop, and not on the event loop.
-	BeginShutdown func(ctx context.Context)
+	// BeginShutdown is called with the deadline of Shutdown or Stop, and not on the event loop.
+	BeginShutdown func(Deadline)
 
 	// Drain refuses new work from now on. It returns a channel that is closed once the work in progress has finished.
 	Drain func() <-chan struct{}

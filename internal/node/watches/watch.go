@@ -5,6 +5,7 @@ import (
 	"iter"
 	"sync/atomic"
 
+	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/core"
 )
 
@@ -96,7 +97,7 @@ func Iterate[E any](ctx context.Context, w *Watch, try func() (E, bool)) iter.Se
 // false if ctx is done or the node is stopping.
 func next[E any](ctx context.Context, w *Watch, try func() (E, bool)) (E, bool) {
 	for {
-		if ctx.Err() != nil || w.cfg.Stopping.Load() {
+		if contexts.Err(ctx) != nil || w.cfg.Stopping.Load() {
 			var none E
 			return none, false
 		}
