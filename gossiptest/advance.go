@@ -23,9 +23,11 @@ import (
 // and may be used in parallel tests. It cannot see data in flight on a real socket, and does not wait for a goroutine
 // that sleeps in real time.
 //
-// The cost is proportional to the number of timers that fire. To let hours pass, lengthen Config.Interval and
-// Timers.Ping, or move the clock with its own method, which the nodes experience as a suspended process, and then
-// call Advance.
+// The cost is proportional to the number of timers that fire, and grows with the number of goroutines in the process,
+// including those of parallel tests that wait for their turn. To let hours pass, lengthen Config.Interval and
+// Timers.Ping. Alternatively, call [Clock.Advance], which the nodes experience as a suspended process, and then
+// this function. A Mock has no such shortcut: its Add and Set sleep for a millisecond after each timer, so the nodes
+// keep setting new ones, and an hour takes three idle nodes 15 seconds or more.
 //
 // The test fails if d is negative, or if a goroutine keeps running or waits for a mutex for ten seconds, not counting
 // the time that it waits for a processor on a busy machine.

@@ -67,6 +67,9 @@ func (c *Clock) AfterFunc(d time.Duration, f func()) clock.Timer {
 
 // Advance moves the clock forward by d and runs the functions that become due, as described for [Clock]. It panics
 // if d is negative.
+//
+// Nodes get no chance to react in between, so they experience a long step as a suspended process, in which no peer counts
+// as failed. To let them detect a partition or end a presence, use the function [Advance].
 func (c *Clock) Advance(d time.Duration) {
 	if d < 0 {
 		panic(fmt.Sprintf("gossiptest: Advance(%v): negative duration", d))
