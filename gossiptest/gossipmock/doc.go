@@ -23,7 +23,7 @@
 // [MockCallServer] for calls, and [MockPublisher] and [MockSubscriber] for events.
 //
 // The mocks of the plugin interfaces are [MockTransport] and [MockLink], [MockResolver], [MockClock] and
-// [MockTimer], and [MockStore].
+// [MockTimer], and [MockStore]. The example "Plugins" runs a node on them, and shows the calls that a node makes.
 //
 // Use a mock when a test specifies exactly which calls are made and what they return, for example to check how your
 // code handles a Store that fails once, a Resolver that returns no addresses, or a Timer that must be stopped.
@@ -44,6 +44,9 @@
 // [Info] matches an entry (called an info in the API), and [Frame] matches a frame that carries one. They work with
 // the mocks in this package and with mocks that mockgen generates for your own interfaces. The matchers for single
 // properties, such as [Key] and [Value], also match plain keys and values.
+//
+// With go.uber.org/mock, the matchers of either module work in the mocks of the other, but the mocks in this package need a
+// controller from [NewController], and gomock.InOrder from github.com/golang/mock.
 package gossipmock
 
 //go:generate go tool -modfile=../../tools.mod mockgen -write_package_comment=false -source=../../transport/transport.go -destination=transport.go -package=gossipmock

@@ -1,0 +1,85 @@
+package gossipmock_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/golang/mock/gomock"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipmock"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/storage"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// This example runs a node on mocks of all four plugins. It asserts that the node dials the seed address that its resolver
+// returns, persists a write, and closes its transport.
+func Example_plugins() {
+	t := &exampleT{} // in a real test, use the *testing.T
+	ctrl := gossipmock.NewController(t)
+	self, seed := transport.MakeAddr("tcp", "192.0.2.1:7946"), transport.MakeAddr("tcp", "192.0.2.2:7946")
+
+	seeds := gossipmock.NewMockResolver(ctrl)
+	seeds.EXPECT().Resolve(gomock.Any()).Return([]transport.Addr{seed}, nil).MinTimes(1)
+
+	dialed, closed := make(chan struct{}), make(chan struct{})
+	noteDial := sync.OnceFunc(func() { close(dialed) })
+	tr := gossipmock.NewMockTransport(ctrl)
+	tr.EXPECT().Addr().Return(self).AnyTimes()
+	tr.EXPECT().Dial(gomock.Any(), seed).Do(func(context.Context, transport.Addr) { noteDial() }).
+		Return(nil, errors.New("connection refused")).MinTimes(1)
+	// Accept must block until Close. If it returns an error earlier, or no link, the node stops.
+	tr.EXPECT().Accept().Do(func() { <-closed }).Return(nil, transport.ErrClosed).AnyTimes()
+	tr.EXPECT().Close().Do(func() { close(closed) }).Return(nil)
+
+	// The store sees only the node's own keys, such as "gossip.incarnation", and the node also deletes them. Entries are
+	// encoded together in the values, so the matchers Key and Value cannot find one.
+	var isPersisted atomic.Bool
+	store := gossipmock.NewMockStore(ctrl)
+	store.EXPECT().Get(gomock.Any(), gomock.Any()).Return(nil, storage.ErrNotFound).AnyTimes()
+	store.EXPECT().Delete(gomock.Any(), gomock.Any()).Return(nil).AnyTimes()
+	store.EXPECT().Put(gomock.Any(), gomock.Any(), gomock.Any()).Do(func(_ context.Context, _ string, value []byte) {
+		isPersisted.CompareAndSwap(false, bytes.Contains(value, []byte("order:7")))
+	}).Return(nil).AnyTimes()
+
+	// AfterFunc needs a Return, because a nil Timer crashes the process. These timers never fire, and a MockClock is not a
+	// clock.Manual, so the node would hold back its writes from a peer. For several nodes, use gossiptest.NewClock.
+	clk, timer := gossipmock.NewMockClock(ctrl), gossipmock.NewMockTimer(ctrl)
+	clk.EXPECT().Now().Return(time.Date(2030, time.January, 1, 0, 0, 0, 0, time.UTC)).AnyTimes()
+	clk.EXPECT().AfterFunc(gomock.Any(), gomock.Any()).Return(timer).AnyTimes()
+	timer.EXPECT().Reset(gomock.Any()).Return(true).AnyTimes()
+	timer.EXPECT().Stop().Return(true).AnyTimes()
+
+	g, err := gossip.New(gossip.Config{
+		NodeID:    1,
+		Transport: tr,
+		Resolvers: []resolver.Resolver{seeds},
+		Store:     store,
+		KeepInfos: []string{"order:"},
+		Clock:     clk,
+	})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	stop := g.Start(t.Context())
+	<-dialed // the node dials on a goroutine of its own
+	err = g.Put(t.Context(), "order:7", []byte("paid"), &gossip.WriteOptions{Stored: true})
+	fmt.Println("put:", err)
+	fmt.Println("persisted:", isPersisted.Load())
+	fmt.Println("stop:", stop())
+
+	t.end() // fails the test if Resolve, Dial or Close has not been called
+	fmt.Println("failed:", t.failed)
+	// Output:
+	// put: <nil>
+	// persisted: true
+	// stop: <nil>
+	// failed: false
+}
