@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"strconv"
 	"sync/atomic"
+	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine"
@@ -21,7 +22,8 @@ import (
 func scenarios() []operation {
 	all := []operation{
 		{name: "StartOnHost", prepare: direct(func(ctx context.Context, e *cluster) error {
-			return errOf(grapevine.Start(ctx, grapevine.Config{Cluster: "c", Host: gossiptest.NetworkHost(e.t, e.network), WaitReady: true}))
+			cfg := grapevine.Config{Cluster: "c", Host: gossiptest.NetworkHost(e.t, e.network), WaitReady: true}
+			return must(grapevine.Start(ctx, cfg)).CheckReady()
 		})},
 		{name: "Expiry", prepare: direct(func(ctx context.Context, e *cluster) error {
 			var isReported atomic.Bool
@@ -98,6 +100,27 @@ func scenarios() []operation {
 		all[i].only = func(c cell) bool { return c.context == mockDeadline } // the other rows cover the kinds of context
 	}
 	return all
+}
+
+// TestHoursInOneStep checks the manual's advice on passing hours.
+func TestHoursInOneStep(t *testing.T) {
+	e := newCluster(t, cell{kitClock, noDeadline})
+	e.handle(answer)
+	must(e.a.Announce(t.Context(), "announced", nil))
+	check(e.a.Put(t.Context(), "lease", nil, &gossip.WriteOptions{TTL: time.Hour}))
+	e.advance(time.Second)
+
+	e.kit.Advance(3 * time.Hour)
+	e.advance(5 * time.Second)
+	if countAlive(e.b) != 3 || !has(e.b, "announced") {
+		t.Errorf("%d members are alive, and the announced key exists: %v; want 3 and true", countAlive(e.b), has(e.b, "announced"))
+	}
+	if has(e.b, "lease") {
+		t.Error("the lease has not expired")
+	}
+	if got := standStill(e, e.query, generous); got != succeeds {
+		t.Errorf("Query: got %s, want %s", got, succeeds)
+	}
 }
 
 // after advances the clock by d, and returns an error unless the condition is true.
