@@ -110,7 +110,8 @@
 //
 // For each key, a node's reads, callbacks and watches move forward in timestamp order, although they may skip
 // writes. There is no ordering between different keys. A node reads its own write as soon as [Gossip.Put] has
-// returned, unless a newer write has won.
+// returned, unless a newer write has won. [Gossip.Infos] yields a state that the reading node has had, which need not be
+// one that the writer has had.
 //
 // An older value of a key can appear in these cases:
 //

@@ -53,6 +53,9 @@ type WriteOptions struct {
 	// same key, in memory. By default, the call waits for no peer. If too few peers can confirm the write, the
 	// error wraps [ErrTooFewPeers], but the write is not undone.
 	//
+	// A peer confirms a write just before its own reads see it. To read the write on another node, call
+	// [Gossip.WaitRevision] there first.
+	//
 	// Keep Replicas small, because even in a large cluster a node may have as few as four links. A peer does not
 	// count if it has no node ID, is missing entries because it is full, or does not support protocol version 2.
 	Replicas int

@@ -178,8 +178,8 @@ func (k Key[T]) Read(r Reader) (v T, err error) {
 
 // ReadFamily returns an iterator over the live entries whose keys are derived from k with [Key.For], not including k
 // itself. It yields each entry's suffix and decoded value in key order, from a snapshot that it gets from r.Infos when
-// iteration begins. An entry that cannot be decoded, for example because a newer version of the program wrote it, is
-// yielded with Err set and does not stop the iteration. ReadFamily never blocks.
+// iteration begins; [Gossip.Infos] says what the snapshot covers. An entry that cannot be decoded, for example because a
+// newer version of the program wrote it, is yielded with Err set and does not stop the iteration. ReadFamily never blocks.
 func (k Key[T]) ReadFamily(r Reader) iter.Seq2[string, KeyInfo[T]] {
 	return k.family(r, k.checkOptions())
 }

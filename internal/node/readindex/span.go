@@ -54,13 +54,31 @@ type query struct {
 	limit         int
 }
 
+// selects reports whether key is in the range of q.
+func (q query) selects(key string) bool { return strings.HasPrefix(key, q.prefix) && key >= q.begin }
+
 // read returns up to limit keys that begin with prefix, in sorted order. It skips keys that are <= after. The result may
 // include keys that have been removed. Keys that are added concurrently may or may not be included.
 func (s *span) read(x *Index, prefix, after string, limit int) []string {
 	q := query{prefix, max(prefix, after+"\x00"), limit}
+
+	// Get finds a new key before the span has it. A caller that has just found the key must find it here too.
+	changing := x.changing.Load()
+	keys := s.readNoted(x, q)
+	if changing == nil || !q.selects(changing.Key()) {
+		return keys
+	}
+	if i, ok := slices.BinarySearch(keys, changing.Key()); !ok {
+		keys = slices.Insert(keys, i, changing.Key())
+	}
+	return keys[:min(len(keys), limit)]
+}
+
+// readNoted is like read, but may omit a key that has not been passed to order.note yet.
+func (s *span) readNoted(x *Index, q query) []string {
 	if !s.isCurrent.Load() {
 		share := readerShare
-		if prefix == s.prefix && limit == unlimited { // this reader would have to sort all keys anyway
+		if q.prefix == s.prefix && q.limit == unlimited { // this reader would have to sort all keys anyway
 			share = unlimited
 		}
 		s.advance(x, share)
@@ -71,7 +89,7 @@ func (s *span) read(x *Index, prefix, after string, limit int) []string {
 	keys := s.search(s.searchUnmerged(x, q), q)
 	slices.Sort(keys)
 	keys = slices.Compact(keys)
-	return keys[:min(len(keys), limit)]
+	return keys[:min(len(keys), q.limit)]
 }
 
 // search appends to dst the keys of the runs that q selects.
@@ -91,7 +109,7 @@ func (s *span) search(dst []string, q query) []string {
 // searchUnmerged returns, in any order, at least the keys that q selects among those that are not in the runs yet.
 func (s *span) searchUnmerged(x *Index, q query) (keys []string) {
 	for _, key := range x.order.pending(s) {
-		if strings.HasPrefix(key, q.prefix) && key >= q.begin {
+		if q.selects(key) {
 			keys = append(keys, key)
 		}
 	}
