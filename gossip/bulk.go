@@ -81,9 +81,14 @@ func (g *Gossip) addOne(b *bulk, key string, info Info) error {
 	c.bulk = b
 	c.mode = b.mode
 	if info.Stamp.IsZero() {
-		return g.add(c)
+		err = g.add(c)
+	} else {
+		err = g.addVersion(c, info.Stamp)
 	}
-	return g.addVersion(c, info.Stamp)
+	if b.precondition != nil && b.precondition.failure != nil {
+		return nil // View.Update tries again, so the write must not be counted or logged as refused
+	}
+	return err
 }
 
 // A BulkError reports the entries that [Gossip.AddInfos], [Gossip.Import] or [Key.SetAll] could not write.
@@ -140,6 +145,8 @@ func (g *Gossip) Import(ctx context.Context, infos iter.Seq2[string, Info]) (Imp
 type bulk struct {
 	mode writeMode
 	size int // number of entries so far; used only by the caller
+
+	precondition *precondition // for View.Update, the condition of its one write; otherwise nil
 
 	mu      sync.Mutex // guards the fields below, which both the caller and the loop update
 	refusal BulkError

@@ -30,8 +30,12 @@ func (l *loop) show(changes []core.Change, now core.Now) {
 	isCopy := false
 	for i, c := range changes {
 		c, unhidden := l.hider.Note(c)
-		if c.Record != nil {
+		switch {
+		case c.Record == nil:
+		case l.g.commands.trackers.isEmpty():
 			c.Kind = l.showChange(c, now)
+		default:
+			c.Kind = l.showTrackedChange(c, unhidden != nil, now)
 		}
 		l.hider.NoteShown(unhidden)
 		if c != changes[i] {
@@ -54,6 +58,47 @@ func (l *loop) show(changes []core.Change, now core.Now) {
 	}
 
 	l.subscriptions.StartWorkers()
+}
+
+// showTrackedChange is like showChange, but also tells the trackers of Views what the event for c does not. The argument
+// wasHidden says whether the key had a hidden entry.
+//
+// Readers judge expiry and failure by their own reading of the clock, and see the old state until the change is published. The
+// clock must therefore be read again afterward to tell whether the old state has lapsed for any of them.
+func (l *loop) showTrackedChange(c core.Change, wasHidden bool, now core.Now) core.ChangeKind {
+	g := l.g
+	key := c.Record.Key()
+	trackers := g.commands.trackers.of(key)
+	id, isAboutMember := memberOfKey(key)
+	if len(trackers) == 0 && !isAboutMember {
+		return l.showChange(c, now)
+	}
+
+	old := g.records.Get(key)
+	var oldRun uint64
+	var failsAt int64
+	if isAboutMember {
+		oldRun, failsAt = g.liveness.LiveIncarnation(uint64(id), now)
+	}
+
+	kind := l.showChange(c, now)
+
+	if isAboutMember {
+		later := g.now()
+		hasLapsed := failsAt <= later.Mono || old != nil && !readindex.IsLive(old, later.Mono)
+		if run, _ := g.liveness.LiveIncarnation(uint64(id), later); run != 0 && (run != oldRun || hasLapsed) {
+			g.commands.trackers.noteOwner(id)
+		}
+	}
+	for _, t := range trackers {
+		switch {
+		case wasHidden:
+			t.noteExposed(key) // the record is old, so viewTracker.noteRead takes it for one that the watch has reported
+		case old != nil && (kind == core.Refreshed || kind == core.Moved):
+			t.noteRefresh(old, c.Record, g.now())
+		}
+	}
+	return kind
 }
 
 // showChange does the work of show for one change, up to the callbacks and watches. It returns the kind to report to those.

@@ -25,6 +25,13 @@ func (g *Gossip) enqueue(c *command) error {
 	if err := g.checkCommand(c); err != nil {
 		return err
 	}
+	if c.bulk != nil && c.bulk.precondition != nil {
+		p := c.bulk.precondition
+		p.failure = g.checkPrecondition(p, c.Key, now)
+		if p.failure != nil {
+			return p.failure
+		}
+	}
 	if c.Op == core.OpAdd || c.Op == core.OpDelete {
 		if err := g.admitWrite(c, now.Mono); err != nil {
 			return err
@@ -56,11 +63,15 @@ func (g *Gossip) enqueue(c *command) error {
 		}
 		c.life = g.lifetimeOf(c, now.Mono)
 		q.addPending(c.Key, c.pending(time.Unix(0, cmp.Or(c.At, wall)), g.GetNodeID()))
+		c.isShown = true
 	case g.stamps.isAhead(c.Stamp, wall):
 		// The application supplied this write's timestamp, and the timestamp is in the future. The write may lose
 		// to a newer entry, so do not show it to readers yet. Only record the timestamp, so that the next write of
 		// the key gets a higher one.
 		g.stamps.noteAhead(c.Key, futureStamp{wall: c.Stamp.Wall})
+	}
+	if c.isUnseen() {
+		q.addUnseen(c)
 	}
 
 	// Outside a simulation, put the command straight into the inbox, which avoids allocating a closure for g.post.

@@ -85,6 +85,10 @@ func (o *WatchOptions) check() (WatchOptions, error) {
 // not reported at all, and an entry that was removed and then added again is reported as [Updated]. The queue
 // therefore holds at most one event for each key that is live or that the consumer believes to be live.
 //
+// Coalescing takes no account of what the consumer reads. State that begins with [Gossip.Infos] and then follows the events
+// can therefore keep an entry that existed only briefly. Either build the state from the events alone, beginning with the
+// replay, or use [View.Changes], which is meant for a consumer that reads.
+//
 // With [WatchOptions.Every], changes are not coalesced, and up to [WatchOptions.Buffer] of them are queued. When
 // the buffer overflows, the oldest changes are dropped. The next event that is not part of the replay reports their
 // number in [Event.Dropped], and the consumer can then resynchronize with [Gossip.Infos]. The number may include

@@ -109,6 +109,14 @@ type Options struct {
 	// See [Dispatcher.NotifyHidden].
 	Hidden bool
 
+	// OnCancel is called on the event loop with the key of an entry whose addition and end have canceled each other in the
+	// queue. A consumer that also reads the replica may have seen that entry. The function runs with the lock of the watch
+	// held, so it must not block. The consumer is woken afterward. It is not called before the replay is ready, and may be nil.
+	OnCancel func(key string)
+
+	// OnRelease is called by the first call of [Watch.Release]. It may be nil.
+	OnRelease func()
+
 	// Callback receives each new value, but no deletions or expirations. Its calls run on a worker goroutine, one at a
 	// time. If it is nil, the consumer takes the events itself.
 	Callback func(*core.Record)

@@ -102,6 +102,9 @@ func (w *watchQueue) merge(q *eventQueue, p, n *queuedEvent) {
 	switch {
 	case isGone(n.kind) && !p.consumerHasKey && w.ready:
 		q.remove(p)
+		if w.opts.OnCancel != nil {
+			w.opts.OnCancel(n.rec.Key())
+		}
 	case isGone(n.kind):
 		// Keep the deletion or expiry in the queue. Even if the consumer has not seen the key, the existing entries
 		// that are still being collected for it may include an older value, which this event has to cancel.

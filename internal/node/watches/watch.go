@@ -64,6 +64,9 @@ func (w *Watch) Release() {
 	w.unlock()
 
 	w.cfg.Unregister(w)
+	if w.opts.OnRelease != nil {
+		w.opts.OnRelease()
+	}
 }
 
 // Iterate returns a single-use iterator over the values that the function try makes from the events of w. That function

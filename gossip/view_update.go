@@ -1,0 +1,144 @@
+package gossip
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/grapevine-go/grapevine/internal/contexts"
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/readindex"
+)
+
+// Update performs a read-modify-write on the entry with the given suffix, which is atomic only on this node and not
+// across the cluster. It calls the function change with the current value and writes the result. The function
+// receives a private copy of the value, which it may modify or retain, and a flag that is false if the View has no
+// such entry. If the function returns an error, Update writes nothing and returns that error. When Update succeeds,
+// local reads see the new value.
+//
+// Update loses no write of this node. If the entry is modified or deleted after Update has read it, while the function is
+// running or Update waits for [Limits.WriteRate], Update calls the function again. It also does so if another node's write
+// becomes visible in that time. A write that arrives later is not coordinated with Update, so the last writer wins and the
+// other write is lost. See "Updating a value" in docs/guide/entries.md.
+//
+// Update blocks until the node is running and has processed the write. It returns the same errors as
+// [Gossip.AddInfos], or a [*DecodeError] if the current value cannot be decoded. With [ViewOptions.Version], the
+// error wraps [ErrExpired] if the new version's TTL has already elapsed, or [ErrOldVersion] if the node has the
+// same or a newer version.
+func (v *View[T]) Update(
+	ctx context.Context, suffix string, change func(old T, found bool) (T, error),
+) error {
+	key := v.key.For(suffix)
+	for {
+		var old T
+		now := v.g.now()
+		before, exists := v.g.lookup(key.name, now)
+		found := exists && v.includes(before, now)
+		read := &precondition{entry: before, found: found, includes: v.includes}
+		if found {
+			var err error
+			if old, err = key.decode(key.name, v.g.infoOf(before, now)); err != nil {
+				return err
+			}
+		}
+		value, err := change(old, found)
+		if err != nil {
+			return err
+		}
+		if done, err := v.replace(ctx, key, read, value); done || err != nil {
+			return err
+		}
+	}
+}
+
+// replace is a local compare-and-swap. It writes value only if the entry under key is still the one that the caller has read.
+// It reports whether it wrote the value.
+func (v *View[T]) replace(ctx context.Context, key Key[T], read *precondition, value T) (done bool, err error) {
+	val, err := key.encode(v.g, value)
+	if err != nil {
+		return false, err
+	}
+	info := Info{Value: val, TTL: key.opts.TTL}
+	if v.opts.Version != nil {
+		info.Stamp = v.opts.Version(value)
+	}
+
+	// Taking turns keeps the updates that wait for Limits.WriteRate in order.
+	select {
+	case v.g.updating <- struct{}{}:
+		defer func() { <-v.g.updating }()
+	case <-ctx.Done():
+	}
+	if contexts.Err(ctx) != nil {
+		return false, fmt.Errorf("update %s: %w", quoted(key.name), context.Cause(ctx))
+	}
+
+	b := &bulk{mode: key.opts.mode(), precondition: read, result: new(ImportResult)}
+	// A skipped write bypasses the precondition. If another writer had stored the same new value, one update would be lost.
+	b.mode.skipUnchanged = b.mode.skipUnchanged && read.hasValue(val)
+	if err := v.g.addToBulk(ctx, b, key.name, info); err != nil {
+		return false, err
+	}
+	if errors.Is(read.failure, errChanged) {
+		return false, nil
+	}
+
+	// After errUnseenWrite, this waits until the next attempt can read the result of that write.
+	if err := v.g.finishBulk(ctx, b); err != nil || read.failure != nil {
+		return false, err
+	}
+	if info.Stamp.IsZero() || b.result.Written > 0 {
+		return true, nil
+	}
+	if err = v.g.checkAge(info.Stamp, info.TTL); err == nil {
+		err = fmt.Errorf("%w: the node already has version %v or a newer one", ErrOldVersion, info.Stamp)
+	}
+	return false, fmt.Errorf("update %s: %w", quoted(key.name), err)
+}
+
+// These errors are the reasons why a precondition fails. They never reach the application.
+var (
+	errChanged     = errors.New("the entry has changed")
+	errUnseenWrite = errors.New("a queued write may change the entry")
+)
+
+// A precondition is what View.Update has read under a key. Only the goroutine of that call uses it.
+type precondition struct {
+	entry    visibleInfo
+	found    bool                             // whether the View had the entry
+	includes func(visibleInfo, core.Now) bool // the View's SkipGone filter
+	failure  error                            // why the write was not queued, or nil
+}
+
+// hasValue reports whether the entry that was read has the given value.
+func (p *precondition) hasValue(val []byte) bool {
+	if p.entry.rec != nil {
+		return p.found && p.entry.rec.Value() == string(val)
+	}
+	return p.found && p.entry.write.value == string(val)
+}
+
+// checkPrecondition returns an error unless a read of key would still have the result p. The caller must hold commands.mu until
+// it has queued its write, so that no other local write can come between the two.
+func (g *Gossip) checkPrecondition(p *precondition, key string, now core.Now) error {
+	q := &g.commands
+	if _, ok := q.unseenWrites[key]; ok {
+		return errUnseenWrite
+	}
+
+	var current visibleInfo
+	var exists bool
+	if w, ok := q.pendingWrites[key]; ok {
+		current.write = w
+		exists = !g.isGone(&w, now.Mono)
+	} else {
+		current.rec = g.records.Get(key)
+		exists = readindex.IsLive(current.rec, now.Mono)
+	}
+
+	found := exists && p.includes(current, now)
+	if current != p.entry || found != p.found {
+		return errChanged
+	}
+	return nil
+}
