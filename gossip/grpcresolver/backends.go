@@ -15,6 +15,7 @@ type backend struct {
 	addr       string // "" if the entry is omitted
 	descriptor string // key of the writer's node descriptor
 	local      bool   // the writer is the client's own node, so the entry says nothing about the network
+	described  bool   // the writer has a descriptor
 	draining   bool   // the writer's descriptor says that it wants no new work
 
 	lost   bool      // the entry has expired, or its writer has failed or restarted
@@ -32,6 +33,22 @@ func (known backends) remove(deleted []string) {
 		_, isDeleted := slices.BinarySearch(deleted, key)
 		_, hasLeft := slices.BinarySearch(deleted, b.descriptor)
 		return isDeleted || hasLeft
+	})
+}
+
+// removeUnwatched forgets the backends whose entry or whose writer's descriptor has gone before the watch has reported it.
+// The watch may never report such a key, so a deleted backend would otherwise count as lost, and stay listed.
+func (known backends) removeUnwatched(current backends, watched *watchedKeys) {
+	maps.DeleteFunc(known, func(key string, b backend) bool {
+		now, exists := current[key]
+		switch {
+		case b.lost:
+			return false
+		case !exists:
+			return !watched.has(key)
+		}
+		hasWriterGone := b.described && !now.described
+		return hasWriterGone && !watched.has(b.descriptor)
 	})
 }
 

@@ -138,7 +138,7 @@ func (b *builder[T]) watch(cc resolver.ClientConn) (*watcher[T], error) {
 	})
 	w.wg.Go(func() {
 		for batch := range events {
-			w.noteDeletions(batch)
+			w.noteEvents(batch)
 			w.signal()
 		}
 	})
@@ -156,8 +156,8 @@ type watcher[T any] struct {
 	wg     sync.WaitGroup
 	wake   chan struct{}
 
-	mu      sync.Mutex
-	deleted []string // keys of the entries and descriptors that were deleted since the last update
+	mu     sync.Mutex
+	events []event // the additions and ends of entries and descriptors since the last update
 }
 
 // ResolveNow does nothing, because the watcher reports every change without being asked.
@@ -175,21 +175,22 @@ func (w *watcher[T]) signal() {
 	}
 }
 
-func (w *watcher[T]) noteDeletions(batch []gossip.Event) {
+func (w *watcher[T]) noteEvents(batch []gossip.Event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, e := range batch {
-		if e.Kind == gossip.Deleted {
-			w.deleted = append(w.deleted, e.Key)
+		if e.Kind != gossip.Updated {
+			w.events = append(w.events, event{e.Key, e.Kind})
 		}
 	}
 }
 
-func (w *watcher[T]) takeDeletions() (keys []string) {
+func (w *watcher[T]) takeEvents() []event {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	keys, w.deleted = w.deleted, nil
-	return keys
+	events := w.events
+	w.events = nil
+	return events
 }
 
 // run reports the backends to gRPC whenever they change, until ctx is done or the node stops. It calls gate to take its turn
@@ -211,6 +212,7 @@ func (w *watcher[T]) run(ctx context.Context, gate func()) {
 			known[key] = b
 		}
 	}
+	watched := watchedKeys{live: make(map[string]struct{})}
 	var reported []string
 	var reason string // the text of the error that was reported after that list, if any
 	for {
@@ -231,10 +233,12 @@ func (w *watcher[T]) run(ctx context.Context, gate func()) {
 			return
 		default:
 		}
-		known.remove(w.takeDeletions())
-		known = shrink.Map(known)
+		known.remove(watched.apply(w.takeEvents()))
 		linked := len(w.g.Outgoing()) > 0 || len(w.g.Incoming()) > 0
-		addrs, hasLost := known.update(w.read(), linked, w.g.Clock().Now(), w.limit)
+		current := w.read()
+		known.removeUnwatched(current, &watched)
+		known = shrink.Map(known)
+		addrs, hasLost := known.update(current, linked, w.g.Clock().Now(), w.limit)
 		if hasLost || len(addrs) == 0 {
 			recheck.Reset(time.Second) // no event reports that a link has opened, closed or been refused
 		}
@@ -275,6 +279,7 @@ func (w *watcher[T]) read() backends {
 			b.addr, b.lost = w.addr(info.Value), !isLive
 			d, _ := w.g.GetNodeDescriptor(info.NodeID) // nil if the writer has no descriptor
 			b.draining = d.GetDraining()
+			b.described = d != nil
 		}
 		all[w.key.For(suffix).String()] = b
 	}
