@@ -127,10 +127,9 @@ type SystemConfig = gossippb.SystemConfig
 //
 // GetSystemConfig never blocks, and sees this node's own writes immediately.
 func (g *Gossip) GetSystemConfig() *SystemConfig {
-	if w, ok := g.commands.pendingUnder(KeySystemConfig); ok && !w.deleted {
-		if cfg, err := decodeSystemConfig([]byte(w.value)); err == nil {
-			return cfg
-		}
+	if w := g.commands.config.write.Load(); w != nil {
+		cfg, _ := decodeSystemConfig([]byte(w.value)) // cannot fail: the value was validated when it was queued
+		return cfg
 	}
 	if rec := g.system.Load(); rec != nil {
 		cfg, _ := decodeSystemConfig([]byte(rec.Value())) // cannot fail: the value was validated on arrival

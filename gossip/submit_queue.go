@@ -17,6 +17,7 @@ import (
 func (g *Gossip) enqueue(c *command) error {
 	now := g.now()
 	wall := now.Wall
+	isConfig := c.writesValidConfig()
 
 	q := &g.commands
 	q.mu.Lock()
@@ -64,6 +65,9 @@ func (g *Gossip) enqueue(c *command) error {
 		c.life = g.lifetimeOf(c, now.Mono)
 		q.addPending(c.Key, c.pending(time.Unix(0, cmp.Or(c.At, wall)), g.GetNodeID()))
 		c.isShown = true
+		if isConfig {
+			q.config.set(q.pendingWrites[c.Key])
+		}
 	case g.stamps.isAhead(c.Stamp, wall):
 		// The application supplied this write's timestamp, and the timestamp is in the future. The write may lose
 		// to a newer entry, so do not show it to readers yet. Only record the timestamp, so that the next write of
