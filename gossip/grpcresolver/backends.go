@@ -17,6 +17,7 @@ type backend struct {
 	local      bool   // the writer is the client's own node, so the entry says nothing about the network
 	described  bool   // the writer has a descriptor
 	draining   bool   // the writer's descriptor says that it wants no new work
+	expired    bool   // the watch has reported the expiry of the entry or the descriptor since the backend was last live
 
 	lost   bool      // the entry has expired, or its writer has failed or restarted
 	lostAt time.Time // when the backend was found to be lost
@@ -39,17 +40,20 @@ func (known backends) remove(deleted []string) {
 // removeUnwatched forgets the backends whose entry or whose writer's descriptor has gone before the watch has reported it.
 // The watch may never report such a key, so a deleted backend would otherwise count as lost, and stay listed.
 func (known backends) removeUnwatched(current backends, watched *watchedKeys) {
-	maps.DeleteFunc(known, func(key string, b backend) bool {
-		now, exists := current[key]
-		switch {
-		case b.lost:
-			return false
-		case !exists:
-			return !watched.has(key)
+	for key, b := range known {
+		if b.expired || watched.expired[key] || watched.expired[b.descriptor] {
+			b.expired = true
+			known[key] = b
+			continue
 		}
-		hasWriterGone := b.described && !now.described
-		return hasWriterGone && !watched.has(b.descriptor)
-	})
+		now, exists := current[key]
+		hasWriterGone := exists && b.described && !now.described
+		if !exists && !watched.has(key) {
+			delete(known, key)
+		} else if hasWriterGone && !watched.has(b.descriptor) {
+			delete(known, key)
+		}
+	}
 }
 
 // update merges the current entries into known, and returns the sorted addresses to use: those of the live backends

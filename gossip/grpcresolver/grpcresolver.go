@@ -275,11 +275,12 @@ func (w *watcher[T]) read() backends {
 	for suffix, info := range w.key.ReadFamily(w.g) {
 		b := backend{descriptor: gossip.MakeNodeIDKey(info.NodeID), local: info.NodeID == w.g.GetNodeID()}
 		if info.Err == nil {
-			_, isLive := w.view.Get(suffix)
-			b.addr, b.lost = w.addr(info.Value), !isLive
+			// Read the descriptor first. Otherwise a writer that leaves in between would seem live without ever having had one.
 			d, _ := w.g.GetNodeDescriptor(info.NodeID) // nil if the writer has no descriptor
 			b.draining = d.GetDraining()
 			b.described = d != nil
+			_, isLive := w.view.Get(suffix)
+			b.addr, b.lost = w.addr(info.Value), !isLive
 		}
 		all[w.key.For(suffix).String()] = b
 	}

@@ -37,8 +37,8 @@ func (w *watchedKeys) apply(events []event) (deleted []string) {
 	return deleted
 }
 
-// has reports whether the watch has just reported the expiry of key, or has yet to report its end.
+// has reports whether the watch has reported key, and has yet to report its end.
 func (w *watchedKeys) has(key string) bool {
 	_, isLive := w.live[key]
-	return isLive || w.expired[key]
+	return isLive
 }
