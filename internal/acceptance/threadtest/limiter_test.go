@@ -73,7 +73,9 @@ func TestEachRequestIsChargedOnceEverywhere(t *testing.T) {
 	inBubble(t, func(r *race) {
 		const limit = 1_000_000
 		nodes := r.nodes(2, grapevine.Config{})
-		open := func(n *grapevine.Node) *ratelimit.Limiter { return must(ratelimit.New(n.Gossip, "api", limit, century)) }
+		open := func(n *grapevine.Node) *ratelimit.Limiter {
+			return must(ratelimit.New(n.Gossip, "api", limit, century))
+		}
 		limiters := []*ratelimit.Limiter{open(nodes[0]), open(nodes[1])}
 		var admitted int64
 		for range scaled(3) {
