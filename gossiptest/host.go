@@ -67,7 +67,8 @@ func (h *Host) Clock() clock.Clock { return h.run.Clock() }
 func (h *Host) Store() storage.Store { return h.run.Store() }
 
 // Resolver returns a resolver that lists the first three hosts of each Cluster in the Sim. When a gossip node
-// uses it, it omits the clusters in which no host has created a node or accepted links on [Host.Transport], such as clients.
+// uses it, it omits the clusters in which no host has created a node or accepted links on [Host.Transport], such as clients,
+// unless the node waits for them; see [NewCluster].
 func (h *Host) Resolver() resolver.Resolver { return h.run.Resolver() }
 
 // Rand returns a random source derived from the seed, the host's index and [Host.Run]. Each call returns a new
@@ -128,6 +129,12 @@ type slot[A App] struct {
 // returned and the application has blocked on a call, a timer or a channel. Therefore newApp must not wait for a
 // later host; do that in Run. It may call grapevine.Start. If the host crashes while newApp is waiting, a failure
 // that newApp then reports is ignored, and [Sim.Fatal] only ends its goroutine.
+//
+// Nodes wait for an earlier cluster of servers that are still preparing, but not for one of clients. If the first node of a
+// run follows a cluster that has none, [Run] therefore holds the test back, lets that cluster run on, and then starts the seed
+// again. The cluster counts as servers if it has created a node by itself within a minute, before dialing the later cluster.
+// The abandoned attempt ends like a crash, and what it reports to the Sim is ignored. To avoid it, create clients last, and let
+// servers prepare in [grapevine.Config.Setup].
 //
 // If your main function runs both a gossip node and a service that uses it, define a type in the test that does the
 // same:

@@ -40,7 +40,7 @@ type runner struct {
 func (r *runner) trySeed(a attempt, i int) bool {
 	r.t.Helper()
 	a.isCompared = r.settings.check == "all" || r.settings.check != "none" && i == 0
-	first := r.run(a)
+	a, first := r.runEitherWay(a)
 	twice := a.isCompared || r.settings.check != "none" && first.failed()
 	if twice && !first.leaked && !first.unchecked {
 		second := r.run(a)
@@ -199,6 +199,7 @@ func (r *runner) describe(head string, d shrinkResult, foot string) []section {
 		{major, before},
 		{2 * major, first},
 		{major, o.starting},
+		{minor, earlierText(o.earlier)},
 		{minor, strings.TrimPrefix(failuresText(o.failures), first)},
 		{major, o.contradiction.format(len(o.operations))},
 		{minor, o.logsText()},

@@ -225,6 +225,9 @@ type attempt struct {
 	trackedCheck *agreement
 	// isCompared is set if the run will be compared with another one, and should therefore record the origins of its steps.
 	isCompared bool
+	// awaited holds the first host of each cluster that nodes wait for although it has no node yet. If it is nil, the run finds
+	// them with a preview.
+	awaited []int
 }
 
 // keptFrames is the number of frames normally kept for each receiving host. When findDivergence replays a run to
@@ -245,6 +248,8 @@ type outcome struct {
 	hosts       int
 	leaked      bool // the run leaked goroutines
 	end         time.Duration
+	earlier     simhost.EarlierGroups
+	isPreview   bool // the run was abandoned, and has only found earlier.Late
 	// finalState describes the hosts at the end of the run. It is set only if the run was started by Bubble and failed,
 	// and the applications could be queried.
 	finalState string
@@ -267,7 +272,8 @@ func (o outcome) anyFirst(is func(f failure) bool) bool {
 	return slices.ContainsFunc(o.failures, func(f failure) bool { return f.at == o.failures[0].at && is(f) })
 }
 
-func (r *runner) run(a attempt) (o outcome) {
+// runOnce executes the test function once, which may result in a preview; see runner.run.
+func (r *runner) runOnce(a attempt) (o outcome) {
 	r.t.Helper()
 	setDebug()
 	prepareLookups()
@@ -315,7 +321,8 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 		}
 	}
 	s.world = simhost.New(simhost.Options{
-		Net:      simnet.Options{Seed: a.seed, Explore: a.explore, Model: NetworkModel{}.network()},
+		Net:     simnet.Options{Seed: a.seed, Explore: a.explore, Model: NetworkModel{}.network()},
+		Awaited: a.awaited, MayPreview: a.awaited == nil,
 		MaxFrame: maxSimFrame, MaxSteps: maxSteps, Resets: true, Origins: a.isCompared, OnSocket: s.useSockets, OnWarning: s.warn,
 		Rule: func(from, to int, frame []byte) (bool, time.Duration) { return s.rules.apply(from, to, frame) }, Seeds: s.seeds, OnFrame: s.history.Record,
 	})
@@ -343,7 +350,12 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 		go s.noteStarting() // may wait for a lock that a paused host holds
 		synctest.Wait()
 	}
+	earlier := s.world.EarlierGroups()
 	cancel()
+	if s.world.IsPreview() {
+		r.stopAll(s)
+		return outcome{earlier: earlier, isPreview: true}
+	}
 	state := ""
 	if r.bubbleMode && s.Failed() {
 		state = s.finalState()
@@ -358,11 +370,12 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.coverage.unreached = s.unreachedFaults(used)
+	s.coverage.noted = append(s.coverage.noted, lateWarnings(earlier)...)
 	slices.SortStableFunc(s.failures, func(a, b failure) int { return compareMessages(a.message, b.message) })
 	slices.SortStableFunc(s.logs, compareMessages)
 	history := s.history // copied because findDivergence reuses the Sim
 	s.unusedFaults = s.unusedFaults || s.override != nil && len(s.override.Faults) > 0
-	return outcome{evidence: s.evidence, log: s.world.Log(), hosts: s.world.Len(), history: &history, finalState: state, end: end}
+	return outcome{evidence: s.evidence, log: s.world.Log(), hosts: s.world.Len(), history: &history, finalState: state, end: end, earlier: earlier}
 }
 
 func (s *Sim) runCleanups() {

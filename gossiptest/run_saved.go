@@ -79,8 +79,7 @@ func (r *runner) replaySaved() bool {
 		if k.Test != r.name {
 			continue
 		}
-		a := attempt{seed: k.Seed, explore: k.Explore, replacement: &k.override}
-		o := r.run(a)
+		a, o := r.runEitherWay(attempt{seed: k.Seed, explore: k.Explore, replacement: &k.override})
 		for i := 1; i < savedReplays && (k.Varies || o.mayVary()) && !o.failed(); i++ {
 			o = r.run(a)
 		}

@@ -25,10 +25,10 @@ func (w *World) Schedule(f fault.Fault, life Lifecycle) {
 	w.Locked(func() {
 		i := w.faults.Add(f)
 		w.life = life
-		w.net.After(f.At-w.net.Now(), func() {
+		w.net.After(f.At-w.net.Now(), w.unlessPreview(func() {
 			w.faults.Begin(i, f.End())
 			w.net.After(f.For, func() { w.faults.End(i) })
-		})
+		}))
 	})
 }
 

@@ -16,11 +16,26 @@ type group struct {
 	// hasNodes is set once any host has run a node. A node whose clock is not the host's is recognized by its lookups, or
 	// because it accepts links; see Run.LendTransport.
 	hasNodes atomic.Bool
+
+	isAwaited bool // whether Options.Awaited lists the group
+
+	// farthest is the highest index that any host has dialed, or math.MaxInt after a dial of an unknown address. World.mu guards it.
+	farthest int
+}
+
+// counts reports whether nodes use the hosts of g as seeds, and leave it to g to bootstrap the cluster.
+func (g *group) counts() bool { return g.isAwaited || g.hasNodes.Load() }
+
+// noteNode records that a host of g runs a node.
+func (w *World) noteNode(g *group) {
+	w.firstWithNodes.CompareAndSwap(nil, g)
+	g.hasNodes.Store(true)
 }
 
 // AddNode implements simhook.Registry.
 func (c Clock) AddNode(check simhook.StartCheck) {
-	c.r.host.group.hasNodes.Store(true)
+	c.r.previewNode()
+	c.r.w.noteNode(c.r.host.group)
 	c.r.startCheck.Store(&check)
 }
 
@@ -28,7 +43,7 @@ func (c Clock) AddNode(check simhook.StartCheck) {
 func (c Clock) FirstNodeHost() int {
 	first := c.r.host.group.first
 	for g := c.r.host.group; g != nil; g = g.previous {
-		if g.hasNodes.Load() {
+		if g.counts() {
 			first = g.first
 		}
 	}

@@ -141,7 +141,7 @@ func (r *Run) resolve(ctx context.Context) (addrs []transport.Addr, err error) {
 	w, host := r.w, r.host.id
 	isNode := simhook.IsNode(ctx)
 	if isNode {
-		r.host.group.hasNodes.Store(true)
+		w.noteNode(r.host.group)
 	}
 	err = r.request(ctx, "resolve", simnet.Resolved, fault.ResolverSlow, func(*call) { r.host.used.Resolver = true }, func() error {
 		switch {
@@ -151,7 +151,7 @@ func (r *Run) resolve(ctx context.Context) (addrs []transport.Addr, err error) {
 			return nil
 		}
 		for _, i := range w.seeds(host) {
-			if !isNode || w.hosts[i].group.hasNodes.Load() { // a node would wait forever for a seed that runs no node
+			if !isNode || w.hosts[i].group.counts() { // a node would wait forever for a seed that runs no node
 				addrs = append(addrs, Addr(i))
 			}
 		}

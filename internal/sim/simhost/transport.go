@@ -77,10 +77,12 @@ func (t Transport) Dial(ctx context.Context, to transport.Addr) (transport.Link,
 // dial dials a link, or a stream if target is not nil.
 func (t Transport) dial(ctx context.Context, to transport.Addr, target *Target) (*conn, error) {
 	r, w := t.r, t.r.w
+	r.previewDial(to)
 	var end simnet.ID
 	// The dial takes a turn even if ctx is done, because the cancellation may have raced with the call.
 	err := r.takeTurn(ctx, simnet.Out, "dial "+to.String(), simhook.Dial(ctx), func(k *call) bool {
 		host, ok := w.hostAt(to)
+		r.noteDial(to)
 		switch {
 		case r.endpoint.closed && target == nil:
 			k.err = transport.ErrClosed
@@ -113,7 +115,7 @@ func (t Transport) Accept() (transport.Link, error) {
 	err := r.await("accept", 0, func(k *call) bool {
 		e.links = true
 		if r.hasLentTransport.Load() {
-			r.host.group.hasNodes.Store(true)
+			w.noteNode(r.host.group)
 		}
 		if len(e.backlog) == 0 && !e.closed {
 			if e.accept != nil {

@@ -79,14 +79,14 @@ func (w *World) block(background bool, startWait func(done func())) {
 	if !background {
 		w.sleeping++
 	}
-	startWait(func() {
+	startWait(w.unlessPreview(func() {
 		w.sleepers = slices.DeleteFunc(w.sleepers, func(other chan struct{}) bool { return other == c })
 		if !background {
 			w.sleeping--
 			w.activeAt = w.log.Len()
 		}
 		close(c)
-	})
+	}))
 	w.unlock()
 	<-c
 	w.mu.Lock()

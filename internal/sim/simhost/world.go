@@ -15,6 +15,7 @@ package simhost
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -39,6 +40,12 @@ type Options struct {
 	// OrderedTimers makes the timers of a host that are due at the same instant fire in the order of their creation,
 	// instead of in the order of a hash. A sim.Swarm uses the same order, so the two can be compared step by step.
 	OrderedTimers bool
+
+	// Awaited holds the first host of each group that counts as running nodes before it has created one.
+	Awaited []int
+
+	// MayPreview lets the simulation turn into a preview, which finds the value for Awaited; see preview.go.
+	MayPreview bool
 
 	// Rule, if not nil, decides for each frame that is sent whether to drop it and how long to delay it. It is
 	// called with the World locked.
@@ -84,6 +91,9 @@ type World struct {
 	inspection atomic.Pointer[func()]   // see Inspect; usually nil
 	starting   atomic.Int64             // the number of runs whose hasStarted is false
 
+	firstWithNodes atomic.Pointer[group] // the group that has created the first node, or nil
+	isPreview      atomic.Bool           // see preview.go
+
 	// mu guards the following fields and all hosts. It is held while an event runs.
 	mu       sync.Mutex
 	net      *simnet.Net
@@ -104,6 +114,8 @@ type World struct {
 	timeout  time.Duration   // earliest time at which a waiter times out, or 0 if none is scheduled
 	orphans  orphans
 	err      error
+
+	previewEnd time.Duration // the time at which a preview stops waiting for nodes
 
 	strictTCP  bool               // StrictTCP was called
 	codeHashes map[callers]uint64 // caches the results of hashCode
@@ -134,7 +146,7 @@ func New(opts Options) *World {
 }
 
 func (w *World) grow(hosts int) {
-	g := &group{first: len(w.hosts)}
+	g := &group{first: len(w.hosts), isAwaited: slices.Contains(w.opts.Awaited, len(w.hosts))}
 	if g.first > 0 {
 		g.previous = w.hosts[g.first-1].group
 	}
@@ -400,7 +412,7 @@ func (w *World) testSleeps() bool {
 // After calls f on a new goroutine after d, without the World locked. Functions that are due at the same instant
 // are called in the order in which they were scheduled.
 func (w *World) After(d time.Duration, f func()) {
-	w.Locked(func() { w.net.After(d, func() { go f() }) })
+	w.Locked(func() { w.net.After(d, w.unlessPreview(func() { go f() })) })
 }
 
 // Break breaks all links between hosts a and b, and returns how many there were.

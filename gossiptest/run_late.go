@@ -1,0 +1,85 @@
+package gossiptest
+
+// This file decides whether nodes wait for an earlier cluster that has no node yet. DESIGN.md gives the reasons.
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/grapevine-go/grapevine/internal/sim/simhost"
+)
+
+// These remedies take the decision out of the simulator's hands.
+const (
+	serversRemedy = "If its hosts are servers, let them prepare in Config.Setup instead of before they create their nodes"
+	clientsRemedy = "If they are clients, create their cluster after that of the servers"
+	lateRemedies  = serversRemedy + ". " + clientsRemedy
+)
+
+// run executes one run, after its preview if it needs one.
+func (r *runner) run(a attempt) outcome {
+	r.t.Helper()
+	hadFailed := r.t.Failed()
+	o := r.runOnce(a)
+	if o.isPreview {
+		if !hadFailed && r.t.Failed() {
+			r.t.Logf("gossiptest: the test failed while Run held it back to see whether an earlier cluster creates nodes. %s", lateRemedies)
+		}
+		a.awaited = append([]int{}, o.earlier.Late...)
+		return r.run(a)
+	}
+	if text := earlierText(o.earlier); text != "" && !hadFailed && r.t.Failed() {
+		r.t.Logf("gossiptest:\n%s", text)
+	}
+	return o
+}
+
+// runEitherWay is like run, but reverses the decision about a cluster with late nodes if the test cannot pass with it. It returns the
+// attempt that belongs to the outcome.
+func (r *runner) runEitherWay(a attempt) (attempt, outcome) {
+	r.t.Helper()
+	o := r.run(a)
+	doubtful := slices.Concat(o.earlier.Awaited, o.earlier.Late)
+	if !o.failed() || len(doubtful) == 0 {
+		return a, o
+	}
+	// Any change to a run can hide a bug that depends on its faults or its schedule, so such a failure must stand.
+	calm := attempt{seed: a.seed + 2, explore: a.explore, replacement: &override{}}
+	if !r.run(calm).failed() {
+		return a, o
+	}
+
+	other, passes := a, "do not wait"
+	other.awaited = []int{}
+	if len(o.earlier.Late) > 0 {
+		other.awaited, passes = doubtful, "wait"
+	}
+	p := r.run(other)
+	if p.failed() {
+		return a, o
+	}
+	p.coverage.noted = append(p.coverage.noted, warning{what: "the test passed only at a second attempt", advisory: true, detail: fmt.Sprintf(
+		"it passes if nodes %s for the cluster of %s.\n%s.\nThe first attempt failed with: %s",
+		passes, simhost.Name(doubtful[0]), lateRemedies, firstLine(o.failures[0].text))})
+	return other, p
+}
+
+// lateWarnings returns the warning about a cluster that has created nodes without being awaited, if there is one.
+func lateWarnings(e simhost.EarlierGroups) []warning {
+	if len(e.Late) == 0 {
+		return nil
+	}
+	return []warning{{what: "nodes did not wait for an earlier cluster", advisory: true,
+		detail: fmt.Sprintf("the cluster of %s created its first node after them. %s", simhost.Name(e.Late[0]), lateRemedies)}}
+}
+
+// earlierText returns the line of a failure report about clusters that had no node when a later one created its first, or "".
+func earlierText(e simhost.EarlierGroups) string {
+	switch omitted := slices.Concat(e.Late, e.Idle); {
+	case len(omitted) > 0:
+		return fmt.Sprintf("  nodes did not wait for the cluster of %s, which had no node yet. %s\n", simhost.Name(omitted[0]), serversRemedy)
+	case len(e.Awaited) > 0:
+		return fmt.Sprintf("  nodes waited for the cluster of %s, which had no node yet. %s\n", simhost.Name(e.Awaited[0]), lateRemedies)
+	}
+	return ""
+}
