@@ -4,6 +4,7 @@ package kittest
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -154,7 +155,7 @@ func TestPlainNodesWaitForLateServer(t *testing.T) {
 			}
 			stop := g.Start(ctx)
 			defer stop()
-			if err := g.WaitReady(ctx); err != nil {
+			if err := errors.Join(g.Sync(ctx), g.WaitReady(ctx)); err != nil {
 				t.Error(err)
 			}
 			if _, err := g.GetInfo("config"); err != nil {

@@ -179,7 +179,10 @@ func (r *Run) Ended() (bool, error) {
 func (r *Run) Done() <-chan struct{} { return r.done }
 
 // End asks the run to stop by canceling its context. Use Join to wait for it.
-func (r *Run) End() { r.stop() }
+func (r *Run) End() {
+	r.w.log.noteStop()
+	r.stop()
+}
 
 // Join waits until the run's function has returned, closes any connections that it left open, and returns its
 // error. Goroutines that wait for the same run resume one at a time, in call order. If the World is stopped, Join

@@ -5,6 +5,7 @@ import (
 	"hash/maphash"
 	"runtime"
 	"slices"
+	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
@@ -25,6 +26,8 @@ type origins struct {
 	during  map[int][][]uintptr  // the distinct stacks that have scheduled anything, by the length of the log at the time
 	senders map[uint64]origin    // of the frames that were sent, by their hashes
 	seed    maphash.Seed
+
+	firstStop atomic.Pointer[int] // the length of the log at the first call of Run.End, or nil
 }
 
 func newOrigins() *origins {
@@ -81,6 +84,10 @@ type Divergence struct {
 	InTime    bool // whether the runs took the same step at different times
 	AfterExit bool // whether a host had gone down before the step
 
+	// AfterWork says whether the application had given the nodes work that they do on their own goroutines: it had made a call,
+	// used events, or asked a host to stop.
+	AfterWork bool
+
 	// Misconfigured is the name of a host whose node had started with different settings, or "".
 	Misconfigured string
 }
@@ -95,6 +102,7 @@ func (l *Log) Divergence(m *Log) (d Divergence) {
 		i++
 	}
 	d.AfterExit = slices.ContainsFunc(l.Records(), func(r *Record) bool { return r.Kind == simhook.ProcessExited && r.Step <= i })
+	d.AfterWork = l.hasWork(i) || m.hasWork(i)
 	for k, c := range l.configs[:min(len(l.configs), len(m.configs))] {
 		if other := m.configs[k]; c.step <= i+1 && c.host == other.host && c.settings != other.settings {
 			d.Misconfigured = Name(c.host)
@@ -121,6 +129,22 @@ func (l *Log) Divergence(m *Log) (d Divergence) {
 		d.InData = s.At == t.At && s.Key == t.Key && (s.Sum != t.Sum || s.name != t.name && !m.takesLater(i, s.name))
 	}
 	return d
+}
+
+// hasWork implements Divergence.AfterWork for step i.
+func (l *Log) hasWork(i int) bool {
+	kinds := []simhook.RecordKind{simhook.CallStarted, simhook.PublishStarted, simhook.Subscribed}
+	isWork := func(r *Record) bool { return r.Step <= i && slices.Contains(kinds, r.Kind) }
+	stop := l.origins.firstStop.Load()
+	return stop != nil && *stop <= i || slices.ContainsFunc(l.Records(), isWork)
+}
+
+// noteStop records that a host is being asked to stop. It takes no lock, so it does not affect a seeded schedule.
+func (l *Log) noteStop() {
+	if l.origins != nil {
+		step := l.Steps()
+		l.origins.firstStop.CompareAndSwap(nil, &step)
+	}
 }
 
 // takesLater reports whether a step with the given name follows step i at the same instant.
