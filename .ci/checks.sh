@@ -362,15 +362,19 @@ week() { .ci/week; }
 
 # The test kit
 
-# reproducible runs 200 seeds twice each, a fifth of them beside busy loops: those of the test of all features, and those of
-# each example that simulates a cluster without the runtime overlay. GRAPEVINE_RUNS sets another number.
+# reproducible repeats 70 seeds of the test of all features, and of each example that simulates a cluster without the runtime
+# overlay. GRAPEVINE_RUNS sets another number. Four fifths of the seeds run three times in a perturbed build, in which the overlay gives
+# each run another schedule; see internal/sim/seeded. The others run twice as users run them, beside busy loops.
 reproducible() {
-	local dir tests fifth=$(((${GRAPEVINE_RUNS:-$(portion 200)} + 4) / 5))
+	local dir tests overlay fifth=$(((${GRAPEVINE_RUNS:-$(portion 70)} + 4) / 5))
+	full_size 'PerturbedBuild|ReplayLine' ./internal/acceptance/kittest
+	overlay=$(go run ./gossiptest/locks -seeded)
 	while read -r dir tests; do
 		echo "--- $dir"
+		go -C "$dir" test -c -o "$out/reproducible" -overlay="$overlay" -tags grapevine_perturb .
+		together "repeat $dir $tests $seed $((2 * fifth))" "repeat $dir $tests $((seed + 2 * fifth)) $((2 * fifth))"
 		go -C "$dir" test -c -o "$out/reproducible" .
-		together "twice $dir $tests $seed $((2 * fifth))" "twice $dir $tests $((seed + 2 * fifth)) $((2 * fifth))"
-		busy twice "$dir" "$tests" $((seed + 4 * fifth)) "$fifth"
+		busy repeat "$dir" "$tests" $((seed + 4 * fifth)) "$fifth"
 	done <<-EOF
 		internal/acceptance/featuretest Everything
 		gossip/presence UnderFaults|OnlyTrueLeaves|Reproducible
@@ -384,9 +388,9 @@ reproducible() {
 	EOF
 }
 
-# twice runs the tests $2 in the directory $1 with $4 seeds from $3. It names each seed, because Sim.Sometimes then only warns
+# repeat runs the tests $2 in the directory $1 with $4 seeds from $3. It names each seed, because Sim.Sometimes then only warns
 # about a state that the seed does not reach.
-twice() {
+repeat() {
 	local n
 	for ((n = $3; n < $3 + $4; n++)); do
 		(cd "$1" && GOSSIPTEST_CHECK=all GOSSIPTEST_SEED=$n "$out/reproducible" -test.run="$2") || return

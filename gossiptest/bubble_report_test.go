@@ -62,7 +62,7 @@ func TestBubbleFailure(t *testing.T) {
     n1: up, run 2, 0 connections; idle
     n2: down, after run 1
   it fails with no faults
-  replay: GOSSIPTEST_SEED=\d+ go test -run '\^TestBubbleFailure\$' .
+  replay: GOSSIPTEST_SEED=\d+ go test (-short )?-run '\^TestBubbleFailure\$' \S+/gossiptest
 $`)
 	if !want.MatchString(text) {
 		t.Errorf("the failure is\n%s\nwant\n%v", text, want)

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -43,7 +41,7 @@ func (r *runner) trySeed(a attempt, i int) bool {
 	a, first := r.runEitherWay(a)
 	twice := a.isCompared || r.settings.check != "none" && first.failed()
 	if twice && !first.leaked && !first.unchecked {
-		second := r.run(a)
+		second := r.repeat(a, first)
 		_, machines := r.current.Load().machines()
 		switch differs := difference(first, second); {
 		case differs == "" || first.failed() && second.leaked:
@@ -69,7 +67,11 @@ func (r *runner) trySeed(a attempt, i int) bool {
 			if both := append(first.failures, second.failures...); len(both) > 0 {
 				text += "failures in one or both runs:\n" + failuresText(both)
 			}
-			r.failWith(section{major, text}, section{major, blame(first, second)})
+			sections := []section{{major, text}, {major, blame(first, second)}}
+			if seeded.IsPerturbed { // otherwise, the difference need not recur
+				sections = append(sections, section{verbatim, "\n" + r.replayText(a)})
+			}
+			r.failWith(sections...)
 			return false
 		}
 	}
@@ -80,6 +82,18 @@ func (r *runner) trySeed(a attempt, i int) bool {
 	}
 	r.report(a, i, first)
 	return false
+}
+
+// repeat runs a again. A perturbed build does so in several orders, and returns the earliest run that differs from first.
+func (r *runner) repeat(a attempt, first outcome) (second outcome) {
+	r.t.Helper()
+	for _, a.order = range seeded.Repeats() {
+		second = r.run(a)
+		if second.log.Hash() != first.log.Hash() || second.failed() != first.failed() {
+			break
+		}
+	}
+	return second
 }
 
 // difference describes how two runs with the same seed differ. It returns "" if they match.
@@ -160,11 +174,6 @@ func (r *runner) report(a attempt, i int, first outcome) {
 			section{minor, first.rerunAdvice})
 	}
 	r.failWith(sections...)
-}
-
-// replayText returns the report line with the command that repeats a run.
-func (r *runner) replayText(a attempt) string {
-	return fmt.Sprintf("  replay: GOSSIPTEST_SEED=%d go test %s-run '%s' .\n", a.seed, tags(), pattern(r.name))
 }
 
 // hangText returns the report of a run that has stopped making progress.
@@ -293,28 +302,6 @@ func literals(s fault.Schedule) string {
 		return list[0]
 	}
 	return "\n\t" + strings.Join(list, ",\n\t") + ",\n"
-}
-
-// tags returns the -tags flag that this test binary was built with, followed by a space. It returns "" if there
-// were no build tags.
-func tags() string {
-	if info, ok := debug.ReadBuildInfo(); ok {
-		for _, s := range info.Settings {
-			if s.Key == "-tags" && s.Value != "" {
-				return "-tags " + s.Value + " "
-			}
-		}
-	}
-	return ""
-}
-
-// pattern returns a pattern for go test -run that matches only the test with this name.
-func pattern(name string) string {
-	parts := strings.Split(name, "/")
-	for i, p := range parts {
-		parts[i] = "^" + regexp.QuoteMeta(p) + "$"
-	}
-	return strings.Join(parts, "/")
 }
 
 // writeDiagram writes an SVG diagram of the last frames of a run and returns its path. It returns "" if go test was

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/sim/report"
+	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
@@ -83,13 +84,13 @@ const (
 //
 // To check that the code under test is deterministic, Run executes the first seed and every failing seed twice, and
 // reports the first step at which the two runs differ. The report shows the frames of your code that led to that step, or
-// says that only Grapevine's code did, which is a bug in Grapevine. Your code must follow six rules:
+// else those of Grapevine. Your code must follow six rules:
 //
 //   - Take the time from package time or [Host.Clock], and randomness from [Host.Rand]. If no test runs in
 //     parallel, Run also seeds the global source of math/rand and, from Go 1.26 on, crypto/rand.
 //   - Do not let map iteration order affect what is sent.
 //   - Share data between goroutines only through locks or channels, and do not depend on which goroutine runs
-//     first.
+//     first. Only [Host.Clock] orders timers that are due at the same instant; those of package time fire in any order.
 //   - Have only one case of a select ready at a time, because the runtime chooses among ready cases at random.
 //   - Do not hold a mutex while waiting for something else, such as a Store, because virtual time cannot advance
 //     while a goroutine waits for a mutex.
@@ -228,6 +229,7 @@ type attempt struct {
 	// awaited holds the first host of each cluster that nodes wait for although it has no node yet. If it is nil, the run finds
 	// them with a preview.
 	awaited []int
+	order   seeded.Order
 }
 
 // keptFrames is the number of frames normally kept for each receiving host. When findDivergence replays a run to
@@ -282,7 +284,7 @@ func (r *runner) runOnce(a attempt) (o outcome) {
 	defer stop()
 	today := time.Now()
 	left := r.bubble(func(t *testing.T) {
-		seedGlobals(t, a.seed)
+		seedGlobals(t, a.seed, a.order)
 		// A bubble's clock starts in the year 2000. Skip ahead to today so that certificates loaded from files are
 		// valid.
 		if r.bubbleMode {

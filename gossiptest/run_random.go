@@ -11,8 +11,8 @@ import (
 // seedGlobals seeds the global source of math/rand and, in Go 1.26 and later, crypto/rand for the duration of the
 // test t. Libraries that use these sources then behave deterministically. With the runtime overlay of gossiptest/locks
 // -seeded, it also seeds the runtime, which includes the global source of math/rand/v2.
-func seedGlobals(t *testing.T, seed uint64) {
-	t.Cleanup(seeded.Start(seed))
+func seedGlobals(t *testing.T, seed uint64, order seeded.Order) {
+	t.Cleanup(seeded.Start(seed, order))
 	rand.Seed(int64(seed))                          //lint:ignore SA1019 libraries use the global source
 	t.Cleanup(func() { rand.Seed(randv2.Int64()) }) //lint:ignore SA1019 as above
 	seedCrypto(t, seed)

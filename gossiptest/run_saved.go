@@ -107,7 +107,7 @@ func (r *runner) replaySaved() bool {
 			d.headline = "with these " + o.inputKinds() + ":"
 		}
 		head := fmt.Sprintf("%s %s: seed %d, trace %016x\n", path, still, k.Seed, d.o.log.Hash())
-		r.failWith(r.describe(head, d, fmt.Sprintf("  replay: go test %s-run '%s' .\n", tags(), pattern(r.name)))...)
+		r.failWith(r.describe(head, d, r.replayLine(""))...)
 		return false
 	}
 	return true

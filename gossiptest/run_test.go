@@ -61,7 +61,7 @@ func TestFailureExplainsItself(t *testing.T) {
 		`minimal faults that reproduce the failure \(1 of 12 kept, \d+ replays in `,
 		`\n    oneway at 11.84s for 2.48s nodes 2,3 to 0,1,4\n`,
 		`s\.Faults\(fault\.Fault\{Kind: fault\.OneWay, At: 11840\*time\.Millisecond, For: 2480\*time\.Millisecond, Nodes: \[\]int\{2, 3\}, To: \[\]int\{0, 1, 4\}\}\)`,
-		`replay: GOSSIPTEST_SEED=\d+ go test -run '\^TestOfUser\$' \.`,
+		`replay: GOSSIPTEST_SEED=\d+ go test (-short )?-run '\^TestOfUser\$' \S+/gossiptest\b`,
 		`saved, and replayed first from now on: .*TestOfUser-[0-9a-f]{16}\.json\n`,
 	} {
 		if !regexp.MustCompile(part).MatchString(text) {
@@ -99,7 +99,7 @@ func TestSavedFailureIsReplayedFirst(t *testing.T) {
 	texts, runs = nil, 0
 	r.runAll()
 	if len(texts) != 1 || runs != 1 || !strings.Contains(texts[0], files[0]+" still fails") || !strings.Contains(texts[0], "log: 3s: seen\n") || !strings.Contains(texts[0], "loss at 1s for ") ||
-		!strings.Contains(texts[0], "s.Faults(fault.Fault{Kind: fault.Loss, At: 1*time.Second, ") || !strings.Contains(texts[0], "replay: go test -run '^TestOfUser$' .") {
+		!strings.Contains(texts[0], "s.Faults(fault.Fault{Kind: fault.Loss, At: 1*time.Second, ") || !strings.Contains(texts[0], "replay: go test ") {
 		t.Errorf("the second time: %d runs, %q", runs, texts)
 	}
 	texts, runs, bug = nil, 0, false

@@ -169,7 +169,8 @@ func (r *runner) cover(a attempt, i int, c *coverage) bool {
 		for _, w := range warnings {
 			fmt.Fprintf(&b, "  %s: %s\n", w.what, w.detail)
 		}
-		r.failWith(section{major, b.String()}, section{verbatim, r.replayText(a)})
+		replay := r.replayLine(fmt.Sprintf("GOSSIPTEST_SEED=%d GOSSIPTEST_STRICT=1 ", a.seed))
+		r.failWith(section{major, b.String()}, section{verbatim, replay})
 		return false
 	}
 	m := &r.summary

@@ -38,7 +38,8 @@ var changes = map[string]change{
 	// Run one bubble at a time, because a mutex does not record which bubble holds it.
 	"runtime/synctest.go": {
 		edits: []edit{{"bubble := &synctestBubble{", "semacquire(&bubbleTurn); defer semrelease(&bubbleTurn); bubble := &synctestBubble{"}},
-		add:   "\nvar bubbleTurn uint32 = 1\n",
+		// The method lets package internal/sim/seeded detect the overlay.
+		add: "\nvar bubbleTurn uint32 = 1\n\nfunc (*Frames) IdleOnLocks() {}\n",
 	},
 
 	// Hand a mutex to its waiters in arrival order; without this patch, the order depends on real time. After the

@@ -41,7 +41,7 @@ func inOrder(children map[canceler]struct{}) (list []canceler) {
 	// when the runtime removes stopped timers from its heap.
 	"runtime/time.go": {edits: []edit{
 		{"t.rand = cheaprand()", "if Seeded() == nil { t.rand = cheaprand() }"},
-		after(`t.trace("modify")`, "; if t.rand == 0 && Seeded() != nil { t.rand = seededCheaprand() | 1 }"),
+		after(`t.trace("modify")`, "; if t.rand == 0 && Seeded() != nil { t.rand = seededTimerRank() }"),
 	}},
 
 	// Maps call rand for their hash seeds and iteration offsets. Caches create maps only on first use, so rand
@@ -114,6 +114,16 @@ func seededCheaprand() uint32 {
 		return uint32(b.draw(seededOrder))
 	}
 	return cheaprand()
+}
+
+// seededTimerRank returns the place of a new timer among those that are due at the same instant. It is never zero.
+func seededTimerRank() uint32 {
+	s := &getg().bubble.seeded
+	if s.timerStep == 0 {
+		return seededCheaprand() | 1
+	}
+	s.timerRank += uint32(s.timerStep)
+	return s.timerRank
 }
 
 //go:linkname seededRand

@@ -68,6 +68,9 @@ type seededState struct {
 
 	channels uintptr // number of channels created
 
+	timerStep int32  // the argument of SeededInOrder, or 0 if the seed decides the order
+	timerRank uint32 // the rank of the latest timer, if timerStep is not 0
+
 	mu    mutex
 	turn  guintptr // the goroutine that may run, or 0 if none is runnable
 	ready guintptr // the other runnable goroutines, linked by schedlink
@@ -85,6 +88,10 @@ func (*Frames) SeededStart(seed uint64, run any) {
 	b.giveTurn(getg())
 	b.seeded.on = true
 }
+
+// SeededInOrder makes goroutines run in the order in which they have become runnable, each until it blocks. Simultaneous timers fire
+// in the order of their creation if timerStep is 1, and in the opposite order if it is -1.
+func (*Frames) SeededInOrder(timerStep int32) { getg().bubble.seeded.timerStep = timerStep }
 
 func (*Frames) SeededRun() any           { return Seeded() }
 func (*Frames) SeededOwner() any         { return SeededOwner() }
@@ -113,7 +120,7 @@ func SeededSpin()         { mcall(gosched_m) }
 func SeededQuiet(n int32) { getg().seededQuiet += n }
 
 func SeededLock() {
-	if gp := getg(); gp.bubble.isSeeded() && gp.seededQuiet == 0 && gp.bubble.seeded.n > 0 {
+	if gp := getg(); gp.bubble.isSeeded() && gp.seededQuiet == 0 && gp.bubble.seeded.timerStep == 0 {
 		seededYield()
 	}
 }
@@ -188,7 +195,11 @@ func (b *synctestBubble) passTurn(gp *g, runnable bool) bool {
 		if n > 64 && r>>58 != 0 {
 			n = 64
 		}
-		for i := r % n; i > 0; i-- {
+		i := r % n
+		if s.timerStep != 0 {
+			i = s.n - 1
+		}
+		for ; i > 0; i-- {
 			link = &link.ptr().schedlink
 		}
 	}

@@ -23,16 +23,29 @@ func patched() (patches, bool) {
 	return p, ok
 }
 
-// Enabled reports whether the program was built with the patches.
+// Enabled reports whether the program was built with the patches, and a run may rely on them; see [IsPerturbed].
 func Enabled() bool {
 	_, ok := patched()
-	return ok
+	return ok && !IsPerturbed
+}
+
+// OverlayCommand returns the command that writes the runtime overlay with which the program was built, or "" if it has none.
+func OverlayCommand() string {
+	const command = "go run github.com/grapevine-go/grapevine/gossiptest/locks"
+	switch any((*runtime.Frames)(nil)).(type) {
+	case patches:
+		return command + " -seeded"
+	case interface{ IdleOnLocks() }:
+		return command
+	}
+	return ""
 }
 
 // run is the state of a seeded bubble.
 type run struct {
 	disk    Disk
 	onPanic func(v any) // may be nil
+	order   Order
 }
 
 // OnPanic makes a goroutine of a [Process] call f if it does not recover from a panic, for the rest of the caller's run.
@@ -53,8 +66,12 @@ func (r *run) Panicked(v any) {
 }
 
 // Start makes scheduling and the runtime's randomness follow seed for the rest of the caller's synctest bubble. It
-// sets GOMAXPROCS to 1 until the caller calls stop at the end of the run.
-func Start(seed uint64) (stop func()) {
+// sets GOMAXPROCS to 1 until the caller calls stop at the end of the run. The order matters only if [IsPerturbed].
+func Start(seed uint64, order Order) (stop func()) {
+	if IsPerturbed {
+		seed += uint64(order) << 56 // for select, maps and math/rand/v2
+		defer perturb(order)
+	}
 	p, ok := patched()
 	if !ok {
 		return func() {}
@@ -62,7 +79,7 @@ func Start(seed uint64) (stop func()) {
 	// Only one goroutine of the run executes at a time, so more processors gain nothing. With several, runs of
 	// hashicorp/raft occasionally differ, and code that sizes itself by GOMAXPROCS would differ between machines.
 	procs := runtime.GOMAXPROCS(1)
-	r := new(run)
+	r := &run{order: order}
 	p.SeededStart(seed, r)
 	return func() {
 		runtime.GOMAXPROCS(procs)

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"hash/fnv"
 	"runtime"
+	"strconv"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
@@ -38,7 +40,7 @@ func (w *World) moment() moment { return moment{w.log.Len(), w.Now()} }
 func (r *Run) Ticket() string {
 	var pcs callers
 	n := runtime.Callers(2, pcs[:])
-	id := goroutines.ID()
+	id := goroutineRank()
 	w := r.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -49,7 +51,13 @@ func (r *Run) Ticket() string {
 	}
 	r.tickets++
 	now := w.moment()
-	return fmt.Sprintf("%s%20d %20d %20d %20d %20s %20d", ticketMark, now.step, now.at, code, w.orphans.resumed, id, r.tickets)
+	return fmt.Sprintf("%s%20d %20d %20d %20d %20d %20d", ticketMark, now.step, now.at, code, w.orphans.resumed, id, r.tickets)
+}
+
+// goroutineRank returns the number that orders the calling goroutine if nothing else does. It is never zero.
+func goroutineRank() uint64 {
+	id, _ := strconv.ParseUint(goroutines.ID(), 10, 64)
+	return seeded.Rank(id)
 }
 
 // hashCode hashes the names of the functions in a call. Unlike addresses and line numbers, the names are the same on every

@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strconv"
 
 	"github.com/grapevine-go/grapevine/internal/sim/simnet"
-	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
 // call is an operation, such as a dial or a send, on which a goroutine is blocked.
@@ -96,7 +94,7 @@ func (r *Run) queue(ctx context.Context, c simnet.Class, name string, n uint64, 
 	select {
 	case <-t.done:
 	case <-t.identify:
-		who, _ := strconv.ParseUint(goroutines.ID(), 10, 64)
+		who := goroutineRank()
 		r.w.lock()
 		t.goroutine = who
 		r.w.unlock()
