@@ -158,6 +158,10 @@ func TestSnapshotIgnoresDepartureDuringIteration(t *testing.T) {
 func TestReplacedKeyIsNeverMissingOnAnotherNode(t *testing.T) {
 	r, nodes := start(t, 3)
 	from, to := nodes[0], nodes[2]
+	const others = 2000 // these keys come first, so that a read takes some time to get to the replaced one
+	for i := range others {
+		r.ok(to.AddInfo(fmt.Sprint("k:-", i), nil, 0))
+	}
 	r.ok(from.Put(t.Context(), key(0), nil, nil))
 	must(to.WaitFor(t.Context(), key(0), nil))
 	r.loop(scaled(100), func(i int64) {
@@ -165,7 +169,7 @@ func TestReplacedKeyIsNeverMissingOnAnotherNode(t *testing.T) {
 		r.ok(to.WaitRevision(t.Context(), key(i), must(from.Revision(t.Context(), key(i)))))
 		r.ok(from.Delete(t.Context(), key(i-1), nil))
 	})
-	r.loop(scaled(3000), func(int64) { r.want(len(contents(to)) > 0, "Infos yields neither the old nor the new key") })
+	r.loop(scaled(200), func(int64) { r.want(len(keysOf(to.Infos("k:"))) > others, "Infos yields neither the old nor the new key") })
 	r.run()
 }
 

@@ -223,15 +223,29 @@ func startBrief(t *testing.T) (briefState, *gossip.View[[]byte]) {
 	return b, must(gossip.NewKey("k", codec, nil).View(n.Gossip, nil))
 }
 
+// steadyVersion returns the version of v once its watch is active.
+func (r *race) steadyVersion(v *gossip.View[[]byte]) (version uint64) {
+	r.eventually("the watch is active", func() bool {
+		version = v.Version()
+		return v.Version() == version
+	})
+	return version
+}
+
+func TestViewVersionCountsQueuedWrite(t *testing.T) {
+	b, v := startBrief(t)
+	version := b.steadyVersion(v)
+	b.whileLoopIsHeld(b.n, b.clock, func() {
+		b.put("k:old", 2, queued())
+		b.want(v.Version() > version, "the version is unchanged after a write")
+	})
+}
+
 func TestViewVersionRisesAfterBriefState(t *testing.T) {
 	for name, history := range briefStates() {
 		t.Run(name, func(t *testing.T) {
 			b, v := startBrief(t)
-			b.eventually("the watch is active", func() bool {
-				first := v.Version()
-				return v.Version() == first
-			})
-			version := v.Version()
+			version := b.steadyVersion(v)
 			b.read = func() { viewContents(v) }
 			history(b)
 			b.eventually("the version has risen", func() bool { return v.Version() > version })
@@ -307,7 +321,7 @@ func TestStalledConsumerOfChangesKeepsFewBriefKeys(t *testing.T) {
 			r, nodes := start(t, 1)
 			n := nodes[0]
 			v := viewOf(n)
-			next, stop := iter.Pull(must(v.Changes(r.patient())))
+			next, stop := iter.Pull(must(v.Changes(t.Context())))
 			defer stop()
 			next()
 
