@@ -169,7 +169,9 @@ func TestReplacedKeyIsNeverMissingOnAnotherNode(t *testing.T) {
 		r.ok(to.WaitRevision(t.Context(), key(i), must(from.Revision(t.Context(), key(i)))))
 		r.ok(from.Delete(t.Context(), key(i-1), nil))
 	})
-	r.loop(scaled(200), func(int64) { r.want(len(keysOf(to.Infos("k:"))) > others, "Infos yields neither the old nor the new key") })
+	r.loop(scaled(200), func(int64) {
+		r.want(len(keysOf(to.Infos("k:"))) > others, "Infos yields neither the old nor the new key")
+	})
 	r.run()
 }
 
