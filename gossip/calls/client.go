@@ -138,14 +138,19 @@ func (e *Endpoint) Call(ctx context.Context, to gossip.NodeID, method string, re
 	return k.response, nil
 }
 
+// minMockTimeout is the least real time that a handler gets from a deadline on a mock clock.
+const minMockTimeout = time.Second
+
 // handlerDeadline returns the deadline for the handler of a call under ctx, or the zero Time for none.
 //
-// A request carries the real time that is left, and cannot name another clock. A deadline that has passed only in real time
-// is therefore left out, because the handler would never start. The caller cancels the handler when ctx is done.
+// A request carries the real time that is left, and cannot name another clock. A mock's deadline that has passed in real time,
+// or is about to, is therefore left out: the handler might never start, and the call would wait for the mock. The caller cancels
+// the handler when ctx is done.
 func (e *Endpoint) handlerDeadline(ctx context.Context) time.Time {
 	at, _ := ctx.Deadline()
 	deadline := e.node.Deadline(ctx)
-	if !deadline.IsSet || deadline.OnNodeClock && time.Until(at) < 0 {
+	isReal := deadline.IsSet && !deadline.OnNodeClock
+	if !isReal && time.Until(at) <= minMockTimeout {
 		return time.Time{}
 	}
 	return at

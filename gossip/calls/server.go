@@ -22,8 +22,8 @@ import (
 // The context has the time that the caller had left, counted from when the request is received, but not the caller's
 // values. It is canceled when the caller gives up, the connection is lost or the node stops. A handler is not started
 // if its context is already done, but a delayed request can still start it after its call has failed.
-// If the caller's deadline comes from a mock clock that stands in the past, the context has no deadline, and is canceled
-// when the mock reaches the caller's.
+// If the caller's deadline comes from a mock clock, and is at most a second ahead of the real time, the context has no deadline.
+// It is canceled when the mock reaches the caller's.
 //
 // [gossip.Gossip.Shutdown] lets running handlers finish. A node that stops in any other way cancels their contexts,
 // waits for them and delivers their responses. [gossip.Gossip.Run] returns an error that names those still running

@@ -3,7 +3,10 @@ package contexts
 
 import (
 	"context"
+	"reflect"
 	"time"
+
+	bclock "github.com/benbjohnson/clock"
 )
 
 // Err returns ctx.Err(), but calls that method only once ctx is done. A context from a Mock of
@@ -15,6 +18,43 @@ func Err(ctx context.Context) error {
 	default:
 		return nil
 	}
+}
+
+// HasMockDeadline reports whether the deadline of ctx comes from a Mock of github.com/benbjohnson/clock. Only the type of a
+// context can tell if the Mock stands near the real time. The search follows contexts that embed their parent as the first field,
+// as those of package context do, and returns false at any other.
+func HasMockDeadline(ctx context.Context) bool {
+	mockPackage := reflect.TypeFor[bclock.Mock]().PkgPath()
+	for v := reflect.ValueOf(ctx); ; {
+		switch v.Kind() {
+		case reflect.Interface, reflect.Pointer:
+			v = v.Elem()
+		case reflect.Struct:
+			if v.Type().PkgPath() == mockPackage {
+				return setsDeadline(v, ctx)
+			}
+			if v.NumField() == 0 || !v.Type().Field(0).Anonymous {
+				return false
+			}
+			v = v.Field(0)
+		default:
+			return false
+		}
+	}
+}
+
+// setsDeadline reports whether the struct v is a context with the same deadline as ctx, which may have added an earlier one.
+func setsDeadline(v reflect.Value, ctx context.Context) bool {
+	if !v.CanAddr() || !v.CanInterface() {
+		return false
+	}
+	ancestor, ok := v.Addr().Interface().(context.Context)
+	if !ok {
+		return false
+	}
+	inherited, _ := ancestor.Deadline()
+	at, _ := ctx.Deadline()
+	return at.Equal(inherited)
 }
 
 // WithTimeout is like context.WithTimeout, but always sets a timer. Package context sets none if the parent's deadline is

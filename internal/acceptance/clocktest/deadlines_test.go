@@ -30,14 +30,14 @@ func (e *cluster) startCall(ctx context.Context) context.Context {
 // TestHandlerFollowsMock checks that a handler runs until the Mock reaches the caller's deadline, however much real time passes.
 // The bubble only makes real time cheap.
 func TestHandlerFollowsMock(t *testing.T) {
-	for _, clk := range []string{in1970, hoursAgo, in2040} {
+	for _, clk := range []string{in1970, hoursAgo, today, in2040} {
 		t.Run(clk, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				e := newCluster(t, cell{clk, mockDeadline})
 				ctx, _ := e.newContext(time.Second)
 				handler := e.startCall(ctx)
 				if _, got := handler.Deadline(); got != (clk == in2040) {
-					t.Errorf("the handler has a deadline: %v, want one only if it is in the real future", got)
+					t.Errorf("the handler has a deadline: %v, want one only if it is well ahead in real time", got)
 				}
 				time.Sleep(time.Minute)
 				e.advance(time.Second - 1)
@@ -48,6 +48,31 @@ func TestHandlerFollowsMock(t *testing.T) {
 				receive(t, handler.Done(), "the end of the handler's context")
 			})
 		})
+	}
+}
+
+// TestMockOfAnotherClock checks a call whose context comes from a Mock that the nodes do not use. Its deadline has passed in real
+// time, or is about to.
+func TestMockOfAnotherClock(t *testing.T) {
+	for _, clk := range []string{inBubble, kitClock} {
+		for _, lag := range []time.Duration{generous - time.Microsecond, generous + time.Microsecond, 24 * time.Hour} {
+			t.Run(clk+","+lag.String(), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					e := newCluster(t, cell{clk, noDeadline})
+					e.handle(func(ctx context.Context) error {
+						time.Sleep(time.Millisecond)
+						return ctx.Err()
+					})
+					mock := bclock.NewMock()
+					mock.Set(time.Now().Add(time.Millisecond - lag)) // Set sleeps for a millisecond
+					ctx, cancel := mock.WithTimeout(t.Context(), generous)
+					defer cancel()
+					if err := receive(t, launch(ctx, e.query), "the query"); err != nil {
+						t.Error(err)
+					}
+				})
+			})
+		}
 	}
 }
 

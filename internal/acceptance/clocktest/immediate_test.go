@@ -24,10 +24,8 @@ func immediateOperations() []operation {
 // inThePast returns cells whose deadlines have passed in real time.
 func inThePast() []cell { return []cell{{in1970, mockDeadline}, {hoursAgo, mockDeadline}} }
 
-// hasOwnDeadline reports whether the deadline of a cell comes from the nodes' clock, and cannot be mistaken for a real one.
-func hasOwnDeadline(c cell) bool {
-	return c.context == mockDeadline && c.clock != kitClock && c.clock != today
-}
+// hasOwnDeadline reports whether the deadline of a cell comes from the nodes' clock.
+func hasOwnDeadline(c cell) bool { return c.context == mockDeadline && c.clock != kitClock }
 
 func entryOperations() []operation {
 	onNewMock := []cell{{in1970, noDeadline}, {in1970, realDeadline}, {in1970, mockDeadline}}
@@ -210,7 +208,7 @@ func lifecycleOperations() []operation {
 		{name: "ShutdownWithLimiter", sample: inThePast(), prepare: shutDownLimiter(4 * time.Second)},
 		{
 			name: "HurriedShutdownWithLimiter", prepare: shutDownLimiter(2 * time.Second), timeout: 8 * time.Second,
-			only: hasOwnDeadline, sample: []cell{{in2040, mockDeadline}},
+			only: hasOwnDeadline, sample: []cell{{today, mockDeadline}, {in2040, mockDeadline}},
 		},
 	}
 }

@@ -22,9 +22,9 @@ const farOff = 30 * 24 * time.Hour
 // Deadline returns the deadline of ctx. Use it in place of time.Until, because a test may take the context from a mock
 // clock, whose deadlines seem to have passed decades ago.
 //
-// A context does not name its clock, so a deadline counts as real unless that is implausible: it is far off, or it has passed
-// without ending ctx. Such a deadline belongs to the node's clock if it lies shortly ahead of that clock. One that
-// fits neither clock is ignored, and the caller learns of it when ctx is done.
+// A deadline counts as real unless it is known to come from a Mock, is far off, or has passed on a node with a manual clock
+// without ending ctx. Such a deadline belongs to the node's clock if it lies shortly ahead of that clock. Otherwise, one from
+// a Mock or from the distant past is ignored, and the caller learns of it when ctx is done.
 func (n *Node) Deadline(ctx context.Context) Deadline {
 	at, ok := ctx.Deadline()
 	if !ok {
@@ -32,13 +32,14 @@ func (n *Node) Deadline(ctx context.Context) Deadline {
 	}
 
 	left := time.Until(at)
-	if contexts.Err(ctx) != nil || n.mayBeReal(left) {
+	isMocked := contexts.HasMockDeadline(ctx)
+	if contexts.Err(ctx) != nil || !isMocked && n.mayBeReal(left) {
 		return Deadline{IsSet: true, Left: left}
 	}
 	if own := at.Sub(n.Clock.Now()); 0 < own && own < farOff {
 		return Deadline{IsSet: true, OnNodeClock: true, Left: own}
 	}
-	if left < -farOff {
+	if isMocked || left < -farOff {
 		return Deadline{}
 	}
 	return Deadline{IsSet: true, Left: left}
