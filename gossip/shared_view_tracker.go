@@ -194,8 +194,8 @@ func (s *viewTrackers) noteOwner(id NodeID) {
 	}
 }
 
-// noteEnd is called when reads no longer see the pending write of c. If the write has been refused or has lost, reads go back
-// to another state without an event.
+// noteEnd is called when reads no longer see the pending write of c, which one of them may have returned. If the write has been
+// refused or has lost, reads go back to another state without an event.
 func (s *viewTrackers) noteEnd(c *command) {
 	for _, t := range s.of(c.Key) {
 		if t.g.isPublished(c) {

@@ -339,3 +339,29 @@ func TestStalledConsumerOfChangesKeepsFewBriefKeys(t *testing.T) {
 		})
 	}
 }
+
+// The consumer restores a missing entry after each batch. If each refusal caused a batch, it would never rest.
+func TestRefusedWriteThatNobodyHasReadCausesNoBatch(t *testing.T) {
+	inBubble(t, func(r *race) {
+		n := r.nodes(1, grapevine.Config{Configure: func(cfg *gossip.Config) { cfg.Limits.Infos = briefLimit }})[0]
+		for i := range briefLimit {
+			_ = n.AddInfo(fmt.Sprint("pad:", i), nil, 0) // the node refuses the last of these
+		}
+		r.ok(n.Sync(r.Context()))
+
+		v := viewOf(n)
+		ctx, cancel := context.WithTimeout(r.Context(), time.Second)
+		defer cancel()
+		attempts := 0
+		for range must(v.Changes(ctx)) {
+			_, exists := v.Get("mine")
+			err := n.Put(ctx, "k:mine", nil, nil)
+			r.want(!exists && errors.Is(err, gossip.ErrLimit), "Put = %v on a full node, want ErrLimit", err)
+			attempts++
+			if attempts == 100 {
+				break
+			}
+		}
+		r.want(attempts == 1, "the consumer has tried %d times, want 1", attempts)
+	})
+}
