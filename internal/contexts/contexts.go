@@ -22,7 +22,7 @@ func Err(ctx context.Context) error {
 
 // HasMockDeadline reports whether the deadline of ctx comes from a Mock of github.com/benbjohnson/clock. Only the type of a
 // context can tell if the Mock stands near the real time. The search follows contexts that embed their parent as the first field,
-// as those of package context do, and returns false at any other.
+// which package context does, and returns false at any other.
 func HasMockDeadline(ctx context.Context) bool {
 	mockPackage := reflect.TypeFor[bclock.Mock]().PkgPath()
 	for v := reflect.ValueOf(ctx); ; {
