@@ -165,7 +165,7 @@ func New(cfg Config) (*Gossip, error) {
 	g.warmingUp.Store(cfg.DrainUntilReady)
 	g.snapshot.Store(&snapshot{cluster: cfg.ClusterID})
 	if r, ok := cfg.Clock.(simhook.Registry); ok {
-		r.AddNode(g.checkStarted)
+		r.AddNode(g.checkStarted, cfg.DialOnly)
 	}
 
 	allowed := cfg.Limits.Key + cfg.Limits.Value

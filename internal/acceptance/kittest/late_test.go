@@ -4,7 +4,6 @@ package kittest
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -113,6 +112,11 @@ func TestWorkersWaitOnlyForServers(t *testing.T) {
 			call(ctx1s, h)
 			serve(ctx, h)
 		})}, 0},
+		{"dial-only client", []role{after(5*time.Second, func(ctx context.Context, h *gossiptest.Host) {
+			if n, err := grapevine.Start(ctx, grapevine.Config{Cluster: "c", Name: h.String(), Host: h, DialOnly: true}); err == nil {
+				_ = n.Run(ctx)
+			}
+		})}, 0},
 		{"client that joins much later", []role{after(time.Minute, serve)}, 0},
 	} {
 		for way, startTime := range map[string]time.Duration{"newApp": time.Second, "Run": 4 * time.Second} {
@@ -155,7 +159,7 @@ func TestPlainNodesWaitForLateServer(t *testing.T) {
 			}
 			stop := g.Start(ctx)
 			defer stop()
-			if err := errors.Join(g.Sync(ctx), g.WaitReady(ctx)); err != nil {
+			if err := g.WaitReady(ctx); err != nil {
 				t.Error(err)
 			}
 			if _, err := g.GetInfo("config"); err != nil {

@@ -59,10 +59,14 @@ type Killer interface {
 }
 
 // Registry is an optional interface of a clock.Clock whose simulator keeps track of which hosts run nodes. Like a
-// [Recorder], it takes no lock.
+// [Recorder], it takes no lock under the seeded runtime overlay, unless an earlier cluster has no node.
 type Registry interface {
 	// AddNode is called when a node has been created.
-	AddNode(check StartCheck)
+	AddNode(check StartCheck, isDialOnly bool)
+
+	// BeforeRun is called when a node begins to run, and may block until other goroutines have. The node's first timers would otherwise
+	// race with those that the caller of Gossip.Start sets next.
+	BeforeRun()
 
 	// FirstNodeHost returns the index of the first host of the first cluster that runs nodes. The caller's cluster counts as one.
 	FirstNodeHost() int

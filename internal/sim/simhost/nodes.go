@@ -19,7 +19,8 @@ type group struct {
 
 	isAwaited bool // whether Options.Awaited lists the group
 
-	// farthest is the highest index that any host has dialed, or math.MaxInt after a dial of an unknown address. World.mu guards it.
+	// farthest is the highest index that any host has dialed, or math.MaxInt after a dial of an unknown address or, in a
+	// preview, after a dial-only node. World.mu guards it.
 	farthest int
 }
 
@@ -33,11 +34,14 @@ func (w *World) noteNode(g *group) {
 }
 
 // AddNode implements simhook.Registry.
-func (c Clock) AddNode(check simhook.StartCheck) {
-	c.r.previewNode()
+func (c Clock) AddNode(check simhook.StartCheck, isDialOnly bool) {
+	c.r.previewNode(isDialOnly)
 	c.r.w.noteNode(c.r.host.group)
 	c.r.startCheck.Store(&check)
 }
+
+// BeforeRun implements simhook.Registry.
+func (c Clock) BeforeRun() { c.r.w.yield() }
 
 // FirstNodeHost implements simhook.Registry.
 func (c Clock) FirstNodeHost() int {

@@ -75,7 +75,7 @@ func (r *Run) noteDial(to transport.Addr) int {
 
 // previewNode is called when r creates a node. It begins a preview if one is needed, and does not return during a preview. It takes
 // no lock if the first group creates the first node, so it does not affect the seeded schedules of such simulations.
-func (r *Run) previewNode() {
+func (r *Run) previewNode(isDialOnly bool) {
 	w, g := r.w, r.host.group
 	isFirstNode := w.firstWithNodes.Load() == nil
 	mayBegin := w.opts.MayPreview && isFirstNode && g.previous != nil
@@ -87,7 +87,10 @@ func (r *Run) previewNode() {
 	if !w.IsPreview() && !w.beginPreview(g) {
 		return
 	}
-	if w.Now() < w.previewEnd {
+	switch {
+	case isDialOnly: // nobody can wait for such a node
+		g.farthest = math.MaxInt
+	case w.Now() < w.previewEnd:
 		w.noteNode(g)
 	}
 	w.exitFromPreview()

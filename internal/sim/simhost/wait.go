@@ -4,6 +4,8 @@ import (
 	"runtime"
 	"slices"
 	"time"
+
+	"github.com/grapevine-go/grapevine/internal/sim/seeded"
 )
 
 // Sleep blocks for d of virtual time, and returns after all events up to and including that instant have run.
@@ -95,4 +97,30 @@ func (w *World) block(background bool, startWait func(done func())) {
 	if over {
 		runtime.Goexit()
 	}
+}
+
+// yield blocks until all other goroutines are blocked, and returns before the next step. It adds no step to the log.
+func (w *World) yield() {
+	if seeded.Enabled() { // the seed already decides the order
+		return
+	}
+	c := make(chan struct{})
+	w.wake(func() {
+		if w.stopped {
+			close(c)
+		} else {
+			w.yielded = append(w.yielded, c)
+		}
+	})
+	<-c
+}
+
+// resumeYielded resumes the goroutine that has waited longest in yield, and reports whether there was one. The caller must hold w.mu.
+func (w *World) resumeYielded() bool {
+	if len(w.yielded) == 0 {
+		return false
+	}
+	close(w.yielded[0])
+	w.yielded = w.yielded[1:]
+	return true
 }

@@ -110,6 +110,7 @@ type World struct {
 	shutdown bool            // End was called, so pause and overload faults no longer apply
 	wakeAt   time.Duration   // time at which the sleeping runUntil will next check for events
 	sleepers []chan struct{} // one channel for each goroutine in World.block, closed to wake it
+	yielded  []chan struct{} // the same for World.yield
 	waiters  []waiter        // goroutines in Change, Watch or Settle, in call order
 	timeout  time.Duration   // earliest time at which a waiter times out, or 0 if none is scheduled
 	orphans  orphans
@@ -300,10 +301,10 @@ func (w *World) Abandon(limit time.Duration) (hung []int, body bool) {
 				h.run.kill()
 			}
 		}
-		for _, c := range w.sleepers {
+		for _, c := range slices.Concat(w.sleepers, w.yielded) {
 			close(c)
 		}
-		w.sleepers = nil
+		w.sleepers, w.yielded = nil, nil
 	})
 	for wait := time.Duration(0); ; wait += 10 * time.Millisecond {
 		synctest.Wait()
@@ -341,6 +342,10 @@ func (w *World) runUntil(isDone func() bool) error {
 		default:
 		}
 		w.lock()
+		if w.resumeYielded() {
+			w.mu.Unlock()
+			continue
+		}
 		if err := w.check(); err != nil || w.stopped || isDone() {
 			w.mu.Unlock()
 			return err
