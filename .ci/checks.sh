@@ -362,11 +362,11 @@ week() { .ci/week; }
 
 # The test kit
 
-# reproducible repeats 70 seeds of the test of all features, and of each example that simulates a cluster without the runtime
+# reproducible repeats 200 seeds of the test of all features, and of each example that simulates a cluster without the runtime
 # overlay. GRAPEVINE_RUNS sets another number. Four fifths of the seeds run three times in a perturbed build, in which the overlay gives
 # each run another schedule; see internal/sim/seeded. The others run twice as users run them, beside busy loops.
 reproducible() {
-	local dir tests overlay fifth=$(((${GRAPEVINE_RUNS:-$(portion 70)} + 4) / 5))
+	local dir tests overlay fifth=$(((${GRAPEVINE_RUNS:-$(portion 200)} + 4) / 5))
 	full_size 'PerturbedBuild|ReplayLine' ./internal/acceptance/kittest
 	overlay=$(go run ./gossiptest/locks -seeded)
 	while read -r dir tests; do
