@@ -173,8 +173,8 @@ func (b *bridge) run(ctx context.Context) {
 	b.monitor(ctx)
 }
 
-// monitor follows what changes without notice: the keyring, the metadata, the verdicts of Alive and the node's capacity. It
-// also reports the progress of the migration. It returns when ctx is done.
+// monitor follows what changes without notice: the keyring, the metadata, brief states of members, the verdicts of Alive and the
+// node's capacity. It also reports the progress of the migration. It returns when ctx is done.
 func (b *bridge) monitor(ctx context.Context) {
 	for unmixedAt, reconsideredAt := time.Now(), time.Now(); ; {
 		counts := b.roster.census()
@@ -189,6 +189,9 @@ func (b *bridge) monitor(ctx context.Context) {
 			return
 		}
 		s := b.current.Load()
+		if !b.isEnding() {
+			b.roster.recheck()
+		}
 		if !b.hasLeft.Load() {
 			b.roster.setFull(s.node.Status().Incomplete)
 			b.copyMeta()

@@ -452,3 +452,32 @@ func TestSkippedStageIsLogged(t *testing.T) {
 		c.App(0).wantLogged("1 legacy and 1 native members do not see each other")
 	})
 }
+
+// slowEvents takes 200 ms for each update of a member.
+type slowEvents struct{ *member }
+
+func (e slowEvents) NotifyUpdate(n *memberlist.Node) {
+	e.member.NotifyUpdate(n)
+	time.Sleep(200 * time.Millisecond)
+}
+
+// The bridge reads the second member's brief metadata while it handles an event of the first. The watch of the members then
+// finds the second member unchanged, and reports nothing.
+func TestBriefMetadataDoesNotStay(t *testing.T) {
+	simulate(t, 1, func(s *gossiptest.Sim) {
+		c := formCluster(s, "bnn", func(m *member) { m.conf.Events = slowEvents{m} })
+		setMeta := func(i int, meta string, pause time.Duration) {
+			if err := c.App(i).node.SetMeta([]byte(meta)); err != nil {
+				s.Fatal(err)
+			}
+			s.RunFor(pause)
+		}
+		setMeta(1, "first", 50*time.Millisecond)
+		setMeta(1, "second", 50*time.Millisecond)
+		setMeta(2, "brief", 200*time.Millisecond)
+		setMeta(2, "run 1", 2*time.Second)
+		if err := c.App(0).checkMembers(map[string]string{"n0": "run 1", "n1": "second", "n2": "run 1"}); err != nil {
+			s.Error(err)
+		}
+	})
+}

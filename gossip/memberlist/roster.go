@@ -294,6 +294,19 @@ func (r *roster) localPeer(self *Node) peer {
 func (r *roster) refresh() {
 	r.changing.Lock()
 	defer r.changing.Unlock()
+	r.refreshLocked()
+}
+
+// recheck is like refresh, but does nothing while a change is in progress. It must be called periodically, because refresh may have
+// read a brief state of a member, for whose end the watch has no event.
+func (r *roster) recheck() {
+	if r.changing.TryLock() {
+		defer r.changing.Unlock()
+		r.refreshLocked()
+	}
+}
+
+func (r *roster) refreshLocked() {
 	node := r.node.Load()
 	if node == nil || node.MembersVersion() == r.version {
 		return
