@@ -158,8 +158,8 @@ type Config struct {
 	// store replaces Dir. As in production, the node persists nothing unless Dir, Persist or Store is set.
 	//
 	// A simulation starts its hosts one after another, so with WaitReady, Start calls Bootstrap the first time that
-	// it runs on the first host. Clusters that run no node do not count. If all hosts are down later, each of them waits
-	// for the first three when it restarts. Hosts that a fault has crashed recover automatically. Cluster.Start waits for its
+	// it runs on the first host. Clusters of clients do not count; see gossiptest.NewCluster. If all hosts are down later,
+	// each of them waits for the first three when it restarts. Hosts that a fault has crashed recover automatically. Cluster.Start waits for its
 	// host, so give each such call its own Sim.At, or call Bootstrap on one node.
 	Host Host
 
