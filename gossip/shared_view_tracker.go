@@ -29,8 +29,9 @@ type viewTracker struct {
 	// watch is going to report the end of that record's entry.
 	settled atomic.Int64
 
-	mu    sync.Mutex // guards notes; the loop takes it, so it must only be held briefly
-	notes viewNotes
+	mu          sync.Mutex // guards the fields below; the loop takes it, so it must only be held briefly
+	notes       viewNotes
+	takenOwners map[NodeID]struct{} // the owners of the last call of take, whose entries the consumer may still be listing
 }
 
 // viewNotes holds what a viewTracker has noted since its consumer last asked.
@@ -54,6 +55,7 @@ func (t *viewTracker) take() viewNotes {
 	defer t.mu.Unlock()
 	notes := t.notes
 	t.notes = viewNotes{}
+	t.takenOwners = notes.owners
 	return notes
 }
 
@@ -97,6 +99,15 @@ func (t *viewTracker) noteOwner(id NodeID) {
 	}
 }
 
+// isNotedOwner reports whether the consumer may have yet to list the entries of a node that was passed to noteOwner.
+func (t *viewTracker) isNotedOwner(id NodeID) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	_, isNoted := t.notes.owners[id]
+	_, isTaken := t.takenOwners[id]
+	return isNoted || isTaken
+}
+
 // noteRead records that the View has returned the entry h under key.
 func (t *viewTracker) noteRead(key string, h visibleInfo) {
 	if h.rec == nil || h.rec.Taken >= t.settled.Load() {
@@ -119,6 +130,9 @@ func (t *viewTracker) noteRefresh(old, rec *core.Record, now core.Now) {
 	hasChanged := readindex.IsLive(old, now.Mono) != readindex.IsLive(rec, now.Mono)
 	if !hasChanged && t.includes != nil {
 		hasChanged = t.includes(visibleInfo{rec: old}, now) != t.includes(visibleInfo{rec: rec}, now)
+	}
+	if !hasChanged && old.Node != rec.Node {
+		hasChanged = t.isNotedOwner(NodeID(old.Node)) // the consumer no longer finds the key among that node's entries
 	}
 	if hasChanged {
 		t.noteUnreported(rec.Key())

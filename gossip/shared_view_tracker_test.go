@@ -66,6 +66,13 @@ func TestViewVersionRisesAfterBriefStateOfWriter(t *testing.T) {
 			b.put(2)
 			b.expect("map[a:1]")
 		},
+		"the writer fails and returns, and another node writes the same value": func(b *briefView) {
+			b.cutOff(1)
+			b.expect("map[]")
+			b.heal()
+			b.put(2)
+			b.expect("map[a:1]")
+		},
 		"a new announced entry is hidden but kept": func(b *briefView) {
 			_, err := b.key.For("b").Announce(b.s.Context(), b.cluster.App(1), 2)
 			nodetest.Must(b.s, err)
