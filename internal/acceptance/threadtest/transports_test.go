@@ -140,7 +140,6 @@ func TestClosedLinkHasDeliveredAPrefix(t *testing.T) {
 						frame, err := ends[end].Recv()
 						if err != nil {
 							wantClosed(r, "Recv", err)
-							wantLinkClosed(r, ends[end])
 							return
 						}
 						isNext := int64(len(frame)) == 4+i%5*3000 && dec(frame[:4]) == 1000+i
@@ -157,6 +156,7 @@ func TestClosedLinkHasDeliveredAPrefix(t *testing.T) {
 			}
 			together(send(ends[0]), send(ends[1]), receive(0), receive(1), closeLink, closeLink)
 			for _, l := range ends {
+				wantLinkClosed(r, l) // not earlier, because a link allows only one Send at a time
 				r.ok(l.Close())
 			}
 		}
