@@ -38,7 +38,7 @@ type runner struct {
 func (r *runner) trySeed(a attempt, i int) bool {
 	r.t.Helper()
 	a.isCompared = r.settings.check == "all" || r.settings.check != "none" && i == 0
-	a, first := r.runEitherWay(a)
+	first := r.run(a)
 	twice := a.isCompared || r.settings.check != "none" && first.failed()
 	if twice && !first.leaked && !first.unchecked {
 		second := r.repeat(a, first)

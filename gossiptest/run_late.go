@@ -34,36 +34,6 @@ func (r *runner) run(a attempt) outcome {
 	return o
 }
 
-// runEitherWay is like run, but reverses the decision about a cluster with late nodes if the test cannot pass with it. It returns the
-// attempt that belongs to the outcome.
-func (r *runner) runEitherWay(a attempt) (attempt, outcome) {
-	r.t.Helper()
-	o := r.run(a)
-	doubtful := slices.Concat(o.earlier.Awaited, o.earlier.Late)
-	if !o.failed() || len(doubtful) == 0 {
-		return a, o
-	}
-	// Any change to a run can hide a bug that depends on its faults or its schedule, so such a failure must stand.
-	calm := attempt{seed: a.seed + 2, explore: a.explore, replacement: &override{}}
-	if !r.run(calm).failed() {
-		return a, o
-	}
-
-	other, passes := a, "do not wait"
-	other.awaited = []int{}
-	if len(o.earlier.Late) > 0 {
-		other.awaited, passes = doubtful, "wait"
-	}
-	p := r.run(other)
-	if p.failed() {
-		return a, o
-	}
-	p.coverage.noted = append(p.coverage.noted, warning{what: "the test passed only at a second attempt", advisory: true, detail: fmt.Sprintf(
-		"it passes if nodes %s for the cluster of %s.\n%s.\nThe first attempt failed with: %s",
-		passes, simhost.Name(doubtful[0]), lateRemedies, firstLine(o.failures[0].text))})
-	return other, p
-}
-
 // lateWarnings returns the warning about a cluster that has created nodes without being awaited, if there is one.
 func lateWarnings(e simhost.EarlierGroups) []warning {
 	if len(e.Late) == 0 {

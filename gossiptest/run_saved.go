@@ -79,7 +79,8 @@ func (r *runner) replaySaved() bool {
 		if k.Test != r.name {
 			continue
 		}
-		a, o := r.runEitherWay(attempt{seed: k.Seed, explore: k.Explore, replacement: &k.override})
+		a := attempt{seed: k.Seed, explore: k.Explore, replacement: &k.override}
+		o := r.run(a)
 		for i := 1; i < savedReplays && (k.Varies || o.mayVary()) && !o.failed(); i++ {
 			o = r.run(a)
 		}

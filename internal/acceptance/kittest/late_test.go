@@ -67,22 +67,24 @@ type readiness struct {
 	hasData bool
 }
 
+// startWorker starts a node, calls onReady, and returns the rest of the application.
+func startWorker(ctx context.Context, h *gossiptest.Host, onReady func(readiness)) script {
+	n, err := grapevine.Start(ctx, grapevine.Config{Cluster: "c", Name: h.String(), Host: h, WaitReady: true})
+	if err != nil {
+		return func(context.Context) {}
+	}
+	_, err = n.GetInfo("config")
+	onReady(readiness{h.Sim().Now(), err == nil})
+	return func(ctx context.Context) { _ = n.Run(ctx) }
+}
+
 // addWorkers adds two hosts that start their nodes in the given way, and call onReady.
 func addWorkers(s *gossiptest.Sim, way string, onReady func(readiness)) {
-	start := func(ctx context.Context, h *gossiptest.Host) script {
-		n, err := grapevine.Start(ctx, grapevine.Config{Cluster: "c", Name: h.String(), Host: h, WaitReady: true})
-		if err != nil {
-			return func(context.Context) {}
-		}
-		_, err = n.GetInfo("config")
-		onReady(readiness{s.Now(), err == nil})
-		return func(ctx context.Context) { _ = n.Run(ctx) }
-	}
 	if way == "newApp" {
-		gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) script { return start(s.Context(), h) })
+		gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) script { return startWorker(s.Context(), h, onReady) })
 		return
 	}
-	addCluster(s, 2, func(ctx context.Context, h *gossiptest.Host) { start(ctx, h)(ctx) })
+	addCluster(s, 2, func(ctx context.Context, h *gossiptest.Host) { startWorker(ctx, h, onReady)(ctx) })
 }
 
 // The checks report to the *testing.T, so an abandoned attempt must not reach them.
@@ -197,39 +199,10 @@ func TestAbandonedAttemptIsNotObserved(t *testing.T) {
 	}
 }
 
-// In these layouts, only the verdict of the test shows whether the workers should wait.
-func TestSecondAttemptReversesTheWait(t *testing.T) {
-	for name, body := range map[string]func(*gossiptest.Sim){
-		"server that the test releases": func(s *gossiptest.Sim) {
-			released, release := context.WithCancel(s.Context())
-			s.At(5*time.Second, release)
-			addCluster(s, 1, func(ctx context.Context, h *gossiptest.Host) {
-				<-released.Done()
-				serve(ctx, h)
-			})
-			addWorkers(s, "Run", func(r readiness) {
-				if !r.hasData {
-					s.Error("a worker has no data")
-				}
-			})
-			s.RunFor(10 * time.Second)
-		},
-		"client that joins soon": func(s *gossiptest.Sim) {
-			addCluster(s, 1, after(5*time.Second, serve))
-			addWorkers(s, "newApp", func(readiness) {})
-			s.Faults(fault.Fault{Kind: fault.Pause, At: 2 * time.Second, For: time.Second, Nodes: []int{1}}) // panics if that is in the past
-			s.RunFor(10 * time.Second)
-		},
-	} {
-		t.Run(name, func(t *testing.T) { gossiptest.RunSeeds(t, 1, body) })
-	}
-}
-
 func TestFailureBesideLateServerIsShrunk(t *testing.T) {
 	t.Setenv("GOSSIPTEST_SHRINK", "10m")
 	report := gossiptest.Failure(t, 1, func(s *gossiptest.Sim) {
 		addCluster(s, 1, after(3*time.Second, serve))
-		// Workers that did not wait would be ready before the fault, so a second attempt would hide this failure.
 		addWorkers(s, "Run", func(r readiness) {
 			if r.at > 9*time.Second {
 				s.Error("a worker is late")
