@@ -67,7 +67,7 @@ func (r *runner) trySeed(a attempt, i int) bool {
 			if both := append(first.failures, second.failures...); len(both) > 0 {
 				text += "failures in one or both runs:\n" + failuresText(both)
 			}
-			sections := []section{{major, text}, {major, blame(first, second)}}
+			sections := []section{{major, text}, {major, earlierText(first.earlier)}, {major, blame(first, second)}}
 			if seeded.IsPerturbed { // otherwise, the difference need not recur
 				sections = append(sections, section{verbatim, "\n" + r.replayText(a)})
 			}
@@ -78,6 +78,7 @@ func (r *runner) trySeed(a attempt, i int) bool {
 	if !first.failed() {
 		r.showLogs(a, first)
 		first.coverage.rerunDiff = first.rerunDiff
+		first.coverage.earlier = earlierText(first.earlier)
 		return r.cover(a, i, &first.coverage)
 	}
 	r.report(a, i, first)
@@ -181,6 +182,7 @@ func (r *runner) hangText(a attempt, steps int, why string) string {
 	return r.printable(
 		section{major, fmt.Sprintf("gossiptest: %s hangs with seed %d after %d steps. %s", r.name, a.seed, steps, why)},
 		section{major, r.current.Load().earlierFailures()},
+		section{major, r.earlierHangText(a)},
 		section{verbatim, "\n" + strings.TrimLeft(r.replayText(a), " ")})
 }
 

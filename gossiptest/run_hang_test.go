@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
@@ -54,6 +55,39 @@ func TestHangNamesHolder(t *testing.T) {
 	}
 	if !strings.Contains(holds, "Store.Put") || !strings.Contains(holds, "(*saver).save") || !strings.Contains(holds, "replay: GOSSIPTEST_SEED=") {
 		t.Errorf("want the holder and the command to reproduce:\n%s", holds)
+	}
+}
+
+// A bystander is an application that does nothing.
+type bystander struct{}
+
+func (bystander) Run(ctx context.Context) error {
+	<-ctx.Done()
+	return nil
+}
+
+// A preview ends the goroutine that creates the first node, which here leaves a mutex locked.
+func TestHangInPreviewNamesRemedy(t *testing.T) {
+	const child = "GOSSIPTEST_HANGS_IN_PREVIEW"
+	if os.Getenv(child) != "" {
+		gossiptest.RunWithShortHangTimeout(t, func(s *gossiptest.Sim) {
+			var mu sync.Mutex
+			s.Cleanup(func() {
+				mu.Lock()
+				defer mu.Unlock()
+			})
+			gossiptest.NewCluster(s, 1, func(*gossiptest.Host) bystander { return bystander{} })
+			gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) *gossip.Gossip {
+				mu.Lock()
+				g, _ := gossip.New(h.Config()) // a nil node would fail the run
+				mu.Unlock()
+				return g
+			})
+		})
+		return
+	}
+	if text, _ := gossiptest.Again(t, child+"=1"); !strings.Contains(text, "Config.Setup") {
+		t.Errorf("want the remedy:\n%s", text)
 	}
 }
 

@@ -9,12 +9,13 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
 )
 
-// These remedies take the decision out of the simulator's hands.
-const (
-	serversRemedy = "If its hosts are servers, let them prepare in Config.Setup instead of before they create their nodes"
-	clientsRemedy = "If they are clients, create their cluster after that of the servers"
-	lateRemedies  = serversRemedy + ". " + clientsRemedy
-)
+// lateRemedies take the decision out of the simulator's hands.
+const lateRemedies = "If its hosts are servers, let them prepare in Config.Setup instead of before they create their nodes. " +
+	"If they are clients, create their cluster after that of the servers"
+
+// previewText explains a failure that a preview may have caused.
+const previewText = "Run was holding the test back, and ending the goroutines that create nodes, to see whether an earlier cluster " +
+	"creates one. " + lateRemedies
 
 // run executes one run, after its preview if it needs one.
 func (r *runner) run(a attempt) outcome {
@@ -23,7 +24,7 @@ func (r *runner) run(a attempt) outcome {
 	o := r.runOnce(a)
 	if o.isPreview {
 		if !hadFailed && r.t.Failed() {
-			r.t.Logf("gossiptest: the test failed while Run held it back to see whether an earlier cluster creates nodes. %s", lateRemedies)
+			r.t.Logf("gossiptest: the test failed while %s", previewText)
 		}
 		a.awaited = append([]int{}, o.earlier.Late...)
 		return r.run(a)
@@ -47,9 +48,17 @@ func lateWarnings(e simhost.EarlierGroups) []warning {
 func earlierText(e simhost.EarlierGroups) string {
 	switch omitted := slices.Concat(e.Late, e.Idle); {
 	case len(omitted) > 0:
-		return fmt.Sprintf("  nodes did not wait for the cluster of %s, which had no node yet. %s\n", simhost.Name(omitted[0]), serversRemedy)
+		return fmt.Sprintf("  nodes did not wait for the cluster of %s, which had no node yet. %s\n", simhost.Name(omitted[0]), lateRemedies)
 	case len(e.Awaited) > 0:
 		return fmt.Sprintf("  nodes waited for the cluster of %s, which had no node yet. %s\n", simhost.Name(e.Awaited[0]), lateRemedies)
 	}
 	return ""
+}
+
+// earlierHangText is like earlierText for a run that hangs, and whose locks may therefore be held.
+func (r *runner) earlierHangText(a attempt) string {
+	if r.current.Load().world.IsPreview() {
+		return "\n" + previewText + "\n"
+	}
+	return earlierText(simhost.EarlierGroups{Awaited: a.awaited})
 }

@@ -59,6 +59,7 @@ type coverage struct {
 	faultStarts  []time.Duration // start times of the scheduled faults, except aimed ones
 	returned     time.Duration   // when the test function returned
 	rerunDiff    string          // see outcome.rerunDiff
+	earlier      string          // see earlierText
 	noted        []warning       // recorded by Sim.warn
 	unreached    []warning       // about faults that could not reach the code under test
 	chosen       fault.Schedule  // the faults that the test passed to Faults, without those of Chaos
@@ -152,6 +153,7 @@ type summary struct {
 	goals    goalSet
 	examples map[string]string // the first occurrence of each warning, by warning.what
 	runs     map[string]int    // the number of runs with each warning
+	earlier  string            // that of the last run; see earlierText
 }
 
 // cover adds a run that passed to r.summary. If the run is strict and has warnings, cover fails the test and returns
@@ -170,10 +172,11 @@ func (r *runner) cover(a attempt, i int, c *coverage) bool {
 			fmt.Fprintf(&b, "  %s: %s\n", w.what, w.detail)
 		}
 		replay := r.replayLine(fmt.Sprintf("GOSSIPTEST_SEED=%d GOSSIPTEST_STRICT=1 ", a.seed))
-		r.failWith(section{major, b.String()}, section{verbatim, replay})
+		r.failWith(section{major, b.String()}, section{minor, c.earlier}, section{verbatim, replay})
 		return false
 	}
 	m := &r.summary
+	m.earlier = c.earlier
 	if m.runs == nil {
 		m.runs, m.examples = make(map[string]int), make(map[string]string)
 	}
@@ -207,7 +210,7 @@ func (r *runner) summarize() {
 		case r.settings.seedGiven:
 			r.warn(text)
 		default:
-			r.fail(text + "; change the test so that it reaches this state, or try more seeds\n")
+			r.fail(text + "; change the test so that it reaches this state, or try more seeds\n" + m.earlier)
 		}
 	}
 }

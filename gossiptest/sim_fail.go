@@ -122,6 +122,7 @@ func (s *Sim) recordFailureAt(place, what, text string) {
 	if s.crashedWhileBooting() {
 		return
 	}
+	s.world.ForbidPreview() // the failure might not recur
 	line := s.newMessage(text)
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,7 +1,7 @@
 // Locks generates the runtime overlay: patched copies of some of Go's source files, for the -overlay flag of the go
 // command. The patches let virtual time advance while goroutines wait for a mutex, or for a signal channel that a
 // library keeps in a package variable, as the NATS and etcd clients do. Use it for tests that use gossiptest or
-// testing/synctest. In GOFLAGS, it also applies to the replay commands that a failing test prints:
+// testing/synctest. In GOFLAGS, it applies to every later go command:
 //
 //	overlay=$(go run github.com/grapevine-go/grapevine/gossiptest/locks) &&
 //		export GOFLAGS="-overlay=$overlay" && go test .

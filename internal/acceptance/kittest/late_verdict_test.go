@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // Each of these failures would vanish if the nodes made the opposite decision about waiting.
@@ -36,5 +37,54 @@ func TestFailureBesideEarlierClusterStands(t *testing.T) {
 			addWorkers(s, "Run", func(readiness) { announce() })
 			s.RunFor(62 * time.Second)
 		})
+	})
+}
+
+func TestFailureBeforePreviewStands(t *testing.T) {
+	isFirst := true
+	checkReport(t, "the first use fails", func(s *gossiptest.Sim) {
+		if isFirst {
+			s.Error("the first use fails")
+		}
+		isFirst = false
+		addCluster(s, 1, idle)
+		addCluster(s, 1, serve)
+	})
+}
+
+func TestEveryVerdictNamesRemedy(t *testing.T) {
+	t.Run("server that looks like a client", func(t *testing.T) {
+		checkReport(t, "did not wait for the cluster of n0*Config.Setup", func(s *gossiptest.Sim) {
+			addCluster(s, 1, func(ctx context.Context, h *gossiptest.Host) {
+				time.Sleep(time.Second)
+				_, _ = h.Transport().Dial(ctx, transport.MakeAddr("sim", "metrics"))
+				after(10*time.Second, serve)(ctx, h)
+			})
+			addWorkers(s, "Run", func(r readiness) { s.Fatalf("has data: %t", r.hasData) })
+			s.RunFor(20 * time.Second)
+		})
+	})
+	t.Run("Sometimes", func(t *testing.T) {
+		checkReport(t, "waited for the cluster of n0*Config.Setup", func(s *gossiptest.Sim) {
+			addCluster(s, 1, after(5*time.Second, serve))
+			addWorkers(s, "Run", func(r readiness) { s.Sometimes("ready before n0 joins", !r.hasData) })
+			s.RunFor(10 * time.Second)
+		})
+	})
+}
+
+// Only the invariant waits in the simulator, so a preview could not hold this test back.
+func TestSleepingTestIsNotPreviewed(t *testing.T) {
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		ready := make(chan readiness, 2)
+		s.Always("nothing", func() error { return nil })
+		addCluster(s, 1, idle)
+		addCluster(s, 1, after(time.Second, func(ctx context.Context, h *gossiptest.Host) {
+			startWorker(ctx, h, func(r readiness) { ready <- r })(ctx)
+		}))
+		time.Sleep(10 * time.Second)
+		if len(ready) == 0 {
+			t.Error("the node is not ready")
+		}
 	})
 }

@@ -23,7 +23,7 @@ const previewLength = time.Minute
 type EarlierGroups struct {
 	Awaited []int // those in Options.Awaited
 	Late    []int // the others that have created a node since
-	Idle    []int // the rest, unless they have shown themselves to be clients
+	Idle    []int // the rest
 }
 
 // EarlierGroups returns the state of the groups so far.
@@ -40,7 +40,7 @@ func (w *World) EarlierGroups() (e EarlierGroups) {
 			e.Awaited = slices.Insert(e.Awaited, 0, g.first)
 		case g.hasNodes.Load():
 			e.Late = slices.Insert(e.Late, 0, g.first)
-		case !g.isClientOf(first):
+		default:
 			e.Idle = slices.Insert(e.Idle, 0, g.first)
 		}
 	}
@@ -49,6 +49,9 @@ func (w *World) EarlierGroups() (e EarlierGroups) {
 
 // IsPreview reports whether the simulation has turned into a preview. Its only result is then [EarlierGroups.Late].
 func (w *World) IsPreview() bool { return w.isPreview.Load() }
+
+// ForbidPreview keeps a preview from beginning. It takes no lock, so it does not affect a seeded schedule.
+func (w *World) ForbidPreview() { w.forbidsPreview.Store(true) }
 
 // isClientOf reports whether g has dialed a host of the later group, or beyond it. The caller must hold World.mu.
 func (g *group) isClientOf(later *group) bool { return g.farthest >= later.first }
@@ -98,8 +101,8 @@ func (r *Run) previewNode(isDialOnly bool) {
 
 // beginPreview reports whether the first node, which g is creating, needs a preview, and if so begins it. The caller must hold w.mu.
 func (w *World) beginPreview(g *group) bool {
-	canHoldTest := len(w.sleepers) > 0 && !w.stopped
-	if !canHoldTest || !g.followsIdle() {
+	canHoldTest := len(w.sleepers) > w.watching && !w.stopped
+	if !canHoldTest || w.forbidsPreview.Load() || !g.followsIdle() {
 		return false
 	}
 	w.noteNode(g)

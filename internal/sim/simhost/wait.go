@@ -32,6 +32,9 @@ func (w *World) Watch(d time.Duration) { w.change(d, true) }
 func (w *World) change(d time.Duration, background bool) {
 	w.block(background, func(done func()) {
 		now := w.net.Now()
+		if background {
+			done = w.countWatcher(done)
+		}
 		w.waiters = append(w.waiters, waiter{now, done})
 		if at := now + d; w.timeout == 0 || at < w.timeout {
 			w.timeout = at
@@ -42,6 +45,15 @@ func (w *World) change(d time.Duration, background bool) {
 			})
 		}
 	})
+}
+
+// countWatcher includes the caller in w.watching until the result, which calls done, is called. Both calls require w.mu.
+func (w *World) countWatcher(done func()) func() {
+	w.watching++
+	return func() {
+		w.watching--
+		done()
+	}
 }
 
 // Settle blocks until all events of the current instant have run, and the goroutines that were already waiting in

@@ -93,6 +93,7 @@ type World struct {
 
 	firstWithNodes atomic.Pointer[group] // the group that has created the first node, or nil
 	isPreview      atomic.Bool           // see preview.go
+	forbidsPreview atomic.Bool           // see ForbidPreview
 
 	// mu guards the following fields and all hosts. It is held while an event runs.
 	mu       sync.Mutex
@@ -105,6 +106,7 @@ type World struct {
 	dialers  map[int]*Stream // the dialing end of each stream that is not yet accepted, by link number
 	returned bool            // the function passed to Run has returned
 	sleeping int             // number of test goroutines that are waiting in World.block
+	watching int             // number of goroutines that are waiting in Watch
 	activeAt int             // length of the log when a test goroutine was last known to be active
 	stopped  bool            // Stop or Abandon was called
 	shutdown bool            // End was called, so pause and overload faults no longer apply
