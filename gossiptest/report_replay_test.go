@@ -20,3 +20,15 @@ func TestReplayLineQuotesTheName(t *testing.T) {
 		t.Errorf("for the line %s the shell passes %q, %v", line, got, err)
 	}
 }
+
+// The go command splits GOFLAGS at spaces that are not quoted.
+func TestOverlayAdviceQuotesThePath(t *testing.T) {
+	if _, err := exec.LookPath("sh"); err != nil {
+		t.Skip("there is no POSIX shell")
+	}
+	_, command, _ := strings.Cut(overlayAdvice, ": ")
+	out, err := exec.Command("sh", "-c", `go() { echo '/a b/c'; }; `+command+`printf %s "$GOFLAGS"`).Output()
+	if want := "'-overlay=/a b/c'"; err != nil || string(out) != want {
+		t.Errorf("GOFLAGS is %s, %v; want %s", out, err, want)
+	}
+}

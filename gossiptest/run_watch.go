@@ -154,7 +154,7 @@ func (s *Sim) earlierFailures() string {
 
 // overlayAdvice tells the user how to work around a hang in code that they cannot change.
 const overlayAdvice = "use the overlay that lets time pass anyway: " +
-	"overlay=$(go run github.com/grapevine-go/grapevine/gossiptest/locks) && export GOFLAGS=\"-overlay=$overlay\"\n"
+	"overlay=$(go run github.com/grapevine-go/grapevine/gossiptest/locks) && export GOFLAGS=\"'-overlay=$overlay'\"\n"
 
 // describeBlocked explains why the goroutines in stuck keep a run from making progress, and what to do about it. own
 // holds the stacks of the run, and all those of the process.
