@@ -134,6 +134,7 @@ type slot[A App] struct {
 // run follows a cluster that has none, [Run] therefore holds the test back, lets that cluster run on, and then starts the seed
 // again. The cluster counts as servers if it has created a node by itself within a minute, before dialing the later cluster,
 // and that node is not dial-only.
+//
 // The abandoned attempt ends like a crash, and what it reports to the Sim is ignored. A test can be held back only in a call such
 // as NewCluster or [Sim.RunFor]; if it is elsewhere, nodes do not wait. To avoid all this, create clients last, and let servers
 // prepare in [grapevine.Config.Setup].
