@@ -159,8 +159,8 @@ type Config struct {
 	//
 	// A simulation starts its hosts one after another, so with WaitReady, Start calls Bootstrap the first time that
 	// it runs on the first host. Clusters of clients do not count; see gossiptest.NewCluster. If all hosts are down later,
-	// each of them waits for the first three when it restarts. Hosts that a fault has crashed recover automatically. Cluster.Start waits for its
-	// host, so give each such call its own Sim.At, or call Bootstrap on one node.
+	// each of them waits for the first three when it restarts. Hosts that a fault has crashed recover automatically.
+	// Cluster.Start waits for its host, so give each such call its own Sim.At, or call Bootstrap on one node.
 	Host Host
 
 	// Configure changes advanced settings, such as limits and timers. By default those settings have the defaults

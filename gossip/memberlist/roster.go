@@ -298,7 +298,7 @@ func (r *roster) refresh() {
 }
 
 // recheck is like refresh, but does nothing while a change is in progress. It must be called periodically, because refresh may have
-// read a brief state of a member, for whose end the watch has no event.
+// read a brief state of a member, and the watch reports nothing when that state ends.
 func (r *roster) recheck() {
 	if r.changing.TryLock() {
 		defer r.changing.Unlock()

@@ -91,7 +91,7 @@ func (r *Run) previewNode(isDialOnly bool) {
 		return
 	}
 	switch {
-	case isDialOnly: // nobody can wait for such a node
+	case isDialOnly: // no other node can wait for such a node
 		g.farthest = math.MaxInt
 	case w.Now() < w.previewEnd:
 		w.noteNode(g)
