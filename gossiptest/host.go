@@ -132,7 +132,7 @@ type slot[A App] struct {
 //
 // Nodes wait for an earlier cluster of servers that are still preparing, but not for one of clients. If the first node of a
 // run follows a cluster that has none, [Run] therefore holds the test back, lets that cluster run on, and then starts the seed
-// again. The cluster counts as servers if it has created a node by itself within a minute, before dialing the later cluster,
+// again. The cluster counts as servers if it has created a node unprompted within a minute, before dialing the later cluster,
 // and that node is not dial-only.
 //
 // The abandoned attempt ends like a crash, and what it reports to the Sim is ignored. A test can be held back only in a call such
