@@ -365,18 +365,20 @@ week() { .ci/week; }
 # reproducible repeats 200 seeds of the test of all features, and of each example that simulates a cluster without the runtime
 # overlay. GRAPEVINE_RUNS sets another number. Four fifths of the seeds run three times in a perturbed build, in which the overlay gives
 # each run another schedule; see internal/sim/seeded. The others run twice as users run them, beside busy loops.
+# The seeds after a test have shown a race before.
 reproducible() {
-	local dir tests overlay fifth=$(((${GRAPEVINE_RUNS:-$(portion 200)} + 4) / 5))
+	local dir tests known n overlay fifth=$(((${GRAPEVINE_RUNS:-$(portion 200)} + 4) / 5))
 	full_size 'PerturbedBuild|ReplayLine' ./internal/acceptance/kittest
 	overlay=$(go run ./gossiptest/locks -seeded)
-	while read -r dir tests; do
+	while read -r dir tests known; do
 		echo "--- $dir"
 		go -C "$dir" test -c -o "$out/reproducible" -overlay="$overlay" -tags grapevine_perturb .
+		for n in $known; do repeat "$dir" "$tests" "$n" 1; done
 		together "repeat $dir $tests $seed $((2 * fifth))" "repeat $dir $tests $((seed + 2 * fifth)) $((2 * fifth))"
 		go -C "$dir" test -c -o "$out/reproducible" .
 		busy repeat "$dir" "$tests" $((seed + 4 * fifth)) "$fifth"
 	done <<-EOF
-		internal/acceptance/featuretest Everything
+		internal/acceptance/featuretest Everything 179881964100045 179881964100147
 		gossip/presence UnderFaults|OnlyTrueLeaves|Reproducible
 		examples/tutorial Chaos
 		examples/cache Chaos|LostInCrash
@@ -384,7 +386,7 @@ reproducible() {
 		examples/downstream FlagsConverge|TestRestart
 		examples/downstream/silences FullDisk|OutliveEverything
 		examples/raft TestRead$
-		examples/service UnderFaults|LimitsRecipe|Presence
+		examples/service UnderFaults|LimitsRecipe|Presence 179879013800044
 	EOF
 }
 

@@ -34,7 +34,7 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 		request = protowire.AppendVarint(request, ^uint64(0))
 	}
 
-	c := &call{env: &g.env, request: request, response: make(chan []byte, 1), closed: make(chan struct{})}
+	c := &call{env: &g.env, ticket: g.ticket(), request: request, response: make(chan []byte, 1), closed: make(chan struct{})}
 	if limit := g.maxAccepted(); g.accepted.Add(1) > limit {
 		g.accepted.Add(-1)
 		g.stats.acceptsDropped.Add(1)
@@ -101,6 +101,7 @@ func decodeResponse(b []byte) (*gossippb.Response, error) {
 // frame sent on it is the response, which also closes it.
 type call struct {
 	env      *env
+	ticket   string // orders the requests of a node in a simulation
 	request  []byte // the encoded request; only the goroutine that calls Recv uses this field and the next
 	taken    bool
 	response chan []byte
@@ -116,13 +117,14 @@ func (c *call) Recv() ([]byte, error) {
 		c.taken = true
 		return c.request, nil
 	}
-	defer c.env.gate("end of a request" + c.env.ticket()) // or this would race with the return of Send
+	defer c.env.gate("end of a request" + c.ticket) // or this would race with the return of Send
 	<-c.closed
 	return nil, transport.ErrClosed
 }
 
 // Send delivers the response and closes the link.
 func (c *call) Send(frame []byte) error {
+	c.env.gate("response to a request" + c.ticket) // one step of the loop may answer several requests
 	if isClosed(c.closed) {
 		return transport.ErrClosed
 	}

@@ -208,6 +208,7 @@ func (p *Port) redeem(k *callLink, ticket uint64) bool {
 	case arrivals <- k:
 		return true
 	case <-ctx.Done():
+		p.resume("has waited to be redeemed", ticket)
 		return false
 	}
 }
