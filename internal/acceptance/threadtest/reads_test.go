@@ -100,6 +100,7 @@ func TestWritesSupersedeReadsAndConverge(t *testing.T) {
 		newest = max(newest, stamp)
 	}
 	for w, n := range append(nodes, nodes[0]) {
+		//lint:ignore SA1019 The method is released, so it must keep its promises.
 		must(n.RegisterInfoCallback("^k:", func(_ string, info gossip.Info) { see(info) }))
 		r.loop(scaled(300), func(i int64) {
 			before := stampOf(n, key(0))
