@@ -9,11 +9,15 @@ import (
 	bclock "github.com/benbjohnson/clock"
 )
 
-// Err returns ctx.Err(), but calls that method only once ctx is done. A context from a Mock of
+// Err returns ctx.Err(), but does not call that method while ctx.Done() is open. A context from a Mock of
 // github.com/benbjohnson/clock reads its error without a lock, so an earlier call would race with the end of the context.
 func Err(ctx context.Context) error {
+	done := ctx.Done()
+	if done == nil { // not from a Mock, and only Err can tell whether it has ended
+		return ctx.Err()
+	}
 	select {
-	case <-ctx.Done():
+	case <-done:
 		return ctx.Err()
 	default:
 		return nil
