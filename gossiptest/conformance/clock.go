@@ -57,7 +57,7 @@ type ClockCase struct {
 // stacks of the goroutines. Run the test with -race.
 func TestClock(t *testing.T, h ClockHarness) {
 	cases := append(ClockCases(), ClockCase{capabilitiesCase, wrapperRule, tryClockCapabilities})
-	runSuite(t, &h.Timeout, 0, cases, nil, func(c ClockCase) string { return c.Name },
+	runSuite(t, &h.Timeout, nil, cases, nil, func(c ClockCase) string { return c.Name },
 		func(t *testing.T, c ClockCase) outcome { return c.outcome(t, h) })
 }
 

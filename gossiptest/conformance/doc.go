@@ -112,8 +112,8 @@
 //   - backlog: A link that waits for Accept is either accepted or closed.
 //   - sockets: After a transport's Close, its listener and connections are closed.
 //   - split-writes: Handshakes and frames arrive when the network splits or joins writes.
-//   - lost-connection: If a connection breaks within a frame, the link closes or resumes without a gap.
-//   - redial: An address works again after a lost connection, failed dials or a restart of the peer.
+//   - lost-connection: If a connection breaks within a frame, or the broker restarts, the link closes or resumes without a gap.
+//   - redial: An address works again after a lost connection, failed dials, a restart of the peer or a long outage of the broker.
 //   - silent-peer: Dial and Close do not wait for a peer that has vanished.
 //   - strangers: Clients that are idle, send garbage or stop within their handshake delay no peer, and leave nothing behind.
 //   - no-descriptors: Accept recovers after the process has run out of file descriptors.

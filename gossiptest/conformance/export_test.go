@@ -65,3 +65,24 @@ func adviceOf(result outcome) (text string, err error) {
 	}
 	return text, result.err
 }
+
+// Report is like Run, but also returns the advice, the reason for a skip, and the list of what was not checked.
+func (c TransportCase) Report(t *testing.T, h TransportHarness) (string, error) {
+	return reportOf(c.outcome(t, h))
+}
+
+// Report is like [TransportCase.Report].
+func (c ResolverCase) Report(t *testing.T, h ResolverHarness) (string, error) {
+	return reportOf(c.outcome(t, h))
+}
+
+// Report is like [TransportCase.Report].
+func (c StoreCase) Report(t *testing.T, h StoreHarness) (string, error) {
+	return reportOf(c.outcome(t, h))
+}
+
+func reportOf(result outcome) (string, error) {
+	advice, _ := adviceOf(result)
+	list, _ := listOf(result)
+	return advice + result.skipped + "\n" + list, result.err
+}

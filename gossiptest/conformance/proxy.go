@@ -58,14 +58,17 @@ func (tr *transportTrial) listener(i int) (l listener, ok bool) {
 func (tr *transportTrial) needListener(i int) listener {
 	l, ok := tr.listener(i)
 	if !ok || l.network == "udp" {
-		tr.skip("the transport's address names no TCP or Unix socket of this process; listen on loopback if it can")
+		tr.skip(noListener)
 	}
 	return l
 }
 
 func (l listener) dial() (net.Conn, error) { return net.DialTimeout(l.network, l.target, time.Second) }
 
-const noProxy = "the transport cannot be dialed through a proxy; let it dial any port on loopback"
+const (
+	noListener = "the transport's address names no TCP or Unix socket of this process; listen on loopback if it can"
+	noProxy    = "the transport cannot be dialed through a proxy; let it dial any port on loopback"
+)
 
 // A proxy stands for the network in front of a transport. It has the transport's address with another port or path.
 type proxy struct {

@@ -103,7 +103,7 @@ type ResolverCase struct {
 //
 // Run it with -race. The package documentation describes how hangs are reported.
 func TestResolver(t *testing.T, h ResolverHarness) {
-	runSuite(t, &h.Timeout, h.Soak, resolverCases(), h.omitted(), func(c ResolverCase) string { return c.Name },
+	runSuite(t, &h.Timeout, soaking(h.Soak, overTimeCase), resolverCases(), h.omitted(), func(c ResolverCase) string { return c.Name },
 		func(t *testing.T, c ResolverCase) outcome { return c.outcome(t, h) })
 }
 

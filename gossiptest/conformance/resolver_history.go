@@ -87,11 +87,11 @@ func (tr *resolverTrial) catchUp(ctx context.Context, w *watch, want []transport
 	isNew := sameAddrs(want, tr.current) != nil // several changes may cancel out
 	tr.current = slices.Clone(want)
 	if w != nil && isNew {
-		rule := tr.rule
-		tr.rule = reportRule
+		rule := tr.cited()
+		tr.cite(reportRule)
 		tr.mustAfter(circumstances, tr.awaitReport(ctx, w, want))
 		tr.wantWatching(w, circumstances)
-		tr.rule = rule
+		tr.cite(rule)
 	}
 	tr.mustAfter(circumstances, tr.awaitResult(ctx, isSet(want)))
 }

@@ -87,7 +87,7 @@ func (tr *resolverTrial) checkWhole(got []transport.Addr, err error, whole whole
 // wantWatching fails the case if w, which was running before a failure of the source, has given up.
 func (tr *resolverTrial) wantWatching(w *watch, circumstances string) {
 	if !w.running() && w.err == nil {
-		tr.rule = reportRule
+		tr.cite(reportRule)
 		tr.fatalf("%s: Watch has returned nil, so the node does not call it again; return an error instead", circumstances)
 	}
 }
@@ -130,9 +130,9 @@ func (f *flakyResolver) tryResolverOutage(ctx context.Context, tr *resolverTrial
 			}
 		}
 		setFailing(false)
-		tr.rule = failedRule
+		tr.cite(failedRule)
 		tr.mustAfter("while the source was failing", wrong)
-		tr.rule = recoverRule
+		tr.cite(recoverRule)
 		const what = "after the source has failed and recovered"
 		whole.isSynchronous = len(first) > 0 && hasFailed.Load()
 		tr.mustAfter(what, tr.awaitWhole(ctx, whole, hasAtLeast(n)))
@@ -179,9 +179,9 @@ func (f *flakyResolver) tryResolverRecovers(ctx context.Context, tr *resolverTri
 			return wrong == nil || len(got) > 0
 		})
 		setFailing(false)
-		tr.rule = failedRule
+		tr.cite(failedRule)
 		tr.mustAfter("while the source was failing from the start", wrong)
-		tr.rule = recoverRule
+		tr.cite(recoverRule)
 	}
 	tr.watch(ctx)
 	tr.mustAfter(what, tr.awaitWhole(ctx, wholeList{addrs: whole.addrs}, hasAtLeast(n))) // the first load may still be running
@@ -242,9 +242,9 @@ func tryResolverCutOff(ctx context.Context, tr *resolverTrial) {
 		return lookUp(ctx, tr.r, 200*time.Millisecond)
 	}
 	got, err := lookUpCutOff()
-	tr.rule = failedRule
+	tr.cite(failedRule)
 	tr.mustAfter("without a connection or a file descriptor", checkFailure(got, err, want, true))
-	tr.rule = recoverRule
+	tr.cite(recoverRule)
 
 	const what = "after a change while the resolver could not reach its source"
 	cutConnections(tr.earlier)

@@ -110,7 +110,7 @@ type StoreCase struct {
 // It writes up to a few thousand small values, and about forty of a megabyte. If the store compacts its data into a
 // temporary file, the case also opens it as a crash before the rename would leave it. That needs Flaky, and Linux.
 func TestStore(t *testing.T, h StoreHarness) {
-	runSuite(t, &h.Timeout, h.Soak, storeCases(), h.omitted(), func(c StoreCase) string { return c.Name },
+	runSuite(t, &h.Timeout, soaking(h.Soak, overTimeCase), storeCases(), h.omitted(), func(c StoreCase) string { return c.Name },
 		func(t *testing.T, c StoreCase) outcome { return c.outcome(t, h) })
 }
 

@@ -183,8 +183,8 @@ func (tr *storeTrial) resumeCompaction(ctx context.Context, c *compaction, size 
 	tr.waitIdle(ctx)
 
 	what += ", more writes"
-	tr.rule = durableRule
+	tr.cite(durableRule)
 	tr.verify(ctx, m, 1, what)
 	tr.verify(ctx, m, 0, what) // may be the first compaction of a store that compacts when it is closed
-	tr.rule = crashRule
+	tr.cite(crashRule)
 }

@@ -189,7 +189,7 @@ func tryHistory(ctx context.Context, tr *storeTrial) {
 		key := nodeKey(n % 3)
 		tr.must(m.write(ctx, tr.s, key, value(10)), m.check(ctx, tr.s, key), m.write(ctx, tr.s, key, nil), m.check(ctx, tr.s, key))
 	}
-	tr.rule = releaseRule
+	tr.cite(releaseRule)
 	checkLeaks(n, "calls of each method")
 }
 
@@ -247,7 +247,7 @@ func (tr *storeTrial) throughFailedOpen(ctx context.Context, m model) {
 		defer denyDescriptors()()
 		tr.harness.Second(tr.t, tr.dirs[len(tr.dirs)-1]) // is expected to fail
 	})
-	tr.rule = keepsRule
+	tr.cite(keepsRule)
 	tr.verify(ctx, m, 0, "after an attempt to open the store without a file descriptor")
 }
 
@@ -272,7 +272,7 @@ func (tr *storeTrial) throughFailedReads(ctx context.Context, m model) {
 	allowDescriptors()
 	allowReads()
 	if wrong != nil {
-		tr.rule = unknownRule
+		tr.cite(unknownRule)
 		tr.must(wrong)
 	}
 	tr.settle(ctx, m.ledger(), "after "+what)

@@ -239,10 +239,10 @@ func (tr *storeTrial) throughFlaky(ctx context.Context, o outage, mode int, fail
 	}
 	isInFlight := during.Err() != nil // a server may still execute the write
 	setFailing(false)
-	tr.rule = unknownRule
+	tr.cite(unknownRule)
 	tr.mustAfter("while the backend was failing", wrong)
 
-	tr.rule = outlastRule
+	tr.cite(outlastRule)
 	what := "after the backend had failed during " + o.what
 	if writeErr != nil && o.then == repeated {
 		tr.insist(ctx, l, what, o.key, o.value)
@@ -255,9 +255,9 @@ func (tr *storeTrial) throughFlaky(ctx context.Context, o outage, mode int, fail
 		sleep(ctx, tick)
 	}
 	tr.settle(ctx, l, what)
-	tr.rule = releaseRule
+	tr.cite(releaseRule)
 	checkLeaks(n, "calls of Get and Put that failed")
-	tr.rule = keepsRule
+	tr.cite(keepsRule)
 	if how := tr.restart(ctx, mode); how != "" {
 		tr.settle(ctx, l, what+", a recovery"+how)
 	}

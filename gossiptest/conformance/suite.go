@@ -12,6 +12,7 @@ import (
 	"runtime/pprof"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -58,8 +59,8 @@ func (u unset) add(isSet bool, field string, cases ...string) unset {
 // same fault on other rules.
 //
 // The timeout argument points to the harness's Timeout field, which runSuite lowers near the test's deadline so that a
-// hang is still reported. The soak argument is the harness's Soak.
-func runSuite[C any](t *testing.T, timeout *time.Duration, soak time.Duration, cases []C, omitted unset, name func(C) string, run func(*testing.T, C) outcome) {
+// hang is still reported. The soaks argument has the time that each of the longest cases spends waiting.
+func runSuite[C any](t *testing.T, timeout *time.Duration, soaks map[string]time.Duration, cases []C, omitted unset, name func(C) string, run func(*testing.T, C) outcome) {
 	given, failed := *timeout, ""
 	var unchecked, unsure, advised []gap
 	for _, c := range cases {
@@ -82,8 +83,8 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, soak time.Duration, c
 			*timeout = given
 			if deadline, ok := t.Deadline(); ok {
 				left := time.Until(deadline)
-				if name(c) == overTimeCase && soak >= 0 && !isShort() {
-					left -= cmp.Or(soak, defaultSoak)
+				if soak := soaks[name(c)]; soak > 0 {
+					left -= soak
 					if left < defaultStall {
 						skip("too little time is left; raise go test -timeout")
 					}
@@ -176,7 +177,8 @@ type trial struct {
 	unchecked []string // becomes outcome.unchecked; accessed only by the case's goroutine
 	unsure    []string // becomes outcome.unsure; accessed only by the case's goroutine
 	advice    []advice // becomes outcome.advice; accessed only by the case's goroutine
-	rule      string   // the rule that a failure quotes; set by try, and changed by a case that checks several rules
+
+	rule atomic.Pointer[string] // the rule that a failure or a hang quotes; see cite
 
 	timeout  time.Duration // time limit of the case; set by try
 	stall    time.Duration // time without progress after which the case hangs if it has the default time limit; 0 means never
@@ -212,6 +214,20 @@ func (tr *trial) onTest(ctx context.Context, f func()) {
 	}
 }
 
+// cite sets the rule that a failure or a hang quotes from now on, in a case that checks several rules.
+func (tr *trial) cite(rule string) { tr.rule.Store(&rule) }
+
+// cited returns the rule that a failure would quote now.
+func (tr *trial) cited() string { return *tr.rule.Load() }
+
+// under calls f, whose failure or hang quotes rule.
+func (tr *trial) under(rule string, f func()) {
+	outer := tr.cited()
+	tr.cite(rule)
+	f()
+	tr.cite(outer) // not deferred, because a failure exits the goroutine
+}
+
 // trial.must does nothing if all of errs are nil. Otherwise it fails the case and exits the calling goroutine, like
 // t.Fatal. It may be called only on the goroutine that runs the case; other goroutines have to return their errors to
 // that goroutine.
@@ -233,7 +249,7 @@ func (tr *trial) mustAfter(circumstances string, errs ...error) {
 // mustFollow is like trial.mustAfter for a check of another rule than that of the case.
 func (tr *trial) mustFollow(rule, circumstances string, errs ...error) {
 	if errors.Join(errs...) != nil {
-		tr.rule = rule
+		tr.cite(rule)
 	}
 	tr.mustAfter(circumstances, errs...)
 }
@@ -270,7 +286,8 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 			tr.undo()
 		}
 	}()
-	tr.timeout, tr.rule = cmp.Or(timeout, defaultTimeout), rule
+	tr.timeout = cmp.Or(timeout, defaultTimeout)
+	tr.cite(rule)
 	done := make(chan outcome, 1)
 	labelGoroutines(ctx, tr.id, func() {
 		prepare()
@@ -312,7 +329,7 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 			} else {
 				stalled += tick
 				if stalled >= tr.stall+tr.extra {
-					return outcome{err: tr.hang(name, rule, fmt.Sprintf("no call has returned for %v", stalled))}
+					return outcome{err: tr.hang(name, tr.cited(), fmt.Sprintf("no call has returned for %v", stalled))}
 				}
 			}
 		case f := <-tr.calls:
@@ -325,9 +342,9 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 			return result
 		case <-watchdog.C:
 			if atHalf >= 0 && tr.progress.count() != atHalf {
-				return outcome{err: tr.tooSlow(name, rule)}
+				return outcome{err: tr.tooSlow(name, tr.cited())}
 			}
-			return outcome{err: tr.hang(name, rule, fmt.Sprintf("not finished after %v", limit))}
+			return outcome{err: tr.hang(name, tr.cited(), fmt.Sprintf("not finished after %v", limit))}
 		}
 	}
 }
@@ -339,7 +356,7 @@ func (tr *trial) failure(name string, err error) error {
 			return fmt.Errorf("%s: %w\nrule: %s", name, cause, rule)
 		}
 	}
-	return fmt.Errorf("%s: %w\nrule: %s", name, err, tr.rule)
+	return fmt.Errorf("%s: %w\nrule: %s", name, err, tr.cited())
 }
 
 // hang returns the error for a hung case, including the stacks of the calls that do not return.

@@ -36,13 +36,30 @@ func scaled(full, short int) int {
 	return full
 }
 
+// soakTime returns the time for which a harness's Soak stands, which is zero if the long cases are left out.
+func soakTime(soak time.Duration) time.Duration {
+	if soak < 0 || isShort() {
+		return 0
+	}
+	return cmp.Or(soak, defaultSoak)
+}
+
+// soaking returns the argument of runSuite for a suite whose named cases last for the harness's Soak.
+func soaking(soak time.Duration, names ...string) map[string]time.Duration {
+	soaks := make(map[string]time.Duration)
+	for _, name := range names {
+		soaks[name] = soakTime(soak)
+	}
+	return soaks
+}
+
 // plan sets the time limits of the named case, given the harness's Soak. It returns why the case is left out, or "".
 func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
 	tr.stall = defaultStall
 	switch name {
 	case "outage":
 		tr.work = 2 * time.Minute
-	case "history", "redial", "watch-again", "interrupted", "cut-off", "crash-during-put":
+	case "history", redialCase, "watch-again", "interrupted", "cut-off", "crash-during-put":
 		tr.work = time.Minute
 	case "sizes", "parallel-links", "failed-dials", "strangers", "churn", "volume", "recovers", "node",
 		"many-lookups", "many-changes", "torn-write", "first-lookup", overTimeCase:
@@ -52,7 +69,7 @@ func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
 	case overTimeCase:
 		tr.extra = cmp.Or(soak, defaultSoak)
 		fallthrough
-	case "churn", "volume", "redial", "history", "many-lookups", "many-changes":
+	case "churn", "volume", redialCase, "history", "many-lookups", "many-changes":
 		if soak < 0 {
 			return "the long cases are left out; set a Soak that is not negative"
 		}
@@ -65,6 +82,10 @@ func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
 
 // patience returns how long a case waits for something that a correct plugin does eventually.
 func (tr *trial) patience() time.Duration { return max(tr.timeout/6, 10*time.Second) }
+
+// recovery returns how long a case repeats a call after a failure. A node never gives up, and the client in a plugin may
+// back off, so this is as much of the case's time as still lets the case report the last error instead of a hang.
+func (tr *trial) recovery() time.Duration { return max(tr.timeout/2, tr.patience()) }
 
 // budget returns a function that reports whether a workload may continue. Workloads are limited by time as well as by
 // count, so that a slow plugin gets a smaller one instead of failing. The case needs time for them; see plan.

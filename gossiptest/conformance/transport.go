@@ -52,15 +52,29 @@ type TransportHarness struct {
 	// TestTransport shortens it if the deadline set by "go test -timeout" is nearer.
 	Timeout time.Duration
 
-	// Soak is how long the over-time case keeps the plugin in use. Zero means 33 seconds, which outlasts the usual
-	// timeouts of handshakes and requests. Raise it if the plugin has a longer timeout. A negative value leaves out
-	// all long cases, as -short does.
+	// Soak is how long the over-time case keeps the plugin in use, and how long the longest outage of Flaky lasts. Zero
+	// means 33 seconds, which outlasts the usual timeouts of handshakes and requests. Raise it if the plugin has a
+	// longer timeout. A negative value leaves out all long cases, as -short does.
 	Soak time.Duration
 
 	// Wrap is for a transport that wraps another, and applies the wrapper to t. The capabilities case passes it
 	// in-memory transports that have every optional interface, and fails if the wrapper loses one other than Batcher
 	// and Copier. New must still return wrapped transports.
 	Wrap func(t transport.Transport) transport.Transport
+
+	// Flaky returns n transports as New does, and a function that takes their broker or network down, or brings it back.
+	// The lost-connection and redial cases use it, after they have closed the transports from New. If Flaky is nil, those
+	// cases run only if the transport listens on loopback, which a transport over a broker does not.
+	//
+	// Prefer a real restart: let setFailing(true) stop the broker, and setFailing(false) start it again at the same address,
+	// without its subscriptions. Each call of setFailing(true) may use the next of up to three kinds of failure. A failure
+	// may break connections or delay their data, but must not discard the data of a connection that stays open.
+	// The function is called on the goroutine running the test, while the transports are in use.
+	//
+	// The first outage of the redial case lasts for Soak, or two seconds with -short. To expose a client that stops
+	// reconnecting after a number of attempts, shorten its delay between attempts to about 10 ms. Afterward the
+	// transports have Timeout to recover, or three times the outage if that is longer.
+	Flaky func(t *testing.T, n int) (ts []transport.Transport, setFailing func(bool))
 }
 
 // A TransportCase is a test of one rule in the contract of package transport.
@@ -97,7 +111,11 @@ type TransportCase struct {
 // Run it with -race to detect links that modify a frame. The package documentation describes how hangs are
 // reported.
 func TestTransport(t *testing.T, h TransportHarness) {
-	runSuite(t, &h.Timeout, h.Soak, transportCases(), h.omitted(), func(c TransportCase) string { return c.Name },
+	soaks := soaking(h.Soak, overTimeCase)
+	if h.Flaky != nil {
+		soaks = soaking(h.Soak, overTimeCase, redialCase)
+	}
+	runSuite(t, &h.Timeout, soaks, transportCases(), h.omitted(), func(c TransportCase) string { return c.Name },
 		func(t *testing.T, c TransportCase) outcome { return c.outcome(t, h) })
 }
 
@@ -109,20 +127,46 @@ func TestTransport(t *testing.T, h TransportHarness) {
 func (c TransportCase) Run(t *testing.T, h TransportHarness) error { return c.outcome(t, h).err }
 
 func (c TransportCase) outcome(t *testing.T, h TransportHarness) outcome {
+	if c.outagePart() == nil {
+		return c.outcomeOfNew(t, h, nil)
+	}
+	if h.Flaky == nil {
+		result := c.outcomeOfNew(t, h, nil)
+		if result.skipped == noListener || result.skipped == noProxy {
+			result.skipped += ", or set the harness's Flaky to restart its broker or network"
+		}
+		return result
+	}
+	// A harness may not support two sets of transports at a time. Other cases check Close.
+	result := c.outcomeOfNew(t, h, func(tr *transportTrial) {
+		within(promptly, "Close", func() error { return closeAll(tr.ts...) })
+	})
+	if result.err != nil {
+		return result
+	}
+	return c.addOutage(t, h, result)
+}
+
+// outcomeOfNew runs the case on transports from the harness's New. Unless the case fails, it then calls finish, which may be nil.
+func (c TransportCase) outcomeOfNew(t *testing.T, h TransportHarness, finish func(*transportTrial)) outcome {
 	tr := &transportTrial{trial: newTrial(), harness: h}
 	if why := tr.plan(c.Name, h.Soak); why != "" {
 		return outcome{skipped: why}
 	}
+	acceptRule := strangersRule
+	if c.Rule == retryRule { // the case causes the other kind of error that Accept must not return
+		acceptRule = retryRule
+	}
 	result := tr.try(c.Name, c.Rule, h.Timeout,
 		func() {
 			tr.earlier = sockets()
-			ts := h.New(t, c.nodes)
-			tr.watchRefusals(ts)
-			tr.ts = tr.counted(ts)
-			tr.diagnose = diagnoseAccept(tr.ts, c.Rule)
+			tr.use(h.New(t, c.nodes), acceptRule)
 		},
 		func(ctx context.Context) { c.run(ctx, tr) })
 	result.err = tr.addRefusal(result.err)
+	if result.err == nil && finish != nil {
+		finish(tr)
+	}
 	return result
 }
 
@@ -147,7 +191,12 @@ const (
 	lastingRule   = "A link must stay open however old it is, however much it has carried, and through 25 seconds without a frame."
 	strangersRule = "A problem with one incoming connection, such as a failed handshake or a peer that disconnects, must " +
 		"not make Accept fail or delay other connections."
-	retryRule = "Accept must also retry after temporary errors, such as running out of file descriptors, instead of returning them."
+	retryRule  = "Accept must also retry after temporary errors, such as running out of file descriptors, instead of returning them."
+	redialRule = "Dial must succeed again once a peer that was unreachable, or has restarted, accepts links."
+	noLossRule = "While the link is open, no frame may be lost."
+	noGapsRule = noLossRule + " If the link closes, the last frames may be lost, but the frames that do arrive must be a " +
+		"prefix of those sent, with no gaps."
+	errClosedRule = "Once a link or a transport is closed, for whatever reason, its errors must wrap [ErrClosed]."
 )
 
 // transportCases returns the cases, the most basic first; see runSuite.
@@ -205,9 +254,8 @@ func transportCases() []TransportCase {
 			"or be about to exit; none may still be blocked.", 3, tryGoroutines},
 		{"sockets", "Close must release the resources that the transport owns.", 2, trySockets},
 		{"split-writes", splitRule, 2, trySplitWrites},
-		{"lost-connection", "If the link closes, the last frames may be lost, but the frames that do arrive must be a prefix " +
-			"of those sent, with no gaps.", 2, tryLostConnection},
-		{"redial", "Dial must succeed again once a peer that was unreachable, or has restarted, accepts links.", 3, tryRedial},
+		{lostConnectionCase, noGapsRule, 2, tryLostConnection},
+		{redialCase, redialRule, 3, tryRedial},
 		{"silent-peer", "Every blocking call must be interruptible in the way that its comment describes, even if the peer " +
 			"never responds.", 2, trySilentPeer},
 		{"strangers", strangersRule, 3, tryStrangers},
@@ -226,6 +274,13 @@ type transportTrial struct {
 	ts      []transport.Transport
 	earlier []socket               // the sockets that were open before the harness created ts
 	refused atomic.Pointer[string] // describes the first connection that a transport refused, if any
+}
+
+// use makes ts the transports under test. If Accept fails on one that is open, the case quotes acceptRule.
+func (tr *transportTrial) use(ts []transport.Transport, acceptRule string) {
+	tr.watchRefusals(ts)
+	tr.ts = tr.counted(ts)
+	tr.diagnose = diagnoseAccept(tr.ts, acceptRule)
 }
 
 func (tr *transportTrial) counted(ts []transport.Transport) (all []transport.Transport) {

@@ -54,12 +54,8 @@ func provokeAccept(ts []transport.Transport) {
 }
 
 // diagnoseAccept returns a function for trial.diagnose that blames the first of ts whose Accept has failed. The elements
-// of ts are countedTransports, and caseRule is the rule of the case.
-func diagnoseAccept(ts []transport.Transport, caseRule string) func(symptom error) (string, error) {
-	rule := strangersRule
-	if caseRule == retryRule { // the case has caused the other kind of error that Accept must not return
-		rule = retryRule
-	}
+// of ts are countedTransports, and rule is the rule that such a failure breaks.
+func diagnoseAccept(ts []transport.Transport, rule string) func(symptom error) (string, error) {
 	return func(symptom error) (string, error) {
 		if symptom != nil {
 			provokeAccept(ts)

@@ -112,17 +112,23 @@ func (s *acceptor) mustConnect(ctx context.Context, circumstances string, from i
 
 // reach dials until a link works, as a node does, and closes that link. It allows for a transport that backs off.
 func (s *acceptor) reach(ctx context.Context, from int, to transport.Addr) error {
-	err := s.tr.retry(ctx, s.tr.patience(), func() error {
+	d, a, err := s.insist(ctx, from, to, s.tr.recovery())
+	if err == nil {
+		closeAll(d, a)
+	}
+	return err
+}
+
+// insist is like reach with the given limit, but returns the link.
+func (s *acceptor) insist(ctx context.Context, from int, to transport.Addr, limit time.Duration) (dialed, accepted transport.Link, err error) {
+	err = s.tr.retry(ctx, limit, func() (err error) {
 		if s.err() != nil {
 			return nil // another attempt cannot help
 		}
-		d, a, err := s.connect(ctx, from, to, s.tr.patience()/2)
-		if err == nil {
-			closeAll(d, a)
-		}
+		dialed, accepted, err = s.connect(ctx, from, to, s.tr.patience()/2)
 		return err
 	})
-	return cmp.Or(s.err(), err)
+	return dialed, accepted, cmp.Or(s.err(), err)
 }
 
 // dialBriefly dials an address that need not work, and closes the link if it does.

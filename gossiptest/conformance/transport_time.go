@@ -30,7 +30,8 @@ func tryTransportOverTime(ctx context.Context, tr *transportTrial) {
 	rest := tr.ts
 	start := func(s scenario, done chan<- *transportTrial) {
 		part := &transportTrial{harness: tr.harness, ts: rest[:s.nodes],
-			trial: trial{id: tr.id, members: tr.members, timeout: tr.timeout, extra: tr.extra, rule: s.rule}}
+			trial: trial{id: tr.id, members: tr.members, timeout: tr.timeout, extra: tr.extra}}
+		part.cite(s.rule)
 		rest = rest[s.nodes:]
 		go func() {
 			defer func() { done <- part }()
@@ -41,10 +42,9 @@ func tryTransportOverTime(ctx context.Context, tr *transportTrial) {
 		tr.unchecked = append(tr.unchecked, part.unchecked...)
 		tr.advice = append(tr.advice, part.advice...)
 		if part.skipped != "" {
-			tr.notChecked(fmt.Sprintf("%q, because %s", part.rule, part.skipped))
+			tr.notChecked(fmt.Sprintf("%q, because %s", part.cited(), part.skipped))
 		}
-		tr.rule = part.rule
-		tr.must(part.failed)
+		tr.under(part.cited(), func() { tr.must(part.failed) })
 	}
 
 	// A fault that a scenario finds also breaks the cluster, which says less about it. So the cluster is judged last.
@@ -56,7 +56,7 @@ func tryTransportOverTime(ctx context.Context, tr *transportTrial) {
 	for _, s := range scenarios {
 		start(s, done)
 	}
-	start(scenario{"While the link is open, no frame may be lost.", clusterNodes, soakCluster}, cluster)
+	start(scenario{noLossRule, clusterNodes, soakCluster}, cluster)
 	for range scenarios {
 		part := <-done
 		if part.failed != nil {
