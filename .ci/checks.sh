@@ -290,6 +290,19 @@ centrifuge() {
 	go -C .ci/tools run ./page -chat
 }
 
+# nats checks examples/nats, and runs a copy of its directory with the commit of Grapevine that it requires. With
+# GRAPEVINE_FULL, a test that finds no redis-server fails instead of being skipped.
+nats() {
+	get_redis
+	compiler
+	go build -modfile=tools.mod -o "$out/staticcheck" honnef.co/go/tools/cmd/staticcheck
+	.ci/published go -C examples/nats mod tidy -diff
+	(cd examples/nats && go vet . && "$out/staticcheck" . && go run .)
+	cp -R examples/nats "$out/nats"
+	.ci/published env -u GOWORK go -C "$out/nats" run . # GOWORK=off would hide a go.work that breaks the copy
+	(cd examples/nats && full_size '.*' . && CGO_ENABLED=1 full_size '.*' -race .)
+}
+
 hosts() {
 	need_root
 	.ci/hosts -test.run="$(size '^TestHosts$' '^Test(Hosts|Silent|IdleFailures)$')"

@@ -39,8 +39,8 @@ modules() {
 others=(gossip/metrics gossip/memberlist examples/downstream examples/boltstore examples/websocket examples/cache examples/migrate examples/gossipd)
 # foreign lists the nested modules whose tests, if any, mostly exercise third-party libraries.
 foreign=(examples/quic gossiptest/linearizability examples/raft)
-# The dependencies of .ci/tools, examples/centrifuge, examples/compare, examples/databases and examples/silences take too
-# long to compile for .ci/run, so only .ci/full checks these modules.
+# The dependencies of .ci/tools, examples/centrifuge, examples/compare, examples/databases, examples/nats and examples/silences
+# take too long to compile for .ci/run, so only .ci/full checks these modules.
 
 # compiler installs a C compiler if there is none. The race detector needs it.
 compiler() {

@@ -1,0 +1,209 @@
+package main
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+func openResolver(t *testing.T, url string) *Resolver {
+	t.Helper()
+	r, err := OpenResolver(url, "test", hurried)
+	check(t, err)
+	t.Cleanup(r.Close)
+	return r
+}
+
+// register repeats Register, because the suite breaks the connections of the harness too.
+func register(t *testing.T, r *Resolver, addr transport.Addr) (withdraw func() error) {
+	t.Helper()
+	eventually(t, func() (err error) {
+		withdraw, err = r.Register(t.Context(), addr)
+		return err
+	})
+	return withdraw
+}
+
+// lists returns an error unless r returns exactly the addresses in want.
+func lists(ctx context.Context, r *Resolver, want ...transport.Addr) error {
+	got, err := r.Resolve(ctx)
+	if err != nil {
+		return err
+	}
+	isMissing := func(a transport.Addr) bool { return !slices.Contains(got, a) }
+	if len(got) != len(want) || slices.ContainsFunc(want, isMissing) {
+		return fmt.Errorf("Resolve = %v, want %v", got, want)
+	}
+	return nil
+}
+
+// restartEmpty restarts the broker without its data.
+func (b *broker) restartEmpty(t *testing.T) {
+	b.stop()
+	check(t, os.RemoveAll(b.dir))
+	eventually(t, b.start)
+}
+
+// A registry is a broker, and the nodes that have registered with it.
+type registry struct {
+	broker    *broker
+	nodes     *Resolver
+	addrs     []transport.Addr
+	withdraws []func() error
+}
+
+func newRegistry(t *testing.T, addrs ...transport.Addr) *registry {
+	g := &registry{broker: startBroker(t)}
+	g.nodes = openResolver(t, g.broker.url())
+	for _, addr := range addrs {
+		g.push(t, addr)
+	}
+	return g
+}
+
+func (g *registry) push(t *testing.T, addr transport.Addr) {
+	g.withdraws = append(g.withdraws, register(t, g.nodes, addr))
+	g.addrs = append(g.addrs, addr)
+}
+
+func (g *registry) pop(t *testing.T) {
+	last := len(g.addrs) - 1
+	eventually(t, g.withdraws[last])
+	g.withdraws = g.withdraws[:last]
+	g.addrs = g.addrs[:last]
+}
+
+// change makes the nth change: it adds, replaces or removes the last address, or removes all of them.
+func (g *registry) change(t *testing.T, n int) []transport.Addr {
+	if n%10 == 0 {
+		g.broker.restartEmpty(t)
+		eventually(t, func() error { return lists(t.Context(), g.nodes, g.addrs...) })
+	}
+	if n%3 != 1 && len(g.addrs) > 1 {
+		g.pop(t)
+	}
+	if n%3 != 0 || len(g.addrs) <= 1 {
+		g.push(t, transport.MakeAddr("nats", fmt.Sprint("added-", n)))
+	}
+	for n%10 == 7 && len(g.addrs) > 0 {
+		g.pop(t)
+	}
+	return slices.Clone(g.addrs)
+}
+
+func TestResolver(t *testing.T) {
+	want := []transport.Addr{
+		transport.MakeAddr("tcp", "127.0.0.1:7946"),
+		transport.MakeAddr("tcp", "[::1]:7946"),
+		transport.MakeAddr("tcp", "localhost:7946"),
+	}
+	for i := range 100 {
+		want = append(want, transport.MakeAddr("nats", fmt.Sprint("node-", i)))
+	}
+	conformance.TestResolver(t, conformance.ResolverHarness{
+		Want: want,
+		New:  func(t *testing.T) resolver.Resolver { return openResolver(t, newRegistry(t, want...).broker.url()) },
+		Nobody: func(t *testing.T) resolver.Resolver {
+			g := newRegistry(t, want[0])
+			g.pop(t)
+			return openResolver(t, g.broker.url())
+		},
+		Failing: func(t *testing.T) resolver.Resolver {
+			b := startBroker(t)
+			defer b.stop()
+			return openResolver(t, b.url())
+		},
+		Silent: func(t *testing.T) resolver.Resolver {
+			url, stall := startStallingProxy(t, startBroker(t))
+			defer stall()
+			return openResolver(t, url)
+		},
+		Flaky: func(t *testing.T) (resolver.Resolver, func(bool)) {
+			b := newRegistry(t, want...).broker
+			return openResolver(t, b.url()), b.setFailing(t)
+		},
+		Changing: func(t *testing.T) (resolver.Resolver, func() []transport.Addr) {
+			g := newRegistry(t, want...)
+			r := openResolver(t, g.broker.url())
+			n := 0
+			return r, func() []transport.Addr {
+				n++
+				return g.change(t, n)
+			}
+		},
+		Timeout: 5 * patience,
+	})
+}
+
+// TestDeadNodeExpires checks that Watch reports the expiry of an address, and that a living node's address outlasts it.
+func TestDeadNodeExpires(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the test waits for an address to expire")
+	}
+	t.Parallel()
+	living, dead := transport.MakeAddr("nats", "living"), transport.MakeAddr("nats", "dead")
+	g := newRegistry(t, living)
+	crashing := openResolver(t, g.broker.url())
+	register(t, crashing, dead)
+	crashing.Close()
+	check(t, lists(t.Context(), g.nodes, living, dead))
+
+	ctx, cancel := context.WithTimeout(t.Context(), seedTTL+refreshInterval+patience)
+	defer cancel()
+	var lookups sync.WaitGroup
+	defer lookups.Wait()
+	err := g.nodes.Watch(ctx, func() {
+		lookups.Go(func() {
+			if lists(ctx, g.nodes, living) == nil {
+				cancel()
+			}
+		})
+	})
+	if !errors.Is(err, context.Canceled) {
+		t.Errorf("Watch = %v without a report that only the living node remains", err)
+	}
+}
+
+func TestResolverSkipsGarbage(t *testing.T) {
+	addr := transport.MakeAddr("nats", "a")
+	r := newRegistry(t, addr).nodes
+	encode := func(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
+	for _, token := range []string{"not+base64", encode("no network"), encode("nats:" + strings.Repeat("x", maxAddrLength))} {
+		_, err := r.js.Publish(patient(t), r.prefix+token, nil)
+		check(t, err)
+	}
+	check(t, lists(patient(t), r, addr))
+}
+
+func TestResolverRejectsBadArguments(t *testing.T) {
+	g := newRegistry(t)
+	for _, cluster := range []string{"", "a.b", "*", "a b", strings.Repeat("x", 65)} {
+		if _, err := OpenResolver(g.broker.url(), cluster); err == nil {
+			t.Errorf("OpenResolver accepts the cluster %q", cluster)
+		}
+	}
+	for _, addr := range []transport.Addr{{}, transport.MakeAddr("nats", ""), transport.MakeAddr("nats", strings.Repeat("x", 600))} {
+		if _, err := g.nodes.Register(patient(t), addr); err == nil {
+			t.Errorf("Register accepts the address %q", addr)
+		}
+	}
+}
+
+// TestWatchEndsOnClose checks that Watch returns an error, so that the node logs it.
+func TestWatchEndsOnClose(t *testing.T) {
+	r := newRegistry(t, transport.MakeAddr("nats", "a")).nodes
+	ctx := patient(t)
+	if err := r.Watch(ctx, r.conn.Close); err == nil || ctx.Err() != nil {
+		t.Errorf("Watch = %v, want an error before its context is done", err)
+	}
+}
