@@ -10,13 +10,14 @@
 // lists all of its possible outcomes. TestTransport in package gossiptest/conformance checks an implementation
 // against the contract. Frames are opaque bytes to a transport.
 //
-// Four rules apply to both interfaces:
+// Five rules apply to both interfaces:
 //   - Once a link or a transport is closed, for whatever reason, its errors must wrap [ErrClosed]. If the cause is
 //     known, wrap it too: fmt.Errorf("recv from %s: %w: %w", peer, transport.ErrClosed, cause).
 //   - Every blocking call must be interruptible in the way that its comment describes, even if the peer never
 //     responds.
 //   - If several errors apply, a method may return any of them. For example, Dial on a closed transport with a
 //     canceled context may report either condition.
+//   - A dial or an incoming connection that fails must release what it has acquired.
 //   - A method must not panic, whatever a peer sends.
 //
 // # Wrappers

@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
@@ -68,7 +71,7 @@ func TestAcceptAfterCloseIsNotBlamed(t *testing.T) {
 	})
 	cases := conformance.TransportCases(h)
 	c := cases[slices.IndexFunc(cases, func(c conformance.TransportCase) bool { return c.Name == "closed-transport" })]
-	wantRule(t, inBubble(t, func(t *testing.T) error { return c.Run(t, h) }), c.Rule, "../../transport/transport.go")
+	wantRule(t, inBubble(t, func(t *testing.T) error { return c.Run(t, h) }), "An error wrapping ErrClosed: this transport", transportContract)
 }
 
 // afterCancellation returns a store that calls harm when a context ends during a call of the named method. The call then
@@ -146,6 +149,156 @@ func TestSharedCancellationQuotesItsRule(t *testing.T) {
 
 func TestTornWriteQuotesItsRule(t *testing.T) {
 	wantRule(t, runLogStore(t, "torn-write"), "the value is durable", "../../storage/storage.go")
+}
+
+// A headerless transport reports the limit of its network, and leaves no room for a header of its own.
+type headerless struct{ brokenTransport }
+
+func (headerless) MaxFrame() int { return baseLimit }
+
+// A headerLink is a Copier whose network drops the connection over an oversized message.
+type headerLink struct{ transport.Link }
+
+func (headerLink) CopiesFrames() {}
+
+func (l headerLink) Send(frame []byte) error {
+	if len(frame) <= baseLimit && len(frame)+9 > baseLimit {
+		l.Close()
+	}
+	return l.Link.Send(slices.Clone(frame))
+}
+
+// firstFailure runs the cases in the order of the suite, up to the one named last.
+func firstFailure[C any](t *testing.T, cases []C, last string, run func(*testing.T, C) (name string, err error)) error {
+	for _, c := range cases {
+		var name string
+		err := inBubble(t, func(t *testing.T) (err error) { name, err = run(t, c); return err })
+		if err != nil || name == last {
+			return err
+		}
+	}
+	return nil
+}
+
+func TestTransportFaultsQuoteTheirRules(t *testing.T) {
+	withHeader := func(b *baseTransport) brokenTransport {
+		return brokenTransport{baseTransport: b, link: func(l transport.Link) transport.Link { return headerLink{l} }}
+	}
+	for _, tt := range []struct {
+		how, only string // only names the case to run, instead of the suite from its start
+		wrap      breakTransport
+		rule      string
+	}{
+		{"reports a limit without its header", "", func(_ *baseNet, b *baseTransport) transport.Transport {
+			return headerless{withHeader(b)}
+		}, "MaxFrame returns"},
+		{"documents a limit without its header", "", func(_ *baseNet, b *baseTransport) transport.Transport {
+			return withHeader(b)
+		}, "Each transport chooses and documents"},
+		{"has one link for each peer", "", func(_ *baseNet, b *baseTransport) transport.Transport {
+			var first atomic.Pointer[baseLink]
+			return brokenTransport{baseTransport: b, accept: func() (transport.Link, error) {
+				l, err := b.Accept()
+				if err == nil && !first.CompareAndSwap(nil, l.(*baseLink)) {
+					first.Load().Close()
+				}
+				return l, err
+			}}
+		}, "Each frame must arrive"},
+		{"has no address for a peer", "addresses", func(_ *baseNet, b *baseTransport) transport.Transport {
+			return brokenTransport{baseTransport: b, link: func(l transport.Link) transport.Link {
+				return brokenLink{Link: l, peer: func() transport.Peer { return transport.Peer{} }}
+			}}
+		}, "Addr is the remote address"},
+		{"leaks in a failed dial", "failed-dials", func(n *baseNet, b *baseTransport) transport.Transport {
+			return brokenTransport{baseTransport: b, dial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+				l, err := b.Dial(ctx, to)
+				for i := 0; err != nil && i < scaled(1, 3); i++ {
+					go idleWorker(n.over)
+				}
+				return l, err
+			}}
+		}, "A dial or an incoming connection that fails"},
+	} {
+		t.Run(tt.how, func(t *testing.T) {
+			h := baseHarness(tt.wrap)
+			cases := slices.DeleteFunc(conformance.TransportCases(h), func(c conformance.TransportCase) bool {
+				return tt.only != "" && c.Name != tt.only
+			})
+			err := firstFailure(t, cases, "duplex", func(t *testing.T, c conformance.TransportCase) (string, error) { return c.Name, c.Run(t, h) })
+			wantRule(t, err, tt.rule, transportContract)
+		})
+	}
+}
+
+func TestStoreFaultsQuoteTheirRules(t *testing.T) {
+	for _, tt := range []struct {
+		how, name string
+		store     breakStore
+		rule      string
+	}{
+		{"rejects the empty key", "missing", getting(func(ctx context.Context, s baseStore, key string) ([]byte, error) {
+			if key == "" {
+				return nil, errBroken
+			}
+			return s.Get(ctx, key)
+		}), "A store must accept any string"},
+		{"deletes an empty value", "put", putting(func(ctx context.Context, s baseStore, key string, value []byte) error {
+			if len(value) == 0 {
+				return s.Delete(ctx, key)
+			}
+			return s.Put(ctx, key, value)
+		}), "A store must accept any bytes"},
+		{"rejects concurrent writes", "atomic", writing(func(*baseDisk) func(context.Context, func() error) error {
+			var lock sync.Mutex
+			return func(_ context.Context, call func() error) error {
+				if !lock.TryLock() {
+					return errBroken
+				}
+				defer lock.Unlock()
+				pause()
+				return call()
+			}
+		}), "A store must be safe for concurrent use"},
+		{"never recovers from a cancellation", "interrupted", withoutRollback, "A failure must not outlast"},
+		{"loses a value in an outage", "outage", deleting(func(ctx context.Context, s baseStore, key string) error {
+			if s.disk.isDown.Load() {
+				s.disk.remove("kept")
+			}
+			return s.Delete(ctx, key)
+		}), "A value must stay"},
+	} {
+		t.Run(tt.how, func(t *testing.T) {
+			err := inBubble(t, func(t *testing.T) error { return runStoreCase(t, tt.name, baseStores(tt.store)) })
+			wantRule(t, err, tt.rule, storeContract)
+		})
+	}
+}
+
+// A lockingClock holds a lock during the functions of its timers. That is a channel, whose deadlock a bubble detects.
+type lockingClock struct {
+	clock.Clock
+	lock chan struct{}
+}
+
+func (c lockingClock) locked(f func()) {
+	c.lock <- struct{}{}
+	f()
+	<-c.lock
+}
+
+func (c lockingClock) Now() (now time.Time) {
+	c.locked(func() { now = c.Clock.Now() })
+	return now
+}
+
+func (c lockingClock) AfterFunc(d time.Duration, f func()) clock.Timer {
+	return c.Clock.AfterFunc(d, func() { c.locked(f) })
+}
+
+func TestLockingClockQuotesItsRule(t *testing.T) {
+	h := conformance.ClockHarness{New: func(*testing.T) clock.Clock { return lockingClock{clock.System(), make(chan struct{}, 1)} }}
+	wantRule(t, conformance.ClockCases()[0].Run(t, h), "The clock must not hold any of its locks", "../../clock/clock.go")
 }
 
 func runStoreCase(t *testing.T, name string, h conformance.StoreHarness) error {

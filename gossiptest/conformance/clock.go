@@ -77,6 +77,8 @@ func (c ClockCase) outcome(t *testing.T, h ClockHarness) outcome {
 	// bubble so that synctest does not report the wait as a deadlock.
 	abandoned := make(chan struct{})
 	over := make(chan outcome, 1)
+	ct := &clockTrial{trial: trial{id: tr.id, members: tr.members}, wrap: h.Wrap}
+	ct.cite(c.Rule)
 	go labelGoroutines(context.Background(), tr.id, func() {
 		defer close(over) // deferred in case New calls t.Fatal
 		var result outcome
@@ -86,7 +88,8 @@ func (c ClockCase) outcome(t *testing.T, h ClockHarness) outcome {
 			if h.Advance != nil {
 				move = func(d time.Duration) { h.Advance(made, d) }
 			}
-			ct := &clockTrial{trial: trial{id: tr.id, members: tr.members, calls: make(chan func())}, Clock: made, wrap: h.Wrap}
+			ct.Clock = made
+			ct.calls = make(chan func()) // must belong to the bubble
 			ct.followsTime = h.Advance == nil
 			ct.move = func(d time.Duration) {
 				move(d)
@@ -94,7 +97,7 @@ func (c ClockCase) outcome(t *testing.T, h ClockHarness) outcome {
 			}
 			result = c.try(ct, bubbleTimeout)
 			if hang := (*hangError)(nil); errors.As(result.err, &hang) {
-				hang.summary = fmt.Sprintf("%s: hangs: its goroutines are deadlocked\nrule: %s", c.Name, c.Rule)
+				hang.summary = fmt.Sprintf("%s: hangs: its goroutines are deadlocked\nrule: %s", c.Name, ct.cited())
 			}
 			if result.err != nil {
 				over <- result
@@ -109,7 +112,7 @@ func (c ClockCase) outcome(t *testing.T, h ClockHarness) outcome {
 	if result, ok := await(over, timeout); ok {
 		return result
 	}
-	return outcome{err: tr.hang(c.Name, c.Rule, fmt.Sprintf("not finished after %v", timeout))}
+	return outcome{err: tr.hang(c.Name, ct.cited(), fmt.Sprintf("not finished after %v", timeout))}
 }
 
 // Try is like Run for use without a *testing.T, for example in a program or a simulation. It runs the case with
@@ -133,6 +136,8 @@ func (c ClockCase) try(ct *clockTrial, timeout time.Duration) outcome {
 // on a deadlock.
 const bubbleTimeout = 10 * 365 * 24 * time.Hour
 
+const noLockRule = "The clock must not hold any of its locks while f runs."
+
 // ClockCases returns all cases of the clock suite.
 func ClockCases() []ClockCase {
 	return []ClockCase{
@@ -148,10 +153,10 @@ func ClockCases() []ClockCase {
 		{"not-inside", "AfterFunc and Reset must never call f directly, because their caller may hold a lock that f " +
 			"acquires.",
 			tryNotSynchronous},
-		{"calls-clock", "The clock must not hold any of its locks while f runs. This allows f to call any method of " +
+		{"calls-clock", noLockRule + " This allows f to call any method of " +
 			"the clock or its timers, including Reset on its own timer.",
 			tryCallsClock},
-		{"no-lock", "The clock must not hold any of its locks while f runs.", tryNoLock},
+		{"no-lock", noLockRule, tryNoLock},
 		{"ties", "Functions that are due at the same time may run in any order.", tryTies},
 		{"thousand-timers", "A timer is pending from its creation, and from each Reset, until its function is called " +
 			"or the timer is stopped.",

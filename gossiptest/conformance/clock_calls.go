@@ -35,6 +35,9 @@ func tryNow(tr *clockTrial) {
 		defer mu.Unlock()
 		return back
 	}
+	// All cases call Now in a timer's function, so the first must recognize the deadlock.
+	tr.AfterFunc(time.Second, func() { tr.under(noLockRule, func() { tr.Now() }) })
+	tr.move(time.Second)
 	for _, d := range []time.Duration{0, 1, time.Millisecond, time.Second, 36 * time.Hour, 0, time.Second} {
 		tr.AfterFunc(d/2, look)
 		tr.AfterFunc(d, look)

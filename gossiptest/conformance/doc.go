@@ -25,8 +25,8 @@
 // harness, and how to let it. What the suite sees the harness do is left out. What it cannot verify, such
 // as rotating credentials, is listed separately as "possibly not checked".
 //
-// After that list comes advice, if there is any: findings that do not fail the suite, such as a resolver without backoff or a
-// connection pool without keepalives. A rule that a contract states with "should" only leads to advice. The Run method
+// After that list comes advice, if there is any: findings that do not fail the suite, such as a resolver without backoff, a
+// connection pool without keepalives, or a call that is still waiting half a second after its context was canceled. A rule that a contract states with "should" only leads to advice. The Run method
 // of a case does not return advice.
 //
 // A case hangs if no call to the plugin returns for 15 seconds, or for half of the harness's Timeout if that is set and has
@@ -57,7 +57,8 @@
 // The suites for stores and resolvers make calls fail in three ways: with the harness's Flaky, by restricting the process, and
 // by canceling a context at each point at which the plugin consults it. During a failure, a call may return an error or a
 // correct answer from a cache, but no empty or partial result, and neither ErrNotFound nor ErrDamaged for a value that exists.
-// The same holds while the plugin recovers: the suites repeat a call that fails, but not one that gives a wrong answer.
+// The same holds while the plugin recovers: the suites repeat a call that fails, for half of the harness's Timeout, but not
+// one that gives a wrong answer. Like a node, they call Watch again after each error; it has the harness's Lag to resume.
 // Afterward a store must still have everything that it has acknowledged, also after a restart.
 //
 // Without -short and -race, an outage also ends within a call if the plugin retries, so that the retry succeeds. If a lookup

@@ -60,13 +60,15 @@ type ResolverHarness struct {
 	//
 	// Each call of setFailing(true) should use the next of up to three kinds of failure: an error status, a response
 	// that breaks off after its header, and an error on a later page of a long list. Failures part way find the most bugs.
+	// A real restart of the server is a good kind too, because it drops what the server remembers of its clients.
 	// If the resolver retries, the suite also calls setFailing(false) between two attempts. Other goroutines of the
 	// resolver may be running then.
 	Flaky func(t *testing.T) (r resolver.Resolver, setFailing func(bool))
 
 	// Lag is how long a resolver that learns of changes asynchronously may take to load its first result or to
-	// reflect a change. Zero means two seconds, or a fifth of Timeout for a [resolver.Watcher] that is watching. A
-	// negative value requires every result to be current immediately.
+	// reflect a change. Until then, Resolve and Watch may also return errors, for example while a client reconnects.
+	// Zero means two seconds, or a fifth of Timeout for a [resolver.Watcher] that is watching. A negative value requires
+	// every result to be current immediately.
 	Lag time.Duration
 
 	// Timeout is the time limit for a case, as in [TransportHarness].
@@ -118,6 +120,7 @@ func (c ResolverCase) outcome(t *testing.T, h ResolverHarness) outcome {
 		return outcome{skipped: why}
 	}
 	tr.stall += max(h.Lag, 0)
+	tr.work += 2 * changes * max(h.Lag, 0) // each change may take that long to show, and as long again to be reported
 	prepare := func() {
 		tr.earlier = sockets()
 		if c.prepare != nil {
@@ -156,6 +159,9 @@ const (
 	failedRule  = "No addresses and an error: the lookup failed."
 	contextRule = "The context applies only to the call: its end must not affect later calls."
 	recoverRule = "After a failure or an empty result, a resolver must find the addresses again once its source has them."
+
+	resolveEndsRule = "Resolve may block, for example on network I/O, but must return when ctx is done."
+	watchEndsRule   = "Watch watches the source until ctx is done, and must return then."
 )
 
 // resolverCases returns the cases, the most basic first; see runSuite.
@@ -173,13 +179,13 @@ func resolverCases() []ResolverCase {
 		{"ended-context", "No addresses and an error: the lookup failed. If ctx is done, the error must wrap " +
 			"ctx.Err().", nil, tryResolveEnded},
 		{"context-ends", "If ctx is done, the error must wrap ctx.Err().", nil, tryResolveContextEnds},
-		{"silent", "Resolve may block, for example on network I/O, but must return when ctx is done.",
+		{"silent", resolveEndsRule,
 			func(tr *resolverTrial) { tr.r = tr.harness.Silent(tr.t) }, tryResolveSilent},
 		{"failing", failedRule,
 			func(tr *resolverTrial) { tr.r = tr.harness.Failing(tr.t) }, tryResolveFailing},
 		{"of-the-moment", freshRule, (*resolverTrial).useChanging, tryFreshResults},
 		{"watch-reports", reportRule, (*resolverTrial).useChanging, tryWatchReports},
-		{"watch-ends", "Watch watches the source until ctx is done, and must return then.", nil, tryWatchEnds},
+		{"watch-ends", watchEndsRule, nil, tryWatchEnds},
 		{"one-answers", "A resolver with several sources must return partial results instead of an error as long as at " +
 			"least one source responds.",
 			func(tr *resolverTrial) { tr.r = tr.harness.Partly(tr.t) }, tryPartialFailure},
@@ -210,8 +216,7 @@ type resolverTrial struct {
 	current []transport.Addr        // the result of the last change that follow has made
 	earlier []socket                // the sockets that were open before r was created
 
-	setFailing   func(bool) // returned by harness.Flaky
-	isPersistent bool       // makes a watch call Watch again however often it fails, because the case causes the failures
+	setFailing func(bool) // returned by harness.Flaky
 }
 
 func (tr *resolverTrial) useChanging() { tr.r, tr.change = tr.harness.Changing(tr.t) }
@@ -230,11 +235,15 @@ func (tr *resolverTrial) wantAddrs(ctx context.Context) []transport.Addr {
 	want := tr.harness.Want
 	switch {
 	case want == nil && tr.watcher == nil:
-		return slices.Clone(tr.resolve(ctx))
+		first, err := tr.firstAnswer(ctx)
+		tr.mustAfter("resolve", err)
+		return slices.Clone(first)
 	case want != nil && len(want) == 0:
+		_, err := tr.firstAnswer(ctx)
+		tr.mustAfter("resolve", err)
 		return want
 	}
-	first, err := tr.firstResult(ctx)
+	first, err := tr.firstAddrs(ctx)
 	tr.mustAfter("resolve", err)
 	if want == nil {
 		return slices.Clone(first)
@@ -413,7 +422,7 @@ func tryResolveSilent(ctx context.Context, tr *resolverTrial) {
 	tr.waitIdle(ctx)
 	for i, end := range ends {
 		end()
-		tr.must(<-asking[i])
+		tr.must(tr.awaitCanceled(ctx, "Resolve", resolveEndsRule, asking[i]))
 	}
 	// Repeat to catch a race: code inside the resolver, such as a socket with the same deadline as ctx, may time
 	// out before ctx.Err reports the deadline.
@@ -423,10 +432,16 @@ func tryResolveSilent(ctx context.Context, tr *resolverTrial) {
 		cancel()
 		tr.must(err)
 	}
+
+	calls := []blockingCall{{"Resolve", resolveEndsRule, func(ctx context.Context) { tr.r.Resolve(ctx) }}}
+	if tr.watcher != nil {
+		calls = append(calls, blockingCall{"Watch", watchEndsRule, func(ctx context.Context) { tr.watcher.Watch(ctx, func() {}) }})
+	}
+	tr.cancelInFlight(ctx, calls...)
 }
 
 func (p *pageCounter) tryNoAddresses(ctx context.Context, tr *resolverTrial) {
-	tr.checkResults(ctx, tr.r.Resolve, "no addresses and a nil error",
+	tr.checkResults(ctx, tr.firstAnswer, "no addresses and a nil error",
 		func(addrs []transport.Addr, err error) bool { return len(addrs) == 0 && err == nil })
 	if _, requests, err := tr.countRequests(ctx); err == nil {
 		p.base.Store(int32(requests))
@@ -439,7 +454,7 @@ func tryResolveFailing(ctx context.Context, tr *resolverTrial) {
 }
 
 func tryPartialFailure(ctx context.Context, tr *resolverTrial) {
-	tr.checkResults(ctx, tr.firstResult, "addresses and a nil error, because one of its sources responds",
+	tr.checkResults(ctx, tr.firstAddrs, "addresses and a nil error, because one of its sources responds",
 		func(addrs []transport.Addr, err error) bool { return len(addrs) > 0 && err == nil })
 }
 

@@ -10,65 +10,9 @@ import (
 )
 
 const (
-	defaultLag    = 2 * time.Second // default of ResolverHarness.Lag
-	watchAttempts = 3               // number of immediate errors from Watch that fail a case
-	changes       = 4               // number of changes that a case makes
+	defaultLag = 2 * time.Second // default of ResolverHarness.Lag
+	changes    = 4               // number of changes that a case makes
 )
-
-const notWatching = "the resolver is not a resolver.Watcher, or has nothing to watch; implement Watch if its source reports changes"
-
-// A watch runs the resolver's Watch method as a node does.
-type watch struct {
-	changed chan struct{} // holds a token if a change was reported; buffered
-	ended   chan struct{} // closed when Watch will not be called again
-	err     error         // the last error from Watch; may be read once ended is closed
-}
-
-// watch starts watching until ctx is done. If the resolver is not a Watcher, the watch has already ended.
-func (tr *resolverTrial) watch(ctx context.Context) *watch {
-	w := &watch{changed: make(chan struct{}, 1), ended: make(chan struct{})}
-	watcher, isPersistent := tr.watcher, tr.isPersistent // the case may replace the fields
-	if watcher == nil {
-		close(w.ended)
-		return w
-	}
-	go func() {
-		defer close(w.ended)
-		for failures := 0; failures < watchAttempts; failures++ {
-			begin := time.Now()
-			if w.err = watcher.Watch(ctx, w.report); w.err == nil || ctx.Err() != nil {
-				return
-			}
-			w.report() // a change may be missed between two calls
-			if time.Since(begin) >= time.Second {
-				failures = 0 // a source may end every watch after some time
-			}
-			sleep(ctx, tick<<failures)
-			if isPersistent {
-				failures = min(failures, watchAttempts-2)
-				w.report()
-			}
-		}
-	}()
-	tr.waitIdle(ctx) // let Watch subscribe
-	return w
-}
-
-func (w *watch) report() {
-	select {
-	case w.changed <- struct{}{}:
-	default:
-	}
-}
-
-func (w *watch) running() bool {
-	select {
-	case <-w.ended:
-		return false
-	default:
-		return true
-	}
-}
 
 // lag returns how long the resolver may take to catch up with its source.
 func (tr *resolverTrial) lag(w *watch) time.Duration {
@@ -102,6 +46,32 @@ func (tr *resolverTrial) firstResult(ctx context.Context) (addrs []transport.Add
 	return addrs, err
 }
 
+// firstAddrs is like firstResult for a source that works, so it repeats a lookup that fails while the resolver is loading.
+func (tr *resolverTrial) firstAddrs(ctx context.Context) (addrs []transport.Addr, err error) {
+	eventually(tr.lag(tr.watch(ctx)), func() bool {
+		addrs, err = tr.r.Resolve(ctx)
+		return len(addrs) > 0
+	})
+	return addrs, err
+}
+
+// firstAnswer is like firstAddrs for a source that may be empty.
+func (tr *resolverTrial) firstAnswer(ctx context.Context) (addrs []transport.Addr, err error) {
+	if addrs, err = tr.r.Resolve(ctx); err == nil {
+		return addrs, nil
+	}
+	return tr.answerWithin(ctx, tr.lag(tr.watch(ctx)))
+}
+
+// answerWithin repeats a lookup that fails, as a node does, for up to limit.
+func (tr *resolverTrial) answerWithin(ctx context.Context, limit time.Duration) (addrs []transport.Addr, err error) {
+	eventually(limit, func() bool {
+		addrs, err = tr.r.Resolve(ctx)
+		return err == nil || len(addrs) > 0
+	})
+	return addrs, err
+}
+
 // tryFreshResults checks that Resolve reflects each change within the harness's Lag.
 func tryFreshResults(ctx context.Context, tr *resolverTrial) {
 	w := tr.watch(ctx)
@@ -118,7 +88,9 @@ func tryFreshResults(ctx context.Context, tr *resolverTrial) {
 		}
 		var err error
 		eventually(limit, func() bool {
-			err = sameAddrs(tr.resolve(ctx), want)
+			got, failed := tr.answerWithin(ctx, lag) // the change may have restarted the source, or rotated its credentials
+			tr.mustFollow(recoverRule, fmt.Sprintf("for %v (the harness's Lag) after change %d: resolve", lag, n+1), failed)
+			err = sameAddrs(got, want)
 			lagged = lagged || err != nil
 			return err == nil
 		})
@@ -148,27 +120,8 @@ func tryWatchReports(ctx context.Context, tr *resolverTrial) {
 			}
 		}
 	}
-}
-
-// awaitReport waits for a report after which Resolve returns want.
-func (tr *resolverTrial) awaitReport(ctx context.Context, w *watch, want []transport.Addr) error {
-	lag := max(tr.lag(w), min(defaultLag, tr.timeout/(changes+1))) // a report is asynchronous even if results are not
-	limit := time.NewTimer(lag)
-	defer limit.Stop()
-	err := fmt.Errorf("changed was not called within %v", lag)
-	for {
-		select {
-		case <-w.changed:
-			stale := wantAddrs(ctx, tr.r, want)
-			if stale == nil {
-				return nil
-			}
-			err = fmt.Errorf("after the last call of changed within %v: %w", lag, stale)
-		case <-w.ended:
-			return w.err // nil means that there is nothing to watch
-		case <-limit.C:
-			return err
-		}
+	for i, w := range watches {
+		tr.wantResumed(ctx, w, fmt.Sprintf("caller %d of Watch", i+1))
 	}
 }
 
@@ -180,6 +133,6 @@ func tryWatchEnds(ctx context.Context, tr *resolverTrial) {
 	watching, stop := context.WithCancel(ctx)
 	w := tr.watch(watching)
 	stop()
-	<-w.ended
+	tr.awaitCanceled(ctx, "Watch", watchEndsRule, background(func() error { <-w.ended; return nil }))
 	<-tr.watch(watching).ended
 }

@@ -27,7 +27,7 @@ func (tr *resolverTrial) awaitResult(ctx context.Context, check func([]transport
 // awaitWhole is like awaitResult for a source that does not change. It fails at the first partial result instead of
 // repeating the lookup, because a node takes that result for the whole list.
 func (tr *resolverTrial) awaitWhole(ctx context.Context, whole wholeList, check func([]transport.Addr) error) error {
-	limit := max(tr.harness.Lag, min(tr.patience()*3/2, tr.timeout/2))
+	limit := max(tr.harness.Lag, tr.timeout/2)
 	var wrong error
 	err := tr.retry(ctx, limit, func() error {
 		addrs, err := lookUp(ctx, tr.r, tr.patience())
@@ -79,21 +79,26 @@ func (tr *resolverTrial) follow(ctx context.Context, w *watch, n int, circumstan
 		}
 	})
 	tr.catchUp(ctx, w, want, circumstances)
-	return want
+	if w != nil {
+		tr.wantResumed(ctx, w, circumstances)
+	}
+	return tr.current
 }
 
 // catchUp is the part of follow that comes after the changes, whose result is want.
 func (tr *resolverTrial) catchUp(ctx context.Context, w *watch, want []transport.Addr, circumstances string) {
 	isNew := sameAddrs(want, tr.current) != nil // several changes may cancel out
 	tr.current = slices.Clone(want)
+	var unreported error
 	if w != nil && isNew {
-		rule := tr.cited()
-		tr.cite(reportRule)
-		tr.mustAfter(circumstances, tr.awaitReport(ctx, w, want))
-		tr.wantWatching(w, circumstances)
-		tr.cite(rule)
+		unreported = tr.awaitReport(ctx, w, want)
 	}
+	// Watch need not report a change that Resolve does not return, so a stale result comes first.
 	tr.mustAfter(circumstances, tr.awaitResult(ctx, isSet(want)))
+	tr.mustFollow(reportRule, circumstances, unreported)
+	if w != nil && isNew {
+		tr.wantWatching(w, circumstances)
+	}
 }
 
 // subscribe starts a watch and makes a change, by which time Watch has reached its source. It returns nil if the resolver
@@ -209,6 +214,7 @@ func (tr *resolverTrial) recoverWrapper(ctx context.Context) {
 	source := &probeWatcher{probeResolver: probeResolver{addrs: addrs}}
 	wrap(source)
 	if w := tr.watch(ctx); !w.running() && source.calls.Load() == 1 {
+		tr.cite(reportRule)
 		tr.fatalf("after the Watch of its source has failed, the wrapper's has returned %v and does not watch again", w.err)
 	}
 }
@@ -243,7 +249,7 @@ func tryResolverLosesConnection(ctx context.Context, tr *resolverTrial) {
 func tryManyLookups(ctx context.Context, tr *resolverTrial) {
 	const lookups = 300
 	want := tr.wantAddrs(ctx)
-	first, checkLeaks := len(tr.resolve(ctx)), tr.watchLeaks(ctx, 0)
+	first, checkLeaks := len(tr.resolve(ctx)), tr.watchLeaks(ctx, releaseRule, 0)
 	n := 0
 	for hasTime := tr.budget(2 * time.Second); n < lookups && hasTime(); n++ {
 		got, err := lookUp(ctx, tr.r, tr.timeout)
@@ -256,17 +262,15 @@ func tryManyLookups(ctx context.Context, tr *resolverTrial) {
 	checkLeaks(n, "lookups")
 	if tr.harness.Failing != nil {
 		tr.onTest(ctx, func() { tr.use(tr.harness.Failing(tr.t)) })
-		checkLeaks = tr.watchLeaks(ctx, 0)
+		checkLeaks = tr.watchLeaks(ctx, releaseRule, 0)
 		checkLeaks(tr.fail(ctx, lookups, time.Second), "lookups that failed")
 	}
 	if tr.harness.Flaky != nil { // a source that responds with an error leaves more to release than one that is absent
-		tr.onTest(ctx, func() {
-			r, setFailing := tr.harness.Flaky(tr.t)
-			tr.use(r)
-			setFailing(true)
-		})
-		checkLeaks = tr.watchLeaks(ctx, 0)
+		setFailing := tr.useFlaky(ctx)
+		setFailing(true)
+		checkLeaks = tr.watchLeaks(ctx, releaseRule, 0)
 		checkLeaks(tr.fail(ctx, lookups, time.Second), "lookups while the source was failing")
+		setFailing(false) // later cases may use the same server
 	}
 }
 
@@ -300,6 +304,9 @@ func (p *pageCounter) tryManyChanges(ctx context.Context, tr *resolverTrial) {
 		if longest > 500 {
 			break // a resolver may limit its result
 		}
+	}
+	if w != nil {
+		tr.wantResumed(ctx, w, "after many changes")
 	}
 
 	if shortest > 0 {

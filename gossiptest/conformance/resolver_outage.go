@@ -96,7 +96,6 @@ func (tr *resolverTrial) wantWatching(w *watch, circumstances string) {
 func (f *flakyResolver) tryResolverOutage(ctx context.Context, tr *resolverTrial) {
 	f.set(wholeList{})
 	setFailing := tr.useFlaky(ctx)
-	tr.isPersistent = true
 	var uncached requestCounter
 	first, _ := lookUp(uncached.attach(ctx), tr.r, tr.patience())
 	perLookup := uncached.take()
@@ -227,7 +226,6 @@ func tryUpdateInterrupted(ctx context.Context, tr *resolverTrial) {
 // Flaky, that works for a source that changes. So it finds a change that is lost in a failure, and a Watch that does not resume.
 func tryResolverCutOff(ctx context.Context, tr *resolverTrial) {
 	tr.needProcess()
-	tr.isPersistent = true
 	w := tr.watch(ctx)
 	want := tr.follow(ctx, nil, 1, "after a change")
 	isWatching := w.running()

@@ -108,10 +108,10 @@ func postponeGC() (resume func()) {
 	})
 }
 
-// watchLeaks notes the resources in use. The function that it returns fails the case if they have since grown in
-// proportion to n operations, which it calls what. Pools and caches stay below that. The memory is measured only if
-// bytesEach, the most that an operation may keep, is not zero.
-func (tr *trial) watchLeaks(ctx context.Context, bytesEach int) (check func(n int, what string)) {
+// watchLeaks notes the resources in use. The function that it returns fails the case under rule if they have since grown in
+// proportion to n operations, which it calls what. Pools and caches stay below that, and a client gets the time to release what
+// it holds until a timeout. The memory is measured only if bytesEach, the most that an operation may keep, is not zero.
+func (tr *trial) watchLeaks(ctx context.Context, rule string, bytesEach int) (check func(n int, what string)) {
 	stacks := func() []string { g := tr.goroutines(); return slices.Concat(g.waiting, g.locking, g.running) }
 	wasAlone, started, open, heap := isAlone(), len(stacks()), len(descriptors()), 0
 	if !wasAlone {
@@ -128,7 +128,7 @@ func (tr *trial) watchLeaks(ctx context.Context, bytesEach int) (check func(n in
 		defer resume()
 		slack, measures := 40+n/10, wasAlone && isAlone()
 		what = fmt.Sprintf("after %d %s", n, what)
-		tr.mustAfter(what, tr.retry(ctx, tr.patience(), func() error {
+		tr.mustFollow(rule, what, tr.retry(ctx, tr.recovery(), func() error {
 			if left := stacks(); len(left)-started > slack {
 				return fmt.Errorf("%d more goroutines exist:\n%s", len(left)-started, showStacks(left, left))
 			}
@@ -137,7 +137,7 @@ func (tr *trial) watchLeaks(ctx context.Context, bytesEach int) (check func(n in
 		if !measures {
 			return
 		}
-		tr.mustAfter(what, tr.retry(ctx, 2*promptly, func() error {
+		tr.mustFollow(rule, what, tr.retry(ctx, tr.recovery(), func() error {
 			if more := len(descriptors()) - open; more > slack {
 				return fmt.Errorf("%d more file descriptors are open", more)
 			}

@@ -55,10 +55,14 @@ type StoreHarness struct {
 	// is nil, the "outage" case is skipped, which is appropriate for a store that never fails.
 	//
 	// Cause the failure below the code under test, and let it affect reads as well as writes, without destroying data.
-	// Each call of setFailing(true) may use the next of up to three kinds of failure, such as a lock that another
-	// process holds, a table that has been renamed, and a write that stops half way. Calls may block for seven seconds,
-	// so short timeouts make the case faster. If the store retries, the suite also calls setFailing(false) between two attempts.
-	// Other goroutines of the store may be running then.
+	// For a store with a server, prefer a real restart: let setFailing(true) kill the server, and setFailing(false) start it
+	// again with the same address and data. Only that finds a store that relies on what the server forgets, such as a loaded
+	// script, a prepared statement or a session.
+	//
+	// Each call of setFailing(true) may use the next of up to three kinds of failure, such as a restart, a lock that another
+	// process holds, and a write that stops half way. Calls may block for seven seconds, so short timeouts make the case
+	// faster. If the store retries, the suite also calls setFailing(false) between two attempts. Other goroutines of the
+	// store may be running then.
 	//
 	// Flaky is called many times in a case, each time with a new directory. That is empty, except that the
 	// "crash-during-put" case puts a copy of the store's files into it. The suite passes s to Reopen and Crash.
@@ -145,7 +149,7 @@ func (h *StoreHarness) omitted() unset {
 	return unset{}.
 		add(h.Waiting != nil, "Waiting to a store whose calls block, if they can", "waiting").
 		add(h.Failing != nil, "Failing to a store whose calls fail, if they can", "failing").
-		add(h.Flaky != nil, "Flaky to a store whose disk or server fails and recovers, if it has one", "outage").
+		add(h.Flaky != nil, "Flaky to a store whose disk fails or whose server restarts, if it has one", "outage").
 		add(h.Reopen != nil, "Reopen, if the store is persistent", "reopen").
 		add(h.Second != nil, "Second, if another process can open the store", "second-process").
 		add(h.Wrap != nil, "Wrap, if the store wraps another", capabilitiesCase).
@@ -164,6 +168,12 @@ const (
 	durableRule = "the value is durable. It must survive a later crash of the process or the machine, if " +
 		"this kind of store survives crashes at all."
 
+	valuesRule = "A store must accept any bytes as a value, and must distinguish an empty value from a missing key."
+	keysRule   = "A store must accept any string as a key, including the empty string and strings with slashes, zero " +
+		"bytes or invalid UTF-8."
+	concurrentRule = "A store must be safe for concurrent use."
+	waitingRule    = "If ctx is canceled during a call, a method that is only waiting must return early"
+
 	failedPutRule    = "An error: key holds either the complete old value or the complete new value."
 	failedDeleteRule = "An error: key either still has its value or has been removed."
 )
@@ -174,9 +184,8 @@ func storeCases() []StoreCase {
 		{"missing", "A nil value and an error wrapping ErrNotFound: key is not in the store.", tryMissing},
 		{"put", "Put sets the value of key.", tryPut},
 		{"delete", deletedRule, tryDelete},
-		{"values", "A store must accept any bytes as a value, and must distinguish an empty value from a missing key.", tryValues},
-		{"keys", "A store must accept any string as a key, including the empty string and strings with slashes, zero " +
-			"bytes or invalid UTF-8.", tryKeys},
+		{"values", valuesRule, tryValues},
+		{"keys", keysRule, tryKeys},
 		{"keys-differ", "Keys that differ in any byte, even only in letter case, must be treated as different keys.", tryKeysDiffer},
 		{"large", "A node needs a few short keys and, to persist entries, values of up to 1 MiB plus 8 KiB.", tryLarge},
 		{"too-long", "A store must reject a key or value that is too long for it with an error.", tryTooLong},
@@ -184,14 +193,14 @@ func storeCases() []StoreCase {
 		{"atomic", "Each call must be atomic: a Get that runs concurrently with a Put returns either the complete old " +
 			"value or the complete new value.", tryAtomic},
 		{"sees-put", seesPutRule, trySeesPut},
-		{"concurrent", "A store must be safe for concurrent use.", tryConcurrent},
+		{"concurrent", concurrentRule, tryConcurrent},
 		{"given-bytes", "Put must not modify or retain the slice that it is given.", tryGivenBytes},
 		{"returned-bytes", "The caller owns the slice that Get returns, and may retain or modify it.", tryReturnedBytes},
 		{"ended-context", "If ctx is already done when a method is called, the method must do nothing and return an " +
 			"error wrapping ctx.Err().",
 			tryEndedContext},
 		{"context-ends", "If ctx interrupted the call, the error must wrap ctx.Err().", tryContextEnds},
-		{"waiting", "If ctx is canceled during a call, a method that is only waiting must return early", tryWaiting},
+		{"waiting", waitingRule, tryWaiting},
 		{"failing", unknownRule, tryFailing},
 		{"reopen", "nil: the value is durable.", tryReopen},
 		{"crash-after-put", durableRule, tryCrashAfterPut},
@@ -264,9 +273,14 @@ func (tr *storeTrial) crash(ctx context.Context) {
 	})
 }
 
+// A failedCallError reports a Get or Put that has failed, as opposed to a wrong answer.
+type failedCallError struct{ error }
+
+func (e failedCallError) Unwrap() error { return e.error }
+
 func putValue(ctx context.Context, s storage.Store, key string, value []byte) error {
 	if err := s.Put(ctx, key, value); err != nil {
-		return fmt.Errorf("put of %s, %d bytes: %w", showKey(key), len(value), err)
+		return failedCallError{fmt.Errorf("put of %s, %d bytes: %w", showKey(key), len(value), err)}
 	}
 	return nil
 }
@@ -280,10 +294,14 @@ func deleteKey(ctx context.Context, s storage.Store, key string) error {
 
 func getValue(ctx context.Context, s storage.Store, key string) ([]byte, error) {
 	value, err := s.Get(ctx, key)
-	if err != nil {
-		return nil, fmt.Errorf("get of %s: %w", showKey(key), err)
+	if err == nil {
+		return value, nil
 	}
-	return value, nil
+	err = fmt.Errorf("get of %s: %w", showKey(key), err)
+	if errors.Is(err, storage.ErrNotFound) || errors.Is(err, storage.ErrDamaged) {
+		return nil, err
+	}
+	return nil, failedCallError{err}
 }
 
 // wantValue checks that the value of key is want.

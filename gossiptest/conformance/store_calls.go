@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"runtime"
 	"slices"
 	"strings"
@@ -49,7 +48,11 @@ func tryAtomic(ctx context.Context, tr *storeTrial) {
 		}
 		return nil
 	}
-	tr.must(concurrently(write, write, read, read))
+	err := concurrently(write, write, read, read)
+	if errors.As(err, new(failedCallError)) {
+		tr.cite(concurrentRule)
+	}
+	tr.must(err)
 
 	// A store may split a large value into parts.
 	values = [][]byte{largeValue(0), largeValue(1)[:largestValue*2/3]}
@@ -145,8 +148,9 @@ func tryContextEnds(ctx context.Context, tr *storeTrial) {
 		ends, cancel := context.WithCancel(ctx)
 		go cancel()
 		value, err := f(ends)
+		wasDone := ends.Err() != nil // otherwise the error has another cause, such as a connection that is not back yet
 		cancel()
-		if err != nil {
+		if err != nil && wasDone {
 			wrong = wantContextError(ends, call+", when its context was done,", value, err)
 		}
 		return err, wrong
@@ -154,14 +158,13 @@ func tryContextEnds(ctx context.Context, tr *storeTrial) {
 
 	l := ledger{}
 	check := func(rule, circumstances, key string) {
-		wrong, failed := l.read(ctx, tr.s, key)
-		tr.mustFollow(rule, circumstances, wrong)
-		tr.mustFollow(outlastRule, circumstances, failed)
+		// A client may drop its connection to interrupt a call, and fail until it has another.
+		tr.under(rule, func() { tr.settle(ctx, l, circumstances, key) })
 	}
 
 	// Each step checks the data before the error, because a store that has lost a value returns the wrong error too.
 	tr.must(l.write(ctx, tr.s, "key", testFrame(0, 3000)))
-	for i := range 20 {
+	for i, hasTime := 0, tr.budget(10*time.Second); i < 20 && hasTime(); i++ {
 		value := testFrame(i+1, 3000+i)
 		err, wrong := cancelDuring("Put", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Put(ctx, "key", value) })
 		l.record("key", value, err)
@@ -180,12 +183,12 @@ func tryContextEnds(ctx context.Context, tr *storeTrial) {
 		if err == nil {
 			wrong, _ = l.check("key", got, nil)
 			tr.mustFollow(keepsRule, "when a Get was canceled", wrong)
-		} else if wrong != nil {
+		} else {
 			check(keepsRule, "after a Get that was canceled", "key")
 		}
 		tr.must(wrong)
 
-		tr.mustFollow(outlastRule, "after a Get that was canceled", l.write(ctx, tr.s, "passing", value))
+		tr.insist(ctx, l, "after a Get that was canceled", "passing", value)
 		err, wrong = cancelDuring("Delete", func(ctx context.Context) ([]byte, error) { return nil, tr.s.Delete(ctx, "passing") })
 		l.record("passing", nil, err)
 		if err == nil {
@@ -212,6 +215,7 @@ func tryContextEnds(ctx context.Context, tr *storeTrial) {
 
 func tryWaiting(ctx context.Context, tr *storeTrial) {
 	tr.replace(ctx, func() storage.Store { return tr.harness.Waiting(tr.t, tr.newDir()) })
+	var calls []blockingCall
 	for _, c := range []struct {
 		name string
 		call func(ctx context.Context) ([]byte, error)
@@ -231,8 +235,10 @@ func tryWaiting(ctx context.Context, tr *storeTrial) {
 		})
 		tr.waitIdle(ctx)
 		cancel()
-		tr.must(<-calling)
+		tr.must(tr.awaitCanceled(ctx, c.name, waitingRule, calling))
+		calls = append(calls, blockingCall{c.name, waitingRule, func(ctx context.Context) { c.call(ctx) }})
 	}
+	tr.cancelInFlight(ctx, calls...)
 }
 
 // tryFailing checks that every call on a failing store returns an error, and that Get does not report the failure
@@ -245,9 +251,11 @@ func tryFailing(ctx context.Context, tr *storeTrial) {
 			tr.fatalf("a Get returned %s and error %v, want nil and an error that does not wrap ErrNotFound", showValue(value), err)
 		}
 		if tr.s.Put(ctx, "key", []byte("value")) == nil {
+			tr.cite(durableRule)
 			tr.fatalf("a Put returned nil, want an error")
 		}
 		if tr.s.Delete(ctx, "key") == nil {
+			tr.cite(deletedRule)
 			tr.fatalf("a Delete returned nil, want an error")
 		}
 	}
@@ -266,11 +274,15 @@ var storeKeys = []string{
 func tryMissing(ctx context.Context, tr *storeTrial) {
 	for _, key := range storeKeys {
 		tr.must(wantMissing(ctx, tr.s, key))
+		tr.cite(keysRule) // only the first key is an ordinary one
 	}
 }
 
 func tryPut(ctx context.Context, tr *storeTrial) {
 	for _, value := range []string{"one", "a longer one", "two", "two", ""} {
+		if value == "" {
+			tr.cite(valuesRule)
+		}
 		tr.must(putValue(ctx, tr.s, "key", []byte(value)))
 		for range 2 {
 			tr.must(wantValue(ctx, tr.s, "key", []byte(value)))
@@ -332,27 +344,22 @@ func tryLarge(ctx context.Context, tr *storeTrial) {
 // entry.
 func tryTooLong(ctx context.Context, tr *storeTrial) {
 	huge := testFrame(3, 4<<20)
-	tr.must(putValue(ctx, tr.s, "key", []byte("old")))
-	possible := [][]byte{huge}
-	if tr.s.Put(ctx, "key", huge) != nil {
-		possible = append(possible, []byte("old"))
-	}
-	_, err := oneOf(ctx, tr.s, "key", possible...)
-	tr.mustAfter(fmt.Sprintf("after a Put of %d bytes", len(huge)), err)
-	tr.must(putValue(ctx, tr.s, "key", []byte("new")))
+	// A server may close the connection over an oversized request, so the next calls may fail too.
+	l, what := ledger{}, fmt.Sprintf("after a Put of %d bytes", len(huge))
+	tr.must(l.write(ctx, tr.s, "key", []byte("old")))
+	l.write(ctx, tr.s, "key", huge) // the ledger records a failure
+	tr.settle(ctx, l, what)
+	tr.insist(ctx, l, what, "key", []byte("new"))
 
-	taken := map[string][]byte{"key": []byte("new")}
 	for i, n := range []int{100, 255, 256, 1 << 10, 4 << 10, 1 << 16, 1 << 17} {
 		for _, end := range []string{"a", "b"} {
-			key, value := strings.Repeat("k", n-1)+end, fmt.Appendf(nil, "%d%s", i, end)
-			if tr.s.Put(ctx, key, value) == nil {
-				taken[key] = value
+			key := strings.Repeat("k", n-1) + end
+			if l.write(ctx, tr.s, key, fmt.Appendf(nil, "%d%s", i, end)) != nil {
+				delete(l, key) // Get may reject the key too
 			}
 		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(taken)) {
-		tr.mustAfter("after storing long keys", wantValue(ctx, tr.s, key, taken[key]))
-	}
+	tr.settle(ctx, l, "after storing long keys")
 }
 
 func tryDelete(ctx context.Context, tr *storeTrial) {

@@ -90,6 +90,14 @@ func (tr *storeTrial) verify(ctx context.Context, m model, n int, circumstances 
 	}
 }
 
+// verifySettled is like verify for a store whose calls may still fail, for example once on each dead connection of a pool.
+func (tr *storeTrial) verifySettled(ctx context.Context, m model, n int, circumstances string) {
+	tr.settle(ctx, m.ledger(), circumstances)
+	if how := tr.restart(ctx, n); how != "" {
+		tr.settle(ctx, m.ledger(), circumstances+how)
+	}
+}
+
 // nodeKey returns one of the keys that a node uses. All but the first few are those of numbered chunks.
 func nodeKey(i int) string {
 	if fixed := []string{"incarnation", "node", "peers", "infos", "infos.copy", "infos.place"}; i < len(fixed) {
@@ -183,13 +191,12 @@ func tryHistory(ctx context.Context, tr *storeTrial) {
 		tr.verify(ctx, m, round, "after concurrent writes")
 	}
 
-	checkLeaks := tr.watchLeaks(ctx, 0)
+	checkLeaks := tr.watchLeaks(ctx, releaseRule, 0)
 	n, hasTime := 0, tr.budget(time.Second)
 	for ; n < 300 && hasTime(); n++ {
 		key := nodeKey(n % 3)
 		tr.must(m.write(ctx, tr.s, key, value(10)), m.check(ctx, tr.s, key), m.write(ctx, tr.s, key, nil), m.check(ctx, tr.s, key))
 	}
-	tr.cite(releaseRule)
 	checkLeaks(n, "calls of each method")
 }
 
@@ -198,7 +205,7 @@ func tryHistory(ctx context.Context, tr *storeTrial) {
 func (tr *storeTrial) throughOutage(ctx context.Context, s storage.Store, what string, begin func() (end func())) model {
 	m := model{}
 	for _, key := range []string{"kept", "replaced", "deleted"} {
-		tr.must(m.write(ctx, s, key, []byte("old")))
+		tr.mustRepeat(ctx, "before "+what, func(ctx context.Context) error { return m.write(ctx, s, key, []byte("old")) })
 	}
 	writes := []func(context.Context) error{
 		func(ctx context.Context) error { return m.write(ctx, s, "replaced", []byte("new")) },
@@ -210,9 +217,9 @@ func (tr *storeTrial) throughOutage(ctx context.Context, s storage.Store, what s
 	got, err := s.Get(during, "kept")
 	writes = slices.DeleteFunc(writes, func(write func(context.Context) error) bool { return write(during) == nil })
 	end()
-	tr.must(checkDuringOutage(what, got, err, m["kept"]))
+	tr.under(unknownRule, func() { tr.must(checkDuringOutage(what, got, err, m["kept"])) })
 	for _, write := range writes {
-		tr.mustAfter("after "+what, tr.retry(ctx, tr.patience(), func() error { return write(ctx) }))
+		tr.mustRepeat(ctx, "after "+what, write)
 	}
 	tr.settleIn(ctx, s, m.ledger(), "after "+what)
 	return m
@@ -222,9 +229,9 @@ func (tr *storeTrial) throughOutage(ctx context.Context, s storage.Store, what s
 func tryStoreRecovers(ctx context.Context, tr *storeTrial) {
 	tr.needProcess()
 	const noFiles, noServer = "a lack of file descriptors", "the loss of all connections"
-	tr.verify(ctx, tr.throughOutage(ctx, tr.s, noFiles, denyDescriptors), 1, "after "+noFiles)
+	tr.cite(keepsRule)
+	tr.verifySettled(ctx, tr.throughOutage(ctx, tr.s, noFiles, denyDescriptors), 1, "after "+noFiles)
 	m := tr.throughOutage(ctx, tr.s, noServer, func() func() { cutConnections(tr.earlier); return func() {} })
-	tr.mustAfter("after "+noServer, m.checkAll(ctx, tr.s))
 	tr.throughFailedReads(ctx, m)
 	tr.throughFailedOpen(ctx, m)
 }
@@ -247,15 +254,14 @@ func (tr *storeTrial) throughFailedOpen(ctx context.Context, m model) {
 		defer denyDescriptors()()
 		tr.harness.Second(tr.t, tr.dirs[len(tr.dirs)-1]) // is expected to fail
 	})
-	tr.cite(keepsRule)
-	tr.verify(ctx, m, 0, "after an attempt to open the store without a file descriptor")
+	tr.verifySettled(ctx, m, 0, "after an attempt to open the store without a file descriptor")
 }
 
 // throughFailedReads gets existing keys while the store can neither read its open files nor open any. It restarts the store
 // first, because a node reads at its start, when nothing is cached. The store must contain m.
 func (tr *storeTrial) throughFailedReads(ctx context.Context, m model) {
 	const what = "a failure to read its files"
-	tr.must(m.write(ctx, tr.s, "large", testFrame(0, 64<<10)))
+	tr.mustRepeat(ctx, "before "+what, func(ctx context.Context) error { return m.write(ctx, tr.s, "large", testFrame(0, 64<<10)) })
 	tr.restart(ctx, 0)
 	during, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -317,6 +323,6 @@ func tryStoreOverTime(ctx context.Context, tr *storeTrial) {
 	tr.must(m.write(ctx, tr.s, nodeKey(7), nil))
 	sleep(ctx, tr.extra)
 	what := fmt.Sprintf("after %v without a call", tr.extra)
-	tr.mustAfter(what, tr.retry(ctx, promptly, func() error { return m.write(ctx, tr.s, nodeKey(0), []byte("new")) }))
-	tr.verify(ctx, m, 1, what)
+	tr.mustRepeat(ctx, what, func(ctx context.Context) error { return m.write(ctx, tr.s, nodeKey(0), []byte("new")) })
+	tr.verifySettled(ctx, m, 1, what)
 }

@@ -19,6 +19,9 @@ const failureModes = 3
 // context, so the limit exceeds the five seconds after which most database clients give up.
 const outageLimit = 7 * time.Second
 
+// afterEarlierOutage describes the first calls of a new store, whose server may still be recovering.
+const afterEarlierOutage = "in a new store, after the backend may have failed"
+
 // settle checks the keys of l. The store may take a while to recover, but must not give a wrong answer meanwhile.
 func (tr *storeTrial) settle(ctx context.Context, l ledger, circumstances string, keys ...string) {
 	tr.settleIn(ctx, tr.s, l, circumstances, keys...)
@@ -31,28 +34,37 @@ func (tr *storeTrial) settleIn(ctx context.Context, s storage.Store, l ledger, c
 	}
 	for _, key := range keys {
 		wrong, failed := tr.readSettled(ctx, s, l, key)
-		tr.mustAfter(circumstances, wrong, failed)
+		tr.mustAfter(circumstances, wrong)
+		tr.mustFollow(outlastRule, circumstances, failed)
 	}
 }
 
 // readSettled repeats ledger.read until the store answers.
 func (tr *storeTrial) readSettled(ctx context.Context, s storage.Store, l ledger, key string) (wrong, failed error) {
-	failed = tr.retry(ctx, tr.patience(), func() (failed error) {
-		call, cancel := context.WithTimeout(ctx, tr.patience())
-		defer cancel()
-		wrong, failed = l.read(call, s, key)
+	failed = tr.repeat(ctx, func(ctx context.Context) (failed error) {
+		wrong, failed = l.read(ctx, s, key)
 		return failed
 	})
 	return wrong, failed
 }
 
-// insist repeats a write until it succeeds, as a node does.
+// insist repeats a write until it succeeds.
 func (tr *storeTrial) insist(ctx context.Context, l ledger, circumstances, key string, value []byte) {
-	tr.mustAfter(circumstances, tr.retry(ctx, tr.patience(), func() error {
-		call, cancel := context.WithTimeout(ctx, tr.patience())
+	tr.mustRepeat(ctx, circumstances, func(ctx context.Context) error { return l.write(ctx, tr.s, key, value) })
+}
+
+// repeat makes a call until it succeeds, as a node does, or until the store has had its time to recover.
+func (tr *storeTrial) repeat(ctx context.Context, call func(context.Context) error) error {
+	return tr.retry(ctx, tr.recovery(), func() error {
+		ctx, cancel := context.WithTimeout(ctx, tr.patience())
 		defer cancel()
-		return l.write(call, tr.s, key, value)
-	}))
+		return call(ctx)
+	})
+}
+
+// mustRepeat is like repeat, but fails the case instead of returning an error.
+func (tr *storeTrial) mustRepeat(ctx context.Context, circumstances string, call func(context.Context) error) {
+	tr.mustFollow(outlastRule, circumstances, tr.repeat(ctx, call))
 }
 
 // tryInterrupted cancels each method at each of its steps. That finds a transaction that is not rolled back, a response
@@ -166,9 +178,17 @@ func tryOutage(ctx context.Context, tr *storeTrial) {
 	if !failures.write {
 		tr.notChecked("a failed write, because no Put or Delete has failed" + remedy + outageLimit.String())
 	}
+	if usesServer(tr.earlier) {
+		tr.maybeNotChecked("what a server forgets when it restarts, such as a loaded script, unless Flaky's setFailing restarts it")
+	}
 	if isPartial {
 		tr.notChecked("some outages, because time ran out; give the store from Flaky short timeouts")
 	}
+}
+
+// usesServer reports whether the process has connected a socket since earlier was listed.
+func usesServer(earlier []socket) bool {
+	return slices.ContainsFunc(sockets(), func(s socket) bool { return s.remote != "" && !slices.Contains(earlier, s) })
 }
 
 // outageFailures records which calls have failed for another reason than the suite's own deadline.
@@ -190,14 +210,15 @@ func (tr *storeTrial) throughFlaky(ctx context.Context, o outage, mode int, fail
 	tr.onTest(ctx, func() { dir = tr.newDir() })
 	l, setFailing := ledger{}, tr.openFlaky(ctx, dir)
 	if o.prepare != unused {
-		tr.must(l.write(ctx, tr.s, "kept", []byte("value")), l.write(ctx, tr.s, "key", []byte("old")))
+		tr.insist(ctx, l, afterEarlierOutage, "kept", []byte("value"))
+		tr.insist(ctx, l, afterEarlierOutage, "key", []byte("old"))
 	}
 	if o.prepare == reopened {
 		tr.reopen(ctx)
 	}
 	checkLeaks := func(int, string) {}
 	if o.times > 0 {
-		checkLeaks = tr.watchLeaks(ctx, 0)
+		checkLeaks = tr.watchLeaks(ctx, releaseRule, 0)
 	}
 	for range mode { // skips the earlier modes
 		setFailing(true)
@@ -242,7 +263,7 @@ func (tr *storeTrial) throughFlaky(ctx context.Context, o outage, mode int, fail
 	tr.cite(unknownRule)
 	tr.mustAfter("while the backend was failing", wrong)
 
-	tr.cite(outlastRule)
+	tr.cite(keepsRule)
 	what := "after the backend had failed during " + o.what
 	if writeErr != nil && o.then == repeated {
 		tr.insist(ctx, l, what, o.key, o.value)
@@ -255,9 +276,7 @@ func (tr *storeTrial) throughFlaky(ctx context.Context, o outage, mode int, fail
 		sleep(ctx, tick)
 	}
 	tr.settle(ctx, l, what)
-	tr.cite(releaseRule)
 	checkLeaks(n, "calls of Get and Put that failed")
-	tr.cite(keepsRule)
 	if how := tr.restart(ctx, mode); how != "" {
 		tr.settle(ctx, l, what+", a recovery"+how)
 	}

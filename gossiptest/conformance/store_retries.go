@@ -49,7 +49,8 @@ func (tr *storeTrial) throughBriefOutage(ctx context.Context, c briefCall, mode 
 	b := briefOutage{tr: &tr.trial}
 	tr.onTest(ctx, func() { tr.s.Store, b.setFailing = tr.harness.Flaky(tr.t, dir) })
 	l := ledger{}
-	tr.must(l.write(ctx, tr.s, "key", testFrame(0, 2000)), l.write(ctx, tr.s, "kept", testFrame(0, 2000)))
+	tr.insist(ctx, l, afterEarlierOutage, "key", testFrame(0, 2000))
+	tr.insist(ctx, l, afterEarlierOutage, "kept", testFrame(0, 2000))
 	if c.isRead && tr.harness.Reopen != nil {
 		tr.reopen(ctx) // empties a cache
 	}

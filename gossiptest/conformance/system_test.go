@@ -34,6 +34,9 @@ type systemFault struct {
 	run           func(t *testing.T, name string) error
 }
 
+// faultTimeout is the Timeout of a harness whose fault shows only when the suite has run out of patience.
+const faultTimeout = 20 * time.Second
+
 func TestSystemFaults(t *testing.T) {
 	if testing.Short() || runtime.GOOS != "linux" {
 		t.Skip("waits for timeouts on real sockets, on Linux")
@@ -85,7 +88,7 @@ func (l faultyListener) Close() error {
 }
 
 func (f faultyTCP) run(t *testing.T, name string) error {
-	h := conformance.TransportHarness{Soak: 6 * time.Second, New: func(t *testing.T, n int) (ts []transport.Transport) {
+	h := conformance.TransportHarness{Soak: 6 * time.Second, Timeout: faultTimeout, New: func(t *testing.T, n int) (ts []transport.Transport) {
 		for range n {
 			l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 			if err != nil {
@@ -206,7 +209,7 @@ var systemFaults = []systemFault{
 		})(t)
 	}}.run},
 	{"many-lookups", "does not close its file", "more file descriptors are open", true, func(t *testing.T, name string) error {
-		return runResolverCase(t, name, conformance.ResolverHarness{New: func(*testing.T) resolver.Resolver {
+		return runResolverCase(t, name, conformance.ResolverHarness{Timeout: faultTimeout, New: func(*testing.T) resolver.Resolver {
 			return resolver.Func(func(context.Context) ([]transport.Addr, error) { _, err := os.Open("doc.go"); return nil, err })
 		}})
 	}},
@@ -222,7 +225,7 @@ var systemFaults = []systemFault{
 			}), isFailing.Store
 		}
 		working := func(t *testing.T) resolver.Resolver { r, _ := flaky(t); return r }
-		return runResolverCase(t, name, conformance.ResolverHarness{New: working, Flaky: flaky})
+		return runResolverCase(t, name, conformance.ResolverHarness{Timeout: faultTimeout, New: working, Flaky: flaky})
 	}},
 
 	{"torn-write", "appends to a torn record", "another Put and another crash", false, runLogStore},

@@ -59,10 +59,14 @@ func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
 	switch name {
 	case "outage":
 		tr.work = 2 * time.Minute
-	case "history", redialCase, "watch-again", "interrupted", "cut-off", "crash-during-put":
+	case "history", redialCase, "context-ends", "interrupted", "crash-during-put", "recovers",
+		"watch-reports", "watch-again", "cut-off", "many-changes":
 		tr.work = time.Minute
-	case "sizes", "parallel-links", "failed-dials", "strangers", "churn", "volume", "recovers", "node",
-		"many-lookups", "many-changes", "torn-write", "first-lookup", overTimeCase:
+	case lostConnectionCase:
+		tr.work = time.Minute
+		tr.stall += defaultTimeout / 2 // no call returns while a link waits to resume; see recovery
+	case "sizes", "parallel-links", "failed-dials", "strangers", "churn", "volume", "node",
+		"many-lookups", "torn-write", "first-lookup", overTimeCase:
 		tr.work = 10 * time.Second
 	}
 	switch name {

@@ -72,8 +72,8 @@ type TransportHarness struct {
 	// The function is called on the goroutine running the test, while the transports are in use.
 	//
 	// The first outage of the redial case lasts for Soak, or two seconds with -short. To expose a client that stops
-	// reconnecting after a number of attempts, shorten its delay between attempts to about 10 ms. Afterward the
-	// transports have Timeout to recover, or three times the outage if that is longer.
+	// reconnecting after a number of attempts, shorten its delay between attempts, including any jitter, to about 10 ms.
+	// Afterward the transports have Timeout to recover, or three times the outage if that is longer.
 	Flaky func(t *testing.T, n int) (ts []transport.Transport, setFailing func(bool))
 }
 
@@ -184,7 +184,7 @@ func (h *TransportHarness) omitted() unset {
 // borrowAdvice is for a failure that may be due to a server that the transport only borrows.
 const borrowAdvice = "if the transport borrows an application's server, start that before the suite instead of in New"
 
-// These rules are checked by more than one case.
+// These rules are checked by more than one case, or by a case that has another rule.
 const (
 	intactRule    = "Each frame must arrive intact, as a single frame, exactly once, and in the order in which it was sent."
 	splitRule     = "Frames must arrive however the network splits, joins or briefly delays their bytes."
@@ -197,6 +197,13 @@ const (
 	noGapsRule = noLossRule + " If the link closes, the last frames may be lost, but the frames that do arrive must be a " +
 		"prefix of those sent, with no gaps."
 	errClosedRule = "Once a link or a transport is closed, for whatever reason, its errors must wrap [ErrClosed]."
+	dialRule      = "Dial opens a link to the transport whose Addr is to. The peer's Accept must return the other side of the link " +
+		"even if no frame is ever sent"
+	dialEndsRule = "If the peer does not respond, Dial blocks until ctx is done or the transport is closed."
+	bufferRule   = "A link must limit how much data it buffers for a peer that is not receiving."
+	churnRule    = "Closing a link must release what it holds, so that a transport can open any number of links in turn."
+
+	failureReleasesRule = "A dial or an incoming connection that fails must release what it has acquired."
 )
 
 // transportCases returns the cases, the most basic first; see runSuite.
@@ -209,15 +216,14 @@ func transportCases() []TransportCase {
 			"affect the link.", 2, tryLinkOutlivesContext},
 		{"shared-frame", "Once Send is called, frame is immutable: the caller, the link and the receiver must not " +
 			"modify it.", 3, trySharedFrame},
-		{"reused-frame", "A Copier must not retain any part of a frame after Send returns nil.",
-			2, tryReusedFrame},
-		{"frame-limit", "An error wrapping ErrFrameTooLarge but not ErrClosed: the frame exceeds the size limit. No " +
-			"part of it is sent, and the link remains usable.", 2, tryFrameLimit},
 		{"said-limit", "MaxFrame returns the size in bytes of the largest frame that a link can carry in either " +
 			"direction. The result must be at least 65,536, or 0 if the limit is unknown.", 2, tryReportedLimit},
+		{"frame-limit", "An error wrapping ErrFrameTooLarge but not ErrClosed: the frame exceeds the size limit. No " +
+			"part of it is sent, and the link remains usable.", 2, tryFrameLimit},
 		{"sizes", intactRule, 2, trySizes},
-		{"back-pressure", "A link must limit how much data it buffers for a peer that is not receiving. At that limit, " +
+		{"back-pressure", bufferRule + " At that limit, " +
 			"Send must block until the peer receives or the link closes.", 2, tryBackPressure},
+		{"reused-frame", "A Copier must not retain any part of a frame after Send returns nil.", 2, tryReusedFrame},
 		{"duplex", "A link must support one Send and one Recv running concurrently, on any goroutines.", 2, tryDuplex},
 		{"close-unblocks-recv", "Closing either side of the link, or either transport, must unblock Recv.", 2, tryCloseRecv},
 		{"close-unblocks-send", "Closing either side of the link, or either transport, must unblock Send.", 2, tryCloseSend},
@@ -243,7 +249,7 @@ func transportCases() []TransportCase {
 			"names if the peer was not authenticated. Names must not block and must always return the same list.", 2, tryNames},
 		{"dial-context", "An error wrapping ctx.Err(): ctx was done before or during the call. If the peer has already " +
 			"accepted the link, the link must be closed.", 2, tryDialContext},
-		{"dial-silent", "If the peer does not respond, Dial blocks until ctx is done or the transport is closed.", 1, tryDialSilent},
+		{"dial-silent", dialEndsRule, 1, tryDialSilent},
 		{"dial-nobody", "An error wrapping neither ctx.Err() nor ErrClosed: the peer is unreachable or refused the " +
 			"link, or the transport cannot dial the address, such as the zero Addr.", 2, tryDialNobody},
 		{"failed-dials", "A Dial that is blocked or has failed must not delay or prevent other links.", 3, tryFailedDials},
@@ -260,7 +266,7 @@ func transportCases() []TransportCase {
 			"never responds.", 2, trySilentPeer},
 		{"strangers", strangersRule, 3, tryStrangers},
 		{"no-descriptors", retryRule, 2, tryAcceptWithoutDescriptors},
-		{"churn", "Closing a link must release what it holds, so that a transport can open any number of links in turn.", 2, tryChurn},
+		{"churn", churnRule, 2, tryChurn},
 		{"volume", lastingRule, 2, tryVolume},
 		{overTimeCase, lastingRule, overTimeNodes, tryTransportOverTime},
 		{capabilitiesCase, wrapperRule, 2, tryTransportCapabilities},
@@ -321,6 +327,12 @@ func (tr *transportTrial) addRefusal(err error) error {
 func (tr *transportTrial) pair(ctx context.Context, i, j int) (dialed, accepted transport.Link) {
 	dialed, accepted, err := tr.open(ctx, i, j)
 	tr.must(err)
+	return dialed, accepted
+}
+
+// plainPair is like pair for a link that the case has done nothing to prevent, so a failure breaks the rule for Dial.
+func (tr *transportTrial) plainPair(ctx context.Context, i, j int) (dialed, accepted transport.Link) {
+	tr.under(dialRule, func() { dialed, accepted = tr.pair(ctx, i, j) })
 	return dialed, accepted
 }
 

@@ -19,6 +19,7 @@ type acceptor struct {
 	dials   atomic.Int64
 	waiting sync.Map              // the first frame of a link, as a string, to the channel for its accepted end
 	broken  atomic.Pointer[error] // the first violation of the contract on the accepting side
+	usual   time.Duration         // the time that the first call of mustConnect took; accessed only by the case's goroutine
 }
 
 const greeting = "hello"
@@ -105,10 +106,15 @@ func (s *acceptor) connect(ctx context.Context, from int, to transport.Addr, lim
 
 // mustConnect is like connect, but fails the case instead of returning an error.
 func (s *acceptor) mustConnect(ctx context.Context, circumstances string, from int, to transport.Addr) (dialed, accepted transport.Link) {
+	begin := time.Now()
 	dialed, accepted, err := s.connect(ctx, from, to, s.tr.patience())
 	s.tr.mustAfter(circumstances, err)
+	s.usual = cmp.Or(s.usual, time.Since(begin))
 	return dialed, accepted
 }
+
+// undelayed returns the limit for opening a link that nothing may delay. It allows for a transport that is always slow.
+func (s *acceptor) undelayed() time.Duration { return promptly + 2*s.usual }
 
 // reach dials until a link works, as a node does, and closes that link. It allows for a transport that backs off.
 func (s *acceptor) reach(ctx context.Context, from int, to transport.Addr) error {
@@ -125,7 +131,7 @@ func (s *acceptor) insist(ctx context.Context, from int, to transport.Addr, limi
 		if s.err() != nil {
 			return nil // another attempt cannot help
 		}
-		dialed, accepted, err = s.connect(ctx, from, to, s.tr.patience()/2)
+		dialed, accepted, err = s.connect(ctx, from, to, max(s.tr.patience()/2, s.undelayed()))
 		return err
 	})
 	return dialed, accepted, cmp.Or(s.err(), err)
@@ -165,7 +171,7 @@ func tryFailedDials(ctx context.Context, tr *transportTrial) {
 		sleep(ctx, tick)
 		tr.waitIdle(ctx)
 		const what = "while four dials of a silent peer are blocked"
-		limit := max(promptly, tr.timeout/20)
+		limit := max(s.undelayed(), tr.timeout/20)
 		_, _, err := s.connect(ctx, 0, peer, limit)
 		tr.mustAfter(what, err)
 		_, _, err = s.connect(ctx, 1, tr.ts[0].Addr(), limit)
@@ -173,7 +179,7 @@ func tryFailedDials(ctx context.Context, tr *transportTrial) {
 		cancel()
 	}
 
-	checkLeaks := tr.watchLeaks(ctx, 0)
+	checkLeaks := tr.watchLeaks(ctx, failureReleasesRule, 0)
 	n, hasTime := 0, tr.budget(2*time.Second)
 	for ; n < scaled(300, 10) && hasTime(); n += 10 {
 		var wg sync.WaitGroup
@@ -274,7 +280,7 @@ func tryCloseDuringDials(ctx context.Context, tr *transportTrial) {
 func tryChurn(ctx context.Context, tr *transportTrial) {
 	s, peer := tr.serve(ctx, 1), tr.ts[1].Addr()
 	kept, keptEnd := s.mustConnect(ctx, "at first", 0, peer)
-	checkLeaks := tr.watchLeaks(ctx, 8<<10)
+	checkLeaks := tr.watchLeaks(ctx, churnRule, 8<<10)
 	drain := func(l transport.Link) error {
 		for {
 			if _, err := l.Recv(); err != nil {

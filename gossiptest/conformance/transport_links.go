@@ -13,7 +13,7 @@ import (
 )
 
 func tryFrames(ctx context.Context, tr *transportTrial) {
-	d, a := tr.pair(ctx, 0, 1)
+	d, a := tr.plainPair(ctx, 0, 1)
 	sizes := []int{0, 1, 1 << 16, 0, 0, 2, 1000, 1<<14 + 1, 1, 1<<16 - 1}
 	var there, back [][]byte
 	for i := range 4 * len(sizes) {
@@ -32,9 +32,16 @@ func tryFrames(ctx context.Context, tr *transportTrial) {
 func trySharedFrame(ctx context.Context, tr *transportTrial) {
 	var dialed, accepted []transport.Link
 	for _, far := range []int{1, 2, 1} {
-		d, a := tr.pair(ctx, 0, far)
+		d, a := tr.plainPair(ctx, 0, far)
 		dialed, accepted = append(dialed, d), append(accepted, a)
 	}
+	tr.under(intactRule, func() { // links that mix up separate frames would also fail with a shared one
+		var fs []func() error
+		for i := range dialed {
+			fs = append(fs, func() error { return pass(dialed[i], accepted[i], testFrame(i, 1<<10)) })
+		}
+		tr.mustAfter("with several links", concurrently(fs...))
+	})
 	for _, size := range []int{1, 1 << 10, 1 << 16} {
 		want, shared := testFrame(size, size+100), testFrame(size, size+100)
 		var fs []func() error
@@ -179,6 +186,11 @@ func tryHeldFrame(ctx context.Context, tr *transportTrial) {
 func tryFrameLimit(ctx context.Context, tr *transportTrial) {
 	d, a := tr.pair(ctx, 0, 1)
 	limit := tr.harness.MaxFrame
+	tr.under("Each transport chooses and documents a maximum frame size.", func() {
+		for _, ends := range bothWays(d, a) {
+			tr.mustAfter("with a frame of the harness's MaxFrame", pass(ends.from, ends.to, testFrame(7, limit)))
+		}
+	})
 	for _, ends := range bothWays(d, a) {
 		err := ends.from.Send(make([]byte, limit+1))
 		if !errors.Is(err, transport.ErrFrameTooLarge) || errors.Is(err, transport.ErrClosed) {
@@ -303,7 +315,9 @@ func tryCloseRecv(ctx context.Context, tr *transportTrial) {
 		tr.mustAfter("at "+endNames[closer], closeAll(ends[closer]))
 		for i, r := range receiving {
 			tr.must(wantClosed(fmt.Sprintf("Recv at %s, after Close at %s,", endNames[i], endNames[closer]), <-r))
-			tr.must(wantEnded(endNames[i], ends[i]))
+			tr.under("After Recv returns an error, every later Send and Recv must return ErrClosed.", func() {
+				tr.must(wantEnded(endNames[i], ends[i]))
+			})
 		}
 	}
 }

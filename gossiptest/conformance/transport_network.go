@@ -91,7 +91,7 @@ func tryLostConnection(ctx context.Context, tr *transportTrial) {
 			}
 			return nil
 		})
-		tr.mustAfter("after the connection broke within a frame", within(tr.patience(), "a call of Send or Recv", func() error {
+		tr.mustAfter("after the connection broke within a frame", within(tr.recovery(), "a call of Send or Recv", func() error {
 			err := recvFrames(way.to, frames...)
 			if err == nil || errors.As(err, new(wrongFrameError)) {
 				return err
@@ -192,7 +192,7 @@ func tryStrangers(ctx context.Context, tr *transportTrial) {
 		}
 		sleep(ctx, 5*time.Millisecond)
 		for _, what := range []string{"beside clients that ", "after clients have left that "} {
-			near, far, err := s.connect(ctx, 0, peer, promptly)
+			near, far, err := s.connect(ctx, 0, peer, s.undelayed())
 			tr.mustAfter(what+who, err)
 			closeAll(near, far)
 			tr.mustAfter(what+who, exchange(d, a), s.err())
@@ -233,7 +233,7 @@ func tryStrangers(ctx context.Context, tr *transportTrial) {
 	}
 
 	// Each failed handshake must give back what it took.
-	checkLeaks := tr.watchLeaks(ctx, 0)
+	checkLeaks := tr.watchLeaks(ctx, failureReleasesRule, 0)
 	n, hasTime := 0, tr.budget(2*time.Second)
 	for ; n < scaled(600, 20) && hasTime(); n++ {
 		if c, err := l.dial(); err == nil {
@@ -279,7 +279,7 @@ func trySockets(ctx context.Context, tr *transportTrial) {
 	isOurs := func(s socket) bool { return s.network == l.network && (s.local == l.local || s.remote == l.target) }
 	used := slices.DeleteFunc(sockets(), func(s socket) bool { return !isOurs(s) })
 	tr.must(closeAll(tr.ts...))
-	tr.must(tr.retry(ctx, promptly, func() error {
+	tr.must(tr.retry(ctx, tr.patience(), func() error {
 		for _, s := range sockets() {
 			if slices.Contains(used, s) {
 				return fmt.Errorf("after Close of both transports, a socket at %s is still open; "+borrowAdvice, s.local)

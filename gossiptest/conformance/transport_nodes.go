@@ -25,23 +25,27 @@ func tryAddresses(ctx context.Context, tr *transportTrial) {
 		}
 		addrs = append(addrs, addr)
 	}
+	addrRule := tr.cited()
 	for i := range tr.ts {
-		d, a := tr.pair(ctx, i, (i+1)%len(tr.ts))
+		d, a := tr.plainPair(ctx, i, (i+1)%len(tr.ts))
 		tr.must(exchange(d, a))
 		for k, l := range []transport.Link{d, a} {
 			before, own := l.Peer(), addrs[(i+k)%len(addrs)]
+			tr.cite("Addr is the remote address of the connection, for use in logs. It is never the zero Addr.")
 			if before.Addr.IsZero() {
 				tr.fatalf("Peer = %+v, want one with an address", before)
 			}
 			if before.Addr == own {
 				tr.fatalf("Peer of a link with another transport has the address of its own end, %q", own)
 			}
+			tr.cite("Peer describes the remote side of the link. It must not block, and must always return the same value, even after Close.")
 			tr.must(closeAll(l))
 			if after := l.Peer(); after != before {
 				tr.fatalf("after Close, Peer = %+v, want %+v as before", after, before)
 			}
 		}
 	}
+	tr.cite(addrRule)
 	for i, t := range tr.ts {
 		tr.must(closeAll(t))
 		if addr := t.Addr(); addr != addrs[i] {
@@ -157,9 +161,9 @@ func tryLinkOutlivesContext(ctx context.Context, tr *transportTrial) {
 	// A deadline that was copied to the connection outlasts the cancellation.
 	accepted := tr.serve(ctx, 1)
 	for limit := 50 * time.Millisecond; ; limit *= 4 {
+		begin := time.Now()
 		dctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
-		begin := time.Now()
 		d, a, err := accepted.connect(dctx, 0, tr.ts[1].Addr(), tr.patience())
 		if err != nil && time.Since(begin) >= limit && limit < tr.patience() {
 			continue // the transport or the machine is slow
@@ -187,7 +191,7 @@ func tryDialSilent(ctx context.Context, tr *transportTrial) {
 	dialing := dial(dctx)
 	tr.waitIdle(ctx)
 	cancel()
-	if err := <-dialing; !errors.Is(err, context.Canceled) || errors.Is(err, transport.ErrClosed) {
+	if err := tr.awaitCanceled(ctx, "Dial", dialEndsRule, dialing); !errors.Is(err, context.Canceled) || errors.Is(err, transport.ErrClosed) {
 		tr.fatalf("Dial, when its context was done, returned %v, want an error that wraps context.Canceled and not ErrClosed", err)
 	}
 	// Repeat to catch a race: code inside the transport, such as a socket with the same deadline as the context,
@@ -201,6 +205,7 @@ func tryDialSilent(ctx context.Context, tr *transportTrial) {
 				"and not ErrClosed (a dialer may report the deadline a moment before ctx.Err does)", err)
 		}
 	}
+	tr.cancelInFlight(ctx, blockingCall{"Dial", dialEndsRule, func(ctx context.Context) { tr.dialBriefly(ctx, 0, tr.harness.Silent, time.Hour) }})
 	dialing = dial(ctx)
 	tr.waitIdle(ctx)
 	tr.must(closeAll(t))
@@ -250,7 +255,7 @@ func tryDialNobody(ctx context.Context, tr *transportTrial) {
 		case <-time.After(20 * time.Millisecond):
 		}
 		cancel()
-		if err = <-dialing; err == nil || errors.Is(err, context.Canceled) {
+		if err = tr.awaitCanceled(ctx, "Dial", dialEndsRule, dialing); err == nil || errors.Is(err, context.Canceled) {
 			return
 		}
 	}
@@ -262,14 +267,17 @@ func tryClosedTransport(ctx context.Context, tr *transportTrial) {
 	accepting := background(func() error { _, err := t.Accept(); return err })
 	tr.waitIdle(ctx)
 	closing := func() error { return closeAll(t) }
-	tr.must(concurrently(closing, closing, closing))
+	const closeRule = "nil: the transport is closed. Every call after the first must only wait for the first call to finish, and return nil."
+	tr.mustFollow(closeRule, "in concurrent calls", concurrently(closing, closing, closing))
 	tr.must(wantClosed("Accept, when its transport was closed,", <-accepting))
 	for range 2 {
 		_, err := t.Accept()
 		tr.must(wantClosed("Accept of a closed transport", err))
-		_, err = t.Dial(ctx, other)
-		tr.must(wantClosed("Dial of a closed transport", err))
-		tr.mustAfter("on a repeated call", closeAll(t))
+		tr.under("An error wrapping ErrClosed: this transport was closed before or during the call.", func() {
+			_, err := t.Dial(ctx, other)
+			tr.must(wantClosed("Dial of a closed transport", err))
+		})
+		tr.under(closeRule, func() { tr.mustAfter("on a repeated call", closeAll(t)) })
 	}
 }
 
@@ -329,7 +337,7 @@ func tryManyLinks(ctx context.Context, tr *transportTrial) {
 	}
 
 	// A transport may refuse links while others are waiting to be accepted, so a Dial that fails in a batch is
-	// repeated alone. Concurrent dials to different peers have no such excuse.
+	// repeated alone, until the transport has caught up. Concurrent dials to different peers have no such excuse.
 	tr.mustAfter("while dialing two peers concurrently", each(1, 3, 1, func(peer int) error {
 		d, a, err := tr.open(ctx, 0, peer)
 		if err != nil {
@@ -362,6 +370,15 @@ func tryManyLinks(ctx context.Context, tr *transportTrial) {
 		dialed[i] = l
 		return nil
 	}
+	insist := func(i int) (err error) {
+		tr.retry(ctx, tr.patience(), func() error {
+			if err = connect(i); errors.As(err, new(wrongFrameError)) {
+				return nil // another attempt would hide the fault
+			}
+			return err
+		})
+		return err
+	}
 	dialing := background(func() error {
 		for from := 0; from < links; from += batch {
 			to := min(from+batch, links)
@@ -372,7 +389,7 @@ func tryManyLinks(ctx context.Context, tr *transportTrial) {
 				return nil
 			})
 			for i := from; i < to && err == nil; i++ {
-				err = each(i, i+1, 1, connect)
+				err = each(i, i+1, 1, insist)
 			}
 			if err != nil {
 				return err
@@ -423,7 +440,11 @@ func tryGoroutines(ctx context.Context, tr *transportTrial) {
 	for _, c := range calls {
 		tr.must(wantClosed("a call, when its transport was closed,", <-c))
 	}
-	if left := tr.waitingGoroutines(ctx); len(left) > 0 {
-		tr.fatalf("after Close of all transports, %d goroutines are still blocked; "+borrowAdvice+":\n%s", len(left), showStacks(left, left))
-	}
+	// A goroutine that is about to exit may still be waiting for the kernel to report that its connection has closed.
+	tr.must(tr.retry(ctx, promptly, func() error {
+		if left := tr.waitingGoroutines(ctx); len(left) > 0 {
+			return fmt.Errorf("after Close of all transports, %d goroutines are still blocked; "+borrowAdvice+":\n%s", len(left), showStacks(left, left))
+		}
+		return nil
+	}))
 }

@@ -56,6 +56,7 @@ func (c TransportCase) addOutage(t *testing.T, h TransportHarness, rest outcome)
 		},
 		func(ctx context.Context) {
 			tr.acceptor = tr.serve(ctx, 0, 1)
+			tr.under(dialRule, func() { closeAll(tr.acceptor.mustConnect(ctx, "on the transports from Flaky", 0, tr.ts[1].Addr())) })
 			c.outagePart()(ctx, tr)
 		})
 	result.err = tr.addRefusal(result.err)
@@ -97,7 +98,7 @@ func (tr *outageTrial) throughOutage(ctx context.Context, during func()) {
 // connect opens a link between the two transports, which may still be settling after an outage.
 func (tr *outageTrial) connect(ctx context.Context) (dialed, accepted transport.Link) {
 	dialed, accepted, err := tr.acceptor.insist(ctx, 0, tr.ts[1].Addr(), tr.recoveryLimit(0))
-	tr.mustFollow(redialRule, "on the transports from Flaky, while nothing was failing", err)
+	tr.mustFollow(redialRule, "between two outages", err)
 	return dialed, accepted
 }
 

@@ -1,6 +1,7 @@
 package conformance_test
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
 const transportContract = "../../transport/transport.go"
@@ -75,6 +77,32 @@ func TestOutagesFindFaults(t *testing.T) {
 			wantRule(t, err, tt.rule, transportContract)
 		})
 	}
+}
+
+// TestOutagesFollowTheListener checks that a transport on loopback gets both parts of a case, one after the other.
+func TestOutagesFollowTheListener(t *testing.T) {
+	var listening []transport.Transport
+	h := conformance.TransportHarness{Soak: -1}
+	h.New = func(t *testing.T, n int) []transport.Transport {
+		for range n {
+			tr, err := streamtransport.Listen("127.0.0.1:0", nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { tr.Close() })
+			listening = append(listening, tr)
+		}
+		return listening
+	}
+	h.Flaky = func(t *testing.T, n int) ([]transport.Transport, func(bool)) {
+		if _, err := listening[0].Dial(t.Context(), listening[1].Addr()); !errors.Is(err, transport.ErrClosed) {
+			t.Errorf("when Flaky is called, Dial on a transport from New returns %v, want ErrClosed", err)
+		}
+		return clientKind{links: reportsCause}.harness().Flaky(t, n)
+	}
+	cases := conformance.TransportCases(h)
+	c := cases[slices.IndexFunc(cases, func(c conformance.TransportCase) bool { return c.Name == "lost-connection" })]
+	wantRule(t, c.Run(t, h), "Once a link or a transport is closed", transportContract)
 }
 
 func TestOutagesReportWhatTheyCannotJudge(t *testing.T) {

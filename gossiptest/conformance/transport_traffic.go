@@ -203,7 +203,7 @@ func tryParallelLinks(ctx context.Context, tr *transportTrial) {
 func tryVolume(ctx context.Context, tr *transportTrial) {
 	d, a := tr.pair(ctx, 0, 1)
 	data := newNoise(minFrameLimit)
-	checkLeaks := tr.watchLeaks(ctx, minFrameLimit/4)
+	checkLeaks := tr.watchLeaks(ctx, bufferRule, minFrameLimit/4)
 	const large = 2100
 	for _, load := range []struct {
 		frames, size int

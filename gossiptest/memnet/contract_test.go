@@ -46,6 +46,23 @@ func TestNetworkContract(t *testing.T) {
 func TestNetworkContractWithLatency(t *testing.T) {
 	h := harness(time.Second)
 	h.Timeout = 24 * time.Hour
+	h.Flaky = func(t *testing.T, nodes int) (transports []transport.Transport, setFailing func(bool)) {
+		n := memnet.New(nil, &memnet.Options{Latency: time.Second})
+		var groups [][]transport.Addr
+		for range nodes {
+			tr := n.Listen("")
+			t.Cleanup(func() { tr.Close() })
+			transports = append(transports, tr)
+			groups = append(groups, []transport.Addr{tr.Addr()})
+		}
+		return transports, func(isFailing bool) {
+			if isFailing {
+				n.Partition(groups...)
+			} else {
+				n.Heal()
+			}
+		}
+	}
 	for _, c := range conformance.TransportCases(h) {
 		t.Run(c.Name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
