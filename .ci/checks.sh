@@ -300,7 +300,8 @@ nats() {
 	(cd examples/nats && go vet . && "$out/staticcheck" . && go run .)
 	cp -R examples/nats "$out/nats"
 	.ci/published env -u GOWORK go -C "$out/nats" run . # GOWORK=off would hide a go.work that breaks the copy
-	(cd examples/nats && full_size '.*' . && CGO_ENABLED=1 full_size '.*' -race .)
+	GRAPEVINE_FULL=1 go -C examples/nats test -count=1 -v -timeout=30m .
+	GRAPEVINE_FULL=1 CGO_ENABLED=1 go -C examples/nats test -count=1 -v -timeout=30m -race -short="$(size true false)" .
 }
 
 hosts() {

@@ -134,6 +134,7 @@ func TestKilledRedis(t *testing.T) {
 
 // TestKeysStayBounded checks that Redis keeps nothing for the keys that a node has used and deleted.
 func TestKeysStayBounded(t *testing.T) {
+	t.Parallel()
 	writes := 10_000
 	if testing.Short() {
 		writes = 300

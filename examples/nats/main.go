@@ -59,8 +59,9 @@ type node struct {
 
 // startNode assembles a node from the plugins, and starts it.
 func startNode(ctx context.Context, natsURL, name string, store storage.Store, logger *slog.Logger) (_ *node, err error) {
-	logger = logger.With("name", name)
-	logErrors := nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { logger.Warn("NATS client error", "err", err) })
+	logErrors := nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) {
+		logger.Warn("NATS client error", "self_name", name, "err", err)
+	})
 
 	links, err := Listen(natsURL, cluster, name, logErrors)
 	if err != nil {
@@ -102,7 +103,7 @@ func startNode(ctx context.Context, natsURL, name string, store storage.Store, l
 	stop := func() error {
 		defer seeds.Close()
 		if err := withdraw(); err != nil {
-			logger.Warn("the address remains until it expires", "err", err)
+			logger.Warn("the address remains until it expires", "self_name", name, "err", err)
 		}
 		return stopNode() // a service would first call g.Shutdown, to hand over its last writes
 	}

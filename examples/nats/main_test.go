@@ -108,6 +108,7 @@ func TestFilesCompileAlone(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the test runs the compiler")
 	}
+	t.Parallel()
 	for _, file := range []string{"transport.go", "resolver.go", "store.go"} {
 		// This compiles the file as a package, and does not link it.
 		if out, err := exec.CommandContext(t.Context(), "go", "list", "-export", file).CombinedOutput(); err != nil {

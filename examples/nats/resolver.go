@@ -21,8 +21,8 @@ const (
 	seedTTL         = 30 * time.Second // how long the address of a dead node remains
 	refreshInterval = seedTTL / 3
 	requestTimeout  = 5 * time.Second
-	maxSeeds        = 10_000 // beyond this, the stream keeps the addresses that were refreshed last
-	maxAddrLength   = 512    // in bytes; the broker closes a connection that uses a very long subject
+	maxStreamBytes  = 1 << 20 // about 10,000 addresses; beyond that, the stream keeps those that were refreshed last
+	maxAddrLength   = 512     // in bytes; the broker closes a connection that uses a very long subject
 )
 
 // Resolver is a [resolver.Watcher] that lists the addresses that nodes have registered with a NATS broker. The broker needs
@@ -130,7 +130,7 @@ func (r *Resolver) add(ctx context.Context, subject string, mayBeNew bool) error
 			Name:              r.stream,
 			Subjects:          []string{r.prefix + "*"},
 			MaxAge:            seedTTL,
-			MaxMsgs:           maxSeeds,
+			MaxBytes:          maxStreamBytes,
 			MaxMsgsPerSubject: 1,
 		})
 		if err != nil && !errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {

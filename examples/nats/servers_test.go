@@ -60,8 +60,9 @@ func eventually(t testing.TB, f func() error) {
 
 // hurried makes a NATS client reconnect quickly, and keeps it from printing the errors that the tests provoke.
 func hurried(o *nats.Options) error {
-	o.ReconnectWait = 20 * time.Millisecond
-	o.ReconnectJitter = 10 * time.Millisecond
+	o.Timeout = patience
+	o.ReconnectWait = 10 * time.Millisecond
+	o.ReconnectJitter = 5 * time.Millisecond
 	o.AsyncErrorCB = func(*nats.Conn, *nats.Subscription, error) {}
 	return nil
 }

@@ -210,7 +210,7 @@ func (t *Transport) Accept() (transport.Link, error) {
 	return l, nil
 }
 
-// Close closes the links and the connection. It waits for no peer, but a stalled broker can delay it by some seconds.
+// Close closes the links and the connection. It waits for no peer, but a stalled broker can delay it until a write times out.
 func (t *Transport) Close() error {
 	t.shutDown(transport.ErrClosed)
 	t.wg.Wait()

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -162,6 +163,26 @@ func TestBadMessagesCloseTheLink(t *testing.T) {
 	}
 }
 
+// FuzzReceive checks that no message makes a link panic, queue more than it has counted, or widen its window.
+func FuzzReceive(f *testing.F) {
+	f.Add(message(kindFrame, 0, 0, "frame"), message(kindAck, frameOverhead+5, 100, ""))
+	f.Add(message(kindAck, 0, 101, ""), []byte{kindClose})
+	f.Fuzz(func(t *testing.T, first, second []byte) {
+		l := new(Transport).newLink("peer", "id")
+		l.sent = 100
+		if l.receive(first) == nil {
+			l.receive(second)
+		}
+		var queued uint64
+		for _, frame := range l.queue {
+			queued += cost(frame)
+		}
+		if queued != l.arrived || l.acked > l.sent {
+			t.Errorf("queued %d of %d that have arrived; %d of %d are acknowledged", queued, l.arrived, l.acked, l.sent)
+		}
+	})
+}
+
 // TestStrayMessagesAreIgnored sends messages that neither belong to the open link nor open a valid one.
 func TestStrayMessagesAreIgnored(t *testing.T) {
 	const prefix = "grapevine.test.link."
@@ -272,6 +293,48 @@ func TestOutlastsReconnectLimit(t *testing.T) {
 		_, err := from.Dial(t.Context(), to.Addr())
 		return err
 	})
+}
+
+// TestStalledBroker checks that calls remain interruptible while the NATS client is blocked in a write.
+func TestStalledBroker(t *testing.T) {
+	b := startBrokerWith(t, &server.Options{})
+	unblock, blocked := make(chan struct{}), make(chan struct{}, 1)
+	from := listen(t, b.url(), "from", nats.SetCustomDialer(blockingConn{blocked: blocked, unblock: unblock}))
+	to := listen(t, b.url(), "to")
+	defer close(unblock)
+	l, err := from.Dial(patient(t), to.Addr())
+	check(t, err)
+	check(t, l.Send(make([]byte, window)))
+	<-blocked
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	defer cancel()
+	if _, err := from.Dial(ctx, to.Addr()); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("Dial = %v, want context.DeadlineExceeded", err)
+	}
+	go l.Close()
+	if err := l.Send(nil); !errors.Is(err, transport.ErrClosed) {
+		t.Errorf("Send = %v, want ErrClosed", err)
+	}
+}
+
+// A blockingConn is a connection, and its own dialer. A write of a whole window blocks until unblock is closed.
+type blockingConn struct {
+	net.Conn
+	blocked, unblock chan struct{}
+}
+
+func (c blockingConn) Dial(network, address string) (_ net.Conn, err error) {
+	c.Conn, err = net.Dial(network, address)
+	return c, err
+}
+
+func (c blockingConn) Write(data []byte) (int, error) {
+	if len(data) >= window {
+		c.blocked <- struct{}{}
+		<-c.unblock
+	}
+	return c.Conn.Write(data)
 }
 
 // TestClosedConnectionEndsAccept checks that a node learns when the NATS client has given up.
