@@ -15,6 +15,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // This file contains more of the code shown in docs/testing.md, and tests of its advice.
@@ -31,6 +32,25 @@ func TestLeaseExpires(t *testing.T) {
 		time.Sleep(time.Minute)
 		if _, err := b.GetInfo("lease"); err == nil {
 			t.Error("the lease has not expired")
+		}
+	})
+}
+
+func TestLastWriterWins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network, cfg := gossiptest.NewNetwork(nil, nil), grapevine.Config{}
+		a, b := gossiptest.StartNode(t, network, cfg), gossiptest.StartNode(t, network, cfg)
+		network.Partition([]transport.Addr{transport.MakeAddr("mem", a.Addr())}) // a on one side, all others on the other
+		a.Put(t.Context(), "color", []byte("red"), nil)
+		time.Sleep(time.Second)
+		if _, err := b.GetInfo("color"); err == nil {
+			t.Fatal("the write has crossed the partition")
+		}
+		b.Put(t.Context(), "color", []byte("blue"), nil)
+		network.Heal()
+		time.Sleep(time.Second)
+		if got, _ := a.GetInfo("color"); string(got) != "blue" {
+			t.Errorf("color is %q, want the later write", got)
 		}
 	})
 }

@@ -40,8 +40,7 @@ func TestReadme(t *testing.T) {
 	sources := []string{
 		"examples/hello/main.go",
 		"examples/tutorial/main_test.go",
-		"gossip/presence/example_test.go",
-		"gossip/ratelimit/example_test.go",
+		"gossiptest/docs_readme_test.go",
 	}
 	for _, err := range doccheck.Shown(root, "README.md", sources...) {
 		t.Error(err)

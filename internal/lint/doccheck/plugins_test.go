@@ -8,7 +8,12 @@ import (
 
 // TestPluginsPage checks that the snippets in docs/plugins.md match compiled test code.
 func TestPluginsPage(t *testing.T) {
-	sources := []string{"examples/meter/meter.go", "gossiptest/conformance/plugins_test.go", "gossiptest/conformance/capabilities_test.go"}
+	sources := []string{
+		"examples/meter/meter.go",
+		"gossip/example_new_test.go",
+		"gossiptest/conformance/capabilities_test.go",
+		"gossiptest/conformance/plugins_test.go",
+	}
 	for _, err := range doccheck.Shown(root, "docs/plugins.md", sources...) {
 		t.Error(err)
 	}
