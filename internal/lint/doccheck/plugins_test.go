@@ -10,6 +10,7 @@ import (
 func TestPluginsPage(t *testing.T) {
 	sources := []string{
 		"examples/meter/meter.go",
+		"examples/nats/store.go",
 		"gossip/example_new_test.go",
 		"gossiptest/conformance/capabilities_test.go",
 		"gossiptest/conformance/plugins_test.go",
