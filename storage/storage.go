@@ -31,12 +31,16 @@ var ErrDamaged = errors.New("storage: damaged")
 // invalid UTF-8. Keys that differ in any byte, even only in letter case, must be treated as different keys. A store
 // must accept any bytes as a value, and must distinguish an empty value from a missing key.
 //
-// A store must reject a key or value that is too long for it with an error. A node needs a few short keys and, to
+// A store must reject a key or value that is too long for it with an error. A node needs short keys and, to
 // persist entries, values of up to 1 MiB plus 8 KiB. It needs larger values if the application raises the node's
 // size limits.
 //
+// A node that persists entries keeps taking new keys, up to one for each write, and deletes the old ones. A store
+// should therefore keep nothing for a deleted key, such as a tombstone or a version, or it grows without bound.
+//
 // A value must stay until it is replaced or deleted, however old it is and however many calls follow. A failure must
-// not outlast its cause, because the node repeats the call.
+// not outlast its cause, because the node repeats the call. A call must release what it has acquired, whether or not it
+// succeeds.
 //
 // A store must be safe for concurrent use. Each call must be atomic: a Get that runs concurrently with a Put
 // returns either the complete old value or the complete new value. A Get that starts after a Put has returned must
@@ -45,7 +49,8 @@ var ErrDamaged = errors.New("storage: damaged")
 // A Put or Delete that has returned an error may still take effect later, but not after a later Put or Delete of the
 // same key has succeeded. That includes a later write by the next process that opens the store. Until then, each Get may
 // see the old value or the result of any failed write. A plain client of a server does not keep this rule, because a
-// canceled request can arrive after the next one; make each write conditional on a version, as docs/plugins.md describes.
+// canceled request can arrive after the next one; make each write conditional on one version for the whole store, as
+// docs/plugins.md describes.
 //
 // A store should not let a failed write vanish once a Get has returned its result, because a restarted node takes what it
 // reads for durable. If such a write does vanish, the node loses none of the writes that the store has acknowledged, unless a

@@ -26,8 +26,8 @@
 // as rotating credentials, is listed separately as "possibly not checked".
 //
 // After that list comes advice, if there is any: findings that do not fail the suite, such as a resolver without backoff, a
-// connection pool without keepalives, or a call that is still waiting half a second after its context was canceled. A rule that a contract states with "should" only leads to advice. The Run method
-// of a case does not return advice.
+// connection pool without keepalives, or a call that is still waiting half a second after its context was canceled. A rule that
+// a contract states with "should" only leads to advice. The Run method of a case does not return advice.
 //
 // A case hangs if no call to the plugin returns for 15 seconds, or for half of the harness's Timeout if that is set and has
 // expired. The report shows the calls that did not return and their stacks. Set GOTRACEBACK=all in

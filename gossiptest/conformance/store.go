@@ -187,7 +187,7 @@ func storeCases() []StoreCase {
 		{"values", valuesRule, tryValues},
 		{"keys", keysRule, tryKeys},
 		{"keys-differ", "Keys that differ in any byte, even only in letter case, must be treated as different keys.", tryKeysDiffer},
-		{"large", "A node needs a few short keys and, to persist entries, values of up to 1 MiB plus 8 KiB.", tryLarge},
+		{"large", "A node needs short keys and, to persist entries, values of up to 1 MiB plus 8 KiB.", tryLarge},
 		{"too-long", "A store must reject a key or value that is too long for it with an error.", tryTooLong},
 		{"delete-missing", "Deleting a key that is not in the store must not be an error.", tryDeleteMissing},
 		{"atomic", "Each call must be atomic: a Get that runs concurrently with a Put returns either the complete old " +
