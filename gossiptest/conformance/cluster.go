@@ -2,6 +2,7 @@ package conformance
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,6 +27,10 @@ const clusterNodes = 5
 // soakCluster runs three nodes, lets a fourth join, and restarts that one at another address.
 func soakCluster(ctx context.Context, tr *transportTrial) {
 	echo := calls.NewMethod("echo", gossip.Bytes(), gossip.Bytes(), nil)
+	largest := 256 << 10
+	if limit := cmp.Or(transport.MaxFrame(tr.ts[0]), tr.harness.MaxFrame); limit > 0 {
+		largest = min(largest, limit/2) // a node refuses an entry that does not fit in a frame with its overhead
+	}
 	data, begin := newNoise(256<<10), time.Now()
 	var losses linkLosses
 	var nodes []*gossip.Gossip
@@ -55,7 +60,7 @@ func soakCluster(ctx context.Context, tr *transportTrial) {
 		for i := range 50 {
 			key, size := fmt.Sprint(n, "/", i), 1+i*i
 			if i == 0 {
-				size = 256 << 10
+				size = largest
 			}
 			want[key] = data.piece(n*50+i, size)
 			tr.mustAfter(what, nodes[(n+i)%3].Put(ctx, key, want[key], nil))

@@ -66,7 +66,7 @@ func (tr *transportTrial) needListener(i int) listener {
 func (l listener) dial() (net.Conn, error) { return net.DialTimeout(l.network, l.target, time.Second) }
 
 const (
-	noListener = "the transport's address names no TCP or Unix socket of this process; listen on loopback if it can"
+	noListener = "the transport's address names no TCP or Unix socket of this process; unless it uses a broker, let it listen on loopback"
 	noProxy    = "the transport cannot be dialed through a proxy; let it dial any port on loopback"
 )
 

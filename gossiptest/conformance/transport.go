@@ -35,7 +35,8 @@ type TransportHarness struct {
 	//
 	// If the transport performs a handshake, use the address of a socket that listens but never sends anything. If
 	// Dial returns as soon as the connection is open, give the transport an option for its dial function, and set
-	// that option to a function that waits for its context.
+	// that option to a function that waits for its context. On a broker, use an address to which a client subscribes
+	// without ever answering.
 	Silent transport.Addr
 
 	// Links is the number of simultaneous links that the many-links case opens between two transports. Zero means

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -218,6 +219,32 @@ var brokenLinks = []broken{
 				case l.out <- frame:
 					return nil
 				case <-l.closed:
+					return transport.ErrClosed
+				}
+			}}
+		},
+	},
+	{
+		caughtBy: "back-pressure", how: "waits for a broker that drops it when too much is queued",
+		link: func(_ *baseNet, l *baseLink) transport.Link {
+			broker := make(chan []byte, 100)
+			go func() {
+				for {
+					select {
+					case frame := <-broker:
+						l.Send(frame)
+					case <-l.closed:
+						return
+					}
+				}
+			}()
+			return brokenLink{Link: l, send: func(frame []byte) error {
+				<-time.After(100 * time.Microsecond) // the round trip to the broker, during which the link looks blocked
+				select {
+				case broker <- frame:
+					return nil
+				default:
+					l.Close()
 					return transport.ErrClosed
 				}
 			}}

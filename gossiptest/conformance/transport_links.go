@@ -234,10 +234,10 @@ func tryBackPressure(ctx context.Context, tr *transportTrial) {
 	for _, ends := range bothWays(d, a) {
 		stop := make(chan struct{})
 		flooding := background(func() error { return flood(ends.from, stop) })
-		tr.waitIdle(ctx)
+		tr.waitStalled(ctx)
 		close(stop)
 		last := testFrame(0, 1)
-		tr.must(concurrently(
+		tr.mustAfter("after a flood of frames that the peer did not receive", concurrently(
 			func() error {
 				if err := <-flooding; err != nil {
 					return err

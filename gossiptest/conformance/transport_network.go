@@ -169,7 +169,7 @@ func trySilentPeer(ctx context.Context, tr *transportTrial) {
 func tryStrangers(ctx context.Context, tr *transportTrial) {
 	l, ok := tr.listener(1)
 	if !ok {
-		tr.skip("the transport's address names no socket of this process; listen on loopback if it can")
+		tr.skip(noListener)
 	}
 	s, peer := tr.serve(ctx, 1), tr.ts[1].Addr()
 	d, a := s.mustConnect(ctx, "at first", 0, peer)

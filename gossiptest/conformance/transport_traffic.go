@@ -153,10 +153,16 @@ func trySizes(ctx context.Context, tr *transportTrial) {
 // block floods l until Send blocks. The result of the flood arrives when the link closes.
 func (tr *transportTrial) block(ctx context.Context, l transport.Link) <-chan error {
 	flooding := background(func() error { return flood(l, nil) })
+	tr.waitStalled(ctx)
+	return flooding
+}
+
+// waitStalled waits until no call has returned for a tick. That is more reliable than waitIdle for a flood, because a Send that
+// waits for the reply of a broker looks idle.
+func (tr *transportTrial) waitStalled(ctx context.Context) {
 	for seen := -1; seen != tr.progress.count() && sleep(ctx, tick); tr.waitIdle(ctx) {
 		seen = tr.progress.count()
 	}
-	return flooding
 }
 
 // tryDuplex checks that a blocked Send delays neither the opposite direction nor Peer.

@@ -96,3 +96,18 @@ func TestHarnessNames(t *testing.T) {
 		t.Error("a transport that reports no names passes, although the harness expects some")
 	}
 }
+
+// smallFrames is a transport with the smallest frame limit that the contract allows.
+type smallFrames struct{ transport.Transport }
+
+func (smallFrames) MaxFrame() int { return 64 << 10 }
+
+// TestSmallestFrameLimitPasses checks that the cluster of the over-time case writes no entry that exceeds a frame.
+func TestSmallestFrameLimitPasses(t *testing.T) {
+	h := baseHarness(func(_ *baseNet, b *baseTransport) transport.Transport { return smallFrames{b} })
+	h.MaxFrame = 0
+	h.Soak = time.Second
+	if err := runNamed(t, "over-time", h); err != nil {
+		t.Error(err)
+	}
+}
