@@ -260,6 +260,12 @@ func TestStoreFaultsQuoteTheirRules(t *testing.T) {
 				return call()
 			}
 		}), "A store must be safe for concurrent use"},
+		{"accepts a key that it cannot read", "too-long", getting(func(ctx context.Context, s baseStore, key string) ([]byte, error) {
+			if len(key) > 255 {
+				return nil, errBroken
+			}
+			return s.Get(ctx, key)
+		}), "A store must reject a key or value"},
 		{"never recovers from a cancellation", "interrupted", withoutRollback, "A failure must not outlast"},
 		{"loses a value in an outage", "outage", deleting(func(ctx context.Context, s baseStore, key string) error {
 			if s.disk.isDown.Load() {

@@ -71,4 +71,19 @@ func (tr *trial) cancelInFlight(ctx context.Context, calls ...blockingCall) {
 	for i, c := range calls {
 		tr.watchCanceled(ctx, c.name, c.rule, results[i])
 	}
+	tr.lingering = append(tr.lingering, results...)
+}
+
+// awaitLingering gives the calls of cancelInFlight time to return, outside the time limit of the case. Otherwise they
+// would overlap the harness's cleanup, and make a synctest bubble panic at its end.
+func (tr *trial) awaitLingering() {
+	limit := time.NewTimer(tr.recovery())
+	defer limit.Stop()
+	for _, done := range tr.lingering {
+		select {
+		case <-done:
+		case <-limit.C:
+			return
+		}
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -76,6 +77,29 @@ func (l lingering) reports(t *testing.T) map[string]string {
 		t.Error(err)
 	}
 	return reports
+}
+
+// TestCanceledCallsEndWithTheirCase matters for the harness's cleanup, and for a bubble, which panics if a goroutine is left.
+func TestCanceledCallsEndWithTheirCase(t *testing.T) {
+	var pending atomic.Int32
+	h := baseStores(nil)
+	h.Waiting = func(*testing.T, string) storage.Store {
+		return guarded(nil, func(ctx context.Context, _ func() error) error {
+			pending.Add(1)
+			defer pending.Add(-1)
+			lingering{delay: 3 * time.Second}.wait(ctx, nil)
+			return ctx.Err()
+		})
+	}
+	if err := inBubble(t, func(t *testing.T) error {
+		err := runStoreCase(t, "waiting", h)
+		if n := pending.Load(); n > 0 {
+			t.Errorf("%d calls are still in progress after the case", n)
+		}
+		return err
+	}); err != nil {
+		t.Error(err)
+	}
 }
 
 func TestAdviceOnCallThatOutlastsItsContext(t *testing.T) {

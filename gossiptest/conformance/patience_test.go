@@ -3,6 +3,8 @@ package conformance_test
 import (
 	"context"
 	"errors"
+	"net"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -42,6 +44,9 @@ type reconnecting struct {
 	announces bool          // Watch calls changed when it has connected
 	endsEach  bool          // Watch returns an error after each report, like a long poll
 	staysMute bool          // Watch reports nothing after the restart
+	again     int32         // the number of changes after which the source restarts again, or 0
+	handshake time.Duration // the time in which a call of Watch neither fails nor sees a change
+	lasts     time.Duration // the time after which the source ends each call of Watch, or 0
 }
 
 func (r reconnecting) changing(*testing.T) (resolver.Resolver, func() []transport.Addr) {
@@ -56,6 +61,14 @@ func (r reconnecting) changing(*testing.T) (resolver.Resolver, func() []transpor
 		return list(), nil
 	}
 	watch := func(ctx context.Context, changed func()) error {
+		if r.lasts > 0 {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, r.lasts)
+			defer cancel()
+		}
+		if connection.err() == nil {
+			time.Sleep(r.handshake)
+		}
 		seen := version.Load()
 		if r.announces {
 			seen = -1
@@ -77,7 +90,11 @@ func (r reconnecting) changing(*testing.T) (resolver.Resolver, func() []transpor
 		return errDown
 	}
 	return &gossipfake.Resolver{ResolveFunc: resolve, WatchFunc: watch}, func() []transport.Addr {
-		if version.Load()+1 == r.at {
+		n := version.Load() + 1
+		if r.again > 0 {
+			n = (n-1)%r.again + 1
+		}
+		if n == r.at {
 			connection.begin(r.down)
 		}
 		version.Add(1)
@@ -99,6 +116,9 @@ func TestWatcherMayFailWithinLag(t *testing.T) {
 		"fails only in Watch":     {at: 2, down: almostLag, resolves: true},
 		"reconnects late":         {at: 10, down: almostLag, announces: true},
 		"fails after each report": {endsEach: true},
+		"restarts regularly":      {at: 10, again: 10, down: almostLag, resolves: true},
+		"restarts early too":      {at: 2, again: 10, down: almostLag, resolves: true},
+		"has short sessions":      {lasts: 100 * time.Millisecond, announces: true},
 	} {
 		h := r.harness()
 		for _, c := range conformance.ResolverCases(h) {
@@ -108,6 +128,61 @@ func TestWatcherMayFailWithinLag(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// TestWatcherMaySubscribeSlowly lets both callers of Watch miss the first change, for which each gets the default Lag.
+func TestWatcherMaySubscribeSlowly(t *testing.T) {
+	h := reconnecting{handshake: 100 * time.Millisecond}.harness()
+	h.Lag = 0
+	if err := inBubble(t, func(t *testing.T) error { return runResolverCase(t, "watch-reports", h) }); err != nil {
+		t.Error(err)
+	}
+}
+
+// TestWatcherMustStopFailing uses a Watch that calls changed before it finds that its source rejects it.
+func TestWatcherMustStopFailing(t *testing.T) {
+	h := reconnecting{}.harness()
+	h.Changing = func(t *testing.T) (resolver.Resolver, func() []transport.Addr) {
+		r, change := reconnecting{}.changing(t)
+		watch := func(_ context.Context, changed func()) error { changed(); return errDown }
+		return &gossipfake.Resolver{ResolveFunc: r.Resolve, WatchFunc: watch}, change
+	}
+	for _, name := range []string{"watch-reports", "watch-again"} {
+		err := inBubble(t, func(t *testing.T) error { return runResolverCase(t, name, h) })
+		wantRule(t, err, "It must call changed", resolverContract)
+	}
+}
+
+func TestRestartFindsForgottenWatch(t *testing.T) {
+	harness := func(atStart, down time.Duration) conformance.ResolverHarness {
+		h := baseResolvers(nil)
+		h.Flaky = func(t *testing.T) (resolver.Resolver, func(bool)) {
+			var connection downtime
+			connection.begin(atStart)
+			watch := func(ctx context.Context, _ func()) error {
+				for ctx.Err() == nil && connection.err() == nil {
+					time.Sleep(10 * time.Millisecond)
+				}
+				return errDown
+			}
+			d := &directory{addrs: someAddrs(1)}
+			return &gossipfake.Resolver{ResolveFunc: d.answer, WatchFunc: watch}, func(isFailing bool) {
+				d.isDown.Store(isFailing)
+				connection.begin(down)
+			}
+		}
+		return h
+	}
+	run := func(h conformance.ResolverHarness) error {
+		return inBubble(t, func(t *testing.T) error { return runResolverCase(t, "outage", h) })
+	}
+	wantRule(t, run(harness(0, time.Hour)), "It must call changed", resolverContract)
+	if err := run(harness(0, 20*time.Second)); err != nil {
+		t.Errorf("a Watcher that backs off: %v", err)
+	}
+	if err := run(harness(time.Hour, time.Hour)); err != nil {
+		t.Errorf("a harness whose Flaky has a source that cannot be watched: %v", err)
 	}
 }
 
@@ -239,6 +314,69 @@ func TestRestartFindsForgottenScript(t *testing.T) {
 		return call()
 	}, func() { isForgotten.Store(true) })
 	wantRule(t, inBubble(t, func(t *testing.T) error { return runStoreCase(t, "outage", h) }), "A failure must not outlast", storeContract)
+}
+
+// TestRestartFindsForgottenStatement uses stores that prepare the statement of one method at its first call.
+func TestRestartFindsForgottenStatement(t *testing.T) {
+	for _, method := range []string{"Get", "Delete"} {
+		base := baseStores(nil)
+		h := conformance.StoreHarness{Open: base.Open, Flaky: func(t *testing.T, dir string) (storage.Store, func(bool)) {
+			s, setFailing := base.Flaky(t, dir)
+			var isDown, isPrepared, isForgotten atomic.Bool
+			lazy := guarded(s, func(_ context.Context, call func() error) error {
+				if isForgotten.Load() {
+					return errors.New("no such statement")
+				}
+				isPrepared.CompareAndSwap(false, !isDown.Load())
+				return call()
+			})
+			mixed := &gossipfake.Store{GetFunc: lazy.Get, PutFunc: s.Put, DeleteFunc: s.Delete}
+			if method == "Delete" {
+				mixed.GetFunc, mixed.DeleteFunc = s.Get, lazy.Delete
+			}
+			return mixed, func(isFailing bool) {
+				setFailing(isFailing)
+				isDown.Store(isFailing)
+				isForgotten.Store(isPrepared.Load())
+			}
+		}}
+		t.Run(method, func(t *testing.T) {
+			err := inBubble(t, func(t *testing.T) error { return runStoreCase(t, "outage", h) })
+			wantRule(t, err, "A failure must not outlast", storeContract)
+		})
+	}
+}
+
+func TestGoroutineMayNotSleepThroughClose(t *testing.T) {
+	_, err := reportTransportCase(t, "goroutines", baseHarness(func(_ *baseNet, b *baseTransport) transport.Transport {
+		go func() {
+			for !isClosed(b.closed) {
+				time.Sleep(time.Second)
+			}
+		}()
+		return b
+	}))
+	wantRule(t, err, "When Close returns, every goroutine", transportContract)
+}
+
+// TestGoroutineMayWaitForTheKernel needs a real socket, whose deadline stands for a late report from the kernel.
+func TestGoroutineMayWaitForTheKernel(t *testing.T) {
+	h := baseHarness(func(_ *baseNet, b *baseTransport) transport.Transport {
+		l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { l.Close() })
+		go l.Accept()
+		return brokenTransport{baseTransport: b, close: func() error {
+			return errors.Join(b.Close(), l.SetDeadline(time.Now().Add(600*time.Millisecond)))
+		}}
+	})
+	cases := conformance.TransportCases(h)
+	c := cases[slices.IndexFunc(cases, func(c conformance.TransportCase) bool { return c.Name == "goroutines" })]
+	if err := c.Run(t, h); err != nil {
+		t.Error(err)
+	}
 }
 
 func TestTransportMayTakeItsTime(t *testing.T) {

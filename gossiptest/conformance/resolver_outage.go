@@ -107,6 +107,7 @@ func (f *flakyResolver) tryResolverOutage(ctx context.Context, tr *resolverTrial
 	}))
 	whole, n := wholeList{addrs: all}, len(setOf(all))
 	isWatching := w.running()
+	hasWatched := w.isHealthy(ctx) // the source from Flaky may support only lookups
 	var hasFailed atomic.Bool
 	judge := func(got []transport.Addr, err error) error {
 		if err != nil {
@@ -142,6 +143,9 @@ func (f *flakyResolver) tryResolverOutage(ctx context.Context, tr *resolverTrial
 		if isWatching {
 			tr.wantWatching(w, what)
 		}
+	}
+	if hasWatched {
+		tr.wantSettled(w, max(tr.harness.Lag, tr.recovery()), "after the source has failed and recovered")
 	}
 	f.set(whole)
 

@@ -13,6 +13,11 @@ import (
 
 const notWatching = "the resolver is not a resolver.Watcher, or has nothing to watch; implement Watch if its source reports changes"
 
+const (
+	maxWatchPause = 4 * tick // between two calls of Watch
+	shortestWatch = 3 * tick // a call of Watch that fails sooner has failed immediately
+)
+
 // A watch runs the resolver's Watch method as a node does: it calls Watch again however often that fails.
 type watch struct {
 	changed chan struct{} // holds a token if a change was reported, or may have been missed; buffered
@@ -21,6 +26,8 @@ type watch struct {
 
 	reports atomic.Int64          // the number of calls of changed
 	failure atomic.Pointer[error] // the last error of Watch, or nil if it has called changed since
+
+	rejection atomic.Pointer[error] // the last error of a call that failed immediately, or nil if a later call has lasted
 }
 
 // watch starts watching until ctx is done. If the resolver is not a Watcher, the watch has already ended.
@@ -35,7 +42,11 @@ func (tr *resolverTrial) watch(ctx context.Context) *watch {
 		defer close(w.ended)
 		for failures := 0; ; failures++ {
 			begin := time.Now()
+			lasting := time.AfterFunc(shortestWatch, func() { w.rejection.Store(nil) })
 			err := watcher.Watch(ctx, w.report)
+			if lasting.Stop() && err != nil {
+				w.rejection.Store(&err)
+			}
 			w.err = err
 			if err == nil || ctx.Err() != nil {
 				return
@@ -45,7 +56,7 @@ func (tr *resolverTrial) watch(ctx context.Context) *watch {
 			if time.Since(begin) >= time.Second {
 				failures = 0 // a source may end every watch after some time
 			}
-			if !sleep(ctx, backoff.New(tick, 4*tick).At(failures)) {
+			if !sleep(ctx, backoff.New(tick, maxWatchPause).At(failures)) {
 				return
 			}
 			w.wake()
@@ -87,6 +98,7 @@ func (tr *resolverTrial) reportLag(w *watch) time.Duration {
 // awaitReport waits for a report after which Resolve returns want. A Watch that has failed may miss the change; see
 // wantResumed.
 func (tr *resolverTrial) awaitReport(ctx context.Context, w *watch, want []transport.Addr) error {
+	defer tr.progress.note() // the waits for two callers of Watch must not add up to a hang
 	lag := tr.reportLag(w)
 	limit := time.NewTimer(lag)
 	defer limit.Stop()
@@ -119,26 +131,49 @@ func (tr *resolverTrial) awaitReport(ctx context.Context, w *watch, want []trans
 	}
 }
 
-// wantResumed fails the case if Watch has failed, and reports no further change within the harness's Lag. Its errors
-// excuse any one missed change, so this makes as many as it takes, at growing intervals.
+// isHealthy gives Watch the time to fail, and reports whether it is running and has not done so.
+func (w *watch) isHealthy(ctx context.Context) bool {
+	if !w.running() {
+		return false
+	}
+	sleep(ctx, 10*tick)
+	return w.failure.Load() == nil && w.rejection.Load() == nil
+}
+
+// wantSettled fails the case if the calls of Watch keep failing immediately for longer than limit. It does not help that
+// such a call reports a change, because the node makes it ever more rarely.
+func (tr *resolverTrial) wantSettled(w *watch, limit time.Duration, circumstances string) {
+	var err *error
+	eventually(limit+maxWatchPause+shortestWatch, func() bool {
+		tr.progress.note()
+		err = w.rejection.Load()
+		return err == nil || !w.running()
+	})
+	if err != nil && w.running() {
+		tr.cite(reportRule)
+		tr.fatalf("%s: each call of Watch has failed immediately for %v (see the harness's Lag): %w", circumstances, limit, *err)
+	}
+}
+
+// wantResumed fails the case if Watch has failed, and does not go on to report changes.
 func (tr *resolverTrial) wantResumed(ctx context.Context, w *watch, circumstances string) {
+	// Watch may miss one change while it connects, and another because that change restarts the source.
+	const attempts = 3
+	lag := tr.reportLag(w)
+	tr.wantSettled(w, lag, circumstances)
 	before := w.reports.Load()
 	failure := w.failure.Load()
 	if failure == nil {
 		return
 	}
-	lag, begin := tr.reportLag(w), time.Now()
 	isOver := func() bool {
 		tr.progress.note()
 		return w.reports.Load() != before || !w.running()
 	}
-	for pause, isLate := 2*tick, false; !isLate; pause = min(2*pause, lag/2) {
-		isLate = time.Since(begin) >= lag
-		if isLate {
-			pause = lag // a Watch that has only just resumed may take that long to report a change
-		}
+	for range attempts {
 		tr.onTest(ctx, func() { tr.current = slices.Clone(tr.change()) })
-		eventually(pause, isOver)
+		eventually(lag, isOver)
+		tr.wantSettled(w, lag, circumstances)
 		if isOver() {
 			break
 		}
@@ -146,7 +181,8 @@ func (tr *resolverTrial) wantResumed(ctx context.Context, w *watch, circumstance
 	tr.wantWatching(w, circumstances)
 	if !isOver() {
 		tr.cite(reportRule)
-		tr.fatalf("%s: Watch has reported no change for %v (the harness's Lag) since it returned this error: %w", circumstances, lag, *failure)
+		tr.fatalf("%s: Watch has reported none of %d changes within %v (the harness's Lag) since it returned this error: %w",
+			circumstances, attempts, lag, *failure)
 	}
 	tr.mustAfter(circumstances, tr.awaitResult(ctx, isSet(tr.current)))
 }

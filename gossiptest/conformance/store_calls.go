@@ -348,7 +348,7 @@ func tryTooLong(ctx context.Context, tr *storeTrial) {
 	l, what := ledger{}, fmt.Sprintf("after a Put of %d bytes", len(huge))
 	tr.must(l.write(ctx, tr.s, "key", []byte("old")))
 	l.write(ctx, tr.s, "key", huge) // the ledger records a failure
-	tr.settle(ctx, l, what)
+	tr.settleUnder(ctx, tr.cited(), tr.s, l, what)
 	tr.insist(ctx, l, what, "key", []byte("new"))
 
 	for i, n := range []int{100, 255, 256, 1 << 10, 4 << 10, 1 << 16, 1 << 17} {
@@ -359,7 +359,7 @@ func tryTooLong(ctx context.Context, tr *storeTrial) {
 			}
 		}
 	}
-	tr.settle(ctx, l, "after storing long keys")
+	tr.settleUnder(ctx, tr.cited(), tr.s, l, "after storing long keys")
 }
 
 func tryDelete(ctx context.Context, tr *storeTrial) {

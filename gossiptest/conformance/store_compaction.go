@@ -155,7 +155,7 @@ func (tr *storeTrial) resumeCompaction(ctx context.Context, c *compaction, size 
 	tr.must(tr.err, writeSnapshot(files, c.dir, image))
 	tr.openFlaky(ctx, image)
 	what := fmt.Sprintf("after a crash during compaction that left %d bytes in %s", size, filepath.Base(c.temp))
-	tr.settle(ctx, c.possible, what)
+	tr.settleUnder(ctx, tr.cited(), tr.s, c.possible, what)
 
 	// Stop right after the next compaction, because the one after that would repair the damage.
 	w := watchDir(image)

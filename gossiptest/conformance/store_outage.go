@@ -29,13 +29,18 @@ func (tr *storeTrial) settle(ctx context.Context, l ledger, circumstances string
 
 // settleIn is like settle for a store other than tr.s.
 func (tr *storeTrial) settleIn(ctx context.Context, s storage.Store, l ledger, circumstances string, keys ...string) {
+	tr.settleUnder(ctx, outlastRule, s, l, circumstances, keys...)
+}
+
+// settleUnder is like settleIn, but quotes rule if a Get keeps failing, for a case in which no failure has to pass.
+func (tr *storeTrial) settleUnder(ctx context.Context, rule string, s storage.Store, l ledger, circumstances string, keys ...string) {
 	if keys == nil {
 		keys = slices.Sorted(maps.Keys(l))
 	}
 	for _, key := range keys {
 		wrong, failed := tr.readSettled(ctx, s, l, key)
 		tr.mustAfter(circumstances, wrong)
-		tr.mustFollow(outlastRule, circumstances, failed)
+		tr.mustFollow(rule, circumstances, failed)
 	}
 }
 
@@ -125,6 +130,7 @@ type preparation int
 const (
 	filled   preparation = iota
 	unused               // nothing, so the outage affects the call that would connect to the backend
+	used                 // filled, and each method called, so a client has prepared whatever it prepares on demand
 	reopened             // filled and reopened, so nothing is cached, as when a node starts
 )
 
@@ -145,7 +151,7 @@ func tryOutage(ctx context.Context, tr *storeTrial) {
 		{what: "the first calls after Reopen", prepare: reopened, reads: []string{"kept", "kept"}, key: "added", value: value},
 		{what: "a Put of a large value", key: "key", value: largeValue(0), then: abandoned},
 		{what: "a Get", reads: []string{"kept", "kept", "missing"}},
-		{what: "a Delete", key: "key"},
+		{what: "a Delete", prepare: used, key: "key"},
 		{what: "the first call", prepare: unused, key: "key", value: value},
 		{what: "a Put that a later one replaces", key: "key", value: value, then: superseded},
 		{what: "a Put that is not repeated", key: "key", value: value, then: abandoned},
@@ -212,6 +218,11 @@ func (tr *storeTrial) throughFlaky(ctx context.Context, o outage, mode int, fail
 	if o.prepare != unused {
 		tr.insist(ctx, l, afterEarlierOutage, "kept", []byte("value"))
 		tr.insist(ctx, l, afterEarlierOutage, "key", []byte("old"))
+	}
+	if o.prepare == used {
+		tr.insist(ctx, l, afterEarlierOutage, "deleted", []byte("value"))
+		tr.settle(ctx, l, afterEarlierOutage, "deleted")
+		tr.insist(ctx, l, afterEarlierOutage, "deleted", nil)
 	}
 	if o.prepare == reopened {
 		tr.reopen(ctx)

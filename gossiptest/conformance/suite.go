@@ -178,6 +178,8 @@ type trial struct {
 	unsure    []string // becomes outcome.unsure; accessed only by the case's goroutine
 	advice    []advice // becomes outcome.advice; accessed only by the case's goroutine
 
+	lingering []<-chan error // see awaitLingering; accessed only by the case's goroutine until that has ended
+
 	rule atomic.Pointer[string] // the rule that a failure or a hang quotes; see cite
 
 	timeout  time.Duration // time limit of the case; set by try
@@ -336,6 +338,7 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 			f()
 			stalled = 0
 		case result := <-done:
+			tr.awaitLingering()
 			if result.err != nil {
 				result.err = tr.failure(name, result.err)
 			}

@@ -72,8 +72,9 @@ type TransportHarness struct {
 	// may break connections or delay their data, but must not discard the data of a connection that stays open.
 	// The function is called on the goroutine running the test, while the transports are in use.
 	//
-	// The first outage of the redial case lasts for Soak, or two seconds with -short. To expose a client that stops
-	// reconnecting after a number of attempts, shorten its delay between attempts, including any jitter, to about 10 ms.
+	// The first outage of the redial case lasts for Soak, but at least two seconds, and only that long with -short. To
+	// expose a client that stops reconnecting after a number of attempts, shorten its delay between attempts, including
+	// any jitter, to about 10 ms.
 	// Afterward the transports have Timeout to recover, or three times the outage if that is longer.
 	Flaky func(t *testing.T, n int) (ts []transport.Transport, setFailing func(bool))
 }
@@ -204,6 +205,8 @@ const (
 	bufferRule   = "A link must limit how much data it buffers for a peer that is not receiving."
 	churnRule    = "Closing a link must release what it holds, so that a transport can open any number of links in turn."
 
+	promptCloseRule = "It must not wait for the peer, for frames in flight, which may be lost, or for the Send and " +
+		"Recv calls that it unblocks."
 	failureReleasesRule = "A dial or an incoming connection that fails must release what it has acquired."
 )
 
@@ -211,8 +214,7 @@ const (
 func transportCases() []TransportCase {
 	return []TransportCase{
 		{"frames", intactRule, 2, tryFrames},
-		{"close-does-not-wait", "It must not wait for the peer, for frames in flight, which may be lost, or for the Send and " +
-			"Recv calls that it unblocks.", 2, tryCloseDoesNotWait},
+		{"close-does-not-wait", promptCloseRule, 2, tryCloseDoesNotWait},
 		{"link-outlives-context", "The context applies only to the call: canceling ctx after Dial returns must not " +
 			"affect the link.", 2, tryLinkOutlivesContext},
 		{"shared-frame", "Once Send is called, frame is immutable: the caller, the link and the receiver must not " +

@@ -25,6 +25,7 @@ const (
 	resumes
 	skipsGap
 	skipsUnread  // resumes, but without the frames that were waiting for Recv
+	overflows    // resumes, but silently drops all except the first 50 frames of an outage
 	staysDeaf    // never delivers a frame again, and stays open
 	reportsCause // closes with an error that does not wrap ErrClosed
 )
@@ -38,6 +39,7 @@ type clientKind struct {
 	closesAtEnd  bool          // the transport closes when the client gives up
 	dialBlocks   bool          // Dial waits for the connection instead of failing
 	stopsServing bool          // the client does not subscribe to dials again
+	closeBlocks  bool          // after an outage, a link's Close waits for a confirmation that never comes
 }
 
 // A broker is a baseNet whose transports carry frames only while they are connected.
@@ -151,6 +153,7 @@ type brokerLink struct {
 	client         *brokerClient
 	isDialed       bool
 	sent, received uint64
+	offline        [][]byte // the frames that wait for the connection, if the policy is overflows
 	hasSeenOutage  atomic.Bool
 }
 
@@ -180,7 +183,11 @@ func (l *brokerLink) Send(frame []byte) error {
 			<-l.closed
 		}
 	}
+	frame = append(binary.BigEndian.AppendUint64(nil, l.sent), frame...)
 	for !l.client.reaches(l.peer) && !isClosed(l.closed) {
+		if policy == overflows && len(l.offline) < 50 {
+			l.offline = append(l.offline, frame)
+		}
 		if policy == closesAtHeartbeat {
 			time.AfterFunc(20*time.Second, func() { l.Close() })
 		}
@@ -189,7 +196,17 @@ func (l *brokerLink) Send(frame []byte) error {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	return l.baseLink.Send(append(binary.BigEndian.AppendUint64(nil, l.sent), frame...))
+	for ; len(l.offline) > 0; l.offline = l.offline[1:] {
+		l.baseLink.Send(l.offline[0]) // an error recurs below
+	}
+	return l.baseLink.Send(frame)
+}
+
+func (l *brokerLink) Close() error {
+	if l.client.kind.closeBlocks && l.hasSeenOutage.Load() {
+		<-l.client.closed
+	}
+	return l.baseLink.Close()
 }
 
 func (l *brokerLink) Recv() ([]byte, error) {
@@ -202,7 +219,7 @@ func (l *brokerLink) Recv() ([]byte, error) {
 		return nil, err
 	}
 	l.received++
-	checksNumbers := policy != skipsGap && policy != skipsUnread
+	checksNumbers := policy != skipsGap && policy != skipsUnread && policy != overflows
 	if checksNumbers && binary.BigEndian.Uint64(f) != l.received {
 		l.Close()
 		return nil, transport.ErrClosed

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -440,11 +441,18 @@ func tryGoroutines(ctx context.Context, tr *transportTrial) {
 	for _, c := range calls {
 		tr.must(wantClosed("a call, when its transport was closed,", <-c))
 	}
-	// A goroutine that is about to exit may still be waiting for the kernel to report that its connection has closed.
-	tr.must(tr.retry(ctx, promptly, func() error {
-		if left := tr.waitingGoroutines(ctx); len(left) > 0 {
+	var left []string
+	check := func() error {
+		if left = tr.waitingGoroutines(ctx); len(left) > 0 {
 			return fmt.Errorf("after Close of all transports, %d goroutines are still blocked; "+borrowAdvice+":\n%s", len(left), showStacks(left, left))
 		}
 		return nil
-	}))
+	}
+	// A goroutine that is about to exit may still be waiting for the kernel to report that its connection has closed.
+	// Others get much less time, because a loop that sleeps through Close would pass too.
+	err := tr.retry(ctx, 10*tick, check)
+	if slices.ContainsFunc(left, func(stack string) bool { return strings.Contains(stack, "[IO wait") }) {
+		err = tr.retry(ctx, promptly, check)
+	}
+	tr.must(err)
 }

@@ -91,8 +91,14 @@ func (tr *outageTrial) throughOutage(ctx context.Context, during func()) {
 		what := fmt.Sprintf("for %v after an outage of %v, transport %d could not open a link (a client must reconnect "+
 			"without a limit on its attempts; if it is only slow, raise the harness's Timeout)", limit, outage, from)
 		tr.mustFollow(redialRule, what, err)
-		closeAll(d, a) // other cases check the result of Close
+		tr.closeLinks(d, a)
 	}
+}
+
+// closeLinks closes links after an outage. It ignores their errors, which may report the outage. It has a time limit
+// because that of the case, which allows for every recovery, exceeds the default of go test -timeout.
+func (tr *outageTrial) closeLinks(links ...transport.Link) {
+	tr.mustFollow(promptCloseRule, "after an outage", within(tr.patience(), "Link.Close", func() error { closeAll(links...); return nil }))
 }
 
 // connect opens a link between the two transports, which may still be settling after an outage.
@@ -102,11 +108,12 @@ func (tr *outageTrial) connect(ctx context.Context) (dialed, accepted transport.
 	return dialed, accepted
 }
 
-// tryRedialAfterOutage keeps dialing through outages, as a node does. The first is long enough for a client to give up.
+// tryRedialAfterOutage keeps dialing through outages, as a node does. The first is long enough for a client to give up,
+// and for a link that resumes to overflow a buffer or lose a session.
 func tryRedialAfterOutage(ctx context.Context, tr *outageTrial) {
 	hasFailed := false
 	for _, outage := range [failureModes]time.Duration{tr.longOutage(), briefOutageTime, briefOutageTime} {
-		d, a := tr.connect(ctx)
+		l := tr.track(ctx, "a busy link", func() {}, func(int64) { sleep(ctx, tick) })
 		tr.throughOutage(ctx, func() {
 			for hasTime := tr.budget(outage); hasTime(); sleep(ctx, outage/20) {
 				if !tr.acceptor.works(ctx, tr.ts[1].Addr(), min(outage/4, promptly)) {
@@ -114,7 +121,9 @@ func tryRedialAfterOutage(ctx context.Context, tr *outageTrial) {
 				}
 			}
 		})
-		closeAll(d, a) // may report the outage
+		l.expect(1)
+		tr.awaitSettled(ctx, promptly, []*trackedLink{l}, []*trackedLink{l}) // lost-connection judges a link that stays silent
+		tr.closeLinks(l.dialed, l.accepted)
 	}
 	if !hasFailed {
 		tr.notChecked("an outage, because links kept working; let Flaky's setFailing stop the broker or network")
@@ -175,9 +184,6 @@ func (tr *outageTrial) keepLinksThroughOutage(ctx context.Context) bool {
 		}
 	})
 	links := []*trackedLink{busy, unread, quiet}
-	for _, l := range links {
-		defer closeAll(l.dialed, l.accepted) // may report the outage
-	}
 
 	sleep(ctx, 2*tick)
 	tr.throughOutage(ctx, func() {
@@ -196,6 +202,9 @@ func (tr *outageTrial) keepLinksThroughOutage(ctx context.Context) bool {
 	limit := max(tr.recoveryLimit(0), maxSilence)
 	l := tr.awaitSettled(ctx, limit, links, links)
 	if l == nil {
+		for _, l := range links {
+			tr.closeLinks(l.dialed, l.accepted)
+		}
 		return true
 	}
 	what := fmt.Sprintf("for %v after an outage had ended, %s stayed open at both ends without delivering its frames", limit, l.what)
