@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -67,6 +68,31 @@ func testBrokerOutage(t *testing.T, outage time.Duration, losesData bool) {
 	t.Logf("the nodes agree after %v", time.Since(start).Round(time.Millisecond))
 
 	nodes = append(nodes, startNodes(t, b, inMemory, "newcomer")...)
+	check(t, greet(patient(t), io.Discard, nodes, "after"))
+	check(t, agree(patient(t), io.Discard, nodes, "after"))
+}
+
+// TestDuplicateName checks that one of two processes with the same name stops, and that the other stays in the cluster.
+func TestDuplicateName(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	nodes := startNodes(t, b, inMemory, "a", "b", "c")
+	check(t, greet(patient(t), io.Discard, nodes, "before"))
+	check(t, agree(patient(t), io.Discard, nodes, "before"))
+
+	twin := startNodes(t, b, inMemory, "a")[0]
+	yielder := twin
+	select {
+	case <-twin.Done():
+	case <-nodes[0].Done(): // on a busy machine, the first may look like the later one
+		yielder = nodes[0]
+		nodes[0] = twin
+	case <-patient(t).Done():
+		t.Fatal("both processes are still running")
+	}
+	if err := yielder.stop(); !errors.Is(err, gossip.ErrDuplicateNodeID) {
+		t.Errorf("the node has stopped with %v, want ErrDuplicateNodeID", err)
+	}
 	check(t, greet(patient(t), io.Discard, nodes, "after"))
 	check(t, agree(patient(t), io.Discard, nodes, "after"))
 }

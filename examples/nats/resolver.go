@@ -97,7 +97,7 @@ func (r *Resolver) Register(ctx context.Context, addr transport.Addr) (withdraw 
 		return nil, fmt.Errorf("register %q: want an address of 1 to %d bytes", addr, maxAddrLength)
 	}
 	subject := r.prefix + base64.RawURLEncoding.EncodeToString(text)
-	if err := r.add(ctx, subject, true); err != nil {
+	if err := r.addFirst(ctx, subject); err != nil {
 		return nil, fmt.Errorf("register %s in stream %s: %w", text, r.stream, explain(err))
 	}
 
@@ -119,21 +119,29 @@ func (r *Resolver) Register(ctx context.Context, addr transport.Addr) (withdraw 
 	}, nil
 }
 
+// addFirst stores a new address. It makes several attempts, because a cluster of brokers ignores requests while it elects
+// the leader of the stream, as when the first nodes start together.
+func (r *Resolver) addFirst(ctx context.Context, subject string) (err error) {
+	for range 3 {
+		err = r.add(ctx, subject, true)
+		isUnanswered := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, jetstream.ErrNoStreamResponse)
+		if !isUnanswered {
+			break
+		}
+		if last := r.conn.LastError(); errors.Is(last, nats.ErrPermissionViolation) { // a denied request has no answer either
+			return fmt.Errorf("%w: %w", err, last)
+		}
+	}
+	return err
+}
+
 // add stores or refreshes an address. It tells the watchers only if the address may be new, because each of them reacts
 // with a lookup.
 func (r *Resolver) add(ctx context.Context, subject string, mayBeNew bool) error {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	if mayBeNew {
-		// A stream that exists keeps its settings, so an operator can create one with more replicas.
-		_, err := r.js.CreateStream(ctx, jetstream.StreamConfig{
-			Name:              r.stream,
-			Subjects:          []string{r.prefix + "*"},
-			MaxAge:            seedTTL,
-			MaxBytes:          maxStreamBytes,
-			MaxMsgsPerSubject: 1,
-		})
-		if err != nil && !errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
+		if err := r.ensureStream(ctx); err != nil {
 			return err
 		}
 	}
@@ -144,6 +152,28 @@ func (r *Resolver) add(ctx context.Context, subject string, mayBeNew bool) error
 		return nil
 	}
 	return r.conn.Publish(r.changes, nil)
+}
+
+// ensureStream creates the stream if it is missing. An operator may create it instead, and deny that to the nodes.
+func (r *Resolver) ensureStream(ctx context.Context) error {
+	_, err := r.js.Stream(ctx, r.stream)
+	if !errors.Is(err, jetstream.ErrStreamNotFound) {
+		return err
+	}
+	for _, replicas := range []int{3, 1} { // three outlast the loss of a server, but a smaller broker refuses them
+		_, err = r.js.CreateStream(ctx, jetstream.StreamConfig{
+			Name:              r.stream,
+			Subjects:          []string{r.prefix + "*"},
+			MaxAge:            seedTTL,
+			MaxBytes:          maxStreamBytes,
+			MaxMsgsPerSubject: 1,
+			Replicas:          replicas,
+		})
+		if err == nil || errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
+			return nil
+		}
+	}
+	return err
 }
 
 func (r *Resolver) remove(ctx context.Context, subject string) error {

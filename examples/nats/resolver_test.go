@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/base64"
 	"errors"
@@ -10,10 +11,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 )
 
 func openResolver(t *testing.T, url string) *Resolver {
@@ -172,6 +176,90 @@ func TestDeadNodeExpires(t *testing.T) {
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("Watch = %v without a report that only the living node remains", err)
 	}
+}
+
+// TestResolverOutlastsOneServer stops the server of a cluster that leads the stream.
+func TestResolverOutlastsOneServer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the test waits for elections")
+	}
+	t.Parallel()
+	brokers := startBrokerCluster(t, 3)
+	old, added := transport.MakeAddr("nats", "old"), transport.MakeAddr("nats", "added")
+	r := openResolver(t, brokers[0].url())
+	register(t, r, old)
+	eventually(t, func() error {
+		for _, b := range brokers {
+			if b.server.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, r.stream) {
+				b.stop()
+				return nil
+			}
+		}
+		return errors.New("the stream has no leader")
+	})
+	register(t, r, added)
+	eventually(t, func() error { return lists(t.Context(), r, old, added) })
+}
+
+// TestRegisterRepeatsLostRequest loses a request, as a cluster does while it elects the leader of a new stream.
+func TestRegisterRepeatsLostRequest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the test waits for a request to time out")
+	}
+	t.Parallel()
+	b := startBroker(t)
+	conn := b.connect(t)
+	lost, err := conn.SubscribeSync("XJS.>")
+	check(t, err)
+	check(t, conn.Flush())
+	var first sync.Once
+	proxy := startProxy(t, "tcp", b.server.Addr().String(), func() tap {
+		return func(data []byte, isRequest bool) {
+			if i := bytes.Index(data, []byte("$JS.API")); isRequest && i >= 0 {
+				first.Do(func() { data[i] = 'X' })
+			}
+		}
+	})
+	_, err = openResolver(t, "nats://"+proxy).Register(patient(t), transport.MakeAddr("nats", "a"))
+	check(t, err)
+	_, err = lost.NextMsg(patience)
+	check(t, err)
+}
+
+// TestPermissions checks the permissions that the README lists.
+func TestPermissions(t *testing.T) {
+	t.Parallel()
+	user := func(name string, publish ...string) *server.User {
+		return &server.User{Username: name, Password: "p", Permissions: &server.Permissions{
+			Publish:   &server.SubjectPermission{Allow: append(publish, "grapevine.test.>")},
+			Subscribe: &server.SubjectPermission{Allow: []string{"grapevine.test.>", "_INBOX.>"}},
+		}}
+	}
+	b := startBrokerWith(t, &server.Options{JetStream: true, Users: []*server.User{
+		user("creator", "$JS.API.STREAM.*.grapevine-test"),
+		user("member", "$JS.API.STREAM.INFO.grapevine-test", "$JS.API.STREAM.PURGE.grapevine-test"),
+		user("denied"),
+	}})
+	as := func(name string) string { return fmt.Sprintf("nats://%s:p@%s", name, b.server.Addr()) }
+
+	first, second := listen(t, as("creator"), "first"), listen(t, as("member"), "second")
+	_, err := second.Dial(patient(t), first.Addr())
+	check(t, err)
+	register(t, openResolver(t, as("creator")), first.Addr())
+	r := openResolver(t, as("member"))
+	withdraw := register(t, r, second.Addr())
+	eventually(t, func() error { return lists(t.Context(), r, first.Addr(), second.Addr()) })
+	eventually(t, withdraw)
+
+	denied := openResolver(t, as("denied"))
+	eventually(t, func() error {
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		if _, err := denied.Register(ctx, second.Addr()); !errors.Is(err, nats.ErrPermissionViolation) {
+			return fmt.Errorf("Register = %v, want the broker's denial", err)
+		}
+		return nil
+	})
 }
 
 func TestResolverSkipsGarbage(t *testing.T) {

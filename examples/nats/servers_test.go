@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -75,6 +76,31 @@ func startBrokerWith(t testing.TB, options *server.Options) *broker {
 	check(t, b.startWith(options))
 	t.Cleanup(b.stop)
 	return b
+}
+
+// startBrokerCluster starts n brokers with JetStream, and waits until they have formed a cluster.
+func startBrokerCluster(t testing.TB, n int) (brokers []*broker) {
+	t.Helper()
+	routes := server.RoutesFromStr("nats://" + listenSilently(t).Addr().String()) // JetStream wants a route even for the first
+	for i := range n {
+		b := startBrokerWith(t, &server.Options{
+			JetStream:  true,
+			ServerName: fmt.Sprint("server-", i),
+			Cluster:    server.ClusterOpts{Name: "test", Host: "127.0.0.1", Port: server.RANDOM_PORT},
+			Routes:     routes,
+		})
+		brokers = append(brokers, b)
+		routes = server.RoutesFromStr("nats://" + brokers[0].server.ClusterAddr().String())
+	}
+	eventually(t, func() error {
+		for _, b := range brokers {
+			if len(b.server.JetStreamClusterPeers()) == n {
+				return nil
+			}
+		}
+		return errors.New("the brokers have not formed a cluster")
+	})
+	return brokers
 }
 
 // setFailing returns a function that stops or restarts b, for a harness's Flaky.

@@ -45,7 +45,7 @@ func (s *Store) Get(ctx context.Context, key string) ([]byte, error) {
 		err = storage.ErrNotFound
 	}
 	if err != nil {
-		return nil, fmt.Errorf("get %q from Redis: %w", key, err)
+		return nil, fmt.Errorf("get %q from the Redis hash %q: %w", key, s.hash, err)
 	}
 	return value, nil
 }
@@ -54,7 +54,7 @@ func (s *Store) Get(ctx context.Context, key string) ([]byte, error) {
 func (s *Store) Put(ctx context.Context, key string, value []byte) error {
 	// The conversion copies value, because the request may outlive the call.
 	if err := s.write(ctx, "HSET", "value:"+key, string(value)); err != nil {
-		return fmt.Errorf("put %q in Redis: %w", key, err)
+		return fmt.Errorf("put %q in the Redis hash %q: %w", key, s.hash, err)
 	}
 	return nil
 }
@@ -62,7 +62,7 @@ func (s *Store) Put(ctx context.Context, key string, value []byte) error {
 // Delete removes key.
 func (s *Store) Delete(ctx context.Context, key string) error {
 	if err := s.write(ctx, "HDEL", "value:"+key); err != nil {
-		return fmt.Errorf("delete %q from Redis: %w", key, err)
+		return fmt.Errorf("delete %q from the Redis hash %q: %w", key, s.hash, err)
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -215,6 +216,20 @@ func TestFullRedis(t *testing.T) {
 	wantValue(t, s, "key", "old")
 	check(t, set(ctx, s, ""))
 	wantValue(t, s, "key", "")
+}
+
+// TestErrorsNameTheHash checks that an operator can find the Redis key that an error is about.
+func TestErrorsNameTheHash(t *testing.T) {
+	ctx := patient(t)
+	client := startRedis(t, t.TempDir()).connect(t)
+	check(t, client.Set(ctx, "taken", "not a hash", 0).Err())
+	s := NewStore(client, "taken")
+	_, err := s.Get(ctx, "key")
+	for _, err := range []error{err, s.Put(ctx, "key", nil), s.Delete(ctx, "key")} {
+		if text := fmt.Sprint(err); !strings.Contains(text, `"taken"`) || !strings.Contains(text, "WRONGTYPE") {
+			t.Errorf("got %v, want the hash and WRONGTYPE", err)
+		}
+	}
 }
 
 func TestGetWhileLoading(t *testing.T) {

@@ -15,8 +15,9 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// Each end of a link receives on the subject "grapevine.CLUSTER.link.NODE.ID", and names it as the reply subject of the
-// messages that it sends. The dialer chooses the ID at random. Every message begins with a header:
+// A node is dialed on the subject "grapevine.CLUSTER.link.NODE". Each end of a link receives on a subject of its own,
+// "grapevine.CLUSTER.link.NODE.RUN.ID", and names it as the reply subject of the messages that it sends. RUN is random for
+// each transport, so that two processes with one name do not receive each other's frames. Every message begins with a header:
 //
 //	kind      1 byte
 //	sent      8 bytes: the cost of all frames that this end has sent before this message
@@ -55,8 +56,9 @@ var errNoBroker = errors.New("no connection to the NATS broker")
 // client that may subscribe to them can read the traffic. Restrict the subjects with the broker's accounts or permissions.
 type Transport struct {
 	conn     *nats.Conn
-	sub      *nats.Subscription
+	dials    *nats.Subscription
 	prefix   string // "grapevine.CLUSTER.link."
+	run      string
 	name     string
 	maxFrame int
 
@@ -75,6 +77,7 @@ var _ transport.FrameLimiter = (*Transport)(nil)
 // An outgoing message waits in the outbox.
 type outgoing struct {
 	link *link
+	to   string
 	data []byte
 }
 
@@ -104,6 +107,7 @@ func Listen(url, cluster, name string, options ...nats.Option) (*Transport, erro
 	t := &Transport{
 		conn:     conn,
 		prefix:   "grapevine." + cluster + ".link.",
+		run:      rand.Text(),
 		name:     name,
 		maxFrame: int(conn.MaxPayload()) - headerSize,
 		backlog:  make(chan *link, backlogSize),
@@ -127,18 +131,32 @@ func isToken(s string) bool {
 	return s != "" && len(s) <= 64 && strings.Trim(s, allowed) == ""
 }
 
-func (t *Transport) subject(node, id string) string { return t.prefix + node + "." + id }
+// subject returns the subject of the local end of a link.
+func (t *Transport) subject(id string) string { return t.prefix + t.name + "." + t.run + "." + id }
+
+// nodeOf returns the node in the subject of a link end, or "" for any other subject.
+func (t *Transport) nodeOf(subject string) string {
+	rest, inCluster := strings.CutPrefix(subject, t.prefix)
+	node, rest, _ := strings.Cut(rest, ".")
+	run, id, _ := strings.Cut(rest, ".")
+	isEnd := isToken(node) && isToken(run) && isToken(id)
+	if !inCluster || !isEnd {
+		return ""
+	}
+	return node
+}
 
 // subscribe returns once peers can dial the transport.
-func (t *Transport) subscribe() error {
+func (t *Transport) subscribe() (err error) {
 	if t.maxFrame < minFrameLimit {
 		return fmt.Errorf("the broker's max_payload is %d bytes; raise it to at least %d", t.maxFrame+headerSize, minFrameLimit+headerSize)
 	}
-	sub, err := t.conn.Subscribe(t.subject(t.name, "*"), t.receive)
-	if err != nil {
+	if _, err := t.conn.Subscribe(t.subject("*"), t.receive); err != nil {
 		return err
 	}
-	t.sub = sub
+	if t.dials, err = t.conn.Subscribe(t.prefix+t.name, t.accept); err != nil {
+		return err
+	}
 	if err := t.conn.Flush(); err != nil {
 		return err
 	}
@@ -170,11 +188,9 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 		return nil, ctx.Err()
 	case to.Network() != "nats" || !isToken(to.String()):
 		return nil, errors.New("not the address of a node on NATS")
-	case to.String() == t.name: // both ends would have the same subject
-		return nil, errors.New("the address is the transport's own")
 	}
 
-	l := t.newLink(to.String(), rand.Text())
+	l := t.newLink(to.String(), t.prefix+to.String())
 	t.links[l.local] = l
 	l.post(kindOpen, nil)
 
@@ -237,7 +253,7 @@ func (t *Transport) publish() {
 	for {
 		select {
 		case m := <-t.outbox:
-			err := t.conn.PublishRequest(m.link.remote, m.link.local, m.data)
+			err := t.conn.PublishRequest(m.to, m.link.local, m.data)
 			if errors.Is(err, nats.ErrReconnectBufExceeded) {
 				err = errNoBroker
 			}
@@ -255,10 +271,10 @@ func (t *Transport) publish() {
 
 // flush tries to tell the peers that their links have closed. If it fails, their next heartbeats find that out.
 func (t *Transport) flush() {
-	t.sub.Unsubscribe() // from now on, the broker refuses dials
+	t.dials.Unsubscribe() // from now on, the broker refuses dials
 	for range len(t.outbox) {
 		m := <-t.outbox
-		if t.conn.PublishRequest(m.link.remote, m.link.local, m.data) != nil {
+		if t.conn.PublishRequest(m.to, m.link.local, m.data) != nil {
 			return
 		}
 	}
@@ -294,14 +310,38 @@ func (t *Transport) eachLink(f func(*link)) {
 	}
 }
 
-// receive handles a message from the broker. All links share the subscription, so it must never wait for one of them.
+// accept handles a dial.
+func (t *Transport) accept(m *nats.Msg) {
+	peer := t.nodeOf(m.Reply)
+	if peer == "" || len(m.Data) < headerSize || m.Data[0] != kindOpen {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.err != nil || len(t.backlog) == backlogSize {
+		t.refuse(m)
+		return
+	}
+	l := t.newLink(peer, m.Reply)
+	l.established = true
+	t.links[l.local] = l
+	l.post(kindAck, nil)
+	t.backlog <- l // cannot block, because this is the only sender
+}
+
+// receive handles a message for a link. All links share the subscription, so it must never wait for one of them.
 func (t *Transport) receive(m *nats.Msg) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	l, isOpen := t.links[m.Subject]
+	if !isOpen {
+		t.refuse(m)
+		return
+	}
+	if !l.established && t.nodeOf(m.Reply) == l.peer {
+		l.remote = m.Reply // the first answer wins; the end of another process with that name times out
+	}
 	switch {
-	case !isOpen:
-		t.acceptOrRefuse(m)
 	case m.Header.Get("Status") == "503": // the broker's reply to a message that has no subscriber
 		l.close(errors.New("the peer is not connected to the NATS broker"))
 	case m.Reply == l.remote:
@@ -311,36 +351,27 @@ func (t *Transport) receive(m *nats.Msg) {
 	}
 }
 
-// acceptOrRefuse handles a message for a link that is not open. The caller holds t.mu.
-func (t *Transport) acceptOrRefuse(m *nats.Msg) {
-	sender, inCluster := strings.CutPrefix(m.Reply, t.prefix)
-	peer, id, _ := strings.Cut(sender, ".")
-	isPeer := inCluster && isToken(peer) && peer != t.name
-	isLink := isToken(id) && m.Subject == t.subject(t.name, id)
-	if !isPeer || !isLink || len(m.Data) < headerSize {
+// refuse answers a message with a close. The caller holds t.mu.
+func (t *Transport) refuse(m *nats.Msg) {
+	if t.nodeOf(m.Reply) == "" || len(m.Data) < headerSize {
 		return
 	}
-
-	l := t.newLink(peer, id)
-	hasRoom := t.err == nil && len(t.backlog) < backlogSize
-	switch kind := m.Data[0]; {
-	case kind == kindOpen && hasRoom:
-		t.links[l.local] = l
-		l.post(kindAck, nil)
-		t.backlog <- l // cannot block, because this is the only sender
-	case kind != kindClose: // two nodes must not answer each other's closes forever
+	if m.Data[0] != kindClose { // two nodes must not answer each other's closes forever
+		l := t.newLink("", m.Reply)
+		l.local = m.Subject
 		l.post(kindClose, nil)
 	}
 }
 
 // A link is one end of a [transport.Link]. Its unexported methods require t.mu.
 type link struct {
-	t             *Transport
-	peer          string
-	local, remote string // the subjects of the two ends
+	t      *Transport
+	peer   string
+	local  string // the subject of this end
+	remote string // the subject of the other end; until the link is established, the one on which the peer is dialed
 
 	changed     *sync.Cond // signals a change of the fields below
-	established bool       // a message other than a close has arrived
+	established bool       // the dial has been accepted
 	cause       error      // why the link is closed, or nil
 	queue       [][]byte   // the frames that wait for Recv
 	silence     int        // the number of heartbeats since the last message arrived
@@ -352,8 +383,8 @@ type link struct {
 
 var _ transport.Copier = (*link)(nil)
 
-func (t *Transport) newLink(peer, id string) *link {
-	return &link{t: t, peer: peer, local: t.subject(t.name, id), remote: t.subject(peer, id), changed: sync.NewCond(&t.mu)}
+func (t *Transport) newLink(peer, remote string) *link {
+	return &link{t: t, peer: peer, local: t.subject(rand.Text()), remote: remote, changed: sync.NewCond(&t.mu)}
 }
 
 func cost(frame []byte) uint64 { return uint64(len(frame)) + frameOverhead }
@@ -414,7 +445,7 @@ func (l *link) post(kind byte, frame []byte) {
 	binary.BigEndian.PutUint64(data[9:], l.consumed)
 	l.reported = l.consumed
 	select {
-	case l.t.outbox <- outgoing{l, append(data, frame...)}:
+	case l.t.outbox <- outgoing{l, l.remote, append(data, frame...)}:
 	default:
 	}
 }

@@ -30,7 +30,7 @@ func listen(t testing.TB, url, name string, options ...nats.Option) *Transport {
 func TestTransport(t *testing.T) {
 	b := startBrokerWith(t, &server.Options{})
 	silent := b.connect(t)
-	_, err := silent.Subscribe("grapevine.test.link.silent.*", func(*nats.Msg) {})
+	_, err := silent.Subscribe("grapevine.test.link.silent", func(*nats.Msg) {})
 	check(t, err)
 	check(t, silent.Flush())
 
@@ -88,9 +88,9 @@ func newRawPeer(t *testing.T) *rawPeer {
 	p := &rawPeer{tr: listen(t, b.url(), "node"), conn: b.connect(t)}
 	context.AfterFunc(patient(t), func() { p.tr.Close() }) // ends a call that hangs
 	var err error
-	p.inbox, err = p.conn.SubscribeSync("grapevine.test.link.raw.id")
+	p.inbox, err = p.conn.SubscribeSync("grapevine.test.link.raw.run.id")
 	check(t, err)
-	p.send(t, message(kindOpen, 0, 0, ""))
+	check(t, p.conn.PublishRequest("grapevine.test.link.node", p.inbox.Subject, message(kindOpen, 0, 0, "")))
 	l, err := p.tr.Accept()
 	check(t, err)
 	p.link = l.(*link)
@@ -99,7 +99,7 @@ func newRawPeer(t *testing.T) *rawPeer {
 
 func (p *rawPeer) send(t *testing.T, data []byte) {
 	t.Helper()
-	check(t, p.conn.PublishRequest("grapevine.test.link.node.id", p.inbox.Subject, data))
+	check(t, p.conn.PublishRequest(p.link.local, p.inbox.Subject, data))
 }
 
 // await skips messages until one of the given kind arrives.
@@ -189,15 +189,20 @@ func TestStrayMessagesAreIgnored(t *testing.T) {
 	p := newRawPeer(t)
 	open, long := message(kindOpen, 0, 0, ""), strings.Repeat("x", 65)
 	for _, m := range []*nats.Msg{
-		{Subject: prefix + "node.id", Reply: prefix + "other.id", Data: message(kindClose, 0, 0, "")},
-		{Subject: prefix + "node.id", Data: message(kindFrame, 0, 0, "stray")},
-		{Subject: prefix + "node.new", Data: open},
-		{Subject: prefix + "node.new", Reply: prefix + "raw.new"},
-		{Subject: prefix + "node.new", Reply: prefix + "raw.other", Data: open},
-		{Subject: prefix + "node.new", Reply: prefix + "node.new", Data: open},
-		{Subject: prefix + "node.new", Reply: "raw.new", Data: open},
-		{Subject: prefix + "node.new", Reply: prefix + long + ".new", Data: open},
-		{Subject: prefix + "node." + long, Reply: prefix + "raw." + long, Data: open},
+		{Subject: p.link.local, Reply: prefix + "other.run.id", Data: message(kindClose, 0, 0, "")},
+		{Subject: p.link.local, Reply: prefix + "raw.other.id", Data: message(kindFrame, 0, 0, "stray")},
+		{Subject: p.link.local, Data: message(kindFrame, 0, 0, "stray")},
+		{Subject: p.tr.subject("new"), Reply: prefix + "raw.run.new"},
+		{Subject: p.tr.subject("new"), Reply: prefix + "raw.run.new", Data: open},
+		{Subject: prefix + "node", Data: open},
+		{Subject: prefix + "node", Reply: prefix + "raw.run.new"},
+		{Subject: prefix + "node", Reply: prefix + "raw.run.new", Data: message(kindAck, 0, 0, "")},
+		{Subject: prefix + "node", Reply: prefix + "node", Data: open},
+		{Subject: prefix + "node", Reply: "raw.run.new", Data: open},
+		{Subject: prefix + "node", Reply: prefix + long + ".run.new", Data: open},
+		{Subject: prefix + "node", Reply: prefix + "raw." + long + ".new", Data: open},
+		{Subject: prefix + "node", Reply: prefix + "raw.run." + long, Data: open},
+		{Subject: prefix + "node", Reply: prefix + "last.run.new", Data: open}, // valid, and handled after the others
 	} {
 		check(t, p.conn.PublishMsg(m))
 	}
@@ -205,8 +210,10 @@ func TestStrayMessagesAreIgnored(t *testing.T) {
 	if frame, err := p.link.Recv(); err != nil || string(frame) != "real" {
 		t.Errorf("Recv = %q, %v, want the peer's frame", frame, err)
 	}
-	if n := len(p.tr.backlog); n > 0 {
-		t.Errorf("%d links wait for Accept, want none", n)
+	l, err := p.tr.Accept()
+	check(t, err)
+	if got := l.Peer().Addr.String(); got != "last" {
+		t.Errorf("Accept returns a link from %q, want only the valid one", got)
 	}
 }
 
@@ -243,6 +250,46 @@ func TestHeartbeatsRevealLosses(t *testing.T) {
 		}
 		wantClosed(t, p.link, 0, "does not respond")
 	})
+}
+
+// TestSharedName checks that two transports with one name do not disturb each other's links.
+func TestSharedName(t *testing.T) {
+	url := startBrokerWith(t, &server.Options{}).url()
+	first, second, other := listen(t, url, "twin"), listen(t, url, "twin"), listen(t, url, "other")
+	ctx := patient(t)
+	for _, tr := range []*Transport{first, second, other} {
+		context.AfterFunc(ctx, func() { tr.Close() }) // ends a call that hangs
+	}
+	relay := func(from, to transport.Link) error {
+		from.Send(nil)
+		_, err := to.Recv()
+		return err
+	}
+	accept := func(tr *Transport) transport.Link {
+		l, err := tr.Accept()
+		check(t, err)
+		return l
+	}
+
+	dialed, err := first.Dial(ctx, other.Addr())
+	check(t, err)
+	accepted := accept(other)
+	for range 100 {
+		check(t, relay(dialed, accepted))
+		check(t, relay(accepted, dialed))
+	}
+
+	dialed, err = other.Dial(ctx, first.Addr())
+	check(t, err)
+	winner, loser := accept(first), accept(second)
+	if dialed.(*link).remote != winner.(*link).local {
+		winner, loser = loser, winner
+	}
+	check(t, loser.Close())
+	for range 100 {
+		check(t, relay(dialed, winner))
+		check(t, relay(winner, dialed))
+	}
 }
 
 func TestFullBacklogRefuses(t *testing.T) {
