@@ -45,7 +45,7 @@ func runNode(ctx context.Context, name, listen, dir string, seeds []string, serv
 	background := context.WithoutCancel(ctx) // canceling Start's context would stop the node without leaving
 	stop := g.Start(background)
 	defer func() { err = errors.Join(err, stop()) }()
-	if _, err := g.WaitJoined(ctx); err != nil { // until then, the replica is incomplete
+	if _, err := g.WaitJoined(ctx); err != nil { // waits for the cluster's entries, unless the node is alone
 		return err
 	}
 	err = serve(g)
