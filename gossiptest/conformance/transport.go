@@ -381,8 +381,13 @@ func wantClosed(call string, err error) error {
 // testFrame returns a frame of n bytes whose contents depend on number.
 func testFrame(number, n int) []byte {
 	f := make([]byte, n)
-	for i := range f {
+	const period = 1 << 16
+	for i := range min(n, period) {
 		f[i] = byte(number*31 + i*7 + i>>8)
+	}
+	// Under the race detector, computing every byte of a large frame is so slow that a case could seem to hang.
+	for i := period; i < n; i += period {
+		copy(f[i:], f[:period])
 	}
 	return f
 }
