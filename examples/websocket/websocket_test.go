@@ -39,10 +39,15 @@ func TestContract(t *testing.T) {
 			nodes := 0
 			conformance.TestTransport(t, conformance.TransportHarness{
 				New: func(t *testing.T, n int) (ts []transport.Transport) {
+					// An http.Transport completes a canceled dial, and keeps the connection for a later request. If the cases shared
+					// a pool, that request's own connection would stay idle, and count as a leak of the later case.
+					pool := server.Client().Transport.(*http.Transport).Clone()
+					t.Cleanup(pool.CloseIdleConnections)
+					client := &http.Client{Transport: pool}
 					for range n {
 						nodes++
 						path := fmt.Sprint("/gossip/", nodes)
-						tr := open(t, tt.scheme+"://"+server.Listener.Addr().String()+path, &websocket.Options{Client: server.Client()})
+						tr := open(t, tt.scheme+"://"+server.Listener.Addr().String()+path, &websocket.Options{Client: client})
 						mux.Handle(path, tr)
 						ts = append(ts, tr)
 					}
