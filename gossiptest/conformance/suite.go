@@ -309,6 +309,9 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 	// Stacks cannot tell a goroutine that waits for a timer or for the network from one that waits forever, so a hang
 	// is recognized because it makes no progress. At its time limit, a case is slow if it made progress in the second half.
 	limit := tr.timeout + tr.extra + tr.work
+	if timeout == 0 && tr.stall > 0 {
+		limit += slowAllowance // a hang is still found after tr.stall
+	}
 	watchdog := time.NewTimer(limit)
 	defer watchdog.Stop()
 	half := time.NewTimer(limit - tr.timeout/2)
@@ -345,7 +348,7 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 			return result
 		case <-watchdog.C:
 			if atHalf >= 0 && tr.progress.count() != atHalf {
-				return outcome{err: tr.tooSlow(name, tr.cited())}
+				return outcome{err: tr.tooSlow(name, tr.cited(), limit)}
 			}
 			return outcome{err: tr.hang(name, tr.cited(), fmt.Sprintf("not finished after %v", limit))}
 		}
@@ -378,9 +381,9 @@ func (tr *trial) hang(name, rule, why string) *hangError {
 }
 
 // tooSlow returns the error for a case that was still making progress at its time limit.
-func (tr *trial) tooSlow(name, rule string) *hangError {
+func (tr *trial) tooSlow(name, rule string, limit time.Duration) *hangError {
 	summary := fmt.Sprintf("%s: too slow: not finished after %v, but calls are still returning; "+
-		"if the plugin is correct, raise the harness's Timeout\nrule: %s", name, tr.timeout, rule)
+		"if the plugin is correct, raise the harness's Timeout\nrule: %s", name, limit, rule)
 	calls, _ := tr.goroutines().pending()
 	if len(calls) > 0 {
 		summary += "\ncalls in progress: " + strings.Join(calls, ", ")

@@ -20,6 +20,10 @@ const (
 	// promptly is the limit for a call that must not wait for a peer. Implementations that do wait usually give up
 	// after five seconds, as does a node that dials.
 	promptly = 3 * time.Second
+
+	// slowAllowance extends the default Timeout while calls keep returning. On a busy machine, the race detector can stretch a
+	// case of a few seconds to minutes.
+	slowAllowance = 4 * time.Minute
 )
 
 // outOfTime is the reason why a workload has ended early; see trial.budget.

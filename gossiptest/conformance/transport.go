@@ -49,8 +49,9 @@ type TransportHarness struct {
 	Names func(i int) []string
 
 	// Timeout is the time after which a case is reported as hung or too slow, in addition to Soak. Zero means one
-	// minute, or 15 seconds in which no call returns. It can be generous, because a passing case never waits for it.
-	// TestTransport shortens it if the deadline set by "go test -timeout" is nearer.
+	// minute, except that a case hangs after 15 seconds in which no call returns, and gets four more minutes while calls
+	// keep returning. It can be generous, because a passing case never waits for it. TestTransport shortens it if the
+	// deadline set by "go test -timeout" is nearer.
 	Timeout time.Duration
 
 	// Soak is how long the over-time case keeps the plugin in use, and how long the longest outage of Flaky lasts. Zero

@@ -360,7 +360,10 @@ func tryManyLinks(ctx context.Context, tr *transportTrial) {
 		if dialed[i] != nil {
 			return nil
 		}
-		l, err := tr.ts[0].Dial(ctx, tr.ts[1].Addr())
+		// Like a node, give up on a dial, because a peer may refuse it by not answering.
+		dctx, cancel := context.WithTimeout(ctx, tr.patience())
+		defer cancel()
+		l, err := tr.ts[0].Dial(dctx, tr.ts[1].Addr())
 		if err != nil {
 			return err
 		}

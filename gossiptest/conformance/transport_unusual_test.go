@@ -64,6 +64,27 @@ func TestUnusualTransportsPass(t *testing.T) {
 				return b.Dial(ctx, to)
 			}}
 		}},
+		{"many-links", "ignores dials beyond its backlog", func(_ *baseNet, b *baseTransport) transport.Transport {
+			var waiting atomic.Int32
+			return brokenTransport{baseTransport: b, dial: func(ctx context.Context, to transport.Addr) (transport.Link, error) {
+				isFull := waiting.Add(1) > 45
+				time.Sleep(time.Millisecond)
+				waiting.Add(-1)
+				if isFull {
+					<-ctx.Done()
+					return nil, ctx.Err()
+				}
+				return b.Dial(ctx, to)
+			}}
+		}},
+		{"frames", "takes minutes, as on an overloaded machine", func(_ *baseNet, b *baseTransport) transport.Transport {
+			return brokenTransport{baseTransport: b, link: func(l transport.Link) transport.Link {
+				return brokenLink{Link: l, send: func(frame []byte) error {
+					time.Sleep(3 * time.Second)
+					return l.Send(frame)
+				}}
+			}}
+		}},
 	} {
 		t.Run(tt.name+"/"+tt.how, func(t *testing.T) {
 			if err := runNamed(t, tt.name, baseHarness(tt.transport)); err != nil {
