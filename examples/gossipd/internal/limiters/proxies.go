@@ -51,8 +51,8 @@ func (s *Set) DecideForProxy(h http.Header, r *http.Request) (status int, text s
 	return http.StatusOK, "" // nginx and Caddy would close the connection instead of reading a body
 }
 
-// tenantOf returns the tenant in the named header. Of X-Forwarded-For, it takes the last address, which the nearest proxy
-// has added, and names the tenant as a Go program does.
+// tenantOf returns the tenant in the named header. Of X-Forwarded-For, it takes the client's address, and names the tenant
+// as a Go program does.
 func (s *Set) tenantOf(r *http.Request, name string) (string, error) {
 	if r.Host != "" && strings.EqualFold(name, "Host") { // net/http removes it from the headers
 		// A client must not get a new limit by spelling the site's name differently.
@@ -60,13 +60,12 @@ func (s *Set) tenantOf(r *http.Request, name string) (string, error) {
 	}
 	values := r.Header.Values(name)
 	if len(values) > 0 && strings.EqualFold(name, "X-Forwarded-For") {
-		last := values[len(values)-1]
-		last = strings.TrimSpace(last[strings.LastIndexByte(last, ',')+1:])
-		tenant, ok := tenantAt(last)
+		client := forwardedClient(values[len(values)-1])
+		tenant, ok := tenantAt(client)
 		// An error would take down a site whose proxy listens on a Unix socket, and reports the address "unix:".
 		if !ok && s.addressLog.IsDue() {
 			slog.Warn("X-Forwarded-For does not end with an IP address, so these requests share one limit; make the proxy set it",
-				"address", fmt.Sprintf("%.80s", last), "tenant", tenant)
+				"address", fmt.Sprintf("%.80s", client), "tenant", tenant)
 		}
 		return tenant, nil
 	}
