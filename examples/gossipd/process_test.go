@@ -240,7 +240,7 @@ func hasAddresses(ips []string) bool {
 // usedPorts holds the results of freePort. The kernel may offer a port again before the test that got it is listening.
 var usedPorts sync.Map
 
-// freePort returns a port that is free at all hosts, and that no other test has got.
+// freePort returns a port that is free at all hosts and at 127.0.0.1, and that no other test has got.
 func freePort(t *testing.T) string {
 	t.Helper()
 	isTaken := func(addr string) bool {
@@ -257,7 +257,8 @@ func freePort(t *testing.T) string {
 		}
 		port := strconv.Itoa(first.Addr().(*net.TCPAddr).Port)
 		first.Close()
-		if _, used := usedPorts.LoadOrStore(port, true); !used && !isTaken(hosts[1]+":"+port) && !isTaken(hosts[2]+":"+port) {
+		others := []string{hosts[1] + ":" + port, hosts[2] + ":" + port, "127.0.0.1:" + port}
+		if _, used := usedPorts.LoadOrStore(port, true); !used && !slices.ContainsFunc(others, isTaken) {
 			return port
 		}
 	}

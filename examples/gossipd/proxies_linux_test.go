@@ -1,8 +1,6 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
 	"fmt"
 	"io"
 	"net"
@@ -10,34 +8,13 @@ import (
 	"net/http/httptest"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 )
-
-// The configurations in the directory proxies.
-const (
-	nginxFile   = "nginx.conf"
-	caddyFile   = "Caddyfile"
-	traefikFile = "traefik.yml"
-)
-
-// forEachProxy runs a subtest for each configuration.
-func forEachProxy(t *testing.T, test func(t *testing.T, file string)) {
-	if os.Getenv("GRAPEVINE_FULL") == "" {
-		t.Skip("requires nginx, Caddy and Traefik: run .ci/full proxy_limits")
-	}
-	for _, file := range []string{nginxFile, caddyFile, traefikFile} {
-		t.Run(file, func(t *testing.T) { test(t, file) })
-	}
-}
 
 // TestLimitsBehindProxies runs each configuration on three proxies that each ask their own daemon.
 func TestLimitsBehindProxies(t *testing.T) {
@@ -45,52 +22,32 @@ func TestLimitsBehindProxies(t *testing.T) {
 		daemons := startDaemonsFor(t, file, 3, "--rate-limits=api=50/1h")
 		var proxies []string
 		for _, d := range daemons {
-			proxies = append(proxies, startProxy(t, file, d, append(siteEdits[file], longTimeouts)...))
+			proxies = append(proxies, startProxy(t, file, d, longTimeouts))
 		}
-		checkPaced(t, file, proxies)
+		checkPaced(t, proxies)
 		checkBursts(t, proxies)
 		checkForgery(t, daemons[0], proxies[0])
 		checkOutages(t, file, daemons[0])
 	})
 }
 
-// checkPaced sends twice the limit to the proxies in turn, at ten requests a second. The proxies must have the siteEdits.
-func checkPaced(t *testing.T, file string, proxies []string) {
-	admitted, cached := 0, 0
+// checkPaced sends twice the limit to the proxies in turn, at ten requests a second.
+func checkPaced(t *testing.T, proxies []string) {
+	admitted := 0
 	for i := range 100 {
-		path := []string{"/", "/moved", "/missing", "/handed-over"}[i%4]
-		resp := ask(t, "127.0.1.1", proxies[i%3], "GET "+path, "")
-		h := resp.Header
-		switch resp.StatusCode {
+		switch status := ask(t, "127.0.1.1", proxies[i%3], "GET /", "").StatusCode; status {
 		case http.StatusOK:
 			admitted++
-			if h.Get("Seen-Path") != "/" || h.Get("Retry-After") != "" || h.Get("Cache-Control") != "" {
-				t.Fatalf("request %d for %s has the headers %v, want those of the application for /", i, path, h)
-			}
 		case http.StatusTooManyRequests:
-			if h.Get("Retry-After") == "" || h.Get("Cache-Control") != "no-store" {
-				t.Fatalf("request %d is refused with the headers %v, want Retry-After and no-store", i, h)
-			}
 		default:
-			t.Fatalf("request %d for %s has status %d, want 200 or 429", i, path, resp.StatusCode)
-		}
-
-		hasLimit := h.Get("X-RateLimit-Limit") == "50" && h.Get("X-RateLimit-Remaining") != "" && h.Get("X-RateLimit-Reset") != ""
-		if !hasLimit && (file != traefikFile || resp.StatusCode != http.StatusOK) {
-			t.Fatalf("request %d has status %d and the headers %v, want those of ratelimit.Handler", i, resp.StatusCode, h)
-		}
-		if h.Get("X-Cache") == "HIT" {
-			cached++
+			t.Fatalf("request %d has status %d, want 200 or 429", i, status)
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
 
-	t.Logf("admitted %d of 100 paced requests, %d of them from a cache", admitted, cached)
+	t.Logf("admitted %d of 100 paced requests", admitted)
 	if admitted < 50 || admitted > 55 {
 		t.Errorf("admitted %d paced requests, want 50 to 55", admitted)
-	}
-	if file == nginxFile && cached == 0 {
-		t.Error("no response came from the site's cache")
 	}
 }
 
@@ -138,6 +95,8 @@ func checkForgery(t *testing.T, d *process, proxy string) {
 		{"GET /", "Connection: X-Forwarded-For\r\n"},
 		{"GET /", "Connection: Upgrade\r\nUpgrade: websocket\r\n"},
 		{"GET /", "X-Large: " + strings.Repeat("x", 100<<10) + "\r\n"},
+		{"GET /", "X-Large: " + strings.Repeat("x", 900<<10) + "\r\n"},
+		{"GET /" + strings.Repeat("x", 900<<10), ""},
 		{"HEAD /", ""},
 		{"POST /", "Content-Length: 5\r\n\r\nhello"},
 		{"POST /", "Transfer-Encoding: chunked\r\n\r\n1\r\nx\r\n0\r\n"},
@@ -145,7 +104,7 @@ func checkForgery(t *testing.T, d *process, proxy string) {
 		{"GET x:y:/v1/allow/api/X-User", "X-User: y\r\n"},
 	} {
 		if status := ask(t, client, proxy, c.request, c.headers).StatusCode; status/100 != 4 {
-			t.Errorf("%s with %.80q has status %d, want a refusal", c.request, c.headers, status)
+			t.Errorf("%.80s with %.80q has status %d, want a refusal", c.request, c.headers, status)
 		}
 	}
 
@@ -198,139 +157,93 @@ func checkOutages(t *testing.T, file string, d *process) {
 	}
 }
 
-// startDaemonsFor starts a cluster of n daemons with the kind of --proxy-api that the given configuration connects to.
-func startDaemonsFor(t *testing.T, file string, n int, args ...string) []*process {
-	daemons := startLimiters(t, n, args...)
-	if file == traefikFile {
-		for _, d := range daemons {
-			d.stop(syscall.SIGTERM)
-			d.args[len(d.args)-1] = "--proxy-api=:" + freePort(t)
-			d.start()
-			d.want("ready", "check", "--safe", "--wait=1m")
-		}
-	}
-	return daemons
-}
+// TestUndecidedBehindProxies checks the requests that a running daemon cannot decide. A full limiter fails open or closed
+// like an outage, whereas a wrong name always fails closed.
+func TestUndecidedBehindProxies(t *testing.T) {
+	forEachProxy(t, func(t *testing.T, file string) {
+		d := startDaemonsFor(t, file, 1, "--rate-limits=api=1/1h", "--max-tenants=1")[0]
+		d.want("allowed", "allow", "api", "127.0.9.1")
+		open := startProxy(t, file, d, longTimeouts)
+		wantStatuses(t, "a known client", func() *http.Response { return ask(t, "127.0.9.1", open, "GET /", "") }, 429)
+		post := func() *http.Response { return ask(t, "127.0.9.2", open, "POST /", "Content-Length: 5\r\n\r\nhello") }
+		wantStatuses(t, "a new client", post, 200, 200)
 
-// A proxyEdit replaces all matches of a regular expression in a configuration, as Regexp.ReplaceAllString does.
-type proxyEdit struct{ pattern, replacement string }
-
-var (
-	// On a busy machine, the short timeouts would admit requests that a test then counts.
-	longTimeouts = proxyEdit{`250ms`, "30s"}
-	failClosed   = proxyEdit{`.*# fail open\n`, ""}
-)
-
-// readProxyFile returns a configuration with the given edits.
-func readProxyFile(t *testing.T, file string, edits []proxyEdit) string {
-	data, err := os.ReadFile(filepath.Join("proxies", file))
-	if err != nil {
-		t.Fatal(err)
-	}
-	text := string(data)
-	for _, edit := range edits {
-		pattern := regexp.MustCompile(edit.pattern)
-		if !pattern.MatchString(text) {
-			t.Fatalf("%s has no match for %q", file, edit.pattern)
-		}
-		text = pattern.ReplaceAllString(text, edit.replacement)
-	}
-	return text
-}
-
-// startProxy runs the proxy of a sample configuration in front of serveSite, and returns its address. The daemon must be
-// from startDaemonsFor.
-func startProxy(t *testing.T, file string, d *process, edits ...proxyEdit) string {
-	app := httptest.NewServer(http.HandlerFunc(serveSite))
-	t.Cleanup(app.Close)
-	dir, port := testenv.SocketDir(t), freePort(t)
-	settings := strings.NewReplacer(
-		"/run/gossipd/proxy.sock", d.proxySocket(),
-		":8100", strings.TrimPrefix(d.args[len(d.args)-1], "--proxy-api="),
-		":8080", ":"+port,
-		":8089", ":"+freePort(t),
-		"127.0.0.1:9000", app.Listener.Addr().String(),
-		"\tservers {", "\tadmin off\n\tservers {",
-	).Replace(readProxyFile(t, file, edits))
-
-	var cmd *exec.Cmd
-	switch file {
-	case caddyFile:
-		cmd = exec.CommandContext(t.Context(), "caddy", "run", "--config", write(t, dir, file, settings))
-		cmd.Env = append(os.Environ(), "XDG_CONFIG_HOME="+dir, "XDG_DATA_HOME="+dir)
-	case traefikFile:
-		cmd = exec.CommandContext(t.Context(), "traefik", "--configFile="+write(t, dir, file, settings))
-		cmd.Dir = dir
-	case nginxFile:
-		settings = `daemon off; master_process off; pid pid; events {} http { access_log off; client_body_temp_path .;
-			proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;` + settings + "}"
-		if os.Geteuid() == 0 {
-			settings = "user root;" + settings // some builds default to a group that does not exist
-		}
-		cmd = exec.CommandContext(t.Context(), "nginx", "-e", "stderr", "-p", dir, "-c", write(t, dir, file, settings))
-	}
-	proxy := "127.0.0.1:" + port
-	startServer(t, cmd, "tcp", proxy)
-
-	// Traefik listens before it has loaded its routes.
-	for tries := 0; ask(t, "127.0.0.1", proxy, "GET /", "").StatusCode == http.StatusNotFound; tries++ {
-		if tries == 600 {
-			t.Fatal("the proxy has no route to the application")
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
-	return proxy
-}
-
-// startServer starts cmd, which must end with the test's context, and waits until it listens on the given address.
-func startServer(t *testing.T, cmd *exec.Cmd, network, address string) {
-	var output strings.Builder
-	cmd.Stdout, cmd.Stderr = &output, &output
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		cmd.Wait()
-		if t.Failed() {
-			t.Logf("output of %s:\n%.3000s", cmd.Path, &output)
+		for edit, want := range map[proxyEdit]int{failClosed: 503, {`/allow/api/`, "/allow/misspelled/"}: 400} {
+			if file == nginxFile {
+				want = 500
+			}
+			resp := ask(t, "127.0.9.2", startProxy(t, file, d, longTimeouts, edit), "GET /", "")
+			if resp.StatusCode != want {
+				t.Fatalf("after the edit %q, the status is %d, want %d", edit, resp.StatusCode, want)
+			}
+			if body, _ := io.ReadAll(resp.Body); file != traefikFile && strings.Contains(string(body), " --") {
+				t.Errorf("after the edit %q, a visitor gets advice about flags: %s", edit, body)
+			}
 		}
 	})
-	for tries := 0; ; tries++ {
-		conn, err := net.Dial(network, address)
-		if err == nil {
-			conn.Close()
-			return
-		}
-		if tries == 600 {
-			t.Fatal(err)
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
 }
 
-// ask sends a request of the form "METHOD PATH" to a proxy from the given IP address. The argument rest has further
-// headers, and any body. A response with status 200 must be from the application.
-func ask(t *testing.T, from, proxy, request, rest string) *http.Response {
-	conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}).Dial("tcp", proxy)
-	if err != nil {
-		t.Error(err)
-		return new(http.Response)
-	}
-	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(time.Minute))
-	fmt.Fprintf(conn, "%s HTTP/1.1\r\nHost: shop.example\r\n%s\r\n", request, rest) // a proxy may refuse before the end
+// TestReleasedBehindProxies runs the configurations of releases 9 and 10 against the current daemon.
+func TestReleasedBehindProxies(t *testing.T) {
+	forEachProxy(t, func(t *testing.T, file string) {
+		d := startDaemonsFor(t, file, 1, "--rate-limits=api=2/1h")[0]
+		app := httptest.NewServer(http.HandlerFunc(serveSite))
+		defer app.Close()
+		commits := []string{"68522288", "2e2fffae"}
+		if file == traefikFile {
+			commits = commits[1:] // release 9 has no such file
+		}
+		for i, commit := range commits {
+			text, err := exec.Command("git", "show", commit+":./proxies/"+file).CombinedOutput()
+			if err != nil {
+				t.Fatalf("git show: %v: %s", err, text)
+			}
+			proxy, _ := runProxy(t, file, strings.ReplaceAll(string(text), longTimeouts.pattern, longTimeouts.replacement), d, app)
+			claims := 0
+			wantStatuses(t, commit, func() *http.Response {
+				claims++
+				return ask(t, fmt.Sprint("127.0.11.", i+1), proxy, "GET /", fmt.Sprintf("X-Forwarded-For: 203.0.113.%d, except 127.0.0.0/8\r\n", claims))
+			}, 200, 200, 429)
+		}
+	})
+}
 
-	method, _, _ := strings.Cut(request, " ")
-	resp, err := http.ReadResponse(bufio.NewReader(conn), &http.Request{Method: method})
+// TestConnectionsBehindProxies checks that a proxy reuses its connections to the daemon, also after refusals.
+func TestConnectionsBehindProxies(t *testing.T) {
+	forEachProxy(t, func(t *testing.T, file string) {
+		d := startLimiters(t, 1, "--rate-limits=api=50/1h")[0]
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		var accepted atomic.Int32
+		go func() {
+			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+				accepted.Add(1)
+				go relayToSocket(conn, d.proxySocket())
+			}
+		}()
+
+		// Failing closed leaves out Caddy's health checks, whose number depends on time.
+		proxy := startProxy(t, file, d, longTimeouts, failClosed, proxyEdit{`unix\S+\.sock|127\.0\.0\.1:8100`, l.Addr().String()})
+		for range 100 {
+			ask(t, "127.0.10.1", proxy, "GET /", "")
+		}
+		if n := accepted.Load(); n < 1 || n > 8 {
+			t.Errorf("100 sequential requests took %d connections, want 1 to 8", n)
+		}
+	})
+}
+
+// relayToSocket connects conn to a Unix socket, until the peer of conn closes it.
+func relayToSocket(conn net.Conn, socket string) {
+	defer conn.Close()
+	target, err := net.Dial("unix", socket)
 	if err != nil {
-		t.Error(err)
-		return new(http.Response)
+		return
 	}
-	got, _ := io.ReadAll(resp.Body)
-	resp.Body = io.NopCloser(bytes.NewReader(got))
-	_, body, _ := strings.Cut(rest, "\r\n\r\n")
-	if want := "application: " + method + " " + body; resp.StatusCode == http.StatusOK && string(got) != want {
-		t.Errorf("%s has the body %.80q, want %.80q", request, got, want)
-	}
-	return resp
+	defer target.Close()
+	go io.Copy(conn, target)
+	io.Copy(target, conn)
 }

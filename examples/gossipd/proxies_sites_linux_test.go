@@ -1,221 +1,372 @@
 package main
 
 import (
-	"bufio"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"regexp"
 	"slices"
 	"strings"
-	"sync/atomic"
+	"sync"
+	"syscall"
 	"testing"
 	"time"
 )
 
-// siteEdits adds the settings of an ordinary site to each configuration. The paths /moved, /missing and /handed-over are
-// redirected internally to /. Only nginx has a cache, which here stores every response, whatever its headers say.
-var siteEdits = map[string][]proxyEdit{
-	nginxFile: {
-		{`upstream gossipd`, `proxy_cache_path cache keys_zone=site:1m; proxy_cache site; proxy_cache_valid any 10m;
-			proxy_ignore_headers Cache-Control; proxy_intercept_errors on; satisfy any; allow all; $0`},
-		{`listen .*`, `$0 add_header X-Cache $$upstream_cache_status;`},
-		{`(?s)location / \{(.*?)\}`, `location / { client_max_body_size 100m; error_page 404 = /; $1 }
-			location /moved { try_files $$uri /; $1 }`},
-	},
-	caddyFile: {
-		{`reverse_proxy (\S+) # your application`, `rewrite /moved /
-			reverse_proxy $1 {
-				@elsewhere status 202 404
-				handle_response @elsewhere {
-					rewrite * /
-					reverse_proxy $1
-				}
-			}`},
-	},
-	traefikFile: {
-		{`\[limit\]`, `[limit, moved, missing]`},
-		{`\n  middlewares:`, `$0
-    moved: {replacePathRegex: {regex: ^/moved, replacement: /}}
-    missing: {errors: {status: ["202", "404"], statusRewrites: {"202": 200, "404": 200}, service: app, query: /}}`},
-	},
+// A site is a variation of the sample sites, with the requests that exercise it.
+type site struct {
+	name string
+
+	// settings turns each sample site into this one. A proxy that is missing has no such feature. Nil means all samples as they are.
+	settings map[string][]proxyEdit
+
+	// advice is what the comments beside the limiter's lines tell the owner of this site to do.
+	advice map[string][]proxyEdit
+
+	balancers int  // the number of load balancers in front
+	drains    bool // the proxy has received SIGTERM
+	visits    []visit
+	refusal   string // a regular expression that the exchange of a refusal matches
 }
 
-// serveSite is the application behind the proxies. It echoes a request's body, or the bytes after a WebSocket upgrade.
-func serveSite(w http.ResponseWriter, r *http.Request) {
-	switch {
-	case r.URL.Path == "/missing":
-		http.NotFound(w, r)
-	case r.URL.Path == "/handed-over":
-		w.Header().Set("X-Accel-Redirect", "/")
-		w.WriteHeader(http.StatusAccepted)
-	case r.Header.Get("Upgrade") == "websocket" && strings.EqualFold(r.Header.Get("Connection"), "upgrade"):
-		conn, in, err := http.NewResponseController(w).Hijack()
-		if err != nil {
-			return
-		}
-		defer conn.Close()
-		conn.SetDeadline(time.Now().Add(time.Minute))
-		fmt.Fprint(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
-		io.Copy(conn, in)
-	default:
-		body, _ := io.ReadAll(r.Body)
-		w.Header().Set("Seen-Path", r.URL.Path)
-		w.Header().Set("Seen-Host", r.Host)
-		w.Header().Set("Seen-Client", r.Header.Get("X-Forwarded-For"))
-		fmt.Fprintf(w, "application: %s %s", r.Method, body)
+// A visit has the arguments of ask, and a regular expression that the exchange matches when the request is repeated. The
+// expression shows that the site's settings have an effect. VISITOR in it stands for the client's address.
+type visit struct{ request, rest, want string }
+
+// nginxHTTP, nginxServer and nginxLocation add lines to that block of the sample site.
+func nginxHTTP(lines string) proxyEdit     { return proxyEdit{`\nserver \{`, "\n" + lines + "$0"} }
+func nginxServer(lines string) proxyEdit   { return proxyEdit{`listen .*`, "$0 " + lines} }
+func nginxLocation(lines string) proxyEdit { return proxyEdit{`# your application`, "$0\n" + lines} }
+
+// caddySite adds lines to the sample site.
+func caddySite(lines string) proxyEdit { return proxyEdit{`:8080 \{`, "$0\n" + lines} }
+
+// traefikMiddlewares gives the sample router middlewares of its own.
+func traefikMiddlewares(definitions ...string) []proxyEdit {
+	defined, used := "middlewares:\n", "middlewares:\n"
+	for i, d := range definitions {
+		defined += fmt.Sprintf("    site%d: {%s}\n", i, d)
+		used += fmt.Sprintf("        - site%d\n", i)
+	}
+	return []proxyEdit{
+		{`# BEGIN limiter\n  middlewares:`, defined + "# BEGIN limiter"},
+		{`# BEGIN limiter.*\n +middlewares: \[limit\]`, used + "# BEGIN limiter\n        - limit"},
 	}
 }
 
-// wantStatuses calls send once for each status, and compares the responses with them.
-func wantStatuses(t *testing.T, what string, send func() *http.Response, want ...int) {
-	t.Helper()
-	var got []int
-	for range want {
-		got = append(got, send().StatusCode)
+func sites() []site {
+	const errorPage = `location = /error-page { internal; proxy_pass http://127.0.0.1:9000; }`
+	cdn := []proxyEdit{{`# (.*) # CDN`, "$1"}, {`192\.0\.2\.0/24`, "127.0.7.0/24"}}
+	behindCDN := map[string][]proxyEdit{nginxFile: cdn, caddyFile: cdn, traefikFile: cdn}
+	overHTTPS := []visit{{"GET /", "", `X-Forwarded-For: [^\n]*VISITOR.*X-Forwarded-Proto: https.*status 200`}}
+	repeatErrorPage := nginxLocation("error_page 403 = @refused;")
+	followConflicts := []proxyEdit{ // inserts the six lines from the comment at the end of nginx.conf
+		{`\n    (error_page 403 = @refused|recursive_error_pages on);`, ""},
+		{`(?s)(auth_request_set \$gossipd_retry \S+)(.*FOR A LOCATION[^\n]*\n)#([^#]*)#([^#]*)#([^\n]*\n)#([^#]*)#([^#]*)#([^#]*)`, "$1 $3 $4 $5 $6 $7 $8 $2"},
 	}
-	if !slices.Equal(got, want) {
-		t.Errorf("%s: statuses %v, want %v", what, got, want)
+	ordinary := []visit{
+		{"GET /a%2Fb//c?q=%20", "Cookie: " + strings.Repeat("x", 7000) + "\r\n", `Cookie: x.*status 200`},
+		{"POST /login", "Content-Length: 5\r\n\r\nhello", `status 200`},
+		{"GET /forbidden", "", `status 403.*application forbids`},
+		{"GET /busy", "", `status 429.*Retry-After: 7`},
 	}
+
+	return []site{{
+		name: "sample",
+		visits: append(ordinary,
+			visit{"GET /", "X-Forwarded-Proto: https\r\n", `Host: shop.example:8443.*X-Forwarded-For: VISITOR\r.*X-Forwarded-Proto: http\r`}),
+	}, {
+		name: "inherited settings",
+		settings: map[string][]proxyEdit{nginxFile: {
+			{`(?s)(# your application\n).*?\}`, "$1 }"},
+			nginxHTTP(`proxy_set_header X-Site shop; proxy_bind 127.0.0.3; satisfy any; allow all;`),
+		}},
+		visits: append(ordinary, visit{"GET /", "", `X-Site: shop`}),
+	}, {
+		name: "one balancer", settings: behindCDN, balancers: 1, visits: overHTTPS,
+	}, {
+		name: "two balancers", settings: behindCDN, balancers: 2, visits: overHTTPS,
+	}, {
+		name: "past the balancers", settings: behindCDN,
+		visits: []visit{{"GET /", "X-Forwarded-Proto: https\r\n", `X-Forwarded-For: VISITOR\r.*X-Forwarded-Proto: http\r`}},
+	}, {
+		name: "headers",
+		settings: map[string][]proxyEdit{
+			nginxFile:   {nginxHTTP(`add_header X-Frame-Options DENY always;`)},
+			caddyFile:   {caddySite(`header X-Frame-Options DENY`)},
+			traefikFile: traefikMiddlewares(`headers: {frameDeny: true}`),
+		},
+		visits:  []visit{{"GET /", "", `X-Frame-Options: DENY`}},
+		refusal: `X-Frame-Options: DENY`,
+	}, {
+		name: "CORS",
+		settings: map[string][]proxyEdit{
+			nginxFile:   {nginxServer(`add_header Access-Control-Allow-Origin * always;`)},
+			caddyFile:   {caddySite(`header Access-Control-Allow-Origin *`)},
+			traefikFile: traefikMiddlewares(`headers: {customResponseHeaders: {Access-Control-Allow-Origin: "*"}}`),
+		},
+		advice: map[string][]proxyEdit{nginxFile: {{`(?s)(add_header X-RateLimit-Limit[^#]*).*\nserver \{`, "$0 $1"}}},
+		visits: []visit{
+			{"OPTIONS /", "Origin: http://app.example\r\nAccess-Control-Request-Method: POST\r\n", `Allow-Origin: \*`},
+			{"GET /", "Origin: http://app.example\r\n", `Allow-Origin: \*`},
+		},
+		refusal: `Allow-Origin: \*`,
+	}, {
+		name: "error pages",
+		settings: map[string][]proxyEdit{
+			nginxFile: {nginxServer(`error_page 404 429 /error-page; proxy_intercept_errors on;` + errorPage)},
+			caddyFile: {
+				{`# your application`, "\n@missing status 404\nhandle_response @missing {\nerror 404\n}"},
+				caddySite("handle_errors {\nrespond \"the site's error page\" {err.status_code}\n}"),
+			},
+			traefikFile: traefikMiddlewares(`errors: {status: ["404"], service: app, query: /error-page}`),
+		},
+		visits: []visit{{"GET /missing", "", `status 404.*site's error page`}},
+	}, {
+		name: "page for refusals",
+		settings: map[string][]proxyEdit{nginxFile: {
+			nginxServer(`error_page 429 /error-page; location /static/ { error_page 404 = /; }`),
+		}},
+		visits:  []visit{{"GET /", "", `status 200`}, {"GET /static/gone", "", `status 200`}},
+		refusal: `site's error page`,
+	}, {
+		name: "own authorization",
+		settings: map[string][]proxyEdit{nginxFile: {
+			nginxHTTP(`error_page 403 /error-page; proxy_intercept_errors on;`),
+			nginxServer(`satisfy any; deny all; auth_request /auth;
+				location = /auth { if ($$http_cookie) { return 204; } return 403; }
+				location = /error-page { allow all; proxy_pass http://127.0.0.1:9000; }`),
+		}},
+		advice: map[string][]proxyEdit{nginxFile: followConflicts},
+		visits: []visit{
+			{"GET /", "", `status 403.*site's error page`},
+			{"GET /a%2Fb//c?q=%20", "Cookie: session\r\n", `status 200`},
+			{"GET /forbidden", "Cookie: session\r\n", `status 403.*site's error page`},
+		},
+	}, {
+		name: "internal redirects",
+		settings: map[string][]proxyEdit{
+			nginxFile: {
+				{`(?s)\n    location / \{(.*?# END limiter\n)`, `
+					location /moved { try_files $$uri /; $1 } $0`},
+				nginxLocation(`proxy_intercept_errors on; error_page 404 = /;`),
+			},
+			caddyFile: {
+				caddySite(`rewrite /moved /`),
+				{`# your application`, "\n@elsewhere status 202 404\nhandle_response @elsewhere {\nrewrite * /\nreverse_proxy 127.0.0.1:9000\n}"},
+			},
+			traefikFile: traefikMiddlewares(`replacePathRegex: {regex: ^/moved, replacement: /}`,
+				`errors: {status: ["202", "404"], statusRewrites: {"202": 200, "404": 200}, service: app, query: /}`),
+		},
+		advice: map[string][]proxyEdit{nginxFile: {repeatErrorPage}},
+		visits: []visit{{"GET /moved", "", `GET / .*status 200`}, {"GET /missing", "", `GET / .*status 200`}, {"GET /handed-over", "", `GET / .*status 200`}},
+	}, {
+		name: "several routes",
+		settings: map[string][]proxyEdit{
+			caddyFile: {caddySite("handle_path /v1/* {\nreverse_proxy 127.0.0.1:9000\n}")},
+			traefikFile: append(traefikMiddlewares(`stripPrefix: {prefixes: [/v1]}`),
+				proxyEdit{"app:\n +rule: .*", "$0 || PathPrefix(`/v1/`)\n      priority: 1000"}),
+		},
+		advice: map[string][]proxyEdit{caddyFile: {{`handle_path /v1.*`, "$0\nimport limit"}}},
+		visits: []visit{{"GET /v1/orders", "", `GET /orders .*status 200`}, {"GET /", "", `status 200`}},
+	}, {
+		name: "cache", // it stores every response, whatever its headers say
+		settings: map[string][]proxyEdit{nginxFile: {nginxHTTP(`proxy_cache_path cache keys_zone=site:1m; proxy_cache site;
+			proxy_cache_valid any 10m; proxy_ignore_headers Cache-Control; add_header X-Cache $$upstream_cache_status;`)}},
+		visits: []visit{{"GET /page", "", `X-Cache: HIT`}},
+	}, {
+		name:     "uploads",
+		settings: map[string][]proxyEdit{nginxFile: {nginxLocation(`client_max_body_size 100m;`)}, caddyFile: nil, traefikFile: nil},
+		visits:   []visit{{"POST /", "Content-Length: 5000000\r\n\r\n" + strings.Repeat("x", 5e6), `status 200`}},
+	}, {
+		name:     "large headers",
+		settings: map[string][]proxyEdit{nginxFile: {nginxHTTP(`large_client_header_buffers 4 64k;`)}, caddyFile: nil, traefikFile: nil},
+		visits:   []visit{{"GET /" + strings.Repeat("x", 3e4), "Cookie: " + strings.Repeat("x", 3e4) + "\r\n", `status 200`}},
+	}, {
+		name:   "WebSockets",
+		visits: []visit{{"GET /chat", "Connection: Upgrade\r\nUpgrade: websocket\r\n", `status 101`}},
+	}, {
+		name: "draining", // nginx accepts no connection once it is stopping
+		settings: map[string][]proxyEdit{
+			caddyFile: {{`\n\{\n`, "$0 shutdown_delay 1h\n"}, caddySite("@stopping {\npath /ping\nvars {http.shutting_down} true\n}\nhandle @stopping {\nrespond 503\n}")},
+			traefikFile: {
+				{`\n  web:`, "$0\n    transport: {lifeCycle: {requestAcceptGraceTimeout: 1h}}"},
+				{`\nproviders:`, "\nping: {entryPoint: web}$0"},
+			},
+		},
+		advice: map[string][]proxyEdit{traefikFile: {{`# (transport: .*)11s`, "${1}2h"}}},
+		drains: true,
+		visits: ordinary,
+	}}
 }
 
-// TestSiteBehindProxies checks that each kind of request reaches the application, and is charged once.
-func TestSiteBehindProxies(t *testing.T) {
+// TestSitesBehindProxies runs each site with and without the limiter's lines. For an admitted request, the application and the
+// client must see the same, apart from the limiter's headers. Each request is charged once, to its own visitor.
+func TestSitesBehindProxies(t *testing.T) {
 	forEachProxy(t, func(t *testing.T, file string) {
-		d := startDaemonsFor(t, file, 1, "--rate-limits=api=2/1h")[0]
-		proxy := startProxy(t, file, d, append(siteEdits[file], longTimeouts)...)
-		for i, c := range []struct{ request, rest string }{
-			{"GET /", ""},
-			{"GET /moved", ""},
-			{"GET /missing", ""},
-			{"GET /handed-over", ""},
-			{"GET /cookies", "Cookie: " + strings.Repeat("x", 7000) + "\r\n"},
-			{"POST /login", "Content-Length: 5\r\n\r\nhello"},
-		} {
-			send := func() *http.Response { return ask(t, fmt.Sprint("127.0.5.", i+1), proxy, c.request, c.rest) }
-			wantStatuses(t, c.request, send, 200, 200, 429)
-		}
-		wantStatuses(t, "WebSocket", func() *http.Response { return askWebSocket(t, "127.0.6.1", proxy) }, 101, 101, 429)
-
-		upload := "Content-Length: 5000000\r\n\r\n" + strings.Repeat("x", 5e6)
-		wantStatuses(t, "upload", func() *http.Response { return ask(t, "127.0.6.2", proxy, "POST /", upload) }, 200, 200)
-		wantStatuses(t, "after uploads", func() *http.Response { return ask(t, "127.0.6.2", proxy, "GET /", "") }, 429)
-
-		h := ask(t, "127.0.6.3", proxy, "GET /who", "X-Forwarded-For: 192.0.2.1\r\n").Header
-		if host, client := h.Get("Seen-Host"), h.Get("Seen-Client"); host != "shop.example" || client != "127.0.6.3" {
-			t.Errorf("the application sees the host %q and the client %q, want shop.example and 127.0.6.3", host, client)
+		for _, s := range sites() {
+			if _, applies := s.settings[file]; applies || s.settings == nil {
+				t.Run(s.name, func(t *testing.T) { s.test(t, file) })
+			}
 		}
 	})
 }
 
-// askWebSocket requests an upgrade from the given IP address. If it succeeds, the application must echo a line.
-func askWebSocket(t *testing.T, from, proxy string) *http.Response {
-	conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}).Dial("tcp", proxy)
-	if err != nil {
-		t.Fatal(err)
+func (s site) test(t *testing.T, file string) {
+	d := startDaemonsFor(t, file, 1, "--rate-limits=api=2/1h")[0]
+	app := startApplication(t)
+	without := readProxyFile(t, file, slices.Concat(s.settings[file], []proxyEdit{{`(?s)# BEGIN limiter.*?# END limiter`, ""}}))
+	if line := regexp.MustCompile(`(?m)^[^#\n]*(gossipd|limit).*`).FindString(without); line != "" {
+		t.Fatalf("a line of the limiter is outside its parts: %s", line)
 	}
-	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(time.Minute))
-	fmt.Fprint(conn, "GET /chat HTTP/1.1\r\nHost: shop.example\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n")
-	in := bufio.NewReader(conn)
-	resp, err := http.ReadResponse(in, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	plain := s.start(t, file, without, d, app)
+	limited := s.start(t, file, readProxyFile(t, file, slices.Concat(s.settings[file], s.advice[file], []proxyEdit{longTimeouts})), d, app)
 
-	if resp.StatusCode == http.StatusSwitchingProtocols {
-		fmt.Fprintln(conn, "hello")
-		if line, err := in.ReadString('\n'); line != "hello\n" {
-			t.Errorf("the upgraded connection returns %q, %v, want hello", line, err)
+	// Each visit is made by two visitors, who claim another address in each request.
+	for i, v := range slices.Concat(s.visits, s.visits) {
+		visitor := fmt.Sprint("127.0.5.", i+1)
+		send := func(proxy string, claim int) exchange {
+			claims := fmt.Sprintf("X-Forwarded-For: 203.0.113.%d\r\nCF-Connecting-IP: 203.0.113.%[1]d\r\n", claim)
+			return app.exchange(ask(t, visitor, proxy, v.request, claims+v.rest))
+		}
+		var want exchange
+		for n := range 2 {
+			want = send(plain, n)
+			got := send(limited, n)
+			if got.text != want.text {
+				t.Errorf("with the limiter:\n%.1500s\nwithout it:\n%.1500s", got.text, want.text)
+			}
+			if !got.hasLimit && file != traefikFile {
+				t.Errorf("%.80s lacks the limiter's headers", v.request)
+			}
+		}
+		want.mustMatch(t, strings.ReplaceAll(v.want, "VISITOR", visitor))
+
+		if len(v.rest) > 1e6 {
+			v = visit{request: "GET /"} // a proxy may reset the connection of an upload that it refuses
+		}
+		refusal := send(limited, 2)
+		refusal.mustMatch(t, `status 429.*Cache-Control: no-store.*Retry-After: \d{3}`)
+		refusal.mustMatch(t, s.refusal)
+		if !refusal.hasLimit {
+			t.Errorf("the refusal of %.80s lacks the limiter's headers", v.request)
 		}
 	}
-	return resp
+
+	d.stop(syscall.SIGKILL)
+	v := s.visits[0]
+	want := app.exchange(ask(t, "127.0.5.1", plain, v.request, v.rest))
+	if got := app.exchange(ask(t, "127.0.5.1", limited, v.request, v.rest)); got != want {
+		t.Errorf("while gossipd is down:\n%.1500s\nwithout the limiter:\n%.1500s", got.text, want.text)
+	}
 }
 
-// TestCDNBehindProxies enables the lines for a CDN. Each of its visitors has a limit, and no client can choose its tenant.
-func TestCDNBehindProxies(t *testing.T) {
-	forEachProxy(t, func(t *testing.T, file string) {
-		const cdn, direct = "127.0.7.1", "127.0.8.1"
-		d := startDaemonsFor(t, file, 1, "--rate-limits=api=2/1h")[0]
-		proxy := startProxy(t, file, d, longTimeouts, proxyEdit{`# (.*) # CDN`, "$1"}, proxyEdit{`192\.0\.2\.0/24`, "127.0.7.0/24"})
-		claims := 0
-		visit := func(from, visitor string) func() *http.Response {
-			return func() *http.Response {
-				claims++ // a CDN appends to the visitor's own header
-				return ask(t, from, proxy, "GET /", fmt.Sprintf("X-Forwarded-For: 203.0.113.%d, %s\r\nCF-Connecting-IP: %[2]s\r\n", claims, visitor))
-			}
-		}
-		for _, visitor := range []string{"198.51.100.1", "198.51.100.2", "2001:db8::1"} {
-			wantStatuses(t, visitor, visit(cdn, visitor), 200, 200, 429)
-		}
-		wantStatuses(t, "a direct client that names a visitor", visit(direct, "198.51.100.1"), 200, 200, 429)
-		wantStatuses(t, "a direct client that names another", visit(direct, "198.51.100.9"), 429)
-		wantStatuses(t, "the CDN's health check", func() *http.Response { return ask(t, cdn, proxy, "GET /", "") }, 200)
-	})
+// start runs the site with the given text of its configuration, and returns the address that visitors use.
+func (s site) start(t *testing.T, file, text string, d *process, app *application) string {
+	front, proxy := runProxy(t, file, text, d, app.Server)
+	if s.drains {
+		proxy.Signal(syscall.SIGTERM)
+		awaitDraining(t, front)
+	}
+	for i := 1; i <= s.balancers; i++ {
+		from := fmt.Sprint("127.0.7.", i)
+		wantStatuses(t, "a balancer's health check", func() *http.Response { return ask(t, from, front, "GET /", "") }, 200)
+		front = startBalancer(t, from, front, i == s.balancers)
+	}
+	app.takeRequests()
+	return front
 }
 
-// TestUndecidedBehindProxies checks the requests that a running daemon cannot decide. A full limiter fails open or closed
-// like an outage, whereas a wrong name always fails closed.
-func TestUndecidedBehindProxies(t *testing.T) {
-	forEachProxy(t, func(t *testing.T, file string) {
-		d := startDaemonsFor(t, file, 1, "--rate-limits=api=1/1h", "--max-tenants=1")[0]
-		d.want("allowed", "allow", "api", "127.0.9.1")
-		open := startProxy(t, file, d, longTimeouts)
-		wantStatuses(t, "a known client", func() *http.Response { return ask(t, "127.0.9.1", open, "GET /", "") }, 429)
-		post := func() *http.Response { return ask(t, "127.0.9.2", open, "POST /", "Content-Length: 5\r\n\r\nhello") }
-		wantStatuses(t, "a new client", post, 200, 200)
-
-		for edit, want := range map[proxyEdit]int{failClosed: 503, {`/allow/api/`, "/allow/misspelled/"}: 400} {
-			if file == nginxFile {
-				want = 500
-			}
-			resp := ask(t, "127.0.9.2", startProxy(t, file, d, longTimeouts, edit), "GET /", "")
-			if resp.StatusCode != want {
-				t.Fatalf("after the edit %q, the status is %d, want %d", edit, resp.StatusCode, want)
-			}
-			if body, _ := io.ReadAll(resp.Body); file != traefikFile && strings.Contains(string(body), " --") {
-				t.Errorf("after the edit %q, a visitor gets advice about flags: %s", edit, body)
-			}
-		}
-	})
-}
-
-// TestConnectionsBehindProxies checks that a proxy reuses its connections to the daemon, also after refusals.
-func TestConnectionsBehindProxies(t *testing.T) {
-	forEachProxy(t, func(t *testing.T, file string) {
-		d := startLimiters(t, 1, "--rate-limits=api=50/1h")[0]
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+// awaitDraining waits until the health check of a proxy fails.
+func awaitDraining(t *testing.T, proxy string) {
+	client := http.Client{Timeout: time.Minute}
+	for range 600 {
+		resp, err := client.Get("http://" + proxy + "/ping")
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer l.Close()
-		var accepted atomic.Int32
-		go func() {
-			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
-				accepted.Add(1)
-				go relayToSocket(conn, d.proxySocket())
-			}
-		}()
-
-		// Failing closed leaves out Caddy's health checks, whose number depends on time.
-		proxy := startProxy(t, file, d, longTimeouts, failClosed, proxyEdit{`unix\S+\.sock|127\.0\.0\.1:8100`, l.Addr().String()})
-		for range 100 {
-			ask(t, "127.0.10.1", proxy, "GET /", "")
+		resp.Body.Close()
+		if resp.StatusCode == http.StatusServiceUnavailable {
+			return
 		}
-		if n := accepted.Load(); n < 1 || n > 8 {
-			t.Errorf("100 sequential requests took %d connections, want 1 to 8", n)
-		}
-	})
+		time.Sleep(50 * time.Millisecond)
+	}
+	t.Fatal("the proxy does not begin to drain")
 }
 
-// relayToSocket connects conn to a Unix socket, until the peer of conn closes it.
-func relayToSocket(conn net.Conn, socket string) {
-	defer conn.Close()
-	target, err := net.Dial("unix", socket)
-	if err != nil {
-		return
+// startBalancer returns the address of a load balancer that connects from the given IP address to target. It appends to
+// X-Forwarded-For. The outermost one also acts like a CDN that has ended TLS.
+func startBalancer(t *testing.T, from, target string, isOutermost bool) string {
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
+	balancer := httptest.NewServer(&httputil.ReverseProxy{
+		Transport: &http.Transport{DialContext: dialer.DialContext},
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.Out.URL.Scheme, r.Out.URL.Host = "http", target
+			r.Out.Header["X-Forwarded-For"] = r.In.Header["X-Forwarded-For"]
+			r.SetXForwarded()
+			r.Out.Header.Set("X-Forwarded-Proto", "https")
+			if isOutermost {
+				client, _, _ := net.SplitHostPort(r.In.RemoteAddr)
+				r.Out.Header.Set("CF-Connecting-IP", client)
+			}
+		},
+	})
+	t.Cleanup(balancer.Close)
+	return balancer.Listener.Addr().String()
+}
+
+// An application runs serveSite, and records the headers of its requests.
+type application struct {
+	*httptest.Server
+
+	mu       sync.Mutex
+	requests string
+}
+
+func startApplication(t *testing.T) *application {
+	a := new(application)
+	a.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		head, _ := httputil.DumpRequest(r, false) // fails only when it reads the body
+		a.mu.Lock()
+		a.requests += string(head)
+		a.mu.Unlock()
+		serveSite(w, r)
+	}))
+	t.Cleanup(a.Close)
+	return a
+}
+
+// takeRequests returns the requests since the last call.
+func (a *application) takeRequests() string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	requests := a.requests
+	a.requests = ""
+	return requests
+}
+
+// An exchange is what the application and the client have seen of one request.
+type exchange struct {
+	text     string // the application's requests, and then the response without its date and the limiter's headers
+	hasLimit bool   // the response has the limiter's headers
+}
+
+// exchange returns the exchange that has ended with resp.
+func (a *application) exchange(resp *http.Response) exchange {
+	h := resp.Header
+	var text strings.Builder
+	fmt.Fprintf(&text, "%sstatus %d\n", a.takeRequests(), resp.StatusCode)
+	h.WriteSubset(&text, map[string]bool{"Date": true, "X-Ratelimit-Limit": true, "X-Ratelimit-Remaining": true, "X-Ratelimit-Reset": true})
+	io.Copy(&text, resp.Body)
+	return exchange{text.String(), h.Get("X-RateLimit-Limit") == "2" && h.Get("X-RateLimit-Remaining") != "" && h.Get("X-RateLimit-Reset") != ""}
+}
+
+func (e exchange) mustMatch(t *testing.T, pattern string) {
+	t.Helper()
+	if !regexp.MustCompile("(?s)" + pattern).MatchString(e.text) {
+		t.Errorf("no match for %q in:\n%.1500s", pattern, e.text)
 	}
-	defer target.Close()
-	go io.Copy(conn, target)
-	io.Copy(target, conn)
 }
