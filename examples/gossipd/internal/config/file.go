@@ -37,12 +37,15 @@ func (s *Settings) ReadFile(flags *pflag.FlagSet) {
 }
 
 // readConfig reads a YAML file and sets the flag named by each key, unless that flag was set on the command line.
-// It adds to s.doubts. The returned error lists every problem with its line number.
+// It adds to s.doubts. The returned error lists the problems with their line numbers.
 func (s *Settings) readConfig(path string, flags *pflag.FlagSet) error {
 	unwrapLenient(flags)
 	data, err := readText(path)
 	if err != nil {
 		return fmt.Errorf("%w: check --config", err)
+	}
+	if err := checkText(data); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
 	}
 	for i, line := range bytes.Split(data, []byte("\n")) {
 		if !utf8.Valid(line) || bytes.ContainsRune(line, 0) {
@@ -69,7 +72,8 @@ func (s *Settings) readConfig(path string, flags *pflag.FlagSet) error {
 	given := make(map[string]bool)
 	flags.Visit(func(f *pflag.Flag) { given[f.Name] = true })
 	lines := make(map[string]int)
-	for i := 0; i < len(settings.Content); i += 2 {
+	var total tally
+	for i := 0; i < len(settings.Content) && len(errs) <= maxProblems && !total.isOverLimit(); i += 2 {
 		key, value := settings.Content[i], settings.Content[i+1]
 		name := trimQuotes(key.Value)
 		flag := flags.Lookup(name)
@@ -77,12 +81,12 @@ func (s *Settings) readConfig(path string, flags *pflag.FlagSet) error {
 		case name == "config" || name == "check" || name == "help":
 			errs = append(errs, fmt.Errorf("%s:%d: --%s is only valid on the command line: remove this line", path, key.Line, name))
 		case flag == nil:
-			errs = append(errs, fmt.Errorf("%s:%d: unknown setting %q: %ssee \"gossipd run --help\"",
+			errs = append(errs, fmt.Errorf("%s:%d: unknown setting %.80q: %ssee \"gossipd run --help\"",
 				path, key.Line, name, suggest(name, flagNamesOf(flags, ""))))
 		case lines[name] != 0:
 			errs = append(errs, fmt.Errorf("%s:%d: %s is already set on line %d: remove one of them", path, key.Line, name, lines[name]))
 		case !given[name]:
-			if err := setFlag(flags, flag, value); err != nil {
+			if err := setFlag(flags, flag, value, &total); err != nil {
 				errs = append(errs, fmt.Errorf("%s:%d: %s: %w", path, value.Line, name, err))
 				break
 			}
@@ -95,7 +99,7 @@ func (s *Settings) readConfig(path string, flags *pflag.FlagSet) error {
 		}
 		lines[name] = key.Line
 	}
-	return errors.Join(errs...)
+	return joinFirst(errs)
 }
 
 // onlyDocument returns the root of the YAML document in data, or nil if there is none. It ignores empty documents,
@@ -141,10 +145,10 @@ func quoteValues(data []byte) []byte {
 // boolWords maps YAML's words for true and false, in lower case, to those that a flag accepts.
 var boolWords = map[string]string{"yes": "true", "on": "true", "no": "false", "off": "false"}
 
-// setFlag sets flag to a YAML value, or to each item of a YAML list. An empty value keeps the default.
-func setFlag(flags *pflag.FlagSet, flag *pflag.Flag, value *yaml.Node) error {
-	if err := value.Decode(new(any)); err != nil { // catches invalid YAML, such as a recursive alias
-		return fmt.Errorf("%w: use a literal value", err)
+// setFlag sets flag to a YAML value, or to each item of a YAML list, and adds the value to total. An empty value keeps the default.
+func setFlag(flags *pflag.FlagSet, flag *pflag.Flag, value *yaml.Node, total *tally) error {
+	if err := total.add(value, nil); err != nil {
+		return err
 	}
 	if value.Kind == yaml.AliasNode {
 		value = value.Alias

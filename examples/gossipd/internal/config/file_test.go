@@ -79,6 +79,8 @@ func TestConfig(t *testing.T) {
 		{name: "two flags", text: "cluster: demo", args: []string{"--seeds=a:1, b:1", "--seeds=c:1"}, want: "cluster=demo seeds=a:1,b:1,c:1"},
 		{name: "a space before the port", text: "seeds:\n- db.example: 7946", want: "seeds=db.example:7946"},
 		{name: "alias", text: "name: &n a\ncluster: *n", want: "cluster=a name=a"},
+		{name: "alias of a list", text: "keep: &k [a, b]\nprotect-deletions: [*k, c]", want: "keep=a,b protect-deletions=a,b,c"},
+		{name: "long list", text: "keep:\n" + strings.Repeat("  - a\n", 9000), want: "keep=a" + strings.Repeat(",a", 8999)},
 		{name: "colon after a backslash", text: `store: C:\new:`, want: `store=C:\new:`},
 		{name: "any port", text: "metrics: :9946\nlisten: 10.0.0.1:7946", want: "listen=10.0.0.1:7946 metrics=:9946"},
 		{name: "yes", text: "keep-id: yes", want: "keep-id=true"},

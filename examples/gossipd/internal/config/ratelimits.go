@@ -26,7 +26,7 @@ const (
 // limiterName matches the names that need no escaping in a path, and that cannot be confused with a tenant in a key.
 var limiterName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$`)
 
-// parseRateLimits sets s.RateLimits. It must be called after detectMemory. The returned error lists every problem found.
+// parseRateLimits sets s.RateLimits. It must be called after detectMemory. The returned error lists the problems found.
 func (s *Settings) parseRateLimits() error {
 	var errs []error
 	bad := func(is bool, problem string) {
@@ -69,11 +69,11 @@ func (s *Settings) parseRateLimits() error {
 			s.RateLimits.Tenants = int(fitting)
 		}
 	}
-	return errors.Join(errs...)
+	return joinFirst(errs)
 }
 
-// parseAllowances parses the items of --rate-allowances, which must name limiters in rates. The returned error lists every
-// invalid item.
+// parseAllowances parses the items of --rate-allowances, which must name limiters in rates. The returned error lists the
+// invalid items.
 func parseAllowances(items []string, rates map[string]api.Rate) (map[string]float64, error) {
 	var errs []error
 	allowances := make(map[string]float64)
@@ -97,5 +97,5 @@ func parseAllowances(items []string, rates map[string]api.Rate) (map[string]floa
 		}
 		allowances[name] = share
 	}
-	return allowances, errors.Join(errs...)
+	return allowances, joinFirst(errs)
 }
