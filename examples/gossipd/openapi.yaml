@@ -12,7 +12,7 @@ info:
     A body of the type application/octet-stream is stored byte for byte, so a generated client must not encode it as JSON.
     With openapi-fetch, pass `bodySerializer: (body) => body`. For a stream, pass `parseAs: "stream"`, or the call never returns.
 
-    Any route of the control API can respond with status 503 while all of its --max-connections connections are busy.
+    Any route of the control API can respond with status 503 at --max-connections or the limit on open files. Streams are refused first.
 
     The address of --metrics serves only /metrics, /live, /ready and /safe.
 servers:

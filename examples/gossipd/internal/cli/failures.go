@@ -22,11 +22,14 @@ func (e responseError) Error() string { return e.body.Error }
 // from a proxy instead of the daemon.
 func daemonFailure(resp *http.Response, text []byte) (f api.Failure, ok bool) {
 	path := resp.Request.URL.Path
+	isJSON := json.Unmarshal(text, &f) == nil && f.Error != ""
 	switch {
+	case isJSON && resp.StatusCode == http.StatusServiceUnavailable && strings.HasPrefix(f.Error, api.TooManyConnections):
+		return f, true
 	case resp.StatusCode == http.StatusBadGateway, resp.StatusCode == http.StatusGatewayTimeout,
 		resp.StatusCode == http.StatusServiceUnavailable && path == "/v1/status":
-		return f, false // gossipd never sends these responses
-	case json.Unmarshal(text, &f) == nil && f.Error != "":
+		return f, false // gossipd sends no other such response
+	case isJSON:
 		return f, true
 	case resp.StatusCode == http.StatusServiceUnavailable && (strings.HasPrefix(path, "/v1/watch") || path == "/v1/hold"):
 		return f, false

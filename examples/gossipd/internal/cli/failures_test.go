@@ -71,6 +71,24 @@ func TestWaitBehindProxy(t *testing.T) {
 	}
 }
 
+func TestCheckWithoutFreeConnection(t *testing.T) {
+	const want = "too many connections: all 9 are in use"
+	var checks atomic.Int32
+	address := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if checks.Add(1) <= 2 {
+			respond(503, "application/json", `{"error":"`+want+`"}`)(w, r)
+			return
+		}
+		io.WriteString(w, `{"ready":true}`)
+	})
+	if _, err := gossipd(t, address, "", "check"); errorText(err) != want {
+		t.Errorf("check = %v, want %s", err, want)
+	}
+	if _, err := gossipd(t, address, "", "check", "--wait=1m"); err != nil {
+		t.Errorf("check --wait = %v, want nil", err)
+	}
+}
+
 func TestRefusals(t *testing.T) {
 	for _, c := range []struct {
 		handler    http.HandlerFunc

@@ -35,11 +35,15 @@ func (s *Settings) clientLimits(descriptors int) server.ClientLimits {
 		fitting = min(fitting, lasting+heap/12*5/idleConnCost)
 	}
 	l.Connections = cmp.Or(int(s.maxConnections), min(int(fitting), max(free, 1)))
+	if s.maxConnections == 0 && l.Connections >= free {
+		l.OpenFiles = descriptors
+	}
 	return l
 }
 
-// spareDescriptors returns how many of n file descriptors the node leaves to the HTTP listeners.
-func spareDescriptors(n int) int { return n - min(max(n/8, 32), 1024, n/2) }
+// spareDescriptors returns how many of n file descriptors the node leaves to the HTTP listeners. Of 1,024, it keeps
+// 102, which covers its files, its 20 links and a burst of dials.
+func spareDescriptors(n int) int { return n - min(max(n/10, 32), 1024, n/2) }
 
 // warnAboutConnections logs a warning if --max-connections can use up the file descriptors.
 func (s *Settings) warnAboutConnections(log *slog.Logger) {

@@ -158,9 +158,10 @@ func (s *Settings) ApplyMemoryLimit(log *slog.Logger) {
 		return
 	}
 	s.memory.apply()
+	l := s.ClientLimits()
 	log.Info("sized the node for its memory limit; set --memory or --max-bytes to override",
 		"source", s.memory.source, "heap", api.Size(s.memory.heap), "max_bytes", api.Size(s.limits().Bytes),
-		"max_watches", s.ClientLimits().Watches, "max_holds", s.ClientLimits().Holds, "max_connections", s.ClientLimits().Connections)
+		"max_watches", min(l.Watches, l.Streams()), "max_holds", min(l.Holds, l.Streams()), "max_connections", l.Connections)
 }
 
 // apply passes m to the Go runtime, unless GOMEMLIMIT is set.

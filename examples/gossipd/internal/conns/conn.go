@@ -1,6 +1,7 @@
 package conns
 
 import (
+	"cmp"
 	"container/list"
 	"errors"
 	"net"
@@ -22,7 +23,7 @@ const (
 // A Conn is a connection of a [Listener]. Unless it is busy, only one goroutine may read and write.
 //
 // It is idle from its start, and from each call of MarkIdle, so an unfinished request does not protect it. It is closed
-// for a new connection only while it is blocked.
+// for a new connection only while it is blocked, and never while it carries a stream.
 type Conn struct {
 	net.Conn
 	l           *Listener
@@ -30,9 +31,39 @@ type Conn struct {
 	state       atomic.Int32
 	interrupted chan struct{} // has an element in the state evicted
 
+	// These are the starts of the read and the write in which a busy connection waits for its client, or nil.
+	readingSince, writingSince atomic.Pointer[time.Time]
+
 	// These fields are guarded by Listener.mu.
 	place     *list.Element
 	idleSince time.Time
+	isStream  bool // whether the connection counts toward Listener.streams
+}
+
+// BeginStream declares that the current request may last indefinitely. It returns false if Config.Streams such requests are in
+// progress already.
+func (c *Conn) BeginStream() bool {
+	l := c.l
+	l.mu.Lock()
+	if !c.isStream && l.streams < l.cfg.Streams {
+		c.isStream = true
+		l.streams++
+	}
+	ok := c.isStream
+	l.mu.Unlock()
+	if !ok {
+		l.warn(&l.streamLog, "refuses new streams")
+	}
+	return ok
+}
+
+// stalledFor returns how long a request other than a stream has been waiting for its client. The caller must hold Listener.mu.
+func (c *Conn) stalledFor(now time.Time) time.Duration {
+	since := cmp.Or(c.writingSince.Load(), c.readingSince.Load())
+	if since == nil || c.isStream {
+		return 0
+	}
+	return now.Sub(*since)
 }
 
 // MarkIdle records that a request has been answered.
@@ -43,6 +74,10 @@ func (c *Conn) MarkIdle() {
 }
 
 func (c *Conn) markIdle() {
+	if c.isStream {
+		c.isStream = false
+		c.l.streams--
+	}
 	c.isBusy.Store(false)
 	c.idleSince = time.Now()
 	c.l.open.MoveToBack(c.place)
@@ -50,6 +85,11 @@ func (c *Conn) markIdle() {
 
 func (c *Conn) Read(p []byte) (int, error) {
 	if c.isBusy.Load() {
+		// After the body, net/http reads a single byte in the background to detect a close. The request does not wait for that byte.
+		if len(p) > 1 {
+			c.readingSince.Store(new(time.Now()))
+			defer c.readingSince.Store(nil)
+		}
 		return c.Conn.Read(p)
 	}
 	c.state.Store(blocked)
@@ -69,6 +109,8 @@ func (c *Conn) Read(p []byte) (int, error) {
 
 func (c *Conn) Write(p []byte) (int, error) {
 	if c.isBusy.Load() {
+		c.writingSince.Store(new(time.Now()))
+		defer c.writingSince.Store(nil)
 		return c.Conn.Write(p)
 	}
 	c.state.Store(blocked)

@@ -38,8 +38,8 @@ func Serve(server *http.Server, l *Listener) error {
 	return server.Serve(&httpListener{Listener: l, turns: make(chan struct{}, maxLarge), advanced: make(chan struct{}, 1)})
 }
 
-// Socket returns the original of a connection that [Serve] has passed to its server.
-func Socket(conn net.Conn) net.Conn { return conn.(*httpConn).Conn.Conn }
+// Of returns the Conn of a connection that [Serve] has passed to its server.
+func Of(conn net.Conn) *Conn { return conn.(*httpConn).Conn }
 
 type httpListener struct {
 	*Listener

@@ -23,6 +23,9 @@ import (
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/throttle"
 )
 
+// MaxConnections is the number of connections to serve if the limit on open files allows it. Each takes about 16 KiB.
+const MaxConnections = 2048
+
 const (
 	// idleGrace is how long a connection must have been idle before it is closed for a new one. It is well below the 250 ms
 	// after which the shipped configurations admit a request without a decision.
@@ -54,10 +57,11 @@ type Handler func(h http.Header, r *http.Request) (status int, text string)
 
 // Serve serves HTTP/1 on up to maxConns connections until ctx is canceled, and then closes them and the listener.
 func Serve(ctx context.Context, listener net.Listener, maxConns int, handle Handler) {
-	l := conns.Limit(listener, conns.Config{
-		Max: maxConns, Grace: idleGrace,
-		Warning: "--proxy-api has too many connections, so it closes idle ones; make the proxies keep fewer",
-	})
+	advice := "make the proxies keep fewer"
+	if maxConns < MaxConnections {
+		advice += ", or " + conns.RaiseOpenFiles
+	}
+	l := conns.Limit(listener, conns.Config{Max: maxConns, Grace: idleGrace, Name: "--proxy-api", Advice: advice})
 	context.AfterFunc(ctx, func() { l.Close() })
 	var wg sync.WaitGroup
 	defer wg.Wait()

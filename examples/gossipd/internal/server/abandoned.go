@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"strings"
 	"time"
@@ -32,7 +31,7 @@ func dropAbandoned(h http.Handler) http.Handler {
 			w.Header().Add(api.HeaderWarning, fmt.Sprintf("invalid %s %+.40q: specify true or false", api.HeaderDropIfClosed, value))
 		default:
 			c := clientOf(r)
-			c.mustBeOpen, _ = r.Context().Value(connKey{}).(net.Conn)
+			c.mustBeOpen = socketOf(r)
 			if err := c.checkAbandoned(); err != nil {
 				respondError(w, r, err)
 				return

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/conns"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/testenv"
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
@@ -45,7 +46,7 @@ func socketPair(t *testing.T, network string) (conn net.Conn, abandon func()) {
 
 // doOn serves a request as if it had arrived on conn, and net/http had not yet looked at the connection again.
 func (s *testServer) doOn(conn net.Conn, request, dropIfClosed string, body io.Reader) *httptest.ResponseRecorder {
-	ctx, cancel := context.WithTimeout(context.WithValue(s.t.Context(), connKey{}, conn), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.WithValue(s.t.Context(), connKey{}, &conns.Conn{Conn: conn}), 10*time.Second)
 	defer cancel()
 	method, path, _ := strings.Cut(request, " ")
 	w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, method, "http://localhost"+path, body)

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+
+	"github.com/grapevine-go/grapevine/examples/gossipd/internal/proxyapi"
 )
 
 // ClientLimits bounds the memory that clients of the control API can make the daemon use. A zero field selects the
@@ -30,6 +32,9 @@ type ClientLimits struct {
 	// Connections is the maximum number of connections to the control API. The other two fields apply to the listeners for
 	// proxies and for metrics.
 	Connections, ProxyConnections, MetricsConnections int
+
+	// OpenFiles is the limit on open files if Connections follows from it, and otherwise zero. It selects the advice in messages.
+	OpenFiles int
 
 	// WaitingReads is the maximum number of reads that wait for a revision.
 	WaitingReads int
@@ -52,7 +57,7 @@ const (
 	DefaultStallTimeout = 30 * time.Second
 
 	DefaultConnections        = 1 << 18
-	DefaultProxyConnections   = 2048 // each takes about 16 KiB
+	DefaultProxyConnections   = proxyapi.MaxConnections
 	DefaultMetricsConnections = 256
 )
 

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"time"
@@ -18,32 +18,69 @@ const (
 	// idleGrace is how long a connection must have been idle before it is closed for a new one.
 	idleGrace = 250 * time.Millisecond
 
-	// refusalTimeout is how long a connection that is being refused may delay the next one.
-	refusalTimeout = 100 * time.Millisecond
+	// spareConnections is the number of connections that streams leave to other requests, such as writes and health checks.
+	spareConnections = 16
 )
 
-// connKey is the context key of the [net.Conn] that a request arrived on.
+var errTooManyConnections = errors.New(api.TooManyConnections)
+
+// connKey is the context key of the [*conns.Conn] that a request arrived on.
 type connKey struct{}
 
 func withConn(ctx context.Context, conn net.Conn) context.Context {
-	return context.WithValue(ctx, connKey{}, conns.Socket(conn))
+	return context.WithValue(ctx, connKey{}, conns.Of(conn))
+}
+
+// socketOf returns the socket that r arrived on, or nil if it is unknown.
+func socketOf(r *http.Request) net.Conn {
+	if conn, ok := r.Context().Value(connKey{}).(*conns.Conn); ok {
+		return conn.Conn
+	}
+	return nil
+}
+
+// Streams returns the maximum number of watches, holds, sessions and waiting reads together.
+func (l ClientLimits) Streams() int {
+	n := cmp.Or(l.Connections, DefaultConnections)
+	return n - min(spareConnections, (n+6)/8) // at least one of two is spare
+}
+
+// remedy says how to get more connections to the control API.
+func (l ClientLimits) remedy() string {
+	if l.OpenFiles > 0 {
+		return fmt.Sprintf("%s, which is %d", conns.RaiseOpenFiles, l.OpenFiles)
+	}
+	return "start this node with a larger --max-connections"
+}
+
+// beginStream counts r toward [ClientLimits.Streams] until it ends. It fails if that limit has been reached.
+func beginStream(r *http.Request) error {
+	if conn, ok := r.Context().Value(connKey{}).(*conns.Conn); !ok || conn.BeginStream() {
+		return nil
+	}
+	c := clientOf(r)
+	c.Header().Set("Connection", "close") // a client that stays connected must not occupy a spare connection
+	return fmt.Errorf("%w: all %d for watches, holds, sessions and waiting reads are in use: end some, or %s",
+		errTooManyConnections, c.all.limits.Streams(), c.all.limits.remedy())
 }
 
 // limitControl applies --max-connections to the listener of the control API.
 func (s *Server) limitControl(l net.Listener) *conns.Listener {
 	limit := cmp.Or(s.Limits.Connections, DefaultConnections)
 	return conns.Limit(l, conns.Config{
-		Max: limit, Grace: idleGrace, Refuse: func(conn net.Conn) { refuse(conn, limit) },
-		Warning: "the control API has too many connections, so it closes idle ones; look for a leak, or raise --max-connections",
+		Max: limit, Streams: s.Limits.Streams(), Grace: idleGrace, Refusal: refusalResponse(limit, s.Limits.remedy()),
+		Name: "the control API", Advice: "look for a leak, or " + s.Limits.remedy(),
 	})
 }
 
 // limitMetrics keeps the clients of --metrics from using up the daemon's memory and file descriptors.
 func (s *Server) limitMetrics(l net.Listener) *conns.Listener {
-	return conns.Limit(l, conns.Config{
-		Max: cmp.Or(s.Limits.MetricsConnections, DefaultMetricsConnections), Grace: idleGrace,
-		Warning: "--metrics has too many connections, so it closes idle ones; make its clients keep fewer",
-	})
+	limit := cmp.Or(s.Limits.MetricsConnections, DefaultMetricsConnections)
+	advice := "make its clients keep fewer"
+	if limit < DefaultMetricsConnections {
+		advice += ", or " + conns.RaiseOpenFiles
+	}
+	return conns.Limit(l, conns.Config{Max: limit, Grace: idleGrace, Name: "--metrics", Advice: advice})
 }
 
 // withoutBodies wraps a handler that reads no body. net/http would wait forever for one in order to discard it, and such
@@ -57,14 +94,10 @@ func withoutBodies(h http.Handler) http.Handler {
 	})
 }
 
-// refuse answers a connection beyond the limit with status 503. It ignores errors, because the connection closes in any case.
-func refuse(conn net.Conn, limit int) {
-	body, _ := json.Marshal(api.Failure{Error: fmt.Sprintf("too many connections: all %d are in use: "+
-		"end some requests, or start this node with a larger --max-connections", limit)})
-	conn.SetReadDeadline(time.Now().Add(refusalTimeout))
-	conn.SetWriteDeadline(time.Now().Add(2 * refusalTimeout))
-	conn.Read(make([]byte, smallBody)) // some clients discard a response that precedes their request
-	fmt.Fprintf(conn, "HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nContent-Length: %d\r\n"+
+// refusalResponse returns the HTTP response to a connection beyond the limit.
+func refusalResponse(limit int, remedy string) string {
+	text := fmt.Sprintf("%s: all %d are in use: end some requests, or %s", api.TooManyConnections, limit, remedy)
+	body, _ := json.Marshal(api.Failure{Error: text}) // cannot fail for strings
+	return fmt.Sprintf("HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nContent-Length: %d\r\n"+
 		"Cache-Control: no-store\r\nConnection: close\r\n\r\n%s\n", len(body)+1, body)
-	io.Copy(io.Discard, conn) // closing with unread input would reset the connection
 }

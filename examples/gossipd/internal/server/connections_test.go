@@ -112,6 +112,97 @@ func TestAllConnectionsInUse(t *testing.T) {
 	})
 }
 
+// backlog queues n clients that send text, and then neither read nor close.
+func (d *daemon) backlog(n int, text string) {
+	for range n {
+		go func() { io.WriteString(d.connect(), text) }()
+	}
+	synctest.Wait()
+}
+
+func TestStreamsLeaveSpareConnections(t *testing.T) {
+	for _, request := range []string{
+		"GET /v1/watch", "GET /v1/watch-members", "GET /v1/watch-events?topic=t", "GET /v1/watch-rooms",
+		"POST /v1/session", "PUT /v1/hold?key=held",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d := startDaemon(t, gossiptest.NewNetwork(nil, nil), "a", func(s *Server) {
+				s.Limits = ClientLimits{Connections: 3, OpenFiles: 64}
+			})
+			d.openStream("GET /v1/watch", "")
+			_, disconnect := d.openStream(request, "")
+			d.want(request, "", 503, "open files")
+			if n := d.flood(request + " HTTP/1.1\r\nHost: localhost\r\n\r\n").Load(); n != 0 {
+				t.Errorf("%s: %d refused clients are connected, want 0", request, n)
+			}
+			d.want("GET /v1/status", "", 200, "")
+			d.want("GET /v1/info?key=k&revision="+d.revision("PUT /v1/info?key=k", "v", 200), "", 200, "")
+			disconnect()
+			settle()
+			d.openStream(request, "")
+		})
+	}
+}
+
+func TestWaitingReadsLeaveSpareConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		other := startDaemon(t, gossiptest.NewNetwork(nil, nil), "b", nil)
+		read := "GET /v1/info?key=k&timeout=50s&revision=" + other.revision("PUT /v1/info?key=k", "v", 200)
+		d := startWithConnections(t, 4)
+		d.flood(read + " HTTP/1.1\r\nHost: localhost\r\n\r\n")
+		d.want(read, "", 503, "--max-connections")
+		d.want("PUT /v1/info?key=other", "v", 200, "")
+	})
+}
+
+// TestStalledClientsMakeRoom queues 32 clients for each spare connection, which is like 500 beside 900 watches.
+func TestStalledClientsMakeRoom(t *testing.T) {
+	const put = "PUT /v1/info?key=stalled HTTP/1.1\r\nHost: localhost\r\n"
+	for name, text := range map[string]string{
+		"silent":          "",
+		"body":            put + "Content-Length: 5\r\n\r\nv",
+		"large body":      put + "Content-Length: 1000000\r\n\r\nv",
+		"chunks":          put + "Transfer-Encoding: chunked\r\n\r\n1\r\nv\r\n",
+		"ignored body":    liveRequest + "Content-Length: 5\r\n\r\n",
+		"unread response": liveRequest + "\r\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			for _, watches := range []int{0, 12} {
+				synctest.Test(t, func(t *testing.T) {
+					d := startWithConnections(t, 16)
+					w, session := d.startRoomWatch("r"), d.startSession("{}")
+					for range watches {
+						d.openStream("GET /v1/watch", "")
+					}
+					d.backlog(64, text)
+					start := time.Now()
+					d.want("PUT /v1/info?key=k", "v", 200, "")
+					if waited := time.Since(start); waited > 2*time.Second {
+						t.Errorf("with %d watches, a write waits for %v of virtual time, want at most 2s", watches, waited)
+					}
+					d.want("GET /v1/info?key=stalled", "", 404, "")
+					session.apply(`{"enter": {"r": {"ann": ""}}}`, `{"users":1}`)
+					w.after(0, "joined r ann")
+					d.stop()
+					time.Sleep(time.Second) // net/http lingers after a large, unread body
+				})
+			}
+		})
+	}
+}
+
+func TestSlowBodyOutlastsIdleConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := startWithConnections(t, 4)
+		slow := d.connect()
+		io.WriteString(slow, "PUT /v1/info?key=k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n")
+		d.flood("")
+		io.WriteString(slow, "v")
+		settle()
+		d.want("GET /v1/info?key=k", "", 200, "")
+	})
+}
+
 // TestActiveClientsTakeTurns has more clients than connections. None is ever idle for long, or repeats a request.
 func TestActiveClientsTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -46,6 +46,10 @@ func (s *Server) hold(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer s.holds.exit(k)
+	if err := beginStream(r); err != nil {
+		respondError(w, r, err)
+		return
+	}
 	c.release() // from here on, the limit on holds bounds the memory
 	if err := k.add(ctx, h); err != nil {
 		respondError(w, r, err)
@@ -66,7 +70,7 @@ func (s *Server) hold(w http.ResponseWriter, r *http.Request) {
 	}
 	// A client whose machine has lost power never closes its connection, and TCP would retransmit a heartbeat for a
 	// quarter of an hour. A client gets at least a second, so that one lost packet does not end its hold.
-	if conn, ok := ctx.Value(connKey{}).(*net.TCPConn); ok {
+	if conn, ok := socketOf(r).(*net.TCPConn); ok {
 		if err := setAckTimeout(conn, max(h.ttl, time.Second)); err != nil && ctx.Err() == nil {
 			slog.Warn("a held key may outlive its client's machine by many minutes", "key", key, "err", err)
 		}

@@ -24,7 +24,10 @@ const (
 func streamHandler[T any](f func(*http.Request) (iter.Seq[T], error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var seq iter.Seq[T]
-		err := clientOf(r).beginWatch()
+		err := beginStream(r)
+		if err == nil {
+			err = clientOf(r).beginWatch()
+		}
 		if err == nil {
 			seq, err = f(r)
 		}
