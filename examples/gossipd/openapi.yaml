@@ -722,7 +722,9 @@ paths:
         in: path
         required: true
         schema: {type: string}
-        description: The request header that holds the tenant. Of X-Forwarded-For, the last address counts.
+        description: >-
+          The request header that holds the tenant. Of X-Forwarded-For, the last address counts. If the list ends with an element
+          such as `except 10.0.0.0/8 fd00::/8`, the last address outside those ranges counts.
     get:
       operationId: allowProxiedGet
       summary: Charge a proxied GET request
