@@ -246,16 +246,28 @@ examples() {
 		-released="$out/release8/examples/gossipd/gossipd" -released-clients="$out/release8/examples/gossipd/clients"
 }
 
-# gossipd_clients runs the Python client under gunicorn, and mixes the current clients and daemon with those of release 9.
+# gossipd_clients runs the Python client under gunicorn, uWSGI, eventlet and gevent, and mixes the current clients and daemon
+# with those of releases 9 and 10. The versions of Debian 12 and conda-forge differ in what they patch, and in whether uWSGI
+# enables threads by default. Unlike Debian's package uwsgi, its plugins start no service.
 gossipd_clients() {
-	type python3 curl jq gunicorn >/dev/null || debian python3 curl jq gunicorn
-	local old=$out/release9/examples/gossipd
-	mkdir -p "$out/release9"
-	git archive 68522288 | tar -x -C "$out/release9"
-	go -C "$old" build -o gossipd .
-	go -C examples/gossipd test -count=1 -v -tags=clients -run='^(TestGunicorn|TestRelease9Clients)$' . \
-		-released="$old/gossipd" -released-clients="$old/clients"
+	need_root
+	debian python3 curl jq iproute2 gunicorn python3-eventlet python3-gevent uwsgi-plugin-python3 uwsgi-plugin-gevent-python3
+	local commit old
+	for commit in 68522288 2e2fffae; do
+		echo "--- $commit"
+		old=$out/$commit/examples/gossipd
+		mkdir -p "$out/$commit"
+		git archive "$commit" | tar -x -C "$out/$commit"
+		go -C "$old" build -o gossipd .
+		client_tests MixedClients -released="$old/gossipd" -released-clients="$old/clients"
+	done
+	echo "--- Debian"
+	client_tests 'Gunicorn|GreenThreads|UWSGI' -green-python=/usr/bin/python3 -uwsgi=uwsgi_python3
+	echo "--- conda-forge"
+	conda uwsgi eventlet gevent python=3.12 # uWSGI's build for 3.13 crashes with later patch releases of Python
+	client_tests 'GreenThreads|UWSGI' -green-python=python3 -uwsgi=uwsgi
 }
+client_tests() { (cd examples/gossipd && isolated_test -v -tags=clients -run="^Test($1)\$" . "${@:2}"); }
 
 # openapi lints the description of gossipd's API. The linter runs without a network, so that it cannot report its use.
 openapi() {

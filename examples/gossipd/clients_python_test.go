@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -44,7 +45,11 @@ for line in sys.stdin:
 // returns a function that runs a line of code, and fails the test unless the result starts with want. The result of a
 // statement is None.
 func startPython(t *testing.T, daemons ...*process) (py func(code, want string), _ *os.Process) {
-	cmd := clientOf(t, daemons[0], "python3", "-B", "-c", interpreter)
+	return startInterpreter(t, clientOf(t, daemons[0], "python3", "-B", "-c", interpreter), daemons...)
+}
+
+// startInterpreter is like [startPython], for a command that runs [interpreter].
+func startInterpreter(t *testing.T, cmd *exec.Cmd, daemons ...*process) (py func(code, want string), _ *os.Process) {
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -113,6 +118,20 @@ func TestClientsPythonKeysAndLimits(t *testing.T) {
 	py(`read = f.ThreadPoolExecutor().submit(b.get, "k", revision=a.put("k", "during the restart"))`, "None")
 	b.start()
 	py(`read.result()`, "'during the restart'")
+}
+
+// TestClientsPythonBrokenPipe closes an idle connection after the client has found it open.
+func TestClientsPythonBrokenPipe(t *testing.T) {
+	t.Parallel()
+	a, _ := startPair(t, "--rate-limits=api=10/10h")
+	py, _ := startPython(t, a)
+	py(`gossipd._Connection.is_open = lambda _: True`, "None")
+	a.stop(os.Kill)
+	a.start()
+	a.want("ready", "check", "--safe", "--wait=1m")
+	py(`a.allow("api", "ann", timeout=60).remaining`, "9")
+	a.stop(os.Kill)
+	py(`a.allow("api", "ann")`, "Unavailable")
 }
 
 func TestClientsPythonPresence(t *testing.T) {

@@ -10,30 +10,25 @@ import (
 	"testing"
 )
 
-// TestRelease9Clients runs the command and the clients of release 9 against the current daemon, and the current ones
-// against the daemon of release 9. See the check "gossipd_clients" in .ci/checks.sh.
-func TestRelease9Clients(t *testing.T) {
+// TestMixedClients runs the command and the clients of release 9 or later against the current daemon, and the current
+// ones against the daemon of that release. See the check "gossipd_clients" in .ci/checks.sh.
+func TestMixedClients(t *testing.T) {
 	if *releasedBinary == "" || *releasedClients == "" {
 		t.Skip("requires -released and -released-clients")
 	}
 	t.Parallel()
 	current := os.Getenv("GOSSIPD_TEST_BINARY")
 	t.Run("old clients", func(t *testing.T) { useClients(t, current, *releasedBinary, *releasedClients) })
-	t.Run("old daemon", func(t *testing.T) {
-		py := useClients(t, *releasedBinary, current, "clients")
-		py(`feed = a.follow(idle=0.05)`, "None")
-		py(`any(feed.settled for _ in feed), a.list_rooms().settled, feed.close() or list(feed)`, "(True, True, [])")
-	})
+	t.Run("old daemon", func(t *testing.T) { useClients(t, *releasedBinary, current, "clients") })
 }
 
-// useClients starts the executable daemon, and uses it through the executable cli and the clients in dir. It returns the
-// function of [startPython].
-func useClients(t *testing.T, daemon, cli, dir string) (py func(code, want string)) {
+// useClients starts the executable daemon, and uses it through the executable cli and the clients in dir.
+func useClients(t *testing.T, daemon, cli, dir string) {
 	a := newProcess(t, "a", "--cluster=test", "--name=a", "--listen="+hosts[0]+":0", "--strict", "--rate-limits=api=2/10h",
 		"--restart-delay=3s")
 	a.binary = daemon
 	a.start()
-	py, _ = startPython(t, a)
+	py, _ := startPython(t, a)
 	py(fmt.Sprintf(`sys.path[0] = %q; del sys.modules["gossipd"]; import gossipd; a = gossipd.Client(a.api, 60)`, dir), "None")
 	py(`s = a.session(); s.enter("lobby", "ann", "away"); feed = a.follow()`, "None")
 	py(`tuple(next(feed)), a.room("lobby"), a.rooms()`, "(('joined', 'lobby', 'ann', 'away'), {'ann': 'away'}, {'lobby': 1})")
@@ -66,5 +61,13 @@ func useClients(t *testing.T, daemon, cli, dir string) (py func(code, want strin
 	lines(`config: {"config:held": "v", "config:k": "blue"}`)
 	changes("added service:shop:a:1")
 	py(`s.close() or next(feed).event`, "'left'")
-	return py
+
+	source, err := os.ReadFile(filepath.Join(dir, "gossipd.py"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if strings.Contains(string(source), "class Follower") { // since release 10
+		py(`feed = a.follow(idle=0.05)`, "None")
+		py(`any(feed.settled for _ in feed), a.list_rooms().settled, feed.close() or list(feed)`, "(True, True, [])")
+	}
 }

@@ -20,10 +20,13 @@ Clients and sessions are safe for concurrent use, and survive a restart of the d
 asyncio.to_thread in a coroutine; Follower has an example. A client also survives a fork, but a session does not.
 Problems in the background and the daemon's warnings about a write are reported to the logger "gossipd".
 """
+import _queue
+import _socket
 import base64
 import collections
 import contextlib
 import http.client
+import importlib
 import json
 import logging
 import math
@@ -31,10 +34,12 @@ import os
 import queue
 import re
 import socket
+import sys
 import threading
 import time
 import weakref
-from typing import Any, Counter, Deque, Dict, Generator, Iterator, NamedTuple, Optional, Set, Tuple, TypeVar, Union, overload
+from typing import (Any, Callable, Counter, Deque, Dict, Generator, Iterator, NamedTuple, Optional, Set, Tuple, Type, TypeVar,
+                    Union, overload)
 from urllib.parse import urlencode
 
 __all__ = ["Change", "Client", "Decision", "Error", "Follower", "Room", "Rooms", "Session", "TooOld", "Unavailable"]
@@ -43,10 +48,12 @@ _log = logging.getLogger("gossipd")
 
 _PAUSE = 0.1  # seconds between two attempts; short, because other nodes wait only briefly for a session to return
 _LIMIT_PAUSE = 1  # seconds after which to enter the users again that a limit has refused
+_POLL = 0.05  # the most seconds between two checks of a green thread that waits for a native one
 _SILENCE = 60  # seconds without a heartbeat after which a connection counts as lost
 _BATCH_SIZE = 128 << 10  # approximate number of characters in a batch of users
 _IDLE_CONNECTIONS = 16
 _READ_AHEAD = 64  # lines that a follower holds for its consumer
+_UWSGI_SCRIPTS = {"py", "pyrun", "pyshell", "pyshell-oneshot"}  # options with which uWSGI runs Python instead of a server
 
 _T = TypeVar("_T")
 _Place = Tuple[str, str]  # a room and a user
@@ -122,6 +129,7 @@ class Client:
         self.timeout = timeout
         self._idle: Deque[_Connection] = collections.deque()
         self._pid = os.getpid()
+        self._socket_type: Optional[Type[socket.socket]] = None  # None means the program's own
         _check_address(self.api)
 
     def __enter__(self):
@@ -263,7 +271,7 @@ class Client:
             except Unavailable as err:
                 if err.revision or time.monotonic() + _PAUSE >= deadline:
                     raise
-            time.sleep(_PAUSE)
+            (_green_sleep() or time.sleep)(_PAUSE)
 
     def _call(self, method, path, body, accept, seconds, **query):
         """Sends one request, and raises Error unless the daemon responds with a status in accept."""
@@ -288,7 +296,7 @@ class Client:
             while not (connection := self._idle.pop()).is_open():
                 connection.close()
             return connection
-        return _Connection(self.api)
+        return _Connection(self.api, self._socket_type)
 
 
 class Follower(Generator[_T, None, None]):
@@ -386,8 +394,8 @@ class _RoomWatch:
         self._reset()
 
     def _reset(self) -> None:
-        self._lines: "queue.SimpleQueue[Union[_Line, Exception, None]]" = queue.SimpleQueue()
-        self._credits: "queue.SimpleQueue[None]" = queue.SimpleQueue()  # one for each line that the thread may add
+        self._lines: "queue.SimpleQueue[Union[_Line, Exception, None]]" = _new_queue()
+        self._credits: "queue.SimpleQueue[None]" = _new_queue()  # one for each line that the thread may add
         for _ in range(_READ_AHEAD):
             self._credits.put(None)
 
@@ -398,7 +406,7 @@ class _RoomWatch:
             self._reset()
             threading.Thread(target=self._read, name="gossipd", daemon=True).start()
         try:
-            line = None if self.is_closed else self._lines.get(timeout=timeout)
+            line = None if self.is_closed else self._lines.get(timeout=_cooperate(self._lines.qsize, timeout))
         except queue.Empty:
             return None
         self._credits.put(None)
@@ -423,7 +431,7 @@ class _RoomWatch:
         while True:
             self._add({"event": "disconnected"})
             try:
-                self._connection = _Connection(self._api)
+                self._connection = _Connection(self._api, _background_socket_type())
                 if self.is_closed:  # after the assignment, so that close cannot miss the connection
                     return
                 with self._connection.stream("GET", "/v1/watch-rooms", room=self._room) as lines:
@@ -436,21 +444,29 @@ class _RoomWatch:
             except Exception as err:
                 self._lines.put(err)
                 return
-            time.sleep(_PAUSE)
+            _pause_background()
 
 
 class Session:
     """Keeps users in rooms. Create it with Client.session.
 
     It belongs to one process. In a forked child, close does nothing, and the other methods raise Error. Under gunicorn
-    --preload, create the session in each worker, as in the hook post_worker_init.
+    --preload, create the session in each worker, as in the hook post_worker_init. uWSGI before 2.0.27 needs
+    --enable-threads, without which enter raises Error, except in a with block that confines the session to one request.
 
     Call enter and leave once for each connection of a user, who stays until the last connection has left. They do not
     block: a background thread sends the changes in batches, and enters all users again after the daemon has restarted.
     """
 
     def __init__(self, client: Client):
+        if (green := _patcher(threading.get_ident)) and not _patcher(socket.socket):
+            raise Error(f"a session's threads cannot run, because {green} has patched threads but not sockets: patch sockets too")
+        self._stall_reason = _stall_reason()
         self._client = client
+        self._sender = client  # sends the batches
+        if socket_type := _background_socket_type():  # the background threads cannot use the program's connections
+            self._sender = Client(client.api)
+            self._sender._socket_type = socket_type
         self._pid = os.getpid()
         self._changed = threading.Condition()  # guards the remaining fields, whose keys are (room, user)
         self._counts: Counter[_Place] = collections.Counter()  # the connections of each user
@@ -466,11 +482,18 @@ class Session:
         self._connection = None
         self._error = None  # the latest failure, for flush
         self._is_closed = False
-        self._threads = [threading.Thread(target=run, name="gossipd", daemon=True) for run in (self._hold, self._send)]
-        for thread in self._threads:
-            thread.start()
+        self._crash: Optional[Exception] = None  # the exception that has ended a thread, and so closed the session
+        self._threads = [threading.Thread(target=self._run, args=(loop,), name="gossipd", daemon=True)
+                         for loop in (self._hold, self._send)]
+        try:
+            for thread in self._threads:
+                thread.start()
+        except RuntimeError:  # the process is out of threads, and the caller gets no session to close
+            self._end()
+            raise
 
     def __enter__(self):
+        self._stall_reason = None  # the block ends within the request
         return self
 
     def __exit__(self, *_):
@@ -479,6 +502,8 @@ class Session:
     def enter(self, room: str, user: str, value: str = "") -> None:
         """Counts a connection of a user, and sets the user's value. See flush for users that the daemon refuses."""
         self._check_process()
+        if self._stall_reason:
+            raise Error(f"a session's threads cannot run between requests, because {self._stall_reason}")
         _check_text(room, user, value)
         with self._changed:
             self._counts[room, user] += 1
@@ -513,11 +538,18 @@ class Session:
         A user who was refused because of a limit is tried again every second. One with an invalid name is not.
         """
         self._check_process()
+        is_sent = False  # stays true, because another thread may add a change between the two waits
+
+        def is_done() -> bool:
+            nonlocal is_sent
+            with self._changed:
+                is_sent = is_sent or bool(self._id and not self._unsent and not self._is_sending)
+                return is_sent or self._is_closed
+
+        timeout = _cooperate(is_done, self._client.timeout)
         with self._changed:
-            is_sent = self._changed.wait_for(
-                lambda: self._is_closed or self._id and not self._unsent and not self._is_sending, self._client.timeout)
-            if self._is_closed:
-                raise Error("the session is closed")
+            self._changed.wait_for(is_done, timeout)
+            self._check_open()
             if not is_sent:
                 raise self._error or Unavailable("gossipd has not accepted all changes in time")
             return dict(self._refused)
@@ -526,11 +558,32 @@ class Session:
         """Ends the session, so that all of its users leave."""
         if self._pid != os.getpid():
             return
+        self._end()
+        for thread in self._threads:
+            thread.join(_cooperate(lambda: not thread.is_alive(), self._client.timeout))
+        if self._sender is not self._client:
+            self._sender.close()
+
+    def _end(self, crash: Optional[Exception] = None) -> None:
         with self._changed:
+            self._crash = self._crash or crash
             self._is_closed = True
             self._disconnect()
-        for thread in self._threads:
-            thread.join(self._client.timeout)
+
+    def _run(self, loop: Callable[[], None]) -> None:
+        """Runs the loop of a thread. If it fails, the session ends, instead of accepting changes that nothing sends."""
+        try:
+            loop()
+        except Exception as err:
+            self._end(err)
+            raise
+
+    def _check_open(self) -> None:
+        if self._crash:
+            raise Error(f"the session is closed, because its thread has failed with {self._crash!r}: "
+                        "start another session") from self._crash
+        if self._is_closed:
+            raise Error("the session is closed")
 
     def _check_process(self) -> None:
         """Raises Error in a forked child. Call it before taking the lock, which a thread may have held during the fork."""
@@ -539,8 +592,7 @@ class Session:
                         f"and does not work in process {os.getpid()}: call Client.session in each worker, after the fork")
 
     def _set(self, place, value):
-        if self._is_closed:
-            raise Error("the session is closed")
+        self._check_open()
         self._values[place] = value
         self._unsent.add(place)
         self._changed.notify_all()
@@ -556,7 +608,7 @@ class Session:
         """Keeps a session open. It does not wait for the daemon to be safe, because the other nodes' delay is running."""
         outage = _Outage("open a session")
         while not self._is_closed:
-            connection = _Connection(self._client.api)
+            connection = _Connection(self._client.api, self._sender._socket_type)
             try:
                 with connection.stream("POST", "/v1/session") as lines:
                     outage.end()
@@ -599,7 +651,7 @@ class Session:
                     # A batch that has timed out could still be applied after a later one, unless its session ends.
                     if self._id == session and (err.status == 410 or isinstance(err.__cause__, socket.timeout)):
                         self._disconnect()
-                time.sleep(_PAUSE)
+                _pause_background()
 
     def _next_batch(self):
         """Waits for changes, and returns the session's ID and a list of (place, value), in which None means a leave."""
@@ -638,7 +690,7 @@ class Session:
                 body["enter"].setdefault(room, {})[user] = value
 
         try:
-            response = self._client._call("PUT", "/v1/presence", json.dumps(body).encode(), (200,), _SILENCE, session=session)
+            response = self._sender._call("PUT", "/v1/presence", json.dumps(body).encode(), (200,), _SILENCE, session=session)
             refused = response.body.get("refused", {})
         except Error as err:
             if err.status not in (400, 413):
@@ -676,6 +728,80 @@ class Session:
         return is_new
 
 
+def _stall_reason() -> Optional[str]:
+    """Returns the cause and the remedy if background threads stop while the program waits for its next request."""
+    # An idle worker of uWSGI waits in C code, where no green thread runs, and by default before 2.0.27 it holds the GIL.
+    # Event loops and scripts wait in Python code instead.
+    uwsgi: Any = sys.modules.get("uwsgi")
+    if not isinstance(getattr(uwsgi, "has_threads", None), int):
+        return None
+    if uwsgi.loop not in (None, b"simple", b"async") or uwsgi.mule_id() or uwsgi.opt.keys() & _UWSGI_SCRIPTS:
+        return None
+    if green := _patcher(threading.get_ident):
+        return (f"{green} has patched them and uWSGI does not run its event loop: "
+                "use gevent with --gevent, or unpatched threads with --enable-threads")
+    return None if uwsgi.has_threads else "uWSGI has disabled threads: start uWSGI with --enable-threads"
+
+
+# eventlet and gevent replace threads, sockets, queues and sleep with cooperative ("green") versions, and a program may patch
+# any subset of them. Two rules make every subset work. A background thread blocks only on objects of its own kind, green or
+# native. A caller lets other green threads run whenever reading from a socket would.
+
+
+def _patcher(obj: object) -> Optional[str]:
+    """Returns "eventlet" or "gevent" if a class or function comes from that package."""
+    package = str(obj.__module__).partition(".")[0]
+    return package if package in ("eventlet", "gevent") else None
+
+
+def _background_socket_type() -> Optional[Type[socket.socket]]:
+    """Returns the socket class for a background thread, or None if socket.socket is of the right kind."""
+    threads, sockets = _patcher(threading.get_ident), _patcher(socket.socket)
+    socket_type: Optional[Type[socket.socket]] = None
+    if threads and not sockets:
+        socket_type = importlib.import_module("gevent.socket" if threads == "gevent" else "eventlet.green.socket").socket
+    elif not threads and sockets == "gevent":
+        socket_type = importlib.import_module("gevent.monkey").get_original("socket", "socket")
+    elif not threads and sockets == "eventlet":
+        socket_type = importlib.import_module("eventlet.patcher").original("socket").socket
+    return socket_type
+
+
+def _new_queue() -> Any:
+    """Returns an unbounded queue of the background threads' kind, whose put never blocks."""
+    green = _patcher(threading.get_ident)
+    return importlib.import_module(green + ".queue").Queue() if green else _queue.SimpleQueue()
+
+
+def _pause_background() -> None:
+    threading.Event().wait(_PAUSE)  # unlike time.sleep, an event is always of the thread's kind
+
+
+def _green_sleep() -> Optional[Callable[[float], object]]:
+    """Returns the sleep function of the package that has patched sockets, if there is one and the caller may use it."""
+    green = _patcher(socket.socket)
+    if not green:
+        return None
+    package = sys.modules[green]
+    event_loop = package.get_hub() if green == "gevent" else package.hubs.get_hub().greenlet
+    return None if package.getcurrent() is event_loop else package.sleep  # a signal handler runs in the event loop
+
+
+def _cooperate(is_ready: Callable[[], object], timeout: Optional[float]) -> Optional[float]:
+    """Precedes a blocking wait for a background thread, and returns the timeout for that wait. None means no timeout.
+
+    With green sockets and native threads, blocking would stop all green threads, so it polls is_ready and returns 0.
+    """
+    if _patcher(threading.get_ident) or not (sleep := _green_sleep()):
+        return timeout
+    deadline = math.inf if timeout is None else time.monotonic() + timeout
+    pause = 0.001
+    while not is_ready() and (left := deadline - time.monotonic()) > 0:
+        sleep(min(pause, left))
+        pause = min(2 * pause, _POLL)
+    return 0
+
+
 _streams: "weakref.WeakSet[_Connection]" = weakref.WeakSet()
 
 
@@ -711,19 +837,40 @@ _Response = collections.namedtuple("_Response", "status headers body")
 class _Connection(http.client.HTTPConnection):
     """A connection to the control API, for one thread at a time. It reports every failure as an Error."""
 
-    def __init__(self, api):
+    def __init__(self, api: str, socket_type: Optional[Type[socket.socket]] = None) -> None:
         self._api = api
+        self._socket_type = socket_type  # None means socket.socket
         self._socket = None  # of the latest request; HTTPConnection forgets it if the response will end the connection
         self._is_interrupted = False
         self._is_unix = api.startswith("unix:")
         super().__init__("localhost" if self._is_unix else "127.0.0.1" + api if api.startswith(":") else api)
 
-    def connect(self):
-        if not self._is_unix:
-            return super().connect()
-        self.sock = socket.socket(socket.AF_UNIX)
+    def connect(self) -> None:
+        if self._is_unix:
+            self._dial(socket.AF_UNIX, self._api[len("unix:"):])
+        elif self._socket_type:
+            self._dial_tcp()
+        else:
+            super().connect()
+
+    def _dial_tcp(self) -> None:
+        """Tries each address of the host, without the functions of the module socket, which may be patched."""
+        addresses = _socket.getaddrinfo(self.host, self.port, 0, socket.SOCK_STREAM)
+        for count, (family, _, _, _, address) in enumerate(addresses, 1):
+            try:
+                self._dial(family, address)
+                break
+            except OSError:
+                if count == len(addresses):
+                    raise
+        self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+
+    def _dial(self, family: int, address: Any) -> None:
+        if self.sock:  # of a failed attempt
+            self.sock.close()
+        self.sock = (self._socket_type or socket.socket)(family)
         self.sock.settimeout(self.timeout)
-        self.sock.connect(self._api[len("unix:"):])
+        self.sock.connect(address)
 
     def is_open(self):
         """Reports whether an idle connection can be reused. One that the daemon has closed is readable."""
@@ -769,11 +916,19 @@ class _Connection(http.client.HTTPConnection):
 
     def _open(self, method, target, body, seconds):
         self.timeout = seconds
-        if self.sock:
+        is_reused = self.sock is not None
+        if is_reused:
             self.sock.settimeout(seconds)
         # Without the header, a daemon that resumes after a pause would apply an abandoned write on top of newer ones.
         is_write = method != "GET" and not target.startswith("/v1/allow?")
-        self.request(method, target, body, {"Gossipd-Drop-If-Closed": "true"} if is_write else {})
+        try:
+            self.request(method, target, body, {"Gossipd-Drop-If-Closed": "true"} if is_write else {})
+        except ConnectionError:
+            if not is_reused:
+                raise
+            # The daemon has just closed the idle connection. It has not received the request, so even allow may repeat it.
+            self.close()
+            return self._open(method, target, body, seconds)
         self._socket = self.sock
         if self._is_interrupted:
             raise ConnectionAbortedError("the request was interrupted")
