@@ -177,11 +177,17 @@ func TestUWSGI(t *testing.T) {
 				if got := get(t, "http://"+address+"/follow"); got != "bob" {
 					t.Errorf("within one request, a session and a follower yield %q, want bob", got)
 				}
-				if got := get(t, "http://"+address+"/enter"); !strings.Contains(got, c.want) {
+				got := entered
+				for i := 0; i < 3 && got == entered; i++ { // one of two workers gets a second request
+					got = get(t, "http://"+address+"/enter")
+				}
+				if !strings.Contains(got, c.want) {
 					t.Fatalf("a session says %q, want %q", got, c.want)
 				}
 			}
-			if c.want == entered {
+			if c.want != entered {
+				read("a session works only within one request")
+			} else {
 				observer, _ := startPython(t, a)
 				observer(fmt.Sprintf(`next(a.follow(%q)).user`, c.name), "'ann'")
 			}

@@ -25,6 +25,7 @@ import _socket
 import base64
 import collections
 import contextlib
+import functools
 import http.client
 import importlib
 import json
@@ -452,7 +453,7 @@ class Session:
 
     It belongs to one process. In a forked child, close does nothing, and the other methods raise Error. Under gunicorn
     --preload, create the session in each worker, as in the hook post_worker_init. uWSGI before 2.0.27 needs
-    --enable-threads, without which enter raises Error, except in a with block that confines the session to one request.
+    --enable-threads, without which enter raises Error outside the request that created the session.
 
     Call enter and leave once for each connection of a user, who stays until the last connection has left. They do not
     block: a background thread sends the changes in batches, and enters all users again after the daemon has restarted.
@@ -462,6 +463,9 @@ class Session:
         if (green := _patcher(threading.get_ident)) and not _patcher(socket.socket):
             raise Error(f"a session's threads cannot run, because {green} has patched threads but not sockets: patch sockets too")
         self._stall_reason = _stall_reason()
+        if self._stall_reason:
+            self._request = _uwsgi_request()
+            _warn_once(f"a session works only within one request, because {self._stall_reason}")
         self._client = client
         self._sender = client  # sends the batches
         if socket_type := _background_socket_type():  # the background threads cannot use the program's connections
@@ -493,7 +497,6 @@ class Session:
             raise
 
     def __enter__(self):
-        self._stall_reason = None  # the block ends within the request
         return self
 
     def __exit__(self, *_):
@@ -502,7 +505,7 @@ class Session:
     def enter(self, room: str, user: str, value: str = "") -> None:
         """Counts a connection of a user, and sets the user's value. See flush for users that the daemon refuses."""
         self._check_process()
-        if self._stall_reason:
+        if self._stall_reason and _uwsgi_request() != self._request:
             raise Error(f"a session's threads cannot run between requests, because {self._stall_reason}")
         _check_text(room, user, value)
         with self._changed:
@@ -741,6 +744,22 @@ def _stall_reason() -> Optional[str]:
         return (f"{green} has patched them and uWSGI does not run its event loop: "
                 "use gevent with --gevent, or unpatched threads with --enable-threads")
     return None if uwsgi.has_threads else "uWSGI has disabled threads: start uWSGI with --enable-threads"
+
+
+def _uwsgi_request() -> object:
+    """Identifies the current request. uwsgi.request_id does not: under --async, it changes when another request ends."""
+    uwsgi: Any = sys.modules["uwsgi"]
+    try:
+        if not uwsgi.get_logvar("gossipd_request"):  # uWSGI keeps these variables for each request
+            uwsgi.set_logvar("gossipd_request", os.urandom(8).hex())
+        return uwsgi.get_logvar("gossipd_request")
+    except SystemError:  # this thread serves no requests
+        return None
+
+
+@functools.lru_cache
+def _warn_once(message: str) -> None:
+    _log.warning(message)
 
 
 # eventlet and gevent replace threads, sockets, queues and sleep with cooperative ("green") versions, and a program may patch

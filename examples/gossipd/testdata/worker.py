@@ -1,4 +1,5 @@
 """The WSGI application for TestUWSGI. As a script, it enters a user without a request."""
+import functools
 import os
 import time
 from typing import Any, Callable, Dict, List
@@ -6,11 +7,12 @@ from typing import Any, Callable, Dict, List
 import gossipd
 
 client = gossipd.Client(timeout=60)
+lasting_session = functools.lru_cache(client.session)  # created at its first use in each worker
 
 
 def enter() -> str:
     try:
-        client.session().enter(os.environ["ROOM"], "ann")
+        lasting_session().enter(os.environ["ROOM"], "ann")
     except gossipd.Error as err:
         return str(err)
     return "entered"
@@ -20,9 +22,12 @@ def application(environ: Dict[str, Any], start_response: Callable[..., object]) 
     start_response("200 OK", [])
     if environ["PATH_INFO"] == "/follow":
         room = "briefly " + os.environ["ROOM"]
-        with client.session() as session:
+        session = client.session()
+        try:
             session.enter(room, "bob")
             return [next(client.follow(room)).user.encode()]
+        finally:
+            session.close()
     return [enter().encode()]
 
 
