@@ -86,6 +86,13 @@ func sites() []site {
 		}},
 		visits: append(ordinary, visit{"GET /", "", `X-Site: shop`}),
 	}, {
+		name: "server variables", // as in the usual rules for bypassing a cache
+		settings: map[string][]proxyEdit{nginxFile: {
+			{`set \$site_scheme \$scheme;`, `$0 set $$skip 0; if ($$args) { set $$skip 1; } rewrite ^ /app$$uri;`},
+			nginxLocation(`proxy_set_header X-Skip $$skip;`),
+		}},
+		visits: []visit{{"GET /?preview", "", `GET /app/.*X-Skip: 1`}},
+	}, {
 		name: "one balancer", settings: behindCDN, balancers: 1, visits: overHTTPS,
 	}, {
 		name: "two balancers", settings: behindCDN, balancers: 2, visits: overHTTPS,
@@ -172,6 +179,11 @@ func sites() []site {
 		},
 		advice: map[string][]proxyEdit{caddyFile: {{`handle_path /v1.*`, "$0\nimport limit"}}},
 		visits: []visit{{"GET /v1/orders", "", `GET /orders .*status 200`}, {"GET /", "", `status 200`}},
+	}, {
+		name:     "route block",
+		settings: map[string][]proxyEdit{caddyFile: {{`(?s)reverse_proxy 127.0.0.1:9000 .*?\}`, "route {\n$0\n}"}}},
+		advice:   map[string][]proxyEdit{caddyFile: {{`(?s)(import limit\n)(.*route \{\n)(.*)\}`, "$2 $1 $3 $1 }"}}},
+		visits:   []visit{{"GET /", "", `status 200`}},
 	}, {
 		name: "cache", // it stores every response, whatever its headers say
 		settings: map[string][]proxyEdit{nginxFile: {nginxHTTP(`proxy_cache_path cache keys_zone=site:1m; proxy_cache site;
