@@ -20,11 +20,12 @@ const (
 	maxValues     = 10_000    // in all settings, with aliases expanded
 	maxValueBytes = 256 << 10 // the total size of those values
 	maxDepth      = 16        // levels of lists, mappings and aliases in one setting
+	maxTagBytes   = 512       // the total size of the %TAG directives
 	maxProblems   = 50        // errors that are reported for one file or list
 )
 
 // tagDirective matches the definition of a prefix, which the parser would copy into every value that uses it.
-var tagDirective = regexp.MustCompile(`%TAG[ \t\xa0]+!`)
+var tagDirective = regexp.MustCompile(`%TAG[ \t\xa0]+!.*`)
 
 // checkText returns an error if data is too costly to parse. It also counts the marks in comments and quotes, because
 // only the parser can tell where those end.
@@ -36,8 +37,8 @@ func checkText(data []byte) error {
 	switch {
 	case n > maxMarks:
 		return fmt.Errorf("more than %d lines, tabs and punctuation marks: shorten the file", maxMarks)
-	case tagDirective.Match(data):
-		return errors.New("the directive %TAG is not supported: remove it")
+	case len(bytes.Join(tagDirective.FindAll(data, maxTagBytes), nil)) > maxTagBytes:
+		return fmt.Errorf("the %%TAG directives exceed %d bytes: remove them", maxTagBytes)
 	}
 	return nil
 }

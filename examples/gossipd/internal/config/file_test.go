@@ -83,6 +83,7 @@ func TestConfig(t *testing.T) {
 		{name: "long list", text: "keep:\n" + strings.Repeat("  - a\n", 9000), want: "keep=a" + strings.Repeat(",a", 8999)},
 		{name: "colon after a backslash", text: `store: C:\new:`, want: `store=C:\new:`},
 		{name: "any port", text: "metrics: :9946\nlisten: 10.0.0.1:7946", want: "listen=10.0.0.1:7946 metrics=:9946"},
+		{name: "tag prefix", text: "%TAG !y! tag:yaml.org,2002:\n---\ncluster: !y!str demo", want: "cluster=demo"},
 		{name: "yes", text: "keep-id: yes", want: "keep-id=true"},
 		{name: "Yes and NO", text: "keep-id: Yes\nstrict: NO", want: "keep-id=true strict=false"},
 		{name: "IPv6", text: "listen: [::1]:7946 # local\nseeds: [::1]:1, [fe80::1%eth0]:2", want: "listen=[::1]:7946 seeds=[::1]:1,[fe80::1%eth0]:2"},
