@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"log/slog"
+	"math"
 
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/api"
 	"github.com/grapevine-go/grapevine/examples/gossipd/internal/server"
@@ -35,6 +36,9 @@ func (s *Settings) clientLimits(descriptors int) server.ClientLimits {
 		fitting = min(fitting, lasting+heap/12*5/idleConnCost)
 	}
 	l.Connections = cmp.Or(int(s.maxConnections), min(int(fitting), max(free, 1)))
+	for l.Streams() < int(s.maxConnections) && l.Connections < math.MaxInt { // streams may use all of an explicit limit
+		l.Connections++
+	}
 	if s.maxConnections == 0 && l.Connections >= free {
 		l.OpenFiles = descriptors
 	}
@@ -50,7 +54,7 @@ func (s *Settings) warnAboutConnections(log *slog.Logger) {
 	l := s.ClientLimits()
 	if s.maxConnections > 0 && l.Connections > spareDescriptors(descriptorLimit())-l.MetricsConnections-l.ProxyConnections {
 		log.Warn("--max-connections does not fit the limit on open files; lower it, or raise ulimit -n or LimitNOFILE",
-			"max_connections", l.Connections, "open_files", descriptorLimit())
+			"max_connections", int(s.maxConnections), "open_files", descriptorLimit())
 	}
 }
 

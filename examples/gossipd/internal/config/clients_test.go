@@ -11,8 +11,8 @@ func TestConnectionLimits(t *testing.T) {
 		{Settings{}, 1 << 20, 1 << 18, 0},
 		{Settings{memory: plan, ProxyAPI: ":1"}, 1 << 20, 5254, 2048},
 		{Settings{memory: plan, maxWatches: 5102}, 1 << 20, 10254, 0},
-		{Settings{memory: plan, maxConnections: 10}, 1 << 20, 10, 0},
-		{Settings{maxConnections: 5000}, 1024, 5000, 0},
+		{Settings{memory: plan, maxConnections: 10}, 1 << 20, 12, 0},
+		{Settings{maxConnections: 5000}, 1024, 5016, 0},
 		{Settings{}, 1024, 922, 0},
 		{Settings{ProxyAPI: ":1", Metrics: ":2"}, 1024, 750, 115},
 	} {

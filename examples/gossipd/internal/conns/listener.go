@@ -20,6 +20,10 @@ const retryInterval, maxRetries = 10 * time.Millisecond, 200
 // A listener is jammed once new connections have waited jamWaits times for retryInterval, and only evictions have let them in.
 const jamWaits = 5
 
+// stallGrace is how long a request may wait for its client before it is closed for a new connection. It ends shortly before that
+// connection would be refused, so that clients that are merely slow can finish.
+const stallGrace = maxRetries * retryInterval * 3 / 4
+
 // RaiseOpenFiles is the advice for a limit that follows from the number of file descriptors.
 const RaiseOpenFiles = "raise the daemon's hard limit on open files (ulimit -n, or LimitNOFILE in systemd)"
 
@@ -56,6 +60,7 @@ type Listener struct {
 	// These fields are used only by Accept.
 	retries  int       // the consecutive attempts that have found no idle connection
 	waits    int       // see jamWaits
+	closedAt time.Time // when a stalled request was last closed
 	refusals []refusal // oldest first
 
 	mu      sync.Mutex
@@ -162,6 +167,7 @@ func (l *Listener) closeStalled() (hasClosed bool) {
 		// On a busy machine, a body can be in the socket long before its handler runs.
 		if isReadable, _ := probe(c.Conn); c.writingSince.Load() != nil || c.readingSince.Load() != nil && !isReadable {
 			c.Close()
+			l.closedAt = time.Now()
 			hasClosed = true
 		}
 	}
@@ -188,6 +194,10 @@ func (l *Listener) findStalled() (stalled []*Conn) {
 		}
 	}
 	if len(stalled) <= idle || l.open.Len() < l.cfg.Max {
+		return nil
+	}
+	// The successors of stalled clients get only the short grace, or each round of a backlog would take stallGrace.
+	if longest < stallGrace && now.Sub(l.closedAt) > stallGrace {
 		return nil
 	}
 	return slices.DeleteFunc(stalled, func(c *Conn) bool { return c.stalledFor(now) < longest/2 })

@@ -42,7 +42,7 @@ func socketOf(r *http.Request) net.Conn {
 // Streams returns the maximum number of watches, holds, sessions and waiting reads together.
 func (l ClientLimits) Streams() int {
 	n := cmp.Or(l.Connections, DefaultConnections)
-	return n - min(spareConnections, (n+6)/8) // at least one of two is spare
+	return n - (min(n, 8*spareConnections)+6)/8 // at least one of two is spare
 }
 
 // remedy says how to get more connections to the control API.

@@ -177,8 +177,8 @@ func TestStalledClientsMakeRoom(t *testing.T) {
 					d.backlog(64, text)
 					start := time.Now()
 					d.want("PUT /v1/info?key=k", "v", 200, "")
-					if waited := time.Since(start); waited > 2*time.Second {
-						t.Errorf("with %d watches, a write waits for %v of virtual time, want at most 2s", watches, waited)
+					if waited := time.Since(start); waited > 4*time.Second {
+						t.Errorf("with %d watches, a write waits for %v of virtual time, want at most 4s", watches, waited)
 					}
 					d.want("GET /v1/info?key=stalled", "", 404, "")
 					session.apply(`{"enter": {"r": {"ann": ""}}}`, `{"users":1}`)
@@ -200,6 +200,26 @@ func TestSlowBodyOutlastsIdleConnections(t *testing.T) {
 		io.WriteString(slow, "v")
 		settle()
 		d.want("GET /v1/info?key=k", "", 200, "")
+	})
+}
+
+// TestSlowClientsTakeTurns has more clients than connections. Each pauses for a second before its body.
+func TestSlowClientsTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := startWithConnections(t, 2)
+		for i := range 6 {
+			conn := d.connect()
+			go func() {
+				defer conn.Close()
+				io.WriteString(conn, "PUT /v1/info?key=k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 5\r\n\r\n")
+				time.Sleep(time.Second)
+				io.WriteString(conn, "value")
+				if resp, err := http.ReadResponse(bufio.NewReader(conn), nil); err != nil || resp.StatusCode != http.StatusOK {
+					t.Errorf("client %d gets %v, %v, want status 200", i, resp, err)
+				}
+			}()
+		}
+		time.Sleep(5 * time.Second)
 	})
 }
 
