@@ -80,6 +80,22 @@ func TestRefresh(t *testing.T) {
 	}
 }
 
+// Rule J2.
+func TestRefreshesShareAWakeUp(t *testing.T) {
+	c, n1, _, _ := newCluster(t)
+	for _, key := range []string{"a", "b", "c", "d"} {
+		n1.announce(key, "v")
+		c.advance(time.Second)
+	}
+
+	c.advance(refreshInterval - 4*time.Second - time.Millisecond)
+	n1.wantWrites(0)
+	c.advance(time.Millisecond)
+	n1.wantWrites(3)
+	c.advance(3 * time.Second)
+	n1.wantWrites(4)
+}
+
 func TestRefreshAllWritesInBatches(t *testing.T) {
 	c, n1, _, _ := newCluster(t)
 	n1.announceMany(refreshBatch + 1)
