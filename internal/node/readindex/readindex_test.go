@@ -90,3 +90,20 @@ func TestRecordsFindKeyWhileTableGrows(t *testing.T) {
 func record(key string, wall int64) *core.Record {
 	return core.NewRecord(wire.Body{Node: 1, Seq: 1, Stamp: wire.Stamp{Wall: wall}}.With(key, ""))
 }
+
+func TestGrowAvoidsRebuilds(t *testing.T) {
+	const n = 2 * shards * smallShard
+	x, first := new(Index), record("first", 1)
+	x.Set(first)
+	x.Grow(n)
+	grown := x.shards[0].table.Load()
+	for i := range n {
+		x.Set(record(fmt.Sprint(i), 1))
+	}
+	if x.shards[0].table.Load() != grown {
+		t.Errorf("a shard was rebuilt within the %d records that Grow has made room for", n)
+	}
+	if got := x.Get("first"); got != first {
+		t.Errorf("Get of a record from before Grow = %v, want %v", got, first)
+	}
+}
