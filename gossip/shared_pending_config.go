@@ -22,7 +22,7 @@ func (c *command) writesValidConfig() bool {
 	return err == nil
 }
 
-func (p *pendingConfig) set(w pendingWrite) { p.write.Store(&w) }
+func (p *pendingConfig) set(w *pendingWrite) { p.write.Store(w) }
 
 // end forgets the config if the command c has written it.
 func (p *pendingConfig) end(c *command) {

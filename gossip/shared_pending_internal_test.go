@@ -26,12 +26,12 @@ type pendingModel struct {
 }
 
 func newPendingModel() *pendingModel {
-	return &pendingModel{q: commands{pendingWrites: make(map[string]pendingWrite)}, latest: make(map[string]uint64)}
+	return &pendingModel{q: commands{pendingWrites: make(map[string]*pendingWrite)}, latest: make(map[string]uint64)}
 }
 
 func (m *pendingModel) write(key string) {
 	c := &command{Command: core.Command{Key: key, N: m.q.next()}}
-	m.q.addPending(key, pendingWrite{n: c.N})
+	m.q.addPending(key, &pendingWrite{n: c.N})
 	m.queue = append(m.queue, c)
 	m.latest[key] = c.N
 }

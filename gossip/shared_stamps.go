@@ -84,7 +84,7 @@ func (s *stamps) next(q *commands, recs *readindex.Index, key string, wall int64
 	s.queued = max(wall+s.correction.Load(), last+1)
 	replaced := s.ahead[key].wall
 	if w, ok := q.pendingWrites[key]; ok {
-		replaced = max(replaced, w.stamp.UnixNano())
+		replaced = max(replaced, w.wall)
 	}
 	if rec := recs.Get(key); rec != nil {
 		replaced = max(replaced, rec.Stamp().Wall)

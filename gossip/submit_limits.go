@@ -63,7 +63,7 @@ func (g *Gossip) growthOf(c *command) core.Growth {
 	var old, next int64
 	isOwn := true
 	if w, ok := g.commands.pendingWrites[c.Key]; ok {
-		if c.Stamp != (wire.Stamp{}) && c.Stamp.Wall < w.stamp.UnixNano() {
+		if c.Stamp != (wire.Stamp{}) && c.Stamp.Wall < w.wall {
 			return core.Growth{} // c will lose against the pending write
 		}
 		if !w.deleted {
