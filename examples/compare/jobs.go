@@ -33,10 +33,6 @@ type backend interface {
 	isOnline(at int, user string) bool
 	isBlocked(at int, client string) bool
 
-	// refresh does what keeps the given users online, which has to happen once per refreshPeriod.
-	refresh(at int, users []string)
-	refreshPeriod() time.Duration
-
 	setLimit(tenant string, limit int, period time.Duration) // must not be called concurrently with allow
 	allow(at int, tenant string) bool
 
@@ -62,9 +58,10 @@ type usage struct {
 type jobSystem struct {
 	name  string
 	start func() backend
+	idle  func(users []string, phase time.Duration) []figure // see jobs_idle.go
 }
 
-var jobSystems = []jobSystem{{"Grapevine", startNodeBackend}, {"Redis", startRedisBackend}}
+var jobSystems = []jobSystem{{"Grapevine", startNodeBackend, measureIdleNodes}, {"Redis", startRedisBackend, measureIdleRedis}}
 
 // A jobRun collects the figures of one backend.
 type jobRun struct {
@@ -82,7 +79,10 @@ func measureJobs(f flags, s jobSystem) []figure {
 	r.measureBlockList(f.users)
 	r.measurePresence(f.users)
 	r.stop()
-	return append(r.figures, measureFullCopy(s, f.users))
+
+	isAfterIdle := func(f figure) bool { return strings.HasPrefix(f.name, "Presence: login acknowledged") }
+	figures := slices.Insert(r.figures, slices.IndexFunc(r.figures, isAfterIdle), s.idle(numbered("user-", f.users), f.phase)...)
+	return append(figures, measureFullCopy(s, f.users))
 }
 
 // measureFullCopy measures how long a new node or replica takes to receive size users. It starts a backend of its own,
@@ -165,18 +165,6 @@ func (r *jobRun) measurePresence(size int) {
 	r.reads("Presence: lookup", func(i int) {
 		if !r.isOnline(reader, shuffled[i%size]) {
 			log.Fatalf("%s is not online", shuffled[i%size])
-		}
-	})
-	// The refreshes are spread evenly over their period, so any part of it has the mean cost. With the default number of
-	// users, a tick has a batch of 150 for Redis, and at most one for Grapevine, which then gains nothing from batching.
-	rate := float64(size) / r.refreshPeriod().Seconds()
-	r.steady("Presence: idle users", rate, 30*time.Millisecond, func(from, to int) {
-		var due [instances][]string
-		for i := from; i < to; i++ {
-			due[i%size%instances] = append(due[i%size%instances], users[i%size])
-		}
-		for at, users := range due {
-			r.refresh(at, users)
 		}
 	})
 	r.writes("Presence: login", r.login)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/calls"
 	"github.com/grapevine-go/grapevine/gossip/ratelimit"
@@ -26,12 +27,15 @@ type nodeBackend struct {
 	withdraws map[string]func() // by user
 }
 
-func startNodeBackend() backend {
+func startNodeBackend() backend { return startNodesOn(nil) }
+
+// startNodesOn starts a nodeBackend on the given clock. Nil means the system clock.
+func startNodesOn(c clock.Clock) *nodeBackend {
 	b := &nodeBackend{hasFlag: calls.NewMethod("has-flag", gossip.JSON[string](), gossip.JSON[bool](), nil),
 		withdraws: make(map[string]func())}
 	var seeds []string
 	for at := range instances {
-		b.nodes[at] = startNode(grapevine.Config{Seeds: seeds, Setup: func(node *grapevine.Node) error {
+		b.nodes[at] = startNode(grapevine.Config{Seeds: seeds, Clock: c, Setup: func(node *grapevine.Node) error {
 			b.limiters[at] = try(ratelimit.New(node.Gossip, "api", 10, time.Second))
 			return b.hasFlag.Handle(node, func(ctx context.Context, _ calls.Caller, revision string) (bool, error) {
 				if err := node.WaitReady(ctx); err != nil {
@@ -76,15 +80,6 @@ func (b *nodeBackend) isOnline(at int, user string) bool {
 	_, err := b.nodes[at].GetInfo("online:" + user)
 	return err == nil
 }
-
-// refresh announces the users again. A node does that automatically, but not until long after the workload has ended.
-func (b *nodeBackend) refresh(at int, users []string) {
-	for _, user := range users {
-		b.login(at, user, false)
-	}
-}
-
-func (b *nodeBackend) refreshPeriod() time.Duration { return 30 * time.Minute } // see Gossip.Announce
 
 func blocksOf(client string) string { return "blocked:" + url.QueryEscape(client) + ":" }
 

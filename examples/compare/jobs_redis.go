@@ -86,8 +86,6 @@ func (b *redisBackend) refresh(at int, users []string) {
 	}
 }
 
-func (b *redisBackend) refreshPeriod() time.Duration { return presenceTTL / 3 }
-
 func (b *redisBackend) block(at int, client string, everywhere bool) {
 	b.write(at, everywhere, "sadd", "blocked", client)
 }
