@@ -43,3 +43,21 @@ func Example_sharedServer() {
 	server.GracefulStop()
 	// Output: <nil>
 }
+
+// Larger flow-control windows raise the throughput of links with a long round trip. A link to a peer that has stopped
+// receiving then buffers about 4 MiB.
+func Example_largeWindows() {
+	opts := &grpctransport.Options{
+		DialOptions:   []grpc.DialOption{grpc.WithInitialWindowSize(4 << 20), grpc.WithInitialConnWindowSize(8 << 20)},
+		ServerOptions: []grpc.ServerOption{grpc.InitialWindowSize(4 << 20), grpc.InitialConnWindowSize(8 << 20)},
+	}
+	t, err := grpctransport.Listen("127.0.0.1:0", opts)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer t.Close()
+
+	_, err = t.Dial(context.Background(), t.Addr()) // A real program passes t to gossip.New instead.
+	fmt.Println(err)
+	// Output: <nil>
+}
