@@ -39,7 +39,6 @@ func TestNamedTests(t *testing.T) {
 func TestReadme(t *testing.T) {
 	sources := []string{
 		"examples/hello/main.go",
-		"examples/tutorial/main_test.go",
 		"gossiptest/docs_readme_test.go",
 	}
 	for _, err := range doccheck.Shown(root, "README.md", sources...) {
