@@ -196,10 +196,17 @@ func (e *env) excess(k *store.Key, rec *Record) int64 {
 	if k != nil {
 		growth -= k.Record.LiveBytes()
 	}
-	if growth <= max(e.room(), 0) || rec.Expires() <= e.now.Mono || syskeys.IsMembership(rec.Key()) ||
-		k != nil && !store.Wins(rec, k.Record) ||
-		rec.UsesReserve() && e.store.ReserveUse().Bytes+growth <= reserveOf(e.cfg.Limits.Bytes) {
-		return 0
+	switch {
+	case growth <= max(e.room(), 0):
+		return 0 // the record fits, or does not enlarge the entry
+	case rec.Expires() <= e.now.Mono:
+		return 0 // only live entries count toward the limit
+	case syskeys.IsMembership(rec.Key()):
+		return 0 // a node at capacity must still track the members (rule C5)
+	case k != nil && !store.Wins(rec, k.Record):
+		return 0 // the record loses to the current one, so it will not be stored
+	case rec.UsesReserve() && e.store.ReserveUse().Bytes+growth <= reserveOf(e.cfg.Limits.Bytes):
+		return 0 // the record fits in the reserve (rule C3)
 	}
 	return growth
 }
@@ -246,9 +253,13 @@ func (b *byteLimit) isConfirmed() bool {
 	}
 	r.at = r.until
 	for _, l := range b.links.all {
-		h, t := l.acks.confirmed, r.target
-		if l.canConfirm() && !l.drain.isFull && (h.NodeID != t.NodeID || h.Incarnation != t.Incarnation || h.Seq < t.Seq) {
-			b.replicas.ask(l, t)
+		if !l.canConfirm() || l.drain.isFull {
+			continue // a writer does not wait for a peer that may never confirm (rule C4)
+		}
+		confirmed, target := l.acks.confirmed, r.target
+		isSameOrigin := confirmed.NodeID == target.NodeID && confirmed.Incarnation == target.Incarnation
+		if !isSameOrigin || confirmed.Seq < target.Seq {
+			b.replicas.ask(l, target)
 			r.at, done = min(r.at, l.acks.askAt), false
 		}
 	}

@@ -74,7 +74,10 @@ func (e *env) keepInReserve(k *store.Key, rec *Record) *Record {
 		return rec
 	}
 	l, s := &e.cfg.Limits, e.store
-	if s.Filled() <= l.Infos && (l.Bytes == 0 || s.LiveBytes() <= l.Bytes) && (l.WriterBytes == 0 || s.OwnBytes() <= l.WriterBytes) {
+	fitsInfos := s.Filled() <= l.Infos
+	fitsBytes := l.Bytes == 0 || s.LiveBytes() <= l.Bytes
+	fitsWriterBytes := l.WriterBytes == 0 || s.OwnBytes() <= l.WriterBytes
+	if fitsInfos && fitsBytes && fitsWriterBytes {
 		return rec
 	}
 	body := rec.Body()
