@@ -27,10 +27,16 @@ func (c *Core) noteRefresh(rec, old *Record) {
 	}
 }
 
-// mayAwaitHeartbeat reports whether the advert of the latest write of o may wait for the next heartbeat on l. A
-// descriptor has an hour left. A sentinel has only seconds, so it waits only on watched links, and only if the node
-// has other links too.
+// mayAwaitHeartbeat reports whether the advert of the latest write of o may wait for the next heartbeat on l.
 func (t *trees) mayAwaitHeartbeat(l *link, o *origin) bool {
-	return o.refresh == descriptorRefresh && l.quiet.interval() != 0 ||
-		o.refresh == sentinelRefresh && t.isWatched(l) && t.overlay.Degree() > 2
+	switch o.refresh {
+	case descriptorRefresh:
+		// The previous descriptor has an hour left, so the advert can wait on any quiet link.
+		return l.quiet.interval() != 0
+	case sentinelRefresh:
+		// The previous sentinel has only seconds left. The advert waits only on the two watched links,
+		// whose heartbeats are frequent, and only if the node has other links too.
+		return t.isWatched(l) && t.overlay.Degree() > 2
+	}
+	return false
 }
