@@ -1,20 +1,24 @@
 package gossiptest_test
 
 import (
-	"testing"
+	"fmt"
 
 	"github.com/grapevine-go/grapevine/gossiptest"
 )
 
-// One line starts a gossip node for a test.
+// One line starts a gossip node for a test. The node stops when the test ends.
 func ExampleNewNode() {
-	_ = func(t *testing.T) {
-		g := gossiptest.NewNode(t, nil)
-		if err := g.AddInfo("feature:dark-mode", []byte("on"), 0); err != nil {
-			t.Fatal(err)
-		}
-		if val, err := g.GetInfo("feature:dark-mode"); err != nil || string(val) != "on" {
-			t.Errorf("GetInfo = %q, %v, want on", val, err)
-		}
+	t := &exampleT{} // in a real test, use the *testing.T
+	defer t.end()
+
+	g := gossiptest.NewNode(t, nil)
+	if err := g.AddInfo("feature:dark-mode", []byte("on"), 0); err != nil {
+		t.Fatal(err)
 	}
+	val, err := g.GetInfo("feature:dark-mode")
+	if err != nil {
+		t.Fatal(err)
+	}
+	fmt.Println(string(val))
+	// Output: on
 }

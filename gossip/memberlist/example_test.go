@@ -55,6 +55,7 @@ type update struct {
 // The ID of a broadcast leaves out the count of hops, so the bridge recognizes the rebroadcast copies.
 func ExampleOptions_broadcastID() {
 	conf := memberlist.DefaultLANConfig()
+	conf.Name, conf.BindAddr, conf.BindPort, conf.LogOutput = "a", "127.0.0.1", 0, io.Discard
 	list, err := memberlist.CreateWithOptions(conf, &memberlist.Options{
 		BroadcastID: func(msg []byte) string {
 			var u update
@@ -68,6 +69,8 @@ func ExampleOptions_broadcastID() {
 		log.Fatal(err)
 	}
 	defer list.Shutdown()
+	fmt.Println(list.NumMembers(), "member")
+	// Output: 1 member
 }
 
 // A program that has dropped memberlist joins the bridges with the settings that it had as a bridge.
