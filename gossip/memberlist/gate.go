@@ -138,7 +138,9 @@ type link struct {
 
 func (l *link) Send(frame []byte) error {
 	if l.hasSent {
-		l.awaitAdmission()
+		if err := l.awaitAdmission(); err != nil {
+			return err
+		}
 		return l.stream.Send(frame)
 	}
 	l.hasSent = true
@@ -152,15 +154,19 @@ func (l *link) Send(frame []byte) error {
 }
 
 func (l *link) SendBatch(frames [][]byte) error {
-	l.awaitAdmission()
+	if err := l.awaitAdmission(); err != nil {
+		return err
+	}
 	return l.stream.SendBatch(frames)
 }
 
-// awaitAdmission returns when the peer is admitted or the stream is closed.
-func (l *link) awaitAdmission() {
+// awaitAdmission waits until the peer is admitted, or returns an error when l is closed.
+func (l *link) awaitAdmission() error {
 	select {
 	case <-l.admitted:
+		return nil
 	case <-l.ctx.Done():
+		return fmt.Errorf("send to %s: %w", l.Peer().Addr, transport.ErrClosed)
 	}
 }
 
@@ -205,8 +211,9 @@ func (l *link) admit(peer greeting) {
 	}
 }
 
+// Close marks l as closed before it closes the stream. Closing the stream interrupts Recv, which would otherwise report
+// this node's own decision, such as a heartbeat timeout, as a break by the Transport.
 func (l *link) Close() error {
-	err := l.stream.Close() // first, because a Send that the cancellation releases must fail
 	l.gate.mu.Lock()
 	_, wasOpen := l.gate.links[l]
 	l.cancel()
@@ -215,5 +222,5 @@ func (l *link) Close() error {
 	if wasOpen {
 		l.gate.b.dialer.noteAge(time.Since(l.begin))
 	}
-	return err
+	return l.stream.Close()
 }

@@ -305,6 +305,10 @@ func TestOutagesDoNotSuspendLinks(t *testing.T) {
 			until(time.Minute, func() bool { return slices.ContainsFunc(open, (*end).isClosing) })
 			w.setRule(nil)
 		}},
+		// No dial fails and no frame is held up, so each bridge must know that it has closed the link itself.
+		{name: "silent until both ends time out, with a slow Close", fail: (*world).forget, before: func(w *world) {
+			w.closesSlowly.Store(true)
+		}},
 		{name: "silent after a reset", fail: func(w *world, ip string) {
 			w.cut(ip)
 			outage(drop, 10*time.Second)(w, ip)

@@ -50,6 +50,8 @@ type fabric struct {
 	lifetime func(dialTimeout time.Duration) time.Duration // if set, returns the age at which a connection is reset
 
 	bytes, dials atomic.Int64 // the bytes include IP, UDP and TCP headers, but not TCP acknowledgments
+
+	closesSlowly atomic.Bool // whether Close returns only after the reader of the connection has handled its error
 }
 
 func newFabric() *fabric {
@@ -394,6 +396,9 @@ func (e *end) Close() error {
 	f := e.nic.f
 	if gone {
 		withLock(&f.mu, func() { delete(f.ends, e); delete(f.ends, e.peer) })
+	}
+	if f.closesSlowly.Load() {
+		time.Sleep(time.Nanosecond) // virtual time advances only when all other goroutines are blocked
 	}
 	return nil
 }
