@@ -1,8 +1,8 @@
 package metrics
 
 import (
+	"fmt"
 	"reflect"
-	"slices"
 	"testing"
 	"time"
 
@@ -17,53 +17,12 @@ import (
 // exactly once. It fails if a field is added to Stats without a metric.
 func TestEveryCounterHasAMetric(t *testing.T) {
 	var stats gossip.Stats
-	var want []float64
-	var fill func(v reflect.Value)
-	fill = func(v reflect.Value) {
-		switch v.Kind() {
-		case reflect.Struct:
-			for i := range v.NumField() {
-				fill(v.Field(i))
-			}
-		case reflect.Array:
-			for i := range v.Len() {
-				fill(v.Index(i))
-			}
-		case reflect.Int64: // a time.Duration
-			want = append(want, float64(len(want)+1))
-			v.SetInt(int64(len(want)) * int64(time.Second))
-		default:
-			want = append(want, float64(len(want)+1))
-			v.SetUint(uint64(len(want)))
-		}
-	}
-	fill(reflect.ValueOf(&stats).Elem())
+	fields := numberFields(&stats)
 
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectorFunc(func(ch chan<- prometheus.Metric) { collectStats(ch, stats) }))
-	families, err := registry.Gather()
-	if err != nil {
-		t.Fatal(err)
-	}
-	var got []float64
-	for _, f := range families {
-		for _, m := range f.GetMetric() {
-			h := m.GetHistogram()
-			if h == nil {
-				got = append(got, m.GetCounter().GetValue())
-				continue
-			}
-			below := uint64(0)
-			for _, b := range h.GetBucket() {
-				got = append(got, float64(b.GetCumulativeCount()-below))
-				below = b.GetCumulativeCount()
-			}
-			got = append(got, float64(h.GetSampleCount()-below), h.GetSampleSum())
-		}
-	}
-	slices.Sort(got)
-	if !slices.Equal(got, want) {
-		t.Errorf("the metrics have the values %v, want %v", got, want)
+	metrics, gauges := metricsByValue(t, func(ch chan<- prometheus.Metric) { collectStats(ch, stats) })
+	checkExportedOnce(t, fields, metrics)
+	for _, name := range gauges {
+		t.Errorf("%s is a gauge, want a counter", name)
 	}
 }
 
@@ -71,31 +30,93 @@ func TestEveryCounterHasAMetric(t *testing.T) {
 func TestEveryCallAndEventCounterHasAMetric(t *testing.T) {
 	var c calls.Stats
 	var e events.Stats
-	var want, got []float64
-	for _, stats := range []reflect.Value{reflect.ValueOf(&c).Elem(), reflect.ValueOf(&e).Elem()} {
-		for i := range stats.NumField() {
-			want = append(want, float64(len(want)+1))
-			stats.Field(i).Set(reflect.ValueOf(len(want)).Convert(stats.Field(i).Type()))
-		}
-	}
-	registry := prometheus.NewRegistry()
-	registry.MustRegister(collectorFunc(func(ch chan<- prometheus.Metric) {
+	fields := numberFields(&c, &e)
+
+	metrics, _ := metricsByValue(t, func(ch chan<- prometheus.Metric) {
 		collectCalls(ch, c)
 		collectEvents(ch, e)
-	}))
+	})
+	checkExportedOnce(t, fields, metrics)
+}
+
+// numberFields sets the numbers in the given structs to 1, 2, 3 and so on, and returns their names in that order.
+func numberFields(pointers ...any) (names []string) {
+	var fill func(name string, v reflect.Value)
+	fill = func(name string, v reflect.Value) {
+		switch {
+		case v.Kind() == reflect.Struct:
+			for i := range v.NumField() {
+				fill(name+"."+v.Type().Field(i).Name, v.Field(i))
+			}
+		case v.Kind() == reflect.Array:
+			for i := range v.Len() {
+				fill(fmt.Sprintf("%s[%d]", name, i), v.Index(i))
+			}
+		case v.Type() == reflect.TypeFor[time.Duration]():
+			names = append(names, name)
+			v.SetInt(int64(len(names)) * int64(time.Second))
+		default:
+			names = append(names, name)
+			v.Set(reflect.ValueOf(len(names)).Convert(v.Type()))
+		}
+	}
+	for _, p := range pointers {
+		v := reflect.ValueOf(p).Elem()
+		fill(v.Type().String(), v)
+	}
+	return names
+}
+
+// checkExportedOnce checks that the metrics have each value that numberFields has assigned exactly once, and no other value.
+func checkExportedOnce(t *testing.T, fields []string, metrics map[float64][]string) {
+	t.Helper()
+	for i, field := range fields {
+		value := float64(i + 1)
+		switch names := metrics[value]; {
+		case len(names) == 0:
+			t.Errorf("%s has no metric", field)
+		case len(names) > 1:
+			t.Errorf("%s has the metrics %q, want only one", field, names)
+		}
+		delete(metrics, value)
+	}
+	for value, names := range metrics {
+		t.Errorf("the metrics %q have the value %v, which no field has", names, value)
+	}
+}
+
+// metricsByValue returns the names of the metrics that have each value, and the names of the gauges among them. The
+// values of a histogram are its sum and the noncumulative counts of its buckets.
+func metricsByValue(t *testing.T, collect collectorFunc) (names map[float64][]string, gauges []string) {
+	t.Helper()
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collect)
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
+	names = make(map[float64][]string)
 	for _, f := range families {
+		add := func(value float64) { names[value] = append(names[value], f.GetName()) }
 		for _, m := range f.GetMetric() {
-			got = append(got, m.GetCounter().GetValue()+m.GetGauge().GetValue())
+			if m.GetGauge() != nil {
+				gauges = append(gauges, f.GetName())
+			}
+			h := m.GetHistogram()
+			if h == nil {
+				add(m.GetCounter().GetValue() + m.GetGauge().GetValue())
+				continue
+			}
+			below := uint64(0)
+			for _, b := range h.GetBucket() {
+				add(float64(b.GetCumulativeCount() - below))
+				below = b.GetCumulativeCount()
+			}
+			add(float64(h.GetSampleCount() - below))
+			add(h.GetSampleSum())
 		}
 	}
-	slices.Sort(got)
-	if !slices.Equal(got, want) {
-		t.Errorf("the metrics have the values %v, want %v", got, want)
-	}
+	return names, gauges
 }
 
 type collectorFunc func(chan<- prometheus.Metric)

@@ -171,11 +171,10 @@ func TestManualListsWaits(t *testing.T) {
 	page := string(must(os.ReadFile("../../../docs/testing.md")))
 	_, rest, _ := strings.Cut(strings.ReplaceAll(page, "\r", ""), "| Needs `Advance` | By |\n|---|---|\n")
 	rows, _, _ := strings.Cut(rest, "\n\n")
-	var got []string
+	listed := make(map[string]int)
 	for row := range strings.Lines(rows) {
-		got = append(got, strings.TrimSpace(strings.Split(row, "|")[1]))
+		listed[strings.TrimSpace(strings.Split(row, "|")[1])]++
 	}
-	slices.Sort(got)
 
 	tested := make(map[string]bool)
 	for _, o := range table() {
@@ -183,7 +182,14 @@ func TestManualListsWaits(t *testing.T) {
 			tested[o.listed] = true
 		}
 	}
-	if want := slices.Sorted(maps.Keys(tested)); !slices.Equal(got, want) {
-		t.Errorf("docs/testing.md lists %q, want %q", got, want)
+	for _, name := range slices.Sorted(maps.Keys(tested)) {
+		if listed[name] != 1 {
+			t.Errorf("docs/testing.md has %d rows for %q, want 1", listed[name], name)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(listed)) {
+		if !tested[name] {
+			t.Errorf("docs/testing.md lists %q, which TestTable does not confirm", name)
+		}
 	}
 }

@@ -70,8 +70,15 @@ func TestEveryTypeIsComparable(t *testing.T) {
 			t.Errorf("%s needs no entry in notValues", name)
 		}
 	}
-	if got, want := slices.Sorted(maps.Keys(withErrors)), slices.Sorted(maps.Keys(errorFields)); !slices.Equal(got, want) {
-		t.Errorf("withErrors has the fields\n%q, want those that go-cmp compares directly:\n%q", got, want)
+	for name := range errorFields {
+		if withErrors[name] == nil {
+			t.Errorf("go-cmp compares the error in %s directly: add the field to withErrors", name)
+		}
+	}
+	for name := range withErrors {
+		if !errorFields[name] {
+			t.Errorf("%s needs no entry in withErrors", name)
+		}
 	}
 }
 
