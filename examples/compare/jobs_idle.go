@@ -1,7 +1,6 @@
 package main
 
 import (
-	"log"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -9,8 +8,8 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 )
 
-// idleUsers names the cost of keeping users online. Their refreshes are spread evenly over the period, so any part of it has
-// the mean cost.
+// idleUsers names the cost of keeping users online. Their refreshes are spread evenly over the period, so a few seconds
+// of it have the mean cost.
 const idleUsers = "Presence: idle users"
 
 // measureIdleRedis extends each user's TTL three times per TTL. With the default number of users, a tick has a batch of 150.
@@ -37,8 +36,9 @@ func measureIdleRedis(users []string, phase time.Duration) []figure {
 // in, and then runs in real time.
 func measureIdleNodes(users []string, phase time.Duration) []figure {
 	const (
-		period  = 30 * time.Minute       // see Gossip.Announce
-		maxSkip = 250 * time.Millisecond // well below the ping interval, so that no node seems to have paused
+		period        = 30 * time.Minute       // see Gossip.Announce
+		batchInterval = 2 * time.Second        // of a node's refreshes; a phase must hold whole batches
+		maxSkip       = 250 * time.Millisecond // well below the ping interval, so that no node seems to have paused
 	)
 	c := &skippingClock{pending: make(map[*skippingTimer]time.Time)}
 	b := startNodesOn(c)
@@ -54,13 +54,14 @@ func measureIdleNodes(users []string, phase time.Duration) []figure {
 		}
 	}
 
-	before := b.nodes[reader].Stats().InfosReceived
-	r := &jobRun{backend: b, phase: phase}
-	r.steady(idleUsers, 0, phase/4, func(int, int) {})
-	waitFor("a refresh", func() bool { return b.nodes[reader].Stats().InfosReceived > before })
-	if !b.isOnline(reader, users[0]) {
-		log.Fatalf("%s is not online", users[0])
-	}
+	r := &jobRun{backend: b, phase: max(phase.Round(batchInterval), batchInterval)}
+	r.steady(idleUsers, 0, r.phase/4, func(int, int) {})
+	waitFor("the first user's refresh", func() bool {
+		for _, info := range b.nodes[reader].Infos("online:" + users[0]) {
+			return info.Expires.After(begin.Add(5 * period / 2)) // the TTL is two periods
+		}
+		return false
+	})
 	return r.figures
 }
 
