@@ -1,21 +1,39 @@
-package grapevine
+package grapevine_test
 
 import (
 	"bytes"
-	"log/slog"
+	"crypto/tls"
+	"errors"
+	"log"
 	"strings"
 	"testing"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
 )
 
+// derivedConfig returns the configuration that Start derives from cfg. The node never runs, so it dials no seed.
+func derivedConfig(t *testing.T, cfg grapevine.Config) (derived gossip.Config) {
+	t.Helper()
+	errAbort := errors.New("aborted by the test")
+	cfg.Cluster, cfg.Name = "test", "a"
+	cfg.Configure = func(c *gossip.Config) { derived = *c }
+	cfg.Setup = func(*grapevine.Node) error { return errAbort }
+	if _, err := grapevine.Start(t.Context(), cfg); !errors.Is(err, errAbort) {
+		t.Fatalf("Start = %v, want the error of Setup", err)
+	}
+	return derived
+}
+
 func TestDefaultPorts(t *testing.T) {
-	if got := new(Config).listenAddress(); got != ":7946" {
-		t.Errorf("default Listen = %q, want :7946", got)
+	// The transport rejects TLS without a certificate before it binds the port, and its error names the address.
+	_, err := grapevine.Start(t.Context(), grapevine.Config{Cluster: "test", TLS: new(tls.Config)})
+	if err == nil || !strings.Contains(err.Error(), `":7946"`) {
+		t.Errorf("Start with the default Listen = %v, want an error about :7946", err)
 	}
 	for listen, want := range map[string]string{"": "7946", ":0": "7946", "[::1]:9000": "9000", "unix:/s": "7946"} {
-		seeds, err := (&Config{Listen: listen, Seeds: []string{"127.0.0.1"}}).seeds()
-		if err != nil {
-			t.Fatal(err)
-		}
+		// A dial-only node does not bind the address in Listen.
+		seeds := derivedConfig(t, grapevine.Config{Listen: listen, DialOnly: true, Seeds: []string{"127.0.0.1"}}).Resolvers
 		if got, err := seeds[0].Resolve(t.Context()); err != nil || got[0].String() != "127.0.0.1:"+want {
 			t.Errorf("Listen %q: seed = %v, %v, want port %s", listen, got, err, want)
 		}
@@ -23,10 +41,12 @@ func TestDefaultPorts(t *testing.T) {
 }
 
 func TestWarningsOnly(t *testing.T) {
+	logger := derivedConfig(t, grapevine.Config{Listen: anyPort}).Logger.With("self", 1).WithGroup("g")
 	var out bytes.Buffer
-	log := slog.New(warningsOnly{slog.NewTextHandler(&out, nil)}).With("self", 1).WithGroup("g")
-	log.Info("routine")
-	log.Warn("problem")
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&out) // the default handler of slog writes to package log
+	logger.Info("routine")
+	logger.Warn("problem")
 	if got := out.String(); strings.Contains(got, "routine") || !strings.Contains(got, "problem self=1") {
 		t.Errorf("log = %q, want only the warning", got)
 	}
