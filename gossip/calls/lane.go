@@ -3,6 +3,7 @@ package calls
 import (
 	"slices"
 
+	"github.com/grapevine-go/grapevine/gossip/calls/internal/flow"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -14,7 +15,7 @@ type lane struct {
 	method string
 	calls  int // number of calls or jobs that refer to the lane
 
-	// Payloads of up to minPart bytes have their own queue, so that they can overtake the method's longer ones.
+	// Payloads of up to flow.MinPart bytes have their own queue, so that they can overtake the method's longer ones.
 	short, long queue
 
 	// The peer sends the long payloads of a method one after the other, so at most one is incomplete.
@@ -84,7 +85,7 @@ func (c *conn) leave(l *lane, id uint64) {
 // enqueue queues m in l. The payload of m must not change until m has been dequeued.
 func (c *conn) enqueue(l *lane, m *message) {
 	q := &l.long
-	if len(m.Payload) <= minPart {
+	if len(m.Payload) <= flow.MinPart {
 		q = &l.short
 	}
 	if len(q.messages) == 0 {
@@ -122,7 +123,7 @@ func (c *conn) nextMessage() *message {
 		}
 	}
 	// No other queue gets the turn if the window is full, because short payloads could then starve long ones.
-	if next == nil || c.hasParts() && !c.window.allows(len(next.messages[0].Payload)) {
+	if next == nil || c.hasParts() && !c.window.Allows(len(next.messages[0].Payload)) {
 		return nil
 	}
 	return next.messages[0]
@@ -138,15 +139,15 @@ func (c *conn) takeFrame(m *message) wire.Call {
 		f = wire.Call{ID: m.ID, Kind: m.Kind, Offset: uint64(m.taken)}
 	}
 	f.Payload = rest
-	if c.hasParts() && len(rest) > c.window.partSize() {
-		f.Payload = rest[:c.window.partSize()]
+	if c.hasParts() && len(rest) > c.window.PartSize() {
+		f.Payload = rest[:c.window.PartSize()]
 		if m.taken == 0 {
 			f.Size = uint64(len(rest))
 		}
 	}
 	cost := frameCost + len(f.Method) + len(f.Payload)
 	if c.hasParts() {
-		c.window.add(cost)
+		c.window.Add(cost)
 	}
 	c.served = max(c.served, m.queue.served)
 	m.queue.served = c.served + uint64(cost)

@@ -199,7 +199,7 @@ func (c *conn) probe() *call {
 	p := &call{done: make(chan struct{}), conn: c}
 	c.calls[p], c.probes = struct{}{}, append(c.probes, p)
 	if c.link != nil && c.hasParts() {
-		c.window.solicit()
+		c.window.Solicit()
 		c.wakeWriter()
 	}
 	return p

@@ -1,4 +1,5 @@
-package calls
+// Package flow implements the flow control of a call connection.
+package flow
 
 import (
 	"time"
@@ -12,10 +13,10 @@ const (
 	initialWindow = 128 << 10
 	maxWindow     = 16 << 20
 
-	// minPart is the size of the largest payload that is never split, in bytes.
-	minPart = 4 << 10
+	// MinPart is the size of the largest payload that is never split, in bytes.
+	MinPart = 4 << 10
 
-	// headroom is the number of bytes by which payloads of up to minPart may exceed the window, so that a small call
+	// headroom is the number of bytes by which payloads of up to MinPart may exceed the window, so that a small call
 	// need not wait for a pong.
 	headroom = 16 << 10
 
@@ -27,15 +28,17 @@ const (
 	maxBaseAge = 30 * time.Second
 )
 
-// A window limits the bytes that are in flight in one direction of a connection. Sockets, proxies and relays buffer
+// A Window limits the bytes that are in flight in one direction of a connection. Sockets, proxies and relays buffer
 // megabytes in the order of arrival, so methods can only take turns if the backlog stays in the sender's own queues.
 //
 // The sender attaches a ping to about every eighth of the window, and the pong acknowledges all bytes before the ping.
 // A fixed size would be too small for a long link or too large for a slow one. As in FAST TCP, the size therefore
 // follows the delay of the pings: it is what the path delivers in a round trip without a queue, plus queueDelay. As in
 // LEDBAT, the queue is measured in one direction. If it were derived from the round-trip time, large responses would
-// shrink the window of the requests, and the reverse. This is rule K12 in DESIGN.md.
-type window struct {
+// shrink the window of the requests, and the reverse. This is rule K12 in gossip/calls/DESIGN.md.
+//
+// Create a Window with [NewWindow]. It is not safe for concurrent use.
+type Window struct {
 	size        int
 	sent, acked uint64 // cumulative, in bytes
 	unpinged    int    // bytes sent since the latest ping
@@ -61,35 +64,40 @@ type ping struct {
 	inFlight int
 }
 
-func newWindow() window { return window{size: initialWindow, baseRTT: -1, baseline: 1} }
+// NewWindow returns the window of a new connection.
+func NewWindow() Window { return Window{size: initialWindow, baseRTT: -1, baseline: 1} }
 
-func (w *window) inFlight() int { return int(w.sent - w.acked) }
+func (w *Window) inFlight() int { return int(w.sent - w.acked) }
 
-// partSize returns the size of the parts into which a payload is split.
-func (w *window) partSize() int { return min(max(w.size/8, minPart), wire.MaxCallPayload) }
+// PartSize returns the size of the parts into which a payload is split.
+func (w *Window) PartSize() int { return min(max(w.size/8, MinPart), wire.MaxCallPayload) }
 
-// allows reports whether the next frame of a payload of the given size may be sent. If it returns false, a pong is
+// Allows reports whether the next frame of a payload of the given size may be sent. If it returns false, a pong is
 // outstanding or a ping is due.
-func (w *window) allows(size int) bool {
-	if size <= minPart {
+func (w *Window) Allows(size int) bool {
+	if size <= MinPart {
 		return w.inFlight() < w.size+headroom
 	}
 	return w.inFlight() < w.size && w.draining == 0
 }
 
-// add counts n bytes that are being sent.
-func (w *window) add(n int) {
+// Add counts n bytes that are being sent.
+func (w *Window) Add(n int) {
 	w.sent += uint64(n)
 	w.unpinged += n
 }
 
-func (w *window) isPingDue() bool { return w.mustPing || w.unpinged >= w.partSize() }
+// LastPing returns the number of the latest ping, or 0 if there has been none.
+func (w *Window) LastPing() uint64 { return w.lastPing }
 
-// solicit makes sure that a living peer will send a pong.
-func (w *window) solicit() { w.mustPing = w.mustPing || len(w.pings) == 0 }
+// IsPingDue reports whether the caller should send a ping.
+func (w *Window) IsPingDue() bool { return w.mustPing || w.unpinged >= w.PartSize() }
 
-// ping returns the number of a new ping, which the caller must send.
-func (w *window) ping(now time.Duration) uint64 {
+// Solicit makes sure that a living peer will send a pong.
+func (w *Window) Solicit() { w.mustPing = w.mustPing || len(w.pings) == 0 }
+
+// Ping returns the number of a new ping, which the caller must send.
+func (w *Window) Ping(now time.Duration) uint64 {
 	w.lastPing++
 	w.pings = append(w.pings, ping{number: w.lastPing, at: now, sent: w.sent, inFlight: w.inFlight()})
 	w.unpinged, w.mustPing = 0, false
@@ -104,9 +112,9 @@ func (w *window) ping(now time.Duration) uint64 {
 	return w.lastPing
 }
 
-// pong acknowledges the pings up to the given number. The peer has received the last of them at the time arrived, on its
+// Pong acknowledges the pings up to the given number. The peer has received the last of them at the time arrived, on its
 // own clock.
-func (w *window) pong(number uint64, arrived, now time.Duration) {
+func (w *Window) Pong(number uint64, arrived, now time.Duration) {
 	for len(w.pings) > 0 && w.pings[0].number <= number {
 		p := w.pings[0]
 		w.pings, w.acked = w.pings[1:], p.sent
@@ -129,12 +137,12 @@ func (w *window) pong(number uint64, arrived, now time.Duration) {
 
 // resize adjusts the size to the fact that the path has delivered n bytes in the time rtt, of which they spent the time
 // queued in its buffers.
-func (w *window) resize(n int, rtt, queued time.Duration) {
+func (w *Window) resize(n int, rtt, queued time.Duration) {
 	slack := queueDelay + w.baseRTT/4
 	target := 2 * n // nothing is queued, so the capacity of the path is still unknown
 	if queued > slack/4 {
 		// The constant term makes connections that share a bottleneck converge on equal shares.
-		target = int(float64(n)*min(float64(rtt-queued+slack)/float64(rtt), 2)) + minPart
+		target = int(float64(n)*min(float64(rtt-queued+slack)/float64(rtt), 2)) + MinPart
 	}
 	// A small n without a delay only means that the sender had little to send.
 	if target > w.size || queued > slack {

@@ -1,4 +1,4 @@
-package calls
+package flow
 
 import (
 	"math"
@@ -20,10 +20,10 @@ func TestWindowFollowsItsOwnQueue(t *testing.T) {
 		{name: "peer's clock gains", there: 10 * ms, back: 10 * ms, drift: time.Second},
 		{name: "peer's clock is absurd", there: 10 * ms, back: 10 * ms, drift: math.MaxInt64},
 	} {
-		w := newWindow()
-		w.pong(w.ping(0), tt.offset+10*ms, 20*ms)
-		w.add(initialWindow)
-		w.pong(w.ping(20*ms), tt.offset+tt.drift+20*ms+tt.there, 20*ms+tt.there+tt.back)
+		w := NewWindow()
+		w.Pong(w.Ping(0), tt.offset+10*ms, 20*ms)
+		w.Add(initialWindow)
+		w.Pong(w.Ping(20*ms), tt.offset+tt.drift+20*ms+tt.there, 20*ms+tt.there+tt.back)
 		if shrinks := w.size < initialWindow; shrinks != tt.shrinks || w.inFlight() != 0 {
 			t.Errorf("%s: the size went from %d to %d, with %d bytes in flight", tt.name, initialWindow, w.size, w.inFlight())
 		}
