@@ -10,7 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/gossip/members"
-	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 )
 
 // This example receives the events of all members in a loop.
@@ -31,7 +31,7 @@ func Example_follow() {
 		return nil
 	}
 
-	g, err := gossip.New(gossip.Config{NodeID: 1, Transport: gossiptest.NewNetwork(nil, nil).Listen("n1")})
+	g, err := gossip.New(gossip.Config{NodeID: 1, Transport: memnet.New(nil, nil).Listen("n1")})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func Example_follow() {
 func Example_meta() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	g, err := gossip.New(gossip.Config{NodeID: 1, Transport: gossiptest.NewNetwork(nil, nil).Listen("n1")})
+	g, err := gossip.New(gossip.Config{NodeID: 1, Transport: memnet.New(nil, nil).Listen("n1")})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -87,7 +87,7 @@ func Example_meta() {
 
 // This example finds the owners of a key among the members of a running node.
 func Example_owners() {
-	cfg := grapevine.Config{Cluster: "shop", Name: "web-1", Transport: gossiptest.NewNetwork(nil, nil).Listen("")}
+	cfg := grapevine.Config{Cluster: "shop", Name: "web-1", Transport: memnet.New(nil, nil).Listen("")}
 	node, err := grapevine.Start(context.Background(), cfg)
 	if err != nil {
 		log.Fatal(err)

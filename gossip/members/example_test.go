@@ -6,7 +6,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
-	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/memnet"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -14,7 +14,7 @@ import (
 func Example() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	net := gossiptest.NewNetwork(nil, nil)
+	net := memnet.New(nil, nil)
 	node := func(id gossip.NodeID, name string) *gossip.Gossip {
 		g, err := gossip.New(gossip.Config{
 			ClusterID: "example", NodeID: id, Transport: net.Listen(name), Resolvers: []resolver.Resolver{net.Resolver()},

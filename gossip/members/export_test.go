@@ -76,10 +76,3 @@ func (r *Reducer) Entries() int { return len(r.r.nodes) }
 
 // Waiting returns how many nodes have a deadline.
 func (r *Reducer) Waiting() int { return len(r.r.deadlines) }
-
-// Watches returns how many watches v has.
-func Watches(v *View) int {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return len(v.watches)
-}

@@ -1,8 +1,9 @@
-package members_test
+package viewtest
 
 import (
 	"context"
 	"fmt"
+	"reflect"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -93,11 +94,17 @@ func TestListIncludesEvent(t *testing.T) {
 	})
 }
 
+// countWatches returns how many watches v holds once the other goroutines of the bubble are blocked.
+func countWatches(v *members.View) int {
+	synctest.Wait()
+	return reflect.ValueOf(v).Elem().FieldByName("watches").Len()
+}
+
 // TestWatchEnds stops one watch by canceling its context and another by stopping the node. The second watch must
 // first deliver its remaining events.
 func TestWatchEnds(t *testing.T) {
 	run(t, 2, func(t *testing.T, c *cluster) {
-		before := members.Watches(c.views[0])
+		before := countWatches(c.views[0])
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan string, 3)
 		go func() {
@@ -116,12 +123,12 @@ func TestWatchEnds(t *testing.T) {
 			}
 		}()
 		pass(time.Second)
-		if got := members.Watches(c.views[0]); got != before+2 {
+		if got := countWatches(c.views[0]); got != before+2 {
 			t.Errorf("%d watches are left, want %d: the others have ended", got, before+2)
 		}
 		cancel()
 		synctest.Wait()
-		if got := members.Watches(c.views[0]); got != before {
+		if got := countWatches(c.views[0]); got != before {
 			t.Errorf("%d watches when their context has ended, want %d", got, before)
 		}
 		last := c.views[0].Watch(t.Context())
