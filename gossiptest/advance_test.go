@@ -18,7 +18,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
-	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
@@ -172,9 +171,9 @@ func TestStartAndCloseWhileClockStandsStill(t *testing.T) {
 	eachManualClock(t, func(t *testing.T, net *gossiptest.Network, advance func(time.Duration)) {
 		ctx := patience(t)
 		var nodes []*grapevine.Node
-		for _, name := range []string{"a", "b"} {
+		for i, name := range []string{"a", "b"} {
 			n, err := grapevine.Start(ctx, grapevine.Config{Cluster: "c", Name: name, Clock: net.Clock(),
-				Configure: nodetest.Seeder(t, nil),
+				Configure: func(c *gossip.Config) { c.Seed = uint64(i) + 1 },
 				Transport: net.Listen(name), Resolvers: []resolver.Resolver{net.Resolver()}})
 			if err != nil {
 				t.Fatal(err)
