@@ -69,7 +69,7 @@ func newCluster(s *gossiptest.Sim, size int, configure func(host int, cfg *gossi
 	return c
 }
 
-// simulate runs body with one seed. The kit runs it twice, and checks that the runs are the same.
+// simulate runs body with one seed. Without -short, the kit runs it twice, and checks that the runs are the same.
 func simulate(t *testing.T, body func(s *gossiptest.Sim)) { gossiptest.RunSeeds(t, 1, body) }
 
 var must = nodetest.Must
