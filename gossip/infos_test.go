@@ -285,7 +285,11 @@ func TestWriteInfosAsJSON(t *testing.T) {
 // TestInfosAfter reads entries page by page while half of the writes are still pending. It uses the simulator,
 // where a node processes writes only when time advances.
 func TestInfosAfter(t *testing.T) {
-	gossiptest.Run(t, func(s *gossiptest.Sim) {
+	seeds := 10
+	if testing.Short() {
+		seeds = 2
+	}
+	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 1, func(h *gossiptest.Host) *gossip.Gossip {
 			g := nodetest.New(s, h.Config())
 			return g

@@ -45,7 +45,11 @@ func (l *ledger) record(t ticket, err error) {
 func TestChaos(t *testing.T) {
 	const size, hubs, operations = 5, 3, 150
 	punch := calls.NewMethod("punch", gossip.JSON[ticket](), gossip.JSON[ticket](), &calls.Options{MaxConcurrent: 3})
-	gossiptest.RunSeeds(t, 6, func(s *gossiptest.Sim) {
+	seeds := 6
+	if testing.Short() {
+		seeds = 3
+	}
+	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 		l := &ledger{handled: map[ticket]int{}, outcomes: map[ticket]error{}}
 		c := gossiptest.NewCluster(s, size, func(h *gossiptest.Host) *node {
 			cfg := h.Config()

@@ -116,7 +116,8 @@ func TestFetchSurvivesFaults(t *testing.T) {
 
 // The requests come before the buckets. They are reported before, while or after the other member takes its snapshot.
 func TestRequestsBeforeTheFetchCountOnce(t *testing.T) {
-	for after := time.Duration(0); after < 10*time.Millisecond; after += time.Millisecond {
+	step := time.Duration(sized(2, 1, 1)) * time.Millisecond
+	for after := time.Duration(0); after < 10*time.Millisecond; after += step {
 		simulate(t, func(s *gossiptest.Sim) {
 			c := newCluster(s, 2, 10, day, nil)
 			c.use("a", 4, 0)

@@ -96,9 +96,10 @@ func TestQuotaKeepsJumping(t *testing.T) {
 		simulate(t, func(s *gossiptest.Sim) {
 			const tick = 20 * time.Millisecond
 			c := newCluster(s, 1, 100, time.Second, rarePings)
+			length := time.Duration(sized(10, 30, 30)) * time.Second
 			var exact exactBucket
 			var got, want int
-			for at := time.Duration(0); at < 30*time.Second; at += tick {
+			for at := time.Duration(0); at < length; at += tick {
 				limit, period := 100, time.Second
 				if at%time.Second >= time.Second/2 {
 					limit, period = other.limit, other.period

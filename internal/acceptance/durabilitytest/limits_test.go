@@ -155,7 +155,7 @@ func TestLowerLimitKeepsStoredWrites(t *testing.T) {
 		{"no ID, of a deletion", noID, small, data{"config:k": absent}},
 	}
 	for i, tt := range tests {
-		if testing.Short() && i%2 == 1 {
+		if testing.Short() && i%5 != 0 {
 			continue
 		}
 		for _, lowered := range [][]int{{0}, {0, 1, 2}} {

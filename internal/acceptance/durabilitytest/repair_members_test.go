@@ -355,9 +355,9 @@ func TestRepairThroughEarlierRelease(t *testing.T) {
 func TestRepairUnderFaults(t *testing.T) {
 	t.Setenv("GOSSIPTEST_SAVE", "0")
 	t.Setenv("GOSSIPTEST_SHRINK", "0")
-	seeds := 25
+	seeds, keyCount := 25, 40
 	if testing.Short() {
-		seeds = 1
+		seeds, keyCount = 1, 15
 	}
 	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 		s.SkipCheck()
@@ -373,7 +373,7 @@ func TestRepairUnderFaults(t *testing.T) {
 		c.RunFor(12 * time.Second)
 		joiner := n - 1
 		c.stop(joiner) // before it can learn a wrong value
-		keys := c.spoil(40)
+		keys := c.spoil(keyCount)
 		within := func(d time.Duration) time.Duration { return time.Duration(r.Int64N(int64(d))) }
 		c.At(c.Now()+within(2*time.Second), func() { c.Start(joiner) })
 		// No member has failed when a repair begins, because all begin within 2 s.

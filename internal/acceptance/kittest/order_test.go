@@ -70,7 +70,11 @@ func TestWritesDuringAPauseKeepTheirOrder(t *testing.T) {
 // would give different runs.
 func TestCallsFailWhenAPausedHostCrashes(t *testing.T) {
 	const callers = 50
-	gossiptest.RunSeeds(t, 10, func(s *gossiptest.Sim) {
+	seeds := 10
+	if testing.Short() {
+		seeds = 2
+	}
+	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
 		c := gossiptest.NewCluster(s, 1, newOrderNode)
 		g, errs := c.App(0), make(chan error, 3*callers)
 		s.Faults(fault.Fault{Kind: fault.Pause, At: time.Second, For: 5 * time.Second, Nodes: []int{0}})

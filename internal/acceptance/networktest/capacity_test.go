@@ -246,6 +246,9 @@ func TestOverfullCluster(t *testing.T) {
 	for setting, limits := range reachableLimits {
 		for _, nodes := range sizes {
 			for _, restarts := range []int{0, 1, nodes} {
+				if testing.Short() && restarts == 1 {
+					continue
+				}
 				t.Run(fmt.Sprintf("%s, %d nodes, %d restarts", setting, nodes, restarts), func(t *testing.T) {
 					deploy(t, func(t *testing.T, d *deployment) { testOverfullCluster(t, d, limits, nodes, restarts) })
 				})

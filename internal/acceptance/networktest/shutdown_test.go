@@ -75,7 +75,11 @@ func TestManyPodsStopTogether(t *testing.T) {
 		"40 to 3": scaleDown(40, 3),
 		"40 to 1": scaleDown(40, 1), // more pods need the survivor than it has links
 		"two of three zones": func(d *deployment) (stay, going []*pod) {
-			return d.grow(8, podZone("a")), append(d.grow(8, podZone("b")), d.grow(8, podZone("c"))...)
+			n := 8
+			if testing.Short() {
+				n = 5
+			}
+			return d.grow(n, podZone("a")), append(d.grow(n, podZone("b")), d.grow(n, podZone("c"))...)
 		},
 		"dial-only pods and their hubs": func(d *deployment) (stay, going []*pod) {
 			hubs := d.grow(8)

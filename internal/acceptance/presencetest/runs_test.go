@@ -43,6 +43,9 @@ func TestCrashLoop(t *testing.T) {
 		"Bytes": {Bytes: 256 << 10}, "Infos": {Infos: 1000}, "WriterBytes": {WriterBytes: 256 << 10},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if testing.Short() && name != "Bytes" {
+				t.Skip("with -short, only one limit is tested")
+			}
 			play(t, 3, []option{limits(l)}, func(f fleet) {
 				for run := range 4 {
 					f.connect(2, fmt.Sprintf("socket:%d-", run), 700)

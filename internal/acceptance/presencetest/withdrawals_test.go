@@ -101,6 +101,9 @@ func TestShortOutageLosesNoLogout(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if testing.Short() && name != "visitors" && name != "jobs, size" {
+				t.Skip("with -short, each budget is filled in only one way")
+			}
 			play(t, 3, []option{limits(tt.limits)}, func(f fleet) {
 				leave := f.connect(0, "online:", 150)
 				f.s.RunFor(time.Minute)
