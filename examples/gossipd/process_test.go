@@ -406,8 +406,8 @@ func startNode(t *testing.T, cfg gossip.Config) string {
 			t.Errorf("Serve = %v, want nil", err)
 		}
 	})
-	if len(cfg.Resolvers) == 0 { // a node with seeds cannot catch up until the test starts them
-		if err := g.WaitCaughtUp(t.Context()); err != nil {
+	if len(cfg.Resolvers) == 0 { // a node with seeds cannot become ready until the test starts them
+		if err := g.WaitReady(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
