@@ -35,6 +35,9 @@ func newTestServer(t *testing.T, limits ClientLimits) *testServer {
 	g, view := newNode(t, gossip.Config{})
 	stop := g.Start(context.Background())
 	t.Cleanup(func() { stop() })
+	if err := g.WaitReady(t.Context()); err != nil { // until then, the server refuses an export
+		t.Fatal(err)
+	}
 	s := &testServer{
 		Server: &Server{Node: g, Members: view, Limits: limits},
 		t:      t, socket: filepath.Join(testenv.SocketDir(t), "s"), ended: make(chan string, 100),
