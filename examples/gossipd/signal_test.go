@@ -43,8 +43,11 @@ func TestShutdownPersistsWrites(t *testing.T) {
 // TestSignalKillsCommands checks that SIGTERM kills commands that are waiting for input or for a node.
 func TestSignalKillsCommands(t *testing.T) {
 	t.Parallel()
-	for _, args := range []string{"put color -", "import", "check --wait=1m"} {
-		cmd := command(t, append(strings.Fields(args), "--api=unix:"+testenv.SocketDir(t)+"/api")...)
+	p := newProcess(t, "a", "--cluster=test", "--name=a", "--listen=127.0.0.1:0")
+	p.start()
+	absent := "--api=unix:" + testenv.SocketDir(t) + "/api"
+	for args, api := range map[string]string{"put color -": p.api, "import": p.api, "check --wait=1m": absent} {
+		cmd := command(t, append(strings.Fields(args), api)...)
 		in, err := cmd.StdinPipe()
 		if err != nil {
 			t.Fatal(err)
@@ -55,8 +58,9 @@ func TestSignalKillsCommands(t *testing.T) {
 		}
 		time.Sleep(200 * time.Millisecond) // usually long enough for the command to start waiting
 		cmd.Process.Signal(syscall.SIGTERM)
-		if _, err := cmd.Process.Wait(); err != nil {
-			t.Fatal(err)
+		cmd.Wait()
+		if s := cmd.ProcessState.Sys().(syscall.WaitStatus); s.Signal() != syscall.SIGTERM {
+			t.Errorf("gossipd %s ends with %v, want SIGTERM", args, cmd.ProcessState)
 		}
 	}
 }
