@@ -93,7 +93,9 @@ func TestSameFailure(t *testing.T) {
 	}
 	_, shown, _ := strings.Cut(string(docs), "```\n--- FAIL: TestOrdersConverge")
 	shown, _, _ = strings.Cut("--- FAIL: TestOrdersConverge"+shown, "```")
-	shown = strings.Replace(shown, "orders_test.go:", "run_reproducible_test.go:", 1) // the page uses a typical name
+	// The page uses a typical file name, in the root package of a module.
+	shown = strings.Replace(shown, "orders_test.go:", "run_reproducible_test.go:", 1)
+	shown = strings.Replace(shown, "$' .\n", "$' github.com/grapevine-go/grapevine/gossiptest\n", 1)
 	for line := range strings.Lines(walls.ReplaceAllString(shown, "(wall time)")) {
 		if line = strings.TrimSpace(line); line != "..." && !strings.Contains(first, line) {
 			t.Errorf("docs/testing.md shows this line, which is not printed: %s", line)

@@ -100,12 +100,14 @@ func TestDraft(t *testing.T) {
 	if !strings.Contains(string(out), "--- PASS: TestSession") {
 		t.Fatalf("the draft does not pass TestSession:\n%s", out)
 	}
+	// The reader's program is the root package of its module, which the replay command calls ".".
+	report := strings.ReplaceAll(string(out), "$' github.com/grapevine-go/grapevine/examples/tutorial\n", "$' .\n")
 	// Seeds, times and hosts change with the protocol, so compare the lines without their numbers.
 	numbers := regexp.MustCompile(`\b[0-9a-f]{16}\b|[0-9][0-9.,]*([mµ]?s\b)?`)
 	shape := func(text string) string { return numbers.ReplaceAllString(strings.TrimSpace(text), "#") }
 	for _, file := range []string{tutorial, "../../README.md"} {
 		for line := range strings.Lines(block(t, file, "--- FAIL")) {
-			if line = shape(line); line != "..." && !strings.HasPrefix(line, "$") && !strings.Contains(shape(string(out)), line) {
+			if line = shape(line); line != "..." && !strings.HasPrefix(line, "$") && !strings.Contains(shape(report), line) {
 				t.Errorf("%s shows %q, which is not in the output:\n%s", file, line, out)
 			}
 		}

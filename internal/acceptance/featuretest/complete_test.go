@@ -70,7 +70,7 @@ func TestNoFeatureIsMissing(t *testing.T) {
 	}
 	for line := range strings.Lines(string(shipped)) {
 		path, _, _ := strings.Cut(line, " ")
-		if strings.Contains(path, "/gossippb") { // generated messages
+		if strings.Contains(path, "/gossippb") || strings.Contains(path, "/internal/") { // generated messages, or not public
 			continue
 		}
 		pkg, err := imports.Import(path)
