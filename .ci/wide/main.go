@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/grapevine-go/grapevine/transport/grpctransport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
@@ -40,7 +42,14 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	grpc, err := grpctransport.Listen(near+":0", nil)
+	standard, err := grpctransport.Listen(near+":0", nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	tuned, err := grpctransport.Listen(near+":0", &grpctransport.Options{ // as in docs/guide/zones.md
+		DialOptions:   []grpc.DialOption{grpc.WithInitialWindowSize(4 << 20), grpc.WithInitialConnWindowSize(8 << 20)},
+		ServerOptions: []grpc.ServerOption{grpc.InitialWindowSize(4 << 20), grpc.InitialConnWindowSize(8 << 20)},
+	})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -48,10 +57,11 @@ func main() {
 	for range rounds { // interleave the measurements, so that machine load affects them equally
 		plain += measure("plain TCP", openPlain())
 		overStream += measure("streamtransport", openLink(stream))
-		overGRPC += measure("grpctransport", openLink(grpc))
-	}
-	if *roundTrip > defaultRTT {
-		overGRPC = plain // skip the gRPC check: its flow-control windows do not grow with the round-trip time
+		speed := measure("grpctransport", openLink(standard))
+		if *roundTrip > defaultRTT { // the default flow-control windows do not grow with the round-trip time
+			speed = measure("larger windows", openLink(tuned))
+		}
+		overGRPC += speed
 	}
 	if min(overStream, overGRPC) < plain/2 {
 		log.Fatal("FAIL: a transport has less than half the throughput of plain TCP")
