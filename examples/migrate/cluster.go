@@ -122,7 +122,7 @@ func (c *cluster) awaitHealthy() (err error) {
 		if err = c.checkMembers(); err != nil {
 			continue
 		}
-		_, lost := c.deliveries(areUpgraded)
+		_, lost := c.deliveries(byGrapevine)
 		if len(lost) == 0 {
 			return nil
 		}
@@ -182,20 +182,43 @@ func (c *cluster) checkMembers() error {
 	return nil
 }
 
-func areUpgraded(from, to stage) bool { return from != legacy && to != legacy }
+// A route is the way in which a broadcast reaches one member. Only byGrapevine is reliable.
+type route int
 
-// deliveries counts the deliveries that are due between the stages that match. None is due in the last moments of its
+const (
+	byGrapevine route = iota
+	besideLegacy
+	fromLegacy
+	toLegacy
+)
+
+// routeOf returns the route of the broadcast e. A bridge that lists a legacy member may leave a broadcast to memberlist's
+// gossip. A new bridge lists all others as legacy members until it has a link.
+func routeOf(e event, from, to stage) route {
+	switch {
+	case to == legacy:
+		return toLegacy
+	case from == legacy:
+		return fromLegacy
+	case to == bridge && len(e.Legacy) > 0:
+		return besideLegacy
+	}
+	return byGrapevine
+}
+
+// deliveries counts the deliveries that are due by the route r. None is due in the last moments of its
 // receiver, or of a sender that was killed.
-func (c *cluster) deliveries(match func(from, to stage) bool) (due int, lost []string) {
+func (c *cluster) deliveries(r route) (due int, lost []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, from := range c.all {
 		for _, to := range c.all {
-			if from == to || !match(from.Stage, to.Stage) {
+			if from == to {
 				continue
 			}
 			for _, e := range from.sent {
-				if e.At.Before(c.checkedAt) && to.ranAt(e.At, to.checkedAt) && (!c.kill || from.ranAt(e.At, from.checkedAt)) {
+				bothRan := to.ranAt(e.At, to.checkedAt) && (!c.kill || from.ranAt(e.At, from.checkedAt))
+				if routeOf(e, from.Stage, to.Stage) == r && e.At.Before(c.checkedAt) && bothRan {
 					due++
 					if !to.received[e.Sent] {
 						lost = append(lost, fmt.Sprintf("%s from %v to %v", e.Sent, from, to))
@@ -209,13 +232,13 @@ func (c *cluster) deliveries(match func(from, to stage) bool) (due int, lost []s
 
 func (c *cluster) summary() string {
 	time.Sleep(time.Second) // lets memberlist finish gossiping
-	lost := func(match func(from, to stage) bool) string {
-		due, lost := c.deliveries(match)
+	lost := func(r route) string {
+		due, lost := c.deliveries(r)
 		return fmt.Sprintf("%d of %d", len(lost), due)
 	}
 	return fmt.Sprintf("No running member was reported as failed.\nLost deliveries: %s between upgraded members. "+
-		"By memberlist's gossip: %s to upgraded members, and %s to legacy members.", lost(areUpgraded),
-		lost(func(from, to stage) bool { return from == legacy && to != legacy }), lost(func(_, to stage) bool { return to == legacy }))
+		"By memberlist's gossip: %s to upgraded members, and %s to legacy members. Between bridges beside a legacy member: %s.",
+		lost(byGrapevine), lost(fromLegacy), lost(toLegacy), lost(besideLegacy))
 }
 
 func (c *cluster) String() string {

@@ -5,7 +5,8 @@
 //
 // It runs five processes that broadcast steadily, and restarts them one at a time in each stage of
 // docs/guide/from-memberlist.md. It fails if a running member is reported as failed, or if a broadcast between upgraded
-// members is lost.
+// members is lost. While a bridge lists a legacy member, its broadcasts may depend on memberlist's gossip, so the
+// program only counts their losses.
 //
 // The code is in before.go, a service for memberlist with one changed import line, and in after.go, the same
 // service for grapevine.Start. The other files stand in for the deployment system.

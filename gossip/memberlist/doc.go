@@ -41,6 +41,9 @@
 // message to each member, usually once. A message that the application queues again because it has received it is not
 // sent again.
 //
+// While [Memberlist.Legacy] is not empty, a broadcast may go by gossip alone, and is then as reliable as on memberlist. That happens
+// until a new bridge has its first link, and if the bridge cannot tell whether the message is a changed copy.
+//
 // Each bridge confirms the broadcasts that it receives to one other bridge, in a packet. If a confirmation is late,
 // that other bridge sends the broadcast in a packet, called a repair, so broadcasts keep arriving while streams
 // fail.
