@@ -19,7 +19,7 @@ import (
 // TestBurstBusyGRPC writes entries of 100 to 256 random bytes on one of 16 nodes, as fast as AddInfo accepts them,
 // over gRPC on loopback. Every entry must reach every node, and no node may refuse another. GRAPEVINE_BURST sets
 // the number of entries; .ci/full uses 300,000 while other processes load all CPUs. The limits on duplicates,
-// closed links and allocations are checked only if it is set, because in a short burst they depend on when the
+// lost links and allocations are checked only if it is set, because in a short burst they depend on when the
 // broadcast trees stabilize.
 func TestBurstBusyGRPC(t *testing.T) {
 	nodetest.SkipIfShort(t, "uses real sockets and real time")
@@ -36,10 +36,10 @@ func TestBurstBusyGRPC(t *testing.T) {
 	c := startCluster(t, nodes)
 	defer c.stop(t)
 	if text != "" {
-		c.settle(7 * time.Second) // nodes close surplus links up to five seconds after the last join
+		c.settle(7 * time.Second) // nodes begin to close surplus links five seconds after the last join
 	}
 	done := c.waitForInfos(t, gossip.MakePrefixPattern("burst"), infos)
-	before, ended := c.received(), c.ended.Load()
+	before, lost := c.received(), c.lost.Load()
 	var memory, memoryAfter runtime.MemStats
 	runtime.ReadMemStats(&memory)
 	begin := time.Now()
@@ -73,10 +73,10 @@ func TestBurstBusyGRPC(t *testing.T) {
 			}
 			if testing.Verbose() && time.Now().Unix()%5 == 0 {
 				got := c.received()
-				t.Logf("%v: %.3f taken, %.3f copies, %d links closed",
+				t.Logf("%v: %.3f taken, %.3f copies, %d links lost",
 					time.Since(begin).Round(time.Second), float64(now)/deliveries,
 					float64(got.InfosReceived-before.InfosReceived)/deliveries,
-					c.ended.Load()-ended)
+					c.lost.Load()-lost)
 			}
 		}
 	}
@@ -85,8 +85,8 @@ func TestBurstBusyGRPC(t *testing.T) {
 	runtime.ReadMemStats(&memoryAfter)
 	allocs := float64(memoryAfter.Mallocs-memory.Mallocs) / deliveries
 	bytes := float64(memoryAfter.TotalAlloc-memory.TotalAlloc) / deliveries
-	t.Logf("%d entries at %d nodes after %v: %.3f copies of each, %d links closed, %.2f allocations and %.0f bytes a delivery",
-		infos, nodes, time.Since(begin).Round(time.Millisecond), copies, c.ended.Load()-ended, allocs, bytes)
+	t.Logf("%d entries at %d nodes after %v: %.3f copies of each, %d links lost, %.2f allocations and %.0f bytes a delivery",
+		infos, nodes, time.Since(begin).Round(time.Millisecond), copies, c.lost.Load()-lost, allocs, bytes)
 	if share := float64(taken()) / deliveries; share < 1 {
 		t.Errorf("%.1f %% of all entries have arrived, and none in the last minute", 100*share)
 	}
@@ -102,7 +102,7 @@ func TestBurstBusyGRPC(t *testing.T) {
 	if allocs > 5.5*copies || bytes > 2800*copies { // duplicates allocate too
 		t.Errorf("a delivery takes %.2f allocations and %.0f bytes, want %.2f and %.0f at most", allocs, bytes, 5.5*copies, 2800*copies)
 	}
-	if n := c.ended.Load() - ended; n > 0 {
-		t.Errorf("%d links were closed, want none", n)
+	if n := c.lost.Load() - lost; n > 0 {
+		t.Errorf("%d links were lost, want none", n)
 	}
 }

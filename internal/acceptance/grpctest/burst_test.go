@@ -3,8 +3,10 @@
 package grpctest_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"runtime"
 	"sync/atomic"
@@ -82,9 +84,20 @@ type cluster struct {
 	addrs []transport.Addr // addresses of the first three nodes, which are the seeds
 	stops []func() error
 	links chan struct{} // signaled when a link opens or closes
-	ended atomic.Int64  // number of closed links, counted at both ends
+	lost  lostLinks
 
 	refused atomic.Int64 // number of calls to Observer.Refused
+}
+
+// lostLinks counts the closed links in a log, at both ends. It omits surplus links, which healthy nodes close at random
+// times. Only the log has the reason.
+type lostLinks struct{ atomic.Int64 }
+
+func (l *lostLinks) Write(line []byte) (int, error) {
+	if bytes.Contains(line, []byte(`msg="link down"`)) && !bytes.Contains(line, []byte("surplus link")) {
+		l.Add(1)
+	}
+	return len(line), nil
 }
 
 // startCluster starts n nodes on gRPC that know the addresses of the first three. It returns once each node
@@ -123,10 +136,8 @@ func startClusterOn(b testing.TB, n int, listen func() (transport.Transport, err
 			Transport: t,
 			Resolvers: []resolver.Resolver{resolver.Static(seeds...)},
 			NodeID:    gossip.NodeID(i + 1),
-			Observer: &gossip.Observer{LinkUp: changed, LinkDown: func(p gossip.Peer) {
-				c.ended.Add(1)
-				changed(p)
-			}, Refused: func(*gossip.RefusedError) { c.refused.Add(1) }},
+			Logger:    slog.New(slog.NewTextHandler(&c.lost, nil)),
+			Observer:  &gossip.Observer{LinkUp: changed, LinkDown: changed, Refused: func(*gossip.RefusedError) { c.refused.Add(1) }},
 		})
 		c.nodes = append(c.nodes, g)
 	}
