@@ -63,7 +63,12 @@ func migrate(o options, out io.Writer) error {
 			if err := c.replace(i, next); err != nil {
 				return err
 			}
-			time.Sleep(o.pause)
+			replaced := time.Now()
+			if err := c.awaitHealthy(); err != nil {
+				return err
+			}
+			time.Sleep(o.pause - time.Since(replaced))
+			// A check covers the broadcasts before its start, so only this one includes the new process.
 			if err := c.awaitHealthy(); err != nil {
 				return err
 			}

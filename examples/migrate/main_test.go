@@ -2,8 +2,11 @@ package main
 
 import (
 	"fmt"
+	"io"
 	"net"
 	"os"
+	"regexp"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -53,8 +56,12 @@ func TestMigrate(t *testing.T) {
 		o.port = port + 5*i
 		wg.Go(func() {
 			t.Run(fmt.Sprintf("kill=%v,key=%v", o.kill, o.key), func(t *testing.T) {
-				if err := migrate(o, t.Output()); err != nil {
-					t.Error(err)
+				var out strings.Builder
+				if err := migrate(o, io.MultiWriter(&out, t.Output())); err != nil {
+					t.Fatal(err)
+				}
+				if want := regexp.MustCompile(`Lost deliveries: 0 of [1-9]`); !want.MatchString(out.String()) {
+					t.Errorf("no delivery was checked: the output does not match %q", want)
 				}
 			})
 		})
