@@ -89,6 +89,8 @@
 //     would without the bridge. A receiver paces the first messages of a burst, for up to 800 ms.
 //   - If its timeout allows, Leave waits until five gossip intervals after the last broadcast, but for at most a second, so
 //     that the broadcast arrives first.
+//   - If a bridge stops without Leave, and restarts as the only legacy member, it misses broadcasts until the others suspect
+//     its old process. That takes a second or two if its connections were closed.
 //   - A best-effort message waits for the broadcasts that have arrived before it.
 //   - Without BroadcastID, a message counts as a rebroadcast copy, and is not sent, if the application queues it during the
 //     NotifyMsg of the same bytes. If the application has repeatedly queued such copies within 20 ms of NotifyMsg, the same
