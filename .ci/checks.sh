@@ -70,14 +70,6 @@ races_accept() { race acceptance -timeout=2h; }
 
 races_nested() { race modules -timeout=1h; }
 
-module_races() {
-	local dir
-	compiler
-	for dir in gossip/metrics gossip/memberlist examples/gossipd; do
-		CGO_ENABLED=1 GOSSIPTEST_RUNS=2 go -C "$dir" test -race -short -shuffle="$seed" -count=1 ./...
-	done
-}
-
 # check_module performs the checks of .ci/run on the module in directory $1.
 check_module() {
 	go build -modfile=tools.mod -o "$out/staticcheck" honnef.co/go/tools/cmd/staticcheck

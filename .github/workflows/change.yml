@@ -38,7 +38,7 @@ jobs:
 
   complete:
     runs-on: ubuntu-24.04
-    timeout-minutes: 40
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
         with:
@@ -48,7 +48,7 @@ jobs:
           go-version: 1.26.x
           cache-dependency-path: "**/go.sum"
       - run: make complete
-      - run: .ci/full release module_races
+      - run: .ci/full release races_nested
 
   short:
     strategy:
