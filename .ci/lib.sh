@@ -148,12 +148,6 @@ race_modules() {
 	return "$status"
 }
 
-# functions lists the test functions of the root module whose names begin with $1, as lines of "directory name".
-functions() {
-	go list -f '{{range .TestGoFiles}}{{$.Dir}}/{{.}} {{end}}{{range .XTestGoFiles}}{{$.Dir}}/{{.}} {{end}}' ./... |
-		xargs grep -oE "^func $1\w*" | sed -E 's|/[^/]*:func | |'
-}
-
 # seeds simulates $1 random fault schedules with the test $2 (default TestSeeds). A failure prints its seed.
 seeds() {
 	GOGC=800 go test -count=1 -v -timeout=2h -run="^${2:-TestSeeds}\$" ./gossiptest/sim/search -base="$seed" -seeds="$1"
@@ -165,15 +159,15 @@ meetings() {
 	go test -count=1 -v -timeout=1h -run='^TestMeet$' ./gossiptest/sim/search -base="$seed" -meetings="$1" | grep -v '^    .*: seed .*one \(network\|cluster\) after [0-9]*s$'
 }
 
-# fuzz runs each fuzz target for the duration $1. It all but disables the minimization of inputs, which could use up
-# the whole duration and is only useful when debugging a failure.
+# fuzz runs each fuzz target of every module for the duration $1. It all but disables the minimization of inputs, which could
+# use up the whole duration and is only useful when debugging a failure.
 fuzz() {
-	functions Fuzz >"$out/targets"
+	git grep -o '^func Fuzz[[:alnum:]_]*' -- '*_test.go' | sed -E 's|^|./|; s|/[^/]*:func | |' >"$out/targets"
 	local package target
 	while read -r package target; do
 		echo "--- $package $target"
 		# go.dev/issue/75804: before Go 1.27 the end of -fuzztime may be reported as a failure of the target.
-		if ! go test -run='^$' -fuzz="^$target\$" -fuzztime="$1" -fuzzminimizetime=1x "$package" </dev/null >"$out/fuzz" 2>&1; then
+		if ! go -C "$package" test -run='^$' -fuzz="^$target\$" -fuzztime="$1" -fuzzminimizetime=1x . </dev/null >"$out/fuzz" 2>&1; then
 			if grep -q 'Failing input written' "$out/fuzz" || ! grep -q 'context deadline exceeded' "$out/fuzz"; then
 				cat "$out/fuzz"
 				fail "$package $target"
