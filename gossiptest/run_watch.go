@@ -259,7 +259,7 @@ func blocked(own []string) (stuckStacks, busyStacks []string) {
 	for _, g := range own {
 		head, _, _ := strings.Cut(g, "\n")
 		switch {
-		case strings.Contains(head, "(durable)"), strings.Contains(head, "[synctest."):
+		case goroutines.IsDurablyBlocked(head), strings.Contains(head, "[synctest."):
 		case goroutines.IsActive(g) && !heldOutside(g):
 			busyStacks = append(busyStacks, g)
 		default:
@@ -289,12 +289,12 @@ func holders(stuck string, all []string) (list []string) {
 	pkg, outside := goroutines.Package(stuck), heldOutside(stuck)
 	for _, g := range all {
 		head, _, _ := strings.Cut(g, "\n")
-		waits := strings.Contains(head, "(durable)") && strings.HasSuffix(head, ", synctest bubble "+host)
+		waits := goroutines.IsDurablyBlocked(head) && strings.HasSuffix(head, ", synctest bubble "+host)
 		switch {
 		case outside:
 			waits = !strings.Contains(head, "synctest bubble") || strings.Contains(head, "[synctest.Run")
 		case hostOf(stuck) == "":
-			waits = strings.Contains(head, "(durable)") && goroutines.Bubble(head) == goroutines.Bubble(stuck)
+			waits = goroutines.IsDurablyBlocked(head) && goroutines.Bubble(head) == goroutines.Bubble(stuck)
 		}
 		if waits && pkg != "" && goroutines.Package(g) == pkg {
 			list = append(list, g)

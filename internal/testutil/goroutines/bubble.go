@@ -14,26 +14,51 @@ func Label(stack, key string) string {
 	return value[:max(strings.IndexAny(value, ",}"), 0)]
 }
 
-// maxSnapshots ends WaitInBubble if a goroutine never blocks, because it polls for something that the caller has yet to do.
-const maxSnapshots = 5000
+const (
+	// maxSnapshots ends WaitInBubble if a goroutine never blocks, because it polls for something that the caller has yet to do.
+	maxSnapshots = 5000
 
-// WaitInBubble is like synctest.Wait, but also counts a goroutine that waits for a mutex as blocked. The runtime takes a
-// goroutine out of its bubble while it helps the garbage collector, so WaitInBubble also waits for the goroutines outside
-// any bubble that have the given label.
+	// maxDoubts is the number of snapshots for which WaitInBubble waits for a goroutine that may belong to another test.
+	maxDoubts = 100
+)
+
+// WaitInBubble is like synctest.Wait, but also counts a goroutine that waits for a mutex as blocked.
+//
+// The runtime takes a goroutine out of its bubble while it helps the garbage collector. WaitInBubble recognizes such a
+// goroutine by the given label or, if the caller's stack trace lacks that label as in Go 1.25, by its creator.
 func (w *Waiter) WaitInBubble(label string) {
 	for attempt := range maxSnapshots {
 		for range 1 << min(2*attempt, 10) { // back off, because each snapshot stops the other goroutines
 			runtime.Gosched()
 		}
-		all := w.snapshot()
-		isBusy := func(g goroutine) bool {
-			head, _, _ := strings.Cut(g.stack, "\n")
-			bubble := Bubble(head)
-			isMember := bubble == Bubble(all[0].stack) || bubble == "" && (Label(head, label) != "" || hasState(head, "GC assist"))
-			return isMember && !strings.Contains(head, "(durable)") && IsActive(g.stack)
-		}
-		if !slices.ContainsFunc(all[1:], isBusy) {
+		if !w.isBubbleBusy(w.snapshot(), label) {
 			return
 		}
 	}
+}
+
+// isBubbleBusy reports whether another goroutine in the bubble of all[0] may be active.
+func (w *Waiter) isBubbleBusy(all []goroutine, label string) bool {
+	own, hasLabels := Bubble(all[0].stack), Label(all[0].stack, label) != ""
+	return slices.ContainsFunc(all[1:], func(g goroutine) bool {
+		switch bubble := Bubble(g.stack); {
+		case IsDurablyBlocked(g.stack), !IsActive(g.stack):
+			return false
+		case bubble != "":
+			return bubble == own
+		case Label(g.stack, label) != "", hasState(g.stack, "GC assist"):
+			return true
+		case hasLabels, g.parent == "", hasState(g.stack, "syscall"): // it has not left a bubble for the garbage collector
+			return false
+		}
+		if i := slices.IndexFunc(all, func(p goroutine) bool { return p.id == g.parent }); i >= 0 {
+			return Bubble(all[i].stack) == own
+		}
+		// The creator has exited. The garbage collector soon returns a goroutine, but one of another test may never block.
+		if w.doubts == nil {
+			w.doubts = make(map[string]int)
+		}
+		w.doubts[g.id]++
+		return w.doubts[g.id] <= maxDoubts
+	})
 }

@@ -41,6 +41,13 @@ func awaitsEvent(stack string) bool {
 // AwaitsMutex reports whether a goroutine is blocked on a sync.Mutex or a sync.RWMutex.
 func AwaitsMutex(stack string) bool { return hasState(stack, "sync.Mutex.", "sync.RWMutex.") }
 
+// IsDurablyBlocked reports whether a goroutine is blocked in a way that lets the time of its bubble advance. The mark in the
+// stack trace is not enough, because Go 1.25 keeps printing it after the goroutine has been woken.
+func IsDurablyBlocked(stack string) bool {
+	head, _, _ := strings.Cut(stack, "\n")
+	return strings.Contains(head, "(durable)") && !hasState(head, "runnable", "running", "syscall", "preempted", "copystack")
+}
+
 // IsActive reports whether a goroutine is running, is in a system call, or will continue as soon as the process gets a
 // processor. That includes the many states in which it waits for the runtime, for example for the garbage collector.
 func IsActive(stack string) bool {

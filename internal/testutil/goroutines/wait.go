@@ -14,7 +14,8 @@ import (
 // that another one has woken is runnable from that moment, so a snapshot in which all goroutines are blocked proves
 // that no work is under way.
 type Waiter struct {
-	buf []byte
+	buf    []byte
+	doubts map[string]int // by goroutine ID; see maxDoubts
 }
 
 // Wait returns "" once the goroutines are blocked. If that takes longer than timeout, as a [Stopwatch] measures it, Wait

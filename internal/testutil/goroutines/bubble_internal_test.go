@@ -1,0 +1,41 @@
+package goroutines
+
+import "testing"
+
+// The stack traces are made up, so that every Go release tests those of Go 1.25.
+func TestIsBubbleBusy(t *testing.T) {
+	const labels, forever = ` labels:{"seed": "1"}`, maxDoubts + 1
+	inState := func(id, parent, state string) goroutine {
+		return goroutine{id: id, parent: parent, stack: "goroutine " + id + " [" + state + "]:\n"}
+	}
+	for _, tc := range []struct {
+		name, ownLabels, parent, state string
+		want                           int // the number of snapshots for which the bubble is busy
+	}{
+		{"blocked", "", "1", "select (durable), synctest bubble 3", 0},
+		{"woken", "", "1", "runnable (durable), synctest bubble 3", forever},
+		{"waiting for a mutex", "", "1", "sync.Mutex.Lock, synctest bubble 3", 0},
+		{"in another bubble", "", "9", "runnable, synctest bubble 31", 0},
+		{"created in the bubble", "", "1", "runnable", forever},
+		{"created outside", "", "2", "runnable", 0},
+		{"created by the runtime", "", "", "runnable", 0},
+		{"creator has exited", "", "9", "semacquire", maxDoubts},
+		{"in a system call", "", "9", "syscall", 0},
+		{"with the label", labels, "9", "runnable" + labels, forever},
+		{"without the label", labels, "9", "runnable", 0},
+	} {
+		all := []goroutine{
+			inState("1", "9", "running, synctest bubble 3"+tc.ownLabels),
+			inState("2", "", "chan receive"),
+			inState("3", tc.parent, tc.state),
+		}
+		var w Waiter
+		got := 0
+		for got < forever && w.isBubbleBusy(all, "seed") {
+			got++
+		}
+		if got != tc.want {
+			t.Errorf("%s: the bubble is busy for %d snapshots, want %d", tc.name, got, tc.want)
+		}
+	}
+}
