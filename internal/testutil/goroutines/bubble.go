@@ -25,7 +25,7 @@ const (
 // WaitInBubble is like synctest.Wait, but also counts a goroutine that waits for a mutex as blocked.
 //
 // The runtime takes a goroutine out of its bubble while it helps the garbage collector. WaitInBubble recognizes such a
-// goroutine by the given label or, if the caller's stack trace lacks that label as in Go 1.25, by its creator.
+// goroutine by the given label or, if stack traces do not show that label, as in Go 1.25, by its creator.
 func (w *Waiter) WaitInBubble(label string) {
 	for attempt := range maxSnapshots {
 		for range 1 << min(2*attempt, 10) { // back off, because each snapshot stops the other goroutines
