@@ -95,14 +95,15 @@ func (t *trees) missing(l *link, o *origin, to uint64, hops uint32, delay, due i
 // arrived is called after the high-water mark of o has advanced; the argument "was" is the previous mark. The
 // method cancels the graft timer if no advertised write is missing any more.
 //
-// If the parent pushed the writes, the method also updates t.pushDelay. A push that preceded every advert
-// counts as zero delay.
+// If the parent pushed the writes along a stable tree, the method also updates t.pushDelay. A push that preceded every
+// advert counts as zero delay. The first writes of an origin take detours, so counting them would lengthen the timeout
+// of all trees while nodes restart, which is when the trees need repair (rule T5).
 func (t *trees) arrived(o *origin, was uint64, pushed bool) {
 	late := o.want > was
 	if !late {
 		o.wantSince = 0 // this update was not advertised first, so wantSince is left over from an earlier one
 	}
-	if pushed {
+	if pushed && o.updates >= settledUpdates {
 		d := int64(0)
 		if late {
 			d = t.now.Mono - max(o.wantSince, o.pushed)

@@ -229,6 +229,19 @@ func TestGraftTimeoutShrinksWhenPushesAreOnTime(t *testing.T) {
 	}
 }
 
+// Every restart creates an origin whose first writes take detours. They must not delay the repair of a stable tree.
+func TestNewOriginsDoNotExtendGraftTimeout(t *testing.T) {
+	tr := newTree(t, nil)
+	for node := range uint64(6) {
+		for seq := range uint64(4) {
+			tr.lateBy(25*ms, core.Origin{Node: 30 + node, Incarnation: 100}, seq+1)
+		}
+	}
+	if !tr.lateBy(15*ms, tr.writer, tr.seq+1) {
+		t.Error("after late pushes of new origins, no graft within 15 ms of an advert in a stable tree")
+	}
+}
+
 // While a long range is arriving piece by piece, adverts from another peer must not trigger another graft.
 func TestArrivingRangeIsNotGraftedAgain(t *testing.T) {
 	tr := newTree(t, nil)
