@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"time"
 )
 
 // Label returns the value of a profiler label in a stack trace, or "". Stack traces have labels since Go 1.26, with
@@ -20,6 +21,10 @@ const (
 
 	// maxDoubts is the number of snapshots for which WaitInBubble waits for a goroutine that may belong to another test.
 	maxDoubts = 100
+
+	// maxYield bounds the CPU time between two of those snapshots. If all processors are busy, a single yield can give a
+	// goroutine of another test a whole time slice.
+	maxYield = time.Millisecond
 )
 
 // WaitInBubble is like synctest.Wait, but also counts a goroutine that waits for a mutex as blocked.
@@ -28,10 +33,19 @@ const (
 // goroutine by the given label or, if stack traces do not show that label, as in Go 1.25, by its creator.
 func (w *Waiter) WaitInBubble(label string) {
 	for attempt := range maxSnapshots {
-		for range 1 << min(2*attempt, 10) { // back off, because each snapshot stops the other goroutines
-			runtime.Gosched()
-		}
+		w.yield(1 << min(2*attempt, 10)) // back off, because each snapshot stops the other goroutines
 		if !w.isBubbleBusy(w.snapshot(), label) {
+			return
+		}
+	}
+}
+
+// yield lets other goroutines run up to n times.
+func (w *Waiter) yield(n int) {
+	began := cpuTime()
+	for range n {
+		runtime.Gosched()
+		if len(w.doubts) > 0 && cpuTime()-began >= maxYield {
 			return
 		}
 	}
@@ -40,7 +54,8 @@ func (w *Waiter) WaitInBubble(label string) {
 // isBubbleBusy reports whether another goroutine in the bubble of all[0] may be active.
 func (w *Waiter) isBubbleBusy(all []goroutine, label string) bool {
 	own, hasLabels := Bubble(all[0].stack), Label(all[0].stack, label) != ""
-	return slices.ContainsFunc(all[1:], func(g goroutine) bool {
+	var doubtful []string // the IDs of the active goroutines whose creators have exited
+	isBusy := slices.ContainsFunc(all[1:], func(g goroutine) bool {
 		switch bubble := Bubble(g.stack); {
 		case IsDurablyBlocked(g.stack), !IsActive(g.stack):
 			return false
@@ -52,13 +67,23 @@ func (w *Waiter) isBubbleBusy(all []goroutine, label string) bool {
 			return false
 		}
 		if i := slices.IndexFunc(all, func(p goroutine) bool { return p.id == g.parent }); i >= 0 {
-			return Bubble(all[i].stack) == own
+			// The caller of synctest.Test appears in the bubble, but the goroutines that it started earlier are outside.
+			return Bubble(all[i].stack) == own && !hasState(all[i].stack, "synctest.Run")
 		}
-		// The creator has exited. The garbage collector soon returns a goroutine, but one of another test may never block.
-		if w.doubts == nil {
-			w.doubts = make(map[string]int)
-		}
-		w.doubts[g.id]++
-		return w.doubts[g.id] <= maxDoubts
+		doubtful = append(doubtful, g.id)
+		return false
 	})
+	return isBusy || w.doubt(doubtful)
+}
+
+// doubt counts a snapshot for each of the goroutines, and reports whether any of them is still worth waiting for. The garbage
+// collector soon returns a goroutine to its bubble, but a goroutine of another test may never block.
+func (w *Waiter) doubt(ids []string) bool {
+	if w.doubts == nil {
+		w.doubts = make(map[string]int)
+	}
+	for _, id := range ids {
+		w.doubts[id]++
+	}
+	return slices.ContainsFunc(ids, func(id string) bool { return w.doubts[id] <= maxDoubts })
 }

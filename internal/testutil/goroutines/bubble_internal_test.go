@@ -1,6 +1,13 @@
 package goroutines
 
-import "testing"
+import (
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
 
 // The stack traces are made up, so that every Go release tests those of Go 1.25.
 func TestIsBubbleBusy(t *testing.T) {
@@ -18,6 +25,7 @@ func TestIsBubbleBusy(t *testing.T) {
 		{"in another bubble", "", "9", "runnable, synctest bubble 31", 0},
 		{"created in the bubble", "", "1", "runnable", forever},
 		{"created outside", "", "2", "runnable", 0},
+		{"created before the bubble", "", "5", "runnable", 0},
 		{"created by the runtime", "", "", "runnable", 0},
 		{"creator has exited", "", "9", "semacquire", maxDoubts},
 		{"in a system call", "", "9", "syscall", 0},
@@ -28,6 +36,8 @@ func TestIsBubbleBusy(t *testing.T) {
 			inState("1", "9", "running, synctest bubble 3"+tc.ownLabels),
 			inState("2", "", "chan receive"),
 			inState("3", tc.parent, tc.state),
+			inState("4", tc.parent, tc.state), // the waits for several goroutines must not add up
+			inState("5", "2", "synctest.Run (durable), synctest bubble 3"),
 		}
 		var w Waiter
 		got := 0
@@ -38,4 +48,26 @@ func TestIsBubbleBusy(t *testing.T) {
 			t.Errorf("%s: the bubble is busy for %d snapshots, want %d", tc.name, got, tc.want)
 		}
 	}
+}
+
+// With one processor, each yield lasts until the goroutine of another test gives the processor back.
+func TestWaitInBubbleBesideBusyGoroutine(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	const maxTurns = 10 * maxDoubts
+	var turns atomic.Int64
+	var wg sync.WaitGroup
+	wg.Go(func() { // exits, so that the creator of the busy goroutine is unknown
+		wg.Go(func() {
+			for turns.Add(1) < maxTurns {
+				for began := cpuTime(); cpuTime()-began < time.Millisecond; {
+				}
+				runtime.Gosched()
+			}
+		})
+	})
+	synctest.Test(t, func(*testing.T) { new(Waiter).WaitInBubble("seed") })
+	if got := turns.Swap(maxTurns); got >= maxTurns {
+		t.Errorf("WaitInBubble waited for %d turns of a goroutine outside the bubble, want fewer than %d", got, maxTurns)
+	}
+	wg.Wait()
 }
