@@ -207,7 +207,8 @@ crash_100() {
 
 churn_1000() {
 	simulate -nodes 1000 -churn 0.01 "$@"
-	at_most delivery_p999 12 20
+	at_most delivery_p999 12
+	at_most last_max 18 # about 12, or 25 if the pushes of new origins extend the graft timeout (rule T5)
 	want_zero undelivered
 }
 
