@@ -90,7 +90,7 @@ func (g *Gossip) enqueueWithdrawal(a *announce.Announcement, key string) (*comma
 // The node must leave in any case, so the wait takes at most half of the time that ctx has left. It also ends if the node's
 // clock stands still, as a test's may.
 func (g *Gossip) completeHandovers(ctx context.Context) {
-	if !g.owned.hasAnnounced.Load() || g.commands.left.Load() || !g.snapshot.Load().hasLink() {
+	if !g.owned.hasAnnounced.Load() || g.commands.left.Load() || !g.expectsLink() {
 		return
 	}
 
@@ -118,4 +118,29 @@ func (g *Gossip) completeHandovers(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// expectsLink reports whether the node has a link, or has just lost the last one and knows a member that can replace it. In a
+// scale-down, a node can lose all of its peers just before it leaves, although other members stay.
+func (g *Gossip) expectsLink() bool {
+	s, now := g.snapshot.Load(), g.now().Mono
+	if s.hasLink() {
+		return true
+	}
+	if now >= s.relinkBy {
+		return false
+	}
+
+	for _, rec := range g.records.Within(now, syskeys.DescriptorPrefix, syskeys.DescriptorPrefix) {
+		id, ok := descriptorNode(rec.Key())
+		if !ok || id == g.GetNodeID() {
+			continue
+		}
+		stays := g.liveness.IsAlive(uint64(id)) && !g.liveness.IsDeparting(uint64(id))
+		canLink := !g.cfg.DialOnly || !g.liveness.Descriptor(uint64(id)).GetDialOnly()
+		if stays && canLink {
+			return true
+		}
+	}
+	return false
 }

@@ -176,6 +176,7 @@ func TestRarePresencePlans(t *testing.T) {
 		{"a pod misses withdrawals, and their writer then fails", 1230125},
 		{"an announcement arrives just after a full pod has stopped looking for it", 1400399},
 		{"a pod has evicted the winner of two republished tombstones, and kept the loser", 1320113},
+		{"a pod with a shared key leaves while it is between two hubs", 179888117300179},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if f := tryDeploys(t, presencePlanOf(tt.seed)); f.err != nil {
