@@ -123,20 +123,22 @@ func (g *Gossip) completeHandovers(ctx context.Context) {
 // expectsLink reports whether the node has a link, or has just lost the last one and knows a member that can replace it. In a
 // scale-down, a node can lose all of its peers just before it leaves, although other members stay.
 func (g *Gossip) expectsLink() bool {
-	s, now := g.snapshot.Load(), g.now().Mono
+	s, now := g.snapshot.Load(), g.now()
 	if s.hasLink() {
 		return true
 	}
-	if now >= s.relinkBy {
+	if now.Mono >= s.relinkBy {
 		return false
 	}
 
-	for _, rec := range g.records.Within(now, syskeys.DescriptorPrefix, syskeys.DescriptorPrefix) {
+	for _, rec := range g.records.Within(now.Mono, syskeys.DescriptorPrefix, syskeys.DescriptorPrefix) {
 		id, ok := descriptorNode(rec.Key())
 		if !ok || id == g.GetNodeID() {
 			continue
 		}
-		stays := g.liveness.IsAlive(uint64(id)) && !g.liveness.IsDeparting(uint64(id))
+		// A suspected member counts, because a node that is briefly cut off suspects all of its former peers.
+		incarnation, _ := g.liveness.LiveIncarnation(uint64(id), now)
+		stays := incarnation != 0 && !g.liveness.IsDeparting(uint64(id))
 		canLink := !g.cfg.DialOnly || !g.liveness.Descriptor(uint64(id)).GetDialOnly()
 		if stays && canLink {
 			return true
