@@ -185,8 +185,12 @@ loss_1000() {
 
 datagrams_1000() {
 	simulate -nodes 1000 -loss 0.05 -datagram
-	at_most bytes_over_floor 4 5
 	at_most delivery_p99 15
+	want_zero undelivered
+	# Lost frames occasionally cause a false suspicion. The version vectors that follow can cost twice as much as the default
+	# 20 updates, so the mean traffic needs a longer run.
+	simulate -nodes 1000 -loss 0.05 -datagram -updates 200
+	at_most bytes_over_floor 4 5
 	want_zero undelivered
 }
 
