@@ -37,7 +37,8 @@ import (
 // value of any of those announcements. It can still be absent for about a round trip when a partition heals, and
 // when the node with the latest announcement has just joined, stops or fails. To report joins and leaves,
 // therefore, use package presence, which announces one key for each user and node. A shared key may name a node for
-// up to two seconds after that node has left.
+// up to two seconds after that node has left. If the node had no link when [Gossip.Stop] was called, the key may name it
+// until it restarts or counts as failed.
 //
 // A node that was cut off for longer than [Status.WithdrawalRetention] may show withdrawn entries for up to an hour, and
 // logs a warning.
@@ -88,9 +89,9 @@ func (g *Gossip) enqueueWithdrawal(a *announce.Announcement, key string) (*comma
 // Readers would otherwise lose those keys together with this node, until the other nodes had restored them.
 //
 // The node must leave in any case, so the wait takes at most half of the time that ctx has left. It also ends if the node's
-// clock stands still, as a test's may.
+// clock stands still, as a test's may. A node without a link does not wait; see announce.Publisher.AbandonShared.
 func (g *Gossip) completeHandovers(ctx context.Context) {
-	if !g.owned.hasAnnounced.Load() || g.commands.left.Load() || !g.expectsLink() {
+	if !g.owned.hasAnnounced.Load() || g.commands.left.Load() || !g.snapshot.Load().hasLink() {
 		return
 	}
 
@@ -120,27 +121,16 @@ func (g *Gossip) completeHandovers(ctx context.Context) {
 	}
 }
 
-// expectsLink reports whether the node has a link, or has just lost the last one and knows a member that can replace it. In a
-// scale-down, a node can lose all of its peers just before it leaves, although other members stay.
-func (g *Gossip) expectsLink() bool {
-	s, now := g.snapshot.Load(), g.now()
-	if s.hasLink() {
-		return true
-	}
-	if now.Mono >= s.relinkBy {
-		return false
-	}
-
+// mayHaveSuccessor reports whether another member has neither failed nor just begun to drain, and may therefore take over this
+// node's announcements. A suspected member counts, because a node that is briefly cut off suspects all of its former peers.
+func (g *Gossip) mayHaveSuccessor(now core.Now) bool {
 	for _, rec := range g.records.Within(now.Mono, syskeys.DescriptorPrefix, syskeys.DescriptorPrefix) {
 		id, ok := descriptorNode(rec.Key())
 		if !ok || id == g.GetNodeID() {
 			continue
 		}
-		// A suspected member counts, because a node that is briefly cut off suspects all of its former peers.
 		incarnation, _ := g.liveness.LiveIncarnation(uint64(id), now)
-		stays := incarnation != 0 && !g.liveness.IsDeparting(uint64(id))
-		canLink := !g.cfg.DialOnly || !g.liveness.Descriptor(uint64(id)).GetDialOnly()
-		if stays && canLink {
+		if incarnation != 0 && !g.liveness.IsDeparting(uint64(id)) {
 			return true
 		}
 	}

@@ -34,10 +34,6 @@ type snapshot struct {
 
 	addressError error // see Status.AddressError
 
-	// relinkBy is the monotonic time until which a node that has lost its last link expects a new one. By then, the other
-	// members count it as failed. It is 0 if the node has never had a link.
-	relinkBy int64
-
 	// What keeps the node from being ready, and the details for the error. The fields are stale once the node is ready.
 	obstacle     obstacle
 	missingSeeds []wire.Addr          // see core.Core.MissingSeeds

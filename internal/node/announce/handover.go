@@ -1,5 +1,7 @@
 package announce
 
+import "github.com/grapevine-go/grapevine/internal/core"
+
 // A key that several nodes have announced must not disappear when one of them withdraws it. That node therefore hands the
 // key over: it backdates its announcement, so that any other node replaces it, and deletes the entry only if none has done
 // so within handoverTime (rule J3 in gossip/DESIGN.md).
@@ -15,6 +17,16 @@ func (a *Announcement) isHandover() bool { return a.at == 0 }
 // the winner's node never see the other entry, so isShared asks the core.
 func (p *Publisher) isShared(k *announcedKey) bool {
 	return k.hasReplaced || p.cfg.Core().ForeignWrites(k.latest.Key()) != k.foreignWrites
+}
+
+// sharedKeys returns the keys for which isShared is true, in the order of their refreshes.
+func (p *Publisher) sharedKeys() (shared []*announcedKey) {
+	for k := range p.refreshes.all {
+		if p.isShared(k) {
+			shared = append(shared, k)
+		}
+	}
+	return shared
 }
 
 // release ends all of this node's announcements of k, with a handover if another node may have one too. It must not be
@@ -57,16 +69,10 @@ func (p *Publisher) stopWaiting() {
 // over. It closes done when no handover is in progress, or at the latest handoverTime after it has released the last key. The
 // loop calls it before the node leaves. It must not be called during a step.
 func (p *Publisher) ReleaseShared(done chan struct{}) {
-	var shared []*announcedKey
-	for k := range p.refreshes.all {
-		if p.isShared(k) {
-			shared = append(shared, k)
-		}
-	}
-
+	p.hasReleasedShared = true
 	p.leaving = append(p.leaving, done)
 	p.handovers++ // keeps the count above zero until releaseAll has released the last batch
-	p.releaseAll(shared)
+	p.releaseAll(p.sharedKeys())
 }
 
 // releaseAll releases the keys in batches, between which the loop turns to other work.
@@ -91,4 +97,33 @@ func (p *Publisher) releaseAll(keys []*announcedKey) {
 	if p.handovers > 0 {
 		p.cfg.Jobs.After(handoverTime, p.stopWaiting) // do not wait for the handovers that begin from now on
 	}
+}
+
+// HasSkippedHandover reports whether this node, which is about to leave, has announced keys but has not called
+// [Publisher.ReleaseShared]. That is the case if it had no link.
+func (p *Publisher) HasSkippedHandover() bool { return len(p.byKey) > 0 && !p.hasReleasedShared }
+
+// AbandonShared is like [Publisher.ReleaseShared] for a node that leaves without waiting. It backdates the shared keys, and never
+// deletes them, because the node may yet get a link, and the deletions would then arrive before anybody had taken over. The other
+// nodes hide or free the entries that nobody replaces (rules J4 and J5), and this node expires its copies after handoverTime.
+// AbandonShared must not be called during a step.
+func (p *Publisher) AbandonShared() {
+	var abandoned []string
+	for _, k := range p.sharedKeys() {
+		if k.latest != nil && !k.latest.isHandover() {
+			p.release(k)
+		}
+		if a := k.latest; a != nil { // release has ended the keys whose entries belong to other nodes
+			abandoned = append(abandoned, a.Key())
+			p.forget(a.Key())
+		}
+	}
+
+	p.cfg.Jobs.After(handoverTime, func() {
+		for _, key := range abandoned {
+			if p.isPublished(key) {
+				p.cfg.Write(core.Command{Op: core.OpExpire, Key: key}, true)
+			}
+		}
+	})
 }

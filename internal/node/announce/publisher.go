@@ -74,8 +74,9 @@ type Publisher struct {
 
 	doubts
 
-	handovers int             // number of handovers in progress
-	leaving   []chan struct{} // closed when that number falls to 0
+	handovers         int             // number of handovers in progress
+	leaving           []chan struct{} // closed when that number falls to 0
+	hasReleasedShared bool            // whether ReleaseShared has been called
 }
 
 // NewPublisher returns a Publisher without announcements.
