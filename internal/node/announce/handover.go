@@ -104,8 +104,8 @@ func (p *Publisher) releaseAll(keys []*announcedKey) {
 func (p *Publisher) HasSkippedHandover() bool { return len(p.byKey) > 0 && !p.hasReleasedShared }
 
 // AbandonShared is like [Publisher.ReleaseShared] for a node that leaves without waiting. It backdates the shared keys, and never
-// deletes them, because the node may yet get a link, and the deletions would then arrive before anybody had taken over. The other
-// nodes hide or free the entries that nobody replaces (rules J4 and J5), and this node expires its copies after handoverTime.
+// deletes them, because the node may yet get a link, and the deletions would then arrive before another node had taken over. The other
+// nodes hide or free the entries that are not replaced (rules J4 and J5), and this node expires its copies after handoverTime.
 // AbandonShared must not be called during a step.
 func (p *Publisher) AbandonShared() {
 	var abandoned []string
