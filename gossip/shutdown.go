@@ -21,7 +21,8 @@ import (
 //     waits for the copy for up to four seconds, and at most a quarter of the time that ctx has left.
 //  3. It gives other members about two seconds to take over the keys that both they and this node may have
 //     announced; see [Gossip.Announce]. It then publishes the last additions to counters, deletes the ephemeral and
-//     announced entries and leaves the cluster. Later writes fail.
+//     announced entries and leaves the cluster. Later writes fail. A node without a link does not wait, and may
+//     leave the shared keys for the other members to replace or remove.
 //  4. It hands everything that the node holds to a member that is not stopping, and dials one if necessary. It also
 //     tells the peers that are stopping which other members have left, so that they do not search for those members.
 //  5. If it relays calls between other members, as a hub does, it waits for those in progress.
@@ -124,7 +125,8 @@ func (g *Gossip) handOver(ctx context.Context, stays bool) (unconfirmed bool, er
 // writes. Leave only logs a warning in that case.
 //
 // Leave first gives other members up to two seconds, and at most half of the time that ctx has left, to take over
-// the keys that both they and this node may have announced. It also waits for the node to start. It must not be
+// the keys that both they and this node may have announced. A node without a link does not wait for that, and its own
+// reads may show those keys for two more seconds. Leave also waits for the node to start. It must not be
 // called while holding a lock that a callback needs.
 //
 // The error wraps context.Cause(ctx) if ctx is done, in which case the node still leaves, or [ErrStopped] if the node
