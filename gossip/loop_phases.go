@@ -150,7 +150,7 @@ func (l *loop) handleMessages() (left []message) {
 			case m.kind == inDrain:
 				l.removals.Finish()
 				l.hider.Finish()
-				l.upkeep.finish()
+				l.upkeep.finish(false)
 				c := core.Command{Op: core.OpDrain} // the core replies once the peers have confirmed all earlier writes
 				l.calls[0] = &command{Command: c}
 				l.step(core.Input{Kind: core.InCommand, Command: &c})

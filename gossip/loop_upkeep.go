@@ -257,14 +257,18 @@ func (u *upkeep) noteSleep(d time.Duration) {
 }
 
 // finish closes the event streams, publishes the final count of each Tally, and deletes the ephemeral and announced
-// entries. It is called before the node asks its peers to confirm its last writes.
-func (u *upkeep) finish() {
+// entries. It is called before the node asks its peers to confirm its last writes. If abandonsShared is set, it keeps the
+// entries that other nodes may take over; see announce.Publisher.AbandonShared.
+func (u *upkeep) finish(abandonsShared bool) {
 	if u.commands.left.Load() {
 		return
 	}
 
 	u.maintainExtensions(true)
 	err := u.finishShares()
+	if abandonsShared && err == nil { // otherwise the counters need the capacity that the deletions free
+		u.announcements.AbandonShared()
+	}
 	u.announcements.Finish()
 
 	for _, key := range sortedKeys(&u.owned.ephemerals) {

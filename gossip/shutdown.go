@@ -125,9 +125,8 @@ func (g *Gossip) handOver(ctx context.Context, stays bool) (unconfirmed bool, er
 // writes. Leave only logs a warning in that case.
 //
 // Leave first gives other members up to two seconds, and at most half of the time that ctx has left, to take over
-// the keys that both they and this node may have announced. A node without a link does not wait for that, and its own
-// reads may show those keys for two more seconds. Leave also waits for the node to start. It must not be
-// called while holding a lock that a callback needs.
+// the keys that both they and this node may have announced, unless the node has no link. It also waits for the node
+// to start. It must not be called while holding a lock that a callback needs.
 //
 // The error wraps context.Cause(ctx) if ctx is done, in which case the node still leaves, or [ErrStopped] if the node
 // has stopped. It wraps [ErrLimit] if a limit has refused the last additions to a counter, which are therefore lost; the

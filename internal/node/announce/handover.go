@@ -105,25 +105,22 @@ func (p *Publisher) HasSkippedHandover() bool { return len(p.byKey) > 0 && !p.ha
 
 // AbandonShared is like [Publisher.ReleaseShared] for a node that leaves without waiting. It backdates the shared keys, and never
 // deletes them, because the node may yet get a link, and the deletions would then arrive before another node had taken over. The other
-// nodes hide or free the entries that are not replaced (rules J4 and J5), and this node expires its copies after handoverTime.
-// AbandonShared must not be called during a step.
+// nodes hide or free the entries that are not replaced (rules J4 and J5). This node only hides its copies, because it must still
+// send them. AbandonShared must not be called during a step, and no key may be announced afterward.
 func (p *Publisher) AbandonShared() {
-	var abandoned []string
 	for _, k := range p.sharedKeys() {
 		if k.latest != nil && !k.latest.isHandover() {
 			p.release(k)
 		}
-		if a := k.latest; a != nil { // release has ended the keys whose entries belong to other nodes
-			abandoned = append(abandoned, a.Key())
-			p.forget(a.Key())
-		}
 	}
 
-	p.cfg.Jobs.After(handoverTime, func() {
-		for _, key := range abandoned {
-			if p.isPublished(key) {
-				p.cfg.Write(core.Command{Op: core.OpExpire, Key: key}, true)
-			}
+	var abandoned []core.Change
+	for _, k := range p.sharedKeys() {
+		if key := k.latest.Key(); p.isPublished(key) {
+			p.forget(key)
+			abandoned = append(abandoned, core.Change{Kind: core.Moved, Record: p.cfg.Records.Get(key)})
 		}
-	})
+	}
+	p.cfg.Hidden.includesOwn = true
+	p.cfg.Show(abandoned, p.cfg.Jobs.Now())
 }

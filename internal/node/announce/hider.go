@@ -18,6 +18,9 @@ type Hidden struct {
 	readindex.Index // only a Hider may call Set and Remove
 
 	bytes atomic.Int64 // the result of Bytes
+
+	// includesOwn makes the Hider hide this node's entries too; see Publisher.AbandonShared. Only the event loop may use it.
+	includesOwn bool
 }
 
 // Bytes returns the size of the hidden entries in bytes, as counted for gossip.Limits.Bytes.
@@ -110,7 +113,7 @@ func (h *Hider) NoteShown(unhidden *core.Record) {
 // track records the run of the announced entry rec, and reports whether rec must be hidden.
 func (h *Hider) track(rec *core.Record) (isHidden bool) {
 	if readindex.IsOwn(rec) && !IsRepublished(rec) {
-		return false
+		return h.cfg.Hidden.includesOwn
 	}
 
 	id := runID{rec.Node, rec.Incarnation}
