@@ -53,8 +53,13 @@ func (p *plan) lowerSlowly() {
 		}
 	}
 	for _, t := range p.tenants {
-		// What was admitted within the last moments may be owed in addition.
-		owed := low + t.cost*(1+t.admittedSince(p.s.Now()-2*reportDelay))
+		// What was admitted within the last moments may be owed in addition. A steady tenant that has since moved to a pod that
+		// refuses it still owes that.
+		last := p.s.Now()
+		if t.demand.steady && len(t.admittedAt) > 0 {
+			last = t.admittedAt[len(t.admittedAt)-1]
+		}
+		owed := low + t.cost*(1+t.admittedSince(last-2*reportDelay))
 		most := time.Duration(float64(owed)/t.rateOf(low)*float64(time.Second)) + 3*time.Second // and contention must decay
 		for _, i := range p.serving {
 			if got := p.App(i).limiter.Delay(t.name, t.cost); got > most {
