@@ -36,6 +36,14 @@ func (b *bucket) isDisputed(r *rules, rec record, age time.Duration, peerIsNew b
 		rec.admitted > 0 && !peerIsNew && b.at-age >= b.debtKnownAt
 }
 
+// isResumption reports whether a record of the given time shows that a peer admits requests again, after all peers had stopped
+// because of a debt that b still has. The peer may have the same quota and merely a smaller debt, as after a change of the limit
+// or a partition. Only the old debt is then in doubt, and a new burst must be repaid.
+func (b *bucket) isResumption(r *rules, rec record, reported time.Duration) bool {
+	hadStopped := b.debtKnownAt != 0 && reported >= max(b.debtKnownAt+debtSpread*r.interval, b.disputedUntil)
+	return hadStopped && rec.admitted > 0 && float64(rec.used) <= b.limit
+}
+
 // dispute notes that the quotas of the nodes differ, or have just differed, so that more such reports will follow.
 func (b *bucket) dispute(r *rules) { b.disputedUntil = b.at + debtSpread*r.interval }
 

@@ -113,6 +113,40 @@ func TestNewNodeDoesNotCancelDebt(t *testing.T) {
 	})
 }
 
+// Some nodes lower their limit only after a burst, and forgive a part of it. When they admit the next burst, the other nodes must
+// not take that for a higher limit and forgive the new burst too.
+func TestUnequalDebtsDoNotCancelTheNextBurst(t *testing.T) {
+	eachSetter(t, "burst", func(s *gossiptest.Sim, set func(*cluster, int, rate)) {
+		low := rate{100, 10 * time.Second}
+		c := newCluster(s, 10, 150, low.period, nil)
+		burst := func(on []int) {
+			for _, i := range on {
+				if !c.App(i).limiter.AllowN("a", low.limit) {
+					s.Fatalf("node %d has refused its part of the burst", i)
+				}
+			}
+			s.RunFor(time.Second)
+		}
+
+		early, late := c.all()[:6], c.all()[6:]
+		for _, i := range early {
+			set(c, i, low)
+		}
+		c.burst("other", 1, late...) // a node counts as new for some time after its first report
+		s.RunFor(2 * time.Second)
+		burst(early)
+		for _, i := range late {
+			set(c, i, low)
+		}
+		s.RunFor(4 * low.period)
+
+		burst(late)
+		for i := range c.Len() { // three periods are owed, and on the early nodes up to two more
+			c.wantCount("seconds until the next request", int(c.App(i).limiter.Delay("a", 1).Seconds()), 28, 50)
+		}
+	})
+}
+
 // The program starts with a built-in limit. All nodes are replaced twice before any of them learns the real one.
 func TestLimitArrivesAfterTheDeploy(t *testing.T) {
 	for name, builtIn := range map[string]rate{
