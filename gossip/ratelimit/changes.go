@@ -40,8 +40,17 @@ func (b *bucket) isDisputed(r *rules, rec record, age time.Duration, peerIsNew b
 // because of a debt that b still has. The peer may have the same quota and merely a smaller debt, as after a change of the limit
 // or a partition. Only the old debt is then in doubt, and a new burst must be repaid.
 func (b *bucket) isResumption(r *rules, rec record, reported time.Duration) bool {
-	hadStopped := b.debtKnownAt != 0 && reported >= max(b.debtKnownAt+debtSpread*r.interval, b.disputedUntil)
-	return hadStopped && rec.admitted > 0 && float64(rec.used) <= b.limit
+	spread := debtSpread * r.interval
+	hadStopped := b.debtKnownAt != 0 && reported >= max(b.debtKnownAt+spread, b.disputedUntil)
+	if !hadStopped || rec.admitted == 0 {
+		return false
+	}
+
+	// With the same quota, the peer had no more tokens than it has refilled since it stopped.
+	stoppedAt := max(b.debtKnownAt, b.disputedUntil) - spread
+	refilled := b.rate*(reported-stoppedAt).Seconds() + b.slack(r) + 1 // reports round the used tokens down
+	left := b.limit - float64(rec.used)
+	return left >= 0 && left+float64(rec.admitted) <= refilled
 }
 
 // dispute notes that the quotas of the nodes differ, or have just differed, so that more such reports will follow.

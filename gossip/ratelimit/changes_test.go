@@ -58,6 +58,23 @@ func TestLimitIsLoweredNodeByNode(t *testing.T) {
 	}
 }
 
+// One node has the lower limit long before the others. The tenant sends batches that are far within the higher one.
+func TestLimitIsLoweredBetweenBatches(t *testing.T) {
+	eachSetter(t, "batches", func(s *gossiptest.Sim, set func(*cluster, int, rate)) {
+		low := rate{100, time.Hour}
+		c := newCluster(s, 4, 1000, time.Second, nil)
+		set(c, 0, low)
+		for range 4 {
+			c.wantCount("admitted", c.burst("a", 50, 1, 2, 3), 150, 150)
+			s.RunFor(5 * time.Second)
+		}
+		for i := range c.Len() {
+			set(c, i, low)
+		}
+		c.wantCount("minutes until the next request", int(c.App(0).limiter.Delay("a", 1).Minutes()), 0, 61)
+	})
+}
+
 // The last reports about requests under the old limit arrive when all nodes have the new one.
 func TestLimitIsLoweredEverywhereUnderLoad(t *testing.T) {
 	eachSetter(t, "steady", func(s *gossiptest.Sim, set func(*cluster, int, rate)) {
