@@ -24,6 +24,7 @@ type Usage struct {
 	// Hidden is the number of entries in Infos that were announced by members that have failed. Reads do not return
 	// them, but they count toward the limits, and are included in Writers and Prefixes, until they expire within an
 	// hour. They are freed earlier if their member restarts, or is removed with the method Forget of members.View.
+	// A node that has left without a link also counts the shared keys that it could not hand over.
 	Hidden      int
 	HiddenBytes int64 // their size, as counted for Limits.Bytes
 

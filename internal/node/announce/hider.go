@@ -138,6 +138,9 @@ func (h *Hider) track(rec *core.Record) (isHidden bool) {
 
 // IsGone reports whether the live record rec is hidden, and will stay hidden unless a member changes.
 func (h *Hider) IsGone(rec *core.Record) bool {
+	if readindex.IsOwn(rec) && !IsRepublished(rec) { // see Publisher.AbandonShared
+		return h.cfg.Hidden.Find(rec.Key()) != nil
+	}
 	a := h.runs[runID{rec.Node, rec.Incarnation}]
 	return a != nil && a.stateFor(rec) != runAlive && h.cfg.Hidden.Find(rec.Key()) != nil
 }
