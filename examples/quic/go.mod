@@ -4,7 +4,7 @@ go 1.26.0
 
 // .ci/pin writes the version of Grapevine. In a clone, go.work substitutes the local module.
 require (
-	github.com/grapevine-go/grapevine v0.0.0-20270102121112-52cae2920841
+	github.com/grapevine-go/grapevine v0.0.0-20270102123921-ec777a4a4231
 	github.com/quic-go/quic-go v0.67.0
 )
 
