@@ -274,8 +274,11 @@ func (f *fleet) forgetFailed() {
 	}
 	serving := f.serving()
 	for i, q := range f.pods {
-		if !q.isLive() && !q.forgotten && f.latest(q.id()) == q {
-			q.forgotten = f.forget(serving[i%len(serving)], q)
+		if q.isLive() || q.forgottenBy != nil || f.latest(q.id()) != q {
+			continue
+		}
+		if p := serving[i%len(serving)]; f.forget(p, q) {
+			q.forgottenBy = p
 		}
 	}
 	f.converge()

@@ -75,14 +75,29 @@ func (f *fleet) wasReserveSpent(p *pod) bool {
 	return p.isLive() && (isReserveSpent(p) || p.spentAt != 0 && f.now() < p.spentAt+2*grace)
 }
 
-// noteLimits records how p stands to its limits. The monitor calls it twice a second.
+// noteLimits records how p and its peers stand to their limits. The monitor calls it twice a second.
 func (f *fleet) noteLimits(p *pod) {
 	if isReserveSpent(p) {
 		p.spentAt = f.now()
 	}
-	if s := p.node.Status(); s.Incomplete || s.Withheld > 0 {
+	s := p.node.Status()
+	if s.Incomplete || s.Withheld > 0 {
 		p.shortAt, f.reachedLimit = f.now(), true
 	}
+	for _, l := range s.Links {
+		if q := f.latest(l.Peer.NodeID); q == nil || !q.isLive() || !q.node.Status().Incomplete {
+			return
+		}
+	}
+	if len(s.Links) > 0 {
+		p.starvedAt = f.now()
+	}
+}
+
+// wasStarved reports whether all peers of p are full, or p has had too little time to catch up from another. Full pods
+// forward new entries, but cannot supply the earlier ones that they have dropped.
+func (f *fleet) wasStarved(p *pod) bool {
+	return p.starvedAt != 0 && f.now() < p.starvedAt+grace
 }
 
 // wasShort reports whether p has no room for the data, or has had too little time to fetch what it dropped.

@@ -21,6 +21,9 @@ const (
 
 	// availableLimit is the time within which a pod that chooses availability must become ready, even during a fault.
 	availableLimit = time.Minute
+
+	// lostPeerTime is how long a node waits for a peer that it has lost while catching up, despite an earlier Bootstrap.
+	lostPeerTime = time.Minute
 )
 
 // An ending is the way in which the pods of an outage end.
@@ -367,15 +370,23 @@ func (f *fleet) noteCompany(p *pod) {
 	f.hadCompany[p.disk] = p.spec.disk && f.calm && p.isServing() && isOld(p) && slices.ContainsFunc(f.serving(), isOldHub)
 }
 
-// checkAvailable checks that nothing but a limit keeps a pod that chooses availability from becoming ready.
+// checkAvailable checks that nothing but a limit or a lost peer keeps a pod that chooses availability from becoming ready.
 func (f *fleet) checkAvailable(p *pod) {
 	if !f.plan.available || p.ready != 0 || p.stopping != 0 {
 		return
 	}
-	if errors.Is(p.node.CheckReady(), gossip.ErrLimit) { // awaitReady and converge check whether that is true
+	err := p.node.CheckReady()
+	if errors.Is(err, gossip.ErrLimit) { // awaitReady and converge check whether that is true
 		p.shortAt = f.now()
 	}
-	if f.now() > max(p.started, p.shortAt)+availableLimit {
-		f.violate(p, "unavailable: %v does not pass the check: %v", p, p.node.CheckReady())
+	if err != nil && strings.Contains(err.Error(), "has lost the link to a peer") {
+		p.interrupted = true
+	}
+	deadline := max(p.started, p.shortAt) + availableLimit
+	if p.interrupted {
+		deadline += lostPeerTime
+	}
+	if f.now() > deadline {
+		f.violate(p, "unavailable: %v does not pass the check: %v", p, err)
 	}
 }

@@ -51,10 +51,12 @@ type pod struct {
 	ended     time.Duration
 	spentAt   time.Duration // when the monitor last saw it without any reserve left
 	shortAt   time.Duration // when the monitor last saw it report missing entries
+	starvedAt time.Duration // when the monitor last saw all of its peers report dropped entries
 	stays     bool          // it stops without leaving
 	unclean   bool          // it ended while the cluster was not calm, so others may take it for failed
 
 	bootstrapped bool // the operator has called Bootstrap on it
+	interrupted  bool // it has reported that it waits for a peer from which it was catching up
 
 	draining   bool
 	drainingAt time.Duration // when the field draining last changed
@@ -68,7 +70,7 @@ type pod struct {
 
 	isTwin      bool // it is a second process with the name of a running pod, and not among fleet.pods
 	eager       bool // it gets its first connections as soon as it runs
-	forgotten   bool // it had ended when a calm cluster forgot it
+	forgottenBy *pod // the pod of a calm cluster that forgot it after it had ended, or nil
 	connections []*connection
 	leftBehind  int           // number of its announcements that other pods may have had when it ended
 	refusedAt   time.Duration // when the monitor last saw it too full to restore an announcement

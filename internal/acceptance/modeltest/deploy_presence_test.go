@@ -360,6 +360,8 @@ func (f *fleet) compareUsers(p *pod) *discrepancy {
 		case got != nil && f.now() <= f.closedAt[c.key]+grace: // the remaining pods are still restoring their announcements
 		case f.mayBeRefused(c), f.wasShort(p):
 			f.counts["users without room"]++
+		case c.pod != p && c.opened < p.ready && f.wasStarved(p):
+			f.counts["users behind full pods"]++
 		case got == nil:
 			return differs(p, "user-absent: %v does not list %v, which was opened at %v", p, c, c.opened)
 		default:
@@ -408,8 +410,13 @@ func (f *fleet) mayBeHidden() (n int) {
 
 // mayReturn reports whether p has ended, and the other pods have no proof of that.
 func (f *fleet) mayReturn(p *pod) bool {
+	return f.hasFailed(p) && f.latest(p.id()).forgottenBy == nil
+}
+
+// hasFailed reports whether p has ended, has no successor, and may not have told the other pods.
+func (f *fleet) hasFailed(p *pod) bool {
 	last := f.latest(p.id())
-	return !last.isLive() && (last.unclean || last.stays) && !last.forgotten
+	return !last.isLive() && (last.unclean || last.stays)
 }
 
 // noteLeftBehind records how many of p's announcements other pods may still have, now that p has ended.
@@ -437,8 +444,13 @@ func (f *fleet) compareHidden(p *pod) *discrepancy {
 	}
 	most := f.mayBeHidden()
 	for _, c := range f.connections {
-		// An entry whose withdrawal p has missed is hidden like any other when its writer fails.
-		if hidden > int64(most*connectionBytes) && c.opened != 0 && f.mayReturn(c.pod) && f.mayHaveMissed(p, c) {
+		if hidden <= int64(most*connectionBytes) {
+			break
+		}
+		// An entry whose withdrawal p has missed is hidden like any other when its writer fails. Another pod that forgets the
+		// writer no longer has the entry, and so cannot withdraw it.
+		staysHidden := f.hasFailed(c.pod) && f.latest(c.pod.id()).forgottenBy != p
+		if c.opened != 0 && staysHidden && f.mayHaveMissed(p, c) {
 			most++
 		}
 	}

@@ -177,6 +177,9 @@ func TestRarePresencePlans(t *testing.T) {
 		{"an announcement arrives just after a full pod has stopped looking for it", 1400399},
 		{"a pod has evicted the winner of two republished tombstones, and kept the loser", 1320113},
 		{"a pod with a shared key leaves while it is between two hubs", 179888117300179},
+		{"a bootstrapped pod loses a peer whose high-water marks it cannot reach", 179889142201039},
+		{"a dial-only pod joins while every hub is full", 179889142201331},
+		{"a pod misses withdrawals, and another pod then forgets their writer", 179889142201829},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if f := tryDeploys(t, presencePlanOf(tt.seed)); f.err != nil {

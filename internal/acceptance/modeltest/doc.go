@@ -55,6 +55,7 @@
 //     Every ready pod has those on its own disk. A pod that is full is exempt.
 //   - A pod that returns alone waits a minute for the peers that its disk remembers, even if its seeds list only itself.
 //   - With the choice of availability, every running pod becomes ready within a minute, unless a limit prevents that.
+//     A pod that loses a peer while it is catching up may take another minute.
 //   - If Shutdown returns nil on a pod that lists a member that is not draining, another pod has its writes.
 //   - Anything else that was acknowledged is lost only together with the last pod that had a copy. A deletion may
 //     also be undone once a pod has reported that it evicted tombstones.
@@ -97,10 +98,12 @@
 //   - Each pod that can hold the data passes the readiness check, so a rollout that raises the limits completes.
 //   - All pods have the same entries, everything that is not lost, and correct member lists and ephemeral keys.
 //   - Every pod lists every open connection, and a shared key has the value of the latest one, unless a wrong clock leaves
-//     the order open. The exceptions are a pod that reports missing entries, and a key that a full pod cannot restore.
+//     the order open. The exceptions are a pod that reports missing entries, a key that a full pod cannot restore, and
+//     the connections from before a pod joined, for as long as all of its peers are full.
 //   - No pod lists another user, such as one from a backup or a disk. The exception requires more withdrawals than their
 //     share of the smallest budget. It applies to a pod that has warned of them or has joined later, until the time in the warning.
 //   - The only hidden entries are those of failed pods that have no successor and have not been forgotten. Usage reports them.
+//     An entry whose withdrawal a pod has missed may also stay if another pod has forgotten its writer.
 //   - Status reports Ready, and neither Partitioned, Incomplete nor Withheld. The exception is a sole survivor that
 //     has dropped entries, or whose seeds include a stuck pod. Every feature works on every pod.
 //   - A pod that cannot hold an entry says so in its Status.
