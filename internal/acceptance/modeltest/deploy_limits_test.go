@@ -85,7 +85,7 @@ func (f *fleet) noteLimits(p *pod) {
 		p.shortAt, f.reachedLimit = f.now(), true
 	}
 	for _, l := range s.Links {
-		if q := f.latest(l.Peer.NodeID); q == nil || !q.isLive() || !q.node.Status().Incomplete {
+		if !hasDropped(f.latest(l.Peer.NodeID)) {
 			return
 		}
 	}
@@ -94,9 +94,17 @@ func (f *fleet) noteLimits(p *pod) {
 	}
 }
 
-// wasStarved reports whether all peers of p are full, or p has had too little time to catch up from another. Full pods
-// forward new entries, but cannot supply the earlier ones that they have dropped.
-func (f *fleet) wasStarved(p *pod) bool {
+// hasDropped reports whether p, which may be nil, is running and reports dropped entries.
+func hasDropped(p *pod) bool { return p != nil && p.isLive() && p.node.Status().Incomplete }
+
+// wasStarvedOf reports whether all peers of p are full and have dropped c, or p has had too little time to catch up from
+// another peer. Full pods forward new entries, but cannot supply the earlier ones that they have dropped.
+func (f *fleet) wasStarvedOf(p *pod, c *connection) bool {
+	for _, l := range p.node.Status().Links {
+		if q := f.latest(l.Peer.NodeID); hasDropped(q) && slices.Contains(f.usersOf(q), c) {
+			return false
+		}
+	}
 	return p.starvedAt != 0 && f.now() < p.starvedAt+grace
 }
 

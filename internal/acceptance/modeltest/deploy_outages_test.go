@@ -380,10 +380,10 @@ func (f *fleet) checkAvailable(p *pod) {
 		p.shortAt = f.now()
 	}
 	if err != nil && strings.Contains(err.Error(), "has lost the link to a peer") {
-		p.interrupted = true
+		p.waitedAt = f.now()
 	}
 	deadline := max(p.started, p.shortAt) + availableLimit
-	if p.interrupted {
+	if p.waitedAt != 0 && f.now() < p.waitedAt+2*grace {
 		deadline += lostPeerTime
 	}
 	if f.now() > deadline {

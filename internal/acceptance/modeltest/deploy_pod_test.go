@@ -52,11 +52,11 @@ type pod struct {
 	spentAt   time.Duration // when the monitor last saw it without any reserve left
 	shortAt   time.Duration // when the monitor last saw it report missing entries
 	starvedAt time.Duration // when the monitor last saw all of its peers report dropped entries
+	waitedAt  time.Duration // when the monitor last saw it wait for a peer that it had lost while catching up
 	stays     bool          // it stops without leaving
 	unclean   bool          // it ended while the cluster was not calm, so others may take it for failed
 
 	bootstrapped bool // the operator has called Bootstrap on it
-	interrupted  bool // it has reported that it waits for a peer from which it was catching up
 
 	draining   bool
 	drainingAt time.Duration // when the field draining last changed

@@ -360,7 +360,7 @@ func (f *fleet) compareUsers(p *pod) *discrepancy {
 		case got != nil && f.now() <= f.closedAt[c.key]+grace: // the remaining pods are still restoring their announcements
 		case f.mayBeRefused(c), f.wasShort(p):
 			f.counts["users without room"]++
-		case c.pod != p && c.opened < p.ready && f.wasStarved(p):
+		case c.pod != p && c.opened < p.ready && f.wasStarvedOf(p, c):
 			f.counts["users behind full pods"]++
 		case got == nil:
 			return differs(p, "user-absent: %v does not list %v, which was opened at %v", p, c, c.opened)
@@ -448,8 +448,9 @@ func (f *fleet) compareHidden(p *pod) *discrepancy {
 			break
 		}
 		// An entry whose withdrawal p has missed is hidden like any other when its writer fails. Another pod that forgets the
-		// writer no longer has the entry, and so cannot withdraw it.
-		staysHidden := f.hasFailed(c.pod) && f.latest(c.pod.id()).forgottenBy != p
+		// writer may no longer have the entry, and then cannot withdraw it.
+		escapesForget := f.hasFailed(c.pod) && c.closed < c.pod.ended && f.latest(c.pod.id()).forgottenBy != p
+		staysHidden := f.mayReturn(c.pod) || escapesForget
 		if c.opened != 0 && staysHidden && f.mayHaveMissed(p, c) {
 			most++
 		}
