@@ -5,7 +5,7 @@ go 1.26.0
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20270102123921-ec777a4a4231
+	github.com/grapevine-go/grapevine v0.0.0-20270102153857-1d88d41db815
 	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270101004116-5beb1f6b3a5d
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
