@@ -115,7 +115,8 @@ advisories() {
 	git clone -q --shared . "$out/patched"
 	go -C "$out/patched" get "$(grep -o 'google.golang.org/grpc@v[0-9.]*' SECURITY.md)"
 	go -C "$out/patched" test -mod=mod -short ./transport/grpctransport
-	go -C "$out/patched/gossip/memberlist" get "$(grep -o 'github.com/hashicorp/memberlist@v[0-9.]*[0-9]' SECURITY.md)"
+	# go get ignores go.work, so it needs the required commit of the library, which may not be published yet.
+	.ci/published go -C "$out/patched/gossip/memberlist" get "$(grep -o 'github.com/hashicorp/memberlist@v[0-9.]*[0-9]' SECURITY.md)"
 	go -C "$out/patched/gossip/memberlist" build ./...
 	command -v curl >/dev/null || debian curl
 	curl -fsS --max-time 20 -o /dev/null "$db/index/db.json" || not_checked "the database at $db is unreachable"
