@@ -41,7 +41,7 @@ jobs:
       matrix:
         check: ${{ fromJSON(needs.list.outputs.checks) }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 150
+    timeout-minutes: 240
     steps:
       - uses: actions/checkout@v5
         with:
