@@ -127,7 +127,9 @@ type Config struct {
 
 	// Setup is called before the node runs, and so before other members learn of it. By default nothing is called.
 	// Use Setup to register handlers and callbacks. It must not wait for the node, so a write needs
-	// [gossip.WriteOptions.NoWait]. If Setup returns an error, Start fails with that error.
+	// [gossip.WriteOptions.NoWait]. If Setup returns an error or panics, Start fails with that error. Whenever Start fails, it
+	// stops the node, and with it the watches, rosters and rate limiters that Setup has created. If the context of Start
+	// is done while Setup waits for the node, that wait fails.
 	Setup func(*Node) error
 
 	// Logger receives the node's log records. By default warnings and errors go to [slog.Default], and other
@@ -253,26 +255,25 @@ func (c *Config) listenAddress() string {
 }
 
 // seeds returns a resolver for each seed that is not blank.
-func (c *Config) seeds() ([]resolver.Resolver, error) {
+func (c *Config) seeds(opts *resolver.Options) ([]resolver.Resolver, error) {
 	var specs []string
 	for _, s := range c.Seeds {
 		if s = strings.TrimSpace(s); s != "" {
 			specs = append(specs, s)
 		}
 	}
-	opts := c.seedOptions()
-	all, err := resolver.ParseAll(specs, &opts)
+	all, err := resolver.ParseAll(specs, opts)
 	if err != nil {
 		return nil, fmt.Errorf("Config.Seeds: %w", err)
 	}
 	return all, nil
 }
 
-// seedOptions returns the options with which the address of a seed is parsed.
-func (c *Config) seedOptions() resolver.Options {
+// seedOptions returns the options with which the address of a seed is parsed. The argument is the address of c.Transport.
+func (c *Config) seedOptions(custom transport.Addr) resolver.Options {
 	opts := resolver.Options{Port: DefaultPort, Own: transport.MakeAddr("tcp", c.listenAddress())}
 	if c.Transport != nil {
-		opts.Own = c.Transport.Addr()
+		opts.Own = custom
 	}
 	_, text, _ := net.SplitHostPort(c.Listen)
 	if port, err := strconv.ParseUint(text, 10, 16); err == nil && port != 0 {

@@ -5,24 +5,22 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
-	"net/netip"
-	"os"
-	"strings"
 	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
 	"github.com/grapevine-go/grapevine/internal/contexts"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/nodeview"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/plugin"
-	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
-	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
 // Start starts a node, and returns once the node has joined the cluster and received its entries and members, or
@@ -33,7 +31,8 @@ import (
 // The context limits only the start, and canceling it later does not stop the node. Give it a deadline if the start
 // must not wait indefinitely for a slow peer or disk. Start does not modify cfg.
 //
-// If Start returns an error, it has released everything that it acquired. The error wraps:
+// If Start fails, it first releases everything that it has acquired, as [Node.Close] does and within the same time limits.
+// The error wraps:
 //
 //   - [gossip.ErrConfig] if a field of cfg is invalid;
 //   - the cause if the address or the directory cannot be used, such as [filestore.ErrInUse];
@@ -47,9 +46,17 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if h, ok := cfg.Host.(startingHost); ok {
 		return h.StartNode(ctx, cfg)
 	}
-	n := &Node{seedOptions: cfg.seedOptions(), simulated: cfg.Host != nil, transport: cfg.Transport,
-		closed: make(chan struct{})}
-	if err := n.start(ctx, &cfg); err != nil {
+	n := &Node{simulated: cfg.Host != nil, transport: cfg.Transport, closed: make(chan struct{})}
+	n.isScheduled = n.simulated || simhook.Of(cfg.Clock) != nil
+	hasReturned := false
+	defer func() {
+		if !hasReturned && !n.isScheduled { // Setup has called t.Fatal, for example
+			n.Close()
+		}
+	}()
+	err := n.start(ctx, &cfg)
+	hasReturned = true
+	if err != nil {
 		closeErr := n.Close()
 		if closeErr != nil && errors.Is(err, gossip.ErrStopped) {
 			err, closeErr = closeErr, nil // the node stopped by itself, and Close has returned the reason
@@ -81,18 +88,30 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	if contexts.Err(ctx) != nil {
 		return context.Cause(ctx)
 	}
-	cfg, err := n.open(c)
+	cfg, err := n.open(ctx, c)
 	if err != nil {
 		return err
 	}
 	if c.Configure != nil {
-		c.Configure(&cfg)
+		if err := tasks.Call("Config.Configure", func() error { c.Configure(&cfg); return nil }); err != nil {
+			return err
+		}
 	}
-	setIdentity(&cfg, n.transport.Addr())
-	c.warnAboutAddress(cfg.Logger, cfg.Name, n.transport)
-	if n.Gossip, err = gossip.New(cfg); err != nil {
+	n.isScheduled = n.isScheduled || simhook.Of(cfg.Clock) != nil
+	n.stopTimeout = cfg.Timers.Shutdown
+	setIdentity(&cfg, n.addr)
+	n.log(cfg.Logger, func() { c.warnAboutAddress(cfg.Logger, cfg.Name, n.transport) })
+	var g *gossip.Gossip
+	var isManual bool
+	if err := n.await(ctx, "a method of Config.Transport or Config.Clock", func() (err error) {
+		if g, err = gossip.New(cfg); err == nil {
+			_, isManual = plugin.As[clock.Manual](g.Clock())
+		}
+		return err
+	}, nil); err != nil {
 		return err
 	}
+	n.Gossip = g
 	// Set the descriptor before the node runs, so that no peer ever sees the member without its metadata.
 	if err := n.SetNodeDescriptor(&gossip.NodeDescriptor{Meta: c.Meta}); err != nil {
 		return err
@@ -110,22 +129,13 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 			return err
 		}
 	}
-	if c.Setup != nil {
-		if err := c.Setup(n); err != nil {
-			return fmt.Errorf("Config.Setup: %w", err)
-		}
+	if err := n.setUp(ctx, c); err != nil {
+		return err
 	}
-	// Gossip.Start would wait for a slow store without regard to ctx, so call Run directly.
-	running, cancel := context.WithCancel(background)
-	result := make(chan error, 1)
-	go func() { result <- n.Gossip.Run(running) }()
-	n.stopGossip = func() error {
-		cancel()
-		return <-result
-	}
+	n.run(background)
 	// Wait for the node to run, so that its status does not depend on how goroutines are scheduled.
 	err = n.Sync(ctx)
-	if _, isManual := plugin.As[clock.Manual](n.Clock()); isManual {
+	if isManual {
 		return err // joining relies on timers, and the test that must fire them is waiting for Start
 	}
 	joined := false
@@ -135,11 +145,80 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	if c.WaitReady && (err == nil || contexts.Err(ctx) != nil) {
 		return n.WaitReady(ctx) // also explains why the time ran out
 	}
-	if why := n.CheckReady(); err == nil && !joined && why != nil && n.Status().Partitioned && cfg.Logger != nil {
-		cfg.Logger.Warn("node started alone, because it could not join its seeds",
-			nodelog.SelfKey, uint64(n.GetNodeID()), "err", why, nodelog.SelfNameKey, cfg.Name)
+	if why := n.CheckReady(); err == nil && !joined && why != nil && n.Status().Partitioned {
+		n.log(cfg.Logger, func() {
+			cfg.Logger.Warn("node started alone, because it could not join its seeds",
+				nodelog.SelfKey, uint64(n.GetNodeID()), "err", why, nodelog.SelfNameKey, cfg.Name)
+		})
 	}
 	return err
+}
+
+// setUp calls c.Setup. If ctx is done first, it stops the node, because Setup may be waiting for the node by mistake.
+func (n *Node) setUp(ctx context.Context, c *Config) error {
+	if c.Setup == nil {
+		return nil
+	}
+	abandoned := make(chan struct{})
+	keep := context.AfterFunc(ctx, func() {
+		defer close(abandoned)
+		hook.Of(n.Gossip).Abandon()
+	})
+	defer keep()
+	err := tasks.Call("Config.Setup", func() error { return c.Setup(n) })
+	if err != nil {
+		err = fmt.Errorf("Config.Setup: %w", err)
+	}
+	if keep() {
+		return err
+	}
+	<-abandoned
+	late := fmt.Errorf("%w during Config.Setup, which must not wait for the node, because the node has not been started", context.Cause(ctx))
+	if c.WaitReady {
+		late = fmt.Errorf("%w: %w", late, gossip.ErrNotReady)
+	}
+	return errors.Join(late, err)
+}
+
+// run runs the node on a new goroutine, and sets n.stopGossip. Gossip.Start would wait for a slow store without regard to
+// the context of Start.
+func (n *Node) run(ctx context.Context) {
+	running, cancel := context.WithCancel(ctx)
+	result := make(chan error, 1)
+	go func() {
+		defer close(result)
+		result <- n.Gossip.Run(running)
+	}()
+	n.stopGossip = func() error {
+		cancel()
+		err, hasReturned := <-result
+		if !hasReturned {
+			<-n.Done()
+			return tasks.Exited("a method of Config.Clock")
+		}
+		return err
+	}
+}
+
+// await calls f, which uses a plugin or the directory, and gives up when ctx is done; see tasks.Await. A simulator must know all
+// goroutines, and reports a stuck one itself.
+func (n *Node) await(ctx context.Context, what string, f func() error, undo func()) error {
+	if n.isScheduled {
+		return tasks.Call(what, f)
+	}
+	return tasks.Await(ctx, what, f, undo)
+}
+
+// logTimeout is how long Start waits for the Logger to take a warning.
+const logTimeout = time.Second
+
+// log calls f, which uses logger, unless logger is nil. The running node reports a Logger that panics or blocks.
+func (n *Node) log(logger *slog.Logger, f func()) {
+	if logger != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), logTimeout)
+		defer cancel()
+		_ = n.await(ctx, "Config.Logger", func() error { f(); return nil }, nil)
+	}
 }
 
 // storePoll is how often waitJoined checks whether the node's first write to its store has finished.
@@ -161,6 +240,7 @@ func (n *Node) waitJoined(ctx context.Context) (joined bool, err error) {
 			return false, tlsMismatch(s.Attempts)
 		case s.Incarnation != 0:
 			continue
+		case errors.Is(s.StoreError, persist.ErrOverdue): // only ctx limits the wait for a slow disk
 		case s.StoreError != nil && !n.simulated: // a simulated host has no supervisor to try again, so keep waiting
 			return false, fmt.Errorf("write to Config.Dir or Config.Store: %w", s.StoreError)
 		}
@@ -181,146 +261,4 @@ func tlsMismatch(attempts []gossip.Attempt) error {
 		}
 	}
 	return nil
-}
-
-// open validates c, opens the directory and the listener, and returns the configuration of the gossip node.
-func (n *Node) open(c *Config) (cfg gossip.Config, err error) {
-	resolvers, err := c.seeds()
-	if err := errors.Join(c.check(), err); err != nil {
-		return cfg, fmt.Errorf("%w: %w", gossip.ErrConfig, err)
-	}
-	if c.Host != nil {
-		cfg = c.Host.Config()
-		n.isFirst = isFirstHost(c.Host, cfg.Clock)
-		if c.Dir == "" && len(c.Persist) == 0 {
-			cfg.Store = nil
-		}
-		if c.Name != "" {
-			cfg.NodeID = 0 // derive the ID from the name, as in production
-		}
-	} else {
-		cfg.Resolvers, cfg.Logger = resolvers, slog.New(warningsOnly{slog.Default().Handler()})
-		if c.Dir != "" {
-			if n.store, err = openDir(c.Dir); err != nil {
-				return cfg, fmt.Errorf("Config.Dir: %w", err)
-			}
-			cfg.Store = n.store
-		}
-		if c.Transport == nil {
-			if cfg.Transport, err = listen(c); err != nil {
-				return cfg, err
-			}
-		}
-	}
-	cfg.ClusterID, cfg.Name, cfg.KeepInfos, cfg.DrainUntilReady = c.Cluster, c.Name, c.Persist, c.WaitReady
-	cfg.Resolvers = append(cfg.Resolvers, c.Resolvers...)
-	override(&cfg.Zone, c.Zone)
-	override(&cfg.DialOnly, c.DialOnly)
-	override(&cfg.Transport, c.Transport)
-	override(&cfg.Clock, c.Clock)
-	override(&cfg.Store, c.Store)
-	override(&cfg.Logger, c.Logger)
-	n.transport = cfg.Transport
-	return cfg, nil
-}
-
-// override sets *field to value unless value is the zero value.
-func override[T comparable](field *T, value T) {
-	var unset T
-	if value != unset {
-		*field = value
-	}
-}
-
-func openDir(dir string) (*filestore.Store, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, err
-	}
-	return filestore.Open(dir)
-}
-
-// listen returns the default transport.
-func listen(c *Config) (transport.Transport, error) {
-	opts := streamtransport.Options{TLS: c.TLS, AllowPlaintext: c.AllowPlaintext}
-	fields := []string{"Config.Listen"} // the fields that the transport may reject
-	if c.Advertise != "" && !c.DialOnly {
-		opts.Advertise = transport.MakeAddr("tcp", c.Advertise)
-		if path, ok := strings.CutPrefix(c.Advertise, "unix:"); ok {
-			opts.Advertise = transport.MakeAddr("unix", path)
-		}
-		fields = append(fields, "Config.Advertise")
-	}
-	if c.TLS != nil {
-		fields = append(fields, "Config.TLS")
-	}
-	if c.Keys != nil {
-		keys, err := transport.NewKeyring(c.Keys...)
-		if err != nil {
-			return nil, fmt.Errorf("Config.Keys: %w", err)
-		}
-		opts.TLS = keys.TLS()
-	}
-	t, err := streamtransport.Listen(c.listenAddress(), &opts)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", strings.Join(fields, " or "), err)
-	}
-	return t, nil
-}
-
-// warnAboutAddress logs what may be wrong with the address of t, if t is the default transport. The node with the given
-// name may not have its ID yet.
-func (c *Config) warnAboutAddress(log *slog.Logger, name string, t transport.Transport) {
-	stream, ok := t.(*streamtransport.Transport)
-	at, err := netip.ParseAddrPort(t.Addr().String())
-	if !ok || err != nil || log == nil || c.Transport != nil || c.DialOnly {
-		return
-	}
-	host, _, _ := net.SplitHostPort(c.Listen)
-	isLocalOnPurpose := c.Advertise != "" || strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
-	switch doubt := stream.CheckAddr(); {
-	case at.Addr().IsLoopback() && !isLocalOnPurpose: // the network is down, or /etc/hosts maps the host name to loopback
-		log.Warn("other machines cannot reach this node on a loopback address; "+
-			"set Config.Advertise, or start it after the network is up", "addr", at, nodelog.SelfNameKey, name)
-	case doubt != nil:
-		log.Warn("the advertised address is a guess; set Config.Advertise", "addr", at, "err", doubt, nodelog.SelfNameKey, name)
-	}
-	if endpoint.IsPublic(at.Addr()) && c.Keys == nil && c.TLS == nil {
-		log.Warn("node advertises a public address without encryption, so anyone can join, read and write; "+
-			"set Config.Keys or Config.TLS", "addr", at, nodelog.SelfNameKey, name)
-	}
-}
-
-// setIdentity gives a node without a name one that is based on its address. The host name would not do, because
-// nodes on one machine share it. Nor would a random ID, because every crash would leave a failed member behind.
-func setIdentity(cfg *gossip.Config, addr transport.Addr) {
-	if cfg.Name != "" {
-		return
-	}
-	if gossip.CheckName(addr.String()) == nil {
-		cfg.Name = addr.String()
-	}
-	switch {
-	case cfg.NodeID != 0:
-	case cfg.Store != nil:
-		cfg.KeepNodeID = true // the store belongs to one ID, and the address may differ at the next start
-	default:
-		cfg.NodeID = gossip.MakeNodeID(addr.String())
-	}
-}
-
-// warningsOnly is a slog.Handler that drops records below level Warn. It is the default because a node reports
-// problems such as unreachable seeds only in its log, while its routine records would be noise in a program that
-// did not ask for them.
-type warningsOnly struct{ slog.Handler }
-
-func (h warningsOnly) Enabled(ctx context.Context, level slog.Level) bool {
-	return level >= slog.LevelWarn && h.Handler.Enabled(ctx, level)
-}
-
-func (h warningsOnly) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return warningsOnly{h.Handler.WithAttrs(attrs)}
-}
-
-func (h warningsOnly) WithGroup(name string) slog.Handler {
-	return warningsOnly{h.Handler.WithGroup(name)}
 }

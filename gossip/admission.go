@@ -70,24 +70,33 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 	if g.liveness.IsBarred(f.NodeID) {
 		return wire.Barred
 	}
-	if _, isLocal := k.conn.(*call); isLocal {
+	if k.isLocal() {
 		return 0 // admit: the application passed this request to Gossip.Gossip, and must authenticate it itself
 	}
 	if k.isPlaintext && g.allowsPlaintext {
 		return 0 // admit: a node that has no certificate yet would otherwise be cut off from the nodes that have one
 	}
 
-	refusal := wire.NotMember // the result if Admission.NodeID panics
-	if err := tasks.Guard(func() error {
-		refusal = g.cfg.Admission.refusal(k.names, NodeID(f.NodeID))
-		return nil
-	}); err != nil {
+	const method = "Admission.NodeID"
+	err := tasks.ErrGoexit
+	defer func() {
+		if err == nil {
+			return
+		}
+		if err == tasks.ErrGoexit {
+			err = tasks.Exited(method)
+		}
 		peer := k.peer()
 		peer.NodeID = NodeID(f.NodeID)
 		if f.Hello != nil {
 			peer.Name = remote.SanitizeName(f.Hello.Name)
 		}
 		g.report(nodelog.Event{Level: slog.LevelError, Text: "Admission.NodeID panicked", Peer: peer.logged(), Err: err})
-	}
+	}()
+	refusal := wire.NotMember // the result if Admission.NodeID panics
+	err = tasks.Call(method, func() error {
+		refusal = g.cfg.Admission.refusal(k.names, NodeID(f.NodeID))
+		return nil
+	})
 	return refusal
 }

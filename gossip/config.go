@@ -15,7 +15,6 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
-	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
@@ -386,11 +385,11 @@ const (
 )
 
 // complete returns a copy of c with defaults filled in. If c is invalid, the error lists every problem.
-func (c Config) complete() (Config, error) {
+func (c Config) complete(traits pluginTraits) (Config, error) {
 	var bad problems
 	bad.addIf(c.Transport == nil, "no Transport")
 	if c.Transport != nil {
-		a := c.Transport.Addr()
+		a := traits.addr
 		bad.addIf(a.String() == "" || len(a.Network()) > wire.MaxText || len(a.String()) > wire.MaxText,
 			"Transport address %q is empty or longer than %d bytes", a, wire.MaxText)
 		bad.addIf(!utf8.ValidString(a.Network()) || !utf8.ValidString(a.String()),
@@ -456,8 +455,7 @@ func (c Config) complete() (Config, error) {
 	bad.fillDuration("Timers.Ping", &t.Ping, time.Second, time.Millisecond, day)
 	maxQuiet := time.Duration(core.MaxQuiet(int64(t.Ping)))
 	bad.fillDuration("Timers.Quiet", &t.Quiet, maxQuiet, 1, maxQuiet)
-	_, isManual := plugin.As[clock.Manual](c.Clock)
-	isImmediate := isManual && t.Advert == 0 && t.Graft == 0 && t.Pace == 0
+	isImmediate := traits.isClockManual && t.Advert == 0 && t.Graft == 0 && t.Pace == 0
 	bad.fillDuration("Timers.Advert", &t.Advert, 20*time.Millisecond, time.Microsecond, time.Minute)
 	bad.fillDuration("Timers.Graft", &t.Graft, 10*time.Millisecond, time.Microsecond, time.Minute)
 	if !isImmediate {
@@ -566,11 +564,11 @@ type frameLimits struct {
 // function New accepts that configuration for backward compatibility, and because it works as long as no such entry
 // is written. Sending such an entry would close each of the writer's links, and would do so again after every
 // reconnect, so checkInfo rejects the write instead.
-func newFrameLimits(cfg *Config) frameLimits {
+func newFrameLimits(cfg *Config, maxFrame int) frameLimits {
 	own := cfg.Limits
 	l := frameLimits{frame: own.Frame,
 		peers: wire.Limits{Frame: own.Frame, Key: own.Key, Value: own.Value, Items: frameItems}}
-	if maxFrame := transport.MaxFrame(cfg.Transport); maxFrame > 0 {
+	if maxFrame > 0 {
 		l.frame = min(own.Frame, max(maxFrame, minFrame))
 	}
 	l.info = min(own.Key+own.Value, l.frame-frameOverhead)
@@ -596,8 +594,3 @@ func (l *frameLimits) decode(a *wire.Assembler, f *wire.Frame, raw []byte) error
 // maximum number of dials in progress. The limit is higher than MaxPeers, so that a surplus peer can connect and be
 // redirected to another node, but low enough that such connections use few resources.
 func (c *Config) maxOpenLinks() int { return 4*c.MaxPeers + 16 }
-
-func allowsPlaintext(t transport.Transport) bool {
-	a, ok := plugin.As[transport.PlaintextAllower](t)
-	return ok && a.AllowsPlaintext()
-}

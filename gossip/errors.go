@@ -281,7 +281,7 @@ func reasonText(err error) string {
 	var panicked *tasks.PanicError
 	text := err.Error()
 	if errors.As(err, &panicked) {
-		text = fmt.Sprintf("panic: %v", panicked.Value) // omit the stack trace
+		text = panicked.Summary() // omit the stack trace
 	}
 	text = printable.String(strings.Join(strings.Fields(text), " "))
 	if len(text) > maxReason {

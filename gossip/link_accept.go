@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -23,14 +22,7 @@ func (g *Gossip) accept() error {
 	type slot = *atomic.Pointer[link]
 	var open []slot // accepted links, oldest first
 	for {
-		var conn transport.Link
-		var from transport.Addr
-		err := tasks.Guard(func() (err error) {
-			if conn, err = g.cfg.Transport.Accept(); err == nil {
-				from = conn.Peer().Addr
-			}
-			return err
-		})
+		conn, err := g.transport.Accept()
 		if err != nil {
 			return err
 		}
@@ -44,19 +36,19 @@ func (g *Gossip) accept() error {
 			// Drop the new link if no link can be evicted, or if too many evicted links are still being cleaned up.
 			if i < 0 || n > 2*limit {
 				g.accepted.Add(-1)
-				remote.Close(conn)
+				conn.Close()
 				continue
 			}
 			if k := open[i].Load(); k != nil {
-				remote.Close(k.conn)
+				k.conn.Close()
 			}
 			open = slices.Delete(open, i, i+1)
 		}
 
-		k := newLink(conn, from, false)
+		k := g.newLink(conn, conn.Peer().Addr, false)
 		open = append(open, k.open)
 		if !g.inbox.put(message{kind: inLinked, link: k}) {
-			remote.Close(conn)
+			conn.Close()
 		}
 	}
 }
@@ -75,6 +67,9 @@ func (g *Gossip) isAdmitted(k *link) bool {
 // refusedByTransport logs and counts a refusal that happened inside the Transport, such as a failed TLS handshake.
 // Either end may have refused. It is called on a goroutine of the Transport.
 func (g *Gossip) refusedByTransport(from transport.Addr, reason error) {
+	if reason = tasks.Vet("the caller of the function of OnRefused", reason); reason == nil {
+		reason = errors.New("the Transport gave no reason")
+	}
 	refusal := wire.Unauthorized
 	if timedOut(reason) { // the peer connected but did not complete the handshake
 		refusal = wire.Misbehaved

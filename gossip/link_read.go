@@ -4,11 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
-	"log/slog"
 
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -21,27 +18,17 @@ import (
 // The reader of an idle link waits with little on its stack, so that the runtime can shrink it. The work is therefore
 // in other functions.
 func (g *Gossip) read(k *link) {
-	r := linkReader{g: g, link: k, isFirst: true}
+	r := linkReader{g: g, link: k, isFirst: true, err: tasks.ErrGoexit}
 	defer r.exit()
 
-	r.err = tasks.Guard(func() error {
-		k.names = transport.Names(k.conn)
-		return nil
-	})
-	if r.err != nil {
-		return
-	}
-	k.isPlaintext = remote.IsPlaintext(k.conn)
-	remote.ExpectMember(k.conn, g.limits.peers)
-
+	k.conn.ExpectMember(g.limits.peers)
 	for ; ; r.isFirst = false {
-		var raw []byte
-		r.err = tasks.ErrGoexit
-		r.err = tasks.Guard(func() (err error) {
-			raw, err = k.conn.Recv()
-			return err
-		})
-		if r.err != nil || !r.handle(raw) {
+		raw, err := k.conn.Recv()
+		if err != nil {
+			r.err = err
+			return
+		}
+		if !r.handle(raw) {
 			return
 		}
 	}
@@ -54,23 +41,22 @@ type linkReader struct {
 	fragments wire.Assembler
 	isFirst   bool  // whether the frame is the link's first
 	isBad     bool  // whether an earlier frame was invalid
-	err       error // why the reader exits
+	err       error // why the reader exits; the initial value is for a plugin that ends the goroutine
 }
 
 func (r *linkReader) exit() {
 	g := r.g
 	k := r.link
 	k.open.Store(nil)
+	defer func() { // even if Close ends the goroutine
+		if !k.dialed {
+			g.accepted.Add(-1)
+		}
+		g.inbox.put(message{kind: core.InDown, link: k, body: r.err})
+	}()
 	if k.forCalls.Load() == nil {
-		remote.Close(k.conn)
+		k.conn.Close()
 	}
-	if !k.dialed {
-		g.accepted.Add(-1)
-	}
-	if !errors.Is(r.err, transport.ErrClosed) {
-		g.reportOn(k, nodelog.Event{Level: slog.LevelError, Text: "transport violated its contract", Err: r.err})
-	}
-	g.inbox.put(message{kind: core.InDown, link: k, body: r.err})
 }
 
 // handle passes one frame to the event loop, and reports whether the reader should go on.
@@ -113,7 +99,7 @@ func (r *linkReader) handle(raw []byte) bool {
 		m.body = frame
 		m.reason = g.refusalOf(k, frame)
 		if r.isFirst && m.reason == 0 {
-			remote.SetMember(k.conn, frame.NodeID, cmp.Or(frame.Hello, new(wire.Hello)).Name)
+			k.conn.SetMember(frame.NodeID, cmp.Or(frame.Hello, new(wire.Hello)).Name)
 		}
 	}
 

@@ -6,8 +6,6 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/remote"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -21,12 +19,12 @@ func (g *Gossip) write(k *link) {
 		if isIdle {
 			return
 		}
-		if hello := k.forCalls.Load(); hello == nil || !g.callPort.HandOver(k.conn, k.addr, k.names, *hello) {
-			remote.Close(k.conn)
+		if hello := k.forCalls.Load(); hello == nil || !g.callPort.HandOver(k.conn, k.addr, *hello) {
+			k.conn.Close()
 		}
 	}()
 
-	_, copies := k.conn.(transport.Copier)
+	_, copies := k.conn.Unwrap().(transport.Copier)
 	for {
 		frame, ok, isClosed := k.out.take()
 		switch {
@@ -36,7 +34,7 @@ func (g *Gossip) write(k *link) {
 		case k.out.hasFailed:
 		case g.sendFrame(k, frame) != nil:
 			k.out.hasFailed = true
-			remote.Close(k.conn)
+			k.conn.Close()
 		case copies && len(frame) >= largeFrame:
 			sent := frame
 			sentFrames.Put(&sent)
@@ -45,27 +43,21 @@ func (g *Gossip) write(k *link) {
 }
 
 // sendFrame sends one frame, and queues InSent for the loop if that succeeds.
-func (g *Gossip) sendFrame(k *link, frame []byte) (err error) {
-	err = tasks.ErrGoexit
-	defer func() {
-		switch {
-		case err == nil && wire.IsRoute(frame): // the core does not know of such a frame
-		case err == nil:
-			g.stats.framesSent.Add(1)
-			g.stats.bytesSent[k.relation].Add(uint64(len(frame)))
-			k.sent.Add(uint64(len(frame)))
-			g.inbox.put(message{kind: core.InSent, link: k})
-		case errors.Is(err, transport.ErrClosed):
-		case errors.Is(err, transport.ErrFrameTooLarge):
-			g.reportOn(k, nodelog.Event{
-				Level: slog.LevelError,
-				Text:  "frame exceeds the transport's limit; raise that limit or lower Limits.Frame",
-				Err:   err,
-			})
-		default:
-			g.reportOn(k, nodelog.Event{Level: slog.LevelError, Text: "transport violated its contract", Err: err})
-		}
-	}()
-
-	return tasks.Guard(func() error { return k.conn.Send(frame) })
+func (g *Gossip) sendFrame(k *link, frame []byte) error {
+	err := k.conn.Send(frame)
+	switch {
+	case err == nil && wire.IsRoute(frame): // the core does not know of such a frame
+	case err == nil:
+		g.stats.framesSent.Add(1)
+		g.stats.bytesSent[k.relation].Add(uint64(len(frame)))
+		k.sent.Add(uint64(len(frame)))
+		g.inbox.put(message{kind: core.InSent, link: k})
+	case errors.Is(err, transport.ErrFrameTooLarge) && !errors.Is(err, transport.ErrClosed):
+		g.reportOn(k, nodelog.Event{
+			Level: slog.LevelError,
+			Text:  "frame exceeds the transport's limit; raise that limit or lower Limits.Frame",
+			Err:   err,
+		})
+	}
+	return err
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/liveness"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
-	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -63,7 +62,7 @@ type links struct {
 // out, and both logs would blame the peer for a fault of the Store. The link is therefore held while the first write
 // is in progress, and closed while writes fail.
 func (l *links) accepted(k *link) {
-	_, isCall := k.conn.(*call) // a call of Gossip.Gossip has no timeout of its own, so it can wait in the core
+	isCall := k.isLocal() // a call of Gossip.Gossip has no timeout of its own, so it can wait in the core
 	switch {
 	case !isCall && l.incarnation.Err() != nil:
 		l.serve(k) // the link's goroutines close the connection and release its slot
@@ -147,7 +146,7 @@ func (l *links) close(id core.LinkID) {
 
 // closeNow closes the connection of k. It does so on a new goroutine, because Close may block.
 func (l *links) closeNow(k *link) {
-	l.jobs.Spawn("close link to "+k.addr.String(), func() { remote.Close(k.conn) })
+	l.jobs.Spawn("close link to "+k.addr.String(), func() { k.conn.Close() })
 }
 
 // closed removes k after its reader has exited with err, and tells the core that the link is down.

@@ -73,7 +73,7 @@ func (d *dials) dial(to core.Dial) {
 
 	addr := d.resolvers.WithServerName(to.Addr)
 	d.jobs.Spawn("dial "+k.addr.String(), func() {
-		var conn transport.Link
+		var conn *remote.Link
 		err := tasks.ErrGoexit
 		defer func() {
 			if err != nil {
@@ -81,17 +81,11 @@ func (d *dials) dial(to core.Dial) {
 					k.release()
 					d.failed(k, err)
 				})
-			} else if !d.inbox.put(message{kind: inLinked, link: newLink(conn, k.addr, true), body: k}) {
-				remote.Close(conn)
+			} else if !d.inbox.put(message{kind: inLinked, link: d.newLink(conn, k.addr, true), body: k}) {
+				conn.Close()
 			}
 		}()
-
-		err = tasks.Guard(func() (err error) {
-			if conn, err = d.cfg.Transport.Dial(ctx, addr); err == nil && conn == nil {
-				err = errors.New("Transport.Dial returned neither a link nor an error")
-			}
-			return err
-		})
+		conn, err = d.transport.Dial(ctx, addr)
 	})
 }
 

@@ -53,10 +53,21 @@ func (l *loop) isConventional(c *command) bool {
 // warnAboutWrappers logs the plugins that hide optional interfaces of the plugins that they embed, unless the node would
 // behave the same with those.
 func (l *loop) warnAboutWrappers() {
+	var warnings []nodelog.Event
+	if err := l.askPlugin("a method of a wrapped plugin", func() { warnings = wrapperWarnings(&l.cfg) }); err != nil {
+		l.log.Report(nodelog.Event{Level: slog.LevelError, Text: "plugin violated its contract", Err: err})
+		return
+	}
+	for _, e := range warnings {
+		l.log.Report(e)
+	}
+}
+
+func wrapperWarnings(cfg *Config) (warnings []nodelog.Event) {
 	warn := func(wrapper any, hidden string, matters bool) {
 		if matters {
 			kind := fmt.Sprintf("%T", wrapper)
-			l.log.Report(nodelog.Event{
+			warnings = append(warnings, nodelog.Event{
 				Level:   slog.LevelWarn,
 				Text:    "plugin hides an optional interface of the plugin that it wraps; give it an Unwrap method",
 				Variant: kind + hidden,
@@ -65,18 +76,19 @@ func (l *loop) warnAboutWrappers() {
 		}
 	}
 
-	t := l.cfg.Transport
+	t := cfg.Transport
 	limiter, ok := plugin.Hidden[transport.FrameLimiter](t)
-	warn(t, "transport.FrameLimiter", ok && limiter.MaxFrame() > 0 && limiter.MaxFrame() < l.cfg.Limits.Frame)
+	warn(t, "transport.FrameLimiter", ok && limiter.MaxFrame() > 0 && limiter.MaxFrame() < cfg.Limits.Frame)
 	allower, ok := plugin.Hidden[transport.PlaintextAllower](t)
 	warn(t, "transport.PlaintextAllower", ok && allower.AllowsPlaintext())
 	_, ok = plugin.Hidden[transport.Refuser](t)
 	warn(t, "transport.Refuser", ok)
-	_, ok = plugin.Hidden[clock.Manual](l.cfg.Clock)
-	warn(l.cfg.Clock, "clock.Manual", ok)
+	_, ok = plugin.Hidden[clock.Manual](cfg.Clock)
+	warn(cfg.Clock, "clock.Manual", ok)
 
-	for _, r := range l.cfg.Resolvers {
+	for _, r := range cfg.Resolvers {
 		_, ok = plugin.Hidden[resolver.Watcher](r)
 		warn(r, "resolver.Watcher", ok)
 	}
+	return warnings
 }

@@ -53,7 +53,7 @@ func (l *loop) start(cfg core.Config) {
 	}, func(err error) {
 		slow.Stop()
 		if err != nil {
-			l.fail(fmt.Errorf("start node: %w", err))
+			l.fail(fmt.Errorf("start node: %w", l.store.ExplainLoad(err)))
 			return
 		}
 		l.begin(last, cfg)
@@ -104,11 +104,12 @@ func (l *loop) begin(last *persist.LastRun, cfg core.Config) {
 	l.links.warnPlaintextAllowed()
 	l.warnAboutWrappers()
 
-	if t, ok := plugin.As[transport.Refuser](g.cfg.Transport); ok {
-		_ = tasks.Guard(func() error {
+	if err := l.askPlugin("Transport.OnRefused", func() {
+		if t, ok := plugin.As[transport.Refuser](g.cfg.Transport); ok {
 			t.OnRefused(g.refusedByTransport)
-			return nil
-		})
+		}
+	}); err != nil {
+		l.log.Report(transportMistake(err))
 	}
 
 	l.step(core.Input{Kind: core.InStart, Incarnation: last.Incarnation})
@@ -294,8 +295,7 @@ func (l *loop) startShutdownTimer() {
 // holds the messages that the loop took from the inbox but did not handle.
 func (l *loop) stop(left []message) error {
 	g := l.g
-	g.stopping.Store(true)
-	close(g.stopped)
+	g.markStopped()
 	g.commands.close()
 	left = append(left, g.inbox.close()...)
 
@@ -320,10 +320,10 @@ func (l *loop) stop(left []message) error {
 	defer l.shutdownTimer.Stop()
 	// Leave a tenth of the time for closing the Transport, in case a handler never returns.
 	callsTimeout := g.cfg.Timers.Shutdown*9/10 - time.Duration(g.now().Mono-l.shutdownBegan)
-	var closed error
+	closed := tasks.Exited("Transport.Close")
 	l.jobs.Spawn("close the transport", func() {
 		g.callPort.Wait(callsTimeout)
-		closed = tasks.Guard(g.cfg.Transport.Close)
+		closed = tasks.Call("Transport.Close", g.cfg.Transport.Close)
 	})
 
 	l.store.WriteFinal(errors.Is(l.fatal, ErrDuplicateNodeID), l.addresses.sorted())

@@ -75,9 +75,9 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 	expired := false
 	r.jobs.Background("dial "+peer.Addr.String(), func() error {
 		defer cancel()
-		conn, err := r.cfg.Transport.Dial(ctx, to)
+		conn, err := r.transport.Dial(ctx, to)
 		if err == nil {
-			remote.Close(conn)
+			conn.Close()
 		}
 		expired = err != nil && ctx.Err() != nil
 		return err

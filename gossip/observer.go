@@ -15,6 +15,9 @@ import (
 // panic without delaying the node. The handler of [Config.Logger] is called in the same way, on a separate
 // goroutine. The Observer and the Logger each have a queue of 1,024 events. When a queue is full, further events
 // are dropped and counted in [Stats.EventsDropped].
+//
+// The node logs a panic or a call of runtime.Goexit in an Observer or in the Logger. If the Logger cannot log its own
+// failure, the node writes that once to standard error.
 type Observer struct {
 	// LinkUp is called when a link to a peer has been admitted by both ends.
 	LinkUp func(Peer)
@@ -29,27 +32,33 @@ type Observer struct {
 	InfoRefused func(key string, err error)
 }
 
-// The following methods return a nodelog.Event.Notify function for the event that they name, or nil if o is nil.
+// The following methods return the nodelog.Event.Notify for the event that they name, or nil if o is nil.
 
-func (o *Observer) linkUp(p Peer) func()   { return o.notify(func() { callIfSet(o.LinkUp, p) }) }
-func (o *Observer) linkDown(p Peer) func() { return o.notify(func() { callIfSet(o.LinkDown, p) }) }
-func (o *Observer) refused(err *RefusedError) func() {
-	return o.notify(func() { callIfSet(o.Refused, err) })
+func (o *Observer) linkUp(p Peer) *nodelog.Call {
+	return o.notify("Observer.LinkUp", func() { callIfSet(o.LinkUp, p) })
 }
 
-func (o *Observer) infoRefused(key string, err error) func() {
-	return o.notify(func() {
+func (o *Observer) linkDown(p Peer) *nodelog.Call {
+	return o.notify("Observer.LinkDown", func() { callIfSet(o.LinkDown, p) })
+}
+
+func (o *Observer) refused(err *RefusedError) *nodelog.Call {
+	return o.notify("Observer.Refused", func() { callIfSet(o.Refused, err) })
+}
+
+func (o *Observer) infoRefused(key string, err error) *nodelog.Call {
+	return o.notify("Observer.InfoRefused", func() {
 		if o.InfoRefused != nil {
 			o.InfoRefused(key, err)
 		}
 	})
 }
 
-func (o *Observer) notify(call func()) func() {
+func (o *Observer) notify(method string, f func()) *nodelog.Call {
 	if o == nil {
 		return nil
 	}
-	return call
+	return &nodelog.Call{Method: method, Func: f}
 }
 
 func callIfSet[T any](f func(T), about T) {

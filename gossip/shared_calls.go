@@ -37,7 +37,7 @@ var callErrors = &callport.Errors{
 
 func (g *Gossip) newCallPort() *callport.Port {
 	return callport.New(callport.Config{
-		Transport:       g.cfg.Transport,
+		Transport:       g.transport,
 		Name:            g.cfg.Name,
 		DialOnly:        g.cfg.DialOnly,
 		Ping:            g.cfg.Timers.Ping,

@@ -7,23 +7,23 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
-	"github.com/grapevine-go/grapevine/transport"
 )
 
 // An env holds what nearly every part of a node uses: its configuration, ID, clock and counters, and the inbox of its
 // loop. An env deliberately gives no access to the entries or to the other parts of the loop. A part that needs either
 // declares a field for it, so that its struct shows what it depends on. An env is safe for concurrent use.
 type env struct {
+	pluginTraits
 	cfg    Config
-	addr   transport.Addr // the Transport's advertised address
 	limits frameLimits
 	sched  simhook.Scheduler // the simulator's scheduler, or nil in production
 	clock  jobs.Clock
 	inbox  *inbox
 	stats  counters
 
-	allowsPlaintext bool // see transport.PlaintextAllower
+	transport remote.Transport // every dial and accept goes through this, and not through cfg.Transport
 
 	nodeID        atomic.Uint64
 	describedName atomic.Pointer[string] // the name in the last descriptor that the application has set; may be nil
@@ -32,7 +32,7 @@ type env struct {
 	confirmedAt   atomic.Int64           // like joinedAt, but the node must also be ready; never earlier than joinedAt
 	stopping      atomic.Bool
 	stopped       chan struct{} // closed when the node begins to stop, after stopping is set
-	killed        chan struct{} // closed when a simulator has killed the node; nil in production
+	killed        chan struct{} // closed when the node has stopped without its event loop; see releaseCallers
 }
 
 // self returns the node's ID, or 0 if it does not have one yet.

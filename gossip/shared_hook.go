@@ -33,6 +33,7 @@ func (g *Gossip) initHook() {
 		Scheduler:  g.sched,
 		Recorder:   recorder,
 		Goroutines: &g.goroutines,
+		Abandon:    g.abandon,
 	}
 }
 

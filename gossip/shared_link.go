@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -17,7 +18,7 @@ const maxQueuedFrames = 4
 // A link is an open connection to a peer. Each link has a reader goroutine and, while it sends, a writer goroutine (see
 // link_read.go and link_write.go), so that the loop never blocks on the network.
 type link struct {
-	conn   transport.Link
+	conn   *remote.Link
 	addr   transport.Addr // the dialed address, or the remote address of an accepted link
 	dialed bool
 	out    sendQueue     // frames for the writer: at most one of the core, which sends one at a time, and routes
@@ -29,12 +30,8 @@ type link struct {
 	// a closed link could not be garbage-collected until the next connection arrived.
 	open *atomic.Pointer[link]
 
-	// The field names lists the identities under which the transport authenticated the peer. The reader goroutine
-	// sets it before sending its first message to the event loop.
-	names []string
-
-	// The field isPlaintext is set together with names; see remote.IsPlaintext.
-	isPlaintext bool
+	names       []string // the identities under which the transport authenticated the peer
+	isPlaintext bool     // see transport.Peer.Plaintext
 
 	// The reader goroutine sets forCalls to the peer's first frame if that asks for a call connection, and exits. The
 	// writer goroutine then hands the connection over instead of closing it.
@@ -86,16 +83,29 @@ type link struct {
 type traffic struct{ sent, received atomic.Uint64 }
 
 // newLink wraps conn in a link. Its goroutines are started later, by links.serve.
-func newLink(conn transport.Link, addr transport.Addr, dialed bool) *link {
+func (v *env) newLink(conn *remote.Link, addr transport.Addr, dialed bool) *link {
 	k := &link{
 		conn:   conn,
 		addr:   addr,
 		dialed: dialed,
 		credit: make(chan struct{}, maxQueuedFrames),
 		open:   new(atomic.Pointer[link]),
+
+		names:       conn.Names(),
+		isPlaintext: conn.Peer().Plaintext,
 	}
+	conn.Report = func(err error) { v.reportOn(k, transportMistake(err)) }
 	k.open.Store(k)
 	return k
+}
+
+// isLocal reports whether k carries a request that the application has passed to Gossip.Gossip.
+func (k *link) isLocal() bool {
+	if k.conn == nil { // k only describes the peer of a call connection
+		return false
+	}
+	_, is := k.conn.Unwrap().(*call)
+	return is
 }
 
 // peer describes the other end of the link using only what is known before the handshake.

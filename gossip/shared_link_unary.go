@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/contexts"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -40,8 +41,9 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 		g.stats.acceptsDropped.Add(1)
 		return nil, fmt.Errorf("%w: the node already has %d inbound links", ErrLimit, limit)
 	}
+	conn, _ := remote.NewLink(c, nil) // a call makes no mistakes
 	g.post("gossip", "", "", func() {
-		if !g.inbox.put(message{kind: inLinked, link: newLink(c, c.Peer().Addr, false)}) {
+		if !g.inbox.put(message{kind: inLinked, link: g.newLink(conn, c.Peer().Addr, false)}) {
 			g.accepted.Add(-1)
 			_ = c.Close()
 		}
@@ -60,7 +62,7 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 	}
 	switch {
 	case contexts.Err(ctx) != nil:
-		return nil, context.Cause(ctx)
+		return nil, g.waitError(ctx)
 	case g.stopping.Load():
 		return nil, ErrStopped
 	}

@@ -119,6 +119,9 @@ func (g *Gossip) submit(c *command) (err error) {
 	c.isProtected = c.Op == core.OpDelete && !c.Forced && g.liveness.IsProtected(c.Key)
 	if c.mode.skipUnchanged && g.isUnchanged(c) {
 		c.skipped = true
+		if hasAnyPrefix(c.Key, g.cfg.KeepInfos) {
+			g.owned.hasSkippedKept.Store(true)
+		}
 		return nil
 	}
 	return g.nameNode(g.enqueue(c))

@@ -142,7 +142,7 @@ func (g *Gossip) submitWaiting(ctx context.Context, key string, submit func() er
 			err = g.request(ctx, core.OpConfirm, untilProcessed).err
 		}
 		if err == nil && contexts.Err(ctx) != nil { // ctx and the wait have both ended, as when a paused process resumes
-			err = context.Cause(ctx)
+			err = g.waitError(ctx)
 		}
 
 		if err != nil {
@@ -166,6 +166,6 @@ func (g *Gossip) pause(ctx context.Context, d time.Duration) error {
 	case <-g.stopped:
 		return ErrStopped
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return g.waitError(ctx)
 	}
 }

@@ -355,7 +355,7 @@ func (k Key[T]) encode(g *Gossip, v T) ([]byte, error) {
 
 // marshal encodes v and checks the size of the result.
 func (k Key[T]) marshal(v T) ([]byte, error) {
-	val, err := k.codec.Encode(v)
+	val, err := tasks.Encode(k.codec.Encode, v)
 	if err != nil {
 		return nil, err
 	}
@@ -367,7 +367,7 @@ func (k Key[T]) decode(key string, info Info) (T, error) {
 	var v T
 	err := k.checkSize(len(info.Value))
 	if err == nil {
-		err = tasks.Guard(func() (err error) { // recover from panics, so that a peer's bad value cannot crash this process
+		err = tasks.Call("Codec.Decode", func() (err error) { // recover from panics, so that a peer's bad value cannot crash this process
 			v, err = k.codec.Decode(info.Value)
 			return err
 		})
@@ -397,7 +397,7 @@ type KeyEvent[T any] struct {
 // A Codec converts values of type T to and from bytes. Both functions must be safe for concurrent use. Encode must
 // return a new slice each time, and Decode must copy any part of its argument that it retains.
 type Codec[T any] struct {
-	Encode func(T) ([]byte, error) // errors are returned wrapped in an EncodeError
+	Encode func(T) ([]byte, error) // errors and panics are returned wrapped in an EncodeError
 	Decode func([]byte) (T, error) // errors and panics are returned wrapped in a DecodeError
 }
 

@@ -182,9 +182,17 @@ func (g *Gossip) waitUntil(ctx context.Context, done <-chan struct{}, what strin
 	case isClosed(done):
 		return nil
 	default:
-		err = context.Cause(ctx)
+		err = g.waitError(ctx)
 	}
 	return fmt.Errorf("wait until %s: %w", what, err)
+}
+
+// waitError returns the error for a wait that ctx has ended. It wraps the cause of ctx.
+func (g *Gossip) waitError(ctx context.Context) error {
+	if !g.called.Load() {
+		return fmt.Errorf("%w: the node has not been started, so call Start or Run first, and do not wait in Config.Setup", context.Cause(ctx))
+	}
+	return context.Cause(ctx)
 }
 
 func isClosed(c <-chan struct{}) bool {

@@ -249,7 +249,7 @@ func (g *Gossip) WaitFor(ctx context.Context, key string, predicate func(Info) b
 	}
 
 	if contexts.Err(ctx) != nil {
-		return fail(context.Cause(ctx))
+		return fail(g.waitError(ctx))
 	}
 	return fail(ErrStopped)
 }

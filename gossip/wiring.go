@@ -301,6 +301,7 @@ func (l *loop) newFinder() *seeds.Finder {
 		Found: func(names []string, others []wire.Addr, isKnown bool) bool {
 			return l.store.Peers.NoteSeeds(names, others, isKnown)
 		},
+		Ask:        l.askPlugin,
 		IsStranded: l.isolation.isLong,
 		Requested:  l.joinCalls.withServerName,
 		Changed:    l.publishStatus,
@@ -320,6 +321,7 @@ func (l *loop) newStore(timers core.Timers) *persist.State {
 		ClusterID:         cfg.ClusterID,
 		Addr:              remote.ToWire(g.addr),
 		Timers:            timers,
+		IsClockManual:     g.isClockManual,
 		Jobs:              l.jobs,
 		Log:               l.log,
 		Report:            g.report,

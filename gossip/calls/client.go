@@ -426,7 +426,7 @@ func (c *conn) dial(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer closeLink(link.Link)
+	defer link.Link.Close()
 	c.opened(began)
 	return c.run()
 }

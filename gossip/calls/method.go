@@ -3,6 +3,7 @@ package calls
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"unicode/utf8"
 
@@ -83,7 +84,7 @@ func (m Method[Req, Resp]) encode(req Req) ([]byte, error) {
 	if err := m.check(); err != nil {
 		return nil, err
 	}
-	request, err := m.request.Encode(req)
+	request, err := tasks.Encode(m.request.Encode, req)
 	if err != nil {
 		return nil, &gossip.EncodeError{Key: m.name, Err: err}
 	}
@@ -107,12 +108,12 @@ func (m Method[Req, Resp]) decode(c Client, from gossip.NodeID, response []byte)
 
 // decode decodes bytes that came from a peer. A panic of the codec becomes an error, without the stack trace.
 func decode[T any](codec gossip.Codec[T], b []byte) (v T, err error) {
-	err = tasks.Guard(func() (err error) {
+	err = tasks.Call("Codec.Decode", func() (err error) {
 		v, err = codec.Decode(b)
 		return err
 	})
 	if p, ok := err.(*tasks.PanicError); ok {
-		err = fmt.Errorf("panic: %v", p.Value)
+		err = errors.New(p.Summary())
 	}
 	if err != nil {
 		return *new(T), err

@@ -324,6 +324,9 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, from Caller, request 
 			(ctx.Err() == context.DeadlineExceeded || errors.Is(context.Cause(ctx), gossip.ErrStopped))
 		e.recordResult(record, kind, payload, panicked != nil)
 		e.gate("responds", serial, nil)
+		if panicked == tasks.ErrGoexit {
+			panicked = tasks.Exited("Handler")
+		}
 		if panicked != nil {
 			kind, payload = wire.CallPanicked, nil
 			e.node.Conns.LogError("call handler panicked", j.method, uint64(from.NodeID), from.Name, panicked)
@@ -338,8 +341,11 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, from Caller, request 
 		}
 		e.checkIdle()
 	}()
-	panicked = tasks.Guard(func() error {
+	panicked = tasks.Call("Handler", func() error {
 		response, err := h.f(ctx, from, request)
+		if mistake := tasks.CheckError("Handler", err); mistake != nil {
+			e.node.Conns.LogError("call handler returned an invalid error", j.method, uint64(from.NodeID), from.Name, mistake)
+		}
 		kind, payload = result(response, err, min(j.limit, h.maxSize)) // err.Error may panic too
 		return nil
 	})

@@ -45,7 +45,7 @@ func (t Topic[T]) Publish(ctx context.Context, p Publisher, v T) error {
 	if t.codec.Encode == nil {
 		return fmt.Errorf("publish on %.70q: %w: incomplete Codec", t.name, gossip.ErrConfig)
 	}
-	payload, err := t.codec.Encode(v)
+	payload, err := tasks.Encode(t.codec.Encode, v)
 	if err != nil {
 		return &gossip.EncodeError{Key: t.name, Err: err}
 	}
@@ -80,7 +80,7 @@ func (t Topic[T]) decode(raw Event[[]byte]) Event[T] {
 	if e.gap != nil {
 		return e
 	}
-	err := tasks.Guard(func() (err error) { // a peer's bad payload must not crash this process
+	err := tasks.Call("Codec.Decode", func() (err error) { // a peer's bad payload must not crash this process
 		e.value, err = t.codec.Decode(raw.value)
 		return err
 	})

@@ -109,7 +109,11 @@ func TestUndecodableValueIsReported(t *testing.T) {
 				}
 				newMember(t, node).enter("ann", "secret")
 				got := list(map[string]int{"old": 0, "ann": 0})
-				if len(got) != 1 || got[0].Subject != "room" || got[0].Cause.Error() != `user "ann" in room "r"` {
+				want := `user "ann" in room "r"`
+				if name == "panic" {
+					want += ": Codec.Decode must neither panic nor return a nil pointer as its error"
+				}
+				if len(got) != 1 || got[0].Subject != "room" || got[0].Cause.Error() != want {
 					t.Errorf("the problems are %v, want one that names the roster, the room and the user", got)
 				}
 			})

@@ -29,7 +29,8 @@ func Err(ctx context.Context) error {
 // which package context does, and returns false at any other.
 func HasMockDeadline(ctx context.Context) bool {
 	mockPackage := reflect.TypeFor[bclock.Mock]().PkgPath()
-	for v := reflect.ValueOf(ctx); ; {
+	v := reflect.ValueOf(ctx)
+	for range maxSteps {
 		switch v.Kind() {
 		case reflect.Interface, reflect.Pointer:
 			v = v.Elem()
@@ -45,7 +46,11 @@ func HasMockDeadline(ctx context.Context) bool {
 			return false
 		}
 	}
+	return false
 }
+
+// maxSteps ends the search of HasMockDeadline in structs that embed pointers to each other.
+const maxSteps = 1000
 
 // setsDeadline reports whether the struct v is a context with the same deadline as ctx, which may have added an earlier one.
 func setsDeadline(v reflect.Value, ctx context.Context) bool {

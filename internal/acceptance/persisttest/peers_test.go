@@ -422,7 +422,7 @@ func TestStoreErrorsForPeersAreHarmless(t *testing.T) {
 		{name: "fails", put: func(context.Context) error {
 			return errors.New("disk full")
 		}, errors: 10},
-		{name: "hangs", put: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }},
+		{name: "hangs", put: func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, errors: 18},
 		{name: "panics", put: func(context.Context) error { panic("no disk") }, errors: 10},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -19,7 +20,7 @@ import (
 // Config holds the settings and dependencies of a Port. Its functions must be safe for concurrent use.
 type Config struct {
 	// These settings are those of gossip.Config.
-	Transport         transport.Transport
+	Transport         remote.Transport
 	Name              string
 	DialOnly          bool
 	Ping, DialTimeout time.Duration

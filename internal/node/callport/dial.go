@@ -51,7 +51,7 @@ func (p *Port) Dial(ctx context.Context, id uint64) (*hook.Conn, error) {
 	default:
 		err = p.refusedBy(nodelog.Peer{NodeID: id, Name: a.conn.Name, Addr: a.conn.Addr}, a.Refusal)
 	}
-	remote.Close(a.link)
+	a.link.Close()
 	return nil, err
 }
 
@@ -134,7 +134,7 @@ func (p *Port) reach(ctx context.Context, to uint64, route wire.Route) (*answer,
 			case results <- r:
 			case <-decided:
 				if r.answer != nil {
-					remote.Close(r.answer.link)
+					r.answer.link.Close()
 				}
 			}
 		}()
@@ -310,26 +310,13 @@ func (p *Port) dialOnce(ctx context.Context, addr transport.Addr, to uint64, rou
 
 // connect opens a connection to addr that the core does not know of. The caller must close it.
 func (p *Port) connect(ctx context.Context, addr transport.Addr) (*callLink, error) {
-	var conn transport.Link
-	var names []string
 	if p.cfg.Scheduler != nil {
 		ctx = simhook.WithDial(ctx, p.serial.Add(1))
 	}
-	if err := tasks.Guard(func() (err error) {
-		if conn, err = p.cfg.Transport.Dial(ctx, addr); err != nil {
-			conn = nil
-			return err
-		} else if conn == nil {
-			return errors.New("Transport.Dial returned neither a link nor an error")
-		}
-		names = transport.Names(conn)
-		return nil
-	}); err != nil {
-		if conn != nil {
-			remote.Close(conn)
-		}
+	conn, err := p.cfg.Transport.Dial(ctx, addr)
+	if err != nil {
 		return nil, err
 	}
-	remote.ExpectMember(conn, p.cfg.Limits)
-	return p.watch(conn, addr, names, true), nil
+	conn.ExpectMember(p.cfg.Limits)
+	return p.watch(conn, addr, true), nil
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -88,7 +87,7 @@ func (p *Port) introduce(self uint64, k *callLink, g *greeting, isResponse bool)
 	k.passes(g.nodeID, g.origin().nodeID)
 	why := p.refusal(self, k, g, isResponse)
 	if why == 0 {
-		remote.SetMember(k.Link, g.nodeID, g.Name)
+		k.SetMember(g.nodeID, g.Name)
 	}
 	relay := g
 	if why == 0 && g.relayed != nil {
@@ -141,7 +140,7 @@ type answer struct {
 func (p *Port) greet(ctx context.Context, k *callLink, to uint64, route wire.Route) (a *answer, err error) {
 	defer func() {
 		if a == nil {
-			remote.Close(k)
+			k.Close()
 		}
 	}()
 	self := p.cfg.Self()
@@ -184,25 +183,22 @@ func (p *Port) refusedBy(peer nodelog.Peer, why wire.Refusal) error {
 
 // exchange sends hello unless it is nil, and returns a copy of the next frame. It closes k if ctx is done first.
 func (k *callLink) exchange(ctx context.Context, hello []byte) (frame []byte, err error) {
-	err = tasks.Guard(func() (err error) {
-		stop := context.AfterFunc(ctx, func() {
-			k.port.resume("is abandoned", k.serial) // or this would race with a stopping node, which refuses new goroutines
-			k.closeLater()
-		})
-		if hello != nil {
-			err = k.Send(hello)
-		}
-		if err == nil {
-			frame, err = k.Recv()
-		}
-		if !stop() {
-			return ctx.Err()
-		} else if err != nil {
-			return fmt.Errorf("%w: %w", k.port.cfg.Errors.NoHello, err)
-		}
-		return nil
+	stop := context.AfterFunc(ctx, func() {
+		k.port.resume("is abandoned", k.serial) // or this would race with a stopping node, which refuses new goroutines
+		k.closeLater()
 	})
-	return bytes.Clone(frame), err
+	if hello != nil {
+		err = k.Send(hello)
+	}
+	if err == nil {
+		frame, err = k.Recv()
+	}
+	if !stop() {
+		return nil, ctx.Err()
+	} else if err != nil {
+		return nil, fmt.Errorf("%w: %w", k.port.cfg.Errors.NoHello, err)
+	}
+	return bytes.Clone(frame), nil
 }
 
 // Ask sends hello over a new connection to addr, and returns the sender and the Hello of the response. It closes the
@@ -212,7 +208,7 @@ func (p *Port) Ask(ctx context.Context, addr transport.Addr, hello []byte) (id u
 	if err != nil {
 		return 0, nil, err
 	}
-	defer remote.Close(k)
+	defer k.Close()
 	frame, err := k.exchange(ctx, hello)
 	if err != nil {
 		return 0, nil, err

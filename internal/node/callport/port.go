@@ -13,7 +13,6 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -162,11 +161,11 @@ func (p *Port) resume(what string, n uint64) {
 	}
 }
 
-// HandOver takes over an incoming link whose first frame asked for a call connection. The peer has the given address and
-// authenticated names. HandOver returns false if the node has stopped.
-func (p *Port) HandOver(conn transport.Link, addr transport.Addr, names []string, frame []byte) bool {
+// HandOver takes over an incoming link whose first frame asked for a call connection. The peer has the given address.
+// HandOver returns false if the node has stopped.
+func (p *Port) HandOver(conn *remote.Link, addr transport.Addr, frame []byte) bool {
 	return p.cfg.Extensions.Go("serve calls", func() {
-		p.serve(p.watch(conn, addr, names, false), frame)
+		p.serve(p.watch(conn, addr, false), frame)
 	})
 }
 
@@ -175,7 +174,7 @@ func (p *Port) serve(k *callLink, frame []byte) {
 	isPassedOn := false
 	defer func() {
 		if !isPassedOn {
-			remote.Close(k)
+			k.Close()
 		}
 	}()
 	g, err := p.parseGreeting(frame, k.names)
@@ -218,13 +217,11 @@ func (p *Port) refuse(k *callLink, peer nodelog.Peer, why wire.Refusal) {
 // this side could discard the Hello. It gives up after Timers.Dial.
 func (p *Port) respond(k *callLink, hello []byte, linger bool) error {
 	defer p.cfg.Clock.Source.AfterFunc(p.cfg.DialTimeout, k.closeLater).Stop()
-	return tasks.Guard(func() error {
-		err := k.Send(hello)
-		if err == nil && linger {
-			_, err = k.Recv()
-		}
-		return err
-	})
+	err := k.Send(hello)
+	if err == nil && linger {
+		_, err = k.Recv()
+	}
+	return err
 }
 
 func isClosed(c <-chan struct{}) bool {

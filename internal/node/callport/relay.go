@@ -11,7 +11,6 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -123,7 +122,7 @@ func (p *Port) relay(in *callLink, g *greeting) wire.Refusal {
 			Peer: nodelog.Peer{NodeID: to, Name: p.cfg.Members.Name(to)}})
 		return wire.NoRoute
 	}
-	defer remote.Close(a.link)
+	defer a.link.Close()
 	in.mayLeadToCaller.Store(true)
 	a.link.mayLeadToCaller.Store(route.Ticket != 0) // either end of a gossip link may have issued the ticket
 	a.link.isRelayed.Store(true)
@@ -152,7 +151,7 @@ func (p *Port) splice(a, b *callLink, isGreeted bool) {
 					cancel()
 				}
 			}()
-			_ = tasks.Guard(func() error { return l.copy(ctx, isGreeted) }) // the ends learn of an error from the close
+			_ = l.copy(ctx, isGreeted) // the ends learn of an error from the close
 			// If the path to the callee is dead, that to the caller may be too, and a close would be lost. A caller without
 			// calls closes a retired connection itself. One with calls sends another frame, which ends the other lane.
 			isRetired = l.from.isDead.Load() && l.retire(ctx) == nil
@@ -206,7 +205,7 @@ func newLane(from, to *callLink, isActive *atomic.Bool) *lane {
 
 // copy forwards frames until either link fails. It holds a bounded amount of data, so a slow receiver slows the sender.
 func (l *lane) copy(ctx context.Context, isGreeted bool) error {
-	_, canBatch := l.to.Link.(transport.Batcher)
+	_, canBatch := l.to.Unwrap().(transport.Batcher)
 	for ; !isGreeted || !canBatch; isGreeted = true {
 		frame, err := l.recv()
 		if err != nil {
@@ -231,7 +230,7 @@ func (l *lane) copyBatches(ctx context.Context) error {
 	batches := make(chan [][]byte, 1)
 	if !l.from.port.cfg.Extensions.Go("receive relayed calls", func() {
 		defer close(batches)
-		_ = tasks.Guard(func() error { return l.collect(ctx, batches) }) // the ends learn of an error from the close
+		_ = l.collect(ctx, batches) // the ends learn of an error from the close
 	}) {
 		return l.from.port.cfg.Errors.Stopped
 	}
@@ -283,7 +282,7 @@ func (l *lane) recv() ([]byte, error) {
 
 // retire asks the receiver, if it is the caller, to open another connection for its next calls.
 func (l *lane) retire(ctx context.Context) error {
-	return tasks.Guard(func() error { return l.send(ctx, wire.EncodeCall(wire.Call{Retire: true})) })
+	return l.send(ctx, wire.EncodeCall(wire.Call{Retire: true}))
 }
 
 func (l *lane) send(ctx context.Context, frames ...[]byte) error {

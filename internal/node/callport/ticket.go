@@ -127,7 +127,7 @@ func (p *Port) acceptAlong(s sharedLink, ticket uint64) (*callLink, []byte) {
 	}
 	hello, err := k.exchange(ctx, nil)
 	if err != nil {
-		remote.Close(k)
+		k.Close()
 		return nil, nil
 	}
 	return k, hello
@@ -169,7 +169,7 @@ func (p *Port) dialTicket(ctx context.Context, s sharedLink, ticket uint64) (*ca
 		return nil, err
 	}
 	if a.Verdict != wire.Admitted || !a.Caps.Has(wire.CapRoutes) {
-		remote.Close(a.link)
+		a.link.Close()
 		return nil, p.refusedBy(nodelog.Peer{NodeID: s.node, Name: a.conn.Name, Addr: s.addr}, a.Refusal)
 	}
 	return a.link, nil
@@ -187,7 +187,7 @@ func (p *Port) awaitTicket(ctx context.Context, ticket uint64) (k *callLink, err
 		return nil, ctx.Err()
 	}
 	if err := p.respond(k, p.hello(p.cfg.Self(), wire.Admitted, 0), false); err != nil {
-		remote.Close(k)
+		k.Close()
 		return nil, fmt.Errorf("%w: %w", errNoRoute, err)
 	}
 	return k, nil

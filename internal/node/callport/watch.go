@@ -30,14 +30,14 @@ var errDeadPath = errors.New("the connection went silent together with a gossip 
 
 // A callLink is the transport's link of a call connection. It records when it has last received a frame.
 type callLink struct {
-	transport.Link
+	*remote.Link
 	port   *Port
 	serial uint64
 
 	// These fields describe the connection, and never change.
 	remoteAddr  transport.Addr
 	dialed      bool
-	isPlaintext bool // see remote.IsPlaintext
+	isPlaintext bool // see transport.Peer.Plaintext
 
 	// These fields describe the peer. They belong to the goroutine that performs the handshake.
 	addr      transport.Addr
@@ -62,10 +62,10 @@ type callLinks struct {
 	all map[*callLink]struct{}
 }
 
-// watch wraps conn, whose peer has the given address and names. The caller must close the result.
-func (p *Port) watch(conn transport.Link, addr transport.Addr, names []string, dialed bool) *callLink {
-	k := &callLink{Link: conn, port: p, serial: p.serial.Add(1), addr: addr, names: names,
-		remoteAddr: addr, dialed: dialed, isPlaintext: remote.IsPlaintext(conn)}
+// watch wraps conn, whose peer has the given address. The caller must close the result.
+func (p *Port) watch(conn *remote.Link, addr transport.Addr, dialed bool) *callLink {
+	k := &callLink{Link: conn, port: p, serial: p.serial.Add(1), addr: addr, names: conn.Names(),
+		remoteAddr: addr, dialed: dialed, isPlaintext: conn.Peer().Plaintext}
 	k.heardAt.Store(p.cfg.Clock.Now().Mono)
 	k.nodes.Store(new([]uint64))
 	p.open.mu.Lock()
@@ -107,19 +107,6 @@ func (k *callLink) passes(ids ...uint64) {
 	k.nodes.Store(&nodes)
 }
 
-// SendBatch implements [transport.Batcher], whether or not the transport's link does.
-func (k *callLink) SendBatch(frames [][]byte) error {
-	if b, ok := k.Link.(transport.Batcher); ok {
-		return b.SendBatch(frames)
-	}
-	for _, frame := range frames {
-		if err := k.Send(frame); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 func (k *callLink) Recv() ([]byte, error) {
 	frame, err := k.Link.Recv()
 	if err == nil {
@@ -139,7 +126,7 @@ func (k *callLink) Close() error {
 
 // closeLater closes k without blocking. If the node has stopped, closing the Transport has the same effect.
 func (k *callLink) closeLater() {
-	k.port.cfg.Extensions.Go(fmt.Sprint("close call connection ", k.serial), func() { remote.Close(k) })
+	k.port.cfg.Extensions.Go(fmt.Sprint("close call connection ", k.serial), func() { k.Close() })
 }
 
 // LinkDown is called on the event loop when a gossip link to peer has closed, whose last frame arrived at the monotonic

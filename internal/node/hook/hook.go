@@ -52,6 +52,10 @@ type Node struct {
 	Recorder   simhook.Recorder  // nil outside a simulation
 	Goroutines *tasks.Group      // the goroutines that Run waits for
 
+	// Abandon stops a node that has never run, and so ends its watches, its extensions and every wait for it. It does
+	// not close the Transport, and does nothing if Run has been called.
+	Abandon func()
+
 	problems problems
 
 	mu        sync.Mutex // guards the fields below, but Callbacks reads without it

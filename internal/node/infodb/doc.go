@@ -46,6 +46,15 @@
 // If both copies of the index are damaged, the scan cannot tell the log from old chunks whose deletion was interrupted. If
 // both are missing, the log is found only if it begins at chunk 1, and nothing shows whose it is.
 //
+// # Stores that break their contract
+//
+// Before each Write, [DB.Check] compares the index with the one that this run has stored, and reads back the result of a
+// compaction. The index of another node forbids all writes. Any other difference calls for a rewrite, under chunk numbers that
+// no index has covered. This is no lock, because two nodes can both check before either writes.
+//
+// Most appends and all merges leave the index as it was. If the store drops such an append, or undoes a merge that Check has
+// already read back, only the next merge or [DB.Scrub] notices. Finding that sooner would take a second Get for each Write.
+//
 // # Full stores
 //
 // A full store may refuse the fence. Chunks below the range are then still deleted if both copies show the same range. That

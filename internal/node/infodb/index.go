@@ -91,8 +91,12 @@ func (db *DB) Open(ctx context.Context) error {
 		return err
 	}
 	db.found, db.hasPrimary, db.copiesAgree = index, primary.Next > 0, primary == copied && index == primary
-	db.needsFence, db.hasIndex = !db.copiesAgree, index.Next > 0
-	if !db.hasIndex {
+	db.needsFence = !db.copiesAgree
+	db.oldest = cmp.Or(primary, copied)
+	if copied.Next > 0 {
+		db.oldest.First, db.oldest.Next = min(db.oldest.First, copied.First), min(db.oldest.Next, copied.Next)
+	}
+	if index.Next == 0 {
 		index = infoIndex{Version: infosVersion, First: 1, Next: 1}
 	}
 	db.chunks.Store(&chunks{index: index})
@@ -171,40 +175,30 @@ func (db *DB) findChunks(ctx context.Context) (infoIndex, error) {
 
 // readIndex reads and validates the index stored under key. It returns the zero index if the key is absent.
 func (db *DB) readIndex(ctx context.Context, key string) (index infoIndex, err error) {
-	err = ReadValue(ctx, db.store, key, func(value []byte) error {
-		if err := json.Unmarshal(value, &index); err != nil {
-			return fmt.Errorf("%w: %w", storage.ErrDamaged, err)
-		}
-		if index.Version != infosVersion {
-			return fmt.Errorf("%w: it has format %d, but this release reads format %d; "+
-				"run the release that wrote it", ErrOtherStore, index.Version, infosVersion)
-		}
-		if err := index.check(db.owner); err != nil {
-			return err
-		}
-		if index.First == 0 || index.Next < index.First {
-			return fmt.Errorf("%w: invalid chunk range %d to %d", storage.ErrDamaged, index.First, index.Next)
-		}
-		return nil
+	err = ReadValue(ctx, db.store, key, func(value []byte) (err error) {
+		index, err = db.decodeIndex(value)
+		return err
 	})
-	if err != nil {
-		return infoIndex{}, err
-	}
-	return index, nil
+	return index, err
 }
 
-// IsLost reports whether both copies of the index have disappeared, which means that the store was emptied while
-// the node was running.
-func (db *DB) IsLost(ctx context.Context) bool {
-	if !db.hasIndex {
-		return false
+// decodeIndex decodes and validates an index. An error wraps storage.ErrDamaged or ErrOtherStore, and comes with the zero index.
+func (db *DB) decodeIndex(value []byte) (infoIndex, error) {
+	var index infoIndex
+	if err := json.Unmarshal(value, &index); err != nil {
+		return infoIndex{}, fmt.Errorf("%w: %w", storage.ErrDamaged, err)
 	}
-	for _, key := range [...]string{infosKey, infosCopy} {
-		if _, err := db.store.Get(ctx, key); !errors.Is(err, storage.ErrNotFound) {
-			return false
-		}
+	if index.Version != infosVersion {
+		return infoIndex{}, fmt.Errorf("%w: it has format %d, but this release reads format %d; "+
+			"run the release that wrote it", ErrOtherStore, index.Version, infosVersion)
 	}
-	return true
+	if err := index.check(db.owner); err != nil {
+		return infoIndex{}, err
+	}
+	if index.First == 0 || index.Next < index.First {
+		return infoIndex{}, fmt.Errorf("%w: invalid chunk range %d to %d", storage.ErrDamaged, index.First, index.Next)
+	}
+	return index, nil
 }
 
 // fence writes both copies of the current index, unless this run has already done so.
@@ -216,7 +210,8 @@ func (db *DB) fence(ctx context.Context) error {
 	if db.isFenced {
 		return nil
 	}
-	text, err := json.Marshal(db.chunks.Load().index)
+	index := db.chunks.Load().index
+	text, err := json.Marshal(index)
 	if err != nil {
 		return err
 	}
@@ -225,6 +220,7 @@ func (db *DB) fence(ctx context.Context) error {
 			return err
 		}
 	}
-	db.hasIndex, db.isFenced, db.needsFence = true, true, false
+	db.isFenced, db.needsFence = true, false
+	db.oldest, db.fencedText = index, text
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"strings"
 	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/internal/core"
@@ -38,6 +39,7 @@ type sizes struct {
 // are safe to call at any time, even during a Write.
 type DB struct {
 	sizes
+	checks
 	store storage.Store
 	owner Owner     // the node that is running now
 	found infoIndex // the index as Open found it; zero if the store had none
@@ -59,7 +61,6 @@ type DB struct {
 	unreadable map[uint64]bool // chunks that Read failed to decode; a rewrite does not delete them
 	doubtful   []byte          // the last chunk, if its deletion may be pending; see cancelPending
 
-	hasIndex    bool // whether Open has found an index, or this run has stored one
 	isStopping  bool // see Stop
 	isFenced    bool // whether both copies hold the current index, and no write of them is pending
 	needsFence  bool // whether there are signs of an interrupted write, so that even an append needs the fence
@@ -122,6 +123,11 @@ func (c *chunks) endTail() { c.tail, c.bytes = c.next, 0 }
 
 func chunkKey(n uint64) string { return infosKey + "." + strconv.FormatUint(n, 10) }
 
+// IsChunk reports whether key is that of a chunk.
+func IsChunk(key string) bool {
+	return strings.HasPrefix(key, infosKey+".") && key != infosCopy && key != infosHint
+}
+
 // ReadValue reads key from store and passes the value to decode. If the key is absent, it returns nil without
 // calling decode. Errors are annotated with the key.
 func ReadValue(ctx context.Context, store storage.Store, key string, decode func([]byte) error) error {
@@ -130,7 +136,9 @@ func ReadValue(ctx context.Context, store storage.Store, key string, decode func
 		return nil
 	}
 	if err == nil {
-		err = decode(value)
+		if err = decode(value); err != nil && len(value) == 0 {
+			err = fmt.Errorf("%w; if the key is missing, Store.Get must return storage.ErrNotFound", err)
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("read %q from the store: %w", key, err)

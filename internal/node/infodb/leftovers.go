@@ -16,6 +16,10 @@ func (db *DB) settle(ctx context.Context) error {
 			return err
 		}
 	}
+	if db.lost != nil {
+		db.doubtful = nil
+		return nil // the old chunks may be all that the store has left, so they stay until the rewrite is complete
+	}
 	if !db.needsFence && db.doubtful == nil {
 		return nil
 	}

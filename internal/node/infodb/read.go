@@ -80,7 +80,7 @@ func (db *DB) Read(ctx context.Context, now core.Now) (found Contents) {
 	if isSound := c.next > index.First && !hasGap; !isSound && db.indexErr != nil {
 		return Contents{Unusable: fmt.Errorf("%w; the other copy of the index does not match the stored entries", db.indexErr)}
 	}
-	if !db.hasIndex && c.next == 1 {
+	if db.found.Next == 0 && c.next == 1 {
 		db.begin, db.end = 1, 2 // the store is empty, so there are no leftovers to look for
 	}
 	c.extendIndex(db.spareChunks)

@@ -1,6 +1,7 @@
 package infodb_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -21,7 +22,6 @@ type startFunc func(context.Context, storage.Store, core.Now) (loaded, error)
 type loaded struct {
 	db interface {
 		Write(ctx context.Context, now core.Now, cluster string, collected int64, recs []*core.Record, rewrite bool) error
-		IsLost(context.Context) bool
 	}
 	records      []*core.Record
 	damaged      []error
@@ -76,6 +76,7 @@ const (
 	lostEntry     = "an acknowledged entry is lost"
 	returnedEntry = "a deleted entry returns"
 	falseDamage   = "damage is falsely reported"
+	falseAlarm    = "Check or Scrub complains about a store that keeps its contract"
 	failedStart   = "a start fails although it could read every key"
 	failedWrite   = "a Write fails although the store works"
 	deletedIndex  = "an index is deleted"
@@ -165,6 +166,13 @@ func (p *process) write(kind rune) {
 		p.set("large1", 800)
 		p.set("large2", 800)
 	}
+	p.store.begin("write " + string(kind))
+	if db, ok := p.db.(*infodb.DB); ok {
+		if kind == appendLast {
+			db.Stop()
+		}
+		p.lookForLoss(db)
+	}
 	recs, isRewrite := slices.Collect(maps.Values(p.changed)), kind == rewriteAll || p.mustRewrite
 	if isRewrite {
 		maps.DeleteFunc(p.all, func(_ string, rec *core.Record) bool { return rec.State != wire.Live })
@@ -172,19 +180,14 @@ func (p *process) write(kind rune) {
 	}
 	slices.SortFunc(recs, func(a, b *core.Record) int { return strings.Compare(a.Key(), b.Key()) })
 
-	if db, ok := p.db.(*infodb.DB); ok && kind == appendLast {
-		db.Stop()
-	}
-	p.store.begin("write " + string(kind))
-	faultsLeft := p.faultsLeft
-	p.faultsLeft = 0 // IsLost changes nothing
-	p.check(!p.db.IsLost(context.Background()), falseDamage)
-	p.faultsLeft = faultsLeft
 	err := p.db.Write(context.Background(), p.now(), owner.Cluster, 0, recs, isRewrite)
 	switch couldRead := len(p.store.unreadable) == 0; {
 	case p.store.isCrashed:
 	case errors.Is(err, p.errChunkLost):
 		p.check(!couldRead, falseDamage)
+		p.mustRewrite = true
+	case errors.Is(err, infodb.ErrLost):
+		p.check(false, falseAlarm)
 		p.mustRewrite = true
 	case err != nil:
 		p.check(!couldRead || p.store.hasFailed, failedWrite)
@@ -196,4 +199,14 @@ func (p *process) write(kind rune) {
 		clear(p.changed)
 		p.mustRewrite = false
 	}
+}
+
+// lookForLoss calls Check and Scrub, as package persist does around a write. It adds no faults, because both ignore a failed read.
+func (p *process) lookForLoss(db *infodb.DB) {
+	faultsLeft := p.faultsLeft
+	p.faultsLeft = 0
+	err := cmp.Or(db.Check(context.Background()), db.Scrub(context.Background(), func() bool { return true }))
+	p.faultsLeft = faultsLeft
+	p.check(err == nil, falseAlarm)
+	p.mustRewrite = p.mustRewrite || err != nil
 }

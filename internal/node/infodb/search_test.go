@@ -41,7 +41,7 @@ var beginnings = []string{"", "aaa", "aa", "l"}
 // is unreadable during one start or Write; and a damaged copy of the index.
 //
 // It checks every start and Write for the problems that search_process_test.go lists. If a Get has returned the result of a
-// failed write, and that result vanishes again, it excuses a false report of damage and a leftover chunk;
+// failed write, and that result vanishes again, it excuses a false report of damage or loss, and a leftover chunk;
 // storage.Store states that limit. It never excuses a lost entry, or one that returns.
 func TestStoreFaults(t *testing.T) { searchAll(t, current, current) }
 
@@ -187,7 +187,7 @@ func (s *search) record(problems []string, history []event) {
 // excuses reports whether the comments of the tests allow the given problem in s.
 func (s state) excuses(problem string) bool {
 	switch problem {
-	case falseDamage:
+	case falseDamage, falseAlarm:
 		return s.hasVanished || s.mayGetGap
 	case leakedChunk:
 		return s.hasVanished

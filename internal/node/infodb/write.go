@@ -17,14 +17,20 @@ var ErrChunkLost = errors.New("some persisted entries cannot be read, and will b
 // to record in the index, and collected is the value of core.Core.Collected.
 //
 // If rewrite is true, recs must be the complete set of persisted records, and Write deletes all older chunks. If
-// the error wraps ErrChunkLost, the caller has to do a rewrite to restore older entries.
+// the error wraps ErrChunkLost or ErrLost, the caller has to do a rewrite to restore older entries.
 func (db *DB) Write(
 	ctx context.Context, now core.Now, cluster string, collected int64, recs []*core.Record, rewrite bool,
 ) error {
+	if db.lost != nil && !rewrite {
+		return db.lost
+	}
 	if err := db.settle(ctx); err != nil {
 		return err
 	}
 	c := *db.chunks.Load()
+	if db.lost != nil {
+		db.avoidStrays(&c)
+	}
 	first, size := c.next, c.size
 	if rewrite {
 		c.endTail()
@@ -36,6 +42,10 @@ func (db *DB) Write(
 	for n := 0; len(recs) > 0 || value == nil; recs = recs[n:] {
 		value, n = appendChunk(value[:0], db.chunkSize, now, db.nextMeta(now, collected), recs) // Put does not retain the buffer
 		if !rewrite && db.needsMerge(&c, len(value)) {
+			db.checkCompacted(ctx) // for the last time, because the merge may overwrite that chunk
+			if db.lost != nil {
+				return db.lost
+			}
 			lost = errors.Join(lost, db.mergeTail(ctx, now, &c))
 		}
 		db.end = max(db.end, c.next+1)
@@ -57,7 +67,15 @@ func (db *DB) Write(
 		c.index.First = first
 		c.size -= size
 	}
-	return errors.Join(db.commit(ctx, &c), lost)
+	err := db.commit(ctx, &c)
+	if rewrite && db.chunks.Load() == &c { // even if the index is not stored yet
+		db.compacted = newReceipt(first, c.next-1, value)
+		if db.lost != nil && !db.isFenced {
+			db.oldest = infoIndex{}
+		}
+		db.lost, db.strayBegin, db.strayEnd = nil, 0, 0
+	}
+	return errors.Join(err, lost)
 }
 
 // commit makes c, whose chunks are stored, the layout of the log, and deletes the chunks that are not part of it.
@@ -68,7 +86,7 @@ func (db *DB) commit(ctx context.Context, c *chunks) error {
 		spare = 0 // the range must not grow over the chunks that a failed write has left
 	}
 	c.extendIndex(spare)
-	if hint := c.index.First &^ (hintStep - 1); hint > stored.First {
+	if hint := c.index.First &^ (hintStep - 1); hint > stored.First || hint > 0 && db.lost != nil {
 		if err := db.store.Put(ctx, infosHint, strconv.AppendUint(nil, hint, 10)); err != nil {
 			return err
 		}
@@ -133,9 +151,14 @@ func (db *DB) mergeTail(ctx context.Context, now core.Now, c *chunks) error {
 	meta.seq-- // order the merged chunk after the tail, but before the chunk that Write is about to append
 	infos := newest.records(now, meta.runTime)
 	value, n := appendChunk(nil, db.chunkSize, now, meta, infos)
-	if n < len(infos) || db.fence(ctx) != nil || db.store.Put(ctx, chunkKey(first), value) != nil {
+	if n < len(infos) || db.fence(ctx) != nil {
 		return nil
 	}
+	db.compacted = receipt{} // even a Put that fails may change the chunk
+	if db.store.Put(ctx, chunkKey(first), value) != nil {
+		return nil
+	}
+	db.compacted = newReceipt(first, first, value)
 	if db.truncate(ctx, first+1) != nil {
 		c.next = min(next, db.end-1) // the next chunk overwrites the one whose deletion is pending
 		c.endTail()

@@ -39,10 +39,20 @@ func (r *Runner) Spawn(name string, f func()) { r.Group.Go(r.Scheduler, name, f)
 // event loop. A panic or runtime.Goexit on that goroutine is converted to an error. If the loop has exited by then,
 // the result is discarded.
 func (r *Runner) Background(name string, work func() error, done func(error)) {
+	r.Call(name, "", work, done)
+}
+
+// Call is like Background, for work that calls one method of the application. An error for a mistake names that method.
+func (r *Runner) Call(name, method string, work func() error, done func(error)) {
 	r.Spawn(name, func() {
 		err := tasks.ErrGoexit
-		defer func() { r.Post(func() { done(err) }) }()
-		err = tasks.Guard(work)
+		defer func() {
+			if err == tasks.ErrGoexit && method != "" {
+				err = tasks.Exited(method)
+			}
+			r.Post(func() { done(err) })
+		}()
+		err = tasks.Call(method, work)
 	})
 }
 

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/printable"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/transport"
@@ -41,9 +40,11 @@ type Event struct {
 	Err       error
 	Args      []any  // additional attributes, in the form that slog.Record.Add accepts
 	LateArgs  []any  // like Args, but after Err, which keeps the sequence of the keys that scripts already match
-	Notify    func() // calls the Observer; nil if the event is only logged
+	Notify    *Call  // calls the Observer; nil if the event is only logged
 	Variant   string // distinguishes events with the same Text for rate limiting
 	Unlimited bool   // bypasses the rate limit; for events that are already limited in another way
+
+	isAboutLogger bool // whether Err is a mistake of the Logger itself
 
 	self   Peer          // the local node, without its address; set by Log.Queue
 	paused time.Duration // the result of Config.Paused; set by Log.Queue
@@ -149,6 +150,8 @@ type Log struct {
 	observer sink
 	limiter  limiter // rate limit for the Logger; the Observer is not limited
 	armed    bool    // whether a timer is set for the limiter's next deadline
+
+	hasUsedStderr atomic.Bool // set by the goroutine of the Logger
 }
 
 // New returns an empty Log.
@@ -161,16 +164,6 @@ func (l *Log) HasLogger() bool { return l.cfg.Logger != nil }
 
 // Shrink frees the memory that the rate limit keeps for kinds of events that no longer occur.
 func (l *Log) Shrink() { l.limiter = shrink.Slice(l.limiter) }
-
-// A sink is the queue of calls to the Logger or to the Observer. The loop appends to queue, and hands the
-// calls to a goroutine one batch at a time. While busy is true, that goroutine owns batch and next.
-type sink struct {
-	name  string
-	queue []func()
-	batch []func()
-	next  int // index in batch of the next call to make
-	busy  bool
-}
 
 // Report logs e and notifies the Observer.
 func (l *Log) Report(e Event) {
@@ -193,20 +186,12 @@ func (l *Log) Queue(e Event) {
 	}
 	now := l.cfg.Jobs.Now().Mono
 	if l.HasLogger() && l.limiter.allow(now, &e, l.cfg.IsLimit) {
-		l.queueCall(&l.logger, func() { e.log(l.cfg.Logger) })
+		l.queueCall(&l.logger, l.callOf(&e))
 	}
 	if e.Notify != nil {
-		l.queueCall(&l.observer, e.Notify)
+		l.queueCall(&l.observer, *e.Notify)
 	}
 	l.arm(now)
-}
-
-func (l *Log) queueCall(s *sink, call func()) {
-	if len(s.queue) == maxQueuedEvents {
-		l.cfg.Dropped.Add(1)
-		return
-	}
-	s.queue = append(s.queue, call)
 }
 
 // arm sets a timer for the limiter's next deadline, at which suppressed events are summarized.
@@ -226,41 +211,6 @@ func (l *Log) arm(now int64) {
 	})
 }
 
-// startSinks starts delivering the queued events, and reports whether any delivery is in progress.
-func (l *Log) startSinks() (busy bool) {
-	l.startSink(&l.logger)
-	l.startSink(&l.observer)
-	return l.logger.busy || l.observer.busy
-}
-
-// startSink starts a goroutine that delivers the queued events of s, unless one is running. If a handler calls
-// runtime.Goexit in the middle of a batch, a new goroutine continues with the next event.
-func (l *Log) startSink(s *sink) {
-	if s.busy {
-		return
-	}
-	if s.next == len(s.batch) {
-		s.batch, s.queue, s.next = s.queue, nil, 0
-	}
-	if len(s.batch) == 0 {
-		return
-	}
-	s.busy = true
-	l.cfg.Jobs.Background(s.name, func() error {
-		for s.next < len(s.batch) {
-			call := s.batch[s.next]
-			s.next++
-			if err := tasks.Guard(func() error { call(); return nil }); err != nil {
-				l.cfg.Dropped.Add(1)
-			}
-		}
-		return nil
-	}, func(error) {
-		s.busy = false
-		l.startSink(s)
-	})
-}
-
 // QueueLast queues e after the events that the limiter has suppressed. It is for the last line of a node, so it also
 // bypasses the limit on the queue.
 func (l *Log) QueueLast(e Event) {
@@ -270,7 +220,7 @@ func (l *Log) QueueLast(e Event) {
 	}
 	e.self = l.cfg.Self()
 	if l.HasLogger() {
-		l.logger.queue = append(l.logger.queue, func() { e.log(l.cfg.Logger) })
+		l.logger.queue = append(l.logger.queue, l.callOf(&e))
 	}
 }
 
@@ -293,7 +243,7 @@ func (l *Log) FlushLate() (done <-chan struct{}) {
 	l.cfg.Jobs.Spawn(l.logger.name, func() {
 		defer close(logged)
 		for _, call := range calls {
-			_ = tasks.Guard(func() error { call(); return nil })
+			l.deliver(call)
 		}
 	})
 	return logged

@@ -1,10 +1,6 @@
 package persist
 
 import (
-	"cmp"
-	"context"
-	"errors"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -34,6 +30,9 @@ const (
 	// slackBytes is a fixed allowance in isBloated, which keeps a nearly empty store from being compacted
 	// repeatedly.
 	slackBytes = 1 << 10
+
+	// scrubTime is how long a checkpoint or the last write goes on reading chunks back; see infodb.DB.Scrub.
+	scrubTime = 100 * time.Millisecond
 )
 
 // Entries decides when to persist the entries selected by Config.KeepInfos. Package infodb defines the format.
@@ -42,8 +41,8 @@ const (
 // chunks; it compacts the store, and repairs it after data loss or a clock jump.
 type Entries struct {
 	writer
-	store       *infodb.DB   // nil if Config.KeepInfos is empty
-	incarnation *Incarnation // is written again if the Store was emptied
+	db          *infodb.DB   // nil if Config.KeepInfos is empty
+	incarnation *Incarnation // is written again if the Store has lost writes
 
 	changed          []*core.Record // records that the next write will persist
 	coalesceAbove    int            // twice len(s.changed) after the last s.coalesce; the next one waits for this length
@@ -57,10 +56,16 @@ type Entries struct {
 	liveBytes        int            // size of the live entries that are persisted
 	rewrite          bool           // whether the next write must be a rewrite
 	rewriting        bool           // whether the write in flight is a required rewrite, which is repeated if it fails
-	isLost           bool           // whether the Store was emptied, and the rewrite that restores it has yet to succeed
+	isLost           bool           // whether the Store has lost writes, and the rewrite that restores it has yet to succeed
 	wallOffset       int64          // wall time minus monotonic time, in nanoseconds; s.NoteTime uses it to detect clock jumps
 	waiting          []uint64       // calls of Await that the next write completes
 	waitingInFlight  []uint64       // calls of Await that the write in flight completes
+
+	// A doubt is a reason not to report anything as stored before a write has checked the Store, even if no change is
+	// pending. These fields count all doubts, those that precede the write in flight, and those that a write has resolved.
+	doubts, doubtsInFlight, doubtsResolved uint64
+
+	finalLoss error // the loss that the last write has repaired, or nil; set by its goroutine
 
 	// formerKeys holds the keys that were loaded from the Store but are no longer selected by Config.KeepInfos.
 	// Changes to them are still persisted; otherwise a deleted entry would reappear at the next start. The map is
@@ -157,13 +162,13 @@ func lastPerKey(recs []*core.Record) []*core.Record {
 }
 
 // Keeps reports whether changes to key are persisted.
-func (s *Entries) Keeps(key string) bool { return s.store != nil && s.persists(key) }
+func (s *Entries) Keeps(key string) bool { return s.db != nil && s.persists(key) }
 
 // StartCheckpoints schedules periodic writes to the Store, even on an idle node. Each write records how long the node has
 // been running, because stored tombstones age only while the node runs. The writes also compact the Store after
 // tombstones have been garbage-collected.
 func (s *Entries) StartCheckpoints() {
-	if s.store == nil {
+	if s.db == nil {
 		return
 	}
 	s.cfg.Jobs.After(max(time.Duration(s.cfg.Timers.TombstoneTTL)/checkpointsPerTTL, infosWriteDelay), func() {
@@ -205,7 +210,7 @@ func (s *Entries) isBloated() bool {
 	if s.checkpointDue {
 		spare /= 4
 	}
-	return s.store.Size() > needed+spare+slackBytes
+	return s.db.Size() > needed+spare+slackBytes
 }
 
 // hasExcessDead reports whether the Store has so many garbage-collected tombstones that loading them at the next start
@@ -215,157 +220,13 @@ func (s *Entries) hasExcessDead() bool {
 	return s.deadStored-2*s.deadNeeded > (s.liveBytes/2+infodb.ChunkSize)/core.EntryOverhead
 }
 
-// errStoreLost reports that the Store was emptied while the node was running. The node recovers with a rewrite.
-var errStoreLost = errors.New("the store was emptied while the node was running")
-
-func (s *Entries) prepare() func(context.Context) error { return s.write(false) }
-
-// write takes the pending changes and returns a function that persists them in the background. The argument final
-// is true for the last write at shutdown. That write cannot be retried, so if it finds that the Store was emptied,
-// it stores all entries again immediately instead of returning errStoreLost.
-func (s *Entries) write(final bool) func(context.Context) error {
-	s.waitingInFlight, s.waiting = slices.DeleteFunc(append(s.waitingInFlight, s.waiting...), s.isAbandoned), nil
-	rewrite, wasLost, collected := s.rewrite, s.isLost, s.cfg.Core().Collected()
-	s.writing, s.changed, s.supersededBytes = s.changed, nil, 0
-	s.rewrite, s.rewriting = false, rewrite
-	// Also rewrite to compact the Store, except at shutdown or after a failure. A rewrite takes more time and
-	// space, so it could fail where appending the changes would succeed.
-	rewrite = rewrite || !final && s.err == nil && s.isBloated()
-	isRetry := !final && s.err != nil // only a write that reaches the Store shows that it has recovered
-	isDue := s.checkpointDue || isRetry || final && s.deadBytes > 0
-	s.checkpointDue = false
-	if rewrite {
-		now := s.cfg.Jobs.Now()
-		s.wallOffset = now.Wall - now.Mono
-	}
-	// The slice recs holds the changed records. The slice "others" holds tombstones, expired records and
-	// descriptors of missing members, which a rewrite needs but cannot find in Config.Records.
-	var recs, others []*core.Record
-	if !rewrite {
-		recs = slices.Clone(s.writing)
-	}
-	if rewrite || final {
-		others = slices.AppendSeq(s.deadRecords(), maps.Values(s.missing))
-	}
-	if rewrite {
-		s.deadStored = s.deadNeeded
-	}
-	previous, _ := s.store.Previous()
-	// Keep the cluster ID that the Store was written for. If this node has joined a different cluster, the next
-	// start must detect the mismatch too.
-	cluster := cmp.Or(previous.Cluster, s.cfg.Cluster())
-	return func(ctx context.Context) error {
-		if final {
-			s.store.Stop()
-		}
-		if !wasLost && s.store.IsLost(ctx) {
-			if !final {
-				return errStoreLost
-			}
-			rewrite = true
-		}
-		now := s.cfg.Jobs.Now()
-		if rewrite {
-			recs = s.allStored(others)
-		} else if recs = lastPerKey(recs); len(recs) == 0 && !isDue {
-			return nil
-		}
-		return s.store.Write(ctx, now, cluster, collected, recs, rewrite)
-	}
-}
-
-// allStored returns all records that a full rewrite of the Store must persist, sorted by key. These are the live
-// records in Config.Records, plus each record in the argument whose key has no live record. It runs on the writing
-// goroutine.
-func (s *Entries) allStored(others []*core.Record) []*core.Record {
-	newest := make(map[string]*core.Record)
-	for _, rec := range others {
-		newest[rec.Key()] = rec
-	}
-	// A live record replaces the caller's record of the same key, because it is at least as recent.
-	s.cfg.Records.Each(func(rec *core.Record) {
-		if s.persists(rec.Key()) {
-			newest[rec.Key()] = rec
-		}
-	})
-	byKey := func(a, b *core.Record) int { return strings.Compare(a.Key(), b.Key()) }
-	return slices.SortedFunc(maps.Values(newest), byKey)
-}
-
 // NoteTime schedules a full rewrite of the Store if the wall clock has jumped. Each entry's age is stored relative
 // to the wall time at which it was persisted, so after a jump the entries would be restored with the wrong
 // remaining TTL.
 func (s *Entries) NoteTime(now core.Now) {
 	offset := now.Wall - now.Mono
-	if s.store != nil && max(offset-s.wallOffset, s.wallOffset-offset) > jobs.ClockJump {
+	if s.db != nil && max(offset-s.wallOffset, s.wallOffset-offset) > jobs.ClockJump {
 		s.wallOffset = offset
 		s.scheduleRewrite()
 	}
 }
-
-// noteWritten handles the result of a write. After a failure it requeues the changes; after a success it completes
-// the calls of Await that the write satisfies.
-func (s *Entries) noteWritten(failed error) {
-	if failed != nil {
-		s.changed, s.writing = append(s.writing, s.changed...), nil
-		s.rewrite = s.rewrite || s.rewriting
-		s.coalesce()
-		if errors.Is(failed, errStoreLost) {
-			s.rewrite, s.isLost = true, true
-			s.incarnation.stored = incarnationRecord{}
-			s.incarnation.Persist(s.incarnation.latest.incarnation)
-		}
-		if errors.Is(failed, infodb.ErrChunkLost) {
-			s.scheduleRewrite()
-		}
-		return
-	}
-	s.writing, s.rewriting, s.isLost = nil, false, false
-	s.release(&s.waitingInFlight)
-	switch {
-	case len(s.changed) == 0 && !s.rewrite: // nothing changed during the write, so later callers are satisfied too
-		s.release(&s.waiting)
-	case len(s.waiting) > 0:
-		s.schedule(0)
-	default:
-		s.schedule(infosWriteDelay)
-	}
-}
-
-// release completes the given calls of Await, and empties the list.
-func (s *Entries) release(calls *[]uint64) {
-	for _, call := range *calls {
-		s.cfg.Stored(call)
-	}
-	*calls = nil
-}
-
-// writeFinal persists the pending changes at shutdown.
-func (s *Entries) writeFinal() {
-	if s.store != nil && s.cfg.Core() != nil {
-		// Include the records of the write in flight, because that write may still fail.
-		s.changed, s.rewrite = append(s.writing, s.changed...), s.rewrite || s.rewriting
-		s.startFinal(s.write(true))
-	}
-}
-
-// Await arranges for Config.Stored to be called with the given number after the next write, and starts that write
-// immediately if it was only scheduled. It returns false, and does nothing, if everything is already persisted.
-func (s *Entries) Await(call uint64) (pending bool) {
-	if len(s.changed)+len(s.writing) == 0 && !s.isLost {
-		return false
-	}
-	// Look for abandoned calls only when the list is full, and then leave space for as many calls again, so that a call
-	// takes constant time however many are waiting.
-	if len(s.waiting) == cap(s.waiting) {
-		s.waiting = slices.DeleteFunc(s.waiting, s.isAbandoned)
-		s.waiting = slices.Grow(s.waiting, len(s.waiting))
-	}
-	s.waiting = append(s.waiting, call)
-	if s.due.Stop() {
-		s.begin()
-	}
-	return true
-}
-
-func (s *Entries) isAbandoned(call uint64) bool { return !s.cfg.IsWaiting(call) }

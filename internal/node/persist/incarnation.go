@@ -20,7 +20,7 @@ const incarnationKey = "gossip.incarnation"
 // readNumber returns the positive decimal number stored under key, or 0 if the key is absent. A damaged or
 // malformed value is logged and treated as absent.
 func (s *Incarnation) readNumber(ctx context.Context, key string) (n uint64, err error) {
-	err = infodb.ReadValue(ctx, s.cfg.Store, key, func(value []byte) error {
+	err = infodb.ReadValue(ctx, s.store, key, func(value []byte) error {
 		if n, err = strconv.ParseUint(string(value), 10, 64); err != nil || n == 0 {
 			return fmt.Errorf("%w: %.40q is not a positive integer", storage.ErrDamaged, value)
 		}
@@ -34,7 +34,7 @@ func (s *Incarnation) readNumber(ctx context.Context, key string) (n uint64, err
 }
 
 func (s *Incarnation) putNumber(ctx context.Context, key string, n uint64) error {
-	return s.cfg.Store.Put(ctx, key, strconv.AppendUint(nil, n, 10))
+	return s.store.Put(ctx, key, strconv.AppendUint(nil, n, 10))
 }
 
 // incarnationRecord is the state that a node must persist before it sends anything to a peer.

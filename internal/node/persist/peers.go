@@ -144,7 +144,7 @@ func (p *Peers) noteWritten(failed error) {
 }
 
 func (p *Peers) put(peers peerSet) func(context.Context) error {
-	return func(ctx context.Context) error { return p.cfg.Store.Put(ctx, peersKey, encodePeers(peers)) }
+	return func(ctx context.Context) error { return p.store.Put(ctx, peersKey, encodePeers(peers)) }
 }
 
 // Leave records the members at the time when the node leaves. Waiting until shutdown would be too late: if all nodes

@@ -42,14 +42,16 @@ func (p *Peers) read() {
 		return
 	}
 	var peers peerSet
+	store := newGuardedStore(p.cfg) // a write may be using p.store
 	p.cfg.Jobs.Background("read peers from the store", func() error {
-		return infodb.ReadValue(p.cfg.Jobs.Context, p.cfg.Store, peersKey, func(value []byte) (err error) {
+		return infodb.ReadValue(p.cfg.Jobs.Context, store, peersKey, func(value []byte) (err error) {
 			if peers, err = decodePeers(value); err != nil {
 				err = fmt.Errorf("%w: %w", storage.ErrDamaged, err)
 			}
 			return err
 		})
 	}, func(err error) {
+		err = store.explain(err)
 		if err != nil {
 			p.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "failed to load persisted peer addresses", Err: err})
 		}

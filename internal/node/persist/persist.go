@@ -30,6 +30,7 @@ type Config struct {
 	Name, ClusterID string
 	Addr            wire.Addr // the node's advertised address
 	Timers          core.Timers
+	IsClockManual   bool // whether only a test advances the clock
 
 	Jobs *jobs.Runner
 	Log  *nodelog.Log
@@ -75,18 +76,20 @@ func New(cfg Config) *State {
 		slog.LevelError, "failed to persist entries")
 	s.Entries.incarnation = &s.Incarnation
 	if len(cfg.KeepInfos) > 0 {
-		s.Entries.store = infodb.New(cfg.Store, infodb.Owner{Node: cfg.NodeID.Load(), Name: cfg.Name, Cluster: cfg.ClusterID}, cfg.Timers)
+		s.Entries.db = infodb.New(s.Entries.store, infodb.Owner{Node: cfg.NodeID.Load(), Name: cfg.Name, Cluster: cfg.ClusterID}, cfg.Timers)
 	}
 	return s
 }
 
 func (s *State) newWriter(name string, p part, retries backoff.Policy[time.Duration], level slog.Level, failure string) writer {
-	return writer{cfg: &s.cfg, name: name, part: p, retries: retries, failure: nodelog.Event{Level: level, Text: failure},
-		anyErr: s.Err, lock: make(chan struct{}, 1)}
+	return writer{cfg: &s.cfg, store: newGuardedStore(&s.cfg), name: name, part: p, retries: retries,
+		failure: nodelog.Event{Level: level, Text: failure}, anyErr: s.Err, lock: make(chan struct{}, 1)}
 }
 
-// Err returns the error of a part whose last write failed, or nil if there is no such part.
-func (s *State) Err() error { return cmp.Or(s.Entries.err, s.Incarnation.err, s.Peers.err) }
+// Err returns the error of a part whose write is overdue or whose last write failed, or nil if there is no such part.
+func (s *State) Err() error {
+	return cmp.Or(s.Entries.overdue, s.Entries.err, s.Incarnation.err, s.Incarnation.overdue, s.Peers.overdue, s.Peers.err)
+}
 
 // WriteFinal starts the last write of each part at shutdown. isDuplicate is true if the node is stopping because another
 // process has the same ID, and members holds the addresses of the live members.

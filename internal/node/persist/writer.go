@@ -10,6 +10,9 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 )
 
+// toleratedText is the message for an error of the Store that has failed neither a write nor the start.
+const toleratedText = "store call failed, but the node could do without it"
+
 // A part is the kind of data that a writer persists. Its methods run on the event loop.
 type part interface {
 	// prepare returns a function that does the I/O in the background, or nil if there is nothing to write.
@@ -21,9 +24,11 @@ type part interface {
 // A writer persists one part in the background. It runs one write at a time, and retries a failed write.
 //
 // A writer is always in one of three states: idle (w.busy is false), scheduled (w.due is not nil) or writing.
-// The writing goroutine uses only w.lock and *w.finalErr.
+// The writing goroutine uses only w.store, w.lock and *w.finalErr.
 type writer struct {
+	watchdog
 	cfg     *Config
+	store   *guardedStore
 	name    string // name of the writing goroutine
 	part    part
 	retries backoff.Policy[time.Duration]
@@ -62,6 +67,7 @@ func (w *writer) begin() {
 	write := w.part.prepare()
 	if w.busy = write != nil; w.busy {
 		w.cfg.Jobs.Background(w.name, func() error { return w.serialize(w.cfg.Jobs.Context, write) }, w.finish)
+		w.watch()
 	}
 }
 
@@ -78,7 +84,7 @@ func (w *writer) ReportFinal() error {
 	}
 	w.cfg.Errors.Add(1)
 	e := w.failure
-	e.Err = *w.finalErr
+	e.Err = w.store.explain(*w.finalErr)
 	w.cfg.Log.Queue(e)
 	return e.Err
 }
@@ -97,8 +103,13 @@ func (w *writer) serialize(ctx context.Context, write func(context.Context) erro
 // finish handles the result of a write on the loop, and schedules a retry if the write failed.
 func (w *writer) finish(err error) {
 	w.busy = false
-	failedBefore := w.err != nil
-	w.err = err
+	err = w.store.explain(err)
+	if ignored := w.store.takeFailure(); ignored != nil && err == nil {
+		// Reads that only check the Store, and deletions of obsolete chunks, do not fail a write.
+		w.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: toleratedText, Err: ignored})
+	}
+	failedBefore := w.err != nil || w.overdue != nil
+	w.err, w.overdue = err, nil
 	if err != nil || failedBefore {
 		w.cfg.ErrChanged()
 	}

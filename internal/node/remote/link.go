@@ -1,24 +1,153 @@
 package remote
 
 import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// Close closes conn. It ignores errors and panics, because the node has no further use for the link either way.
-func Close(conn transport.Link) { _ = tasks.Guard(conn.Close) }
+// maxIdleReturns is the number of consecutive results of Recv without a sign of a live peer that the node tolerates. Each
+// is an empty frame, or any frame after Close.
+//
+// An empty frame is a heartbeat, so a Recv that returns (nil, nil) on a closed link would keep a dead member alive, and make the
+// reader spin. But at least every fourth heartbeat is a full ping, in every release and at any interval (rule L9).
+const maxIdleReturns = 100
 
-// IsPlaintext reports whether conn is not encrypted although the Transport has credentials.
-func IsPlaintext(conn transport.Link) (is bool) {
-	_ = tasks.Guard(func() error { is = conn.Peer().Plaintext; return nil })
-	return is
+// A Link stands between the node and a link of the application's Transport. Its methods do not panic, their errors are safe
+// to inspect, and they report each breach of the contract of transport.Link. They cannot prevent runtime.Goexit, so their callers
+// must clean up in deferred functions.
+type Link struct {
+	conn  transport.Link
+	peer  transport.Peer
+	names []string
+
+	// Report receives the mistakes of the link, on the goroutine that has met them. It may be replaced until the link is
+	// shared between goroutines.
+	Report func(error)
+
+	isClosed    atomic.Bool
+	idleReturns int // see maxIdleReturns; belongs to the goroutine that calls Recv
 }
 
-// ExpectMember lets the wrappers of conn find the node at the other end in its first frame; see transport.MemberOf.
-func ExpectMember(conn transport.Link, limits wire.Limits) {
-	eachRecorder(conn, func(r plugin.MemberRecorder) {
+var (
+	_ transport.Batcher = (*Link)(nil)
+	_ transport.Named   = (*Link)(nil)
+)
+
+// NewLink wraps conn, and reads its description of the peer. If that fails, it closes conn. The function report becomes
+// Link.Report.
+func NewLink(conn transport.Link, report func(error)) (*Link, error) {
+	l := &Link{conn: conn, Report: report}
+	isDescribed := false
+	defer func() {
+		if !isDescribed {
+			l.Close()
+		}
+	}()
+	if err := call("Link.Peer", report, func() error { l.peer = conn.Peer(); return nil }); err != nil {
+		return nil, err
+	}
+	if err := call("Link.Names or Link.Unwrap", report, func() error { l.names = transport.Names(conn); return nil }); err != nil {
+		return nil, err
+	}
+	isDescribed = true
+	return l, nil
+}
+
+// call is like tasks.Call, but also passes a mistake to report, even if it ends the goroutine.
+func call(method string, report func(error), f func() error) (err error) {
+	err = tasks.ErrGoexit
+	defer func() {
+		if err == tasks.ErrGoexit {
+			report(tasks.Exited(method))
+		} else if tasks.IsMistake(err) {
+			report(err)
+		}
+	}()
+	return tasks.Call(method, f)
+}
+
+// Unwrap returns the link of the Transport.
+func (l *Link) Unwrap() transport.Link { return l.conn }
+
+// Peer implements [transport.Link].
+func (l *Link) Peer() transport.Peer { return l.peer }
+
+// Names implements [transport.Named].
+func (l *Link) Names() []string { return l.names }
+
+// Send implements [transport.Link].
+func (l *Link) Send(frame []byte) error {
+	return l.checkSend("Link.Send", call("Link.Send", l.Report, func() error { return l.conn.Send(frame) }))
+}
+
+// SendBatch implements [transport.Batcher], whether or not the link of the Transport does.
+func (l *Link) SendBatch(frames [][]byte) error {
+	if b, ok := l.conn.(transport.Batcher); ok {
+		return l.checkSend("Link.SendBatch", call("Link.SendBatch", l.Report, func() error { return b.SendBatch(frames) }))
+	}
+	for _, frame := range frames {
+		if err := l.Send(frame); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkSend returns err, the result of the named method, and reports it if the contract does not allow it.
+func (l *Link) checkSend(method string, err error) error {
+	if err != nil && !errors.Is(err, transport.ErrClosed) && !errors.Is(err, transport.ErrFrameTooLarge) && !tasks.IsMistake(err) {
+		l.Report(fmt.Errorf("an error of %s must wrap transport.ErrClosed or ErrFrameTooLarge: %w", method, err))
+	}
+	return err
+}
+
+// Recv implements [transport.Link].
+func (l *Link) Recv() (frame []byte, err error) {
+	err = call("Link.Recv", l.Report, func() (err error) {
+		frame, err = l.conn.Recv()
+		return err
+	})
+	if err != nil {
+		return nil, l.checkRecv(err)
+	}
+	if len(frame) > 0 && !l.isClosed.Load() {
+		l.idleReturns = 0
+		return frame, nil
+	}
+	l.idleReturns++
+	if l.idleReturns <= maxIdleReturns {
+		return frame, nil
+	}
+	err = tasks.Mistake("Link.Recv", "keeps returning no error, although the link is closed or has no frame; "+
+		"it must block until a frame arrives, and return an error that wraps transport.ErrClosed once the link is closed")
+	l.Report(err)
+	return nil, err
+}
+
+// checkRecv is like checkSend, for Recv.
+func (l *Link) checkRecv(err error) error {
+	if !errors.Is(err, transport.ErrClosed) && !tasks.IsMistake(err) {
+		l.Report(fmt.Errorf("an error of Link.Recv must wrap transport.ErrClosed: %w", err))
+	}
+	return err
+}
+
+// Close closes the link, and returns nil. The node has no further use for the link, so it ignores an error that the contract allows.
+func (l *Link) Close() error {
+	l.isClosed.Store(true)
+	_ = call("Link.Close", l.Report, l.conn.Close)
+	return nil
+}
+
+// ExpectMember lets the wrappers of the link find the node at the other end in its first frame; see transport.MemberOf.
+func (l *Link) ExpectMember(limits wire.Limits) {
+	l.eachRecorder(func(r plugin.MemberRecorder) {
 		r.Expect(func(frame []byte) (plugin.Member, bool) {
 			f, err := wire.Decode(frame, limits)
 			if err != nil || f.Hello == nil {
@@ -29,14 +158,14 @@ func ExpectMember(conn transport.Link, limits wire.Limits) {
 	})
 }
 
-// SetMember tells the wrappers of conn which node is at the other end, in case they could not decode its first frame.
-func SetMember(conn transport.Link, id uint64, name string) {
-	eachRecorder(conn, func(r plugin.MemberRecorder) { r.SetMember(plugin.Member{NodeID: id, Name: SanitizeName(name)}) })
+// SetMember tells the wrappers of the link which node is at the other end, in case they could not decode its first frame.
+func (l *Link) SetMember(id uint64, name string) {
+	l.eachRecorder(func(r plugin.MemberRecorder) { r.SetMember(plugin.Member{NodeID: id, Name: SanitizeName(name)}) })
 }
 
-func eachRecorder(conn transport.Link, f func(plugin.MemberRecorder)) {
-	_ = tasks.Guard(func() error { // an Unwrap method that panics only leaves the member unknown
-		for layer := range plugin.Layers(conn) {
+func (l *Link) eachRecorder(f func(plugin.MemberRecorder)) {
+	_ = call("Link.Unwrap", l.Report, func() error { // a mistake only leaves the member unknown
+		for layer := range plugin.Layers(l.conn) {
 			if r, ok := layer.(plugin.MemberRecorder); ok {
 				f(r)
 			}

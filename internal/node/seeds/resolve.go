@@ -165,6 +165,9 @@ type Config struct {
 	// Found receives every result of the resolvers; see persist.Peers.NoteSeeds.
 	Found func(names []string, others []wire.Addr, isKnown bool) (isPartial bool)
 
+	// Ask calls f, which calls the named method of a resolver, and returns any mistake of that method as an error.
+	Ask func(method string, f func()) error
+
 	IsStranded func() bool                    // reports whether the node has had no link for a long time
 	Requested  func(wire.Addr) transport.Addr // returns the address as a pending Join call gave it, or the zero value
 	Changed    func()                         // the result of MayHaveOthers or Failures may have changed
@@ -228,7 +231,7 @@ func (r *Finder) call(s *resolverState) {
 	r.pending++
 	s.cancel, s.round, s.calledAt = cancel, r.round, r.cfg.Jobs.LastStep()
 	var addrs []transport.Addr
-	r.cfg.Jobs.Background(s.name, func() (err error) {
+	r.cfg.Jobs.Call(s.name, "Resolver.Resolve", func() (err error) {
 		defer cancel()
 		addrs, err = s.resolver.Resolve(ctx)
 		return err

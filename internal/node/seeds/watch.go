@@ -15,11 +15,14 @@ import (
 // maxWatchBackoff is the longest delay before a failed resolver.Watcher is restarted.
 const maxWatchBackoff = time.Minute
 
+const watchFailed = "resolver failed to watch its source"
+
 // resolverWatch is the state of the watch on a resolver.Watcher. It is owned by the loop, except for queued.
 type resolverWatch struct {
 	ctx     context.Context    // done once the resolver is replaced or the node stops; nil until the watch starts
 	stop    context.CancelFunc // cancels ctx
 	backoff time.Duration      // the latest delay before a restart
+	isKnown bool               // whether startWatch has looked for a Watcher
 	stale   bool               // whether the source has changed since the latest call to Resolve started
 	resting bool               // whether a change triggered a lookup less than Config.Rest ago
 
@@ -29,7 +32,15 @@ type resolverWatch struct {
 
 // startWatch starts to watch the source of s, unless s is not a Watcher or is already being watched.
 func (r *Finder) startWatch(s *resolverState) {
-	if watcher, ok := plugin.As[resolver.Watcher](s.resolver); ok && s.watch.ctx == nil {
+	if s.watch.isKnown {
+		return
+	}
+	s.watch.isKnown = true
+	var watcher resolver.Watcher
+	if err := r.cfg.Ask("Resolver.Unwrap", func() { watcher, _ = plugin.As[resolver.Watcher](s.resolver) }); err != nil {
+		r.cfg.Errors.Add(1)
+		r.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: watchFailed, Variant: s.name, Args: []any{"resolver", s.name}, Err: err})
+	} else if watcher != nil {
 		s.watch.ctx, s.watch.stop = context.WithCancel(r.cfg.Jobs.Context)
 		r.runWatch(s, watcher)
 	}
@@ -50,7 +61,7 @@ func (r *Finder) runWatch(s *resolverState, watcher resolver.Watcher) {
 			})
 		}
 	}
-	r.cfg.Jobs.Background("watch "+s.name, func() error { return watcher.Watch(w.ctx, changed) }, func(err error) {
+	r.cfg.Jobs.Call("watch "+s.name, "Resolver.Watch", func() error { return watcher.Watch(w.ctx, changed) }, func(err error) {
 		if err == nil || w.ctx.Err() != nil {
 			return
 		}
@@ -59,7 +70,7 @@ func (r *Finder) runWatch(s *resolverState, watcher resolver.Watcher) {
 		}
 		w.backoff = backoff.New(time.Second, maxWatchBackoff).After(w.backoff)
 		r.cfg.Errors.Add(1)
-		r.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "resolver failed to watch its source", Variant: s.name,
+		r.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: watchFailed, Variant: s.name,
 			Args: []any{"resolver", s.name, "retry", w.backoff}, Err: err})
 		r.cfg.Jobs.After(w.backoff, func() { r.runWatch(s, watcher) })
 	})

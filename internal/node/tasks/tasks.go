@@ -1,11 +1,9 @@
-// Package tasks tracks the goroutines of a node, and recovers from panics in the application code that they call.
+// Package tasks tracks the goroutines of a node, and contains the mistakes of the application code that they call.
 package tasks
 
 import (
-	"errors"
 	"fmt"
 	"maps"
-	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -104,29 +102,4 @@ func (g *Group) names() string {
 		names = append(names, name)
 	}
 	return strings.Join(names, ", ")
-}
-
-// ErrGoexit reports that a callback or plugin called runtime.Goexit. Guard cannot intercept Goexit, so callers set
-// their result to ErrGoexit before calling Guard and read the result in a deferred function.
-var ErrGoexit = errors.New("called runtime.Goexit")
-
-// A PanicError is a panic that Guard recovered.
-type PanicError struct {
-	// Value is the argument of the call to panic.
-	Value any
-	stack []byte
-}
-
-// Error returns the panic value followed by the stack trace.
-func (e *PanicError) Error() string { return fmt.Sprintf("panic: %v\n%s", e.Value, e.stack) }
-
-// Guard calls f and returns its error. If f panics, Guard returns a *PanicError, so that a faulty callback or
-// plugin cannot crash the process.
-func Guard(f func() error) (err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = &PanicError{v, debug.Stack()}
-		}
-	}()
-	return f()
 }

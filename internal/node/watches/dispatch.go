@@ -169,7 +169,7 @@ func (w *Watch) runCallback() {
 
 		w.isCalling = true
 		w.cfg.Counters.Calls.Add(1)
-		err := tasks.Guard(func() error {
+		err := tasks.Call(w.opts.Name, func() error {
 			w.opts.Callback(item.Record)
 			return nil
 		})
@@ -198,7 +198,7 @@ func (d *Dispatcher) workerExited(w *Watch) {
 			Level: slog.LevelError,
 			Text:  "callback panicked",
 			Key:   w.current.rec.Key(),
-			Err:   tasks.ErrGoexit,
+			Err:   tasks.Exited(w.opts.Name),
 		})
 	}
 	d.startWorker(w)

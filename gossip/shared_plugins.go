@@ -1,0 +1,78 @@
+package gossip
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/plugin"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// pluginTraits holds what the plugins say about themselves. These properties never change, so New asks for each only once.
+type pluginTraits struct {
+	addr            transport.Addr // the Transport's advertised address
+	maxFrame        int            // see transport.MaxFrame
+	allowsPlaintext bool           // see transport.PlaintextAllower
+	isClockManual   bool           // see clock.Manual
+}
+
+// traitsOf asks the plugins of c, which may be nil, for their traits. It returns an error if one of them panics.
+func traitsOf(c *Config) (t pluginTraits, err error) {
+	ask := func(method string, f func()) {
+		if err == nil {
+			err = tasks.Call(method, func() error { f(); return nil })
+		}
+	}
+	ask("Clock.Unwrap", func() { _, t.isClockManual = plugin.As[clock.Manual](c.Clock) })
+	if c.Transport == nil {
+		return t, err
+	}
+	var limiter transport.FrameLimiter
+	var allower transport.PlaintextAllower
+	ask("Transport.Addr", func() { t.addr = c.Transport.Addr() })
+	ask("Transport.Unwrap", func() {
+		limiter, _ = plugin.As[transport.FrameLimiter](c.Transport)
+		allower, _ = plugin.As[transport.PlaintextAllower](c.Transport)
+	})
+	if limiter != nil {
+		ask("Transport.MaxFrame", func() { t.maxFrame = limiter.MaxFrame() })
+	}
+	if allower != nil {
+		ask("Transport.AllowsPlaintext", func() { t.allowsPlaintext = allower.AllowsPlaintext() })
+	}
+	return t, err
+}
+
+// askTimeout is how long the event loop waits for a method of a plugin that must not block, in real time.
+const askTimeout = time.Second
+
+// askPlugin calls f, which calls the named method of a plugin to configure it or to learn about it, and waits for that. A mistake
+// there is returned as an error, and can neither end nor block the event loop.
+func (v *env) askPlugin(method string, f func()) error {
+	call := func() error { f(); return nil }
+	if v.sched != nil { // the simulator must know all goroutines, and reports a stuck one itself
+		return tasks.Call(method, call)
+	}
+	ctx, cancel := context.WithTimeoutCause(context.Background(), askTimeout, errors.New("it must not block"))
+	defer cancel()
+	return tasks.Await(ctx, method, call, nil)
+}
+
+// transportMistake returns the event for a Transport or a link that has broken its contract.
+func transportMistake(err error) nodelog.Event {
+	rule, _, _ := strings.Cut(err.Error(), ":") // so that the rate limit does not hide one mistake behind another
+	return nodelog.Event{Level: slog.LevelError, Text: "transport violated its contract", Err: err, Variant: rule}
+}
+
+// reportTransport implements remote.Transport.Report.
+func (v *env) reportTransport(peer transport.Addr, mistake error) {
+	e := transportMistake(mistake)
+	e.Peer.Addr = peer
+	v.report(e)
+}

@@ -1,0 +1,175 @@
+package tasks
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"runtime/debug"
+)
+
+// ErrGoexit reports that a callback or plugin called runtime.Goexit. Guard cannot intercept Goexit, so callers set
+// their result to ErrGoexit, or to the result of Exited, before calling Guard, and read the result in a deferred function.
+var ErrGoexit = errors.New("called runtime.Goexit")
+
+// A PanicError is a panic that Guard or Call recovered.
+type PanicError struct {
+	// Value is the argument of the call to panic.
+	Value  any
+	method string // empty for Guard
+	stack  []byte
+}
+
+// Error returns the summary followed by the stack trace.
+func (e *PanicError) Error() string { return fmt.Sprintf("%s\n%s", e.Summary(), e.stack) }
+
+// Summary returns the method that has panicked, if it is known, and the panic value.
+func (e *PanicError) Summary() string {
+	if e.method == "" {
+		return fmt.Sprintf("panic: %v", e.Value)
+	}
+	return fmt.Sprintf("%s must not panic: %v", e.method, e.Value)
+}
+
+// A mistake reports that application code has broken its contract in another way than by a panic.
+type mistake struct {
+	text  string
+	cause error // may be nil, and its methods may panic
+}
+
+func (m *mistake) Error() string { return m.text }
+
+// Is takes the place of Unwrap, with which errors.As could hand a nil pointer to the node.
+func (m *mistake) Is(target error) (is bool) {
+	defer func() { _ = recover() }()
+	return errors.Is(m.cause, target)
+}
+
+// Mistake returns the error for a method, such as "Link.Recv", that has broken a rule. The rule continues the sentence.
+func Mistake(method, rule string) error { return &mistake{text: method + " " + rule} }
+
+// Exited returns the error for a method that has called runtime.Goexit. It matches ErrGoexit.
+func Exited(method string) error {
+	return &mistake{method + " must not call runtime.Goexit, as t.Fatal does, and gomock after an unexpected call", ErrGoexit}
+}
+
+// IsMistake reports whether err says that application code has broken its contract.
+func IsMistake(err error) bool {
+	return err != nil && (errors.As(err, new(*mistake)) || errors.As(err, new(*PanicError)))
+}
+
+// Guard is like Call, for a function that is not just one method of the application.
+func Guard(f func() error) error { return Call("", f) }
+
+// Call calls f, which calls the named method of a plugin or a callback, so that a mistake there cannot crash the process.
+// If f panics, Call returns a *PanicError. Otherwise it returns the error of f, after passing it through Vet.
+func Call(method string, f func() error) (err error) {
+	defer func() {
+		if v := recover(); v != nil {
+			err = &PanicError{v, method, debug.Stack()}
+		}
+	}()
+	return Vet(method, f())
+}
+
+// Encode calls the function Encode of a codec through Call.
+func Encode[T any](encode func(T) ([]byte, error), v T) (b []byte, err error) {
+	err = Call("Codec.Encode", func() (err error) {
+		b, err = encode(v)
+		return err
+	})
+	return b, err
+}
+
+// Vet returns err, which the named method has returned, unless CheckError finds fault with it.
+func Vet(method string, err error) error {
+	if mistake := CheckError(method, err); mistake != nil {
+		return mistake
+	}
+	return err
+}
+
+// CheckError returns nil if the node can safely print and inspect err, which the named method has returned. Otherwise it returns an
+// error that describes the mistake, and that errors.Is matches like err. The usual mistake is to return a nil pointer, which
+// is not a nil error, and whose methods would panic on the event loop.
+func CheckError(method string, err error) (problem error) {
+	if err == nil {
+		return nil
+	}
+	method = cmp.Or(method, "a function")
+	defer func() {
+		if v := recover(); v != nil {
+			problem = &mistake{fmt.Sprintf("%s must return a valid error, but a method of its %T panics: %v", method, err, v), err}
+		}
+	}()
+	switch found := findNil(err, 0); {
+	case found == nil:
+		_ = err.Error()
+		return nil
+	case isNil(err):
+		return &mistake{fmt.Sprintf("%s must return a nil error for success, but returned a nil %T, which is not nil as an error", method, err), err}
+	default:
+		return &mistake{fmt.Sprintf("%s must not wrap a nil %T in its error: %v", method, found, err), err}
+	}
+}
+
+// maxErrorDepth ends the search of findNil in an error that wraps itself.
+const maxErrorDepth = 100
+
+// findNil returns the first error in the tree of err that holds a nil value, or nil if there is none.
+func findNil(err error, depth int) error {
+	if err == nil || depth > maxErrorDepth {
+		return nil
+	}
+	if isNil(err) {
+		return err
+	}
+	switch err := err.(type) {
+	case interface{ Unwrap() error }:
+		return findNil(err.Unwrap(), depth+1)
+	case interface{ Unwrap() []error }:
+		for _, wrapped := range err.Unwrap() {
+			if found := findNil(wrapped, depth+1); found != nil {
+				return found
+			}
+		}
+	}
+	return nil
+}
+
+func isNil(err error) bool {
+	switch v := reflect.ValueOf(err); v.Kind() {
+	case reflect.Pointer, reflect.Map, reflect.Slice, reflect.Func:
+		return v.IsNil()
+	}
+	return false
+}
+
+// Await is like Call, but runs f on a new goroutine, so that f can neither end nor block the caller's. If ctx is done first,
+// the error wraps its cause, and f goes on. If f then succeeds, its goroutine calls undo, which may be nil.
+//
+// The caller may use what f has written only if Await returns nil.
+func Await(ctx context.Context, method string, f func() error, undo func()) error {
+	result, abandoned := make(chan error), make(chan struct{})
+	go func() {
+		err := Exited(method)
+		defer func() {
+			select {
+			case result <- err:
+			case <-abandoned:
+				if err == nil && undo != nil {
+					undo()
+				}
+			}
+		}()
+		err = Call(method, f)
+	}()
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		close(abandoned)
+		return fmt.Errorf("%s has not returned: %w", method, context.Cause(ctx))
+	}
+}
