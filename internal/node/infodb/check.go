@@ -24,26 +24,20 @@ type checks struct {
 	// the older of the copies that Open found. It is zero if the store need not have an index.
 	oldest infoIndex
 
-	fencedText []byte  // the encoded index, while DB.isFenced is set
-	compacted  receipt // the result of the last merge or rewrite
-	scrubbed   uint64  // the last chunk that Scrub has read, or 0
+	fencedText []byte            // the encoded index, while DB.isFenced is set
+	sums       map[uint64]uint32 // the checksums of the chunks that this run has stored, unless a write of them is pending
+
+	// The last merge or rewrite has stored the chunks up to compacted, of which those from unread on have yet to be read back.
+	// Both are 0 before the first compaction.
+	unread, compacted uint64
+
+	scrubbed uint64 // the last chunk that Scrub has read, or 0
 
 	intruder error // wraps ErrOtherStore while the index is that of another node
 	lost     error // wraps ErrLost from the discovery of a loss until the next rewrite
 
 	// The range [strayBegin, strayEnd) covers the unexpected indexes that the store has shown. Both are zero without any.
 	strayBegin, strayEnd uint64
-}
-
-// A receipt identifies the chunks that a compaction has stored. The zero value stands for no compaction.
-type receipt struct {
-	first, last uint64
-	sum         uint32 // the checksum of the last chunk
-	isNew       bool   // whether the chunks have yet to be read back
-}
-
-func newReceipt(first, last uint64, value []byte) receipt {
-	return receipt{first: first, last: last, sum: crc32.ChecksumIEEE(value), isNew: true}
 }
 
 // Check returns an error if the store belongs to another node, or has lost writes. Call it before each Write. It reads
@@ -56,11 +50,8 @@ func (db *DB) Check(ctx context.Context) error {
 	if db.intruder != nil {
 		return db.intruder
 	}
-	if r := &db.compacted; r.isNew && !db.isStopping {
-		for r.first < r.last && db.checkChunk(ctx, r.first) { // a failover during a rewrite can drop any of its chunks
-			r.first++
-		}
-		r.isNew = !db.checkCompacted(ctx) || r.first < r.last
+	for !db.isStopping && 0 < db.unread && db.unread <= db.compacted && db.checkChunk(ctx, db.unread) {
+		db.unread++
 	}
 	return db.lost
 }
@@ -69,7 +60,9 @@ func (db *DB) Check(ctx context.Context) error {
 // reads the result of the last compaction, and then the chunks of the log, for as long as hasTime returns true. The next call
 // continues with the following chunk.
 func (db *DB) Scrub(ctx context.Context, hasTime func() bool) error {
-	db.checkCompacted(ctx)
+	if db.compacted > 0 {
+		db.checkChunk(ctx, db.compacted)
+	}
 	c := db.chunks.Load()
 	for range c.next - c.index.First {
 		db.scrubbed++
@@ -80,7 +73,8 @@ func (db *DB) Scrub(ctx context.Context, hasTime func() bool) error {
 			db.scrubbed--
 			break
 		}
-		if !db.unreadable[db.scrubbed] && !db.checkChunk(ctx, db.scrubbed) {
+		mayBeMissing := db.unreadable[db.scrubbed] || db.doubtful != nil && db.scrubbed == c.next-1
+		if !mayBeMissing && !db.checkChunk(ctx, db.scrubbed) {
 			break
 		}
 	}
@@ -94,37 +88,44 @@ func (db *DB) noteLoss(key, finding string) {
 	}
 }
 
-// checkChunk reports whether chunk n was read, and nothing is known to be lost.
+// checkChunk reads chunk n back, unless a loss is already known. It reports whether the chunk was read, and is as expected.
 func (db *DB) checkChunk(ctx context.Context, n uint64) bool {
-	_, ok := db.readBack(ctx, n)
-	return ok
-}
-
-// checkCompacted is like checkChunk for the last chunk of the last compaction. It also compares the contents, because
-// a merge overwrites an existing chunk.
-func (db *DB) checkCompacted(ctx context.Context) bool {
-	if db.compacted.last == 0 {
-		return true
-	}
-	value, ok := db.readBack(ctx, db.compacted.last)
-	if ok && crc32.ChecksumIEEE(value) != db.compacted.sum {
-		db.noteLoss(chunkKey(db.compacted.last), "differs from what the node has stored")
+	if db.lost != nil {
 		return false
 	}
-	return ok
+	value, err := get(ctx, db.store, chunkKey(n))
+	switch {
+	case isFailure(err):
+		return false
+	case err != nil:
+		db.noteLoss(chunkKey(n), "is missing or damaged")
+	default:
+		db.checkContents(n, value)
+	}
+	return db.lost == nil
 }
 
-// readBack returns chunk n, and records a loss if it is missing or damaged. It reads nothing once a loss is known.
-func (db *DB) readBack(ctx context.Context, n uint64) (value []byte, ok bool) {
-	if db.lost != nil {
-		return nil, false
+// checkContents records a loss if this run has stored something else than value in chunk n. Merges reuse the numbers of chunks,
+// so a rollback can leave an older chunk in the place of a newer one.
+func (db *DB) checkContents(n uint64, value []byte) {
+	if sum, ok := db.sums[n]; ok && sum != crc32.ChecksumIEEE(value) {
+		db.noteLoss(chunkKey(n), "differs from what the node has stored")
 	}
-	value, err := get(ctx, db.store, chunkKey(n))
-	if err != nil && !isFailure(err) || err == nil && len(value) == 0 {
-		db.noteLoss(chunkKey(n), "is missing or damaged")
-		return nil, false
+}
+
+// putChunk stores chunk n, and remembers its checksum.
+func (db *DB) putChunk(ctx context.Context, n uint64, value []byte) error {
+	delete(db.sums, n)
+	if err := db.store.Put(ctx, chunkKey(n), value); err != nil {
+		return err
 	}
-	return value, err == nil
+	db.sums[n] = crc32.ChecksumIEEE(value)
+	return nil
+}
+
+func (db *DB) deleteChunk(ctx context.Context, n uint64) error {
+	delete(db.sums, n)
+	return db.store.Delete(ctx, chunkKey(n))
 }
 
 // checkIndex updates db.intruder and db.lost. It reads the copy of the index only if the primary one is not as expected.
@@ -182,17 +183,19 @@ func (db *DB) isExpected(index infoIndex) bool {
 // isOfStranger reports whether index shows by its name that another node is writing to the store. With KeepNodeID, an
 // index has no ID, so only the name tells two nodes apart. But a node may also have another name than in its previous run.
 func (db *DB) isOfStranger(ctx context.Context, index infoIndex) bool {
-	next := db.chunks.Load().next
+	c := db.chunks.Load()
 	switch {
 	case index.Name == db.owner.Name:
 		return false
+	case index == c.index, index == db.oldest:
+		return false // the fence at a start keeps the name that the index had
 	case index.Name == db.found.Name && index.First <= db.found.First && index.Next <= db.found.Next:
 		return false // the previous run has stored it
-	case db.isFenced || index.First >= next:
+	case db.isFenced || index.First >= c.next:
 		return true
 	}
 	// The index may be a late write of the previous run. Its chunks were stored before it, so Read has seen them all.
-	_, err := get(ctx, db.store, chunkKey(next))
+	_, err := get(ctx, db.store, chunkKey(c.next))
 	return !errors.Is(err, storage.ErrNotFound)
 }
 

@@ -72,8 +72,9 @@ type DB struct {
 // New returns a DB that persists the entries of owner in store. It does no I/O.
 func New(store storage.Store, owner Owner, timers core.Timers) *DB {
 	return &DB{
-		sizes: sizes{ChunkSize, tailSize, tailChunks, spareChunks, maxSearch},
-		store: store, owner: owner, timers: timers, unreadable: make(map[uint64]bool),
+		sizes:  sizes{ChunkSize, tailSize, tailChunks, spareChunks, maxSearch},
+		checks: checks{sums: make(map[uint64]uint32)},
+		store:  store, owner: owner, timers: timers, unreadable: make(map[uint64]bool),
 	}
 }
 

@@ -103,7 +103,7 @@ func (db *DB) firstMissing(ctx context.Context, n uint64, next func(uint64) uint
 // After a failure, the next Write continues.
 func (db *DB) deleteOld(ctx context.Context) {
 	for ; db.begin < db.chunks.Load().index.First; db.begin++ {
-		if !db.unreadable[db.begin] && db.store.Delete(ctx, chunkKey(db.begin)) != nil {
+		if !db.unreadable[db.begin] && db.deleteChunk(ctx, db.begin) != nil {
 			return
 		}
 	}
@@ -113,7 +113,7 @@ func (db *DB) deleteOld(ctx context.Context) {
 // pending.
 func (db *DB) truncate(ctx context.Context, next uint64) error {
 	for ; db.end > next; db.end-- {
-		if err := db.store.Delete(ctx, chunkKey(db.end-1)); err != nil {
+		if err := db.deleteChunk(ctx, db.end-1); err != nil {
 			return err
 		}
 	}

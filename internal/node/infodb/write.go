@@ -42,14 +42,13 @@ func (db *DB) Write(
 	for n := 0; len(recs) > 0 || value == nil; recs = recs[n:] {
 		value, n = appendChunk(value[:0], db.chunkSize, now, db.nextMeta(now, collected), recs) // Put does not retain the buffer
 		if !rewrite && db.needsMerge(&c, len(value)) {
-			db.checkCompacted(ctx) // for the last time, because the merge may overwrite that chunk
+			lost = errors.Join(lost, db.mergeTail(ctx, now, &c))
 			if db.lost != nil {
 				return db.lost
 			}
-			lost = errors.Join(lost, db.mergeTail(ctx, now, &c))
 		}
 		db.end = max(db.end, c.next+1)
-		if err := db.store.Put(ctx, chunkKey(c.next), value); err != nil {
+		if err := db.putChunk(ctx, c.next, value); err != nil {
 			// The chunks above the range may be what has filled the store, and only this run knows that no index needs them.
 			if keep := max(c.index.Next, db.chunks.Load().next); c.next > keep {
 				_ = db.truncate(ctx, keep)
@@ -69,7 +68,7 @@ func (db *DB) Write(
 	}
 	err := db.commit(ctx, &c)
 	if rewrite && db.chunks.Load() == &c { // even if the index is not stored yet
-		db.compacted = newReceipt(first, c.next-1, value)
+		db.unread, db.compacted = first, c.next-1
 		if db.lost != nil && !db.isFenced {
 			db.oldest = infoIndex{}
 		}
@@ -129,7 +128,7 @@ func (db *DB) needsMerge(c *chunks, size int) bool {
 // deletes the others, last to first. A crash at any point therefore leaves no gap in the numbering and loses no
 // entry.
 //
-// It only returns an error if a chunk cannot be read. A failure to merge is otherwise harmless.
+// It only returns an error if a chunk cannot be read, or is not what this run has stored. A failure to merge is otherwise harmless.
 func (db *DB) mergeTail(ctx context.Context, now core.Now, c *chunks) error {
 	first, next, size := c.tail, c.next, c.bytes
 	c.endTail() // if the merge fails, these chunks are not merged again
@@ -137,8 +136,11 @@ func (db *DB) mergeTail(ctx context.Context, now core.Now, c *chunks) error {
 		left := *c
 		db.chunks.Store(&left)
 	}()
+	if 0 < db.compacted && db.compacted < first {
+		db.checkChunk(ctx, db.compacted)
+	}
 	newest := newChunkMerger(db.timers.TombstoneTTL, db.timers.Ping)
-	for n := first; n < next; n++ {
+	for n := first; n < next && db.lost == nil; n++ {
 		value, err := db.store.Get(ctx, chunkKey(n))
 		if err == nil {
 			err = newest.decode(value, now)
@@ -146,19 +148,19 @@ func (db *DB) mergeTail(ctx context.Context, now core.Now, c *chunks) error {
 		if err != nil {
 			return fmt.Errorf("%w: read %q: %w", ErrChunkLost, chunkKey(n), err)
 		}
+		db.checkContents(n, value)
+	}
+	if db.lost != nil {
+		return db.lost
 	}
 	meta := db.meta
 	meta.seq-- // order the merged chunk after the tail, but before the chunk that Write is about to append
 	infos := newest.records(now, meta.runTime)
 	value, n := appendChunk(nil, db.chunkSize, now, meta, infos)
-	if n < len(infos) || db.fence(ctx) != nil {
+	if n < len(infos) || db.fence(ctx) != nil || db.putChunk(ctx, first, value) != nil {
 		return nil
 	}
-	db.compacted = receipt{} // even a Put that fails may change the chunk
-	if db.store.Put(ctx, chunkKey(first), value) != nil {
-		return nil
-	}
-	db.compacted = newReceipt(first, first, value)
+	db.unread, db.compacted = first, first
 	if db.truncate(ctx, first+1) != nil {
 		c.next = min(next, db.end-1) // the next chunk overwrites the one whose deletion is pending
 		c.endTail()

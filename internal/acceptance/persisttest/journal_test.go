@@ -1,0 +1,190 @@
+package persisttest
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/infodb"
+	"github.com/grapevine-go/grapevine/internal/wire"
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+// This file has the stores and histories for the tests of stores that break their contract.
+
+// A journalStore can undo its latest writes of chunks and indexes, as a failover to a lagging replica does.
+type journalStore struct {
+	mu      sync.Mutex // guards the fields below
+	values  map[string][]byte
+	journal []change
+	write   int // the number of the current write of the history
+}
+
+// A change holds the value that a Put or Delete has replaced, or nil.
+type change struct {
+	key   string
+	old   []byte
+	write int
+}
+
+func newJournalStore() *journalStore { return &journalStore{values: map[string][]byte{}} }
+
+func isOfEntries(key string) bool { return strings.HasPrefix(key, "gossip.infos") }
+
+func (s *journalStore) Get(_ context.Context, key string) ([]byte, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.values[key] == nil {
+		return nil, storage.ErrNotFound
+	}
+	return slices.Clone(s.values[key]), nil
+}
+
+func (s *journalStore) Put(_ context.Context, key string, value []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if isOfEntries(key) {
+		s.journal = append(s.journal, change{key, s.values[key], s.write})
+	}
+	s.values[key] = slices.Clone(value)
+	return nil
+}
+
+func (s *journalStore) Delete(ctx context.Context, key string) error { return s.Put(ctx, key, nil) }
+
+// beginWrite attributes the following changes to write n of the history.
+func (s *journalStore) beginWrite(n int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.write = n
+}
+
+// undo reverts the latest changes for as long as f, which gets the number of those before, returns true. It returns the
+// oldest write that it has affected, or the next one if there is none.
+func (s *journalStore) undo(f func(undone int, c change) bool) (oldest int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	oldest = s.write + 1
+	for undone := 0; len(s.journal) > 0; undone++ {
+		c := s.journal[len(s.journal)-1]
+		if !f(undone, c) {
+			break
+		}
+		s.values[c.key], oldest = c.old, c.write
+		s.journal = s.journal[:len(s.journal)-1]
+	}
+	return oldest
+}
+
+// A storedIndex holds the fields of the primary index.
+type storedIndex struct {
+	Name        string
+	First, Next int
+}
+
+func (s *journalStore) index() (index storedIndex) {
+	value, _ := s.Get(context.Background(), "gossip.infos")
+	_ = json.Unmarshal(value, &index) // a missing index is zero
+	return index
+}
+
+// afterCrash returns the live entries that a start would find now, or nil if it would fail.
+func (s *journalStore) afterCrash() map[string]string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	db := infodb.New(&journalStore{values: maps.Clone(s.values)}, infodb.Owner{}, core.Timers{})
+	if db.Open(context.Background()) != nil {
+		return nil
+	}
+	values := map[string]string{}
+	for _, rec := range db.Read(context.Background(), core.Now{Mono: 1, Wall: time.Now().UnixNano()}).Records {
+		if rec.State == wire.Live && strings.HasPrefix(rec.Key(), "kept:") {
+			values[rec.Key()] = rec.Value()
+		}
+	}
+	return values
+}
+
+// missing returns the sorted keys of want whose values a start would not find now.
+func (s *journalStore) missing(want map[string]string) []string {
+	got := s.afterCrash()
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(want)), func(key string) bool { return got[key] == want[key] })
+}
+
+// A hookedStore calls before ahead of each call that concerns the entries. If that returns an error, the call fails.
+type hookedStore struct {
+	storage.Store
+	before func(method, key string) error
+}
+
+func (s hookedStore) hook(method, key string) error {
+	if !isOfEntries(key) {
+		return nil
+	}
+	return s.before(method, key)
+}
+
+func (s hookedStore) Get(ctx context.Context, key string) ([]byte, error) {
+	if err := s.hook("Get", key); err != nil {
+		return nil, err
+	}
+	return s.Store.Get(ctx, key)
+}
+
+func (s hookedStore) Put(ctx context.Context, key string, value []byte) error {
+	if err := s.hook("Put", key); err != nil {
+		return err
+	}
+	return s.Store.Put(ctx, key, value)
+}
+
+func (s hookedStore) Delete(ctx context.Context, key string) error {
+	if err := s.hook("Delete", key); err != nil {
+		return err
+	}
+	return s.Store.Delete(ctx, key)
+}
+
+// putStored writes an entry with Stored. It allows the time for two retries.
+func putStored(g *gossip.Gossip, key, value string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
+	defer cancel()
+	return g.Put(ctx, key, []byte(value), &gossip.WriteOptions{Stored: true})
+}
+
+// A history is a series of stored writes, of which faults strike those in [from, to).
+type history struct {
+	name     string
+	from, to int
+	key      func(write int) int
+	size     func(write int) int
+	restarts bool // whether the node restarts before write from
+}
+
+func (h history) entry(write int) (key, value string) {
+	return fmt.Sprint("kept:", h.key(write)), fmt.Sprint(write, strings.Repeat(".", h.size(write)))
+}
+
+func distinctKeys(write int) int { return write }
+
+// evenOverwrite lets all even writes overwrite one key.
+func evenOverwrite(write int) int { return write % 2 * write }
+
+func sizeOf(n int) func(int) int { return func(int) int { return n } }
+
+var (
+	rewrites     = history{name: "rewrites", to: 14, key: evenOverwrite, size: func(write int) int { return 1500 * (1 - write%2) }}
+	growingIndex = history{name: "growing index", to: 20, key: distinctKeys, size: sizeOf(400)}
+	merge        = history{name: "merge", from: 62, to: 68, key: distinctKeys, size: sizeOf(400)}
+	afterRestart = history{name: "restart", from: 11, to: 15, key: distinctKeys, size: sizeOf(400), restarts: true}
+
+	// Each of the three values needs a chunk of its own, and the seventh write is a rewrite.
+	largeRewrite = history{name: "large rewrite", from: 6, to: 9, key: func(write int) int { return min(write, 2) }, size: sizeOf(600 << 10)}
+)

@@ -1,0 +1,303 @@
+package persisttest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+)
+
+// A rollback is the fault of one run of TestRollbackAtEveryCall.
+type rollback struct {
+	at      int  // the call of the store before which it happens
+	changes int  // the number of Puts and Deletes that it undoes, or 0
+	writes  int  // otherwise, the number of whole writes that it undoes
+	fails   bool // whether that call then fails
+}
+
+// These are the outcomes of a rollback, from best to worst.
+const (
+	notReached = iota
+	notApplied // whole writes are undone only between writes
+	allStored
+	droppedMissing // only the writes that the rollback has touched were missing, until the node stopped
+	othersMissing  // other writes were missing too, until the node stopped
+	lostForGood    // a write was missing after the node had stopped
+)
+
+// play runs h with the fault r. It looks at what a crash would leave after each acknowledged write that began after the
+// fault, and after the node has stopped.
+func (r rollback) play(t *testing.T, h history) (outcome int) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		store := newJournalStore()
+		var write, calls, firstCall int // the current write, the calls that faults may strike, and the first of those in the write
+		var struck, oldestDropped int   // the write during or before which the fault happened, and the oldest that it has undone
+		var isWriting, isBetween bool
+		hooked := hookedStore{store, func(string, string) error {
+			if !isWriting || write < h.from || write >= h.to {
+				return nil
+			}
+			calls++
+			if calls-1 != r.at {
+				return nil
+			}
+			isBetween = r.at == firstCall
+			if r.writes > 0 && !isBetween {
+				outcome = notApplied
+				return nil
+			}
+			outcome, struck = allStored, write
+			oldestDropped = store.undo(func(undone int, c change) bool {
+				return undone < r.changes || r.writes > 0 && c.write >= write-r.writes
+			})
+			if r.fails {
+				return errors.New("connection reset")
+			}
+			return nil
+		}}
+		g, stop := startStop(t, nodetest.PersistentConfig(net, 1, hooked))
+		nodetest.WaitCaughtUp(t, g)
+
+		want, writeOf := map[string]string{}, map[string]int{}
+		for ; outcome == notReached && write < h.to || outcome >= allStored && write <= struck+5; write++ {
+			if h.restarts && write == h.from {
+				mustStop(t, stop)
+				g, stop = startStop(t, nodetest.PersistentConfig(net, 1, hooked))
+				nodetest.WaitCaughtUp(t, g)
+			}
+			key, value := h.entry(write)
+			want[key], writeOf[key] = value, write
+			store.beginWrite(write)
+			firstCall, isWriting = calls, true
+			if err := putStored(g, key, value); err != nil {
+				t.Fatalf("%s, %+v: write %d = %v", h.name, r, write, err)
+			}
+			isWriting = false
+			if outcome < allStored || write == struck && (!isBetween || r.fails) {
+				continue
+			}
+			for _, key := range store.missing(want) {
+				n := writeOf[key]
+				if isDropped := oldestDropped <= n && n < struck || n == struck && !isBetween; isDropped {
+					outcome = max(outcome, droppedMissing)
+				} else {
+					outcome = othersMissing
+				}
+			}
+		}
+		mustStop(t, stop)
+		if len(store.missing(want)) > 0 {
+			outcome = lostForGood
+		}
+	})
+	return outcome
+}
+
+// TestRollbackAtEveryCall undoes the last one to three changes, or the last one or two whole writes, before every call of the
+// store, which may then fail. Once the node has stopped, the store must hold every write, even those that it has dropped. Until
+// then, it excuses what storage.Store says that a node cannot see:
+//   - A dropped append that has left the index as it was may be missing, but takes no other write with it.
+//   - Older writes may be missing if a merge is undone together with a later write.
+func TestRollbackAtEveryCall(t *testing.T) {
+	histories := []history{rewrites, growingIndex, merge, afterRestart, largeRewrite}
+	faults := []rollback{{changes: 1}, {writes: 1}, {changes: 2}, {changes: 3}, {writes: 2}}
+	for _, r := range faults {
+		r.fails = true
+		faults = append(faults, r)
+	}
+	if testing.Short() {
+		histories, faults = []history{rewrites, afterRestart}, faults[:2]
+	}
+	var counts [lostForGood + 1]int
+	for _, h := range histories {
+		for _, r := range faults {
+			for ; ; r.at++ {
+				outcome := r.play(t, h)
+				if outcome == notReached {
+					break
+				}
+				counts[outcome]++
+				if isExcused := h.name == merge.name && r.writes == 2; outcome == lostForGood || outcome == othersMissing && !isExcused {
+					t.Errorf("%s, %+v: writes that the store has not dropped are missing; also after the stop: %t", h.name, r, outcome == lostForGood)
+				}
+			}
+		}
+	}
+	t.Logf("%d runs: nothing was missing in %d, only the dropped writes until the stop in %d, other writes until the stop in %d, and any write for good in %d",
+		counts[allStored]+counts[droppedMissing]+counts[othersMissing]+counts[lostForGood],
+		counts[allStored], counts[droppedMissing], counts[othersMissing], counts[lostForGood])
+}
+
+// fill makes the first n writes of h, and returns them.
+func fill(t *testing.T, g *gossip.Gossip, h history, n int) map[string]string {
+	t.Helper()
+	want := map[string]string{}
+	for write := range n {
+		key, value := h.entry(write)
+		nodetest.Must(t, putStored(g, key, value))
+		want[key] = value
+	}
+	return want
+}
+
+// TestLostChunkIsFoundWithoutMerge removes each chunk in turn. A checkpoint or the last write must notice, warn, and restore it.
+func TestLostChunkIsFoundWithoutMerge(t *testing.T) {
+	for _, by := range []string{"checkpoint", "stop"} {
+		for chunk := 1; chunk <= 12; chunk++ {
+			bubble(t, func(t *testing.T, net *gossiptest.Network) {
+				store := newJournalStore()
+				cfg := nodetest.PersistentConfig(net, 1, store)
+				cfg.Timers.TombstoneTTL = 48 * time.Minute // a checkpoint every minute
+				log := nodetest.RecordLog(&cfg)
+				g, stop := startStop(t, cfg)
+				want := fill(t, g, growingIndex, 12)
+				key := fmt.Sprint("gossip.infos.", chunk)
+				nodetest.Must(t, store.Delete(t.Context(), key))
+				if by == "stop" {
+					mustStop(t, stop)
+				} else {
+					pass(70 * time.Second)
+				}
+				if missing := store.missing(want); len(missing) > 0 || log.Count(key) != 1 || g.Stats().StoreErrors != 1 {
+					t.Errorf("after the loss of %s and a %s, %v are missing, and there are %d errors; want none missing, and one error that names the key:\n%s",
+						key, by, missing, g.Stats().StoreErrors, log)
+				}
+			})
+		}
+	}
+}
+
+// TestRestoredBackupIsReplaced puts an old image of the store back under a running node. No deleted entry may return, and no
+// chunk of the image may remain.
+func TestRestoredBackupIsReplaced(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		store := newJournalStore()
+		g := start(t, nodetest.PersistentConfig(net, 1, store))
+		fill(t, g, rewrites, 3)
+		store.beginWrite(1)
+		want := fill(t, g, rewrites, 40)
+		nodetest.Must(t, g.Delete(t.Context(), "kept:1", &gossip.WriteOptions{Stored: true}))
+		store.undo(func(_ int, c change) bool { return c.write == 1 })
+
+		nodetest.Must(t, putStored(g, "kept:0", want["kept:0"]))
+		if missing := store.missing(want); !slices.Equal(missing, []string{"kept:1"}) || store.afterCrash()["kept:1"] != "" {
+			t.Errorf("%v are missing, want only the deleted kept:1", missing)
+		}
+		for n := range store.index().First {
+			if _, err := store.Get(t.Context(), fmt.Sprint("gossip.infos.", n)); err == nil {
+				t.Errorf("chunk %d remains, although the log begins at %d", n, store.index().First)
+			}
+		}
+	})
+}
+
+// TestRepeatedWriteChecksTheStore empties the store, and repeats a write in a way that changes no entry. The node must not
+// report it as stored on the strength of the first write.
+func TestRepeatedWriteChecksTheStore(t *testing.T) {
+	version := time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC)
+	for name, opts := range map[string]gossip.WriteOptions{
+		"versioned":                 {Version: version, Stored: true},
+		"unchanged":                 {SkipUnchanged: true, Stored: true},
+		"versioned, and WaitStored": {Version: version},
+		"unchanged, and WaitStored": {SkipUnchanged: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, net *gossiptest.Network) {
+				store := newJournalStore()
+				g := start(t, nodetest.PersistentConfig(net, 1, store))
+				for round := range 2 {
+					nodetest.Must(t, g.Put(t.Context(), "kept:k", []byte("v"), &opts))
+					if !opts.Stored {
+						nodetest.Must(t, g.WaitStored(t.Context()))
+					}
+					if got := store.afterCrash()["kept:k"]; got != "v" {
+						t.Errorf("after write %d, the store has %q, want v", round, got)
+					}
+					pass(5 * time.Second)
+					store.undo(func(int, change) bool { return true })
+				}
+			})
+		})
+	}
+}
+
+// TestOrdinaryWriteMakesTwoCalls checks that the checks of the store add no call to a write, nor to a wait without a write.
+func TestOrdinaryWriteMakesTwoCalls(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		var calls []string
+		g := start(t, nodetest.PersistentConfig(net, 1, hookedStore{newJournalStore(), func(method, key string) error {
+			calls = append(calls, method+" "+key)
+			return nil
+		}}))
+		fill(t, g, growingIndex, 2)
+		calls = nil
+		nodetest.Must(t, putStored(g, "kept:k", "v"))
+		nodetest.Must(t, g.WaitStored(t.Context()))
+		if want := []string{"Get gossip.infos", "Put gossip.infos.3"}; !slices.Equal(calls, want) {
+			t.Errorf("the calls are %q, want %q", calls, want)
+		}
+	})
+}
+
+// TestStaleReadsAreNamed reads from a replica that lags. That looks like a rollback, so the log must name both causes.
+func TestStaleReadsAreNamed(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		primary, replica := newJournalStore(), newJournalStore()
+		put := func(ctx context.Context, key string, value []byte) error {
+			time.Sleep(time.Millisecond) // orders the timers
+			value = slices.Clone(value)
+			time.AfterFunc(100*time.Millisecond, func() { _ = replica.Put(ctx, key, value) })
+			return primary.Put(ctx, key, value)
+		}
+		cfg := nodetest.PersistentConfig(net, 1, &gossipfake.Store{Base: replica, PutFunc: put,
+			DeleteFunc: func(ctx context.Context, key string) error { return put(ctx, key, nil) }})
+		log := nodetest.RecordLog(&cfg)
+		g, stop := startStop(t, cfg)
+		want := fill(t, g, growingIndex, 20)
+		mustStop(t, stop)
+		if missing := primary.missing(want); len(missing) > 0 {
+			t.Errorf("%v are missing", missing)
+		}
+		records := log.Records("failed to persist entries", slog.LevelWarn)
+		if len(records) == 0 || !strings.Contains(records[0].Attrs["err"].String(), "Store.Get returns stale values") {
+			t.Errorf("the log does not name stale reads:\n%s", log)
+		}
+	})
+}
+
+// TestFailedIndexWriteIsNoRollback fails each write of an index, before or after it has taken effect.
+func TestFailedIndexWriteIsNoRollback(t *testing.T) {
+	for at := range 6 {
+		for _, takesEffect := range []bool{false, true} {
+			bubble(t, func(t *testing.T, net *gossiptest.Network) {
+				store, writes := newJournalStore(), 0
+				put := func(ctx context.Context, key string, value []byte) error {
+					if key == "gossip.infos" || key == "gossip.infos.copy" {
+						writes++
+						if writes-1 == at {
+							if takesEffect {
+								_ = store.Put(ctx, key, value)
+							}
+							return errors.New("connection reset")
+						}
+					}
+					return store.Put(ctx, key, value)
+				}
+				g := start(t, nodetest.PersistentConfig(net, 1, &gossipfake.Store{Base: store, PutFunc: put}))
+				fill(t, g, growingIndex, 25)
+				if n, first := g.Stats().StoreErrors, store.index().First; n != 1 || first != 1 {
+					t.Errorf("write %d of an index, takesEffect=%t: %d errors, and the log begins at chunk %d; want 1 and 1", at, takesEffect, n, first)
+				}
+			})
+		}
+	}
+}

@@ -1,0 +1,202 @@
+package persisttest
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/infodb"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+// aloneConfig returns the configuration of a node with the given name, on a network of its own.
+func aloneConfig(name string, keepsID bool, store storage.Store) gossip.Config {
+	cfg := nodetest.PersistentConfig(gossiptest.NewNetwork(nil, nil), gossip.MakeNodeID(name), store)
+	cfg.Name, cfg.KeepNodeID = name, keepsID
+	if keepsID {
+		cfg.NodeID = 0
+	}
+	return cfg
+}
+
+// A sharing is the fault of one run of TestSecondNodeAtEveryCall: node b writes to the store of node a.
+type sharing struct {
+	at      int  // the call of node a before which node b first writes
+	keepsID bool // whether the nodes use KeepNodeID
+	isBlind bool // whether node b writes only once, and without a check, as release 11 does
+}
+
+// A sharingResult says what went wrong in one run.
+type sharingResult struct {
+	isReached        bool
+	confirmedForeign bool // a node has confirmed a write that began while the index was the other node's
+	lostConfirmed    bool
+}
+
+// play starts both nodes with the empty store, and lets them write in turns once the fault has begun.
+func (f sharing) play(t *testing.T, h history) (r sharingResult) {
+	bubble(t, func(t *testing.T, _ *gossiptest.Network) {
+		store, confirmed := newJournalStore(), map[string]string{}
+		put := func(g *gossip.Gossip, name, key, value string) {
+			owner := store.index().Name
+			delete(confirmed, key)
+			if putStored(g, key, value) == nil {
+				confirmed[key] = value
+				r.confirmedForeign = r.confirmedForeign || owner != "" && owner != name
+			}
+		}
+
+		var writeB func(n int)
+		stopB := func() error { return nil }
+		if f.isBlind {
+			db := infodb.New(store, infodb.Owner{Node: uint64(aloneConfig("b", f.keepsID, nil).NodeID), Name: "b"}, core.Timers{})
+			now := core.Now{Mono: 1, Wall: time.Now().UnixNano()}
+			nodetest.Must(t, db.Open(t.Context()))
+			db.Read(t.Context(), now)
+			writeB = func(n int) {
+				if n == 0 {
+					_ = db.Write(t.Context(), now, "", 0, nil, false)
+				}
+			}
+		} else {
+			var b *gossip.Gossip
+			b, stopB = startStop(t, aloneConfig("b", f.keepsID, store))
+			nodetest.WaitCaughtUp(t, b)
+			writeB = func(n int) { put(b, "b", fmt.Sprint("kept:b", n), "v") }
+		}
+
+		calls, isWriting := 0, false
+		a, stopA := startStop(t, aloneConfig("a", f.keepsID, hookedStore{store, func(string, string) error {
+			if isWriting {
+				calls++
+				if calls-1 == f.at {
+					r.isReached = true
+					writeB(0)
+				}
+			}
+			return nil
+		}}))
+		nodetest.WaitCaughtUp(t, a)
+		isWriting = true
+		for write, turns := 0, 0; write < h.to && !r.isReached || r.isReached && turns < 4; write++ {
+			key, value := h.entry(write)
+			put(a, "a", key, value)
+			pass(time.Second)
+			if r.isReached {
+				turns++
+				writeB(turns)
+			}
+		}
+		isWriting = false
+		_, _ = stopA(), stopB() // the node that has lost the store returns an error
+		r.lostConfirmed = len(store.missing(confirmed)) > 0
+	})
+	return r
+}
+
+// TestSecondNodeAtEveryCall lets a second node write before every call of the store. No node may confirm a write that began
+// while the store had the other's index. The check is no lock, so the test excuses the loss of a confirmed write if the second
+// node does not check, or if it writes before the first has stored an index.
+func TestSecondNodeAtEveryCall(t *testing.T) {
+	const callsUpToIndex = 3 // Get the index, Put a chunk, Put the index
+	for _, f := range []sharing{{}, {keepsID: true}, {isBlind: true}, {isBlind: true, keepsID: true}} {
+		runs, lossy := 0, 0
+		for _, h := range []history{rewrites, growingIndex} {
+			for f.at = 0; f.at < 8 || !testing.Short(); f.at++ {
+				r := f.play(t, h)
+				if !r.isReached {
+					break
+				}
+				runs++
+				if r.lostConfirmed {
+					lossy++
+				}
+				if r.confirmedForeign || r.lostConfirmed && !f.isBlind && f.at >= callsUpToIndex {
+					t.Errorf("%s, %+v: %+v", h.name, f, r)
+				}
+			}
+		}
+		t.Logf("keepsID=%t, isBlind=%t: %d runs, of which %d have lost a confirmed write", f.keepsID, f.isBlind, runs, lossy)
+	}
+}
+
+// TestSharedStoreIsReported checks what the node that finds the other's index says, and that it recovers once the store is its own.
+func TestSharedStoreIsReported(t *testing.T) {
+	for _, keepsID := range []bool{false, true} {
+		bubble(t, func(t *testing.T, _ *gossiptest.Network) {
+			store := newJournalStore()
+			cfg := aloneConfig("b", keepsID, store)
+			cfg.Timers.TombstoneTTL = 48 * time.Minute // a checkpoint every minute
+			log := nodetest.RecordLog(&cfg)
+			b := start(t, cfg)
+			a, stopA := startStop(t, aloneConfig("a", keepsID, store))
+			want := fill(t, a, growingIndex, 10)
+
+			pass(70 * time.Second)
+			if err := b.WaitStored(within(t, time.Second)); !errors.Is(err, gossip.ErrOtherStore) {
+				t.Errorf("WaitStored after a checkpoint has found the other's index = %v, want ErrOtherStore", err)
+			}
+			if err := putStored(b, "kept:b", "v"); !errors.Is(err, gossip.ErrOtherStore) || !strings.Contains(err.Error(), `"a"`) {
+				t.Errorf("Put with Stored = %v, want ErrOtherStore with the other's name", err)
+			}
+			if err := b.Status().StoreError; !errors.Is(err, gossip.ErrOtherStore) || len(log.Records("", slog.LevelError)) == 0 {
+				t.Errorf("StoreError = %v, want ErrOtherStore, and an error in the log:\n%s", err, log)
+			}
+			mustStop(t, stopA)
+			if missing := store.missing(want); len(missing) > 0 || a.Stats().StoreErrors > 0 {
+				t.Errorf("the first node has lost %v, and has had %d errors", missing, a.Stats().StoreErrors)
+			}
+
+			store.undo(func(int, change) bool { return true })
+			pass(3 * time.Minute)
+			if got, err := store.afterCrash()["kept:b"], b.Status().StoreError; got != "v" || err != nil {
+				t.Errorf("after the other's keys were deleted, the store has %q, and StoreError = %v; want v and nil", got, err)
+			}
+		})
+	}
+}
+
+// TestRenamedNode starts node b with KeepNodeID on the store of node a, which b takes for its previous run.
+func TestRenamedNode(t *testing.T) {
+	t.Run("takes over a late index", func(t *testing.T) {
+		bubble(t, func(t *testing.T, _ *gossiptest.Network) {
+			store := newJournalStore()
+			a, stop := startStop(t, aloneConfig("a", true, store))
+			fill(t, a, growingIndex, 3)
+			mustStop(t, stop)
+			b := start(t, aloneConfig("b", true, store))
+			index, err := store.Get(t.Context(), "gossip.infos")
+			nodetest.Must(t, err)
+			late := strings.Replace(string(index), `"name":"a"`, `"name":"between"`, 1)
+			nodetest.Must(t, store.Put(t.Context(), "gossip.infos", []byte(late)))
+			if err := putStored(b, "kept:b", "v"); err != nil || b.Stats().StoreErrors > 0 {
+				t.Errorf("Put with Stored = %v, after %d errors; want nil and none", err, b.Stats().StoreErrors)
+			}
+		})
+	})
+	t.Run("yields to a node that still writes", func(t *testing.T) {
+		bubble(t, func(t *testing.T, _ *gossiptest.Network) {
+			store := newJournalStore()
+			a := start(t, aloneConfig("a", true, store))
+			fill(t, a, growingIndex, 3)
+			b, stop := startStop(t, aloneConfig("b", true, store))
+			want := fill(t, a, growingIndex, 20)
+			if err := putStored(b, "kept:b", "v"); !errors.Is(err, gossip.ErrOtherStore) {
+				t.Errorf("Put with Stored = %v, want ErrOtherStore", err)
+			}
+			if err := stop(); !errors.Is(err, gossip.ErrOtherStore) {
+				t.Errorf("stop = %v, want ErrOtherStore", err)
+			}
+			if missing := store.missing(want); len(missing) > 0 {
+				t.Errorf("the first node has lost %v", missing)
+			}
+		})
+	})
+}
