@@ -13,6 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/equal"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/platform/system"
 	"github.com/grapevine-go/grapevine/internal/printable"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -315,6 +316,12 @@ func timedOut(err error) bool {
 func wrongAddress(err error) bool {
 	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(*net.AddrError)) ||
 		errors.As(err, new(*net.DNSError))
+}
+
+// refusedByTransport reports whether a dial failed because of TLS, or because one end rejected the other's credentials in
+// some other way. Unlike a closed port or a timeout, such a failure lasts until an operator acts.
+func refusedByTransport(err error) bool {
+	return errors.Is(err, transport.ErrUnauthorized) || endpoint.FailedInTLS(err)
 }
 
 // errHubFull is the reason why a hub refuses a dial-only node.

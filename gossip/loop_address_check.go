@@ -45,6 +45,7 @@ type addressCheck struct {
 	port           *callport.Port
 	resolvers      *seeds.Finder
 	advertisedAddr func(NodeID) transport.Addr
+	nodeName       func(NodeID) string
 	instance       uint64 // identifies this process in a Hello
 
 	round       *checkRound // the check in progress, or nil
@@ -116,7 +117,7 @@ func (c *addressCheck) begin() {
 func (c *addressCheck) dialSelf(r *checkRound) {
 	if !c.dialsSelf {
 		c.dialsSelf = true
-		c.probe(r.addr, c.instance, func(err error) {
+		c.probe(c.self(), r.addr, c.instance, func(err error) {
 			c.dialsSelf = false
 			if !outOfFiles(err) {
 				r.ownErr = err
@@ -227,7 +228,7 @@ func (c *addressCheck) respond(k *link, number uint64) {
 		c.send(k, wire.AddressCheck{Checked: number}) // the link itself is recent proof
 	default:
 		k.nextCheckAt = math.MaxInt64
-		c.probe(addr, k.instance, func(err error) {
+		c.probe(k.node, addr, k.instance, func(err error) {
 			k.nextCheckAt = now.Mono + int64(checkDelay/2)
 			m := wire.AddressCheck{Checked: number}
 			if err != nil {
@@ -271,9 +272,9 @@ type otherNodeError struct{ peer Peer }
 
 func (e otherNodeError) Error() string { return fmt.Sprint("it leads to another node, ", e.peer) }
 
-// probe dials addr in the background, and calls done on the loop with nil if the process with the given instance has
-// responded. Its Hello is an anonymous probe, which nodes of every release and cluster refuse without side effects.
-func (c *addressCheck) probe(addr transport.Addr, instance uint64, done func(error)) {
+// probe dials addr, the address of node, in the background. It calls done on the loop, with nil if the process with the given
+// instance has responded. Its Hello is an anonymous probe, which nodes of every release and cluster refuse without side effects.
+func (c *addressCheck) probe(node NodeID, addr transport.Addr, instance uint64, done func(error)) {
 	hello := wire.AppendHello(nil, 0, wire.Addr{}, &wire.Hello{
 		MinVersion:  1,
 		MaxVersion:  1,
@@ -296,5 +297,12 @@ func (c *addressCheck) probe(addr transport.Addr, instance uint64, done func(err
 			return otherNodeError{Peer{NodeID: NodeID(id), Name: remote.SanitizeName(g.Name), Addr: addr}}
 		}
 		return err
-	}, done)
+	}, func(err error) {
+		if refusedByTransport(err) {
+			e := dialWarning(Peer{NodeID: node, Name: c.nodeName(node), Addr: addr}, "address check", err)
+			e.AboutSelf = node == c.self()
+			c.log.Report(e)
+		}
+		done(err)
+	})
 }

@@ -321,7 +321,7 @@ func (a *attempts) begin(addr transport.Addr) {
 // the first node of a cluster could otherwise never start. The refusal is logged, because this node may be the one at fault.
 // A refusal because of Limits.Origins is never marked, because it comes from the node's own cluster.
 func (a *attempts) recordDial(addr transport.Addr, err error, mayMeetStranger bool) {
-	if mayMeetStranger && failsStart(err) && !errors.Is(err, errOrigins) {
+	if mayMeetStranger && (failsStart(err) || refusedByTransport(err)) && !errors.Is(err, errOrigins) {
 		// The event has no Peer, so that all seeds share one rate limit.
 		a.log.Report(nodelog.Event{
 			Level: slog.LevelWarn,

@@ -7,6 +7,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/callport"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/wire"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // maxQueuedRoutes is the maximum number of tickets and other routes that may wait for the writer of a link.
@@ -15,7 +16,20 @@ const maxQueuedRoutes = 63
 // callLoop implements callport.Loop.
 type callLoop struct {
 	*seeds.Finder
-	links *links
+	links        *links
+	reachability *reachability
+	nodeName     func(NodeID) string
+}
+
+// DialRefused logs the refusal. If the peer has closed the connection without a reason, it may only be stopping, so a second
+// dial decides.
+func (c callLoop) DialRefused(id uint64, addr transport.Addr, err error) {
+	peer := Peer{NodeID: NodeID(id), Name: c.nodeName(NodeID(id)), Addr: addr.WithServerName("")}
+	if refusedByTransport(err) {
+		c.links.log.Report(dialWarning(peer, "call", err))
+	} else {
+		c.reachability.check(peer, addr)
+	}
 }
 
 func (c callLoop) After(d time.Duration, f func()) { c.links.jobs.After(d, f) }

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"errors"
 	"log/slog"
 	"maps"
 	"net"
@@ -13,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/readindex"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
+	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -85,6 +87,10 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 		text := "live member does not respond at its advertised address"
 		switch {
 		case !r.advertises(peer), !expired && !wrongAddress(err) && !unreachable(err):
+			// A live member that has closed two plaintext connections without a word probably requires TLS.
+			if r.advertises(peer) && (refusedByTransport(err) || errors.Is(err, endpoint.ErrWithoutTLS)) {
+				r.log.Report(dialWarning(peer, "reachability check", err))
+			}
 			r.unreachable.Delete(peer.NodeID) // the peer moved or responded, or the error is not about its address
 			delete(r.checking, peer.NodeID)
 			return
@@ -94,14 +100,16 @@ func (r *reachability) dial(peer Peer, to transport.Addr, listed bool) {
 			text = "live member advertises an address that cannot be dialed"
 		}
 
-		r.unreachable.Store(peer.NodeID, Attempt{
+		previous, wasListed := r.unreachable.Swap(peer.NodeID, Attempt{
 			Node: peer.NodeID,
 			Addr: peer.Addr,
 			At:   time.Unix(0, r.now().Wall),
 			Why:  reasonText(err),
 			Err:  err,
 		})
-		if !listed {
+		// A member that was listed because of its port may turn out to have a wrong certificate too.
+		isNewlyRefused := wasListed && refusedByTransport(err) && !refusedByTransport(previous.(Attempt).Err)
+		if !listed || isNewlyRefused {
 			r.report(nodelog.Event{Level: slog.LevelWarn, Text: text, Peer: peer.logged(), Err: err, Unlimited: true})
 		}
 

@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"log/slog"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/liveness"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -33,6 +35,7 @@ var callErrors = &callport.Errors{
 		}
 	},
 	NeedsOperator: func(why wire.Refusal) bool { return refusalErrors[why] != nil },
+	IsDialRefusal: func(err error) bool { return refusedByTransport(err) || errors.Is(err, endpoint.ErrWithoutTLS) },
 }
 
 func (g *Gossip) newCallPort() *callport.Port {

@@ -163,6 +163,7 @@ func (l *loop) initMembers(instance uint64) {
 		port:           g.callPort,
 		resolvers:      l.resolvers,
 		advertisedAddr: g.advertisedAddr,
+		nodeName:       g.NodeName,
 		instance:       instance,
 	}
 }

@@ -63,7 +63,7 @@ func (c *conn) explainStatus(status error) error {
 	switch {
 	case c.err == nil && len(c.raw) > 0 && c.plain:
 		// A peer that requires TLS hangs up without saying why, so point out that TLS was not used.
-		return fmt.Errorf("connected without TLS: %w", status)
+		return fmt.Errorf("%w: %w", endpoint.ErrWithoutTLS, status)
 	case c.err == nil, errors.Is(c.err, context.DeadlineExceeded), errors.Is(c.err, context.Canceled):
 		// Do not wrap an error from one of gRPC's internal contexts: the caller would mistake it for the
 		// cancellation of its own context.
@@ -101,16 +101,10 @@ func (e *dialError) Error() string { return e.cause.Error() }
 func (e *dialError) Unwrap() []error {
 	errs := []error{e.status, e.cause}
 	var certificate *tls.CertificateVerificationError
-	if errors.As(e.cause, &certificate) || isAlert(e.cause) {
+	if errors.As(e.cause, &certificate) || endpoint.IsAlert(e.cause) {
 		errs = append(errs, transport.ErrUnauthorized)
 	}
 	return errs
-}
-
-// isAlert reports whether err is a TLS alert sent by the peer.
-func isAlert(err error) bool {
-	var alert *net.OpError
-	return errors.As(err, &alert) && alert.Op == "remote error"
 }
 
 // target returns the gRPC target for an address. gRPC derives the :authority header and the TLS server name from
@@ -144,7 +138,7 @@ type alertCreds struct {
 func (c alertCreds) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, raw)
 	if err != nil {
-		c.recordErr(err)
+		c.recordErr(endpoint.MarkHandshake(err))
 		return nil, nil, err
 	}
 	return &alertConn{Conn: conn, recordErr: c.recordErr, read: make(chan struct{})}, info, nil
@@ -168,7 +162,7 @@ type alertConn struct {
 func (c *alertConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	c.once.Do(func() {
-		if isAlert(err) {
+		if endpoint.IsAlert(err) {
 			c.recordErr(err)
 		}
 		c.err = err

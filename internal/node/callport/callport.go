@@ -68,6 +68,9 @@ type Errors struct {
 
 	// NeedsOperator reports whether a refusal will recur until someone changes the configuration.
 	NeedsOperator func(wire.Refusal) bool
+
+	// IsDialRefusal reports whether the error of a dial may be due to TLS or to credentials.
+	IsDialRefusal func(error) bool
 }
 
 // Members describes the members of the cluster. It is safe for concurrent use.
@@ -101,6 +104,9 @@ type Loop interface {
 
 	// WithServerName returns addr with the name under which TLS should verify it.
 	WithServerName(addr wire.Addr) transport.Addr
+
+	// DialRefused takes note that the transport has refused a dial to the member id at addr; see Errors.IsDialRefusal.
+	DialRefused(id uint64, addr transport.Addr, err error)
 
 	// After runs f on the loop after d.
 	After(d time.Duration, f func())

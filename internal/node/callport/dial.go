@@ -255,7 +255,7 @@ func (p *Port) pathsThrough(hop, to uint64, route wire.Route) (paths []callPath)
 	advertised := remote.DescriptorAddr(desc)
 	if desc != nil && !desc.GetDialOnly() {
 		addr := p.loop.WithServerName(advertised)
-		paths = append(paths, func(ctx context.Context) (*answer, error) { return p.dial(ctx, addr, to, route, false) })
+		paths = append(paths, func(ctx context.Context) (*answer, error) { return p.dial(ctx, hop, addr, to, route, false) })
 	}
 	// A ticket arrives at a relay because the address of a link has led there, and could do so again.
 	k, ok := p.loop.LinkTo(hop)
@@ -266,7 +266,7 @@ func (p *Port) pathsThrough(hop, to uint64, route wire.Route) (paths []callPath)
 	case k.Caps.Has(wire.CapRoutes):
 		paths = append(paths, p.greetAlong(shared, to, route))
 	case k.Dialed:
-		paths = append(paths, func(ctx context.Context) (*answer, error) { return p.dial(ctx, shared.addr, to, route, true) })
+		paths = append(paths, func(ctx context.Context) (*answer, error) { return p.dial(ctx, hop, shared.addr, to, route, true) })
 	}
 	if p.cfg.DialOnly { // it would have used the advertised address for the link if that were within its reach
 		slices.Reverse(paths)
@@ -274,10 +274,16 @@ func (p *Port) pathsThrough(hop, to uint64, route wire.Route) (paths []callPath)
 	return paths
 }
 
-// dial dials addr and greets the node to. If isBalanced is set, addr may lead to a different node each time.
-func (p *Port) dial(ctx context.Context, addr transport.Addr, to uint64, route wire.Route, isBalanced bool) (*answer, error) {
+// dial dials the member hop at addr, and greets the node to. If isBalanced is set, addr may lead to a different node each time.
+func (p *Port) dial(
+	ctx context.Context, hop uint64, addr transport.Addr, to uint64, route wire.Route, isBalanced bool,
+) (*answer, error) {
 	for closed, missed := 0, 0; ; {
 		a, err := p.dialOnce(ctx, addr, to, route)
+		// Nobody may see the error: another path may succeed, or this node may be dialing for a peer.
+		if p.cfg.Errors.IsDialRefusal(err) {
+			p.cfg.Post(func() { p.loop.DialRefused(hop, addr, err) })
+		}
 		switch {
 		case err == nil:
 			return a, nil

@@ -164,7 +164,7 @@ func (p *Port) dialTicket(ctx context.Context, s sharedLink, ticket uint64) (*ca
 	if !s.isReversed {
 		route.To = s.node // any other node at the address relays the connection
 	}
-	a, err := p.dial(ctx, s.addr, s.node, route, !s.isReversed)
+	a, err := p.dial(ctx, s.node, s.addr, s.node, route, !s.isReversed)
 	if err != nil {
 		return nil, err
 	}
