@@ -161,6 +161,13 @@ model() {
 }
 model_plans() { GOMAXPROCS=1 GRAPEVINE_MODEL=$2,$seed "$out/model" -test.v -test.timeout=2h -test.run="^$1\$"; }
 
+# states calls every public method in every state of a node, and then random methods under the race detector.
+states() {
+	full_size EveryMethodInEveryState ./internal/acceptance/statetest | grep -Ev '^(=== |    --- PASS)'
+	compiler
+	CGO_ENABLED=1 GRAPEVINE_STATES=$(portion 300),$seed full_size RandomCalls -race ./internal/acceptance/statetest
+}
+
 chaos() {
 	GOSSIPTEST_RUNS=$(portion 1000)
 	export GOSSIPTEST_BASE=$seed GOSSIPTEST_RUNS
