@@ -122,8 +122,8 @@ func (g *Gossip) handOver(ctx context.Context, stays bool) (unconfirmed bool, er
 // and nil.
 //
 // Most programs use [Gossip.Shutdown], which also drains calls, and returns an error if no member has taken over the
-// writes. Leave only logs a warning in that case. If no peer has confirmed, stop the node, because other members may list it
-// for as long as it answers their dials.
+// writes. Leave only logs a warning in that case. If no peer has confirmed, the other members report the node as failed
+// instead of as left, even if it keeps running. That takes about half a minute longer if the node is draining.
 //
 // Leave first gives other members up to two seconds, and at most half of the time that ctx has left, to take over
 // the keys that both they and this node may have announced, unless the node has no link. It also waits for the node

@@ -1,0 +1,82 @@
+package lifecycletest
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+)
+
+// A node leaves while it is cut off, and keeps running. The other nodes must stop listing its announced key.
+func TestLeaveDuringCut(t *testing.T) {
+	seeds := 30
+	if testing.Short() {
+		seeds = 3
+	}
+	for _, tt := range []struct {
+		name       string
+		hosts      int
+		maxPeers   int
+		isDialOnly func(host int) bool
+		isDraining bool
+		hasWitness bool // another node is cut off with the one that leaves, and crashes after confirming
+	}{
+		{name: "two nodes", hosts: 2},
+		{name: "four nodes", hosts: 4},
+		{name: "few connection slots", hosts: 10, maxPeers: 3},
+		{name: "draining", hosts: 4, isDraining: true},
+		{name: "the confirming peer crashes", hosts: 4, hasWitness: true},
+		{name: "a dial-only node", hosts: 4, isDialOnly: func(host int) bool { return host == 3 }},
+		{name: "the only hub", hosts: 3, isDialOnly: func(host int) bool { return host != 2 }},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
+				s.SkipCheck() // the node that has left no longer converges
+				c := gossiptest.NewCluster(s, tt.hosts, func(h *gossiptest.Host) *gossip.Gossip {
+					cfg := h.Config()
+					cfg.Interval, cfg.MaxPeers = 0, tt.maxPeers
+					cfg.DialOnly = tt.isDialOnly != nil && tt.isDialOnly(h.Index())
+					g, err := gossip.New(cfg)
+					nodetest.Must(s, err)
+					return g
+				})
+				s.RunFor(10 * time.Second)
+				last, limit := tt.hosts-1, 20*time.Second
+				_, err := c.App(last).Announce(s.Context(), "user", nil)
+				nodetest.Must(s, err)
+				if tt.isDraining {
+					nodetest.Must(s, c.App(last).SetDraining(true))
+					limit += 30 * time.Second
+				}
+				s.RunFor(time.Second + time.Duration(s.Rand().IntN(1000))*time.Millisecond)
+				if _, err := c.App(0).GetInfo("user"); err != nil {
+					s.Fatalf("before the cut: %v", err)
+				}
+
+				// In a longer cut, the others would suspect the node before it can answer a dial.
+				cut := time.Duration(2000+s.Rand().IntN(3000)) * time.Millisecond
+				if tt.hasWitness {
+					c.Partition(last-1, last)
+				} else {
+					c.Partition(last)
+				}
+				s.At(s.Now()+cut, c.Heal)
+				s.RunFor(time.Duration(s.Rand().Int64N(int64(cut))))
+				ctx, cancel := context.WithTimeout(s.Context(), 10*time.Second)
+				defer cancel()
+				_, err = c.App(last).Leave(ctx)
+				nodetest.Must(s, err)
+				if tt.hasWitness {
+					c.Crash(last - 1)
+				}
+				s.RunFor(limit)
+				if _, err := c.App(0).GetInfo("user"); err == nil {
+					s.Errorf("host 0 still has the announced key %v after Leave", limit)
+				}
+			})
+		})
+	}
+}
