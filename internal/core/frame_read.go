@@ -64,6 +64,7 @@ func (c *Core) readFrame(l *link, f *wire.Frame, rejection wire.Refusal) {
 	switch p := f.Ping; {
 	case p == nil:
 	case p.Holds.NodeID == 0:
+		c.catchUp.responseIn(l, f)
 		c.pingIn(l, p)
 	default:
 		c.replicas.pingIn(l, p)

@@ -2,8 +2,10 @@ package core
 
 import (
 	"maps"
+	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/core/store"
+	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
 // A node that finds no node to catch up from concludes that the cluster is new or gone. A node that has lost its link in
@@ -37,13 +39,68 @@ func (u *catchUp) linkLost(l *link) {
 		if o.IsDropped() {
 			continue
 		}
-		if lost.to = l.at(o.Slot).known; lost.to > o.Covered && lost.to >= u.lost.marks[o.ID].to {
+		lost.to = l.at(o.Slot).known
+		if lost.to > o.Covered && lost.to >= u.lost.marks[o.ID].to && !l.hasSentAll(o, lost.to) {
 			if u.lost.marks == nil {
 				u.lost.marks = map[store.OriginID]claim{}
 			}
 			u.lost.marks[o.ID] = lost
 		}
 	}
+}
+
+// A fetch follows this node's grafts of one origin on one link, to find out whether the peer has sent all that it holds.
+//
+// That matters if the peer is full. Its high-water mark includes the writes that it has dropped, so it completes no range,
+// and the mark may be out of reach for good. The mark is then no reason to wait for the peer once its link has closed.
+type fetch struct {
+	// to is the peer's mark at the first graft or prune. A later mark proves nothing, because a full peer that has sent a
+	// part of a range ignores further grafts of it; see Core.readTreeControl.
+	to        uint64
+	lastPing  uint64 // the value of pings.last when the latest graft or prune was sent
+	isPending bool   // the latest was a graft, so no prune has canceled the push
+	isDone    bool   // the peer has sent all that it holds up to the mark
+}
+
+// treeControlSent is called when a graft of o, or else a prune, is written to a frame for l. A ping accompanies a graft to a
+// full peer, because the peer does not respond to the graft if it has nothing to send.
+func (u *catchUp) treeControlSent(l *link, o *origin, isGraft bool) {
+	s := &l.catchUp
+	if u.phase.isReady() || l.of(o).known <= o.Covered {
+		return
+	}
+	if s.fetches == nil {
+		s.fetches = map[*store.Origin]fetch{}
+	}
+	x, ok := s.fetches[o.Origin]
+	if !ok {
+		x.to = l.of(o).known
+	}
+	x.lastPing, x.isPending = u.pings.last, isGraft
+	s.fetches[o.Origin] = x
+	if isGraft && l.drain.isFull && !x.isDone {
+		u.pings.poll(l)
+	}
+}
+
+// responseIn completes the fetches that preceded the ping to which f responds. Queued writes take precedence in a frame, so
+// a response without any shows that the peer has none left, unless it has overtaken bulk data.
+func (u *catchUp) responseIn(l *link, f *wire.Frame) {
+	if f.Ping.Ask || len(f.Infos)+len(f.Standins)+len(f.Withheld) > 0 || u.isReceiving(l) {
+		return
+	}
+	for o, x := range l.catchUp.fetches { // order: irrelevant, because every element is visited
+		if x.isPending && x.lastPing < f.Ping.ID {
+			x.isDone = true
+			l.catchUp.fetches[o] = x
+		}
+	}
+}
+
+// hasSentAll reports whether the peer of l is full, and has sent all that it holds of the writes of o up to the given mark.
+func (l *link) hasSentAll(o *store.Origin, mark uint64) bool {
+	x := l.catchUp.fetches[o]
+	return l.drain.isFull && x.isDone && x.to >= mark
 }
 
 // mayBeAhead reports whether this node may have been catching up from the peer of l, which has just closed.
@@ -115,5 +172,17 @@ func (u *catchUp) isInterrupted() bool {
 }
 
 // IsInterrupted reports whether the node has recently lost a peer from which it was catching up, and still waits for that
-// peer's data.
-func (c *Core) IsInterrupted() bool { return c.catchUp.isInterrupted() }
+// peer's data. A node that has a ready peer waits only as far as catchUp.syncedWith requires, and not at all if its ready
+// peers are full; see catchUp.joinFullCluster.
+func (c *Core) IsInterrupted() bool {
+	u := &c.catchUp
+	hasPeer := func(is func(distances) bool) bool {
+		return slices.ContainsFunc(c.links.all, func(l *link) bool {
+			return l.phase == linked && !l.IsLeaf && l.catchUp.heardAt != 0 && is(l.catchUp.peer)
+		})
+	}
+	if hasPeer(distances.isComplete) {
+		return !u.phase.isReady() && u.lacksLostWrites(true)
+	}
+	return u.isInterrupted() && !hasPeer(func(d distances) bool { return d.toReady == 0 })
+}

@@ -370,7 +370,17 @@ func (f *fleet) noteCompany(p *pod) {
 	f.hadCompany[p.disk] = p.spec.disk && f.calm && p.isServing() && isOld(p) && slices.ContainsFunc(f.serving(), isOldHub)
 }
 
-// checkAvailable checks that nothing but a limit or a lost peer keeps a pod that chooses availability from becoming ready.
+// hasReadyPeer reports whether p has a link to a running pod that has become ready.
+func (f *fleet) hasReadyPeer(p *pod) bool {
+	for _, l := range p.node.Status().Links {
+		if q := f.latest(l.Peer.NodeID); q != nil && q.isLive() && q.ready != 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// checkAvailable checks that nothing but a limit or the loss of all ready peers keeps a pod that chooses availability from becoming ready.
 func (f *fleet) checkAvailable(p *pod) {
 	if !f.plan.available || p.ready != 0 || p.stopping != 0 {
 		return
@@ -379,7 +389,7 @@ func (f *fleet) checkAvailable(p *pod) {
 	if errors.Is(err, gossip.ErrLimit) { // awaitReady and converge check whether that is true
 		p.shortAt = f.now()
 	}
-	if err != nil && strings.Contains(err.Error(), "has lost the link to a peer") {
+	if err != nil && strings.Contains(err.Error(), "has lost the link to a peer") && !f.hasReadyPeer(p) {
 		p.waitedAt = f.now()
 	}
 	deadline := max(p.started, p.shortAt) + availableLimit

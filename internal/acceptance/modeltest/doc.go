@@ -55,7 +55,7 @@
 //     Every ready pod has those on its own disk. A pod that is full is exempt.
 //   - A pod that returns alone waits a minute for the peers that its disk remembers, even if its seeds list only itself.
 //   - With the choice of availability, every running pod becomes ready within a minute, unless a limit prevents that.
-//     A pod that loses a peer while it is catching up may take another minute.
+//     A pod that loses a peer while it is catching up, and has no other ready peer, may take another minute.
 //   - If Shutdown returns nil on a pod that lists a member that is not draining, another pod has its writes.
 //   - Anything else that was acknowledged is lost only together with the last pod that had a copy. A deletion may
 //     also be undone once a pod has reported that it evicted tombstones.

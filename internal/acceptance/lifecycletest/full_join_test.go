@@ -1,0 +1,56 @@
+package lifecycletest
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+)
+
+// A node with a higher limit joins a cluster in which every node has dropped entries. It has too few connection slots for all
+// members, so it closes links to healthy peers while it looks for those entries.
+func TestJoinFullCluster(t *testing.T) {
+	const full, keys, limit = 14, 12, 16 * time.Second
+	seeds := 20
+	if testing.Short() {
+		seeds = 3
+	}
+	gossiptest.RunSeeds(t, seeds, func(s *gossiptest.Sim) {
+		s.SkipCheck() // full nodes do not converge
+		s.Network(gossiptest.NetworkModel{Latency: time.Duration(1+s.Rand().IntN(30)) * time.Millisecond})
+		c := gossiptest.NewCluster(s, full+1, func(h *gossiptest.Host) *gossip.Gossip {
+			cfg := h.Config()
+			cfg.Interval, cfg.MaxPeers = 0, 4
+			if h.Index() < full {
+				cfg.Limits.Infos = 100
+			}
+			g, err := gossip.New(cfg)
+			nodetest.Must(s, err)
+			return g
+		})
+		s.RunFor(5 * time.Second)
+		nodetest.Must(s, c.Stop(full))
+		for i := range full * keys {
+			nodetest.Must(s, c.App(i/keys).AddInfo(fmt.Sprint("k", i), nil, 0))
+		}
+		s.RunFor(10 * time.Second)
+
+		c.Start(full)
+		began := s.Now()
+		for err := c.App(full).CheckReady(); err != nil; err = c.App(full).CheckReady() {
+			if s.Now() > began+limit || strings.Contains(err.Error(), "has lost the link") {
+				s.Fatalf("after %v: %v", s.Now()-began, err)
+			}
+			s.RunFor(250 * time.Millisecond)
+		}
+		for i := range full * keys {
+			if _, err := c.App(full).GetInfo(fmt.Sprint("k", i)); err != nil {
+				s.Fatalf("the node is ready, but: %v", err)
+			}
+		}
+	})
+}
