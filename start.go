@@ -103,7 +103,7 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	n.log(cfg.Logger, func() { c.warnAboutAddress(cfg.Logger, cfg.Name, n.transport) })
 	var g *gossip.Gossip
 	var isManual bool
-	if err := n.await(ctx, "a method of Config.Transport or Config.Clock", func() (err error) {
+	if err := n.await(ctx, "Transport.Addr, Transport.Unwrap, MaxFrame, AllowsPlaintext or a method of Config.Clock", func() (err error) {
 		if g, err = gossip.New(cfg); err == nil {
 			_, isManual = plugin.As[clock.Manual](g.Clock())
 		}

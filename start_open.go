@@ -12,6 +12,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
@@ -22,8 +23,13 @@ import (
 func (n *Node) open(ctx context.Context, c *Config) (cfg gossip.Config, err error) {
 	if c.Transport != nil {
 		var addr transport.Addr
-		if err := n.await(ctx, "Transport.Addr", func() error { addr = c.Transport.Addr(); return nil }, nil); err != nil {
-			return cfg, fmt.Errorf("Config.Transport: %w", err)
+		switch err := n.await(ctx, "Transport.Addr", func() error { addr = c.Transport.Addr(); return nil }, nil); {
+		case tasks.IsMistake(err):
+			return cfg, fmt.Errorf("%w: %w", gossip.ErrConfig, err)
+		case err != nil:
+			return cfg, err
+		case addr.IsZero():
+			return cfg, fmt.Errorf("%w: Transport address is empty, but Transport.Addr must not return the zero Addr", gossip.ErrConfig)
 		}
 		n.addr = addr
 	}

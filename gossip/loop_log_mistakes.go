@@ -53,42 +53,43 @@ func (l *loop) isConventional(c *command) bool {
 // warnAboutWrappers logs the plugins that hide optional interfaces of the plugins that they embed, unless the node would
 // behave the same with those.
 func (l *loop) warnAboutWrappers() {
-	var warnings []nodelog.Event
-	if err := l.askPlugin("a method of a wrapped plugin", func() { warnings = wrapperWarnings(&l.cfg) }); err != nil {
-		l.log.Report(nodelog.Event{Level: slog.LevelError, Text: "plugin violated its contract", Err: err})
-		return
-	}
-	for _, e := range warnings {
-		l.log.Report(e)
-	}
-}
-
-func wrapperWarnings(cfg *Config) (warnings []nodelog.Event) {
-	warn := func(wrapper any, hidden string, matters bool) {
-		if matters {
-			kind := fmt.Sprintf("%T", wrapper)
-			warnings = append(warnings, nodelog.Event{
+	check := func(method string, wrapper any, findHidden func() []string) {
+		var hidden []string
+		if err := l.askPlugin(method, func() { hidden = findHidden() }); err != nil {
+			l.log.Report(nodelog.Event{Level: slog.LevelError, Text: "plugin violated its contract", Err: err, Variant: method})
+			return
+		}
+		kind := fmt.Sprintf("%T", wrapper)
+		for _, name := range hidden {
+			l.log.Report(nodelog.Event{
 				Level:   slog.LevelWarn,
 				Text:    "plugin hides an optional interface of the plugin that it wraps; give it an Unwrap method",
-				Variant: kind + hidden,
-				Args:    []any{"type", kind, "hides", hidden},
+				Variant: kind + name,
+				Args:    []any{"type", kind, "hides", name},
 			})
 		}
 	}
 
-	t := cfg.Transport
-	limiter, ok := plugin.Hidden[transport.FrameLimiter](t)
-	warn(t, "transport.FrameLimiter", ok && limiter.MaxFrame() > 0 && limiter.MaxFrame() < cfg.Limits.Frame)
-	allower, ok := plugin.Hidden[transport.PlaintextAllower](t)
-	warn(t, "transport.PlaintextAllower", ok && allower.AllowsPlaintext())
-	_, ok = plugin.Hidden[transport.Refuser](t)
-	warn(t, "transport.Refuser", ok)
-	_, ok = plugin.Hidden[clock.Manual](cfg.Clock)
-	warn(cfg.Clock, "clock.Manual", ok)
-
-	for _, r := range cfg.Resolvers {
-		_, ok = plugin.Hidden[resolver.Watcher](r)
-		warn(r, "resolver.Watcher", ok)
+	t := l.cfg.Transport
+	check("Transport.Unwrap, MaxFrame or AllowsPlaintext", t, func() (hidden []string) {
+		if limiter, ok := plugin.Hidden[transport.FrameLimiter](t); ok && limiter.MaxFrame() > 0 && limiter.MaxFrame() < l.cfg.Limits.Frame {
+			hidden = append(hidden, "transport.FrameLimiter")
+		}
+		if allower, ok := plugin.Hidden[transport.PlaintextAllower](t); ok && allower.AllowsPlaintext() {
+			hidden = append(hidden, "transport.PlaintextAllower")
+		}
+		return append(hidden, nameIfHidden[transport.Refuser](t, "transport.Refuser")...)
+	})
+	check("Clock.Unwrap", l.cfg.Clock, func() []string { return nameIfHidden[clock.Manual](l.cfg.Clock, "clock.Manual") })
+	for _, r := range l.cfg.Resolvers {
+		check("Resolver.Unwrap", r, func() []string { return nameIfHidden[resolver.Watcher](r, "resolver.Watcher") })
 	}
-	return warnings
+}
+
+// nameIfHidden returns a list of name if p hides the interface I, and otherwise nil.
+func nameIfHidden[I, P any](p P, name string) []string {
+	if _, ok := plugin.Hidden[I](p); ok {
+		return []string{name}
+	}
+	return nil
 }

@@ -267,7 +267,9 @@ func (k Key[T]) WaitFor(ctx context.Context, g *Gossip, predicate func(T) bool) 
 	var bad error
 	_, err = g.WaitFor(ctx, k.name, func(info Info) bool {
 		var got T
-		if got, bad = k.decode(k.name, info); bad != nil || predicate != nil && !predicate(got) {
+		got, bad = k.decode(k.name, info)
+		g.warnIfCodecIsFaulty(k.name, bad)
+		if bad != nil || predicate != nil && !predicate(got) {
 			return false
 		}
 		v = got

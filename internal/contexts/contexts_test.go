@@ -40,3 +40,20 @@ func TestHasMockDeadline(t *testing.T) {
 		}
 	}
 }
+
+// A request and its connection embed pointers to each other before the context.
+type (
+	request struct {
+		*connection
+		context.Context
+	}
+	connection struct{ *request }
+)
+
+func TestHasMockDeadlineEndsInACycle(t *testing.T) {
+	r := &request{Context: t.Context()}
+	r.connection = &connection{r}
+	if contexts.HasMockDeadline(r) {
+		t.Error("HasMockDeadline = true, want false")
+	}
+}
