@@ -64,6 +64,22 @@ var ErrDamaged = errors.New("storage: damaged")
 // If ctx is already done when a method is called, the method must do nothing and return an error wrapping
 // ctx.Err(). If ctx is canceled during a call, a method that is only waiting must return early, but a disk write in
 // progress may run to completion and return its result.
+//
+// # What a node detects
+//
+// A node reports a call that has not returned after 30 to 60 seconds. A node that persists entries also reads their index
+// before each write, and reads back the result of each compaction. If the index is that of another node, it confirms nothing as
+// stored. If the store has gone back in time, as after a failover, or has lost a value, the node warns and stores all entries
+// again. Stale reads look the same, and so make writes slow. These checks have limits:
+//
+//   - They are no lock. Two nodes can overwrite each other's entries if their first writes overlap, if one of them does not check,
+//     or if they have the same name or none and use KeepNodeID. With KeepNodeID, a node also takes over the store from the node
+//     whose index it has found at its start, unless that index changes first.
+//   - Most writes leave the index as it was. If the store drops such a write, or loses or reverts an older value, the node notices
+//     only when it next reads that value. It reads its values back for 100 ms at each checkpoint, by default every 30 minutes, and
+//     when it stops, unless the store is slow. A crash before that loses the entries in the value, even if they are old.
+//   - A node writes without a check if the read of the index fails, and cannot detect a store that goes back in time while the
+//     node is down.
 type Store interface {
 	// Get returns the value of key.
 	//

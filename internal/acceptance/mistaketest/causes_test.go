@@ -184,7 +184,7 @@ func TestRecvWithoutErrorKeepsNoMemberAlive(t *testing.T) {
 // TestHeartbeatsAreNotTakenForAMistake checks the rule that lets a reader count empty frames: whatever the intervals of the two ends,
 // and whether or not the link is quiet, no more than three heartbeats in a row are empty.
 func TestHeartbeatsAreNotTakenForAMistake(t *testing.T) {
-	pings := [][2]time.Duration{{time.Second, time.Second}, {time.Millisecond, time.Millisecond}, {10 * time.Millisecond, time.Minute}, {time.Hour, time.Second}}
+	pings := [][2]time.Duration{{time.Second, time.Second}, {time.Millisecond, time.Millisecond}, {time.Millisecond, time.Hour}, {time.Hour, time.Second}}
 	for _, pair := range pings {
 		nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
 			var log nodetest.Log
@@ -208,6 +208,7 @@ func TestHeartbeatsAreNotTakenForAMistake(t *testing.T) {
 				cfg.Transport, cfg.Timers.Ping, cfg.Logger = transport.Wrap(cfg.Transport, count), ping, log.Logger(slog.LevelError)
 				nodetest.Start(t, cfg)
 			}
+			time.Sleep(10 * time.Second) // no heartbeat is empty until the nodes have caught up
 			time.Sleep(3000 * min(pair[0], pair[1]))
 			if total.Load() < 300 || longest.Load() > 0 || log.String() != "" {
 				t.Errorf("with the intervals %v, %d frames were empty, and %d in a row; want at least 300, at most 3 in a row, and no errors:\n%s",
