@@ -16,7 +16,8 @@ import (
 // Clock tells the time and schedules function calls. A Clock must be safe for concurrent use.
 //
 // A node calls its Clock and the Clock's timers directly from its event loop. A slow method therefore delays the whole
-// node, including its heartbeats, and the node does not recover from a panic in a method.
+// node, including its heartbeats. The node does not recover from a panic in a method or from a nil Timer, and it spins if
+// AfterFunc calls its function directly. If a method calls runtime.Goexit on the event loop, as a mock does, the node stops.
 type Clock interface {
 	// Now returns the current time. It must not block. Time must never go backward from one call to the next, as
 	// measured by [time.Time.Before] and [time.Time.Sub]. Those methods use the monotonic reading if there is one,

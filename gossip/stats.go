@@ -93,7 +93,7 @@ type Stats struct {
 	ClocksAhead     uint64 // entries with a timestamp more than Timers.MaxSkew in the future
 	LimitHits       uint64 // times that a peer's data was rejected because of Limits.Infos, Bytes or Origins
 	ResolverErrors  uint64 // Resolver lookups and watches that failed, timed out or panicked
-	StoreErrors     uint64 // failed writes to the Store
+	StoreErrors     uint64 // failed writes to the Store; a call that does not return counts every 30 s
 }
 
 // DelayBuckets is the number of buckets in [Stats.Delays].

@@ -86,7 +86,7 @@ func assess(s *state) verdict {
 	}
 	if s.Node.StoreError != "" {
 		say(levelWarning, "This node cannot write to its Store: "+s.Node.StoreError+".",
-			"Check disk space and permissions. The node keeps running and retries every minute. "+
+			"Check disk space and permissions, unless the error names another cause. The node keeps running and retries every minute. "+
 				"Do not stop the whole cluster until a write succeeds, or entries that no node has persisted will be lost.")
 	}
 	isFull := false

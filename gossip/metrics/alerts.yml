@@ -408,7 +408,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write to its Store"
           description: >-
-            Check disk space and permissions. Do not stop the whole cluster until this is fixed, or entries
+            The node's log has the cause, such as a full or stalled disk. Do not stop the whole cluster until this is fixed, or entries
             under Config.KeepInfos that no node has persisted will be lost.
 
       - alert: GrapevineResolverFailing
