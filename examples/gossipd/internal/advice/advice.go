@@ -32,6 +32,11 @@ var phrases = []string{
 	"The application has not called Run, or the Store is not responding", "It is starting, or its --store is not responding",
 	"the callback is stuck; otherwise it is slow. A goroutine profile shows where it is blocked. The node and other callbacks",
 	"the client of that watch is stuck; otherwise it is slow. The node and other watches",
+	"start with that ID or name, or set KeepNodeID", "start with that --name, or set --keep-id",
+	"start with that ClusterID", "start with that --cluster",
+	"each node its own store", "each node its own --store",
+	"or delete the keys that begin with ", "or delete the files whose names contain ",
+	"Store.Get returns stale values, although it must see every Put that has returned", "its file system returns stale data",
 
 	// Advice about limits that have no flag.
 	"Limits.Key, Limits.Value or Limits.Frame (for gossipd, --max-value)", "--max-value",

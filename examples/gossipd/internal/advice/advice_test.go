@@ -42,6 +42,8 @@ var unreachable = []string{
 	"Config.Name", "Config.ClusterID", "KeepNodeID", "KeepSentinel", "Repair requires", "NoWait is set", "Info.Expires",
 	// gossipd makes no calls.
 	"Config.Setup", "Options.MaxConcurrent",
+	// Only the plugins and callbacks of a Go program can make this mistake.
+	"runtime.Goexit",
 }
 
 // TestLibraryAdviceIsTranslated reads the library's source, so that it notices new and reworded messages.

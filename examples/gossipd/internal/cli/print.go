@@ -156,7 +156,11 @@ func printStatus(w io.Writer, s api.Status) {
 		rows = append(rows, []string{"missing keys", fmt.Sprintf("%d with too large a value: raise --max-value here and on the peers", s.Withheld)})
 	}
 	if s.StoreError != "" {
-		rows = append(rows, []string{"not stored", s.StoreError + ": check the disk"})
+		why := s.StoreError
+		if !strings.Contains(why, "its own --store") { // that advice is for a shared directory, whose disk is healthy
+			why += ": check the disk"
+		}
+		rows = append(rows, []string{"not stored", why})
 	}
 	if s.BusyPrefix != "" {
 		rows = append(rows, []string{"tombstones", "running out of room; those with the prefix " + api.Printable(s.BusyPrefix) +
