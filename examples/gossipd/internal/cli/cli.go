@@ -138,7 +138,7 @@ A size without a unit is in bytes. All units are binary: 1M, 1MB and 1MiB are ea
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			d.ReadFile(cmd.Flags())
 			if d.CheckOnly {
-				return d.Check(*address, cmd.OutOrStdout(), cmd.ErrOrStderr())
+				return d.Check(cmd.Context(), *address, cmd.OutOrStdout(), cmd.ErrOrStderr())
 			}
 			// Handle SIGPIPE so that the node keeps running if the process that reads its log exits.
 			signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)

@@ -28,7 +28,9 @@ func (d *Daemon) prepare(logs io.Writer) (gossip.Config, *tls.Config, error) {
 	d.log = slog.New(selfHandler{cfg.Logger.Handler(), d.nodeID, d.Name})
 	if err == nil {
 		d.Warn(d.log)
+		end := d.exit.begin("measuring its volume")
 		d.warnSmallVolume(cfg, volumeSize(d.Store))
+		end()
 	}
 	security, tlsErr := d.TLS(d.log)
 	return cfg, security, errors.Join(err, tlsErr, d.checkOwner(), d.checkFileSizes(cfg))
@@ -37,7 +39,13 @@ func (d *Daemon) prepare(logs io.Writer) (gossip.Config, *tls.Config, error) {
 // Check implements "gossipd run --check". It returns an error that lists every problem with the settings, or prints
 // the name, address and cluster that the node would have, and whether its links would be encrypted. It does not
 // start a node or contact other nodes, and is safe to call while a node with the same settings is running.
-func (d *Daemon) Check(apiAddr string, out, logs io.Writer) error {
+//
+// Check does not stop when ctx is done, but from then on it has as much time to finish as [Daemon.Run].
+func (d *Daemon) Check(ctx context.Context, apiAddr string, out, logs io.Writer) error {
+	return d.boundExit(ctx, func() error { return d.check(apiAddr, out, logs) })
+}
+
+func (d *Daemon) check(apiAddr string, out, logs io.Writer) error {
 	var warnings bytes.Buffer
 	d.LogLevel = min(d.LogLevel, slog.LevelWarn)
 	cfg, security, err := d.prepare(io.MultiWriter(logs, &warnings))

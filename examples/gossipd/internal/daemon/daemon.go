@@ -22,7 +22,6 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/inspect"
 	"github.com/grapevine-go/grapevine/gossip/members"
-	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -33,6 +32,7 @@ type Daemon struct {
 
 	log  *slog.Logger                  // for the daemon's own messages; the node logs through its gossip.Config
 	node atomic.Pointer[gossip.Gossip] // nil until Run has created the node
+	exit exitWatch
 }
 
 // nodeID returns the ID of the local node. With --keep-id, it returns 0 until the ID has been loaded from the store.
@@ -48,7 +48,13 @@ func (d *Daemon) nodeID() gossip.NodeID {
 
 // Run runs the node and serves its control API at apiAddr until ctx is canceled or the node stops. It logs to logs.
 // Run replaces the process's default logger and, if --dns-server is set, its default DNS resolver.
+//
+// Run returns in time even if a disk has stalled. It then leaves the store locked, and the process must exit.
 func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error {
+	return d.boundExit(ctx, func() error { return d.run(ctx, apiAddr, logs) })
+}
+
+func (d *Daemon) run(ctx context.Context, apiAddr string, logs io.Writer) (result error) {
 	cfg, security, err := d.prepare(logs)
 	if err != nil {
 		return err
@@ -66,12 +72,16 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 		}}
 	}
 	if d.Store != "" {
-		store, err := filestore.Open(d.Store)
+		store, err := d.openStore()
 		if err != nil {
-			return d.storeError(err)
+			return err
 		}
-		defer store.Close()
-		cfg.Store = store
+		defer func() {
+			d.exit.noteStopping(result)
+			defer d.exit.begin("closing the store")()
+			store.Close() // waits for a call that the node has given up on
+		}()
+		cfg.Store = watchedStore{store, &d.exit}
 	}
 	control, err := d.controlEndpoint(apiAddr).open(d.log)
 	if err != nil {
@@ -154,6 +164,13 @@ func (d *Daemon) Run(ctx context.Context, apiAddr string, logs io.Writer) error 
 	})
 	background.Go(func() { d.FollowMemoryLimit(running, d.log) })
 	background.Go(func() { history.Follow(running, srv.Members) })
+	background.Go(func() {
+		select {
+		case <-g.Done():
+		case <-running.Done():
+		}
+		d.exit.noteStopping(nil) // Serve and the deferred calls remove sockets, which may be on a stalled volume
+	})
 	err = srv.Serve(ctx, control)
 	ended()
 	background.Wait()

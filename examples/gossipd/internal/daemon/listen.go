@@ -186,6 +186,7 @@ func (d *Daemon) recordAddress(chosen transport.Addr, locals []net.Addr, log *sl
 	if d.Store == "" || at.Addr().IsLoopback() { // do not save a loopback address, which only means that the network was down
 		return
 	}
+	defer d.exit.begin("writing the file " + chosenFile)()
 	path := filepath.Join(d.Store, chosenFile)
 	if err := os.WriteFile(path, []byte(at.Addr().String()), 0o600); err != nil {
 		log.Warn("failed to save the advertised address, so it may change on restart; set --advertise", "err", err)
@@ -196,9 +197,13 @@ func (d *Daemon) recordAddress(chosen transport.Addr, locals []net.Addr, log *sl
 // locals, the list of the machine's addresses. The node falls back on it when there are several candidates to
 // choose from, for example because a VPN interface has been added.
 func (d *Daemon) lastAddress(listening net.Addr, locals []net.Addr) (last transport.Addr, ok bool) {
-	text, err := files.Read(filepath.Join(d.Store, chosenFile), maxStoreHeader)
 	bound, isTCP := listening.(*net.TCPAddr)
-	if d.Store == "" || err != nil || !isTCP || !d.choosesAddress() {
+	if d.Store == "" || !isTCP || !d.choosesAddress() {
+		return last, false
+	}
+	defer d.exit.begin("reading the file " + chosenFile)()
+	text, err := files.Read(filepath.Join(d.Store, chosenFile), maxStoreHeader)
+	if err != nil {
 		return last, false
 	}
 	for _, a := range locals {

@@ -20,6 +20,16 @@ import (
 	"github.com/grapevine-go/grapevine/storage/filestore"
 )
 
+// openStore opens and locks the --store directory.
+func (d *Daemon) openStore() (*filestore.Store, error) {
+	defer d.exit.begin("opening the store")()
+	store, err := filestore.Open(d.Store)
+	if err != nil {
+		return nil, d.storeError(err)
+	}
+	return store, nil
+}
+
 // storeError adds advice to an error from opening the store. Most such errors are not wrapped in [config.Error], so
 // that systemd keeps retrying: the disk may simply not be mounted yet.
 func (d *Daemon) storeError(err error) error {
@@ -69,6 +79,7 @@ func (d *Daemon) checkFileSizes(cfg gossip.Config) error {
 	if d.Store == "" {
 		return nil
 	}
+	defer d.exit.begin("checking the sizes of the files")()
 	limit := max(2*api.MaxValue, cmp.Or(cfg.Limits.Bytes, config.DefaultMaxBytes))
 	entries, _ := os.ReadDir(d.Store) // opening the store reports any error
 
@@ -87,13 +98,17 @@ func (d *Daemon) checkFileSizes(cfg gossip.Config) error {
 // nor modifies the directory. Package gossip would reject such a store too, but its error could not tell the user
 // which flags to change.
 func (d *Daemon) checkOwner() error {
+	if d.Store == "" {
+		return nil
+	}
+	defer d.exit.begin("checking which node owns it")()
 	var owner struct {
 		Node          gossip.NodeID
 		Name, Cluster string
 	}
 	data, err := files.Read(filepath.Join(d.Store, "key-gossip.infos"), maxStoreHeader)
 	_, text, _ := bytes.Cut(data, []byte("\n"))
-	if d.Store == "" || err != nil || json.Unmarshal(text, &owner) != nil {
+	if err != nil || json.Unmarshal(text, &owner) != nil {
 		return nil // the store is new, or it is damaged and the node will repair it
 	}
 	if owner.Cluster != "" && d.Cluster != "" && owner.Cluster != d.Cluster {
@@ -114,6 +129,7 @@ func (d *Daemon) tryStore() error {
 	if d.Store == "" {
 		return nil
 	}
+	defer d.exit.begin("checking the permissions")()
 	lock, err := os.OpenFile(filepath.Join(d.Store, "lock"), os.O_RDWR, 0)
 	if err == nil {
 		return lock.Close()
