@@ -12,6 +12,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb/gossipgrpc"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
+	"github.com/grapevine-go/grapevine/internal/platform/guard"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -104,7 +105,7 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr, skipTLS bool) (
 func (t *Transport) client(to transport.Addr, target string, skipTLS bool) (*conn, error) {
 	creds := t.opts.DialCredentials
 	if !skipTLS && (t.opts.TLS != nil || t.opts.DialTLS != nil) {
-		creds = credentials.NewTLS(endpoint.DialTLS(t.opts.TLS, t.opts.DialTLS))
+		creds = credentials.NewTLS(guard.TLS(endpoint.DialTLS(t.opts.TLS, t.opts.DialTLS)))
 	}
 	c := &conn{plain: creds.Info().SecurityProtocol == "insecure"}
 	if creds.Info().SecurityProtocol == "tls" {
@@ -114,9 +115,6 @@ func (t *Transport) client(to transport.Addr, target string, skipTLS bool) (*con
 		grpc.WithTransportCredentials(creds),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			raw, err := t.opts.Dialer(ctx, to)
-			if raw == nil && err == nil {
-				err = errors.New("the Dialer returned neither a connection nor an error")
-			}
 			c.recordErr(err)
 			if err != nil {
 				return nil, err

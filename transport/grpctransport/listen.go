@@ -9,6 +9,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb/gossipgrpc"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
+	"github.com/grapevine-go/grapevine/internal/platform/guard"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -34,6 +35,9 @@ func listen(address string, opts *Options) (*Transport, error) {
 	listener, choice, err := endpoint.Listen(address, o.Listener, o.Advertise, hasDialer)
 	if err != nil {
 		return nil, err
+	}
+	if o.Listener != nil {
+		listener = guard.NewListener(listener)
 	}
 	o.Listener, o.Advertise = listener, choice.Addr
 	t := newTransport(o)

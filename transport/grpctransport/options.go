@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
+	"github.com/grapevine-go/grapevine/internal/platform/guard"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -129,7 +130,7 @@ func (o *Options) orDefault() Options {
 		if !slices.Contains(accepting.NextProtos, "h2") {
 			accepting.NextProtos = append(slices.Clone(accepting.NextProtos), "h2")
 		}
-		c.ServerCredentials = credentials.NewTLS(endpoint.AcceptTLS(accepting))
+		c.ServerCredentials = credentials.NewTLS(guard.TLS(endpoint.AcceptTLS(accepting)))
 		if c.AllowPlaintext {
 			c.ServerCredentials = optionalTLS{c.ServerCredentials}
 		}
@@ -139,6 +140,8 @@ func (o *Options) orDefault() Options {
 	}
 	if c.Dialer == nil {
 		c.Dialer = endpoint.Dial
+	} else {
+		c.Dialer = guard.Dialer("Options.Dialer", c.Dialer)
 	}
 	return c
 }

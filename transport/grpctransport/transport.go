@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
+	"github.com/grapevine-go/grapevine/internal/platform/guard"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -197,7 +198,8 @@ func (t *Transport) shutdown(serverErr error) {
 	}
 }
 
-// Close closes all dialed and accepted links, including unary calls in progress. It always returns nil.
+// Close closes all dialed and accepted links, including unary calls in progress. It returns nil, unless a method of
+// Options.Listener has broken its contract, for example by panicking.
 //
 // For a Transport from [Listen], Close also stops the server and closes its connections. Each connection closes
 // when the peer has acknowledged the data sent on it, or after at most 100 milliseconds. A server passed to
@@ -210,6 +212,9 @@ func (t *Transport) Close() error {
 		}
 		t.work.Wait()
 	})
+	if l, ok := t.opts.Listener.(*guard.Listener); ok {
+		return l.Mistake() // gRPC discards the result of the listener's Close
+	}
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
+	"github.com/grapevine-go/grapevine/internal/platform/guard"
 	"github.com/grapevine-go/grapevine/internal/plugin"
 )
 
@@ -33,16 +34,13 @@ func CertificateNames(state tls.ConnectionState) []string {
 
 // identify records the peer's authenticated names. The handshake must be complete.
 func (l *link) identify() {
-	conn := l.conn
-	if boxed, ok := conn.(*boxedConn); ok {
-		conn = boxed.Conn
-	}
 	if l.usesTLS() {
-		state := conn.(*tls.Conn).ConnectionState()
+		state := l.conn.(*tls.Conn).ConnectionState()
 		l.names = CertificateNames(state)
 		l.trackKeys(&state)
-	} else if a, ok := conn.(Authenticated); ok && !l.peer.Plaintext {
-		l.names = slices.DeleteFunc(slices.Clone(a.PeerNames()), func(name string) bool { return name == "" })
+	} else if a, ok := guard.Inner(l.raw).(Authenticated); ok && !l.peer.Plaintext {
+		names := guard.Ask(l.raw, "Authenticated.PeerNames", a.PeerNames)
+		l.names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return name == "" })
 	}
 	if len(l.names) > 0 {
 		l.peer.Identity, l.peer.AllNames = l.names[0], plugin.JoinNames(l.names)

@@ -8,6 +8,7 @@ import (
 	"net"
 
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
+	"github.com/grapevine-go/grapevine/internal/platform/guard"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -82,6 +83,8 @@ func (o *Options) orDefault(address string) (Options, error) {
 	}
 	if c.Dialer == nil {
 		c.Dialer = endpoint.Dial
+	} else {
+		c.Dialer = guard.Dialer("Options.Dialer", c.Dialer)
 	}
 	var sizeErr, addrErr error
 	if c.MaxFrame < minMaxFrame {

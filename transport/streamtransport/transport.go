@@ -7,12 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"reflect"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
+	"github.com/grapevine-go/grapevine/internal/platform/guard"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -76,10 +77,13 @@ func listen(address string, opts *Options) (*Transport, error) {
 	if err != nil {
 		return nil, err
 	}
+	if o.Listener != nil {
+		listener = guard.NewListener(listener)
+	}
 	o.Listener, o.Advertise = listener, choice.Addr
 	t := &Transport{opts: o, doubt: choice.Doubt, accepted: make(chan *link, backlog), conns: make(map[net.Conn]struct{})}
 	if o.TLS != nil {
-		t.acceptTLS = endpoint.AcceptTLS(o.TLS)
+		t.acceptTLS = guard.TLS(endpoint.AcceptTLS(o.TLS))
 	}
 	t.closing, t.cancel = context.WithCancel(context.Background())
 	t.work.Go(t.serve)
@@ -156,6 +160,9 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 		return l, nil
 	}
 	if cause := cmp.Or(context.Cause(dialing), t.closedErr()); cause != nil {
+		if tasks.IsMistake(err) {
+			return nil, errors.Join(cause, err)
+		}
 		return nil, cause
 	}
 	return nil, hideContext(err)
@@ -168,34 +175,23 @@ func (t *Transport) connect(ctx context.Context, to transport.Addr, skipTLS bool
 	if err != nil {
 		return nil, err
 	}
-	if conn == nil {
-		return nil, errors.New("the Dialer returned neither a connection nor an error")
-	}
-	if conn = comparableConn(conn); !t.track(conn) {
+	conn = guard.NewConn(conn)
+	if !t.track(conn) {
 		conn.Close()
 		return nil, transport.ErrClosed
 	}
 	l := &link{transport: t, raw: conn, peer: transport.Peer{Addr: to.WithServerName(""), Plaintext: skipTLS}}
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	err = l.handshake(ctx, to)
+	if err == nil {
+		err = guard.EndHandshake(conn)
+	}
 	if !stop() || err != nil {
 		l.Close()
-		return nil, errors.Join(err, ctx.Err())
+		return nil, errors.Join(cmp.Or(guard.MistakeOf(conn), err), ctx.Err())
 	}
 	return l, nil
 }
-
-// comparableConn returns conn in a form that is usable as a map key. A custom net.Conn may be a struct value that
-// is not comparable, in which case comparableConn returns a pointer to a wrapper around it.
-func comparableConn(conn net.Conn) net.Conn {
-	if reflect.ValueOf(conn).Comparable() {
-		return conn
-	}
-	return &boxedConn{conn}
-}
-
-// A boxedConn is the wrapper that comparableConn returns.
-type boxedConn struct{ net.Conn }
 
 // hideContext flattens err to plain text if it wraps a context error. Such an error comes from a context inside the
 // Dialer, and the caller must not mistake it for the cancellation of its own context.
@@ -212,7 +208,8 @@ func (t *Transport) serve() {
 		conn, err := t.opts.Listener.Accept()
 		switch {
 		case err == nil:
-			if conn = comparableConn(conn); t.beginHandshake(conn) {
+			conn = guard.NewConn(conn)
+			if t.beginHandshake(conn) {
 				t.work.Go(func() { t.acceptLink(conn) })
 			}
 		case endpoint.IsTemporary(err):
@@ -247,10 +244,8 @@ func (t *Transport) beginHandshake(conn net.Conn) bool {
 // acceptLink performs the handshake on an incoming connection and queues the resulting link for Accept.
 func (t *Transport) acceptLink(conn net.Conn) {
 	l := &link{transport: t, raw: conn, isAccepted: true}
-	l.peer.Addr = transport.MakeAddr("stream", "unknown")
-	if from := conn.RemoteAddr(); from != nil && from.Network() != "" {
-		l.peer.Addr = transport.MakeAddr(from.Network(), cmp.Or(from.String(), "@")) // Unix socket clients have no address
-	}
+	from := guard.Ask(conn, "net.Conn.RemoteAddr", func() transport.Addr { return remoteAddr(conn) })
+	l.peer.Addr = cmp.Or(from, transport.MakeAddr("stream", "unknown"))
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	err := l.handshake(context.Background(), transport.Addr{})
 	if err == nil {
@@ -260,7 +255,7 @@ func (t *Transport) acceptLink(conn net.Conn) {
 		}
 	}
 	t.endHandshake(conn)
-	if err == nil {
+	if err == nil && guard.EndHandshake(conn) == nil {
 		select {
 		case t.accepted <- l:
 			return
@@ -269,7 +264,16 @@ func (t *Transport) acceptLink(conn net.Conn) {
 		}
 	}
 	l.Close()
-	t.refused(l.peer.Addr, err)
+	t.refused(l.peer.Addr, cmp.Or(guard.MistakeOf(conn), err))
+}
+
+// remoteAddr returns the address of the peer of conn, or the zero Addr if that is unknown.
+func remoteAddr(conn net.Conn) transport.Addr {
+	from := conn.RemoteAddr()
+	if from == nil || from.Network() == "" {
+		return transport.Addr{}
+	}
+	return transport.MakeAddr(from.Network(), cmp.Or(from.String(), "@")) // Unix socket clients have no address
 }
 
 // endHandshake removes conn from the list of pending handshakes.
@@ -336,13 +340,16 @@ func (t *Transport) shutdown(listenerErr error) error {
 	}
 	t.cancel()
 	err := t.opts.Listener.Close()
+	var mistake error
 	for conn := range conns {
-		conn.Close()
+		if err := conn.Close(); tasks.IsMistake(err) {
+			mistake = err
+		}
 	}
 	if listenerErr != nil {
 		return nil // the listener had already failed, so an error from closing it is irrelevant
 	}
-	return err
+	return cmp.Or(mistake, err)
 }
 
 // Close closes the listener and all links. It does not wait for peers.
