@@ -2,8 +2,10 @@ package transport
 
 import (
 	"context"
+	"reflect"
 	"sync/atomic"
 
+	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/plugin"
 )
 
@@ -14,6 +16,8 @@ import (
 // The function wrap may be called concurrently, and must neither block nor return nil. Its result usually embeds the
 // argument, with which it can call [MemberOf]. That argument is a [Batcher]. The node batches frames only if the result
 // is one too, and reuses its buffers only if both the result and the link of t are a [Copier].
+//
+// If wrap panics or returns nil, the link is closed, and Dial or Accept returns an error that says so.
 func Wrap(t Transport, wrap func(Link) Link) Transport { return &wrappedTransport{t, wrap} }
 
 type wrappedTransport struct {
@@ -24,23 +28,51 @@ type wrappedTransport struct {
 func (t *wrappedTransport) Unwrap() Transport { return t.Transport }
 
 func (t *wrappedTransport) Dial(ctx context.Context, to Addr) (Link, error) {
-	return t.wrapLink(t.Transport.Dial(ctx, to))
+	l, err := t.Transport.Dial(ctx, to)
+	return t.wrapLink("Dial", l, err)
 }
 
-func (t *wrappedTransport) Accept() (Link, error) { return t.wrapLink(t.Transport.Accept()) }
+func (t *wrappedTransport) Accept() (Link, error) {
+	l, err := t.Transport.Accept()
+	return t.wrapLink("Accept", l, err)
+}
 
-func (t *wrappedTransport) wrapLink(l Link, err error) (Link, error) {
+// wrapLink wraps the result of the named method of the inner transport.
+func (t *wrappedTransport) wrapLink(method string, l Link, err error) (Link, error) {
 	if err != nil {
 		return nil, err
 	}
+	if isUnusable(l) {
+		return nil, tasks.Mistake(method+" of the transport passed to transport.Wrap",
+			"returned neither a link nor an error, but must return one of them")
+	}
 	inner := &innerLink{Link: l}
-	outer := &outerLink{t.wrap(inner), inner}
+	outer := &outerLink{inner: inner}
+	const function = "the function passed to transport.Wrap"
+	err = tasks.Await(context.Background(), function, func() error {
+		outer.Link = t.wrap(inner)
+		if isUnusable(outer.Link) {
+			return tasks.Mistake(function, "must not return nil")
+		}
+		return nil
+	}, nil)
+	if err != nil {
+		l.Close() // nobody else can, and the peer would keep waiting on the link
+		return nil, err
+	}
 	_, wrapperCopies := outer.Link.(Copier)
 	_, linkCopies := l.(Copier)
 	if wrapperCopies && linkCopies {
 		return copyingLink{outer}, nil
 	}
 	return outer, nil
+}
+
+// isUnusable reports whether l is nil, or a nil pointer whose methods do not allow for that.
+func isUnusable(l Link) bool {
+	v := reflect.ValueOf(l)
+	isNilPointer := v.Kind() == reflect.Pointer && v.IsNil()
+	return l == nil || isNilPointer && tasks.Guard(func() error { l.Peer(); return nil }) != nil
 }
 
 // An innerLink is what the application wraps.
