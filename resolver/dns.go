@@ -10,6 +10,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/grapevine-go/grapevine/internal/platform/guard"
 	"github.com/grapevine-go/grapevine/internal/platform/lookup"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -41,7 +42,15 @@ func (o *Options) dnsResolver() *net.Resolver {
 	if o == nil || o.Resolver == nil {
 		return net.DefaultResolver
 	}
-	return o.Resolver
+	r := o.Resolver
+	if r.Dial == nil {
+		return r
+	}
+	// Package net calls Dial on goroutines of its own, where a mistake would crash the process.
+	dial := func(ctx context.Context, network, server string) (net.Conn, error) {
+		return guard.Open("Options.Resolver.Dial", func() (net.Conn, error) { return r.Dial(ctx, network, server) })
+	}
+	return &net.Resolver{PreferGo: r.PreferGo, StrictErrors: r.StrictErrors, Dial: dial}
 }
 
 // DNS returns a resolver that looks up the host in hostport, such as "db.example:7946", on every call. It returns
