@@ -36,6 +36,7 @@ import (
 	"math"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -45,6 +46,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/platform/guard"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 )
 
@@ -54,7 +56,7 @@ const Scheme = "gossip"
 
 // New returns a builder of resolvers that list one backend for each entry in the family of key on node g. The
 // function addr returns the "host:port" of a value, or "" to omit the backend, and must be safe for concurrent use.
-// Values that cannot be decoded are omitted.
+// Values that cannot be decoded are omitted. So are those for which addr panics, and the node logs the panic.
 //
 // Calls wait until the node has joined the cluster or found that it is alone. If the node stops, the client keeps
 // its last backends. If an argument is invalid, or the node has already stopped, calls fail with the status
@@ -155,6 +157,8 @@ type watcher[T any] struct {
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 	wake   chan struct{}
+
+	mistake error // a mistake of the function addr during the last read, if any; belongs to the goroutine of run
 
 	mu     sync.Mutex
 	events []event // the additions and ends of entries and descriptors since the last update
@@ -260,6 +264,10 @@ func (w *watcher[T]) run(ctx context.Context, gate func()) {
 // noBackends returns the error for an empty list. If the node has no link, the error says why.
 func (w *watcher[T]) noBackends(linked bool) error {
 	text := fmt.Sprintf("grpcresolver: no backend under the key %q", w.key.String())
+	if w.mistake != nil {
+		summary, _, _ := strings.Cut(w.mistake.Error(), "\n") // the node logs the stack trace
+		return errors.New(text + ": " + summary)
+	}
 	if !linked {
 		text += ", and the node has no link to a peer"
 		if attempts := w.g.Status().Attempts; len(attempts) > 0 {
@@ -272,6 +280,7 @@ func (w *watcher[T]) noBackends(linked bool) error {
 // read returns the family's current entries, by key.
 func (w *watcher[T]) read() backends {
 	all := make(backends)
+	w.mistake = nil
 	for suffix, info := range w.key.ReadFamily(w.g) {
 		b := backend{descriptor: gossip.MakeNodeIDKey(info.NodeID), local: info.NodeID == w.g.GetNodeID()}
 		if info.Err == nil {
@@ -280,11 +289,21 @@ func (w *watcher[T]) read() backends {
 			b.draining = d.GetDraining()
 			b.described = d != nil
 			_, isLive := w.view.Get(suffix)
-			b.addr, b.lost = w.addr(info.Value), !isLive
+			b.addr, b.lost = w.addrOf(info.Value), !isLive
 		}
 		all[w.key.For(suffix).String()] = b
 	}
 	return all
+}
+
+// addrOf returns the address in value. After a mistake in the application's function, it returns "", which omits the backend.
+func (w *watcher[T]) addrOf(value T) string {
+	addr, err := guard.Call("the function addr of grpcresolver.New", func() (string, error) { return w.addr(value), nil })
+	if err != nil {
+		w.mistake = err
+		hook.Of(w.g).Report(hook.Problem{Text: "gRPC resolver omits a backend", Subject: w.key.String(), Cause: err})
+	}
+	return addr
 }
 
 func (w *watcher[T]) report(addrs []string) {

@@ -332,3 +332,27 @@ func TestUnusableResolver(t *testing.T) {
 		}
 	}
 }
+
+// TestMistakeOfAddr checks that a mistake of the function addr omits only the backend concerned, and is named.
+func TestMistakeOfAddr(t *testing.T) {
+	for _, m := range nodetest.Mistakes()[:2] {
+		t.Run(m.Name, func(t *testing.T) {
+			gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+				v := newService(s, &gossip.KeyOptions{Ephemeral: true})
+				failFor := func(prefix string) service {
+					return v.dial(grpcresolver.New(v.App(0), v.key, func(addr string) string {
+						if strings.HasPrefix(addr, prefix) {
+							m.Make()
+						}
+						return addr
+					}))
+				}
+				s.RunFor(5 * time.Second)
+				one := failFor("3.")
+				one.conn.Connect()
+				one.expect(time.Second, 2, 4)
+				failFor("").wantError("the function addr of grpcresolver.New " + m.Rule)
+			})
+		})
+	}
+}
