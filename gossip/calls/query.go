@@ -105,6 +105,9 @@ func (q *Query[Resp]) Wait() error {
 // QueryOptions.Concurrency is higher. It leaves some of the node's connections to other calls.
 const maxAsking = hook.MaxConns * 7 / 8
 
+// errClientExited is the result of a call that has not returned, although its goroutine has ended.
+var errClientExited = tasks.Exited("Client.Call")
+
 // ask calls the given members, as many at a time as concurrency allows, and passes their answers to yield.
 func (m Method[Req, Resp]) ask(
 	ctx context.Context, c Client, to []members.Member, request []byte, concurrency int,
@@ -132,7 +135,7 @@ func (m Method[Req, Resp]) ask(
 	reading, room := true, places{free: limit}
 	for reading {
 		for room.serve(); room.free > 0 && running < max(limit, maxAsking) && started < len(to) && ctx.Err() == nil; {
-			t := &turn{member: started, to: to[started].NodeID, strict: strict, wary: room.wary, events: events, err: tasks.ErrGoexit}
+			t := &turn{member: started, to: to[started].NodeID, strict: strict, wary: room.wary, events: events, err: errClientExited}
 			room.give(t)
 			started, running = started+1, running+1
 			ctx := ctx
@@ -142,7 +145,10 @@ func (m Method[Req, Resp]) ask(
 			}
 			go func() {
 				defer func() { events <- turnEvent{t, callReturned} }() // also if a mock ends the goroutine with t.Fatal
-				t.response, t.err = c.Call(ctx, t.to, m.name, request)
+				t.err = tasks.Call("Client.Call", func() (err error) {
+					t.response, err = c.Call(ctx, t.to, m.name, request)
+					return err
+				})
 			}()
 		}
 		if running == 0 {

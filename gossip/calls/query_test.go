@@ -237,3 +237,28 @@ func TestCallsDoNotDisturbGossip(t *testing.T) {
 		}
 	})
 }
+
+// A badClient is a Querier whose Call makes a mistake for member 1.
+type badClient struct {
+	*slowMembers
+	mistake func() error
+}
+
+func (q badClient) Call(_ context.Context, to gossip.NodeID, _ string, request []byte) ([]byte, error) {
+	if to == 1 {
+		return nil, q.mistake()
+	}
+	return request, nil
+}
+
+func TestQueryNamesMistakeOfClient(t *testing.T) {
+	for _, m := range nodetest.Mistakes() {
+		t.Run(m.Name, func(t *testing.T) {
+			err := echo.Query(t.Context(), badClient{&slowMembers{size: 3}, m.Make}, "", nil).Wait()
+			m.Want(t, "Client.Call", err)
+			if got, want := missing(err), "1? of 3"; got != want {
+				t.Errorf("the missing members are %q, want %q", got, want)
+			}
+		})
+	}
+}
