@@ -10,13 +10,13 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/nodeview"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/plugin"
@@ -93,7 +93,7 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 		return err
 	}
 	if c.Configure != nil {
-		if err := tasks.Call("Config.Configure", func() error { c.Configure(&cfg); return nil }); err != nil {
+		if err := callout.Call("Config.Configure", func() error { c.Configure(&cfg); return nil }); err != nil {
 			return err
 		}
 	}
@@ -165,7 +165,7 @@ func (n *Node) setUp(ctx context.Context, c *Config) error {
 		hook.Of(n.Gossip).Abandon()
 	})
 	defer keep()
-	err := tasks.Call("Config.Setup", func() error { return c.Setup(n) })
+	err := callout.Call("Config.Setup", func() error { return c.Setup(n) })
 	if err != nil {
 		err = fmt.Errorf("Config.Setup: %w", err)
 	}
@@ -194,19 +194,19 @@ func (n *Node) run(ctx context.Context) {
 		err, hasReturned := <-result
 		if !hasReturned {
 			<-n.Done()
-			return tasks.Exited("a method of Config.Clock")
+			return callout.Exited("a method of Config.Clock")
 		}
 		return err
 	}
 }
 
-// await calls f, which uses a plugin or the directory, and gives up when ctx is done; see tasks.Await. A simulator must know all
+// await calls f, which uses a plugin or the directory, and gives up when ctx is done; see callout.Await. A simulator must know all
 // goroutines, and reports a stuck one itself.
 func (n *Node) await(ctx context.Context, what string, f func() error, undo func()) error {
 	if n.isScheduled {
-		return tasks.Call(what, f)
+		return callout.Call(what, f)
 	}
-	return tasks.Await(ctx, what, f, undo)
+	return callout.Await(ctx, what, f, undo)
 }
 
 // logTimeout is how long Start waits for the Logger to take a warning.

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
@@ -24,7 +24,7 @@ func (n *Node) open(ctx context.Context, c *Config) (cfg gossip.Config, err erro
 	if c.Transport != nil {
 		var addr transport.Addr
 		switch err := n.await(ctx, "Transport.Addr", func() error { addr = c.Transport.Addr(); return nil }, nil); {
-		case tasks.IsMistake(err):
+		case callout.IsMistake(err):
 			return cfg, fmt.Errorf("%w: %w", gossip.ErrConfig, err)
 		case err != nil:
 			return cfg, err

@@ -5,9 +5,9 @@ import (
 	"path"
 	"slices"
 
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -78,13 +78,13 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 	}
 
 	const method = "Admission.NodeID"
-	err := tasks.ErrGoexit
+	err := callout.ErrGoexit
 	defer func() {
 		if err == nil {
 			return
 		}
-		if err == tasks.ErrGoexit {
-			err = tasks.Exited(method)
+		if err == callout.ErrGoexit {
+			err = callout.Exited(method)
 		}
 		peer := k.peer()
 		peer.NodeID = NodeID(f.NodeID)
@@ -94,7 +94,7 @@ func (g *Gossip) refusalOf(k *link, f *wire.Frame) wire.Refusal {
 		g.report(nodelog.Event{Level: slog.LevelError, Text: "Admission.NodeID panicked", Peer: peer.logged(), Err: err})
 	}()
 	refusal := wire.NotMember // the result if Admission.NodeID panics
-	err = tasks.Call(method, func() error {
+	err = callout.Call(method, func() error {
 		refusal = g.cfg.Admission.refusal(k.names, NodeID(f.NodeID))
 		return nil
 	})

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/equal"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/platform/system"
 	"github.com/grapevine-go/grapevine/internal/printable"
@@ -280,7 +280,7 @@ var (
 
 // reasonText returns the text of err as a single line of at most maxReason bytes.
 func reasonText(err error) string {
-	var panicked *tasks.PanicError
+	var panicked *callout.PanicError
 	text := err.Error()
 	if errors.As(err, &panicked) {
 		text = panicked.Summary() // omit the stack trace

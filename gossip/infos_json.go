@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
 )
 
@@ -136,7 +136,7 @@ func (g *Gossip) decodedJSON(key string, info Info) json.RawMessage {
 	}
 	info.Value = slices.Clone(info.Value) // protect raw_bytes from a codec that modifies its input
 	var text []byte
-	err := tasks.Guard(func() error { // the application's codec or MarshalJSON method may panic
+	err := callout.Guard(func() error { // the application's codec or MarshalJSON method may panic
 		v, err := decode(key, info)
 		if err != nil {
 			return err

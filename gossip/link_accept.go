@@ -8,8 +8,8 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -67,7 +67,7 @@ func (g *Gossip) isAdmitted(k *link) bool {
 // refusedByTransport logs and counts a refusal that happened inside the Transport, such as a failed TLS handshake.
 // Either end may have refused. It is called on a goroutine of the Transport.
 func (g *Gossip) refusedByTransport(from transport.Addr, reason error) {
-	if reason = tasks.Vet("the caller of the function of OnRefused", reason); reason == nil {
+	if reason = callout.Vet("the caller of the function of OnRefused", reason); reason == nil {
 		reason = errors.New("the Transport gave no reason")
 	}
 	refusal := wire.Unauthorized

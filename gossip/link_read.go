@@ -5,8 +5,8 @@ import (
 	"cmp"
 	"errors"
 
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -18,7 +18,7 @@ import (
 // The reader of an idle link waits with little on its stack, so that the runtime can shrink it. The work is therefore
 // in other functions.
 func (g *Gossip) read(k *link) {
-	r := linkReader{g: g, link: k, isFirst: true, err: tasks.ErrGoexit}
+	r := linkReader{g: g, link: k, isFirst: true, err: callout.ErrGoexit}
 	defer r.exit()
 
 	k.conn.ExpectMember(g.limits.peers)

@@ -7,11 +7,11 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/seeds"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/platform/system"
 	"github.com/grapevine-go/grapevine/internal/wire"
@@ -74,7 +74,7 @@ func (d *dials) dial(to core.Dial) {
 	addr := d.resolvers.WithServerName(to.Addr)
 	d.jobs.Spawn("dial "+k.addr.String(), func() {
 		var conn *remote.Link
-		err := tasks.ErrGoexit
+		err := callout.ErrGoexit
 		defer func() {
 			if err != nil {
 				d.inbox.call(func() {

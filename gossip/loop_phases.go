@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/persist"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -320,10 +320,10 @@ func (l *loop) stop(left []message) error {
 	defer l.shutdownTimer.Stop()
 	// Leave a tenth of the time for closing the Transport, in case a handler never returns.
 	callsTimeout := g.cfg.Timers.Shutdown*9/10 - time.Duration(g.now().Mono-l.shutdownBegan)
-	closed := tasks.Exited("Transport.Close")
+	closed := callout.Exited("Transport.Close")
 	l.jobs.Spawn("close the transport", func() {
 		g.callPort.Wait(callsTimeout)
-		closed = tasks.Call("Transport.Close", g.cfg.Transport.Close)
+		closed = callout.Call("Transport.Close", g.cfg.Transport.Close)
 	})
 
 	l.store.WriteFinal(errors.Is(l.fatal, ErrDuplicateNodeID), l.addresses.sorted())

@@ -3,14 +3,14 @@ package gossip
 import (
 	"context"
 
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 )
 
 // This file stops a node without the help of its event loop, which has either never run or has been ended by runtime.Goexit.
 
 // errLoopExited is the result of a Run that has not returned. The loop calls no other application code than the Clock.
-var errLoopExited = tasks.Exited("a method of Config.Clock")
+var errLoopExited = callout.Exited("a method of Config.Clock")
 
 // releaseCallers marks the node as stopped, so that calls fail instead of waiting forever for the event loop.
 func (g *Gossip) releaseCallers() {
@@ -50,7 +50,7 @@ func (g *Gossip) halt(l *loop) {
 	g.markStopped()
 	// Each step has its own goroutine, because the Clock may end that too.
 	spawn := func(name string, f func()) {
-		g.goroutines.Go(nil, name, func() { _ = tasks.Guard(func() error { f(); return nil }) })
+		g.goroutines.Go(nil, name, func() { _ = callout.Guard(func() error { f(); return nil }) })
 	}
 	spawn("release the callers", g.releaseCallers)
 	spawn("close the transport", func() { _ = g.cfg.Transport.Close() })

@@ -6,8 +6,8 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 )
 
 // This file and loop_log_mistakes.go detect calls and settings that are valid but almost certainly mistakes. They only
@@ -28,7 +28,7 @@ func (g *Gossip) warnIfPattern(use, prefix string) {
 // warnIfCodecIsFaulty logs a warning if err, the result of decoding the entry under key, shows a mistake in the codec. It is for
 // readers that skip such an entry, so that no caller sees the error.
 func (g *Gossip) warnIfCodecIsFaulty(key string, err error) {
-	if tasks.IsMistake(err) {
+	if callout.IsMistake(err) {
 		g.warnOnce("Codec.Decode", nodelog.Event{Text: "skipped an entry because its codec is faulty", Key: key, Err: err})
 	}
 }

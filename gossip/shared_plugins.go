@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -26,7 +26,7 @@ type pluginTraits struct {
 func traitsOf(c *Config) (t pluginTraits, err error) {
 	ask := func(method string, f func()) {
 		if err == nil {
-			err = tasks.Call(method, func() error { f(); return nil })
+			err = callout.Call(method, func() error { f(); return nil })
 		}
 	}
 	ask("Clock.Unwrap", func() { _, t.isClockManual = plugin.As[clock.Manual](c.Clock) })
@@ -57,11 +57,11 @@ const askTimeout = time.Second
 func (v *env) askPlugin(method string, f func()) error {
 	call := func() error { f(); return nil }
 	if v.sched != nil { // the simulator must know all goroutines, and reports a stuck one itself
-		return tasks.Call(method, call)
+		return callout.Call(method, call)
 	}
 	ctx, cancel := context.WithTimeoutCause(context.Background(), askTimeout, errors.New("it must not block"))
 	defer cancel()
-	return tasks.Await(ctx, method, call, nil)
+	return callout.Await(ctx, method, call, nil)
 }
 
 // transportMistake returns the event for a Transport or a link that has broken its contract.

@@ -13,8 +13,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/equal"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/printable"
 )
 
@@ -357,7 +357,7 @@ func (k Key[T]) encode(g *Gossip, v T) ([]byte, error) {
 
 // marshal encodes v and checks the size of the result.
 func (k Key[T]) marshal(v T) ([]byte, error) {
-	val, err := tasks.Encode(k.codec.Encode, v)
+	val, err := callout.Encode(k.codec.Encode, v)
 	if err != nil {
 		return nil, err
 	}
@@ -369,7 +369,7 @@ func (k Key[T]) decode(key string, info Info) (T, error) {
 	var v T
 	err := k.checkSize(len(info.Value))
 	if err == nil {
-		err = tasks.Call("Codec.Decode", func() (err error) { // recover from panics, so that a peer's bad value cannot crash this process
+		err = callout.Call("Codec.Decode", func() (err error) { // recover from panics, so that a peer's bad value cannot crash this process
 			v, err = k.codec.Decode(info.Value)
 			return err
 		})

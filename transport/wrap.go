@@ -2,10 +2,9 @@ package transport
 
 import (
 	"context"
-	"reflect"
 	"sync/atomic"
 
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/plugin"
 )
 
@@ -43,16 +42,16 @@ func (t *wrappedTransport) wrapLink(method string, l Link, err error) (Link, err
 		return nil, err
 	}
 	if isUnusable(l) {
-		return nil, tasks.Mistake(method+" of the transport passed to transport.Wrap",
+		return nil, callout.Mistake(method+" of the transport passed to transport.Wrap",
 			"returned neither a link nor an error, but must return one of them")
 	}
 	inner := &innerLink{Link: l}
 	outer := &outerLink{inner: inner}
 	const function = "the function passed to transport.Wrap"
-	err = tasks.Await(context.Background(), function, func() error {
+	err = callout.Await(context.Background(), function, func() error {
 		outer.Link = t.wrap(inner)
 		if isUnusable(outer.Link) {
-			return tasks.Mistake(function, "must not return nil")
+			return callout.Mistake(function, "must not return nil")
 		}
 		return nil
 	}, nil)
@@ -68,12 +67,7 @@ func (t *wrappedTransport) wrapLink(method string, l Link, err error) (Link, err
 	return outer, nil
 }
 
-// isUnusable reports whether l is nil, or a nil pointer whose methods do not allow for that.
-func isUnusable(l Link) bool {
-	v := reflect.ValueOf(l)
-	isNilPointer := v.Kind() == reflect.Pointer && v.IsNil()
-	return l == nil || isNilPointer && tasks.Guard(func() error { l.Peer(); return nil }) != nil
-}
+func isUnusable(l Link) bool { return callout.IsUnusable(l, func() { l.Peer() }) }
 
 // An innerLink is what the application wraps.
 type innerLink struct {

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/callout"
 )
 
 // A Method is a named operation with requests of type Req and responses of type Resp. It is not tied to a node, and is
@@ -84,7 +84,7 @@ func (m Method[Req, Resp]) encode(req Req) ([]byte, error) {
 	if err := m.check(); err != nil {
 		return nil, err
 	}
-	request, err := tasks.Encode(m.request.Encode, req)
+	request, err := callout.Encode(m.request.Encode, req)
 	if err != nil {
 		return nil, &gossip.EncodeError{Key: m.name, Err: err}
 	}
@@ -108,11 +108,11 @@ func (m Method[Req, Resp]) decode(c Client, from gossip.NodeID, response []byte)
 
 // decode decodes bytes that came from a peer. A panic of the codec becomes an error, without the stack trace.
 func decode[T any](codec gossip.Codec[T], b []byte) (v T, err error) {
-	err = tasks.Call("Codec.Decode", func() (err error) {
+	err = callout.Call("Codec.Decode", func() (err error) {
 		v, err = codec.Decode(b)
 		return err
 	})
-	if p, ok := err.(*tasks.PanicError); ok {
+	if p, ok := err.(*callout.PanicError); ok {
 		err = errors.New(p.Summary())
 	}
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossip/members"
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 )
 
 // QueryOptions configures [Method.Query]. A nil *QueryOptions is equivalent to the zero value.
@@ -106,7 +106,7 @@ func (q *Query[Resp]) Wait() error {
 const maxAsking = hook.MaxConns * 7 / 8
 
 // errClientExited is the result of a call that has not returned, although its goroutine has ended.
-var errClientExited = tasks.Exited("Client.Call")
+var errClientExited = callout.Exited("Client.Call")
 
 // ask calls the given members, as many at a time as concurrency allows, and passes their answers to yield.
 func (m Method[Req, Resp]) ask(
@@ -145,7 +145,7 @@ func (m Method[Req, Resp]) ask(
 			}
 			go func() {
 				defer func() { events <- turnEvent{t, callReturned} }() // also if a mock ends the goroutine with t.Fatal
-				t.err = tasks.Call("Client.Call", func() (err error) {
+				t.err = callout.Call("Client.Call", func() (err error) {
 					t.response, err = c.Call(ctx, t.to, m.name, request)
 					return err
 				})

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/shrink"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
@@ -314,7 +314,7 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, from Caller, request 
 	}
 	var kind wire.CallKind
 	var payload []byte
-	serial, began, panicked := e.serial.Add(1), e.now(), tasks.ErrGoexit
+	serial, began, panicked := e.serial.Add(1), e.now(), callout.ErrGoexit
 	record := e.recordHandler(j, from, request)
 	defer func() {
 		// A handler that fails because the deadline has passed is racing with the caller's own timer. Leave the call
@@ -324,8 +324,8 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, from Caller, request 
 			(ctx.Err() == context.DeadlineExceeded || errors.Is(context.Cause(ctx), gossip.ErrStopped))
 		e.recordResult(record, kind, payload, panicked != nil)
 		e.gate("responds", serial, nil)
-		if panicked == tasks.ErrGoexit {
-			panicked = tasks.Exited("Handler")
+		if panicked == callout.ErrGoexit {
+			panicked = callout.Exited("Handler")
 		}
 		if panicked != nil {
 			kind, payload = wire.CallPanicked, nil
@@ -341,9 +341,9 @@ func (e *Endpoint) runHandler(ctx context.Context, j *job, from Caller, request 
 		}
 		e.checkIdle()
 	}()
-	panicked = tasks.Call("Handler", func() error {
+	panicked = callout.Call("Handler", func() error {
 		response, err := h.f(ctx, from, request)
-		if mistake := tasks.CheckError("Handler", err); mistake != nil {
+		if mistake := callout.CheckError("Handler", err); mistake != nil {
 			e.node.Conns.LogError("call handler returned an invalid error", j.method, uint64(from.NodeID), from.Name, mistake)
 		}
 		kind, payload = result(response, err, min(j.limit, h.maxSize)) // err.Error may panic too

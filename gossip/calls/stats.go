@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/contexts"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
@@ -146,7 +146,7 @@ func (e *Endpoint) countCall(ctx context.Context, k *call, to gossip.NodeID, met
 func countMethodError(c Client, member gossip.NodeID, method string, responded bool, err error) {
 	e, _ := c.(*Endpoint)
 	if node, ok := c.(hook.Holder); ok {
-		_ = tasks.Guard(func() error { // a mock may embed a nil *grapevine.Node
+		_ = callout.Guard(func() error { // a mock may embed a nil *grapevine.Node
 			e, _ = hook.Attached[*Endpoint](hook.Of(node))
 			return nil
 		})

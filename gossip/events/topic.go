@@ -7,7 +7,7 @@ import (
 	"iter"
 
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/callout"
 )
 
 // A Publisher publishes encoded events. A [*Bus] implements it, and a test can substitute a mock.
@@ -45,7 +45,7 @@ func (t Topic[T]) Publish(ctx context.Context, p Publisher, v T) error {
 	if t.codec.Encode == nil {
 		return fmt.Errorf("publish on %.70q: %w: incomplete Codec", t.name, gossip.ErrConfig)
 	}
-	payload, err := tasks.Encode(t.codec.Encode, v)
+	payload, err := callout.Encode(t.codec.Encode, v)
 	if err != nil {
 		return &gossip.EncodeError{Key: t.name, Err: err}
 	}
@@ -80,7 +80,7 @@ func (t Topic[T]) decode(raw Event[[]byte]) Event[T] {
 	if e.gap != nil {
 		return e
 	}
-	err := tasks.Call("Codec.Decode", func() (err error) { // a peer's bad payload must not crash this process
+	err := callout.Call("Codec.Decode", func() (err error) { // a peer's bad payload must not crash this process
 		e.value, err = t.codec.Decode(raw.value)
 		return err
 	})

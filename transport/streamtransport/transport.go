@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/platform/guard"
 	"github.com/grapevine-go/grapevine/transport"
@@ -160,7 +160,7 @@ func (t *Transport) dial(ctx context.Context, to transport.Addr) (*link, error) 
 		return l, nil
 	}
 	if cause := cmp.Or(context.Cause(dialing), t.closedErr()); cause != nil {
-		if tasks.IsMistake(err) {
+		if callout.IsMistake(err) {
 			return nil, errors.Join(cause, err)
 		}
 		return nil, cause
@@ -342,7 +342,7 @@ func (t *Transport) shutdown(listenerErr error) error {
 	err := t.opts.Listener.Close()
 	var mistake error
 	for conn := range conns {
-		if err := conn.Close(); tasks.IsMistake(err) {
+		if err := conn.Close(); callout.IsMistake(err) {
 			mistake = err
 		}
 	}

@@ -51,6 +51,7 @@ var forbidden = []struct {
 		from: plugins + `|` + drivers + `|\./internal/(node|platform)/.*`, to: `\./gossip`,
 		why: "package gossip builds on this package",
 	},
+	{from: plugins + `|\./(resolver|storage)/.*|\./transport/streamtransport`, to: `\./internal/(node|core).*`, why: "a plugin does not link the node"},
 	{from: node, to: drivers, why: "the node knows only the interfaces of plugins"},
 	{from: drivers, to: drivers, exceptTo: `.*/internal/.*`, why: "plugins are independent of each other"},
 	{

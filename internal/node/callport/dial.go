@@ -10,11 +10,11 @@ import (
 
 	"github.com/grapevine-go/grapevine/gossip/gossippb"
 	"github.com/grapevine-go/grapevine/internal/backoff"
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/node/remote"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -127,7 +127,7 @@ func (p *Port) reach(ctx context.Context, to uint64, route wire.Route) (*answer,
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	try := func(i int) {
-		r := result{path: i, err: tasks.ErrGoexit}
+		r := result{path: i, err: callout.ErrGoexit}
 		defer func() {
 			p.resume(fmt.Sprint("ends path ", i), n)
 			select {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/internal/shrink"
@@ -45,14 +46,14 @@ func (r *Runner) Background(name string, work func() error, done func(error)) {
 // Call is like Background, for work that calls one method of the application. An error for a mistake names that method.
 func (r *Runner) Call(name, method string, work func() error, done func(error)) {
 	r.Spawn(name, func() {
-		err := tasks.ErrGoexit
+		err := callout.ErrGoexit
 		defer func() {
-			if err == tasks.ErrGoexit && method != "" {
-				err = tasks.Exited(method)
+			if err == callout.ErrGoexit && method != "" {
+				err = callout.Exited(method)
 			}
 			r.Post(func() { done(err) })
 		}()
-		err = tasks.Call(method, work)
+		err = callout.Call(method, work)
 	})
 }
 
@@ -64,8 +65,8 @@ func (r *Runner) AtShutdown(name string, work func(context.Context) error) (fail
 	ctx, cancel := r.WithTimeout(context.WithoutCancel(r.Context), r.Shutdown*9/10)
 	r.Spawn(name, func() {
 		defer cancel()
-		*failed = tasks.ErrGoexit
-		*failed = tasks.Guard(func() error { return work(ctx) })
+		*failed = callout.ErrGoexit
+		*failed = callout.Guard(func() error { return work(ctx) })
 	})
 	return failed
 }

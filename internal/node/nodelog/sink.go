@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"os"
 
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/callout"
 )
 
 // A Call is a call of the application's Logger or Observer.
@@ -73,13 +73,13 @@ func (l *Log) startSink(s *sink) {
 
 // deliver makes the given call on the goroutine of a sink, and reports it if it panics or ends that goroutine.
 func (l *Log) deliver(call Call) {
-	err := tasks.ErrGoexit
+	err := callout.ErrGoexit
 	defer func() {
 		if err == nil {
 			return
 		}
-		if err == tasks.ErrGoexit {
-			err = tasks.Exited(call.Method)
+		if err == callout.ErrGoexit {
+			err = callout.Exited(call.Method)
 		}
 		l.cfg.Dropped.Add(1)
 		e := Event{Level: slog.LevelError, Text: "Observer panicked", Err: err, Variant: call.Method}
@@ -95,5 +95,5 @@ func (l *Log) deliver(call Call) {
 		}
 		l.cfg.Jobs.Post(func() { l.Report(e) })
 	}()
-	err = tasks.Call(call.Method, func() error { call.Func(); return nil })
+	err = callout.Call(call.Method, func() error { call.Func(); return nil })
 }

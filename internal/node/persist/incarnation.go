@@ -8,9 +8,9 @@ import (
 	"log/slog"
 	"strconv"
 
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -104,7 +104,7 @@ func (s *Incarnation) noteWritten(failed error) {
 // ReplaceNodeID persists id for the next start. The node must stop right after the call.
 func (s *Incarnation) ReplaceNodeID(id uint64) {
 	s.cfg.Jobs.AtShutdown("put a new node ID into the store", func(ctx context.Context) error {
-		if tasks.Guard(func() error { return s.putNodeID(ctx, id) }) != nil {
+		if callout.Guard(func() error { return s.putNodeID(ctx, id) }) != nil {
 			s.cfg.Errors.Add(1) // the old ID stays in the Store, so the next start detects the duplicate again
 		}
 		return nil

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -67,7 +67,7 @@ func (s *guardedStore) call(method, key string, f func() error) error {
 	s.current = storeCall{s.current.n + 1, method, key}
 	s.mu.Unlock()
 
-	err := tasks.Call(method, f)
+	err := callout.Call(method, f)
 	isFailure := err != nil && (method != "Store.Get" || !errors.Is(err, storage.ErrNotFound))
 
 	s.mu.Lock()
@@ -98,7 +98,7 @@ func (s *guardedStore) takeFailure() error {
 // explain returns err, the result of a goroutine that has used s and has ended. If a call of the Store has ended that
 // goroutine, the error names the method.
 func (s *guardedStore) explain(err error) error {
-	if err != tasks.ErrGoexit {
+	if err != callout.ErrGoexit {
 		return err
 	}
 	s.mu.Lock()
@@ -106,7 +106,7 @@ func (s *guardedStore) explain(err error) error {
 	if s.current.method == "" {
 		return err
 	}
-	err = tasks.Exited(s.current.method)
+	err = callout.Exited(s.current.method)
 	s.current.method = ""
 	return err
 }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
@@ -59,17 +59,17 @@ func NewLink(conn transport.Link, report func(error)) (*Link, error) {
 	return l, nil
 }
 
-// call is like tasks.Call, but also passes a mistake to report, even if it ends the goroutine.
+// call is like callout.Call, but also passes a mistake to report, even if it ends the goroutine.
 func call(method string, report func(error), f func() error) (err error) {
-	err = tasks.ErrGoexit
+	err = callout.ErrGoexit
 	defer func() {
-		if err == tasks.ErrGoexit {
-			report(tasks.Exited(method))
-		} else if tasks.IsMistake(err) {
+		if err == callout.ErrGoexit {
+			report(callout.Exited(method))
+		} else if callout.IsMistake(err) {
 			report(err)
 		}
 	}()
-	return tasks.Call(method, f)
+	return callout.Call(method, f)
 }
 
 // Unwrap returns the link of the Transport.
@@ -101,7 +101,7 @@ func (l *Link) SendBatch(frames [][]byte) error {
 
 // checkSend returns err, the result of the named method, and reports it if the contract does not allow it.
 func (l *Link) checkSend(method string, err error) error {
-	if err != nil && !errors.Is(err, transport.ErrClosed) && !errors.Is(err, transport.ErrFrameTooLarge) && !tasks.IsMistake(err) {
+	if err != nil && !errors.Is(err, transport.ErrClosed) && !errors.Is(err, transport.ErrFrameTooLarge) && !callout.IsMistake(err) {
 		l.Report(fmt.Errorf("an error of %s must wrap transport.ErrClosed or ErrFrameTooLarge: %w", method, err))
 	}
 	return err
@@ -124,7 +124,7 @@ func (l *Link) Recv() (frame []byte, err error) {
 	if l.idleReturns <= maxIdleReturns {
 		return frame, nil
 	}
-	err = tasks.Mistake("Link.Recv", "keeps returning no error, although the link is closed or has no frame; "+
+	err = callout.Mistake("Link.Recv", "keeps returning no error, although the link is closed or has no frame; "+
 		"it must block until a frame arrives, and return an error that wraps transport.ErrClosed once the link is closed")
 	l.Report(err)
 	return nil, err
@@ -132,7 +132,7 @@ func (l *Link) Recv() (frame []byte, err error) {
 
 // checkRecv is like checkSend, for Recv.
 func (l *Link) checkRecv(err error) error {
-	if !errors.Is(err, transport.ErrClosed) && !tasks.IsMistake(err) {
+	if !errors.Is(err, transport.ErrClosed) && !callout.IsMistake(err) {
 		l.Report(fmt.Errorf("an error of Link.Recv must wrap transport.ErrClosed: %w", err))
 	}
 	return err

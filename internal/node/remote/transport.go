@@ -2,9 +2,8 @@ package remote
 
 import (
 	"context"
-	"reflect"
 
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -40,17 +39,10 @@ func (t Transport) Accept() (*Link, error) {
 // open returns the link from f, which calls the named method.
 func open(method string, report func(error), f func() (transport.Link, error)) (conn transport.Link, err error) {
 	err = call(method, report, func() (err error) {
-		if conn, err = f(); err == nil && isUnusable(conn) {
-			err = tasks.Mistake(method, "returned neither a link nor an error, but must return one of them")
+		if conn, err = f(); err == nil && callout.IsUnusable(conn, func() { conn.Peer() }) {
+			err = callout.Mistake(method, "returned neither a link nor an error, but must return one of them")
 		}
 		return err
 	})
 	return conn, err
-}
-
-// isUnusable reports whether conn is nil, or a nil pointer whose methods do not allow for that.
-func isUnusable(conn transport.Link) bool {
-	v := reflect.ValueOf(conn)
-	isNilPointer := v.Kind() == reflect.Pointer && v.IsNil()
-	return conn == nil || isNilPointer && tasks.Guard(func() error { conn.Peer(); return nil }) != nil
 }

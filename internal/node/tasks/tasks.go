@@ -1,4 +1,4 @@
-// Package tasks tracks the goroutines of a node, and contains the mistakes of the application code that they call.
+// Package tasks tracks the goroutines of a node.
 package tasks
 
 import (

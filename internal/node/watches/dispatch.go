@@ -3,10 +3,10 @@ package watches
 import (
 	"log/slog"
 
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/keymatch"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
 )
 
 // A Dispatcher passes changes to the registered callbacks and watches, and starts the worker goroutines that run
@@ -169,7 +169,7 @@ func (w *Watch) runCallback() {
 
 		w.isCalling = true
 		w.cfg.Counters.Calls.Add(1)
-		err := tasks.Call(w.opts.Name, func() error {
+		err := callout.Call(w.opts.Name, func() error {
 			w.opts.Callback(item.Record)
 			return nil
 		})
@@ -198,7 +198,7 @@ func (d *Dispatcher) workerExited(w *Watch) {
 			Level: slog.LevelError,
 			Text:  "callback panicked",
 			Key:   w.current.rec.Key(),
-			Err:   tasks.Exited(w.opts.Name),
+			Err:   callout.Exited(w.opts.Name),
 		})
 	}
 	d.startWorker(w)

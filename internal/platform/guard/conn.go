@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/callout"
 )
 
 // maxEmptyReads is the number of consecutive times that Read may return neither data nor an error. Package bufio has the
@@ -71,7 +71,7 @@ func (c *Conn) Read(b []byte) (n int, err error) {
 	const method = "net.Conn.Read"
 	if c.isEstablished.Load() {
 		n, err = c.Conn.Read(b)
-		err = tasks.Vet(method, err)
+		err = callout.Vet(method, err)
 	} else {
 		n, err = callUnlessBroken(c.breaker, method, func() (int, error) { return c.Conn.Read(b) })
 	}
@@ -79,14 +79,14 @@ func (c *Conn) Read(b []byte) (n int, err error) {
 	case n < 0 && err != nil: // as from syscall.Read; package tls would panic
 		return 0, err
 	case n < 0 || n > len(b):
-		return 0, c.note(tasks.Mistake(method, "must return a count between zero and the length of its buffer"))
+		return 0, c.note(callout.Mistake(method, "must return a count between zero and the length of its buffer"))
 	case n > 0 || err != nil || len(b) == 0:
 		c.emptyReads = 0
 		return n, err
 	}
 	c.emptyReads++
 	if c.emptyReads > maxEmptyReads {
-		return 0, c.note(tasks.Mistake(method, "keeps returning neither data nor an error, but must block until it has one of them"))
+		return 0, c.note(callout.Mistake(method, "keeps returning neither data nor an error, but must block until it has one of them"))
 	}
 	return 0, nil
 }
@@ -96,7 +96,7 @@ func (c *Conn) Write(b []byte) (int, error) {
 	const method = "net.Conn.Write"
 	if c.isEstablished.Load() {
 		n, err := c.Conn.Write(b)
-		return n, tasks.Vet(method, err)
+		return n, callout.Vet(method, err)
 	}
 	return callUnlessBroken(c.breaker, method, func() (int, error) { return c.Conn.Write(b) })
 }

@@ -3,7 +3,7 @@
 //
 // The plugins, gRPC and package net call that code on goroutines of their own, which the node cannot protect. There, a panic
 // would crash the process, and runtime.Goexit would leave the plugin waiting forever. This package turns both, and any result
-// that is unsafe to use, into an error that names the method and satisfies [tasks.IsMistake].
+// that is unsafe to use, into an error that names the method and satisfies [callout.IsMistake].
 package guard
 
 import (
@@ -12,7 +12,7 @@ import (
 	"reflect"
 	"sync/atomic"
 
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/callout"
 )
 
 // Call calls f, which calls the named method, and waits for it. It uses a new goroutine, because nothing else stops
@@ -25,14 +25,14 @@ func Call[T any](method string, f func() (T, error)) (T, error) {
 func await[T any](ctx context.Context, method string, f func() (T, error)) (T, error) {
 	var value T
 	var result error // kept apart from the error of Await, because a Read returns a count together with its error
-	err := tasks.Await(ctx, method, func() error {
+	err := callout.Await(ctx, method, func() error {
 		value, result = f()
 		return nil
 	}, nil)
 	if err != nil {
 		return *new(T), err
 	}
-	return value, tasks.Vet(method, result)
+	return value, callout.Vet(method, result)
 }
 
 // Open is like [Call] for a method that opens a connection. It returns either a connection or an error.
@@ -53,10 +53,10 @@ func checkOpened(method string, conn net.Conn, err error) (net.Conn, error) {
 	isNil := conn == nil || v.Kind() == reflect.Pointer && v.IsNil()
 	switch {
 	case err == nil && isNil:
-		return nil, tasks.Mistake(method, "returned neither a connection nor an error, but must return one of them")
+		return nil, callout.Mistake(method, "returned neither a connection nor an error, but must return one of them")
 	case err == nil:
 		return conn, nil
-	case !isNil && tasks.IsMistake(err): // the method has succeeded, but has returned a nil pointer as its error
+	case !isNil && callout.IsMistake(err): // the method has succeeded, but has returned a nil pointer as its error
 		_, _ = Call("net.Conn.Close", withoutValue(conn.Close))
 	}
 	return nil, err
@@ -83,7 +83,7 @@ func (b breaker) Mistake() error { return context.Cause(b.broken) }
 
 // note returns err, and remembers it if it is a mistake.
 func (b breaker) note(err error) error {
-	if tasks.IsMistake(err) {
+	if callout.IsMistake(err) {
 		b.trip(err)
 	}
 	return err

@@ -4,7 +4,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 
-	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/internal/callout"
 )
 
 // TLS returns a configuration like config, in which a mistake of a callback that chooses or verifies a certificate fails
@@ -33,7 +33,7 @@ func TLS(config *tls.Config) *tls.Config {
 			const method = "tls.Config.GetClientCertificate"
 			cert, err := Call(method, func() (*tls.Certificate, error) { return f(request) })
 			if cert == nil && err == nil { // package tls would panic
-				err = tasks.Mistake(method, "returned neither a certificate nor an error, but must return one of them")
+				err = callout.Mistake(method, "returned neither a certificate nor an error, but must return one of them")
 			}
 			return cert, err
 		}

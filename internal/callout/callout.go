@@ -1,4 +1,6 @@
-package tasks
+// Package callout calls the application's plugins and callbacks, and turns their mistakes into errors that name the method and
+// the rule. It depends only on the standard library, so that the bundled plugins can use it too.
+package callout
 
 import (
 	"cmp"
@@ -144,6 +146,14 @@ func isNil(err error) bool {
 		return v.IsNil()
 	}
 	return false
+}
+
+// IsUnusable reports whether v, a result of the application, is nil, or is a nil pointer for which probe panics. The function
+// probe must call a harmless method of v.
+func IsUnusable(v any, probe func()) bool {
+	value := reflect.ValueOf(v)
+	isNilPointer := value.Kind() == reflect.Pointer && value.IsNil()
+	return v == nil || isNilPointer && Guard(func() error { probe(); return nil }) != nil
 }
 
 // Await is like Call, but runs f on a new goroutine, so that f can neither end nor block the caller's. If ctx is done first,
