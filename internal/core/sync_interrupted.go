@@ -172,8 +172,8 @@ func (u *catchUp) isInterrupted() bool {
 }
 
 // IsInterrupted reports whether the node has recently lost a peer from which it was catching up, and still waits for that
-// peer's data. A node that has a ready peer waits only as far as catchUp.syncedWith requires, and not at all if its ready
-// peers are full; see catchUp.joinFullCluster.
+// peer's data. A node that has a ready peer waits only as far as catchUp.syncedWith requires. If its ready peers are full, it
+// searches the other members instead of waiting; see catchUp.joinFullCluster.
 func (c *Core) IsInterrupted() bool {
 	u := &c.catchUp
 	hasPeer := func(is func(distances) bool) bool {

@@ -3,6 +3,7 @@ package lifecycletest
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -53,4 +54,49 @@ func TestJoinFullCluster(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Only one node holds all entries, and their writers have restarted without them. A search that kept dialing the writers would
+// miss that node in about half of the runs. A random search misses it in one of 30, and then settles for what it has (rule U5).
+func TestJoinFullClusterAfterWritersRestarted(t *testing.T) {
+	nodetest.SkipIfShort(t, "the test needs a dozen runs with 21 nodes")
+	const complete, joiner, writers, keys = 19, 20, 10, 16
+	var runs, incomplete atomic.Int64
+	gossiptest.RunSeeds(t, 12, func(s *gossiptest.Sim) {
+		s.SkipCheck() // full nodes do not converge
+		s.MaxSteps(50_000_000)
+		c := gossiptest.NewCluster(s, joiner+1, func(h *gossiptest.Host) *gossip.Gossip {
+			cfg := h.Config()
+			cfg.Interval, cfg.MaxPeers = 0, 4
+			if h.Index() < complete {
+				cfg.Limits.Infos = 100
+			}
+			return nodetest.New(s, cfg)
+		})
+		nodetest.Must(s, c.Stop(joiner))
+		s.RunFor(8 * time.Second)
+		for i := range writers * keys {
+			nodetest.Must(s, c.App(3+i/keys).AddInfo(fmt.Sprint("k", i), nil, 0))
+		}
+		s.RunFor(5 * time.Second)
+		for i := range writers {
+			nodetest.Must(s, c.Stop(3+i))
+			c.Start(3 + i)
+			s.RunFor(2 * time.Second)
+		}
+		s.RunFor(5 * time.Second)
+
+		c.Start(joiner)
+		nodetest.Must(s, c.App(joiner).WaitReady(s.Context()))
+		runs.Add(1)
+		for key := range c.App(complete).Infos("k") {
+			if _, err := c.App(joiner).GetInfo(key); err != nil {
+				incomplete.Add(1)
+				break
+			}
+		}
+	})
+	if incomplete.Load() > max(runs.Load()/4, 1) {
+		t.Errorf("the node was ready without some entries in %d of %d runs, want at most a quarter", incomplete.Load(), runs.Load())
+	}
 }

@@ -80,3 +80,36 @@ func TestLeaveDuringCut(t *testing.T) {
 		})
 	}
 }
+
+// A second process with a member's ID starts at the address of a seed while it is cut off, leaves, and keeps running. Its
+// refusals say nothing about the member.
+func TestLeaveOfSecondProcess(t *testing.T) {
+	nodetest.SkipIfShort(t, "the seeds are dialed only about once a minute")
+	gossiptest.RunSeeds(t, 10, func(s *gossiptest.Sim) {
+		const second, memberID = 2, 8
+		s.SkipCheck() // the process that has left no longer converges
+		s.MaxSteps(50_000_000)
+		s.Network(gossiptest.NetworkModel{Latency: time.Duration(1+s.Rand().IntN(30)) * time.Millisecond})
+		c := gossiptest.NewCluster(s, 12, func(h *gossiptest.Host) *gossip.Gossip {
+			cfg := h.Config()
+			cfg.Interval = 0
+			if h.Index() == second {
+				cfg.NodeID = memberID
+			}
+			return nodetest.New(s, cfg)
+		})
+		_ = c.Stop(second) // it may have stopped as a duplicate
+		s.RunFor(10 * time.Second)
+		c.Partition(second)
+		c.Start(second)
+		s.RunFor(time.Second)
+		ctx, cancel := context.WithTimeout(s.Context(), 10*time.Second)
+		defer cancel()
+		_, _ = c.App(second).Leave(ctx)
+		c.Heal()
+		s.RunFor(10 * time.Minute)
+		for key := range c.App(0).Infos("suspect:8:") {
+			s.Errorf("the member was suspected: %s", key)
+		}
+	})
+}
