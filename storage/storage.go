@@ -68,18 +68,19 @@ var ErrDamaged = errors.New("storage: damaged")
 // # What a node detects
 //
 // A node reports a call that has not returned after 30 to 60 seconds. A node that persists entries also reads their index
-// before each write, and reads back the result of each compaction. If the index is that of another node, it confirms nothing as
-// stored. If the store has gone back in time, as after a failover, or has lost a value, the node warns and stores all entries
-// again. Stale reads look the same, and so make writes slow. These checks have limits:
+// before each write, and reads back the result of each compaction. If it finds the index or the newer writes of another process, it
+// confirms nothing as stored. If the store has gone back in time, as after a failover, or has lost a value, the node warns and stores
+// all entries again. Stale reads look the same, and so make writes slow. These checks have limits:
 //
-//   - They are no lock. Two nodes can overwrite each other's entries if their first writes overlap, if one of them does not check,
-//     or if they have the same name or none and use KeepNodeID. With KeepNodeID, a node also takes over the store from the node
-//     whose index it has found at its start, unless that index changes first.
+//   - They are no lock. Two processes can overwrite each other's entries if their first writes overlap, if one of them does not
+//     check, or if they have the same name and ID, which for this purpose includes any two IDs from KeepNodeID. With KeepNodeID, a
+//     node also takes over the store from the node whose index it has found at its start, unless that index changes first.
 //   - Most writes leave the index as it was. If the store drops such a write, or loses or reverts an older value, the node notices
-//     only when it next reads that value. It reads its values back for 100 ms at each checkpoint, by default every 30 minutes, and
-//     when it stops, unless the store is slow. A crash before that loses the entries in the value, even if they are old.
-//   - A node writes without a check if the read of the index fails, and cannot detect a store that goes back in time while the
-//     node is down.
+//     only when it next reads that value. It reads values back for 100 ms at each checkpoint, by default every 30 minutes, and
+//     when it stops, so it takes many checkpoints to cover a large or slow store. If the node crashes or stops before it has
+//     repaired a loss, the entries in that value are lost, even if they are old, and deleted ones may return.
+//   - If the read of the index fails, a node goes on without the check. It cannot detect a store that goes back in time while
+//     the node is down. It takes an index from before its last two changes of name for that of another node.
 type Store interface {
 	// Get returns the value of key.
 	//

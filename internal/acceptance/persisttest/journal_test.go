@@ -180,10 +180,11 @@ func evenOverwrite(write int) int { return write % 2 * write }
 func sizeOf(n int) func(int) int { return func(int) int { return n } }
 
 var (
-	rewrites     = history{name: "rewrites", to: 14, key: evenOverwrite, size: func(write int) int { return 1500 * (1 - write%2) }}
-	growingIndex = history{name: "growing index", to: 20, key: distinctKeys, size: sizeOf(400)}
-	merge        = history{name: "merge", from: 62, to: 68, key: distinctKeys, size: sizeOf(400)}
-	afterRestart = history{name: "restart", from: 11, to: 15, key: distinctKeys, size: sizeOf(400), restarts: true}
+	rewrites         = history{name: "rewrites", to: 14, key: evenOverwrite, size: func(write int) int { return 1500 * (1 - write%2) }}
+	growingIndex     = history{name: "growing index", to: 20, key: distinctKeys, size: sizeOf(400)}
+	merge            = history{name: "merge", from: 62, to: 68, key: distinctKeys, size: sizeOf(400)}
+	mergeThenRestart = history{name: "merge, then restart", from: 65, to: 67, key: distinctKeys, size: sizeOf(400), restarts: true}
+	afterRestart     = history{name: "restart", from: 11, to: 15, key: distinctKeys, size: sizeOf(400), restarts: true}
 
 	// Each of the three values needs a chunk of its own, and the seventh write is a rewrite.
 	largeRewrite = history{name: "large rewrite", from: 6, to: 9, key: func(write int) int { return min(write, 2) }, size: sizeOf(600 << 10)}

@@ -7,12 +7,14 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 )
 
@@ -103,12 +105,12 @@ func (r rollback) play(t *testing.T, h history) (outcome int) {
 }
 
 // TestRollbackAtEveryCall undoes the last one to three changes, or the last one or two whole writes, before every call of the
-// store, which may then fail. Once the node has stopped, the store must hold every write, even those that it has dropped. Until
-// then, it excuses what storage.Store says that a node cannot see:
+// store, which may then fail. The store takes no time, so a node that stops reads all of it back, and it must then hold every
+// write, even those that it has dropped. Until then, it excuses what storage.Store says that a node cannot see:
 //   - A dropped append that has left the index as it was may be missing, but takes no other write with it.
-//   - Older writes may be missing if a merge is undone together with a later write.
+//   - Older writes may be missing if a merge is undone together with a later write, or after a restart.
 func TestRollbackAtEveryCall(t *testing.T) {
-	histories := []history{rewrites, growingIndex, merge, afterRestart, largeRewrite}
+	histories := []history{rewrites, growingIndex, merge, afterRestart, mergeThenRestart, largeRewrite}
 	faults := []rollback{{changes: 1}, {writes: 1}, {changes: 2}, {changes: 3}, {writes: 2}}
 	for _, r := range faults {
 		r.fails = true
@@ -126,7 +128,7 @@ func TestRollbackAtEveryCall(t *testing.T) {
 					break
 				}
 				counts[outcome]++
-				if isExcused := h.name == merge.name && r.writes == 2; outcome == lostForGood || outcome == othersMissing && !isExcused {
+				if isExcused := h.name == merge.name && r.writes == 2 || h.name == mergeThenRestart.name; outcome == lostForGood || outcome == othersMissing && !isExcused {
 					t.Errorf("%s, %+v: writes that the store has not dropped are missing; also after the stop: %t", h.name, r, outcome == lostForGood)
 				}
 			}
@@ -300,4 +302,140 @@ func TestFailedIndexWriteIsNoRollback(t *testing.T) {
 			})
 		}
 	}
+}
+
+// TestFailedReadsRaiseNoAlarm fails each read of a healthy store in turn, after the start.
+func TestFailedReadsRaiseNoAlarm(t *testing.T) {
+	for at, isReached := 0, true; isReached; at++ {
+		bubble(t, func(t *testing.T, net *gossiptest.Network) {
+			store, reads, isStarted := newJournalStore(), 0, false
+			g, stop := startStop(t, nodetest.PersistentConfig(net, 1, hookedStore{store, func(method, _ string) error {
+				if method == "Get" && isStarted {
+					reads++
+					if reads-1 == at {
+						return errors.New("connection reset")
+					}
+				}
+				return nil
+			}}))
+			isStarted = true
+			want := fill(t, g, rewrites, rewrites.to)
+			mustStop(t, stop)
+			if n, missing := g.Stats().StoreErrors, store.missing(want); n > 0 || len(missing) > 0 {
+				t.Errorf("after read %d has failed, there are %d errors, and %v are missing; want neither", at, n, missing)
+			}
+			isReached = reads > at
+		})
+	}
+}
+
+// TestCorruptChunkOfEarlierRunIsReplaced checks that a node also knows the contents of the chunks that it has only read.
+func TestCorruptChunkOfEarlierRunIsReplaced(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		store := newJournalStore()
+		g, stop := startStop(t, nodetest.PersistentConfig(net, 1, store))
+		want := fill(t, g, growingIndex, 5)
+		mustStop(t, stop)
+		_, stop = startStop(t, nodetest.PersistentConfig(net, 1, store))
+		nodetest.Must(t, store.Put(t.Context(), "gossip.infos.2", []byte("garbage")))
+		mustStop(t, stop)
+		if missing := store.missing(want); len(missing) > 0 {
+			t.Errorf("%v are missing", missing)
+		}
+	})
+}
+
+// TestLossThatReappearsNeedsNoRewrite shows an old index for a moment. A rewrite could block all writes to a store that is over half full.
+func TestLossThatReappearsNeedsNoRewrite(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		store := newJournalStore()
+		var stale []byte
+		g := start(t, nodetest.PersistentConfig(net, 1, &gossipfake.Store{Base: store, GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+			if stale != nil && !infodb.IsChunk(key) && isOfEntries(key) {
+				return stale, nil
+			}
+			return store.Get(ctx, key)
+		}}))
+		fill(t, g, growingIndex, 1)
+		old, err := store.Get(t.Context(), "gossip.infos")
+		nodetest.Must(t, err)
+		fill(t, g, growingIndex, 12)
+		stale = old
+		if err := g.Put(within(t, 100*time.Millisecond), "kept:k", []byte("v"), &gossip.WriteOptions{Stored: true}); err == nil {
+			t.Error("Put with Stored succeeds although the index is old")
+		}
+		pass(0)
+		stale = nil
+		nodetest.Must(t, g.WaitStored(t.Context()))
+		if got, first := store.afterCrash()["kept:k"], store.index().First; got != "v" || first != 1 {
+			t.Errorf("the store has %q, and its log begins at chunk %d; want v and 1", got, first)
+		}
+	})
+}
+
+// TestCompactionIsReadBackInTheBackground checks that an idle node reads a large compaction back, so that its next write does not.
+func TestCompactionIsReadBackInTheBackground(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		store, reads := newJournalStore(), 0
+		g := start(t, nodetest.PersistentConfig(net, 1, hookedStore{store, func(method, key string) error {
+			if method == "Get" && infodb.IsChunk(key) {
+				reads++
+			}
+			return nil
+		}}))
+		const chunks = 10
+		large := history{key: func(write int) int { return min(write, chunks-1) }, size: sizeOf(600 << 10)}
+		for write := 0; store.index().First <= 1; write++ {
+			key, value := large.entry(write)
+			reads = 0
+			nodetest.Must(t, putStored(g, key, value))
+		}
+		pass(time.Minute)
+		idle := reads
+		nodetest.Must(t, putStored(g, "kept:k", "v"))
+		if idle != chunks || reads != chunks {
+			t.Errorf("the idle node has read %d chunks, and its next write %d; want %d and 0", idle, reads-idle, chunks)
+		}
+	})
+}
+
+// TestRepeatedWriteNeedsNoPut repeats a write that is stored, while the checkpoints fail.
+func TestRepeatedWriteNeedsNoPut(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		var isFull atomic.Bool
+		cfg := nodetest.PersistentConfig(net, 1, hookedStore{newJournalStore(), func(method, _ string) error {
+			if method == "Put" && isFull.Load() {
+				return errors.New("disk full")
+			}
+			return nil
+		}})
+		cfg.Timers.TombstoneTTL = 48 * time.Minute // a checkpoint every minute
+		g := start(t, cfg)
+		for range 2 {
+			nodetest.Must(t, g.Put(within(t, time.Second), "kept:k", nil, &gossip.WriteOptions{Stored: true, SkipUnchanged: true}))
+			isFull.Store(true)
+			pass(70 * time.Second)
+		}
+		isFull.Store(false)
+	})
+}
+
+func TestPanicInTheLastCheckIsLogged(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		var panics atomic.Bool
+		cfg := nodetest.PersistentConfig(net, 1, hookedStore{newJournalStore(), func(method, _ string) error {
+			if method == "Get" && panics.Load() {
+				panic("boom")
+			}
+			return nil
+		}})
+		log := nodetest.RecordLog(&cfg)
+		g, stop := startStop(t, cfg)
+		fill(t, g, growingIndex, 2)
+		panics.Store(true)
+		mustStop(t, stop)
+		if log.Count("Store.Get must not panic: boom") != 1 {
+			t.Errorf("the log does not name the panic:\n%s", log)
+		}
+	})
 }

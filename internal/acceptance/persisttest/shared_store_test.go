@@ -1,15 +1,20 @@
 package persisttest
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
@@ -181,6 +186,33 @@ func TestRenamedNode(t *testing.T) {
 			}
 		})
 	})
+	t.Run("takes over a late index that covers more chunks", func(t *testing.T) {
+		bubble(t, func(t *testing.T, _ *gossiptest.Network) {
+			store := newJournalStore()
+			var late []byte
+			var fails atomic.Bool
+			failing := &gossipfake.Store{Base: store, PutFunc: func(ctx context.Context, key string, value []byte) error {
+				if !fails.Load() || key != "gossip.infos" {
+					return store.Put(ctx, key, value)
+				}
+				if late == nil {
+					late = slices.Clone(value)
+				}
+				return errors.New("timeout")
+			}}
+			a, stop := startStop(t, aloneConfig("a", true, failing))
+			fill(t, a, growingIndex, 9)
+			fails.Store(true)
+			_, _ = putStored(a, "kept:a", "v"), stop() // both fail to extend the index
+
+			b := start(t, aloneConfig("b", true, failing))
+			nodetest.Must(t, store.Put(t.Context(), "gossip.infos", late))
+			fails.Store(false)
+			if err := putStored(b, "kept:b", "v"); err != nil || b.Stats().StoreErrors > 0 {
+				t.Errorf("Put with Stored = %v, after %d errors; want nil and none", err, b.Stats().StoreErrors)
+			}
+		})
+	})
 	t.Run("yields to a node that still writes", func(t *testing.T) {
 		bubble(t, func(t *testing.T, _ *gossiptest.Network) {
 			store := newJournalStore()
@@ -199,4 +231,47 @@ func TestRenamedNode(t *testing.T) {
 			}
 		})
 	})
+}
+
+// TestIdleProcessYields lets a second process use the store while the first is idle, as in an update whose pods overlap. The first
+// must not take the changes for a loss, and replace them with its older entries.
+func TestIdleProcessYields(t *testing.T) {
+	for _, tt := range []struct {
+		name       string
+		successor  string
+		h          history
+		writes     int
+		isUnfenced bool // whether the first process has restarted, and so has not written the index yet
+	}{
+		{name: "rewrite", successor: "a", h: rewrites, writes: 14},
+		{name: "rewrite, after a restart", successor: "a", h: rewrites, writes: 14, isUnfenced: true},
+		{name: "merge", successor: "a", h: merge, writes: 6},
+		{name: "merge under another name, after a restart", successor: "b", h: merge, writes: 6, isUnfenced: true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, _ *gossiptest.Network) {
+				store := newJournalStore()
+				first, stop := startStop(t, aloneConfig("a", true, store))
+				fill(t, first, growingIndex, max(tt.h.from, 3))
+				if tt.isUnfenced {
+					mustStop(t, stop)
+					_, stop = startStop(t, aloneConfig("a", true, store))
+				}
+				pass(time.Second)
+				second, stopSecond := startStop(t, aloneConfig(tt.successor, true, store))
+				later := history{key: func(write int) int { return 100 + tt.h.key(write) }, size: tt.h.size}
+				fill(t, second, later, tt.writes)
+				nodetest.Must(t, second.Delete(t.Context(), "kept:0", nil))
+				mustStop(t, stopSecond)
+
+				want := store.afterCrash()
+				if err := stop(); !errors.Is(err, gossip.ErrOtherStore) {
+					t.Errorf("stop of the first process = %v, want ErrOtherStore", err)
+				}
+				if got := store.afterCrash(); !maps.Equal(got, want) {
+					t.Errorf("the first process has changed the store from %d to %d entries", len(want), len(got))
+				}
+			})
+		})
+	}
 }

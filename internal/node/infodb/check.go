@@ -2,21 +2,23 @@ package infodb
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"hash/crc32"
 
-	"github.com/grapevine-go/grapevine/storage"
+	"github.com/grapevine-go/grapevine/internal/core"
 )
 
-// ErrLost reports that the store no longer holds what the node has written. The next Write must be a rewrite.
-var ErrLost = errors.New("the store has lost writes, and all entries will be written again")
+// ErrLost reports that the store no longer holds what the node has written. Only a rewrite can repair that.
+var ErrLost = errors.New("the store has lost writes, and the node will store all entries again unless they reappear")
 
 // lostCauses lists what can lead to ErrLost. The node cannot tell these causes apart.
 const lostCauses = "either the store was emptied while the node was running, has failed over to an older replica or is written by another process, " +
 	"or Store.Get returns stale values, although it must see every Put that has returned"
+
+// readBackChunks is the number of chunks of a compaction that one Check reads, so that a large one delays no Write for long.
+const readBackChunks = 4
 
 // checks holds what a DB expects of its store, and how the store has departed from that.
 type checks struct {
@@ -24,93 +26,142 @@ type checks struct {
 	// the older of the copies that Open found. It is zero if the store need not have an index.
 	oldest infoIndex
 
-	fencedText []byte            // the encoded index, while DB.isFenced is set
-	sums       map[uint64]uint32 // the checksums of the chunks that this run has stored, unless a write of them is pending
+	fencedText []byte              // the encoded index, while DB.isFenced is set
+	sums       map[uint64]chunkSum // the chunks that this run has read or stored, unless it has a write of them pending
+	startedAt  uint64              // no leftover of an earlier run has a higher chunkMeta.seq; at least the wall time of Read
 
-	// The last merge or rewrite has stored the chunks up to compacted, of which those from unread on have yet to be read back.
-	// Both are 0 before the first compaction.
-	unread, compacted uint64
+	compacted uint64 // the last chunk that a merge or rewrite has stored, or 0
+	unread    span   // the chunks of that compaction that have yet to be read back
+	scrubbed  uint64 // the last chunk that Scrub has read, or 0
 
-	scrubbed uint64 // the last chunk that Scrub has read, or 0
-
-	intruder error // wraps ErrOtherStore while the index is that of another node
-	lost     error // wraps ErrLost from the discovery of a loss until the next rewrite
-
-	// The range [strayBegin, strayEnd) covers the unexpected indexes that the store has shown. Both are zero without any.
-	strayBegin, strayEnd uint64
+	intruder error // wraps ErrOtherStore while the index is that of another process
+	loss     *loss // set from the discovery of a loss until a rewrite, or until the lost value reappears
+	strays   span  // the chunks below the log that a rollback has brought back, and that deleteOld has yet to delete
 }
 
-// Check returns an error if the store belongs to another node, or has lost writes. Call it before each Write. It reads
-// the index and, once after each compaction, the chunks that have replaced the others. After Stop, it leaves those to Scrub.
+// A span is the range [begin, end) of chunk numbers.
+type span struct{ begin, end uint64 }
+
+// A chunkSum identifies the contents of a chunk.
+type chunkSum struct {
+	crc uint32
+
+	// For a chunk that an earlier run has stored, isInherited is set, and seq is its chunkMeta.seq. A late write of that
+	// run may replace it with a chunk that has a higher number.
+	isInherited bool
+	seq         uint64
+}
+
+// A loss is the first sign that the store has lost writes.
+type loss struct {
+	err     error  // wraps ErrLost
+	chunk   uint64 // the chunk that has shown it, or 0 for the index
+	isFinal bool   // whether only a rewrite can end it
+}
+
+// Check returns an error if another process uses the store, or if the store has lost writes. Call it before each Write. It
+// reads the index and, after a compaction, a few of the chunks that have replaced the others. After Stop, it leaves those to Scrub.
 //
-// After an error that wraps ErrOtherStore, nothing may be written until that node's index is gone. An error that wraps
-// ErrLost is repeated until the next rewrite. A failed read changes neither result, and is not an error.
+// After an error that wraps ErrOtherStore, nothing may be written. After one that wraps ErrLost, only a rewrite may. A
+// failed read changes neither result, and is not an error.
 func (db *DB) Check(ctx context.Context) error {
-	db.checkIndex(ctx)
+	isSound := db.checkIndex(ctx)
 	if db.intruder != nil {
 		return db.intruder
 	}
-	for !db.isStopping && 0 < db.unread && db.unread <= db.compacted && db.checkChunk(ctx, db.unread) {
-		db.unread++
+	if found := db.loss; isSound && found != nil && !found.isFinal { // the read may only have been stale
+		db.loss = nil
+		if found.chunk != 0 && !db.checkChunk(ctx, found.chunk) {
+			db.loss = found
+		}
 	}
-	return db.lost
+	for n := 0; n < readBackChunks && db.HasUnread() && db.loss == nil && !db.isStopping; n++ {
+		db.unread.end--
+		db.checkChunk(ctx, db.unread.end)
+	}
+	return db.lossError(ctx)
 }
 
-// Scrub looks for losses that leave no trace in the index, and returns an error that wraps ErrLost if it finds one. It
-// reads the result of the last compaction, and then the chunks of the log, for as long as hasTime returns true. The next call
-// continues with the following chunk.
+// HasUnread reports whether further calls of Check are needed to read back the last compaction.
+func (db *DB) HasUnread() bool { return db.unread.begin < db.unread.end }
+
+// Scrub looks for losses that leave no trace in the index, and returns the same errors as Check. It reads the end of the last
+// compaction, and then the log from its end backward, for as long as hasTime returns true. The next call continues there, unless
+// it follows Stop.
 func (db *DB) Scrub(ctx context.Context, hasTime func() bool) error {
 	if db.compacted > 0 {
 		db.checkChunk(ctx, db.compacted)
 	}
 	c := db.chunks.Load()
-	for range c.next - c.index.First {
-		db.scrubbed++
-		if db.scrubbed < c.index.First || db.scrubbed >= c.next {
-			db.scrubbed = c.index.First
+	if db.isStopping {
+		db.scrubbed = 0
+	}
+	for left := c.next - c.index.First; left > 0 && hasTime(); left-- {
+		if db.scrubbed <= c.index.First || db.scrubbed > c.next {
+			db.scrubbed = c.next
 		}
-		if !hasTime() {
-			db.scrubbed--
-			break
-		}
+		db.scrubbed--
 		mayBeMissing := db.unreadable[db.scrubbed] || db.doubtful != nil && db.scrubbed == c.next-1
 		if !mayBeMissing && !db.checkChunk(ctx, db.scrubbed) {
 			break
 		}
 	}
-	return db.lost
+	return db.lossError(ctx)
 }
 
-// noteLoss records that the value under key shows a loss, which finding describes.
-func (db *DB) noteLoss(key, finding string) {
-	if db.lost == nil {
-		db.lost = fmt.Errorf("%w: %q %s; %s", ErrLost, key, finding, lostCauses)
+// lossError returns the error for db.loss, or nil.
+//
+// Suppose that a second process with the same ID has merged the tail while this one was idle. This one then misses its chunks, but
+// a rewrite would replace the other's entries with older ones. The other's last chunk shows that the store has not gone back in time.
+func (db *DB) lossError(ctx context.Context) error {
+	switch {
+	case db.loss == nil:
+		return nil
+	case db.loss.chunk != 0 && db.lastChunk(ctx) == isNewer:
+		return intruderError(errSameIdentity)
+	}
+	return db.loss.err
+}
+
+// noteLoss records that the given chunk, or the index if that is 0, shows a loss, which finding describes.
+func (db *DB) noteLoss(chunk uint64, finding string) {
+	key := infosKey
+	if chunk != 0 {
+		key = chunkKey(chunk)
+	}
+	if db.loss == nil {
+		db.loss = &loss{err: fmt.Errorf("%w: %q %s; %s", ErrLost, key, finding, lostCauses), chunk: chunk}
 	}
 }
 
 // checkChunk reads chunk n back, unless a loss is already known. It reports whether the chunk was read, and is as expected.
 func (db *DB) checkChunk(ctx context.Context, n uint64) bool {
-	if db.lost != nil {
+	if db.loss != nil {
 		return false
 	}
 	value, err := get(ctx, db.store, chunkKey(n))
-	switch {
-	case isFailure(err):
-		return false
-	case err != nil:
-		db.noteLoss(chunkKey(n), "is missing or damaged")
-	default:
-		db.checkContents(n, value)
-	}
-	return db.lost == nil
+	db.checkContents(n, value, err)
+	return err == nil && db.loss == nil
 }
 
-// checkContents records a loss if this run has stored something else than value in chunk n. Merges reuse the numbers of chunks,
-// so a rollback can leave an older chunk in the place of a newer one.
-func (db *DB) checkContents(n uint64, value []byte) {
-	if sum, ok := db.sums[n]; ok && sum != crc32.ChecksumIEEE(value) {
-		db.noteLoss(chunkKey(n), "differs from what the node has stored")
+// checkContents records a loss if value and err, the result of reading chunk n, show one. Merges reuse the numbers of chunks,
+// so a rollback can also leave an older chunk in the place of a newer one.
+func (db *DB) checkContents(n uint64, value []byte, err error) {
+	switch want, isKnown := db.sums[n]; {
+	case isFailure(err):
+	case err != nil:
+		db.noteLoss(n, "is missing or damaged")
+	case !isKnown, want.crc == crc32.ChecksumIEEE(value), want.isInherited && db.seqOf(value) > want.seq:
+	default:
+		db.noteLoss(n, "differs from what the node has stored")
 	}
+}
+
+// seqOf returns the chunkMeta.seq of an encoded chunk, or 0 if it has none or is damaged.
+func (db *DB) seqOf(value []byte) uint64 {
+	decoded := newChunkMerger(db.timers.TombstoneTTL, db.timers.Ping)
+	_ = decoded.decode(value, core.Now{Mono: 1})
+	return decoded.lastSeq
 }
 
 // putChunk stores chunk n, and remembers its checksum.
@@ -119,7 +170,7 @@ func (db *DB) putChunk(ctx context.Context, n uint64, value []byte) error {
 	if err := db.store.Put(ctx, chunkKey(n), value); err != nil {
 		return err
 	}
-	db.sums[n] = crc32.ChecksumIEEE(value)
+	db.sums[n] = chunkSum{crc: crc32.ChecksumIEEE(value)}
 	return nil
 }
 
@@ -128,8 +179,9 @@ func (db *DB) deleteChunk(ctx context.Context, n uint64) error {
 	return db.store.Delete(ctx, chunkKey(n))
 }
 
-// checkIndex updates db.intruder and db.lost. It reads the copy of the index only if the primary one is not as expected.
-func (db *DB) checkIndex(ctx context.Context) {
+// checkIndex updates db.intruder and db.loss, and reports whether it has read an index that is as expected. It reads the copy
+// only if the primary index is not.
+func (db *DB) checkIndex(ctx context.Context) (isSound bool) {
 	var shown []infoIndex // the unexpected values, of which the zero index stands for a missing or damaged one
 	for _, key := range [...]string{infosKey, infosCopy} {
 		text, err := get(ctx, db.store, key)
@@ -137,39 +189,40 @@ func (db *DB) checkIndex(ctx context.Context) {
 			continue
 		}
 		if db.isFenced && db.intruder == nil && bytes.Equal(text, db.fencedText) {
-			return // the usual case, which needs no decoding
+			return true // the usual case, which needs no decoding
 		}
 		var index infoIndex
 		if err == nil {
 			index, err = db.decodeIndex(text)
 		}
-		if err == nil && db.isOfStranger(ctx, index) {
-			err = fmt.Errorf("%w: it belongs to the node named %q, but this one is named %q. Give each node its own store",
-				ErrOtherStore, index.Name, db.owner.Name)
+		if err == nil {
+			err = db.checkWriter(ctx, index)
 		}
-		if errors.Is(err, ErrOtherStore) {
-			db.intruder = fmt.Errorf("another node is using the store, so this one persists no entries: %w", err)
-			return
-		}
-		if db.intruder == nil && db.isExpected(index) {
-			return
+		switch {
+		case errors.Is(err, ErrOtherStore):
+			db.intruder = intruderError(err)
+			return false
+		case err == errUnknownWriter:
+			return false
+		case db.intruder == nil && db.isExpected(index):
+			return true
 		}
 		shown = append(shown, index)
 	}
 	// One missing or damaged copy is no loss, but an older index is, even if the other copy cannot be read.
 	if len(shown) == 0 || len(shown) == 1 && (shown[0].Next == 0 || db.intruder != nil) {
-		return
+		return false
 	}
-	db.intruder = nil // that node has gone, but may have changed any chunk
-	db.noteLoss(infosKey, "is not the index that the node has stored")
-	current := db.chunks.Load().index
+	db.noteLoss(0, "is not the index that the node has stored")
+	if db.intruder != nil { // that process has gone, but may have changed any chunk
+		db.intruder, db.loss.isFinal = nil, true
+	}
 	for _, index := range shown {
-		// The chunks of that index may exist too, and the rewrite has to delete them unless that would take too long.
-		if index.Next > 0 && index.First+db.maxSearch > current.First && index.Next < current.Next+db.maxSearch {
-			db.strayEnd = max(db.strayEnd, index.Next)
-			db.strayBegin = min(cmp.Or(db.strayBegin, index.First), index.First)
+		if index.Next > 0 && index.First < db.begin {
+			db.strays = span{index.First, min(index.Next, db.begin, index.First+db.maxSearch)}
 		}
 	}
+	return false
 }
 
 // isExpected reports whether a store that keeps its contract can hold the given index, which is zero if it holds none.
@@ -178,31 +231,4 @@ func (db *DB) isExpected(index infoIndex) bool {
 		return index == db.oldest
 	}
 	return index.First >= db.oldest.First && index.Next >= db.oldest.Next // a pending write may have taken effect
-}
-
-// isOfStranger reports whether index shows by its name that another node is writing to the store. With KeepNodeID, an
-// index has no ID, so only the name tells two nodes apart. But a node may also have another name than in its previous run.
-func (db *DB) isOfStranger(ctx context.Context, index infoIndex) bool {
-	c := db.chunks.Load()
-	switch {
-	case index.Name == db.owner.Name:
-		return false
-	case index == c.index, index == db.oldest:
-		return false // the fence at a start keeps the name that the index had
-	case index.Name == db.found.Name && index.First <= db.found.First && index.Next <= db.found.Next:
-		return false // the previous run has stored it
-	case db.isFenced || index.First >= c.next:
-		return true
-	}
-	// The index may be a late write of the previous run. Its chunks were stored before it, so Read has seen them all.
-	_, err := get(ctx, db.store, chunkKey(c.next))
-	return !errors.Is(err, storage.ErrNotFound)
-}
-
-// avoidStrays prepares c for the rewrite that follows a loss. A chunk that was deleted may be back under any number that an
-// index has covered, so the rewrite takes higher numbers, and then deletes all lower ones.
-func (db *DB) avoidStrays(c *chunks) {
-	c.next = max(c.next, c.index.Next, db.strayEnd)
-	c.index.Next = c.next
-	db.begin = min(db.begin, cmp.Or(db.strayBegin, db.begin))
 }

@@ -73,7 +73,7 @@ type DB struct {
 func New(store storage.Store, owner Owner, timers core.Timers) *DB {
 	return &DB{
 		sizes:  sizes{ChunkSize, tailSize, tailChunks, spareChunks, maxSearch},
-		checks: checks{sums: make(map[uint64]uint32)},
+		checks: checks{sums: make(map[uint64]chunkSum)},
 		store:  store, owner: owner, timers: timers, unreadable: make(map[uint64]bool),
 	}
 }

@@ -16,7 +16,7 @@ func (db *DB) settle(ctx context.Context) error {
 			return err
 		}
 	}
-	if db.lost != nil {
+	if db.loss != nil {
 		db.doubtful = nil
 		return nil // the old chunks may be all that the store has left, so they stay until the rewrite is complete
 	}
@@ -64,11 +64,11 @@ func (db *DB) cancelPending(ctx context.Context) error {
 // crash just before an update of the index leaves new chunks above it.
 func (db *DB) findLeftovers(ctx context.Context) error {
 	c := db.chunks.Load()
-	below, err := db.firstMissing(ctx, c.index.First-1, func(n uint64) uint64 { return n - 1 })
+	below, _, err := db.firstMissing(ctx, c.index.First-1, func(n uint64) uint64 { return n - 1 })
 	if err != nil {
 		return err
 	}
-	above, err := db.firstMissing(ctx, c.index.Next, func(n uint64) uint64 { return n + 1 })
+	above, last, err := db.firstMissing(ctx, c.index.Next, func(n uint64) uint64 { return n + 1 })
 	if err != nil {
 		return err
 	}
@@ -76,32 +76,41 @@ func (db *DB) findLeftovers(ctx context.Context) error {
 	db.begin, db.end = below+1, c.next+1
 	if above > c.index.Next {
 		db.end, db.needsFence = above+1, true
+		db.startedAt = max(db.startedAt, db.seqOf(last))
 	}
 	db.needsFence = db.needsFence || db.begin < c.index.First
 	return nil
 }
 
 // firstMissing returns the first of the numbers n, next(n) and so on whose chunk is known not to exist. A chunk that cannot
-// be read counts as existing, so that it hides no others.
-func (db *DB) firstMissing(ctx context.Context, n uint64, next func(uint64) uint64) (uint64, error) {
+// be read counts as existing, so that it hides no others. It also returns the last chunk that it has read, or nil.
+func (db *DB) firstMissing(ctx context.Context, n uint64, next func(uint64) uint64) (_ uint64, last []byte, _ error) {
 	for failures := 0; n > 0; n = next(n) {
-		_, err := get(ctx, db.store, chunkKey(n))
+		value, err := get(ctx, db.store, chunkKey(n))
 		if errors.Is(err, storage.ErrNotFound) {
 			break
+		}
+		if err == nil {
+			last = value
 		}
 		if isFailure(err) {
 			failures++
 		}
 		if failures == maxFailures {
-			return 0, chunkError(n, err)
+			return 0, nil, chunkError(n, err)
 		}
 	}
-	return n, nil
+	return n, last, nil
 }
 
 // deleteOld deletes the chunks below the range of the index, lowest first, so that findLeftovers finds any that remain.
 // After a failure, the next Write continues.
 func (db *DB) deleteOld(ctx context.Context) {
+	for s := &db.strays; s.begin < s.end; s.begin++ {
+		if !db.unreadable[s.begin] && db.deleteChunk(ctx, s.begin) != nil {
+			return
+		}
+	}
 	for ; db.begin < db.chunks.Load().index.First; db.begin++ {
 		if !db.unreadable[db.begin] && db.deleteChunk(ctx, db.begin) != nil {
 			return

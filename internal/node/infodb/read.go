@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/storage"
@@ -69,6 +70,7 @@ func (db *DB) Read(ctx context.Context, now core.Now) (found Contents) {
 			continue
 		}
 		c.add(len(value), db.tailSize)
+		db.sums[n] = chunkSum{crc: crc32.ChecksumIEEE(value), isInherited: true, seq: newest.lastSeq}
 		found.HasLegacy = found.HasLegacy || newest.isLegacy
 		if newest.isLegacy || newest.isStale {
 			c.endTail() // a merge would give the old records of this chunk a new sequence number
@@ -86,6 +88,7 @@ func (db *DB) Read(ctx context.Context, now core.Now) (found Contents) {
 	c.extendIndex(db.spareChunks)
 	db.chunks.Store(&c)
 	db.meta, db.metaAt = newest.latest, now.Mono
+	db.startedAt = uint64(max(now.Wall, 0))
 	found.Records, found.Collected, found.WrittenAt = newest.records(now, db.meta.runTime), db.meta.collected, newest.lastAt
 	found.Unsettled = db.settle(ctx)
 	return found

@@ -447,10 +447,17 @@ func TestStaleChunkIsNotMerged(t *testing.T) {
 func TestLostChunkIsReportedBesideFailure(t *testing.T) {
 	s := threeChunks(t)
 	db, _ := load(t, s)
+	s.refuses = func(op, key string) bool { return op == "get" && key == chunk(2) || op == "put" && key == chunk(4) }
+	if err := db.Write(t.Context(), now, owner.Cluster, 0, large(1), false); err == nil || !strings.HasPrefix(err.Error(), errFault.Error()) || !errors.Is(err, infodb.ErrChunkLost) {
+		t.Errorf("Write with an unreadable chunk = %v, want both errors", err)
+	}
+
+	s = threeChunks(t)
+	db, _ = load(t, s)
 	s.plant(chunk(2), "")
 	s.refuse("put", chunk(4))
-	if err := db.Write(t.Context(), now, owner.Cluster, 0, large(1), false); !errors.Is(err, errFault) || !errors.Is(err, infodb.ErrChunkLost) {
-		t.Errorf("Write = %v, want both errors", err)
+	if err := db.Write(t.Context(), now, owner.Cluster, 0, large(1), false); !errors.Is(err, infodb.ErrLost) {
+		t.Errorf("Write with a damaged chunk = %v, want ErrLost", err)
 	}
 }
 

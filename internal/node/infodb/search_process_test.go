@@ -201,7 +201,8 @@ func (p *process) write(kind rune) {
 	}
 }
 
-// lookForLoss calls Check and Scrub, as package persist does around a write. It adds no faults, because both ignore a failed read.
+// lookForLoss calls Check and Scrub, as package persist does around a write. It adds no faults, because each of their many reads
+// would multiply the histories. TestFailedReadsRaiseNoAlarm fails those reads.
 func (p *process) lookForLoss(db *infodb.DB) {
 	faultsLeft := p.faultsLeft
 	p.faultsLeft = 0

@@ -21,15 +21,15 @@ var ErrChunkLost = errors.New("some persisted entries cannot be read, and will b
 func (db *DB) Write(
 	ctx context.Context, now core.Now, cluster string, collected int64, recs []*core.Record, rewrite bool,
 ) error {
-	if db.lost != nil && !rewrite {
-		return db.lost
+	if db.loss != nil && !rewrite {
+		return db.lossError(ctx)
 	}
 	if err := db.settle(ctx); err != nil {
 		return err
 	}
 	c := *db.chunks.Load()
-	if db.lost != nil {
-		db.avoidStrays(&c)
+	if db.loss != nil {
+		db.end = max(db.end, c.index.Next) // the chunks that a merge has deleted may be back
 	}
 	first, size := c.next, c.size
 	if rewrite {
@@ -43,8 +43,8 @@ func (db *DB) Write(
 		value, n = appendChunk(value[:0], db.chunkSize, now, db.nextMeta(now, collected), recs) // Put does not retain the buffer
 		if !rewrite && db.needsMerge(&c, len(value)) {
 			lost = errors.Join(lost, db.mergeTail(ctx, now, &c))
-			if db.lost != nil {
-				return db.lost
+			if db.loss != nil {
+				return db.lossError(ctx)
 			}
 		}
 		db.end = max(db.end, c.next+1)
@@ -68,11 +68,11 @@ func (db *DB) Write(
 	}
 	err := db.commit(ctx, &c)
 	if rewrite && db.chunks.Load() == &c { // even if the index is not stored yet
-		db.unread, db.compacted = first, c.next-1
-		if db.lost != nil && !db.isFenced {
+		db.unread, db.compacted = span{first, c.next}, c.next-1
+		if db.loss != nil && !db.isFenced {
 			db.oldest = infoIndex{}
 		}
-		db.lost, db.strayBegin, db.strayEnd = nil, 0, 0
+		db.loss = nil
 	}
 	return errors.Join(err, lost)
 }
@@ -85,7 +85,7 @@ func (db *DB) commit(ctx context.Context, c *chunks) error {
 		spare = 0 // the range must not grow over the chunks that a failed write has left
 	}
 	c.extendIndex(spare)
-	if hint := c.index.First &^ (hintStep - 1); hint > stored.First || hint > 0 && db.lost != nil {
+	if hint := c.index.First &^ (hintStep - 1); hint > stored.First || hint > 0 && db.loss != nil {
 		if err := db.store.Put(ctx, infosHint, strconv.AppendUint(nil, hint, 10)); err != nil {
 			return err
 		}
@@ -140,18 +140,18 @@ func (db *DB) mergeTail(ctx context.Context, now core.Now, c *chunks) error {
 		db.checkChunk(ctx, db.compacted)
 	}
 	newest := newChunkMerger(db.timers.TombstoneTTL, db.timers.Ping)
-	for n := first; n < next && db.lost == nil; n++ {
+	for n := first; n < next && db.loss == nil; n++ {
 		value, err := db.store.Get(ctx, chunkKey(n))
+		db.checkContents(n, value, err)
 		if err == nil {
 			err = newest.decode(value, now)
 		}
 		if err != nil {
 			return fmt.Errorf("%w: read %q: %w", ErrChunkLost, chunkKey(n), err)
 		}
-		db.checkContents(n, value)
 	}
-	if db.lost != nil {
-		return db.lost
+	if db.loss != nil {
+		return db.loss.err
 	}
 	meta := db.meta
 	meta.seq-- // order the merged chunk after the tail, but before the chunk that Write is about to append
@@ -160,7 +160,11 @@ func (db *DB) mergeTail(ctx context.Context, now core.Now, c *chunks) error {
 	if n < len(infos) || db.fence(ctx) != nil || db.putChunk(ctx, first, value) != nil {
 		return nil
 	}
-	db.unread, db.compacted = first, first
+	db.compacted = first
+	if !db.HasUnread() { // otherwise, a large rewrite has precedence, and Scrub reads this chunk
+		db.unread = span{first, first + 1}
+	}
+	db.unread.end = min(db.unread.end, first+1)
 	if db.truncate(ctx, first+1) != nil {
 		c.next = min(next, db.end-1) // the next chunk overwrites the one whose deletion is pending
 		c.endTail()

@@ -56,7 +56,7 @@ type Entries struct {
 	liveBytes        int            // size of the live entries that are persisted
 	rewrite          bool           // whether the next write must be a rewrite
 	rewriting        bool           // whether the write in flight is a required rewrite, which is repeated if it fails
-	isLost           bool           // whether the Store has lost writes, and the rewrite that restores it has yet to succeed
+	isLost           bool           // whether the Store has lost writes, and no write has succeeded since
 	wallOffset       int64          // wall time minus monotonic time, in nanoseconds; s.NoteTime uses it to detect clock jumps
 	waiting          []uint64       // calls of Await that the next write completes
 	waitingInFlight  []uint64       // calls of Await that the write in flight completes
@@ -65,7 +65,7 @@ type Entries struct {
 	// pending. These fields count all doubts, those that precede the write in flight, and those that a write has resolved.
 	doubts, doubtsInFlight, doubtsResolved uint64
 
-	finalLoss error // the loss that the last write has repaired, or nil; set by its goroutine
+	outcome outcome // of the latest write; belongs to its goroutine until that has finished
 
 	// formerKeys holds the keys that were loaded from the Store but are no longer selected by Config.KeepInfos.
 	// Changes to them are still persisted; otherwise a deleted entry would reappear at the next start. The map is

@@ -17,16 +17,19 @@ import (
 func (s *Entries) prepare() func(context.Context) error { return s.write(false) }
 
 // write takes the pending changes and returns a function that persists them in the background. The argument final
-// is true for the last write at shutdown. That write cannot be retried, so if it finds that the Store has lost writes,
-// it stores all entries again immediately instead of returning infodb.ErrLost.
+// is true for the last write at shutdown.
+//
+// A write that finds a loss fails, and its retry stores all entries again if the loss is still there. That spares a Store with
+// slightly stale reads the rewrite. The last write cannot be retried, so it stores all entries again immediately.
 func (s *Entries) write(final bool) func(context.Context) error {
 	s.waitingInFlight, s.waiting = slices.DeleteFunc(append(s.waitingInFlight, s.waiting...), s.isAbandoned), nil
-	rewrite, wasLost, collected := s.rewrite, s.isLost, s.cfg.Core().Collected()
+	rewrite, mayRepair, collected := s.rewrite, s.isLost || final, s.cfg.Core().Collected()
 	s.writing, s.changed, s.supersededBytes = s.changed, nil, 0
 	s.rewrite, s.rewriting = false, rewrite
 	// Also rewrite to compact the Store, except at shutdown or after a failure. A rewrite takes more time and
 	// space, so it could fail where appending the changes would succeed.
-	rewrite = rewrite || !final && s.err == nil && s.isBloated()
+	onlyChecks := len(s.writing) == 0 && !s.checkpointDue
+	rewrite = rewrite || !final && !onlyChecks && s.err == nil && s.isBloated()
 	isRetry := !final && s.err != nil // only a write that reaches the Store shows that it has recovered
 	isDue := s.checkpointDue || isRetry || final && s.deadBytes > 0
 	scrubs := s.checkpointDue || final
@@ -41,7 +44,7 @@ func (s *Entries) write(final bool) func(context.Context) error {
 	if !rewrite {
 		recs = slices.Clone(s.writing)
 	}
-	if rewrite || final {
+	if rewrite || mayRepair {
 		others = slices.AppendSeq(s.deadRecords(), maps.Values(s.missing))
 	}
 	if rewrite {
@@ -54,44 +57,55 @@ func (s *Entries) write(final bool) func(context.Context) error {
 	return func(ctx context.Context) error {
 		var began int64
 		if final {
-			began = s.cfg.Jobs.Now().Mono
+			began = s.store.now()
 			s.db.Stop()
 		}
 		writeAll := func() error { return s.db.Write(ctx, s.cfg.Jobs.Now(), cluster, collected, s.allStored(others), true) }
 		err := s.db.Check(ctx)
-		if rewrite && (err == nil || wasLost && errors.Is(err, infodb.ErrLost)) {
-			return writeAll()
-		}
-		if recs = lastPerKey(recs); err == nil && (len(recs) > 0 || isDue) {
+		s.outcome = outcome{isChecked: err == nil}
+		recs = lastPerKey(recs)
+		switch {
+		case err != nil:
+		case rewrite:
+			err = writeAll()
+		case len(recs) > 0 || isDue:
 			err = s.db.Write(ctx, s.cfg.Jobs.Now(), cluster, collected, recs, false)
 		}
-		if err == nil && scrubs { // only now, so that a shutdown spends its time on the changes first
+		if err == nil && scrubs && !rewrite { // only now, so that a shutdown spends its time on the changes first
 			err = s.scrub(ctx, final, began)
 		}
-		if final && (errors.Is(err, infodb.ErrLost) || errors.Is(err, infodb.ErrChunkLost)) {
-			s.finalLoss = err
-			return writeAll()
+		if mayRepair && errors.Is(err, infodb.ErrLost) {
+			s.outcome = outcome{loss: err}
+			err = writeAll()
 		}
+		s.outcome.hasUnread = s.db.HasUnread()
 		return err
 	}
 }
 
-// scrub reads chunks back for scrubTime. It runs on the writing goroutine. If final is true, began is the monotonic time at which
-// the last write began. A Store that is so slow that one more read could make the shutdown time out is then left alone.
+// An outcome is what a write has found, besides its error.
+type outcome struct {
+	isChecked bool  // whether the Store has passed the check that begins the write
+	hasUnread bool  // see infodb.DB.HasUnread
+	loss      error // the loss that the write has tried to repair, or nil
+}
+
+// scrub reads chunks back for scrubTime. It runs on the writing goroutine. If final is true, began is the time at which the last
+// write began. A Store that is so slow that one more read could make the shutdown time out is then left alone.
 func (s *Entries) scrub(ctx context.Context, final bool, began int64) error {
-	now := s.cfg.Jobs.Now().Mono
+	now := s.store.now()
 	if final && max(now-began, s.store.slowestChunk) > int64(s.cfg.Jobs.Shutdown/5) {
 		return nil
 	}
-	return s.db.Scrub(ctx, func() bool { return s.cfg.Jobs.Now().Mono < now+int64(scrubTime) })
+	return s.db.Scrub(ctx, func() bool { return s.store.now() < now+int64(scrubTime) })
 }
 
 // ReportFinal logs the outcome of the last write, and returns its error. It must only be called after the goroutine of that
 // write has finished.
 func (s *Entries) ReportFinal() error {
-	if s.finalLoss != nil {
+	if s.finalErr != nil && s.outcome.loss != nil && !s.isLost {
 		s.cfg.Errors.Add(1)
-		s.cfg.Log.Queue(nodelog.Event{Level: slog.LevelWarn, Text: "store had lost writes at shutdown", Err: s.finalLoss})
+		s.cfg.Log.Queue(nodelog.Event{Level: slog.LevelWarn, Text: "store had lost writes at shutdown", Err: s.outcome.loss})
 	}
 	return s.writer.ReportFinal()
 }
@@ -121,11 +135,17 @@ func (s *Entries) noteWritten(failed error) {
 		s.changed, s.writing = append(s.writing, s.changed...), nil
 		s.rewrite = s.rewrite || s.rewriting
 		s.coalesce()
-		if errors.Is(failed, infodb.ErrOtherStore) || errors.Is(failed, infodb.ErrLost) || errors.Is(failed, infodb.ErrChunkLost) {
+		switch {
+		case errors.Is(failed, infodb.ErrOtherStore), errors.Is(failed, infodb.ErrLost), errors.Is(failed, infodb.ErrChunkLost):
 			s.Doubt()
+		case s.outcome.isChecked && !s.isLost:
+			s.doubtsResolved = s.doubtsInFlight
+			if len(s.changed) == 0 { // only a checkpoint has failed
+				s.release(&s.waitingInFlight)
+			}
 		}
 		if errors.Is(failed, infodb.ErrLost) {
-			s.rewrite, s.isLost = true, true
+			s.isLost = true
 			s.incarnation.stored = incarnationRecord{}
 			s.incarnation.Persist(s.incarnation.latest.incarnation)
 		}
@@ -143,7 +163,9 @@ func (s *Entries) noteWritten(failed error) {
 		s.release(&s.waiting)
 	case len(s.waiting) > 0:
 		s.schedule(0)
-	case hasChanges:
+		return
+	}
+	if hasChanges || s.outcome.hasUnread {
 		s.schedule(infosWriteDelay)
 	}
 }

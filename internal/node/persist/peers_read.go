@@ -21,6 +21,8 @@ const (
 	readIsDone           // Peers.lastRun is valid; it is empty if the value is absent or damaged
 )
 
+const readFailed = "failed to load persisted peer addresses"
+
 // readPauses are the delays after failed reads of the stored peers.
 var readPauses = backoff.New(250*time.Millisecond, 4*time.Second)
 
@@ -43,6 +45,9 @@ func (p *Peers) read() {
 	}
 	var peers peerSet
 	store := newGuardedStore(p.cfg) // a write may be using p.store
+	slow := p.cfg.Jobs.After(watchInterval, func() {
+		p.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: readFailed, Err: fmt.Errorf("%w: Store.Get has not returned", ErrOverdue)})
+	})
 	p.cfg.Jobs.Background("read peers from the store", func() error {
 		return infodb.ReadValue(p.cfg.Jobs.Context, store, peersKey, func(value []byte) (err error) {
 			if peers, err = decodePeers(value); err != nil {
@@ -51,9 +56,10 @@ func (p *Peers) read() {
 			return err
 		})
 	}, func(err error) {
+		slow.Stop()
 		err = store.explain(err)
 		if err != nil {
-			p.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: "failed to load persisted peer addresses", Err: err})
+			p.cfg.Log.Report(nodelog.Event{Level: slog.LevelWarn, Text: readFailed, Err: err})
 		}
 		if err != nil && !errors.Is(err, storage.ErrDamaged) {
 			p.askedAt = 0 // the wait for the peers has not begun

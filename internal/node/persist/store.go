@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
-	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/storage"
 )
 
@@ -16,19 +16,24 @@ import (
 // error into an error that names the method, and lets the event loop see which call is in progress.
 type guardedStore struct {
 	store storage.Store
-	clock *jobs.Clock
+	now   func() int64 // returns a monotonic time in nanoseconds, which passes during a call
 
 	slowestChunk int64 // the longest time that a read of a chunk has taken, in nanoseconds
 
 	mu      sync.Mutex // guards the fields below
 	current storeCall  // the latest call; its method is "" once it has returned
-	failure error      // the first error since takeFailure, other than storage.ErrNotFound
+	failure error      // see takeFailure
 }
 
 var _ storage.Store = (*guardedStore)(nil)
 
 func newGuardedStore(cfg *Config) *guardedStore {
-	return &guardedStore{store: cfg.Store, clock: cfg.Jobs.Clock}
+	now := func() int64 { return cfg.Jobs.Now().Mono }
+	if cfg.IsClockManual {
+		epoch := time.Now()
+		now = func() int64 { return int64(time.Since(epoch)) }
+	}
+	return &guardedStore{store: cfg.Store, now: now}
 }
 
 // A storeCall identifies a call of the Store.
@@ -41,8 +46,8 @@ func (c storeCall) String() string { return fmt.Sprintf("%s of %q", c.method, c.
 
 func (s *guardedStore) Get(ctx context.Context, key string) (value []byte, err error) {
 	if infodb.IsChunk(key) {
-		began := s.clock.Now().Mono
-		defer func() { s.slowestChunk = max(s.slowestChunk, s.clock.Now().Mono-began) }()
+		began := s.now()
+		defer func() { s.slowestChunk = max(s.slowestChunk, s.now()-began) }()
 	}
 	err = s.call("Store.Get", key, func() (err error) {
 		value, err = s.store.Get(ctx, key)
@@ -72,7 +77,7 @@ func (s *guardedStore) call(method, key string, f func() error) error {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if isFailure && s.failure == nil {
+	if isFailure && (s.failure == nil || callout.IsMistake(err) && !callout.IsMistake(s.failure)) {
 		s.failure = fmt.Errorf("%v: %w", s.current, err)
 	}
 	s.current.method = ""
@@ -86,7 +91,8 @@ func (s *guardedStore) inProgress() (_ storeCall, ok bool) {
 	return s.current, s.current.method != ""
 }
 
-// takeFailure returns the first error of the Store since it was last called, or nil.
+// takeFailure returns the first mistake of the Store since it was last called, or else its first error other than
+// storage.ErrNotFound, or nil.
 func (s *guardedStore) takeFailure() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

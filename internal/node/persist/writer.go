@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/backoff"
+	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 )
@@ -80,6 +81,9 @@ func (w *writer) startFinal(write func(context.Context) error) {
 // goroutine of that write has finished.
 func (w *writer) ReportFinal() error {
 	if w.finalErr == nil || *w.finalErr == nil {
+		if err := w.store.takeFailure(); callout.IsMistake(err) { // the shutdown itself causes other errors
+			w.cfg.Log.Queue(nodelog.Event{Level: slog.LevelWarn, Text: toleratedText, Err: err})
+		}
 		return nil
 	}
 	w.cfg.Errors.Add(1)

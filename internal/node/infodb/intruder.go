@@ -1,0 +1,79 @@
+package infodb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+)
+
+// This file tells the writes of another process from those of this node's earlier runs, where the owner in the index does not.
+
+var (
+	errSameIdentity = fmt.Errorf("%w: it has newer writes than this node's, by a process with the same name and ID. Give each node its own store",
+		ErrOtherStore)
+
+	// errUnknownWriter is the result of checkWriter after a failed read.
+	errUnknownWriter = errors.New("the writer of the index is unknown")
+)
+
+// intruderError returns the error of Check for the given reason, which wraps ErrOtherStore.
+func intruderError(reason error) error {
+	return fmt.Errorf("another node is using the store, so this one persists no entries: %w", reason)
+}
+
+// checkWriter returns an error that wraps ErrOtherStore if another process has stored index, although its ID and cluster are this
+// node's. With KeepNodeID, an index has no ID, so only the name tells two nodes apart. And whatever its name, an index that is
+// ahead of this run's is no rollback.
+func (db *DB) checkWriter(ctx context.Context, index infoIndex) error {
+	own := db.chunks.Load().index
+	isAheadOf := func(other infoIndex) bool { return index.First > other.First || index.Next > other.Next }
+	switch {
+	case index.Name == db.owner.Name && !isAheadOf(own):
+		return nil
+	case index == own, index == db.oldest:
+		return nil // the fence at a start keeps the name that the index had
+	case index.Name == db.found.Name && !isAheadOf(db.found):
+		return nil // the previous run has stored it under another name
+	}
+	if !db.isFenced { // the index may be a late write of an earlier run, but then all of its chunks are older than this run
+		switch db.lastChunk(ctx) {
+		case isOlder:
+			return nil
+		case isUnreadable:
+			return errUnknownWriter
+		}
+	}
+	if index.Name == db.owner.Name {
+		return errSameIdentity
+	}
+	return fmt.Errorf("%w: it belongs to the node named %q, but this one is named %q. Give each node its own store",
+		ErrOtherStore, index.Name, db.owner.Name)
+}
+
+// A chunkAge says who has written the last chunk that exists.
+type chunkAge int
+
+const (
+	isOlder      chunkAge = iota // this run or an earlier one
+	isNewer                      // another process, since this run has started
+	isGone                       // no chunk of this run's log exists
+	isUnreadable                 // a read has failed
+)
+
+// lastChunk looks at the last chunk that exists, up to the one that follows this run's log. A process that has opened the same
+// log must append there, merge into an earlier chunk, or delete them all.
+func (db *DB) lastChunk(ctx context.Context) chunkAge {
+	c := db.chunks.Load()
+	for n := max(c.next+1, db.end) - 1; n >= c.index.First; n-- {
+		switch value, err := get(ctx, db.store, chunkKey(n)); {
+		case isFailure(err):
+			return isUnreadable
+		case err != nil:
+		case db.seqOf(value) > max(db.meta.seq, db.startedAt):
+			return isNewer
+		default:
+			return isOlder
+		}
+	}
+	return isGone
+}
