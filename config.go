@@ -129,7 +129,7 @@ type Config struct {
 	// Use Setup to register handlers and callbacks. It must not wait for the node, so a write needs
 	// [gossip.WriteOptions.NoWait]. If Setup returns an error or panics, Start fails with that error. Whenever Start fails, it
 	// stops the node, and with it the watches, rosters and rate limiters that Setup has created. If the context of Start
-	// is done while Setup waits for the node, that wait fails.
+	// is done while Setup waits for the node, that wait fails a second later.
 	Setup func(*Node) error
 
 	// Logger receives the node's log records. By default warnings and errors go to [slog.Default], and other

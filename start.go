@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
@@ -57,8 +56,11 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	err := n.start(ctx, &cfg)
 	hasReturned = true
 	if err != nil {
+		if cfg.WaitReady && contexts.Err(ctx) != nil && errors.Is(err, context.Cause(ctx)) && !errors.Is(err, gossip.ErrNotReady) {
+			err = fmt.Errorf("%w: %w", err, gossip.ErrNotReady)
+		}
 		closeErr := n.Close()
-		if closeErr != nil && errors.Is(err, gossip.ErrStopped) {
+		if closeErr != nil && n.stopGossip != nil && errors.Is(err, gossip.ErrStopped) {
 			err, closeErr = closeErr, nil // the node stopped by itself, and Close has returned the reason
 		}
 		return nil, fmt.Errorf("grapevine: start: %w%s", errors.Join(err, closeErr), hint(err))
@@ -103,7 +105,7 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	n.log(cfg.Logger, func() { c.warnAboutAddress(cfg.Logger, cfg.Name, n.transport) })
 	var g *gossip.Gossip
 	var isManual bool
-	if err := n.await(ctx, "Transport.Addr, Transport.Unwrap, MaxFrame, AllowsPlaintext or a method of Config.Clock", func() (err error) {
+	if err := n.acquire(ctx, "Transport.Addr, Transport.Unwrap, MaxFrame, AllowsPlaintext or a method of Config.Clock", func() (err error) {
 		if g, err = gossip.New(cfg); err == nil {
 			_, isManual = plugin.As[clock.Manual](g.Clock())
 		}
@@ -154,37 +156,12 @@ func (n *Node) start(ctx context.Context, c *Config) error {
 	return err
 }
 
-// setUp calls c.Setup. If ctx is done first, it stops the node, because Setup may be waiting for the node by mistake.
-func (n *Node) setUp(ctx context.Context, c *Config) error {
-	if c.Setup == nil {
-		return nil
-	}
-	abandoned := make(chan struct{})
-	keep := context.AfterFunc(ctx, func() {
-		defer close(abandoned)
-		hook.Of(n.Gossip).Abandon()
-	})
-	defer keep()
-	err := callout.Call("Config.Setup", func() error { return c.Setup(n) })
-	if err != nil {
-		err = fmt.Errorf("Config.Setup: %w", err)
-	}
-	if keep() {
-		return err
-	}
-	<-abandoned
-	late := fmt.Errorf("%w during Config.Setup, which must not wait for the node, because the node has not been started", context.Cause(ctx))
-	if c.WaitReady {
-		late = fmt.Errorf("%w: %w", late, gossip.ErrNotReady)
-	}
-	return errors.Join(late, err)
-}
-
 // run runs the node on a new goroutine, and sets n.stopGossip. Gossip.Start would wait for a slow store without regard to
 // the context of Start.
 func (n *Node) run(ctx context.Context) {
 	running, cancel := context.WithCancel(ctx)
 	result := make(chan error, 1)
+	hook.Of(n.Gossip).ExpectRun()
 	go func() {
 		defer close(result)
 		result <- n.Gossip.Run(running)
@@ -197,27 +174,6 @@ func (n *Node) run(ctx context.Context) {
 			return callout.Exited("a method of Config.Clock")
 		}
 		return err
-	}
-}
-
-// await calls f, which uses a plugin or the directory, and gives up when ctx is done; see callout.Await. A simulator must know all
-// goroutines, and reports a stuck one itself.
-func (n *Node) await(ctx context.Context, what string, f func() error, undo func()) error {
-	if n.isScheduled {
-		return callout.Call(what, f)
-	}
-	return callout.Await(ctx, what, f, undo)
-}
-
-// logTimeout is how long Start waits for the Logger to take a warning.
-const logTimeout = time.Second
-
-// log calls f, which uses logger, unless logger is nil. The running node reports a Logger that panics or blocks.
-func (n *Node) log(logger *slog.Logger, f func()) {
-	if logger != nil {
-		ctx, cancel := context.WithTimeout(context.Background(), logTimeout)
-		defer cancel()
-		_ = n.await(ctx, "Config.Logger", func() error { f(); return nil }, nil)
 	}
 }
 

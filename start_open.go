@@ -23,7 +23,7 @@ import (
 func (n *Node) open(ctx context.Context, c *Config) (cfg gossip.Config, err error) {
 	if c.Transport != nil {
 		var addr transport.Addr
-		switch err := n.await(ctx, "Transport.Addr", func() error { addr = c.Transport.Addr(); return nil }, nil); {
+		switch err := n.acquire(ctx, "Transport.Addr", func() error { addr = c.Transport.Addr(); return nil }, nil); {
 		case callout.IsMistake(err):
 			return cfg, fmt.Errorf("%w: %w", gossip.ErrConfig, err)
 		case err != nil:
@@ -86,7 +86,7 @@ func override[T comparable](field *T, value T) {
 // openDir sets n.store. If ctx is done first, it leaves a goroutine that closes the store once the volume responds.
 func (n *Node) openDir(ctx context.Context, dir string) error {
 	var store *filestore.Store
-	err := n.await(ctx, "filestore.Open", func() (err error) {
+	err := n.acquire(ctx, "filestore.Open", func() (err error) {
 		if err = os.MkdirAll(dir, 0o700); err == nil {
 			store, err = filestore.Open(dir)
 		}

@@ -21,6 +21,11 @@ func (g *Gossip) read(k *link) {
 	r := linkReader{g: g, link: k, isFirst: true, err: callout.ErrGoexit}
 	defer r.exit()
 
+	if err := k.conn.Describe(); err != nil {
+		r.err = err
+		return
+	}
+	k.names, k.isPlaintext = k.conn.Names(), k.conn.Peer().Plaintext
 	k.conn.ExpectMember(g.limits.peers)
 	for ; ; r.isFirst = false {
 		raw, err := k.conn.Recv()

@@ -11,9 +11,8 @@ import (
 // nullLink is a link that discards all frames.
 type nullLink struct{ transport.Link }
 
-func (nullLink) Send([]byte) error    { return nil }
-func (nullLink) Peer() transport.Peer { return transport.Peer{} }
-func (nullLink) Close() error         { return nil }
+func (nullLink) Send([]byte) error { return nil }
+func (nullLink) Close() error      { return nil }
 
 // nullCopier is a nullLink that declares that it does not retain sent frames.
 type nullCopier struct{ nullLink }
@@ -35,11 +34,7 @@ func TestSentFrameBuffersAreReused(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			for frameMemory(12345) != nil { // drain the buffers left by other tests
 			}
-			conn, err := remote.NewLink(tt.conn, nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			k := &link{conn: conn, out: sendQueue{hasWriter: true}}
+			k := &link{conn: remote.NewLink(tt.conn, nil), out: sendQueue{hasWriter: true}}
 			for range 100 { // with -race, a sync.Pool drops some items at random
 				k.out.put(make([]byte, 12345))
 			}

@@ -115,7 +115,7 @@ func (l *loop) begin(last *persist.LastRun, cfg core.Config) {
 	l.step(core.Input{Kind: core.InStart, Incarnation: last.Incarnation})
 	close(g.restored)
 	l.store.Entries.StartCheckpoints()
-	l.jobs.Background("accept", g.accept, func(err error) { l.fail(fmt.Errorf("gossip: listener failed: %w", err)) })
+	l.jobs.Call("accept", "Transport.Accept, or Peer or Close of its link,", g.accept, func(err error) { l.fail(fmt.Errorf("gossip: listener failed: %w", err)) })
 	if err := g.publishDescriptor(); err != nil {
 		l.log.Report(nodelog.Event{Level: slog.LevelError, Text: "failed to publish the node descriptor", Err: err})
 	}

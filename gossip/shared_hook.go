@@ -34,6 +34,7 @@ func (g *Gossip) initHook() {
 		Recorder:   recorder,
 		Goroutines: &g.goroutines,
 		Abandon:    g.abandon,
+		ExpectRun:  func() { g.called.Store(true) },
 	}
 }
 

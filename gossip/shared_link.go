@@ -30,6 +30,7 @@ type link struct {
 	// a closed link could not be garbage-collected until the next connection arrived.
 	open *atomic.Pointer[link]
 
+	// The reader goroutine sets these fields before it sends its first message to the event loop.
 	names       []string // the identities under which the transport authenticated the peer
 	isPlaintext bool     // see transport.Peer.Plaintext
 
@@ -90,9 +91,6 @@ func (v *env) newLink(conn *remote.Link, addr transport.Addr, dialed bool) *link
 		dialed: dialed,
 		credit: make(chan struct{}, maxQueuedFrames),
 		open:   new(atomic.Pointer[link]),
-
-		names:       conn.Names(),
-		isPlaintext: conn.Peer().Plaintext,
 	}
 	conn.Report = func(err error) { v.reportOn(k, transportMistake(err)) }
 	k.open.Store(k)

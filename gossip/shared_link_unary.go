@@ -41,7 +41,7 @@ func (g *Gossip) exchange(ctx context.Context, req *gossippb.Request) (*gossippb
 		g.stats.acceptsDropped.Add(1)
 		return nil, fmt.Errorf("%w: the node already has %d inbound links", ErrLimit, limit)
 	}
-	conn, _ := remote.NewLink(c, nil) // a call makes no mistakes
+	conn := remote.NewLink(c, nil) // a call makes no mistakes
 	g.post("gossip", "", "", func() {
 		if !g.inbox.put(message{kind: inLinked, link: g.newLink(conn, c.Peer().Addr, false)}) {
 			g.accepted.Add(-1)

@@ -39,6 +39,9 @@ func (t *wrappedTransport) Accept() (Link, error) {
 // wrapLink wraps the result of the named method of the inner transport.
 func (t *wrappedTransport) wrapLink(method string, l Link, err error) (Link, error) {
 	if err != nil {
+		if callout.CheckError(method, err) != nil && !isUnusable(l) { // it has succeeded, but its error is a nil pointer
+			l.Close()
+		}
 		return nil, err
 	}
 	if isUnusable(l) {
@@ -56,7 +59,7 @@ func (t *wrappedTransport) wrapLink(method string, l Link, err error) (Link, err
 		return nil
 	}, nil)
 	if err != nil {
-		l.Close() // nobody else can, and the peer would keep waiting on the link
+		l.Close() // the caller never sees the link, and the peer would keep waiting on the link
 		return nil, err
 	}
 	_, wrapperCopies := outer.Link.(Copier)

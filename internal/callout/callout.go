@@ -8,7 +8,9 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"runtime"
 	"runtime/debug"
+	"strings"
 )
 
 // ErrGoexit reports that a callback or plugin called runtime.Goexit. Guard cannot intercept Goexit, so callers set
@@ -42,10 +44,23 @@ type mistake struct {
 
 func (m *mistake) Error() string { return m.text }
 
-// Is takes the place of Unwrap, with which errors.As could hand a nil pointer to the node.
+// Is and As take the place of Unwrap, with which package errors would call a method of a nil pointer, or return one.
 func (m *mistake) Is(target error) (is bool) {
 	defer func() { _ = recover() }()
 	return errors.Is(m.cause, target)
+}
+
+func (m *mistake) As(target any) (found bool) {
+	defer func() { _ = recover() }()
+	result := reflect.New(reflect.TypeOf(target).Elem())
+	if !errors.As(m.cause, result.Interface()) {
+		return false
+	}
+	if err, ok := result.Elem().Interface().(error); ok && isNil(err) {
+		return false
+	}
+	reflect.ValueOf(target).Elem().Set(result.Elem())
+	return true
 }
 
 // Mistake returns the error for a method, such as "Link.Recv", that has broken a rule. The rule continues the sentence.
@@ -55,6 +70,9 @@ func Mistake(method, rule string) error { return &mistake{text: method + " " + r
 func Exited(method string) error {
 	return &mistake{method + " must not call runtime.Goexit, as t.Fatal does, and gomock after an unexpected call", ErrGoexit}
 }
+
+// Panicked returns the error for a method that has panicked with the value v. Call it in the deferred function that has recovered v.
+func Panicked(method string, v any) error { return &PanicError{v, method, debug.Stack()} }
 
 // IsMistake reports whether err says that application code has broken its contract.
 func IsMistake(err error) bool {
@@ -69,7 +87,7 @@ func Guard(f func() error) error { return Call("", f) }
 func Call(method string, f func() error) (err error) {
 	defer func() {
 		if v := recover(); v != nil {
-			err = &PanicError{v, method, debug.Stack()}
+			err = Panicked(method, v)
 		}
 	}()
 	return Vet(method, f())
@@ -159,12 +177,16 @@ func IsUnusable(v any, probe func()) bool {
 // Await is like Call, but runs f on a new goroutine, so that f can neither end nor block the caller's. If ctx is done first,
 // the error wraps its cause, and f goes on. If f then succeeds, its goroutine calls undo, which may be nil.
 //
-// The caller may use what f has written only if Await returns nil.
+// The caller may use what f has written only if Await returns nil. If the simulator of package gossiptest ends the goroutine
+// of f, that is no mistake, and Await ends the caller's too.
 func Await(ctx context.Context, method string, f func() error, undo func()) error {
 	result, abandoned := make(chan error), make(chan struct{})
 	go func() {
-		err := Exited(method)
+		err := ErrGoexit
 		defer func() {
+			if err == ErrGoexit && !isEndedBySimulator() {
+				err = Exited(method)
+			}
 			select {
 			case result <- err:
 			case <-abandoned:
@@ -177,9 +199,25 @@ func Await(ctx context.Context, method string, f func() error, undo func()) erro
 	}()
 	select {
 	case err := <-result:
+		if err == ErrGoexit {
+			runtime.Goexit()
+		}
 		return err
 	case <-ctx.Done():
 		close(abandoned)
 		return fmt.Errorf("%s has not returned: %w", method, context.Cause(ctx))
 	}
+}
+
+// isEndedBySimulator reports, in a deferred function, whether the simulator has called runtime.Goexit. It does so to end a run.
+func isEndedBySimulator() bool {
+	var callers [16]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers[:])])
+	for frame, more := frames.Next(); more; frame, more = frames.Next() {
+		if frame.Function == "runtime.Goexit" {
+			caller, _ := frames.Next()
+			return strings.Contains(caller.Function, "/grapevine/internal/sim/") || strings.Contains(caller.Function, "/grapevine/internal/callout.")
+		}
+	}
+	return false
 }

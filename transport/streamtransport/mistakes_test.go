@@ -2,6 +2,7 @@ package streamtransport_test
 
 import (
 	"context"
+	"crypto"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -268,4 +269,23 @@ func TestTLSCallbackSeesOwnConn(t *testing.T) {
 	if _, ok := conn.(*badConn); !ok {
 		t.Errorf("the callback got a %T, want a *badConn", conn)
 	}
+}
+
+// A panickingKey is a private key that cannot sign, like the key of a key service whose client is nil.
+type panickingKey struct{ crypto.Signer }
+
+func (panickingKey) Sign(io.Reader, []byte, crypto.SignerOpts) ([]byte, error) { panic("no client") }
+
+func TestPrivateKeyPanics(t *testing.T) {
+	valid := testca.New(t).Mutual(t, testca.Named("localhost"))
+	config, refusals := valid.Clone(), make(chan error, 1)
+	cert := config.Certificates[0]
+	cert.PrivateKey = panickingKey{cert.PrivateKey.(crypto.Signer)}
+	config.Certificates = []tls.Certificate{cert}
+	tr := listen(t, "127.0.0.1:0", &streamtransport.Options{TLS: config, DialTLS: valid})
+	tr.OnRefused(func(_ transport.Addr, err error) { refusals <- err })
+	if _, err := tr.Dial(t.Context(), tr.Addr().WithServerName("localhost")); err == nil {
+		t.Fatal("Dial succeeded, want an error")
+	}
+	nodetest.Mistake{Rule: "must not panic: no client"}.Want(t, "Options.TLS", <-refusals)
 }

@@ -247,7 +247,9 @@ func (t *Transport) acceptLink(conn net.Conn) {
 	from := guard.Ask(conn, "net.Conn.RemoteAddr", func() transport.Addr { return remoteAddr(conn) })
 	l.peer.Addr = cmp.Or(from, transport.MakeAddr("stream", "unknown"))
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout))
-	err := l.handshake(context.Background(), transport.Addr{})
+	_, err := guard.Call("a key or callback of Options.TLS", func() (struct{}, error) {
+		return struct{}{}, l.handshake(context.Background(), transport.Addr{})
+	})
 	if err == nil {
 		// The peer's Dial has succeeded, so Accept returns the link even if the peer has closed it since.
 		if err = conn.SetDeadline(time.Time{}); endpoint.IsDisconnect(err) {

@@ -7,8 +7,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
 // Each of these failures would vanish if the nodes made the opposite decision about waiting.
@@ -86,5 +89,34 @@ func TestSleepingTestIsNotPreviewed(t *testing.T) {
 		if len(ready) == 0 {
 			t.Error("the node is not ready")
 		}
+	})
+}
+
+// The simulator ends the goroutines of a preview. A transport must not take that for a mistake of its dialer.
+func TestEndOfPreviewIsNoDialError(t *testing.T) {
+	listen := func(h *gossiptest.Host) *streamtransport.Transport {
+		tr, err := streamtransport.Listen("", &streamtransport.Options{Listener: h.Listen(), Dialer: h.Dial})
+		nodetest.Must(t, err)
+		return tr
+	}
+	gossiptest.RunSeeds(t, 1, func(s *gossiptest.Sim) {
+		addCluster(s, 1, func(ctx context.Context, h *gossiptest.Host) {
+			tr := listen(h)
+			defer tr.Close()
+			time.Sleep(5 * time.Second)
+			link, err := tr.Dial(ctx, transport.MakeAddr(tr.Addr().Network(), "n1"))
+			if err != nil {
+				t.Errorf("Dial: %v", err)
+				return
+			}
+			link.Close()
+			<-ctx.Done()
+		})
+		addCluster(s, 1, func(ctx context.Context, h *gossiptest.Host) {
+			if n, err := grapevine.Start(ctx, grapevine.Config{Cluster: "c", Host: h, Transport: listen(h)}); err == nil {
+				n.Run(ctx)
+			}
+		})
+		s.RunFor(20 * time.Second)
 	})
 }

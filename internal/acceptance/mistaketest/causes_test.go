@@ -31,6 +31,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
+	"github.com/grapevine-go/grapevine/storage/filestore"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -85,7 +86,7 @@ func TestFailedStartEndsWhatSetupCreated(t *testing.T) {
 		"panic": {func(*grapevine.Node) error { panic("BOOM") }, "Config.Setup must not panic: BOOM"},
 		"exit":  {func(*grapevine.Node) error { runtime.Goexit(); return nil }, ""},
 		"wait": {func(n *grapevine.Node) error { return n.Put(context.Background(), "k", nil, nil) },
-			"context deadline exceeded during Config.Setup, which must not wait for the node"},
+			"the node has not been started, so Setup must not wait for it"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
@@ -294,4 +295,60 @@ type refuser struct {
 
 func (r refuser) OnRefused(f func(transport.Addr, error)) {
 	f(transport.MakeAddr("mem", "b"), r.reason)
+}
+
+// TestLinkWithNilPointerErrorIsClosed lets Dial succeed, but return a nil pointer as its error.
+func TestLinkWithNilPointerErrorIsClosed(t *testing.T) {
+	for _, isWrapped := range []bool{false, true} {
+		nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
+			var open, dials atomic.Int64
+			cfg := nodetest.Config(net, 1)
+			cfg.Resolvers = []resolver.Resolver{resolver.Static(transport.MakeAddr("mem", "b"))}
+			cfg.Transport = &gossipfake.Transport{DialFunc: func(context.Context, transport.Addr) (transport.Link, error) {
+				open.Add(1)
+				dials.Add(1)
+				return &gossipfake.Link{CloseFunc: func() error { open.Add(-1); return nil }}, (*pointerError)(nil)
+			}}
+			if isWrapped {
+				cfg.Transport = transport.Wrap(cfg.Transport, func(l transport.Link) transport.Link { return l })
+			}
+			nodetest.Start(t, cfg)
+			nodetest.Pass(time.Minute)
+			if open.Load() != 0 || dials.Load() == 0 {
+				t.Errorf("isWrapped=%t: %d of %d links are open, want 0 of several", isWrapped, open.Load(), dials.Load())
+			}
+		})
+	}
+}
+
+// TestContextEndsDuringStart ends the context of Start while healthy plugins are at work. Start must blame none of them, must
+// let Setup use the node, and must release the directory.
+func TestContextEndsDuringStart(t *testing.T) {
+	nodetest.Bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		ctx, cancel := context.WithCancel(t.Context())
+		cfg := startConfig(net, "a")
+		cfg.Dir, cfg.WaitReady = t.TempDir(), true
+		base := cfg.Transport
+		cfg.Transport = &gossipfake.Transport{Base: base, AddrFunc: func() transport.Addr {
+			cancel()
+			time.Sleep(time.Millisecond)
+			return base.Addr()
+		}}
+		cfg.Setup = func(n *grapevine.Node) error {
+			time.Sleep(time.Millisecond)
+			return n.AddInfo("k", nil, 0)
+		}
+		_, err := grapevine.Start(ctx, cfg)
+		if !errors.Is(err, context.Canceled) || !errors.Is(err, gossip.ErrNotReady) || errors.Is(err, gossip.ErrStopped) {
+			t.Fatalf("Start = %v, want only context.Canceled and ErrNotReady", err)
+		}
+		for _, blame := range []string{"has not returned", "has not been started"} {
+			if strings.Contains(err.Error(), blame) {
+				t.Errorf("Start = %v, but the application made no mistake", err)
+			}
+		}
+		store, err := filestore.Open(cfg.Dir)
+		nodetest.Must(t, err)
+		nodetest.Must(t, store.Close())
+	})
 }

@@ -53,7 +53,10 @@ func (c cell) run(t *testing.T) {
 		_ = v.work(x)
 		x.disturb(v)
 		err := v.work(x)
-		if isSurvivable := c.onset == lateOnce && c.kind != blocks && !c.isClock; isSurvivable && err != nil && x.hits.Load() > 0 && !v.hasStopped() {
+		if v.hasStopped() && !c.mayStopNode() {
+			t.Errorf("the node has stopped: %v", v.Close())
+		}
+		if err != nil && c.onset == lateOnce && c.kind != blocks && !c.mayStopNode() {
 			t.Errorf("the node has not recovered from one mistake: %v", err)
 		}
 		x.stop(v)

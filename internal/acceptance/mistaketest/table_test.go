@@ -181,6 +181,12 @@ func (c cell) want() (result string, texts []string) {
 	return named, []string{c.called, rule}
 }
 
+// mayStopNode reports whether the mistake of c may stop a running node.
+func (c cell) mayStopNode() bool {
+	isOnAcceptGoroutine := c.name == "transport.Link.Peer" || c.name == "transport.Link.Close"
+	return c.kind == closes || c.isClock || c.name == "transport.Transport.Accept" || isOnAcceptGoroutine && c.kind == exits
+}
+
 // TestMistakes runs every cell of the table. Under -short, it runs two for each row.
 func TestMistakes(t *testing.T) {
 	totals := map[string]int{}

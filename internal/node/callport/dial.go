@@ -280,7 +280,7 @@ func (p *Port) dial(
 ) (*answer, error) {
 	for closed, missed := 0, 0; ; {
 		a, err := p.dialOnce(ctx, addr, to, route)
-		// Nobody may see the error: another path may succeed, or this node may be dialing for a peer.
+		// The caller may never see the error: another path may succeed, or this node may be dialing for a peer.
 		if p.cfg.Errors.IsDialRefusal(err) {
 			p.cfg.Post(func() { p.loop.DialRefused(hop, addr, err) })
 		}
@@ -315,12 +315,20 @@ func (p *Port) dialOnce(ctx context.Context, addr transport.Addr, to uint64, rou
 }
 
 // connect opens a connection to addr that the core does not know of. The caller must close it.
-func (p *Port) connect(ctx context.Context, addr transport.Addr) (*callLink, error) {
+func (p *Port) connect(ctx context.Context, addr transport.Addr) (k *callLink, _ error) {
 	if p.cfg.Scheduler != nil {
 		ctx = simhook.WithDial(ctx, p.serial.Add(1))
 	}
 	conn, err := p.cfg.Transport.Dial(ctx, addr)
 	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if k == nil { // even if the link has ended this goroutine
+			conn.Close()
+		}
+	}()
+	if err := conn.Describe(); err != nil {
 		return nil, err
 	}
 	conn.ExpectMember(p.cfg.Limits)

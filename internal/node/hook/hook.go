@@ -56,6 +56,10 @@ type Node struct {
 	// not close the Transport, and does nothing if Run has been called.
 	Abandon func()
 
+	// ExpectRun tells the node that another goroutine is about to call Run, so that a wait that ends before then does
+	// not report that the node has not been started.
+	ExpectRun func()
+
 	problems problems
 
 	mu        sync.Mutex // guards the fields below, but Callbacks reads without it

@@ -22,9 +22,12 @@ const maxIdleReturns = 100
 // to inspect, and they report each breach of the contract of transport.Link. They cannot prevent runtime.Goexit, so their callers
 // must clean up in deferred functions.
 type Link struct {
-	conn  transport.Link
-	peer  transport.Peer
-	names []string
+	conn transport.Link
+
+	// Describe sets these fields, except that Transport.Accept has already set peer.
+	peer    transport.Peer
+	hasPeer bool
+	names   []string
 
 	// Report receives the mistakes of the link, on the goroutine that has met them. It may be replaced until the link is
 	// shared between goroutines.
@@ -39,24 +42,27 @@ var (
 	_ transport.Named   = (*Link)(nil)
 )
 
-// NewLink wraps conn, and reads its description of the peer. If that fails, it closes conn. The function report becomes
-// Link.Report.
-func NewLink(conn transport.Link, report func(error)) (*Link, error) {
-	l := &Link{conn: conn, Report: report}
-	isDescribed := false
-	defer func() {
-		if !isDescribed {
-			l.Close()
-		}
-	}()
-	if err := call("Link.Peer", report, func() error { l.peer = conn.Peer(); return nil }); err != nil {
-		return nil, err
+// NewLink wraps conn, without calling it. The function report becomes Link.Report.
+func NewLink(conn transport.Link, report func(error)) *Link { return &Link{conn: conn, Report: report} }
+
+// Describe asks the link about its peer, for Peer and Names. It must be called before the link is shared between goroutines that
+// use those, and on a goroutine that serves only this link.
+func (l *Link) Describe() error {
+	if err := l.askPeer(); err != nil {
+		return err
 	}
-	if err := call("Link.Names or Link.Unwrap", report, func() error { l.names = transport.Names(conn); return nil }); err != nil {
-		return nil, err
+	return call("Link.Names or Link.Unwrap", l.Report, func() error { l.names = transport.Names(l.conn); return nil })
+}
+
+func (l *Link) askPeer() error {
+	if l.hasPeer {
+		return nil
 	}
-	isDescribed = true
-	return l, nil
+	return call("Link.Peer", l.Report, func() error {
+		l.peer = l.conn.Peer()
+		l.hasPeer = true
+		return nil
+	})
 }
 
 // call is like callout.Call, but also passes a mistake to report, even if it ends the goroutine.
@@ -109,38 +115,45 @@ func (l *Link) checkSend(method string, err error) error {
 
 // Recv implements [transport.Link].
 func (l *Link) Recv() (frame []byte, err error) {
-	err = call("Link.Recv", l.Report, func() (err error) {
-		frame, err = l.conn.Recv()
-		return err
-	})
-	if err != nil {
-		return nil, l.checkRecv(err)
-	}
-	if len(frame) > 0 && !l.isClosed.Load() {
-		l.idleReturns = 0
-		return frame, nil
-	}
-	l.idleReturns++
-	if l.idleReturns <= maxIdleReturns {
-		return frame, nil
-	}
-	err = callout.Mistake("Link.Recv", "keeps returning no error, although the link is closed or has no frame; "+
-		"it must block until a frame arrives, and return an error that wraps transport.ErrClosed once the link is closed")
-	l.Report(err)
-	return nil, err
+	// The reader of an idle link waits here, so this method keeps its stack small instead of using call.
+	err = callout.ErrGoexit
+	defer l.checkRecv(&frame, &err)
+	return l.conn.Recv()
 }
 
-// checkRecv is like checkSend, for Recv.
-func (l *Link) checkRecv(err error) error {
-	if !errors.Is(err, transport.ErrClosed) && !callout.IsMistake(err) {
-		l.Report(fmt.Errorf("an error of Link.Recv must wrap transport.ErrClosed: %w", err))
+// checkRecv reports the results of Recv if the contract does not allow them, and replaces them if they are unsafe. It must be deferred.
+func (l *Link) checkRecv(frame *[]byte, result *error) {
+	const method = "Link.Recv"
+	var mistake error
+	switch v, err := recover(), *result; {
+	case v != nil:
+		mistake = callout.Panicked(method, v)
+	case err == callout.ErrGoexit:
+		mistake = callout.Exited(method)
+	case err != nil:
+		mistake = callout.CheckError(method, err)
+		if mistake == nil && callout.IsMistake(err) { // a bundled transport has found it
+			mistake = err
+		} else if mistake == nil && !errors.Is(err, transport.ErrClosed) {
+			l.Report(fmt.Errorf("an error of Link.Recv must wrap transport.ErrClosed: %w", err))
+		}
+	case len(*frame) > 0 && !l.isClosed.Load():
+		l.idleReturns = 0
+	case l.idleReturns < maxIdleReturns:
+		l.idleReturns++
+	default:
+		mistake = callout.Mistake(method, "keeps returning no error, although the link is closed or has no frame; "+
+			"it must block until a frame arrives, and return an error that wraps transport.ErrClosed once the link is closed")
 	}
-	return err
+	if mistake != nil {
+		*frame, *result = nil, mistake
+		l.Report(mistake)
+	}
 }
 
 // Close closes the link, and returns nil. The node has no further use for the link, so it ignores an error that the contract allows.
 func (l *Link) Close() error {
-	l.isClosed.Store(true)
+	defer l.isClosed.Store(true) // frames may arrive until Close has returned
 	_ = call("Link.Close", l.Report, l.conn.Close)
 	return nil
 }

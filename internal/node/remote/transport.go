@@ -19,30 +19,39 @@ type Transport struct {
 // Dial is like transport.Transport.Dial.
 func (t Transport) Dial(ctx context.Context, to transport.Addr) (*Link, error) {
 	report := func(err error) { t.Report(to, err) }
-	conn, err := open("Transport.Dial", report, func() (transport.Link, error) { return t.Plugin.Dial(ctx, to) })
-	if err != nil {
-		return nil, err
-	}
-	return NewLink(conn, report)
+	return open("Transport.Dial", report, func() (transport.Link, error) { return t.Plugin.Dial(ctx, to) })
 }
 
-// Accept is like transport.Transport.Accept.
+// Accept is like transport.Transport.Accept. The link's Peer is valid even before Describe. Accept skips a link whose
+// Peer panics, so that one connection cannot stop the node.
 func (t Transport) Accept() (*Link, error) {
 	report := func(err error) { t.Report(transport.Addr{}, err) }
-	conn, err := open("Transport.Accept", report, t.Plugin.Accept)
-	if err != nil {
-		return nil, err
+	for {
+		l, err := open("Transport.Accept", report, t.Plugin.Accept)
+		if err != nil || l.askPeer() == nil {
+			return l, err
+		}
+		l.Close()
 	}
-	return NewLink(conn, report)
 }
 
 // open returns the link from f, which calls the named method.
-func open(method string, report func(error), f func() (transport.Link, error)) (conn transport.Link, err error) {
-	err = call(method, report, func() (err error) {
-		if conn, err = f(); err == nil && callout.IsUnusable(conn, func() { conn.Peer() }) {
-			err = callout.Mistake(method, "returned neither a link nor an error, but must return one of them")
+func open(method string, report func(error), f func() (transport.Link, error)) (*Link, error) {
+	var l *Link
+	err := call(method, report, func() error {
+		conn, err := f()
+		if !callout.IsUnusable(conn, func() { conn.Peer() }) {
+			l = NewLink(conn, report)
+		} else if err == nil {
+			return callout.Mistake(method, "returned neither a link nor an error, but must return one of them")
 		}
 		return err
 	})
-	return conn, err
+	if err == nil {
+		return l, nil
+	}
+	if l != nil && callout.IsMistake(err) { // the method has succeeded, but has returned a nil pointer as its error
+		l.Close()
+	}
+	return nil, err
 }
