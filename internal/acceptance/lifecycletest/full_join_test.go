@@ -1,6 +1,7 @@
 package lifecycletest
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -10,6 +11,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // A node with a higher limit joins a cluster in which every node has dropped entries. It has too few connection slots for all
@@ -99,4 +102,56 @@ func TestJoinFullClusterAfterWritersRestarted(t *testing.T) {
 	if incomplete.Load() > max(runs.Load()/4, 1) {
 		t.Errorf("the node was ready without some entries in %d of %d runs, want at most a quarter", incomplete.Load(), runs.Load())
 	}
+}
+
+// The writers have left, and one node holds all entries. A second one with the higher limit searches for them, and two more then
+// join and trust whichever is ready. The search may fail, but not by ending early because it has met a node that is not ready.
+func TestSearchOfFullClusterIsNotCutShort(t *testing.T) {
+	nodetest.SkipIfShort(t, "only one run in a dozen has the decisive order of events")
+	const members, complete, young, joiner, writers, keys = 30, 17, 24, 30, 10, 16
+	gossiptest.RunSeeds(t, 20, func(s *gossiptest.Sim) {
+		s.SkipCheck() // full nodes do not converge
+		s.MaxSteps(50_000_000)
+		s.Network(gossiptest.NetworkModel{Latency: time.Duration(1+s.Rand().IntN(30)) * time.Millisecond})
+		isRaised := false
+		c := gossiptest.NewCluster(s, members+2, func(h *gossiptest.Host) *gossip.Gossip {
+			cfg := h.Config()
+			cfg.Interval = 0
+			if h.Index() != complete && !isRaised {
+				cfg.Limits.Infos = 100
+			}
+			if h.Index() >= joiner {
+				cfg.Store = nil
+				cfg.Resolvers = append(cfg.Resolvers, resolver.Static(transport.MakeAddr("sim", "n30"), transport.MakeAddr("sim", "n31")))
+			}
+			return nodetest.New(s, cfg)
+		})
+		nodetest.Must(s, errors.Join(c.Stop(joiner), c.Stop(joiner+1)))
+		s.RunFor(8 * time.Second)
+		for i := range writers * keys {
+			nodetest.Must(s, c.App(3+i/keys).AddInfo(fmt.Sprint("k", i), nil, 0))
+		}
+		s.RunFor(5 * time.Second)
+		for i := range writers {
+			_, err := c.App(3 + i).Leave(s.Context())
+			nodetest.Must(s, errors.Join(err, c.Stop(3+i)))
+			s.RunFor(2 * time.Second)
+		}
+		isRaised = true
+		nodetest.Must(s, c.Stop(young))
+		c.Start(young)
+		s.RunFor(35 * time.Second)
+
+		c.Partition(joiner, joiner+1)
+		c.Start(joiner + 1)
+		c.Start(joiner)
+		s.RunFor(8 * time.Second)
+		c.Heal()
+		s.RunFor(12 * time.Second)
+		for key := range c.App(complete).Infos("k") {
+			if _, err := c.App(joiner).GetInfo(key); err != nil && c.App(joiner).CheckReady() == nil {
+				s.Fatalf("the node is ready already, but: %v", err)
+			}
+		}
+	})
 }

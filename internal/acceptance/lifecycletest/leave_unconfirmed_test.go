@@ -113,3 +113,44 @@ func TestLeaveOfSecondProcess(t *testing.T) {
 		}
 	})
 }
+
+// A member crashes, restarts at the address of another seed while it is cut off, leaves, and keeps running. Its refusals there
+// must not keep the only other node from probing its old address.
+func TestLeaveAtNewAddress(t *testing.T) {
+	nodetest.SkipIfShort(t, "only one run in ten dials the new address in time")
+	gossiptest.RunSeeds(t, 60, func(s *gossiptest.Sim) {
+		const before, after = 2, 1 // the hosts of the member
+		s.SkipCheck()              // the process that has left no longer converges
+		s.Network(gossiptest.NetworkModel{Latency: time.Duration(1+s.Rand().IntN(30)) * time.Millisecond})
+		c := gossiptest.NewCluster(s, 3, func(h *gossiptest.Host) *gossip.Gossip {
+			cfg := h.Config()
+			cfg.Interval = 0
+			if h.Index() == after && h.Run() == 1 {
+				cfg.ClusterID, cfg.Store = "unused", nil
+			} else if h.Index() == after {
+				cfg.NodeID = before + 1
+			}
+			return nodetest.New(s, cfg)
+		})
+		c.Crash(after)
+		_, err := c.App(before).Announce(s.Context(), "user", nil)
+		nodetest.Must(s, err)
+		s.RunFor(20 * time.Second)
+		if _, err := c.App(0).GetInfo("user"); err != nil {
+			s.Fatalf("before the cut: %v", err)
+		}
+
+		c.Partition(before, after)
+		c.Crash(before)
+		c.Start(after)
+		s.At(s.Now()+time.Duration(300+s.Rand().IntN(3000))*time.Millisecond, c.Heal)
+		s.RunFor(100 * time.Millisecond)
+		ctx, cancel := context.WithTimeout(s.Context(), 10*time.Second)
+		defer cancel()
+		_, _ = c.App(after).Leave(ctx)
+		s.RunFor(time.Minute)
+		if _, err := c.App(0).GetInfo("user"); err == nil {
+			s.Error("host 0 still has the announced key a minute after Leave")
+		}
+	})
+}
