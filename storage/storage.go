@@ -70,11 +70,14 @@ var ErrDamaged = errors.New("storage: damaged")
 // A node reports a call that has not returned after 30 to 60 seconds. A node that persists entries also reads their index
 // before each write, and reads back the result of each compaction. If it finds the index or the newer writes of another process, it
 // confirms nothing as stored. If the store has gone back in time, as after a failover, or has lost a value, the node warns and stores
-// all entries again. Stale reads look the same, and so make writes slow. These checks have limits:
+// all entries again. That takes room for a second copy of them, without which it stores nothing more. Stale reads look the same, and so
+// make writes slow. These checks have limits:
 //
 //   - They are no lock. Two processes can overwrite each other's entries if their first writes overlap, if one of them does not
 //     check, or if they have the same name and ID, which for this purpose includes any two IDs from KeepNodeID. With KeepNodeID, a
 //     node also takes over the store from the node whose index it has found at its start, unless that index changes first.
+//     A node tells the newer writes of a process with its own name and ID by their time. If that process's clock is behind, or
+//     several reads fail, even an idle node may take them for a loss, and replace them with its own entries.
 //   - Most writes leave the index as it was. If the store drops such a write, or loses or reverts an older value, the node notices
 //     only when it next reads that value. It reads values back for 100 ms at each checkpoint, by default every 30 minutes, and
 //     when it stops, so it takes many checkpoints to cover a large or slow store. If the node crashes or stops before it has

@@ -250,18 +250,37 @@ func TestOrdinaryWriteMakesTwoCalls(t *testing.T) {
 	})
 }
 
+// laggingStore returns a store that writes to primary, but reads from a replica that gets each write after lag.
+func laggingStore(primary *journalStore, lag time.Duration) *gossipfake.Store {
+	replica := newJournalStore()
+	put := func(ctx context.Context, key string, value []byte) error {
+		time.Sleep(time.Millisecond) // orders the timers
+		value = slices.Clone(value)
+		time.AfterFunc(lag, func() { _ = replica.Put(ctx, key, value) })
+		return primary.Put(ctx, key, value)
+	}
+	return &gossipfake.Store{Base: replica, PutFunc: put, DeleteFunc: func(ctx context.Context, key string) error { return put(ctx, key, nil) }}
+}
+
+// TestIdleNodeStopsRepairing checks that a repair, whose result is stale too, does not lead to another without end.
+func TestIdleNodeStopsRepairing(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		g := start(t, nodetest.PersistentConfig(net, 1, laggingStore(newJournalStore(), 10*time.Second)))
+		fill(t, g, growingIndex, 10)
+		pass(time.Minute)
+		before := g.Stats().StoreErrors
+		pass(10 * time.Minute) // less than the interval of checkpoints
+		if after := g.Stats().StoreErrors; before == 0 || after != before {
+			t.Errorf("there are %d errors after the writes, and %d after ten idle minutes; want some, and no more", before, after)
+		}
+	})
+}
+
 // TestStaleReadsAreNamed reads from a replica that lags. That looks like a rollback, so the log must name both causes.
 func TestStaleReadsAreNamed(t *testing.T) {
 	bubble(t, func(t *testing.T, net *gossiptest.Network) {
-		primary, replica := newJournalStore(), newJournalStore()
-		put := func(ctx context.Context, key string, value []byte) error {
-			time.Sleep(time.Millisecond) // orders the timers
-			value = slices.Clone(value)
-			time.AfterFunc(100*time.Millisecond, func() { _ = replica.Put(ctx, key, value) })
-			return primary.Put(ctx, key, value)
-		}
-		cfg := nodetest.PersistentConfig(net, 1, &gossipfake.Store{Base: replica, PutFunc: put,
-			DeleteFunc: func(ctx context.Context, key string) error { return put(ctx, key, nil) }})
+		primary := newJournalStore()
+		cfg := nodetest.PersistentConfig(net, 1, laggingStore(primary, 100*time.Millisecond))
 		log := nodetest.RecordLog(&cfg)
 		g, stop := startStop(t, cfg)
 		want := fill(t, g, growingIndex, 20)

@@ -8,10 +8,12 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
@@ -274,4 +276,100 @@ func TestIdleProcessYields(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestIdleProcessKeepsEntriesOfSuccessor covers the cases in which the idle process finds its own index, or none, and so may append
+// a chunk before it notices the other's merge.
+func TestIdleProcessKeepsEntriesOfSuccessor(t *testing.T) {
+	for _, tt := range []struct {
+		name         string
+		hasTombstone bool          // whether the first process has a deletion, which makes it write when it stops
+		idle         time.Duration // after the successor has stopped
+		unreadable   []string      // the keys whose first read after that fails
+		rewrites     bool          // whether the successor also rewrites the log
+	}{
+		{name: "last write", hasTombstone: true},
+		{name: "checkpoint", idle: 31 * time.Minute},
+		{name: "failed read of a chunk", unreadable: []string{"gossip.infos.4"}},
+		{name: "failed read of the index", unreadable: []string{"gossip.infos", "gossip.infos.copy"}, rewrites: true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, _ *gossiptest.Network) {
+				store := newJournalStore()
+				var unreadable sync.Map
+				first, stop := startStop(t, aloneConfig("a", false, hookedStore{store, func(method, key string) error {
+					if _, fails := unreadable.LoadAndDelete(key); fails {
+						return errors.New("timeout")
+					}
+					return nil
+				}}))
+				if tt.hasTombstone {
+					fill(t, first, merge, 123)
+					nodetest.Must(t, first.Delete(t.Context(), "kept:59", &gossip.WriteOptions{Stored: true}))
+				} else {
+					fill(t, first, merge, 124) // the second merge, which is the successor's, leaves the index as it was
+				}
+
+				second, stopSecond := startStop(t, aloneConfig("a", false, store))
+				nodetest.Must(t, second.Delete(t.Context(), "kept:0", &gossip.WriteOptions{Stored: true}))
+				want := fill(t, second, history{key: func(write int) int { return 200 + write }, size: merge.size}, 4)
+				for i := 0; tt.rewrites && i < 80; i++ {
+					nodetest.Must(t, putStored(second, "kept:large", strings.Repeat("v", 30_000+i)))
+				}
+				mustStop(t, stopSecond)
+
+				for _, key := range tt.unreadable {
+					unreadable.Store(key, true)
+				}
+				pass(tt.idle)
+				_ = stop() // it cannot notice the successor if it cannot read the index
+				if missing := store.missing(want); len(missing) > 0 {
+					t.Errorf("the successor has lost %v", missing)
+				}
+				if _, ok := store.afterCrash()["kept:0"]; ok {
+					t.Error("the entry that the successor has deleted is back")
+				}
+			})
+		})
+	}
+}
+
+// TestLateIndexAfterClockWasSetBack lets an index of the previous run arrive after a start that could not read the chunk that
+// it covers. That chunk seems to come from the future, but is no sign of another process.
+func TestLateIndexAfterClockWasSetBack(t *testing.T) {
+	bubble(t, func(t *testing.T, _ *gossiptest.Network) {
+		store := newJournalStore()
+		var late []byte
+		var writesFail, readFails atomic.Bool
+		failing := &gossipfake.Store{
+			GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+				if key == "gossip.infos.10" && readFails.Swap(false) {
+					return nil, errors.New("timeout")
+				}
+				return store.Get(ctx, key)
+			},
+			PutFunc: func(ctx context.Context, key string, value []byte) error {
+				if writesFail.Load() && key == "gossip.infos" && late == nil {
+					late = slices.Clone(value)
+				}
+				if writesFail.Load() && late != nil {
+					return errors.New("timeout")
+				}
+				return store.Put(ctx, key, value)
+			},
+		}
+		failing.DeleteFunc = func(ctx context.Context, key string) error { return failing.PutFunc(ctx, key, nil) }
+		ahead := aloneConfig("a", false, failing)
+		ahead.Clock = clock.From(func() time.Time { return time.Now().Add(time.Hour) }, time.AfterFunc)
+		g, stop := startStop(t, ahead)
+		fill(t, g, growingIndex, 9)
+		writesFail.Store(true)
+		_, _ = putStored(g, "kept:a", "v"), stop() // both fail to extend the index
+
+		readFails.Store(true)
+		g = start(t, aloneConfig("a", false, failing))
+		nodetest.Must(t, store.Put(t.Context(), "gossip.infos", late))
+		writesFail.Store(false)
+		nodetest.Must(t, putStored(g, "kept:b", "v"))
+	})
 }

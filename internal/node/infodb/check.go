@@ -30,9 +30,13 @@ type checks struct {
 	sums       map[uint64]chunkSum // the chunks that this run has read or stored, unless it has a write of them pending
 	startedAt  uint64              // no leftover of an earlier run has a higher chunkMeta.seq; at least the wall time of Read
 
+	isLeftoverUnread bool // whether startedAt may be too low, because the last leftover could not be read
+
 	compacted uint64 // the last chunk that a merge or rewrite has stored, or 0
 	unread    span   // the chunks of that compaction that have yet to be read back
 	scrubbed  uint64 // the last chunk that Scrub has read, or 0
+
+	isUnchecked bool // whether the last Check has not read an index that is as expected
 
 	intruder error // wraps ErrOtherStore while the index is that of another process
 	loss     *loss // set from the discovery of a loss until a rewrite, or until the lost value reappears
@@ -45,11 +49,11 @@ type span struct{ begin, end uint64 }
 // A chunkSum identifies the contents of a chunk.
 type chunkSum struct {
 	crc uint32
+	seq uint64 // its chunkMeta.seq
 
-	// For a chunk that an earlier run has stored, isInherited is set, and seq is its chunkMeta.seq. A late write of that
-	// run may replace it with a chunk that has a higher number.
+	// isInherited is set for a chunk that an earlier run has stored. A late write of that run may replace it with a chunk that
+	// has a higher seq.
 	isInherited bool
-	seq         uint64
 }
 
 // A loss is the first sign that the store has lost writes.
@@ -66,6 +70,7 @@ type loss struct {
 // failed read changes neither result, and is not an error.
 func (db *DB) Check(ctx context.Context) error {
 	isSound := db.checkIndex(ctx)
+	db.isUnchecked = !isSound
 	if db.intruder != nil {
 		return db.intruder
 	}
@@ -89,6 +94,9 @@ func (db *DB) HasUnread() bool { return db.unread.begin < db.unread.end }
 // compaction, and then the log from its end backward, for as long as hasTime returns true. The next call continues there, unless
 // it follows Stop.
 func (db *DB) Scrub(ctx context.Context, hasTime func() bool) error {
+	if db.isUnchecked {
+		return db.lossError(ctx) // without the index, the rewrite of another process would look like a loss
+	}
 	if db.compacted > 0 {
 		db.checkChunk(ctx, db.compacted)
 	}
@@ -113,11 +121,12 @@ func (db *DB) Scrub(ctx context.Context, hasTime func() bool) error {
 //
 // Suppose that a second process with the same ID has merged the tail while this one was idle. This one then misses its chunks, but
 // a rewrite would replace the other's entries with older ones. The other's last chunk shows that the store has not gone back in time.
+// If this process has appended a chunk since, the other's last chunk is the one at or below the chunk that has shown the loss.
 func (db *DB) lossError(ctx context.Context) error {
 	switch {
 	case db.loss == nil:
 		return nil
-	case db.loss.chunk != 0 && db.lastChunk(ctx) == isNewer:
+	case db.loss.chunk != 0 && (db.lastChunk(ctx) == isNewer || db.lastChunkUpTo(ctx, db.loss.chunk) == isNewer):
 		return intruderError(errSameIdentity)
 	}
 	return db.loss.err
@@ -164,13 +173,13 @@ func (db *DB) seqOf(value []byte) uint64 {
 	return decoded.lastSeq
 }
 
-// putChunk stores chunk n, and remembers its checksum.
-func (db *DB) putChunk(ctx context.Context, n uint64, value []byte) error {
+// putChunk stores chunk n, whose chunkMeta.seq is given, and remembers its checksum.
+func (db *DB) putChunk(ctx context.Context, n, seq uint64, value []byte) error {
 	delete(db.sums, n)
 	if err := db.store.Put(ctx, chunkKey(n), value); err != nil {
 		return err
 	}
-	db.sums[n] = chunkSum{crc: crc32.ChecksumIEEE(value)}
+	db.sums[n] = chunkSum{crc: crc32.ChecksumIEEE(value), seq: seq}
 	return nil
 }
 

@@ -36,6 +36,9 @@ func (db *DB) checkWriter(ctx context.Context, index infoIndex) error {
 		return nil // the previous run has stored it under another name
 	}
 	if !db.isFenced { // the index may be a late write of an earlier run, but then all of its chunks are older than this run
+		if db.end == 0 || db.isLeftoverUnread {
+			return errUnknownWriter // db.startedAt does not cover the leftovers
+		}
 		switch db.lastChunk(ctx) {
 		case isOlder:
 			return nil
@@ -63,13 +66,21 @@ const (
 // lastChunk looks at the last chunk that exists, up to the one that follows this run's log. A process that has opened the same
 // log must append there, merge into an earlier chunk, or delete them all.
 func (db *DB) lastChunk(ctx context.Context) chunkAge {
-	c := db.chunks.Load()
-	for n := max(c.next+1, db.end) - 1; n >= c.index.First; n-- {
-		switch value, err := get(ctx, db.store, chunkKey(n)); {
+	return db.lastChunkUpTo(ctx, max(db.chunks.Load().next+1, db.end)-1)
+}
+
+// lastChunkUpTo looks at the last chunk that exists, up to chunk n. A rollback never leaves a newer chunk than this run knows there.
+func (db *DB) lastChunkUpTo(ctx context.Context, n uint64) chunkAge {
+	for ; n >= db.chunks.Load().index.First; n-- {
+		known := db.meta.seq
+		if sum, ok := db.sums[n]; ok {
+			known = sum.seq
+		}
+		switch value, err := db.readChunk(ctx, n); {
 		case isFailure(err):
 			return isUnreadable
 		case err != nil:
-		case db.seqOf(value) > max(db.meta.seq, db.startedAt):
+		case db.seqOf(value) > max(known, db.startedAt):
 			return isNewer
 		default:
 			return isOlder

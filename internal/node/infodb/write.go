@@ -48,7 +48,7 @@ func (db *DB) Write(
 			}
 		}
 		db.end = max(db.end, c.next+1)
-		if err := db.putChunk(ctx, c.next, value); err != nil {
+		if err := db.putChunk(ctx, c.next, db.meta.seq, value); err != nil {
 			// The chunks above the range may be what has filled the store, and only this run knows that no index needs them.
 			if keep := max(c.index.Next, db.chunks.Load().next); c.next > keep {
 				_ = db.truncate(ctx, keep)
@@ -157,7 +157,7 @@ func (db *DB) mergeTail(ctx context.Context, now core.Now, c *chunks) error {
 	meta.seq-- // order the merged chunk after the tail, but before the chunk that Write is about to append
 	infos := newest.records(now, meta.runTime)
 	value, n := appendChunk(nil, db.chunkSize, now, meta, infos)
-	if n < len(infos) || db.fence(ctx) != nil || db.putChunk(ctx, first, value) != nil {
+	if n < len(infos) || db.fence(ctx) != nil || db.putChunk(ctx, first, meta.seq, value) != nil {
 		return nil
 	}
 	db.compacted = first

@@ -78,7 +78,8 @@ func (s *Entries) write(final bool) func(context.Context) error {
 			s.outcome = outcome{loss: err}
 			err = writeAll()
 		}
-		s.outcome.hasUnread = s.db.HasUnread()
+		// A repair is read back only by the next write. With stale reads, an idle node would otherwise repeat it forever.
+		s.outcome.hasUnread = s.db.HasUnread() && s.outcome.loss == nil
 		return err
 	}
 }
