@@ -137,7 +137,7 @@ func CheckError(method string, err error) (problem error) {
 // maxErrorDepth ends the search of findNil in an error that wraps itself.
 const maxErrorDepth = 100
 
-// findNil returns the first error in the tree of err that holds a nil value, or nil if there is none.
+// findNil returns the first error in the tree of err that holds a nil value, or nil if no error does.
 func findNil(err error, depth int) error {
 	if err == nil || depth > maxErrorDepth {
 		return nil

@@ -324,7 +324,7 @@ func (p *Port) connect(ctx context.Context, addr transport.Addr) (k *callLink, _
 		return nil, err
 	}
 	defer func() {
-		if k == nil { // even if the link has ended this goroutine
+		if k == nil { // even if the link has called runtime.Goexit
 			conn.Close()
 		}
 	}()
