@@ -44,6 +44,10 @@ func (db *DB) checkWriter(ctx context.Context, index infoIndex) error {
 			return nil
 		case isUnreadable:
 			return errUnknownWriter
+		case isGone:
+			if index.First <= own.First { // it covers no chunk, because a release without the fence has deleted them
+				return nil
+			}
 		}
 	}
 	if index.Name == db.owner.Name {
