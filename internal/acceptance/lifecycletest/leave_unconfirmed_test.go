@@ -2,12 +2,15 @@ package lifecycletest
 
 import (
 	"context"
+	"errors"
+	"maps"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/gossiptest"
 	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // A node leaves while it is cut off, and keeps running. The other nodes must stop listing its announced key.
@@ -85,6 +88,12 @@ func TestLeaveDuringCut(t *testing.T) {
 // refusals say nothing about the member.
 func TestLeaveOfSecondProcess(t *testing.T) {
 	nodetest.SkipIfShort(t, "the seeds are dialed only about once a minute")
+	t.Run("reachable member", func(t *testing.T) { leaveAsSecondProcess(t, true, 10*time.Minute, 0) })
+	// Failed dials alone lead to a suspicion or two (rule F5).
+	t.Run("member behind a firewall", func(t *testing.T) { leaveAsSecondProcess(t, false, time.Minute, 4) })
+}
+
+func leaveAsSecondProcess(t *testing.T, isReachable bool, watch time.Duration, maxSuspicions int) {
 	gossiptest.RunSeeds(t, 10, func(s *gossiptest.Sim) {
 		const second, memberID = 2, 8
 		s.SkipCheck() // the process that has left no longer converges
@@ -95,6 +104,9 @@ func TestLeaveOfSecondProcess(t *testing.T) {
 			cfg.Interval = 0
 			if h.Index() == second {
 				cfg.NodeID = memberID
+			}
+			if !isReachable {
+				cfg.MaxPeers, cfg.Transport = 4, firewalled{cfg.Transport, transport.MakeAddr("sim", "n7")}
 			}
 			return nodetest.New(s, cfg)
 		})
@@ -107,11 +119,26 @@ func TestLeaveOfSecondProcess(t *testing.T) {
 		defer cancel()
 		_, _ = c.App(second).Leave(ctx)
 		c.Heal()
-		s.RunFor(10 * time.Minute)
-		for key := range c.App(0).Infos("suspect:8:") {
-			s.Errorf("the member was suspected: %s", key)
+		s.RunFor(watch)
+		if got := maps.Collect(c.App(0).Infos("suspect:8:")); len(got) > maxSuspicions {
+			s.Errorf("the member was suspected %d times, want at most %d", len(got), maxSuspicions)
 		}
 	})
+}
+
+// A firewalled transport cannot dial one address.
+type firewalled struct {
+	transport.Transport
+	blocked transport.Addr
+}
+
+func (f firewalled) Unwrap() transport.Transport { return f.Transport }
+
+func (f firewalled) Dial(ctx context.Context, to transport.Addr) (transport.Link, error) {
+	if to == f.blocked {
+		return nil, errors.New("connection refused")
+	}
+	return f.Transport.Dial(ctx, to)
 }
 
 // A member crashes, restarts at the address of another seed while it is cut off, leaves, and keeps running. Its refusals there
