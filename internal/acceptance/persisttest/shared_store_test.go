@@ -373,3 +373,69 @@ func TestLateIndexAfterClockWasSetBack(t *testing.T) {
 		nodetest.Must(t, putStored(g, "kept:b", "v"))
 	})
 }
+
+// TestLossBesideLateMerge lets a merge of the previous run arrive late, after the clock was set back, and then loses the next chunk.
+// The merged chunk is no sign of another process, so the node must repair the loss.
+func TestLossBesideLateMerge(t *testing.T) {
+	bubble(t, func(t *testing.T, _ *gossiptest.Network) {
+		store, isMerge := newJournalStore(), false
+		var late []byte
+		ahead := aloneConfig("a", false, &gossipfake.Store{Base: store, PutFunc: func(ctx context.Context, key string, value []byte) error {
+			if key == "gossip.infos.1" && isMerge {
+				late = slices.Clone(value)
+				return errors.New("timeout")
+			}
+			isMerge = isMerge || key == "gossip.infos.2"
+			return store.Put(ctx, key, value)
+		}})
+		ahead.Clock = clock.From(func() time.Time { return time.Now().Add(5 * time.Hour) }, time.AfterFunc)
+		g, stop := startStop(t, ahead)
+		want := fill(t, g, merge, merge.to)
+		mustStop(t, stop)
+		if late == nil {
+			t.Fatal("the node has not merged its chunks")
+		}
+
+		_, stop = startStop(t, aloneConfig("a", false, store))
+		nodetest.Must(t, store.Put(t.Context(), "gossip.infos.1", late))
+		nodetest.Must(t, store.Delete(t.Context(), "gossip.infos.2"))
+		mustStop(t, stop)
+		if missing := store.missing(want); len(missing) > 0 {
+			t.Errorf("%v are missing", missing)
+		}
+	})
+}
+
+// TestTakeoverDuringOutage cuts a node off from its store before it has finished its start. Another node then takes the store over.
+func TestTakeoverDuringOutage(t *testing.T) {
+	for _, successor := range []string{"a", "b"} {
+		bubble(t, func(t *testing.T, _ *gossiptest.Network) {
+			store := newJournalStore()
+			g, stop := startStop(t, aloneConfig("a", true, store))
+			fill(t, g, growingIndex, 3)
+			mustStop(t, stop)
+			var hasBegun, isDown atomic.Bool
+			first, stop := startStop(t, aloneConfig("a", true, hookedStore{store, func(_, key string) error {
+				if key == "gossip.infos.10" && !hasBegun.Swap(true) { // the search for leftovers
+					isDown.Store(true)
+				}
+				if isDown.Load() && strings.HasPrefix(key, "gossip.infos") {
+					return errors.New("timeout")
+				}
+				return nil
+			}}))
+			second, stopSecond := startStop(t, aloneConfig(successor, true, store))
+			want := fill(t, second, growingIndex, 20)
+			mustStop(t, stopSecond)
+
+			isDown.Store(false)
+			if err := putStored(first, "kept:late", "v"); !errors.Is(err, gossip.ErrOtherStore) {
+				t.Errorf("successor %s: Put with Stored = %v, want ErrOtherStore", successor, err)
+			}
+			_ = stop() // it fails for the same reason
+			if missing := store.missing(want); len(missing) > 0 {
+				t.Errorf("successor %s has lost %v", successor, missing)
+			}
+		})
+	}
+}

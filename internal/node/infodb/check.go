@@ -28,9 +28,7 @@ type checks struct {
 
 	fencedText []byte              // the encoded index, while DB.isFenced is set
 	sums       map[uint64]chunkSum // the chunks that this run has read or stored, unless it has a write of them pending
-	startedAt  uint64              // no leftover of an earlier run has a higher chunkMeta.seq; at least the wall time of Read
-
-	isLeftoverUnread bool // whether startedAt may be too low, because the last leftover could not be read
+	startedAt  uint64              // the wall time of Read, or the highest chunkMeta.seq of an earlier run that it has seen
 
 	compacted uint64 // the last chunk that a merge or rewrite has stored, or 0
 	unread    span   // the chunks of that compaction that have yet to be read back
@@ -205,14 +203,14 @@ func (db *DB) checkIndex(ctx context.Context) (isSound bool) {
 			index, err = db.decodeIndex(text)
 		}
 		if err == nil {
-			err = db.checkWriter(ctx, index)
+			err = db.checkWriter(ctx, key, index)
 		}
 		switch {
 		case errors.Is(err, ErrOtherStore):
 			db.intruder = intruderError(err)
 			return false
 		case err == errUnknownWriter:
-			return false
+			continue
 		case db.intruder == nil && db.isExpected(index):
 			return true
 		}

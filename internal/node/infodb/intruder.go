@@ -12,7 +12,7 @@ var (
 	errSameIdentity = fmt.Errorf("%w: it has newer writes than this node's, by a process with the same name and ID. Give each node its own store",
 		ErrOtherStore)
 
-	// errUnknownWriter is the result of checkWriter after a failed read.
+	// errUnknownWriter is the result of checkWriter for an index that proves nothing.
 	errUnknownWriter = errors.New("the writer of the index is unknown")
 )
 
@@ -21,12 +21,16 @@ func intruderError(reason error) error {
 	return fmt.Errorf("another node is using the store, so this one persists no entries: %w", reason)
 }
 
-// checkWriter returns an error that wraps ErrOtherStore if another process has stored index, although its ID and cluster are this
-// node's. With KeepNodeID, an index has no ID, so only the name tells two nodes apart. And whatever its name, an index that is
+// checkWriter returns an error that wraps ErrOtherStore if another process has stored index under key, although its ID and cluster are
+// this node's. With KeepNodeID, an index has no ID, so only the name tells two nodes apart. And whatever its name, an index that is
 // ahead of this run's is no rollback.
-func (db *DB) checkWriter(ctx context.Context, index infoIndex) error {
+//
+// Until the fence, an index may also be a late write of an earlier run. But a run writes the copy only after it has stored the
+// primary index, so a late copy is never ahead of the primary index that Open has found.
+func (db *DB) checkWriter(ctx context.Context, key string, index infoIndex) error {
 	own := db.chunks.Load().index
 	isAheadOf := func(other infoIndex) bool { return index.First > other.First || index.Next > other.Next }
+	hasMissedPrimary := !db.hasPrimary && db.found.Next > 0
 	switch {
 	case index.Name == db.owner.Name && !isAheadOf(own):
 		return nil
@@ -34,20 +38,17 @@ func (db *DB) checkWriter(ctx context.Context, index infoIndex) error {
 		return nil // the fence at a start keeps the name that the index had
 	case index.Name == db.found.Name && !isAheadOf(db.found):
 		return nil // the previous run has stored it under another name
-	}
-	if !db.isFenced { // the index may be a late write of an earlier run, but then all of its chunks are older than this run
-		if db.end == 0 || db.isLeftoverUnread {
-			return errUnknownWriter // db.startedAt does not cover the leftovers
+	case db.isFenced:
+	case index.Name == db.owner.Name, index.Name == db.found.Name:
+		if key == infosKey || hasMissedPrimary {
+			return errUnknownWriter
 		}
+	default: // a run between that of db.found and this one may have had that name, but then all of its chunks are older than this run
 		switch db.lastChunk(ctx) {
 		case isOlder:
 			return nil
 		case isUnreadable:
 			return errUnknownWriter
-		case isGone:
-			if index.First <= own.First { // it covers no chunk, because a release without the fence has deleted them
-				return nil
-			}
 		}
 	}
 	if index.Name == db.owner.Name {
@@ -73,7 +74,8 @@ func (db *DB) lastChunk(ctx context.Context) chunkAge {
 	return db.lastChunkUpTo(ctx, max(db.chunks.Load().next+1, db.end)-1)
 }
 
-// lastChunkUpTo looks at the last chunk that exists, up to chunk n. A rollback never leaves a newer chunk than this run knows there.
+// lastChunkUpTo looks at the last chunk that exists, up to chunk n. The chunk is newer if it is later than both what this run knows
+// there and the start of this run, which a late write of an earlier run is not, unless the clock was set back.
 func (db *DB) lastChunkUpTo(ctx context.Context, n uint64) chunkAge {
 	for ; n >= db.chunks.Load().index.First; n-- {
 		known := db.meta.seq

@@ -88,7 +88,7 @@ func (db *DB) Read(ctx context.Context, now core.Now) (found Contents) {
 	c.extendIndex(db.spareChunks)
 	db.chunks.Store(&c)
 	db.meta, db.metaAt = newest.latest, now.Mono
-	db.startedAt = uint64(max(now.Wall, 0))
+	db.startedAt = max(db.meta.seq, uint64(max(now.Wall, 0)))
 	found.Records, found.Collected, found.WrittenAt = newest.records(now, db.meta.runTime), db.meta.collected, newest.lastAt
 	found.Unsettled = db.settle(ctx)
 	return found

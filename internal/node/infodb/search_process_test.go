@@ -186,7 +186,7 @@ func (p *process) write(kind rune) {
 	case errors.Is(err, p.errChunkLost):
 		p.check(!couldRead, falseDamage)
 		p.mustRewrite = true
-	case errors.Is(err, infodb.ErrLost):
+	case errors.Is(err, infodb.ErrLost), errors.Is(err, infodb.ErrOtherStore):
 		p.check(false, falseAlarm)
 		p.mustRewrite = true
 	case err != nil:

@@ -187,8 +187,10 @@ func (s *search) record(problems []string, history []event) {
 // excuses reports whether the comments of the tests allow the given problem in s.
 func (s state) excuses(problem string) bool {
 	switch problem {
-	case falseDamage, falseAlarm:
+	case falseDamage:
 		return s.hasVanished || s.mayGetGap
+	case falseAlarm: // the entries of the failed write, which the node has loaded, are then really gone from the store
+		return s.hasVanished || s.mayGetGap || s.hasReverted
 	case leakedChunk:
 		return s.hasVanished
 	case returnedEntry:
@@ -263,7 +265,8 @@ func hasLeftovers(d disk) bool {
 
 // hash identifies s. It is a sum, so it does not depend on the order of the maps.
 func (s state) hash(seed maphash.Seed) uint64 {
-	sum := maphash.String(seed, fmt.Sprint(s.faultsLeft, s.isFull, s.mayGetGap, s.mayUseDoomed, s.mayShrink, s.hasVanished, s.writesLeft, s.release))
+	sum := maphash.String(seed, fmt.Sprint(s.faultsLeft, s.isFull, s.mayGetGap, s.mayUseDoomed, s.mayShrink, s.hasVanished, s.hasReverted,
+		s.writesLeft, s.release))
 	for key, c := range s.cells {
 		if c.value == "" && len(c.pending) == 0 {
 			continue
