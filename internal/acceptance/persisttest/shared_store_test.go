@@ -215,6 +215,14 @@ func TestRenamedNode(t *testing.T) {
 			}
 		})
 	})
+	t.Run("takes over a late index whose chunks release 10 has deleted", func(t *testing.T) {
+		bubble(t, func(t *testing.T, _ *gossiptest.Network) {
+			store := newJournalStore()
+			b := start(t, aloneConfig("b", true, store))
+			nodetest.Must(t, store.Put(t.Context(), "gossip.infos", []byte(`{"version":1,"name":"a","first":1,"next":10}`)))
+			nodetest.Must(t, putStored(b, "kept:b", "v"))
+		})
+	})
 	t.Run("yields to a node that still writes", func(t *testing.T) {
 		bubble(t, func(t *testing.T, _ *gossiptest.Network) {
 			store := newJournalStore()
@@ -337,6 +345,11 @@ func TestIdleProcessKeepsEntriesOfSuccessor(t *testing.T) {
 // TestLateIndexAfterClockWasSetBack lets an index of the previous run arrive after a start that could not read the chunk that
 // it covers. That chunk seems to come from the future, but is no sign of another process.
 func TestLateIndexAfterClockWasSetBack(t *testing.T) {
+	t.Run("same name", func(t *testing.T) { lateIndexAfterClockWasSetBack(t, "a", "a", "a") })
+	t.Run("new name in each run", func(t *testing.T) { lateIndexAfterClockWasSetBack(t, "a", "b", "c") })
+}
+
+func lateIndexAfterClockWasSetBack(t *testing.T, first, second, third string) {
 	bubble(t, func(t *testing.T, _ *gossiptest.Network) {
 		store := newJournalStore()
 		var late []byte
@@ -359,15 +372,17 @@ func TestLateIndexAfterClockWasSetBack(t *testing.T) {
 			},
 		}
 		failing.DeleteFunc = func(ctx context.Context, key string) error { return failing.PutFunc(ctx, key, nil) }
-		ahead := aloneConfig("a", false, failing)
-		ahead.Clock = clock.From(func() time.Time { return time.Now().Add(time.Hour) }, time.AfterFunc)
-		g, stop := startStop(t, ahead)
+		g, stop := startStop(t, aloneConfig(first, true, store))
 		fill(t, g, growingIndex, 9)
+		mustStop(t, stop)
+		ahead := aloneConfig(second, true, failing)
+		ahead.Clock = clock.From(func() time.Time { return time.Now().Add(time.Hour) }, time.AfterFunc)
+		g, stop = startStop(t, ahead)
 		writesFail.Store(true)
 		_, _ = putStored(g, "kept:a", "v"), stop() // both fail to extend the index
 
 		readFails.Store(true)
-		g = start(t, aloneConfig("a", false, failing))
+		g = start(t, aloneConfig(third, true, failing))
 		nodetest.Must(t, store.Put(t.Context(), "gossip.infos", late))
 		writesFail.Store(false)
 		nodetest.Must(t, putStored(g, "kept:b", "v"))
@@ -403,6 +418,29 @@ func TestLossBesideLateMerge(t *testing.T) {
 		if missing := store.missing(want); len(missing) > 0 {
 			t.Errorf("%v are missing", missing)
 		}
+	})
+}
+
+// TestForeignIndexBesideFailedRead fails the read of the copy, which must decide whose the primary index is.
+func TestForeignIndexBesideFailedRead(t *testing.T) {
+	bubble(t, func(t *testing.T, _ *gossiptest.Network) {
+		store := newJournalStore()
+		g, stop := startStop(t, aloneConfig("a", true, store))
+		fill(t, g, growingIndex, 3)
+		mustStop(t, stop)
+		var fails atomic.Bool
+		first, stop := startStop(t, aloneConfig("b", true, hookedStore{store, func(_, key string) error {
+			if key == "gossip.infos.copy" && fails.Swap(false) {
+				return errors.New("timeout")
+			}
+			return nil
+		}}))
+		fill(t, start(t, aloneConfig("a", true, store)), growingIndex, 20)
+		fails.Store(true)
+		if err := putStored(first, "kept:late", "v"); !errors.Is(err, gossip.ErrOtherStore) {
+			t.Errorf("Put with Stored = %v, want ErrOtherStore", err)
+		}
+		_ = stop() // it fails for the same reason
 	})
 }
 

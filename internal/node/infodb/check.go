@@ -30,6 +30,10 @@ type checks struct {
 	sums       map[uint64]chunkSum // the chunks that this run has read or stored, unless it has a write of them pending
 	startedAt  uint64              // the wall time of Read, or the highest chunkMeta.seq of an earlier run that it has seen
 
+	// The fence clears these fields.
+	mayCopyLead      bool // whether a late copy may be ahead of DB.found, because Open could not use the primary index
+	isLeftoverUnread bool // whether startedAt may be too low, because the last leftover could not be read
+
 	compacted uint64 // the last chunk that a merge or rewrite has stored, or 0
 	unread    span   // the chunks of that compaction that have yet to be read back
 	scrubbed  uint64 // the last chunk that Scrub has read, or 0
@@ -190,8 +194,12 @@ func (db *DB) deleteChunk(ctx context.Context, n uint64) error {
 // only if the primary index is not.
 func (db *DB) checkIndex(ctx context.Context) (isSound bool) {
 	var shown []infoIndex // the unexpected values, of which the zero index stands for a missing or damaged one
+	isInDoubt := false    // whether the primary index may be that of another process, so that the copy must decide
 	for _, key := range [...]string{infosKey, infosCopy} {
 		text, err := get(ctx, db.store, key)
+		for failures := 1; isFailure(err) && isInDoubt && failures < maxFailures; failures++ {
+			text, err = get(ctx, db.store, key)
+		}
 		if isFailure(err) {
 			continue
 		}
@@ -210,6 +218,7 @@ func (db *DB) checkIndex(ctx context.Context) (isSound bool) {
 			db.intruder = intruderError(err)
 			return false
 		case err == errUnknownWriter:
+			isInDoubt = true
 			continue
 		case db.intruder == nil && db.isExpected(index):
 			return true

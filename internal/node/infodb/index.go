@@ -92,6 +92,7 @@ func (db *DB) Open(ctx context.Context) error {
 	}
 	db.found, db.hasPrimary, db.copiesAgree = index, primary.Next > 0, primary == copied && index == primary
 	db.needsFence = !db.copiesAgree
+	db.mayCopyLead = index.Next > 0 && (!db.hasPrimary || primary.First > index.First)
 	db.oldest = cmp.Or(primary, copied)
 	if copied.Next > 0 {
 		db.oldest.First, db.oldest.Next = min(db.oldest.First, copied.First), min(db.oldest.Next, copied.Next)
@@ -221,6 +222,7 @@ func (db *DB) fence(ctx context.Context) error {
 		}
 	}
 	db.isFenced, db.needsFence = true, false
+	db.mayCopyLead, db.isLeftoverUnread = false, false
 	db.oldest, db.fencedText = index, text
 	return nil
 }

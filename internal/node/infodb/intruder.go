@@ -26,11 +26,10 @@ func intruderError(reason error) error {
 // ahead of this run's is no rollback.
 //
 // Until the fence, an index may also be a late write of an earlier run. But a run writes the copy only after it has stored the
-// primary index, so a late copy is never ahead of the primary index that Open has found.
+// primary index, so a late copy is not ahead of the primary index, unless a run that could not use that index has moved it back.
 func (db *DB) checkWriter(ctx context.Context, key string, index infoIndex) error {
 	own := db.chunks.Load().index
 	isAheadOf := func(other infoIndex) bool { return index.First > other.First || index.Next > other.Next }
-	hasMissedPrimary := !db.hasPrimary && db.found.Next > 0
 	switch {
 	case index.Name == db.owner.Name && !isAheadOf(own):
 		return nil
@@ -40,15 +39,22 @@ func (db *DB) checkWriter(ctx context.Context, key string, index infoIndex) erro
 		return nil // the previous run has stored it under another name
 	case db.isFenced:
 	case index.Name == db.owner.Name, index.Name == db.found.Name:
-		if key == infosKey || hasMissedPrimary {
+		if key == infosKey || db.mayCopyLead {
 			return errUnknownWriter
 		}
 	default: // a run between that of db.found and this one may have had that name, but then all of its chunks are older than this run
+		if key == infosKey && (db.end == 0 || db.isLeftoverUnread) {
+			return errUnknownWriter // db.startedAt does not cover the leftovers, so the copy decides
+		}
 		switch db.lastChunk(ctx) {
 		case isOlder:
 			return nil
 		case isUnreadable:
 			return errUnknownWriter
+		case isGone:
+			if index.First <= own.First { // it covers no chunk, because release 10 has deleted them
+				return nil
+			}
 		}
 	}
 	if index.Name == db.owner.Name {

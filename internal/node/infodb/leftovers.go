@@ -76,23 +76,21 @@ func (db *DB) findLeftovers(ctx context.Context) error {
 	db.begin, db.end = below+1, c.next+1
 	if above > c.index.Next {
 		db.end, db.needsFence = above+1, true
-		db.startedAt = max(db.startedAt, db.seqOf(last))
+		db.startedAt, db.isLeftoverUnread = max(db.startedAt, db.seqOf(last)), last == nil
 	}
 	db.needsFence = db.needsFence || db.begin < c.index.First
 	return nil
 }
 
 // firstMissing returns the first of the numbers n, next(n) and so on whose chunk is known not to exist. A chunk that cannot
-// be read counts as existing, so that it hides no others. It also returns the last chunk that it has read, or nil.
+// be read counts as existing, so that it hides no others. It also returns the last chunk that exists, or nil if that is unreadable.
 func (db *DB) firstMissing(ctx context.Context, n uint64, next func(uint64) uint64) (_ uint64, last []byte, _ error) {
 	for failures := 0; n > 0; n = next(n) {
 		value, err := get(ctx, db.store, chunkKey(n))
 		if errors.Is(err, storage.ErrNotFound) {
 			break
 		}
-		if err == nil {
-			last = value
-		}
+		last = value
 		if isFailure(err) {
 			failures++
 		}

@@ -77,6 +77,7 @@ const (
 	returnedEntry = "a deleted entry returns"
 	falseDamage   = "damage is falsely reported"
 	falseAlarm    = "Check or Scrub complains about a store that keeps its contract"
+	falseIntruder = "the node takes its own writes for those of another process"
 	failedStart   = "a start fails although it could read every key"
 	failedWrite   = "a Write fails although the store works"
 	deletedIndex  = "an index is deleted"
@@ -111,7 +112,9 @@ func (p *process) check(ok bool, problem string) {
 // start reports whether the process is running.
 func (p *process) start(start startFunc) bool {
 	var err error
-	p.loaded, err = start(context.Background(), p.store, p.now())
+	at := p.now()
+	at.Wall += 500 // a run starts after the writes of the previous one; storage.Store says what a clock that goes back can cause
+	p.loaded, err = start(context.Background(), p.store, at)
 	if p.store.isCrashed {
 		return false
 	}
@@ -186,7 +189,9 @@ func (p *process) write(kind rune) {
 	case errors.Is(err, p.errChunkLost):
 		p.check(!couldRead, falseDamage)
 		p.mustRewrite = true
-	case errors.Is(err, infodb.ErrLost), errors.Is(err, infodb.ErrOtherStore):
+	case errors.Is(err, infodb.ErrOtherStore):
+		p.check(false, falseIntruder)
+	case errors.Is(err, infodb.ErrLost):
 		p.check(false, falseAlarm)
 		p.mustRewrite = true
 	case err != nil:
@@ -208,6 +213,7 @@ func (p *process) lookForLoss(db *infodb.DB) {
 	p.faultsLeft = 0
 	err := cmp.Or(db.Check(context.Background()), db.Scrub(context.Background(), func() bool { return true }))
 	p.faultsLeft = faultsLeft
+	p.check(!errors.Is(err, infodb.ErrOtherStore), falseIntruder)
 	p.check(err == nil, falseAlarm)
 	p.mustRewrite = p.mustRewrite || err != nil
 }

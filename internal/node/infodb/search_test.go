@@ -189,7 +189,7 @@ func (s state) excuses(problem string) bool {
 	switch problem {
 	case falseDamage:
 		return s.hasVanished || s.mayGetGap
-	case falseAlarm: // the entries of the failed write, which the node has loaded, are then really gone from the store
+	case falseAlarm: // a Get has returned a failed write that is now gone, so the node may really have lost entries
 		return s.hasVanished || s.mayGetGap || s.hasReverted
 	case leakedChunk:
 		return s.hasVanished
