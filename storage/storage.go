@@ -78,8 +78,8 @@ var ErrDamaged = errors.New("storage: damaged")
 //     node also takes over the store from the node whose index it has found at its start, unless that index changes first.
 //     A node tells the newer writes of a process with its own name and ID by their time. If that process's clock is behind, or
 //     several reads fail, even an idle node may take them for a loss, and replace them with its own entries.
-//     Conversely, if its own clock was set back, a node may take a failed write of its previous run for another process's, and
-//     then stores nothing until it restarts.
+//     Conversely, if its own clock was set back, or after several failed reads and writes of the index, a node may take a failed
+//     write of an earlier run for another process's, and then stores nothing until it restarts.
 //   - Most writes leave the index as it was. If the store drops such a write, or loses or reverts an older value, the node notices
 //     only when it next reads that value. It reads values back for 100 ms at each checkpoint, by default every 30 minutes, and
 //     when it stops, so it takes many checkpoints to cover a large or slow store. If the node crashes or stops before it has

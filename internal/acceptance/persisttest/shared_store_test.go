@@ -223,6 +223,24 @@ func TestRenamedNode(t *testing.T) {
 			nodetest.Must(t, putStored(b, "kept:b", "v"))
 		})
 	})
+	t.Run("yields to a node that has started on the emptied store", func(t *testing.T) {
+		bubble(t, func(t *testing.T, _ *gossiptest.Network) {
+			store := newJournalStore()
+			b, stop := startStop(t, aloneConfig("b", true, store))
+			fill(t, b, rewrites, rewrites.to) // moves the log away from the first chunks
+			mustStop(t, stop)
+			b, stop = startStop(t, aloneConfig("b", true, store))
+			store.undo(func(int, change) bool { return true })
+			want := fill(t, start(t, aloneConfig("a", true, store)), growingIndex, 3)
+			if err := putStored(b, "kept:b", "v"); !errors.Is(err, gossip.ErrOtherStore) {
+				t.Errorf("Put with Stored = %v, want ErrOtherStore", err)
+			}
+			_ = stop() // it fails for the same reason
+			if missing := store.missing(want); len(missing) > 0 {
+				t.Errorf("the other node has lost %v", missing)
+			}
+		})
+	})
 	t.Run("yields to a node that still writes", func(t *testing.T) {
 		bubble(t, func(t *testing.T, _ *gossiptest.Network) {
 			store := newJournalStore()

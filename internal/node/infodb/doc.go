@@ -52,8 +52,8 @@
 // compaction. The index of another node, or one that is ahead of this run's, forbids all writes. Any other difference is a loss,
 // and calls for a rewrite. This is no lock, because two nodes can both check before either writes.
 //
-// Before the fence, an index under this node's name or the name found at the start counts only in the copy, because the primary
-// index may be a late write of an earlier run. If Open could not use the primary index, neither counts.
+// Before the fence, an index with this node's ID and cluster, under its name or the name found at the start, counts only in the
+// copy, because the primary index may be a late write of an earlier run. If Open could not use the primary index, neither counts.
 //
 // Most appends and all merges leave the index as it was. If the store drops such an append, or undoes a merge that Check has
 // already read back, only the next merge or [DB.Scrub] notices. Finding that sooner would take a second Get for each Write.

@@ -52,7 +52,7 @@ func (db *DB) checkWriter(ctx context.Context, key string, index infoIndex) erro
 		case isUnreadable:
 			return errUnknownWriter
 		case isGone:
-			if index.First <= own.First { // it covers no chunk, because release 10 has deleted them
+			if index.First == own.First { // it covers no chunk, because release 10 has deleted them
 				return nil
 			}
 		}
