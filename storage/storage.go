@@ -85,7 +85,8 @@ var ErrDamaged = errors.New("storage: damaged")
 //     when it stops, so it takes many checkpoints to cover a large or slow store. If the node crashes or stops before it has
 //     repaired a loss, the entries in that value are lost, even if they are old, and deleted ones may return.
 //   - If the read of the index fails, a node goes on without the check. It cannot detect a store that goes back in time while
-//     the node is down. It takes an index from before its last two changes of name for that of another node.
+//     the node is down. It may take an index with an earlier name of its own for that of another node, unless it has found that
+//     name in the store at its start.
 type Store interface {
 	// Get returns the value of key.
 	//
