@@ -5,8 +5,8 @@ go 1.26.0
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20270102153857-1d88d41db815
-	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270101004116-5beb1f6b3a5d
+	github.com/grapevine-go/grapevine v0.0.0-20270103043328-4c3eb707b414
+	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270103043335-3c9cf4a53f17
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
 	github.com/spf13/cobra v1.10.2
