@@ -58,6 +58,8 @@ type disk struct {
 	isFull      bool
 	hasVanished bool // whether a failed write that a Get had returned has given way to an older state or a failed Delete
 	hasReverted bool // whether such a write has given way to a later failed Put that restores the value before it
+
+	hasIndexVanished bool // whether hasVanished is true for the primary index
 }
 
 func (d disk) clone() disk {
@@ -183,6 +185,7 @@ func (s *faultyStore) read(key string) string {
 	seen := s.choose(len(c.pending) + 1)
 	if c.seen > 0 && seen != c.seen {
 		s.hasVanished = s.hasVanished || seen < c.seen || c.pending[seen-1] == ""
+		s.hasIndexVanished = s.hasIndexVanished || seen < c.seen && key == primaryKey
 		s.hasReverted = s.hasReverted || seen > c.seen && c.pending[seen-1] == c.value && c.pending[c.seen-1] != c.value
 	}
 	c.seen = seen

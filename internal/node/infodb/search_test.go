@@ -42,7 +42,8 @@ var beginnings = []string{"", "aaa", "aa", "l"}
 //
 // It checks every start and Write for the problems that search_process_test.go lists. If a Get has returned the result of a
 // failed write, and that result vanishes again, it excuses a false report of damage or loss, and a leftover chunk;
-// storage.Store states that limit. It never excuses a lost entry, or one that returns.
+// for the primary index, it also excuses a false report of another process. storage.Store states those limits.
+// It never excuses a lost entry, or one that returns.
 func TestStoreFaults(t *testing.T) { searchAll(t, current, current) }
 
 // TestStoreFaultsAcrossReleases is like TestStoreFaults, but an earlier release runs the first or the last processes. These
@@ -191,6 +192,8 @@ func (s state) excuses(problem string) bool {
 		return s.hasVanished || s.mayGetGap
 	case falseAlarm: // a Get has returned a failed write that is now gone, so the node may really have lost entries
 		return s.hasVanished || s.mayGetGap || s.hasReverted
+	case falseIntruder: // the index is then ahead of the one that the start has found
+		return s.hasIndexVanished
 	case leakedChunk:
 		return s.hasVanished
 	case returnedEntry:
@@ -266,7 +269,7 @@ func hasLeftovers(d disk) bool {
 // hash identifies s. It is a sum, so it does not depend on the order of the maps.
 func (s state) hash(seed maphash.Seed) uint64 {
 	sum := maphash.String(seed, fmt.Sprint(s.faultsLeft, s.isFull, s.mayGetGap, s.mayUseDoomed, s.mayShrink, s.hasVanished, s.hasReverted,
-		s.writesLeft, s.release))
+		s.hasIndexVanished, s.writesLeft, s.release))
 	for key, c := range s.cells {
 		if c.value == "" && len(c.pending) == 0 {
 			continue
