@@ -10,6 +10,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/internal/wire"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -70,6 +71,10 @@ func (g *Gossip) refusedByTransport(from transport.Addr, reason error) {
 	if reason = callout.Vet("the caller of the function of OnRefused", reason); reason == nil {
 		reason = errors.New("the Transport gave no reason")
 	}
+	if notice := (*plugin.Notice)(nil); errors.As(reason, &notice) {
+		g.noticeFromTransport(notice)
+		return
+	}
 	refusal := wire.Unauthorized
 	if timedOut(reason) { // the peer connected but did not complete the handshake
 		refusal = wire.Misbehaved
@@ -92,4 +97,26 @@ func (g *Gossip) refusedByTransport(from transport.Addr, reason error) {
 		Err:    err,
 		Notify: g.cfg.Observer.refused(err),
 	})
+}
+
+// noticeFromTransport logs a problem of the Transport that concerns no single link. It is called on a goroutine of the Transport.
+func (g *Gossip) noticeFromTransport(n *plugin.Notice) {
+	if n.OutageOver != nil {
+		g.outage.Store(n)
+	}
+	g.report(nodelog.Event{Level: slog.LevelWarn, Text: n.Text, Err: n.Err})
+}
+
+// outageError returns why the Transport cannot be dialed, if it has reported an outage that has not ended.
+func (g *Gossip) outageError() error {
+	n := g.outage.Load()
+	if n == nil {
+		return nil
+	}
+	select {
+	case <-n.OutageOver:
+		return nil
+	default:
+		return fmt.Errorf("%s: %w", n.Text, n.Err)
+	}
 }

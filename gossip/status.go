@@ -143,7 +143,8 @@ type Status struct {
 	// The error says why, at which address the peers see the node, and what to change. It does not affect Ready.
 	//
 	// The node asks its peers to dial it whenever its links change, and normally has the result within 40 seconds.
-	// A node that sets [Config.DialOnly] does not ask.
+	// A node that sets [Config.DialOnly] does not ask. With package transport/msgtransport, AddressError is also set
+	// while the connection to the broker is down, and then wraps the broker's error.
 	AddressError error
 }
 
@@ -205,7 +206,7 @@ func (g *Gossip) Status() Status {
 	}
 	if s.running {
 		status.CaughtUp, status.Lag, status.Withheld = s.caughtUp, s.lag, int(g.withheld.Load())
-		status.AddressError = s.addressError
+		status.AddressError = cmp.Or(g.outageError(), s.addressError)
 		status.CallbacksPending = int(g.stats.watches.Queued.Load())
 		expired := s.sentinel && !readindex.IsLive(g.records.Get(KeySentinel), g.now().Mono)
 		status.Partitioned = expired || !s.hasLink() && (s.hasOthers || g.cfg.DialOnly)

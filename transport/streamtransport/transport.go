@@ -14,6 +14,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/platform/endpoint"
 	"github.com/grapevine-go/grapevine/internal/platform/guard"
+	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -206,7 +207,10 @@ func hideContext(err error) error {
 func (t *Transport) serve() {
 	for {
 		conn, err := t.opts.Listener.Accept()
+		notice, isNotice := err.(*plugin.Notice)
 		switch {
+		case isNotice:
+			t.report(t.Addr(), notice)
 		case err == nil:
 			conn = guard.NewConn(conn)
 			if t.beginHandshake(conn) {
@@ -287,14 +291,18 @@ func (t *Transport) endHandshake(conn net.Conn) {
 
 // refused calls the function registered with OnRefused, unless err only means that the connection was closed.
 func (t *Transport) refused(from transport.Addr, err error) {
-	if endpoint.IsDisconnect(err) {
-		return
+	if !endpoint.IsDisconnect(err) {
+		t.report(from, endpoint.Explain(err))
 	}
+}
+
+// report calls the function registered with OnRefused, if any.
+func (t *Transport) report(from transport.Addr, err error) {
 	t.mu.Lock()
 	f := t.onRefused
 	t.mu.Unlock()
 	if f != nil {
-		f(from, endpoint.Explain(err))
+		f(from, err)
 	}
 }
 

@@ -51,9 +51,20 @@ var forbidden = []struct {
 		from: plugins + `|` + drivers + `|\./internal/(node|platform)/.*`, to: `\./gossip`,
 		why: "package gossip builds on this package",
 	},
-	{from: plugins + `|\./(resolver|storage)/.*|\./transport/streamtransport`, to: `\./internal/(node|core).*`, why: "a plugin does not link the node"},
+	{from: plugins + `|\./(resolver|storage)/.*|\./transport/(stream|msg)transport`, to: `\./internal/(node|core).*`, why: "a plugin does not link the node"},
 	{from: node, to: drivers, why: "the node knows only the interfaces of plugins"},
-	{from: drivers, to: drivers, exceptTo: `.*/internal/.*`, why: "plugins are independent of each other"},
+	{
+		from: drivers, exceptFrom: `\./transport/msgtransport`, to: drivers, exceptTo: `.*/internal/.*`,
+		why: "plugins are independent of each other",
+	},
+	{
+		from: `\./transport/msgtransport`, to: drivers + `|` + library, exceptTo: `\./transport/streamtransport`,
+		why: "msgtransport builds only on streamtransport and the standard library",
+	},
+	{
+		from: `.*`, exceptFrom: `\./examples/.*`, to: `\./transport/msgtransport`,
+		why: "only programs that use a broker link msgtransport",
+	},
 	{
 		from: `.*`, exceptFrom: kit + `|\./examples/.*`, to: kit + `|testing|net/http/httptest`,
 		why: "production code does not link test code",

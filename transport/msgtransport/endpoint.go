@@ -1,0 +1,330 @@
+package msgtransport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/plugin"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// These limits bound the memory that messages from the inbox can take.
+const (
+	maxHalfOpen = 4096 // a further open replaces the oldest, so that a flood cannot lock out real peers
+	maxBacklog  = 256  // the connections that wait for Accept; further ones stay half open
+	maxClosing  = 1024 // a further connection that is closed ends immediately
+)
+
+// An endpoint is the [net.Listener] and the dialer of one transport. It passes each incoming message to its stream, and
+// decides which stream sends next.
+type endpoint struct {
+	addr   transport.Addr
+	name   []byte // the inbox, as in addr
+	broker Broker
+	run    uint64
+	epoch  time.Time // the instant zero
+
+	backlog chan *conn
+	notices chan *plugin.Notice // see notify
+
+	ctx        context.Context // canceled by Close
+	cancel     context.CancelFunc
+	maintainer sync.WaitGroup
+
+	mu       sync.Mutex // guards the fields below, and all sessions, conns and paths
+	serial   uint64     // the last one that was given to an end
+	conns    map[uint64]*conn
+	paths    map[string]*path
+	halfOpen []*conn // oldest first
+	ready    []*conn // those that may have a message to send, which take turns
+	closing  int     // the number of conns in the phase closing
+
+	session   *session  // the latest connection to the broker, or attempt at one
+	outage    *outage   // nil while that connection works
+	roundTrip roundTrip // of pings
+
+	strayAt, unpublishedAt instant // when the next notice of each kind is allowed
+}
+
+func newEndpoint(addr transport.Addr, b Broker) *endpoint {
+	e := &endpoint{
+		addr:    addr,
+		name:    []byte(addr.String()),
+		broker:  b,
+		run:     1 + rand.Uint64N(math.MaxUint64),
+		epoch:   time.Now(),
+		backlog: make(chan *conn, maxBacklog),
+		notices: make(chan *plugin.Notice, maxNotices),
+		conns:   make(map[uint64]*conn),
+		paths:   make(map[string]*path),
+	}
+	e.ctx, e.cancel = context.WithCancel(context.Background())
+	return e
+}
+
+func (e *endpoint) now() instant { return time.Since(e.epoch) }
+
+// Addr implements [net.Listener].
+func (e *endpoint) Addr() net.Addr { return e.addr }
+
+// Accept implements [net.Listener]. It also returns the notices, after which streamtransport calls it again.
+func (e *endpoint) Accept() (net.Conn, error) {
+	select {
+	case c := <-e.backlog:
+		return c, nil
+	case n := <-e.notices:
+		return nil, n
+	case <-e.ctx.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+// Close implements [net.Listener]. It ends all streams, gives the broker a moment to take their last messages, and
+// disconnects. It must be called only once.
+func (e *endpoint) Close() error {
+	e.mu.Lock()
+	e.cancel()
+	s, now := e.session, e.now()
+	for _, c := range e.conns {
+		for s.isUp && c.stream.out.canSend() {
+			s.push(c.send(now))
+		}
+		if s.isUp && c.remote != (end{}) {
+			s.push(e.encode(c.peer, &message{kind: kindReset, to: c.remote, from: c.local}))
+		}
+		c.finish(net.ErrClosed)
+	}
+	e.mu.Unlock()
+
+	e.maintainer.Wait()
+	if s == nil {
+		return nil
+	}
+	s.flush()
+	return s.end(net.ErrClosed)
+}
+
+// dial opens a stream to the inbox that to names.
+func (e *endpoint) dial(ctx context.Context, to transport.Addr) (net.Conn, error) {
+	if to.Network() != e.addr.Network() {
+		return nil, fmt.Errorf("the address is in the network %q, but this node is in %q", to.Network(), e.addr.Network())
+	}
+	if !isName(to.String()) {
+		return nil, errBadName
+	}
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	switch {
+	case e.ctx.Err() != nil:
+		return nil, net.ErrClosed
+	case e.outage != nil && e.outage.isConfirmed:
+		return nil, e.outageError()
+	}
+	now := e.now()
+	c := e.newConn(to.String(), opening, now)
+	c.update(now)
+	defer context.AfterFunc(ctx, func() {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		if c.stream.phase == opening {
+			c.finish(ctx.Err())
+		}
+	})()
+	for c.err == nil && c.stream.phase == opening {
+		c.writable.Wait()
+	}
+	if c.err != nil {
+		return nil, c.err
+	}
+	return c, nil
+}
+
+// deliver handles a message that has arrived through s.
+func (e *endpoint) deliver(s *session, data []byte) {
+	var m message
+	err := m.decode(data)
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	now := e.now()
+	switch {
+	case s != e.session:
+	case err != nil:
+		s.hasStrays = true
+		e.reportStray(len(data), err, now)
+	case m.kind == kindOpen:
+		e.answerOpen(&m, now)
+	case m.to.run != e.run: // for an earlier process with this name, or for another one
+	case m.kind == kindPing:
+		s.pingReturned(&m, data, now)
+	default:
+		e.deliverToStream(s, &m, now)
+	}
+}
+
+// The callers of the following methods hold e.mu.
+
+// answerOpen creates a half-open stream, which costs little and is not accepted yet. It does so for a repeated open too: the
+// dialer takes the first answer, and resets the others.
+func (e *endpoint) answerOpen(m *message, now instant) {
+	if e.ctx.Err() != nil {
+		return
+	}
+	if len(e.halfOpen) == maxHalfOpen {
+		e.halfOpen[0].finish(net.ErrClosed)
+	}
+	c := e.newConn(string(m.name), halfOpen, now)
+	e.halfOpen = append(e.halfOpen, c)
+	c.remote = m.from
+	c.stream.receive(m, now)
+	c.update(now)
+}
+
+func (e *endpoint) deliverToStream(s *session, m *message, now instant) {
+	if m.kind == kindData {
+		s.noteBacklog(now)
+	}
+	c := e.conns[m.to.serial]
+	isAnswer := c != nil && c.stream.phase == opening && m.kind == kindAck && c.peer == string(m.name)
+	switch {
+	case isAnswer:
+	case c == nil || c.remote != m.from:
+		if m.kind != kindReset {
+			e.reset(string(m.name), m.from, m.to)
+		}
+		return
+	case m.kind == kindReset:
+		c.finish(io.EOF)
+		return
+	case m.kind == kindClose:
+		c.abort(io.EOF)
+		return
+	case c.stream.phase == halfOpen && len(e.backlog) == maxBacklog:
+		return // the dialer takes the message for lost, and tries again
+	}
+
+	before := c.stream.phase
+	if c.stream.receive(m, now) {
+		s.aliveAt = now
+	}
+	switch {
+	case c.stream.phase == before:
+	case before == opening:
+		c.remote = m.from
+	case before == halfOpen:
+		e.halfOpen = without(e.halfOpen, c)
+		e.backlog <- c // has room, because only the holder of e.mu sends
+	}
+	c.update(now)
+}
+
+func (e *endpoint) newEnd() end {
+	e.serial++
+	return end{run: e.run, serial: e.serial}
+}
+
+func (e *endpoint) newConn(peer string, ph phase, now instant) *conn {
+	p := e.paths[peer]
+	if p == nil {
+		p = newPath(e.firstTimeout())
+		e.paths[peer] = p
+	}
+	c := &conn{
+		e: e, peer: peer, local: e.newEnd(), stream: newStream(ph, p),
+		phaseAt: now, readDeadline: never, writeDeadline: never, trimAt: never, timerAt: never,
+	}
+	c.readable.L, c.writable.L = &e.mu, &e.mu
+	e.conns[c.local.serial] = c
+	return c
+}
+
+// forget removes every reference to a conn whose stream has ended.
+func (e *endpoint) forget(c *conn) {
+	delete(e.conns, c.local.serial)
+	if c.stream.path.streams == 0 {
+		delete(e.paths, c.peer)
+	}
+	if c.isQueued {
+		e.ready = without(e.ready, c)
+	}
+	switch c.stream.phase {
+	case halfOpen:
+		e.halfOpen = without(e.halfOpen, c)
+	case closing:
+		e.closing--
+	}
+}
+
+// without removes c from conns, which must contain it.
+func without(conns []*conn, c *conn) []*conn {
+	i := slices.Index(conns, c)
+	return slices.Delete(conns, i, i+1)
+}
+
+// enqueue gives c a turn to send. Its message is built only when the turn comes, so it has the latest acknowledgment and all
+// the bytes that were written meanwhile, and nothing piles up behind a slow Publish.
+func (e *endpoint) enqueue(c *conn) {
+	if !c.isQueued {
+		c.isQueued = true
+		e.ready = append(e.ready, c)
+		e.session.work.Signal()
+	}
+}
+
+// dequeue returns the message of the next stream that has one.
+func (e *endpoint) dequeue(now instant) (_ outgoing, ok bool) {
+	for len(e.ready) > 0 {
+		c := e.ready[0]
+		e.ready, c.isQueued = slices.Delete(e.ready, 0, 1), false
+		if now >= c.stream.sendAt() {
+			out := c.send(now)
+			c.update(now)
+			return out, true
+		}
+		c.update(now)
+	}
+	return outgoing{}, false
+}
+
+// reset tells the end to, at inbox, that the end from does not exist. It may drop the message, as a broker may, because the peer
+// gets another reset when it sends again.
+func (e *endpoint) reset(inbox string, to, from end) {
+	if s := e.session; len(s.queue) < maxQueued {
+		s.push(e.encode(inbox, &message{kind: kindReset, to: to, from: from}))
+	}
+}
+
+// failDials ends the streams that are still opening.
+func (e *endpoint) failDials(err error) {
+	for _, c := range e.conns {
+		if c.stream.phase == opening {
+			c.finish(err)
+		}
+	}
+}
+
+// An outgoing message is ready for Publish.
+type outgoing struct {
+	inbox string
+	data  []byte
+	kind  kind
+	conn  *conn // the sender, if that is a stream
+}
+
+func (e *endpoint) encode(inbox string, m *message) outgoing {
+	m.name = e.name
+	return outgoing{inbox: inbox, data: m.encode(), kind: m.kind}
+}
+
+// flatten returns an error with only the text of err. The error of a dial or a link must not wrap one from the broker, or the
+// node would take the broker's timeout, EOF or TLS alert for that of a peer.
+func flatten(err error) error { return errors.New(err.Error()) }

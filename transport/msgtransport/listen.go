@@ -1,0 +1,113 @@
+package msgtransport
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
+)
+
+// These are the default and the limits of Broker.MaxMessage, in bytes.
+const (
+	defaultMaxMessage = 32 << 10
+	minMaxMessage     = 512
+	maxMaxMessage     = 16 << 20
+)
+
+// A Broker describes how to reach a message broker. It may be shared by any number of transports.
+type Broker struct {
+	// Connect opens a new connection to the broker, and subscribes to inbox. It is required. The transport calls it again
+	// whenever a connection stops working, so turn off the client's own reconnection.
+	//
+	// The connection must pass every message for inbox to deliver, including those that it has published itself. That
+	// function copies the message, does not block, and may be called concurrently and at any time.
+	//
+	// The context has no deadline. It is canceled when the transport gives up the attempt or discards the connection, so it
+	// also serves the goroutines of the connection. If Connect returns an error, it must release what it has acquired. The
+	// error appears in the node's log, so it should not contain a password.
+	Connect func(ctx context.Context, inbox string, deliver func(message []byte)) (Conn, error)
+
+	// MaxMessage is the size in bytes of the largest message that Publish can send, from 512 bytes to 16 MiB. Zero means
+	// 32 KiB. It does not limit frames or entries, which the transport splits, and it may differ between nodes. A size above
+	// 128 KiB is no faster.
+	MaxMessage int
+}
+
+// A Conn is a connection to a broker. It may lose, repeat, delay and reorder messages, but must not alter them. A message
+// can contain any bytes, so encode it if the broker carries only text.
+type Conn interface {
+	// Publish sends message to the subscribers of inbox. It may block, need not wait for the broker, and may retain or
+	// modify message. The transport makes one call at a time.
+	//
+	// After an error, the transport publishes a message to its own inbox, and discards the connection if that fails too.
+	// So Publish may return an error for an inbox that does not exist.
+	Publish(inbox string, message []byte) error
+
+	// Close releases the connection. The transport calls it once, possibly during Publish, which it should unblock. Its
+	// error is ignored, because the connection has often failed already.
+	Close() error
+}
+
+// Listen connects to the broker, and returns a transport whose address is addr. The network of addr is any name that the
+// nodes agree on, such as "mqtt". The rest of addr names the node's inbox. It must be unique among the nodes, and consist of
+// 1 to 64 ASCII letters, digits, hyphens and underscores.
+//
+// Listen returns once a message of b.MaxMessage bytes has come back through the inbox. It fails if the broker is down, so
+// that a wrong URL, password or size is noticed at the start. The error then wraps that of Connect or Publish, or ctx.Err().
+// The context applies only to the call. Afterward the transport reconnects without limit until it is closed.
+//
+// The options may be nil. Their Listener, Dialer and Advertise must not be set.
+func Listen(ctx context.Context, addr transport.Addr, b Broker, opts *streamtransport.Options) (*streamtransport.Transport, error) {
+	t, err := listen(ctx, addr, b, opts)
+	if err != nil {
+		return nil, fmt.Errorf("listen for gossip as %q: %w", addr.Network()+":"+addr.String(), err)
+	}
+	return t, nil
+}
+
+func listen(ctx context.Context, addr transport.Addr, b Broker, opts *streamtransport.Options) (*streamtransport.Transport, error) {
+	var o streamtransport.Options
+	if opts != nil {
+		o = *opts
+	}
+	b.MaxMessage = cmp.Or(b.MaxMessage, defaultMaxMessage)
+	if err := checkArguments(addr, b, o); err != nil {
+		return nil, err
+	}
+
+	addr = addr.WithServerName("")
+	e := newEndpoint(addr, b)
+	o.Listener, o.Dialer, o.Advertise = e, e.dial, addr
+	t, err := streamtransport.Listen("", &o) // checks the other options before the broker is contacted
+	if err != nil {
+		return nil, cmp.Or(errors.Unwrap(err), err) // without the empty address in its prefix
+	}
+	if err := e.start(ctx); err != nil {
+		t.Close()
+		return nil, err
+	}
+	return t, nil
+}
+
+// checkArguments returns an error that lists every invalid argument of Listen.
+func checkArguments(addr transport.Addr, b Broker, o streamtransport.Options) error {
+	var errs []error
+	if !isName(addr.String()) {
+		errs = append(errs, errBadName)
+	} else if _, err := addr.MarshalText(); err != nil {
+		errs = append(errs, err)
+	}
+	if b.Connect == nil {
+		errs = append(errs, errors.New("Broker.Connect is nil"))
+	}
+	if b.MaxMessage < minMaxMessage || b.MaxMessage > maxMaxMessage {
+		errs = append(errs, fmt.Errorf("Broker.MaxMessage is %d, but must be from %d to %d", b.MaxMessage, minMaxMessage, maxMaxMessage))
+	}
+	if o.Listener != nil || o.Dialer != nil || !o.Advertise.IsZero() {
+		errs = append(errs, errors.New("the options Listener, Dialer and Advertise must not be set, because the broker replaces them"))
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,77 @@
+package msgtransport
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/plugin"
+)
+
+// These are the messages that the node logs for the transport. docs/guide/logs.md lists them.
+const (
+	outageText      = "no connection to the broker"
+	unpublishedText = "message not published"
+	strayText       = "message from the broker ignored"
+)
+
+const (
+	// maxNotices is the number of notices that can wait for Accept. Further ones are dropped, and their causes recur.
+	maxNotices = 8
+
+	// noticeInterval is the least time between two notices of a kind that every message could cause.
+	noticeInterval = 10 * time.Second
+)
+
+// An outage lasts from the failure of a connection until another one works.
+type outage struct {
+	err         error // the latest failure
+	isConfirmed bool  // whether an attempt to reconnect has failed; until then, dials wait for it
+	over        chan struct{}
+}
+
+func notice(text string, err error) *plugin.Notice { return &plugin.Notice{Text: text, Err: err} }
+
+// notify passes n to the node, without blocking.
+func (e *endpoint) notify(n *plugin.Notice) {
+	select {
+	case e.notices <- n:
+	default:
+	}
+}
+
+// reportOutage records that a connection, or an attempt at one, has failed.
+func (e *endpoint) reportOutage(err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.outage == nil {
+		e.outage = &outage{err: err, over: make(chan struct{})}
+	} else {
+		e.outage.err, e.outage.isConfirmed = err, true
+		e.failDials(e.outageError())
+	}
+	e.notify(&plugin.Notice{Text: outageText, Err: err, OutageOver: e.outage.over})
+}
+
+// The callers of the following methods hold e.mu.
+
+// outageError returns the error of a dial or a stream that has failed because of the current outage.
+func (e *endpoint) outageError() error {
+	return flatten(fmt.Errorf("%s: %w", outageText, e.outage.err))
+}
+
+// reportUnpublished reports that Publish has failed for a peer's inbox.
+func (e *endpoint) reportUnpublished(err error, now instant) {
+	if now >= e.unpublishedAt {
+		e.unpublishedAt = now + noticeInterval
+		e.notify(notice(unpublishedText, err))
+	}
+}
+
+// reportStray reports that a message of the given size could not be decoded. It does not quote the message, which may hold
+// another program's secrets.
+func (e *endpoint) reportStray(size int, err error, now instant) {
+	if now >= e.strayAt {
+		e.strayAt = now + noticeInterval
+		e.notify(notice(strayText, fmt.Errorf("a message of %d bytes in inbox %q: %w", size, e.name, err)))
+	}
+}

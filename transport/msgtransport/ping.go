@@ -1,0 +1,196 @@
+package msgtransport
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+)
+
+// This file tests a connection to the broker with pings, which a transport publishes to its own inbox.
+const (
+	// pingDelay is how long a connection goes without a sign of life before it is pinged.
+	pingDelay = 2 * time.Second
+
+	// minPatience is how long a ping or a dial waits for an answer from a nearby broker. It is shorter than a node's timeout for
+	// a dial, so that the node learns why a dial has failed.
+	minPatience = 4 * time.Second
+
+	// A ping or an open is first repeated after minFirstTimeout, and a ping at least every maxPingInterval. Both are longer
+	// for a distant broker.
+	minFirstTimeout = 200 * time.Millisecond
+	maxPingInterval = time.Second
+
+	// sampleAttempts is how often a message of the largest size must be lost before Listen fails. Each attempt allows
+	// sampleRate bytes per second, and waits sampleGrace for a message that a later ping has overtaken.
+	sampleAttempts = 12
+	sampleRate     = 10_000
+	sampleGrace    = 100 * time.Millisecond
+)
+
+// patience returns how long an answer may take before its absence is an error. The caller holds e.mu.
+func (e *endpoint) patience() time.Duration { return max(minPatience, 4*e.roundTrip.smoothed) }
+
+// firstTimeout returns when to repeat a message for which no round trip has been measured. That to a peer passes through the
+// broker twice, and so takes about twice as long as a ping. The caller holds e.mu.
+func (e *endpoint) firstTimeout() time.Duration { return max(minFirstTimeout, 3*e.roundTrip.smoothed) }
+
+// watch returns why the connection has stopped working, or the error of ctx.
+func (s *session) watch(ctx context.Context) error {
+	for {
+		s.e.mu.Lock()
+		quietFor := s.e.now() - s.aliveAt
+		s.e.mu.Unlock()
+
+		var err error
+		if quietFor < pingDelay {
+			err = s.sleep(ctx, pingDelay-quietFor, nil)
+		} else {
+			err = s.confirm(ctx, 0)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// confirm pings until a ping has returned. It fails if the connection shows no sign of life for the endpoint's patience plus extra.
+func (s *session) confirm(ctx context.Context, extra time.Duration) error {
+	e := s.e
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	start, earlier := e.now(), s.pingStamp
+	pingAt, interval := start, e.firstTimeout()
+	longest := max(interval, maxPingInterval)
+
+	for s.pongStamp <= earlier {
+		now, patience := e.now(), e.patience()+extra
+		giveUpAt := max(start, s.aliveAt) + patience
+		if now >= giveUpAt {
+			return s.silenceError(patience, now)
+		}
+		if now >= pingAt {
+			s.ping()
+			pingAt, interval = now+interval, min(2*interval, longest)
+		}
+
+		e.mu.Unlock()
+		err := s.sleep(ctx, min(pingAt, giveUpAt)-now, s.pong)
+		e.mu.Lock()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkSize fails unless a message of the largest size comes back unchanged. Each attempt is followed by a small ping, which
+// tells a message that is lost from one that is slow.
+func (s *session) checkSize(ctx context.Context) error {
+	e, size := s.e, s.e.broker.MaxMessage
+	header := e.encode(e.addr.String(), &message{kind: kindPing, to: s.id, from: s.id})
+	sample := append(header.data, make([]byte, size-len(header.data))...)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(sample[len(header.data):]) // has all byte values, and cannot be compressed
+
+	isIntact := func() bool {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		return s.sample == nil
+	}
+	e.mu.Lock()
+	s.sample = sample
+	e.mu.Unlock()
+
+	for range sampleAttempts {
+		e.mu.Lock()
+		s.push(outgoing{inbox: header.inbox, data: bytes.Clone(sample), kind: kindPing})
+		e.mu.Unlock()
+
+		err := s.confirm(ctx, time.Duration(size)*time.Second/sampleRate)
+		if err == nil && !isIntact() {
+			err = s.sleep(ctx, sampleGrace, nil)
+		}
+		if err != nil || isIntact() {
+			return err
+		}
+	}
+	return errors.New("small messages come back, but this one is dropped or altered")
+}
+
+// flush waits briefly until the broker has taken the queued messages, which a ping shows by returning after them.
+func (s *session) flush() {
+	s.e.mu.Lock()
+	isUp := s.isUp
+	s.e.mu.Unlock()
+	if isUp {
+		ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
+		defer cancel()
+		_ = s.confirm(ctx, 0) // a peer that misses a reset notices the silence
+	}
+}
+
+// sleep waits until d has passed or wake has a value. It returns an error if ctx is done or the session ends first.
+func (s *session) sleep(ctx context.Context, d time.Duration, wake <-chan struct{}) error {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-wake:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-s.ctx.Done():
+		return context.Cause(s.ctx)
+	}
+}
+
+// The callers of the following methods hold the endpoint's mutex.
+
+// ping queues a ping.
+func (s *session) ping() {
+	s.pingStamp = max(s.pingStamp+1, stampOf(s.e.now()))
+	s.push(s.e.encode(s.e.addr.String(), &message{kind: kindPing, to: s.id, from: s.id, stamp: s.pingStamp}))
+}
+
+// pingReturned records the arrival of a ping, of which data is the encoding.
+func (s *session) pingReturned(m *message, data []byte, now instant) {
+	switch {
+	case m.to != s.id || m.stamp > s.pingStamp:
+	case bytes.Equal(data, s.sample):
+		s.sample = nil
+	case m.stamp > s.pongStamp:
+		s.pongStamp, s.aliveAt = m.stamp, now
+		s.e.roundTrip.add(now - instantOf(m.stamp))
+		select {
+		case s.pong <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// noteBacklog counts an incoming segment as a sign of life, because the pings may be waiting behind many more. It does not show
+// that publishing works. But peers soon stop sending segments to a transport that does not acknowledge them.
+func (s *session) noteBacklog(now instant) {
+	if !s.isPublishStuck(now) {
+		s.aliveAt = now
+	}
+}
+
+func (s *session) isPublishStuck(now instant) bool { return now-s.publishedAt >= pingDelay }
+
+// silenceError says why no ping may have returned.
+func (s *session) silenceError(patience time.Duration, now instant) error {
+	silence := fmt.Sprintf("no message has come back through inbox %q for %v", s.e.name, patience.Round(time.Second))
+	switch {
+	case s.isPublishStuck(now):
+		return errors.New(silence + ", and Conn.Publish is blocked")
+	case s.pongStamp > 0:
+		return errors.New(silence + "; the connection is dead, or has lost its subscription")
+	case s.hasStrays:
+		return errors.New(silence + ", but unreadable ones have; check that the adapter preserves arbitrary bytes")
+	}
+	return errors.New(silence + "; check that Broker.Connect subscribes to it, and the broker's permissions")
+}

@@ -1,0 +1,189 @@
+package msgtransport
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/callout"
+)
+
+const (
+	// maxQueued is the number of messages in a session's queue from which resets are dropped.
+	maxQueued = 4096
+
+	// closeTimeout limits the wait for the broker to take the last messages, and the wait for Conn.Close.
+	closeTimeout = 500 * time.Millisecond
+)
+
+// A session is one call of Broker.Connect, and the connection that it returns. The adapter's methods run on goroutines of the
+// session, so one that blocks delays nothing else.
+type session struct {
+	e  *endpoint
+	id end
+
+	ctx       context.Context // canceled, with the reason, when the session ends
+	fail      context.CancelCauseFunc
+	connected chan struct{} // closed when Connect has succeeded
+	pong      chan struct{} // receives a value when a ping has returned
+	released  chan struct{} // closed when Connect has failed, or Conn.Close has returned
+	closeErr  error         // a mistake of Conn.Close; set before released is closed
+
+	// The endpoint's mutex guards the following fields.
+	work        sync.Cond  // wakes the publisher
+	queue       []outgoing // pings, resets, and the last messages of a transport that closes
+	isQueueTurn bool       // whether queue comes before the streams, with which it alternates
+	isUp        bool       // whether the subscription is known to work, so that streams may send
+	publishedAt instant    // when the current call of Publish began, or never
+
+	aliveAt   instant // the last sign that the connection works
+	pingStamp uint64  // of the last ping that was sent
+	pongStamp uint64  // the highest that has returned
+	hasStrays bool    // whether a message could not be decoded
+
+	sample []byte // the ping with which checkSize tests the largest size, until it has returned unchanged
+}
+
+// newSession starts a session, which replaces the previous one.
+func (e *endpoint) newSession() (*session, error) {
+	s := &session{
+		e:           e,
+		connected:   make(chan struct{}),
+		pong:        make(chan struct{}, 1),
+		released:    make(chan struct{}),
+		publishedAt: never,
+	}
+	s.work.L = &e.mu
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if err := e.ctx.Err(); err != nil {
+		return nil, err
+	}
+	s.ctx, s.fail = context.WithCancelCause(context.Background())
+	s.id, e.session = e.newEnd(), s
+	go s.run()
+	return s, nil
+}
+
+// run connects, publishes until the session ends, and closes the connection.
+func (s *session) run() {
+	defer close(s.released)
+	var conn Conn
+	err := call("Broker.Connect", func() (err error) {
+		conn, err = s.e.broker.Connect(s.ctx, s.e.addr.String(), func(message []byte) { s.e.deliver(s, message) })
+		return err
+	})
+	if err == nil && conn == nil {
+		err = callout.Mistake("Broker.Connect", "returned neither a connection nor an error, but must return one of them")
+	}
+	if err != nil {
+		s.fail(fmt.Errorf("connect to the broker: %w", err))
+		if conn != nil && callout.IsMistake(err) { // Connect has succeeded, but has returned a nil pointer as its error
+			_ = call("Conn.Close", conn.Close)
+		}
+		return
+	}
+
+	close(s.connected)
+	go func() {
+		if err := call("Conn.Publish", func() error { return s.publish(conn) }); err != nil {
+			s.fail(fmt.Errorf("publish to the broker: %w", err))
+		}
+	}()
+	<-s.ctx.Done()
+
+	s.e.mu.Lock()
+	s.isUp, s.queue = false, nil
+	s.work.Signal()
+	s.e.mu.Unlock()
+	if err := call("Conn.Close", conn.Close); callout.IsMistake(err) {
+		s.closeErr = err
+	}
+}
+
+// call calls a method of the adapter, and turns a panic, runtime.Goexit or a nil pointer as an error into an error.
+func call(method string, f func() error) error {
+	return callout.Await(context.Background(), method, f, nil)
+}
+
+// end ends the session, unless it has ended already, and waits briefly for its connection to close.
+func (s *session) end(cause error) error {
+	s.fail(cause)
+	select {
+	case <-s.released:
+		return s.closeErr
+	case <-time.After(closeTimeout):
+		return nil // the adapter is waiting for the broker, and run finishes when it gives up
+	}
+}
+
+// publish passes messages to conn until the session ends, or a ping cannot be published.
+func (s *session) publish(conn Conn) error {
+	for {
+		out, ok := s.take()
+		if !ok {
+			return nil
+		}
+		err := callout.Vet("Conn.Publish", conn.Publish(out.inbox, out.data))
+		switch {
+		case err == nil:
+		case out.kind == kindPing:
+			return err
+		default:
+			s.publishFailed(out, err)
+		}
+	}
+}
+
+// take waits for the next message to publish. It returns false if the session has ended.
+func (s *session) take() (_ outgoing, ok bool) {
+	s.e.mu.Lock()
+	defer s.e.mu.Unlock()
+	s.publishedAt = never
+	for s.ctx.Err() == nil {
+		now := s.e.now()
+		var out outgoing
+		if s.isUp && (len(s.queue) == 0 || !s.isQueueTurn) {
+			out, ok = s.e.dequeue(now)
+		}
+		s.isQueueTurn = ok
+		if !ok && len(s.queue) > 0 {
+			out, ok = s.queue[0], true
+			s.queue[0], s.queue = outgoing{}, s.queue[1:]
+		}
+		if ok {
+			s.publishedAt = now
+			return out, true
+		}
+		s.work.Wait()
+	}
+	return outgoing{}, false
+}
+
+// publishFailed handles an error for a peer's inbox. The fault may lie with that inbox alone, as with a denied permission, and
+// must then not disturb the links to other peers. A ping decides whether the connection is broken.
+func (s *session) publishFailed(out outgoing, err error) {
+	s.e.mu.Lock()
+	defer s.e.mu.Unlock()
+	if s.ctx.Err() != nil {
+		return // closing the connection has interrupted the call
+	}
+	err = fmt.Errorf("publish to inbox %q: %w", out.inbox, err)
+	s.e.reportUnpublished(err, s.e.now())
+	if out.kind == kindOpen && out.conn.stream.phase == opening {
+		out.conn.finish(flatten(err))
+	}
+	if len(s.queue) <= maxQueued {
+		s.ping()
+	}
+}
+
+// push queues a message. The caller holds the mutex.
+func (s *session) push(out outgoing) {
+	if s.ctx.Err() == nil {
+		s.queue = append(s.queue, out)
+		s.work.Signal()
+	}
+}
