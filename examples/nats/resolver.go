@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -24,6 +26,16 @@ const (
 	maxStreamBytes  = 1 << 20 // about 10,000 addresses; beyond that, the stream keeps those that were refreshed last
 	maxAddrLength   = 512     // in bytes; the broker closes a connection that uses a very long subject
 )
+
+// errCodeNotClustered is the code with which a server that is not part of a cluster refuses more than one replica.
+const errCodeNotClustered jetstream.ErrorCode = 10074
+
+// errResolverURL replaces the errors that would quote a URL, which may contain a password.
+var errResolverURL = errors.New("connect to NATS: want URLs of the form nats://[USER:PASSWORD@]HOST:PORT, with special characters escaped")
+
+// resolverURLs matches a list of URLs in which no password can be mistaken for a host or a port, which the error of a dial
+// would quote. Credentials must not contain '/', '?', '#' or ',', and at most one colon may follow them or an IPv6 address.
+var resolverURLs = regexp.MustCompile(`^(((^|\s*\w+://)([^/?#,]*@)?)?(\[[^@,]*\])?[^@,:]*:?[^@,:]*(,|$))*$`)
 
 // Resolver is a [resolver.Watcher] that lists the addresses that nodes have registered with a NATS broker. The broker needs
 // JetStream. A Resolver works with any transport, and is safe for concurrent use.
@@ -45,12 +57,16 @@ type Resolver struct {
 
 var _ resolver.Watcher = (*Resolver)(nil)
 
-// OpenResolver connects to the broker at url. The options supply credentials, TLS and the like.
+// OpenResolver connects to the broker at urls, which is one URL or a list separated by commas. The options supply
+// credentials, TLS and the like. Errors do not quote the passwords in urls.
 //
 // The resolver owns its connection, because it needs other settings than the defaults of the NATS client.
-func OpenResolver(url, cluster string, options ...nats.Option) (*Resolver, error) {
+func OpenResolver(urls, cluster string, options ...nats.Option) (*Resolver, error) {
 	if cluster == "" || len(cluster) > 64 || strings.ContainsAny(cluster, ".*>/\\ \t\r\n") {
 		return nil, fmt.Errorf("open a resolver for cluster %q: want a name of 1 to 64 bytes that is valid for a NATS stream", cluster)
+	}
+	if !resolverURLs.MatchString(urls) {
+		return nil, errResolverURL
 	}
 	defaults := []nats.Option{
 		nats.ReconnectWait(500 * time.Millisecond),
@@ -62,7 +78,10 @@ func OpenResolver(url, cluster string, options ...nats.Option) (*Resolver, error
 		nats.IgnoreAuthErrorAbort(),
 		nats.ReconnectBufSize(-1), // the default would hold requests during an outage instead of failing them
 	}
-	conn, err := nats.Connect(url, slices.Concat(defaults, options, required)...)
+	conn, err := nats.Connect(urls, slices.Concat(defaults, options, required)...)
+	if errors.As(err, new(*url.Error)) {
+		return nil, errResolverURL
+	}
 	if err != nil {
 		return nil, fmt.Errorf("connect to NATS: %w", err)
 	}
