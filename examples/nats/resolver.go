@@ -179,18 +179,33 @@ func (r *Resolver) ensureStream(ctx context.Context) error {
 	if !errors.Is(err, jetstream.ErrStreamNotFound) {
 		return err
 	}
-	for _, replicas := range []int{3, 1} { // three outlast the loss of a server, but a smaller broker refuses them
-		_, err = r.js.CreateStream(ctx, jetstream.StreamConfig{
-			Name:              r.stream,
-			Subjects:          []string{r.prefix + "*"},
-			MaxAge:            seedTTL,
-			MaxBytes:          maxStreamBytes,
-			MaxMsgsPerSubject: 1,
-			Replicas:          replicas,
-		})
-		if err == nil || errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
-			return nil
-		}
+
+	// The stream keeps the number of replicas that it is created with. A cluster may refuse three only because a server is
+	// down at the moment, so falling back to one there would make all later starts depend on a single server.
+	err = r.createStream(ctx, 3)
+	refusal, isRefused := errors.AsType[*jetstream.APIError](err)
+	switch {
+	case !isRefused:
+		return err
+	case refusal.ErrorCode == errCodeNotClustered:
+		return r.createStream(ctx, 1)
+	default:
+		return fmt.Errorf("create the stream with three replicas: %w; start at least three servers, or create the stream yourself", err)
+	}
+}
+
+// createStream succeeds if another node has just created the stream.
+func (r *Resolver) createStream(ctx context.Context, replicas int) error {
+	_, err := r.js.CreateStream(ctx, jetstream.StreamConfig{
+		Name:              r.stream,
+		Subjects:          []string{r.prefix + "*"},
+		MaxAge:            seedTTL,
+		MaxBytes:          maxStreamBytes,
+		MaxMsgsPerSubject: 1,
+		Replicas:          replicas,
+	})
+	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
+		return nil
 	}
 	return err
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 )
 
 func openResolver(t *testing.T, url string) *Resolver {
@@ -199,6 +200,62 @@ func TestResolverOutlastsOneServer(t *testing.T) {
 	})
 	register(t, r, added)
 	eventually(t, func() error { return lists(t.Context(), r, old, added) })
+}
+
+// TestReplicas checks that the stream gets one replica only on a broker that is not clustered.
+func TestReplicas(t *testing.T) {
+	t.Parallel()
+	addr := transport.MakeAddr("nats", "a")
+	wantReplicas := func(t *testing.T, r *Resolver, want int) {
+		t.Helper()
+		register(t, r, addr)
+		var stream jetstream.Stream
+		eventually(t, func() (err error) {
+			stream, err = r.js.Stream(t.Context(), r.stream)
+			return err
+		})
+		if got := stream.CachedInfo().Config.Replicas; got != want {
+			t.Errorf("the stream has %d replicas, want %d", got, want)
+		}
+	}
+
+	t.Run("one server", func(t *testing.T) {
+		wantReplicas(t, openResolver(t, startBroker(t).url()), 1)
+	})
+	t.Run("three servers with one down", func(t *testing.T) {
+		if testing.Short() {
+			t.Skip("the test waits for elections")
+		}
+		brokers := startBrokerCluster(t, 3)
+		brokers[2].stop()
+		wantReplicas(t, openResolver(t, brokers[0].url()), 3)
+	})
+
+	// Two servers refuse three replicas, as three servers before version 2.12 do while one is down.
+	t.Run("two servers", func(t *testing.T) {
+		r := openResolver(t, startBrokerCluster(t, 2)[0].url())
+		eventually(t, func() error {
+			_, err := r.Register(t.Context(), addr)
+			if err == nil {
+				t.Fatal("Register succeeds, want a refusal")
+			}
+			if !strings.Contains(err.Error(), "three replicas") {
+				return err
+			}
+			return nil
+		})
+
+		// The README tells the operator to create this stream.
+		_, err := r.js.CreateStream(patient(t), jetstream.StreamConfig{
+			Name:              "grapevine-test",
+			Subjects:          []string{"grapevine.test.seed.*"},
+			MaxAge:            30 * time.Second,
+			MaxMsgsPerSubject: 1,
+			Replicas:          2,
+		})
+		check(t, err)
+		wantReplicas(t, r, 2)
+	})
 }
 
 // TestRegisterRepeatsLostRequest loses a request, as a cluster does while it elects the leader of a new stream.
