@@ -22,6 +22,8 @@ import (
 	"github.com/grapevine-go/grapevine/gossip"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/storage"
+	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/msgtransport"
 	"github.com/nats-io/nats.go"
 )
 
@@ -63,7 +65,11 @@ func startNode(ctx context.Context, natsURL, name string, store storage.Store, l
 		logger.Warn("NATS client error", "self_name", name, "err", err)
 	})
 
-	links, err := Listen(natsURL, cluster, name, logErrors)
+	adapter, err := OpenBroker(natsURL, cluster, logErrors)
+	if err != nil {
+		return nil, fmt.Errorf("connect to NATS: %w", err)
+	}
+	links, err := msgtransport.Listen(ctx, transport.MakeAddr("nats", name), adapter, nil)
 	if err != nil {
 		return nil, err
 	}

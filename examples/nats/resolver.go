@@ -34,7 +34,8 @@ const errCodeNotClustered jetstream.ErrorCode = 10074
 var errResolverURL = errors.New("connect to NATS: want URLs of the form nats://[USER:PASSWORD@]HOST:PORT, with special characters escaped")
 
 // resolverURLs matches a list of URLs in which no password can be mistaken for a host or a port, which the error of a dial
-// would quote. Credentials must not contain '/', '?', '#' or ',', and at most one colon may follow them or an IPv6 address.
+// would quote. In each URL, credentials must not contain '/', '?', '#' or ',', and the rest may have only one colon outside of
+// square brackets.
 var resolverURLs = regexp.MustCompile(`^(((^|\s*\w+://)([^/?#,]*@)?)?(\[[^@,]*\])?[^@,:]*:?[^@,:]*(,|$))*$`)
 
 // Resolver is a [resolver.Watcher] that lists the addresses that nodes have registered with a NATS broker. The broker needs

@@ -251,6 +251,7 @@ func TestReplicas(t *testing.T) {
 			Subjects:          []string{"grapevine.test.seed.*"},
 			MaxAge:            30 * time.Second,
 			MaxMsgsPerSubject: 1,
+			MaxBytes:          1 << 20,
 			Replicas:          2,
 		})
 		check(t, err)

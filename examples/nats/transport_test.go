@@ -1,42 +1,102 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
-	"encoding/binary"
 	"errors"
+	"fmt"
+	"maps"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/msgtransport"
 	"github.com/grapevine-go/grapevine/transport/streamtransport"
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 )
 
-func listen(t testing.TB, url, name string, options ...nats.Option) *Transport {
+func openBroker(t testing.TB, url string, options ...nats.Option) msgtransport.Broker {
 	t.Helper()
-	tr, err := Listen(url, "test", name, append(options, hurried)...)
+	adapter, err := OpenBroker(url, "test", append(options, hurried)...)
+	check(t, err)
+	return adapter
+}
+
+func listenWith(t testing.TB, adapter msgtransport.Broker, name string, opts *streamtransport.Options) transport.Transport {
+	t.Helper()
+	tr, err := msgtransport.Listen(patient(t), transport.MakeAddr("nats", name), adapter, opts)
 	check(t, err)
 	t.Cleanup(func() { tr.Close() })
 	return tr
 }
 
+func listen(t testing.TB, url, name string, options ...nats.Option) transport.Transport {
+	t.Helper()
+	return listenWith(t, openBroker(t, url, options...), name, nil)
+}
+
+// link returns both ends of a new link. It repeats the dial, because a transport may still be reconnecting.
+func link(t *testing.T, from, to transport.Transport) (dialed, accepted transport.Link) {
+	t.Helper()
+	eventually(t, func() (err error) {
+		dialed, err = from.Dial(t.Context(), to.Addr())
+		return err
+	})
+	accepted, err := to.Accept()
+	check(t, err)
+	return dialed, accepted
+}
+
+// relay checks that a frame passes from one end of a link to the other.
+func relay(t *testing.T, from, to transport.Link, frame []byte) {
+	t.Helper()
+	stop := context.AfterFunc(patient(t), func() { to.Close() }) // ends a call that hangs
+	defer stop()
+	sent := make(chan error, 1)
+	go func() { sent <- from.Send(bytes.Clone(frame)) }()
+	got, err := to.Recv()
+	check(t, err)
+	check(t, <-sent)
+	if !bytes.Equal(got, frame) {
+		t.Fatalf("Recv returns %d bytes that differ from the %d that were sent", len(got), len(frame))
+	}
+}
+
+// eavesdrop subscribes to all subjects of b. The result returns the messages that b has delivered so far.
+func eavesdrop(t *testing.T, b *broker) func() []*nats.Msg {
+	t.Helper()
+	conn := b.connect(t)
+	sub, err := conn.SubscribeSync(">")
+	check(t, err)
+	check(t, conn.Flush())
+	return func() (messages []*nats.Msg) {
+		check(t, conn.Flush())
+		n, _, err := sub.Pending()
+		check(t, err)
+		for range n {
+			m, err := sub.NextMsg(patience)
+			check(t, err)
+			messages = append(messages, m)
+		}
+		return messages
+	}
+}
+
 func TestTransport(t *testing.T) {
 	b := startBrokerWith(t, &server.Options{})
-	silent := b.connect(t)
-	_, err := silent.Subscribe("grapevine.test.link.silent", func(*nats.Msg) {})
-	check(t, err)
-	check(t, silent.Flush())
-
 	listenAll := func(t *testing.T, b *broker, n int) (ts []transport.Transport) {
+		adapter := openBroker(t, b.url())
 		for range n {
-			ts = append(ts, listen(t, b.url(), rand.Text()))
+			ts = append(ts, listenWith(t, adapter, rand.Text(), nil))
 		}
 		return ts
 	}
@@ -46,7 +106,7 @@ func TestTransport(t *testing.T) {
 			own := startBrokerWith(t, &server.Options{})
 			return listenAll(t, own, n), own.setFailing(t)
 		},
-		MaxFrame: server.MAX_PAYLOAD_SIZE - headerSize,
+		MaxFrame: streamtransport.DefaultMaxFrame,
 		Silent:   transport.MakeAddr("nats", "silent"),
 		Timeout:  5 * patience,
 	})
@@ -68,348 +128,296 @@ func BenchmarkTransport(b *testing.B) {
 	})
 }
 
-func message(kind byte, sent, consumed uint64, frame string) []byte {
-	data := binary.BigEndian.AppendUint64([]byte{kind}, sent)
-	data = binary.BigEndian.AppendUint64(data, consumed)
-	return append(data, frame...)
+// TestAdapterIsShort checks the size that the documentation promises.
+func TestAdapterIsShort(t *testing.T) {
+	source, err := os.ReadFile("transport.go")
+	check(t, err)
+	lines := 0
+	for line := range strings.Lines(string(source)) {
+		line = strings.TrimSpace(line)
+		if line != "" && !strings.HasPrefix(line, "//") {
+			lines++
+		}
+	}
+	if lines > 50 {
+		t.Errorf("transport.go has %d lines of code, want at most 50", lines)
+	}
 }
 
-// A rawPeer is a plain NATS client that has opened a link to a transport.
-type rawPeer struct {
-	tr    *Transport
-	link  *link // the accepted end
-	conn  *nats.Conn
-	inbox *nats.Subscription
-}
-
-func newRawPeer(t *testing.T) *rawPeer {
-	t.Helper()
+// TestSubjects pins the subjects, on which the broker's permissions and the nodes of other versions depend. They differ from
+// "grapevine.CLUSTER.link.>", on which earlier versions of this example speak another protocol.
+func TestSubjects(t *testing.T) {
 	b := startBrokerWith(t, &server.Options{})
-	p := &rawPeer{tr: listen(t, b.url(), "node"), conn: b.connect(t)}
-	context.AfterFunc(patient(t), func() { p.tr.Close() }) // ends a call that hangs
-	var err error
-	p.inbox, err = p.conn.SubscribeSync("grapevine.test.link.raw.run.id")
-	check(t, err)
-	check(t, p.conn.PublishRequest("grapevine.test.link.node", p.inbox.Subject, message(kindOpen, 0, 0, "")))
-	l, err := p.tr.Accept()
-	check(t, err)
-	p.link = l.(*link)
-	return p
-}
-
-func (p *rawPeer) send(t *testing.T, data []byte) {
-	t.Helper()
-	check(t, p.conn.PublishRequest(p.link.local, p.inbox.Subject, data))
-}
-
-// await skips messages until one of the given kind arrives.
-func (p *rawPeer) await(t *testing.T, kind byte) []byte {
-	t.Helper()
-	ctx := patient(t)
-	for {
-		m, err := p.inbox.NextMsgWithContext(ctx)
-		check(t, err)
-		if m.Data[0] == kind {
-			return m.Data
-		}
+	overheard := eavesdrop(t, b)
+	custom := nats.CustomInboxPrefix("custom") // the caller may pass the same options to the resolver
+	link(t, listen(t, b.url(), "a", custom), listen(t, b.url(), "b"))
+	subjects := make(map[string]bool)
+	for _, m := range overheard() {
+		subjects[m.Subject] = true
+	}
+	got, want := slices.Sorted(maps.Keys(subjects)), []string{"grapevine.test.inbox.a", "grapevine.test.inbox.b"}
+	if !slices.Equal(got, want) {
+		t.Errorf("the messages have the subjects %q, want %q", got, want)
 	}
 }
 
-// wantClosed checks that Recv returns the given number of frames, and then an error that names the reason.
-func wantClosed(t *testing.T, l transport.Link, frames int, reason string) {
-	t.Helper()
-	for n := 0; ; n++ {
-		_, err := l.Recv()
-		if err == nil {
-			continue
-		}
-		if n != frames || !errors.Is(err, transport.ErrClosed) || !strings.Contains(err.Error(), reason) {
-			t.Errorf("Recv = %v after %d frames, want ErrClosed because %q after %d", err, n, reason, frames)
-		}
-		return
-	}
-}
-
-func TestBadMessagesCloseTheLink(t *testing.T) {
-	first := message(kindFrame, 0, 0, "first")
-	next := cost([]byte("first"))
-	var flood [][]byte
-	for sent := uint64(0); sent <= window; sent += frameOverhead {
-		flood = append(flood, message(kindFrame, sent, 0, ""))
-	}
+// TestMaxPayload checks that frames of any size pass, whatever the limit of the server or the account.
+func TestMaxPayload(t *testing.T) {
 	for _, c := range []struct {
-		name     string
-		messages [][]byte
-		frames   int
-		reason   string
+		config string
+		want   int
 	}{
-		{name: "empty", messages: [][]byte{nil}, reason: "truncated"},
-		{name: "short", messages: [][]byte{first[:headerSize-1]}, reason: "truncated"},
-		{name: "unknown kind", messages: [][]byte{message(9, 0, 0, "")}, reason: "kind 9"},
-		{name: "gap", messages: [][]byte{first, message(kindFrame, 2*next, 0, "third")}, frames: 1, reason: "lost"},
-		{name: "gap at the tail", messages: [][]byte{first, message(kindAck, 2*next, 0, "")}, frames: 1, reason: "lost"},
-		{name: "duplicate", messages: [][]byte{first, first}, frames: 1, reason: "lost"},
-		{name: "ack of unsent frames", messages: [][]byte{message(kindAck, 0, 1, "")}, reason: "acknowledgment"},
-		{name: "flood", messages: flood, frames: len(flood) - 1, reason: "window"},
+		{config: "max_payload: 1MB", want: 128 << 10}, // the default
+		{config: "max_payload: 65553", want: 65553},
+		{config: "max_payload: 512", want: 512},
+		{config: "no_auth_user: u, accounts {A {users: [{user: u, password: p}], limits {max_payload: 8192}}}", want: 8192},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			p := newRawPeer(t)
-			for _, data := range c.messages {
-				p.send(t, data)
+		t.Run(fmt.Sprint(c.want), func(t *testing.T) {
+			options := new(server.Options)
+			check(t, options.ProcessConfigString(c.config))
+			options.NoLog = true
+			url := startBrokerWith(t, options).url()
+			for range 20 { // an account's limit races with the end of the handshake
+				if got := openBroker(t, url).MaxMessage; got != c.want {
+					t.Fatalf("with %q, MaxMessage = %d, want %d", c.config, got, c.want)
+				}
 			}
-			p.await(t, kindClose)
-			wantClosed(t, p.link, c.frames, c.reason)
+			dialed, accepted := link(t, listen(t, url, "from"), listen(t, url, "to"))
+			relay(t, dialed, accepted, bytes.Repeat([]byte(rand.Text()), 50_000))
 		})
 	}
 }
 
-// FuzzReceive checks that no message makes a link panic, queue more than it has counted, or widen its window.
-func FuzzReceive(f *testing.F) {
-	f.Add(message(kindFrame, 0, 0, "frame"), message(kindAck, frameOverhead+5, 100, ""))
-	f.Add(message(kindAck, 0, 101, ""), []byte{kindClose})
-	f.Fuzz(func(t *testing.T, first, second []byte) {
-		l := new(Transport).newLink("peer", "id")
-		l.sent = 100
-		if l.receive(first) == nil {
-			l.receive(second)
-		}
-		var queued uint64
-		for _, frame := range l.queue {
-			queued += cost(frame)
-		}
-		if queued != l.arrived || l.acked > l.sent {
-			t.Errorf("queued %d of %d that have arrived; %d of %d are acknowledged", queued, l.arrived, l.acked, l.sent)
-		}
-	})
-}
-
-// TestStrayMessagesAreIgnored sends messages that neither belong to the open link nor open a valid one.
-func TestStrayMessagesAreIgnored(t *testing.T) {
-	const prefix = "grapevine.test.link."
-	p := newRawPeer(t)
-	open, long := message(kindOpen, 0, 0, ""), strings.Repeat("x", 65)
-	for _, m := range []*nats.Msg{
-		{Subject: p.link.local, Reply: prefix + "other.run.id", Data: message(kindClose, 0, 0, "")},
-		{Subject: p.link.local, Reply: prefix + "raw.other.id", Data: message(kindFrame, 0, 0, "stray")},
-		{Subject: p.link.local, Data: message(kindFrame, 0, 0, "stray")},
-		{Subject: p.tr.subject("new"), Reply: prefix + "raw.run.new"},
-		{Subject: p.tr.subject("new"), Reply: prefix + "raw.run.new", Data: open},
-		{Subject: prefix + "node", Data: open},
-		{Subject: prefix + "node", Reply: prefix + "raw.run.new"},
-		{Subject: prefix + "node", Reply: prefix + "raw.run.new", Data: message(kindAck, 0, 0, "")},
-		{Subject: prefix + "node", Reply: prefix + "node", Data: open},
-		{Subject: prefix + "node", Reply: "raw.run.new", Data: open},
-		{Subject: prefix + "node", Reply: prefix + long + ".run.new", Data: open},
-		{Subject: prefix + "node", Reply: prefix + "raw." + long + ".new", Data: open},
-		{Subject: prefix + "node", Reply: prefix + "raw.run." + long, Data: open},
-		{Subject: prefix + "node", Reply: prefix + "last.run.new", Data: open}, // valid, and handled after the others
-	} {
-		check(t, p.conn.PublishMsg(m))
-	}
-	p.send(t, message(kindFrame, 0, 0, "real"))
-	if frame, err := p.link.Recv(); err != nil || string(frame) != "real" {
-		t.Errorf("Recv = %q, %v, want the peer's frame", frame, err)
-	}
-	l, err := p.tr.Accept()
+// TestEncryption checks that the README's option hides the frames from the broker.
+func TestEncryption(t *testing.T) {
+	keyring, err := transport.NewKeyring([]byte(rand.Text()))
 	check(t, err)
-	if got := l.Peer().Addr.String(); got != "last" {
-		t.Errorf("Accept returns a link from %q, want only the valid one", got)
-	}
-}
+	for _, opts := range []*streamtransport.Options{nil, {TLS: keyring.TLS()}} {
+		b := startBrokerWith(t, &server.Options{})
+		overheard := eavesdrop(t, b)
+		adapter := openBroker(t, b.url())
+		dialed, accepted := link(t, listenWith(t, adapter, "from", opts), listenWith(t, adapter, "to", opts))
+		frame := []byte(rand.Text())
+		relay(t, dialed, accepted, frame)
+		relay(t, accepted, dialed, nil)
+		relay(t, dialed, accepted, nil) // the broker has now passed the first frame to every subscriber
 
-// TestHeartbeatsRevealLosses checks the losses that no later frame reveals.
-func TestHeartbeatsRevealLosses(t *testing.T) {
-	t.Parallel()
-	t.Run("last frame", func(t *testing.T) {
-		t.Parallel()
-		p := newRawPeer(t)
-		check(t, p.link.Send(nil))
-		p.await(t, kindFrame)
-		if got, want := p.await(t, kindAck), message(kindAck, frameOverhead, 0, ""); !slices.Equal(got, want) {
-			t.Errorf("the heartbeat is %v, want %v", got, want)
+		isReadable := false
+		for _, m := range overheard() {
+			isReadable = isReadable || bytes.Contains(m.Data, frame)
 		}
-	})
-	t.Run("close", func(t *testing.T) {
-		p := newRawPeer(t)
-		check(t, p.link.Close())
-		p.await(t, kindClose)
-		p.send(t, message(kindAck, 0, 0, "")) // as if the close had been lost
-		p.await(t, kindClose)
-	})
-	t.Run("disconnected peer", func(t *testing.T) {
-		p := newRawPeer(t)
-		check(t, p.inbox.Unsubscribe())
-		check(t, p.conn.Flush())
-		p.tr.eachLink((*link).heartbeat)
-		wantClosed(t, p.link, 0, "not connected")
-	})
-	t.Run("silent peer", func(t *testing.T) {
-		p := newRawPeer(t)
-		for range maxSilence + 1 {
-			p.tr.eachLink((*link).heartbeat)
+		if isReadable != (opts == nil) {
+			t.Errorf("with TLS %t, the broker can read the frame: %t", opts != nil, isReadable)
 		}
-		wantClosed(t, p.link, 0, "does not respond")
-	})
+	}
 }
 
 // TestSharedName checks that two transports with one name do not disturb each other's links.
 func TestSharedName(t *testing.T) {
 	url := startBrokerWith(t, &server.Options{}).url()
 	first, second, other := listen(t, url, "twin"), listen(t, url, "twin"), listen(t, url, "other")
-	ctx := patient(t)
-	for _, tr := range []*Transport{first, second, other} {
-		context.AfterFunc(ctx, func() { tr.Close() }) // ends a call that hangs
+	exchange := func(a, b transport.Link) {
+		for i := range 100 {
+			relay(t, a, b, fmt.Append(nil, i))
+			relay(t, b, a, fmt.Append(nil, i))
+		}
 	}
-	relay := func(from, to transport.Link) error {
-		from.Send(nil)
-		_, err := to.Recv()
-		return err
-	}
-	accept := func(tr *Transport) transport.Link {
-		l, err := tr.Accept()
-		check(t, err)
-		return l
-	}
+	exchange(link(t, first, other))
+	exchange(link(t, second, other))
 
-	dialed, err := first.Dial(ctx, other.Addr())
+	dialed, err := other.Dial(patient(t), first.Addr())
 	check(t, err)
-	accepted := accept(other)
-	for range 100 {
-		check(t, relay(dialed, accepted))
-		check(t, relay(accepted, dialed))
+	accepted := make(chan transport.Link, 2) // one for each twin
+	var accepting sync.WaitGroup
+	for _, twin := range []transport.Transport{first, second} {
+		accepting.Go(func() {
+			if l, err := twin.Accept(); err == nil {
+				accepted <- l
+			}
+		})
 	}
-
-	dialed, err = other.Dial(ctx, first.Addr())
-	check(t, err)
-	winner, loser := accept(first), accept(second)
-	if dialed.(*link).remote != winner.(*link).local {
-		winner, loser = loser, winner
+	select {
+	case l := <-accepted:
+		exchange(dialed, l)
+	case <-patient(t).Done():
+		t.Error("neither transport has accepted the link")
 	}
-	check(t, loser.Close())
-	for range 100 {
-		check(t, relay(dialed, winner))
-		check(t, relay(winner, dialed))
+	first.Close()
+	second.Close()
+	accepting.Wait()
+	if len(accepted) > 0 {
+		t.Error("both transports have accepted the link")
 	}
 }
 
-func TestFullBacklogRefuses(t *testing.T) {
-	url := startBrokerWith(t, &server.Options{}).url()
-	from, to := listen(t, url, "from"), listen(t, url, "to")
-	for range backlogSize {
-		_, err := from.Dial(t.Context(), to.Addr())
-		check(t, err)
+// TestClientDoesNotReconnect checks that a caller's options cannot make the NATS client compete with the transport.
+func TestClientDoesNotReconnect(t *testing.T) {
+	b := startBrokerWith(t, &server.Options{})
+	eager := func(o *nats.Options) error {
+		o.AllowReconnect = true
+		o.MaxReconnect = -1
+		o.RetryOnFailedConnect = true
+		return nil
 	}
-	if _, err := from.Dial(t.Context(), to.Addr()); err == nil || !strings.Contains(err.Error(), "peer has closed") {
-		t.Errorf("Dial = %v, want a refusal", err)
+	adapter := openBroker(t, b.url(), eager)
+	conn, err := adapter.Connect(t.Context(), "node", func([]byte) {})
+	check(t, err)
+	defer conn.Close()
+	if o := conn.(natsConn).Opts; o.AllowReconnect || o.RetryOnFailedConnect {
+		t.Fatalf("AllowReconnect = %t and RetryOnFailedConnect = %t, want both false", o.AllowReconnect, o.RetryOnFailedConnect)
 	}
+
+	b.stop()
+	eventually(t, func() error {
+		if err := conn.Publish("node", nil); !errors.Is(err, nats.ErrConnectionClosed) {
+			return fmt.Errorf("during the outage, Publish = %v, want ErrConnectionClosed", err)
+		}
+		return nil
+	})
 }
 
 // TestOutlastsReconnectLimit checks that a caller's options cannot make the plugins give up.
 func TestOutlastsReconnectLimit(t *testing.T) {
 	b := startBroker(t)
-	var outage sync.WaitGroup
+	var attempts atomic.Int64 // of the resolver
+	var dialer countingDialer // of one transport
 	limited := func(o *nats.Options) error {
 		o.MaxReconnect = 1
-		outage.Add(1)
-		done := sync.OnceFunc(outage.Done)
-		o.ClosedCB = func(*nats.Conn) { done() }
-		o.CustomReconnectDelayCB = func(attempts int) time.Duration {
-			if attempts > nats.DefaultMaxReconnect+1 {
-				done()
-			}
+		o.CustomReconnectDelayCB = func(int) time.Duration {
+			attempts.Add(1)
 			return time.Millisecond
 		}
 		return nil
 	}
-	from, to := listen(t, b.url(), "from", limited), listen(t, b.url(), "to", limited)
+	from, to := listen(t, b.url(), "from", limited, nats.SetCustomDialer(&dialer)), listen(t, b.url(), "to", limited)
 	r, err := OpenResolver(b.url(), "test", limited, hurried)
 	check(t, err)
 	defer r.Close()
-	l, err := from.Dial(patient(t), to.Addr())
-	check(t, err)
 
 	b.stop()
-	outage.Wait()
-	wantClosed(t, l, 0, "NATS broker")
-	if _, err := from.Dial(patient(t), to.Addr()); !errors.Is(err, errNoBroker) {
-		t.Fatalf("during the outage, Dial = %v, want %v", err, errNoBroker)
-	}
+	eventually(t, func() error {
+		if attempts.Load() <= nats.DefaultMaxReconnect+1 || dialer.failures.Load() < 3 {
+			return fmt.Errorf("the resolver has made %d attempts, and the transport %d", attempts.Load(), dialer.failures.Load())
+		}
+		return nil
+	})
 	eventually(t, b.start)
 	register(t, r, from.Addr())
-	eventually(t, func() error {
-		_, err := from.Dial(t.Context(), to.Addr())
-		return err
-	})
+	dialed, accepted := link(t, from, to)
+	relay(t, dialed, accepted, []byte("after"))
 }
 
-// TestStalledBroker checks that calls remain interruptible while the NATS client is blocked in a write.
+// A countingDialer counts the dials that fail.
+type countingDialer struct{ failures atomic.Int64 }
+
+func (d *countingDialer) Dial(network, address string) (net.Conn, error) {
+	conn, err := net.Dial(network, address)
+	if err != nil {
+		d.failures.Add(1)
+	}
+	return conn, err
+}
+
+// TestOutlastsOneServer checks that a transport moves to another server of its list.
+func TestOutlastsOneServer(t *testing.T) {
+	first, second := startBrokerWith(t, &server.Options{}), startBrokerWith(t, &server.Options{})
+	adapter := openBroker(t, first.url()+","+second.url(), nats.DontRandomize())
+	from, to := listenWith(t, adapter, "from", nil), listenWith(t, adapter, "to", nil)
+	first.stop()
+	dialed, accepted := link(t, from, to)
+	relay(t, dialed, accepted, []byte("after"))
+}
+
+// TestStalledBroker checks that calls remain interruptible while the NATS client is blocked in a write, and that the transport
+// then replaces the connection.
 func TestStalledBroker(t *testing.T) {
+	t.Parallel()
 	b := startBrokerWith(t, &server.Options{})
-	unblock, blocked := make(chan struct{}), make(chan struct{}, 1)
-	from := listen(t, b.url(), "from", nats.SetCustomDialer(blockingConn{blocked: blocked, unblock: unblock}))
-	to := listen(t, b.url(), "to")
-	defer close(unblock)
-	l, err := from.Dial(patient(t), to.Addr())
-	check(t, err)
-	check(t, l.Send(make([]byte, window)))
-	<-blocked
+	dialer := &stallingDialer{stalled: make(chan struct{}), release: t.Context().Done()}
+	from, to := listen(t, b.url(), "from", nats.SetCustomDialer(dialer)), listen(t, b.url(), "to")
+	l, _ := link(t, from, to)
+	dialer.isArmed.Store(true)
+	sent := make(chan error, 1)
+	go func() {
+		var err error
+		for err == nil {
+			err = l.Send(make([]byte, 1<<20))
+		}
+		sent <- err
+	}()
+	<-dialer.stalled
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	if _, err := from.Dial(ctx, to.Addr()); !errors.Is(err, context.DeadlineExceeded) {
+	if _, err := from.Dial(ctx, transport.MakeAddr("nats", "absent")); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Dial = %v, want context.DeadlineExceeded", err)
 	}
-	go l.Close()
-	if err := l.Send(nil); !errors.Is(err, transport.ErrClosed) {
+	l.Close()
+	if err := <-sent; !errors.Is(err, transport.ErrClosed) {
 		t.Errorf("Send = %v, want ErrClosed", err)
 	}
+	dialed, accepted := link(t, to, from)
+	relay(t, dialed, accepted, []byte("after"))
 }
 
-// A blockingConn is a connection, and its own dialer. A write of a whole window blocks until unblock is closed.
-type blockingConn struct {
+// A stallingDialer opens connections of which the first write after isArmed is set blocks until release is closed.
+type stallingDialer struct {
+	isArmed atomic.Bool
+	stalled chan struct{} // closed when the write blocks
+	release <-chan struct{}
+}
+
+func (d *stallingDialer) Dial(network, address string) (net.Conn, error) {
+	conn, err := net.Dial(network, address)
+	if err != nil {
+		return nil, err
+	}
+	return stallingConn{conn, d}, nil
+}
+
+type stallingConn struct {
 	net.Conn
-	blocked, unblock chan struct{}
+	dialer *stallingDialer
 }
 
-func (c blockingConn) Dial(network, address string) (_ net.Conn, err error) {
-	c.Conn, err = net.Dial(network, address)
-	return c, err
-}
-
-func (c blockingConn) Write(data []byte) (int, error) {
-	if len(data) >= window {
-		c.blocked <- struct{}{}
-		<-c.unblock
+func (c stallingConn) Write(data []byte) (int, error) {
+	if c.dialer.isArmed.Swap(false) {
+		close(c.dialer.stalled)
+		<-c.dialer.release
 	}
 	return c.Conn.Write(data)
 }
 
-// TestClosedConnectionEndsAccept checks that a node learns when the NATS client has given up.
-func TestClosedConnectionEndsAccept(t *testing.T) {
-	p := newRawPeer(t)
-	p.tr.conn.Close()
-	if _, err := p.tr.Accept(); !errors.Is(err, transport.ErrClosed) || !strings.Contains(err.Error(), "NATS has closed") {
-		t.Errorf("Accept = %v, want ErrClosed with its cause", err)
-	}
-}
-
 func TestListenErrors(t *testing.T) {
-	denied := &server.Permissions{Subscribe: &server.SubjectPermission{Deny: []string{">"}}}
+	t.Parallel()
+	all := &server.SubjectPermission{Deny: []string{">"}}
+	denying := func(p *server.Permissions) *server.Options {
+		return &server.Options{Users: []*server.User{{Username: "u", Password: "p", Permissions: p}}}
+	}
 	for _, c := range []struct {
-		name    string
-		options *server.Options
-		want    string
+		cluster, name string
+		options       *server.Options
+		want          string
 	}{
-		{name: "a.b", options: &server.Options{}, want: "letters, digits"},
-		{name: "small", options: &server.Options{MaxPayload: 64 << 10}, want: "max_payload is 65536 bytes; raise it to at least 65553"},
-		{name: "denied", options: &server.Options{Users: []*server.User{{Username: "u", Password: "p", Permissions: denied}}}, want: "Permissions Violation"},
+		{cluster: "", name: "a", options: &server.Options{}, want: "cluster name"},
+		{cluster: "a.b", name: "a", options: &server.Options{}, want: "cluster name"},
+		{cluster: strings.Repeat("x", 65), name: "a", options: &server.Options{}, want: "cluster name"},
+		{cluster: "test", name: "a.b", options: &server.Options{}, want: "letters, digits"},
+		{cluster: "test", name: "small", options: &server.Options{MaxPayload: 511}, want: "MaxMessage is 511"},
+		{cluster: "test", name: "stranger", options: &server.Options{Authorization: "token"}, want: "Authorization Violation"},
+		{cluster: "test", name: "deaf", options: denying(&server.Permissions{Subscribe: all}), want: "Permissions Violation"},
+		{cluster: "test", name: "mute", options: denying(&server.Permissions{Publish: all}), want: "permissions"},
 	} {
-		tr, err := Listen(startBrokerWith(t, c.options).url(), "test", c.name, nats.UserInfo("u", "p"), hurried)
+		adapter, err := OpenBroker(startBrokerWith(t, c.options).url(), c.cluster, nats.UserInfo("u", "p"), hurried)
 		if err == nil {
-			tr.Close()
+			var tr *streamtransport.Transport
+			tr, err = msgtransport.Listen(patient(t), transport.MakeAddr("nats", c.name), adapter, nil)
+			if err == nil {
+				tr.Close()
+			}
 		}
 		if err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("Listen as %q = %v, want an error with %q", c.name, err, c.want)
+			t.Errorf("listening as %q in cluster %q returns %v, want an error with %q", c.name, c.cluster, err, c.want)
 		}
 	}
 }

@@ -12,6 +12,10 @@ import (
 
 // openers has a function for each file that takes URLs. The function connects to the broker, and disconnects again.
 var openers = map[string]func(urls string, options ...nats.Option) error{
+	"transport": func(urls string, options ...nats.Option) error {
+		_, err := OpenBroker(urls, "test", options...)
+		return err
+	},
 	"resolver": func(urls string, options ...nats.Option) error {
 		r, err := OpenResolver(urls, "test", options...)
 		if err == nil {
