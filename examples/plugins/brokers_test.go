@@ -1,0 +1,262 @@
+//go:build unix
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/msgtransport"
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
+	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/redis/go-redis/v9"
+)
+
+// broker returns the adapter for a server at addr.
+func (k kind) broker(t testing.TB, addr, cluster string) msgtransport.Broker {
+	t.Helper()
+	b, err := parseBackend(k.url(addr), cluster)
+	check(t, err)
+	return b.broker
+}
+
+// listen returns n transports with distinct names.
+func listen(t testing.TB, s *server, n int) (ts []transport.Transport) {
+	t.Helper()
+	for range n {
+		tr, err := msgtransport.Listen(patient(t), transport.MakeAddr("broker", rand.Text()), s.kind.broker(t, s.addr, cluster), nil)
+		check(t, err)
+		t.Cleanup(func() { tr.Close() })
+		ts = append(ts, tr)
+	}
+	return ts
+}
+
+// connect uses an adapter without msgtransport. The connection lasts until the test ends.
+func connect(t testing.TB, b msgtransport.Broker, inbox string, deliver func([]byte)) msgtransport.Conn {
+	t.Helper()
+	conn, err := b.Connect(t.Context(), inbox, deliver)
+	check(t, err)
+	t.Cleanup(func() { conn.Close() })
+	return conn
+}
+
+func discard([]byte) {}
+
+// TestTransport does not call t.Parallel, because the suite checks less beside other tests.
+func TestTransport(t *testing.T) {
+	eachKind(t, func(t *testing.T, k kind) {
+		s := startServer(t, k)
+		connect(t, k.broker(t, s.addr, cluster), "silent", discard)
+		conformance.TestTransport(t, conformance.TransportHarness{
+			New: func(t *testing.T, n int) []transport.Transport { return listen(t, s, n) },
+			Flaky: func(t *testing.T, n int) ([]transport.Transport, func(bool)) {
+				own := startServer(t, k)
+				return listen(t, own, n), own.setFailing(t)
+			},
+			MaxFrame: streamtransport.DefaultMaxFrame,
+			Silent:   transport.MakeAddr("broker", "silent"),
+			Timeout:  5 * patience,
+		})
+	})
+}
+
+func BenchmarkTransport(b *testing.B) {
+	for _, k := range kinds {
+		b.Run(string(k), func(b *testing.B) {
+			ts := listen(b, startServer(b, k), 2)
+			conformance.BenchmarkTransport(b, ts[0], ts[1])
+		})
+	}
+}
+
+// TestInboxesAreSeparate uses the longest names, which differ only in their last letter, its case, or their cluster.
+func TestInboxesAreSeparate(t *testing.T) {
+	t.Parallel()
+	eachKind(t, func(t *testing.T, k kind) {
+		s := startServer(t, k)
+		long := strings.Repeat("x", 63)
+		type client struct {
+			cluster, inbox string
+			conn           msgtransport.Conn
+			received       chan string
+		}
+		clients := []*client{
+			{cluster: "one", inbox: long + "a"},
+			{cluster: "one", inbox: long + "A"},
+			{cluster: "one", inbox: long + "b"},
+			{cluster: "two", inbox: long + "a"},
+		}
+		for _, c := range clients {
+			c.received = make(chan string, 2*len(clients)) // has room for every message of the test
+			c.conn = connect(t, k.broker(t, s.addr, c.cluster), c.inbox, func(m []byte) { c.received <- string(m) })
+		}
+
+		// Each message arrives before the next is published, so a stray one would precede the one that is expected.
+		for range 2 {
+			for _, c := range clients {
+				want := c.cluster + " " + c.inbox
+				check(t, c.conn.Publish(c.inbox, []byte(want)))
+				if got := receive(t, c.received, "a message"); got != want {
+					t.Fatalf("the inbox %q has received the message for %q", want, got)
+				}
+			}
+		}
+	})
+}
+
+// TestRefusedSubscription checks that Connect reports the refusal, and closes its connections.
+func TestRefusedSubscription(t *testing.T) {
+	t.Parallel()
+	eachKind(t, func(t *testing.T, k kind) {
+		s := startServer(t, k)
+		var want string
+		refuse := func(data []byte, _ bool) []byte { return data }
+		switch k {
+		case kindMQTT: // mosquitto refuses subscriptions only with a plugin, so the proxy changes the code in the SUBACK
+			want = "the subscription to grapevine/demo/node was refused"
+			refuse = func(data []byte, isRequest bool) []byte {
+				if !isRequest && len(data) == 5 && data[0] == 0x90 {
+					data[4] = 0x80
+				}
+				return data
+			}
+		case kindRedis:
+			want = "NOPERM"
+			client := redis.NewClient(&redis.Options{Addr: s.addr, Password: password})
+			defer client.Close()
+			check(t, client.Do(patient(t), "ACL", "SETUSER", "default", "resetchannels").Err())
+		case kindPostgres: // a standby refuses LISTEN
+			want = "cannot execute LISTEN during recovery"
+			s.kill()
+			s.writeFile(t, "data/standby.signal", "")
+			s.start(t)
+		}
+
+		p := startProxy(t, s, func() tap { return refuse })
+		_, err := k.broker(t, p.addr, cluster).Connect(t.Context(), "node", discard)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Fatalf("Connect = %v, want an error with %q", err, want)
+		}
+		eventually(t, func() error {
+			if n := p.open.Load(); n > 0 {
+				return fmt.Errorf("%d connections are still open", n)
+			}
+			return nil
+		})
+	})
+}
+
+// TestCancelConnect cancels Connect while it waits for a server that never responds.
+func TestCancelConnect(t *testing.T) {
+	t.Parallel()
+	eachKind(t, func(t *testing.T, k kind) {
+		l := listenSilently(t)
+		b := k.broker(t, l.Addr().String(), cluster)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		go func() {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			defer conn.Close()
+			conn.Read(make([]byte, 1))
+			cancel()
+			<-t.Context().Done()
+		}()
+		result := make(chan error, 1)
+		go func() {
+			_, err := b.Connect(ctx, "node", discard)
+			result <- err
+		}()
+		if err := receive(t, result, "Connect to return"); !errors.Is(err, context.Canceled) {
+			t.Errorf("Connect = %v, want context.Canceled", err)
+		}
+	})
+}
+
+// startCluster starts three nodes as the program does, and waits until they agree. They reach the broker at addr. With
+// PostgreSQL, their stores connect to s directly.
+func startCluster(t *testing.T, s *server, addr string) (nodes []node) {
+	t.Helper()
+	ctx := patient(t)
+	keys, err := transport.NewKeyring([]byte(rand.Text()))
+	check(t, err)
+	var pool *pgxpool.Pool
+	if s.kind == kindPostgres {
+		pool = openPool(t, s.addr)
+	}
+	logger := slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))
+	for _, name := range []string{"a", "b", "c"} {
+		n, err := startNode(ctx, name, s.kind.broker(t, addr, cluster), keys, pool, logger)
+		check(t, err)
+		t.Cleanup(func() { n.Close() })
+		nodes = append(nodes, n)
+	}
+	check(t, greet(ctx, nodes, "first", &gossip.WriteOptions{Stored: pool != nil}))
+	check(t, agree(ctx, nodes, "first"))
+	return nodes
+}
+
+func TestClusterAfterRestart(t *testing.T) {
+	t.Parallel()
+	eachKind(t, func(t *testing.T, k kind) {
+		t.Parallel()
+		s := startServer(t, k)
+		nodes := startCluster(t, s, s.addr)
+		s.kill()
+		check(t, greet(patient(t), nodes, "second", nil))
+		if got, err := nodes[0].GetInfo("greeting:b"); string(got) != "first" {
+			t.Fatalf("without a broker, node a has the greeting %q, %v of node b, want the first", got, err)
+		}
+		s.start(t)
+		check(t, agree(patient(t), nodes, "second"))
+	})
+}
+
+func TestClusterAfterFreeze(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the test waits for the transport's timeout")
+	}
+	t.Parallel()
+	eachKind(t, func(t *testing.T, k kind) {
+		t.Parallel()
+		s := startServer(t, k)
+		p := startProxy(t, s, nil)
+		nodes := startCluster(t, s, p.addr)
+		p.freeze()
+		check(t, greet(patient(t), nodes, "second", nil))
+		check(t, agree(patient(t), nodes, "second"))
+	})
+}
+
+// TestBrokerCannotRead checks that the program's nodes encrypt their traffic.
+func TestBrokerCannotRead(t *testing.T) {
+	t.Parallel()
+	var sawTopic, sawEntry atomic.Bool
+	watch := func(data []byte, _ bool) []byte {
+		if bytes.Contains(data, []byte("grapevine/demo/a")) {
+			sawTopic.Store(true)
+		}
+		if bytes.Contains(data, []byte("greeting:")) {
+			sawEntry.Store(true)
+		}
+		return data
+	}
+	s := startServer(t, kindMQTT)
+	startCluster(t, s, startProxy(t, s, func() tap { return watch }).addr)
+	if !sawTopic.Load() || sawEntry.Load() {
+		t.Errorf("the broker has seen a topic: %t, and an entry: %t; want only the topic", sawTopic.Load(), sawEntry.Load())
+	}
+}

@@ -1,0 +1,138 @@
+//go:build unix
+
+package main
+
+import (
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// runProgram runs main in a process of its own.
+func runProgram(t *testing.T, args ...string) (output string, status int) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), os.Args[0], args...)
+	cmd.Env = append(os.Environ(), "RUN_MAIN=1")
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState == nil {
+		t.Fatal(err)
+	}
+	return string(out), cmd.ProcessState.ExitCode()
+}
+
+const agreement = `  node a has greeting:a="hello at TIME" greeting:b="hello at TIME" greeting:c="hello at TIME"
+  node b has greeting:a="hello at TIME" greeting:b="hello at TIME" greeting:c="hello at TIME"
+  node c has greeting:a="hello at TIME" greeting:b="hello at TIME" greeting:c="hello at TIME"
+The nodes agree.
+`
+
+func TestProgram(t *testing.T) {
+	t.Parallel()
+	opening := map[kind]string{
+		kindMQTT:     "Started three nodes with the MQTT broker at ADDR.\nEach node has written \"hello at TIME\".\n",
+		kindRedis:    "Started three nodes with Redis at ADDR.\nEach node has written \"hello at TIME\".\n",
+		kindPostgres: "Started three nodes with PostgreSQL at ADDR.\nEach node has written and stored \"hello at TIME\".\n",
+	}
+	eachKind(t, func(t *testing.T, k kind) {
+		t.Parallel()
+		s := startServer(t, k)
+		for range 2 { // with PostgreSQL, the second run finds the stores of the first
+			got, status := runProgram(t, s.url())
+			got = strings.ReplaceAll(got, s.addr, "ADDR")
+			if clock := regexp.MustCompile(`\d\d:\d\d:\d\d\.\d+`).FindString(got); clock != "" {
+				got = strings.ReplaceAll(got, clock, "TIME") // only this run's time
+			}
+			if want := opening[k] + agreement; got != want || status != 0 {
+				t.Errorf("the program exits with status %d, and prints:\n%s\nwant:\n%s", status, got, want)
+			}
+		}
+
+		if k == kindPostgres {
+			var got string
+			const query = "SELECT coalesce(string_agg(DISTINCT store, ' ' ORDER BY store), '') FROM grapevine_values"
+			check(t, openPool(t, s.addr).QueryRow(patient(t), query).Scan(&got))
+			if want := "demo/a demo/b demo/c"; got != want {
+				t.Errorf("the database has the stores %q, want %q", got, want)
+			}
+		}
+	})
+}
+
+// wantFailure checks that the program fails with all of the given texts, and does not print the password.
+func wantFailure(t *testing.T, url string, texts ...string) {
+	t.Helper()
+	got, status := runProgram(t, url)
+	isRight := status == 1 && !strings.Contains(got, password)
+	for _, text := range texts {
+		isRight = isRight && strings.Contains(got, text)
+	}
+	if !isRight {
+		t.Errorf("for %s, the program exits with status %d, and prints:\n%s\nwant status 1 and %q, without the password", url, status, got, texts)
+	}
+}
+
+func TestUnreachableBroker(t *testing.T) {
+	t.Parallel()
+	eachKind(t, func(t *testing.T, k kind) {
+		addr := closedPort(t)
+		wantFailure(t, k.url(addr), "start node a with ", " at "+addr+": ", "connection refused")
+	})
+}
+
+func TestSilentBroker(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the test waits for timeouts")
+	}
+	t.Parallel()
+	eachKind(t, func(t *testing.T, k kind) {
+		t.Parallel()
+		addr := listenSilently(t).Addr().String()
+		wantFailure(t, k.url(addr), "start node a with ", " at "+addr+": ")
+	})
+}
+
+func TestWrongPassword(t *testing.T) {
+	t.Parallel()
+	want := map[kind]string{kindMQTT: "not Authorized", kindRedis: "WRONGPASS", kindPostgres: "password authentication failed"}
+	eachKind(t, func(t *testing.T, k kind) {
+		s := startServer(t, k)
+		wantFailure(t, strings.Replace(s.url(), password, "wrong-"+password, 1), " at "+s.addr+": ", want[k])
+	})
+}
+
+func TestBadURLs(t *testing.T) {
+	t.Parallel()
+	addr := closedPort(t)
+	for _, c := range []struct{ url, want string }{
+		{url: "user:secret@" + addr, want: "invalid URL"},
+		{url: "http://user:secret@" + addr, want: "unknown scheme"},
+		{url: "mqtt://user:secret@127.0.0.1:port", want: "invalid URL"},
+		{url: "mqtt://user:secret%@" + addr, want: "invalid URL"},
+		{url: "redis://" + addr + "/secret@" + addr, want: "invalid URL"}, // the user is 127.0.0.1, and the password has a slash
+		{url: "postgres://" + addr + "/secret@" + addr, want: "invalid URL"},
+		{url: "mqtt://" + addr + "?secret@" + addr, want: "invalid URL"},
+		{url: "mqtt://" + addr + "#secret@" + addr, want: "invalid URL"},
+		{url: "redis://:secret@" + addr + "/first", want: "invalid Redis URL"},
+		{url: "postgres://user:secret@" + addr + "?sslmode=maybe", want: "invalid PostgreSQL URL"},
+	} {
+		wantFailure(t, c.url, c.want)
+	}
+}
+
+// TestNoDefaultHost calls only the parser, because the clients would connect to the local machine.
+func TestNoDefaultHost(t *testing.T) {
+	for _, url := range []string{"", "mqtt://", "redis://", "postgres:///database"} {
+		if b, err := parseBackend(url, cluster); err == nil {
+			t.Errorf("parseBackend(%q) = %s, want an error", url, b.description)
+		}
+	}
+}
+
+func TestUsage(t *testing.T) {
+	t.Parallel()
+	if got, status := runProgram(t); status != 2 || !strings.HasPrefix(got, "usage: plugins [-v] URL") {
+		t.Errorf("without a URL, the program exits with status %d, and prints:\n%s\nwant status 2 and the usage", status, got)
+	}
+}

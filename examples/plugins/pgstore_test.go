@@ -1,0 +1,311 @@
+//go:build unix
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/storage"
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// openPool returns a pool for the PostgreSQL server at addr.
+func openPool(t testing.TB, addr string) *pgxpool.Pool {
+	t.Helper()
+	pool, err := pgxpool.New(context.Background(), kindPostgres.url(addr))
+	check(t, err)
+	t.Cleanup(pool.Close)
+	return pool
+}
+
+// openStore returns a store with a pool of its own, as a new process would have.
+func openStore(t testing.TB, addr, name string) *PostgresStore {
+	t.Helper()
+	s, err := OpenPostgresStore(patient(t), openPool(t, addr), name)
+	check(t, err)
+	return s
+}
+
+func execSQL(t testing.TB, pool *pgxpool.Pool, statement string, args ...any) {
+	t.Helper()
+	_, err := pool.Exec(patient(t), statement, args...)
+	check(t, err)
+}
+
+// TestStore runs the suite with all stores in one database, where each is named after its directory. Each outage and each
+// crash kills the server.
+func TestStore(t *testing.T) {
+	server := startServer(t, kindPostgres)
+	open := func(t *testing.T, dir string) storage.Store {
+		server.start(t) // an earlier case may have left it down
+		return openStore(t, server.addr, dir)
+	}
+	conformance.TestStore(t, conformance.StoreHarness{
+		Open: open,
+		Reopen: func(t *testing.T, s storage.Store, dir string) storage.Store {
+			s.(*PostgresStore).pool.Close()
+			return open(t, dir)
+		},
+		Crash: func(t *testing.T, _ storage.Store, dir, image string) storage.Store {
+			server.kill()
+			server.start(t)
+			// The old store can reconnect, so its rows move out of its reach. The move must survive the next crash.
+			pool := openPool(t, server.addr)
+			defer pool.Close()
+			var move pgx.Batch
+			move.Queue("SELECT set_config('synchronous_commit', 'on', true)")
+			move.Queue("UPDATE grapevine_stores SET store = $2 WHERE store = $1", dir, image)
+			move.Queue("UPDATE grapevine_values SET store = $2 WHERE store = $1", dir, image)
+			check(t, pool.SendBatch(patient(t), &move).Close())
+			return open(t, image)
+		},
+		Second: func(t *testing.T, dir string) (storage.Store, error) {
+			return OpenPostgresStore(patient(t), openPool(t, server.addr), dir)
+		},
+		Waiting: func(t *testing.T, dir string) storage.Store {
+			s := open(t, dir)
+			tx, err := openPool(t, server.addr).Begin(patient(t))
+			check(t, err)
+			t.Cleanup(func() { tx.Rollback(context.Background()) })
+			_, err = tx.Exec(patient(t), "LOCK TABLE grapevine_values") // blocks reads too
+			check(t, err)
+			return s
+		},
+		Failing: func(t *testing.T, dir string) storage.Store {
+			s := open(t, dir)
+			check(t, s.Put(t.Context(), "key", []byte("value")))
+			server.kill()
+			return s
+		},
+		Flaky: func(t *testing.T, dir string) (storage.Store, func(bool)) {
+			return open(t, dir), server.setFailing(t)
+		},
+		Timeout: 5 * patience,
+	})
+}
+
+// testKey is the key of set and wantValue. No statement contains its text, so a proxy can recognize the requests for it.
+const testKey = "test-key"
+
+// set puts value under testKey, or deletes that key if value is empty.
+func set(ctx context.Context, s *PostgresStore, value string) error {
+	if value == "" {
+		return s.Delete(ctx, testKey)
+	}
+	return s.Put(ctx, testKey, []byte(value))
+}
+
+// wantValue checks the value of testKey. An empty want stands for a missing key.
+func wantValue(t *testing.T, s *PostgresStore, want string) {
+	t.Helper()
+	got, err := s.Get(patient(t), testKey)
+	if want == "" && errors.Is(err, storage.ErrNotFound) {
+		return
+	}
+	if err != nil || string(got) != want {
+		t.Errorf("in store %q, Get = %q, %v, want %q", s.name, got, err, want)
+	}
+}
+
+// These are messages of PostgreSQL's protocol.
+const (
+	cancelRequest = "\x00\x00\x00\x10\x04\xd2\x16\x2e" // followed by the key of a session
+	readyForQuery = "Z\x00\x00\x00\x05I"               // the transaction has ended
+)
+
+// A delay holds back the first request for testKey after it is armed.
+type delay struct {
+	armed                      atomic.Bool
+	caught, released, answered chan struct{}
+}
+
+func (d *delay) newTap() tap {
+	var isHeld atomic.Bool
+	return func(data []byte, isRequest bool) []byte {
+		switch {
+		case isRequest && bytes.HasPrefix(data, []byte(cancelRequest)):
+			return []byte("\x00\x00\x00\x00") // invalid, so that the server hangs up, and does not abort the late write
+		case isRequest && bytes.Contains(data, []byte(testKey)) && d.armed.Swap(false):
+			isHeld.Store(true)
+			close(d.caught)
+			<-d.released
+		case !isRequest && bytes.HasSuffix(data, []byte(readyForQuery)) && isHeld.Swap(false):
+			close(d.answered)
+		}
+		return data
+	}
+}
+
+// TestLateWrites lets a canceled write reach the server after a later write of the same key has succeeded.
+func TestLateWrites(t *testing.T) {
+	t.Parallel()
+	server := startServer(t, kindPostgres)
+	for _, c := range []struct {
+		name            string
+		old, late, next string // as for set; an empty old leaves the store unused
+	}{
+		{name: "put after put", old: "old", late: "late", next: "next"},
+		{name: "put after delete", old: "old", late: "late"},
+		{name: "delete after put", old: "old", next: "next"},
+		{name: "first put after put", late: "late", next: "next"},
+		{name: "first put after delete", late: "late"},
+		{name: "first delete after put", next: "next"},
+	} {
+		for _, by := range []string{"the same process", "the next process", "the next process on empty tables"} {
+			t.Run(c.name+" by "+by, func(t *testing.T) {
+				ctx := patient(t)
+				d := &delay{caught: make(chan struct{}), released: make(chan struct{}), answered: make(chan struct{})}
+				release := sync.OnceFunc(func() { close(d.released) })
+				defer release()
+				s := openStore(t, startProxy(t, server, d.newTap).addr, t.Name())
+				if c.old != "" {
+					check(t, set(ctx, s, c.old))
+				}
+
+				d.armed.Store(true)
+				canceled, cancel := context.WithCancel(ctx)
+				defer cancel()
+				result := make(chan error, 1)
+				go func() { result <- set(canceled, s, c.late) }()
+				receive(t, d.caught, "the write to reach the proxy")
+				cancel()
+				if err := receive(t, result, "the canceled write to return"); !errors.Is(err, context.Canceled) {
+					t.Fatalf("the delayed write returned %v, want context.Canceled", err)
+				}
+
+				if by != "the same process" {
+					s = openStore(t, server.addr, t.Name())
+				}
+				if by == "the next process on empty tables" { // a counter would reach the late write's version again
+					execSQL(t, s.pool, "TRUNCATE grapevine_stores, grapevine_values")
+				}
+				check(t, set(ctx, s, c.next))
+				release()
+				receive(t, d.answered, "the response to the late write")
+				wantValue(t, s, c.next)
+			})
+		}
+	}
+}
+
+func TestStoresAreSeparate(t *testing.T) {
+	t.Parallel()
+	ctx := patient(t)
+	server := startServer(t, kindPostgres)
+	a, b := openStore(t, server.addr, "a"), openStore(t, server.addr, "b")
+	check(t, set(ctx, a, "of a"))
+	wantValue(t, b, "")
+	check(t, set(ctx, b, "of b"))
+	wantValue(t, a, "of a")
+	wantValue(t, b, "of b")
+	check(t, set(ctx, b, ""))
+	wantValue(t, a, "of a")
+	wantValue(t, b, "")
+}
+
+func TestDeletedKeysLeaveNothing(t *testing.T) {
+	t.Parallel()
+	ctx := patient(t)
+	s := openStore(t, startServer(t, kindPostgres).addr, "node")
+	for i := range 20 {
+		check(t, s.Put(ctx, fmt.Sprint(i), []byte("value")))
+		check(t, s.Delete(ctx, fmt.Sprint(i)))
+		check(t, s.Delete(ctx, fmt.Sprint("missing ", i)))
+	}
+	var rows int
+	check(t, s.pool.QueryRow(ctx, "SELECT (SELECT count(*) FROM grapevine_stores) + (SELECT count(*) FROM grapevine_values)").Scan(&rows))
+	if rows != 1 {
+		t.Errorf("the tables have %d rows, want only the one with the version", rows)
+	}
+}
+
+// TestWritesDoNotConflict checks that each write takes one request, so that none can starve.
+func TestWritesDoNotConflict(t *testing.T) {
+	t.Parallel()
+	const writers, writes = 8, 10
+	ctx := patient(t)
+	var requests atomic.Int64
+	count := func(data []byte, isRequest bool) []byte {
+		if isRequest {
+			requests.Add(int64(bytes.Count(data, []byte(testKey))))
+		}
+		return data
+	}
+	s := openStore(t, startProxy(t, startServer(t, kindPostgres), func() tap { return count }).addr, "node")
+	var wg sync.WaitGroup
+	for range writers {
+		wg.Go(func() {
+			for range writes {
+				if err := set(ctx, s, "value"); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	wg.Wait()
+	if got := requests.Load(); got != writers*writes {
+		t.Errorf("%d concurrent writes took %d requests", writers*writes, got)
+	}
+}
+
+// TestOpenConcurrently lets several nodes create the tables.
+func TestOpenConcurrently(t *testing.T) {
+	t.Parallel()
+	ctx := patient(t)
+	pool := openPool(t, startServer(t, kindPostgres).addr)
+	for range 10 {
+		execSQL(t, pool, "DROP TABLE IF EXISTS grapevine_stores, grapevine_values")
+		var wg sync.WaitGroup
+		for i := range 4 {
+			wg.Go(func() {
+				if _, err := OpenPostgresStore(ctx, pool, fmt.Sprint(i)); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+	}
+}
+
+// TestOpenWithoutCreate checks that a role that may only use the tables can open a store once they exist.
+func TestOpenWithoutCreate(t *testing.T) {
+	t.Parallel()
+	ctx := patient(t)
+	server := startServer(t, kindPostgres)
+	admin := openStore(t, server.addr, "admin").pool
+	execSQL(t, admin, `CREATE ROLE app LOGIN PASSWORD '`+password+`'; REVOKE CREATE ON SCHEMA public FROM PUBLIC;
+		GRANT SELECT, INSERT, UPDATE, DELETE ON grapevine_stores, grapevine_values TO app`)
+	pool, err := pgxpool.New(ctx, strings.Replace(server.url(), "grapevine", "app", 1))
+	check(t, err)
+	defer pool.Close()
+	s, err := OpenPostgresStore(ctx, pool, "node")
+	check(t, err)
+	check(t, set(ctx, s, "value"))
+	check(t, set(ctx, s, ""))
+}
+
+// TestStoreReplacesFrozenConnection checks that a write fails on its own, and that the next one succeeds.
+func TestStoreReplacesFrozenConnection(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the test waits for the store's timeout")
+	}
+	t.Parallel()
+	ctx := patient(t)
+	p := startProxy(t, startServer(t, kindPostgres), nil)
+	s := openStore(t, p.addr, "node")
+	p.freeze()
+	if err := set(ctx, s, "lost"); err == nil || ctx.Err() != nil {
+		t.Fatalf("on a frozen connection, Put = %v, want the store's own timeout", err)
+	}
+	check(t, set(ctx, s, "value"))
+	wantValue(t, s, "value")
+}
