@@ -36,7 +36,7 @@ const (
 	firstWindow = 16 << 10
 	minWindow   = 4 << 10
 	maxWindow   = 1 << 20
-	minShare    = 1 << 10 // what one stream may always have in flight
+	minShare    = 256 // what one stream may always have in flight
 )
 
 const (

@@ -51,7 +51,7 @@ func (e *endpoint) connect(ctx context.Context, timeout time.Duration) (*session
 	}
 	select {
 	case <-s.connected:
-		return s, explainWait(ctx, "wait for a message to come back through the broker", s.confirm(ctx, 0))
+		return s, explainWait(ctx, "wait for a message to come back through the broker", s.confirm(ctx, timeout/4))
 	default:
 		return s, fmt.Errorf("connect to the broker: no response within %v", timeout.Round(time.Second))
 	}

@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/callout"
@@ -42,7 +43,11 @@ type Transport struct {
 	closing   context.Context
 	cancel    context.CancelFunc // cancels t.closing; called by shutdown
 	work      sync.WaitGroup     // counts the serve goroutine and the handshakes that it starts
-	stop      sync.Once          // makes a concurrent Close wait until the first has closed the links
+
+	// A concurrent Close waits on stopped until the first has closed the links. With a sync.Once, it would wait on a mutex,
+	// which stops the time in package synctest, although closing the listener may take time.
+	isStopping atomic.Bool
+	stopped    chan struct{}
 
 	mu          sync.Mutex            // guards the fields below
 	conns       map[net.Conn]struct{} // all open connections; nil once the transport is closed
@@ -87,6 +92,7 @@ func listen(address string, opts *Options) (*Transport, error) {
 		t.acceptTLS = guard.TLS(endpoint.AcceptTLS(o.TLS))
 	}
 	t.closing, t.cancel = context.WithCancel(context.Background())
+	t.stopped = make(chan struct{})
 	t.work.Go(t.serve)
 	return t, nil
 }
@@ -365,7 +371,11 @@ func (t *Transport) shutdown(listenerErr error) error {
 // Close closes the listener and all links. It does not wait for peers.
 func (t *Transport) Close() error {
 	var err error
-	t.stop.Do(func() { err = t.shutdown(nil) })
+	if !t.isStopping.Swap(true) {
+		err = t.shutdown(nil)
+		close(t.stopped)
+	}
+	<-t.stopped
 	t.work.Wait()
 	for {
 		select {
