@@ -259,6 +259,20 @@ func TestReplicas(t *testing.T) {
 	})
 }
 
+// TestDeletedStreamReturns checks the README's remedy for a stream with too few replicas.
+func TestDeletedStreamReturns(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the test waits for a refresh")
+	}
+	t.Parallel()
+	addr := transport.MakeAddr("nats", "a")
+	r := newRegistry(t, addr).nodes
+	for range 2 { // the first refresh follows the registration immediately, so only the second round waits for a periodic one
+		check(t, r.js.DeleteStream(patient(t), r.stream))
+		eventually(t, func() error { return lists(t.Context(), r, addr) })
+	}
+}
+
 // TestRegisterRepeatsLostRequest loses a request, as a cluster does while it elects the leader of a new stream.
 func TestRegisterRepeatsLostRequest(t *testing.T) {
 	if testing.Short() {
