@@ -47,7 +47,7 @@ type sender struct {
 	sent  uint64 // the total size of all segments so far
 	limit uint64 // the highest value of sent that the peer allows
 
-	calmBytes, calmSegments int // what has been sent since the last urgent segment
+	calmBytes, calmSegments int // what has been sent since the last urgent segment, or since nothing was in flight
 }
 
 // room returns the number of bytes that write would take.
@@ -145,6 +145,9 @@ func (s *sender) acknowledged(m *message, now instant) (hasProgressed bool) {
 			s.buffer.Next(seg.size)
 		}
 		s.segments, s.first = slices.Delete(s.segments, 0, n), m.ack
+	}
+	if len(s.segments) == 0 {
+		s.calmBytes, s.calmSegments = 0, 0
 	}
 	return hasProgressed
 }

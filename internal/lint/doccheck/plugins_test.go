@@ -11,9 +11,12 @@ func TestPluginsPage(t *testing.T) {
 	sources := []string{
 		"examples/meter/meter.go",
 		"examples/nats/store.go",
+		"examples/plugins/redis.go",
 		"gossip/example_new_test.go",
 		"gossiptest/conformance/capabilities_test.go",
+		"gossiptest/conformance/channels_test.go",
 		"gossiptest/conformance/plugins_test.go",
+		"transport/msgtransport/example_test.go",
 	}
 	for _, err := range doccheck.Shown(root, "docs/plugins.md", sources...) {
 		t.Error(err)
