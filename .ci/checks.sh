@@ -316,6 +316,23 @@ nats() {
 	GRAPEVINE_FULL=1 CGO_ENABLED=1 go -C examples/nats test -count=1 -v -timeout=30m -race -short="$(size true false)" .
 }
 
+# plugins checks examples/plugins as nats does. The program needs a broker, so the copy of the directory runs it through
+# TestProgram, which starts the servers.
+plugins() {
+	get_mosquitto
+	get_redis
+	get_postgres
+	compiler
+	export GRAPEVINE_FULL=1
+	go build -modfile=tools.mod -o "$out/staticcheck" honnef.co/go/tools/cmd/staticcheck
+	.ci/published go -C examples/plugins mod tidy -diff
+	(cd examples/plugins && go vet . && "$out/staticcheck" .)
+	cp -R examples/plugins "$out/plugins"
+	.ci/published env -u GOWORK go -C "$out/plugins" test -count=1 -run='^TestProgram$' .
+	go -C examples/plugins test -count=1 -v -timeout=45m .
+	CGO_ENABLED=1 go -C examples/plugins test -count=1 -v -timeout=45m -race -short .
+}
+
 hosts() {
 	need_root
 	.ci/hosts -test.run="$(size '^TestHosts$' '^Test(Hosts|Silent|IdleFailures)$')"

@@ -39,8 +39,8 @@ modules() {
 others=(gossip/metrics gossip/memberlist examples/downstream examples/boltstore examples/websocket examples/cache examples/migrate examples/gossipd)
 # foreign lists the nested modules whose tests, if any, mostly exercise third-party libraries.
 foreign=(examples/quic gossiptest/linearizability examples/raft)
-# The dependencies of .ci/tools, examples/centrifuge, examples/compare, examples/databases, examples/nats and examples/silences
-# take too long to compile for .ci/run, so only .ci/full checks these modules.
+# The dependencies of .ci/tools, examples/centrifuge, examples/compare, examples/databases, examples/nats, examples/plugins and
+# examples/silences take too long to compile for .ci/run, so only .ci/full checks these modules.
 
 # compiler installs a C compiler if there is none. The race detector needs it.
 compiler() {
@@ -75,6 +75,35 @@ get_redis() {
 	mkdir -p "$out/redis"
 	ln -sf "$(command -v redis-check-rdb)" "$out/redis/redis-server"
 	PATH=$out/redis:$PATH
+}
+
+# get_mosquitto puts mosquitto in the PATH if it is missing.
+get_mosquitto() {
+	if command -v mosquitto >/dev/null; then return; fi
+	debian
+	unpack_server mosquitto
+	PATH=$out/mosquitto/usr/sbin:$PATH
+}
+
+# get_postgres puts initdb and postgres in the PATH if they are missing. Debian installs them outside the PATH.
+get_postgres() {
+	if command -v initdb >/dev/null && command -v postgres >/dev/null; then return; fi
+	local package programs=(/usr/lib/postgresql/*/bin/initdb)
+	if [ ! -x "${programs[-1]}" ]; then
+		debian
+		package=$(apt-cache depends postgresql | awk '$1 == "Depends:" && $2 ~ /^postgresql-[0-9]+$/ { print $2 }')
+		unpack_server "$package"
+		programs=("$out/$package"/usr/lib/postgresql/*/bin/initdb)
+	fi
+	PATH=$(dirname "${programs[-1]}"):$PATH
+}
+
+# unpack_server unpacks the Debian package $1 into $out/$1, because installing it would start a server. It installs the
+# libraries that are missing. Other users may enter $out afterward, so that a test can run the server without root.
+unpack_server() {
+	debian --no-upgrade $(apt-cache depends "$1" | awk '$1 == "Depends:" && $2 ~ /^(lib|tzdata$)/ { print $2 }')
+	(cd "$out" && apt-get download -qq -o APT::Sandbox::User=root "$1" && dpkg -x "$1"_*.deb "$1")
+	chmod go+x "$out"
 }
 
 # get_proxies puts nginx and caddy in the PATH if they are missing. It unpacks the Debian packages into $out, because
