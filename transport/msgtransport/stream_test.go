@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/msgtransport"
 )
 
 // relayAll opens n links, and returns how long it takes to send a frame on all of them concurrently.
@@ -58,7 +60,7 @@ func TestBacklog(t *testing.T) {
 	}
 }
 
-// TestSuddenBacklog slows the broker down after the window has grown, so that pings wait behind half a minute of segments.
+// TestSuddenBacklog slows the broker down after the window has grown, so that pings wait behind many seconds of segments.
 func TestSuddenBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBus(1, faults{latency: time.Millisecond})
@@ -69,6 +71,19 @@ func TestSuddenBacklog(t *testing.T) {
 		if got := b.take(); got.resent > 0 || got.connects != 2 {
 			t.Errorf("%d segments were sent twice, on %d connections; want 0 and 2", got.resent, got.connects)
 		}
+
+		// With an even longer queue, the sender hears nothing and may reconnect. The receiver sees the segments arrive.
+		b.setFaults(faults{latency: time.Millisecond})
+		relay(t, dialed, accepted, 4e6)
+		var before *client
+		b.each("to", func(c *client) { before = c })
+		b.setFaults(faults{latency: time.Millisecond, rate: 30_000})
+		relay(t, dialed, accepted, 500e3)
+		b.each("to", func(c *client) {
+			if c != before {
+				t.Error("the receiver has reconnected")
+			}
+		})
 	})
 }
 
@@ -222,6 +237,7 @@ func TestReplayOpensNoLink(t *testing.T) {
 		b.change(func() { b.watch = nil })
 		for _, message := range recorded {
 			b.inject("to", message)
+			time.Sleep(100 * time.Microsecond)
 		}
 		time.AfterFunc(time.Minute, func() { to.Close() })
 		if l, err := to.Accept(); err == nil {
@@ -245,11 +261,30 @@ func TestDialErrors(t *testing.T) {
 	}
 }
 
-// TestCloseReachesPeers checks that a transport's Close gets its last frames and resets to a distant broker.
+// TestCloseReachesPeers checks that a transport's Close waits for a client that buffers its messages, and discards them when it is closed.
 func TestCloseReachesPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBus(1, faults{latency: 100 * time.Millisecond})
-		from := b.listen(t, "from")
+		b := newBus(1, faults{latency: 50 * time.Millisecond})
+		var isClosed atomic.Bool
+		var sendAt time.Time
+		from := listen(t, "from", b.with(hooks{
+			publish: func(c msgtransport.Conn, inbox string, message []byte) error {
+				sendAt = sendAt.Add(time.Millisecond) // keeps the order
+				if earliest := time.Now().Add(50 * time.Millisecond); sendAt.Before(earliest) {
+					sendAt = earliest
+				}
+				time.AfterFunc(time.Until(sendAt), func() {
+					if !isClosed.Load() {
+						b.inject(inbox, message)
+					}
+				})
+				return nil
+			},
+			close: func() error {
+				isClosed.Store(true)
+				return nil
+			},
+		}), nil)
 		dialed, accepted := link(t, from, b.listen(t, "to"))
 		check(t, errors.Join(dialed.Send([]byte("last")), from.Close()))
 		watchdog := time.AfterFunc(time.Second, func() {
