@@ -104,7 +104,11 @@ func (g *Gossip) noticeFromTransport(n *plugin.Notice) {
 	if n.OutageOver != nil {
 		g.outage.Store(n)
 	}
-	g.report(nodelog.Event{Level: slog.LevelWarn, Text: n.Text, Err: n.Err})
+	level := slog.LevelWarn
+	if n.Err == nil {
+		level = slog.LevelInfo
+	}
+	g.report(nodelog.Event{Level: level, Text: n.Text, Err: n.Err})
 }
 
 // outageError returns why the Transport cannot be dialed, if it has reported an outage that has not ended.

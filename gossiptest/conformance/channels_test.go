@@ -82,7 +82,7 @@ func (l *chanLink) Send(frame []byte) error {
 		return transport.ErrClosed
 	}
 	select {
-	case l.out <- frame: // nobody modifies a frame, so it needs no copy
+	case l.out <- frame: // a frame is immutable, so it needs no copy
 		return nil
 	case <-l.open.Done():
 		return transport.ErrClosed

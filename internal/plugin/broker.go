@@ -5,18 +5,23 @@ package plugin
 
 // A Notice reports a problem of a transport that concerns no single link. A listener returns it from Accept. Package
 // streamtransport passes it to the function of OnRefused, which every wrapper with an Unwrap method preserves, and goes on
-// accepting. The node then logs it as a warning, and not as a refusal.
+// accepting. The node then logs it, and does not count it as a refusal.
 //
-// A Notice does not wrap Err, so that nobody takes that for a failure of the listener.
+// A Notice does not wrap Err, so that streamtransport does not take that for a failure of the listener.
 type Notice struct {
 	Text string // the log message; constant for each kind of notice
-	Err  error
+	Err  error  // nil if the notice reports the end of a problem
 
 	// OutageOver is nil unless the problem keeps all peers from dialing the transport. It is closed when that has ended.
 	OutageOver <-chan struct{}
 }
 
-func (n *Notice) Error() string { return n.Text + ": " + n.Err.Error() }
+func (n *Notice) Error() string {
+	if n.Err == nil {
+		return n.Text
+	}
+	return n.Text + ": " + n.Err.Error()
+}
 
 // A ServerName is the name for which the certificate of a dialed peer must be valid.
 type ServerName string

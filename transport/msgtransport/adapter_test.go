@@ -264,6 +264,21 @@ func TestStuckPublishIsNoticed(t *testing.T) {
 	})
 }
 
+func TestBlockedInboxIsNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBus(1, faults{latency: time.Millisecond})
+		blocking := b.with(hooks{publish: func(c msgtransport.Conn, inbox string, message []byte) error {
+			if inbox == "n0" {
+				<-c.(*client).closed
+			}
+			return c.Publish(inbox, message)
+		}})
+		n := startNode(t, listen(t, "n1", blocking, nil), 1, nil)
+		time.Sleep(10 * time.Second)
+		wantText(t, "the log", n.log, `Conn.Publish is blocked with a message for inbox \"n0\"`)
+	})
+}
+
 // TestContextLastsAsLongAsConnection has an adapter that subscribes only until its context is done.
 func TestContextLastsAsLongAsConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -340,7 +355,7 @@ func TestBrokerThatHasBecomeSlow(t *testing.T) {
 		}}
 		from, to := listen(t, "from", slow, nil), b.listen(t, "to")
 		b.each("from", freeze)
-		time.Sleep(4 * time.Minute)
+		time.Sleep(6 * time.Minute)
 		dialed, accepted := link(t, from, to)
 
 		b.each("from", freeze) // now the transport knows how long it takes

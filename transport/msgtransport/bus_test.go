@@ -327,6 +327,7 @@ func (p *packet) varints() []*uint64 {
 
 func (p packet) bytes() []byte {
 	b := []byte{0x89, 'G', 'V', 1, p.kind, p.flags}
+	b = binary.BigEndian.AppendUint32(b, uint32(len(p.payload)))
 	b = binary.BigEndian.AppendUint64(b, p.toRun)
 	b = binary.BigEndian.AppendUint64(b, p.fromRun)
 	for _, n := range p.varints() {
@@ -337,8 +338,8 @@ func (p packet) bytes() []byte {
 
 // parse decodes a valid message.
 func parse(b []byte) packet {
-	p := packet{kind: b[4], flags: b[5], toRun: binary.BigEndian.Uint64(b[6:]), fromRun: binary.BigEndian.Uint64(b[14:])}
-	b = b[22:]
+	p := packet{kind: b[4], flags: b[5], toRun: binary.BigEndian.Uint64(b[10:]), fromRun: binary.BigEndian.Uint64(b[18:])}
+	b = b[26:]
 	for _, n := range p.varints() {
 		var size int
 		*n, size = binary.Uvarint(b)

@@ -183,6 +183,35 @@ func TestClusterOnSlowBroker(t *testing.T) {
 	}
 }
 
+// TestClusterOnCongestedBroker lets every node write a large entry, so that all links compete for one slow queue. The broker
+// was fast before, which has widened the windows. Each link gets at least the 22 kbit/s that a node needs.
+func TestClusterOnCongestedBroker(t *testing.T) {
+	for size, rate := range map[int]int{5: 100_000, 10: 400_000} {
+		for seed := range seeds(3) {
+			bubble(t, fmt.Sprint("nodes=", size, "/seed=", seed), func(t *testing.T) {
+				b := newBus(seed, faults{latency: time.Millisecond})
+				nodes := startCluster(t, b, size, seed)
+				agree(t, nodes, "fast:", 300_000)
+				time.Sleep(10 * time.Second)
+				b.setFaults(faults{latency: time.Millisecond, rate: rate})
+				b.take()
+
+				ideal := time.Duration(size*(size-1)) * 50_000 * time.Second / time.Duration(rate)
+				took := agree(t, nodes, "slow:", 50_000)
+				t.Logf("%+v in %v; one copy for each node takes %v", b.take(), took, ideal)
+				if took > 3*ideal {
+					t.Errorf("the nodes agree after %v, want %v", took, 3*ideal)
+				}
+				for i, n := range nodes {
+					if n.changes.Load() > 0 || n.log.Count("ping timeout") > 0 || n.log.Count("no connection") > 0 {
+						t.Errorf("node %d has lost a link, a member or its connection:\n%s", i, n.log)
+					}
+				}
+			})
+		}
+	}
+}
+
 func TestClusterRecovers(t *testing.T) {
 	type outage struct {
 		name  string
@@ -235,7 +264,7 @@ func TestClusterRecovers(t *testing.T) {
 
 // TestIdleTraffic checks the figures of docs/plugins.md.
 func TestIdleTraffic(t *testing.T) {
-	for size, limit := range map[int]float64{1: .5, 3: 1.6, 10: 2} {
+	for size, limit := range map[int]float64{1: .5, 2: 2.1, 3: 1.7, 10: 1.7} {
 		bubble(t, fmt.Sprint("nodes=", size), func(t *testing.T) {
 			const period = 200 * time.Second
 			b := newBus(1, faults{latency: time.Millisecond})
@@ -288,9 +317,26 @@ func TestOutageIsReported(t *testing.T) {
 				if s := n.Status(); s.AddressError != nil || !s.Ready {
 					t.Errorf("after the outage, AddressError = %v and Ready = %t", s.AddressError, s.Ready)
 				}
+				wantText(t, "the log", n.log, `level=INFO msg="reconnected to the broker"`)
 			}
 		})
 	}
+}
+
+func TestSharedInboxIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const text = "another process uses this node's inbox"
+		b := newBus(1, faults{latency: time.Millisecond})
+		nodes := startCluster(t, b, 2, 1)
+		b.inject("n1", packet{kind: kindPing, toRun: 1, fromRun: 1, name: "n1"}.bytes()) // as from its previous process
+		time.Sleep(time.Minute)
+		before := nodes[1].log.Count(text)
+		b.listen(t, "n1")
+		time.Sleep(time.Minute)
+		if after := nodes[1].log.Count(text); before > 0 || after == 0 {
+			t.Errorf("the log has %d warnings before the second process has started, and %d after", before, after)
+		}
+	})
 }
 
 func TestAbsentSeedIsReported(t *testing.T) {
@@ -306,10 +352,12 @@ func TestAbsentSeedIsReported(t *testing.T) {
 func TestStrayMessagesAreLogged(t *testing.T) {
 	future := packet{kind: kindOpen, fromRun: 1, name: "peer"}.bytes()
 	future[3] = 2
+	cut := packet{kind: kindData, fromRun: 1, name: "peer", payload: []byte("abc")}.bytes()
 	for want, message := range map[string][]byte{
-		"another program": []byte(`{"password": "hunter2"}`),
-		"version 2":       future,
-		"malformed":       packet{kind: kindOpen, fromRun: 1, name: "a.>"}.bytes(),
+		"another program":      []byte(`{"password": "hunter2"}`),
+		"version 2":            future,
+		"2 bytes instead of 3": cut[:len(cut)-1],
+		"malformed":            packet{kind: kindOpen, fromRun: 1, name: "a.>"}.bytes(),
 	} {
 		bubble(t, want, func(t *testing.T) {
 			b := newBus(1, faults{latency: time.Millisecond})

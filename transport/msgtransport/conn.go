@@ -124,7 +124,7 @@ func (c *conn) expiry() instant {
 	switch c.stream.phase {
 	case opening:
 		// A peer that is answering other streams exists, and the open or its answer is only waiting in a queue.
-		return min(max(c.phaseAt, c.stream.path.heardAt)+c.e.patience(), c.phaseAt+maxSilence)
+		return min(max(c.phaseAt, c.stream.path.heardAt)+c.e.answerTimeout(), c.phaseAt+maxSilence)
 	case halfOpen:
 		return c.phaseAt + halfOpenTimeout
 	case closing:
@@ -144,7 +144,7 @@ func (c *conn) timeoutError() error {
 	return fmt.Errorf("the peer has not answered through the broker for %v", maxSilence)
 }
 
-// An unansweredError reports that nobody has answered an open at the named inbox. It is a timeout, which tells the node that the
+// An unansweredError reports that no node has answered an open at the named inbox. It is a timeout, which tells the node that the
 // address is unreachable.
 type unansweredError string
 
@@ -153,6 +153,14 @@ func (e unansweredError) Error() string {
 }
 
 func (unansweredError) Timeout() bool { return true }
+
+// expects reports whether m comes from the other end of the stream, or answers its open.
+func (c *conn) expects(m *message) bool {
+	if c.stream.phase == opening {
+		return m.kind == kindAck && c.peer == string(m.name)
+	}
+	return c.remote == m.from
+}
 
 // send returns the stream's next message.
 func (c *conn) send(now instant) outgoing {
@@ -227,15 +235,15 @@ func (c *conn) Write(p []byte) (n int, err error) {
 		case c.stream.out.room() == 0:
 			c.writable.Wait()
 		default:
-			n += c.stream.out.write(p[n:])
+			n += c.stream.write(p[n:], now)
 			c.update(now)
 		}
 	}
 	return n, nil
 }
 
-// errPeerClosed wraps, without printing it, an error that streamtransport recognizes as a disconnection.
-var errPeerClosed = fmt.Errorf("%.0wthe peer has closed the connection", io.ErrClosedPipe)
+// errPeerClosed wraps an error that streamtransport recognizes as a disconnection.
+var errPeerClosed = fmt.Errorf("the peer has closed the connection: %w", io.ErrClosedPipe)
 
 // Close implements [net.Conn]. It returns immediately, while the stream goes on to deliver what was written. A node relies
 // on that to tell a peer why it is refused.
@@ -263,26 +271,23 @@ func (c *conn) Close() error {
 
 // SetDeadline implements [net.Conn].
 func (c *conn) SetDeadline(t time.Time) error {
-	return c.setDeadlines(t, &c.readDeadline, &c.writeDeadline)
+	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
 // SetReadDeadline implements [net.Conn].
-func (c *conn) SetReadDeadline(t time.Time) error { return c.setDeadlines(t, &c.readDeadline) }
-
-// SetWriteDeadline implements [net.Conn].
-func (c *conn) SetWriteDeadline(t time.Time) error { return c.setDeadlines(t, &c.writeDeadline) }
-
-// setDeadlines acquires the mutex itself.
-func (c *conn) setDeadlines(t time.Time, deadlines ...*instant) error {
-	at := never
-	if !t.IsZero() {
-		at = t.Sub(c.e.epoch)
-	}
+func (c *conn) SetReadDeadline(t time.Time) error {
 	c.e.mu.Lock()
 	defer c.e.mu.Unlock()
-	for _, d := range deadlines {
-		*d = at
-	}
+	c.readDeadline = c.e.deadline(t)
+	c.update(c.e.now())
+	return nil
+}
+
+// SetWriteDeadline implements [net.Conn].
+func (c *conn) SetWriteDeadline(t time.Time) error {
+	c.e.mu.Lock()
+	defer c.e.mu.Unlock()
+	c.writeDeadline = c.e.deadline(t)
 	c.update(c.e.now())
 	return nil
 }

@@ -26,7 +26,8 @@
 //
 // A node cannot start while its broker is down, but keeps running through any later outage. It logs "no connection to the
 // broker" with the adapter's error, and has that error in AddressError of its status. A dial of a name that no node has fails
-// after four seconds, or longer if the broker is slow. Messages from other programs are ignored and logged.
+// after four seconds, or longer if the broker is slow. The node also logs messages from other programs, which it
+// ignores, and a second process with the same inbox.
 //
 // A node receives these reports through [streamtransport.Transport.OnRefused], where they have the transport's own address.
 // A panic or [runtime.Goexit] in the adapter counts as an error of the connection.

@@ -46,12 +46,13 @@ type endpoint struct {
 	halfOpen []*conn // oldest first
 	ready    []*conn // those that may have a message to send, which take turns
 	closing  int     // the number of conns in the phase closing
+	busy     int     // see path.allBusy
 
-	session   *session  // the latest connection to the broker, or attempt at one
-	outage    *outage   // nil while that connection works
-	roundTrip roundTrip // of pings
+	session  *session      // the latest connection to the broker, or attempt at one
+	outage   *outage       // nil while that connection works
+	pingTime time.Duration // the round-trip time of the latest ping
 
-	strayAt, unpublishedAt instant // when the next notice of each kind is allowed
+	strayAt, unpublishedAt, twinAt instant // when the next notice of each kind is allowed
 }
 
 func newEndpoint(addr transport.Addr, b Broker) *endpoint {
@@ -65,12 +66,21 @@ func newEndpoint(addr transport.Addr, b Broker) *endpoint {
 		notices: make(chan *plugin.Notice, maxNotices),
 		conns:   make(map[uint64]*conn),
 		paths:   make(map[string]*path),
+		twinAt:  twinDelay,
 	}
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	return e
 }
 
 func (e *endpoint) now() instant { return time.Since(e.epoch) }
+
+// deadline converts a deadline of a net.Conn, for which the zero time means none.
+func (e *endpoint) deadline(t time.Time) instant {
+	if t.IsZero() {
+		return never
+	}
+	return t.Sub(e.epoch)
+}
 
 // Addr implements [net.Listener].
 func (e *endpoint) Addr() net.Addr { return e.addr }
@@ -163,6 +173,8 @@ func (e *endpoint) deliver(s *session, data []byte) {
 		e.reportStray(len(data), err, now)
 	case m.kind == kindOpen:
 		e.answerOpen(&m, now)
+	case m.kind == kindPing && m.to.run != e.run:
+		e.reportTwin(now)
 	case m.to.run != e.run: // for an earlier process with this name, or for another one
 	case m.kind == kindPing:
 		s.pingReturned(&m, data, now)
@@ -175,8 +187,10 @@ func (e *endpoint) deliver(s *session, data []byte) {
 
 // answerOpen creates a half-open stream, which costs little and is not accepted yet. It does so for a repeated open too: the
 // dialer takes the first answer, and resets the others.
+//
+// The answer waits in the session's queue, so that a flood of opens takes at most half of the turns from the open streams.
 func (e *endpoint) answerOpen(m *message, now instant) {
-	if e.ctx.Err() != nil {
+	if e.ctx.Err() != nil || len(e.session.queue) >= maxQueued {
 		return
 	}
 	if len(e.halfOpen) == maxHalfOpen {
@@ -186,45 +200,46 @@ func (e *endpoint) answerOpen(m *message, now instant) {
 	e.halfOpen = append(e.halfOpen, c)
 	c.remote = m.from
 	c.stream.receive(m, now)
+	e.session.push(c.send(now))
 	c.update(now)
 }
 
+// deliverToStream handles an ack, a segment, a close or a reset for this run.
 func (e *endpoint) deliverToStream(s *session, m *message, now instant) {
 	if m.kind == kindData {
 		s.noteBacklog(now)
 	}
 	c := e.conns[m.to.serial]
-	isAnswer := c != nil && c.stream.phase == opening && m.kind == kindAck && c.peer == string(m.name)
 	switch {
-	case isAnswer:
-	case c == nil || c.remote != m.from:
+	case c == nil || !c.expects(m):
 		if m.kind != kindReset {
 			e.reset(string(m.name), m.from, m.to)
 		}
-		return
 	case m.kind == kindReset:
 		c.finish(io.EOF)
-		return
 	case m.kind == kindClose:
 		c.abort(io.EOF)
-		return
 	case c.stream.phase == halfOpen && len(e.backlog) == maxBacklog:
-		return // the dialer takes the message for lost, and tries again
+		// The dialer takes the message for lost, and tries again.
+	default:
+		before := c.stream.phase
+		if c.stream.receive(m, now) {
+			s.aliveAt = now
+		}
+		if c.stream.phase != before {
+			e.establish(c, before, m.from)
+		}
+		c.update(now)
 	}
+}
 
-	before := c.stream.phase
-	if c.stream.receive(m, now) {
-		s.aliveAt = now
-	}
-	switch {
-	case c.stream.phase == before:
-	case before == opening:
-		c.remote = m.from
-	case before == halfOpen:
+// establish completes the opening of a stream that has left the given phase.
+func (e *endpoint) establish(c *conn, before phase, remote end) {
+	c.remote = remote
+	if before == halfOpen {
 		e.halfOpen = without(e.halfOpen, c)
-		e.backlog <- c // has room, because only the holder of e.mu sends
+		e.backlog <- c // does not block, because only the holder of e.mu sends, and has checked the length
 	}
-	c.update(now)
 }
 
 func (e *endpoint) newEnd() end {
@@ -235,7 +250,7 @@ func (e *endpoint) newEnd() end {
 func (e *endpoint) newConn(peer string, ph phase, now instant) *conn {
 	p := e.paths[peer]
 	if p == nil {
-		p = newPath(e.firstTimeout())
+		p = newPath(e.firstTimeout(), &e.busy)
 		e.paths[peer] = p
 	}
 	c := &conn{

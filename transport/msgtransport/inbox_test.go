@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -51,7 +52,7 @@ func (s *stranger) open(serial int) packet {
 }
 
 func TestFloodsTakeBoundedMemory(t *testing.T) {
-	const limit = 40 << 20
+	const limit = 25 << 20
 	const count = 10_000
 	large := make([]byte, 16<<10)
 	for name, flood := range map[string]func(s *stranger){
@@ -146,6 +147,29 @@ func TestFloodOfOpensLocksOutNoPeer(t *testing.T) {
 		dialed, accepted := link(t, peer, s.target)
 		relay(t, dialed, accepted, 10)
 		<-done
+	})
+}
+
+// TestFloodOfOpensDelaysNoLink has an adapter whose Publish waits for the broker.
+func TestFloodOfOpensDelaysNoLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBus(1, faults{latency: time.Millisecond})
+		var isClosing atomic.Bool
+		slow := b.with(hooks{publish: func(c msgtransport.Conn, inbox string, message []byte) error {
+			if !isClosing.Load() {
+				time.Sleep(5 * time.Millisecond)
+			}
+			return c.Publish(inbox, message)
+		}})
+		defer isClosing.Store(true)
+		dialed, accepted := link(t, listen(t, "target", slow, nil), b.listen(t, "peer"))
+		for i := range 4000 {
+			b.inject("target", packet{kind: kindOpen, fromRun: 1, fromSerial: uint64(i), name: "flood"}.bytes())
+		}
+		time.Sleep(100 * time.Millisecond)
+		if took := relay(t, dialed, accepted, 10); took > 20*time.Millisecond {
+			t.Errorf("the frame took %v", took)
+		}
 	})
 }
 

@@ -23,27 +23,32 @@ type Broker struct {
 	// whenever a connection stops working, so turn off the client's own reconnection.
 	//
 	// The connection must pass every message for inbox to deliver, including those that it has published itself. That
-	// function copies the message, does not block, and may be called concurrently and at any time.
+	// function copies the message, does not block, and may be called concurrently and at any time. The subscription may
+	// become active shortly after Connect has returned.
 	//
-	// The context has no deadline. It is canceled when the transport gives up the attempt or discards the connection, so it
-	// also serves the goroutines of the connection. If Connect returns an error, it must release what it has acquired. The
-	// error appears in the node's log, so it should not contain a password.
+	// The context has no deadline. It is canceled when the transport gives up the attempt, or just before it calls Close, so
+	// it also serves the goroutines of the connection. If Connect returns an error, it must release what it has acquired,
+	// because the Conn is ignored. The error appears in the node's log, so it should not contain a password.
 	Connect func(ctx context.Context, inbox string, deliver func(message []byte)) (Conn, error)
 
 	// MaxMessage is the size in bytes of the largest message that Publish can send, from 512 bytes to 16 MiB. Zero means
-	// 32 KiB. It does not limit frames or entries, which the transport splits, and it may differ between nodes. A size above
-	// 128 KiB is no faster.
+	// 32 KiB. It does not limit frames or entries, which the transport splits. A size above 128 KiB is no faster. Every node must
+	// be able to receive the largest size that any node has set.
 	MaxMessage int
 }
 
 // A Conn is a connection to a broker. It may lose, repeat, delay and reorder messages, but must not alter them. A message
 // can contain any bytes, so encode it if the broker carries only text.
 type Conn interface {
-	// Publish sends message to the subscribers of inbox. It may block, need not wait for the broker, and may retain or
-	// modify message. The transport makes one call at a time.
+	// Publish sends message to the subscribers of inbox, and may retain or modify it.
+	//
+	// The transport makes one call at a time, for all peers together. So Publish must not wait for a subscriber, but drop the
+	// message if an inbox is full or absent. It may block while the connection is busy. It should not wait for the reply of a
+	// distant broker, because the node could then send only one message in each round trip.
 	//
 	// After an error, the transport publishes a message to its own inbox, and discards the connection if that fails too.
-	// So Publish may return an error for an inbox that does not exist.
+	// So Publish may return an error for an inbox that does not exist. To get an error of the subscription into the node's
+	// log, return it from every later call.
 	Publish(inbox string, message []byte) error
 
 	// Close releases the connection. The transport calls it once, possibly during Publish, which it should unblock. Its

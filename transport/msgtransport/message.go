@@ -14,7 +14,8 @@ const (
 	version = 1
 
 	maxName   = 64
-	maxHeader = len(magic) + 3 + 2*8 + 9*binary.MaxVarintLen64 + 1 + maxName
+	fixedSize = 3 + 4 + 2*8 // of the fields from the version to the runs
+	maxHeader = len(magic) + fixedSize + 9*binary.MaxVarintLen64 + 1 + maxName
 
 	flagUrgent = 1
 )
@@ -68,6 +69,7 @@ func (m *message) encode() []byte {
 	}
 	header := append(make([]byte, 0, maxHeader), magic...)
 	header = append(header, version, byte(m.kind), flags)
+	header = binary.BigEndian.AppendUint32(header, uint32(len(m.payload)))
 	header = binary.BigEndian.AppendUint64(header, m.to.run)
 	header = binary.BigEndian.AppendUint64(header, m.from.run)
 	for _, n := range m.numbers() {
@@ -92,12 +94,13 @@ func (m *message) decode(data []byte) error {
 		return errForeign
 	case rest[0] != version:
 		return fmt.Errorf("it has version %d of the format, but this node knows only version %d", rest[0], version)
-	case len(rest) < 3+2*8:
+	case len(rest) < fixedSize:
 		return errMalformed
 	}
 	m.kind, m.isUrgent = kind(rest[1]), rest[2]&flagUrgent != 0
-	m.to.run, m.from.run = binary.BigEndian.Uint64(rest[3:]), binary.BigEndian.Uint64(rest[3+8:])
-	rest = rest[3+2*8:]
+	length := binary.BigEndian.Uint32(rest[3:])
+	m.to.run, m.from.run = binary.BigEndian.Uint64(rest[7:]), binary.BigEndian.Uint64(rest[15:])
+	rest = rest[fixedSize:]
 
 	for _, n := range m.numbers() {
 		value, size := binary.Uvarint(rest)
@@ -114,6 +117,10 @@ func (m *message) decode(data []byte) error {
 
 	if m.kind < kindPing || m.kind > kindReset || m.from.run == 0 || !isName(m.name) {
 		return errMalformed
+	}
+	if uint64(len(m.payload)) != uint64(length) {
+		return fmt.Errorf("it has a payload of %d bytes instead of %d; check that the adapter can receive the MaxMessage of node %q",
+			len(m.payload), length, m.name)
 	}
 	return nil
 }

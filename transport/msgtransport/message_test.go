@@ -57,7 +57,7 @@ func TestGoldenMessages(t *testing.T) {
 		if encoded := m.encode(); !bytes.Equal(encoded, data) {
 			t.Errorf("%s is encoded as %x, want %x", name, encoded, data)
 		}
-		for n := range len(data) - len(m.payload) {
+		for n := range len(data) {
 			if err := new(message).decode(data[:n]); err == nil {
 				t.Errorf("the first %d bytes of %s were decoded", n, name)
 			}

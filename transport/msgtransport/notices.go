@@ -10,6 +10,8 @@ import (
 // These are the messages that the node logs for the transport. docs/guide/logs.md lists them.
 const (
 	outageText      = "no connection to the broker"
+	recoveryText    = "reconnected to the broker"
+	twinText        = "another process uses this node's inbox"
 	unpublishedText = "message not published"
 	strayText       = "message from the broker ignored"
 )
@@ -20,6 +22,9 @@ const (
 
 	// noticeInterval is the least time between two notices of a kind that every message could cause.
 	noticeInterval = 10 * time.Second
+
+	// twinDelay is how long after the start a ping of another run may still come from the node's previous process.
+	twinDelay = 30 * time.Second
 )
 
 // An outage lasts from the failure of a connection until another one works.
@@ -73,5 +78,13 @@ func (e *endpoint) reportStray(size int, err error, now instant) {
 	if now >= e.strayAt {
 		e.strayAt = now + noticeInterval
 		e.notify(notice(strayText, fmt.Errorf("a message of %d bytes in inbox %q: %w", size, e.name, err)))
+	}
+}
+
+// reportTwin reports that a ping of another transport has arrived.
+func (e *endpoint) reportTwin(now instant) {
+	if now >= e.twinAt {
+		e.twinAt = now + noticeInterval
+		e.notify(notice(twinText, fmt.Errorf("peers reach only one of the processes at inbox %q; give each its own address", e.name)))
 	}
 }

@@ -14,21 +14,33 @@ const never instant = math.MaxInt64
 // maxRoundTrip limits a sample of the round-trip time, which can be very long if a process was suspended.
 const maxRoundTrip = 10 * time.Second
 
+// baselinePeriod is how long the lowest round-trip time is remembered, at least. It must expire, or a broker that has moved
+// farther away would look congested forever.
+const baselinePeriod = 10 * time.Second
+
 // A roundTrip estimates a round-trip time as RFC 6298 does. The zero value has no sample yet.
 type roundTrip struct {
-	isKnown                     bool
-	lowest, smoothed, deviation time.Duration
+	isKnown             bool
+	smoothed, deviation time.Duration
+
+	lowest       time.Duration // in the current period and the previous one
+	recentLowest time.Duration // in the current period
+	periodAt     instant
 }
 
-func (r *roundTrip) add(sample time.Duration) {
+func (r *roundTrip) add(sample time.Duration, now instant) {
 	sample = min(max(sample, 0), maxRoundTrip)
 	if !r.isKnown {
-		*r = roundTrip{isKnown: true, lowest: sample, smoothed: sample, deviation: sample / 2}
+		*r = roundTrip{isKnown: true, smoothed: sample, deviation: sample / 2, lowest: sample, recentLowest: sample, periodAt: now}
 		return
 	}
-	r.lowest = min(r.lowest, sample)
 	r.deviation += ((r.smoothed - sample).Abs() - r.deviation) / 4
 	r.smoothed += (sample - r.smoothed) / 8
+
+	if now-r.periodAt >= baselinePeriod {
+		r.lowest, r.recentLowest, r.periodAt = r.recentLowest, sample, now
+	}
+	r.lowest, r.recentLowest = min(r.lowest, sample), min(r.recentLowest, sample)
 }
 
 // These are the sizes of the congestion window, in bytes.
@@ -40,9 +52,12 @@ const (
 )
 
 const (
-	// maxQueueing is the round-trip time above which the window shrinks, unless the peer is far away. Brokers queue messages
+	// maxQueueing is how much longer than the lowest a round trip may take before the window shrinks. Brokers queue messages
 	// instead of dropping them, and a node closes a link whose heartbeats wait in such a queue for three seconds.
-	maxQueueing = 500 * time.Millisecond
+	maxQueueing = 400 * time.Millisecond
+
+	// windowLifetime is how long a large window stays valid while it is not used, in addition to two round trips.
+	windowLifetime = 2 * time.Second
 
 	// ackDelay is how long an acknowledgment waits for a segment that could carry it.
 	ackDelay = 20 * time.Millisecond
@@ -62,22 +77,30 @@ const (
 type path struct {
 	streams int     // the number of streams that use the path
 	busy    int     // the number of those that have messages in flight
-	heardAt instant // when one of them last received a message
+	allBusy *int    // the sum of busy over all paths of the transport
+	heardAt instant // when one of the streams last received a message
 
 	firstTimeout time.Duration // stands in for the round-trip time until that is known
 	roundTrip    roundTrip
 	isQueueing   bool // whether the latest round trip was too long
 
-	window    int // the bytes that the streams may have in flight together
-	reducedAt instant
+	window            int // the bytes that could be in flight if the transport used only this path
+	usedAt, reducedAt instant
 }
 
-func newPath(firstTimeout time.Duration) *path {
-	return &path{firstTimeout: firstTimeout, window: firstWindow}
+func newPath(firstTimeout time.Duration, allBusy *int) *path {
+	return &path{firstTimeout: firstTimeout, allBusy: allBusy, window: firstWindow}
 }
 
-// share returns the number of bytes that a stream may have in flight.
-func (p *path) share() int { return max(p.window/max(p.busy, 1), minShare) }
+// addBusy changes the number of busy streams.
+func (p *path) addBusy(n int) {
+	p.busy += n
+	*p.allBusy += n
+}
+
+// share returns the number of bytes that a stream may have in flight. The streams of other paths count too, because all of them
+// pass through the broker, and a node often sends a large entry to all of its peers together.
+func (p *path) share() int { return max(p.window/max(*p.allBusy, 1), minShare) }
 
 // timeout returns how long a stream waits for an answer after the given number of probes without progress.
 func (p *path) timeout(probes int) time.Duration {
@@ -94,17 +117,26 @@ func (p *path) reordering() time.Duration { return max(p.roundTrip.lowest/4, tim
 
 // measured records the round-trip time of a message.
 func (p *path) measured(sample time.Duration, sentAt, now instant) {
-	p.roundTrip.add(sample)
-	p.isQueueing = sample > max(maxQueueing, 2*p.roundTrip.lowest)
+	p.roundTrip.add(sample, now)
+	p.isQueueing = sample > p.roundTrip.lowest+maxQueueing
 	if p.isQueueing {
 		p.reduce(sentAt, now)
 	}
 }
 
-// grow widens the window by the size of a segment that has arrived, which doubles a full window in each round trip.
-func (p *path) grow(size int, sentAt instant) {
+// grow widens the window because a segment of a full window has arrived. That doubles the window in each round trip.
+func (p *path) grow(size int, sentAt, now instant) {
+	p.usedAt = now
 	if !p.isQueueing && sentAt >= p.reducedAt {
-		p.window = min(p.window+size, maxWindow)
+		paths := max(*p.allBusy/max(p.busy, 1), 1)
+		p.window = min(p.window+size*min(paths, maxWindow/size), maxWindow)
+	}
+}
+
+// expire resets a large window that has not been used for a while, because the broker's load may have changed.
+func (p *path) expire(now instant) {
+	if now-p.usedAt > windowLifetime+2*p.roundTrip.smoothed {
+		p.window = min(p.window, firstWindow)
 	}
 }
 

@@ -11,12 +11,16 @@ import (
 
 // This file tests a connection to the broker with pings, which a transport publishes to its own inbox.
 const (
-	// pingDelay is how long a connection goes without a sign of life before it is pinged.
+	// pingDelay is how long no message may show that a connection works before it is pinged.
 	pingDelay = 2 * time.Second
 
-	// minPatience is how long a ping or a dial waits for an answer from a nearby broker. It is shorter than a node's timeout for
+	// routinePing is the interval between the pings of a working connection. They keep the round-trip time current, and reveal
+	// another process with the same inbox.
+	routinePing = 20 * time.Second
+
+	// minAnswerTimeout is how long a ping or a dial waits for an answer from a nearby broker. It is shorter than a node's timeout for
 	// a dial, so that the node learns why a dial has failed.
-	minPatience = 4 * time.Second
+	minAnswerTimeout = 4 * time.Second
 
 	// A ping or an open is first repeated after minFirstTimeout, and a ping at least every maxPingInterval. Both are longer
 	// for a distant broker.
@@ -30,23 +34,23 @@ const (
 	sampleGrace    = 100 * time.Millisecond
 )
 
-// patience returns how long an answer may take before its absence is an error. The caller holds e.mu.
-func (e *endpoint) patience() time.Duration { return max(minPatience, 4*e.roundTrip.smoothed) }
+// answerTimeout returns how long an answer may take before its absence is an error. The caller holds e.mu.
+func (e *endpoint) answerTimeout() time.Duration { return max(minAnswerTimeout, 4*e.pingTime) }
 
 // firstTimeout returns when to repeat a message for which no round trip has been measured. That to a peer passes through the
 // broker twice, and so takes about twice as long as a ping. The caller holds e.mu.
-func (e *endpoint) firstTimeout() time.Duration { return max(minFirstTimeout, 3*e.roundTrip.smoothed) }
+func (e *endpoint) firstTimeout() time.Duration { return max(minFirstTimeout, 3*e.pingTime) }
 
 // watch returns why the connection has stopped working, or the error of ctx.
 func (s *session) watch(ctx context.Context) error {
 	for {
 		s.e.mu.Lock()
-		quietFor := s.e.now() - s.aliveAt
+		wait := min(s.aliveAt+pingDelay, instantOf(s.pongStamp)+routinePing) - s.e.now()
 		s.e.mu.Unlock()
 
 		var err error
-		if quietFor < pingDelay {
-			err = s.sleep(ctx, pingDelay-quietFor, nil)
+		if wait > 0 {
+			err = s.sleep(ctx, wait, nil)
 		} else {
 			err = s.confirm(ctx, 0)
 		}
@@ -56,7 +60,7 @@ func (s *session) watch(ctx context.Context) error {
 	}
 }
 
-// confirm pings until a ping has returned. It fails if the connection shows no sign of life for the endpoint's patience plus extra.
+// confirm pings until a ping has returned. It fails if no message shows that the connection works within answerTimeout plus extra.
 func (s *session) confirm(ctx context.Context, extra time.Duration) error {
 	e := s.e
 	e.mu.Lock()
@@ -66,10 +70,10 @@ func (s *session) confirm(ctx context.Context, extra time.Duration) error {
 	longest := max(interval, maxPingInterval)
 
 	for s.pongStamp <= earlier {
-		now, patience := e.now(), e.patience()+extra
-		giveUpAt := max(start, s.aliveAt) + patience
+		now, timeout := e.now(), e.answerTimeout()+extra
+		giveUpAt := max(start, s.aliveAt) + timeout
 		if now >= giveUpAt {
-			return s.silenceError(patience, now)
+			return s.silenceError(timeout, now)
 		}
 		if now >= pingAt {
 			s.ping()
@@ -90,9 +94,10 @@ func (s *session) confirm(ctx context.Context, extra time.Duration) error {
 // tells a message that is lost from one that is slow.
 func (s *session) checkSize(ctx context.Context) error {
 	e, size := s.e, s.e.broker.MaxMessage
-	header := e.encode(e.addr.String(), &message{kind: kindPing, to: s.id, from: s.id})
-	sample := append(header.data, make([]byte, size-len(header.data))...)
-	_, _ = rand.NewChaCha8([32]byte{}).Read(sample[len(header.data):]) // has all byte values, and cannot be compressed
+	m := message{kind: kindPing, to: s.id, from: s.id, name: e.name}
+	m.payload = make([]byte, size-len(m.encode()))
+	_, _ = rand.NewChaCha8([32]byte{}).Read(m.payload) // has all byte values, and cannot be compressed
+	sample := m.encode()
 
 	isIntact := func() bool {
 		e.mu.Lock()
@@ -105,7 +110,7 @@ func (s *session) checkSize(ctx context.Context) error {
 
 	for range sampleAttempts {
 		e.mu.Lock()
-		s.push(outgoing{inbox: header.inbox, data: bytes.Clone(sample), kind: kindPing})
+		s.push(outgoing{inbox: e.addr.String(), data: bytes.Clone(sample), kind: kindPing})
 		e.mu.Unlock()
 
 		err := s.confirm(ctx, time.Duration(size)*time.Second/sampleRate)
@@ -163,7 +168,7 @@ func (s *session) pingReturned(m *message, data []byte, now instant) {
 		s.sample = nil
 	case m.stamp > s.pongStamp:
 		s.pongStamp, s.aliveAt = m.stamp, now
-		s.e.roundTrip.add(now - instantOf(m.stamp))
+		s.e.pingTime = min(now-instantOf(m.stamp), maxRoundTrip)
 		select {
 		case s.pong <- struct{}{}:
 		default:
@@ -171,8 +176,8 @@ func (s *session) pingReturned(m *message, data []byte, now instant) {
 	}
 }
 
-// noteBacklog counts an incoming segment as a sign of life, because the pings may be waiting behind many more. It does not show
-// that publishing works. But peers soon stop sending segments to a transport that does not acknowledge them.
+// noteBacklog takes an incoming segment as evidence that the connection works, because the pings may be waiting behind many
+// more. It does not show that publishing works. But peers soon stop sending segments to a transport that does not acknowledge them.
 func (s *session) noteBacklog(now instant) {
 	if !s.isPublishStuck(now) {
 		s.aliveAt = now
@@ -182,11 +187,11 @@ func (s *session) noteBacklog(now instant) {
 func (s *session) isPublishStuck(now instant) bool { return now-s.publishedAt >= pingDelay }
 
 // silenceError says why no ping may have returned.
-func (s *session) silenceError(patience time.Duration, now instant) error {
-	silence := fmt.Sprintf("no message has come back through inbox %q for %v", s.e.name, patience.Round(time.Second))
+func (s *session) silenceError(timeout time.Duration, now instant) error {
+	silence := fmt.Sprintf("no message has come back through inbox %q for %v", s.e.name, timeout.Round(time.Second))
 	switch {
 	case s.isPublishStuck(now):
-		return errors.New(silence + ", and Conn.Publish is blocked")
+		return fmt.Errorf("%s, and Conn.Publish is blocked with a message for inbox %q", silence, s.publishedTo)
 	case s.pongStamp > 0:
 		return errors.New(silence + "; the connection is dead, or has lost its subscription")
 	case s.hasStrays:

@@ -21,7 +21,9 @@ type receiver struct {
 	next      uint64            // the number of the first segment that has not arrived
 	early     map[uint64][]byte // the later segments that have, by their numbers
 	earlySize int               // their total size in bytes
-	held      uint64            // has bit i set if early has segment next+i
+	held      uint64            // has bit i set if segment next+i has arrived
+
+	isDiscarding bool // see discard
 }
 
 func (r *receiver) capacity() uint64 { return min(firstCapacity+r.consumed, maxCapacity) }
@@ -37,6 +39,9 @@ func (r *receiver) add(seq uint64, data []byte) (isInOrder bool) {
 	fits := len(data) > 0 && uint64(r.unread.Len()+r.earlySize+len(data)) <= r.capacity()
 	if !isNew || !fits {
 		return false
+	}
+	if r.isDiscarding {
+		data = nil
 	}
 	if ahead > 0 {
 		if r.early == nil {
@@ -67,4 +72,9 @@ func (r *receiver) read(p []byte) int {
 	n := copy(p, r.unread.Next(len(p)))
 	r.consumed += uint64(n)
 	return n
+}
+
+// discard drops all bytes, now and later. The segments are still acknowledged, so that a peer that is closing too can finish.
+func (r *receiver) discard() {
+	r.isDiscarding, r.unread, r.early, r.earlySize = true, bytes.Buffer{}, nil, 0
 }

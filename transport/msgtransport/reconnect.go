@@ -11,7 +11,7 @@ import (
 
 const (
 	// A call of Broker.Connect is given up after a time between these two; see connectTimeout. Listen allows the longest.
-	minConnectTimeout = 5 * time.Second
+	minConnectTimeout = 3 * time.Second
 	maxConnectTimeout = 30 * time.Second
 
 	// The pause between the starts of two attempts grows from firstPause to longestPause. It starts again at firstPause only
@@ -67,44 +67,55 @@ func explainWait(ctx context.Context, operation string, err error) error {
 
 // maintain replaces the session whenever it stops working, until the endpoint is closed. It took the given time to connect s.
 func (e *endpoint) maintain(s *session, took time.Duration) {
-	pauses := backoff.New(firstPause, longestPause)
-	var pause time.Duration
-	for {
+	r := reconnector{e: e, took: took}
+	for s != nil {
 		upAt := e.now()
 		err := s.watch(e.ctx)
-		downAt := e.now()
-		if downAt-upAt >= stableAfter {
-			pause = 0
+		if e.now()-upAt >= stableAfter {
+			r.pause = 0
 		}
-
-		attemptAt := downAt
-		for err != nil {
-			if e.ctx.Err() != nil {
-				return // Close ends the session
-			}
-			e.reportOutage(err)
-			if mistake := s.end(err); mistake != nil {
-				e.notify(notice(outageText, mistake))
-			}
-
-			pause = pauses.After(pause)
-			select {
-			case <-time.After(attemptAt + pause/2 + rand.N(pause/2) - e.now()):
-			case <-e.ctx.Done():
-			}
-			attemptAt = e.now()
-			s, err = e.connect(e.ctx, connectTimeout(took, attemptAt-downAt))
-		}
-		took = e.now() - attemptAt
-		e.resume(s)
+		s = r.replace(s, err)
 	}
+}
+
+// A reconnector remembers what one outage has shown for the next.
+type reconnector struct {
+	e     *endpoint
+	took  time.Duration // the duration of the last successful attempt
+	pause time.Duration // the last pause between attempts
+}
+
+// replace ends s, which has failed with err, and returns a session that works. It returns nil if the endpoint is closed, and
+// then leaves it to Close to end the last session.
+func (r *reconnector) replace(s *session, err error) *session {
+	e := r.e
+	downAt := e.now()
+	for attemptAt := downAt; e.ctx.Err() == nil; {
+		e.reportOutage(err)
+		if mistake := s.end(err); mistake != nil {
+			e.notify(notice(outageText, mistake))
+		}
+
+		r.pause = backoff.New(firstPause, longestPause).After(r.pause)
+		select {
+		case <-time.After(attemptAt + r.pause/2 + rand.N(r.pause/2) - e.now()):
+		case <-e.ctx.Done():
+		}
+		attemptAt = e.now()
+		if s, err = e.connect(e.ctx, connectTimeout(r.took, attemptAt-downAt)); err == nil {
+			r.took = e.now() - attemptAt
+			e.resume(s)
+			return s
+		}
+	}
+	return nil
 }
 
 // connectTimeout returns how long an attempt may take, given the duration of the last successful one and of the outage. A short
 // timeout notices sooner that a broker which dropped all packets is back. It grows in a long outage, in case the broker has only
 // become slow.
 func connectTimeout(took, outage time.Duration) time.Duration {
-	return min(max(minConnectTimeout, 2*took, outage/20), maxConnectTimeout)
+	return min(max(minConnectTimeout, 2*took, outage/40), maxConnectTimeout)
 }
 
 // resume lets the streams send through s, whose subscription works.
@@ -115,6 +126,7 @@ func (e *endpoint) resume(s *session) {
 	if e.outage != nil {
 		close(e.outage.over)
 		e.outage = nil
+		e.notify(notice(recoveryText, nil))
 	}
 	now := e.now()
 	for _, c := range e.conns {

@@ -15,21 +15,21 @@ const (
 	maxUnsent = 256 << 10
 )
 
-// A fate is what a sender knows about the latest transmission of a segment.
-type fate byte
+// A segmentState is what a sender knows about the latest transmission of a segment.
+type segmentState byte
 
 const (
-	inFlight fate = iota
-	lost          // a later message has arrived without it
-	arrived       // the peer holds it, but lacks an earlier segment
+	inFlight segmentState = iota
+	lost                  // a later message has arrived without it
+	arrived               // the peer holds it, but an earlier segment is missing
 )
 
 // A segment is a part of a stream that has been sent. Its boundaries never change.
 type segment struct {
-	size     int
-	stamp    uint64 // of the latest message that has carried it
-	fate     fate
-	mayWiden bool // whether the stream was using most of its share, so that its arrival says something about the window
+	size            int
+	stamp           uint64 // of the latest message that has carried it
+	state           segmentState
+	isWindowLimited bool // whether the stream was using most of its share, so that its arrival says something about the window
 }
 
 // A sender divides the outgoing bytes of a stream into segments, and sends those again that are lost.
@@ -47,13 +47,13 @@ type sender struct {
 	sent  uint64 // the total size of all segments so far
 	limit uint64 // the highest value of sent that the peer allows
 
-	calmBytes, calmSegments int // what has been sent since the last urgent segment, or since nothing was in flight
+	bytesSinceUrgent, segmentsSinceUrgent int // what has been sent since the last urgent segment, or since nothing was in flight
 }
 
 // room returns the number of bytes that write would take.
 func (s *sender) room() int { return max(min(max(s.path.share(), minUnsent), maxUnsent)-s.unsent, 0) }
 
-// write buffers as much of p as there is room for, and returns that number of bytes.
+// write buffers as much of p as fits, and returns that number of bytes.
 func (s *sender) write(p []byte) int {
 	n := min(len(p), s.room())
 	s.buffer.Write(p[:n])
@@ -86,7 +86,7 @@ func (s *sender) send(m *message, maxSize int) {
 	share := s.path.share()
 	i, offset := len(s.segments), s.buffer.Len()-s.unsent
 	if s.lost > 0 {
-		for i, offset = 0, 0; s.segments[i].fate != lost; i++ {
+		for i, offset = 0, 0; s.segments[i].state != lost; i++ {
 			offset += s.segments[i].size
 		}
 		s.lost--
@@ -100,14 +100,14 @@ func (s *sender) send(m *message, maxSize int) {
 
 	size := s.segments[i].size
 	s.inFlight += size
-	s.segments[i] = segment{size: size, stamp: m.stamp, mayWiden: s.inFlight >= share/2}
+	s.segments[i] = segment{size: size, stamp: m.stamp, isWindowLimited: s.inFlight >= share/2}
 	m.kind, m.seq, m.payload = kindData, s.first+uint64(i), s.buffer.Bytes()[offset:offset+size]
 
 	// Ask for an acknowledgment four times for each window, so that the stream never waits for a delayed one.
-	s.calmBytes += size
-	s.calmSegments++
-	if m.isUrgent || s.calmBytes >= min(share, maxCapacity)/4 || s.calmSegments >= maxSegments/4 {
-		m.isUrgent, s.calmBytes, s.calmSegments = true, 0, 0
+	s.bytesSinceUrgent += size
+	s.segmentsSinceUrgent++
+	if m.isUrgent || s.bytesSinceUrgent >= min(share, maxCapacity)/4 || s.segmentsSinceUrgent >= maxSegments/4 {
+		m.isUrgent, s.bytesSinceUrgent, s.segmentsSinceUrgent = true, 0, 0
 	}
 }
 
@@ -126,14 +126,14 @@ func (s *sender) acknowledged(m *message, now instant) (hasProgressed bool) {
 	for i := range s.segments {
 		seg, seq := &s.segments[i], s.first+uint64(i)
 		switch {
-		case seg.fate == arrived:
+		case seg.state == arrived:
 		case seq < m.ack || m.held>>(seq-m.ack)&1 != 0:
-			if seg.mayWiden {
-				s.path.grow(seg.size, instantOf(seg.stamp))
+			if seg.isWindowLimited {
+				s.path.grow(seg.size, instantOf(seg.stamp), now)
 			}
 			s.settle(seg, arrived)
 			hasProgressed = true
-		case seg.fate == inFlight && m.echo >= seg.stamp+reordering:
+		case seg.state == inFlight && m.echo >= seg.stamp+reordering:
 			s.path.reduce(instantOf(seg.stamp), now)
 			s.settle(seg, lost)
 		}
@@ -147,20 +147,20 @@ func (s *sender) acknowledged(m *message, now instant) (hasProgressed bool) {
 		s.segments, s.first = slices.Delete(s.segments, 0, n), m.ack
 	}
 	if len(s.segments) == 0 {
-		s.calmBytes, s.calmSegments = 0, 0
+		s.bytesSinceUrgent, s.segmentsSinceUrgent = 0, 0
 	}
 	return hasProgressed
 }
 
-// settle changes the fate of a segment that is in flight or lost.
-func (s *sender) settle(seg *segment, f fate) {
-	if seg.fate == inFlight {
+// settle changes the state of a segment that is in flight or lost.
+func (s *sender) settle(seg *segment, state segmentState) {
+	if seg.state == inFlight {
 		s.inFlight -= seg.size
 	} else {
 		s.lost--
 	}
-	if f == lost {
+	if state == lost {
 		s.lost++
 	}
-	seg.fate = f
+	seg.state = state
 }

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// maxQueued is the number of messages in a session's queue from which resets are dropped.
+	// maxQueued is the number of messages in a session's queue from which resets and opens are dropped.
 	maxQueued = 4096
 
 	// closeTimeout limits the wait for the broker to take the last messages, and the wait for Conn.Close.
@@ -32,12 +32,13 @@ type session struct {
 
 	// The endpoint's mutex guards the following fields.
 	work        sync.Cond  // wakes the publisher
-	queue       []outgoing // pings, resets, and the last messages of a transport that closes
+	queue       []outgoing // pings, resets, answers to opens, and the last messages of a transport that closes
 	isQueueTurn bool       // whether queue comes before the streams, with which it alternates
 	isUp        bool       // whether the subscription is known to work, so that streams may send
 	publishedAt instant    // when the current call of Publish began, or never
+	publishedTo string     // the inbox of that call
 
-	aliveAt   instant // the last sign that the connection works
+	aliveAt   instant // when a message last showed that the connection works
 	pingStamp uint64  // of the last ping that was sent
 	pongStamp uint64  // the highest that has returned
 	hasStrays bool    // whether a message could not be decoded
@@ -154,7 +155,7 @@ func (s *session) take() (_ outgoing, ok bool) {
 			s.queue[0], s.queue = outgoing{}, s.queue[1:]
 		}
 		if ok {
-			s.publishedAt = now
+			s.publishedAt, s.publishedTo = now, out.inbox
 			return out, true
 		}
 		s.work.Wait()

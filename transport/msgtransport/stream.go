@@ -37,10 +37,10 @@ type stream struct {
 	isBusy    bool    // whether the stream counts in path.busy
 }
 
-// newStream returns a stream in the phase opening or halfOpen. The caller must call release.
+// newStream returns a stream in the phase opening or halfOpen. Its first message is due. The caller must call release.
 func newStream(ph phase, p *path) stream {
 	p.streams++
-	return stream{phase: ph, path: p, out: sender{path: p}, ackAt: never, silenceAt: never}
+	return stream{phase: ph, path: p, out: sender{path: p}, silenceAt: never}
 }
 
 // release removes the stream from its path, and discards everything but the unread bytes.
@@ -54,9 +54,9 @@ func (s *stream) release() {
 func (s *stream) setBusy(isBusy bool) {
 	switch {
 	case isBusy && !s.isBusy:
-		s.path.busy++
+		s.path.addBusy(1)
 	case !isBusy && s.isBusy:
-		s.path.busy--
+		s.path.addBusy(-1)
 	}
 	s.isBusy = isBusy
 }
@@ -154,14 +154,17 @@ func (s *stream) receive(m *message, now instant) (isEcho bool) {
 		if !s.in.add(m.seq, m.payload) {
 			s.ackAt = now // the sender may have to repair a loss
 		}
-		if s.phase == closing {
-			s.in.unread.Reset()
-		}
 	}
-	if m.isUrgent || m.kind == kindOpen {
+	if m.isUrgent {
 		s.ackAt = now
 	}
 	return isEcho
+}
+
+// write buffers as much of p as fits, and returns that number of bytes.
+func (s *stream) write(p []byte, now instant) int {
+	s.path.expire(now)
+	return s.out.write(p)
 }
 
 // read moves unread bytes to p, and returns their number.
@@ -176,7 +179,7 @@ func (s *stream) read(p []byte, now instant) int {
 // close begins the phase closing.
 func (s *stream) close(now instant) {
 	s.phase = closing
-	s.in.unread.Reset()
+	s.in.discard()
 	s.out.dropUnsendable() // waiting for a peer that does not read would keep it from learning of the close
 	s.retry(now)
 }

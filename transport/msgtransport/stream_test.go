@@ -299,3 +299,33 @@ func TestCloseReachesPeers(t *testing.T) {
 		}
 	})
 }
+
+// TestBrokerThatHasMovedAway checks that a longer round trip is not taken for congestion forever.
+func TestBrokerThatHasMovedAway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBus(1, faults{latency: time.Millisecond})
+		dialed, accepted := link(t, b.listen(t, "from"), b.listen(t, "to"))
+		b.setFaults(faults{latency: 300 * time.Millisecond})
+		if took := relay(t, dialed, accepted, 1e6); took > 30*time.Second {
+			t.Errorf("the frame took %v", took)
+		}
+	})
+}
+
+// TestSlowMomentIsForgotten delays the pings of Listen, and then keeps a link so busy that the connection needs no ping.
+func TestSlowMomentIsForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBus(1, faults{latency: 3 * time.Second})
+		from := b.listen(t, "from")
+		b.setFaults(faults{latency: time.Millisecond})
+		dialed, accepted := link(t, from, b.listen(t, "to"))
+		for range 30 {
+			relay(t, dialed, accepted, 1)
+			time.Sleep(time.Second)
+		}
+		b.each("from", freeze)
+		if took := relay(t, dialed, accepted, 1); took > 7*time.Second {
+			t.Errorf("the frame took %v", took)
+		}
+	})
+}

@@ -9,7 +9,6 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/callout"
@@ -44,10 +43,10 @@ type Transport struct {
 	cancel    context.CancelFunc // cancels t.closing; called by shutdown
 	work      sync.WaitGroup     // counts the serve goroutine and the handshakes that it starts
 
-	// A concurrent Close waits on stopped until the first has closed the links. With a sync.Once, it would wait on a mutex,
-	// which stops the time in package synctest, although closing the listener may take time.
-	isStopping atomic.Bool
-	stopped    chan struct{}
+	// A concurrent Close waits on stopped until the first has closed the links. Waiting inside a sync.Once would stop the time
+	// in package synctest, although closing the listener may take time.
+	stop    sync.Once // creates stopped
+	stopped chan struct{}
 
 	mu          sync.Mutex            // guards the fields below
 	conns       map[net.Conn]struct{} // all open connections; nil once the transport is closed
@@ -92,7 +91,6 @@ func listen(address string, opts *Options) (*Transport, error) {
 		t.acceptTLS = guard.TLS(endpoint.AcceptTLS(o.TLS))
 	}
 	t.closing, t.cancel = context.WithCancel(context.Background())
-	t.stopped = make(chan struct{})
 	t.work.Go(t.serve)
 	return t, nil
 }
@@ -114,6 +112,8 @@ func (t *Transport) AllowsPlaintext() bool { return t.opts.AllowPlaintext }
 // OnRefused registers f to be called for each incoming connection that does not become a link, for example because
 // its TLS handshake failed or the peer speaks another protocol. Clients that just disconnect, as health checks do,
 // are not reported. A gossip node calls OnRefused itself to log these events.
+//
+// A transport from package msgtransport also reports the state of its broker to f, with its own address as from.
 func (t *Transport) OnRefused(f func(from transport.Addr, err error)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -371,7 +371,9 @@ func (t *Transport) shutdown(listenerErr error) error {
 // Close closes the listener and all links. It does not wait for peers.
 func (t *Transport) Close() error {
 	var err error
-	if !t.isStopping.Swap(true) {
+	isFirst := false
+	t.stop.Do(func() { isFirst, t.stopped = true, make(chan struct{}) })
+	if isFirst {
 		err = t.shutdown(nil)
 		close(t.stopped)
 	}
