@@ -37,7 +37,7 @@ type bus struct {
 	random  *rand.Rand
 	clients []*client
 	isDown  bool      // Connect and Publish fail
-	isDark  bool      // Connect waits for its context
+	isDark  bool      // Connect gets no response
 	freeAt  time.Time // when the shared queue becomes empty
 	watch   func(inbox string, message []byte)
 	tally   tally
@@ -114,13 +114,18 @@ func (b *bus) connect(ctx context.Context, inbox string, deliver func([]byte)) (
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.tally.connects++
-	switch {
-	case b.isDark:
+	for pause := time.Second; b.isDark; pause *= 2 { // as TCP repeats its first packet
 		b.mu.Unlock()
-		defer b.mu.Lock()
-		<-ctx.Done()
-		return nil, ctx.Err()
-	case b.isDown:
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+		}
+		b.mu.Lock()
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+	}
+	if b.isDown {
 		return nil, errBusDown
 	}
 	c := &client{b: b, inbox: inbox, deliver: deliver, wake: make(chan struct{}, 1), closed: make(chan struct{})}

@@ -122,7 +122,8 @@ func (e *endpoint) Close() error {
 	return s.end(net.ErrClosed)
 }
 
-// dial opens a stream to the inbox that to names.
+// dial opens a stream to the inbox that to names. During an outage it waits as usual, because a node backs off after each
+// failed dial, and would notice the end of the outage later.
 func (e *endpoint) dial(ctx context.Context, to transport.Addr) (net.Conn, error) {
 	if to.Network() != e.addr.Network() {
 		return nil, fmt.Errorf("the address is in the network %q, but this node is in %q", to.Network(), e.addr.Network())
@@ -133,11 +134,8 @@ func (e *endpoint) dial(ctx context.Context, to transport.Addr) (net.Conn, error
 
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	switch {
-	case e.ctx.Err() != nil:
+	if e.ctx.Err() != nil {
 		return nil, net.ErrClosed
-	case e.outage != nil && e.outage.isConfirmed:
-		return nil, e.outageError()
 	}
 	now := e.now()
 	c := e.newConn(to.String(), opening, now)
@@ -315,15 +313,6 @@ func (e *endpoint) dequeue(now instant) (_ outgoing, ok bool) {
 func (e *endpoint) reset(inbox string, to, from end) {
 	if s := e.session; len(s.queue) < maxQueued {
 		s.push(e.encode(inbox, &message{kind: kindReset, to: to, from: from}))
-	}
-}
-
-// failDials ends the streams that are still opening.
-func (e *endpoint) failDials(err error) {
-	for _, c := range e.conns {
-		if c.stream.phase == opening {
-			c.finish(err)
-		}
 	}
 }
 

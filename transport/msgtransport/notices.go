@@ -29,9 +29,8 @@ const (
 
 // An outage lasts from the failure of a connection until another one works.
 type outage struct {
-	err         error // the latest failure
-	isConfirmed bool  // whether an attempt to reconnect has failed; until then, dials wait for it
-	over        chan struct{}
+	err  error // the latest failure
+	over chan struct{}
 }
 
 func notice(text string, err error) *plugin.Notice { return &plugin.Notice{Text: text, Err: err} }
@@ -49,11 +48,9 @@ func (e *endpoint) reportOutage(err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.outage == nil {
-		e.outage = &outage{err: err, over: make(chan struct{})}
-	} else {
-		e.outage.err, e.outage.isConfirmed = err, true
-		e.failDials(e.outageError())
+		e.outage = &outage{over: make(chan struct{})}
 	}
+	e.outage.err = err
 	e.notify(&plugin.Notice{Text: outageText, Err: err, OutageOver: e.outage.over})
 }
 

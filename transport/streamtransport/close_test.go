@@ -35,3 +35,9 @@ func TestDialWhileClosing(t *testing.T) {
 		dials.Wait()
 	}
 }
+
+func TestCloseOfZeroTransport(t *testing.T) {
+	if err := new(streamtransport.Transport).Close(); err != nil {
+		t.Errorf("Close = %v, want nil", err)
+	}
+}
