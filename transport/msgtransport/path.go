@@ -46,7 +46,7 @@ func (r *roundTrip) add(sample time.Duration, now instant) {
 // These are the sizes of the congestion window, in bytes.
 const (
 	firstWindow = 16 << 10
-	minWindow   = 4 << 10
+	minWindow   = 12 << 10 // shared by the links of a node, still gives each the 22 kbit/s that keep it alive
 	maxWindow   = 1 << 20
 	minShare    = 256 // what one stream may always have in flight
 )
