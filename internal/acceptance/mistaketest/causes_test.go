@@ -219,10 +219,13 @@ func TestHeartbeatsAreNotTakenForAMistake(t *testing.T) {
 	}
 }
 
-// A reporter takes the place of the test for a mock that is meant to fail.
-type reporter struct{ message atomic.Value }
+// A reporter takes the place of the test for a mock that is meant to fail. It keeps every message, because a node calls a link
+// on several goroutines, in no fixed order.
+type reporter struct{ log nodetest.Log }
 
-func (r *reporter) Errorf(format string, args ...any) { r.message.Store(fmt.Sprintf(format, args...)) }
+func (r *reporter) Errorf(format string, args ...any) {
+	r.log.Logger(slog.LevelError).Error(fmt.Sprintf(format, args...))
+}
 
 func (r *reporter) Fatalf(format string, args ...any) {
 	r.Errorf(format, args...)
@@ -240,7 +243,7 @@ func TestMissingExpectationIsReported(t *testing.T) {
 		log := nodetest.RecordLog(&cfg)
 		nodetest.Start(t, cfg)
 		time.Sleep(time.Second)
-		if got := fmt.Sprint(mock.message.Load()); !strings.Contains(got, "MockLink.Peer") || log.Count("Link.Peer must not call runtime.Goexit") == 0 {
+		if got := mock.log.String(); !strings.Contains(got, "MockLink.Peer") || log.Count("Link.Peer must not call runtime.Goexit") == 0 {
 			t.Errorf("gomock reports %q; want it and the log to name Peer:\n%s", got, log)
 		}
 	})
