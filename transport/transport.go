@@ -235,7 +235,7 @@ type Transport interface {
 	//
 	// A transport that keeps a connection for later links should send keepalives on it, and discard it within 20 seconds
 	// if the peer stops responding. The node closes a silent link and dials again, which does not help if the new link
-	// uses the same dead connection.
+	// uses the same dead connection. The conformance suite enforces this if its harness connects through conformance.Proxy.
 	//
 	// Dial has four outcomes:
 	//   1. A link and a nil error. The caller owns the link and must close it. A transport that cannot tell

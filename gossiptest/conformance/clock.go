@@ -136,7 +136,10 @@ func (c ClockCase) try(ct *clockTrial, timeout time.Duration) outcome {
 // on a deadlock.
 const bubbleTimeout = 10 * 365 * 24 * time.Hour
 
-const noLockRule = "The clock must not hold any of its locks while f runs."
+const (
+	noLockRule  = "The clock must not hold any of its locks while f runs."
+	stoppedRule = "true: the timer was pending, and its function will not be called."
+)
 
 // ClockCases returns all cases of the clock suite.
 func ClockCases() []ClockCase {
@@ -161,10 +164,10 @@ func ClockCases() []ClockCase {
 		{"thousand-timers", "A timer is pending from its creation, and from each Reset, until its function is called " +
 			"or the timer is stopped.",
 			tryThousandTimers},
-		{"stop", "true: the timer was pending, and its function will not be called.", tryStop},
+		{"stop", stoppedRule, tryStop},
 		{"stop-idle", "false: the timer was not pending, because it was already stopped or its function has been " +
 			"called.", tryStopIdle},
-		{"stop-beside", "true: the timer was pending, and its function will not be called.", tryStopRace},
+		{"stop-beside", stoppedRule, tryStopRace},
 		{"stop-does-not-wait", "Stop cancels the scheduled call. It must not wait for a function that is already " +
 			"running.", tryStopDoesNotWait},
 		{"reset", "true: the timer was pending, and the new call replaces the one that was scheduled.",
@@ -174,7 +177,7 @@ func ClockCases() []ClockCase {
 		{"concurrent", "A Timer must be safe for concurrent use.", tryConcurrentTimers},
 		{"many-timers", "Once the time of a timer has passed, the clock must not retain it unless it is pending again.", tryManyTimers},
 		{monotonicCase, "A clock that follows the system's time must keep the monotonic reading of [time.Now]",
-			func(tr *clockTrial) { tr.skip(isManual) }}, // for Try; Run calls tryMonotonic instead
+			func(tr *clockTrial) { tr.doesNotApply(isManual) }}, // for Try; Run calls tryMonotonic instead
 	}
 }
 

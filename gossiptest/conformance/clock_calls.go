@@ -135,7 +135,8 @@ func tryNotSynchronous(tr *clockTrial) {
 }
 
 // tryCallsClock calls every clock and timer method from inside a timer function that resets itself each second. It
-// covers ten seconds twice: once in ten advances, and once in a single advance.
+// covers ten seconds twice: once in ten advances, and once beginning with a single long one. A clock may jump to the end of that
+// before it calls the function, as clockwork's does, so it causes between one and ten calls.
 func tryCallsClock(tr *clockTrial) {
 	for _, step := range []time.Duration{time.Second, 10 * time.Second} {
 		idle := tr.startTimer(0)
@@ -157,11 +158,12 @@ func tryCallsClock(tr *clockTrial) {
 				wantResult("Stop of another timer, which is pending,", other.Stop(), true))
 		})
 		made <- own
-		for passed := step; passed <= 10*time.Second; passed += step {
-			tr.advanceClock(step)
+		for d := step; calls.Load() < 10; d = time.Second {
+			before := calls.Load()
+			tr.advanceClock(d)
 			tr.advanceClock(0)
-			if got, want := calls.Load(), int64(passed/time.Second); got != want {
-				tr.fatalf("a function that resets its timer to a second was called %d times in %v, want %d", got, passed, want)
+			if got, most := calls.Load()-before, int64(d/time.Second); got < 1 || got > most {
+				tr.fatalf("a function that resets its timer to a second was called %d times in %v, want at least 1 and at most %d", got, d, most)
 			}
 		}
 		for range 10 {
@@ -228,7 +230,7 @@ func (tr *clockTrial) stopTied(victimFirst bool) {
 	}
 	tr.advanceClock(time.Second)
 	tr.advanceClock(time.Hour)
-	tr.must(wantCalls("Stop in a function due at the same time", <-stopped, calls.Load(), 0))
+	tr.mustFollow(stoppedRule, "in a function due at the same time", wantCalls("Stop", <-stopped, calls.Load(), 0))
 }
 
 func tryThousandTimers(tr *clockTrial) {

@@ -21,7 +21,7 @@ const (
 // have no monotonic reading. A test cannot set the system clock, but entering a bubble sets it back to the year 2000.
 func (c ClockCase) tryMonotonic(t *testing.T, h ClockHarness) outcome {
 	if h.Advance != nil {
-		return outcome{skipped: isManual}
+		return outcome{skipped: isManual, skipKind: inapplicable}
 	}
 	clk := h.New(t)
 	before := clk.Now()
@@ -44,7 +44,7 @@ func (c ClockCase) tryMonotonic(t *testing.T, h ClockHarness) outcome {
 // tryManyTimers fires and stops timers in bursts. The clock must drop none, and must release them afterward.
 func tryManyTimers(tr *clockTrial) {
 	if !tr.followsTime {
-		tr.skip(isManual)
+		tr.doesNotApply(isManual)
 	}
 	// A queue may keep what its last burst has left in it, so there are several.
 	const bursts, size = 8, 1500

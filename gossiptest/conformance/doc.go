@@ -21,13 +21,15 @@
 //
 // The cases run from the most basic promise to the most demanding. After a failure the suite skips the rest, because they
 // would blame the same fault on other rules. If Accept has failed on a transport that the case has not closed, every case
-// reports that error first. A suite that passes ends with a list of what it has not checked with this
-// harness, and how to let it. What the suite sees the harness do is left out. What it cannot verify, such
-// as rotating credentials, is listed separately as "possibly not checked".
+// reports that error first.
+//
+// A suite that passes ends with a list of what it has not checked with this harness. The gaps that can hide a serious fault come
+// first, each with its harm and its remedy. The other gaps follow, and then what the suite cannot verify, such as rotating
+// credentials, as "possibly not checked". One last line names the cases that do not apply to the plugin.
 //
 // After that list comes advice, if there is any: findings that do not fail the suite, such as a resolver without backoff, a
 // connection pool without keepalives, or a call that is still waiting half a second after its context was canceled. A rule that
-// a contract states with "should" only leads to advice. The Run method of a case does not return advice.
+// a contract states with "should" only leads to advice, except as [Proxy] describes. The Run method of a case does not return advice.
 //
 // A case hangs if no call to the plugin returns for 15 seconds, or for half of the harness's Timeout if that is set and has
 // expired. The report shows the calls that did not return and their stacks. Set GOTRACEBACK=all in
@@ -51,6 +53,18 @@
 // descriptors for a moment, and break the TCP connections between a plugin and a server in the same process. On Linux, reads
 // of the files that a store has open in its directory also fail for a moment. So a suite checks less in a test that calls
 // t.Parallel.
+//
+// # Plugins with a server
+//
+// If the harness connects its plugin through [Proxy], these cases disturb the traffic to the server:
+//
+//   - late-write holds back each request of a store's write in turn, cancels the write, and releases the request after the next
+//     write of the key has succeeded, also after a restart. The store must keep the later value.
+//   - dead-connection freezes the open connections, and lets new ones through. A transport must open a link within 30 seconds, or
+//     more with a Timeout of over a minute. A store or a resolver that takes longer gets advice. The case is one of the long ones.
+//   - lost-connection and cut-off break a resolver's connections, and change its source meanwhile.
+//
+// The case "separate" checks that writes to one store leave another alone. Without Proxy, the second store comes from Flaky.
 //
 // # Failures of a backend
 //
@@ -116,6 +130,7 @@
 //   - lost-connection: If a connection breaks within a frame, or the broker restarts, the link closes or resumes without a gap.
 //   - redial: An address works again after a lost connection, failed dials, a restart of the peer or a long outage of the broker.
 //   - silent-peer: Dial and Close do not wait for a peer that has vanished.
+//   - dead-connection: If the connections to a broker die silently, the transport replaces them within 20 seconds. See [Proxy].
 //   - strangers: Clients that are idle, send garbage or stop within their handshake delay no peer, and leave nothing behind.
 //   - no-descriptors: Accept recovers after the process has run out of file descriptors.
 //   - churn: 1,100 links that open and close in turn leave nothing behind, and the garbage collector can free them.

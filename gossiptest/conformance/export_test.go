@@ -8,13 +8,9 @@ import (
 
 // listOf returns the list with which a suite would end after the given outcome, and the error of the outcome.
 func listOf(result outcome) (list string, err error) {
-	gaps := func(parts []string) (all []gap) {
-		for _, part := range parts {
-			all = append(all, gap{"case", part})
-		}
-		return all
-	}
-	return showUnchecked(gaps(result.unchecked), gaps(result.unsure)), result.err
+	var f findings
+	f.add("case", result)
+	return f.summary(), result.err
 }
 
 // ResolverGaps runs the named cases in the order of the suite, and returns the list with which the suite would end.
@@ -23,7 +19,8 @@ func ResolverGaps(t *testing.T, h ResolverHarness, names ...string) (list string
 	for _, c := range ResolverCases(h) {
 		if all.err == nil && slices.Contains(names, c.Name) {
 			result := c.outcome(t, h)
-			all = outcome{err: result.err, unchecked: append(all.unchecked, result.unchecked...), unsure: append(all.unsure, result.unsure...)}
+			all = outcome{err: result.err, risks: append(all.risks, result.risks...),
+				unchecked: append(all.unchecked, result.unchecked...), unsure: append(all.unsure, result.unsure...)}
 		}
 	}
 	return listOf(all)

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -58,9 +59,28 @@ func (tr *transportTrial) listener(i int) (l listener, ok bool) {
 func (tr *transportTrial) needListener(i int) listener {
 	l, ok := tr.listener(i)
 	if !ok || l.network == "udp" {
-		tr.skip(noListener)
+		tr.skipWithoutListener()
 	}
 	return l
+}
+
+func (tr *transportTrial) skipWithoutListener() {
+	if !tr.listens() {
+		tr.doesNotApply(noListener)
+	}
+	tr.skip(noListener)
+}
+
+// listens reports whether the transports accept connections at their own addresses, although the suite may not find their sockets.
+func (tr *transportTrial) listens() bool {
+	_, isFound := tr.listener(1)
+	_, port, _ := net.SplitHostPort(tr.ts[1].Addr().String()) // the port is empty after an error
+	return isFound || isPort(port)
+}
+
+func isPort(s string) bool {
+	_, err := strconv.ParseUint(s, 10, 16)
+	return err == nil
 }
 
 func (l listener) dial() (net.Conn, error) { return net.DialTimeout(l.network, l.target, time.Second) }
@@ -70,9 +90,11 @@ const (
 	noProxy    = "the transport cannot be dialed through a proxy; let it dial any port on loopback"
 )
 
-// A proxy stands for the network in front of a transport. It has the transport's address with another port or path.
+// A proxy stands for the network in front of a transport or a server.
 type proxy struct {
-	addr transport.Addr
+	addr   transport.Addr // for a transport, its address with another port or path
+	front  string         // for a server, the result of Proxy
+	linger time.Duration  // how long the end of a connection takes to reach its other side
 
 	target   atomic.Pointer[listener]    // nil makes the proxy close each new connection
 	forward  atomic.Pointer[forwardFunc] // nil passes data on unchanged
@@ -110,18 +132,25 @@ func (tr *transportTrial) newProxy(ctx context.Context, l listener) *proxy {
 	}
 	p := &proxy{addr: transport.MakeAddr(l.addr.Network(), strings.Replace(l.addr.String(), l.part, address, 1)).WithServerName(l.addr.ServerName())}
 	p.target.Store(&l)
+	p.serve(ctx, front)
+	return p
+}
+
+// serve relays the connections of front in the background, until ctx is done.
+func (p *proxy) serve(ctx context.Context, front net.Listener) {
 	context.AfterFunc(ctx, func() { front.Close() })
 	go func() {
 		defer p.cut(false)
-		for isFirst := true; ; isFirst = false {
+		for isFirst := true; ctx.Err() == nil; {
 			near, err := front.Accept()
-			if err != nil {
-				return
+			if err != nil { // a case may deny the process its file descriptors
+				sleep(ctx, tick)
+				continue
 			}
 			p.relay(near, isFirst)
+			isFirst = false
 		}
 	}()
-	return p
 }
 
 func (p *proxy) relay(near net.Conn, record bool) {
@@ -147,6 +176,7 @@ func (p *proxy) copy(dst, src net.Conn, record bool, isFrozen func() bool) {
 		n, err := src.Read(buf)
 		if err != nil {
 			if !isFrozen() {
+				time.Sleep(p.linger)
 				dst.Close()
 				src.Close()
 			}

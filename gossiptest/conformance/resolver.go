@@ -48,6 +48,8 @@ type ResolverHarness struct {
 	// The changes should also add, replace and remove addresses at the end of a long list, and sometimes empty it.
 	// If the source needs credentials that the resolver reads from a file or a provider, each call should first rotate
 	// them and make the source reject the old ones, as it does when a token expires.
+	//
+	// A resolver with a server should connect to the address that [Proxy] returns, and the function to the server itself.
 	Changing func(t *testing.T) (r resolver.Resolver, change func() []transport.Addr)
 
 	// Partly returns a resolver with several sources, one of which returns addresses while another fails. If it is
@@ -119,6 +121,10 @@ func (c ResolverCase) outcome(t *testing.T, h ResolverHarness) outcome {
 	if why := tr.plan(c.Name, h.Soak); why != "" {
 		return outcome{skipped: why}
 	}
+	switch c.Name {
+	case lostConnectionCase, "cut-off", deadConnectionCase:
+		defer tr.servers.interpose(t)()
+	}
 	tr.stall += max(h.Lag, 0)
 	tr.work += 2 * changes * max(h.Lag, 0) // each change may take that long to show, and as long again to be reported
 	prepare := func() {
@@ -136,19 +142,22 @@ func (c ResolverCase) outcome(t *testing.T, h ResolverHarness) outcome {
 // ResolverCases returns the cases that h supports. It omits the cases that need a field that h leaves nil.
 func ResolverCases(h ResolverHarness) []ResolverCase {
 	omitted := h.omitted().add(h.Wrap != nil, "Wrap", capabilitiesCase) // without it, that case cannot fail
-	return slices.DeleteFunc(resolverCases(), func(c ResolverCase) bool { return omitted[c.Name] != "" })
+	return slices.DeleteFunc(resolverCases(), func(c ResolverCase) bool { return omitted.has(c.Name) })
 }
 
 func (h *ResolverHarness) omitted() unset {
-	const flaky = "Flaky to a resolver whose source fails and recovers, if it can fail"
+	flaky := risk{"an outage of the source, if it can fail", "a resolver that returns a partial list, or does not recover, can split the cluster",
+		"set the harness's Flaky to a resolver whose source fails and recovers"}
+	changing := risk{"a change of the source, if it can change", "a resolver that keeps an old list cannot find the cluster after its nodes have moved",
+		"set the harness's Changing"}
 	return unset{}.
 		add(h.Silent != nil, "Silent to a resolver whose source never responds, if it can block", "silent").
 		add(h.Nobody != nil, "Nobody to a resolver whose source is empty", "nobody").
 		add(h.Failing != nil, "Failing to a resolver whose lookups fail, if they can", "failing").
-		add(h.Changing != nil, "Changing, if the source can change",
-			"of-the-moment", "watch-reports", "watch-again", "interrupted", "many-changes", "lost-connection", "cut-off").
-		add(h.Flaky != nil, flaky, "outage").add(h.Flaky != nil || h.Wrap != nil, flaky, "recovers").
-		add(h.Partly != nil, "Partly, if the resolver has several sources", "one-answers")
+		addRisk(h.Changing != nil, changing,
+			"of-the-moment", "watch-reports", "watch-again", "interrupted", "many-changes", lostConnectionCase, "cut-off", deadConnectionCase).
+		addRisk(h.Flaky != nil, flaky, "outage").addRisk(h.Flaky != nil || h.Wrap != nil, flaky, "recovers").
+		addOptional(h.Partly != nil, "Partly, if the resolver has several sources", "one-answers")
 }
 
 // These rules are checked by more than one case.
@@ -198,6 +207,7 @@ func resolverCases() []ResolverCase {
 		{"no-descriptors", recoverRule, nil, tryResolveWithoutDescriptors},
 		{"lost-connection", recoverRule, (*resolverTrial).useChanging, tryResolverLosesConnection},
 		{"cut-off", recoverRule, (*resolverTrial).useChanging, tryResolverCutOff},
+		{deadConnectionCase, recoverRule, (*resolverTrial).useChanging, tryResolverDeadConnection},
 		{"many-lookups", releaseRule, nil, tryManyLookups},
 		{"many-changes", freshRule, (*resolverTrial).useChanging, pages.tryManyChanges},
 		{overTimeCase, freshRule, (*resolverTrial).useAny, tryResolverOverTime},
@@ -329,8 +339,7 @@ func tryAnswer(ctx context.Context, tr *resolverTrial) {
 	for range 3 {
 		tr.must(wantAddrs(ctx, tr.r, want))
 	}
-	tr.notChecked("whether instances that are not ready or not healthy are listed, which the suite cannot see; " +
-		"if the source has health checks, let some of the instances in Want fail them")
+	tr.listRegistryRisks()
 }
 
 // trySlice checks that the caller owns the returned slice: modifying it must not affect later results, and later

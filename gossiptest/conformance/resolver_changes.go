@@ -107,7 +107,7 @@ func tryFreshResults(ctx context.Context, tr *resolverTrial) {
 func tryWatchReports(ctx context.Context, tr *resolverTrial) {
 	watches := []*watch{tr.watch(ctx), tr.watch(ctx)}
 	if !watches[0].running() && watches[0].err == nil {
-		tr.skip(notWatching)
+		tr.doesNotApply(notWatching)
 	}
 	for n := range changes {
 		var want []transport.Addr
@@ -128,7 +128,7 @@ func tryWatchReports(ctx context.Context, tr *resolverTrial) {
 // tryWatchEnds checks that Watch returns when its context is done, even while another call continues.
 func tryWatchEnds(ctx context.Context, tr *resolverTrial) {
 	if w := tr.watch(ctx); !w.running() && w.err == nil {
-		tr.skip(notWatching)
+		tr.doesNotApply(notWatching)
 	}
 	watching, stop := context.WithCancel(ctx)
 	w := tr.watch(watching)

@@ -123,7 +123,7 @@ func tryWatchAgain(ctx context.Context, tr *resolverTrial) {
 		defer stopSecond()
 		ended, w := tr.watch(first), tr.subscribe(second)
 		if w == nil {
-			tr.skip(notWatching)
+			tr.doesNotApply(notWatching)
 		}
 		stopFirst()
 		<-ended.ended
@@ -226,18 +226,21 @@ func tryResolveWithoutDescriptors(ctx context.Context, tr *resolverTrial) {
 	_, err := lookUp(ctx, tr.r, 200*time.Millisecond)
 	restore()
 	if err == nil {
-		tr.skip("a lookup opens no file or socket; if the resolver can, let New use a real source")
+		tr.doesNotApply("a lookup opens no file or socket; if the resolver can, let New use a real source")
 	}
 	tr.watch(ctx)
 	tr.mustAfter("after the first lookup had found no file descriptor", tr.awaitWanted(ctx))
 }
 
-// tryResolverLosesConnection breaks the connections to a source that runs in this process.
+// tryResolverLosesConnection breaks the connections to a source that runs in this process, or behind Proxy.
 func tryResolverLosesConnection(ctx context.Context, tr *resolverTrial) {
 	tr.needProcess()
 	w := tr.subscribe(ctx)
 	if !cutConnections(tr.earlier) {
-		tr.skip("the resolver keeps no TCP connection to a server in this process; if it has a server, run that in the test")
+		if !usesServer(tr.earlier) {
+			tr.doesNotApply("the resolver keeps no connection to a server")
+		}
+		tr.skip("the resolver keeps no TCP connection to a server in this process; in Changing, connect to conformance.Proxy(t, server)")
 	}
 	sleep(ctx, 5*tick)
 	for range 2 { // the first change may fall between two connections

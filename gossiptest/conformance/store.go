@@ -19,6 +19,9 @@ import (
 type StoreHarness struct {
 	// Open returns an empty store. It is called once for each case. A store that uses files must keep them in dir,
 	// which is a new, empty directory.
+	//
+	// A store with a server should connect to the address that [Proxy] returns. Use one server for all stores, and derive the
+	// name of each store from dir, because the "separate" case then calls Open twice.
 	Open func(t *testing.T, dir string) storage.Store
 
 	// Reopen closes s cleanly and opens the store in dir again, as a restarted process would. If it is nil, the
@@ -129,12 +132,16 @@ func (c StoreCase) outcome(t *testing.T, h StoreHarness) outcome {
 	if why := tr.plan(c.Name, h.Soak); why != "" {
 		return outcome{skipped: why}
 	}
+	switch c.Name {
+	case separateCase, lateWriteCase, deadConnectionCase:
+		defer tr.servers.interpose(t)()
+	}
 	tr.diagnose = diagnoseLateWrite
 	if t == nil {
 		defer tr.removeDirs()
 	}
 	return tr.try(c.Name, c.Rule, h.Timeout, tr.open, func(ctx context.Context) {
-		tr.must(tr.err)
+		tr.must(tr.dirErr)
 		c.run(ctx, tr)
 	})
 }
@@ -142,19 +149,21 @@ func (c StoreCase) outcome(t *testing.T, h StoreHarness) outcome {
 // StoreCases returns the cases that h supports. It omits the cases that need a field that h leaves nil.
 func StoreCases(h StoreHarness) []StoreCase {
 	omitted := h.omitted()
-	return slices.DeleteFunc(storeCases(), func(c StoreCase) bool { return omitted[c.Name] != "" })
+	return slices.DeleteFunc(storeCases(), func(c StoreCase) bool { return omitted.has(c.Name) })
 }
 
 func (h *StoreHarness) omitted() unset {
 	return unset{}.
 		add(h.Waiting != nil, "Waiting to a store whose calls block, if they can", "waiting").
 		add(h.Failing != nil, "Failing to a store whose calls fail, if they can", "failing").
-		add(h.Flaky != nil, "Flaky to a store whose disk fails or whose server restarts, if it has one", "outage").
-		add(h.Reopen != nil, "Reopen, if the store is persistent", "reopen").
+		addRisk(h.Flaky != nil, risk{"an outage of the store's disk or server, if it has one", failedWriteHarm,
+			"set the harness's Flaky to a store whose disk fails or whose server restarts"}, "outage").
+		addRisk(h.Reopen != nil, risk{"a restart, if the store is persistent", "values that are only in a cache or a buffer are lost",
+			"set the harness's Reopen"}, "reopen").
 		add(h.Second != nil, "Second, if another process can open the store", "second-process").
-		add(h.Wrap != nil, "Wrap, if the store wraps another", capabilitiesCase).
-		add(h.Crash != nil, "Crash, which may simply copy the files, if the store is persistent",
-			"crash-after-put", "crash-after-delete", "torn-write", "crash-during-put")
+		addOptional(h.Wrap != nil, "Wrap, if the store wraps another", capabilitiesCase).
+		addRisk(h.Crash != nil, risk{"a crash, if the store is persistent", "writes that the store has acknowledged are lost or torn",
+			"set the harness's Crash, which may simply copy the files"}, "crash-after-put", "crash-after-delete", "torn-write", "crash-during-put")
 }
 
 // These rules are checked by more than one case.
@@ -211,6 +220,9 @@ func storeCases() []StoreCase {
 		{"interrupted", failedPutRule, tryInterrupted},
 		{"outage", outlastRule, tryOutage},
 		{"recovers", outlastRule, tryStoreRecovers},
+		{separateCase, separateRule, trySeparate},
+		{lateWriteCase, lateWriteRule, tryLateWrite},
+		{deadConnectionCase, outlastRule, tryStoreDeadConnection},
 		{"history", keepsRule, tryHistory},
 		{"node", keepsRule, tryNodeOnStore},
 		{overTimeCase, keepsRule, tryStoreOverTime},
@@ -226,13 +238,13 @@ type storeTrial struct {
 	dirs    []string // temporary directories; the last one holds the files of s
 	s       countedStore
 	earlier []socket // the sockets that were open before s
-	err     error    // set if a temporary directory could not be created
+	dirErr  error    // set if a temporary directory could not be created
 }
 
 func (tr *storeTrial) open() {
 	tr.earlier = sockets()
 	dir := tr.newDir()
-	if tr.err == nil {
+	if tr.dirErr == nil {
 		tr.s = countedStore{tr.harness.Open(tr.t, dir), &tr.progress}
 	}
 }
@@ -241,7 +253,7 @@ func (tr *storeTrial) newDir() (dir string) {
 	if tr.t != nil {
 		dir = tr.t.TempDir()
 	} else {
-		dir, tr.err = os.MkdirTemp("", "gossiptest")
+		dir, tr.dirErr = os.MkdirTemp("", "gossiptest")
 	}
 	tr.dirs = append(tr.dirs, dir)
 	return dir
@@ -256,7 +268,7 @@ func (tr *storeTrial) removeDirs() {
 // replace calls f on the test's goroutine and makes its result the store under test.
 func (tr *storeTrial) replace(ctx context.Context, f func() storage.Store) {
 	tr.onTest(ctx, func() { tr.s.Store = f() })
-	tr.must(tr.err)
+	tr.must(tr.dirErr)
 }
 
 func (tr *storeTrial) reopen(ctx context.Context) {
@@ -266,7 +278,7 @@ func (tr *storeTrial) reopen(ctx context.Context) {
 func (tr *storeTrial) crash(ctx context.Context) {
 	tr.replace(ctx, func() storage.Store {
 		dir, image := tr.dirs[len(tr.dirs)-1], tr.newDir()
-		if tr.err != nil {
+		if tr.dirErr != nil {
 			return nil
 		}
 		return tr.harness.Crash(tr.t, tr.s.Store, dir, image)

@@ -210,7 +210,6 @@ func tryContextEnds(ctx context.Context, tr *storeTrial) {
 	for _, key := range keys {
 		check(seesPutRule, what, key)
 	}
-	tr.maybeNotChecked("a late write that the network delays for long, if the store has a server; make each write conditional on a version")
 }
 
 func tryWaiting(ctx context.Context, tr *storeTrial) {

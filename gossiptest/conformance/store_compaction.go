@@ -47,7 +47,8 @@ func (tr *storeTrial) crashDuringCompaction(ctx context.Context) {
 	}
 	c, why := tr.findCompaction(ctx)
 	if c == nil {
-		tr.notChecked("a crash during compaction, if the store compacts its files; " + why)
+		tr.atRisk(risk{"a crash during compaction, if the store compacts its files",
+			"a temporary file that the crash leaves behind can replace or corrupt stored values", why})
 		return
 	}
 
@@ -152,7 +153,7 @@ func (tr *storeTrial) resumeCompaction(ctx context.Context, c *compaction, size 
 	tr.onTest(ctx, func() { image = tr.newDir() })
 	files := maps.Clone(c.before)
 	files[c.temp] = c.data[:size]
-	tr.must(tr.err, writeSnapshot(files, c.dir, image))
+	tr.must(tr.dirErr, writeSnapshot(files, c.dir, image))
 	tr.openFlaky(ctx, image)
 	what := fmt.Sprintf("after a crash during compaction that left %d bytes in %s", size, filepath.Base(c.temp))
 	tr.settleUnder(ctx, tr.cited(), tr.s, c.possible, what)

@@ -150,7 +150,7 @@ func tryCrashDuringPut(ctx context.Context, tr *storeTrial) {
 func tryTornWrite(ctx context.Context, tr *storeTrial) {
 	tr.must(putValue(ctx, tr.s, "other", []byte("value")))
 	if appends, overwrites := tr.tearAppends(ctx), tr.tearOverwrite(ctx); !appends && !overwrites {
-		tr.skip("the case applies only to a store whose Put appends to one file, or overwrites the old value")
+		tr.doesNotApply("the case applies only to a store whose Put appends to one file, or overwrites the old value")
 	}
 }
 

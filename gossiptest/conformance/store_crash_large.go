@@ -123,7 +123,7 @@ func (tr *storeTrial) crashDuringLargePuts(ctx context.Context) {
 			for _, files := range snapshots {
 				var image string
 				tr.onTest(ctx, func() { image = tr.newDir() })
-				tr.must(tr.err, writeSnapshot(files, dir, image))
+				tr.must(tr.dirErr, writeSnapshot(files, dir, image))
 				tr.openFlaky(ctx, image)
 				_, err := oneOf(ctx, tr.s, "key", old, value)
 				tr.mustAfter(what, err, wantValue(ctx, tr.s, "other", []byte("value")))

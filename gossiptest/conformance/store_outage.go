@@ -173,16 +173,16 @@ func tryOutage(ctx context.Context, tr *storeTrial) {
 	}
 	tr.throughBriefOutages(ctx)
 
-	const remedy = " before its deadline; let Flaky's setFailing cause an error within "
+	remedy := "let Flaky's setFailing cause an error within " + outageLimit.String()
 	if !failures.read {
-		tr.notChecked("a failed read, because no Get has failed" + remedy + outageLimit.String())
+		tr.atRisk(risk{"a failed read, because no Get has failed before its deadline", failedReadHarm, remedy})
 	} else if tr.harness.Reopen == nil {
 		tr.notChecked("a failed read with an empty cache; set the harness's Reopen")
 	} else if !failures.readAfterReopen {
 		tr.notChecked("a failed read with an empty cache; let Flaky's setFailing affect the store that Reopen returns")
 	}
 	if !failures.write {
-		tr.notChecked("a failed write, because no Put or Delete has failed" + remedy + outageLimit.String())
+		tr.atRisk(risk{"a failed write, because no Put or Delete has failed before its deadline", failedWriteHarm, remedy})
 	}
 	if usesServer(tr.earlier) {
 		tr.maybeNotChecked("what a server forgets when it restarts, such as a loaded script, unless Flaky's setFailing restarts it")
@@ -191,6 +191,11 @@ func tryOutage(ctx context.Context, tr *storeTrial) {
 		tr.notChecked("some outages, because time ran out; give the store from Flaky short timeouts")
 	}
 }
+
+const (
+	failedReadHarm  = "a store that takes an error for a missing key lets a node start without its state"
+	failedWriteHarm = "a store that hides a failed write, or does not recover from one, loses entries"
+)
 
 // usesServer reports whether the process has connected a socket since earlier was listed.
 func usesServer(earlier []socket) bool {
@@ -202,7 +207,7 @@ type outageFailures struct{ read, readAfterReopen, write bool }
 
 // openFlaky makes a store from the harness's Flaky the store under test. Its files are in dir, the latest of tr.dirs.
 func (tr *storeTrial) openFlaky(ctx context.Context, dir string) (setFailing func(bool)) {
-	tr.must(tr.err)
+	tr.must(tr.dirErr)
 	var set func(bool)
 	tr.onTest(ctx, func() { tr.s.Store, set = tr.harness.Flaky(tr.t, dir) })
 	return func(isFailing bool) { tr.onTest(ctx, func() { set(isFailing) }) }

@@ -45,7 +45,7 @@ type briefCall struct {
 func (tr *storeTrial) throughBriefOutage(ctx context.Context, c briefCall, mode int) bool {
 	var dir string
 	tr.onTest(ctx, func() { dir = tr.newDir() })
-	tr.must(tr.err)
+	tr.must(tr.dirErr)
 	b := briefOutage{tr: &tr.trial}
 	tr.onTest(ctx, func() { tr.s.Store, b.setFailing = tr.harness.Flaky(tr.t, dir) })
 	l := ledger{}

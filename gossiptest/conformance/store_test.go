@@ -184,6 +184,6 @@ func ExampleStoreCases() {
 		}
 	}
 	// Output:
-	// 21 cases
+	// 24 cases
 	// crash-during-put: A crash during Put must leave either the old value or the new value.
 }

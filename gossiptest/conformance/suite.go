@@ -25,33 +25,18 @@ const (
 	reportTime     = 3 * time.Second  // time that a case leaves before the deadline of the test
 )
 
-// An outcome is the result of a case.
+// An outcome is the result of a case. While the case is running, only its goroutine may access the fields.
 type outcome struct {
 	err     error
-	skipped string // why the case had nothing to test, or ""
 	summary string // text for the log, or ""
+	advice  []advice
 
-	unchecked []string // the parts of the case that could not run, each with the reason and the remedy
+	skipped  string   // why the case had nothing to test, or ""
+	skipKind skipKind // how the summary lists the skip
+
+	risks     []risk   // the parts of the case that could not run, and that can find a serious fault
+	unchecked []string // the other parts that could not run, each with the reason and the remedy
 	unsure    []string // the parts that ran only if the harness does something that the suite cannot observe
-	advice    []advice
-}
-
-// An advice is a finding that does not fail its case.
-type advice struct{ finding, rule string }
-
-func (a advice) String() string { return a.finding + "\n    rule: " + a.rule }
-
-// unset maps the names of the cases that cannot run to the field of the harness that they need, with a description of it.
-type unset map[string]string
-
-// add records that the given cases need field, unless it is set.
-func (u unset) add(isSet bool, field string, cases ...string) unset {
-	for _, name := range cases {
-		if !isSet {
-			u[name] = field
-		}
-	}
-	return u
 }
 
 // runSuite runs each case as a subtest of t, and skips those in omitted. The cases are ordered so that each relies only on
@@ -62,7 +47,7 @@ func (u unset) add(isSet bool, field string, cases ...string) unset {
 // hang is still reported. The soaks argument has the time that each of the longest cases spends waiting.
 func runSuite[C any](t *testing.T, timeout *time.Duration, soaks map[string]time.Duration, cases []C, omitted unset, name func(C) string, run func(*testing.T, C) outcome) {
 	given, failed := *timeout, ""
-	var unchecked, unsure, advised []gap
+	var all findings
 	for _, c := range cases {
 		t.Run(name(c), func(t *testing.T) {
 			if failed != "" {
@@ -73,12 +58,16 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, soaks map[string]time
 					failed = name(c)
 				}
 			}()
-			skip := func(why string) {
-				unchecked = append(unchecked, gap{name(c), why})
-				t.Skip("not checked: " + why)
+			finish := func(result outcome) {
+				all.add(name(c), result)
+				if result.err != nil {
+					t.Error(result.err)
+				} else if result.skipped != "" {
+					t.Skip("not checked: " + result.skipped)
+				}
 			}
-			if field := omitted[name(c)]; field != "" {
-				skip("set the harness's " + field)
+			if omitted.has(name(c)) {
+				finish(omitted[name(c)])
 			}
 			*timeout = given
 			if deadline, ok := t.Deadline(); ok {
@@ -86,7 +75,7 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, soaks map[string]time
 				if soak := soaks[name(c)]; soak > 0 {
 					left -= soak
 					if left < defaultStall {
-						skip("too little time is left; raise go test -timeout")
+						finish(outcome{skipped: "too little time is left; raise go test -timeout"})
 					}
 				}
 				if left = max(left/2, left-reportTime); left < cmp.Or(given, defaultTimeout) {
@@ -104,57 +93,15 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, soaks map[string]time
 			if result.summary != "" {
 				t.Log(result.summary)
 			}
-			for _, part := range result.unchecked {
-				unchecked = append(unchecked, gap{name(c), part})
-			}
-			for _, part := range result.unsure {
-				unsure = append(unsure, gap{name(c), part})
-			}
-			for _, a := range result.advice {
-				advised = append(advised, gap{name(c), a.String()})
-			}
-			if result.err != nil {
-				t.Error(result.err)
-			} else if result.skipped != "" {
-				skip(result.skipped)
-			}
+			finish(result)
 		})
 	}
 	if failed == "" {
-		t.Log(showUnchecked(unchecked, unsure))
+		t.Log(all.summary())
 	}
-	if len(advised) > 0 {
-		t.Log("advice, which does not fail the suite:" + showGaps(advised))
+	if len(all.advice) > 0 {
+		t.Log("advice, which does not fail the suite:" + showGaps(all.advice))
 	}
-}
-
-// A gap is a case, or a part of one, that was not checked.
-type gap struct{ name, why string }
-
-// showUnchecked returns the list with which a suite ends. What the harness may already cover has a heading of its own, so
-// that it does not hide the known gaps.
-func showUnchecked(unchecked, unsure []gap) string {
-	list := "not checked:" + cmp.Or(showGaps(unchecked), " nothing")
-	if len(unsure) > 0 {
-		list += "\npossibly not checked, because the suite cannot observe what the harness does:" + showGaps(unsure)
-	}
-	return list
-}
-
-// showGaps returns the gaps, each after a newline. Cases that were left out for the same reason share a line.
-func showGaps(gaps []gap) (list string) {
-	var reasons []string
-	names := make(map[string][]string)
-	for _, g := range gaps {
-		if names[g.why] == nil {
-			reasons = append(reasons, g.why)
-		}
-		names[g.why] = append(names[g.why], g.name)
-	}
-	for _, why := range reasons {
-		list += "\n  " + strings.Join(slices.Compact(names[why]), ", ") + ": " + why
-	}
-	return list
 }
 
 // A hangError reports a case that did not finish.
@@ -170,13 +117,9 @@ type trial struct {
 	id      string        // profiler label of the trial's goroutines
 	members *goroutineSet // selects the trial's goroutines from a stack dump
 	calls   chan func()   // functions for the test's goroutine to run; see onTest
-	failed  error         // why the case failed; accessed only by the case's goroutine
-	skipped string        // becomes outcome.skipped; accessed only by the case's goroutine
-	summary string        // becomes outcome.summary; accessed only by the case's goroutine
+	servers serverNet     // the proxies that the harness has started; see Proxy
 
-	unchecked []string // becomes outcome.unchecked; accessed only by the case's goroutine
-	unsure    []string // becomes outcome.unsure; accessed only by the case's goroutine
-	advice    []advice // becomes outcome.advice; accessed only by the case's goroutine
+	outcome // its err is the error of the check that has failed, without a rule
 
 	lingering []<-chan error // see awaitLingering; accessed only by the case's goroutine until that has ended
 
@@ -236,7 +179,7 @@ func (tr *trial) under(rule string, f func()) {
 func (tr *trial) must(errs ...error) {
 	tr.progress.note()
 	if err := errors.Join(errs...); err != nil {
-		tr.failed = err
+		tr.err = err
 		runtime.Goexit()
 	}
 }
@@ -257,25 +200,6 @@ func (tr *trial) mustFollow(rule, circumstances string, errs ...error) {
 }
 
 func (tr *trial) fatalf(format string, args ...any) { tr.must(fmt.Errorf(format, args...)) }
-
-// skip ends a case that has nothing to test. Like trial.must, it may be called only on the goroutine that runs the case.
-func (tr *trial) skip(why string) {
-	tr.skipped = why
-	runtime.Goexit()
-}
-
-// notChecked records a part of the case that could not run. The text should say what lets it run, if anything does.
-func (tr *trial) notChecked(part string) { tr.unchecked = append(tr.unchecked, part) }
-
-// maybeNotChecked is like notChecked for a part that depends on something in the harness that the suite cannot observe.
-func (tr *trial) maybeNotChecked(part string) { tr.unsure = append(tr.unsure, part) }
-
-// advise records a finding without failing the case. It keeps only the first finding for each rule.
-func (tr *trial) advise(finding, rule string) {
-	if !slices.ContainsFunc(tr.advice, func(a advice) bool { return a.rule == rule }) {
-		tr.advice = append(tr.advice, advice{finding, rule})
-	}
-}
 
 // try calls prepare and then runs the case f on a new goroutine. If the case fails, the outcome has its error with the
 // violated rule appended. If the case does not return within timeout, the error is a *hangError. A zero
@@ -299,7 +223,8 @@ func (tr *trial) try(name, rule string, timeout time.Duration, prepare func(), f
 				if tr.skipped != "" {
 					end = nil
 				}
-				done <- outcome{cmp.Or(tr.failed, end), tr.skipped, tr.summary, tr.unchecked, tr.unsure, tr.advice}
+				tr.err = cmp.Or(tr.err, end)
+				done <- tr.outcome
 			}()
 			f(ctx)
 			end = nil

@@ -107,19 +107,22 @@ func TestListOfUnchecked(t *testing.T) {
 			}})
 		return
 	}
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestListOfUnchecked$/^(reopen|crash.*|outage|history)$", "-test.v")
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestListOfUnchecked$/^(reopen|crash.*|outage|history|capabilities)$", "-test.v")
 	cmd.Env = append(os.Environ(), child+"=1")
 	out, err := cmd.Output()
-	_, list, _ := strings.Cut(string(out), "not checked:\n")
-	for _, want := range []string{
-		"reopen: set the harness's Reopen",
-		"crash-after-put, crash-after-delete, crash-during-put: set the harness's Crash",
-		"outage: a failed read, because no Get has failed before its deadline; let Flaky",
+	list := strings.Join(strings.Fields(string(out)), " ")
+	for _, want := range []string{ // in this order
+		"not checked, and able to hide a serious fault:",
+		"reopen: a restart, if the store is persistent harm: ", "remedy: set the harness's Reopen",
+		"crash-after-put, crash-after-delete, crash-during-put: a crash", "remedy: set the harness's Crash",
+		"outage: a failed read, because no Get has failed before its deadline", "remedy: let Flaky",
 		"outage: a failed write",
-		"history: the long cases are left out; set a Soak",
+		"not checked: history: the long cases are left out; set a Soak",
+		"not applicable, as their subtests explain: capabilities",
 	} {
-		if err != nil || !strings.Contains(list, want) {
-			t.Errorf("the child returned %v, and its list has no %q:\n%s", err, want, out)
+		var ok bool
+		if _, list, ok = strings.Cut(list, want); err != nil || !ok {
+			t.Fatalf("the child returned %v, and its list has no %q in the right place:\n%s", err, want, out)
 		}
 	}
 }

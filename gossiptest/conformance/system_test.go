@@ -228,6 +228,10 @@ var systemFaults = []systemFault{
 		return runResolverCase(t, name, conformance.ResolverHarness{Timeout: faultTimeout, New: working, Flaky: flaky})
 	}},
 
+	{"dead-connection", "has no keepalives", "rule: A transport that keeps a connection", false, runPooledThroughProxy(30)},
+	{"separate", "deletes in all stores", "in another store", false, clientDesign{deletesInAll: true}.run},
+	{"late-write", "waits for its request only until a timeout", "late write", false, clientDesign{waits: 2 * time.Second}.run},
+
 	{"torn-write", "appends to a torn record", "another Put and another crash", false, runLogStore},
 	{"recovers", "takes any error for a missing key", "would start without its state", true, runLogStore},
 	{"recovers", "takes a failed read of its open file for a missing key", "during a failure to read", true, runOpenFileStore(storage.ErrNotFound)},

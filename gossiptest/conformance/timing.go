@@ -61,11 +61,13 @@ func soaking(soak time.Duration, names ...string) map[string]time.Duration {
 func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
 	tr.stall = defaultStall
 	switch name {
-	case "outage":
+	case "outage", lateWriteCase:
 		tr.work = 2 * time.Minute
 	case "history", redialCase, "context-ends", "interrupted", "crash-during-put", "recovers",
-		"watch-reports", "watch-again", "cut-off", "many-changes":
+		"watch-reports", "watch-again", "cut-off", "many-changes", separateCase:
 		tr.work = time.Minute
+	case deadConnectionCase:
+		tr.work, tr.extra = time.Minute, replacementTime
 	case lostConnectionCase:
 		tr.work = time.Minute
 		tr.stall += defaultTimeout / 2 // no call returns while a link waits to resume; see recovery
@@ -77,7 +79,7 @@ func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
 	case overTimeCase:
 		tr.extra = cmp.Or(soak, defaultSoak)
 		fallthrough
-	case "churn", "volume", redialCase, "history", "many-lookups", "many-changes":
+	case "churn", "volume", redialCase, "history", "many-lookups", "many-changes", deadConnectionCase:
 		if soak < 0 {
 			return "the long cases are left out; set a Soak that is not negative"
 		}
@@ -89,7 +91,9 @@ func (tr *trial) plan(name string, soak time.Duration) (skipped string) {
 }
 
 // patience returns how long a case waits for something that a correct plugin does eventually.
-func (tr *trial) patience() time.Duration { return max(tr.timeout/6, 10*time.Second) }
+func (tr *trial) patience() time.Duration { return max(tr.timeout/6, minPatience) }
+
+const minPatience = 10 * time.Second
 
 // recovery returns how long a case repeats a call after a failure. A node never gives up, and the client in a plugin may
 // back off, so this is as much of the case's time as still lets the case report the last error instead of a hang.

@@ -25,6 +25,8 @@ type TransportHarness struct {
 	//
 	// A transport on an application's own port borrows a server that outlives it. Start 15 servers before the suite,
 	// because n is at most 15, and let New mount a transport on each. docs/plugins.md has an example.
+	//
+	// A transport over a broker should connect to the address that [Proxy] returns.
 	New func(t *testing.T, n int) []transport.Transport
 
 	// MaxFrame is the transport's maximum frame size in bytes. If it is zero, the frame-limit case is skipped.
@@ -35,8 +37,8 @@ type TransportHarness struct {
 	//
 	// If the transport performs a handshake, use the address of a socket that listens but never sends anything. If
 	// Dial returns as soon as the connection is open, give the transport an option for its dial function, and set
-	// that option to a function that waits for its context. On a broker, use an address to which a client subscribes
-	// without ever answering.
+	// that option to a function that waits for its context. On a broker, use an unused name, or one to which a client
+	// subscribes without ever answering if the broker rejects messages for unused names.
 	Silent transport.Addr
 
 	// Links is the number of simultaneous links that the many-links case opens between two transports. Zero means
@@ -156,6 +158,9 @@ func (c TransportCase) outcomeOfNew(t *testing.T, h TransportHarness, finish fun
 	if why := tr.plan(c.Name, h.Soak); why != "" {
 		return outcome{skipped: why}
 	}
+	if c.Name == deadConnectionCase {
+		defer tr.servers.interpose(t)()
+	}
 	acceptRule := strangersRule
 	if c.Rule == retryRule { // the case causes the other kind of error that Accept must not return
 		acceptRule = retryRule
@@ -176,11 +181,11 @@ func (c TransportCase) outcomeOfNew(t *testing.T, h TransportHarness, finish fun
 // TransportCases returns the cases that h supports. It omits the cases that need a field that h leaves unset.
 func TransportCases(h TransportHarness) []TransportCase {
 	omitted := h.omitted().add(h.Wrap != nil, "Wrap", capabilitiesCase) // without it, that case cannot fail
-	return slices.DeleteFunc(transportCases(), func(c TransportCase) bool { return omitted[c.Name] != "" })
+	return slices.DeleteFunc(transportCases(), func(c TransportCase) bool { return omitted.has(c.Name) })
 }
 
 func (h *TransportHarness) omitted() unset {
-	return unset{}.add(h.MaxFrame != 0, "MaxFrame, if the transport limits the size of a frame", "frame-limit").
+	return unset{}.addOptional(h.MaxFrame != 0, "MaxFrame, if the transport limits the size of a frame", "frame-limit").
 		add(!h.Silent.IsZero(), "Silent to an address that never responds", "dial-silent")
 }
 
@@ -268,6 +273,7 @@ func transportCases() []TransportCase {
 		{redialCase, redialRule, 3, tryRedial},
 		{"silent-peer", "Every blocking call must be interruptible in the way that its comment describes, even if the peer " +
 			"never responds.", 2, trySilentPeer},
+		{deadConnectionCase, keepaliveRule, 2, tryTransportDeadConnection},
 		{"strangers", strangersRule, 3, tryStrangers},
 		{"no-descriptors", retryRule, 2, tryAcceptWithoutDescriptors},
 		{"churn", churnRule, 2, tryChurn},

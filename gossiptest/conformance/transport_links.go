@@ -60,7 +60,7 @@ func trySharedFrame(ctx context.Context, tr *transportTrial) {
 func skipUnless[I transport.Link](tr *transportTrial, dialed, accepted transport.Link) {
 	_, isDialed := bareLink(dialed).(I)
 	if _, isAccepted := bareLink(accepted).(I); !isDialed && !isAccepted {
-		tr.skip(fmt.Sprint("the links do not implement ", reflect.TypeFor[I]()))
+		tr.doesNotApply(fmt.Sprint("the links do not implement ", reflect.TypeFor[I]()))
 	}
 }
 
@@ -209,7 +209,7 @@ func tryFrameLimit(ctx context.Context, tr *transportTrial) {
 func tryReportedLimit(ctx context.Context, tr *transportTrial) {
 	const enough = 64 << 20 // a larger test frame would use too much memory
 	if !slices.ContainsFunc(tr.ts, func(t transport.Transport) bool { return transport.MaxFrame(t) != 0 }) {
-		tr.skip("the transport does not report its limit with transport.FrameLimiter")
+		tr.doesNotApply("the transport does not report its limit with transport.FrameLimiter")
 	}
 	d, a := tr.pair(ctx, 0, 1)
 	for i, t := range tr.ts {

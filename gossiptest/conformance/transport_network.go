@@ -61,6 +61,7 @@ func trySplitWrites(ctx context.Context, tr *transportTrial) {
 
 // tryLostConnection breaks a connection within a frame. The link must either close or resume without a gap.
 func tryLostConnection(ctx context.Context, tr *transportTrial) {
+	tr.listBrokerRisks()
 	l, s, data := tr.needListener(1), tr.serve(ctx, 1), newNoise(2000)
 	for k := range 4 {
 		p, d, a := s.proxied(ctx, 0, l)
@@ -169,7 +170,7 @@ func trySilentPeer(ctx context.Context, tr *transportTrial) {
 func tryStrangers(ctx context.Context, tr *transportTrial) {
 	l, ok := tr.listener(1)
 	if !ok {
-		tr.skip(noListener)
+		tr.skipWithoutListener()
 	}
 	s, peer := tr.serve(ctx, 1), tr.ts[1].Addr()
 	d, a := s.mustConnect(ctx, "at first", 0, peer)

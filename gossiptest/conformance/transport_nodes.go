@@ -79,7 +79,7 @@ func tryNames(ctx context.Context, tr *transportTrial) {
 		}
 	}
 	if len(first[0])+len(first[1]) == 0 && tr.harness.Names == nil {
-		tr.skip("the peers of the transport have no names; if it can authenticate them, enable that in New")
+		tr.doesNotApply("the peers of the transport have no names; if it can authenticate them, enable that in New")
 	}
 }
 

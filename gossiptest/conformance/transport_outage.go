@@ -60,10 +60,11 @@ func (c TransportCase) addOutage(t *testing.T, h TransportHarness, rest outcome)
 			c.outagePart()(ctx, tr)
 		})
 	result.err = tr.addRefusal(result.err)
-	if rest.skipped != "" {
+	if rest.skipped != "" && rest.skipKind != inapplicable {
 		result.unchecked = append(result.unchecked, "the part that does not use Flaky: "+rest.skipped)
 	}
 	result.unchecked = slices.Concat(rest.unchecked, result.unchecked)
+	result.risks = slices.Concat(rest.risks, result.risks)
 	return result
 }
 
@@ -89,7 +90,7 @@ func (tr *outageTrial) throughOutage(ctx context.Context, during func()) {
 	for from := range 2 {
 		d, a, err := tr.acceptor.insist(ctx, from, tr.ts[1-from].Addr(), limit)
 		what := fmt.Sprintf("for %v after an outage of %v, transport %d could not open a link (a client must reconnect "+
-			"without a limit on its attempts; if it is only slow, raise the harness's Timeout)", limit, outage, from)
+			"without a limit on its attempts, and subscribe again; if it is only slow, raise the harness's Timeout)", limit, outage, from)
 		tr.mustFollow(redialRule, what, err)
 		tr.closeLinks(d, a)
 	}
@@ -126,7 +127,7 @@ func tryRedialAfterOutage(ctx context.Context, tr *outageTrial) {
 		tr.closeLinks(l.dialed, l.accepted)
 	}
 	if !hasFailed {
-		tr.notChecked("an outage, because links kept working; let Flaky's setFailing stop the broker or network")
+		tr.atRisk(outageRisk("an outage, because links kept working", "let Flaky's setFailing stop the broker or network"))
 	}
 	if soakTime(tr.harness.Soak) < defaultSoak {
 		tr.notChecked(fmt.Sprintf("a client that stops reconnecting after more than %v; run without -short, "+
@@ -135,6 +136,10 @@ func tryRedialAfterOutage(ctx context.Context, tr *outageTrial) {
 		tr.maybeNotChecked(fmt.Sprintf("a client that stops reconnecting after more than %v, unless Flaky shortens "+
 			"the delay between its attempts", tr.longOutage()))
 	}
+}
+
+func outageRisk(what, remedy string) risk {
+	return risk{what, "a client that does not reconnect and subscribe again leaves the node cut off until it restarts", remedy}
 }
 
 // tryLinksThroughOutage checks that each link either closes in an outage or resumes without a gap.

@@ -41,10 +41,10 @@ func tryTransportOverTime(ctx context.Context, tr *transportTrial) {
 	finish := func(part *transportTrial) {
 		tr.unchecked = append(tr.unchecked, part.unchecked...)
 		tr.advice = append(tr.advice, part.advice...)
-		if part.skipped != "" {
+		if part.skipped != "" && part.skipKind != inapplicable {
 			tr.notChecked(fmt.Sprintf("%q, because %s", part.cited(), part.skipped))
 		}
-		tr.under(part.cited(), func() { tr.must(part.failed) })
+		tr.under(part.cited(), func() { tr.must(part.err) })
 	}
 
 	// A fault that a scenario finds also breaks the cluster, which says less about it. So the cluster is judged last.
@@ -59,7 +59,7 @@ func tryTransportOverTime(ctx context.Context, tr *transportTrial) {
 	start(scenario{noLossRule, clusterNodes, soakCluster}, cluster)
 	for range scenarios {
 		part := <-done
-		if part.failed != nil {
+		if part.err != nil {
 			cancel()
 			<-cluster // lets the nodes stop
 		}
@@ -160,7 +160,7 @@ func soakSlowReaders(ctx context.Context, tr *transportTrial) {
 // soakSlowNetwork pauses within a frame, as TCP does when it retransmits. Then it freezes the connection for good.
 func soakSlowNetwork(ctx context.Context, tr *transportTrial) {
 	defer func() {
-		if tr.skipped != "" {
+		if tr.skipped != "" && tr.skipKind != inapplicable { // dead-connection covers a broker
 			tr.notChecked("keepalives, because " + tr.skipped)
 		}
 	}()

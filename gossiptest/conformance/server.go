@@ -1,0 +1,262 @@
+package conformance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// Proxy returns the address at which a plugin must connect to its server or broker, so that the suite can delay requests
+// and let connections die silently. The server's address is a "host:port" for TCP, or the path of a Unix socket, and the result
+// has the same form. Proxy calls t.Fatal for any other address, such as a URL.
+//
+// Call Proxy in the harness's New, Open or Changing, with the t that the function receives:
+//
+//	Open: func(t *testing.T, dir string) storage.Store { return open(t, conformance.Proxy(t, db.Addr), dir) },
+//
+// Only the cases that disturb the traffic start a proxy, which listens on loopback until t ends. At any other time, Proxy
+// returns server. The harness's own clients should connect directly, and the plugin must not replace the address with one
+// that the server advertises.
+//
+// The proxy passes TLS through. If the server's host is on loopback, the result has the same host, so that its certificate
+// stays valid. Otherwise the host is 127.0.0.1, and the client's TLS configuration must name the server.
+//
+// A harness that calls Proxy accepts stricter checks. Open may be called twice in a case, and must then return separate stores.
+// A transport that does not replace a dead connection fails, instead of getting advice.
+//
+// Proxy is safe for concurrent use.
+func Proxy(t *testing.T, server string) string {
+	t.Helper()
+	network, err := networkOf(server)
+	if err != nil {
+		t.Fatalf("conformance: Proxy needs a host:port or the path of a Unix socket: %v", err)
+	}
+	n, ok := serverNets.Load(t)
+	if !ok {
+		noteStrayCall(t)
+		return server
+	}
+	addr, err := n.(*serverNet).proxyFor(t, network, server)
+	if err != nil {
+		t.Fatalf("conformance: start a proxy for %s: %v", server, err)
+	}
+	return addr
+}
+
+// networkOf returns "tcp" or "unix". Its errors do not quote server, because a URL may contain a password.
+func networkOf(server string) (string, error) {
+	if strings.Contains(server, "://") {
+		return "", errors.New("the address is a URL; pass only its host and port, and put the result into the URL")
+	}
+	if strings.ContainsAny(server, `/\`) || strings.HasPrefix(server, "@") {
+		return "unix", nil
+	}
+	_, port, _ := net.SplitHostPort(server) // the port is empty after an error
+	if !isPort(port) {
+		return "", errors.New("the address has no port number")
+	}
+	return "tcp", nil
+}
+
+// A harness passes Proxy nothing but its t, so these maps are the only way from there to the case that is running.
+var (
+	serverNets sync.Map // maps the *testing.T of a case that uses proxies to its *serverNet
+	strayCalls sync.Map // has the *testing.T of each running test that has called Proxy outside such a case
+)
+
+func noteStrayCall(t *testing.T) {
+	if _, isKnown := strayCalls.LoadOrStore(t, true); !isKnown {
+		t.Cleanup(func() { strayCalls.Delete(t) })
+	}
+}
+
+// hasParentCalledProxy reports whether Proxy was called with the t of a test that contains t.
+func hasParentCalledProxy(t *testing.T) bool {
+	for caller := range strayCalls.Range {
+		if strings.HasPrefix(t.Name(), caller.(*testing.T).Name()+"/") {
+			return true
+		}
+	}
+	return false
+}
+
+// A serverNet is the network between the plugins of a case and their servers.
+type serverNet struct {
+	t        *testing.T   // nil if the case starts no proxies
+	requests atomic.Int64 // the number of pieces of data that the plugins have sent
+	trap     atomic.Pointer[trap]
+
+	mu      sync.Mutex        // guards proxies
+	proxies map[string]*proxy // by the address of the server
+}
+
+// interpose lets Proxy start proxies for t until done is called. A nil t, or one in a synctest bubble, gets none.
+func (n *serverNet) interpose(t *testing.T) (done func()) {
+	if t == nil || inBubble() {
+		return func() {}
+	}
+	n.t, n.proxies = t, make(map[string]*proxy)
+	serverNets.Store(t, n)
+	return func() { serverNets.Delete(t) }
+}
+
+// proxyFor returns the address of the proxy for server, which it starts if there is none.
+func (n *serverNet) proxyFor(t *testing.T, network, server string) (string, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if p := n.proxies[server]; p != nil {
+		return p.front, nil
+	}
+	l, front, err := listenInFrontOf(t, network, server)
+	if err != nil {
+		return "", err
+	}
+	p := &proxy{front: front, linger: serverTime}
+	p.target.Store(&listener{socket: socket{network: network}, target: server})
+	p.setForward(func(dst, src net.Conn, data []byte) {
+		n.forward(dst, src, data, src.LocalAddr().String() == l.Addr().String())
+	})
+	ctx, cancel := context.WithCancel(context.Background())
+	t.Cleanup(cancel)
+	p.serve(ctx, l)
+	n.proxies[server] = p
+	return front, nil
+}
+
+// listenInFrontOf opens a socket whose address differs as little as possible from that of server. A certificate is valid only
+// for its host, and some clients accept only one name for the file of a socket, such as .s.PGSQL.5432.
+func listenInFrontOf(t *testing.T, network, server string) (l net.Listener, addr string, err error) {
+	if network == "unix" {
+		dir, err := os.MkdirTemp("", "proxy") // the path of t.TempDir may be too long for a socket
+		if err != nil {
+			return nil, "", err
+		}
+		t.Cleanup(func() { os.RemoveAll(dir) })
+		addr = filepath.Join(dir, filepath.Base(server))
+		l, err = net.Listen("unix", addr)
+		return l, addr, err
+	}
+	host, _, _ := net.SplitHostPort(server) // networkOf has checked it
+	if at, err := net.ResolveTCPAddr("tcp", server); err != nil || !at.IP.IsLoopback() {
+		host = "127.0.0.1"
+	}
+	l, err = net.Listen("tcp", net.JoinHostPort(host, "0"))
+	if err != nil {
+		return nil, "", err
+	}
+	return l, net.JoinHostPort(host, strconv.Itoa(l.Addr().(*net.TCPAddr).Port)), nil
+}
+
+// count returns the number of servers for which the harness has called Proxy.
+func (n *serverNet) count() int {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return len(n.proxies)
+}
+
+// freeze lets the open connections die silently. The result closes all connections, so that no cleanup waits for a response.
+func (n *serverNet) freeze() (cut func()) {
+	each := func(f func(*proxy)) {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		for _, p := range n.proxies {
+			f(p)
+		}
+	}
+	each((*proxy).freezeOpen)
+	return func() { each(func(p *proxy) { p.cut(true) }) }
+}
+
+// serverTime is the time that a server gets to act on a request before it learns that the client has left.
+const serverTime = 5 * tick
+
+// A trap holds back one piece of a request. Each Read of the proxy is a piece.
+type trap struct {
+	left     atomic.Int64    // the trap catches the piece that brings this to zero
+	release  <-chan struct{} // closed by the case
+	caught   chan struct{}   // closed when the trap holds its piece
+	answered chan struct{}   // has a token once the server has sent anything after the piece; buffered
+	client   atomic.Value    // the net.Conn from which the piece came, once it has been delivered
+}
+
+// setTrap holds back the nth piece from now on, until release is closed.
+func (n *serverNet) setTrap(nth int, release <-chan struct{}) *trap {
+	t := &trap{release: release, caught: make(chan struct{}), answered: make(chan struct{}, 1)}
+	t.left.Store(int64(nth))
+	n.trap.Store(t)
+	return t
+}
+
+// disarm reports whether the trap has caught something. If not, it never will.
+func (t *trap) disarm() bool { return t.left.Swap(-1) <= 0 }
+
+func (n *serverNet) forward(dst, src net.Conn, data []byte, isRequest bool) {
+	if isRequest {
+		n.requests.Add(1)
+	}
+	switch t := n.trap.Load(); {
+	case t == nil:
+	case isRequest && t.left.Add(-1) == 0:
+		close(t.caught)
+		<-t.release
+		t.client.Store(src)
+	case t.client.Load() == dst:
+		select {
+		case t.answered <- struct{}{}:
+		default:
+		}
+	}
+	dst.Write(data) // if dst has failed, so does the Read of the other direction
+}
+
+// needProxy ends the case unless the plugin has sent something through a proxy. If the plugin may have a server, the suite
+// lists r. The argument field names the function of the harness that must call Proxy.
+func (tr *trial) needProxy(mayHaveServer bool, field string, r risk) {
+	n := &tr.servers
+	switch {
+	case n.requests.Load() > 0:
+		return
+	case n.count() > 0:
+		r.remedy = "nothing has passed conformance.Proxy; let the plugin connect to the address that it returns, and to no other"
+	case n.t != nil && hasParentCalledProxy(n.t):
+		tr.cite(proxyRule)
+		tr.fatalf("the harness has called conformance.Proxy with the t of the whole test, which starts no proxy; "+
+			"call it in %s, with the t that %[1]s receives", field)
+	case !mayHaveServer:
+		tr.doesNotApply("the suite sees no connection to a server")
+	default:
+		r.remedy = fmt.Sprintf("in the harness's %s, connect to conformance.Proxy(t, server)", field)
+	}
+	tr.skipAtRisk(r)
+}
+
+const proxyRule = "Call Proxy in the harness's New, Open or Changing, with the t that the function receives"
+
+// hasConnection reports whether the process may have a connected socket. It includes those that are older than the case,
+// because a harness may share one client among all cases.
+func hasConnection() bool { return !hasDescriptors || usesServer(nil) }
+
+const (
+	deadConnectionCase = "dead-connection"
+
+	// replacementTime is how long a plugin may take to replace a dead connection: the 20 seconds of keepaliveRule, and time to
+	// reconnect.
+	replacementTime = 30 * time.Second
+)
+
+// outlastDeadConnections calls works until it succeeds, or until limit has passed.
+func (tr *trial) outlastDeadConnections(ctx context.Context, limit time.Duration, works func() error) error {
+	if err := tr.retry(ctx, limit, works); err != nil {
+		return fmt.Errorf("for %v after the connections to the server had silently died, although new ones got through: %w", limit, err)
+	}
+	return nil
+}

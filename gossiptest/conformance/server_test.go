@@ -1,0 +1,213 @@
+package conformance_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
+	"github.com/grapevine-go/grapevine/resolver"
+	"github.com/grapevine-go/grapevine/storage"
+	"github.com/grapevine-go/grapevine/transport"
+	"github.com/grapevine-go/grapevine/transport/streamtransport"
+)
+
+func TestProxyOutsideACase(t *testing.T) {
+	for _, server := range []string{"127.0.0.1:5432", "[::1]:5432", "db.test:5432", "/run/db.sock"} {
+		if got := conformance.Proxy(t, server); got != server {
+			t.Errorf("Proxy(%q) = %q, want its argument", server, got)
+		}
+	}
+}
+
+// TestProxyRejectsOtherAddresses calls Proxy in a child process, because that fails the test.
+func TestProxyRejectsOtherAddresses(t *testing.T) {
+	const child = "GOSSIPTEST_PROXY_ADDRESS"
+	if server := os.Getenv(child); server != "" {
+		conformance.Proxy(t, server)
+		return
+	}
+	for server, want := range map[string]string{"redis://:secret@127.0.0.1:6379": "is a URL", "localhost": "no port number"} {
+		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestProxyRejectsOtherAddresses$")
+		cmd.Env = append(os.Environ(), child+"="+server)
+		out, err := cmd.Output()
+		if err == nil || !strings.Contains(string(out), want) || strings.Contains(string(out), "secret") {
+			t.Errorf("for %q, the child returned %v, want a failure with %q and without the password:\n%s", server, err, want, out)
+		}
+	}
+}
+
+func TestProxyWithTheWrongT(t *testing.T) {
+	h := clientDesign{isPlain: true, route: func(_ *testing.T, addr string) string { return conformance.Proxy(t, addr) }}.harness(t)
+	t.Run("case", func(t *testing.T) {
+		wantRule(t, runStoreCase(t, "late-write", h), "Call Proxy in the harness's", "server.go")
+	})
+}
+
+func TestGapsWithoutProxy(t *testing.T) {
+	ignoresResult := func(t *testing.T, addr string) string {
+		conformance.Proxy(t, addr)
+		return addr
+	}
+	files := conformance.StoreHarness{Open: func(_ *testing.T, dir string) storage.Store { return logStore(dir + "/log") }}
+	const risk = "serious fault:\n  case: a canceled write"
+	for _, tt := range []struct {
+		how     string
+		harness func(*testing.T) conformance.StoreHarness
+		want    []string
+	}{
+		{"keeps files", func(*testing.T) conformance.StoreHarness { return files }, []string{"not applicable"}},
+		{"connects directly", clientDesign{route: directly}.harness, []string{risk, "connect to conformance.Proxy"}},
+		{"ignores the result", clientDesign{route: ignoresResult}.harness, []string{risk, "nothing has passed"}},
+	} {
+		t.Run(tt.how, func(t *testing.T) {
+			report, err := reportStoreCase(t, "late-write", tt.harness(t))
+			for _, want := range tt.want {
+				if err != nil || !strings.Contains(report, want) {
+					t.Errorf("the case returned %v, and its report has no %q:\n%s", err, want, report)
+				}
+			}
+		})
+	}
+}
+
+// TestBrokerRisksAreListed checks the gaps of a transport that has no listener.
+func TestBrokerRisksAreListed(t *testing.T) {
+	report, err := reportTransportCase(t, "lost-connection", clientKind{}.harness())
+	if want := "serious fault:\n  case: a message that the broker drops"; err != nil || !strings.Contains(report, want) {
+		t.Errorf("the case returned %v, and its report has no %q:\n%s", err, want, report)
+	}
+}
+
+// pooledThroughProxy returns a harness for transports that never check their pool of n connections. Each of those costs a dial
+// of three seconds once it is dead.
+func pooledThroughProxy(n int) conformance.TransportHarness {
+	return conformance.TransportHarness{New: func(t *testing.T, transports int) (ts []transport.Transport) {
+		routes := make(map[transport.Addr]string)
+		dial := func(ctx context.Context, to transport.Addr) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", routes[to])
+		}
+		for range transports {
+			tr, err := streamtransport.Listen("127.0.0.1:0", &streamtransport.Options{Dialer: dial})
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { tr.Close() })
+			routes[tr.Addr()] = conformance.Proxy(t, tr.Addr().String())
+			ts = append(ts, pooling(tr, n))
+		}
+		return ts
+	}}
+}
+
+func runPooledThroughProxy(n int) func(t *testing.T, name string) error {
+	return func(t *testing.T, name string) error {
+		h := pooledThroughProxy(n)
+		cases := conformance.TransportCases(h)
+		return cases[slices.IndexFunc(cases, func(c conformance.TransportCase) bool { return c.Name == name })].Run(t, h)
+	}
+}
+
+// longPolling returns a harness for a resolver whose Watch holds an HTTP request open until the source changes. It gives up on
+// a request after timeout, unless that is zero.
+func longPolling(timeout time.Duration) conformance.ResolverHarness {
+	changing := func(t *testing.T) (resolver.Resolver, func() []transport.Addr) {
+		var size atomic.Int64
+		size.Store(1)
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			for r.URL.Path == fmt.Sprint("/after/", size.Load()) && r.Context().Err() == nil {
+				time.Sleep(time.Millisecond)
+			}
+			fmt.Fprint(w, size.Load())
+		}))
+		t.Cleanup(server.Close)
+		base, client := "http://"+conformance.Proxy(t, server.Listener.Addr().String()), &http.Client{Transport: &http.Transport{}, Timeout: timeout}
+		t.Cleanup(client.CloseIdleConnections)
+		get := func(ctx context.Context, path string) (int, error) {
+			req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+path, nil)
+			if err != nil {
+				return 0, err
+			}
+			resp, err := client.Do(req)
+			if err != nil {
+				return 0, err
+			}
+			defer resp.Body.Close()
+			body, _ := io.ReadAll(resp.Body) // Atoi fails after an error
+			return strconv.Atoi(string(body))
+		}
+		return &gossipfake.Resolver{
+			ResolveFunc: func(ctx context.Context) ([]transport.Addr, error) {
+				n, err := get(ctx, "/")
+				return someAddrs(n), err
+			},
+			WatchFunc: func(ctx context.Context, changed func()) (err error) {
+				for n := 0; ; changed() {
+					if n, err = get(ctx, fmt.Sprint("/after/", n)); err != nil {
+						return err
+					}
+				}
+			},
+		}, func() []transport.Addr { return someAddrs(int(size.Add(1))) }
+	}
+	return conformance.ResolverHarness{Changing: changing, New: func(t *testing.T) resolver.Resolver { r, _ := changing(t); return r }}
+}
+
+func TestLeaseIsListedAsUnchecked(t *testing.T) {
+	list, err := conformance.ResolverGaps(t, longPolling(0), "answer")
+	if want := "again after losing its lease"; err != nil || !strings.Contains(list, want) {
+		t.Errorf("the case returned %v, and its list has no %q:\n%s", err, want, list)
+	}
+}
+
+// TestDeadConnections checks that a plugin that replaces its connections passes, and that only a transport fails otherwise;
+// see systemFaults for that.
+func TestDeadConnections(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for timeouts on real sockets")
+	}
+	wantAdvice := func(t *testing.T, report string, err error, rule, contract string) {
+		t.Helper()
+		if err != nil || strings.Contains(report, "\nrule: ") != (rule != "") || !strings.HasSuffix(report, "not checked: nothing") {
+			t.Fatalf("the case returned %v, want no error, no gap, and advice: %t; it reports:\n%s", err, rule != "", report)
+		}
+		if rule != "" {
+			wantRule(t, errors.New(report), rule, contract)
+		}
+	}
+	overlapping(t, func(run func(string, func(*testing.T))) {
+		run("transport", func(t *testing.T) {
+			if err := runPooledThroughProxy(3)(t, "dead-connection"); err != nil {
+				t.Error(err)
+			}
+		})
+		for timeout, rule := range map[time.Duration]string{5 * time.Second: "", 0: "A failure must not outlast its cause"} {
+			run(fmt.Sprint("store/timeout=", timeout), func(t *testing.T) {
+				report, err := reportStoreCase(t, "dead-connection", clientDesign{timeout: timeout}.harness(t))
+				wantAdvice(t, report, err, rule, storeContract)
+			})
+		}
+		for timeout, rule := range map[time.Duration]string{5 * time.Second: "", 0: "It must call changed"} {
+			run(fmt.Sprint("resolver/timeout=", timeout), func(t *testing.T) {
+				h := longPolling(timeout)
+				cases := conformance.ResolverCases(h)
+				c := cases[slices.IndexFunc(cases, func(c conformance.ResolverCase) bool { return c.Name == "dead-connection" })]
+				report, err := c.Report(t, h)
+				wantAdvice(t, report, err, rule, "../../resolver/resolver.go")
+			})
+		}
+	})
+}

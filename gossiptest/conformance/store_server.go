@@ -1,0 +1,137 @@
+package conformance
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// The cases in this file disturb the traffic between a store and its server; see Proxy.
+
+const lateWriteCase = "late-write"
+
+// mayHaveServer reports whether the store, which has had a Put, may keep its data on a server. A persistent store without
+// files must have one, even if it closes its connection after each call.
+func (tr *storeTrial) mayHaveServer() bool {
+	files := readFiles(tr.dirs[0])
+	hasFiles := files == nil || len(files) > 0
+	return usesServer(tr.earlier) || !hasFiles && (tr.harness.Reopen != nil || hasConnection())
+}
+
+// warmUp leaves key with an old value, after a call of each method, so that a client has prepared its statements.
+func (tr *storeTrial) warmUp(ctx context.Context, l ledger, key string) {
+	tr.insist(ctx, l, "at first", key, nil)
+	tr.insist(ctx, l, "at first", key, []byte("old"))
+	tr.settle(ctx, l, "at first", key)
+}
+
+// An overtaking is a write whose request the network delays, and the write of the same key that follows it.
+type overtaking struct {
+	late, next []byte        // nil deletes the key
+	restarts   bool          // the next write comes from the next process
+	hold       time.Duration // how long the request is held if the store waits for it
+}
+
+// tryLateWrite holds back each request of a write in turn, cancels the write, and releases the request after the next write.
+func tryLateWrite(ctx context.Context, tr *storeTrial) {
+	l := ledger{}
+	tr.warmUp(ctx, l, "kept")
+	tr.needProxy(tr.mayHaveServer(), "Open", risk{
+		what: "a canceled write that the network delays until after the next one",
+		harm: "with a plain upsert or SET, it replaces entries that the node has reported as stored",
+	})
+
+	const briefly = 10 * tick
+	late, next := []byte("late"), []byte("next")
+	overtakings := []overtaking{{late: late, next: next, hold: briefly}, {late: late, hold: briefly}, {next: next, hold: briefly}}
+	if tr.harness.Reopen != nil {
+		overtakings = append(overtakings, overtaking{late: late, next: next, restarts: true, hold: briefly})
+	}
+	if soakTime(tr.harness.Soak) > 0 { // finds a store that waits for its request only until a timeout
+		overtakings = append(overtakings, overtaking{late: late, next: next, hold: outageLimit})
+	}
+	for i, o := range overtakings {
+		const mostRequests = 8 // enough for a transaction, or for a TLS handshake before the request
+		hasTime := tr.budget(max(o.hold, time.Duration(scaled(5000, 500))*time.Millisecond))
+		for nth := 1; nth <= mostRequests && tr.overtake(ctx, l, fmt.Sprint("late/", i, "/", nth), o, nth); nth++ {
+			if !hasTime() && nth >= 2 {
+				tr.notChecked("some requests of a write, because the store waits for them or " + outOfTime)
+				break
+			}
+		}
+	}
+	sleep(ctx, serverTime) // a server may respond before it has finished
+	tr.settle(ctx, l, afterDelayedRequest)
+}
+
+const afterDelayedRequest = "after the network had delayed the request of a canceled write"
+
+// overtake holds back the nth request of the late write, and reports whether there was one.
+func (tr *storeTrial) overtake(ctx context.Context, l ledger, key string, o overtaking, nth int) bool {
+	tr.warmUp(ctx, l, key)
+	held, release := context.WithCancel(ctx)
+	defer release()
+	trap := tr.servers.setTrap(nth, held.Done())
+
+	// A correct store may wait for the held request: it has only one connection, or the request holds a lock.
+	whileHeld := func(f func()) {
+		finished := make(chan struct{})
+		defer close(finished)
+		go func() {
+			if _, ok := await(finished, o.hold); !ok {
+				release()
+			}
+		}()
+		f()
+	}
+
+	ending, cancel := context.WithCancel(ctx)
+	defer cancel()
+	returned := background(func() error {
+		defer cancel()
+		return l.write(ending, tr.s, key, o.late)
+	})
+	select {
+	case <-trap.caught:
+	case <-ending.Done():
+	}
+	cancel()
+	whileHeld(func() { <-returned }) // the ledger records a failure
+	if !trap.disarm() {
+		return false
+	}
+	what := afterDelayedRequest
+	if o.restarts {
+		whileHeld(func() { tr.reopen(ctx) })
+		what += ", and a restart"
+	}
+	whileHeld(func() { tr.insist(ctx, l, what, key, o.next) })
+	release()
+	await(trap.answered, 2*serverTime) // some requests get no response
+	tr.settle(ctx, l, what, key)
+	return true
+}
+
+// tryStoreDeadConnection freezes the connections to the server. It fails only for a wrong answer, because the contract sets no
+// time limit for a recovery.
+func tryStoreDeadConnection(ctx context.Context, tr *storeTrial) {
+	l := ledger{}
+	tr.warmUp(ctx, l, "key")
+	tr.needProxy(tr.mayHaveServer(), "Open", risk{
+		what: "a connection to the server that dies silently",
+		harm: "a node sets no deadline, so a store without a timeout persists nothing more",
+	})
+	cut := tr.servers.freeze()
+	defer cut()
+
+	// Like a node, the case does not end a call to make the store discard its connection.
+	limited, cancel := context.WithTimeout(ctx, replacementTime)
+	defer cancel()
+	err := tr.outlastDeadConnections(limited, replacementTime, func() error { return l.write(limited, tr.s, "key", []byte("new")) })
+	if err != nil {
+		tr.advise(err.Error()+"; a node sets no deadline, so give each request a timeout, and then discard its connection", outlastRule)
+	}
+	cut()
+	tr.cite(keepsRule)
+	tr.settle(ctx, l, "after the connections to the server had silently died")
+}

@@ -1,0 +1,321 @@
+package conformance_test
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/url"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/internal/testutil/socketdir"
+	"github.com/grapevine-go/grapevine/internal/testutil/testca"
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+// A database is an HTTP server that holds any number of stores.
+type database struct {
+	mu       sync.Mutex
+	values   map[[2]string][]byte // by the name of the store and the key
+	versions map[string]string    // by the name of the store
+}
+
+// ServeHTTP applies a write that names a version only if that is the version of its store. A Delete without a name applies to all stores.
+func (db *database) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return
+	}
+	query := r.URL.Query()
+	name, key := query.Get("name"), query.Get("key")
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	if query.Has("version") {
+		if query.Get("version") != db.versions[name] {
+			w.WriteHeader(http.StatusConflict)
+			io.WriteString(w, db.versions[name])
+			return
+		}
+		db.versions[name] = query.Get("next")
+	}
+	switch r.Method {
+	case http.MethodPut:
+		db.values[[2]string{name, key}] = body
+	case http.MethodDelete:
+		for k := range db.values {
+			if k[1] == key && (k[0] == name || name == "") {
+				delete(db.values, k)
+			}
+		}
+	default:
+		value, ok := db.values[[2]string{name, key}]
+		if !ok {
+			w.WriteHeader(http.StatusNotFound)
+		}
+		w.Write(value)
+	}
+}
+
+// A clientDesign describes a store on a database, and its harness. The zero value is correct.
+type clientDesign struct {
+	listens string // "unix", or the host of a server with TLS; "" means 127.0.0.1 without TLS
+
+	deletesInAll bool          // Delete names no store
+	ignoresName  bool          // all stores share their keys
+	isPlain      bool          // writes name no version
+	waits        time.Duration // if not zero, a write waits that long for the request of a canceled one
+	timeout      time.Duration // of a request; zero means none
+
+	reopens bool                                   // the harness has a Reopen
+	erases  bool                                   // Open empties the database
+	route   func(t *testing.T, addr string) string // nil means conformance.Proxy
+}
+
+func directly(_ *testing.T, addr string) string { return addr }
+
+// A clientStore is a client of a database.
+type clientStore struct {
+	clientDesign
+	client    *http.Client
+	url, name string
+
+	mu      sync.Mutex // guards the fields below, and so allows one write at a time
+	version string
+	earlier chan struct{} // closed when the last request of a write has ended, or nil
+}
+
+func (s *clientStore) do(ctx context.Context, method string, query url.Values, body []byte) (status int, reply []byte, err error) {
+	req, err := http.NewRequestWithContext(ctx, method, s.url+"/?"+query.Encode(), bytes.NewReader(bytes.Clone(body)))
+	if err != nil {
+		return 0, nil, err
+	}
+	resp, err := s.client.Do(req)
+	if err != nil {
+		return 0, nil, err
+	}
+	defer resp.Body.Close()
+	reply, err = io.ReadAll(resp.Body)
+	return resp.StatusCode, reply, err
+}
+
+func (s *clientStore) Get(ctx context.Context, key string) ([]byte, error) {
+	status, value, err := s.do(ctx, http.MethodGet, url.Values{"name": {s.name}, "key": {key}}, nil)
+	switch {
+	case err != nil:
+		return nil, err
+	case status == http.StatusNotFound:
+		return nil, storage.ErrNotFound
+	}
+	return value, nil
+}
+
+func (s *clientStore) Put(ctx context.Context, key string, value []byte) error {
+	return s.write(ctx, http.MethodPut, url.Values{"name": {s.name}, "key": {key}}, value)
+}
+
+func (s *clientStore) Delete(ctx context.Context, key string) error {
+	if s.deletesInAll {
+		_, _, err := s.do(ctx, http.MethodDelete, url.Values{"key": {key}}, nil)
+		return err
+	}
+	return s.write(ctx, http.MethodDelete, url.Values{"name": {s.name}, "key": {key}}, nil)
+}
+
+func (s *clientStore) write(ctx context.Context, method string, query url.Values, value []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.waits != 0:
+		return s.writeInTurn(ctx, method, query, value)
+	case s.isPlain:
+		_, _, err := s.do(ctx, method, query, value)
+		return err
+	}
+	for {
+		query.Set("version", s.version)
+		query.Set("next", rand.Text())
+		status, version, err := s.do(ctx, method, query, value)
+		if err != nil {
+			return err
+		}
+		if status != http.StatusConflict {
+			s.version = query.Get("next")
+			return nil
+		}
+		s.version = string(version)
+	}
+}
+
+// writeInTurn lets the request of a canceled write go on, and waits for it before the next.
+func (s *clientStore) writeInTurn(ctx context.Context, method string, query url.Values, value []byte) error {
+	if s.earlier != nil {
+		select {
+		case <-s.earlier:
+		case <-time.After(s.waits):
+		}
+	}
+	ended := make(chan struct{})
+	s.earlier = ended
+	var err error
+	go func() {
+		defer close(ended)
+		_, _, err = s.do(context.WithoutCancel(ctx), method, query, value)
+	}()
+	select {
+	case <-ended:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// serve starts db, and returns its address and the TLS configuration of its clients, which is nil for plaintext.
+func (d clientDesign) serve(t *testing.T, db *database) (network, addr string, config *tls.Config) {
+	network, addr = "tcp", net.JoinHostPort(cmp.Or(d.listens, "127.0.0.1"), "0")
+	if d.listens == "unix" {
+		network, addr = "unix", filepath.Join(socketdir.New(t), "socket")
+	}
+	l, err := net.Listen(network, addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	addr = l.Addr().String()
+	if network == "tcp" && d.listens != "" {
+		_, port, _ := net.SplitHostPort(addr)
+		addr = net.JoinHostPort(d.listens, port)
+		only := &x509.Certificate{DNSNames: []string{d.listens}}
+		if ip := net.ParseIP(d.listens); ip != nil {
+			only = &x509.Certificate{IPAddresses: []net.IP{ip}}
+		}
+		config = testca.New(t).Mutual(t, only)
+		l = tls.NewListener(l, config)
+	}
+	server := &http.Server{Handler: db, ErrorLog: log.New(io.Discard, "", 0)}
+	go server.Serve(l)
+	t.Cleanup(func() { server.Close() })
+	return network, addr, config
+}
+
+// harness starts a database, and returns a harness whose stores use it.
+func (d clientDesign) harness(t *testing.T) conformance.StoreHarness {
+	db := &database{values: make(map[[2]string][]byte), versions: make(map[string]string)}
+	network, server, config := d.serve(t, db)
+	if d.route == nil {
+		d.route = conformance.Proxy
+	}
+	connect := func(t *testing.T, dir string) storage.Store {
+		addr, connections := d.route(t, server), &http.Transport{TLSClientConfig: config}
+		t.Cleanup(connections.CloseIdleConnections)
+		s := &clientStore{clientDesign: d, client: &http.Client{Transport: connections, Timeout: d.timeout}, url: "http://" + addr, name: dir}
+		if config != nil {
+			s.url = "https://" + addr
+		}
+		if network == "unix" {
+			s.url = "http://database"
+			connections.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {
+				return new(net.Dialer).DialContext(ctx, "unix", addr)
+			}
+		}
+		if d.ignoresName {
+			s.name = "node"
+		}
+		return s
+	}
+	h := conformance.StoreHarness{Open: func(t *testing.T, dir string) storage.Store {
+		if d.erases {
+			db.mu.Lock()
+			clear(db.values)
+			db.mu.Unlock()
+		}
+		return connect(t, dir)
+	}}
+	if d.reopens {
+		h.Reopen = func(t *testing.T, _ storage.Store, dir string) storage.Store { return connect(t, dir) }
+	}
+	return h
+}
+
+func (d clientDesign) run(t *testing.T, name string) error {
+	return runStoreCase(t, name, d.harness(t))
+}
+
+// reportStoreCase returns the advice of the named case, and what it has not checked.
+func reportStoreCase(t *testing.T, name string, h conformance.StoreHarness) (report string, err error) {
+	cases := conformance.StoreCases(h)
+	return cases[slices.IndexFunc(cases, func(c conformance.StoreCase) bool { return c.Name == name })].Report(t, h)
+}
+
+// withFlaky gives h a Flaky that opens a store in the same database, and never makes it fail.
+func withFlaky(h conformance.StoreHarness) conformance.StoreHarness {
+	h.Flaky = func(t *testing.T, dir string) (storage.Store, func(bool)) { return h.Open(t, dir), func(bool) {} }
+	return h
+}
+
+// overlapping calls f with a function that acts like t.Run, but does not wait. Unlike with t.Parallel, all waits overlap.
+func overlapping(t *testing.T, f func(run func(name string, test func(*testing.T)))) {
+	var wg sync.WaitGroup
+	f(func(name string, test func(*testing.T)) { wg.Go(func() { t.Run(name, test) }) })
+	wg.Wait()
+}
+
+func TestStoresWithAServer(t *testing.T) {
+	const separate, late = "Each node needs its own store", "A Put or Delete that has returned an error"
+	overlapping(t, func(run func(string, func(*testing.T))) {
+		for _, tt := range []struct {
+			name, how string
+			design    clientDesign
+			rule      string // "" if the store must pass without a gap
+		}{
+			{"separate", "is correct", clientDesign{reopens: true}, ""},
+			{"separate", "deletes in all stores", clientDesign{deletesInAll: true}, separate},
+			{"separate", "deletes in all stores, and Open erases", clientDesign{deletesInAll: true, erases: true}, separate},
+			{"separate", "ignores its name", clientDesign{ignoresName: true}, separate},
+			{"late-write", "is correct", clientDesign{reopens: true}, ""},
+			{"late-write", "is correct, with TLS", clientDesign{listens: "localhost"}, ""},
+			{"late-write", "waits for its request", clientDesign{waits: time.Hour}, ""},
+			{"late-write", "has no version", clientDesign{isPlain: true}, late},
+			{"late-write", "has no version, on a Unix socket", clientDesign{isPlain: true, listens: "unix"}, late},
+			{"late-write", "has no version, with TLS for a name", clientDesign{isPlain: true, listens: "localhost"}, late},
+			{"late-write", "has no version, with TLS for an IP address", clientDesign{isPlain: true, listens: "127.0.0.1"}, late},
+			{"late-write", "waits only within its process", clientDesign{waits: time.Hour, reopens: true}, late},
+		} {
+			run(tt.name+"/"+tt.how, func(t *testing.T) {
+				report, err := reportStoreCase(t, tt.name, tt.design.harness(t))
+				if tt.rule != "" {
+					wantRule(t, err, tt.rule, storeContract)
+				} else if err != nil || strings.Contains(report, "serious") || strings.Contains(report, "not applicable") {
+					t.Errorf("the case returned %v, and reports:\n%s", err, report)
+				}
+			})
+		}
+	})
+}
+
+// TestSeparateWithoutProxy uses harnesses that were written before Proxy, and so may reuse the name of a store.
+func TestSeparateWithoutProxy(t *testing.T) {
+	err := runStoreCase(t, "separate", withFlaky(clientDesign{deletesInAll: true, route: directly}.harness(t)))
+	wantRule(t, err, "Each node needs its own store", storeContract)
+
+	for how, h := range map[string]conformance.StoreHarness{
+		"reuses a name":            withFlaky(clientDesign{ignoresName: true, route: directly}.harness(t)),
+		"erases and reuses a name": clientDesign{ignoresName: true, erases: true}.harness(t),
+		"opens one store":          clientDesign{deletesInAll: true, route: directly}.harness(t),
+	} {
+		report, err := reportStoreCase(t, "separate", h)
+		if want := "serious fault:\n  case: two stores in one database"; err != nil || !strings.Contains(report, want) {
+			t.Errorf("for a harness that %s, the case returned %v, and its report has no %q:\n%s", how, err, want, report)
+		}
+	}
+}
