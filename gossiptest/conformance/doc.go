@@ -62,7 +62,8 @@
 //     write of the key has succeeded, also after a restart. The store must keep the later value.
 //   - dead-connection freezes the open connections, and lets new ones through. A transport must open a link within 30 seconds, or
 //     more with a Timeout of over a minute. A store or a resolver that takes longer gets advice. The case is one of the long ones.
-//   - lost-connection and cut-off break a resolver's connections, and change its source meanwhile.
+//   - lost-connection resets a connection instead of delivering the server's response. A store must give no wrong answer, and a link
+//     must neither skip nor repeat a frame. For a resolver, this case and cut-off break all connections, and change the source meanwhile.
 //
 // The case "separate" checks that writes to one store leave another alone. Without Proxy, the second store comes from Flaky.
 //

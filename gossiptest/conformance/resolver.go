@@ -169,6 +169,8 @@ const (
 	contextRule = "The context applies only to the call: its end must not affect later calls."
 	recoverRule = "After a failure or an empty result, a resolver must find the addresses again once its source has them."
 
+	sharedResolverRule = "A Resolver must be safe for concurrent use, because several nodes may share it."
+
 	resolveEndsRule = "Resolve may block, for example on network I/O, but must return when ctx is done."
 	watchEndsRule   = "Watch watches the source until ctx is done, and must return then."
 )
@@ -179,8 +181,7 @@ func resolverCases() []ResolverCase {
 	return []ResolverCase{
 		{"answer", "Resolve returns the addresses at which peers may currently be found.", nil, tryAnswer},
 		{"slice", "The caller owns the returned slice, and may retain or modify it.", nil, trySlice},
-		{"concurrent", "A Resolver must be safe for concurrent use, because several nodes may share it.",
-			nil, tryResolveConcurrently},
+		{"concurrent", sharedResolverRule, nil, tryResolveConcurrently},
 		{"nobody", "No addresses and a nil error: no peers are known at the moment.",
 			func(tr *resolverTrial) { tr.r = tr.harness.Nobody(tr.t) }, pages.tryNoAddresses},
 		{"addresses", "A TCP address must have the form that net.Dial accepts, with brackets around an IPv6 address.",

@@ -2,6 +2,7 @@ package conformance
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -135,4 +136,23 @@ func tryWatchEnds(ctx context.Context, tr *resolverTrial) {
 	stop()
 	tr.awaitCanceled(ctx, "Watch", watchEndsRule, background(func() error { <-w.ended; return nil }))
 	<-tr.watch(watching).ended
+	if !isShort() {
+		tr.crowdWatches(ctx)
+	}
+}
+
+// crowdWatches finds a Watch that occupies a connection from the pool that Resolve needs. The result is advice, because
+// the contract does not say how many nodes may share a resolver.
+func (tr *resolverTrial) crowdWatches(ctx context.Context) {
+	const watches = 33
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	for range watches {
+		go tr.watcher.Watch(ctx, func() {})
+	}
+	sleep(ctx, 10*tick)
+	if _, err := lookUp(ctx, tr.r, minPatience); errors.Is(err, context.DeadlineExceeded) {
+		tr.advise(fmt.Sprintf("beside %d calls of Watch, Resolve has timed out; do not let Watch occupy what Resolve needs, "+
+			"such as a pooled connection", watches), sharedResolverRule)
+	}
 }

@@ -305,7 +305,8 @@ func (p *pageCounter) tryManyChanges(ctx context.Context, tr *resolverTrial) {
 		}
 		shortest, longest = min(shortest, len(want)), max(longest, len(want))
 		if longest > 500 {
-			break // a resolver may limit its result
+			tr.notChecked(fmt.Sprintf("more than %d changes, because a resolver may limit a list of over 500 addresses; keep that of Changing shorter", n+burst))
+			break
 		}
 	}
 	if w != nil {

@@ -3,6 +3,7 @@ package conformance_test
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -106,5 +107,39 @@ func TestAsynchronousResolvers(t *testing.T) {
 				}
 			}
 		})
+	}
+}
+
+func TestWatchThatOccupiesThePoolGetsAdvice(t *testing.T) {
+	if testing.Short() {
+		t.Skip("-short leaves out that check")
+	}
+	for size, want := range map[int]bool{4: true, 100: false} {
+		h := conformance.ResolverHarness{New: func(*testing.T) resolver.Resolver {
+			pool := make(chan struct{}, size)
+			use := func(ctx context.Context, f func()) error {
+				select {
+				case pool <- struct{}{}:
+					f()
+					<-pool
+				case <-ctx.Done():
+				}
+				return ctx.Err()
+			}
+			return &gossipfake.Resolver{
+				ResolveFunc: func(ctx context.Context) ([]transport.Addr, error) { return nil, use(ctx, func() {}) },
+				WatchFunc:   func(ctx context.Context, _ func()) error { return use(ctx, func() { <-ctx.Done() }) },
+			}
+		}}
+		cases := conformance.ResolverCases(h)
+		c := cases[slices.IndexFunc(cases, func(c conformance.ResolverCase) bool { return c.Name == "watch-ends" })]
+		var report string
+		err := inBubble(t, func(t *testing.T) (err error) {
+			report, err = c.Report(t, h)
+			return err
+		})
+		if err != nil || strings.Contains(report, "Resolve has timed out") != want {
+			t.Errorf("for a pool of %d, the case returned %v, want no error, and advice: %t; it reports:\n%s", size, err, want, report)
+		}
 	}
 }

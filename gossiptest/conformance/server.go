@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// Proxy returns the address at which a plugin must connect to its server or broker, so that the suite can delay requests
-// and let connections die silently. The server's address is a "host:port" for TCP, or the path of a Unix socket, and the result
+// Proxy returns the address at which a plugin must connect to its server or broker, so that the suite can delay requests,
+// lose responses and let connections die silently. The server's address is a "host:port" for TCP, or the path of a Unix socket, and the result
 // has the same form. Proxy calls t.Fatal for any other address, such as a URL.
 //
 // Call Proxy in the harness's New, Open or Changing, with the t that the function receives:
@@ -24,7 +24,7 @@ import (
 //	Open: func(t *testing.T, dir string) storage.Store { return open(t, conformance.Proxy(t, db.Addr), dir) },
 //
 // Only the cases that disturb the traffic start a proxy, which listens on loopback until t ends. At any other time, Proxy
-// returns server. The harness's own clients should connect directly, and the plugin must not replace the address with one
+// returns server, so the other functions of the harness may call it too. The harness's own clients should connect directly, and the plugin must not replace the address with one
 // that the server advertises.
 //
 // The proxy passes TLS through. If the server's host is on loopback, the result has the same host, so that its certificate
@@ -179,18 +179,28 @@ func (n *serverNet) freeze() (cut func()) {
 // serverTime is the time that a server gets to act on a request before it learns that the client has left.
 const serverTime = 5 * tick
 
-// A trap holds back one piece of a request. Each Read of the proxy is a piece.
+// A trap holds back one piece of a request, or drops one piece of a response and resets its connection. Each Read of the proxy
+// is a piece.
 type trap struct {
-	left     atomic.Int64    // the trap catches the piece that brings this to zero
-	release  <-chan struct{} // closed by the case
-	caught   chan struct{}   // closed when the trap holds its piece
+	left   atomic.Int64  // the trap catches the piece that brings this to zero
+	caught chan struct{} // closed when the trap has caught its piece
+
+	// These fields are only for a request.
+	release  <-chan struct{} // closed by the case; nil if the trap is for a response
 	answered chan struct{}   // has a token once the server has sent anything after the piece; buffered
 	client   atomic.Value    // the net.Conn from which the piece came, once it has been delivered
 }
 
-// setTrap holds back the nth piece from now on, until release is closed.
-func (n *serverNet) setTrap(nth int, release <-chan struct{}) *trap {
-	t := &trap{release: release, caught: make(chan struct{}), answered: make(chan struct{}, 1)}
+// holdRequest holds back the nth piece that the plugins send from now on, until release is closed.
+func (n *serverNet) holdRequest(nth int, release <-chan struct{}) *trap {
+	return n.set(nth, &trap{release: release, answered: make(chan struct{}, 1)})
+}
+
+// loseResponse resets a connection instead of delivering the nth piece that the servers send from now on.
+func (n *serverNet) loseResponse(nth int) *trap { return n.set(nth, new(trap)) }
+
+func (n *serverNet) set(nth int, t *trap) *trap {
+	t.caught = make(chan struct{})
 	t.left.Store(int64(nth))
 	n.trap.Store(t)
 	return t
@@ -205,8 +215,12 @@ func (n *serverNet) forward(dst, src net.Conn, data []byte, isRequest bool) {
 	}
 	switch t := n.trap.Load(); {
 	case t == nil:
-	case isRequest && t.left.Add(-1) == 0:
+	case isRequest == (t.release != nil) && t.left.Add(-1) == 0:
 		close(t.caught)
+		if !isRequest {
+			hangUp(dst, true)
+			return
+		}
 		<-t.release
 		t.client.Store(src)
 	case t.client.Load() == dst:

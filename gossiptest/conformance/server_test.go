@@ -121,6 +121,37 @@ func runPooledThroughProxy(n int) func(t *testing.T, name string) error {
 	}
 }
 
+// runRepeatingTransport runs a case on transports that confirm each frame to a server, and send it again if that fails.
+func runRepeatingTransport(t *testing.T, name string) error {
+	server := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(server.Close)
+	h := baseHarness(nil)
+	listen := h.New
+	h.New = func(t *testing.T, n int) (ts []transport.Transport) {
+		url, client := "http://"+conformance.Proxy(t, server.Listener.Addr().String()), &http.Client{Transport: &http.Transport{}}
+		t.Cleanup(client.CloseIdleConnections)
+		repeating := wrappingLinks(func(l transport.Link) brokenLink {
+			return brokenLink{Link: l, send: func(frame []byte) error {
+				if err := l.Send(frame); err != nil {
+					return err
+				}
+				resp, err := client.Post(url, "", nil)
+				if err != nil {
+					return l.Send(frame)
+				}
+				io.Copy(io.Discard, resp.Body)
+				return resp.Body.Close()
+			}}
+		})
+		for _, tr := range listen(t, n) {
+			ts = append(ts, repeating(tr))
+		}
+		return ts
+	}
+	cases := conformance.TransportCases(h)
+	return cases[slices.IndexFunc(cases, func(c conformance.TransportCase) bool { return c.Name == name })].Run(t, h)
+}
+
 // longPolling returns a harness for a resolver whose Watch holds an HTTP request open until the source changes. It gives up on
 // a request after timeout, unless that is zero.
 func longPolling(timeout time.Duration) conformance.ResolverHarness {

@@ -34,7 +34,8 @@ type StoreHarness struct {
 	//
 	// Crash must not close s. Calls on s may still be in progress; they may return any result at any time, but must
 	// not affect the new store. To simulate a process crash, it is enough to copy the files one by one, skipping
-	// any that disappear meanwhile. A file system that discards unsynced data finds more bugs.
+	// any that disappear meanwhile. A file system that discards unsynced data finds more bugs. For a store with a server, kill
+	// the server, start it again, and move the data of s to the name that the harness derives from image.
 	//
 	// If Crash is nil, the cases whose names begin with "crash", and "torn-write", are skipped.
 	Crash func(t *testing.T, s storage.Store, dir, image string) storage.Store
@@ -133,7 +134,7 @@ func (c StoreCase) outcome(t *testing.T, h StoreHarness) outcome {
 		return outcome{skipped: why}
 	}
 	switch c.Name {
-	case separateCase, lateWriteCase, deadConnectionCase:
+	case separateCase, lateWriteCase, lostConnectionCase, deadConnectionCase:
 		defer tr.servers.interpose(t)()
 	}
 	tr.diagnose = diagnoseLateWrite
@@ -222,6 +223,7 @@ func storeCases() []StoreCase {
 		{"recovers", outlastRule, tryStoreRecovers},
 		{separateCase, separateRule, trySeparate},
 		{lateWriteCase, lateWriteRule, tryLateWrite},
+		{lostConnectionCase, outlastRule, tryStoreLosesConnection},
 		{deadConnectionCase, outlastRule, tryStoreDeadConnection},
 		{"history", keepsRule, tryHistory},
 		{"node", keepsRule, tryNodeOnStore},

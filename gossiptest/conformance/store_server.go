@@ -8,7 +8,13 @@ import (
 
 // The cases in this file disturb the traffic between a store and its server; see Proxy.
 
-const lateWriteCase = "late-write"
+const (
+	lateWriteCase = "late-write"
+
+	// mostRequests is the number of requests of one call that a case disturbs in turn. It is enough for a transaction, or for a
+	// TLS handshake before the request.
+	mostRequests = 8
+)
 
 // mayHaveServer reports whether the store, which has had a Put, may keep its data on a server. A persistent store without
 // files must have one, even if it closes its connection after each call.
@@ -51,7 +57,6 @@ func tryLateWrite(ctx context.Context, tr *storeTrial) {
 		overtakings = append(overtakings, overtaking{late: late, next: next, hold: outageLimit})
 	}
 	for i, o := range overtakings {
-		const mostRequests = 8 // enough for a transaction, or for a TLS handshake before the request
 		hasTime := tr.budget(max(o.hold, time.Duration(scaled(5000, 500))*time.Millisecond))
 		for nth := 1; nth <= mostRequests && tr.overtake(ctx, l, fmt.Sprint("late/", i, "/", nth), o, nth); nth++ {
 			if !hasTime() && nth >= 2 {
@@ -71,7 +76,7 @@ func (tr *storeTrial) overtake(ctx context.Context, l ledger, key string, o over
 	tr.warmUp(ctx, l, key)
 	held, release := context.WithCancel(ctx)
 	defer release()
-	trap := tr.servers.setTrap(nth, held.Done())
+	trap := tr.servers.holdRequest(nth, held.Done())
 
 	// A correct store may wait for the held request: it has only one connection, or the request holds a lock.
 	whileHeld := func(f func()) {
@@ -110,6 +115,47 @@ func (tr *storeTrial) overtake(ctx context.Context, l ledger, key string, o over
 	await(trap.answered, 2*serverTime) // some requests get no response
 	tr.settle(ctx, l, what, key)
 	return true
+}
+
+// tryStoreLosesConnection resets the connection instead of delivering each response of a call in turn. Unlike in an outage, the
+// server has then acted, and the client had no warning.
+func tryStoreLosesConnection(ctx context.Context, tr *storeTrial) {
+	l := ledger{}
+	tr.warmUp(ctx, l, "kept")
+	tr.needProxy(tr.mayHaveServer(), "Open", risk{
+		what: "a connection that breaks after the server has acted",
+		harm: "a store that takes the write for undone, or the missing response for a missing key, loses entries",
+	})
+	for i, c := range []briefCall{
+		{what: "a Get", rule: unknownRule, isRead: true},
+		{what: "a Put", rule: seesPutRule, value: []byte("new")},
+		{what: "a Delete", rule: deletedRule},
+	} {
+		hasTime := tr.budget(time.Duration(scaled(5000, 300)) * time.Millisecond)
+		for nth, isCaught := 1, true; isCaught && nth <= mostRequests && (nth == 1 || hasTime()); nth++ {
+			key, what := fmt.Sprint("lost/", i, "/", nth), "after the response to "+c.what+" was lost"
+			tr.warmUp(ctx, l, key)
+			tr.cite(c.rule)
+			trap := tr.servers.loseResponse(nth)
+			during, cancel := context.WithTimeout(ctx, outageLimit)
+			var wrong error
+			if c.isRead {
+				wrong, _ = l.read(during, tr.s, key)
+			} else {
+				l.write(during, tr.s, key, c.value) // the ledger records a failure
+			}
+			cancel()
+			isCaught = trap.disarm()
+			tr.mustAfter(what, wrong)
+			tr.settle(ctx, l, what, key)
+
+			// This finds a store that skips a write because it believes that the server still has that value.
+			tr.cite(seesPutRule)
+			tr.insist(ctx, l, what, key, []byte("old"))
+			l[key] = keyWrites{stored: []byte("old")} // the failed write was not delayed, so it must not be blamed as a late one
+			tr.settle(ctx, l, what+", and a Put of the previous value", key)
+		}
+	}
 }
 
 // tryStoreDeadConnection freezes the connections to the server. It fails only for a wrong answer, because the contract sets no

@@ -74,6 +74,8 @@ type clientDesign struct {
 
 	deletesInAll bool          // Delete names no store
 	ignoresName  bool          // all stores share their keys
+	hidesErrors  bool          // Get takes a failed request for a missing key
+	skipsSame    bool          // Put does nothing if its value is that of the last write that has succeeded
 	isPlain      bool          // writes name no version
 	waits        time.Duration // if not zero, a write waits that long for the request of a canceled one
 	timeout      time.Duration // of a request; zero means none
@@ -93,6 +95,7 @@ type clientStore struct {
 
 	mu      sync.Mutex // guards the fields below, and so allows one write at a time
 	version string
+	last    string        // describes the last write that has succeeded
 	earlier chan struct{} // closed when the last request of a write has ended, or nil
 }
 
@@ -101,6 +104,7 @@ func (s *clientStore) do(ctx context.Context, method string, query url.Values, b
 	if err != nil {
 		return 0, nil, err
 	}
+	req.Close = s.hidesErrors // net/http would repeat a GET that fails on a connection that it has used before
 	resp, err := s.client.Do(req)
 	if err != nil {
 		return 0, nil, err
@@ -113,10 +117,10 @@ func (s *clientStore) do(ctx context.Context, method string, query url.Values, b
 func (s *clientStore) Get(ctx context.Context, key string) ([]byte, error) {
 	status, value, err := s.do(ctx, http.MethodGet, url.Values{"name": {s.name}, "key": {key}}, nil)
 	switch {
+	case status == http.StatusNotFound || err != nil && s.hidesErrors:
+		return nil, storage.ErrNotFound
 	case err != nil:
 		return nil, err
-	case status == http.StatusNotFound:
-		return nil, storage.ErrNotFound
 	}
 	return value, nil
 }
@@ -143,6 +147,10 @@ func (s *clientStore) write(ctx context.Context, method string, query url.Values
 		_, _, err := s.do(ctx, method, query, value)
 		return err
 	}
+	this := method + query.Encode() + string(value)
+	if s.skipsSame && this == s.last {
+		return nil
+	}
 	for {
 		query.Set("version", s.version)
 		query.Set("next", rand.Text())
@@ -151,7 +159,7 @@ func (s *clientStore) write(ctx context.Context, method string, query url.Values
 			return err
 		}
 		if status != http.StatusConflict {
-			s.version = query.Get("next")
+			s.version, s.last = query.Get("next"), this
 			return nil
 		}
 		s.version = string(version)
@@ -290,6 +298,9 @@ func TestStoresWithAServer(t *testing.T) {
 			{"late-write", "has no version, with TLS for a name", clientDesign{isPlain: true, listens: "localhost"}, late},
 			{"late-write", "has no version, with TLS for an IP address", clientDesign{isPlain: true, listens: "127.0.0.1"}, late},
 			{"late-write", "waits only within its process", clientDesign{waits: time.Hour, reopens: true}, late},
+			{"lost-connection", "is correct", clientDesign{}, ""},
+			{"lost-connection", "takes an error for a missing key", clientDesign{hidesErrors: true}, "A nil value and any other error"},
+			{"lost-connection", "skips a write of the previous value", clientDesign{skipsSame: true}, "A Get that starts after a Put"},
 		} {
 			run(tt.name+"/"+tt.how, func(t *testing.T) {
 				report, err := reportStoreCase(t, tt.name, tt.design.harness(t))

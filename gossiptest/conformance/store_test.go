@@ -184,6 +184,6 @@ func ExampleStoreCases() {
 		}
 	}
 	// Output:
-	// 24 cases
+	// 25 cases
 	// crash-during-put: A crash during Put must leave either the old value or the new value.
 }

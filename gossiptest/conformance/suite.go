@@ -48,8 +48,10 @@ type outcome struct {
 func runSuite[C any](t *testing.T, timeout *time.Duration, soaks map[string]time.Duration, cases []C, omitted unset, name func(C) string, run func(*testing.T, C) outcome) {
 	given, failed := *timeout, ""
 	var all findings
+	leftOut := len(cases)
 	for _, c := range cases {
 		t.Run(name(c), func(t *testing.T) {
+			leftOut--
 			if failed != "" {
 				t.Skipf("not checked until the case %s passes", failed)
 			}
@@ -95,6 +97,9 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, soaks map[string]time
 			}
 			finish(result)
 		})
+	}
+	if leftOut > 0 {
+		all.add(fmt.Sprint(leftOut, " cases"), outcome{skipped: "go test -run or -skip has left them out"})
 	}
 	if failed == "" {
 		t.Log(all.summary())

@@ -118,6 +118,7 @@ func TestListOfUnchecked(t *testing.T) {
 		"outage: a failed read, because no Get has failed before its deadline", "remedy: let Flaky",
 		"outage: a failed write",
 		"not checked: history: the long cases are left out; set a Soak",
+		"cases: go test -run or -skip has left them out",
 		"not applicable, as their subtests explain: capabilities",
 	} {
 		var ok bool

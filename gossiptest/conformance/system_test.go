@@ -229,6 +229,7 @@ var systemFaults = []systemFault{
 	}},
 
 	{"dead-connection", "has no keepalives", "rule: A transport that keeps a connection", false, runPooledThroughProxy(30)},
+	{"lost-connection", "repeats a frame whose confirmation was lost", "without a gap", false, runRepeatingTransport},
 	{"separate", "deletes in all stores", "in another store", false, clientDesign{deletesInAll: true}.run},
 	{"late-write", "waits for its request only until a timeout", "late write", false, clientDesign{waits: 2 * time.Second}.run},
 

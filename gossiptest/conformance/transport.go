@@ -158,7 +158,7 @@ func (c TransportCase) outcomeOfNew(t *testing.T, h TransportHarness, finish fun
 	if why := tr.plan(c.Name, h.Soak); why != "" {
 		return outcome{skipped: why}
 	}
-	if c.Name == deadConnectionCase {
+	if c.Name == lostConnectionCase || c.Name == deadConnectionCase {
 		defer tr.servers.interpose(t)()
 	}
 	acceptRule := strangersRule

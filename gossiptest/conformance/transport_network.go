@@ -62,6 +62,12 @@ func trySplitWrites(ctx context.Context, tr *transportTrial) {
 // tryLostConnection breaks a connection within a frame. The link must either close or resume without a gap.
 func tryLostConnection(ctx context.Context, tr *transportTrial) {
 	tr.listBrokerRisks()
+	if tr.servers.count() > 0 {
+		tr.loseBrokerResponses(ctx)
+		if !tr.listens() {
+			return
+		}
+	}
 	l, s, data := tr.needListener(1), tr.serve(ctx, 1), newNoise(2000)
 	for k := range 4 {
 		p, d, a := s.proxied(ctx, 0, l)

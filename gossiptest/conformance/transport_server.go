@@ -3,6 +3,7 @@ package conformance
 import (
 	"context"
 	"errors"
+	"time"
 )
 
 // tryTransportDeadConnection freezes the connections to the broker, as a NAT does that has lost its state.
@@ -25,6 +26,28 @@ func tryTransportDeadConnection(ctx context.Context, tr *transportTrial) {
 		}
 		return nil
 	}))
+}
+
+// loseBrokerResponses resets single connections to a broker that stays up, each time instead of delivering what the broker has
+// sent on it. That loses a message, or the confirmation of one, which a client may then publish again.
+func (tr *transportTrial) loseBrokerResponses(ctx context.Context) {
+	if soakTime(tr.harness.Soak) == 0 {
+		tr.notChecked("a connection that breaks after the broker has acted; run without -short, and leave Soak at its default")
+		return
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	o := &outageTrial{transportTrial: tr, acceptor: tr.serve(ctx, 0, 1)}
+	for nth, hasTime := 1, tr.budget(15*time.Second); nth <= 12 && hasTime(); nth++ {
+		l := o.track(ctx, "a busy link", func() {}, func(int64) { sleep(ctx, 2*time.Millisecond) })
+		sleep(ctx, tick)
+		trap := tr.servers.loseResponse(nth)
+		await(trap.caught, time.Second)
+		trap.disarm()
+		l.expect(10)
+		o.awaitSettled(ctx, promptly, []*trackedLink{l}, []*trackedLink{l}) // the outages of Flaky judge a link that stays silent
+		o.closeLinks(l.dialed, l.accepted)
+	}
 }
 
 // listBrokerRisks lists what the suite cannot do to a transport that has no listener.
