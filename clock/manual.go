@@ -13,6 +13,8 @@ import (
 // By default, a node with a Manual clock does not delay frames in order to batch them, because the delay would last
 // until the test advances the clock. Writes therefore reach the node's peers while the clock stands still.
 //
+// In a test, move a Manual clock with gossiptest.Advance, which waits for the nodes to react.
+//
 // The node also finds a Manual clock behind a wrapper that has a method "Unwrap() Clock", which returns what it wraps.
 type Manual interface {
 	Clock
@@ -28,6 +30,9 @@ type mock struct {
 }
 
 func (c mock) Advance(d time.Duration) { c.m.Add(d) }
+
+// Mock lets gossiptest.Advance stop at each timer of the Mock.
+func (c mock) Mock() *bclock.Mock { return c.m }
 
 // AfterFunc creates the timer with a distant deadline, and then resets it. The Mock schedules a timer before it
 // stores the function, and without a lock, so a timer that is due could otherwise fire without calling f.

@@ -30,6 +30,8 @@ func (g *Gossip) initHook() {
 		Ping:       g.cfg.Timers.Ping,
 		Stopping:   g.stopped,
 		Clock:      g.cfg.Clock,
+		Name:       g.cfg.Name,
+		Transport:  g.cfg.Transport,
 		Scheduler:  g.sched,
 		Recorder:   recorder,
 		Goroutines: &g.goroutines,

@@ -10,6 +10,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/callout"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -20,6 +21,8 @@ type pluginTraits struct {
 	maxFrame        int            // see transport.MaxFrame
 	allowsPlaintext bool           // see transport.PlaintextAllower
 	isClockManual   bool           // see clock.Manual
+
+	nameRecorders []simhook.NameRecorder // the layers of the Transport that belong to a test's network
 }
 
 // traitsOf asks the plugins of c, which may be nil, for their traits. It returns an error if one of them panics.
@@ -39,6 +42,11 @@ func traitsOf(c *Config) (t pluginTraits, err error) {
 	ask("Transport.Unwrap", func() {
 		limiter, _ = plugin.As[transport.FrameLimiter](c.Transport)
 		allower, _ = plugin.As[transport.PlaintextAllower](c.Transport)
+		for layer := range plugin.Layers(c.Transport) {
+			if r, ok := layer.(simhook.NameRecorder); ok {
+				t.nameRecorders = append(t.nameRecorders, r)
+			}
+		}
 	})
 	if limiter != nil {
 		ask("Transport.MaxFrame", func() { t.maxFrame = limiter.MaxFrame() })

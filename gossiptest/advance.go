@@ -10,18 +10,25 @@ import (
 
 	bclock "github.com/benbjohnson/clock"
 
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/internal/plugin"
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
 // Advance moves a manual clock forward by d, and returns when the nodes and the code under test have reacted: frames
-// have been delivered, entries have expired, and callbacks and watches have handled the changes. The clock is either
-// a [Clock] or a Mock from github.com/benbjohnson/clock. With a d of zero, Advance only waits for the reactions to
-// earlier calls.
+// have been delivered, entries have expired, and callbacks and watches have handled the changes. With a d of zero,
+// Advance only waits for the reactions to earlier calls.
+//
+// The clock may be a [Clock], a Mock from github.com/benbjohnson/clock, any [clock.Manual] or a wrapper that unwraps to one, or
+// any other value with the methods Now and Advance of a clock.Manual, such as the fake clock of github.com/jonboulle/clockwork.
 //
 // Advance stops at every timer that becomes due, and waits there until all goroutines of the test are blocked, as
 // testing/synctest does. Nodes therefore exchange their heartbeats and stay connected. It needs no synctest bubble,
 // and may be used in parallel tests. It cannot see data in flight on a real socket, and does not wait for a goroutine
 // that sleeps in real time.
+//
+// Only a Clock and a Mock reveal when their timers are due. Advance moves other clocks in steps of [Interval], or in 10,000 equal
+// steps if d is longer than 100 seconds, so their timers may fire one step late.
 //
 // The cost is proportional to the number of timers that fire, and grows with the number of goroutines in the process,
 // including those of parallel tests that wait for their turn. To let hours pass, lengthen Config.Interval and
@@ -29,22 +36,45 @@ import (
 // this function. A Mock has no such shortcut: its Add and Set sleep for a millisecond after each timer, so the nodes
 // keep setting new ones, and an hour takes three idle nodes 15 seconds or more.
 //
-// The test fails if d is negative, or if a goroutine keeps running or waits for a mutex for ten seconds, not counting
-// the time that it waits for a processor on a busy machine.
+// The test fails if clk is not a manual clock, if d is negative, or if a goroutine keeps running or waits for a mutex for
+// ten seconds, not counting the time that it waits for a processor on a busy machine. It gets a warning if nothing uses the
+// clock; see the package documentation.
 //
 // Advance must be called from the goroutine running the test, and not within [Run], which has [Sim.RunFor].
-func Advance[C *Clock | *bclock.Mock](t testing.TB, clk C, d time.Duration) {
+func Advance[C any](t testing.TB, clk C, d time.Duration) {
+	// The constraint cannot require even the method Now. Programs call Advance from generic functions with the constraint
+	// *Clock | *bclock.Mock, and such a type parameter has no methods. Nor can a union list an interface with methods.
 	t.Helper()
-	var c stepper
-	switch clk := any(clk).(type) {
-	case *Clock:
-		c = clk
-	case *bclock.Mock:
-		c = mockStepper{clk}
+	c, err := stepperOf(clk, d)
+	if err == nil {
+		err = advance(c, d, settleTimeout)
 	}
-	if err := advance(c, d, settleTimeout); err != nil {
+	if err != nil {
 		t.Fatalf("gossiptest: Advance(%v): %v", d, err)
 	}
+	if d > 0 {
+		auditAdvance(t, clk)
+	}
+}
+
+// stepperOf returns the stepper that moves clk by d.
+func stepperOf(clk any, d time.Duration) (stepper, error) {
+	switch clk := clk.(type) {
+	case *Clock:
+		return clockStepper{clk}, nil
+	case *bclock.Mock:
+		return mockStepper{clk}, nil
+	case interface{ Mock() *bclock.Mock }: // the result of clock.Wrap
+		return mockStepper{clk.Mock()}, nil
+	case advancer:
+		now := clk.Now()
+		return &blindStepper{clock: clk, step: max(Interval, d/maxBlindSteps), now: now, end: now.Add(d)}, nil
+	case clock.Clock:
+		if manual, ok := plugin.As[clock.Manual](clk); ok {
+			return stepperOf(manual, d)
+		}
+	}
+	return nil, fmt.Errorf("%T is not a manual clock: pass a clock.Manual, which has the method Advance(time.Duration)", clk)
 }
 
 // settleTimeout is how long Advance waits for the goroutines of a test to block; see goroutines.Stopwatch.
@@ -82,6 +112,41 @@ func advance(c stepper, d, timeout time.Duration) error {
 		c.Advance(max(0, next.Sub(now)))
 	}
 	return fmt.Errorf("%d timers with no delay fired at %v: is one resetting itself in a loop?", maxImmediate, c.Now())
+}
+
+// clockStepper adapts a Clock to the interface stepper, so that Advance does not count as a user of the clock.
+type clockStepper struct{ *Clock }
+
+func (c clockStepper) Now() time.Time { return c.peek() }
+
+// An advancer is a manual clock of any library.
+type advancer interface {
+	Now() time.Time
+	Advance(time.Duration)
+}
+
+// maxBlindSteps limits the cost of a long advance, because each step captures the stacks of all goroutines.
+const maxBlindSteps = 10_000
+
+// A blindStepper stands in for the timers of a clock that does not reveal them. It reports one after each step until the
+// time end. It then reports one that is due immediately, because the reactions to the last step, or to the calls before
+// an advance by zero, may have set a timer with no delay. It keeps its own time, so that the steps end whatever the clock reports.
+type blindStepper struct {
+	clock    advancer
+	step     time.Duration
+	now, end time.Time
+	isDone   bool
+}
+
+func (b *blindStepper) Now() time.Time { return b.now }
+
+func (b *blindStepper) Advance(d time.Duration) {
+	b.now, b.isDone = b.now.Add(d), d == 0
+	b.clock.Advance(d)
+}
+
+func (b *blindStepper) Next() (time.Time, bool) {
+	return b.now.Add(min(b.step, b.end.Sub(b.now))), !b.isDone
 }
 
 // mockStepper adapts a Mock to the interface stepper.

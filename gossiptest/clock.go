@@ -3,6 +3,7 @@ package gossiptest
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
@@ -34,6 +35,9 @@ type Clock struct {
 	armed  agenda.Queue[*timer] // timers that have not fired or been stopped
 	serial uint64               // number of calls to AfterFunc and Reset so far
 	moving bool
+
+	isUsed      atomic.Bool // whether Now or AfterFunc has been called, other than by the function Advance
+	isSuspected atomic.Bool // whether Advance has arranged for a warning if the clock stays unused
 }
 
 var _ clock.Manual = (*Clock)(nil)
@@ -53,6 +57,12 @@ func NewClock(start time.Time) *Clock {
 
 // Now returns the clock's current time.
 func (c *Clock) Now() time.Time {
+	c.isUsed.Store(true)
+	return c.peek()
+}
+
+// peek is like Now, but does not count as a use of the clock.
+func (c *Clock) peek() time.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.now
@@ -60,6 +70,7 @@ func (c *Clock) Now() time.Time {
 
 // AfterFunc schedules f to be called when the clock has advanced by d.
 func (c *Clock) AfterFunc(d time.Duration, f func()) clock.Timer {
+	c.isUsed.Store(true)
 	t := &timer{clock: c, f: f}
 	t.Reset(d)
 	return t

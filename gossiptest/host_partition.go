@@ -27,6 +27,7 @@ func (c *Cluster[A]) Partition(hosts ...int) {
 	c.sim.mu.Lock()
 	defer c.sim.mu.Unlock()
 	c.heals = append(c.heals, heal)
+	c.sim.coverage.imposed = append(c.sim.coverage.imposed, f)
 }
 
 // Heal ends all partitions that [Cluster.Partition] has made on c. It does not affect injected faults.

@@ -2,16 +2,16 @@ package gossiptest
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/plugin"
+	"github.com/grapevine-go/grapevine/internal/sim/nethook"
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
@@ -55,7 +55,9 @@ const clusterID = "gossiptest"
 // stopped the node.
 //
 // The first node on a network is connected immediately, and later nodes are connected once they have heard from a
-// peer. That wait has no timeout: NewNode fails the test if the node stops, but blocks if the node cannot join.
+// peer. If that takes long, NewNode prints the likely cause and keeps waiting. It fails the test if the node stops, or if
+// a manual clock stands still for ten seconds of the wait, or for an hour in a bubble. Unlike StartNode, NewNode does not
+// advance the clock, so with a manual clock, add latency only after the nodes have started.
 //
 // NewNode then waits until the node and the others in its cluster know each other as members, so that calls between
 // them succeed. It skips the nodes that have stopped or left, and those that the network has cut off. If something
@@ -80,21 +82,19 @@ func NewNode(t testing.TB, opts *NodeOptions) *Node {
 	if opts.Configure != nil {
 		opts.Configure(&cfg)
 	}
+	recordName(tr, cfg.Name)
 	g, err := gossip.New(cfg)
 	if err != nil {
 		tr.Close()
 		t.Fatalf("gossiptest: node %d: %v", cfg.NodeID, err)
 	}
 	n.Gossip, n.Addr = g, tr.Addr()
-	clk, _ := plugin.As[clock.Manual](cfg.Clock)
-	stop, ended := runUntilStopped(t, fmt.Sprintf("node %d: ", cfg.NodeID), clk, g)
-	n.stop = stop
-	select {
-	case <-g.Connected():
-	case <-ended: // the cleanup reports the error
-		t.Fatalf("gossiptest: node %d stopped before it was connected", cfg.NodeID)
-	}
+	audit := auditOf(t, goroutines.ID())
+	run := runUntilStopped(t, g, stopPolicy{label: fmt.Sprintf("node %d: ", cfg.NodeID), clock: manualClock(hook.Of(g))})
+	n.stop = run.stop
+	awaitConnected(t, n, cfg.NodeID, run.done)
 	introduce(t, n.Network, &resident{g: g, addr: n.Addr, cfg: cfg})
+	audit.addNode(hook.Of(g), tr, run.cancel)
 	return n
 }
 
@@ -134,61 +134,54 @@ func (n *Node) Crash() {
 // its node to the end. The test fails if Run then returns an error. To stop the application sooner, call stop,
 // which returns the result of Run instead of failing the test. It may be called more than once.
 //
+// If Run is slow to return, Start prints a warning. If app is or embeds a node with a manual clock, and has not stopped
+// after ten seconds, or after an hour in a bubble, the clock is advanced until the node's shutdown times out. The
+// error of Run then names what was blocked, such as a callback.
+//
 // Start must be called from the goroutine running the test. It may be called in a testing/synctest bubble.
 func Start(t testing.TB, app App) (stop func() error) {
 	t.Helper()
-	stop, _ = runUntilStopped(t, "", nil, app)
-	return stop
+	node := nodeOf(app)
+	if node == nil {
+		return runUntilStopped(t, app, stopPolicy{isPatient: true}).stop
+	}
+	audit := auditOf(t, goroutines.ID())
+	recordName(node.Transport, node.Name)
+	run := runUntilStopped(t, app, stopPolicy{clock: manualClock(node), isPatient: true})
+	audit.addNode(node, node.Transport, run.cancel)
+	return run.stop
 }
 
-// stopTimeout is how long to wait for a node with a manual clock to stop; see goroutines.Stopwatch. After that, the test
-// helper advances the clock so that the node's own shutdown timeout can expire. Otherwise a blocked callback would
-// hang the test.
-const stopTimeout = 3 * time.Second
-
-// runUntilStopped runs app on a new goroutine until the returned function stop is called or the test finishes.
-// runReturned is closed when app.Run returns. If the application uses a manual clock, clk is that clock; otherwise it
-// is nil.
-func runUntilStopped(t testing.TB, name string, clk clock.Manual, app App) (stop func() error, runReturned <-chan struct{}) {
-	t.Helper()
-	// t.Context is canceled before any cleanup runs. Ignore that cancellation so that each application or node is
-	// stopped by its own cleanup, one after another, instead of all at once.
-	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context()))
-	var result error // valid once done is closed
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		result = app.Run(ctx)
-	}()
-	end := func() error {
-		cancel()
-		for clk != nil && !isClosedWithin(done, stopTimeout) {
-			clk.Advance(time.Minute)
-		}
-		<-done
-		return result
+// nodeOf returns the node that app is or embeds, or nil.
+func nodeOf(app App) *hook.Node {
+	holder, ok := app.(hook.Holder)
+	if !ok {
+		return nil
 	}
-	var stopped atomic.Bool // whether the test called the stop function, and so received the error itself
-	t.Cleanup(func() {
-		if err := end(); err != nil && !stopped.Load() {
-			t.Errorf("gossiptest: %sRun: %v", name, err)
-		}
-	})
-	return func() error {
-		stopped.Store(true)
-		return end()
-	}, done
+	defer func() { _ = recover() }() // an embedded pointer is nil if the application creates its node in Run
+	return hook.Of(holder)
 }
 
-// isClosedWithin waits until done is closed or the timeout has expired, and reports whether done is closed.
-func isClosedWithin(done <-chan struct{}, timeout time.Duration) bool {
-	ctx, cancel := goroutines.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	select {
-	case <-done:
-	case <-ctx.Done():
+// manualClock returns the clock of node if it is manual, and otherwise nil.
+func manualClock(node *hook.Node) clock.Manual {
+	clk, _ := plugin.As[clock.Manual](node.Clock)
+	return clk
+}
+
+// layerOf returns the outermost layer of tr that implements I, even behind a wrapper that lacks an Unwrap method.
+func layerOf[I any](tr transport.Transport) (layer I, ok bool) {
+	if layer, ok = plugin.As[I](tr); ok {
+		return layer, true
 	}
-	return isDone(done)
+	return plugin.Hidden[I](tr)
+}
+
+// recordName lets the faults of an in-memory network find the endpoint tr by the name of its node. gossip.New does the
+// same, but only if every wrapper of the endpoint has an Unwrap method.
+func recordName(tr transport.Transport, name string) {
+	if ep, ok := layerOf[nethook.Endpoint](tr); ok {
+		ep.RecordName(simhook.NodeName(name))
+	}
 }
 
 // String returns the node's ID and address, for test messages.

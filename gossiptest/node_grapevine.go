@@ -11,7 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine"
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/internal/plugin"
+	"github.com/grapevine-go/grapevine/internal/node/hook"
 	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/grapevine-go/grapevine/transport"
@@ -31,7 +31,8 @@ import (
 // nil, the network replaces Listen, Advertise, Seeds, Keys and TLS, and its clock is the default Clock. Dir is replaced
 // by a store in memory, which a later node with the same Name and Dir takes over. Cluster has a default, the gossip
 // interval is [Interval], and a node that is alone on the network calls Bootstrap. To inject faults, pass
-// transport.MakeAddr("mem", node.Addr()) to the methods of the network.
+// transport.MakeAddr("mem", name) to the methods of the network, where name is the node's Name or the result of its method
+// Addr. A restarted node has a new address, so only a cut by Name still applies to it.
 //
 // StartNode advances a manual clock only if the node cannot join otherwise: if the network has latency, if the node
 // has the Name of an earlier one, if it is DialOnly, or if WaitReady is set and the node is not the first.
@@ -67,13 +68,14 @@ func StartNode(t testing.TB, network *Network, cfg grapevine.Config) *grapevine.
 // Pass the host itself, and not a wrapper. Its method Config only returns the configuration of a new endpoint, and
 // a node that is created from that configuration is neither bootstrapped, awaited nor closed.
 func NetworkHost(t testing.TB, network *Network) grapevine.Host {
-	return networkHost{t: t, network: cmp.Or(network, NewNetwork(nil, nil))}
+	return networkHost{t: t, goroutine: goroutines.ID(), network: cmp.Or(network, NewNetwork(nil, nil))}
 }
 
 // A networkHost starts nodes on an in-memory network for the duration of a test.
 type networkHost struct {
-	t       testing.TB
-	network *Network
+	t         testing.TB
+	goroutine string // the ID of the goroutine running the test
+	network   *Network
 }
 
 func (nh networkHost) Config() gossip.Config { return nextConfig(nh.network) }
@@ -104,6 +106,7 @@ func (nh networkHost) StartNode(ctx context.Context, cfg grapevine.Config) (*gra
 			configure(c)
 		}
 		r.cfg = *c
+		recordName(h.cfg.Transport, c.Name)
 	}
 	cfg.Host, cfg.Cluster = h, cmp.Or(cfg.Cluster, clusterID)
 	n, err := grapevine.Start(ctx, cfg)
@@ -112,12 +115,13 @@ func (nh networkHost) StartNode(ctx context.Context, cfg grapevine.Config) (*gra
 		return nil, err
 	}
 	r.g = n.Gossip
-	clk, _ := plugin.As[clock.Manual](n.Clock())
-	runUntilStopped(t, fmt.Sprintf("node %d: ", n.GetNodeID()), clk, crashable{n})
+	audit, clk := auditOf(t, nh.goroutine), manualClock(hook.Of(n))
+	run := runUntilStopped(t, crashable{n}, stopPolicy{label: fmt.Sprintf("node %d: ", n.GetNodeID()), clock: clk})
 	if clk != nil {
 		advanceUntilJoined(clk, network, r, cfg.WaitReady)
 	}
 	introduce(t, network, r)
+	audit.addNode(hook.Of(n), h.cfg.Transport, run.cancel)
 	return n, nil
 }
 

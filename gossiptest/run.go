@@ -136,7 +136,7 @@ const (
 //	GOSSIPTEST_CHECK=all   run every seed twice; "none" runs no seed twice
 //	GOSSIPTEST_SHRINK=10m  spend this long shrinking a failure; the default is 20s, and 0 disables shrinking
 //	GOSSIPTEST_SAVE=0      do not save failures
-//	GOSSIPTEST_STRICT=1    fail instead of warning; see Sim.Strict
+//	GOSSIPTEST_STRICT=1    fail instead of warning, also outside Run; see Sim.Strict
 func Run(t *testing.T, body func(s *Sim)) {
 	t.Helper()
 	RunSeeds(t, defaultRuns, body)
@@ -371,7 +371,7 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	used := s.world.Usage()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.coverage.unreached = s.unreachedFaults(used)
+	s.coverage.unreached = slices.Concat(s.unreachedFaults(used), s.idleSteps(len(used)))
 	s.coverage.noted = append(s.coverage.noted, lateWarnings(earlier)...)
 	slices.SortStableFunc(s.failures, func(a, b failure) int { return compareMessages(a.message, b.message) })
 	slices.SortStableFunc(s.logs, compareMessages)

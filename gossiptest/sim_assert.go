@@ -48,7 +48,7 @@ func (s *Sim) await(within time.Duration, f func() error) error {
 // the cause. f runs on its own goroutine while everything else is blocked, and must not modify anything.
 func (s *Sim) Always(what string, f func() error) {
 	place := s.helpers.caller()
-	s.At(s.Now(), func() {
+	s.at(s.Now(), func() {
 		for s.ctx.Err() == nil {
 			if err := f(); err != nil {
 				s.recordFailureAt(place, what, fmt.Sprintf("%s: %v", what, err))
@@ -316,7 +316,7 @@ func (s *Sim) followAgreement(firstHost int, cluster any) {
 		return
 	}
 	s.agreed = -1
-	s.At(s.Now(), func() {
+	s.at(s.Now(), func() {
 		for s.ctx.Err() == nil {
 			if s.trackedCheck.converged(cluster) {
 				s.mu.Lock()

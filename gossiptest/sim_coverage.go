@@ -3,10 +3,8 @@ package gossiptest
 import (
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
-	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/fault"
@@ -43,6 +41,11 @@ func (s *Sim) Sometimes(what string, reached bool) {
 // A fault has no effect if it cannot have reached the code, as a store fault on hosts that never use [Host.Store]. Strict
 // makes that a failure only for faults passed to [Sim.Faults] after [Sim.Machines], and for an explicit power loss without
 // the runtime overlay. The default kinds of [Sim.Chaos] get no such warning.
+//
+// Strict does not affect the warnings about a fault without a duration and about a cut with all hosts on one side. Only
+// GOSSIPTEST_STRICT=1 makes them failures, and only if no fault of the same kind has had an effect in any run, because a test
+// that draws its faults at random may draw an idle one. The warning about a function that [Sim.At] never ran is never a
+// failure, because the function may be a deadline.
 func (s *Sim) Strict() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -61,8 +64,9 @@ type coverage struct {
 	rerunDiff    string          // see outcome.rerunDiff
 	earlier      string          // see earlierText
 	noted        []warning       // recorded by Sim.warn
-	unreached    []warning       // about faults that could not reach the code under test
+	unreached    []warning       // about faults and other steps that could not reach the code under test
 	chosen       fault.Schedule  // the faults that the test passed to Faults, without those of Chaos
+	imposed      fault.Schedule  // the partitions of Cluster.Partition
 }
 
 // A goal records whether any call to Sometimes with a given description has found its condition true.
@@ -109,7 +113,10 @@ func (s *Sim) count(t *tally, operation func() error) (ok bool) {
 type warning struct {
 	what     string // the same in every run
 	detail   string
-	advisory bool // not a failure, even under Strict
+	advisory bool // does not fail the run, even under Strict
+	// failsIfConstant lets an advisory warning fail the test under GOSSIPTEST_STRICT, provided that every run has it. Sim.Strict
+	// does not have that effect, because it is part of tests that were written before the warning existed.
+	failsIfConstant bool
 }
 
 // warn records a warning about the run, unless the run already has one with the same what. s.mu must not be held.
@@ -153,6 +160,7 @@ type summary struct {
 	goals    goalSet
 	examples map[string]string // the first occurrence of each warning, by warning.what
 	runs     map[string]int    // the number of runs with each warning
+	constant map[string]int    // the number of runs in which each warning had failsIfConstant
 	earlier  string            // that of the last run; see earlierText
 }
 
@@ -178,10 +186,13 @@ func (r *runner) cover(a attempt, i int, c *coverage) bool {
 	m := &r.summary
 	m.earlier = c.earlier
 	if m.runs == nil {
-		m.runs, m.examples = make(map[string]int), make(map[string]string)
+		m.runs, m.constant, m.examples = make(map[string]int), make(map[string]int), make(map[string]string)
 	}
 	for _, w := range warnings {
 		m.runs[w.what]++
+		if w.failsIfConstant {
+			m.constant[w.what]++
+		}
 		if m.runs[w.what] == 1 {
 			m.examples[w.what] = fmt.Sprintf("(seed %d: %s)", a.seed, w.detail)
 			if !w.advisory {
@@ -200,7 +211,15 @@ func (r *runner) summarize() {
 	r.t.Helper()
 	m := &r.summary
 	for _, what := range slices.Sorted(maps.Keys(m.runs)) {
-		r.warn(fmt.Sprintf("%s in %d of %d runs %s", what, m.runs[what], r.settings.runs, m.examples[what]))
+		text := fmt.Sprintf("%s in %d of %d runs %s", what, m.runs[what], r.settings.runs, m.examples[what])
+		switch {
+		case m.constant[what] < r.settings.runs:
+			r.warn(text)
+		case r.settings.strict:
+			r.fail(text + "\n")
+		default:
+			r.warn(text + strictHint)
+		}
 	}
 	for _, what := range slices.Sorted(maps.Keys(m.goals)) {
 		g := m.goals[what]
@@ -217,11 +236,5 @@ func (r *runner) summarize() {
 
 func (r *runner) warn(text string) {
 	r.t.Helper()
-	text = strings.TrimRight(r.printable(section{major, text}), "\n")
-	if testing.Verbose() {
-		r.t.Log("gossiptest: warning: " + text)
-		return
-	}
-	// Without -v, the log of a test that passes is discarded.
-	fmt.Fprintf(os.Stderr, "%s: gossiptest: warning: %s\n", r.name, text)
+	printWarning(r.t, strings.TrimRight(r.printable(section{major, text}), "\n"))
 }

@@ -45,6 +45,9 @@ import (
 // the faults to both directions. A Weather adds nothing to the data on the wire. When a fault begins, a frame
 // counts as in flight until it has been handed to the real transport.
 //
+// If this package runs a node on a wrapped transport, it warns at the end of the test about faults that have missed, such as a
+// partition with all wrapped transports on one side.
+//
 // # Time
 //
 // Times are measured from the call to NewWeather, on the clock in its options. In a testing/synctest bubble, the
@@ -73,6 +76,7 @@ type Weather struct {
 	datagram    float64
 	alarm       agenda.Alarm // fires when the next simulated event is due
 	afterUnlock []func()     // functions to call after unlocking mu
+	misses      weatherMisses
 }
 
 // WeatherOptions configure a Weather. The zero value is ready for use.
@@ -123,11 +127,15 @@ func (w *Weather) Faults(faults ...fault.Fault) {
 	}
 	for _, f := range faults {
 		w.schedule = append(w.schedule, f)
+		w.misses.scheduled = append(w.misses.scheduled, f)
 		i, now := w.faults.Add(f), w.net.Now()
 		if f.End() < now || f.For == 0 {
 			continue
 		}
-		w.net.After(f.At-now, func() { w.faults.Begin(i, math.MaxInt64) })
+		w.net.After(f.At-now, func() {
+			w.misses.hasBegun = true
+			w.faults.Begin(i, math.MaxInt64)
+		})
 		w.net.After(f.End()-now, func() { w.faults.End(i) })
 	}
 }
@@ -157,6 +165,7 @@ func (w *Weather) Begin(f fault.Fault) (end func()) {
 	defer w.unlock()
 	f.At, f.For = w.net.Now(), 0
 	w.check("Begin", &f)
+	w.misses.imposed = append(w.misses.imposed, f)
 	i := w.faults.Add(f)
 	w.faults.Begin(i, math.MaxInt64)
 	return func() {

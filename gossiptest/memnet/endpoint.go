@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/sim/nethook"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -19,15 +20,19 @@ const maxBacklog = 1024
 type endpoint struct {
 	network  *Network
 	addr     transport.Addr
-	links    []*link // links that this side has not closed, in the order in which they were opened
-	dials    []*dial // dials in progress
-	backlog  []*link // links waiting for Accept, oldest first
+	alias    transport.Addr // the Name of the endpoint's node as an address, or zero
+	links    []*link        // links that this side has not closed, in the order in which they were opened
+	dials    []*dial        // dials in progress
+	backlog  []*link        // links waiting for Accept, oldest first
 	incoming sync.Cond
 	closed   bool
 	silent   bool
 }
 
-var _ transport.FrameLimiter = (*endpoint)(nil)
+var (
+	_ transport.FrameLimiter = (*endpoint)(nil)
+	_ nethook.Endpoint       = (*endpoint)(nil)
+)
 
 // A dial is a call to Dial that is in progress.
 type dial struct {
@@ -46,6 +51,8 @@ func newEndpoint(n *Network, addr transport.Addr) *endpoint {
 }
 
 func (ep *endpoint) Addr() transport.Addr { return ep.addr }
+
+func (ep *endpoint) HookNetwork() *nethook.Network { return nethook.Of(ep.network) }
 
 func (ep *endpoint) MaxFrame() int { return ep.network.maxFrame }
 
@@ -97,6 +104,7 @@ func (ep *endpoint) startDial(ctx context.Context, to transport.Addr) (*dial, er
 	case to.Network() != networkName:
 		return nil, fmt.Errorf("network %q is not %q", to.Network(), networkName)
 	}
+	n.inUse[to] = true
 	d := &dial{endpoint: ep, to: to, done: make(chan struct{})}
 	ep.dials = append(ep.dials, d)
 	n.post(&packet{route: route{ep.addr, to}, sender: ep, dial: d, arrive: func() { n.dialArrived(d) }})

@@ -42,6 +42,16 @@ import (
 //
 // [Network.Crash] and [Network.Silence] affect only the current endpoint at an address, and its links.
 //
+// # Naming a node in a fault
+//
+// The address in a fault may be that of an endpoint, or the Name of the node that uses it, as in
+// transport.MakeAddr("mem", "orders-1"). A cut or a link setting by Name follows the node if it restarts at another
+// address, as those of gossiptest.StartNode do. If an endpoint has ever had the address, the fault refers to that
+// endpoint and not to a Name. Faults ignore the network name of an address. Dial accepts only real addresses.
+//
+// If package gossiptest runs a node on the network, it warns at the end of the test about faults that have missed, such
+// as one whose address no node has had.
+//
 // # Determinism
 //
 // Traffic that is due at the same time arrives in the order in which it was sent. An event that affects several
@@ -60,11 +70,14 @@ type Network struct {
 	lastName  int                          // number in the last name that Listen generated
 	lastID    uint64                       // last result of NextID
 	latency   time.Duration
-	links     map[route]LinkOptions
-	groups    map[transport.Addr][]int // partition groups that each address is in; nil if there is no partition
+	links     map[route]linkSetting
+	lastLink  int       // number of calls to SetLink
+	groups    partition // nil if there is no partition
 	oneWay    map[route]bool
 	stats     Stats
+	named     []*endpoint // the endpoints that have an alias, oldest first
 	traffic
+	misses
 }
 
 // networkHook is an alias so that the embedded field of Network is not exported.
@@ -92,6 +105,15 @@ type Stats struct {
 // A route is one direction of the path between two addresses.
 type route struct{ from, to transport.Addr }
 
+// A partition holds the groups that each address or alias is in.
+type partition map[transport.Addr][]int
+
+// A linkSetting is the result of a call to SetLink.
+type linkSetting struct {
+	LinkOptions
+	serial int // lets the later call win if one has named a node by its address, and another by its Name
+}
+
 // networkName is the network name in the addresses of endpoints.
 const networkName = "mem"
 
@@ -110,10 +132,12 @@ func New(clk clock.Clock, opts *Options) *Network {
 		maxFrame:  cmp.Or(opts.MaxFrame, defaultMaxFrame),
 		endpoints: make(map[transport.Addr]*endpoint),
 		latency:   opts.Latency,
-		links:     make(map[route]LinkOptions),
+		links:     make(map[route]linkSetting),
 		oneWay:    make(map[route]bool),
+		misses:    misses{inUse: make(map[transport.Addr]bool)},
 	}
-	nethook.Of(n).Connects = n.connects
+	hook := nethook.Of(n)
+	hook.Connects, hook.TakeWarnings, hook.Clock = n.connects, n.takeWarnings, n.clock
 	return n
 }
 
@@ -137,6 +161,7 @@ func (n *Network) Listen(name string) transport.Transport {
 	}
 	ep := newEndpoint(n, addr)
 	n.endpoints[addr] = ep
+	n.inUse[addr] = true
 	n.release() // retry dials that were blocked by Silence on the previous endpoint at addr
 	return ep
 }
@@ -179,7 +204,22 @@ func (n *Network) SetLink(from, to transport.Addr, opts LinkOptions) {
 	checkLatency("SetLink", opts.Latency)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.links[route{from, to}] = opts
+	n.lastLink++
+	n.links[route{n.target("SetLink", from), n.target("SetLink", to)}] = linkSetting{opts, n.lastLink}
+}
+
+// latencyOf returns the one-way latency of route p. n.mu must be held.
+func (n *Network) latencyOf(p route) time.Duration {
+	if len(n.links) == 0 {
+		return n.latency
+	}
+	latest := linkSetting{LinkOptions: LinkOptions{Latency: n.latency}}
+	for _, key := range n.spellings(p) {
+		if s := n.links[key]; s.serial > latest.serial {
+			latest = s
+		}
+	}
+	return latest.Latency
 }
 
 func checkLatency(caller string, d time.Duration) {
@@ -215,11 +255,16 @@ func (n *Network) Stats() Stats {
 func (n *Network) Partition(groups ...[]transport.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.groups = make(map[transport.Addr][]int)
+	n.groups = make(partition)
 	for i, group := range groups {
 		for _, addr := range group {
+			addr = n.target("Partition", addr)
 			n.groups[addr] = append(n.groups[addr], i)
 		}
+	}
+	if groups := n.groups; len(groups) > 0 {
+		n.noteCut(cut{"Partition", "list only the nodes of one side, or pass one group for each side",
+			func(p route) bool { return n.separates(groups, p) }})
 	}
 	n.release()
 }
@@ -229,7 +274,12 @@ func (n *Network) Partition(groups ...[]transport.Addr) {
 func (n *Network) OneWay(from, to transport.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.oneWay[route{from, to}] = true
+	key := route{n.target("OneWay", from), n.target("OneWay", to)}
+	n.oneWay[key] = true
+	n.noteCut(cut{"OneWay", "pass two different nodes", func(p route) bool {
+		keys := n.spellings(p)
+		return slices.Contains(keys[:], key)
+	}})
 }
 
 // Heal removes the partition and all one-way cuts, and sends the traffic that they held back in its original order.
@@ -251,15 +301,16 @@ func (n *Network) Heal() {
 func (n *Network) Crash(addr transport.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	ep := n.endpoints[addr]
-	if ep == nil || ep.closed {
-		return
+	for _, ep := range n.victims("Crash", addr) {
+		if ep.closed {
+			continue
+		}
+		for _, l := range ep.links {
+			l.peer.lostUpTo = n.serial
+		}
+		ep.close(errors.New("connection reset"))
+		n.run()
 	}
-	for _, l := range ep.links {
-		l.peer.lostUpTo = n.serial
-	}
-	ep.close(errors.New("connection reset"))
-	n.run()
 }
 
 // Silence turns the endpoint at addr into a black hole, as if its machine had lost power. Nothing reaches or leaves
@@ -271,7 +322,7 @@ func (n *Network) Crash(addr transport.Addr) {
 func (n *Network) Silence(addr transport.Addr) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if ep := n.endpoints[addr]; ep != nil {
+	for _, ep := range n.victims("Silence", addr) {
 		ep.silent = true
 	}
 }
@@ -286,13 +337,19 @@ func (n *Network) connects(a, b transport.Addr) bool {
 
 // isCut reports whether route p is blocked by Partition or OneWay. n.mu must be held.
 func (n *Network) isCut(p route) bool {
-	if n.oneWay[p] {
-		return true
+	if len(n.oneWay) > 0 {
+		for _, key := range n.spellings(p) {
+			if n.oneWay[key] {
+				return true
+			}
+		}
 	}
-	if n.groups == nil {
-		return false
-	}
-	from, to := n.groups[p.from], n.groups[p.to]
+	return n.groups != nil && n.separates(n.groups, p)
+}
+
+// separates reports whether the given partition blocks route p. n.mu must be held.
+func (n *Network) separates(groups partition, p route) bool {
+	from, to := n.groupsOf(groups, p.from), n.groupsOf(groups, p.to)
 	if len(from) == 0 || len(to) == 0 {
 		return len(from) != len(to)
 	}

@@ -44,11 +44,7 @@ func (n *Network) dispatch(p *packet) {
 		n.hold(p)
 		return
 	}
-	latency := n.latency
-	if opts, ok := n.links[p.route]; ok {
-		latency = opts.Latency
-	}
-	p.Due = n.clock.Now().Add(latency)
+	p.Due = n.clock.Now().Add(n.latencyOf(p.route))
 	if l := p.link; l != nil { // do not overtake earlier packets on the link, even if the latency has decreased
 		if p.Due.Before(l.lastDue) {
 			p.Due = l.lastDue

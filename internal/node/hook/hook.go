@@ -11,6 +11,7 @@ import (
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/internal/node/tasks"
+	"github.com/grapevine-go/grapevine/transport"
 )
 
 // BucketsMethod is the name of the call with which a new rate limiter copies the buckets of another member.
@@ -51,6 +52,11 @@ type Node struct {
 	Scheduler  simhook.Scheduler // nil outside a simulation
 	Recorder   simhook.Recorder  // nil outside a simulation
 	Goroutines *tasks.Group      // the goroutines that Run waits for
+
+	// Name and Transport are those of the node's Config. They let package gossiptest find the network of a node that a
+	// test has created itself.
+	Name      string
+	Transport transport.Transport
 
 	// Abandon stops a node that has never run, and so ends its watches, its extensions and every wait for it. It does
 	// not close the Transport, and does nothing if Run has been called.

@@ -72,6 +72,16 @@ type Registry interface {
 	FirstNodeHost() int
 }
 
+// NameRecorder is an optional interface of a transport.Transport that belongs to a test's network, whose faults can then
+// find a node by its name, however the node was started.
+type NameRecorder interface {
+	// RecordName is called when a node that uses the transport has been created. The name may be empty.
+	RecordName(name NodeName)
+}
+
+// A NodeName is the Name of a gossip.Config. It has its own type so that only this module can implement [NameRecorder].
+type NodeName string
+
 // A StartCheck returns the error of a node's CheckReady method, or nil once the node has been ready or has stopped. It also
 // reports whether the application waits for the node to become ready.
 type StartCheck func() (isAwaited bool, why error)

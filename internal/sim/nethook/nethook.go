@@ -3,7 +3,10 @@ package nethook
 
 import (
 	"sync"
+	"sync/atomic"
 
+	"github.com/grapevine-go/grapevine/clock"
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -15,11 +18,31 @@ func (h *Hook) hookNetwork() *Network { return &h.network }
 // Of returns the Network in the Hook that v embeds.
 func Of(v interface{ hookNetwork() *Network }) *Network { return v.hookNetwork() }
 
+// An Endpoint is a transport of an in-memory network.
+type Endpoint interface {
+	simhook.NameRecorder
+	HookNetwork() *Network
+}
+
+// A Warning describes a step of a test that has probably not done what its author meant, and says how to correct it.
+type Warning struct {
+	Text       string
+	IsAdvisory bool // a correct test can get it too, so it is never a failure
+}
+
 // A Network is an in-memory network as package gossiptest sees it. It is safe for concurrent use.
 type Network struct {
 	// Connects reports whether both addresses have an open endpoint, and no fault separates them in either direction.
 	// Package memnet sets it when it creates the network.
 	Connects func(a, b transport.Addr) bool
+
+	// TakeWarnings returns the warnings about the faults since the last call. Package memnet sets it and Clock.
+	TakeWarnings func() []Warning
+	Clock        clock.Clock
+
+	// Tests is the number of running tests and subtests for which package gossiptest has started a node on the network.
+	// The last one to end takes the warnings, because a fault may name a node that has yet to start.
+	Tests atomic.Int64
 
 	// Nodes maps an address to what package gossiptest knows about the node that it has started there. The map is
 	// here so that it is freed together with the network.

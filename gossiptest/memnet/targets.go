@@ -1,0 +1,94 @@
+package memnet
+
+// This file finds the endpoints that the addresses in a fault refer to. Except for RecordName, its functions need Network.mu.
+
+import (
+	"slices"
+
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// RecordName makes the name of the endpoint's node an alias of its address.
+func (ep *endpoint) RecordName(name simhook.NodeName) {
+	n := ep.network
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	alias := address(string(name))
+	if name == "" || alias == ep.alias {
+		return
+	}
+	earlier := n.withAlias(alias)
+	ep.alias = alias
+	n.named = append(n.named, ep)
+	if len(earlier) > 0 {
+		n.noteRestart(earlier[len(earlier)-1], ep)
+	}
+	n.release() // the alias may put the endpoint on the same side of a partition as a peer that is dialing it
+}
+
+// withAlias returns the endpoints that have the given alias, oldest first.
+func (n *Network) withAlias(alias transport.Addr) (found []*endpoint) {
+	for _, ep := range n.named {
+		if ep.alias == alias {
+			found = append(found, ep)
+		}
+	}
+	return found
+}
+
+// aliasOf returns the other address by which a fault may refer to the endpoint at addr, or addr itself if there is none.
+// An alias that is also the address of an endpoint refers only to that endpoint.
+func (n *Network) aliasOf(addr transport.Addr) transport.Addr {
+	if ep := n.endpoints[addr]; ep != nil && !ep.alias.IsZero() && n.endpoints[ep.alias] == nil {
+		return ep.alias
+	}
+	return addr
+}
+
+// spellings returns the routes under which a fault may have recorded route p.
+func (n *Network) spellings(p route) [4]route {
+	from, to := n.aliasOf(p.from), n.aliasOf(p.to)
+	return [...]route{p, {from, p.to}, {p.from, to}, {from, to}}
+}
+
+// groupsOf returns the groups that list addr or its alias.
+func (n *Network) groupsOf(groups partition, addr transport.Addr) []int {
+	alias := n.aliasOf(addr)
+	switch {
+	case alias == addr || groups[alias] == nil:
+		return groups[addr]
+	case groups[addr] == nil:
+		return groups[alias]
+	}
+	return slices.Concat(groups[addr], groups[alias])
+}
+
+// target returns the address under which the named method records a lasting fault at addr. It replaces the network name,
+// because no packet has another one. An alias is resolved only when a packet is sent, so that the fault follows a restarted node.
+func (n *Network) target(method string, addr transport.Addr) transport.Addr {
+	addr = address(addr.String())
+	if !n.isKnown(addr) {
+		n.noteMiss(miss{method: method, addr: addr})
+	}
+	return addr
+}
+
+// victims returns the endpoints that the named method strikes immediately. Several open endpoints can have the same alias,
+// as in a test of duplicate names. If none is open, the alias refers to the last one that was.
+func (n *Network) victims(method string, addr transport.Addr) []*endpoint {
+	addr = address(addr.String())
+	if ep := n.endpoints[addr]; ep != nil {
+		return []*endpoint{ep}
+	}
+	all := n.withAlias(addr)
+	if len(all) == 0 {
+		n.noteMiss(miss{method: method, addr: addr, isImmediate: true})
+		return nil
+	}
+	last := all[len(all)-1]
+	if open := slices.DeleteFunc(all, func(ep *endpoint) bool { return ep.closed }); len(open) > 0 {
+		return open
+	}
+	return []*endpoint{last}
+}
