@@ -135,9 +135,13 @@ type slot[A App] struct {
 // again. The cluster counts as servers if it has created a node unprompted within a minute, before dialing the later cluster,
 // and that node is not dial-only.
 //
-// The abandoned attempt ends like a crash, and what it reports to the Sim is ignored. A test can be held back only in a call such
-// as NewCluster or [Sim.RunFor]; if it is elsewhere, nodes do not wait. To avoid all this, create clients last, and let servers
-// prepare in [grapevine.Config.Setup].
+// Run omits this for an earlier cluster that already accepts connections, calls or messages, as a fake database does, unless
+// the first node sets [grapevine.Config.WaitReady] or [gossip.Config.DrainUntilReady].
+//
+// In the abandoned attempt, a goroutine that creates a node is ended with runtime.Goexit, so code that waits for it gets neither a
+// node nor an error, and a mutex that it has locked without defer stays locked. The attempt ends like a crash, and what it
+// reports to the Sim is ignored. A test can be held back only in a call such as NewCluster or [Sim.RunFor]; if it is elsewhere,
+// nodes do not wait. To avoid all this, create the clusters without nodes last, and let servers prepare in [grapevine.Config.Setup].
 //
 // If your main function runs both a gossip node and a service that uses it, define a type in the test that does the
 // same:

@@ -168,6 +168,7 @@ func (o *outbox) dropQueued(dialStart time.Duration) {
 
 // acceptLinks starts acceptMessages if it is not running yet.
 func (h *Host) acceptLinks() {
+	h.run.NoteServing()
 	h.accept.Do(func() { h.run.Go("accept messages", 0, h.acceptMessages) })
 }
 

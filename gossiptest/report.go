@@ -31,6 +31,8 @@ type runner struct {
 	summary     summary
 	progress    atomic.Pointer[progress] // nil until the current run has started
 	current     atomic.Pointer[Sim]      // the run in progress, for the watchdog
+
+	previews previewState
 }
 
 // trySeed executes the i'th run of the test and, if the settings call for it, repeats the run to check that it is

@@ -170,7 +170,9 @@ func Failure(t *testing.T, n int, body func(s *Sim)) (report string) {
 
 func newRunner(t *testing.T, e settings, body func(s *Sim)) *runner {
 	fail := func(text string) { t.Helper(); t.Error(strings.TrimRight(text, "\n")) }
-	return &runner{t: t, name: t.Name(), body: body, settings: e, hangTimeout: defaultHangTimeout, fail: fail}
+	r := &runner{t: t, name: t.Name(), body: body, settings: e, hangTimeout: defaultHangTimeout, fail: fail}
+	t.Cleanup(r.explainLateFailure)
+	return r
 }
 
 func (r *runner) runAll() {
@@ -199,6 +201,7 @@ func (r *runner) runSeeds() {
 		}
 	}
 	r.summarize()
+	r.previews.hasPassed = !r.t.Failed()
 }
 
 // seedOf returns the i'th seed of the named test. The first seed is odd and all others are even. Simultaneous
@@ -324,7 +327,7 @@ func (r *runner) inBubble(t *testing.T, a attempt) outcome {
 	}
 	s.world = simhost.New(simhost.Options{
 		Net:     simnet.Options{Seed: a.seed, Explore: a.explore, Model: NetworkModel{}.network()},
-		Awaited: a.awaited, MayPreview: a.awaited == nil,
+		Awaited: a.awaited, MayPreview: a.awaited == nil, OnPreviewExit: r.notePreviewExit,
 		MaxFrame: maxSimFrame, MaxSteps: maxSteps, Resets: true, Origins: a.isCompared, OnSocket: s.useSockets, OnWarning: s.warn,
 		Rule: func(from, to int, frame []byte) (bool, time.Duration) { return s.rules.apply(from, to, frame) }, Seeds: s.seeds, OnFrame: s.history.Record,
 	})

@@ -4,9 +4,13 @@ package gossiptest
 
 import (
 	"fmt"
+	"runtime/debug"
 	"slices"
+	"strings"
+	"sync/atomic"
 
 	"github.com/grapevine-go/grapevine/internal/sim/simhost"
+	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 )
 
 // lateRemedies take the decision out of the simulator's hands.
@@ -15,13 +19,23 @@ const lateRemedies = "If its hosts are servers, let them prepare in Config.Setup
 
 // previewText explains a failure that a preview may have caused.
 const previewText = "Run was holding the test back, and ending the goroutines that create nodes, to see whether an earlier cluster " +
-	"creates one. " + lateRemedies
+	"creates one. Such a goroutine runs only its deferred calls, and the test then starts over. To avoid that, create the cluster " +
+	"with the first node before any cluster without nodes, such as clients or a fake database, and let servers prepare in Config.Setup " +
+	"instead of before they create their nodes"
+
+// previewState is what a runner knows about the previews of its test.
+type previewState struct {
+	hasRun    bool        // whether any run has turned into a preview
+	hasPassed bool        // whether the test had not failed after its last seed
+	hasWarned atomic.Bool // see notePreviewExit
+}
 
 // run executes one run, after its preview if it needs one.
 func (r *runner) run(a attempt) outcome {
 	r.t.Helper()
 	hadFailed := r.t.Failed()
 	o := r.runOnce(a)
+	r.previews.hasRun = r.previews.hasRun || o.isPreview
 	if o.isPreview {
 		if !hadFailed && r.t.Failed() {
 			r.t.Logf("gossiptest: the test failed while %s", previewText)
@@ -33,6 +47,24 @@ func (r *runner) run(a attempt) outcome {
 		r.t.Logf("gossiptest:\n%s", text)
 	}
 	return o
+}
+
+// notePreviewExit is called on a goroutine that a preview ends for creating a node. If the application has started that goroutine,
+// another one may go on without the node and crash the process, which leaves no chance for a report. The explanation must come first.
+func (r *runner) notePreviewExit() {
+	_, creator, _ := strings.Cut(string(debug.Stack()), "\ncreated by ")
+	function, file, _ := strings.Cut(creator, "\n")
+	if !goroutines.IsLibrary(function, file) && !r.previews.hasWarned.Swap(true) {
+		printWarning(r.t, "if this test crashes on a nil node, the cause is that "+previewText)
+	}
+}
+
+// explainLateFailure is a cleanup that runs after those that the runs have registered on the *testing.T. One of them may have failed
+// the test because of a preview, as a mock controller does whose expected calls were never made.
+func (r *runner) explainLateFailure() {
+	if r.previews.hasRun && r.previews.hasPassed && r.t.Failed() {
+		r.t.Logf("gossiptest: all runs passed, but one attempt did not finish, because %s", previewText)
+	}
 }
 
 // lateWarnings returns the warning about a cluster that has created nodes without being awaited, if there is one.

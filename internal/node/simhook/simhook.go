@@ -62,7 +62,7 @@ type Killer interface {
 // [Recorder], it takes no lock under the seeded runtime overlay, unless an earlier cluster has no node.
 type Registry interface {
 	// AddNode is called when a node has been created.
-	AddNode(check StartCheck, isDialOnly bool)
+	AddNode(check StartCheck, traits NodeTraits)
 
 	// BeforeRun is called when a node begins to run, and may block until other goroutines have. The node's first timers would otherwise
 	// race with those that the caller of Gossip.Start sets next.
@@ -70,6 +70,12 @@ type Registry interface {
 
 	// FirstNodeHost returns the index of the first host of the first cluster that runs nodes. The caller's cluster counts as one.
 	FirstNodeHost() int
+}
+
+// NodeTraits are the settings of a node that decide which other nodes it waits for, and which wait for it.
+type NodeTraits struct {
+	IsDialOnly        bool
+	WaitsForReadiness bool // Config.DrainUntilReady, which grapevine.Config.WaitReady sets
 }
 
 // NameRecorder is an optional interface of a transport.Transport that belongs to a test's network, whose faults can then

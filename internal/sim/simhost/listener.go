@@ -125,6 +125,7 @@ func (l *Listener) wakeAll() {
 // After a simulated crash, Accept does not fail until the application closes the Listener or returns. Some servers
 // exit the process when Accept fails, which would terminate the test.
 func (l *Listener) Accept() (net.Conn, error) {
+	l.r.NoteServing()
 	for {
 		if c, err := l.next(); c != nil || err != nil {
 			return c, err

@@ -17,6 +17,8 @@ type group struct {
 	// because it accepts links; see Run.LendTransport.
 	hasNodes atomic.Bool
 
+	serves atomic.Bool // whether any host has begun to serve; see Run.NoteServing
+
 	isAwaited bool // whether Options.Awaited lists the group
 
 	// farthest is the highest index that any host has dialed, or math.MaxInt after a dial of an unknown address or, in a
@@ -33,9 +35,12 @@ func (w *World) noteNode(g *group) {
 	g.hasNodes.Store(true)
 }
 
+// NoteServing records that r waits for connections, calls or messages. It takes no lock, so it does not affect a seeded schedule.
+func (r *Run) NoteServing() { r.host.group.serves.Store(true) }
+
 // AddNode implements simhook.Registry.
-func (c Clock) AddNode(check simhook.StartCheck, isDialOnly bool) {
-	c.r.previewNode(isDialOnly)
+func (c Clock) AddNode(check simhook.StartCheck, traits simhook.NodeTraits) {
+	c.r.previewNode(traits)
 	c.r.w.noteNode(c.r.host.group)
 	c.r.startCheck.Store(&check)
 }

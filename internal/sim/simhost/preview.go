@@ -6,6 +6,10 @@ package simhost
 // The simulation therefore turns into a preview, after which its caller starts over. In a preview the test stands still, and no
 // node runs, so nothing can observe a wrong guess. A goroutine exits when it creates a node or dials a host that has been held
 // back, because its code might take an error for a failure of the test.
+//
+// Ending a goroutine can break code that waits for its result or its mutex. There is therefore no preview for earlier groups that
+// already serve, as a fake database does, unless the node waits for readiness. Such a node would pass without the data of a
+// server that answers health checks while it prepares.
 
 import (
 	"math"
@@ -13,6 +17,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/grapevine-go/grapevine/internal/node/simhook"
 	"github.com/grapevine-go/grapevine/transport"
 )
 
@@ -56,10 +61,11 @@ func (w *World) ForbidPreview() { w.forbidsPreview.Store(true) }
 // isClientOf reports whether g has dialed a host of the later group, or beyond it. The caller must hold World.mu.
 func (g *group) isClientOf(later *group) bool { return g.farthest >= later.first }
 
-// followsIdle reports whether an earlier group has neither created a node nor dialed g. The caller must hold World.mu.
-func (g *group) followsIdle() bool {
+// followsIdle reports whether an earlier group has neither created a node nor dialed g. A group that serves counts only if
+// includeServing is set. The caller must hold World.mu.
+func (g *group) followsIdle(includeServing bool) bool {
 	for earlier := g.previous; earlier != nil; earlier = earlier.previous {
-		if !earlier.hasNodes.Load() && !earlier.isClientOf(g) {
+		if !earlier.hasNodes.Load() && !earlier.isClientOf(g) && (includeServing || !earlier.serves.Load()) {
 			return true
 		}
 	}
@@ -78,7 +84,7 @@ func (r *Run) noteDial(to transport.Addr) int {
 
 // previewNode is called when r creates a node. It begins a preview if one is needed, and does not return during a preview. It takes
 // no lock if the first group creates the first node, so it does not affect the seeded schedules of such simulations.
-func (r *Run) previewNode(isDialOnly bool) {
+func (r *Run) previewNode(traits simhook.NodeTraits) {
 	w, g := r.w, r.host.group
 	isFirstNode := w.firstWithNodes.Load() == nil
 	mayBegin := w.opts.MayPreview && isFirstNode && g.previous != nil
@@ -87,22 +93,25 @@ func (r *Run) previewNode(isDialOnly bool) {
 	}
 	w.lock()
 	defer w.unlock()
-	if !w.IsPreview() && !w.beginPreview(g) {
+	if !w.IsPreview() && !w.beginPreview(g, traits) {
 		return
 	}
 	switch {
-	case isDialOnly: // no other node can wait for such a node
+	case traits.IsDialOnly: // no other node can wait for such a node
 		g.farthest = math.MaxInt
 	case w.Now() < w.previewEnd:
 		w.noteNode(g)
+	}
+	if w.opts.OnPreviewExit != nil {
+		w.opts.OnPreviewExit()
 	}
 	w.exitFromPreview()
 }
 
 // beginPreview reports whether the first node, which g is creating, needs a preview, and if so begins it. The caller must hold w.mu.
-func (w *World) beginPreview(g *group) bool {
+func (w *World) beginPreview(g *group, traits simhook.NodeTraits) bool {
 	canHoldTest := len(w.sleepers) > w.watching && !w.stopped
-	if !canHoldTest || w.forbidsPreview.Load() || !g.followsIdle() {
+	if !canHoldTest || w.forbidsPreview.Load() || !g.followsIdle(traits.WaitsForReadiness) {
 		return false
 	}
 	w.noteNode(g)
@@ -128,7 +137,7 @@ func (r *Run) previewDial(to transport.Addr) {
 // exitFromPreview ends the calling goroutine, and also the preview if it has nothing left to find. The caller must hold w.mu, and
 // release it in a deferred call.
 func (w *World) exitFromPreview() {
-	if !w.firstWithNodes.Load().followsIdle() {
+	if !w.firstWithNodes.Load().followsIdle(true) {
 		w.net.After(0, func() { w.stopped = true })
 	}
 	runtime.Goexit()

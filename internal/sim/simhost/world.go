@@ -47,6 +47,9 @@ type Options struct {
 	// MayPreview lets the simulation turn into a preview, which finds the value for Awaited; see preview.go.
 	MayPreview bool
 
+	// OnPreviewExit, if not nil, is called with the World locked, on each goroutine that a preview ends for creating a node.
+	OnPreviewExit func()
+
 	// Rule, if not nil, decides for each frame that is sent whether to drop it and how long to delay it. It is
 	// called with the World locked.
 	Rule func(from, to int, frame []byte) (drop bool, late time.Duration)
