@@ -113,8 +113,12 @@ func (a *audit) manualTimes() (times []time.Time) {
 	return times
 }
 
-func (a *audit) cancelNodes() {
-	for _, n := range a.nodeList() {
+// endHang stops the nodes of a test that is blocked in one of them.
+func (a *audit) endHang() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.timesAtStart = nil // the test has not slept, although time has passed
+	for _, n := range a.nodes {
 		n.cancel()
 	}
 }

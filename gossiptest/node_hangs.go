@@ -92,19 +92,20 @@ func awaitConnected(t testing.TB, n *Node, id gossip.NodeID, ended <-chan struct
 type clockWatchdog struct {
 	audit *audit
 
-	mu        sync.Mutex // guards the following fields
-	timer     *time.Timer
-	isStopped bool
-	running   sync.WaitGroup // the inspection in progress
+	mu           sync.Mutex // guards the following fields
+	timer        *time.Timer
+	isStopped    bool
+	isLastChance bool           // whether the timer is set to deadlockDelay
+	running      sync.WaitGroup // the inspection in progress
 }
 
 const (
 	watchdogPeriod = 2 * time.Second        // between inspections
 	watchdogLap    = 100 * time.Millisecond // between two looks at a test that is blocked
 
-	// watchdogDelayInBubble is so long that a bubble reaches it only if nothing else has a timer, when synctest is about to
-	// report a deadlock. The watchdog then inspects the test once. Another timer would hide any other deadlock.
-	watchdogDelayInBubble = 10 * 365 * 24 * time.Hour
+	// deadlockDelay is so long that a bubble reaches it only if nothing else has a timer, when synctest is about to report
+	// a deadlock. The watchdog sets no timer after that, because it would hide any other deadlock.
+	deadlockDelay = 10 * 365 * 24 * time.Hour
 )
 
 // timedWaits are the methods that cannot return in a new cluster unless time passes. In any other method, the test may be
@@ -118,7 +119,7 @@ func (w *clockWatchdog) start() {
 	switch {
 	case w.timer != nil:
 	case isInBubble():
-		w.timer = time.AfterFunc(watchdogDelayInBubble, func() { w.unlessStopped(w.inspectBubble) })
+		w.timer = time.AfterFunc(hungWaitInBubble, func() { w.unlessStopped(w.inspectBubble) })
 	default:
 		w.timer = time.AfterFunc(watchdogPeriod, func() { w.unlessStopped(w.inspect) })
 	}
@@ -147,9 +148,23 @@ func (w *clockWatchdog) unlessStopped(inspect func()) {
 	inspect()
 }
 
+// inspectBubble only warns the first time, because the call may have a deadline. If the bubble has a ticker, that warning is all
+// that the test gets.
 func (w *clockWatchdog) inspectBubble() {
-	if call := w.blockedCall(goroutines.All()); call.method != "" {
+	w.mu.Lock()
+	isLastChance := w.isLastChance
+	if !isLastChance && !w.isStopped {
+		w.isLastChance = true
+		w.timer.Reset(deadlockDelay)
+	}
+	w.mu.Unlock()
+
+	switch call := w.blockedCall(goroutines.All()); {
+	case call.method == "":
+	case isLastChance:
 		w.fail(call)
+	default:
+		printWarning(w.audit.t, call.String())
 	}
 }
 
@@ -186,7 +201,7 @@ func (w *clockWatchdog) inspect() {
 // fail fails the test, and stops its nodes so that the call returns.
 func (w *clockWatchdog) fail(call blockedCall) {
 	w.audit.t.Errorf("gossiptest: %v", call)
-	w.audit.cancelNodes()
+	w.audit.endHang()
 }
 
 // A blockedCall is a call into the library in which a goroutine is blocked.
