@@ -27,6 +27,23 @@
 //   - Use a manual [Clock], or a Mock from github.com/benbjohnson/clock, and move it with [Advance], which returns
 //     when the nodes and the application have reacted.
 //
+// # Warnings
+//
+// A test can pass because one of its steps had no effect. This package warns about such steps when the test ends, and names the
+// remedy. "go test ./..." hides the warnings of a test that passes, so set GOSSIPTEST_STRICT=1 in CI. These then fail the test:
+//
+//   - a fault for an address or Name that no node has had;
+//   - a partition with all nodes on one side, or a fault without a duration, unless another fault of its kind had an effect;
+//   - an advance of a [Clock] that nothing uses.
+//
+// Other warnings never fail a test, because a correct one can get them too: a restarted node has escaped a fault of its old
+// address, nodes use the system clock beside a manual one, or the test has slept instead of advancing its clock. The warnings
+// about a network, a Weather and the clocks of nodes need a node that [StartNode], [NetworkHost], [NewNode] or [Start] runs.
+// [Sim.Strict] lists the warnings of a simulation.
+//
+// A test that blocks in a method of a node while its manual clock stands still gets a warning after three seconds. If the
+// method is one that needs time to pass, such as WaitReady, the test fails ten seconds later, and its nodes are stopped.
+//
 // # Faults on real transports
 //
 // A [Weather] is a fault injector. [Wrap] applies its latency, loss and partitions to any transport, including

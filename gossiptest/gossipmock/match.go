@@ -80,6 +80,9 @@ func Deleted() gomock.Matcher {
 //
 // The argument being matched may be a gossip.Info, a gossip.Event, a gossip.KeyEvent, or a pointer to one of them.
 // A matcher fails if the argument does not have the property; for example, a gossip.Info has no key.
+//
+// Info passes a private type to its matchers, so one that inspects the argument itself, such as Cond of go.uber.org/mock,
+// never matches. Combine that matcher with the others by gomock.All instead.
 func Info(facts ...gomock.Matcher) gomock.Matcher { return infoMatcher(facts) }
 
 type infoMatcher []gomock.Matcher
