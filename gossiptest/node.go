@@ -168,7 +168,7 @@ func manualClock(node *hook.Node) clock.Manual {
 	return clk
 }
 
-// layerOf returns the outermost layer of tr that implements I, even behind a wrapper that lacks an Unwrap method.
+// layerOf returns the outermost layer of tr that implements I, even behind a wrapper without an Unwrap method.
 func layerOf[I any](tr transport.Transport) (layer I, ok bool) {
 	if layer, ok = plugin.As[I](tr); ok {
 		return layer, true

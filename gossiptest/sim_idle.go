@@ -93,7 +93,7 @@ func idleFaults(scheduled, imposed fault.Schedule, nodes int) (list []warning) {
 	return list
 }
 
-// lastsNoTime reports whether f lacks a duration that it needs. A host that goes down for no time still restarts.
+// lastsNoTime reports whether f needs a duration, but has none set. A host that goes down for no time still restarts.
 func lastsNoTime(f fault.Fault) bool {
 	return f.For == 0 && !slices.Contains([]fault.Kind{fault.Crash, fault.Wipe, fault.Restart, fault.Silence, fault.PowerLoss}, f.Kind)
 }

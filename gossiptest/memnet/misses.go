@@ -67,8 +67,8 @@ func (n *Network) isEffective(c cut) bool {
 	return false
 }
 
-// noteRestart records a warning if the endpoint next, whose node has the same name as that of old, is free of a fault that
-// still applies to the address of old.
+// noteRestart records a warning if a node has moved from the endpoint old to the endpoint next, and so is free of a fault
+// that still applies to its old address.
 func (n *Network) noteRestart(old, next *endpoint) {
 	if !old.closed {
 		return

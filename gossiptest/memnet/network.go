@@ -46,7 +46,7 @@ import (
 //
 // The address in a fault may be that of an endpoint, or the Name of the node that uses it, as in
 // transport.MakeAddr("mem", "orders-1"). A cut or a link setting by Name follows the node if it restarts at another
-// address, as those of gossiptest.StartNode do. If an endpoint has ever had the address, the fault refers to that
+// address, as it does with gossiptest.StartNode. If an endpoint has ever had the address, the fault refers to that
 // endpoint and not to a Name. Faults ignore the network name of an address. Dial accepts only real addresses.
 //
 // If package gossiptest runs a node on the network, it warns at the end of the test about faults that have missed, such

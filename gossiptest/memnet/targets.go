@@ -37,7 +37,7 @@ func (n *Network) withAlias(alias transport.Addr) (found []*endpoint) {
 	return found
 }
 
-// aliasOf returns the other address by which a fault may refer to the endpoint at addr, or addr itself if there is none.
+// aliasOf returns the other address by which a fault may refer to the endpoint at addr, or addr itself if it has no alias.
 // An alias that is also the address of an endpoint refers only to that endpoint.
 func (n *Network) aliasOf(addr transport.Addr) transport.Addr {
 	if ep := n.endpoints[addr]; ep != nil && !ep.alias.IsZero() && n.endpoints[ep.alias] == nil {
