@@ -26,21 +26,26 @@ func advanceEither[C *gossiptest.Clock | *bclock.Mock](t testing.TB, clk C) {
 }
 
 // A foreignClock is like the fake clocks of other libraries: it does not reveal its timers, and calls their functions on
-// new goroutines.
+// new goroutines once it has reached the target time.
 type foreignClock struct {
 	base  *gossiptest.Clock
-	steps int // the number of calls to Advance
+	steps int      // the number of calls to Advance
+	due   []func() // the functions that the current Advance has found due
 }
 
 func (c *foreignClock) Now() time.Time { return c.base.Now() }
 
 func (c *foreignClock) AfterFunc(d time.Duration, f func()) clock.Timer {
-	return c.base.AfterFunc(d, func() { go f() })
+	return c.base.AfterFunc(d, func() { c.due = append(c.due, f) })
 }
 
 func (c *foreignClock) Advance(d time.Duration) {
 	c.steps++
 	c.base.Advance(d)
+	for _, f := range c.due {
+		go f()
+	}
+	c.due = nil
 }
 
 func newForeignClock() *foreignClock { return &foreignClock{base: gossiptest.NewClock(time.Time{})} }
@@ -107,13 +112,13 @@ func TestAdvanceLimitsStepsOfForeignClock(t *testing.T) {
 	}
 }
 
-func TestAdvanceFindsTimersOfWrappedMock(t *testing.T) {
-	clk := clock.Wrap(bclock.NewMock())
-	firedAt := make(chan time.Time, 1)
-	want := clk.Now().Add(time.Millisecond)
-	clk.AfterFunc(time.Millisecond/2, func() { clk.AfterFunc(time.Millisecond/2, func() { firedAt <- clk.Now() }) })
-	gossiptest.Advance(t, clk, time.Second)
-	if got := <-firedAt; !got.Equal(want) {
-		t.Errorf("the second timer fired at %v, want %v", got, want)
-	}
+// Each step of a Mock sleeps for a millisecond, so the time of a bubble counts the steps.
+func TestAdvanceTakesOneStepOnIdleWrappedMock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		gossiptest.Advance(t, clock.Wrap(bclock.NewMock()), time.Second)
+		if steps := time.Since(began).Milliseconds(); steps != 1 {
+			t.Errorf("Advance took %d steps, want 1", steps)
+		}
+	})
 }
