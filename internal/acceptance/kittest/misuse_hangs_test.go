@@ -45,9 +45,9 @@ var hangs = []usage{
 	{"NewNode with latency", failing, "warning: NewNode waits for node 2.*use StartNode", func(t *testing.T) {
 		secondNode(t, manualNetwork(time.Millisecond))
 	}},
-	{"WaitReady without Advance", failing, "warning: the test is blocked in WaitReady.*call Advance.*the node has stopped: true", func(t *testing.T) {
-		err := secondNode(t, manualNetwork(0)).WaitReady(t.Context())
-		t.Log("the node has stopped:", errors.Is(err, gossip.ErrStopped))
+	{"WaitReady without Advance", failing, "warning: the test is blocked in WaitReady.*call Advance.*WaitReady has returned", func(t *testing.T) {
+		_ = secondNode(t, manualNetwork(0)).WaitReady(t.Context()) // succeeds if the node's peer happens to stop first
+		t.Log("WaitReady has returned")
 	}},
 }
 
