@@ -177,8 +177,8 @@ func TestContract(t *testing.T) {
 			Silent:  server(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }),
 			Changing: func(t *testing.T) (resolver.Resolver, func() []transport.Addr) {
 				next, body := numbered(), ""
-				r := server(func(w http.ResponseWriter, r *http.Request) { says(body)(w, r) })(t)
-				return r, func() []transport.Addr {
+				addr := serve(t, func(w http.ResponseWriter, r *http.Request) { says(body)(w, r) })
+				return parse(t, "http-lb="+conformance.Proxy(t, addr)), func() []transport.Addr {
 					ip := next()
 					body = ip + ":1"
 					return plain(ip)

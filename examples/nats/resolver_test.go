@@ -139,7 +139,7 @@ func TestResolver(t *testing.T) {
 		},
 		Changing: func(t *testing.T) (resolver.Resolver, func() []transport.Addr) {
 			g := newRegistry(t, want...)
-			r := openResolver(t, g.broker.url())
+			r := openResolver(t, g.broker.proxiedURL(t))
 			n := 0
 			return r, func() []transport.Addr {
 				n++

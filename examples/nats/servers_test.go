@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/redis/go-redis/v9"
@@ -57,6 +58,11 @@ func eventually(t testing.TB, f func() error) {
 			t.Fatalf("after %v: %v", patience, err)
 		}
 	}
+}
+
+// proxiedURL returns the URL for a plugin in a conformance suite.
+func (b *broker) proxiedURL(t *testing.T) string {
+	return "nats://" + conformance.Proxy(t, b.server.Addr().String())
 }
 
 // hurried makes a NATS client reconnect quickly, and keeps it from printing the errors that the tests provoke.

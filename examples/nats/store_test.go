@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,45 +11,54 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
 	"github.com/grapevine-go/grapevine/storage"
 	"github.com/redis/go-redis/v9"
 )
 
-// TestStore runs the suite with one redis-server for each directory. Each outage and each crash is a SIGKILL.
+// TestStore runs the suite with all stores in one Redis, where each is named after its directory. Each outage and each crash
+// is a SIGKILL.
 func TestStore(t *testing.T) {
 	needRedis(t)
-	servers := make(map[string]*redisServer)
-	connect := func(t *testing.T, dir string) storage.Store { return NewStore(servers[dir].connect(t), "node") }
+	servers := make(map[*testing.T]*redisServer) // one for each case, so that a restart has little to load
+	hashes := make(map[string]string)            // by directory, for the stores that a crash has moved
 	open := func(t *testing.T, dir string) storage.Store {
-		servers[dir] = startRedis(t, dir)
-		return connect(t, dir)
+		if servers[t] == nil {
+			servers[t] = startRedis(t, t.TempDir())
+		}
+		servers[t].start(t)
+		client := connectRedis(t, "unix", conformance.Proxy(t, servers[t].socket))
+		return NewStore(client.WithTimeout(15*time.Second), cmp.Or(hashes[dir], dir)) // the suite allows 30 s for a dead connection
 	}
 	conformance.TestStore(t, conformance.StoreHarness{
 		Open: open,
 		Reopen: func(t *testing.T, s storage.Store, dir string) storage.Store {
 			check(t, s.(*Store).client.(*redis.Client).Close())
-			return connect(t, dir)
+			return open(t, dir)
 		},
-		Crash: func(t *testing.T, _ storage.Store, dir, image string) storage.Store {
-			servers[dir].kill()
-			check(t, os.CopyFS(image, os.DirFS(dir)))
+		Crash: func(t *testing.T, s storage.Store, _, image string) storage.Store {
+			crashed, data := servers[t], t.TempDir()
+			crashed.kill()
+			check(t, os.CopyFS(data, os.DirFS(crashed.dir)))
+			servers[t] = startRedis(t, data) // has another socket, so the old store cannot reach it
+			hashes[image] = s.(*Store).hash
 			return open(t, image)
 		},
-		Second: func(t *testing.T, dir string) (storage.Store, error) { return connect(t, dir), nil },
-		Waiting: func(t *testing.T, _ string) storage.Store {
-			return NewStore(connectRedis(t, "tcp", listenSilently(t).Addr().String()), "node")
+		Second: func(t *testing.T, dir string) (storage.Store, error) { return open(t, dir), nil },
+		Waiting: func(t *testing.T, dir string) storage.Store {
+			return NewStore(connectRedis(t, "tcp", listenSilently(t).Addr().String()), dir)
 		},
 		Failing: func(t *testing.T, dir string) storage.Store {
 			s := open(t, dir)
 			check(t, s.Put(t.Context(), "key", []byte("value")))
-			servers[dir].kill()
+			servers[t].kill()
 			return s
 		},
 		Flaky: func(t *testing.T, dir string) (storage.Store, func(bool)) {
 			s := open(t, dir)
-			server := servers[dir]
+			server := servers[t]
 			return s, func(failing bool) {
 				if failing {
 					server.kill()

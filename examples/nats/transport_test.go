@@ -94,7 +94,7 @@ func eavesdrop(t *testing.T, b *broker) func() []*nats.Msg {
 func TestTransport(t *testing.T) {
 	b := startBrokerWith(t, &server.Options{})
 	listenAll := func(t *testing.T, b *broker, n int) (ts []transport.Transport) {
-		adapter := openBroker(t, b.url())
+		adapter := openBroker(t, b.proxiedURL(t))
 		for range n {
 			ts = append(ts, listenWith(t, adapter, rand.Text(), nil))
 		}

@@ -30,11 +30,11 @@ func (k kind) broker(t testing.TB, addr, cluster string) msgtransport.Broker {
 	return b.broker
 }
 
-// listen returns n transports with distinct names.
-func listen(t testing.TB, s *server, n int) (ts []transport.Transport) {
+// listen returns n transports with distinct names, whose broker is at addr.
+func (k kind) listen(t testing.TB, addr string, n int) (ts []transport.Transport) {
 	t.Helper()
 	for range n {
-		tr, err := msgtransport.Listen(patient(t), transport.MakeAddr("broker", rand.Text()), s.kind.broker(t, s.addr, cluster), nil)
+		tr, err := msgtransport.Listen(patient(t), transport.MakeAddr("broker", rand.Text()), k.broker(t, addr, cluster), nil)
 		check(t, err)
 		t.Cleanup(func() { tr.Close() })
 		ts = append(ts, tr)
@@ -57,12 +57,11 @@ func discard([]byte) {}
 func TestTransport(t *testing.T) {
 	eachKind(t, func(t *testing.T, k kind) {
 		s := startServer(t, k)
-		connect(t, k.broker(t, s.addr, cluster), "silent", discard)
 		conformance.TestTransport(t, conformance.TransportHarness{
-			New: func(t *testing.T, n int) []transport.Transport { return listen(t, s, n) },
+			New: func(t *testing.T, n int) []transport.Transport { return k.listen(t, conformance.Proxy(t, s.addr), n) },
 			Flaky: func(t *testing.T, n int) ([]transport.Transport, func(bool)) {
 				own := startServer(t, k)
-				return listen(t, own, n), own.setFailing(t)
+				return k.listen(t, own.addr, n), own.setFailing(t)
 			},
 			MaxFrame: streamtransport.DefaultMaxFrame,
 			Silent:   transport.MakeAddr("broker", "silent"),
@@ -74,7 +73,7 @@ func TestTransport(t *testing.T) {
 func BenchmarkTransport(b *testing.B) {
 	for _, k := range kinds {
 		b.Run(string(k), func(b *testing.B) {
-			ts := listen(b, startServer(b, k), 2)
+			ts := k.listen(b, startServer(b, k).addr, 2)
 			conformance.BenchmarkTransport(b, ts[0], ts[1])
 		})
 	}

@@ -7,12 +7,15 @@ require (
 	github.com/eclipse/paho.mqtt.golang v1.5.2
 	github.com/grapevine-go/grapevine v0.0.0-20270103082937-5a507f8c93b5
 	github.com/jackc/pgx/v5 v5.14.1
+	github.com/jonboulle/clockwork v0.5.0
 	github.com/redis/go-redis/v9 v9.24.1
+	k8s.io/utils v0.0.0-20261203222508-229abab9d2c4
 )
 
 require (
 	github.com/benbjohnson/clock v1.3.0 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
+	github.com/google/go-cmp v0.6.0 // indirect
 	github.com/gorilla/websocket v1.5.3 // indirect
 	github.com/jackc/pgpassfile v1.0.0 // indirect
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect

@@ -47,7 +47,7 @@ func TestStore(t *testing.T) {
 	server := startServer(t, kindPostgres)
 	open := func(t *testing.T, dir string) storage.Store {
 		server.start(t) // an earlier case may have left it down
-		return openStore(t, server.addr, dir)
+		return openStore(t, conformance.Proxy(t, server.addr), dir)
 	}
 	conformance.TestStore(t, conformance.StoreHarness{
 		Open: open,
@@ -195,21 +195,6 @@ func TestLateWrites(t *testing.T) {
 			})
 		}
 	}
-}
-
-func TestStoresAreSeparate(t *testing.T) {
-	t.Parallel()
-	ctx := patient(t)
-	server := startServer(t, kindPostgres)
-	a, b := openStore(t, server.addr, "a"), openStore(t, server.addr, "b")
-	check(t, set(ctx, a, "of a"))
-	wantValue(t, b, "")
-	check(t, set(ctx, b, "of b"))
-	wantValue(t, a, "of a")
-	wantValue(t, b, "of b")
-	check(t, set(ctx, b, ""))
-	wantValue(t, a, "of a")
-	wantValue(t, b, "")
 }
 
 func TestDeletedKeysLeaveNothing(t *testing.T) {
