@@ -70,10 +70,12 @@ type Timer interface {
 func System() Clock { return From(time.Now, time.AfterFunc) }
 
 // From builds a Clock from two functions, which together must satisfy the contract of [Clock]. T is the timer type
-// that afterFunc returns, so most clock libraries need no adapter:
+// that afterFunc returns, so the real clock of another library needs no adapter:
 //
 //	clock.From(time.Now, time.AfterFunc)
 //	clock.From(c.Now, c.AfterFunc) // any c with these two methods
+//
+// A fake clock also needs to implement [Manual], and not all of them satisfy the contract; docs/plugins.md says which work.
 func From[T Timer](now func() time.Time, afterFunc func(time.Duration, func()) T) Clock {
 	return from[T]{now, afterFunc}
 }
