@@ -109,7 +109,7 @@ func (n *serverNet) interpose(t *testing.T) (done func()) {
 	return func() { serverNets.Delete(t) }
 }
 
-// proxyFor returns the address of the proxy for server, which it starts if there is none.
+// proxyFor returns the address of the proxy for server, and starts that proxy at the first call.
 func (n *serverNet) proxyFor(t *testing.T, network, server string) (string, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
