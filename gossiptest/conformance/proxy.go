@@ -71,11 +71,12 @@ func (tr *transportTrial) skipWithoutListener() {
 	tr.skip(noListener)
 }
 
-// listens reports whether the transports accept connections at their own addresses, although the suite may not find their sockets.
+// listens reports whether the transports accept connections at their own addresses, although not necessarily on loopback.
 func (tr *transportTrial) listens() bool {
 	_, isFound := tr.listener(1)
 	_, port, _ := net.SplitHostPort(tr.ts[1].Addr().String()) // the port is empty after an error
-	return isFound || isPort(port)
+	hasPort := func(s socket) bool { return s.remote == "" && strings.HasSuffix(s.local, ":"+port) }
+	return isFound || isPort(port) && (!hasDescriptors || slices.ContainsFunc(sockets(), hasPort))
 }
 
 func isPort(s string) bool {

@@ -236,8 +236,10 @@ func tryResolveWithoutDescriptors(ctx context.Context, tr *resolverTrial) {
 func tryResolverLosesConnection(ctx context.Context, tr *resolverTrial) {
 	tr.needProcess()
 	w := tr.subscribe(ctx)
-	if !cutConnections(tr.earlier) {
-		if !usesServer(tr.earlier) {
+	isCut := cutConnections(tr.earlier) || tr.servers.isUsed.Load()
+	tr.servers.cut() // includes Unix sockets
+	if !isCut {
+		if !hasConnection() {
 			tr.doesNotApply("the resolver keeps no connection to a server")
 		}
 		tr.skip("the resolver keeps no TCP connection to a server in this process; in Changing, connect to conformance.Proxy(t, server)")

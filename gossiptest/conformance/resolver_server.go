@@ -3,6 +3,7 @@ package conformance
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -12,19 +13,24 @@ import (
 func tryResolverDeadConnection(ctx context.Context, tr *resolverTrial) {
 	var w *watch
 	tr.under(freshRule, func() { w = tr.subscribe(ctx) })
-	tr.needProxy(usesServer(tr.earlier), "Changing", risk{
+	follow := func() { tr.under(freshRule, func() { tr.follow(ctx, w, 1, "after a change") }) }
+	tr.needProxy(follow, hasConnection(), "Changing", risk{
 		what: "a connection to the source that dies silently",
 		harm: "a resolver that keeps using it finds no new seeds until the node restarts",
 	})
-	tr.under(freshRule, func() { tr.follow(ctx, w, 1, "after a change") })
-	cut := tr.servers.freeze()
-	defer cut()
+	tr.servers.freeze()
+	defer tr.servers.cut()
 	var reports int64
 	if w != nil {
 		reports = w.reports.Load()
 	}
 	var want []transport.Addr
+	rescue := time.AfterFunc(tr.recovery(), tr.servers.cut) // the change runs on the goroutine that would report its hang
 	tr.onTest(ctx, func() { want = tr.change() })
+	if !rescue.Stop() {
+		tr.cite(directRule)
+		tr.fatalf("the function from Changing has blocked for %v while the connections through conformance.Proxy were frozen", tr.recovery())
+	}
 	isNew := sameAddrs(want, tr.current) != nil
 
 	var rule string
@@ -50,16 +56,19 @@ func tryResolverDeadConnection(ctx context.Context, tr *resolverTrial) {
 
 // listRegistryRisks lists the mistakes that lie in the data of a registry, which the suite cannot see.
 func (tr *resolverTrial) listRegistryRisks() {
-	tr.atRisk(risk{
+	readiness := risk{
 		what:   "whether instances that are not ready or not healthy are listed, if the source has health checks",
 		harm:   "a node is ready only once it has found its peers, so a cluster that lists only ready ones cannot start",
 		remedy: "let some of the instances in Want fail their health checks",
-	})
-	if hasConnection() {
-		tr.atRisk(risk{
-			what:   "whether a node registers itself again after losing its lease, if the source is a registry",
-			harm:   "after a long outage the registry is empty, and new nodes cannot find the cluster",
-			remedy: "in a test of your own, revoke the lease or wipe the registry, and wait for the address to return",
-		})
 	}
+	if !hasConnection() {
+		tr.maybeNotChecked(readiness.what + "; " + readiness.remedy)
+		return
+	}
+	tr.atRisk(readiness)
+	tr.atRisk(risk{
+		what:   "whether a node registers itself again after losing its lease, if the source is a registry",
+		harm:   "after a long outage the registry is empty, and new nodes cannot find the cluster",
+		remedy: "in a test of your own, revoke the lease or wipe the registry, and wait for the address to return",
+	})
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // Proxy returns the address at which a plugin must connect to its server or broker, so that the suite can delay requests,
-// lose responses and let connections die silently. The server's address is a "host:port" for TCP, or the path of a Unix socket, and the result
+// lose responses and let connections die silently. The server's address is a "host:port" for TCP, or the absolute path of a Unix socket, and the result
 // has the same form. Proxy calls t.Fatal for any other address, such as a URL.
 //
 // Call Proxy in the harness's New, Open or Changing, with the t that the function receives:
@@ -24,7 +24,7 @@ import (
 //	Open: func(t *testing.T, dir string) storage.Store { return open(t, conformance.Proxy(t, db.Addr), dir) },
 //
 // Only the cases that disturb the traffic start a proxy, which listens on loopback until t ends. At any other time, Proxy
-// returns server, so the other functions of the harness may call it too. The harness's own clients should connect directly, and the plugin must not replace the address with one
+// returns server, so the other functions of the harness may call it too. The harness's own clients must connect directly, and the plugin must not replace the address with one
 // that the server advertises.
 //
 // The proxy passes TLS through. If the server's host is on loopback, the result has the same host, so that its certificate
@@ -57,12 +57,12 @@ func networkOf(server string) (string, error) {
 	if strings.Contains(server, "://") {
 		return "", errors.New("the address is a URL; pass only its host and port, and put the result into the URL")
 	}
-	if strings.ContainsAny(server, `/\`) || strings.HasPrefix(server, "@") {
+	if filepath.IsAbs(server) || strings.IndexAny(server, "/.@") == 0 {
 		return "unix", nil
 	}
 	_, port, _ := net.SplitHostPort(server) // the port is empty after an error
 	if !isPort(port) {
-		return "", errors.New("the address has no port number")
+		return "", errors.New("the address does not end with a port number")
 	}
 	return "tcp", nil
 }
@@ -91,9 +91,9 @@ func hasParentCalledProxy(t *testing.T) bool {
 
 // A serverNet is the network between the plugins of a case and their servers.
 type serverNet struct {
-	t        *testing.T   // nil if the case starts no proxies
-	requests atomic.Int64 // the number of pieces of data that the plugins have sent
-	trap     atomic.Pointer[trap]
+	t      *testing.T  // nil if the case starts no proxies
+	isUsed atomic.Bool // data has passed a proxy; see needProxy
+	trap   atomic.Pointer[trap]
 
 	mu      sync.Mutex        // guards proxies
 	proxies map[string]*proxy // by the address of the server
@@ -163,17 +163,18 @@ func (n *serverNet) count() int {
 	return len(n.proxies)
 }
 
-// freeze lets the open connections die silently. The result closes all connections, so that no cleanup waits for a response.
-func (n *serverNet) freeze() (cut func()) {
-	each := func(f func(*proxy)) {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		for _, p := range n.proxies {
-			f(p)
-		}
+// freeze lets the open connections die silently. The case must call cut afterward, so that no cleanup waits for a response.
+func (n *serverNet) freeze() { n.each((*proxy).freezeOpen) }
+
+// cut resets all connections.
+func (n *serverNet) cut() { n.each(func(p *proxy) { p.cut(true) }) }
+
+func (n *serverNet) each(f func(*proxy)) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, p := range n.proxies {
+		f(p)
 	}
-	each((*proxy).freezeOpen)
-	return func() { each(func(p *proxy) { p.cut(true) }) }
 }
 
 // serverTime is the time that a server gets to act on a request before it learns that the client has left.
@@ -210,9 +211,7 @@ func (n *serverNet) set(nth int, t *trap) *trap {
 func (t *trap) disarm() bool { return t.left.Swap(-1) <= 0 }
 
 func (n *serverNet) forward(dst, src net.Conn, data []byte, isRequest bool) {
-	if isRequest {
-		n.requests.Add(1)
-	}
+	n.isUsed.Store(true)
 	switch t := n.trap.Load(); {
 	case t == nil:
 	case isRequest == (t.release != nil) && t.left.Add(-1) == 0:
@@ -232,28 +231,42 @@ func (n *serverNet) forward(dst, src net.Conn, data []byte, isRequest bool) {
 	dst.Write(data) // if dst has failed, so does the Read of the other direction
 }
 
-// needProxy ends the case unless the plugin has sent something through a proxy. If the plugin may have a server, the suite
-// lists r. The argument field names the function of the harness that must call Proxy.
-func (tr *trial) needProxy(mayHaveServer bool, field string, r risk) {
+// needProxy ends the case unless use, which makes calls to the plugin, causes traffic through a proxy. Earlier traffic does not
+// count, because a client may only have asked the server for another address. If the plugin may have a server, the suite lists r.
+// The argument field names the function of the harness that must call Proxy.
+func (tr *trial) needProxy(use func(), mayHaveServer bool, field string, r risk) {
 	n := &tr.servers
+	n.isUsed.Store(false)
+	use()
+	r.remedy = fmt.Sprintf("in the harness's %s, connect to conformance.Proxy(t, server)", field)
 	switch {
-	case n.requests.Load() > 0:
+	case n.isUsed.Load():
 		return
 	case n.count() > 0:
-		r.remedy = "nothing has passed conformance.Proxy; let the plugin connect to the address that it returns, and to no other"
+		r.remedy = "the calls bypass conformance.Proxy; let the plugin connect to the address that it returns, and to no other"
+	case !mayHaveServer:
+		tr.skipWithoutServer(r)
 	case n.t != nil && hasParentCalledProxy(n.t):
 		tr.cite(proxyRule)
 		tr.fatalf("the harness has called conformance.Proxy with the t of the whole test, which starts no proxy; "+
 			"call it in %s, with the t that %[1]s receives", field)
-	case !mayHaveServer:
-		tr.doesNotApply("the suite sees no connection to a server")
-	default:
-		r.remedy = fmt.Sprintf("in the harness's %s, connect to conformance.Proxy(t, server)", field)
 	}
 	tr.skipAtRisk(r)
 }
 
-const proxyRule = "Call Proxy in the harness's New, Open or Changing, with the t that the function receives"
+// skipWithoutServer ends a case because the plugin seems to have no server. If it has one after all, r applies.
+func (tr *trial) skipWithoutServer(r risk) {
+	if hasConnection() {
+		tr.maybeNotChecked(r.what + ", if the plugin has a server; " + r.remedy)
+	}
+	tr.doesNotApply("the suite sees no connection to a server")
+}
+
+// These rules are from the documentation of Proxy.
+const (
+	proxyRule  = "Call Proxy in the harness's New, Open or Changing, with the t that the function receives"
+	directRule = "The harness's own clients must connect directly"
+)
 
 // hasConnection reports whether the process may have a connected socket. It includes those that are older than the case,
 // because a harness may share one client among all cases.

@@ -40,7 +40,8 @@ func TestProxyRejectsOtherAddresses(t *testing.T) {
 		conformance.Proxy(t, server)
 		return
 	}
-	for server, want := range map[string]string{"redis://:secret@127.0.0.1:6379": "is a URL", "localhost": "no port number"} {
+	for server, want := range map[string]string{"redis://:secret@127.0.0.1:6379": "is a URL", "localhost": "a port number",
+		"app:secret@tcp(127.0.0.1:3306)/db": "a port number"} {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestProxyRejectsOtherAddresses$")
 		cmd.Env = append(os.Environ(), child+"="+server)
 		out, err := cmd.Output()
@@ -55,11 +56,19 @@ func TestProxyWithTheWrongT(t *testing.T) {
 	t.Run("case", func(t *testing.T) {
 		wantRule(t, runStoreCase(t, "late-write", h), "Call Proxy in the harness's", "server.go")
 	})
+	t.Run("another plugin", func(t *testing.T) {
+		files := conformance.StoreHarness{Open: func(_ *testing.T, dir string) storage.Store { return logStore(dir + "/log") }}
+		if err := runStoreCase(t, "late-write", files); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestGapsWithoutProxy(t *testing.T) {
 	ignoresResult := func(t *testing.T, addr string) string {
-		conformance.Proxy(t, addr)
+		if resp, err := http.Get("http://" + conformance.Proxy(t, addr)); err == nil { // as if to ask for the address of the primary
+			resp.Body.Close()
+		}
 		return addr
 	}
 	files := conformance.StoreHarness{Open: func(_ *testing.T, dir string) storage.Store { return logStore(dir + "/log") }}
@@ -71,7 +80,7 @@ func TestGapsWithoutProxy(t *testing.T) {
 	}{
 		{"keeps files", func(*testing.T) conformance.StoreHarness { return files }, []string{"not applicable"}},
 		{"connects directly", clientDesign{route: directly}.harness, []string{risk, "connect to conformance.Proxy"}},
-		{"ignores the result", clientDesign{route: ignoresResult}.harness, []string{risk, "nothing has passed"}},
+		{"uses the proxy only at first", clientDesign{route: ignoresResult}.harness, []string{risk, "the calls bypass"}},
 	} {
 		t.Run(tt.how, func(t *testing.T) {
 			report, err := reportStoreCase(t, "late-write", tt.harness(t))

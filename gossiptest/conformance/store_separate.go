@@ -3,6 +3,7 @@ package conformance
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/grapevine-go/grapevine/storage"
 )
@@ -21,15 +22,20 @@ func sharingRisk(remedy string) risk {
 	}
 }
 
+const sharingRemedy = "let all stores use one server, derive the name of each from its dir, and erase nothing in Open"
+
+// A neighbor is one of two stores that may share a database.
+type neighbor struct {
+	store  storage.Store
+	ledger ledger
+}
+
 // trySeparate checks that the writes to one store leave another alone.
-//
-// A harness that does not call Proxy has never promised two separate stores. It may give all of them the same name, or support
-// only one at a time. So it fails only after both stores have held different values for one key.
 func trySeparate(ctx context.Context, tr *storeTrial) {
-	const sameName = "let all stores use one server, derive the name of each from its dir, and erase nothing in Open"
-	first, ofFirst, key := tr.s, ledger{}, nodeKey(6)
-	tr.insist(ctx, ofFirst, "at first", key, []byte("of the first store"))
+	first, key := neighbor{tr.s, ledger{}}, nodeKey(6)
+	tr.insist(ctx, first.ledger, "at first", key, []byte("of the first store"))
 	mayHaveServer, servers := tr.mayHaveServer(), tr.servers.count()
+	withoutProxy := sharingRisk("in the harness's Open, connect to conformance.Proxy(t, server); " + sharingRemedy)
 	switch {
 	case servers > 0:
 		tr.replace(ctx, func() storage.Store { return tr.harness.Open(tr.t, tr.newDir()) })
@@ -38,55 +44,71 @@ func trySeparate(ctx context.Context, tr *storeTrial) {
 		tr.onTest(ctx, func() { dir = tr.newDir() })
 		tr.openFlaky(ctx, dir)
 	case mayHaveServer:
-		tr.skipAtRisk(sharingRisk("in the harness's Open, connect to conformance.Proxy(t, server); " + sameName))
+		tr.skipAtRisk(withoutProxy)
 	default:
-		tr.doesNotApply("the suite sees no connection to a server; if stores can share a database, set the harness's Flaky")
+		tr.skipWithoutServer(withoutProxy)
 	}
+	second := neighbor{tr.s, ledger{}}
 
-	// If the first store has lost its value, the harness empties the database for each store, and may reuse one name.
-	isPromised := servers > 0 && errors.Join(tr.readSettled(ctx, first, ofFirst, key)) == nil
-	ofSecond := ledger{}
-	if isPromised {
-		tr.settle(ctx, ofSecond, "in a new store, while another has that key (derive the name of each store from its dir)", key)
-	}
-
-	for i, values := range [][2][]byte{{[]byte("first"), []byte("second")}, {largeValue(0), largeValue(1)}} {
-		for _, deletesInFirst := range []bool{false, true} {
-			key := nodeKey(i)
-			if isPromised {
-				tr.mustRepeat(ctx, "beside another store", func(ctx context.Context) error { return ofFirst.write(ctx, first, key, values[0]) })
-				tr.insist(ctx, ofSecond, "beside another store", key, values[1])
-				tr.settleIn(ctx, first, ofFirst, "after a Put of the same key in another store", key)
-				tr.settle(ctx, ofSecond, "after a Put of the same key in another store", key)
-			} else {
-				setup, cancel := context.WithTimeout(ctx, tr.patience())
-				err := errors.Join(ofFirst.write(setup, first, key, values[0]), ofSecond.write(setup, tr.s, key, values[1]),
-					wantValue(setup, first, key, values[0]), wantValue(setup, tr.s, key, values[1]))
-				cancel()
-				if err != nil {
-					tr.skipAtRisk(sharingRisk("two stores of the harness do not keep different values; unless that is a bug of the store, " + sameName))
-				}
-			}
-
-			const what = "after a Delete of the same key in another store"
-			if !deletesInFirst {
-				tr.insist(ctx, ofSecond, "beside another store", key, nil)
-				tr.settleIn(ctx, first, ofFirst, what, key)
-				continue
-			}
-			tr.mustRepeat(ctx, "beside another store", func(ctx context.Context) error { return ofFirst.write(ctx, first, key, nil) })
-			tr.settle(ctx, ofSecond, what, key)
-			if isPromised && tr.harness.Reopen != nil { // a cache would hide the loss
-				tr.reopen(ctx)
-				tr.settle(ctx, ofSecond, what+", and a restart", key)
-			}
-		}
+	// Only a harness that calls Proxy has promised two separate stores. But if the first store has lost its value, the harness
+	// empties the database for each store, and may reuse one name.
+	if servers > 0 && errors.Join(tr.readSettled(ctx, first.store, first.ledger, key)) == nil {
+		tr.settle(ctx, second.ledger, "in a new store, while another has that key (derive the name of each store from its dir)", key)
+		tr.checkNeighbors(ctx, first, second)
+	} else {
+		tr.probeNeighbors(ctx, first, second)
+		tr.probeNeighbors(ctx, second, first)
 	}
 
 	switch {
 	case servers > 0 && tr.servers.count() > servers:
-		tr.atRisk(sharingRisk(sameName))
+		tr.atRisk(sharingRisk(sharingRemedy))
 	case servers == 0 && mayHaveServer:
 		tr.maybeNotChecked("two stores in one database, unless Open and Flaky use the same one")
+	}
+}
+
+const afterOtherDelete = "after a Delete of the same key in another store"
+
+// checkNeighbors writes the same keys in two stores that must be separate. The second is tr.s.
+func (tr *storeTrial) checkNeighbors(ctx context.Context, first, second neighbor) {
+	write := func(n neighbor, key string, value []byte, circumstances string) {
+		tr.mustRepeat(ctx, "beside another store", func(ctx context.Context) error { return n.ledger.write(ctx, n.store, key, value) })
+		tr.settleIn(ctx, first.store, first.ledger, circumstances, key)
+		tr.settleIn(ctx, second.store, second.ledger, circumstances, key)
+	}
+	const afterPut = "after a Put of the same key in another store"
+	for i, values := range [][2][]byte{{[]byte("first"), []byte("second")}, {largeValue(0), largeValue(1)}} {
+		key := nodeKey(i)
+		write(first, key, values[0], afterPut)
+		write(second, key, values[1], afterPut)
+		write(second, key, nil, afterOtherDelete)
+		write(second, key, values[1], afterPut)
+		write(first, key, nil, afterOtherDelete)
+	}
+	if tr.harness.Reopen != nil { // a cache would hide the loss
+		tr.reopen(ctx)
+		tr.settle(ctx, second.ledger, afterOtherDelete+", and a restart")
+	}
+}
+
+// probeNeighbors is for a harness that may give all stores the same name, or support only one at a time. It fails the case only if
+// a Delete in one store affects the other, although the two keep different values for one key.
+func (tr *storeTrial) probeNeighbors(ctx context.Context, deleting, other neighbor) {
+	key, ofDeleting, ofOther := nodeKey(0), []byte("deleted"), []byte("kept")
+	differ := func(wait time.Duration) {
+		ctx, cancel := context.WithTimeout(ctx, wait+tr.patience())
+		defer cancel()
+		err := errors.Join(other.ledger.write(ctx, other.store, key, ofOther), deleting.ledger.write(ctx, deleting.store, key, ofDeleting))
+		sleep(ctx, wait)
+		if errors.Join(err, wantValue(ctx, other.store, key, ofOther), wantValue(ctx, deleting.store, key, ofDeleting)) != nil {
+			tr.skipAtRisk(sharingRisk("two stores of the harness do not keep different values; unless that is a bug of the store, " + sharingRemedy))
+		}
+	}
+	differ(0)
+	tr.mustRepeat(ctx, "beside another store", func(ctx context.Context) error { return deleting.ledger.write(ctx, deleting.store, key, nil) })
+	if wrong, _ := tr.readSettled(ctx, other.store, other.ledger, key); wrong != nil {
+		differ(promptly) // two clients of one store seem separate until their caches learn of each other's writes
+		tr.mustAfter(afterOtherDelete, wrong)
 	}
 }

@@ -13,7 +13,7 @@ const (
 
 	// mostRequests is the number of requests of one call that a case disturbs in turn. It is enough for a transaction, or for a
 	// TLS handshake before the request.
-	mostRequests = 8
+	mostRequests = 16
 )
 
 // mayHaveServer reports whether the store, which has had a Put, may keep its data on a server. A persistent store without
@@ -22,6 +22,12 @@ func (tr *storeTrial) mayHaveServer() bool {
 	files := readFiles(tr.dirs[0])
 	hasFiles := files == nil || len(files) > 0
 	return usesServer(tr.earlier) || !hasFiles && (tr.harness.Reopen != nil || hasConnection())
+}
+
+// needStoreProxy ends the case unless the store's calls pass a proxy.
+func (tr *storeTrial) needStoreProxy(ctx context.Context, l ledger, r risk) {
+	tr.warmUp(ctx, l, "kept")
+	tr.needProxy(func() { tr.insist(ctx, l, "at first", "kept", []byte("value")) }, tr.mayHaveServer(), "Open", r)
 }
 
 // warmUp leaves key with an old value, after a call of each method, so that a client has prepared its statements.
@@ -40,39 +46,56 @@ type overtaking struct {
 
 // tryLateWrite holds back each request of a write in turn, cancels the write, and releases the request after the next write.
 func tryLateWrite(ctx context.Context, tr *storeTrial) {
-	l := ledger{}
-	tr.warmUp(ctx, l, "kept")
-	tr.needProxy(tr.mayHaveServer(), "Open", risk{
+	l, r := ledger{}, risk{
 		what: "a canceled write that the network delays until after the next one",
 		harm: "with a plain upsert or SET, it replaces entries that the node has reported as stored",
-	})
+	}
+	tr.needStoreProxy(ctx, l, r)
 
-	const briefly = 10 * tick
-	late, next := []byte("late"), []byte("next")
-	overtakings := []overtaking{{late: late, next: next, hold: briefly}, {late: late, hold: briefly}, {next: next, hold: briefly}}
-	if tr.harness.Reopen != nil {
-		overtakings = append(overtakings, overtaking{late: late, next: next, restarts: true, hold: briefly})
+	late, next, hold := []byte("late"), []byte("next"), time.Duration(scaled(1000, 200))*time.Millisecond
+	run := func(name string, o overtaking) (hasWaited bool) { return tr.overtakeEach(ctx, l, "late/"+name, o) }
+	hasWaited := run("put", overtaking{late: late, next: next, hold: hold})
+	run("put-delete", overtaking{late: late, hold: hold})
+	run("delete", overtaking{next: next, hold: hold})
+
+	// A store that waits for its request is correct only if it never gives up.
+	switch {
+	case !hasWaited:
+	case soakTime(tr.harness.Soak) == 0:
+		r.remedy = "the store waits for its request, and may give up later; run without -short, and leave Soak at its default"
+		tr.atRisk(r)
+	case run("timeout", overtaking{late: late, next: next, hold: outageLimit}):
+		r.remedy = fmt.Sprintf("the store waits for its request for over %v; unless it never gives up, shorten its timeout in the harness", outageLimit)
+		tr.atRisk(r)
 	}
-	if soakTime(tr.harness.Soak) > 0 { // finds a store that waits for its request only until a timeout
-		overtakings = append(overtakings, overtaking{late: late, next: next, hold: outageLimit})
-	}
-	for i, o := range overtakings {
-		hasTime := tr.budget(max(o.hold, time.Duration(scaled(5000, 500))*time.Millisecond))
-		for nth := 1; nth <= mostRequests && tr.overtake(ctx, l, fmt.Sprint("late/", i, "/", nth), o, nth); nth++ {
-			if !hasTime() && nth >= 2 {
-				tr.notChecked("some requests of a write, because the store waits for them or " + outOfTime)
-				break
-			}
-		}
+
+	if tr.harness.Reopen != nil { // comes last, because Reopen need not call Proxy
+		run("restart", overtaking{late: late, next: next, restarts: true, hold: hold})
 	}
 	sleep(ctx, serverTime) // a server may respond before it has finished
 	tr.settle(ctx, l, afterDelayedRequest)
 }
 
+// overtakeEach calls overtake for each request of the late write. It reports whether the store has waited for any of them.
+func (tr *storeTrial) overtakeEach(ctx context.Context, l ledger, prefix string, o overtaking) (hasWaited bool) {
+	hasTime := tr.budget(max(2*o.hold, time.Duration(scaled(5000, 600))*time.Millisecond))
+	for nth := 1; ; nth++ {
+		isCaught, waited := tr.overtake(ctx, l, fmt.Sprint(prefix, "/", nth), o, nth)
+		hasWaited = hasWaited || waited
+		if !isCaught {
+			return hasWaited
+		}
+		if nth == mostRequests || nth >= 2 && !hasTime() {
+			tr.notChecked("the later requests of a write, because it makes too many, or time ran out")
+			return hasWaited
+		}
+	}
+}
+
 const afterDelayedRequest = "after the network had delayed the request of a canceled write"
 
-// overtake holds back the nth request of the late write, and reports whether there was one.
-func (tr *storeTrial) overtake(ctx context.Context, l ledger, key string, o overtaking, nth int) bool {
+// overtake holds back the nth request of the late write. It reports whether there was one, and whether the store has waited for it.
+func (tr *storeTrial) overtake(ctx context.Context, l ledger, key string, o overtaking, nth int) (isCaught, hasWaited bool) {
 	tr.warmUp(ctx, l, key)
 	held, release := context.WithCancel(ctx)
 	defer release()
@@ -103,7 +126,7 @@ func (tr *storeTrial) overtake(ctx context.Context, l ledger, key string, o over
 	cancel()
 	whileHeld(func() { <-returned }) // the ledger records a failure
 	if !trap.disarm() {
-		return false
+		return false, false
 	}
 	what := afterDelayedRequest
 	if o.restarts {
@@ -111,18 +134,18 @@ func (tr *storeTrial) overtake(ctx context.Context, l ledger, key string, o over
 		what += ", and a restart"
 	}
 	whileHeld(func() { tr.insist(ctx, l, what, key, o.next) })
+	hasWaited = held.Err() != nil
 	release()
 	await(trap.answered, 2*serverTime) // some requests get no response
 	tr.settle(ctx, l, what, key)
-	return true
+	return true, hasWaited
 }
 
 // tryStoreLosesConnection resets the connection instead of delivering each response of a call in turn. Unlike in an outage, the
 // server has then acted, and the client had no warning.
 func tryStoreLosesConnection(ctx context.Context, tr *storeTrial) {
 	l := ledger{}
-	tr.warmUp(ctx, l, "kept")
-	tr.needProxy(tr.mayHaveServer(), "Open", risk{
+	tr.needStoreProxy(ctx, l, risk{
 		what: "a connection that breaks after the server has acted",
 		harm: "a store that takes the write for undone, or the missing response for a missing key, loses entries",
 	})
@@ -162,22 +185,23 @@ func tryStoreLosesConnection(ctx context.Context, tr *storeTrial) {
 // time limit for a recovery.
 func tryStoreDeadConnection(ctx context.Context, tr *storeTrial) {
 	l := ledger{}
-	tr.warmUp(ctx, l, "key")
-	tr.needProxy(tr.mayHaveServer(), "Open", risk{
+	tr.needStoreProxy(ctx, l, risk{
 		what: "a connection to the server that dies silently",
 		harm: "a node sets no deadline, so a store without a timeout persists nothing more",
 	})
-	cut := tr.servers.freeze()
-	defer cut()
+	tr.servers.freeze()
+	defer tr.servers.cut()
 
 	// Like a node, the case does not end a call to make the store discard its connection.
 	limited, cancel := context.WithTimeout(ctx, replacementTime)
 	defer cancel()
-	err := tr.outlastDeadConnections(limited, replacementTime, func() error { return l.write(limited, tr.s, "key", []byte("new")) })
-	if err != nil {
-		tr.advise(err.Error()+"; a node sets no deadline, so give each request a timeout, and then discard its connection", outlastRule)
+	stop := context.AfterFunc(limited, tr.servers.cut) // ends a call that ignores its context, which is for another case to report
+	err := tr.retry(limited, replacementTime, func() error { return l.write(limited, tr.s, "key", []byte("new")) })
+	if !stop() || err != nil {
+		tr.advise(fmt.Sprintf("no Put has succeeded for %v after the connections to the server had silently died, although new ones got through; "+
+			"a node sets no deadline, so give each request a timeout, and then discard its connection", replacementTime), outlastRule)
 	}
-	cut()
+	tr.servers.cut()
 	tr.cite(keepsRule)
 	tr.settle(ctx, l, "after the connections to the server had silently died")
 }

@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"io"
 	"log"
 	"net"
@@ -20,6 +21,7 @@ import (
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossiptest/conformance"
+	"github.com/grapevine-go/grapevine/gossiptest/gossipfake"
 	"github.com/grapevine-go/grapevine/internal/testutil/socketdir"
 	"github.com/grapevine-go/grapevine/internal/testutil/testca"
 	"github.com/grapevine-go/grapevine/storage"
@@ -288,11 +290,9 @@ func TestStoresWithAServer(t *testing.T) {
 		}{
 			{"separate", "is correct", clientDesign{reopens: true}, ""},
 			{"separate", "deletes in all stores", clientDesign{deletesInAll: true}, separate},
-			{"separate", "deletes in all stores, and Open erases", clientDesign{deletesInAll: true, erases: true}, separate},
 			{"separate", "ignores its name", clientDesign{ignoresName: true}, separate},
 			{"late-write", "is correct", clientDesign{reopens: true}, ""},
 			{"late-write", "is correct, with TLS", clientDesign{listens: "localhost"}, ""},
-			{"late-write", "waits for its request", clientDesign{waits: time.Hour}, ""},
 			{"late-write", "has no version", clientDesign{isPlain: true}, late},
 			{"late-write", "has no version, on a Unix socket", clientDesign{isPlain: true, listens: "unix"}, late},
 			{"late-write", "has no version, with TLS for a name", clientDesign{isPlain: true, listens: "localhost"}, late},
@@ -314,9 +314,50 @@ func TestStoresWithAServer(t *testing.T) {
 	})
 }
 
+// TestStoreThatWaitsIsListed checks the gap for a store that may give up on its request later than the suite does.
+func TestStoreThatWaitsIsListed(t *testing.T) {
+	h := clientDesign{waits: time.Hour}.harness(t)
+	h.Soak = -1
+	report, err := reportStoreCase(t, "late-write", h)
+	if want := "remedy: the store waits for its request"; err != nil || !strings.Contains(report, want) {
+		t.Errorf("the case returned %v, and its report has no %q:\n%s", err, want, report)
+	}
+}
+
+// lagging returns a store with a cache that has a key's value for 200 ms after a Put, and learns of any Delete immediately.
+func lagging(s storage.Store) storage.Store {
+	var last []byte
+	var written time.Time
+	return &gossipfake.Store{Base: s,
+		PutFunc: func(ctx context.Context, key string, value []byte) error {
+			last, written = value, time.Now()
+			return s.Put(ctx, key, value)
+		},
+		GetFunc: func(ctx context.Context, key string) ([]byte, error) {
+			value, err := s.Get(ctx, key)
+			if err == nil && time.Since(written) < 200*time.Millisecond {
+				return last, nil
+			}
+			return value, err
+		}}
+}
+
 // TestSeparateWithoutProxy uses harnesses that were written before Proxy, and so may reuse the name of a store.
 func TestSeparateWithoutProxy(t *testing.T) {
-	err := runStoreCase(t, "separate", withFlaky(clientDesign{deletesInAll: true, route: directly}.harness(t)))
+	var shared storage.Memory
+	cached := withFlaky(conformance.StoreHarness{Open: func(*testing.T, string) storage.Store { return lagging(&shared) }})
+	if err := inBubble(t, func(t *testing.T) error { return runStoreCase(t, "separate", cached) }); err != nil {
+		t.Errorf("for two clients of one store, whose caches lag: %v", err)
+	}
+
+	var stores []*storage.Memory
+	deletingInAll := withFlaky(conformance.StoreHarness{Open: func(*testing.T, string) storage.Store {
+		stores = append(stores, new(storage.Memory))
+		return &gossipfake.Store{Base: stores[len(stores)-1], DeleteFunc: func(ctx context.Context, key string) error {
+			return errors.Join(stores[0].Delete(ctx, key), stores[len(stores)-1].Delete(ctx, key))
+		}}
+	}})
+	err := inBubble(t, func(t *testing.T) error { return runStoreCase(t, "separate", deletingInAll) })
 	wantRule(t, err, "Each node needs its own store", storeContract)
 
 	for how, h := range map[string]conformance.StoreHarness{

@@ -55,12 +55,16 @@ func runSuite[C any](t *testing.T, timeout *time.Duration, soaks map[string]time
 			if failed != "" {
 				t.Skipf("not checked until the case %s passes", failed)
 			}
-			defer func() { // deferred in case the harness calls t.Fatal
+			isFinished := false
+			defer func() { // deferred in case the harness calls t.Fatal or t.Skip
 				if t.Failed() {
 					failed = name(c)
+				} else if !isFinished {
+					all.add(name(c), outcome{skipped: "the harness has skipped the case"})
 				}
 			}()
 			finish := func(result outcome) {
+				isFinished = true
 				all.add(name(c), result)
 				if result.err != nil {
 					t.Error(result.err)

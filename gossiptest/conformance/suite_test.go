@@ -101,13 +101,14 @@ func TestListOfUnchecked(t *testing.T) {
 	if os.Getenv(child) != "" {
 		h := baseStores(nil)
 		conformance.TestStore(t, conformance.StoreHarness{Soak: -1, Open: h.Open,
+			Waiting: func(t *testing.T, _ string) storage.Store { t.Skip("the test wants a skipped case"); return nil },
 			Flaky: func(t *testing.T, dir string) (storage.Store, func(bool)) {
 				s, _ := h.Flaky(t, dir)
 				return s, func(bool) {}
 			}})
 		return
 	}
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestListOfUnchecked$/^(reopen|crash.*|outage|history|capabilities)$", "-test.v")
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestListOfUnchecked$/^(waiting|reopen|crash.*|outage|history|capabilities)$", "-test.v")
 	cmd.Env = append(os.Environ(), child+"=1")
 	out, err := cmd.Output()
 	list := strings.Join(strings.Fields(string(out)), " ")
@@ -117,7 +118,8 @@ func TestListOfUnchecked(t *testing.T) {
 		"crash-after-put, crash-after-delete, crash-during-put: a crash", "remedy: set the harness's Crash",
 		"outage: a failed read, because no Get has failed before its deadline", "remedy: let Flaky",
 		"outage: a failed write",
-		"not checked: history: the long cases are left out; set a Soak",
+		"not checked: waiting: the harness has skipped the case",
+		"history: the long cases are left out; set a Soak",
 		"cases: go test -run or -skip has left them out",
 		"not applicable, as their subtests explain: capabilities",
 	} {

@@ -12,13 +12,14 @@ func tryTransportDeadConnection(ctx context.Context, tr *transportTrial) {
 		tr.doesNotApply("the transport has a listener instead of a broker; see over-time")
 	}
 	s, peer := tr.serve(ctx, 1), tr.ts[1].Addr()
-	tr.under(dialRule, func() { closeAll(s.mustConnect(ctx, "at first", 0, peer)) })
-	tr.needProxy(hasConnection(), "New", risk{
+	connect := func() { tr.under(dialRule, func() { closeAll(s.mustConnect(ctx, "at first", 0, peer)) }) }
+	connect()
+	tr.needProxy(connect, hasConnection(), "New", risk{
 		what: "a connection to the broker that dies silently",
 		harm: "without pings, the node stays cut off until it restarts",
 	})
-	cut := tr.servers.freeze()
-	defer cut()
+	tr.servers.freeze()
+	defer tr.servers.cut()
 	limit := replacementTime + tr.patience() - minPatience // a longer Timeout allows for a slower machine
 	tr.must(tr.outlastDeadConnections(ctx, limit, func() error {
 		if !s.works(ctx, peer, promptly) {
