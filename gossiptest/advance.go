@@ -28,7 +28,7 @@ import (
 // that sleeps in real time.
 //
 // Only a Clock and a Mock reveal when their timers are due. Advance moves other clocks in steps of [Interval], or in 10,000 equal
-// steps if d is longer than 100 seconds, so their timers may fire one step late. With such long steps, nodes may log that they were paused.
+// steps if d is longer than 100 seconds, so their timers may fire one step late. Nodes take long steps for pauses, which they log, and may then reconnect.
 //
 // The cost is proportional to the number of timers that fire, and grows with the number of goroutines in the process,
 // including those of parallel tests that wait for their turn. To let hours pass, lengthen Config.Interval and

@@ -36,13 +36,14 @@
 //   - a partition with all nodes on one side, or a fault without a duration, unless another fault of its kind had an effect;
 //   - an advance of a [Clock] that nothing uses.
 //
-// Other warnings never fail a test, because a correct one can get them too: a restarted node has escaped a fault of its old
+// They only warn if the network, Weather or Clock was created by another test, such as the parent of a subtest, because a later
+// subtest may still use it. Other warnings never fail a test, because a correct one can get them too: a restarted node has escaped a fault of its old
 // address, nodes use the system clock beside a manual one, or the test has slept instead of advancing its clock. The warnings
 // about a network, a Weather and the clocks of nodes need a node that [StartNode], [NetworkHost], [NewNode] or [Start] runs.
 // [Sim.Strict] lists the warnings of a simulation.
 //
-// A test that blocks in a method of a node while its manual clock stands still gets a warning after three seconds. If the
-// method is one that needs time to pass, such as WaitReady, the test fails ten seconds later, and its nodes are stopped.
+// A test that blocks in a method of a node while its manual clock stands still gets a warning after three seconds. In a
+// synctest bubble, the test fails and its nodes are stopped if nothing else can end the wait.
 //
 // # Faults on real transports
 //

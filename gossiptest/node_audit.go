@@ -125,14 +125,20 @@ func (a *audit) endHang() {
 
 // faultWarnings returns the warnings about the networks and Weathers that no other running test uses.
 func (a *audit) faultWarnings() (list []nethook.Warning) {
+	add := func(warnings []nethook.Warning, creator string) {
+		for _, w := range warnings {
+			w.IsAdvisory = w.IsAdvisory || creator != a.goroutine // a later subtest may start the node that a fault names
+			list = append(list, w)
+		}
+	}
 	for _, n := range a.networks {
 		if n.Tests.Add(-1) == 0 {
-			list = append(list, n.TakeWarnings()...)
+			add(n.TakeWarnings(), n.Creator)
 		}
 	}
 	for _, w := range a.weathers {
 		if w.misses.tests.Add(-1) == 0 {
-			list = append(list, w.takeWarnings()...)
+			add(w.takeWarnings(), w.misses.creator)
 		}
 	}
 	return list
@@ -176,10 +182,11 @@ func auditAdvance(t testing.TB, clk any) {
 	t.Helper()
 	if c, ok := clk.(*Clock); ok && !c.isUsed.Load() {
 		if !c.isSuspected.Swap(true) {
-			t.Cleanup(func() { // the test may still pass the clock to a node
+			isShared := c.creator != goroutines.ID() // a later subtest may use the clock
+			t.Cleanup(func() {                       // the test may still pass the clock to a node
 				t.Helper()
 				if !c.isUsed.Load() {
-					reportWarning(t, nethook.Warning{Text: "Advance moved a clock that nothing uses; " +
+					reportWarning(t, nethook.Warning{IsAdvisory: isShared, Text: "Advance moved a clock that nothing uses; " +
 						"set Config.Clock, or pass the clock to NewNetwork and use StartNode"})
 				}
 			})

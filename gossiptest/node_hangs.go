@@ -1,7 +1,7 @@
 package gossiptest
 
-// This file explains and ends the hangs of tests outside a simulation. A slow test looks like one that hangs, so each wait has
-// two stages: an early warning, which does no harm, and a much later failure.
+// This file explains and ends the hangs of tests outside a simulation. A slow test looks like one that hangs, so each wait
+// first gets a warning, which does no harm. A failure comes much later, and only where no deadline can end the wait.
 
 import (
 	"context"
@@ -108,10 +108,6 @@ const (
 	deadlockDelay = 10 * 365 * 24 * time.Hour
 )
 
-// timedWaits are the methods that cannot return in a new cluster unless time passes. In any other method, the test may be
-// waiting for one of its own goroutines, so it gets only a warning.
-var timedWaits = []string{"WaitJoined", "WaitCaughtUp", "WaitReady", "WaitMissing"}
-
 // start starts the watchdog unless it is running.
 func (w *clockWatchdog) start() {
 	w.mu.Lock()
@@ -168,10 +164,11 @@ func (w *clockWatchdog) inspectBubble() {
 	}
 }
 
-// inspect follows the test for as long as it stays blocked in one call and no clock moves.
+// inspect warns once if the test stays blocked in one call while no clock moves. It never fails the test, because the call may
+// have a deadline, or may concern a node on another clock.
 func (w *clockWatchdog) inspect() {
 	call, times := w.blockedCall(goroutines.All()), w.audit.manualTimes()
-	watch, hasWarned := goroutines.NewStopwatch(), false
+	watch := goroutines.NewStopwatch()
 	for waited := time.Duration(0); call.method != ""; {
 		time.Sleep(watchdogLap)
 		counted, stacks := watch.Lap(watchdogLap, nil)
@@ -179,14 +176,8 @@ func (w *clockWatchdog) inspect() {
 			break
 		}
 		waited += counted
-		if waited >= slowWait-watchdogPeriod && !hasWarned {
-			hasWarned = true
+		if waited >= slowWait-watchdogPeriod {
 			printWarning(w.audit.t, call.String())
-		}
-		if waited >= hungWait {
-			if slices.Contains(timedWaits, call.method) {
-				w.fail(call)
-			}
 			return
 		}
 	}

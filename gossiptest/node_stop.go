@@ -70,7 +70,8 @@ func (r *runningApp) end() error {
 			"If it runs a node with a manual clock, a callback or handler may be blocked")
 		wait = 0
 	}
-	for r.policy.clock != nil && !isClosedWithin(r.done, wait) {
+	const mostAdvances = 1000 // lets a bubble report the deadlock of a Run that no time can end
+	for i := 0; i < mostAdvances && r.policy.clock != nil && !isClosedWithin(r.done, wait); i++ {
 		r.policy.clock.Advance(time.Minute)
 		wait = stopTimeout
 	}

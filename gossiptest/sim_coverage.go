@@ -213,7 +213,7 @@ func (r *runner) summarize() {
 	for _, what := range slices.Sorted(maps.Keys(m.runs)) {
 		text := fmt.Sprintf("%s in %d of %d runs %s", what, m.runs[what], r.settings.runs, m.examples[what])
 		switch {
-		case m.constant[what] < r.settings.runs:
+		case m.constant[what] < r.settings.runs || r.settings.seedGiven: // other seeds may draw a fault with an effect
 			r.warn(text)
 		case r.settings.strict:
 			r.fail(text + "\n")

@@ -1,6 +1,7 @@
 package gossiptest
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"strconv"
@@ -16,10 +17,13 @@ const strictHint = ". GOSSIPTEST_STRICT=1 makes this a failure"
 // unless the warning is advisory.
 func reportWarning(t testing.TB, w nethook.Warning) {
 	t.Helper()
-	strict, _ := strconv.ParseUint(os.Getenv("GOSSIPTEST_STRICT"), 10, 64)
+	text := os.Getenv("GOSSIPTEST_STRICT")
+	strict, err := strconv.ParseUint(cmp.Or(text, "0"), 10, 64)
 	switch {
 	case w.IsAdvisory:
 		printWarning(t, w.Text)
+	case err != nil: // Run rejects such a value too
+		t.Errorf("gossiptest: %s. GOSSIPTEST_STRICT: %q, want a number", w.Text, text)
 	case strict != 0:
 		t.Errorf("gossiptest: %s", w.Text)
 	default:

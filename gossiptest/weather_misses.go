@@ -12,9 +12,10 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/nethook"
 )
 
-// weatherMisses holds what a Weather has seen since its warnings were last taken. Weather.mu guards all fields except tests.
+// weatherMisses holds what a Weather has seen since its warnings were last taken. Weather.mu guards all fields except the first two.
 type weatherMisses struct {
-	tests atomic.Int64 // as in nethook.Network
+	tests   atomic.Int64 // as in nethook.Network
+	creator string       // as in nethook.Network
 
 	scheduled fault.Schedule // the faults passed to Faults
 	imposed   fault.Schedule // the faults passed to Begin

@@ -119,7 +119,7 @@ func (f *findings) add(name string, result outcome) {
 	case result.skipped == "" || result.err != nil:
 	case result.skipKind == unavailable:
 		f.unchecked = append(f.unchecked, gap{name, result.skipped})
-	case result.skipKind == inapplicable:
+	case result.skipKind == inapplicable && len(result.risks) == 0:
 		f.inapplicable = append(f.inapplicable, name)
 	}
 }

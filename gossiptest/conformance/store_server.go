@@ -103,10 +103,10 @@ func (tr *storeTrial) overtake(ctx context.Context, l ledger, key string, o over
 
 	// A correct store may wait for the held request: it has only one connection, or the request holds a lock.
 	whileHeld := func(f func()) {
-		finished := make(chan struct{})
+		finished, hold := make(chan struct{}), o.hold
 		defer close(finished)
 		go func() {
-			if _, ok := await(finished, o.hold); !ok {
+			if _, ok := await(finished, hold); !ok {
 				release()
 			}
 		}()
@@ -132,6 +132,7 @@ func (tr *storeTrial) overtake(ctx context.Context, l ledger, key string, o over
 	if o.restarts {
 		whileHeld(func() { tr.reopen(ctx) })
 		what += ", and a restart"
+		o.hold = max(o.hold, time.Second) // the new store has to connect first
 	}
 	whileHeld(func() { tr.insist(ctx, l, what, key, o.next) })
 	hasWaited = held.Err() != nil

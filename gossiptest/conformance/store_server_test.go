@@ -286,7 +286,7 @@ func TestStoresWithAServer(t *testing.T) {
 		for _, tt := range []struct {
 			name, how string
 			design    clientDesign
-			rule      string // "" if the store must pass without a gap
+			rule      string // "" if the store must pass, and the case must use the proxy
 		}{
 			{"separate", "is correct", clientDesign{reopens: true}, ""},
 			{"separate", "deletes in all stores", clientDesign{deletesInAll: true}, separate},
@@ -306,7 +306,7 @@ func TestStoresWithAServer(t *testing.T) {
 				report, err := reportStoreCase(t, tt.name, tt.design.harness(t))
 				if tt.rule != "" {
 					wantRule(t, err, tt.rule, storeContract)
-				} else if err != nil || strings.Contains(report, "serious") || strings.Contains(report, "not applicable") {
+				} else if err != nil || strings.Contains(report, "conformance.Proxy") || strings.Contains(report, "not applicable") {
 					t.Errorf("the case returned %v, and reports:\n%s", err, report)
 				}
 			})

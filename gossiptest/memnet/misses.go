@@ -21,7 +21,7 @@ type misses struct {
 	unknown  []miss
 	idleCuts []cut
 	hasCut   bool     // whether any cut has separated two addresses
-	escapes  []string // the warnings about restarted nodes
+	escapes  []string // the warnings about nodes that a fault of an address has missed
 }
 
 // A miss is an address that referred to nothing when it was passed to a method.
@@ -88,6 +88,33 @@ func (n *Network) noteRestart(old, next *endpoint) {
 			n.escapes = append(n.escapes, fmt.Sprintf("node %q has escaped a fault of the address %s by restarting at %s; "+
 				"for the fault to outlast a restart, %s", next.alias, old.addr, next.addr, remedy))
 			return
+		}
+	}
+}
+
+// noteAmbiguity records a warning if a fault refers to the endpoint at addr, but may have been meant for an open one. That
+// endpoint has addr as its Name, or its node has moved from addr.
+func (n *Network) noteAmbiguity(method string, addr transport.Addr) {
+	at := n.endpoints[addr]
+	if at == nil {
+		return
+	}
+	for _, ep := range n.named {
+		var text string
+		switch {
+		case ep.closed || ep == at:
+			continue
+		case ep.alias == addr && (at.closed || at.alias != addr):
+			text = fmt.Sprintf("Network.%s has taken %q for an address, and so has missed the node with that Name at %s; "+
+				"give the nodes names that are not addresses", method, addr, ep.addr)
+		case at.closed && ep.alias == at.alias:
+			text = fmt.Sprintf("Network.%s has missed node %q, which has moved from %s to %s; name it in the fault by its Name",
+				method, ep.alias, addr, ep.addr)
+		default:
+			continue
+		}
+		if !slices.Contains(n.escapes, text) {
+			n.escapes = append(n.escapes, text)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/sim/nethook"
+	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -138,6 +139,7 @@ func New(clk clock.Clock, opts *Options) *Network {
 	}
 	hook := nethook.Of(n)
 	hook.Connects, hook.TakeWarnings, hook.Clock = n.connects, n.takeWarnings, n.clock
+	hook.Creator = goroutines.ID()
 	return n
 }
 

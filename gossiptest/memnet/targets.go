@@ -71,6 +71,7 @@ func (n *Network) target(method string, addr transport.Addr) transport.Addr {
 	if !n.isKnown(addr) {
 		n.noteMiss(miss{method: method, addr: addr})
 	}
+	n.noteAmbiguity(method, addr)
 	return addr
 }
 
@@ -79,6 +80,7 @@ func (n *Network) target(method string, addr transport.Addr) transport.Addr {
 func (n *Network) victims(method string, addr transport.Addr) []*endpoint {
 	addr = address(addr.String())
 	if ep := n.endpoints[addr]; ep != nil {
+		n.noteAmbiguity(method, addr)
 		return []*endpoint{ep}
 	}
 	all := n.withAlias(addr)

@@ -5,6 +5,7 @@ package kittest
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -45,10 +46,6 @@ var hangs = []usage{
 	{"NewNode with latency", failing, "warning: NewNode waits for node 2.*use StartNode", func(t *testing.T) {
 		secondNode(t, manualNetwork(time.Millisecond))
 	}},
-	{"WaitReady without Advance", failing, "warning: the test is blocked in WaitReady.*call Advance.*WaitReady has returned", func(t *testing.T) {
-		_ = secondNode(t, manualNetwork(0)).WaitReady(t.Context()) // succeeds if the node's peer happens to stop first
-		t.Log("WaitReady has returned")
-	}},
 }
 
 func TestHangInBubbleIsNamed(t *testing.T) {
@@ -58,6 +55,10 @@ func TestHangInBubbleIsNamed(t *testing.T) {
 		usages = append(usages, u)
 	}
 	checkUsages(t, []string{"0"}, append(usages,
+		usage{"WaitReady without Advance", failing, "warning: the test is blocked in WaitReady.*call Advance.*WaitReady has returned", inBubble(func(t *testing.T) {
+			_ = secondNode(t, manualNetwork(0)).WaitReady(t.Context()) // succeeds if the node's peer happens to stop first
+			t.Log("WaitReady has returned")
+		})},
 		usage{"WaitFor with latency", failing, "blocked in WaitFor", inBubble(func(t *testing.T) {
 			network := manualNetwork(time.Millisecond)
 			a, b := startNamed(t, network, "a"), startNamed(t, network, "b")
@@ -76,10 +77,18 @@ func TestHangInBubbleIsNamed(t *testing.T) {
 
 func TestHangInRealTimeIsNamed(t *testing.T) {
 	if testing.Short() {
-		t.Skip("a hang takes ten seconds")
+		t.Skip("a hang takes ten seconds or more")
 	}
 	var usages []usage
-	for _, u := range hangs {
+	for _, u := range append(slices.Clone(hangs),
+		usage{"WaitReady with a deadline", advisory, "the test is blocked in WaitReady.*call Advance", func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+			defer cancel()
+			if err := secondNode(t, manualNetwork(0)).WaitReady(ctx); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("WaitReady: %v, want the deadline to pass", err)
+			}
+		}},
+	) {
 		run := u.run
 		u.run = func(t *testing.T) {
 			t.Parallel()

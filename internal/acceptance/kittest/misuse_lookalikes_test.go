@@ -14,6 +14,13 @@ import (
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
+// madeElsewhere calls f on another goroutine, as if in the parent of the test.
+func madeElsewhere[T any](f func() T) T {
+	made := make(chan T)
+	go func() { made <- f() }()
+	return <-made
+}
+
 // These tests resemble the mistakes, but are correct. They must pass even under GOSSIPTEST_STRICT.
 func TestLookalikesOfMisusePass(t *testing.T) {
 	type cluster = *gossiptest.Cluster[*gossip.Gossip]
@@ -29,7 +36,7 @@ func TestLookalikesOfMisusePass(t *testing.T) {
 			network.Partition(side(mem("n2")))
 			checkReaches(t, startNamed(t, network, "").Gossip, startNamed(t, network, "").Gossip, false)
 		})},
-		{"name that is another node's address", silent, "", inBubble(func(t *testing.T) {
+		{"name that is another node's address", advisory, `taken "n1" for an address`, inBubble(func(t *testing.T) {
 			network := gossiptest.NewNetwork(nil, nil)
 			a, b, c := startNamed(t, network, "n0"), startNamed(t, network, "n1"), startNamed(t, network, "n2")
 			network.Partition(side(mem(a.Addr())))
@@ -81,6 +88,20 @@ func TestLookalikesOfMisusePass(t *testing.T) {
 		{"crash without a duration", silent, "", strictRun(func(s *gossiptest.Sim, _ cluster) {
 			s.Faults(fault.Fault{Kind: fault.Crash, At: time.Second, Nodes: []int{0}})
 		})},
+		{"old address of a node", advisory, `missed node "a", which has moved`, inBubble(func(t *testing.T) {
+			network, a, _ := startPair(t)
+			nodetest.Must(t, a.Close())
+			startNamed(t, network, "a")
+			network.Silence(mem("n1"))
+		})},
+		{"network of a parent", advisory, "no node has had", func(t *testing.T) {
+			network := madeElsewhere(func() *gossiptest.Network { return manualNetwork(0) })
+			network.SetLink(mem("far"), mem("near"), gossiptest.LinkOptions{})
+			startNamed(t, network, "near")
+		}},
+		{"clock of a parent", advisory, "nothing uses", func(t *testing.T) {
+			gossiptest.Advance(t, madeElsewhere(func() *gossiptest.Clock { return gossiptest.NewClock(time.Time{}) }), time.Hour)
+		}},
 		{"node that starts after a subtest", silent, "", func(t *testing.T) {
 			network := manualNetwork(0)
 			startNamed(t, network, "a")

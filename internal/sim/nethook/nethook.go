@@ -40,6 +40,9 @@ type Network struct {
 	TakeWarnings func() []Warning
 	Clock        clock.Clock
 
+	// Creator is the ID of the goroutine that has created the network. Package memnet sets it.
+	Creator string
+
 	// Tests is the number of running tests and subtests for which package gossiptest has started a node on the network.
 	// The last one to end takes the warnings, because a fault may name a node that has yet to start.
 	Tests atomic.Int64
