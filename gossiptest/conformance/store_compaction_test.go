@@ -191,7 +191,7 @@ func TestCrashDuringCompaction(t *testing.T) {
 		{journalDesign{"writes", "truncates"}, "not checked: nothing"},
 		{journalDesign{"close", "appends"}, lost},
 		{journalDesign{"close", "truncates"}, "not checked: nothing"},
-		{journalDesign{"never", "truncates"}, "a crash during compaction, if the store compacts its files; the suite saw no"},
+		{journalDesign{"never", "truncates"}, "remedy: the suite saw no"},
 	} {
 		t.Run(tt.design.when+"/"+tt.design.temp, func(t *testing.T) {
 			if testing.Short() && i >= 2 {
