@@ -5,7 +5,7 @@ go 1.26.0
 // .ci/pin writes the versions of Grapevine. In a clone, go.work substitutes the local modules.
 require (
 	github.com/KimMachineGun/automemlimit v1.0.2
-	github.com/grapevine-go/grapevine v0.0.0-20270103104725-320d1b00554e
+	github.com/grapevine-go/grapevine v0.0.0-20270103111833-430f54ec0874
 	github.com/grapevine-go/grapevine/gossip/metrics v0.0.0-20270103043335-3c9cf4a53f17
 	github.com/miekg/dns v1.1.73
 	github.com/prometheus/client_golang v1.25.0
