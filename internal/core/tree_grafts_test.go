@@ -652,3 +652,23 @@ func TestPushRemovesQueuedPrune(t *testing.T) {
 		t.Errorf("the parent is link %d, want %d; it gets %v, and the former parent %v", p, tr.peer.link(), s, u)
 	}
 }
+
+// An advert that arrives before the push gives the origin repair state. The next garbage collection pass frees it.
+func TestRepairStateIsFreed(t *testing.T) {
+	tr := newTree(t, nil)
+	tr.advertise(tr.other, tr.seq+1, 3)
+	tr.parent.send(update(tr.writer, tr.seq+1, 3))
+	c := tr.nodes[1].core
+	if got := c.Repairs(); got == 0 {
+		t.Fatal("no origin has repair state after an early advert")
+	}
+	for range 61 {
+		tr.run(second)
+		for _, p := range []*peer{tr.parent, tr.peer, tr.other} {
+			p.ping()
+		}
+	}
+	if got := c.Repairs(); got != 0 {
+		t.Errorf("%d origins have repair state after a minute, want 0", got)
+	}
+}

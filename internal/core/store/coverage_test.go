@@ -73,3 +73,14 @@ func TestRewrittenKeys(t *testing.T) {
 		}
 	}
 }
+
+// Every member rewrites its descriptor once an hour, for as long as it runs.
+func TestRewritesOfOneKeyAreListedOnce(t *testing.T) {
+	n := newNode()
+	for seq := uint64(1); seq <= 50; seq++ {
+		n.put(write{node: 2, seq: seq, key: "descriptor", wall: int64(seq), again: seq > 1})
+	}
+	if ws, all := n.origin(2, 1).Rewritten(0); len(ws) != 1 || cap(ws) != 1 || !all {
+		t.Errorf("the list has %d writes and room for %d, all: %t; want 1, 1, true", len(ws), cap(ws), all)
+	}
+}
