@@ -226,6 +226,8 @@ ratelimit() { full_size '.*' ./gossip/ratelimit; }
 
 lines() { full_size '.*' ./internal/acceptance/networktest; }
 
+long_uptime() { full_size UptimeDoesNotGrowMemory ./internal/acceptance/memorytest; }
+
 events_day() { full_size Day ./gossip/events; }
 
 years() { full_size EndedLivesAreForgotten ./gossiptest/sim; }
