@@ -1,2 +1,2 @@
-// Package networktest tests real nodes on slow, filtered and failing networks, in virtual time. It has only tests.
+// Package networktest tests nodes on slow, filtered and failing networks, in virtual time. It has only tests.
 package networktest
