@@ -66,6 +66,19 @@ func Example_skipUnchanged() {
 	// Output: 80 <nil>
 }
 
+// Adverts that wait longer share more frames with other data, which suits slow or metered links.
+func Example_slowLinks() {
+	cfg := grapevine.Config{Cluster: "demo", Listen: "127.0.0.1:0"}
+	cfg.Configure = func(c *gossip.Config) { c.Timers.Advert = 200 * time.Millisecond }
+	node, err := grapevine.Start(context.Background(), cfg)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer node.Close()
+	fmt.Println(len(node.Members()), "member")
+	// Output: 1 member
+}
+
 // A shorter ping interval detects failures sooner.
 func Example_fastDetection() {
 	cfg := grapevine.Config{Cluster: "demo", Listen: "127.0.0.1:0"}
