@@ -41,6 +41,9 @@ requirements() { .ci/modules; }
 
 installs() { .ci/installs; }
 
+# import_cost is not part of the release check, because a new Go release may move its counts.
+import_cost() { full_size ImportCost ./internal/lint/archtest; }
+
 workflows() {
 	type actionlint shellcheck >/dev/null 2>&1 || conda actionlint shellcheck # actionlint checks each script with shellcheck
 	actionlint
