@@ -60,6 +60,7 @@ func BenchmarkBurst(b *testing.B) {
 				before += g.Stats().InfosReceived
 			}
 			for b.Loop() {
+				b.StopTimer()
 				run++
 				var told sync.WaitGroup
 				told.Add(n)
@@ -77,6 +78,7 @@ func BenchmarkBurst(b *testing.B) {
 					}
 					defer unregister()
 				}
+				b.StartTimer()
 				for i := range infos {
 					err := nodes[0].AddInfo(fmt.Sprintf("burst%d:%d", run, i), val, time.Hour)
 					if err != nil {
@@ -102,6 +104,7 @@ func BenchmarkGetInfo(b *testing.B) {
 	g := benchNodes(b, 1)[0]
 	mustAddB(b, g, 10_000)
 	b.ReportAllocs()
+	b.ResetTimer()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
 			if _, err := g.GetInfo("key5000"); err != nil {

@@ -33,6 +33,7 @@ func BenchmarkGetInfoMiss(b *testing.B) {
 	g := benchNodes(b, 1)[0]
 	mustAddB(b, g, 10_000)
 	b.ReportAllocs()
+	b.ResetTimer()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
 			if _, err := g.GetInfo("absent"); err == nil {

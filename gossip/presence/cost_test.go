@@ -116,6 +116,7 @@ func BenchmarkMemory(b *testing.B) {
 			for b.Loop() {
 				b.ReportMetric(bytesPerUser(b, 50_000, perRoom), "B/user")
 			}
+			b.ReportMetric(0, "ns/op") // it would include the setup
 		})
 	}
 }
@@ -128,6 +129,7 @@ func BenchmarkFailure(b *testing.B) {
 			for b.Loop() {
 				measureFailure(b, test.users, test.perRoom, test.followers)
 			}
+			b.ReportMetric(0, "ns/op") // it would include the setup
 		})
 	}
 }

@@ -102,6 +102,7 @@ func BenchmarkIdleLink(b *testing.B) {
 					<-done
 				}
 			}
+			b.ReportMetric(0, "ns/op") // it would include the setup
 		})
 	}
 }

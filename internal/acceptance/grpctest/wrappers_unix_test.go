@@ -63,6 +63,7 @@ func BenchmarkMeteredBurst(b *testing.B) {
 				with += burstCost(b, kind, metered)
 			}
 			b.ReportMetric(float64(with)/float64(without), "metered/plain")
+			b.ReportMetric(0, "ns/op") // it would include the setup
 		})
 	}
 }

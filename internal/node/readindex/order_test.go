@@ -293,6 +293,7 @@ func BenchmarkOrder(b *testing.B) {
 				runtime.ReadMemStats(&with)
 			}
 			b.ReportMetric((float64(with.HeapAlloc)-float64(without.HeapAlloc))/float64(n), "B/key")
+			b.ReportMetric(0, "ns/op") // it would include the setup
 		})
 		b.Run(fmt.Sprint("ten matches among ", n), func(b *testing.B) {
 			for b.Loop() {
