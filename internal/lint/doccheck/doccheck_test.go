@@ -54,7 +54,7 @@ func TestTestingPage(t *testing.T) {
 	}
 }
 
-// TestGuide checks that the snippets in the user guide match runnable examples.
+// TestGuide checks that the snippets in the guide and the reference match runnable examples.
 func TestGuide(t *testing.T) {
 	sources, err := doccheck.Files(root, "_test.go")
 	if err != nil {
@@ -64,7 +64,7 @@ func TestGuide(t *testing.T) {
 	sources = append(sources, "examples/service/main.go", "examples/service/presence.go", "examples/service/blocklist.go",
 		"examples/service/limits.go", "examples/service/flags.go", "examples/service/fresh.go")
 	for _, page := range pages(t, root) {
-		if path.Dir(page) != "docs/guide" {
+		if dir := path.Dir(page); dir != "docs/guide" && dir != "docs/reference" {
 			continue
 		}
 		for _, err := range doccheck.Shown(root, page, sources...) {
