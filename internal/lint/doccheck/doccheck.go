@@ -1,6 +1,6 @@
-// Package doccheck checks the documentation against the source tree. It verifies that links resolve, that tests
-// mentioned by name exist, that Go snippets match compiled code, that exported names have doc comments, and that
-// public packages have examples.
+// Package doccheck checks the documentation against the source tree. It verifies that links and doc links resolve,
+// that tests mentioned by name exist, that Go snippets match compiled code, that exported names have doc comments,
+// and that public packages have examples.
 //
 // Each check returns all the problems that it finds, ordered by file and line.
 package doccheck
