@@ -69,7 +69,7 @@ func TestClientsWarnings(t *testing.T) {
 func TestClientsPollWithDelete(t *testing.T) {
 	t.Parallel()
 	const safeForm = "gossipd get reload >/dev/null 2>&1 && gossipd delete reload && ./reload"
-	if page, err := os.ReadFile("../../docs/releases.md"); !strings.Contains(string(page), safeForm) {
+	if page, err := os.ReadFile("docs/upgrading.md"); !strings.Contains(string(page), safeForm) {
 		t.Fatalf("the upgrade steps lack %q: %v", safeForm, err)
 	}
 	addrs, dir := freeAddrs(t), t.TempDir()
