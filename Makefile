@@ -1,9 +1,12 @@
 # CONTRIBUTING.md explains when to run each task.
 
-.PHONY: help test short lint generate check complete nightly release-check pin release
+.PHONY: help quick test short lint generate check complete nightly release-check pin release
 
 help: ## list the tasks
 	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1|\2/p' Makefile | awk -F'|' '{ printf "make %-14s %s\n", $$1, $$2 }'
+
+quick: ## run the linters and the short tests of the changed packages
+	.ci/quick $(BASE)
 
 test: ## run the short tests of the root module, as in the README
 	go test -short ./...
@@ -17,7 +20,7 @@ lint: ## run go vet and staticcheck on the root module
 generate: ## regenerate the protobuf code and the mocks
 	.ci/generate
 
-check: ## run the checks that every change must pass
+check: ## run the checks that the workflows run for every change
 	.ci/run
 
 complete: ## run the complete tests of every module
@@ -26,7 +29,7 @@ complete: ## run the complete tests of every module
 nightly: ## run the nightly check, with new seeds
 	.ci/full nightly
 
-pin: ## make the nested modules require the current code, and commit that
+pin: ## as a maintainer, make the nested modules require the current code, and commit that
 	.ci/pin -a
 
 release-check: ## run the release check, with fixed seeds
