@@ -81,30 +81,24 @@
 //
 // # Delivery
 //
-// An entry reaches every node that is connected to the writer, directly or through other nodes, at some point
-// before the entry expires. A node that joins the cluster receives all live entries. When a partition heals, each
-// side receives the writes that it missed.
+// An entry reaches every node that is connected to the writer, directly or through other nodes, at some point before
+// the entry expires. A node that joins the cluster receives all live entries. When a partition heals, each side
+// receives the writes that it missed.
 //
-// There are two exceptions. If a key is overwritten while its previous value is still propagating, some nodes may
-// never see the previous value. And a node misses the entries that exceed its [Limits], which it reports in
+// There are two exceptions. If a key is overwritten while its previous value is still propagating, some nodes may never
+// see the previous value. And a node misses the entries that exceed its [Limits], which it reports in
 // [Status.Incomplete] and [Status.Withheld].
 //
 // # Conflicts and deletions
 //
-// All nodes resolve conflicting writes to a key in the same way: the write with the later timestamp wins, and ties
-// go to the higher node ID. Timestamps come from a hybrid logical clock, which follows wall time but stays ahead of
-// the timestamps that the node has seen (within [Timers.MaxSkew]). A write supersedes every value of its key that
-// the writer could have read, even if the clocks are wrong. A versioned write is different, because the application
-// supplies its timestamp in [WriteOptions.Version].
+// All nodes resolve conflicting writes to a key in the same way: the write with the later timestamp wins, and ties go
+// to the higher node ID. A write supersedes every value of its key that the writer could have read, even if the clocks
+// are wrong. A versioned write is different, because the application supplies its timestamp in [WriteOptions.Version].
 //
-// A deletion is a write that leaves a tombstone. Reads do not return an entry that has expired, or whose tombstone
-// has reached the node. Nodes retain the tombstone for 30 days by default (see [Timers.TombstoneTTL] and
-// [Limits.Tombstones]). During that time, a node that missed the deletion cannot bring back the value that it still
-// holds.
-//
-// A new versioned write, however, is blocked by a newer tombstone for only one day by default. After that, the
-// write restores the key although its version is older than the deletion, so that you can recover deleted keys from
-// a backup.
+// A deletion is a write that leaves a tombstone. Nodes retain the tombstone for 30 days by default (see
+// [Timers.TombstoneTTL] and [Limits.Tombstones]). During that time, a node that missed the deletion cannot bring back
+// the value that it still holds. A new versioned write, however, is blocked for only one day by default, and then
+// restores the key. See "Timestamps" and "Deletions" in gossip/DESIGN.md.
 //
 // # Ordering
 //
@@ -129,49 +123,25 @@
 //
 // # Concurrency
 //
-// All methods of [Gossip] are safe for concurrent use. One goroutine, the event loop, makes all changes to a node's
-// state. The methods fall into three groups:
+// All methods of [Gossip] are safe for concurrent use. Reads, such as [Gossip.GetInfo] and [Gossip.Status], never wait
+// for the network. They may be slightly stale, but include the node's own writes.
 //
-//   - Reads, such as [Gossip.GetInfo] and [Gossip.Status], do not wait for the event loop or the network. They may
-//     be slightly stale, but include the node's own writes.
-//   - Commands, such as a write with [WriteOptions.NoWait], validate their arguments, queue the work for the event
-//     loop, and return.
-//   - Waits, such as [Gossip.Put] and [Gossip.Sync], block and take a context. Sync and some others wait for
-//     callbacks, and therefore deadlock if they are called from a callback, or while holding a lock that a callback
-//     needs. Put does not wait for callbacks.
-//
-// Callbacks, the [Observer] and the log handler run outside the event loop, with no lock held, and may call the
-// node's methods, except for those that wait for callbacks, such as [Gossip.Sync] and [Gossip.Shutdown].
-// If one of them is slow, blocks or panics, it does not delay the event loop or other callbacks.
-// Panics are recovered and counted in [Stats]. The I/O of the transport, the resolvers and the store also runs
-// outside the event loop, so a slow plugin delays only the work that needs its result.
-//
-// The clock is the exception among the plugins. The node calls [Config.Clock] from the event loop and while holding
-// locks, so a clock must not block, panic or call the node's methods. The same applies to the few methods of other
-// plugins that only report or change a setting, such as MaxFrame and OnRefused of a transport.
+// Callbacks, the [Observer] and the log handler may call the node's methods, except for those that wait for callbacks,
+// such as [Gossip.Sync] and [Gossip.Shutdown]. Those methods also deadlock if the caller holds a lock that a callback
+// needs. A callback that is slow or panics does not delay the node or other callbacks. The [Config.Clock], however,
+// must not block, panic or call the node's methods. See "Goroutines and blocking" in gossip/DESIGN.md.
 //
 // # Limits
 //
-// A write that exceeds one of the [Limits] returns an error that can be matched with [errors.Is]. If there is no
-// caller to return an error to, the node logs the problem, counts it in [Stats] and reports it to the Observer. The
-// node does not remove live entries to make room for others.
-//
-// The node checks the size of everything that a peer sends before allocating memory for it, and closes the link to
-// a peer that violates the protocol. A slow peer does not cause a backlog in memory: when it is ready for more, it
-// receives the latest value of each key.
+// A write that exceeds one of the [Limits] returns an error that can be matched with [errors.Is]. If there is no caller
+// to return an error to, the node logs the problem, counts it in [Stats] and reports it to the Observer. The node does
+// not remove live entries to make room for others. See "What the limits count" in gossip/DESIGN.md.
 //
 // # Restarts
 //
-// A node can be restarted immediately with the same ID, even without any stored state. Each run of a node is called
-// an incarnation. With a [Config.Store], the cluster can order a node's incarnations correctly even if the
-// machine's clock was set back between them.
-//
-// Two nodes must not run with the same ID at the same time. If they do, one of them stops with
-// [ErrDuplicateNodeID], and the error gives the other node's address. Normally the node that started later stops.
-// But a node that was suspended or cut off from all of its peers yields to a replacement that has been
-// running for more than five times [Timers.Ping]. With [Config.KeepNodeID], a node that has only just joined takes a
-// new ID instead of stopping. Two nodes that have no resolvers and only dial-only peers may never learn of each
-// other, in which case both keep running.
+// A node can be restarted immediately with the same ID, even without any stored state. Each run of a node is called an
+// incarnation. Two nodes must not run with the same ID at the same time. If they do, one of them normally stops with
+// [ErrDuplicateNodeID]. See "Restarts and duplicate IDs" in gossip/DESIGN.md.
 //
 // # Source files
 //
