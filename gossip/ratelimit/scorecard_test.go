@@ -109,10 +109,10 @@ func workloads() []workload {
 	}
 }
 
-// TestScorecard compares the limiter with a central bucket. Every run must stay within the range that the guide's table of accuracy
+// TestScorecard compares the limiter with a central bucket. Every run must stay within the range that the reference's table
 // gives for its workload. With GRAPEVINE_FULL, the test runs all settings with five seeds, and -v prints the rows for that table.
 func TestScorecard(t *testing.T) {
-	guide, err := os.ReadFile("../../docs/guide/ratelimit.md")
+	page, err := os.ReadFile("../../docs/reference/ratelimit.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,7 +123,7 @@ func TestScorecard(t *testing.T) {
 				t.Skip("slow")
 			}
 			row := fmt.Sprintf("| %s | %s |", w.name, w.describeLimit())
-			documented := documentedSpans(t, string(guide), row)
+			documented := documentedSpans(t, string(page), row)
 			for i, allowance := range []float64{0, 1} {
 				var percents []float64
 				for _, c := range settings[:sized(1, 2, 4)] {
@@ -158,7 +158,7 @@ func (w workload) check(t *testing.T, c setting, want span) (percents []float64)
 		case got.inVain > 0:
 			t.Errorf("run %d: refused %d requests after Retry-After", i, got.inVain)
 		case got.percent() < want.low || got.percent() > want.high:
-			t.Errorf("run %d: admitted %.1f%% of what the oracle admits, but the guide says %v", i, got.percent(), want)
+			t.Errorf("run %d: admitted %.1f%% of what the oracle admits, but the reference says %v", i, got.percent(), want)
 		}
 	}
 	return percents
@@ -182,14 +182,14 @@ func (s span) String() string {
 	return fmt.Sprint(s.low, "–", s.high, "%")
 }
 
-// documentedSpans returns the two cells that follow the given start of a row in the guide.
-func documentedSpans(t *testing.T, guide, start string) (spans [2]span) {
-	_, rest, _ := strings.Cut(guide, start)
+// documentedSpans returns the two cells that follow the given start of a row in docs/reference/ratelimit.md.
+func documentedSpans(t *testing.T, page, start string) (spans [2]span) {
+	_, rest, _ := strings.Cut(page, start)
 	for i := range spans {
 		var cell string
 		cell, rest, _ = strings.Cut(rest, "% |")
 		if n, _ := fmt.Sscanf(cell, " %f–%f", &spans[i].low, &spans[i].high); n == 0 {
-			t.Errorf("the guide lacks range %d in the row %q", i+1, start)
+			t.Errorf("the reference lacks range %d in the row %q", i+1, start)
 		}
 		spans[i].high = max(spans[i].low, spans[i].high)
 	}
