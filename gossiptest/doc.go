@@ -1,5 +1,5 @@
 // Package gossiptest provides tools for testing distributed applications in virtual time, whether or not they use
-// a gossip node.
+// a gossip node. docs/testing.md introduces them with examples, and docs/reference/testing.md has their exact rules.
 //
 // # Simulating a cluster
 //
@@ -7,7 +7,7 @@
 // starts your application, with its own goroutines, on several simulated hosts. [Sim.Chaos] and [Sim.Faults]
 // crash, pause and partition the hosts. [Cluster.Converged], [Sim.Eventually] and [Sim.Always] assert what must
 // hold. When a run fails, Run reports a minimal set of faults that causes the failure and the command that
-// reproduces it.
+// reproduces it. See "Failure reports" in docs/reference/testing.md for what else a report lists.
 //
 // Each [Host] gives the application a network, a clock and storage. [Host.Config] configures a gossip node.
 // [Host.Listen], [Host.Send] and [Host.Call] support other protocols, including unmodified HTTP, gRPC and TLS.
@@ -29,21 +29,10 @@
 //
 // # Warnings
 //
-// A test can pass because one of its steps had no effect. This package warns about such steps when the test ends, and names the
-// remedy. "go test ./..." hides the warnings of a test that passes, so set GOSSIPTEST_STRICT=1 in CI. These then fail the test:
-//
-//   - a fault for an address or Name that no node has had;
-//   - a partition with all nodes on one side, or a fault without a duration, unless another fault of its kind had an effect;
-//   - an advance of a [Clock] that nothing uses.
-//
-// They only warn if the network, Weather or Clock was created by another test, such as the parent of a subtest, because a later
-// subtest may still use it. Other warnings never fail a test, because a correct one can get them too: a restarted node has escaped a fault of its old
-// address, nodes use the system clock beside a manual one, or the test has slept instead of advancing its clock. The warnings
-// about a network, a Weather and the clocks of nodes need a node that [StartNode], [NetworkHost], [NewNode] or [Start] runs.
-// [Sim.Strict] lists the warnings of a simulation.
-//
-// A test that blocks in a method of a node while its manual clock stands still gets a warning after three seconds. In a
-// synctest bubble, the test fails and its nodes are stopped if nothing else can end the wait.
+// A test can pass because one of its steps had no effect, such as a partition with all nodes on one side. This package
+// warns about such steps when the test ends, and names the remedy. "go test ./..." hides the warnings of a test that
+// passes, so set GOSSIPTEST_STRICT=1 in CI, which turns most of them into failures. See "Warnings" in
+// docs/reference/testing.md for the list.
 //
 // # Faults on real transports
 //
@@ -62,17 +51,6 @@
 //
 // [NewNetwork] returns a network of package memnet. The names that stand for those of package conformance, such as
 // [TestStore], are deprecated.
-//
-// # Failure reports
-//
-// A report lists the calls of package calls and of [Host.Call], and the events, that most likely belong to the failure.
-// It prefers what the failure's message mentions, as it appears in the first 512 bytes of the payload. It also prefers
-// what went wrong, and what coincided with one of the remaining faults. The last writes to the application's keys are
-// chosen in the same way, and followed by earlier writes of those keys. Writes of counters, rate limiters and
-// membership are listed only if the message names them, or if there is nothing else to show.
-//
-// A report of more than 100 lines is abridged, and its last line names a file with the full text. The file is in the
-// system's temporary directory, or among the test's artifacts with go test -artifacts.
 package gossiptest
 
 import "time"

@@ -34,15 +34,12 @@ func (d *dirs) path(host, version int) string {
 // erased by [fault.Wipe], but the faults that make a Store slow or fail do not affect it. The directory is
 // deleted at the end of the run, after the hosts have stopped.
 //
-// With [Sim.Machines], the path stays the same for the whole run. A crash keeps everything that was written, and
-// closes every file in the directory, including those that the test opened. Only a power loss loses data, according
-// to the [FileSystem]. Dir then requires Linux on amd64 or arm64.
-//
-// Without Sim.Machines, a restarted host gets a copy of the directory at a different path, so the crashed application
-// cannot affect it by continuing to write. A crash keeps everything that was written, but with the seeded runtime
-// overlay it may lose what was not synced; see "Power loss" in the documentation of gossiptest/locks.
+// Call Dir again after a restart, because the host then gets a copy of the directory at a different path. With
+// [Sim.Machines], the path stays the same for the whole run, and Dir requires Linux on amd64 or arm64.
 //
 // Disk I/O takes real time. Setting TMPDIR=/dev/shm can make tests of databases several times faster.
+//
+// See "Directories" in docs/reference/testing.md for what a crash or a power loss does to the files.
 func (h *Host) Dir() string {
 	s := h.sim
 	if m, ok := s.machines(); ok {

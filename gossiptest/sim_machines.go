@@ -29,24 +29,17 @@ const (
 	StrictPOSIX
 )
 
-// Machines makes hosts fail as real machines do. It is recommended for all tests that use the runtime overlay of
-// gossiptest/locks -seeded, and fails the run without it. It panics if m is invalid or if [NewCluster] has
-// been called.
+// Machines makes hosts fail as real machines do. A crash kills the goroutines of the host, so that no deferred
+// function, timer or cancellation handler runs. A pause suspends them. A power loss can lose data in [Host.Dir], while
+// a crash keeps all of it. A panic on any goroutine of a host fails the run, instead of ending the test binary.
 //
-// Every crash then kills the goroutines of the host: no deferred function, timer or cancellation handler runs. Hosts
-// share package-level state such as loggers, so the mutexes that the host held are unlocked, and a sync.Once that it
-// was executing runs again. Nothing else is undone. A token that the host took from a shared channel is lost, and a
-// goroutine that a library started on that host for the whole program is gone. Call applications through [Cluster.Ask],
-// because a direct call may wait forever for a killed goroutine.
+// Machines is recommended for all tests that use the runtime overlay of gossiptest/locks -seeded, and fails the run
+// without it. It panics if m is invalid or if [NewCluster] has been called.
 //
-// A panic on any goroutine of a host fails the run with the usual report, instead of ending the test binary.
+// Call applications through [Cluster.Ask], because a direct call may wait forever for a killed goroutine.
 //
-// [fault.Pause] suspends all goroutines of a host, which keep their locks. [fault.Clock] also sets the wall clock of
-// package time. As on a real machine, it affects neither timers nor monotonic readings, so call Round(0) on a time.Time
-// that hosts exchange through memory. [fault.Drift] affects only [Host.Clock].
-//
-// A crash keeps all data that was written to [Host.Dir]. Only [fault.PowerLoss] and [Cluster.PowerOff] lose data.
-// [Sim.Chaos] includes power losses if the profile is Realistic and Kinds is nil.
+// See "Machines" in docs/reference/testing.md for what a crash does to state that hosts share, and for the effects of
+// the other faults.
 func (s *Sim) Machines(m MachineModel) {
 	switch {
 	case m.FileSystem > StrictPOSIX:

@@ -78,7 +78,7 @@ func TestWorkersWaitForServerWithHealthCheck(t *testing.T) {
 	})
 }
 
-const previewExplanation = "ending the goroutines that create nodes.*create the cluster with the first node before"
+const previewExplanation = "a call that creates a node never returns.*create the cluster with the first node before"
 
 func TestCrashInPreviewIsExplained(t *testing.T) {
 	if os.Getenv(childVariable) != "" {
