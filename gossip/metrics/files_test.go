@@ -17,7 +17,7 @@ var (
 )
 
 // TestNames checks that every metric and label value mentioned in the alerts, the dashboard and the
-// guide exists, and that the guide explains every metric and every refusal reason.
+// manual exists, and that the reference explains every metric and every refusal reason.
 func TestNames(t *testing.T) {
 	exists := make(map[string]bool)
 	synctest.Test(t, func(t *testing.T) {
@@ -28,12 +28,13 @@ func TestNames(t *testing.T) {
 			}
 		}
 	})
-	for _, file := range []string{"alerts.yml", "dashboard.json", "../../docs/guide/metrics.md"} {
+	const reference = "../../docs/reference/metrics.md"
+	for _, file := range []string{"alerts.yml", "dashboard.json", "../../docs/guide/metrics.md", reference} {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if strings.HasSuffix(file, ".md") { // the guide leaves some metrics to the package comment
+		if file == reference { // the reference leaves some metrics to the package comment
 			text = append(text, packageComment(t)...)
 		}
 		plain := strings.ReplaceAll(string(text), `\"`, `"`)             // undo JSON escaping
@@ -52,12 +53,12 @@ func TestNames(t *testing.T) {
 			}
 		}
 		for name := range exists {
-			if strings.HasSuffix(file, ".md") && strings.HasPrefix(name, "grapevine_") &&
+			if file == reference && strings.HasPrefix(name, "grapevine_") &&
 				!named[strings.TrimSuffix(name, "_bucket")] {
 				t.Errorf("%s does not explain %s", file, name)
 			}
 			reason, ok := strings.CutPrefix(name, `reason="`)
-			if ok && strings.HasSuffix(file, ".md") && !strings.Contains(plain, "`"+strings.TrimSuffix(reason, `"`)+"`") {
+			if ok && file == reference && !strings.Contains(plain, "`"+strings.TrimSuffix(reason, `"`)+"`") {
 				t.Errorf("%s does not explain %s", file, name)
 			}
 		}
