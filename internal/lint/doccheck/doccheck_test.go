@@ -4,6 +4,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -27,6 +28,43 @@ func pages(t *testing.T, fsys fs.FS) []string {
 func TestLinks(t *testing.T) {
 	for _, err := range doccheck.Links(root, pages(t, root)) {
 		t.Error(err)
+	}
+}
+
+// TestCitedPages checks the paths of the manual that comments and messages cite. Released programs keep printing their
+// messages, so a page that has moved must leave a file that leads to its subject.
+func TestCitedPages(t *testing.T) {
+	cited := map[string]string{}
+	for _, page := range strings.Fields(`architecture benchmarks convergence glossary operations packages plugins proofs protocol
+		releases testing tutorial upgrading verification guide/discovery guide/durability guide/entries guide/events guide/failures
+		guide/from-cockroachdb guide/from-memberlist guide/from-redis guide/infos guide/lifecycle guide/limits guide/metrics
+		guide/patterns guide/presence guide/ratelimit guide/state guide/zones`) {
+		cited["docs/"+page+".md"] = "a release"
+	}
+	sources, err := doccheck.Files(root, ".go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	citation := regexp.MustCompile(`\bdocs/[\w/-]+\.md`)
+	for _, source := range sources {
+		text, err := fs.ReadFile(root, source)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if path.Dir(source) != "internal/lint/doccheck" { // its tests cite pages that must not exist
+			for _, page := range citation.FindAllString(string(text), -1) {
+				cited[page] = source
+			}
+		}
+	}
+	for page, source := range cited {
+		_, err := fs.Stat(root, page)
+		if err != nil && strings.HasPrefix(source, "examples/gossipd/") {
+			_, err = fs.Stat(root, "examples/gossipd/"+page)
+		}
+		if err != nil {
+			t.Errorf("%s cites %s, which does not exist", source, page)
+		}
 	}
 }
 
