@@ -109,6 +109,7 @@ func BenchmarkEviction(b *testing.B) {
 						took = append(took, time.Since(began))
 					}
 				}
+				b.ReportMetric(0, "ns/op") // it would include the setup
 				b.ReportMetric(slices.Max(took).Seconds()*1e3, "longest-ms")
 			})
 		}
