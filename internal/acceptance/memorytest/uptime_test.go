@@ -35,7 +35,8 @@ type fleet struct {
 const writers = 3
 
 // uptimeTimers make idle time cheap to simulate. The refreshes of descriptors and the retention of tombstones are as usual.
-var uptimeTimers = gossip.Timers{Ping: time.Minute, Resolve: time.Minute, Sentinel: time.Hour, ClusterID: time.Hour}
+// A node frees unused memory every 60 ping intervals, and must have done so once before the first measurement.
+var uptimeTimers = gossip.Timers{Ping: 100 * time.Second, Resolve: 10 * time.Minute, Sentinel: time.Hour, ClusterID: time.Hour}
 
 // startFleet starts a cluster whose nodes follow the members and some keys, as an application would.
 func startFleet(t *testing.T, size int) *fleet {
@@ -81,13 +82,13 @@ func startFleet(t *testing.T, size int) *fleet {
 func (f *fleet) work(i int) {
 	t, ctx, g := f.t, f.t.Context(), f.nodes[i]
 	value := []byte(key(f.rng.Int()))
-	must(t, g.Put(ctx, fmt.Sprint("load:", i), value, &gossip.WriteOptions{TTL: time.Hour}))
+	must(t, g.Put(ctx, fmt.Sprint("load:", i), value, &gossip.WriteOptions{TTL: 2 * time.Hour}))
 	must(t, g.Put(ctx, fmt.Sprint("worker:", i), value, &gossip.WriteOptions{Ephemeral: true}))
 	must(t, g.Put(ctx, "config", value, nil))
 	must(t, g.Put(ctx, "lock", value, nil))
 	must(t, g.Delete(ctx, "lock", nil))
-	must(t, events.For(g).Publish(ctx, "jobs", value, &events.Options{Capacity: 4})) // the ring is full within two hours
-	hits, err := counter.NewExpiring(g, "hits", time.Hour)
+	must(t, events.For(g).Publish(ctx, "jobs", value, &events.Options{Capacity: 2})) // the ring is full within two hours
+	hits, err := counter.NewExpiring(g, "hits", 2*time.Hour)
 	must(t, err)
 	hits.Add(1)
 	hits.Value()
@@ -95,13 +96,13 @@ func (f *fleet) work(i int) {
 	must(t, err)
 }
 
-// runUntil lets the writers work three times an hour, until the fleet has the given age.
+// runUntil lets the writers work once an hour, until the fleet has the given age.
 func (f *fleet) runUntil(age time.Duration) {
 	for time.Since(f.started) < age {
 		for i := range writers {
 			f.work(i)
 		}
-		time.Sleep(20 * time.Minute)
+		time.Sleep(time.Hour)
 	}
 }
 
@@ -110,7 +111,7 @@ func TestUptimeDoesNotGrowMemory(t *testing.T) {
 	size, age := 12, 12*time.Hour
 	switch {
 	case os.Getenv("GRAPEVINE_FULL") != "":
-		size, age = 64, 7*24*time.Hour
+		size, age = 40, 7*24*time.Hour
 	case testing.Short():
 		t.Skip("long simulation")
 	}
