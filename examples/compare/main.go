@@ -11,7 +11,7 @@
 //	go run . -workload calls            # calls and acknowledged writes, beside grpc-go, net/rpc and NATS
 //	go run . -workload reads            # GetInfo of present and missing keys, beside a map
 //	go run . -workload failure          # the time to detect a crashed and a silent node, beside memberlist
-//	go run . -workload memory -nodes 1000  # the heap of one node of a large cluster, beside memberlist
+//	go run . -workload memory -nodes 1000  # the heap of one node after two days, beside memberlist
 //	go run . -workload bridge           # the traffic of gossip/memberlist, beside memberlist
 //	go run . -workload jobs             # presence, a block list, rate limits and a flag, beside redis-server
 //
@@ -44,6 +44,7 @@ type flags struct {
 	workload string
 	systems  string
 	nodes    int
+	seeds    int
 	infos    int
 	rounds   int
 	values   string
@@ -56,6 +57,7 @@ type flags struct {
 	interval time.Duration
 	settle   time.Duration
 	window   time.Duration
+	uptime   time.Duration
 	overlap  time.Duration
 	raw      bool
 
@@ -75,6 +77,7 @@ func main() {
 	flag.IntVar(&f.users, "users", 50_000, "number of online users, and of blocked clients, for the jobs workload")
 	flag.DurationVar(&f.phase, "phase", 4*time.Second, "how long the jobs workload measures a steady load; its other measurements take a fraction of that")
 	flag.IntVar(&f.nodes, "nodes", 16, "number of nodes")
+	flag.IntVar(&f.seeds, "seeds", 1, "number of members that the node of the memory workload lists as its seeds")
 	flag.IntVar(&f.infos, "infos", 10_000, "number of entries for the burst, join, prefix and reads workloads")
 	flag.IntVar(&f.rounds, "rounds", 3, "number of times to run each system")
 	flag.StringVar(&f.values, "values", "random", "contents of the 256-byte values: random, text or zeros")
@@ -82,6 +85,7 @@ func main() {
 	flag.StringVar(&f.hold, "hold", "", "internal to the join and failure workloads: run nodes of this `system` until standard input is closed")
 	flag.DurationVar(&f.settle, "settle", 40*time.Second, "how long the idle, event, failure and bridge workloads leave a cluster alone before they measure")
 	flag.DurationVar(&f.window, "window", idleWindow, "how long the idle and bridge workloads measure")
+	flag.DurationVar(&f.uptime, "uptime", 48*time.Hour, "how long the node of the memory workload runs, in virtual time")
 	flag.DurationVar(&f.overlap, "overlap", 0, "start the runs this far apart, each in its own process and network namespace (default: in turn, in this process)")
 	flag.BoolVar(&f.raw, "raw", false, "internal to -overlap: run one system once, and print one figure per line")
 	profile := flag.String("cpuprofile", "", "write a CPU profile to this `file`")
@@ -95,6 +99,9 @@ func main() {
 	}
 	if f.users < 1 || f.phase < 100*time.Millisecond {
 		log.Fatal("-users must be at least 1, and -phase at least 100ms")
+	}
+	if f.workload == "memory" && (f.nodes < 2 || f.nodes > 1<<16 || f.seeds < 1 || f.uptime < 0) {
+		log.Fatal("the memory workload needs -nodes from 2 to 65536, -seeds of at least 1, and an -uptime that is not negative")
 	}
 	if *profile != "" {
 		must(pprof.StartCPUProfile(try(os.Create(*profile))))
@@ -156,8 +163,8 @@ func runsOf(f flags) (all []systemRun) {
 			all = append(all, systemRun{string(mode), func() []figure { return measureBridge(f, mode) }})
 		}
 	case "memory":
-		for _, s := range phantomSystems {
-			all = append(all, systemRun{s.name, func() []figure { return measureMemory(f, s) }})
+		for _, s := range memorySystems {
+			all = append(all, systemRun{s.name, func() []figure { return measureMemory(programT(), f, s) }})
 		}
 	default:
 		work, ok := workloads[f.workload]

@@ -14,9 +14,9 @@ import (
 	"time"
 )
 
-// TestMain lets the workloads run the test binary as their child process.
+// TestMain lets the workloads and the tests run the test binary as the program.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == "-hold" {
+	if len(os.Args) > 1 && (os.Args[1] == "-hold" || os.Args[1] == "-workload") {
 		main()
 		return
 	}
@@ -33,7 +33,6 @@ func TestFigures(t *testing.T) {
 		{flags: flags{workload: "calls", calls: 20, values: "random"},
 			want: map[string]int{"grapevine": 3, "grpc-go": 3, "net/rpc": 3, "NATS": 3, "grapevine Put with Replicas": 2}},
 		{flags: flags{workload: "reads", infos: 10}, want: map[string]int{"grapevine": 2, "map with a lock": 2}},
-		{flags: flags{workload: "memory", nodes: 20}, want: map[string]int{"grapevine": 2, "memberlist": 2}},
 		{flags: flags{workload: "bridge", nodes: 2, window: time.Second / 2}, want: map[string]int{"bridge": 6}},
 		{flags: flags{workload: "failure", nodes: 4, settle: time.Second}, want: map[string]int{"grapevine": 4, "memberlist": 2}, slow: true},
 	} {

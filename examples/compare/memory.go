@@ -1,65 +1,104 @@
 package main
 
 import (
-	"bytes"
-	"context"
 	"errors"
 	"fmt"
-	"io"
-	"log"
 	"net"
+	"net/netip"
 	"os"
 	"runtime"
+	"runtime/debug"
 	"runtime/pprof"
+	"sync"
+	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/memberlist"
-
-	"github.com/grapevine-go/grapevine"
-	"github.com/grapevine-go/grapevine/gossip"
-	"github.com/grapevine-go/grapevine/gossip/gossippb"
-	"github.com/grapevine-go/grapevine/transport"
-	"github.com/grapevine-go/grapevine/transport/streamtransport"
 )
 
-// A thousand real nodes would overload one machine. The memory workload instead tells a seed node about phantoms,
-// which are members that do not exist, and measures a second real node that joins the seed.
+// Simulating a thousand whole nodes for two days would take hours. The memory workload instead runs one real node, in
+// virtual time, among phantoms: members that keep almost no state, and only send what a healthy, idle member would send
+// to that node. TestPhantoms compares the result with a cluster of whole nodes.
 
-// A phantomSystem is a system whose nodes neither reach phantoms nor detect that they have failed.
-type phantomSystem struct {
+// A memorySystem is a system whose nodes can run in a synctest bubble.
+type memorySystem struct {
 	name string
 
-	// start starts a node that joins seed, unless seed is empty. The function count returns its number of members.
-	start func(name, seed string) (addr string, count func() int, stop func())
+	// open opens the real sockets of one node, outside the bubble, if they take a noticeable amount of memory. The
+	// sockets carry no traffic.
+	open func() (release func())
 
-	// introduce tells the node at addr about n phantoms. The caller closes the result once the node knows them.
-	introduce func(addr string, n int) io.Closer
+	// start starts a node with default settings, which joins the seeds.
+	start func(e *endpoint, seeds []string) memoryNode
+
+	// newPhantoms returns phantoms that play the members 1 to n-1 for the node at e.
+	newPhantoms func(e *endpoint, n int) phantoms
 }
 
-var phantomSystems = []phantomSystem{
-	{"grapevine", startAmongPhantoms, introducePhantoms},
-	{"memberlist", startMemberlistAmongPhantoms, introduceMemberlistPhantoms},
+var memorySystems = []memorySystem{
+	{"grapevine", func() func() { return func() {} }, startGrapevineAt, newGrapevinePhantoms},
+	{"memberlist", openMemberlistSockets, startMemberlistAt, newMemberlistPhantoms},
 }
 
-// measureMemory measures how much the live heap grows when the last of f.nodes members joins. The growth includes the
-// seed's end of the link, if the system keeps one.
-func measureMemory(f flags, s phantomSystem) []figure {
-	settledHeap := func() float64 {
-		time.Sleep(min(f.settle, 3*time.Second))
-		return float64(liveMemory().HeapAlloc)
+// A memoryNode is a running node of a memorySystem.
+type memoryNode struct {
+	counts func() []figure // Returns the number of members, and then the number of links if the system has any.
+	stop   func()
+}
+
+// phantoms are all members of a cluster except one. They respond to that node from their creation on.
+type phantoms interface {
+	// run sends the periodic messages of the members for at least the given time.
+	run(time.Duration)
+}
+
+// measureMemory measures the live heap of one of f.nodes members after f.uptime. The result is the memory that becomes
+// garbage when the node stops, so it excludes the phantoms, the pipes, and what a process initializes only once.
+func measureMemory(t *testing.T, f flags, s memorySystem) []figure {
+	var (
+		others  phantoms
+		counts  []figure
+		running uint64
+	)
+	// With so small a heap, the default setting would spend much of the time in the garbage collector.
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
+	release := s.open()
+	synctest.Test(t, func(*testing.T) {
+		e := newEndpoint(0)
+		others = s.newPhantoms(e, f.nodes)
+		seeds := []string{memberAddr(1).String()}
+		for i := 2; i <= min(f.seeds, f.nodes-1); i++ {
+			seeds = append(seeds, memberAddr(i).String())
+		}
+		node := s.start(e, seeds)
+		others.run(f.uptime)
+		synctest.Wait()
+		counts = node.counts()
+		running = liveMemory().HeapAlloc
+		writeHeapProfile(f)
+		node.stop()
+		time.Sleep(time.Hour) // Until a timer is due, the runtime may keep it, and thereby the node.
+	})
+	release()
+	freed := float64(running) - float64(liveMemory().HeapAlloc)
+	runtime.KeepAlive(others)
+	if got := int(counts[0].value); got != f.nodes {
+		must(fmt.Errorf("the node knows %d members, want %d", got, f.nodes))
 	}
-	seed, seedCount, stopSeed := s.start("seed", "")
-	defer stopSeed()
-	defer s.introduce(seed, f.nodes-2).Close()
-	waitFor("the seed to know the phantoms", func() bool { return seedCount() == f.nodes-1 })
-	before := settledHeap()
-	_, count, stop := s.start("measured", seed)
-	defer stop()
-	waitFor("the node to know all members", func() bool { return count() == f.nodes })
-	defer writeHeapProfile(f)
-	return []figure{{"heap, kB", (settledHeap() - before) / 1000}, {"members", float64(count())}}
+	return append([]figure{{"heap, kB", freed / 1000}}, counts...)
 }
+
+// programT returns a test that never ends. Package synctest creates a bubble only for a test, and this is a program.
+// A real test must pass its own T instead, because testing.Main would apply the test's flags a second time.
+var programT = sync.OnceValue(func() *testing.T {
+	started := make(chan *testing.T)
+	go testing.Main(nil, []testing.InternalTest{{Name: "compare", F: func(t *testing.T) {
+		started <- t
+		select {}
+	}}}, nil, nil)
+	return <-started
+})
 
 // liveMemory returns the memory statistics after two garbage collections, the second of which empties each sync.Pool.
 func liveMemory() (m runtime.MemStats) {
@@ -77,87 +116,81 @@ func writeHeapProfile(f flags) {
 	}
 }
 
-func phantom(i int) (name string, ip net.IP) {
-	return fmt.Sprintf("web-%05d", i), net.IP{127, 9, byte(i >> 8), byte(i)}
+func memberName(i int) string { return fmt.Sprintf("web-%05d", i) }
+
+// memberAddr returns the address of member i. The address exists only in memory.
+func memberAddr(i int) *net.TCPAddr {
+	return &net.TCPAddr{IP: net.IP{127, 9, byte(i >> 8), byte(i)}, Port: 7946}
 }
 
-func startAmongPhantoms(name, seed string) (string, func() int, func()) {
-	dial := func(ctx context.Context, to transport.Addr) (net.Conn, error) {
-		if to.String() == seed {
-			return new(net.Dialer).DialContext(ctx, "tcp", seed)
-		}
-		<-ctx.Done() // A dial that failed would make the node suspect the phantom.
-		return nil, ctx.Err()
-	}
-	node := startNode(grapevine.Config{Name: name, Seeds: []string{seed}}, func(c *grapevine.Config) {
-		c.Transport = try(streamtransport.Listen("127.0.0.1:0", &streamtransport.Options{Dialer: dial}))
-		c.Configure = func(c *gossip.Config) { c.Timers.Ping, c.Timers.Dial = 5*time.Minute, time.Hour }
-	})
-	return node.Addr(), func() int { return len(node.Members()) }, func() { must(node.Close()) }
+// memberAt is the inverse of memberAddr.
+func memberAt(addr string) int {
+	ip := try(netip.ParseAddrPort(addr)).Addr().As4()
+	return int(ip[2])<<8 | int(ip[3])
 }
 
-// introducePhantoms links to the node as a leaf, and sends the descriptor of each phantom.
-func introducePhantoms(addr string, n int) io.Closer {
-	t := try(streamtransport.Listen("127.0.0.1:0", nil))
-	link := try(t.Dial(context.Background(), transport.MakeAddr("tcp", addr)))
-	send := func(r *gossippb.Request) { must(link.Send(try(r.MarshalVT()))) }
-	send(&gossippb.Request{MarksEnd: true, Hello: &gossippb.Hello{
-		MinVersion: 1, MaxVersion: 2, ClusterId: cluster, Instance: 1, Reason: gossippb.Reason_JOIN, Leaf: true,
-	}})
-	try(link.Recv())
+// An endpoint connects a node to a network in memory, because time does not advance in a bubble that waits for a real
+// socket. It is both a net.Listener and a memberlist.Transport.
+type endpoint struct {
+	member  int
+	conns   chan net.Conn
+	packets chan *memberlist.Packet
+	closed  chan struct{}
 
-	// Starting from the descriptor of a real node gives the phantoms every field that real members have.
-	model := startNode(grapevine.Config{}, listenStream)
-	d := new(gossip.NodeDescriptor)
-	must(d.UnmarshalVT(try(model.GetInfo(gossip.MakeNodeIDKey(model.GetNodeID())))))
-	must(model.Close())
-	for i := range n {
-		name, ip := phantom(i)
-		id, now := gossip.MakeNodeID(name), time.Now().UnixNano()
-		d.NodeId, d.Name, d.Address.Address = uint64(id), name, ip.String()+":7946"
-		key, value := gossip.MakeNodeIDKey(id), try(d.MarshalVT())
-		sum := gossippb.Checksum(key, value)
-		send(&gossippb.Request{Delta: map[string]*gossippb.Info{key: {
-			NodeId: uint64(id), Incarnation: uint64(now), Seq: 1, Claims: 2, Hops: 1, Ttl: int64(2 * time.Hour),
-			Value: &gossippb.Value{RawBytes: value, Checksum: &sum, Timestamp: &gossippb.Timestamp{WallTime: now}},
-		}}})
-	}
-	return t
+	// The creator of the network sets these functions, which receive the node's outgoing connections and datagrams.
+	dialed func(member int, conn net.Conn)
+	sent   func(member int, packet []byte)
 }
 
-func startMemberlistAmongPhantoms(name, seed string) (string, func() int, func()) {
-	quiet := log.New(io.Discard, "", 0)
-	t := try(memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{"127.0.0.1"}, Logger: quiet}))
-	c := memberlist.DefaultLANConfig()
-	c.Name, c.Transport, c.Logger = name, streamsOnly{t}, quiet
-	c.ProbeInterval, c.PushPullInterval = 0, 0
-	// Emptying the queue of broadcasts quickly leaves only the memory of a settled node.
-	c.GossipNodes, c.RetransmitMult, c.UDPBufferSize = 64, 0, 60000
-	list := try(memberlist.Create(c))
-	if seed != "" {
-		joinSeed(list, seed)
+func newEndpoint(member int) *endpoint {
+	const backlog = 64
+	return &endpoint{
+		member:  member,
+		conns:   make(chan net.Conn, backlog),
+		packets: make(chan *memberlist.Packet, backlog),
+		closed:  make(chan struct{}),
 	}
-	return list.LocalNode().Address(), list.NumMembers, func() { must(list.Shutdown()) }
 }
 
-// streamsOnly discards outgoing datagrams, which would go to the addresses of phantoms.
-type streamsOnly struct{ memberlist.Transport }
+func (e *endpoint) Addr() net.Addr                      { return memberAddr(e.member) }
+func (e *endpoint) PacketCh() <-chan *memberlist.Packet { return e.packets }
+func (e *endpoint) StreamCh() <-chan net.Conn           { return e.conns }
+func (e *endpoint) Shutdown() error                     { return e.Close() }
 
-func (streamsOnly) WriteTo([]byte, string) (time.Time, error) { return time.Now(), nil }
+func (e *endpoint) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
+	addr := memberAddr(e.member)
+	return addr.IP, addr.Port, nil
+}
 
-// introduceMemberlistPhantoms starts a state exchange that lists the phantoms as alive.
-func introduceMemberlistPhantoms(addr string, n int) io.Closer {
-	const pushPullMsg = 6
-	message := bytes.NewBuffer([]byte{pushPullMsg})
-	enc := codec.NewEncoder(message, &codec.MsgpackHandle{})
-	must(enc.Encode(map[string]any{"Nodes": n}))
-	versions := []byte{memberlist.ProtocolVersionMin, memberlist.ProtocolVersionMax, memberlist.ProtocolVersion2Compatible, 0, 0, 0}
-	for i := range n {
-		name, ip := phantom(i)
-		must(enc.Encode(map[string]any{"Name": name, "Addr": []byte(ip), "Port": 7946, "Incarnation": 1, "Vsn": versions}))
+func (e *endpoint) Accept() (net.Conn, error) {
+	select {
+	case conn := <-e.conns:
+		return conn, nil
+	case <-e.closed:
+		return nil, net.ErrClosed
 	}
-	conn := try(net.Dial("tcp", addr))
-	try(message.WriteTo(conn))
-	try(io.Copy(io.Discard, conn))
-	return conn
+}
+
+func (e *endpoint) Close() error {
+	close(e.closed)
+	return nil
+}
+
+func (e *endpoint) DialTimeout(addr string, _ time.Duration) (net.Conn, error) {
+	near, far := net.Pipe()
+	e.dialed(memberAt(addr), far)
+	return near, nil
+}
+
+func (e *endpoint) WriteTo(packet []byte, addr string) (time.Time, error) {
+	e.sent(memberAt(addr), packet)
+	return time.Now(), nil
+}
+
+// deliver passes a datagram from a member to the node. Like a socket, it drops the datagram if the queue is full.
+func (e *endpoint) deliver(member int, packet []byte) {
+	select {
+	case e.packets <- &memberlist.Packet{Buf: packet, From: memberAddr(member), Timestamp: time.Now()}:
+	default:
+	}
 }
