@@ -63,6 +63,8 @@ func measureMemory(t *testing.T, f flags, s memorySystem) []figure {
 	)
 	// With so small a heap, the default setting would spend much of the time in the garbage collector.
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
+	// The runtime has caches for each processor, whose contents would vary the result by several kilobytes.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	release := s.open()
 	synctest.Test(t, func(*testing.T) {
 		e := newEndpoint(0)

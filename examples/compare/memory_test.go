@@ -19,7 +19,7 @@ import (
 
 var (
 	wholeNodes  = flag.Int("whole.nodes", 20, "number of nodes in TestPhantoms")
-	wholeUptime = flag.Duration("whole.uptime", 0, "how long the nodes of TestPhantoms run, in virtual time (default: an hour or less)")
+	wholeUptime = flag.Duration("whole.uptime", 0, "virtual uptime of the nodes of TestPhantoms (default: an hour or less)")
 )
 
 // TestMemory runs the workload in a child process, because only there does it take the path through programT.
