@@ -33,7 +33,7 @@
 #
 # cert-manager never puts two CAs in ca.crt, and does not reissue certificates when their CA changes. To replace the
 # CA, first point --tls-ca at a bundle that you mount from a ConfigMap. Then follow the three steps in
-# docs/guide/discovery.md, and reissue the certificate with "cmctl renew gossipd".
+# docs/reference/discovery.md, and reissue the certificate with "cmctl renew gossipd".
 #
 # To turn on TLS in a cluster that runs from kubernetes.yaml, first apply this file with --allow-plaintext uncommented.
 # When the rollout is complete, and "kubectl exec POD -- /gossipd status" lists no plaintext link on any pod, apply it

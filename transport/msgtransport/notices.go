@@ -7,7 +7,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/plugin"
 )
 
-// These are the messages that the node logs for the transport. docs/guide/logs.md lists them.
+// These are the messages that the node logs for the transport. docs/reference/logs.md lists them.
 const (
 	outageText      = "no connection to the broker"
 	recoveryText    = "reconnected to the broker"
