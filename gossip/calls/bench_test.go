@@ -25,7 +25,6 @@ func BenchmarkCall(b *testing.B) {
 				request := make([]byte, size)
 				var started atomic.Int64
 				var wg sync.WaitGroup
-				b.ResetTimer()
 				for range workers {
 					wg.Go(func() {
 						for started.Add(1) <= int64(b.N) {
