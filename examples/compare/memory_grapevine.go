@@ -20,7 +20,8 @@ import (
 )
 
 func startGrapevineAt(e *endpoint, seeds []string) memoryNode {
-	node := startNode(grapevine.Config{Name: memberName(e.member), Seeds: seeds}, listenAt(e))
+	fixSeed := func(c *gossip.Config) { c.Seed = uint64(e.member) + 1 } // The node then chooses the same peers in every run.
+	node := startNode(grapevine.Config{Name: memberName(e.member), Seeds: seeds, Configure: fixSeed}, listenAt(e))
 	return memoryNode{
 		counts: func() []figure {
 			return []figure{{"members", float64(len(node.Members()))}, {"links", float64(len(node.Status().Links))}}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"flag"
 	"math"
-	"math/rand/v2"
 	"net"
 	"os"
 	"os/exec"
@@ -101,7 +100,7 @@ func measureWholeNodes(t *testing.T, f flags, s memorySystem) []figure {
 		for i, e := range endpoints {
 			var seeds []string
 			if i > 0 {
-				seeds = []string{memberAddr(rand.N(min(i, 3))).String()}
+				seeds = []string{memberAddr((i - 1) % 3).String()}
 			}
 			nodes = append(nodes, s.start(e, seeds))
 			time.Sleep(100 * time.Millisecond)
