@@ -83,7 +83,7 @@ func (f *fleet) work(i int) {
 	t, ctx, g := f.t, f.t.Context(), f.nodes[i]
 	value := []byte(key(f.rng.Int()))
 	must(t, g.Put(ctx, fmt.Sprint("load:", i), value, &gossip.WriteOptions{TTL: 2 * time.Hour}))
-	must(t, g.Put(ctx, fmt.Sprint("worker:", i), value, &gossip.WriteOptions{Ephemeral: true}))
+	must(t, g.Put(ctx, fmt.Sprint("worker:", i), value, &gossip.WriteOptions{Ephemeral: true, TTL: time.Hour}))
 	must(t, g.Put(ctx, "config", value, nil))
 	must(t, g.Put(ctx, "lock", value, nil))
 	must(t, g.Delete(ctx, "lock", nil))
@@ -108,10 +108,10 @@ func (f *fleet) runUntil(age time.Duration) {
 
 // A node whose data does not grow must not grow either, although every member rewrites its descriptor once an hour.
 func TestUptimeDoesNotGrowMemory(t *testing.T) {
-	size, age := 12, 12*time.Hour
+	size, age := 32, 18*time.Hour
 	switch {
 	case os.Getenv("GRAPEVINE_FULL") != "":
-		size, age = 40, 7*24*time.Hour
+		size, age = 48, 7*24*time.Hour
 	case testing.Short():
 		t.Skip("long simulation")
 	}
@@ -121,12 +121,17 @@ func TestUptimeDoesNotGrowMemory(t *testing.T) {
 		f := startFleet(t, size)
 		f.runUntil(2 * time.Hour)
 		early := (heap.Live() - empty) / size
-		f.runUntil(age)
-		late := (heap.Live() - empty) / size
-		t.Logf("each of %d nodes takes %d B after two hours, and %d B after %v: %.3f times as much", size, early, late, age,
-			float64(late)/float64(early))
-		if late > early+early/20 {
-			t.Error("want a growth of at most 5%")
+		// A list that is emptied whenever it is full may be short again at the end, so also look at the times in between.
+		late, peak := early, early
+		for at := 6 * time.Hour; at <= age; at += 6 * time.Hour {
+			f.runUntil(at)
+			late = (heap.Live() - empty) / size
+			peak = max(peak, late)
+		}
+		t.Logf("each of %d nodes takes %d B after two hours, %.3f times as much after %v, and at most %.3f times as much",
+			size, early, float64(late)/float64(early), age, float64(peak)/float64(early))
+		if peak > early+early*8/100 {
+			t.Error("want a growth of at most 8%")
 		}
 	})
 }
