@@ -79,7 +79,10 @@ func TestSelectWithPriority(t *testing.T) {
 
 func TestFilterBesideInfoOptions(t *testing.T) {
 	sameReason := cmp.FilterValues(func(a, b events.Gap) bool { return a.Reason == b.Reason }, cmp.Ignore())
-	if diff := cmp.Diff(events.Gap{}, events.Gap{}, gossiptest.InfoOptions(), sameReason); diff != "" {
-		t.Error(diff)
+	if diff := cmp.Diff(events.Gap{Count: 1}, events.Gap{Count: 2}, gossiptest.InfoOptions(), sameReason); diff != "" {
+		t.Errorf("gaps with the same reason differ:\n%s", diff)
+	}
+	if cmp.Equal(events.Gap{Reason: events.SenderLost}, events.Gap{Reason: events.Undecodable}, gossiptest.InfoOptions(), sameReason) {
+		t.Error("gaps with different reasons are equal")
 	}
 }

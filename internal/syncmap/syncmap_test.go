@@ -44,12 +44,12 @@ func TestConcurrentFirstWrites(t *testing.T) {
 		var m syncmap.Map
 		var wg sync.WaitGroup
 		for i := range writers {
-			wg.Go(func() { m.Store(i, i) })
+			wg.Go(func() { m.Store(i, 10*i) })
 		}
 		wg.Wait()
 		for i := range writers {
-			if got, _ := m.LoadAndDelete(i); got != i {
-				t.Fatalf("LoadAndDelete(%d) = %v, want %d", i, got, i)
+			if got, _ := m.LoadAndDelete(i); got != 10*i {
+				t.Fatalf("LoadAndDelete(%d) = %v, want %d", i, got, 10*i)
 			}
 		}
 	}
