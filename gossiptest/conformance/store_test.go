@@ -64,8 +64,8 @@ func TestStoreWithoutTest(t *testing.T) {
 // TestMemory checks the store of package storage.
 func TestMemory(t *testing.T) {
 	conformance.TestStore(t, conformance.StoreHarness{
-		Soak: -1, // the long cases would add nothing to other tests
-		Open: func(*testing.T, string) storage.Store { return &storage.Memory{} },
+		Open: func(t *testing.T, dir string) storage.Store { return new(storage.Memory) },
+		Soak: time.Millisecond, // nothing in this store depends on time
 	})
 }
 

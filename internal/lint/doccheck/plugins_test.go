@@ -16,6 +16,7 @@ func TestPluginsPage(t *testing.T) {
 		"gossiptest/conformance/capabilities_test.go",
 		"gossiptest/conformance/channels_test.go",
 		"gossiptest/conformance/plugins_test.go",
+		"gossiptest/conformance/store_test.go",
 		"transport/msgtransport/example_test.go",
 	}
 	for _, err := range doccheck.Shown(root, "docs/plugins.md", sources...) {
