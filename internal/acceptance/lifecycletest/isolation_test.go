@@ -68,7 +68,7 @@ func TestIsolationWarningNamesReason(t *testing.T) {
 			cfg.Resolvers = []resolver.Resolver{
 				resolver.Func(func(context.Context) ([]transport.Addr, error) { panic("no DNS") }),
 			}
-		}, want: "resolver 0: panic: no DNS"},
+		}, want: "resolver 0: Resolver.Resolve must not panic: no DNS"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, net *gossiptest.Network) {
