@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"crypto/sha256"
 	"fmt"
 	"io"
 	"net"
@@ -184,13 +185,13 @@ func ask(t *testing.T, from, proxy, request, rest string) *http.Response {
 	got, _ := io.ReadAll(resp.Body)
 	resp.Body = io.NopCloser(bytes.NewReader(got))
 	_, body, _ := strings.Cut(rest, "\r\n\r\n")
-	if want := "application: " + method + " " + body; resp.StatusCode == http.StatusOK && string(got) != want {
-		t.Errorf("%s has the body %.80q, want %.80q", request, got, want)
+	if want := siteResponse(method, []byte(body)); resp.StatusCode == http.StatusOK && string(got) != want {
+		t.Errorf("%s has the body %.120q, want %q", request, got, want)
 	}
 	return resp
 }
 
-// serveSite is the application behind the proxies. It echoes a request's body, or the bytes after a WebSocket upgrade.
+// serveSite is the application behind the proxies. It responds with siteResponse, or echoes the bytes after a WebSocket upgrade.
 func serveSite(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.URL.Path == "/missing":
@@ -217,8 +218,15 @@ func serveSite(w http.ResponseWriter, r *http.Request) {
 		io.Copy(conn, in)
 	default:
 		body, _ := io.ReadAll(r.Body)
-		fmt.Fprintf(w, "application: %s %s", r.Method, body)
+		fmt.Fprint(w, siteResponse(r.Method, body))
 	}
+}
+
+// siteResponse returns the application's response to a request. It has a checksum of the body instead of a copy, because a
+// proxy that uses net/http can truncate a long response to an upload. Its server closes the request's body when the response
+// begins, and if its client has yet to read the end of that body, the client closes the connection to the application.
+func siteResponse(method string, body []byte) string {
+	return fmt.Sprintf("application: %s, %d bytes, SHA-256 %x", method, len(body), sha256.Sum256(body))
 }
 
 // wantStatuses calls send once for each status, and compares the responses with them.
