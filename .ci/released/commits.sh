@@ -1,6 +1,6 @@
 # The commits that count as releases, oldest first. docs/releases.md lists them too.
 
-commits=( # releases 1 to 11
+commits=( # releases 1 to 12
 	e2615620de2d9b1014c03f5a5315baadb0692143
 	6246d8482e54f14c209d8a12eba6927a43e2eb98
 	0e2865986cd33336912da53af03142d452852680
@@ -12,4 +12,5 @@ commits=( # releases 1 to 11
 	68522288a52782ccc0d8cf2e306963d251edf424
 	2e2fffae68afb0be3bed33e7305be9ca8fd4eb4b
 	3425b9ee63173e12a1c38bbc22d8dd2494b1b346
+	cfbe691c8c6ead1b2a810ca7395565365fe34cee
 )
