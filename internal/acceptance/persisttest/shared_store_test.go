@@ -470,16 +470,16 @@ func TestTakeoverDuringOutage(t *testing.T) {
 			g, stop := startStop(t, aloneConfig("a", true, store))
 			fill(t, g, growingIndex, 3)
 			mustStop(t, stop)
-			var hasBegun, isDown atomic.Bool
+			var hasStarted, isDown atomic.Bool
 			first, stop := startStop(t, aloneConfig("a", true, hookedStore{store, func(_, key string) error {
-				if key == "gossip.infos.10" && !hasBegun.Swap(true) { // the search for leftovers
-					isDown.Store(true)
-				}
-				if isDown.Load() && strings.HasPrefix(key, "gossip.infos") {
+				isLeftover := len(key) == len("gossip.infos.10")
+				if isLeftover && !hasStarted.Load() || isDown.Load() && strings.HasPrefix(key, "gossip.infos") {
 					return errors.New("timeout")
 				}
 				return nil
 			}}))
+			hasStarted.Store(true)
+			isDown.Store(true)
 			second, stopSecond := startStop(t, aloneConfig(successor, true, store))
 			want := fill(t, second, growingIndex, 20)
 			mustStop(t, stopSecond)

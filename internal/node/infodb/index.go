@@ -33,7 +33,7 @@ func (o Owner) describe() string {
 // check returns an error that wraps ErrOtherStore if o, the owner recorded in the store, conflicts with owner, the
 // node that is running.
 func (o Owner) check(owner Owner) error {
-	const otherwise = `. If that node is still running, give each node its own store, or delete the keys that begin with "` + infosKey + `" from this one`
+	const otherwise = ". If that node is still in use, give each node its own store"
 	switch {
 	case o.Node != 0 && owner.Node != 0 && o.Node != owner.Node:
 		return fmt.Errorf("%w: it belongs to %s, but this is %s. To use its entries, start with that ID or name, or set KeepNodeID%s",
@@ -51,6 +51,11 @@ type infoIndex struct {
 	Owner
 	First uint64 `json:"first"` // number of the first valid chunk
 	Next  uint64 `json:"next"`  // exclusive upper bound of the valid chunk numbers
+}
+
+// isAheadOf reports whether either end of the range of x is later than that of other.
+func (x infoIndex) isAheadOf(other infoIndex) bool {
+	return x.First > other.First || x.Next > other.Next
 }
 
 // Open reads the index, and rebuilds it if both copies are damaged. The error wraps ErrOtherStore if the store belongs to
@@ -93,6 +98,9 @@ func (db *DB) Open(ctx context.Context) error {
 	db.found, db.hasPrimary, db.copiesAgree = index, primary.Next > 0, primary == copied && index == primary
 	db.needsFence = !db.copiesAgree
 	db.mayCopyLead = index.Next > 0 && (!db.hasPrimary || primary.First > index.First)
+	if primary.First > index.First {
+		db.rejected = primary
+	}
 	db.oldest = cmp.Or(primary, copied)
 	if copied.Next > 0 {
 		db.oldest.First, db.oldest.Next = min(db.oldest.First, copied.First), min(db.oldest.Next, copied.Next)

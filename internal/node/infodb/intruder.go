@@ -9,15 +9,17 @@ import (
 // This file tells the writes of another process from those of this node's earlier runs, where the owner in the index does not.
 
 var (
-	errSameIdentity = fmt.Errorf("%w: it has newer writes than this node's, by a process with the same name and ID. Give each node its own store",
-		ErrOtherStore)
+	errSameIdentity = fmt.Errorf("%w: it has newer writes than this node's, by another process", ErrOtherStore)
+
+	// ErrOtherProcess is the error of Check for writes that may be those of another process of this node. It wraps ErrOtherStore.
+	ErrOtherProcess = Refusal(errSameIdentity)
 
 	// errUnknownWriter is the result of checkWriter for an index that proves nothing.
 	errUnknownWriter = errors.New("the writer of the index is unknown")
 )
 
-// intruderError returns the error of Check for the given reason, which wraps ErrOtherStore.
-func intruderError(reason error) error {
+// Refusal returns the error of a running node that may not write for the given reason, which wraps ErrOtherStore.
+func Refusal(reason error) error {
 	return fmt.Errorf("another node is using the store, so this one persists no entries: %w", reason)
 }
 
@@ -29,13 +31,12 @@ func intruderError(reason error) error {
 // primary index, so a late copy is not ahead of the primary index, unless a run that could not use that index has moved it back.
 func (db *DB) checkWriter(ctx context.Context, key string, index infoIndex) error {
 	own := db.chunks.Load().index
-	isAheadOf := func(other infoIndex) bool { return index.First > other.First || index.Next > other.Next }
 	switch {
-	case index.Name == db.owner.Name && !isAheadOf(own):
+	case index.Name == db.owner.Name && !index.isAheadOf(own):
 		return nil
 	case index == own, index == db.oldest:
 		return nil // the fence at a start keeps the name that the index had
-	case index.Name == db.found.Name && !isAheadOf(db.found):
+	case index.Name == db.found.Name && !index.isAheadOf(db.found):
 		return nil // the previous run has stored it under another name
 	case db.isFenced:
 	case index.Name == db.owner.Name, index.Name == db.found.Name:
@@ -60,8 +61,7 @@ func (db *DB) checkWriter(ctx context.Context, key string, index infoIndex) erro
 	if index.Name == db.owner.Name {
 		return errSameIdentity
 	}
-	return fmt.Errorf("%w: it belongs to the node named %q, but this one is named %q. Give each node its own store",
-		ErrOtherStore, index.Name, db.owner.Name)
+	return otherName(index, db.owner)
 }
 
 // A chunkAge says who has written the last chunk that exists.
@@ -80,23 +80,21 @@ func (db *DB) lastChunk(ctx context.Context) chunkAge {
 	return db.lastChunkUpTo(ctx, max(db.chunks.Load().next+1, db.end)-1)
 }
 
-// lastChunkUpTo looks at the last chunk that exists, up to chunk n. The chunk is newer if it is later than both what this run knows
-// there and the start of this run, which a late write of an earlier run is not, unless the clock was set back.
+// lastChunkUpTo looks at the last chunk that exists, up to chunk n. The chunk is newer if it is foreign, and later than the start of
+// this run, which a late write of an earlier run is not, unless the clock was set back.
 func (db *DB) lastChunkUpTo(ctx context.Context, n uint64) chunkAge {
 	for ; n >= db.chunks.Load().index.First; n-- {
-		known := db.meta.seq
-		if sum, ok := db.sums[n]; ok {
-			known = sum.seq
-		}
-		switch value, err := db.readChunk(ctx, n); {
-		case isFailure(err):
+		value, err := db.readChunk(ctx, n)
+		if isFailure(err) {
 			return isUnreadable
-		case err != nil:
-		case db.seqOf(value) > max(known, db.startedAt):
-			return isNewer
-		default:
-			return isOlder
 		}
+		if err != nil {
+			continue
+		}
+		if seq := db.seqOf(value); seq > db.startedAt && db.isForeign(n, seq) {
+			return isNewer
+		}
+		return isOlder
 	}
 	return isGone
 }

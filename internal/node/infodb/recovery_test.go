@@ -309,9 +309,11 @@ func TestUnreadableLeftoverHidesNoOthers(t *testing.T) {
 	for key, value := range map[string]string{primaryKey: index(3, 4), copyKey: index(3, 4), chunk(4): "?", chunk(5): "?"} {
 		s.plant(key, value)
 	}
-	s.refuse("get", chunk(2), chunk(4))
-	load(t, s)
-	for _, n := range []int{1, 2, 4, 5} {
+	s.plant(chunk(6), "?")
+	s.refuse("get", chunk(2), chunk(5))
+	db, _ := load(t, s)
+	write(t, db, "d", "v", false) // replaces chunk 4
+	for _, n := range []int{1, 2, 5, 6} {
 		if s.has(chunk(n)) {
 			t.Errorf("chunk %d is left", n)
 		}
@@ -319,7 +321,7 @@ func TestUnreadableLeftoverHidesNoOthers(t *testing.T) {
 }
 
 func TestWriteFindsLeftoversThatStartCouldNot(t *testing.T) {
-	for _, unreadable := range [][]string{{chunk(10), chunk(11), chunk(12)}, {chunk(1), chunk(2), chunk(3)}} {
+	for _, unreadable := range [][]string{{chunk(10), chunk(11), chunk(12)}, {chunk(2), chunk(3), chunk(4)}} {
 		s := threeChunks(t)
 		db, _ := load(t, s)
 		write(t, db, "d", "v", true)
@@ -345,10 +347,11 @@ func TestStartOnFullStore(t *testing.T) {
 		primary, copied string
 		leftover        string
 		isFreed         bool
+		isUnsettled     bool // a start does not try to clean up above the range
 	}{
-		"old chunks":                  {index(3, 10), index(3, 10), chunk(1), true},
-		"old chunks of a stale copy":  {index(3, 10), index(1, 10), chunk(1), false},
-		"chunks with a pending index": {index(1, 3), index(1, 3), chunk(3), false},
+		"old chunks":                  {index(3, 10), index(3, 10), chunk(1), true, false},
+		"old chunks of a stale copy":  {index(3, 10), index(1, 10), chunk(1), false, true},
+		"chunks with a pending index": {index(1, 3), index(1, 3), chunk(3), false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := threeChunks(t)
@@ -356,7 +359,7 @@ func TestStartOnFullStore(t *testing.T) {
 			s.plant(copyKey, tt.copied)
 			s.fillWith(tt.leftover)
 			_, found, err := start(t, s)
-			if isFreed := !s.has(tt.leftover); err != nil || isFreed != tt.isFreed || isFreed != (found.Unsettled == nil) {
+			if isFreed := !s.has(tt.leftover); err != nil || isFreed != tt.isFreed || tt.isUnsettled != (found.Unsettled != nil) {
 				t.Errorf("start = %v, Unsettled = %v, and the store is freed: %t, want %t", err, found.Unsettled, isFreed, tt.isFreed)
 			}
 			if !s.has(primaryKey) || !s.has(copyKey) {

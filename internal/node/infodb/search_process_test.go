@@ -31,11 +31,12 @@ type loaded struct {
 func startCurrent(ctx context.Context, store storage.Store, now core.Now) (loaded, error) {
 	db := infodb.New(store, owner, core.Timers{})
 	db.Shrink()
-	if err := db.Open(ctx); err != nil {
-		return loaded{}, err
-	}
-	found := db.Read(ctx, now)
-	return loaded{db, found.Records, found.Damaged, infodb.ErrChunkLost}, found.Unusable
+	return loadWith(ctx, db, now)
+}
+
+func loadWith(ctx context.Context, db *infodb.DB, now core.Now) (loaded, error) {
+	db, found, err := db.Load(ctx, func() core.Now { return now })
+	return loaded{db, found.Records, found.Damaged, infodb.ErrChunkLost}, err
 }
 
 // A promise is what the acknowledged writes of one key require of every later start.
@@ -81,7 +82,7 @@ const (
 	failedStart   = "a start fails although it could read every key"
 	failedWrite   = "a Write fails although the store works"
 	deletedIndex  = "an index is deleted"
-	leakedChunk   = "a chunk outside the index outlasts a start"
+	leakedChunk   = "a chunk below the index outlasts a start, or one above it outlasts a write"
 )
 
 // A process uses a DB as package persist does, and checks the results against the promises.
@@ -92,6 +93,7 @@ type process struct {
 
 	all, changed map[string]*core.Record
 	mustRewrite  bool
+	isUnmixed    bool // whether the current code has run the whole history
 	problems     []string
 }
 
@@ -174,7 +176,7 @@ func (p *process) write(kind rune) {
 		if kind == appendLast {
 			db.Stop()
 		}
-		p.lookForLoss(db)
+		p.lookForLoss()
 	}
 	recs, isRewrite := slices.Collect(maps.Values(p.changed)), kind == rewriteAll || p.mustRewrite
 	if isRewrite {
@@ -201,6 +203,8 @@ func (p *process) write(kind rune) {
 			isDeleted := rec.State != wire.Live
 			p.promises[key] = promise{rec.Body().Stamp.Wall, isDeleted, isDeleted}
 		}
+		isFlawless := couldRead && !p.store.hasFailed && kind != appendLast
+		p.check(!isFlawless || !p.isUnmixed || !hasLeftovers(p.disk, true), leakedChunk)
 		clear(p.changed)
 		p.mustRewrite = false
 	}
@@ -208,12 +212,35 @@ func (p *process) write(kind rune) {
 
 // lookForLoss calls Check and Scrub, as package persist does around a write. It adds no faults, because each of their many reads
 // would multiply the histories. TestFailedReadsRaiseNoAlarm fails those reads.
-func (p *process) lookForLoss(db *infodb.DB) {
+func (p *process) lookForLoss() {
 	faultsLeft := p.faultsLeft
 	p.faultsLeft = 0
-	err := cmp.Or(db.Check(context.Background()), db.Scrub(context.Background(), func() bool { return true }))
+	err := p.db.(*infodb.DB).Check(context.Background())
+	for errors.Is(err, infodb.ErrChanged) && p.reload() {
+		err = p.db.(*infodb.DB).Check(context.Background())
+	}
+	err = cmp.Or(err, p.db.(*infodb.DB).Scrub(context.Background(), func() bool { return true }))
 	p.faultsLeft = faultsLeft
 	p.check(!errors.Is(err, infodb.ErrOtherStore), falseIntruder)
 	p.check(err == nil, falseAlarm)
 	p.mustRewrite = p.mustRewrite || err != nil
+}
+
+// reload reads the log again, takes the records that are newer than those in memory, and queues those that the store lacks.
+// It reports whether it has succeeded.
+func (p *process) reload() bool {
+	p.store.log = append(p.store.log, event{what: "  reload"})
+	found, err := loadWith(context.Background(), p.db.(*infodb.DB).Fresh(), p.now())
+	if err != nil {
+		return false
+	}
+	p.check(len(found.damaged) == 0, falseDamage)
+	p.loaded, p.changed = found, maps.Clone(p.all)
+	for _, rec := range found.records {
+		if own := p.all[rec.Key()]; own == nil || own.Stamp().Wall <= rec.Stamp().Wall {
+			p.all[rec.Key()] = rec
+			delete(p.changed, rec.Key())
+		}
+	}
+	return true
 }

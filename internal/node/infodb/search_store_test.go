@@ -115,6 +115,7 @@ type faultyStore struct {
 	// These fields describe the current start or Write.
 	unreadable []string // the keys whose Get fails
 	hasFailed  bool     // whether a Put or Delete has failed
+	changed    []string // has a key for each time that a Get has returned another value of it than before
 }
 
 // An event is a line of the report of a failed history.
@@ -133,7 +134,7 @@ var errFault = errors.New("injected fault")
 
 // begin marks the beginning of a start or a Write. The operator may have freed some space by then.
 func (s *faultyStore) begin(what string) {
-	s.unreadable, s.hasFailed = nil, false
+	s.unreadable, s.hasFailed, s.changed = nil, false, nil
 	s.log = append(s.log, event{what: what})
 	s.mayFreeSpace()
 }
@@ -176,13 +177,32 @@ func (s *faultyStore) settle() {
 	}
 }
 
+// maxChanges is how often the value of a key may change during one start or Write. A DB reads the log again after a change, so
+// there would be no end to the histories without a limit.
+const maxChanges = 3
+
+func (s *faultyStore) changesOf(key string) (n int) {
+	for _, changed := range s.changed {
+		if changed == key {
+			n++
+		}
+	}
+	return n
+}
+
 // read returns one of the possible values of key.
 func (s *faultyStore) read(key string) string {
 	c := s.cells[key]
 	if len(c.pending) == 0 {
 		return c.value
 	}
-	seen := s.choose(len(c.pending) + 1)
+	seen := c.seen
+	if s.changesOf(key) < maxChanges {
+		seen = s.choose(len(c.pending) + 1)
+	}
+	if seen != c.seen {
+		s.changed = append(s.changed, key)
+	}
 	if c.seen > 0 && seen != c.seen {
 		s.hasVanished = s.hasVanished || seen < c.seen || c.pending[seen-1] == ""
 		s.hasIndexVanished = s.hasIndexVanished || seen < c.seen && key == primaryKey

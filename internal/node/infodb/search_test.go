@@ -219,6 +219,7 @@ func (s *search) isIntact(st state) bool {
 // run starts a process, and lets it write until it stops or crashes.
 func (s *search) run(st *state, c *chooser) *process {
 	p := newProcess(st, c)
+	p.isUnmixed = s.from == s.to
 	if st.release == current {
 		p.store.begin("start")
 	} else {
@@ -235,7 +236,7 @@ func (s *search) run(st *state, c *chooser) *process {
 		st.mayUseDoomed = true
 	}
 	if isFlawless := isRunning && !p.store.hasFailed && len(p.store.unreadable) == 0; isFlawless && s.from == s.to {
-		p.check(!hasLeftovers(st.disk), leakedChunk)
+		p.check(!hasLeftovers(st.disk, false), leakedChunk)
 	}
 	for isRunning && !p.store.isCrashed && st.writesLeft > 0 {
 		kind := []rune{0, appendSmall, appendLarge, rewriteAll, appendLast}[c.choose(5)]
@@ -250,8 +251,9 @@ func (s *search) run(st *state, c *chooser) *process {
 	return p
 }
 
-// hasLeftovers reports whether d is certain to hold a chunk outside the range of its primary index.
-func hasLeftovers(d disk) bool {
+// hasLeftovers reports whether d is certain to hold a chunk below the range of its primary index or, with orAbove, above it. A start
+// must leave the chunks above the range alone, because they may be those of a running process.
+func hasLeftovers(d disk, orAbove bool) bool {
 	var index struct{ First, Next int }
 	if primary := d.cells[primaryKey]; len(primary.pending) > 0 || json.Unmarshal([]byte(primary.value), &index) != nil {
 		return false
@@ -259,7 +261,7 @@ func hasLeftovers(d disk) bool {
 	for key, c := range d.cells {
 		n, err := strconv.Atoi(strings.TrimPrefix(key, primaryKey+"."))
 		isCertain := err == nil && c.value != "" && len(c.pending) == 0
-		if isCertain && (n < index.First || n >= index.Next) {
+		if isCertain && (n < index.First || orAbove && n >= index.Next) {
 			return true
 		}
 	}

@@ -32,8 +32,8 @@ func TestOversizedEntryGetsOneChunk(t *testing.T) {
 func TestRewriteDeletesOldChunks(t *testing.T) {
 	s := threeChunks(t)
 	db, _ := load(t, s)
-	if err := db.Write(t.Context(), now, owner.Cluster, 0, large(1), true); err != nil || s.has(chunk(1)) || !s.has(chunk(4)) {
-		t.Errorf("Write = %v; chunk 1 exists: %t, chunk 4: %t; want only chunk 4", err, s.has(chunk(1)), s.has(chunk(4)))
+	if err := db.Write(t.Context(), now, owner.Cluster, 0, large(1), true); err != nil || s.has(chunk(1)) || s.has(chunk(4)) || !s.has(chunk(5)) {
+		t.Errorf("Write = %v; chunk 1 exists: %t, 4: %t, 5: %t; want only chunk 5", err, s.has(chunk(1)), s.has(chunk(4)), s.has(chunk(5)))
 	}
 }
 
@@ -172,7 +172,8 @@ func TestStaleChunkAfterLog(t *testing.T) {
 	s.plant(chunk(4), "?")
 	s.plant(chunk(5), "?")
 	s.plant(chunk(6), "?")
-	s.refuse("delete", chunk(6))
+	s.plant(chunk(7), "?")
+	s.refuse("delete", chunk(7))
 	db, _ := load(t, s)
 	write(t, db, "d", "v", false)
 	if err := db.Write(t.Context(), now, owner.Cluster, 0, nil, true); !errors.Is(err, errFault) {
@@ -188,13 +189,13 @@ func TestStaleChunkAfterLog(t *testing.T) {
 func TestLastWriteCleansUpWhatNoStartCould(t *testing.T) {
 	s := threeChunks(t)
 	db, _ := load(t, s)
-	s.refuse("put", chunk(6))
+	s.refuse("put", chunk(7))
 	if err := db.Write(t.Context(), now, owner.Cluster, 0, large(3), true); !errors.Is(err, errFault) {
 		t.Fatalf("Write = %v, want the store's error", err)
 	}
 	db.Stop()
 	write(t, db, "d", "v", false)
-	if s.has(chunk(5)) {
+	if s.has(chunk(5)) || s.has(chunk(6)) {
 		t.Error("the last append has left a chunk of the failed rewrite")
 	}
 

@@ -171,7 +171,7 @@ func TestCompactionOfOverwrittenValues(t *testing.T) {
 				}
 				tt.then(h)
 				h.want("rewrites", h.rewrites, tt.want)
-				h.want("chunks", h.chunks, len(tt.overwritten)+1)
+				h.want("chunks", h.chunks, len(tt.overwritten)+1+tt.want) // a rewrite begins with an empty chunk
 			})
 		})
 	}
@@ -265,7 +265,9 @@ func TestRecoveryFromFaults(t *testing.T) {
 			h.pass(time.Second)
 		}, true},
 		{"emptied store", func(h *host) { clear(h.values) }, true},
+		{"lost chunk before the first write", func(h *host) { delete(h.values, fmt.Sprint("gossip.infos.", h.first)) }, false},
 		{"lost chunk", func(h *host) {
+			h.write("k1=2")
 			delete(h.values, fmt.Sprint("gossip.infos.", h.first))
 			for h.Err() == nil && h.chunks < 100 { // until the chunks are merged
 				h.write("k1=2")
@@ -328,7 +330,7 @@ func TestAwait(t *testing.T) {
 	}{
 		{"no change", func(*host) {}, put},
 		{"change", func(h *host) { h.change("k=2") }, 2 * put},
-		{"clock jump", func(h *host) { h.setClock(time.Hour) }, 2 * put},
+		{"clock jump", func(h *host) { h.setClock(time.Hour) }, 3 * put}, // a rewrite begins with an empty chunk
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			withHost(t, func(h *host) {

@@ -51,6 +51,8 @@ type Incarnation struct {
 	latest  incarnationRecord // from the last call of Persist
 	writing incarnationRecord // passed to the most recent write
 	stored  incarnationRecord // known to be in the Store; while it differs from latest, a write is due or in flight
+
+	hasLeftovers bool // whether the leftovers of an interrupted write may explain a failure of the first write
 }
 
 // Persist writes incarnation n, and the node ID if Config.KeepNodeID is set, and then calls Config.Persisted.
@@ -91,6 +93,10 @@ func (s *Incarnation) writeFinal(isDuplicate bool) {
 
 func (s *Incarnation) noteWritten(failed error) {
 	defer s.cfg.Attempted()
+	if failed != nil && s.hasLeftovers {
+		s.cfg.Log.Report(unsettledEvent(failed))
+	}
+	s.hasLeftovers = false
 	if failed != nil {
 		return
 	}

@@ -62,7 +62,8 @@ func (w *writer) reportOverdue(call storeCall) {
 		return
 	}
 	lasted := time.Duration(w.cfg.Jobs.Now().Mono - w.seenAt).Round(time.Second)
-	w.overdue = fmt.Errorf("%w: %v has not returned for more than %v", ErrOverdue, call, lasted)
+	w.overdue = fmt.Errorf("%w: %v has not returned for more than %v; the node waits for it, so restart the node if the call cannot end",
+		ErrOverdue, call, lasted)
 	w.cfg.Errors.Add(1)
 	w.cfg.ErrChanged()
 	e := w.failure

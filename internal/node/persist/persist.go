@@ -72,11 +72,12 @@ func New(cfg Config) *State {
 		slog.LevelError, "failed to persist the incarnation; the node cannot join until the store works")
 	s.Peers.writer = s.newWriter("put peers into the store", &s.Peers, backoff.New(peersWriteInterval, peersWriteInterval),
 		slog.LevelWarn, "failed to persist peer addresses")
-	s.Entries.writer = s.newWriter("put infos into the store", &s.Entries, backoff.New(infosWriteDelay, time.Minute),
+	s.Entries.writer = s.newWriter("put infos into the store", &s.Entries, backoff.New(infosWriteDelay, maxRetryDelay),
 		slog.LevelError, "failed to persist entries")
 	s.Entries.incarnation = &s.Incarnation
 	if len(cfg.KeepInfos) > 0 {
-		s.Entries.db = infodb.New(s.Entries.store, infodb.Owner{Node: cfg.NodeID.Load(), Name: cfg.Name, Cluster: cfg.ClusterID}, cfg.Timers)
+		owner := infodb.Owner{Node: cfg.NodeID.Load(), Name: cfg.Name, Cluster: cfg.ClusterID}
+		s.Entries.current.Store(infodb.New(s.Entries.store, owner, cfg.Timers))
 	}
 	return s
 }

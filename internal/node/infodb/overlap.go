@@ -1,0 +1,142 @@
+package infodb
+
+import (
+	"context"
+	"errors"
+	"hash/crc32"
+	"maps"
+	"slices"
+
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+// This file keeps a process from overwriting the chunks of another. Most appends leave the index as it was, so the index alone
+// would not show them.
+
+// ErrChanged reports that the log is not as Read has found it. A late write of an earlier run can do that, and so can a process that
+// is still running. The caller does not need to know which: it reads the log again, with the DB that Fresh returns.
+var ErrChanged = errors.New("the stored entries have changed while the node was reading them")
+
+// maxFailed is the capacity of checks.failed.
+const maxFailed = 1 << 10
+
+// checkEnd returns ErrChanged, or an error that wraps ErrOtherStore, if the log ends in chunks that this run does not know.
+func (db *DB) checkEnd(ctx context.Context) error {
+	c := db.chunks.Load()
+	switch {
+	case db.loss != nil && (db.loss.chunk == 0 || db.loss.isFinal):
+		return nil // the index is not that of this log, so nothing shows whose the chunks are
+	case db.isUnindexed:
+		return nil // likewise
+	case db.findLeftovers(ctx, nil) != nil && c.next >= c.index.Next:
+		return nil // Write reports the error
+	}
+	if !db.hasAppended {
+		if db.leftovers.end > 0 {
+			if err := db.checkUnused(ctx, db.leftovers.end); err != nil {
+				return err
+			}
+		}
+		if db.differsFromRead(ctx) {
+			return ErrChanged
+		}
+	}
+	return db.checkUnused(ctx, c.next)
+}
+
+// checkUnused is like checkEnd, for chunk n, which follows the last one that this run knows.
+//
+// An earlier run has stopped at its first failed Put, so its late write can add one chunk, and only below db.end. Anything more is
+// the work of a running process. This needs no clock, which may have been set back since that run.
+func (db *DB) checkUnused(ctx context.Context, n uint64) error {
+	seq := db.foreignSeq(ctx, n)
+	if seq == 0 {
+		return nil
+	}
+	mayBeLate := db.end == 0 || n < db.end || seq <= db.startedAt
+	if mayBeLate && db.foreignSeq(ctx, n+1) == 0 {
+		return ErrChanged
+	}
+	return ErrOtherProcess
+}
+
+// foreignSeq returns the chunkMeta.seq of chunk n if that chunk is foreign, and otherwise 0. It is 0 for an unreadable chunk too.
+func (db *DB) foreignSeq(ctx context.Context, n uint64) uint64 {
+	if db.leftovers.contains(n) && !db.hasAppended {
+		return 0
+	}
+	value, err := db.readChunk(ctx, n)
+	if err != nil {
+		return 0
+	}
+	if seq := db.seqOf(value); db.isForeign(n, seq) {
+		return seq
+	}
+	return 0
+}
+
+// isForeign reports whether this run has neither read nor stored the chunk with the given number and chunkMeta.seq.
+func (db *DB) isForeign(n, seq uint64) bool {
+	return seq > db.forgotten && seq != db.sums[n].seq && !slices.Contains(db.failed, seq)
+}
+
+// noteFailed records that the store may hold a chunk of this run with the given chunkMeta.seq, although db.sums does not say so.
+func (db *DB) noteFailed(seq uint64) {
+	if len(db.failed) == maxFailed {
+		db.failed, db.forgotten = db.failed[:0], db.meta.seq
+	}
+	db.failed = append(db.failed, seq)
+}
+
+// differsFromRead reports whether the last chunk has changed since Read, or a chunk that Read has missed exists after all. A merge
+// always replaces or deletes the last chunk. A failed read is no difference.
+func (db *DB) differsFromRead(ctx context.Context) bool {
+	last := db.chunks.Load().next - 1
+	if want, isKnown := db.sums[last]; isKnown {
+		value, err := db.readChunk(ctx, last)
+		if errors.Is(err, storage.ErrNotFound) || err == nil && crc32.ChecksumIEEE(value) != want.crc {
+			return true
+		}
+	}
+	// A store that has denied its keys for a while has done so for consecutive reads, so the ends of each gap suffice.
+	for _, n := range slices.Sorted(maps.Keys(db.unreadable)) {
+		if isInside := db.unreadable[n-1] && db.unreadable[n+1]; isInside {
+			continue
+		}
+		if value, err := db.readChunk(ctx, n); err == nil && db.seqOf(value) != 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// checkRewrite returns an error that wraps ErrOtherStore if another process has begun to write during a rewrite. That process may
+// have taken the new chunks for leftovers, so they must not replace the old ones.
+func (db *DB) checkRewrite(ctx context.Context) error {
+	own := db.chunks.Load().index
+	if db.loss != nil {
+		return nil // the store has nothing better than the rewrite
+	}
+	if index, _ := db.readIndex(ctx, infosCopy); db.isFenced && index.isAheadOf(own) {
+		return ErrOtherProcess
+	}
+	if _, isAbove := db.sums[own.Next]; isAbove && db.foreignSeq(ctx, own.Next) != 0 {
+		return ErrOtherProcess
+	}
+	return nil
+}
+
+// advanceIndex adds a spare chunk to the range of c and of the current layout. Once the fence has stored that index, every other
+// process that checks the store stops writing, even if it runs release 12.
+func (db *DB) advanceIndex(c *chunks) {
+	coversLeftovers := db.end > max(c.index.Next, c.next+1)
+	isFarAhead := c.index.Next >= c.next+2*db.tailChunks // a start reads every number of the range
+	if coversLeftovers || isFarAhead || c.next > c.index.Next {
+		return
+	}
+	c.index.Next++
+	current := *db.chunks.Load()
+	current.index.Next = c.index.Next
+	db.chunks.Store(&current)
+	db.isFenced, db.copiesAgree = false, false
+}
