@@ -469,3 +469,108 @@ func TestLaterProcessTakesAnotherID(t *testing.T) {
 		})
 	}
 }
+
+// loneNode returns node 1 after it has been alone for long enough to be established. The test answers its dials.
+func loneNode() *world {
+	w := newWorld(1, nil)
+	w.manualDials = true
+	w.launch(1)
+	w.run(20 * second)
+	return w
+}
+
+// dialOut makes node 1 dial a scripted peer with the given ID. It returns the peer and the node's Hello.
+func (w *world) dialOut(t *testing.T, id uint64) (*peer, *wire.Hello) {
+	w.takeDials(1)
+	w.do(1, core.Input{Kind: core.InJoin, Addrs: []wire.Addr{addrOf(50 + uint64(len(w.conns)))}})
+	p := w.answer(t, 1, w.takeDials(1)[0], id)
+	return p, p.recv().Hello
+}
+
+// demote makes the isolated node 1 give up its seniority: node 10 tells it of the incarnation inc of its ID.
+func (w *world) demote(t *testing.T, inc uint64) {
+	p, _ := w.dialOut(t, 10)
+	p.hello(wire.Hello{ClusterID: "test", Verdict: wire.Refused, Refusal: wire.DuplicateNode, KnownIncarnation: inc})
+}
+
+// challenge sends node 1 the request of another process with its ID, and returns the rank in the response.
+func (w *world) challenge(t *testing.T, rank, inc uint64) uint64 {
+	p := w.dialIn(t, 1, 1)
+	p.hello(wire.Hello{ClusterID: "test", Reason: wire.Join, Rank: rank, Incarnation: inc})
+	return p.recv().Hello.Rank
+}
+
+// An isolated process of release 12 gives up its seniority when it wins a handshake. The response of the loser must not
+// then stop it in a second handshake, even if it counts as new.
+func TestLoserRanksLast(t *testing.T) {
+	w := loneNode()
+	inc := w.nodes[1].core.Incarnation()
+	got := w.challenge(t, inc-1, inc-1)
+	if demoted := (inc + 1<<20) | 1<<62; w.nodes[1].up || got <= demoted {
+		t.Errorf("the node runs: %t, and responds with the rank %d; want it to stop, with a rank behind %d", w.nodes[1].up, got, demoted)
+	}
+}
+
+// A node sends its rank in a Hello, and then gives up its seniority. It must not stop while the Hello may stop the other
+// process, and must stop if that process is still running afterward.
+func TestStatedRankBindsProcess(t *testing.T) {
+	for _, tt := range []struct {
+		name     string
+		after    func(*world, *peer)
+		wantStop bool
+	}{
+		{"no response", func(*world, *peer) {}, false},
+		{"the link closes", func(_ *world, p *peer) { p.close() }, false},
+		{"the node is paused", func(w *world, _ *peer) { w.now += 60 * second }, false},
+		{"the statement expires", func(w *world, _ *peer) { w.run(7 * second) }, true},
+		{"another node responds", func(_ *world, p *peer) {
+			p.hello(wire.Hello{ClusterID: "test", Verdict: wire.Refused, Refusal: wire.Busy})
+		}, true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			w := loneNode()
+			p, h := w.dialOut(t, 11)
+			rival := h.Rank + 1<<30
+			w.demote(t, rival)
+			tt.after(w, p)
+			w.challenge(t, rival, rival)
+			if stopped := !w.nodes[1].up; stopped != tt.wantStop {
+				t.Errorf("the node has stopped: %t, want %t", stopped, tt.wantStop)
+			}
+		})
+	}
+}
+
+// A node is new when it dials an established process, and established with the better rank when the response arrives. The
+// other process has kept the ID, and need not dial, so the node must stop.
+func TestDialerIsJudgedByRankThatItSent(t *testing.T) {
+	w := newWorld(1, nil)
+	w.manualDials = true
+	w.launch(1)
+	w.run(4900 * ms)
+	p, h := w.dialOut(t, 1)
+	w.run(200 * ms)
+	rival := h.Incarnation + 1<<30
+	p.hello(wire.Hello{ClusterID: "test", Verdict: wire.Refused, Refusal: wire.DuplicateNode, Rank: rival, Incarnation: rival})
+	if w.nodes[1].up {
+		t.Error("the node is running, want it to stop")
+	}
+}
+
+// A node wins a handshake, and later gives up its seniority. A claim that the loser has left behind must not stop it.
+func TestClaimOfBeatenProcessIsIgnored(t *testing.T) {
+	w := loneNode()
+	inc := w.nodes[1].core.Incarnation()
+	loser, third := core.Origin{Node: 1, Incarnation: inc + 1<<30}, core.Origin{Node: 1, Incarnation: inc + 1<<31}
+	w.challenge(t, loser.Incarnation, loser.Incarnation)
+	w.run(20 * second)
+	w.demote(t, third.Incarnation)
+	p := w.admitted(t, 10, 1, wire.Chord)
+	for i, o := range []core.Origin{loser, third} {
+		p.send(frame(declare(o, 0)))
+		p.send(frame(info(o, 1, "duplicate:1", fmt.Sprintf("%d 5 %d test n9", o.Incarnation, inc), hour+int64(i)*second, 0)))
+		if got, want := w.nodes[1].up, o == loser; got != want {
+			t.Fatalf("after claim %d, the node runs: %t, want %t", i, got, want)
+		}
+	}
+}
