@@ -32,7 +32,7 @@ func (n *Node) setUp(ctx context.Context, c *Config) error {
 	})
 	defer keep()
 
-	err := callout.Call("Config.Setup", func() error { return c.Setup(n) })
+	err := callout.CallForCaller("Config.Setup", func() error { return c.Setup(n) })
 	if err != nil {
 		err = fmt.Errorf("Config.Setup: %w", err)
 	}

@@ -93,9 +93,31 @@ func Call(method string, f func() error) (err error) {
 	return Vet(method, f())
 }
 
-// Encode calls the function Encode of a codec through Call.
+// CallForCaller is like Call, but if f panics with an error, the result also matches that error. Use it only if the result goes
+// back to the application. The node must not act on a panic value: it would take a Store.Get that panics with
+// storage.ErrNotFound for proof that the key is absent.
+func CallForCaller(method string, f func() error) (err error) {
+	defer func() {
+		if v := recover(); v != nil {
+			cause, _ := v.(error)
+			err = &exposedPanic{mistake{cause: cause}, Panicked(method, v)}
+		}
+	}()
+	return Vet(method, f())
+}
+
+// An exposedPanic wraps a *PanicError, and also matches the panic value, which is the cause of the embedded mistake.
+type exposedPanic struct {
+	mistake
+	panicked error
+}
+
+func (e *exposedPanic) Error() string { return e.panicked.Error() }
+func (e *exposedPanic) Unwrap() error { return e.panicked }
+
+// Encode calls the function Encode of a codec through CallForCaller.
 func Encode[T any](encode func(T) ([]byte, error), v T) (b []byte, err error) {
-	err = Call("Codec.Encode", func() (err error) {
+	err = CallForCaller("Codec.Encode", func() (err error) {
 		b, err = encode(v)
 		return err
 	})

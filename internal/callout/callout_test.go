@@ -48,3 +48,25 @@ func TestMistakeMatchesLikeItsCause(t *testing.T) {
 		t.Errorf("%v matches another error, or yields its nil pointer", err)
 	}
 }
+
+// TestPanicValueMatchesOnlyForCaller checks that the node cannot mistake the panic of a plugin for one of its results.
+func TestPanicValueMatchesOnlyForCaller(t *testing.T) {
+	for _, tt := range []struct {
+		value any
+		want  bool // whether the error of CallForCaller matches io.EOF
+	}{
+		{value: io.EOF, want: true},
+		{value: &net.OpError{Err: io.EOF}, want: true},
+		{value: (*net.OpError)(nil)},
+		{value: "EOF"},
+	} {
+		f := func() error { panic(tt.value) }
+		if err := callout.Call("M", f); errors.Is(err, io.EOF) || errors.As(err, new(*net.OpError)) {
+			t.Errorf("the error of Call matches the panic value %#v", tt.value)
+		}
+		err := callout.CallForCaller("M", f)
+		if got := errors.Is(err, io.EOF); got != tt.want || !callout.IsMistake(err) {
+			t.Errorf("after panic(%#v), the error of CallForCaller matches io.EOF: %t, want %t, and a mistake", tt.value, got, tt.want)
+		}
+	}
+}
