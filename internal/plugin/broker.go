@@ -5,7 +5,8 @@ package plugin
 
 // A Notice reports a problem of a transport that concerns no single link. A listener returns it from Accept. Package
 // streamtransport passes it to the function of OnRefused, which every wrapper with an Unwrap method preserves, and goes on
-// accepting. The node then logs it, and does not count it as a refusal.
+// accepting. The node then logs it, and does not count it as a refusal. The bundled transports also report a failing
+// listener with a Notice.
 //
 // A Notice does not wrap Err, so that streamtransport does not take that for a failure of the listener.
 type Notice struct {

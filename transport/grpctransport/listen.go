@@ -41,7 +41,7 @@ func listen(address string, opts *Options) (*Transport, error) {
 	}
 	o.Listener, o.Advertise = listener, choice.Addr
 	t := newTransport(o)
-	t.server = newServer(o, t.refused)
+	t.server = newServer(o, t.refused, func(err error) { t.report(t.Addr(), err) })
 	t.register(t.server.grpc)
 	t.work.Go(func() { t.shutdown(t.server.grpc.Serve(t.server.listener)) })
 	return t, nil

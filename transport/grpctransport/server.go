@@ -41,12 +41,12 @@ const (
 // server is the dedicated gRPC server that Listen starts. It tracks its connections so that it can stop promptly.
 type server struct {
 	grpc     *grpc.Server
-	listener listener
+	listener *listener
 	conns    connSet
 }
 
-func newServer(o Options, refused func(net.Conn, error)) *server {
-	s := &server{listener: listener{o.Listener}}
+func newServer(o Options, refused func(net.Conn, error), report func(error)) *server {
+	s := &server{listener: &listener{Listener: o.Listener, report: report}}
 	opts := []grpc.ServerOption{
 		grpc.Creds(serverCreds{o.ServerCredentials, &s.conns, refused}),
 		grpc.ReadBufferSize(readBuffer),
@@ -182,11 +182,18 @@ func (a *serverConn) SyscallConn() (syscall.RawConn, error) {
 
 // listener wraps a net.Listener so that gRPC retries Accept after temporary errors. Without it, gRPC would stop the
 // server permanently when memory runs low or a network interface briefly goes down.
-type listener struct{ net.Listener }
+type listener struct {
+	net.Listener
+	report   func(error) // receives the notices about temporary errors, which gRPC does not expose
+	failures endpoint.AcceptFailures
+}
 
-func (l listener) Accept() (net.Conn, error) {
+func (l *listener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if endpoint.IsTemporary(err) {
+		if notice := l.failures.Notice(err); notice != nil {
+			l.report(notice)
+		}
 		return nil, temporaryError{err}
 	}
 	return conn, err

@@ -220,6 +220,9 @@ func (t *Transport) Close() error {
 
 // OnRefused registers f to be called for each incoming connection whose TLS handshake fails. Clients that just
 // disconnect, as health checks do, are not reported. A Transport from [Register] does not see the handshakes.
+//
+// While the listener of [Listen] cannot accept connections, as when the process has no file descriptors left, f is also
+// called every ten seconds, with the transport's own address as from.
 func (t *Transport) OnRefused(f func(from transport.Addr, err error)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

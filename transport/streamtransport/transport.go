@@ -113,7 +113,9 @@ func (t *Transport) AllowsPlaintext() bool { return t.opts.AllowPlaintext }
 // its TLS handshake failed or the peer speaks another protocol. Clients that just disconnect, as health checks do,
 // are not reported. A gossip node calls OnRefused itself to log these events.
 //
-// A transport from package msgtransport also reports the state of its broker to f, with its own address as from.
+// While the listener cannot accept connections, as when the process has no file descriptors left, f is also called
+// every ten seconds, with the transport's own address as from. A transport from package msgtransport reports the state
+// of its broker with that address too.
 func (t *Transport) OnRefused(f func(from transport.Addr, err error)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -211,6 +213,7 @@ func hideContext(err error) error {
 
 // serve accepts connections until the listener is closed or fails permanently.
 func (t *Transport) serve() {
+	var failures endpoint.AcceptFailures
 	for {
 		conn, err := t.opts.Listener.Accept()
 		notice, isNotice := err.(*plugin.Notice)
@@ -223,6 +226,9 @@ func (t *Transport) serve() {
 				t.work.Go(func() { t.acceptLink(conn) })
 			}
 		case endpoint.IsTemporary(err):
+			if notice := failures.Notice(err); notice != nil {
+				t.report(t.Addr(), notice)
+			}
 			select {
 			case <-time.After(acceptRetryDelay):
 			case <-t.closing.Done():
