@@ -186,3 +186,35 @@ func TestRefusedDuplicateCausesNoDials(t *testing.T) {
 		}
 	})
 }
+
+// TestLoneNodesWithSameIDDialEachOther lets two nodes with one ID run alone for a while, and then gives each the address of
+// the other. The older one must keep the ID. The other one must stop, or take a new ID if it has KeepNodeID.
+func TestLoneNodesWithSameIDDialEachOther(t *testing.T) {
+	for _, keepID := range []bool{false, true} {
+		for _, alone := range []time.Duration{time.Second, 5 * time.Second, time.Minute} {
+			t.Run(fmt.Sprintf("KeepNodeID=%t/alone=%v", keepID, alone), func(t *testing.T) {
+				bubble(t, func(t *testing.T, net *gossiptest.Network) {
+					var nodes [2]*nodetest.Process
+					var addrs [2]transport.Addr
+					for i := range nodes {
+						cfg := config(net, gossip.NodeID(i+1))
+						cfg.NodeID, cfg.Resolvers, cfg.Store, cfg.KeepNodeID = 7, nil, new(storage.Memory), keepID
+						nodes[i], addrs[i] = nodetest.Launch(t, cfg), cfg.Transport.Addr()
+						pass(alone)
+					}
+					for i, p := range nodes {
+						nodetest.Must(t, p.SetResolvers([]resolver.Resolver{resolver.Static(addrs[1-i])}))
+					}
+					pass(time.Minute)
+					older, newer := nodes[0], nodes[1]
+					if !older.Up || older.GetNodeID() != 7 {
+						t.Errorf("the older node has ID %d and the error %v, want it to run with ID 7", older.GetNodeID(), older.Err)
+					}
+					if keepID && (!newer.Up || newer.GetNodeID() == 7) || !keepID && !errors.Is(newer.Err, gossip.ErrDuplicateNodeID) {
+						t.Errorf("the newer node has ID %d and the error %v, want it to give up ID 7", newer.GetNodeID(), newer.Err)
+					}
+				})
+			})
+		}
+	}
+}
