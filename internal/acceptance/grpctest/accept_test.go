@@ -46,7 +46,9 @@ func (l *starvedListener) Close() error {
 	return nil
 }
 
-func (l *starvedListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 7946} }
+func (l *starvedListener) Addr() net.Addr {
+	return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 7946}
+}
 
 // TestFailingListenerIsReported checks that a transport reports a listener that cannot accept connections every ten seconds,
 // and that a node logs the reports as repeats of one warning, and not as refusals.
