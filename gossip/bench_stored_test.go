@@ -13,13 +13,16 @@ import (
 
 // BenchmarkPutStored overwrites 10,000 keys in turn, and waits until each write is persisted. The store in memory shows the
 // cost of the node alone.
-func BenchmarkPutStored(b *testing.B) {
-	b.Run("store=memory", func(b *testing.B) { benchmarkPutStored(b, new(storage.Memory)) })
+func BenchmarkPutStored(b *testing.B) { benchmarkStores(b, benchmarkPutStored) }
+
+// benchmarkStores runs f on an empty store in memory, and on one in files.
+func benchmarkStores(b *testing.B, f func(*testing.B, storage.Store)) {
+	b.Run("store=memory", func(b *testing.B) { f(b, new(storage.Memory)) })
 	b.Run("store=files", func(b *testing.B) {
 		store, err := filestore.Open(b.TempDir())
 		nodetest.Must(b, err)
 		b.Cleanup(func() { store.Close() })
-		benchmarkPutStored(b, store)
+		f(b, store)
 	})
 }
 
@@ -34,8 +37,10 @@ func benchmarkPutStored(b *testing.B, store storage.Store) {
 }
 
 // BenchmarkStoredBurst overwrites 10,000 entries of 256 bytes without waiting, and then waits until all are persisted.
-func BenchmarkStoredBurst(b *testing.B) {
-	g, keys, value := storingNode(b, new(storage.Memory)), benchKeys("put:"), make([]byte, 256)
+func BenchmarkStoredBurst(b *testing.B) { benchmarkStores(b, benchmarkStoredBurst) }
+
+func benchmarkStoredBurst(b *testing.B, store storage.Store) {
+	g, keys, value := storingNode(b, store), benchKeys("put:"), make([]byte, 256)
 	for b.Loop() {
 		value[0]++
 		for _, key := range keys {
