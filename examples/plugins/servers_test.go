@@ -37,6 +37,10 @@ func TestMain(m *testing.M) {
 		main()
 		return
 	}
+	if os.Getenv("RUN_NODE") != "" { // see startProcess
+		fmt.Fprintln(os.Stderr, serveNode(context.Background(), os.Args[1], os.Args[2]))
+		os.Exit(1)
+	}
 	logging.Disable()
 	m.Run()
 }

@@ -1,0 +1,230 @@
+//go:build unix
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/exec"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine"
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// This file runs a node on PostgreSQL in a process of its own, which a test controls through standard input and output.
+
+// keyPrefix is the prefix of the keys that the node persists.
+const keyPrefix = "kept:"
+
+// An op is an operation that a process performs on its node.
+type op string
+
+const (
+	opWrite    op = "write"
+	opRead     op = "read"
+	opShutdown op = "shutdown"
+)
+
+type request struct {
+	Op    op
+	Key   string
+	Value string        // empty for a deletion
+	Wait  time.Duration // how long a write goes on waiting if the node cannot use its store
+}
+
+type response struct {
+	Error   string
+	Entries map[string]string
+}
+
+func (r response) err() error {
+	if r.Error == "" {
+		return nil
+	}
+	return errors.New(r.Error)
+}
+
+// serveNode is the main function of a process. It sends an empty response once the node has started, and then answers
+// requests until its input is closed.
+func serveNode(ctx context.Context, url, storeName string) error {
+	pool, err := pgxpool.New(ctx, url)
+	if err != nil {
+		return err
+	}
+	defer pool.Close()
+	store, err := OpenPostgresStore(ctx, pool, storeName)
+	if err != nil {
+		return err
+	}
+	node, err := grapevine.Start(ctx, grapevine.Config{Cluster: cluster, Name: "lone", Listen: "127.0.0.1:0",
+		Store: store, Persist: []string{keyPrefix}, Logger: slog.Default()})
+	if err != nil {
+		return err
+	}
+	defer node.Close()
+
+	in, out := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	var res response
+	for {
+		if err := out.Encode(res); err != nil {
+			return err
+		}
+		var req request
+		if err := in.Decode(&req); err != nil {
+			return err
+		}
+		res = respond(ctx, node, req)
+	}
+}
+
+func respond(ctx context.Context, node *grapevine.Node, req request) (res response) {
+	var err error
+	switch req.Op {
+	case opWrite:
+		err = writeStored(ctx, node, req)
+	case opRead:
+		res.Entries = make(map[string]string)
+		for key, info := range node.Infos(keyPrefix) {
+			res.Entries[key] = string(info.Value)
+		}
+	case opShutdown:
+		err = node.Shutdown(ctx)
+	}
+	if err != nil {
+		res.Error = err.Error()
+	}
+	return res
+}
+
+// writeStored waits until a write is stored. It gives up only if the node reports that it cannot use its store. With a
+// plain deadline, a write that is merely slow would go on in the background, and race with the test's next write.
+func writeStored(ctx context.Context, node *grapevine.Node, req request) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	wg.Go(func() {
+		const interval = 100 * time.Millisecond
+		for delay := max(req.Wait, interval); ctx.Err() == nil; delay = interval {
+			select {
+			case <-ctx.Done():
+			case <-time.After(delay):
+				if node.Status().StoreError != nil {
+					cancel()
+				}
+			}
+		}
+	})
+
+	opts := &gossip.WriteOptions{Stored: true}
+	if req.Value == "" {
+		return node.Delete(ctx, req.Key, opts)
+	}
+	return node.Put(ctx, req.Key, []byte(req.Value), opts)
+}
+
+// A process is the test's end of serveNode.
+type process struct {
+	cmd       *exec.Cmd
+	requests  *json.Encoder
+	responses chan response // closed when the process has exited
+	launched  time.Time
+}
+
+// startProcess starts a process that runs until the test ends. The caller must call awaitStart before any request.
+func startProcess(t *testing.T, url, store string) *process {
+	t.Helper()
+	cmd := exec.Command(os.Args[0], url, store)
+	cmd.Env = append(os.Environ(), "RUN_NODE=1")
+	var log bytes.Buffer
+	cmd.Stderr = &log
+	stdin, err := cmd.StdinPipe()
+	check(t, err)
+	stdout, err := cmd.StdoutPipe()
+	check(t, err)
+	check(t, cmd.Start())
+
+	p := &process{cmd: cmd, requests: json.NewEncoder(stdin), responses: make(chan response, 1), launched: time.Now()}
+	go func() {
+		defer close(p.responses)
+		defer cmd.Wait()
+		for in := json.NewDecoder(stdout); ; {
+			var res response
+			if in.Decode(&res) != nil {
+				return
+			}
+			p.responses <- res
+		}
+	}()
+	t.Cleanup(func() {
+		p.kill()
+		if t.Failed() {
+			t.Logf("%v has logged:\n%s", p, &log)
+		}
+	})
+	return p
+}
+
+func (p *process) String() string {
+	return fmt.Sprintf("process %d on the store %q", p.cmd.Process.Pid, p.cmd.Args[2])
+}
+
+// isStarting reports whether awaitStart would block. It returns false after patience, in case the start has failed.
+func (p *process) isStarting() bool {
+	return len(p.responses) == 0 && time.Since(p.launched) < patience
+}
+
+// awaitStart waits until the node has started.
+func (p *process) awaitStart(t *testing.T) {
+	t.Helper()
+	p.await(t, patience)
+}
+
+func (p *process) await(t *testing.T, timeout time.Duration) response {
+	t.Helper()
+	select {
+	case res, ok := <-p.responses:
+		if !ok {
+			t.Fatalf("%v has exited: %v", p, p.cmd.ProcessState)
+		}
+		return res
+	case <-time.After(timeout):
+		t.Fatalf("%v has not responded within %v", p, timeout)
+		panic("unreachable")
+	}
+}
+
+func (p *process) call(t *testing.T, req request) response {
+	t.Helper()
+	check(t, p.requests.Encode(req))
+	return p.await(t, req.Wait+patience)
+}
+
+// read returns the entries that the node has under keyPrefix.
+func (p *process) read(t *testing.T) map[string]string {
+	t.Helper()
+	return p.call(t, request{Op: opRead}).Entries
+}
+
+// shutdown returns the result of the node's Shutdown, and ends the process.
+func (p *process) shutdown(t *testing.T) error {
+	t.Helper()
+	defer p.kill()
+	return p.call(t, request{Op: opShutdown}).err()
+}
+
+// kill kills the process, and waits for it to exit. It does nothing if the process has exited.
+func (p *process) kill() {
+	p.cmd.Process.Kill()
+	for range p.responses {
+	}
+}
