@@ -1,0 +1,145 @@
+package overlaptest
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+)
+
+// TestCorrectStoreRaisesNoAlarm runs one process at a time on a store that keeps its contract, but is slow, fails, fills up, and
+// applies failed writes late. The processes crash, and have new addresses and stepped clocks. None of them may believe that
+// another one uses the store, and no confirmed write may be lost.
+func TestCorrectStoreRaisesNoAlarm(t *testing.T) {
+	t.Parallel()
+	const parts = 4 // subtests that run in parallel
+	all := seeds(t, workload{short: 4, complete: 100, full: 1000})
+	var starts atomic.Int64
+	t.Cleanup(func() {
+		t.Logf("%d seeds, %d of %d starts succeeded", len(all), starts.Load(), len(all)*runsPerSeed)
+	})
+	for part := range min(parts, len(all)) {
+		t.Run(fmt.Sprint("part_", part), func(t *testing.T) {
+			t.Parallel()
+			for i := part; i < len(all); i += parts {
+				var err error
+				inWorld(t, all[i], func(w *world) {
+					s := newSuccession(w)
+					err = s.play()
+					starts.Add(int64(s.starts))
+				})
+				if err != nil {
+					t.Errorf("%s: %v", replay(all[i]), err)
+				}
+			}
+		})
+	}
+}
+
+// runsPerSeed is the number of processes in a succession.
+const runsPerSeed = 16
+
+// A succession is a random series of processes of one node, each of which starts after the last has ended.
+type succession struct {
+	*world
+	r        *rand.Rand
+	settings settings
+	keys     int // how many keys each process chooses from
+	size     int // the limit on the size of a value
+	lag      int // the mean number of calls after which a failed write lands
+	starts   int // how many starts have succeeded
+}
+
+func newSuccession(w *world) *succession {
+	r := w.random()
+	w.latency = 10 * time.Millisecond
+	return &succession{
+		world:    w,
+		r:        r,
+		settings: settings{cluster: "prod", name: pick(r, "", "pod"), tombstoneTTL: 24 * time.Minute, ping: 10 * time.Second},
+		keys:     pick(r, 3, 30, 300),
+		size:     pick(r, 10, 300, 20_000),
+		lag:      pick(r, 8, 40, 200),
+	}
+}
+
+// play runs the processes, and returns the first false alarm or the losses.
+func (s *succession) play() error {
+	for run := range runsPerSeed {
+		next := s.settings.with(s.faults())
+		next.skew = pick(s.r, -time.Hour, 0, time.Hour)
+		p, err := s.tryStart(fmt.Sprint("ip", run), next)
+		if err == nil {
+			s.starts++
+			s.write(p)
+			_ = p.close() // falseAlarm checks the result
+		}
+		p.crash()
+		<-p.ended
+		if err := p.falseAlarm(); err != nil {
+			return err
+		}
+		if oneIn(s.r, 2) {
+			s.db.setCapacity(0)
+		}
+	}
+	have, err := s.tryRead(s.settings)
+	if err != nil {
+		return err
+	}
+	return s.ledger.audit(have).err()
+}
+
+// faults returns the injector of one process. Its calls fail at a random rate, and it may crash at one of them.
+func (s *succession) faults() injector {
+	rate := pick(s.r, 0, 0.01, 0.05, 0.3)
+	crashAt := int64(0) // never
+	if oneIn(s.r, 2) {
+		crashAt = int64(20 + s.r.IntN(1+s.r.IntN(200)))
+	}
+	var calls atomic.Int64
+	return func(_ call, r *rand.Rand) fault {
+		f := fault{lateCalls: 1 + int(r.ExpFloat64()*float64(s.lag))}
+		switch {
+		case calls.Add(1) == crashAt:
+			f.outcome = crashes
+		case r.Float64() < rate:
+			f.outcome = pick(r, fails, failsAfterEffect, landsLate)
+		}
+		return f
+	}
+}
+
+// write makes a process store a random number of entries. It sometimes waits for a checkpoint, or limits the size of the store.
+func (s *succession) write(p *process) {
+	for i := range pick(s.r, 0, 1, 3, 10, 90) {
+		if !p.isRunning() {
+			return
+		}
+		c := change{key: fmt.Sprint(p.addr, "/", s.r.IntN(s.keys)), value: valueOf(fmt.Sprint(i), s.r.IntN(s.size))}
+		_ = p.commit(c, 5*time.Second) // the ledger records which are confirmed
+		switch s.r.IntN(40) {
+		case 0:
+			time.Sleep(35 * time.Second)
+		case 1:
+			s.db.setCapacity(pick(s.r, 0, s.db.size()+s.r.IntN(20*s.size)))
+		}
+	}
+}
+
+// falseAlarm returns an error if a process that has ended has ever reported another process.
+func (p *process) falseAlarm() error {
+	for _, text := range []string{refusalText, takeoverText} {
+		if lines := p.logged(text); len(lines) > 0 {
+			return fmt.Errorf("%s has logged %.400s, want no line with %q", p.addr, lines[0], text)
+		}
+	}
+	if err := errors.Join(p.startErr, p.closeErr); errors.Is(err, gossip.ErrOtherStore) {
+		return fmt.Errorf("%s: Start or Close = %w, want no error that wraps ErrOtherStore", p.addr, err)
+	}
+	return nil
+}

@@ -1,0 +1,162 @@
+package overlaptest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/grapevine-go/grapevine/storage"
+)
+
+var (
+	errInjected = errors.New("the call has failed")
+	errCrashed  = errors.New("the process has crashed")
+)
+
+// A call is one call of a method of storage.Store.
+type call struct {
+	process string
+	method  string
+	key     string
+	value   string // set for a Put
+}
+
+func (c call) isWrite() bool { return c.method != "Get" }
+
+func (c call) String() string {
+	text := fmt.Sprintf("%s: %s %s", c.process, c.method, c.key)
+	switch {
+	case c.method != "Put":
+		return text
+	case strings.HasPrefix(c.value, "{"): // JSON is worth reading
+		return fmt.Sprintf("%s %.150s", text, strings.TrimSpace(c.value))
+	}
+	return fmt.Sprintf("%s, %d bytes", text, len(c.value))
+}
+
+// An outcome says how a call of the store ends.
+type outcome int
+
+const (
+	succeeds           outcome = iota
+	fails                      // it returns an error, and has no effect
+	failsAfterEffect           // it takes effect, and returns an error
+	landsLate                  // it returns an error, and takes effect later
+	crashes                    // the process crashes before the call takes effect
+	crashesAfterEffect         // the process crashes before the call returns
+)
+
+// A fault is what happens to one call of the store. With the zero value, the call succeeds promptly.
+type fault struct {
+	stall   time.Duration // how long the call hangs before its outcome, unless its context ends
+	outcome outcome
+
+	// A write that lands late does so after lateCalls more calls of any process or, if that is zero, after lateBy.
+	// With lateCalls, a write also lands late if its context interrupts it.
+	lateBy    time.Duration
+	lateCalls int
+}
+
+// An injector chooses the fault of each call of a process, and may use r to do so. The call waits for the injector, which may
+// therefore let other processes act first. A node makes concurrent calls, so an injector must be safe for concurrent use.
+type injector func(c call, r *rand.Rand) fault
+
+// A connection is the store of one process. Each call takes effect at one instant, between two random delays.
+type connection struct{ p *process }
+
+var _ storage.Store = connection{}
+
+func (c connection) Get(ctx context.Context, key string) ([]byte, error) {
+	value, err := c.do(ctx, call{process: c.p.addr, method: "Get", key: key})
+	if err != nil {
+		return nil, err
+	}
+	return []byte(value), nil
+}
+
+func (c connection) Put(ctx context.Context, key string, value []byte) error {
+	_, err := c.do(ctx, call{process: c.p.addr, method: "Put", key: key, value: string(value)})
+	return err
+}
+
+func (c connection) Delete(ctx context.Context, key string) error {
+	_, err := c.do(ctx, call{process: c.p.addr, method: "Delete", key: key})
+	return err
+}
+
+// do sends a request to the database, and waits for the response.
+func (c connection) do(ctx context.Context, request call) (string, error) {
+	if err := ctx.Err(); err != nil {
+		return "", err
+	}
+	if c.p.isDead() {
+		return "", errCrashed
+	}
+	r := c.p.randomFor(request.method + request.key)
+	var f fault
+	if inject := c.p.currentInjector(); inject != nil {
+		f = inject(request, r)
+	}
+
+	db := c.p.world.db
+	if f.stall > 0 {
+		c.p.world.tracef("%v stalls for %v", request, f.stall)
+	}
+	if err := c.travel(ctx, r, f.stall); err != nil {
+		if request.isWrite() && f.lateCalls > 0 {
+			db.postpone(request, f)
+		}
+		return "", err
+	}
+	if f.stall > 0 {
+		db.noteDisturbance()
+	}
+
+	value, err := c.arrive(request, f)
+	c.p.world.traceCall(request, value, err)
+	if err := c.travel(ctx, r, 0); err != nil {
+		return "", err
+	}
+	return value, err
+}
+
+// arrive gives a request the outcome of f, at the instant at which the request reaches the database.
+func (c connection) arrive(request call, f fault) (string, error) {
+	db := c.p.world.db
+	switch f.outcome {
+	case succeeds:
+		return db.execute(request)
+	case failsAfterEffect, crashesAfterEffect:
+		_, _ = db.execute(request) // the process never sees the response
+	case landsLate:
+		if request.isWrite() {
+			db.postpone(request, f)
+		}
+	}
+	if f.outcome == crashes || f.outcome == crashesAfterEffect {
+		c.p.crash()
+		db.noteDisturbance()
+		return "", errCrashed
+	}
+	return "", errInjected
+}
+
+// travel waits for as long as a request or a response is under way, plus extra, and then until the process is not paused.
+func (c connection) travel(ctx context.Context, r *rand.Rand, extra time.Duration) error {
+	timer := time.NewTimer(upTo(r, c.p.world.latency) + extra)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-c.p.life.Done():
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	c.p.awaitResume()
+	if c.p.isDead() {
+		return errCrashed
+	}
+	return nil
+}

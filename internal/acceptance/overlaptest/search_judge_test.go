@@ -1,0 +1,133 @@
+package overlaptest
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+// giveUpAfter is the outage after which a survivor counts as not storing.
+const giveUpAfter = 5 * time.Minute
+
+// judge lets the survivor run alone, and checks the promises.
+//
+// It reads the store three times, because the survivor can both hide a loss and cause one. A compaction restores the entries that
+// only the survivor still has, and drops those that it has never loaded.
+func (o *overlap) judge() {
+	o.stopWriters()
+	o.survivor.awaitResume()
+	o.tracef("%s: is alone", o.survivor.addr)
+	o.auditStore("when the survivor is left alone")
+
+	isStoring := o.probe()
+	o.writers.Wait()
+	o.ledger.enter(afterRace)
+	if isStoring {
+		o.auditStore("when the survivor stores again")
+		isStoring = o.runAlone()
+	}
+
+	var shown entries
+	if isStoring {
+		shown = o.survivor.node.entries()
+	}
+	if oneIn(o.r, 2) {
+		o.survivor.inject(nil)
+		if err := o.survivor.shutdown(); err != nil && isStoring {
+			o.violate(fmt.Errorf("the survivor's Shutdown = %v, want nil", err))
+		}
+	}
+	o.survivor.crash()
+
+	have, result := o.auditStore("in the end")
+	o.violate(wantNone("entries that the survivor showed, but had not stored", missing(shown, have)))
+	if o.kind.isLossless {
+		o.violate(wantNone("writes lost that were confirmed during a calm deploy", result.racedLost))
+	}
+	o.tracef("lost in the race: %q", result.racedLost)
+	o.tally.confirmed = result.raced
+	o.tally.lost = len(result.racedLost)
+	o.tally.takeovers = o.takeovers()
+}
+
+// auditStore compares the ledger with what a fresh node reads, and returns both the entries and the audit.
+func (o *overlap) auditStore(when string) (entries, audit) {
+	have, err := o.tryRead(o.settings)
+	if err != nil {
+		o.violate(fmt.Errorf("%s: %w", when, err))
+		return nil, audit{}
+	}
+	result := o.ledger.audit(have)
+	if err := result.err(); err != nil {
+		o.violate(fmt.Errorf("%s: %w", when, err))
+	}
+	o.tally.olderLost = max(o.tally.olderLost, len(result.olderLost))
+	o.tally.undone = max(o.tally.undone, len(result.undone))
+	return have, result
+}
+
+// runAlone makes the survivor write for long enough to merge its small writes and to reach a checkpoint. In some overlaps, it
+// also rewrites the store. The result reports whether the survivor has kept storing.
+func (o *overlap) runAlone() bool {
+	size := o.churnSize(3000)
+	for i := range 80 {
+		if i < 70 {
+			time.Sleep(upTo(o.r, time.Second))
+		} else {
+			time.Sleep(30*time.Second + upTo(o.r, 10*time.Second))
+		}
+		if o.survivor.isRunning() {
+			o.survivor.churn(size, false)
+		}
+		if !o.probe() {
+			return false
+		}
+	}
+	// The survivor must be running, and must have stored all that it shows, when judge looks at it.
+	o.survivor.inject(nil)
+	time.Sleep(time.Second)
+	return o.probe()
+}
+
+// probe writes until the survivor confirms an entry, and reports whether it has. Like a supervisor, it replaces a survivor that
+// has stopped, but not one that merely fails to store.
+//
+// The first probe begins when the other processes have gone. An outage counts from the beginning of the probe, or from the last
+// late write, stall or crash if that is later.
+func (o *overlap) probe() bool {
+	began := time.Now()
+	timeout := pick(o.r, 2*time.Second, patience, giveUpAfter) // a node must recover with or without new calls to prompt it
+	var err error
+	for o.db.undisturbedFor(began) < giveUpAfter {
+		if !o.survivor.isRunning() {
+			o.survivor.crash()
+			o.survivor = o.launchNext(o.settings)
+			<-o.survivor.started
+		}
+		err = o.survivor.startErr
+		if err == nil {
+			err = o.survivor.storeNew(timeout)
+		}
+		if err == nil {
+			o.noteOutage(o.db.undisturbedFor(began))
+			return true
+		}
+		time.Sleep(upTo(o.r, time.Second))
+	}
+	o.tally.notStoring = 1
+	o.violate(fmt.Errorf("after %v alone, the survivor's Put with Stored = %.200v, want nil", giveUpAfter, err))
+	return false
+}
+
+func (o *overlap) noteOutage(d time.Duration) {
+	o.tally.longestOutage = max(o.tally.longestOutage, d)
+	if d > maxOutage {
+		o.violate(fmt.Errorf("the survivor's outage = %v, want at most %v", d, maxOutage))
+	}
+}
+
+// missing returns the keys of want that have lacks, or has with another value.
+func missing(want, have entries) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(want)), func(key string) bool { return have[key] == want[key] })
+}

@@ -1,0 +1,258 @@
+package overlaptest
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/grapevine-go/grapevine/transport"
+)
+
+// This file has the functions that play the kinds of overlap. Each ends when only overlap.survivor is left.
+
+// calmDeploy starts a second process, and shuts the first one down some seconds later. Both may write, and nothing fails.
+func calmDeploy(o *overlap) {
+	first := o.startFirst()
+	o.writeSteadily(first)
+	length := o.deployLength()
+	o.beginOverlap(first, o.settings, length)
+	time.Sleep(length)
+	o.finishDeploy()
+}
+
+// slowStart is a deploy in which the first process is busy, and one read of the second takes seconds. The first process
+// therefore appends and compacts while the second loads the store.
+func slowStart(o *overlap) {
+	first := o.startFirst()
+	o.writeEvery(first, 200*time.Millisecond)
+	s := o.settings
+	s.injector = faultAtNth(1+o.r.IntN(pick(o.r, 30, 100)), isRead, fault{stall: upTo(o.r, 5*time.Second)})
+	length := upTo(o.r, 12*time.Second)
+	o.beginOverlap(first, s, length)
+	time.Sleep(length)
+	o.finishDeploy()
+}
+
+// roughDeploy is a long overlap of two or three processes with skewed clocks, which may pause or crash. Any of them may be the
+// survivor, which may itself crash during its next writes.
+func roughDeploy(o *overlap) {
+	o.maxSkew = 30 * time.Second
+	first := o.startFirst()
+	o.writeSteadily(first)
+	length := pick(o.r, o.deployLength(), o.deployLength(), 100*time.Second, 200*time.Second)
+	second := o.beginOverlap(first, o.settings, length)
+
+	time.Sleep(length / 2)
+	if oneIn(o.r, 3) {
+		o.writeSteadily(o.launchNext(o.settings))
+	}
+	if oneIn(o.r, 3) {
+		pause := pick(o.r, 2*time.Second, 20*time.Second, 100*time.Second)
+		pick(o.r, first, second).pause(pause)
+		time.Sleep(pick(o.r, 0, pause))
+	}
+	time.Sleep(length / 2)
+
+	o.survivor = pick(o.r, o.candidates()...)
+	for _, p := range o.others() {
+		if oneIn(o.r, 2) {
+			_ = p.shutdown() // fails if the process has been refused the store
+			continue
+		}
+		o.crashSoon(p, 6)
+		time.Sleep(upTo(o.r, 5*time.Second))
+		p.crash()
+	}
+	if oneIn(o.r, 3) {
+		o.crashSoon(o.survivor, pick(o.r, 6, 6, 30))
+	}
+}
+
+// faultyStore overlaps two processes that write in bursts, while their calls of the store fail, land late or stall. The faults
+// may also hit the start of the second process. They end when the first process has gone.
+func faultyStore(o *overlap) {
+	first := o.startFirst()
+	faults := randomFaults(pick(o.r, 10, 30, 100))
+	s := o.settings
+	if oneIn(o.r, 2) {
+		s.injector = faults
+	}
+
+	o.ledger.enter(duringRace)
+	first.inject(faults)
+	o.writeInBursts(first)
+	for range 3 { // a supervisor repeats a start that has failed
+		o.survivor = o.launchNext(s)
+		<-o.survivor.started
+		if o.survivor.startErr == nil {
+			break
+		}
+	}
+	o.survivor.inject(faults)
+	o.writeInBursts(o.survivor)
+	time.Sleep(pick(o.r, 20*time.Second, 90*time.Second, 300*time.Second))
+
+	if oneIn(o.r, 2) {
+		_ = first.shutdown() // fails if the process has been refused the store
+	}
+	first.crash()
+	o.survivor.inject(nil)
+}
+
+// lastingTwins lets two processes of one node share the store for hours.
+func lastingTwins(o *overlap) {
+	o.settings.tombstoneTTL = 0 // checkpoints are rare by default, so an idle process seems to have gone
+	first := o.startFirst()
+	second := o.startNext(o.settings)
+	o.shareForHours(first, second)
+	o.leaveOnly(pick(o.r, first, second))
+}
+
+// lastingKeptIDs is like lastingTwins, for two names that both take their ID from the store. They cannot tell that they are
+// different nodes.
+func lastingKeptIDs(o *overlap) {
+	o.settings = settings{cluster: "prod", name: "a", keepsID: true}
+	first := o.startNext(o.settings)
+	second := o.startNext(settings{cluster: "prod", name: "b", keepsID: true})
+	o.writeHistory(first)
+	o.shareForHours(first, second)
+	o.leaveOnly(pick(o.r, first, second))
+}
+
+// lastingStrangers lets two different nodes share the store for hours. It belongs to the one that has stored first.
+func lastingStrangers(o *overlap) {
+	o.settings = settings{cluster: "prod", name: "a"}
+	owner := o.startNext(o.settings)
+	stranger := o.startNext(settings{cluster: "prod", name: "b"})
+	o.writeHistory(owner)
+	o.shareForHours(owner, stranger)
+	if got := stranger.node.entries().count("before"); got > 0 {
+		o.violate(fmt.Errorf("entries that the stranger has adopted = %d, want 0", got))
+	}
+	o.leaveOnly(owner)
+}
+
+// deployLength returns how long the two processes of an ordinary deploy run side by side.
+func (o *overlap) deployLength() time.Duration {
+	return pick(o.r, 3*time.Second, 12*time.Second, 12*time.Second, 40*time.Second)
+}
+
+// beginOverlap launches the second process, after a random pause. In a pair, the two may meet at any time within length.
+func (o *overlap) beginOverlap(first *process, s settings, length time.Duration) *process {
+	time.Sleep(upTo(o.r, 5*time.Second))
+	o.ledger.enter(duringRace)
+	second := o.launchNext(s)
+	o.writeSteadily(second)
+	if o.kind.topology == pair && oneIn(o.r, 2) {
+		o.net.Partition([]transport.Addr{first.endpoint}, []transport.Addr{second.endpoint})
+		time.AfterFunc(upTo(o.r, length), o.net.Heal)
+	}
+	return second
+}
+
+// finishDeploy shuts all processes down, except the newest that runs.
+func (o *overlap) finishDeploy() {
+	candidates := o.candidates()
+	o.leaveOnly(candidates[len(candidates)-1])
+}
+
+// candidates returns the processes that may be the survivor, oldest first. Processes of one node that reach each other stop,
+// except for one. If no process of the current code runs, the result is the newest process, which judge replaces.
+func (o *overlap) candidates() []*process {
+	for _, p := range o.processes {
+		<-p.started
+	}
+	if !slices.ContainsFunc(o.processes, (*process).isRunning) {
+		o.violate(errors.New("running processes = 0, want at least 1"))
+	}
+	var found []*process
+	for _, p := range o.processes {
+		if p.isRunning() && p.release == current {
+			found = append(found, p)
+		}
+	}
+	if len(found) == 0 {
+		return o.processes[len(o.processes)-1:]
+	}
+	return found
+}
+
+// others returns the processes that are not the survivor.
+func (o *overlap) others() []*process {
+	return slices.DeleteFunc(slices.Clone(o.processes), func(p *process) bool { return p == o.survivor })
+}
+
+// leaveOnly makes a process the survivor, and shuts the others down.
+func (o *overlap) leaveOnly(survivor *process) {
+	o.survivor = survivor
+	for _, p := range o.others() {
+		_ = p.shutdown() // fails if the process has been refused the store, or has already stopped
+	}
+}
+
+// crashSoon makes a process crash just before or after one of its next writes to the store.
+func (o *overlap) crashSoon(p *process, writes int) {
+	p.inject(faultAtNth(1+o.r.IntN(writes), call.isWrite, fault{outcome: pick(o.r, crashes, crashesAfterEffect)}))
+}
+
+// shareForHours lets two processes write rarely for three hours. In the last hour, the store may change hands at most once.
+func (o *overlap) shareForHours(a, b *process) {
+	o.ledger.enter(duringRace)
+	var holder atomic.Pointer[process] // the process that has confirmed the latest write
+	var turns atomic.Int64
+	for _, p := range []*process{a, b} {
+		interval := pick(o.r, 40*time.Second, 3*time.Minute, 20*time.Minute, 24*time.Hour)
+		timeout := pick(o.r, patience, maxOutage)
+		o.startWriter(p, interval, func(*rand.Rand) {
+			if p.storeNew(timeout) != nil {
+				return
+			}
+			if previous := holder.Swap(p); previous != nil && previous != p {
+				turns.Add(1)
+			}
+		})
+	}
+
+	time.Sleep(2 * time.Hour)
+	turns.Store(0)
+	earlier := o.takeovers()
+	time.Sleep(time.Hour)
+	if got := max(int(turns.Load()), o.takeovers()-earlier); got > 1 {
+		o.violate(fmt.Errorf("times that the store changed hands in the third hour = %d, want at most 1", got))
+	}
+	if !a.isRunning() && !b.isRunning() {
+		o.violate(errors.New("running processes = 0, want at least 1"))
+	}
+}
+
+func isRead(c call) bool { return !c.isWrite() }
+
+// faultAtNth returns an injector that applies f to the nth of the calls that match, counted from 1.
+func faultAtNth(n int, matches func(call) bool, f fault) injector {
+	var seen atomic.Int64
+	return func(c call, _ *rand.Rand) fault {
+		if matches(c) && seen.Add(1) == int64(n) {
+			return f
+		}
+		return fault{}
+	}
+}
+
+// randomFaults returns an injector with which one call in n fails, lands late or stalls, for up to 70 seconds.
+func randomFaults(n int) injector {
+	return func(_ call, r *rand.Rand) fault {
+		if !oneIn(r, n) {
+			return fault{}
+		}
+		delay := upTo(r, 70*time.Second)
+		return pick(r,
+			fault{outcome: fails},
+			fault{outcome: failsAfterEffect},
+			fault{outcome: landsLate, lateBy: delay},
+			fault{stall: delay},
+		)
+	}
+}

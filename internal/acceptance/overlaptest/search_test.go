@@ -1,0 +1,159 @@
+package overlaptest
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+const (
+	// maxOutage is how long the survivor may take to store again, once it is alone with a store that answers promptly.
+	maxOutage = 2 * time.Minute
+
+	// maxLossPercent limits the writes that were confirmed during overlaps with faults, and then lost. One overlap can lose
+	// dozens of writes, so the limit applies only to a sample of at least minSample writes.
+	maxLossPercent = 0.5
+	minSample      = 20_000
+)
+
+// A kind is a family of overlaps.
+type kind struct {
+	name  string
+	share int            // how many of 100 consecutive seeds are of this kind
+	play  func(*overlap) // runs the processes until only the survivor is left
+
+	topology     topology
+	predecessor  release // the release of the first process
+	isNearlyFull bool    // whether the store is 90% full when the overlap begins
+	isLossless   bool    // whether even the writes that were confirmed during the overlap must all survive
+}
+
+func kinds() []kind {
+	return []kind{
+		{name: "calm", share: 14, play: calmDeploy, isLossless: true},
+		{name: "calm_pair", share: 2, play: calmDeploy, isLossless: true, topology: pair},
+		{name: "calm_cluster", share: 4, play: calmDeploy, isLossless: true, topology: cluster},
+		{name: "calm_full", share: 3, play: calmDeploy, isLossless: true, isNearlyFull: true},
+		{name: "slow_start", share: 13, play: slowStart},
+		{name: "rough", share: 16, play: roughDeploy},
+		{name: "rough_pair", share: 4, play: roughDeploy, topology: pair},
+		{name: "rough_cluster", share: 3, play: roughDeploy, topology: cluster},
+		{name: "faults", share: 17, play: faultyStore},
+		{name: "faults_cluster", share: 1, play: faultyStore, topology: cluster},
+		{name: "faults_full", share: 2, play: faultyStore, isNearlyFull: true},
+		{name: "lasting", share: 2, play: lastingTwins},
+		{name: "lasting_kept_ids", share: 1, play: lastingKeptIDs},
+		{name: "lasting_strangers", share: 1, play: lastingStrangers},
+		{name: "release_12_calm", share: 3, play: calmDeploy, predecessor: 12},
+		{name: "release_12_cluster", share: 1, play: calmDeploy, predecessor: 12, topology: cluster},
+		{name: "release_12_slow_start", share: 2, play: slowStart, predecessor: 12},
+		{name: "release_12_rough", share: 3, play: roughDeploy, predecessor: 12},
+		{name: "release_12_faults", share: 8, play: faultyStore, predecessor: 12},
+	}
+}
+
+// kindOf returns the index in kinds of the kind of overlap that a seed plays.
+func kindOf(seed uint64) int {
+	slot := int(seed % 100 * 37 % 100) // 37 is coprime to 100, and spreads a few consecutive seeds over many kinds
+	for i, k := range kinds() {
+		if slot < k.share {
+			return i
+		}
+		slot -= k.share
+	}
+	panic("the shares of the kinds add up to less than 100")
+}
+
+// TestOverlaps is the search that the package comment describes.
+func TestOverlaps(t *testing.T) {
+	t.Parallel()
+	all := kinds()
+	seedsOf := make([][]uint64, len(all))
+	for _, seed := range seeds(t, workload{short: 60, complete: 700, full: 7000}) {
+		i := kindOf(seed)
+		seedsOf[i] = append(seedsOf[i], seed)
+	}
+
+	tallies := make([]tally, len(all))
+	t.Cleanup(func() { summarize(t, all, tallies) }) // runs after the parallel subtests
+	for i, k := range all {
+		if len(seedsOf[i]) == 0 {
+			continue
+		}
+		t.Run(k.name, func(t *testing.T) {
+			k.predecessor.need(t)
+			t.Parallel()
+			for _, seed := range seedsOf[i] {
+				result, err := playOverlap(t, k, seed)
+				if err != nil {
+					t.Errorf("%s: %v", replay(seed), err)
+				}
+				tallies[i].add(result)
+			}
+		})
+	}
+}
+
+// playOverlap plays one seed. The error describes the promises that were broken.
+func playOverlap(t *testing.T, k kind, seed uint64) (result tally, err error) {
+	inWorld(t, seed, func(w *world) {
+		o := newOverlap(w, k)
+		k.play(o)
+		o.judge()
+		result, err = o.tally, errors.Join(o.violations...)
+	})
+	return result, err
+}
+
+// summarize logs the tally of each kind and their total, and checks the share of the writes that were lost under faults.
+func summarize(t *testing.T, all []kind, tallies []tally) {
+	var total, underFaults tally
+	var table strings.Builder
+	for i, k := range all {
+		if tallies[i].overlaps > 0 {
+			fmt.Fprintf(&table, "\n%-22s %v", k.name, tallies[i])
+		}
+		total.add(tallies[i])
+		if !k.isLossless {
+			underFaults.add(tallies[i])
+		}
+	}
+	t.Logf("%s\n%-22s %v\n%-22s %v", &table, "total under faults", underFaults, "total", total)
+
+	if got := underFaults.lossPercent(); underFaults.confirmed >= minSample && got > maxLossPercent {
+		t.Errorf("confirmed writes lost under faults = %.2f%%, want at most %v%%", got, maxLossPercent)
+	}
+}
+
+// A tally is the result of any number of overlaps.
+type tally struct {
+	overlaps      int
+	takeovers     int
+	olderLost     int // entries from before the overlap
+	undone        int // deletions from before the overlap
+	notStoring    int // survivors that never stored again
+	longestOutage time.Duration
+	confirmed     int // writes that were confirmed during the overlap
+	lost          int // those of them that were lost
+}
+
+func (t *tally) add(other tally) {
+	t.overlaps += other.overlaps
+	t.takeovers += other.takeovers
+	t.olderLost += other.olderLost
+	t.undone += other.undone
+	t.notStoring += other.notStoring
+	t.longestOutage = max(t.longestOutage, other.longestOutage)
+	t.confirmed += other.confirmed
+	t.lost += other.lost
+}
+
+func (t tally) lossPercent() float64 { return 100 * float64(t.lost) / float64(max(t.confirmed, 1)) }
+
+func (t tally) String() string {
+	return fmt.Sprintf("%4d overlaps, %4d takeovers, %d older entries lost, %d deletions undone, %d not storing, "+
+		"longest outage %3.0f s, %d of %d confirmed writes lost (%.2f%%)",
+		t.overlaps, t.takeovers, t.olderLost, t.undone, t.notStoring, t.longestOutage.Seconds(), t.lost, t.confirmed, t.lossPercent())
+}

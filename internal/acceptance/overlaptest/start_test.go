@@ -1,0 +1,116 @@
+package overlaptest
+
+import (
+	"testing"
+	"time"
+)
+
+// This file has the starts beside a running process.
+
+// TestStartDuringCompaction lets the old process merge or rewrite its store at each call of the new one's start. The new process
+// must show every older entry. It then compacts the store itself, which would make the loss of an entry that it lacks final.
+func TestStartDuringCompaction(t *testing.T) {
+	t.Parallel()
+	withEachPredecessor(t, func(t *testing.T, s settings) {
+		for _, tt := range []struct {
+			name         string
+			writes, size int
+		}{
+			{name: "merge_in_5_writes", writes: 5, size: 100},
+			{name: "merge_in_10_writes", writes: 10, size: 100},
+			{name: "merge_in_40_writes", writes: 40, size: 100},
+			{name: "rewrite", writes: 12, size: 50_000},
+		} {
+			t.Run(tt.name, func(t *testing.T) {
+				atEveryCall(t, 12, func(w *world, tg *target) {
+					old := w.start("old", s)
+					old.fill("before", 124, 1000) // its second merge is almost due, and leaves the index as it is
+					next := w.start("new", pod().with(tg.triggers(func() fault {
+						for range tt.writes {
+							old.churn(tt.size, true)
+						}
+						return fault{}
+					})))
+					next.inject(nil)
+					next.wantShown()
+
+					_ = old.shutdown() // fails if the new process has written first
+					next.wantStoring()
+					next.compact()
+					w.must(next.shutdown())
+					w.wantIntact(pod())
+				})
+			})
+		}
+	})
+}
+
+// TestStartKeepsLiveEntries lets the old process write on at each call of the new one's start, beyond all that the new one has
+// read. The start must not delete those writes as the leftovers of a crash. The old process then crashes, so it repairs nothing.
+func TestStartKeepsLiveEntries(t *testing.T) {
+	t.Parallel()
+	withEachPredecessor(t, func(t *testing.T, s settings) {
+		for _, tt := range []struct {
+			name          string
+			appends, size int
+		}{
+			{name: "appends", appends: 7, size: 100},
+			{name: "rewrite", appends: 5, size: 50_000},
+		} {
+			t.Run(tt.name, func(t *testing.T) {
+				atEveryCall(t, 64, func(w *world, tg *target) {
+					old := w.start("old", s)
+					old.load("before", 50, 100)
+					old.fill("small", tt.appends, 100)
+					next := w.start("new", pod().with(tg.triggers(func() fault {
+						for range 4 {
+							old.churn(tt.size, true)
+						}
+						for range 10 {
+							_ = old.storeNew(time.Second) // the ledger records which are confirmed
+						}
+						return fault{}
+					})))
+					next.inject(nil)
+					old.crash()
+					_ = next.shutdown() // fails if the process has been refused the store
+					w.wantIntact(pod())
+				})
+			})
+		}
+	})
+}
+
+// TestStartFaultAtEveryCall begins a mishap at each call of a start, while the old process keeps writing and compacting. The
+// start may fail, but must delete nothing that is live. If it succeeds, the process must show every older entry.
+func TestStartFaultAtEveryCall(t *testing.T) {
+	t.Parallel()
+	for _, m := range mishaps() {
+		t.Run(m.name, func(t *testing.T) {
+			atEveryCall(t, 12, func(w *world, tg *target) {
+				old := w.start("old", pod())
+				old.load("before", 30, 100)
+				old.fill("small", 12, 100)
+
+				w.ledger.enter(duringRace)
+				next := w.launch("new", pod().with(m.at(tg, fault{})))
+				for range 20 {
+					old.churn(2000, false)
+					_ = old.storeNew(time.Second) // the ledger records which are confirmed
+				}
+				<-next.started
+				next.inject(nil)
+				old.crash()
+				time.Sleep(m.fault.lateBy)
+				w.wantIntact(pod())
+
+				if !next.isRunning() {
+					next = w.start("third", pod())
+				}
+				next.wantShown()
+				next.wantStoring()
+				w.wantIntact(pod())
+			})
+		})
+	}
+}
