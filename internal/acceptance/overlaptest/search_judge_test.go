@@ -1,10 +1,13 @@
 package overlaptest
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
 )
 
 // giveUpAfter is the outage after which a survivor counts as not storing.
@@ -34,8 +37,9 @@ func (o *overlap) judge() {
 	}
 	if oneIn(o.r, 2) {
 		o.survivor.inject(nil)
-		if err := o.survivor.shutdown(); err != nil && isStoring {
-			o.violate(fmt.Errorf("the survivor's Shutdown = %v, want nil", err))
+		// Shutdown may fail for other reasons, for example because a member has crashed.
+		if err := o.survivor.shutdown(); errors.Is(err, gossip.ErrOtherStore) && isStoring {
+			o.violate(fmt.Errorf("the survivor's Shutdown = %v, want no error that wraps ErrOtherStore", err))
 		}
 	}
 	o.survivor.crash()

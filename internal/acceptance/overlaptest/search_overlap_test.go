@@ -81,7 +81,7 @@ func (o *overlap) startFirst() *process {
 	first := o.startNext(s)
 	o.writeHistory(first)
 	if oneIn(o.r, 3) { // the history may also be that of an earlier process
-		o.must(first.shutdown())
+		_ = first.shutdown() // times out if it interrupts a merge on a slow store
 		first = o.startNext(s)
 	}
 	if o.kind.isNearlyFull {

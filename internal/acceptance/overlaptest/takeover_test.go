@@ -82,13 +82,13 @@ func TestNoTakeoverFromBusyProcess(t *testing.T) {
 }
 
 // TestLastWritesOfPredecessor checks that the new process does not overwrite what the old one has confirmed after the new one
-// has loaded the store. The two never write at the same time. A node merges its small writes from time to time, so the test
-// tries a range of earlier and later writes.
+// has loaded the store. The two never write at the same time. A node merges its small writes from time to time, which
+// hides how many it has made, so the test tries a range of earlier and later writes.
 func TestLastWritesOfPredecessor(t *testing.T) {
 	t.Parallel()
-	step := workload{short: 31, complete: 3, full: 1}.size()
-	for _, later := range []int{1, 3, 12, 70} {
-		for earlier := 0; earlier < 70; earlier += step {
+	step := workload{short: 57, complete: 5, full: 1}.size()
+	for _, later := range []int{1, 3, 12, 40} {
+		for earlier := 0; earlier < 140; earlier += step {
 			t.Run(fmt.Sprintf("%d_earlier_%d_later", earlier, later), func(t *testing.T) {
 				aimed(t, func(w *world) {
 					old := w.start("old", pod())
