@@ -152,6 +152,14 @@ store_faults() {
 	.ci/released/stores -v
 }
 
+# overlaps runs two processes on one store: first the aimed cases at every call of the store, and then the search.
+overlaps() {
+	local status=0
+	GRAPEVINE_FULL=1 .ci/released/overlaps -v -skip='^TestOverlaps$' | grep -Ev '^(=== | +--- PASS)' || status=1
+	GRAPEVINE_OVERLAPS=$(portion 7000),$seed .ci/released/overlaps -v -run='^TestOverlaps$' || status=1
+	return "$status"
+}
+
 schedules() {
 	together "seeds $(amount 400 5000)" "seeds $(amount 300 5000) TestOutages"
 	together "seeds $(amount 100 1000) TestIdlePeriods" "seeds $(amount 200 2000) TestCongestion" "meetings $(amount 50 1000)"
