@@ -202,7 +202,7 @@ func (db *DB) decodeIndex(value []byte) (infoIndex, error) {
 			"run the release that wrote it", ErrOtherStore, index.Version, infosVersion)
 	}
 	if err := index.check(db.owner); err != nil {
-		return infoIndex{}, err
+		return infoIndex{}, db.noteForeign(index, err)
 	}
 	if index.First == 0 || index.Next < index.First {
 		return infoIndex{}, fmt.Errorf("%w: invalid chunk range %d to %d", storage.ErrDamaged, index.First, index.Next)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 )
 
 // This file tells the writes of another process from those of this node's earlier runs, where the owner in the index does not.
@@ -61,7 +62,18 @@ func (db *DB) checkWriter(ctx context.Context, key string, index infoIndex) erro
 	if index.Name == db.owner.Name {
 		return errSameIdentity
 	}
-	return otherName(index, db.owner)
+	return db.noteForeign(index, otherName(index, db.owner))
+}
+
+// otherName returns the error for an index of a node that only its name tells from owner.
+func otherName(index infoIndex, owner Owner) error {
+	return fmt.Errorf("%w: it belongs to the node named %q, but this one is named %q", ErrOtherStore, index.Name, owner.Name)
+}
+
+// noteForeign records that index is another node's for the given reason, which it returns.
+func (db *DB) noteForeign(index infoIndex, reason error) error {
+	db.foreignEnd = min(index.Next, math.MaxInt64)
+	return reason
 }
 
 // A chunkAge says who has written the last chunk that exists.

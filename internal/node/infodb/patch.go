@@ -2,6 +2,7 @@ package infodb
 
 import (
 	"context"
+	"errors"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 )
@@ -14,6 +15,9 @@ import (
 func (db *DB) Patch(
 	ctx context.Context, now core.Now, cluster string, collected int64, lacking func(intact []*core.Record) []*core.Record,
 ) error {
+	if db.foreignEnd > 0 {
+		return errors.New("the log may include chunks of another node")
+	}
 	intact, holes, err := db.survey(ctx, now)
 	if err != nil {
 		return err
