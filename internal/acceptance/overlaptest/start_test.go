@@ -114,3 +114,35 @@ func TestStartFaultAtEveryCall(t *testing.T) {
 		})
 	}
 }
+
+// TestStartBesideStalledCall stalls the old process in each call of a few large writes of one key. The new
+// process starts during the stall, and finds no sign of the old one, so its first write may compact the store. The stalled call
+// then succeeds, and must not replace the only copy of an entry. Both processes crash before they can repair anything.
+func TestStartBesideStalledCall(t *testing.T) {
+	t.Parallel()
+	const stall = 20 * time.Second
+	withEachPredecessor(t, func(t *testing.T, s settings) {
+		atEveryCall(t, 64, func(w *world, tg *target) {
+			old := w.start("old", s)
+			old.load("before", 30, 100)
+
+			w.ledger.enter(duringRace)
+			old.inject(tg.suffers(fault{stall: stall}))
+			w.tasks.Go(func() {
+				for range 6 {
+					old.churn(20_000, true)
+				}
+			})
+			tg.await(time.Second)
+			old.inject(nil)
+			end := time.Now().Add(stall + 300*time.Millisecond)
+
+			next := w.start("new", pod())
+			next.churn(10, true) // leaves most of the store as garbage
+			time.Sleep(time.Until(end))
+			old.crash()
+			next.crash()
+			w.wantIntact(pod())
+		})
+	})
+}
