@@ -1,5 +1,5 @@
 // Package overlaptest tests what happens when two processes use one store, as they do when a deploy starts the new process
-// before it stops the old one. The processes are whole nodes in virtual time, on a database that keeps the contract of
+// before it stops the old one. The processes are real nodes in virtual time, on a database that keeps the contract of
 // storage.Store.
 //
 // # The oracle

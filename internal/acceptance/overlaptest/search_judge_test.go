@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/grapevine-go/grapevine/gossip"
@@ -34,6 +35,8 @@ func (o *overlap) judge() {
 	var shown entries
 	if isStoring {
 		shown = o.survivor.node.entries()
+		// Another process may have failed to delete a victim. Such a write may take effect without the survivor's knowledge.
+		maps.DeleteFunc(shown, func(key, _ string) bool { return strings.HasPrefix(key, "victim") })
 	}
 	if oneIn(o.r, 2) {
 		o.survivor.inject(nil)

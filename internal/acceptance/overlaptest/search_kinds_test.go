@@ -198,7 +198,8 @@ func (o *overlap) crashSoon(p *process, writes int) {
 	p.inject(faultAtNth(1+o.r.IntN(writes), call.isWrite, fault{outcome: pick(o.r, crashes, crashesAfterEffect)}))
 }
 
-// shareForHours lets two processes write rarely for three hours. In the last hour, the store may change hands at most once.
+// shareForHours lets two processes write rarely, until the store has stopped changing hands. A process that only writes
+// checkpoints needs half an hour to notice that it has lost the store, so that can take hours.
 func (o *overlap) shareForHours(a, b *process) {
 	o.ledger.enter(duringRace)
 	var holder atomic.Pointer[process] // the process that has confirmed the latest write
@@ -216,12 +217,20 @@ func (o *overlap) shareForHours(a, b *process) {
 		})
 	}
 
-	time.Sleep(2 * time.Hour)
-	turns.Store(0)
-	earlier := o.takeovers()
-	time.Sleep(time.Hour)
-	if got := max(int(turns.Load()), o.takeovers()-earlier); got > 1 {
-		o.violate(fmt.Errorf("times that the store changed hands in the third hour = %d, want at most 1", got))
+	const window, maxWindows = 90 * time.Minute, 5
+	changesDuringWindow := func() int {
+		turns.Store(0)
+		earlier := o.takeovers()
+		time.Sleep(window)
+		return max(int(turns.Load()), o.takeovers()-earlier)
+	}
+	time.Sleep(window) // even an idle process finds the other one by then
+	changes := changesDuringWindow()
+	for windows := 2; changes > 0 && windows < maxWindows; windows++ {
+		changes = changesDuringWindow()
+	}
+	if changes > 0 {
+		o.violate(fmt.Errorf("times that the store changed hands in the last %v of %v = %d, want 0", window, maxWindows*window, changes))
 	}
 	if !a.isRunning() && !b.isRunning() {
 		o.violate(errors.New("running processes = 0, want at least 1"))

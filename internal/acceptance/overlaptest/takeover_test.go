@@ -224,7 +224,7 @@ func TestOneOfTwoStops(t *testing.T) {
 			w.net.Heal()
 			time.Sleep(time.Minute)
 			if old.isRunning() == next.isRunning() {
-				w.t.Errorf("%s: the old process runs = %t, and the new one = %t, want exactly one", replay(seed), old.isRunning(), next.isRunning())
+				w.t.Errorf("%s: both processes have isRunning = %t, want exactly one to run", replay(seed), old.isRunning())
 			}
 			w.wantIntact(pod())
 		})
