@@ -131,9 +131,9 @@ func (s *succession) write(p *process) {
 	}
 }
 
-// falseAlarm returns an error if a process that has ended has ever reported another process.
+// falseAlarm returns an error if a process that has ended has ever reported another process, or a store that breaks its contract.
 func (p *process) falseAlarm() error {
-	for _, text := range []string{refusalText, takeoverText} {
+	for _, text := range []string{refusalText, takeoverText, "has lost", "had lost", "did not show", "stalled"} {
 		if lines := p.logged(text); len(lines) > 0 {
 			return fmt.Errorf("%s has logged %.400s, want no line with %q", p.addr, lines[0], text)
 		}

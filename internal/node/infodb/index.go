@@ -224,6 +224,9 @@ func (db *DB) fence(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := db.checkAfterStall(ctx); err != nil {
+		return err
+	}
 	for _, key := range [...]string{infosKey, infosCopy} {
 		if err := db.store.Put(ctx, key, text); err != nil {
 			return err

@@ -11,6 +11,9 @@ import (
 // settle cleans up after a write that was interrupted, in this run or an earlier one. Nothing may be appended to the log
 // until it succeeds. It does no I/O if there is nothing to do.
 func (db *DB) settle(ctx context.Context) error {
+	if err := db.refuseIfBlind(); err != nil {
+		return err
+	}
 	if err := db.findLeftovers(ctx, nil); err != nil {
 		return err
 	}
@@ -75,6 +78,9 @@ func (db *DB) Stop() { db.isStopping = true }
 // appended chunk 6, the log would have a gap.
 func (db *DB) cancelPending(ctx context.Context) error {
 	if db.doubtful != nil {
+		if err := db.checkAfterStall(ctx); err != nil {
+			return err
+		}
 		key := chunkKey(db.chunks.Load().next - 1)
 		if err := db.store.Put(ctx, key, db.doubtful); err != nil {
 			return fmt.Errorf("write %q again: %w", key, err)

@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/grapevine-go/grapevine/storage"
 )
@@ -14,11 +15,14 @@ import (
 // would not show them.
 
 // ErrChanged reports that the log is not as Read has found it. A late write of an earlier run can do that, and so can a process that
-// is still running. The caller does not need to know which: it reads the log again, with the DB that Fresh returns.
+// is still running. The caller does not need to know which: it calls Reload.
 var ErrChanged = errors.New("the stored entries have changed while the node was reading them")
 
-// maxFailed is the capacity of checks.failed.
-const maxFailed = 1 << 10
+const (
+	maxFailed   = 1 << 10          // the capacity of checks.failed
+	maxRefusals = 2                // see refuseIfBlind
+	checkExpiry = 10 * time.Second // see checkAfterStall
+)
 
 // checkEnd returns ErrChanged, or an error that wraps ErrOtherStore, if the log ends in chunks that this run does not know.
 func (db *DB) checkEnd(ctx context.Context) error {
@@ -66,6 +70,9 @@ func (db *DB) foreignSeq(ctx context.Context, n uint64) uint64 {
 		return 0
 	}
 	value, err := db.readChunk(ctx, n)
+	if isFailure(err) {
+		db.blindness = err
+	}
 	if err != nil {
 		return 0
 	}
@@ -108,6 +115,41 @@ func (db *DB) differsFromRead(ctx context.Context) bool {
 		}
 	}
 	return false
+}
+
+// refuseIfBlind returns the error of a read without which the last Check could not have noticed another process. It does so only for
+// maxRefusals writes in a row, and not after Stop, because another process is much less likely than a lasting fault of the reads.
+func (db *DB) refuseIfBlind() error {
+	if db.blindness == nil {
+		db.refusals = 0
+	}
+	if db.blindness == nil || db.refusals == maxRefusals || db.isStopping {
+		return nil
+	}
+	db.refusals++
+	return db.blindness
+}
+
+// checkAfterStall precedes each change of the store. If the last check is older than checkExpiry, another process may have taken the
+// store over since. checkAfterStall then reads the index again, and returns ErrOtherProcess if that has happened.
+func (db *DB) checkAfterStall(ctx context.Context) error {
+	if db.clock == nil || db.loss != nil {
+		return nil
+	}
+	now := db.clock().Mono
+	if now-db.checkedAt < int64(checkExpiry) {
+		return nil
+	}
+	// The call that has stalled may have overwritten either copy. Until the fence, only the copy counts; see checkWriter.
+	own := db.chunks.Load().index
+	for _, key := range [...]string{infosCopy, infosKey} {
+		mayBeLate := db.fencedText == nil && (key == infosKey || db.mayCopyLead)
+		if index, _ := db.readIndex(ctx, key); index.isAheadOf(own) && !mayBeLate {
+			return ErrOtherProcess
+		}
+	}
+	db.checkedAt = db.clock().Mono
+	return nil
 }
 
 // checkRewrite returns an error that wraps ErrOtherStore if another process has begun to write during a rewrite. That process may

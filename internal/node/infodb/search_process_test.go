@@ -31,10 +31,6 @@ type loaded struct {
 func startCurrent(ctx context.Context, store storage.Store, now core.Now) (loaded, error) {
 	db := infodb.New(store, owner, core.Timers{})
 	db.Shrink()
-	return loadWith(ctx, db, now)
-}
-
-func loadWith(ctx context.Context, db *infodb.DB, now core.Now) (loaded, error) {
 	db, found, err := db.Load(ctx, func() core.Now { return now })
 	return loaded{db, found.Records, found.Damaged, infodb.ErrChunkLost}, err
 }
@@ -185,9 +181,15 @@ func (p *process) write(kind rune) {
 	}
 	slices.SortFunc(recs, func(a, b *core.Record) int { return strings.Compare(a.Key(), b.Key()) })
 
-	err := p.db.Write(context.Background(), p.now(), owner.Cluster, 0, recs, isRewrite)
+	var err error
+	if db, ok := p.db.(*infodb.DB); ok && db.MustClaim() {
+		err = db.Claim(context.Background(), p.now(), owner.Cluster, 0)
+	}
+	if err == nil {
+		err = p.db.Write(context.Background(), p.now(), owner.Cluster, 0, recs, isRewrite)
+	}
 	switch couldRead := len(p.store.unreadable) == 0; {
-	case p.store.isCrashed:
+	case p.store.isCrashed, errors.Is(err, infodb.ErrChanged):
 	case errors.Is(err, p.errChunkLost):
 		p.check(!couldRead, falseDamage)
 		p.mustRewrite = true
@@ -230,13 +232,13 @@ func (p *process) lookForLoss() {
 // It reports whether it has succeeded.
 func (p *process) reload() bool {
 	p.store.log = append(p.store.log, event{what: "  reload"})
-	found, err := loadWith(context.Background(), p.db.(*infodb.DB).Fresh(), p.now())
+	db, found, err := p.db.(*infodb.DB).Reload(context.Background(), p.now)
 	if err != nil {
 		return false
 	}
-	p.check(len(found.damaged) == 0, falseDamage)
-	p.loaded, p.changed = found, maps.Clone(p.all)
-	for _, rec := range found.records {
+	p.check(len(found.Damaged) == 0, falseDamage)
+	p.db, p.changed = db, maps.Clone(p.all)
+	for _, rec := range found.Records {
 		if own := p.all[rec.Key()]; own == nil || own.Stamp().Wall <= rec.Stamp().Wall {
 			p.all[rec.Key()] = rec
 			delete(p.changed, rec.Key())

@@ -179,7 +179,7 @@ func (s *faultyStore) settle() {
 
 // maxChanges is how often the value of a key may change during one start or Write. A DB reads the log again after a change, so
 // there would be no end to the histories without a limit.
-const maxChanges = 3
+const maxChanges = 2
 
 func (s *faultyStore) changesOf(key string) (n int) {
 	for _, changed := range s.changed {

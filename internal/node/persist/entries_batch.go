@@ -108,9 +108,6 @@ func (b *batch) store(ctx context.Context) error {
 	if !b.writes() {
 		return nil
 	}
-	if err := b.claim(ctx); err != nil {
-		return err
-	}
 	if b.isRewrite {
 		return b.rewrite(ctx)
 	}

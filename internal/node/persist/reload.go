@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/grapevine-go/grapevine/internal/core"
-	"github.com/grapevine-go/grapevine/internal/node/infodb"
 	"github.com/grapevine-go/grapevine/internal/node/jobs"
 	"github.com/grapevine-go/grapevine/internal/node/nodelog"
 	"github.com/grapevine-go/grapevine/internal/syskeys"
@@ -42,11 +41,11 @@ func (d difference) report(level slog.Level, text string) {
 	d.found.events = append(d.found.events, nodelog.Event{Level: level, Text: text, Args: []any{"loaded", d.newer, "unstored", d.lacking}})
 }
 
-// reload continues with db, which must be fresh. It reads the log, compares its records with the node's by their timestamps, and
-// turns b into an append of those that the Store lacks.
-func (b *batch) reload(ctx context.Context, db *infodb.DB) (difference, error) {
+// reload reads the log again, and compares its records with the node's by their timestamps. It turns b into an append of those that
+// the Store lacks.
+func (b *batch) reload(ctx context.Context) (difference, error) {
 	s := b.s
-	db, contents, err := db.Load(ctx, s.cfg.Jobs.Now)
+	db, contents, err := s.db().Reload(ctx, s.cfg.Jobs.Now)
 	if err != nil {
 		return difference{}, err
 	}
