@@ -46,17 +46,37 @@
 // If both copies of the index are damaged, the scan cannot tell the log from old chunks whose deletion was interrupted. If
 // both are missing, the log is found only if it begins at chunk 1, and nothing shows whose it is.
 //
+// # Other processes
+//
+// The old and the new process of a node can use one store for a while. No reading is a lock, because both can check before either
+// writes. The following rules limit what such a race can cost to the two writes that take part in it:
+//
+//   - [DB.Check] reads the index, and the chunk that the next Write would store. Until its first append, a run also checks that the
+//     last chunk is still the one that it has read. The first merge of a run advances the index, because it deletes the chunk at
+//     which the other process would find this one.
+//   - One unknown chunk may be a late write of an earlier run, so Check returns [ErrChanged], and the caller reads the log again.
+//     Anything more is another process, and forbids all writes. Package persist decides when that process has gone.
+//   - [DB.Read] reads the tail backward, so a concurrent merge hides no entry. After a concurrent rewrite, [DB.Load] begins again.
+//   - A start deletes no chunks that continue the log above the range, because their index may be on its way. If there are one or
+//     two, they become part of the log. Otherwise the first Write deletes them, provided that no further chunk has appeared.
+//   - A rewrite begins with an empty chunk, which absorbs an append that the other process has under way.
+//   - A Write that has lasted for ten seconds reads the index again before its next change.
+//   - After [DB.Reload], [DB.Claim] stops the other process, and leaves its chunks as they are.
+//
+// A single call that stalls can still replace or delete a chunk when it arrives. Each process has the older entries in memory, and
+// stores them again when Scrub or Check finds that.
+//
 // # Stores that break their contract
 //
-// Before each Write, [DB.Check] compares the index with the one that this run has stored, and reads back the result of a
-// compaction. The index of another node, or one that is ahead of this run's, forbids all writes. Any other difference is a loss,
-// and calls for a rewrite. This is no lock, because two nodes can both check before either writes.
+// Check compares the index with the one that this run has stored, and reads back the result of a compaction. The index of another
+// node, or one that is ahead of this run's, forbids all writes. Any other difference is a loss, and calls for a rewrite. If the store
+// has no room for that, [DB.Patch] appends what it lacks.
 //
 // Before the fence, an index with this node's ID and cluster, under its name or the name found at the start, counts only in the
 // copy, because the primary index may be a late write of an earlier run. If Open could not use the primary index, neither counts.
 //
 // Most appends and all merges leave the index as it was. If the store drops such an append, or undoes a merge that Check has
-// already read back, only the next merge or [DB.Scrub] notices. Finding that sooner would take a second Get for each Write.
+// already read back, only the next merge or [DB.Scrub] notices. Finding that sooner would take another Get for each Write.
 //
 // A rollback leaves a gap between the store's log and the rewrite that repairs it. After a crash during that rewrite, the next
 // start does not find the chunks on the other side of the gap, and so does not delete them.
@@ -66,5 +86,5 @@
 // A full store may refuse the fence. Chunks below the range are then still deleted if both copies show the same range. That
 // breaks invariant 2 only for a pending index with an older range, which Open recognizes by its missing first chunk.
 // Chunks above the range stay, because they may be a complete rewrite whose index is pending. To avoid them, a Write that cannot
-// store a chunk deletes those that it has stored above the range.
+// store a chunk deletes those that it has stored above the range. The next append deletes the others.
 package infodb

@@ -62,6 +62,13 @@ func (w *writer) schedule(pause time.Duration) {
 	}
 }
 
+// hurry starts a write immediately, even if one was scheduled for later. It does nothing if a write is in flight.
+func (w *writer) hurry() {
+	if w.due.Stop() || !w.busy {
+		w.begin()
+	}
+}
+
 // begin starts a write immediately, unless there is nothing to write.
 func (w *writer) begin() {
 	w.due = nil

@@ -35,7 +35,8 @@ var phrases = []string{
 	"start with that ID or name, or set KeepNodeID", "start with that --name, or set --keep-id",
 	"start with that ClusterID", "start with that --cluster",
 	"each node its own store", "each node its own --store",
-	"or delete the keys that begin with ", "or delete the files whose names contain ",
+	"with a store of its own", "with a --store of its own",
+	"; Store.Get must return storage.ErrNotFound only for a missing key", "; check the file system of --store",
 	"Store.Get returns stale values, although it must see every Put that has returned", "its file system returns stale data",
 
 	// Advice about limits that have no flag.

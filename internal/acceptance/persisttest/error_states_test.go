@@ -1,0 +1,240 @@
+package persisttest
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/gossip"
+	"github.com/grapevine-go/grapevine/gossiptest"
+	"github.com/grapevine-go/grapevine/internal/testutil/nodetest"
+)
+
+// An errorState is a row of the table "Error states of the store" in gossip/DESIGN.md.
+type errorState struct {
+	name string
+
+	// enter brings the node into the state, and returns when the event from which the table counts the time has happened.
+	enter func(*patient)
+
+	logs   string        // what the node says about the state
+	clears time.Duration // the time in the table
+}
+
+func errorStates() []errorState {
+	const noRoom = "has appended the missing ones instead"
+	return []errorState{
+		{name: "writes_fail", logs: "failed to persist entries", clears: time.Minute, enter: func(p *patient) {
+			p.store.setFault(refusingAll("Put", "gossip.infos"))
+			p.queue("kept:new")
+			p.wantError(time.Hour, "refused")
+			p.store.setFault(nil)
+		}},
+		{name: "full", logs: "no space left", clears: time.Minute, enter: func(p *patient) {
+			p.store.setFullness(100)
+			p.queue("kept:new")
+			p.wantError(time.Hour, "no space left")
+			p.store.capacity.Store(0)
+		}},
+		{name: "incarnation", logs: "failed to persist the incarnation", clears: 10 * time.Second, enter: func(p *patient) {
+			p.restart(func() { p.store.setFault(refusingAll("Put", "gossip.incarnation")) })
+			p.wantError(time.Hour, "refused")
+			p.store.setFault(nil)
+		}},
+		{name: "peers", logs: "failed to persist peer addresses", clears: time.Minute, enter: func(p *patient) {
+			p.store.setFault(refusingAll("Put", "gossip.peers"))
+			start(p.t, config(p.net, 2))
+			p.wantError(5*time.Minute, "refused")
+			p.store.setFault(nil)
+		}},
+		{name: "stalled", logs: "restart the node if the call cannot end", enter: func(p *patient) {
+			release := make(chan struct{})
+			p.store.setFault(func(string, string) error {
+				<-release
+				return nil
+			})
+			p.queue("kept:new")
+			p.wantError(time.Hour, "stalled")
+			close(release)
+		}},
+		{name: "reads_fail", logs: "failed to persist entries", clears: 3 * time.Second, enter: func(p *patient) {
+			p.store.setFault(refusingAll("Get", "gossip.infos"))
+			p.queue("kept:new")
+			p.wantError(time.Second, "refused")
+		}},
+		{name: "unreadable_chunk", logs: "will be written again", clears: time.Second, enter: func(p *patient) {
+			p.write(p.g, "kept:first")
+			p.write(p.g, "kept:second")
+			p.store.setFault(refusingAll("Get", "gossip.infos.21"))
+			p.writeUntilError()
+		}},
+		{name: "lost_writes", logs: "the store has lost writes", clears: time.Second, enter: func(p *patient) {
+			p.store.undo(func(int, change) bool { return true })
+			p.writeUntilError()
+		}},
+		{name: "lost_chunk_without_room", logs: noRoom, clears: time.Second, enter: func(p *patient) {
+			p.store.setFullness(90)
+			nodetest.Must(p.t, p.store.Delete(p.t.Context(), "gossip.infos.3"))
+			p.idleUntilError()
+		}},
+		{name: "damage_without_room", logs: noRoom, clears: 2 * time.Second, enter: func(p *patient) {
+			p.restart(func() {
+				p.store.setFullness(90)
+				nodetest.Must(p.t, p.store.Put(p.t.Context(), "gossip.infos.3", []byte("garbage")))
+			})
+			delete(p.want, "kept:2") // no other node has it
+		}},
+		{name: "clock_jump_without_room", logs: noRoom, clears: 2 * time.Second, enter: func(p *patient) {
+			p.store.setFullness(90)
+			p.clock.Offset.Store(int64(time.Hour))
+			p.queue("kept:new")
+		}},
+		{name: "compaction_without_room", logs: "no space left", clears: time.Second, enter: func(p *patient) {
+			p.store.setFullness(90)
+			for i := range 12 {
+				p.want[fmt.Sprint("kept:", i)] = "small"
+				mustAdd(p.t, p.g, fmt.Sprint("kept:", i), "small")
+			}
+			p.wantError(time.Second, "no space left")
+		}},
+		{name: "leftovers", logs: "free some space", clears: 10 * time.Second, enter: func(p *patient) {
+			p.restart(func() {
+				for n := range 3 {
+					key := fmt.Sprint("gossip.infos.", p.store.index().Next+n)
+					nodetest.Must(p.t, p.store.Put(p.t.Context(), key, []byte("part of a rewrite")))
+				}
+				p.store.setFault(refusingAll("Put", "gossip."))
+			})
+			p.wantError(time.Hour, "refused")
+			p.store.setFault(nil)
+		}},
+		{name: "other_process", logs: "will take the store back", clears: 50 * time.Second, enter: func(p *patient) {
+			other, _ := p.startOther()
+			p.queue("kept:new")
+			for i := range 100 {
+				p.write(other, fmt.Sprint("kept:other", i))
+				pass(10 * time.Second)
+			}
+			p.write(other, "kept:last")
+			p.wantError(0, "another node is using the store")
+		}},
+		{name: "unreadable_in_takeover", logs: `read "gossip.infos.3"`, clears: 10 * time.Second, enter: func(p *patient) {
+			_, stop := p.startOther()
+			mustStop(p.t, stop)
+			p.store.setFault(func(_, key string) error {
+				if key == "gossip.infos.3" {
+					return errRefused
+				}
+				return nil
+			})
+			p.queue("kept:new")
+			p.wantError(time.Hour, "refused")
+			p.store.setFault(nil)
+		}},
+		{name: "other_node", logs: "restart it with a store of its own", clears: 2 * time.Minute, enter: func(p *patient) {
+			p.store.undo(func(int, change) bool { return true })
+			other, stop := startStop(p.t, aloneConfig("stranger", false, p.store.journalStore))
+			others := fill(p.t, other, growingIndex, 3)
+			mustStop(p.t, stop)
+			p.queue("kept:new")
+			p.wantError(time.Hour, `"stranger"`)
+			if missing := p.store.missing(others); len(missing) > 0 || strings.Contains(p.log.String(), "delete") {
+				p.t.Errorf("the other node has lost %v, want none, and no advice to delete anything:\n%s", missing, p.log)
+			}
+			p.store.undo(func(int, change) bool { return true })
+		}},
+		{name: "denied_keys", logs: "did not show at the start", clears: 5 * time.Second, enter: func(p *patient) {
+			p.restart(func() { p.store.setFault(denying(func() bool { return true })) })
+			p.store.setFault(nil)
+		}},
+	}
+}
+
+// TestErrorStates checks that a node leaves each error state of its store in time, and then shows and stores all entries.
+func TestErrorStates(t *testing.T) {
+	design, err := os.ReadFile("../../../gossip/DESIGN.md")
+	nodetest.Must(t, err)
+	for _, state := range errorStates() {
+		t.Run(state.name, func(t *testing.T) {
+			if !strings.Contains(string(design), "| `"+state.name+"` |") {
+				t.Error("the table in gossip/DESIGN.md has no row for the state")
+			}
+			bubble(t, func(t *testing.T, net *gossiptest.Network) {
+				p := newPatient(t, net, settings{size: unmergeable})
+				state.enter(p)
+				pass(state.clears + time.Millisecond)
+				if err := p.g.Status().StoreError; err != nil {
+					t.Errorf("StoreError after %v = %v, want nil", state.clears, err)
+				}
+				if !strings.Contains(p.log.String(), strings.ReplaceAll(state.logs, `"`, `\"`)) {
+					t.Errorf("the log lacks %q:\n%s", state.logs, p.log)
+				}
+				p.wantAll()
+				p.write(p.g, "kept:afterward")
+				p.wantAll()
+			})
+		})
+	}
+}
+
+// TestDenialOfEveryLength lets the store deny that its keys exist, and refuse changes, for a number of consecutive calls from any
+// call of a start on. The node must end up with every entry, in memory and in the store.
+func TestDenialOfEveryLength(t *testing.T) {
+	firsts, step := []int64{0, 1, 3, 4, 5, 8, 15, 25, 34}, int64(1)
+	if testing.Short() {
+		firsts, step = firsts[:1], 3
+	}
+	for _, keepsID := range []bool{false, true} {
+		for _, first := range firsts {
+			for length := int64(1); length <= 45; length += step {
+				bubble(t, func(t *testing.T, net *gossiptest.Network) {
+					p := newPatient(t, net, settings{size: 100, keepsID: keepsID})
+					var calls atomic.Int64
+					p.restart(func() {
+						p.store.setFault(denying(func() bool {
+							n := calls.Add(1) - 1
+							return first <= n && n < first+length
+						}))
+					})
+					p.queue("kept:new")
+					for calls.Load() < first+length {
+						_ = p.g.WaitStored(within(t, time.Second)) // makes the node call the store
+						pass(time.Second)
+					}
+					pass(2 * time.Minute)
+					p.wantAll()
+					if t.Failed() {
+						t.Logf("keepsID=%t: the store has denied %d calls, from call %d on:\n%s", keepsID, length, first, p.log)
+					}
+				})
+			}
+		}
+	}
+}
+
+// TestPatchKeepsCollectedDeletion loses the chunk that holds a tombstone, after the node has garbage-collected the tombstone. The
+// deleted value is still in an earlier chunk, and the store has no room for a rewrite.
+func TestPatchKeepsCollectedDeletion(t *testing.T) {
+	bubble(t, func(t *testing.T, net *gossiptest.Network) {
+		p := newPatient(t, net, settings{size: unmergeable, tombstoneTTL: time.Second})
+		p.store.setFullness(80)
+		nodetest.Must(t, p.g.Delete(t.Context(), "kept:0", &gossip.WriteOptions{Stored: true}))
+		delete(p.want, "kept:0")
+		for p.g.Status().Tombstones > 0 {
+			pass(time.Second)
+		}
+		for n := 21; n < p.store.index().Next; n++ {
+			nodetest.Must(t, p.store.Delete(t.Context(), fmt.Sprint("gossip.infos.", n)))
+		}
+		p.idleUntilError()
+		pass(5 * time.Second)
+		p.restart(func() { p.tombstoneTTL = 0 })
+		p.wantAll()
+		if n := p.log.Count("skipped unreadable"); n > 0 {
+			t.Errorf("the next start has found damage:\n%s", p.log)
+		}
+	})
+}

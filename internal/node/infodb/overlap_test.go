@@ -1,0 +1,105 @@
+package infodb_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/grapevine-go/grapevine/internal/core"
+	"github.com/grapevine-go/grapevine/internal/node/infodb"
+)
+
+// Package overlaptest tests whole nodes. These tests cover the rules that its search reaches only rarely.
+
+// A start that took the leftovers for the work of a running process would begin again, and find them each time.
+func TestStartWithGapAndLeftovers(t *testing.T) {
+	s := threeChunks(t)
+	db, _ := load(t, s)
+	for _, key := range []string{"d", "e", "f"} {
+		write(t, db, key, "v", false)
+	}
+	s.plant(primaryKey, index(1, 4))
+	s.plant(copyKey, index(1, 4))
+	s.plant(chunk(2), "")
+	if got, found, err := start(t, s); got != "ac" || err != nil || len(found.Damaged) != 1 {
+		t.Errorf("start = %q, %v with the damage %v, want ac and one error", got, err, found.Damaged)
+	}
+}
+
+// TestWriteStopsAfterStall lets another process claim the store while the first call of a rewrite stalls.
+func TestWriteStopsAfterStall(t *testing.T) {
+	s := threeChunks(t)
+	at := now
+	clock := func() core.Now { return at }
+	db, _, err := infodb.New(s, owner, core.Timers{}).Load(t.Context(), clock)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.refuses = func(op, _ string) bool {
+		if op == "put" {
+			s.refuses = nil
+			takeOver(t, db, clock, "d")
+			at.Mono += int64(time.Minute)
+		}
+		return false
+	}
+	if err := db.Write(t.Context(), at, owner.Cluster, 0, large(1), true); !errors.Is(err, infodb.ErrOtherStore) {
+		t.Errorf("Write = %v, want ErrOtherStore", err)
+	}
+	if got, _, err := start(t, s); got != "abcd" {
+		t.Errorf("start = %q, %v, want abcd", got, err)
+	}
+}
+
+// TestRewriteNoticesDeletedChunks lets another process start during a rewrite, and take its chunks for leftovers.
+func TestRewriteNoticesDeletedChunks(t *testing.T) {
+	s := threeChunks(t)
+	s.plant(primaryKey, index(1, 4))
+	s.plant(copyKey, index(1, 4))
+	db, _ := load(t, s)
+	s.refuses = func(op, key string) bool {
+		if op == "put" && key == chunk(8) {
+			s.refuses = nil
+			other := infodb.New(s, owner, core.Timers{})
+			later := core.Now{Mono: now.Mono, Wall: now.Wall + int64(time.Second)}
+			other, _, _ = other.Load(t.Context(), func() core.Now { return later })
+			if err := other.Write(t.Context(), later, owner.Cluster, 0, nil, false); err != nil {
+				t.Error(err)
+			}
+		}
+		return false
+	}
+	if err := db.Write(t.Context(), now, owner.Cluster, 0, large(4), true); !errors.Is(err, infodb.ErrOtherStore) || !s.has(chunk(1)) {
+		t.Errorf("Write = %v, and chunk 1 exists: %t; want ErrOtherStore and the chunk", err, s.has(chunk(1)))
+	}
+}
+
+// TestFirstMergeStopsIdleProcess checks that a process notices another whose merge has deleted the chunk that it would write next.
+func TestFirstMergeStopsIdleProcess(t *testing.T) {
+	s := new(pickyStore)
+	idle, _ := load(t, s)
+	for _, key := range []string{"a", "b", "c"} {
+		write(t, idle, key, "v", false)
+	}
+	other, _ := load(t, s)
+	if err := other.Write(t.Context(), now, owner.Cluster, 0, large(1), false); err != nil || s.has(chunk(3)) {
+		t.Fatalf("Write = %v, and chunk 3 exists: %t; want it merged", err, s.has(chunk(3)))
+	}
+	if err := idle.Check(t.Context()); !errors.Is(err, infodb.ErrOtherStore) {
+		t.Errorf("Check = %v, want ErrOtherStore", err)
+	}
+}
+
+// takeOver makes another process take the store of db over, and store the given key.
+func takeOver(t *testing.T, db *infodb.DB, clock func() core.Now, key string) {
+	t.Helper()
+	other, _, err := db.Reload(context.Background(), clock)
+	if err == nil {
+		err = other.Claim(context.Background(), clock(), owner.Cluster, 0)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	write(t, other, key, "v", false)
+}
