@@ -26,13 +26,14 @@ type loaded struct {
 	records      []*core.Record
 	damaged      []error
 	errChunkLost error
+	errLost      error // nil for a release that does not check its store
 }
 
 func startCurrent(ctx context.Context, store storage.Store, now core.Now) (loaded, error) {
 	db := infodb.New(store, owner, core.Timers{})
 	db.Shrink()
 	db, found, err := db.Load(ctx, func() core.Now { return now })
-	return loaded{db, found.Records, found.Damaged, infodb.ErrChunkLost}, err
+	return loaded{db, found.Records, found.Damaged, infodb.ErrChunkLost, infodb.ErrLost}, err
 }
 
 // A promise is what the acknowledged writes of one key require of every later start.
@@ -195,7 +196,7 @@ func (p *process) write(kind rune) {
 		p.mustRewrite = true
 	case errors.Is(err, infodb.ErrOtherStore):
 		p.check(false, falseIntruder)
-	case errors.Is(err, infodb.ErrLost):
+	case err != nil && errors.Is(err, p.errLost):
 		p.check(false, falseAlarm)
 		p.mustRewrite = true
 	case err != nil:
