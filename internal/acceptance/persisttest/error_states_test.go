@@ -192,6 +192,7 @@ func TestDenialOfEveryLength(t *testing.T) {
 			for length := int64(1); length <= 45; length += step {
 				bubble(t, func(t *testing.T, net *gossiptest.Network) {
 					p := newPatient(t, net, settings{size: 100, keepsID: keepsID})
+					pass(2 * time.Minute) // or a log under another name could be that of a stranger whose clock is behind
 					var calls atomic.Int64
 					p.restart(func() {
 						p.store.setFault(denying(func() bool {

@@ -224,10 +224,11 @@ func (db *DB) fence(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := db.checkAfterStall(ctx); err != nil {
-		return err
-	}
 	for _, key := range [...]string{infosKey, infosCopy} {
+		// If the first Put stalls, the copy is all that is left of the index of a process that has taken over meanwhile.
+		if err := db.checkAfterStall(ctx); err != nil {
+			return err
+		}
 		if err := db.store.Put(ctx, key, text); err != nil {
 			return err
 		}

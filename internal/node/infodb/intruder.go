@@ -13,14 +13,14 @@ var (
 	errSameIdentity = fmt.Errorf("%w: it has newer writes than this node's, by another process", ErrOtherStore)
 
 	// ErrOtherProcess is the error of Check for writes that may be those of another process of this node. It wraps ErrOtherStore.
-	ErrOtherProcess = Refusal(errSameIdentity)
+	ErrOtherProcess = refusal(errSameIdentity)
 
 	// errUnknownWriter is the result of checkWriter for an index that proves nothing.
 	errUnknownWriter = errors.New("the writer of the index is unknown")
 )
 
-// Refusal returns the error of a running node that may not write for the given reason, which wraps ErrOtherStore.
-func Refusal(reason error) error {
+// refusal returns the error of a running node that may not write for the given reason, which wraps ErrOtherStore.
+func refusal(reason error) error {
 	return fmt.Errorf("another node is using the store, so this one persists no entries: %w", reason)
 }
 

@@ -175,6 +175,7 @@ func (db *DB) truncate(ctx context.Context, next uint64) error {
 		if err := db.deleteChunk(ctx, db.end-1); err != nil {
 			return err
 		}
+		db.leftovers.end = min(db.leftovers.end, db.end-1)
 	}
 	return nil
 }

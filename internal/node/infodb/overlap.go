@@ -36,7 +36,7 @@ func (db *DB) checkEnd(ctx context.Context) error {
 		return nil // Write reports the error
 	}
 	if !db.hasAppended {
-		if db.leftovers.end > 0 {
+		if db.leftovers.begin < db.leftovers.end {
 			if err := db.checkUnused(ctx, db.leftovers.end); err != nil {
 				return err
 			}
@@ -66,7 +66,7 @@ func (db *DB) checkUnused(ctx context.Context, n uint64) error {
 
 // foreignSeq returns the chunkMeta.seq of chunk n if that chunk is foreign, and otherwise 0. It is 0 for an unreadable chunk too.
 func (db *DB) foreignSeq(ctx context.Context, n uint64) uint64 {
-	if db.leftovers.contains(n) && !db.hasAppended {
+	if db.leftovers.contains(n) {
 		return 0
 	}
 	value, err := db.readChunk(ctx, n)
@@ -133,11 +133,7 @@ func (db *DB) refuseIfBlind() error {
 // checkAfterStall precedes each change of the store. If the last check is older than checkExpiry, another process may have taken the
 // store over since. checkAfterStall then reads the index again, and returns ErrOtherProcess if that has happened.
 func (db *DB) checkAfterStall(ctx context.Context) error {
-	if db.clock == nil || db.loss != nil {
-		return nil
-	}
-	now := db.clock().Mono
-	if now-db.checkedAt < int64(checkExpiry) {
+	if db.loss != nil || db.clock().Mono-db.checkedAt < int64(checkExpiry) {
 		return nil
 	}
 	// The call that has stalled may have overwritten either copy. Until the fence, only the copy counts; see checkWriter.

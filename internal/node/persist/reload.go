@@ -148,7 +148,6 @@ func (s *Entries) noteFindings() {
 	s.isUntidy = s.isUntidy || s.rewriting || found.isUntidy
 	s.rewriting, s.isLost = false, false
 	s.writing, s.unmerged = append(s.writing, found.lacking...), found.newer
-	s.holdCompaction()
 	for key := range found.newer.byKey {
 		if !s.persists(key) {
 			s.formerKeys[key] = true
