@@ -47,6 +47,7 @@ const (
 	landsLate                  // it returns an error, and takes effect later
 	crashes                    // the process crashes before the call takes effect
 	crashesAfterEffect         // the process crashes before the call returns
+	isDenied                   // a write fails, and a Get breaks the contract by returning storage.ErrNotFound
 )
 
 // A fault is what happens to one call of the store. With the zero value, the call succeeds promptly.
@@ -131,6 +132,10 @@ func (c connection) arrive(request call, f fault) (string, error) {
 		return db.execute(request)
 	case failsAfterEffect, crashesAfterEffect:
 		_, _ = db.execute(request) // the process never sees the response
+	case isDenied:
+		if !request.isWrite() {
+			return "", storage.ErrNotFound
+		}
 	case landsLate:
 		if request.isWrite() {
 			db.postpone(request, f)

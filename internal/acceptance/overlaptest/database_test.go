@@ -25,6 +25,10 @@ type database struct {
 	calls    int            // the number of calls that have been received
 	held     []heldWrite
 
+	// A race is a Put that replaces a value which another process has stored since this one found the key missing.
+	misses map[call]time.Time // the time of each process's last Get of a missing key, until its next call with that key
+	races  []time.Duration    // for each race, the time between the Get and the Put
+
 	// disturbedAt is the last time at which a late write has landed, a stall has ended or a process has crashed.
 	disturbedAt time.Time
 }
@@ -42,7 +46,7 @@ type heldWrite struct {
 }
 
 func newDatabase(rows map[string]string, tracef func(string, ...any)) *database {
-	return &database{tracef: tracef, rows: rows, newest: make(map[string]int)}
+	return &database{tracef: tracef, rows: rows, newest: make(map[string]int), misses: make(map[call]time.Time)}
 }
 
 // execute performs c immediately. It returns the value if c is a Get.
@@ -50,14 +54,33 @@ func (d *database) execute(c call) (string, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.countCall()
+	value, ok := d.rows[c.key]
+	get := call{process: c.process, key: c.key}
+	missedAt, hasMissed := d.misses[get]
+	delete(d.misses, get)
+	if c.method == "Put" && ok && hasMissed {
+		d.races = append(d.races, time.Since(missedAt))
+	}
 	if c.isWrite() {
 		return "", d.apply(d.receive(c))
 	}
-	value, ok := d.rows[c.key]
 	if !ok {
+		d.misses[get] = time.Now()
 		return "", storage.ErrNotFound
 	}
 	return value, nil
+}
+
+// racesWithin returns the number of races whose Put has followed the Get within the given time.
+func (d *database) racesWithin(window time.Duration) (n int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, gap := range d.races {
+		if gap <= window {
+			n++
+		}
+	}
+	return n
 }
 
 // postpone lets the failed write c land as late as f says.

@@ -14,8 +14,8 @@
 //   - No entry from before the overlap is lost, and no deletion from before the overlap is undone.
 //   - The survivor stores again within two minutes, once it is alone with a store that answers promptly. It then loses no
 //     write that it confirms, and the store holds every entry that it shows.
-//   - A calm deploy loses no confirmed write. The other kinds together lose at most 0.5% of the writes that were confirmed
-//     during the overlap.
+//   - A calm deploy loses no confirmed write, unless both processes have found one key missing and then stored it, each with its
+//     next call. The other kinds together lose at most 0.5% of the writes that were confirmed during the overlap.
 //   - The processes never all stop, and two that both stay do not take turns forever.
 //
 // The other tests aim at one situation each. Many of them repeat it with a fault at each call of the store.

@@ -49,7 +49,8 @@ func (o *overlap) judge() {
 
 	have, result := o.auditStore("in the end")
 	o.violate(wantNone("entries that the survivor showed, but had not stored", missing(shown, have)))
-	if o.kind.isLossless {
+	// No reading can prevent a race in which the Put is the very next call after the Get. The tally still counts what it loses.
+	if o.kind.isLossless && o.db.racesWithin(2*o.latency) == 0 {
 		o.violate(wantNone("writes lost that were confirmed during a calm deploy", result.racedLost))
 	}
 	o.tracef("lost in the race: %q", result.racedLost)

@@ -81,6 +81,24 @@ func (p *process) wantNotAdopted(prefix string) {
 	}
 }
 
+// TestStrangerWithLateClock checks that a node does not take a stranger's entries for older ones that the store has hidden.
+func TestStrangerWithLateClock(t *testing.T) {
+	for _, count := range []int{1, 5} {
+		aimed(t, func(w *world) {
+			owner, intruder := strangers{
+				owner:    settings{cluster: "prod", name: "a", keepsID: true, skew: -3 * time.Second},
+				intruder: settings{cluster: "prod", name: "b", keepsID: true},
+			}.startTogether(w)
+			owner.fill("owned", count, 100)
+			if err := intruder.storeNew(maxOutage); !errors.Is(err, gossip.ErrOtherStore) {
+				w.t.Errorf("after %d writes of the owner, the intruder's Put with Stored = %v, want %v", count, err, gossip.ErrOtherStore)
+			}
+			intruder.wantNotAdopted("owned")
+			w.must(owner.storeNew(time.Second))
+		})
+	}
+}
+
 // TestStrangersStartTogether checks that a node never adopts, overwrites or deletes the entries of another node that has stored
 // first, whether that node is idle or has gone.
 func TestStrangersStartTogether(t *testing.T) {
