@@ -13,7 +13,7 @@ import (
 // The old process crashes when the write has arrived, so nobody is left to repair the store.
 func TestCompactionDuringLongStall(t *testing.T) {
 	const stall = 5 * time.Minute
-	atEveryCall(t, 30, func(w *world, tg *target) {
+	atEveryCall(t, 100, func(w *world, tg *target) {
 		old := w.start("old", pod())
 		old.load("before", 60, 2000)
 		next := w.start("new", pod())
@@ -35,6 +35,7 @@ func TestCompactionDuringLongStall(t *testing.T) {
 		arrival := time.Now().Add(stall)
 
 		next.wantStoring()
+		time.Sleep(130 * time.Second) // a process avoids compactions for two minutes after a takeover
 		next.compact()
 		next.compact()
 		w.must(next.shutdown())
