@@ -1,7 +1,9 @@
 package overlaptest
 
 import (
+	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -126,4 +128,34 @@ func TestSeparateOverlapsStartNoHeartbeat(t *testing.T) {
 			w.t.Errorf("writes in an idle hour = %d, want only those of two checkpoints", got)
 		}
 	})
+}
+
+// TestDenialDuringTakeover lets the store deny its keys from each call of a takeover on, and then crashes the survivor before it
+// can store a chunk. A survivor that took the store for empty would have replaced the index by then.
+func TestDenialDuringTakeover(t *testing.T) {
+	for _, length := range []int{4, 7, 9} {
+		t.Run(fmt.Sprint(length, "_calls"), func(t *testing.T) {
+			atEveryCall(t, 100, func(w *world, tg *target) {
+				old := w.start("old", pod())
+				old.load("before", 30, 100)
+				old.compact() // without an index, a node finds a log only if that begins at the first chunk
+				next := w.start("new", pod())
+				old.fill("old", 12, 100)
+				w.must(old.shutdown())
+				next.pause(2 * time.Minute)
+				next.inject(func(c call, _ *rand.Rand) fault {
+					switch distance := tg.count(); {
+					case distance >= 0 && distance < length:
+						return fault{outcome: isDenied}
+					case c.method == "Put" && strings.HasPrefix(c.value, "grapevine"):
+						return fault{outcome: crashes}
+					}
+					return fault{}
+				})
+				next.queueNew()
+				time.Sleep(5 * time.Minute)
+				w.wantIntact(pod())
+			})
+		})
+	}
 }

@@ -2,6 +2,8 @@ package overlaptest
 
 import (
 	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -56,4 +58,36 @@ func TestLostChunkWithoutRoomForRewrite(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestLateChunkOfCompaction crashes a process during a compaction, whose last Put lands after the next start. The next process must
+// still delete the chunks of that compaction, or it has no room for its own.
+func TestLateChunkOfCompaction(t *testing.T) {
+	const count, size = 30, 600_000
+	skipLargeIfShort(t, size)
+	aimed(t, func(w *world) {
+		w.db.setCapacity(count * size * 36 / 10)
+		first := w.start("first", pod())
+		first.load("key", count, size)
+		first.load("key", count, size)
+		var writes atomic.Int64
+		first.inject(func(c call, _ *rand.Rand) fault {
+			switch {
+			case writes.Load() == 25:
+				return fault{outcome: crashes}
+			case c.isWrite() && writes.Add(1) == 25:
+				return fault{outcome: landsLate, lateBy: 2 * time.Second}
+			}
+			return fault{}
+		})
+		_ = first.storeNew(time.Second) // it crashes
+		first.crash()
+
+		second := w.start("second", pod())
+		time.Sleep(10 * time.Second)
+		for i := range 2 * count {
+			key := fmt.Sprint("key", i%count)
+			w.must(second.commit(change{key: key, value: valueOf(fmt.Sprint(i), size)}, maxOutage))
+		}
+	})
 }

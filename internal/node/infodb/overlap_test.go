@@ -94,7 +94,7 @@ func TestFirstMergeStopsIdleProcess(t *testing.T) {
 // takeOver makes another process take the store of db over, and store the given key.
 func takeOver(t *testing.T, db *infodb.DB, clock func() core.Now, key string) {
 	t.Helper()
-	other, _, err := db.Reload(context.Background(), clock)
+	other, _, err := db.Reload(context.Background(), clock, true)
 	if err == nil {
 		err = other.Claim(context.Background(), clock(), owner.Cluster, 0)
 	}

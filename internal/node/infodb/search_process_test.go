@@ -233,7 +233,7 @@ func (p *process) lookForLoss() {
 // It reports whether it has succeeded.
 func (p *process) reload() bool {
 	p.store.log = append(p.store.log, event{what: "  reload"})
-	db, found, err := p.db.(*infodb.DB).Reload(context.Background(), p.now)
+	db, found, err := p.db.(*infodb.DB).Reload(context.Background(), p.now, false)
 	if err != nil {
 		return false
 	}

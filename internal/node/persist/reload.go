@@ -42,10 +42,10 @@ func (d difference) report(level slog.Level, text string) {
 }
 
 // reload reads the log again, and compares its records with the node's by their timestamps. It turns b into an append of those that
-// the Store lacks.
-func (b *batch) reload(ctx context.Context) (difference, error) {
+// the Store lacks. isTakeover is as for infodb.DB.Reload.
+func (b *batch) reload(ctx context.Context, isTakeover bool) (difference, error) {
 	s := b.s
-	db, contents, err := s.db().Reload(ctx, s.cfg.Jobs.Now)
+	db, contents, err := s.db().Reload(ctx, s.cfg.Jobs.Now, isTakeover)
 	if err != nil {
 		return difference{}, err
 	}
