@@ -60,7 +60,8 @@
 //   - A start deletes no chunks that continue the log above the range, because their index may be on its way. If there are one or
 //     two, they become part of the log. Otherwise the first Write deletes them, provided that no further chunk has appeared.
 //   - A rewrite begins with an empty chunk, which absorbs an append that the other process has under way.
-//   - A Write that has lasted for ten seconds reads the index again before its next change.
+//   - A Write that has lasted for ten seconds looks for another process before its next change. If it has overwritten the primary
+//     index of such a process, it restores that index from the copy.
 //   - After [DB.Reload], [DB.Claim] stops the other process, and leaves its chunks as they are.
 //
 // A single call that stalls can still replace or delete a chunk when it arrives. Each process has the older entries in memory, and

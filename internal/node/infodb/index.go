@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/grapevine-go/grapevine/storage"
@@ -224,15 +225,24 @@ func (db *DB) fence(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, key := range [...]string{infosKey, infosCopy} {
-		// If the first Put stalls, the copy is all that is left of the index of a process that has taken over meanwhile.
-		if err := db.checkAfterStall(ctx); err != nil {
-			return err
-		}
-		if err := db.store.Put(ctx, key, text); err != nil {
-			return err
-		}
+	if err := db.checkAfterStall(ctx); err != nil {
+		return err
 	}
+	if !slices.Contains(db.attempted, index) {
+		db.attempted = append(db.attempted, index)
+	}
+	if err := db.store.Put(ctx, infosKey, text); err != nil {
+		return err
+	}
+	// If that Put has stalled, the copy is all that is left of the index of a process that has written meanwhile.
+	if err := db.checkAfterStall(ctx); err != nil {
+		db.restorePrimary(ctx, text)
+		return err
+	}
+	if err := db.store.Put(ctx, infosCopy, text); err != nil {
+		return err
+	}
+	db.lastFenced, db.attempted = index, nil
 	db.isFenced, db.needsFence = true, false
 	db.mayCopyLead, db.isLeftoverUnread = false, false
 	db.oldest, db.fencedText = index, text

@@ -1,6 +1,8 @@
 package infodb
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"hash/crc32"
@@ -130,22 +132,43 @@ func (db *DB) refuseIfBlind() error {
 	return db.blindness
 }
 
-// checkAfterStall precedes each change of the store. If the last check is older than checkExpiry, another process may have taken the
-// store over since. checkAfterStall then reads the index again, and returns ErrOtherProcess if that has happened.
+// checkAfterStall precedes each change of the store. If the last check is older than checkExpiry, another process may have written
+// since. checkAfterStall then looks again, and returns ErrOtherProcess if that has happened.
 func (db *DB) checkAfterStall(ctx context.Context) error {
 	if db.loss != nil || db.clock().Mono-db.checkedAt < int64(checkExpiry) {
 		return nil
 	}
 	// The call that has stalled may have overwritten either copy. Until the fence, only the copy counts; see checkWriter.
-	own := db.chunks.Load().index
+	known := cmp.Or(db.lastFenced, db.found)
 	for _, key := range [...]string{infosCopy, infosKey} {
-		mayBeLate := db.fencedText == nil && (key == infosKey || db.mayCopyLead)
-		if index, _ := db.readIndex(ctx, key); index.isAheadOf(own) && !mayBeLate {
+		index, _ := db.readIndex(ctx, key)
+		mayBeLate := db.lastFenced.Next == 0 && (key == infosKey || db.mayCopyLead || db.found.Next == 0)
+		if index.isAheadOf(known) && !mayBeLate && !slices.Contains(db.attempted, index) {
 			return ErrOtherProcess
 		}
 	}
+	// A process of release 12 can overwrite the chunks of a rewrite without a change of the index.
+	if first := db.chunks.Load().index.First; first > known.First && db.foreignSeq(ctx, first) != 0 {
+		return ErrOtherProcess
+	}
 	db.checkedAt = db.clock().Mono
 	return nil
+}
+
+// restorePrimary replaces the primary index with the copy, if the primary index is still text. It undoes a Put that has stalled for
+// so long that it has overwritten the index of another process, and may refer to chunks which that process has since replaced.
+func (db *DB) restorePrimary(ctx context.Context, text []byte) {
+	primary, err := db.store.Get(ctx, infosKey)
+	if err != nil || !bytes.Equal(primary, text) {
+		return
+	}
+	copied, err := db.store.Get(ctx, infosCopy)
+	if err == nil {
+		_, err = db.decodeIndex(copied)
+	}
+	if err == nil {
+		_ = db.store.Put(ctx, infosKey, copied) // otherwise, the takeover repairs the store
+	}
 }
 
 // checkRewrite returns an error that wraps ErrOtherStore if another process has begun to write during a rewrite. That process may

@@ -3,11 +3,13 @@ package infodb_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/grapevine-go/grapevine/internal/core"
 	"github.com/grapevine-go/grapevine/internal/node/infodb"
+	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
 // Package overlaptest tests whole nodes. These tests cover the rules that its search reaches only rarely.
@@ -50,6 +52,49 @@ func TestWriteStopsAfterStall(t *testing.T) {
 	if got, _, err := start(t, s); got != "abcd" {
 		t.Errorf("start = %q, %v, want abcd", got, err)
 	}
+}
+
+// TestStalledIndexIsUndone lets a process that does not check overwrite the chunks of a rewrite, while the Put of its index stalls.
+func TestStalledIndexIsUndone(t *testing.T) {
+	for _, rewrites := range []bool{false, true} {
+		s := threeChunks(t)
+		at := now
+		db, _, err := infodb.New(s, owner, core.Timers{}).Load(t.Context(), func() core.Now { return at })
+		if err != nil {
+			t.Fatal(err)
+		}
+		other, _ := load(t, s)
+		s.refuses = func(op, key string) bool {
+			if op != "put" || key != primaryKey {
+				return false
+			}
+			s.refuses = nil
+			at = core.Now{Mono: at.Mono + int64(time.Minute), Wall: at.Wall + int64(time.Minute)}
+			for i := range 2 {
+				if err := other.Write(t.Context(), at, owner.Cluster, 0, small(fmt.Sprint(i)), false); err != nil {
+					t.Error(err)
+				}
+			}
+			if rewrites {
+				_ = other.Write(t.Context(), at, owner.Cluster, 0, small("0", "1", "a", "b", "c"), true) // the start below checks it
+			}
+			return false
+		}
+		if err := db.Write(t.Context(), at, owner.Cluster, 0, small("a", "b", "c"), true); !errors.Is(err, infodb.ErrOtherStore) {
+			t.Errorf("rewrites=%t: Write = %v, want ErrOtherStore", rewrites, err)
+		}
+		if got, _, err := start(t, s); got != "01abc" {
+			t.Errorf("rewrites=%t: start = %q, %v, want 01abc", rewrites, got, err)
+		}
+	}
+}
+
+// small returns a record for each key.
+func small(keys ...string) (recs []*core.Record) {
+	for _, key := range keys {
+		recs = append(recs, core.NewRecord(wire.Body{Node: 1, Seq: 1, Stamp: wire.Stamp{Wall: now.Wall}}.With(key, "v")))
+	}
+	return recs
 }
 
 // TestRewriteNoticesDeletedChunks lets another process start during a rewrite, and take its chunks for leftovers.
