@@ -2,7 +2,9 @@ package overlaptest
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -158,4 +160,74 @@ func TestDenialDuringTakeover(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestFirstWriteDuringLargeRewrite starts the new process while the index of a large rewrite is on its way. Its first write deletes
+// the chunks of that rewrite as leftovers. When the index has arrived, the old process crashes, either immediately or as soon as it
+// has deleted the old log. The store must be whole without a repair.
+func TestFirstWriteDuringLargeRewrite(t *testing.T) {
+	const size, stall = 600_000, 3 * time.Second
+	skipLargeIfShort(t, size)
+	for _, arrival := range []outcome{succeeds, crashesAfterEffect} {
+		aimed(t, func(w *world) {
+			old := w.start("old", pod())
+			old.load("before", 30, size)
+			w.ledger.enter(duringRace)
+			var isStalled atomic.Bool
+			old.inject(func(c call, _ *rand.Rand) fault {
+				isRewrite := c.method == "Put" && c.key == "gossip.infos" && !strings.Contains(c.value, `"first":1,`)
+				switch {
+				case isRewrite && !isStalled.Swap(true):
+					return fault{stall: stall, outcome: arrival}
+				case isStalled.Load() && !c.isWrite() && w.db.snapshot()["gossip.infos.1"] == "":
+					return fault{outcome: crashes}
+				}
+				return fault{}
+			})
+			for !isStalled.Load() {
+				_ = old.send(change{key: hotKey, value: valueOf(old.newKey(), size)}, true, time.Second)
+			}
+			next := w.start("new", pod())
+			next.queueNew()
+			w.must(next.shutdown()) // unlike another write, the last one does not compact
+			time.Sleep(stall)
+			old.crash()
+			w.wantIntact(pod())
+		})
+	}
+}
+
+// TestEmptiedDuringInspection empties the store at each call of a process that has not written yet.
+func TestEmptiedDuringInspection(t *testing.T) {
+	atEveryCall(t, 100, func(w *world, tg *target) {
+		first := w.start("first", pod())
+		first.fill("before", 5, 100)
+		w.must(first.shutdown())
+		second := w.start("second", pod())
+		second.inject(tg.triggers(func() fault {
+			w.db.drop(slices.Collect(maps.Keys(w.db.snapshot()))...)
+			return fault{}
+		}))
+		time.Sleep(20 * time.Second)
+		second.inject(nil)
+		second.wantStoring()
+		w.wantIntact(pod())
+	})
+}
+
+// TestLateFirstChunkRaisesNoAlarm lets the very first Put of an earlier process land late, and stalls each call of the next write.
+func TestLateFirstChunkRaisesNoAlarm(t *testing.T) {
+	atEveryCall(t, 100, func(w *world, tg *target) {
+		isFirstChunk := func(c call) bool { return c.method == "Put" && c.key == "gossip.infos.1" }
+		first := w.start("first", pod().with(faultAtNth(1, isFirstChunk, fault{outcome: landsLate, lateBy: 2 * time.Second})))
+		_ = first.storeNew(300 * time.Millisecond)
+		first.crash()
+		second := w.start("second", pod())
+		time.Sleep(3 * time.Second)
+		second.inject(tg.suffers(fault{stall: 11 * time.Second}))
+		second.wantStoring()
+		if lines := second.logged(refusalText); len(lines) > 0 {
+			w.t.Errorf("the process has logged %.300s, want no refusal", lines[0])
+		}
+	})
 }

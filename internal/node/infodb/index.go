@@ -118,7 +118,7 @@ func (db *DB) Open(ctx context.Context) error {
 // If they differ, a write of the index was interrupted. Each range then holds all acknowledged entries, so reconcile
 // takes the later one, which lets the node delete the chunks that a rewrite has replaced. But release 9 and earlier have no
 // fence, and may have deleted the chunks of a rewrite before its index arrived. So the earlier range stays if the later one
-// has lost its first chunk.
+// has lost its first chunk, or its last.
 func (db *DB) reconcile(ctx context.Context, primary, copied infoIndex) (infoIndex, error) {
 	index := primary
 	index.First, index.Next = max(primary.First, copied.First), max(primary.Next, copied.Next)
@@ -133,8 +133,25 @@ func (db *DB) reconcile(ctx context.Context, primary, copied infoIndex) (infoInd
 	case err != nil:
 		db.recoveryErr = err // a Store may quarantine a damaged value, so Read may not see it again
 		index.First = min(primary.First, copied.First)
+	case db.isCutShort(ctx, primary, copied):
+		index.First = copied.First
 	}
 	return index, nil
+}
+
+// isCutShort reports whether primary is the index of a rewrite that has lost its last chunks, while the log that copied describes is
+// still there. That happens if a second process deletes those chunks as leftovers, before the index arrives.
+func (db *DB) isCutShort(ctx context.Context, primary, copied infoIndex) bool {
+	isGrown := primary.First > copied.First && primary.Next > copied.Next && primary.Next-primary.First > db.spareChunks+1
+	if !isGrown {
+		return false
+	}
+	// The range has grown by the spare chunks at most, and nothing is merged until both copies are stored.
+	if _, err := db.readChunk(ctx, primary.Next-db.spareChunks-1); !errors.Is(err, storage.ErrNotFound) {
+		return false
+	}
+	_, err := db.readChunk(ctx, copied.First)
+	return err == nil
 }
 
 // findChunks rebuilds the index by scanning the store for the first chunk and all chunks that follow it. It returns the
@@ -235,7 +252,11 @@ func (db *DB) fence(ctx context.Context) error {
 		return err
 	}
 	// If that Put has stalled, the copy is all that is left of the index of a process that has written meanwhile.
-	if err := db.checkAfterStall(ctx); err != nil {
+	check := db.checkAfterStall
+	if known := cmp.Or(db.lastFenced, db.found); known.Next > 0 && index.First > known.First && db.loss == nil {
+		check = db.checkAgain // even within checkExpiry, that process may have deleted the chunks of this rewrite as leftovers
+	}
+	if err := check(ctx); err != nil {
 		db.restorePrimary(ctx, text)
 		return err
 	}

@@ -138,6 +138,11 @@ func (db *DB) checkAfterStall(ctx context.Context) error {
 	if db.loss != nil || db.clock().Mono-db.checkedAt < int64(checkExpiry) {
 		return nil
 	}
+	return db.checkAgain(ctx)
+}
+
+// checkAgain is like checkAfterStall, however recent the last check is.
+func (db *DB) checkAgain(ctx context.Context) error {
 	// The call that has stalled may have overwritten either copy. Until the fence, only the copy counts; see checkWriter.
 	known := cmp.Or(db.lastFenced, db.found)
 	for _, key := range [...]string{infosCopy, infosKey} {
@@ -148,7 +153,7 @@ func (db *DB) checkAfterStall(ctx context.Context) error {
 		}
 	}
 	// A process of release 12 can overwrite the chunks of a rewrite without a change of the index.
-	if first := db.chunks.Load().index.First; first > known.First && db.foreignSeq(ctx, first) != 0 {
+	if first := db.chunks.Load().index.First; known.Next > 0 && first > known.First && db.foreignSeq(ctx, first) != 0 {
 		return ErrOtherProcess
 	}
 	db.checkedAt = db.clock().Mono

@@ -7,7 +7,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/core"
 )
 
-// Patch does the work of a rewrite in a store that has no room for one. It reads the chunks that are intact, and passes their newest
+// Patch does the work of a rewrite in a store that has no space for one. It reads the chunks that are intact, and passes their newest
 // record of each key to lacking, which returns the records to append. The other arguments are those of Write.
 //
 // Patch keeps the layout that this run knows, and takes nothing from the store on trust. With stale reads, it only appends more

@@ -125,7 +125,7 @@ func (b *batch) storedCluster() string {
 	return cmp.Or(previous.Cluster, b.cluster)
 }
 
-// rewrite stores all entries again. If a rewrite that is needed keeps failing, as in a store without room for a second copy, it
+// rewrite stores all entries again. If a rewrite that is needed keeps failing, as in a store without space for a second copy, it
 // appends what the store lacks instead.
 func (b *batch) rewrite(ctx context.Context) error {
 	s, db := b.s, b.s.db()
