@@ -133,25 +133,44 @@ func (db *DB) reconcile(ctx context.Context, primary, copied infoIndex) (infoInd
 	case err != nil:
 		db.recoveryErr = err // a Store may quarantine a damaged value, so Read may not see it again
 		index.First = min(primary.First, copied.First)
-	case db.isCutShort(ctx, primary, copied):
-		index.First = copied.First
+	default:
+		isCut, err := db.isCutShort(ctx, primary, copied)
+		if err != nil {
+			return infoIndex{}, err
+		}
+		if isCut {
+			index.First = copied.First
+		}
 	}
 	return index, nil
 }
 
 // isCutShort reports whether primary is the index of a rewrite that has lost its last chunks, while the log that copied describes is
 // still there. That happens if a second process deletes those chunks as leftovers, before the index arrives.
-func (db *DB) isCutShort(ctx context.Context, primary, copied infoIndex) bool {
+func (db *DB) isCutShort(ctx context.Context, primary, copied infoIndex) (bool, error) {
 	isGrown := primary.First > copied.First && primary.Next > copied.Next && primary.Next-primary.First > db.spareChunks+1
 	if !isGrown {
-		return false
+		return false, nil
 	}
-	// The range has grown by the spare chunks at most, and nothing is merged until both copies are stored.
-	if _, err := db.readChunk(ctx, primary.Next-db.spareChunks-1); !errors.Is(err, storage.ErrNotFound) {
-		return false
+	for _, probe := range [...]struct {
+		n         uint64
+		isMissing bool
+	}{
+		// The rewrite has extended the range by the spare chunks, and nothing is merged until both copies are stored.
+		{primary.Next - db.spareChunks - 1, true},
+		// The old log must reach the empty chunk before the rewrite. Otherwise, the copy may be that of a rollback.
+		{copied.First, false},
+		{max(copied.First, primary.First-2), false},
+	} {
+		_, err := db.readChunk(ctx, probe.n)
+		if isFailure(err) {
+			return false, err
+		}
+		if errors.Is(err, storage.ErrNotFound) != probe.isMissing {
+			return false, nil
+		}
 	}
-	_, err := db.readChunk(ctx, copied.First)
-	return err == nil
+	return true, nil
 }
 
 // findChunks rebuilds the index by scanning the store for the first chunk and all chunks that follow it. It returns the

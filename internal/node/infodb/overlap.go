@@ -145,15 +145,19 @@ func (db *DB) checkAfterStall(ctx context.Context) error {
 func (db *DB) checkAgain(ctx context.Context) error {
 	// The call that has stalled may have overwritten either copy. Until the fence, only the copy counts; see checkWriter.
 	known := cmp.Or(db.lastFenced, db.found)
+	hasIndex := known.Next > 0 // without one, an unknown first chunk is probably a late write
 	for _, key := range [...]string{infosCopy, infosKey} {
 		index, _ := db.readIndex(ctx, key)
 		mayBeLate := db.lastFenced.Next == 0 && (key == infosKey || db.mayCopyLead || db.found.Next == 0)
-		if index.isAheadOf(known) && !mayBeLate && !slices.Contains(db.attempted, index) {
+		isOwn := slices.Contains(db.attempted, index)
+		if index.isAheadOf(known) && !mayBeLate && !isOwn {
 			return ErrOtherProcess
 		}
+		hasIndex = hasIndex || index.Next > 0 && !isOwn
 	}
-	// A process of release 12 can overwrite the chunks of a rewrite without a change of the index.
-	if first := db.chunks.Load().index.First; known.Next > 0 && first > known.First && db.foreignSeq(ctx, first) != 0 {
+	// A process of release 12 can overwrite the chunks of a rewrite without a change of the index. And any process can have
+	// created the log, if this run has found none.
+	if first := db.chunks.Load().index.First; hasIndex && first > known.First && db.foreignSeq(ctx, first) != 0 {
 		return ErrOtherProcess
 	}
 	db.checkedAt = db.clock().Mono

@@ -89,6 +89,45 @@ func TestStalledIndexIsUndone(t *testing.T) {
 	}
 }
 
+// TestFirstWriteAfterPause lets another process create the log between the check of an empty store and the first Write.
+func TestFirstWriteAfterPause(t *testing.T) {
+	s, at := new(pickyStore), now
+	db, _, err := infodb.New(s, owner, core.Timers{}).Load(t.Context(), func() core.Now { return at })
+	if err != nil {
+		t.Fatal(err)
+	}
+	other, _ := load(t, s)
+	write(t, other, "a", "v", false)
+	at.Mono += int64(time.Minute)
+	if err := db.Write(t.Context(), at, owner.Cluster, 0, small("b"), false); !errors.Is(err, infodb.ErrOtherStore) {
+		t.Errorf("Write = %v, want ErrOtherStore", err)
+	}
+}
+
+// TestRewriteThatIsCutShort starts on a primary index whose range begins at chunk 5, and has no chunk near its end.
+func TestRewriteThatIsCutShort(t *testing.T) {
+	for name, tt := range map[string]struct {
+		missing, unreadable string
+		want                string
+	}{
+		"old log is whole":      {want: "abcde"},
+		"old log is unreadable": {unreadable: chunk(1), want: ""},
+		"old log is gone":       {missing: chunk(1), want: "e"},
+		"copy of a rollback":    {missing: chunk(3), want: "e"},
+	} {
+		s := threeChunks(t)
+		db, _ := load(t, s)
+		write(t, db, "d", "v", false)
+		write(t, db, "e", "v", false)
+		s.plant(primaryKey, index(5, 30))
+		s.plant(tt.missing, "")
+		s.refuse("get", tt.unreadable)
+		if got, _, err := start(t, s); got != tt.want || (err != nil) != (tt.want == "") {
+			t.Errorf("%s: start = %q, %v, want %q", name, got, err, tt.want)
+		}
+	}
+}
+
 // small returns a record for each key.
 func small(keys ...string) (recs []*core.Record) {
 	for _, key := range keys {

@@ -44,7 +44,7 @@ var beginnings = []string{"", "aaa", "aa", "l"}
 // failed write, and that result vanishes again, it excuses a false report of damage or loss, and a leftover chunk;
 // for the primary index, it also excuses a false report of another process. storage.Store states those limits.
 // It never excuses a lost entry, or one that returns.
-func TestStoreFaults(t *testing.T) { searchAll(t, current, current) }
+func TestStoreFaults(t *testing.T) { searchAll(t, []int{current}, nil) }
 
 // TestStoreFaultsAcrossReleases is like TestStoreFaults, but an earlier release runs the first or the last processes. These
 // releases have faults of their own, so the search leaves out:
@@ -62,7 +62,7 @@ func TestStoreFaultsAcrossReleases(t *testing.T) {
 		t.Skip("needs the code of earlier releases; run .ci/released/stores")
 	}
 	t.Run("finds the faults of release 10", func(t *testing.T) {
-		s := newSearch(current, current)
+		s := newSearch(nil)
 		s.code[current] = s.code[10]
 		s.explore(s.begin(t, "aa", bound{faults: 2, writes: 1}), nil)
 		t.Logf("%d runs: %v", s.runs, s.counts)
@@ -70,20 +70,22 @@ func TestStoreFaultsAcrossReleases(t *testing.T) {
 			t.Error("want a deleted index and a lost entry")
 		}
 	})
-	for _, release := range slices.Sorted(maps.Keys(released())) {
-		t.Run(fmt.Sprint("upgrade from ", release), func(t *testing.T) { searchAll(t, release, current) })
-		t.Run(fmt.Sprint("rollback to ", release), func(t *testing.T) { searchAll(t, current, release) })
-	}
+	releases := slices.Sorted(maps.Keys(released()))
+	t.Run("upgrade", func(t *testing.T) { searchAll(t, releases, nil) })
+	t.Run("rollback", func(t *testing.T) { searchAll(t, []int{current}, releases) })
 }
 
-// searchAll searches the histories that begin with the release from, continue with the current code, and end with the release to.
-func searchAll(t *testing.T, from, to int) {
-	for _, b := range bounds(from != to) {
+// searchAll searches the histories that begin with any release in from, continue with the current code, and may end with any release
+// in to. One search covers all of those releases, because their histories have most states in common.
+func searchAll(t *testing.T, from, to []int) {
+	for _, b := range bounds(from[0] != current || to != nil) {
 		for _, beginning := range beginnings {
 			t.Run(fmt.Sprintf("faults=%d/writes=%d/after=%s", b.faults, b.writes, beginning), func(t *testing.T) {
 				t.Parallel()
-				s := newSearch(from, to)
-				s.explore(s.begin(t, beginning, b), nil)
+				s := newSearch(to)
+				for _, s.from = range from {
+					s.explore(s.begin(t, beginning, b), nil)
+				}
 				t.Logf("%d states, %d runs, %d excused, %d states left out", len(s.visited), s.runs, s.excused, s.leftOut)
 				for _, problem := range slices.Sorted(maps.Keys(s.counts)) {
 					var lines strings.Builder
@@ -99,18 +101,19 @@ func searchAll(t *testing.T, from, to int) {
 
 // A search visits every state that a store can have between two processes. A run is the life of one process.
 type search struct {
-	from, to int
-	code     map[int]startFunc
-	visited  map[uint64]bool // by state.hash
-	seed     maphash.Seed
+	from    int   // the release with which the current history has begun
+	to      []int // the releases with which it may end
+	code    map[int]startFunc
+	visited map[uint64]bool // by state.hash
+	seed    maphash.Seed
 
 	runs, excused, leftOut int
 	counts                 map[string]int     // by problem
 	examples               map[string][]event // the shortest history with each problem
 }
 
-func newSearch(from, to int) *search {
-	s := &search{from: from, to: to, code: map[int]startFunc{current: startCurrent},
+func newSearch(to []int) *search {
+	s := &search{to: to, code: map[int]startFunc{current: startCurrent},
 		visited: map[uint64]bool{}, seed: maphash.MakeSeed(), counts: map[string]int{}, examples: map[string][]event{}}
 	maps.Copy(s.code, released())
 	return s
@@ -134,6 +137,9 @@ func (s *search) begin(t *testing.T, writes string, b bound) state {
 // explore tries every run that can follow before, and explores the states that they leave. history has led to before.
 func (s *search) explore(before state, history []event) {
 	hash := before.hash(s.seed)
+	if s.from == 9 {
+		hash++ // run treats the histories of this release differently
+	}
 	if s.visited[hash] {
 		return
 	}
@@ -151,10 +157,11 @@ func (s *search) explore(before state, history []event) {
 			next.mayGetGap, next.mayShrink = hasDelete || before.hasPutAfterGap(), before.hasShorterIndex()
 		}
 		s.explore(next, history)
-	case before.release != s.to:
-		next.release, next.mayGetGap = s.to, hasPut || hasDelete
-		next.faultsLeft, next.isFull = 0, false
-		s.explore(next, history)
+	case before.release == current:
+		next.mayGetGap, next.faultsLeft, next.isFull = hasPut || hasDelete, 0, false
+		for _, next.release = range s.to {
+			s.explore(next, history)
+		}
 	}
 
 	for c, more := new(chooser), true; more; more = c.next() {
@@ -219,13 +226,13 @@ func (s *search) isIntact(st state) bool {
 // run starts a process, and lets it write until it stops or crashes.
 func (s *search) run(st *state, c *chooser) *process {
 	p := newProcess(st, c)
-	p.isUnmixed = s.from == s.to
+	p.isUnmixed = s.from == current && s.to == nil
 	if st.release == current {
 		p.store.begin("start")
 	} else {
 		p.store.begin(fmt.Sprint("start of release ", st.release))
 	}
-	if s.from == s.to {
+	if p.isUnmixed {
 		p.store.mayDamage()
 	}
 	if st.release == 9 {
@@ -235,7 +242,7 @@ func (s *search) run(st *state, c *chooser) *process {
 	if s.from == 9 && st.mayGetGap && slices.Contains(p.store.unreadable, primaryKey) {
 		st.mayUseDoomed = true
 	}
-	if isFlawless := isRunning && !p.store.hasFailed && len(p.store.unreadable) == 0; isFlawless && s.from == s.to {
+	if isFlawless := isRunning && !p.store.hasFailed && len(p.store.unreadable) == 0; isFlawless && p.isUnmixed {
 		p.check(!hasLeftovers(st.disk, false), leakedChunk)
 	}
 	for isRunning && !p.store.isCrashed && st.writesLeft > 0 {
