@@ -105,6 +105,7 @@ type search struct {
 	to      []int // the releases with which it may end
 	code    map[int]startFunc
 	visited map[uint64]bool // by state.hash
+	running map[uint64]bool // the processes whose further writes have been tried, by process.hash
 	seed    maphash.Seed
 
 	runs, excused, leftOut int
@@ -114,7 +115,8 @@ type search struct {
 
 func newSearch(to []int) *search {
 	s := &search{to: to, code: map[int]startFunc{current: startCurrent},
-		visited: map[uint64]bool{}, seed: maphash.MakeSeed(), counts: map[string]int{}, examples: map[string][]event{}}
+		visited: map[uint64]bool{}, running: map[uint64]bool{},
+		seed: maphash.MakeSeed(), counts: map[string]int{}, examples: map[string][]event{}}
 	maps.Copy(s.code, released())
 	return s
 }
@@ -136,14 +138,9 @@ func (s *search) begin(t *testing.T, writes string, b bound) state {
 
 // explore tries every run that can follow before, and explores the states that they leave. history has led to before.
 func (s *search) explore(before state, history []event) {
-	hash := before.hash(s.seed)
-	if s.from == 9 {
-		hash++ // run treats the histories of this release differently
-	}
-	if s.visited[hash] {
+	if !s.isNew(s.visited, before.hash(s.seed)) {
 		return
 	}
-	s.visited[hash] = true
 	isBeforeUpgrade := before.release != current && before.release == s.from
 	next := before
 	hasPut, hasDelete := before.pendingChunks()
@@ -166,7 +163,7 @@ func (s *search) explore(before state, history []event) {
 
 	for c, more := new(chooser), true; more; more = c.next() {
 		after := before.clone()
-		p := s.run(&after, c)
+		p := s.run(&after, c, true)
 		s.runs++
 		history := append(history, p.store.log...)
 		problems := slices.DeleteFunc(slices.Clone(p.problems), after.excuses)
@@ -180,6 +177,16 @@ func (s *search) explore(before state, history []event) {
 			s.explore(after, history)
 		}
 	}
+}
+
+// isNew adds hash to seen, and reports whether it was not there yet.
+func (s *search) isNew(seen map[uint64]bool, hash uint64) bool {
+	if s.from == 9 {
+		hash++ // run treats the histories of this release differently
+	}
+	wasSeen := seen[hash]
+	seen[hash] = true
+	return !wasSeen
 }
 
 // record counts the problems of the last run of history.
@@ -216,15 +223,16 @@ func (s *search) isIntact(st state) bool {
 	st.faultsLeft, st.writesLeft, st.isFull = 0, 0, false
 	for c, more := new(chooser), true; more; more = c.next() {
 		after := st.clone()
-		if len(s.run(&after, c).problems) > 0 {
+		if len(s.run(&after, c, false).problems) > 0 {
 			return false
 		}
 	}
 	return true
 }
 
-// run starts a process, and lets it write until it stops or crashes.
-func (s *search) run(st *state, c *chooser) *process {
+// run starts a process, and lets it write until it stops or crashes. With prunes, it stops a process that is
+// identical to an earlier one, because many orders of reads and late writes have the same result.
+func (s *search) run(st *state, c *chooser, prunes bool) *process {
 	p := newProcess(st, c)
 	p.isUnmixed = s.from == current && s.to == nil
 	if st.release == current {
@@ -246,6 +254,10 @@ func (s *search) run(st *state, c *chooser) *process {
 		p.check(!hasLeftovers(st.disk, false), leakedChunk)
 	}
 	for isRunning && !p.store.isCrashed && st.writesLeft > 0 {
+		isFirstVisit := c.at == len(c.path) // otherwise, c is on its way to a later choice
+		if prunes && isFirstVisit && len(p.problems) == 0 && !s.isNew(s.running, p.hash(s.seed)) {
+			break
+		}
 		kind := []rune{0, appendSmall, appendLarge, rewriteAll, appendLast}[c.choose(5)]
 		if kind == 0 {
 			break
