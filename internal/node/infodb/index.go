@@ -148,7 +148,8 @@ func (db *DB) reconcile(ctx context.Context, primary, copied infoIndex) (infoInd
 // isCutShort reports whether primary is the index of a rewrite that has lost its last chunks, while the log that copied describes is
 // still there. That happens if a second process deletes those chunks as leftovers, before the index arrives.
 func (db *DB) isCutShort(ctx context.Context, primary, copied infoIndex) (bool, error) {
-	isGrown := primary.First > copied.First && primary.Next > copied.Next && primary.Next-primary.First > db.spareChunks+1
+	// The step of advanceIndex is no growth.
+	isGrown := primary.First > copied.First && primary.Next > copied.Next+1 && primary.Next-primary.First > db.spareChunks+1
 	if !isGrown {
 		return false, nil
 	}
@@ -158,9 +159,9 @@ func (db *DB) isCutShort(ctx context.Context, primary, copied infoIndex) (bool, 
 	}{
 		// The rewrite has extended the range by the spare chunks, and nothing is merged until both copies are stored.
 		{primary.Next - db.spareChunks - 1, true},
-		// The old log must reach the empty chunk before the rewrite. Otherwise, the copy may be that of a rollback.
+		// The old log must reach the rewrite. Otherwise, the copy may be that of a rollback.
 		{copied.First, false},
-		{max(copied.First, primary.First-2), false},
+		{primary.First - 1, false},
 	} {
 		_, err := db.readChunk(ctx, probe.n)
 		if isFailure(err) {

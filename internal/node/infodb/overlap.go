@@ -148,7 +148,10 @@ func (db *DB) checkAgain(ctx context.Context) error {
 	hasIndex := known.Next > 0 // without one, an unknown first chunk is probably a late write
 	for _, key := range [...]string{infosCopy, infosKey} {
 		index, _ := db.readIndex(ctx, key)
-		mayBeLate := db.lastFenced.Next == 0 && (key == infosKey || db.mayCopyLead || db.found.Next == 0)
+		mayBeLate := db.lastFenced.Next == 0 && (key == infosKey || db.mayCopyLead)
+		if db.lastFenced.Next == 0 && db.found.Next == 0 {
+			mayBeLate = index.First <= 1 // no run rewrites a log before it has stored an index
+		}
 		isOwn := slices.Contains(db.attempted, index)
 		if index.isAheadOf(known) && !mayBeLate && !isOwn {
 			return ErrOtherProcess
@@ -157,7 +160,11 @@ func (db *DB) checkAgain(ctx context.Context) error {
 	}
 	// A process of release 12 can overwrite the chunks of a rewrite without a change of the index. And any process can have
 	// created the log, if this run has found none.
-	if first := db.chunks.Load().index.First; hasIndex && first > known.First && db.foreignSeq(ctx, first) != 0 {
+	first := db.chunks.Load().index.First
+	if known.Next > 0 {
+		first++ // the empty chunk of a rewrite is there to be overwritten
+	}
+	if hasIndex && db.chunks.Load().index.First > known.First && db.foreignSeq(ctx, first) != 0 {
 		return ErrOtherProcess
 	}
 	db.checkedAt = db.clock().Mono

@@ -91,16 +91,30 @@ func TestStalledIndexIsUndone(t *testing.T) {
 
 // TestFirstWriteAfterPause lets another process create the log between the check of an empty store and the first Write.
 func TestFirstWriteAfterPause(t *testing.T) {
-	s, at := new(pickyStore), now
-	db, _, err := infodb.New(s, owner, core.Timers{}).Load(t.Context(), func() core.Now { return at })
-	if err != nil {
-		t.Fatal(err)
+	for _, rewrites := range []bool{false, true} {
+		s, at := new(pickyStore), now
+		db, _, err := infodb.New(s, owner, core.Timers{}).Load(t.Context(), func() core.Now { return at })
+		if err != nil {
+			t.Fatal(err)
+		}
+		other, _ := load(t, s)
+		write(t, other, "a", "v", false)
+		write(t, other, "a", "v", rewrites)
+		at.Mono += int64(time.Minute)
+		if err := db.Write(t.Context(), at, owner.Cluster, 0, small("b"), false); !errors.Is(err, infodb.ErrOtherStore) {
+			t.Errorf("rewrites=%t: Write = %v, want ErrOtherStore", rewrites, err)
+		}
 	}
-	other, _ := load(t, s)
-	write(t, other, "a", "v", false)
-	at.Mono += int64(time.Minute)
-	if err := db.Write(t.Context(), at, owner.Cluster, 0, small("b"), false); !errors.Is(err, infodb.ErrOtherStore) {
-		t.Errorf("Write = %v, want ErrOtherStore", err)
+}
+
+// TestAdvancedIndexIsNotCutShort starts on a whole rewrite whose range ends one later than that of the copy, as after a first merge.
+func TestAdvancedIndexIsNotCutShort(t *testing.T) {
+	s := threeChunks(t)
+	s.plant(primaryKey, index(3, 31))
+	s.plant(copyKey, index(1, 30))
+	s.refuse("get", chunk(1))
+	if got, _, err := start(t, s); got != "c" {
+		t.Errorf("start = %q, %v, want c", got, err)
 	}
 }
 
@@ -113,7 +127,7 @@ func TestRewriteThatIsCutShort(t *testing.T) {
 		"old log is whole":      {want: "abcde"},
 		"old log is unreadable": {unreadable: chunk(1), want: ""},
 		"old log is gone":       {missing: chunk(1), want: "e"},
-		"copy of a rollback":    {missing: chunk(3), want: "e"},
+		"copy of a rollback":    {missing: chunk(4), want: "e"},
 	} {
 		s := threeChunks(t)
 		db, _ := load(t, s)

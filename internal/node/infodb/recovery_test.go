@@ -321,7 +321,7 @@ func TestUnreadableLeftoverHidesNoOthers(t *testing.T) {
 }
 
 func TestWriteFindsLeftoversThatStartCouldNot(t *testing.T) {
-	for _, unreadable := range [][]string{{chunk(10), chunk(11), chunk(12)}, {chunk(2), chunk(3), chunk(4)}} {
+	for _, unreadable := range [][]string{{chunk(10), chunk(11), chunk(12)}, {chunk(1), chunk(2), chunk(3)}} {
 		s := threeChunks(t)
 		db, _ := load(t, s)
 		write(t, db, "d", "v", true)

@@ -58,8 +58,6 @@ type disk struct {
 	isFull      bool
 	hasVanished bool // whether a failed write that a Get had returned has given way to an older state or a failed Delete
 	hasReverted bool // whether such a write has given way to a later failed Put that restores the value before it
-
-	hasIndexVanished bool // whether hasVanished is true for the primary index
 }
 
 func (d disk) clone() disk {
@@ -113,9 +111,11 @@ type faultyStore struct {
 	hasDeletedIndex bool
 
 	// These fields describe the current start or Write.
-	unreadable []string // the keys whose Get fails
-	hasFailed  bool     // whether a Put or Delete has failed
-	changed    []string // has a key for each time that a Get has returned another value of it than before
+	unreadable     []string // the keys whose Get fails
+	hasFailed      bool     // whether a Put or Delete has failed
+	changed        []string // has a key for each time that a Get has returned another value of it than before
+	wasRead        []string // the keys with pending writes that a Get has read
+	hasShownChange bool     // whether two Gets of one key have had different results
 }
 
 // An event is a line of the report of a failed history.
@@ -134,7 +134,8 @@ var errFault = errors.New("injected fault")
 
 // begin marks the beginning of a start or a Write. The operator may have freed some space by then.
 func (s *faultyStore) begin(what string) {
-	s.unreadable, s.hasFailed, s.changed = nil, false, nil
+	s.unreadable, s.hasFailed = nil, false
+	s.changed, s.wasRead, s.hasShownChange = nil, nil, false
 	s.log = append(s.log, event{what: what})
 	s.mayFreeSpace()
 }
@@ -202,10 +203,11 @@ func (s *faultyStore) read(key string) string {
 	}
 	if seen != c.seen {
 		s.changed = append(s.changed, key)
+		s.hasShownChange = s.hasShownChange || slices.Contains(s.wasRead, key)
 	}
+	s.wasRead = append(s.wasRead, key)
 	if c.seen > 0 && seen != c.seen {
 		s.hasVanished = s.hasVanished || seen < c.seen || c.pending[seen-1] == ""
-		s.hasIndexVanished = s.hasIndexVanished || seen < c.seen && key == primaryKey
 		s.hasReverted = s.hasReverted || seen > c.seen && c.pending[seen-1] == c.value && c.pending[c.seen-1] != c.value
 	}
 	c.seen = seen

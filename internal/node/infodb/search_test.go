@@ -41,8 +41,8 @@ var beginnings = []string{"", "aaa", "aa", "l"}
 // is unreadable during one start or Write; and a damaged copy of the index.
 //
 // It checks every start and Write for the problems that search_process_test.go lists. If a Get has returned the result of a
-// failed write, and that result vanishes again, it excuses a false report of damage or loss, and a leftover chunk;
-// for the primary index, it also excuses a false report of another process. storage.Store states those limits.
+// failed write, and that result vanishes again, it excuses a false report of damage, loss or another process, and a
+// leftover chunk. storage.Store states those limits.
 // It never excuses a lost entry, or one that returns.
 func TestStoreFaults(t *testing.T) { searchAll(t, []int{current}, nil) }
 
@@ -206,8 +206,8 @@ func (s state) excuses(problem string) bool {
 		return s.hasVanished || s.mayGetGap
 	case falseAlarm: // a Get has returned a failed write that is now gone, so the node may really have lost entries
 		return s.hasVanished || s.mayGetGap || s.hasReverted
-	case falseIntruder: // the index is then ahead of the one that the start has found
-		return s.hasIndexVanished
+	case falseIntruder: // an index or two chunks that vanish and return look exactly like the writes of a running process
+		return s.hasVanished
 	case leakedChunk:
 		return s.hasVanished
 	case returnedEntry:
@@ -250,7 +250,9 @@ func (s *search) run(st *state, c *chooser, prunes bool) *process {
 	if s.from == 9 && st.mayGetGap && slices.Contains(p.store.unreadable, primaryKey) {
 		st.mayUseDoomed = true
 	}
-	if isFlawless := isRunning && !p.store.hasFailed && len(p.store.unreadable) == 0; isFlawless && p.isUnmixed {
+	// A start that sees a key change must allow for a running process, and leaves the cleanup to the first write.
+	isFlawless := isRunning && !p.store.hasFailed && len(p.store.unreadable) == 0 && !p.store.hasShownChange
+	if isFlawless && p.isUnmixed {
 		p.check(!hasLeftovers(st.disk, false), leakedChunk)
 	}
 	for isRunning && !p.store.isCrashed && st.writesLeft > 0 {
@@ -290,7 +292,7 @@ func hasLeftovers(d disk, orAbove bool) bool {
 // hash identifies s. It is a sum, so it does not depend on the order of the maps.
 func (s state) hash(seed maphash.Seed) uint64 {
 	sum := maphash.String(seed, fmt.Sprint(s.faultsLeft, s.isFull, s.mayGetGap, s.mayUseDoomed, s.mayShrink, s.hasVanished, s.hasReverted,
-		s.hasIndexVanished, s.writesLeft, s.release))
+		s.writesLeft, s.release))
 	for key, c := range s.cells {
 		if c.value == "" && len(c.pending) == 0 {
 			continue

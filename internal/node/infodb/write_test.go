@@ -32,8 +32,8 @@ func TestOversizedEntryGetsOneChunk(t *testing.T) {
 func TestRewriteDeletesOldChunks(t *testing.T) {
 	s := threeChunks(t)
 	db, _ := load(t, s)
-	if err := db.Write(t.Context(), now, owner.Cluster, 0, large(1), true); err != nil || s.has(chunk(1)) || s.has(chunk(4)) || !s.has(chunk(5)) {
-		t.Errorf("Write = %v; chunk 1 exists: %t, 4: %t, 5: %t; want only chunk 5", err, s.has(chunk(1)), s.has(chunk(4)), s.has(chunk(5)))
+	if err := db.Write(t.Context(), now, owner.Cluster, 0, large(1), true); err != nil || s.has(chunk(1)) || !s.has(chunk(4)) {
+		t.Errorf("Write = %v; chunk 1 exists: %t, chunk 4: %t; want only chunk 4", err, s.has(chunk(1)), s.has(chunk(4)))
 	}
 }
 
