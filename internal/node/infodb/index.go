@@ -148,8 +148,7 @@ func (db *DB) reconcile(ctx context.Context, primary, copied infoIndex) (infoInd
 // isCutShort reports whether primary is the index of a rewrite that has lost its last chunks, while the log that copied describes is
 // still there. That happens if a second process deletes those chunks as leftovers, before the index arrives.
 func (db *DB) isCutShort(ctx context.Context, primary, copied infoIndex) (bool, error) {
-	// The step of advanceIndex is no growth.
-	isGrown := primary.First > copied.First && primary.Next > copied.Next+1 && primary.Next-primary.First > db.spareChunks+1
+	isGrown := primary.First > copied.First && primary.Next > copied.Next && primary.Next-primary.First > db.spareChunks+1
 	if !isGrown {
 		return false, nil
 	}

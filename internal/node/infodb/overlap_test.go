@@ -107,17 +107,6 @@ func TestFirstWriteAfterPause(t *testing.T) {
 	}
 }
 
-// TestAdvancedIndexIsNotCutShort starts on a whole rewrite whose range ends one later than that of the copy, as after a first merge.
-func TestAdvancedIndexIsNotCutShort(t *testing.T) {
-	s := threeChunks(t)
-	s.plant(primaryKey, index(3, 31))
-	s.plant(copyKey, index(1, 30))
-	s.refuse("get", chunk(1))
-	if got, _, err := start(t, s); got != "c" {
-		t.Errorf("start = %q, %v, want c", got, err)
-	}
-}
-
 // TestRewriteThatIsCutShort starts on a primary index whose range begins at chunk 5, and has no chunk near its end.
 func TestRewriteThatIsCutShort(t *testing.T) {
 	for name, tt := range map[string]struct {

@@ -58,6 +58,7 @@ type disk struct {
 	isFull      bool
 	hasVanished bool // whether a failed write that a Get had returned has given way to an older state or a failed Delete
 	hasReverted bool // whether such a write has given way to a later failed Put that restores the value before it
+	hasGoneBack bool // whether such a write has given way to an older state
 }
 
 func (d disk) clone() disk {
@@ -208,6 +209,7 @@ func (s *faultyStore) read(key string) string {
 	s.wasRead = append(s.wasRead, key)
 	if c.seen > 0 && seen != c.seen {
 		s.hasVanished = s.hasVanished || seen < c.seen || c.pending[seen-1] == ""
+		s.hasGoneBack = s.hasGoneBack || seen < c.seen
 		s.hasReverted = s.hasReverted || seen > c.seen && c.pending[seen-1] == c.value && c.pending[c.seen-1] != c.value
 	}
 	c.seen = seen

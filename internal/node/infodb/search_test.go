@@ -206,8 +206,8 @@ func (s state) excuses(problem string) bool {
 		return s.hasVanished || s.mayGetGap
 	case falseAlarm: // a Get has returned a failed write that is now gone, so the node may really have lost entries
 		return s.hasVanished || s.mayGetGap || s.hasReverted
-	case falseIntruder: // an index or two chunks that vanish and return look exactly like the writes of a running process
-		return s.hasVanished
+	case falseIntruder: // an index that returns, or a chunk that returns with its successor, looks exactly like a running process
+		return s.hasGoneBack
 	case leakedChunk:
 		return s.hasVanished
 	case returnedEntry:
@@ -292,7 +292,7 @@ func hasLeftovers(d disk, orAbove bool) bool {
 // hash identifies s. It is a sum, so it does not depend on the order of the maps.
 func (s state) hash(seed maphash.Seed) uint64 {
 	sum := maphash.String(seed, fmt.Sprint(s.faultsLeft, s.isFull, s.mayGetGap, s.mayUseDoomed, s.mayShrink, s.hasVanished, s.hasReverted,
-		s.writesLeft, s.release))
+		s.hasGoneBack, s.writesLeft, s.release))
 	for key, c := range s.cells {
 		if c.value == "" && len(c.pending) == 0 {
 			continue
