@@ -131,6 +131,18 @@ func TestRewriteThatIsCutShort(t *testing.T) {
 	}
 }
 
+// TestLaggingCopyIsNoLoss fails the read of the copy at the start, and that of the primary index in the first Check.
+func TestLaggingCopyIsNoLoss(t *testing.T) {
+	s := threeChunks(t)
+	s.plant(copyKey, index(1, 3))
+	s.refuses = func(op, key string) bool { return op == "put" || key == copyKey }
+	db, _ := load(t, s)
+	s.refuse("get", primaryKey)
+	if err := db.Check(t.Context()); err != nil {
+		t.Errorf("Check = %v, want nil", err)
+	}
+}
+
 // small returns a record for each key.
 func small(keys ...string) (recs []*core.Record) {
 	for _, key := range keys {
