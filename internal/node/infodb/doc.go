@@ -61,7 +61,8 @@
 //     two, they become part of the log. Otherwise the first Write deletes them, provided that no further chunk has appeared.
 //   - A rewrite begins with an empty chunk, which absorbs an append that the other process has under way.
 //   - A Write that has lasted for ten seconds looks for another process before its next change, and so does a rewrite between the
-//     two copies of its index. If it has overwritten the primary index of such a process, it restores that index from the copy.
+//     two copies of its index, once the run has stored an index. If it has overwritten the primary index of such a process, it
+//     restores that index from the copy.
 //   - After [DB.Reload], [DB.Claim] stops the other process, and leaves its chunks as they are.
 //
 // A single call that stalls can still replace or delete a chunk when it arrives. Each process has the older entries in memory, and
@@ -71,7 +72,7 @@
 //
 // Check compares the index with the one that this run has stored, and reads back the result of a compaction. The index of another
 // node, or one that is ahead of this run's, forbids all writes. Any other difference is a loss, and calls for a rewrite. If the store
-// has no space for that, [DB.Patch] appends what it lacks.
+// has no space for that, [DB.Patch] appends the missing entries.
 //
 // Before the fence, an index with this node's ID and cluster, under its name or the name found at the start, counts only in the
 // copy, because the primary index may be a late write of an earlier run. If Open could not use the primary index, neither counts.

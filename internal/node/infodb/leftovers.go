@@ -124,7 +124,7 @@ func (db *DB) findLeftovers(ctx context.Context, above *series) error {
 type series struct {
 	from    uint64 // the number at which the search has begun
 	missing uint64 // the first number whose chunk is known not to exist
-	last    []byte // the last chunk of the series, or nil if there is none, or it is unreadable
+	last    []byte // the last chunk of the series, or nil if the series is empty or that chunk is unreadable
 }
 
 // seriesAbove returns the chunks that directly follow the range of index.

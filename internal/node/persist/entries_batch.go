@@ -126,7 +126,7 @@ func (b *batch) storedCluster() string {
 }
 
 // rewrite stores all entries again. If a rewrite that is needed keeps failing, as in a store without space for a second copy, it
-// appends what the store lacks instead.
+// appends the missing entries instead.
 func (b *batch) rewrite(ctx context.Context) error {
 	s, db := b.s, b.s.db()
 	all := b.allStored(b.others)

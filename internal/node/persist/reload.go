@@ -13,7 +13,7 @@ import (
 	"github.com/grapevine-go/grapevine/internal/wire"
 )
 
-// This file compares the entries of a running node with those in its Store, and gives each side what it lacks.
+// This file compares the entries of a running node with those in its Store, and gives each side the records that it is missing.
 
 // mergeBatch is the number of records that the core gets in one step.
 const mergeBatch = 1 << 10
@@ -26,8 +26,8 @@ type findings struct {
 	// The remaining fields are set if the write has read the log again.
 	hasReloaded bool
 	isUntidy    bool           // whether parts of the log are damaged, or have the format of an earlier release
-	newer       *unmerged      // the records that the core lacks
-	lacking     []*core.Record // the records that the Store lacks, unless the write has appended them
+	newer       *unmerged      // the records that the core is missing
+	lacking     []*core.Record // the records that the Store is missing, unless the write has appended them
 }
 
 // A difference summarizes a reload for the log.
@@ -42,7 +42,7 @@ func (d difference) report(level slog.Level, text string) {
 }
 
 // reload reads the log again, and compares its records with the node's by their timestamps. It turns b into an append of those that
-// the Store lacks. isTakeover is as for infodb.DB.Reload.
+// the Store is missing. isTakeover is as for infodb.DB.Reload.
 func (b *batch) reload(ctx context.Context, isTakeover bool) (difference, error) {
 	s := b.s
 	db, contents, err := s.db().Reload(ctx, s.cfg.Jobs.Now, isTakeover)
