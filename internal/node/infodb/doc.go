@@ -61,8 +61,9 @@
 //     two, they become part of the log. Otherwise the first Write deletes them, provided that no further chunk has appeared.
 //   - A rewrite begins with an empty chunk, which absorbs an append that the other process has under way.
 //   - A Write that has lasted for ten seconds looks for another process before its next change, and so does a rewrite between the
-//     two copies of its index, once the run has stored an index. If it has overwritten the primary index of such a process, it
-//     restores that index from the copy.
+//     two copies of its index. If it has overwritten the primary index of such a process, it restores that index from the copy.
+//   - A start that distrusts the index of a rewrite reads the old log too, but merges nothing into it, because the rewrite may be
+//     complete after all, and its process may be about to delete that log.
 //   - After [DB.Reload], [DB.Claim] stops the other process, and leaves its chunks as they are.
 //
 // A single call that stalls can still replace or delete a chunk when it arrives. Each process has the older entries in memory, and

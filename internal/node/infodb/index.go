@@ -272,8 +272,10 @@ func (db *DB) fence(ctx context.Context) error {
 	}
 	// If that Put has stalled, the copy is all that is left of the index of a process that has written meanwhile.
 	check := db.checkAfterStall
-	// Before the first fence, a late copy of an earlier run could pass for that process, so only a stall justifies the check.
-	if known := db.lastFenced; known.Next > 0 && index.First > known.First && db.loss == nil {
+	known := cmp.Or(db.lastFenced, db.found)
+	isRewrite := known.Next > 0 && index.First > known.First && db.loss == nil
+	// Before the first fence, a late copy of an earlier run could pass for that process, so the last chunk must have changed too.
+	if isRewrite && (db.lastFenced.Next > 0 || db.differsFromRead(ctx)) {
 		check = db.checkAgain // even within checkExpiry, that process may have deleted the chunks of this rewrite as leftovers
 	}
 	if err := check(ctx); err != nil {
