@@ -66,8 +66,8 @@
 //     complete after all, and its process may be about to delete that log.
 //   - After [DB.Reload], [DB.Claim] stops the other process, and leaves its chunks as they are.
 //
-// A single call that stalls can still replace or delete a chunk when it arrives. Each process has the older entries in memory, and
-// stores them again when Scrub or Check finds that.
+// A single call that stalls can still replace or delete a chunk when it arrives, and so can a first Write that races with the index of
+// a rewrite. Each process has the older entries in memory, and stores them again when Scrub or Check finds that.
 //
 // # Stores that break their contract
 //
