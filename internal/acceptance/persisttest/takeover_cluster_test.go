@@ -91,7 +91,8 @@ func TestTakeoverInCluster(t *testing.T) {
 			nodetest.Must(w.t, w.peers[2].Bar(3, "by a peer"))
 			pass(time.Minute)
 			for _, id := range []gossip.NodeID{3, 4} {
-				if w.peers[id].Cancel(); !errors.Is(w.peers[id].Err, gossip.ErrBarred) {
+				w.peers[id].Cancel()
+				if !errors.Is(w.peers[id].Err, gossip.ErrBarred) {
 					w.t.Errorf("node %d: Run = %v, want ErrBarred", id, w.peers[id].Err)
 				}
 			}
