@@ -52,6 +52,7 @@ workflows() {
 releases() {
 	together .ci/released/run .ci/released/bridge
 	.ci/released/run golden
+	.ci/released/kit
 }
 
 # The tests

@@ -31,8 +31,7 @@
 //
 // A test can pass because one of its steps had no effect, such as a partition with all nodes on one side. This package
 // warns about such steps when the test ends, and names the remedy. "go test ./..." hides the warnings of a test that
-// passes, so set GOSSIPTEST_STRICT=1 in CI, which turns most of them into failures. See "Warnings" in
-// docs/reference/testing.md for the list.
+// passes, so read them with -v. See "Warnings" in docs/reference/testing.md for the list, and for those that can fail a test.
 //
 // # Faults on real transports
 //

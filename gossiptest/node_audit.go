@@ -26,14 +26,36 @@ type audit struct {
 
 	mu          sync.Mutex // guards the following fields
 	nodes       []auditedNode
-	networks    []*nethook.Network
-	weathers    []*Weather
+	networks    orderedSet[*nethook.Network]
+	weathers    orderedSet[*Weather]
 	hasAdvanced bool // whether the test has passed a positive duration to Advance
 
-	// lastStart is the time at which the latest node was added, if the test runs in a bubble, and timesAtStart holds the
-	// times of the manual clocks then. Earlier changes of those clocks may have been made by StartNode, and not by the test.
-	lastStart    time.Time
-	timesAtStart []time.Time
+	// latest describes the start of the last node with a manual clock, if the test runs in a bubble. Earlier changes of that clock
+	// may have been made by StartNode, and not by the test.
+	latest nodeStart
+}
+
+type nodeStart struct {
+	clock             clock.Manual // nil if there is no such node
+	onClock, inBubble time.Time
+}
+
+// An orderedSet holds distinct values in the order in which they were added.
+type orderedSet[T comparable] struct {
+	list []T
+	has  map[T]bool
+}
+
+// add adds v, and reports whether it is new.
+func (s *orderedSet[T]) add(v T) bool {
+	if s.has[v] {
+		return false
+	}
+	if s.has == nil {
+		s.has = make(map[T]bool)
+	}
+	s.has[v], s.list = true, append(s.list, v)
+	return true
 }
 
 type auditedNode struct {
@@ -72,15 +94,16 @@ func (a *audit) addNode(node *hook.Node, tr transport.Transport, cancel func()) 
 	ep, hasNetwork := layerOf[nethook.Endpoint](tr)
 	wrapped, hasWeather := layerOf[*wrappedTransport](node.Transport)
 	manual := manualClock(node)
+	if own, ok := layerOf[nethook.Endpoint](node.Transport); hasNetwork && (!ok || own.HookNetwork() != ep.HookNetwork()) {
+		ep.HookNetwork().OtherTransports.Add(1)
+	}
 
 	a.mu.Lock()
 	a.nodes = append(a.nodes, auditedNode{clock: node.Clock, manual: manual, cancel: cancel})
-	if hasNetwork && !slices.Contains(a.networks, ep.HookNetwork()) {
-		a.networks = append(a.networks, ep.HookNetwork())
+	if hasNetwork && a.networks.add(ep.HookNetwork()) {
 		ep.HookNetwork().Tests.Add(1)
 	}
-	if hasWeather && !slices.Contains(a.weathers, wrapped.w) {
-		a.weathers = append(a.weathers, wrapped.w)
+	if hasWeather && a.weathers.add(wrapped.w) {
 		wrapped.w.misses.tests.Add(1)
 	}
 	a.mu.Unlock()
@@ -90,10 +113,10 @@ func (a *audit) addNode(node *hook.Node, tr transport.Transport, cancel func()) 
 	}
 	a.watchdog.start()
 	if isInBubble() { // in real time, a warning about sleeping would depend on the load of the machine
-		times := a.manualTimes()
+		start := nodeStart{clock: manual, onClock: manual.Now(), inBubble: time.Now()}
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		a.lastStart, a.timesAtStart = time.Now(), times
+		a.latest = start
 	}
 }
 
@@ -117,7 +140,7 @@ func (a *audit) manualTimes() (times []time.Time) {
 func (a *audit) endHang() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.timesAtStart = nil // the test has not slept, although time has passed
+	a.latest = nodeStart{} // the test has not slept, although time has passed
 	for _, n := range a.nodes {
 		n.cancel()
 	}
@@ -125,33 +148,29 @@ func (a *audit) endHang() {
 
 // faultWarnings returns the warnings about the networks and Weathers that no other running test uses.
 func (a *audit) faultWarnings() (list []nethook.Warning) {
-	add := func(warnings []nethook.Warning, creator string) {
-		for _, w := range warnings {
-			w.IsAdvisory = w.IsAdvisory || creator != a.goroutine // a later subtest may start the node that a fault names
-			list = append(list, w)
-		}
-	}
-	for _, n := range a.networks {
+	for _, n := range a.networks.list {
 		if n.Tests.Add(-1) == 0 {
-			add(n.TakeWarnings(), n.Creator)
+			list = append(list, n.TakeWarnings()...)
 		}
 	}
-	for _, w := range a.weathers {
+	for _, w := range a.weathers.list {
 		if w.misses.tests.Add(-1) == 0 {
-			add(w.takeWarnings(), w.misses.creator)
+			list = append(list, w.takeWarnings()...)
 		}
 	}
 	return list
 }
 
+const clockRemedy = "; if nodes should follow the manual clock, set Config.Clock, or pass the clock to NewNetwork and use StartNode"
+
 // longSleep is the time in a bubble after which the test has probably meant to move its manual clock.
 const longSleep = 30 * time.Second
 
-// clockWarnings returns the warnings about nodes whose clock is not the one that the test has moved. They are advisory. A test may
-// use a manual clock only to hold back frames or only for its own code, and may sleep to show that real time has no effect.
+// clockWarnings returns the warnings about nodes whose clock is not the one that the test has moved. A correct test may use a
+// manual clock only to hold back frames or only for its own code, and may sleep to show that real time has no effect.
 func (a *audit) clockWarnings() (list []nethook.Warning) {
-	add := func(text string) { list = append(list, nethook.Warning{Text: text, IsAdvisory: true}) }
-	hasManualNetwork := slices.ContainsFunc(a.networks, func(n *nethook.Network) bool {
+	add := func(text string) { list = append(list, nethook.Warning{Text: text}) }
+	hasManualNetwork := slices.ContainsFunc(a.networks.list, func(n *nethook.Network) bool {
 		_, isManual := plugin.As[clock.Manual](n.Clock)
 		return isManual
 	})
@@ -162,16 +181,16 @@ func (a *audit) clockWarnings() (list []nethook.Warning) {
 		}
 	}
 
-	const remedy = "; set Config.Clock, or pass the clock to NewNetwork and use StartNode"
 	switch {
 	case onSystemClock > 0 && hasManualNetwork:
-		add("the network has a manual clock, but a node uses the system clock, which Advance does not move" + remedy)
+		add("the network has a manual clock, but a node uses the system clock, which Advance does not move" + clockRemedy)
 	case onSystemClock > 0 && onSystemClock == len(a.nodes) && a.hasAdvanced:
-		add("the test calls Advance, but its nodes use the system clock, which Advance does not move" + remedy)
+		add("the test calls Advance, but its nodes use the system clock, which Advance does not move" + clockRemedy)
 	}
-	if slept := time.Since(a.lastStart); a.timesAtStart != nil && slept >= longSleep &&
-		slices.EqualFunc(a.timesAtStart, a.manualTimes(), time.Time.Equal) {
-		add(fmt.Sprintf("%v passed in the bubble, but no time on the manual clock of the nodes; call Advance instead of sleeping", slept))
+	s := a.latest
+	if slept := time.Since(s.inBubble); s.clock != nil && !a.hasAdvanced && slept >= longSleep && s.clock.Now().Equal(s.onClock) {
+		add(fmt.Sprintf("%v passed in the bubble, but no time on the manual clock of the nodes; "+
+			"if time should pass for the nodes, call Advance instead of sleeping", slept))
 	}
 	return list
 }
@@ -182,12 +201,10 @@ func auditAdvance(t testing.TB, clk any) {
 	t.Helper()
 	if c, ok := clk.(*Clock); ok && !c.isUsed.Load() {
 		if !c.isSuspected.Swap(true) {
-			isShared := c.creator != goroutines.ID() // a later subtest may use the clock
-			t.Cleanup(func() {                       // the test may still pass the clock to a node
+			t.Cleanup(func() { // the test may still pass the clock to a node
 				t.Helper()
 				if !c.isUsed.Load() {
-					reportWarning(t, nethook.Warning{IsAdvisory: isShared, Text: "Advance moved a clock that nothing uses; " +
-						"set Config.Clock, or pass the clock to NewNetwork and use StartNode"})
+					reportWarning(t, nethook.Warning{Text: "Advance moved a clock that nothing uses: no code has read it or set a timer on it" + clockRemedy})
 				}
 			})
 		}

@@ -16,6 +16,10 @@ import (
 // hang the test.
 const stopTimeout = 3 * time.Second
 
+// hungDrain is how long an application without a known manual clock may take to stop before it gets a warning. It exceeds the
+// 30 seconds that process supervisors commonly allow.
+const hungDrain = time.Minute
+
 // A stopPolicy says what to do about an application that does not stop.
 type stopPolicy struct {
 	label string       // precedes the error of Run
@@ -49,7 +53,7 @@ func runUntilStopped(t testing.TB, app App, policy stopPolicy) *runningApp {
 		r.result = app.Run(ctx)
 	}()
 	t.Cleanup(func() {
-		if err := r.end(); err != nil && !r.isStopped.Load() {
+		if err := r.end(); err != nil && !r.isStopped.Load() && !t.Skipped() {
 			t.Errorf("gossiptest: %sRun: %v", policy.label, err)
 		}
 	})
@@ -65,10 +69,15 @@ func (r *runningApp) stop() error {
 func (r *runningApp) end() error {
 	r.cancel()
 	wait := stopTimeout
-	if r.policy.isPatient {
-		awaitOrWarn(r.t, r.done, "the Run method passed to Start has not returned, although its context is canceled. "+
-			"If it runs a node with a manual clock, a callback or handler may be blocked")
+	switch {
+	case !r.policy.isPatient:
+	case r.policy.clock != nil:
+		awaitOrWarn(r.t, r.done, hungWait, "the Run method passed to Start has not returned, although its context is canceled, "+
+			"so the manual clock of its node now advances until it does")
 		wait = 0
+	default:
+		awaitOrWarn(r.t, r.done, hungDrain, "the Run method passed to Start has not returned, although its context is canceled. "+
+			"If it runs a node with a manual clock, a callback or handler may be blocked")
 	}
 	const mostAdvances = 1000 // lets a bubble report the deadlock of a Run that no time can end
 	for i := 0; i < mostAdvances && r.policy.clock != nil && !isClosedWithin(r.done, wait); i++ {

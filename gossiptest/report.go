@@ -41,6 +41,9 @@ func (r *runner) trySeed(a attempt, i int) bool {
 	r.t.Helper()
 	a.isCompared = r.settings.check == "all" || r.settings.check != "none" && i == 0
 	first := r.run(a)
+	if r.t.Skipped() { // the run has ended early, so its faults, goals and goroutines say nothing
+		return false
+	}
 	twice := a.isCompared || r.settings.check != "none" && first.failed()
 	if twice && !first.leaked && !first.unchecked {
 		second := r.repeat(a, first)

@@ -81,6 +81,9 @@ func (r *runner) replaySaved() bool {
 		}
 		a := attempt{seed: k.Seed, explore: k.Explore, replacement: &k.override}
 		o := r.run(a)
+		if r.t.Skipped() {
+			return false
+		}
 		for i := 1; i < savedReplays && (k.Varies || o.mayVary()) && !o.failed(); i++ {
 			o = r.run(a)
 		}

@@ -53,8 +53,8 @@ func TestStrict(t *testing.T) {
 				t.Errorf("with Strict, the report is %q, want %q", strict, tt.want)
 			}
 			t.Setenv("GOSSIPTEST_STRICT", "1")
-			if got := Failure(t, 1, tt.body); got != strict {
-				t.Errorf("with GOSSIPTEST_STRICT, the report is %q, want %q", got, strict)
+			if report := Failure(t, 1, tt.body); report != "" { // a correct test can do each of these things
+				t.Errorf("with only GOSSIPTEST_STRICT, the run fails:\n%s", report)
 			}
 		})
 	}

@@ -1,111 +1,136 @@
 package gossiptest
 
-// This file detects faults and scheduled functions that have done nothing, whatever the code under test is.
+// This file detects scheduled functions and checks that have done nothing, whatever the code under test is. It takes no lock and
+// creates no map during a run, because either would change the schedule of a seed under the runtime overlay.
 
 import (
 	"fmt"
 	"path/filepath"
 	"reflect"
 	"runtime"
-	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
-
-	"github.com/grapevine-go/grapevine/gossiptest/fault"
 )
 
-// An appointment stands for all functions with the same code that were passed to At or Interleave. It is no mistake if a loop, or
-// a function that schedules itself, leaves some of them waiting.
-type appointment struct {
-	code    uintptr
-	due     time.Duration // of the first one
-	hasRun  atomic.Bool
-	earlier *appointment
+// A callSite stands for all calls of a method of a Sim that come from the same code. It is no mistake if some of the calls in
+// a loop have no effect.
+type callSite struct {
+	firstCall
+	hasRun  atomic.Bool // whether the function of any call has run
+	earlier *callSite
 }
 
-// track returns a function that calls f, which is due at the given time, and records that it has done so. It takes no lock, so it
-// does not affect a seeded schedule.
-func (s *Sim) track(due time.Duration, f func()) func() {
-	code := reflect.ValueOf(f).Pointer()
-	var found *appointment
-	for found == nil {
-		head := s.appointments.Load()
-		for found = head; found != nil && found.code != code; {
-			found = found.earlier
+type firstCall struct {
+	key    any // identifies the code
+	called time.Duration
+	due    time.Duration // the argument of At
+	what   string        // the argument of Always
+}
+
+// A siteList is a set of call sites, latest first. It is safe for concurrent use.
+type siteList struct{ head atomic.Pointer[callSite] }
+
+// find returns the site with the key of call, which it adds if the call is indeed the first.
+func (l *siteList) find(call firstCall) *callSite {
+	for {
+		head := l.head.Load()
+		for site := head; site != nil; site = site.earlier {
+			if site.key == call.key {
+				return site
+			}
 		}
-		if found == nil {
-			s.appointments.CompareAndSwap(head, &appointment{code: code, due: due, earlier: head})
-		}
-	}
-	return func() {
-		found.hasRun.Store(true)
-		f()
+		l.head.CompareAndSwap(head, &callSite{firstCall: call, earlier: head})
 	}
 }
+
+// earliest returns the first site for which isIdle returns true, or nil.
+func (l *siteList) earliest(isIdle func(*callSite) bool) (found *callSite) {
+	for site := l.head.Load(); site != nil; site = site.earlier {
+		if isIdle(site) {
+			found = site
+		}
+	}
+	return found
+}
+
+// A funcCode identifies all closures of one function. It is the key of a call to At or Interleave.
+type funcCode uintptr
 
 // String identifies the function by its position, or by its name if it is a method value, which has no position.
-func (a *appointment) String() string {
-	f := runtime.FuncForPC(a.code)
+func (code funcCode) String() string {
+	f := runtime.FuncForPC(uintptr(code))
 	if f == nil {
 		return "a nil function"
 	}
-	if file, line := f.FileLine(a.code); filepath.Ext(file) == ".go" {
+	if file, line := f.FileLine(uintptr(code)); filepath.Ext(file) == ".go" {
 		return fmt.Sprintf("the function at %s:%d", filepath.Base(file), line)
 	}
 	return filepath.Base(f.Name())
 }
 
-// idleSteps returns the warnings about a run that has ended with the given number of hosts. s.mu must be held.
-func (s *Sim) idleSteps(hosts int) []warning {
-	list := idleFaults(s.coverage.chosen, s.coverage.imposed, hosts)
-	var first *appointment
-	for a := s.appointments.Load(); a != nil; a = a.earlier {
-		if !a.hasRun.Load() && (first == nil || a.due <= first.due) {
-			first = a
-		}
+// track returns a function that calls f, which is due at the given time, and records that it has done so.
+func (s *Sim) track(due time.Duration, f func()) func() {
+	site := s.appointments.find(firstCall{key: funcCode(reflect.ValueOf(f).Pointer()), called: s.Now(), due: due})
+	return func() {
+		site.hasRun.Store(true)
+		f()
 	}
-	if first != nil {
-		list = append(list, warning{what: "a function passed to At never ran", advisory: true, detail: fmt.Sprintf(
-			"the test returned at %v, and %v was due at %v; call Sim.RunFor to get there", s.coverage.returned, first, first.due)})
+}
+
+// idleSteps returns the warnings about the functions and checks of a run that has ended. s.mu must be held.
+func (s *Sim) idleSteps() (list []warning) {
+	end := s.coverage.returned
+	add := func(what, format string, args ...any) {
+		list = append(list, warning{what: what, detail: fmt.Sprintf(format, args...), advisory: true, needsAllRuns: true})
+	}
+
+	// A function that is due after the end may be a deadline, unless the test lets no time pass or the function is Cluster.Heal.
+	isForgotten := func(site *callSite) bool {
+		return !site.hasRun.Load() && (site.called == end || strings.HasSuffix(fmt.Sprint(site.key), ".Heal-fm"))
+	}
+	if site := s.appointments.earliest(isForgotten); site != nil {
+		add("a function passed to At never ran", "the test returned at %v, and %v was due at %v; if it should run, call Sim.RunFor to get there",
+			end, site.key, site.due)
+	}
+	if site := s.invariants.earliest(func(site *callSite) bool { return site.called == end }); site != nil {
+		add("an invariant was checked at only one instant", "%v%q was added at %v, when the test returned; "+
+			"Always and Never cover only the time that passes after the call", site.key, site.what, end)
+	}
+	if s.views.wereCompared.Load() && !s.views.hadContents.Load() {
+		add("Converged compared only empty views", "they are equal even if the hosts have exchanged nothing; "+
+			"if they should have contents, check the view function, and that the writes precede the call")
 	}
 	return list
 }
 
-// idleFaults returns the warnings about the faults that cannot affect a network with the given number of nodes. The scheduled
-// faults last for their duration, and the imposed ones until the test ends them.
-func idleFaults(scheduled, imposed fault.Schedule, nodes int) (list []warning) {
-	// A test that draws its faults at random may draw an idle one, but then others of the same kind have an effect.
-	check := func(faults fault.Schedule, isIdle func(fault.Fault) bool, what string, describe func(fault.Fault) string) {
-		for _, k := range fault.Kinds() {
-			ofKind := slices.DeleteFunc(slices.Clone(faults), func(f fault.Fault) bool { return f.Kind != k })
-			if i := slices.IndexFunc(ofKind, isIdle); i >= 0 {
-				isAlwaysIdle := !slices.ContainsFunc(ofKind, func(f fault.Fault) bool { return !isIdle(f) })
-				list = append(list, warning{what: fmt.Sprintf("a fault of kind %v %s", k, what), detail: describe(ofKind[i]),
-					advisory: true, failsIfConstant: isAlwaysIdle})
+// A viewLog records what the calls of Converged in a run have seen. One view with contents is enough, because a test may go on
+// to delete them. It is safe for concurrent use.
+type viewLog struct{ wereCompared, hadContents atomic.Bool }
+
+func (l *viewLog) note(view any) {
+	l.wereCompared.Store(true)
+	if !l.hadContents.Load() && !isEmpty(reflect.Indirect(reflect.ValueOf(view))) {
+		l.hadContents.Store(true)
+	}
+}
+
+// isEmpty reports whether v is a map, slice or string without elements, or a struct that has such a field and otherwise
+// only zero values. A bare number, boolean or nil does not count, because zero is often the value that a test waits for.
+func isEmpty(v reflect.Value) bool {
+	switch v.Kind() {
+	case reflect.Map, reflect.Slice, reflect.String:
+		return v.Len() == 0
+	case reflect.Struct:
+		hasEmpty := false
+		for i := range v.NumField() {
+			if f := v.Field(i); isEmpty(f) {
+				hasEmpty = true
+			} else if !f.IsZero() {
+				return false
 			}
 		}
-	}
-	check(scheduled, lastsNoTime, "lasted no time", func(f fault.Fault) string { return f.String() + "; set Fault.For" })
-	check(slices.Concat(scheduled, imposed), func(f fault.Fault) bool { return separatesNothing(f, nodes) }, "separated no nodes",
-		func(f fault.Fault) string {
-			return fmt.Sprintf("it has only one side, the nodes %v; leave some nodes on the other side", f.Nodes)
-		})
-	return list
-}
-
-// lastsNoTime reports whether f needs a duration, but has none set. A host that goes down for no time still restarts.
-func lastsNoTime(f fault.Fault) bool {
-	return f.For == 0 && !slices.Contains([]fault.Kind{fault.Crash, fault.Wipe, fault.Restart, fault.Silence, fault.PowerLoss}, f.Kind)
-}
-
-// separatesNothing reports whether f acts between two sets of nodes, but has no two nodes to act between.
-func separatesNothing(f fault.Fault, nodes int) bool {
-	distinct := func(list []int) int { return len(slices.Compact(slices.Sorted(slices.Values(list)))) }
-	switch f.Kind {
-	case fault.Partition, fault.Flap:
-		return distinct(f.Nodes) == nodes
-	case fault.OneWay, fault.LinkRate, fault.MTU:
-		return len(f.To) > 0 && distinct(slices.Concat(f.Nodes, f.To)) == 1
+		return hasEmpty
 	}
 	return false
 }

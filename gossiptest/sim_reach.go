@@ -21,30 +21,71 @@ func unreachedTitle(k fault.Kind) string {
 // its effect. s.mu must be held.
 func (s *Sim) unreachedFaults(used []simhost.Usage) (list []warning) {
 	_, machines := s.machines()
+	isBypassed := bypassesNetwork(slices.Concat(s.schedule, s.coverage.imposed), used)
+	if isBypassed {
+		list = append(list, warning{what: "network faults missed the nodes", advisory: true, detail: "none of their hosts has dialed on " +
+			"the simulated network; if the nodes use a transport of their own, let it send through the Host, or use Host.Transport instead"})
+	}
+	hasDirs := s.losses != nil // a power loss loses no other data
+	if s.coverage.hasPoweredOff && hasDirs {
+		list = append(list, warning{what: "Cluster.PowerOff lost no data", detail: powerLossAdvice, isCertain: true})
+	}
+
+	asked := slices.Concat(s.coverage.chosen, s.coverage.imposed)
 	for _, k := range fault.Kinds() {
 		isKind := func(f fault.Fault) bool { return f.Kind == k }
-		chosen := slices.ContainsFunc(s.coverage.chosen, isKind)
-		// The default kinds of Chaos are meant for any application, so some of them are expected to miss.
-		if !chosen && (slices.Contains(realisticKinds(), k) || !slices.ContainsFunc(s.schedule, isKind)) {
+		isAsked := slices.ContainsFunc(asked, isKind)
+		// Strict tests that were written for a release without these warnings must still pass.
+		isBinding := slices.ContainsFunc(s.coverage.chosen, isKind) && (machines || k == fault.PowerLoss)
+		switch {
+		case !isAsked && (slices.Contains(realisticKinds(), k) || !slices.ContainsFunc(s.schedule, isKind)):
+			continue // the default kinds of Chaos are meant for any application, so some of them are expected to miss
+		case k == fault.PowerLoss && !hasDirs, k.OfNetwork() && isBypassed && !isBinding:
 			continue
 		}
 		why := ""
 		for host, u := range used {
 			strikes := func(f fault.Fault) bool { return isKind(f) && (len(f.Nodes) == 0 || f.Concerns(host)) }
 			// Chaos may strike any host with another seed, and a network fault also affects the peers of its hosts.
-			if !chosen || k.OfNetwork() || slices.ContainsFunc(s.coverage.chosen, strikes) {
+			if !isAsked || k.OfNetwork() || slices.ContainsFunc(asked, strikes) {
 				if why = whyUnreached(k, u, machines); why == "" {
 					break
 				}
 			}
 		}
 		if why != "" {
-			// Strict tests that were written for a release without these warnings must still pass.
-			binding := chosen && (machines || k == fault.PowerLoss)
-			list = append(list, warning{what: unreachedTitle(k), detail: why, advisory: !binding})
+			list = append(list, warning{what: unreachedTitle(k), detail: why, advisory: !isBinding, isCertain: isBinding && k == fault.PowerLoss})
 		}
 	}
 	return list
+}
+
+// bypassesNetwork reports whether one of the faults comes between two hosts with nodes, although no such host has used the simulated
+// network. Clients may have used it, but that does not carry the traffic between the nodes.
+func bypassesNetwork(faults fault.Schedule, used []simhost.Usage) bool {
+	nodes := 0
+	for _, u := range used {
+		if u.Node && u.Network {
+			return false
+		} else if u.Node {
+			nodes++
+		}
+	}
+	withNodes := func(hosts []int) int {
+		return distinct(slices.DeleteFunc(slices.Clone(hosts), func(host int) bool { return !used[host].Node }))
+	}
+	return nodes > 1 && slices.ContainsFunc(faults, func(f fault.Fault) bool {
+		struck := withNodes(f.Nodes)
+		switch {
+		case !f.Kind.OfNetwork():
+			return false
+		case affectsEveryLink(f.Kind):
+			return true
+		case f.Kind == fault.Partition || f.Kind == fault.Flap:
+			return 0 < struck && struck < nodes
+		}
+		return struck > 0 && (len(f.To) == 0 || withNodes(f.To) > 0)
+	})
 }
 
 // whyUnreached explains why a fault of kind k misses a host with the given usage. It returns "" if the fault may

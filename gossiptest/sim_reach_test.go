@@ -70,7 +70,11 @@ func TestUnreachedPowerLoss(t *testing.T) {
 		"fault":    func(s *Sim, _ *Host, _ func(int)) { s.Faults(fault.Fault{Kind: fault.PowerLoss, Nodes: []int{0}}) },
 		"PowerOff": func(_ *Sim, _ *Host, powerOff func(int)) { powerOff(0) },
 	} {
-		if _, binding := warningsOf(t, body); (binding == 0) != seeded.Enabled() {
+		withFiles := func(s *Sim, h *Host, powerOff func(int)) {
+			h.Dir()
+			body(s, h, powerOff)
+		}
+		if _, binding := warningsOf(t, withFiles); (binding == 0) != seeded.Enabled() {
 			t.Errorf("%s: %d warnings, want one only without the overlay", name, binding)
 		}
 	}

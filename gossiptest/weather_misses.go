@@ -12,15 +12,14 @@ import (
 	"github.com/grapevine-go/grapevine/internal/sim/nethook"
 )
 
-// weatherMisses holds what a Weather has seen since its warnings were last taken. Weather.mu guards all fields except the first two.
+// weatherMisses holds what a Weather has seen since its warnings were last taken. Weather.mu guards all fields except the first.
 type weatherMisses struct {
-	tests   atomic.Int64 // as in nethook.Network
-	creator string       // as in nethook.Network
+	tests atomic.Int64 // as in nethook.Network
 
 	scheduled fault.Schedule // the faults passed to Faults
 	imposed   fault.Schedule // the faults passed to Begin
 	hasBegun  bool           // whether any scheduled fault has begun
-	escapes   []string       // the warnings about restarted nodes
+	escape    string         // the warning about the first restarted node that has escaped a fault
 
 	named map[simhook.NodeName]*wrappedTransport // the latest transport of each node
 }
@@ -40,13 +39,13 @@ func (t *wrappedTransport) RecordName(name simhook.NodeName) {
 		m.named = make(map[simhook.NodeName]*wrappedTransport)
 	}
 	m.named[name] = t
-	if old == nil || !old.closed || old.node == t.node {
+	if old == nil || !old.closed || old.node == t.node || m.escape != "" {
 		return
 	}
 	for i := range w.faults.Len() {
 		if f := w.faults.Fault(i); w.faults.Active(i) && (f.Concerns(old.node) || slices.Contains(f.To, old.node)) {
-			m.escapes = append(m.escapes, fmt.Sprintf("node %q has escaped the Weather's %v fault by restarting at another address, "+
-				"as number %d; let it listen at the same address, or begin the fault again", name, f.Kind, t.node))
+			m.escape = fmt.Sprintf("node %q has escaped the Weather's %v fault by restarting at another address, as number %d; "+
+				"if the fault should outlast a restart, let the node listen at the same address, or begin the fault again", name, f.Kind, t.node)
 			return
 		}
 	}
@@ -57,17 +56,19 @@ func (w *Weather) takeWarnings() (list []nethook.Warning) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	m := &w.misses
-	for _, idle := range idleFaults(m.scheduled, m.imposed, len(w.nodes)) {
-		list = append(list, nethook.Warning{IsAdvisory: !idle.failsIfConstant, Text: fmt.Sprintf(
-			"in a Weather, %s: %s. A Weather affects only links between wrapped transports, of which it has %d", idle.what, idle.detail, len(w.nodes))})
+	add := func(format string, args ...any) {
+		list = append(list, nethook.Warning{Text: fmt.Sprintf(format, args...)})
+	}
+	for _, mistake := range faultMistakes(m.scheduled, m.imposed, len(w.nodes)) {
+		add("in a Weather, %s: %s. A Weather affects only links between wrapped transports, of which it has %d",
+			mistake.what, mistake.detail, len(w.nodes))
 	}
 	if len(list) == 0 && len(m.scheduled) > 0 && !m.hasBegun {
-		list = append(list, nethook.Warning{IsAdvisory: true, Text: fmt.Sprintf(
-			"no scheduled fault of a Weather began, such as %v; its times are measured from NewWeather, on WeatherOptions.Clock", m.scheduled[0])})
+		add("no scheduled fault of a Weather began, such as %v; its times are measured from NewWeather, on WeatherOptions.Clock", m.scheduled[0])
 	}
-	for _, text := range m.escapes {
-		list = append(list, nethook.Warning{IsAdvisory: true, Text: text})
+	if m.escape != "" {
+		add("%s", m.escape)
 	}
-	m.scheduled, m.imposed, m.escapes = nil, nil, nil
+	m.scheduled, m.imposed, m.escape = nil, nil, ""
 	return list
 }

@@ -147,6 +147,7 @@ func (ep *endpoint) close(cause error) {
 		return
 	}
 	ep.closed = true
+	delete(ep.network.open, ep.addr)
 	for _, d := range ep.dials {
 		if !d.finished {
 			d.finish(transport.ErrClosed)

@@ -1,10 +1,13 @@
 package memnet
 
 // This file notices faults that have no effect. Most can be judged only when the test ends, because a fault may precede the
-// start of its nodes. Except for takeWarnings, its functions need Network.mu.
+// start of its nodes. A test may use thousands of addresses and faults, so no check that a fault makes may scan either.
+// Except for takeWarnings, the functions of this file need Network.mu.
 
 import (
+	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -12,72 +15,105 @@ import (
 	"github.com/grapevine-go/grapevine/transport"
 )
 
-// misses holds the faults of a Network that have had no effect so far. Network.mu guards it.
+// misses holds what a Network needs to find the faults that have had no effect. Network.mu guards it.
 type misses struct {
 	// inUse holds the addresses that an endpoint has had or dialed. A cut of an address without an endpoint is no mistake if
 	// it is dialed, because the dials then block instead of being refused.
 	inUse map[transport.Addr]bool
 
-	unknown  []miss
-	idleCuts []cut
-	hasCut   bool     // whether any cut has separated two addresses
-	escapes  []string // the warnings about nodes that a fault of an address has missed
+	mentioned map[string]map[transport.Addr]bool // the addresses that have been passed to each method
+	early     []earlyFault
+	idleCuts  []cut
+	escapes   map[string]nethook.Warning // the first warning of each kind about a node that a fault of an address has missed
 }
 
-// A miss is an address that referred to nothing when it was passed to a method.
-type miss struct {
-	method      string
-	addr        transport.Addr
-	isImmediate bool // the fault does not apply to a node that starts later
+// An earlyFault is a call of Crash or Silence for an address that referred to nothing. It does not apply to a node that starts later.
+type earlyFault struct {
+	method string
+	addr   transport.Addr
 }
 
 // A cut is a call of Partition or OneWay.
 type cut struct {
 	method, remedy string
-	blocks         func(route) bool
+	isEffective    func() bool // whether the cut blocks a route between two addresses that have been in use
 }
 
-func (n *Network) noteMiss(m miss) {
-	if !slices.Contains(n.unknown, m) {
-		n.unknown = append(n.unknown, m)
+func (n *Network) noteMention(method string, addr transport.Addr) {
+	if n.mentioned[method] == nil {
+		n.mentioned[method] = make(map[transport.Addr]bool)
 	}
-}
-
-func (n *Network) isKnown(addr transport.Addr) bool {
-	return n.inUse[addr] || slices.ContainsFunc(n.named, func(ep *endpoint) bool { return ep.alias == addr })
+	n.mentioned[method][addr] = true
+	n.noteAmbiguity(method, addr)
 }
 
 func (n *Network) noteCut(c cut) {
-	if n.isEffective(c) {
-		n.hasCut = true
-	} else {
+	if !c.isEffective() {
 		n.idleCuts = append(n.idleCuts, c)
 	}
 }
 
-// isEffective reports whether c blocks a route between two addresses that have been in use.
-func (n *Network) isEffective(c cut) bool {
-	for from := range n.inUse {
-		for to := range n.inUse {
-			if from != to && c.blocks(route{from, to}) {
-				return true
+// noteEscape records w unless there is an earlier warning of the same kind, which has the same remedy.
+func (n *Network) noteEscape(kind string, w nethook.Warning) {
+	n.escapes[kind] = cmp.Or(n.escapes[kind], w)
+}
+
+func (n *Network) isKnown(addr transport.Addr) bool { return n.inUse[addr] || n.named[addr] != nil }
+
+// meanings returns the addresses in use that addr refers to, either by itself or as an alias.
+func (n *Network) meanings(addr transport.Addr) (list []transport.Addr) {
+	if n.inUse[addr] {
+		list = append(list, addr)
+	}
+	if n.endpoints[addr] == nil {
+		for _, ep := range n.named[addr] {
+			list = append(list, ep.addr)
+		}
+	}
+	return list
+}
+
+// blocksAnyRoute reports whether a one-way cut with the given key blocks a route between two addresses that have been in use.
+func (n *Network) blocksAnyRoute(key route) bool {
+	receivers := n.meanings(key.to)
+	return slices.ContainsFunc(n.meanings(key.from), func(from transport.Addr) bool {
+		return slices.ContainsFunc(receivers, func(to transport.Addr) bool { return from != to })
+	})
+}
+
+// hasTwoSides reports whether the partition lists some address that has been in use, but has no group that holds all of them.
+func (n *Network) hasTwoSides(groups partition) bool {
+	members := make(map[int]map[transport.Addr]bool) // by group
+	for listed, numbers := range groups {
+		for _, addr := range n.meanings(listed) {
+			for _, i := range numbers {
+				if members[i] == nil {
+					members[i] = make(map[transport.Addr]bool)
+				}
+				members[i][addr] = true
 			}
 		}
 	}
-	return false
+	for _, group := range members {
+		if len(group) >= len(n.inUse) {
+			return false
+		}
+	}
+	return len(members) > 0
 }
 
 // noteRestart records a warning if a node has moved from the endpoint old to the endpoint next, and so is free of a fault
 // that still applies to its old address.
 func (n *Network) noteRestart(old, next *endpoint) {
-	if !old.closed {
+	const kind = "restart"
+	if _, isNoted := n.escapes[kind]; isNoted || !old.closed {
 		return
 	}
 	escapes := func(before, after route) bool {
 		return n.isCut(before) && !n.isCut(after) || n.latencyOf(before) > n.latencyOf(after)
 	}
-	for peer, ep := range n.endpoints {
-		if ep.closed || ep == next {
+	for peer, ep := range n.open {
+		if ep == next {
 			continue
 		}
 		if escapes(route{old.addr, peer}, route{next.addr, peer}) || escapes(route{peer, old.addr}, route{peer, next.addr}) {
@@ -85,37 +121,34 @@ func (n *Network) noteRestart(old, next *endpoint) {
 			if n.endpoints[next.alias] != nil {
 				remedy = "let it listen at the same address"
 			}
-			n.escapes = append(n.escapes, fmt.Sprintf("node %q has escaped a fault of the address %s by restarting at %s; "+
-				"for the fault to outlast a restart, %s", next.alias, old.addr, next.addr, remedy))
+			n.noteEscape(kind, nethook.Warning{Text: fmt.Sprintf("node %q has escaped a fault of the address %s by restarting at %s; "+
+				"if the fault should outlast a restart, %s", next.alias, old.addr, next.addr, remedy)})
 			return
 		}
 	}
 }
 
-// noteAmbiguity records a warning if a fault refers to the endpoint at addr, but may have been meant for an open one. That
-// endpoint has addr as its Name, or its node has moved from addr.
+// noteAmbiguity records a warning if a fault refers to the endpoint at addr, but may have been meant for another one that is open.
+// That endpoint has addr as its Name, or its node has moved from addr.
 func (n *Network) noteAmbiguity(method string, addr transport.Addr) {
 	at := n.endpoints[addr]
 	if at == nil {
 		return
 	}
-	for _, ep := range n.named {
-		var text string
-		switch {
-		case ep.closed || ep == at:
-			continue
-		case ep.alias == addr && (at.closed || at.alias != addr):
-			text = fmt.Sprintf("Network.%s has taken %q for an address, and so has missed the node with that Name at %s; "+
-				"give the nodes names that are not addresses", method, addr, ep.addr)
-		case at.closed && ep.alias == at.alias:
-			text = fmt.Sprintf("Network.%s has missed node %q, which has moved from %s to %s; name it in the fault by its Name",
-				method, ep.alias, addr, ep.addr)
-		default:
-			continue
+	openWith := func(alias transport.Addr) *endpoint {
+		if i := slices.IndexFunc(n.named[alias], func(ep *endpoint) bool { return !ep.closed }); i >= 0 {
+			return n.named[alias][i]
 		}
-		if !slices.Contains(n.escapes, text) {
-			n.escapes = append(n.escapes, text)
-		}
+		return nil
+	}
+	if ep := openWith(addr); ep != nil && (at.closed || at.alias != addr) {
+		// If the endpoint at addr is open, the test has quite possibly asked its node for that address.
+		n.noteEscape("name", nethook.Warning{OnlyOnFailure: !at.closed, Text: fmt.Sprintf(
+			"Network.%s has taken %q for an address, and not for the Name of the node at %s; "+
+				"if the fault is meant for that node, give the nodes names that are not addresses", method, addr, ep.addr)})
+	} else if ep := openWith(at.alias); ep != nil && at.closed {
+		n.noteEscape("move", nethook.Warning{Text: fmt.Sprintf("Network.%s has missed node %q, which has moved from %s to %s; "+
+			"if the fault is meant for the node and not for its old address, pass its Name", method, ep.alias, addr, ep.addr)})
 	}
 }
 
@@ -123,44 +156,72 @@ func (n *Network) noteAmbiguity(method string, addr transport.Addr) {
 func (n *Network) takeWarnings() (list []nethook.Warning) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	add := func(isAdvisory bool, format string, args ...any) {
-		list = append(list, nethook.Warning{Text: fmt.Sprintf(format, args...), IsAdvisory: isAdvisory})
+	if text := n.idleFault(); text != "" {
+		list = append(list, nethook.Warning{Text: text})
 	}
-
-	hasUnknown := false
-	for _, m := range n.unknown {
-		switch {
-		case !n.isKnown(m.addr):
-			hasUnknown = true
-			add(false, "Network.%s was called for %q, but no node has had that address or Name; use one of %s", m.method, m.addr, n.targets())
-		case m.isImmediate:
-			add(true, "Network.%s did nothing, because no node had the address or Name %q yet; start the node first", m.method, m.addr)
-		}
+	if i := slices.IndexFunc(n.early, func(f earlyFault) bool { return n.isKnown(f.addr) }); i >= 0 {
+		list = append(list, nethook.Warning{Text: fmt.Sprintf("Network.%s did nothing, because no node had the address or Name %q yet; "+
+			"if the fault is meant for the node that started later, start the node first", n.early[i].method, n.early[i].addr)})
 	}
-
-	// An unknown address explains an idle cut. A test that draws its cuts at random may draw an idle one among the others.
-	if i := slices.IndexFunc(n.idleCuts, func(c cut) bool { return !n.isEffective(c) }); i >= 0 && !hasUnknown {
-		c := n.idleCuts[i]
-		add(n.hasCut || slices.ContainsFunc(n.idleCuts, n.isEffective), "Network.%s separated no nodes; %s", c.method, c.remedy)
+	for _, kind := range slices.Sorted(maps.Keys(n.escapes)) {
+		list = append(list, n.escapes[kind])
 	}
-
-	for _, text := range n.escapes {
-		add(true, "%s", text) // the test may model a pod that is rescheduled to a healthy machine
-	}
-	n.unknown, n.idleCuts, n.escapes = nil, nil, nil
+	n.early, n.idleCuts = nil, nil
+	clear(n.mentioned)
+	clear(n.escapes)
 	return list
 }
 
-// targets lists the first few addresses and names that a fault can refer to.
-func (n *Network) targets() string {
-	const shown = 10
-	var all []string
+// idleFault describes a fault that has not reached the nodes, or returns "". It gives only the first reason that it finds,
+// because each reason can explain those that follow.
+func (n *Network) idleFault() string {
+	methods := slices.Sorted(maps.Keys(n.mentioned))
+	if len(methods) > 0 && n.stats.Dials == 0 && nethook.Of(n).OtherTransports.Load() > 1 {
+		return fmt.Sprintf("Network.%s affected no link, because the nodes use transports of their own, and none has dialed on the network; "+
+			"to inject faults into those transports, pass them to gossiptest.Wrap", methods[0])
+	}
+	for _, method := range methods {
+		if text := n.unknownAddress(method); text != "" {
+			return text
+		}
+	}
+	i := slices.IndexFunc(n.idleCuts, func(c cut) bool { return !c.isEffective() })
+	if i < 0 {
+		return ""
+	}
+	remedy := n.idleCuts[i].remedy
+	if len(n.endpoints) == 1 {
+		remedy = "start the other nodes on the same Network, which has had only one"
+	}
+	return fmt.Sprintf("Network.%s separated no nodes; if it should, %s", n.idleCuts[i].method, remedy)
+}
+
+// unknownAddress describes an address that was passed to method, and is probably misspelled. It returns "" if the calls of the
+// method have mentioned every endpoint, as do those of a helper that describes more nodes than one test starts.
+func (n *Network) unknownAddress(method string) string {
+	mentioned := n.mentioned[method]
+	var unknown, others []string
+	for addr := range mentioned {
+		if !n.isKnown(addr) {
+			unknown = append(unknown, addr.String())
+		}
+	}
+	if len(unknown) == 0 {
+		return ""
+	}
 	for addr := range n.endpoints {
-		all = append(all, fmt.Sprintf("%q", addr), fmt.Sprintf("%q", n.aliasOf(addr)))
+		if alias := n.aliasOf(addr); !mentioned[addr] && !mentioned[alias] {
+			others = append(others, fmt.Sprintf("%q", addr), fmt.Sprintf("%q", alias))
+		}
 	}
-	slices.Sort(all)
-	if all = slices.Compact(all); len(all) > shown {
-		all = append(all[:shown], "...")
+	if len(others) == 0 {
+		return ""
 	}
-	return strings.Join(all, ", ")
+	const shown = 10
+	slices.Sort(others)
+	if others = slices.Compact(others); len(others) > shown {
+		others = append(others[:shown], "...")
+	}
+	return fmt.Sprintf("Network.%s was called for %q, but no node has had that address or Name; if it is misspelled, use one of %s",
+		method, slices.Min(unknown), strings.Join(others, ", "))
 }

@@ -5,13 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/grapevine-go/grapevine/clock"
 	"github.com/grapevine-go/grapevine/internal/sim/nethook"
-	"github.com/grapevine-go/grapevine/internal/testutil/goroutines"
 	"github.com/grapevine-go/grapevine/resolver"
 	"github.com/grapevine-go/grapevine/transport"
 )
@@ -68,6 +68,7 @@ type Network struct {
 	// because a clock never runs a timer function synchronously.
 	mu        sync.Mutex
 	endpoints map[transport.Addr]*endpoint // the most recent endpoint at each address
+	open      map[transport.Addr]*endpoint // the endpoints that are not closed
 	lastName  int                          // number in the last name that Listen generated
 	lastID    uint64                       // last result of NextID
 	latency   time.Duration
@@ -76,7 +77,10 @@ type Network struct {
 	groups    partition // nil if there is no partition
 	oneWay    map[route]bool
 	stats     Stats
-	named     []*endpoint // the endpoints that have an alias, oldest first
+
+	// named holds the endpoints with each alias, oldest first. A closed endpoint stays until another one takes its alias.
+	named map[transport.Addr][]*endpoint
+
 	traffic
 	misses
 }
@@ -135,11 +139,16 @@ func New(clk clock.Clock, opts *Options) *Network {
 		latency:   opts.Latency,
 		links:     make(map[route]linkSetting),
 		oneWay:    make(map[route]bool),
-		misses:    misses{inUse: make(map[transport.Addr]bool)},
+		open:      make(map[transport.Addr]*endpoint),
+		named:     make(map[transport.Addr][]*endpoint),
+		misses: misses{
+			inUse:     make(map[transport.Addr]bool),
+			mentioned: make(map[string]map[transport.Addr]bool),
+			escapes:   make(map[string]nethook.Warning),
+		},
 	}
 	hook := nethook.Of(n)
 	hook.Connects, hook.TakeWarnings, hook.Clock = n.connects, n.takeWarnings, n.clock
-	hook.Creator = goroutines.ID()
 	return n
 }
 
@@ -162,7 +171,7 @@ func (n *Network) Listen(name string) transport.Transport {
 		panic(fmt.Sprintf("memnet: Listen(%q): the endpoint of that name is not closed", name))
 	}
 	ep := newEndpoint(n, addr)
-	n.endpoints[addr] = ep
+	n.endpoints[addr], n.open[addr] = ep, ep
 	n.inUse[addr] = true
 	n.release() // retry dials that were blocked by Silence on the previous endpoint at addr
 	return ep
@@ -180,14 +189,7 @@ func (n *Network) resolve(ctx context.Context) ([]transport.Addr, error) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	var addrs []transport.Addr
-	for addr, ep := range n.endpoints {
-		if !ep.closed {
-			addrs = append(addrs, addr)
-		}
-	}
-	slices.SortFunc(addrs, func(a, b transport.Addr) int { return cmp.Compare(a.String(), b.String()) })
-	return addrs, nil
+	return slices.SortedFunc(maps.Keys(n.open), func(a, b transport.Addr) int { return cmp.Compare(a.String(), b.String()) }), nil
 }
 
 // SetLatency sets the one-way latency of everything sent from now on, except on paths configured by
@@ -266,7 +268,7 @@ func (n *Network) Partition(groups ...[]transport.Addr) {
 	}
 	if groups := n.groups; len(groups) > 0 {
 		n.noteCut(cut{"Partition", "list only the nodes of one side, or pass one group for each side",
-			func(p route) bool { return n.separates(groups, p) }})
+			func() bool { return n.hasTwoSides(groups) }})
 	}
 	n.release()
 }
@@ -278,10 +280,7 @@ func (n *Network) OneWay(from, to transport.Addr) {
 	defer n.mu.Unlock()
 	key := route{n.target("OneWay", from), n.target("OneWay", to)}
 	n.oneWay[key] = true
-	n.noteCut(cut{"OneWay", "pass two different nodes", func(p route) bool {
-		keys := n.spellings(p)
-		return slices.Contains(keys[:], key)
-	}})
+	n.noteCut(cut{"OneWay", "pass two different nodes", func() bool { return n.blocksAnyRoute(key) }})
 }
 
 // Heal removes the partition and all one-way cuts, and sends the traffic that they held back in its original order.

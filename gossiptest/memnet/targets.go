@@ -18,24 +18,21 @@ func (ep *endpoint) RecordName(name simhook.NodeName) {
 	if name == "" || alias == ep.alias {
 		return
 	}
-	earlier := n.withAlias(alias)
+	if others := slices.DeleteFunc(n.named[ep.alias], func(other *endpoint) bool { return other == ep }); len(others) > 0 {
+		n.named[ep.alias] = others
+	} else {
+		delete(n.named, ep.alias)
+	}
 	ep.alias = alias
-	n.named = append(n.named, ep)
+	earlier := n.named[alias]
 	if len(earlier) > 0 {
 		n.noteRestart(earlier[len(earlier)-1], ep)
 	}
+	n.named[alias] = append(slices.DeleteFunc(earlier, isClosed), ep)
 	n.release() // the alias may put the endpoint on the same side of a partition as a peer that is dialing it
 }
 
-// withAlias returns the endpoints that have the given alias, oldest first.
-func (n *Network) withAlias(alias transport.Addr) (found []*endpoint) {
-	for _, ep := range n.named {
-		if ep.alias == alias {
-			found = append(found, ep)
-		}
-	}
-	return found
-}
+func isClosed(ep *endpoint) bool { return ep.closed }
 
 // aliasOf returns the other address by which a fault may refer to the endpoint at addr, or addr itself if it has no alias.
 // An alias that is also the address of an endpoint refers only to that endpoint.
@@ -68,10 +65,7 @@ func (n *Network) groupsOf(groups partition, addr transport.Addr) []int {
 // because no packet has another one. An alias is resolved only when a packet is sent, so that the fault follows a restarted node.
 func (n *Network) target(method string, addr transport.Addr) transport.Addr {
 	addr = address(addr.String())
-	if !n.isKnown(addr) {
-		n.noteMiss(miss{method: method, addr: addr})
-	}
-	n.noteAmbiguity(method, addr)
+	n.noteMention(method, addr)
 	return addr
 }
 
@@ -79,18 +73,17 @@ func (n *Network) target(method string, addr transport.Addr) transport.Addr {
 // as in a test of duplicate names. If none is open, the alias refers to the last one that was.
 func (n *Network) victims(method string, addr transport.Addr) []*endpoint {
 	addr = address(addr.String())
+	n.noteMention(method, addr)
 	if ep := n.endpoints[addr]; ep != nil {
-		n.noteAmbiguity(method, addr)
 		return []*endpoint{ep}
 	}
-	all := n.withAlias(addr)
+	all := n.named[addr]
 	if len(all) == 0 {
-		n.noteMiss(miss{method: method, addr: addr, isImmediate: true})
+		n.early = append(n.early, earlyFault{method, addr})
 		return nil
 	}
-	last := all[len(all)-1]
-	if open := slices.DeleteFunc(all, func(ep *endpoint) bool { return ep.closed }); len(open) > 0 {
+	if open := slices.DeleteFunc(slices.Clone(all), isClosed); len(open) > 0 {
 		return open
 	}
-	return []*endpoint{last}
+	return all[len(all)-1:]
 }

@@ -19,6 +19,7 @@ const (
 	advisory                // it always passes, with a warning
 	binding                 // it gets a warning, which GOSSIPTEST_STRICT turns into a failure
 	failing                 // it always fails
+	skipped                 // it is skipped without a word from the kit
 )
 
 // A usage is a test as a user of the kit might write it.
@@ -64,12 +65,14 @@ func checkUsages(t *testing.T, strictValues []string, usages []usage) {
 			result, log := "PASS", logs[name]
 			if u.verdict == failing || u.verdict == binding && strict == "1" {
 				result = "FAIL"
+			} else if u.verdict == skipped {
+				result = "SKIP"
 			}
 			mentionsVariable := strings.Contains(log, "GOSSIPTEST_STRICT=1 makes this a failure")
 			switch {
 			case !strings.Contains(out, "--- "+result+": "+name+" ("):
 				t.Errorf("%s, strict=%s: want the result %s; the log is:\n%s", u.name, strict, result, log)
-			case u.verdict == silent && log != "":
+			case u.verdict == silent && log != "", u.verdict == skipped && strings.Contains(log, "gossiptest"):
 				t.Errorf("%s, strict=%s: want no output, got:\n%s", u.name, strict, log)
 			case !regexp.MustCompile("(?s)" + u.want).MatchString(log):
 				t.Errorf("%s, strict=%s: want %q in the log:\n%s", u.name, strict, u.want, log)

@@ -88,6 +88,20 @@ func TestHangInRealTimeIsNamed(t *testing.T) {
 				t.Errorf("WaitReady: %v, want the deadline to pass", err)
 			}
 		}},
+		usage{"short deadline", silent, "", func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second)
+			defer cancel()
+			if _, err := secondNode(t, manualNetwork(0)).WaitFor(ctx, "absent", nil); err == nil {
+				t.Error("WaitFor has found an absent key")
+			}
+		}},
+		usage{"slow drain", silent, "", func(t *testing.T) {
+			gossiptest.Start(t, runFunc(func(ctx context.Context) error {
+				<-ctx.Done()
+				time.Sleep(15 * time.Second)
+				return nil
+			}))
+		}},
 	) {
 		run := u.run
 		u.run = func(t *testing.T) {

@@ -1,6 +1,8 @@
 package kittest
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,16 +16,13 @@ import (
 	"github.com/grapevine-go/grapevine/resolver"
 )
 
-// madeElsewhere calls f on another goroutine, as if in the parent of the test.
-func madeElsewhere[T any](f func() T) T {
-	made := make(chan T)
-	go func() { made <- f() }()
-	return <-made
-}
+// A runFunc is an application that consists of its Run method.
+type runFunc func(context.Context) error
+
+func (f runFunc) Run(ctx context.Context) error { return f(ctx) }
 
 // These tests resemble the mistakes, but are correct. They must pass even under GOSSIPTEST_STRICT.
 func TestLookalikesOfMisusePass(t *testing.T) {
-	type cluster = *gossiptest.Cluster[*gossip.Gossip]
 	checkUsages(t, bothModes, []usage{
 		{"seed that never starts", silent, "", inBubble(func(t *testing.T) {
 			network := gossiptest.NewNetwork(nil, nil)
@@ -36,7 +35,7 @@ func TestLookalikesOfMisusePass(t *testing.T) {
 			network.Partition(side(mem("n2")))
 			checkReaches(t, startNamed(t, network, "").Gossip, startNamed(t, network, "").Gossip, false)
 		})},
-		{"name that is another node's address", advisory, `taken "n1" for an address`, inBubble(func(t *testing.T) {
+		{"address that is another node's Name", silent, "", inBubble(func(t *testing.T) {
 			network := gossiptest.NewNetwork(nil, nil)
 			a, b, c := startNamed(t, network, "n0"), startNamed(t, network, "n1"), startNamed(t, network, "n2")
 			network.Partition(side(mem(a.Addr())))
@@ -77,7 +76,7 @@ func TestLookalikesOfMisusePass(t *testing.T) {
 			gossiptest.Advance(t, clk, time.Second)
 			clk.Now() // as a token bucket does
 		}},
-		{"At as a deadline", advisory, "never ran", strictRun(func(s *gossiptest.Sim, _ cluster) {
+		{"At as a deadline", silent, "", strictRun(func(s *gossiptest.Sim, _ cluster) {
 			s.At(time.Hour, func() { s.Fatal("too slow") })
 		})},
 		{"At that repeats", silent, "", strictRun(func(s *gossiptest.Sim, _ cluster) {
@@ -94,14 +93,54 @@ func TestLookalikesOfMisusePass(t *testing.T) {
 			startNamed(t, network, "a")
 			network.Silence(mem("n1"))
 		})},
-		{"network of a parent", advisory, "no node has had", func(t *testing.T) {
-			network := madeElsewhere(func() *gossiptest.Network { return manualNetwork(0) })
-			network.SetLink(mem("far"), mem("near"), gossiptest.LinkOptions{})
-			startNamed(t, network, "near")
+		{"helper that describes more nodes than the test starts", silent, "", inBubble(func(t *testing.T) {
+			network, _, _ := startPair(t)
+			for _, from := range []string{"a", "b", "c"} {
+				for _, to := range []string{"a", "b", "c"} {
+					network.SetLink(mem(from), mem(to), gossiptest.LinkOptions{Latency: time.Millisecond})
+				}
+			}
+			network.Partition(side(mem("a")), side(mem("b")), side(mem("c")))
+		})},
+		{"wrapper that hides the network", silent, "", inBubble(func(t *testing.T) {
+			network := gossiptest.NewNetwork(nil, nil)
+			opts := &gossiptest.NodeOptions{Network: network, Configure: func(c *gossip.Config) { c.Transport = opaqueTransport{c.Transport} }}
+			a, b := gossiptest.NewNode(t, opts), gossiptest.NewNode(t, opts)
+			network.Partition(side(a.Addr))
+			checkReaches(t, a.Gossip, b.Gossip, false)
+		})},
+		{"code that rightly never reads its clock", advisory, "nothing uses.*; if nodes should", func(t *testing.T) {
+			gossiptest.Advance(t, gossiptest.NewClock(time.Time{}), time.Hour)
 		}},
-		{"clock of a parent", advisory, "nothing uses", func(t *testing.T) {
-			gossiptest.Advance(t, madeElsewhere(func() *gossiptest.Clock { return gossiptest.NewClock(time.Time{}) }), time.Hour)
+		{"skip after the setup", skipped, "", func(t *testing.T) {
+			network := manualNetwork(0)
+			startNamed(t, network, "a")
+			network.Partition(side(mem("a")))
+			gossiptest.Advance(t, gossiptest.NewClock(time.Time{}), time.Hour)
+			gossiptest.Start(t, runFunc(func(context.Context) error { return errors.New("no database") }))
+			t.Skip("no database")
 		}},
+		{"skip in a simulation", skipped, "", func(t *testing.T) {
+			simulate(2, func(s *gossiptest.Sim, _ cluster) {
+				s.Strict()
+				s.Sometimes("the database answers", false)
+				s.Chaos(fault.Chaos{})
+				t.Skip("no database")
+			})(t)
+		}},
+		{"request to a host that is down", advisory, "no operation succeeded", simulate(1, func(s *gossiptest.Sim, c cluster) {
+			c.Crash(0)
+			if _, err := c.Ask(0, nil); err == nil {
+				s.Error("the host has answered")
+			}
+		})},
+		{"end before the last fault", advisory, "faults never began", simulate(2, func(s *gossiptest.Sim, _ cluster) {
+			s.Faults(fault.Fault{Kind: fault.Crash, At: time.Hour, Nodes: []int{0}})
+		})},
+		{"power loss without files", silent, "", strictRun(func(s *gossiptest.Sim, c cluster) {
+			c.PowerOff(0)
+			s.Faults(fault.Fault{Kind: fault.PowerLoss, At: time.Second, Nodes: []int{1}})
+		})},
 		{"node that starts after a subtest", silent, "", func(t *testing.T) {
 			network := manualNetwork(0)
 			startNamed(t, network, "a")

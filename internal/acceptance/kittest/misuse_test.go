@@ -3,6 +3,7 @@ package kittest
 // These tests make plausible mistakes in the use of the kit. None may pass in silence without having had its effect.
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -96,7 +97,7 @@ func TestMisuseOfNetwork(t *testing.T) {
 				checkReaches(t, a.Gossip, b.Gossip, false)
 			})
 		}
-		add(f.method+" of a typo", binding, f.method+` was called for "typo".*one of "a", "b", "n1", "n2"`, func(t *testing.T) {
+		add(f.method+" of a typo", advisory, f.method+` was called for "typo".*one of "a",.* "n1"`, func(t *testing.T) {
 			network, _, _ := startPair(t)
 			f.inject(network, mem("typo"), mem("b"))
 		})
@@ -130,11 +131,11 @@ func TestMisuseOfNetwork(t *testing.T) {
 		add(f.method+" by address before a restart", advisory, `"a" has escaped.*MakeAddr\("mem", "a"\)`, restartBehind(mem("n1"), true))
 	}
 
-	add("partition of all nodes", binding, "Partition separated no nodes; list only", func(t *testing.T) {
+	add("partition of all nodes", advisory, "Partition separated no nodes; if it should, list only", func(t *testing.T) {
 		network, _, _ := startPair(t)
 		network.Partition(side(mem("a"), mem("n2")))
 	})
-	add("cut of a node from itself", binding, "OneWay separated no nodes", func(t *testing.T) {
+	add("cut of a node from itself", advisory, "OneWay separated no nodes", func(t *testing.T) {
 		network, _, _ := startPair(t)
 		network.OneWay(mem("a"), mem("n1"))
 	})
@@ -143,8 +144,35 @@ func TestMisuseOfNetwork(t *testing.T) {
 		network.Partition(side(mem("a")))
 		network.Partition(side(mem("a"), mem("b")))
 	})
-	add("typo with NewNode", binding, `"typo"`, func(t *testing.T) { gossiptest.NewNode(t, nil).Network.Crash(mem("typo")) })
-	add("typo with Start", binding, `"typo"`, func(t *testing.T) {
+	add("two networks", advisory, "start the other nodes on the same Network", func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, nil)
+		startNamed(t, network, "a")
+		startNamed(t, nil, "b")
+		network.Partition(side(mem("a")))
+	})
+	add("transports of their own", advisory, "Partition affected no link.*gossiptest.Wrap", func(t *testing.T) {
+		network, other := gossiptest.NewNetwork(nil, nil), gossiptest.NewNetwork(nil, nil)
+		opts := &gossiptest.NodeOptions{Network: network, Configure: func(c *gossip.Config) {
+			c.Transport, c.Resolvers = other.Listen(""), []resolver.Resolver{other.Resolver()}
+		}}
+		a, b := gossiptest.NewNode(t, opts), gossiptest.NewNode(t, opts)
+		network.Partition(side(a.Addr))
+		checkReaches(t, a.Gossip, b.Gossip, true)
+	})
+	add("Name that is another node's address", failing, `arrived: true.*warning: .*taken "n1" for an address`, func(t *testing.T) {
+		network := gossiptest.NewNetwork(nil, nil)
+		_, b, c := startNamed(t, network, "n0"), startNamed(t, network, "n1"), startNamed(t, network, "n2")
+		network.Partition(side(mem("n1")))
+		checkReaches(t, b.Gossip, c.Gossip, false)
+	})
+	add("many typos", advisory, `"typo-0"`, func(t *testing.T) {
+		network, _, _ := startPair(t)
+		for i := range 100 {
+			network.OneWay(mem(fmt.Sprint("typo-", i)), mem("b"))
+		}
+	})
+	add("typo with NewNode", advisory, `"typo"`, func(t *testing.T) { gossiptest.NewNode(t, nil).Network.Crash(mem("typo")) })
+	add("typo with Start", advisory, `"typo"`, func(t *testing.T) {
 		network := gossiptest.NewNetwork(nil, nil)
 		startBare(t, bareConfig(network, "a", "a"))
 		network.Crash(mem("typo"))
@@ -175,13 +203,18 @@ func TestMisuseOfWeather(t *testing.T) {
 			w.Faults(fault.Fault{Kind: fault.Partition, At: w.Now() + time.Second, For: time.Second, Nodes: []int{1}})
 			time.Sleep(3 * time.Second)
 		})},
-		{"partition of all nodes", binding, "separated no nodes", inBubble(func(t *testing.T) {
+		{"partition of all nodes", advisory, "separated no nodes", inBubble(func(t *testing.T) {
 			startWeather(t, 2).Begin(partitionOf(0, 1))()
 		})},
-		{"one end wrapped", binding, "wrapped transports, of which it has 1", inBubble(func(t *testing.T) {
+		{"one end wrapped", advisory, "wrapped transports, of which it has 1", inBubble(func(t *testing.T) {
 			startWeather(t, 1).Begin(partitionOf(0))()
 		})},
-		{"no duration", binding, "set Fault.For", inBubble(func(t *testing.T) { startWeather(t, 2).Faults(partitionOf(0)) })},
+		{"no duration", advisory, "set Fault.For", inBubble(func(t *testing.T) { startWeather(t, 2).Faults(partitionOf(0)) })},
+		{"loss on one link", advisory, "datagrams ignored its Nodes and To", inBubble(func(t *testing.T) {
+			w := startWeather(t, 2)
+			defer gossiptest.Wrap(gossiptest.NewNetwork(nil, nil).Listen("third"), w).Close()
+			w.Begin(fault.Fault{Kind: fault.Datagrams, Nodes: []int{0}, To: []int{1}, Amount: 1})()
+		})},
 		{"fault after the end", advisory, "no scheduled fault of a Weather began", inBubble(func(t *testing.T) {
 			startWeather(t, 2).Faults(fault.Fault{Kind: fault.Partition, At: time.Hour, For: time.Second, Nodes: []int{0}})
 		})},
@@ -222,7 +255,7 @@ func TestMisuseOfClocks(t *testing.T) {
 			time.Sleep(time.Second)
 			gossiptest.Advance(t, clk, time.Minute)
 		})},
-		{"unused", binding, "a clock that nothing uses; set Config.Clock", func(t *testing.T) {
+		{"unused", advisory, "a clock that nothing uses.*set Config.Clock", func(t *testing.T) {
 			clk := newClock()
 			startNamed(t, nil, "a")
 			gossiptest.Advance(t, clk, time.Minute)
@@ -246,19 +279,27 @@ func TestMisuseOfClocks(t *testing.T) {
 	})
 }
 
-// strictRun returns a test that calls Sim.Strict, and runs f for two seconds on two idle hosts with each of two seeds.
-func strictRun(f func(s *gossiptest.Sim, c *gossiptest.Cluster[*gossip.Gossip])) func(*testing.T) {
+type cluster = *gossiptest.Cluster[*gossip.Gossip]
+
+// simulate returns a test that calls f with the given number of idle hosts, for each of two seeds. Only the first seed is odd.
+func simulate(hosts int, f func(s *gossiptest.Sim, c cluster)) func(*testing.T) {
 	return func(t *testing.T) {
 		gossiptest.RunSeeds(t, 2, func(s *gossiptest.Sim) {
-			s.Strict()
-			f(s, gossiptest.NewCluster(s, 2, func(h *gossiptest.Host) *gossip.Gossip { return newBare(t, h.Config()) }))
-			s.RunFor(2 * time.Second)
+			f(s, gossiptest.NewCluster(s, hosts, func(h *gossiptest.Host) *gossip.Gossip { return newBare(t, h.Config()) }))
 		})
 	}
 }
 
+// strictRun is like simulate with two hosts, but calls Sim.Strict, and runs for two seconds after f has returned.
+func strictRun(f func(s *gossiptest.Sim, c cluster)) func(*testing.T) {
+	return simulate(2, func(s *gossiptest.Sim, c cluster) {
+		s.Strict()
+		f(s, c)
+		s.RunFor(2 * time.Second)
+	})
+}
+
 func TestMisuseOfSimulator(t *testing.T) {
-	type cluster = *gossiptest.Cluster[*gossip.Gossip]
 	inject := func(faults ...fault.Fault) func(*testing.T) {
 		return strictRun(func(s *gossiptest.Sim, _ cluster) { s.Faults(faults...) })
 	}
@@ -272,18 +313,18 @@ func TestMisuseOfSimulator(t *testing.T) {
 			c.Partition(0)
 			s.Faults(oneSecond(partitionOf(1)))
 		})},
-		{"At after the end", advisory, `never ran.*misuse_test.go:\d+ was due at 1m0s; call Sim.RunFor`, strictRun(func(s *gossiptest.Sim, _ cluster) {
-			s.At(time.Minute, func() { s.Error("checked") })
+		{"At without RunFor", advisory, `never ran.*misuse_test.go:\d+ was due at 1m0s;.*call Sim.RunFor`, simulate(1, func(s *gossiptest.Sim, _ cluster) {
+			s.At(time.Minute, func() { s.Log("checked") })
 		})},
 		{"method after the end", advisory, `never ran.*Heal`, strictRun(func(s *gossiptest.Sim, c cluster) { s.At(time.Minute, c.Heal) })},
-		{"partition without a duration", binding, "partition lasted no time.*set Fault.For", inject(partitionOf(0))},
-		{"loss without a duration", binding, "loss lasted no time", inject(fault.Fault{Kind: fault.Loss, Amount: 0.5})},
-		{"fault on all hosts", binding, "partition separated no nodes", inject(oneSecond(partitionOf(0, 1, 1)))},
-		{"flap of all hosts", binding, "flap separated no nodes",
+		{"partition without a duration", advisory, "partition lasted no time.*set Fault.For", inject(partitionOf(0))},
+		{"loss without a duration", advisory, "loss lasted no time", inject(fault.Fault{Kind: fault.Loss, Amount: 0.5})},
+		{"fault on all hosts", advisory, "partition separated no nodes", inject(oneSecond(partitionOf(0, 1, 1)))},
+		{"flap of all hosts", advisory, "flap separated no nodes",
 			inject(fault.Fault{Kind: fault.Flap, For: time.Second, Every: time.Second, Nodes: []int{0, 1}})},
-		{"cut of a host from itself", binding, "oneway separated no nodes",
+		{"cut of a host from itself", advisory, "oneway separated no nodes",
 			inject(fault.Fault{Kind: fault.OneWay, For: time.Second, Nodes: []int{0}, To: []int{0}})},
-		{"Partition of all hosts", binding, "separated no nodes", strictRun(func(_ *gossiptest.Sim, c cluster) { c.Partition(0, 1) })},
+		{"Partition of all hosts", advisory, "separated no nodes", strictRun(func(_ *gossiptest.Sim, c cluster) { c.Partition(0, 1) })},
 		{"idle fault among others", advisory, "lasted no time", inject(partitionOf(0), oneSecond(partitionOf(0)))},
 		{"idle fault in one run", advisory, "separated no nodes in 1 of 2 runs", strictRun(func(s *gossiptest.Sim, c cluster) {
 			c.Partition(0, int(s.Seed()%2)) // only the first seed is odd

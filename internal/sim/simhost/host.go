@@ -27,6 +27,7 @@ type Host struct {
 	runs  []*Run // processes whose function has not returned yet, including crashed ones
 
 	used    Usage
+	hasNode atomic.Bool   // Usage.Node, which is set without a lock
 	trace   uint64        // hash of the inputs and outputs of the gossip nodes on this host
 	lastNow time.Duration // latest time that Clock.Now returned to a living run, measured from the start of the World
 

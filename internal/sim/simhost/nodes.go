@@ -42,6 +42,7 @@ func (r *Run) NoteServing() { r.host.group.serves.Store(true) }
 func (c Clock) AddNode(check simhook.StartCheck, traits simhook.NodeTraits) {
 	c.r.previewNode(traits)
 	c.r.w.noteNode(c.r.host.group)
+	c.r.host.hasNode.Store(true)
 	c.r.startCheck.Store(&check)
 }
 

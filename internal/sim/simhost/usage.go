@@ -6,6 +6,7 @@ type Usage struct {
 	Store    bool
 	Resolver bool
 	Network  bool // it has dialed, or opened a UDP socket
+	Node     bool // it has created a node that uses its clock
 	Killed   bool // a crash has ended its goroutines; see Run.KillProcess
 }
 
@@ -14,7 +15,9 @@ func (w *World) Usage() (list []Usage) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, h := range w.hosts {
-		list = append(list, h.used)
+		u := h.used
+		u.Node = h.hasNode.Load()
+		list = append(list, u)
 	}
 	return list
 }
